@@ -10,7 +10,7 @@ import (
 // or member in it. It corresponds to Kafka's ApiError.
 type APIError struct {
 	Code *kerr.Error
-	Text string // Empty if the response has no error message.
+	Text string // Text is the response's error message, or empty if it has none.
 }
 
 // NewAPIError returns an APIError with a message formatted by fmt.Sprintf.

@@ -39,7 +39,7 @@ const (
 	recordCountPos     = 57
 )
 
-// Attribute bits. Only the low byte is used.
+// Bits of a batch's attributes field. Only the low byte is used.
 const (
 	attrCodecMask     = 0x07
 	attrLogAppendTime = 0x08
@@ -105,7 +105,7 @@ func BatchSize(b []byte) (int, error) {
 	case length < BatchHeaderSize-LogOverhead:
 		return 0, fmt.Errorf("%w: record batch is %d bytes, less than the minimum overhead (%d)", ErrCorrupt, int64(length)+LogOverhead, BatchHeaderSize)
 	case int64(length)+LogOverhead > math.MaxInt32:
-		return 0, fmt.Errorf("%w: record size %d", ErrCorrupt, length)
+		return 0, fmt.Errorf("%w: batch length %d exceeds the 2 GiB limit", ErrCorrupt, length)
 	}
 	return int(length) + LogOverhead, nil
 }

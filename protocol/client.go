@@ -38,7 +38,7 @@ type Client struct {
 	buf           []byte
 
 	watchedCtx context.Context //nolint:containedctx // its cancellation interrupts I/O on conn
-	stopWatch  func() bool     // Unregisters the callback on watchedCtx.
+	stopWatch  func() bool     // stopWatch unregisters the cancellation callback of watchedCtx.
 	deadline   time.Time       // Current I/O deadline of conn.
 }
 
@@ -83,7 +83,7 @@ func (c *Client) connectAndSend(ctx context.Context, req kmsg.Request) (kmsg.Res
 	if c.versions != nil {
 		supported, ok := c.versions[req.Key()]
 		if !ok || supported[0] > req.GetVersion() {
-			return nil, fmt.Errorf("%w: versions %d to %d", ErrNoCommonVersion, supported[0], supported[1])
+			return nil, fmt.Errorf("%w: peer supports versions %d to %d", ErrNoCommonVersion, supported[0], supported[1])
 		}
 		req.SetVersion(min(req.GetVersion(), supported[1]))
 	}
@@ -92,7 +92,9 @@ func (c *Client) connectAndSend(ctx context.Context, req kmsg.Request) (kmsg.Res
 
 func (c *Client) connect(ctx context.Context) error {
 	if c.watchedCtx != nil && c.watchedCtx.Err() != nil {
-		c.Close() // The cancellation callback may still expire the connection's deadline.
+		// Reconnect, because the previous context's cancellation callback could still interrupt I/O
+		// on this connection.
+		c.Close()
 	}
 	if session, ok := c.conn.(interface{ Expired() bool }); ok && session.Expired() {
 		c.Close() // The peer closes connections whose SASL session has expired.
@@ -150,7 +152,7 @@ func (c *Client) watchContext(ctx context.Context) error {
 		return nil
 	}
 	c.unwatchContext()
-	c.deadline, _ = ctx.Deadline() // Zero if ctx has no deadline.
+	c.deadline, _ = ctx.Deadline() // The deadline is the zero time if ctx has none.
 	if c.Timeout > 0 {
 		c.deadline = now.Add(c.Timeout)
 	}
@@ -215,7 +217,7 @@ func resetOnClose(conn net.Conn) {
 // frame.
 func ReadResponse(req kmsg.Request, frame []byte) (kmsg.Response, error) {
 	if len(frame) < correlationIDBytes {
-		return nil, fmt.Errorf("%w: %d bytes", ErrBadHeader, len(frame))
+		return nil, fmt.Errorf("%w: response of %d bytes is too short for a correlation ID", ErrBadHeader, len(frame))
 	}
 	body := frame[correlationIDBytes:]
 	if req.IsFlexible() && req.Key() != keyApiVersions {

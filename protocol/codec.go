@@ -74,7 +74,7 @@ type limitedBuffer struct {
 
 func (s *limitedBuffer) Write(p []byte) (int, error) {
 	if len(p) > s.maxBytes-len(s.b) {
-		return 0, fmt.Errorf("%w: more than %d bytes", ErrTooLarge, s.maxBytes)
+		return 0, fmt.Errorf("%w: compressor output exceeds the limit of %d bytes", ErrTooLarge, s.maxBytes)
 	}
 	s.b = append(s.b, p...)
 	return len(p), nil
@@ -88,7 +88,7 @@ type compressor interface {
 
 //nolint:gochecknoglobals // pooled because compressors are expensive to create
 var (
-	// Indexed by codec and libraryLevel.
+	// compressors holds one pool per codec and library compression level.
 	compressors  [CodecZstd + 1][gzip.BestCompression + 1]sync.Pool
 	zstdEncoders [zstd.SpeedBestCompression + 1]zstdEncoder
 )
@@ -148,7 +148,8 @@ func compress(out *limitedBuffer, codec Codec, level int32, write func(io.Writer
 	}
 	defer pool.Put(w)
 	w.Reset(out)
-	defer w.Reset(io.Discard) // The pool must not retain out.
+	// Detach the output buffer so that the pooled compressor does not retain it.
+	defer w.Reset(io.Discard)
 	if err := write(w); err != nil {
 		return err
 	}

@@ -20,8 +20,9 @@ const (
 )
 
 const (
-	controlKeySize = 4 // version i16 = 0, type i16
-	markerSize     = 6 // version i16 = 0, coordinator epoch i32
+	controlKeySize = 4 // A control record's key is an int16 version (0) and an int16 type.
+	// A transaction marker's value is an int16 version (0) and an int32 coordinator epoch.
+	markerSize = 6
 )
 
 // Marker is a transaction commit or abort marker (Kafka's EndTxnMarker).
@@ -34,7 +35,7 @@ type Marker struct {
 // returns ErrInvalidRecord if the key is too short or its version is negative.
 func ParseControlType(key []byte) (ControlType, error) {
 	if len(key) < controlKeySize || int16(binary.BigEndian.Uint16(key)) < 0 {
-		return 0, fmt.Errorf("%w: control record key % x", ErrInvalidRecord, key)
+		return 0, fmt.Errorf("%w: control record key [% x] is truncated or has a negative version", ErrInvalidRecord, key)
 	}
 	return ControlType(binary.BigEndian.Uint16(key[2:])), nil
 }
@@ -59,7 +60,7 @@ func ParseMarker(b Batch) (m Marker, ok bool, err error) {
 		return Marker{}, false, nil
 	}
 	if len(r.Value) < markerSize || int16(binary.BigEndian.Uint16(r.Value)) < 0 {
-		return Marker{}, false, fmt.Errorf("%w: transaction marker % x", ErrInvalidRecord, r.Value)
+		return Marker{}, false, fmt.Errorf("%w: transaction marker [% x] is truncated or has a negative version", ErrInvalidRecord, r.Value)
 	}
 	return Marker{kind == ControlCommit, int32(binary.BigEndian.Uint32(r.Value[2:]))}, true, nil
 }

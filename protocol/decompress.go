@@ -161,7 +161,7 @@ func (s *decompressStream) ReadByte() (byte, error) {
 // grows only as data arrives.
 func (s *decompressStream) readBytes(n int) ([]byte, error) {
 	if int64(n) > s.remaining+int64(s.w-s.r) {
-		return nil, fmt.Errorf("%w: record of %d bytes", ErrTooLarge, n)
+		return nil, fmt.Errorf("%w: record of %d bytes exceeds the remaining decompression limit", ErrTooLarge, n)
 	}
 	if s.w-s.r < n && s.r > 0 {
 		copy(s.buf, s.buf[s.r:s.w])
@@ -222,10 +222,11 @@ type gzipDecoder struct {
 	decompressed int // Total bytes decompressed.
 }
 
-// Read acquires a large-batch permit per call once the output exceeds gzipPermitThreshold. The
-// output size of gzip is not known in advance.
+// Read decompresses into p. Once the output exceeds maxSmallGzipOutputBytes, each call waits for
+// the semaphore that limits concurrent decompression of large batches. The output size of gzip is
+// not known in advance.
 func (d *gzipDecoder) Read(p []byte) (int, error) {
-	if d.decompressed > gzipPermitThreshold {
+	if d.decompressed > maxSmallGzipOutputBytes {
 		defer largeBatchSemaphores[CodecGzip].acquire()()
 	}
 	n, err := d.Reader.Read(p)
@@ -233,8 +234,9 @@ func (d *gzipDecoder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// gzipPermitThreshold is the decompressed size in bytes of the largest typical producer batch.
-const gzipPermitThreshold = 1 << 20
+// maxSmallGzipOutputBytes is the decompressed size above which a gzip batch counts as large.
+// Typical producer batches stay below it.
+const maxSmallGzipOutputBytes = 1 << 20
 
 func (d *gzipDecoder) reset(body []byte) error {
 	d.src.Reset(body)
@@ -313,7 +315,7 @@ const (
 
 type snappyDecoder struct {
 	body  []byte // Remaining compressed input.
-	raw   bool   // The body is a single raw block without stream framing.
+	raw   bool   // raw is set if the body is a single snappy block without stream framing.
 	block []byte // Decompressed, unread output.
 	buf   []byte
 }
@@ -407,7 +409,8 @@ func (d *zstdDecoder) reset(body []byte) error {
 	if err := h.Decode(body); err != nil {
 		return err
 	}
-	// This limit also applies to later frames, which decoderMemoryBytes does not inspect.
+	// The decoder enforces this window size limit on later zstd frames too, which
+	// decoderMemoryBytes does not inspect.
 	window := max(zstdWindow(&h), maxUnreservedDecoderBytes)
 	if window > zstdMaxStreamWindow {
 		return d.decodeOneShot(body)

@@ -19,7 +19,8 @@ var (
 // countingSemaphore limits the number of goroutines that decompress concurrently.
 type countingSemaphore struct {
 	permits chan struct{}
-	release func() // Created once, so that acquire does not allocate.
+	// release frees a semaphore slot. It is created once, so that acquire does not allocate.
+	release func()
 }
 
 func newCountingSemaphore(permitsPerCPU int) countingSemaphore {
@@ -32,17 +33,19 @@ func (t countingSemaphore) acquire() (release func()) {
 	return t.release
 }
 
-// acquireDecompressPermit blocks until a concurrency permit is available for body. memory is the
-// decoder's memory requirement in bytes.
+// acquireDecompressPermit blocks until the semaphores that limit concurrent decompression admit
+// body. memory is the decoder's memory requirement in bytes.
 func acquireDecompressPermit(codec Codec, body []byte, memory int) (release func()) {
 	switch {
-	case codec == CodecGzip: // gzipDecoder uses little memory and acquires permits in Read.
+	case codec == CodecGzip:
+		// gzipDecoder uses little memory and acquires the semaphore itself in Read.
 	case !hasSmallOutput(codec, body):
 		return largeBatchSemaphores[codec].acquire()
 	case memory <= maxUnreservedDecoderBytes:
 		return smallBatchSemaphore.acquire()
 	}
-	return func() {} // decoderMemorySemaphore limits the remaining batches.
+	// Batches with a small output but a large decoder are limited by decoderMemorySemaphore.
+	return func() {}
 }
 
 // maxSmallOutputBytes is an output size that takes a few milliseconds to decompress.

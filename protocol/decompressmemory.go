@@ -16,11 +16,13 @@ import (
 // These reserve memory from a FIFO semaphore. Holders never block, so the semaphore is sized by the
 // number of CPUs.
 const (
-	// The zstd window of a Java producer. Decoders up to this size need a concurrency permit
-	// (decompresslimit.go) but no memory reservation.
+	// maxUnreservedDecoderBytes is the most memory that a decoder may use without acquiring
+	// decoderMemorySemaphore. It equals the zstd window of a Java producer. Such decoders are
+	// limited only in number (decompresslimit.go).
 	maxUnreservedDecoderBytes = 2 << 20
 	maxDecoderBytes           = 32 << 20
-	maxLZ4DecoderBytes        = 8 << 20 // Memory for the largest LZ4 block size.
+	// maxLZ4DecoderBytes is the decoder memory needed for the largest LZ4 block size.
+	maxLZ4DecoderBytes = 8 << 20
 )
 
 //nolint:gochecknoglobals // process-wide limit
@@ -60,7 +62,8 @@ func decoderMemoryBytes(codec Codec, body []byte) int {
 	case CodecSnappy:
 		return largestSnappyBlock(body)
 	case CodecLz4:
-		if len(body) >= lz4HeaderSize { // One compressed and one decompressed block.
+		// The LZ4 decoder buffers one compressed and one decompressed block.
+		if len(body) >= lz4HeaderSize {
 			return 2 * lz4BlockSize(body)
 		}
 	case CodecNone, CodecGzip:

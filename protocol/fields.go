@@ -37,7 +37,7 @@ func (r *FieldReader) fail(format string, args ...any) {
 	r.b = nil
 }
 
-// End returns the first decoding error, or an error if unread bytes remain.
+// CheckFullyRead returns the first decoding error, or an error if unread bytes remain.
 func (r *FieldReader) End() error {
 	if len(r.b) > 0 {
 		r.fail("%d trailing bytes", len(r.b))

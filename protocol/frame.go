@@ -13,10 +13,10 @@ var ErrFrameSize = errors.New("invalid frame size")
 // Frame size limits in bytes. A declared size is untrusted: allocate only for data that has
 // arrived.
 const (
-	maxProduceFrame = 100 << 20 // The default socket.request.max.bytes.
-	maxLargeFrame   = 8 << 20
-	maxSmallFrame   = 1 << 20
-	produceOverhead = 1 << 20 // Request overhead allowed on top of one maximum-size batch.
+	maxProduceFrameBytes = 100 << 20 // maxProduceFrameBytes is the default socket.request.max.bytes.
+	maxLargeFrameBytes   = 8 << 20
+	maxSmallFrameBytes   = 1 << 20
+	produceOverheadBytes = 1 << 20 // Request overhead allowed on top of one maximum-size batch.
 )
 
 // ParseFrameSize decodes a frame's size prefix and returns ErrFrameSize unless it is between 0 and
@@ -25,7 +25,7 @@ const (
 func ParseFrameSize(b [4]byte, limit int32) (int32, error) {
 	n := int32(binary.BigEndian.Uint32(b[:]))
 	if n < 0 || n > limit {
-		return 0, fmt.Errorf("%w: %d, limit %d", ErrFrameSize, n, limit)
+		return 0, fmt.Errorf("%w: %d is negative or exceeds the limit %d", ErrFrameSize, n, limit)
 	}
 	return n, nil
 }
@@ -40,9 +40,9 @@ func MaxFrameBytes(key int16, messageMaxBytes int32) int32 {
 	api := lookupAPI(key)
 	switch {
 	case key == 0:
-		return int32(min(max(maxProduceFrame, int64(messageMaxBytes)+produceOverhead), math.MaxInt32))
+		return int32(min(max(maxProduceFrameBytes, int64(messageMaxBytes)+produceOverheadBytes), math.MaxInt32))
 	case api != nil && api.large:
-		return maxLargeFrame
+		return maxLargeFrameBytes
 	}
-	return maxSmallFrame
+	return maxSmallFrameBytes
 }

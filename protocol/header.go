@@ -10,7 +10,7 @@ import (
 type Header struct {
 	Key, Version  int16
 	CorrelationID int32
-	ClientID      string // Empty if the client ID is null.
+	ClientID      string // ClientID is empty if the request's client ID is null.
 }
 
 // ErrUnknownAPI indicates an API key that is undefined or removed in Kafka 4.4.

@@ -4,7 +4,7 @@ package protocol
 // the list is capped at maxRecordErrors, because a compressed batch can hold enough records to make
 // the response huge.
 type RecordErrors struct {
-	Err     error  // ErrInvalidRecord or ErrInvalidTimestamp.
+	Err     error  // Err is ErrInvalidRecord or ErrInvalidTimestamp.
 	Message string // The partition response's error_message.
 	Records []RecordError
 }

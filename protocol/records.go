@@ -24,9 +24,10 @@ import (
 // compression bomb; memory is bounded by the largest record.
 const MaxDecompressedBytes = 256 << 20
 
-// itemCostBytes is the extra cost charged for each record and header. A header can be only two
-// bytes long, so per-item work dominates CPU time. Legitimate batches have at least one compressed
-// byte per record, because their offset deltas differ.
+// itemCostBytes is the number of bytes charged to the decompression budget for each record and
+// header, in addition to their size. A header can be only two bytes long, so per-item work
+// dominates CPU time. Legitimate batches have at least one compressed byte per record, because
+// their offset deltas differ.
 const itemCostBytes = 64
 
 // DecompressionBudget limits the total decompressed size of all batches in one request to
@@ -34,8 +35,9 @@ const itemCostBytes = 64
 // 30,000:1, so a 1 MB request could otherwise take seconds. The first batch is charged but never
 // rejected by the budget. It is not safe for concurrent use.
 type DecompressionBudget struct {
-	remaining      int64
-	seenFirstBatch bool // Set once the first batch has been seen.
+	remaining int64
+	// seenFirstBatch is set after the request's first batch, which the budget never rejects.
+	seenFirstBatch bool
 }
 
 // NewDecompressionBudget returns the budget for a request with requestBytes of record data.
@@ -61,10 +63,11 @@ const UnlimitedRecordSize = math.MaxInt32 - 8
 // Record is a decoded record. Its key, value and headers alias the iterator's buffer and are valid
 // until the next call to Next or Close.
 type Record struct {
-	// Relative to the batch's base timestamp; ignore it for LogAppendTime batches.
+	// TimestampDelta is relative to the batch's base timestamp. Ignore it for LogAppendTime
+	// batches.
 	TimestampDelta int64
-	OffsetDelta    int32  // Relative to the batch's base offset.
-	Key, Value     []byte // Nil means null.
+	OffsetDelta    int32  // OffsetDelta is relative to the batch's base offset.
+	Key, Value     []byte // Key and Value are nil if they are null in the record.
 	HeaderCount    int
 	headers        []byte
 }
@@ -102,15 +105,19 @@ func (r *Record) AllHeaders() iter.Seq2[[]byte, []byte] {
 // fails, and ErrTooLarge if the body exceeds MaxDecompressedBytes.
 type RecordIterator struct {
 	remaining      int32
-	maxRecordBytes int64             // Record size limit for compressed batches.
-	body           []byte            // Unread part of an uncompressed body.
-	stream         *decompressStream // Nil for uncompressed batches.
-	// Do not buffer large records: their Key and Value are empty or nil, and headers are omitted.
+	maxRecordBytes int64  // Record size limit for compressed batches.
+	body           []byte // Unread part of an uncompressed body.
+	// stream decompresses the body. It is nil if records are read directly from body.
+	stream *decompressStream
+	// skipPayloads disables buffering of large records: their Key and Value are empty or nil, and
+	// headers are omitted.
 	skipPayloads bool
-	budget       *DecompressionBudget // Charged for decompressed data on Close; may be nil.
-	release      func()               // Releases the decompression permit and memory; may be nil.
-	finished     bool
-	err          error
+	// Budget, if not nil, is charged for the decompressed data on Close.
+	budget *DecompressionBudget
+	// Release, if not nil, releases the semaphores that limit decompression concurrency and memory.
+	release  func()
+	finished bool
+	err      error
 }
 
 // Iterate returns an iterator over the batch's records. The caller must close it to return its

@@ -10,16 +10,18 @@ import (
 
 // RecordSummary holds the properties of a record that determine whether compaction retains it.
 type RecordSummary struct {
-	OffsetDelta int32             // Relative to the batch's base offset.
+	OffsetDelta int32             // OffsetDelta is relative to the batch's base offset.
 	KeyHash     [sha256.Size]byte // SHA-256 of the key; zero if the key is null.
-	HasKey      bool              // The key is not null.
-	HasValue    bool              // The value is not null, so the record is not a tombstone.
+	HasKey      bool              // HasKey is set if the record's key is not null.
+	// HasValue is set if the record's value is not null, so the record is not a tombstone.
+	HasValue bool
 }
 
 // RecordScanner reads a batch's records through a fixed-size buffer, so its memory use does not
 // depend on their size. It has the limits and errors of RecordIterator, but does not parse headers.
 type RecordScanner struct {
-	it RecordIterator // Always has a stream while records remain, even without compression.
+	// The iterator reads through a decompressStream even if the batch is uncompressed.
+	it RecordIterator
 
 	// Fields of the current record.
 	timestampDelta int64
@@ -126,7 +128,8 @@ func (s *RecordScanner) readVarint() int64 {
 // readFieldLength returns the length of a key or value. It is negative for null or after an error.
 func (s *RecordScanner) readFieldLength() int64 {
 	n := s.readVarint()
-	if max(n, 0) >= s.unreadBytes() { // At least the header count must follow.
+	// The field cannot fill the rest of the record, because the header count must follow.
+	if max(n, 0) >= s.unreadBytes() {
 		s.setError(errInvalidRecordStructure)
 	}
 	if s.Err() != nil {

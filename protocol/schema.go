@@ -10,7 +10,7 @@ import (
 
 // Limits on a request body, in addition to MaxFrameBytes.
 const (
-	maxTags = 64 // Per tagged field section.
+	maxTags = 64 // maxTags limits the number of tags in one tagged field section.
 
 	// Decoding with kmsg may allocate a fixed base plus a multiple of the body size. Legitimate
 	// requests need at most 4.5 times their size (Fetch v4, 16 bytes per partition); malicious
@@ -39,13 +39,15 @@ const (
 type layout struct {
 	fields   []layoutField
 	tags     []layoutField // Tagged fields of all versions, in ascending order.
-	flexible bool          // A tagged field section follows the fields.
+	flexible bool          // flexible is set if a tagged field section follows the fields.
 	size     int           // Encoded size in bytes if constant, otherwise 0.
 	minSize  int           // Minimum encoded size in bytes.
 }
 
 type layoutField struct {
-	name     string // Kafka's field name; the first name for merged fixed-size fields.
+	// name is Kafka's field name. Consecutive fixed-size fields are merged and use the first
+	// field's name.
+	name     string
 	kind     fieldKind
 	compact  bool
 	nullable bool
@@ -59,10 +61,11 @@ type layoutField struct {
 // keys.
 type requestLayouts struct {
 	name     string
-	min, max int16     // Supported version range.
-	flexible int16     // First version with tagged fields and request header v2.
-	large    bool      // The request has an array or bytes field.
-	layouts  []*layout // Indexed by version minus min.
+	min, max int16 // Supported version range.
+	flexible int16 // First version with tagged fields and request header v2.
+	// large is set if the request has an array or bytes field, which raises its frame size limit.
+	large   bool
+	layouts []*layout // layouts[v-min] is the request layout of version v.
 }
 
 // APIName returns Apache Kafka's name for an API key, or the key in decimal if it is unknown.

@@ -9,21 +9,26 @@ import (
 
 // ValidateOptions holds the topic configs and request context for validating a produced batch.
 type ValidateOptions struct {
-	Topic                   string
-	Partition               int32 // Used only in error messages.
-	ProduceVersion          int16
-	MaxMessageBytes         int32
-	Compacted               bool // Records must have a key.
-	LogAppendTime           bool // message.timestamp.type is LogAppendTime.
+	Topic           string
+	Partition       int32 // Topic and Partition are used only in error messages.
+	ProduceVersion  int16
+	MaxMessageBytes int32
+	// Compacted is set for a compacted topic, whose records must have a key.
+	Compacted               bool
+	LogAppendTime           bool // LogAppendTime is set if message.timestamp.type is LogAppendTime.
 	BeforeMaxMs, AfterMaxMs int64
-	CompressionType         string // "producer" retains the batch's codec.
-	CompressionLevel        int32  // Level for CompressionType; 0 means the default.
-	// Per-record limit (max.decompressed.message.bytes); 0 means unlimited.
+	// CompressionType is the topic's compression.type. "producer" retains the batch's codec.
+	CompressionType  string
+	CompressionLevel int32 // Level for CompressionType; 0 means the default.
+	// MaxDecompressedBytes limits the decompressed size of one record
+	// (max.decompressed.message.bytes). Zero means unlimited.
 	MaxDecompressedBytes int32
-	// Budget shared by the request's batches; nil means no shared limit.
+	// Decompression limits the total decompressed size of the request's batches. Nil means no
+	// shared limit.
 	Decompression *DecompressionBudget
 	NowMs         int64
-	// The broker built the batches, so control record and sequence checks are skipped.
+	// Internal is set if the broker built the batches. Only their framing, size and checksum are
+	// then checked.
 	Internal bool
 }
 
@@ -184,8 +189,9 @@ func checkHeader(b Batch, o ValidateOptions) error {
 
 // recordsSummary holds the batch properties computed from its records.
 type recordsSummary struct {
-	maxTimestamp int64 // NoTimestamp if no record has a timestamp.
-	sequential   bool  // The offset deltas are 0, 1, 2, ...
+	// maxTimestamp is the largest record timestamp, or NoTimestamp if no record has one.
+	maxTimestamp int64
+	sequential   bool // sequential is set if the records' offset deltas are 0, 1, 2, ...
 }
 
 // validateRecords checks every record, like Kafka's LogValidator.validateRecord. Valid records
@@ -296,7 +302,7 @@ func validateInternal(records []byte, o ValidateOptions) ([]byte, error) {
 			return nil, fmt.Errorf("%w: %d bytes in append to %s exceed the limit of %d", ErrTooLarge, len(b), o.topicPartition(), o.MaxMessageBytes)
 		}
 		if !b.CheckCRC() {
-			return nil, fmt.Errorf("%w: stored crc = %d in topic partition %s", ErrCorrupt, b.CRC(), o.topicPartition())
+			return nil, fmt.Errorf("%w: checksum mismatch (stored crc = %d) in topic partition %s", ErrCorrupt, b.CRC(), o.topicPartition())
 		}
 		if o.LogAppendTime {
 			b.SetMaxTimestamp(true, o.NowMs)
