@@ -23,12 +23,14 @@ const (
 
 // AppendInfo describes the result of an append.
 type AppendInfo struct {
-	FirstOffset, LastOffset int64 // Both offsets are inclusive.
-	// Unix ms, or -1 for CreateTime topics. For a duplicate, the timestamp of the original batch,
-	// as in Kafka.
+	// FirstOffset and LastOffset are the inclusive offset range of the appended records.
+	FirstOffset, LastOffset int64
+	// LogAppendTime is the append time in Unix ms, or -1 for CreateTime topics. For a duplicate
+	// batch it is the timestamp of the original batch, as in Kafka.
 	LogAppendTime  int64
 	LogStartOffset int64
-	// If set, nothing was written and the offsets are those of the original batch.
+	// Duplicate is set if the batch is a producer's retry. Nothing was written, and the offsets are
+	// those of the original batch.
 	Duplicate bool
 }
 
@@ -84,7 +86,7 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	p := &l.prepared
 	config := l.config.Load()
 	if opts.Origin <= OriginCoordinator && len(batches) > int(config.SegmentBytes) {
-		return info, false, fmt.Errorf("%w: %d bytes", ErrRecordListTooBig, len(batches))
+		return info, false, fmt.Errorf("%w: batch size is %d bytes", ErrRecordListTooBig, len(batches))
 	}
 	dup, duplicate, err := l.checkProducers(p.bytes, opts)
 	if err != nil {
@@ -113,7 +115,7 @@ func (l *Log) assignOffsets(batches []byte, leaderEpoch int32) error {
 	for pos := 0; pos < len(batches); {
 		h, err := parseHeader(batches[pos:], int64(pos))
 		if err != nil || h.magic != 2 || h.endPosition() > int64(len(batches)) {
-			return fmt.Errorf("%w: at byte %d of %d: %w", protocol.ErrCorrupt, pos, len(batches), frameError(err))
+			return fmt.Errorf("%w: invalid batch at byte %d of %d: %w", protocol.ErrCorrupt, pos, len(batches), errorOrPartialBatch(err))
 		}
 		b := protocol.Batch(batches[pos:])
 		b.SetBaseOffset(next)
@@ -126,7 +128,7 @@ func (l *Log) assignOffsets(batches []byte, leaderEpoch int32) error {
 	return nil
 }
 
-func frameError(err error) error {
+func errorOrPartialBatch(err error) error {
 	if err == nil {
 		return errPartialBatch
 	}
@@ -146,7 +148,7 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 			break
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w: at byte %d: %w", protocol.ErrCorrupt, pos, err)
+			return nil, fmt.Errorf("%w: invalid replicated batch at byte %d: %w", protocol.ErrCorrupt, pos, err)
 		}
 		if h.epoch > leaderEpoch {
 			break
@@ -201,7 +203,9 @@ func (l *Log) resetToBatchBase(batches []byte) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.checkOnline(); err != nil || !errors.Is(l.checkFirstReplicatedBatch(&h), errLogStartInsideBatch) {
-		return err // The retried append detects any concurrent change.
+		// If the log changed concurrently, skip the reset: the caller's retry validates the batch
+		// again.
+		return err
 	}
 	defer l.beginTruncation()()
 	return l.resetTo(h.baseOffset, l.leo.Load())
@@ -214,7 +218,7 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 		return err
 	}
 	s := l.segments().active()
-	// Checked here to avoid allocating the arguments on every append.
+	// Test the condition outside invariant.Check to avoid allocating its arguments on every append.
 	if end := l.leo.Load(); p.firstOffset < end {
 		invariant.Check(false, "append at %d below the log end %d", p.firstOffset, end)
 	}

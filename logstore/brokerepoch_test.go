@@ -43,7 +43,7 @@ func TestBrokerEpochSurvivesKillButNotPowerFailure(t *testing.T) {
 }
 
 // A broker that registers while its disk is full must keep serving.
-func TestRunningMarkerWriteFailureKeepsDirOnline(t *testing.T) {
+func TestRunningMarkerFileWriteFailureKeepsLogDirOnline(t *testing.T) {
 	full := false
 	s, err := openTwoDirStore(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, path string, _ int) error {
 		if full && op == vfs.OpWrite && strings.HasSuffix(path, runningMarkerFile) {

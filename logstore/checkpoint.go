@@ -156,9 +156,9 @@ func writeAt(fsys vfs.FS, path string, data []byte, position int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// overwrite replaces a file's content without truncating it first. If the process is killed while
-// writing a grown index, the existing entries stay intact.
-func overwrite(fsys vfs.FS, path string, data []byte, sync bool) error {
+// overwriteFile replaces a file's content without truncating it first. If the process is killed
+// while writing a grown index, the existing entries stay intact.
+func overwriteFile(fsys vfs.FS, path string, data []byte, sync bool) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err

@@ -16,9 +16,10 @@ import (
 
 // CleanerConfig holds the broker's log.cleaner.* configs. They can be updated at runtime.
 type CleanerConfig struct {
-	Disabled         bool // log.cleaner.enable=false
-	Threads          int
-	DedupeBufferSize int64 // Total bytes across all cleaner threads.
+	Disabled bool // Disabled is set if log.cleaner.enable is false.
+	Threads  int
+	// DedupeBufferSize is the total size in bytes of the offset maps of all cleaner threads.
+	DedupeBufferSize int64
 	// Maximum fill ratio of the dedupe buffer (log.cleaner.io.buffer.load.factor).
 	LoadFactor        float64
 	MaxBytesPerSecond float64 // Limit on combined read and write I/O. Zero means unlimited.
@@ -54,7 +55,8 @@ type cleaner struct {
 	mu         sync.Mutex
 	running    int           // Number of running cleaner threads.
 	inProgress map[*Log]bool // Logs being compacted.
-	// Logs skipped until the next round, for example because the disk is full.
+	// aborted holds the logs whose compaction was aborted, for example by a full disk. The cleaner
+	// skips them until its next round.
 	aborted     map[*Log]bool
 	windowBytes float64 // Bytes of I/O since windowStart, for throttling.
 	windowStart time.Time

@@ -34,8 +34,9 @@ type compaction struct {
 	nowMs            int64
 	keys             *offsetMap
 	lastMappedOffset int64        // Last offset covered by the offset map.
-	checkpoint       func() error // Persists the cleaner checkpoint.
-	// Called with the bytes of I/O done. An error aborts compaction.
+	checkpoint       func() error // checkpoint persists the cleaner checkpoint file.
+	// throttle is called with the number of bytes read or written. If it returns an error,
+	// compaction is aborted.
 	throttle  func(int) error
 	buf, out  []byte
 	converted []byte // Buffer for a legacy message set converted to a v2 batch.
@@ -55,7 +56,8 @@ func (c *compaction) run() error {
 	if err := c.log.flushInactive(); err != nil {
 		return err
 	}
-	// The first version of the epoch file is written without a sync.
+	// Sync the leader epoch checkpoint explicitly, because its first version is written without a
+	// sync.
 	if err := syncFile(c.log.fs, filepath.Join(c.log.path().get(), epochsFile)); err != nil {
 		return err
 	}
@@ -128,7 +130,8 @@ func (c *compaction) buildOffsetMap() error {
 		if i+1 < len(dirty) {
 			next = dirty[i+1].base
 		}
-		// The segment may end with an offset gap.
+		// Extend the mapped range to the next segment, because this segment may end with an offset
+		// gap.
 		c.lastMappedOffset = max(c.lastMappedOffset, next-1)
 	}
 	return nil
@@ -194,9 +197,10 @@ func (c *compaction) eachBatch(s *segment, from int64, fn func(b protocol.Batch)
 		case s.size.Load() < size, c.log.truncationSeq.Load() != c.target.truncationSeq:
 			return errCompactionAborted
 		case err != nil:
-			return fmt.Errorf("%s at %d: %w", f.Name(), r.position, err)
+			return fmt.Errorf("reading batch in %s at position %d: %w", f.Name(), r.position, err)
 		case h.lastOffset < minOffset || h.lastOffset >= endOffset:
-			// The CRC does not cover offsets.
+			// Offsets need their own corruption check, because the CRC does not cover the base
+			// offset.
 			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
 			return wrapWithPosition(err, f.Name(), h.position)
 		case h.magic != 2: // Retained legacy messages are rewritten as a v2 batch.
@@ -237,7 +241,8 @@ func (c *compaction) checkOutputSize(dest *cleanedSegment, n int64) error {
 	// Free space is checked again because other logs write to the same disk.
 	err := c.log.logDir().checkCompactionSpace(n)
 	if err != nil && size > 2*dest.inputBytes {
-		// Every retry would fill the disk again and block producers of other partitions.
+		// Fail permanently, because every retry would fill the disk again and block producers of
+		// other partitions.
 		return fmt.Errorf("%w: segment of %d bytes grew to %d and filled the disk", errCompactionOverflow, dest.inputBytes, size)
 	}
 	return err
@@ -247,7 +252,7 @@ func wrapWithPosition(err error, file string, position int64) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s at %d: %w", file, position, err)
+	return fmt.Errorf("compacting batch in %s at position %d: %w", file, position, err)
 }
 
 // groupSegments groups adjacent segments that fit into one cleaned segment.

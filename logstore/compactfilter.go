@@ -96,10 +96,12 @@ func (f *compactionFilter) shouldRetainRecord(b protocol.Batch, r *protocol.Reco
 // batchRewriter applies the compaction filter to batches and reuses its buffers across calls.
 type batchRewriter struct {
 	filter         *compactionFilter
-	maxRecordBytes int32 // max.decompressed.message.bytes
+	maxRecordBytes int32 // maxRecordBytes limits the decompressed size of one record.
 	keep           []bool
 
-	skippedHorizons int // Batches left without a delete horizon to avoid inflating them.
+	// skippedHorizons counts the batches left without a delete horizon because recompression would
+	// inflate them.
+	skippedHorizons int
 }
 
 // Recompression can inflate a batch, because the producer's encoder may find matches that the

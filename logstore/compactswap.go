@@ -17,8 +17,9 @@ var segmentSuffixes = [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIn
 // cleanedSegment is the output segment of a compaction. Until it is swapped in, its files have a
 // temporary suffix and its indexes stay in memory.
 type cleanedSegment struct {
-	segment    *segment
-	inputBytes int64 // Total size of the segments that it replaces.
+	segment *segment
+	// inputBytes is the total size of the segments that the cleaned segment replaces.
+	inputBytes int64
 }
 
 // append writes and indexes batches at the end of the cleaned segment.
@@ -253,7 +254,7 @@ func (l *Log) readFileEndOffset(path string, base int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer func() { _ = f.Close() }() // The file is read-only.
+	defer func() { _ = f.Close() }() // Closing a read-only file cannot lose data.
 	size, err := f.Size()
 	if err != nil {
 		return 0, err
@@ -267,7 +268,7 @@ func (l *Log) readFileEndOffset(path string, base int64) (int64, error) {
 			return end, nil
 		}
 		if err != nil {
-			return 0, fmt.Errorf("%s at %d: %w", path, scan.position, err)
+			return 0, fmt.Errorf("reading batch header in %s at position %d: %w", path, scan.position, err)
 		}
 		end = h.lastOffset + 1
 	}

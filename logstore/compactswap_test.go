@@ -13,8 +13,8 @@ func TestCrashDuringSwapRollbackDoesNotInstallIncompleteSwap(t *testing.T) {
 	require.NoError(t, w.s.Close(1))
 	s := w.l.segments()[0]
 	cleaned, swap := s.filePath(logSuffix+cleanedSuffix), s.filePath(txnIndexSuffix+swapSuffix)
-	require.NoError(t, overwrite(w.fs, cleaned, nil, true))
-	require.NoError(t, overwrite(w.fs, swap, nil, true))
+	require.NoError(t, overwriteFile(w.fs, cleaned, nil, true))
+	require.NoError(t, overwriteFile(w.fs, swap, nil, true))
 	require.NoError(t, w.fs.SyncDir(w.l.path().get()))
 
 	// Simulate a power failure before each removal, and one after recovery.

@@ -19,7 +19,7 @@ type cleanedTxnMetadata struct {
 
 type ongoingAbortedTxn struct {
 	entry   txnIndexEntry
-	hasData bool // A data batch of the transaction was read.
+	hasData bool // hasData is set once a data batch of the transaction has been read.
 }
 
 func newCleanedTxnMetadata() *cleanedTxnMetadata {

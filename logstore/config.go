@@ -21,11 +21,12 @@ type Config struct {
 	SegmentBytes, SegmentIndexBytes, IndexIntervalBytes int32
 
 	SegmentMs, SegmentJitterMs time.Duration //nolint:staticcheck // segment.ms
-	RetentionBytes             int64         // Negative means unlimited.
-	RetentionMs                time.Duration //nolint:staticcheck // retention.ms; negative means unlimited
-	FileDeleteDelay            time.Duration
-	FlushMessages              int64
-	FlushMs                    time.Duration //nolint:staticcheck // flush.ms
+	// RetentionBytes is retention.bytes. A negative value means unlimited.
+	RetentionBytes  int64
+	RetentionMs     time.Duration //nolint:staticcheck // retention.ms; negative means unlimited
+	FileDeleteDelay time.Duration
+	FlushMessages   int64
+	FlushMs         time.Duration //nolint:staticcheck // flush.ms
 
 	CleanupDelete, CleanupCompact bool
 	Preallocate                   bool
@@ -33,8 +34,9 @@ type Config struct {
 	DeleteRetentionMs                      time.Duration //nolint:staticcheck // delete.retention.ms
 	MinCompactionLagMs, MaxCompactionLagMs time.Duration //nolint:staticcheck // {min,max}.compaction.lag.ms
 	MinCleanableDirtyRatio                 float64
-	MaxDecompressedMessageBytes            int32 // Limit per record. Zero means unlimited.
-	ProducerIDExpiration                   time.Duration
+	// MaxDecompressedMessageBytes limits the decompressed size of one record. Zero means unlimited.
+	MaxDecompressedMessageBytes int32
+	ProducerIDExpiration        time.Duration
 }
 
 // withDefaults applies Kafka's defaults to unset fields for which zero is not a valid value.
@@ -79,7 +81,8 @@ func (c *Config) maxStoredRecordBytes() int32 {
 	if c.MaxDecompressedMessageBytes <= 0 {
 		return 0
 	}
-	// Stay below UnlimitedRecordSize, which selects a lower limit for the entire batch.
+	// Stay below UnlimitedRecordSize, because with that value the record iterator limits the entire
+	// batch to the smaller protocol.MaxDecompressedBytes.
 	limit := min(int64(c.MaxDecompressedMessageBytes)+binary.MaxVarintLen64, protocol.UnlimitedRecordSize-1)
 	return max(int32(limit), c.MaxDecompressedMessageBytes)
 }

@@ -157,7 +157,7 @@ func TestCorruptSwapFileTakesOnlyItsPartitionOffline(t *testing.T) {
 	w := newDirtyLog(t, nil, "a")
 	require.NoError(t, w.s.Close(1))
 	path := w.l.segments()[0].filePath(logSuffix + swapSuffix)
-	require.NoError(t, overwrite(w.fs, path, []byte(strings.Repeat("x", 100)), true))
+	require.NoError(t, overwriteFile(w.fs, path, []byte(strings.Repeat("x", 100)), true))
 	w.openStore(w.fs)
 	require.NoError(t, w.s.dirs[0].checkOnline())
 	require.ErrorIs(t, w.l.CheckOnline(), ErrStorage)

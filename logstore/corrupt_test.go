@@ -228,7 +228,7 @@ func FuzzRecoverSegment(f *testing.F) {
 }
 
 // The test follows the repair steps in CorruptError.Remedy.
-func TestCorruptLogRemedyPreservesValidPrefix(t *testing.T) {
+func TestManualRepairOfCorruptLogPreservesValidPrefix(t *testing.T) {
 	mem, data, ends := crashWithFourBatches(t, 4)
 	data[ends[1]+70] ^= 1
 	writeTestFile(t, mem, firstSegmentPath, data)

@@ -109,7 +109,8 @@ func (s *Store) SetPreferredDir(tp TopicPartition, dir string) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
 	if len(s.preferredDirs) < maxPreferredDirs {
-		tp.Topic = strings.Clone(tp.Topic) // The name may alias a request buffer.
+		// Clone the topic name, which may alias a request buffer.
+		tp.Topic = strings.Clone(tp.Topic)
 		s.preferredDirs[tp] = s.dirByPath(dir)
 	}
 }

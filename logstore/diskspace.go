@@ -11,25 +11,27 @@ import (
 // Metadata, offset commits, transaction markers and checkpoints may use the reserve, so topics can
 // still be deleted.
 const (
-	// The reserve is diskReserveBytes, but at most 1/diskReserveDivisor of the file system.
+	// The reserved disk space is diskReserveBytes, but at most 1/diskReserveDivisor of the file
+	// system.
 	diskReserveBytes, diskReserveDivisor = 64 << 20, 16
 	// spaceCheckIntervalBytes is the number of bytes written between free space checks.
 	spaceCheckIntervalBytes = 16 << 20
-	// lowSpaceThreshold is the free space below which segments stop reserving space ahead of
-	// writes.
-	lowSpaceThreshold = 1 << 30
+	// lowDiskSpaceBytes is the free space below which segments stop preallocating disk space.
+	lowDiskSpaceBytes = 1 << 30
 )
 
 // diskSpace tracks the free space of a log directory's file system.
 type diskSpace struct {
 	untilCheck atomic.Int64 // Bytes that can be written before the next free space check.
-	low        atomic.Bool  // Free space is below lowSpaceThreshold.
-	full       atomic.Bool  // Client appends are being rejected.
-	reserve    atomic.Int64 // Size of the reserve in bytes.
+	low        atomic.Bool  // low is set while free space is below lowDiskSpaceBytes.
+	// full is set while client and replication appends are rejected for lack of disk space.
+	full atomic.Bool
+	// reserve is the number of bytes kept free for metadata and coordinator writes.
+	reserve atomic.Int64
 }
 
-// accountWrite accounts for a write of n bytes. It returns ErrDiskFull if a client write would use
-// the reserve.
+// accountWrite deducts a write of n bytes from the directory's free space. If client is set, it
+// returns ErrDiskFull for a write that would use the space reserved for metadata and coordinators.
 func (d *logDir) accountWrite(n int64, client bool) error {
 	if d.fs == nil || d.space.untilCheck.Add(-n) >= 0 {
 		return nil
@@ -70,12 +72,12 @@ func (d *logDir) availableBytes() (int64, error) {
 	}
 	d.space.reserve.Store(min(diskReserveBytes, total/diskReserveDivisor))
 	free := usable - d.space.reserve.Load()
-	d.space.low.Store(free < lowSpaceThreshold)
+	d.space.low.Store(free < lowDiskSpaceBytes)
 	return free, nil
 }
 
-// HasDiskSpace reports whether a coordinator may write, which it may until half of the reserve is
-// used.
+// HasDiskSpace reports whether a coordinator may append to the log. Coordinators may use half of
+// the reserved disk space that is unavailable to producers.
 func (l *Log) HasDiskSpace() bool {
 	if !l.logDir().space.full.Load() {
 		return true

@@ -15,7 +15,7 @@
 // newest batches. recovertail.go distinguishes a torn tail, which is truncated, from corruption,
 // which is left untouched.
 //
-// With Options.Lazy each log is loaded on first use (storelazy.go). A leader epoch is persisted
+// With Options.Lazy each log is loaded on first use (lazyload.go). A leader epoch is persisted
 // with the first flush of its records, and a clean shutdown skips unmodified logs, so idle logs
 // cost no fsync at startup or shutdown.
 //

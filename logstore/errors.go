@@ -11,13 +11,18 @@ import (
 // Errors that callers map to Kafka error codes (see handlers/errors.go).
 var (
 	ErrOffsetOutOfRange = errors.New("offset out of range")
-	ErrStorage          = errors.New("log directory is offline") // Wrapped together with its cause.
-	ErrDiskFull         = errors.New("the disk is full")         // Only the reserved space is left.
+	// ErrStorage means that a log or its directory is unavailable. It is wrapped together with its
+	// cause.
+	ErrStorage = errors.New("log directory is offline")
+	// ErrDiskFull means that only the space reserved for metadata and coordinators is left.
+	ErrDiskFull         = errors.New("the disk is full")
 	ErrRecordListTooBig = errors.New("batch is larger than segment.bytes")
 	ErrOutOfOrderSeq    = errors.New("out of order sequence number")
 	ErrProducerEpoch    = errors.New("stale producer epoch")
 	ErrTxnState         = errors.New("invalid transaction state")
-	ErrLookupLimit      = errors.New("decompression limit of the request exceeded") // Retriable.
+	// ErrLookupLimit means that a request's timestamp lookups decompressed too much data. The
+	// client can retry.
+	ErrLookupLimit      = errors.New("decompression limit of the request exceeded")
 	ErrCoordinatorEpoch = errors.New("stale transaction coordinator epoch")
 )
 

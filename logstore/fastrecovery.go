@@ -15,7 +15,8 @@ import (
 //
 // Any inconsistency falls back to full recovery of the segment.
 
-// tryFastRecovery opens segment i. opened is false if the segment needs full recovery.
+// tryFastRecovery opens segment i after a process kill, verifying only its newest batches. opened
+// is false if the segment needs full recovery.
 func (l *logLoader) tryFastRecovery(i int) (end int64, truncated, opened bool, err error) {
 	s := l.loaded[i]
 	f, err := s.log.acquire(false)

@@ -54,8 +54,9 @@ type cachedFile struct {
 	dir   *dirPath
 	base  int64
 
-	openMu sync.Mutex // Held while opening the file. Acquire before cache.mu.
-	suffix string     // guarded by openMu
+	// openMu is held while opening or renaming the file. Acquire it before cache.mu.
+	openMu sync.Mutex
+	suffix string // guarded by openMu
 
 	// The following fields are guarded by cache.mu.
 	f          vfs.File
@@ -98,7 +99,8 @@ func (c *cachedFile) acquire(create bool) (vfs.File, error) {
 		return nil, err
 	}
 	for _, old := range c.cache.add(c, f) {
-		_ = old.Close() // Writers that need durability sync explicitly.
+		// A close error can be ignored, because writers that need durability sync explicitly.
+		_ = old.Close()
 	}
 	return f, nil
 }

@@ -17,7 +17,8 @@ type futureLog struct {
 	logDir *logDir
 	path   string
 	checkpointState
-	load sync.Once // Also consumed to prevent a later load.
+	// load loads the log at most once. Running it with an empty function prevents a later load.
+	load sync.Once
 	log  *Log
 }
 
@@ -48,7 +49,7 @@ func (s *Store) recoverInterruptedMove(tp TopicPartition, logs ...*unloadedLog) 
 	if future != nil {
 		path := filepath.Join(future.logDir.path, tp.suffixedDirName(futureDirSuffix))
 		err := s.opts.FS.Rename(filepath.Join(future.logDir.path, tp.dirName()), path)
-		// Otherwise a power failure could undo the rename after the marker is removed.
+		// Sync the rename, or a power failure could undo it after the marker file is removed.
 		if err == nil {
 			err = s.opts.FS.SyncDir(future.logDir.path)
 		}
@@ -208,7 +209,7 @@ func (s *Store) renameFuture(f *futureLog, name string) error {
 	} else if err := f.log.closeAndRename(path); err != nil {
 		return err
 	}
-	if err == nil { // Otherwise a power failure could restore the future log.
+	if err == nil { // Sync the rename, or a power failure could restore the future log.
 		err = s.opts.FS.SyncDir(f.logDir.path)
 	}
 	if err != nil {
@@ -231,7 +232,7 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 	next := f.log
 	next.cleanedTo.Store(max(l.cleanedTo.Load(), next.cleanedTo.Load()))
 	next.SetHighWatermark(l.HighWatermark())
-	// The log start offset may have advanced since the last copy.
+	// The log start offset may have advanced since records were last copied to the future log.
 	if err := next.advanceLogStart(min(l.LogStartOffset(), next.HighWatermark())); err != nil {
 		return err
 	}
@@ -289,7 +290,7 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 		return err
 	}
 	if l.leo.Load() != next.leo.Load() {
-		return fmt.Errorf("moving %s: %w: %d and %d", tp, errFutureNotCaughtUp, next.leo.Load(), l.leo.Load())
+		return fmt.Errorf("moving %s: %w: future log ends at %d, current log at %d", tp, errFutureNotCaughtUp, next.leo.Load(), l.leo.Load())
 	}
 	if err := next.rename(tp.dirName()); err != nil {
 		return next.handleIOError("moving", err)
@@ -344,7 +345,7 @@ func (l *Log) adoptFutureLog(next *Log) {
 	old, segments := l.segments(), next.segments()
 	for _, s := range segments {
 		s.indexMu.Lock()
-		s.txnIndex = nil // The cached index refers to the old path.
+		s.txnIndex = nil // Drop the cached transaction index, which refers to the old path.
 		s.indexMu.Unlock()
 	}
 	l.location.Store(next.location.Load())

@@ -11,11 +11,12 @@ import (
 type groupCommitter struct {
 	mu      sync.Mutex
 	running bool
-	next    *flushRound // Next sync round, or nil if there are no waiters.
+	// next is the sync that waiting callers will share, or nil if no caller waits.
+	next *flushRound
 }
 
 type flushRound struct {
-	done chan struct{} // Closed after err is set.
+	done chan struct{} // done is closed when the sync has finished and err is set.
 	err  error
 }
 

@@ -54,7 +54,7 @@ func newOffsetIndex(base int64, maxBytes int32) *offsetIndex {
 func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, error) {
 	x := newOffsetIndex(base, maxBytes)
 	if len(data)%offsetEntrySize != 0 {
-		return nil, fmt.Errorf("%w: invalid size %d", errCorruptIndex, len(data))
+		return nil, fmt.Errorf("%w: size %d is not a multiple of the offset index entry size", errCorruptIndex, len(data))
 	}
 	last := offsetEntry{-1, -1}
 	for ; len(data) > 0; data = data[offsetEntrySize:] {
@@ -103,9 +103,9 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 	case x.isFull():
 		return fmt.Errorf("%w: offset index of segment %d is full (%d entries)", errInvalidIndexEntry, x.base, len(x.entries))
 	case relative < 0 || relative > math.MaxInt32 || position < 0 || position > math.MaxInt32:
-		return fmt.Errorf("%w: offset index of segment %d: entry (%d, %d) does not fit", errInvalidIndexEntry, x.base, lastOffset, position)
+		return fmt.Errorf("%w: offset index of segment %d: offset %d or position %d is outside the index's 32-bit range", errInvalidIndexEntry, x.base, lastOffset, position)
 	case len(x.entries) > 0 && int32(relative) <= x.entries[len(x.entries)-1].relativeOffset:
-		return fmt.Errorf("%w: offset index of segment %d: offset %d is not after the last one, %d", errInvalidIndexEntry, x.base, lastOffset, x.lastOffset())
+		return fmt.Errorf("%w: offset index of segment %d: offset %d is not after the last indexed offset %d", errInvalidIndexEntry, x.base, lastOffset, x.lastOffset())
 	}
 	x.entries = append(x.entries, offsetEntry{int32(relative), int32(position)})
 	return nil
@@ -156,7 +156,7 @@ func (x *offsetIndex) truncateTo(offset int64) {
 // index is rebuilt from the log.
 func (x *offsetIndex) write(fsys vfs.FS, path string, sync bool) error {
 	x.written = len(x.entries)
-	return overwrite(fsys, path, encodeOffsetEntries(x.entries), sync)
+	return overwriteFile(fsys, path, encodeOffsetEntries(x.entries), sync)
 }
 
 // takeUnwritten returns the encoded entries that are not in the file yet and their file position.
@@ -198,7 +198,7 @@ func newTimeIndex(base int64, maxBytes int32) *timeIndex {
 func parseTimeIndex(base int64, maxBytes int32, data []byte) (*timeIndex, error) {
 	x := newTimeIndex(base, maxBytes)
 	if len(data)%timeEntrySize != 0 {
-		return nil, fmt.Errorf("%w: invalid size %d", errCorruptIndex, len(data))
+		return nil, fmt.Errorf("%w: size %d is not a multiple of the time index entry size", errCorruptIndex, len(data))
 	}
 	last := timeEntry{math.MinInt64, -1}
 	for ; len(data) > 0; data = data[timeEntrySize:] {
@@ -243,16 +243,16 @@ func (x *timeIndex) maybeAppend(timestamp, offset int64, closing bool) error {
 	case !closing && x.isFull():
 		return fmt.Errorf("%w: time index of segment %d is full (%d entries)", errInvalidIndexEntry, x.base, len(x.entries))
 	case relative < 0 || relative > math.MaxInt32:
-		return fmt.Errorf("%w: time index of segment %d: offset %d does not fit", errInvalidIndexEntry, x.base, offset)
+		return fmt.Errorf("%w: time index of segment %d: offset %d is outside the index's 32-bit range", errInvalidIndexEntry, x.base, offset)
 	case offset < lastOffset:
-		return fmt.Errorf("%w: time index of segment %d: offset %d is before the last one, %d", errInvalidIndexEntry, x.base, offset, lastOffset)
+		return fmt.Errorf("%w: time index of segment %d: offset %d is before the last indexed offset %d", errInvalidIndexEntry, x.base, offset, lastOffset)
 	}
 	x.entries = append(x.entries, timeEntry{timestamp, int32(relative)})
 	return nil
 }
 
-// isFull reports whether only the slot for the closing entry remains, which triggers a segment
-// roll.
+// isFull reports whether only one slot remains, which triggers a segment roll. That slot is
+// reserved for the segment's final max timestamp.
 func (x *timeIndex) isFull() bool { return len(x.entries) >= x.maxEntries-1 }
 
 // lastEntry returns the last entry, or (-1, base) if the index is empty.
@@ -282,7 +282,7 @@ func (x *timeIndex) truncateTo(offset int64) {
 // write writes the index file and optionally syncs it.
 func (x *timeIndex) write(fsys vfs.FS, path string, sync bool) error {
 	x.written = len(x.entries)
-	return overwrite(fsys, path, encodeTimeEntries(x.entries), sync)
+	return overwriteFile(fsys, path, encodeTimeEntries(x.entries), sync)
 }
 
 // takeUnwritten returns the encoded entries that are not in the file yet and their file position.
@@ -329,12 +329,12 @@ func searchIndexFile(fsys vfs.FS, path string, entrySize int64, above func(entry
 	if err != nil {
 		return nil, nil, err
 	}
-	defer func() { _ = f.Close() }() // The file is read-only.
+	defer func() { _ = f.Close() }() // Closing a read-only file cannot lose data.
 	size, err := f.Size()
 	if err != nil {
 		return nil, nil, err
 	}
-	const block = 512 // Entries in the final read (4 or 6 KiB).
+	const block = 512 // The search ends with one read of at most this many entries (4 or 6 KiB).
 	buf := make([]byte, (block+1)*entrySize)
 	low, high := int64(0), size/entrySize // The last matching entry, if any, is in [low, high).
 	for high-low > block {

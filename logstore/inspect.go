@@ -157,9 +157,10 @@ type InspectedBatch struct {
 	Position, Size         int64
 	BaseOffset, LastOffset int64
 	Magic                  int8
-	Valid                  bool // The checksum matches.
+	Valid                  bool // Valid is set if the batch's checksum matches its content.
 	Batch                  protocol.Batch
-	Bytes                  []byte // The raw batch. Valid only during the callback.
+	// Bytes is the raw batch. It is valid only during the InspectBatches callback.
+	Bytes []byte
 }
 
 // InspectBatches calls fn for each complete batch between positions from and maxBytes, including

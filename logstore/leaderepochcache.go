@@ -131,9 +131,9 @@ func parseEpochs(data []byte) (epochEntries, error) {
 type epochCache struct {
 	fs     vfs.FS
 	path   string
-	mu     sync.Mutex   // Serializes updates.
+	mu     sync.Mutex   // mu serializes updates of the cache and its file.
 	saved  epochEntries // Entries in the checkpoint file. Guarded by mu.
-	exists bool         // The checkpoint file exists. Guarded by mu.
+	exists bool         // exists is set if the checkpoint file exists. Guarded by mu.
 	value  atomic.Pointer[epochEntries]
 }
 

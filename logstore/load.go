@@ -13,11 +13,13 @@ import (
 // checkpoint entry are zero.
 type checkpointState struct {
 	recoveryPoint, logStart, highWatermark int64
-	cleanShutdown                          bool // The last shutdown was clean.
-	// All writes of the previous process survived (see runningMarkerFile).
+	// cleanShutdown is set if the last shutdown was clean.
+	cleanShutdown bool
+	// writesIntact is set if even the unsynced writes of the previous process survived (see
+	// runningMarkerFile).
 	writesIntact bool
-	compacted    bool // The log may contain offset gaps.
-	// First dirty offset, or -1 if the log was never compacted.
+	compacted    bool // compacted is set if compaction may have left offset gaps in the log.
+	// cleanedTo is the first uncompacted offset, or -1 if the log was never compacted.
 	cleanedTo int64
 }
 
@@ -163,7 +165,8 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 			_, err := loadTxnIndex(l.fs, filepath.Join(dir, e.Name()), base)
 			if errors.Is(err, errCorruptIndex) {
 				l.logger.Warn("rebuilding corrupt transaction index", "error", err)
-				// Overrides the entry of the .index file, which sorts earlier.
+				// Force an index rebuild. The .index file sorts earlier, so it cannot set the flag
+				// again.
 				files.indexed[base] = false
 			} else if err != nil {
 				return files, err
@@ -250,7 +253,8 @@ func (l *Log) trimEpochs() error {
 		return err
 	}
 	l.epochs.truncateFromStart(l.logStart.Load())
-	// The log is empty, and the file may lack the epochs of the last deleted records.
+	// Clear the epoch cache of an empty log, because the checkpoint file may lack the epochs of the
+	// last deleted records.
 	if l.logStart.Load() >= l.leo.Load() {
 		l.epochs.value.Store(&epochEntries{})
 	}

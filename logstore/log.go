@@ -18,14 +18,15 @@ import (
 type Log struct {
 	tp             TopicPartition
 	topicID        UUID
-	topicIDMissing bool // partition.metadata was missing or torn
+	topicIDMissing bool // topicIDMissing is set if partition.metadata was missing or torn.
 	location       atomic.Pointer[logLocation]
 	fs             vfs.FS
 	files          *fileCache
 	clock          clock.Clock
 	logger         *slog.Logger
 	config         atomic.Pointer[Config]
-	scheduler      *scheduler // Nil for a standalone log.
+	// scheduler runs background tasks. It is nil for a log opened with OpenLog.
+	scheduler *scheduler
 
 	// State that readers load without locking. leo is the log end offset (exclusive). The segment
 	// list and offset range change only under appendMu.
@@ -34,10 +35,12 @@ type Log struct {
 	highWatermark atomic.Int64
 	unstable      atomic.Pointer[unstableTxns]
 	offline       atomic.Pointer[offlineError]
-	recoveryPoint atomic.Int64 // All lower offsets are flushed.
-	cleanedTo     atomic.Int64 // First dirty offset, or -1 if the log was never compacted.
-	lastFlush     atomic.Int64 // Time of the last flush in Unix ms.
-	uncleanable   atomic.Bool  // Compaction failed and is not retried until restart.
+	recoveryPoint atomic.Int64 // recoveryPoint is the offset below which all records are flushed.
+	// cleanedTo is the first uncompacted offset, or -1 if the log was never compacted.
+	cleanedTo atomic.Int64
+	lastFlush atomic.Int64 // Time of the last flush in Unix ms.
+	// uncleanable is set after a failed compaction, which is not retried until restart.
+	uncleanable atomic.Bool
 
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and
@@ -46,7 +49,7 @@ type Log struct {
 
 	lastLookup atomic.Pointer[cachedLookup] // Result of the last timestamp lookup.
 
-	dirDirty atomic.Bool // The partition directory has unsynced entries.
+	dirDirty atomic.Bool // dirDirty is set while the partition directory has unsynced entries.
 
 	epochs *epochCache
 
@@ -57,10 +60,12 @@ type Log struct {
 	lastSnapshot int64
 
 	committer groupCommitter
-	flushMu   sync.Mutex // Held across fdatasync. Acquire before appendMu.
-	// Offset of the last snapshot written by saveRecoveryState. Guarded by flushMu.
+	flushMu   sync.Mutex // flushMu is held across fdatasync. Acquire it before appendMu.
+	// recoverySnapshot is the offset of the last producer snapshot written for fast recovery.
+	// Guarded by flushMu.
 	recoverySnapshot int64
-	// partition.metadata and the partition's directory entry are synced. Guarded by flushMu.
+	// dirDurable is set once partition.metadata and the partition's directory entry are synced.
+	// Guarded by flushMu.
 	dirDurable bool
 }
 
@@ -103,8 +108,9 @@ func (l *Log) checkOnline() error {
 // CheckOnline returns an ErrStorage if the log is closed or corrupt or its directory is offline.
 func (l *Log) CheckOnline() error { return l.checkOnline() }
 
-// handleIOError takes the log directory offline, or only this log for a content error, and returns
-// an ErrStorage. A missing file in a concurrently deleted log does not count as a failure.
+// handleIOError takes the log directory offline, or only this log if its own data caused the error,
+// and returns an ErrStorage. A missing file in a concurrently deleted log does not count as a
+// failure.
 func (l *Log) handleIOError(op string, cause error) error {
 	err := fmt.Errorf("%s %s: %w", op, l.tp, cause)
 	if o := l.offline.Load(); o != nil && errors.Is(o.cause, errClosed) && errors.Is(cause, fs.ErrNotExist) {

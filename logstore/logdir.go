@@ -12,7 +12,7 @@ import (
 // logDir is one directory in log.dirs. The first I/O error takes it and all its logs offline until
 // restart.
 type logDir struct {
-	fs        vfs.FS // Nil for a standalone log, which skips disk space checks.
+	fs        vfs.FS // fs is nil for a log opened with OpenLog, which skips disk space checks.
 	path      string
 	id        UUID
 	lock      vfs.Lock
@@ -20,16 +20,20 @@ type logDir struct {
 	onFailure func(dir string, cause error)
 	failed    atomic.Pointer[offlineError]
 
-	space            diskSpace
-	scan             dirScan // Directory contents at startup.
-	hadCleanShutdown bool    // The clean shutdown marker was present at startup.
+	space diskSpace
+	scan  dirScan // Directory contents at startup.
+	// hadCleanShutdown is set if the clean shutdown marker was present at startup.
+	hadCleanShutdown bool
 	// Broker epoch of the previous run, or -1 if records may have been lost.
 	prevBrokerEpoch int64
-	writesIntact    bool // The running marker was valid at startup, so no writes were lost.
-	hasMarker       atomic.Bool
-	markerMu        sync.Mutex  // Serializes writes of the running marker.
-	markerDisabled  bool        // The running marker must not be written again until restart.
-	cordoned        atomic.Bool // New logs are placed in other directories.
+	// writesIntact is set if the .running file showed at startup that no writes were lost.
+	writesIntact bool
+	hasMarker    atomic.Bool
+	markerMu     sync.Mutex // markerMu serializes writes of the .running file.
+	// markerDisabled is set if the .running file must not be written again until restart.
+	markerDisabled bool
+	// cordoned is set if new logs should be placed in other directories.
+	cordoned atomic.Bool
 
 	renamed unsyncedRenames
 

@@ -10,15 +10,18 @@ import (
 // logToClean describes the range of a log that is eligible for compaction (Kafka's LogToClean).
 // Compaction always processes entire segments.
 type logToClean struct {
-	log               *Log
-	truncationSeq     int64 // Log.truncationSeq before the range was computed.
-	firstDirty        int64 // Lower offsets are already compacted.
-	firstUncleanable  int64 // Base offset of the first segment that must not be compacted.
-	cleanBytes        int64
-	cleanableBytes    int64
-	overdue           bool // A dirty segment is older than max.compaction.lag.ms.
-	minDirtyRatio     float64
-	checkpointInvalid bool // The cleaner checkpoint was beyond the log end offset.
+	log *Log
+	// truncationSeq is the value of Log.truncationSeq before the range was computed. It detects a
+	// later truncation.
+	truncationSeq    int64
+	firstDirty       int64 // firstDirty is the offset below which the log is already compacted.
+	firstUncleanable int64 // Base offset of the first segment that must not be compacted.
+	cleanBytes       int64
+	cleanableBytes   int64
+	overdue          bool // overdue is set if a dirty segment is older than max.compaction.lag.ms.
+	minDirtyRatio    float64
+	// checkpointInvalid is set if the cleaner checkpoint was beyond the log end offset.
+	checkpointInvalid bool
 }
 
 func (c *logToClean) dirtyRatio() float64 {

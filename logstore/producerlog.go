@@ -22,7 +22,8 @@ func (l *Log) CheckProducers(opts AppendOptions, batches []byte) error {
 	return err
 }
 
-// VerificationPoint returns the Since value for a transaction Verification. ongoing reports that
+// VerificationPoint returns the number of transaction markers applied so far, which the caller
+// records before it asks the coordinator to verify a transaction (KIP-890). ongoing reports that
 // the producer already has an open transaction with this epoch, so no verification is needed. It
 // returns ErrProducerEpoch for a stale epoch.
 func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ongoing bool, err error) {
@@ -103,7 +104,7 @@ func (l *Log) applyBatch(s *segment, b protocol.Batch) error {
 			l.dirDirty.Store(true)
 		}
 	}
-	if b.IsTransactional() { // This includes transaction markers.
+	if b.IsTransactional() { // Transaction markers are also transactional batches.
 		l.publishUnstableTxns()
 	}
 	return nil
@@ -188,7 +189,8 @@ func (l *Log) listSnapshots() ([]int64, error) {
 			offsets = append(offsets, offset)
 		}
 	}
-	return offsets, nil // ReadDir sorts by name, and names are zero-padded.
+	// The offsets are sorted, because ReadDir sorts by name and names are zero-padded.
+	return offsets, nil
 }
 
 // deleteSnapshots deletes the producer snapshots for which keep returns false.

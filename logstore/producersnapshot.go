@@ -86,17 +86,17 @@ func (p *producerEntry) appendOlderBatches(b []byte) []byte {
 // length or checksum, or a duplicate producer ID.
 func parseSnapshot(data []byte) ([]producerEntry, error) {
 	if len(data) < snapshotHeaderSize {
-		return nil, fmt.Errorf("%w: invalid size %d", errCorruptSnapshot, len(data))
+		return nil, fmt.Errorf("%w: file of %d bytes is shorter than the header", errCorruptSnapshot, len(data))
 	}
 	if v := binary.BigEndian.Uint16(data); v != snapshotVersion {
 		return nil, fmt.Errorf("%w: unknown file version %d", errCorruptSnapshot, v)
 	}
 	if stored, computed := binary.BigEndian.Uint32(data[2:]), crc32.Checksum(data[6:], castagnoli); stored != computed {
-		return nil, fmt.Errorf("%w: stored crc %d, computed %d", errCorruptSnapshot, stored, computed)
+		return nil, fmt.Errorf("%w: checksum mismatch: stored crc %d, computed %d", errCorruptSnapshot, stored, computed)
 	}
 	count, rest := int64(int32(binary.BigEndian.Uint32(data[6:]))), data[snapshotHeaderSize:]
 	if count < 0 || count*snapshotEntrySize > int64(len(rest)) {
-		return nil, fmt.Errorf("%w: %d entries in %d bytes", errCorruptSnapshot, count, len(rest))
+		return nil, fmt.Errorf("%w: entry count %d is invalid for the %d remaining bytes", errCorruptSnapshot, count, len(rest))
 	}
 	entries, older := make([]producerEntry, 0, count), rest[count*snapshotEntrySize:]
 	for rest = rest[:count*snapshotEntrySize]; len(rest) > 0; rest = rest[snapshotEntrySize:] {

@@ -42,14 +42,17 @@ type producerEntry struct {
 	ProducerID       int64
 	Epoch            int16 // Producer epoch, or -1 if unknown.
 	CoordinatorEpoch int32 // Coordinator epoch of the last marker, or -1.
-	LastTimestamp    int64 // Unix milliseconds.
-	TxnFirstOffset   int64 // First offset of the open transaction, or -1.
-	// Value of producerState.markerCount at this producer's last marker, or -1 if it has had none
-	// since the state was restored.
+	// LastTimestamp is the timestamp of the producer's last batch or marker, in Unix ms.
+	LastTimestamp  int64
+	TxnFirstOffset int64 // First offset of the open transaction, or -1.
+	// lastMarkerSeq is the value of producerState.markerCount at this producer's last transaction
+	// marker, or -1 if it has had no marker since the state was restored.
 	lastMarkerSeq int64
 
 	batches [maxRetainedBatches]batchMetadata
-	count   int // Number of valid entries in batches, oldest first. All belong to Epoch.
+	// count is the number of valid entries in batches. They are ordered oldest first and belong to
+	// the current producer epoch.
+	count int
 }
 
 func (p *producerEntry) lastBatch() batchMetadata {
@@ -86,7 +89,7 @@ type txnMetadata struct {
 //
 // Invariant: open has one element per producer with TxnFirstOffset >= 0, sorted by FirstOffset.
 type producerState struct {
-	expiration time.Duration // producer.id.expiration.ms
+	expiration time.Duration // expiration is producer.id.expiration.ms.
 	// toClockTime converts a record timestamp to the log's clock. Nil means no conversion.
 	toClockTime func(ms int64) int64
 	byID        map[int64]*producerEntry
@@ -112,11 +115,12 @@ type AppendOptions struct {
 	// MarkerVersion is the transaction version of a marker (WriteTxnMarkers v2): from 2 on, the
 	// marker's epoch must be larger than the data's.
 	MarkerVersion int8
-	// Verification is the transaction coordinator's verification of transactional records.
+	// Verification records the coordinator's confirmation that the partition is part of the
+	// producer's transaction.
 	Verification Verification
 }
 
-// Verification records that the transaction coordinator confirmed the partition as part of the
+// TxnVerification records that the transaction coordinator confirmed the partition as part of the
 // producer's transaction. Since is the Log.VerificationPoint taken before contacting the
 // coordinator. A later marker ends that transaction, and appending after it would create a hanging
 // transaction. The zero value disables the check.
@@ -157,7 +161,7 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 		currentEpoch = p.Epoch
 	}
 	if b.ProducerEpoch() < currentEpoch {
-		return epochError(b, currentEpoch)
+		return staleProducerEpochError(b, currentEpoch)
 	}
 	if r.Origin == OriginClient {
 		if err := checkSequence(b, p, r); err != nil {
@@ -168,14 +172,14 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 		return fmt.Errorf("%w: expected transactional write from producer %d at offset %d", ErrTxnState, b.ProducerID(), b.BaseOffset())
 	}
 	if b.IsTransactional() {
-		return checkVerified(b, p, r.Verification)
+		return checkTxnVerified(b, p, r.Verification)
 	}
 	return nil
 }
 
-// checkVerified requires transactional records to belong to an open transaction of the same epoch
-// or to a verified transaction that has not ended.
-func checkVerified(b protocol.Batch, p *producerEntry, v Verification) error {
+// checkTxnVerified requires transactional records to belong to an open transaction of the same
+// epoch or to a verified transaction that has not ended.
+func checkTxnVerified(b protocol.Batch, p *producerEntry, v Verification) error {
 	switch {
 	case !v.Needed || p == nil || p.lastMarkerSeq < v.Since:
 		return nil
@@ -185,7 +189,7 @@ func checkVerified(b protocol.Batch, p *producerEntry, v Verification) error {
 	return fmt.Errorf("%w: the transaction of producer %d has ended after it was verified", ErrTxnState, b.ProducerID())
 }
 
-func epochError(b protocol.Batch, currentEpoch int16) error {
+func staleProducerEpochError(b protocol.Batch, currentEpoch int16) error {
 	return fmt.Errorf("%w: epoch of producer %d at offset %d is %d, which is smaller than the last seen epoch %d",
 		ErrProducerEpoch, b.ProducerID(), b.BaseOffset(), b.ProducerEpoch(), currentEpoch)
 }
@@ -219,10 +223,11 @@ func (s *producerState) checkMarker(b protocol.Batch, p *producerEntry, r Append
 		return err
 	}
 	epoch := b.ProducerEpoch()
-	// The marker is a retry, or the producer epoch is exhausted.
+	// A marker may reuse the current producer epoch if it is a retry or the epoch cannot be bumped
+	// further.
 	retry := p.TxnFirstOffset < 0 || epoch == math.MaxInt16
 	if epoch < p.Epoch {
-		return epochError(b, p.Epoch)
+		return staleProducerEpochError(b, p.Epoch)
 	}
 	if r.MarkerVersion >= 2 && epoch == p.Epoch && !retry {
 		return fmt.Errorf("%w: the marker of producer %d at offset %d has epoch %d, which is not larger than its transaction's",
@@ -287,7 +292,8 @@ func (s *producerState) applyMarker(b protocol.Batch) *txnMetadata {
 	if p.TxnFirstOffset >= 0 {
 		completed = &txnMetadata{p.ProducerID, p.TxnFirstOffset, b.BaseOffset(), !m.Commit}
 		s.unreplicated = append(s.unreplicated, completedTxn{completed.MarkerOffset, s.open[0].FirstOffset})
-		// Shift the shorter side. Transactions usually complete in start order.
+		// Remove the transaction from s.open by shifting the shorter side of the slice.
+		// Transactions usually complete in start order.
 		if i := s.searchOpenTxn(p.TxnFirstOffset); i < len(s.open)/2 {
 			copy(s.open[1:], s.open[:i])
 			s.open = s.open[1:]
@@ -337,7 +343,8 @@ func searchMarker(ended []completedTxn, offset int64) int {
 type unstableTxns struct {
 	// First offset of the earliest open transaction, or noUnstableOffset.
 	firstOpenOffset int64
-	// May include transactions that are now below the high watermark.
+	// unreplicated lists completed transactions whose marker was not below the high watermark when
+	// the view was created.
 	unreplicated []completedTxn
 }
 

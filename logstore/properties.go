@@ -53,11 +53,11 @@ func readMetaProperties(fsys vfs.FS, dir string) (metaProperties, error) {
 func parseMetaProperties(text string) (metaProperties, error) {
 	p := parseProperties(text)
 	if p["version"] != "1" {
-		return metaProperties{}, fmt.Errorf("%w: version %q, want 1", errMalformedFile, p["version"])
+		return metaProperties{}, fmt.Errorf("%w: unsupported version %q, want 1", errMalformedFile, p["version"])
 	}
 	node, err := strconv.ParseInt(p["node.id"], 10, 32)
 	if err != nil || node < 0 || p["cluster.id"] == "" {
-		return metaProperties{}, fmt.Errorf("%w: cluster.id %q, node.id %q", errMalformedFile, p["cluster.id"], p["node.id"])
+		return metaProperties{}, fmt.Errorf("%w: missing or invalid cluster.id (%q) or node.id (%q)", errMalformedFile, p["cluster.id"], p["node.id"])
 	}
 	m := metaProperties{ClusterID: p["cluster.id"], NodeID: int32(node)}
 	if id := p["directory.id"]; id != "" {
@@ -197,7 +197,7 @@ func parsePartitionMetadata(text string) (UUID, error) {
 	version := metadataSeparator.Split(lines[0], -1)
 	topic := metadataSeparator.Split(lines[1], -1)
 	if len(version) != 2 || version[0] != "version" || len(topic) != 2 || topic[0] != "topic_id" {
-		return UUID{}, fmt.Errorf("%w: %q", errMalformedFile, text)
+		return UUID{}, fmt.Errorf("%w: expected a version line and a topic_id line, found %q", errMalformedFile, text)
 	}
 	if v, err := strconv.Atoi(version[1]); err != nil || v < 0 {
 		return UUID{}, fmt.Errorf("%w: invalid version %q", errMalformedFile, version[1])

@@ -16,7 +16,7 @@ import (
 type Slice struct {
 	log      *Log
 	file     *cachedFile
-	f        vfs.File // Nil if the records were copied to data.
+	f        vfs.File // f is the open segment file, or nil if the records were copied to data.
 	position int64
 	size     int
 	data     []byte
@@ -245,7 +245,7 @@ func (s *segment) findBatch(f vfs.File, offset, size int64) (h batchHeader, foun
 			return h, false, nil
 		}
 		if err != nil {
-			return h, false, fmt.Errorf("%s at %d: %w", f.Name(), scan.position, err)
+			return h, false, fmt.Errorf("reading batch header in %s at position %d: %w", f.Name(), scan.position, err)
 		}
 		if h.lastOffset >= offset {
 			return h, true, nil

@@ -129,7 +129,8 @@ func (l *Log) ensureTxnIndex(s *segment) error {
 	switch {
 	case s.txnIndex != nil: // Another goroutine loaded the index and may have appended to it.
 		return nil
-	case s.log.isRemoved(): // The file was missing or belongs to the replacement segment.
+	case s.log.isRemoved():
+		// The segment was removed, so the index file was missing or belongs to its replacement.
 		return errSegmentRemoved
 	}
 	s.txnIndex = x

@@ -118,7 +118,8 @@ func (s *segment) openWithTrustedIndexes(indexBytes int32) (end int64, err error
 	if end, err = s.rescanTail(f); err == nil {
 		s.synced.Store(s.size.Load())
 		last, _ := s.timeIndex.lastEntry()
-		s.indexesDirty = last != s.maxTimestamp.Load() // The closing time index entry is missing.
+		// The time index must be rewritten if it lacks an entry for the segment's max timestamp.
+		s.indexesDirty = last != s.maxTimestamp.Load()
 	}
 	return end, err
 }
@@ -136,7 +137,8 @@ func (l *logLoader) recoverSegment(i int) (end int64, truncated bool, err error)
 	s.offsetIndex, s.timeIndex = newOffsetIndex(s.base, config.SegmentIndexBytes), newTimeIndex(s.base, config.SegmentIndexBytes)
 	s.maxTimestamp.Store(-1)
 	s.bytesSinceIndex = 0
-	// Leave the file unchanged in case the log is corrupt.
+	// Defer writes to the transaction index file, which must stay unchanged if the log turns out to
+	// be corrupt.
 	s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), deferWrites: true}
 	end, truncated, err = l.verifyFrom(segmentTail{f: f, size: s.size.Load(), offset: s.base, epoch: -1}, i)
 	if err != nil {
@@ -185,7 +187,7 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 	// Truncate even if the size is unchanged. This frees space reserved by a killed broker and
 	// erases stale data beyond the end of the file, which could reappear if a later power failure
 	// persists a new size without the new data.
-	if r.position < fileSize || r.position >= reserveThreshold || !l.checkpoint.writesIntact {
+	if r.position < fileSize || r.position >= minSegmentBytesToReserve || !l.checkpoint.writesIntact {
 		if err := f.Truncate(r.position); err != nil {
 			return 0, false, err
 		}

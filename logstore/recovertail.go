@@ -111,7 +111,7 @@ func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bo
 		if err != nil {
 			return false, err
 		}
-		// A preallocated file ends in a sparse hole.
+		// Skip sparse holes, such as the unused end of a preallocated file.
 		if pos = max(pos, data-headerSize); pos+headerSize > end {
 			break
 		}

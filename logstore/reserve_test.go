@@ -52,12 +52,12 @@ func TestLargeSegmentReservesAndReleasesDiskSpace(t *testing.T) {
 		_, err := l.Append(testBatch(t, 1, 1000, value), 0, OriginClient, -1)
 		require.NoError(t, err)
 	}
-	for l.SizeBytes() < reserveThreshold {
+	for l.SizeBytes() < minSegmentBytesToReserve {
 		require.Zero(t, disk.reservedEnd.Load(), "a small log must not reserve space")
 		appendOne()
 	}
 	for len(l.segments()) == 1 {
-		if size := l.SizeBytes(); size > reserveThreshold+int64(len(value))*2 {
+		if size := l.SizeBytes(); size > minSegmentBytesToReserve+int64(len(value))*2 {
 			require.GreaterOrEqual(t, disk.reservedEnd.Load(), size)
 			require.LessOrEqual(t, disk.reservedEnd.Load(), 2*size)
 		}

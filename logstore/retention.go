@@ -47,7 +47,7 @@ func (l *Log) advanceLogStartLocked(offset int64) {
 // cleanup.policy=delete, exceed retention.bytes or retention.ms. It stops at the first retained
 // segment and never deletes past the high watermark.
 func (l *Log) DeleteOldSegments() error {
-	l.flushMu.Lock() // Excludes a concurrent compaction swap.
+	l.flushMu.Lock() // Holding flushMu prevents compaction from replacing segments concurrently.
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()

@@ -18,7 +18,8 @@ func (l *Log) maybeRoll(p *preparedAppend, c *Config) error {
 	// Roll at the log end offset, not the first appended offset. A follower of a compacted log
 	// receives offset gaps, and recovery would treat a gap between segments as data loss.
 	base := l.leo.Load()
-	// The gap would overflow the segment's relative offsets.
+	// If the offset gap would overflow the segment's 32-bit relative offsets, roll at the first
+	// appended offset instead.
 	if p.nextOffset-1-base > math.MaxInt32 {
 		base = p.firstOffset
 		if err := l.allowOffsetGaps(); err != nil {

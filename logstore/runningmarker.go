@@ -51,7 +51,7 @@ func (s *Store) SetBrokerEpoch(brokerEpoch int64) {
 	s.scheduler.wake()
 }
 
-// refreshRunningMarkers rewrites the existing markers with the current broker epoch.
+// refreshRunningMarkers rewrites the existing .running files with the current broker epoch.
 func (s *Store) refreshRunningMarkers() {
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		if d.hasMarker.Load() && d.checkOnline() == nil {
@@ -60,8 +60,9 @@ func (s *Store) refreshRunningMarkers() {
 	}
 }
 
-// writeRunningMarker writes the marker unless it has been invalidated. A write error, such as a
-// full disk, disables the marker but leaves the directory online.
+// writeRunningMarker writes the .running file, which enables fast recovery, unless it has been
+// invalidated. A write error, such as a full disk, disables the file but leaves the directory
+// online.
 func (s *Store) writeRunningMarker(d *logDir) {
 	d.markerMu.Lock()
 	defer d.markerMu.Unlock()
@@ -91,13 +92,13 @@ func (s *Store) createRunningMarkers() {
 	}
 }
 
-// invalidateRunningMarker removes the marker to force a full recovery at the next startup.
+// invalidateRunningMarker removes the .running file to force a full recovery at the next startup.
 func (d *logDir) invalidateRunningMarker() {
 	d.markerMu.Lock()
 	defer d.markerMu.Unlock()
 	d.markerDisabled = true
 	if d.fs != nil && d.hasMarker.Load() {
-		// Removal may fail on a failed disk.
+		// Ignore the error, because the disk may already have failed.
 		_ = d.fs.Remove(filepath.Join(d.path, runningMarkerFile))
 	}
 }
@@ -128,7 +129,8 @@ func (l *Log) saveRecoveryState(minGrowth int64) error {
 	if s := segments.active(); s.size.Load()-s.savedSize.Load() < minGrowth {
 		return nil
 	}
-	l.flushMu.Lock() // Blocks truncation, deletion and segment swaps, but not appends.
+	// Holding flushMu blocks truncation, deletion and segment swaps, but not appends.
+	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	state, err := l.captureRecoveryState()
 	if err != nil || state.segment == nil {

@@ -15,7 +15,8 @@ import (
 // Framing of a .log file. Legacy message sets (magic 0 and 1) have the offset, length and magic at
 // the same positions as v2 batches, and are served unconverted.
 const (
-	// Base offset and length. The length excludes this prefix.
+	// logOverhead is the size of a batch's base offset and length fields, which its length
+	// excludes.
 	logOverhead      = protocol.LogOverhead
 	headerSize       = protocol.BatchHeaderSize
 	legacyBodyOffset = logOverhead + 4 // Start of the checksummed bytes of a legacy message.
@@ -55,7 +56,7 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 	h.size = int64(length) + logOverhead
 	switch {
 	case length < minLegacyLength, h.magic < 0, h.magic > 2, h.baseOffset < 0:
-		return h, fmt.Errorf("%w: length %d, magic %d, offset %d", errInvalidBatch, length, h.magic, h.baseOffset)
+		return h, fmt.Errorf("%w: length %d, magic %d or base offset %d is out of range", errInvalidBatch, length, h.magic, h.baseOffset)
 	case h.magic < 2:
 		// A compressed message set carries the offset of its last message.
 		h.lastOffset = h.baseOffset
@@ -64,18 +65,19 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 		}
 		return h, nil
 	case length < minBatchLength:
-		return h, fmt.Errorf("%w: length %d", errInvalidBatch, length)
+		return h, fmt.Errorf("%w: length %d is too small for a v2 batch", errInvalidBatch, length)
 	case len(b) < headerSize:
 		return h, errPartialBatch
 	}
 	delta := batch.LastOffsetDelta()
 	h.epoch, h.lastOffset, h.maxTimestamp = batch.LeaderEpoch(), h.baseOffset+int64(delta), batch.MaxTimestamp()
 	if batch.Count() == 0 {
-		// A batch emptied by compaction keeps the timestamp of its removed records.
+		// Ignore the max timestamp of a batch emptied by compaction, because it belongs to a
+		// removed record.
 		h.maxTimestamp = -1
 	}
 	if delta < 0 || h.lastOffset < 0 {
-		return h, fmt.Errorf("%w: last offset delta %d", errInvalidBatch, delta)
+		return h, fmt.Errorf("%w: last offset delta %d is negative or overflows the offset", errInvalidBatch, delta)
 	}
 	return h, nil
 }
@@ -91,7 +93,7 @@ type headerScanner struct {
 	bufPos      int64 // file position of buf[0]
 	filled      int
 	headerStart int  // Index in buf of the last returned header.
-	headersOnly bool // The last batch was large, so skip read-ahead.
+	headersOnly bool // headersOnly disables read-ahead. It is set if the previous batch was large.
 }
 
 const scanBufferSize = 8 << 10

@@ -21,7 +21,8 @@ type scheduler struct {
 	store  *Store
 	clock  clock.Clock
 	logger *slog.Logger
-	wakeCh chan struct{} // Signals new work. Capacity 1.
+	// wakeCh wakes the scheduler goroutine when work is queued. Its capacity is 1.
+	wakeCh chan struct{}
 	quit   chan struct{}
 	done   chan struct{}
 
@@ -30,7 +31,7 @@ type scheduler struct {
 	pendingDeletions []delayedDeletion
 	started          bool
 
-	tasks []periodicTask // Run by the scheduler goroutine or by RunDueTasks.
+	tasks []periodicTask // tasks are run by the scheduler goroutine or by RunDueTasks.
 }
 
 // delayedDeletion is a file deletion scheduled for a later time.
@@ -105,7 +106,8 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 	}
 	retention := &list[len(list)-1]
 	retention.due = now.Add(min(o.InitialTaskDelay, retention.interval))
-	// Honor a longer delay: the operator may need time to rescue old records.
+	// An initial delay above the default postpones retention in full, because the operator may need
+	// time to copy expired records.
 	if o.InitialTaskDelay > defaultInitialTaskDelay {
 		retention.due = now.Add(o.InitialTaskDelay)
 	}

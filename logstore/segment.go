@@ -21,7 +21,7 @@ const (
 	timeIndexSuffix = ".timeindex"
 	txnIndexSuffix  = ".txnindex"
 	snapshotSuffix  = ".snapshot"
-	deletedSuffix   = ".deleted" // Appended to files that await deletion.
+	deletedSuffix   = ".deleted" // deletedSuffix marks files that await deletion.
 	cleanedSuffix   = ".cleaned" // Incomplete compaction output.
 	swapSuffix      = ".swap"    // Complete compaction output that is not installed yet.
 )
@@ -30,9 +30,9 @@ const (
 	// writeChunkSize is the maximum size of one write call. Larger writes touch more new page cache
 	// memory than fits in the CPU cache.
 	writeChunkSize = 256 << 10
-	// Disk space is reserved ahead of segments of at least reserveThreshold bytes, up to
-	// maxReserveBytes at a time.
-	reserveThreshold, maxReserveBytes = 1 << 20, 16 << 20
+	// Once a segment reaches minSegmentBytesToReserve, it reserves disk space for later writes, up
+	// to maxReserveBytes at a time.
+	minSegmentBytesToReserve, maxReserveBytes = 1 << 20, 16 << 20
 )
 
 // segment is one .log file and its indexes (Kafka's LogSegment). Unless noted otherwise, fields are
@@ -42,9 +42,10 @@ type segment struct {
 	log  cachedFile
 
 	size      atomic.Int64 // Bytes of complete batches visible to readers.
-	synced    atomic.Int64 // Bytes known to be durable.
-	truncated atomic.Bool  // The file was truncated since the last sync.
-	savedSize atomic.Int64 // Size at the last saveRecoveryState.
+	synced    atomic.Int64 // synced is the number of bytes of the .log file known to be durable.
+	truncated atomic.Bool  // truncated is set if the .log file was truncated since the last sync.
+	// savedSize is the segment's size when its indexes were last saved for fast recovery.
+	savedSize atomic.Int64
 	// maxTimestamp is the largest record timestamp, -1 if there is none, or timestampUnknown if not
 	// loaded. It is atomic for timestamp lookups. maxTimestampOffset is the last offset of its
 	// batch.
@@ -55,9 +56,10 @@ type segment struct {
 	bytesSinceIndex int64 // Bytes appended since the last index entry.
 	created         time.Time
 	jitter          time.Duration
-	preallocated    bool  // The file is longer than its data.
-	reserved        int64 // Disk space is reserved up to this position.
-	indexesDirty    bool  // The index files may be stale or unsynced.
+	// preallocated is set while the .log file is zero-padded to segment.bytes.
+	preallocated bool
+	reserved     int64 // reserved is the file position up to which disk space is reserved.
+	indexesDirty bool  // indexesDirty is set if the index files may be stale or unsynced.
 
 	// indexMu guards the in-memory indexes so that readers can search the active segment.
 	// offsetIndex and timeIndex are nil for inactive segments, and txnIndex is nil until loaded.
@@ -85,8 +87,8 @@ func newSegment(files *fileCache, dir *dirPath, base int64, now time.Time, c *Co
 	return s
 }
 
-// write writes b in chunks after the visible bytes, so a partial write is never visible.
-// reserveAhead allows reserving disk space for later writes.
+// write appends b to the .log file in chunks. It does not advance s.size, so readers never see a
+// partial write. reserveAhead allows reserving disk space for later writes.
 func (s *segment) write(b []byte, reserveAhead bool) error {
 	f, err := s.log.acquire(false)
 	if err != nil {
@@ -94,7 +96,7 @@ func (s *segment) write(b []byte, reserveAhead bool) error {
 	}
 	defer s.log.release()
 	pos := s.size.Load()
-	if reserveAhead && pos+int64(len(b)) > s.reserved && pos >= reserveThreshold {
+	if reserveAhead && pos+int64(len(b)) > s.reserved && pos >= minSegmentBytesToReserve {
 		s.reserveSpace(f, pos+int64(len(b)))
 	}
 	for len(b) > 0 {
@@ -178,7 +180,7 @@ func (s *segment) finalize(sync bool) error {
 	if err := s.writeIndexes(sync); err != nil || !sync {
 		return err
 	}
-	// Transaction index entries are already written.
+	// The transaction index needs only a sync, because its entries are written on append.
 	return syncFile(s.log.cache.fs, s.filePath(txnIndexSuffix))
 }
 

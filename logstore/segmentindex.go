@@ -240,14 +240,15 @@ func (s *segment) readLastIndexedTimestamp() (ts int64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	defer func() { _ = f.Close() }() // The file is read-only.
+	defer func() { _ = f.Close() }() // Closing a read-only file cannot lose data.
 	size, err := f.Size()
 	b := make([]byte, min(size, timeIndexTailBytes))
 	if err != nil || size%timeEntrySize != 0 || readFull(f, b, size-int64(len(b))) != nil {
 		return 0, false
 	}
 	times, err := parseTimeIndex(s.base, 1<<30, b)
-	// The tail is corrupt, empty or zero-padded.
+	// If the tail of the time index is corrupt, empty or zero-padded, the caller must parse the
+	// entire file.
 	if err != nil || len(b) == 0 || len(times.entries) < len(b)/timeEntrySize {
 		return 0, false
 	}

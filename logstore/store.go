@@ -22,15 +22,16 @@ type Options struct {
 	FS          vfs.FS
 	Clock       clock.Clock
 	Logger      *slog.Logger
-	Dirs        []string // log.dirs
-	MetadataDir string   // metadata.log.dir. If empty, one of Dirs is used.
+	Dirs        []string // Dirs lists the log directories (log.dirs).
+	MetadataDir string   // MetadataDir is metadata.log.dir. If it is empty, one of Dirs is used.
 	NodeID      int32
 	// Expected cluster ID. If empty, it is read from the directories or generated.
 	ClusterID string
 	// NewClusterID supplies the cluster ID if no directory is formatted. If nil, a random ID is
 	// used.
-	NewClusterID           func() (string, error)
-	DefaultConfig          Config // Applies to existing logs until SetConfig is called.
+	NewClusterID func() (string, error)
+	// DefaultConfig applies to existing logs until SetConfig is called.
+	DefaultConfig          Config
 	RecoveryThreads        int
 	RetentionCheckInterval time.Duration
 	// InitialTaskDelay is the delay before the first retention check. Zero means Kafka's default of
@@ -107,26 +108,33 @@ type DirInfo struct {
 // partition logs (Kafka's LogManager).
 type Store struct {
 	opts Options
-	// In Options.Dirs order, followed by the metadata directory if it is separate.
-	dirs          []*logDir
-	files         *fileCache
-	clusterID     string
-	scheduler     *scheduler
-	cleaner       *cleaner
-	logStartDirty atomic.Bool // The log start offset checkpoint is out of date.
+	// dirs holds the log directories in Options.Dirs order, followed by the metadata directory if
+	// it is separate.
+	dirs      []*logDir
+	files     *fileCache
+	clusterID string
+	scheduler *scheduler
+	cleaner   *cleaner
+	// logStartDirty is set while the log start offset checkpoint is out of date.
+	logStartDirty atomic.Bool
 	// Current broker epoch, or the previous one until the broker registers.
-	brokerEpoch      atomic.Int64
-	brokerEpochDirty atomic.Bool // The broker epoch in the running markers is out of date.
+	brokerEpoch atomic.Int64
+	// brokerEpochDirty is set while the broker epoch in the .running files is out of date.
+	brokerEpochDirty atomic.Bool
 
-	syncFSThreshold int // Defaults to the constant syncFSThreshold. Tests override it.
+	// syncFSThreshold is the number of unflushed logs above which shutdown syncs the entire file
+	// system. Tests override it.
+	syncFSThreshold int
 	closeOnce       sync.Once
 	closeErr        error
 
-	createMu sync.Mutex // Guards creating. Acquire before checkpointMu.
+	// createMu guards the creating and preferredDirs maps. Acquire it before checkpointMu.
+	createMu sync.Mutex
 	creating map[TopicPartition]*logDir
 	// Requested directories for logs that do not exist yet. Guarded by createMu.
 	preferredDirs map[TopicPartition]*logDir
-	// Serializes checkpoint writes and guards logDir.checkpoints. Acquire before mu.
+	// checkpointMu serializes checkpoint writes and guards logDir.checkpoints. Acquire it before
+	// mu.
 	checkpointMu sync.Mutex
 	mu           sync.RWMutex
 	logs         map[TopicPartition]*Log

@@ -75,7 +75,8 @@ func (s *Store) discoverLogs(d *logDir) error {
 	return nil
 }
 
-// restoreCleanShutdownMarkers rewrites the markers if startup fails before any log is opened.
+// restoreCleanShutdownMarkers rewrites the clean shutdown files if startup fails before any log is
+// opened.
 func (s *Store) restoreCleanShutdownMarkers() (err error) {
 	for _, d := range s.dirs {
 		if d.hadCleanShutdown && d.checkOnline() == nil {
@@ -153,7 +154,7 @@ func (l *Log) AdoptTopicID(id UUID) (bool, error) {
 }
 
 func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log {
-	tp.Topic = strings.Clone(tp.Topic) // The name may alias a request buffer.
+	tp.Topic = strings.Clone(tp.Topic) // Clone the topic name, which may alias a request buffer.
 	l := newLog(tp, path, d, s.opts.FS, s.files, s.opts.Clock, s.opts.Logger, c)
 	l.scheduler = s.scheduler
 	return l
@@ -182,7 +183,8 @@ func (s *Store) MarkStray(tp TopicPartition) error {
 type removedLog struct {
 	logDir *logDir
 	path   string
-	delay  time.Duration // file.delete.delay.ms, which lets active reads finish.
+	// delay postpones deletion so that active reads can finish (file.delete.delay.ms).
+	delay time.Duration
 }
 
 // removeAndRename removes a log from the store and adds suffix to its directory name.

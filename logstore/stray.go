@@ -47,11 +47,12 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, first.logDir.path, second.logDir.path)
 	}
 	current, duplicate, currentIDLost := first, second, idLost[0]
-	// If both are empty, keep the log that has a topic ID.
+	// Keep the larger log or, if both logs are empty, the log that has a topic ID.
 	if sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0] {
 		current, duplicate, currentIDLost = second, first, idLost[1]
 	}
-	// The records may belong to a deleted topic and would inherit the new topic's ID.
+	// Reject a log with records but no topic ID: the records may belong to a deleted topic and
+	// would inherit the new topic's ID.
 	if currentIDLost && max(sizes[0], sizes[1]) > 0 {
 		return nil, fmt.Errorf("%s is in two log directories: with records but without a topic id in %s, and empty in %s. "+
 			"Remove the empty log unless the records belong to a deleted topic", tp, current.logDir.path, duplicate.logDir.path)
@@ -135,7 +136,8 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 			return err
 		}
 	}
-	// The stray log may not have been recovered since a power failure.
+	// Disable fast recovery, because the stray log may not have been recovered since a power
+	// failure.
 	best.logDir.invalidateRunningMarker()
 	path := filepath.Join(best.logDir.path, tp.dirName())
 	err = s.opts.FS.Rename(best.path, path)

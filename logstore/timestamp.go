@@ -23,9 +23,11 @@ func noOffset() TimestampedOffset {
 
 // lookupLimits bounds the decompression done by a timestamp lookup.
 type lookupLimits struct {
-	maxRecordBytes int32                         // max.decompressed.message.bytes
+	// maxRecordBytes limits the decompressed size of one record.
+	maxRecordBytes int32
 	budget         *protocol.DecompressionBudget // Decompression budget of the request. May be nil.
-	// The budget was exhausted before this lookup started.
+	// exhausted is set if the request's decompression budget was used up before this lookup
+	// started.
 	exhausted bool
 }
 
@@ -169,7 +171,7 @@ func eachRecord(f vfs.File, h *batchHeader, limits lookupLimits, fn func(r Times
 	if err := it.Err(); errors.Is(err, protocol.ErrRecordSize) {
 		return err
 	} else if err != nil {
-		return fmt.Errorf("%s at %d: %w: %w", f.Name(), h.position, errInvalidBatch, err)
+		return fmt.Errorf("decoding batch in %s at position %d: %w: %w", f.Name(), h.position, errInvalidBatch, err)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err := l.removeSegments(removed, l.config.Load().FileDeleteDelay); err != nil {
 		return err
 	}
-	if len(removed) > 0 { // Otherwise a crash could restore segments after the truncation point.
+	if len(removed) > 0 { // Sync, or a crash could restore the deleted segments.
 		if err := l.fs.SyncDir(l.path().get()); err != nil {
 			return l.handleIOError("truncating", err)
 		}
@@ -118,7 +118,7 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 // resetTo replaces all segments with an empty one at base. logStart may exceed base if the next
 // batch spans the log start offset. The caller must hold flushMu and appendMu.
 func (l *Log) resetTo(base, logStart int64) error {
-	// A crash partway through can leave no segments.
+	// Lower the recovery point to 0 first, because a crash during the reset can leave no segments.
 	if err := l.lowerCheckpoints(0, 0, logStart); err != nil {
 		return err
 	}

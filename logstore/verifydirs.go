@@ -86,7 +86,8 @@ func (s *Store) partialFormatError() (err error) {
 			err = errors.Join(err, fmt.Errorf("before retrying, remove %s", filepath.Join(d.path, metaPropertiesFile)))
 		}
 		hadLog := slices.ContainsFunc(d.scan.entries, func(e fs.DirEntry) bool { return e.Name() == metadataLogDir })
-		// The metadata log's voter has a random directory ID that a retry would not reuse.
+		// The new metadata log must be removed too, because its voter set has a random directory ID
+		// that a retry would not reuse.
 		if s.opts.Metadata != nil && d == s.metadataDir() && !hadLog {
 			err = errors.Join(err, fmt.Errorf("before retrying, remove %s, which this attempt created", filepath.Join(d.path, metadataLogDir)))
 		}
@@ -110,15 +111,16 @@ func (s *Store) checkRequiredDirs() (err error) {
 
 // dirScan describes a directory's contents before startup modified anything.
 type dirScan struct {
-	empty   bool // The directory is empty or does not exist.
+	empty   bool // empty is set if the directory is empty or does not exist.
 	entries []fs.DirEntry
 	metaProperties
-	formatted bool   // The directory contains meta.properties.
+	formatted bool   // formatted is set if the directory contains meta.properties.
 	partition string // Name of any partition directory, or "" if there is none.
 	// hasMetadataLog is set if the metadata log or its bootstrap snapshot exists.
 	// hasMetadataSegments is set if that log has a segment.
 	hasMetadataLog, hasMetadataSegments bool
-	hasBootstrapFile                    bool // The directory contains bootstrapFile.
+	// hasBootstrapFile is set if the directory contains bootstrap.checkpoint.
+	hasBootstrapFile bool
 }
 
 // scanDir locks a non-empty directory and records its contents in d.scan.
@@ -226,7 +228,8 @@ func (s *Store) verifyMetaProperties() error {
 			continue
 		}
 		log := d.scan.partition
-		// If other directories are formatted, the metadata log was moved here.
+		// A metadata log without meta.properties is an error only if no directory is formatted.
+		// Otherwise the operator has moved the log here.
 		if log == "" && d.scan.hasMetadataSegments && len(ids) == 0 {
 			log = metadataLogDir
 		}

@@ -102,8 +102,8 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 	if d.checkOnline() != nil {
 		return nil
 	}
-	// A compacted log has no checkpoint entries if it was stray or copied, or if the files were
-	// deleted.
+	// Also allow offset gaps in a compacted topic's log that has no checkpoint entries, as happens
+	// if the log was stray or copied, or if the checkpoint files were deleted.
 	c.compacted = c.compacted || config.CleanupCompact && c.recoveryPoint == 0
 	l := s.newLog(tp, filepath.Join(d.path, name), d, config)
 	l.cleanedTo.Store(c.cleanedTo)

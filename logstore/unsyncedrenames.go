@@ -18,7 +18,8 @@ const maxUnsyncedRenames = 10_000
 type unsyncedRenames struct {
 	mu    sync.Mutex
 	count int64
-	logs  map[TopicPartition]int64 // Value of count when each log was renamed.
+	// logs maps each renamed partition to the sequence number (count) of its rename.
+	logs map[TopicPartition]int64
 }
 
 func (r *unsyncedRenames) contains(tp TopicPartition) bool {
