@@ -78,7 +78,7 @@ func (h *Handlers) submitAddPartitions(r *Request, t *kmsg.AddPartitionsToTxnReq
 	denied := version < addPartitionsBatchVersion && !r.Authorize(opWrite, resourceTransactionalID, t.TransactionalID)
 	for _, topic := range t.Topics {
 		known, err := findTopic(image, topic.Topic)
-		// In batched versions, the sending broker has already authorized its client.
+		// From v4 on, the request comes from a broker that has already authorized its client.
 		if version < addPartitionsBatchVersion && !denied {
 			known, err = r.authorizedTopic(opWrite, image, topic.Topic)
 			if isInternalTopic(topic.Topic) { // Clients may not add internal topics directly.

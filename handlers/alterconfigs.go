@@ -38,10 +38,11 @@ type configChange struct {
 	value *string
 }
 
-// preprocessResult is the outcome of validating a configAlteration on the broker.
-type preprocessResult struct {
-	err  *apiError
-	done bool // Applied locally; not forwarded to the controller.
+// alterationValidationResult is the outcome of validating a configAlteration on the broker.
+type alterationValidationResult struct {
+	err *apiError
+	// done is true if this broker handled the change, so it is not forwarded to the controller.
+	done bool
 }
 
 func (h *Handlers) handleIncrementalAlterConfigs(
@@ -56,7 +57,7 @@ func (h *Handlers) handleIncrementalAlterConfigs(
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = h.alterConfigResources(r, "IncrementalAlterConfigs", all, req.ValidateOnly, func(preprocessed []preprocessResult) ([]alterConfigResult, error) {
+	resp.Resources = h.alterConfigResources(r, "IncrementalAlterConfigs", all, req.ValidateOnly, func(preprocessed []alterationValidationResult) ([]alterConfigResult, error) {
 		forwarded := *req
 		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
 		controllerResp, err := callController[*kmsg.IncrementalAlterConfigsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
@@ -78,7 +79,7 @@ func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	entries := h.alterConfigResources(r, "AlterConfigs", all, req.ValidateOnly, func(preprocessed []preprocessResult) (entries []alterConfigResult, err error) {
+	entries := h.alterConfigResources(r, "AlterConfigs", all, req.ValidateOnly, func(preprocessed []alterationValidationResult) (entries []alterConfigResult, err error) {
 		forwarded := *req
 		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
 		controllerResp, err := callController[*kmsg.AlterConfigsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
@@ -102,11 +103,11 @@ type alterConfigResult = kmsg.IncrementalAlterConfigsResponseResource
 
 // alterConfigResources validates the alterations, forwards the remaining ones to the controller
 // with send, and merges the results in request order.
-func (h *Handlers) alterConfigResources(caller *Request, api string, all []configAlteration, validateOnly bool, send func([]preprocessResult) ([]alterConfigResult, error)) []alterConfigResult {
+func (h *Handlers) alterConfigResources(caller *Request, api string, all []configAlteration, validateOnly bool, send func([]alterationValidationResult) ([]alterConfigResult, error)) []alterConfigResult {
 	preprocessed := h.preprocessAlterations(caller, all, validateOnly)
 	results := map[metadata.Resource]alterConfigResult{}
 	var failed *apiError
-	if slices.ContainsFunc(preprocessed, preprocessResult.needsForwarding) {
+	if slices.ContainsFunc(preprocessed, alterationValidationResult.needsForwarding) {
 		controllerResp, err := send(preprocessed)
 		if err != nil {
 			failed = h.controllerError(api, err)
@@ -133,10 +134,10 @@ func (a *configAlteration) resource() metadata.Resource {
 }
 
 // needsForwarding reports whether the resource must be sent to the controller.
-func (v preprocessResult) needsForwarding() bool { return v.err == nil && !v.done }
+func (v alterationValidationResult) needsForwarding() bool { return v.err == nil && !v.done }
 
 // errorFields returns the error code and message for a resource that has no controller result.
-func (v preprocessResult) errorFields(failed *apiError) (int16, *string) {
+func (v alterationValidationResult) errorFields(failed *apiError) (int16, *string) {
 	switch {
 	case v.err != nil:
 		return v.err.Code.Code, v.err.Message()
@@ -149,7 +150,7 @@ func (v preprocessResult) errorFields(failed *apiError) (int16, *string) {
 }
 
 // resourcesToForward returns the resources that must be sent to the controller.
-func resourcesToForward[R any](resources []R, preprocessed []preprocessResult) (forwarded []R) {
+func resourcesToForward[R any](resources []R, preprocessed []alterationValidationResult) (forwarded []R) {
 	for i, r := range resources {
 		if preprocessed[i].needsForwarding() {
 			forwarded = append(forwarded, r)
@@ -160,12 +161,12 @@ func resourcesToForward[R any](resources []R, preprocessed []preprocessResult) (
 
 // preprocessAlterations validates each resource independently, so one error does not affect the
 // others.
-func (h *Handlers) preprocessAlterations(caller *Request, all []configAlteration, validateOnly bool) []preprocessResult {
+func (h *Handlers) preprocessAlterations(caller *Request, all []configAlteration, validateOnly bool) []alterationValidationResult {
 	count := map[metadata.Resource]int{}
 	for _, a := range all {
 		count[a.resource()]++
 	}
-	preprocessed := make([]preprocessResult, len(all))
+	preprocessed := make([]alterationValidationResult, len(all))
 	for i, a := range all {
 		if count[a.resource()] > 1 {
 			preprocessed[i].err = invalidRequest("Each resource must appear at most once.")
@@ -180,7 +181,7 @@ func (h *Handlers) preprocessAlterations(caller *Request, all []configAlteration
 
 // validateAlteration validates one resource and applies logger changes. It returns an *apiError or
 // nil.
-func (h *Handlers) validateAlteration(caller *Request, a configAlteration, validateOnly bool, v *preprocessResult) error {
+func (h *Handlers) validateAlteration(caller *Request, a configAlteration, validateOnly bool, v *alterationValidationResult) error {
 	seen := map[string]bool{}
 	var nulls []string
 	for _, c := range a.changes {
@@ -198,7 +199,8 @@ func (h *Handlers) validateAlteration(caller *Request, a configAlteration, valid
 	if isConfigResourceType(a.kind) && (a.incremental || a.kind != kmsg.ConfigResourceTypeBrokerLogger) {
 		if denied := caller.authorizeConfigResource(opAlterConfigs, a.kind, a.name); denied != nil {
 			if a.kind == kmsg.ConfigResourceTypeBroker || a.kind == kmsg.ConfigResourceTypeBrokerLogger {
-				denied.Text = "" // Kafka returns no message here.
+				// Kafka returns no error message when it denies access to a broker resource.
+				denied.Text = ""
 			}
 			return denied
 		}

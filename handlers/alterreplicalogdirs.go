@@ -16,7 +16,8 @@ import (
 // between log directories without waiting for completion. For a replica that does not exist yet, it
 // records the preferred directory.
 func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest) Result {
-	// Topics are numbered so that a long name is hashed only once.
+	// The map key holds a topic index instead of the name, so that a long name is not hashed again
+	// for each partition.
 	type replicaKey struct{ topic, partition int32 }
 	// For duplicate partitions, the last entry wins.
 	numbers, dirs := map[string]int32{}, map[replicaKey]string{}

@@ -101,8 +101,8 @@ func (r *Request) authorizeCluster(op kmsg.ACLOperation) bool {
 	return r.Authorize(op, resourceCluster, clusterResourceName)
 }
 
-// authorizeClusterAny reports whether the client has any of the cluster permissions. A denial is
-// audited under the first.
+// authorizeClusterAny reports whether the client has any of the cluster permissions in acls. If it
+// has none, the audit log records a denial of acls[0].
 func (r *Request) authorizeClusterAny(acls []RequiredACL) bool {
 	for _, n := range acls[1:] {
 		if r.authorizeUnaudited(n.Operation, n.ResourceType, clusterResourceName) {

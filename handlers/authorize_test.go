@@ -24,7 +24,7 @@ func TestEveryAPIDeclaresRequiredACLs(t *testing.T) {
 }
 
 func TestServeRejectsAPIWithoutDeclaredACLs(t *testing.T) {
-	entry := newAPI(kmsg.ApiVersions, 0, 5, maxOptions, (*Handlers).handleAPIVersions)
+	entry := newAPI(kmsg.ApiVersions, 0, 5, maxShortListElements, (*Handlers).handleAPIVersions)
 	result := (&Handlers{}).Serve(context.Background(), entry, &Request{}, kmsg.NewPtrApiVersionsRequest())
 	require.Nil(t, result.Response)
 	require.ErrorIs(t, result.CloseErr, errNoRequiredACLs)

@@ -21,42 +21,42 @@ import (
 
 // ControllerTable lists the APIs of a controller listener, sorted by key.
 var ControllerTable = []API{
-	withClusterACL(newAPI(kmsg.Fetch, 17, 18, maxOptions, (*Handlers).handleMetadataLogFetch), opClusterAction),
-	newAPI(kmsg.SASLHandshake, 0, 1, maxOptions, (*Handlers).handleSASLHandshake, noACLRequired),
-	newAPI(kmsg.ApiVersions, 0, 5, maxOptions, (*Handlers).handleAPIVersions, noACLRequired),
+	withClusterACL(newAPI(kmsg.Fetch, 17, 18, maxShortListElements, (*Handlers).handleMetadataLogFetch), opClusterAction),
+	newAPI(kmsg.SASLHandshake, 0, 1, maxShortListElements, (*Handlers).handleSASLHandshake, noACLRequired),
+	newAPI(kmsg.ApiVersions, 0, 5, maxShortListElements, (*Handlers).handleAPIVersions, noACLRequired),
 	newAPI(kmsg.CreateTopics, 2, 7, maxTopics, (*Handlers).handleControllerCreateTopics, requireACLs(resourceCluster, opCreate), requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
 	newAPI(kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete), requireACLs(resourceTopic, opDescribe, opDelete)),
-	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxOptions, (*Handlers).handleDescribeACLs), opDescribe),
+	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxShortListElements, (*Handlers).handleDescribeACLs), opDescribe),
 	newAPI(kmsg.CreateACLs, 1, 3, maxACLs, (*Handlers).handleCreateACLs, requireACLs(resourceCluster, opAlter)),
-	newAPI(kmsg.DeleteACLs, 1, 3, maxOptions, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
-	inPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
+	newAPI(kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
+	withMemoryPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
 	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
-	newAPI(kmsg.SASLAuthenticate, 0, 2, maxOptions, (*Handlers).handleSASLAuthenticate, noACLRequired),
+	newAPI(kmsg.SASLAuthenticate, 0, 2, maxShortListElements, (*Handlers).handleSASLAuthenticate, noACLRequired),
 	newAPI(kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter)),
-	newAPI(kmsg.CreateDelegationToken, 1, 3, maxOptions, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
-	newAPI(kmsg.RenewDelegationToken, 1, 2, maxOptions, (*Handlers).handleRenewDelegationToken, noACLRequired),
-	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxOptions, (*Handlers).handleExpireDelegationToken, noACLRequired),
+	newAPI(kmsg.CreateDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
+	newAPI(kmsg.RenewDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleRenewDelegationToken, noACLRequired),
+	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleExpireDelegationToken, noACLRequired),
 	newAPI(kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter)),
 	newAPI(kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs, requireConfigACLs(opAlterConfigs)),
 	newAPI(kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments, requireACLs(resourceCluster, opAlter)),
 	withClusterACL(newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments), opDescribe),
 	newAPI(kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas, requireACLs(resourceCluster, opAlterConfigs)),
 	newAPI(kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials, requireACLs(resourceCluster, opAlter)),
-	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxOptions, (*Handlers).handleDescribeQuorum), opDescribe),
+	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe),
 	withClusterACL(newAPI(kmsg.AlterPartition, 2, 3, maxPartitions, handleControllerRequest[*kmsg.AlterPartitionRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxOptions, (*Handlers).handleUpdateFeatures), opAlter),
-	withClusterACL(newAPI(kmsg.Envelope, 0, 0, maxOptions, (*Handlers).handleEnvelope), opClusterAction),
-	withClusterACL(newAPI(kmsg.FetchSnapshot, 0, 1, maxOptions, (*Handlers).handleFetchSnapshot), opClusterAction),
-	withClusterACL(newAPI(kmsg.DescribeCluster, 0, 2, maxOptions, (*Handlers).handleDescribeControllers), opAlter, opClusterAction),
-	withClusterACL(newAPI(kmsg.BrokerRegistration, 0, 4, maxOptions, handleControllerRequest[*kmsg.BrokerRegistrationRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.BrokerHeartbeat, 0, 2, maxOptions, (*Handlers).handleBrokerHeartbeat), opClusterAction),
-	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxOptions, (*Handlers).handleUnregisterBroker), opAlter),
-	withClusterACL(newAPI(kmsg.AllocateProducerIDs, 0, 0, maxOptions, handleControllerRequest[*kmsg.AllocateProducerIDsRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleUpdateFeatures), opAlter),
+	withClusterACL(newAPI(kmsg.Envelope, 0, 0, maxShortListElements, (*Handlers).handleEnvelope), opClusterAction),
+	withClusterACL(newAPI(kmsg.FetchSnapshot, 0, 1, maxShortListElements, (*Handlers).handleFetchSnapshot), opClusterAction),
+	withClusterACL(newAPI(kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeControllers), opAlter, opClusterAction),
+	withClusterACL(newAPI(kmsg.BrokerRegistration, 0, 4, maxShortListElements, handleControllerRequest[*kmsg.BrokerRegistrationRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.BrokerHeartbeat, 0, 2, maxShortListElements, (*Handlers).handleBrokerHeartbeat), opClusterAction),
+	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter),
+	withClusterACL(newAPI(kmsg.AllocateProducerIDs, 0, 0, maxShortListElements, handleControllerRequest[*kmsg.AllocateProducerIDsRequest]), opClusterAction),
 	withClusterACL(newAPI(kmsg.AssignReplicasToDirs, 0, 0, maxPartitions, handleControllerRequest[*kmsg.AssignReplicasToDirsRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxOptions, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
-	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxOptions, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
-	withClusterACL(newAPI(kmsg.UpdateRaftVoter, 0, 0, maxOptions, handleQuorumChange[*kmsg.UpdateRaftVoterRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxOptions, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.UpdateRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UpdateRaftVoterRequest]), opClusterAction),
+	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
 }
 
 // LookupController returns the ControllerTable entry for key, or false if the API is not served.
@@ -83,9 +83,11 @@ func isForwardable(key int16) bool {
 	return false
 }
 
-// handleMetadataLogFetch long-polls the metadata log off the connection's goroutine.
+// handleMetadataLogFetch serves a Fetch of the metadata log. It responds asynchronously, because
+// the fetch may wait for new records.
 func (h *Handlers) handleMetadataLogFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Result {
-	// Copy the request: its buffer is reused after this returns. Only the cluster ID refers to it.
+	// Copy the request, because the fetch outlives this handler and the request buffer is reused.
+	// Only the cluster ID points into that buffer.
 	reqCopy := *req
 	reqCopy.Topics = slices.Clone(req.Topics)
 	listener := r.Listener
@@ -159,7 +161,8 @@ func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context,
 func (h *Handlers) handleBrokerHeartbeat(ctx context.Context, r *Request, req *kmsg.BrokerHeartbeatRequest) Result {
 	h.Quorum.WatchHeartbeatConn(ctx, req.BrokerID, req.BrokerEpoch)
 	result := handleControllerRequest(h, ctx, r, req)
-	// With metadata older than this offset, the broker may not know that it was fenced.
+	// Send the controller's metadata offset. Until the broker has applied that offset, it may not
+	// know that it was fenced.
 	if resp, ok := result.Response.(*kmsg.BrokerHeartbeatResponse); ok {
 		h.setAppliedOffsetTag(&resp.UnknownTags)
 	}

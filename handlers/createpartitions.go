@@ -17,12 +17,12 @@ func (h *Handlers) handleCreatePartitions(
 	wanted, duplicates := splitDuplicateTopics(req.Topics)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
 	for _, name := range duplicates {
-		resp.Topics = append(resp.Topics, createPartitionsError(name, invalidRequest(duplicateTopicMessage)))
+		resp.Topics = append(resp.Topics, createPartitionsErrorEntry(name, invalidRequest(duplicateTopicMessage)))
 	}
 	wanted = slices.DeleteFunc(wanted, func(t kmsg.CreatePartitionsRequestTopic) bool {
 		denied := !r.Authorize(opAlter, resourceTopic, t.Topic)
 		if denied {
-			resp.Topics = append(resp.Topics, createPartitionsError(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed}))
+			resp.Topics = append(resp.Topics, createPartitionsErrorEntry(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed}))
 		}
 		return denied
 	})
@@ -38,7 +38,7 @@ func (h *Handlers) handleCreatePartitions(
 	}
 	if err != nil {
 		for _, t := range wanted {
-			resp.Topics = append(resp.Topics, createPartitionsError(t.Topic, h.controllerError("CreatePartitions", err)))
+			resp.Topics = append(resp.Topics, createPartitionsErrorEntry(t.Topic, h.controllerError("CreatePartitions", err)))
 		}
 		return Result{Response: resp}
 	}
@@ -65,7 +65,7 @@ func splitDuplicateTopics(topics []kmsg.CreatePartitionsRequestTopic) (wanted []
 	return wanted, duplicates
 }
 
-func createPartitionsError(name string, r *apiError) kmsg.CreatePartitionsResponseTopic {
+func createPartitionsErrorEntry(name string, r *apiError) kmsg.CreatePartitionsResponseTopic {
 	t := kmsg.NewCreatePartitionsResponseTopic()
 	t.Topic, t.ErrorCode, t.ErrorMessage = name, r.Code.Code, r.Message()
 	return t

@@ -38,7 +38,7 @@ func (h *Handlers) handleCreateTopics(
 			resp.ThrottleMillis = controllerResp.ThrottleMillis
 		} else {
 			for _, t := range wanted {
-				resp.Topics = append(resp.Topics, createTopicError(t.Topic, h.controllerError("CreateTopics", err)))
+				resp.Topics = append(resp.Topics, createTopicsErrorEntry(t.Topic, h.controllerError("CreateTopics", err)))
 			}
 		}
 	}
@@ -67,7 +67,7 @@ func (r *Request) authorizeTopicCreations(topics []kmsg.CreateTopicsRequestTopic
 		if r.authorizeTopicOrCluster(opCreate, t.Topic) {
 			wanted = append(wanted, t)
 		} else {
-			rejected = append(rejected, createTopicError(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed, Text: authorizationFailedMessage}))
+			rejected = append(rejected, createTopicsErrorEntry(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed, Text: authorizationFailedMessage}))
 		}
 	}
 	return wanted, rejected
@@ -86,10 +86,10 @@ func validateTopicCreations(topics []kmsg.CreateTopicsRequestTopic) (wanted []km
 	for _, t := range topics {
 		switch {
 		case t.Topic == metadataTopic && count[t.Topic] > 0:
-			reserved = append(reserved, createTopicError(t.Topic,
+			reserved = append(reserved, createTopicsErrorEntry(t.Topic,
 				invalidRequest("Creation of internal topic "+metadataTopic+" is prohibited.")))
 		case count[t.Topic] > 1:
-			rejected = append(rejected, createTopicError(t.Topic, invalidRequest(duplicateTopicMessage)))
+			rejected = append(rejected, createTopicsErrorEntry(t.Topic, invalidRequest(duplicateTopicMessage)))
 		case count[t.Topic] == 1:
 			wanted = append(wanted, t)
 		}
@@ -98,7 +98,7 @@ func validateTopicCreations(topics []kmsg.CreateTopicsRequestTopic) (wanted []km
 	return wanted, append(rejected, reserved...)
 }
 
-func createTopicError(name string, r *apiError) kmsg.CreateTopicsResponseTopic {
+func createTopicsErrorEntry(name string, r *apiError) kmsg.CreateTopicsResponseTopic {
 	t := kmsg.NewCreateTopicsResponseTopic()
 	t.Topic, t.ErrorCode, t.ErrorMessage = name, r.Code.Code, r.Message()
 	return t
@@ -119,8 +119,9 @@ func (h *Handlers) controllerError(api string, err error) *apiError {
 	return &apiError{Code: kerr.UnknownServerError}
 }
 
-// checkTimeout fails a non-positive timeout, which in Kafka also expires before any work is done.
-// The controller enforces other timeouts with its own, possibly simulated, clock.
+// checkTimeout returns ErrTimedOut if the request timeout is zero or negative, because in Kafka
+// such a request expires before any work is done. The controller enforces positive timeouts with
+// its own, possibly simulated, clock.
 func checkTimeout(millis int32) error {
 	if millis <= 0 {
 		return controller.ErrTimedOut

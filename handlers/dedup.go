@@ -6,7 +6,8 @@ import "slices"
 // request cause a huge response. Clients look up results by name, so excess duplicates can be
 // dropped.
 
-// maxDuplicates is the number of duplicates per request that get a result, as in Kafka.
+// maxDuplicates is how many duplicate entries of one request each get their own result. Further
+// duplicates are omitted from the response.
 const maxDuplicates = 10
 
 // limitDuplicates removes duplicate elements after the first maxDuplicates, in place.

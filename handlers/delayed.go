@@ -34,24 +34,30 @@ type delayedCompleter interface {
 
 // delayedOperation watches partitions until its response is ready or its timeout expires.
 type delayedOperation struct {
-	completer   delayedCompleter
-	clock       clock.Clock
-	runAsync    func(func()) // See Handlers.RunAsync.
-	timeout     time.Duration
-	run         func(tryComplete func() kmsg.Response)
-	attemptFunc func() kmsg.Response // d.attempt, bound once to avoid allocations.
-	watches     *replication.WatchSet
-	timer       clock.Timer
+	completer delayedCompleter
+	clock     clock.Clock
+	// runAsync runs completion checks in the background; see Handlers.RunAsync.
+	runAsync func(func())
+	timeout  time.Duration
+	run      func(tryComplete func() kmsg.Response)
+	// checkFunc is the method value d.checkCompletion, stored to avoid an allocation per check.
+	checkFunc func() kmsg.Response
+	watches   *replication.WatchSet
+	timer     clock.Timer
 
-	expired       atomic.Bool  // The timeout expired or the connection closed.
-	pendingChecks atomic.Int32 // Requested completion checks. Stays positive after completion.
-	completed     bool         // Accessed only by the checking goroutine.
+	// expired is set when the operation times out or is forced to complete.
+	expired atomic.Bool
+	// pendingChecks counts the requested completion checks. It stays positive after completion, so
+	// that no further check starts.
+	pendingChecks atomic.Int32
+	// completed is accessed only by the goroutine in runCompletionChecks.
+	completed bool
 }
 
 // prepare initializes d for the given number of partitions. Call it before registering watchers: it
 // blocks completion checks until startWaiting.
 func (d *delayedOperation) prepare(run func(tryComplete func() kmsg.Response), partitions int) {
-	d.run, d.attemptFunc, d.watches = run, d.attempt, replication.NewWatchSet(partitions)
+	d.run, d.checkFunc, d.watches = run, d.checkCompletion, replication.NewWatchSet(partitions)
 	d.pendingChecks.Store(1)
 }
 
@@ -94,7 +100,7 @@ func (d *delayedOperation) TryComplete() {
 func (d *delayedOperation) runCompletionChecks() {
 	for {
 		requested := d.pendingChecks.Load()
-		d.run(d.attemptFunc)
+		d.run(d.checkFunc)
 		if d.completed {
 			d.watches.Close()
 			d.timer.Stop()
@@ -106,8 +112,9 @@ func (d *delayedOperation) runCompletionChecks() {
 	}
 }
 
-func (d *delayedOperation) attempt() kmsg.Response {
-	d.completed = true // Set first, so that a panic also ends the operation.
+func (d *delayedOperation) checkCompletion() kmsg.Response {
+	// Mark the operation completed in advance, so that it is not retried if tryRespond panics.
+	d.completed = true
 	if expired := d.expired.Load(); expired || d.completer.mayComplete() {
 		if resp := d.completer.tryRespond(expired); resp != nil {
 			return resp
@@ -121,7 +128,7 @@ func (d *delayedOperation) attempt() kmsg.Response {
 type delayedProduce struct {
 	delayedOperation
 	call produceCall
-	// committed is the number of finished pending partitions, which are checked in order.
+	// committed is the index in call.pending of the first partition that still awaits replication.
 	committed atomic.Int32
 }
 

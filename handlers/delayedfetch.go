@@ -19,8 +19,9 @@ func (c *fetchCall) newDelayedFetch(wait time.Duration) *delayedFetch {
 	return &delayedFetch{delayedOperation{completer: c, clock: c.h.Clock, runAsync: c.h.RunAsync, timeout: wait}, c}
 }
 
-// maxInlineFetchPartitions is the largest fetch that an appending goroutine completes inline. Each
-// attempt reads all of its partitions.
+// maxInlineFetchPartitions is the maximum partition count of a delayed fetch that is completed on
+// the goroutine that appended the records. The limit is low because each completion attempt reads
+// all partitions of the fetch.
 const maxInlineFetchPartitions = 16
 
 // Start implements DelayedResponse.
@@ -67,7 +68,7 @@ func (c *fetchCall) mayComplete() bool {
 }
 
 func (c *fetchCall) tryRespond(expired bool) kmsg.Response {
-	if c.readAll() || expired {
+	if c.readAllPartitions() || expired {
 		c.h.largeFetches.release(c.limitedPartitionCount())
 		return c.buildResponse()
 	}
@@ -78,10 +79,11 @@ func (c *fetchCall) tryRespond(expired bool) kmsg.Response {
 // largeDelayedFetch is a delayed fetch with too many partitions to reread on each change. It caches
 // each partition's available bytes and reads only those that changed.
 type largeDelayedFetch struct {
-	call  *fetchCall
-	woken []atomic.Uint64 // Bitmap of the targets that changed.
-	sizes []int32         // Last known available bytes per target.
-	size  int64           // Sum of sizes.
+	call *fetchCall
+	// woken has one bit per fetched partition, set if the partition changed since the last check.
+	woken []atomic.Uint64
+	sizes []int32 // sizes holds the bytes available in each partition at its last read.
+	size  int64   // size is the total of available bytes over all partitions.
 }
 
 // partitionWaiter watches one partition of a largeDelayedFetch. It is not a
@@ -132,7 +134,7 @@ func (f *largeDelayedFetch) availableBytes(t *fetchTarget) (size int32, mustResp
 	if !t.partition.ReadyToRead(&t.read) {
 		return 0, false
 	}
-	n, mustRespond := f.call.readUpTo(t, f.call.maxBytes, true)
+	n, mustRespond := f.call.readPartitionUpTo(t, f.call.maxBytes, true)
 	t.releaseRecords()
 	return int32(n), mustRespond
 }
@@ -140,16 +142,18 @@ func (f *largeDelayedFetch) availableBytes(t *fetchTarget) (size int32, mustResp
 // tryRespond reads all partitions and always responds, because the fetch is ready or has expired.
 func (f *largeDelayedFetch) tryRespond(bool) kmsg.Response { return f.call.tryRespond(true) }
 
-// largeFetchLimiter counts the partitions of large delayed fetches. Each holds about 300 bytes
-// until the response, or 80 if it was rejected.
+// largeFetchLimiter bounds the memory of large delayed fetches by counting their partitions. Until
+// the response is built, a partition takes about 300 bytes, or 80 if it is unknown or unauthorized.
 type largeFetchLimiter struct{ partitions atomic.Int64 }
 
 const (
 	// largeFetchThreshold is the partition count above which a fetch is charged to the limiter.
-	largeFetchThreshold     = 100
-	maxLargeFetchPartitions = 100_000 // Total across all large delayed fetches.
-	// overloadedFetchMaxWait caps the wait of a large fetch over the limit. The client just fetches
-	// again sooner.
+	largeFetchThreshold = 100
+	// maxLargeFetchPartitions is the total partition count of large delayed fetches above which
+	// their wait is shortened.
+	maxLargeFetchPartitions = 100_000
+	// overloadedFetchMaxWait caps the max wait of a large fetch while maxLargeFetchPartitions is
+	// exceeded. The client sees no error; it only fetches again sooner.
 	overloadedFetchMaxWait = 100 * time.Millisecond
 )
 

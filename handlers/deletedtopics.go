@@ -6,7 +6,8 @@ import (
 	"minikafka/metadata"
 )
 
-// maxRecentlyDeletedTopics bounds the set. Clients that verify a deletion do so promptly.
+// maxRecentlyDeletedTopics limits how many deleted topic names are remembered. A small limit
+// suffices, because clients verify a deletion promptly.
 const maxRecentlyDeletedTopics = 1000
 
 // recentlyDeletedTopics holds deleted topic names until a Metadata request names them. Many clients

@@ -77,12 +77,12 @@ func deleteTopicsErrorResponse(req *kmsg.DeleteTopicsRequest, topics []kmsg.Dele
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(topics))
 	for _, t := range topics {
-		resp.Topics = append(resp.Topics, deleteTopicError(t.Topic, t.TopicID, r))
+		resp.Topics = append(resp.Topics, deleteTopicsErrorEntry(t.Topic, t.TopicID, r))
 	}
 	return resp
 }
 
-func deleteTopicError(name *string, id metadata.UUID, r *apiError) kmsg.DeleteTopicsResponseTopic {
+func deleteTopicsErrorEntry(name *string, id metadata.UUID, r *apiError) kmsg.DeleteTopicsResponseTopic {
 	t := kmsg.NewDeleteTopicsResponseTopic()
 	t.Topic, t.TopicID, t.ErrorCode, t.ErrorMessage = name, id, r.Code.Code, r.Message()
 	return t
@@ -100,7 +100,7 @@ func validateTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metad
 			continue
 		}
 		names[name], ids[topic.ID] = 0, 0
-		rejected = append(rejected, deleteTopicError(&name, topic.ID,
+		rejected = append(rejected, deleteTopicsErrorEntry(&name, topic.ID,
 			invalidRequest("The provided topic name maps to an ID that was already supplied.")))
 	}
 	for _, t := range topics {
@@ -128,22 +128,22 @@ func (r *Request) authorizeTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic
 		}
 		switch {
 		case t.Topic != nil && !all && !r.Authorize(opDescribe, resourceTopic, *t.Topic):
-			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, denied))
+			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, denied))
 		case known == nil && (all || t.Topic != nil && r.authorizeUnaudited(opDelete, resourceTopic, *t.Topic)):
 			// The controller reports whether the topic exists.
 			wanted = append(wanted, t)
 		case known == nil:
 			// Do not forward: the controller may know a newly created topic that this client may
 			// not delete.
-			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, unknownTopicError(t)))
+			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, unknownTopicError(t)))
 		case r.authorizeTopicOrCluster(opDelete, known.Name):
 			wanted = append(wanted, t)
 		case t.Topic != nil:
-			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, denied))
+			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, denied))
 		case r.authorizeUnaudited(opDescribe, resourceTopic, known.Name):
-			rejected = append(rejected, deleteTopicError(&known.Name, known.ID, denied))
+			rejected = append(rejected, deleteTopicsErrorEntry(&known.Name, known.ID, denied))
 		default:
-			rejected = append(rejected, deleteTopicError(nil, t.TopicID, denied))
+			rejected = append(rejected, deleteTopicsErrorEntry(nil, t.TopicID, denied))
 		}
 	}
 	return wanted, rejected
@@ -186,7 +186,7 @@ func countTopicReferences(topics []kmsg.DeleteTopicsRequestTopic) (
 			text = "You may not specify both topic name and topic id."
 		}
 		if text != "" {
-			rejected = append(rejected, deleteTopicError(t.Topic, t.TopicID, invalidRequest(text)))
+			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, invalidRequest(text)))
 		}
 	}
 	return names, ids, rejected

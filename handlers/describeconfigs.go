@@ -26,7 +26,7 @@ const maxDescribeConfigsBytes = 16 << 20
 
 // estimateDescribeConfigsBytes returns a conservative estimate of the response size.
 func estimateDescribeConfigsBytes(req *kmsg.DescribeConfigsRequest) (bytes int) {
-	// Typical config size and config counts.
+	// Assume these typical values for the bytes per config and the configs per topic and broker.
 	const configBytes, topicConfigs, brokerConfigs = 64, 40, 400
 	for i := range req.Resources {
 		r, configs := &req.Resources[i], topicConfigs
@@ -41,17 +41,19 @@ func estimateDescribeConfigsBytes(req *kmsg.DescribeConfigsRequest) (bytes int) 
 	if req.IncludeSynonyms || req.IncludeDocumentation {
 		bytes *= 4
 	}
-	return min(bytes, maxDescribeConfigsBytes*5/4) // Rejected resources also take space.
+	// Allow 25% over the limit for the error entries of the resources that do not fit.
+	return min(bytes, maxDescribeConfigsBytes*5/4)
 }
 
 // lazyDescribeConfigsResponse builds each entry during encoding. A decoded entry is many times its
 // encoded size, and a request may cover every topic.
 type lazyDescribeConfigsResponse struct {
-	*kmsg.DescribeConfigsResponse // Resources is left empty.
-	requested                     []kmsg.DescribeConfigsRequestResource
-	describe                      func(*kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource
-	sizeHint                      int // Bytes to preallocate for encoding.
-	codes                         map[int16]int
+	// The embedded response has no Resources; AppendTo generates them.
+	*kmsg.DescribeConfigsResponse
+	requested []kmsg.DescribeConfigsRequestResource
+	describe  func(*kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource
+	sizeHint  int // Bytes to preallocate for encoding.
+	codes     map[int16]int
 }
 
 // ErrorCodes implements protocol.LazyResponse.

@@ -19,7 +19,7 @@ func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req
 	ids := limitDuplicates(req.TransactionalIDs, identityKey)
 	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, len(ids))
 	var wanted []string
-	var indexes []int // Response index of each wanted ID.
+	var indexes []int // indexes[i] is the position of wanted[i] in the response.
 	for i, id := range ids {
 		switch {
 		case !r.Authorize(opDescribe, resourceTransactionalID, id):
@@ -96,8 +96,9 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 // numerous.
 const maxRegexMatchSteps = 200_000_000
 
-// filterTransactionsByRegex filters resp outside the coordinator's event loop, so it delays no
-// transaction. An expensive regex waits for a permit, and fails with a retriable error on timeout.
+// filterTransactionsByRegex removes the transactional IDs that do not match pattern from resp. It
+// runs outside the coordinator's event loop, so it delays no transaction. Expensive regexes are
+// subject to a concurrency limit; if the wait times out, resp gets a retriable error.
 func filterTransactionsByRegex(ctx context.Context, host string, resp *kmsg.ListTransactionsResponse, pattern *groupcoord.Pattern) {
 	reject := func(e *kerr.Error) {
 		resp.ErrorCode, resp.TransactionStates = e.Code, []kmsg.ListTransactionsResponseTransactionState{}

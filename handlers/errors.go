@@ -111,6 +111,6 @@ func (h *Handlers) errorCodeFor(err error, key kmsg.Key, version int16) int16 {
 	if known := (*kerr.Error)(nil); errors.As(err, &known) {
 		return known.Code
 	}
-	h.Logger.Error("request failed", "api", key.Name(), "error", err)
+	h.Logger.Error("request failed with an error that has no Kafka error code", "api", key.Name(), "error", err)
 	return kerr.UnknownServerError.Code
 }

@@ -26,17 +26,19 @@ import (
 
 // fetchTarget holds the read parameters and result for one partition of a fetch.
 type fetchTarget struct {
-	key    fetchKey
-	name   string           // Topic name; empty if the topic ID is unknown.
-	cached *cachedPartition // Nil without a fetch session.
+	key  fetchKey
+	name string // Topic name; empty if the topic ID is unknown.
+	// cached is the partition's fetch session entry, or nil without a session.
+	cached *cachedPartition
 
 	partition *replication.Partition
 	read      replication.ReadRequest
 	maxBytes  int32
 	// progressReported is true once the follower's offset has been reported to the partition.
 	progressReported bool
-	// wasIdle is true if the partition was idle when the request arrived. It stays active so that
-	// the next request reports the follower's progress, which may expand the ISR.
+	// wasIdle is true if the follower was caught up on the partition when the request arrived, so
+	// that its progress was not reported. The partition is not marked idle again until the next
+	// request has reported the progress, which may expand the ISR.
 	wasIdle          bool
 	followerLogStart int64 // The log start offset sent by a follower.
 
@@ -63,13 +65,18 @@ type fetchCall struct {
 	version   int16
 	quota     *security.ClientQuota // The consumer's fetch quota; nil if unlimited.
 	fetchOptions
-	denied bool // A follower fetch without CLUSTER_ACTION.
-	// The session's idle partitions, excluded from targets. Nil if not tracked.
-	idle         *idlePartitions
-	targets      []fetchTarget
-	inlineTarget [1]fetchTarget   // Backs targets for one partition, saving an allocation.
-	rejected     []rejectedTarget // Listed last in the response, as in Kafka.
-	lastError    struct {         // Caches the last error code mapping.
+	denied bool // denied is true for a follower fetch whose principal lacks CLUSTER_ACTION.
+	// idle holds the session's caught-up partitions, which the fetch does not read. It is nil if
+	// the session does not track them.
+	idle    *idlePartitions
+	targets []fetchTarget
+	// inlineTarget is the backing array of targets in a single-partition fetch, saving an
+	// allocation.
+	inlineTarget [1]fetchTarget
+	// rejected holds the partitions that fail without a read. As in Kafka, they come last in the
+	// response.
+	rejected  []rejectedTarget
+	lastError struct { // Caches the last error code mapping.
 		err  error
 		code int16
 	}
@@ -95,7 +102,8 @@ type fetchOptions struct {
 
 func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchRequest) Result {
 	var fetchContext fetchContext
-	rejected := kerr.UnknownServerError // Returned for an invalid isolation level.
+	// This default error applies if the isolation level is invalid.
+	rejected := kerr.UnknownServerError
 	if req.IsolationLevel == 0 || req.IsolationLevel == 1 || req.Version < 7 {
 		fetchContext, rejected = h.fetchSessions.newContext(req, h.Clock.Now())
 	}
@@ -114,12 +122,13 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 	c.limitByQuota()
 	c.collectTargets(req)
 	if s := c.context.session; s != nil && !s.privileged && (len(c.rejected) > maxRejectedPerSession || c.isRegisteredFollower()) {
-		// A consumer continues without a session. A follower whose registration has just arrived
-		// gets a privileged session next.
+		// Close the session. A consumer with too many rejected partitions falls back to full
+		// fetches. A follower whose broker registration became known only after it created the
+		// session creates a new one, which is exempt from the consumer limits.
 		h.fetchSessions.remove(s.id)
 		return fetchErrorResult(req, kerr.FetchSessionIDNotFound)
 	}
-	done := c.readAll()
+	done := c.readAllPartitions()
 	if c.replica >= 0 && r.Actions.HasPending() {
 		// Complete delayed produces first, because the follower's response may be large.
 		r.Actions.TryCompleteAll()
@@ -192,11 +201,11 @@ func (c *fetchCall) allocateTargets(req *kmsg.FetchRequest) (n int) {
 		n += len(req.Topics[i].Partitions)
 	}
 	capacity := n
-	// A target takes about 300 bytes, so allocate only for partitions that exist.
+	// A fetchTarget takes about 300 bytes, so allocate only for partitions that exist.
 	if n > largeFetchThreshold {
 		capacity = 0
 		forEachFetchPartition(req, func(k fetchKey, _ fetchParams) {
-			// Authorization happens once, in addTarget.
+			// Skip authorization while counting; addTarget authorizes each topic later.
 			topic, err := findTopic(c.image, c.resolveTopicName(k))
 			if checkPartitionExists(topic, err, k.partition) == nil {
 				capacity++
@@ -271,14 +280,16 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 	t := fetchTarget{key: k, name: name, cached: cached, maxBytes: p.maxBytes, followerLogStart: p.followerLogStart, preferred: -1}
 	t.read = replication.ReadRequest{
 		Offset: p.offset, Isolation: c.isolation,
-		// Fetch skips the check for any negative epoch; ListOffsets and OffsetForLeaderEpoch only
-		// for -1.
+		// Fetch skips leader epoch validation for any negative epoch, whereas ListOffsets and
+		// OffsetForLeaderEpoch skip it only for -1.
 		CurrentLeaderEpoch: max(p.currentLeaderEpoch, -1), LastFetchedEpoch: p.lastFetchedEpoch,
 		KnownLogStart: math.MaxInt64, KnownHighWatermark: math.MaxInt64, AnyReplica: c.rack != "",
 	}
 	if cached != nil && cached.logStart >= 0 {
 		t.read.KnownLogStart = cached.logStart
-		if c.hasSelector { // Consumers reading from the follower wait for its high watermark.
+		// Send high watermark changes to the follower promptly, because its consumers cannot read
+		// past it.
+		if c.hasSelector {
 			t.read.KnownHighWatermark = cached.highWatermark
 		}
 	}
@@ -286,12 +297,12 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 	return t
 }
 
-// readAll reads every target and reports whether the fetch can complete. The caller must send or
-// release the records.
-func (c *fetchCall) readAll() (done bool) {
+// readAllPartitions reads the partitions in c.targets and reports whether the fetch can complete.
+// The caller must send or release the records.
+func (c *fetchCall) readAllPartitions() (done bool) {
 	remaining, minOne, size := c.maxBytes, true, 0
 	for i := range c.targets {
-		n, mustRespond := c.readUpTo(&c.targets[i], remaining, minOne)
+		n, mustRespond := c.readPartitionUpTo(&c.targets[i], remaining, minOne)
 		done = done || mustRespond
 		size += n
 		remaining = max(0, remaining-n)
@@ -300,9 +311,9 @@ func (c *fetchCall) readAll() (done bool) {
 	return done || size >= c.minBytes
 }
 
-// readUpTo reads up to limit bytes into t. mustRespond is true if the result must be sent
-// regardless of minBytes.
-func (c *fetchCall) readUpTo(t *fetchTarget, limit int, minOne bool) (size int, mustRespond bool) {
+// readPartitionUpTo reads up to limit bytes into t.result. mustRespond is true if the result must
+// be sent regardless of minBytes.
+func (c *fetchCall) readPartitionUpTo(t *fetchTarget, limit int, minOne bool) (size int, mustRespond bool) {
 	t.read.MaxBytes, t.read.MinOneBatch = min(t.maxBytes, int32(limit)), minOne
 	t.result, t.err = c.readTarget(t)
 	if t.result.Records != nil {
@@ -339,7 +350,8 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	if c.replica >= 0 || !errors.Is(err, logstore.ErrOffsetOutOfRange) {
 		return result, err
 	}
-	// The leader may have the offset, and OFFSET_OUT_OF_RANGE would make the consumer reset.
+	// A follower redirects the consumer to the leader, which may have the offset.
+	// OFFSET_OUT_OF_RANGE would make the consumer reset its position.
 	if _, _, leads := t.partition.Leader(); !leads {
 		return none, replication.ErrNotLeader
 	}
@@ -370,8 +382,9 @@ func (c *fetchCall) preferredReplica(t *fetchTarget) int32 {
 	})
 }
 
-// isBrokerEpochKnown reports whether the follower's broker epoch is at most the registered one. A
-// higher epoch may read, but recording it would fence the registered incarnation as stale.
+// isBrokerEpochKnown reports whether the follower's broker epoch is at most its registered epoch. A
+// follower with a higher epoch may read, but its progress is not recorded, because fetches with the
+// registered epoch would then be rejected as stale.
 func (c *fetchCall) isBrokerEpochKnown() bool {
 	if c.brokerEpoch < 0 {
 		return true // The request has no broker epoch.

@@ -83,7 +83,8 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 		}
 	}
 	topic := ensureResponseTopic(resp, t.key)
-	if len(resp.Sources) == 0 { // The first partition can use the inline storage.
+	// The first partition can use the array preallocated in fetchResponseStorage.
+	if len(resp.Sources) == 0 {
 		topic.Partitions = sliceWithInlineStorage(c.expectedPartitionCount(index), &a.partition)
 	} else if topic.Partitions == nil {
 		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.expectedPartitionCount(index))
@@ -92,7 +93,8 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 		c.addLeaderEndpoint(resp.FetchResponse, entry.CurrentLeader.LeaderID)
 	}
 	topic.Partitions = append(topic.Partitions, entry)
-	var source protocol.RecordSource // Must be a nil interface if there are no records.
+	// Without records, source must be a nil interface, not a typed nil pointer.
+	var source protocol.RecordSource
 	if t.result.Records != nil {
 		source = t.result.Records
 		if c.replica >= 0 {

@@ -33,7 +33,8 @@ type fetchParams struct {
 	offset                               int64
 	maxBytes                             int32
 	currentLeaderEpoch, lastFetchedEpoch int32
-	followerLogStart                     int64 // Set only by followers.
+	// followerLogStart is the log start offset sent by a follower.
+	followerLogStart int64
 }
 
 // cachedPartition is a partition of a fetch session, linked in serving order.
@@ -44,7 +45,8 @@ type cachedPartition struct {
 	// The offsets last sent to the client, initially -1. An error resets highWatermark to -1.
 	highWatermark, logStart int64
 	prev, next              *cachedPartition
-	watch                   *partitionWatch // Nil unless the session tracks idle partitions.
+	// watch reports changes to the partition. It is nil unless the session tracks idle partitions.
+	watch *partitionWatch
 }
 
 // updateFromResponse caches entry's offsets and reports whether it must be sent: it has records, an
@@ -67,17 +69,22 @@ type fetchSession struct {
 	id           int32
 	epoch        int32 // The epoch expected in the next request.
 	usesTopicIDs bool  // Created by Fetch v13 or later.
-	privileged   bool  // A follower's session, exempt from partition limits.
+	// privileged is true for a follower's session, which is exempt from the partition limits.
+	privileged bool
 
 	// These fields are guarded by the cache's lock, which may be acquired while holding mu.
 	created, lastUsed time.Time
-	size              int         // Partition count at the last use.
-	watchExpiry       clock.Timer // idlePartitions.expiry, or nil if never set.
+	size              int // size is the session's partition count as of its last request.
+	// watchExpiry is the timer that unregisters the session's partition watchers
+	// (idlePartitions.expiry), or nil if it never had any.
+	watchExpiry clock.Timer
 
 	partitions map[fetchKey]*cachedPartition
-	ring       cachedPartition // Sentinel of the active list; ring.next is served first.
-	waiting    *delayedFetch   // The latest request, if it is delayed.
-	// idle holds the partitions removed from ring. It is nil if idle tracking is off.
+	// ring is the sentinel of the circular list of partitions to read; ring.next is read first.
+	ring    cachedPartition
+	waiting *delayedFetch // waiting is the session's delayed fetch, or nil if none is waiting.
+	// idle holds the partitions on which the follower is caught up, which fetches skip. It is nil
+	// if the session reads all partitions on every fetch.
 	idle *idlePartitions
 }
 
@@ -95,7 +102,7 @@ func linkBefore(next, c *cachedPartition) {
 	c.prev.next, c.next.prev = c, c
 }
 
-func unlink(c *cachedPartition) { c.prev.next, c.next.prev = c.next, c.prev }
+func unlinkPartition(c *cachedPartition) { c.prev.next, c.next.prev = c.next, c.prev }
 
 // setPartition appends a new partition or updates the parameters of an existing one.
 func (s *fetchSession) setPartition(k fetchKey, p fetchParams) *cachedPartition {
@@ -112,7 +119,7 @@ func (s *fetchSession) setPartition(k fetchKey, p fetchParams) *cachedPartition 
 
 func (s *fetchSession) forgetPartition(k fetchKey) {
 	if c := s.partitions[k]; c != nil {
-		unlink(c)
+		unlinkPartition(c)
 		c.unwatch()
 		delete(s.partitions, k)
 	}
@@ -121,7 +128,7 @@ func (s *fetchSession) forgetPartition(k fetchKey) {
 // moveToBack moves a partition that returned records to the end of the list, for fairness.
 func (s *fetchSession) moveToBack(c *cachedPartition) {
 	if s.partitions[c.key] == c {
-		unlink(c)
+		unlinkPartition(c)
 		s.pushBack(c)
 	}
 }
@@ -166,7 +173,8 @@ func nextFetchEpoch(epoch int32) int32 {
 	return epoch + 1
 }
 
-// fetchEvictionAge is how long a session is protected from eviction by sessions of equal privilege.
+// fetchEvictionAge is how long a new fetch session is protected from eviction by sessions of the
+// same kind (consumer or follower). Any session that is unused for longer may be evicted.
 const fetchEvictionAge = 120 * time.Second
 
 // maxCachedPartitions limits the total partitions in consumer sessions, at about 200 bytes each.
@@ -176,8 +184,10 @@ const maxCachedPartitions = 100_000
 // A consumer that exceeds these limits loses its session and falls back to full fetches. Otherwise
 // a 2 MB request for nonexistent partitions would retain 10 MB.
 const (
-	maxRejectedPerSession = 1_000  // Unknown or unauthorized partitions.
-	maxSessionGrowth      = 10_000 // Partitions added by one incremental request.
+	// maxRejectedPerSession limits the unknown or unauthorized partitions in a session.
+	maxRejectedPerSession = 1_000
+	// maxSessionGrowth limits the partitions that one incremental fetch may add.
+	maxSessionGrowth = 10_000
 )
 
 // fetchSessionCache holds the fetch sessions. The zero value is ready to use.
@@ -185,8 +195,9 @@ type fetchSessionCache struct {
 	mu         sync.Mutex
 	byID       map[int32]*fetchSession
 	partitions int // Total partitions in consumer sessions.
-	// full caches a failed eviction scan: consumer sessions up to this size are rejected until this
-	// time. Thousands of sessionless consumers may request a session on every fetch.
+	// full records that the last eviction scan found nothing to evict. Before full.until, new
+	// consumer sessions of at most full.size partitions are rejected without a scan, because
+	// thousands of sessionless consumers may request a session on every fetch.
 	full struct {
 		until time.Time
 		size  int
@@ -195,9 +206,11 @@ type fetchSessionCache struct {
 
 // fetchContext is the session state of one Fetch request.
 type fetchContext struct {
-	session    *fetchSession // Nil for a full or sessionless fetch.
-	create     bool          // Create a session when responding.
-	epoch      int32         // The session's epoch until a newer request arrives.
+	session *fetchSession // Nil for a full or sessionless fetch.
+	create  bool          // Create a session when responding.
+	// epoch is the session epoch after this request. A different session.epoch means that a newer
+	// request has arrived.
+	epoch      int32
 	superseded *delayedFetch // The session's previous delayed fetch, or nil.
 }
 
@@ -294,7 +307,8 @@ func (f *fetchSessionCache) removeLocked(id int32) {
 		f.adjustPartitionCount(s, -s.size)
 		delete(f.byID, id)
 		if s.watchExpiry != nil {
-			// Stop watching via the timer: the lock order forbids taking s.mu here.
+			// Fire the timer to unregister the session's partition watchers. Doing so directly
+			// needs s.mu, which the lock order forbids taking here.
 			s.watchExpiry.Reset(0)
 		}
 	}
@@ -349,9 +363,10 @@ func (f *fetchSessionCache) evictToFit(s *fetchSession, slots int, now time.Time
 	return true
 }
 
-// evictionCandidate returns the session to evict for candidate, or nil: a stale session, or else
-// the smallest old session that is no larger. A follower can evict any consumer session; a consumer
-// cannot evict an active follower session.
+// evictionCandidate returns the session to evict in favor of candidate, or nil. It prefers a
+// session unused for fetchEvictionAge, and otherwise picks the smallest session of that age, if it
+// is no larger than candidate. A follower can evict any consumer session; a consumer cannot evict
+// an active follower session.
 func (f *fetchSessionCache) evictionCandidate(candidate *fetchSession, now time.Time) *fetchSession {
 	var idle, cheapest *fetchSession
 	for _, s := range f.byID {
@@ -372,7 +387,8 @@ func (f *fetchSessionCache) evictionCandidate(candidate *fetchSession, now time.
 	return nil
 }
 
-// comparePriority orders sessions by privilege, then by partition count.
+// comparePriority orders fetch sessions for eviction: consumers before followers, then by partition
+// count.
 func (s *fetchSession) comparePriority(o *fetchSession) int {
 	if s.privileged != o.privileged {
 		if o.privileged {

@@ -22,34 +22,39 @@ import (
 // advancing the log start offset.
 
 const (
-	// The sweep interval is baseSweepInterval plus sweepIntervalPerPartition for each partition.
+	// A follower's fetch session rereads all its partitions (a sweep) at an interval of
+	// baseSweepInterval plus sweepIntervalPerPartition for each partition.
 	baseSweepInterval, sweepIntervalPerPartition = 400 * time.Millisecond, 100 * time.Microsecond
-	// minSweepsPerLagTime ensures several progress reports within replica.lag.time.max.ms.
+	// minSweepsPerLagTime is how often idle partitions must be reread within
+	// replica.lag.time.max.ms to keep the follower's last caught-up time current.
 	minSweepsPerLagTime = 8
-	// idleWatchTimeout is how long after its last sweep a session stops watching, in case the
-	// follower is gone.
+	// idleWatchTimeout is how long a fetch session keeps its partition watchers after it last read
+	// all partitions. It releases the watchers of a follower that has stopped fetching.
 	idleWatchTimeout = time.Minute
 )
 
-// idlePartitions tracks a session's idle partitions. The session's lock guards the non-atomic
-// fields.
+// idlePartitions holds the partitions of a fetch session on which the follower is caught up, so
+// that fetches can skip them. The session's lock guards the non-atomic fields.
 type idlePartitions struct {
 	ring      cachedPartition
 	lastSweep time.Time
-	inputs    sweepInputs // Inputs of the last sweep.
-	expiry    clock.Timer // Fires after idleWatchTimeout.
+	inputs    sweepInputs // inputs holds the metadata image and follower ID as of lastSweep.
+	expiry    clock.Timer // expiry unregisters the partition watchers after idleWatchTimeout.
 
-	changed atomic.Pointer[partitionWatch] // Lock-free stack of woken watches.
-	waiting atomic.Pointer[delayedFetch]   // The delayed fetch to wake on a change.
+	// changed is a lock-free stack of the watches whose partitions have changed.
+	changed atomic.Pointer[partitionWatch]
+	waiting atomic.Pointer[delayedFetch] // The delayed fetch to wake on a change.
 }
 
-// sweepInputs holds the request-wide inputs of follower progress reports. A change forces a sweep.
+// sweepInputs holds the metadata image and follower ID with which a fetch session last read all its
+// partitions. If either changes, the idle partitions are read again.
 type sweepInputs struct {
 	image   *metadata.Image
 	replica int32
 }
 
-// partitionWatch watches one session partition, idle or active, across requests.
+// partitionWatch notifies a fetch session of changes to one of its partitions. It stays registered
+// between requests.
 type partitionWatch struct {
 	owner     *idlePartitions
 	cached    *cachedPartition
@@ -57,7 +62,9 @@ type partitionWatch struct {
 	watches   *replication.WatchSet
 	idle      bool
 
-	onStack atomic.Bool // The goroutine that sets onStack may write next.
+	// onStack is true while the watch is in idlePartitions.changed. Only the goroutine that set it
+	// may push the watch.
+	onStack atomic.Bool
 	next    *partitionWatch
 }
 
@@ -74,7 +81,7 @@ func (w *partitionWatch) Wake() {
 	}
 }
 
-// collectSessionTargets builds the targets for the session's active partitions.
+// collectSessionTargets adds a fetchTarget for each partition of the session that is not idle.
 func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,11 +103,12 @@ func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 	}
 }
 
-// activateIdlePartitions reactivates the partitions that this request must read. The caller holds
-// s.mu.
+// activateIdlePartitions returns idle partitions to the session's read list: those that changed, or
+// all of them if the periodic reread is due. The caller holds s.mu.
 func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
-	// Small sessions are faster when the appending goroutine completes them inline. A fetch with a
-	// larger minBytes would reread its active partitions on every append.
+	// Skip idle partitions only in large sessions with a minBytes of at most 1. A small fetch is
+	// faster when the appending goroutine completes it, and a fetch with a larger minBytes would
+	// reread its non-idle partitions on every append.
 	trackIdle := (len(s.partitions) > maxInlineFetchPartitions || c.h.AlwaysTrackIdle) && c.minBytes <= 1
 	if !trackIdle || !s.privileged || !c.isRegisteredFollower() || s.epoch != c.context.epoch {
 		s.stopWatching()
@@ -124,7 +132,8 @@ func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 	}
 }
 
-// extendWatch resets the session's watch timeout, or fires it now if the session was removed.
+// extendWatch keeps the session's partition watchers for another idleWatchTimeout, or expires them
+// now if the session is no longer cached.
 func (f *fetchSessionCache) extendWatch(s *fetchSession, expiry clock.Timer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -141,21 +150,22 @@ func (s *fetchSession) activateAllPartitions() {
 	}
 }
 
-// activatePartition moves an idle partition to the active list and reports whether it was idle. It
-// goes second: ahead of partitions that may have gigabytes to copy, but behind the first, which
-// alone may return an oversized batch.
+// activatePartition moves an idle partition back to the session's read list and reports whether it
+// was idle. It is inserted second: ahead of lagging partitions that could fill every response, but
+// behind the first partition, the only one that may return a batch above its size limit.
 func (s *fetchSession) activatePartition(c *cachedPartition) bool {
 	if c.watch == nil || !c.watch.idle {
 		return false
 	}
 	c.watch.idle = false
-	unlink(c)
+	unlinkPartition(c)
 	linkBefore(s.ring.next.next, c)
 	return true
 }
 
-// activateChanged activates the changed partitions and calls onActivate, if not nil, for those that
-// were idle. Read the partitions afterward so that no change is missed.
+// activateChanged moves the idle partitions that changed back to the session's read list and calls
+// onActivate, if not nil, for each. It reports whether any watched partition changed. Read the
+// partitions afterward so that no change is missed.
 func (s *fetchSession) activateChanged(onActivate func(*cachedPartition)) (changed bool) {
 	for next := s.idle.changed.Swap(nil); next != nil; {
 		w := next
@@ -197,13 +207,13 @@ func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
 		return false
 	}
 	c.watch.idle = true
-	unlink(c)
+	unlinkPartition(c)
 	linkBefore(&q.ring, c)
 	return true
 }
 
-// removeIdleTargets drops caught-up targets before a fetch waits. After a sweep, that is most of
-// them.
+// removeIdleTargets removes the partitions on which the follower is caught up from a fetch that is
+// about to wait, so that completion checks do not reread them.
 func (c *fetchCall) removeIdleTargets() {
 	s := c.context.session
 	s.mu.Lock()

@@ -219,7 +219,7 @@ func TestReactivatedPartitionIsServedBeforeBacklog(t *testing.T) {
 }
 
 // Only the first partition with records may return a batch above its size limit.
-func TestReactivatedPartitionsDoNotStarveOversizedBatch(t *testing.T) {
+func TestAppendsToIdlePartitionsDoNotStarveOversizedBatch(t *testing.T) {
 	f := newSessionFollower(t)
 	f.appendOnLeader(0)
 	f.appendOnLeader(1)

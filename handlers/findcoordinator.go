@@ -31,7 +31,7 @@ type coordinatorResult struct {
 	node    int32
 	host    string
 	port    int32
-	code    *kerr.Error // Nil on success.
+	code    *kerr.Error // code is the lookup error, or nil on success.
 	message string      // Error message for v4 and later.
 }
 

@@ -15,9 +15,9 @@ import (
 // ALTER_CONFIGS.
 const allGroupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-// groupCallResult converts a coordinator call to a Result. It first waits briefly inline, as the
-// connection handles no other request in the meantime anyway. reject builds the response for a
-// failed call.
+// groupCallResult converts a group coordinator call to a Result. It blocks for up to 1 ms before
+// falling back to an async response, which saves a goroutine for fast calls; the connection handles
+// no other request in the meantime anyway. reject builds the response for a failed call.
 func groupCallResult[R kmsg.Response](call *groupcoord.Call, reject func(*kerr.Error) R) Result {
 	finish := func(ctx context.Context) kmsg.Response {
 		resp, e := groupcoord.Wait[R](ctx, call)

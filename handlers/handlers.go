@@ -63,11 +63,12 @@ type Handlers struct {
 	ClusterID string
 	// The API table that ApiVersions advertises. Referring to Table directly would be an
 	// initialization cycle.
-	APIs       []API
-	Logger     *slog.Logger
-	LogLevel   *slog.LevelVar // Logger's level, exposed as the "root" BROKER_LOGGER.
-	Clock      clock.Clock
-	Config     func() *config.Values // Includes dynamic broker configs.
+	APIs     []API
+	Logger   *slog.Logger
+	LogLevel *slog.LevelVar // Logger's level, exposed as the "root" BROKER_LOGGER.
+	Clock    clock.Clock
+	// Config returns the current broker config, including dynamic overrides.
+	Config     func() *config.Values
 	Image      func() *metadata.Image
 	Partitions *replication.Manager
 	Store      *logstore.Store
@@ -82,18 +83,19 @@ type Handlers struct {
 	Quorum       Quorum
 	Groups       *groupcoord.Service
 	Transactions *txncoord.Service
-	// TxnPartitionAdder reaches local and remote transaction coordinators.
+	// TxnPartitionAdder sends AddPartitionsToTxn requests to the local or a remote transaction
+	// coordinator.
 	TxnPartitionAdder TxnPartitionAdder
 	// Markers writes transaction markers on this broker's partitions.
 	Markers TxnMarkerWriter
 	// MayBeFenced reports whether the controller may have fenced this broker and elected other
-	// leaders. A nil function means never.
+	// leaders. If it is nil, the broker is assumed to be unfenced.
 	MayBeFenced func() bool
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
 	RunAsync func(func())
-	// AlwaysTrackIdle enables idle partition tracking for small follower sessions too, so that
-	// simulations cover it.
+	// AlwaysTrackIdle makes even small follower fetch sessions skip their caught-up partitions, so
+	// that simulations cover that optimization.
 	AlwaysTrackIdle bool
 	// ProducerIDs allocates producer IDs for InitProducerId.
 	ProducerIDs interface {

@@ -58,7 +58,8 @@ func (h *Handlers) newProducerID(ctx context.Context, resp *kmsg.InitProducerIDR
 	id, err := h.ProducerIDs.Next(ctx)
 	if err != nil {
 		h.Logger.Warn("failed to allocate a producer ID", "error", err)
-		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // Retriable, as in Kafka.
+		// Like Kafka, return a retriable error.
+		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return
 	}
 	resp.ProducerID, resp.ProducerEpoch = id, 0

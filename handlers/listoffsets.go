@@ -11,8 +11,9 @@ import (
 	"minikafka/replication"
 )
 
-// This file implements ListOffsets v1-v11. A timestamp lookup may decompress batches, so each
-// request has a decompression budget. Partitions beyond the budget fail with a retriable error.
+// This file implements ListOffsets v1-v11. A timestamp lookup may decompress batches, so the
+// decompression work per request is limited. Once the limit is reached, further lookups that need
+// it fail with a retriable error.
 
 // sentinelTimestampMinVersion maps each sentinel timestamp to the first version that supports it.
 var sentinelTimestampMinVersion = map[int64]int16{ //nolint:gochecknoglobals // immutable lookup table

@@ -39,11 +39,11 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 	rejected.Topics = []kmsg.OffsetCommitResponseTopic{}
 	known := make([]kmsg.OffsetCommitRequestTopic, 0, len(topics))
 	for _, requested := range topics {
-		t, missing := resolveOffsetTopic(r, opRead, image, requested.Topic, requested.TopicID, byID)
+		t, missing := authorizeAndResolveTopic(r, opRead, image, requested.Topic, requested.TopicID, byID)
 		invalid := kmsg.OffsetCommitResponseTopic{Topic: requested.Topic, TopicID: requested.TopicID}
 		if t == nil {
 			for _, p := range requested.Partitions {
-				invalid.Partitions = append(invalid.Partitions, commitPartitionError(p.Partition, missing))
+				invalid.Partitions = append(invalid.Partitions, offsetCommitErrorEntry(p.Partition, missing))
 			}
 			rejected.Topics = append(rejected.Topics, invalid)
 			continue
@@ -54,7 +54,7 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 			if p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
 				valid.Partitions = append(valid.Partitions, p)
 			} else {
-				invalid.Partitions = append(invalid.Partitions, commitPartitionError(p.Partition, kerr.UnknownTopicOrPartition))
+				invalid.Partitions = append(invalid.Partitions, offsetCommitErrorEntry(p.Partition, kerr.UnknownTopicOrPartition))
 			}
 		}
 		if len(invalid.Partitions) > 0 {
@@ -67,9 +67,9 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 	return rejected, known
 }
 
-// resolveOffsetTopic authorizes and looks up a topic by name or ID, returning a Kafka error on
-// failure.
-func resolveOffsetTopic(r *Request, op kmsg.ACLOperation, image *metadata.Image, name string, id metadata.UUID, byID bool) (t *metadata.Topic, e *kerr.Error) {
+// authorizeAndResolveTopic authorizes op on a topic and looks it up by name or ID, returning a
+// Kafka error on failure.
+func authorizeAndResolveTopic(r *Request, op kmsg.ACLOperation, image *metadata.Image, name string, id metadata.UUID, byID bool) (t *metadata.Topic, e *kerr.Error) {
 	var err error
 	if byID {
 		t, err = r.authorizedTopicByID(op, image, id)
@@ -87,7 +87,7 @@ func resolveOffsetTopic(r *Request, op kmsg.ACLOperation, image *metadata.Image,
 	return t, nil
 }
 
-func commitPartitionError(partition int32, e *kerr.Error) kmsg.OffsetCommitResponseTopicPartition {
+func offsetCommitErrorEntry(partition int32, e *kerr.Error) kmsg.OffsetCommitResponseTopicPartition {
 	return kmsg.OffsetCommitResponseTopicPartition{Partition: partition, ErrorCode: e.Code}
 }
 

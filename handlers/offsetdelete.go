@@ -35,7 +35,7 @@ func validateOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *met
 	rejected []kmsg.OffsetDeleteResponseTopic, known []kmsg.OffsetDeleteRequestTopic,
 ) {
 	for _, requested := range req.Topics {
-		t, missing := resolveOffsetTopic(r, opRead, image, requested.Topic, metadata.UUID{}, false)
+		t, missing := authorizeAndResolveTopic(r, opRead, image, requested.Topic, metadata.UUID{}, false)
 		invalid, valid := kmsg.OffsetDeleteResponseTopic{Topic: requested.Topic}, kmsg.OffsetDeleteRequestTopic{Topic: requested.Topic}
 		for _, p := range requested.Partitions {
 			if t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {

@@ -107,7 +107,7 @@ func (h *Handlers) buildCoordinatorFetch(r *Request, req *kmsg.OffsetFetchReques
 	image := h.Image()
 	for _, requested := range g.Topics {
 		t := groupcoord.FetchTopic{Topic: requested.Topic, TopicID: requested.TopicID, Partitions: requested.Partitions}
-		known, e := resolveOffsetTopic(r, opDescribe, image, requested.Topic, requested.TopicID, req.Version >= offsetTopicIDVersion)
+		known, e := authorizeAndResolveTopic(r, opDescribe, image, requested.Topic, requested.TopicID, req.Version >= offsetTopicIDVersion)
 		switch {
 		case known != nil:
 			t.Topic, t.TopicID = known.Name, known.ID

@@ -45,12 +45,14 @@ type produceCall struct {
 	image         *metadata.Image
 	allowInternal bool // The client may produce to internal topics.
 	pending       []pendingCommit
-	// Closes the connection if acks=0.
+	// firstErr is the first partition error. With acks=0, it closes the connection.
 	firstErr   error
-	requestErr error // Fails every partition.
-	// Set for transactional requests.
+	requestErr error // requestErr, if set, is returned for every partition of the request.
+	// verified holds each partition's transaction verification result. It is nil for
+	// non-transactional requests.
 	verified map[txncoord.TopicPartition]txnVerificationResult
-	// Created at the first compressed batch.
+	// decompression limits the request's decompression work. It is nil until the first compressed
+	// batch.
 	decompression *protocol.DecompressionBudget
 }
 

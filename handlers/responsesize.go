@@ -11,8 +11,8 @@ import (
 const (
 	// responseEntryBytes is the estimated memory to build and encode one topic or partition entry.
 	responseEntryBytes = 400
-	// coordinatorListingBytes is the estimate for a coordinator listing, whose size is unknown in
-	// advance.
+	// coordinatorListingBytes is the assumed size of a response that lists or describes groups,
+	// offsets or transactions, whose size is unknown in advance.
 	coordinatorListingBytes = 4 << 20
 	// smallDescribeConfigsBytes covers the configs of one broker or 100 topics. Responses up to
 	// this size need no memory reservation.
@@ -27,7 +27,8 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 		return responseEntryBytes * countMetadataEntries(h.Image(), req)
 	case *kmsg.DescribeConfigsRequest:
 		if bytes := estimateDescribeConfigsBytes(req); bytes > smallDescribeConfigsBytes {
-			// The temporary entries occupy memory until they are garbage collected.
+			// Double the estimate, because the entries built during encoding occupy memory until
+			// they are garbage collected.
 			return 2 * bytes
 		}
 	case *kmsg.DescribeLogDirsRequest:

@@ -15,10 +15,11 @@ import (
 // Request holds a request's header and connection context.
 type Request struct {
 	protocol.Header
-	Listener        string // Listener name; responses advertise this listener's endpoints.
-	ClientHost      string // In Kafka's format, such as "/127.0.0.1".
+	Listener string // Listener name; responses advertise this listener's endpoints.
+	// ClientHost is the client's address in Kafka's format, such as "/127.0.0.1".
+	ClientHost      string
 	AutoAddress     *AutoAdvertisedAddress
-	Principal       string // For example, "User:ANONYMOUS".
+	Principal       string // Principal identifies the client, for example "User:ANONYMOUS".
 	AuthMethod      security.AuthMethod
 	Unauthenticated bool         // The client has not completed authentication.
 	auth            *authContext // Set by Serve; nil if there is no authorizer.
@@ -28,8 +29,9 @@ type Request struct {
 	Actions *replication.ActionQueue
 	Size    int // Request size in bytes.
 	// quotas is set by Serve. It is nil if no quotas are configured.
-	quotas    *security.Quotas
-	now       func() time.Time        // Set only if quotas is not nil.
+	quotas *security.Quotas
+	// now is the clock for quota accounting. It is nil if quotas is nil.
+	now       func() time.Time
 	mutations *security.MutationQuota // Controller mutation quota usage; nil if unlimited.
 }
 
@@ -80,13 +82,21 @@ type API struct {
 // Values for API.MaxElements, sized for large clients. Larger requests fail with INVALID_REQUEST
 // before decoding.
 const (
-	maxOptions         = 1_000  // Short lists of protocols, states or types.
-	maxACLs            = 10_000 // Apache Kafka's limit for one write.
-	maxGroups          = 50_000 // Monitoring tools describe all groups in one request.
-	maxTopics          = 50_000 // Admin and mirroring tools list every topic.
-	maxOffsets         = 50_000 // A group's commit must fit in one record batch.
-	maxFetchPartitions = 60_000 // Mirroring fetches every partition that a broker leads.
-	// MirrorMaker and Streams list tens of thousands; a single-partition topic counts as two.
+	// maxShortListElements is for requests with only short lists, such as protocols or state
+	// filters.
+	maxShortListElements = 1_000
+	// maxACLs matches Apache Kafka's limit on the records of one controller write.
+	maxACLs = 10_000
+	// maxGroups lets monitoring tools describe all groups in one request.
+	maxGroups = 50_000
+	// maxTopics lets admin and mirroring tools list every topic in one request.
+	maxTopics = 50_000
+	// maxOffsets is bounded because a group's offset commit must fit in one record batch.
+	maxOffsets = 50_000
+	// maxFetchPartitions lets a mirroring tool fetch every partition that a broker leads.
+	maxFetchPartitions = 60_000
+	// maxPartitions allows for the tens of thousands of partitions that MirrorMaker and Kafka
+	// Streams list. Each topic entry also counts as one element.
 	maxPartitions = 100_000
 )
 
@@ -97,7 +107,8 @@ func newAPI[R kmsg.Request](key kmsg.Key, lo, hi int16, limit int, fn func(*Hand
 		}}
 }
 
-// withAdvertisedMin returns a with an advertised minimum version below the served one.
+// withAdvertisedMin returns a copy of the API that advertises a lower minimum version than it
+// serves.
 func withAdvertisedMin(from int16, a API) API {
 	a.AdvertisedMin = from
 	return a
@@ -118,13 +129,14 @@ const (
 	PoolConfigs
 )
 
-// inPool returns a with the given memory pool class.
-func inPool(class PoolClass, a API) API {
+// withMemoryPool returns a copy of the API that uses the given memory pool class.
+func withMemoryPool(class PoolClass, a API) API {
 	a.Pool = class
 	return a
 }
 
-// withClusterACL returns a restricted to clients that have one of the given cluster permissions.
+// withClusterACL returns a copy of the API that is restricted to clients with one of the given
+// cluster permissions.
 func withClusterACL(a API, anyOf ...kmsg.ACLOperation) API {
 	a.RequiredACLs, a.preauthorize = requireACLs(resourceCluster, anyOf...), true
 	return a
@@ -169,61 +181,61 @@ var Table = []API{
 	newAPI(kmsg.ListOffsets, 1, 11, maxPartitions, (*Handlers).handleListOffsets, requireACLs(resourceTopic, opDescribe)),
 	newAPI(kmsg.Metadata, 0, 13, maxTopics, (*Handlers).handleMetadata, requireACLs(resourceTopic, opDescribe, opCreate), requireACLs(resourceCluster, opDescribe, opCreate)),
 	newAPI(kmsg.OffsetCommit, 2, 10, maxOffsets, (*Handlers).handleOffsetCommit, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
-	inPool(PoolCoordinator, newAPI(kmsg.OffsetFetch, 1, 10, maxPartitions, (*Handlers).handleOffsetFetch, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.OffsetFetch, 1, 10, maxPartitions, (*Handlers).handleOffsetFetch, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
 	newAPI(kmsg.FindCoordinator, 0, 6, maxGroups, (*Handlers).handleFindCoordinator, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.JoinGroup, 0, 9, maxOptions, (*Handlers).handleJoinGroup, requireACLs(resourceGroup, opRead)),
-	newAPI(kmsg.Heartbeat, 0, 4, maxOptions, (*Handlers).handleHeartbeat, requireACLs(resourceGroup, opRead)),
+	newAPI(kmsg.JoinGroup, 0, 9, maxShortListElements, (*Handlers).handleJoinGroup, requireACLs(resourceGroup, opRead)),
+	newAPI(kmsg.Heartbeat, 0, 4, maxShortListElements, (*Handlers).handleHeartbeat, requireACLs(resourceGroup, opRead)),
 	newAPI(kmsg.LeaveGroup, 0, 5, maxGroups, (*Handlers).handleLeaveGroup, requireACLs(resourceGroup, opRead)),
 	newAPI(kmsg.SyncGroup, 0, 5, maxGroups, (*Handlers).handleSyncGroup, requireACLs(resourceGroup, opRead)),
-	inPool(PoolCoordinator, newAPI(kmsg.DescribeGroups, 0, 6, maxGroups, (*Handlers).handleDescribeGroups, requireACLs(resourceGroup, opDescribe))),
-	inPool(PoolCoordinator, newAPI(kmsg.ListGroups, 0, 5, maxOptions, (*Handlers).handleListGroups, requireACLs(resourceCluster, opDescribe), requireACLs(resourceGroup, opDescribe))),
-	newAPI(kmsg.SASLHandshake, 0, 1, maxOptions, (*Handlers).handleSASLHandshake, noACLRequired),
-	newAPI(kmsg.ApiVersions, 0, 5, maxOptions, (*Handlers).handleAPIVersions, noACLRequired),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.DescribeGroups, 0, 6, maxGroups, (*Handlers).handleDescribeGroups, requireACLs(resourceGroup, opDescribe))),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.ListGroups, 0, 5, maxShortListElements, (*Handlers).handleListGroups, requireACLs(resourceCluster, opDescribe), requireACLs(resourceGroup, opDescribe))),
+	newAPI(kmsg.SASLHandshake, 0, 1, maxShortListElements, (*Handlers).handleSASLHandshake, noACLRequired),
+	newAPI(kmsg.ApiVersions, 0, 5, maxShortListElements, (*Handlers).handleAPIVersions, noACLRequired),
 	newAPI(kmsg.CreateTopics, 2, 7, maxTopics, (*Handlers).handleCreateTopics, requireACLs(resourceCluster, opCreate), requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
 	newAPI(kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete), requireACLs(resourceTopic, opDescribe, opDelete)),
 	newAPI(kmsg.DeleteRecords, 0, 2, maxPartitions, (*Handlers).handleDeleteRecords, requireACLs(resourceTopic, opDelete)),
-	newAPI(kmsg.InitProducerID, 0, 5, maxOptions, (*Handlers).handleInitProducerID, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opIdempotentWrite), requireACLs(resourceTopic, opWrite)),
+	newAPI(kmsg.InitProducerID, 0, 5, maxShortListElements, (*Handlers).handleInitProducerID, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opIdempotentWrite), requireACLs(resourceTopic, opWrite)),
 	newAPI(kmsg.OffsetForLeaderEpoch, 2, 4, maxPartitions, (*Handlers).handleOffsetForLeaderEpoch, requireACLs(resourceCluster, opClusterAction), requireACLs(resourceTopic, opDescribe)),
 	newAPI(kmsg.AddPartitionsToTxn, 0, 5, maxPartitions, (*Handlers).handleAddPartitionsToTxn, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceTopic, opWrite), requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.AddOffsetsToTxn, 0, 4, maxOptions, (*Handlers).handleAddOffsetsToTxn, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead)),
-	newAPI(kmsg.EndTxn, 0, 5, maxOptions, (*Handlers).handleEndTxn, requireACLs(resourceTransactionalID, opWrite)),
+	newAPI(kmsg.AddOffsetsToTxn, 0, 4, maxShortListElements, (*Handlers).handleAddOffsetsToTxn, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead)),
+	newAPI(kmsg.EndTxn, 0, 5, maxShortListElements, (*Handlers).handleEndTxn, requireACLs(resourceTransactionalID, opWrite)),
 	newAPI(kmsg.WriteTxnMarkers, 1, 2, maxPartitions, (*Handlers).handleWriteTxnMarkers, requireACLs(resourceCluster, opAlter, opClusterAction)),
 	newAPI(kmsg.TxnOffsetCommit, 0, 6, maxOffsets, (*Handlers).handleTxnOffsetCommit, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
-	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxOptions, (*Handlers).handleDescribeACLs), opDescribe),
+	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxShortListElements, (*Handlers).handleDescribeACLs), opDescribe),
 	newAPI(kmsg.CreateACLs, 1, 3, maxACLs, (*Handlers).handleCreateACLs, requireACLs(resourceCluster, opAlter)),
-	newAPI(kmsg.DeleteACLs, 1, 3, maxOptions, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
-	inPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
+	newAPI(kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
+	withMemoryPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
 	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
 	newAPI(kmsg.AlterReplicaLogDirs, 1, 2, maxPartitions, (*Handlers).handleAlterReplicaLogDirs, requireACLs(resourceCluster, opAlter)),
 	withClusterACL(newAPI(kmsg.DescribeLogDirs, 1, 5, maxPartitions, (*Handlers).handleDescribeLogDirs), opDescribe),
-	newAPI(kmsg.SASLAuthenticate, 0, 2, maxOptions, (*Handlers).handleSASLAuthenticate, noACLRequired),
+	newAPI(kmsg.SASLAuthenticate, 0, 2, maxShortListElements, (*Handlers).handleSASLAuthenticate, noACLRequired),
 	newAPI(kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter)),
-	newAPI(kmsg.CreateDelegationToken, 1, 3, maxOptions, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
-	newAPI(kmsg.RenewDelegationToken, 1, 2, maxOptions, (*Handlers).handleRenewDelegationToken, noACLRequired),
-	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxOptions, (*Handlers).handleExpireDelegationToken, noACLRequired),
-	newAPI(kmsg.DescribeDelegationToken, 1, 3, maxOptions, (*Handlers).handleDescribeDelegationToken, requireACLs(resourceToken, opDescribe), requireACLs(resourceUser, opDescribeTokens)),
-	inPool(PoolCoordinator, newAPI(kmsg.DeleteGroups, 0, 3, maxGroups, (*Handlers).handleDeleteGroups, requireACLs(resourceGroup, opDelete))),
+	newAPI(kmsg.CreateDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
+	newAPI(kmsg.RenewDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleRenewDelegationToken, noACLRequired),
+	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleExpireDelegationToken, noACLRequired),
+	newAPI(kmsg.DescribeDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleDescribeDelegationToken, requireACLs(resourceToken, opDescribe), requireACLs(resourceUser, opDescribeTokens)),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.DeleteGroups, 0, 3, maxGroups, (*Handlers).handleDeleteGroups, requireACLs(resourceGroup, opDelete))),
 	newAPI(kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter)),
 	newAPI(kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs, requireConfigACLs(opAlterConfigs)),
 	newAPI(kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments, requireACLs(resourceCluster, opAlter)),
 	withClusterACL(newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments), opDescribe),
 	newAPI(kmsg.OffsetDelete, 0, 0, maxOffsets, (*Handlers).handleOffsetDelete, requireACLs(resourceGroup, opDelete), requireACLs(resourceTopic, opRead)),
-	withClusterACL(newAPI(kmsg.DescribeClientQuotas, 0, 1, maxOptions, (*Handlers).handleDescribeClientQuotas), opDescribeConfigs),
+	withClusterACL(newAPI(kmsg.DescribeClientQuotas, 0, 1, maxShortListElements, (*Handlers).handleDescribeClientQuotas), opDescribeConfigs),
 	newAPI(kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas, requireACLs(resourceCluster, opAlterConfigs)),
 	withClusterACL(newAPI(kmsg.DescribeUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleDescribeUserScramCredentials), opDescribe),
 	newAPI(kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials, requireACLs(resourceCluster, opAlter)),
-	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxOptions, (*Handlers).handleDescribeQuorum), opDescribe),
-	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxOptions, (*Handlers).handleUpdateFeatures), opAlter),
-	newAPI(kmsg.DescribeCluster, 0, 2, maxOptions, (*Handlers).handleDescribeCluster, requireACLs(resourceCluster, opDescribe)),
+	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe),
+	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleUpdateFeatures), opAlter),
+	newAPI(kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeCluster, requireACLs(resourceCluster, opDescribe)),
 	newAPI(kmsg.DescribeProducers, 0, 0, maxPartitions, (*Handlers).handleDescribeProducers, requireACLs(resourceTopic, opRead)),
-	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxOptions, (*Handlers).handleUnregisterBroker), opAlter),
-	inPool(PoolCoordinator, newAPI(kmsg.DescribeTransactions, 0, 0, maxGroups, (*Handlers).handleDescribeTransactions, requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	inPool(PoolCoordinator, newAPI(kmsg.ListTransactions, 0, 2, maxOptions, (*Handlers).handleListTransactions, requireACLs(resourceTransactionalID, opDescribe))),
+	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.DescribeTransactions, 0, 0, maxGroups, (*Handlers).handleDescribeTransactions, requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.ListTransactions, 0, 2, maxShortListElements, (*Handlers).handleListTransactions, requireACLs(resourceTransactionalID, opDescribe))),
 	newAPI(kmsg.ConsumerGroupHeartbeat, 0, 1, maxPartitions, (*Handlers).handleConsumerGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),
-	inPool(PoolCoordinator, newAPI(kmsg.ConsumerGroupDescribe, 0, 1, maxGroups, (*Handlers).handleConsumerGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	withClusterACL(newAPI(kmsg.ListConfigResources, 0, 1, maxOptions, (*Handlers).handleListConfigResources), opDescribeConfigs),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.ConsumerGroupDescribe, 0, 1, maxGroups, (*Handlers).handleConsumerGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	withClusterACL(newAPI(kmsg.ListConfigResources, 0, 1, maxShortListElements, (*Handlers).handleListConfigResources), opDescribeConfigs),
 	newAPI(kmsg.DescribeTopicPartitions, 0, 0, maxTopics, (*Handlers).handleDescribeTopicPartitions, requireACLs(resourceTopic, opDescribe)),
-	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxOptions, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
-	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxOptions, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
-	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxOptions, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
+	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
 }

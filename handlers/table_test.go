@@ -79,7 +79,7 @@ func TestAPITableIsSortedAndMatchesKafkaVersions(t *testing.T) {
 	}
 }
 
-func TestTelemetryIsNotServedWithoutAReceiver(t *testing.T) {
+func TestClientTelemetryAPIsAreNotServed(t *testing.T) {
 	for _, key := range []int16{71, 72} {
 		_, ok := Lookup(key)
 		require.False(t, ok)

@@ -81,7 +81,8 @@ func (r *Request) chargeProduceQuota() time.Duration {
 	return quota.Record(float64(r.Size), r.now())
 }
 
-// limitByQuota caps a consumer's fetch size at its quota window. Followers are exempt.
+// limitByQuota caps a consumer's fetch size at the bytes that its quota allows in one quota window.
+// Followers are exempt.
 func (c *fetchCall) limitByQuota() {
 	if c.replica >= 0 || c.request.quotas == nil {
 		return

@@ -69,7 +69,8 @@ type txnVerificationResult struct {
 	err          error
 }
 
-// alwaysValidVerificationPoint is a verification point that no transaction marker invalidates.
+// alwaysValidVerificationPoint is a logstore.Verification.Since value that allows the append even
+// if a transaction marker was written after the verification.
 const alwaysValidVerificationPoint = math.MaxInt64
 
 // verifyTxnPartitions verifies or adds the partitions at the transaction coordinator. It returns a
@@ -90,8 +91,9 @@ func (h *Handlers) verifyTxnPartitions(ctx context.Context, txn txnVerification,
 			continue
 		}
 		since, ongoing, err := p.Log().VerificationPoint(txn.producerID, txn.epoch)
-		// In transaction version 2, this transaction's marker fences by epoch. The previous
-		// transaction's marker, which the request may wait for, must not invalidate it.
+		// In transaction version 2, the epoch bump already fences writes that arrive after this
+		// transaction's marker. The previous transaction's marker may be written while this request
+		// waits, and must not invalidate the verification.
 		if txn.implicitAdd {
 			since = alwaysValidVerificationPoint
 		}
