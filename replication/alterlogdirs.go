@@ -38,8 +38,9 @@ type logDirMove struct {
 	p *Partition
 }
 
-// moveChunkBytes is the size of one copy step, equal to the default replica.fetch.max.bytes.
-const moveChunkBytes = 1 << 20
+// logCopyChunkBytes is how much of a log is copied to another directory at a time. It equals the
+// default replica.fetch.max.bytes.
+const logCopyChunkBytes = 1 << 20
 
 // AlterLogDir starts moving p's log to dir, an online entry of log.dirs. It cancels a move to any
 // other directory.
@@ -85,7 +86,8 @@ func (m *Manager) scheduleLogDirMove(p *Partition) {
 	}
 }
 
-// runLogDirMoves copies logs until no move remains.
+// runLogDirMoves copies logs between directories until all moves have finished or the Manager
+// closes.
 func (m *Manager) runLogDirMoves() {
 	for m.closing.Err() == nil {
 		moves := m.mover.activeMoves()
@@ -94,18 +96,19 @@ func (m *Manager) runLogDirMoves() {
 		}
 		next := m.o.Clock.Now().Add(time.Minute)
 		for _, move := range moves {
-			if now := m.o.Clock.Now(); move.readyToFetch(now) && m.advanceMove(move) {
+			if now := m.o.Clock.Now(); move.readyToFetch(now) && m.advanceLogDirMove(move) {
 				m.mover.finishMove(move)
 			}
 			if move.retryAt.Before(next) {
 				next = move.retryAt
 			}
 		}
-		m.sleep(max(m.moveThrottleDelay(), next.Sub(m.o.Clock.Now())))
+		m.sleep(max(m.logCopyThrottleDelay(), next.Sub(m.o.Clock.Now())))
 	}
 }
 
-// activeMoves returns the moves in progress. If it returns nil, the goroutine must exit.
+// activeMoves returns the log directory moves in progress. If there are none, runLogDirMoves must
+// exit.
 func (w *logDirMover) activeMoves() (moves []*logDirMove) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -124,9 +127,9 @@ func (w *logDirMover) finishMove(move *logDirMove) {
 	}
 }
 
-// moveThrottleDelay returns the delay before the next copy step. It is at most one second, because
-// the rate limit is dynamic.
-func (m *Manager) moveThrottleDelay() time.Duration {
+// logCopyThrottleDelay returns the delay before the next chunk is copied to a future log. It is at
+// most one second, so that a changed rate limit takes effect promptly.
+func (m *Manager) logCopyThrottleDelay() time.Duration {
 	limit := config.Get(m.o.Config(), config.ReplicaAlterLogDirsIOMaxBytesPerSecond)
 	if limit == math.MaxInt64 {
 		m.mover.debtBytes = 0
@@ -137,9 +140,9 @@ func (m *Manager) moveThrottleDelay() time.Duration {
 	return time.Duration(wait * float64(time.Second))
 }
 
-// advanceMove copies one chunk and promotes the future log once it has caught up. It reports
+// advanceLogDirMove copies one chunk and promotes the future log once it has caught up. It reports
 // whether the move is finished.
-func (m *Manager) advanceMove(move *logDirMove) (finished bool) {
+func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 	m.openPartition(move.p)
 	future := m.o.Store.FutureLog(move.p.tp)
 	if future == nil || move.p.isOffline() || move.p.log.CheckOnline() != nil {
@@ -156,7 +159,8 @@ func (m *Manager) advanceMove(move *logDirMove) (finished bool) {
 	err := m.copyChunk(move, future)
 	if errors.Is(err, errFutureLogCaughtUp) {
 		err = m.o.Store.PrepareMove(move.p.tp)
-		// Copy the records appended during the slow flush before blocking producers.
+		// PrepareMove flushes the future log, which is slow. Copy the records appended in the
+		// meantime before promoteFutureLog blocks producers.
 		for range maxCatchUpChunks {
 			if err == nil {
 				err = m.copyChunk(move, future)
@@ -182,8 +186,8 @@ func (m *Manager) advanceMove(move *logDirMove) (finished bool) {
 	return false
 }
 
-// maxCatchUpChunks limits the copying after the flush. Otherwise a log that grows as fast as it is
-// copied would never finish moving.
+// maxCatchUpChunks limits the chunks copied between flushing a future log and blocking appends to
+// promote it. Otherwise a log that grows as fast as it is copied would never finish moving.
 const maxCatchUpChunks = 100
 
 // resetFutureLog deletes an unusable future log. A corrupt log is recreated; a log in an offline
@@ -208,13 +212,13 @@ var errFutureLogCaughtUp = errors.New("future log is caught up")
 // the future log.
 func (m *Manager) copyChunk(move *logDirMove, future *logstore.Log) error {
 	move.p.diskMu.RLock()
-	action, offset, err := m.readMoveChunk(move, future)
+	action, offset, err := m.readChunkFromCurrentLog(move, future)
 	move.p.diskMu.RUnlock()
 	if err != nil {
 		return err
 	}
 	m.mover.debtBytes += float64(len(m.mover.buf))
-	return m.writeMoveChunk(move, future, action, offset)
+	return m.writeChunkToFutureLog(move, future, action, offset)
 }
 
 // promoteFutureLog blocks appends, copies the remaining records and makes the future log current.
@@ -225,12 +229,12 @@ func (m *Manager) promoteFutureLog(move *logDirMove, future *logstore.Log) error
 		return r.offlineErr
 	}
 	for {
-		action, offset, err := m.readMoveChunk(move, future)
+		action, offset, err := m.readChunkFromCurrentLog(move, future)
 		if errors.Is(err, errFutureLogCaughtUp) {
 			return m.o.Store.ReplaceCurrentWithFuture(move.p.tp)
 		}
 		if err == nil {
-			err = m.writeMoveChunk(move, future, action, offset)
+			err = m.writeChunkToFutureLog(move, future, action, offset)
 		}
 		if err != nil {
 			return err
@@ -238,9 +242,9 @@ func (m *Manager) promoteFutureLog(move *logDirMove, future *logstore.Log) error
 	}
 }
 
-// readMoveChunk returns the next action for the future log: a truncation, or an append of the
-// records that it has read into the mover's buffer.
-func (m *Manager) readMoveChunk(move *logDirMove, future *logstore.Log) (action fetchAction, offset int64, err error) {
+// readChunkFromCurrentLog returns the next action for the future log: a truncation, or an append of
+// the records that it has read into logDirMover.buf.
+func (m *Manager) readChunkFromCurrentLog(move *logDirMove, future *logstore.Log) (action fetchAction, offset int64, err error) {
 	log, futureView, w := move.p.log, logView{future.LogEndOffset(), future.EndOffsetForEpoch}, &m.mover
 	w.buf = w.buf[:0]
 	if action, offset = move.resolveOutOfRange(futureView, log.LogStartOffset(), log.LogEndOffset()); action != actionAppend {
@@ -255,7 +259,7 @@ func (m *Manager) readMoveChunk(move *logDirMove, future *logstore.Log) (action 
 	if futureView.endOffset == log.LogEndOffset() {
 		return actionAppend, 0, errFutureLogCaughtUp
 	}
-	r, err := log.Read(futureView.endOffset, log.LogEndOffset(), moveChunkBytes, true)
+	r, err := log.Read(futureView.endOffset, log.LogEndOffset(), logCopyChunkBytes, true)
 	if err != nil || r.Records == nil {
 		return actionAppend, 0, err
 	}
@@ -264,7 +268,7 @@ func (m *Manager) readMoveChunk(move *logDirMove, future *logstore.Log) (action 
 	return actionAppend, 0, err
 }
 
-func (m *Manager) writeMoveChunk(move *logDirMove, future *logstore.Log, action fetchAction, offset int64) error {
+func (m *Manager) writeChunkToFutureLog(move *logDirMove, future *logstore.Log, action fetchAction, offset int64) error {
 	switch action {
 	case actionTruncate:
 		return future.TruncateTo(offset)

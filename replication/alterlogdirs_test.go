@@ -106,7 +106,7 @@ func TestFutureLogIsTruncatedWithCurrentLog(t *testing.T) {
 	epoch := p.role.Load().leaderEpoch
 	replicate(epoch, 10)
 	move := n.startManualMove(p)
-	require.False(t, n.advanceMove(&logDirMove{p: p}))
+	require.False(t, n.advanceLogDirMove(&logDirMove{p: p}))
 	future := n.store.FutureLog(p.tp)
 	require.EqualValues(t, 10, future.LogEndOffset())
 
@@ -116,7 +116,7 @@ func TestFutureLogIsTruncatedWithCurrentLog(t *testing.T) {
 	replicate(p.role.Load().leaderEpoch, 9)
 	want, from := readAllBatches(t, p.log), p.log.Dir()
 	require.Len(t, want, 13)
-	for !n.advanceMove(move) {
+	for !n.advanceLogDirMove(move) {
 		require.NoError(t, future.CheckOnline())
 	}
 	require.NotEqual(t, from, p.log.Dir())
@@ -129,10 +129,10 @@ func TestLogDirMoveStopsOnCancelOrTopicDeletion(t *testing.T) {
 	source, target := p.Log().Dir(), otherDir(p)
 	move := n.startManualMove(p)
 	require.Equal(t, target, n.store.FutureDir(p.tp))
-	require.False(t, n.advanceMove(move))
+	require.False(t, n.advanceLogDirMove(move))
 	require.NoError(t, n.AlterLogDir(p, source))
 	require.Empty(t, n.store.FutureDir(p.tp))
-	require.True(t, n.advanceMove(move))
+	require.True(t, n.advanceLogDirMove(move))
 	require.Equal(t, source, p.Log().Dir())
 
 	move = n.startManualMove(p)
@@ -140,18 +140,18 @@ func TestLogDirMoveStopsOnCancelOrTopicDeletion(t *testing.T) {
 	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})
 	n.background.Wait()
 	require.Empty(t, n.store.FutureDir(p.tp))
-	require.True(t, n.advanceMove(move))
+	require.True(t, n.advanceLogDirMove(move))
 	n.Close()
 }
 
 func TestLogDirMovesShareOneThrottle(t *testing.T) {
 	n, _ := newTwoDirNode(t)
 	n.mover.debtBytes = 1000
-	require.Zero(t, n.moveThrottleDelay())
+	require.Zero(t, n.logCopyThrottleDelay())
 	require.Zero(t, n.mover.debtBytes, "an unlimited rate must clear the throttle debt")
 	n.values = n.values.WithDynamic(map[string]string{config.ReplicaAlterLogDirsIOMaxBytesPerSecond.Name(): "400"}, nil)
 	n.mover.debtBytes = 1000
-	require.Equal(t, []time.Duration{time.Second, time.Second, time.Second / 2, 0}, []time.Duration{n.moveThrottleDelay(), n.moveThrottleDelay(), n.moveThrottleDelay(), n.moveThrottleDelay()})
+	require.Equal(t, []time.Duration{time.Second, time.Second, time.Second / 2, 0}, []time.Duration{n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay()})
 }
 
 // The topic is deleted and recreated with the same name while the broker is down.
@@ -160,7 +160,7 @@ func TestRecreatedTopicIgnoresStaleFutureLog(t *testing.T) {
 	for range 5 { // Use different batch boundaries than the recreated topic.
 		mustAppend(t, p, 1)
 	}
-	require.False(t, n.advanceMove(n.startManualMove(p)))
+	require.False(t, n.advanceLogDirMove(n.startManualMove(p)))
 	n.Close()
 	require.NoError(t, n.store.Close(1))
 
@@ -179,7 +179,7 @@ func TestRecreatedTopicIgnoresStaleFutureLog(t *testing.T) {
 	}
 	want := readAllBatches(t, p.Log())
 	for _, move := range restarted.mover.activeMoves() {
-		for !restarted.advanceMove(move) {
+		for !restarted.advanceLogDirMove(move) {
 			require.EqualValues(t, 8, p.Log().TopicID()[0])
 		}
 	}
@@ -191,13 +191,13 @@ func TestFutureLogTracksTopicConfigChanges(t *testing.T) {
 	n, p := newTwoDirNode(t, topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, p, 5)
 	move := n.startManualMove(p)
-	require.False(t, n.advanceMove(move))
+	require.False(t, n.advanceLogDirMove(move))
 	before := n.store.FutureLog(p.tp).Config()
 	hours := "1234567"
 	n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "retention.ms", Value: &hours})
 	mustAppend(t, p, 1)
 	future := n.store.FutureLog(p.tp)
-	for !n.advanceMove(move) {
+	for !n.advanceLogDirMove(move) {
 		require.NoError(t, future.CheckOnline())
 	}
 	require.NotEqual(t, before, future.Config())

@@ -55,7 +55,8 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	o.Partition, o.ProduceVersion, o.Internal = p.tp.Partition, r.ProduceVersion, r.Internal
 	o.Decompression = r.Decompression
 	o.NowMs = p.clock.Now().UnixMilli()
-	// Tests can advance the broker's clock, but client clocks do not advance with it.
+	// Widen the tolerance for old timestamps by the amount that a test has advanced the broker's
+	// clock, because client clocks do not advance with it.
 	o.BeforeMaxMs += min(clock.Offset(p.clock).Milliseconds(), math.MaxInt64-o.BeforeMaxMs)
 	v := validatedBatch{appendTime: -1}
 	if o.LogAppendTime {
@@ -65,9 +66,9 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	return v
 }
 
-// appendAsLeader appends under the current role. Leadership may be lost during the write; diskMu
-// keeps the next role from modifying the log until the append completes. Unlocks are deferred
-// because the broker recovers from panics.
+// appendAsLeader appends a batch if this replica is the leader. Leadership may be lost during the
+// write; diskMu keeps follower writes and the next leader epoch from modifying the log until the
+// append completes. Unlocks are deferred because the broker recovers from panics.
 func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result AppendResult, err error) {
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()

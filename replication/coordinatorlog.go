@@ -17,7 +17,9 @@ func (p *Partition) CheckWritable(leaderEpoch int32) error {
 // HighWatermarkInEpoch returns the high watermark, or -1 if this broker no longer leads in
 // leaderEpoch: another leader's records may then occupy the same offsets.
 func (p *Partition) HighWatermarkInEpoch(leaderEpoch int32) int64 {
-	highWatermark := p.highWatermark.Load() // Load before the role, which may change concurrently.
+	// Read the high watermark before checking leadership, so that it cannot come from a later
+	// leader epoch.
+	highWatermark := p.highWatermark.Load()
 	if p.role.Load().checkLeader(leaderEpoch) != nil {
 		return -1
 	}

@@ -21,7 +21,8 @@ type DirAssignment struct {
 	Directory metadata.UUID
 }
 
-// isDirAssigned reports whether directory is an actual assignment, including LostDirectory.
+// isDirAssigned reports whether directory is a log directory ID or LostDirectory, as opposed to the
+// unassigned and migrating placeholders.
 func isDirAssigned(directory metadata.UUID) bool {
 	return directory != metadata.UnassignedDirectory && directory != metadata.MigratingDirectory
 }

@@ -21,8 +21,9 @@ type disconnectedLeaders struct {
 	waits []context.Context // One context per leader, canceled when its wait ends. Copy-on-write.
 }
 
-// add records a disconnected leader. The wait for it ends when reconnected is called, when
-// fetcherCtx is canceled because no partition follows it, or after maxElectionWait.
+// add makes AwaitElection block for a leader whose connection failed. The wait ends when
+// reconnected is called, when fetcherCtx is canceled because no partition is fetched from that
+// leader anymore, or after maxElectionWait.
 func (l *disconnectedLeaders) add(fetcherCtx context.Context, c clock.Clock) (reconnected func()) {
 	waitCtx, cancel := context.WithCancel(fetcherCtx)
 	timer := clock.WithoutOffset(c).AfterFunc(maxElectionWait, cancel)

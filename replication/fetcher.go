@@ -30,8 +30,11 @@ type fetcher struct {
 	mu         sync.Mutex
 	partitions map[partitionKey]*fetcherPartition
 	dirty      []*fetcherPartition // Partitions to update in the fetch session.
-	delayed    []*fetcherPartition // Partitions in backoff, outside the session.
-	// Session contents. Responses refer to these entries, even if partitions has newer ones.
+	// delayed holds the partitions that are left out of the fetch session until their backoff
+	// elapses.
+	delayed []*fetcherPartition
+	// inSession holds the partitions as last sent to the leader. Responses refer to these entries,
+	// even if the partitions map has entries for newer leader epochs.
 	inSession map[partitionKey]*fetcherPartition
 	opening   map[*fetcherPartition]struct{} // Partitions whose logs are being opened.
 	interrupt context.CancelFunc
@@ -71,16 +74,18 @@ type partitionKey struct {
 // fetcherPartition is a fetcher's state for one partition in one leader epoch.
 type fetcherPartition struct {
 	partitionFetchState
-	p       *Partition
-	key     partitionKey
-	queued  bool // Already in the dirty or delayed list.
-	removed bool // The leader or leader epoch has changed.
+	p      *Partition
+	key    partitionKey
+	queued bool // queued is true while the partition is in fetcher.dirty or fetcher.delayed.
+	// removed is true once this entry is obsolete, for example after a leader or leader epoch
+	// change.
+	removed bool
 	// caughtUp is true if the last append reached the leader's high watermark.
 	caughtUp bool
-	// position is the fetch position stored in the session. The leader serves it again if the newer
-	// position did not fit into the request.
+	// position is the fetch position last sent to the leader. The leader's fetch session keeps
+	// reading from it if maxPartitionsPerRequest postpones the next update.
 	position fetchPosition
-	started  bool // Fetched at least once in this leader epoch.
+	started  bool // started is true once the partition has been fetched in this leader epoch.
 }
 
 // maxPartitionsPerRequest limits the partitions in one inter-node request, because nodes reject
@@ -97,10 +102,10 @@ const (
 	throttledFetchBackoff = 100 * time.Millisecond
 )
 
-// caughtUpPartitionMaxBytes is the fetch size for a caught-up partition, on which producers wait
-// with up to five requests in flight. Under partitionMaxBytes, a response would hold one 1 MB batch
-// and a partial batch that must be fetched again. Lagging replicas keep the smaller limit, because
-// the throttle admits only whole responses.
+// caughtUpPartitionMaxBytes is the fetch size for a partition on which this follower is caught up.
+// Producers may be waiting for it with up to five requests in flight, and with partitionMaxBytes a
+// response would hold only one 1 MB batch plus a partial batch that must be fetched again. Lagging
+// replicas use partitionMaxBytes, because the replication throttle cannot split a response.
 const caughtUpPartitionMaxBytes = 4 << 20
 
 func newFetcher(o *fetcherOptions, leader int32, address string) *fetcher {
@@ -297,7 +302,7 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 		case p.removed || p.p.Unopened() || p.p.isLogUnusable():
 			// A replica with an unusable log must not fetch, or it could join the ISR.
 			b.forgetPartition(p)
-		case f.maybeDelay(p, now):
+		case f.maybeDelayFetch(p, now):
 			b.forgetPartition(p)
 			p.queued, f.delayed = true, append(f.delayed, p)
 		default:
@@ -320,15 +325,16 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	return b.req, next
 }
 
-// maybeDelay reports whether fetching p must wait until p.retryAt, which it may set.
-func (f *fetcher) maybeDelay(p *fetcherPartition, now time.Time) bool {
+// maybeDelayFetch reports whether fetching p must wait until p.retryAt because of a backoff, the
+// replication throttle or a locked log. It sets p.retryAt in the last two cases.
+func (f *fetcher) maybeDelayFetch(p *fetcherPartition, now time.Time) bool {
 	switch {
 	case !p.readyToFetch(now):
 	case p.p.followerThrottledUntil(f.o.nodeID).After(now):
 		p.retryAt = now.Add(throttledFetchBackoff)
 	case !p.started && !p.p.logIsIdle():
-		// A truncation for the previous leader may still remove records that the new leader would
-		// count as replicated.
+		// Delay the first fetch while the log is locked. A truncation requested by the previous
+		// leader could still remove records that the new leader would count as replicated.
 		p.retryAt = now.Add(minFetchBackoff)
 	default:
 		return false
@@ -472,7 +478,8 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 	f.requeuePartition(p, err)
 }
 
-// requeuePartition marks p dirty. If err is not nil, it logs the error and backs off.
+// requeuePartition queues p for the next fetch request. If err is not nil, it logs the error and
+// backs off.
 func (f *fetcher) requeuePartition(p *fetcherPartition, err error) {
 	if err != nil {
 		level := slog.LevelWarn

@@ -57,7 +57,7 @@ func (p *Partition) truncateAsFollower(requested fetchPosition, offset int64, fu
 		truncateLog = p.log.TruncateFullyAndStartAt
 	}
 	if err := truncateLog(offset); err != nil {
-		return fmt.Errorf("truncating %v to %d: %w", p.tp, offset, err)
+		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)
 	}
 	p.publishMu.Lock()
 	p.highWatermark.Store(p.log.HighWatermark())

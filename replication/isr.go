@@ -80,7 +80,8 @@ type isrTrackerOptions struct {
 	now      time.Time
 }
 
-// epochNotStarted is an unreachable epoch start offset, so no follower can join the ISR.
+// epochNotStarted is the epoch start offset until the leader epoch is recorded in the log. No
+// follower can reach it, so none can join the ISR.
 const epochNotStarted = math.MaxInt64
 
 // newISRTracker returns the tracker for a new leader epoch. ISR members count as caught up; the
@@ -262,7 +263,8 @@ func (s *isrTracker) setEligible(eligible func(id int32) bool) {
 	for i := range s.followers {
 		f := &s.followers[i]
 		wasEligible := f.eligible
-		// The broker was just unfenced and may not have opened the log yet.
+		// A newly unfenced broker may not have opened the log yet, so it must not hold back the
+		// high watermark until it fetches.
 		if f.eligible = eligible(f.id); f.eligible && !wasEligible && !s.inMaximalISR(f.id) {
 			f.resetCaughtUp()
 		}

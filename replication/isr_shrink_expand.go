@@ -54,7 +54,8 @@ func (s *isrTracker) commitISR(members []int32, partitionEpoch int32, now time.T
 		return
 	}
 	for i := range s.followers {
-		// The controller may have removed the follower because its disk failed.
+		// A follower removed from the ISR must stop holding back the high watermark even if it was
+		// recently caught up, because its disk may have failed.
 		if f := &s.followers[i]; slices.Contains(s.committed, f.id) && !slices.Contains(members, f.id) {
 			f.resetCaughtUp()
 		}

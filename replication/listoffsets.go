@@ -64,7 +64,9 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 	return p.filterVisibleOffset(found, end, behind, err)
 }
 
-// filterVisibleOffset hides a lookup result at or above end, the client's read limit.
+// filterVisibleOffset returns found if it is below end, the read limit of the client's isolation
+// level. For a higher offset it returns -1, with ErrOffsetNotAvailable if the high watermark is
+// behind the leader epoch start offset.
 func (p *Partition) filterVisibleOffset(
 	found logstore.TimestampedOffset, end int64, behind bool, err error,
 ) (logstore.TimestampedOffset, error) {

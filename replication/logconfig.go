@@ -11,8 +11,10 @@ import (
 // topicConfig is a topic's configuration, parsed for the data path. It is rebuilt on each change
 // and shared by the topic's partitions.
 type topicConfig struct {
-	log       logstore.Config
-	validate  protocol.ValidateOptions // Per-request fields are left unset.
+	log logstore.Config
+	// validate holds the topic's batch validation options; validateBatch adds the per-request
+	// fields.
+	validate  protocol.ValidateOptions
 	minInsync int32
 	// deletable is true if DeleteRecords is allowed: cleanup.policy is not only "compact".
 	deletable bool

@@ -10,8 +10,9 @@ import (
 // with the same name waits for the deletion before creating its log. The zero value is ready to
 // use.
 type pendingDeletions struct {
-	mu   sync.Mutex
-	logs map[logstore.TopicPartition]chan struct{} // Closed when the log is deleted.
+	mu sync.Mutex
+	// logs maps each partition to a channel that is closed once its log is deleted.
+	logs map[logstore.TopicPartition]chan struct{}
 }
 
 // add registers a deletion and returns the done channel of the previous deletion of tp, or nil.

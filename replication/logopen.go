@@ -18,9 +18,10 @@ type pendingOpen struct {
 	expectLog     bool
 	// The log was lost or corrupt and is replicated again from the leader.
 	refetch bool
-	// Latest partition metadata. state and roleCtx are guarded by Partition.mu.
-	state   *metadata.Partition
-	roleCtx roleContext
+	// state is the latest partition metadata, applied with roleOpts once the log is open. Both are
+	// guarded by Partition.mu.
+	state    *metadata.Partition
+	roleOpts leadershipChangeOptions
 }
 
 // IsInitialized reports whether the log is open and, on a leader, the leader epoch has started. The
@@ -29,11 +30,11 @@ func (p *Partition) IsInitialized() bool { return !p.Unopened() && !p.role.Load(
 
 // applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
 // no disk I/O.
-func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c roleContext) {
+func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions) {
 	p := w.partition
 	if p == nil {
 		p = &Partition{tp: w.tp, topicID: w.topic.id, config: &w.topic.config, clock: m.o.Clock, alterPartition: m.alterPartition, throttles: m.throttles}
-		p.pendingOpen.Store(&pendingOpen{oldLogDeleted: m.deletions.doneChan(w.tp), expectLog: w.expectLog, state: w.state, roleCtx: c})
+		p.pendingOpen.Store(&pendingOpen{oldLogDeleted: m.deletions.doneChan(w.tp), expectLog: w.expectLog, state: w.state, roleOpts: c})
 		*w.slot = p
 		return
 	}
@@ -42,11 +43,11 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c roleContext) {
 	}
 }
 
-func (p *Partition) applyState(state *metadata.Partition, c roleContext) {
+func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOptions) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if u := p.pendingOpen.Load(); u != nil {
-		u.state, u.roleCtx = state, c
+		u.state, u.roleOpts = state, c
 		return
 	}
 	p.applyStateLocked(state, c)
@@ -76,7 +77,7 @@ func (m *Manager) Lookup(name string, partition int32) (p *Partition, isNew bool
 	return p, u != nil && !u.expectLog && !m.o.Store.Unloaded(p.tp) && m.initialLogFor(p.tp) == nil
 }
 
-// Unopened reports whether the partition's log still has to be loaded or created.
+// NeedsLogOpen reports whether the partition's log still has to be loaded or created.
 func (p *Partition) Unopened() bool { return p.pendingOpen.Load() != nil }
 
 // awaitsLogDeletion reports whether the log of a deleted same-named topic blocks log creation.
@@ -131,7 +132,7 @@ func (p *Partition) finishOpen(u *pendingOpen, err error) *metadata.Partition {
 	if p.log != nil {
 		p.applyConfigLocked()
 	}
-	p.applyStateLocked(u.state, u.roleCtx)
+	p.applyStateLocked(u.state, u.roleOpts)
 	p.pendingOpen.Store(nil)
 	return u.state
 }
@@ -198,8 +199,8 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	return err
 }
 
-// SetInitialLogs sets the contents of logs created from now on. A log is filled completely before
-// its first use. With nil, new logs start empty again.
+// SetInitialLogs sets the log copies from which logs created from now on are restored before their
+// first use. With nil, new logs start empty again.
 func (m *Manager) SetInitialLogs(copies map[logstore.TopicPartition]*logstore.Copy) {
 	m.initialLogs.Store(&copies)
 }
@@ -268,7 +269,8 @@ const maxLogOpenWait = 50 * time.Millisecond
 // a log may need recovery.
 func (m *Manager) openFollowerLogs(logs []*Partition) {
 	ready := logs[:0:0]
-	// Logs blocked on a deletion get their own goroutines, so they do not occupy the workers.
+	// A partition that waits for its old log to be deleted gets its own goroutine, so that it does
+	// not block the workers that open the other logs.
 	for _, p := range logs {
 		if !p.awaitsLogDeletion() || !m.runInBackground(func() { m.openPartition(p) }) {
 			ready = append(ready, p)

@@ -46,15 +46,16 @@ type Manager struct {
 	mu     sync.RWMutex // Guards topics. Never held across blocking calls.
 	topics map[string]*hostedTopic
 
-	started   bool // Accessed only by Apply.
+	started   bool // started is true after the first call of Apply, which alone accesses it.
 	simulated bool // SimDriver replaces the background goroutines.
 
-	closing      context.Context // Canceled by Close to stop background tasks.
-	cancel       context.CancelFunc
-	backgroundMu sync.Mutex // Prevents starting a task after closing is canceled.
+	closing context.Context // Canceled by Close to stop background tasks.
+	cancel  context.CancelFunc
+	// backgroundMu prevents a background task from starting after Close has begun.
+	backgroundMu sync.Mutex
 	background   sync.WaitGroup
 
-	// Set by SetInitialLogs.
+	// initialLogs holds the copies that new logs are restored from; see SetInitialLogs.
 	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Copy]
 	deletions      pendingDeletions
 	removedStats   Stats // Stats of removed topics; guarded by mu.
@@ -75,8 +76,8 @@ type hostedTopic struct {
 	removedStats Stats // Stats of removed partitions; guarded by Manager.mu.
 }
 
-// logCreationDelay postpones creating the logs of unused new partitions. The client that created
-// the topic is about to use some partitions and should not compete with the rest for CPU and disk.
+// logCreationDelay postpones the background creation of a new topic's logs, so that it does not
+// compete for CPU and disk with the partitions that the client uses first.
 const logCreationDelay = 100 * time.Millisecond
 
 // NewManager returns a Manager with no partitions. Apply adds them.
@@ -210,8 +211,10 @@ func (m *Manager) removeTopic(deleted *metadata.Topic) {
 
 // replicaUpdate is a metadata change to one local replica.
 type replicaUpdate struct {
-	partition *Partition // Nil if the Partition must be created.
-	expectLog bool       // The replica was in the startup image, so its log should exist.
+	partition *Partition // partition is the existing replica, or nil if it must be created.
+	// expectLog is true if the log should already exist: the replica was assigned at startup or its
+	// log was lost.
+	expectLog bool
 	tp        logstore.TopicPartition
 	state     *metadata.Partition
 	topic     *hostedTopic
@@ -238,7 +241,7 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 	for i := range updates {
 		updates[i].expectLog = updates[i].expectLog || first
 	}
-	c := roleContext{nodeID: m.o.NodeID, maxLag: config.Get(values, config.ReplicaLagTimeMaxMs), eligible: isrEligibility(image)}
+	c := leadershipChangeOptions{nodeID: m.o.NodeID, maxLag: config.Get(values, config.ReplicaLagTimeMaxMs), eligible: isrEligibility(image)}
 	for i := range updates {
 		m.applyReplicaUpdate(&updates[i], c)
 	}

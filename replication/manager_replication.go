@@ -50,7 +50,8 @@ func (m *Manager) applyBrokers(image *metadata.Image, delta *metadata.Delta) {
 		if p.isr.advanceHighWatermark(p.now()) {
 			p.publishHighWatermark(p.isr.highWatermark, nil)
 		}
-		p.watchers.wake(nil) // DeleteRecords waits only for live replicas.
+		// Recheck delayed DeleteRecords requests, which do not wait for fenced brokers.
+		p.watchers.wake(nil)
 	})
 }
 

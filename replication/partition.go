@@ -98,7 +98,8 @@ func (p *Partition) Leader() (id, epoch int32, isLeader bool) {
 	return r.leader, r.leaderEpoch, r.isLeader
 }
 
-// now returns the steady-clock time used to measure follower lag.
+// now returns the time used to measure follower lag. It ignores any amount by which a test has
+// advanced the clock.
 func (p *Partition) now() time.Time { return clock.WithoutOffset(p.clock).Now() }
 
 // TopicPartition returns the topic name and partition index.
@@ -149,8 +150,10 @@ type AppendRequest struct {
 	ProduceVersion int16
 	Internal       bool // The batch was written by a coordinator.
 	// LeaderEpoch, if not nil, makes the append fail in any other leader epoch.
-	LeaderEpoch   *int32
-	TransactionV2 bool // For this and the next two fields, see logstore.AppendOptions.
+	LeaderEpoch *int32
+	// TransactionV2, MarkerVersion and Verification are passed to the log in
+	// logstore.AppendOptions.
+	TransactionV2 bool
 	MarkerVersion int8
 	Verification  logstore.Verification
 	// Collects unblocked delayed operations; may be nil.

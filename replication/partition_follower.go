@@ -23,7 +23,8 @@ func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
 	return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.LatestEpoch(), logEndOffset: p.log.LogEndOffset()}
 }
 
-// logIsIdle reports whether no log write is in progress. Later writers see the current role.
+// logIsIdle reports whether diskMu is free, meaning that no log write is in progress. A write that
+// starts later is checked against the current leader epoch.
 func (p *Partition) logIsIdle() bool {
 	if !p.diskMu.TryLock() {
 		return false
@@ -54,7 +55,7 @@ func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, hi
 	}
 	if len(batches) > 0 && requested == p.currentFetchPosition(requested.leaderEpoch) {
 		if _, err := p.log.Append(batches, requested.leaderEpoch, logstore.OriginReplication, -1); err != nil {
-			return fmt.Errorf("replicating %v: %w", p.tp, err)
+			return fmt.Errorf("appending fetched records to %v: %w", p.tp, err)
 		}
 		p.AddStat(ReplicaBytesIn, int64(len(batches)))
 	}

@@ -8,8 +8,8 @@ import (
 	"minikafka/metadata"
 )
 
-// roleContext holds the broker-wide inputs of a leader or follower transition.
-type roleContext struct {
+// leadershipChangeOptions holds the broker-wide parameters for making a replica leader or follower.
+type leadershipChangeOptions struct {
 	nodeID   int32
 	maxLag   time.Duration
 	eligible func(broker int32) bool // Reports whether a broker may join an ISR.
@@ -17,7 +17,7 @@ type roleContext struct {
 
 // applyStateLocked makes the partition a leader or follower according to state. It does no disk
 // I/O: a new leader must still call startLeaderEpoch. The caller holds mu.
-func (p *Partition) applyStateLocked(state *metadata.Partition, c roleContext) {
+func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChangeOptions) {
 	defer p.watchers.wake(nil)
 	old := p.role.Load()
 	next := &replicaRole{
@@ -27,7 +27,8 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c roleContext) {
 	}
 	if old != nil {
 		next.offlineErr = old.offlineErr
-		// No other broker can have led in between, as that would have used a leader epoch.
+		// Leadership was uninterrupted if the epoch grew by at most one, because another leader
+		// would have had an epoch of its own.
 		if old.isLeader && state.LeaderEpoch-old.leaderEpoch <= 1 {
 			next.leaderSinceEpoch = old.leaderSinceEpoch
 		}
@@ -50,7 +51,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c roleContext) {
 }
 
 // applyISRUpdate applies replica and ISR changes within the current leader epoch.
-func (p *Partition) applyISRUpdate(state *metadata.Partition, c roleContext) {
+func (p *Partition) applyISRUpdate(state *metadata.Partition, c leadershipChangeOptions) {
 	now := p.now()
 	// A sole replica advances the high watermark without updating the ISR tracker.
 	if p.isr.epochStart != epochNotStarted {

@@ -51,9 +51,11 @@ func (r *ReadRequest) HasOffsetUpdate(logStart, highWatermark int64) bool {
 type ReadResult struct {
 	Records                                         *logstore.Slice // Nil if no records were read.
 	HighWatermark, LastStableOffset, LogStartOffset int64
-	// Non-nil exactly for read_committed.
+	// Aborted lists the aborted transactions in the range read. It is non-nil for read_committed
+	// and nil otherwise.
 	Aborted []logstore.AbortedTxn
-	// -1 if the logs do not diverge.
+	// DivergingEpoch and DivergingEndOffset tell the follower where to truncate. Both are -1 if the
+	// logs do not diverge.
 	DivergingEpoch     int32
 	DivergingEndOffset int64
 }

@@ -12,7 +12,8 @@ import (
 // Stat identifies a per-partition counter, as in Kafka's BrokerTopicStats.
 type Stat int
 
-// The write counters come first, then the read counters.
+// Per-partition counters. The write counters must precede FetchRequests, where
+// partitionStats.counter splits them from the read counters.
 const (
 	ProduceRequests       Stat = iota // Attempted appends.
 	FailedProduceRequests             // Appends rejected as invalid or under min ISR.

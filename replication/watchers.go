@@ -35,7 +35,8 @@ type DelayedOperation interface {
 	// MayComplete reports whether TryComplete could succeed. Like Wake, it is called with locks
 	// held.
 	MayComplete() bool
-	// TryComplete completes the operation if its condition is met. It never blocks on a peer.
+	// TryComplete completes the operation if its condition is met. It never blocks on a client or
+	// another broker.
 	TryComplete()
 }
 
@@ -84,18 +85,18 @@ func (o *ActionQueue) TryCompleteAll() {
 type watchers struct {
 	count atomic.Int32
 	mu    sync.Mutex // Leaf lock: no other lock is taken while it is held.
-	list  []*registration
+	list  []*waiterRegistration
 }
 
-// registration links a waiter to a partition. It stores its list index for O(1) removal, because a
-// partition can have thousands of waiters.
-type registration struct {
+// waiterRegistration links a waiter to a partition. It stores its list index for O(1) removal,
+// because a partition can have thousands of waiters.
+type waiterRegistration struct {
 	watchers *watchers
 	waiter   Waiter
 	index    int // Index in watchers.list; guarded by watchers.mu.
 }
 
-func (r *registration) register() {
+func (r *waiterRegistration) register() {
 	w := r.watchers
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,7 +106,7 @@ func (r *registration) register() {
 }
 
 // unregister removes the waiter. It is a no-op if the waiter is not registered.
-func (r *registration) unregister() {
+func (r *waiterRegistration) unregister() {
 	w := r.watchers
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -126,7 +127,8 @@ func (r *registration) unregister() {
 // maxRetainedWatcherCap is the largest capacity that an empty watcher list retains.
 const maxRetainedWatcherCap = 64
 
-// wake wakes every waiter that is not queued in actions, which may be nil.
+// wake notifies the partition's waiters. It skips delayed operations that cannot complete yet, and
+// queues the others in actions if that is not nil or full.
 func (w *watchers) wake(actions *ActionQueue) {
 	if w.count.Load() == 0 {
 		return
@@ -144,23 +146,23 @@ func (w *watchers) wake(actions *ActionQueue) {
 // start offset or leadership may have changed. Call Watch before checking the condition, and cancel
 // to unregister.
 func (p *Partition) Watch(c chan struct{}) (cancel func()) {
-	r := &registration{watchers: &p.watchers, waiter: ChanWaiter(c)}
+	r := &waiterRegistration{watchers: &p.watchers, waiter: ChanWaiter(c)}
 	r.register()
 	return r.unregister
 }
 
 // WatchSet holds waiter registrations on several partitions so they can be removed together.
-type WatchSet struct{ registrations []registration }
+type WatchSet struct{ registrations []waiterRegistration }
 
 // NewWatchSet returns an empty set. Add may be called at most n times.
-func NewWatchSet(n int) *WatchSet { return &WatchSet{make([]registration, 0, n)} }
+func NewWatchSet(n int) *WatchSet { return &WatchSet{make([]waiterRegistration, 0, n)} }
 
 // Add registers w on p. The caller must check its condition after the last Add.
 func (a *WatchSet) Add(p *Partition, w Waiter) {
 	n := len(a.registrations)
 	// Must not reallocate: the watcher lists point into this slice.
 	a.registrations = a.registrations[:n+1]
-	a.registrations[n] = registration{watchers: &p.watchers, waiter: w}
+	a.registrations[n] = waiterRegistration{watchers: &p.watchers, waiter: w}
 	a.registrations[n].register()
 }
 
@@ -181,7 +183,7 @@ func (p *Partition) OnCommit(ctx context.Context, lastOffset int64, leaderEpoch 
 		return
 	}
 	w := &commitWaiter{p: p, lastOffset: lastOffset, leaderEpoch: leaderEpoch, done: done}
-	w.registration = registration{watchers: &p.watchers, waiter: w}
+	w.registration = waiterRegistration{watchers: &p.watchers, waiter: w}
 	w.stopAfterFunc = context.AfterFunc(ctx, func() { w.complete(ctx.Err()) })
 	w.registration.register()
 	w.tryComplete()
@@ -193,7 +195,7 @@ func (p *Partition) OnCommit(ctx context.Context, lastOffset int64, leaderEpoch 
 // commitWaiter is a pending OnCommit callback.
 type commitWaiter struct {
 	p             *Partition
-	registration  registration
+	registration  waiterRegistration
 	lastOffset    int64
 	leaderEpoch   int32
 	done          func(error)
@@ -201,7 +203,8 @@ type commitWaiter struct {
 	completed     atomic.Bool
 }
 
-// Wake implements Waiter. It filters first, because the high watermark is usually still too low.
+// Wake implements Waiter. It starts a goroutine only if the wait may be over, because the high
+// watermark is usually still too low.
 func (w *commitWaiter) Wake() {
 	if w.p.MayBeCommitted(w.lastOffset, w.leaderEpoch) {
 		go w.tryComplete()
@@ -230,7 +233,8 @@ func (p *Partition) MayBeCommitted(lastOffset int64, leaderEpoch int32) bool {
 // CheckCommitted reports whether the wait for lastOffset, appended in leaderEpoch, is done. When
 // done, err is nil if the high watermark passed the offset with enough in-sync replicas.
 func (p *Partition) CheckCommitted(lastOffset int64, leaderEpoch int32) (done bool, err error) {
-	// Load before the role: a later value could belong to another epoch with different records.
+	// Read the high watermark before checking leadership. A later value could belong to another
+	// leader epoch with different records.
 	highWatermark := p.highWatermark.Load()
 	r := p.role.Load()
 	if err := r.checkLeader(-1); err != nil {
