@@ -8,9 +8,11 @@ import (
 // Deadline is an expiry time that can be moved or cleared. The zero value is unset. Store it in the
 // object that expires and set it with Deadlines.Set.
 type Deadline struct {
-	at    time.Time
-	armed time.Time // Time of the earliest heap entry; zero if none.
-	// Time of the next heap entry, if known. It is reused once the earliest has fired.
+	at time.Time
+	// armed is the time of this deadline's earliest timer heap entry, or zero if it has none.
+	armed time.Time
+	// nextArmed is the time of a later heap entry for this deadline, or zero if none is known. That
+	// entry is reused after the earliest one fires.
 	nextArmed time.Time
 }
 
@@ -25,7 +27,7 @@ func (d *Deadline) Clear() { d.at = time.Time{} }
 // to extend a deadline on every request.
 type Deadlines[K any] struct {
 	heap    timerHeap[K]
-	lastSeq uint64 // Last sequence number assigned.
+	lastSeq uint64 // lastSeq is the sequence number of the newest heap entry.
 }
 
 type timerEntry[K any] struct {

@@ -25,17 +25,17 @@ func (s *Shard[M]) load() error {
 		}
 		b, err := s.o.Log.Read(offset, s.o.LoadBufferBytes)
 		if err != nil {
-			return fmt.Errorf("loading at offset %d: %w", offset, err)
+			return fmt.Errorf("reading coordinator log at offset %d: %w", offset, err)
 		}
 		next, bad, err := s.replayBatches(b, offset, end)
 		if err != nil {
-			return fmt.Errorf("loading at offset %d: %w", offset, err)
+			return fmt.Errorf("replaying coordinator log at offset %d: %w", offset, err)
 		}
 		if len(b) == 0 { // Compaction removed the remaining records.
 			next = end
 		}
 		if next == offset {
-			return fmt.Errorf("loading: no batch at offset %d, log end offset is %d", offset, end)
+			return fmt.Errorf("coordinator log has no complete batch at offset %d, below the log end offset %d", offset, end)
 		}
 		offset, skipped = next, skipped+bad
 	}
@@ -55,7 +55,7 @@ func (s *Shard[M]) load() error {
 			return err
 		}
 	}
-	s.setState(nil)
+	s.setStateError(nil)
 	return nil
 }
 

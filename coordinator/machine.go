@@ -49,9 +49,9 @@ type Result struct {
 	Records []Record
 	Replies []Reply
 	Events  []LogEvent
-	// Actions are passed to Options.RunAction, in order, once the records are committed.
-	// Uncommitted actions are dropped when the shard stops; the state machine must recreate them in
-	// OnLoaded.
+	// Actions are side effects, such as writing transaction markers. They are passed to
+	// Options.RunAction, in order, once the records are committed. Uncommitted actions are dropped
+	// when the shard stops; the state machine must recreate them in OnLoaded.
 	Actions []any
 }
 

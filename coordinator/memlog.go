@@ -13,11 +13,11 @@ type MemLog struct {
 	mu          sync.Mutex
 	batches     []protocol.Batch
 	end         int64
-	holdHW      bool // Appends do not advance the high watermark.
+	holdHW      bool // If holdHW is set, appends do not advance the high watermark.
 	hw          int64
 	writableErr error
 	appendErr   error
-	producerErr error // Returned by CheckProducer.
+	producerErr error // producerErr is the error that CheckProducer returns.
 	watchers    []chan struct{}
 	appended    int
 	batchSize   int
@@ -117,7 +117,7 @@ func (l *MemLog) RejectWrites(err error) { l.update(func() { l.writableErr = err
 // SetMaxBatchBytes makes Append fail for batches larger than size.
 func (l *MemLog) SetMaxBatchBytes(size int) { l.update(func() { l.batchSize = size }) }
 
-// update runs change under the lock and wakes the watchers.
+// update runs change under the lock and then signals the channels registered with Watch.
 func (l *MemLog) update(change func()) {
 	l.mu.Lock()
 	change()

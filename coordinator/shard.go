@@ -61,23 +61,30 @@ type Shard[M Machine] struct {
 
 	mu          sync.Mutex
 	queue       []queuedRequest[M]
-	queuedItems int   // Total items in the queued requests.
-	stateErr    error // Error for new requests; nil while serving.
+	queuedItems int // Total items in the queued requests.
+	// stateErr is the error that new requests fail with, or nil while the shard is serving.
+	stateErr error
 
 	// The remaining fields are owned by the event loop.
-	machine    M
-	lastToken  Token
-	waiting    map[Token]*Call
-	builder    protocol.Builder
-	batch      []byte
-	endOffset  int64 // Log end offset, including the pending batch.
-	deferred   []deferredReply
-	actions    []pendingAction
-	graceStart time.Time // Time of the last rejected write or stall.
-	// producer owns the pending batch if it is transactional, and is nil otherwise.
-	producer  *Producer
-	remaining []queuedRequest[M] // Requests of the current round not yet run.
-	spare     []queuedRequest[M] // The previous round's queue, kept for reuse.
+	machine   M
+	lastToken Token
+	waiting   map[Token]*Call
+	builder   protocol.Builder
+	batch     []byte
+	endOffset int64 // Log end offset, including the pending batch.
+	deferred  []deferredReply
+	actions   []pendingAction
+	// graceStart is when expiryGracePeriod last began: the log was found unwritable or the event
+	// loop stalled.
+	graceStart time.Time
+	// producer is the transactional producer of the pending batch, or nil if the batch is not
+	// transactional.
+	producer *Producer
+	// remaining holds the dequeued requests that have not run yet, so that a shard failure can
+	// reject them.
+	remaining []queuedRequest[M]
+	// spare is an emptied request slice, reused as the next queue to avoid allocations.
+	spare []queuedRequest[M]
 }
 
 type queuedRequest[M Machine] struct {
@@ -91,7 +98,7 @@ type queuedRequest[M Machine] struct {
 	marker   *Marker
 }
 
-// pendingAction is an action deferred until the high watermark reaches endOffset.
+// pendingAction is an entry of Result.Actions, deferred until the high watermark reaches endOffset.
 type pendingAction struct {
 	endOffset int64
 	action    any
@@ -213,7 +220,7 @@ func (s *Shard[M]) run(loaded bool) {
 			s.rejectAll(ErrNotCoordinator)
 			return
 		}
-		s.setState(ErrLoading)
+		s.setStateError(ErrLoading)
 	}
 }
 
@@ -244,7 +251,8 @@ func (s *Shard[M]) loadAndServe(loaded bool) (err error) {
 	return ErrNotCoordinator
 }
 
-// processQueue drains the request queue and runs one round.
+// processQueue runs all queued requests and expired timers. retry reports that the timers were
+// postponed.
 func (s *Shard[M]) processQueue() (retry bool, err error) {
 	s.mu.Lock()
 	ops := s.queue
@@ -260,7 +268,8 @@ func (s *Shard[M]) processQueue() (retry bool, err error) {
 	return retry, nil
 }
 
-// detectStall starts the expiry grace period if the loop is more than stallThreshold past due.
+// detectStall suspends the state machine's timers for expiryGracePeriod if the event loop is more
+// than stallThreshold behind the due time.
 func (s *Shard[M]) detectStall(due time.Time) {
 	if clock.WithoutOffset(s.o.Clock).Now().Sub(due) > stallThreshold {
 		s.graceStart = s.o.Clock.Now()
@@ -271,7 +280,7 @@ func (s *Shard[M]) detectStall(due time.Time) {
 // postponed, because the log is not writable or the grace period is active.
 func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	now := s.o.Clock.Now()
-	tick := isDue(s.machine.NextDeadline(), now)
+	tick := deadlineReached(s.machine.NextDeadline(), now)
 	var writableErr error
 	if len(ops) > 0 || tick {
 		if writableErr = s.o.Log.CheckWritable(); writableErr != nil {
@@ -309,7 +318,7 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	return tick && postponed, nil
 }
 
-func isDue(wake, now time.Time) bool { return !wake.IsZero() && !wake.After(now) }
+func deadlineReached(wake, now time.Time) bool { return !wake.IsZero() && !wake.After(now) }
 
 // applyResult replays a step's records, adds them to the pending batch and defers its replies and
 // actions.
@@ -481,7 +490,7 @@ func (s *Shard[M]) sleep(d time.Duration) bool {
 	}
 }
 
-func (s *Shard[M]) setState(err error) {
+func (s *Shard[M]) setStateError(err error) {
 	s.mu.Lock()
 	s.stateErr = err
 	s.mu.Unlock()

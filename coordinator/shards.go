@@ -26,7 +26,8 @@ type ShardsOptions[S Stopper] struct {
 	Partitions int32
 	// Start starts the shard for a partition. It returns false if the partition is unusable.
 	Start func(partition, leaderEpoch int32) (S, bool)
-	// SimDriver, if not nil, stops replaced shards instead of goroutines.
+	// SimDriver, if not nil, schedules the stopping of replaced shards. Otherwise each is stopped
+	// on a new goroutine.
 	SimDriver SimDriver
 }
 
@@ -35,7 +36,8 @@ type ShardsOptions[S Stopper] struct {
 type Shards[S Handle[M], M Machine] struct {
 	o          ShardsOptions[S]
 	partitions atomic.Int32
-	active     atomic.Pointer[map[int32]activeShard[S]] // Keyed by partition; copy-on-write.
+	// active maps each partition to its running shard. The map is copied on write.
+	active atomic.Pointer[map[int32]activeShard[S]]
 
 	mu       sync.Mutex // Serializes updates of active.
 	closed   bool

@@ -93,7 +93,7 @@ func TestSlowShardStopDoesNotBlockLeadershipUpdate(t *testing.T) {
 	s.Close()
 }
 
-func TestClosedShardsStayClosed(t *testing.T) {
+func TestUpdateLeadershipStartsNoShardsAfterClose(t *testing.T) {
 	s, running := newFakeShards(t)
 	s.UpdateLeadership([]int32{0})
 	s.Close()

@@ -20,8 +20,8 @@ type Loop interface {
 	// HasWork reports whether Step has work now. If not, next is its next deadline, or zero if
 	// none.
 	HasWork() (now bool, next time.Time)
-	// Step loads the log or runs one round. It returns false once the shard has stopped. It does
-	// not recover panics, so that simulations expose them.
+	// Step loads the log, or runs the queued requests and expired timers. It returns false once the
+	// shard has stopped. It does not recover panics, so that simulations expose them.
 	Step() bool
 }
 
@@ -30,8 +30,9 @@ type simLoop[M Machine] struct {
 	s       *Shard[M]
 	unwatch func()
 	loaded  bool
-	failed  bool      // Backing off until next; wake-ups are ignored.
-	next    time.Time // Next deadline; zero if none.
+	// failed is true during the backoff after a shard failure, when wake-ups are ignored.
+	failed bool
+	next   time.Time // next is when Step must run again, or zero if there is no deadline.
 }
 
 func newSimLoop[M Machine](s *Shard[M], loaded bool) *simLoop[M] {
@@ -42,7 +43,7 @@ func (l *simLoop[M]) Log() Log     { return l.s.o.Log }
 func (l *simLoop[M]) Loaded() bool { return l.loaded }
 
 func (l *simLoop[M]) HasWork() (now bool, next time.Time) {
-	return l.s.stopped() || !l.failed && len(l.s.wake) > 0 || isDue(l.next, l.s.o.Clock.Now()), l.next
+	return l.s.stopped() || !l.failed && len(l.s.wake) > 0 || deadlineReached(l.next, l.s.o.Clock.Now()), l.next
 }
 
 func (l *simLoop[M]) Step() bool {
@@ -57,7 +58,7 @@ func (l *simLoop[M]) Step() bool {
 	switch {
 	case l.failed:
 		l.failed = false
-		s.setState(ErrLoading)
+		s.setStateError(ErrLoading)
 	case !l.loaded:
 		err = s.load()
 		l.loaded = err == nil

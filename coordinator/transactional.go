@@ -7,9 +7,10 @@ import (
 	"minikafka/protocol"
 )
 
-// Producer identifies the transaction that a step's records belong to. VerifiedSince is the log's
-// verification point from before the transaction was verified; a later marker of this producer
-// causes the step to be rejected.
+// Producer identifies the transactional producer that a request writes records for. VerifiedSince
+// is the result of logstore.Log.VerificationPoint from before the transaction coordinator verified
+// the transaction. If the producer's commit or abort marker was appended since then, the write is
+// rejected.
 type Producer struct {
 	ID            int64
 	Epoch         int16
@@ -85,7 +86,8 @@ func (s *Shard[M]) checkProducer(p *Producer) error {
 	return s.o.Log.CheckProducer(header, ProducerRules{VerifiedSince: p.VerifiedSince})
 }
 
-// appendMarker appends a transaction marker. rejected fails only the call; err fails the shard.
+// appendMarker appends a transaction marker. rejected is a producer state error, which fails only
+// this request. err is an append failure, which makes the shard reload.
 func (s *Shard[M]) appendMarker(o queuedRequest[M], now time.Time) (rejected, err error) {
 	m := o.marker
 	batch := protocol.AppendMarker(nil, m.ProducerID, m.ProducerEpoch,

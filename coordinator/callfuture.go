@@ -75,7 +75,8 @@ func (c *Call) Poll() (resp any, err error, ready bool) {
 	}
 }
 
-// briefWaitTimeout bounds WaitBriefly. It covers one step and an unreplicated append.
+// briefWaitTimeout is how long WaitBriefly waits. It is long enough for a shard to run one request
+// and append its records to an unreplicated partition.
 const briefWaitTimeout = time.Millisecond
 
 // WaitBriefly is like Poll but waits up to 1 ms, which is cheaper than starting a goroutine to wait
