@@ -37,7 +37,7 @@ type Settings struct {
 	TransactionVersion func() int16
 	// NextProducerID returns an unused producer ID, or false while a block is being allocated.
 	NextProducerID func() (id int64, ok bool)
-	// MaxBatchBytes returns the maximum size of a transaction log record.
+	// MaxBatchBytes returns the record bytes that fit in one batch of the transaction log.
 	MaxBatchBytes func() int
 }
 
@@ -45,8 +45,8 @@ type Settings struct {
 type transaction struct {
 	id         string
 	producerID int64
-	// previousProducerID is the producer ID before the last transition. It identifies retries after
-	// a producer ID rotation.
+	// previousProducerID is the producer ID before the last state transition. It identifies retried
+	// requests after epoch exhaustion has forced a new producer ID.
 	previousProducerID int64
 	nextProducerID     int64 // Producer ID to use after this transaction, or -1.
 	epoch              int16
@@ -59,7 +59,8 @@ type transaction struct {
 	version            int16 // The client's transaction version.
 
 	waiting []markerWaiter
-	timer   coordinator.Deadline // Earliest waiter deadline or transaction timeout.
+	// timer fires at the transaction timeout or the earliest deadline of a waiting request.
+	timer coordinator.Deadline
 }
 
 // markerWaiter is a request that waits for in-flight transaction markers.
@@ -67,9 +68,9 @@ type markerWaiter struct {
 	deadline  time.Time
 	retry     func()
 	onTimeout func()
-	// isEndRetry marks a retried EndTxn for the completing transaction. It must run before the next
-	// transaction starts, or it would commit that transaction, which has the same epoch in version
-	// 1.
+	// isEndRetry is true for a retry of the EndTxn whose markers are being written. It must run
+	// before the next transaction starts, or it would end that transaction, which has the same
+	// epoch in transaction version 1.
 	isEndRetry bool
 }
 
@@ -81,7 +82,9 @@ type writeMarkersAction struct {
 	epoch      int16
 	commit     bool
 	version    int16
-	startedMs  int64 // Distinguishes version 1 transactions, which share an epoch.
+	// startedMs is the transaction's start time. It distinguishes transactions that share a
+	// producer epoch, as they do before transaction version 2.
+	startedMs  int64
 	partitions []TopicPartition
 }
 
@@ -93,7 +96,7 @@ type Machine struct {
 	expireAt time.Time
 	loaded   bool
 
-	// Time and accumulated result of the current step.
+	// now and out are the time and the accumulated result of the request or tick being processed.
 	now time.Time
 	out coordinator.Result
 }
@@ -107,7 +110,7 @@ func (m *Machine) runStep(now time.Time, decide func()) coordinator.Result {
 	m.now = now
 	decide()
 	out := m.out
-	m.out = coordinator.Result{} // Do not retain responses while idle.
+	m.out = coordinator.Result{} // Clear the result so that its responses can be garbage collected.
 	return out
 }
 
@@ -150,8 +153,9 @@ func (m *Machine) armTimer(t *transaction, at time.Time) {
 	}
 }
 
-// prepareEnd moves the transaction to PrepareCommit or PrepareAbort and emits its markers.
-func (m *Machine) prepareEnd(next transaction, commit bool) *transaction {
+// prepareCommitOrAbort moves the transaction to PrepareCommit or PrepareAbort and emits its
+// markers.
+func (m *Machine) prepareCommitOrAbort(next transaction, commit bool) *transaction {
 	if commit {
 		next.state = next.state.transitionTo(PrepareCommit)
 	} else {
@@ -180,7 +184,7 @@ func (m *Machine) fenceAndAbort(t *transaction) bool {
 	} else if !m.bumpEpochV2(&next) {
 		return false
 	}
-	m.prepareEnd(next, false)
+	m.prepareCommitOrAbort(next, false)
 	return true
 }
 
@@ -240,7 +244,8 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 		m.expireAt = now.Add(m.settings.ExpiryInterval)
 		for _, id := range m.sortedIDs(func(t *transaction) bool { return !t.state.isIdle() }) {
 			if t := m.byID[id]; t.state == Ongoing {
-				// The previous coordinator's clock may have been ahead.
+				// Cap the start time at now, because the previous coordinator's clock may have been
+				// ahead.
 				t.startedMs = min(t.startedMs, now.UnixMilli())
 				m.armTimer(t, t.deadline())
 			} else {
@@ -335,7 +340,7 @@ func (m *Machine) Replay(_, _ int64, r coordinator.Record) error {
 	if m.loaded {
 		return nil
 	}
-	id, err := parseKey(r.Key)
+	id, err := parseTransactionKey(r.Key)
 	if err != nil {
 		return err
 	}

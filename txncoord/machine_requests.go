@@ -11,7 +11,7 @@ import (
 // ProducerIDAndEpoch is the result of InitProducerID and EndTxn: the ID and epoch for the
 // producer's next writes.
 type ProducerIDAndEpoch struct {
-	Code       *kerr.Error // Nil on success.
+	Code       *kerr.Error // Code is the Kafka error, or nil on success.
 	ProducerID int64
 	Epoch      int16
 	// needsID means that the step made no change and must be retried once a producer ID is
@@ -56,7 +56,8 @@ func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest
 		m.reply(from, errorResult(kerr.ProducerFenced))
 	case t.state == Ongoing && !m.fenceAndAbort(t):
 		m.reply(from, ProducerIDAndEpoch{needsID: true})
-	case t.state.isPreparing(): // This includes an abort started by the previous case.
+	case t.state.isPreparing():
+		// Wait for the markers, including those of an abort that fenceAndAbort just started.
 		m.awaitMarkers(t, markerWaiter{deadline: deadline, retry: retry, onTimeout: onTimeout})
 	default:
 		m.assignEpoch(from, r, *t)
@@ -87,7 +88,8 @@ func (m *Machine) assignEpoch(from coordinator.Token, r InitProducerIDRequest, n
 		next.epoch, next.lastEpoch = next.epoch+1, noEpoch
 	case next.epoch == noEpoch || r.Epoch == next.epoch:
 		next.epoch, next.lastEpoch = next.epoch+1, next.epoch
-	case r.Epoch == next.lastEpoch: // A retry of a completed bump keeps the current epoch.
+	case r.Epoch == next.lastEpoch:
+		// The client is retrying an epoch bump that succeeded, so keep the current epoch.
 	default:
 		m.reply(from, errorResult(kerr.ProducerFenced))
 		return
@@ -105,8 +107,9 @@ type AddPartitionsRequest struct {
 	Epoch           int16
 	VerifyOnly      bool
 	Version         int16 // The client's transaction version.
-	// NoWait fails the request instead of waiting for the previous transaction's markers. It is set
-	// when other transactions share the response.
+	// NoWait fails the request with CONCURRENT_TRANSACTIONS instead of waiting for the previous
+	// transaction's markers. It is set for batched requests, where waiting would delay the other
+	// transactions.
 	NoWait     bool
 	Partitions []TopicPartition
 }
@@ -241,7 +244,7 @@ func (m *Machine) applyEndTxn(from coordinator.Token, r EndTxnRequest, t *transa
 	if t.state != Ongoing { // Version 2 allows aborting an empty transaction.
 		next.startedMs, next.partitions = m.now.UnixMilli(), nil
 	}
-	t = m.prepareEnd(next, r.Commit)
+	t = m.prepareCommitOrAbort(next, r.Commit)
 	if t.nextProducerID != noProducerID {
 		m.reply(from, ProducerIDAndEpoch{ProducerID: t.nextProducerID})
 		return
@@ -253,13 +256,18 @@ func (m *Machine) applyEndTxn(from coordinator.Token, r EndTxnRequest, t *transa
 type endTxnOutcome int8
 
 const (
-	endInvalidState endTxnOutcome = iota // Not valid in this state.
-	endFenced                            // The producer epoch is stale.
-	endAccepted                          // Commits or aborts the transaction.
-	endInProgress                        // A retry while the markers are in flight.
-	// Targets the next transaction while markers are in flight.
+	// endInvalidState means that the transaction's state does not allow the request.
+	endInvalidState endTxnOutcome = iota
+	endFenced                     // endFenced means that the producer epoch is stale.
+	// endAccepted means that the request commits or aborts the transaction.
+	endAccepted
+	// endInProgress means that the request is a retry and the markers are still being written.
+	endInProgress
+	// endPremature means that the request ends the next transaction while the previous
+	// transaction's markers are still being written.
 	endPremature
-	endCompleted // A retry after the transaction completed.
+	// endCompleted means that the request is a retry and the transaction has completed.
+	endCompleted
 )
 
 // endTxnTransitions holds the outcomes of a commit request and an abort request.

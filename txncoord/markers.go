@@ -151,7 +151,7 @@ func (s *markerSenders) handleMarkerResult(m writeMarkersAction, tp TopicPartiti
 	args := []any{"transactionalId", m.id, "topic", tp.Topic, "partition", tp.Partition, "producerId", m.producerID, "epoch", m.epoch, "error", err}
 	switch {
 	case errors.Is(err, ErrMarkerFenced):
-		s.logger.Warn("transaction marker is fenced", args...)
+		s.logger.Warn("partition rejected transaction marker with a stale epoch; not retrying", args...)
 		return true
 	case first:
 		s.logger.Info("failed to write transaction marker; retrying", args...)

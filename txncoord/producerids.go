@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// allocateTimeout bounds a block allocation, which is independent of any request's context.
-const allocateTimeout = 10 * time.Second
+// blockAllocationTimeout limits the wait for a producer ID block from the controller. The
+// allocation does not use the context of any client request.
+const blockAllocationTimeout = 10 * time.Second
 
 // ProducerIDManager assigns producer IDs from blocks allocated by the controller. Like Apache
 // Kafka, it prefetches the next block at 90% usage, so producers can start while the controller is
@@ -17,16 +18,16 @@ type ProducerIDManager struct {
 	alloc func(ctx context.Context) (first int64, count int32, err error)
 
 	mu        sync.Mutex
-	block     idBlock          // The block in use.
-	nextBlock idBlock          // The prefetched block; empty if none.
+	block     producerIDBlock  // The block in use.
+	nextBlock producerIDBlock  // The prefetched block; empty if none.
 	fetching  *blockAllocation // The in-flight allocation, or nil.
 }
 
-// idBlock holds the unused IDs [next, end) of a block. Reaching prefetchAt triggers the next
-// allocation.
-type idBlock struct{ next, prefetchAt, end int64 }
+// producerIDBlock holds the unused producer IDs [next, end) of a block. When next reaches
+// prefetchAt, the following block is requested.
+type producerIDBlock struct{ next, prefetchAt, end int64 }
 
-func (b idBlock) remaining() int64 { return b.end - b.next }
+func (b producerIDBlock) remaining() int64 { return b.end - b.next }
 
 // blockAllocation is an in-flight request for a producer ID block.
 type blockAllocation struct {
@@ -78,7 +79,7 @@ func (p *ProducerIDManager) tryAcquire(n int64) (int64, *blockAllocation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.block.remaining() == 0 && p.nextBlock.remaining() > 0 {
-		p.block, p.nextBlock = p.nextBlock, idBlock{}
+		p.block, p.nextBlock = p.nextBlock, producerIDBlock{}
 	}
 	id, available := p.block.next, p.block.remaining() > 0
 	if available {
@@ -96,7 +97,7 @@ func (p *ProducerIDManager) tryAcquire(n int64) (int64, *blockAllocation) {
 
 // fetchBlock allocates the next block. After an error, the next caller triggers a retry.
 func (p *ProducerIDManager) fetchBlock(a *blockAllocation) {
-	ctx, cancel := context.WithTimeout(context.Background(), allocateTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), blockAllocationTimeout)
 	defer cancel()
 	first, count, err := p.alloc(ctx)
 	p.mu.Lock()
@@ -106,7 +107,7 @@ func (p *ProducerIDManager) fetchBlock(a *blockAllocation) {
 	}
 	if err == nil {
 		end := first + int64(count)
-		p.nextBlock = idBlock{next: first, prefetchAt: end - int64(count)/10, end: end}
+		p.nextBlock = producerIDBlock{next: first, prefetchAt: end - int64(count)/10, end: end}
 	} else {
 		a.err = fmt.Errorf("allocating producer ids: %w", err)
 	}

@@ -16,8 +16,8 @@ import (
 // the value is an int16 version and the transaction. Value version 1, which has tagged fields, is
 // written from transaction.version 1 on.
 
-// minTransactionSize is the minimum encoded size of a record value in any version.
-const minTransactionSize = 2 + 8 + 2 + 4 + 1 + 1 + 8 + 8
+// minTransactionValueBytes is the minimum encoded size of a record value in any version.
+const minTransactionValueBytes = 2 + 8 + 2 + 4 + 1 + 1 + 8 + 8
 
 func transactionKey(id string) []byte {
 	k := kmsg.TxnMetadataKey{TransactionalID: id}
@@ -66,24 +66,24 @@ func (t *transaction) mergePartitions(others []TopicPartition) []TopicPartition 
 	return slices.Compact(all)
 }
 
-func parseKey(key []byte) (id string, err error) {
+func parseTransactionKey(key []byte) (id string, err error) {
 	var k kmsg.TxnMetadataKey
 	if err := k.ReadFrom(key); err != nil {
-		return "", fmt.Errorf("%w: key: %w", protocol.ErrMalformedRecord, err)
+		return "", fmt.Errorf("%w: decoding transaction log key: %w", protocol.ErrMalformedRecord, err)
 	}
 	if k.Version != 0 {
-		return "", fmt.Errorf("%w: unknown key type %d", protocol.ErrMalformedRecord, k.Version)
+		return "", fmt.Errorf("%w: unknown transaction log key type %d, expected 0", protocol.ErrMalformedRecord, k.Version)
 	}
 	return k.TransactionalID, nil
 }
 
 func parseTransaction(id string, value []byte) (*transaction, error) {
-	if len(value) < minTransactionSize {
-		return nil, fmt.Errorf("%w: value is too short (%d bytes)", protocol.ErrMalformedRecord, len(value))
+	if len(value) < minTransactionValueBytes {
+		return nil, fmt.Errorf("%w: transaction log value has %d bytes, expected at least %d", protocol.ErrMalformedRecord, len(value), minTransactionValueBytes)
 	}
 	version := int16(binary.BigEndian.Uint16(value))
 	if version < 0 || version > 1 {
-		return nil, fmt.Errorf("%w: unsupported value version %d", protocol.ErrMalformedRecord, version)
+		return nil, fmt.Errorf("%w: unsupported transaction log value version %d, expected 0 or 1", protocol.ErrMalformedRecord, version)
 	}
 	if version == 1 {
 		if err := checkValueBounds(value); err != nil {
@@ -92,7 +92,7 @@ func parseTransaction(id string, value []byte) (*transaction, error) {
 	}
 	v := kmsg.NewTxnMetadataValue()
 	if err := v.ReadFrom(value); err != nil {
-		return nil, fmt.Errorf("%w: value v%d: %w", protocol.ErrMalformedRecord, version, err)
+		return nil, fmt.Errorf("%w: decoding transaction log value version %d: %w", protocol.ErrMalformedRecord, version, err)
 	}
 	if v.State < 0 || State(v.State) >= Dead {
 		return nil, fmt.Errorf("%w: invalid transaction state %d", protocol.ErrMalformedRecord, v.State)

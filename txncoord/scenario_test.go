@@ -105,7 +105,7 @@ func formatPartitions(list []TopicPartition) []string {
 }
 
 func formatRecord(r coordinator.Record) string {
-	id, err := parseKey(r.Key)
+	id, err := parseTransactionKey(r.Key)
 	if err != nil {
 		return err.Error()
 	}
