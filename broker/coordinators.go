@@ -81,7 +81,7 @@ func (l *coordinatorLog) Append(batch []byte) (int64, error) {
 func (l *coordinatorLog) CheckProducer(batch []byte, r coordinator.ProducerRules) error {
 	return l.p.Log().CheckProducers(logstore.AppendOptions{
 		Origin: logstore.OriginCoordinator, MarkerVersion: r.MarkerVersion,
-		Verification: logstore.Verification{Needed: true, Since: r.VerifiedSince},
+		Verification: logstore.TxnVerification{Needed: true, Since: r.VerifiedSince},
 	}, batch)
 }
 
@@ -115,7 +115,7 @@ func (l *coordinatorLog) LogEndOffset() int64 {
 }
 
 func (l *coordinatorLog) HighWatermark() int64 {
-	if l.p.Unopened() {
+	if l.p.NeedsLogOpen() {
 		return 0
 	}
 	return l.p.HighWatermarkInEpoch(l.leaderEpoch)

@@ -63,5 +63,5 @@ func ParsePrincipal(b []byte) (principal string, byToken, ok bool) {
 	kind, name := r.CompactString(), r.CompactString()
 	byToken = r.Int8() != 0
 	r.SkipTags()
-	return kind + ":" + name, byToken, r.End() == nil && kind != ""
+	return kind + ":" + name, byToken, r.CheckFullyRead() == nil && kind != ""
 }

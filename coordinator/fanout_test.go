@@ -14,7 +14,7 @@ type countingShard struct {
 	calls int
 }
 
-func (*countingShard) BeginControlledShutdown() {}
+func (*countingShard) Stop() {}
 
 func TestFanOutCallsEachShardOnceAndPreservesOrder(t *testing.T) {
 	const partitions, items = 5, 1000

@@ -132,8 +132,8 @@ func Start[M Machine](o Options[M]) *Shard[M] {
 	return s
 }
 
-// BeginControlledShutdown stops the shard and fails pending calls with ErrNotCoordinator.
-func (s *Shard[M]) BeginControlledShutdown() {
+// Stop stops the shard and fails pending calls with ErrNotCoordinator.
+func (s *Shard[M]) Stop() {
 	close(s.stop)
 	if s.o.SimDriver == nil {
 		<-s.done

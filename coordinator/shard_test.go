@@ -69,7 +69,7 @@ func readTotal(c *counterMachine, _ time.Time, from Token) Result {
 func startShard(t *testing.T, l *MemLog) *Shard[*counterMachine] {
 	t.Helper()
 	s := Start(testOptions(l))
-	t.Cleanup(s.BeginControlledShutdown)
+	t.Cleanup(s.Stop)
 	return s
 }
 
@@ -96,7 +96,7 @@ func TestShardRestoresStateFromLog(t *testing.T) {
 		require.Equal(t, sum, mustWait(t, s.Write(addStep(n))))
 	}
 	reloaded := Start(testOptions(l))
-	defer reloaded.BeginControlledShutdown()
+	defer reloaded.Stop()
 	require.Eventually(t, func() bool {
 		got, err := reloaded.Read(readTotal).Wait(t.Context())
 		return err == nil && got == sum
@@ -123,7 +123,7 @@ func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{holdHW: true}
 		s := Start(testOptions(l))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		write, read := s.Write(addStep(7)), s.Read(readTotal)
 		synctest.Wait()
 		_, _, ready := write.Poll()
@@ -139,7 +139,7 @@ func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 func TestUncommittedWriteTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := Start(testOptions(&MemLog{holdHW: true}))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		startTime := time.Now()
 		_, err := s.Write(addStep(1)).Wait(t.Context())
 		require.ErrorIs(t, err, ErrTimedOut)
@@ -165,7 +165,7 @@ func TestTickRunsAtNextDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		s.Read(func(c *counterMachine, now time.Time, _ Token) Result { c.wake = now.Add(time.Hour); return Result{} })
 		time.Sleep(time.Hour + time.Second)
 		ticks := func(c *counterMachine, _ time.Time, from Token) Result {
@@ -180,7 +180,7 @@ func TestTickWaitsUntilLogIsWritable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		s.Read(func(c *counterMachine, now time.Time, _ Token) Result {
 			c.wake = now.Add(time.Second)
 			return Result{}
@@ -215,7 +215,7 @@ func TestTickIsPostponedAfterEventLoopStall(t *testing.T) {
 		o := testOptions(l.MemLog)
 		o.Log = l
 		s := Start(o)
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		s.Read(func(c *counterMachine, now time.Time, _ Token) Result {
 			c.wake = now.Add(10 * time.Second)
 			return Result{}
@@ -234,7 +234,7 @@ func TestTickIsPostponedAfterEventLoopStall(t *testing.T) {
 func TestQueueLimitsRequestsAndItems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := Start(testOptions(&MemLog{}))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		started, resume := make(chan struct{}), make(chan struct{})
 		busy := s.Read(func(*counterMachine, time.Time, Token) Result { close(started); <-resume; return Result{} })
 		<-started
@@ -262,7 +262,7 @@ func TestShardReloadsAfterFailedAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		require.Equal(t, 3, mustWait(t, s.Write(addStep(3))))
 		parked := s.Read(func(*counterMachine, time.Time, Token) Result { return Result{} })
 		l.update(func() { l.appendErr = errors.New("broken disk") })
@@ -280,7 +280,7 @@ func TestShardReloadsAfterExternalAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &MemLog{}
 		s := Start(testOptions(l))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		require.Equal(t, 3, mustWait(t, s.Write(addStep(3))))
 		var b protocol.Builder
 		b.Reset(protocol.NoProducer())
@@ -299,7 +299,7 @@ func TestShardReloadsAfterExternalAppend(t *testing.T) {
 func TestShardRecoversFromStepPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := Start(testOptions(&MemLog{}))
-		defer s.BeginControlledShutdown()
+		defer s.Stop()
 		bad := s.Write(func(*counterMachine, time.Time, Token) Result { panic("a bug") })
 		behind := s.Write(addStep(2))
 		_, err := bad.Wait(t.Context())
@@ -371,7 +371,7 @@ func TestStopFailsPendingCalls(t *testing.T) {
 	s := Start(testOptions(l))
 	never := s.Read(func(*counterMachine, time.Time, Token) Result { return Result{} })
 	uncommitted := s.Write(addStep(1))
-	s.BeginControlledShutdown()
+	s.Stop()
 	for _, c := range []*Call{never, uncommitted, s.Write(addStep(1))} {
 		_, err := c.Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)

@@ -11,7 +11,7 @@ import (
 const NotLeaderEpoch int32 = -1
 
 // Stopper is a shard, possibly with associated resources, that can be stopped.
-type Stopper interface{ BeginControlledShutdown() }
+type Stopper interface{ Stop() }
 
 // Handle is a *Shard[M], or a struct that embeds one.
 type Handle[M Machine] interface {
@@ -128,7 +128,7 @@ func (s *Shards[S, M]) UpdateLeadership(epochs []int32) {
 	// Sorted so that simulations are deterministic.
 	for _, p := range slices.Sorted(maps.Keys(current)) {
 		if _, ok := retained[p]; !ok {
-			stopAsync(current[p].shard.BeginControlledShutdown)
+			stopAsync(current[p].shard.Stop)
 		}
 	}
 	for i, epoch := range epochs {

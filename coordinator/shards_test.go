@@ -14,7 +14,7 @@ type fakeShard struct {
 	stopped          atomic.Bool
 }
 
-func (l *fakeShard) BeginControlledShutdown() { l.stopped.Store(true) }
+func (l *fakeShard) Stop() { l.stopped.Store(true) }
 
 // newFakeShards returns a Shards and a function that lists its running shards by partition.
 func newFakeShards(t *testing.T) (s *Shards[*fakeShard, Machine], running func() map[int32]*fakeShard) {
@@ -81,7 +81,7 @@ type blockingShard struct {
 	unblock chan struct{}
 }
 
-func (l blockingShard) BeginControlledShutdown() { <-l.unblock }
+func (l blockingShard) Stop() { <-l.unblock }
 
 func TestSlowShardStopDoesNotBlockLeadershipUpdate(t *testing.T) {
 	shard := blockingShard{unblock: make(chan struct{})}

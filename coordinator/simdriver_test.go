@@ -56,7 +56,7 @@ func TestSimulatedShardReloadsAfterFailure(t *testing.T) {
 		require.Equal(t, 2, got)
 
 		pending := s.Read(readTotal)
-		s.BeginControlledShutdown()
+		s.Stop()
 		require.False(t, driver.runUntilIdle())
 		_, err, _ = pending.Poll()
 		require.ErrorIs(t, err, ErrNotCoordinator)

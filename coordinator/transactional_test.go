@@ -51,7 +51,7 @@ func TestActionsWaitForTheHighWatermark(t *testing.T) {
 	acted := make(chan any, 1)
 	o.RunAction = func(action any) { acted <- action }
 	s := Start(o)
-	defer s.BeginControlledShutdown()
+	defer s.Stop()
 	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Result {
 		return Result{Records: []Record{{Key: []byte("add")}}, Replies: []Reply{{from, 0}}, Actions: []any{"go"}}
 	})

@@ -55,9 +55,9 @@ type shard struct {
 	memory *shardMemory
 }
 
-// BeginControlledShutdown stops the shard and releases its members' memory reservation.
-func (sh *shard) BeginControlledShutdown() {
-	sh.Shard.BeginControlledShutdown()
+// Stop stops the shard and releases its members' memory reservation.
+func (sh *shard) Stop() {
+	sh.Shard.Stop()
 	sh.memory.setUsed(0)
 }
 

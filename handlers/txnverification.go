@@ -65,11 +65,11 @@ type txnVerification struct {
 
 // txnVerificationResult is the verification outcome for one partition.
 type txnVerificationResult struct {
-	verification logstore.Verification
+	verification logstore.TxnVerification
 	err          error
 }
 
-// alwaysValidVerificationPoint is a logstore.Verification.Since value that allows the append even
+// alwaysValidVerificationPoint is a logstore.TxnVerification.Since value that allows the append even
 // if a transaction marker was written after the verification.
 const alwaysValidVerificationPoint = math.MaxInt64
 
@@ -87,7 +87,7 @@ func (h *Handlers) verifyTxnPartitions(ctx context.Context, txn txnVerification,
 			continue
 		}
 		if !txn.implicitAdd && !config.Get(h.Config(), config.TransactionPartitionVerificationEnable) {
-			results[tp] = txnVerificationResult{verification: logstore.Verification{Since: alwaysValidVerificationPoint}}
+			results[tp] = txnVerificationResult{verification: logstore.TxnVerification{Since: alwaysValidVerificationPoint}}
 			continue
 		}
 		since, ongoing, err := p.Log().VerificationPoint(txn.producerID, txn.epoch)
@@ -97,7 +97,7 @@ func (h *Handlers) verifyTxnPartitions(ctx context.Context, txn txnVerification,
 		if txn.implicitAdd {
 			since = alwaysValidVerificationPoint
 		}
-		results[tp] = txnVerificationResult{logstore.Verification{Needed: true, Since: since}, err}
+		results[tp] = txnVerificationResult{logstore.TxnVerification{Needed: true, Since: since}, err}
 		if err == nil && !ongoing {
 			unverified = append(unverified, tp)
 		}

@@ -117,14 +117,14 @@ type AppendOptions struct {
 	MarkerVersion int8
 	// Verification records the coordinator's confirmation that the partition is part of the
 	// producer's transaction.
-	Verification Verification
+	Verification TxnVerification
 }
 
 // TxnVerification records that the transaction coordinator confirmed the partition as part of the
 // producer's transaction. Since is the Log.VerificationPoint taken before contacting the
 // coordinator. A later marker ends that transaction, and appending after it would create a hanging
 // transaction. The zero value disables the check.
-type Verification struct {
+type TxnVerification struct {
 	Needed bool
 	Since  int64
 }
@@ -179,7 +179,7 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 
 // checkTxnVerified requires transactional records to belong to an open transaction of the same
 // epoch or to a verified transaction that has not ended.
-func checkTxnVerified(b protocol.Batch, p *producerEntry, v Verification) error {
+func checkTxnVerified(b protocol.Batch, p *producerEntry, v TxnVerification) error {
 	switch {
 	case !v.Needed || p == nil || p.lastMarkerSeq < v.Since:
 		return nil

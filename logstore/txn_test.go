@@ -173,7 +173,7 @@ func TestAppendRejectedIfTxnEndsAfterVerification(t *testing.T) {
 	verify := func() AppendOptions {
 		since, _, err := l.VerificationPoint(7, 0)
 		require.NoError(t, err)
-		return AppendOptions{Origin: OriginClient, Verification: Verification{Needed: true, Since: since}}
+		return AppendOptions{Origin: OriginClient, Verification: TxnVerification{Needed: true, Since: since}}
 	}
 	first := verify()
 	late := first
@@ -214,7 +214,7 @@ func TestReplicatedMarkerInvalidatesTxnVerification(t *testing.T) {
 	marker.SetBaseOffset(1)
 	_, err = l.Append(marker, 1, OriginReplication, -1)
 	require.NoError(t, err)
-	late := AppendOptions{Origin: OriginCoordinator, Verification: Verification{Needed: true, Since: since}}
+	late := AppendOptions{Origin: OriginCoordinator, Verification: TxnVerification{Needed: true, Since: since}}
 	require.ErrorIs(t, l.CheckProducers(late, txnBatch(t, 7, 1)), ErrTxnState)
 }
 
@@ -229,7 +229,7 @@ func TestMarkerAtVerificationPointInvalidatesVerification(t *testing.T) {
 	require.NoError(t, err)
 	_, err = l.Append(protocol.AppendMarker(nil, 7, 0, protocol.Marker{}, 1000), 0, OriginCoordinator, -1)
 	require.NoError(t, err)
-	late := AppendOptions{Origin: OriginClient, Verification: Verification{Needed: true, Since: since}}
+	late := AppendOptions{Origin: OriginClient, Verification: TxnVerification{Needed: true, Since: since}}
 	_, err = l.AppendWithOptions(late, txnBatch(t, 7, 1), 0, -1)
 	require.ErrorIs(t, err, ErrTxnState, "the marker must invalidate the earlier verification")
 }

@@ -76,7 +76,7 @@ func DecodeRecord(b []byte) (rec Record, version int16, err error) {
 		return nil, 0, &UnknownRecordError{Key: key, Version: v}
 	}
 	rec.decode(r, int16(v))
-	if err := r.End(); err != nil {
+	if err := r.CheckFullyRead(); err != nil {
 		return nil, 0, fmt.Errorf("decoding %T version %d: %w", rec, v, err)
 	}
 	return rec, int16(v), nil

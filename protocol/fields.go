@@ -38,7 +38,7 @@ func (r *FieldReader) fail(format string, args ...any) {
 }
 
 // CheckFullyRead returns the first decoding error, or an error if unread bytes remain.
-func (r *FieldReader) End() error {
+func (r *FieldReader) CheckFullyRead() error {
 	if len(r.b) > 0 {
 		r.fail("%d trailing bytes", len(r.b))
 	}
@@ -215,7 +215,7 @@ func (r *FieldReader) Tags() iter.Seq2[uint64, *FieldReader] {
 				return
 			}
 			more := yield(tag, field)
-			if err := field.End(); err != nil {
+			if err := field.CheckFullyRead(); err != nil {
 				r.err, r.b = fmt.Errorf("tag %d: %w", tag, err), nil
 			}
 			if !more {

@@ -72,7 +72,7 @@ func (p *Partition) isLogLost() bool { return p.log == nil || isCorrupt(p.log) }
 
 // isLogUnusable reports whether the log has failed. It is false for an unopened log.
 func (p *Partition) isLogUnusable() bool {
-	return !p.Unopened() && (p.log == nil || p.log.CheckOnline() != nil)
+	return !p.NeedsLogOpen() && (p.log == nil || p.log.CheckOnline() != nil)
 }
 
 // canRecoverFromPeers reports whether another replica has all committed records and no directory,
@@ -145,7 +145,7 @@ func (m *Manager) MismatchedDirAssignments(last *metadata.Broker, image *metadat
 func (m *Manager) reportDirAssignments(partitions []*Partition) {
 	var assignments []DirAssignment
 	for _, p := range partitions {
-		if !p.Unopened() && p.log != nil {
+		if !p.NeedsLogOpen() && p.log != nil {
 			assignments = append(assignments, DirAssignment{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.UUID(p.log.DirID())})
 		}
 	}

@@ -295,11 +295,11 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	b := fetchBuilder{f: f, topics: map[metadata.UUID]int{}, forgotten: map[metadata.UUID]int{}, req: kmsg.NewPtrFetchRequest()}
 	for _, p := range dirty {
 		p.queued = false
-		if !p.p.Unopened() {
+		if !p.p.NeedsLogOpen() {
 			delete(f.opening, p)
 		}
 		switch {
-		case p.removed || p.p.Unopened() || p.p.isLogUnusable():
+		case p.removed || p.p.NeedsLogOpen() || p.p.isLogUnusable():
 			// A replica with an unusable log must not fetch, or it could join the ISR.
 			b.forgetPartition(p)
 		case f.maybeDelayFetch(p, now):
@@ -347,7 +347,7 @@ func (f *fetcher) maybeDelayFetch(p *fetcherPartition, now time.Time) bool {
 func (f *fetcher) dequeueDirty() (dirty []*fetcherPartition) {
 	f.mu.Lock()
 	for p := range f.opening {
-		if !p.p.Unopened() {
+		if !p.p.NeedsLogOpen() {
 			delete(f.opening, p)
 			f.markDirty(p)
 		}
@@ -363,7 +363,7 @@ func (f *fetcher) dequeueDirty() (dirty []*fetcherPartition) {
 	dirty, f.dirty = f.dirty[:n:n], f.dirty[n:]
 	var unopened []*Partition
 	for _, p := range dirty {
-		if _, opening := f.opening[p]; !opening && !p.removed && p.p.Unopened() {
+		if _, opening := f.opening[p]; !opening && !p.removed && p.p.NeedsLogOpen() {
 			f.opening[p] = struct{}{}
 			unopened = append(unopened, p.p)
 		}

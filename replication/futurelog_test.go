@@ -83,7 +83,7 @@ func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 		n.applyStartupImage()
 		n.background.Wait()
 		if p := n.findPartition("t", 0); p != nil {
-			require.True(t, p.Unopened(), "%s: the previous incarnation's leader epoch must not be restarted", c.name)
+			require.True(t, p.NeedsLogOpen(), "%s: the previous incarnation's leader epoch must not be restarted", c.name)
 		}
 		n.OpenAll()
 		n.background.Wait()

@@ -26,7 +26,9 @@ type pendingOpen struct {
 
 // IsInitialized reports whether the log is open and, on a leader, the leader epoch has started. The
 // next append then lands at the log end offset.
-func (p *Partition) IsInitialized() bool { return !p.Unopened() && !p.role.Load().needsEpochStart() }
+func (p *Partition) IsInitialized() bool {
+	return !p.NeedsLogOpen() && !p.role.Load().needsEpochStart()
+}
 
 // applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
 // no disk I/O.
@@ -38,7 +40,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 		*w.slot = p
 		return
 	}
-	if p.applyState(w.state, c); !p.Unopened() && p.role.Load().needsEpochStart() {
+	if p.applyState(w.state, c); !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
 		m.runInBackground(func() { m.startLeaderEpoch(p) })
 	}
 }
@@ -78,7 +80,7 @@ func (m *Manager) Lookup(name string, partition int32) (p *Partition, isNew bool
 }
 
 // NeedsLogOpen reports whether the partition's log still has to be loaded or created.
-func (p *Partition) Unopened() bool { return p.pendingOpen.Load() != nil }
+func (p *Partition) NeedsLogOpen() bool { return p.pendingOpen.Load() != nil }
 
 // awaitsLogDeletion reports whether the log of a deleted same-named topic blocks log creation.
 func (p *Partition) awaitsLogDeletion() bool {
@@ -97,7 +99,7 @@ func (p *Partition) awaitsLogDeletion() bool {
 // openPartition loads or creates the log and applies the partition's role, once. It returns when
 // the partition is usable or offline.
 func (m *Manager) openPartition(p *Partition) {
-	if !p.Unopened() {
+	if !p.NeedsLogOpen() {
 		return
 	}
 	p.diskMu.Lock()
@@ -246,7 +248,7 @@ const logOpenConcurrency = 8
 func (m *Manager) OpenAndWait(ctx context.Context, only map[logstore.TopicPartition]bool) {
 	var pending []*Partition
 	for tp := range only {
-		if p := m.findPartition(tp.Topic, tp.Partition); p != nil && p.Unopened() {
+		if p := m.findPartition(tp.Topic, tp.Partition); p != nil && p.NeedsLogOpen() {
 			pending = append(pending, p)
 		}
 	}

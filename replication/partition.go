@@ -155,7 +155,7 @@ type AppendRequest struct {
 	// logstore.AppendOptions.
 	TransactionV2 bool
 	MarkerVersion int8
-	Verification  logstore.Verification
+	Verification  logstore.TxnVerification
 	// Collects unblocked delayed operations; may be nil.
 	Actions       *ActionQueue
 	Decompression *protocol.DecompressionBudget // The request's decompression budget; may be nil.

@@ -92,7 +92,7 @@ func (s *SimDriver) Poll() (due []*SimRequest, next time.Time) {
 func (s *SimDriver) startLeaderEpochs() {
 	for _, t := range s.topics {
 		for _, p := range *t.partitions.Load() {
-			if p != nil && !p.IsInitialized() && !p.Unopened() {
+			if p != nil && !p.IsInitialized() && !p.NeedsLogOpen() {
 				s.startLeaderEpoch(p)
 			}
 		}

@@ -49,9 +49,9 @@ type shard struct {
 	senders *markerSenders
 }
 
-// BeginControlledShutdown stops the shard and then its marker senders.
-func (sh *shard) BeginControlledShutdown() {
-	sh.Shard.BeginControlledShutdown()
+// Stop stops the shard and then its marker senders.
+func (sh *shard) Stop() {
+	sh.Shard.Stop()
 	sh.senders.stop()
 }
 

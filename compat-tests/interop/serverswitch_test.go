@@ -83,14 +83,14 @@ func (h *switchTest) runServerRound(s serverKind, round int, killed bool) {
 		require.Equal(h.t, h.groupOffset, h.committedOffset("g", "rolled"), "committed group offset")
 	}
 	h.requireMetadataPreserved(s)
-	require.Equal(h.t, h.acls, h.node.describeACLs(), "access control entries")
+	require.Equal(h.t, h.acls, h.describeACLs(), "access control entries")
 	h.changeACLs(fmt.Sprintf("%s-%d", s, round))
-	h.acls = h.node.describeACLs()
+	h.acls = h.describeACLs()
 	h.finishOpenTransaction()
 	h.runWorkload(s, round)
 	if s == apacheKafka {
 		h.alterExtraMetadata(round)
-		h.extraMetadata = h.node.describeExtraMetadata()
+		h.extraMetadata = h.describeExtraMetadata()
 	}
 	h.setConfig(kmsg.ConfigResourceTypeBroker, "", "log.retention.ms", fmt.Sprint(700_000_000+10*round+len(s)))
 	h.brokerConfigs = h.dynamicConfigs(kmsg.ConfigResourceTypeBroker, "1")
@@ -126,7 +126,7 @@ func (h *switchTest) requireMetadataPreserved(s serverKind) {
 		require.Equal(h.t, h.brokerConfigs, h.dynamicConfigs(kmsg.ConfigResourceTypeBroker, "1"), "dynamic broker configs")
 	}
 	if s == apacheKafka && h.extraMetadata != nil {
-		require.Equal(h.t, h.extraMetadata, h.node.describeExtraMetadata(), "quotas, credentials and configs written by Kafka")
+		require.Equal(h.t, h.extraMetadata, h.describeExtraMetadata(), "quotas, credentials and configs written by Kafka")
 	}
 }
 

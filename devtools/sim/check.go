@@ -104,7 +104,7 @@ func (c *checker) trackReplicas(b *brokerNode, image *metadata.Image) {
 func (c *checker) checkReplicas(b *brokerNode) {
 	for _, h := range b.trackedReplicas {
 		p, _ := b.replicas.Lookup(h.id.name, h.id.partition)
-		if p == nil || p.Unopened() || p.TopicID() != h.id.topic || p.Log() == nil || p.Log().CheckOnline() != nil {
+		if p == nil || p.NeedsLogOpen() || p.TopicID() != h.id.topic || p.Log() == nil || p.Log().CheckOnline() != nil {
 			// A power failure can leave a gap in the log, which is then offline until refetched.
 			continue
 		}
@@ -341,7 +341,7 @@ func (c *checker) checkLeaderCandidate(image *metadata.Image, id partitionID, me
 		return // This incarnation of the broker has not registered yet.
 	}
 	p, _ := b.replicas.Lookup(id.name, id.partition)
-	if p == nil || p.Unopened() || p.TopicID() != id.topic {
+	if p == nil || p.NeedsLogOpen() || p.TopicID() != id.topic {
 		return
 	}
 	if _, _, _, end := p.Offsets(); end < h.committedEnd {

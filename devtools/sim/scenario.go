@@ -390,7 +390,7 @@ func (s *scenario) replicasMatch(id partitionID, p *metadata.Partition) bool {
 			return false
 		}
 		r, _ := b.replicas.Lookup(id.name, id.partition)
-		if r == nil || r.Unopened() || r.TopicID() != id.topic {
+		if r == nil || r.NeedsLogOpen() || r.TopicID() != id.topic {
 			return false
 		}
 		replicas = append(replicas, r)

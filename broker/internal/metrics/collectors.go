@@ -194,7 +194,7 @@ func (s *scrape) committedOffset(p groupcoord.Position) (n int64, ok bool) { ret
 // open replica of the partition.
 func (s *scrape) consumerLag(p groupcoord.Position) (n int64, ok bool) {
 	hosted, _ := s.Partitions.Lookup(p.Topic, p.Partition)
-	if hosted == nil || hosted.Unopened() || hosted.Log() == nil {
+	if hosted == nil || hosted.NeedsLogOpen() || hosted.Log() == nil {
 		return 0, false
 	}
 	_, highWatermark, _, _ := hosted.Offsets()

@@ -105,7 +105,7 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 	s.replicas = make([]replica, len(partitions))
 	for i, p := range partitions {
 		tp := p.TopicPartition()
-		r := replica{p: p, nodeID: s.NodeID, opened: !p.Unopened()}
+		r := replica{p: p, nodeID: s.NodeID, opened: !p.NeedsLogOpen()}
 		if t := s.Image.TopicByName(tp.Topic); t != nil && int(tp.Partition) < len(t.Partitions) {
 			r.state = &t.Partitions[tp.Partition]
 		}
