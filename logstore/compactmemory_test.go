@@ -3,6 +3,7 @@ package logstore
 import (
 	"bytes"
 	"runtime"
+	"runtime/debug"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,6 +15,9 @@ import (
 // A few kilobytes in the log can decompress to 256 MiB.
 func TestCompactionDoesNotBufferDecompressedRecords(t *testing.T) {
 	testtier.NoRace(t)
+	// Pooled decoders are lost in a garbage collection or when the goroutine changes processors.
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	large := make([]byte, 8<<20)
 	for codec := protocol.CodecGzip; codec <= protocol.CodecZstd; codec++ {
 		t.Run(codec.String(), func(t *testing.T) {
@@ -32,7 +36,8 @@ func TestCompactionDoesNotBufferDecompressedRecords(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			cleanNow(t, w.s, w.l, 1<<20)
 			runtime.ReadMemStats(&after)
-			require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(32<<20))
+			// The cleaner does buffer the compressed input and output, which are large for snappy.
+			require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(32<<20+16*len(batch)))
 
 			require.NoError(t, w.l.Batches(0, 1, func(b protocol.Batch) error {
 				require.EqualValues(t, 2, b.Count())
