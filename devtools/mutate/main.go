@@ -80,8 +80,13 @@ func (r *mutantRunner) checkDetected(m mutant) error {
 		return err
 	}
 	timeout := minMutantTimeout + maxSlowdown*r.baselineTime[m.testID()]
-	if out, err := m.runTest(binary, timeout); err == nil {
+	out, err := m.runTest(binary, timeout)
+	if err == nil {
 		return fmt.Errorf("mutant survived: %s passed\n%s", m.test, out)
+	}
+	// On an overloaded machine a timeout can hide a surviving mutant.
+	if bytes.Contains(out, []byte("panic: test timed out")) {
+		fmt.Printf("timeout: %s did not finish within %s\n", m.test, timeout.Round(time.Second))
 	}
 	return nil
 }
