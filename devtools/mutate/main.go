@@ -86,7 +86,7 @@ func (r *mutantRunner) checkDetected(m mutant) error {
 	}
 	// On an overloaded machine a timeout can hide a surviving mutant.
 	if bytes.Contains(out, []byte("panic: test timed out")) {
-		fmt.Printf("timeout: %s did not finish within %s\n", m.test, timeout.Round(time.Second))
+		_, _ = fmt.Fprintf(os.Stdout, "timeout: %s did not finish within %s\n", m.test, timeout.Round(time.Second))
 	}
 	return nil
 }
