@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -35,8 +34,7 @@ func startMiniKafka(t *testing.T, properties ...string) *broker {
 
 // startKafka starts Apache Kafka with the C2 JIT compiler and a 1 GB heap, as in production.
 func startKafka(t *testing.T) *broker {
-	_, file, _, _ := runtime.Caller(0)
-	script, dir := filepath.Join(filepath.Dir(file), "..", "apache-kafka"), t.TempDir()
+	script, dir := filepath.Join(brokerproc.CompatTestsDir(), "apache-kafka"), t.TempDir()
 	port := os.Getenv("BENCH_KAFKA_PORT")
 	if port == "" {
 		port = "21096"

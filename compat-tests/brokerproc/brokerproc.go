@@ -61,8 +61,7 @@ var buildBinary = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv(BinaryEnv); path != "" {
 		return path, nil
 	}
-	_, file, _, _ := runtime.Caller(0)
-	root := filepath.Join(filepath.Dir(file), "..", "..")
+	root := filepath.Dir(CompatTestsDir())
 	dir, err := os.MkdirTemp("", "minikafka-bin")
 	if err != nil {
 		return "", err

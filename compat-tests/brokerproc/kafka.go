@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -61,17 +60,25 @@ func (b *Broker) SwitchToKafka() {
 
 // FetchKafka downloads the Apache Kafka jars unless they are cached.
 var FetchKafka = sync.OnceValue(func() error {
-	out, err := exec.Command(filepath.Join(compatTestsDir(), "apache-kafka"), "fetch").CombinedOutput()
+	out, err := exec.Command(filepath.Join(CompatTestsDir(), "apache-kafka"), "fetch").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("apache-kafka fetch: %w\n%s", err, out)
 	}
 	return nil
 })
 
-// compatTestsDir returns the path of the compat-tests directory.
-func compatTestsDir() string {
-	_, file, _, _ := runtime.Caller(0)
-	return filepath.Dir(filepath.Dir(file))
+// CompatTestsDir returns the absolute path of the compat-tests directory. It searches upward from
+// the working directory, because -trimpath removes source paths from the binary, and panics if the
+// working directory is outside the repository.
+func CompatTestsDir() string {
+	dir, err := os.Getwd()
+	for ; err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		candidate := filepath.Join(dir, "compat-tests")
+		if _, err := os.Stat(filepath.Join(candidate, "go.mod")); err == nil {
+			return candidate
+		}
+	}
+	panic("brokerproc: the working directory is outside the repository")
 }
 
 // KafkaJava returns a command that runs an Apache Kafka main class. jars is a cache subdirectory
@@ -79,11 +86,11 @@ func compatTestsDir() string {
 func KafkaJava(jars, heap, class string, args ...string) *exec.Cmd {
 	cache := os.Getenv("KAFKA_CACHE")
 	if cache == "" {
-		cache = filepath.Join(compatTestsDir(), ".cache")
+		cache = filepath.Join(CompatTestsDir(), ".cache")
 	}
 	return exec.Command("java", append([]string{
 		"-Xmx" + heap, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=" + cmp.Or(os.Getenv("KAFKA_TIER"), "1"),
-		"-Dlog4j2.configurationFile=" + filepath.Join(compatTestsDir(), "kafka", "log4j2.properties"),
+		"-Dlog4j2.configurationFile=" + filepath.Join(CompatTestsDir(), "kafka", "log4j2.properties"),
 		"-Dkafka.log.level=" + cmp.Or(os.Getenv("KAFKA_LOG_LEVEL"), "warn"),
 		"-cp", filepath.Join(cache, jars, "*"), class,
 	}, args...)...)

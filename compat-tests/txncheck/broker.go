@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 
 	"minikafka/compat-tests/brokerproc"
@@ -62,8 +61,7 @@ func NewApacheKafka(dir string, port int, advertised string) Broker {
 func (k apacheKafkaBroker) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(k.port)) }
 
 func (k apacheKafkaBroker) runScript(args ...string) error {
-	_, file, _, _ := runtime.Caller(0)
-	cmd := exec.Command(filepath.Join(filepath.Dir(file), "..", "apache-kafka"), args...)
+	cmd := exec.Command(filepath.Join(brokerproc.CompatTestsDir(), "apache-kafka"), args...)
 	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("apache-kafka %v: %w", args, err)
