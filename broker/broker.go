@@ -38,6 +38,7 @@ type Broker struct {
 
 	store          *logstore.Store
 	storeOpened    chan struct{} // Closed when opening the store has succeeded or failed.
+	stopDirMonitor func()        // Nil until the node has started.
 	metadataLog    metadataLogFormatter
 	cluster        metadataQuorum
 	standalone     bool                 // standalone is true if this node is the only controller.
@@ -138,6 +139,7 @@ func (b *Broker) start(ctx context.Context) error {
 		}
 		b.createInitialTopics(ctx)
 	}
+	b.stopDirMonitor = b.startDirMonitor()
 	b.progress.setPhase(phaseRunning)
 	b.printStartupLines()
 	return nil
@@ -152,6 +154,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.partitions = replication.NewManager(replication.Options{
 		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.currentConfig.Load,
 		AssignDirs: b.onDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
+		MayBeFenced: b.mayBeFenced,
 	})
 	b.progress.setPhase(phaseLoadingPartitions)
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
@@ -179,8 +182,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.opts.Logger, LogLevel: b.opts.LogLevel, Clock: b.opts.Clock,
 		Config: b.currentConfig.Load, Image: b.cluster.Image,
-		MayBeFenced: b.lifecycle.Load().MayBeFenced,
-		Partitions:  b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
+		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled,
+		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
@@ -316,6 +319,9 @@ func (b *Broker) stop(ctx context.Context) error {
 	} else {
 		epoch = b.controlledShutdown(ctx, &errs)
 		b.drainConnections(ctx)
+	}
+	if b.stopDirMonitor != nil {
+		b.stopDirMonitor()
 	}
 	if b.cluster != nil {
 		if b.transactions != nil {

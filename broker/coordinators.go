@@ -42,7 +42,7 @@ type coordinatorLog struct {
 	p           *replication.Partition
 	leaderEpoch int32
 	isNew       bool
-	open        func(*replication.Partition)
+	partitions  *replication.Manager
 }
 
 // CoordinatorLog returns the coordinator.Log for a partition that this broker leads in leaderEpoch,
@@ -52,13 +52,16 @@ func CoordinatorLog(partitions *replication.Manager, topic string, partition, le
 	if p == nil {
 		return nil
 	}
-	return &coordinatorLog{p, leaderEpoch, isNew, partitions.Open}
+	return &coordinatorLog{p, leaderEpoch, isNew, partitions}
 }
 
 // CheckWritable is called before every use of the log. It opens the log if necessary and
 // returns an error unless it is writable.
 func (l *coordinatorLog) CheckWritable() error {
-	l.open(l.p)
+	l.partitions.Open(l.p)
+	if err := l.partitions.CheckConfirmed(l.p); err != nil {
+		return fmt.Errorf("%w: %w", coordinator.ErrUnconfirmed, err)
+	}
 	switch err := l.p.CheckWritable(l.leaderEpoch); {
 	case err == nil && !l.p.Log().HasDiskSpace():
 		return fmt.Errorf("%w: the disk is full", coordinator.ErrUnavailable)

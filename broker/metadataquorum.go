@@ -36,6 +36,7 @@ type metadataQuorum interface {
 // joinQuorum starts the local controller if the node has that role, and otherwise an observer.
 func (b *Broker) joinQuorum(ctx context.Context) error {
 	o := b.controllerOptions(b.store.MetadataDir())
+	o.FS = b.store.FS()
 	o.ClusterID, o.Inspected = b.store.ClusterID(), b.metadataLog.inspected
 	o.DirectoryID = metadata.UUID(b.store.MetadataDirID())
 	for _, c := range b.store.Dirs() {

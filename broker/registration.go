@@ -75,6 +75,12 @@ func (b *Broker) brokerEpoch() int64 {
 	return -1
 }
 
+// mayBeFenced reports whether the broker lacks a valid lease with the controller.
+func (b *Broker) mayBeFenced() bool {
+	l := b.lifecycle.Load()
+	return l == nil || l.MayBeFenced()
+}
+
 // controlledShutdown moves the broker's partition leaderships and returns its final broker epoch,
 // or -1 if it never registered. It appends any error to errs.
 func (b *Broker) controlledShutdown(ctx context.Context, errs *[]error) (epoch int64) {

@@ -110,6 +110,8 @@ var (
 
 	LogRetentionCheckIntervalMs = durationKey("log.retention.check.interval.ms", 300000,
 		"Interval between log retention checks.", atLeast(1))
+	LogDirFailureTimeoutMs = durationKey("log.dir.failure.timeout.ms", 30000,
+		"Time after which a log directory with an unfinished write counts as stalled and its replicas resign. The broker stops if it cannot report a failed directory to the controller within this time.", atLeast(1))
 	LogInitialTaskDelayMs = durationKey("log.initial.task.delay.ms", 30000,
 		"Delay between startup and the first log retention check. Internal in Apache Kafka.", atLeast(0), hiddenUnlessSet)
 	LogFlushOffsetCheckpointIntervalMs = durationKey("log.flush.offset.checkpoint.interval.ms", 60000,

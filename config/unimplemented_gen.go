@@ -67,7 +67,6 @@ var generatedConfigs = []Definition{
 	unimplementedBrokerConfig("kafka.metrics.polling.interval.secs", Int, "10", ReadOnly, Range{1, unbounded}),
 	unimplementedBrokerConfig("kafka.metrics.reporters", List, "", ReadOnly, ListOf{NonEmpty: false, Description: ""}),
 	unimplementedBrokerConfig("log.cleaner.io.buffer.size", Int, "524288", ClusterWide, Range{0, unbounded}),
-	unimplementedBrokerConfig("log.dir.failure.timeout.ms", Long, "30000", ReadOnly, Range{1, unbounded}),
 	unimplementedBrokerConfig("metadata.max.idle.interval.ms", Int, "500", ReadOnly, Range{0, unbounded}),
 	unimplementedBrokerConfig("metadata.max.retention.bytes", Long, "104857600", ReadOnly, nil),
 	unimplementedBrokerConfig("metadata.max.retention.ms", Long, "604800000", ReadOnly, nil),

@@ -11,6 +11,7 @@ import (
 // Errors that a Call can fail with. Wait maps them to Kafka error codes.
 var (
 	ErrNotCoordinator = errors.New("not the coordinator")
+	ErrUnconfirmed    = errors.New("the coordinator may have been replaced")
 	ErrLoading        = errors.New("the coordinator is loading")
 	ErrUnavailable    = errors.New("too few in-sync replicas for a write")
 	ErrTimedOut       = errors.New("timed out waiting for records to be committed")
@@ -21,7 +22,7 @@ var (
 // IsRetriable reports whether err is a coordinator runtime error, after which the same request may
 // succeed on this or the next coordinator.
 func IsRetriable(err error) bool {
-	for _, retriable := range []error{ErrNotCoordinator, ErrLoading, ErrUnavailable, ErrTimedOut, ErrBusy, ErrFailed} {
+	for _, retriable := range []error{ErrNotCoordinator, ErrUnconfirmed, ErrLoading, ErrUnavailable, ErrTimedOut, ErrBusy, ErrFailed} {
 		if errors.Is(err, retriable) {
 			return true
 		}

@@ -98,6 +98,13 @@ type queuedRequest[M Machine] struct {
 	marker   *Marker
 }
 
+// runsDespite reports whether the request runs although Log.CheckWritable returned err. A
+// coordinator that may have been replaced rejects reads, because its state may be stale. It still
+// applies events, because it may turn out to be current.
+func (o *queuedRequest[M]) runsDespite(err error) bool {
+	return o.read && !errors.Is(err, ErrNotCoordinator) && (o.mustDeliver || !errors.Is(err, ErrUnconfirmed))
+}
+
 // pendingAction is an entry of Result.Actions, deferred until the high watermark reaches endOffset.
 type pendingAction struct {
 	endOffset int64
@@ -290,7 +297,7 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	postponed := writableErr != nil || now.Sub(s.graceStart) < expiryGracePeriod
 	for i, o := range ops {
 		s.remaining = ops[i+1:]
-		if writableErr != nil && (!o.read || errors.Is(writableErr, ErrNotCoordinator)) {
+		if writableErr != nil && !o.runsDespite(writableErr) {
 			o.call.finish(nil, writableErr)
 			continue
 		}

@@ -22,9 +22,14 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 		dir := kmsg.NewDescribeLogDirsResponseDir()
 		dir.Dir, dir.TotalBytes, dir.UsableBytes, dir.IsCordoned = d.Path, d.TotalBytes, d.UsableBytes, cordoned[d.ID]
 		dir.Topics = []kmsg.DescribeLogDirsResponseDirTopic{}
-		if d.Offline {
-			dir.ErrorCode, dir.TotalBytes, dir.UsableBytes = kerr.KafkaStorageError.Code, -1, -1
-		} else {
+		switch d.State {
+		case logstore.DirFailed:
+			dir.ErrorCode = kerr.KafkaStorageError.Code
+		case logstore.DirStalled:
+			dir.ErrorCode = kerr.RequestTimedOut.Code
+		case logstore.DirFull: // The disk reserve is not usable for records.
+			dir.UsableBytes, dir.Topics = 0, h.describeLogsByTopic(logs[d.Path])
+		case logstore.DirOK:
 			dir.Topics = h.describeLogsByTopic(logs[d.Path])
 		}
 		resp.Dirs = append(resp.Dirs, dir)
@@ -34,16 +39,24 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 
 // requestedLogs returns the current and future logs of the requested partitions.
 func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) []*logstore.Log {
-	if req.Topics == nil {
-		h.Partitions.OpenAndWait(ctx, nil)
-		_ = h.Store.LoadAll(ctx) // Fails only if ctx is canceled.
-		return append(h.Store.Logs(), h.Store.FutureLogs()...)
-	}
 	wanted := map[logstore.TopicPartition]bool{}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			wanted[logstore.TopicPartition{Topic: t.Topic, Partition: p}] = true
 		}
+	}
+	if slices.ContainsFunc(h.Store.DirStatuses(), func(d logstore.DirStatus) bool {
+		return d.Slow || d.State == logstore.DirFull || d.State == logstore.DirStalled
+	}) {
+		// Opening a log could block, so describe only the open ones.
+		return slices.DeleteFunc(append(h.Store.Logs(), h.Store.FutureLogs()...), func(l *logstore.Log) bool {
+			return req.Topics != nil && !wanted[l.TopicPartition()]
+		})
+	}
+	if req.Topics == nil {
+		h.Partitions.OpenAndWait(ctx, nil)
+		_ = h.Store.LoadAll(ctx) // Fails only if ctx is canceled.
+		return append(h.Store.Logs(), h.Store.FutureLogs()...)
 	}
 	h.Partitions.OpenAndWait(ctx, wanted)
 	var logs []*logstore.Log
@@ -75,7 +88,7 @@ func (h *Handlers) describeLogsByTopic(logs []*logstore.Log) []kmsg.DescribeLogD
 		}
 		entry := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		entry.Partition, entry.Size = tp.Partition, l.SizeBytes()
-		if p := h.Partitions.Partition(tp.Topic, tp.Partition); p != nil {
+		if p, _ := h.Partitions.Lookup(tp.Topic, tp.Partition); p != nil && !p.NeedsLogOpen() {
 			_, highWatermark, _, logEnd := p.Offsets()
 			if entry.OffsetLag = max(0, highWatermark-logEnd); p.Log() != l {
 				entry.IsFuture, entry.OffsetLag = true, logEnd-l.LogEndOffset()

@@ -167,6 +167,9 @@ func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.Describe
 	if err := p.CheckEpoch(-1); err != nil {
 		return err
 	}
+	if err := h.Partitions.CheckConfirmed(p); err != nil {
+		return err
+	}
 	for _, a := range p.Log().ActiveProducers() {
 		entry.ActiveProducers = append(entry.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 			ProducerID: a.ProducerID, ProducerEpoch: int32(a.Epoch), LastSequence: a.LastSequence, LastTimestamp: a.LastTimestamp,

@@ -26,6 +26,8 @@ var (
 	ErrDuplicatePartition           = errors.New("duplicate partition in request")
 )
 
+var errMetadataStalled = errors.New("metadata is stale because the metadata directory is stalled")
+
 // errorTable is the single mapping from Go errors to Kafka error codes. The first errors.Is match
 // wins. A test requires an entry for every exported Err variable.
 var errorTable = []struct {

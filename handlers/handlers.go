@@ -91,6 +91,8 @@ type Handlers struct {
 	// MayBeFenced reports whether the controller may have fenced this broker and elected other
 	// leaders. If it is nil, the broker is assumed to be unfenced.
 	MayBeFenced func() bool
+	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
+	MetadataStalled func() bool
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
 	RunAsync func(func())

@@ -73,6 +73,11 @@ func (h *Handlers) listOffset(
 	if partition == nil {
 		return replication.ErrNotLeader
 	}
+	if req.ReplicaID < 0 { // A follower's leader epoch already ties it to this leader.
+		if err := h.Partitions.CheckConfirmed(partition); err != nil {
+			return err
+		}
+	}
 	isolation := replication.ReadUncommitted
 	switch {
 	case req.ReplicaID >= 0:

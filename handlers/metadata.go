@@ -39,6 +39,10 @@ func isInternalTopic(topic string) bool {
 }
 
 func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.MetadataRequest) Result {
+	if h.MetadataStalled != nil && h.MetadataStalled() {
+		// The image would name this broker as a leader. A disconnect makes clients try another one.
+		return Result{CloseErr: errMetadataStalled}
+	}
 	if code := validateMetadataRequest(req); code != 0 {
 		return Result{Response: metadataErrorResponse(req, code)}
 	}

@@ -48,6 +48,10 @@ func (h *Handlers) endOffsetForEpoch(topic string, requested *kmsg.OffsetForLead
 	epoch, end, err := partition.EndOffsetForEpoch(requested.CurrentLeaderEpoch, requested.LeaderEpoch)
 	if err == nil && epoch < 0 {
 		err = h.notLeaderIfFenced(nil)
+	} else if err == nil {
+		if err := h.Partitions.CheckConfirmed(partition); err != nil {
+			return -1, -1, err
+		}
 	}
 	return epoch, end, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"minikafka/internal/invariant"
+	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
 
@@ -212,7 +213,8 @@ func (l *Log) resetToBatchBase(batches []byte) error {
 }
 
 // write appends the prepared batches to the active segment and publishes them. After a write error
-// the batches stay invisible, the log is offline, and recovery truncates any partial write.
+// the batches stay invisible. Unless the disk was full, the log is then offline, and recovery
+// truncates any partial write.
 func (l *Log) write(p *preparedAppend, config *Config) error {
 	if err := l.maybeRoll(p, config); err != nil {
 		return err
@@ -222,12 +224,12 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 	if end := l.leo.Load(); p.firstOffset < end {
 		invariant.Check(false, "append at %d below the log end %d", p.firstOffset, end)
 	}
-	if err := l.assignEpochs(p.bytes); err != nil {
-		return l.handleIOError("writing the leader epochs of", err)
-	}
 	reserved := s.reserved
 	if err := s.write(p.bytes, !l.logDir().space.low.Load()); err != nil {
-		return l.handleIOError("appending to", err)
+		return l.handleAppendError(s, err)
+	}
+	if err := l.assignEpochs(p.bytes); err != nil {
+		return l.handleIOError("writing the leader epochs of", err)
 	}
 	if s.reserved != reserved {
 		l.logDir().space.untilCheck.Add(reserved - s.reserved)
@@ -240,6 +242,20 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 	}
 	l.publish(s, p.nextOffset, int64(len(p.bytes)))
 	return nil
+}
+
+// handleAppendError handles a failed write to the active segment. If the disk is full, it removes
+// the partial write and returns ErrDiskFull, and the log stays online.
+func (l *Log) handleAppendError(s *segment, cause error) error {
+	if !vfs.IsDiskFull(cause) || l.scheduler == nil {
+		return l.handleIOError("appending to", cause)
+	}
+	l.logDir().markFull()
+	s.preallocated = true // As with preallocation, the file extends beyond the segment's size.
+	if err := s.trim(false); err != nil {
+		return l.handleIOError("removing a partial write from", err)
+	}
+	return fmt.Errorf("%w: %w", ErrDiskFull, cause)
 }
 
 // publish makes an append visible by storing the log end offset and then the segment size. Readers

@@ -8,10 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
-
-	"minikafka/internal/vfs"
 )
 
 // CleanerConfig holds the broker's log.cleaner.* configs. They can be updated at runtime.
@@ -225,7 +222,7 @@ func (l *Log) handleCompactionError(err error) error {
 	switch {
 	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved), errors.Is(err, ErrStorage), isContentError(err):
 		return err
-	case vfs.IsTooManyOpenFiles(err), errors.Is(err, syscall.ENOSPC):
+	case isExhaustion(err):
 		// Only temporary files were being written, so compaction can be retried.
 		return fmt.Errorf("%w: %w", errCompactionAborted, err)
 	}

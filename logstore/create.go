@@ -153,6 +153,9 @@ func (s *Store) leastLoadedDir() (*logDir, error) {
 		if d.cordoned.Load() {
 			count[d] += math.MaxInt32
 		}
+		if d.state() != DirOK {
+			count[d] += math.MaxInt32 / 2
+		}
 		if e := d.checkOnline(); e != nil {
 			err = e
 		} else if best == nil || count[d] < count[best] {

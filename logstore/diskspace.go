@@ -51,6 +51,7 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 		}
 	}
 	if full && client {
+		d.health.full.Store(true)
 		return fmt.Errorf("%w: %s", ErrDiskFull, d.path)
 	}
 	return nil

@@ -20,8 +20,9 @@ type logDir struct {
 	onFailure func(dir string, cause error)
 	failed    atomic.Pointer[offlineError]
 
-	space diskSpace
-	scan  dirScan // Directory contents at startup.
+	health dirHealth
+	space  diskSpace
+	scan   dirScan // Directory contents at startup.
 	// hadCleanShutdown is set if the clean shutdown marker was present at startup.
 	hadCleanShutdown bool
 	// Broker epoch of the previous run, or -1 if records may have been lost.
@@ -38,9 +39,10 @@ type logDir struct {
 	renamed unsyncedRenames
 
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
-	// checkpoints caches the contents of each checkpoint file by file name. Guarded by
-	// Store.checkpointMu.
+	// checkpoints caches the contents of each checkpoint file by file name.
 	checkpoints map[string]map[TopicPartition]int64
+	// checkpointMu serializes checkpoint writes and guards checkpoints. Acquire it before Store.mu.
+	checkpointMu sync.Mutex
 }
 
 // checkOnline returns an ErrStorage if the directory is offline.

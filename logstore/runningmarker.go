@@ -113,6 +113,9 @@ const recoveryStateIntervalBytes = 16 << 20
 func (s *Store) prepareFastRecovery(time.Time) {
 	s.createRunningMarkers()
 	for _, l := range s.Logs() {
+		if l.DirState() != DirOK {
+			continue // The write would block the scheduler.
+		}
 		if err := l.saveRecoveryState(recoveryStateIntervalBytes); err != nil && l.checkOnline() == nil {
 			l.logger.Error("failed to save indexes and producer snapshot for fast recovery", "error", err)
 		}

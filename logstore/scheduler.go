@@ -81,12 +81,11 @@ type periodicTask struct {
 
 const defaultInitialTaskDelay = 30 * time.Second
 
-// periodicTasks returns the store's recurring tasks. Checkpoint errors are ignored here because
-// they are already logged and take the directory offline.
+// periodicTasks returns the store's recurring tasks.
 func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 	o := &b.store.opts
 	checkpoint := func(name string) func(time.Time) {
-		return func(time.Time) { _ = b.store.checkpointAll(name) }
+		return func(time.Time) { b.store.checkpointPeriodically(name) }
 	}
 	list := []periodicTask{
 		{interval: flushCheckInterval, fn: b.store.expireSpaceEstimates},
@@ -141,7 +140,7 @@ func (b *scheduler) runDueTasks() (next time.Time) {
 	b.flushRolledSegments()
 	next = b.runDueDeletions()
 	if b.store.logStartDirty.Swap(false) {
-		_ = b.store.checkpointAll(logStartFile)
+		b.store.checkpointPeriodically(logStartFile)
 	}
 	for i := range b.tasks {
 		next = earlierDeadline(next, b.tasks[i].runIfDue(b.clock.Now()))

@@ -101,6 +101,7 @@ type DirInfo struct {
 	Path                    string
 	ID                      UUID
 	Offline                 bool
+	State                   DirState
 	TotalBytes, UsableBytes int64
 }
 
@@ -112,6 +113,8 @@ type Store struct {
 	// it is separate.
 	dirs      []*logDir
 	files     *fileCache
+	retry     *retryFS // retry wraps the caller's file system and replaces it in opts.
+	probes    sync.WaitGroup
 	clusterID string
 	scheduler *scheduler
 	cleaner   *cleaner
@@ -133,12 +136,9 @@ type Store struct {
 	creating map[TopicPartition]*logDir
 	// Requested directories for logs that do not exist yet. Guarded by createMu.
 	preferredDirs map[TopicPartition]*logDir
-	// checkpointMu serializes checkpoint writes and guards logDir.checkpoints. Acquire it before
-	// mu.
-	checkpointMu sync.Mutex
-	mu           sync.RWMutex
-	logs         map[TopicPartition]*Log
-	futures      map[TopicPartition]*futureLog
+	mu            sync.RWMutex
+	logs          map[TopicPartition]*Log
+	futures       map[TopicPartition]*futureLog
 	// Logs not loaded yet. A partition is never in both logs and unloaded.
 	unloaded map[TopicPartition]*unloadedLog
 	strays   map[TopicPartition][]strayLog
@@ -153,13 +153,15 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	if len(o.Dirs) == 0 {
 		return nil, errors.New("no log directory is configured")
 	}
+	retry := &retryFS{FS: o.FS}
+	o.FS = retry
 	s := &Store{
-		opts: o, files: newFileCache(o.FS, o.OpenFiles),
+		retry: retry, opts: o, files: newFileCache(o.FS, o.OpenFiles),
 		syncFSThreshold: syncFSThreshold,
 		logs:            map[TopicPartition]*Log{}, unloaded: map[TopicPartition]*unloadedLog{}, futures: map[TopicPartition]*futureLog{}, creating: map[TopicPartition]*logDir{}, preferredDirs: map[TopicPartition]*logDir{},
 		strays: map[TopicPartition][]strayLog{}, missing: map[TopicPartition]*logDir{},
 	}
-	s.scheduler = newScheduler(s)
+	retry.store, s.scheduler = s, newScheduler(s)
 	if err := s.open(ctx); err != nil {
 		s.unlockDirs()
 		return nil, err
@@ -223,8 +225,8 @@ func (s *Store) MetadataDirID() UUID { return s.metadataDir().id }
 func (s *Store) Dirs() []DirInfo {
 	infos := make([]DirInfo, 0, len(s.opts.Dirs))
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		info := DirInfo{Path: d.path, ID: d.id, Offline: d.checkOnline() != nil, TotalBytes: -1, UsableBytes: -1}
-		if !info.Offline {
+		info := DirInfo{Path: d.path, ID: d.id, Offline: d.checkOnline() != nil, State: d.state(), TotalBytes: -1, UsableBytes: -1}
+		if info.State < DirStalled { // The call could block on a stalled disk.
 			if total, usable, err := s.opts.FS.Space(d.path); err == nil {
 				info.TotalBytes, info.UsableBytes = total, usable
 			}

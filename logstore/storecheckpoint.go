@@ -16,8 +16,23 @@ func (b *scheduler) checkpointRecoveryPoints(d *logDir) error {
 // checkpoint writes the named checkpoint file of a directory if its content has changed. An error
 // takes the directory offline.
 func (s *Store) checkpoint(d *logDir, name string) error {
-	s.checkpointMu.Lock()
-	defer s.checkpointMu.Unlock()
+	return s.writeCheckpoint(d, name, false)
+}
+
+// checkpointPeriodically writes the named checkpoint of every directory that can take it. After a
+// shortage of space or file descriptors the old file stays valid, and the next run tries again.
+// Other errors are logged and take the directory offline.
+func (s *Store) checkpointPeriodically(name string) {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		if d.state() < DirStalled && d.health.retrying.Load() == 0 {
+			_ = s.writeCheckpoint(d, name, true)
+		}
+	}
+}
+
+func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {
+	d.checkpointMu.Lock()
+	defer d.checkpointMu.Unlock()
 	if err := d.checkOnline(); err != nil {
 		return err
 	}
@@ -39,7 +54,13 @@ func (s *Store) checkpoint(d *logDir, name string) error {
 		return nil
 	}
 	path := filepath.Join(d.path, name)
-	if err := writeOffsets(s.opts.FS, path, offsets); err != nil {
+	fsys := s.opts.FS
+	if optional {
+		fsys = s.retry.FS
+	}
+	if err := writeOffsets(fsys, path, offsets); optional && isExhaustion(err) {
+		return err
+	} else if err != nil {
 		err = fmt.Errorf("writing %s: %w", path, err)
 		d.markOffline(err)
 		return fmt.Errorf("%w: %w", ErrStorage, err)
@@ -75,9 +96,9 @@ func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) 
 // so that it does not inherit the offsets of a deleted log.
 func (s *Store) clearStaleCheckpoints(d *logDir, tp TopicPartition) error {
 	for _, name := range []string{recoveryPointFile, logStartFile, highWatermarkFile, cleanerFile} {
-		s.checkpointMu.Lock()
+		d.checkpointMu.Lock()
 		_, known := d.checkpoints[name][tp]
-		s.checkpointMu.Unlock()
+		d.checkpointMu.Unlock()
 		if known {
 			if err := s.checkpoint(d, name); err != nil {
 				return err

@@ -19,8 +19,15 @@ func (s *Store) close(brokerEpoch int64) error {
 	if brokerEpoch < 0 {
 		brokerEpoch = s.brokerEpoch.Load()
 	}
+	s.SetRetries(false)
 	s.cleaner.stop()
 	s.scheduler.stop()
+	s.probes.Wait()
+	for _, d := range s.dirs {
+		if d.health.probed && d.checkOnline() == nil {
+			s.removeProbe(d)
+		}
+	}
 	hasOfflineLogs := s.dirsWithOfflineLogs()
 	failed := s.closeLogs()
 	errs := s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile)

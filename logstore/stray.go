@@ -231,11 +231,12 @@ func (s *Store) PartitionDirID(tp TopicPartition) (id UUID, found bool) {
 // watermark checkpoint first, so that the next startup does not report the log as missing.
 func (s *Store) dirDeletionTask(d *logDir, tp TopicPartition, path string) func() error {
 	return func() error {
-		s.checkpointMu.Lock()
+		d.checkpointMu.Lock()
 		_, known := d.checkpoints[highWatermarkFile][tp]
-		s.checkpointMu.Unlock()
+		d.checkpointMu.Unlock()
 		if known {
-			if err := s.checkpoint(d, highWatermarkFile); err != nil {
+			// A full disk must not prevent the removal that frees space.
+			if err := s.writeCheckpoint(d, highWatermarkFile, true); err != nil && !isExhaustion(err) {
 				return err
 			}
 		}

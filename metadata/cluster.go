@@ -33,6 +33,9 @@ var (
 	UnassignedDirectory = UUID{15: 1}
 	// LostDirectory marks a replica whose log directory is no longer available.
 	LostDirectory = UUID{15: 2}
+	// ResignedDirectory marks a replica that has its records but cannot write. It is an ID that
+	// Apache Kafka reserves and does not use, so every controller treats it as offline.
+	ResignedDirectory = UUID{15: 99}
 )
 
 // Partition holds a partition's replica assignment and leadership (Kafka's PartitionRegistration).

@@ -18,6 +18,9 @@ func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
 	}
+	if p.log.DirState() == logstore.DirStalled {
+		return AppendResult{LeaderEpoch: role.leaderEpoch}, errDirStalled
+	}
 	v := p.validateBatch(r)
 	for {
 		result, err := p.appendAsLeader(r, v)

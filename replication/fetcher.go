@@ -330,6 +330,8 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 func (f *fetcher) maybeDelayFetch(p *fetcherPartition, now time.Time) bool {
 	switch {
 	case !p.readyToFetch(now):
+	case p.p.mustResign(): // Fetching would put the replica back in the ISR.
+		p.retryAt = now.Add(maxFetchBackoff)
 	case p.p.followerThrottledUntil(f.o.nodeID).After(now):
 		p.retryAt = now.Add(throttledFetchBackoff)
 	case !p.started && !p.p.logIsIdle():

@@ -29,6 +29,7 @@ type followerState struct {
 	eligible bool
 
 	lastFetch          time.Time
+	fetchingSince      time.Time // First fetch after the last gap longer than confirmationWindow.
 	lastFetchLeaderEnd int64     // The leader's log end offset at lastFetch.
 	lastCaughtUp       time.Time // Last time the follower was fully caught up.
 }
@@ -184,6 +185,9 @@ func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
 		f.lastCaughtUp = maxTime(f.lastCaughtUp, r.now)
 	case r.offset >= f.lastFetchLeaderEnd && !f.lastFetch.IsZero():
 		f.lastCaughtUp = maxTime(f.lastCaughtUp, f.lastFetch)
+	}
+	if r.now.Sub(f.lastFetch) > confirmationWindow {
+		f.fetchingSince = r.now
 	}
 	f.logEndOffset, f.logStart, f.brokerEpoch, f.eligible = r.offset, r.logStart, r.brokerEpoch, r.eligible
 	f.lastFetchLeaderEnd, f.lastFetch = max(s.logEnd, f.lastFetchLeaderEnd), r.now

@@ -33,6 +33,9 @@ func (p *Partition) IsInitialized() bool {
 // applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
 // no disk I/O.
 func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions) {
+	if w.state.ReplicaDirectory(m.o.NodeID) == metadata.ResignedDirectory {
+		m.resignationsDirty.Store(true)
+	}
 	p := w.partition
 	if p == nil {
 		p = &Partition{tp: w.tp, topicID: w.topic.id, config: &w.topic.config, clock: m.o.Clock, alterPartition: m.alterPartition, throttles: m.throttles}

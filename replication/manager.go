@@ -32,6 +32,9 @@ type Options struct {
 	Controller Controller
 	// BrokerEpoch returns this broker's epoch, or -1 before registration.
 	BrokerEpoch func() int64
+	// MayBeFenced reports whether the broker's lease with the controller is invalid. If nil, the
+	// lease is always valid.
+	MayBeFenced func() bool
 	// Listener is the inter.broker.listener.name used to reach leaders.
 	Listener string
 	// Dial connects to a leader. If nil, plain TCP is used.
@@ -54,6 +57,11 @@ type Manager struct {
 	// backgroundMu prevents a background task from starting after Close has begun.
 	backgroundMu sync.Mutex
 	background   sync.WaitGroup
+
+	// resignationsDirty is set while a replica may have to resign or return although all
+	// directories are healthy.
+	resignationsDirty atomic.Bool
+	postponedShrinks  int // Consecutive ISR checks skipped; only maybeShrinkISRs accesses it.
 
 	// initialLogs holds the copies that new logs are restored from; see SetInitialLogs.
 	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Copy]

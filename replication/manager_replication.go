@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -92,10 +93,22 @@ func (m *Manager) runISRShrinkLoop() {
 	}
 }
 
+// maxPostponedShrinks consecutive ISR checks span the default log.dir.failure.timeout.ms.
+const maxPostponedShrinks = 2
+
 func (m *Manager) maybeShrinkISRs() {
+	// A slow disk on the leader makes healthy followers lag. Removing them would leave no replica
+	// to take over if the disk turns out to be stalled. The delay is limited, so that a
+	// disk that is always slow does not keep dead followers in the ISR.
+	slow := slices.ContainsFunc(m.o.Store.DirStatuses(), func(d logstore.DirStatus) bool { return d.Slow })
+	if slow && m.postponedShrinks < maxPostponedShrinks {
+		m.postponedShrinks++
+		return
+	}
+	m.postponedShrinks = 0
 	m.forEachReplicatedLeader(func(p *Partition) {
 		now := p.now()
-		if p.isr.maybeShrink(now) != nil {
+		if p.log.DirState() != logstore.DirStalled && p.isr.maybeShrink(now) != nil {
 			m.alterPartition.changes.Shrinks.Add(1)
 			m.alterPartition.enqueue(p)
 		}

@@ -41,6 +41,8 @@ type Partition struct {
 	mu     sync.RWMutex
 	isr    *isrTracker // Nil unless this broker is the leader.
 
+	resignRequested atomic.Bool // See Manager.Resign.
+
 	lag   atomic.Int64 // Follower lag in records; see Lag.
 	stats partitionStats
 }

@@ -61,6 +61,7 @@ type Machine struct {
 	// broker does not register again until it restarts.
 	unregistered    bool
 	unfencedInImage bool // The local metadata image shows this broker as unfenced.
+	metadataStalled bool // The broker cannot apply metadata, so it asks to be fenced.
 	offline         []metadata.UUID
 	cordoned        [][16]byte
 	due             time.Time // Time of the next request.
@@ -104,6 +105,12 @@ func (m *Machine) BeginControlledShutdown() {
 
 // SetOfflineDirs sets the failed log directories to report in heartbeats.
 func (m *Machine) SetOfflineDirs(dirs []metadata.UUID) { m.offline, m.dirty = dirs, true }
+
+// SetMetadataStalled sets whether the metadata directory is stalled. While it is, heartbeats ask the
+// controller to fence the broker.
+func (m *Machine) SetMetadataStalled(stalled bool) {
+	m.metadataStalled, m.dirty = stalled, m.dirty || stalled != m.metadataStalled
+}
 
 // SetCordonedDirs sets the log directories to report as accepting no new partitions.
 func (m *Machine) SetCordonedDirs(dirs [][16]byte) { m.cordoned, m.dirty = dirs, true }
@@ -158,7 +165,7 @@ func (m *Machine) NextRequest() kmsg.Request {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 2
 	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = m.registration.BrokerID, m.epoch, m.offset
-	req.WantFence, req.WantShutdown = !m.ready && !m.stopping, m.stopping
+	req.WantFence, req.WantShutdown = !m.ready && !m.stopping || m.metadataStalled, m.stopping
 	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}

@@ -82,6 +82,20 @@ func (mgr *Manager) SetOfflineDirs(dirs []metadata.UUID) {
 	mgr.updateMachine(func(m *Machine) { m.SetOfflineDirs(dirs) })
 }
 
+// SetMetadataStalled asks the controller to fence the broker while stalled is true.
+func (mgr *Manager) SetMetadataStalled(stalled bool) {
+	if stalled != mgr.MetadataStalled() {
+		mgr.updateMachine(func(m *Machine) { m.SetMetadataStalled(stalled) })
+	}
+}
+
+// MetadataStalled returns the value last passed to SetMetadataStalled.
+func (mgr *Manager) MetadataStalled() bool {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.machine.metadataStalled
+}
+
 // RefreshCordonedDirs calls Options.CordonDirs and reports the result to the controller.
 func (mgr *Manager) RefreshCordonedDirs() {
 	mgr.updateMachine(func(m *Machine) { m.SetCordonedDirs(mgr.opts.CordonDirs()) })

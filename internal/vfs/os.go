@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -74,6 +75,9 @@ func IsDiskFailure(err error) bool { return isOneOf(err, diskErrors) }
 
 // IsTooManyOpenFiles reports whether err indicates file descriptor exhaustion.
 func IsTooManyOpenFiles(err error) bool { return isOneOf(err, descriptorErrors) }
+
+// IsDiskFull reports whether err means that the file system or the user's quota has no space left.
+func IsDiskFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || isPlatformDiskFull(err) }
 
 func isOneOf(err error, errnos []error) bool {
 	return slices.ContainsFunc(errnos, func(e error) bool { return errors.Is(err, e) })

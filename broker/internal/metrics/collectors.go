@@ -11,6 +11,7 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
 	"minikafka/groupcoord"
+	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
@@ -139,12 +140,23 @@ func (s *scrape) collectUncleanablePartitions() {
 	}
 }
 
+func (s *scrape) collectDirStates() {
+	if s.Store == nil {
+		return
+	}
+	for _, d := range s.Store.DirStatuses() {
+		for state := logstore.DirOK; state <= logstore.DirFailed; state++ {
+			s.writeInt("{"+formatLabel("dir", d.Path)+","+formatLabel("state", state.String())+"} ", boolToInt(d.State == state))
+		}
+	}
+}
+
 func (s *scrape) collectUsableBytes() {
 	if s.Partitions == nil {
 		return
 	}
 	for _, d := range s.Store.Dirs() {
-		if !d.Offline {
+		if d.UsableBytes >= 0 {
 			s.writeInt("{"+formatLabel("directory", d.Path)+"} ", d.UsableBytes)
 		}
 	}

@@ -74,6 +74,7 @@ func brokerMetrics() []metric {
 		{"kafka_server_replicafetchermanager_maxlag", gauge, "", "Maximum lag of any follower replica behind its leader's high watermark, in records.", brokerMetricCollector((*scrape).maxFollowerLag)},
 		{"kafka_log_logmanager_offlinelogdirectorycount", gauge, "", "Offline log directories.", brokerMetricCollector((*scrape).countOfflineDirs)},
 		{"kafka_log_logcleanermanager_uncleanable_partitions_count", gauge, "logDirectory", "Partitions that are not compacted until restart because compaction failed.", (*scrape).collectUncleanablePartitions},
+		{"minikafka_log_dir_state", gauge, "dir,state", "1 for the current state of a log or metadata directory (ok, full, stalled or failed), and 0 for the others.", (*scrape).collectDirStates},
 		{"minikafka_log_directory_usable_bytes", gauge, "directory", "Free bytes in the file system of a log directory.", (*scrape).collectUsableBytes},
 		{"minikafka_certificate_expiry_timestamp_seconds", gauge, "listener", "Expiry time of a listener's TLS certificate, as a Unix timestamp.", (*scrape).collectCertExpiry},
 		{"kafka_server_kafkaserver_linux_disk_read_bytes", gauge, "", "Bytes read from disk by the process (Linux only).", procIOCounter("read_bytes")},

@@ -1,0 +1,211 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"minikafka/internal/vfs"
+)
+
+// DirState is the condition of a log directory. Only DirFailed is permanent.
+type DirState int32
+
+// The states of a log directory, in order of severity.
+const (
+	DirOK      DirState = iota
+	DirFull             // Only the disk reserve is free, or a write failed for lack of space.
+	DirStalled          // A write has not completed within log.dir.failure.timeout.ms.
+	DirFailed           // An I/O error took the directory offline until restart.
+)
+
+// String returns "ok", "full", "stalled" or "failed".
+func (s DirState) String() string { return [...]string{"ok", "full", "stalled", "failed"}[s] }
+
+// DirStatus is the state of a log directory or of the metadata directory.
+type DirStatus struct {
+	Path  string
+	ID    UUID
+	State DirState
+	// Since is when CheckDirs first observed State. It is zero if the state has never changed.
+	Since time.Time
+	// Metadata is true if the directory holds the metadata log.
+	Metadata bool
+	// Slow is true if a write is overdue, but not yet for long enough to count as a stall.
+	Slow bool
+}
+
+const (
+	// probeFile is written and synced periodically to detect a stalled disk. Apache Kafka ignores
+	// it, and a clean shutdown removes it.
+	probeFile = ".probe"
+	// ballastBytes is the size of probeFile. The space is released if another process fills the
+	// disk, so that the metadata log can still record the leader changes.
+	ballastBytes = 1 << 20
+)
+
+// dirHealth holds the recoverable conditions of a directory.
+type dirHealth struct {
+	// full stays set until half of the disk reserve is available to producers again, so that
+	// leadership does not move back and forth at the limit.
+	full       atomic.Bool
+	stalled    atomic.Bool
+	overdue    atomic.Int64 // Nanoseconds for which CheckDirs has seen a write outstanding.
+	probing    atomic.Bool  // A probe is in flight.
+	retrying   atomic.Int32 // Number of operations that retryFS is retrying.
+	hasBallast atomic.Bool
+	probed     bool                           // A probe has been started. Only CheckDirs and Close access it.
+	reported   atomic.Pointer[dirStateChange] // Nil until the first state change.
+}
+
+type dirStateChange struct {
+	state DirState
+	at    time.Time
+}
+
+func (d *logDir) state() DirState {
+	switch {
+	case d.failed.Load() != nil:
+		return DirFailed
+	case d.health.stalled.Load():
+		return DirStalled
+	case d.health.full.Load():
+		return DirFull
+	}
+	return DirOK
+}
+
+// DirState returns the state of the directory that contains the log. It does not block.
+func (l *Log) DirState() DirState { return l.logDir().state() }
+
+// DirStatuses returns the state of each log directory, followed by that of the metadata directory
+// if it is separate. It performs no I/O.
+func (s *Store) DirStatuses() []DirStatus {
+	list := make([]DirStatus, 0, len(s.dirs))
+	for _, d := range s.dirs {
+		status := DirStatus{Path: d.path, ID: d.id, State: d.state(), Metadata: d.path == s.opts.MetadataDir}
+		status.Slow = status.State < DirStalled && d.health.overdue.Load() > 0
+		if last := d.health.reported.Load(); last != nil && last.state == status.State {
+			status.Since = last.at
+		} else if status.State != DirOK {
+			status.Since = s.opts.Clock.Now()
+		}
+		list = append(list, status)
+	}
+	return list
+}
+
+// CheckDirs updates the directory states and starts the next probes. It must be called every
+// interval, from one goroutine, and not after Close. A directory is stalled once a write has been
+// outstanding for timeout. Intervals are counted rather than measured, so that a paused process is
+// not mistaken for a stalled disk. With Options.ManualScheduling the probes run synchronously;
+// otherwise CheckDirs performs no I/O.
+func (s *Store) CheckDirs(interval, timeout time.Duration) {
+	for _, d := range s.dirs {
+		h := &d.health
+		if h.probing.Load() || h.retrying.Load() > 0 {
+			if time.Duration(h.overdue.Add(int64(interval))) >= timeout {
+				h.stalled.Store(true)
+			}
+		} else if time.Duration(h.overdue.Swap(0)) <= timeout/2 {
+			// The write that caused the stall does not end it. A later one must be prompt.
+			h.stalled.Store(false)
+		}
+		if d.failed.Load() == nil && h.probing.CompareAndSwap(false, true) {
+			h.probed = true
+			if s.opts.ManualScheduling {
+				s.probeDir(d)
+			} else {
+				s.probes.Go(func() { s.probeDir(d) })
+			}
+		}
+		d.reportState(s.opts.Clock.Now(), timeout)
+	}
+}
+
+// reportState records and logs a state change.
+func (d *logDir) reportState(now time.Time, timeout time.Duration) {
+	state, previous := d.state(), DirOK
+	if last := d.health.reported.Load(); last != nil {
+		previous = last.state
+	}
+	if state == previous {
+		return
+	}
+	d.health.reported.Store(&dirStateChange{state, now})
+	switch state {
+	case DirOK:
+		d.logger.Info("log directory recovered", "dir", d.path, "previousState", previous.String())
+	case DirFull:
+		d.logger.Error("log directory is full; its replicas resign until space is freed", "dir", d.path)
+	case DirStalled:
+		d.logger.Error("log directory is stalled; its replicas resign until writes complete again", "dir", d.path, "timeout", timeout)
+	case DirFailed: // markOffline has logged the cause.
+	}
+}
+
+// probeDir checks the free space of a directory and performs one durable write in it.
+func (s *Store) probeDir(d *logDir) {
+	defer d.health.probing.Store(false)
+	h, size := &d.health, 1
+	free, err := d.availableBytes()
+	recovering := h.full.Load() && (err != nil || free >= d.space.reserve.Load()/2)
+	switch {
+	case err == nil && free < 0:
+		h.full.Store(true)
+	case recovering:
+		size = 2 * ballastBytes // A quota does not show in the free space, so test it with a write.
+	case !h.full.Load() && !h.hasBallast.Load():
+		size = ballastBytes
+	}
+	switch err := writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), size); {
+	case vfs.IsDiskFull(err):
+		h.full.Store(true)
+	case vfs.IsTooManyOpenFiles(err): // The probe is inconclusive.
+	case err != nil:
+		d.markOffline(fmt.Errorf("probing the disk: %w", err))
+	case size >= ballastBytes:
+		h.hasBallast.Store(true)
+		if recovering {
+			h.full.Store(false)
+		}
+	}
+}
+
+// writeProbe durably writes size bytes and then limits the file to ballastBytes.
+func writeProbe(fsys vfs.FS, path string, size int) error {
+	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	chunk := make([]byte, min(size, 64<<10))
+	for pos := 0; pos < size && err == nil; pos += len(chunk) {
+		_, err = f.WriteAt(chunk, int64(pos))
+	}
+	if size > ballastBytes {
+		if length, sizeErr := f.Size(); sizeErr == nil && length > ballastBytes {
+			err = errors.Join(err, f.Truncate(ballastBytes))
+		}
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// markFull records that a write failed for lack of space.
+func (d *logDir) markFull() {
+	d.health.full.Store(true)
+	d.space.untilCheck.Store(0)
+}
+
+// removeProbe deletes the probe file, which releases the ballast.
+func (s *Store) removeProbe(d *logDir) {
+	if err := s.retry.FS.Remove(filepath.Join(d.path, probeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		d.logger.Warn("failed to remove the probe file", "dir", d.path, "error", err)
+	}
+}

@@ -1,0 +1,146 @@
+package logstore
+
+import (
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"minikafka/internal/vfs"
+)
+
+// exhaustionBackoff is the delay before an operation that lacked a resource is retried.
+const exhaustionBackoff = 50 * time.Millisecond
+
+// retryFS retries operations that fail for lack of disk space or file descriptors. A roll, swap or
+// truncation cannot be abandoned halfway, but each of its steps can be repeated, so the shortage
+// becomes a delay. CheckDirs reports a long delay as a stall. A failed fsync is never retried,
+// because the kernel may have dropped the dirty pages.
+//
+// Writes that can be abandoned fail instead, so that they do not block the deletions that free
+// space: appends to partition logs, compaction output and periodic checkpoints.
+type retryFS struct {
+	vfs.FS
+	store   *Store
+	enabled atomic.Bool
+}
+
+// FS returns the file system for the metadata log, on which SetRetries also takes effect.
+func (s *Store) FS() vfs.FS { return s.retry }
+
+// SetRetries sets whether file operations wait for disk space and file descriptors instead of
+// failing. It is initially false. Disabling it fails the waiting operations.
+func (s *Store) SetRetries(enabled bool) { s.retry.enabled.Store(enabled) }
+
+func isExhaustion(err error) bool {
+	return err != nil && (vfs.IsDiskFull(err) || vfs.IsTooManyOpenFiles(err))
+}
+
+// dirContaining returns the innermost directory of the store that contains path, or nil.
+func (s *Store) dirContaining(path string) (found *logDir) {
+	for _, d := range s.dirs {
+		if (path == d.path || strings.HasPrefix(path, d.path+string(filepath.Separator))) && (found == nil || len(d.path) > len(found.path)) {
+			found = d
+		}
+	}
+	return found
+}
+
+// do runs op on path until it succeeds or fails with an error that retryable rejects.
+func (r *retryFS) do(path string, retryable func(error) bool, op func() error) error {
+	err := op()
+	if err == nil || !retryable(err) || !r.enabled.Load() || strings.HasSuffix(path, cleanedSuffix) || filepath.Base(path) == runningMarkerFile {
+		return err
+	}
+	d := r.store.dirContaining(path)
+	if d == nil {
+		return err
+	}
+	if d.health.retrying.Add(1) == 1 {
+		d.logger.Warn("file operation failed for lack of disk space or file descriptors; retrying", "dir", d.path, "error", err)
+	}
+	defer d.health.retrying.Add(-1)
+	for err != nil && retryable(err) && r.enabled.Load() && d.failed.Load() == nil {
+		if !r.reclaim(d, err) {
+			time.Sleep(exhaustionBackoff)
+		}
+		err = op()
+	}
+	return err
+}
+
+// reclaim tries to release the resource that err lacks, and reports whether it did.
+func (r *retryFS) reclaim(d *logDir, err error) bool {
+	if !vfs.IsDiskFull(err) {
+		return r.store.files.closeIdle()
+	}
+	d.markFull()
+	if !d.health.hasBallast.Swap(false) {
+		return false
+	}
+	r.store.removeProbe(d)
+	return true
+}
+
+func (r *retryFS) OpenFile(name string, flag int, perm fs.FileMode) (f vfs.File, err error) {
+	err = r.do(name, isExhaustion, func() (err error) {
+		f, err = r.FS.OpenFile(name, flag, perm)
+		return err
+	})
+	if err != nil || strings.HasSuffix(name, logSuffix) && filepath.Base(filepath.Dir(name)) != metadataLogDir {
+		return f, err
+	}
+	return &retryFile{f, r}, nil
+}
+
+func (r *retryFS) ReadFile(name string) (data []byte, err error) {
+	err = r.do(name, vfs.IsTooManyOpenFiles, func() (err error) {
+		data, err = r.FS.ReadFile(name)
+		return err
+	})
+	return data, err
+}
+
+func (r *retryFS) ReadDir(name string) (entries []fs.DirEntry, err error) {
+	err = r.do(name, vfs.IsTooManyOpenFiles, func() (err error) {
+		entries, err = r.FS.ReadDir(name)
+		return err
+	})
+	return entries, err
+}
+
+func (r *retryFS) Rename(from, to string) error {
+	return r.do(to, isExhaustion, func() error { return r.FS.Rename(from, to) })
+}
+
+func (r *retryFS) Mkdir(name string, perm fs.FileMode) error {
+	return r.do(name, isExhaustion, func() error { return r.FS.Mkdir(name, perm) })
+}
+
+func (r *retryFS) MkdirAll(name string, perm fs.FileMode) error {
+	return r.do(name, isExhaustion, func() error { return r.FS.MkdirAll(name, perm) })
+}
+
+func (r *retryFS) RemoveAll(name string) error {
+	return r.do(name, vfs.IsTooManyOpenFiles, func() error { return r.FS.RemoveAll(name) })
+}
+
+// SyncDir retries only a failure to open the directory, which precedes the fsync.
+func (r *retryFS) SyncDir(name string) error {
+	return r.do(name, vfs.IsTooManyOpenFiles, func() error { return r.FS.SyncDir(name) })
+}
+
+// retryFile retries writes. They are positional, so repeating a partial write is safe.
+type retryFile struct {
+	vfs.File
+	fs *retryFS
+}
+
+func (f *retryFile) WriteAt(p []byte, off int64) (n int, err error) {
+	err = f.fs.do(f.Name(), vfs.IsDiskFull, func() (err error) {
+		n, err = f.File.WriteAt(p, off)
+		return err
+	})
+	return n, err
+}

@@ -1,0 +1,21 @@
+package replication
+
+import "fmt"
+
+// errUnconfirmed means that another broker may have become the leader without this one knowing.
+var errUnconfirmed = fmt.Errorf("%w: neither the controller nor the in-sync followers have confirmed the leadership recently", ErrNotLeader)
+
+// CheckConfirmed returns an ErrNotLeader if this broker leads p but may have been replaced, so that
+// its offsets may be stale. A leader is confirmed by the broker's lease with the controller or by
+// the fetches of all in-sync followers. It returns nil for a sole replica and for a follower.
+func (m *Manager) CheckConfirmed(p *Partition) error {
+	if p.NeedsLogOpen() || p.role.Load().soleReplica || m.o.MayBeFenced == nil || !m.o.MayBeFenced() {
+		return nil
+	}
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if p.isr == nil || p.isr.confirmedByFollowers(p.now()) {
+		return nil
+	}
+	return errUnconfirmed
+}
