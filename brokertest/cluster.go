@@ -313,6 +313,14 @@ func (c *Cluster) StallDisk(id int) (resume func()) {
 	return sync.OnceFunc(stall.Unlock)
 }
 
+// FillDisk makes a node's disk report no free space until free is called. The node notices within
+// two seconds.
+func (c *Cluster) FillDisk(id int) (free func()) {
+	full := &c.nodes[id].diskFull
+	full.Store(true)
+	return func() { full.Store(false) }
+}
+
 // PartitionNetwork blocks traffic between nodes a and b without closing their connections, so the
 // failure is detected only by timeouts such as broker.session.timeout.ms. Clients can still reach
 // both nodes.

@@ -20,6 +20,7 @@ type process struct {
 
 	disconnected atomic.Bool  // set by kill; disables network access and logging
 	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
+	diskFull     atomic.Bool  // makes the disk report no free space
 	stall        sync.RWMutex // holding the write lock blocks all disk writes
 
 	mu      sync.Mutex
@@ -47,7 +48,7 @@ func (p *process) connected() bool { return !p.disconnected.Load() }
 // fileSystem returns the operating system's file system, wrapped so that writes can be stalled and
 // fail after kill.
 func (p *process) fileSystem() vfs.FS {
-	return vfs.Faulty(vfs.OS(), func(op vfs.Op, _ string, _ int) error {
+	return vfs.Faulty(fillableFS{vfs.OS(), &p.diskFull}, func(op vfs.Op, _ string, _ int) error {
 		if op == vfs.OpRead {
 			return nil
 		}
@@ -58,6 +59,19 @@ func (p *process) fileSystem() vfs.FS {
 		}
 		return nil
 	})
+}
+
+// fillableFS reports no free space while full is set.
+type fillableFS struct {
+	vfs.FS
+	full *atomic.Bool
+}
+
+func (f fillableFS) Space(name string) (total, usable int64, err error) {
+	if total, usable, err = f.FS.Space(name); f.full.Load() {
+		usable = 0
+	}
+	return total, usable, err
 }
 
 func (p *process) listen(network, address string) (net.Listener, error) {

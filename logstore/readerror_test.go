@@ -102,7 +102,7 @@ type readFaultFS struct {
 	failReads atomic.Bool
 }
 
-func readFaultSwitch(l *Log) *atomic.Bool { return &l.fs.(*readFaultFS).failReads }
+func readFaultSwitch(l *Log) *atomic.Bool { return &l.fs.(*retryFS).FS.(*readFaultFS).failReads }
 
 // A truncation or index rebuild can shrink an index file during a search.
 func TestIndexSearchToleratesConcurrentTruncation(t *testing.T) {

@@ -12,7 +12,7 @@ var coordinatorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "an unwritable log rejects a write before the state machine changes",
 		pkg:    "coordinator",
-		old:    "if writableErr != nil && (!o.read || errors.Is(writableErr, ErrNotCoordinator)) {",
+		old:    "if writableErr != nil && !o.runsDespite(writableErr) {",
 		new:    "if writableErr != nil && errors.Is(writableErr, ErrNotCoordinator) {",
 		test:   "TestUnwritableLogRejectsWriteWithoutStateChange",
 	},

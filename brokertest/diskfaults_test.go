@@ -1,0 +1,109 @@
+package brokertest_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/brokertest"
+	"minikafka/internal/testtier"
+)
+
+// requestNode sends req to one node, without routing or retries.
+func requestNode(t *testing.T, client *kgo.Client, id int32, req kmsg.Request) kmsg.Response {
+	t.Helper()
+	resp, err := client.Broker(int(id)).Request(t.Context(), req)
+	require.NoError(t, err)
+	return resp
+}
+
+func excludes(id int32) func(kmsg.MetadataResponseTopicPartition) bool {
+	return func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader >= 0 && p.Leader != id && !slices.Contains(p.ISR, id)
+	}
+}
+
+func fullyReplicated(p kmsg.MetadataResponseTopicPartition) bool {
+	return len(p.ISR) == len(p.Replicas) && len(p.OfflineReplicas) == 0
+}
+
+func electPreferredLeader(t *testing.T, client *kgo.Client, topic string) error {
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
+	return kerr.ErrorForCode(requestNode(t, client, 1, req).(*kmsg.ElectLeadersResponse).Topics[0].Partitions[0].ErrorCode)
+}
+
+func TestBrokerWithFullDiskResignsAndReturns(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, 3, "log.dir.failure.timeout.ms=5000")
+	client := newClient(t, c)
+	for topic, replicas := range map[string][]int32{"led": {2, 1, 3}, "followed": {1, 2, 3}, "sole": {2}} {
+		createAssignedTopic(t, client, topic, nil, replicas)
+		produceValues(t, client, topic, "0")
+	}
+	free := c.FillDisk(2)
+	defer free()
+	for _, topic := range []string{"led", "followed"} {
+		awaitPartition(t, c, 1, topic, "the full replica leaves", excludes(2))
+		produceValues(t, newClient(t, c), topic, "1")
+	}
+	require.ErrorIs(t, electPreferredLeader(t, client, "led"), kerr.PreferredLeaderNotAvailable)
+	require.Equal(t, []string{"0"}, consumeValues(t, c, "sole", 1))
+	require.Zero(t, requestNode(t, client, 2, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs[0].UsableBytes)
+
+	free()
+	awaitPartition(t, c, 1, "led", "the replica returns", fullyReplicated)
+	require.NoError(t, electPreferredLeader(t, client, "led"))
+	require.Equal(t, []string{"0", "1"}, consumeValues(t, c, "led", 2))
+}
+
+func TestBrokerWithStalledDiskIsFencedAndReturns(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, 3, "log.dir.failure.timeout.ms=2000")
+	client := newClient(t, c)
+	createAssignedTopic(t, client, "a", nil, []int32{2, 1, 3})
+	produceValues(t, client, "a", "0")
+	resume := c.StallDisk(2)
+	defer resume()
+	awaitPartition(t, c, 1, "a", "the stalled replica leaves", excludes(2))
+	dirs := requestNode(t, client, 2, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs
+	require.Equal(t, kerr.RequestTimedOut.Code, dirs[0].ErrorCode)
+	produceValues(t, newClient(t, c), "a", "1")
+
+	resume()
+	awaitPartition(t, c, 1, "a", "the replica returns", fullyReplicated)
+	require.Equal(t, []string{"0", "1"}, consumeValues(t, c, "a", 2))
+}
+
+func TestIsolatedLeaderAndCoordinatorRejectOffsetReads(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := brokertest.StartCluster(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1")
+	client := newClient(t, c)
+	createAssignedTopic(t, client, "a", nil, []int32{2, 1, 3})
+	createAssignedTopic(t, client, "__consumer_offsets", nil, []int32{2, 1, 3})
+	produceValues(t, client, "a", "0")
+	list := kmsg.NewPtrListOffsetsRequest()
+	list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "a", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}}}}
+	fetch := kmsg.NewPtrOffsetFetchRequest()
+	fetch.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g", MemberEpoch: -1}}
+	awaitCodes := func(want ...int16) {
+		t.Helper()
+		require.Eventually(t, func() bool {
+			return slices.Equal(want, []int16{
+				requestNode(t, client, 2, list).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode,
+				requestNode(t, client, 2, fetch).(*kmsg.OffsetFetchResponse).Groups[0].ErrorCode,
+			})
+		}, testTimeout, 100*time.Millisecond)
+	}
+	awaitCodes(0, 0)
+	c.PartitionNetwork(2, 1)
+	c.PartitionNetwork(2, 3)
+	defer c.HealNetwork()
+	awaitCodes(kerr.NotLeaderForPartition.Code, kerr.NotCoordinator.Code)
+}
