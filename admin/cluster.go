@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -14,24 +13,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/health"
 )
 
-// maxListedUnhealthyPartitions is the maximum number of unhealthy partitions listed in
-// Overview.Problems.
-const maxListedUnhealthyPartitions = 20
-
-// Overview summarizes a cluster's brokers, topics and partition health.
+// Overview summarizes a cluster's brokers, topics and health.
 type Overview struct {
-	ID         string   `json:"id"`
-	Controller int32    `json:"controller"` // Controller node ID, or -1 if unknown.
-	Brokers    []Broker `json:"brokers"`
-	Topics     int      `json:"topics"` // Number of topics, excluding internal topics.
-	Partitions int      `json:"partitions"`
-	// Offline counts partitions without a leader, and UnderReplicated counts partitions with
-	// replicas outside the ISR. Problems describes up to 20 of these partitions.
-	Offline         int      `json:"offline"`
-	UnderReplicated int      `json:"underReplicated"`
-	Problems        []string `json:"problems"`
+	ID         string         `json:"id"`
+	Controller int32          `json:"controller"` // Active controller, or -1 if unknown.
+	Brokers    []Broker       `json:"brokers"`
+	Topics     int            `json:"topics"` // Number of topics, excluding internal topics.
+	Partitions int            `json:"partitions"`
+	Health     *health.Report `json:"health"`
 }
 
 // Broker describes a broker's endpoint, partition counts and log directories.
@@ -55,19 +48,27 @@ type LogDir struct {
 	Error  string `json:"error,omitempty"`
 }
 
-// Overview returns a cluster summary built from the metadata and every broker's log directories.
+// Overview returns a cluster summary built from the metadata, the health report and every broker's
+// log directories. Brokers lists only the unfenced brokers.
 func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
+	_, m, err := c.requestFirstSeed(ctx, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return nil, err
+	}
 	var dirs []kgo.ResponseShard
 	var wg sync.WaitGroup
-	wg.Go(func() { dirs = c.raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()) })
-	m, err := c.fetchAllMetadata(ctx)
+	wg.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+		defer cancel()
+		dirs = c.raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest())
+	})
+	report, err := c.Health(ctx)
 	wg.Wait()
 	if err != nil {
 		return nil, err
 	}
-	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: m.ControllerID, Problems: []string{}}
+	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: report.Controller, Brokers: []Broker{}, Health: report}
 	leaderCounts, replicas := map[int32]int{}, map[int32]int{}
-	var unhealthy []*kmsg.MetadataResponseTopic
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		if !t.IsInternal {
@@ -81,11 +82,7 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 				replicas[r]++
 			}
 		}
-		if summary := newTopic(t); summary.Offline+summary.UnderReplicated > 0 {
-			unhealthy = append(unhealthy, t)
-		}
 	}
-	overview.collectProblems(unhealthy)
 	slices.SortFunc(m.Brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range m.Brokers {
 		v := newBroker(kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
@@ -106,36 +103,6 @@ func brokerResponse(shards []kgo.ResponseShard, broker int32) (resp kmsg.Respons
 		err = cmp.Or(err, s.Err)
 	}
 	return nil, err
-}
-
-// collectProblems records the offline and under-replicated partitions, ordered by topic and
-// partition.
-func (v *Overview) collectProblems(unhealthy []*kmsg.MetadataResponseTopic) {
-	slices.SortFunc(unhealthy, func(a, b *kmsg.MetadataResponseTopic) int {
-		return strings.Compare(stringOrEmpty(a.Topic), stringOrEmpty(b.Topic))
-	})
-	for _, t := range unhealthy {
-		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
-		for i := range t.Partitions {
-			v.checkPartition(stringOrEmpty(t.Topic), &t.Partitions[i])
-		}
-	}
-}
-
-// checkPartition adds p to the overview's problems if it is offline or under-replicated.
-func (v *Overview) checkPartition(topic string, p *kmsg.MetadataResponseTopicPartition) {
-	problem := ""
-	switch {
-	case p.Leader < 0:
-		v.Offline++
-		problem = "has no leader"
-	case len(p.ISR) < len(p.Replicas):
-		v.UnderReplicated++
-		problem = "is under-replicated; out-of-sync replicas: " + joinIDs(subtractIDs(p.Replicas, p.ISR))
-	}
-	if problem != "" && len(v.Problems) < maxListedUnhealthyPartitions {
-		v.Problems = append(v.Problems, fmt.Sprintf("%s-%d %s", topic, p.Partition, problem))
-	}
 }
 
 // subtractIDs returns the elements of ids that are not in excluded.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/health"
 )
 
 // Finding is a diagnosed condition that blocks clients, with its cause and a suggested fix.
@@ -77,6 +79,7 @@ func (c *Cluster) minISRByTopic(ctx context.Context, topics kadm.TopicDetails) m
 func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *Finding {
 	offline := subtractIDs(p.Replicas, liveBrokers)
 	name := fmt.Sprintf("%s-%d", p.Topic, p.Partition)
+	minISR = (&health.Partition{Replicas: p.Replicas, MinISR: minISR}).EffectiveMinISR()
 	switch {
 	case p.Leader < 0 && len(offline) > 0:
 		return &Finding{

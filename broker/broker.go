@@ -65,6 +65,7 @@ type Broker struct {
 	http     *httpserver.Server
 	testAPI  *testapi.API // Nil unless the test API is enabled.
 	progress startupProgress
+	health   healthState
 
 	fatalOnce sync.Once
 	stopOnce  sync.Once
@@ -132,6 +133,7 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	b.cluster.Subscribe("config", b.applyDynamicConfig)
+	b.cluster.Subscribe("health", b.health.trackFencing)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {
 		if err := b.startBrokerRole(ctx); err != nil {
@@ -187,6 +189,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
+	b.cluster.Subscribe("readiness", b.trackInitialCatchUp)
+	h.HealthSnapshot = b.healthSnapshot
 	b.handlers = h
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.testAPI.Wrap(h.Serve, b.cluster.Image),

@@ -11,9 +11,13 @@ import (
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
+	"minikafka/controller"
+	"minikafka/health"
+	"minikafka/metadata"
 )
 
-// This file implements the liveness (/livez), readiness (/readyz) and startup (/startupz) probes.
+// This file implements the liveness (/livez), readiness (/readyz), startup (/startupz) and
+// restart (/restartz) probes.
 
 // nodePhase is a stage of a node's startup or shutdown.
 type nodePhase int32
@@ -83,8 +87,22 @@ func (b *Broker) Health() Health {
 	if (current == phaseLoadingPartitions || current == phaseRunning) && config.IsBroker(b.opts.Config) {
 		b.addBrokerHealth(&h)
 	}
+	if c, ok := b.dedicatedController(current); ok {
+		if leader, _ := c.Leader(); leader < 0 {
+			h.Reasons = append(h.Reasons, "no controller quorum")
+		}
+	}
 	h.Ready = len(h.Reasons) == 0
 	return h
+}
+
+// dedicatedController returns the controller of a running node that has no broker role.
+func (b *Broker) dedicatedController(current nodePhase) (*controller.Controller, bool) {
+	if current != phaseRunning || config.IsBroker(b.opts.Config) {
+		return nil, false
+	}
+	c, ok := b.cluster.(*controller.Controller)
+	return c, ok
 }
 
 // AwaitBrokers blocks until this node's metadata shows at least n unfenced brokers, or ctx is done.
@@ -109,7 +127,7 @@ func (b *Broker) AwaitBrokers(ctx context.Context, n int) error {
 	}
 }
 
-// addBrokerHealth adds the log loading, lifecycle and ISR status to h.
+// addBrokerHealth adds the log loading, lifecycle and availability status to h.
 func (b *Broker) addBrokerHealth(h *Health) {
 	h.Logs.Total, h.Logs.Opened = b.partitions.LoadProgress()
 	if remaining := h.Logs.Total - h.Logs.Opened; remaining > 0 && h.Logs.Opened > 0 {
@@ -125,25 +143,57 @@ func (b *Broker) addBrokerHealth(h *Health) {
 			h.Reasons = append(h.Reasons, "broker is not RUNNING; its state is "+h.State)
 		}
 	}
-	if n, example := b.outOfSyncReplicas(); n > 0 {
-		h.Reasons = append(h.Reasons, fmt.Sprintf("replicas not in the ISR: %d (for example %s)", n, example))
+	if h.Started {
+		h.Reasons = append(h.Reasons, b.unavailabilityReasons()...)
 	}
 }
 
-// outOfSyncReplicas returns the number of local replicas outside the ISR, and the name of one of
-// them.
-func (b *Broker) outOfSyncReplicas() (n int, example string) {
-	for t := range b.cluster.Image().Topics() {
+// unavailabilityReasons returns the reasons why a running broker cannot serve clients.
+func (b *Broker) unavailabilityReasons() (reasons []string) {
+	image := b.cluster.Image()
+	if r := image.Broker(b.nodeID); r != nil && r.Fenced {
+		reasons = append(reasons, "broker is fenced")
+	}
+	if !b.health.caughtUp.Load() && b.hasOutOfSyncReplica(image) {
+		reasons = append(reasons, "replicas are catching up after startup")
+	}
+	return reasons
+}
+
+// trackInitialCatchUp is a metadata.Subscriber that records when the broker has first caught up.
+// Readiness waits for that, because Kubernetes stops the next pod once the restarted one is ready.
+func (b *Broker) trackInitialCatchUp(image *metadata.Image, _ *metadata.Delta) {
+	if !b.health.caughtUp.Load() && !b.hasOutOfSyncReplica(image) {
+		b.health.caughtUp.Store(true)
+	}
+}
+
+// hasOutOfSyncReplica reports whether a local replica is outside the ISR. It ignores replicas that
+// a reassignment is adding, and those that have no leader to catch up with.
+func (b *Broker) hasOutOfSyncReplica(image *metadata.Image) bool {
+	for t := range image.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if slices.Contains(p.Replicas, b.nodeID) && !slices.Contains(p.ISR, b.nodeID) {
-				if n++; n == 1 {
-					example = fmt.Sprintf("%s-%d", t.Name, i)
-				}
+			if p.Leader >= 0 && slices.Contains(p.Replicas, b.nodeID) && !slices.Contains(p.ISR, b.nodeID) && !slices.Contains(p.Adding, b.nodeID) {
+				return true
 			}
 		}
 	}
-	return n, example
+	return false
+}
+
+// serveRestartCheck serves /restartz. The port is unauthenticated, so it omits topic names.
+func (b *Broker) serveRestartCheck(w http.ResponseWriter, r *http.Request) {
+	c := &health.RestartCheck{Node: b.nodeID}
+	if current := b.progress.currentPhase(); current == phaseRunning {
+		c = health.CheckRestart(b.healthSnapshot(r.Context()), b.nodeID, r.URL.Query().Has("allow-unavoidable"))
+	} else {
+		c.Reasons = []health.RestartReason{{Message: "node is in phase " + current.String()}}
+	}
+	for i := range c.Reasons {
+		c.Reasons[i].Examples = nil
+	}
+	writeHealthResponse(w, c.Safe, c)
 }
 
 func (b *Broker) mountHealth(mux *http.ServeMux) {
@@ -161,6 +211,7 @@ func (b *Broker) mountHealth(mux *http.ServeMux) {
 			Reasons []string `json:"reasons"`
 		}{h.Ready, h.Reasons})
 	})
+	mux.HandleFunc("GET /restartz", b.serveRestartCheck)
 	mux.HandleFunc("GET /startupz", func(w http.ResponseWriter, _ *http.Request) {
 		h := b.Health()
 		writeHealthResponse(w, h.Started, h)

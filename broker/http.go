@@ -46,7 +46,7 @@ func (b *Broker) metricSources() metrics.Sources {
 	current := b.progress.currentPhase()
 	s := metrics.Sources{
 		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(),
-		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic,
+		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.healthReport,
 	}
 	if current == phaseLoadingPartitions || current == phaseRunning {
 		s.Image, s.Store, s.Partitions = b.cluster.Image(), b.store, b.partitions

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,10 +11,11 @@ import (
 
 	"minikafka/admin"
 	"minikafka/cli/kafkatools"
+	"minikafka/health"
 )
 
 func clusterCommand() *cobra.Command {
-	return parentCommand("cluster", "Show brokers, cluster health and the controller quorum", clusterInfoCommand(), clusterHealthCommand(), clusterQuorumCommand())
+	return parentCommand("cluster", "Show brokers, cluster health and the controller quorum", clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand())
 }
 
 func clusterInfoCommand() *cobra.Command {
@@ -40,35 +40,6 @@ func clusterInfoCommand() *cobra.Command {
 			s.printTable(rows...)
 		})
 	})
-}
-
-func clusterHealthCommand() *cobra.Command {
-	var wait time.Duration
-	cmd := adminCommand(&cobra.Command{
-		Use: "health", Short: "Check for offline and under-replicated partitions; exit nonzero if there are any", Args: requireArgs("", 0, 0),
-		Example: "minikafka cluster health --wait 30s && make deploy",
-	}, func(s *session, _ []string) error {
-		o, err := s.Overview(s.ctx)
-		if err != nil {
-			return err
-		}
-		if len(o.Problems) > 0 {
-			return fmt.Errorf("cluster is unhealthy: %s offline, %d under-replicated:\n%s", pluralize(o.Offline, "partition"), o.UnderReplicated, strings.Join(o.Problems, "\n"))
-		}
-		return s.printResult(o, func() {
-			s.printf("Cluster is healthy: %s, %s.\n", pluralize(len(o.Brokers), "broker"), pluralize(o.Partitions, "partition"))
-		})
-	})
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the cluster to become reachable and healthy")
-	checkOnce := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		for deadline := time.Now().Add(wait); ; time.Sleep(100 * time.Millisecond) {
-			if err := checkOnce(cmd, args); err == nil || ExitCode(err) == exitUsage || time.Now().After(deadline) || cmd.Context().Err() != nil {
-				return err
-			}
-		}
-	}
-	return cmd
 }
 
 // quorumReplica is the replication status of one voter or observer of the metadata log.
@@ -142,23 +113,26 @@ type checkResult struct {
 
 func doctorCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "doctor", Short: "Diagnose connectivity, disk space, clock skew and open file limits", Args: requireArgs("", 0, 0),
-		Long: `Check that every broker is reachable at its advertised address, and look for offline or
-under-replicated partitions, low disk space, clock skew, and a low open file limit on this host.`,
+		Use: "doctor", Short: "Diagnose cluster health, connectivity, disk space, clock skew and open file limits", Args: requireArgs("", 0, 0),
+		Long: `Check that every broker is reachable at its advertised address, report the problems that
+"cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.`,
 		Example: "minikafka doctor",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
 		if err != nil {
 			return err
 		}
-		var results []checkResult
+		results := checkHealth(o.Health)
 		for _, b := range o.Brokers {
 			results = append(results, s.checkAdvertisedAddress(b))
 			for _, d := range b.LogDirs {
 				results = append(results, checkLogDir(b, d))
 			}
 		}
-		results = append(results, checkPartitions(o), s.checkClockSkew(), checkOpenFileLimit())
+		if o.Health.Controller >= 0 {
+			results = append(results, s.checkClockSkew())
+		}
+		results = append(results, checkOpenFileLimit())
 		failures := 0
 		for _, c := range results {
 			if !c.OK {
@@ -182,8 +156,10 @@ under-replicated partitions, low disk space, clock skew, and a low open file lim
 }
 
 func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
+	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Second)
+	defer cancel()
 	start := time.Now()
-	if _, err := s.client.Broker(int(b.ID)).Request(s.ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
+	if _, err := s.client.Broker(int(b.ID)).Request(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
 		return checkResult{false, fmt.Sprintf("broker %d is unreachable at its advertised address %s: %v", b.ID, b.Address, connectErrorCause(err)),
 			"Check that the broker is running and that its advertised.listeners is reachable from this host."}
 	}
@@ -205,11 +181,15 @@ func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
 	return checkResult{true, usage, ""}
 }
 
-func checkPartitions(o *admin.Overview) checkResult {
-	if len(o.Problems) > 0 {
-		return checkResult{false, strings.Join(o.Problems, "; "), "Run minikafka topic show TOPIC for diagnostics."}
+// checkHealth returns one failed check for each problem in r, or one passed check.
+func checkHealth(r *health.Report) (results []checkResult) {
+	for i := range r.Problems {
+		results = append(results, checkResult{false, r.Problems[i].Detail(), r.Problems[i].Remedy})
 	}
-	return checkResult{true, pluralize(o.Partitions, "partition") + " online and fully replicated", ""}
+	if len(results) == 0 {
+		return []checkResult{{true, "cluster is healthy: " + r.Summary, ""}}
+	}
+	return results
 }
 
 // maxClockSkew is the tolerated clock difference between clients and brokers. Larger skew distorts

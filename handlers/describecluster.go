@@ -3,11 +3,14 @@ package handlers
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/health"
 )
 
 // handleDescribeCluster serves DescribeCluster v0-v2 on a broker listener. Endpoint type 1 means
@@ -41,5 +44,19 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		resp.Brokers = append(resp.Brokers, m)
 	}
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return Result{Response: resp}
+	// The snapshot names topics, as DescribeLogDirs does with the same permission.
+	if h.HealthSnapshot == nil || !requestsHealthSnapshot(req) || !r.authorizeCluster(opDescribe) {
+		return Result{Response: resp}
+	}
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		if snapshot, err := json.Marshal(h.HealthSnapshot(ctx)); err == nil {
+			resp.UnknownTags.Set(health.SnapshotTag, snapshot)
+		}
+		return resp
+	}}
+}
+
+func requestsHealthSnapshot(req *kmsg.DescribeClusterRequest) (requested bool) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { requested = requested || tag == health.SnapshotTag })
+	return requested
 }

@@ -46,7 +46,7 @@ try {
   const screenshot = async name => { if (screenshotDir) await page.screenshot({ path: join(screenshotDir, name + '.png') }) }
 
   await page.goto(baseUrl)
-  await page.getByText('all partitions in sync').waitFor()
+  await page.getByText('healthy', { exact: true }).waitFor()
   await page.getByRole('cell', { name: kafka }).waitFor()
   await screenshot('overview')
   await page.getByRole('link', { name: '1', exact: true }).first().click()

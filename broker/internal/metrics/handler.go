@@ -20,6 +20,7 @@ import (
 	"minikafka/broker/lifecycle"
 	"minikafka/controller"
 	"minikafka/groupcoord"
+	"minikafka/health"
 	"minikafka/internal/limit"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -39,6 +40,8 @@ type Sources struct {
 	Store         *logstore.Store
 	Partitions    *replication.Manager
 	Groups        *groupcoord.Service
+	// Health evaluates the health model. It returns promptly once ctx is done.
+	Health func(ctx context.Context) *health.Report
 }
 
 // exporter holds the state that persists between scrapes.

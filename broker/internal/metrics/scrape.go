@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"minikafka/groupcoord"
+	"minikafka/health"
 	"minikafka/metadata"
 	"minikafka/replication"
 )
@@ -25,6 +26,8 @@ const (
 	scrapeTimeout        = 10 * time.Second
 	// groupSummaryTimeout limits the wait for group coordinators, which may be blocked on disk I/O.
 	groupSummaryTimeout = time.Second
+	// healthTimeout limits the wait for the active controller; after it the previous probe is used.
+	healthTimeout = 200 * time.Millisecond
 	// maxLabelBytes is the length of the longest group ID that gets its own series.
 	maxLabelBytes = 255
 	// scrapeBufferBytes is the buffer size at which output is flushed.
@@ -44,6 +47,7 @@ type scrape struct {
 	// partitions.
 	detailed bool
 	groups   *groupcoord.Summary
+	health   *health.Report
 	// now and baseline hold the cumulative counters at present and one to two minutes ago.
 	now, baseline counterSample
 
@@ -89,6 +93,9 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 	s := &scrape{Sources: e.sources(), out: out, buf: make([]byte, 0, scrapeBufferBytes+1024), groups: &groupcoord.Summary{}}
 	s.now = counterSample{takenAt: time.Now(), cpu: cpu, requests: s.Network.Requests}
 	defer func() { s.baseline = e.samples.baseline(&s.now) }()
+	healthCtx, cancel := context.WithTimeout(ctx, healthTimeout)
+	defer cancel()
+	s.health = s.Health(healthCtx)
 	if s.Controller != nil {
 		s.now.quorum = s.Controller.Metrics()
 	}

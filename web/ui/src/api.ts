@@ -5,7 +5,13 @@ export type LogDir = { path: string; bytes: number; total: number; usable: numbe
 export type Broker = { id: number; address: string; rack: string | null; leaderCount: number; replicaCount: number; logDirs: LogDir[]; error?: string }
 export type Cluster = {
   id: string; controller: number; brokers: Broker[]; topics: number; partitions: number
-  offline: number; underReplicated: number; problems: string[]; readOnlyReason: string
+  health: Health; readOnlyReason: string
+}
+export type Status = 'healthy' | 'degraded' | 'unknown' | 'unavailable'
+export type Health = {
+  status: Status; controller: number; liveBrokers: number[]; downBrokers: number[]
+  offline: number; underMinIsr: number; underReplicated: number; reassigning: number
+  problems: { code: string; severity: Status; message: string; remedy: string; partitions?: number; examples?: string[] }[]
 }
 export type Config = { name: string; value: string | null; source: string; sensitive?: boolean }
 export type BrokerDetail = Broker & { configs: Config[] }

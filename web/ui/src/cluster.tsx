@@ -2,24 +2,36 @@ import { api, useApi, type Broker, type BrokerDetail, type Cluster, type Config 
 import { Badge, bytes, formatCount, ErrorMessage, link, Table, Tile } from './components'
 import { useState } from 'preact/hooks'
 
+const statusKinds = { healthy: 'good', degraded: 'warn', unknown: 'warn', unavailable: 'bad' } as const
+
 export function Overview() {
   const { data: c, error } = useApi<Cluster>(api('cluster'))
   if (!c) return <ErrorMessage of={error} />
-  const bad = c.offline + c.underReplicated
+  const h = c.health
+  // After a failed refresh the last report is stale, so its status is not shown.
+  const status = error ? 'unknown' : h.status
+  const unwritable = h.offline + h.underMinIsr
   return <>
-    <h1>Overview {error ? null : bad ? <Badge kind="bad">degraded</Badge> : <Badge kind="good">all partitions in sync</Badge>}</h1>
+    <h1>Overview <Badge kind={statusKinds[status]}>{status}</Badge></h1>
     <ErrorMessage of={error} />
+    {h.problems.length > 0 && <ul class="health" aria-label="Problems">
+      {h.problems.map(p => <li class={statusKinds[p.severity]}>
+        <b>{p.message}</b>
+        {p.examples && <span>: {p.examples.join(', ')}{p.partitions! > p.examples.length && ', …'}</span>}
+        <div class="muted">{p.remedy}</div>
+      </li>)}
+    </ul>}
     <div class="tiles">
-      <Tile name="Brokers">{formatCount(c.brokers.length)}</Tile>
+      <Tile name="Brokers" bad={h.downBrokers.length > 0}>
+        {formatCount(h.liveBrokers.length)}{h.downBrokers.length > 0 && ` of ${h.liveBrokers.length + h.downBrokers.length}`}
+      </Tile>
+      <Tile name="Active controller" bad={h.problems.some(p => p.code === 'no_quorum')}>{h.controller < 0 ? '–' : h.controller}</Tile>
       <Tile name="Topics"><a href="#/topics">{formatCount(c.topics)}</a></Tile>
       <Tile name="Partitions">{formatCount(c.partitions)}</Tile>
-      <Tile name="Offline" bad={c.offline > 0}>{formatCount(c.offline)}</Tile>
-      <Tile name="Under-replicated" bad={c.underReplicated > 0}>{formatCount(c.underReplicated)}</Tile>
+      <Tile name="Unwritable" bad={unwritable > 0}>{formatCount(unwritable)}</Tile>
+      <Tile name="Under-replicated" bad={h.underReplicated > 0}>{formatCount(h.underReplicated)}</Tile>
     </div>
-    {bad > 0 && <ul class="problems">
-      {c.problems.map(t => <li>{t}</li>)}
-      {bad > c.problems.length && <li>and {formatCount(bad - c.problems.length)} more</li>}
-    </ul>}
+    {h.reassigning > 0 && <p class="muted">Partitions being reassigned: {formatCount(h.reassigning)}</p>}
     <h2>Brokers</h2>
     <Table columns={['Broker', 'Address', 'Rack', '#Leaders', '#Replicas', '#Log size', 'Disk']}>
       {c.brokers.map(b => <tr>
@@ -27,6 +39,9 @@ export function Overview() {
         <td>{b.address}</td><td>{b.rack ?? '–'}</td>
         <td class="n">{formatCount(b.leaderCount)}</td><td class="n">{formatCount(b.replicaCount)}</td>
         <td class="n">{b.error ? '–' : bytes(b.logDirs.reduce((sum, d) => sum + d.bytes, 0))}</td><td><DiskUsage of={b} /></td>
+      </tr>)}
+      {h.downBrokers.filter(id => !c.brokers.some(b => b.id === id)).map(id => <tr>
+        <td>{id} <Badge kind="bad">down</Badge></td><td>–</td><td>–</td><td class="n">–</td><td class="n">–</td><td class="n">–</td><td>–</td>
       </tr>)}
     </Table>
     <p class="muted">Cluster {c.id}</p>

@@ -1,0 +1,317 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/health"
+)
+
+const (
+	// nodeTimeout bounds the requests to one broker. It exceeds the time that a broker waits for the
+	// active controller, so that a lost quorum is not mistaken for an unresponsive broker.
+	nodeTimeout = 5 * time.Second
+	// fallbackTimeout bounds the standard requests that replace a broker's health.Snapshot.
+	fallbackTimeout = 4 * time.Second
+	// hedgeDelay is how long a bootstrap server may take to respond before the next one is tried.
+	hedgeDelay = 250 * time.Millisecond
+)
+
+// Health returns the health of the cluster. It needs Describe on the cluster; without that
+// permission the status is unknown. It returns an error only if no bootstrap server responds.
+func (c *Cluster) Health(ctx context.Context) (*health.Report, error) {
+	s, err := c.healthSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return health.Evaluate(s), nil
+}
+
+// CheckRestart reports whether a node can be stopped; see health.CheckRestart. It returns
+// ErrNotFound if the cluster has no such node.
+func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable bool) (*health.RestartCheck, error) {
+	s, err := c.healthSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.Quorum.HasLeader() && !s.HasNode(node) {
+		return nil, errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
+	}
+	return health.CheckRestart(s, node, allowUnavoidable), nil
+}
+
+// brokerView is the result of requesting one broker's health.Snapshot.
+type brokerView struct {
+	id       int32
+	snapshot *health.Snapshot // Nil if the broker does not provide one.
+	err      error
+}
+
+// healthSnapshot queries every unfenced broker concurrently and merges the results.
+func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	seed, m, err := c.requestFirstSeed(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	views := c.requestViews(ctx, seed, m.Brokers)
+	var snapshots []*health.Snapshot
+	for _, v := range views {
+		if v.snapshot != nil {
+			snapshots = append(snapshots, v.snapshot)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, fallbackTimeout)
+	defer cancel()
+	if len(snapshots) == 0 {
+		snapshots = append(snapshots, c.standardSnapshot(ctx, seed))
+	}
+	s := health.Merge(snapshots)
+	s.Time = time.Now()
+	c.addMissingNodes(ctx, s, views)
+	return s, nil
+}
+
+// requestFirstSeed returns the first response of any bootstrap server, so that one unresponsive
+// server does not block the caller.
+func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataRequest) (*kgo.Broker, *kmsg.MetadataResponse, error) {
+	type result struct {
+		seed *kgo.Broker
+		resp kmsg.Response
+		err  error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	seeds := c.raw.SeedBrokers()
+	results := make(chan result, len(seeds))
+	for i, seed := range seeds {
+		go func() {
+			select {
+			case <-time.After(time.Duration(i) * hedgeDelay):
+			case <-ctx.Done():
+			}
+			own := *req // The client sets the version in the request.
+			resp, err := seed.Request(ctx, &own)
+			results <- result{seed, resp, err}
+		}()
+	}
+	var err error
+	for range seeds {
+		r := <-results
+		if r.err == nil {
+			return r.seed, r.resp.(*kmsg.MetadataResponse), nil
+		}
+		err = cmp.Or(err, r.err)
+	}
+	// The seeds may have left the cluster since the client discovered other brokers.
+	for _, b := range c.raw.DiscoveredBrokers() {
+		if resp, err := b.Request(ctx, req); err == nil {
+			return b, resp.(*kmsg.MetadataResponse), nil
+		}
+	}
+	return nil, nil, err
+}
+
+// requestViews requests the snapshot of each broker at its advertised address, and that of seed,
+// which may be fenced or have an unreachable advertised address.
+func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []kmsg.MetadataResponseBroker) []brokerView {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	views := make([]brokerView, len(brokers)+1)
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, c.raw.Broker(int(b.NodeID))) })
+	}
+	fromSeed := requestView(ctx, -1, seed)
+	wg.Wait()
+	if fromSeed.snapshot == nil {
+		return views[:len(brokers)]
+	}
+	id := fromSeed.snapshot.Nodes[0].ID
+	if i := slices.IndexFunc(brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }); i >= 0 && views[i].snapshot != nil {
+		return views[:len(brokers)]
+	}
+	fromSeed.id = id
+	views[len(brokers)] = fromSeed
+	return views
+}
+
+func requestView(ctx context.Context, id int32, b *kgo.Broker) brokerView {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(health.SnapshotTag, []byte{})
+	resp, err := b.Request(ctx, req)
+	v := brokerView{id: id, err: err}
+	if err != nil {
+		return v
+	}
+	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag != health.SnapshotTag {
+			return
+		}
+		s := new(health.Snapshot)
+		switch err := json.Unmarshal(value, s); {
+		case err != nil || len(s.Nodes) != 1:
+			v.err = errors.New("invalid health snapshot")
+		case id >= 0 && s.Nodes[0].ID != id:
+			v.err = fmt.Errorf("node %d responds at its advertised address", s.Nodes[0].ID)
+		default:
+			v.snapshot = s
+		}
+	})
+	return v
+}
+
+// addMissingNodes adds the local state of the brokers that sent no snapshot.
+func (c *Cluster) addMissingNodes(ctx context.Context, s *health.Snapshot, views []brokerView) {
+	for _, b := range s.Brokers { // A stale bootstrap server omits brokers that were unfenced since.
+		if !b.Fenced && !slices.ContainsFunc(views, func(v brokerView) bool { return v.id == b.ID }) {
+			views = append(views, brokerView{id: b.ID, err: errors.New("the bootstrap server does not list it")})
+		}
+	}
+	views = slices.DeleteFunc(views, func(v brokerView) bool { return v.snapshot != nil })
+	nodes := make([]health.Node, len(views))
+	var wg sync.WaitGroup
+	for i, v := range views {
+		wg.Go(func() { nodes[i] = c.standardNode(ctx, v) })
+	}
+	wg.Wait()
+	s.Nodes = append(s.Nodes, nodes...)
+	slices.SortStableFunc(s.Nodes, func(a, b health.Node) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// standardNode derives a broker's disk faults from DescribeLogDirs.
+func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
+	n := health.Node{ID: v.id}
+	var response kmsg.Response
+	if v.err == nil {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
+		response, v.err = c.raw.Broker(int(v.id)).Request(ctx, req)
+	}
+	if v.err != nil {
+		if n.Unreachable = v.err.Error(); errors.Is(v.err, context.DeadlineExceeded) {
+			n.Unreachable = "request timed out"
+		}
+		return n
+	}
+	// An authorization failure leaves Dirs empty, and standardSnapshot reports it.
+	for _, d := range response.(*kmsg.DescribeLogDirsResponse).Dirs {
+		switch {
+		case d.ErrorCode != 0:
+			n.Dirs = append(n.Dirs, health.Dir{Path: d.Dir, Fault: health.DiskFailed})
+		case d.UsableBytes == 0 && d.TotalBytes > 0:
+			n.Dirs = append(n.Dirs, health.Dir{Path: d.Dir, Fault: health.DiskFull})
+		}
+	}
+	return n
+}
+
+// standardSnapshot builds a snapshot from Apache Kafka's standard APIs. It covers only the topics
+// that the principal may describe.
+func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *health.Snapshot {
+	s := &health.Snapshot{MetadataOffset: -1}
+	response, err := seed.Request(ctx, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		s.Gaps = append(s.Gaps, "failed to read the cluster metadata: "+ErrorMessage(err))
+		s.Quorum = health.Quorum{Leader: -1, Error: ErrorMessage(err)}
+		return s
+	}
+	m := response.(*kmsg.MetadataResponse)
+	s.Brokers = standardBrokers(ctx, seed, m)
+	minISR, err := requestMinISR(ctx, seed, m)
+	// These two come last: without a quorum they block the connection until the timeout.
+	s.Quorum = health.NewQuorum(seed.Request(ctx, health.NewDescribeQuorumRequest()))
+	adding := requestAddingReplicas(ctx, seed)
+	if err != nil {
+		s.Gaps = append(s.Gaps, "failed to read min.insync.replicas: "+ErrorMessage(err))
+	}
+	for i := range m.Topics {
+		topic := stringOrEmpty(m.Topics[i].Topic)
+		for j := range m.Topics[i].Partitions {
+			p := &m.Topics[i].Partitions[j]
+			s.Partitions.Add(&health.Partition{
+				Topic: topic, Index: p.Partition, Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR,
+				Adding: adding[partitionKey{topic, p.Partition}], MinISR: minISR[topic],
+			})
+		}
+	}
+	return s
+}
+
+// standardBrokers returns the unfenced brokers in m, and as fenced brokers those that m omits but
+// that host a replica or that DescribeCluster lists (KIP-1073).
+func standardBrokers(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResponse) (brokers []health.Broker) {
+	fenced := map[int32]bool{}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	if resp, err := seed.Request(ctx, req); err == nil {
+		for _, b := range resp.(*kmsg.DescribeClusterResponse).Brokers {
+			fenced[b.NodeID] = true
+		}
+	}
+	for i := range m.Topics {
+		for j := range m.Topics[i].Partitions {
+			for _, id := range m.Topics[i].Partitions[j].Replicas {
+				fenced[id] = true
+			}
+		}
+	}
+	for _, b := range m.Brokers {
+		fenced[b.NodeID] = false
+	}
+	for id, isFenced := range fenced {
+		brokers = append(brokers, health.Broker{ID: id, Fenced: isFenced})
+	}
+	slices.SortFunc(brokers, func(a, b health.Broker) int { return cmp.Compare(a.ID, b.ID) })
+	return brokers
+}
+
+// requestMinISR returns min.insync.replicas by topic, and the first error for any topic.
+func requestMinISR(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResponse) (minISR map[string]int, err error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for i := range m.Topics {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: stringOrEmpty(m.Topics[i].Topic), ConfigNames: []string{"min.insync.replicas"},
+		})
+	}
+	resp, err := seed.Request(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	minISR = map[string]int{}
+	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+		if r.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+			err = cmp.Or(err, kerr.ErrorForCode(r.ErrorCode))
+		}
+		for i := range r.Configs {
+			minISR[r.ResourceName], _ = strconv.Atoi(stringOrEmpty(r.Configs[i].Value))
+		}
+	}
+	return minISR, err
+}
+
+// requestAddingReplicas returns the replicas that reassignments are adding. If the request fails it
+// returns none, so that those partitions count as under-replicated.
+func requestAddingReplicas(ctx context.Context, seed *kgo.Broker) map[partitionKey][]int32 {
+	adding := map[partitionKey][]int32{}
+	if resp, err := seed.Request(ctx, kmsg.NewPtrListPartitionReassignmentsRequest()); err == nil {
+		for _, t := range resp.(*kmsg.ListPartitionReassignmentsResponse).Topics {
+			for _, p := range t.Partitions {
+				adding[partitionKey{t.Topic, p.Partition}] = p.AddingReplicas
+			}
+		}
+	}
+	return adding
+}

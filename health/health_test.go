@@ -1,0 +1,143 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func testTime() time.Time { return time.Date(2026, 3, 1, 12, 5, 0, 0, time.UTC) }
+
+// threeNodes returns a healthy cluster of three combined nodes with the given partitions.
+func threeNodes(partitions ...Partition) *Snapshot {
+	now := testTime()
+	s := &Snapshot{Time: now, Quorum: Quorum{Known: true, Leader: 1, Time: now}}
+	for id := int32(1); id <= 3; id++ {
+		s.Brokers, s.Nodes = append(s.Brokers, Broker{ID: id}), append(s.Nodes, Node{ID: id})
+		s.Quorum.Voters = append(s.Quorum.Voters, Replica{id, now})
+	}
+	for i := range partitions {
+		s.Partitions.Add(&partitions[i])
+	}
+	return s
+}
+
+func ids(list ...int32) []int32 { return list }
+
+func withISR(isr ...int32) Partition {
+	return Partition{Topic: "t", Leader: isr[0], Replicas: ids(1, 2, 3), ISR: isr, MinISR: 2}
+}
+
+func stopNode3(s *Snapshot) {
+	s.Brokers[2].Fenced, s.Brokers[2].FencedAt = true, testTime().Add(-time.Minute)
+	s.Quorum.Voters[2].LastContact = testTime().Add(-time.Minute)
+}
+
+func TestEvaluateReportsCausesFirst(t *testing.T) {
+	one := PartitionSet{1, []string{"t-0"}}
+	for name, c := range map[string]struct {
+		partition Partition
+		change    func(*Snapshot)
+		status    Status
+		summary   string
+		codes     []Code
+	}{
+		"healthy":      {withISR(1, 2, 3), nil, Healthy, "3 brokers, 1 partition", nil},
+		"one replica":  {Partition{Leader: 1, Replicas: ids(1), ISR: ids(1), MinISR: 2}, nil, Healthy, "3 brokers", nil},
+		"reassignment": {Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 2), Adding: ids(3), MinISR: 2}, nil, Healthy, "3 brokers", nil},
+		"lagging replica during a reassignment": {
+			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 3), Adding: ids(3)}, nil, Degraded, "1 partition under-replicated", []Code{UnderReplicated}},
+		"broker down": {withISR(1, 2), stopNode3, Degraded, "broker 3 is down since 12:04:00 UTC",
+			[]Code{BrokerDown, ControllerDown, QuorumAtRisk, UnderReplicated}},
+		"offline":       {Partition{Leader: -1, Replicas: ids(3)}, nil, Unavailable, "1 partition without a leader", []Code{PartitionsOffline}},
+		"under min ISR": {withISR(1), nil, Unavailable, "below min.insync.replicas", []Code{UnderMinISR}},
+		"no leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Quorum, s.Nodes[0].Stale = NewQuorum(nil, context.DeadlineExceeded), "x" },
+			Unavailable, "no controller quorum", []Code{NoQuorum}},
+		"deposed leader": {withISR(1, 2, 3), func(s *Snapshot) {
+			s.Quorum.Voters[1].LastContact, s.Quorum.Voters[2].LastContact = time.Time{}, time.Time{}
+		},
+			Unavailable, "no controller quorum", []Code{NoQuorum}},
+		"not authorized": {withISR(1, 2, 3), func(s *Snapshot) {
+			s.Quorum = NewQuorum(&kmsg.DescribeQuorumResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil)
+		}, Unknown, "CLUSTER_AUTHORIZATION_FAILED", []Code{StaleData}},
+		"voter with a new disk": {withISR(1, 2, 3), func(s *Snapshot) {
+			s.Quorum.Observers, s.Quorum.Voters[2].LastContact = []Replica{{3, testTime()}}, time.Time{}
+		}, Degraded, "controller 3 is running but does not vote", []Code{ControllerNotVoting, QuorumAtRisk}},
+		"unreachable": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Unreachable = "timeout" }, Unknown, "broker 2 does not respond", []Code{NodeUnreachable}},
+		"stale":       {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Stale = "behind" }, Unknown, "metadata of node 2 is stale", []Code{StaleData}},
+		"gap":         {withISR(1, 2, 3), func(s *Snapshot) { s.Gaps = []string{"no configs"} }, Unknown, "no configs", []Code{StaleData}},
+		"full disk of a follower": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].Dirs = []Dir{{Path: "/d", Fault: DiskFull}} },
+			Degraded, "disk of node 3 (/d) is full", []Code{DiskFull, UnderReplicated}},
+		"stalled disk of a leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Dirs = []Dir{{Path: "/d", Fault: DiskStalled, Leaders: 1}} },
+			Unavailable, "which leads 1 partition, is stalled", []Code{DiskStalled}},
+		"corrupt leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLeaders = one, 1 },
+			Unavailable, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica}},
+		"failing fetcher": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },
+			Degraded, "broker 3 cannot replicate 1 partition: no such host", []Code{ReplicationFailing, UnderReplicated}},
+	} {
+		s := threeNodes(c.partition)
+		if c.change != nil {
+			c.change(s)
+		}
+		r := Evaluate(s)
+		var codes []Code
+		for _, p := range r.Problems {
+			codes = append(codes, p.Code)
+			require.NotEmpty(t, p.Remedy, name)
+		}
+		require.Equal(t, c.codes, codes, name)
+		require.Equal(t, c.status, r.Status, name)
+		require.Contains(t, r.Summary, c.summary, name)
+	}
+}
+
+func TestCheckRestartProtectsQuorumAndMinISR(t *testing.T) {
+	full, single := withISR(1, 2, 3), Partition{Topic: "single", Leader: 2, Replicas: ids(2), ISR: ids(2), MinISR: 2}
+	for name, c := range map[string]struct {
+		partition     Partition
+		change        func(*Snapshot)
+		safe, allowed bool // The results for node 2 without and with allowUnavoidable.
+	}{
+		"healthy":                  {full, func(*Snapshot) {}, true, true},
+		"at min ISR":               {withISR(1, 2), func(*Snapshot) {}, false, false},
+		"not in the ISR":           {withISR(1, 3), func(*Snapshot) {}, true, true},
+		"only replica":             {single, func(*Snapshot) {}, false, true},
+		"only voter":               {full, func(s *Snapshot) { s.Quorum.Leader, s.Quorum.Voters = 2, s.Quorum.Voters[1:2] }, false, true},
+		"other voter down":         {full, stopNode3, false, false},
+		"other voter just stopped": {full, func(s *Snapshot) { s.Brokers[2].Fenced = true }, false, false},
+		"other broker stopping":    {full, func(s *Snapshot) { s.Brokers[2].ShuttingDown = true }, false, false},
+		"other broker unreachable": {full, func(s *Snapshot) { s.Nodes[2].Unreachable = "timeout" }, false, false},
+		"itself unreachable":       {full, func(s *Snapshot) { s.Nodes[1].Unreachable = "timeout" }, true, true},
+		"only view is stale":       {full, func(s *Snapshot) { s.Nodes = []Node{{ID: 2, Stale: "behind"}} }, false, false},
+		"no quorum":                {full, func(s *Snapshot) { s.Quorum.Leader = -1 }, false, false},
+	} {
+		s := threeNodes(c.partition)
+		c.change(s)
+		require.Equal(t, c.safe, CheckRestart(s, 2, false).Safe, name)
+		require.Equal(t, c.allowed, CheckRestart(s, 2, true).Safe, name)
+	}
+}
+
+func TestMergePrefersNewestMetadataAndQuorum(t *testing.T) {
+	isolated, current := threeNodes(withISR(1, 2, 3)), threeNodes(withISR(2, 3))
+	isolated.Quorum, isolated.Nodes = NewQuorum(nil, context.DeadlineExceeded), []Node{{ID: 1, Stale: "isolated"}}
+	current.MetadataOffset, current.Nodes = 1, current.Nodes[1:2]
+	for _, views := range [][]*Snapshot{{isolated, current}, {current, isolated}} {
+		r := Evaluate(Merge(views))
+		require.Equal(t, []any{Unknown, int32(1), 1}, []any{r.Status, r.Controller, r.UnderReplicated})
+	}
+}
+
+func TestPartitionSetLimitsExamples(t *testing.T) {
+	var s PartitionSet
+	for i := 99; i >= 0; i-- {
+		s.Add(fmt.Sprintf("t%02d", i), 0)
+	}
+	p := Problem{Message: "offline", Partitions: s.Count, Examples: s.Examples}
+	require.Regexp(t, `^offline \(t00-0, .*, t09-0 and 90 more\)$`, p.Detail())
+}

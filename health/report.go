@@ -1,0 +1,276 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Status is the health of a cluster, or the severity of a problem.
+type Status string
+
+// The statuses, in increasing order of precedence.
+const (
+	Healthy     Status = "healthy"     // All data is current and shows no problem.
+	Degraded    Status = "degraded"    // Clients are served, with less redundancy than configured.
+	Unknown     Status = "unknown"     // Data is stale or missing, so clients may be affected.
+	Unavailable Status = "unavailable" // Some writes or all metadata changes fail.
+)
+
+// Statuses returns every Status, in increasing order of precedence.
+func Statuses() []Status { return []Status{Healthy, Degraded, Unknown, Unavailable} }
+
+// Code identifies a kind of problem. Codes are stable: metrics and alert rules use them.
+type Code string
+
+// The problem codes. docs/operations/runbook.md describes each one.
+const (
+	NoQuorum            Code = "no_quorum"
+	BrokerDown          Code = "broker_down"
+	DiskFailed          Code = "disk_failed"
+	DiskStalled         Code = "disk_stalled"
+	DiskFull            Code = "disk_full"
+	NodeUnreachable     Code = "node_unreachable"
+	ControllerDown      Code = "controller_down"
+	ControllerNotVoting Code = "controller_not_voting"
+	CorruptReplica      Code = "corrupt_replica"
+	ReplicationFailing  Code = "replication_failing"
+	StaleData           Code = "stale_data"
+	QuorumAtRisk        Code = "quorum_at_risk"
+	PartitionsOffline   Code = "partitions_offline"
+	UnderMinISR         Code = "under_min_isr"
+	UnderReplicated     Code = "under_replicated"
+)
+
+type codeInfo struct {
+	code   Code
+	remedy string
+}
+
+// codeTable returns the codes in report order: causes precede their consequences.
+func codeTable() []codeInfo {
+	return []codeInfo{
+		{NoQuorum, "Start a majority of the controllers and check the network between them."},
+		{BrokerDown, "Start the broker. If it was removed permanently, run kafka-cluster unregister."},
+		{DiskFailed, "Repair or replace the disk, then restart the node."},
+		{DiskStalled, "Check the disk and the kernel log. The node recovers when the disk responds."},
+		{DiskFull, "Add disk space, reduce retention or delete a topic."},
+		{NodeUnreachable, "Check that the broker is running and that its advertised.listeners is reachable from this host."},
+		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
+		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
+		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
+		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
+		{StaleData, "Check the node's connection to the controllers, and that the principal has Describe on the cluster."},
+		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
+		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
+		{UnderMinISR, "Bring the out-of-sync replicas back; minikafka topic show TOPIC lists them."},
+		{UnderReplicated, "Wait for the replicas to catch up; minikafka topic show TOPIC lists them."},
+	}
+}
+
+// Codes returns every Code, in report order.
+func Codes() (codes []Code) {
+	for _, c := range codeTable() {
+		codes = append(codes, c.code)
+	}
+	return codes
+}
+
+// Problem is one fault or one consequence of a fault.
+type Problem struct {
+	Code     Code      `json:"code"`
+	Severity Status    `json:"severity"`
+	Message  string    `json:"message"`
+	Remedy   string    `json:"remedy"`
+	Node     *int32    `json:"node,omitempty"` // Nil if the problem is not specific to a node.
+	Since    time.Time `json:"since,omitzero"` // Zero if unknown.
+	// Partitions is the number of affected partitions, and Examples names up to ten of them.
+	Partitions int      `json:"partitions,omitempty"`
+	Examples   []string `json:"examples,omitempty"`
+}
+
+// Report is the health of a cluster.
+type Report struct {
+	Status Status `json:"status"`
+	// Summary is the message of the first problem, or the cluster's size if there is none.
+	Summary  string    `json:"summary"`
+	Time     time.Time `json:"time"`
+	Problems []Problem `json:"problems"` // Causes first, then their consequences.
+	// Controller is the active controller, or -1 if there is none or it is unknown.
+	Controller  int32   `json:"controller"`
+	Voters      []int32 `json:"voters"` // Empty if no active controller responded.
+	LiveBrokers []int32 `json:"liveBrokers"`
+	DownBrokers []int32 `json:"downBrokers"`
+	// Partition counts. A partition is in at most one of Offline, UnderMinISR and UnderReplicated.
+	Partitions      int `json:"partitions"`
+	Offline         int `json:"offline"`
+	UnderMinISR     int `json:"underMinIsr"`
+	UnderReplicated int `json:"underReplicated"`
+	Reassigning     int `json:"reassigning"`
+}
+
+// Evaluate returns the health of the cluster that s describes. Messages show times in the time
+// zone of s.Time.
+func Evaluate(s *Snapshot) *Report {
+	p := &s.Partitions
+	r := &Report{
+		Status: Healthy, Time: s.Time, Controller: -1,
+		Problems: []Problem{}, Voters: []int32{}, LiveBrokers: []int32{}, DownBrokers: []int32{},
+		Partitions: p.Total, Offline: p.Offline.Count, UnderMinISR: p.UnderMinISR.Count,
+		UnderReplicated: p.UnderReplicated.Count, Reassigning: p.Reassigning,
+	}
+	r.checkBrokers(s)
+	r.checkQuorum(s)
+	for i := range s.Nodes {
+		r.checkNode(s, &s.Nodes[i])
+	}
+	for _, gap := range s.Gaps {
+		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
+	}
+	r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unavailable}, p.Offline, "%s without a leader")
+	r.addPartitions(Problem{Code: UnderMinISR, Severity: Unavailable}, p.UnderMinISR, "%s below min.insync.replicas, rejecting acks=all")
+	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
+
+	codes := Codes()
+	slices.SortStableFunc(r.Problems, func(a, b Problem) int {
+		return cmp.Compare(slices.Index(codes, a.Code), slices.Index(codes, b.Code))
+	})
+	r.Summary = pluralize(len(r.LiveBrokers), "broker") + ", " + pluralize(r.Partitions, "partition")
+	if len(r.Problems) > 0 {
+		r.Summary = r.Problems[0].Message
+	}
+	return r
+}
+
+func (r *Report) add(p Problem) {
+	for _, c := range codeTable() {
+		if c.code == p.Code {
+			p.Remedy = c.remedy
+		}
+	}
+	if !p.Since.IsZero() {
+		p.Message += " since " + formatTime(p.Since, r.Time)
+	}
+	if order := Statuses(); slices.Index(order, p.Severity) > slices.Index(order, r.Status) {
+		r.Status = p.Severity
+	}
+	r.Problems = append(r.Problems, p)
+}
+
+// addPartitions adds p if set is not empty. format receives the partition count and then args.
+func (r *Report) addPartitions(p Problem, set PartitionSet, format string, args ...any) {
+	if set.Count > 0 {
+		p.Partitions, p.Examples = set.Count, set.Examples
+		p.Message = fmt.Sprintf(format, append([]any{pluralize(set.Count, "partition")}, args...)...)
+		r.add(p)
+	}
+}
+
+func (r *Report) checkBrokers(s *Snapshot) {
+	for _, b := range s.Brokers {
+		if !b.Fenced && !b.ShuttingDown {
+			r.LiveBrokers = append(r.LiveBrokers, b.ID)
+			continue
+		}
+		r.DownBrokers = append(r.DownBrokers, b.ID)
+		p := Problem{Code: BrokerDown, Severity: Degraded, Node: &b.ID, Message: fmt.Sprintf("broker %d is shutting down", b.ID)}
+		if b.Fenced {
+			p.Message, p.Since = fmt.Sprintf("broker %d is down", b.ID), b.FencedAt
+			if last := s.Quorum.lastContact(b.ID); p.Since.IsZero() && s.Quorum.Time.Sub(last) > voterTimeout {
+				p.Since = last
+			}
+		}
+		r.add(p)
+	}
+	if len(r.LiveBrokers) == 0 {
+		r.add(Problem{Code: BrokerDown, Severity: Unavailable, Message: "no broker is running"})
+	}
+}
+
+func (r *Report) checkQuorum(s *Snapshot) {
+	q := &s.Quorum
+	for _, v := range q.Voters {
+		r.Voters = append(r.Voters, v.ID)
+	}
+	switch {
+	case !q.Known:
+		r.add(Problem{Code: StaleData, Severity: Unknown, Message: "state of the controller quorum is unknown: " + q.Error})
+		return
+	case !q.HasLeader():
+		r.add(Problem{Code: NoQuorum, Severity: Unavailable,
+			Message: "no controller quorum: no active controller responds, so leaders cannot change and partition states may be out of date"})
+		return
+	}
+	r.Controller = q.Leader
+	down := q.downVoters(voterTimeout)
+	for _, id := range down {
+		p := Problem{Code: ControllerDown, Severity: Degraded, Node: &id, Since: q.lastContact(id), Message: fmt.Sprintf("controller %d is down", id)}
+		if q.isObserving(id) {
+			p.Code, p.Since, p.Message = ControllerNotVoting, time.Time{}, fmt.Sprintf("controller %d is running but does not vote", id)
+		}
+		r.add(p)
+	}
+	if live := len(q.Voters) - len(down); len(down) > 0 && live == q.majority() {
+		r.add(Problem{Code: QuorumAtRisk, Severity: Degraded,
+			Message: fmt.Sprintf("quorum cannot survive another failure: %d of %d voters are available", live, len(q.Voters))})
+	}
+}
+
+func (r *Report) checkNode(s *Snapshot, n *Node) {
+	// A fenced broker is already reported, and a lost quorum explains why metadata is stale.
+	if n.Unreachable != "" && !s.isFenced(n.ID) {
+		r.add(Problem{Code: NodeUnreachable, Severity: Unknown, Node: &n.ID, Message: fmt.Sprintf("broker %d does not respond: %s", n.ID, n.Unreachable)})
+	}
+	if n.Stale != "" && s.Quorum.HasLeader() {
+		r.add(Problem{Code: StaleData, Severity: Unknown, Node: &n.ID, Message: fmt.Sprintf("metadata of node %d is stale: %s", n.ID, n.Stale)})
+	}
+	for _, d := range n.Dirs {
+		p := Problem{Code: d.Fault, Severity: Degraded, Node: &n.ID, Since: d.Since, Partitions: d.Leaders}
+		state := cmp.Or(map[Code]string{DiskFull: "is full", DiskStalled: "is stalled"}[d.Fault], "has been offline")
+		p.Message = fmt.Sprintf("disk of node %d (%s) %s", n.ID, d.Path, state)
+		// A stale node may not know that its leaderships have moved.
+		if d.Leaders > 0 && !s.isFenced(n.ID) {
+			p.Severity = Unavailable
+			p.Message = fmt.Sprintf("disk of node %d (%s), which leads %s, %s", n.ID, d.Path, pluralize(d.Leaders, "partition"), state)
+		}
+		r.add(p)
+	}
+	corrupt := Problem{Code: CorruptReplica, Severity: Degraded, Node: &n.ID}
+	if n.CorruptLeaders > 0 {
+		corrupt.Severity = Unavailable
+	}
+	r.addPartitions(corrupt, n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
+	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,
+		"broker %[2]d cannot replicate %[1]s: %[3]s", n.ID, n.FetchError)
+}
+
+// formatTime formats t in the time zone of now, with the date only if it differs from now's.
+func formatTime(t, now time.Time) string {
+	t = t.In(now.Location())
+	if t.Format(time.DateOnly) == now.Format(time.DateOnly) {
+		return t.Format("15:04:05 MST")
+	}
+	return t.Format("2006-01-02 15:04:05 MST")
+}
+
+func pluralize(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return strconv.Itoa(n) + " " + noun + "s"
+}
+
+// Detail returns the message followed by the names of the affected partitions, if any are known.
+func (p *Problem) Detail() string {
+	if len(p.Examples) == 0 {
+		return p.Message
+	}
+	names := strings.Join(p.Examples, ", ")
+	if more := p.Partitions - len(p.Examples); more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	return p.Message + " (" + names + ")"
+}

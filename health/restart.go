@@ -1,0 +1,89 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// restartVoterTimeout is stricter than voterTimeout, because a rolling restart asks about the next
+// node right after the previous one has stopped.
+const restartVoterTimeout = 3 * time.Second
+
+// RestartCheck reports whether a node can be stopped without making anything unavailable.
+type RestartCheck struct {
+	Node    int32           `json:"node"`
+	Safe    bool            `json:"safe"`
+	Reasons []RestartReason `json:"reasons"`
+}
+
+// RestartReason is one consequence of stopping a node.
+type RestartReason struct {
+	Message  string   `json:"message"`
+	Examples []string `json:"examples,omitempty"` // Up to ten of the affected partitions.
+	// Unavoidable means that waiting does not help: too few replicas or voters are configured.
+	Unavoidable bool `json:"unavoidable"`
+}
+
+// CheckRestart reports whether stopping node would keep the quorum and every partition available.
+// Stale or missing data about other nodes makes a restart unsafe. If allowUnavoidable is true,
+// unavoidable consequences are listed but accepted.
+func CheckRestart(s *Snapshot, node int32, allowUnavoidable bool) *RestartCheck {
+	c := &RestartCheck{Node: node, Reasons: []RestartReason{}}
+	for _, p := range Evaluate(s).Problems {
+		if blocksRestart(s, &p, node) {
+			c.Reasons = append(c.Reasons, RestartReason{Message: p.Message})
+		}
+	}
+	if s.Quorum.HasLeader() {
+		c.checkQuorum(s)
+	}
+	if d := s.Partitions.Dependents[node]; d != nil {
+		c.addPartitions(d.Degraded, false, "other replicas are out of sync")
+		c.addPartitions(d.NonRedundant, true, "the replication factor does not exceed min.insync.replicas")
+	}
+	c.Safe = !slices.ContainsFunc(c.Reasons, func(r RestartReason) bool { return !r.Unavoidable || !allowUnavoidable })
+	return c
+}
+
+// blocksRestart reports whether p means that the ISRs and voters in s cannot be relied on.
+func blocksRestart(s *Snapshot, p *Problem, node int32) bool {
+	if p.Node != nil && *p.Node == node {
+		// The node's own faults do not matter, unless it is the only source of the metadata.
+		return p.Code == StaleData && len(s.Nodes) == 1
+	}
+	// The controller has not yet removed these replicas from their ISRs.
+	leaving := p.Code == BrokerDown && p.Node != nil && !s.isFenced(*p.Node) || p.Code == DiskStalled
+	return p.Code == NoQuorum || p.Severity == Unknown || leaving
+}
+
+func (c *RestartCheck) checkQuorum(s *Snapshot) {
+	q := &s.Quorum
+	down := q.downVoters(restartVoterTimeout)
+	for _, v := range q.Voters {
+		// A combined node is fenced as soon as it stops, before its last contact is old.
+		if v.ID != c.Node && s.isFenced(v.ID) && !slices.Contains(down, v.ID) {
+			down = append(down, v.ID)
+		}
+	}
+	remaining := len(q.Voters) - len(down) - 1
+	if !q.isVoter(c.Node) || slices.Contains(down, c.Node) || remaining >= q.majority() {
+		return
+	}
+	c.Reasons = append(c.Reasons, RestartReason{
+		Message:     fmt.Sprintf("the controller quorum would be lost: %d of %d voters would remain", remaining, len(q.Voters)),
+		Unavoidable: len(down) == 0,
+	})
+}
+
+func (c *RestartCheck) addPartitions(set PartitionSet, unavoidable bool, cause string) {
+	if set.Count > 0 {
+		message := pluralize(set.Count, "partition") + " would be unwritable: " + cause
+		c.Reasons = append(c.Reasons, RestartReason{Message: message, Examples: set.Examples, Unavoidable: unavoidable})
+	}
+}
+
+// HasNode reports whether id is a registered broker or a voter or observer of the quorum.
+func (s *Snapshot) HasNode(id int32) bool {
+	return s.broker(id) != nil || s.Quorum.isVoter(id) || s.Quorum.isObserving(id)
+}

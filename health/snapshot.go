@@ -1,0 +1,192 @@
+// Package health is the cluster health model. Evaluate turns a Snapshot of the cluster into a
+// Report, and CheckRestart decides whether a node can be stopped. The CLI, the console, the metrics
+// and the HTTP probes differ only in how they collect the Snapshot (ADR 0015). The package performs
+// no I/O and reads no clock.
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// SnapshotTag is the private tagged field of DescribeCluster that carries a Snapshot. A request
+// sets it to an empty value, and a Mini Kafka broker responds with its Snapshot as JSON. Apache
+// Kafka ignores the tag.
+const SnapshotTag = 10_200
+
+// maxExamples is the maximum number of partition names in a PartitionSet.
+const maxExamples = 10
+
+// Snapshot is the observed state of a cluster. Its size does not depend on the partition count.
+// Nodes send it to clients as JSON, so its field names must remain stable.
+type Snapshot struct {
+	Time time.Time `json:"time"`
+	// MetadataOffset is the last metadata offset that Brokers and Partitions reflect, or -1 if unknown.
+	MetadataOffset int64      `json:"metadataOffset"`
+	Brokers        []Broker   `json:"brokers"` // Sorted by ID, including fenced brokers.
+	Partitions     Partitions `json:"partitions"`
+	Quorum         Quorum     `json:"quorum"`
+	Nodes          []Node     `json:"nodes"` // Local state of the nodes that were queried.
+	// Gaps describes the data that could not be collected. A Snapshot with gaps is never healthy.
+	Gaps []string `json:"gaps,omitempty"`
+}
+
+// Broker is a broker's registration in the cluster metadata.
+type Broker struct {
+	ID           int32     `json:"id"`
+	Fenced       bool      `json:"fenced,omitempty"`
+	FencedAt     time.Time `json:"fencedAt,omitzero"` // Zero if unknown.
+	ShuttingDown bool      `json:"shuttingDown,omitempty"`
+}
+
+// Node is the state that only a node itself can observe.
+type Node struct {
+	ID int32 `json:"id"`
+	// Unreachable is the reason why the node's state could not be collected, or empty.
+	Unreachable string `json:"unreachable,omitempty"`
+	// Stale is the reason why the node's metadata may be out of date, or empty.
+	Stale string `json:"stale,omitempty"`
+	Dirs  []Dir  `json:"dirs,omitempty"` // Only the directories that have a fault.
+	// Corrupt holds the local replicas with corrupt data, and CorruptLeaders the subset that this
+	// node still leads.
+	Corrupt        PartitionSet `json:"corrupt,omitzero"`
+	CorruptLeaders int          `json:"corruptLeaders,omitempty"`
+	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
+	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
+	FetchError     string       `json:"fetchError,omitempty"`
+}
+
+// Dir is a log or metadata directory with a fault.
+type Dir struct {
+	Path  string    `json:"path"`
+	Fault Code      `json:"fault"`          // DiskFull, DiskStalled or DiskFailed.
+	Since time.Time `json:"since,omitzero"` // Zero if unknown.
+	// Leaders is the number of partitions in the directory that the node still leads.
+	Leaders int `json:"leaders"`
+}
+
+// Partition is the replica state of one partition.
+type Partition struct {
+	Topic         string
+	Index         int32
+	Leader        int32 // Negative if the partition has no leader.
+	Replicas, ISR []int32
+	Adding        []int32 // Replicas that a reassignment is adding.
+	MinISR        int     // min.insync.replicas as configured.
+}
+
+// EffectiveMinISR returns the ISR size that acks=all requires. As in Apache Kafka, it is capped by
+// the number of replicas, so a topic with one replica accepts writes with min.insync.replicas=2.
+func (p *Partition) EffectiveMinISR() int { return max(1, min(p.MinISR, len(p.Replicas))) }
+
+// UnderReplicated reports whether a replica is outside the ISR. Replicas that a reassignment is
+// adding are expected to be, and are ignored.
+func (p *Partition) UnderReplicated() bool {
+	return slices.ContainsFunc(p.Replicas, func(id int32) bool {
+		return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id)
+	})
+}
+
+// PartitionSet counts partitions and names some of them.
+type PartitionSet struct {
+	Count    int      `json:"count"`
+	Examples []string `json:"examples,omitempty"` // Up to ten names such as "orders-0", sorted.
+}
+
+// Add adds a partition that is not yet in the set.
+func (s *PartitionSet) Add(topic string, index int32) {
+	s.Count++
+	// Keep the smallest names, so that the examples do not depend on the iteration order.
+	if len(s.Examples) == maxExamples && topic >= s.Examples[maxExamples-1] {
+		return
+	}
+	name := fmt.Sprintf("%s-%d", topic, index)
+	i, _ := slices.BinarySearch(s.Examples, name)
+	s.Examples = slices.Insert(s.Examples, i, name)
+	s.Examples = s.Examples[:min(len(s.Examples), maxExamples)]
+}
+
+// Partitions summarizes the partitions of a cluster. The zero value is empty.
+type Partitions struct {
+	Total int `json:"total"`
+	// A partition is in at most one of Offline, UnderMinISR and UnderReplicated.
+	Offline         PartitionSet `json:"offline"`
+	UnderMinISR     PartitionSet `json:"underMinIsr"`
+	UnderReplicated PartitionSet `json:"underReplicated"`
+	Reassigning     int          `json:"reassigning"`
+	// Dependents holds, by broker ID, the partitions that become unwritable if that broker stops.
+	Dependents map[int32]*Dependents `json:"dependents,omitempty"`
+}
+
+// Dependents holds the partitions whose ISR would be too small without one broker.
+type Dependents struct {
+	Degraded PartitionSet `json:"degraded,omitzero"` // Other replicas are out of sync.
+	// NonRedundant partitions have too few replicas to tolerate a failure even when all are in sync.
+	NonRedundant PartitionSet `json:"nonRedundant,omitzero"`
+}
+
+// Add adds p to the summary. It does not retain p.
+func (s *Partitions) Add(p *Partition) {
+	s.Total++
+	if len(p.Adding) > 0 {
+		s.Reassigning++
+	}
+	minISR := p.EffectiveMinISR()
+	switch {
+	case p.Leader < 0:
+		s.Offline.Add(p.Topic, p.Index)
+		return
+	case len(p.ISR) < minISR:
+		s.UnderMinISR.Add(p.Topic, p.Index)
+	case p.UnderReplicated():
+		s.UnderReplicated.Add(p.Topic, p.Index)
+	}
+	if len(p.ISR) > minISR {
+		return
+	}
+	if s.Dependents == nil {
+		s.Dependents = map[int32]*Dependents{}
+	}
+	for _, id := range p.ISR {
+		if s.Dependents[id] == nil {
+			s.Dependents[id] = new(Dependents)
+		}
+		if len(p.ISR) < len(p.Replicas) {
+			s.Dependents[id].Degraded.Add(p.Topic, p.Index)
+		} else {
+			s.Dependents[id].NonRedundant.Add(p.Topic, p.Index)
+		}
+	}
+}
+
+// Merge combines the Snapshots of several nodes, of which there must be at least one. It takes the
+// most recent metadata and quorum state, and the local state of every node.
+func Merge(views []*Snapshot) *Snapshot {
+	newest, quorum := views[0], views[0].Quorum
+	var nodes []Node
+	for _, v := range views {
+		nodes = append(nodes, v.Nodes...)
+		if v.MetadataOffset > newest.MetadataOffset {
+			newest = v
+		}
+		if v.Quorum.isNewerThan(&quorum) {
+			quorum = v.Quorum
+		}
+	}
+	merged := *newest
+	merged.Quorum, merged.Nodes = quorum, nodes
+	return &merged
+}
+
+func (s *Snapshot) broker(id int32) *Broker {
+	if i := slices.IndexFunc(s.Brokers, func(b Broker) bool { return b.ID == id }); i >= 0 {
+		return &s.Brokers[i]
+	}
+	return nil
+}
+
+func (s *Snapshot) isFenced(id int32) bool {
+	b := s.broker(id)
+	return b != nil && b.Fenced
+}
