@@ -37,7 +37,7 @@ func TestHealthFromStandardAPIsMatchesNodeSnapshots(t *testing.T) {
 	require.NoError(t, err)
 	standard := health.Evaluate(c.standardSnapshot(t.Context(), c.raw.SeedBrokers()[1]))
 	for _, r := range []*health.Report{native, standard} {
-		require.Equal(t, []any{health.Unavailable, int32(1), []int32{2}, 1}, []any{r.Status, r.Controller, r.DownBrokers, r.UnderMinISR})
+		require.Equal(t, []any{health.Unhealthy, int32(1), []int32{2}, 1}, []any{r.Status, r.Controller, r.DownBrokers, r.UnderMinISR})
 		require.Equal(t, health.BrokerDown, r.Problems[0].Code)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/health"
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -158,11 +159,32 @@ func configuredMinISR(image *metadata.Image, r metadata.Resource, fallback int) 
 }
 
 // localHealth returns the faults of this node's directories and replicas.
-func (b *Broker) localHealth(_ *metadata.Image) health.Node {
+func (b *Broker) localHealth(image *metadata.Image) health.Node {
 	n := health.Node{ID: b.nodeID}
-	for _, d := range b.store.Dirs() {
-		if d.Offline {
-			n.Dirs = append(n.Dirs, health.Dir{Path: d.Path, Fault: health.DiskFailed})
+	dirs := b.store.DirStatuses()
+	for _, d := range dirs {
+		if d.State == logstore.DirOK {
+			continue
+		}
+		fault := map[logstore.DirState]health.Code{logstore.DirFull: health.DiskFull, logstore.DirStalled: health.DiskStalled}[d.State]
+		n.Dirs = append(n.Dirs, health.Dir{Path: d.Path, Fault: cmp.Or(fault, health.DiskFailed), Since: d.Since, Leaders: b.countLeaders(image, dirs, d.ID)})
+	}
+	return n
+}
+
+// countLeaders returns the number of partitions in dir that this node leads. A replica that is not
+// assigned to any of dirs, such as a resigned one, may be in dir and is counted.
+func (b *Broker) countLeaders(image *metadata.Image, dirs []logstore.DirStatus, dir logstore.UUID) (n int) {
+	for t := range image.Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			if p.Leader != b.nodeID {
+				continue
+			}
+			assigned := logstore.UUID(p.ReplicaDirectory(b.nodeID))
+			if assigned == dir || !slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.ID == assigned }) {
+				n++
+			}
 		}
 	}
 	return n

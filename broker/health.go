@@ -13,6 +13,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/health"
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -157,7 +158,41 @@ func (b *Broker) unavailabilityReasons() (reasons []string) {
 	if !b.health.caughtUp.Load() && b.hasOutOfSyncReplica(image) {
 		reasons = append(reasons, "replicas are catching up after startup")
 	}
+	if reason := b.storageFault(); reason != "" {
+		reasons = append(reasons, reason)
+	}
+	if n := b.countBlockedPartitions(); n > 0 {
+		reasons = append(reasons, fmt.Sprintf("controller is unreachable and partitions cannot commit writes: %d", n))
+	}
 	return reasons
+}
+
+// storageFault describes a disk fault that affects the whole broker, or returns "". One faulty
+// directory among several affects only its own replicas.
+func (b *Broker) storageFault() string {
+	dirs := b.store.DirStatuses()
+	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.Metadata && d.State == logstore.DirStalled }) {
+		return "metadata directory is stalled"
+	}
+	dirs = dirs[:len(config.Get(b.opts.Config, config.LogDirs))] // Omit a separate metadata directory.
+	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.State == logstore.DirOK }) {
+		return ""
+	}
+	return "no log directory is writable; the first one is " + dirs[0].State.String()
+}
+
+// countBlockedPartitions returns the number of local partitions that cannot commit writes until the
+// controller is reachable, because an ISR member is out of contact and cannot be removed.
+func (b *Broker) countBlockedPartitions() (n int) {
+	if !b.lifecycle.Load().MayBeFenced() {
+		return 0
+	}
+	for _, p := range b.partitions.Partitions() {
+		if b.partitions.CheckConfirmed(p) != nil {
+			n++
+		}
+	}
+	return n
 }
 
 // trackInitialCatchUp is a metadata.Subscriber that records when the broker has first caught up.

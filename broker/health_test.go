@@ -127,7 +127,23 @@ func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 	require.False(t, check.Safe)
 
 	nodes.KillNode(2)
-	require.EqualValues(t, -1, awaitHealth(t, c, health.Unavailable, health.NoQuorum).Controller)
+	require.EqualValues(t, -1, awaitHealth(t, c, health.Unhealthy, health.NoQuorum).Controller)
 	_, metrics := httpRequest(t, nodes.Node(1).Broker, http.MethodGet, "/metrics")
 	require.Contains(t, metrics, `minikafka_health_problems{code="no_quorum"} 1`)
+	require.Eventually(t, func() bool { return !nodes.Node(1).Health().Ready }, time.Minute, 50*time.Millisecond)
+}
+
+func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := brokertest.StartCluster(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300")
+	c := newClient(t, nodes.Node(2).Addr)
+	createTopicOnReplicas(t, c, "t", 2, 3)
+	produceRange(t, c, "t", 0, 1)
+	nodes.KillNode(1) // The only controller.
+	awaitHealth(t, c, health.Unhealthy, health.NoQuorum)
+	produceRange(t, c, "t", 1, 2)
+	require.Eventually(t, func() bool { return nodes.Node(2).Health().Ready && nodes.Node(3).Health().Ready }, time.Minute, 50*time.Millisecond)
+	nodes.KillNode(3)
+	require.Eventually(t, func() bool { return !nodes.Node(2).Health().Ready }, time.Minute, 50*time.Millisecond)
 }

@@ -133,7 +133,7 @@ func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
 	nodes.KillNode(3)
 	// Under load, the other replicas may be out of the ISR when node 3 is killed, which leaves the
 	// partition offline.
-	unhealthy, last := regexp.MustCompile(`(?s)Cluster is (degraded|unavailable):\n- broker 3 is down since .*\(orders-0\).*Brokers down: 3\n.*status 1\n$`), ""
+	unhealthy, last := regexp.MustCompile(`(?s)Cluster is (degraded|unhealthy):\n- broker 3 is down since .*\(orders-0\).*Brokers down: 3\n.*status 1\n$`), ""
 	for end := time.Now().Add(20 * time.Second); !unhealthy.MatchString(last); time.Sleep(50 * time.Millisecond) {
 		require.True(t, time.Now().Before(end), last)
 		last = s.run("", "cluster", "health")

@@ -18,7 +18,7 @@ func clusterHealthCommand() *cobra.Command {
 	return waitingCommand(&cobra.Command{
 		Use: "health", Short: "Report the cluster's problems, causes first; exit nonzero unless it is healthy", Args: requireArgs("", 0, 0),
 		Long: `Query every broker and the controller quorum. The status is healthy, degraded (clients are served
-with reduced redundancy), unavailable (some writes or all metadata changes fail) or unknown (data
+with reduced redundancy), unhealthy (some writes or all metadata changes fail) or unknown (data
 is stale or a broker does not respond). The principal needs Describe on the cluster.`,
 		Example: "minikafka cluster health --wait 30s && make deploy",
 	}, func(s *session, _ []string) (verdict, error) {

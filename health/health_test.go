@@ -19,7 +19,7 @@ func threeNodes(partitions ...Partition) *Snapshot {
 	s := &Snapshot{Time: now, Quorum: Quorum{Known: true, Leader: 1, Time: now}}
 	for id := int32(1); id <= 3; id++ {
 		s.Brokers, s.Nodes = append(s.Brokers, Broker{ID: id}), append(s.Nodes, Node{ID: id})
-		s.Quorum.Voters = append(s.Quorum.Voters, Replica{id, now})
+		s.Quorum.Voters = append(s.Quorum.Voters, Replica{id, now, now})
 	}
 	for i := range partitions {
 		s.Partitions.Add(&partitions[i])
@@ -35,7 +35,7 @@ func withISR(isr ...int32) Partition {
 
 func stopNode3(s *Snapshot) {
 	s.Brokers[2].Fenced, s.Brokers[2].FencedAt = true, testTime().Add(-time.Minute)
-	s.Quorum.Voters[2].LastContact = testTime().Add(-time.Minute)
+	s.Quorum.Voters[2] = Replica{3, s.Brokers[2].FencedAt, s.Brokers[2].FencedAt}
 }
 
 func TestEvaluateReportsCausesFirst(t *testing.T) {
@@ -54,29 +54,29 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 3), Adding: ids(3)}, nil, Degraded, "1 partition under-replicated", []Code{UnderReplicated}},
 		"broker down": {withISR(1, 2), stopNode3, Degraded, "broker 3 is down since 12:04:00 UTC",
 			[]Code{BrokerDown, ControllerDown, QuorumAtRisk, UnderReplicated}},
-		"offline":       {Partition{Leader: -1, Replicas: ids(3)}, nil, Unavailable, "1 partition without a leader", []Code{PartitionsOffline}},
-		"under min ISR": {withISR(1), nil, Unavailable, "below min.insync.replicas", []Code{UnderMinISR}},
+		"offline":       {Partition{Leader: -1, Replicas: ids(3)}, nil, Unhealthy, "1 partition without a leader", []Code{PartitionsOffline}},
+		"under min ISR": {withISR(1), nil, Unhealthy, "below min.insync.replicas", []Code{UnderMinISR}},
 		"no leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Quorum, s.Nodes[0].Stale = NewQuorum(nil, context.DeadlineExceeded), "x" },
-			Unavailable, "no controller quorum", []Code{NoQuorum}},
+			Unhealthy, "no controller quorum", []Code{NoQuorum}},
 		"deposed leader": {withISR(1, 2, 3), func(s *Snapshot) {
-			s.Quorum.Voters[1].LastContact, s.Quorum.Voters[2].LastContact = time.Time{}, time.Time{}
+			s.Quorum.Voters[1], s.Quorum.Voters[2] = Replica{ID: 2}, Replica{ID: 3}
 		},
-			Unavailable, "no controller quorum", []Code{NoQuorum}},
+			Unhealthy, "no controller quorum", []Code{NoQuorum}},
 		"not authorized": {withISR(1, 2, 3), func(s *Snapshot) {
 			s.Quorum = NewQuorum(&kmsg.DescribeQuorumResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil)
 		}, Unknown, "CLUSTER_AUTHORIZATION_FAILED", []Code{StaleData}},
 		"voter with a new disk": {withISR(1, 2, 3), func(s *Snapshot) {
-			s.Quorum.Observers, s.Quorum.Voters[2].LastContact = []Replica{{3, testTime()}}, time.Time{}
-		}, Degraded, "controller 3 is running but does not vote", []Code{ControllerNotVoting, QuorumAtRisk}},
+			s.Quorum.Observers, s.Quorum.Voters[2] = []Replica{s.Quorum.Voters[2]}, Replica{ID: 3}
+		}, Degraded, "controller 3 is running but", []Code{ControllerNotVoting, QuorumAtRisk}},
 		"unreachable": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Unreachable = "timeout" }, Unknown, "broker 2 does not respond", []Code{NodeUnreachable}},
 		"stale":       {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Stale = "behind" }, Unknown, "metadata of node 2 is stale", []Code{StaleData}},
 		"gap":         {withISR(1, 2, 3), func(s *Snapshot) { s.Gaps = []string{"no configs"} }, Unknown, "no configs", []Code{StaleData}},
 		"full disk of a follower": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].Dirs = []Dir{{Path: "/d", Fault: DiskFull}} },
 			Degraded, "disk of node 3 (/d) is full", []Code{DiskFull, UnderReplicated}},
 		"stalled disk of a leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Dirs = []Dir{{Path: "/d", Fault: DiskStalled, Leaders: 1}} },
-			Unavailable, "which leads 1 partition, is stalled", []Code{DiskStalled}},
+			Unhealthy, "which leads 1 partition, is stalled", []Code{DiskStalled}},
 		"corrupt leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLeaders = one, 1 },
-			Unavailable, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica}},
+			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica}},
 		"failing fetcher": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },
 			Degraded, "broker 3 cannot replicate 1 partition: no such host", []Code{ReplicationFailing, UnderReplicated}},
 	} {

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// voterTimeout is how long a voter may be out of contact with the active controller before it is
+// voterTimeout is how long a voter may be out of sync with the active controller before it is
 // reported as down. It is about the default broker.session.timeout.ms.
 const voterTimeout = 10 * time.Second
 
@@ -33,6 +33,8 @@ type Quorum struct {
 type Replica struct {
 	ID          int32     `json:"id"`
 	LastContact time.Time `json:"lastContact,omitzero"` // Zero if there was none in this epoch.
+	// LastCaughtUp is when the replica last had the whole log, or zero if it never had.
+	LastCaughtUp time.Time `json:"lastCaughtUp,omitzero"`
 }
 
 // NewDescribeQuorumRequest returns the request whose response NewQuorum interprets.
@@ -75,42 +77,43 @@ func newReplicas(states []kmsg.DescribeQuorumResponseTopicPartitionReplicaState)
 		if s.LastFetchTimestamp > 0 {
 			r.LastContact = time.UnixMilli(s.LastFetchTimestamp)
 		}
+		if s.LastCaughtUpTimestamp > 0 {
+			r.LastCaughtUp = time.UnixMilli(s.LastCaughtUpTimestamp)
+		}
 		replicas = append(replicas, r)
 	}
 	slices.SortFunc(replicas, func(a, b Replica) int { return cmp.Compare(a.ID, b.ID) })
 	return replicas
 }
 
-// HasLeader reports whether an active controller responded and is in contact with a majority of
-// the voters. A deposed controller can respond for a short time.
+// HasLeader reports whether an active controller responded and a majority of the voters is
+// caught up with it. A deposed controller can respond for a short time.
 func (q *Quorum) HasLeader() bool {
 	return q.Known && q.Leader >= 0 && len(q.Voters)-len(q.downVoters(voterTimeout)) >= q.majority()
 }
 
 func (q *Quorum) majority() int { return len(q.Voters)/2 + 1 }
 
-// downVoters returns the voters that were last in contact more than timeout ago.
+// downVoters returns the voters that were last caught up more than timeout ago.
 func (q *Quorum) downVoters(timeout time.Duration) (down []int32) {
 	for _, v := range q.Voters {
-		if v.ID != q.Leader && !q.isRecent(v, timeout) {
+		if v.ID != q.Leader && !q.isRecent(v.LastCaughtUp, timeout) {
 			down = append(down, v.ID)
 		}
 	}
 	return down
 }
 
-func (q *Quorum) isRecent(r Replica, timeout time.Duration) bool {
-	return !r.LastContact.IsZero() && q.Time.Sub(r.LastContact) <= timeout
+func (q *Quorum) isRecent(t time.Time, timeout time.Duration) bool {
+	return !t.IsZero() && q.Time.Sub(t) <= timeout
 }
 
 func (q *Quorum) isVoter(id int32) bool {
 	return slices.ContainsFunc(q.Voters, func(r Replica) bool { return r.ID == id })
 }
 
-// isObserving reports whether the node currently replicates the metadata log without a vote.
-func (q *Quorum) isObserving(id int32) bool {
-	return slices.ContainsFunc(q.Observers, func(r Replica) bool { return r.ID == id && q.isRecent(r, voterTimeout) })
-}
+// isInContact reports whether the node currently replicates the metadata log, in any role.
+func (q *Quorum) isInContact(id int32) bool { return q.isRecent(q.lastContact(id), voterTimeout) }
 
 // lastContact returns the node's last contact as a voter or observer, or the zero time.
 func (q *Quorum) lastContact(id int32) (last time.Time) {

@@ -14,14 +14,14 @@ type Status string
 
 // The statuses, in increasing order of precedence.
 const (
-	Healthy     Status = "healthy"     // All data is current and shows no problem.
-	Degraded    Status = "degraded"    // Clients are served, with less redundancy than configured.
-	Unknown     Status = "unknown"     // Data is stale or missing, so clients may be affected.
-	Unavailable Status = "unavailable" // Some writes or all metadata changes fail.
+	Healthy   Status = "healthy"   // All data is current and shows no problem.
+	Degraded  Status = "degraded"  // Clients are served, with less redundancy than configured.
+	Unknown   Status = "unknown"   // Data is stale or missing, so clients may be affected.
+	Unhealthy Status = "unhealthy" // Some writes or all metadata changes fail.
 )
 
 // Statuses returns every Status, in increasing order of precedence.
-func Statuses() []Status { return []Status{Healthy, Degraded, Unknown, Unavailable} }
+func Statuses() []Status { return []Status{Healthy, Degraded, Unknown, Unhealthy} }
 
 // Code identifies a kind of problem. Codes are stable: metrics and alert rules use them.
 type Code string
@@ -130,8 +130,8 @@ func Evaluate(s *Snapshot) *Report {
 	for _, gap := range s.Gaps {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
 	}
-	r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unavailable}, p.Offline, "%s without a leader")
-	r.addPartitions(Problem{Code: UnderMinISR, Severity: Unavailable}, p.UnderMinISR, "%s below min.insync.replicas, rejecting acks=all")
+	r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unhealthy}, p.Offline, "%s without a leader")
+	r.addPartitions(Problem{Code: UnderMinISR, Severity: Unhealthy}, p.UnderMinISR, "%s below min.insync.replicas, rejecting acks=all")
 	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
 
 	codes := Codes()
@@ -186,7 +186,7 @@ func (r *Report) checkBrokers(s *Snapshot) {
 		r.add(p)
 	}
 	if len(r.LiveBrokers) == 0 {
-		r.add(Problem{Code: BrokerDown, Severity: Unavailable, Message: "no broker is running"})
+		r.add(Problem{Code: BrokerDown, Severity: Unhealthy, Message: "no broker is running"})
 	}
 }
 
@@ -200,7 +200,7 @@ func (r *Report) checkQuorum(s *Snapshot) {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: "state of the controller quorum is unknown: " + q.Error})
 		return
 	case !q.HasLeader():
-		r.add(Problem{Code: NoQuorum, Severity: Unavailable,
+		r.add(Problem{Code: NoQuorum, Severity: Unhealthy,
 			Message: "no controller quorum: no active controller responds, so leaders cannot change and partition states may be out of date"})
 		return
 	}
@@ -208,8 +208,8 @@ func (r *Report) checkQuorum(s *Snapshot) {
 	down := q.downVoters(voterTimeout)
 	for _, id := range down {
 		p := Problem{Code: ControllerDown, Severity: Degraded, Node: &id, Since: q.lastContact(id), Message: fmt.Sprintf("controller %d is down", id)}
-		if q.isObserving(id) {
-			p.Code, p.Since, p.Message = ControllerNotVoting, time.Time{}, fmt.Sprintf("controller %d is running but does not vote", id)
+		if q.isInContact(id) {
+			p.Code, p.Since, p.Message = ControllerNotVoting, time.Time{}, fmt.Sprintf("controller %d is running but has not caught up or does not vote", id)
 		}
 		r.add(p)
 	}
@@ -233,14 +233,14 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		p.Message = fmt.Sprintf("disk of node %d (%s) %s", n.ID, d.Path, state)
 		// A stale node may not know that its leaderships have moved.
 		if d.Leaders > 0 && !s.isFenced(n.ID) {
-			p.Severity = Unavailable
+			p.Severity = Unhealthy
 			p.Message = fmt.Sprintf("disk of node %d (%s), which leads %s, %s", n.ID, d.Path, pluralize(d.Leaders, "partition"), state)
 		}
 		r.add(p)
 	}
 	corrupt := Problem{Code: CorruptReplica, Severity: Degraded, Node: &n.ID}
 	if n.CorruptLeaders > 0 {
-		corrupt.Severity = Unavailable
+		corrupt.Severity = Unhealthy
 	}
 	r.addPartitions(corrupt, n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
 	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,

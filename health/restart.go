@@ -85,5 +85,5 @@ func (c *RestartCheck) addPartitions(set PartitionSet, unavoidable bool, cause s
 
 // HasNode reports whether id is a registered broker or a voter or observer of the quorum.
 func (s *Snapshot) HasNode(id int32) bool {
-	return s.broker(id) != nil || s.Quorum.isVoter(id) || s.Quorum.isObserving(id)
+	return s.broker(id) != nil || s.Quorum.isVoter(id) || s.Quorum.isInContact(id)
 }

@@ -7,7 +7,7 @@ export type Cluster = {
   id: string; controller: number; brokers: Broker[]; topics: number; partitions: number
   health: Health; readOnlyReason: string
 }
-export type Status = 'healthy' | 'degraded' | 'unknown' | 'unavailable'
+export type Status = 'healthy' | 'degraded' | 'unknown' | 'unhealthy'
 export type Health = {
   status: Status; controller: number; liveBrokers: number[]; downBrokers: number[]
   offline: number; underMinIsr: number; underReplicated: number; reassigning: number

@@ -2,7 +2,7 @@ import { api, useApi, type Broker, type BrokerDetail, type Cluster, type Config 
 import { Badge, bytes, formatCount, ErrorMessage, link, Table, Tile } from './components'
 import { useState } from 'preact/hooks'
 
-const statusKinds = { healthy: 'good', degraded: 'warn', unknown: 'warn', unavailable: 'bad' } as const
+const statusKinds = { healthy: 'good', degraded: 'warn', unknown: 'warn', unhealthy: 'bad' } as const
 
 export function Overview() {
   const { data: c, error } = useApi<Cluster>(api('cluster'))
