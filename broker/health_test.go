@@ -66,7 +66,7 @@ func awaitHealth(t *testing.T, c *kgo.Client, status health.Status, cause health
 }
 
 func TestReadinessWaitsForCatchUpOnlyAfterStartup(t *testing.T) {
-	nodes := brokertest.StartCluster(t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500")
+	nodes := brokertest.StartCluster(t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500", "min.insync.replicas=1")
 	c := clusterClient(t, nodes, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	createTopicOnReplicas(t, c, "t", 2, 3)
 	restartz := func(id, want int) func() bool {
@@ -99,7 +99,7 @@ func TestReadinessWaitsForCatchUpOnlyAfterStartup(t *testing.T) {
 
 func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartCluster(t, 3, "min.insync.replicas=1")
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 2)
 	nodes.PartitionNetwork(2, 3) // The new replica cannot catch up.
