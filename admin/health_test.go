@@ -2,13 +2,17 @@ package admin
 
 import (
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
 	"minikafka/health"
+	"minikafka/internal/testtier"
 )
 
 func newHealthClient(t *testing.T, seeds ...string) *Cluster {
@@ -49,4 +53,97 @@ func TestHealthIsUnknownWithoutDescribeOnCluster(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, health.Unknown, r.Status)
 	require.Contains(t, r.Summary, "CLUSTER_AUTHORIZATION_FAILED")
+}
+
+// createTopicOn creates the topic "t" with one partition on the given replicas.
+func createTopicOn(t *testing.T, c *Cluster, minISR string, replicas ...int32) {
+	t.Helper()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
+		Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: &minISR}},
+	}}
+	resp, err := req.RequestWith(t.Context(), c.raw)
+	require.NoError(t, err)
+	require.Zero(t, resp.Topics[0].ErrorCode)
+}
+
+// awaitHealth polls the cluster's health until it has the wanted status and its first problem has
+// the wanted code.
+func awaitHealth(t *testing.T, c *Cluster, status health.Status, cause health.Code) (r *health.Report) {
+	t.Helper()
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		var err error
+		r, err = c.Health(t.Context())
+		require.NoError(collect, err)
+		require.Equal(collect, status, r.Status, r.Problems)
+		if status != health.Healthy {
+			require.Equal(collect, cause, r.Problems[0].Code, r.Problems)
+		}
+	}, time.Minute, 50*time.Millisecond)
+	return r
+}
+
+func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
+	t.Parallel()
+	nodes := brokertest.StartCluster(t, 3)
+	c := newHealthClient(t, nodes.Addrs()...)
+	createTopicOn(t, c, "1", 2)
+	nodes.PartitionNetwork(2, 3) // The new replica cannot catch up.
+	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	_, err := c.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"t": {0: {2, 3}}})
+	require.NoError(t, err)
+	require.Equal(t, 1, awaitHealth(t, c, health.Healthy, "").Reassigning)
+	require.True(t, nodes.Node(3).Health().Ready)
+}
+
+func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := brokertest.StartStaticQuorum(t, 3)
+	c := newHealthClient(t, nodes.Node(1).Addr)
+	createTopicOn(t, c, "2", 1, 2, 3)
+	require.Equal(t, []int32{1, 2, 3}, awaitHealth(t, c, health.Healthy, "").Voters)
+
+	nodes.KillNode(3)
+	r := awaitHealth(t, c, health.Degraded, health.BrokerDown)
+	require.Equal(t, []int32{3}, r.DownBrokers)
+	require.Contains(t, []int32{1, 2}, r.Controller)
+	check, err := c.CheckRestart(t.Context(), 2, true)
+	require.NoError(t, err)
+	require.False(t, check.Safe)
+
+	nodes.KillNode(2)
+	require.EqualValues(t, -1, awaitHealth(t, c, health.Unhealthy, health.NoQuorum).Controller)
+	require.Eventually(t, func() bool { return !nodes.Node(1).Health().Ready }, time.Minute, 50*time.Millisecond)
+}
+
+func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := brokertest.StartCluster(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300")
+	c := newHealthClient(t, nodes.Node(2).Addr)
+	createTopicOn(t, c, "2", 2, 3)
+	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	nodes.KillNode(1) // The only controller.
+	awaitHealth(t, c, health.Unhealthy, health.NoQuorum)
+	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	require.Eventually(t, func() bool { return nodes.Node(2).Health().Ready && nodes.Node(3).Health().Ready }, time.Minute, 50*time.Millisecond)
+	nodes.KillNode(3)
+	require.Eventually(t, func() bool { return !nodes.Node(2).Health().Ready }, time.Minute, 50*time.Millisecond)
+}
+
+func TestHealthNamesFullDisk(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := brokertest.StartCluster(t, 2)
+	c := newHealthClient(t, nodes.Node(1).Addr)
+	createTopicOn(t, c, "1", 2)
+	free := nodes.FillDisk(2)
+	require.Contains(t, awaitHealth(t, c, health.Unhealthy, health.DiskFull).Summary, "which leads 1 partition")
+	require.False(t, nodes.Node(2).Health().Ready)
+	free()
+	awaitHealth(t, c, health.Healthy, "")
+	require.True(t, nodes.Node(2).Health().Ready)
 }

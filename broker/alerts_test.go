@@ -23,7 +23,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
 	"minikafka/brokertest"
@@ -79,21 +78,6 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController")
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
-}
-
-// createTopicWithMinISR creates a single-partition topic on the given replicas.
-func createTopicWithMinISR(t *testing.T, c *kgo.Client, name, minISR string, replicas ...int32) {
-	t.Helper()
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 10_000
-	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
-	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
-	topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: &minISR}}
-	req.Topics = append(req.Topics, topic)
-	resp, err := req.RequestWith(t.Context(), c)
-	require.NoError(t, err)
-	require.Zero(t, resp.Topics[0].ErrorCode)
 }
 
 // produceUntilStopped produces a few megabytes per second until stop is closed.
