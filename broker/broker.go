@@ -234,6 +234,7 @@ func (b *Broker) applyDynamicConfig(image *metadata.Image, delta *metadata.Delta
 		}
 		b.currentConfig.Store(v)
 		b.store.SetCleanerConfig(cleanerConfig(v))
+		b.store.SetScrubConfig(scrubConfig(v))
 		if l := b.lifecycle.Load(); l != nil {
 			l.RefreshCordonedDirs()
 		}

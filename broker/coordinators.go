@@ -90,7 +90,7 @@ func (l *coordinatorLog) CheckProducer(batch []byte, r coordinator.ProducerRules
 
 func (l *coordinatorLog) Read(offset int64, maxBytes int32) ([]byte, error) {
 	log := l.p.Log()
-	result, err := log.Read(offset, log.LogEndOffset(), maxBytes, true)
+	result, err := log.ReadVerified(offset, log.LogEndOffset(), maxBytes, true)
 	if err != nil || result.Records == nil {
 		return nil, err
 	}

@@ -39,6 +39,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		RecoveryPointInterval:  checkpointInterval(v, config.LogFlushOffsetCheckpointIntervalMs),
 		LogStartInterval:       checkpointInterval(v, config.LogFlushStartOffsetCheckpointIntervalMs),
 		Cleaner:                cleanerConfig(v),
+		Scrub:                  scrubConfig(v),
 		OnDirFailure:           b.onLogDirFailure,
 		OpenFiles:              files,
 		RequireAllDirs:         b.opts.formatOnly,
@@ -129,6 +130,10 @@ func cleanerConfig(v *config.Values) logstore.CleanerConfig {
 		// A log cleaner backoff of zero would cause a busy loop.
 		Backoff: max(config.Get(v, config.LogCleanerBackoffMs), time.Millisecond),
 	}
+}
+
+func scrubConfig(v *config.Values) logstore.ScrubConfig {
+	return logstore.ScrubConfig{BytesPerSecond: config.Get(v, config.LogScrubBytesPerSecond), Interval: config.Get(v, config.LogScrubIntervalMs)}
 }
 
 // checkpointInterval returns the interval configured by k. Zero or less means a single checkpoint

@@ -101,6 +101,12 @@ var (
 	LogCleanerThreads   = intKey("log.cleaner.threads", 1, "Number of logs that are compacted concurrently.", clusterWide, atLeast(0))
 	LogCleanerBackoffMs = durationKey("log.cleaner.backoff.ms", 15000,
 		"Time the log cleaner sleeps when no log needs compaction.", clusterWide, atLeast(0))
+	LogScrubBytesPerSecond = longKey("minikafka.log.scrub.bytes.per.second", 8388608,
+		"Rate at which stored records are read in the background to detect corruption, in bytes per second. 0 disables scrubbing.",
+		clusterWide, atLeast(0), hiddenUnlessSet)
+	LogScrubIntervalMs = durationKey("minikafka.log.scrub.interval.ms", 86400000,
+		"Minimum time between the starts of two scrub passes over all logs. The first pass starts 30 seconds after startup.",
+		clusterWide, atLeast(1000), hiddenUnlessSet)
 	LogCleanerDedupeBufferSize = longKey("log.cleaner.dedupe.buffer.size", 134217728,
 		"Total memory in bytes for key deduplication across all log cleaner threads.", clusterWide)
 	LogCleanerIOBufferLoadFactor = doubleKey("log.cleaner.io.buffer.load.factor", 0.9,

@@ -12,6 +12,7 @@ import (
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
+	"minikafka/protocol"
 )
 
 const logDir = "/data/" + metadataLogName
@@ -144,6 +145,22 @@ func TestOpenRejectsMidLogCorruption(t *testing.T) {
 	log[len(log)/2] ^= 1
 	writeFile(t, fsys, path, log)
 	requireOpenFails(t, fsys, "the metadata log is corrupt")
+}
+
+// The checksum does not cover the base offset, and no later batch contradicts the last one.
+func TestOpenRejectsOffsetGapBeforeLastBatch(t *testing.T) {
+	fsys := kafkaDir(t, "static")
+	path := filepath.Join(logDir, "00000000000000000000.log")
+	log, err := fsys.ReadFile(path)
+	require.NoError(t, err)
+	var last protocol.Batch
+	for rest := log; len(rest) > 0; {
+		last, rest, err = protocol.NextBatch(rest)
+		require.NoError(t, err)
+	}
+	last.SetBaseOffset(last.BaseOffset() + 8)
+	writeFile(t, fsys, path, log)
+	requireOpenFails(t, fsys, "follows offset")
 }
 
 func TestOpenTruncatesTornTail(t *testing.T) {

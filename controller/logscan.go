@@ -108,6 +108,9 @@ func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 		if s.corruption != nil {
 			return s.corruption
 		}
+		if b.BaseOffset > s.end { // The checksum is valid, so this is not a torn write.
+			return fmt.Errorf("%w: offset %d follows offset %d", protocol.ErrCorrupt, b.BaseOffset, s.end-1)
+		}
 		if b.LastOffset >= s.from {
 			if err := s.visit(b.Batch); err != nil {
 				return err

@@ -82,6 +82,9 @@ func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 	if err != nil {
 		return err
 	}
+	if batch.BaseOffset() > a.nextOffset { // The checksum does not cover the base offset.
+		return fmt.Errorf("%w: offset %d follows offset %d", protocol.ErrCorrupt, batch.BaseOffset(), a.nextOffset-1)
+	}
 	position := batchPosition(batch)
 	if batch.IsControl() {
 		position.Timestamp = a.replay.Image().Timestamp

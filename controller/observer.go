@@ -286,7 +286,8 @@ func (ob *Observer) handlePartitionResponse(ctx context.Context, resp *kmsg.Fetc
 		return 0, ob.truncate(p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset)
 	}
 	if len(p.RecordBatches) > 0 {
-		if _, err := ob.log.Append(p.RecordBatches, ob.state.leaderEpoch, logstore.OriginReplication, -1); err != nil {
+		opts := logstore.AppendOptions{Origin: logstore.OriginReplication, Contiguous: true}
+		if _, err := ob.log.AppendWithOptions(opts, p.RecordBatches, ob.state.leaderEpoch, -1); err != nil {
 			return 0, fmt.Errorf("appending to the local metadata log: %w", err)
 		}
 		ob.snapshots.bytesSinceSnapshot += int64(len(p.RecordBatches))

@@ -76,7 +76,9 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 		return info, false, err
 	}
 	if opts.Origin == OriginReplication {
-		batches, err = l.prepareReplicated(batches, leaderEpoch)
+		if batches, err = l.prepareReplicated(batches, leaderEpoch); err == nil && opts.Contiguous {
+			err = l.checkContiguous(batches)
+		}
 	} else {
 		err = l.assignOffsets(batches, leaderEpoch)
 	}
@@ -173,6 +175,24 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 	}
 	p.bytes, p.nextOffset = batches[:pos], next
 	return batches[:pos], nil
+}
+
+// checkContiguous checks the offsets and leader epochs of validated batches, which their checksums
+// do not cover.
+func (l *Log) checkContiguous(batches []byte) error {
+	next := l.leo.Load()
+	epoch := l.EpochAt(next - 1)
+	for len(batches) > 0 {
+		h, err := parseHeader(batches, 0)
+		if err != nil {
+			return err
+		}
+		if h.magic == 2 && (h.baseOffset != next || h.epoch < epoch) {
+			return fmt.Errorf("%w: offset %d in leader epoch %d follows offset %d in leader epoch %d", protocol.ErrCorrupt, h.baseOffset, h.epoch, next-1, epoch)
+		}
+		batches, next, epoch = batches[h.size:], h.lastOffset+1, h.epoch
+	}
+	return nil
 }
 
 // errLogStartInsideBatch means that an empty follower log starts in the middle of the fetched

@@ -154,6 +154,9 @@ func (k *cleaner) cleanDirtiest() bool {
 	if ok {
 		_, err := k.clean(&c)
 		k.releaseLog(c.log, err)
+		if isContentError(err) { // Locate any corruption, so that it can be repaired.
+			c.log.verifyBelow(c.firstUncleanable, k.throttle)
+		}
 	}
 	for _, l := range k.store.Logs() {
 		if config := l.config.Load(); !config.CleanupCompact || l.checkOnline() != nil || k.stopping() {
@@ -175,6 +178,9 @@ func (k *cleaner) acquireDirtiestLog() (logToClean, bool) {
 	var due []logToClean
 	for _, l := range k.store.Logs() {
 		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] || k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil {
+			continue
+		}
+		if l.Corruption() != nil { // Compaction would move or hide the corrupt range.
 			continue
 		}
 		c, err := l.cleanableRange(now)
@@ -234,9 +240,12 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 	l, config := c.log, k.config.Load()
 	run := compaction{
 		log: l, target: *c, nowMs: k.store.opts.Clock.Now().UnixMilli(),
-		keys:       newOffsetMap(config.DedupeBufferSize/int64(config.Threads), config.LoadFactor),
-		checkpoint: func() error { return k.store.checkpoint(l.logDir(), cleanerFile) },
-		throttle:   k.throttle,
+		keys: newOffsetMap(config.DedupeBufferSize/int64(config.Threads), config.LoadFactor),
+		checkpoint: func() error {
+			// Recovery suspects offset gaps above both checkpoints.
+			return errors.Join(k.store.checkpoint(l.logDir(), recoveryPointFile), k.store.checkpoint(l.logDir(), cleanerFile))
+		},
+		throttle: k.throttle,
 
 		maxSegmentBytes: k.maxSegmentBytes,
 	}

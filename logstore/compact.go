@@ -198,7 +198,7 @@ func (c *compaction) eachBatch(s *segment, from int64, fn func(b protocol.Batch)
 			return errCompactionAborted
 		case err != nil:
 			return fmt.Errorf("reading batch in %s at position %d: %w", f.Name(), r.position, err)
-		case h.lastOffset < minOffset || h.lastOffset >= endOffset:
+		case h.baseOffset < minOffset || h.lastOffset >= endOffset:
 			// Offsets need their own corruption check, because the CRC does not cover the base
 			// offset.
 			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
@@ -316,10 +316,10 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 	c.log.appendMu.Lock()
 	producers := c.log.producers.lastDataOffsets()
 	c.log.appendMu.Unlock()
-	config := c.log.config.Load()
+	config, hooks := c.log.config.Load(), c.log.replicaHooks()
 	w := batchRewriter{maxRecordBytes: config.maxStoredRecordBytes(), filter: &compactionFilter{
 		keys: c.keys, lastMappedOffset: c.lastMappedOffset, nowMs: c.nowMs, deleteRetention: config.DeleteRetentionMs,
-		upperBound: c.target.firstUncleanable, txns: txns, producers: producers,
+		upperBound: c.target.firstUncleanable, txns: txns, producers: producers, holdExpired: hooks != nil && !hooks.IsFullyReplicated(c.log),
 	}}
 	for _, s := range group {
 		if err := c.cleanSegment(s, dest, txns, &w); err != nil {

@@ -24,6 +24,9 @@ type compactionFilter struct {
 	lastMappedOffset int64 // Last offset covered by the offset map. Later records are retained.
 	nowMs            int64
 	deleteRetention  time.Duration
+	// holdExpired retains tombstones and markers past their delete horizon, because a replica may
+	// have the records that they delete or abort without having fetched them.
+	holdExpired bool
 	// End offset of the cleanable range. The batch that ends there is never dropped.
 	upperBound int64
 	txns       *cleanedTxnMetadata
@@ -51,7 +54,7 @@ func (f *compactionFilter) checkBatchRetention(b protocol.Batch) (batchFilterRes
 		}
 		horizon, hasHorizon := b.DeleteHorizonMs()
 		v.emptyTxn = empty
-		v.dropRecords = empty && hasHorizon && horizon <= f.nowMs
+		v.dropRecords = empty && hasHorizon && horizon <= f.nowMs && !f.holdExpired
 	} else {
 		v.dropRecords = f.txns.onDataBatch(b)
 	}
@@ -89,7 +92,7 @@ func (f *compactionFilter) shouldRetainRecord(b protocol.Batch, r *protocol.Reco
 		return false
 	}
 	horizon, hasHorizon := b.DeleteHorizonMs()
-	retainTombstones := !hasHorizon || f.nowMs < horizon
+	retainTombstones := !hasHorizon || f.nowMs < horizon || f.holdExpired
 	return offset >= f.keys.get(r.KeyHash) && (r.HasValue || retainTombstones)
 }
 

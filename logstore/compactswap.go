@@ -119,7 +119,7 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0]) {
+	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0]) || l.Corruption() != nil {
 		return errCompactionAborted
 	}
 	failed := func(err error) error { return l.handleIOError("replacing a cleaned segment of", err) }

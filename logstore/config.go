@@ -37,6 +37,9 @@ type Config struct {
 	// MaxDecompressedMessageBytes limits the decompressed size of one record. Zero means unlimited.
 	MaxDecompressedMessageBytes int32
 	ProducerIDExpiration        time.Duration
+	// HasCompletePeer is not a topic config. It tells recovery that another replica has all
+	// committed records, so a corrupt last batch takes the log offline instead of being truncated.
+	HasCompletePeer bool
 }
 
 // withDefaults applies Kafka's defaults to unset fields for which zero is not a valid value.

@@ -14,6 +14,8 @@ var (
 	// ErrStorage means that a log or its directory is unavailable. It is wrapped together with its
 	// cause.
 	ErrStorage = errors.New("log directory is offline")
+	// ErrCorruptRecords means that a read reached records that are corrupt on this replica.
+	ErrCorruptRecords = errors.New("stored records are corrupt")
 	// ErrDiskFull means that only the space reserved for metadata and coordinators is left.
 	ErrDiskFull         = errors.New("the disk is full")
 	ErrRecordListTooBig = errors.New("batch is larger than segment.bytes")
@@ -29,6 +31,8 @@ var (
 var (
 	// errInvalidIndexEntry means that an offset or position is out of order or overflows an index.
 	errInvalidIndexEntry = errors.New("invalid index entry")
+	// errUnrepairable means that a corrupt log must be replaced by a copy of another replica.
+	errUnrepairable = errors.New("log cannot be repaired in place")
 	// errCompactionOverflow means that compaction would grow a batch or segment beyond its limit.
 	errCompactionOverflow = errors.New("compacted data is too large")
 )
@@ -39,7 +43,7 @@ var (
 func isContentError(err error) bool {
 	return slices.ContainsFunc([]error{
 		errPartialBatch, errInvalidBatch, errChecksum, errCorruptIndex, errIndexMismatch, errInvalidIndexEntry,
-		errCompactionOverflow, io.ErrUnexpectedEOF,
+		errCompactionOverflow, errUnrepairable, io.ErrUnexpectedEOF,
 		protocol.ErrCorrupt, protocol.ErrInvalidRecord, protocol.ErrTooLarge,
 		protocol.ErrUndecodable, protocol.ErrUnknownCodec,
 	}, func(target error) bool { return errors.Is(err, target) })

@@ -43,7 +43,13 @@ func (l *Log) load(was checkpointState) error {
 		return err
 	}
 	loader := &logLoader{Log: l, checkpoint: was, onDisk: files, loaded: l.openSegments(files)}
-	return loader.load()
+	if err := loader.load(); err != nil {
+		return err
+	}
+	if err := loader.verifyLogEnd(); err != nil || files.corruption == nil {
+		return err
+	}
+	return l.restoreCorruption(files.corruption)
 }
 
 func (l *logLoader) load() error {
@@ -114,9 +120,10 @@ func (l *Log) replaceWithEmptySegment(segments segmentList, base int64) (segment
 
 // segmentFiles lists the files in a partition directory. logs maps base offsets to .log file sizes.
 type segmentFiles struct {
-	logs      map[int64]int64
-	indexed   map[int64]bool // Segments with an .index file and no corrupt .txnindex file.
-	snapshots []int64        // Producer snapshot offsets in ascending order.
+	logs       map[int64]int64
+	indexed    map[int64]bool // Segments with an .index file and no corrupt .txnindex file.
+	snapshots  []int64        // Producer snapshot offsets in ascending order.
+	corruption []byte         // Contents of corruptionFile, or nil if it does not exist.
 }
 
 // scanSegmentFiles lists the partition directory. It also recovers interrupted compactions and
@@ -142,14 +149,12 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 		base, suffix, ok := parseSegmentFileName(e.Name())
 		switch {
 		case e.Name() == futureMarkerFile:
-			if err := removeFutureMarker(l); err != nil {
-				return files, err
-			}
+			err = removeFutureMarker(l)
+		case e.Name() == corruptionFile:
+			files.corruption, err = l.fs.ReadFile(filepath.Join(dir, corruptionFile))
 		case !ok || e.IsDir():
 		case strings.HasSuffix(suffix, deletedSuffix):
-			if err := l.fs.Remove(filepath.Join(dir, e.Name())); err != nil {
-				return files, err
-			}
+			err = l.fs.Remove(filepath.Join(dir, e.Name()))
 		case suffix == logSuffix:
 			info, err := e.Info()
 			if err != nil {
@@ -174,6 +179,9 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 			indexFiles = append(indexFiles, e.Name())
 		case suffix == timeIndexSuffix:
 			indexFiles = append(indexFiles, e.Name())
+		}
+		if err != nil {
+			return files, err
 		}
 	}
 	return files, l.removeOrphanedIndexes(indexFiles, files)

@@ -41,6 +41,7 @@ type Log struct {
 	lastFlush atomic.Int64 // Time of the last flush in Unix ms.
 	// uncleanable is set after a failed compaction, which is not retried until restart.
 	uncleanable atomic.Bool
+	corruption  corruptRanges
 
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and
@@ -130,6 +131,7 @@ func (l *Log) markCorrupt(cause error) {
 	l.logger.Error("log is corrupt; taking the partition offline", "error", cause)
 	l.offline.CompareAndSwap(nil, &offlineError{cause})
 	l.logDir().invalidateRunningMarker()
+	l.notifyCorruptionChange()
 }
 
 // TopicPartition returns the partition that the log belongs to.

@@ -213,7 +213,10 @@ func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int
 	if snapshotOffset >= 0 {
 		l.lastSnapshot = snapshotOffset
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return l.verifyReplayed(segments, max(snapshotOffset, l.logStart.Load()), offset)
 }
 
 // rebuildProducerState rebuilds state as of offset by loading the newest valid snapshot at or below

@@ -118,6 +118,9 @@ type AppendOptions struct {
 	// Verification records the coordinator's confirmation that the partition is part of the
 	// producer's transaction.
 	Verification TxnVerification
+	// Contiguous makes a replication append fail if it has an offset gap or a decreasing leader
+	// epoch.
+	Contiguous bool
 }
 
 // TxnVerification records that the transaction coordinator confirmed the partition as part of the

@@ -99,9 +99,18 @@ type ReadResult struct {
 // Read returns up to maxBytes of raw batches, starting with the batch that contains offset and
 // limited to base offsets below upTo. The last batch may be partial. A first batch larger than
 // maxBytes is returned in full if minOne is set, and not at all otherwise. Read returns
-// ErrOffsetOutOfRange if offset is outside the log.
+// ErrOffsetOutOfRange if offset is outside the log, and ErrCorruptRecords if it is in a range that
+// is known to be corrupt.
 func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
 	w := readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne}
+	r, err := l.read(w)
+	if err != nil && l.scheduler != nil && errors.Is(err, protocol.ErrCorrupt) {
+		return l.readVerified(w) // Locate the corruption, so that it can be repaired.
+	}
+	return r, err
+}
+
+func (l *Log) read(w readParams) (ReadResult, error) {
 	for {
 		r, err := l.tryRead(w)
 		if !errors.Is(err, errSegmentRemoved) {
@@ -110,10 +119,15 @@ func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult,
 		if err := l.checkOnline(); err != nil {
 			return ReadResult{}, err
 		}
-		if l.truncationSeq.Load()%2 == 1 { // Wait for the truncation to publish its segment list.
-			l.appendMu.Lock()
-			l.appendMu.Unlock() //nolint:staticcheck // the lock is only a barrier
-		}
+		l.awaitTruncation()
+	}
+}
+
+// awaitTruncation waits until a truncation in progress has published its segment list.
+func (l *Log) awaitTruncation() {
+	if l.truncationSeq.Load()%2 == 1 {
+		l.appendMu.Lock()
+		l.appendMu.Unlock() //nolint:staticcheck // the lock is only a barrier
 	}
 }
 
@@ -121,6 +135,7 @@ func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult,
 type readParams struct {
 	offset, upTo, maxBytes int64
 	minOne                 bool
+	forReplica             bool // Batches with a corrupt leader epoch are unreadable too.
 }
 
 func (l *Log) tryRead(w readParams) (ReadResult, error) {
@@ -161,6 +176,13 @@ func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResu
 		}
 	}()
 	first, found, err := s.findBatch(f, w.offset, size)
+	if !found {
+		first.position = -1
+	}
+	next, corrupt := l.nextCorruption(s, &w, first.position)
+	if corrupt != nil {
+		return r, false, corrupt
+	}
 	if err != nil || !found {
 		return r, false, l.handleRacingReadError(truncationSeq, err)
 	}
@@ -168,7 +190,9 @@ func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResu
 		return r, true, nil
 	}
 	limit := size
-	if !belowLimit {
+	if next != nil && next.Offset <= w.upTo {
+		limit = min(size, next.Position)
+	} else if !belowLimit {
 		if limit, err = s.positionAt(f, w.upTo, size); err != nil {
 			return r, false, l.handleRacingReadError(truncationSeq, err)
 		}
@@ -227,7 +251,8 @@ func (s *segment) findBatch(f vfs.File, offset, size int64) (h batchHeader, foun
 	if err != nil {
 		return h, false, err
 	}
-	check := fromFile && pos != 0
+	// An in-memory entry may refer to a batch that is not published yet.
+	check := pos != 0 && (fromFile || pos < size)
 	scan := scanHeaders(f, pos, size)
 	defer func() { scan.release() }()
 	for {

@@ -90,6 +90,10 @@ func (l *logLoader) recoverAndCheckGap(i int) (end int64, truncated bool, err er
 		l.logger.Warn("deleting segments after an offset gap", "logEndOffset", end, "next", next)
 		return end, true, nil
 	}
+	// The cleaner checkpoints the recovery point before it creates offset gaps.
+	if next := l.loaded[i+1].base; end < next && end >= l.checkpoint.recoveryPoint && s.base >= l.cleanedTo.Load() {
+		l.recordCorruption(0, newOffsetGap(s, end, next))
+	}
 	if err := s.finalize(false); err != nil {
 		return 0, false, err
 	}
@@ -170,6 +174,10 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 				return 0, false, err
 			}
 			break
+		}
+		if h.magic == 2 && h.epoch < epoch {
+			cause := fmt.Errorf("%w: leader epoch %d follows leader epoch %d", errInvalidBatch, h.epoch, epoch)
+			l.recordCorruption(0, newStaleState(s, h.baseOffset, h.lastOffset+1, cause))
 		}
 		if err := s.indexBatch(&h, config.IndexIntervalBytes); err != nil {
 			return 0, false, err

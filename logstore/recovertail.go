@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -55,7 +56,34 @@ func (l *logLoader) isTornTail(i int, t segmentTail) (bool, error) {
 			return false, err
 		}
 	}
+	if l.checkpoint.writesIntact && l.config.Load().HasCompletePeer {
+		// The broker keeps its place in the ISR after a kill, so it must not drop complete writes.
+		if interrupted, err := l.isInterruptedWrite(t); err != nil || !interrupted {
+			return false, cmp.Or[error](err, &CorruptError{
+				File: t.f.Name(), Position: t.position, Offset: t.offset, Cause: t.cause, Reason: "the batch was written completely",
+			})
+		}
+	}
 	return true, l.checkSafeToTruncate(i, t)
+}
+
+// isInterruptedWrite reports whether a process kill can explain an invalid tail: it is a prefix of
+// an uncommitted batch, followed by the end of the file or by preallocated space.
+func (l *logLoader) isInterruptedWrite(t segmentTail) (bool, error) {
+	if t.size-t.position < headerSize {
+		return true, nil
+	}
+	if !errors.Is(t.cause, errPartialBatch) {
+		preallocated, err := isZeroFilled(t.f, t.size-headerSize, t.size)
+		return preallocated && t.offset >= l.checkpoint.highWatermark, err
+	}
+	// If the rest of the file passes the checksum, the batch is complete and its length is corrupt.
+	v := segmentVerifier{f: t.f, size: t.size, buf: new([verifyBufferSize]byte)}
+	err := v.checkChecksum(&batchHeader{position: t.position, size: t.size - t.position, magic: 2})
+	if isContentError(err) {
+		return true, nil
+	}
+	return false, err
 }
 
 // checkSafeToTruncate returns a *CorruptError if the invalid tail is below the recovery point or is

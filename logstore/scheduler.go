@@ -91,6 +91,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: flushCheckInterval, fn: b.store.expireSpaceEstimates},
 		{interval: flushCheckInterval, fn: b.store.flushByTime},
 		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
+		{interval: flushCheckInterval, fn: b.store.forgetDeletedCorruption},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
 		{interval: o.RecoveryPointInterval, fn: checkpoint(recoveryPointFile)},
 		{interval: o.LogStartInterval, fn: checkpoint(logStartFile)},
@@ -145,7 +146,7 @@ func (b *scheduler) runDueTasks() (next time.Time) {
 	for i := range b.tasks {
 		next = earlierDeadline(next, b.tasks[i].runIfDue(b.clock.Now()))
 	}
-	return next
+	return earlierDeadline(next, b.store.scrubber.runIfDue(b.clock.Now()))
 }
 
 // runIfDue runs the task if it is due. It returns the next due time, or zero if there is none.

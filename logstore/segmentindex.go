@@ -150,7 +150,7 @@ func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
 	maxTimestamp, maxTimestampOffset, bytesSinceIndex := int64(-1), int64(0), int64(0)
 	scan := scanHeaders(f, 0, size)
 	defer scan.release()
-	for {
+	for next := s.base; ; {
 		h, err := scan.next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -158,6 +158,10 @@ func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
 		if err != nil {
 			return err
 		}
+		if h.baseOffset < next { // An index entry would make the corrupt offset look valid.
+			return fmt.Errorf("%w: offset %d follows offset %d", errInvalidBatch, h.baseOffset, next-1)
+		}
+		next = h.lastOffset + 1
 		if h.maxTimestamp > maxTimestamp {
 			maxTimestamp, maxTimestampOffset = h.maxTimestamp, h.lastOffset
 		}

@@ -44,6 +44,8 @@ type Options struct {
 	OpenFiles int
 	// Cleaner configures compaction. The zero value uses Kafka's defaults.
 	Cleaner CleanerConfig
+	// Scrub configures background verification. The zero value disables it.
+	Scrub ScrubConfig
 	// Lazy defers loading each log until Log or LoadAll is called.
 	Lazy bool
 	// RequireAllDirs makes Open fail, before formatting anything, if any directory is unusable.
@@ -118,6 +120,9 @@ type Store struct {
 	clusterID string
 	scheduler *scheduler
 	cleaner   *cleaner
+	scrubber  scrubber
+	integrity integrityCounters
+	hooks     atomic.Pointer[ReplicaHooks]
 	// logStartDirty is set while the log start offset checkpoint is out of date.
 	logStartDirty atomic.Bool
 	// Current broker epoch, or the previous one until the broker registers.
@@ -166,6 +171,8 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		s.unlockDirs()
 		return nil, err
 	}
+	s.scrubber.store, s.scrubber.due = s, o.Clock.Now().Add(scrubStartDelay)
+	s.SetScrubConfig(o.Scrub)
 	s.scheduler.tasks = s.scheduler.periodicTasks(o.Clock.Now())
 	if !o.ManualScheduling {
 		s.scheduler.started = true

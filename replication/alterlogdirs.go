@@ -199,7 +199,7 @@ func (m *Manager) resetFutureLog(p *Partition, future *logstore.Log) (finished b
 		return false // The future log was deleted concurrently and may have been replaced.
 	}
 	err := m.o.Store.DeleteFuture(p.tp)
-	if err == nil && isCorrupt(future) {
+	if err == nil && future.IsCorrupt() {
 		_, err = m.o.Store.CreateFuture(p.log, future.Dir())
 	}
 	return err != nil
@@ -259,7 +259,7 @@ func (m *Manager) readChunkFromCurrentLog(move *logDirMove, future *logstore.Log
 	if futureView.endOffset == log.LogEndOffset() {
 		return actionAppend, 0, errFutureLogCaughtUp
 	}
-	r, err := log.Read(futureView.endOffset, log.LogEndOffset(), logCopyChunkBytes, true)
+	r, err := log.ReadForReplica(futureView.endOffset, log.LogEndOffset(), logCopyChunkBytes, true)
 	if err != nil || r.Records == nil {
 		return actionAppend, 0, err
 	}

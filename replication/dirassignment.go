@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -62,13 +61,8 @@ func (m *Manager) canRefetchLog(state *metadata.Partition) bool {
 // errLogLost fails requests to a Partition that is being replaced because its log is unusable.
 var errLogLost = fmt.Errorf("%w: log was lost and is being replicated again", logstore.ErrStorage)
 
-func isCorrupt(log *logstore.Log) bool {
-	var corrupt *logstore.CorruptError
-	return errors.As(log.CheckOnline(), &corrupt)
-}
-
 // isLogLost reports whether an opened partition's log is missing or corrupt.
-func (p *Partition) isLogLost() bool { return p.log == nil || isCorrupt(p.log) }
+func (p *Partition) isLogLost() bool { return p.log == nil || p.log.IsCorrupt() }
 
 // isLogUnusable reports whether the log has failed. It is false for an unopened log.
 func (p *Partition) isLogUnusable() bool {
@@ -78,8 +72,13 @@ func (p *Partition) isLogUnusable() bool {
 // canRecoverFromPeers reports whether another replica has all committed records and no directory,
 // which might hold the log, is offline. Otherwise only an operator may decide to discard records.
 func (m *Manager) canRecoverFromPeers(state *metadata.Partition) bool {
-	other := func(id int32) bool { return id != m.o.NodeID }
-	return (slices.ContainsFunc(state.ISR, other) || slices.ContainsFunc(state.ELR, other)) && !m.anyDirOffline()
+	return hasCompletePeer(state, m.o.NodeID) && !m.anyDirOffline()
+}
+
+// hasCompletePeer reports whether a replica other than self has all committed records.
+func hasCompletePeer(state *metadata.Partition, self int32) bool {
+	other := func(id int32) bool { return id != self }
+	return slices.ContainsFunc(state.ISR, other) || slices.ContainsFunc(state.ELR, other)
 }
 
 // reportLogLost assigns the replica to LostDirectory, so the controller removes it from leadership
@@ -91,10 +90,21 @@ func (m *Manager) reportLogLost(p *Partition) {
 	}
 }
 
-// reportFollowerLogLost calls reportLogLost for a follower, whose leader has all committed records.
-func (m *Manager) reportFollowerLogLost(p *Partition) {
-	if !m.anyDirOffline() {
-		m.runInBackground(func() { m.reportLogLost(p) })
+// scheduleLostLogReport calls reportLogLost in the background unless a directory is offline.
+// Another replica must have all committed records.
+func (m *Manager) scheduleLostLogReport(p *Partition) {
+	m.reportInBackground(func() {
+		if !m.anyDirOffline() {
+			m.reportLogLost(p)
+		}
+	})
+}
+
+// reportInBackground runs report, which calls Options.AssignDirs, in the background. In a
+// simulation it runs report directly, so AssignDirs must only queue the assignments.
+func (m *Manager) reportInBackground(report func()) {
+	if !m.runInBackground(report) && m.simulated {
+		report()
 	}
 }
 

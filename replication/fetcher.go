@@ -60,9 +60,7 @@ type fetcherOptions struct {
 	// brokerEpoch returns this broker's epoch, or -1 before registration.
 	brokerEpoch func() int64
 	// openLogs starts opening the given logs and waits only briefly for them.
-	openLogs func(logs []*Partition)
-	// onCorruptLog is called when a failed truncation or append reveals a corrupt log.
-	onCorruptLog func(*Partition)
+	openLogs     func(logs []*Partition)
 	disconnected disconnectedLeaders
 }
 
@@ -452,6 +450,11 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 }
 
 func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.FetchResponseTopicPartition) {
+	if p.position.repair {
+		p.outOfRange = false
+		f.requeuePartition(p, p.p.repairAsFollower(p.position, partResp))
+		return
+	}
 	action, offset := p.onFetchResponse(f.o.clock.Now(), p.p.localLogView(), partResp.ErrorCode, partResp.DivergingEpoch.Epoch, partResp.DivergingEpoch.EndOffset)
 	var err error
 	switch action {
@@ -492,9 +495,6 @@ func (f *fetcher) requeuePartition(p *fetcherPartition, err error) {
 		f.o.logger.Log(context.Background(), level, "failed to replicate partition from leader", "topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader,
 			"leaderEpoch", p.leaderEpoch, "error", err)
 		p.scheduleRetry(f.o.clock.Now())
-		if isCorrupt(p.p.log) {
-			f.o.onCorruptLog(p.p)
-		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -52,6 +52,11 @@ func (p *Partition) truncateAsFollower(requested fetchPosition, offset int64, fu
 	if err := p.checkFollowing(requested.leaderEpoch); err != nil || requested != p.currentFetchPosition(requested.leaderEpoch) {
 		return err
 	}
+	return p.truncateLocked(offset, fully)
+}
+
+// truncateLocked truncates the log and lowers the high watermark. The caller holds diskMu.
+func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	truncateLog := p.log.TruncateTo
 	if fully {
 		truncateLog = p.log.TruncateFullyAndStartAt

@@ -38,7 +38,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	}
 	p := w.partition
 	if p == nil {
-		p = &Partition{tp: w.tp, topicID: w.topic.id, config: &w.topic.config, clock: m.o.Clock, alterPartition: m.alterPartition, throttles: m.throttles}
+		p = &Partition{tp: w.tp, topicID: w.topic.id, config: &w.topic.config, clock: m.o.Clock, logger: m.o.Logger, alterPartition: m.alterPartition, throttles: m.throttles}
 		p.pendingOpen.Store(&pendingOpen{oldLogDeleted: m.deletions.doneChan(w.tp), expectLog: w.expectLog, state: w.state, roleOpts: c})
 		*w.slot = p
 		return
@@ -115,15 +115,18 @@ func (m *Manager) openPartition(p *Partition) {
 	if err != nil {
 		m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 	}
+	p.rebuilding.Store(u.refetch)
 	state := p.finishOpen(u, err)
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
 	}
-	if (err != nil || p.log != nil && isCorrupt(p.log)) && m.canRecoverFromPeers(state) {
-		m.runInBackground(func() { m.reportLogLost(p) })
+	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) {
+		m.scheduleLostLogReport(p)
+	} else if p.log != nil && p.log.Corruption() != nil {
+		m.resignIfCorrupt(p)
 	}
 	if u.refetch {
-		m.runInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
+		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
 	}
 }
 
@@ -160,13 +163,14 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	p.mu.RLock()
 	state, c := u.state, p.config.Load().log
 	p.mu.RUnlock()
+	c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID)
 	log := m.o.Store.LogWithConfig(p.tp, c)
 	if log != nil && metadata.UUID(log.TopicID()) != p.topicID {
 		if err := m.resolveTopicIDMismatch(p, log, state); err != nil {
 			return err
 		}
 	}
-	if log != nil && isCorrupt(log) && m.canRefetchLog(state) {
+	if log != nil && log.IsCorrupt() && m.canRefetchLog(state) {
 		m.o.Logger.Warn("log is corrupt; marking it stray and replicating it again from the leader", "topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
 		if err := m.o.Store.MarkStray(p.tp); err != nil {
 			return err

@@ -99,10 +99,11 @@ func NewManager(o Options) *Manager {
 	}
 	m.fetchers = &fetcherManager{
 		o: fetcherOptions{
-			clock: o.Clock, logger: o.Logger, nodeID: o.NodeID, dial: o.Dial, brokerEpoch: o.BrokerEpoch, openLogs: m.openFollowerLogs, onCorruptLog: m.reportFollowerLogLost,
+			clock: o.Clock, logger: o.Logger, nodeID: o.NodeID, dial: o.Dial, brokerEpoch: o.BrokerEpoch, openLogs: m.openFollowerLogs,
 		},
 		listener: o.Listener, byLeader: map[int32]*runningFetcher{}, leaderByPartition: map[*Partition]int32{}, ctx: m.closing,
 	}
+	o.Store.SetReplicaHooks(logstore.ReplicaHooks{OnCorruptionChange: m.onCorruptionChange, IsFullyReplicated: m.isFullyReplicated})
 	return m
 }
 

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -82,6 +83,10 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 		var err error
 		if action != actionAppend {
 			err = p.p.truncateAsFollower(p.position, offset, action == actionTruncateFully)
+		} else if p.position.lastEpoch > p.leaderEpoch && p.p.checkFollowing(p.leaderEpoch) == nil {
+			// Recovery accepted a last batch whose leader epoch is corrupt.
+			err = fmt.Errorf("log has leader epoch %d, but the current leader epoch is %d", p.position.lastEpoch, p.leaderEpoch)
+			p.p.log.MarkCorrupt(err)
 		}
 		l.f.requeuePartition(p, err)
 	}

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ type Partition struct {
 	config         *atomic.Pointer[topicConfig] // Shared by the topic's partitions.
 	log            *logstore.Log                // Nil if the log could not be opened.
 	clock          clock.Clock
+	logger         *slog.Logger
 	alterPartition *alterPartitionManager // Sends ISR changes to the controller.
 	throttles      *throttles             // Broker-wide replication throttles.
 	role           atomic.Pointer[replicaRole]
@@ -43,6 +45,14 @@ type Partition struct {
 
 	resignRequested atomic.Bool // See Manager.Resign.
 
+	// rebuilding is true from the replacement of the log until the replica rejoins the ISR.
+	rebuilding atomic.Bool
+	// repeatedFetch is one more than the last offset at which a follower failed to make progress.
+	repeatedFetch atomic.Int64
+	// tombstoneRisk and lastAppendFailed belong to appendFetched and are guarded by diskMu.
+	tombstoneRisk    tombstoneRisk
+	lastAppendFailed bool
+
 	lag   atomic.Int64 // Follower lag in records; see Lag.
 	stats partitionStats
 }
@@ -57,6 +67,8 @@ type replicaRole struct {
 	epochStarted bool
 	// soleReplica is true if there are no other replicas, so every append commits immediately.
 	soleReplica bool
+	fullISR     bool // fullISR is true if every assigned replica is in the ISR.
+	hasPeer     bool // hasPeer is true if another replica is in the ISR or ELR.
 	// offlineErr is set if the partition was deleted or its log is unavailable.
 	offlineErr error
 }

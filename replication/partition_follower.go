@@ -1,10 +1,6 @@
 package replication
 
-import (
-	"fmt"
-
-	"minikafka/logstore"
-)
+import "fmt"
 
 // This file holds the Partition methods used by the replica fetcher. Each write carries the
 // position of the fetch it results from, so a response from a previous leader has no effect. If the
@@ -17,9 +13,14 @@ type fetchPosition struct {
 	leaderEpoch  int32
 	lastEpoch    int32 // Latest epoch in the log, or -1 if none.
 	logEndOffset int64
+	// repair is true if the log is treated as ending at its first corrupt record.
+	repair bool
 }
 
 func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
+	if c := p.log.Corruption(); c != nil {
+		return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.EpochAt(c.Offset - 1), logEndOffset: c.Offset, repair: true}
+	}
 	return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.LatestEpoch(), logEndOffset: p.log.LogEndOffset()}
 }
 
@@ -54,7 +55,7 @@ func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, hi
 		return err
 	}
 	if len(batches) > 0 && requested == p.currentFetchPosition(requested.leaderEpoch) {
-		if _, err := p.log.Append(batches, requested.leaderEpoch, logstore.OriginReplication, -1); err != nil {
+		if err := p.appendFetched(requested.leaderEpoch, batches, highWatermark, logStart); err != nil {
 			return fmt.Errorf("appending fetched records to %v: %w", p.tp, err)
 		}
 		p.AddStat(ReplicaBytesIn, int64(len(batches)))

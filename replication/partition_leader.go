@@ -24,6 +24,10 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		leader: state.Leader, leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch,
 		isLeader: state.Leader == c.nodeID, leaderSinceEpoch: state.LeaderEpoch,
 		soleReplica: len(state.Replicas) == 1 && slices.Equal(state.ISR, state.Replicas),
+		fullISR:     len(state.ISR) >= len(state.Replicas), hasPeer: hasCompletePeer(state, c.nodeID),
+	}
+	if slices.Contains(state.ISR, c.nodeID) && p.rebuilding.Swap(false) {
+		p.logger.Info("rebuilt replica rejoined the ISR", "topic", p.tp.Topic, "partition", p.tp.Partition)
 	}
 	if old != nil {
 		next.offlineErr = old.offlineErr

@@ -112,6 +112,8 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	readLog := p.log.Read
 	if r.Isolation == ReadCommitted {
 		readLog = p.log.ReadCommitted
+	} else if r.Isolation == ReadLogEnd && p.mustVerifyRead(r.Offset) {
+		readLog = p.log.ReadForReplica
 	}
 	read, err := readLog(r.Offset, end, r.MaxBytes, r.MinOneBatch)
 	if err != nil {

@@ -27,9 +27,10 @@ func (m *Manager) Resign(p *Partition, cause error) {
 	m.resignationsDirty.Store(true)
 }
 
-// mustResign reports whether an open replica is unfit to lead or to be in the ISR.
+// mustResign reports whether an open replica must stop fetching, because it is unfit to be in the
+// ISR. A corrupt replica continues: it fetches only the records that repair it.
 func (p *Partition) mustResign() bool {
-	return p.resignRequested.Load() || p.log != nil && p.log.DirState() != logstore.DirOK
+	return p.resignRequested.Load() && (p.log == nil || p.log.Corruption() == nil) || p.log != nil && p.log.DirState() != logstore.DirOK
 }
 
 // resignAction is the directory assignment that a replica must report.

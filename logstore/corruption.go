@@ -1,0 +1,287 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// A log with known corruption stays online, because it may be the last copy of its other records.
+// Reads stop at the corrupt ranges, and the replication layer repairs them. See ADR 0014.
+
+// corruptionFile lists a log's corrupt ranges, so that a restart does not forget them. It has the
+// checkpoint format, with the fields kind, segment, position, offset and end offset. Apache Kafka
+// ignores it.
+const corruptionFile = "corruption-checkpoint"
+
+// corruptionKind classifies a corrupt range. The values are stored in corruptionFile.
+type corruptionKind int8
+
+const (
+	corruptBatches corruptionKind = iota // Batches have an invalid checksum, length or offset.
+	corruptEpoch                         // Batches are valid except for their leader epoch.
+	missingRecords                       // A segment ends before the next one starts.
+	suspectedGap                         // Records are missing, unless compaction removed them.
+	staleState                           // Producer state or epochs were built from corrupt batches.
+)
+
+// Corruption describes a corrupt range of a log.
+type Corruption struct {
+	File     string
+	Position int64 // Byte position in File.
+	// Offset and EndOffset (exclusive) bound the affected records.
+	Offset, EndOffset int64
+	Cause             error
+
+	kind          corruptionKind
+	segment       *segment
+	endPosition   int64
+	truncationSeq int64 // Log.truncationSeq when the range was found.
+}
+
+// Error describes the location and cause of the corruption.
+func (c *Corruption) Error() string {
+	return fmt.Sprintf("%s is corrupt at position %d (offsets %d to %d): %v", c.File, c.Position, c.Offset, c.EndOffset-1, c.Cause)
+}
+
+// isRepairable reports whether overwriting the range's bytes can repair it.
+func (c *Corruption) isRepairable() bool { return c.kind == corruptBatches || c.kind == corruptEpoch }
+
+func newOffsetGap(s *segment, offset, end int64) Corruption {
+	c := newStaleState(s, offset, end, errOffsetGap)
+	c.kind = suspectedGap
+	return c
+}
+
+func newStaleState(s *segment, offset, end int64, cause error) Corruption {
+	size := s.size.Load()
+	return Corruption{File: s.filePath(logSuffix), Position: size, Offset: offset, EndOffset: end, Cause: cause, kind: staleState, segment: s, endPosition: size}
+}
+
+// corruptRanges holds a log's known corruption.
+type corruptRanges struct {
+	// mu serializes updates of ranges and corruptionFile. Acquire it after appendMu.
+	mu sync.Mutex
+	// ranges is immutable and sorted by offset. It is nil if no corruption is known.
+	ranges atomic.Pointer[[]Corruption]
+}
+
+func (c *corruptRanges) list() []Corruption {
+	if ranges := c.ranges.Load(); ranges != nil {
+		return *ranges
+	}
+	return nil
+}
+
+// ReplicaHooks connects a Store to the replication layer. The functions must not block.
+type ReplicaHooks struct {
+	// OnCorruptionChange is called after the result of Log.Corruption or Log.IsCorrupt changed.
+	OnCorruptionChange func(*Log)
+	// IsFullyReplicated reports whether every assigned replica is in sync. While it is false,
+	// compaction retains expired tombstones and transaction markers.
+	IsFullyReplicated func(*Log) bool
+}
+
+// SetReplicaHooks installs the hooks. Without them, every log counts as fully replicated.
+func (s *Store) SetReplicaHooks(h ReplicaHooks) { s.hooks.Store(&h) }
+
+func (l *Log) replicaHooks() *ReplicaHooks {
+	if l.scheduler == nil {
+		return nil
+	}
+	return l.scheduler.store.hooks.Load()
+}
+
+func (l *Log) notifyCorruptionChange() {
+	if h := l.replicaHooks(); h != nil {
+		h.OnCorruptionChange(l)
+	}
+}
+
+// Corruption returns the first known corrupt range of an online log, or nil if there is none.
+func (l *Log) Corruption() *Corruption {
+	if ranges := l.corruption.list(); len(ranges) > 0 {
+		return &ranges[0]
+	}
+	return nil
+}
+
+// IsCorrupt reports whether the log is offline because of its own contents.
+func (l *Log) IsCorrupt() bool {
+	o := l.offline.Load()
+	if o == nil {
+		return false
+	}
+	var corrupt *CorruptError
+	return errors.As(o.cause, &corrupt) || isContentError(o.cause)
+}
+
+// Uncleanable reports whether compaction has failed and is not being retried.
+func (l *Log) Uncleanable() bool { return l.uncleanable.Load() }
+
+// MarkCorrupt takes the log offline, so that it is replaced by a copy of another replica.
+func (l *Log) MarkCorrupt(cause error) {
+	l.markCorrupt(fmt.Errorf("%w: %w", errUnrepairable, cause))
+}
+
+// recordCorruption adds the ranges that are not known yet. truncationSeq must be loaded before they
+// were read.
+func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
+	if len(found) == 0 || l.scheduler == nil {
+		return
+	}
+	l.updateCorruption(func(ranges []Corruption) []Corruption {
+		for _, c := range found {
+			if c.EndOffset <= l.logStart.Load() || slices.ContainsFunc(ranges, c.isCoveredBy) {
+				continue
+			}
+			c.truncationSeq = truncationSeq
+			ranges = append(ranges, c)
+			l.scheduler.store.integrity.corruptions.Add(1)
+			l.logger.Error("found corrupt records; see docs/operations/data-integrity.md", "file", c.File, "position", c.Position,
+				"offset", c.Offset, "endOffset", c.EndOffset, "error", c.Cause)
+		}
+		return ranges
+	})
+}
+
+func (c *Corruption) isCoveredBy(other Corruption) bool {
+	if c.segment != other.segment || c.kind != other.kind {
+		return false
+	}
+	return !c.isRepairable() || other.Position <= c.Position && c.Position < other.endPosition
+}
+
+func isSameRange(a, b Corruption) bool {
+	return a.segment == b.segment && a.kind == b.kind && a.Position == b.Position
+}
+
+// updateCorruption calls update with a copy of the ranges, and persists and publishes the result.
+func (l *Log) updateCorruption(update func([]Corruption) []Corruption) {
+	l.corruption.mu.Lock()
+	defer l.corruption.mu.Unlock()
+	old := l.corruption.list()
+	ranges := update(slices.Clone(old))
+	if slices.EqualFunc(ranges, old, isSameRange) || l.offline.Load() != nil {
+		return
+	}
+	slices.SortStableFunc(ranges, func(a, b Corruption) int { return cmp.Compare(a.Offset, b.Offset) })
+	if err := l.writeCorruptionFile(ranges); err != nil {
+		l.logger.Warn("failed to update the corruption checkpoint", "error", err)
+	}
+	if len(ranges) == 0 {
+		l.corruption.ranges.Store(nil)
+		l.uncleanable.Store(false) // The corruption may have caused the compaction failure.
+	} else {
+		l.corruption.ranges.Store(&ranges)
+	}
+	l.notifyCorruptionChange()
+}
+
+func (l *Log) writeCorruptionFile(ranges []Corruption) error {
+	path := filepath.Join(l.path().get(), corruptionFile)
+	if len(ranges) == 0 {
+		return l.fs.Remove(path)
+	}
+	lines := make([]string, len(ranges))
+	for i, c := range ranges {
+		lines[i] = fmt.Sprint(c.kind, c.segment.base, c.Position, c.Offset, c.EndOffset)
+	}
+	return WriteAtomic(l.fs, path, formatCheckpoint(lines))
+}
+
+var errCorruptBeforeRestart = errors.New("corruption was found before the last restart")
+
+// restoreCorruption restores the ranges in data, the contents of corruptionFile. Corrupt batches
+// are verified again, because a repair or an operator may have replaced them.
+func (l *Log) restoreCorruption(data []byte) error {
+	entries, err := parseCheckpoint(data, 5)
+	if err != nil {
+		l.logger.Warn("ignoring malformed corruption checkpoint", "error", err)
+	}
+	segments := l.segments()
+	for _, entry := range entries {
+		var kind corruptionKind
+		var base, position, offset, end int64
+		_, err := fmt.Sscan(strings.Join(entry, " "), &kind, &base, &position, &offset, &end)
+		i := segments.floor(base)
+		if err != nil || segments[i].base != base || offset >= l.leo.Load() {
+			continue
+		}
+		c := newStaleState(segments[i], offset, end, errCorruptBeforeRestart)
+		if c.kind = kind; !c.isRepairable() {
+			l.recordCorruption(0, c)
+		} else if _, err := l.verifySegment(segments, i, offset, ioChunkSize); err != nil {
+			return err
+		}
+	}
+	if l.Corruption() != nil {
+		return nil
+	}
+	if err := l.writeCorruptionFile(nil); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// forgetDeletedCorruption drops the ranges whose records were deleted or truncated.
+func (l *Log) forgetDeletedCorruption() {
+	if l.Corruption() == nil || l.checkOnline() != nil {
+		return
+	}
+	l.updateCorruption(func(ranges []Corruption) []Corruption {
+		return slices.DeleteFunc(ranges, func(c Corruption) bool {
+			deleted := c.EndOffset <= l.logStart.Load() || c.Offset >= l.leo.Load() || !slices.Contains(l.segments(), c.segment)
+			if deleted {
+				l.logger.Info("corrupt records were deleted", "offset", c.Offset, "endOffset", c.EndOffset)
+			}
+			return deleted
+		})
+	})
+}
+
+// AcceptSuspectedGaps treats the offset gaps that compaction may have caused as valid. It is for
+// partitions with one replica, where no other copy can confirm or fill them.
+func (l *Log) AcceptSuspectedGaps() error {
+	isGap := func(c Corruption) bool { return c.kind == suspectedGap }
+	ranges := l.corruption.list()
+	i := slices.IndexFunc(ranges, isGap)
+	if i < 0 {
+		return nil
+	}
+	l.logger.Warn("accepting an offset gap because the partition has no other replica; records may have been lost",
+		"offset", ranges[i].Offset, "endOffset", ranges[i].EndOffset)
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	if err := l.allowOffsetGaps(); err != nil {
+		return err
+	}
+	l.updateCorruption(func(ranges []Corruption) []Corruption { return slices.DeleteFunc(ranges, isGap) })
+	return nil
+}
+
+// nextCorruption returns the first unreadable range of s after position, or nil. position is the
+// start of the read's first batch, or -1 if none was found. It returns ErrCorruptRecords if the read
+// starts in such a range.
+func (l *Log) nextCorruption(s *segment, w *readParams, position int64) (*Corruption, error) {
+	ranges := l.corruption.list()
+	for i := range ranges {
+		c := &ranges[i]
+		unreadable := c.kind == corruptBatches || c.kind == missingRecords || c.kind == corruptEpoch && w.forReplica
+		switch {
+		case !unreadable || c.segment != s:
+		case w.offset < c.EndOffset && (w.offset >= c.Offset || position < 0 || position >= c.Position),
+			c.Position <= position && position < c.endPosition:
+			return nil, fmt.Errorf("%w: %w", ErrCorruptRecords, c)
+		case w.offset < c.Offset:
+			return c, nil
+		}
+	}
+	return nil, nil //nolint:nilnil // nil means that the rest of the segment is readable
+}

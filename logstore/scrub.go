@@ -1,0 +1,189 @@
+package logstore
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// ScrubConfig holds the minikafka.log.scrub.* configs. They can be updated at runtime.
+type ScrubConfig struct {
+	BytesPerSecond int64         // Read rate limit. Zero disables scrubbing.
+	Interval       time.Duration // Minimum time between the starts of two passes.
+}
+
+const (
+	// scrubStartDelay keeps the first pass from competing with log loading.
+	scrubStartDelay = 30 * time.Second
+	// minScrubCost is the number of bytes charged for a small read, which limits the IOPS.
+	minScrubCost        = 64 << 10
+	scrubReportInterval = 10 * time.Minute
+)
+
+// IntegrityStats holds a store's corruption and scrub counters since startup.
+type IntegrityStats struct {
+	Corruptions   int64 // Corrupt ranges found.
+	Repairs       int64 // Corrupt ranges overwritten with another replica's batches.
+	ScrubbedBytes int64
+	// ScrubRemainingBytes estimates the rest of the current pass. It is zero between passes.
+	ScrubRemainingBytes int64
+	LastScrubUnix       int64 // Completion time of the last pass in Unix seconds, or zero.
+}
+
+type integrityCounters struct {
+	corruptions, repairs, scrubbed, remaining, lastScrub atomic.Int64
+}
+
+// IntegrityStats returns the current counters.
+func (s *Store) IntegrityStats() IntegrityStats {
+	c := &s.integrity
+	return IntegrityStats{
+		Corruptions: c.corruptions.Load(), Repairs: c.repairs.Load(), ScrubbedBytes: c.scrubbed.Load(),
+		ScrubRemainingBytes: max(c.remaining.Load(), 0), LastScrubUnix: c.lastScrub.Load(),
+	}
+}
+
+// SetScrubConfig applies updated minikafka.log.scrub.* configs.
+func (s *Store) SetScrubConfig(c ScrubConfig) { s.scrubber.config.Store(&c) }
+
+// scrubber verifies all logs in the background, one chunk per step. It runs on the scheduler and
+// holds no buffer between steps. Only config may be accessed by other goroutines.
+type scrubber struct {
+	store  *Store
+	config atomic.Pointer[ScrubConfig]
+
+	due        time.Time // Earliest time of the next step.
+	started    time.Time // Start of the current or last pass.
+	lastReport time.Time
+	passBytes  int64
+	queue      []scrubTarget // The remaining logs of the current pass.
+}
+
+// scrubTarget is the remaining offset range of one log in a pass.
+type scrubTarget struct {
+	log       *Log
+	next, end int64
+}
+
+// runIfDue runs one step if it is due. It returns the time of the next step, or zero if no pass is
+// running; the scheduler's periodic tasks then provide the wake-ups.
+func (k *scrubber) runIfDue(now time.Time) time.Time {
+	c := k.config.Load()
+	switch {
+	case c.BytesPerSecond <= 0:
+		k.queue = nil
+		k.store.integrity.remaining.Store(0)
+		return time.Time{}
+	case len(k.queue) > 0:
+	case now.Before(k.due), !k.started.IsZero() && now.Sub(k.started) < c.Interval:
+		return time.Time{}
+	default:
+		k.startPass(now)
+	}
+	if len(k.queue) > 0 && !now.Before(k.due) {
+		n := max(k.step(), minScrubCost)
+		k.due = now.Add(time.Duration(float64(n) / float64(c.BytesPerSecond) * float64(time.Second)))
+	}
+	k.reportProgress(now)
+	return k.due
+}
+
+func (k *scrubber) startPass(now time.Time) {
+	k.started, k.lastReport, k.passBytes = now, now, 0
+	var total int64
+	for _, l := range k.store.Logs() {
+		if size := l.SizeBytes(); size > 0 && l.checkOnline() == nil {
+			k.queue, total = append(k.queue, scrubTarget{l, l.logStart.Load(), l.leo.Load()}), total+size
+		}
+	}
+	k.store.integrity.remaining.Store(total)
+	if len(k.queue) == 0 {
+		return
+	}
+	slices.SortFunc(k.queue, func(a, b scrubTarget) int {
+		return cmp.Or(cmp.Compare(a.log.tp.Topic, b.log.tp.Topic), cmp.Compare(a.log.tp.Partition, b.log.tp.Partition))
+	})
+	// Vary the first log, so that a broker that restarts before a pass ends still covers all logs.
+	first := int(uint64(now.Unix()) % uint64(len(k.queue)))
+	k.queue = slices.Concat(k.queue[first:], k.queue[:first])
+}
+
+// step verifies one chunk and returns the number of bytes read.
+func (k *scrubber) step() int64 {
+	t := &k.queue[0]
+	offset := max(t.next, t.log.logStart.Load())
+	var r verifyResult
+	err := errClosed
+	if t.log.DirState() != DirStalled {
+		r, err = t.log.verifyChunk(offset)
+	}
+	switch {
+	case errors.Is(err, errSegmentRemoved): // Retry with the new segment list.
+	case err != nil:
+		t.next = math.MaxInt64 // The log is unavailable, and the cause has been logged.
+	default:
+		t.next = max(r.next, offset+1)
+		t.log.repairIndexes(offset, &r)
+	}
+	if t.next >= t.end {
+		k.queue = k.queue[1:]
+	}
+	k.passBytes += r.bytes
+	k.store.integrity.scrubbed.Add(r.bytes)
+	k.store.integrity.remaining.Add(-r.bytes)
+	return r.bytes
+}
+
+func (k *scrubber) reportProgress(now time.Time) {
+	counters, logger := &k.store.integrity, k.store.opts.Logger
+	switch {
+	case len(k.queue) == 0:
+		k.queue = nil
+		counters.remaining.Store(0)
+		counters.lastScrub.Store(now.Unix())
+		if k.passBytes >= ioChunkSize {
+			logger.Info("log scrub completed", "bytes", k.passBytes, "took", now.Sub(k.started))
+		}
+	case now.Sub(k.lastReport) >= scrubReportInterval:
+		k.lastReport = now
+		logger.Info("log scrub in progress", "bytes", k.passBytes, "remainingBytes", max(counters.remaining.Load(), 0), "remainingLogs", len(k.queue))
+	}
+}
+
+// repairIndexes rebuilds the offset and time indexes of the inactive segment that contains offset
+// if they contradict its verified batches. A low max timestamp would make retention delete the
+// segment early.
+func (l *Log) repairIndexes(offset int64, r *verifyResult) {
+	segments := l.segments()
+	s := segments[segments.floor(offset)]
+	if s == segments.active() || l.Corruption() != nil || r.last.baseOffset < s.base {
+		return
+	}
+	if largest, err := s.largestTimestamp(); err != nil || !r.badIndex && largest >= r.maxTimestamp {
+		return
+	}
+	l.flushMu.Lock() // Exclude truncation.
+	defer l.flushMu.Unlock()
+	f, err := s.log.acquire(false)
+	if err != nil {
+		return
+	}
+	defer s.log.release()
+	if s == l.segments().active() {
+		return
+	}
+	if err = s.rebuildIndexes(f, s.size.Load()); err == nil {
+		s.maxTimestamp.Store(timestampUnknown)
+	}
+	l.logger.Warn("rebuilding segment indexes that do not match the batches", "file", f.Name(), "error", err)
+}
+
+// forgetDeletedCorruption is a periodic task that drops the corrupt ranges of deleted records.
+func (s *Store) forgetDeletedCorruption(time.Time) {
+	for _, l := range s.Logs() {
+		l.forgetDeletedCorruption()
+	}
+}

@@ -1,0 +1,384 @@
+package logstore
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+	"slices"
+	"sync"
+
+	"minikafka/internal/vfs"
+	"minikafka/protocol"
+)
+
+// This file verifies stored batches. The checksum does not cover a batch's length, base offset or
+// leader epoch. A wrong length fails the checksum, a wrong offset overlaps an adjacent batch or
+// segment, and a wrong epoch contradicts the leader epoch cache. See ADR 0014.
+
+// Positions of the checksum of a v2 batch, and of the first byte that it covers.
+const crcPosition, crcDataPosition = 17, 21
+
+const verifyBufferSize = 128 << 10
+
+var verifyBuffers = sync.Pool{New: func() any { return new([verifyBufferSize]byte) }} //nolint:gochecknoglobals // buffer pool
+
+// segmentVerifier finds the corrupt ranges of one segment. It streams the batches through a
+// fixed-size buffer, because a corrupt length must not determine an allocation.
+type segmentVerifier struct {
+	segment   *segment
+	size      int64
+	endOffset int64        // Exclusive upper bound of the segment's offsets.
+	epochs    epochEntries // If empty, leader epochs are not checked.
+
+	f         vfs.File
+	buf       *[verifyBufferSize]byte
+	window    []byte // File contents starting at windowPos.
+	windowPos int64
+}
+
+// verifyResult is the outcome of verifying part of a segment.
+type verifyResult struct {
+	corrupt      []Corruption
+	next         int64 // Offset after the last verified batch.
+	bytes        int64 // Number of bytes verified.
+	maxTimestamp int64
+	atEnd        bool        // atEnd is set if the scan reached the end of the segment.
+	badIndex     bool        // badIndex is set if the offset index entry did not match the log.
+	last         batchHeader // The last valid batch.
+	gapStart     int64       // Start of the offset gap that precedes last, or -1 if there is none.
+}
+
+// verify checks the batches from offset from onward, until it has covered maxBytes. It returns only
+// I/O errors and errSegmentRemoved.
+func (v *segmentVerifier) verify(from, maxBytes int64) (r verifyResult, err error) {
+	if v.f, err = v.segment.log.acquire(false); err != nil {
+		return r, err
+	}
+	defer v.segment.log.release()
+	v.buf, v.window = verifyBuffers.Get().(*[verifyBufferSize]byte), nil
+	defer verifyBuffers.Put(v.buf)
+	// Start below from: a batch whose offset was lowered would otherwise be skipped.
+	entry, position, _, err := v.segment.floorEntry(from - 1)
+	if err != nil {
+		return r, err
+	}
+	next, badIndex := v.segment.base, false
+	if position != 0 {
+		h, err := v.readHeader(position)
+		if badIndex = err != nil || h.lastOffset != entry; badIndex {
+			position = 0
+		} else {
+			next = h.baseOffset
+		}
+	}
+	if r, err = v.scan(position, next, from, maxBytes, false); err == nil && len(r.corrupt) > 0 {
+		// The first corrupt batch may be among those whose checksum was skipped.
+		r, err = v.scan(position, next, from, maxBytes, true)
+	}
+	r.badIndex = badIndex
+	return r, err
+}
+
+// scan verifies batches starting at position, where offset next is expected. Unless checkAll is
+// set, it skips the checksums of batches below from.
+func (v *segmentVerifier) scan(position, next, from, maxBytes int64, checkAll bool) (verifyResult, error) {
+	r := verifyResult{next: next, maxTimestamp: -1, gapStart: -1}
+	for position < v.size {
+		h, err := v.readHeader(position)
+		bad := Corruption{Position: position, Offset: r.next}
+		switch {
+		case err != nil:
+		case h.baseOffset < r.next:
+			if r.gapStart >= 0 { // The previous batch's offset was raised.
+				bad.Position, bad.Offset = r.last.position, r.gapStart
+			}
+			err = fmt.Errorf("%w: offset %d follows offset %d", errInvalidBatch, h.baseOffset, r.next-1)
+		case r.bytes >= maxBytes:
+			return r, nil // This header has confirmed the offset of the previous batch.
+		case checkAll || h.lastOffset >= from:
+			bad.kind, err = v.checkBatch(&h)
+		}
+		if err == nil {
+			r.addBatch(&h, from)
+			position = h.endPosition()
+			continue
+		}
+		if !isContentError(err) {
+			return r, err
+		}
+		bad.Cause = err
+		if err := v.findRangeEnd(&bad); err != nil {
+			return r, err
+		}
+		r.corrupt = append(r.corrupt, bad)
+		position, r.next, r.gapStart = bad.endPosition, bad.EndOffset, -1
+		if r.next > from {
+			r.bytes += bad.endPosition - bad.Position
+		}
+	}
+	r.atEnd = true
+	return r, nil
+}
+
+func (r *verifyResult) addBatch(h *batchHeader, from int64) {
+	if r.gapStart = -1; h.baseOffset > r.next {
+		r.gapStart = r.next
+	}
+	if h.lastOffset >= from {
+		r.bytes += h.size
+	}
+	r.last, r.next, r.maxTimestamp = *h, h.lastOffset+1, max(r.maxTimestamp, h.maxTimestamp)
+}
+
+// read returns the file contents at position: at least n bytes, which must fit the buffer.
+func (v *segmentVerifier) read(position, n int64) ([]byte, error) {
+	if from := position - v.windowPos; from >= 0 && from+n <= int64(len(v.window)) {
+		return v.window[from:], nil
+	}
+	read, err := v.f.ReadAt(v.buf[:min(verifyBufferSize, v.size-position)], position)
+	v.window, v.windowPos = v.buf[:read], position
+	switch {
+	case int64(read) >= n:
+		return v.window, nil
+	case err == nil, errors.Is(err, io.EOF):
+		return nil, errPartialBatch
+	}
+	return nil, err
+}
+
+func (v *segmentVerifier) readHeader(position int64) (batchHeader, error) {
+	if position < 0 || position >= v.size {
+		return batchHeader{}, errPartialBatch
+	}
+	b, err := v.read(position, min(headerSize, v.size-position))
+	if err != nil {
+		return batchHeader{}, err
+	}
+	h, err := parseHeader(b, position)
+	if err == nil && h.endPosition() > v.size {
+		err = errPartialBatch
+	}
+	return h, err
+}
+
+// checkBatch verifies the checksum, upper offset bound and leader epoch of a batch.
+func (v *segmentVerifier) checkBatch(h *batchHeader) (corruptionKind, error) {
+	if err := v.checkChecksum(h); err != nil {
+		return corruptBatches, err
+	}
+	if h.lastOffset >= v.endOffset {
+		return corruptBatches, fmt.Errorf("%w: offset %d is not below the segment's end offset %d", errInvalidBatch, h.lastOffset, v.endOffset)
+	}
+	if want := v.epochs.epochForOffset(h.baseOffset); h.magic == 2 && want >= 0 && h.epoch != want && h.epoch != -1 {
+		return corruptEpoch, fmt.Errorf("%w: leader epoch is %d, but %s has %d", errInvalidBatch, h.epoch, epochsFile, want)
+	}
+	return corruptBatches, nil
+}
+
+func (v *segmentVerifier) checkChecksum(h *batchHeader) error {
+	table, position := castagnoli, h.position+crcPosition
+	if h.magic < 2 {
+		table, position = crc32.IEEETable, h.position+logOverhead
+	}
+	b, err := v.read(position, crc32.Size)
+	if err != nil {
+		return err
+	}
+	stored, sum := binary.BigEndian.Uint32(b), uint32(0)
+	for position += crc32.Size; position < h.endPosition(); position += int64(len(b)) {
+		if b, err = v.read(position, 1); err != nil {
+			return err
+		}
+		b = b[:min(int64(len(b)), h.endPosition()-position)]
+		sum = crc32.Update(sum, table, b)
+	}
+	if sum != stored {
+		return errChecksum
+	}
+	return nil
+}
+
+// findRangeEnd sets the end of a corrupt range to the next valid batch that it can locate, through
+// the corrupt batch's length or the offset index, or else to the end of the segment.
+func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
+	c.segment, c.File = v.segment, v.segment.filePath(logSuffix)
+	candidate, searched := int64(-1), c.Position
+	if h, err := v.readHeader(c.Position); err == nil {
+		candidate = h.endPosition()
+	}
+	for {
+		h, err := v.readHeader(candidate)
+		if err == nil {
+			_, err = v.checkBatch(&h)
+		}
+		if err == nil && h.baseOffset > c.Offset {
+			c.endPosition, c.EndOffset = candidate, h.baseOffset
+			return nil
+		}
+		if err != nil && !isContentError(err) {
+			return err
+		}
+		offset, found, err := v.segment.upperBound(searched + 1)
+		if err == nil && found {
+			_, candidate, _, err = v.segment.floorEntry(offset)
+		}
+		if err != nil || !found || candidate <= searched {
+			c.endPosition, c.EndOffset = v.size, max(v.endOffset, c.Offset+1)
+			return err
+		}
+		searched = candidate
+	}
+}
+
+// verifySegment verifies up to maxBytes of segment i from offset from onward, and records the
+// corruption that it finds. It returns errSegmentRemoved if the log changed concurrently.
+func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (verifyResult, error) {
+	truncationSeq, s, active := l.truncationSeq.Load(), segments[i], i == len(segments)-1
+	v := segmentVerifier{segment: s}
+	if v.size, v.endOffset = l.visibleBounds(s); !active {
+		v.endOffset = segments[i+1].base
+	}
+	v.epochs = l.epochs.entries()
+	r, err := v.verify(from, maxBytes)
+	current := l.segments()
+	// A segment that was inactive is active again after a truncation.
+	if truncationSeq%2 == 1 || l.truncationSeq.Load() != truncationSeq || current[current.floor(s.base)] != s ||
+		!active && !slices.Contains(current.startingAt(s.base), segments[i+1]) {
+		return r, errSegmentRemoved
+	}
+	if err != nil {
+		return r, l.handleReadError(err)
+	}
+	if r.atEnd && !active && r.next < v.endOffset && r.next >= l.logStart.Load() && l.cleanedTo.Load() < 0 {
+		gap := newOffsetGap(s, r.next, v.endOffset)
+		if !l.config.Load().CleanupCompact {
+			gap.kind = missingRecords
+		}
+		r.corrupt = append(r.corrupt, gap)
+	}
+	l.recordCorruption(truncationSeq, r.corrupt...)
+	return r, nil
+}
+
+// ReadVerified is like Read, but verifies the batches first. It returns the batches that precede a
+// corrupt one, and ErrCorruptRecords if the first batch is corrupt. The result is a file range.
+func (l *Log) ReadVerified(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
+	return l.readVerified(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne})
+}
+
+// ReadForReplica is like ReadVerified, but also withholds batches with a corrupt leader epoch.
+func (l *Log) ReadForReplica(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
+	return l.readVerified(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne, forReplica: true})
+}
+
+func (l *Log) readVerified(w readParams) (ReadResult, error) {
+	for {
+		known := l.corruption.ranges.Load()
+		r, readErr := l.read(w)
+		// An empty result may be due to corrupt offsets, unless the size limit explains it.
+		empty := readErr == nil && r.Records == nil
+		if readErr != nil && !errors.Is(readErr, protocol.ErrCorrupt) || empty && (!w.minOne || w.offset >= min(w.upTo, l.leo.Load())) {
+			return r, readErr
+		}
+		err := l.verifyRead(w.offset, r)
+		if err == nil && l.corruption.ranges.Load() == known {
+			return r, readErr
+		}
+		if r.Records != nil {
+			r.Records.Release()
+		}
+		if err != nil && !errors.Is(err, errSegmentRemoved) {
+			return ReadResult{}, err
+		}
+		l.awaitTruncation()
+	}
+}
+
+// verifyRead verifies the batches that a read from offset returned, and those that it skipped.
+func (l *Log) verifyRead(offset int64, r ReadResult) error {
+	segments, maxBytes := l.segments(), int64(ioChunkSize)
+	first := segments.floor(offset)
+	last := first
+	if r.Records != nil {
+		last, maxBytes = segments.floor(r.segment.base), int64(r.Records.size)
+		if segments[last] != r.segment {
+			return errSegmentRemoved
+		}
+	}
+	for i := first; i <= last; i++ {
+		if _, err := l.verifySegment(segments, i, offset, maxBytes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// verifyBelow verifies the segments whose base offset is below end. It stops early if throttle,
+// which is called with the number of bytes read, returns an error.
+func (l *Log) verifyBelow(end int64, throttle func(int) error) {
+	for offset := l.logStart.Load(); offset < end; {
+		r, err := l.verifyChunk(offset)
+		if err != nil || throttle(int(r.bytes)) != nil {
+			return
+		}
+		offset = r.next
+	}
+}
+
+// verifyChunk verifies about ioChunkSize bytes from offset onward. The result's next offset is
+// where to continue, or math.MaxInt64 at the end of the log.
+func (l *Log) verifyChunk(offset int64) (verifyResult, error) {
+	if err := l.checkOnline(); err != nil {
+		return verifyResult{}, err
+	}
+	segments := l.segments()
+	i := segments.floor(offset)
+	r, err := l.verifySegment(segments, i, offset, ioChunkSize)
+	switch {
+	case !r.atEnd:
+	case i+1 < len(segments):
+		r.next = segments[i+1].base
+	default:
+		r.next = math.MaxInt64
+	}
+	return r, err
+}
+
+// verifyReplayed verifies the batches in [from, to), from which producer state was just rebuilt.
+// The caller must hold appendMu or be loading the log.
+func (l *Log) verifyReplayed(segments segmentList, from, to int64) error {
+	if from >= to || l.scheduler == nil {
+		return nil
+	}
+	for _, s := range segments.startingAt(from).below(to) {
+		v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: to}
+		r, err := v.verify(from, math.MaxInt64)
+		if err != nil {
+			return err
+		}
+		if len(r.corrupt) > 0 {
+			first := r.corrupt[0]
+			l.recordCorruption(l.truncationSeq.Load(), append(r.corrupt, newStaleState(s, first.Offset, to, first.Cause))...)
+		}
+	}
+	return nil
+}
+
+// verifyLogEnd checks the base offset of the last batch after loading. No later batch confirms it,
+// so an offset gap before it is suspect unless a checkpoint covers the log end offset.
+func (l *logLoader) verifyLogEnd() error {
+	s, end := l.loaded.active(), l.leo.Load()
+	if l.scheduler == nil || s.size.Load() == 0 || end <= max(l.checkpoint.highWatermark, l.checkpoint.recoveryPoint) ||
+		l.checkpoint.compacted || l.config.Load().CleanupCompact {
+		return nil
+	}
+	v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: end}
+	r, err := v.verify(end-1, math.MaxInt64)
+	if err == nil && r.gapStart >= 0 && r.last.magic == 2 && r.last.position > 0 {
+		l.recordCorruption(0, newOffsetGap(s, r.gapStart, r.last.baseOffset))
+	}
+	return err
+}

@@ -1,0 +1,136 @@
+package replication
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/logstore"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// flipBit corrupts one byte of the first segment of partition t-0.
+func (n *testNode) flipBit(position int64) {
+	n.t.Helper()
+	f, err := n.fs.OpenFile("/d/t-0/00000000000000000000.log", os.O_RDWR, 0)
+	require.NoError(n.t, err)
+	b := make([]byte, 1)
+	_, err = f.ReadAt(b, position)
+	require.NoError(n.t, err)
+	_, err = f.WriteAt([]byte{b[0] ^ 8}, position)
+	require.NoError(n.t, err)
+	require.NoError(n.t, f.Close())
+}
+
+// fetchedBatch returns a one-record batch with an old timestamp, as a follower receives it.
+func fetchedBatch(t *testing.T, offset int64) []byte {
+	t.Helper()
+	var b protocol.Builder
+	b.Reset(protocol.NoProducer())
+	b.Append(1000, []byte("key"), []byte("value"), nil)
+	out, err := b.AppendTo(nil)
+	require.NoError(t, err)
+	protocol.Batch(out).SetBaseOffset(offset)
+	protocol.Batch(out).SetLeaderEpoch(0)
+	return out
+}
+
+func TestLeaderVerifiesUncommittedRecordsAfterRepeatedFetch(t *testing.T) {
+	n := newTestNode(t)
+	n.simulated = true
+	n.apply(replicatedTopic(1, 1, 2)...)
+	p := n.Partition("t", 0)
+	mustAppend(t, p, 1)
+	n.flipBit(65)
+	fetch := func() error {
+		require.NoError(t, p.UpdateFollowerState(FollowerFetch{Replica: 2, LastEpoch: -1, Eligible: true}, 0))
+		r, err := p.Read(ReadRequest{MaxBytes: 1 << 20, MinOneBatch: true, Isolation: ReadLogEnd, LastFetchedEpoch: -1})
+		if err == nil {
+			r.Records.Release()
+		}
+		return err
+	}
+	require.NoError(t, fetch(), "the first fetch must not read the records")
+	require.ErrorIs(t, fetch(), logstore.ErrCorruptRecords)
+	problems := n.IntegrityProblems()
+	require.Len(t, problems, 1)
+	require.Equal(t, ReplicaCorrupt, problems[0].State)
+	require.False(t, problems[0].LastCopy)
+	assignments := n.ReconcileResignations(n.replay.Image())
+	require.Len(t, assignments, 1)
+	require.Equal(t, metadata.ResignedDirectory, assignments[0].Directory)
+}
+
+func TestFollowerRejectsUnverifiedOffsetGapOnce(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(replicatedTopic(2, 1, 2)...)
+	p := n.Partition("t", 0)
+	require.ErrorIs(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, 8), 0, 0), protocol.ErrCorrupt)
+	require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, 8), 0, 0))
+}
+
+func TestCorruptFollowerIsReplacedOnlyIfLeaderCannotRepairIt(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(replicatedTopic(2, 1, 2)...)
+	p := n.Partition("t", 0)
+	for offset := range int64(2) {
+		require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, offset), 2, 0))
+	}
+	respond := func(code int16, batches []byte) error {
+		n.flipBit(65)
+		_, err := p.log.ReadVerified(0, 2, 1<<20, true)
+		require.ErrorIs(t, err, logstore.ErrCorruptRecords)
+		require.False(t, p.mustResign(), "a corrupt replica must keep fetching")
+		position, resp := p.currentFetchPosition(0), kmsg.NewFetchResponseTopicPartition()
+		require.Equal(t, fetchPosition{lastEpoch: -1, repair: true}, position)
+		resp.ErrorCode, resp.RecordBatches, resp.HighWatermark = code, batches, 2
+		return p.repairAsFollower(position, &resp)
+	}
+	require.ErrorIs(t, respond(kerr.KafkaStorageError.Code, nil), kerr.KafkaStorageError)
+	require.ErrorIs(t, respond(0, nil), errRepairPending)
+	require.NoError(t, respond(0, fetchedBatch(t, 0)))
+	require.Empty(t, n.IntegrityProblems())
+	require.False(t, p.resignRequested.Load())
+	require.EqualValues(t, 2, p.currentFetchPosition(0).logEndOffset)
+
+	require.ErrorIs(t, respond(kerr.OffsetOutOfRange.Code, nil), logstore.ErrStorage)
+	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2}})
+	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+	require.Equal(t, ReplicaRebuilding, n.IntegrityProblems()[0].State)
+	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2, 1}})
+	require.Empty(t, n.IntegrityProblems())
+}
+
+func TestTombstonesExpireOnlyWithCompleteISR(t *testing.T) {
+	for _, leader := range []int32{1, 2} {
+		n := newTestNode(t)
+		n.apply(replicatedTopic(leader, 1, 2)...)
+		log := n.Partition("t", 0).Log()
+		require.True(t, n.isFullyReplicated(log))
+		n.o.MayBeFenced = func() bool { return true }
+		require.False(t, n.isFullyReplicated(log), "the metadata may be stale")
+		n.o.MayBeFenced = nil
+		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{leader}})
+		require.False(t, n.isFullyReplicated(log))
+	}
+}
+
+// A restored backup can lack tombstones that the leader removed while the ISR was complete.
+func TestOldCompactedFollowerRestartsIfLeaderRemovedRecords(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(replicatedTopic(2, 2)...)
+	p := n.Partition("t", 0)
+	c := p.log.Config()
+	c.CleanupCompact = true
+	p.log.SetConfig(c)
+	_, err := p.log.Append(fetchedBatch(t, 0), 0, logstore.OriginReplication, -1)
+	require.NoError(t, err)
+	for _, step := range []struct{ fetched, wantEnd int64 }{{1, 2}, {3, 0}, {1, 2}, {3, 4}} {
+		require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, step.fetched), 10, 0))
+		require.Equal(t, step.wantEnd, p.log.LogEndOffset())
+	}
+}
