@@ -128,6 +128,9 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.openStore(ctx); err != nil {
 		return err
 	}
+	// On a full disk, startup waits for space until ctx is done.
+	b.store.SetRetries(true)
+	defer context.AfterFunc(ctx, func() { b.store.SetRetries(false) })()
 	b.progress.setPhase(phaseWaitingForMetadata)
 	if err := b.joinQuorum(ctx); err != nil {
 		return err
@@ -327,6 +330,9 @@ func (b *Broker) stop(ctx context.Context) error {
 	}
 	if b.stopDirMonitor != nil {
 		b.stopDirMonitor()
+	}
+	if b.store != nil {
+		b.store.SetRetries(false) // An operation that waits for disk space would block the shutdown.
 	}
 	if b.cluster != nil {
 		if b.transactions != nil {

@@ -24,7 +24,6 @@ func (b *Broker) startDirMonitor() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	// Sending has its own goroutine, so that an unreachable controller does not delay the checks.
 	checked, checksDone, sendsDone := make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
-	b.store.SetRetries(true)
 	go func() {
 		defer close(checksDone)
 		defer close(checked)
@@ -59,7 +58,6 @@ func (b *Broker) startDirMonitor() (stop func()) {
 		cancel()
 		<-checksDone
 		<-sendsDone
-		b.store.SetRetries(false)
 	}
 }
 

@@ -203,7 +203,7 @@ func (d *logDir) markFull() {
 	d.space.untilCheck.Store(0)
 }
 
-// removeProbe deletes the probe file, which releases the ballast.
+// removeProbe deletes the probe file at shutdown.
 func (s *Store) removeProbe(d *logDir) {
 	if err := s.retry.FS.Remove(filepath.Join(d.path, probeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.logger.Warn("failed to remove the probe file", "dir", d.path, "error", err)

@@ -76,11 +76,8 @@ func (r *retryFS) reclaim(d *logDir, err error) bool {
 		return r.store.files.closeIdle()
 	}
 	d.markFull()
-	if !d.health.hasBallast.Swap(false) {
-		return false
-	}
-	r.store.removeProbe(d)
-	return true
+	d.health.hasBallast.Store(false)
+	return r.FS.Remove(filepath.Join(d.path, probeFile)) == nil
 }
 
 func (r *retryFS) OpenFile(name string, flag int, perm fs.FileMode) (f vfs.File, err error) {
