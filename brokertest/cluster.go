@@ -314,7 +314,7 @@ func (c *Cluster) StallDisk(id int) (resume func()) {
 }
 
 // FillDisk makes a node's disk report no free space until free is called. The node notices within
-// two seconds.
+// a few seconds.
 func (c *Cluster) FillDisk(id int) (free func()) {
 	full := &c.nodes[id].diskFull
 	full.Store(true)

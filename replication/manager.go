@@ -314,7 +314,7 @@ func (m *Manager) planReplicaUpdate(updates []replicaUpdate, hosted *hostedTopic
 		return updates
 	}
 	if existing != nil && existing.pendingOpen.Load() == nil {
-		if lost = existing.isLogLost() && m.canRefetchLog(state); lost {
+		if lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state); lost {
 			m.fetchers.removePartition(existing)
 			// In-flight requests may still reference the old Partition.
 			existing.markOffline(errLogLost)
