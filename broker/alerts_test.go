@@ -73,7 +73,12 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	}
 	p.awaitFiring("KafkaLogDirectoryOffline")
 
+	free := nodes.FillDisk(2)
+	p.awaitFiring("KafkaDiskUnwritable")
+	free()
+
 	nodes.KillNode(3)
+	p.awaitFiring("KafkaBrokerDown", "KafkaHealthUnknown", "KafkaControllerDown", "KafkaQuorumAtRisk")
 	p.awaitFiring("KafkaUnderReplicatedPartitions", "KafkaUnderMinISRPartitions", "KafkaOfflinePartitions")
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController")

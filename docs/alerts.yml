@@ -1,42 +1,91 @@
 # Prometheus alert rules; load them with rule_files: [alerts.yml]. They assume one job per cluster.
-# The metrics are described in docs/reference/metrics.md.
+# The metrics are described in docs/reference/metrics.md, and each alert in docs/operations/runbook.md.
 groups:
   - name: minikafka
     rules:
       - alert: KafkaNoActiveController
-        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
+        expr: max by (job) (minikafka_health_problems{code="no_quorum"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The cluster has {{ $value }} active controllers instead of one.
+          summary: There is no controller quorum, or a node cannot reach it.
           description: Topics, leaders and in-sync replicas cannot change. A majority of the controllers must run and reach each other.
+      - alert: KafkaBrokerDown
+        expr: max by (job) (minikafka_health_problems{code="broker_down"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A broker is down.
+          description: minikafka cluster health names the broker and shows when it stopped.
+      - alert: KafkaControllerDown
+        expr: max by (job) (minikafka_health_problems{code=~"controller_down|controller_not_voting"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A controller is down or does not vote.
+          description: minikafka cluster health names the controller.
+      - alert: KafkaQuorumAtRisk
+        expr: max by (job) (minikafka_health_problems{code="quorum_at_risk"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The controller quorum cannot survive another failure.
+          description: Restore the missing controllers before you stop another one.
+      - alert: KafkaHealthUnknown
+        expr: minikafka_health_status{status="unknown"} == 1 or (up == 0 and on (job, instance) last_over_time(minikafka_health_status{status="unknown"}[6h]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not report the health of the cluster."
+          description: The node is not scraped, is still starting, or has stale metadata. Its disk and replica alerts cannot be relied on.
       - alert: KafkaOfflinePartitions
-        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        expr: max by (job) (minikafka_health_problems{code="partitions_offline"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader."
           description: These partitions cannot be produced to or consumed. Start the brokers that host their replicas.
       - alert: KafkaUnderMinISRPartitions
-        expr: kafka_server_replicamanager_underminisrpartitioncount > 0
+        expr: max by (job) (minikafka_health_problems{code="under_min_isr"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions led by {{ $labels.instance }} reject writes with acks=all."
+          summary: "{{ $value }} partitions reject writes with acks=all."
           description: The ISR is smaller than min.insync.replicas.
       - alert: KafkaUnderReplicatedPartitions
-        expr: kafka_server_replicamanager_underreplicatedpartitions > 0
+        expr: max by (job) (minikafka_health_problems{code="under_replicated"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions led by {{ $labels.instance }} are under-replicated."
+          summary: "{{ $value }} partitions are under-replicated."
           description: A broker is down or lagging. The next failure may make partitions unavailable.
       - alert: KafkaLogDirectoryOffline
-        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        expr: minikafka_health_problems{code="disk_failed"} > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} log directories on {{ $labels.instance }} are offline."
           description: The broker's log names the directory and the error.
+      - alert: KafkaDiskUnwritable
+        expr: minikafka_health_problems{code=~"disk_full|disk_stalled"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A directory on {{ $labels.instance }} is not writable ({{ $labels.code }})."
+          description: Partitions without another in-sync replica reject writes.
+      - alert: KafkaCorruptReplica
+        expr: minikafka_health_problems{code="corrupt_replica"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are corrupt and have not been rebuilt."
+          description: A corrupt replica can be rebuilt only from an intact replica on another broker.
+      - alert: KafkaReplicationFailing
+        expr: minikafka_health_problems{code="replication_failing"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot replicate {{ $value }} partitions."
+          description: minikafka cluster health and the follower's log show the error.
       - alert: KafkaDiskFillingUp
         expr: predict_linear(minikafka_log_directory_usable_bytes[6h], 24 * 3600) < 0
         for: 30m

@@ -5,12 +5,20 @@ tests:
   - name: healthy cluster
     interval: 1m
     input_series:
-      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="a"}', values: '1x420'}
-      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="b"}', values: '0x420'}
-      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{instance="a"}', values: '0x420'}
-      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{instance="a"}', values: '0x420'}
-      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{instance="a"}', values: '0x420'}
-      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{instance="a"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="no_quorum"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="broker_down"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="controller_down"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="controller_not_voting"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="quorum_at_risk"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="partitions_offline"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="under_min_isr"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="under_replicated"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_failed"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '0x420'}
+      - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '0x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1x420'}
       - {series: 'minikafka_certificate_expiry_timestamp_seconds{instance="a",listener="l"}', values: '1300000x420'}
       - {series: 'kafka_consumergroup_lag_sum{instance="a",consumergroup="g",topic="t"}', values: '5000-1x420'}
@@ -19,12 +27,20 @@ tests:
   - name: every failure condition
     interval: 1m
     input_series:
-      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="a"}', values: '0x420'}
-      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="b"}', values: '0x420'}
-      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{instance="a"}', values: '2x420'}
-      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{instance="a"}', values: '2x420'}
-      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{instance="a"}', values: '2x420'}
-      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{instance="a"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="no_quorum"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="broker_down"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="controller_down"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="controller_not_voting"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="quorum_at_risk"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="partitions_offline"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="under_min_isr"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="under_replicated"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_failed"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '1x420'}
+      - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '1x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1000x420'}
       - {series: 'minikafka_certificate_expiry_timestamp_seconds{instance="a",listener="l"}', values: '1000000x420'}
       - {series: 'kafka_consumergroup_lag_sum{instance="a",consumergroup="g",topic="t"}', values: '5000+60x420'}
@@ -32,11 +48,29 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 7h
         exp_samples:
+          - {labels: '{alertname="KafkaBrokerDown"}', value: 1}
           - {labels: '{alertname="KafkaCertificateExpiringSoon"}', value: 1}
           - {labels: '{alertname="KafkaConsumerGroupLagGrowing"}', value: 1}
+          - {labels: '{alertname="KafkaControllerDown"}', value: 1}
+          - {labels: '{alertname="KafkaCorruptReplica"}', value: 1}
           - {labels: '{alertname="KafkaDiskFillingUp"}', value: 1}
+          - {labels: '{alertname="KafkaDiskUnwritable"}', value: 2}
+          - {labels: '{alertname="KafkaHealthUnknown"}', value: 1}
           - {labels: '{alertname="KafkaLogDirectoryOffline"}', value: 1}
           - {labels: '{alertname="KafkaNoActiveController"}', value: 1}
           - {labels: '{alertname="KafkaOfflinePartitions"}', value: 1}
+          - {labels: '{alertname="KafkaQuorumAtRisk"}', value: 1}
+          - {labels: '{alertname="KafkaReplicationFailing"}', value: 1}
           - {labels: '{alertname="KafkaUnderMinISRPartitions"}', value: 1}
           - {labels: '{alertname="KafkaUnderReplicatedPartitions"}', value: 1}
+  - name: a node that is no longer scraped, and a target of another application
+    interval: 1m
+    input_series:
+      - {series: 'minikafka_health_status{job="kafka",instance="a",status="unknown"}', values: '0x5 stale'}
+      - {series: 'up{job="kafka",instance="a"}', values: '1x5 0x30'}
+      - {series: 'up{job="other",instance="b"}', values: '0x35'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="KafkaHealthUnknown",instance="a"}', value: 1}

@@ -3,6 +3,8 @@ package health
 import (
 	"context"
 	"fmt"
+	"os"
+	"regexp"
 	"testing"
 	"time"
 
@@ -140,4 +142,17 @@ func TestPartitionSetLimitsExamples(t *testing.T) {
 	}
 	p := Problem{Message: "offline", Partitions: s.Count, Examples: s.Examples}
 	require.Regexp(t, `^offline \(t00-0, .*, t09-0 and 90 more\)$`, p.Detail())
+}
+
+func TestEveryCodeAndAlertIsInRunbook(t *testing.T) {
+	runbook, err := os.ReadFile("../docs/operations/runbook.md")
+	require.NoError(t, err)
+	rules, err := os.ReadFile("../docs/alerts.yml")
+	require.NoError(t, err)
+	for _, code := range Codes() {
+		require.Contains(t, string(runbook), "`"+string(code)+"`")
+	}
+	for _, alert := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
+		require.Contains(t, string(runbook), "\n## "+alert[1]+"\n")
+	}
 }

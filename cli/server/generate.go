@@ -19,6 +19,7 @@ var generatedFiles embed.FS
 // generateCommand returns the command that prints deployment and monitoring configuration files.
 func generateCommand() *cobra.Command {
 	var nodes int
+	var hosts hostFlags
 	var tls, sasl bool
 	cmd := &cobra.Command{
 		Use:   "generate compose|systemd|properties|k8s|prometheus|alerts|grafana",
@@ -31,11 +32,12 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if nodes != 1 && nodes != 3 && nodes != 5 {
 				return fmt.Errorf("invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority", nodes)
 			}
-			if nodes > 1 && (args[0] == "systemd" || args[0] == "properties") {
-				return fmt.Errorf("invalid --nodes %d: this file configures a single node; see docs/reference/configs.md for the cluster configs", nodes)
-			}
 			if (tls || sasl) && args[0] != "compose" {
 				return errors.New("--tls and --sasl apply only to compose; see docs/operations/security.md for other deployments")
+			}
+			if text, err := hosts.render(args[0], nodes); err != nil || text != "" {
+				_, writeErr := fmt.Fprint(cmd.OutOrStdout(), text)
+				return errors.Join(err, writeErr)
 			}
 			text, err := generatedFiles.ReadFile("generate/" + args[0])
 			if errors.Is(err, fs.ErrNotExist) {
@@ -48,6 +50,7 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			return err
 		},
 	}
+	hosts.register(cmd.Flags())
 	cmd.Flags().IntVar(&nodes, "nodes", 1, "number of nodes: 1, 3 or 5")
 	cmd.Flags().BoolVar(&tls, "tls", false, "compose only: encrypt all connections with a TLS certificate generated on first start")
 	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose only: authenticate clients and nodes with SCRAM passwords generated on first start")
