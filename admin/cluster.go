@@ -60,7 +60,13 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	wg.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 		defer cancel()
-		dirs = c.raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest())
+		var err error
+		dirs, err = untilDone(ctx, func() ([]kgo.ResponseShard, error) {
+			return c.raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()), nil
+		})
+		if err != nil {
+			dirs = []kgo.ResponseShard{{Meta: kgo.BrokerMetadata{NodeID: -1}, Err: err}}
+		}
 	})
 	report, err := c.Health(ctx)
 	wg.Wait()

@@ -84,6 +84,49 @@ func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) 
 	return s, nil
 }
 
+// untilDone returns the result of call, or ctx's error if ctx is done first. The Kafka client ignores
+// the context while it negotiates API versions, which takes 10 s with a paused broker.
+func untilDone[T any](ctx context.Context, call func() (T, error)) (value T, err error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := call()
+		done <- result{value, err}
+	}()
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		return value, ctx.Err()
+	}
+}
+
+func request(ctx context.Context, b *kgo.Broker, req kmsg.Request) (kmsg.Response, error) {
+	return untilDone(ctx, func() (kmsg.Response, error) { return b.Request(ctx, req) })
+}
+
+// PreferResponsiveSeed reorders the client's bootstrap servers, given as addresses in their current
+// order, so that one that responds comes first. It returns an error if none responds.
+func (c *Cluster) PreferResponsiveSeed(ctx context.Context, addresses []string) error {
+	if len(addresses) < 2 {
+		return nil
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	seed, _, err := c.requestFirstSeed(ctx, req)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(c.raw.SeedBrokers(), func(b *kgo.Broker) bool { return *b == *seed })
+	if i <= 0 || i >= len(addresses) {
+		return nil
+	}
+	return c.raw.UpdateSeedBrokers(slices.Concat(addresses[i:], addresses[:i])...)
+}
+
 // requestFirstSeed returns the first response of any bootstrap server, so that one unresponsive
 // server does not block the caller.
 func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataRequest) (*kgo.Broker, *kmsg.MetadataResponse, error) {
@@ -103,7 +146,7 @@ func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataReques
 			case <-ctx.Done():
 			}
 			own := *req // The client sets the version in the request.
-			resp, err := seed.Request(ctx, &own)
+			resp, err := request(ctx, seed, &own)
 			results <- result{seed, resp, err}
 		}()
 	}
@@ -117,7 +160,7 @@ func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataReques
 	}
 	// The seeds may have left the cluster since the client discovered other brokers.
 	for _, b := range c.raw.DiscoveredBrokers() {
-		if resp, err := b.Request(ctx, req); err == nil {
+		if resp, err := request(ctx, b, req); err == nil {
 			return b, resp.(*kmsg.MetadataResponse), nil
 		}
 	}
@@ -151,7 +194,7 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 func requestView(ctx context.Context, id int32, b *kgo.Broker) brokerView {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.UnknownTags.Set(health.SnapshotTag, []byte{})
-	resp, err := b.Request(ctx, req)
+	resp, err := request(ctx, b, req)
 	v := brokerView{id: id, err: err}
 	if err != nil {
 		return v
@@ -198,7 +241,7 @@ func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
 	if v.err == nil {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
-		response, v.err = c.raw.Broker(int(v.id)).Request(ctx, req)
+		response, v.err = request(ctx, c.raw.Broker(int(v.id)), req)
 	}
 	if v.err != nil {
 		if n.Unreachable = v.err.Error(); errors.Is(v.err, context.DeadlineExceeded) {
@@ -222,7 +265,7 @@ func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
 // that the principal may describe.
 func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *health.Snapshot {
 	s := &health.Snapshot{MetadataOffset: -1}
-	response, err := seed.Request(ctx, kmsg.NewPtrMetadataRequest())
+	response, err := request(ctx, seed, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		s.Gaps = append(s.Gaps, "failed to read the cluster metadata: "+ErrorMessage(err))
 		s.Quorum = health.Quorum{Leader: -1, Error: ErrorMessage(err)}
@@ -232,7 +275,7 @@ func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *healt
 	s.Brokers = standardBrokers(ctx, seed, m)
 	minISR, err := requestMinISR(ctx, seed, m)
 	// These two come last: without a quorum they block the connection until the timeout.
-	s.Quorum = health.NewQuorum(seed.Request(ctx, health.NewDescribeQuorumRequest()))
+	s.Quorum = health.NewQuorum(request(ctx, seed, health.NewDescribeQuorumRequest()))
 	adding := requestAddingReplicas(ctx, seed)
 	if err != nil {
 		s.Gaps = append(s.Gaps, "failed to read min.insync.replicas: "+ErrorMessage(err))
@@ -256,7 +299,7 @@ func standardBrokers(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResp
 	fenced := map[int32]bool{}
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	if resp, err := seed.Request(ctx, req); err == nil {
+	if resp, err := request(ctx, seed, req); err == nil {
 		for _, b := range resp.(*kmsg.DescribeClusterResponse).Brokers {
 			fenced[b.NodeID] = true
 		}
@@ -286,7 +329,7 @@ func requestMinISR(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataRespon
 			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: stringOrEmpty(m.Topics[i].Topic), ConfigNames: []string{"min.insync.replicas"},
 		})
 	}
-	resp, err := seed.Request(ctx, req)
+	resp, err := request(ctx, seed, req)
 	if err != nil {
 		return nil, err
 	}
@@ -306,7 +349,7 @@ func requestMinISR(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataRespon
 // returns none, so that those partitions count as under-replicated.
 func requestAddingReplicas(ctx context.Context, seed *kgo.Broker) map[partitionKey][]int32 {
 	adding := map[partitionKey][]int32{}
-	if resp, err := seed.Request(ctx, kmsg.NewPtrListPartitionReassignmentsRequest()); err == nil {
+	if resp, err := request(ctx, seed, kmsg.NewPtrListPartitionReassignmentsRequest()); err == nil {
 		for _, t := range resp.(*kmsg.ListPartitionReassignmentsResponse).Topics {
 			for _, p := range t.Partitions {
 				adding[partitionKey{t.Topic, p.Partition}] = p.AddingReplicas

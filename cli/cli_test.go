@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -304,4 +305,12 @@ func TestQuorumReportsNonLeaderVoterAsFollower(t *testing.T) {
 	q := kmsg.NewDescribeQuorumResponseTopicPartition()
 	q.LeaderID, q.CurrentVoters = 1, []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{{ReplicaID: 1}, {ReplicaID: 2}}
 	require.Equal(t, "follower", quorumReplicas(q)[1].Role)
+}
+
+func TestUnresponsiveBootstrapServerIsSkipped(t *testing.T) {
+	paused, err := net.Listen("tcp", "127.0.0.1:0") // Connections succeed but are never served.
+	require.NoError(t, err)
+	defer func() { _ = paused.Close() }()
+	s := newTestCLI(t, paused.Addr().String()+","+brokertest.Start(t).Addr)
+	require.Contains(t, s.run("", "cluster", "health"), "Cluster is healthy")
 }

@@ -79,7 +79,13 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		return nil, usageError("invalid --command-config %s: %v", o.config, err)
 	}
 	s.Cluster = admin.NewCluster(s.client)
-	err = s.withTimeout(bootstrapTimeout, func() error { return s.client.Ping(s.ctx) })
+	err = s.withTimeout(bootstrapTimeout, func() error {
+		// Ping tries the servers sequentially, so a paused one would use up the timeout.
+		if err := s.PreferResponsiveSeed(s.ctx, strings.Split(strings.ReplaceAll(s.servers, " ", ""), ",")); err != nil {
+			return err
+		}
+		return s.client.Ping(s.ctx)
+	})
 	if err != nil {
 		s.client.Close()
 		return nil, s.bootstrapError(err)
