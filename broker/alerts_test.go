@@ -33,7 +33,7 @@ import (
 // condition of every rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
 func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
-	nodes := brokertest.StartStaticQuorum(t, 3, web)
+	nodes := brokertest.StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000")
 	var broken atomic.Bool
 	a := newTestCA(t)
 	a.validity = 365 * 24 * time.Hour
@@ -73,6 +73,9 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	}
 	p.awaitFiring("KafkaLogDirectoryOffline")
 
+	corruptFirstBatch(t, c, nodes.Node(3).Dir, "alone")
+	p.awaitFiring("KafkaCorruptReplica")
+
 	free := nodes.FillDisk(2)
 	p.awaitFiring("KafkaDiskUnwritable")
 	free()
@@ -83,6 +86,17 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController")
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
+}
+
+// corruptFirstBatch produces a record to an empty topic and changes a checksummed byte of it in dir.
+func corruptFirstBatch(t *testing.T, c *kgo.Client, dir, topic string) {
+	t.Helper()
+	produceRange(t, c, topic, 0, 1)
+	f, err := os.OpenFile(filepath.Join(dir, topic+"-0", "00000000000000000000.log"), os.O_WRONLY, 0)
+	require.NoError(t, err)
+	_, err = f.WriteAt([]byte{0xff}, 62)
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
 }
 
 // produceUntilStopped produces a few megabytes per second until stop is closed.

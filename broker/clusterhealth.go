@@ -15,6 +15,7 @@ import (
 	"minikafka/health"
 	"minikafka/logstore"
 	"minikafka/metadata"
+	"minikafka/replication"
 )
 
 // This file collects the node's health.Snapshot. Nothing runs until a client, a probe or a metrics
@@ -168,6 +169,17 @@ func (b *Broker) localHealth(image *metadata.Image) health.Node {
 		}
 		fault := map[logstore.DirState]health.Code{logstore.DirFull: health.DiskFull, logstore.DirStalled: health.DiskStalled}[d.State]
 		n.Dirs = append(n.Dirs, health.Dir{Path: d.Path, Fault: cmp.Or(fault, health.DiskFailed), Since: d.Since, Leaders: b.countLeaders(image, dirs, d.ID)})
+	}
+	if b.partitions == nil { // A dedicated controller has no replicas.
+		return n
+	}
+	for _, p := range b.partitions.IntegrityProblems() {
+		if p.State == replication.ReplicaCorrupt {
+			n.Corrupt.Add(p.Topic, p.Partition)
+			if p.LastCopy {
+				n.CorruptLastCopies++
+			}
+		}
 	}
 	return n
 }

@@ -77,7 +77,7 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Degraded, "disk of node 3 (/d) is full", []Code{DiskFull, UnderReplicated}},
 		"stalled disk of a leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Dirs = []Dir{{Path: "/d", Fault: DiskStalled, Leaders: 1}} },
 			Unhealthy, "which leads 1 partition, is stalled", []Code{DiskStalled}},
-		"corrupt leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLeaders = one, 1 },
+		"corrupt last copy": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLastCopies = one, 1 },
 			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica}},
 		"failing fetcher": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },
 			Degraded, "broker 3 cannot replicate 1 partition: no such host", []Code{ReplicationFailing, UnderReplicated}},

@@ -239,7 +239,7 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		r.add(p)
 	}
 	corrupt := Problem{Code: CorruptReplica, Severity: Degraded, Node: &n.ID}
-	if n.CorruptLeaders > 0 {
+	if n.CorruptLastCopies > 0 {
 		corrupt.Severity = Unhealthy
 	}
 	r.addPartitions(corrupt, n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)

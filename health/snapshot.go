@@ -48,10 +48,10 @@ type Node struct {
 	// Stale is the reason why the node's metadata may be out of date, or empty.
 	Stale string `json:"stale,omitempty"`
 	Dirs  []Dir  `json:"dirs,omitempty"` // Only the directories that have a fault.
-	// Corrupt holds the local replicas with corrupt data, and CorruptLeaders the subset that this
-	// node still leads.
-	Corrupt        PartitionSet `json:"corrupt,omitzero"`
-	CorruptLeaders int          `json:"corruptLeaders,omitempty"`
+	// Corrupt holds the local replicas with corrupt data, and CorruptLastCopies counts those that
+	// have no intact replica to be rebuilt from.
+	Corrupt           PartitionSet `json:"corrupt,omitzero"`
+	CorruptLastCopies int          `json:"corruptLastCopies,omitempty"`
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`
