@@ -137,6 +137,7 @@ func (b *Broker) start(ctx context.Context) error {
 	}
 	b.cluster.Subscribe("config", b.applyDynamicConfig)
 	b.cluster.Subscribe("health", b.health.trackFencing)
+	b.cluster.Subscribe("addresses", b.prefetchNodeAddresses)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {
 		if err := b.startBrokerRole(ctx); err != nil {

@@ -68,6 +68,8 @@ type Options struct {
 
 	// credentials holds the SCRAM credentials parsed from Users.
 	credentials []*metadata.UserScramCredentialRecord
+	// nodeDialer implements the default Dial. It is nil if the caller has set Dial.
+	nodeDialer *network.NodeDialer
 	// formatOnly is set by Format, which formats the log directories without starting the broker.
 	formatOnly bool
 	// initialVoters is the voter set parsed from InitialControllers.
@@ -117,7 +119,8 @@ func (o Options) validate() (Options, error) {
 		o.Listen = net.Listen
 	}
 	if o.Dial == nil {
-		o.Dial = network.DialTCP
+		o.nodeDialer = network.NewNodeDialer(o.Logger)
+		o.Dial = o.nodeDialer.Dial
 	}
 	if o.Announce == nil {
 		o.Announce = io.Discard

@@ -54,10 +54,10 @@ var (
 
 	SocketRequestMaxBytes = bytesKey("socket.request.max.bytes", 104857600,
 		"Maximum request size in bytes. A larger request closes the connection.", atLeast(1))
-	_ = bytesKey("socket.send.buffer.bytes", 102400,
-		"Socket send buffer size (SO_SNDBUF); -1 uses the OS default.", unimplemented)
-	_ = bytesKey("socket.receive.buffer.bytes", 102400,
-		"Socket receive buffer size (SO_RCVBUF); -1 uses the OS default.", unimplemented)
+	SocketSendBufferBytes = bytesKey("socket.send.buffer.bytes", 102400,
+		"Send buffer size (SO_SNDBUF) of accepted connections. If it is unset or -1, the OS sizes the buffer automatically.")
+	SocketReceiveBufferBytes = bytesKey("socket.receive.buffer.bytes", 102400,
+		"Receive buffer size (SO_RCVBUF) of accepted connections. If it is unset or -1, the OS sizes the buffer automatically.")
 	ConnectionsMaxIdleMs = durationKey("connections.max.idle.ms", 600000, "Idle time after which a connection is closed.")
 	MaxConnections       = intKey("max.connections", 2147483647, "Maximum number of open connections.", clusterWide, atLeast(0))
 	MaxConnectionsPerIP  = intKey("max.connections.per.ip", 2147483647,

@@ -73,6 +73,13 @@ func (c *Client) Close() {
 	c.unwatchContext()
 }
 
+// TrimBuffer frees the response buffer if it has grown beyond limit bytes.
+func (c *Client) TrimBuffer(limit int) {
+	if cap(c.buf) > limit {
+		c.buf = nil
+	}
+}
+
 func (c *Client) connectAndSend(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if c.Timeout == 0 {
 		defer c.finishRequest(ctx)

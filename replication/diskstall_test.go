@@ -269,8 +269,8 @@ type recordingFetcher struct {
 
 func (n *testNode) newRecordingFetcher(partitions ...*Partition) *recordingFetcher {
 	f := &recordingFetcher{newFetcher(&fetcherOptions{
-		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, brokerEpoch: func() int64 { return 1 }, openLogs: n.openFollowerLogs,
-	}, 2, ""), map[string]bool{}}
+		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, config: defaultFetchConfig(), brokerEpoch: func() int64 { return 1 }, openLogs: n.openFollowerLogs,
+	}, fetcherID{leader: 2}, ""), map[string]bool{}}
 	for _, p := range partitions {
 		f.addPartition(p, 0)
 	}

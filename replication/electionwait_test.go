@@ -50,7 +50,7 @@ func TestElectionWaitDurationAfterLeaderDisconnect(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			leaders, dead := make(chan net.Conn, 2), make(chan struct{})
-			o := &fetcherOptions{clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, brokerEpoch: func() int64 { return 1 }}
+			o := &fetcherOptions{clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, config: defaultFetchConfig(), brokerEpoch: func() int64 { return 1 }}
 			o.dial = func(context.Context, string, string) (net.Conn, error) {
 				select {
 				case <-dead:
@@ -68,7 +68,7 @@ func TestElectionWaitDurationAfterLeaderDisconnect(t *testing.T) {
 				o.disconnected.awaitElection(t.Context())
 				return time.Since(start)
 			}
-			f := newFetcher(o, 2, "")
+			f := newFetcher(o, fetcherID{leader: 2}, "")
 			f.addPartition(p, 0)
 			<-f.wake
 			following, cancel := context.WithCancel(t.Context())
@@ -84,7 +84,7 @@ func TestElectionWaitDurationAfterLeaderDisconnect(t *testing.T) {
 			time.Sleep(2 * maxFetchBackoff)
 			require.Zero(t, waited(), "%s: must wait only once per disconnect", name)
 			cancel()
-			time.Sleep(replicaFetchMaxWait) // Let the fake leader finish its last response.
+			time.Sleep(o.config.maxWait) // Let the fake leader finish its last response.
 		})
 	}
 }

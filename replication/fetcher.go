@@ -3,10 +3,10 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -18,14 +18,15 @@ import (
 	"minikafka/protocol"
 )
 
-// fetcher replicates all partitions that follow one leader, over one connection and one incremental
+// fetcher replicates partitions that follow one leader, over one connection and one incremental
 // fetch session (KIP-227). Its goroutine appends the fetched records. It corresponds to Kafka's
 // ReplicaFetcherThread.
 type fetcher struct {
-	o       *fetcherOptions
-	leader  int32
-	address string // The leader's host:port.
-	client  protocol.Client
+	o         *fetcherOptions
+	leader    int32
+	address   string // The leader's host:port.
+	client    protocol.Client
+	connector fetchConnector
 
 	mu         sync.Mutex
 	partitions map[partitionKey]*fetcherPartition
@@ -35,13 +36,17 @@ type fetcher struct {
 	delayed []*fetcherPartition
 	// inSession holds the partitions as last sent to the leader. Responses refer to these entries,
 	// even if the partitions map has entries for newer leader epochs.
-	inSession map[partitionKey]*fetcherPartition
-	opening   map[*fetcherPartition]struct{} // Partitions whose logs are being opened.
-	interrupt context.CancelFunc
-	wake      chan struct{} // Wakes the fetch loop; capacity 1.
+	inSession   map[partitionKey]*fetcherPartition
+	opening     map[*fetcherPartition]struct{} // Partitions whose logs are being opened.
+	connFailure failureState                   // Written only by the fetcher goroutine.
+	interrupt   context.CancelFunc
+	wake        chan struct{} // Wakes the fetch loop; capacity 1.
 
 	// The remaining fields are owned by the fetcher goroutine.
 	session     struct{ id, epoch int32 }
+	sentAt      time.Time // Time at which the last fetch request was built.
+	sizer       fetchSizer
+	failureLog  failureLog
 	connBackoff partitionFetchState // Backoff state for connection errors.
 	// The last fetch was interrupted. To guarantee progress, the next fetch has no max wait and
 	// cannot be interrupted.
@@ -56,12 +61,14 @@ type fetcherOptions struct {
 	clock  clock.Clock
 	logger *slog.Logger
 	nodeID int32
+	config fetchConfig
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	// brokerEpoch returns this broker's epoch, or -1 before registration.
 	brokerEpoch func() int64
 	// openLogs starts opening the given logs and waits only briefly for them.
 	openLogs     func(logs []*Partition)
 	disconnected disconnectedLeaders
+	memory       fetchMemory
 }
 
 type partitionKey struct {
@@ -83,35 +90,28 @@ type fetcherPartition struct {
 	// position is the fetch position last sent to the leader. The leader's fetch session keeps
 	// reading from it if maxPartitionsPerRequest postpones the next update.
 	position fetchPosition
-	started  bool // started is true once the partition has been fetched in this leader epoch.
+	maxBytes int32        // The fetch size last sent to the leader.
+	failure  failureState // Guarded by fetcher.mu and written only by the fetcher goroutine.
+	started  bool         // started is true once the partition has been fetched in this leader epoch.
 }
 
 // maxPartitionsPerRequest limits the partitions in one inter-node request, because nodes reject
 // very large requests. The remaining partitions follow immediately in further requests.
 const maxPartitionsPerRequest = 10_000
 
-// Follower fetch limits, matching Kafka's replica.fetch.* defaults.
-const (
-	replicaFetchMaxWait          = 500 * time.Millisecond
-	replicaFetchTimeout          = 30 * time.Second
-	replicaFetchResponseMaxBytes = 10 << 20
-	partitionMaxBytes            = 1 << 20
-	// Delay before a throttled partition is checked again.
-	throttledFetchBackoff = 100 * time.Millisecond
-)
+// throttledFetchBackoff is the delay before a throttled partition is checked again.
+const throttledFetchBackoff = 100 * time.Millisecond
 
-// caughtUpPartitionMaxBytes is the fetch size for a partition on which this follower is caught up.
-// Producers may be waiting for it with up to five requests in flight, and with partitionMaxBytes a
-// response would hold only one 1 MB batch plus a partial batch that must be fetched again. Lagging
-// replicas use partitionMaxBytes, because the replication throttle cannot split a response.
-const caughtUpPartitionMaxBytes = 4 << 20
-
-func newFetcher(o *fetcherOptions, leader int32, address string) *fetcher {
-	return &fetcher{
-		o: o, leader: leader, address: address, wake: make(chan struct{}, 1),
+func newFetcher(o *fetcherOptions, id fetcherID, address string) *fetcher {
+	f := &fetcher{
+		o: o, leader: id.leader, address: address, wake: make(chan struct{}, 1),
 		partitions: map[partitionKey]*fetcherPartition{}, inSession: map[partitionKey]*fetcherPartition{}, opening: map[*fetcherPartition]struct{}{},
-		client: protocol.Client{ID: "broker-" + strconv.Itoa(int(o.nodeID)) + "-fetcher-0", Address: address, Dial: o.dial, Timeout: replicaFetchTimeout},
+		connector:   fetchConnector{dial: o.dial, address: address, receiveBufferBytes: o.config.receiveBufferBytes},
+		connBackoff: partitionFetchState{maxBackoff: o.config.maxBackoff},
+		sizer:       fetchSizer{memory: &o.memory}, failureLog: failureLog{lastLine: map[FetchFailureReason]time.Time{}},
 	}
+	f.client = protocol.Client{ID: fmt.Sprintf("broker-%d-fetcher-%d", o.nodeID, id.index), Address: address, Dial: f.connector.connect, Timeout: o.config.timeout}
+	return f
 }
 
 // addPartition starts fetching p, or restarts fetching it in a newer leader epoch.
@@ -125,25 +125,10 @@ func (f *fetcher) addPartition(p *Partition, leaderEpoch int32) {
 		}
 		old.removed = true
 	}
-	next := &fetcherPartition{p: p, key: key, partitionFetchState: partitionFetchState{leaderEpoch: leaderEpoch}}
+	next := &fetcherPartition{p: p, key: key, partitionFetchState: partitionFetchState{leaderEpoch: leaderEpoch, maxBackoff: f.o.config.maxBackoff}}
 	f.partitions[key] = next
 	f.markDirty(next)
 	f.interruptFetch()
-}
-
-// takeOverPartitions moves all partitions from other to f.
-func (f *fetcher) takeOverPartitions(other *fetcher) {
-	other.mu.Lock()
-	var all []*fetcherPartition
-	for _, p := range other.partitions {
-		p.removed = true
-		all = append(all, p)
-	}
-	clear(other.partitions) // Late responses to the old fetcher are now ignored.
-	other.mu.Unlock()
-	for _, p := range all {
-		f.addPartition(p.p, p.leaderEpoch)
-	}
 }
 
 // removePartition stops fetching p and reports whether any partitions remain.
@@ -187,17 +172,21 @@ func (f *fetcher) interruptFetch() {
 
 // run fetches from the leader until ctx is canceled.
 func (f *fetcher) run(ctx context.Context) {
-	defer f.client.Close()
-	fetchCtx, interrupt := context.WithCancel(ctx)
-	reconnected := func() {}
-	defer func() { interrupt(); reconnected() }()
+	var fetchCtx context.Context
+	var interrupt func()
+	cancelFetch, reconnected := func() {}, func() {}
+	defer func() { cancelFetch(); reconnected(); f.close() }()
 	for ctx.Err() == nil {
-		if fetchCtx.Err() != nil {
-			interrupt()
-			fetchCtx, interrupt = context.WithCancel(ctx)
+		if fetchCtx == nil || fetchCtx.Err() != nil {
+			next, cancel := context.WithCancel(ctx)
+			fetchCtx, cancelFetch, interrupt = next, cancel, func() { f.connector.interrupt(ctx, cancel) }
+		}
+		if f.sizer.growth == 0 {
+			f.client.TrimBuffer(2 * int(f.sizer.responseLimit(&f.o.config)))
 		}
 		req, next := f.buildRequest(interrupt)
 		if req == nil {
+			f.sizer.reset()
 			f.sleepUntil(ctx, next)
 			continue
 		}
@@ -219,6 +208,16 @@ func (f *fetcher) run(ctx context.Context) {
 	}
 }
 
+// close releases the connections and memory of a fetcher whose context is canceled.
+func (f *fetcher) close() {
+	f.mu.Lock()
+	f.interrupt = nil
+	f.mu.Unlock()
+	f.connector.close()
+	f.client.Close()
+	f.sizer.reset()
+}
+
 // handleResponse processes a Fetch response or transport error; interrupted is true if this broker
 // canceled the request. It returns the partitions whose fetch offset is out of range and the time
 // of the next fetch, which is zero for immediately.
@@ -230,19 +229,27 @@ func (f *fetcher) handleResponse(resp kmsg.Response, err error, interrupted bool
 	f.mu.Lock()
 	f.interrupt = nil
 	f.mu.Unlock()
+	f.connector.requestDone()
+	defer f.logFailures()
 	// Back off: a leader that rejects a new fetch session would also reject an immediate retry.
 	if err == nil && f.session.epoch == 0 {
 		err = kerr.ErrorForCode(resp.(*kmsg.FetchResponse).ErrorCode)
 	}
 	if err == nil {
 		f.connBackoff.resetBackoff()
-		return f.applyResponse(resp.(*kmsg.FetchResponse)), time.Time{}
+		f.clearFailure(&f.connFailure)
+		elapsed := f.o.clock.Now().Sub(f.sentAt)
+		outOfRange = f.applyResponse(resp.(*kmsg.FetchResponse))
+		f.sizer.adapt(elapsed)
+		return outOfRange, time.Time{}
 	}
 	f.resetSession()
 	if interrupted {
 		return nil, time.Time{}
 	}
 	f.o.logger.Debug("failed to fetch from leader", "leader", f.leader, "error", err)
+	f.recordFailure(&f.connFailure, classifyFetchError(err), err, f.sentAt)
+	f.sizer.reset()
 	f.connBackoff.scheduleRetry(f.o.clock.Now())
 	return nil, f.connBackoff.retryAt
 }
@@ -313,13 +320,13 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	if len(f.inSession) == 0 && len(b.req.ForgottenTopics) == 0 {
 		return nil, next
 	}
-	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18, int32(min(replicaFetchMaxWait, next.Sub(now)).Milliseconds()), 1
+	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18, int32(min(f.o.config.maxWait, next.Sub(now)).Milliseconds()), f.o.config.minBytes
 	if interrupt == nil || !f.connected {
 		b.req.MaxWaitMillis = 0
 	}
-	b.req.MaxBytes, b.req.SessionID, b.req.SessionEpoch = replicaFetchResponseMaxBytes, f.session.id, f.session.epoch
+	b.req.MaxBytes, b.req.SessionID, b.req.SessionEpoch = f.sizer.responseLimit(&f.o.config), f.session.id, f.session.epoch
 	b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = f.o.nodeID, f.o.brokerEpoch()
-	f.interrupt = interrupt
+	f.interrupt, f.sentAt = interrupt, now
 	return b.req, next
 }
 
@@ -375,47 +382,6 @@ func (f *fetcher) dequeueDirty() (dirty []*fetcherPartition) {
 	return dirty
 }
 
-// fetchBuilder builds a Fetch request, grouping partitions by topic.
-type fetchBuilder struct {
-	f                 *fetcher
-	req               *kmsg.FetchRequest
-	topics, forgotten map[metadata.UUID]int
-}
-
-func (b *fetchBuilder) addPartition(p *fetcherPartition) {
-	p.position, p.started = p.p.currentFetchPosition(p.leaderEpoch), true
-	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.position.logEndOffset
-	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.position.lastEpoch, p.p.log.LogStartOffset(), partitionMaxBytes
-	if p.caughtUp {
-		q.PartitionMaxBytes = caughtUpPartitionMaxBytes
-	}
-	i, ok := b.topics[p.key.topic]
-	if !ok {
-		i = len(b.req.Topics)
-		b.topics[p.key.topic] = i
-		b.req.Topics = append(b.req.Topics, kmsg.FetchRequestTopic{TopicID: p.key.topic})
-	}
-	b.req.Topics[i].Partitions = append(b.req.Topics[i].Partitions, q)
-	b.f.inSession[p.key] = p
-}
-
-// forgetPartition removes p from the fetch session unless the partition was added again. The leader
-// applies forgotten partitions last, so it would drop the new entry.
-func (b *fetchBuilder) forgetPartition(p *fetcherPartition) {
-	if b.f.inSession[p.key] == nil || p.removed && b.f.partitions[p.key] != nil {
-		return
-	}
-	delete(b.f.inSession, p.key)
-	i, ok := b.forgotten[p.key.topic]
-	if !ok {
-		i = len(b.req.ForgottenTopics)
-		b.forgotten[p.key.topic] = i
-		b.req.ForgottenTopics = append(b.req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: p.key.topic})
-	}
-	b.req.ForgottenTopics[i].Partitions = append(b.req.ForgottenTopics[i].Partitions, p.key.partition)
-}
-
 // applyResponse appends or truncates for each partition in resp. It returns the partitions that
 // failed with OFFSET_OUT_OF_RANGE.
 func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcherPartition) {
@@ -424,6 +390,7 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 		f.resetSession()
 		return nil
 	}
+	bytes := 0
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
@@ -436,11 +403,19 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 			if p == nil || stale {
 				continue
 			}
+			if n := len(partResp.RecordBatches); n > 0 && !p.p.hasThrottledReplicas() {
+				if bytes += n; !f.o.config.fixedPartitionBytes {
+					f.sizer.recordFill(n, p.maxBytes)
+				}
+			}
 			f.applyPartitionResponse(p, partResp)
 			if p.outOfRange {
 				outOfRange = append(outOfRange, p)
 			}
 		}
+	}
+	if !f.o.config.fixedResponseBytes {
+		f.sizer.recordFill(bytes, f.sizer.responseLimit(&f.o.config))
 	}
 	f.session.id, f.session.epoch = resp.SessionID, max(1, f.session.epoch+1)
 	if resp.SessionID == 0 { // The leader did not create a fetch session.
@@ -462,6 +437,7 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 		start := p.p.log.LogStartOffset()
 		if err = p.p.appendAsFollower(p.position, partResp.RecordBatches, partResp.HighWatermark, partResp.LogStartOffset); err == nil {
 			p.resetBackoff()
+			f.clearFailure(&p.failure)
 			p.p.recordFetchedBytes(f.o.nodeID, len(partResp.RecordBatches))
 			if len(partResp.RecordBatches) == 0 && start == p.p.log.LogStartOffset() {
 				// The fetch position is unchanged, so the next request can omit the partition.
@@ -478,22 +454,22 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 		defer f.mu.Unlock()
 		f.removeLocked(p)
 		return
-	case actionTruncateFully, actionListOffsets, actionBackOff:
+	case actionBackOff:
+		leaderErr := kerr.ErrorForCode(partResp.ErrorCode)
+		f.recordFailure(&p.failure, classifyFetchError(leaderErr), leaderErr, f.o.clock.Now())
+	case actionTruncateFully, actionListOffsets:
 	}
 	f.requeuePartition(p, err)
 }
 
-// requeuePartition queues p for the next fetch request. If err is not nil, it logs the error and
-// backs off.
+// requeuePartition queues p for the next fetch request. If an operation on the local log failed
+// with err, it records the failure and backs off.
 func (f *fetcher) requeuePartition(p *fetcherPartition, err error) {
 	if err != nil {
-		level := slog.LevelWarn
-		// Expected when the response arrives after the leader epoch has changed.
-		if errors.Is(err, ErrFencedLeaderEpoch) {
-			level = slog.LevelDebug
+		// A fenced epoch is expected when the response arrives after a leader change.
+		if !errors.Is(err, ErrFencedLeaderEpoch) {
+			f.recordFailure(&p.failure, FetchLocalLog, err, f.o.clock.Now())
 		}
-		f.o.logger.Log(context.Background(), level, "failed to replicate partition from leader", "topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader,
-			"leaderEpoch", p.leaderEpoch, "error", err)
 		p.scheduleRetry(f.o.clock.Now())
 	}
 	f.mu.Lock()

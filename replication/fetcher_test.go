@@ -41,8 +41,8 @@ func topicLedByBroker2(partitions int) []metadata.Record {
 
 func (n *testNode) fetcherFrom(leader int32) *fetcher {
 	return newFetcher(&fetcherOptions{
-		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, brokerEpoch: func() int64 { return 1 }, openLogs: n.openFollowerLogs,
-	}, leader, "")
+		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, config: defaultFetchConfig(), brokerEpoch: func() int64 { return 1 }, openLogs: n.openFollowerLogs,
+	}, fetcherID{leader: leader}, "")
 }
 
 // requireNextFetch returns the next Fetch request, which must have one topic in the given epoch.

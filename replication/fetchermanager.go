@@ -1,26 +1,49 @@
 package replication
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"hash/crc32"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
+	"time"
 
+	"minikafka/config"
 	"minikafka/metadata"
 )
 
-// fetcherManager runs one fetcher per leader and assigns follower partitions to them. It
-// corresponds to Kafka's ReplicaFetcherManager.
+// fetcherManager runs up to num.replica.fetchers fetchers per leader and assigns follower
+// partitions to them. It corresponds to Kafka's ReplicaFetcherManager.
 type fetcherManager struct {
 	o         fetcherOptions
 	listener  string // Value of inter.broker.listener.name.
 	simulated bool   // SimDriver runs the fetchers instead of goroutines.
 
-	mu                sync.Mutex
-	byLeader          map[int32]*runningFetcher
-	leaderByPartition map[*Partition]int32 // Leader ID of each follower partition.
-	wg                sync.WaitGroup
-	ctx               context.Context //nolint:containedctx // canceled when the Manager closes
+	mu          sync.Mutex
+	perLeader   uint32 // Value of num.replica.fetchers.
+	running     map[fetcherID]*runningFetcher
+	assignments map[*Partition]fetchAssignment
+	// noEndpoint holds the leaders that do not advertise the inter-broker listener.
+	noEndpoint map[int32]*failureState
+	wg         sync.WaitGroup
+	ctx        context.Context //nolint:containedctx // canceled when the Manager closes
+}
+
+// fetcherID identifies one of the fetchers for a leader.
+type fetcherID struct{ leader, index int32 }
+
+func (id fetcherID) compare(other fetcherID) int {
+	return cmp.Or(cmp.Compare(id.leader, other.leader), cmp.Compare(id.index, other.index))
+}
+
+// fetchAssignment is the fetcher and leader epoch of a follower partition.
+type fetchAssignment struct {
+	fetcherID
+	leaderEpoch int32
 }
 
 type runningFetcher struct {
@@ -28,70 +51,151 @@ type runningFetcher struct {
 	cancel context.CancelFunc
 }
 
+func newFetcherManager(ctx context.Context, m *Manager) *fetcherManager {
+	o := &m.o
+	return &fetcherManager{
+		o: fetcherOptions{
+			clock: o.Clock, logger: o.Logger.With("logger", "kafka.server.ReplicaFetcherThread"), nodeID: o.NodeID, config: newFetchConfig(o.Config()),
+			dial: o.Dial, brokerEpoch: o.BrokerEpoch, openLogs: m.openFollowerLogs,
+		},
+		listener: o.Listener, perLeader: uint32(config.Get(o.Config(), config.NumReplicaFetchers)), ctx: ctx,
+		running: map[fetcherID]*runningFetcher{}, assignments: map[*Partition]fetchAssignment{}, noEndpoint: map[int32]*failureState{},
+	}
+}
+
 // addPartition starts fetching p from leader in leaderEpoch.
 func (s *fetcherManager) addPartition(p *Partition, leader *metadata.Broker, leaderEpoch int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if old, ok := s.leaderByPartition[p]; ok && old != leader.ID {
-		s.removeLocked(p, old)
+	s.addLocked(p, leader, leaderEpoch)
+}
+
+func (s *fetcherManager) addLocked(p *Partition, leader *metadata.Broker, leaderEpoch int32) {
+	id := fetcherID{leader.ID, s.fetcherIndex(p)}
+	if old, ok := s.assignments[p]; ok && old.fetcherID != id {
+		s.removeLocked(p, old.fetcherID)
 	}
-	f := s.byLeader[leader.ID]
+	s.assignments[p] = fetchAssignment{id, leaderEpoch}
+	f := s.running[id]
 	if f == nil {
-		if f = s.startFetcher(leader); f == nil {
+		if f = s.startFetcher(id, leader); f == nil {
 			return
 		}
 	}
-	s.leaderByPartition[p] = leader.ID
 	f.addPartition(p, leaderEpoch)
+}
+
+// fetcherIndex spreads partitions over a leader's fetchers. It hashes the partition ID, because the
+// IDs of one leader's partitions often differ by a multiple of the broker count.
+func (s *fetcherManager) fetcherIndex(p *Partition) int32 {
+	if s.perLeader <= 1 {
+		return 0
+	}
+	return int32(crc32.ChecksumIEEE(strconv.AppendInt([]byte(p.tp.Topic), int64(p.tp.Partition), 10)) % s.perLeader)
 }
 
 // removePartition stops fetching p, which is now led locally, leaderless or deleted.
 func (s *fetcherManager) removePartition(p *Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if old, ok := s.leaderByPartition[p]; ok {
-		s.removeLocked(p, old)
+	if old, ok := s.assignments[p]; ok {
+		s.removeLocked(p, old.fetcherID)
 	}
 }
 
 // removeLocked removes p from its fetcher and stops the fetcher if it is empty. The caller holds
 // mu.
-func (s *fetcherManager) removeLocked(p *Partition, leader int32) {
-	delete(s.leaderByPartition, p)
-	if f := s.byLeader[leader]; f != nil && !f.removePartition(p) {
+func (s *fetcherManager) removeLocked(p *Partition, id fetcherID) {
+	delete(s.assignments, p)
+	if f := s.running[id]; f != nil && !f.removePartition(p) {
 		f.cancel()
-		delete(s.byLeader, leader)
+		delete(s.running, id)
 	}
+}
+
+// leaderAddress returns the host:port of leader's inter-broker listener, or "" if it has none.
+func (s *fetcherManager) leaderAddress(leader *metadata.Broker) string {
+	e, ok := leader.Endpoint(s.listener)
+	if !ok {
+		return ""
+	}
+	return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
 }
 
 // startFetcher starts a fetcher for leader. It returns nil after Close, or if the leader has no
 // endpoint for the inter-broker listener. The caller holds mu.
-func (s *fetcherManager) startFetcher(leader *metadata.Broker) *runningFetcher {
-	e, ok := leader.Endpoint(s.listener)
-	if !ok || s.ctx.Err() != nil {
+func (s *fetcherManager) startFetcher(id fetcherID, leader *metadata.Broker) *runningFetcher {
+	address := s.leaderAddress(leader)
+	if address == "" && s.noEndpoint[leader.ID] == nil {
+		err := fmt.Errorf("broker %d does not advertise listener %s", leader.ID, s.listener)
+		s.noEndpoint[leader.ID] = &failureState{reason: FetchNoEndpoint, err: err, since: s.o.clock.Now()}
+		s.o.logger.Warn("failed to replicate from leader; "+FetchNoEndpoint.Advice(), "leader", leader.ID, "reason", string(FetchNoEndpoint), "error", err)
+	}
+	if address == "" || s.ctx.Err() != nil {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
-	f := &runningFetcher{newFetcher(&s.o, leader.ID, net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))), cancel}
-	s.byLeader[leader.ID] = f
+	f := &runningFetcher{newFetcher(&s.o, id, address), cancel}
+	s.running[id] = f
 	if !s.simulated {
 		s.wg.Go(func() { f.run(ctx) })
 	}
 	return f
 }
 
-// updateLeaderAddress replaces the fetcher of a leader that registered with a new address.
+// updateLeaderAddress replaces the fetchers of a leader that registered with a new address.
 func (s *fetcherManager) updateLeaderAddress(leader *metadata.Broker) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f := s.byLeader[leader.ID]
-	e, ok := leader.Endpoint(s.listener)
-	if f == nil || ok && f.address == net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) {
+	address := s.leaderAddress(leader)
+	changed := address != "" && s.noEndpoint[leader.ID] != nil
+	for id, f := range s.running {
+		changed = changed || id.leader == leader.ID && f.address != address
+	}
+	if !changed {
 		return
 	}
-	f.cancel()
-	delete(s.byLeader, leader.ID)
-	if next := s.startFetcher(leader); next != nil {
-		next.takeOverPartitions(f.fetcher)
+	delete(s.noEndpoint, leader.ID)
+	moved := maps.Clone(s.assignments)
+	maps.DeleteFunc(moved, func(_ *Partition, a fetchAssignment) bool { return a.leader != leader.ID })
+	for p, a := range moved { // Removing a fetcher's last partition stops it.
+		s.removeLocked(p, a.fetcherID)
 	}
+	for p, a := range moved {
+		s.addLocked(p, leader, a.leaderEpoch)
+	}
+}
+
+// resize redistributes the partitions after a change of num.replica.fetchers.
+func (s *fetcherManager) resize(perLeader uint32, image *metadata.Image) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if perLeader == s.perLeader {
+		return
+	}
+	s.perLeader = perLeader
+	for p, a := range maps.Clone(s.assignments) {
+		if leader := image.Broker(a.leader); leader != nil {
+			s.addLocked(p, leader, a.leaderEpoch)
+		}
+	}
+}
+
+// failures returns the reportable failures of all follower partitions.
+func (s *fetcherManager) failures(now time.Time) (list []FetchFailure) {
+	s.mu.Lock()
+	fetchers := slices.Collect(maps.Values(s.running))
+	if len(s.noEndpoint) > 0 {
+		for p, a := range s.assignments {
+			if failure := s.noEndpoint[a.leader]; failure != nil {
+				list = append(list, failure.describe(p, a.leader))
+			}
+		}
+	}
+	s.mu.Unlock()
+	for _, f := range fetchers {
+		failures, _ := f.failures(now)
+		list = append(list, failures...)
+	}
+	return list
 }

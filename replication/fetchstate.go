@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,6 +16,8 @@ type partitionFetchState struct {
 	// retryAt is the earliest time of the next fetch. Zero means immediately.
 	retryAt time.Time
 	backoff time.Duration
+	// maxBackoff is replica.fetch.backoff.ms. Zero means maxFetchBackoff.
+	maxBackoff time.Duration
 	// outOfRange is set after OFFSET_OUT_OF_RANGE, until the leader's offset range is known.
 	outOfRange bool
 }
@@ -59,7 +62,7 @@ func (f *partitionFetchState) onFetchResponse(now time.Time, log logView, code i
 
 // scheduleRetry delays the next fetch with exponential backoff.
 func (f *partitionFetchState) scheduleRetry(now time.Time) {
-	f.backoff = min(max(2*f.backoff, minFetchBackoff), maxFetchBackoff)
+	f.backoff = min(max(2*f.backoff, minFetchBackoff), cmp.Or(f.maxBackoff, maxFetchBackoff))
 	f.retryAt = now.Add(f.backoff)
 }
 

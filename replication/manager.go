@@ -97,12 +97,7 @@ func NewManager(o Options) *Manager {
 		controller: o.Controller, nodeID: o.NodeID, brokerEpoch: o.BrokerEpoch, clock: o.Clock, logger: o.Logger,
 		pending: map[*Partition]struct{}{}, wake: make(chan struct{}, 1),
 	}
-	m.fetchers = &fetcherManager{
-		o: fetcherOptions{
-			clock: o.Clock, logger: o.Logger, nodeID: o.NodeID, dial: o.Dial, brokerEpoch: o.BrokerEpoch, openLogs: m.openFollowerLogs,
-		},
-		listener: o.Listener, byLeader: map[int32]*runningFetcher{}, leaderByPartition: map[*Partition]int32{}, ctx: m.closing,
-	}
+	m.fetchers = newFetcherManager(m.closing, m)
 	o.Store.SetReplicaHooks(logstore.ReplicaHooks{OnCorruptionChange: m.onCorruptionChange, IsFullyReplicated: m.isFullyReplicated})
 	return m
 }
@@ -163,6 +158,7 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	}
 	values := m.o.Config()
 	m.applyTopics(image, delta, values, first)
+	m.fetchers.resize(uint32(config.Get(values, config.NumReplicaFetchers)), image)
 	if !first && len(delta.Brokers) > 0 {
 		m.applyBrokers(image, delta)
 	}

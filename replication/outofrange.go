@@ -50,7 +50,7 @@ func (f *fetcher) recoverOutOfRange(ctx context.Context, partitions []*fetcherPa
 
 func (l *outOfRangePartitions) buildRequest(timestamp int64) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID, req.TimeoutMillis = 11, l.f.o.nodeID, int32(replicaFetchTimeout.Milliseconds())
+	req.Version, req.ReplicaID, req.TimeoutMillis = 11, l.f.o.nodeID, int32(l.f.o.config.timeout.Milliseconds())
 	for _, p := range l.partitions {
 		q := kmsg.NewListOffsetsRequestTopicPartition()
 		q.Partition, q.CurrentLeaderEpoch, q.Timestamp = p.key.partition, p.leaderEpoch, timestamp
@@ -65,7 +65,7 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 	if err != nil {
 		l.f.resetSession()
 		for _, p := range l.partitions {
-			l.f.requeuePartition(p, err)
+			l.retry(p, err)
 		}
 		return false
 	}
@@ -76,7 +76,7 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 	for _, p := range l.partitions {
 		e := l.offsets[p]
 		if e.code != 0 {
-			l.f.requeuePartition(p, kerr.ErrorForCode(e.code))
+			l.retry(p, kerr.ErrorForCode(e.code))
 			continue
 		}
 		action, offset := p.resolveOutOfRange(p.p.localLogView(), e.start, e.end)
@@ -91,6 +91,14 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 		l.f.requeuePartition(p, err)
 	}
 	return false
+}
+
+// retry fetches p again after a backoff, because its ListOffsets request failed with err.
+func (l *outOfRangePartitions) retry(p *fetcherPartition, err error) {
+	now := l.f.o.clock.Now()
+	l.f.recordFailure(&p.failure, classifyFetchError(err), err, now)
+	p.scheduleRetry(now)
+	l.f.requeuePartition(p, nil)
 }
 
 func (l *outOfRangePartitions) recordOffsets(timestamp int64, resp *kmsg.ListOffsetsResponse) {

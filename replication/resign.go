@@ -127,8 +127,8 @@ func (m *Manager) reconcileReplica(p *Partition, state *metadata.Partition, stat
 func (s *fetcherManager) refreshPartition(p *Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	leader, ok := s.leaderByPartition[p]
-	f := s.byLeader[leader]
+	a, ok := s.assignments[p]
+	f := s.running[a.fetcherID]
 	if !ok || f == nil {
 		return
 	}

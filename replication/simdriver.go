@@ -68,8 +68,8 @@ func (s *SimDriver) Poll() (due []*SimRequest, next time.Time) {
 	}
 	next = s.nextISRCheck
 	s.startLeaderEpochs()
-	for _, leader := range slices.Sorted(maps.Keys(s.fetchers.byLeader)) {
-		x, wakeAt := s.nextFetch(s.fetchers.byLeader[leader].fetcher, now)
+	for _, id := range slices.SortedFunc(maps.Keys(s.fetchers.running), fetcherID.compare) {
+		x, wakeAt := s.nextFetch(s.fetchers.running[id].fetcher, now)
 		if x != nil {
 			due = append(due, x)
 		} else if wakeAt.Before(next) && !wakeAt.IsZero() {
@@ -142,7 +142,7 @@ func (s *SimDriver) nextFetch(f *fetcher, now time.Time) (x *SimRequest, next ti
 	step.inflight = true
 	step.seq++
 	seq := step.seq
-	return &SimRequest{Leader: f.leader, Request: req, Timeout: replicaFetchTimeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
+	return &SimRequest{Leader: f.leader, Request: req, Timeout: f.o.config.timeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
 		if step.seq != seq || !step.inflight || step.interrupted {
 			return nil
 		}
@@ -158,7 +158,7 @@ func (s *SimDriver) nextFetch(f *fetcher, now time.Time) (x *SimRequest, next ti
 
 // nextListOffsets returns the request for the leader's log start or end offsets.
 func (s *SimDriver) nextListOffsets(f *fetcher, step *simFetcherState, l *outOfRangePartitions, timestamp int64) *SimRequest {
-	return &SimRequest{Leader: f.leader, Request: l.buildRequest(timestamp), Timeout: replicaFetchTimeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
+	return &SimRequest{Leader: f.leader, Request: l.buildRequest(timestamp), Timeout: f.o.config.timeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
 		if l.handleResponse(timestamp, resp, err) {
 			return s.nextListOffsets(f, step, l, latestTimestamp)
 		}

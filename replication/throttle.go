@@ -145,3 +145,9 @@ func (p *Partition) recordFetchedBytes(nodeID int32, bytes int) {
 		p.throttles.follower.recordBytes(bytes)
 	}
 }
+
+// hasThrottledReplicas reports whether a replication throttle applies to any replica of the topic.
+func (p *Partition) hasThrottledReplicas() bool {
+	c := p.config.Load()
+	return len(c.throttledLeaders)+len(c.throttledFollowers) > 0
+}

@@ -151,6 +151,19 @@ func (s *scrape) collectDirStates() {
 	}
 }
 
+func (s *scrape) collectFetchFailures() {
+	if s.Partitions == nil {
+		return
+	}
+	counts := map[replication.FetchFailureReason]int64{}
+	for _, f := range s.Partitions.FetchFailures() {
+		counts[f.Reason]++
+	}
+	for _, reason := range replication.FetchFailureReasons() {
+		s.writeInt("{"+formatLabel("reason", string(reason))+"} ", counts[reason])
+	}
+}
+
 func (s *scrape) collectUsableBytes() {
 	if s.Partitions == nil {
 		return

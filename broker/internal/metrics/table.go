@@ -72,6 +72,8 @@ func brokerMetrics() []metric {
 		{"kafka_server_replicamanager_isrshrinks_total", counter, "", "ISR shrinks requested by this broker.", brokerMetricCollector(func(s *scrape) int64 { return s.Partitions.ISRChanges().Shrinks.Load() })},
 		{"kafka_server_replicamanager_isrexpands_total", counter, "", "ISR expansions requested by this broker.", brokerMetricCollector(func(s *scrape) int64 { return s.Partitions.ISRChanges().Expands.Load() })},
 		{"kafka_server_replicafetchermanager_maxlag", gauge, "", "Maximum lag of any follower replica behind its leader's high watermark, in records.", brokerMetricCollector((*scrape).maxFollowerLag)},
+		{"kafka_server_replicafetchermanager_failedpartitionscount", gauge, "", "Follower replicas that cannot replicate from their leader.", brokerMetricCollector(func(s *scrape) int64 { return int64(len(s.Partitions.FetchFailures())) })},
+		{"minikafka_replica_fetcher_failed_partitions", gauge, "reason", "Follower replicas that cannot replicate from their leader, by cause.", (*scrape).collectFetchFailures},
 		{"kafka_log_logmanager_offlinelogdirectorycount", gauge, "", "Offline log directories.", brokerMetricCollector((*scrape).countOfflineDirs)},
 		{"kafka_log_logcleanermanager_uncleanable_partitions_count", gauge, "logDirectory", "Partitions that are not compacted until restart because compaction failed.", (*scrape).collectUncleanablePartitions},
 		{"minikafka_log_dir_state", gauge, "dir,state", "1 for the current state of a log or metadata directory (ok, full, stalled or failed), and 0 for the others.", (*scrape).collectDirStates},

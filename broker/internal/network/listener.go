@@ -31,6 +31,7 @@ type listener struct {
 	clusterInternal bool
 	group           *ListenerGroup
 	connQuotas      *connectionQuotas
+	buffers         socketBuffers
 	log             *slog.Logger
 
 	ctx    context.Context //nolint:containedctx // Canceled to stop the accept loop.
@@ -104,6 +105,7 @@ func (l *listener) admitConn(nc net.Conn) {
 		_ = nc.Close()
 		return
 	}
+	l.buffers.apply(nc)
 	c := newConn(context.Background(), l.group, l.name, l.security, nc)
 	if l.autoAdvertise != nil {
 		c.advertised = l.autoAdvertise(nc)

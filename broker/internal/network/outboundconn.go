@@ -1,7 +1,6 @@
 package network
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net"
@@ -37,20 +36,15 @@ func (t *pendingIO) finish(err error) (int, error) {
 	return done.n, done.err
 }
 
-// DialTCP is the default DialFunc. On Linux, its connections use raw system calls for small
-// transfers.
-func DialTCP(ctx context.Context, network, address string) (net.Conn, error) {
-	nc, err := (&net.Dialer{}).DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
-	}
+// newOutboundConn wraps nc, so that it uses raw system calls for small transfers on Linux.
+func newOutboundConn(nc net.Conn) net.Conn {
 	raw := rawTCPConn(nc)
 	if raw == nil {
-		return nc, nil
+		return nc
 	}
 	c := &outboundConn{Conn: nc, raw: raw}
 	c.onReadable, c.onWritable = c.readReady, c.writeReady
-	return c, nil
+	return c
 }
 
 // NetConn returns the underlying connection, so that protocol.Client can close it with a TCP RST.

@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net"
 	"strings"
 	"syscall"
@@ -27,7 +28,7 @@ func TestTimedOutRequestIsNotDeliveredLater(t *testing.T) {
 	require.NoError(t, err)
 	client := protocol.Client{Address: listener.Addr().String(), Dial: new(QuorumTraffic).WrapDialer(
 		func(_ context.Context, network, address string) (net.Conn, error) {
-			nc, err := DialTCP(t.Context(), network, address)
+			nc, err := NewNodeDialer(slog.Default()).Dial(t.Context(), network, address)
 			return saslSessionConn{nc, time.Now().Add(time.Hour)}, err
 		})}
 	req := kmsg.NewPtrCreateTopicsRequest()

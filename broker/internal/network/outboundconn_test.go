@@ -2,6 +2,7 @@ package network
 
 import (
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"testing"
@@ -21,7 +22,7 @@ func TestOutboundConnFollowsNetConnContract(t *testing.T) {
 			accepted <- nc
 		}
 	}()
-	c, err := DialTCP(t.Context(), "tcp", l.Addr().String())
+	c, err := NewNodeDialer(slog.Default()).Dial(t.Context(), "tcp", l.Addr().String())
 	require.NoError(t, err)
 	defer func() { _ = c.Close() }()
 	other := <-accepted

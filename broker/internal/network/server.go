@@ -99,6 +99,7 @@ func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup, c
 		}
 		acceptor := newListener(l.Name, ln, group, connQuotas)
 		acceptor.security, acceptor.autoAdvertise = sec, newAutoAdvertiser(l, s.opts.NodeID)
+		acceptor.buffers = configuredSocketBuffers(s.opts.StaticConfig)
 		acceptor.clusterInternal = group == s.Controller || l.Name == interBrokerListener && len(configured) > 1
 		if l.Port != 0 && group == s.Broker && s.opts.DelayListening {
 			// A refused connection makes clients try another broker instead of waiting, and lets

@@ -1,0 +1,46 @@
+package replication
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/metadata"
+)
+
+// fetchBuilder builds a Fetch request, grouping partitions by topic.
+type fetchBuilder struct {
+	f                 *fetcher
+	req               *kmsg.FetchRequest
+	topics, forgotten map[metadata.UUID]int
+}
+
+func (b *fetchBuilder) addPartition(p *fetcherPartition) {
+	p.position, p.started = p.p.currentFetchPosition(p.leaderEpoch), true
+	p.maxBytes = b.f.sizer.partitionLimit(&b.f.o.config, p.caughtUp, p.p.hasThrottledReplicas())
+	q := kmsg.NewFetchRequestTopicPartition()
+	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.position.logEndOffset
+	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.position.lastEpoch, p.p.log.LogStartOffset(), p.maxBytes
+	i, ok := b.topics[p.key.topic]
+	if !ok {
+		i = len(b.req.Topics)
+		b.topics[p.key.topic] = i
+		b.req.Topics = append(b.req.Topics, kmsg.FetchRequestTopic{TopicID: p.key.topic})
+	}
+	b.req.Topics[i].Partitions = append(b.req.Topics[i].Partitions, q)
+	b.f.inSession[p.key] = p
+}
+
+// forgetPartition removes p from the fetch session unless the partition was added again. The leader
+// applies forgotten partitions last, so it would drop the new entry.
+func (b *fetchBuilder) forgetPartition(p *fetcherPartition) {
+	if b.f.inSession[p.key] == nil || p.removed && b.f.partitions[p.key] != nil {
+		return
+	}
+	delete(b.f.inSession, p.key)
+	i, ok := b.forgotten[p.key.topic]
+	if !ok {
+		i = len(b.req.ForgottenTopics)
+		b.forgotten[p.key.topic] = i
+		b.req.ForgottenTopics = append(b.req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: p.key.topic})
+	}
+	b.req.ForgottenTopics[i].Partitions = append(b.req.ForgottenTopics[i].Partitions, p.key.partition)
+}
