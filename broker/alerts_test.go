@@ -73,7 +73,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	}
 	p.awaitFiring("KafkaLogDirectoryOffline")
 
-	corruptFirstBatch(t, c, nodes.Node(3).Dir, "alone")
+	produceCorruptRecord(t, c, nodes.Node(3).Dir, "alone")
 	p.awaitFiring("KafkaCorruptReplica")
 
 	free := nodes.FillDisk(2)
@@ -88,8 +88,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
 }
 
-// corruptFirstBatch produces a record to an empty topic and changes a checksummed byte of it in dir.
-func corruptFirstBatch(t *testing.T, c *kgo.Client, dir, topic string) {
+// produceCorruptRecord produces a record to an empty topic and changes a checksummed byte of it in dir.
+func produceCorruptRecord(t *testing.T, c *kgo.Client, dir, topic string) {
 	t.Helper()
 	produceRange(t, c, topic, 0, 1)
 	f, err := os.OpenFile(filepath.Join(dir, topic+"-0", "00000000000000000000.log"), os.O_WRONLY, 0)
