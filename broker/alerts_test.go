@@ -83,8 +83,9 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	nodes.KillNode(3)
 	p.awaitFiring("KafkaBrokerDown", "KafkaHealthUnknown", "KafkaControllerDown", "KafkaQuorumAtRisk")
 	p.awaitFiring("KafkaUnderReplicatedPartitions", "KafkaUnderMinISRPartitions", "KafkaOfflinePartitions")
+	createTopicWithMinISR(t, c, "followed", "1", 2, 1) // Without a quorum, node 2 remains its leader.
 	nodes.KillNode(2)
-	p.awaitFiring("KafkaNoActiveController")
+	p.awaitFiring("KafkaNoActiveController", "KafkaReplicationFailing")
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
 }
 

@@ -173,6 +173,10 @@ func (b *Broker) localHealth(image *metadata.Image) health.Node {
 	if b.partitions == nil { // A dedicated controller has no replicas.
 		return n
 	}
+	for _, f := range b.partitions.FetchFailures() {
+		n.NotReplicating.Add(f.Topic, f.Partition)
+		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v", f.Leader, f.Err)
+	}
 	for _, p := range b.partitions.IntegrityProblems() {
 		if p.State == replication.ReplicaCorrupt {
 			n.Corrupt.Add(p.Topic, p.Partition)
