@@ -73,7 +73,7 @@ func Load(s Sources) (*Values, Warnings, error) {
 	if err != nil {
 		return nil, Warnings{}, err
 	}
-	env, overrides := propertiesFromEnv(s.Environ), map[string]string{}
+	env, overrides := PropertiesFromEnv(s.Environ), map[string]string{}
 	for _, o := range s.Overrides {
 		name, value, ok := strings.Cut(o, "=")
 		if !ok {
@@ -185,8 +185,8 @@ var nonConfigEnvVars = []string{
 
 var listenerHostPattern = regexp.MustCompile(`://[^:]*:`)
 
-// propertiesFromEnv converts KAFKA_* variables to properties, as Kafka's Docker image does.
-func propertiesFromEnv(environ []string) map[string]string {
+// PropertiesFromEnv converts KAFKA_* variables to properties, as Kafka's Docker image does.
+func PropertiesFromEnv(environ []string) map[string]string {
 	props := map[string]string{}
 	for _, kv := range environ {
 		name, value, _ := strings.Cut(kv, "=")

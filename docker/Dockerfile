@@ -15,7 +15,7 @@ COPY . .
 RUN GOARCH=$TARGETARCH make build BIN=/minikafka VERSION="$VERSION"
 
 FROM debian:13-slim AS layout
-RUN apt-get update && apt-get install -y --no-install-recommends busybox-static bash-static
+RUN apt-get update && apt-get install -y --no-install-recommends busybox-static bash-static ca-certificates
 COPY docker /docker
 COPY --from=build /minikafka /minikafka
 RUN /docker/files.sh /files /minikafka /bin/busybox /bin/bash-static
@@ -31,14 +31,17 @@ COPY --from=files --chown=1000:0 /user/etc-kafka /etc/kafka
 COPY --from=files --chown=1000:0 /user/etc-confluent /etc/confluent
 COPY --from=files --chown=1000:0 /user/data /var/lib/kafka
 COPY --from=files --chown=1000:0 /user/shared /mnt/shared
-# Users of the Bitnami image mount their volume here (see cli/server/datadir.go). The directory must
+# Users of other images mount their volumes here (see cli/server/datadir.go). The directories must
 # exist because a new volume inherits its owner.
-COPY --from=files --chown=1000:0 /user/data /bitnami/kafka
+COPY --from=files --chown=1000:0 /user/bitnami /bitnami
+COPY --from=files --chown=1000:0 /user/data /kafka
+COPY --from=files --chown=1000:0 /user/tmp /tmp
 LABEL org.opencontainers.image.title="Mini Kafka" \
       org.opencontainers.image.description="A Kafka-compatible message broker" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV PATH=/usr/bin:/bin:/usr/sbin:/sbin:/opt/kafka/bin
 USER appuser
+WORKDIR /home/appuser
 EXPOSE 9092
 VOLUME /etc/kafka/secrets /var/lib/kafka/data /mnt/shared/config
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["minikafka", "health"]

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Usage: build.sh [amd64|arm64]
 # Builds localhost/minikafka:latest with podman, without a registry. BusyBox and bash come from
-# Debian packages. A cross-architecture build is tagged localhost/minikafka:ARCH.
+# Debian packages. A cross-architecture build is tagged localhost/minikafka:ARCH. Set BINARY to
+# pack an existing static binary instead of building one.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/podman.sh"
@@ -36,7 +37,8 @@ else
 fi
 
 cd "$here/.."
-GOARCH=$arch make -s build BIN="$context/minikafka"
+[ -e /etc/ssl/certs/ca-certificates.crt ] || need update-ca-certificates ca-certificates
+if [ -n "${BINARY:-}" ]; then cp "$BINARY" "$context/minikafka"; else GOARCH=$arch make -s build BIN="$context/minikafka"; fi
 docker/files.sh "$context/files" "$context/minikafka" "$busybox" "$bash"
 # Build only the final stage of the Dockerfile; the "files" build context replaces the earlier
 # stages.

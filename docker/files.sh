@@ -1,7 +1,7 @@
 #!/bin/sh
 # Usage: files.sh DEST MINIKAFKA BUSYBOX BASH
 # Lays out the image's file system: DEST/root is owned by root and DEST/user by the broker user.
-# Paths match the Apache Kafka and Confluent images. Set EMULATOR to run binaries of another
+# Paths match the Apache Kafka, Confluent and Bitnami images. Set EMULATOR to run binaries of another
 # architecture.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -14,7 +14,7 @@ install -m 755 "$minikafka" "$root/usr/bin/minikafka"
 install -m 755 "$busybox" "$root/bin/busybox"
 install -m 755 "$bash" "$root/usr/lib/minikafka/bash"
 ${EMULATOR:-} "$busybox" --list-full | while read -r applet; do
-  case $applet in */sh | */ash | */bash | */busybox | linuxrc) continue ;; esac
+  case $applet in */sh | */ash | */bash | */busybox | */nc | */pgrep | linuxrc) continue ;; esac
   [ -d "$root/${applet%/*}" ] || mkdir -p "$root/${applet%/*}"
   ln -s /bin/busybox "$root/$applet"
 done
@@ -28,10 +28,44 @@ printf 'root:x:0:\nappuser:x:1000:\n' >"$root/etc/group"
 mkdir -p "$user/home" "$user/kafka/bin" "$user/kafka/config" "$user/etc-kafka/secrets" "$user/etc-confluent/docker" "$user/data/data" "$user/shared/config"
 for script in run ensure configure launch bash-config; do cp -p "$here/scripts/$script" "$user/etc-confluent/docker/"; done
 ln -s /etc/confluent/docker "$user/etc-kafka/docker"
-cp "$here/scripts/kafka.properties" "$user/etc-kafka/kafka.properties"
-ln -s /etc/kafka/kafka.properties "$user/kafka/config/server.properties"
+ln -s bash-config "$user/etc-confluent/docker/configureDefaults"
+mkdir -p "$user/kafka/config/kraft" "$user/kafka/config/certs" "$user/kafka/logs" "$user/kafka/data" "$user/etc-kafka/kraft" \
+  "$user/bitnami/kafka/data" "$user/tmp/kraft-combined-logs" "$user/tmp/kafka-logs"
+for file in etc-kafka/kafka etc-kafka/server etc-kafka/kraft/server kafka/config/server kafka/config/kraft/server; do
+  cp "$here/scripts/kafka.properties" "$user/$file.properties"
+done
+touch "$user/kafka/config/producer.properties" "$user/kafka/config/consumer.properties"
+# The working directory is the home directory in Confluent's image and / in the others.
+ln -s /opt "$user/home/opt"
 ${EMULATOR:-} "$minikafka" tools | while read -r tool; do
   ln -s minikafka "$root/usr/bin/$tool"
   ln -s /usr/bin/minikafka "$user/kafka/bin/$tool.sh"
+done
+
+install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt"
+install -m 755 "$here/compat/nc" "$here/compat/pgrep" "$here/compat/cub" "$root/usr/bin/"
+for name in dub ub wait-for-port; do ln -s cub "$root/usr/bin/$name"; done
+install -m 755 "$here/compat/needs-java" "$root/usr/lib/minikafka/"
+for name in kafka-run-class zookeeper-server-start zookeeper-shell connect-distributed connect-standalone connect-mirror-maker; do
+  ln -s /usr/lib/minikafka/needs-java "$root/usr/bin/$name"
+  ln -s /usr/lib/minikafka/needs-java "$user/kafka/bin/$name.sh"
+done
+ln -s /usr/lib/minikafka/needs-java "$root/usr/bin/keytool"
+
+scripts=$root/opt/bitnami/scripts
+mkdir -p "$scripts/kafka"
+ln -s /opt/kafka "$root/opt/bitnami/kafka"
+install -m 755 "$here/compat/entrypoint.sh" "$here/compat/setup.sh" "$scripts/kafka/"
+install -m 755 "$here/scripts/run" "$scripts/kafka/run.sh"
+install -m 644 "$here/compat/libkafka.sh" "$scripts/"
+for name in libos liblog libfile libvalidations kafka-env; do ln -s libkafka.sh "$scripts/$name.sh"; done
+for name in entrypoint.sh __cacert_entrypoint.sh; do ln -s /opt/bitnami/scripts/kafka/entrypoint.sh "$root/$name"; done
+for name in run.sh usr/bin/start-kafka.sh; do ln -s /opt/bitnami/scripts/kafka/run.sh "$root/$name"; done
+
+# In the other images, /bin and /usr/bin are the same directory.
+for program in "$root"/usr/bin/* "$root"/bin/*; do
+  name=${program##*/}
+  [ -e "$root/bin/$name" ] || [ -L "$root/bin/$name" ] || ln -s "/usr/bin/$name" "$root/bin/$name"
+  [ -e "$root/usr/bin/$name" ] || [ -L "$root/usr/bin/$name" ] || ln -s "/bin/$name" "$root/usr/bin/$name"
 done
 chmod -R g=u "$user" # allow running as any UID with group 0

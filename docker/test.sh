@@ -19,7 +19,7 @@ die() { podman logs "$name" 2>&1 || true; echo "image: $*" >&2; exit 1; }
 # run [ARG...] starts a broker published on $port. It discards podman's warning that health checks
 # need systemd.
 run() {
-  podman run -d --name "$name" -p "127.0.0.1:$port:$port" -m 256m -v "$name:/var/lib/kafka/data" \
+  podman run -d --name "$name" -p "127.0.0.1:$port:$port" -m 256m -v "$name:${volume:-/var/lib/kafka/data}" \
     -e "KAFKA_LISTENERS=PLAINTEXT://:$port" "$@" >/dev/null 2>&1 || die "container failed to start"
   podman exec "$name" minikafka health --wait 10s || die "broker did not become ready"
 }
@@ -41,6 +41,13 @@ stop() {
 want=$(seq 1000)
 run -e KAFKA_CREATE_TOPICS=image:3:1 localhost/minikafka:latest
 podman healthcheck run "$name" || die "health check failed"
+
+# Run the commands that health checks and init containers of other images use.
+for command in "nc -z localhost $port" "nc -zv -w 2 localhost $port" "! nc -z localhost 1" "cub kafka-ready -b localhost:$port 1 10" \
+  "! cub kafka-ready -b localhost:$port 2 1" "dub wait localhost $port 5" "pgrep -f kafka" "! pgrep absent" "test -s /etc/ssl/certs/ca-certificates.crt" \
+  "/bin/kafka-topics --bootstrap-server PLAINTEXT://localhost:$port --list" "/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server :$port --list"; do
+  podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
+done
 
 # Check the uncompressed image size and the hardening of the generated systemd unit.
 size=$(podman image inspect --format '{{.Size}}' localhost/minikafka:latest)
@@ -73,5 +80,14 @@ stop
 # Run as an arbitrary user without capabilities.
 podman volume rm "$name" >/dev/null
 run --read-only --user 12345:0 --cap-drop all localhost/minikafka:latest
+stop
+
+# Start through Bitnami's entry point, with its volume path and variables.
+podman volume rm "$name" >/dev/null
+volume=/bitnami run -e "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:$port" -e KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT -e KAFKA_INTER_BROKER_PASSWORD=node \
+  -e KAFKA_CLIENT_USERS=alice -e KAFKA_CLIENT_PASSWORDS=secret localhost/minikafka:latest /entrypoint.sh /run.sh
+podman exec "$name" test -e /bitnami/kafka/data/meta.properties || die "the volume at /bitnami received no data"
+timeout 30 kcat -b "localhost:$port" -X security.protocol=sasl_plaintext -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=alice -X sasl.password=secret -L >/dev/null ||
+  die "the user in KAFKA_CLIENT_USERS cannot authenticate"
 stop
 echo "image: ok"

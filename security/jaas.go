@@ -83,6 +83,18 @@ func ParseJAASConfig(text string) (JAASEntry, error) {
 	return jaas, err
 }
 
+// JAASFileOption returns the path in the last -Djava.security.auth.login.config option of a JVM
+// command line such as KAFKA_OPTS, or "" if there is none.
+func JAASFileOption(options string) (path string) {
+	for _, option := range strings.Fields(options) {
+		if value, ok := strings.CutPrefix(strings.Trim(option, `"'`), "-Djava.security.auth.login.config="); ok {
+			// Java also accepts a file URL, and a second "=" to exclude other JAAS files.
+			path = strings.TrimPrefix(strings.Trim(value, `="'`), "file:")
+		}
+	}
+	return path
+}
+
 // ParseJAASFile parses a JAAS file into its sections. A section has the form NAME { MODULE FLAG
 // OPTION="VALUE" ...; ... };
 func ParseJAASFile(text string) (sections map[string][]JAASEntry, err error) {

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"unicode/utf16"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
@@ -244,13 +245,39 @@ func loadTrustedCertificates(v *config.Values, read ReadFile) ([]*x509.Certifica
 	case isJKS(file):
 		certificates, err = jksCertificates(file, password)
 	default:
-		certificates, err = pkcs12.DecodeTrustStore(file, password)
+		certificates, err = pkcs12Certificates(file, password)
 	}
 	if err == nil && len(certificates) == 0 {
 		err = errors.New("no trusted certificate found; add one with keytool -importcert")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("truststore %s: %w", location, err)
+	}
+	return certificates, nil
+}
+
+// pkcs12Certificates returns the trusted certificates of a PKCS12 file, which may also be a keystore.
+// Java trusts the certificate of a private key entry, but not the rest of its chain.
+func pkcs12Certificates(file []byte, password string) ([]*x509.Certificate, error) {
+	certificates, err := pkcs12.DecodeTrustStore(file, password)
+	if err == nil {
+		return certificates, nil
+	}
+	blocks, pemErr := pkcs12.ToPEM(file, password) //nolint:staticcheck // the only API that exposes the aliases
+	if pemErr != nil {
+		return nil, err
+	}
+	for _, block := range blocks {
+		// A chain certificate has no alias, or its distinguished name as the alias.
+		alias := block.Headers["friendlyName"]
+		if block.Type != "CERTIFICATE" || block.Headers["localKeyId"] == "" && (alias == "" || strings.Contains(alias, "=")) {
+			continue
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		certificates = append(certificates, c)
 	}
 	return certificates, nil
 }

@@ -1,9 +1,16 @@
 package security
 
 import (
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -76,7 +83,7 @@ func TestServerTLSRejectsInvalidConfigWithoutLeakingPasswords(t *testing.T) {
 		{"JKS", "ssl.truststore.password", "s3cret", "testdata/JKS.truststore"},
 		{"PKCS12", "ssl.keystore.password", "s3cret", "testdata/PKCS12.keystore"},
 		{"PKCS12", "ssl.keystore.password", "", "password is not specified"},
-		{"PKCS12", "ssl.truststore.location", "testdata/PKCS12.keystore", "testdata/PKCS12.keystore"},
+		{"PKCS12", "ssl.truststore.location", "testdata/PEM.keystore", "testdata/PEM.keystore"},
 		{"PEM", "ssl.key.password", "s3cret", "testdata/PEM.keystore"},
 		{"PEM", "ssl.keystore.password", "s3cret", "cannot be specified with PEM"},
 		{"PEM", "ssl.truststore.location", "testdata/names.tsv", "no certificate"},
@@ -134,4 +141,48 @@ func TestClientTLSVerifiesDialedIPAddress(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, ok, VerifyOwnCertificate(server, client) == nil, host)
 	}
+}
+
+func TestTLSListsAreIntersectedWithSupportedEntries(t *testing.T) {
+	v := keystoreConfig("PEM", map[string]string{
+		"ssl.enabled.protocols": "TLSv1.2,TLSv1.1,TLSv1",
+		"ssl.cipher.suites":     "TLS_DHE_RSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_RC4_128_SHA",
+	})
+	c, err := ServerTLS(v, "none", os.ReadFile)
+	require.NoError(t, err)
+	require.Equal(t, [2]uint16{tls.VersionTLS12, tls.VersionTLS12}, [2]uint16{c.MinVersion, c.MaxVersion})
+	require.Equal(t, []uint16{tls.TLS_RSA_WITH_AES_256_GCM_SHA384}, c.CipherSuites)
+	require.Equal(t, []string{"TLSv1.1", "TLSv1", "TLS_DHE_RSA_WITH_AES_256_GCM_SHA384", "TLS_RSA_WITH_RC4_128_SHA"}, UnsupportedTLSEntries(v))
+}
+
+func TestPKCS12KeystoreServesAsTruststore(t *testing.T) {
+	v := keystoreConfig("PKCS12", map[string]string{"ssl.truststore.location": "testdata/PKCS12.keystore"})
+	server, err := ServerTLS(v, "required", os.ReadFile)
+	require.NoError(t, err)
+	client, err := ClientTLS(v, "", os.ReadFile)
+	require.NoError(t, err)
+	require.NoError(t, VerifyOwnCertificate(server, client))
+}
+
+func TestVerifyServerMatchesWildcardCNAndExplainsSHA1(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	issue := func(template, parent *x509.Certificate) *x509.Certificate {
+		template.NotAfter = time.Now().Add(time.Hour)
+		der, err := x509.CreateCertificate(rand.Reader, template, cmp.Or(parent, template), key.Public(), key)
+		require.NoError(t, err)
+		c, err := x509.ParseCertificate(der)
+		require.NoError(t, err)
+		return c
+	}
+	ca, roots := issue(&x509.Certificate{Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true}, nil), x509.NewCertPool()
+	roots.AddCert(ca)
+	verify := func(host string, algorithm x509.SignatureAlgorithm, sans ...string) error {
+		leaf := issue(&x509.Certificate{Subject: pkix.Name{CommonName: "*.example.com"}, SignatureAlgorithm: algorithm, DNSNames: sans}, ca)
+		return verifyServer(tls.ConnectionState{ServerName: host, PeerCertificates: []*x509.Certificate{leaf}}, roots, true)
+	}
+	require.NoError(t, verify("a.example.com", x509.ECDSAWithSHA256))
+	require.Error(t, verify("a.example.org", x509.ECDSAWithSHA256))
+	require.Error(t, verify("a.example.com", x509.ECDSAWithSHA256, "b.example.com"), "a DNS SAN must disable the CN")
+	require.ErrorContains(t, verify("a.example.com", x509.ECDSAWithSHA1), "reissue the certificate with SHA-256")
 }

@@ -86,13 +86,16 @@ func verifyServer(state tls.ConnectionState, roots *x509.CertPool, verifyHostnam
 		intermediates.AddCert(c)
 	}
 	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates}); err != nil {
-		return err
+		return ExplainCertificateError(err)
 	}
 	if !verifyHostname || state.ServerName == "" {
 		return nil
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 && strings.EqualFold(leaf.Subject.CommonName, state.ServerName) {
 		return nil // Fall back to the CN like Java; keytool adds no SANs by default.
+	}
+	if len(leaf.DNSNames) == 0 { // Java also matches a wildcard CN, and ignores IP SANs for a DNS name.
+		leaf = &x509.Certificate{DNSNames: []string{leaf.Subject.CommonName}, IPAddresses: leaf.IPAddresses}
 	}
 	return leaf.VerifyHostname(state.ServerName)
 }
@@ -113,40 +116,75 @@ func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, roots *x509.
 	return c, roots, setCipherSuites(c, config.Get(v, config.SSLCipherSuites))
 }
 
-func setTLSVersions(c *tls.Config, protocols []string) error {
-	known := map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
-	var versions []uint16
-	for _, p := range protocols {
-		version, ok := known[p]
-		if !ok {
-			return fmt.Errorf("ssl.enabled.protocols: %s is not supported; use TLSv1.2 or TLSv1.3", p)
+// tlsVersion returns the ID of a supported protocol name, or 0. TLS 1.0 and 1.1 are not supported;
+// current JVMs accept them in the list but also never negotiate them.
+func tlsVersion(name string) uint16 {
+	return map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}[name]
+}
+
+// cipherSuite returns the supported suite with an IANA name, or nil. Suites that Go disables by
+// default but Java enables, such as those with RSA key exchange, are supported when listed.
+func cipherSuite(name string) *tls.CipherSuite {
+	for _, suite := range append(tls.CipherSuites(), tls.InsecureCipherSuites()...) {
+		if suite.Name == name && !strings.Contains(name, "_RC4_") && !strings.Contains(name, "_3DES_") {
+			return suite
 		}
-		versions = append(versions, version)
-	}
-	if len(versions) > 0 {
-		c.MinVersion, c.MaxVersion = slices.Min(versions), slices.Max(versions)
 	}
 	return nil
 }
 
-// setCipherSuites applies ssl.cipher.suites. Go cannot enable TLS 1.3 suites individually. As in
-// Java, a list without a TLS 1.3 suite disables TLS 1.3.
+// UnsupportedTLSEntries returns the entries of ssl.enabled.protocols and ssl.cipher.suites that
+// are never negotiated.
+func UnsupportedTLSEntries(v *config.Values) []string {
+	return append(
+		slices.DeleteFunc(slices.Clone(config.Get(v, config.SSLEnabledProtocols)), func(name string) bool { return tlsVersion(name) != 0 }),
+		slices.DeleteFunc(slices.Clone(config.Get(v, config.SSLCipherSuites)), func(name string) bool { return cipherSuite(name) != nil })...)
+}
+
+// ExplainCertificateError adds the reason and the fix to a verification error that a SHA-1 or MD5
+// signature caused. Other errors are returned unchanged.
+func ExplainCertificateError(err error) error {
+	// x509.UnknownAuthorityError includes the InsecureAlgorithmError only in its text.
+	if err != nil && strings.Contains(err.Error(), "insecure algorithm") {
+		return fmt.Errorf("certificates signed with SHA-1 or MD5 are rejected because they can be forged; reissue the certificate with SHA-256: %w", err)
+	}
+	return err
+}
+
+// setTLSVersions enables the supported versions in ssl.enabled.protocols.
+func setTLSVersions(c *tls.Config, protocols []string) error {
+	var versions []uint16
+	for _, p := range protocols {
+		if version := tlsVersion(p); version != 0 {
+			versions = append(versions, version)
+		}
+	}
+	if len(versions) > 0 {
+		c.MinVersion, c.MaxVersion = slices.Min(versions), slices.Max(versions)
+	} else if len(protocols) > 0 {
+		return fmt.Errorf("ssl.enabled.protocols: none of %s is supported; add TLSv1.2 or TLSv1.3", strings.Join(protocols, ", "))
+	}
+	return nil
+}
+
+// setCipherSuites enables the supported suites in ssl.cipher.suites. Go cannot enable TLS 1.3 suites
+// individually. As in Java, a list without a TLS 1.3 suite disables TLS 1.3.
 func setCipherSuites(c *tls.Config, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
 	tls12Suites, has13 := []uint16{}, false
 	for _, name := range names {
-		i := slices.IndexFunc(tls.CipherSuites(), func(s *tls.CipherSuite) bool { return s.Name == name })
-		if i < 0 {
-			return fmt.Errorf("ssl.cipher.suites: %s is unknown or insecure", name)
-		}
-		suite := tls.CipherSuites()[i]
-		if slices.Contains(suite.SupportedVersions, tls.VersionTLS12) {
+		switch suite := cipherSuite(name); {
+		case suite == nil:
+		case slices.Contains(suite.SupportedVersions, tls.VersionTLS12):
 			tls12Suites = append(tls12Suites, suite.ID)
-		} else {
+		default:
 			has13 = true
 		}
+	}
+	if len(tls12Suites) == 0 && !has13 {
+		return fmt.Errorf("ssl.cipher.suites: none of %s is supported; add a TLS 1.3 or ECDHE suite, such as TLS_AES_256_GCM_SHA384", strings.Join(names, ", "))
 	}
 	c.CipherSuites = tls12Suites
 	if !has13 {

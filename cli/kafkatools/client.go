@@ -232,12 +232,9 @@ func asJavaException(err error) error {
 // retry.backoff.ms and the TLS and SASL properties. Other properties are ignored. opts take
 // precedence. The caller must close the client.
 func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
-	servers := strings.Split(p["bootstrap.servers"], ",")
-	for i, server := range servers {
-		servers[i] = strings.TrimSpace(server)
-		if !strings.Contains(server, ":") {
-			return nil, fmt.Errorf("Invalid url in bootstrap.servers: %s\n--bootstrap-server must be host:port[,host:port…]", server)
-		}
+	servers, err := ParseBootstrapServers(p["bootstrap.servers"])
+	if err != nil {
+		return nil, err
 	}
 	all := []kgo.Opt{
 		kgo.SeedBrokers(servers...), kgo.RequestRetries(1 << 30),
@@ -263,10 +260,56 @@ func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(all, opts...)...)
 }
 
-func (p Properties) saslMechanism() (sasl.Mechanism, error) {
-	login, err := security.ParseJAASConfig(p["sasl.jaas.config"])
+// ParseBootstrapServers returns the host:port addresses in a list of [LISTENER://]host:port entries,
+// separated by commas or white space. As in Kafka's clients, the listener name has no effect.
+func ParseBootstrapServers(list string) ([]string, error) {
+	servers := strings.Fields(strings.ReplaceAll(list, ",", " "))
+	if len(servers) == 0 {
+		servers = []string{list}
+	}
+	for i, server := range servers {
+		if _, address, ok := strings.Cut(server, "://"); ok {
+			servers[i] = address
+		}
+		if strings.HasPrefix(servers[i], ":") && strings.Count(servers[i], ":") == 1 {
+			servers[i] = "localhost" + servers[i]
+		}
+		if !strings.Contains(servers[i], ":") {
+			return nil, fmt.Errorf("Invalid url in bootstrap.servers: %s\n--bootstrap-server must be host:port[,host:port…]", server)
+		}
+	}
+	return servers, nil
+}
+
+// jaasLogin returns the login module in sasl.jaas.config or, if that is unset, in the KafkaClient
+// section of the JAAS file that KAFKA_OPTS names.
+func (p Properties) jaasLogin() (security.JAASEntry, error) {
+	path := security.JAASFileOption(os.Getenv("KAFKA_OPTS"))
+	if p["sasl.jaas.config"] != "" || path == "" {
+		login, err := security.ParseJAASConfig(p["sasl.jaas.config"])
+		if err != nil {
+			return login, fmt.Errorf("sasl.jaas.config: %w", err)
+		}
+		return login, nil
+	}
+	text, err := os.ReadFile(path) //nolint:gosec // the user names the file
 	if err != nil {
-		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
+		return security.JAASEntry{}, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
+	}
+	sections, err := security.ParseJAASFile(string(text))
+	if err != nil {
+		return security.JAASEntry{}, fmt.Errorf("%s: %w", path, err)
+	}
+	if len(sections["KafkaClient"]) == 0 {
+		return security.JAASEntry{}, fmt.Errorf("Could not find a 'KafkaClient' entry in the JAAS configuration. System property 'java.security.auth.login.config' is %s", path)
+	}
+	return sections["KafkaClient"][0], nil
+}
+
+func (p Properties) saslMechanism() (sasl.Mechanism, error) {
+	login, err := p.jaasLogin()
+	if err != nil {
+		return nil, err
 	}
 	user, password := login.Options["username"], login.Options["password"]
 	token := login.Options["tokenauth"] == "true"

@@ -79,6 +79,11 @@ func normalizeArgs(flags *pflag.FlagSet, args []string) []string {
 		arg := args[i]
 		name, _, hasValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
 		flag := flags.Lookup(name)
+		if flag == nil && strings.HasPrefix(arg, "-") {
+			if flag = flags.Lookup(renamedOption(name)); flag != nil {
+				arg = strings.Replace(arg, name, flag.Name, 1)
+			}
+		}
 		if flag == nil || !strings.HasPrefix(arg, "-") {
 			list = append(list, arg)
 			continue
@@ -99,10 +104,26 @@ func normalizeArgs(flags *pflag.FlagSet, args []string) []string {
 	return list
 }
 
+// renamedOption returns the replacement of an option that Kafka 4 removed but that scripts written
+// for older images still use, or "" if there is none.
+func renamedOption(name string) string {
+	switch name {
+	case "broker-list":
+		return "bootstrap-server"
+	case "whitelist":
+		return "include"
+	}
+	return ""
+}
+
 // joptErrorMessage translates a pflag parse error to the message that JOpt Simple prints.
 func joptErrorMessage(err error) string {
 	if unknown := new(pflag.NotExistError); errors.As(err, &unknown) {
-		return unknown.GetSpecifiedName() + " is not a recognized option"
+		message := unknown.GetSpecifiedName() + " is not a recognized option"
+		if unknown.GetSpecifiedName() == "zookeeper" {
+			message += "\nZooKeeper is not supported, as in Apache Kafka 4; replace --zookeeper with --bootstrap-server HOST:PORT."
+		}
+		return message
 	}
 	if missing := new(pflag.ValueRequiredError); errors.As(err, &missing) {
 		return fmt.Sprintf("Option %s requires an argument", missing.GetSpecifiedName())

@@ -25,7 +25,10 @@ func metadataVersions() []string {
 	}
 }
 
-const firstMetadataVersion = 7
+const (
+	firstMetadataVersion  = 7
+	latestMetadataVersion = "4.4-IV2" // the latest production-ready version
+)
 
 // metadataVersionLevel returns the level of a metadata version such as 4.4-IV2. A release such as
 // 4.4 means its latest level.
@@ -90,7 +93,9 @@ func Features() *cobra.Command {
 		change(f)
 		f.Bool("unsafe", false, "allow a downgrade that may lose metadata")
 	}
-	release := func(f *pflag.FlagSet) { f.String("release-version", "4.4-IV2", "Kafka release or metadata version") }
+	release := func(f *pflag.FlagSet) {
+		f.String("release-version", latestMetadataVersion, "Kafka release or metadata version")
+	}
 	cmd := newParentCommand("features", "This tool manages feature flags in Kafka.",
 		newSubcommand("describe", "Describes the current active feature flags.", func(f *pflag.FlagSet) {
 			f.Int("node-id", 0, "node to query (default: any node)")
@@ -108,6 +113,41 @@ func Features() *cobra.Command {
 		}, printFeatureDependencies, "feature"))
 	cmd.Annotations = map[string]string{"terse": "yes"}
 	return cmd
+}
+
+// StorageFeatureCommands returns the version-mapping and feature-dependencies subcommands of
+// kafka-storage. They print the same output as those of kafka-features but need no broker.
+func StorageFeatureCommands() []*cobra.Command {
+	offline := func(name, description string, run func(*commandLine, *adminClient) error) *cobra.Command {
+		return &cobra.Command{Use: name, Short: description, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, args []string) error {
+			l := newCommandLine(cmd, args)
+			err := run(l, nil)
+			return errors.Join(err, l.out.Flush())
+		}}
+	}
+	mapping := offline("version-mapping", "Print the default feature levels of a release", printVersionMapping)
+	mapping.Flags().StringP("release-version", "r", latestMetadataVersion, "Kafka release or metadata version")
+	dependencies := offline("feature-dependencies", "Print the dependencies of a feature level", printFeatureDependencies)
+	dependencies.Flags().StringArrayP("feature", "f", nil, "feature=level")
+	_ = dependencies.MarkFlagRequired("feature")
+	return []*cobra.Command{mapping, dependencies}
+}
+
+// ReleaseFeatureLevels returns the default feature levels of a release such as 4.0 or 4.0-IV3,
+// excluding metadata.version and kraft.version. isLatest reports whether the release has the latest
+// production metadata.version.
+func ReleaseFeatureLevels(release string) (levels map[string]int16, isLatest bool, err error) {
+	metadata, err := parseMetadataVersion(release)
+	if err != nil {
+		return nil, false, err
+	}
+	levels = map[string]int16{}
+	for _, f := range knownFeatures() {
+		levels[f.name] = f.defaultLevel(metadata)
+	}
+	delete(levels, "kraft.version")
+	latest, _ := metadataVersionLevel(latestMetadataVersion)
+	return levels, metadata == latest, nil
 }
 
 func describeFeatures(l *commandLine, a *adminClient) error {

@@ -1,17 +1,24 @@
 package server
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"minikafka/broker"
+	"minikafka/config"
 )
 
 // Paths in the container image. They match the apache/kafka image.
@@ -19,6 +26,7 @@ const (
 	containerConfigFile = "/mnt/shared/config/server.properties"
 	containerSecretsDir = "/etc/kafka/secrets" //nolint:gosec // a path, not a credential
 	containerDataDir    = "/var/lib/kafka/data"
+	bashPath            = "/usr/lib/minikafka/bash" // Bash emulates sh when argv[0] is "sh".
 )
 
 // containerClusterID is the default cluster ID of the apache/kafka image.
@@ -31,20 +39,15 @@ func containerCommand(version string) *cobra.Command {
 	s := serverFlags{version: version}
 	cmd := &cobra.Command{
 		Use:   "container [VARIABLE=VALUE…]",
-		Short: "Run a broker in a container, configured by " + containerConfigFile + ", KAFKA_* variables and arguments (highest precedence)",
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
+		Short: "Run a broker in a container, configured by a mounted server.properties, KAFKA_* variables and arguments (highest precedence)",
+		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, a := range args {
 				if !strings.Contains(a, "=") {
 					return fmt.Errorf("argument %q is not of the form VARIABLE=VALUE", a)
 				}
 			}
-			if s.environ, err = resolveSecretFiles(append(os.Environ(), args...), containerSecretsDir); err != nil {
+			if err := s.prepareContainer(cmd.Flags(), args); err != nil {
 				return err
-			}
-			s.applyContainerDefaults()
-			if !cmd.Flags().Changed("data-dir") {
-				mounts, _ := os.ReadFile("/proc/self/mountinfo")
-				s.dataDir, s.usesFallbackDataDir = findFallbackDataDir(containerDataDir, fallbackDataDirs(), string(mounts))
 			}
 			return s.run(cmd.Context(), cmd.OutOrStdout(), false)
 		},
@@ -54,12 +57,72 @@ func containerCommand(version string) *cobra.Command {
 	return cmd
 }
 
-// applyContainerDefaults sets the image's default config file, listener, cluster ID and HTTP
-// address.
-func (s *serverFlags) applyContainerDefaults() {
-	if _, err := os.Stat(containerConfigFile); s.config == "" && err == nil {
-		s.config = containerConfigFile
+// prepareContainer selects the config file, data directory and log level from the container's mounts
+// and environment. Flags take precedence. assignments holds additional VARIABLE=VALUE pairs.
+func (s *serverFlags) prepareContainer(flags *pflag.FlagSet, assignments []string) (err error) {
+	if s.environ, err = resolveSecretFiles(append(s.environ, assignments...), containerSecretsDir); err != nil {
+		return err
 	}
+	s.applyContainerDefaults()
+	mountInfo, _ := os.ReadFile("/proc/self/mountinfo")
+	s.mounts = parseMounts(string(mountInfo))
+	if s.config = cmp.Or(s.config, lookupEnv(s.environ, configFileEnv)); s.config == "" {
+		if s.config, err = findConfigFile(configFileCandidates("", s.mounts)); err != nil {
+			return err
+		}
+	}
+	if !flags.Changed("data-dir") {
+		s.dataDir, s.usesFallbackDataDir = findFallbackDataDir(containerDataDir, fallbackDataDirs(), s.mounts)
+	}
+	if !flags.Changed("log-level") {
+		level, err := log4jLevel(s.environ)
+		s.logLevel = cmp.Or(level, s.logLevel)
+		return err
+	}
+	return nil
+}
+
+// runsInImage reports whether this process runs in the Mini Kafka container image.
+func runsInImage() bool {
+	_, err := os.Stat(bashPath)
+	return err == nil
+}
+
+// translateImageEnv applies the variables of other Kafka images to sources, if s runs in a container.
+func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
+	if !s.inContainer {
+		return nil
+	}
+	e := newImageEnv("", s.environ)
+	if err := e.translate(context.Background(), sources.File, sources.Overrides); err != nil {
+		return err
+	}
+	s.environ, s.users = e.environ(), append(s.users, e.users...)
+	sources.Environ, sources.Overrides = s.environ, append(slices.Clone(sources.Overrides), e.overrides()...)
+	if props, _ := config.ParseProperties(sources.File); len(props) == 0 {
+		sources.File = nil // The image's placeholder file must not disable the image's defaults.
+	}
+	return nil
+}
+
+// logContainerMounts reports which of the mounted config files and volumes the broker uses.
+func (s *serverFlags) logContainerMounts(log *slog.Logger, v *config.Values) {
+	if s.inContainer && s.config != "" {
+		log.Info("using config file", "path", s.config)
+	}
+	dirs := config.Get(v, config.LogDirs)
+	if s.usesFallbackDataDir && slices.Equal(dirs, []string{s.dataDir}) {
+		log.Info("using another Kafka image's data directory because "+containerDataDir+" is empty; set KAFKA_LOG_DIRS to override", "dir", s.dataDir)
+	}
+	metadataDir, _ := v.Raw("metadata.log.dir")
+	for _, volume := range unusedDataVolumes(s.mounts, append(slices.Clone(dirs), metadataDir)) {
+		log.Warn("mounted volume receives no data; set KAFKA_LOG_DIRS to a directory on it", "volume", volume, "logDirs", dirs)
+	}
+}
+
+// applyContainerDefaults sets the image's default listener, cluster ID and HTTP address.
+func (s *serverFlags) applyContainerDefaults() {
+	s.inContainer = true
 	// With advertised.listeners unset, the broker advertises a reachable address to each client.
 	s.defaults = map[string]string{"listeners": "PLAINTEXT://:9092"}
 	s.defaultClusterID, s.defaultHTTP = containerClusterID, ":8080"
@@ -79,9 +142,6 @@ func lookupEnv(environ []string, name string) string {
 // resolveSecretFiles replaces the KAFKA_SSL_*_FILENAME and *_CREDENTIALS variables, which name
 // files in dir, with the corresponding *_LOCATION paths and *_PASSWORD values.
 func resolveSecretFiles(environ []string, dir string) ([]string, error) {
-	if strings.Contains(lookupEnv(environ, "KAFKA_ADVERTISED_LISTENERS"), "SSL://") && !strings.Contains(strings.Join(environ, "\n"), "SSL_KEYSTORE_") {
-		return nil, errors.New("KAFKA_SSL_KEYSTORE_FILENAME environment variable not set")
-	}
 	resolved := make([]string, 0, len(environ))
 	for _, kv := range environ {
 		name, file, _ := strings.Cut(kv, "=")
@@ -91,6 +151,9 @@ func resolveSecretFiles(environ []string, dir string) ([]string, error) {
 			continue
 		}
 		value := filepath.Join(dir, file)
+		if _, err := os.Stat(value); err != nil && filepath.IsAbs(file) {
+			value = file
+		}
 		content, err := os.ReadFile(value)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%s file does not exist (set by %s)", value, name)
@@ -109,16 +172,17 @@ func resolveSecretFiles(environ []string, dir string) ([]string, error) {
 // secretTargetVariable maps a *_FILENAME or *_CREDENTIALS variable to the *_LOCATION or *_PASSWORD
 // variable that replaces it.
 func secretTargetVariable(name string) (target string, ok bool) {
-	switch name {
-	case "KAFKA_SSL_KEYSTORE_FILENAME":
-		return "KAFKA_SSL_KEYSTORE_LOCATION", true
-	case "KAFKA_SSL_TRUSTSTORE_FILENAME":
-		return "KAFKA_SSL_TRUSTSTORE_LOCATION", true
-	case "KAFKA_SSL_KEY_CREDENTIALS", "KAFKA_SSL_KEYSTORE_CREDENTIALS", "KAFKA_SSL_TRUSTSTORE_CREDENTIALS":
-		return strings.TrimSuffix(name, "_CREDENTIALS") + "_PASSWORD", true
+	m := secretFileVariablePattern.FindStringSubmatch(name)
+	switch {
+	case m == nil:
+		return "", false
+	case m[2] == "FILENAME":
+		return m[1] + "_LOCATION", true
 	}
-	return "", false
+	return m[1] + "_PASSWORD", true
 }
+
+var secretFileVariablePattern = regexp.MustCompile(`^(KAFKA_SSL_(?:KEY|KEYSTORE|TRUSTSTORE))_(FILENAME|CREDENTIALS)$`)
 
 // parseInitialTopics parses KAFKA_CREATE_TOPICS, a comma-separated list of
 // name:partitions:replicas[:cleanup.policy].

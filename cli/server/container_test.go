@@ -39,8 +39,8 @@ func TestSecretFileVariablesResolveToPathsAndPasswords(t *testing.T) {
 		"KAFKA_SSL_KEYSTORE_PASSWORD=secret", "KAFKA_SSL_KEY_PASSWORD=secret", "KAFKA_SSL_TRUSTSTORE_LOCATION=" + store,
 		"KAFKA_SSL_TRUSTSTORE_PASSWORD=secret"}, got)
 
-	_, err = resolveSecretFiles([]string{"KAFKA_ADVERTISED_LISTENERS=SASL_SSL://h:1"}, dir)
-	require.EqualError(t, err, "KAFKA_SSL_KEYSTORE_FILENAME environment variable not set")
+	err = newImageEnv(dir, []string{"KAFKA_ADVERTISED_LISTENERS=SASL_SSL://h:1"}).translate(t.Context(), nil, nil)
+	require.ErrorContains(t, err, "KAFKA_SSL_KEYSTORE_FILENAME environment variable not set")
 	_, err = resolveSecretFiles([]string{"KAFKA_SSL_KEYSTORE_FILENAME=other"}, dir)
 	require.ErrorContains(t, err, filepath.Join(dir, "other")+" file does not exist")
 }
@@ -177,8 +177,18 @@ func TestStorageToolFormatsLogDirs(t *testing.T) {
 	out, err = run("format", "-t", id, "-c", properties, "--ignore-formatted")
 	require.NoError(t, err)
 	require.Equal(t, "All of the log directories are already formatted.\n", out)
-	_, err = run("format", "-t", "x", "-c", properties)
-	require.ErrorContains(t, err, "Cluster ID string x does not appear to be a valid UUID")
+	named := writeFile(t, dir, "named.properties", "log.dirs="+filepath.Join(dir, "named"))
+	out, err = run("info", "-c", named)
+	require.Error(t, err)
+	require.Contains(t, out, "named does not exist")
+	_, err = run("format", "-t", "my-cluster", "-c", named, "--release-version", "4.4")
+	require.NoError(t, err)
+	out, err = run("info", "-c", named)
+	require.NoError(t, err)
+	require.Contains(t, out, "Found metadata: {cluster.id=my-cluster, directory.id=")
+	out, err = run("version-mapping", "-r", "4.0")
+	require.NoError(t, err)
+	require.Contains(t, out, "metadata.version=25 (4.0")
 
 	static := writeFile(t, dir, "static.properties", "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n"+
 		"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@localhost:9093,2@localhost:9095\nlog.dirs="+filepath.Join(dir, "static"))

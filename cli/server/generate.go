@@ -32,8 +32,8 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if nodes != 1 && nodes != 3 && nodes != 5 {
 				return fmt.Errorf("invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority", nodes)
 			}
-			if (tls || sasl) && args[0] != "compose" {
-				return errors.New("--tls and --sasl apply only to compose; see docs/operations/security.md for other deployments")
+			if (tls || sasl) && args[0] != "compose" && args[0] != "k8s" {
+				return errors.New("--tls and --sasl apply only to compose and k8s; see docs/operations/security.md for other deployments")
 			}
 			if text, err := hosts.render(args[0], nodes); err != nil || text != "" {
 				_, writeErr := fmt.Fprint(cmd.OutOrStdout(), text)
@@ -52,8 +52,8 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	}
 	hosts.register(cmd.Flags())
 	cmd.Flags().IntVar(&nodes, "nodes", 1, "number of nodes: 1, 3 or 5")
-	cmd.Flags().BoolVar(&tls, "tls", false, "compose only: encrypt all connections with a TLS certificate generated on first start")
-	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose only: authenticate clients and nodes with SCRAM passwords generated on first start")
+	cmd.Flags().BoolVar(&tls, "tls", false, "compose and k8s: encrypt all connections with TLS")
+	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs")
 	return cmd
 }
 

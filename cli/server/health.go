@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,7 +37,9 @@ func healthCommand() *cobra.Command {
 			if err := s.inheritContainerConfig(cmd.Flags(), procDir); err != nil {
 				return err
 			}
-			s.applyContainerDefaults()
+			if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
+				return err
+			}
 			v, err := s.loadConfig(slog.New(slog.DiscardHandler))
 			if err != nil {
 				return err
@@ -57,11 +60,14 @@ func healthCommand() *cobra.Command {
 	return cmd
 }
 
-// inheritContainerConfig copies the arguments and environment of the running `minikafka container`
-// process from procfs. A health check process does not otherwise see those arguments, or variables
-// that a startup script exported.
+// inheritContainerConfig copies the arguments and environment of the running broker process from
+// procfs. A health check process does not otherwise see those arguments, or variables that a startup
+// script exported.
 func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) error {
-	found := slices.DeleteFunc(findBrokerProcesses(proc), func(p brokerProcess) bool { return len(p.args) == 0 || p.args[0] != "container" })
+	found := slices.DeleteFunc(findBrokerProcesses(proc), func(p brokerProcess) bool { return p.serverArgs() == nil })
+	if !runsInImage() { // On a host, the flags may describe another broker than the running one.
+		found = slices.DeleteFunc(found, func(p brokerProcess) bool { return p.args[0] != "container" })
+	}
 	if len(found) != 1 {
 		return nil
 	}
@@ -69,15 +75,15 @@ func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) 
 	if environ == nil {
 		return nil // The broker process belongs to another user.
 	}
-	if err := flags.Parse(found[0].args[1:]); err != nil {
+	if err := flags.Parse(found[0].serverArgs()); err != nil {
 		return err
 	}
 	s.environ = append(environ, flags.Args()...)
 	return nil
 }
 
-// healthCheckListener returns the first broker listener, or the first controller listener on a
-// dedicated controller.
+// healthCheckListener returns a broker listener, or a controller listener on a dedicated
+// controller. It prefers listeners without TLS, which never log the probe as a failed authentication.
 func healthCheckListener(v *config.Values) (config.Listener, error) {
 	list, err := config.Listeners(v)
 	if err == nil && len(list) == 0 {
@@ -86,7 +92,10 @@ func healthCheckListener(v *config.Values) (config.Listener, error) {
 	if err != nil || len(list) == 0 {
 		return config.Listener{}, errors.Join(errors.New("no listener is configured"), err)
 	}
-	return list[0], nil
+	withoutTLS := slices.IndexFunc(list, func(l config.Listener) bool {
+		return l.Protocol == config.Plaintext || l.Protocol == config.SASLPlaintext
+	})
+	return list[max(withoutTLS, 0)], nil
 }
 
 // probeListener sends an ApiVersions request, which needs no authentication. A TLS alert also
@@ -100,13 +109,22 @@ func probeListener(ctx context.Context, l config.Listener) error {
 	defer cancel()
 	client := protocol.Client{ID: "health", Address: net.JoinHostPort(host, strconv.Itoa(int(l.Port)))}
 	defer client.Close()
+	certificateRequested := false
 	if l.Protocol == config.SSL || l.Protocol == config.SASLSSL {
 		dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // the probe sends no secrets and only checks liveness
+		dialer.Config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			certificateRequested = true
+			return new(tls.Certificate), nil
+		}
 		client.Dial = dialer.DialContext
 	}
 	resp, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest())
 	// crypto/tls reports a received alert as a net.OpError. It uses tls.AlertError only for QUIC.
 	if alert := new(net.OpError); errors.As(err, &alert) && alert.Op == "remote error" {
+		return nil
+	}
+	// The broker closes the connection after the alert, so the request may fail with a reset instead.
+	if certificateRequested && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
 		return nil
 	}
 	if err != nil {

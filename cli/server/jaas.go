@@ -3,14 +3,11 @@ package server
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"minikafka/config"
 	"minikafka/security"
 )
-
-var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config=(\S+)`)
 
 // loginModuleMechanisms returns the SASL mechanisms of a Java login module, in the lowercase form
 // used in config keys.
@@ -30,17 +27,17 @@ func loginModuleMechanisms(module string) []string {
 // (-Djava.security.auth.login.config=FILE) to listener.name.{listener}.{mechanism}.sasl.jaas.config
 // properties for each SASL listener.
 func jaasProperties(options string, v *config.Values) (map[string]string, error) {
-	m := jaasOption.FindStringSubmatch(options)
-	if m == nil {
+	path := security.JAASFileOption(options)
+	if path == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(m[1])
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
 	}
 	sections, err := security.ParseJAASFile(string(text))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", m[1], err)
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	brokers, err := config.Listeners(v)
 	if err != nil {

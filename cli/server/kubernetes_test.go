@@ -3,6 +3,8 @@ package server
 import (
 	"context"
 	"fmt"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -89,4 +91,30 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 	produce("new")
 	stop(nodes[1])
 	stop(nodes[2])
+}
+
+func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
+	t.Parallel()
+	dir, network := filepath.Join(t.TempDir(), "secrets"), &containerNetwork{bound: map[string]string{}}
+	text := strings.ReplaceAll(runGenerate(t, "k8s", "--nodes", "3", "--tls", "--sasl"), "/etc/kafka/secrets", dir)
+	secrets := RootCommand("dev")
+	secrets.SetArgs(append([]string{"secrets", dir}, strings.Fields(regexp.MustCompile(`minikafka secrets \S+ (.*)`).FindStringSubmatch(text)[1])...))
+	require.NoError(t, secrets.Execute())
+	users := regexp.MustCompile(`--add-scram, "(.*)"`).FindStringSubmatch(text)[1]
+	started := make(chan error, 3)
+	for i := range cap(started) {
+		name, environment := podEnvironment(t, text, i)
+		data := t.TempDir()
+		go func() {
+			b, err := network.start(t.Context(), name, environment, data, nil, "--add-scram", users)
+			if err == nil {
+				t.Cleanup(func() { _ = b.Stop(context.Background()) })
+			}
+			started <- err
+		}()
+	}
+	for range cap(started) {
+		require.NoError(t, <-started)
+	}
+	requireSecuredClusterServes(t, network, dir, "minikafka-0.minikafka-nodes:9092")
 }

@@ -70,7 +70,7 @@ func (h *containerNetwork) listen(name string, published []string) func(string, 
 		h.bound[name+address] = l.Addr().String()
 		for _, p := range published {
 			if hostPort, found := strings.CutSuffix(p, address); found {
-				h.bound["localhost:"+hostPort] = l.Addr().String()
+				h.bound["localhost:"+strings.TrimPrefix(hostPort, "127.0.0.1:")] = l.Addr().String()
 			}
 		}
 		// Hide the *net.TCPListener type: the broker would stop listening until it is ready and

@@ -42,6 +42,18 @@ func findBrokerProcesses(proc string) (found []brokerProcess) {
 	return found
 }
 
+// serverArgs returns the process's arguments as flags of `minikafka server`, or nil if the process
+// is a development broker.
+func (p brokerProcess) serverArgs() []string {
+	switch {
+	case len(p.args) == 0, p.args[0] == "dev", strings.HasPrefix(p.args[0], "-"):
+		return nil
+	case p.args[0] == "container", p.args[0] == "server":
+		return p.args[1:]
+	}
+	return append([]string{"--config"}, p.args...) // kafka-server-start FILE
+}
+
 func isBrokerCommandLine(name string, args []string) bool {
 	if name != "minikafka" {
 		return strings.TrimSuffix(name, ".sh") == "kafka-server-start"

@@ -31,6 +31,13 @@ func TestKafkaServerStopSignalsBroker(t *testing.T) {
 	broker := exec.Command("sleep", "60")
 	require.NoError(t, broker.Start())
 	writeFakeProcess(t, proc, strconv.Itoa(broker.Process.Pid), "pid:[1]", nil, "kafka-server-start.sh", "server.properties")
+	file := writeFile(t, t.TempDir(), "server.properties", "node.id=4")
+	writeFakeProcess(t, proc, "999999999", "pid:[1]", nil, "kafka-server-start.sh", file)
+	other := findBrokerProcesses(proc)[1]
+	require.True(t, other.matches("", "4"))
+	require.False(t, other.matches("", "5"))
+	require.False(t, other.matches("controller", ""))
+	require.NoError(t, os.RemoveAll(other.dir))
 	require.NoError(t, stop.Execute())
 	require.EqualError(t, broker.Wait(), "signal: terminated")
 }

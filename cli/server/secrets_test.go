@@ -2,13 +2,16 @@ package server
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert/yaml"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -62,6 +65,7 @@ func requireComposeClusterServes(t *testing.T, text string) {
 	started := make(chan error, len(file.Services))
 	for name, service := range file.Services {
 		data := t.TempDir()
+		require.Regexp(t, `^127\.0\.0\.1:`, service.Ports[0], "ports must be published on loopback only")
 		go func() {
 			words, flags, _ := strings.Cut(service.Command[2], " && exec /etc/kafka/docker/run")
 			secrets := RootCommand("dev")
@@ -81,9 +85,15 @@ func requireComposeClusterServes(t *testing.T, text string) {
 		require.NoError(t, <-started)
 	}
 
+	requireSecuredClusterServes(t, network, dir, "localhost:9092")
+}
+
+// requireSecuredClusterServes checks that the admin in the secrets directory can produce and, with
+// SASL, that a wrong password is rejected and a new user cannot replace the admin's password.
+func requireSecuredClusterServes(t *testing.T, network *containerNetwork, dir, address string) {
 	properties, err := kafkatools.ReadProperties(filepath.Join(dir, "client.properties"))
 	require.NoError(t, err)
-	properties["bootstrap.servers"] = "localhost:9092"
+	properties["bootstrap.servers"] = address
 	client := func() *kgo.Client {
 		c, err := properties.NewClient(kgo.Dialer(network.clientDialer(properties)), kgo.AllowAutoTopicCreation())
 		require.NoError(t, err)
@@ -92,6 +102,15 @@ func requireComposeClusterServes(t *testing.T, text string) {
 	}
 	require.NoError(t, client().ProduceSync(t.Context(), &kgo.Record{Topic: "greetings", Value: []byte("hello")}).FirstErr())
 	if login := properties["sasl.jaas.config"]; login != "" {
+		setPassword := func(user string) error {
+			results, err := kadm.NewClient(client()).AlterUserSCRAMs(t.Context(), nil,
+				[]kadm.UpsertSCRAM{{User: user, Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "pw"}})
+			return errors.Join(err, results.Error())
+		}
+		require.NoError(t, setPassword("app"))
+		properties["sasl.jaas.config"] = `ScramLoginModule required username="app" password="pw";`
+		require.Eventually(t, func() bool { return errors.Is(setPassword("admin"), kerr.ClusterAuthorizationFailed) }, time.Minute, 50*time.Millisecond)
+
 		properties["sasl.jaas.config"] = strings.Replace(login, `password="`, `password="x`, 1)
 		require.ErrorIs(t, client().Ping(t.Context()), kerr.SaslAuthenticationFailed)
 	}

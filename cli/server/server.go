@@ -56,6 +56,8 @@ type serverFlags struct {
 	defaultHTTP      string // HTTP address to use if none is configured; may be empty
 	// usesFallbackDataDir is true if dataDir is the data directory of another Kafka image.
 	usesFallbackDataDir bool
+	inContainer         bool    // whether the variables of other Kafka images apply
+	mounts              []mount // the container's mounts; nil outside a container
 }
 
 func (s *serverFlags) register(cmd *cobra.Command) {
@@ -87,9 +89,12 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	if err != nil {
 		return err
 	}
-	if s.usesFallbackDataDir && slices.Equal(config.Get(values, config.LogDirs), []string{s.dataDir}) {
-		log.Info("using another Kafka image's data directory because "+containerDataDir+" is empty; set KAFKA_LOG_DIRS to override", "dir", s.dataDir)
+	s.logContainerMounts(log, values)
+	releaseZooKeeper, err := guardZooKeeper(ctx, values, log)
+	if err != nil {
+		return err
 	}
+	defer releaseZooKeeper()
 	features, err := s.featureLevels()
 	if err != nil {
 		return err
@@ -188,7 +193,8 @@ func withErrorHint(logDirs []string, err error) error {
 			if strings.HasPrefix(denied.Path, dir) || strings.HasPrefix(dir, denied.Path) {
 				return fmt.Errorf(`%w
 The broker runs as user %[2]d, which lacks write permission. To fix this, run as root:
-  mkdir -p %[3]s && chown -R %[2]d %[3]s`, err, os.Getuid(), dir)
+  mkdir -p %[3]s && chown -R %[2]d %[3]s
+Alternatively, run the broker as the directory's owner (for a volume of Bitnami's image: --user 1001)`, err, os.Getuid(), dir)
 			}
 		}
 	}
@@ -296,6 +302,9 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 			return nil, err
 		}
 		sources.File = file
+	}
+	if err := s.translateImageEnv(&sources); err != nil {
+		return nil, err
 	}
 	values, warnings, err := config.Load(sources)
 	if err != nil {

@@ -9,9 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bashPath is the location of bash in the container image. Bash emulates sh when argv[0] is "sh".
-const bashPath = "/usr/lib/minikafka/bash"
-
 // ExecShell runs bash and never returns if name is sh or bash; otherwise it does nothing. The image
 // links both shells to this binary because a shell running as PID 1 neither handles nor forwards
 // SIGTERM, so the container would be killed after ten seconds. As PID 1, ExecShell therefore acts

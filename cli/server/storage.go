@@ -2,13 +2,20 @@ package server
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"io"
+	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/cli/kafkatools"
 	"minikafka/config"
 	"minikafka/protocol"
 )
@@ -28,7 +35,8 @@ func StorageCommand() *cobra.Command {
 		Use:   "storage",
 		Short: "Format log directories, as kafka-storage does",
 	}
-	cmd.AddCommand(formatCommand(), &cobra.Command{
+	cmd.AddCommand(kafkatools.StorageFeatureCommands()...)
+	cmd.AddCommand(formatCommand(), storageInfoCommand(), &cobra.Command{
 		Use:   "random-uuid",
 		Short: "Print a random cluster ID",
 		Args:  cobra.NoArgs,
@@ -47,6 +55,7 @@ type formatFlags struct {
 	ignoreFormatted    bool
 	standalone         bool
 	initialControllers string
+	releaseVersion     string
 }
 
 func formatCommand() *cobra.Command {
@@ -65,6 +74,7 @@ func formatCommand() *cobra.Command {
 	flags.StringArrayVarP(&f.server.users, "add-scram", "S", nil, "SCRAM user of the new cluster, as SCRAM-SHA-256=[name=alice,password=...], or @FILE with one user per line")
 	flags.BoolVarP(&f.standalone, "standalone", "s", false, "bootstrap a new cluster with this node as the only voter; more controllers can join later")
 	flags.StringVarP(&f.initialControllers, "initial-controllers", "I", "", "comma-separated initial voters, as id@host:port:directory.id; must be the same on every controller")
+	flags.StringVarP(&f.releaseVersion, "release-version", "r", "", "Kafka release whose default feature levels to use, such as 4.4")
 	flags.BoolP("no-initial-controllers", "N", false, "join an existing quorum (the default if other controllers are configured)")
 	for _, name := range []string{"config", "cluster-id"} {
 		_ = cmd.MarkFlagRequired(name)
@@ -72,20 +82,112 @@ func formatCommand() *cobra.Command {
 	return cmd
 }
 
+// loadStorageConfig loads the configuration as the broker would in the same environment.
+func (s *serverFlags) loadStorageConfig(cmd *cobra.Command) (*config.Values, error) {
+	s.environ, s.dataDir = os.Environ(), containerDataDir
+	if runsInImage() {
+		if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
+			return nil, err
+		}
+	}
+	return s.loadConfig(slog.New(slog.DiscardHandler))
+}
+
+// featureLevels returns the defaults of --release-version, overridden by --feature.
+func (f *formatFlags) featureLevels(cmd *cobra.Command) (map[string]int16, error) {
+	explicit, err := f.server.featureLevels()
+	if err != nil || f.releaseVersion == "" {
+		return explicit, err
+	}
+	levels, isLatest, err := kafkatools.ReleaseFeatureLevels(f.releaseVersion)
+	if err != nil {
+		return nil, err
+	}
+	if !isLatest {
+		cmd.PrintErrf("Warning: using the feature levels of release %s, except for metadata.version, which is always that of %s in a new cluster.\n",
+			f.releaseVersion, kafkatools.KafkaVersion)
+	}
+	maps.Copy(levels, explicit)
+	return levels, nil
+}
+
+func storageInfoCommand() *cobra.Command {
+	var s serverFlags
+	cmd := &cobra.Command{
+		Use:   "info --config FILE",
+		Short: "Print the state of a node's log directories",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			values, err := s.loadStorageConfig(cmd)
+			if err != nil {
+				return err
+			}
+			dirs := slices.Clone(config.Get(values, config.LogDirs))
+			if dir, _ := values.Raw("metadata.log.dir"); dir != "" {
+				dirs = append(dirs, dir)
+			}
+			slices.Sort(dirs)
+			return printStorageInfo(cmd.OutOrStdout(), slices.Compact(dirs))
+		},
+	}
+	cmd.Flags().StringVarP(&s.config, "config", "c", "", "path to server.properties; KAFKA_* variables take precedence")
+	_ = cmd.MarkFlagRequired("config")
+	return cmd
+}
+
+// printStorageInfo prints the report of Kafka's StorageTool. It returns an error with an empty
+// message if the report lists a problem.
+func printStorageInfo(out io.Writer, dirs []string) error {
+	var found, problems []string
+	var first map[string]string
+	for _, dir := range dirs {
+		if _, err := os.Stat(dir); err != nil {
+			problems = append(problems, dir+" does not exist")
+			continue
+		}
+		found = append(found, dir)
+		text, err := os.ReadFile(filepath.Join(dir, metaPropertiesFile))
+		meta, parseErr := config.ParseProperties(text)
+		switch {
+		case err != nil || parseErr != nil:
+			problems = append(problems, dir+" is not formatted.")
+		case first == nil:
+			first = meta
+		case first["cluster.id"] != meta["cluster.id"]:
+			problems = append(problems, "Mismatched cluster IDs between storage directories.")
+		case first["node.id"] != meta["node.id"]:
+			problems = append(problems, "Mismatched node IDs between storage directories.")
+		}
+	}
+	printList := func(singular, plural string, list []string) {
+		if len(list) > 1 {
+			singular = plural
+		}
+		if len(list) > 0 {
+			_, _ = fmt.Fprintf(out, "Found %s:\n  %s\n\n", singular, strings.Join(list, "\n  "))
+		}
+	}
+	printList("log directory", "log directories", found)
+	if first != nil {
+		_, _ = fmt.Fprintf(out, "Found metadata: {cluster.id=%s, directory.id=%s, node.id=%s, version=%s}\n\n",
+			first["cluster.id"], first["directory.id"], first["node.id"], first["version"])
+	}
+	printList("problem", "problems", problems)
+	if len(problems) > 0 {
+		return errors.New("")
+	}
+	return nil
+}
+
 func (f *formatFlags) run(cmd *cobra.Command) error {
-	file, err := os.ReadFile(f.server.config)
+	values, err := f.server.loadStorageConfig(cmd)
 	if err != nil {
 		return err
 	}
-	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(containerDataDir), File: file, Environ: os.Environ()})
-	if err != nil {
-		return err
+	if strings.TrimSpace(f.clusterID) == "" {
+		return errors.New("--cluster-id must not be empty; generate an ID with kafka-storage random-uuid")
 	}
-	id, err := base64.RawURLEncoding.DecodeString(f.clusterID)
-	if err != nil || len(id) != 16 {
-		return fmt.Errorf("Cluster ID string %s does not appear to be a valid UUID: expected 16 bytes in URL-safe base64, as printed by kafka-storage random-uuid", f.clusterID) //nolint:staticcheck // matches Apache Kafka's message
-	}
-	features, err := f.server.featureLevels()
+	features, err := f.featureLevels(cmd)
 	if err != nil {
 		return err
 	}

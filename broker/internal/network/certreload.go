@@ -33,6 +33,9 @@ func (sec *listenerSecurity) initTLS() (err error) {
 	if err != nil {
 		return err
 	}
+	if skipped := security.UnsupportedTLSEntries(view); len(skipped) > 0 {
+		sec.log.Warn("skipping unsupported entries of ssl.enabled.protocols and ssl.cipher.suites", "entries", skipped)
+	}
 	if loaded.ClientAuth != tls.NoClientCert && loaded.ClientCAs == nil {
 		sec.log.Warn("no truststore configured; client certificates from any system-trusted CA are accepted; set ssl.truststore.location")
 	}

@@ -98,7 +98,7 @@ func (c *conn) handshakeTLS(tlsConn *tls.Conn) error {
 		// authentication failure.
 		return err
 	case err != nil:
-		return &authError{fmt.Errorf("SSL handshake failed: %w", err)}
+		return &authError{fmt.Errorf("SSL handshake failed: %w", security.ExplainCertificateError(err))}
 	}
 	if peer := tlsConn.ConnectionState().PeerCertificates; len(peer) > 0 && c.security.listener.Protocol == config.SSL {
 		name, err := c.security.principalRules.Username(security.DistinguishedName(peer[0]))

@@ -1,0 +1,215 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"minikafka/config"
+)
+
+const (
+	zooKeeperSessionTimeout = 6 * time.Second
+	// zooKeeperConnectTimeout is the default of zookeeper.connection.timeout.ms in Kafka 3.
+	zooKeeperConnectTimeout = 18 * time.Second
+	zooKeeperPollInterval   = 500 * time.Millisecond
+	// zooKeeperConflictPolls spans more than a session timeout, so that the registration of a
+	// killed predecessor expires first.
+	zooKeeperConflictPolls = 20
+)
+
+// errZooKeeperConflict means that another broker is registered under the same zookeeper.connect.
+var errZooKeeperConflict = errors.New("another broker uses the same ZooKeeper")
+
+// zooKeeperClient is the subset of *zk.Conn that zooKeeperGuard uses.
+type zooKeeperClient interface {
+	State() zk.State
+	SessionID() int64
+	Children(path string) ([]string, *zk.Stat, error)
+	Get(path string) ([]byte, *zk.Stat, error)
+	Create(path string, data []byte, flags int32, acl []zk.ACL) (string, error)
+}
+
+// zooKeeperGuard keeps brokers that share a zookeeper.connect from running as separate single-node
+// clusters. It holds one ephemeral znode as a lock and stores nothing else in ZooKeeper.
+type zooKeeperGuard struct {
+	client zooKeeperClient
+	chroot string // empty, or a path with a leading slash
+	owner  string // describes this broker in the error of another broker
+}
+
+// tryLock acquires or confirms the lock. It returns errZooKeeperConflict if another Mini Kafka
+// broker holds it or an Apache Kafka broker is registered.
+func (g *zooKeeperGuard) tryLock() error {
+	if g.client.State() != zk.StateHasSession {
+		return zk.ErrNoServer
+	}
+	if ids, _, err := g.client.Children(g.chroot + "/brokers/ids"); err == nil && len(ids) > 0 {
+		return fmt.Errorf("%w (Apache Kafka broker %s)", errZooKeeperConflict, ids[0])
+	}
+	lock := "/minikafka" + strings.ReplaceAll(g.chroot, "/", "-")
+	owner, stat, err := g.client.Get(lock)
+	if errors.Is(err, zk.ErrNoNode) {
+		_, err = g.client.Create(lock, []byte(g.owner), zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
+		if errors.Is(err, zk.ErrNodeExists) {
+			return errZooKeeperConflict
+		}
+		return err
+	}
+	if err == nil && stat.EphemeralOwner != g.client.SessionID() {
+		return fmt.Errorf("%w (%.100q)", errZooKeeperConflict, owner)
+	}
+	return err
+}
+
+// awaitLock polls until it holds the lock, a conflict persists, or ZooKeeper has been unavailable
+// for the timeout.
+func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) error {
+	for deadline, conflicts := time.Now().Add(timeout), 0; ; {
+		err := g.tryLock()
+		if errors.Is(err, errZooKeeperConflict) {
+			if conflicts++; conflicts == zooKeeperConflictPolls {
+				return err
+			}
+		} else if err == nil || conflicts == 0 && !time.Now().Before(deadline) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(zooKeeperPollInterval):
+		}
+	}
+}
+
+// watch retains the lock across ZooKeeper outages until ctx is done. It returns a conflict, or nil.
+func (g *zooKeeperGuard) watch(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(zooKeeperSessionTimeout / 3):
+		}
+		if err := g.awaitLock(ctx, 0); errors.Is(err, errZooKeeperConflict) {
+			return err
+		}
+	}
+}
+
+// guardZooKeeper returns an error if zookeeper.connect is set, no controller quorum is configured,
+// and the broker is evidently one of several. A conflict that is detected after the start exits the
+// process. The caller must call release after the broker stops.
+func guardZooKeeper(ctx context.Context, v *config.Values, log *slog.Logger) (release func(), err error) {
+	connect, _ := v.Raw("zookeeper.connect")
+	if connect = strings.TrimSpace(connect); connect == "" || len(config.QuorumServers(v)) > 0 {
+		return func() {}, nil
+	}
+	for _, name := range []string{"offsets.topic.replication.factor", "default.replication.factor"} {
+		if value, ok := v.Raw(name); ok && strings.TrimSpace(value) != "1" {
+			return nil, zooKeeperClusterError(v, fmt.Errorf("%s=%s requires several brokers", name, value))
+		}
+	}
+	servers, chroot, _ := strings.Cut(connect, "/")
+	hosts := &zooKeeperHosts{}
+	client, _, err := zk.Connect(splitList(servers), zooKeeperSessionTimeout, zk.WithHostProvider(hosts),
+		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)))
+	if err != nil {
+		return nil, fmt.Errorf("invalid zookeeper.connect %q: %w", connect, err)
+	}
+	id := config.Get(v, config.NodeID)
+	hostname, _ := os.Hostname()
+	g := &zooKeeperGuard{client, strings.TrimSuffix("/"+chroot, "/"), fmt.Sprintf("broker %d on %s", id, hostname)}
+	var timeout time.Duration
+	if hosts.mayBeRunning(ctx) {
+		log.Info("checking that no other broker uses this ZooKeeper; remove zookeeper.connect to skip the check", "zookeeper", connect)
+		timeout = zooKeeperConnectTimeout
+	}
+	if err = g.awaitLock(ctx, timeout); err != nil && !errors.Is(err, errZooKeeperConflict) {
+		if id <= 1 {
+			err = nil
+		} else {
+			err = fmt.Errorf("broker.id=%d suggests several brokers, and ZooKeeper is unavailable to confirm otherwise", id)
+		}
+	}
+	if err != nil {
+		client.Close()
+		return nil, zooKeeperClusterError(v, err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		if err := g.watch(ctx); err != nil {
+			fmt.Fprintln(os.Stderr, zooKeeperClusterError(v, err))
+			os.Exit(1)
+		}
+	}()
+	return func() { cancel(); client.Close() }, nil
+}
+
+// zooKeeperHosts is a zk.HostProvider that resolves names on each connection attempt. The default
+// provider fails permanently if ZooKeeper's container does not exist yet.
+type zooKeeperHosts struct {
+	servers  []string
+	attempts int
+}
+
+func (h *zooKeeperHosts) Init(servers []string) error { h.servers = servers; return nil }
+func (h *zooKeeperHosts) Len() int                    { return len(h.servers) }
+func (h *zooKeeperHosts) Connected()                  { h.attempts = 0 }
+
+func (h *zooKeeperHosts) Next() (server string, retryStart bool) {
+	i := h.attempts % len(h.servers)
+	h.attempts++
+	return h.servers[i], i == 0 && h.attempts > 1
+}
+
+// mayBeRunning reports whether ZooKeeper is worth waiting for: a server accepts connections or is
+// another host that resolves. Testcontainers names a ZooKeeper on localhost that never starts.
+func (h *zooKeeperHosts) mayBeRunning(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	for _, server := range h.servers {
+		nc, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+		if err == nil {
+			_ = nc.Close()
+			return true
+		}
+		if op := new(net.OpError); errors.As(err, &op) {
+			if address, ok := op.Addr.(*net.TCPAddr); ok && address != nil && !address.IP.IsLoopback() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// zooKeeperClusterError returns an error that lists the KRaft equivalent of v.
+func zooKeeperClusterError(v *config.Values, reason error) error {
+	listeners, _ := config.Listeners(v)
+	var addresses, protocols []string
+	port := int32(9093)
+	for _, l := range listeners {
+		addresses = append(addresses, l.Name+"://"+net.JoinHostPort(l.Host, fmt.Sprint(l.Port)))
+		protocols = append(protocols, l.Name+":"+l.Protocol.String())
+		if l.Port == 9093 {
+			port = 49093
+		}
+	}
+	return fmt.Errorf(`zookeeper.connect cannot form a cluster: %[1]w.
+ZooKeeper is not supported, as in Apache Kafka 4, so each broker would be a separate cluster. On every broker, remove
+zookeeper.connect (KAFKA_ZOOKEEPER_CONNECT) and set these KRaft configs, listing all brokers in controller.quorum.voters:
+  KAFKA_PROCESS_ROLES=broker,controller
+  KAFKA_NODE_ID=%[2]d
+  KAFKA_CONTROLLER_QUORUM_VOTERS=%[2]d@THIS_HOST:%[3]d,OTHER_ID@OTHER_HOST:%[3]d,...
+  KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
+  KAFKA_LISTENERS=%[4]s,CONTROLLER://:%[3]d
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=%[5]s,CONTROLLER:PLAINTEXT
+For a single broker, only remove zookeeper.connect. For a complete example, run: minikafka generate compose --nodes 3`,
+		reason, config.Get(v, config.NodeID), port, strings.Join(addresses, ","), strings.Join(protocols, ","))
+}

@@ -1,0 +1,80 @@
+package server
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+	"github.com/stretchr/testify/require"
+)
+
+// fakeZooKeeper is one session of a ZooKeeper whose ephemeral znodes are in owners.
+type fakeZooKeeper struct {
+	session int64
+	owners  map[string]int64
+	brokers []string
+	// expiry is the time at which the znodes of other sessions are deleted; zero means never.
+	expiry time.Time
+}
+
+func (f *fakeZooKeeper) State() zk.State  { return zk.StateHasSession }
+func (f *fakeZooKeeper) SessionID() int64 { return f.session }
+
+func (f *fakeZooKeeper) Children(string) ([]string, *zk.Stat, error) { return f.brokers, nil, nil }
+
+func (f *fakeZooKeeper) Get(path string) ([]byte, *zk.Stat, error) {
+	owner, ok := f.owners[path]
+	if !ok || owner != f.session && !f.expiry.IsZero() && time.Now().After(f.expiry) {
+		return nil, nil, zk.ErrNoNode
+	}
+	return nil, &zk.Stat{EphemeralOwner: owner}, nil
+}
+
+func (f *fakeZooKeeper) Create(path string, _ []byte, _ int32, _ []zk.ACL) (string, error) {
+	f.owners[path] = f.session
+	return path, nil
+}
+
+func TestZooKeeperGuardAdmitsOneBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		owners := map[string]int64{}
+		lock := func(f fakeZooKeeper, chroot string) error {
+			f.owners = owners
+			return (&zooKeeperGuard{client: &f, chroot: chroot}).awaitLock(t.Context(), 0)
+		}
+		require.NoError(t, lock(fakeZooKeeper{session: 1}, ""))
+		require.NoError(t, lock(fakeZooKeeper{session: 1}, ""))
+		require.ErrorIs(t, lock(fakeZooKeeper{session: 2}, ""), errZooKeeperConflict)
+		require.NoError(t, lock(fakeZooKeeper{session: 2}, "/other"), "a chroot is a separate cluster")
+		require.ErrorIs(t, lock(fakeZooKeeper{session: 3, brokers: []string{"1"}}, "/kafka"), errZooKeeperConflict)
+		require.NoError(t, lock(fakeZooKeeper{session: 4, expiry: time.Now().Add(zooKeeperSessionTimeout + 2*time.Second)}, ""), "restart after a kill")
+
+		replaced := zooKeeperGuard{client: &fakeZooKeeper{session: 1, owners: owners}}
+		require.ErrorIs(t, replaced.watch(t.Context()), errZooKeeperConflict)
+	})
+}
+
+func TestZooKeeperConfigOfMultipleBrokersIsRejected(t *testing.T) {
+	for environ, want := range map[string]string{
+		"KAFKA_BROKER_ID=1": "",
+		"KAFKA_BROKER_ID=2": "broker.id=2",
+		"KAFKA_BROKER_ID=0 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3":                                                                                       "offsets.topic.replication.factor=3",
+		"KAFKA_BROKER_ID=2 KAFKA_CONTROLLER_QUORUM_VOTERS=2@h:1 KAFKA_LISTENERS=PLAINTEXT://:2,CONTROLLER://:1 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER": "",
+	} {
+		s, log := serverFlags{dataDir: "/d", environ: strings.Fields("KAFKA_ZOOKEEPER_CONNECT=127.0.0.1:1 " + environ)}, slog.New(slog.DiscardHandler)
+		s.applyContainerDefaults()
+		v, err := s.loadConfig(log)
+		require.NoError(t, err)
+		release, err := guardZooKeeper(t.Context(), v, log)
+		if want == "" {
+			require.NoError(t, err)
+			release()
+			continue
+		}
+		require.ErrorContains(t, err, want)
+		require.ErrorContains(t, err, "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093")
+	}
+}
