@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"os"
@@ -129,7 +130,7 @@ func boundListeners(v *Values) ([]Listener, error) {
 			l.Advertised, l.AdvertisedHost, l.AdvertisedPort = true, advertised[i].host, advertised[i].port
 			if l.AdvertisedHost == "" {
 				l.AutoAdvertise = Get(v, advertisedListeners) == nil && (l.Protocol == Plaintext || l.Protocol == SASLPlaintext)
-				l.AdvertisedHost = hostName()
+				l.AdvertisedHost = CanonicalHostName()
 			}
 		}
 		all = append(all, l)
@@ -145,11 +146,40 @@ func advertisedEndpoints(v *Values) ([]endpoint, error) {
 	return parseListenerList(v, Get(v, listeners), true)
 }
 
-func hostName() string {
-	if name, err := os.Hostname(); err == nil {
-		return name
+// CanonicalHostName returns this host's name, fully qualified if /etc/hosts lists it that way. Other
+// pods of a Kubernetes StatefulSet can resolve only that form. Unlike Kafka, it never queries DNS.
+func CanonicalHostName() string {
+	name, err := os.Hostname()
+	if err != nil {
+		return "localhost"
 	}
-	return "localhost"
+	hosts, _ := os.ReadFile("/etc/hosts")
+	return qualifyHostName(name, string(hosts))
+}
+
+// qualifyHostName returns the name in a hosts file that has name as its alias and first label, or
+// name if there is none. Loopback entries are skipped.
+func qualifyHostName(name, hosts string) string {
+	for line := range strings.Lines(hosts) {
+		fields := strings.Fields(line)
+		if len(fields) < 3 || !strings.HasPrefix(fields[1], name+".") || !slices.Contains(fields[2:], name) {
+			continue
+		}
+		if ip, err := netip.ParseAddr(fields[0]); err == nil && !ip.IsLoopback() {
+			return fields[1]
+		}
+	}
+	return name
+}
+
+// UnadvertisedControllerHost returns the host that a controller announces for a listener that
+// advertised.listeners omits. A dynamic quorum stores it as the voter's address, so it must not be a
+// wildcard or localhost. Other quorums do not connect to it.
+func UnadvertisedControllerHost(v *Values, l Listener) string {
+	if isWildcard := l.Host == "" || l.Host == "0.0.0.0" || l.Host == "::"; isWildcard && ExpectsDynamicQuorum(v) {
+		return CanonicalHostName()
+	}
+	return cmp.Or(l.Host, "localhost")
 }
 
 var listenerEntryPattern = regexp.MustCompile(`^(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:(-?[0-9]+)$`)

@@ -22,3 +22,16 @@ func TestAutoAdvertiseOnlyForUnadvertisedWildcardListenersWithoutTLS(t *testing.
 		require.Equal(t, want, listeners[0].AutoAdvertise, properties)
 	}
 }
+
+func TestHostNameIsQualifiedFromHostsFile(t *testing.T) {
+	const hosts = "127.0.1.1 laptop.lan laptop\n10.0.0.7\tkafka-0.nodes.default.svc.cluster.local\tkafka-0\n"
+	require.Equal(t, "kafka-0.nodes.default.svc.cluster.local", qualifyHostName("kafka-0", hosts))
+	require.Equal(t, "laptop", qualifyHostName("laptop", hosts))
+}
+
+func TestDynamicVoterOnWildcardAddressAnnouncesHostName(t *testing.T) {
+	v := New(map[string]string{"process.roles": "controller", "controller.quorum.bootstrap.servers": "a:1,b:1,c:1"})
+	for host, want := range map[string]string{"": CanonicalHostName(), "0.0.0.0": CanonicalHostName(), "a": "a"} {
+		require.Equal(t, want, UnadvertisedControllerHost(v, Listener{Host: host}))
+	}
+}

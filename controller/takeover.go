@@ -273,7 +273,7 @@ func configuredEndpoints(v *config.Values) ([]metadata.Endpoint, error) {
 	endpoints := make([]metadata.Endpoint, len(listeners))
 	for i, l := range listeners {
 		endpoints[i] = metadata.Endpoint{
-			Name: l.Name, Host: cmp.Or(l.AdvertisedHost, l.Host, "localhost"), Port: uint16(cmp.Or(l.AdvertisedPort, l.Port)),
+			Name: l.Name, Host: cmp.Or(l.AdvertisedHost, config.UnadvertisedControllerHost(v, l)), Port: uint16(cmp.Or(l.AdvertisedPort, l.Port)),
 		}
 	}
 	return endpoints, err

@@ -116,10 +116,7 @@ func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup, c
 			if group != s.Controller {
 				continue
 			}
-			host, port = l.Host, l.Port // Controller listeners need no advertised address.
-			if host == "" {
-				host = "localhost"
-			}
+			host, port = config.UnadvertisedControllerHost(s.opts.StaticConfig, l), l.Port
 		}
 		if tcp, ok := ln.Addr().(*net.TCPAddr); ok && port == 0 {
 			port = int32(tcp.Port)
