@@ -58,6 +58,7 @@ func TestCoordinatorDoesNotLoadCorruptOffsets(t *testing.T) {
 	corruptText(t, firstSegment(c, int(replicas[1]), "__consumer_offsets-0"), "intact")
 	c.StopNode(int(replicas[0]))
 
+	client = newClient(t, c) // The first client has cached the stopped coordinator.
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g", MemberEpoch: -1}}
 	var offsets []kmsg.OffsetFetchResponseGroupTopic

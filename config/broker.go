@@ -105,7 +105,7 @@ var (
 		"Rate at which stored records are read in the background to detect corruption, in bytes per second. 0 disables scrubbing.",
 		clusterWide, atLeast(0), hiddenUnlessSet)
 	LogScrubIntervalMs = durationKey("minikafka.log.scrub.interval.ms", 86400000,
-		"Minimum time between the starts of two scrub passes over all logs. The first pass starts 30 seconds after startup.",
+		"Minimum time between the starts of two scrub passes over all logs. The first pass starts at most 30 seconds after startup.",
 		clusterWide, atLeast(1000), hiddenUnlessSet)
 	LogCleanerDedupeBufferSize = longKey("log.cleaner.dedupe.buffer.size", 134217728,
 		"Total memory in bytes for key deduplication across all log cleaner threads.", clusterWide)

@@ -267,8 +267,8 @@ func (l *Log) AcceptSuspectedGaps() error {
 }
 
 // nextCorruption returns the first unreadable range of s after position, or nil. position is the
-// start of the read's first batch, or -1 if none was found. It returns ErrCorruptRecords if the read
-// starts in such a range.
+// start of the read's first batch, or -1 if none was found. It returns ErrCorruptRecords if the
+// read starts in such a range.
 func (l *Log) nextCorruption(s *segment, w *readParams, position int64) (*Corruption, error) {
 	ranges := l.corruption.list()
 	for i := range ranges {

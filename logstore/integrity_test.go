@@ -205,6 +205,32 @@ func TestScrubberRebuildsTimeIndexWithLowMaxTimestamp(t *testing.T) {
 	require.EqualValues(t, 1004, largest)
 }
 
+func TestScrubberRebuildsTxnIndexWithWrongProducerID(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	var builder protocol.Builder
+	builder.Reset(protocol.BuilderOptions{ProducerID: 7, Transactional: true})
+	builder.Append(2000, nil, []byte("aborted"), nil)
+	data, err := builder.AppendTo(nil)
+	require.NoError(t, err)
+	for _, b := range [][]byte{data, protocol.AppendMarker(nil, 7, 0, protocol.Marker{}, 2000)} {
+		_, err := w.l.Append(b, 3, OriginCoordinator, -1)
+		require.NoError(t, err)
+	}
+	require.NoError(t, w.l.roll(26))
+	require.NoError(t, w.s.Close(1))
+	w.edit(segmentFileName(24, txnIndexSuffix), func(b []byte) []byte {
+		b[9] ^= 8
+		return b
+	})
+	w.open()
+	w.scrub()
+	w.restart()
+	r, err := w.l.ReadCommitted(24, 26, 1<<20, true)
+	require.NoError(t, err)
+	r.Records.Release()
+	require.Equal(t, []AbortedTxn{{ProducerID: 7, FirstOffset: 24}}, r.Aborted)
+}
+
 func TestRecoverySuspectsHoleInCompactedLog(t *testing.T) {
 	w := newIntegrityLog(t, Config{CleanupCompact: true})
 	w.kill()

@@ -64,8 +64,9 @@ type scrubber struct {
 
 // scrubTarget is the remaining offset range of one log in a pass.
 type scrubTarget struct {
-	log       *Log
-	next, end int64
+	log        *Log
+	next, end  int64
+	hasMarkers bool // hasMarkers is set if the current segment has transaction markers.
 }
 
 // runIfDue runs one step if it is due. It returns the time of the next step, or zero if no pass is
@@ -96,7 +97,7 @@ func (k *scrubber) startPass(now time.Time) {
 	var total int64
 	for _, l := range k.store.Logs() {
 		if size := l.SizeBytes(); size > 0 && l.checkOnline() == nil {
-			k.queue, total = append(k.queue, scrubTarget{l, l.logStart.Load(), l.leo.Load()}), total+size
+			k.queue, total = append(k.queue, scrubTarget{log: l, next: l.logStart.Load(), end: l.leo.Load()}), total+size
 		}
 	}
 	k.store.integrity.remaining.Store(total)
@@ -127,6 +128,10 @@ func (k *scrubber) step() int64 {
 	default:
 		t.next = max(r.next, offset+1)
 		t.log.repairIndexes(offset, &r)
+		if t.hasMarkers = t.hasMarkers || r.hasMarkers; t.hasMarkers && r.atEnd {
+			t.hasMarkers = false
+			t.log.repairTxnIndex(offset)
+		}
 	}
 	if t.next >= t.end {
 		k.queue = k.queue[1:]
@@ -179,6 +184,37 @@ func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 		s.maxTimestamp.Store(timestampUnknown)
 	}
 	l.logger.Warn("rebuilding segment indexes that do not match the batches", "file", f.Name(), "error", err)
+}
+
+// repairTxnIndex rewrites the transaction index of the inactive segment that contains offset if it
+// differs from the segment's markers. The index has no checksum, and a wrong entry would expose
+// aborted records. Compacted logs are skipped, because their transactions cannot be replayed.
+func (l *Log) repairTxnIndex(offset int64) {
+	truncationSeq, segments := l.truncationSeq.Load(), l.segments()
+	s := segments[segments.floor(offset)]
+	if s == segments.active() || s.base < l.logStart.Load() || l.Corruption() != nil || l.cleanedTo.Load() >= 0 || l.config.Load().CleanupCompact {
+		return
+	}
+	want, err := l.rebuildTxnIndex(s)
+	if err != nil {
+		return
+	}
+	l.flushMu.Lock() // Exclude truncation, retention and segment swaps.
+	defer l.flushMu.Unlock()
+	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), s) || l.checkOnline() != nil {
+		return
+	}
+	// Offsets below the log start offset cannot be replayed, and do not affect readers.
+	start := l.logStart.Load()
+	isDeleted := func(e txnIndexEntry) bool { return min(e.FirstOffset, e.LastStableOffset) < start }
+	stored, err := loadTxnIndex(l.fs, want.path, s.base)
+	if err == nil && (slices.Equal(stored.entries, want.entries) || start > 0 && slices.ContainsFunc(stored.entries, isDeleted)) {
+		return
+	}
+	s.indexMu.Lock()
+	defer s.indexMu.Unlock()
+	s.txnIndex = want
+	l.logger.Warn("rebuilding transaction index that does not match the batches", "file", want.path, "error", want.rewrite())
 }
 
 // forgetDeletedCorruption is a periodic task that drops the corrupt ranges of deleted records.

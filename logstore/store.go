@@ -171,7 +171,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		s.unlockDirs()
 		return nil, err
 	}
-	s.scrubber.store, s.scrubber.due = s, o.Clock.Now().Add(scrubStartDelay)
+	s.scrubber.store, s.scrubber.due = s, o.Clock.Now().Add(min(scrubStartDelay, o.Scrub.Interval))
 	s.SetScrubConfig(o.Scrub)
 	s.scheduler.tasks = s.scheduler.periodicTasks(o.Clock.Now())
 	if !o.ManualScheduling {
