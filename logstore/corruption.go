@@ -283,5 +283,5 @@ func (l *Log) nextCorruption(s *segment, w *readParams, position int64) (*Corrup
 			return c, nil
 		}
 	}
-	return nil, nil //nolint:nilnil // nil means that the rest of the segment is readable
+	return nil, nil
 }
