@@ -53,6 +53,11 @@ type Broker struct {
 	partitionAdder *interbroker.PartitionAdder
 	handlers       *handlers.Handlers
 	lifecycle      atomic.Pointer[lifecycle.Manager]
+	incarnation    [16]byte // Incarnation ID of this process.
+	recordsLost    bool     // A log directory was wiped or rolled back since the last registration.
+	// guessedClusterID is true if this process formatted the directories without a configured
+	// cluster ID.
+	guessedClusterID bool
 
 	network                    *network.Server
 	interBrokerListener        string // Name of the inter-broker listener.
@@ -109,6 +114,7 @@ func (b *Broker) Start(ctx context.Context) error {
 		stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
 		_ = b.Stop(stopCtx)
+		err = b.undoFormatOnClusterIDMismatch(err)
 	}
 	return err
 }
@@ -157,6 +163,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	if err := b.findStaleLogs(); err != nil {
 		return err
 	}
+	b.startIncarnation()
 	b.partitions = replication.NewManager(replication.Options{
 		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.currentConfig.Load,
 		AssignDirs: b.onDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,

@@ -114,16 +114,18 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.EstimateResponseBytes})
 }
 
-// fetchClusterIDTimeout is how long a node tries to get the cluster ID from the controllers.
-const fetchClusterIDTimeout = time.Minute
+// findClusterIDTimeout limits a static voter's search for an existing cluster. It is short because
+// voters that are waiting for the ID of a new cluster accept connections but do not respond, and a
+// wrong guess is corrected later (see WrongClusterIDError).
+const findClusterIDTimeout = 500 * time.Millisecond
 
 // fetchClusterIDAttemptTimeout is the minimum timeout per attempt if there are several controllers,
 // since some may not be up yet.
 const fetchClusterIDAttemptTimeout = time.Second
 
 // newClusterID returns the cluster ID for unformatted log directories, or "" to generate a random
-// one. In a static quorum, the voter with the lowest node ID generates it and the others fetch it
-// from that voter.
+// one. A running controller's ID takes precedence. In a new static quorum, the voter with the
+// lowest node ID generates it and the others fetch it from that voter.
 func (b *Broker) newClusterID(ctx context.Context) (string, error) {
 	if len(b.opts.Predecessors) > 0 {
 		id, _, _, err := logstore.ReadDirIdentity(b.opts.FS, b.opts.Predecessors[0])
@@ -142,7 +144,13 @@ func (b *Broker) newClusterID(ctx context.Context) (string, error) {
 		return id, err
 	}
 	if len(voters) == 0 {
-		return "", nil
+		return controller.FindClusterID(ctx, b.controllerOptions("")), nil
+	}
+	b.guessedClusterID = true
+	findCtx, cancel := context.WithTimeout(ctx, findClusterIDTimeout)
+	defer cancel()
+	if id := controller.FindClusterID(findCtx, b.controllerOptions("")); id != "" {
+		return id, nil
 	}
 	first := slices.MinFunc(voters, func(a, b config.Voter) int { return cmp.Compare(a.ID, b.ID) })
 	if first.ID == b.nodeID {
@@ -153,7 +161,7 @@ func (b *Broker) newClusterID(ctx context.Context) (string, error) {
 
 // fetchClusterID requests the cluster ID from the controllers, so that it need not be configured.
 func (b *Broker) fetchClusterID(ctx context.Context, servers []string) (id string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchClusterIDTimeout)
+	ctx, cancel := context.WithTimeout(ctx, config.Get(b.opts.Config, config.InitialBrokerRegistrationTimeoutMs))
 	defer cancel()
 	defer b.progress.setPhase(b.progress.currentPhase()) // Restore the current phase on return.
 	b.progress.setPhase(phaseWaitingForMetadata)
@@ -186,19 +194,27 @@ func (b *Broker) initDialers() (err error) {
 	if b.interBrokerListener, err = config.InterBrokerListener(b.opts.Config); err != nil {
 		return err
 	}
-	b.dialBroker, b.dialController = b.opts.Dial, b.opts.Dial
+	b.dialBroker = b.opts.Dial
 	if config.IsBroker(b.opts.Config) {
 		if b.dialBroker, err = b.network.NewDialer(b.interBrokerListener); err != nil {
 			return err
 		}
 	}
+	if err := b.initControllerDialer(); err != nil {
+		return err
+	}
+	return b.network.VerifyCertificate(b.interBrokerListener)
+}
+
+func (b *Broker) initControllerDialer() (err error) {
+	b.dialController = b.opts.Dial
 	if name := config.ControllerListener(b.opts.Config); name != "" && !b.isSoleController() {
 		if b.dialController, err = b.network.NewDialer(name); err != nil {
 			return err
 		}
 	}
 	b.dialController = b.quorumTraffic.WrapDialer(b.dialController)
-	return b.network.VerifyCertificate(b.interBrokerListener)
+	return nil
 }
 
 // isSoleController reports whether the static config makes this node the only controller.

@@ -8,6 +8,8 @@ import (
 
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
+	"minikafka/controller/fsm"
+	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -28,7 +30,7 @@ func (b *Broker) registerAndUnfence(ctx context.Context) error {
 		CordonDirs:        b.cordonLogDirs, OnRegistered: b.store.SetBrokerEpoch, Fatal: b.handleFatalError,
 	})
 	b.lifecycle.Store(l)
-	if err := l.AwaitRegistration(ctx); err != nil {
+	if err := l.AwaitRegistration(ctx, config.Get(b.opts.Config, config.InitialBrokerRegistrationTimeoutMs)); err != nil {
 		return err
 	}
 	b.cluster.Subscribe("lifecycle", l.Apply)
@@ -40,12 +42,34 @@ func (b *Broker) registerAndUnfence(ctx context.Context) error {
 	return l.Unfence(ctx)
 }
 
-// registrationRequest returns the BrokerRegistration request, with a new incarnation ID.
+// startIncarnation chooses the incarnation ID and detects a wiped or rolled-back disk. It must run
+// before any log is created.
+func (b *Broker) startIncarnation() {
+	b.incarnation = protocol.NewUUID()
+	if b.standalone {
+		return // The metadata was rolled back together with the logs, if at all.
+	}
+	var previous logstore.Registration
+	if last := b.cluster.Image().Broker(b.nodeID); last != nil {
+		previous = logstore.Registration{Incarnation: logstore.UUID(last.IncarnationID), Epoch: last.Epoch}
+		for _, id := range last.Directories {
+			previous.Dirs = append(previous.Dirs, logstore.UUID(id))
+		}
+	}
+	if b.recordsLost = b.store.StartIncarnation(b.incarnation, previous); b.recordsLost {
+		b.opts.Logger.Warn("a log directory was wiped or restored from an old copy; its replicas will not lead until they have caught up")
+	}
+}
+
+// registrationRequest returns the BrokerRegistration request.
 func (b *Broker) registrationRequest() kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewBrokerRegistrationRequest()
 	req.Version, req.BrokerID, req.ClusterID = 4, b.nodeID, b.store.ClusterID()
 	req.PreviousBrokerEpoch = b.store.PreviousBrokerEpoch()
-	req.IncarnationID = protocol.NewUUID()
+	req.IncarnationID = b.incarnation
+	if b.recordsLost {
+		req.PreviousBrokerEpoch = fsm.EpochRecordsLost
+	}
 	if rack := config.Get(b.opts.Config, config.BrokerRack); rack != "" {
 		req.Rack = &rack
 	}

@@ -73,7 +73,7 @@ func TestControllerWithPartialLogDoesNotBecomeSoleVoter(t *testing.T) {
 		addVoter(t, c, 1, id)
 	}
 	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{2, 3})
-	c.KillNode(1)
+	c.StopNode(1)
 	require.NoError(t, os.RemoveAll(dir))
 	require.NoError(t, os.CopyFS(dir, os.DirFS(fetched)))
 	c.StartNode(1)

@@ -199,23 +199,6 @@ func TestControllerTakeoverRejectedWhilePredecessorRuns(t *testing.T) {
 	require.NoError(t, format())
 }
 
-func TestWipedControllerIsObserverUntilAddedAsVoter(t *testing.T) {
-	t.Parallel()
-	c := brokertest.StartStaticQuorum(t, 3)
-	dir := c.Node(2).Dir
-	lost := directoryID(t, dir)
-	c.KillNode(2)
-	require.NoError(t, os.RemoveAll(dir))
-	c.StartNode(2)
-	voters, observers := quorumMembers(t, c, 1)
-	require.Equal(t, []int32{1, 2, 3}, voters)
-	require.Equal(t, []int32{2}, observers, "a new disk has no record of earlier votes, so it must not vote")
-	removeVoter(t, c, 1, 2, lost)
-	addVoter(t, c, 1, 2)
-	c.KillNode(3)
-	createAssignedTopic(t, newClient(t, c), "a", nil, []int32{1, 2})
-}
-
 func TestAutoJoinAddsAndUpdatesVoters(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartDynamicQuorum(t, 3, "controller.quorum.auto.join.enable=true")

@@ -34,6 +34,9 @@ var (
 	QuorumRequestTimeoutMs = durationKey("controller.quorum.request.timeout.ms", 2000,
 		"Timeout of a node's request to a controller, excluding the time to commit records. Values below 500 "+
 			"are treated as 500.", withIntType, atLeast(0))
+	// InitialBrokerRegistrationTimeoutMs limits the wait for the controllers at startup.
+	InitialBrokerRegistrationTimeoutMs = durationKey("initial.broker.registration.timeout.ms", 60000,
+		"Time after which a starting broker exits if it cannot get the cluster ID or register with the controller.", withIntType)
 	// QuorumRetryBackoffMs is the delay before a failed raft request or metadata fetch is retried.
 	QuorumRetryBackoffMs = durationKey("controller.quorum.retry.backoff.ms", 20,
 		"Delay before a failed raft request or metadata fetch is retried.", withIntType, atLeast(0))

@@ -63,7 +63,6 @@ var generatedConfigs = []Definition{
 	unimplementedBrokerConfig("group.streams.rack.aware.assignment.tags", List, "", ReadOnly, ListOf{NonEmpty: false, Description: ""}),
 	unimplementedBrokerConfig("group.streams.session.timeout.ms", Int, "45000", ReadOnly, Range{1, unbounded}),
 	unimplementedBrokerConfig("group.streams.topology.description.plugin.class", Class, null, ReadOnly, nil),
-	unimplementedBrokerConfig("initial.broker.registration.timeout.ms", Int, "60000", ReadOnly, nil),
 	unimplementedBrokerConfig("kafka.metrics.polling.interval.secs", Int, "10", ReadOnly, Range{1, unbounded}),
 	unimplementedBrokerConfig("kafka.metrics.reporters", List, "", ReadOnly, ListOf{NonEmpty: false, Description: ""}),
 	unimplementedBrokerConfig("log.cleaner.io.buffer.size", Int, "524288", ClusterWide, Range{0, unbounded}),

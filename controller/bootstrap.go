@@ -57,6 +57,16 @@ func (c *Controller) localHandshake() peerHandshake {
 	if members := c.replica.members.Load(); members != nil && len(*members) > 0 {
 		self.Voters = *members
 	}
+	return c.replica.withLogPosition(self)
+}
+
+// withLogPosition returns self with the current end of the log and leader state.
+func (r *replica) withLogPosition(self peerHandshake) peerHandshake {
+	if self.EndOffset = r.log.LogEndOffset(); self.EndOffset > 0 {
+		self.LastEpoch = max(r.log.LatestEpoch(), r.snapshots.latest.Load().Epoch)
+	}
+	// A recovering voter runs no election timer, so it never forgets a leader.
+	self.HasLeader = r.leader.Load().id >= 0 && !r.recovering.isSet()
 	return self
 }
 
@@ -109,40 +119,29 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 		self.Node.Endpoints = v.Endpoints
 	}
 	self.Incarnation = rand.Text()
-	if err := c.checkNotClone(ctx, self); err != nil {
-		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.replica.log.Close())
-	}
-	if inspection.isSoleVoter(c.o) {
+	err := c.checkNotClone(ctx, self)
+	if err == nil && inspection.isSoleVoter(c.o) && !c.replica.recovering.isSet() {
 		// A sole voter can update its own endpoints. If the config now lists more voters, they will
 		// dial this node at its configured address.
 		if self.Voters = soleVoterSet(c.o, self.Voters); c.staticVoters.isMultiVoter() {
 			self.Voters = voterSet{self.Node}
 		}
-	} else if self.Voters != nil {
-		if err := inspection.checkQuorumState(c.o); err != nil {
-			return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.replica.log.Close())
-		}
+		self.Voters, err = c.verifySoleVoter(ctx, inspection, self)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.replica.log.Close())
 	}
 	c.handshake.set(self)
 	if c.o.Serve != nil {
 		c.o.Serve(c)
 	}
 	if self.Voters == nil {
-		var members voterSet
-		var err error
-		if c.staticVoters.isMultiVoter() {
-			members, err = c.bootstrapQuorum(ctx, self)
-		}
-		if err == nil && members != nil {
-			err = inspection.writeInitialVoters(c.o, members)
-		}
-		if err != nil {
-			return errors.Join(fmt.Errorf("bootstrapping the metadata quorum: %w", err), c.replica.log.Close())
-		}
-		self.Voters = members
-		c.handshake.set(self)
 		inspection.state.version, inspection.state.voters = 1, nil
 	}
+	if self.Voters, err = c.resolveVoters(ctx, inspection, self); err != nil {
+		return errors.Join(fmt.Errorf("bootstrapping the metadata quorum: %w", err), c.replica.log.Close())
+	}
+	c.handshake.set(self)
 	catchUpOffset, err := c.initRaftMember(inspection, self.Voters)
 	if err != nil {
 		return errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
@@ -150,6 +149,13 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 	go c.run()
 	if err := c.loader.awaitInitialImage(ctx, c.o, catchUpOffset); err != nil {
 		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.Close())
+	}
+	// Regain the vote before the node reports ready, or a rolling replacement could move on to the
+	// next node too early.
+	c.pollUntil(ctx, 2*c.o.commitTimeout(), func() bool { return !c.replica.rejoining.isSet() })
+	if members := *c.replica.members.Load(); members.byRaftID(c.replica.peers.self) == nil {
+		c.o.Logger.Warn("this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
+			"controller", c.o.NodeID, "directory.id", c.o.DirectoryID.String(), "voters", members.nodeIDs())
 	}
 	return nil
 }
@@ -170,7 +176,7 @@ func (c *Controller) bootstrapQuorum(ctx context.Context, self peerHandshake) (v
 		for _, client := range clients {
 			other, err := c.handshakeWithTimeout(ctx, client, self)
 			if err == nil {
-				err = f.handleHandshake(other)
+				err = c.handleBootstrapHandshake(f, other)
 			} else if ctx.Err() == nil {
 				err = nil
 			}
@@ -179,7 +185,7 @@ func (c *Controller) bootstrapQuorum(ctx context.Context, self peerHandshake) (v
 			}
 		}
 		if members := f.resolveVoters(); members != nil || f.isLearner {
-			return members, nil
+			return members, c.replica.rejoining.store(f.isLearner && c.staticVoters.byNodeID(c.o.NodeID) != nil)
 		}
 		if time.Since(lastLog) > 5*time.Second {
 			lastLog = time.Now()
@@ -191,6 +197,18 @@ func (c *Controller) bootstrapQuorum(ctx context.Context, self peerHandshake) (v
 			return nil, fmt.Errorf("no response from controllers %v: %w", f.missingPeers(), ctx.Err())
 		}
 	}
+}
+
+// handleBootstrapHandshake passes a peer's handshake to f and handles a peer that already has a log.
+func (c *Controller) handleBootstrapHandshake(f *quorumBootstrap, other peerHandshake) error {
+	err := f.handleHandshake(other)
+	switch {
+	case err != nil && other.EndOffset > 0:
+		return &ClusterIDMismatchError{ClusterID: other.ClusterID, cause: err}
+	case err != nil:
+		return err
+	}
+	return c.recoverIfVoter(other)
 }
 
 func (c *Controller) handshakeWithTimeout(ctx context.Context, client *protocol.Client, self peerHandshake) (peerHandshake, error) {
@@ -224,10 +242,6 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 	c.loader.onPublish = func() { r.peers.reportAppliedOffset(r.leader.Load().raftID) }
 	r.members.Store(&members)
 	r.syncPeers()
-	if members.byRaftID(r.quorum.id) == nil {
-		c.o.Logger.Warn("this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
-			"controller", c.o.NodeID, "directory.id", c.o.DirectoryID.String(), "voters", members.nodeIDs())
-	}
 	// Campaign as if a leader had just exited, so that the first election need not wait for a
 	// timeout.
 	r.exitedLeader, r.exitEpoch = sentinelRaftID, r.quorum.epoch()
@@ -238,7 +252,7 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 		}
 		// A sole voter has just elected itself, so it can serve the startup ReadIndex without
 		// waiting for a tick.
-		r.quorum.node.ReadIndex(startupReadContext)
+		r.requestStartupReadIndex()
 		return r.processReady()
 	})
 	return offsets, nil

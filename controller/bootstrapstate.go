@@ -11,7 +11,8 @@ import (
 // a voter set without a format step. The config lacks directory IDs, which are part of a voter's
 // identity because a lost disk loses votes and acknowledged entries.
 //   - If a peer's voter set includes this directory, the node adopts that set.
-//   - If a peer's voter set does not, the node is a learner until an operator adds it.
+//   - If a peer's voter set does not, the node is a learner until it has caught up and
+//     added itself.
 //   - If no node has a voter set, the lowest node ID creates it after all peers have responded. The
 //     other nodes keep polling.
 //
@@ -35,6 +36,12 @@ type peerHandshake struct {
 	Voters    voterSet // sender's voter set; nil before bootstrap
 	// Incarnation is random per process, which distinguishes a controller from a copy of its disk.
 	Incarnation string `json:",omitempty"`
+	// LastEpoch and EndOffset locate the end of the sender's log. Both are 0 if the log is empty or
+	// the sender runs an older version.
+	LastEpoch int32 `json:",omitempty"`
+	EndOffset int64 `json:",omitempty"`
+	// HasLeader is true if the sender knows an active controller.
+	HasLeader bool `json:",omitempty"`
 }
 
 // isSeparateQuorum reports whether two nodes with the same cluster ID belong to different quorums,
@@ -78,7 +85,7 @@ func (f *quorumBootstrap) handleHandshake(from peerHandshake) error {
 	}
 	if from.ClusterID != f.self.ClusterID {
 		return fmt.Errorf("controller %d belongs to cluster %s, but this node (%d) belongs to cluster %s: "+
-			"correct controller.quorum.voters, or give all nodes the same CLUSTER_ID before their first start",
+			"correct controller.quorum.voters, or empty this node's log directories and give it the same CLUSTER_ID",
 			id, from.ClusterID, f.self.Node.VoterID, f.self.ClusterID)
 	}
 	f.peers[id] = &from

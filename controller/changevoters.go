@@ -38,10 +38,6 @@ func (o Options) joinsExistingQuorum(inspection *Inspection) bool {
 	return inspection.needsBootstrap() && len(OtherControllers(o.Config, o.Endpoints)) > 0
 }
 
-// newVoterContactTimeout is how recently a controller must have contacted the leader to be added as
-// a voter.
-const newVoterContactTimeout = 2 * time.Second
-
 // awaitNewVoterCatchUp waits until the controller to be added has applied the committed log,
 // because the next commit may need its acknowledgment. It returns an error response on timeout and
 // nil otherwise.
@@ -52,7 +48,7 @@ func (c *Controller) awaitNewVoterCatchUp(ctx context.Context, image *metadata.I
 	id, end := raftID(req.VoterID, req.VoterDirectoryID), c.loader.applied.endOffset()
 	caughtUp := func() bool {
 		contacts := c.replica.knownPeers.Load()
-		return contacts != nil && contacts.byRaftID(id) != nil && c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-newVoterContactTimeout))
+		return contacts != nil && contacts.byRaftID(id) != nil && c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-c.o.fetchTimeout()))
 	}
 	if !caughtUp() {
 		c.pollUntil(ctx, c.o.requestTimeout(), caughtUp)
@@ -134,7 +130,7 @@ func (c *Controller) awaitRemainingMajority(ctx context.Context, image *metadata
 func (o *replicaTracker) isCaughtUp(id int32, directory metadata.UUID, end int64, since time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	n := o.nodes[id]
+	n := o.lookup(id, directory)
 	return n.directory == directory && n.endOffset >= end && n.lastFetch.After(since)
 }
 
@@ -159,8 +155,12 @@ func (c *Controller) validateUpdateVoter(req *kmsg.UpdateRaftVoterRequest) *kmsg
 // own identity and endpoints.
 const membershipCheckInterval = 500 * time.Millisecond
 
-// maintainMembership keeps this controller's endpoints in the voter set up to date and implements
-// controller.quorum.auto.join.enable.
+// supersededCheckRounds is the number of membership checks between a sole voter's searches for
+// another quorum.
+const supersededCheckRounds = 10
+
+// maintainMembership keeps this controller's endpoints in the voter set up to date, regains its
+// vote after a disk replacement, and implements controller.quorum.auto.join.enable.
 func (c *Controller) maintainMembership() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -171,24 +171,44 @@ func (c *Controller) maintainMembership() {
 		}
 		cancel()
 	}()
-	for {
-		timer := c.o.Clock.NewTimer(membershipCheckInterval)
+	for round := 1; ; round++ {
+		interval := membershipCheckInterval
+		if c.replica.rejoining.isSet() {
+			interval = tickInterval
+		}
+		timer := c.o.Clock.NewTimer(interval)
 		select {
 		case <-timer.C():
 		case <-ctx.Done():
 			timer.Stop()
 			return
 		}
+		if round%supersededCheckRounds == 0 && c.mayBeSuperseded() {
+			peers := c.o.probePeers(ctx, nil)
+			c.fail(c.checkNotSuperseded(c.localHandshake(), peers))
+		}
+		c.fail(c.finishRejoin())
 		req := c.nextMembershipRequest()
 		if req == nil {
 			continue
 		}
-		attemptCtx, cancel := context.WithTimeout(ctx, c.o.requestTimeout())
+		attemptCtx, cancel := context.WithTimeout(ctx, c.o.commitTimeout())
 		if _, err := c.sendToLeader(attemptCtx, req); err != nil {
 			c.o.Logger.Debug("failed to update this controller's quorum membership", "error", err)
 		}
 		cancel()
 	}
+}
+
+// finishRejoin removes the rejoining marker once this node is in the committed voter set, so that
+// it does not undo a later removal by an operator.
+func (c *Controller) finishRejoin() error {
+	r := c.replica
+	if !r.caughtUp.Load() || !r.rejoining.isSet() || r.members.Load().byRaftID(r.peers.self) == nil || voterSet(c.Image().Voters).byRaftID(r.peers.self) == nil {
+		return nil
+	}
+	c.o.Logger.Info("this controller has joined the quorum as a voter", "directory.id", c.o.DirectoryID.String())
+	return r.rejoining.store(false)
 }
 
 // nextMembershipRequest returns the UpdateRaftVoter, RemoveRaftVoter or AddRaftVoter request that
@@ -205,10 +225,13 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 		}
 		req.KRaftVersionFeature.MaxSupportedVersion = self.KRaftVersionFeature.MaxSupportedVersion
 		return req
-	case known != nil || !autoJoin || len(members) == 0:
+	case known != nil || !autoJoin && !c.replica.rejoining.isSet() || !c.replica.caughtUp.Load():
 		return nil
 	case members.byNodeID(self.VoterID) != nil:
 		// The voter set has this node ID with another directory ID.
+		if !autoJoin && !c.replica.hasVoterAddress(members) {
+			return nil
+		}
 		if _, live := probeVoter(c.replica.peers.ctx, c.o, members.withStaticAddresses(c.o.Config).byNodeID(self.VoterID)); live {
 			if c.handshake.allowWarning(c.o.Clock.Now()) {
 				c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id", "controller", self.VoterID)
@@ -220,7 +243,7 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 		return req
 	}
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &c.o.ClusterID, self.VoterID, self.VoterDirectoryID, int32(c.o.requestTimeout().Milliseconds())
+	req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &c.o.ClusterID, self.VoterID, self.VoterDirectoryID, int32(c.o.commitTimeout().Milliseconds())
 	for _, e := range self.Endpoints {
 		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
 	}

@@ -106,15 +106,14 @@ func (l controllerChannels) forAPI(key kmsg.Key) (channel *controllerChannel, in
 
 // Timeouts for requests to the active controller.
 const (
-	// forwardTimeout limits one attempt to forward a client request.
-	forwardTimeout = 30 * time.Second
+	// minForwardTimeout limits one attempt to forward a client request, unless a commit may take
+	// longer. All attempts together get twice as long.
+	minForwardTimeout = 30 * time.Second
 	// channelRetryBackoff is the delay before a controller request is retried.
 	channelRetryBackoff = 50 * time.Millisecond
 	// deposedLeaderGracePeriod is how long a request to the previous leader may continue after a
 	// leader change.
 	deposedLeaderGracePeriod = 500 * time.Millisecond
-	// channelRetryTimeout limits the total duration of a controller request, including retries.
-	channelRetryTimeout = 60 * time.Second
 	// metadataPropagationTimeout limits the wait for a broker to apply a committed metadata change.
 	metadataPropagationTimeout = 500 * time.Millisecond
 )
@@ -140,7 +139,8 @@ func (ob *Observer) Request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 
 func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	channel, inEnvelope := f.channels.forAPI(kmsg.Key(req.Key()))
-	totalTimeout, attemptTimeout := channelRetryTimeout, forwardTimeout
+	attemptTimeout := max(minForwardTimeout, f.o.commitTimeout())
+	totalTimeout := 2 * attemptTimeout
 	if !inEnvelope {
 		attemptTimeout = f.o.commitTimeout()
 	}

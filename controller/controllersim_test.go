@@ -239,7 +239,7 @@ func (n *controllerSimNode) changeVoters() error {
 		add := kmsg.NewPtrAddRaftVoterRequest()
 		add.VoterID, add.VoterDirectoryID = other.id, other.o.DirectoryID
 		add.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: fmt.Sprintf("n%d", other.id), Port: 1}}
-		if !n.driver.fetchServer.replicas.isCaughtUp(other.id, other.o.DirectoryID, n.driver.loader.applied.endOffset(), n.o.Clock.Now().Add(-newVoterContactTimeout)) {
+		if !n.driver.fetchServer.replicas.isCaughtUp(other.id, other.o.DirectoryID, n.driver.loader.applied.endOffset(), n.o.Clock.Now().Add(-n.o.fetchTimeout())) {
 			return nil
 		}
 		req = add

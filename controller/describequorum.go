@@ -71,7 +71,10 @@ func (f *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuoru
 		s := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 		s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = id, o.directory, o.endOffset
 		if !o.lastFetch.IsZero() {
-			s.LastFetchTimestamp, s.LastCaughtUpTimestamp = o.lastFetch.UnixMilli(), o.lastFetch.UnixMilli()
+			s.LastFetchTimestamp = o.lastFetch.UnixMilli()
+		}
+		if !o.lastCaughtUp.IsZero() {
+			s.LastCaughtUpTimestamp = o.lastCaughtUp.UnixMilli()
 		}
 		return s
 	}
@@ -79,11 +82,9 @@ func (f *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuoru
 	f.replicas.mu.Lock()
 	defer f.replicas.mu.Unlock()
 	for _, v := range members {
-		o := f.replicas.nodes[v.VoterID]
+		o := f.replicas.lookup(v.VoterID, v.VoterDirectoryID)
 		if v.VoterID == f.nodeID {
-			o = replicaProgress{endOffset: partitionResp.HighWatermark, lastFetch: now}
-		} else if o.hasDifferentDirectory(&v) {
-			o = replicaProgress{}
+			o = replicaProgress{endOffset: partitionResp.HighWatermark, lastFetch: now, lastCaughtUp: now}
 		}
 		if o.directory = v.VoterDirectoryID; f.image().KRaftVersion == 0 {
 			o.directory = metadata.UUID{} // kraft.version 0 has no directory IDs.

@@ -17,6 +17,8 @@
 //	timeouts.go           controller.quorum.* timeouts; see also keepalive.go
 //	changevoters.go       voter changes (KIP-853); see also learners.go
 //	identity.go           protection against cloned nodes
+//	voterrecovery.go      voters with a wiped or old disk; see also startupcheck.go
+//	recoverquorum.go      recovery from the loss of a majority
 //	exitdetector.go       fast fencing of brokers whose process exited
 //	metadataloader.go     publishing of committed metadata
 //	snapshot.go           snapshot files; see also snapshotgenerator.go

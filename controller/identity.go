@@ -67,6 +67,9 @@ func (o Options) staticAddress(nodeID int32) string {
 // probeVoter reports whether a process with v's identity responds at v's address, and returns its
 // incarnation, which is empty for versions that do not send one.
 func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarnation string, live bool) {
+	if o.syncRequest != nil {
+		return "", false // The simulator has no connections.
+	}
 	client := protocol.Client{
 		ID: fmt.Sprintf("controller-%d", o.NodeID), Address: voterAddress(v), Dial: o.dialController(), Timeout: o.requestTimeout(),
 	}

@@ -64,7 +64,7 @@ func (c *Controller) runActive(t activeEpoch) {
 func (c *Controller) activate(t activeEpoch) *activeController {
 	a := c.newActiveController(t.epoch, fsm.NoBroker, t.proposalPermit)
 	a.deposed = t.deposed
-	a.heartbeats.MarkAllDisconnected()
+	a.heartbeats.MarkAllDisconnected(c.o.NodeID)
 	c.processActivationEvent(a)
 	return a
 }
@@ -97,11 +97,9 @@ func (c *Controller) Leader() (id, epoch int32) {
 // IsStandalone reports whether this node is the only controller and therefore always active.
 func (c *Controller) IsStandalone() bool { return !c.multiVoter }
 
-// Timeouts for a graceful shutdown. A healthy quorum needs only milliseconds.
-const (
-	shutdownLingerTimeout     = 2 * time.Second
-	leadershipTransferTimeout = time.Second
-)
+// shutdownLingerTimeout limits the wait for other brokers during a graceful shutdown. A healthy
+// quorum needs only milliseconds.
+const shutdownLingerTimeout = 2 * time.Second
 
 // Resign transfers leadership before a graceful shutdown, so that peers need not detect a failure.
 // It must be called while the listeners are still open. It first waits briefly for other brokers to
@@ -125,7 +123,7 @@ func (c *Controller) Resign(ctx context.Context) {
 	// Pending writes succeed or fail when the next leader's first batch is applied. Wait for that
 	// batch now, because closing the listeners would stop replication and then block on those
 	// writes.
-	c.pollUntil(ctx, leadershipTransferTimeout, func() bool { return c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites() })
+	c.pollUntil(ctx, c.o.electionTimeout(), func() bool { return c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites() })
 	c.loader.applied.expireWrites(math.MaxInt64)
 }
 

@@ -88,9 +88,10 @@ func TestControllerIgnoresMessagesForOldDirectoryID(t *testing.T) {
 }
 
 func TestStandaloneControllerRateLimitsJoinWarning(t *testing.T) {
-	o, out := testOptions(t, nil), new(bytes.Buffer)
+	o, out := testOptions(t, newDataDir(t)), new(bytes.Buffer)
 	o.Logger = slog.New(slog.NewTextHandler(out, nil))
-	c := &Controller{o: o, replica: &replica{}}
+	c := openController(t, o)
+	defer func() { require.NoError(t, c.Close()) }()
 	for range 3 {
 		_, err := c.handleHandshake([]byte(`{"Node":{"VoterID":2}}`))
 		require.NoError(t, err)
@@ -149,7 +150,7 @@ func TestRemoveVoterRequiresTwoWayContactWithMajority(t *testing.T) {
 			o, messages, wantRejected := testOptions(t, nil), voter.messages, voter.wantRejected
 			other := &peer{}
 			other.lastAcked.Store(new(time.Now())) // The voter was reachable before the request.
-			c := &Controller{o: o, fetchServer: &metadataFetchServer{}, stateMachine: newStateMachine(o), replica: &replica{raftMember: &raftMember{
+			c := &Controller{o: o, fetchServer: &metadataFetchServer{replicas: newReplicaTracker(newWatermark(0))}, stateMachine: newStateMachine(o), replica: &replica{raftMember: &raftMember{
 				peers: &peerTransport{byID: map[uint64]*peer{raftID(2, metadata.UUID{2}): other}},
 			}}}
 			image := metadata.Empty("")

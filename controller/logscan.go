@@ -17,17 +17,27 @@ import (
 // log recovery to truncate. Invalid data followed by a valid batch is an error, because truncation
 // would lose committed records.
 func scanLog(fsys vfs.FS, dir string, from int64, visit func(protocol.Batch) error) (start, end int64, torn bool, err error) {
-	bases, err := segmentBaseOffsets(fsys, dir)
-	if err != nil {
-		return 0, 0, false, err
+	s := segmentScan{fsys: fsys, dir: dir, from: from, visit: visit}
+	start, err = s.run()
+	return start, s.end, s.corruption != nil, err
+}
+
+func segmentPath(dir string, base int64) string {
+	return filepath.Join(dir, fmt.Sprintf("%020d.log", base))
+}
+
+// run scans all segments and returns the log start offset.
+func (s *segmentScan) run() (start int64, err error) {
+	bases, err := segmentBaseOffsets(s.fsys, s.dir)
+	if s.end = s.from; err != nil || len(bases) == 0 {
+		return s.from, err
 	}
-	s := segmentScan{fsys: fsys, dir: dir, end: from, from: from, visit: visit}
-	if len(bases) == 0 {
-		return from, from, false, nil
+	if s.unsyncedOffset, err = readUnsyncedOffset(s.fsys, s.dir); err != nil {
+		return 0, err
 	}
 	start, s.end = bases[0], bases[0]
 	for i, base := range bases {
-		if i+1 < len(bases) && bases[i+1] <= from {
+		if i+1 < len(bases) && bases[i+1] <= s.from {
 			s.end = bases[i+1] // The snapshot covers the entire segment.
 			continue
 		}
@@ -35,10 +45,10 @@ func scanLog(fsys vfs.FS, dir string, from int64, visit func(protocol.Batch) err
 			s.corruption = fmt.Errorf("%w: segment %020d does not follow offset %d", protocol.ErrCorrupt, base, s.end)
 		}
 		if err := s.scanSegment(base); err != nil {
-			return 0, 0, false, err
+			return 0, err
 		}
 	}
-	return start, s.end, s.corruption != nil, nil
+	return start, nil
 }
 
 func segmentBaseOffsets(fsys vfs.FS, dir string) (bases []int64, err error) {
@@ -64,10 +74,15 @@ type segmentScan struct {
 	// corruption describes the invalid data that follows the last valid batch, or is nil.
 	corruption error
 	visit      func(protocol.Batch) error
+	// lastSegment and lastPosition are the base offset and file position at which the valid
+	// batches end.
+	lastSegment, lastPosition int64
+	// unsyncedOffset is the offset from which any invalid batch counts as a torn write.
+	unsyncedOffset int64
 }
 
 func (s *segmentScan) scanSegment(base int64) error {
-	path := filepath.Join(s.dir, fmt.Sprintf("%020d.log", base))
+	path := segmentPath(s.dir, base)
 	f, err := s.fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return fmt.Errorf("reading the metadata log: %w", err)
@@ -78,9 +93,10 @@ func (s *segmentScan) scanSegment(base int64) error {
 	position := int64(-1)
 	if s.corruption == nil {
 		position, err = s.scanBatches(f)
+		s.lastSegment, s.lastPosition = base, position
 	}
 	validFollows := false
-	if err == nil && s.corruption != nil {
+	if err == nil && s.corruption != nil && s.end < s.unsyncedOffset {
 		validFollows, err = logstore.ValidBatchAfter(f, position, s.end)
 	}
 	switch {

@@ -127,7 +127,8 @@ func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catch
 	for {
 		select {
 		case <-logTicker.C:
-			o.Logger.Info("waiting for an active controller; a majority of the voters must be running")
+			o.Logger.Info("waiting for an active controller; a majority of the voters must be running. " +
+				"If a majority has lost its disks, see `minikafka storage recover-quorum`")
 		case end := <-catchUpOffset:
 			a.applied.add(end, anyEpoch, done)
 		case err := <-done:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -35,6 +36,8 @@ type Observer struct {
 	// catchUpOffset receives the first high watermark that a leader reports. Startup waits until
 	// the image reaches that offset.
 	catchUpOffset chan int64
+	// knownCommitted is the highest offset known to be committed, in this run or an earlier one.
+	knownCommitted int64
 
 	leader    leaderTracker
 	forwarder *forwarder
@@ -102,6 +105,7 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 		index: func(int64) (uint64, bool) { return 0, true }, compact: func(uint64) {},
 	}
 	ob.snapshots.latest.Store(&inspection.snapshot.id)
+	ob.knownCommitted = min(ob.loadHighWatermark(), log.LogEndOffset())
 	ob.ctx, ob.stop = context.WithCancel(context.Background())
 	return ob, nil
 }
@@ -298,11 +302,37 @@ func (ob *Observer) handlePartitionResponse(ctx context.Context, resp *kmsg.Fetc
 	end := min(ob.log.LogEndOffset(), p.HighWatermark)
 	ob.log.SetHighWatermark(end)
 	ob.loader.committed.advance(end)
+	ob.saveHighWatermark(end)
 	if ob.catchUpOffset != nil {
 		ob.catchUpOffset <- p.HighWatermark
 		ob.catchUpOffset = nil
 	}
 	return 0, nil
+}
+
+// highWatermarkFile holds an observer's high watermark, so that it recognizes a conflicting history
+// after a restart. It is not synced, because a missing or older value only weakens that check.
+const highWatermarkFile = "high-watermark"
+
+func (ob *Observer) loadHighWatermark() int64 {
+	data, _ := ob.o.FS.ReadFile(filepath.Join(ob.dir, highWatermarkFile))
+	offset, _ := strconv.ParseInt(string(data), 10, 64)
+	return offset
+}
+
+func (ob *Observer) saveHighWatermark(offset int64) {
+	if offset <= ob.knownCommitted {
+		return
+	}
+	ob.knownCommitted = offset
+	f, err := ob.o.FS.OpenFile(filepath.Join(ob.dir, highWatermarkFile), os.O_RDWR|os.O_CREATE, 0o644)
+	if err == nil {
+		_, err = f.WriteAt(fmt.Appendf(nil, "%020d", offset), 0)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		ob.o.Logger.Debug("failed to save the metadata high watermark", "error", err)
+	}
 }
 
 // updateLeader records the leader reported in a response. redirected is true if the fetch must be
@@ -345,9 +375,8 @@ func (ob *Observer) truncate(epoch int32, end int64) error {
 	} else {
 		end = localEnd
 	}
-	if committed, _ := ob.loader.committed.get(); end < committed {
-		return fmt.Errorf("the leader's log diverges at offset %d, below the high watermark %d: "+
-			"the controllers lost metadata or belong to another cluster", end, committed)
+	if committed, _ := ob.loader.committed.get(); end < max(committed, ob.knownCommitted) {
+		return historyConflictError(ob.dir, fmt.Sprintf("the leader's log diverges at offset %d, below the high watermark %d", end, max(committed, ob.knownCommitted)))
 	}
 	ob.o.Logger.Info("truncating the local metadata log", "offset", end)
 	if err := ob.log.TruncateTo(end); err != nil {

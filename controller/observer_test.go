@@ -85,12 +85,16 @@ func (w *pipeServer) serve(c *Controller, conn net.Conn) {
 		switch r := req.(type) {
 		case *kmsg.ApiVersionsRequest:
 			versions := kmsg.NewPtrApiVersionsResponse()
-			versions.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: 1, MaxVersion: 18}, {ApiKey: 59, MaxVersion: 1}, {ApiKey: 58}}
+			versions.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: 1, MaxVersion: 18}, {ApiKey: 59, MaxVersion: 1}, {ApiKey: 58}, {ApiKey: 80}, {ApiKey: 81}}
 			resp = versions
 		case *kmsg.FetchRequest:
 			resp = c.Fetch(context.Background(), r, "CONTROLLER")
 		case *kmsg.FetchSnapshotRequest:
 			resp = c.FetchSnapshot(r, "CONTROLLER")
+		case *kmsg.AddRaftVoterRequest, *kmsg.RemoveRaftVoterRequest:
+			if resp, err = c.HandleLocally(context.Background(), r); err != nil {
+				return
+			}
 		case *kmsg.EnvelopeRequest:
 			rejected := kmsg.NewPtrEnvelopeResponse()
 			rejected.ErrorCode = kerr.UnsupportedVersion.Code

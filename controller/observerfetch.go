@@ -324,24 +324,55 @@ func (f *metadataFetchServer) awaitBrokers(ctx context.Context) {
 type replicaTracker struct {
 	mu    sync.Mutex
 	nodes map[int32]replicaProgress
+	// displaced holds a node's latest progress with a directory ID other than the one in nodes, so
+	// that a duplicate process does not hide the original.
+	displaced map[int32]replicaProgress
+	// highWatermark is this node's high watermark, against which a replica is caught up.
+	highWatermark *watermark
 	// progressed is closed when any replica next reports its offset. It is nil if no goroutine is
 	// waiting.
 	progressed chan struct{}
+}
+
+func newReplicaTracker(highWatermark *watermark) replicaTracker {
+	return replicaTracker{nodes: map[int32]replicaProgress{}, displaced: map[int32]replicaProgress{}, highWatermark: highWatermark}
 }
 
 type replicaProgress struct {
 	directory metadata.UUID
 	endOffset int64 // log end offset reported by the replica
 	lastFetch time.Time
+	// lastCaughtUp is the latest time at which the high watermark was at most endOffset.
+	lastCaughtUp time.Time
+	// highWatermark is the local high watermark at lastFetch.
+	highWatermark int64
+}
+
+// lookup returns a node's progress with the given or an unknown directory ID, or the zero value.
+// The caller must hold o.mu.
+func (o *replicaTracker) lookup(id int32, directory metadata.UUID) replicaProgress {
+	for _, n := range []replicaProgress{o.nodes[id], o.displaced[id]} {
+		if !n.lastFetch.IsZero() && (n.directory == directory || n.directory == metadata.UUID{}) {
+			return n
+		}
+	}
+	return replicaProgress{}
 }
 
 func (o *replicaTracker) recordFetch(id int32, directory metadata.UUID, end int64, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.nodes == nil {
-		o.nodes = map[int32]replicaProgress{}
+	previous := o.lookup(id, directory)
+	next := replicaProgress{directory: directory, endOffset: end, lastFetch: now, lastCaughtUp: previous.lastCaughtUp}
+	if next.highWatermark, _ = o.highWatermark.get(); end >= next.highWatermark {
+		next.lastCaughtUp = now
+	} else if end >= previous.highWatermark {
+		next.lastCaughtUp = previous.lastFetch
 	}
-	o.nodes[id] = replicaProgress{directory: directory, endOffset: end, lastFetch: now}
+	if latest := o.nodes[id]; latest.directory != directory {
+		o.displaced[id] = latest
+	}
+	o.nodes[id] = next
 	if o.progressed != nil {
 		close(o.progressed)
 		o.progressed = nil
@@ -352,9 +383,6 @@ func (o *replicaTracker) recordFetch(id int32, directory metadata.UUID, end int6
 func (o *replicaTracker) expectBroker(id int32) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.nodes == nil {
-		o.nodes = map[int32]replicaProgress{}
-	}
 	if _, known := o.nodes[id]; !known {
 		o.nodes[id] = replicaProgress{}
 	}
@@ -388,5 +416,6 @@ func newMetadataFetchServer(o Options, r *replica) *metadataFetchServer {
 	return &metadataFetchServer{
 		config: o.Config, clusterID: o.ClusterID, nodeID: o.NodeID, leader: &r.leader, members: &r.members, stalled: r.stalled, fs: o.FS, dir: r.dir, log: r.log,
 		clock: o.Clock, committed: r.loader.committed, image: r.loader.publisher.Image, snapshot: &r.snapshots.latest, endpoints: o.Endpoints, directory: o.DirectoryID,
+		replicas: newReplicaTracker(r.loader.committed),
 	}
 }

@@ -102,6 +102,9 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 	}
 	c = newController(o, dir, inspection, log)
 	c.staticVoters, c.replica.disk = configured, disk
+	if err := errors.Join(c.replica.recovering.load(disk, dir, recoveringMarker), c.replica.rejoining.load(disk, dir, rejoiningMarker)); err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
+	}
 	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
 	return c, inspection, nil
 }
@@ -156,7 +159,7 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 		o: o, dir: dir, log: log, loader: c.loader, proposals: make(chan proposal, 1), proposalPermit: make(chan struct{}, 1), countedOffset: log.LogEndOffset(),
 	}
 	store := &raftStore{
-		log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch),
+		fs: o.FS, dir: dir, log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch),
 		entries: inspection.entries, history: inspection.history,
 	}
 	r.snapshots = &snapshotGenerator{
@@ -244,7 +247,11 @@ func (c *Controller) activationRecords() []metadata.Record {
 }
 
 func openMetadataLog(ctx context.Context, o Options, dir string) (*logstore.Log, error) {
-	return logstore.OpenLog(ctx, logstore.LogOptions{
+	interrupted, err := truncateUnsyncedTail(o.FS, dir)
+	if err != nil {
+		return nil, err
+	}
+	log, err := logstore.OpenLog(ctx, logstore.LogOptions{
 		FS: o.FS, Clock: o.Clock, Logger: o.Logger, Dir: dir, Recover: true,
 		TopicPartition: logstore.TopicPartition{Topic: metadataTopicName}, TopicID: metadataTopicID,
 		Config: logstore.Config{
@@ -253,4 +260,10 @@ func openMetadataLog(ctx context.Context, o Options, dir string) (*logstore.Log,
 			FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, CleanupDelete: true,
 		},
 	})
+	if err == nil && interrupted {
+		if err := finishBulkAppend(o.FS, dir, log); err != nil {
+			return nil, errors.Join(err, log.Close())
+		}
+	}
+	return log, err
 }

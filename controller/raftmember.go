@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -97,21 +96,19 @@ func (r *replica) eventQueue() <-chan func() error {
 	return r.events
 }
 
-// startupReadContext identifies the ReadIndex request that determines how far the initial image
-// must catch up.
-var startupReadContext = []byte("first") //nolint:gochecknoglobals // never modified
-
 func (r *replica) tick() error {
 	r.tickQueued.Store(false)
 	r.disk.recordProgress()
 	for range r.electionTimer.raftTicks(r.o, *r.leader.Load(), r.quorum.stateWriteLatency) {
-		r.quorum.node.Tick()
+		if !r.recovering.isSet() { // A follower's clock serves only to start elections.
+			r.quorum.node.Tick()
+		}
 	}
 	r.tickLearners()
 	r.maybeDiscoverLeader()
 	if r.catchUpOffset != nil && r.readIndex == 0 {
 		// Repeat the startup ReadIndex request, because raft drops it while there is no leader.
-		r.quorum.node.ReadIndex(startupReadContext)
+		r.requestStartupReadIndex()
 	}
 	if r.exitedLeader != raft.None {
 		r.ticksSinceExit++
@@ -126,51 +123,52 @@ func (r *replica) tick() error {
 // stepMessages validates a peer's messages and passes them to raft, which ignores stale ones.
 func (r *replica) stepMessages(messages []*raftpb.Message) error {
 	for _, m := range messages {
-		if r.quorum.lookupController(m.GetFrom()) == nil {
-			continue // The sender was removed after the message was queued.
-		}
-		r.recordContact(m)
-		if err := r.checkLostEntries(m); err != nil {
-			return err
-		}
-		if !r.isValidMessage(m) {
-			r.o.Logger.Warn("dropping an invalid raft message", "type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
-			continue
-		}
-		if m.GetType() == raftpb.MsgSnap {
-			r.startSnapshotFetch(m)
-			continue
-		}
-		if r.mustWithholdVote(m) {
-			r.o.Logger.Warn("not voting until an active controller has replicated the metadata: the local log is empty and may have lost acknowledged entries. " +
-				"Start the other controllers")
-			continue
-		}
-		if err := r.quorum.node.Step(m); err != nil {
-			r.o.Logger.Debug("raft rejected a peer message", "error", err)
-		}
-		// Persist the raft state after each message, because the next message may change the epoch.
-		if err := r.processReady(); err != nil {
+		if err := r.stepMessage(m); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// maxTermsAhead limits how far a message's term may exceed the local term.
-const maxTermsAhead = 1_000_000
-
-// checkLostEntries returns an error if, during startup, the leader's heartbeat shows that this node
-// acknowledged entries that it no longer has. Raft would never resend them, and the node would vote
-// with an incomplete log.
-func (r *replica) checkLostEntries(m *raftpb.Message) error {
-	if r.catchUpOffset == nil || m.GetType() != raftpb.MsgHeartbeat || m.GetCommit() <= r.quorum.lastIndex() {
+func (r *replica) stepMessage(m *raftpb.Message) error {
+	if r.quorum.lookupController(m.GetFrom()) == nil {
+		return nil // The sender was removed after the message was queued.
+	}
+	r.recordContact(m)
+	if err := r.detectRollback(m); err != nil {
+		return err
+	}
+	if !r.isValidMessage(m) {
+		r.o.Logger.Warn("dropping an invalid raft message", "type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
 		return nil
 	}
-	return fmt.Errorf("this controller is missing metadata that it acknowledged: its disk was lost or restored from an old copy, and its vote could undo committed changes. "+
-		"Remove it with `kafka-metadata-quorum remove-controller --controller-id %d --controller-directory-id %s`, restart it, and add it again",
-		r.o.NodeID, r.o.DirectoryID)
+	if r.recovering.isSet() && !r.admitDuringRecovery(m) {
+		return nil
+	}
+	if err := r.checkHistory(m); err != nil {
+		return err
+	}
+	switch {
+	case m.GetType() == raftpb.MsgReadIndexResp:
+		return r.handleReadIndexResponse(m)
+	case m.GetType() == raftpb.MsgSnap:
+		r.startSnapshotFetch(m)
+		return nil
+	case r.mustWithholdVote(m):
+		r.o.Logger.Warn("not voting until an active controller has replicated the metadata: the local log is empty and may have lost acknowledged entries. " +
+			"Start the other controllers")
+		return nil
+	}
+	r.quorum.resetProgressIfRolledBack(m)
+	if err := r.quorum.node.Step(m); err != nil {
+		r.o.Logger.Debug("raft rejected a peer message", "error", err)
+	}
+	// Persist the raft state after each message, because the next message may change the epoch.
+	return r.processReady()
 }
+
+// maxTermsAhead limits how far a message's term may exceed the local term.
+const maxTermsAhead = 1_000_000
 
 // mustWithholdVote reports whether m is a vote request that this node must ignore because its log
 // is empty and the cluster is not new. With --initial-controllers a replacement disk reuses the old
@@ -178,7 +176,8 @@ func (r *replica) checkLostEntries(m *raftpb.Message) error {
 // node still has.
 //
 // A leader writes only one entry before its first commit. If the candidate's last index exceeds its
-// last term, the cluster has therefore committed entries.
+// last term, the cluster has therefore committed entries. This check backs up verifyNewCluster,
+// because older versions do not report their log in the handshake.
 func (r *replica) mustWithholdVote(m *raftpb.Message) bool {
 	isVoteRequest := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
 	if !isVoteRequest || r.quorum.lastIndex() > 0 || m.GetIndex() <= m.GetLogTerm() {
@@ -227,6 +226,9 @@ func (r *replica) onVoterExit(id uint64) error {
 
 // campaignStaggered makes the remaining voters campaign one tick apart, to avoid a split vote.
 func (r *replica) campaignStaggered() {
+	if r.recovering.isSet() {
+		return
+	}
 	survivors := slices.DeleteFunc(r.quorum.members.raftIDs(), func(id uint64) bool { return id == r.exitedLeader })
 	// A pre-vote is ignored by voters that have not yet detected the exit, so it is repeated. Once
 	// the epoch has changed, an election is in progress and another campaign would abort it.
@@ -264,11 +266,10 @@ func (r *replica) processReady() error {
 	if r.raftMember == nil {
 		return nil
 	}
-	r.maybeSendCatchUpOffset(s.GetCommit())
 	if current != previous {
 		r.onLeaderChange(previous, current)
 	}
-	return nil
+	return r.maybeSendCatchUpOffset(s.GetCommit())
 }
 
 // onLeaderChange notifies the forwarder of a leader change and activates or deactivates this
@@ -302,9 +303,12 @@ func (r *replica) onReadIndex(index uint64) { r.readIndex = index }
 
 // maybeSendCatchUpOffset reports the offset that the initial image must reach, once the startup
 // read index is committed locally.
-func (r *replica) maybeSendCatchUpOffset(commit uint64) {
+func (r *replica) maybeSendCatchUpOffset(commit uint64) error {
 	if r.catchUpOffset == nil || r.readIndex == 0 || commit < r.readIndex {
-		return
+		return nil
+	}
+	if err := r.finishCatchUp(); err != nil {
+		return err
 	}
 	end := r.snapshots.latest.Load().EndOffset
 	if r.readIndex > r.store.snapIndex {
@@ -312,6 +316,7 @@ func (r *replica) maybeSendCatchUpOffset(commit uint64) {
 	}
 	r.catchUpOffset <- end
 	r.catchUpOffset = nil
+	return nil
 }
 
 func (r *replica) deactivate() {
@@ -351,9 +356,8 @@ func (r *replica) startSnapshotFetch(m *raftpb.Message) {
 	r.o.runAsync(func() {
 		client := protocol.Client{ID: "raft-client", Address: voterAddress(leader), Dial: r.o.dialController(), NegotiateVersions: true}
 		defer client.Close()
-		ctx, cancel := context.WithTimeout(r.peers.ctx, time.Minute)
-		defer cancel()
-		content, err := fetchSnapshot(ctx, &client, r.o, int32(m.GetTerm()), id)
+		// Each chunk has its own timeout, so a large snapshot may take as long as it needs.
+		content, err := fetchSnapshot(r.peers.ctx, &client, r.o, int32(m.GetTerm()), id)
 		if errors.Is(err, protocol.ErrCorrupt) && r.o.syncRequest == nil {
 			select {
 			case <-time.After(corruptSnapshotBackoff):
@@ -371,6 +375,8 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 	r.fetchingSnapshot = false
 	index := m.GetSnapshot().GetMetadata().GetIndex()
 	switch {
+	case r.recovering.isSet() && !r.admitDuringRecovery(m):
+		return nil // Recovery started during the download.
 	case cause != nil:
 		r.o.Logger.Warn("failed to fetch metadata snapshot", "snapshot", id.name(), "error", cause)
 		return nil // The leader will send another MsgSnap.

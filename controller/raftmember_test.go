@@ -34,7 +34,7 @@ func newPopulatedStore(t *testing.T, fsys vfs.FS) (*raftStore, *Inspection) {
 	log, err := openMetadataLog(t.Context(), o, filepath.Join(o.Dir, metadataLogName))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = log.Close() })
-	return &raftStore{log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch), entries: inspection.entries, history: inspection.history, unapplied: map[uint64][]byte{}}, inspection
+	return &raftStore{fs: fsys, dir: logDir, log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch), entries: inspection.entries, history: inspection.history, unapplied: map[uint64][]byte{}}, inspection
 }
 
 // nextEntries returns n entries of the given epoch that continue the store's log.
@@ -286,7 +286,7 @@ func TestElectionAfterLeaderExitConvergesOnSlowNetwork(t *testing.T) {
 }
 
 // A voter that lost its quorum-state file could vote twice in one epoch.
-func TestVoterFailsToStartWithoutQuorumStateFile(t *testing.T) {
+func TestMissingQuorumStateFileIsDetected(t *testing.T) {
 	fsys := newDataDir(t)
 	newPopulatedStore(t, fsys)
 	o := testOptions(t, fsys)
@@ -326,11 +326,6 @@ func TestInvalidRaftMessagesAreDropped(t *testing.T) {
 		require.False(t, r.isValidMessage(m), "%v", m)
 	}
 	require.True(t, r.isValidMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(2))}))
-
-	ahead := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Commit: new(q.lastIndex() + 1)}
-	require.NoError(t, r.checkLostEntries(ahead))
-	r.catchUpOffset = make(chan int64, 1)
-	require.ErrorContains(t, r.checkLostEntries(ahead), "its disk was lost", "lost entries must be fatal during startup")
 }
 
 func TestOversizedPeerMessagesAreRejectedBeforeDecoding(t *testing.T) {

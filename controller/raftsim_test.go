@@ -96,7 +96,7 @@ func (w *raftSim) start(id int32) {
 	require.NoError(w.t, err)
 	require.NoError(w.t, alignLogWithSnapshot(o, log, inspection))
 	store := &raftStore{
-		log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch), entries: inspection.entries, history: inspection.history,
+		fs: o.FS, dir: logDir, log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch), entries: inspection.entries, history: inspection.history,
 		latestSnapshot: func() snapshotID { return snapshotID{} },
 	}
 	members := voterSet{}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"minikafka/internal/invariant"
+	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -21,6 +22,7 @@ type metadataLog interface {
 	Flush() error
 	LogStartOffset() int64
 	LogEndOffset() int64
+	LatestEpoch() int32
 	EndOffsetForEpoch(epoch int32) (foundEpoch int32, endOffset int64)
 	SetHighWatermark(hw int64)
 	IncrementLogStartOffset(offset int64) error
@@ -40,6 +42,8 @@ type entryMeta struct {
 // consecutively from the snapshot, and the entry's data is the on-disk batch, identical on all
 // voters. A new leader's empty entry is stored and replicated as a LeaderChange control batch.
 type raftStore struct {
+	fs        vfs.FS
+	dir       string // directory of the metadata partition
 	log       metadataLog
 	snapIndex uint64 // entries[0] has index snapIndex+1
 	snapTerm  uint64
@@ -162,9 +166,8 @@ func (s *raftStore) entryMeta(i uint64) entryMeta { return s.entries[i-s.snapInd
 
 // append durably stores entries, truncating any conflicting suffix. epoch is the current term.
 //
-// Each entry is synced before the next is written, because startup treats anything but a torn last
-// batch as corruption. A leader proposes one entry at a time, so only a follower that is catching
-// up pays for the extra syncs.
+// Each entry is synced before the next is written, unless there are enough for a bulk append (see
+// unsyncedtail.go).
 func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 	first := entries[0].GetIndex()
 	if last, _ := s.LastIndex(); first <= last {
@@ -175,15 +178,24 @@ func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 		s.entries = s.entries[:first-s.snapIndex-1]
 		s.history, s.votersChanged = s.history.truncateFrom(first), true
 	}
+	bulk := len(entries) >= minBulkEntries
+	if bulk {
+		if err := errors.Join(s.log.Flush(), writeUnsyncedOffset(s.fs, s.dir, s.log.LogEndOffset())); err != nil {
+			return fmt.Errorf("appending to the metadata log: %w", err)
+		}
+	}
 	for _, e := range entries {
-		if err := s.appendEntry(e, epoch); err != nil {
+		if err := s.appendEntry(e, epoch, !bulk); err != nil {
 			return err
 		}
+	}
+	if bulk {
+		return finishBulkAppend(s.fs, s.dir, s.log)
 	}
 	return nil
 }
 
-func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32) error {
+func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32, sync bool) error {
 	next, data := s.log.LogEndOffset(), protocol.Batch(e.GetData())
 	if data == nil {
 		data = s.leaderChange()
@@ -199,8 +211,10 @@ func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32) error {
 		return fmt.Errorf("appending to the metadata log: %w", err)
 	}
 	invariant.Check(info.LastOffset == data.LastOffset(), "last offset after append is %d, expected %d", info.LastOffset, data.LastOffset())
-	if err := s.log.Flush(); err != nil {
-		return fmt.Errorf("flushing the metadata log: %w", err)
+	if sync {
+		if err := s.log.Flush(); err != nil {
+			return fmt.Errorf("flushing the metadata log: %w", err)
+		}
 	}
 	if data.IsControl() {
 		controls, err := decodeControlRecords(data)

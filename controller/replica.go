@@ -38,6 +38,10 @@ type replica struct {
 	electionStart time.Time
 
 	identities identityState
+	// recovering and rejoining mirror the marker files of the same names.
+	recovering, rejoining markerFile
+	// caughtUp is true once a multi-voter controller's log has reached a leader's commit index.
+	caughtUp atomic.Bool
 
 	snapshots *snapshotGenerator
 	leader    atomic.Pointer[leaderAndEpoch]

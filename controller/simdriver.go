@@ -71,6 +71,11 @@ func JoinSimDriver(
 	if err != nil {
 		return nil, err
 	}
+	self := newVoter(o.NodeID, o.DirectoryID, o.Endpoints)
+	if v := c.staticVoters.byNodeID(o.NodeID); v != nil {
+		self.Endpoints = v.Endpoints
+	}
+	c.handshake.set(peerHandshake{ClusterID: o.ClusterID, Node: self, Voters: members})
 	if _, err := c.initRaftMember(inspection, members); err != nil {
 		return nil, err
 	}
@@ -88,6 +93,30 @@ func (s *SimDriver) seedStateMachine(rng *rand.Rand) {
 		return id
 	}
 	s.stateMachine = fsm.New(s.o.NodeID, metadata.VoterSet(soleVoterSet(s.o, nil)), newID, rng)
+}
+
+// MembershipRequest returns the RemoveRaftVoter or AddRaftVoter request with which a controller
+// regains its vote after a disk replacement, or nil. Submit it to the active controller.
+func (s *SimDriver) MembershipRequest() (kmsg.Request, error) {
+	if err := s.finishRejoin(); err != nil {
+		return nil, err
+	}
+	return s.nextMembershipRequest(), nil
+}
+
+// Handshake exchanges handshakes with another controller, in place of discovery. A controller with
+// a new directory ID needs that to become a learner.
+func (s *SimDriver) Handshake(other *SimDriver) error {
+	return errors.Join(s.replica.registerPeer(other.localHandshake().Node), other.replica.registerPeer(s.localHandshake().Node))
+}
+
+// CompareLog performs the startup check of a controller whose log may have been wiped, against
+// another running controller. Call it before the first Tick or Deliver.
+func (s *SimDriver) CompareLog(other *SimDriver) error {
+	if s.replica.log.LogEndOffset() > 0 {
+		return nil
+	}
+	return s.recoverIfVoter(other.localHandshake())
 }
 
 // Tick advances the raft clock of a multi-voter controller. Call it once per TickInterval.

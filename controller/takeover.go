@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"minikafka/config"
 	"minikafka/internal/vfs"
@@ -125,7 +124,7 @@ func checkBrokerCompatibility(o Options, old *Inspection) error {
 // request, because an old controller may not accept this node's credentials.
 func checkPredecessorsStopped(o Options, old voterSet) error {
 	for i := range old {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), o.requestTimeout())
 		conn, err := o.dial(ctx, voterAddress(&old[i]))
 		cancel()
 		if err == nil {
@@ -249,21 +248,23 @@ func copyFile(fsys vfs.FS, from, to string) error {
 	return errors.Join(err, target.Close())
 }
 
-// appendSoleVoterSet appends a voter set containing only this node and persists epoch, which the
-// next election will exceed.
-func appendSoleVoterSet(o Options, dir string, inspection *Inspection, epoch int32) error {
+// appendSoleVoterSet persists epoch, which the next election will exceed, and appends the given
+// batches and a voter set containing only this node.
+func appendSoleVoterSet(o Options, dir string, inspection *Inspection, epoch int32, batches ...protocol.Batch) error {
+	if err := (quorumState{version: 1, leaderID: -1, leaderEpoch: epoch, votedID: -1}).write(o.FS, dir); err != nil {
+		return err
+	}
 	log, err := openMetadataLog(context.Background(), o, dir)
 	if err != nil {
 		return err
 	}
-	if err = alignLogWithSnapshot(o, log, inspection); err == nil {
-		batch := encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)
-		err = appendControlBatch(log, batch, epoch)
+	err = alignLogWithSnapshot(o, log, inspection)
+	for _, batch := range append(batches, encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)) {
+		if err == nil {
+			err = appendSyncedBatch(log, batch, epoch)
+		}
 	}
-	if err = errors.Join(err, log.Close()); err != nil {
-		return err
-	}
-	return quorumState{version: 1, leaderID: -1, leaderEpoch: epoch, votedID: -1}.write(o.FS, dir)
+	return errors.Join(err, log.Close())
 }
 
 // configuredEndpoints derives the endpoints of a controller that has not started yet from its
@@ -279,8 +280,8 @@ func configuredEndpoints(v *config.Values) ([]metadata.Endpoint, error) {
 	return endpoints, err
 }
 
-// appendControlBatch appends a control batch to the log and syncs it.
-func appendControlBatch(log metadataLog, batch protocol.Batch, epoch int32) error {
+// appendSyncedBatch appends a batch to the log and syncs it.
+func appendSyncedBatch(log metadataLog, batch protocol.Batch, epoch int32) error {
 	batch.SetBaseOffset(log.LogEndOffset())
 	batch.SetLeaderEpoch(epoch)
 	if _, err := log.Append(batch, epoch, logstore.OriginRaft, -1); err != nil {

@@ -284,11 +284,21 @@ func (s *Store) checkNoExistingCluster() error {
 		default:
 			continue
 		}
+		if s.canRefetchMetadata() {
+			return nil
+		}
 		return fmt.Errorf("the metadata log (%s) is in none of %s, but %s; nothing was changed. Mount or restore the directory that held it, "+
 			"and list it in metadata.log.dir or log.dirs. To create a new cluster instead, empty the directories",
 			metadataLogDir, strings.Join(s.dirPaths(), ", "), evidence)
 	}
 	return nil
+}
+
+// canRefetchMetadata reports whether a missing metadata log may be replaced by an empty one. An
+// unreadable directory might still hold it.
+func (s *Store) canRefetchMetadata() bool {
+	offline := slices.ContainsFunc(s.dirs, func(d *logDir) bool { return d.checkOnline() != nil })
+	return !offline && s.opts.CanRefetchMetadata != nil && s.opts.CanRefetchMetadata(s.clusterID)
 }
 
 func (s *Store) dirPaths() []string {

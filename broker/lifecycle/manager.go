@@ -200,20 +200,17 @@ func (mgr *Manager) State() (s BrokerState, unregistered bool) {
 	return mgr.machine.State(), mgr.machine.Unregistered()
 }
 
-// registrationTimeout is the default of Kafka's initial.broker.registration.timeout.ms.
-const registrationTimeout = time.Minute
-
 // registrationLogDelay is how long a registration may be pending before it is logged.
 const registrationLogDelay = 3 * time.Second
 
-// AwaitRegistration blocks until the broker is registered, for at most a minute. The broker is then
+// AwaitRegistration blocks until the broker is registered, for at most timeout. The broker is then
 // fenced and leads no partitions.
-func (mgr *Manager) AwaitRegistration(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, registrationTimeout)
+func (mgr *Manager) AwaitRegistration(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	logTimer := time.AfterFunc(registrationLogDelay, func() {
 		mgr.opts.Logger.Info("waiting for the controller to register this broker; "+
-			"after an address change or a crash this can take broker.session.timeout.ms", "timeout", registrationTimeout)
+			"after an address change or a crash this can take broker.session.timeout.ms, and it fails while another process uses this node.id", "timeout", timeout)
 	})
 	defer logTimer.Stop()
 	if err := mgr.awaitCondition(ctx, func(m *Machine) bool { return m.Epoch() >= 0 }); err != nil {

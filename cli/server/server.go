@@ -115,24 +115,39 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	if s.config == "" && s.defaultHTTP == "" {
 		s.defaultHTTP = defaultHTTPAddr
 	}
-	b, err := broker.New(broker.Options{
+	options := broker.Options{
 		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Features: features, Topics: topics, Users: users,
 		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log),
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
 		Fatal: func(error) { os.Exit(1) },
-	})
-	if err != nil {
-		return err
 	}
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
-	return withErrorHint(config.Get(values, config.LogDirs), serveUntilSignal(ctx, b, signals, log, func() {
+	return withErrorHint(config.Get(values, config.LogDirs), runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		if dev {
 			printBanner(out, b, config.Get(values, config.LogDirs))
 		}
 	}))
+}
+
+// runBroker runs a node until a signal arrives. It starts the node again if it had to guess the
+// cluster ID and then found the actual one.
+func runBroker(ctx context.Context, o broker.Options, started func(*broker.Broker)) error {
+	b, err := broker.New(o)
+	if err != nil {
+		return err
+	}
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+	err = serveUntilSignal(ctx, b, signals, o.Logger, func() { started(b) })
+	var wrongID *broker.WrongClusterIDError
+	if !errors.As(err, &wrongID) {
+		return err
+	}
+	signal.Stop(signals)
+	o.Logger.Info("the configured controllers already form a cluster; joining it", "cluster", wrongID.ClusterID)
+	o.ClusterID = wrongID.ClusterID
+	return runBroker(ctx, o, started)
 }
 
 // startStopper is implemented by broker.Broker and devCluster.

@@ -36,7 +36,7 @@ func StorageCommand() *cobra.Command {
 		Short: "Format log directories, as kafka-storage does",
 	}
 	cmd.AddCommand(kafkatools.StorageFeatureCommands()...)
-	cmd.AddCommand(formatCommand(), storageInfoCommand(), &cobra.Command{
+	cmd.AddCommand(formatCommand(), storageInfoCommand(), recoverQuorumCommand(), &cobra.Command{
 		Use:   "random-uuid",
 		Short: "Print a random cluster ID",
 		Args:  cobra.NoArgs,

@@ -21,7 +21,7 @@ func TestOperationsGuideCommandOutput(t *testing.T) {
 	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))
 	s.toTestPorts, s.toGuidePorts = strings.NewReplacer("127.0.0.", subnet), strings.NewReplacer(subnet, "127.0.0.")
 	s.run(t, `unset KAFKA_LISTENERS; PATH=$PWD/bin:$PATH; ln -s '`+absPath(t, dir)+`' docs/operations`)
-	for _, page := range []string{"deploy.md", "upgrade.md", "backup.md"} {
+	for _, page := range []string{"deploy.md", "upgrade.md", "backup.md", "recovery.md"} {
 		path := filepath.Join(dir, page)
 		steps := parseSteps(readFile(t, path))
 		if len(steps) == 0 {

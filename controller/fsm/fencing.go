@@ -70,12 +70,7 @@ func (m *Machine) HandleBrokerDisconnect(v View, id int32, epoch int64, exited b
 	if err != nil {
 		return nil
 	}
-	if !exited {
-		v.Heartbeats.markDisconnected(id, epoch)
-		return nil
-	}
-	v.Heartbeats.removeSession(id)
-	if b.Fenced {
+	if v.Heartbeats.markDisconnected(id, epoch, exited); !exited || b.Fenced {
 		return nil
 	}
 	return FenceBroker(v, b)

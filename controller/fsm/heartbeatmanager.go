@@ -37,9 +37,9 @@ type brokerSession struct {
 	// shutdownOffset is the offset of the last record of the broker's controlled shutdown, or -1 if
 	// no shutdown is in progress.
 	shutdownOffset int64
-	// disconnected is true if the broker's heartbeat connection closed. The session stays valid but
-	// no longer blocks the registration of a new incarnation.
-	disconnected bool
+	// disconnected is true if the broker's heartbeat connection closed, and exited if its ports
+	// were closed too. See blocksRegistration.
+	disconnected, exited bool
 }
 
 // NewHeartbeatManager starts a session for each unfenced broker in image. It skips the in-process
@@ -55,18 +55,18 @@ func NewHeartbeatManager(image *metadata.Image, localBroker int32, timeout time.
 	return h
 }
 
-// MarkAllDisconnected is called when a controller becomes active. No broker has sent it a heartbeat
-// yet, so no inherited session should block the registration of a new incarnation.
-func (h *HeartbeatManager) MarkAllDisconnected() {
-	for _, b := range h.brokers {
-		b.disconnected = true
+// MarkAllDisconnected is called when the controller with node ID self becomes active. No broker has
+// sent it a heartbeat yet, and the session of its own broker may belong to a previous process.
+func (h *HeartbeatManager) MarkAllDisconnected(self int32) {
+	for id, b := range h.brokers {
+		b.disconnected, b.exited = true, id == self
 	}
 }
 
 // startSession starts a session for a new broker epoch, or renews the session of the same epoch.
 func (h *HeartbeatManager) startSession(id int32, epoch, registrationOffset int64, now time.Time) {
 	if b := h.brokers[id]; b != nil && b.epoch == epoch {
-		b.lastContact, b.disconnected = now, false
+		b.lastContact, b.disconnected, b.exited = now, false, false
 		return
 	}
 	h.brokers[id] = &brokerSession{epoch: epoch, registrationOffset: registrationOffset, lastContact: now, metadataOffset: -1, shutdownOffset: -1}
@@ -84,17 +84,34 @@ func (h *HeartbeatManager) recordHeartbeat(id int32, epoch, offset int64, now ti
 // removeSession deletes the session of a broker that shut down or was unregistered.
 func (h *HeartbeatManager) removeSession(id int32) { delete(h.brokers, id) }
 
-// markDisconnected records that a broker's heartbeat connection closed.
-func (h *HeartbeatManager) markDisconnected(id int32, epoch int64) {
+// markDisconnected records that a broker's heartbeat connection closed, and whether its process
+// appears to have exited.
+func (h *HeartbeatManager) markDisconnected(id int32, epoch int64, exited bool) {
 	if b := h.brokers[id]; b != nil && b.epoch == epoch {
-		b.disconnected = true
+		b.disconnected, b.exited = true, b.exited || exited
 	}
 }
 
-// blocksRegistration reports whether a live session prevents another process from registering with
-// this broker ID.
-func (h *HeartbeatManager) blocksRegistration(id int32, epoch int64, now time.Time) bool {
-	return h.hasValidSession(id, epoch, now) && !h.brokers[id].disconnected
+// blocksRegistration reports whether old's session prevents the process next from registering with
+// the same broker ID. previousEpoch is the broker epoch that next found on its disk.
+//
+// A closed connection does not show that old is gone, so before the session expires, next must also
+// be evidently its successor and not a duplicate.
+func (h *HeartbeatManager) blocksRegistration(old, next *metadata.Broker, previousEpoch int64, now time.Time) bool {
+	session := h.brokers[old.ID]
+	// An expired session counts until the broker is fenced, because the controller may have stalled.
+	if session == nil || session.epoch != old.Epoch || old.Fenced && !h.hasValidSession(old.ID, old.Epoch, now) {
+		return false
+	}
+	sameDisk := slices.ContainsFunc(next.Directories, func(d metadata.UUID) bool { return slices.Contains(old.Directories, d) })
+	switch {
+	case session.exited:
+		return !sameDisk && !slices.Equal(old.Endpoints, next.Endpoints)
+	case session.disconnected:
+		// Only a process that has exited leaves its epoch on the disk.
+		return previousEpoch != old.Epoch && (!old.Fenced || !sameDisk)
+	}
+	return true
 }
 
 // hasValidSession reports whether a broker has an unexpired session for the given broker epoch.

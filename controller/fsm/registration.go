@@ -33,8 +33,30 @@ func (m *Machine) registerBroker(v View, req *kmsg.BrokerRegistrationRequest) ([
 	resp.BrokerEpoch = b.Epoch
 	clean := old != nil && req.Version >= 3 && req.PreviousBrokerEpoch == old.Epoch
 	records := removeFromISRs(v, b.ID, elrEnabled(v.Image) && !clean)
+	if req.Version >= 3 && req.PreviousBrokerEpoch == EpochRecordsLost {
+		records = append(records, revokeLastKnownLeader(v, b.ID)...)
+	}
 	v.Heartbeats.startSession(b.ID, b.Epoch, v.NextOffset+int64(len(records)), v.Now)
 	return append(records, b.Registration()), resp
+}
+
+// EpochRecordsLost is the PreviousBrokerEpoch of a broker that knows that its disk was wiped or
+// rolled back. Apache Kafka treats it like -1, as an unclean shutdown.
+const EpochRecordsLost = -2
+
+// revokeLastKnownLeader returns the records that prevent a broker's election as the last known
+// leader of replicated partitions. The other replicas would truncate their logs to match its log.
+// The records must follow those of removeFromISRs, which may make it the last known leader.
+func revokeLastKnownLeader(v View, id int32) (records []metadata.Record) {
+	for t := range sortedTopics(v.Image) {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			if elrEnabled(v.Image) && len(p.Replicas) > 1 && (p.Leader == id && len(p.ISR) == 1 || slices.Contains(p.LastKnownELR, id)) {
+				records = append(records, &metadata.PartitionChangeRecord{TopicID: t.ID, PartitionID: int32(i), LastKnownELR: []int32{}})
+			}
+		}
+	}
+	return records
 }
 
 func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
@@ -57,7 +79,8 @@ func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistra
 	if req.ClusterID != v.Image.ClusterID {
 		return protocol.NewAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", v.Image.ClusterID, req.ClusterID)
 	}
-	if old != nil && old.IncarnationID != req.IncarnationID && v.Heartbeats.blocksRegistration(old.ID, old.Epoch, v.Now) {
+	next := brokerFromRequest(req)
+	if old != nil && old.IncarnationID != req.IncarnationID && v.Heartbeats.blocksRegistration(old, &next, req.PreviousBrokerEpoch, v.Now) {
 		return protocol.NewAPIError(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
 	}
 	if r := validateLogDirs(v.Image, req); r != nil {

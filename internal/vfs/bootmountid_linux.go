@@ -17,7 +17,7 @@ func (osFS) BootMountID(name string) string {
 		return ""
 	}
 	var s unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_INO|unix.STATX_MNT_ID_UNIQUE, &s) != nil {
+	if unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_INO|unix.STATX_BTIME|unix.STATX_MNT_ID_UNIQUE, &s) != nil {
 		return ""
 	}
 	mount := sysfsMountID(s.Dev_major, s.Dev_minor)
@@ -30,7 +30,8 @@ func (osFS) BootMountID(name string) string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("%s %s %d:%d %d", strings.TrimSpace(string(boot)), mount, s.Dev_major, s.Dev_minor, s.Ino)
+	// The creation time distinguishes a restored copy that reuses the inode of the deleted file.
+	return fmt.Sprintf("%s %s %d:%d %d %d.%d", strings.TrimSpace(string(boot)), mount, s.Dev_major, s.Dev_minor, s.Ino, s.Btime.Sec, s.Btime.Nsec)
 }
 
 // sysfsMountID identifies the current mount of a block device, or returns "" if unknown. It uses

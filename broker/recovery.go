@@ -1,0 +1,71 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"minikafka/config"
+	"minikafka/controller"
+)
+
+// RecoveryPlan describes the effects of RecoverQuorum.
+type RecoveryPlan = controller.RecoveryPlan
+
+// RecoverQuorum makes the stopped controller configured by o the only voter of its quorum, or only
+// plans that if apply is false. See [controller.RecoverQuorum].
+func RecoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, error) {
+	b, err := New(o)
+	if err != nil {
+		return nil, err
+	}
+	if !config.IsController(o.Config) {
+		return nil, errors.New("process.roles does not include controller: only a controller's metadata log can restore the quorum")
+	}
+	if err := b.initControllerDialer(); err != nil {
+		return nil, err
+	}
+	dirs := config.Get(o.Config, config.LogDirs)
+	if dir := config.Get(o.Config, config.MetadataLogDir); dir != "" {
+		dirs = []string{dir}
+	}
+	return controller.RecoverQuorum(ctx, b.controllerOptions(""), dirs, apply)
+}
+
+// canRefetchMetadata reports whether the other configured controllers can supply the metadata log.
+func (b *Broker) canRefetchMetadata(ctx context.Context, clusterID string) bool {
+	if b.opts.formatOnly && b.initControllerDialer() != nil {
+		return false
+	}
+	o := b.controllerOptions("")
+	o.ClusterID = clusterID
+	return controller.PeerHasLog(ctx, o)
+}
+
+// WrongClusterIDError is returned by Start if a static voter with empty directories and no
+// configured cluster ID assumed a new cluster, and then found an existing one. The directories are
+// empty again, so a new Broker with this ClusterID can join.
+type WrongClusterIDError struct{ ClusterID string }
+
+func (e *WrongClusterIDError) Error() string {
+	return fmt.Sprintf("the configured controllers already form cluster %s: restart this node to join it", e.ClusterID)
+}
+
+// undoFormatOnClusterIDMismatch removes the files that this process formatted with a wrongly
+// guessed cluster ID. It returns other startup errors unchanged. The broker must be stopped.
+func (b *Broker) undoFormatOnClusterIDMismatch(cause error) error {
+	var mismatch *controller.ClusterIDMismatchError
+	if !b.guessedClusterID || !errors.As(cause, &mismatch) {
+		return cause
+	}
+	if err := b.opts.FS.RemoveAll(filepath.Join(b.store.MetadataDir(), "__cluster_metadata-0")); err != nil {
+		return errors.Join(cause, err)
+	}
+	for _, dir := range append([]string{b.store.MetadataDir()}, config.Get(b.opts.Config, config.LogDirs)...) {
+		if err := b.opts.FS.RemoveAll(filepath.Join(dir, "meta.properties")); err != nil {
+			return errors.Join(cause, err)
+		}
+	}
+	return &WrongClusterIDError{ClusterID: mismatch.ClusterID}
+}

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"minikafka/broker"
+	"minikafka/config"
+)
+
+func recoverQuorumCommand() *cobra.Command {
+	var path string
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "recover-quorum --config FILE [--force]",
+		Short: "Rebuild a controller quorum that has permanently lost its majority",
+		Long: "Make a stopped controller the only voter, so that replacements with empty directories can join it.\n" +
+			"Without --force, the command changes nothing and reports what could be lost.",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			file, err := os.ReadFile(path)
+			if err != nil {
+				return err
+			}
+			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(containerDataDir), File: file, Environ: os.Environ()})
+			if err != nil {
+				return err
+			}
+			plan, err := broker.RecoverQuorum(cmd.Context(), broker.Options{Config: values}, force)
+			if err != nil {
+				return err
+			}
+			_, err = io.WriteString(cmd.OutOrStdout(), formatRecoveryPlan(plan, force))
+			return err
+		},
+	}
+	cmd.Flags().StringVarP(&path, "config", "c", "", "path to the surviving controller's server.properties; KAFKA_* variables take precedence")
+	cmd.Flags().BoolVar(&force, "force", false, "rewrite the voter set, accepting the reported losses")
+	_ = cmd.MarkFlagRequired("config")
+	return cmd
+}
+
+func formatRecoveryPlan(p *broker.RecoveryPlan, applied bool) string {
+	var out strings.Builder
+	fmt.Fprintf(&out, "Controller %d of cluster %s, in %s\n", p.NodeID, p.ClusterID, p.Dir)
+	fmt.Fprintf(&out, "Metadata log: epoch %d, end offset %d, %d topics\n", p.Epoch, p.EndOffset, p.Topics)
+	if !p.Needed {
+		return out.String() + "This controller already is the only voter. Nothing was changed.\n"
+	}
+	fmt.Fprintf(&out, "Voters to remove: %v\n\nWhat could be lost:\n", p.RemovedVoters)
+	fmt.Fprintf(&out, "  - Metadata changes after %s that only other controllers received, such as topics, configs and ACLs\n",
+		p.LastChange.UTC().Format(time.RFC3339))
+	writePartitionList(&out, "All records of partitions whose replicas are only on removed voters", p.Unreplicated)
+	writePartitionList(&out, "Recent records of partitions that have no other in-sync replica and need an unclean election", p.OutOfSync)
+	if !applied {
+		return out.String() + "\nNothing was changed. If several controllers survived, choose the one with the highest epoch, then end offset.\n" +
+			"Make sure that the lost voters cannot return with their old disks, then repeat with --force.\n"
+	}
+	return out.String() + fmt.Sprintf("\nController %d is now the only voter. Start it, then start the replacements with empty directories.\n", p.NodeID)
+}
+
+// maxListedPartitions limits the partition names in each item of a recovery report.
+const maxListedPartitions = 50
+
+func writePartitionList(out *strings.Builder, title string, partitions []string) {
+	if len(partitions) == 0 {
+		return
+	}
+	names := strings.Join(partitions[:min(len(partitions), maxListedPartitions)], ", ")
+	if len(partitions) > maxListedPartitions {
+		names += ", ..."
+	}
+	fmt.Fprintf(out, "  - %s (%d): %s\n", title, len(partitions), names)
+}

@@ -1,0 +1,175 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"minikafka/controller/fsm"
+	"minikafka/logstore"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// RecoveryPlan describes the effects of making one controller the only voter.
+type RecoveryPlan struct {
+	Dir       string // metadata log directory of the survivor
+	ClusterID string
+	NodeID    int32
+	// EndOffset, Epoch and LastChange locate the end of the survivor's log. Changes that the quorum
+	// committed later are lost.
+	EndOffset  int64
+	Epoch      int32
+	LastChange time.Time
+	Topics     int
+	// RemovedVoters lists the node IDs of the other voters.
+	RemovedVoters []int32
+	// Unreplicated lists the partitions whose replicas are all on removed voters, and OutOfSync
+	// those whose other replicas are in neither the ISR nor the ELR. Both are sorted.
+	Unreplicated, OutOfSync []string
+	// Needed is false if the survivor already is a functioning sole voter.
+	Needed bool
+}
+
+// RecoverQuorum plans the recovery of a quorum that has permanently lost its majority, from the
+// stopped controller whose metadata log is in one of dirs. It changes nothing unless apply is set;
+// it then makes that controller the only voter. It returns an error if the controller is running,
+// or if another controller responds that has a leader or a more recent log.
+func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*RecoveryPlan, error) {
+	i := slices.IndexFunc(dirs, func(dir string) bool {
+		_, err := o.FS.Stat(filepath.Join(dir, metadataLogName))
+		return err == nil
+	})
+	if i < 0 {
+		return nil, fmt.Errorf("no metadata log (%s) in %v: run this command on a controller that still has its disk", metadataLogName, dirs)
+	}
+	o.Dir = dirs[i]
+	lock, err := lockPredecessorDir(o.FS, o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = lock.Close() }() // The lock file is never written.
+	clusterID, nodeID, directory, err := logstore.ReadDirIdentity(o.FS, o.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("reading the identity of %s: %w", o.Dir, err)
+	}
+	if nodeID != o.NodeID {
+		return nil, fmt.Errorf("%s belongs to node %d, but node.id is %d", o.Dir, nodeID, o.NodeID)
+	}
+	o.ClusterID, o.DirectoryID = clusterID, metadata.UUID(directory)
+	if len(o.Endpoints) == 0 {
+		if o.Endpoints, err = configuredEndpoints(o.Config); err != nil {
+			return nil, err
+		}
+	}
+	return recoverQuorum(ctx, o, apply)
+}
+
+func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, error) {
+	dir := filepath.Join(o.Dir, metadataLogName)
+	inspection, replay, err := replayLog(o, dir)
+	if err != nil {
+		return nil, fmt.Errorf("reading the metadata log: %w", err)
+	}
+	image, voters := replay.Image(), voterSet(inspection.image.Voters)
+	if len(image.Features()) == 0 {
+		return nil, fmt.Errorf("%s holds no cluster metadata: run this command on a controller that still has its disk", dir)
+	}
+	var recovering markerFile
+	if err := recovering.load(o.FS, dir, recoveringMarker); err != nil {
+		return nil, err
+	}
+	plan := &RecoveryPlan{
+		Dir: o.Dir, ClusterID: o.ClusterID, NodeID: o.NodeID, EndOffset: image.Offset + 1, Epoch: image.Epoch, LastChange: time.UnixMilli(image.Timestamp),
+		RemovedVoters: voters.without(o.NodeID).nodeIDs(), Needed: voters != nil && !inspection.isSoleVoter(o) || recovering.isSet(),
+	}
+	plan.classifyPartitions(image)
+	if !plan.Needed {
+		return plan, nil
+	}
+	if err := plan.checkPeers(o.probePeers(ctx, voters)); err != nil || !apply {
+		return plan, err
+	}
+	batches, err := fenceRemovedVoters(o, replay, plan.RemovedVoters)
+	if err == nil {
+		err = appendSoleVoterSet(o, dir, inspection, max(inspection.state.leaderEpoch, plan.Epoch)+takeoverEpochGap, batches...)
+	}
+	if err != nil {
+		return plan, fmt.Errorf("writing the new voter set: %w", err)
+	}
+	return plan, recovering.store(false)
+}
+
+// replayLog applies the entire log in dir, including any uncommitted batch.
+func replayLog(o Options, dir string) (*Inspection, *metadata.Replayer, error) {
+	inspection, err := inspect(o, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	loader := newMetadataLoader(nil, inspection.image, inspection.snapshot.id.EndOffset)
+	if len(inspection.entries) > 0 {
+		_, _, _, err = scanLog(o.FS, dir, loader.nextOffset, loader.applyBatch)
+	}
+	return inspection, loader.replay, err
+}
+
+func (p *RecoveryPlan) classifyPartitions(image *metadata.Image) {
+	remains := func(id int32) bool { return !slices.Contains(p.RemovedVoters, id) }
+	for t := range image.Topics() {
+		p.Topics++
+		for i := range t.Partitions {
+			switch state := &t.Partitions[i]; {
+			case !slices.ContainsFunc(state.Replicas, remains):
+				p.Unreplicated = append(p.Unreplicated, fmt.Sprintf("%s-%d", t.Name, i))
+			case !slices.ContainsFunc(state.ISR, remains) && !slices.ContainsFunc(state.ELR, remains):
+				p.OutOfSync = append(p.OutOfSync, fmt.Sprintf("%s-%d", t.Name, i))
+			}
+		}
+	}
+	slices.Sort(p.Unreplicated)
+	slices.Sort(p.OutOfSync)
+}
+
+// checkPeers returns an error if recovery would create a second quorum or lose metadata needlessly.
+func (p *RecoveryPlan) checkPeers(peers []peerHandshake) error {
+	for _, other := range peers {
+		switch {
+		case other.HasLeader:
+			return fmt.Errorf("controller %d reports an active controller, so the quorum is not lost and a recovery would split the cluster: "+
+				"start this node normally", other.Node.VoterID)
+		case other.compareLogs(peerHandshake{LastEpoch: p.Epoch, EndOffset: p.EndOffset}) > 0:
+			return fmt.Errorf("controller %d has a more recent metadata log (epoch %d and end offset %d, compared with %d and %d): "+
+				"stop it and run this command there", other.Node.VoterID, other.LastEpoch, other.EndOffset, p.Epoch, p.EndOffset)
+		}
+	}
+	return nil
+}
+
+// fenceRemovedVoters returns the batches that fence the brokers of the removed voters. Otherwise
+// the survivor's broker would leave each ISR first, when it restarts, and only lost replicas would
+// remain eligible to lead.
+func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (batches []protocol.Batch, err error) {
+	var all []metadata.Record
+	add := func(records []metadata.Record) error {
+		all = append(all, records...)
+		_, _, err := replay.ApplyBatch(records, metadata.Position{Offset: replay.Image().Offset + int64(len(records)), Epoch: replay.Image().Epoch})
+		return err
+	}
+	if replay.InTransaction() {
+		err = add([]metadata.Record{&metadata.AbortTransactionRecord{}})
+	}
+	for _, id := range removed {
+		image := replay.Image()
+		if b := image.Broker(id); b != nil && !b.Fenced && err == nil {
+			err = add(fsm.FenceBroker(fsm.View{Image: image, Config: fsm.BrokerConfig(o.Config, image, o.NodeID)}, b))
+		}
+	}
+	for records := range slices.Chunk(all, maxRecordsPerBatch) {
+		batch, encodeErr := encodeRecords(records, replay.Image().MetadataVersion(), o.Clock.Now().UnixMilli())
+		batches, err = append(batches, batch), errors.Join(err, encodeErr)
+	}
+	return batches, err
+}

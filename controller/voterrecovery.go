@@ -1,0 +1,269 @@
+package controller
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"minikafka/internal/vfs"
+	"minikafka/logstore"
+)
+
+// A voter whose disk was wiped or rolled back but kept its directory ID has lost votes and
+// acknowledged entries. It recovers in two phases (ADR 0012):
+//
+//  1. It acknowledges nothing until the leader has confirmed a ReadIndex request with a majority
+//     that excludes it. It could otherwise help a deposed leader to commit.
+//  2. It replicates the log up to that index. Only then does it vote or campaign again.
+
+// Marker files in the metadata partition's directory.
+const (
+	// recoveringMarker exists until a voter that lost state has caught up.
+	recoveringMarker = "voter-recovering"
+	// rejoiningMarker exists while a non-voter is entitled to add itself to the voter set.
+	rejoiningMarker = "voter-rejoining"
+)
+
+// markerFile is a durable flag. isSet may be called concurrently with store.
+type markerFile struct {
+	fs     vfs.FS
+	path   string
+	exists atomic.Bool
+}
+
+func (m *markerFile) load(fsys vfs.FS, dir, name string) error {
+	m.fs, m.path = fsys, filepath.Join(dir, name)
+	_, err := fsys.Stat(m.path)
+	if m.exists.Store(err == nil); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+func (m *markerFile) isSet() bool { return m.exists.Load() }
+
+func (m *markerFile) store(value bool) (err error) {
+	switch {
+	case value == m.isSet():
+		return nil
+	case value:
+		err = logstore.WriteAtomic(m.fs, m.path, nil)
+	default:
+		err = errors.Join(m.fs.Remove(m.path), m.fs.SyncDir(filepath.Dir(m.path)))
+	}
+	if err != nil {
+		return fmt.Errorf("updating %s: %w", m.path, err)
+	}
+	m.exists.Store(value)
+	return nil
+}
+
+// startRecovery suspends this node's vote until it has caught up with a leader of voters. One of
+// two voters needs no recovery: the other has every committed entry and took part in every
+// election.
+func (r *replica) startRecovery(voters voterSet, reason string) error {
+	if r.recovering.isSet() || len(voters) == 2 {
+		return nil
+	}
+	r.o.Logger.Info("not voting until the metadata log has caught up with the active controller", "reason", reason)
+	if r.raftMember != nil {
+		r.readIndex = 0 // This node's own acknowledgment may have confirmed it.
+	}
+	return r.recovering.store(true)
+}
+
+// detectRollback starts recovery if, during startup, a heartbeat shows that this node acknowledged
+// entries that it no longer has. A heartbeat's commit index never exceeds the index that the
+// recipient acknowledged in that epoch.
+func (r *replica) detectRollback(m *raftpb.Message) error {
+	q := r.quorum
+	epoch := uint64(q.epoch())
+	if r.catchUpOffset == nil || m.GetType() != raftpb.MsgHeartbeat || m.GetCommit() == 0 || m.GetTerm() < epoch {
+		return nil
+	}
+	lost := m.GetCommit() > q.lastIndex() || m.GetTerm() > epoch
+	if lost || q.store.lastTerm() != m.GetTerm() {
+		m.Commit = nil // The local log may end in entries that the leader has since replaced.
+	}
+	if !lost || q.members.byRaftID(q.id) == nil {
+		return nil
+	}
+	return r.startRecovery(q.members, "the disk was wiped or restored from an old copy")
+}
+
+// admitDuringRecovery reports whether a recovering voter may process m. It removes the fields of m
+// that the voter must not acknowledge yet.
+func (r *replica) admitDuringRecovery(m *raftpb.Message) bool {
+	switch m.GetType() { //nolint:exhaustive // all other types concern elections or a leader
+	case raftpb.MsgHeartbeat:
+		if r.readIndex == 0 {
+			m.Context = nil
+		}
+		return true
+	case raftpb.MsgApp, raftpb.MsgSnap:
+		return r.readIndex > 0
+	case raftpb.MsgReadIndexResp:
+		return true
+	}
+	return false
+}
+
+// startupReadPrefix returns the start of the context of this process's ReadIndex requests. It
+// distinguishes their responses from those meant for an earlier process or sent before recovery.
+func (r *replica) startupReadPrefix() []byte {
+	return fmt.Appendf(nil, "%s %t", r.peers.incarnation, r.recovering.isSet())
+}
+
+// logPositionBytes is the size of the last index and term that end a startup ReadIndex context.
+const logPositionBytes = 16
+
+// requestStartupReadIndex asks the leader how far the initial image must catch up, and reports the
+// end of the local log.
+func (r *replica) requestStartupReadIndex() {
+	request := binary.BigEndian.AppendUint64(r.startupReadPrefix(), r.quorum.lastIndex())
+	r.quorum.node.ReadIndex(binary.BigEndian.AppendUint64(request, r.store.lastTerm()))
+}
+
+// handleReadIndexResponse accepts the current leader's response to this process's request. Raft
+// would drop it if the local voter set does not include the leader yet.
+func (r *replica) handleReadIndexResponse(m *raftpb.Message) error {
+	if m.GetTerm() == uint64(r.quorum.epoch()) && bytes.HasPrefix(m.GetEntries()[0].GetData(), r.startupReadPrefix()) {
+		r.onReadIndex(m.GetIndex())
+	}
+	return r.processReady()
+}
+
+// phantomRaftID is a raft ID that neither a controller nor etcd raft uses.
+const phantomRaftID = 1 << 63
+
+// resetProgressIfRolledBack makes the leader forget what a restarted peer has acknowledged if the
+// peer's startup ReadIndex request shows a log without those entries. Raft would never resend them.
+func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
+	if m.GetType() != raftpb.MsgReadIndex || !q.isLeader() {
+		return
+	}
+	request, peer := m.GetEntries()[0].GetData(), m.GetFrom()
+	if len(request) < logPositionBytes {
+		return // Older versions report no position.
+	}
+	position := request[len(request)-logPositionBytes:]
+	index, term := binary.BigEndian.Uint64(position), binary.BigEndian.Uint64(position[8:])
+	var progress tracker.Progress
+	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if id == peer {
+			progress = p
+		}
+	})
+	local, err := q.store.Term(index)
+	if peer == q.id || progress.Match == 0 || progress.Match <= index && err == nil && local == term {
+		return
+	}
+	if progress.IsLearner {
+		q.applyConfChange(raftpb.ConfChangeRemoveNode, peer)
+		q.applyConfChange(raftpb.ConfChangeAddLearnerNode, peer)
+		return
+	}
+	// Raft resets progress only for a new member. The phantom keeps the majority from shrinking
+	// while the peer is out of the configuration.
+	q.applyConfChange(raftpb.ConfChangeAddNode, phantomRaftID)
+	q.applyConfChange(raftpb.ConfChangeRemoveNode, peer)
+	q.applyConfChange(raftpb.ConfChangeAddNode, peer)
+	q.applyConfChange(raftpb.ConfChangeRemoveNode, phantomRaftID)
+}
+
+// finishCatchUp runs when the log first reaches the leader's commit index. It ends recovery, and
+// decides whether a non-voter has lost its vote involuntarily and should rejoin.
+func (r *replica) finishCatchUp() error {
+	q := r.quorum
+	if q.members.byRaftID(q.id) == nil && (r.recovering.isSet() || r.hasVoterAddress(q.members) || r.store.history.wasForcedOut(q.id)) {
+		if err := r.rejoining.store(true); err != nil {
+			return err
+		}
+	}
+	if r.recovering.isSet() {
+		r.o.Logger.Info("metadata log caught up; voting is no longer suspended", "offset", r.log.LogEndOffset())
+	}
+	err := r.recovering.store(false)
+	r.caughtUp.Store(err == nil)
+	return err
+}
+
+// hasVoterAddress reports whether the voter with this node's ID has this node's address. If the
+// leader replicates to this process at that address, the voter's former disk is no longer there.
+func (r *replica) hasVoterAddress(members voterSet) bool {
+	voter, self := members.withStaticAddresses(r.o.Config).byNodeID(r.o.NodeID), r.localHandshake().Node
+	return voter != nil && voterAddress(voter) == voterAddress(&self)
+}
+
+// wasForcedOut reports whether RecoverQuorum removed the given voter, which is the only way in
+// which several voters leave at once.
+func (h voterSetHistory) wasForcedOut(id uint64) bool {
+	for i := len(h) - 1; i > 0; i-- {
+		if before := h[i-1].voters; before.byRaftID(id) != nil {
+			return len(before)-len(h[i].voters) > 1
+		}
+	}
+	return false
+}
+
+// provenCommitIndex returns the highest index that the log itself shows to be committed. A leader
+// proposes an entry only after its previous entry is committed.
+func (s *raftStore) provenCommitIndex() uint64 {
+	for i := len(s.entries) - 1; i > 0; i-- {
+		if s.entries[i].term == s.entries[i-1].term {
+			return s.snapIndex + uint64(i)
+		}
+	}
+	return s.snapIndex
+}
+
+// contradicts reports whether a log that has the given term at index differs from the local log at
+// or below the committed index.
+func (s *raftStore) contradicts(committed, index, term uint64) bool {
+	local, _ := s.Term(min(max(index, s.snapIndex), committed)) // The index is in range.
+	switch {
+	case index < s.snapIndex:
+		return term > local
+	case index > committed:
+		return term < local
+	}
+	return term != local
+}
+
+// checkHistory returns an error if a current leader's log lacks entries that are committed in the
+// local log. That happens only after the quorum has lost metadata, and following the leader would
+// make the broker discard the logs of topics that the leader does not know.
+func (r *replica) checkHistory(m *raftpb.Message) error {
+	index, term := m.GetIndex(), m.GetLogTerm()
+	if m.GetType() == raftpb.MsgSnap {
+		index, term = m.GetSnapshot().GetMetadata().GetIndex(), m.GetSnapshot().GetMetadata().GetTerm()
+	} else if m.GetType() != raftpb.MsgApp {
+		return nil
+	}
+	status := r.quorum.node.BasicStatus()
+	committed := max(status.GetCommit(), r.store.provenCommitIndex())
+	conflict := r.store.contradicts(committed, index, term)
+	for _, e := range m.GetEntries() {
+		conflict = conflict || r.store.contradicts(committed, e.GetIndex(), e.GetTerm())
+	}
+	if !conflict || m.GetTerm() < status.GetTerm() {
+		return nil
+	}
+	return historyConflictError(r.dir, fmt.Sprintf("the active controller of epoch %d lacks committed records", m.GetTerm()))
+}
+
+// historyConflictError returns the fatal error of a node whose metadata log in dir cannot be
+// reconciled with the quorum's.
+func historyConflictError(dir, detail string) error {
+	return fmt.Errorf("the local metadata log conflicts with the quorum's: %s. The controllers lost metadata, or were recovered or recreated "+
+		"without this node. No data was changed. To accept the quorum's history, move %s out of the log directory and restart; logs of topics "+
+		"that the quorum lacks are then marked stray. See docs/operations/recovery.md", detail, dir)
+}

@@ -1,0 +1,49 @@
+package logstore
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// incarnationFile lists the broker incarnations that may have registered last with this directory:
+// the previous one, and the current one, whose registration may not be committed yet.
+const incarnationFile = ".incarnation"
+
+// Registration describes a broker's latest registration in the cluster metadata. It is the zero
+// value if there is none.
+type Registration struct {
+	Incarnation UUID
+	Epoch       int64
+	Dirs        []UUID
+}
+
+// StartIncarnation durably records the incarnation ID with which the broker is about to register.
+// It reports whether a directory of the previous registration has no record of that registration,
+// which means that it was wiped or restored from an older copy. It must be called before any log is
+// created.
+func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost bool) {
+	intact := s.PreviousBrokerEpoch() == previous.Epoch
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		if d.checkOnline() != nil {
+			continue
+		}
+		path, content := filepath.Join(d.path, incarnationFile), formatUUID(next)+"\n"
+		data, err := s.opts.FS.ReadFile(path)
+		stale := err == nil && !slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))
+		// Apache Kafka and older versions do not write the file.
+		wiped := errors.Is(err, fs.ErrNotExist) && d.scan.partition == ""
+		if (stale || wiped) && !intact && slices.Contains(previous.Dirs, d.id) {
+			recordsLost = true
+		} else {
+			content += formatUUID(previous.Incarnation) + "\n"
+		}
+		if err := WriteAtomic(s.opts.FS, path, []byte(content)); err != nil {
+			d.logger.Warn("failed to record the broker incarnation; a restore of this directory may go undetected",
+				"dir", d.path, "error", errors.Join(err, s.opts.FS.RemoveAll(path)))
+		}
+	}
+	return recordsLost
+}
