@@ -8,7 +8,7 @@ import (
 
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
-	"minikafka/controller/fsm"
+	"minikafka/controller"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -68,7 +68,7 @@ func (b *Broker) registrationRequest() kmsg.BrokerRegistrationRequest {
 	req.PreviousBrokerEpoch = b.store.PreviousBrokerEpoch()
 	req.IncarnationID = b.incarnation
 	if b.recordsLost {
-		req.PreviousBrokerEpoch = fsm.EpochRecordsLost
+		req.PreviousBrokerEpoch = controller.EpochRecordsLost
 	}
 	if rack := config.Get(b.opts.Config, config.BrokerRack); rack != "" {
 		req.Rack = &rack

@@ -22,6 +22,9 @@ import (
 // probeNodeID is the sender's node ID in a handshake that only queries the receiver's identity.
 const probeNodeID = -1
 
+// EpochRecordsLost is the PreviousBrokerEpoch of a broker whose disk was wiped or rolled back.
+const EpochRecordsLost = fsm.EpochRecordsLost
+
 // identityState records which peer and broker processes this controller has verified.
 type identityState struct {
 	// verifiedPeers maps a peer's raft ID to the incarnation ID of the process that responded at
