@@ -36,6 +36,7 @@ func clusterWorkloads() []workload {
 		{name: "three replicas: one-record produce, 64 connections", bytes: 50_000_000, run: singleRecordProduce(64, 32_000, nil)},
 		{name: "three replicas: acknowledged at 1,000 records/s", bytes: 50_000_000, run: produceLatency(1000, 5*time.Second),
 			goals: []performanceGoal{{p50, 0.5, 0, 0}}},
+		{name: "three nodes: catch-up of a new replica", bytes: 2 * gb, run: replicaCatchUp(gb), goals: []performanceGoal{{throughput, 0, 200, 0}}},
 		{name: "three nodes: exec to a whole cluster", fresh: true, run: measureStartup, goals: []performanceGoal{{startupMs, 0, 1000, 0}}},
 		{name: "three nodes: idle", fresh: true, run: measureIdleCluster, goals: []performanceGoal{{memoryPSS, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
 	}
@@ -61,7 +62,11 @@ func newCluster(name string, o options) (*target, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.node = id + 1
+		if c.node, c.roundTrip = id+1, o.roundTrip; c.roundTrip > 0 {
+			if err := c.startDelayProxy(); err != nil {
+				return nil, err
+			}
+		}
 		nodes = append(nodes, c)
 	}
 	nodes[0].peers = nodes[1:]

@@ -76,7 +76,8 @@ type options struct {
 	out       string // result path without extension
 	warmup    time.Duration
 	quietWait time.Duration
-	profile   string // pprof output directory; empty disables profiling
+	roundTrip time.Duration // delay added to replication connections
+	profile   string        // pprof output directory; empty disables profiling
 }
 
 func parseFlags(args []string) (options, error) {
@@ -86,6 +87,7 @@ func parseFlags(args []string) (options, error) {
 	workloads := f.String("workloads", ".", "`regexp` that selects the workloads")
 	f.BoolVar(&o.full, "full", false, "include the scaling and long-running workloads")
 	f.BoolVar(&o.cluster, "cluster", false, "run the three-node workloads")
+	f.DurationVar(&o.roundTrip, "round-trip", 0, "with -cluster, round-trip time that a proxy adds to replication connections")
 	f.BoolVar(&o.tls, "tls", false, "run the TLS workloads")
 	targets := f.String("targets", "minikafka,kafka", "comma-separated brokers to measure: minikafka, kafka, kfake (-full adds kfake by default)")
 	f.StringVar(&o.root, "root", "..", "repository root")

@@ -27,8 +27,9 @@ type target struct {
 
 	// A cluster is represented by its first node, which is the controller and leads all measured
 	// partitions.
-	node  int       // node ID; 0 for a single-node broker
-	peers []*target // the other nodes of the cluster
+	node      int           // node ID; 0 for a single-node broker
+	roundTrip time.Duration // delay added to replication connections
+	peers     []*target     // the other nodes of the cluster
 
 	dir  string
 	addr string
@@ -134,7 +135,7 @@ func (c *target) createDataDir(parent string) (port int, err error) {
 	}
 	port = ports[c.name] + portsPerNode*max(0, c.node-1)
 	c.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port)
+	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port) + c.replicationProperties(port)
 	if clientTLSConfig != nil {
 		tlsProperties, err := c.configureTLS(port)
 		if err != nil {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"minikafka/broker/internal/eventlog"
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/interbroker"
 	"minikafka/broker/internal/network"
@@ -19,6 +21,7 @@ import (
 	"minikafka/controller"
 	"minikafka/groupcoord"
 	"minikafka/handlers"
+	"minikafka/internal/loggers"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -43,6 +46,7 @@ type Broker struct {
 	cluster        metadataQuorum
 	standalone     bool                 // standalone is true if this node is the only controller.
 	authorizer     *security.Authorizer // authorizer is nil if authorization is disabled.
+	events         *eventlog.Log
 	audit          *security.AuditLogger
 	quotas         *security.Quotas
 	partitions     *replication.Manager
@@ -87,7 +91,8 @@ func New(o Options) (*Broker, error) {
 	if b.authorizer, err = security.NewAuthorizer(o.Config); err != nil {
 		return nil, err
 	}
-	b.audit = security.NewAuditLogger(o.Logger.With("logger", "kafka.authorizer.logger"), o.Clock.Now)
+	b.audit = security.NewAuditLogger(b.logger(loggers.Authorizer), o.Clock.Now)
+	b.events = eventlog.New(o.Logger, o.Clock)
 	b.quotas = security.NewQuotas(o.Config)
 	b.currentConfig.Store(o.Config)
 	b.metadataLog.options = b.controllerOptions
@@ -95,7 +100,7 @@ func New(o Options) (*Broker, error) {
 		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas,
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
 		DelayListening: !b.isSoleController(),
-		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: o.Logger,
+		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: b.logger(loggers.Network),
 	})
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {
 		o.Logger.Warn("test API is enabled; any client of the HTTP port can inject faults and delete all topics", "config", config.HTTPTestAPIEnable.Name())
@@ -141,6 +146,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.joinQuorum(ctx); err != nil {
 		return err
 	}
+	b.cluster.Subscribe("events", b.events.Apply)
 	b.cluster.Subscribe("config", b.applyDynamicConfig)
 	b.cluster.Subscribe("health", b.health.trackFencing)
 	b.cluster.Subscribe("addresses", b.prefetchNodeAddresses)
@@ -165,7 +171,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	}
 	b.startIncarnation()
 	b.partitions = replication.NewManager(replication.Options{
-		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.currentConfig.Load,
+		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.ReplicaManager), Config: b.currentConfig.Load,
 		AssignDirs: b.onDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
 		MayBeFenced: b.mayBeFenced,
 	})
@@ -193,7 +199,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.cluster.Subscribe("transactions", b.transactions.Apply)
 	h := &handlers.Handlers{
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
-		Logger: b.opts.Logger, LogLevel: b.opts.LogLevel, Clock: b.opts.Clock,
+		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock,
 		Config: b.currentConfig.Load, Image: b.cluster.Image,
 		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled,
 		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
@@ -211,6 +217,9 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	return nil
 }
 
+// logger returns the logger with the given name from package loggers.
+func (b *Broker) logger(name string) *slog.Logger { return b.opts.Logger.With(loggers.Key, name) }
+
 func (b *Broker) handleFatalError(err error) {
 	b.fatalOnce.Do(func() {
 		b.opts.Logger.Error("fatal error; stopping broker", "error", err)
@@ -225,7 +234,7 @@ func (b *Broker) handleFatalError(err error) {
 // controllerOptions returns the controller options that do not depend on an open log store.
 func (b *Broker) controllerOptions(dir string) controller.Options {
 	return controller.Options{
-		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.opts.Logger, Dir: dir, Config: b.opts.Config,
+		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.logger(loggers.Controller), Dir: dir, Config: b.opts.Config,
 		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config),
 		Standalone: b.opts.Standalone, InitialVoters: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
 		Features: b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
@@ -362,6 +371,7 @@ func (b *Broker) stop(ctx context.Context) error {
 	if b.cluster != nil {
 		errs = append(errs, b.cluster.Close())
 	}
+	b.events.Close()
 	if b.store != nil {
 		errs = append(errs, b.store.Close(epoch))
 	}

@@ -10,6 +10,7 @@ import (
 
 	"minikafka/coordinator"
 	"minikafka/groupcoord"
+	"minikafka/internal/loggers"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
@@ -20,7 +21,7 @@ import (
 // broker leads.
 func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 	return groupcoord.NewService(groupcoord.ServiceOptions{
-		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.opts.Config, Values: b.currentConfig.Load,
+		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.GroupCoordinator), Config: b.opts.Config, Values: b.currentConfig.Load,
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
@@ -131,7 +132,7 @@ func (l *coordinatorLog) MaxBatchBytes() int                    { return int(l.p
 // this broker leads.
 func (b *Broker) newTxnCoordinator(ids *txncoord.ProducerIDManager) *txncoord.Service {
 	return txncoord.NewService(txncoord.ServiceOptions{
-		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Config: b.opts.Config,
+		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.TxnCoordinator), Config: b.opts.Config,
 		TransactionVersion: func() int16 { return b.cluster.Image().Features()["transaction.version"] },
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, txncoord.Topic, partition, leaderEpoch)

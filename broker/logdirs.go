@@ -8,6 +8,7 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/config"
 	"minikafka/controller"
+	"minikafka/internal/loggers"
 	"minikafka/logstore"
 	"minikafka/metadata"
 )
@@ -27,7 +28,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		}
 	}
 	b.store, err = logstore.Open(ctx, logstore.Options{
-		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.opts.Logger,
+		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.logger(loggers.LogManager),
 		Dirs: config.Get(v, config.LogDirs), MetadataDir: config.Get(v, config.MetadataLogDir),
 		NodeID: b.nodeID, ClusterID: clusterID, NewClusterID: func() (string, error) { return b.newClusterID(ctx) },
 		// Disable retention until each topic's config is known.

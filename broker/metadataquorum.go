@@ -17,6 +17,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
+	"minikafka/internal/loggers"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -108,7 +109,7 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 	}
 	h := &handlers.Handlers{
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.ControllerTable,
-		Logger: b.opts.Logger, LogLevel: b.opts.LogLevel, Clock: b.opts.Clock, Config: b.currentConfig.Load, Image: c.Image,
+		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock, Config: b.currentConfig.Load, Image: c.Image,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Controller: localController{c}, Quorum: c,
 	}
 	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.EstimateResponseBytes})

@@ -13,6 +13,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/security"
@@ -46,7 +47,8 @@ type Options struct {
 	FS     vfs.FS       // Defaults to the OS file system.
 	Clock  clock.Clock  // Defaults to the system clock.
 	Logger *slog.Logger // Defaults to no logging.
-	// LogLevel is Logger's level. If it is nil, the level cannot be changed at run time.
+	// LogLevel holds the root logger's level, which starts at Logger's level if LogLevel is nil.
+	// Levels set through the BROKER_LOGGER resource override the level of Logger's handler.
 	LogLevel *slog.LevelVar
 	Listen   func(network, address string) (net.Listener, error) // Defaults to net.Listen.
 	// Dial opens connections to other nodes. It defaults to TCP.
@@ -68,6 +70,8 @@ type Options struct {
 
 	// credentials holds the SCRAM credentials parsed from Users.
 	credentials []*metadata.UserScramCredentialRecord
+	// loggers holds the run-time log levels.
+	loggers *loggers.Registry
 	// nodeDialer implements the default Dial. It is nil if the caller has set Dial.
 	nodeDialer *network.NodeDialer
 	// formatOnly is set by Format, which formats the log directories without starting the broker.
@@ -112,9 +116,7 @@ func (o Options) validate() (Options, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.LogLevel == nil {
-		o.LogLevel = new(slog.LevelVar)
-	}
+	o.loggers, o.Logger = loggers.New(o.Logger, o.LogLevel)
 	if o.Listen == nil {
 		o.Listen = net.Listen
 	}

@@ -9,6 +9,7 @@ import (
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
+	"minikafka/internal/loggers"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -24,7 +25,7 @@ func (b *Broker) registerAndUnfence(ctx context.Context) error {
 		}
 	}
 	l := lifecycle.New(b.registrationRequest(), lifecycle.Options{
-		Controller: b.cluster, Standalone: b.standalone, Clock: b.opts.Clock, Logger: b.opts.Logger,
+		Controller: b.cluster, Standalone: b.standalone, Clock: b.opts.Clock, Logger: b.logger(loggers.Lifecycle),
 		HeartbeatInterval: config.Get(b.opts.Config, config.BrokerHeartbeatIntervalMs),
 		SessionTimeout:    config.Get(b.opts.Config, config.BrokerSessionTimeoutMs),
 		CordonDirs:        b.cordonLogDirs, OnRegistered: b.store.SetBrokerEpoch, Fatal: b.handleFatalError,

@@ -263,8 +263,15 @@ func (v *Values) synonyms(name string) (list []Synonym) {
 	return list[first:]
 }
 
+// MayBeSecret reports whether the value of a broker config must be hidden, because the config is
+// a password or unknown. name may have a listener prefix.
+func MayBeSecret(name string) bool {
+	r := Lookup(BrokerScope, stripListenerPrefix(name))
+	return r == nil || r.Sensitive()
+}
+
 func newSynonym(name, text string, source Source) Synonym {
-	if r := Lookup(BrokerScope, stripListenerPrefix(name)); r == nil || r.Sensitive() {
+	if MayBeSecret(name) {
 		return Synonym{name, nil, source}
 	}
 	return Synonym{name, &text, source}

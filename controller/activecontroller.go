@@ -209,7 +209,7 @@ func (a *activeController) fenceExpiredBrokers() {
 		return
 	}
 	for _, b := range a.heartbeats.ExpiredBrokers(a.proposed.Image(), now) {
-		a.o.Logger.Warn("proposing to fence broker: heartbeat session expired or process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
+		a.o.Logger.Info("proposing to fence broker: heartbeat session expired or process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
 		a.processInternalEvent(func(v fsm.View) []metadata.Record { return fsm.FenceBroker(v, b) })
 	}
 }

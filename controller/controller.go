@@ -15,6 +15,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 )
@@ -139,9 +140,10 @@ type Controller struct {
 	// to bootstrap a quorum.
 	staticVoters voterSet
 
-	exitDetector exitDetector
-	voterConns   voterConns
-	handshake    handshakeState
+	clientChanges *loggers.Limiter // clientChanges logs the principals of admin requests.
+	exitDetector  exitDetector
+	voterConns    voterConns
+	handshake     handshakeState
 	// forwarder routes the colocated broker's requests to the active controller. It is nil for a
 	// single controller.
 	forwarder *forwarder
@@ -267,5 +269,6 @@ func (c *Controller) closedError() error {
 func (c *Controller) Close() error {
 	c.closeOnce.Do(func() { close(c.quit) })
 	<-c.stopped
+	c.clientChanges.Flush()
 	return c.err
 }

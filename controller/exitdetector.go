@@ -70,7 +70,7 @@ func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch in
 		return
 	}
 	if !b.Fenced {
-		c.o.Logger.Warn("proposing to fence broker: process exited", "broker", id, "brokerEpoch", epoch)
+		c.o.Logger.Info("proposing to fence broker: process exited", "broker", id, "brokerEpoch", epoch)
 	}
 	c.submitBrokerDisconnect(id, epoch, true)
 }

@@ -73,7 +73,7 @@ func (c *Controller) activate(t activeEpoch) *activeController {
 // heartbeat connection was to another controller, possibly one in the same process.
 func (c *Controller) fenceIfExited(b *metadata.Broker) {
 	if !b.Fenced && c.brokerExited(b) && !c.cannotReachOtherBrokers(b) {
-		c.o.Logger.Warn("proposing to fence broker: process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
+		c.o.Logger.Info("proposing to fence broker: process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
 		c.submitBrokerDisconnect(b.ID, b.Epoch, true)
 	}
 }

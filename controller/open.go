@@ -10,6 +10,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/logstore"
 	"minikafka/metadata"
 )
@@ -152,7 +153,8 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 	}
 	c := &Controller{
 		o: o, stateMachine: newStateMachine(o), queue: make(chan *writeEvent, eventQueueSize),
-		quit: make(chan struct{}), failed: make(chan struct{}), stopped: make(chan struct{}),
+		clientChanges: loggers.NewLimiter(o.Logger.With(loggers.Key, loggers.StateChange), o.Clock),
+		quit:          make(chan struct{}), failed: make(chan struct{}), stopped: make(chan struct{}),
 		loader: newMetadataLoader(log, image, inspection.snapshot.id.EndOffset),
 	}
 	r := &replica{

@@ -61,7 +61,7 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 	var resp kmsg.Response
 	principal, _ := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal)
 	principal.tokenID = c.findTokenID(req)
-	if err := c.submit(ctx, c.newWriteEvent(r, req, principal, &resp), clientTimeout(req)); err != nil {
+	if err := c.submitRequest(ctx, c.newWriteEvent(r, req, principal, &resp), req, principal); err != nil {
 		return nil, err // Do not read resp: the active controller's goroutine may still own it.
 	}
 	// Reject a heartbeat if this leader has lost contact with a majority: a successful response

@@ -13,6 +13,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 )
@@ -27,9 +28,10 @@ func newHandlersWithController(t *testing.T) *Handlers {
 	fsys := vfs.NewMem()
 	require.NoError(t, fsys.MkdirAll("/data", 0o755))
 	level := &slog.LevelVar{}
+	registry, logger := loggers.New(slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})), level)
 	h := &Handlers{
-		NodeID: 1, LogLevel: level,
-		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})),
+		NodeID: 1, Loggers: registry,
+		Logger: logger,
 		Clock:  clock.Real(),
 	}
 	level.Set(slog.LevelWarn)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/loggers"
 	"minikafka/metadata"
 )
 
@@ -42,9 +43,10 @@ func newAdminHandlers(t *testing.T, props map[string]string) *Handlers {
 	require.NoError(t, err)
 	values = values.WithDynamic(map[string]string{"log.cleanup.policy": "delete"}, map[string]string{"message.max.bytes": "999999"})
 	level := &slog.LevelVar{}
+	registry, logger := loggers.New(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: level})), level)
 	return &Handlers{
-		NodeID: 1, LogLevel: level,
-		Logger: slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: level})),
+		NodeID: 1, Loggers: registry,
+		Logger: logger,
 		Config: func() *config.Values { return values },
 		Image:  func() *metadata.Image { return image },
 	}
@@ -174,6 +176,9 @@ func TestInvalidConfigChangesAreRejectedBeforeForwarding(t *testing.T) {
 		{"8:1", []string{"2 root X"}, "INVALID_REQUEST APPEND operation is not allowed for the BROKER_LOGGER resource"},
 		{"8:2", []string{"0 root INFO"}, "INVALID_REQUEST Unexpected node id. Expected 1, but received 2"},
 		{"8:1", []string{"0 root DEBUG"}, "NONE null"},
+		{"8:1", []string{"0 kafka.request.logger TRACE", "0 state.change.logger ERROR", "0 kafka.log.LogCleaner WARN"}, "NONE null"},
+		{"8:1", []string{"1 state.change.logger"}, "NONE null"},
+		{"8:1", []string{"0 kafka.request.logger ERROR", "1 nologger"}, "INVALID_CONFIG Logger nologger does not exist!"},
 	} {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, c.resource, c.changes)}
@@ -182,7 +187,13 @@ func TestInvalidConfigChangesAreRejectedBeforeForwarding(t *testing.T) {
 		require.Equal(t, c.want, errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage), "%s %v", c.resource, c.changes)
 		require.Equal(t, req.Resources[0].ResourceName, r.ResourceName)
 	}
-	require.Equal(t, slog.LevelDebug, h.LogLevel.Level())
+	entries, err := h.describeLoggers("1")
+	require.NoError(t, err)
+	levels := map[string]string{}
+	for _, e := range entries {
+		levels[e.Name] = *e.Value
+	}
+	require.Subset(t, levels, map[string]string{"root": "DEBUG", loggers.Request: "TRACE", loggers.StateChange: "DEBUG", loggers.LogCleaner: "WARN"})
 }
 
 func parseAlterConfigsResource(t *testing.T, resource string, changes []string) (r kmsg.IncrementalAlterConfigsRequestResource) {
@@ -214,7 +225,7 @@ func TestValidateOnlyDoesNotChangeLogLevel(t *testing.T) {
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, "8:1", []string{"0 root ERROR"})}
 	result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Response
 	require.Zero(t, result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
-	require.Equal(t, slog.LevelInfo, h.LogLevel.Level())
+	require.Equal(t, slog.LevelInfo, h.Loggers.Level(loggers.Root))
 }
 
 func TestAlterConfigsRejectsDuplicateResources(t *testing.T) {

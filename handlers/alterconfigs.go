@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -214,7 +213,7 @@ func (h *Handlers) validateAlteration(caller *Request, a configAlteration, valid
 		return h.validateBrokerAlteration(a)
 	case a.kind == kmsg.ConfigResourceTypeBrokerLogger && a.incremental:
 		v.done = true
-		return h.alterLoggers(a, validateOnly)
+		return h.alterLoggers(caller, a, validateOnly)
 	case a.kind == kmsg.ConfigResourceTypeBrokerLogger, !isConfigResourceType(a.kind):
 		return invalidRequest(fmt.Sprintf("Unknown resource type %d", a.kind))
 	}
@@ -281,49 +280,4 @@ func applyBrokerChange(props map[string]string, c configChange) error {
 		return invalidRequest(fmt.Sprintf("Unknown operations type %d", c.op))
 	}
 	return nil
-}
-
-// alterLoggers sets the level of the root logger, which is the only logger.
-func (h *Handlers) alterLoggers(a configAlteration, validateOnly bool) error {
-	id, err := strconv.ParseInt(a.name, 10, 32)
-	if err != nil {
-		return invalidRequest("Node id must be an integer, but it is: " + a.name)
-	}
-	if int32(id) != h.NodeID {
-		return invalidRequest(fmt.Sprintf("Unexpected node id. Expected %d, but received %s", h.NodeID, a.name))
-	}
-	level := slog.LevelInfo
-	for _, c := range a.changes {
-		if level, err = parseLoggerChange(c); err != nil {
-			return err
-		}
-	}
-	if !validateOnly && len(a.changes) > 0 {
-		h.LogLevel.Set(level)
-	}
-	return nil
-}
-
-func parseLoggerChange(c configChange) (slog.Level, error) {
-	switch c.op {
-	case kmsg.IncrementalAlterConfigOpSet:
-		if c.key != rootLogger {
-			return 0, &apiError{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}
-		}
-		for _, l := range logLevels() {
-			if l.name == *c.value {
-				return l.level, nil
-			}
-		}
-		return 0, &apiError{Code: kerr.InvalidConfig, Text: "Cannot set the log level of " + c.key + " to " + *c.value +
-			" as it is not a supported log level. Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"}
-	case kmsg.IncrementalAlterConfigOpDelete:
-		if c.key != rootLogger {
-			return 0, &apiError{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}
-		}
-		return 0, invalidRequest("Removing the log level of the " + rootLogger + " logger is not allowed")
-	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
-		return 0, invalidRequest(c.op.String() + " operation is not allowed for the BROKER_LOGGER resource")
-	}
-	return 0, invalidRequest("Unknown operation type " + strconv.Itoa(int(c.op)) + " is not allowed for the BROKER_LOGGER resource")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"log/slog"
 	"slices"
 	"strconv"
 
@@ -219,47 +218,6 @@ func parseBrokerID(name string) (int32, error) {
 		return 0, invalidRequest("Broker id must be an integer, but it is: " + name)
 	}
 	return int32(id), nil
-}
-
-// rootLogger is the name of the only logger, which all packages share.
-const rootLogger = "root"
-
-type logLevel struct {
-	name  string
-	level slog.Level
-}
-
-// logLevels maps Kafka's log level names to slog levels, most verbose first.
-func logLevels() []logLevel {
-	return []logLevel{
-		{"TRACE", slog.LevelDebug - 4},
-		{"DEBUG", slog.LevelDebug},
-		{"INFO", slog.LevelInfo},
-		{"WARN", slog.LevelWarn},
-		{"ERROR", slog.LevelError},
-		{"FATAL", slog.LevelError + 4},
-	}
-}
-
-func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
-	if name == "" {
-		return nil, invalidRequest("Broker id must not be empty")
-	}
-	id, err := parseBrokerID(name)
-	if err != nil {
-		return nil, err
-	}
-	if id != h.NodeID {
-		return nil, invalidRequest("Unexpected broker id, expected " + strconv.Itoa(int(h.NodeID)) + " but received " + name)
-	}
-	level, none := "OFF", ""
-	for _, l := range logLevels() {
-		if h.Logger.Enabled(context.Background(), l.level) {
-			level = l.name
-			break
-		}
-	}
-	return []config.Entry{{Name: rootLogger, Value: &level, Source: config.BrokerLoggerSource, Doc: &none}}, nil
 }
 
 // toResponseConfigs converts the entries with the given names, or all if names is empty. It never

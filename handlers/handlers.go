@@ -11,6 +11,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/health"
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -64,10 +65,10 @@ type Handlers struct {
 	ClusterID string
 	// The API table that ApiVersions advertises. Referring to Table directly would be an
 	// initialization cycle.
-	APIs     []API
-	Logger   *slog.Logger
-	LogLevel *slog.LevelVar // Logger's level, exposed as the "root" BROKER_LOGGER.
-	Clock    clock.Clock
+	APIs    []API
+	Logger  *slog.Logger
+	Loggers *loggers.Registry // Loggers holds the levels of the BROKER_LOGGER resource.
+	Clock   clock.Clock
 	// Config returns the current broker config, including dynamic overrides.
 	Config     func() *config.Values
 	Image      func() *metadata.Image

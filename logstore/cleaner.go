@@ -215,10 +215,10 @@ func (k *cleaner) recordFailure(l *Log, err error) {
 	case err == nil, l.checkOnline() != nil:
 	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved):
 		k.aborted[l] = true
-		l.logger.Info("compaction was aborted", "error", err)
+		l.cleanerLogger().Info("compaction was aborted", "error", err)
 	default:
 		l.uncleanable.Store(true)
-		l.logger.Error("compaction failed; partition is uncleanable until restart", "error", err)
+		l.cleanerLogger().Error("compaction failed; partition is uncleanable until restart", "error", err)
 	}
 }
 
@@ -250,7 +250,7 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 		maxSegmentBytes: k.maxSegmentBytes,
 	}
 	if c.checkpointInvalid {
-		l.logger.Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty", "logEndOffset", l.leo.Load())
+		l.cleanerLogger().Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty", "logEndOffset", l.leo.Load())
 	}
 	if err := run.run(); err != nil {
 		if isContentError(err) && l.truncationSeq.Load() != c.truncationSeq {
@@ -259,7 +259,7 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 		return run.result, l.handleCompactionError(err)
 	}
 	r := run.result
-	l.logger.Info("compacted", "from", r.From, "to", r.To, "keys", r.Keys, "bytesBefore", r.BytesBefore,
+	l.cleanerLogger().Info("compacted", "from", r.From, "to", r.To, "keys", r.Keys, "bytesBefore", r.BytesBefore,
 		"bytesAfter", r.BytesAfter, "took", r.Elapsed)
 	return r, nil
 }

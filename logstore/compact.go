@@ -330,7 +330,7 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 		return fmt.Errorf("writing cleaned segment: %w", err)
 	}
 	if w.skippedHorizons > 0 {
-		c.log.logger.Warn("retaining tombstones because recompression would inflate their batches", "batches", w.skippedHorizons)
+		c.log.cleanerLogger().Warn("retaining tombstones because recompression would inflate their batches", "batches", w.skippedHorizons)
 	}
 	last := group[len(group)-1]
 	if info, err := c.log.fs.Stat(last.filePath(logSuffix)); err == nil {

@@ -34,6 +34,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 	if d.writesIntact = intact; intact && !clean {
 		d.prevBrokerEpoch = markerEpoch
 	}
+	s.logUncleanShutdown(d)
 	checkpoints, err := s.readCheckpoints(d)
 	if err != nil {
 		d.markOffline(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -60,6 +61,7 @@ type fetcher struct {
 type fetcherOptions struct {
 	clock  clock.Clock
 	logger *slog.Logger
+	events *loggers.Limiter // events rate-limits the lines about single partitions.
 	nodeID int32
 	config fetchConfig
 	dial   func(ctx context.Context, network, address string) (net.Conn, error)
@@ -427,7 +429,11 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.FetchResponseTopicPartition) {
 	if p.position.repair {
 		p.outOfRange = false
-		f.requeuePartition(p, p.p.repairAsFollower(p.position, partResp))
+		err := p.p.repairAsFollower(p.position, partResp)
+		if err == nil {
+			f.clearFailure(&p.failure)
+		}
+		f.requeuePartition(p, err)
 		return
 	}
 	action, offset := p.onFetchResponse(f.o.clock.Now(), p.p.localLogView(), partResp.ErrorCode, partResp.DivergingEpoch.Epoch, partResp.DivergingEpoch.EndOffset)
@@ -446,7 +452,7 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 			p.caughtUp = p.p.Lag() == 0
 		}
 	case actionTruncate:
-		if err = p.p.truncateAsFollower(p.position, offset, false); err == nil {
+		if err = f.truncate(p, offset, false); err == nil {
 			p.resetBackoff()
 		}
 	case actionStopFetching:

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/loggers"
 	"minikafka/metadata"
 )
 
@@ -53,9 +54,10 @@ type runningFetcher struct {
 
 func newFetcherManager(ctx context.Context, m *Manager) *fetcherManager {
 	o := &m.o
+	logger := o.Logger.With(loggers.Key, loggers.ReplicaFetcher)
 	return &fetcherManager{
 		o: fetcherOptions{
-			clock: o.Clock, logger: o.Logger.With("logger", "kafka.server.ReplicaFetcherThread"), nodeID: o.NodeID, config: newFetchConfig(o.Config()),
+			clock: o.Clock, logger: logger, events: loggers.NewLimiter(logger, o.Clock), nodeID: o.NodeID, config: newFetchConfig(o.Config()),
 			dial: o.Dial, brokerEpoch: o.BrokerEpoch, openLogs: m.openFollowerLogs,
 		},
 		listener: o.Listener, perLeader: uint32(config.Get(o.Config(), config.NumReplicaFetchers)), ctx: ctx,

@@ -18,7 +18,9 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/metadata"
+	"minikafka/protocol"
 )
 
 func TestFetcherReportsPersistentFailureOnceAndRecovery(t *testing.T) {
@@ -130,4 +132,19 @@ func TestFetcherManagerFollowsEndpointAndFetcherCount(t *testing.T) {
 	}
 	n.apply(register("INTERNAL", "b"))
 	requireFetchers(3, "b:1")
+}
+
+func TestFetcherWarnsOnlyIfTruncationDropsCommittedRecords(t *testing.T) {
+	f, p := newTestFetcher(t)
+	var log bytes.Buffer
+	f.o.events = loggers.NewLimiter(slog.New(slog.NewTextHandler(&log, nil)), clock.Real())
+	for offset := range int64(3) {
+		batch := testBatch(t, 2)
+		protocol.Batch(batch).SetBaseOffset(2 * offset)
+		require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), batch, 4, 0))
+	}
+	require.NoError(t, f.truncate(&fetcherPartition{p: p, position: p.currentFetchPosition(0)}, 4, false))
+	require.Empty(t, log.String())
+	require.NoError(t, f.truncate(&fetcherPartition{p: p, position: p.currentFetchPosition(0)}, 2, false))
+	require.Contains(t, log.String(), "to=2 highWatermark=4 lostOffsets=2")
 }

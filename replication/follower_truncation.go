@@ -1,6 +1,9 @@
 package replication
 
-import "fmt"
+import (
+	"fmt"
+	"log/slog"
+)
 
 // A follower truncates its log when the leader reports a diverging epoch (see checkDivergence for
 // the leader's side) or when its fetch offset is out of range (see outofrange.go).
@@ -42,6 +45,21 @@ func (f *partitionFetchState) resolveOutOfRange(log logView, leaderStart, leader
 		return actionTruncateFully, leaderStart
 	}
 	return actionAppend, 0
+}
+
+// truncate truncates p's log and warns if that discards committed records. The log itself reports
+// every truncation.
+func (f *fetcher) truncate(p *fetcherPartition, offset int64, fully bool) error {
+	highWatermark := p.p.highWatermark.Load()
+	if err := p.p.truncateAsFollower(p.position, offset, fully); err != nil {
+		return err
+	}
+	if end := p.p.log.LogEndOffset(); end < highWatermark {
+		f.o.events.Log(slog.LevelWarn, "truncated committed records that the leader lacks, as after an unclean leader election", p.p.tp.String(),
+			"topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader, "leaderEpoch", p.leaderEpoch,
+			"to", end, "highWatermark", highWatermark, "lostOffsets", highWatermark-end)
+	}
+	return nil
 }
 
 // truncateAsFollower truncates the log to offset. If fully is set, it empties the log and restarts

@@ -139,6 +139,7 @@ func (m *Manager) Close() {
 	m.backgroundMu.Unlock()
 	m.background.Wait()
 	m.fetchers.wg.Wait()
+	m.fetchers.o.events.Flush()
 }
 
 // Apply implements metadata.Subscriber. It creates, reconfigures and deletes partitions and changes

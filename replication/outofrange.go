@@ -82,7 +82,7 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 		action, offset := p.resolveOutOfRange(p.p.localLogView(), e.start, e.end)
 		var err error
 		if action != actionAppend {
-			err = p.p.truncateAsFollower(p.position, offset, action == actionTruncateFully)
+			err = l.f.truncate(p, offset, action == actionTruncateFully)
 		} else if p.position.lastEpoch > p.leaderEpoch && p.p.checkFollowing(p.leaderEpoch) == nil {
 			// Recovery accepted a last batch whose leader epoch is corrupt.
 			err = fmt.Errorf("log has leader epoch %d, but the current leader epoch is %d", p.position.lastEpoch, p.leaderEpoch)

@@ -318,6 +318,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 	if err := req.ReadFrom(body); err != nil {
 		return handlers.Result{}, &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(h.Key), h.Version, err)}
 	}
+	c.responses.timing.logEntry = c.newRequestLogEntry(h, req)
 	if fetch, ok := req.(*kmsg.FetchRequest); ok && max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
 		c.responses.timing.api = followerFetchPseudoAPIKey
 	}

@@ -16,6 +16,7 @@ import (
 	"minikafka/config"
 	"minikafka/handlers"
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/security"
@@ -52,6 +53,7 @@ type ListenerGroup struct {
 	slowReaders                       slowReaderTracker
 
 	log             *slog.Logger
+	requestLog      *slog.Logger // Nil disables the request log.
 	advertisedCheck advertisedListenerCheck
 	// quotas enforces connection creation rates. It is nil for controller listeners.
 	quotas *security.Quotas
@@ -84,6 +86,7 @@ func newListenerGroup(opts Options) *ListenerGroup {
 		slowReaders:      slowReaderTracker{limit: maxRequestBytes},
 		log:              opts.Logger,
 		clock:            opts.Clock,
+		requestLog:       opts.Logger.With(loggers.Key, loggers.Request),
 		advertisedCheck:  advertisedListenerCheck{log: opts.Logger},
 	}
 }

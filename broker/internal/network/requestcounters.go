@@ -79,8 +79,9 @@ type requestTiming struct {
 	start        time.Duration
 	// handled is when the handler returned with its response still pending. It is 0 if the handler
 	// returned the response itself.
-	handled time.Duration
-	ready   time.Duration // When the response was encoded.
+	handled  time.Duration
+	ready    time.Duration    // When the response was encoded.
+	logEntry *requestLogEntry // Nil unless the request log is enabled.
 }
 
 func (r *counterStripe) countersForAPI(api int16) *apiCounters {
@@ -109,6 +110,9 @@ func (r *counterStripe) now() time.Duration {
 // recordResponse records a request's latency and error codes once its response is encoded. resp is
 // nil if the request has no response.
 func (r *counterStripe) recordResponse(timing *requestTiming, resp kmsg.Response) {
+	if timing.logEntry != nil {
+		timing.logEntry.write(resp)
+	}
 	if r == nil {
 		return
 	}

@@ -1,0 +1,145 @@
+package eventlog
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+
+	"minikafka/controller/fsm"
+	"minikafka/internal/loggers"
+	"minikafka/metadata"
+)
+
+// partitionEvent is a change without the partition's identity, so that equal changes of many
+// partitions share one line.
+type partitionEvent struct {
+	level    slog.Level
+	message  string
+	from, to string
+}
+
+// partitionGroup lists the partitions that have the same partitionEvent.
+type partitionGroup struct {
+	partitionEvent
+	count    int
+	examples []string
+	// The first partition, which is logged in detail if it is the only one.
+	topic     string
+	partition int
+	state     *metadata.Partition
+}
+
+// partitionChanges collects the partition events of one metadata batch.
+type partitionChanges struct {
+	previous, image *metadata.Image
+	ungrouped       bool // Log each partition separately.
+	groups          []*partitionGroup
+	byEvent         map[partitionEvent]*partitionGroup
+}
+
+func (c *partitionChanges) compare(old, t *metadata.Topic) {
+	for i := range min(len(old.Partitions), len(t.Partitions)) {
+		before, after := &old.Partitions[i], &t.Partitions[i]
+		if before.PartitionEpoch == after.PartitionEpoch {
+			continue
+		}
+		for _, event := range [...]partitionEvent{reassignmentEvent(before, after), c.leaderEvent(before, after), isrEvent(before, after)} {
+			if event.message != "" {
+				c.add(event, t, i)
+			}
+		}
+	}
+}
+
+func (c *partitionChanges) add(event partitionEvent, t *metadata.Topic, partition int) {
+	g := c.byEvent[event]
+	if g == nil || c.ungrouped {
+		if c.byEvent == nil {
+			c.byEvent = map[partitionEvent]*partitionGroup{}
+		}
+		g = &partitionGroup{partitionEvent: event, topic: t.Name, partition: partition, state: &t.Partitions[partition]}
+		c.byEvent[event], c.groups = g, append(c.groups, g)
+	}
+	if g.count++; g.count <= loggers.MaxExamples {
+		g.examples = append(g.examples, t.Name+"-"+strconv.Itoa(partition))
+	}
+}
+
+func (c *partitionChanges) log(events *loggers.Limiter) {
+	for _, g := range c.groups {
+		attrs := []any{"partitions", g.count, "examples", strings.Join(g.examples, ",")}
+		if g.count == 1 {
+			attrs = []any{"topic", g.topic, "partition", g.partition, "leaderEpoch", g.state.LeaderEpoch}
+		}
+		events.Log(g.level, g.message, g.examples[0], append(attrs, "from", g.from, "to", g.to)...)
+	}
+}
+
+func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partitionEvent {
+	event := partitionEvent{level: slog.LevelInfo, message: "partition leader changed"}
+	switch {
+	// A sole replica is also marked as recovering after a crash, but no other copy is discarded.
+	case after.LeaderRecoveryState == fsm.LeaderRecovering && after.Leader != metadata.NoLeader && len(after.Replicas) > 1 &&
+		(before.LeaderRecoveryState != fsm.LeaderRecovering || before.Leader != after.Leader):
+		event.level, event.message = slog.LevelWarn, "unclean leader election; acknowledged records that the new leader lacks are lost"
+	case before.Leader == after.Leader:
+		return partitionEvent{}
+	case after.Leader == metadata.NoLeader:
+		event.message = "partition is offline: no replica is eligible to lead"
+		if !isShuttingDown(c.previous.Broker(before.Leader)) && !isShuttingDown(c.image.Broker(before.Leader)) {
+			event.level = slog.LevelWarn
+		}
+	}
+	event.from, event.to = formatLeader(before.Leader), formatLeader(after.Leader)
+	return event
+}
+
+func isShuttingDown(b *metadata.Broker) bool { return b != nil && b.InControlledShutdown }
+
+func formatLeader(id int32) string {
+	if id == metadata.NoLeader {
+		return "none"
+	}
+	return strconv.Itoa(int(id))
+}
+
+// isrEvent ignores the order of the ISR, which differs between partitions and has no meaning.
+func isrEvent(before, after *metadata.Partition) partitionEvent {
+	message := "ISR changed"
+	switch shrank, expanded := !isSubset(before.ISR, after.ISR), !isSubset(after.ISR, before.ISR); {
+	case !shrank && !expanded:
+		return partitionEvent{}
+	case !expanded:
+		message = "ISR shrank"
+	case !shrank:
+		message = "ISR expanded"
+	}
+	return partitionEvent{slog.LevelInfo, message, formatIDs(slices.Sorted(slices.Values(before.ISR))), formatIDs(slices.Sorted(slices.Values(after.ISR)))}
+}
+
+func reassignmentEvent(before, after *metadata.Partition) partitionEvent {
+	if slices.Equal(before.Replicas, after.Replicas) && slices.Equal(before.Adding, after.Adding) && slices.Equal(before.Removing, after.Removing) {
+		return partitionEvent{}
+	}
+	from, to := without(before.Replicas, before.Adding), without(after.Replicas, after.Removing)
+	message := "reassignment completed"
+	switch {
+	case len(after.Adding)+len(after.Removing) > 0:
+		message = "reassignment started"
+	case len(before.Adding)+len(before.Removing) > 0 && slices.Equal(from, to):
+		message, from = "reassignment canceled", before.Replicas
+	}
+	return partitionEvent{slog.LevelInfo, message, formatIDs(from), formatIDs(to)}
+}
+
+func isSubset(ids, of []int32) bool {
+	return !slices.ContainsFunc(ids, func(id int32) bool { return !slices.Contains(of, id) })
+}
+
+func without(ids, excluded []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
+}
+
+func formatIDs(ids []int32) string { return strings.ReplaceAll(fmt.Sprint(ids), " ", ",") }

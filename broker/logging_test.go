@@ -1,0 +1,59 @@
+package broker_test
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/broker"
+	"minikafka/internal/vfs"
+)
+
+func TestLogNamesChangesAndTheirPrincipal(t *testing.T) {
+	t.Parallel()
+	var log lockedBuffer
+	b := startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	c := newClient(t, b.Endpoints()[0].Address())
+	createTopic(t, c, "orders", 2)
+	setConfig(t, c, kmsg.ConfigResourceTypeTopic, "orders", "retention.ms", "1234")
+	deleteTopic(t, c, "orders")
+	require.NoError(t, b.Stop(t.Context()))
+	for _, want := range []string{
+		`msg="topic created" logger=state.change.logger topic=orders`, "retention.ms: (unset) -> 1234", `msg="topic deleted"`,
+		"api=DeleteTopics principal=User:ANONYMOUS host=127.0.0.1 resources=topic:orders",
+	} {
+		require.Equal(t, 1, strings.Count(log.String(), want), "%s\n%s", want, log.String())
+	}
+	require.NotContains(t, log.String(), "level=WARN")
+}
+
+func TestRestartLogsUncleanShutdownButNoOldEvents(t *testing.T) {
+	t.Parallel()
+	for _, killed := range []bool{false, true} {
+		var log lockedBuffer
+		var disk vfs.FS = diskAfterShutdown(t, killed)
+		startWithLogger(t, disk, slog.New(slog.NewTextHandler(&log, nil)), "log.dirs=/a")
+		require.Equal(t, killed, strings.Contains(log.String(), "unclean shutdown detected"), log.String())
+		require.NotContains(t, log.String(), "topic created")
+		require.Equal(t, 1, strings.Count(log.String(), "broker registered"))
+	}
+}
+
+func TestRequestLogIsEnabledAtRunTime(t *testing.T) {
+	t.Parallel()
+	var log lockedBuffer
+	c := newClient(t, startWithLogger(t, vfs.NewMem(), slog.New(slog.NewTextHandler(&log, nil))))
+	createTopic(t, c, "t", 1)
+	require.NotContains(t, log.String(), "Completed request")
+	setConfig(t, c, kmsg.ConfigResourceTypeBrokerLogger, "1", "kafka.request.logger", "DEBUG")
+	require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("payload")}).FirstErr())
+	c.AddConsumeTopics("t")
+	require.Len(t, c.PollFetches(t.Context()).Records(), 1)
+	require.Regexp(t, `logger=kafka.request.logger api=Produce .* principal=User:ANONYMOUS .*Records:\(\d+ bytes\).* response=.*ErrorCode:0`, log.String())
+	require.Contains(t, log.String(), "api=Fetch")
+	require.NotContains(t, log.String(), "payload")
+}
