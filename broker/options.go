@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +85,7 @@ func (o Options) validate() (Options, error) {
 	if o.Config == nil {
 		return o, errors.New("broker: Options.Config is required")
 	}
-	if err := o.Config.CheckResolved(); err != nil {
+	if err := cmp.Or(o.Config.CheckResolved(), o.Config.CheckSupported()); err != nil {
 		return o, fmt.Errorf("broker: %w", err)
 	}
 	for _, user := range o.Users {

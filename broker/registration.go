@@ -114,6 +114,10 @@ func (b *Broker) controlledShutdown(ctx context.Context, errs *[]error) (epoch i
 		return -1
 	}
 	epoch = l.Epoch()
+	if !config.Get(b.opts.Config, config.ControlledShutdownEnable) {
+		l.Stop()
+		return epoch
+	}
 	*errs = append(*errs, l.Shutdown(ctx))
 	return epoch
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func configCommand() *cobra.Command {
-	return parentCommand("config", "Show and alter broker configs (for topic configs, see minikafka topic)", configShowCommand(), configSetCommand(), configUnsetCommand())
+	return parentCommand("config", "Show, check and alter broker configs (for topic configs, see minikafka topic)", configShowCommand(), configSetCommand(), configUnsetCommand())
 }
 
 func configShowCommand() *cobra.Command {

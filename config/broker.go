@@ -62,7 +62,7 @@ var (
 	SocketReceiveBufferBytes = bytesKey("socket.receive.buffer.bytes", 102400,
 		"Receive buffer size (SO_RCVBUF) of accepted connections. If it is unset or -1, the OS sizes the buffer automatically.")
 	ConnectionsMaxIdleMs = durationKey("connections.max.idle.ms", 600000, "Idle time after which a connection is closed.")
-	MaxConnections       = intKey("max.connections", 2147483647, "Maximum number of open connections.", clusterWide, atLeast(0))
+	MaxConnections       = intKey("max.connections", 2147483647, "Maximum number of open connections of the node or, with a listener prefix, of that listener.", clusterWide, atLeast(0))
 	MaxConnectionsPerIP  = intKey("max.connections.per.ip", 2147483647,
 		"Maximum number of open connections per IP address.", clusterWide, atLeast(0))
 	MaxConnectionsPerIPOverrides = stringKey("max.connections.per.ip.overrides", "",
@@ -87,18 +87,21 @@ var (
 // RackAwareReplicaSelector is the only supported value of replica.selector.class.
 const RackAwareReplicaSelector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
+const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
 // Log, replication and metadata configs.
 var (
 	LogDirs                  = listKey("log.dirs", null, "Log directories. Defaults to log.dir.", nonEmptyList, withFallbacks(logDir.def))
 	CordonedLogDirs          = listKey("cordoned.log.dirs", "", "Log directories that receive no new partitions; * cordons all of them.", perBroker)
 	logDir                   = listKey("log.dir", "/tmp/kafka-logs", "Log directory used if log.dirs is not set.", nonEmptyList)
 	MetadataLogDir           = stringKey("metadata.log.dir", null, "Directory of the metadata log. Defaults to the log directory that already contains it, or else the first log directory.")
-	NumPartitions            = intKey("num.partitions", 1, "Default number of partitions for new topics.", atLeast(1))
-	DefaultReplicationFactor = intKey("default.replication.factor", 1, "Default replication factor for new topics.")
+	NumPartitions            = intKey("num.partitions", 1, "Default number of partitions for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.", atLeast(1))
+	DefaultReplicationFactor = intKey("default.replication.factor", 1, "Default replication factor for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.")
 	AutoCreateTopicsEnable   = boolKey("auto.create.topics.enable", true, "Whether a Metadata request for an unknown topic creates the topic.")
 	AuthorizerClassName      = stringKey("authorizer.class.name", "", "Set to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs; empty disables authorization. "+
-		"The authorizer also reads super.users and allow.everyone.if.no.acl.found.", withValidator(nonNullValidator{}))
-	DeleteTopicEnable = boolKey("delete.topic.enable", true, "Whether topics can be deleted.")
+		"The authorizer also reads super.users and allow.everyone.if.no.acl.found.", withValidator(nonNullValidator{}),
+		builtInClasses("custom classes are not supported. Use "+standardAuthorizer+", or remove the config to disable authorization", standardAuthorizer))
+	DeleteTopicEnable = boolKey("delete.topic.enable", true, "Whether topics can be deleted. It must be true on both the broker that receives the request and the active controller.")
 
 	LogCleanerEnable    = boolKey("log.cleaner.enable", true, "Whether the log cleaner runs, which log compaction requires.")
 	LogCleanerThreads   = intKey("log.cleaner.threads", 1, "Number of logs that are compacted concurrently.", clusterWide, atLeast(0))
@@ -134,7 +137,8 @@ var (
 	ProducerIDExpirationMs = durationKey("producer.id.expiration.ms", 86400000,
 		"Idle time after which a partition expires a producer ID and its sequence numbers.", withIntType, clusterWide, atLeast(1))
 	ReplicaSelectorClass = stringKey("replica.selector.class", null, "Selects the preferred read replica for consumers that set client.rack. "+
-		RackAwareReplicaSelector+" selects a replica in the same rack. By default, consumers fetch from the leader.")
+		RackAwareReplicaSelector+" selects a replica in the same rack. By default, consumers fetch from the leader.",
+		builtInClasses("custom classes are not supported. Use "+RackAwareReplicaSelector, RackAwareReplicaSelector))
 	ReplicaLagTimeMaxMs = durationKey("replica.lag.time.max.ms", 30000,
 		"Maximum time a follower may lag before it is removed from the ISR.")
 
@@ -153,6 +157,8 @@ var (
 		"Interval at which the controller checks for partitions with no leader or a non-preferred leader.", withUnit(time.Second), atLeast(1))
 	BrokerSessionTimeoutMs = durationKey("broker.session.timeout.ms", 9000,
 		"Time without a heartbeat after which the controller fences a broker.", withIntType)
+	ControlledShutdownEnable = boolKey("controlled.shutdown.enable", true,
+		"Whether a broker moves its partition leaderships to other brokers before it stops.")
 	BrokerHeartbeatIntervalMs = durationKey("broker.heartbeat.interval.ms", 2000,
 		"Interval between a broker's heartbeats to the controller.", withIntType)
 

@@ -78,10 +78,13 @@ type Definition struct {
 	Mode      UpdateMode
 	Validator Validator // Nil accepts any value of the right type.
 	Doc       string
-	// HasEffect is false for Kafka configs that are not implemented. Setting such a config causes a
-	// startup warning.
-	HasEffect bool
+	// Support is Applied, Irrelevant or Rejected. Reason explains why the config is not applied or
+	// why its values are limited.
+	Support Support
+	Reason  string
 
+	// accepted lists the supported values other than the default; see AcceptedValues.
+	accepted []string
 	// defaultValue is the default as written in a properties file, or one of the constants null and
 	// required.
 	defaultValue string
@@ -132,13 +135,13 @@ var declaredConfigs []*Definition
 type definitionOption func(*Definition)
 
 func declareConfig(r *Definition, opts []definitionOption) *Definition {
-	r.slot, r.HasEffect = len(declaredConfigs), true
+	r.slot, r.Support = len(declaredConfigs), Applied
 	for _, o := range opts {
 		o(r)
 	}
 	if r.topic != nil {
 		r.topic.synonyms = append([]*Definition{r}, r.fallbacks...)
-		r.topic.slot, r.topic.unit, r.topic.HasEffect = r.slot, r.unit, r.HasEffect
+		r.topic.slot, r.topic.unit, r.topic.Support = r.slot, r.unit, r.Support
 		if r.topic.Doc == "" {
 			r.topic.Doc = r.Doc
 		}
@@ -193,7 +196,13 @@ func withNullDefault(r *Definition) { r.defaultValue = null }
 func mustBeSet(r *Definition)       { r.defaultValue = required }
 
 // unimplemented marks a config that is validated and reported by DescribeConfigs but has no effect.
-func unimplemented(r *Definition) { r.HasEffect = false }
+// supportRules classifies it.
+func unimplemented(r *Definition) { r.Support = 0 }
+
+// builtInClasses limits a config that names a Java class to the classes that Mini Kafka implements.
+func builtInClasses(reason string, classes ...string) definitionOption {
+	return func(r *Definition) { r.Reason, r.accepted = reason, classes }
+}
 
 // hiddenUnlessSet omits a config from DescribeConfigs unless it is set.
 func hiddenUnlessSet(r *Definition) { r.hiddenUnlessSet = true }
@@ -256,6 +265,16 @@ var definitionIndex = sync.OnceValue(func() *[4]map[string]*Definition {
 	for _, r := range byName[GroupScope] {
 		if b := byName[BrokerScope]["group."+r.Name]; b != nil {
 			r.synonyms = []*Definition{b}
+			if b.Support == Applied {
+				r.Support = Applied
+			}
+		}
+	}
+	for _, scope := range byName {
+		for _, r := range scope {
+			if r.Support != Applied {
+				r.applySupportRule()
+			}
 		}
 	}
 	byName[GroupScope]["streams.assignor.name"].synonyms = []*Definition{byName[BrokerScope]["group.streams.assignors"]}

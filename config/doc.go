@@ -15,9 +15,9 @@
 //     Duration.
 //   - As in Kafka, a topic value inherited from a config in hours has the source DEFAULT in
 //     DescribeConfigs but STATIC in CreateTopics.
-//   - unimplemented_gen.go defines the Kafka configs that are not implemented. They are validated
-//     and described, and setting them logs a warning at startup. To implement one, declare its key
-//     in topic.go or broker.go and run "go test ./config -update" twice.
+//   - Every config has a [Support] level. unimplemented_gen.go defines the Kafka configs that are
+//     not implemented, and supporttable.go classifies them as irrelevant or rejected. To implement
+//     one, declare its key and run "go test ./config -update" twice.
 //
 // testdata holds recordings from Apache Kafka 4.4.0: config definitions (configs-4.4.0.tsv),
 // validation results (checks-4.4.0.tsv) and DescribeConfigs output (describe-4.4.0.txt).

@@ -53,7 +53,7 @@ type endpoint struct {
 
 // Listeners returns the client and inter-broker listeners, excluding controller listeners.
 func Listeners(v *Values) ([]Listener, error) {
-	all, err := boundListeners(v)
+	all, err := BoundListeners(v)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func Listeners(v *Values) ([]Listener, error) {
 
 // ControllerListeners returns the controller listeners that this node binds, if any.
 func ControllerListeners(v *Values) ([]Listener, error) {
-	all, err := boundListeners(v)
+	all, err := BoundListeners(v)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,8 @@ func ControllerListener(v *Values) string {
 	return ""
 }
 
-func boundListeners(v *Values) ([]Listener, error) {
+// BoundListeners returns all entries of listeners, including controller listeners.
+func BoundListeners(v *Values) ([]Listener, error) {
 	bound, err := parseListenerList(v, Get(v, listeners), true)
 	if err != nil {
 		return nil, err

@@ -23,10 +23,12 @@ type Sources struct {
 	Overrides []string
 }
 
-// Warnings lists the configs that were set but are ignored. Callers should log them and continue.
+// Warnings classifies the configs that were set explicitly. Callers should log those that are not
+// applied, and continue.
 type Warnings struct {
-	Unknown  []string // Unrecognized config names.
-	NoEffect []string // Kafka configs that have no effect in this broker.
+	Findings []Finding // One entry per setting, sorted by name.
+	Unknown  []string  // Names of the Unknown findings.
+	NoEffect []string  // Names of the Irrelevant findings.
 }
 
 // DevDefaults returns the properties of a development server: a combined broker and controller on
@@ -67,7 +69,8 @@ var singleNodeDefaults = []string{
 }
 
 // Load merges the sources, resolves config provider references and validates the result. It fails
-// on an unresolvable reference or on a configuration that Kafka would reject at startup.
+// on an unresolvable reference, on a configuration that Kafka would reject at startup, and with an
+// *UnsupportedError on a Rejected setting. Warnings may be non-empty even if it fails.
 func Load(s Sources) (*Values, Warnings, error) {
 	explicit, err := ParseProperties(s.File)
 	if err != nil {
@@ -101,8 +104,30 @@ func Load(s Sources) (*Values, Warnings, error) {
 			}
 		}
 	}
+	s.dropDevelopmentDefaults(props, explicit, env)
 	v, err := resolver.loadStatic(mergeProperties(props, explicit))
-	return v, collectWarnings(explicit), err
+	if v == nil {
+		return nil, Warnings{}, err
+	}
+	w := v.collectWarnings(mergeProperties(resolved, jvmSecurityProperties(s.Environ)))
+	return v, w, cmp.Or(err, rejectionError(w.Findings))
+}
+
+// dropDevelopmentDefaults removes the defaults that differ from Kafka's if the node is configured
+// for more than development. A file without a quorum, which Kafka would reject, describes a
+// standalone node and keeps the identity and listener defaults.
+func (s Sources) dropDevelopmentDefaults(defaults, explicit, env map[string]string) {
+	hasQuorum := func(props map[string]string) bool {
+		return props[quorumVoters.Name()] != "" || props[quorumBootstrapServers.Name()] != ""
+	}
+	if s.File != nil || hasQuorum(env) {
+		delete(defaults, GroupInitialRebalanceDelayMs.Name())
+	}
+	if s.File != nil && hasQuorum(explicit) {
+		for _, name := range []string{NodeID.Name(), processRoles.Name(), listeners.Name(), advertisedListeners.Name()} {
+			delete(defaults, name)
+		}
+	}
 }
 
 // mergeProperties returns the union of the layers. Later layers take precedence.
@@ -231,28 +256,19 @@ func envVarToProperty(name string) (string, bool) {
 	return strings.ReplaceAll(strings.ReplaceAll(dotted, "...", "-"), "..", "_"), true
 }
 
-func collectWarnings(explicit map[string]string) (w Warnings) {
-	for _, name := range slices.Sorted(maps.Keys(explicit)) {
-		switch r := Lookup(BrokerScope, stripListenerPrefix(name)); {
-		case r == nil && (name == SuperUsers || name == AllowEveryoneIfNoACLFound):
-			// These configs have no Definition, but the authorizer reads them, so they cause no
-			// warning.
-		case configuresDeclaredProvider(name, explicit):
-		case r == nil:
-			w.Unknown = append(w.Unknown, name)
-		case !r.HasEffect, !hasLowercaseListenerPrefix(name), name == saslJaasConfig, name == SaslServerCallbackHandlerClass.Name():
-			w.NoEffect = append(w.NoEffect, name)
+func (v *Values) collectWarnings(explicit map[string]string) Warnings {
+	var w Warnings
+	for _, f := range v.classifyAll(BrokerScope, explicit) {
+		w.Findings = append(w.Findings, f)
+		switch f.Support {
+		case Unknown:
+			w.Unknown = append(w.Unknown, f.Name)
+		case Irrelevant:
+			w.NoEffect = append(w.NoEffect, f.Name)
+		case Applied, Rejected, Ignored:
 		}
 	}
 	return w
-}
-
-// hasLowercaseListenerPrefix reports whether name's listener prefix, if any, is lowercase. Other
-// prefixes never match a listener.
-func hasLowercaseListenerPrefix(name string) bool {
-	base := stripListenerPrefix(name)
-	prefix := strings.TrimSuffix(name, base)
-	return prefix == strings.ToLower(prefix)
 }
 
 var listenerPrefixPattern = regexp.MustCompile(`^listener\.name\.[^.]*\.(.*)$`)

@@ -80,10 +80,10 @@ func TestLoadPrefersOverridesThenEnvThenFile(t *testing.T) {
 
 func TestLoadRetainsUnknownConfigsWithWarning(t *testing.T) {
 	v, w, err := Load(Sources{Defaults: DevDefaults("/d"), File: []byte(
-		"jmx.port=1\nssl.provider=x\nlistener.name.a.ssl.provider=y\nlistener.name.a.scram-sha-256.sasl.jaas.config=z\nlistener.name.a.b=c")})
+		"jmx.port=1\nssl.protocol=x\nlistener.name.a.ssl.protocol=y\nlistener.name.a.scram-sha-256.sasl.jaas.config=z\nlistener.name.a.b=c")})
 	require.NoError(t, err)
 	require.Equal(t, []string{"jmx.port", "listener.name.a.b"}, w.Unknown)
-	require.Equal(t, []string{"listener.name.a.ssl.provider", "ssl.provider"}, w.NoEffect)
+	require.Equal(t, []string{"listener.name.a.ssl.protocol", "ssl.protocol"}, w.NoEffect)
 	value, ok := v.Static("jmx.port")
 	require.True(t, ok)
 	require.Equal(t, "1", value)

@@ -6,7 +6,11 @@ import "time"
 var (
 	SaslServerCallbackHandlerClass = stringKey("sasl.server.callback.handler.class", null,
 		"OAUTHBEARER token validator: OAuthBearerValidatorCallbackHandler verifies signatures, and "+
-			"OAuthBearerUnsecuredValidatorCallbackHandler accepts unsigned tokens for development. Requires the listener.name.{listener}.oauthbearer prefix.", withClassType)
+			"OAuthBearerUnsecuredValidatorCallbackHandler accepts unsigned tokens for development. Requires the listener.name.{listener}.oauthbearer prefix.", withClassType,
+		builtInClasses("custom callback handlers are not supported; remove the config to use the built-in authentication",
+			"OAuthBearerValidatorCallbackHandler", oauthPackage+"OAuthBearerValidatorCallbackHandler", oauthPackage+"secured.OAuthBearerValidatorCallbackHandler",
+			"OAuthBearerUnsecuredValidatorCallbackHandler", oauthPackage+"internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+			PlainCallbackHandler, ScramCallbackHandler))
 	OAuthJwksEndpointURL = stringKey("sasl.oauthbearer.jwks.endpoint.url", null,
 		"URL (https, http or file) of the JSON Web Key Set (JWKS) that verifies token signatures.")
 	OAuthJwksRefreshMs = durationKey("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000,
@@ -25,6 +29,12 @@ var (
 		"Allowed clock skew between the broker and the identity provider.", withIntType, withUnit(time.Second))
 	OAuthScopeClaimName = stringKey("sasl.oauthbearer.scope.claim.name", "scope", "Name of the claim that holds the scopes.")
 	OAuthSubClaimName   = stringKey("sasl.oauthbearer.sub.claim.name", "sub", "Name of the claim that holds the principal name.")
+)
+
+// Kafka's default values of sasl.server.callback.handler.class for PLAIN and SCRAM.
+const (
+	PlainCallbackHandler = securityPackage + "plain.internals.PlainServerCallbackHandler"
+	ScramCallbackHandler = securityPackage + "scram.internals.ScramServerCallbackHandler"
 )
 
 func withClassType(r *Definition) { r.Type = Class }

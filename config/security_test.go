@@ -30,6 +30,6 @@ func TestSASLListenerIgnoresUnprefixedClientAuth(t *testing.T) {
 }
 
 func TestUppercaseListenerPrefixCausesWarning(t *testing.T) {
-	w := collectWarnings(map[string]string{"listener.name.EXT.ssl.key.password": "x", "listener.name.ext.ssl.key.password": "x"})
-	require.Equal(t, Warnings{NoEffect: []string{"listener.name.EXT.ssl.key.password"}}, w)
+	require.Equal(t, Ignored, Classify(BrokerScope, "listener.name.EXT.ssl.key.password", "x").Support)
+	require.Equal(t, Applied, Classify(BrokerScope, "listener.name.ext.ssl.key.password", "x").Support)
 }

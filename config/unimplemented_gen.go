@@ -9,7 +9,6 @@ var generatedConfigs = []Definition{
 	unimplementedBrokerConfig("alter.log.dirs.replication.quota.window.size.seconds", Int, "1", ReadOnly, Range{1, unbounded}),
 	unimplementedBrokerConfig("background.threads", Int, "10", ClusterWide, Range{1, unbounded}),
 	unimplementedBrokerConfig("client.quota.callback.class", Class, null, ReadOnly, nil),
-	unimplementedBrokerConfig("controlled.shutdown.enable", Boolean, "true", ReadOnly, nil),
 	unimplementedBrokerConfig("controller.quorum.append.linger.ms", Int, "25", ReadOnly, Range{0, unbounded}),
 	unimplementedBrokerConfig("controller.quorum.election.backoff.max.ms", Int, "1000", ReadOnly, Range{0, unbounded}),
 	unimplementedBrokerConfig("controller.quorum.fetch.max.bytes", Int, "1048576", ReadOnly, Range{1, unbounded}),

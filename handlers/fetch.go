@@ -90,10 +90,11 @@ type fetchCall struct {
 
 // fetchOptions holds the request-wide parameters of a fetch.
 type fetchOptions struct {
-	replica     int32 // The follower's ID, or -1 for a consumer.
-	brokerEpoch int64 // The follower's broker epoch, or -1 if absent.
-	// The consumer's rack. If set, a follower may serve the fetch (KIP-392).
-	rack               string
+	replica     int32  // The follower's ID, or -1 for a consumer.
+	brokerEpoch int64  // The follower's broker epoch, or -1 if absent.
+	rack        string // The consumer's rack, from which the leader selects a replica (KIP-392).
+	// anyReplica is true for consumers from v11, which followers serve with or without a rack.
+	anyReplica         bool
 	hasSelector        bool // replica.selector.class is configured.
 	isolation          replication.Isolation
 	invalidIsolation   bool // The requested isolation level does not exist.
@@ -159,7 +160,7 @@ func (h *Handlers) parseFetchOptions(req *kmsg.FetchRequest) fetchOptions {
 		l.isolation = replication.ReadCommitted
 	}
 	if l.replica < 0 {
-		l.rack = req.Rack
+		l.rack, l.anyReplica = req.Rack, req.Version >= 11
 	}
 	l.hasSelector = config.Get(h.Config(), config.ReplicaSelectorClass) != ""
 	l.maxBytes = int(min(req.MaxBytes, config.Get(h.Config(), config.FetchMaxBytes)))
@@ -283,7 +284,7 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 		// Fetch skips leader epoch validation for any negative epoch, whereas ListOffsets and
 		// OffsetForLeaderEpoch skip it only for -1.
 		CurrentLeaderEpoch: max(p.currentLeaderEpoch, -1), LastFetchedEpoch: p.lastFetchedEpoch,
-		KnownLogStart: math.MaxInt64, KnownHighWatermark: math.MaxInt64, AnyReplica: c.rack != "",
+		KnownLogStart: math.MaxInt64, KnownHighWatermark: math.MaxInt64, AnyReplica: c.anyReplica,
 	}
 	if cached != nil && cached.logStart >= 0 {
 		t.read.KnownLogStart = cached.logStart

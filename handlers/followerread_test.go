@@ -28,13 +28,20 @@ func TestFollowerServesConsumerWithRack(t *testing.T) {
 	require.Zero(t, got.Topics[0].Partitions[0].ErrorCode)
 	require.Equal(t, len(newTestBatch(t, false)), got.Sources[0].Size())
 	got.Sources[0].Release()
+	got = send("", 1)
+	require.Zero(t, got.Topics[0].Partitions[0].ErrorCode, "as in Kafka, the consumer needs no rack")
+	require.Equal(t, len(newTestBatch(t, false)), got.Sources[0].Size())
+	got.Sources[0].Release()
+	old := fetchRequest(0, 0)
+	old.Version = 10
+	got = n.handleFetch(context.Background(), &Request{}, old).Response.(*protocol.FetchResponse)
+	require.Equal(t, kerr.NotLeaderForPartition.Code, got.Topics[0].Partitions[0].ErrorCode, "only the leader serves v10")
 	for _, c := range []struct {
 		rack  string
 		epoch int32
 		want  *kerr.Error
 	}{
-		// Without a rack, the consumer was not redirected and has stale metadata.
-		{"", 1, kerr.NotLeaderForPartition},
+		{"", 0, kerr.FencedLeaderEpoch},
 		{"here", 0, kerr.FencedLeaderEpoch},
 		{"here", 2, kerr.UnknownLeaderEpoch},
 	} {

@@ -2,6 +2,7 @@ package handlers
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 
@@ -146,8 +147,8 @@ func (h *Handlers) autoCreateTopics(ctx context.Context, r *Request, req *kmsg.M
 		}
 		deleted = h.deleted.remove(*t.Topic) || deleted
 		c := kmsg.NewCreateTopicsRequestTopic()
-		// -1 selects the broker defaults.
-		c.Topic, c.NumPartitions, c.ReplicationFactor = *t.Topic, -1, -1
+		c.Topic = *t.Topic
+		c.NumPartitions, c.ReplicationFactor = autoCreateDefaults(h.Config())
 		create.Topics = append(create.Topics, c)
 	}
 	if len(create.Topics) == 0 {
@@ -158,6 +159,19 @@ func (h *Handlers) autoCreateTopics(ctx context.Context, r *Request, req *kmsg.M
 		return false, denied
 	}
 	return !deleted, denied
+}
+
+// autoCreateDefaults returns the partition count and replication factor of an auto-created topic.
+// As in Kafka, a value set on this broker takes precedence; -1 selects the controller's.
+func autoCreateDefaults(v *config.Values) (partitions int32, replicationFactor int16) {
+	partitions, replicationFactor = -1, -1
+	if v.IsSet(config.NumPartitions.Name()) {
+		partitions = config.Get(v, config.NumPartitions)
+	}
+	if v.IsSet(config.DefaultReplicationFactor.Name()) {
+		replicationFactor = int16(min(config.Get(v, config.DefaultReplicationFactor), math.MaxInt16))
+	}
+	return partitions, replicationFactor
 }
 
 const autoCreateTimeoutMs = 10_000

@@ -117,7 +117,8 @@ func NewMechanisms(v *config.Values, listener string, sources CredentialSources)
 func newSASLServerFactory(v *config.Values, listener, name string, sources CredentialSources) (func() SASLServer, error) {
 	handler := mechanismConfigName(listener, name, config.SaslServerCallbackHandlerClass.Name())
 	class, _ := v.Raw(handler)
-	if class != "" && name != OAuthBearer {
+	isDefault := class == "" || name == Plain && class == config.PlainCallbackHandler || name != Plain && class == config.ScramCallbackHandler
+	if !isDefault && name != OAuthBearer {
 		return nil, fmt.Errorf("%s: custom callback handler %s is not supported; remove the config to use the built-in authentication", handler, class)
 	}
 	switch name {

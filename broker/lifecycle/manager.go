@@ -228,13 +228,18 @@ func (mgr *Manager) Unfence(ctx context.Context) error {
 	return nil
 }
 
+// Stop stops sending heartbeats without a controlled shutdown.
+func (mgr *Manager) Stop() {
+	mgr.cancel()
+	<-mgr.done
+}
+
 // Shutdown performs a controlled shutdown, which moves partition leaderships to other brokers. It
 // stops the manager even if it returns an error.
 func (mgr *Manager) Shutdown(ctx context.Context) error {
 	mgr.updateMachine((*Machine).BeginControlledShutdown)
 	err := mgr.awaitCondition(ctx, func(m *Machine) bool { return m.State() == BrokerShuttingDown })
-	mgr.cancel()
-	<-mgr.done
+	mgr.Stop()
 	if mgr.machine.ControlledShutdownAborted() {
 		mgr.opts.Logger.Warn("controller unreachable; stopping without controlled shutdown")
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
 )
 
 // MigrateCheck returns `minikafka migrate check`, which reports conditions that would block a
@@ -144,26 +146,6 @@ func (f *migrationChecker) checkControllers(a *adminClient, brokers []int32) err
 	return nil
 }
 
-// supportedConfigValues maps each config that selects a Java plugin or an unsupported feature to
-// the values that Mini Kafka supports.
-func supportedConfigValues() map[string][]string {
-	const oauthPackage = "org.apache.kafka.common.security.oauthbearer."
-	return map[string][]string{
-		"sasl.server.callback.handler.class": {
-			"", oauthPackage + "OAuthBearerValidatorCallbackHandler", oauthPackage + "internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
-		},
-		"authorizer.class.name":            {"", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
-		principalBuilderConfig:             {"", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"},
-		"ssl.engine.factory.class":         {"", "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"},
-		"sasl.login.class":                 {""},
-		"create.topic.policy.class.name":   {""},
-		"alter.config.policy.class.name":   {""},
-		"remote.log.storage.system.enable": {"", "false"},
-		"client.quota.callback.class":      {""},
-		"replica.selector.class":           {"", "org.apache.kafka.common.replica.RackAwareReplicaSelector"},
-	}
-}
-
 func (f *migrationChecker) checkBrokerConfigs(a *adminClient, brokers []int32) error {
 	var addresses [][]string
 	for _, id := range brokers {
@@ -172,7 +154,11 @@ func (f *migrationChecker) checkBrokerConfigs(a *adminClient, brokers []int32) e
 			return err
 		}
 		for _, unsupported := range s.unsupportedConfigs() {
-			f.reportBlocker("broker %d has %s, which Mini Kafka does not support", id, unsupported)
+			reason := ""
+			if name, value, ok := strings.Cut(unsupported, "="); ok {
+				reason = ": " + config.Classify(config.BrokerScope, name, value).Reason
+			}
+			f.reportBlocker("broker %d has %s, which Mini Kafka does not support%s", id, unsupported, reason)
 		}
 		for _, warning := range s.authWarnings() {
 			f.reportBlocker("%s", warning)

@@ -130,7 +130,7 @@ func (s brokerConfigs) clientListeners() map[string]listenerAuth {
 	for _, listener := range normalizeList(cmp.Or(s.values["advertised.listeners"], s.values["listeners"])) {
 		if name, _, _ := strings.Cut(listener, "://"); !slices.Contains(s.normalizedList("controller.listener.names"), name) {
 			auth := s.authForListener(name, protocols[name])
-			if class := s.listenerConfig(name, principalBuilderConfig); !slices.Contains(supportedConfigValues()[principalBuilderConfig], class) {
+			if class := s.listenerConfig(name, principalBuilderConfig); config.Classify(config.BrokerScope, principalBuilderConfig, class).Support == config.Rejected {
 				auth.summary += ", " + class
 			}
 			listeners[name] = auth
@@ -222,11 +222,8 @@ func (s brokerConfigs) listenerConfig(listener, name string) string {
 // unsupportedConfigs returns one line for each config value that Mini Kafka does not support.
 func (s brokerConfigs) unsupportedConfigs() (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.values)) {
-		// The config may have a listener or a listener and mechanism prefix.
-		for key, allowed := range supportedConfigValues() {
-			if (name == key || strings.HasPrefix(name, listenerPrefix) && strings.HasSuffix(name, "."+key)) && !slices.Contains(allowed, s.values[name]) {
-				lines = append(lines, name+"="+s.values[name])
-			}
+		if config.Classify(config.BrokerScope, name, s.values[name]).Support == config.Rejected {
+			lines = append(lines, name+"="+s.values[name])
 		}
 	}
 	listeners := s.clientListeners()

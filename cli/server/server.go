@@ -297,6 +297,20 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 }
 
 func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
+	values, warnings, err := s.readConfig()
+	if err != nil {
+		return nil, err
+	}
+	if slices.Contains(warnings.Unknown, "zookeeper.connect") && config.IsController(values) && config.IsBroker(values) {
+		log.Warn("ZooKeeper is not supported, as in Apache Kafka 4; running as a single-node cluster. "+
+			"To form a multi-broker cluster, set controller.quorum.voters (see `minikafka generate compose --nodes 3`)", "name", "zookeeper.connect")
+	}
+	logConfigWarnings(log, warnings)
+	return values, nil
+}
+
+// readConfig merges the defaults, the file, the environment and the flags.
+func (s *serverFlags) readConfig() (*config.Values, config.Warnings, error) {
 	sources := config.Sources{Defaults: config.DevDefaults(s.dataDir), Environ: s.environ, Overrides: s.overrides}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")
@@ -304,7 +318,7 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	maps.Copy(sources.Defaults, s.defaults)
 	if s.listen != "" {
 		if _, _, err := net.SplitHostPort(s.listen); err != nil {
-			return nil, fmt.Errorf("--listen: %w", err)
+			return nil, config.Warnings{}, fmt.Errorf("--listen: %w", err)
 		}
 		sources.Overrides = append(slices.Clone(s.overrides), "listeners=PLAINTEXT://"+s.listen)
 	}
@@ -314,7 +328,7 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	if s.config != "" {
 		file, err := os.ReadFile(s.config)
 		if err != nil {
-			return nil, err
+			return nil, config.Warnings{}, err
 		}
 		sources.File = file
 	}
@@ -323,28 +337,17 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	}
 	values, warnings, err := config.Load(sources)
 	if err != nil {
-		return nil, err
+		return nil, warnings, err
 	}
 	if users, err := jaasProperties(lookupEnv(s.environ, "KAFKA_OPTS"), values); err != nil {
-		return nil, err
+		return nil, warnings, err
 	} else if len(users) > 0 {
 		maps.Copy(sources.Defaults, users)
 		if values, warnings, err = config.Load(sources); err != nil {
-			return nil, err
+			return nil, warnings, err
 		}
 	}
-	for _, name := range warnings.Unknown {
-		if name == "zookeeper.connect" && config.IsController(values) && config.IsBroker(values) {
-			log.Warn("ZooKeeper is not supported, as in Apache Kafka 4; running as a single-node cluster. "+
-				"To form a multi-broker cluster, set controller.quorum.voters (see `minikafka generate compose --nodes 3`)", "name", name)
-			continue
-		}
-		log.Warn("ignoring unknown configuration", "name", name)
-	}
-	for _, name := range warnings.NoEffect {
-		log.Warn("configuration has no effect in Mini Kafka", "name", name)
-	}
-	return values, nil
+	return values, warnings, nil
 }
 
 func listenerAddresses(b *broker.Broker) []string {

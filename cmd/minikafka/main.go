@@ -88,6 +88,9 @@ func rootCommand() *cobra.Command {
 	cmd := server.RootCommand(version)
 	cmd.AddCommand(dumplog.Command(), versionCommand(), toolsCommand())
 	cli.AddCommands(cmd)
+	if parent, _, err := cmd.Find([]string{"config"}); err == nil {
+		parent.AddCommand(server.ConfigCheckCommand())
+	}
 	return cmd
 }
 

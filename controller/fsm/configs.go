@@ -310,6 +310,9 @@ func validateConfigs(v View, r metadata.Resource, next map[string]string) *apiEr
 	case resourceClientMetrics:
 		err = config.ValidateClientMetrics(next)
 	}
+	if err == nil && r.Type != metadata.ResourceBroker {
+		err = v.Config.CheckChangeSupported(configScope(r.Type), v.Image.Configs(r), next)
+	}
 	if err == nil {
 		return nil
 	}

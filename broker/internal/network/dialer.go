@@ -166,14 +166,20 @@ func (s *Server) clientTLSHandshake(ctx context.Context, nc net.Conn, listener, 
 // TLS.
 func (s *Server) VerifyCertificate(listener string) error {
 	for _, l := range s.Broker.listeners {
-		if l.name != listener || l.security == nil || l.security.baseTLS == nil {
-			continue
+		if l.name == listener {
+			return s.verifyOwnCertificate(l.security)
 		}
-		client, err := s.clientTLSConfig(l.name, "")
-		if err != nil {
-			return err
-		}
-		return security.VerifyOwnCertificate(l.security.currentTLS.Load(), client)
 	}
 	return nil
+}
+
+func (s *Server) verifyOwnCertificate(sec *listenerSecurity) error {
+	if sec == nil || sec.baseTLS == nil {
+		return nil
+	}
+	client, err := s.clientTLSConfig(sec.listener.Name, "")
+	if err != nil {
+		return err
+	}
+	return security.VerifyOwnCertificate(sec.currentTLS.Load(), client)
 }

@@ -81,6 +81,28 @@ func (s *Server) Bind() error {
 	return err
 }
 
+// CheckListenerSecurity loads the TLS and SASL configuration of every listener without binding it.
+func (s *Server) CheckListenerSecurity() error {
+	all, err := config.BoundListeners(s.opts.StaticConfig)
+	if err != nil {
+		return err
+	}
+	interBroker, err := config.InterBrokerListener(s.opts.StaticConfig)
+	if err != nil {
+		return err
+	}
+	for _, l := range all {
+		sec, err := s.newListenerSecurity(l)
+		if err == nil && l.Name == interBroker {
+			err = s.verifyOwnCertificate(sec)
+		}
+		if err != nil {
+			return fmt.Errorf("listener %s: %w", l.Name, err)
+		}
+	}
+	return nil
+}
+
 // bindGroup binds the configured listeners of one group and returns them with their advertised
 // endpoints. On error it returns the listeners bound so far.
 func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup, connQuotas *connectionQuotas) (bound []*listener, endpoints []metadata.Endpoint, err error) {

@@ -1,0 +1,236 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Support states how Mini Kafka treats a config.
+type Support int8
+
+// Support levels. A Definition has one of the first three; a Finding may have any.
+const (
+	// Applied configs take effect.
+	Applied Support = iota + 1
+	// Irrelevant configs tune a part of Apache Kafka that Mini Kafka does not have. Ignoring them
+	// affects neither security, durability nor the results that clients see.
+	Irrelevant
+	// Rejected configs are not implemented and are unsafe to ignore. Only the default and
+	// equivalent values are accepted.
+	Rejected
+	// Ignored settings have no effect although the operator probably expects one: they are listed
+	// in minikafka.ignored.configs, have a wrong prefix, or are set on the wrong node.
+	Ignored
+	// Unknown names are not configs of Apache Kafka 4.4 or Mini Kafka.
+	Unknown
+)
+
+// String returns the level in lowercase.
+func (s Support) String() string {
+	return [...]string{"unclassified", "applied", "irrelevant", "rejected", "ignored", "unknown"}[s]
+}
+
+var ignoredConfigs = listKey(extensionPrefix+"ignored.configs", "",
+	"Unsupported configs to ignore with a warning instead of rejecting them. A name without a listener prefix also covers its prefixed forms.",
+	hiddenUnlessSet)
+
+// Finding is the classification of one setting.
+type Finding struct {
+	Name    string
+	Support Support
+	Reason  string // Reason is empty if the setting is applied.
+}
+
+// AcceptedValues returns the values other than the default that a config is limited to. It is
+// empty if an applied or irrelevant config accepts any valid value.
+func (r *Definition) AcceptedValues() []string { return r.accepted }
+
+// rejects reports whether value selects behavior that Mini Kafka does not implement.
+func (r *Definition) rejects(value string) bool {
+	if r.Support != Rejected && r.accepted == nil {
+		return false
+	}
+	value = r.Canonical(value)
+	def, _ := r.Default()
+	return value != "" && value != def && !slices.Contains(r.accepted, value)
+}
+
+// Classify returns how Mini Kafka treats a setting, regardless of the node's other configs. A
+// broker config may have a listener prefix.
+func Classify(scope Scope, name, value string) Finding {
+	base := name
+	if scope == BrokerScope {
+		base = stripListenerPrefix(name)
+	}
+	r := Lookup(scope, base)
+	switch {
+	case r == nil:
+		return classifyUndefined(scope, name, value)
+	case r.rejects(value):
+		return Finding{name, Rejected, r.Reason}
+	case r.Support == Rejected:
+		return Finding{name, Irrelevant, "the value selects the built-in behavior"}
+	case r.Support == Irrelevant:
+		return Finding{name, Irrelevant, r.Reason}
+	}
+	if reason := prefixProblem(name, base); reason != "" && scope == BrokerScope {
+		return Finding{name, Ignored, reason}
+	}
+	return Finding{Name: name, Support: Applied}
+}
+
+// revocationProperty is the JVM system property that enables certificate revocation checks.
+const revocationProperty = "com.sun.net.ssl.checkRevocation"
+
+func classifyUndefined(scope Scope, name, value string) Finding {
+	switch {
+	case scope != BrokerScope:
+	case name == SuperUsers, name == AllowEveryoneIfNoACLFound, isProviderConfig(name):
+		return Finding{Name: name, Support: Applied}
+	case name == revocationProperty && strings.EqualFold(value, "true"):
+		return Finding{name, Rejected, "certificate revocation (CRL and OCSP) is not checked"}
+	case name == "zookeeper.connect":
+		return Finding{name, Unknown, "ZooKeeper mode is not supported, as in Apache Kafka 4"}
+	case matchesAny(removedConfigs, name):
+		return Finding{name, Irrelevant, "Apache Kafka 4.0 removed it"}
+	}
+	if similar := Suggest(name); similar != "" && scope == BrokerScope {
+		return Finding{name, Unknown, "did you mean " + similar + "?"}
+	}
+	return Finding{name, Unknown, "not a config of Apache Kafka 4.4"}
+}
+
+// prefixProblem explains why an applied config has no effect under the given name, or returns "".
+// Apache Kafka ignores the same names.
+func prefixProblem(name, base string) string {
+	prefix := strings.TrimSuffix(name, base)
+	hasMechanism := strings.Count(prefix, ".") > strings.Count(listenerConfigPrefix(""), ".")
+	switch {
+	case matchesAny(mechanismOnlyConfigs, base) && !hasMechanism:
+		return "it requires the prefix listener.name.{listener}.{mechanism}."
+	case prefix == "":
+		return ""
+	case prefix != strings.ToLower(prefix):
+		return "the listener prefix must be lowercase: " + strings.ToLower(prefix) + base
+	case !matchesAny(listenerConfigs, base):
+		return "it cannot be set per listener; use " + base
+	case hasMechanism && !matchesAny(mechanismConfigs, base):
+		return "it cannot be set per SASL mechanism; use " + listenerConfigPrefix(prefixedListener(name)) + base
+	}
+	return ""
+}
+
+// prefixedListener returns the uppercase listener name in a config's prefix, or "" if it has none.
+func prefixedListener(name string) string {
+	rest, ok := strings.CutPrefix(name, "listener.name.")
+	if !ok {
+		return ""
+	}
+	listener, _, _ := strings.Cut(rest, ".")
+	return strings.ToUpper(listener)
+}
+
+// classify is like Classify, but also considers this node's roles, listeners and
+// minikafka.ignored.configs.
+func (v *Values) classify(scope Scope, name, value string) Finding {
+	f := Classify(scope, name, value)
+	ignored, listener := Get(v, ignoredConfigs), prefixedListener(name)
+	switch {
+	case f.Support == Rejected && isIgnorable(name) && (slices.Contains(ignored, name) || slices.Contains(ignored, stripListenerPrefix(name))):
+		return Finding{name, Ignored, "listed in " + ignoredConfigs.Name() + "; " + f.Reason}
+	case f.Support != Applied || scope != BrokerScope:
+	case listener != "" && !v.knowsListener(listener):
+		return Finding{name, Ignored, "listener.security.protocol.map has no listener " + listener}
+	case !IsController(v) && matchesAny(controllerOnlyConfigs, name):
+		if def, _ := Lookup(scope, name).Default(); Lookup(scope, name).Canonical(value) != def {
+			return Finding{name, Ignored, "only controllers read it; set it on the controllers"}
+		}
+	}
+	return f
+}
+
+// isIgnorable reports whether minikafka.ignored.configs can list name. An applied config, such as
+// authorizer.class.name, has no safe substitute for an unsupported value.
+func isIgnorable(name string) bool {
+	r := Lookup(BrokerScope, stripListenerPrefix(name))
+	return r == nil || r.Support != Applied
+}
+
+// knowsListener reports whether name has a security protocol or selects the HTTP server's TLS
+// configs.
+func (v *Values) knowsListener(name string) bool {
+	_, err := ListenerSecurityProtocol(v, name)
+	return err == nil || name == "HTTPS"
+}
+
+func (v *Values) classifyAll(scope Scope, props map[string]string) []Finding {
+	findings := make([]Finding, 0, len(props))
+	for _, name := range slices.Sorted(maps.Keys(props)) {
+		findings = append(findings, v.classify(scope, name, props[name]))
+	}
+	return findings
+}
+
+// UnsupportedError reports the settings that prevent a node from starting. It never includes their
+// values, which may come from a config provider.
+type UnsupportedError struct{ Findings []Finding }
+
+// Error lists the rejected settings with their reasons, and the fix.
+func (e *UnsupportedError) Error() string {
+	var lines, ignorable []string
+	for _, f := range e.Findings {
+		lines = append(lines, fmt.Sprintf("Unsupported value for %s: %s.", f.Name, f.Reason))
+		if isIgnorable(f.Name) {
+			ignorable = append(ignorable, f.Name)
+		}
+	}
+	if ignorable != nil {
+		lines = append(lines, fmt.Sprintf("Remove the setting or, to run without its effect, add %s=%s to the static configuration.",
+			ignoredConfigs.Name(), strings.Join(ignorable, ",")))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// rejectionError returns an *UnsupportedError for the rejected findings, or nil if there are none.
+func rejectionError(findings []Finding) error {
+	rejected := slices.DeleteFunc(slices.Clone(findings), func(f Finding) bool { return f.Support != Rejected })
+	if len(rejected) == 0 {
+		return nil
+	}
+	return &UnsupportedError{rejected}
+}
+
+// CheckSupported returns an *UnsupportedError if a static config has a rejected value.
+func (v *Values) CheckSupported() error {
+	return rejectionError(v.classifyAll(BrokerScope, v.static))
+}
+
+// CheckChangeSupported returns an *UnsupportedError if next gives a config a rejected value. Values
+// that are unchanged from current pass, so that one stored by Apache Kafka blocks no other update.
+func (v *Values) CheckChangeSupported(scope Scope, current, next map[string]string) error {
+	return rejectionError(v.classifyAll(scope, changedConfigs(current, next)))
+}
+
+// changedConfigs returns the entries of next that are new or differ from current.
+func changedConfigs(current, next map[string]string) map[string]string {
+	changed := maps.Clone(next)
+	maps.DeleteFunc(changed, func(name, value string) bool {
+		old, ok := current[name]
+		return ok && old == value
+	})
+	return changed
+}
+
+var revocationOption = regexp.MustCompile(`^(?:KAFKA_OPTS|JAVA_TOOL_OPTIONS|KAFKA_JVM_PERFORMANCE_OPTS)=(?s:.*)-D` +
+	regexp.QuoteMeta(revocationProperty) + `=(?i:true)`)
+
+// jvmSecurityProperties returns the JVM options in environ that enforce a security policy.
+func jvmSecurityProperties(environ []string) map[string]string {
+	if slices.ContainsFunc(environ, revocationOption.MatchString) {
+		return map[string]string{revocationProperty: "true"}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func loadFile(lines ...string) (*Values, Warnings, error) {
+	return Load(Sources{Defaults: DevDefaults("/d"), File: []byte(strings.Join(lines, "\n") + "\n")})
+}
+
+func TestEveryConfigIsClassified(t *testing.T) {
+	for _, scope := range definitionIndex() {
+		for _, r := range scope {
+			require.Contains(t, []Support{Applied, Irrelevant, Rejected}, r.Support, r.Name)
+			require.True(t, r.Support == Applied || r.Reason != "", "add %s to supportRules", r.Name)
+			if def, ok := r.Default(); ok {
+				require.NotEqual(t, Rejected, Classify(r.Scope, r.Name, def).Support, r.Name)
+			}
+		}
+	}
+}
+
+func TestLoadRejectsEveryUnsupportedValueUnlessIgnored(t *testing.T) {
+	for _, r := range Definitions(BrokerScope) {
+		if r.Support != Rejected {
+			continue
+		}
+		value := "com.example.Custom"
+		if r.Type == Boolean {
+			value = "TRUE"
+		}
+		for _, name := range []string{r.Name, "listener.name.ssl." + r.Name, "listener.name.sasl_ssl.oauthbearer." + r.Name} {
+			_, _, err := loadFile(name + "=" + value)
+			require.ErrorContains(t, err, r.Reason, name)
+			require.ErrorContains(t, err, "minikafka.ignored.configs="+name)
+			for _, listed := range []string{name, r.Name} {
+				v, w, err := loadFile(name+"="+value, "minikafka.ignored.configs=other,"+listed)
+				require.NoError(t, err)
+				require.NoError(t, v.CheckSupported())
+				require.True(t, slices.ContainsFunc(w.Findings, func(f Finding) bool { return f.Name == name && f.Support == Ignored }), name)
+			}
+		}
+	}
+}
+
+func TestCustomAuthorizerCannotBeIgnored(t *testing.T) {
+	_, _, err := loadFile("authorizer.class.name=com.example.Custom", "minikafka.ignored.configs=authorizer.class.name")
+	require.ErrorContains(t, err, "custom classes are not supported")
+	require.NotContains(t, err.Error(), "minikafka.ignored.configs")
+}
+
+func TestLoadRejectsRevocationChecking(t *testing.T) {
+	s := Sources{Defaults: DevDefaults("/d"), Environ: []string{"KAFKA_OPTS=-Xmx1g -Dcom.sun.net.ssl.checkRevocation=true"}}
+	_, _, err := Load(s)
+	require.ErrorContains(t, err, "revocation")
+	s.Overrides = []string{"minikafka.ignored.configs=com.sun.net.ssl.checkRevocation"}
+	_, _, err = Load(s)
+	require.NoError(t, err)
+}
+
+func TestLoadAcceptsCommonSettings(t *testing.T) {
+	_, w, err := loadFile(
+		"num.network.threads=3", "num.io.threads=8", "share.coordinator.state.topic.replication.factor=1",
+		"zookeeper.connection.timeout.ms=18000", "inter.broker.protocol.version=3.5", "early.start.listeners=PLAINTEXT",
+		"metric.reporters=io.confluent.metrics.reporter.ConfluentMetricsReporter", "confluent.license.topic.replication.factor=1",
+		"ssl.secure.random.implementation=SHA1PRNG", "ssl.protocol=TLS", "ssl.trustmanager.algorithm=SunX509", "ssl.provider=",
+		"principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+		"remote.log.storage.system.enable=False", "sasl.kerberos.service.name=kafka", "controlled.shutdown.enable=false")
+	require.NoError(t, err)
+	require.Equal(t, []string{"confluent.license.topic.replication.factor"}, w.Unknown)
+	require.Len(t, w.NoEffect, 13)
+}
+
+func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		support Support
+		reason  string
+	}{
+		{"log.retention.hour", Unknown, "did you mean log.retention.hours?"},
+		{"retention.ms", Unknown, "did you mean log.retention.ms?"},
+		{"authorizer.class", Unknown, "did you mean authorizer.class.name?"},
+		{"super.user", Unknown, "did you mean super.users?"},
+		{"listener.name.ssl.ssl.client.auht", Unknown, "did you mean listener.name.ssl.ssl.client.auth?"},
+		{"listener.name.ssl.plain.sasl.jass.config", Unknown, "did you mean listener.name.ssl.plain.sasl.jaas.config?"},
+		{"jmx.port", Unknown, "not a config"},
+		{"listener.name.", Unknown, "not a config"},
+		{"listener.name.SSL.ssl.client.auth", Ignored, "lowercase"},
+		{"listener.name.ssl.log.retention.ms", Ignored, "cannot be set per listener"},
+		{"listener.name.ssl.plain.ssl.client.auth", Ignored, "cannot be set per SASL mechanism"},
+		{"listener.name.ssl.sasl.jaas.config", Ignored, "requires the prefix"},
+		{"listener.name.typo.ssl.client.auth", Ignored, "has no listener TYPO"},
+		{"unclean.leader.election.enable", Ignored, "only controllers read it"},
+		{"listener.name.ssl.ssl.client.auth", Applied, ""},
+		{"listener.name.sasl_ssl.plain.sasl.jaas.config", Applied, ""},
+	} {
+		f := New(map[string]string{"process.roles": "broker"}).classify(BrokerScope, c.name, "true")
+		require.Equal(t, c.support, f.Support, c.name)
+		require.Contains(t, f.Reason, c.reason, c.name)
+	}
+}
+
+func TestCheckChangeSupportedRejectsOnlyNewValues(t *testing.T) {
+	v, stored := New(nil), map[string]string{"share.auto.offset.reset": "earliest"}
+	require.ErrorContains(t, v.CheckChangeSupported(GroupScope, nil, stored), "share groups")
+	require.NoError(t, v.CheckChangeSupported(GroupScope, stored, map[string]string{
+		"share.auto.offset.reset": "earliest", "share.isolation.level": "read_uncommitted", "consumer.session.timeout.ms": "50000",
+	}))
+}
+
+func TestConfigFileDropsDevelopmentDefaults(t *testing.T) {
+	v, _, err := loadFile("# A standalone node.")
+	require.NoError(t, err)
+	require.EqualValues(t, 3000, Get(v, GroupInitialRebalanceDelayMs).Milliseconds())
+	require.EqualValues(t, 1, Get(v, OffsetsTopicReplicationFactor), "a standalone node has no other broker")
+
+	broker := []string{"process.roles=broker", "controller.quorum.voters=1@c:9093", "controller.listener.names=C"}
+	_, _, err = loadFile(broker...)
+	require.ErrorContains(t, err, `Missing required configuration "node.id"`)
+	v, _, err = loadFile(append(broker, "node.id=2")...)
+	require.NoError(t, err)
+	for name := range DevDefaults("") {
+		require.Equal(t, name == "node.id" || name == "process.roles" || name == "log.dirs", v.IsSet(name), name)
+	}
+}
