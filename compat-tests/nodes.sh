@@ -14,7 +14,7 @@ node() {
     listener.security.protocol.map=INTERNAL:PLAINTEXT,CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT \
     "listeners=INTERNAL://$internal,CLIENTS://$clients$controller" "advertised.listeners=INTERNAL://$internal,CLIENTS://$address" \
     default.replication.factor=3 offsets.topic.replication.factor=3 transaction.state.log.replication.factor=3 \
-    transaction.state.log.min.isr=2 "${@:3}" >"$dir/server.properties"
+    transaction.state.log.min.isr=2 group.initial.rebalance.delay.ms=0 "${@:3}" >"$dir/server.properties"
   cat >"$dir/start" <<END
 #!/usr/bin/env bash
 [ ! -e "$dir/pid" ] || exit 0 # sarama's tests may start a running broker

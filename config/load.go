@@ -23,8 +23,8 @@ type Sources struct {
 	Overrides []string
 }
 
-// Warnings classifies the configs that were set explicitly. Callers should log those that are not
-// applied, and continue.
+// Warnings lists the configs that were set but are not applied. Callers should log them and
+// continue.
 type Warnings struct {
 	Findings []Finding // One entry per setting, sorted by name.
 	Unknown  []string  // Names of the Unknown findings.
@@ -259,14 +259,16 @@ func envVarToProperty(name string) (string, bool) {
 func (v *Values) collectWarnings(explicit map[string]string) Warnings {
 	var w Warnings
 	for _, f := range v.classifyAll(BrokerScope, explicit) {
-		w.Findings = append(w.Findings, f)
 		switch f.Support {
+		case Applied:
+			continue
 		case Unknown:
 			w.Unknown = append(w.Unknown, f.Name)
 		case Irrelevant:
 			w.NoEffect = append(w.NoEffect, f.Name)
-		case Applied, Rejected, Ignored:
+		case Rejected, Ignored:
 		}
+		w.Findings = append(w.Findings, f)
 	}
 	return w
 }

@@ -72,7 +72,7 @@ func TestLoadAcceptsCommonSettings(t *testing.T) {
 		"remote.log.storage.system.enable=False", "sasl.kerberos.service.name=kafka", "controlled.shutdown.enable=false")
 	require.NoError(t, err)
 	require.Equal(t, []string{"confluent.license.topic.replication.factor"}, w.Unknown)
-	require.Len(t, w.NoEffect, 13)
+	require.Len(t, w.NoEffect, 14)
 }
 
 func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {

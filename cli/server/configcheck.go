@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"slices"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -19,7 +18,6 @@ import (
 // without binding ports or opening log directories.
 func ConfigCheckCommand() *cobra.Command {
 	s := serverFlags{dataDir: "minikafka-data"}
-	var all bool
 	cmd := &cobra.Command{
 		Use:     "check --config FILE",
 		Short:   "Report which settings of a server.properties file are applied, irrelevant or rejected, without starting a node",
@@ -27,47 +25,40 @@ func ConfigCheckCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s.environ = os.Environ()
-			return s.checkConfig(cmd.OutOrStdout(), all)
+			return s.checkConfig(cmd.OutOrStdout())
 		},
 	}
 	cmd.Flags().StringVar(&s.config, "config", "", "path to a server.properties file; KAFKA_* variables apply as they do at startup")
 	cmd.Flags().StringArrayVar(&s.overrides, "override", nil, "set a config, as name=value")
-	cmd.Flags().BoolVar(&all, "all", false, "also list the applied settings")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }
 
 // checkConfig prints the findings and returns the error that would stop the node from starting.
-func (s *serverFlags) checkConfig(out io.Writer, all bool) error {
+func (s *serverFlags) checkConfig(out io.Writer) error {
 	values, warnings, err := s.readConfig()
-	printFindings(out, warnings.Findings, all)
+	printFindings(out, warnings.Findings)
 	if err == nil {
 		err = broker.CheckConfig(values)
 	}
 	if err != nil {
 		return errors.Join(err, fmt.Errorf("a node would not start with %s", s.config))
 	}
-	_, err = fmt.Fprintf(out, "%s is valid.\n", s.config)
+	_, err = fmt.Fprintf(out, "%s is valid. All settings that are not listed above are applied.\n", s.config)
 	return err
 }
 
-func printFindings(out io.Writer, findings []config.Finding, all bool) {
-	if len(findings) == 0 {
-		return
-	}
+// printFindings prints a table of findings, the most serious first.
+func printFindings(out io.Writer, findings []config.Finding) {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	summary := fmt.Sprintf("%d settings", len(findings))
-	for _, level := range []config.Support{config.Rejected, config.Ignored, config.Unknown, config.Irrelevant, config.Applied} {
-		matching := slices.DeleteFunc(slices.Clone(findings), func(f config.Finding) bool { return f.Support != level })
-		summary += fmt.Sprintf(", %d %s", len(matching), level)
-		for _, f := range matching {
-			if all || level != config.Applied {
+	for _, level := range []config.Support{config.Rejected, config.Ignored, config.Unknown, config.Irrelevant} {
+		for _, f := range findings {
+			if f.Support == level {
 				_, _ = fmt.Fprintf(table, "%s\t%s\t%s\n", level, f.Name, f.Reason)
 			}
 		}
 	}
 	_ = table.Flush()
-	_, _ = fmt.Fprintln(out, summary+".")
 }
 
 // logConfigWarnings logs one warning for each ignored or unknown setting, and one line for all

@@ -27,7 +27,7 @@ func TestConfigCheckReportsFindingsWithoutStarting(t *testing.T) {
 	require.NoError(t, err)
 	require.Regexp(t, `unknown +log.retention.hour +did you mean log.retention.hours`, out)
 	require.Regexp(t, `irrelevant +num.io.threads +there are no thread pools`, out)
-	require.Contains(t, out, "4 settings, 0 rejected, 0 ignored, 1 unknown, 1 irrelevant, 2 applied.")
+	require.NotContains(t, out, "num.partitions")
 	require.NoDirExists(t, filepath.Join(dir, "data"))
 
 	out, err = check("principal.builder.class=com.example.Custom")

@@ -155,6 +155,7 @@ func New(dir string, properties ...string) (*Broker, error) {
 		"listeners=PLAINTEXT://" + b.Addr,
 		"advertised.listeners=PLAINTEXT://" + b.Addr,
 		"log.dirs=" + filepath.Join(dir, "data"),
+		"group.initial.rebalance.delay.ms=0",
 	}, properties...)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err

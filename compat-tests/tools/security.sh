@@ -16,6 +16,7 @@ listeners=SASL_SSL://127.0.0.1:$2
 advertised.listeners=SASL_SSL://localhost:$2
 log.dirs=$dir/data
 offsets.topic.replication.factor=1
+group.initial.rebalance.delay.ms=0
 security.inter.broker.protocol=SASL_SSL
 sasl.mechanism.inter.broker.protocol=PLAIN
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
