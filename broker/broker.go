@@ -38,6 +38,8 @@ type Broker struct {
 	nodeID int32
 	// currentConfig is the node's configuration with the dynamic broker configs applied.
 	currentConfig atomic.Pointer[config.Values]
+	// unappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
+	unappliedConfigs atomic.Int64
 
 	store          *logstore.Store
 	storeOpened    chan struct{} // Closed when opening the store has succeeded or failed.
@@ -200,7 +202,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	h := &handlers.Handlers{
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock,
-		Config: b.currentConfig.Load, Image: b.cluster.Image,
+		Config: b.currentConfig.Load, ValidateConfig: b.validateDynamicConfig, Image: b.cluster.Image,
 		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled,
 		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
@@ -239,26 +241,6 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 		Standalone: b.opts.Standalone, InitialVoters: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
 		Features: b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
 		Endpoints: b.network.Controller.Endpoints(), Dial: b.opts.Dial, DialController: b.dialController,
-	}
-}
-
-// applyDynamicConfig is a metadata.Subscriber that applies changes to dynamic broker configs.
-func (b *Broker) applyDynamicConfig(image *metadata.Image, delta *metadata.Delta) {
-	perBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.nodeID))}
-	clusterDefault := metadata.Resource{Type: metadata.ResourceBroker}
-	_, changed := delta.Configs[perBroker]
-	if _, ok := delta.Configs[clusterDefault]; ok || changed {
-		v := b.opts.Config.WithDynamic(image.Configs(perBroker), image.Configs(clusterDefault))
-		if names := v.IgnoredDynamic(); len(names) > 0 {
-			b.opts.Logger.Warn("ignoring dynamic configs that use config providers; move them to the static configuration", "names", names)
-		}
-		b.currentConfig.Store(v)
-		b.store.SetCleanerConfig(cleanerConfig(v))
-		b.store.SetScrubConfig(scrubConfig(v))
-		if l := b.lifecycle.Load(); l != nil {
-			l.RefreshCordonedDirs()
-		}
-		b.network.ReloadTLS()
 	}
 }
 

@@ -45,7 +45,7 @@ func IsLocalRequest(r *http.Request) bool { return httpserver.IsLocalRequest(r) 
 func (b *Broker) metricSources() metrics.Sources {
 	current := b.progress.currentPhase()
 	s := metrics.Sources{
-		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(),
+		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(), UnappliedConfigs: b.unappliedConfigs.Load(),
 		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.healthReport,
 	}
 	if current == phaseLoadingPartitions || current == phaseRunning {

@@ -111,6 +111,7 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.ControllerTable,
 		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock, Config: b.currentConfig.Load, Image: c.Image,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Controller: localController{c}, Quorum: c,
+		ValidateConfig: b.validateDynamicConfig,
 	}
 	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.EstimateResponseBytes})
 }

@@ -156,6 +156,7 @@ func (v *Values) describeBrokerConfig(name string) Entry {
 	e.ReadOnly = r.Mode == ReadOnly || name != r.Name
 	e.Synonyms = v.synonyms(name)
 	e.Source = highestPrecedenceSource(e.Synonyms)
+	e.Sensitive = e.Sensitive || e.Source == StaticBrokerSource && v.hidesProviderValue(name)
 	named := *r
 	named.Name = name
 	if text, ok := v.rawOrDefault(&named); ok && !e.Sensitive {
@@ -245,7 +246,11 @@ func (v *Values) synonyms(name string) (list []Synonym) {
 	for i, source := range brokerSources {
 		for _, n := range names {
 			if text, ok := levels[i][n]; ok {
-				list = append(list, newSynonym(n, text, source))
+				synonym := newSynonym(n, text, source)
+				if source == StaticBrokerSource && v.hidesProviderValue(n) {
+					synonym.Value = nil
+				}
+				list = append(list, synonym)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -26,9 +27,51 @@ var threadPoolConfigs = []string{
 
 // ValidateBroker validates the complete proposed set of dynamic configs for this broker, or for the
 // cluster-wide default if isDefault is true. Unknown names are allowed, because Kafka plugins may
-// read them. The error is an *Error that maps to INVALID_REQUEST, never INVALID_CONFIG
-// (KAFKA-13609).
+// read them. The error maps to INVALID_REQUEST, never INVALID_CONFIG (KAFKA-13609).
 func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
+	if err := v.ValidateBrokerEntries(props, isDefault); err != nil {
+		return err
+	}
+	next := v.WithProposed(props, isDefault)
+	if err := next.validateStatic(); err != nil {
+		return err
+	}
+	if ListenerSettingsDiffer(v, next) {
+		if err := cmp.Or(v.checkListenerChange(next), v.checkListenersStayOpen(next)); err != nil {
+			return err
+		}
+	}
+	return v.validateThreadPoolResize(next)
+}
+
+// WithProposed returns v with its per-broker dynamic configs, or its cluster-wide ones if isDefault
+// is true, replaced by props.
+func (v *Values) WithProposed(props map[string]string, isDefault bool) *Values {
+	if isDefault {
+		return v.WithDynamic(v.broker, props)
+	}
+	return v.WithDynamic(props, v.cluster)
+}
+
+// WithoutIgnored returns a proposed set of dynamic configs in which the stored configs that this
+// node ignores have their current state, unless touched names them. They would otherwise fail the
+// validation of every later change.
+func (v *Values) WithoutIgnored(props map[string]string, isDefault bool, touched []string) map[string]string {
+	var names []string
+	for _, f := range v.ignoredDynamic {
+		if !slices.Contains(touched, f.Name) {
+			names = append(names, f.Name)
+		}
+	}
+	if isDefault {
+		return withEntriesFrom(props, v.cluster, names)
+	}
+	return withEntriesFrom(props, v.broker, names)
+}
+
+// ValidateBrokerEntries validates each dynamic broker config on its own, without regard to the
+// other configs of the node that it applies to.
+func (v *Values) ValidateBrokerEntries(props map[string]string, isDefault bool) error {
 	if uses := dynamicConfigsUsingProviders(props, providerAliases(v.static)); len(uses) > 0 {
 		return &Error{Text: "Config providers and ${...} placeholders are supported only in the static configuration; " +
 			"delete these dynamic configs or use literal values: [" + strings.Join(uses, ", ") + "]"}
@@ -51,18 +94,30 @@ func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
 			}
 		}
 	}
-	next := v.WithDynamic(props, v.cluster)
-	if isDefault {
-		if err := rejectMatchingConfigs(names, "Cannot update these configs at default cluster level, broker id must be specified",
-			isPerBroker); err != nil {
-			return err
-		}
-		next = v.WithDynamic(v.broker, props)
-	}
-	if err := next.validateStatic(); err != nil {
+	return rejectMatchingConfigs(names, "Cannot update these configs at default cluster level, broker id must be specified",
+		func(name string) bool { return isDefault && isPerBroker(name) })
+}
+
+// CheckTakesEffect returns an error if a request sets a dynamic broker config that Kafka would
+// accept but that would have no effect here: a rejected value, a likely typo, or a wrong prefix.
+// v must include the change. Irrelevant configs and other unknown names pass.
+func (v *Values) CheckTakesEffect(set map[string]string, isDefault bool) error {
+	findings := v.classifyAll(BrokerScope, set)
+	if err := rejectionError(findings); err != nil {
 		return err
 	}
-	return v.validateThreadPoolResize(next)
+	for _, f := range findings {
+		anyNode := Classify(BrokerScope, f.Name, set[f.Name]).Support
+		switch {
+		case f.Name == SuperUsers, f.Name == AllowEveryoneIfNoACLFound:
+			return &Error{Text: "Cannot update these configs dynamically: [" + f.Name + "]"}
+		case f.Support == Unknown && Suggest(f.Name) != "":
+			return &Error{Text: "Unknown broker config " + f.Name + "; " + f.Reason}
+		case anyNode == Ignored, f.Support == Ignored && anyNode == Applied && !isDefault:
+			return &Error{Text: f.Name + " would have no effect: " + f.Reason}
+		}
+	}
+	return nil
 }
 
 func isPerBroker(name string) bool {

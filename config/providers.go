@@ -220,11 +220,32 @@ func (v *Values) dropDynamicConfigsUsingProviders() {
 	for _, level := range []map[string]string{v.broker, v.cluster} {
 		for _, name := range dynamicConfigsUsingProviders(level, append(providerAliases(v.static), providerAliases(level)...)) {
 			delete(level, name)
-			v.ignoredDynamic = append(v.ignoredDynamic, name)
+			v.ignoredDynamic = append(v.ignoredDynamic, Finding{name, Ignored, "config providers are supported only in the static configuration"})
 		}
 	}
 }
 
-// IgnoredDynamic returns the names of the dynamic configs that WithDynamic ignored because they
-// need a config provider.
-func (v *Values) IgnoredDynamic() []string { return v.ignoredDynamic }
+// IgnoredDynamic returns the stored dynamic configs that are not in effect, because they need a
+// config provider or because ApplyStored rejected them.
+func (v *Values) IgnoredDynamic() []Finding { return v.ignoredDynamic }
+
+// publicConfigs are described even if a provider supplied them. Clients learn their values from
+// other responses, or migration checks need them.
+const publicConfigs = "listeners advertised.listeners listener.security.protocol.map inter.broker.listener.name controller.* " +
+	"sasl.enabled.mechanisms sasl.mechanism.* log.dir log.dirs broker.rack"
+
+// hidesProviderValue reports whether DescribeConfigs must hide the static value of name because a
+// provider supplied it and it is free-form text, which may embed a secret.
+func (v *Values) hidesProviderValue(name string) bool {
+	r := Lookup(BrokerScope, stripListenerPrefix(name))
+	if !v.fromProvider[name] || r == nil || r.Type != String && r.Type != List || r.accepted != nil || matchesAny(publicConfigs, r.Name) {
+		return false
+	}
+	switch validator := r.Validator.(type) {
+	case OneOf:
+		return false
+	case ListOf:
+		return len(validator.Values) == 0
+	}
+	return true
+}

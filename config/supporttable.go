@@ -88,7 +88,7 @@ var supportRules = []supportRule{
 	irrelevant("group.share.* share.* errors.deadletterqueue.*", noShareGroups),
 	irrelevant("errors.deadletterqueue.*", noShareGroups).in(TopicScope),
 	irrelevant("group.streams.*", "it applies only to streams groups (KIP-1071), whose APIs are not offered to clients"),
-	irrelevant("replica.fetch.* replica.socket.* num.replica.fetchers socket.send.buffer.bytes socket.receive.buffer.bytes sasl.server.max.receive.size",
+	irrelevant("sasl.server.max.receive.size",
 		"connections use built-in sizes and timeouts"),
 }
 

@@ -13,9 +13,8 @@ type Values struct {
 	// fromProvider holds the names of the static configs whose values were resolved by a config
 	// provider.
 	fromProvider map[string]bool
-	// ignoredDynamic names the dynamic configs that were dropped because they use a config
-	// provider.
-	ignoredDynamic []string
+	// ignoredDynamic lists the stored dynamic configs that are not in effect.
+	ignoredDynamic []Finding
 }
 
 // New returns Values for static properties without validating them or running config providers.

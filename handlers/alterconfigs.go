@@ -210,7 +210,7 @@ func (h *Handlers) validateAlteration(caller *Request, a configAlteration, valid
 			return &apiError{Code: kerr.InvalidTopicException, Text: err.Error()}
 		}
 	case a.kind == kmsg.ConfigResourceTypeBroker:
-		return h.validateBrokerAlteration(a)
+		return h.validateBrokerAlteration(caller, a)
 	case a.kind == kmsg.ConfigResourceTypeBrokerLogger && a.incremental:
 		v.done = true
 		return h.alterLoggers(caller, a, validateOnly)
@@ -220,14 +220,15 @@ func (h *Handlers) validateAlteration(caller *Request, a configAlteration, valid
 	return nil
 }
 
-func (h *Handlers) validateBrokerAlteration(a configAlteration) error {
+func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration) error {
+	otherNode := false
 	if a.name != "" {
 		id, err := strconv.ParseInt(a.name, 10, 32)
 		if err != nil {
 			return invalidRequest("Node id must be an integer, but it is: " + a.name)
 		}
-		// A controller accepts changes forwarded by any broker.
-		if int32(id) != h.NodeID && h.Quorum == nil {
+		// A controller accepts changes to any broker.
+		if otherNode = int32(id) != h.NodeID; otherNode && h.Quorum == nil {
 			return invalidRequest(fmt.Sprintf("Unexpected broker id, expected %d, but received %s", h.NodeID, a.name))
 		}
 	}
@@ -235,15 +236,60 @@ func (h *Handlers) validateBrokerAlteration(a configAlteration) error {
 	if a.incremental {
 		maps.Copy(props, h.Image().Configs(a.resource()))
 	}
+	set := map[string]string{}
+	var touched []string
 	for _, c := range a.changes {
 		if err := applyBrokerChange(props, c); err != nil {
 			return err
 		}
+		if touched = append(touched, c.key); c.op != kmsg.IncrementalAlterConfigOpDelete {
+			set[c.key] = props[c.key]
+		}
 	}
-	if err := h.Config().ValidateBroker(props, a.name == ""); err != nil {
+	var err error
+	switch {
+	case caller.forwarded:
+		// The forwarding broker has validated the change against its own configs and files.
+		err = h.Config().ValidateBrokerEntries(set, a.name == "")
+	case otherNode:
+		err = h.validateOtherNodeConfigs(a.name, set)
+	default:
+		err = h.validateOwnConfigs(props, set, touched, a.name == "")
+	}
+	if err != nil {
 		return invalidRequest(err.Error())
 	}
 	return nil
+}
+
+// validateOwnConfigs validates this node's or the cluster's complete dynamic configs. touched names
+// the configs in the request, and set holds those that it does not delete.
+func (h *Handlers) validateOwnConfigs(props, set map[string]string, touched []string, isDefault bool) error {
+	current := h.Config()
+	props = current.WithoutIgnored(props, isDefault, touched)
+	if err := current.ValidateBroker(props, isDefault); err != nil {
+		return err
+	}
+	next := current.WithProposed(props, isDefault)
+	if err := next.CheckTakesEffect(set, isDefault); err != nil || h.ValidateConfig == nil {
+		return err
+	}
+	return h.ValidateConfig(next, touched, h.Image())
+}
+
+// validateOtherNodeConfigs validates configs that a client sets for another node directly on a
+// controller, which cannot see that node's files, ports or static configs. Deletions always pass,
+// so that an operator can repair a broker that does not respond.
+func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		if config.IsListenerSetting(name) || name == config.CordonedLogDirs.Name() {
+			return fmt.Errorf("only broker %s can validate %s; send the request to a broker listener (--bootstrap-server)", node, name)
+		}
+	}
+	if err := h.Config().ValidateBroker(set, false); err != nil {
+		return err
+	}
+	return h.Config().CheckTakesEffect(set, false)
 }
 
 // applyBrokerChange applies one operation to a broker's dynamic configs.

@@ -218,6 +218,7 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 		return reject(kerr.UnsupportedVersion)
 	}
 	forwarded := *r
+	forwarded.forwarded = true
 	// The forwarding broker has checked the authentication method.
 	forwarded.Header, forwarded.Principal, forwarded.AuthMethod = header, principal, security.AuthCredential
 	if byToken {

@@ -79,6 +79,9 @@ type Handlers struct {
 	// allowed.
 	Authorizer *security.Authorizer
 	Audit      *security.AuditLogger
+	// ValidateConfig checks a proposed broker config against the node's files, ports and peers.
+	// touched names the configs in the request. It may be nil.
+	ValidateConfig func(next *config.Values, touched []string, image *metadata.Image) error
 	// Quotas enforces client quotas. If nil, clients are not throttled.
 	Quotas *security.Quotas
 	// Quorum is set only for a controller listener.

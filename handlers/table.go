@@ -22,6 +22,7 @@ type Request struct {
 	Principal       string // Principal identifies the client, for example "User:ANONYMOUS".
 	AuthMethod      security.AuthMethod
 	Unauthenticated bool         // The client has not completed authentication.
+	forwarded       bool         // The request arrived in an Envelope.
 	auth            *authContext // Set by Serve; nil if there is no authorizer.
 	Software        *ClientSoftware
 	// Actions collects the delayed operations that the request unblocks; the connection completes

@@ -37,6 +37,7 @@ const (
 	ControllerDown      Code = "controller_down"
 	ControllerNotVoting Code = "controller_not_voting"
 	CorruptReplica      Code = "corrupt_replica"
+	ConfigNotApplied    Code = "config_not_applied"
 	ReplicationFailing  Code = "replication_failing"
 	StaleData           Code = "stale_data"
 	QuorumAtRisk        Code = "quorum_at_risk"
@@ -62,6 +63,7 @@ func codeTable() []codeInfo {
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
+		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
 		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
 		{StaleData, "Check the node's connection to the controllers, and that the principal has Describe on the cluster."},
 		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
@@ -226,6 +228,9 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	}
 	if n.Stale != "" && s.Quorum.HasLeader() {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Node: &n.ID, Message: fmt.Sprintf("metadata of node %d is stale: %s", n.ID, n.Stale)})
+	}
+	if n.UnappliedConfigs > 0 {
+		r.add(Problem{Code: ConfigNotApplied, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs)})
 	}
 	for _, d := range n.Dirs {
 		p := Problem{Code: d.Fault, Severity: Degraded, Node: &n.ID, Since: d.Since, Partitions: d.Leaders}

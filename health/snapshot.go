@@ -52,6 +52,8 @@ type Node struct {
 	// have no intact replica to be rebuilt from.
 	Corrupt           PartitionSet `json:"corrupt,omitzero"`
 	CorruptLastCopies int          `json:"corruptLastCopies,omitempty"`
+	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
+	UnappliedConfigs int `json:"unappliedConfigs,omitempty"`
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`

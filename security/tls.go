@@ -68,6 +68,31 @@ func VerifyOwnCertificate(server, client *tls.Config) error {
 	return nil
 }
 
+// VerifyPeers returns an error if a TLS handshake between the two configurations would fail because
+// either side does not trust the other's certificate.
+func VerifyPeers(server, client *tls.Config) error {
+	if err := VerifyOwnCertificate(server, client); err != nil || server.ClientAuth == tls.NoClientCert {
+		return err
+	}
+	if len(client.Certificates) == 0 && server.ClientAuth == tls.RequireAndVerifyClientCert {
+		return errors.New("a client certificate is required, but no keystore is configured")
+	}
+	for _, c := range client.Certificates {
+		chain, err := parseCertificateChain(c)
+		if err != nil {
+			return err
+		}
+		opts := x509.VerifyOptions{Roots: server.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+		for _, intermediate := range chain[1:] {
+			opts.Intermediates.AddCert(intermediate)
+		}
+		if _, err := chain[0].Verify(opts); err != nil {
+			return fmt.Errorf("the client certificate (%s) is not trusted: %w", DistinguishedName(chain[0]), err)
+		}
+	}
+	return nil
+}
+
 func parseCertificateChain(c tls.Certificate) (chain []*x509.Certificate, err error) {
 	for _, der := range c.Certificate {
 		parsed, err := x509.ParseCertificate(der)

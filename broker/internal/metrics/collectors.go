@@ -175,6 +175,8 @@ func (s *scrape) collectUsableBytes() {
 	}
 }
 
+func (s *scrape) collectUnappliedConfigs() { s.writeInt(" ", s.UnappliedConfigs) }
+
 func (s *scrape) collectCertExpiry() {
 	for _, l := range s.Network.Listeners {
 		if !l.CertExpiry.IsZero() {

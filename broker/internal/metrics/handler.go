@@ -40,6 +40,8 @@ type Sources struct {
 	Store         *logstore.Store
 	Partitions    *replication.Manager
 	Groups        *groupcoord.Service
+	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
+	UnappliedConfigs int64
 	// Health evaluates the health model. It returns promptly once ctx is done.
 	Health func(ctx context.Context) *health.Report
 }

@@ -84,6 +84,7 @@ func brokerMetrics() []metric {
 		{"minikafka_log_scrub_remaining_bytes", gauge, "", "Estimated bytes left in the current scrub pass.", brokerMetricCollector(func(s *scrape) int64 { return s.Store.IntegrityStats().ScrubRemainingBytes })},
 		{"minikafka_log_scrub_last_completed_timestamp_seconds", gauge, "", "Completion time of the last scrub pass as a Unix timestamp, or 0 if none has completed since startup.", brokerMetricCollector(func(s *scrape) int64 { return s.Store.IntegrityStats().LastScrubUnix })},
 		{"minikafka_log_directory_usable_bytes", gauge, "directory", "Free bytes in the file system of a log directory.", (*scrape).collectUsableBytes},
+		{"minikafka_unapplied_dynamic_configs", gauge, "", "Stored dynamic broker configs and listeners that are not in effect on this node. The log has the reasons.", (*scrape).collectUnappliedConfigs},
 		{"minikafka_certificate_expiry_timestamp_seconds", gauge, "listener", "Expiry time of a listener's TLS certificate, as a Unix timestamp.", (*scrape).collectCertExpiry},
 		{"kafka_server_kafkaserver_linux_disk_read_bytes", gauge, "", "Bytes read from disk by the process (Linux only).", procIOCounter("read_bytes")},
 		{"kafka_server_kafkaserver_linux_disk_write_bytes", gauge, "", "Bytes written to disk by the process (Linux only).", procIOCounter("write_bytes")},

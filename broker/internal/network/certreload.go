@@ -29,7 +29,7 @@ func (sec *listenerSecurity) initTLS() (err error) {
 		return err
 	}
 	sec.files = statCertificateFiles(view)
-	loaded, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), os.ReadFile)
+	loaded, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), readRegularFile)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 		return
 	}
 	sec.files = files
-	next, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), os.ReadFile)
+	next, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), readRegularFile)
 	if err != nil {
 		sec.log.Warn("failed to reload TLS certificates; keeping the current certificates", "error", err)
 		return
@@ -128,8 +128,8 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 	}
 }
 
-// ReloadTLS reloads the keystores and truststores of all TLS listeners after a config change.
-func (s *Server) ReloadTLS() {
+// reloadTLS reloads the keystores and truststores of all TLS listeners after a config change.
+func (s *Server) reloadTLS() {
 	for _, l := range s.allListeners() {
 		if l.security != nil && l.security.baseTLS != nil {
 			l.security.reloadCertificates(true)

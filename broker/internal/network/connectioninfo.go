@@ -36,7 +36,7 @@ func (c *conn) publishClientInfo() {
 // Connections returns the group's open connections, in no particular order.
 func (g *ListenerGroup) Connections() []Connection {
 	var all []Connection
-	for _, l := range g.listeners {
+	for _, l := range g.snapshot() {
 		l.mu.Lock()
 		for c := range l.conns {
 			i := c.info.Load()

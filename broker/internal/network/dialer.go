@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -139,10 +138,31 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 	}
 }
 
+// loadedStores holds a listener's configs and the contents of the files that they name.
+type loadedStores struct {
+	view  *config.Values
+	files map[string][]byte
+}
+
 // clientTLSConfig rereads the keystore and truststore on every call: inter-node connections are
-// rare, and a certificate may have been replaced.
+// rare, and a certificate may have been replaced. If the files have become unusable it uses their
+// last valid contents, as the listeners do.
 func (s *Server) clientTLSConfig(listener, host string) (*tls.Config, error) {
-	return security.ClientTLS(s.opts.Config().Listener(listener, ""), host, os.ReadFile)
+	loaded := &loadedStores{view: s.opts.Config().Listener(listener, ""), files: map[string][]byte{}}
+	c, err := security.ClientTLS(loaded.view, host, func(name string) (content []byte, err error) {
+		loaded.files[name], err = readRegularFile(name)
+		return loaded.files[name], err
+	})
+	if err == nil {
+		s.lastClientTLS.Store(listener, loaded)
+		return c, nil
+	}
+	cached, ok := s.lastClientTLS.Load(listener)
+	if !ok {
+		return nil, err
+	}
+	last := cached.(*loadedStores)
+	return security.ClientTLS(last.view, host, func(name string) ([]byte, error) { return last.files[name], nil })
 }
 
 func (s *Server) clientTLSHandshake(ctx context.Context, nc net.Conn, listener, address string) (net.Conn, error) {
@@ -165,7 +185,7 @@ func (s *Server) clientTLSHandshake(ctx context.Context, nc net.Conn, listener, 
 // the named broker listener. It is meant for the inter-broker listener and does nothing without
 // TLS.
 func (s *Server) VerifyCertificate(listener string) error {
-	for _, l := range s.Broker.listeners {
+	for _, l := range s.Broker.snapshot() {
 		if l.name == listener {
 			return s.verifyOwnCertificate(l.security)
 		}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"time"
 
 	"minikafka/config"
@@ -24,9 +23,9 @@ const (
 // TLS configs in trust.
 func fetchJWKS(address *url.URL, trust *config.Values) ([]byte, error) {
 	if address.Scheme == "file" {
-		return os.ReadFile(address.Path)
+		return readRegularFile(address.Path)
 	}
-	tlsConfig, err := security.ClientTLS(trust, address.Hostname(), os.ReadFile)
+	tlsConfig, err := security.ClientTLS(trust, address.Hostname(), readRegularFile)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"minikafka/config"
 	"minikafka/handlers"
 )
 
@@ -19,6 +20,11 @@ const acceptBackoff = 50 * time.Millisecond
 // listener accepts and serves the connections of one named Kafka listener.
 type listener struct {
 	name string
+	// configured is the entry of the listeners config, and openedWith the configuration from which
+	// the SASL settings were read.
+	configured config.Listener
+	openedWith *config.Values
+	limits     *listenerLimits // Nil means no limits other than the node's.
 	// Picks a connection's advertised address; nil to use the registered endpoint.
 	autoAdvertise func(net.Conn) *handlers.AutoAdvertisedAddress
 	ln            net.Listener
@@ -93,7 +99,7 @@ func (l *listener) admitConn(nc net.Conn) {
 			return
 		}
 	}
-	if !l.connQuotas.acquire(l.ctx, ip, l.clusterInternal) {
+	if !l.acquireSlot(ip) {
 		if l.ctx.Err() != nil {
 			resetConn(nc)
 			return
@@ -113,7 +119,7 @@ func (l *listener) admitConn(nc net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closing {
-		l.connQuotas.release(ip)
+		l.releaseSlot(ip)
 		resetConn(nc)
 		return
 	}
@@ -122,7 +128,7 @@ func (l *listener) admitConn(nc net.Conn) {
 	l.running.Go(func() {
 		c.run()
 		l.group.counts.Connections.Add(-1)
-		l.connQuotas.release(ip)
+		l.releaseSlot(ip)
 		l.mu.Lock()
 		delete(l.conns, c)
 		l.mu.Unlock()

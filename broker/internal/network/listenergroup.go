@@ -39,7 +39,13 @@ type Dispatch struct {
 // ListenerGroup is a set of listeners whose connections share request handlers, memory pools and
 // counters. A node has one group for its broker listeners and one for its controller listeners.
 type ListenerGroup struct {
-	listeners []*listener
+	// listeners holds an immutable slice, which a dynamic config change replaces.
+	listeners atomic.Pointer[[]*listener]
+	// lifecycleMu serializes opening, starting and closing listeners, and guards the flags below.
+	lifecycleMu              sync.Mutex
+	resumed, serving, closed bool
+	draining                 sync.WaitGroup // Counts removed listeners that still have connections.
+
 	endpoints []metadata.Endpoint
 	dispatch  Dispatch
 	// frameLimit returns an API's maximum request size in bytes, excluding the size prefix. It is
@@ -91,12 +97,20 @@ func newListenerGroup(opts Options) *ListenerGroup {
 	}
 }
 
+// snapshot returns the open listeners. The caller must not modify the slice.
+func (g *ListenerGroup) snapshot() []*listener {
+	if list := g.listeners.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
 // Endpoints returns the group's advertised endpoints. It is valid after Server.Bind.
 func (g *ListenerGroup) Endpoints() []metadata.Endpoint { return g.endpoints }
 
 // BoundAddress returns the local address of the named listener, or nil if there is none.
 func (g *ListenerGroup) BoundAddress(name string) net.Addr {
-	for _, l := range g.listeners {
+	for _, l := range g.snapshot() {
 		if l.name == name {
 			return l.ln.Addr()
 		}
@@ -107,7 +121,10 @@ func (g *ListenerGroup) BoundAddress(name string) net.Addr {
 // ResumeListening makes the ports that refused connections during startup (Options.DelayListening)
 // listen again. New connections then wait in the accept backlog until Serve is called.
 func (g *ListenerGroup) ResumeListening() error {
-	for _, l := range g.listeners {
+	g.lifecycleMu.Lock()
+	defer g.lifecycleMu.Unlock()
+	g.resumed = true
+	for _, l := range g.snapshot() {
 		if l.resumeListening == nil {
 			continue
 		}
@@ -120,8 +137,10 @@ func (g *ListenerGroup) ResumeListening() error {
 
 // Serve starts accepting connections and passing their requests to dispatch. It does not block.
 func (g *ListenerGroup) Serve(dispatch Dispatch) {
-	g.dispatch = dispatch
-	for _, l := range g.listeners {
+	g.lifecycleMu.Lock()
+	defer g.lifecycleMu.Unlock()
+	g.dispatch, g.serving = dispatch, true
+	for _, l := range g.snapshot() {
 		l.start()
 	}
 }
@@ -129,11 +148,15 @@ func (g *ListenerGroup) Serve(dispatch Dispatch) {
 // Shutdown closes the listeners and waits for their connections to complete in-flight requests.
 // Connections that are still open when ctx is done are closed immediately.
 func (g *ListenerGroup) Shutdown(ctx context.Context) {
+	g.lifecycleMu.Lock()
+	g.closed = true
+	g.lifecycleMu.Unlock()
 	var closing sync.WaitGroup
-	for _, l := range g.listeners {
+	for _, l := range g.snapshot() {
 		closing.Go(func() { l.close(ctx) })
 	}
 	closing.Wait()
+	g.draining.Wait()
 	g.advertisedCheck.stop()
 }
 

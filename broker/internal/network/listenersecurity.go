@@ -48,7 +48,7 @@ func (s *Server) newListenerSecurity(l config.Listener) (sec *listenerSecurity, 
 	}
 	sec = &listenerSecurity{listener: l, config: s.opts.Config, log: s.opts.Logger.With("listener", l.Name)}
 	if l.Protocol != config.SSL {
-		if sec.mechanisms, err = security.NewMechanisms(s.opts.StaticConfig, l.Name, security.CredentialSources{Users: s.scramCredential, Token: s.delegationToken, FetchJWKS: fetchJWKS}); err != nil {
+		if sec.mechanisms, err = security.NewMechanisms(s.opts.Config(), l.Name, security.CredentialSources{Users: s.scramCredential, Token: s.delegationToken, FetchJWKS: fetchJWKS}); err != nil {
 			return nil, err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -44,7 +45,10 @@ type Server struct {
 	// Controller holds the controller listeners. It has none without the controller role.
 	Controller *ListenerGroup
 
-	opts Options
+	opts       Options
+	connQuotas *connectionQuotas // Shared by both groups; set by Bind.
+	// lastClientTLS maps a listener name to the *loadedStores that the dialers last used.
+	lastClientTLS sync.Map
 }
 
 // New returns a Server that has not bound any listener yet.
@@ -69,16 +73,14 @@ func (s *Server) Bind() error {
 	if err != nil {
 		return err
 	}
-	quotas := s.configuredConnectionQuotas()
-	s.Broker.listeners, s.Broker.endpoints, err = s.bindGroup(configured, s.Broker, quotas)
-	if err != nil || !config.IsController(s.opts.StaticConfig) {
+	s.connQuotas = s.configuredConnectionQuotas()
+	if err = s.bindGroup(configured, s.Broker); err != nil || !config.IsController(s.opts.StaticConfig) {
 		return err
 	}
 	if configured, err = config.ControllerListeners(s.opts.StaticConfig); err != nil {
 		return err
 	}
-	s.Controller.listeners, s.Controller.endpoints, err = s.bindGroup(configured, s.Controller, quotas)
-	return err
+	return s.bindGroup(configured, s.Controller)
 }
 
 // CheckListenerSecurity loads the TLS and SASL configuration of every listener without binding it.
@@ -103,36 +105,58 @@ func (s *Server) CheckListenerSecurity() error {
 	return nil
 }
 
-// bindGroup binds the configured listeners of one group and returns them with their advertised
-// endpoints. On error it returns the listeners bound so far.
-func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup, connQuotas *connectionQuotas) (bound []*listener, endpoints []metadata.Endpoint, err error) {
-	interBrokerListener, err := config.InterBrokerListener(s.opts.StaticConfig)
+func bindAddress(l config.Listener) string {
+	return net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port)))
+}
+
+// openListener loads a listener's security settings from the current configuration and binds it to
+// address. After Bind, the caller must hold group.lifecycleMu.
+func (s *Server) openListener(l config.Listener, address string, group *ListenerGroup) (*listener, error) {
+	v := s.opts.Config()
+	interBrokerListener, err := config.InterBrokerListener(v)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
+	brokerListeners, err := config.Listeners(v)
+	if err != nil {
+		return nil, err
+	}
+	sec, err := s.newListenerSecurity(l)
+	if err != nil {
+		return nil, fmt.Errorf("listener %s: %w", l.Name, err)
+	}
+	ln, err := s.opts.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("listener %s: %w", l.Name, err)
+	}
+	acceptor := newListener(l.Name, ln, group, s.connQuotas)
+	acceptor.configured, acceptor.openedWith, acceptor.limits = l, v, s.newListenerLimits(l.Name)
+	acceptor.security, acceptor.autoAdvertise = sec, newAutoAdvertiser(l, s.opts.NodeID)
+	acceptor.buffers = configuredSocketBuffers(s.opts.StaticConfig)
+	acceptor.clusterInternal = group == s.Controller || l.Name == interBrokerListener && len(brokerListeners) > 1
+	if l.Port != 0 && group == s.Broker && s.opts.DelayListening && !group.resumed {
+		// A refused connection makes clients try another broker instead of waiting, and lets the
+		// controller move this broker's partition leaderships.
+		acceptor.resumeListening = refuseConnections(ln)
+	}
+	if allowsUnauthenticatedRemoteAccess(l, sec, ln, config.ClientAuth(v, l)) {
+		s.opts.Logger.Warn("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 or see docs/operations/security.md",
+			"listener", l.Name, "address", ln.Addr().String(), "protocol", l.Protocol.String())
+	}
+	return acceptor, nil
+}
+
+// bindGroup binds the configured listeners of one group and sets its advertised endpoints. On error
+// the group holds the listeners bound so far.
+func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup) error {
+	var bound []*listener
+	defer func() { group.listeners.Store(&bound) }()
 	for _, l := range configured {
-		sec, err := s.newListenerSecurity(l)
+		acceptor, err := s.openListener(l, bindAddress(l), group)
 		if err != nil {
-			return bound, nil, fmt.Errorf("listener %s: %w", l.Name, err)
-		}
-		ln, err := s.opts.Listen("tcp", net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))))
-		if err != nil {
-			return bound, nil, fmt.Errorf("listener %s: %w", l.Name, err)
-		}
-		acceptor := newListener(l.Name, ln, group, connQuotas)
-		acceptor.security, acceptor.autoAdvertise = sec, newAutoAdvertiser(l, s.opts.NodeID)
-		acceptor.buffers = configuredSocketBuffers(s.opts.StaticConfig)
-		acceptor.clusterInternal = group == s.Controller || l.Name == interBrokerListener && len(configured) > 1
-		if l.Port != 0 && group == s.Broker && s.opts.DelayListening {
-			// A refused connection makes clients try another broker instead of waiting, and lets
-			// the controller move this broker's partition leaderships.
-			acceptor.resumeListening = refuseConnections(ln)
+			return err
 		}
 		bound = append(bound, acceptor)
-		if allowsUnauthenticatedRemoteAccess(l, sec, ln, config.ClientAuth(s.opts.StaticConfig, l)) {
-			s.opts.Logger.Warn("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 or see docs/operations/security.md",
-				"listener", l.Name, "address", ln.Addr().String(), "protocol", l.Protocol.String())
-		}
 		host, port := l.AdvertisedHost, l.AdvertisedPort
 		if !l.Advertised {
 			if group != s.Controller {
@@ -140,16 +164,16 @@ func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup, c
 			}
 			host, port = config.UnadvertisedControllerHost(s.opts.StaticConfig, l), l.Port
 		}
-		if tcp, ok := ln.Addr().(*net.TCPAddr); ok && port == 0 {
+		if tcp, ok := acceptor.ln.Addr().(*net.TCPAddr); ok && port == 0 {
 			port = int32(tcp.Port)
 		}
-		endpoints = append(endpoints, metadata.Endpoint{
+		group.endpoints = append(group.endpoints, metadata.Endpoint{
 			Name: l.Name, Host: host, Port: uint16(port), SecurityProtocol: int16(l.Protocol),
 		})
 	}
-	return bound, endpoints, nil
+	return nil
 }
 
 func (s *Server) allListeners() []*listener {
-	return slices.Concat(s.Broker.listeners, s.Controller.listeners)
+	return slices.Concat(s.Broker.snapshot(), s.Controller.snapshot())
 }

@@ -1,0 +1,142 @@
+package broker_test
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/brokertest"
+)
+
+// setBrokerConfigs sets name and value pairs on broker 1. It returns the error message, or "".
+func setBrokerConfigs(t *testing.T, client kmsg.Requestor, pairs ...string) string {
+	t.Helper()
+	r := kmsg.NewIncrementalAlterConfigsRequestResource()
+	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, "1"
+	for i := 0; i < len(pairs); i += 2 {
+		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: pairs[i], Value: &pairs[i+1]})
+	}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = append(req.Resources, r)
+	resp, err := req.RequestWith(t.Context(), client)
+	require.NoError(t, err)
+	if resp.Resources[0].ErrorCode == 0 {
+		return ""
+	}
+	require.Equal(t, kerr.InvalidRequest.Code, resp.Resources[0].ErrorCode)
+	return *resp.Resources[0].ErrorMessage
+}
+
+// dialAndSendAPIVersions returns a connection with a pending ApiVersions v0 request.
+func dialAndSendAPIVersions(t *testing.T, addr string) net.Conn {
+	t.Helper()
+	nc, err := net.Dial("tcp", addr)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = nc.Close() })
+	_, err = nc.Write([]byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff})
+	require.NoError(t, err)
+	return nc
+}
+
+func awaitResponseBytes(nc net.Conn, timeout time.Duration) error {
+	_ = nc.SetReadDeadline(time.Now().Add(timeout))
+	_, err := io.ReadFull(nc, make([]byte, 4))
+	return err
+}
+
+func TestDynamicListenersOpenAndClosePorts(t *testing.T) {
+	t.Parallel()
+	const kept = "PLAINTEXT://127.0.0.1:0"
+	properties := []string{"listeners=" + kept + ",OLD://127.0.0.1:0", "advertised.listeners=" + kept,
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OLD:PLAINTEXT,NEW:PLAINTEXT,TLS:SSL"}
+	b := brokertest.Start(t, properties...)
+	client := newClient(t, b.Addr)
+	old := dialAndSendAPIVersions(t, b.BoundAddress("OLD").String())
+	require.NoError(t, awaitResponseBytes(old, time.Minute))
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer func() { _ = taken.Close() }()
+	require.Contains(t, setBrokerConfigs(t, client, "listeners", kept+",NEW://"+taken.Addr().String()), "listener NEW")
+	require.Contains(t, setBrokerConfigs(t, client, "listeners", kept+",TLS://127.0.0.1:0"), "TLS requires a certificate")
+	require.Contains(t, setBrokerConfigs(t, client, "cordoned.log.dirs", "/elsewhere"), "not in log.dirs")
+
+	require.Empty(t, setBrokerConfigs(t, client, "listeners", kept+",NEW://127.0.0.1:0"))
+	require.Eventually(t, func() bool { return b.BoundAddress("NEW") != nil }, time.Minute, 10*time.Millisecond)
+	require.NoError(t, awaitResponseBytes(dialAndSendAPIVersions(t, b.BoundAddress("NEW").String()), time.Minute))
+	_, err = io.Copy(io.Discard, old)
+	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "connections of a removed listener must be closed")
+
+	require.NoError(t, b.Stop(t.Context()))
+	b = brokertest.StartIn(t, b.Dir, properties...)
+	require.Nil(t, b.BoundAddress("OLD"), "a removed listener must stay closed after a restart")
+	require.NoError(t, awaitResponseBytes(dialAndSendAPIVersions(t, b.BoundAddress("NEW").String()), time.Minute))
+}
+
+func TestDynamicKeystoresAreValidatedAndCannotPreventRestart(t *testing.T) {
+	t.Parallel()
+	const keystore, truststore = "listener.name.ssl.ssl.keystore.location", "listener.name.ssl.ssl.truststore.location"
+	a, other := newTestCA(t), newTestCA(t)
+	properties := a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")
+	b := brokertest.Start(t, properties...)
+	client := newTLSClient(t, b.Addr, a.clientTLSConfig())
+	static := serverCertSerial(t, a, b.Addr)
+	huge := a.writeFile("huge.pem", nil)
+	require.NoError(t, os.Truncate(huge, 64<<20))
+	renamed, _ := a.issueCert("renamed.pem", "other subject", "localhost")
+	foreign, _ := other.issueCert("node.pem", "node", "localhost")
+	otherCA := filepath.Join(other.dir, "ca.pem")
+	for want, pairs := range map[string][]string{
+		"ssl.keystore.location":      {keystore, filepath.Join(a.dir, "missing.pem")},
+		"not a regular file":         {truststore, os.DevNull},
+		"is larger than":             {truststore, huge},
+		"distinguished name changed": {keystore, renamed},
+		"between nodes would fail":   {truststore, otherCA},
+		"the old and new truststore": {keystore, foreign, truststore, otherCA},
+	} {
+		require.Contains(t, setBrokerConfigs(t, client, pairs...), want)
+	}
+	path, renewed := a.issueCert("renewed.pem", "node", "localhost")
+	require.Empty(t, setBrokerConfigs(t, client, keystore, path))
+	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == renewed.Leaf.SerialNumber.String() }, time.Minute, 10*time.Millisecond)
+
+	require.NoError(t, b.Stop(t.Context()))
+	require.NoError(t, os.Remove(path))
+	b = brokertest.StartIn(t, b.Dir, properties...)
+	require.Equal(t, static, serverCertSerial(t, a, b.Addr))
+	require.Empty(t, setBrokerConfigs(t, newTLSClient(t, b.Addr, a.clientTLSConfig()), "log.retention.ms", "1000000"))
+}
+
+func TestBrokerValidatesControllerTruststoreAgainstControllers(t *testing.T) {
+	t.Parallel()
+	const truststore = "listener.name.controller.ssl.truststore.location"
+	a := newTestCA(t)
+	c := brokertest.StartWithDedicatedController(t, 1, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
+	client := newClient(t, c.Node(1).Addr)
+	require.Contains(t, setBrokerConfigs(t, client, truststore, filepath.Join(newTestCA(t).dir, "ca.pem")), "connections to the node at")
+	require.Empty(t, setBrokerConfigs(t, client, truststore, filepath.Join(a.dir, "ca.pem")))
+	require.Empty(t, setBrokerConfigs(t, client, "listeners", "PLAINTEXT://"+c.Node(1).Addr), "the controller must not apply its own listener rules")
+
+	direct := newTLSClient(t, c.Node(brokertest.ControllerID).Addr, &tls.Config{RootCAs: a.clientTLSConfig().RootCAs, MinVersion: tls.VersionTLS12})
+	require.Contains(t, setBrokerConfigs(t, direct.SeedBrokers()[0], truststore, os.DevNull), "only broker 1 can validate")
+}
+
+func TestListenerConnectionLimitDelaysOnlyThatListener(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,EXT://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT",
+		"listener.name.ext.max.connections=1")
+	first := dialAndSendAPIVersions(t, b.BoundAddress("EXT").String())
+	require.NoError(t, awaitResponseBytes(first, time.Minute))
+	second := dialAndSendAPIVersions(t, b.BoundAddress("EXT").String())
+	require.NoError(t, awaitResponseBytes(dialAndSendAPIVersions(t, b.Addr), time.Minute))
+	require.ErrorIs(t, awaitResponseBytes(second, 200*time.Millisecond), os.ErrDeadlineExceeded)
+	require.NoError(t, first.Close())
+	require.NoError(t, awaitResponseBytes(second, time.Minute))
+}

@@ -1,0 +1,257 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/protocol"
+	"minikafka/security"
+)
+
+// This file validates and applies dynamic changes to listeners. Package config has already excluded
+// changes to advertised endpoints, so the broker's registration stays valid.
+
+const (
+	// listenerDrainTimeout is how long a removed listener's in-flight requests may take.
+	listenerDrainTimeout = 5 * time.Second
+	// peerProbeTimeout limits one trial connection to another node.
+	peerProbeTimeout = 2 * time.Second
+)
+
+// withConfig returns a Server without listeners that loads security settings from v and does not
+// log.
+func (s *Server) withConfig(v *config.Values) *Server {
+	opts := s.opts
+	opts.Config, opts.Logger = func() *config.Values { return v }, slog.New(slog.DiscardHandler)
+	return &Server{opts: opts, Broker: s.Broker, Controller: s.Controller}
+}
+
+// CheckStored returns an error if a listener could not keep serving with next, a configuration
+// that is already in the metadata log.
+func (s *Server) CheckStored(next *config.Values) error { return s.checkRetainedListeners(next, nil) }
+
+// ValidateChange returns an error unless the proposed configuration next can be applied in full.
+// touched names the configs in the request: setting an unchanged keystore path requests a reload.
+// peers returns the addresses of other nodes on a listener.
+func (s *Server) ValidateChange(ctx context.Context, next *config.Values, touched []string, peers func(listener string) []string) error {
+	if err := s.checkRetainedListeners(next, touched); err != nil {
+		return err
+	}
+	if err := s.checkAddedListeners(next); err != nil {
+		return err
+	}
+	for _, l := range config.InterNodeListeners(next) {
+		if l.Protocol.UsesTLS() && s.isAffected(next, l, touched) {
+			if err := s.probePeers(ctx, next, l.Name, peers(l.Name)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Server) isAffected(next *config.Values, l config.Listener, touched []string) bool {
+	prefix := "listener.name." + strings.ToLower(l.Name) + ".ssl."
+	return slices.ContainsFunc(touched, func(name string) bool { return strings.HasPrefix(name, prefix) }) ||
+		len(s.opts.Config().ChangedSecurityConfigs(next, l)) > 0
+}
+
+// checkRetainedListeners loads the changed security settings of the listeners that stay open.
+func (s *Server) checkRetainedListeners(next *config.Values, touched []string) error {
+	configured, err := config.BoundListeners(next)
+	if err != nil {
+		return err
+	}
+	for _, l := range s.allListeners() {
+		if l.security != nil && slices.Contains(configured, l.configured) && s.isAffected(next, l.configured, touched) {
+			if err := s.checkListenerSecurity(l, next); err != nil {
+				return fmt.Errorf("listener %s: %w", l.name, err)
+			}
+		}
+	}
+	// A broker uses the controller listener's keystore and truststore without binding it.
+	for _, l := range config.InterNodeListeners(next) {
+		if l.Protocol.UsesTLS() && s.isAffected(next, l, touched) {
+			if _, err := s.withConfig(next).clientTLSConfig(l.Name, ""); err != nil {
+				return fmt.Errorf("listener %s: %w", l.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Server) checkListenerSecurity(l *listener, next *config.Values) error {
+	updated, err := s.withConfig(next).newListenerSecurity(l.configured)
+	if err != nil || updated.baseTLS == nil {
+		return err
+	}
+	if reason := security.CertificateIdentityChange(next.Listener(l.name, ""), l.security.currentTLS.Load(), updated.currentTLS.Load()); reason != "" {
+		return errors.New(reason)
+	}
+	if !slices.ContainsFunc(config.InterNodeListeners(next), func(n config.Listener) bool { return n.Name == l.name }) {
+		return nil
+	}
+	// Other nodes are assumed to be configured as this one is now. After a restart, a controller
+	// listener uses the static configuration until the node has loaded the metadata.
+	peers := []*config.Values{s.opts.Config(), next}
+	if l.group == s.Controller {
+		peers = append(peers, s.opts.StaticConfig)
+	}
+	if s.checkTLSPair(l.configured, peers[0], peers[0]) != nil {
+		return nil // Nodes do not trust their own certificates, so the assumption does not hold.
+	}
+	for i, peer := range peers {
+		if i == 2 && s.checkTLSPair(l.configured, peer, peer) != nil {
+			break // The static files are no longer usable.
+		}
+		if err := errors.Join(s.checkTLSPair(l.configured, peer, next), s.checkTLSPair(l.configured, next, peer)); err != nil {
+			return fmt.Errorf("connections between nodes would fail; the old and new truststores must trust both the old and new certificates: %w", err)
+		}
+	}
+	return nil
+}
+
+// checkTLSPair returns an error if a node configured as client could not connect to listener l of
+// a node configured as server.
+func (s *Server) checkTLSPair(l config.Listener, server, client *config.Values) error {
+	serverTLS, err := security.ServerTLS(server.Listener(l.Name, ""), config.ClientAuth(server, l), readRegularFile)
+	if err != nil {
+		return err
+	}
+	clientTLS, err := security.ClientTLS(client.Listener(l.Name, ""), "", readRegularFile)
+	if err != nil {
+		return err
+	}
+	return security.VerifyPeers(serverTLS, clientTLS)
+}
+
+// checkAddedListeners verifies that the listeners that next adds can be opened.
+func (s *Server) checkAddedListeners(next *config.Values) error {
+	configured, err := config.Listeners(next)
+	if err != nil || !config.ListenerSettingsDiffer(s.opts.Config(), next) {
+		return err
+	}
+	open := s.Broker.snapshot()
+	for _, l := range configured {
+		if slices.ContainsFunc(open, func(o *listener) bool { return o.configured == l }) {
+			continue
+		}
+		if _, err := s.withConfig(next).newListenerSecurity(l); err != nil {
+			return fmt.Errorf("listener %s: %w", l.Name, err)
+		}
+		if slices.ContainsFunc(open, func(o *listener) bool {
+			return o.configured.Port == l.Port && !slices.Contains(configured, o.configured)
+		}) {
+			l.Port = 0 // A removed listener will release the port; check only the host.
+		}
+		ln, err := s.opts.Listen("tcp", bindAddress(l))
+		if err != nil {
+			return fmt.Errorf("listener %s: %w", l.Name, err)
+		}
+		_ = ln.Close()
+	}
+	return nil
+}
+
+// probePeers returns an error if a node that is reachable now would be unreachable with next.
+func (s *Server) probePeers(ctx context.Context, next *config.Values, listener string, addresses []string) error {
+	probe := func(from *Server, address string) error {
+		client := protocol.Client{Address: address, Timeout: peerProbeTimeout, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			nc, err := s.opts.Dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			tlsConn, err := from.clientTLSHandshake(ctx, nc, listener, address)
+			if err != nil {
+				_ = nc.Close()
+			}
+			return tlsConn, err
+		}}
+		defer client.Close()
+		// With TLS 1.3, a rejected client certificate shows only in the first response.
+		_, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest())
+		return err
+	}
+	errs := make([]error, len(addresses))
+	var probes sync.WaitGroup
+	for i, address := range addresses {
+		probes.Go(func() {
+			if probe(s, address) != nil {
+				return
+			}
+			if err := probe(s.withConfig(next), address); err != nil {
+				errs[i] = fmt.Errorf("listener %s: connections to the node at %s would fail: %w", listener, address, err)
+			}
+		})
+	}
+	probes.Wait()
+	return errors.Join(errs...)
+}
+
+// Reconfigure opens and closes broker listeners to match the current configuration, and reloads
+// keystores and truststores. It returns an error for each listener that it could not open.
+func (s *Server) Reconfigure() (failed []error) {
+	v, g := s.opts.Config(), s.Broker
+	configured, err := config.Listeners(v)
+	if err != nil {
+		return []error{err}
+	}
+	g.lifecycleMu.Lock()
+	defer g.lifecycleMu.Unlock()
+	if g.closed {
+		return nil
+	}
+	var open []*listener
+	reopenAt := map[config.Listener]string{} // Keeps the ephemeral port of a reopened listener.
+	for _, l := range g.snapshot() {
+		if slices.Contains(configured, l.configured) && (l.openedWith == v || len(l.openedWith.ConfigsRequiringReopen(v, l.configured)) == 0) {
+			open = append(open, l)
+			continue
+		}
+		reopenAt[l.configured] = l.ln.Addr().String()
+		g.retire(l)
+	}
+	for _, c := range configured {
+		if slices.ContainsFunc(open, func(l *listener) bool { return l.configured == c }) {
+			continue
+		}
+		address := bindAddress(c)
+		if previous, ok := reopenAt[c]; ok && c.Port == 0 {
+			address = previous
+		}
+		l, err := s.openListener(c, address, g)
+		if err != nil {
+			failed = append(failed, err)
+			continue
+		}
+		l.log.Info("opened listener", "address", l.ln.Addr().String(), "protocol", c.Protocol.String())
+		if open = append(open, l); g.serving {
+			l.start()
+		}
+	}
+	g.listeners.Store(&open)
+	s.reloadTLS()
+	return failed
+}
+
+// retire closes a listener's port immediately and its connections in the background, because one
+// of them may be waiting for the response to this config change.
+func (g *ListenerGroup) retire(l *listener) {
+	l.stopAccepting()
+	l.log.Info("closed listener", "address", l.ln.Addr().String())
+	g.draining.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), listenerDrainTimeout)
+		defer cancel()
+		l.close(ctx)
+	})
+}
