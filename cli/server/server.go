@@ -333,7 +333,7 @@ func (s *serverFlags) readConfig() (*config.Values, config.Warnings, error) {
 		sources.File = file
 	}
 	if err := s.translateImageEnv(&sources); err != nil {
-		return nil, err
+		return nil, config.Warnings{}, err
 	}
 	values, warnings, err := config.Load(sources)
 	if err != nil {
