@@ -66,7 +66,7 @@ var supportRules = []supportRule{
 	irrelevant("group.coordinator.cached.buffer.max.bytes log.cleaner.io.buffer.size controller.quorum.fetch.max.bytes "+
 		"controller.quorum.fetch.snapshot.max.bytes", "internal buffers have built-in sizes"),
 	irrelevant("offsets.topic.compression.codec", "group records are written uncompressed, which affects only their size"),
-	irrelevant("request.timeout.ms controller.socket.timeout.ms socket.connection.setup.* initial.broker.registration.timeout.ms",
+	irrelevant("request.timeout.ms controller.socket.timeout.ms socket.connection.setup.*",
 		"requests between nodes use controller.quorum.request.timeout.ms or built-in timeouts, and are retried"),
 	irrelevant("controller.quorum.election.backoff.max.ms", "the election backoff derives from controller.quorum.election.timeout.ms"),
 	irrelevant("socket.listen.backlog.size", "listeners use the operating system's maximum backlog"),
