@@ -22,6 +22,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/loggers"
+	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -99,13 +100,13 @@ func New(o Options) (*Broker, error) {
 	b.currentConfig.Store(o.Config)
 	b.metadataLog.options = b.controllerOptions
 	b.network = network.New(network.Options{
-		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas,
+		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas, Audit: b.audit,
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
 		DelayListening: !b.isSoleController(),
 		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: b.logger(loggers.Network),
 	})
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {
-		o.Logger.Warn("test API is enabled; any client of the HTTP port can inject faults and delete all topics", "config", config.HTTPTestAPIEnable.Name())
+		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics", "config", config.HTTPTestAPIEnable.Name())
 		b.testAPI = b.newTestAPI()
 	}
 	return b, nil
@@ -144,6 +145,7 @@ func (b *Broker) start(ctx context.Context) error {
 	// On a full disk, startup waits for space until ctx is done.
 	b.store.SetRetries(true)
 	defer context.AfterFunc(ctx, func() { b.store.SetRetries(false) })()
+	b.restrictMetadataFiles()
 	b.progress.setPhase(phaseWaitingForMetadata)
 	if err := b.joinQuorum(ctx); err != nil {
 		return err
@@ -152,6 +154,7 @@ func (b *Broker) start(ctx context.Context) error {
 	b.cluster.Subscribe("config", b.applyDynamicConfig)
 	b.cluster.Subscribe("health", b.health.trackFencing)
 	b.cluster.Subscribe("addresses", b.prefetchNodeAddresses)
+	b.cluster.Subscribe("revocation", b.network.CloseRevoked)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {
 		if err := b.startBrokerRole(ctx); err != nil {
@@ -236,7 +239,7 @@ func (b *Broker) handleFatalError(err error) {
 // controllerOptions returns the controller options that do not depend on an open log store.
 func (b *Broker) controllerOptions(dir string) controller.Options {
 	return controller.Options{
-		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.logger(loggers.Controller), Dir: dir, Config: b.opts.Config,
+		FS: vfs.Private(b.opts.FS), Clock: b.opts.Clock, Logger: b.logger(loggers.Controller), Dir: dir, Config: b.opts.Config,
 		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config),
 		Standalone: b.opts.Standalone, InitialVoters: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
 		Features: b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,

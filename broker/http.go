@@ -25,7 +25,7 @@ func (b *Broker) startHTTP() (err error) {
 		fallback := sync.OnceValue(func() http.Handler { return b.opts.HTTP(b) })
 		mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { fallback().ServeHTTP(w, r) })
 	}
-	opts := httpserver.Options{Config: b.opts.Config, DefaultAddress: b.opts.HTTPDefault, Listen: b.opts.Listen, Logger: b.opts.Logger}
+	opts := httpserver.Options{Config: b.opts.Config, DefaultAddress: b.opts.HTTPDefault, Listen: b.opts.Listen, Logger: b.opts.Logger, TLS: b.network.HTTPSConfig}
 	for _, e := range b.Endpoints() {
 		opts.AdvertisedHosts = append(opts.AdvertisedHosts, e.Host)
 	}

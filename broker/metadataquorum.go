@@ -18,6 +18,7 @@ import (
 	"minikafka/controller"
 	"minikafka/handlers"
 	"minikafka/internal/loggers"
+	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -37,7 +38,7 @@ type metadataQuorum interface {
 // joinQuorum starts the local controller if the node has that role, and otherwise an observer.
 func (b *Broker) joinQuorum(ctx context.Context) error {
 	o := b.controllerOptions(b.store.MetadataDir())
-	o.FS = b.store.FS()
+	o.FS = vfs.Private(b.store.FS())
 	o.ClusterID, o.Inspected = b.store.ClusterID(), b.metadataLog.inspected
 	o.DirectoryID = metadata.UUID(b.store.MetadataDirID())
 	for _, c := range b.store.Dirs() {

@@ -15,6 +15,7 @@ import (
 	"minikafka/controller"
 	"minikafka/internal/clock"
 	"minikafka/internal/loggers"
+	"minikafka/internal/logguard"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/security"
@@ -117,7 +118,7 @@ func (o Options) validate() (Options, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	o.loggers, o.Logger = loggers.New(o.Logger, o.LogLevel)
+	o.loggers, o.Logger = loggers.New(logguard.Wrap(o.Logger), o.LogLevel)
 	if o.Listen == nil {
 		o.Listen = net.Listen
 	}

@@ -305,24 +305,12 @@ func saltedPassword(t *testing.T, mechanism int8, password string, salt []byte) 
 	return salted
 }
 
-// As in Apache Kafka, changing or deleting a credential does not affect established connections.
-func TestDeletedSCRAMUserKeepsOnlyExistingConnections(t *testing.T) {
+func TestSASLServerMaxReceiveSizeLimitsTokens(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, saslProperties()...)
-	admin := newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret"))
-	setSCRAMPassword(t, admin, 1, "bob", "first")
-	bob := scram.Auth{User: "bob", Pass: "first"}.AsSha256Mechanism()
-	connected := newSASLClient(t, b.Addr, bob)
-	require.NoError(t, connected.Ping(t.Context()))
-	setSCRAMPassword(t, admin, 1, "bob", "second")
-	require.NoError(t, connected.Ping(t.Context()))
-	require.ErrorIs(t, newSASLClient(t, b.Addr, bob).Ping(t.Context()), kerr.SaslAuthenticationFailed)
-	second := scram.Auth{User: "bob", Pass: "second"}.AsSha256Mechanism()
-	require.NoError(t, newSASLClient(t, b.Addr, second).Ping(t.Context()))
-	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	req.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "bob", Mechanism: 1}}
-	_, err := req.RequestWith(t.Context(), admin)
-	require.NoError(t, err)
-	require.NoError(t, connected.Ping(t.Context()))
-	require.ErrorIs(t, newSASLClient(t, b.Addr, second).Ping(t.Context()), kerr.SaslAuthenticationFailed)
+	password := strings.Repeat("p", 18<<10)
+	jaas := "listener.name.sasl_plaintext.plain.sasl.jaas.config=" + strings.TrimSuffix(plainJAAS, ";") + ` user_long="` + password + `";`
+	b := brokertest.Start(t, saslProperties(jaas)...)
+	require.NoError(t, newSASLClient(t, b.Addr, plainMechanism("long", password)).Ping(t.Context()))
+	b = brokertest.Start(t, saslProperties(jaas, "sasl.server.max.receive.size=1000")...)
+	require.Error(t, newSASLClient(t, b.Addr, plainMechanism("long", password)).Ping(t.Context()))
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
+
+	"minikafka/internal/logguard"
 )
 
 // printResult prints result as JSON or YAML, or calls table, depending on --output.
@@ -73,12 +75,18 @@ func writeYAML(out *bufio.Writer, d *json.Decoder, prefix, indent string) error 
 func (s *session) printTable(rows ...[]string) {
 	w := tabwriter.NewWriter(s.out, 0, 8, 2, ' ', 0)
 	for _, row := range rows {
-		_, _ = fmt.Fprintln(w, strings.Join(row, "\t"))
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = logguard.Escape(cell, "") // Group and client IDs can contain any character.
+		}
+		_, _ = fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	_ = w.Flush() // Write errors are reported when s.out is flushed.
 }
 
-func (s *session) printf(format string, args ...any) { _, _ = fmt.Fprintf(s.out, format, args...) }
+func (s *session) printf(format string, args ...any) {
+	_, _ = s.out.WriteString(logguard.Escape(fmt.Sprintf(format, args...), "\n\t"))
+}
 
 // formatCount formats n, or returns "?" if n is negative (unknown).
 func formatCount(n int64) string {

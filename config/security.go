@@ -49,6 +49,8 @@ var (
 		"SASL mechanism used to authenticate to controllers.")
 	ConnectionsMaxReauthMs = durationKey("connections.max.reauth.ms", 0,
 		"Maximum SASL session lifetime, after which a client must reauthenticate or be disconnected; 0 means no limit.")
+	SaslServerMaxReceiveSize = intKey("sasl.server.max.receive.size", 524288,
+		"Maximum size in bytes of a request before and during SASL authentication.")
 	ConnectionFailedAuthenticationDelayMs = durationKey("connection.failed.authentication.delay.ms", 100,
 		"Delay before responding to a failed authentication.", withIntType, atLeast(0))
 )

@@ -141,7 +141,6 @@ var generatedConfigs = []Definition{
 	unimplementedBrokerConfig("sasl.oauthbearer.jwt.validator.class", Class, "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", ReadOnly, nil),
 	unimplementedBrokerConfig("sasl.oauthbearer.scope", String, null, ReadOnly, nil),
 	unimplementedBrokerConfig("sasl.oauthbearer.token.endpoint.url", String, null, ReadOnly, nil),
-	unimplementedBrokerConfig("sasl.server.max.receive.size", Int, "524288", ReadOnly, nil),
 	unimplementedBrokerConfig("security.providers", String, null, ReadOnly, nil),
 	unimplementedBrokerConfig("share.coordinator.append.linger.ms", Int, "-1", ReadOnly, Range{-1, unbounded}),
 	unimplementedBrokerConfig("share.coordinator.cached.buffer.max.bytes", Int, "1048588", ClusterWide, Range{524288, unbounded}),

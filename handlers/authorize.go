@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -76,13 +77,19 @@ type authContext struct {
 	audit      *security.AuditLogger
 	client     security.Client
 	api        API
+	denied     atomic.Bool // Whether an audited check was denied. Deferred responses also set it.
 }
 
 func (h *Handlers) newAuthContext(a API, r *Request) *authContext {
 	if h.Authorizer == nil {
 		return nil
 	}
-	return &authContext{h.Authorizer, h.Audit, security.Client{Principal: r.Principal, Host: strings.TrimPrefix(r.ClientHost, "/")}, a}
+	return &authContext{authorizer: h.Authorizer, audit: h.Audit, client: r.client(), api: a}
+}
+
+// client returns the principal and address of the request's sender.
+func (r *Request) client() security.Client {
+	return security.Client{Principal: r.Principal, Host: strings.TrimPrefix(r.ClientHost, "/")}
 }
 
 // Authorize reports whether the client may perform op on a resource, and audits the decision. It
@@ -93,6 +100,9 @@ func (r *Request) Authorize(op kmsg.ACLOperation, resourceType kmsg.ACLResourceT
 	}
 	d, declared := r.auth.authorize(op, resourceType, name)
 	r.auth.audit.LogDecision(&r.auth.client, r.auth.auditAction(op, resourceType, name), d)
+	if !d.Allowed {
+		r.auth.denied.Store(true)
+	}
 	return d.Allowed && declared
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,6 +32,7 @@ func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, 
 	default:
 		controllerResp, err := callController[*kmsg.CreateDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
+			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", controllerResp.TokenID, "owner", owner)
 			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("CreateDelegationToken", err).Code
@@ -47,8 +49,10 @@ func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, 
 func (h *Handlers) handleRenewDelegationToken(ctx context.Context, r *Request, req *kmsg.RenewDelegationTokenRequest) Result {
 	code := kerr.DelegationTokenRequestNotAllowed
 	if r.AuthMethod == security.AuthCredential {
+		id := h.tokenID(req.HMAC)
 		controllerResp, err := callController[*kmsg.RenewDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
+			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", id, "expiry", time.UnixMilli(controllerResp.ExpiryTimestamp).UTC())
 			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("RenewDelegationToken", err).Code
@@ -62,8 +66,10 @@ func (h *Handlers) handleRenewDelegationToken(ctx context.Context, r *Request, r
 func (h *Handlers) handleExpireDelegationToken(ctx context.Context, r *Request, req *kmsg.ExpireDelegationTokenRequest) Result {
 	code := kerr.DelegationTokenRequestNotAllowed
 	if r.AuthMethod == security.AuthCredential {
+		id := h.tokenID(req.HMAC)
 		controllerResp, err := callController[*kmsg.ExpireDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
+			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", id, "expiry", time.UnixMilli(controllerResp.ExpiryTimestamp).UTC())
 			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("ExpireDelegationToken", err).Code
@@ -121,4 +127,25 @@ func toTokenDetail(token *metadata.DelegationTokenRecord, secret []byte) kmsg.De
 		entry.Renewers = append(entry.Renewers, renewer)
 	}
 	return entry
+}
+
+// tokenID returns the ID of the token with the given HMAC, or "" if there is none.
+func (h *Handlers) tokenID(hmac []byte) string {
+	if token := h.Image().TokenByHMAC(string(config.Get(h.Config(), config.DelegationTokenSecretKey)), hmac); token != nil {
+		return token.TokenID
+	}
+	return ""
+}
+
+// auditTokenChange logs a request that the controller completed with the given error code, if it
+// changed a token or was denied because the client is neither its owner nor a renewer.
+func (h *Handlers) auditTokenChange(r *Request, code int16, attrs ...any) {
+	client := r.client()
+	attrs = append(attrs, "request", kmsg.NameForKey(r.Key))
+	switch code {
+	case 0:
+		h.Audit.LogEvent(&client, "Delegation token changed", attrs...)
+	case kerr.DelegationTokenOwnerMismatch.Code:
+		h.Audit.LogEvent(&client, "Denied", attrs...)
+	}
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/metadata"
+	"minikafka/security"
 )
 
 // handleSASLHandshake and handleSASLAuthenticate return ILLEGAL_SASL_STATE. They are reached only
@@ -74,6 +77,7 @@ func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Reque
 	if r.authorizeCluster(opAlter) {
 		controllerResp, err := callController[*kmsg.AlterUserSCRAMCredentialsResponse](r.controllerContext(ctx), h.Controller, req)
 		if err == nil {
+			h.auditScramChanges(r, req, controllerResp)
 			return Result{Response: controllerResp}
 		}
 		apiErr = h.controllerError("AlterUserScramCredentials", err)
@@ -90,4 +94,23 @@ func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Reque
 		reject(u.Name)
 	}
 	return Result{Response: resp}
+}
+
+// auditScramChanges logs the credentials that the controller changed.
+func (h *Handlers) auditScramChanges(r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+	client, changed := r.client(), map[string]bool{}
+	for _, result := range resp.Results {
+		changed[result.User] = result.ErrorCode == 0
+	}
+	names := map[int8]string{metadata.ScramSHA256: security.ScramSHA256, metadata.ScramSHA512: security.ScramSHA512}
+	for _, d := range req.Deletions {
+		if changed[d.Name] {
+			h.Audit.LogEvent(&client, "SCRAM credential deleted", "user", d.Name, "mechanism", names[d.Mechanism])
+		}
+	}
+	for _, u := range req.Upsertions {
+		if changed[u.Name] {
+			h.Audit.LogEvent(&client, "SCRAM credential set", "user", u.Name, "mechanism", names[u.Mechanism])
+		}
+	}
 }

@@ -157,6 +157,16 @@ func findAPI(table []API, key int16) (API, bool) {
 
 // Serve runs a's handler with authorization and quotas. It rejects APIs that declare no ACLs.
 func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
+	result := h.authorizeAndServe(ctx, a, r, body)
+	if r.auth != nil && r.auth.denied.Load() {
+		if wait := r.auth.audit.ThrottleTime(&r.auth.client); wait > result.Throttle {
+			result.Throttle = ApplyThrottleTime(result.Response, wait)
+		}
+	}
+	return result
+}
+
+func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
 	if len(a.RequiredACLs) == 0 {
 		return Result{CloseErr: errNoRequiredACLs}
 	}

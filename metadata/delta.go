@@ -18,6 +18,8 @@ type Delta struct {
 	ACLs          map[UUID]*AccessControlEntryRecord // Created ACLs by ID.
 	DeletedACLs   map[UUID]*AccessControlEntryRecord // Deleted ACLs by ID.
 	Quotas        bool                               // Quotas is true if any client quota changed.
+	// Credentials is true if any SCRAM credential or delegation token changed.
+	Credentials bool
 }
 
 func newDelta() *Delta {
@@ -45,6 +47,7 @@ func FullDelta(i *Image) *Delta {
 		d.ACLs[acl.ID] = acl
 	}
 	d.Quotas = len(i.quotaValues()) > 0
+	d.Credentials = len(i.credentials()) > 0
 	return d
 }
 

@@ -43,6 +43,7 @@ func Diff(from, to *Image) *Delta {
 	d.Features = !maps.Equal(from.features, to.features)
 	diffACLs(from, to, d)
 	d.Quotas = !maps.Equal(from.quotaValues(), to.quotaValues())
+	d.Credentials = !reflect.DeepEqual(from.credentials(), to.credentials())
 	return d
 }
 

@@ -11,6 +11,21 @@ type recordKey struct {
 	id         string
 }
 
+func (k recordKey) isCredential() bool {
+	return k.recordType == KeyUserScramCredential || k.recordType == KeyDelegationToken
+}
+
+// credentials returns the image's SCRAM credentials and delegation tokens.
+func (i *Image) credentials() map[recordKey]Record {
+	found := map[recordKey]Record{}
+	for key, record := range i.keyed.all() {
+		if key.isCredential() {
+			found[key] = record
+		}
+	}
+	return found
+}
+
 // applyKeyedRecord stores or removes an ACL, client quota, SCRAM credential, delegation token,
 // controller registration or migration state.
 func (b *imageBuilder) applyKeyedRecord(rec Record) error {
@@ -20,6 +35,7 @@ func (b *imageBuilder) applyKeyedRecord(rec Record) error {
 			return fmt.Errorf("cannot remove unknown record with key %q", key.id)
 		}
 		b.keyed.remove(key)
+		b.delta.Credentials = b.delta.Credentials || key.isCredential()
 		if acl, isACL := old.(*AccessControlEntryRecord); isACL {
 			b.recordACLChange(acl, nil)
 		}
@@ -42,6 +58,7 @@ func (b *imageBuilder) applyKeyedRecord(rec Record) error {
 		b.recordACLChange(replaced, acl)
 	}
 	b.keyed.set(key, rec)
+	b.delta.Credentials = b.delta.Credentials || key.isCredential()
 	return nil
 }
 

@@ -72,3 +72,25 @@ func TestAuditLoggerLogsEveryMutation(t *testing.T) {
 	require.Equal(t, 2, strings.Count(log.String(), "msg=Allowed principal=User:a host=h operation=DELETE resource=TOPIC:foo request=DeleteTopics rule=SuperUser"))
 	require.Contains(t, log.String(), `msg="ACL created" principal=User:a host=h acl="StandardAcl[`)
 }
+
+func TestAuditFloodHidesNeitherChangesNorOtherClients(t *testing.T) {
+	var log bytes.Buffer
+	a := NewAuditLogger(slog.New(slog.NewTextHandler(&log, nil)), func() time.Time { return time.Unix(0, 0) })
+	mallory, alice := &Client{"User:mallory", "h"}, &Client{"User:alice", "h"}
+	for i := range 2 * maxDistinctDenials {
+		a.LogDecision(mallory, Action{kmsg.ACLOperationDescribe, resourceTopic, fmt.Sprint(i), "Metadata"}, Decision{})
+		a.LogFailedLogin("h", "EXT", Plain, fmt.Sprint(i))
+	}
+	require.Equal(t, maxFailedLogins, strings.Count(log.String(), "Authentication failed"))
+	require.Zero(t, a.ThrottleTime(mallory))
+	for i := range 2 * maxDistinctDenials {
+		a.LogDecision(mallory, Action{kmsg.ACLOperationDescribe, resourceTopic, fmt.Sprint(i), "DeleteTopics"}, Decision{})
+	}
+	require.Equal(t, 2*maxDistinctDenials, strings.Count(log.String(), "request=DeleteTopics"))
+	require.Positive(t, a.ThrottleTime(mallory))
+	require.Zero(t, a.ThrottleTime(alice))
+	a.LogDecision(alice, Action{opRead, resourceTopic, "payroll", "Fetch"}, Decision{})
+	a.LogFailedLogin("other", "EXT", Plain, "admin")
+	require.Contains(t, log.String(), "TOPIC:payroll")
+	require.Contains(t, log.String(), "user=admin host=other")
+}

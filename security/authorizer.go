@@ -102,6 +102,28 @@ func (a *Authorizer) AuthorizeByResourceType(c *Client, op kmsg.ACLOperation, re
 	return acls != nil && acls.allowsAnyResource(c, op, resourceType)
 }
 
+// GainsByHost reports whether c might have more permissions if it connected from otherHost: a deny
+// ACL matches only its own address, or an allow ACL matches only otherHost.
+func (a *Authorizer) GainsByHost(image *metadata.Image, c *Client, otherHost string) bool {
+	if a.superUsers[c.Principal] {
+		return false
+	}
+	matches := func(acl *metadata.AccessControlEntryRecord, host string) bool {
+		ip, _ := netip.ParseAddr(host) // An invalid address is in no network.
+		return acl.Host == host || newACLEntry(acl).network.Contains(ip)
+	}
+	for acl := range image.ACLs() {
+		if acl.Host == WildcardHost || acl.Principal != c.Principal && acl.Principal != WildcardPrincipal {
+			continue
+		}
+		own, other := matches(acl, c.Host), matches(acl, otherHost)
+		if deny := kmsg.ACLPermissionType(acl.PermissionType) == kmsg.ACLPermissionTypeDeny; own != other && own == deny {
+			return true
+		}
+	}
+	return false
+}
+
 // Rule returns the reason for the decision in the format of Kafka's authorizer log.
 func (d Decision) Rule() string {
 	switch {

@@ -30,7 +30,7 @@ func delegationTokenCredential(mechanism string, tokens func(string) (*metadata.
 	}
 	r := metadata.NewScramCredential(id, mechanismID, salt, salted, MinScramIterations)
 	return ScramCredential{Salt: salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: MinScramIterations}, &Identity{
-		Name: name, TokenAuthenticated: true,
+		Name: name, TokenAuthenticated: true, TokenID: id,
 		Expires: time.UnixMilli(min(token.ExpirationTimestamp, token.MaxTimestamp)),
 	}
 }

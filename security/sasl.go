@@ -25,6 +25,24 @@ type Identity struct {
 	Name               string    // Username without the "User:" prefix.
 	Expires            time.Time // Credential expiry; zero if it never expires.
 	TokenAuthenticated bool      // Authenticated with a delegation token.
+	TokenID            string    // ID of that delegation token.
+	// StoredKey identifies the SCRAM credential that the user authenticated with. It is nil for
+	// other mechanisms and for delegation tokens.
+	StoredKey []byte
+}
+
+// ClaimedUser returns the username or token ID that the client sent in an exchange, or "" if it is
+// unknown. The name is unverified.
+func ClaimedUser(s SASLServer) string {
+	switch s := s.(type) {
+	case *plainServer:
+		return s.user
+	case *scramServer:
+		if s.asSent != nil {
+			return s.asSent.Username()
+		}
+	}
+	return ""
 }
 
 // AuthMethod is the kind of credential that a client authenticated with.
@@ -90,6 +108,9 @@ type ScramCredentialLookup func(mechanism, user string) (c ScramCredential, ok b
 // CredentialSources supplies the credentials and keys that SASL mechanisms verify clients against.
 type CredentialSources struct {
 	Users ScramCredentialLookup
+	// Decoys returns the source of the credentials of unknown SCRAM users. If it is nil, they are
+	// stable only for the lifetime of the mechanism.
+	Decoys func() *ScramDecoys
 	// Token returns the delegation token with the given ID and its HMAC, or nil if it does not
 	// exist.
 	Token     func(id string) (token *metadata.DelegationTokenRecord, secret []byte)

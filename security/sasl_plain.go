@@ -9,7 +9,10 @@ import (
 
 // plainServer implements SASL/PLAIN (RFC 4616). The only client message is [authzid] NUL username
 // NUL password.
-type plainServer struct{ passwords map[string]string }
+type plainServer struct {
+	passwords map[string]string
+	user      string // The username that the client sent.
+}
 
 func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 	parts := strings.SplitN(string(message), "\x00", 4)
@@ -17,6 +20,7 @@ func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 		return nil, nil, &AuthenticationError{Message: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))}
 	}
 	authzID, user, password := parts[0], parts[1], parts[2]
+	p.user = user
 	expected, known := p.passwords[user]
 	// Compare fixed-length hashes, so that timing reveals neither the password nor whether the user
 	// exists.

@@ -2,16 +2,16 @@ package security
 
 import (
 	"bytes"
-	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"math/big"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/xdg-go/scram"
+
+	"minikafka/metadata"
 )
 
 // ScramCredential holds the salt and derived keys that the server stores instead of a password.
@@ -34,11 +34,14 @@ var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, S
 // nonce: with the header as sent, and without the authorization ID.
 type scramServer struct {
 	newConversation func(scram.CredentialLookup) *scram.ServerConversation
-	users           scram.CredentialLookup
+	users           func(name string) ScramCredential
 	tokens          func(id string) (ScramCredential, *Identity)
 	// asSent and withoutAuthzID are the SCRAM conversations for the GS2 header with and without the
 	// authorization ID. Both are nil before the first client message.
 	asSent, withoutAuthzID *scram.ServerConversation
+	// credential is the credential that the client must prove. It is looked up once, because both
+	// conversations must use the same salt.
+	credential *ScramCredential
 	// The client requested delegation token authentication.
 	tokenAuth bool
 	// Owner of the delegation token; nil if the token is unknown.
@@ -57,17 +60,16 @@ var errNonceMismatch = errors.New("invalid nonce in the final SCRAM message; if 
 func newScramServerFactory(mechanism string, sources CredentialSources) func() SASLServer {
 	// To hinder username enumeration, an unknown user gets a stable fake salt and fails at the same
 	// step as a wrong password.
-	var secret [32]byte
-	_, _ = rand.Read(secret[:])                                   // crypto/rand.Read never fails.
-	users := func(name string) (scram.StoredCredentials, error) { //nolint:unparam // signature required by the scram library
-		c, ok := sources.Users(mechanism, name)
-		if !ok || c.Iterations < MinScramIterations {
-			h := hmac.New(sha256.New, secret[:])
-			h.Write([]byte(name))
-			sum := h.Sum(nil)
-			c = ScramCredential{Salt: kafkaStyleSalt(sum), StoredKey: sum, ServerKey: sum, Iterations: MinScramIterations}
+	decoys := sources.Decoys
+	if decoys == nil {
+		decoys = sync.OnceValue(func() *ScramDecoys { return NewScramDecoys(metadata.Empty("")) })
+	}
+	users := func(name string) ScramCredential {
+		decoy := decoys().credential(mechanism, name) // Always computed, to keep the timing equal.
+		if c, ok := sources.Users(mechanism, name); ok && c.Iterations >= MinScramIterations {
+			return c
 		}
-		return c.toStoredCredentials(), nil
+		return decoy
 	}
 	return func() SASLServer {
 		nonce := rand.Text()
@@ -82,11 +84,6 @@ func newScramServerFactory(mechanism string, sources CredentialSources) func() S
 			},
 		}
 	}
-}
-
-// kafkaStyleSalt converts 32 random bytes to the salt format of Kafka's tools: 130 bits in base 36.
-func kafkaStyleSalt(random []byte) []byte {
-	return []byte(new(big.Int).Rsh(new(big.Int).SetBytes(random), 256-130).Text(36))
 }
 
 func (c ScramCredential) toStoredCredentials() scram.StoredCredentials {
@@ -117,18 +114,15 @@ func (s *scramServer) Next(message []byte) ([]byte, *Identity, error) {
 	case s.tokenAuth:
 		return []byte(response), s.tokenOwner, nil
 	}
-	return []byte(response), &Identity{Name: conversation.Username()}, nil
+	return []byte(response), &Identity{Name: conversation.Username(), StoredKey: s.credential.StoredKey}, nil
 }
 
 func (s *scramServer) handleClientFirst(message []byte) ([]byte, error) {
 	// Split the client-first message into the channel binding flag, the authorization ID and the
 	// rest.
 	parts := bytes.SplitN(message, []byte(","), 3)
-	lookup := s.users
-	if len(parts) == 3 && slices.Contains(strings.Split(string(parts[2]), ","), "tokenauth=true") {
-		s.tokenAuth, lookup = true, s.tokenLookup()
-	}
-	s.asSent, s.withoutAuthzID = s.newConversation(lookup), s.newConversation(lookup)
+	s.tokenAuth = len(parts) == 3 && slices.Contains(strings.Split(string(parts[2]), ","), "tokenauth=true")
+	s.asSent, s.withoutAuthzID = s.newConversation(s.lookup), s.newConversation(s.lookup)
 	// Reject a message that is malformed or uses channel binding, which is not supported.
 	if len(parts) != 3 || string(parts[0]) != "n" {
 		return nil, errInvalidCredentials
@@ -147,20 +141,19 @@ func (s *scramServer) handleClientFirst(message []byte) ([]byte, error) {
 	return []byte(response), nil
 }
 
-// tokenLookup returns a credential lookup that treats the username as a delegation token ID. It
-// caches the credential, which is freshly salted for each exchange, because both conversations must
-// use the same salt.
-func (s *scramServer) tokenLookup() scram.CredentialLookup {
-	var found ScramCredential
-	return func(id string) (scram.StoredCredentials, error) {
-		if s.tokenOwner == nil {
-			found, s.tokenOwner = s.tokens(id)
+// lookup returns the credential of a user or, with token authentication, of a delegation token ID.
+func (s *scramServer) lookup(name string) (scram.StoredCredentials, error) {
+	if s.credential == nil {
+		s.credential = new(ScramCredential)
+		if !s.tokenAuth {
+			*s.credential = s.users(name)
+		} else if *s.credential, s.tokenOwner = s.tokens(name); s.tokenOwner == nil {
+			// Like an existing token, an unknown token gets a new salt in each exchange.
+			key := []byte(rand.Text())
+			*s.credential = ScramCredential{Salt: []byte(rand.Text()), StoredKey: key, ServerKey: key, Iterations: MinScramIterations}
 		}
-		if s.tokenOwner == nil {
-			return s.users("") // An unknown token fails like an unknown user.
-		}
-		return found.toStoredCredentials(), nil
 	}
+	return s.credential.toStoredCredentials(), nil
 }
 
 func newScramClient(mechanism, user, password string) (SASLClient, error) {

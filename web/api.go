@@ -75,9 +75,13 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 		}
 		defer release()
 		result, err := handle(ctx, client, r)
+		// Another broker may have handled the Kafka request, and audited it with this node's address.
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			c.audit(r, caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error", admin.ErrorMessage(err))
+		}
 		// The Kafka client reconnected with an outdated password.
 		if caller.user != "" && errors.Is(err, kerr.SaslAuthenticationFailed) {
-			c.logOut(w, r, httpErrorf(http.StatusUnauthorized, "credentials for %s were changed or deleted; log in again", caller.user))
+			c.logOut(w, r, credentialsChangedError(caller.user))
 			return
 		}
 		if err != nil {

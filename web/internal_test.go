@@ -258,7 +258,7 @@ func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 		return r
 	}
 	newSession := func(user string) string {
-		return c.createSession(user, &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }})
+		return c.createSession(&session{user: user, host: "192.0.2.1", lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}})
 	}
 	first, second := newSession("first"), newSession("second")
 	require.NotNil(t, c.touchSession(from(first)), "the first session must exist and become the most recently used")
@@ -281,7 +281,7 @@ func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
 	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
 	newSession := func(user string) string {
-		return c.createSession(user, &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }})
+		return c.createSession(&session{user: user, host: "192.0.2.1", lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}})
 	}
 	alice, first := newSession("alice"), newSession("mallory")
 	for range 2 * maxSessions {
@@ -332,8 +332,8 @@ func TestLoginAttemptsAreLimitedPerAddress(t *testing.T) {
 		want      []int
 	}{
 		{"single host", "192.0.2.1:%d", []string{"", "", ""}, []int{rejected, wait, wait}},
-		{"several clients behind a proxy", "127.0.0.1:%d", []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}, []int{wait, wait, wait}},
-		{"one client behind a proxy with spoofed X-Forwarded-For", "127.0.0.1:%d", []string{"1.1.1.1, 192.0.2.1", "2.2.2.2, 192.0.2.1", "192.0.2.1"}, []int{rejected, wait, wait}},
+		{"several hosts", "192.0.2.%d:1", []string{"", "", ""}, []int{wait, wait, wait}},
+		{"spoofed X-Forwarded-For", "127.0.0.1:%d", []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}, []int{rejected, wait, wait}},
 	} {
 		c := New(Options{Login: &LoginOptions{}})
 		for range maxConcurrentLogins {
@@ -359,7 +359,7 @@ func TestSessionDoesNotExpireWithRequestInFlight(t *testing.T) {
 	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
 	client := &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}
-	id := c.createSession("alice", client)
+	id := c.createSession(&session{user: "alice", lazyClient: client})
 	sessionExists := func() bool {
 		c.sessions.mu.Lock()
 		defer c.sessions.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -25,10 +26,9 @@ const (
 	// maxConcurrentLogins limits the login attempts in progress; further attempts queue. The broker
 	// delays its response to a failed attempt.
 	maxConcurrentLogins = 4
-	// maxLoginsPerClient and maxLoginsPerPeer limit the running and queued login attempts per
-	// forwarded client address and per TCP peer, so that one host cannot fill the queue.
+	// maxLoginsPerClient limits the running and queued login attempts per client address, so that
+	// one host cannot fill the queue.
 	maxLoginsPerClient = 2
-	maxLoginsPerPeer   = 16
 	// maxSessions and maxSessionsPerUser limit open sessions. A login beyond either limit evicts
 	// the least recently used session.
 	maxSessions        = 100
@@ -48,9 +48,17 @@ type LoginOptions struct {
 	// Dial connects to the SASL listener, including the TLS handshake if the listener requires it.
 	Dial dialFunc
 	// CheckTransport returns an error if the request's transport is not secure enough for a
-	// password. If nil, any transport is accepted.
+	// password or a session. If nil, any transport is accepted.
 	CheckTransport func(*http.Request) error
-	Logger         *slog.Logger // Logger receives warnings about failed logins. It may be nil.
+	// OnBehalfOf wraps each connection that Dial opens for a user at the IP address host, so that
+	// host ACLs apply. It may be nil.
+	OnBehalfOf func(nc net.Conn, user, host string) net.Conn
+	// WatchUser is called before a login. It returns a function that reports whether the user's
+	// credential has been revoked since, which ends the session. It may be nil.
+	WatchUser func(mechanism, user string) (revoked func() bool)
+	Logger    *slog.Logger // Logger receives warnings about failed logins. It may be nil.
+	// Audit receives the logins and write requests of users. It may be nil.
+	Audit *slog.Logger
 }
 
 // sessionStore holds the sessions of logged-in users.
@@ -64,7 +72,11 @@ type sessionStore struct {
 type session struct {
 	// lazyClient is the user's Kafka client. It retains the password in order to reconnect.
 	*lazyClient
-	user        string
+	user string
+	// host is the client's address. Authorization depends on it, so no other address may use the
+	// session.
+	host        string
+	revoked     func() bool // Reports whether the credential was changed or deleted; may be nil.
 	createdAt   time.Time
 	lastUsed    time.Time
 	expiryTimer *time.Timer
@@ -84,11 +96,40 @@ func (c *Console) touchSession(r *http.Request) *session {
 	c.sessions.mu.Lock()
 	defer c.sessions.mu.Unlock()
 	s := c.sessions.byID[cookie.Value]
-	if s != nil {
-		s.lastUsed = time.Now()
-		s.resetExpiry()
+	if s == nil || !sameHost(s.host, clientHost(r)) {
+		return nil
 	}
+	s.lastUsed = time.Now()
+	s.resetExpiry()
 	return s
+}
+
+// sameHost reports whether two addresses are equal, or both loopback: a browser can resolve
+// localhost to IPv4 and IPv6 alternately.
+func sameHost(a, b string) bool {
+	return a == b || net.ParseIP(a).IsLoopback() && net.ParseIP(b).IsLoopback()
+}
+
+// checkSession returns an error if s may no longer be used, or not over r's transport. It closes a
+// session whose credential has been revoked.
+func (c *Console) checkSession(s *session, r *http.Request) error {
+	if s.revoked != nil && s.revoked() {
+		cookie, _ := r.Cookie(cookieName(r)) // touchSession found the session by this cookie.
+		c.closeSession(cookie.Value)
+		return credentialsChangedError(s.user)
+	}
+	return c.opts.Login.requireSecureTransport(r)
+}
+
+func credentialsChangedError(user string) error {
+	return httpErrorf(http.StatusUnauthorized, "credentials for %s were changed or deleted; log in again", user)
+}
+
+// audit logs an event of a logged-in user.
+func (c *Console) audit(r *http.Request, user, message string, attrs ...any) {
+	if l := c.opts.Login; l != nil && l.Audit != nil && user != "" {
+		l.Audit.Info(message, append([]any{"principal", "User:" + user, "host", clientHost(r)}, attrs...)...)
+	}
 }
 
 // resetExpiry restarts the idle timeout, capped at the session's maximum lifetime.
@@ -122,12 +163,13 @@ func (c *Console) closeSession(id string) {
 	}
 }
 
-// createSession registers a session for user and returns the session ID.
-func (c *Console) createSession(user string, lc *lazyClient) string {
+// createSession registers a new session and returns its ID.
+func (c *Console) createSession(s *session) string {
 	id, now := rand.Text(), time.Now()
 	c.sessions.mu.Lock()
-	evicted := c.sessions.evictionCandidate(user)
-	c.sessions.byID[id] = &session{lc, user, now, now, time.AfterFunc(sessionIdleTimeout, func() { c.expireSession(id) })}
+	evicted := c.sessions.evictionCandidate(s.user)
+	s.createdAt, s.lastUsed, s.expiryTimer = now, now, time.AfterFunc(sessionIdleTimeout, func() { c.expireSession(id) })
+	c.sessions.byID[id] = s
 	c.sessions.mu.Unlock()
 	c.closeSession(evicted)
 	return id
@@ -173,7 +215,7 @@ func (c *Console) handleGetSession(w http.ResponseWriter, r *http.Request) {
 // handleLogin authenticates the user and creates a session. Cross-site pages cannot call it,
 // because the CORS preflight is never approved.
 func (c *Console) handleLogin(w http.ResponseWriter, r *http.Request) {
-	user, lc, err := c.authenticate(r)
+	s, err := c.authenticate(r)
 	if err != nil {
 		writeError(w, err)
 		return
@@ -181,8 +223,9 @@ func (c *Console) handleLogin(w http.ResponseWriter, r *http.Request) {
 	if old, err := r.Cookie(cookieName(r)); err == nil {
 		c.closeSession(old.Value)
 	}
-	http.SetCookie(w, newSessionCookie(r, c.createSession(user, lc), 0))
-	writeJSON(w, http.StatusOK, resourceNameResponse{user})
+	http.SetCookie(w, newSessionCookie(r, c.createSession(s), 0))
+	c.audit(r, s.user, "Console login")
+	writeJSON(w, http.StatusOK, resourceNameResponse{s.user})
 }
 
 // logOut closes the caller's session and clears the cookie. For a forced logout, reason is sent as
@@ -205,35 +248,33 @@ func newSessionCookie(r *http.Request, value string, age int) *http.Cookie {
 	return &http.Cookie{Name: cookieName(r), Value: value, Path: "/", MaxAge: age, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: OverTLS(r)} //nolint:gosec // browsers drop Secure cookies on plain HTTP
 }
 
-// OverTLS reports whether the request arrived over TLS, directly or through a proxy that sets
-// X-Forwarded-Proto.
-func OverTLS(r *http.Request) bool {
-	return r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https"
-}
+// OverTLS reports whether the client uses TLS. Behind a trusted proxy, the HTTP server must set
+// r.URL.Scheme and r.RemoteAddr from the forwarding headers, which this package ignores.
+func OverTLS(r *http.Request) bool { return r.URL.Scheme == "https" }
 
 // authenticate verifies the request's username and password against the SASL listener and returns a
-// client for that user.
-func (c *Console) authenticate(r *http.Request) (user string, _ *lazyClient, _ error) {
+// session for that user.
+func (c *Console) authenticate(r *http.Request) (*session, error) {
 	l := c.opts.Login
 	if l == nil {
-		return "", nil, httpErrorf(http.StatusNotFound, "login is disabled: the broker has no listener with SCRAM or PLAIN, or minikafka.http.login.enable is false")
+		return nil, httpErrorf(http.StatusNotFound, "login is disabled: the broker has no listener with SCRAM or PLAIN, or minikafka.http.login.enable is false")
 	}
 	if err := l.requireSecureTransport(r); err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	var credentials struct {
 		User     string `json:"user"`
 		Password string `json:"password"`
 	}
 	if err := decodeJSONBody(r, &credentials); err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	if credentials.User == "" || credentials.Password == "" {
-		return "", nil, httpErrorf(http.StatusBadRequest, "user and password are required")
+		return nil, httpErrorf(http.StatusBadRequest, "user and password are required")
 	}
 	release, err := c.acquireLoginPermit(r)
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	defer release()
 	// Ignore cancellation of the HTTP request. Otherwise an attacker could disconnect to start the
@@ -241,16 +282,14 @@ func (c *Console) authenticate(r *http.Request) (user string, _ *lazyClient, _ e
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 	defer cancel()
 	for _, name := range l.Mechanisms {
-		lc := &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) {
-			return newClient(l.Broker(), l.Dial, kgo.SASL(newSASLMechanism(name, credentials.User, credentials.Password)))
-		}}
-		err := lc.ping(ctx)
+		s := l.newSession(name, credentials.User, credentials.Password, clientHost(r))
+		err := s.ping(ctx)
 		if err == nil {
-			return credentials.User, lc, nil
+			return s, nil
 		}
-		lc.close()
+		s.close()
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
-			return "", nil, err
+			return nil, err
 		}
 	}
 	c.sessions.mu.Lock()
@@ -258,9 +297,30 @@ func (c *Console) authenticate(r *http.Request) (user string, _ *lazyClient, _ e
 	// Rate-limit the warning so that a brute-force attack cannot fill the disk.
 	if l.Logger != nil && time.Since(c.sessions.lastWarning) > time.Second {
 		c.sessions.lastWarning = time.Now()
-		l.Logger.Warn("console login failed", "remote", r.RemoteAddr, "forwarded", r.Header.Get("X-Forwarded-For"))
+		l.Logger.Warn("console login failed", "remote", r.RemoteAddr)
 	}
-	return "", nil, httpErrorf(http.StatusUnauthorized, "invalid username or password")
+	return nil, httpErrorf(http.StatusUnauthorized, "invalid username or password")
+}
+
+// newSession returns a session whose credentials have not been verified yet.
+func (l *LoginOptions) newSession(mechanism, user, password, host string) *session {
+	s, dial := &session{user: user, host: host}, l.Dial
+	if l.WatchUser != nil {
+		s.revoked = l.WatchUser(mechanism, user)
+	}
+	if l.OnBehalfOf != nil {
+		dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			nc, err := l.Dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return l.OnBehalfOf(nc, user, host), nil
+		}
+	}
+	s.lazyClient = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) {
+		return newClient(l.Broker(), dial, kgo.SASL(newSASLMechanism(mechanism, user, password)))
+	}}
+	return s
 }
 
 // requireSecureTransport returns a 403 error if a password in the request could be intercepted.
@@ -277,7 +337,7 @@ func (l *LoginOptions) requireSecureTransport(r *http.Request) error {
 // acquireLoginPermit waits until fewer than maxConcurrentLogins login attempts are in progress. The
 // caller must call release when its attempt finishes.
 func (c *Console) acquireLoginPermit(r *http.Request) (release func(), err error) {
-	dequeue, ok := c.tryEnqueueLogin(r)
+	dequeue, ok := c.loginsByClient.TryAcquire(clientHost(r))
 	if !ok {
 		return nil, httpErrorf(http.StatusTooManyRequests, "too many concurrent login attempts from this address; retry later")
 	}
@@ -290,22 +350,6 @@ func (c *Console) acquireLoginPermit(r *http.Request) (release func(), err error
 		dequeue()
 		return nil, httpErrorf(http.StatusServiceUnavailable, "too many concurrent login attempts; retry later")
 	}
-}
-
-// tryEnqueueLogin counts a login attempt toward maxLoginsPerClient and maxLoginsPerPeer. If either
-// limit is reached, it counts nothing and returns false.
-func (c *Console) tryEnqueueLogin(r *http.Request) (release func(), ok bool) {
-	peer, client := remoteAddresses(r)
-	releaseClient, ok := c.loginsByClient.TryAcquire(client)
-	if !ok {
-		return nil, false
-	}
-	releasePeer, ok := c.loginsByPeer.TryAcquire(peer)
-	if !ok {
-		releaseClient()
-		return nil, false
-	}
-	return func() { releasePeer(); releaseClient() }, true
 }
 
 // ping connects to a broker, which verifies the client's credentials.

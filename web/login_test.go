@@ -49,7 +49,7 @@ func startSecuredConsole(t *testing.T) (_ *testConsole, disconnect func()) {
 		}},
 	})
 	t.Cleanup(console.Close)
-	server := httptest.NewServer(console)
+	server := httptest.NewServer(behindTrustedProxy(console))
 	t.Cleanup(server.Close)
 	s := &testConsole{T: t, url: server.URL, addr: b.Addr}
 	s.client = s.newKafkaClient(kgo.SASL(plain.Auth{User: "admin", Pass: "root"}.AsMechanism()), kgo.RecordPartitioner(kgo.ManualPartitioner()))

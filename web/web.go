@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -67,8 +66,7 @@ type Console struct {
 	mux            *http.ServeMux
 	requestLimiter *limit.Keyed  // Limits concurrent non-streaming API requests.
 	loginPermits   chan struct{} // Semaphore for login attempts in progress.
-	// Limits on running and queued login attempts, per TCP peer and per forwarded client.
-	loginsByPeer, loginsByClient *limit.Keyed
+	loginsByClient *limit.Keyed  // Limits running and queued login attempts per client address.
 
 	searchMu sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
 
@@ -80,8 +78,8 @@ type Console struct {
 // New returns a Console. It does not connect to the cluster until the first API request.
 func New(o Options) *Console {
 	c := &Console{opts: o, mux: http.NewServeMux(), requestLimiter: limit.NewKeyed(maxConcurrentRequests, maxRequestsPerCaller),
-		loginsByPeer: limit.NewKeyed(limit.Unlimited, maxLoginsPerPeer), loginsByClient: limit.NewKeyed(limit.Unlimited, maxLoginsPerClient),
-		loginPermits: make(chan struct{}, maxConcurrentLogins), sessions: sessionStore{byID: map[string]*session{}}}
+		loginsByClient: limit.NewKeyed(limit.Unlimited, maxLoginsPerClient),
+		loginPermits:   make(chan struct{}, maxConcurrentLogins), sessions: sessionStore{byID: map[string]*session{}}}
 	c.anonymous = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) }}
 	for pattern, handle := range c.queryRoutes() {
 		c.mux.Handle(pattern, c.apiHandler(handle))
@@ -142,6 +140,9 @@ type caller struct {
 // users are authorized by the cluster's ACLs instead.
 func (c *Console) identifyCaller(r *http.Request) (*caller, error) {
 	if s := c.touchSession(r); s != nil {
+		if err := c.checkSession(s, r); err != nil {
+			return nil, err
+		}
 		return &caller{s.lazyClient, s.user, nil}, nil
 	}
 	if c.opts.AuthorizeRead != nil {
@@ -166,8 +167,7 @@ func (v *caller) limiterKey(r *http.Request) string {
 	if v.user != "" {
 		return "user " + v.user
 	}
-	_, client := remoteAddresses(r)
-	return client
+	return clientHost(r)
 }
 
 // acquireClient returns the caller's cluster client. release must be called after the request.
@@ -179,11 +179,8 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 	return &clusterClient{admin.NewCluster(client), client, v.readOnlyErr, &c.searchMu}, release, nil
 }
 
-// remoteAddresses returns the TCP peer's host and a key for the client it forwards for. Only the
-// last X-Forwarded-For entry is used: the proxy appends it, while earlier entries are
-// client-controlled.
-func remoteAddresses(r *http.Request) (peer, client string) {
-	peer, _, _ = net.SplitHostPort(r.RemoteAddr)
-	forwarded := strings.Join(r.Header.Values("X-Forwarded-For"), ",")
-	return peer, peer + " for " + strings.TrimSpace(forwarded[strings.LastIndexByte(forwarded, ',')+1:])
+// clientHost returns the client's IP address.
+func clientHost(r *http.Request) string {
+	host, _, _ := net.SplitHostPort(r.RemoteAddr)
+	return host
 }

@@ -45,7 +45,7 @@ func startConsoleForBroker(t *testing.T, addr string) *testConsole {
 		return nil
 	}, Connections: func() []web.Connection { return slices.Clone(testConnections) }})
 	t.Cleanup(console.Close)
-	server := httptest.NewServer(console)
+	server := httptest.NewServer(behindTrustedProxy(console))
 	t.Cleanup(server.Close)
 	s := &testConsole{T: t, url: server.URL, addr: addr}
 	s.client = s.newKafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -333,4 +333,17 @@ func TestSpecialCharactersInRecordsAndGroupIDsRoundTrip(t *testing.T) {
 		s.getJSON("/api/v1/groups/"+url.PathEscape(group), &g)
 		require.Equal(t, group, g.Name)
 	}
+}
+
+// behindTrustedProxy applies the forwarding headers to each request, as the broker's HTTP server
+// does for a trusted proxy.
+func behindTrustedProxy(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.URL.Scheme = r.Header.Get("X-Forwarded-Proto")
+		if client := r.Header.Get("X-Forwarded-For"); client != "" {
+			r.RemoteAddr = client + ":0"
+		}
+		next.ServeHTTP(w, r)
+	})
 }

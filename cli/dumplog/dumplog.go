@@ -33,6 +33,7 @@ type dumper struct {
 	coordinator                  string
 	offsets, transactions, share bool
 	skipMeta                     bool // omit each record's offset, timestamp and sizes
+	showSecrets                  bool // do not redact credentials in metadata records
 	sanityCheckOnly              bool
 	verifyOnly                   bool
 	maxBytes                     int64
@@ -68,6 +69,7 @@ All data that is read is verified. The exit status is 1 if verification fails.`,
 	f.BoolVar(&d.transactions, "transaction-log-decoder", false, "decode records as __transaction_state data")
 	f.BoolVar(&d.share, "share-group-state-decoder", false, "decode records as __share_group_state data")
 	f.BoolVar(&d.skipMeta, "skip-record-metadata", false, "print only record contents, and skip control records")
+	f.BoolVar(&d.showSecrets, "show-secrets", false, "print SCRAM keys and sensitive configs in metadata records instead of "+redactedText)
 	f.BoolVar(&d.sanityCheckOnly, "index-sanity-check", false, "run only the index checks that the broker runs at startup")
 	f.BoolVar(&d.verifyOnly, "verify-index-only", false, "verify indexes without printing them")
 	f.Int64Var(&d.maxBytes, "max-bytes", math.MaxInt32, "maximum bytes to read from each .log file")
@@ -90,7 +92,7 @@ func (d *dumper) run() error {
 	}
 	d.printData = d.printData || d.metadata || d.coordinator != ""
 	d.deep = d.deep || d.printData
-	if d.metadata || d.coordinator != "" {
+	if d.printData {
 		var err error
 		if d.schema, err = loadRecordSchemas(); err != nil {
 			return err

@@ -156,19 +156,19 @@ func TestMetadataJSONSupportsAllRecordVersions(t *testing.T) {
 	}
 	rack := "r1 \"quoted\" é"
 	value := metadata.AppendRecord(nil, &metadata.RegisterBrokerRecord{BrokerID: 3, Rack: &rack, EndPoints: []metadata.BrokerEndpoint{{Name: "N", Host: "h", Port: 65535}}}, 1)
-	text, err := schemas.metadataJSON(value)
+	text, err := schemas.metadataJSON(&recordReader{b: value})
 	require.NoError(t, err)
 	require.True(t, json.Valid([]byte(text)), text)
 	require.Contains(t, text, `{"type":"REGISTER_BROKER_RECORD","version":1,"data":{"brokerId":3,"incarnationId":"AAAAAAAAAAAAAAAAAAAAAA"`)
 	require.Contains(t, text, `"endPoints":[{"name":"N","host":"h","port":65535,"securityProtocol":0}]`)
 	require.Contains(t, text, `"rack":"r1 \"quoted\" é"`)
 	for n := range value {
-		_, err := schemas.metadataJSON(value[:n])
+		_, err := schemas.metadataJSON(&recordReader{b: value[:n]})
 		require.Error(t, err, "%d bytes", n)
 	}
-	_, err = schemas.metadataJSON(append(value, 0))
+	_, err = schemas.metadataJSON(&recordReader{b: append(value, 0)})
 	require.ErrorContains(t, err, "garbage")
-	_, err = schemas.metadataJSON([]byte{1, 120, 0})
+	_, err = schemas.metadataJSON(&recordReader{b: []byte{1, 120, 0}})
 	require.ErrorContains(t, err, "unknown metadata id 120")
 }
 
@@ -186,7 +186,7 @@ func FuzzMetadataJSON(f *testing.F) {
 	f.Add(metadata.AppendRecord(nil, &metadata.TopicRecord{Name: "t"}, 0))
 	f.Add([]byte{1, 0, 4, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, value []byte) {
-		text, err := schemas.metadataJSON(value)
+		text, err := schemas.metadataJSON(&recordReader{b: value})
 		if err == nil {
 			require.True(t, json.Valid([]byte(text)), text)
 		}

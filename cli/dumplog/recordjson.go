@@ -19,7 +19,11 @@ import (
 // formatMetadataRecord returns a metadata log record in Kafka's JSON format, or an error line if it
 // cannot be decoded.
 func (d *dumper) formatMetadataRecord(value []byte, offset int64) string {
-	text, err := d.schema.metadataJSON(value)
+	r := recordReader{b: value}
+	if !d.showSecrets {
+		r.redactor = new(redactor)
+	}
+	text, err := d.schema.metadataJSON(&r)
 	if err != nil {
 		d.errorCount++
 		return fmt.Sprintf("Error at %d, skipping. %v", offset, err)
@@ -27,8 +31,7 @@ func (d *dumper) formatMetadataRecord(value []byte, offset int64) string {
 	return text
 }
 
-func (s *recordSchemas) metadataJSON(value []byte) (string, error) {
-	r := recordReader{b: value}
+func (s *recordSchemas) metadataJSON(r *recordReader) (string, error) {
 	frame, key, version := r.readUvarint(), r.readUvarint(), r.readUvarint()
 	if r.err != nil {
 		return "", r.err
@@ -200,6 +203,7 @@ type recordReader struct {
 	// "consumer".
 	protocols *recordSchemas
 	consumer  bool
+	redactor  *redactor // Nil if secrets are printed.
 }
 
 func (r *recordReader) readBytes(n uint64) []byte {
@@ -250,7 +254,7 @@ func (r *recordReader) readStruct(l *schemadef.Layout) string {
 		parts = slices.Insert(parts, pos, strconv.Quote(jsonName(f.Name))+":"+value)
 	}
 	for i := range l.Fields {
-		add(&l.Fields[i], r.readValue(&l.Fields[i]))
+		add(&l.Fields[i], r.redactor.filter(l.Fields[i].Name, r.readValue(&l.Fields[i])))
 	}
 	if l.Flexible {
 		for n := r.readUvarint(); n > 0 && r.err == nil; n-- {

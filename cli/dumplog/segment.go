@@ -179,7 +179,9 @@ func (d *dumper) printRecord(b protocol.Batch, r *protocol.Record, offset int64)
 		d.printf("%skey: %s", prefix, r.Key)
 		prefix = " "
 	}
-	if r.Value != nil {
+	if !d.showSecrets && d.schema.hasSecrets(r.Value) {
+		d.printf("%spayload: %s", prefix, redactedText)
+	} else if r.Value != nil {
 		d.printf("%spayload: %s", prefix, r.Value)
 	}
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"minikafka/internal/logguard"
 )
 
 // KafkaVersion is the Apache Kafka release whose tools this package matches.
@@ -165,7 +167,9 @@ func (l *commandLine) intFlag(name string) int {
 	return n
 }
 
-func (l *commandLine) printf(format string, args ...any) { _, _ = fmt.Fprintf(l.out, format, args...) }
+func (l *commandLine) printf(format string, args ...any) {
+	_, _ = l.out.WriteString(logguard.Escape(fmt.Sprintf(format, args...), "\n\t"))
+}
 
 // printErrf flushes stdout and then prints to stderr.
 func (l *commandLine) printErrf(format string, args ...any) {

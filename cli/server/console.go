@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/logguard"
 	"minikafka/security"
 	"minikafka/web"
 )
@@ -94,25 +96,73 @@ func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Log
 	if !config.Get(v, config.HTTPLoginEnable) {
 		return nil
 	}
+	listeners := passwordListeners(v)
+	if len(listeners) == 0 {
+		return nil
+	}
+	l := listeners[0]
+	return &web.LoginOptions{
+		Mechanisms: passwordMechanisms(v, l), Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(v, b, l),
+		CheckTransport: func(r *http.Request) error {
+			return cmp.Or(requireSecureTransport(r), requireClientCertificate(v, b, listeners, r))
+		},
+		OnBehalfOf: b.OnBehalfOf, WatchUser: b.WatchUser,
+		Logger: log, Audit: logguard.Wrap(log).With("logger", "kafka.authorizer.logger"),
+	}
+}
+
+// passwordListeners returns the listeners that offer SCRAM or PLAIN, with the inter-broker listener
+// last.
+func passwordListeners(v *config.Values) []config.Listener {
 	all, _ := config.Listeners(v) // The broker reports invalid listeners at startup.
 	interBroker, _ := config.InterBrokerListener(v)
-	var interBrokerLogin *web.LoginOptions
+	var client, internal []config.Listener
 	for _, l := range all {
-		if l.Protocol != config.SASLPlaintext && l.Protocol != config.SASLSSL {
-			continue
+		switch {
+		case len(passwordMechanisms(v, l)) == 0:
+		case l.Name == interBroker:
+			internal = append(internal, l)
+		default:
+			client = append(client, l)
 		}
-		enabled := config.Get(v.Listener(l.Name, ""), config.SaslEnabledMechanisms)
-		mechanisms := slices.DeleteFunc([]string{security.ScramSHA512, security.ScramSHA256, security.Plain}, func(m string) bool { return !slices.Contains(enabled, m) })
-		if len(mechanisms) == 0 {
-			continue
-		}
-		login := &web.LoginOptions{Mechanisms: mechanisms, Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(v, b, l), CheckTransport: requireSecureTransport, Logger: log}
-		if l.Name != interBroker {
-			return login
-		}
-		interBrokerLogin = login
 	}
-	return interBrokerLogin
+	return append(client, internal...)
+}
+
+// passwordMechanisms returns a listener's SCRAM and PLAIN mechanisms, strongest first.
+func passwordMechanisms(v *config.Values, l config.Listener) []string {
+	if l.Protocol != config.SASLPlaintext && l.Protocol != config.SASLSSL {
+		return nil
+	}
+	enabled := config.Get(v.Listener(l.Name, ""), config.SaslEnabledMechanisms)
+	return slices.DeleteFunc([]string{security.ScramSHA512, security.ScramSHA256, security.Plain}, func(m string) bool { return !slices.Contains(enabled, m) })
+}
+
+// requireClientCertificate returns an error if the sender of r lacks a certificate that it would
+// need as a Kafka client. The console itself connects with the broker's certificate. listeners
+// comes from passwordListeners.
+func requireClientCertificate(v *config.Values, b *broker.Broker, listeners []config.Listener, r *http.Request) error {
+	var chain []*x509.Certificate
+	if r.TLS != nil {
+		chain = r.TLS.PeerCertificates
+	}
+	accepts := func(l config.Listener) bool { return b.VerifyClientCertificate(l.Name, chain) == nil }
+	if broker.IsLocalRequest(r) && slices.ContainsFunc(listeners, accepts) {
+		return nil
+	}
+	required := listeners[:1]
+	interBroker, _ := config.InterBrokerListener(v)
+	if bound, ok := b.BoundAddress(required[0].Name).(*net.TCPAddr); required[0].Name == interBroker || ok && bound.IP.IsLoopback() {
+		// Remote Kafka clients may be unable to reach the login listener, so the requirements of
+		// the other listeners apply too.
+		required, _ = config.Listeners(v)
+	}
+	for _, l := range required {
+		if err := b.VerifyClientCertificate(l.Name, chain); err != nil && (l.Name != interBroker || l.Name == listeners[0].Name) {
+			return fmt.Errorf("listener %s requires a client certificate; present one to an https:// address of %s: %w", l.Name, config.HTTPListeners.Name(), err)
+		}
+	}
+	return nil
 }
 
 // requireSecureTransport rejects login requests that would send a password over the network in
@@ -121,7 +171,8 @@ func requireSecureTransport(r *http.Request) error {
 	if broker.IsLocalRequest(r) || web.OverTLS(r) {
 		return nil
 	}
-	return errors.New("login over unencrypted HTTP would expose your password: use HTTPS through a proxy that sets X-Forwarded-Proto, " +
+	return errors.New("login over unencrypted HTTP would expose your password: add an https:// address to minikafka.http.listeners, " +
+		"use an HTTPS proxy that is listed in minikafka.http.trusted.proxies and sets X-Forwarded-For and X-Forwarded-Proto, " +
 		"or run ssh -L 8080:127.0.0.1:8080 and open http://localhost:8080; a containerized broker treats connections through docker run -p " +
 		"as remote, even from localhost: start it with --network host")
 }
@@ -162,12 +213,10 @@ func consoleListener(v *config.Values) (config.Listener, error) {
 // could read the same data: there is no authorizer, all listeners are PLAINTEXT, and the console's
 // listener is bound to the address that received the request.
 func authorizeAnonymous(v *config.Values, listenerAddr net.Addr, r *http.Request) error {
-	all, err := config.Listeners(v)
-	if err != nil || broker.IsLocalRequest(r) {
-		return err
+	if broker.IsLocalRequest(r) {
+		return nil
 	}
-	secured := slices.ContainsFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
-	if secured || config.Get(v, config.AuthorizerClassName) != "" || !canReachListener(r, listenerAddr) {
+	if config.IsSecured(v) || !canReachListener(r, listenerAddr) {
 		return errors.New("anonymous remote access is disabled because the broker is secured or does not serve Kafka clients on this address; " +
 			"log in, or connect from the broker host via localhost (for example with ssh -L 8080:127.0.0.1:8080)")
 	}

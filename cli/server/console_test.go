@@ -93,7 +93,7 @@ func TestConsoleLoginCanBeDisabled(t *testing.T) {
 		v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2",
 			"sasl.enabled.mechanisms=SCRAM-SHA-256", "minikafka.http.login.enable=" + login}})
 		require.NoError(t, err)
-		require.Equal(t, want, consoleLogin(v, nil, nil) != nil, login)
+		require.Equal(t, want, consoleLogin(v, nil, slog.Default()) != nil, login)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})), 0o600))
 	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{
 		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0", "advertised.listeners=PLAINTEXT://localhost:0,SASL_SSL://kafka.example.org:9093", "minikafka.http.listeners=127.0.0.1:0",
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "sasl.enabled.mechanisms=PLAIN",
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "sasl.enabled.mechanisms=PLAIN", "minikafka.http.remote.console.enable=true",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`}})
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{Config: v, HTTP: consoleHandler(v, slog.New(slog.DiscardHandler))})
@@ -141,8 +141,9 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 	require.Contains(t, send(http.MethodPost, "session", `{"user":"alice","password":"x"}`), "401 ")
 	require.Contains(t, send(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"), `"user":"","login":true,"deniedReason":"anonymous remote access is disabled`)
 	require.Contains(t, send(http.MethodPost, "session", alice), `200 {"name":"alice"}`)
-	require.Contains(t, send(http.MethodGet, "connections?filter=alice", "", "X-Forwarded-For", "192.0.2.7"), `"principal":"User:alice","listener":"SASL_SSL"`)
-	require.Contains(t, send(http.MethodPost, "topics", `{"name":"orders"}`, "X-Forwarded-For", "192.0.2.7"), `200 {"name":"orders"`)
+	require.Contains(t, send(http.MethodGet, "connections?filter=alice", ""), `"principal":"User:alice","listener":"SASL_SSL"`)
+	require.Contains(t, send(http.MethodPost, "topics", `{"name":"orders"}`), `200 {"name":"orders"`)
+	require.Contains(t, send(http.MethodGet, "topics", "", "X-Forwarded-For", "192.0.2.7", "X-Forwarded-Proto", "https"), "403 ", "the proxy is not trusted")
 }
 
 func TestConsoleLoginPrefersClientOverInterBrokerListener(t *testing.T) {
@@ -155,6 +156,6 @@ func TestConsoleLoginPrefersClientOverInterBrokerListener(t *testing.T) {
 			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,B:SASL_PLAINTEXT,O:SASL_PLAINTEXT,C:SASL_PLAINTEXT", "inter.broker.listener.name=B",
 			"listener.name.b.sasl.enabled.mechanisms=PLAIN", "listener.name.o.sasl.enabled.mechanisms=OAUTHBEARER", "listener.name.c.sasl.enabled.mechanisms=SCRAM-SHA-256"}})
 		require.NoError(t, err)
-		require.Equal(t, want, consoleLogin(v, nil, nil).Mechanisms, listeners)
+		require.Equal(t, want, consoleLogin(v, nil, slog.Default()).Mechanisms, listeners)
 	}
 }

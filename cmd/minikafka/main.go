@@ -23,6 +23,7 @@ import (
 	"minikafka/cli/dumplog"
 	"minikafka/cli/kafkatools"
 	"minikafka/cli/server"
+	"minikafka/internal/logguard"
 )
 
 // version is set by the linker.
@@ -31,9 +32,14 @@ var version = "dev"
 func main() {
 	name := filepath.Base(os.Args[0])
 	server.ExecShell(name)
-	if err := commandForProgram(name).Execute(); err != nil {
+	cmd := commandForProgram(name)
+	// Calling SetOut needlessly would also redirect cobra's usage messages from stderr.
+	if out := logguard.Terminal(os.Stdout); out != os.Stdout {
+		cmd.SetOut(out)
+	}
+	if err := cmd.Execute(); err != nil {
 		if err.Error() != "" { // The message is empty if the tool already printed the error.
-			fmt.Fprintln(os.Stderr, err)
+			fmt.Fprintln(os.Stderr, logguard.Escape(err.Error(), "\n\t"))
 		}
 		os.Exit(cli.ExitCode(err))
 	}

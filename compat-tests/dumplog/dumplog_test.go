@@ -303,7 +303,7 @@ func (c dumpComparer) compare(t *testing.T, files []string, flags ...string) {
 	require.NotEmpty(t, files)
 	args := append([]string{"--files", strings.Join(files, ",")}, flags...)
 	kafkaOut, kafkaErr := runDumpLogSegments(t, args...)
-	miniOut, miniErr, code := runCommand(t, c.binary, append([]string{"dump-log"}, args...)...)
+	miniOut, miniErr, code := runCommand(t, c.binary, append([]string{"dump-log", "--show-secrets"}, args...)...)
 	require.Zero(t, code, "dump-log %s: %s", strings.Join(args, " "), miniErr)
 	require.Equal(t, normalizeLines(kafkaOut), normalizeLines(miniOut), strings.Join(args, " "))
 	require.Equal(t, countFindings(kafkaErr), countFindings(miniErr), strings.Join(args, " "))

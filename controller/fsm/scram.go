@@ -61,7 +61,29 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 		}
 		addResult(u.Name, apiErr, metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations))
 	}
-	return records, resp
+	return append(records, removeTokensOfDeletedUsers(v, records)...), resp
+}
+
+// removeTokensOfDeletedUsers returns the records that delete the delegation tokens owned or
+// requested by users whose last SCRAM credential changes removes. Apache Kafka keeps such tokens,
+// which lets a deleted user authenticate until they expire.
+func removeTokensOfDeletedUsers(v View, changes []metadata.Record) (records []metadata.Record) {
+	deleted := map[string]bool{}
+	for _, change := range changes {
+		if r, ok := change.(*metadata.RemoveUserScramCredentialRecord); ok {
+			other := metadata.ScramSHA256 + metadata.ScramSHA512 - r.Mechanism
+			deleted["User:"+r.Name] = v.Image.ScramCredential(other, r.Name) == nil
+		}
+	}
+	if len(deleted) == 0 {
+		return nil
+	}
+	for token := range v.Image.DelegationTokens() {
+		if deleted[token.Owner] || deleted[token.Requester] {
+			records = append(records, &metadata.RemoveDelegationTokenRecord{TokenID: token.TokenID})
+		}
+	}
+	return records
 }
 
 func validateScramUser(name string, mechanism int8) *apiError {

@@ -322,6 +322,18 @@ func (m *Mem) SetModTime(name string, t time.Time) error {
 	return nil
 }
 
+// Chmod implements FS.
+func (m *Mem) Chmod(name string, perm fs.FileMode) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := m.findNode(name)
+	if n == nil {
+		return pathError("chmod", name, fs.ErrNotExist)
+	}
+	n.mode = n.mode.Type() | perm.Perm()
+	return nil
+}
+
 // Space implements FS. It always reports 1 TiB free. Use Faulty to simulate a full disk.
 func (m *Mem) Space(name string) (total, usable int64, err error) {
 	if _, err := m.Stat(name); err != nil {

@@ -44,6 +44,7 @@ func (osFS) Mkdir(name string, perm fs.FileMode) error    { return os.Mkdir(name
 func (osFS) MkdirAll(name string, perm fs.FileMode) error { return os.MkdirAll(name, perm) }
 func (osFS) ReadDir(name string) ([]fs.DirEntry, error)   { return os.ReadDir(name) }
 func (osFS) Stat(name string) (fs.FileInfo, error)        { return os.Stat(name) }
+func (osFS) Chmod(name string, perm fs.FileMode) error    { return os.Chmod(name, perm) }
 func (osFS) SyncDir(name string) error                    { return syncDir(name) }
 
 func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, t, t) }

@@ -54,6 +54,8 @@ type FS interface {
 	// ReadDir lists a directory, sorted by name.
 	ReadDir(name string) ([]fs.DirEntry, error)
 	Stat(name string) (fs.FileInfo, error)
+	// Chmod sets the permission bits of a file or directory.
+	Chmod(name string, perm fs.FileMode) error
 	// SetModTime sets a file's modification time, which retention uses for records without
 	// timestamps.
 	SetModTime(name string, t time.Time) error

@@ -1,7 +1,11 @@
 package httpserver
 
 import (
+	"crypto/tls"
+	"errors"
+	"math"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +15,8 @@ import (
 // that has been idle longest. If it waited instead, a client holding all slots could block liveness
 // probes and get the broker killed.
 type connLimiter struct {
+	max int
+
 	mu    sync.Mutex
 	conns map[*trackedConn]struct{}
 }
@@ -21,6 +27,21 @@ type trackedConn struct {
 	limiter    *connLimiter
 	host       string
 	lastActive atomic.Int64 // Time of the last read or write, in Unix nanoseconds.
+	// handshakeBytes counts the bytes read before the first request. It is negative afterward.
+	handshakeBytes atomic.Int64
+}
+
+var errHandshakeTooLarge = errors.New("TLS handshake or first request is too large")
+
+// endHandshakeLimit is the http.Server's ConnState hook. It lifts maxHandshakeBytes once the
+// connection has sent a request.
+func endHandshakeLimit(nc net.Conn, state http.ConnState) {
+	if tlsConn, ok := nc.(*tls.Conn); ok {
+		nc = tlsConn.NetConn()
+	}
+	if c, ok := nc.(*trackedConn); ok && state == http.StateActive {
+		c.handshakeBytes.Store(math.MinInt64)
+	}
 }
 
 func (l *connLimiter) add(c *trackedConn) {
@@ -41,9 +62,9 @@ func (l *connLimiter) add(c *trackedConn) {
 		}
 	}
 	switch {
-	case fromHost >= maxConnections/2:
+	case fromHost >= l.max/2:
 		l.evict(idlestOfHost)
-	case len(l.conns) >= maxConnections:
+	case len(l.conns) >= l.max:
 		l.evict(idlest)
 	}
 	l.conns[c] = struct{}{}
@@ -92,6 +113,9 @@ func (c *trackedConn) recordActivity(bytes int) {
 func (c *trackedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.recordActivity(n)
+	if c.handshakeBytes.Add(int64(n)) > maxHandshakeBytes {
+		return 0, errHandshakeTooLarge
+	}
 	return n, err
 }
 

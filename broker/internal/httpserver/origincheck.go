@@ -40,7 +40,8 @@ func rejectCrossOrigin(next http.Handler) http.Handler {
 func requireAllowedHost(opts Options, next http.Handler) http.Handler {
 	names := slices.Clone(config.Get(opts.Config, config.HTTPAllowedHosts))
 	for _, address := range config.Get(opts.Config, config.HTTPListeners) {
-		host, _, _ := net.SplitHostPort(address)
+		hostPort, _ := splitScheme(address)
+		host, _, _ := net.SplitHostPort(hostPort)
 		names = append(names, host)
 	}
 	names = append(names, opts.AdvertisedHosts...)

@@ -1,18 +1,22 @@
-// Package httpserver runs a node's HTTP server. It limits connections, checks the Host and Origin
-// headers, and serves /debug/pprof/ to local clients. The caller supplies all other routes.
+// Package httpserver runs a node's HTTP server. It terminates TLS, limits connections, checks the
+// Host and Origin headers, restricts remote access to secured nodes, and serves /debug/pprof/ to
+// local clients. The caller supplies all other routes.
 package httpserver
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/membudget"
 )
 
 const (
@@ -24,6 +28,11 @@ const (
 	MaxHeaderBytes = 16 << 10
 	// maxConnections limits the open connections. A single host may use half of them.
 	maxConnections = 256
+	// A smaller memory budget lowers the limit, assuming connectionBytes per connection.
+	minConnections  = 32
+	connectionBytes = 128 << 10
+	// maxHandshakeBytes limits the TLS handshake together with the first request's headers.
+	maxHandshakeBytes = 48 << 10
 )
 
 // Options configures a Server.
@@ -35,6 +44,8 @@ type Options struct {
 	AdvertisedHosts []string
 	Listen          func(network, address string) (net.Listener, error)
 	Logger          *slog.Logger
+	// TLS loads the TLS configuration. It is called only if an address starts with https://.
+	TLS func() (*tls.Config, error)
 }
 
 // Server is a running HTTP server. Its methods are no-ops on a nil Server.
@@ -55,6 +66,10 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	if len(addresses) == 0 {
 		return nil, nil
 	}
+	policy, err := newAccessPolicy(opts.Config)
+	if err != nil {
+		return nil, err
+	}
 	bound, err := bindAll(opts, addresses)
 	if err != nil && !explicit {
 		opts.Logger.Warn("failed to bind default HTTP address; running without HTTP server (choose another address with --http)", "address", opts.DefaultAddress, "error", err)
@@ -66,24 +81,26 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	mountPprof(mux)
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{cancel: cancel, server: &http.Server{
-		Handler:     requireAllowedHost(opts, rejectCrossOrigin(mux)),
+		Handler:     requireAllowedHost(opts, rejectCrossOrigin(policy.protect(mux))),
+		ConnState:   endHandshakeLimit,
 		ReadTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: MaxHeaderBytes,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog:    slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
 	}}
-	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}}
 	for _, ln := range bound {
 		s.addresses = append(s.addresses, ln.Addr().String())
 		// Serve returns when the server is closed.
-		go func() { _ = s.server.Serve(&limitedListener{ln, limiter}) }()
+		go func() { _ = s.server.Serve(ln) }()
 	}
 	return s, nil
 }
 
-// bindAll binds every address. If one fails, it closes the others.
+// bindAll binds every address, with a shared connection limit. If one fails, it closes the others.
 func bindAll(opts Options, addresses []string) (bound []net.Listener, err error) {
+	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}}
+	limiter.max = max(minConnections, membudget.Current().Cap(membudget.HTTP, maxConnections*connectionBytes)/connectionBytes)
 	for _, address := range addresses {
-		ln, err := opts.Listen("tcp", address)
+		ln, err := bind(opts, address, limiter)
 		if err != nil {
 			for _, ln := range bound {
 				_ = ln.Close()
@@ -93,6 +110,30 @@ func bindAll(opts Options, addresses []string) (bound []net.Listener, err error)
 		bound = append(bound, ln)
 	}
 	return bound, nil
+}
+
+func bind(opts Options, address string, limiter *connLimiter) (_ net.Listener, err error) {
+	hostPort, useTLS := splitScheme(address)
+	var tlsConfig *tls.Config
+	if useTLS {
+		if tlsConfig, err = opts.TLS(); err != nil {
+			return nil, fmt.Errorf("%s: %w", address, err)
+		}
+	}
+	ln, err := opts.Listen("tcp", hostPort)
+	if err != nil {
+		return nil, err
+	}
+	if ln = (&limitedListener{ln, limiter}); useTLS {
+		ln = tls.NewListener(ln, tlsConfig)
+	}
+	return ln, nil
+}
+
+// splitScheme removes an http:// or https:// prefix from a configured address.
+func splitScheme(address string) (hostPort string, useTLS bool) {
+	address = strings.ToLower(address)
+	return strings.CutPrefix(strings.TrimPrefix(address, "http://"), "https://")
 }
 
 // CancelRequests cancels the contexts of all requests, which ends streaming responses. Health

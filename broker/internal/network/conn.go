@@ -43,6 +43,9 @@ type conn struct {
 	// principal is the client's principal, in the form "User:name".
 	principal string
 	sasl      *saslAuthenticator // Nil if the listener does not use SASL.
+	// credential is nil unless the client authenticated with SCRAM or a delegation token.
+	credential atomic.Pointer[sessionCredential]
+	revoked    atomic.Bool // The connection was stopped because its credential was revoked.
 
 	// Fields reported by ListenerGroup.Connections.
 	connectedAt time.Time
@@ -108,6 +111,7 @@ func (c *conn) run() {
 		_ = c.tcp.Close() // Unblock deferred responses that are writing to a dead peer.
 	}
 	c.cancel()
+	c.credential.Load().stopTimer()
 	c.frames.release()
 	if err := c.responses.close(drain); err != nil && graceful {
 		reason = err
@@ -120,7 +124,10 @@ func (c *conn) run() {
 	if c.failure != nil {
 		reason = c.failure
 	}
-	if !graceful {
+	switch {
+	case c.revoked.Load() || errors.Is(reason, errCredentialRevoked) && !errors.As(reason, new(*authError)):
+		c.group.audit.LogEvent(c.auditClient(), "Connection closed", "listener", c.listener, "reason", errCredentialRevoked.Error())
+	case !graceful:
 		c.logClose(reason)
 	}
 }
@@ -248,7 +255,9 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 	if err != nil {
 		return &invalidRequestError{err}
 	}
-	c.requests.Add(1)
+	if c.requests.Add(1) == 1 {
+		c.claimRelay()
+	}
 	c.pastApiVersions = c.pastApiVersions || key != kmsg.ApiVersions.Int16()
 	// Republish the client info if the client ID changed or ApiVersions reports the client
 	// software.
@@ -319,8 +328,13 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		return handlers.Result{}, &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(h.Key), h.Version, err)}
 	}
 	c.responses.timing.logEntry = c.newRequestLogEntry(h, req)
-	if fetch, ok := req.(*kmsg.FetchRequest); ok && max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
-		c.responses.timing.api = followerFetchPseudoAPIKey
+	switch req := req.(type) {
+	case *kmsg.FetchRequest:
+		if max(req.ReplicaID, req.ReplicaState.ID) >= 0 {
+			c.responses.timing.api = followerFetchPseudoAPIKey
+		}
+	case *kmsg.AlterUserSCRAMCredentialsRequest:
+		c.startGraceIfOwnUser(req)
 	}
 	c.responses.counts.recordRequest(&c.responses.timing)
 	if err := c.reserveResponseMemory(api, req); err != nil {
@@ -421,6 +435,7 @@ func (c *conn) logClose(reason error) {
 	switch {
 	case errors.As(reason, &authErr):
 		c.group.counts.Rejected.Add(1)
+		c.auditFailedLogin()
 		if suppressed, ok := c.group.authFailureLog.allow(time.Now()); ok {
 			log.Warn("connection closed", "suppressed", suppressed)
 		}

@@ -184,7 +184,7 @@ func (f *frameReader) peekFrameLength() (int, error) {
 		return 0, nil
 	}
 	size := int32(binary.BigEndian.Uint32(buffered))
-	if f.rawSASL && size > 0 && size <= maxUnauthenticatedFrameBytes {
+	if f.rawSASL && size > 0 && int(size) <= f.limit(saslAuthenticate) {
 		return frameSizeBytes + int(size), nil
 	}
 	if size < minFrameBytes || f.rawSASL {

@@ -60,12 +60,14 @@ type ListenerGroup struct {
 
 	log             *slog.Logger
 	requestLog      *slog.Logger // Nil disables the request log.
+	audit           *security.AuditLogger
 	advertisedCheck advertisedListenerCheck
 	// quotas enforces connection creation rates. It is nil for controller listeners.
 	quotas *security.Quotas
 	// maxConnectionRate returns max.connection.creation.rate. It is set whenever quotas is.
 	maxConnectionRate func() int
 	clock             clock.Clock // clock measures quota throttle times and SASL session expiry.
+	relays            sync.Map    // Maps relayKey to *Relay.
 	// Connections rejected by the per-IP rate quota but not yet closed.
 	throttledConns atomic.Int64
 	// These rate-limit the warnings about authentication failures, per-IP connection limits and
@@ -78,11 +80,11 @@ func newListenerGroup(opts Options) *ListenerGroup {
 	maxRequestBytes := MaxRequestMemory(opts.StaticConfig)
 	return &ListenerGroup{
 		frameLimit: func(key int16) int {
+			v := opts.Config()
 			// Re-authentication has the same size limit as authentication.
 			if key == saslAuthenticate {
-				return maxUnauthenticatedFrameBytes
+				return int(config.Get(v, config.SaslServerMaxReceiveSize))
 			}
-			v := opts.Config()
 			return int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, config.Get(v, config.MaxMessageBytes))))
 		},
 		timeouts:         newConnTimeouts(config.Get(opts.StaticConfig, config.ConnectionsMaxIdleMs)),
@@ -91,6 +93,7 @@ func newListenerGroup(opts Options) *ListenerGroup {
 		responseLimiter:  newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
 		slowReaders:      slowReaderTracker{limit: maxRequestBytes},
 		log:              opts.Logger,
+		audit:            opts.Audit,
 		clock:            opts.Clock,
 		requestLog:       opts.Logger.With(loggers.Key, loggers.Request),
 		advertisedCheck:  advertisedListenerCheck{log: opts.Logger},

@@ -18,6 +18,7 @@ import (
 // listenerSecurity holds a listener's TLS configuration, SASL mechanisms and principal mapping
 // rules. It is nil for PLAINTEXT listeners.
 type listenerSecurity struct {
+	server   *Server
 	listener config.Listener
 	// Returns the node's config with dynamic broker configs applied.
 	config         func() *config.Values
@@ -46,9 +47,9 @@ func (s *Server) newListenerSecurity(l config.Listener) (sec *listenerSecurity, 
 	if l.Protocol == config.Plaintext {
 		return nil, nil
 	}
-	sec = &listenerSecurity{listener: l, config: s.opts.Config, log: s.opts.Logger.With("listener", l.Name)}
+	sec = &listenerSecurity{server: s, listener: l, config: s.opts.Config, log: s.opts.Logger.With("listener", l.Name)}
 	if l.Protocol != config.SSL {
-		if sec.mechanisms, err = security.NewMechanisms(s.opts.Config(), l.Name, security.CredentialSources{Users: s.scramCredential, Token: s.delegationToken, FetchJWKS: fetchJWKS}); err != nil {
+		if sec.mechanisms, err = security.NewMechanisms(s.opts.Config(), l.Name, security.CredentialSources{Users: s.scramCredential, Decoys: s.scramDecoys, Token: s.delegationToken, FetchJWKS: fetchJWKS}); err != nil {
 			return nil, err
 		}
 	}
@@ -106,6 +107,7 @@ func (c *conn) handshakeTLS(tlsConn *tls.Conn) error {
 			return &authError{err}
 		}
 		c.principal = "User:" + name
+		c.group.audit.LogLogin(c.auditClient(), c.listener, "SSL", "")
 	}
 	return nil
 }

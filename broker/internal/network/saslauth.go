@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"weak"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,8 +19,9 @@ import (
 	"minikafka/security"
 )
 
-// maxUnauthenticatedFrameBytes is the maximum request size before a client has authenticated.
-const maxUnauthenticatedFrameBytes = 16 << 10
+// maxHandshakeRequestBytes is the maximum size of ApiVersions and SaslHandshake requests before a
+// client has authenticated. sasl.server.max.receive.size limits the SASL tokens.
+const maxHandshakeRequestBytes = 16 << 10
 
 // minReauthInterval is the minimum time between two authentications on one connection.
 const minReauthInterval = time.Second
@@ -49,7 +51,13 @@ const (
 // authenticateSASL serves only ApiVersions and SASL requests until the client has authenticated.
 func (c *conn) authenticateSASL() error {
 	limit, idle := c.frames.limit, c.frames.idleTimeout
-	c.frames.limit, c.frames.idleTimeout = func(int16) int { return maxUnauthenticatedFrameBytes }, c.group.timeouts.auth
+	maxBytes := int(config.Get(c.security.config(), config.SaslServerMaxReceiveSize))
+	c.frames.limit, c.frames.idleTimeout = func(key int16) int {
+		if key == saslAuthenticate {
+			return maxBytes
+		}
+		return min(maxBytes, maxHandshakeRequestBytes)
+	}, c.group.timeouts.auth
 	deadline := time.Now().Add(c.group.timeouts.auth)
 	for !c.sasl.authenticated {
 		c.frames.rawSASL = c.sasl.rawTokens
@@ -198,6 +206,9 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 	if err != nil || identity == nil {
 		return challenge, err
 	}
+	if err := c.watchCredential(identity); err != nil {
+		return nil, err
+	}
 	principal := "User:" + identity.Name
 	switch {
 	case auth.authenticated && principal != c.principal:
@@ -218,6 +229,7 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 		auth.expires = deadline
 	}
 	c.principal, auth.exchange, auth.rawTokens, auth.authenticated, auth.byToken = principal, nil, false, true, identity.TokenAuthenticated
+	c.group.audit.LogLogin(c.auditClient(), c.listener, auth.mechanism, identity.TokenID)
 	return challenge, nil
 }
 
@@ -242,7 +254,7 @@ func (c *conn) checkSASLSession(key int16, frame []byte) error {
 	case auth.exchange == nil && key != saslHandshake && !auth.expires.IsZero() && c.group.clock.Now().After(auth.expires):
 		return errSessionExpired
 	}
-	return nil
+	return c.checkCredential(key)
 }
 
 var errSessionExpired = errors.New("SASL session expired (connections.max.reauth.ms or credential expiry)")
@@ -261,11 +273,7 @@ func (c *conn) delayAuthFailure() {
 
 // scramCredential looks up a user's SCRAM credential in the metadata image.
 func (s *Server) scramCredential(mechanism, user string) (c security.ScramCredential, ok bool) {
-	id := metadata.ScramSHA256
-	if mechanism == security.ScramSHA512 {
-		id = metadata.ScramSHA512
-	}
-	r := s.opts.Image().ScramCredential(id, user)
+	r := s.opts.Image().ScramCredential(scramMechanismID(mechanism), user)
 	if r == nil {
 		return c, false
 	}
@@ -281,4 +289,40 @@ func (s *Server) delegationToken(id string) (*metadata.DelegationTokenRecord, []
 		return nil, nil
 	}
 	return token, metadata.TokenHMAC(string(secret), id)
+}
+
+func scramMechanismID(mechanism string) int8 {
+	if mechanism == security.ScramSHA512 {
+		return metadata.ScramSHA512
+	}
+	return metadata.ScramSHA256
+}
+
+// cachedDecoys holds the SCRAM decoys of one metadata image.
+type cachedDecoys struct {
+	image  weak.Pointer[metadata.Image]
+	decoys *security.ScramDecoys
+}
+
+// scramDecoys returns the decoys for the current metadata image.
+func (s *Server) scramDecoys() *security.ScramDecoys {
+	image, cached := s.opts.Image(), s.decoys.Load()
+	if cached == nil || cached.image.Value() != image {
+		cached = &cachedDecoys{weak.Make(image), security.NewScramDecoys(image)}
+		s.decoys.Store(cached)
+	}
+	return cached.decoys
+}
+
+func (c *conn) auditClient() *security.Client {
+	return &security.Client{Principal: c.principal, Host: strings.TrimPrefix(c.host, "/")}
+}
+
+// auditFailedLogin logs a TLS or SASL authentication failure in the audit log.
+func (c *conn) auditFailedLogin() {
+	mechanism, user := "SSL", ""
+	if c.sasl != nil {
+		mechanism, user = c.sasl.mechanism, security.ClaimedUser(c.sasl.exchange)
+	}
+	c.group.audit.LogFailedLogin(c.auditClient().Host, c.listener, mechanism, user)
 }

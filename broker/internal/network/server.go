@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -28,6 +29,8 @@ type Options struct {
 	Image func() *metadata.Image
 	// Quotas limits the connection creation rate on broker listeners.
 	Quotas *security.Quotas
+	// Audit receives logins and revocations. It may be nil.
+	Audit *security.AuditLogger
 	// DelayListening makes broker listeners with a fixed port refuse connections from Bind until
 	// ResumeListening.
 	DelayListening bool
@@ -49,6 +52,7 @@ type Server struct {
 	connQuotas *connectionQuotas // Shared by both groups; set by Bind.
 	// lastClientTLS maps a listener name to the *loadedStores that the dialers last used.
 	lastClientTLS sync.Map
+	decoys        atomic.Pointer[cachedDecoys]
 }
 
 // New returns a Server that has not bound any listener yet.
