@@ -22,6 +22,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -65,6 +66,8 @@ type Broker struct {
 	// guessedClusterID is true if this process formatted the directories without a configured
 	// cluster ID.
 	guessedClusterID bool
+	// groupBudget and txnBudget are nil if the process has no memory limit.
+	groupBudget, txnBudget *membudget.Account
 
 	network                    *network.Server
 	interBrokerListener        string // Name of the inter-broker listener.
@@ -97,10 +100,12 @@ func New(o Options) (*Broker, error) {
 	b.audit = security.NewAuditLogger(b.logger(loggers.Authorizer), o.Clock.Now)
 	b.events = eventlog.New(o.Logger, o.Clock)
 	b.quotas = security.NewQuotas(o.Config)
+	budget := membudget.Current()
+	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger), budget.NewAccount(membudget.Transactions, o.Logger)
 	b.currentConfig.Store(o.Config)
 	b.metadataLog.options = b.controllerOptions
 	b.network = network.New(network.Options{
-		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas, Audit: b.audit,
+		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas, Audit: b.audit, Budget: budget,
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
 		DelayListening: !b.isSoleController(),
 		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: b.logger(loggers.Network),
@@ -242,7 +247,8 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 		FS: vfs.Private(b.opts.FS), Clock: b.opts.Clock, Logger: b.logger(loggers.Controller), Dir: dir, Config: b.opts.Config,
 		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config),
 		Standalone: b.opts.Standalone, InitialVoters: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
-		Features: b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
+		PartitionMemory: membudget.Current().Share(membudget.Partitions),
+		Features:        b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
 		Endpoints: b.network.Controller.Endpoints(), Dial: b.opts.Dial, DialController: b.dialController,
 	}
 }

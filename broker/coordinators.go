@@ -25,7 +25,7 @@ func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
-		NewMemberID: randomUUID,
+		NewMemberID: randomUUID, Budget: b.groupBudget,
 	})
 }
 
@@ -137,7 +137,7 @@ func (b *Broker) newTxnCoordinator(ids *txncoord.ProducerIDManager) *txncoord.Se
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, txncoord.Topic, partition, leaderEpoch)
 		},
-		ProducerIDs: ids, Markers: b.markers,
+		ProducerIDs: ids, Markers: b.markers, Budget: b.txnBudget,
 	})
 }
 

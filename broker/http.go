@@ -48,6 +48,7 @@ func (b *Broker) metricSources() metrics.Sources {
 		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(), UnappliedConfigs: b.unappliedConfigs.Load(),
 		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.healthReport,
 	}
+	s.Memory = b.txnBudget.AppendUsage(b.groupBudget.AppendUsage(s.Network.Memory))
 	if current == phaseLoadingPartitions || current == phaseRunning {
 		s.Image, s.Store, s.Partitions = b.cluster.Image(), b.store, b.partitions
 		s.Controller, _ = b.cluster.(*controller.Controller)

@@ -9,6 +9,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/logstore"
 	"minikafka/metadata"
 )
@@ -43,6 +44,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		Scrub:                  scrubConfig(v),
 		OnDirFailure:           b.onLogDirFailure,
 		OpenFiles:              files,
+		ProducerMemory:         membudget.Current().Share(membudget.Producers),
 		RequireAllDirs:         b.opts.formatOnly,
 		Lazy:                   true,
 		Metadata:               formatter,
@@ -123,10 +125,14 @@ func (b *Broker) cordonLogDirs() [][16]byte {
 // cleanerConfig returns the log cleaner's configs. All but log.cleaner.enable are dynamic.
 func cleanerConfig(v *config.Values) logstore.CleanerConfig {
 	threads := int(config.Get(v, config.LogCleanerThreads))
+	dedupeBytes := config.Get(v, config.LogCleanerDedupeBufferSize)
+	if _, set := v.Raw(config.LogCleanerDedupeBufferSize.Name()); !set {
+		dedupeBytes = int64(membudget.Current().Cap(membudget.Cleaner, int(dedupeBytes)))
+	}
 	return logstore.CleanerConfig{
 		Disabled:          !config.Get(v, config.LogCleanerEnable) || threads == 0,
 		Threads:           threads,
-		DedupeBufferSize:  config.Get(v, config.LogCleanerDedupeBufferSize),
+		DedupeBufferSize:  dedupeBytes,
 		LoadFactor:        config.Get(v, config.LogCleanerIOBufferLoadFactor),
 		MaxBytesPerSecond: config.Get(v, config.LogCleanerIOMaxBytesPerSecond),
 		// A log cleaner backoff of zero would cause a busy loop.

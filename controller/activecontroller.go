@@ -182,6 +182,7 @@ func (a *activeController) stateMachineView() fsm.View {
 	a.controls = nil
 	return fsm.View{
 		Image: a.proposed.Image(), NextOffset: a.nextOffset, Config: a.config, Heartbeats: a.heartbeats, Now: a.monotonic.Now(), WallTime: a.o.Clock.Now(), ControlRecords: &a.controls,
+		Memory: &fsm.PartitionMemory{Limit: a.o.PartitionMemory, NodeID: a.o.NodeID},
 	}
 }
 

@@ -22,6 +22,9 @@ import (
 
 // Options holds the configuration and dependencies of a Controller or Observer.
 type Options struct {
+	// PartitionMemory limits the estimated bytes of all partitions on this node. Zero means no limit.
+	PartitionMemory int
+
 	FS          vfs.FS
 	Clock       clock.Clock
 	Logger      *slog.Logger

@@ -55,6 +55,16 @@ func (t *Deadlines[K]) Next() time.Time {
 	return t.heap[0].at
 }
 
+// Bytes estimates the heap's memory. Entries outlive their owners and retain their keys, whose size
+// keyBytes returns.
+func (t *Deadlines[K]) Bytes(keyBytes func(K) int) (n int) {
+	const entryBytes = 96
+	for _, e := range t.heap {
+		n += entryBytes + keyBytes(e.key)
+	}
+	return n
+}
+
 // Fire runs the callbacks of expired deadlines. find returns the deadline and callback for a key,
 // or nil if its owner no longer exists.
 func (t *Deadlines[K]) Fire(now time.Time, find func(key K) (*Deadline, func())) {

@@ -27,6 +27,8 @@ type group interface {
 	// largeMemberBytes returns the total size of the members of at least largeMemberThreshold
 	// bytes, which counts toward the broker's member memory limit.
 	largeMemberBytes() int
+	// memoryBytes estimates the memory of the members and assignments.
+	memoryBytes() int
 	// subscribesTo reports whether the group consumes a topic, in which case the topic's offsets do
 	// not expire and OffsetDelete rejects them.
 	subscribesTo(topic string) bool

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/coordinator"
+	"minikafka/internal/membudget"
 )
 
 // Settings holds the configuration and dependencies of a Machine.
@@ -24,6 +25,7 @@ type Settings struct {
 	NewMemberID func() string
 
 	memory *shardMemory
+	budget *membudget.Part
 }
 
 // newMemberJoinTimeout limits how long a new member may wait for its first join phase to complete.
@@ -53,6 +55,7 @@ type Machine struct {
 	// largeGroups holds the IDs of the groups that may have members of at least
 	// largeMemberThreshold bytes.
 	largeGroups map[string]bool
+	meter       coordinator.MemoryMeter
 
 	memberCountTime   time.Time // when cachedMemberCount was computed
 	cachedMemberCount int
@@ -65,7 +68,7 @@ type Machine struct {
 
 // NewMachine returns an empty state machine, ready to replay the log.
 func NewMachine(s Settings) *Machine {
-	return &Machine{settings: s, groups: map[string]group{}, offsets: newOffsetStore(), largeGroups: map[string]bool{}}
+	return &Machine{settings: s, groups: map[string]group{}, offsets: newOffsetStore(), largeGroups: map[string]bool{}, meter: coordinator.MemoryMeter{Part: s.budget}}
 }
 
 // runEvent runs handle at time now and returns the records, replies and actions that it generated.
@@ -73,6 +76,10 @@ func (m *Machine) runEvent(now time.Time, handle func()) coordinator.Result {
 	m.now, m.topics = now, m.settings.Topics()
 	handle()
 	m.updateMemoryUsage()
+	if len(m.out.Records) > 0 {
+		m.meter.MarkChanged()
+	}
+	m.meter.Update(now, m.measure)
 	out := m.out
 	m.out = coordinator.Result{} // do not retain responses while the shard is idle
 	return out
@@ -90,6 +97,7 @@ func (m *Machine) nowMs() int64 { return m.now.UnixMilli() }
 func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.loaded = true
+		m.meter.MarkChanged()
 		m.nextExpiryScan = now.Add(m.settings.ExpiryInterval)
 		for id, g := range m.groups {
 			m.largeGroups[id] = true
@@ -105,9 +113,9 @@ func (m *Machine) NextDeadline() time.Time {
 	}
 	next := m.timers.Next()
 	if next.IsZero() || m.nextExpiryScan.Before(next) {
-		return m.nextExpiryScan
+		next = m.nextExpiryScan
 	}
-	return next
+	return m.meter.Deadline(next)
 }
 
 // Tick fires expired timers and continues the offset expiry scan.
@@ -120,6 +128,7 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 
 // lookupTimer returns a timer's deadline and expiry callback, or nil if the timer no longer exists.
 func (m *Machine) lookupTimer(e timerKey) (*coordinator.Deadline, func()) {
+	m.meter.MarkChanged()
 	if g := m.groups[e.group]; g != nil {
 		return g.lookupTimer(m, e)
 	}

@@ -193,7 +193,7 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 		before[i], member.assignment = member.assignment, assignments[member.id]
 	}
 	r := g.metadataRecord()
-	if coordinator.RecordSize(r) > m.settings.MaxBatchBytes() {
+	if coordinator.RecordSize(r) > m.settings.MaxBatchBytes() || !m.reserveAssignment(g, before) {
 		for i, member := range g.members {
 			member.assignment = before[i]
 		}

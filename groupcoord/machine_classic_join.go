@@ -73,6 +73,10 @@ func (m *Machine) joinGroup(j joinContext) {
 		m.reply(j.from, JoinError(id, e))
 		return
 	}
+	if !m.reserveJoin(j) {
+		m.reply(j.from, JoinError(id, kerr.CoordinatorLoadInProgress))
+		return
+	}
 	if c := m.findConsumerGroup(j.req.Group); c != nil && !c.isEmpty() {
 		m.joinConsumerGroup(c, j)
 		return

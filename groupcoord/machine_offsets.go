@@ -26,6 +26,7 @@ type Commit struct {
 	// Transactional offsets stay pending until the transaction marker. They are accepted in any
 	// group state, and the member is validated only if the request identifies one.
 	Transactional bool
+	Client        Client // The sender, to which new offsets are charged in the memory budget.
 }
 
 // commitMemberEpochVersion is the first OffsetCommit version that consumer protocol members may
@@ -59,6 +60,10 @@ func (m *Machine) OffsetCommit(now time.Time, from coordinator.Token, c *Commit)
 	return m.runEvent(now, func() {
 		if e := m.validateOffsetCommit(c); e != nil {
 			m.reply(from, c.ErrorResponse(e))
+			return
+		}
+		if !m.reserveCommit(c) {
+			m.reply(from, c.ErrorResponse(kerr.CoordinatorLoadInProgress))
 			return
 		}
 		m.commitOffsets(from, c)

@@ -23,8 +23,11 @@ func recordTooLargeError(subject, group string) *apiError {
 // memory limit. existing may be a static member's previous incarnation, whose state
 // getOrCreateMember first persists unchanged under the new member ID.
 func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb *heartbeatRequest) *apiError {
+	heldBytes := 0
 	if existing == nil {
 		existing = newConsumerMember("")
+	} else {
+		heldBytes = existing.memoryBytes()
 	}
 	next := *existing
 	next.id = hb.member
@@ -41,6 +44,9 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 	if hb.classic == nil { // joinGroup has already reserved memory for a classic member
 		if e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), m.chargedMemberBytes(g.id, existing.id)); e != nil {
 			return protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
+		}
+		if !m.reserve(hb.client, g.id, next.memoryBytes()-heldBytes) {
+			return protocol.NewAPIError(kerr.CoordinatorLoadInProgress, "The broker's memory budget for groups has been reached.")
 		}
 	}
 	return nil

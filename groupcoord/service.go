@@ -14,6 +14,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/coordinator"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 )
 
@@ -33,6 +34,8 @@ type ServiceOptions struct {
 	OpenLog func(partition, leaderEpoch int32) coordinator.Log
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
+	// Budget limits the memory of groups and offsets. If nil, there is no limit.
+	Budget *membudget.Account
 	// SimDriver lets the simulator schedule the shards. If nil, they run on goroutines.
 	SimDriver coordinator.SimDriver
 }
@@ -53,12 +56,14 @@ type Service struct {
 type shard struct {
 	*coordinator.Shard[*Machine]
 	memory *shardMemory
+	budget *membudget.Part
 }
 
 // Stop stops the shard and releases its members' memory reservation.
 func (sh *shard) Stop() {
 	sh.Shard.Stop()
 	sh.memory.setUsed(0)
+	sh.budget.Set(0)
 }
 
 // Call is a request submitted to a shard. Use Wait to get its response.
@@ -124,8 +129,8 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	settings := s.settings
 	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
 	reservation := &shardMemory{total: &s.memory}
-	settings.memory = reservation
-	return &shard{memory: reservation, Shard: coordinator.Start(coordinator.Options[*Machine]{
+	settings.memory, settings.budget = reservation, s.opts.Budget.NewPart()
+	return &shard{memory: reservation, budget: settings.budget, Shard: coordinator.Start(coordinator.Options[*Machine]{
 		Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
 		NewMachine: func() *Machine {
 			reservation.setUsed(0)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 )
 
@@ -181,6 +182,16 @@ const fetchEvictionAge = 120 * time.Second
 // Further consumers fall back to full fetches. Follower sessions are few and not counted.
 const maxCachedPartitions = 100_000
 
+// partitionLimit returns maxCachedPartitions, or less under a small memory budget. The caller holds
+// mu.
+func (f *fetchSessionCache) partitionLimit() int {
+	const partitionBytes = 300 // Including a topic name.
+	if f.maxPartitions == 0 {
+		f.maxPartitions = membudget.Current().Cap(membudget.FetchSessions, maxCachedPartitions*partitionBytes) / partitionBytes
+	}
+	return f.maxPartitions
+}
+
 // A consumer that exceeds these limits loses its session and falls back to full fetches. Otherwise
 // a 2 MB request for nonexistent partitions would retain 10 MB.
 const (
@@ -192,9 +203,10 @@ const (
 
 // fetchSessionCache holds the fetch sessions. The zero value is ready to use.
 type fetchSessionCache struct {
-	mu         sync.Mutex
-	byID       map[int32]*fetchSession
-	partitions int // Total partitions in consumer sessions.
+	mu            sync.Mutex
+	byID          map[int32]*fetchSession
+	partitions    int // Total partitions in consumer sessions.
+	maxPartitions int // Cached result of partitionLimit.
 	// full records that the last eviction scan found nothing to evict. Before full.until, new
 	// consumer sessions of at most full.size partitions are rejected without a scan, because
 	// thousands of sessionless consumers may request a session on every fetch.
@@ -275,7 +287,7 @@ func (f *fetchSessionCache) lookup(id int32) (s *fetchSession, limit int) {
 	if s.privileged {
 		return s, math.MaxInt
 	}
-	return s, s.size + min(maxCachedPartitions-f.partitions, maxSessionGrowth)
+	return s, s.size + min(f.partitionLimit()-f.partitions, maxSessionGrowth)
 }
 
 // touch updates the session's last-used time and size. The caller holds s.mu.
@@ -347,7 +359,7 @@ func (f *fetchSessionCache) tryAdmit(s *fetchSession, partitions, slots int, now
 // evictToFit evicts lower-priority sessions until s fits, and reports whether it does. The caller
 // holds mu.
 func (f *fetchSessionCache) evictToFit(s *fetchSession, slots int, now time.Time) bool {
-	for len(f.byID) >= slots || !s.privileged && f.partitions+s.size > maxCachedPartitions {
+	for len(f.byID) >= slots || !s.privileged && f.partitions+s.size > f.partitionLimit() {
 		if !s.privileged && s.size <= f.full.size && now.Before(f.full.until) {
 			return false
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/membudget"
 	"minikafka/txncoord"
 )
 
@@ -38,7 +39,7 @@ func (h *Handlers) handleInitProducerID(
 		}
 		init := txncoord.InitProducerIDRequest{
 			TransactionalID: *req.TransactionalID, TimeoutMs: req.TransactionTimeoutMillis,
-			ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
+			ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Client: membudget.Client{Host: r.ClientHost, ID: r.ClientID},
 		}
 		return Result{Async: func(ctx context.Context) kmsg.Response {
 			identity := h.Transactions.InitProducerID(ctx, init)

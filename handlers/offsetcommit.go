@@ -25,7 +25,7 @@ func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.O
 		return Result{Response: rejected}
 	}
 	commit := groupcoord.NewCommit(req)
-	commit.Topics = known
+	commit.Topics, commit.Client = known, groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
 	return groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse).
 		mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeCommitResponses(rejected, resp) })
 }

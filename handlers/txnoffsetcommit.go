@@ -21,6 +21,7 @@ const txnCommitTopicIDVersion = 6
 func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kmsg.TxnOffsetCommitRequest) Result {
 	version := req.Version
 	commit := newTxnCommit(req)
+	commit.Client = groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
 	switch {
 	case !r.Authorize(opWrite, resourceTransactionalID, req.TransactionalID):
 		return Result{Response: toTxnCommitResponse(commit.ErrorResponse(kerr.TransactionalIDAuthorizationFailed))}

@@ -138,6 +138,7 @@ func (l *Log) writeShutdownState(sync bool) error {
 
 // closeFiles closes each segment file once its last reader releases it.
 func (l *Log) closeFiles() {
+	l.producers.setAccounted(0)
 	for _, s := range l.segments() {
 		s.log.close()
 	}

@@ -175,6 +175,7 @@ func (s *producerState) restore(data []byte, nowMs int64) error {
 			s.open = append(s.open, txnMetadata{p.ProducerID, p.TxnFirstOffset, -1, false})
 		}
 	}
+	s.setAccounted(len(s.byID))
 	slices.SortFunc(s.open, func(a, b txnMetadata) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"sort"
+	"sync/atomic"
 	"time"
 
 	"minikafka/protocol"
@@ -100,6 +101,10 @@ type producerState struct {
 	// markerCount counts applied transaction markers. Offsets cannot order markers, because
 	// truncation reuses offsets.
 	markerCount int64
+
+	limit     *producerLimit // Nil if the number of producers is not limited.
+	accounted atomic.Int64   // Entries counted in limit.
+	partition TopicPartition // Used in log messages about limit.
 }
 
 func newProducerState(expiration time.Duration) *producerState {
@@ -277,6 +282,7 @@ func (s *producerState) applyForTxnIndex(b protocol.Batch) (entry txnIndexEntry,
 func (s *producerState) getOrCreateEntry(id int64) *producerEntry {
 	p := s.byID[id]
 	if p == nil {
+		s.evictToFitNewEntry()
 		p = &producerEntry{ProducerID: id, Epoch: protocol.NoProducerEpoch, CoordinatorEpoch: -1, LastTimestamp: protocol.NoTimestamp, TxnFirstOffset: -1, lastMarkerSeq: -1}
 		s.byID[id] = p
 	}
@@ -391,6 +397,7 @@ func (s *producerState) removeExpired(nowMs int64) {
 			delete(s.byID, id)
 		}
 	}
+	s.setAccounted(len(s.byID))
 }
 
 func (s *producerState) isExpired(p *producerEntry, nowMs int64) bool {
@@ -404,6 +411,7 @@ func (s *producerState) isExpired(p *producerEntry, nowMs int64) bool {
 // reset removes all producers and transactions.
 func (s *producerState) reset() {
 	clear(s.byID)
+	s.setAccounted(0)
 	s.open, s.unreplicated = nil, nil
 }
 

@@ -39,6 +39,8 @@ type Options struct {
 	InitialTaskDelay time.Duration
 	// Checkpoint intervals. Zero means Kafka's default, and RunOnce writes the checkpoint once.
 	HighWatermarkInterval, RecoveryPointInterval, LogStartInterval time.Duration
+	// ProducerMemory limits the bytes of producer state in all logs. Zero means no limit.
+	ProducerMemory int
 	// OpenFiles limits the number of open segment files. Zero derives the limit from the process
 	// limit.
 	OpenFiles int
@@ -113,6 +115,8 @@ type DirInfo struct {
 // Store manages the log directories, including their locks, meta.properties, checkpoints and
 // partition logs (Kafka's LogManager).
 type Store struct {
+	producerLimit *producerLimit // Nil if there is no limit.
+
 	opts Options
 	// dirs holds the log directories in Options.Dirs order, followed by the metadata directory if
 	// it is separate.
@@ -165,8 +169,8 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	o.FS = retry
 	s := &Store{
 		retry: retry, opts: o, files: newFileCache(o.FS, o.OpenFiles),
-		syncFSThreshold: syncFSThreshold,
-		logs:            map[TopicPartition]*Log{}, unloaded: map[TopicPartition]*unloadedLog{}, futures: map[TopicPartition]*futureLog{}, creating: map[TopicPartition]*logDir{}, preferredDirs: map[TopicPartition]*logDir{},
+		syncFSThreshold: syncFSThreshold, producerLimit: newProducerLimit(o.ProducerMemory, o.Logger),
+		logs: map[TopicPartition]*Log{}, unloaded: map[TopicPartition]*unloadedLog{}, futures: map[TopicPartition]*futureLog{}, creating: map[TopicPartition]*logDir{}, preferredDirs: map[TopicPartition]*logDir{},
 		strays: map[TopicPartition][]strayLog{}, missing: map[TopicPartition]*logDir{},
 	}
 	retry.store, s.scheduler = s, newScheduler(s)

@@ -158,6 +158,7 @@ func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log
 	tp.Topic = strings.Clone(tp.Topic) // Clone the topic name, which may alias a request buffer.
 	l := newLog(tp, path, d, s.opts.FS, s.files, s.opts.Clock, s.opts.Logger, c)
 	l.scheduler = s.scheduler
+	l.producers.limit, l.producers.partition = s.producerLimit, tp
 	return l
 }
 

@@ -4,6 +4,7 @@ import (
 	"runtime"
 
 	"github.com/klauspost/compress/zstd"
+	"golang.org/x/sync/semaphore"
 )
 
 // These semaphores limit concurrent decompression. A few kilobytes of input can occupy a decoder
@@ -14,7 +15,22 @@ import (
 var (
 	largeBatchSemaphores = [...]countingSemaphore{CodecGzip: newCountingSemaphore(1), CodecSnappy: newCountingSemaphore(1), CodecLz4: newCountingSemaphore(1), CodecZstd: newCountingSemaphore(1)}
 	smallBatchSemaphore  = newCountingSemaphore(4)
+	// gzipSemaphore limits the open gzip decoders. It is unset unless LimitDecompression is called.
+	gzipSemaphore countingSemaphore
 )
+
+// LimitDecompression lowers the decompression concurrency, which otherwise grows with the number of
+// CPUs, so that decoders use about the given number of bytes. The minimum is one CPU's concurrency.
+// It must be called before any batch is decompressed.
+func LimitDecompression(bytes int) {
+	const bytesPerCPU, gzipDecodersPerCPU = 16 << 20, 32
+	cpus := max(1, min(bytes/bytesPerCPU, runtime.GOMAXPROCS(0)))
+	for codec := CodecGzip; codec <= CodecZstd; codec++ {
+		largeBatchSemaphores[codec] = newSemaphoreOfSize(cpus)
+	}
+	smallBatchSemaphore, gzipSemaphore = newSemaphoreOfSize(4*cpus), newSemaphoreOfSize(gzipDecodersPerCPU*cpus)
+	decoderMemorySemaphore = semaphore.NewWeighted(int64(max(maxDecoderBytes, maxLZ4DecoderBytes*cpus)))
+}
 
 // countingSemaphore limits the number of goroutines that decompress concurrently.
 type countingSemaphore struct {
@@ -24,7 +40,11 @@ type countingSemaphore struct {
 }
 
 func newCountingSemaphore(permitsPerCPU int) countingSemaphore {
-	permits := make(chan struct{}, permitsPerCPU*runtime.GOMAXPROCS(0))
+	return newSemaphoreOfSize(permitsPerCPU * runtime.GOMAXPROCS(0))
+}
+
+func newSemaphoreOfSize(size int) countingSemaphore {
+	permits := make(chan struct{}, size)
 	return countingSemaphore{permits, func() { <-permits }}
 }
 
@@ -37,6 +57,8 @@ func (t countingSemaphore) acquire() (release func()) {
 // body. memory is the decoder's memory requirement in bytes.
 func acquireDecompressPermit(codec Codec, body []byte, memory int) (release func()) {
 	switch {
+	case codec == CodecGzip && gzipSemaphore.permits != nil:
+		return gzipSemaphore.acquire()
 	case codec == CodecGzip:
 		// gzipDecoder uses little memory and acquires the semaphore itself in Read.
 	case !hasSmallOutput(codec, body):

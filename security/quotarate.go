@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"minikafka/internal/membudget"
 )
 
 // entityUsageMap holds usage state for each active quota entity.
@@ -17,6 +19,7 @@ type entityUsageMap[T any] struct {
 	mu           sync.Mutex
 	seed         maphash.Seed
 	entries      map[uint64]*T // Keyed by entity hash, because names can be long.
+	maxEntries   int
 	lastEviction time.Time
 }
 
@@ -27,6 +30,9 @@ const (
 	// earlier usage. A shared overflow entry would let the client that filled the map throttle all
 	// new clients.
 	maxTrackedEntities = 50_000
+	// entityBytes estimates an entity's memory in all quota types. A small memory budget lowers
+	// maxTrackedEntities accordingly.
+	entityBytes = 1 << 10
 )
 
 // update calls f with the entity's state while holding the lock.
@@ -35,13 +41,14 @@ func (o *entityUsageMap[T]) update(entity quotaEntity, now time.Time, f func(*T)
 	defer o.mu.Unlock()
 	if o.entries == nil {
 		o.entries, o.seed = map[uint64]*T{}, maphash.MakeSeed()
+		o.maxEntries = max(minEntitiesForEviction, membudget.Current().Cap(membudget.Quotas, maxTrackedEntities*entityBytes)/entityBytes)
 	}
 	key := maphash.Comparable(o.seed, entity)
 	state := o.entries[key]
 	if state == nil {
 		o.evictIdle(now)
 		state = new(T)
-		if len(o.entries) < maxTrackedEntities {
+		if len(o.entries) < o.maxEntries {
 			o.entries[key] = state
 		}
 	}

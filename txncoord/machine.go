@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/coordinator"
+	"minikafka/internal/membudget"
 )
 
 const (
@@ -39,6 +40,8 @@ type Settings struct {
 	NextProducerID func() (id int64, ok bool)
 	// MaxBatchBytes returns the record bytes that fit in one batch of the transaction log.
 	MaxBatchBytes func() int
+
+	budget *membudget.Part
 }
 
 // transaction is the state of a transactional ID, like Kafka's TransactionMetadata.
@@ -95,6 +98,7 @@ type Machine struct {
 	timers   coordinator.Deadlines[string]
 	expireAt time.Time
 	loaded   bool
+	meter    coordinator.MemoryMeter
 
 	// now and out are the time and the accumulated result of the request or tick being processed.
 	now time.Time
@@ -103,12 +107,31 @@ type Machine struct {
 
 // NewMachine returns an empty state machine, ready to replay the log.
 func NewMachine(s Settings) *Machine {
-	return &Machine{settings: s, byID: map[string]*transaction{}}
+	return &Machine{settings: s, byID: map[string]*transaction{}, meter: coordinator.MemoryMeter{Part: s.budget}}
+}
+
+// Estimated memory of a transactional ID and of a partition in a transaction, excluding names.
+const (
+	transactionBytes = 400
+	partitionBytes   = 48
+)
+
+// measure estimates the memory of all transactional IDs and timers, in bytes.
+func (m *Machine) measure() int {
+	n := m.timers.Bytes(func(string) int { return 0 })
+	for id, t := range m.byID {
+		n += transactionBytes + len(id) + len(t.partitions)*partitionBytes
+	}
+	return n
 }
 
 func (m *Machine) runStep(now time.Time, decide func()) coordinator.Result {
 	m.now = now
 	decide()
+	if len(m.out.Records) > 0 {
+		m.meter.MarkChanged()
+	}
+	m.meter.Update(now, m.measure)
 	out := m.out
 	m.out = coordinator.Result{} // Clear the result so that its responses can be garbage collected.
 	return out
@@ -241,6 +264,7 @@ func (m *Machine) OnMarkersWritten(now time.Time, from coordinator.Token, action
 func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 	return m.runStep(now, func() {
 		m.loaded = true
+		m.meter.MarkChanged()
 		m.expireAt = now.Add(m.settings.ExpiryInterval)
 		for _, id := range m.sortedIDs(func(t *transaction) bool { return !t.state.isIdle() }) {
 			if t := m.byID[id]; t.state == Ongoing {
@@ -274,9 +298,9 @@ func (t *transaction) deadline() time.Time {
 // NextDeadline returns when Tick must be called next.
 func (m *Machine) NextDeadline() time.Time {
 	if next := m.timers.Next(); !next.IsZero() && next.Before(m.expireAt) {
-		return next
+		return m.meter.Deadline(next)
 	}
-	return m.expireAt
+	return m.meter.Deadline(m.expireAt)
 }
 
 // Tick aborts timed-out transactions, rejects requests that waited too long for markers, and

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/coordinator"
+	"minikafka/internal/membudget"
 )
 
 // ProducerIDAndEpoch is the result of InitProducerID and EndTxn: the ID and epoch for the
@@ -30,6 +31,7 @@ type InitProducerIDRequest struct {
 	// ProducerID and Epoch are the producer's current values (KIP-360), or -1 for a new producer.
 	ProducerID int64
 	Epoch      int16
+	Client     membudget.Client // The sender, to which a new transactional ID is charged.
 }
 
 // InitProducerID fences earlier producers, aborts their open transaction and assigns a new epoch.
@@ -42,6 +44,8 @@ func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest
 	t := m.byID[r.TransactionalID]
 	retry, onTimeout := func() { m.initProducerID(from, r, deadline) }, func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	switch {
+	case t == nil && !m.meter.Reserve(r.Client, transactionBytes+len(r.TransactionalID)):
+		m.reply(from, errorResult(kerr.CoordinatorLoadInProgress))
 	case t == nil:
 		id, ok := m.settings.NextProducerID()
 		if !ok {
@@ -165,6 +169,12 @@ func (m *Machine) addPartitions(from coordinator.Token, r AddPartitionsRequest, 
 	next.state, next.version = next.state.transitionTo(Ongoing), r.Version
 	if coordinator.RecordSize(next.toRecord(m.settings.TransactionVersion())) > m.settings.MaxBatchBytes() {
 		m.reply(from, AddPartitionsResult{Code: kerr.UnknownServerError})
+		return
+	}
+	// Small transactions always proceed; their number is limited by that of transactional IDs.
+	const freePartitions = 32
+	if added := len(next.partitions) - max(len(t.partitions), freePartitions); !m.meter.Reserve(membudget.Client{ID: t.id}, added*partitionBytes) {
+		m.reply(from, AddPartitionsResult{Code: kerr.CoordinatorLoadInProgress})
 		return
 	}
 	isNew := t.state != Ongoing

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/coordinator"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 )
 
@@ -33,6 +34,8 @@ type ServiceOptions struct {
 	OpenLog     func(partition, leaderEpoch int32) coordinator.Log
 	ProducerIDs *ProducerIDManager
 	Markers     MarkerWriter
+	// Budget limits the memory of transactional IDs. If nil, there is no limit.
+	Budget *membudget.Account
 }
 
 // Service routes requests to the shard that owns their transactional ID. It is safe for concurrent
@@ -47,12 +50,14 @@ type shard struct {
 	*coordinator.Shard[*Machine]
 	epoch   int32 // Leader epoch, used as the coordinator epoch in markers.
 	senders *markerSenders
+	budget  *membudget.Part
 }
 
 // Stop stops the shard and then its marker senders.
 func (sh *shard) Stop() {
 	sh.Shard.Stop()
 	sh.senders.stop()
+	sh.budget.Set(0)
 }
 
 // Call is the future result of a shard request; see Wait.
@@ -95,7 +100,8 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	}
 	settings := s.settings
 	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
-	sh := &shard{epoch: leaderEpoch}
+	settings.budget = s.o.Budget.NewPart()
+	sh := &shard{epoch: leaderEpoch, budget: settings.budget}
 	logger := s.o.Logger.With("topic", Topic, "partition", partition)
 	sh.senders = newMarkerSenders(s.o.Markers, s.o.Clock, logger, sh)
 	sh.senders.started.Add(1)

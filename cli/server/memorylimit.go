@@ -9,18 +9,23 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"minikafka/internal/membudget"
+	"minikafka/protocol"
 )
 
 // applyCgroupMemoryLimit derives the Go runtime's soft memory limit from the cgroup limit of the
-// container or systemd unit, unless GOMEMLIMIT is set. The open file limit needs no such handling:
-// Go raises it to the hard limit at startup.
+// container or systemd unit, unless GOMEMLIMIT is set. That limit is the node's memory budget.
+// The open file limit needs no such handling: Go raises it to the hard limit at startup.
 func applyCgroupMemoryLimit(log *slog.Logger) {
-	if os.Getenv("GOMEMLIMIT") != "" {
-		return
+	if os.Getenv("GOMEMLIMIT") == "" {
+		if limit, source := cgroupMemoryLimit(os.DirFS("/")); limit > 0 {
+			debug.SetMemoryLimit(limit)
+			log.Debug("set Go memory limit from cgroup", "bytes", limit, "from", source)
+		}
 	}
-	if limit, source := cgroupMemoryLimit(os.DirFS("/")); limit > 0 {
-		debug.SetMemoryLimit(limit)
-		log.Debug("set Go memory limit from cgroup", "bytes", limit, "from", source)
+	if budget := membudget.Current(); budget > 0 {
+		protocol.LimitDecompression(budget.Share(membudget.Decompression))
 	}
 }
 

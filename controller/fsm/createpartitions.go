@@ -58,6 +58,9 @@ func (m *Machine) addPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, li
 	if r != nil {
 		return nil, r
 	}
+	if r := v.reservePartitions(t.Topic, assignments); r != nil {
+		return nil, r
+	}
 	var records []metadata.Record
 	for i, replicas := range assignments {
 		records = append(records, newPartitionRecord(v.Image, topic.ID, int32(current+i), replicas))

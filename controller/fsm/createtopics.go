@@ -81,6 +81,9 @@ func (m *Machine) createTopic(
 	if r != nil {
 		return nil, r
 	}
+	if r := v.reservePartitions(t.Topic, assignments); r != nil {
+		return nil, r
+	}
 	if r := v.chargeMutationQuota(len(assignments)); r != nil {
 		return nil, r
 	}

@@ -29,12 +29,18 @@ const (
 	useCount
 )
 
-// percent holds each use's share of the budget. The rest is for the runtime and for garbage.
+// percent holds each use's share of the budget. The shares add up to 100.
 //
 //nolint:gochecknoglobals // read-only table
 var percent = [useCount]int64{
 	Handshakes: 6, Connections: 14, Frames: 12, Requests: 12, Responses: 5, Decompression: 7, FetchSessions: 2,
-	Groups: 8, Transactions: 2, Producers: 4, Partitions: 10, Quotas: 1, Cleaner: 4, HTTP: 3,
+	Groups: 8, Transactions: 2, Producers: 4, Partitions: 20, Quotas: 1, Cleaner: 4, HTTP: 3,
+}
+
+// String returns the use's name in logs and metrics.
+func (u Use) String() string {
+	return [useCount]string{"handshakes", "connections", "frames", "requests", "responses", "decompression", "fetch_sessions",
+		"groups", "transactions", "producers", "partitions", "quotas", "cleaner", "http"}[u]
 }
 
 // Budget is a memory limit in bytes. Zero means no limit.

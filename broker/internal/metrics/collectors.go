@@ -11,6 +11,7 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
 	"minikafka/groupcoord"
+	"minikafka/internal/membudget"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -176,6 +177,15 @@ func (s *scrape) collectUsableBytes() {
 }
 
 func (s *scrape) collectUnappliedConfigs() { s.writeInt(" ", s.UnappliedConfigs) }
+
+// memoryUsage returns a collector for one field of each use of the memory budget.
+func memoryUsage(field func(membudget.Usage) int64) func(*scrape) {
+	return func(s *scrape) {
+		for _, u := range s.Memory {
+			s.writeInt("{"+formatLabel("use", u.Use.String())+"} ", field(u))
+		}
+	}
+}
 
 func (s *scrape) collectCertExpiry() {
 	for _, l := range s.Network.Listeners {

@@ -22,6 +22,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/health"
 	"minikafka/internal/limit"
+	"minikafka/internal/membudget"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -33,6 +34,7 @@ type Sources struct {
 	NodeID        int32
 	Running       bool // Whether startup has completed.
 	Network       network.Stats
+	Memory        []membudget.Usage
 	QuorumTraffic *network.QuorumTraffic
 	Lifecycle     *lifecycle.Manager
 	Image         *metadata.Image

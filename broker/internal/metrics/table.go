@@ -6,6 +6,7 @@ import (
 
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 	"minikafka/replication"
 )
@@ -85,6 +86,9 @@ func brokerMetrics() []metric {
 		{"minikafka_log_scrub_last_completed_timestamp_seconds", gauge, "", "Completion time of the last scrub pass as a Unix timestamp, or 0 if none has completed since startup.", brokerMetricCollector(func(s *scrape) int64 { return s.Store.IntegrityStats().LastScrubUnix })},
 		{"minikafka_log_directory_usable_bytes", gauge, "directory", "Free bytes in the file system of a log directory.", (*scrape).collectUsableBytes},
 		{"minikafka_unapplied_dynamic_configs", gauge, "", "Stored dynamic broker configs and listeners that are not in effect on this node. The log has the reasons.", (*scrape).collectUnappliedConfigs},
+		{"minikafka_memory_budget_limit_bytes", gauge, "use", "Share of the node's memory budget for connections or coordinator state.", memoryUsage(func(u membudget.Usage) int64 { return u.Limit })},
+		{"minikafka_memory_budget_used_bytes", gauge, "use", "Estimated usage of that share.", memoryUsage(func(u membudget.Usage) int64 { return u.Used })},
+		{"minikafka_memory_budget_rejections_total", counter, "use", "Requests rejected or connections closed because that share was exhausted.", memoryUsage(func(u membudget.Usage) int64 { return u.Rejected })},
 		{"minikafka_certificate_expiry_timestamp_seconds", gauge, "listener", "Expiry time of a listener's TLS certificate, as a Unix timestamp.", (*scrape).collectCertExpiry},
 		{"kafka_server_kafkaserver_linux_disk_read_bytes", gauge, "", "Bytes read from disk by the process (Linux only).", procIOCounter("read_bytes")},
 		{"kafka_server_kafkaserver_linux_disk_write_bytes", gauge, "", "Bytes written to disk by the process (Linux only).", procIOCounter("write_bytes")},

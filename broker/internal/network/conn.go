@@ -62,6 +62,9 @@ type conn struct {
 	delayedActions replication.ActionQueue
 	throttled      bool // The most recent request exceeded a quota.
 
+	memory        *connMemory // Nil if the connection's memory is not limited.
+	identityBytes int         // Bytes of the client ID and software name that are charged to memory.
+
 	stopOnce sync.Once
 	stopped  chan struct{} // Closed when a graceful stop is requested.
 	failOnce sync.Once
@@ -95,8 +98,13 @@ func newConn(parent context.Context, group *ListenerGroup, listener string, sec 
 // run serves the connection until it closes, and logs the reason.
 func (c *conn) run() {
 	var reason error
+	c.trackMemory()
+	defer c.memory.moveTo(nil)
 	err := c.catchPanic(func() {
 		if reason = c.authenticate(); reason == nil {
+			if c.security != nil {
+				c.markEstablished()
+			}
 			c.publishClientInfo()
 			reason = c.serve()
 		}
@@ -263,6 +271,9 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 	// software.
 	changed := h.ClientID != c.clientID || key == kmsg.ApiVersions.Int16()
 	c.clientID = h.ClientID
+	if changed {
+		c.chargeIdentity()
+	}
 	if version < api.Min || version > api.Max {
 		if key == kmsg.ApiVersions.Int16() {
 			c.responses.counts.recordRequest(&c.responses.timing)
@@ -282,9 +293,11 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 		}
 		return &invalidRequestError{fmt.Errorf("%s v%d: %w", kmsg.NameForKey(key), version, err)}
 	}
+	c.chargeRequest(key, len(body), elements)
 	c.awaitElection(key)
 	result, err := c.decodeAndServe(api, h, body, elements)
 	if changed {
+		c.chargeIdentity()
 		c.publishClientInfo()
 	}
 	if err != nil {
@@ -442,7 +455,7 @@ func (c *conn) logClose(reason error) {
 	case errors.As(reason, &panicked):
 		log.Error("connection closed: a handler panicked", "stack", string(panicked.stack))
 	case errors.As(reason, &bad), errors.Is(reason, errFrameTimeout), errors.Is(reason, errMemoryTimeout), errors.Is(reason, errReservationEvicted),
-		errors.Is(reason, errSlowReader), errors.Is(reason, io.ErrUnexpectedEOF):
+		errors.Is(reason, errSlowReader), errors.Is(reason, errConnectionEvicted), errors.Is(reason, io.ErrUnexpectedEOF):
 		c.group.counts.Rejected.Add(1)
 		log.Warn("connection closed", "clientId", c.clientID)
 	case isNormalDisconnect(reason):

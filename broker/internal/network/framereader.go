@@ -58,6 +58,9 @@ type frameReader struct {
 	reservedFrom *memoryPool // The pool that reservation was taken from.
 	// reservation accounts for buf in a memory pool while buf is 1 MiB or larger.
 	reservation reservation
+	// memory is charged bufferBytes for buf while it is 64 KiB.
+	memory      *connMemory
+	bufferBytes int
 	// permit is the limiter slot held while a frame above 16 MiB is read or handled.
 	permit frameLimiterSlot
 	// Length, including the size prefix, of the frame last returned by next.
@@ -167,6 +170,7 @@ func (f *frameReader) release() {
 		f.burst = f.w > smallBufferBytes
 		putFrameBuffer(f.buf)
 		f.buf = nil
+		f.chargeBuffer()
 	}
 	if f.reservation.bytes > 0 {
 		f.reservedFrom.release(&f.reservation)
@@ -213,9 +217,11 @@ func (f *frameReader) fill(need int) error {
 	if need > mediumBufferBytes {
 		f.readEnd = min(len(f.buf), f.r+need)
 	}
+	f.chargeBuffer()
 	waitStart := f.beginPeerWait()
 	n, err := f.transport.read(f)
 	f.endPeerWait(waitStart)
+	f.chargeBuffer()
 	if errors.Is(err, os.ErrDeadlineExceeded) && f.isInterrupted() {
 		return errInterrupted
 	}
@@ -232,6 +238,16 @@ func (f *frameReader) fill(need int) error {
 		return errFrameTimeout
 	}
 	return err
+}
+
+// chargeBuffer updates the connection's charge for the read buffer. The smallest buffer is part of
+// idleConnBytes, and the memory pools account for the largest.
+func (f *frameReader) chargeBuffer() {
+	bytes := 0
+	if len(f.buf) == mediumBufferBytes {
+		bytes = mediumBufferBytes
+	}
+	f.memory.resize(&f.bufferBytes, bytes)
 }
 
 // ensureCapacity makes space in a full buffer by moving the partial frame to the front or to a

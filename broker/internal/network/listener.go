@@ -79,6 +79,8 @@ func (l *listener) acceptLoop() {
 			}
 			continue
 		}
+		l.group.handshakes.awaitEvicted(l.ctx)
+		l.group.established.awaitEvicted(l.ctx)
 		l.admitConn(nc)
 	}
 }

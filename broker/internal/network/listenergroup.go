@@ -17,6 +17,7 @@ import (
 	"minikafka/handlers"
 	"minikafka/internal/clock"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/security"
@@ -57,6 +58,8 @@ type ListenerGroup struct {
 	// responseLimiter how many large responses are built concurrently.
 	hugeFrameLimiter, responseLimiter *largeFrameLimiter
 	slowReaders                       slowReaderTracker
+	// handshakes and established limit the memory of connections. Both groups of a node share them.
+	handshakes, established *connBudget
 
 	log             *slog.Logger
 	requestLog      *slog.Logger // Nil disables the request log.
@@ -78,6 +81,11 @@ type ListenerGroup struct {
 
 func newListenerGroup(opts Options) *ListenerGroup {
 	maxRequestBytes := MaxRequestMemory(opts.StaticConfig)
+	// One request must fit in the budget, unless the operator has configured a larger pool.
+	maxFrameBytes := math.MaxInt
+	if opts.Budget > 0 {
+		maxFrameBytes = maxRequestBytes
+	}
 	return &ListenerGroup{
 		frameLimit: func(key int16) int {
 			v := opts.Config()
@@ -85,13 +93,15 @@ func newListenerGroup(opts Options) *ListenerGroup {
 			if key == saslAuthenticate {
 				return int(config.Get(v, config.SaslServerMaxReceiveSize))
 			}
-			return int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, config.Get(v, config.MaxMessageBytes))))
+			maxMessageBytes := config.Get(v, config.MaxMessageBytes)
+			limit := int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, maxMessageBytes)))
+			return min(limit, max(maxFrameBytes, int(maxMessageBytes)+largeBufferBytes))
 		},
 		timeouts:         newConnTimeouts(config.Get(opts.StaticConfig, config.ConnectionsMaxIdleMs)),
-		pools:            newMemoryPools(maxRequestBytes),
+		pools:            newMemoryPools(maxRequestBytes, opts.Budget),
 		hugeFrameLimiter: newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
 		responseLimiter:  newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
-		slowReaders:      slowReaderTracker{limit: maxRequestBytes},
+		slowReaders:      slowReaderTracker{limit: opts.Budget.Cap(membudget.Responses, maxRequestBytes)},
 		log:              opts.Logger,
 		audit:            opts.Audit,
 		clock:            opts.Clock,

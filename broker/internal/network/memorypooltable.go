@@ -1,10 +1,9 @@
 package network
 
 import (
-	"runtime/debug"
-
 	"minikafka/config"
 	"minikafka/handlers"
+	"minikafka/internal/membudget"
 )
 
 // poolID identifies a memory pool. Separate pools keep one class of requests from starving another.
@@ -46,16 +45,19 @@ const (
 // memoryPools holds the memory pools of a ListenerGroup, indexed by poolID.
 type memoryPools [poolCount]*memoryPool
 
-func newMemoryPools(maxRequestBytes int) memoryPools {
+func newMemoryPools(maxRequestBytes int, budget membudget.Budget) memoryPools {
+	// Three request pools and three response pools divide the budget's share.
+	share := budget.Share(membudget.Requests)
+	requestBytes, responseBytes := min(requestPoolBytes, share/4), min(responsePoolBytes, share/12)
 	return memoryPools{
 		framePool:               {limit: maxRequestBytes},
 		nonRecordFramePool:      {limit: min(nonRecordFramePoolBytes, maxRequestBytes), waitWhileProgressing: true},
-		requestPool:             {limit: requestPoolBytes, waitWhileProgressing: true},
-		responsePool:            {limit: responsePoolBytes, waitWhileProgressing: true},
-		coordinatorRequestPool:  {limit: requestPoolBytes, waitWhileProgressing: true},
-		coordinatorResponsePool: {limit: responsePoolBytes, waitWhileProgressing: true},
-		configsResponsePool:     {limit: responsePoolBytes, waitWhileProgressing: true},
-		controllerWaitPool:      {limit: requestPoolBytes},
+		requestPool:             {limit: requestBytes, waitWhileProgressing: true},
+		responsePool:            {limit: responseBytes, waitWhileProgressing: true},
+		coordinatorRequestPool:  {limit: requestBytes, waitWhileProgressing: true},
+		coordinatorResponsePool: {limit: responseBytes, waitWhileProgressing: true},
+		configsResponsePool:     {limit: responseBytes, waitWhileProgressing: true},
+		controllerWaitPool:      {limit: requestBytes},
 	}
 }
 
@@ -89,13 +91,13 @@ func (p *memoryPools) queuedRequests() (n int) {
 }
 
 // MaxRequestMemory returns the memory limit for in-flight large requests, in bytes:
-// queued.max.request.bytes if set, otherwise a quarter of GOMEMLIMIT if set, otherwise 256 MiB.
+// queued.max.request.bytes if set, otherwise a share of the memory budget, or 256 MiB without one.
 func MaxRequestMemory(v *config.Values) int {
 	if n := config.Get(v, config.QueuedMaxRequestBytes); n > 0 {
 		return int(n)
 	}
-	if limit := debug.SetMemoryLimit(-1); limit < 1<<50 {
-		return int(limit / 4)
+	if budget := membudget.Current(); budget > 0 {
+		return budget.Share(membudget.Frames)
 	}
 	return defaultRequestMemory
 }

@@ -55,6 +55,11 @@ type responseQueue struct {
 	// goroutine uses it.
 	memory requestMemory
 
+	// connMemory is charged for requests in progress and for small responses being written.
+	// heldBytes is the charge for the request being handled; see conn.chargeRequest.
+	connMemory *connMemory
+	heldBytes  int
+
 	// Coalesced responses. Used only by the connection's goroutine while the queue is empty.
 	buf    []byte
 	bufAPI int16 // API key of the last response in buf.
@@ -87,6 +92,8 @@ type pendingResponse struct {
 	pooled   []byte                  // Pooled buffer that backs parts.
 	// memory is the request's pool memory, which stays reserved until the response is encoded.
 	memory requestMemory
+	// heldBytes stay charged to connMemory until the response has been written.
+	heldBytes int
 }
 
 func newResponseQueue(ctx context.Context, s *responseWriter, fail func(error)) *responseQueue {
@@ -186,6 +193,7 @@ func (q *responseQueue) requestMustWait(key int16) bool {
 // add buffers or queues a handler's result. Only the connection's goroutine may call it.
 func (q *responseQueue) add(h protocol.Header, result handlers.Result) error {
 	resp := result.Response
+	defer q.connMemory.resize(&q.heldBytes, 0) // Unless push has transferred the charge.
 	switch {
 	case result.Async != nil:
 		q.timing.handled = q.counts.now()
@@ -254,6 +262,10 @@ func (q *responseQueue) flush() error {
 // During the write, memory bytes count toward the limit on responses that clients have not read
 // yet.
 func (q *responseQueue) send(api int16, memory int, write func() error) error {
+	if memory > smallBufferBytes && memory < mediumBufferBytes { // slowReaders tracks larger responses.
+		q.connMemory.add(memory)
+		defer q.connMemory.add(-memory)
+	}
 	start := q.counts.now()
 	err := q.slowReaders.trackWrite(memory, &q.writer.sent, q.fail, write)
 	q.counts.recordLatency(api, responseSendTime, q.counts.now()-start)
@@ -337,6 +349,7 @@ func (q *responseQueue) push(w *pendingResponse) error {
 		w.release()
 		return errClosed
 	}
+	w.heldBytes, q.heldBytes = q.heldBytes, 0
 	q.queue = append(q.queue, w)
 	q.mu.Unlock()
 	if w.ready {
@@ -348,7 +361,7 @@ func (q *responseQueue) push(w *pendingResponse) error {
 
 // complete encodes resp into the queued entry w, marks it ready and returns its size in bytes.
 func (q *responseQueue) complete(w *pendingResponse, resp kmsg.Response) (size int) {
-	done := pendingResponse{header: w.header, timing: w.timing, ready: true, memory: w.memory}
+	done := pendingResponse{header: w.header, timing: w.timing, ready: true, memory: w.memory, heldBytes: w.heldBytes}
 	if wait := handlers.ApplyThrottleTime(resp, w.throttle); wait > 0 {
 		q.throttle(wait)
 	}
@@ -404,6 +417,7 @@ func (q *responseQueue) writeBatch(batch []*pendingResponse, failed bool) (err e
 	defer func() {
 		for _, w := range batch {
 			w.release()
+			q.connMemory.add(-w.heldBytes)
 		}
 		if v := recover(); v != nil {
 			err = q.catchPanic(func() { panic(v) })

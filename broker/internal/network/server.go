@@ -14,6 +14,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 	"minikafka/security"
 )
@@ -31,6 +32,8 @@ type Options struct {
 	Quotas *security.Quotas
 	// Audit receives logins and revocations. It may be nil.
 	Audit *security.AuditLogger
+	// Budget is the node's memory budget.
+	Budget membudget.Budget
 	// DelayListening makes broker listeners with a fixed port refuse connections from Bind until
 	// ResumeListening.
 	DelayListening bool
@@ -58,6 +61,8 @@ type Server struct {
 // New returns a Server that has not bound any listener yet.
 func New(opts Options) *Server {
 	s := &Server{opts: opts, Broker: newListenerGroup(opts), Controller: newListenerGroup(opts)}
+	s.Broker.handshakes, s.Broker.established = newConnBudgets(opts.Budget)
+	s.Controller.handshakes, s.Controller.established = s.Broker.handshakes, s.Broker.established
 	s.Broker.quotas = opts.Quotas // Controller listeners have no connection rate quota.
 	s.Broker.maxConnectionRate = func() int { return int(config.Get(opts.Config(), config.MaxConnectionCreationRate)) }
 	defaultLimit := s.Controller.frameLimit

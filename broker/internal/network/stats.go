@@ -2,6 +2,8 @@ package network
 
 import (
 	"time"
+
+	"minikafka/internal/membudget"
 )
 
 // Stats is a snapshot of the counters of all broker and controller listeners.
@@ -11,6 +13,8 @@ type Stats struct {
 	Requests []APIStats
 	// QueuedRequests is the number of requests that are waiting for memory.
 	QueuedRequests int
+	// Memory is the connections' usage of the memory budget.
+	Memory []membudget.Usage
 }
 
 // ListenerStats describes the current state of one listener.
@@ -25,6 +29,7 @@ type ListenerStats struct {
 func (s *Server) Stats() Stats {
 	stats := Stats{
 		Requests:       s.requestStats(),
+		Memory:         s.Broker.established.appendUsage(s.Broker.handshakes.appendUsage(nil)),
 		QueuedRequests: s.Broker.pools.queuedRequests() + s.Controller.pools.queuedRequests(),
 	}
 	for _, l := range s.allListeners() {

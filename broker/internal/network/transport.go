@@ -125,7 +125,12 @@ type streamTransport struct {
 
 func (t *streamTransport) read(f *frameReader) (int, error) {
 	f.ensureBuffer()
-	return t.nc.Read(f.buf[f.w:f.readLimit()])
+	f.chargeBuffer()
+	n, err := t.nc.Read(f.buf[f.w:f.readLimit()])
+	if n > 0 && t.batcher != nil {
+		t.batcher.undecrypted = 0
+	}
+	return n, err
 }
 
 // send writes b in chunks and extends the write deadline for each chunk.
@@ -148,6 +153,8 @@ func (t *streamTransport) write(chunk []byte) (int, error) {
 	if t.batcher == nil || len(chunk) <= tlsRecordBytes {
 		return t.nc.Write(chunk)
 	}
+	t.batcher.memory.add(minProgressBytes)
+	defer t.batcher.memory.add(-minProgressBytes)
 	t.batcher.startBatch()
 	n, err := t.nc.Write(chunk)
 	return n, errors.Join(err, t.batcher.flushBatch())
@@ -162,6 +169,26 @@ type tlsRecordBatcher struct {
 	net.Conn
 	mu    sync.Mutex // Needed because crypto/tls may also write during a Read.
 	batch []byte     // Buffered records; nil when writes pass straight through.
+
+	// undecrypted counts the bytes read since crypto/tls last delivered data. It buffers them, and
+	// its buffers never shrink, so memory is charged for the peak. Only the reader uses these fields.
+	undecrypted, charged int
+	memory               *connMemory
+}
+
+var errTLSMessageTooLarge = errors.New("TLS handshake message is too large")
+
+// Read implements net.Conn. It limits and accounts for the input that crypto/tls buffers.
+func (b *tlsRecordBatcher) Read(p []byte) (int, error) {
+	n, err := b.Conn.Read(p)
+	if b.undecrypted += n; b.undecrypted > maxUndecryptedBytes {
+		return 0, errTLSMessageTooLarge
+	}
+	// The buffers grow by doubling.
+	if bytes := 2 * b.undecrypted &^ (smallBufferBytes - 1); bytes > b.charged {
+		b.memory.resize(&b.charged, bytes)
+	}
+	return n, err
 }
 
 func (b *tlsRecordBatcher) Write(record []byte) (int, error) {
@@ -197,6 +224,10 @@ func (t *streamTransport) sendSource(s *responseWriter, src protocol.RecordSourc
 	}
 	b := getBuffer(streamChunkBytes)
 	defer putBuffer(b)
+	if t.batcher != nil {
+		t.batcher.memory.add(len(b))
+		defer t.batcher.memory.add(-len(b))
+	}
 	for offset, size := 0, src.Size(); offset < size; {
 		chunk := b[:min(len(b), size-offset)]
 		if err := reader.ReadChunk(chunk, offset); err != nil {

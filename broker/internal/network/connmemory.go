@@ -1,0 +1,284 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/membudget"
+)
+
+// This file accounts for the memory of connections that the memory pools do not cover: goroutines,
+// TLS state, buffers below 1 MiB and requests that wait for their responses.
+
+var errConnectionEvicted = errors.New("memory budget for connections exceeded; evicted to free memory (raise the memory limit, or set max.connections.per.ip)")
+
+const (
+	// Estimated memory of an idle connection, and what TLS adds to it.
+	idleConnBytes = 16 << 10
+	tlsConnBytes  = 32 << 10
+	// maxUndecryptedBytes limits the bytes that a TLS client may send without delivering data, which
+	// includes its handshake. Java limits a handshake message to 32 KiB.
+	maxUndecryptedBytes = 96 << 10
+	// defaultHandshakeBytes limits TLS and SASL handshakes on a node without a memory limit.
+	defaultHandshakeBytes = 256 << 20
+	// heldBytesPerElement estimates the memory per array element of a request in progress.
+	heldBytesPerElement = 512
+	// maxHeldBytes caps the charge for one request. The memory pools limit larger requests.
+	maxHeldBytes = 2 << 20
+	// activeConnWindow is how long a connection counts as active after a request.
+	activeConnWindow = 100 * time.Millisecond
+)
+
+// connBudget limits the memory of a set of connections. Above the limit it closes connections of
+// the client address that uses the most, so a flood neither blocks nor evicts other hosts.
+type connBudget struct {
+	use   membudget.Use
+	limit int64
+	// maxIdle is the idle time beyond which connections are equally likely to be evicted.
+	maxIdle time.Duration
+
+	used      atomic.Int64
+	closing   atomic.Int64 // Bytes of evicted connections that have not exited yet.
+	evictions atomic.Int64
+
+	mu    sync.Mutex
+	conns map[*connMemory]struct{}
+}
+
+// newConnBudgets returns the budgets for new and for established connections. They are separate so
+// that unauthenticated clients cannot evict authenticated ones. The second is nil without a limit.
+func newConnBudgets(b membudget.Budget) (handshakes, established *connBudget) {
+	handshakes = &connBudget{use: membudget.Handshakes, limit: defaultHandshakeBytes, maxIdle: authenticationTimeout, conns: map[*connMemory]struct{}{}}
+	if b == 0 {
+		return handshakes, nil
+	}
+	handshakes.limit = int64(b.Share(membudget.Handshakes))
+	return handshakes, &connBudget{use: membudget.Connections, limit: int64(b.Share(membudget.Connections)), maxIdle: activeConnWindow, conns: map[*connMemory]struct{}{}}
+}
+
+// connMemory is the memory charged to one connection. It is safe for concurrent use, and its
+// methods are no-ops on nil.
+type connMemory struct {
+	owner      connOwner
+	evict      func(error)
+	createdAt  time.Time
+	lastActive atomic.Int64 // Time of the last request, as a duration since createdAt.
+
+	mu      sync.Mutex  // Acquired after connBudget.mu.
+	budget  *connBudget // Nil if the connection is not limited.
+	bytes   int64
+	evicted bool
+}
+
+type connOwner struct{ listener, host string }
+
+// add changes the charge by the given number of bytes. It may close any connection, so it must not
+// be called during a socket operation.
+func (m *connMemory) add(bytes int) {
+	if m == nil || bytes == 0 {
+		return
+	}
+	m.mu.Lock()
+	b := m.budget
+	m.bytes += int64(bytes)
+	m.chargeLocked(int64(bytes))
+	m.mu.Unlock()
+	if bytes > 0 {
+		b.evictIfFull()
+	}
+}
+
+// resize changes one component of the charge, whose current size is in charged, to bytes.
+func (m *connMemory) resize(charged *int, bytes int) {
+	delta := bytes - *charged
+	*charged = bytes
+	m.add(delta)
+}
+
+func (m *connMemory) chargeLocked(bytes int64) {
+	if m.budget == nil {
+		return
+	}
+	m.budget.used.Add(bytes)
+	if m.evicted {
+		m.budget.closing.Add(bytes)
+	}
+}
+
+func (m *connMemory) recordActivity() {
+	if m != nil {
+		m.lastActive.Store(int64(time.Since(m.createdAt)))
+	}
+}
+
+// moveTo transfers the charge to another budget, or releases it if next is nil. Only the
+// connection's goroutine may call it.
+func (m *connMemory) moveTo(next *connBudget) {
+	if m == nil || m.budget == next {
+		return
+	}
+	if old := m.budget; old != nil {
+		old.mu.Lock()
+		delete(old.conns, m)
+		old.mu.Unlock()
+	}
+	m.mu.Lock()
+	m.chargeLocked(-m.bytes)
+	m.budget = next
+	m.chargeLocked(m.bytes)
+	m.mu.Unlock()
+	if next != nil {
+		next.mu.Lock()
+		next.conns[m] = struct{}{}
+		next.mu.Unlock()
+		next.evictIfFull()
+	}
+}
+
+func (b *connBudget) excess() int64 { return b.used.Load() - b.closing.Load() - b.limit }
+
+func (b *connBudget) evictIfFull() {
+	if b != nil && b.excess() > 0 {
+		for _, m := range b.selectEvictions(time.Now()) {
+			m.evict(errConnectionEvicted)
+		}
+	}
+}
+
+// ownerUsage holds one client address's connections, the next to evict last.
+type ownerUsage struct {
+	bytes int64
+	conns []evictionCandidate
+}
+
+type evictionCandidate struct {
+	*connMemory
+	size  int64
+	score float64
+}
+
+// selectEvictions marks connections as evicted until a tenth of the limit is free, which amortizes
+// the scan. Within an address it prefers large and idle connections, and then the newest.
+func (b *connBudget) selectEvictions(now time.Time) (victims []*connMemory) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.excess() <= 0 {
+		return nil
+	}
+	owners := b.usageByOwner(now)
+	for missing := b.excess() + b.limit/10; missing > 0 && len(owners) > 0; {
+		largest := owners[len(owners)-1]
+		victim := largest.conns[len(largest.conns)-1]
+		largest.conns, largest.bytes, missing = largest.conns[:len(largest.conns)-1], largest.bytes-victim.size, missing-victim.size
+		if owners = owners[:len(owners)-1]; len(largest.conns) > 0 {
+			i, _ := slices.BinarySearchFunc(owners, largest, compareOwners)
+			owners = slices.Insert(owners, i, largest)
+		}
+		victim.mu.Lock()
+		victim.evicted = true
+		b.closing.Add(victim.bytes)
+		victim.mu.Unlock()
+		delete(b.conns, victim.connMemory)
+		victims = append(victims, victim.connMemory)
+	}
+	b.evictions.Add(int64(len(victims)))
+	return victims
+}
+
+// usageByOwner groups the connections by address, in ascending order of memory. The caller must
+// hold mu.
+func (b *connBudget) usageByOwner(now time.Time) []*ownerUsage {
+	byOwner := map[connOwner]*ownerUsage{}
+	for m := range b.conns {
+		m.mu.Lock()
+		size, evicted := m.bytes, m.evicted
+		m.mu.Unlock()
+		if evicted {
+			continue
+		}
+		if byOwner[m.owner] == nil {
+			byOwner[m.owner] = new(ownerUsage)
+		}
+		u, idle := byOwner[m.owner], min(now.Sub(m.createdAt)-time.Duration(m.lastActive.Load()), b.maxIdle)
+		u.bytes, u.conns = u.bytes+size, append(u.conns, evictionCandidate{m, size, float64(size) * (idle + time.Millisecond).Seconds()})
+	}
+	for _, u := range byOwner {
+		slices.SortFunc(u.conns, func(x, y evictionCandidate) int {
+			return cmp.Or(cmp.Compare(x.score, y.score), x.createdAt.Compare(y.createdAt))
+		})
+	}
+	return slices.SortedFunc(maps.Values(byOwner), compareOwners)
+}
+
+func compareOwners(x, y *ownerUsage) int { return cmp.Compare(x.bytes, y.bytes) }
+
+// awaitEvicted pauses the accept loop, for at most a second, while evicted connections still hold
+// much memory. Otherwise a flood could add connections faster than they exit.
+func (b *connBudget) awaitEvicted(ctx context.Context) {
+	const step = 5 * time.Millisecond
+	for waited := time.Duration(0); b != nil && b.closing.Load() > b.limit/4 && waited < time.Second && ctx.Err() == nil; waited += step {
+		time.Sleep(step)
+	}
+}
+
+func (b *connBudget) appendUsage(list []membudget.Usage) []membudget.Usage {
+	if b == nil {
+		return list
+	}
+	return append(list, membudget.Usage{Use: b.use, Used: b.used.Load(), Limit: b.limit, Rejected: b.evictions.Load()})
+}
+
+// trackMemory starts accounting for a new connection. PLAINTEXT connections are not tracked on a
+// node without a memory limit.
+func (c *conn) trackMemory() {
+	if c.group.established == nil && c.security == nil {
+		return
+	}
+	c.memory = &connMemory{owner: connOwner{c.listener, c.host}, evict: c.fail, createdAt: c.connectedAt, bytes: idleConnBytes}
+	c.frames.memory, c.responses.connMemory = c.memory, c.memory
+	if stream, ok := c.frames.transport.(*streamTransport); ok && stream.batcher != nil {
+		stream.batcher.memory = c.memory
+		c.memory.bytes += tlsConnBytes
+	}
+	c.memory.moveTo(c.group.handshakes)
+}
+
+// markEstablished moves the connection out of the budget for handshakes.
+func (c *conn) markEstablished() {
+	c.memory.moveTo(c.group.established)
+	if c.group.established == nil {
+		c.memory, c.frames.memory = nil, nil // Skip the accounting on the request path.
+	}
+}
+
+// chargeRequest charges the memory that a request holds until its response is written. Small
+// requests are covered by idleConnBytes.
+func (c *conn) chargeRequest(key int16, bodyBytes, elements int) {
+	if c.memory == nil {
+		return
+	}
+	if key != kmsg.ApiVersions.Int16() && c.sasl == nil {
+		c.markEstablished()
+	}
+	c.memory.recordActivity()
+	if key == kmsg.Produce.Int16() {
+		bodyBytes = 0 // Records are not copied, and the frame is charged separately.
+	}
+	if bytes := bodyBytes + elements*heldBytesPerElement; bytes > smallBufferBytes {
+		c.memory.resize(&c.responses.heldBytes, min(bytes, maxHeldBytes))
+	}
+}
+
+// chargeIdentity charges a long client ID or software name, which the connection retains.
+func (c *conn) chargeIdentity() {
+	const granularity = 1 << 10
+	c.memory.resize(&c.identityBytes, (len(c.clientID)+len(c.software.Name)+len(c.software.Version))/granularity*granularity)
+}

@@ -1,0 +1,58 @@
+package fsm
+
+import (
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/protocol"
+)
+
+// Estimated memory of a partition's metadata, and of a replica on this node, in bytes.
+const (
+	partitionMetadataBytes = 1 << 10
+	localReplicaBytes      = 7 << 10
+)
+
+// PartitionMemory limits the partitions that one request may create, so that they fit in the active
+// controller's memory budget. Placement is balanced, so this also protects brokers of equal size.
+type PartitionMemory struct {
+	Limit  int // Bytes; 0 and math.MaxInt mean no limit.
+	NodeID int32
+
+	used int // Estimated bytes, including this request's partitions; 0 until first needed.
+}
+
+func (m *PartitionMemory) bytes(replicas []int32) int {
+	if slices.Contains(replicas, m.NodeID) {
+		return partitionMetadataBytes + localReplicaBytes
+	}
+	return partitionMetadataBytes
+}
+
+// reservePartitions returns POLICY_VIOLATION if new partitions of a topic, with the given replicas,
+// exceed the limit. The coordinators' topics are exempt.
+func (v View) reservePartitions(topic string, assignments [][]int32) *apiError {
+	m := v.Memory
+	if m == nil || m.Limit == 0 || m.Limit == math.MaxInt || topic == "__consumer_offsets" || topic == "__transaction_state" {
+		return nil
+	}
+	if m.used == 0 {
+		for t := range v.Image.Topics() {
+			for i := range t.Partitions {
+				m.used += m.bytes(t.Partitions[i].Replicas)
+			}
+		}
+	}
+	used := m.used
+	for _, replicas := range assignments {
+		used += m.bytes(replicas)
+	}
+	if used > m.Limit {
+		return protocol.NewAPIError(kerr.PolicyViolation, "Node %d has too little memory for %d more partition(s): its budget for partitions is %d MiB. "+
+			"Delete topics or raise the node's memory limit.", m.NodeID, len(assignments), m.Limit>>20)
+	}
+	m.used = used
+	return nil
+}

@@ -1,0 +1,139 @@
+package groupcoord
+
+import (
+	"minikafka/internal/membudget"
+)
+
+// Estimated memory of the coordinator's objects in bytes, excluding client-supplied strings.
+const (
+	groupBytes       = 1200
+	memberBytes      = 1000
+	pendingBytes     = 150
+	offsetTopicBytes = 1100 // The maps that hold a group's offsets for one topic.
+	offsetBytes      = 160
+	partitionBytes   = 48 // One partition of a consumer's target and current assignment.
+)
+
+func (c Client) budgetClient() membudget.Client { return membudget.Client{Host: c.Host, ID: c.ID} }
+
+// reserve reports whether the node's memory budget lets c grow a group by the given number of
+// bytes. It adds the size of the group itself if that is new.
+func (m *Machine) reserve(c Client, group string, bytes int) bool {
+	if m.groups[group] == nil {
+		bytes += groupBytes + len(group)
+	}
+	return m.meter.Reserve(c.budgetClient(), bytes)
+}
+
+// reserveJoin reserves the memory by which a JoinGroup request can grow its group.
+func (m *Machine) reserveJoin(j joinContext) bool {
+	if m.meter.Part == nil {
+		return true
+	}
+	joining := classicMember{id: j.req.MemberID, instanceID: j.req.InstanceID, clientID: j.client.ID, protocols: j.protocols}
+	bytes := joining.memoryBytes() + len(j.req.ProtocolType)
+	if g := m.findClassicGroup(j.req.Group); g != nil && g.byID[joining.id] != nil {
+		bytes -= g.byID[joining.id].memoryBytes() + len(g.protocolType)
+	} else if g := m.findConsumerGroup(j.req.Group); g != nil && g.members[joining.id] != nil {
+		bytes -= g.members[joining.id].memoryBytes()
+	} else {
+		bytes += 2*len(j.client.ID) + len(j.req.Group) // The generated member ID and its timer.
+	}
+	return m.reserve(j.client, j.req.Group, bytes)
+}
+
+// reserveCommit reserves the memory by which a commit grows its group. Overwriting offsets needs
+// none, so existing consumers can commit when the budget is exhausted.
+func (m *Machine) reserveCommit(c *Commit) bool {
+	if m.meter.Part == nil {
+		return true
+	}
+	bytes := 0
+	for _, t := range c.Topics {
+		committed := m.offsets.byGroup[c.Group][t.Topic]
+		if committed == nil {
+			bytes += offsetTopicBytes + len(c.Group) + len(t.Topic)
+		}
+		for _, p := range t.Partitions {
+			old, exists := committed[p.Partition]
+			// Pending offsets are stored per producer, so only their first is assumed to replace.
+			if !exists || c.Transactional && m.offsets.isPending(c.Group, t.Topic, p.Partition) {
+				bytes, old.metadata = bytes+offsetBytes, ""
+			}
+			bytes += max(0, optionalLen(p.Metadata)-len(old.metadata))
+		}
+	}
+	return m.reserve(c.Client, c.Group, bytes)
+}
+
+// reserveAssignment reserves the memory by which new assignments exceed the previous ones. Small
+// assignments are covered by memberBytes.
+func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
+	bytes := 0
+	for i, member := range g.members {
+		bytes += len(member.assignment) - max(len(previous[i]), memberBytes)
+	}
+	leader := g.byID[g.leader]
+	return m.reserve(Client{ID: leader.clientID, Host: leader.clientHost}, g.id, bytes)
+}
+
+// measure estimates the memory of all groups, offsets and timers, in bytes.
+func (m *Machine) measure() int {
+	n := m.timers.Bytes(func(k timerKey) int { return len(k.group) + len(k.member) }) + offsetsBytes(m.offsets.byGroup)
+	for _, pending := range m.offsets.pending {
+		n += 2 * offsetsBytes(pending) // Including the entries in openTxns.
+	}
+	for id, g := range m.groups {
+		n += groupBytes + len(id) + g.memoryBytes()
+	}
+	return n
+}
+
+func offsetsBytes(groups map[string]partitionMap[offsetAndMetadata]) (n int) {
+	for group, topics := range groups {
+		for topic, partitions := range topics {
+			n += offsetTopicBytes + len(group) + len(topic)
+			for _, o := range partitions {
+				n += offsetBytes + len(o.metadata)
+			}
+		}
+	}
+	return n
+}
+
+func (g *classicGroup) memoryBytes() int {
+	n := len(g.protocolType) + optionalLen(g.protocol) + len(g.subscribed)*subscribedTopicOverhead
+	for _, member := range g.members {
+		n += member.memoryBytes() + len(member.assignment)
+	}
+	return n + len(g.pending)*pendingBytes // The timers account for the pending member IDs.
+}
+
+func (m *classicMember) memoryBytes() int {
+	const protocolBytes = 96
+	return memberBytes + len(m.id) + len(m.clientID) + optionalLen(m.instanceID) + protocolMetadataBytes(m.protocols) + len(m.protocols)*protocolBytes
+}
+
+func (g *consumerGroup) memoryBytes() (n int) {
+	for _, member := range g.members {
+		n += member.memoryBytes()
+	}
+	for _, partitions := range g.owners {
+		n += offsetTopicBytes + len(partitions)*partitionBytes
+	}
+	for regex, resolved := range g.regexes {
+		n += len(regex) + len(resolved.topics)*subscribedTopicOverhead
+	}
+	return n
+}
+
+func (c *consumerMember) memoryBytes() int {
+	return 2*memberBytes + len(c.id) + len(c.clientID) + optionalLen(c.instanceID) + optionalLen(c.rack) + c.subscriptionBytes()
+}
+
+func optionalLen(s *string) int {
+	if s == nil {
+		return 0
+	}
+	return len(*s)
+}
