@@ -50,6 +50,9 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 		*seed = rand.Uint64()
 	}
 	t.Logf("seed %d", *seed)
+	if !*apacheKafka {
+		faults = append(faults, operationalFaults...)
+	}
 	faults = slices.DeleteFunc(faults, func(f fault) bool {
 		return !strings.Contains(f.name, *faultFilter) || f.name == clockSkewFault && *apacheKafka || f.name == clusterPowerLossFault && !*synced
 	})
@@ -59,13 +62,13 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	}
 	c := newCluster(t, *nodeCount, cmp.Or(*controllers, *nodeCount), *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
-		"controller.quorum.fetch.timeout.ms=500", "controller.quorum.election.timeout.ms=500",
+		fmt.Sprint("controller.quorum.fetch.timeout.ms=", quorumFetchTimeout.Milliseconds()), "controller.quorum.election.timeout.ms=500",
 		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
 		"log.segment.bytes=16777216", "log.segment.delete.delay.ms=5000")
-	n := &faultInjector{cluster: c, rng: rand.New(rand.NewPCG(*seed, 9)), faultCounts: map[string]int{}}
 	workloads := c.newExtraWorkloads(t)
+	n := &faultInjector{cluster: c, monitor: &workloads.monitor, rng: rand.New(rand.NewPCG(*seed, 9)), faultCounts: map[string]int{}}
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 6, Burst: *burst, Racks: []string{nodeRack(1), nodeRack(2), nodeRack(3)},
 		InjectFaults: func(ctx context.Context) error { return workloads.run(ctx, n.run) },
@@ -160,7 +163,8 @@ type extraWorkloads struct {
 	*cluster
 	adminWorkload
 	compactionWorkload
-	probe offsetProber
+	probe   offsetProber
+	monitor availabilityMonitor
 }
 
 func (c *cluster) newExtraWorkloads(t *testing.T) *extraWorkloads {
@@ -175,6 +179,7 @@ func (c *cluster) newExtraWorkloads(t *testing.T) *extraWorkloads {
 		adminWorkload{admin: kadm.NewClient(client(kgo.RequestRetries(0))), rng: rand.New(rand.NewPCG(*seed, 10)), topics: map[string]topicState{}, deleted: map[string]bool{}},
 		compactionWorkload{client: client(), rng: rand.New(rand.NewPCG(*seed, 11)), lastAcked: map[string]int{}, indeterminate: map[string][]int{}},
 		offsetProber{watermarks: map[int32][]watermarkSample{}},
+		availabilityMonitor{},
 	}
 }
 
@@ -196,7 +201,13 @@ func (s *extraWorkloads) run(ctx context.Context, injectFaults func(context.Cont
 	for _, x := range s.nodes {
 		clients.Go(func() { s.probe.run(ctx, x) })
 	}
-	err := injectFaults(ctx)
+	// The last fault needs the monitor after ctx is done.
+	monitorCtx, stopMonitor := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopMonitor()
+	err := s.monitor.run(monitorCtx, s.cluster, &clients, !*apacheKafka)
+	if err == nil {
+		err = injectFaults(ctx)
+	}
 	if err != nil {
 		s.compactionWorkload.client.Close() // An in-flight record would otherwise block forever.
 	}
@@ -225,6 +236,9 @@ func (s *extraWorkloads) verify(t *testing.T) {
 	t.Logf("fetches at earlier high watermarks: %d served, %d out of range", s.probe.served, len(outOfRange))
 	if !*apacheKafka { // Apache Kafka does not guarantee this.
 		assert.Empty(t, outOfRange[:min(len(outOfRange), 10)], "committed offsets are out of range")
+		t.Logf("%d health checks", s.monitor.healthChecks)
+		assert.Positive(t, s.monitor.healthChecks)
+		assert.Empty(t, s.monitor.violations)
 	}
 	require.Positive(t, s.probe.served)
 	require.Positive(t, s.changes)

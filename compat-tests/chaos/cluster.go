@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -40,7 +41,11 @@ type cluster struct {
 	client   *kgo.Client
 	admin    *kadm.Client
 	seeds    []string // bootstrap addresses
-	log      func(format string, args ...any)
+	// spare is a host without a broker or a disk.
+	spare      *node
+	binary     string // path of the minikafka executable
+	scratchDir string
+	log        func(format string, args ...any)
 	// recoveryTimeout bounds the wait for replicas to rejoin the ISR. It allows for a broker
 	// session timeout on a loaded host.
 	recoveryTimeout time.Duration
@@ -50,10 +55,19 @@ func nodeRack(id int) string { return fmt.Sprint("rack-", id) }
 
 func nodeIP(id int) string { return fmt.Sprintf("10.99.0.%d", id) }
 
+// nodeHostName returns the name by which other brokers reach a node. Clients use its IP address.
+func nodeHostName(id int) string { return fmt.Sprintf("node%d.test", id) }
+
+func (x *node) dataDir() string { return filepath.Join(x.disk.Dir, "data") }
+
 // newCluster sets up the network and disks of n nodes without starting them. The nodes with the
 // lowest IDs are the controllers.
 func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, properties ...string) *cluster {
-	c := &cluster{replicas: replicas, log: t.Logf, recoveryTimeout: 90 * time.Second}
+	binary, err := brokerproc.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{replicas: replicas, log: t.Logf, recoveryTimeout: 90 * time.Second, binary: binary, scratchDir: t.TempDir()}
 	var startTimeout time.Duration
 	// Three JVMs on two CPUs are slow, and fail to start with a shortened broker session timeout.
 	if apacheKafka {
@@ -74,10 +88,12 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 	for id := 1; id <= n; id++ {
 		x := &node{id: id, ip: nodeIP(id), disk: loopdisk.New(t, diskMegabytes)}
 		x.setUpNetwork(t)
+		listeners := "listeners=PLAINTEXT://" + x.ip + ":9092,INTERNAL://" + x.ip + ":9094"
 		nodeProperties := append([]string{
 			"node.id=" + strconv.Itoa(id), "controller.listener.names=CONTROLLER", "controller.quorum.voters=" + strings.Join(voters, ","),
-			"listeners=PLAINTEXT://" + x.ip + ":9092,CONTROLLER://" + x.ip + ":9093", "advertised.listeners=PLAINTEXT://" + x.ip + ":9092",
-			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "log.dirs=" + filepath.Join(x.disk.Dir, "data"),
+			listeners + ",CONTROLLER://" + x.ip + ":9093", "inter.broker.listener.name=INTERNAL",
+			"advertised.listeners=PLAINTEXT://" + x.ip + ":9092,INTERNAL://" + nodeHostName(id) + ":9094",
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT", "log.dirs=" + x.dataDir(),
 			"broker.rack=" + nodeRack(id), "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
 			"minikafka.http.listeners=" + x.ip + ":8080", "minikafka.http.test.api.enable=true",
 			fmt.Sprint("offsets.topic.replication.factor=", replicas), fmt.Sprint("transaction.state.log.replication.factor=", replicas),
@@ -87,7 +103,7 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 		if id <= controllers {
 			nodeProperties = append(nodeProperties, "controller.quorum.auto.join.enable="+strconv.FormatBool(!apacheKafka))
 		} else {
-			nodeProperties = append(nodeProperties, "process.roles=broker", "listeners=PLAINTEXT://"+x.ip+":9092")
+			nodeProperties = append(nodeProperties, "process.roles=broker", listeners)
 		}
 		if apacheKafka {
 			create = func(dir string, properties ...string) (*brokerproc.Broker, error) {
@@ -102,6 +118,9 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 		c.nodes = append(c.nodes, x)
 		t.Cleanup(func() { x.cleanup(t) })
 	}
+	c.spare = &node{id: n + 1, ip: nodeIP(n + 1)}
+	c.spare.setUpNetwork(t)
+	c.setUpNameResolution(t)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds...), kgo.RequestTimeoutOverhead(2*time.Second), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -175,6 +194,51 @@ func (x *node) setUpNetwork(t *testing.T) {
 	}
 }
 
+// setUpNameResolution replaces the resolver's files in the test's mount namespace. No name server
+// listens at the configured address, so only the names in the hosts file resolve.
+func (c *cluster) setUpNameResolution(t *testing.T) {
+	t.Helper()
+	resolvConf := filepath.Join(c.scratchDir, "resolv.conf")
+	if err := errors.Join(c.writeHostsFile(true), os.WriteFile(resolvConf, []byte("nameserver 127.0.0.53\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"hosts", "resolv.conf"} {
+		mustRunCommand(t, "mount --bind "+filepath.Join(c.scratchDir, name)+" /etc/"+name)
+		t.Cleanup(func() { _ = runCommand("umount /etc/" + name) })
+	}
+}
+
+// writeHostsFile writes the hosts file, with or without the names of the nodes.
+func (c *cluster) writeHostsFile(withNodes bool) error {
+	hostName, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	hosts := fmt.Appendf(nil, "127.0.0.1 localhost %s\n", hostName)
+	for _, x := range c.nodes {
+		if withNodes {
+			hosts = fmt.Appendf(hosts, "%s %s\n", x.ip, nodeHostName(x.id))
+		}
+	}
+	return os.WriteFile(filepath.Join(c.scratchDir, "hosts"), hosts, 0o600)
+}
+
+// Statuses of `minikafka cluster health`.
+const statusHealthy, statusUnhealthy, statusUnknown = "healthy", "unhealthy", "unknown"
+
+// checkHealth runs `minikafka cluster health`.
+func (c *cluster) checkHealth(ctx context.Context) healthSample {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	sample := healthSample{startedAt: time.Now()}
+	// The exit status is nonzero for every status except healthy, so only the output matters.
+	out, _ := exec.CommandContext(ctx, c.binary, "cluster", "health", "--bootstrap-server", c.Addr(), "-o", "json").Output()
+	report := struct{ Status string }{statusUnknown}
+	_ = json.Unmarshal(out, &report)
+	sample.status, sample.output = report.Status, string(out)
+	return sample
+}
+
 func (x *node) nsenterFlag() string {
 	return fmt.Sprintf("--net=/proc/%d/ns/net", x.netnsHolder.Process.Pid)
 }
@@ -199,8 +263,9 @@ func (x *node) setLinkUp(up bool) error {
 // dropInbound drops all packets that the node receives from peers. Outbound packets are unaffected.
 func (x *node) dropInbound(peers ...*node) error { return x.dropInboundOnPort("", peers...) }
 
-// brokerPort and controllerPort are nftables match expressions for dropInboundOnPort.
-const brokerPort, controllerPort = "tcp dport 9092", "tcp dport 9093"
+// brokerPort and controllerPort are nftables match expressions for dropInboundOnPort. They match
+// the inter-broker listener and the controller listener.
+const brokerPort, controllerPort = "tcp dport 9094", "tcp dport 9093"
 
 // dropInboundOnPort is like dropInbound, but drops only the packets that match port.
 func (x *node) dropInboundOnPort(port string, peers ...*node) error {

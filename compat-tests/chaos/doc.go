@@ -3,6 +3,11 @@
 // Meanwhile, package txncheck runs transactional and idempotent clients and checks their history
 // for anomalies. Afterwards, all replicas must be byte-identical.
 //
+// Two more invariants cover faults that last until an operator repairs them. Availability: with one
+// faulty node, every partition accepts writes within 60 seconds. Truthfulness: the cluster is never
+// reported healthy after a partition has rejected writes for 60 seconds, nor unhealthy because of a
+// reassignment.
+//
 // Run it as root with `make chaos NAME=hosts`, which creates temporary network and mount
 // namespaces.
 package chaos

@@ -22,6 +22,7 @@ import (
 // faultInjector injects random faults sequentially, like a Jepsen nemesis.
 type faultInjector struct {
 	*cluster
+	monitor     *availabilityMonitor
 	rng         *rand.Rand
 	faultCounts map[string]int // faultCounts counts the injected faults by fault name.
 }
@@ -33,6 +34,8 @@ type fault struct {
 	// losesUnsynced is true if the fault discards unsynced writes. Replication tolerates only one
 	// such fault at a time, so the ISR must be full before and after it.
 	losesUnsynced bool
+	// needsHealthyCluster is true if the health check must pass before and after the fault.
+	needsHealthyCluster bool
 }
 
 var faults = []fault{
@@ -319,8 +322,13 @@ func (n *faultInjector) run(ctx context.Context) error {
 	started := time.Now()
 	for ctx.Err() == nil {
 		f, x := faults[n.rng.IntN(len(faults))], n.nodes[n.rng.IntN(len(n.nodes))]
-		if f.losesUnsynced {
-			if err := n.awaitFullISR(context.WithoutCancel(ctx)); err != nil {
+		awaitRecovery := n.awaitFullISR
+		if f.needsHealthyCluster {
+			awaitRecovery = n.awaitHealthyCluster
+		}
+		exclusive := f.losesUnsynced || f.needsHealthyCluster
+		if exclusive {
+			if err := awaitRecovery(context.WithoutCancel(ctx)); err != nil {
 				return err
 			}
 		}
@@ -333,8 +341,8 @@ func (n *faultInjector) run(ctx context.Context) error {
 		if !n.Running() {
 			return fmt.Errorf("a node exited unexpectedly after fault %q on node %d", f.name, x.id)
 		}
-		if f.losesUnsynced || n.rng.IntN(2) == 0 {
-			if err := n.awaitFullISR(context.WithoutCancel(ctx)); err != nil {
+		if exclusive || n.rng.IntN(2) == 0 {
+			if err := awaitRecovery(context.WithoutCancel(ctx)); err != nil {
 				return err
 			}
 		}

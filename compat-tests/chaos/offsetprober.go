@@ -16,6 +16,9 @@ import (
 // its replacement for this long.
 const brokerSessionTimeout = 3 * time.Second
 
+// quorumFetchTimeout is controller.quorum.fetch.timeout.ms.
+const quorumFetchTimeout = 500 * time.Millisecond
+
 // offsetProber fetches from every node at high watermarks reported by any node. No node may return
 // OFFSET_OUT_OF_RANGE, which would make a consumer reset its position. Ordinary consumers rarely
 // fetch from a stale leader, whereas the prober reaches every stale leader that a fault creates.

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -22,4 +23,21 @@ func TestWorkloadsDetectLostAcknowledgedChanges(t *testing.T) {
 	require.Empty(t, k.mismatches(map[string]int{"a": 4}), "an unacknowledged write may have succeeded")
 	require.Len(t, k.mismatches(map[string]int{"a": 2}), 1, "stale value")
 	require.Len(t, k.mismatches(map[string]int{"a": 3, "b": 1}), 1, "deleted key reappeared")
+}
+
+func TestMonitorDetectsOutageAndFalseHealthyStatus(t *testing.T) {
+	var m availabilityMonitor
+	now := time.Now()
+	for partition := range int32(canaryPartitions) {
+		m.recordWrite(partition, now)
+	}
+	m.recordHealth(healthSample{startedAt: now, status: statusHealthy})
+	require.NoError(t, m.awaitWritable(now.Add(-time.Second)))
+
+	m.recordWrite(1, now.Add(-maxOutage-time.Second))
+	require.ErrorContains(t, m.awaitWritable(now.Add(-time.Second)), "canary-1")
+	m.recordHealth(healthSample{startedAt: now, status: statusUnhealthy})
+	require.Empty(t, m.violations)
+	m.recordHealth(healthSample{startedAt: now, status: statusHealthy})
+	require.Len(t, m.violations, 1)
 }
