@@ -173,6 +173,9 @@ func (b *Broker) Configure(lines ...string) error {
 	return errors.Join(err, f.Close())
 }
 
+// SetBinary replaces the minikafka executable. It takes effect at the next start.
+func (b *Broker) SetBinary(path string) { b.command[0] = path }
+
 // Test brokers listen on ports below the kernel's ephemeral port range.
 const firstPort, portCount = 24300, 200
 

@@ -42,6 +42,7 @@ var (
 	burst       = flag.Int("burst", 40, "maximum records per burst of a non-transactional producer; the checker needs 2 GB per 5 million records")
 	faultFilter = flag.String("only", "", "inject only faults whose name contains this string")
 	synced      = flag.Bool("synced", false, "set log.flush.interval.messages=1 and enable simultaneous power loss on all nodes")
+	upgradeFrom = flag.String("upgrade-from", "", "absolute path of an older minikafka; the nodes start with it and are upgraded under load before the first fault")
 	apacheKafka = flag.Bool("kafka", false, "test Apache Kafka instead of minikafka")
 )
 
@@ -67,11 +68,23 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
 		"log.segment.bytes=16777216", "log.segment.delete.delay.ms=5000")
+	for _, x := range c.nodes {
+		if !*apacheKafka {
+			require.NoError(t, x.Configure("minikafka.log.scrub.interval.ms=15000"))
+		}
+	}
 	workloads := c.newExtraWorkloads(t)
 	n := &faultInjector{cluster: c, monitor: &workloads.monitor, rng: rand.New(rand.NewPCG(*seed, 9)), faultCounts: map[string]int{}}
+	injectFaults := n.run
+	if *upgradeFrom != "" {
+		for _, x := range c.nodes {
+			x.SetBinary(*upgradeFrom)
+		}
+		injectFaults = n.upgradeAndRun
+	}
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 6, Burst: *burst, Racks: []string{nodeRack(1), nodeRack(2), nodeRack(3)},
-		InjectFaults: func(ctx context.Context) error { return workloads.run(ctx, n.run) },
+		InjectFaults: func(ctx context.Context) error { return workloads.run(ctx, injectFaults) },
 		Restart:      func() error { return errors.Join(c.Kill(), c.Run(), c.awaitFullISR(t.Context())) },
 		// A transaction cannot complete while a partition has no leader.
 		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 40 * time.Second,

@@ -201,3 +201,17 @@ func (n *faultInjector) awaitHealthyCluster(ctx context.Context) error {
 	}
 	return errors.Join(n.monitor.awaitHealth(true, n.recoveryTimeout), n.monitor.awaitWritable(time.Now()))
 }
+
+// upgradeAndRun restarts one node at a time with the binary under test and then injects faults.
+// Each mix of versions must accept writes.
+func (n *faultInjector) upgradeAndRun(ctx context.Context) error {
+	for _, x := range n.nodes {
+		time.Sleep(minFaultDuration)
+		n.log("upgrading node %d", x.id)
+		x.SetBinary(n.binary)
+		if err := errors.Join(x.Stop(), x.Run(), n.awaitFullISR(ctx), n.monitor.awaitWritable(time.Now())); err != nil {
+			return fmt.Errorf("upgrading node %d: %w", x.id, err)
+		}
+	}
+	return n.run(ctx)
+}
