@@ -298,6 +298,11 @@ func (s *SimDriver) Fetch(req *kmsg.FetchRequest, listener string) *kmsg.FetchRe
 	return s.fetchServer.fetch(canceledContext(), req, listener)
 }
 
+// DescribeQuorum returns the active controller's response to a DescribeQuorum request.
+func (s *SimDriver) DescribeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
+	return s.fetchServer.describeQuorum(req)
+}
+
 // CanFlush reports whether there is a pending batch that may be proposed now.
 func (s *SimDriver) CanFlush() bool {
 	return s.active != nil && s.active.pending.events > 0 && len(s.active.proposalPermit) > 0

@@ -1,9 +1,12 @@
 package sim
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -101,7 +104,32 @@ const storeTaskInterval = 5 * time.Second
 
 func (b *brokerNode) runStoreTasks() {
 	b.store.RunDueTasks()
+	if b.replicas != nil {
+		b.sendDirAssignments(b.replicas.ReconcileResignations(b.observer.Image()), false)
+	}
 	b.process.schedule(storeTaskInterval, b.runStoreTasks)
+}
+
+// sendDirAssignments sends an AssignReplicasToDirs request. If retry is true, it repeats the
+// request until it succeeds.
+func (b *brokerNode) sendDirAssignments(assignments []replication.DirAssignment, retry bool) {
+	if len(assignments) == 0 {
+		return
+	}
+	req := kmsg.NewPtrAssignReplicasToDirsRequest()
+	req.BrokerID, req.BrokerEpoch = b.id, brokerEpoch(b.observer.Image(), b.id)
+	for _, a := range assignments {
+		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
+			ID: a.Directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
+				TopicID: a.Topic, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: a.Partition}},
+			}},
+		})
+	}
+	b.sendToController(req, controllerRequestTimeout, func(response any, _ error) {
+		if resp, ok := response.(*kmsg.AssignReplicasToDirsResponse); retry && (!ok || resp.ErrorCode != 0) {
+			b.process.schedule(time.Second, func() { b.sendDirAssignments(assignments, retry) })
+		}
+	})
 }
 
 func (b *brokerNode) newRegistrationRequest() kmsg.BrokerRegistrationRequest {
@@ -148,6 +176,12 @@ func (b *brokerNode) startReplication() {
 	b.replicas = replication.NewSimDriver(replication.Options{
 		Store: b.store, NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: values,
 		BrokerEpoch: b.lifecycle.Epoch, Listener: brokerListener,
+		AssignDirs: func(_ context.Context, assignments []replication.DirAssignment) {
+			slices.SortFunc(assignments, func(x, y replication.DirAssignment) int {
+				return cmp.Or(bytes.Compare(x.Topic[:], y.Topic[:]), cmp.Compare(x.Partition, y.Partition))
+			})
+			b.sendDirAssignments(assignments, true)
+		},
 	})
 	b.handlers = &handlers.Handlers{
 		NodeID: b.id, ClusterID: clusterID, APIs: handlers.Table, Logger: slog.New(slog.DiscardHandler), Clock: b.clock, Config: values,

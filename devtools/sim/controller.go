@@ -82,6 +82,15 @@ func (c *controllerNode) start() {
 		c.scenario.failf("controller %d failed to start: %v", c.id, err)
 		return
 	}
+	for _, other := range c.scenario.controllers {
+		if other != c && other.process != nil && c.scenario.now > 0 && err == nil {
+			err = c.driver.CompareLog(other.driver)
+		}
+	}
+	if err != nil {
+		c.scenario.failf("controller %d failed to compare its log with its peers': %v", c.id, err)
+		return
+	}
 	c.process = p
 	c.status = controller.QuorumStatus{}
 	c.scenario.tracef("controller %d started at metadata offset %d", c.id, c.driver.Image().Offset)

@@ -14,6 +14,8 @@
 //	check.go              replication and metadata invariants
 //	coordinatorcheck.go   coordinator invariants
 //	faults.go             fault injection
+//	operationalfaults.go  availability phase: slow, wiped, rolled-back and corrupt disks, duplicate IDs
+//	healthcheck.go        invariants of the health model
 //
 // See docs/internals/simulation.md for how to debug a failed run.
 package sim

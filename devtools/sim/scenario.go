@@ -50,6 +50,14 @@ func topicPartitionCount(topic string) int32 {
 	return partitionCount
 }
 
+// topicMinISR returns the min.insync.replicas of topic.
+func topicMinISR(topic string) int {
+	if topic == lossyTopic {
+		return 1
+	}
+	return 2
+}
+
 // DefaultFaultPhase is the virtual time for which `make sim` injects faults in each scenario.
 const DefaultFaultPhase = 20 * time.Minute
 
@@ -110,8 +118,8 @@ func (r zeroJitterReader) Read(b []byte) (int, error) {
 }
 
 // Run simulates the scenario for seed: it injects faults for faultPhase of virtual time, then waits
-// for the cluster to recover. It returns the first invariant violation as an error. Run permanently
-// replaces crypto/rand.Reader in the calling process.
+// for the cluster to recover and runs the availability phase. It returns the first invariant
+// violation as an error. Run permanently replaces crypto/rand.Reader in the calling process.
 func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	disableRaftJitter()
 	s := newScenario(seed)
@@ -124,9 +132,11 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	s.after(time.Second, s.createTopics)
 	s.after(2*time.Second, s.startCoordinatorClients)
 	s.after(5*time.Second, func() { s.injectFaults(faultPhase) })
+	s.after(healthCheckInterval, func() { s.checkHealthPeriodically(false) })
 	s.runUntil(faultPhase)
 	s.healFaults()
 	s.awaitRecovery()
+	s.runAvailabilityPhase()
 	return Result{
 		VirtualTime: s.now, Steps: s.steps, Faults: s.faults, Acknowledged: s.acknowledged, CoordinatorResponses: s.checker.coordinatorResponses, ShardLoads: s.checker.shardLoads,
 		ControllerElections: len(s.checker.activeControllers), Digest: s.digest, Trace: s.recentTrace(),
@@ -172,11 +182,15 @@ func (s *scenario) controllerAddresses() (all []string) {
 	return all
 }
 
-func newHost(w *scheduler, id int32) *host {
+func newDisk() *vfs.Mem {
 	disk := vfs.NewMem()
 	_ = disk.Mkdir("/data", 0o755) // Cannot fail on an empty file system.
 	_ = disk.SyncDir("/")
-	return &host{id: id, disk: disk, clock: &driftingClock{scheduler: w, baseTime: time.Unix(1_800_000_000, 0), rate: 1}}
+	return disk
+}
+
+func newHost(w *scheduler, id int32) *host {
+	return &host{id: id, disk: newDisk(), clock: &driftingClock{scheduler: w, baseTime: time.Unix(1_800_000_000, 0), rate: 1}}
 }
 
 // nodeConfig returns a node's configuration. maxLagMs sets replica.lag.time.max.ms.
@@ -196,10 +210,7 @@ func (s *scenario) createTopics() {
 	for _, name := range allTopics {
 		t := kmsg.NewCreateTopicsRequestTopic()
 		t.Topic, t.NumPartitions, t.ReplicationFactor = name, topicPartitionCount(name), replicationFactor
-		minISR, unclean, segment := "2", "false", "60000"
-		if name == lossyTopic {
-			minISR, unclean = "1", "true"
-		}
+		minISR, unclean, segment := fmt.Sprint(topicMinISR(name)), fmt.Sprint(name == lossyTopic), "60000"
 		t.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: &minISR}, {Name: "unclean.leader.election.enable", Value: &unclean}, {Name: "segment.ms", Value: &segment}}
 		req.Topics = append(req.Topics, t)
 	}
@@ -236,7 +247,7 @@ func (s *scenario) syncProducers(image *metadata.Image) {
 		for i := range t.Partitions {
 			id := partitionID{t.ID, name, int32(i)}
 			if s.activeProducers[id] == nil {
-				w := &producer{scenario: s, partition: id}
+				w := &producer{scenario: s, partition: id, createdAt: s.now}
 				s.activeProducers[id] = w
 				s.client.schedule(0, w.startWithNewID)
 			}
