@@ -70,7 +70,7 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 		"log.segment.bytes=16777216", "log.segment.delete.delay.ms=5000")
 	for _, x := range c.nodes {
 		if !*apacheKafka {
-			require.NoError(t, x.Configure("minikafka.log.scrub.interval.ms=15000"))
+			require.NoError(t, x.Configure("minikafka.log.scrub.interval.ms=15000", "minikafka.log.scrub.bytes.per.second=268435456"))
 		}
 	}
 	workloads := c.newExtraWorkloads(t)
