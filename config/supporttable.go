@@ -88,8 +88,6 @@ var supportRules = []supportRule{
 	irrelevant("group.share.* share.* errors.deadletterqueue.*", noShareGroups),
 	irrelevant("errors.deadletterqueue.*", noShareGroups).in(TopicScope),
 	irrelevant("group.streams.*", "it applies only to streams groups (KIP-1071), whose APIs are not offered to clients"),
-	irrelevant("sasl.server.max.receive.size",
-		"connections use built-in sizes and timeouts"),
 }
 
 // Reasons that several rules share.

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -249,21 +250,20 @@ func TestInitialControllersBootstrapDynamicQuorum(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, resp.Topics[0].Partitions[0].CurrentVoters, 3)
 
-	// One voter loses its disk and restarts with the same directory.id in its environment.
+	// One voter loses its disk and restarts with the same directory.id in its environment. It rejoins
+	// without an operator's help.
 	lost := (int(resp.Topics[0].Partitions[0].LeaderID) + 1) % 3
 	require.NoError(t, brokers[lost].Stop(t.Context()))
-	data := t.TempDir()
-	_, err = startNode(lost, data)
-	require.ErrorContains(t, err, "remove-controller --controller-id "+strconv.Itoa(lost+1)+" --controller-directory-id "+directories[lost])
-	remove := kmsg.NewPtrRemoveRaftVoterRequest()
-	remove.VoterID = int32(lost + 1)
-	directory, err := metadata.ParseUUID(directories[lost])
-	require.NoError(t, err)
-	remove.VoterDirectoryID = directory
-	removed, err := remove.RequestWith(t.Context(), client)
-	require.NoError(t, err)
-	require.Zero(t, removed.ErrorCode)
+	data, restarted := t.TempDir(), time.Now()
 	b, err := startNode(lost, data)
 	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		resp, err := req.RequestWith(t.Context(), client)
+		if err != nil || len(resp.Topics) == 0 {
+			return false
+		}
+		voters := resp.Topics[0].Partitions[0].CurrentVoters
+		return len(voters) == 3 && voters[lost].LastCaughtUpTimestamp >= restarted.UnixMilli()
+	}, time.Minute, 50*time.Millisecond)
 	require.NoError(t, b.Stop(t.Context()))
 }
