@@ -35,8 +35,8 @@ func TestRestartLogsUncleanShutdownButNoOldEvents(t *testing.T) {
 	t.Parallel()
 	for _, killed := range []bool{false, true} {
 		var log lockedBuffer
-		var disk vfs.FS = diskAfterShutdown(t, killed)
-		startWithLogger(t, disk, slog.New(slog.NewTextHandler(&log, nil)), "log.dirs=/a")
+		disk := diskAfterShutdown(t, killed, "log.dirs=/d")
+		startWithLogger(t, disk, slog.New(slog.NewTextHandler(&log, nil)))
 		require.Equal(t, killed, strings.Contains(log.String(), "unclean shutdown detected"), log.String())
 		require.NotContains(t, log.String(), "topic created")
 		require.Equal(t, 1, strings.Count(log.String(), "broker registered"))
