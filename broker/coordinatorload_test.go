@@ -102,3 +102,9 @@ func committedOffset(t *testing.T, c *kgo.Client) int64 {
 	}
 	return resp.Groups[0].Topics[0].Partitions[0].Offset
 }
+
+func (l *lockedBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}

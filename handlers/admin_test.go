@@ -87,7 +87,7 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 		require.Empty(t, *r.ErrorMessage)
 		counts = append(counts, len(r.Configs))
 	}
-	require.Equal(t, []int{2, len(config.Definitions(config.BrokerScope)), 1, 21, 3, 1}, counts)
+	require.Equal(t, []int{2, len(config.Definitions(config.BrokerScope)), 1, 21, 3, len(h.Loggers.Names())}, counts)
 	segment := resp.Resources[0].Configs[1]
 	require.Equal(t, "segment.bytes", segment.Name)
 	require.Equal(t, "2000000", *segment.Value)

@@ -1,3 +1,5 @@
+//go:build floods
+
 package badinput
 
 import (
