@@ -114,6 +114,31 @@ func TestDynamicKeystoresAreValidatedAndCannotPreventRestart(t *testing.T) {
 	require.Empty(t, setBrokerConfigs(t, newTLSClient(t, b.Addr, a.clientTLSConfig()), "log.retention.ms", "1000000"))
 }
 
+func TestDynamicCARotationSurvivesRestart(t *testing.T) {
+	t.Parallel()
+	const keystore, truststore = "listener.name.ssl.ssl.keystore.location", "listener.name.ssl.ssl.truststore.location"
+	old, next := newTestCA(t), newTestCA(t)
+	properties := old.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")
+	b := brokertest.Start(t, properties...)
+	oldPEM, err := os.ReadFile(filepath.Join(old.dir, "ca.pem"))
+	require.NoError(t, err)
+	nextPEM, err := os.ReadFile(filepath.Join(next.dir, "ca.pem"))
+	require.NoError(t, err)
+	path, rotated := next.issueCert("node.pem", "node", "localhost")
+	trustBoth := old.clientTLSConfig()
+	trustBoth.RootCAs.AddCert(next.cert)
+	client := newTLSClient(t, b.Addr, trustBoth)
+	for _, step := range [][]string{
+		{truststore, next.writeFile("both.pem", append(oldPEM, nextPEM...))}, {keystore, path}, {truststore, filepath.Join(next.dir, "ca.pem")},
+	} {
+		require.Empty(t, setBrokerConfigs(t, client, step...))
+	}
+
+	require.NoError(t, b.Stop(t.Context()))
+	b = brokertest.StartIn(t, b.Dir, properties...)
+	require.Equal(t, rotated.Leaf.SerialNumber.String(), serverCertSerial(t, next, b.Addr))
+}
+
 func TestBrokerValidatesControllerTruststoreAgainstControllers(t *testing.T) {
 	t.Parallel()
 	const truststore = "listener.name.controller.ssl.truststore.location"

@@ -37,14 +37,17 @@ func (s *Server) withConfig(v *config.Values) *Server {
 }
 
 // CheckStored returns an error if a listener could not keep serving with next, a configuration
-// that is already in the metadata log.
-func (s *Server) CheckStored(next *config.Values) error { return s.checkRetainedListeners(next, nil) }
+// that is already in the metadata log. It need not be compatible with the current certificates: after
+// a restart those are the static ones, which may precede a completed CA rotation.
+func (s *Server) CheckStored(next *config.Values) error {
+	return s.checkRetainedListeners(next, nil, true)
+}
 
 // ValidateChange returns an error unless the proposed configuration next can be applied in full.
 // touched names the configs in the request: setting an unchanged keystore path requests a reload.
 // peers returns the addresses of other nodes on a listener.
 func (s *Server) ValidateChange(ctx context.Context, next *config.Values, touched []string, peers func(listener string) []string) error {
-	if err := s.checkRetainedListeners(next, touched); err != nil {
+	if err := s.checkRetainedListeners(next, touched, false); err != nil {
 		return err
 	}
 	if err := s.checkAddedListeners(next); err != nil {
@@ -66,15 +69,16 @@ func (s *Server) isAffected(next *config.Values, l config.Listener, touched []st
 		len(s.opts.Config().ChangedSecurityConfigs(next, l)) > 0
 }
 
-// checkRetainedListeners loads the changed security settings of the listeners that stay open.
-func (s *Server) checkRetainedListeners(next *config.Values, touched []string) error {
+// checkRetainedListeners loads the changed security settings of the listeners that stay open. stored
+// is true if next is already in the metadata log.
+func (s *Server) checkRetainedListeners(next *config.Values, touched []string, stored bool) error {
 	configured, err := config.BoundListeners(next)
 	if err != nil {
 		return err
 	}
 	for _, l := range s.allListeners() {
 		if l.security != nil && slices.Contains(configured, l.configured) && s.isAffected(next, l.configured, touched) {
-			if err := s.checkListenerSecurity(l, next); err != nil {
+			if err := s.checkListenerSecurity(l, next, stored); err != nil {
 				return fmt.Errorf("listener %s: %w", l.name, err)
 			}
 		}
@@ -90,7 +94,7 @@ func (s *Server) checkRetainedListeners(next *config.Values, touched []string) e
 	return nil
 }
 
-func (s *Server) checkListenerSecurity(l *listener, next *config.Values) error {
+func (s *Server) checkListenerSecurity(l *listener, next *config.Values, stored bool) error {
 	updated, err := s.withConfig(next).newListenerSecurity(l.configured)
 	if err != nil || updated.baseTLS == nil {
 		return err
@@ -109,6 +113,9 @@ func (s *Server) checkListenerSecurity(l *listener, next *config.Values) error {
 	}
 	if s.checkTLSPair(l.configured, peers[0], peers[0]) != nil {
 		return nil // Nodes do not trust their own certificates, so the assumption does not hold.
+	}
+	if stored {
+		peers = []*config.Values{next}
 	}
 	for i, peer := range peers {
 		if i == 2 && s.checkTLSPair(l.configured, peer, peer) != nil {
