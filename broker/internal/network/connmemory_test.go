@@ -2,13 +2,20 @@ package network
 
 import (
 	"context"
+	"log/slog"
+	"net"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/handlers"
+	"minikafka/internal/clock"
+	"minikafka/metadata"
+	"minikafka/security"
 )
 
 func TestConnBudgetEvictsFromLargestHost(t *testing.T) {
@@ -48,4 +55,34 @@ func TestConnectionIsChargedWhileRequestIsPending(t *testing.T) {
 	require.NoError(t, nc.Close())
 	awaitUsed(0, 0)
 	require.Zero(t, h.group.handshakes.used.Load())
+}
+
+// startSCRAMExchange returns a server and a connection that has completed SaslHandshake.
+func startSCRAMExchange(t *testing.T) (*testServer, net.Conn) {
+	t.Helper()
+	v, image := config.New(map[string]string{"sasl.enabled.mechanisms": security.ScramSHA256}), metadata.Empty("")
+	s := New(Options{StaticConfig: v, Config: func() *config.Values { return v }, Image: func() *metadata.Image { return image }, Logger: slog.New(slog.DiscardHandler)})
+	sec, err := s.newListenerSecurity(config.Listener{Name: "X", Protocol: config.SASLPlaintext})
+	require.NoError(t, err)
+	h := startServerWithSecurity(t, sec, emptyResponseHandler, func(g *ListenerGroup, _ *connectionQuotas) {
+		g.handshakes, g.established = newConnBudgets(1 << 30)
+		g.clock, g.timeouts.auth = clock.Real(), time.Minute
+	})
+	nc := h.dial()
+	_, err = nc.Write(encodeRequest(1, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: security.ScramSHA256}))
+	require.NoError(t, err)
+	readResponse(t, nc)
+	return h, nc
+}
+
+func TestUnfinishedSASLExchangeIsCharged(t *testing.T) {
+	const nonceBytes = 400 << 10
+	h, nc := startSCRAMExchange(t)
+	_, err := nc.Write(encodeRequest(2, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,n=user,r=" + strings.Repeat("x", nonceBytes))}))
+	require.NoError(t, err)
+	_, challenge := readResponse(t, nc)
+	require.Greater(t, len(challenge), nonceBytes)
+	require.Greater(t, h.group.handshakes.used.Load(), int64(6*nonceBytes))
+	require.NoError(t, nc.Close())
+	require.Eventually(t, func() bool { return h.group.handshakes.used.Load() == 0 }, 20*time.Second, time.Millisecond)
 }

@@ -23,6 +23,10 @@ import (
 // client has authenticated. sasl.server.max.receive.size limits the SASL tokens.
 const maxHandshakeRequestBytes = 16 << 10
 
+// saslTokenCopies estimates how many copies of a client's token an unfinished exchange retains. SCRAM
+// keeps the first message, the nonce and the challenge for each of its two conversations.
+const saslTokenCopies = 8
+
 // minReauthInterval is the minimum time between two authentications on one connection.
 const minReauthInterval = time.Second
 
@@ -41,6 +45,8 @@ type saslAuthenticator struct {
 	expires time.Time
 	// failure, if set, closes the connection after the error response is written.
 	failure error
+	// exchangeBytes is the memory that is charged for the exchange in progress.
+	exchangeBytes int
 }
 
 const (
@@ -202,10 +208,12 @@ func (mechanismChangeRejecter) Next([]byte) ([]byte, *security.Identity, error) 
 // the exchange completes, it sets the connection's principal and session expiry.
 func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 	auth := c.sasl
+	c.memory.resize(&auth.exchangeBytes, max(auth.exchangeBytes, len(message)*saslTokenCopies))
 	challenge, identity, err := auth.exchange.Next(message)
 	if err != nil || identity == nil {
 		return challenge, err
 	}
+	c.memory.resize(&auth.exchangeBytes, 0)
 	if err := c.watchCredential(identity); err != nil {
 		return nil, err
 	}
