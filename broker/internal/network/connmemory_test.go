@@ -86,3 +86,15 @@ func TestUnfinishedSASLExchangeIsCharged(t *testing.T) {
 	require.NoError(t, nc.Close())
 	require.Eventually(t, func() bool { return h.group.handshakes.used.Load() == 0 }, 20*time.Second, time.Millisecond)
 }
+
+func TestUnauthenticatedClientDoesNotUseFramePool(t *testing.T) {
+	h, nc := startSCRAMExchange(t)
+	frame := encodeRequest(2, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: make([]byte, 400<<10)})
+	_, err := nc.Write(frame[:2*mediumBufferBytes])
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return h.group.handshakes.used.Load() > largeBufferBytes }, 20*time.Second, time.Millisecond)
+	pool := h.group.pools[framePool]
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	require.Zero(t, pool.used)
+}

@@ -50,6 +50,9 @@ type frameReader struct {
 	idle func() bool
 	// rawSASL means that frames are raw SASL tokens (SaslHandshake v0) instead of Kafka requests.
 	rawSASL bool
+	// unauthenticated means that large buffers are charged to memory instead of a pool, in which
+	// they would delay the requests of authenticated clients.
+	unauthenticated bool
 
 	firstByteTimeout, idleTimeout, frameTimeout time.Duration
 
@@ -244,8 +247,8 @@ func (f *frameReader) fill(need int) error {
 // idleConnBytes, and the memory pools account for the largest.
 func (f *frameReader) chargeBuffer() {
 	bytes := 0
-	if len(f.buf) == mediumBufferBytes {
-		bytes = mediumBufferBytes
+	if len(f.buf) == mediumBufferBytes || f.unauthenticated && len(f.buf) > mediumBufferBytes {
+		bytes = len(f.buf)
 	}
 	f.memory.resize(&f.bufferBytes, bytes)
 }
@@ -262,7 +265,7 @@ func (f *frameReader) ensureCapacity(need int) error {
 		return nil
 	}
 	size := nextBufferSize(len(f.buf), need)
-	if size >= largeBufferBytes {
+	if size >= largeBufferBytes && !f.unauthenticated {
 		if f.reservation.bytes == 0 {
 			f.reservedFrom = f.poolForFrame(int16(binary.BigEndian.Uint16(f.buf[frameSizeBytes:])), need)
 			if need > maxPooledBufferBytes {

@@ -64,6 +64,7 @@ func (c *conn) authenticateSASL() error {
 		}
 		return min(maxBytes, maxHandshakeRequestBytes)
 	}, c.group.timeouts.auth
+	c.frames.unauthenticated = true
 	deadline := time.Now().Add(c.group.timeouts.auth)
 	for !c.sasl.authenticated {
 		c.frames.rawSASL = c.sasl.rawTokens
@@ -83,7 +84,7 @@ func (c *conn) authenticateSASL() error {
 			return err
 		}
 	}
-	c.frames.limit, c.frames.idleTimeout, c.frames.rawSASL = limit, idle, false
+	c.frames.limit, c.frames.idleTimeout, c.frames.rawSASL, c.frames.unauthenticated = limit, idle, false, false
 	return nil
 }
 
