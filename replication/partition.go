@@ -44,6 +44,9 @@ type Partition struct {
 	isr    *isrTracker // Nil unless this broker is the leader.
 
 	resignRequested atomic.Bool // See Manager.Resign.
+	// returning is true if the last ReconcileResignations call, which owns the field, reported the
+	// replica's real directory.
+	returning bool
 
 	// rebuilding is true from the replacement of the log until the replica rejoins the ISR.
 	rebuilding atomic.Bool

@@ -45,18 +45,18 @@ const (
 // decideResignation compares a replica's condition with its partition's metadata. unfit means that
 // it cannot write, and readable that it could nevertheless serve consumers.
 func decideResignation(state *metadata.Partition, self int32, unfit, readable bool) resignAction {
-	directory, inISR := state.ReplicaDirectory(self), slices.Contains(state.ISR, self)
+	directory := state.ReplicaDirectory(self)
 	switch {
 	case directory == metadata.LostDirectory:
 		return resignNone
-	case unfit && inISR && len(state.ISR) > 1:
+	case unfit && slices.Contains(state.ISR, self) && len(state.ISR) > 1:
 		// This also applies to a resigned replica that a late fetch has put back in the ISR.
 		return resignLeave
 	case directory != metadata.ResignedDirectory:
 		return resignNone
 	case !unfit:
 		return resignReturn
-	case readable && state.Leader == metadata.NoLeader && (inISR || slices.Contains(state.ELR, self)):
+	case readable && awaitsElection(state, self):
 		// The other replicas failed or resigned at the same time. A read-only leader is better
 		// than none.
 		return resignReturn
@@ -64,10 +64,15 @@ func decideResignation(state *metadata.Partition, self int32, unfit, readable bo
 	return resignNone
 }
 
+// awaitsElection reports whether the partition has no leader and self has all committed records.
+func awaitsElection(state *metadata.Partition, self int32) bool {
+	return state.Leader == metadata.NoLeader && (slices.Contains(state.ISR, self) || slices.Contains(state.ELR, self))
+}
+
 // ReconcileResignations returns the directory assignments that resign unfit replicas and return
 // recovered ones. The caller must send them to the controller and call it again periodically: it
 // repeats an assignment until the image reflects it. It performs no I/O, and is cheap while all
-// replicas are healthy.
+// replicas are healthy. Calls must not be concurrent.
 func (m *Manager) ReconcileResignations(image *metadata.Image) (assignments []DirAssignment) {
 	states := map[logstore.UUID]logstore.DirState{}
 	for _, d := range m.o.Store.DirStatuses() {
@@ -111,7 +116,15 @@ func (m *Manager) reconcileReplica(p *Partition, state *metadata.Partition, stat
 		}
 	}
 	unfit := requested || dirState != logstore.DirOK
-	switch decideResignation(state, m.o.NodeID, unfit, dirState != logstore.DirStalled) {
+	action := decideResignation(state, m.o.NodeID, unfit, dirState != logstore.DirStalled)
+	if p.returning && state.ReplicaDirectory(m.o.NodeID) == metadata.UUID(dirID) && awaitsElection(state, m.o.NodeID) && dirState != logstore.DirStalled {
+		// Apache Kafka's controller elects by the directories that preceded the request, so only
+		// a repeated assignment elects a replica that has returned.
+		action = resignReturn
+		m.resignationsDirty.Store(true)
+	}
+	p.returning = action == resignReturn
+	switch action {
 	case resignLeave:
 		m.fetchers.refreshPartition(p)
 		return metadata.ResignedDirectory, true

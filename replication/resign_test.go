@@ -34,6 +34,25 @@ func TestDecideResignation(t *testing.T) {
 	}
 }
 
+// Apache Kafka's controller records a returning replica's directory without electing the replica.
+func TestReturnedReplicaRepeatsAssignmentUntilElected(t *testing.T) {
+	n := newTestNode(t)
+	n.simulated = true
+	n.apply(replicatedTopic(1, 1, 2)...)
+	topic, directory := metadata.UUID{1}, metadata.UUID(n.Partition("t", 0).Log().DirID())
+	want := []DirAssignment{{Topic: topic, Directory: directory}}
+	n.apply(&metadata.PartitionChangeRecord{
+		TopicID: topic, Leader: new(int32(metadata.NoLeader)), ISR: []int32{1}, Directories: []metadata.UUID{metadata.ResignedDirectory, {2}},
+	})
+	require.Equal(t, want, n.ReconcileResignations(n.replay.Image()))
+	n.apply(&metadata.PartitionChangeRecord{TopicID: topic, Directories: []metadata.UUID{directory, {2}}})
+	for range 2 {
+		require.Equal(t, want, n.ReconcileResignations(n.replay.Image()))
+	}
+	n.apply(&metadata.PartitionChangeRecord{TopicID: topic, Leader: new(int32(1))})
+	require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+}
+
 func TestLeaderIsConfirmedOnlyByOngoingFetchesOfAllInSyncFollowers(t *testing.T) {
 	s := newISRTracker(isrTrackerOptions{self: 1, replicas: []int32{1, 2, 3, 4}, isr: []int32{1, 2, 3}, minInsync: 1, eligible: anyReplica, now: testTime(0)})
 	fetch := func(second int, ids ...int32) bool {
