@@ -170,20 +170,12 @@ func (b *Broker) localHealth(image *metadata.Image) health.Node {
 		fault := map[logstore.DirState]health.Code{logstore.DirFull: health.DiskFull, logstore.DirStalled: health.DiskStalled}[d.State]
 		n.Dirs = append(n.Dirs, health.Dir{Path: d.Path, Fault: cmp.Or(fault, health.DiskFailed), Since: d.Since, Leaders: b.countLeaders(image, dirs, d.ID)})
 	}
-	if b.partitions != nil {
-		for _, f := range b.partitions.FetchFailures() {
-			n.NotReplicating.Add(f.Topic, f.Partition)
-			if n.FetchError == "" {
-				n.FetchError = fmt.Sprintf("fetching from broker %d fails (%s); %s", f.Leader, f.Reason, f.Reason.Advice())
-			}
-		}
-	}
 	if b.partitions == nil { // A dedicated controller has no replicas.
 		return n
 	}
 	for _, f := range b.partitions.FetchFailures() {
 		n.NotReplicating.Add(f.Topic, f.Partition)
-		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v", f.Leader, f.Err)
+		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v; %s", f.Leader, f.Err, f.Reason.Advice())
 	}
 	for _, p := range b.partitions.IntegrityProblems() {
 		if p.State == replication.ReplicaCorrupt {
