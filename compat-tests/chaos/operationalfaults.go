@@ -127,7 +127,9 @@ func (n *faultInjector) restoreBackup(x *node) error {
 		return err
 	}
 	n.sleepUpTo(5 * time.Second)
-	return errors.Join(x.Kill(), os.RemoveAll(x.dataDir()), runCommand("cp -a "+backup+" "+x.dataDir()), os.RemoveAll(backup), x.Run())
+	// The copy is synced, because a later power failure would otherwise truncate its files.
+	return errors.Join(x.Kill(), os.RemoveAll(x.dataDir()), runCommand("cp -a "+backup+" "+x.dataDir()),
+		runCommand("sync -f "+x.dataDir()), os.RemoveAll(backup), x.Run())
 }
 
 // flipBit inverts one bit in a segment of the running node and waits until the node has replaced
