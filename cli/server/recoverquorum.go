@@ -14,7 +14,7 @@ import (
 )
 
 func recoverQuorumCommand() *cobra.Command {
-	var path string
+	var path, dataDir string
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "recover-quorum --config FILE [--force]",
@@ -27,7 +27,7 @@ func recoverQuorumCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(containerDataDir), File: file, Environ: os.Environ()})
+			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(dataDir), File: file, Environ: os.Environ()})
 			if err != nil {
 				return err
 			}
@@ -40,6 +40,7 @@ func recoverQuorumCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&path, "config", "c", "", "path to the surviving controller's server.properties; KAFKA_* variables take precedence")
+	cmd.Flags().StringVar(&dataDir, "data-dir", containerDataDir, "data directory to use if log.dirs is not set, as passed to the server")
 	cmd.Flags().BoolVar(&force, "force", false, "rewrite the voter set, accepting the reported losses")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
