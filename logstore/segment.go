@@ -180,8 +180,11 @@ func (s *segment) finalize(sync bool) error {
 	if err := s.writeIndexes(sync); err != nil || !sync {
 		return err
 	}
-	// The transaction index needs only a sync, because its entries are written on append.
-	return syncFile(s.log.cache.fs, s.filePath(txnIndexSuffix))
+	// The transaction index and the producer snapshot are already written, and need only a sync.
+	if err := syncFile(s.log.cache.fs, s.filePath(txnIndexSuffix)); err != nil {
+		return err
+	}
+	return syncFile(s.log.cache.fs, s.filePath(snapshotSuffix))
 }
 
 // sync fsyncs the .log file and, if indexes is set, the index files and producer snapshot.

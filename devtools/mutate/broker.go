@@ -367,8 +367,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks:  "per-broker dynamic configs work on brokers that are not controllers",
 		pkg:     "handlers",
-		old:     "int32(id) != h.NodeID && h.Quorum == nil",
-		new:     "int32(id) != h.NodeID",
+		old:     "otherNode && h.Quorum == nil",
+		new:     "otherNode",
 		test:    "TestPerBrokerDynamicConfigWorksOnEveryBroker",
 		testPkg: "broker",
 	},
