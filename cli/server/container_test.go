@@ -19,7 +19,6 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
-	"minikafka/metadata"
 )
 
 func writeFile(t *testing.T, dir, name, content string) string {

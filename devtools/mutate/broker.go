@@ -436,8 +436,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "aborted transactions stay aborted after a power failure",
 		pkg:    "logstore",
-		old:    "return syncFile(s.log.cache.fs, s.filePath(txnIndexSuffix))",
-		new:    "return nil",
+		old:    "syncFile(s.log.cache.fs, s.filePath(txnIndexSuffix))",
+		new:    "error(nil)",
 		test:   "TestAbortedTransactionsSurviveAPowerFailure",
 	},
 	{
