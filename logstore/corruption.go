@@ -222,7 +222,7 @@ func (l *Log) restoreCorruption(data []byte) error {
 		}
 	}
 	if l.Corruption() != nil {
-		return nil
+		return nil //nolint:nilerr // a corrupt log opens, and reports its state through Corruption
 	}
 	if err := l.writeCorruptionFile(nil); !errors.Is(err, fs.ErrNotExist) {
 		return err

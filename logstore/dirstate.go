@@ -205,7 +205,7 @@ func (d *logDir) markFull() {
 
 // removeProbe deletes the probe file at shutdown.
 func (s *Store) removeProbe(d *logDir) {
-	if err := s.retry.FS.Remove(filepath.Join(d.path, probeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := s.retry.Remove(filepath.Join(d.path, probeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.logger.Warn("failed to remove the probe file", "dir", d.path, "error", err)
 	}
 }

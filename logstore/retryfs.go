@@ -77,7 +77,7 @@ func (r *retryFS) reclaim(d *logDir, err error) bool {
 	}
 	d.markFull()
 	d.health.hasBallast.Store(false)
-	return r.FS.Remove(filepath.Join(d.path, probeFile)) == nil
+	return r.Remove(filepath.Join(d.path, probeFile)) == nil
 }
 
 func (r *retryFS) OpenFile(name string, flag int, perm fs.FileMode) (f vfs.File, err error) {

@@ -149,7 +149,7 @@ func TestLogDirMovesShareOneThrottle(t *testing.T) {
 	n.mover.debtBytes = 1000
 	require.Zero(t, n.logCopyThrottleDelay())
 	require.Zero(t, n.mover.debtBytes, "an unlimited rate must clear the throttle debt")
-	n.values = n.values.WithDynamic(map[string]string{config.ReplicaAlterLogDirsIOMaxBytesPerSecond.Name(): "400"}, nil)
+	n.values.Store(n.values.Load().WithDynamic(map[string]string{config.ReplicaAlterLogDirsIOMaxBytesPerSecond.Name(): "400"}, nil))
 	n.mover.debtBytes = 1000
 	require.Equal(t, []time.Duration{time.Second, time.Second, time.Second / 2, 0}, []time.Duration{n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay()})
 }

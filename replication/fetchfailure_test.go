@@ -126,7 +126,7 @@ func TestFetcherManagerFollowsEndpointAndFetcherCount(t *testing.T) {
 	n.apply(register("INTERNAL", "a"))
 	requireFetchers(1, "a:1")
 	for _, count := range []int{2, 4, 3} {
-		n.values = n.values.WithDynamic(nil, map[string]string{config.NumReplicaFetchers.Name(): fmt.Sprint(count)})
+		n.values.Store(n.values.Load().WithDynamic(nil, map[string]string{config.NumReplicaFetchers.Name(): fmt.Sprint(count)}))
 		n.apply()
 		requireFetchers(count, "a:1")
 	}

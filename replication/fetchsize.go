@@ -42,9 +42,9 @@ func newFetchConfig(v *config.Values) fetchConfig {
 	c := fetchConfig{
 		maxWait:             max(0, config.Get(v, config.ReplicaFetchWaitMaxMs)),
 		maxBackoff:          max(minFetchBackoff, config.Get(v, config.ReplicaFetchBackoffMs)),
-		minBytes:            int32(config.Get(v, config.ReplicaFetchMinBytes)),
-		partitionBytes:      int32(config.Get(v, config.ReplicaFetchMaxBytes)),
-		responseBytes:       int32(min(config.Get(v, config.ReplicaFetchResponseMaxBytes), maxFetchResponseBytes)),
+		minBytes:            config.Get(v, config.ReplicaFetchMinBytes),
+		partitionBytes:      config.Get(v, config.ReplicaFetchMaxBytes),
+		responseBytes:       min(config.Get(v, config.ReplicaFetchResponseMaxBytes), maxFetchResponseBytes),
 		fixedPartitionBytes: v.IsSet(config.ReplicaFetchMaxBytes.Name()),
 		fixedResponseBytes:  v.IsSet(config.ReplicaFetchResponseMaxBytes.Name()),
 	}

@@ -14,12 +14,12 @@ func TestTopicConfigSelectsCompressionLevelByCodec(t *testing.T) {
 		for name, level := range levels {
 			overrides[name] = level
 		}
-		s := newTopicConfig("t", n.values.Topic(overrides))
+		s := newTopicConfig("t", n.values.Load().Topic(overrides))
 		require.Equal(t, want, s.validate.CompressionLevel, codec)
 		require.EqualValues(t, 1234, s.validate.MaxDecompressedBytes)
 		require.EqualValues(t, 1234, s.log.MaxDecompressedMessageBytes)
 	}
 	// Topics without an override inherit the broker's compression level.
-	n.values = n.values.WithDynamic(nil, map[string]string{"compression.type": "zstd", "compression.zstd.level": "19"})
-	require.EqualValues(t, 19, newTopicConfig("t", n.values.Topic(nil)).validate.CompressionLevel)
+	n.values.Store(n.values.Load().WithDynamic(nil, map[string]string{"compression.type": "zstd", "compression.zstd.level": "19"}))
+	require.EqualValues(t, 19, newTopicConfig("t", n.values.Load().Topic(nil)).validate.CompressionLevel)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/config"
 	"minikafka/internal/clock"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
@@ -30,7 +29,7 @@ func (n *testNode) startLazily(fs vfs.FS, dirs ...string) {
 	n.store = store
 	n.Manager = NewManager(Options{
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
-		Config: func() *config.Values { return n.values },
+		Config: n.values.Load,
 	})
 }
 

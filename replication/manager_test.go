@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,7 +27,7 @@ type testNode struct {
 	*Manager
 	replay *metadata.Replayer
 	offset int64
-	values *config.Values
+	values *atomic.Pointer[config.Values] // Background goroutines read the config.
 }
 
 func newTestNode(t testing.TB) *testNode {
@@ -39,7 +40,9 @@ func newTestNodeWithFS(t testing.TB, disk func(*vfs.Mem) vfs.FS) *testNode {
 	t.Helper()
 	values, err := config.FromProperties(config.DevDefaults("/d"))
 	require.NoError(t, err)
-	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c")), values: values}
+	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c"))}
+	n.values = new(atomic.Pointer[config.Values])
+	n.values.Store(values)
 	n.disk = disk(n.fs)
 	n.start()
 	t.Cleanup(func() { _ = n.store.Close(-1) })
@@ -55,7 +58,7 @@ func (n *testNode) start() {
 	n.store = store
 	n.Manager = NewManager(Options{
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
-		Config: func() *config.Values { return n.values },
+		Config: n.values.Load,
 	})
 }
 
@@ -241,7 +244,7 @@ func TestConfigChangesReachLogsAndValidation(t *testing.T) {
 	set(metadata.ResourceTopic, "t", "max.message.bytes", "7000")
 	mustAppend(t, p, 1)
 
-	n.values = n.values.WithDynamic(nil, map[string]string{"log.cleanup.policy": "compact"})
+	n.values.Store(n.values.Load().WithDynamic(nil, map[string]string{"log.cleanup.policy": "compact"}))
 	set(metadata.ResourceBroker, "", "log.cleanup.policy", "compact")
 	_, err = p.DeleteRecords(-1)
 	require.ErrorIs(t, err, ErrPolicyViolation)

@@ -42,7 +42,7 @@ func TestReturnedReplicaRepeatsAssignmentUntilElected(t *testing.T) {
 	topic, directory := metadata.UUID{1}, metadata.UUID(n.Partition("t", 0).Log().DirID())
 	want := []DirAssignment{{Topic: topic, Directory: directory}}
 	n.apply(&metadata.PartitionChangeRecord{
-		TopicID: topic, Leader: new(int32(metadata.NoLeader)), ISR: []int32{1}, Directories: []metadata.UUID{metadata.ResignedDirectory, {2}},
+		TopicID: topic, Leader: new(metadata.NoLeader), ISR: []int32{1}, Directories: []metadata.UUID{metadata.ResignedDirectory, {2}},
 	})
 	require.Equal(t, want, n.ReconcileResignations(n.replay.Image()))
 	n.apply(&metadata.PartitionChangeRecord{TopicID: topic, Directories: []metadata.UUID{directory, {2}}})

@@ -10,11 +10,11 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestWriteFromStaleEpochFailsImmediately",
 	},
 	{
-		breaks: "a voter that lost its disk reports an error instead of waiting indefinitely",
+		breaks: "a voter detects that its disk was restored from an old copy",
 		pkg:    "controller",
 		old:    "if r.catchUpOffset == nil || m.GetType()",
 		new:    "if r.catchUpOffset != nil || m.GetType()",
-		test:   "TestInvalidRaftMessagesAreDropped",
+		test:   "TestRolledBackVoterDoesNotVoteBeforeCatchingUp",
 	},
 	{
 		breaks:  "a pending write does not block controller shutdown",

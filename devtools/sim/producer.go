@@ -99,7 +99,7 @@ type producer struct {
 	sequence     int32
 	batch        []byte // batch is the encoded record batch that awaits acknowledgment.
 	records      int32
-	ackedBatches int           // number of acknowledged batches
+	ackedBatches int // number of acknowledged batches
 	createdAt    time.Duration
 	lastAck      time.Duration // time of the last acknowledgment
 	stopped      bool          // stopped is set when the producer's topic is deleted.

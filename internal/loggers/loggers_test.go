@@ -68,6 +68,7 @@ func TestLimiterSummarizesSuppressedEvents(t *testing.T) {
 		}
 		for range 2 {
 			require.Equal(t, maxLines, flood())
+			synctest.Wait() // Orders the reads of out before the timer's write.
 			time.Sleep(limitInterval)
 			synctest.Wait()
 			require.Contains(t, out.String(), "msg=frequent suppressed=950 examples=50,51,52,53,54,55,56,57,58,59\n")

@@ -111,14 +111,15 @@ func (s *Server) checkListenerSecurity(l *listener, next *config.Values, stored 
 	if l.group == s.Controller {
 		peers = append(peers, s.opts.StaticConfig)
 	}
-	if s.checkTLSPair(l.configured, peers[0], peers[0]) != nil {
+	trustsItself := func(v *config.Values) bool { return s.checkTLSPair(l.configured, v, v) == nil }
+	if !trustsItself(peers[0]) {
 		return nil // Nodes do not trust their own certificates, so the assumption does not hold.
 	}
 	if stored {
 		peers = []*config.Values{next}
 	}
 	for i, peer := range peers {
-		if i == 2 && s.checkTLSPair(l.configured, peer, peer) != nil {
+		if i == 2 && !trustsItself(peer) {
 			break // The static files are no longer usable.
 		}
 		if err := errors.Join(s.checkTLSPair(l.configured, peer, next), s.checkTLSPair(l.configured, next, peer)); err != nil {
