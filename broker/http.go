@@ -10,6 +10,7 @@ import (
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/testapi"
+	"minikafka/config"
 	"minikafka/controller"
 )
 
@@ -25,7 +26,10 @@ func (b *Broker) startHTTP() (err error) {
 		fallback := sync.OnceValue(func() http.Handler { return b.opts.HTTP(b) })
 		mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { fallback().ServeHTTP(w, r) })
 	}
-	opts := httpserver.Options{Config: b.opts.Config, DefaultAddress: b.opts.HTTPDefault, Listen: b.opts.Listen, Logger: b.opts.Logger, TLS: b.network.HTTPSConfig}
+	opts := httpserver.Options{
+		Config: b.opts.Config, Secured: b.IsSecured, DefaultAddress: b.opts.HTTPDefault,
+		Listen: b.opts.Listen, Logger: b.opts.Logger, TLS: b.network.HTTPSConfig,
+	}
 	for _, e := range b.Endpoints() {
 		opts.AdvertisedHosts = append(opts.AdvertisedHosts, e.Host)
 	}
@@ -36,6 +40,12 @@ func (b *Broker) startHTTP() (err error) {
 // HTTPAddress returns the host:port of the first HTTP listener, or "" if there is none. It is valid
 // after Start.
 func (b *Broker) HTTPAddress() string { return b.http.Address() }
+
+// IsSecured reports whether the node has an authorizer or a TLS or SASL listener, either in its
+// static configuration or after dynamic changes. See config.IsSecured.
+func (b *Broker) IsSecured() bool {
+	return config.IsSecured(b.opts.Config) || config.IsSecured(b.currentConfig.Load())
+}
 
 // IsLocalRequest reports whether r came from a program on the broker's host, and shows no sign of
 // having been relayed by a proxy or triggered by a remote web page.

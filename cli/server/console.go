@@ -29,7 +29,9 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 		l, err := consoleListener(v)
 		login := consoleLogin(v, b, log)
 		return web.New(web.Options{
-			AuthorizeRead: func(r *http.Request) error { return cmp.Or(err, authorizeAnonymous(v, b.BoundAddress(l.Name), r)) },
+			AuthorizeRead: func(r *http.Request) error {
+				return cmp.Or(err, authorizeAnonymous(b.IsSecured(), b.BoundAddress(l.Name), r))
+			},
 			AuthorizeWrite: func(r *http.Request) error {
 				switch {
 				case broker.IsLocalRequest(r):
@@ -212,11 +214,11 @@ func consoleListener(v *config.Values) (config.Listener, error) {
 // requests are always allowed. A remote request is allowed only if a Kafka client on that host
 // could read the same data: there is no authorizer, all listeners are PLAINTEXT, and the console's
 // listener is bound to the address that received the request.
-func authorizeAnonymous(v *config.Values, listenerAddr net.Addr, r *http.Request) error {
+func authorizeAnonymous(secured bool, listenerAddr net.Addr, r *http.Request) error {
 	if broker.IsLocalRequest(r) {
 		return nil
 	}
-	if config.IsSecured(v) || !canReachListener(r, listenerAddr) {
+	if secured || !canReachListener(r, listenerAddr) {
 		return errors.New("anonymous remote access is disabled because the broker is secured or does not serve Kafka clients on this address; " +
 			"log in, or connect from the broker host via localhost (for example with ssh -L 8080:127.0.0.1:8080)")
 	}

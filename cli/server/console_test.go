@@ -62,7 +62,7 @@ func TestConsoleRestrictsAnonymousRemoteAccess(t *testing.T) {
 				if c.forwarded != "" {
 					r.Header.Set("X-Forwarded-For", c.forwarded)
 				}
-				err = authorizeAnonymous(v, &net.TCPAddr{IP: net.ParseIP(c.bound)}, r)
+				err = authorizeAnonymous(config.IsSecured(v), &net.TCPAddr{IP: net.ParseIP(c.bound)}, r)
 			}
 			require.Equal(t, c.wantDenied, err != nil, "%v", err)
 		})

@@ -15,15 +15,15 @@ import (
 
 // accessPolicy decides which routes a request may use (ADR 0018).
 type accessPolicy struct {
-	secured                         bool // See config.IsSecured.
+	secured                         func() bool // See Options.Secured.
 	remoteConsole, anonymousMetrics bool
 	metricsToken                    string // Empty if not set.
 	proxies                         []netip.Prefix
 }
 
-func newAccessPolicy(v *config.Values) (*accessPolicy, error) {
+func newAccessPolicy(v *config.Values, secured func() bool) (*accessPolicy, error) {
 	p := &accessPolicy{
-		secured: config.IsSecured(v), remoteConsole: config.Get(v, config.HTTPRemoteConsoleEnable),
+		secured: secured, remoteConsole: config.Get(v, config.HTTPRemoteConsoleEnable),
 		anonymousMetrics: config.Get(v, config.HTTPMetricsAnonymousEnable), metricsToken: string(config.Get(v, config.HTTPMetricsToken)),
 	}
 	if v.IsSet(config.HTTPMetricsToken.Name()) && (p.metricsToken == "" || p.anonymousMetrics) {
@@ -52,7 +52,7 @@ func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
 			return
 		}
 		_, pattern := mux.Handler(r)
-		switch unrestricted := !p.secured || IsLocalRequest(r); {
+		switch unrestricted := !p.secured() || IsLocalRequest(r); {
 		case pattern == "GET /metrics" && !p.mayReadMetrics(r):
 			w.Header().Set("WWW-Authenticate", `Bearer realm="metrics"`)
 			http.Error(w, fmt.Sprintf("metrics require authentication: set %s and send it as a bearer token, or set %s=true",
@@ -72,7 +72,7 @@ func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
 
 func (p *accessPolicy) mayReadMetrics(r *http.Request) bool {
 	if p.metricsToken == "" {
-		return !p.secured || p.anonymousMetrics || IsLocalRequest(r)
+		return !p.secured() || p.anonymousMetrics || IsLocalRequest(r)
 	}
 	_, token, _ := r.BasicAuth()
 	if scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {

@@ -21,7 +21,7 @@ func loadPolicy(t *testing.T, properties ...string) (*accessPolicy, error) {
 	t.Helper()
 	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: properties})
 	require.NoError(t, err)
-	return newAccessPolicy(v)
+	return newAccessPolicy(v, func() bool { return config.IsSecured(v) })
 }
 
 // serve returns "status body" for a request to routes that echo a secret and the resolved client.

@@ -38,6 +38,9 @@ const (
 // Options configures a Server.
 type Options struct {
 	Config *config.Values
+	// Secured reports whether remote access is restricted. It is called for each request, because
+	// listeners can be added at run time.
+	Secured func() bool
 	// DefaultAddress is the host:port to use if no HTTP listener is configured. It may be empty.
 	DefaultAddress string
 	// AdvertisedHosts are accepted in the Host header, in addition to the configured names.
@@ -66,7 +69,7 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	if len(addresses) == 0 {
 		return nil, nil
 	}
-	policy, err := newAccessPolicy(opts.Config)
+	policy, err := newAccessPolicy(opts.Config, opts.Secured)
 	if err != nil {
 		return nil, err
 	}
