@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker"
 	"minikafka/brokertest"
 )
 
@@ -164,4 +166,33 @@ func TestListenerConnectionLimitDelaysOnlyThatListener(t *testing.T) {
 	require.ErrorIs(t, awaitResponseBytes(second, 200*time.Millisecond), os.ErrDeadlineExceeded)
 	require.NoError(t, first.Close())
 	require.NoError(t, awaitResponseBytes(second, time.Minute))
+}
+
+func TestDynamicSASLListenerRestrictsRemoteHTTPAccess(t *testing.T) {
+	t.Parallel()
+	const plaintext = "PLAINTEXT://127.0.0.1:0"
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "advertised.listeners="+plaintext,
+		"sasl.enabled.mechanisms=SCRAM-SHA-256")
+	remoteStatus := func() int {
+		status, _ := httpRequest(t, b, http.MethodGet, "/metrics", "X-Forwarded-For: 192.0.2.1")
+		return status
+	}
+	require.Equal(t, http.StatusOK, remoteStatus())
+	client := newClient(t, b.BoundAddress("PLAINTEXT").String())
+	require.Empty(t, setBrokerConfigs(t, client, "listeners", plaintext+",SASL_PLAINTEXT://127.0.0.1:0"))
+	require.Eventually(t, b.IsSecured, time.Minute, 10*time.Millisecond)
+	require.Equal(t, http.StatusUnauthorized, remoteStatus())
+}
+
+func TestReloadRejectsCertificateThatOtherNodesWouldNotTrust(t *testing.T) {
+	t.Parallel()
+	a, other := newTestCA(t), newTestCA(t)
+	keystore, _ := a.issueCert("rotated.pem", "node", "localhost", "127.0.0.1")
+	b := brokertest.Start(t, append(a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL"),
+		"ssl.keystore.location="+keystore)...)
+	before := serverCertSerial(t, a, b.Addr)
+	foreign, _ := other.issueCert("rotated.pem", "node", "localhost", "127.0.0.1")
+	require.NoError(t, os.Rename(foreign, keystore))
+	time.Sleep(1100 * time.Millisecond) // The files are checked at most once a second.
+	require.Equal(t, before, serverCertSerial(t, a, b.Addr))
 }

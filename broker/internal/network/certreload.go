@@ -96,6 +96,28 @@ func statCertificateFiles(view *config.Values) map[string]fileState {
 	return files
 }
 
+// rejectionReason returns why next must not replace old, or "" if it may.
+func (sec *listenerSecurity) rejectionReason(view *config.Values, old, next *tls.Config) string {
+	if reason := security.CertificateIdentityChange(view, old, next); reason != "" {
+		return reason
+	}
+	now := time.Now()
+	if expiry := earliestExpiringCert(next).NotAfter; now.After(expiry) && now.Before(earliestExpiringCert(old).NotAfter) {
+		return "the certificate expired at " + expiry.UTC().Format(time.RFC3339)
+	}
+	if !slices.ContainsFunc(config.InterNodeListeners(sec.config()), func(l config.Listener) bool { return l.Name == sec.listener.Name }) {
+		return ""
+	}
+	// Other nodes are assumed to have this node's truststore, provided that it trusts the current
+	// certificate.
+	if client, err := security.ClientTLS(view, "", readRegularFile); err == nil && security.VerifyOwnCertificate(old, client) == nil {
+		if err := security.VerifyOwnCertificate(next, client); err != nil {
+			return "other nodes would not trust it; add its CA to the truststores first: " + err.Error()
+		}
+	}
+	return ""
+}
+
 // reloadCertificates reloads the keystore and truststore if their files have changed or force is
 // set. If the new files are invalid, the current certificates stay in use.
 func (sec *listenerSecurity) reloadCertificates(force bool) {
@@ -117,7 +139,7 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 		return
 	}
 	old := sec.currentTLS.Load()
-	if reason := security.CertificateIdentityChange(view, old, next); reason != "" {
+	if reason := sec.rejectionReason(view, old, next); reason != "" {
 		sec.log.Warn("rejected new TLS certificate; keeping the current certificate", "reason", reason)
 		return
 	}
