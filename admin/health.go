@@ -39,7 +39,8 @@ func (c *Cluster) Health(ctx context.Context) (*health.Report, error) {
 }
 
 // CheckRestart reports whether a node can be stopped; see health.CheckRestart. It returns
-// ErrNotFound if the cluster has no such node.
+// ErrNotFound if the cluster has no such node. The check of a voter takes a few seconds if the
+// quorum has dedicated controllers; see health.RecheckDelay.
 func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable bool) (*health.RestartCheck, error) {
 	s, err := c.healthSnapshot(ctx)
 	if err != nil {
@@ -47,6 +48,18 @@ func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable
 	}
 	if s.Quorum.HasLeader() && !s.HasNode(node) {
 		return nil, errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
+	}
+	check, delay := health.CheckRestart(s, node, allowUnavoidable), health.RecheckDelay(s, node)
+	if !check.Safe || delay == 0 {
+		return check, nil
+	}
+	select {
+	case <-time.After(delay):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if s, err = c.healthSnapshot(ctx); err != nil {
+		return nil, err
 	}
 	return health.CheckRestart(s, node, allowUnavoidable), nil
 }

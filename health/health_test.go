@@ -127,6 +127,15 @@ func TestCheckRestartProtectsQuorumAndMinISR(t *testing.T) {
 	}
 }
 
+func TestRecheckDelayOutlastsLastContactOfDedicatedVoter(t *testing.T) {
+	s := threeNodes(withISR(1, 2))
+	require.Zero(t, RecheckDelay(s, 2), "combined nodes are fenced when they stop")
+	s.Brokers = s.Brokers[:2]
+	require.Greater(t, RecheckDelay(s, 2), restartVoterTimeout)
+	require.Zero(t, RecheckDelay(s, 3), "the other voters are combined nodes")
+	require.Zero(t, RecheckDelay(s, 4), "node 4 is not a voter")
+}
+
 func TestMergePrefersNewestMetadataAndQuorum(t *testing.T) {
 	isolated, current := threeNodes(withISR(1, 2, 3)), threeNodes(withISR(2, 3))
 	isolated.Quorum, isolated.Nodes = NewQuorum(nil, context.DeadlineExceeded), []Node{{ID: 1, Stale: "isolated"}}

@@ -46,6 +46,17 @@ func CheckRestart(s *Snapshot, node int32, allowUnavoidable bool) *RestartCheck 
 	return c
 }
 
+// RecheckDelay returns how long to wait before confirming a safe RestartCheck with a new snapshot,
+// or 0 if no confirmation is needed. A dedicated controller that has just stopped is not fenced, so
+// it counts as live until its last contact is old.
+func RecheckDelay(s *Snapshot, node int32) time.Duration {
+	isOtherDedicated := func(v Replica) bool { return v.ID != node && s.broker(v.ID) == nil }
+	if s.Quorum.isVoter(node) && slices.ContainsFunc(s.Quorum.Voters, isOtherDedicated) {
+		return restartVoterTimeout + time.Second/2
+	}
+	return 0
+}
+
 // blocksRestart reports whether p means that the ISRs and voters in s cannot be relied on.
 func blocksRestart(s *Snapshot, p *Problem, node int32) bool {
 	if p.Node != nil && *p.Node == node {
