@@ -1,6 +1,9 @@
 package broker
 
-import "minikafka/config"
+import (
+	"minikafka/broker/internal/httpserver"
+	"minikafka/config"
+)
 
 // CheckConfig returns the error that a node's security configuration would cause at startup, such
 // as an unreadable keystore. It binds no port and does not access the log directories.
@@ -10,6 +13,9 @@ func CheckConfig(v *config.Values) error {
 		return err
 	}
 	if err := b.network.CheckListenerSecurity(); err != nil {
+		return err
+	}
+	if err := httpserver.Check(httpserver.Options{Config: v, Secured: b.IsSecured, TLS: b.network.HTTPSConfig}); err != nil {
 		return err
 	}
 	return b.initDialers()

@@ -340,3 +340,15 @@ func TestCrossSiteNavigationCannotReachAPIOrPprof(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckConfigValidatesHTTPSettings(t *testing.T) {
+	check := func(property string) error {
+		values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: []string{property}})
+		require.NoError(t, err)
+		return broker.CheckConfig(values)
+	}
+	require.NoError(t, check("minikafka.http.listeners=http://:8080"))
+	require.ErrorContains(t, check("minikafka.http.listeners=banana"), "missing port")
+	require.ErrorContains(t, check("minikafka.http.listeners=https://:8443"), "TLS requires a certificate")
+	require.ErrorContains(t, check("minikafka.http.trusted.proxies=banana"), "not an IP address")
+}

@@ -98,6 +98,25 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	return s, nil
 }
 
+// Check returns the error that the access policy, an address or the TLS configuration would cause
+// in Listen. It binds no port.
+func Check(opts Options) error {
+	if _, err := newAccessPolicy(opts.Config, opts.Secured); err != nil {
+		return err
+	}
+	for _, address := range config.Get(opts.Config, config.HTTPListeners) {
+		hostPort, useTLS := splitScheme(address)
+		_, _, err := net.SplitHostPort(hostPort)
+		if err == nil && useTLS {
+			_, err = opts.TLS()
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %s: %w", config.HTTPListeners.Name(), address, err)
+		}
+	}
+	return nil
+}
+
 // bindAll binds every address, with a shared connection limit. If one fails, it closes the others.
 func bindAll(opts Options, addresses []string) (bound []net.Listener, err error) {
 	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}}
