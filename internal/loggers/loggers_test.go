@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +15,32 @@ import (
 	"minikafka/internal/clock"
 )
 
-func newTestRegistry() (*Registry, *slog.Logger, *bytes.Buffer) {
-	var out bytes.Buffer
+// lockedBuffer is a buffer that a test can read while a timer logs to it.
+type lockedBuffer struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
+}
+
+func (b *lockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
+}
+
+func (b *lockedBuffer) Reset() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.buf.Reset()
+}
+
+func newTestRegistry() (*Registry, *slog.Logger, *lockedBuffer) {
+	var out lockedBuffer
 	r, log := New(slog.New(slog.NewTextHandler(&out, nil)), nil)
 	return r, log, &out
 }
@@ -68,7 +93,6 @@ func TestLimiterSummarizesSuppressedEvents(t *testing.T) {
 		}
 		for range 2 {
 			require.Equal(t, maxLines, flood())
-			synctest.Wait() // Orders the reads of out before the timer's write.
 			time.Sleep(limitInterval)
 			synctest.Wait()
 			require.Contains(t, out.String(), "msg=frequent suppressed=950 examples=50,51,52,53,54,55,56,57,58,59\n")
