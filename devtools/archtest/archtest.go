@@ -253,8 +253,8 @@ func restrictedLibraries() map[string][]string {
 		// Imports text/template, so a test generates the man pages.
 		"github.com/spf13/cobra/doc":         {},
 		"github.com/HdrHistogram/":           {"cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "web", "cli", "cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "web", "cli", "cli/kafkatools"},
+		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "lock", "web", "cli", "cli/kafkatools"},
+		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "lock", "web", "cli", "cli/kafkatools"},
 		"github.com/twmb/franz-go/pkg/kfake": {},
 		// Prevents the linker from removing unused methods, which adds 4 MB.
 		"text/template": {},

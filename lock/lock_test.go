@@ -1,0 +1,320 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"minikafka/brokertest"
+)
+
+const (
+	testTimeout = time.Minute
+	// longTTL does not expire on an overloaded host.
+	longTTL = 5 * time.Minute
+)
+
+// fixture is a client and the options of the lock "job".
+type fixture struct {
+	*testing.T
+	ctx     context.Context
+	client  *kgo.Client
+	options Options
+}
+
+func newFixture(t *testing.T, addrs ...string) *fixture {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.MetadataMinAge(10*time.Millisecond))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
+	t.Cleanup(cancel)
+	return &fixture{t, ctx, client, Options{Name: "job", TTL: longTTL, ClientOptions: client.Opts()}}
+}
+
+func startFixture(t *testing.T, properties ...string) *fixture {
+	t.Helper()
+	return newFixture(t, brokertest.Start(t, properties...).Addr)
+}
+
+func (f *fixture) acquire() *Lock {
+	f.Helper()
+	return f.await(f.acquireAsync())
+}
+
+// acquireAsync starts a contender. The channel receives nil if it fails.
+func (f *fixture) acquireAsync() <-chan *Lock {
+	granted, options := make(chan *Lock, 1), f.options
+	var held *Lock
+	var done sync.WaitGroup
+	done.Go(func() {
+		var err error
+		if held, err = Acquire(f.ctx, options); err != nil {
+			f.Log(err)
+		}
+		granted <- held
+	})
+	f.Cleanup(func() {
+		if done.Wait(); held != nil {
+			_ = held.Release()
+		}
+	})
+	return granted
+}
+
+func (f *fixture) await(granted <-chan *Lock) *Lock {
+	f.Helper()
+	held := <-granted
+	require.NotNil(f, held)
+	return held
+}
+
+func (f *fixture) awaitWaiters(n int) (status Status) {
+	f.Helper()
+	require.Eventually(f, func() bool {
+		var err error
+		status, err = Describe(f.ctx, f.client, f.options.Name)
+		return err == nil && len(status.Waiters) == n
+	}, testTimeout, 10*time.Millisecond)
+	return status
+}
+
+func (f *fixture) awaitLoss(held *Lock) error {
+	f.Helper()
+	select {
+	case <-held.Context().Done():
+	case <-f.ctx.Done():
+		f.Fatal("the lock was not lost")
+	}
+	require.ErrorIs(f, context.Cause(held.Context()), ErrLost)
+	return context.Cause(held.Context())
+}
+
+func TestReleasePassesLockToWaiterWithHigherToken(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	f.options.Value = "host-a:80"
+	first := f.acquire()
+	f.options.Value = "host-b:80"
+	waiter := f.acquireAsync()
+	status := f.awaitWaiters(1)
+	require.Equal(t, first.Token(), status.Token)
+	require.Equal(t, "host-a:80", status.Value)
+	require.Equal(t, "127.0.0.1", status.Holder.Host)
+	require.NoError(t, Check(f.ctx, f.client, "job", first.Token()))
+	_, err := TryAcquire(f.ctx, f.options)
+	require.ErrorIs(t, err, ErrHeld)
+	require.Empty(t, waiter)
+
+	require.NoError(t, first.Release())
+	require.ErrorIs(t, context.Cause(first.Context()), ErrReleased)
+	second := f.await(waiter)
+	require.Greater(t, second.Token(), first.Token())
+	require.ErrorIs(t, Check(f.ctx, f.client, "job", first.Token()), ErrNotHeld)
+
+	require.NoError(t, second.Release())
+	all, err := List(f.ctx, f.client)
+	require.NoError(t, err)
+	require.Equal(t, []Status{{Name: "job", Token: second.Token(), Waiters: []Member{}}}, all)
+}
+
+func TestContendersExcludeEachOther(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	var holders, highest atomic.Int64
+	highest.Store(-1)
+	var contenders sync.WaitGroup
+	for range 4 {
+		contenders.Go(func() {
+			for range 3 {
+				held, err := Acquire(f.ctx, f.options)
+				if !assert.NoError(t, err) {
+					return
+				}
+				assert.EqualValues(t, 1, holders.Add(1))
+				assert.Less(t, highest.Swap(held.Token()), held.Token())
+				assert.NoError(t, Check(f.ctx, f.client, "job", held.Token()))
+				holders.Add(-1)
+				assert.NoError(t, held.Release())
+			}
+		})
+	}
+	contenders.Wait()
+}
+
+func TestCanceledWaiterLeavesGroup(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	held := f.acquire()
+	ctx, cancel := context.WithCancel(f.ctx)
+	result := make(chan error)
+	go func() {
+		_, err := Acquire(ctx, f.options)
+		result <- err
+	}()
+	f.awaitWaiters(1)
+	cancel()
+	require.ErrorIs(t, <-result, context.Canceled)
+	require.Equal(t, held.Token(), f.awaitWaiters(0).Token)
+	require.NoError(t, held.Context().Err())
+}
+
+func TestTokenIncreasesAfterBreakAndGroupDeletion(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	first := f.acquire()
+	require.ErrorIs(t, Break(f.ctx, f.client, "job", first.Token()+1), ErrNotHeld)
+	require.NoError(t, Break(f.ctx, f.client, "job", first.Token()))
+	deleted, err := kadm.NewClient(f.client).DeleteGroup(f.ctx, GroupPrefix+"job")
+	require.NoError(t, errors.Join(err, deleted.Err))
+	second, err := TryAcquire(f.ctx, f.options)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, second.Release()) }()
+	require.Greater(t, second.Token(), first.Token())
+
+	require.ErrorContains(t, f.awaitLoss(first), "broken")
+	require.NoError(t, first.Release())
+	require.NoError(t, Check(f.ctx, f.client, "job", second.Token()))
+}
+
+// A contender that pauses between its assignment and its token would get the highest token.
+func TestExpiredAssigneeIsNotGrantedLock(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	paused, err := newMember(f.options)
+	require.NoError(t, err)
+	defer func() { _ = paused.close() }()
+	require.Eventually(t, func() bool { return paused.rebalance(f.ctx) == nil }, testTimeout, 10*time.Millisecond)
+	require.True(t, paused.assigned)
+	require.NoError(t, leaveGroup(f.ctx, f.client, paused.group, paused.id, "session expired"))
+	f.acquire()
+
+	_, err = requestGrant(f.ctx, paused, f.options)
+	require.ErrorIs(t, err, kerr.UnknownMemberID)
+}
+
+func TestRecreatedTopicFailsRenewal(t *testing.T) {
+	t.Parallel()
+	for name, versions := range map[string]*kversion.Versions{"commit by ID": kversion.Stable(), "commit by name": kversion.V3_9_0()} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := startFixture(t)
+			f.options.ClientOptions = append(f.options.ClientOptions, kgo.MaxVersions(versions))
+			held := f.acquire()
+			deleted, err := kadm.NewClient(f.client).DeleteTopic(f.ctx, Topic)
+			require.NoError(t, errors.Join(err, deleted.Err))
+			f.options.Name = "other"
+			require.Zero(t, f.acquire().Token())
+			require.ErrorIs(t, held.member.commit(f.ctx, held.grant, 1), errTopicDeleted)
+		})
+	}
+}
+
+func TestNextHolderFencesKafkaWrites(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	_, err := kadm.NewClient(f.client).CreateTopic(f.ctx, 1, 1, nil, "out")
+	require.NoError(t, err)
+	record := func() *kgo.Record { return &kgo.Record{Topic: "out", Value: []byte("v")} }
+	f.options.Transactional = true
+	first := f.acquire()
+	require.NoError(t, first.Produce(f.ctx, record()))
+	require.NoError(t, first.Producer().BeginTransaction())
+	require.NoError(t, first.Producer().ProduceSync(f.ctx, record()).FirstErr())
+
+	require.NoError(t, Break(f.ctx, f.client, "job", first.Token()))
+	second := f.acquire()
+	err = first.Producer().EndTransaction(f.ctx, kgo.TryCommit)
+	require.True(t, isAny(err, kerr.ProducerFenced, kerr.InvalidProducerEpoch), "%v", err)
+	require.ErrorIs(t, first.Produce(f.ctx, record()), ErrLost)
+	require.NoError(t, second.Produce(f.ctx, record()))
+}
+
+func TestObserveYieldsEachHolder(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	next, stop := iter.Pull2(Observe(f.ctx, f.client, "job"))
+	defer stop()
+	observe := func() Status {
+		status, err, ok := next()
+		require.True(t, ok)
+		require.NoError(t, err)
+		return status
+	}
+	require.Equal(t, Status{Name: "job", Token: -1, Waiters: []Member{}}, observe())
+	f.options.Value = "leader:80"
+	held := f.acquire()
+	require.Equal(t, "leader:80", observe().Value)
+	require.NoError(t, held.Release())
+	require.Nil(t, observe().Holder)
+}
+
+func TestInvalidOptionsAreRejected(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	for message, change := range map[string]func(*Options){
+		`name "a b"`:                   func(o *Options) { o.Name = "a b" },
+		"TTL -1s":                      func(o *Options) { o.TTL = -time.Second },
+		"group.min.session.timeout.ms": func(o *Options) { o.TTL = 5 * time.Second },
+		"offset.metadata.max.bytes":    func(o *Options) { o.Value = strings.Repeat("x", 5000) },
+	} {
+		options := f.options
+		change(&options)
+		_, err := Acquire(f.ctx, options)
+		require.ErrorIs(t, err, ErrInvalidOptions)
+		require.ErrorContains(t, err, message)
+	}
+	_, err := kadm.NewClient(f.client).CreatePartitions(f.ctx, 1, Topic)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		_, err := describeTopic(f.ctx, f.client)
+		return err != nil
+	}, testTimeout, 10*time.Millisecond)
+	_, err = Acquire(f.ctx, f.options)
+	require.ErrorContains(t, err, "it has 2 partitions")
+}
+
+func TestAssignorKeepsPartitionWithLatestClaim(t *testing.T) {
+	subscribe := func(id, topic string, claimGeneration int32) kmsg.JoinGroupResponseMember {
+		owned := map[string][]int32{}
+		if claimGeneration >= 0 {
+			owned[topic] = []int32{0}
+		}
+		return kmsg.JoinGroupResponseMember{MemberID: id, ProtocolMetadata: kgo.CooperativeStickyBalancer().JoinGroupMetadata([]string{topic}, owned, claimGeneration)}
+	}
+	owners := func(members ...kmsg.JoinGroupResponseMember) (ids []string) {
+		for _, a := range assignPartition(members) {
+			var assignment kmsg.ConsumerMemberAssignment
+			require.NoError(t, assignment.ReadFrom(a.MemberAssignment))
+			if includesPartition(&assignment) {
+				ids = append(ids, a.MemberID)
+			}
+		}
+		return ids
+	}
+	require.Equal(t, []string{"b"}, owners(subscribe("a", "other", 9), subscribe("b", Topic, -1), subscribe("c", Topic, -1)))
+	require.Equal(t, []string{"c"}, owners(subscribe("a", Topic, -1), subscribe("b", Topic, 1), subscribe("c", Topic, 3), subscribe("d", Topic, 2)))
+	require.Empty(t, owners(kmsg.JoinGroupResponseMember{MemberID: "malformed"}))
+}
+
+func TestLeaseEndsAtEarlierOfSessionAndRebalanceTimeout(t *testing.T) {
+	start := time.Unix(0, 0)
+	l := lease{ttl: 6 * time.Second, committedAt: start, stableAt: start}
+	require.Equal(t, start.Add(6*time.Second), l.expiry())
+	require.Equal(t, start.Add(4*time.Second), l.deadline())
+	l.committedAt = start.Add(59 * time.Second)
+	require.Equal(t, start.Add(60*time.Second), l.expiry())
+}

@@ -1,0 +1,174 @@
+package lock
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const observeInterval = 250 * time.Millisecond
+
+// Status is the coordinator's view of a lock. It can be stale by the time the caller reads it.
+type Status struct {
+	Name string `json:"name"`
+	// Token is the last granted token, or -1 if the group has none. It remains after a release.
+	Token int64 `json:"token"`
+	// Value is the holder's Options.Value, or empty if the lock is free.
+	Value   string   `json:"value"`
+	Holder  *Member  `json:"holder"`  // nil if the lock is free
+	Waiters []Member `json:"waiters"` // sorted by ID
+}
+
+// Member describes a holder or waiter.
+type Member struct {
+	ID       string `json:"id"`
+	ClientID string `json:"clientId"`
+	Host     string `json:"host"`
+}
+
+// Describe returns the status of a lock. A lock that was never used is free and has token -1.
+func Describe(ctx context.Context, client *kgo.Client, name string) (Status, error) {
+	if err := ValidateName(name); err != nil {
+		return Status{}, err
+	}
+	statuses, err := describeGroups(ctx, client, []string{GroupPrefix + name})
+	if err != nil {
+		return Status{}, err
+	}
+	return statuses[0], nil
+}
+
+// List returns the status of every lock whose group the principal may describe, sorted by name.
+func List(ctx context.Context, client *kgo.Client) ([]Status, error) {
+	listed, err := kadm.NewClient(client).ListGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	groups := slices.DeleteFunc(listed.Groups(), func(group string) bool { return !strings.HasPrefix(group, GroupPrefix) })
+	if len(groups) == 0 {
+		return []Status{}, nil
+	}
+	return describeGroups(ctx, client, groups)
+}
+
+func describeGroups(ctx context.Context, client *kgo.Client, groups []string) ([]Status, error) {
+	// OffsetFetch silently omits a topic that the principal may not describe.
+	if _, err := describeTopic(ctx, client); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return nil, explainDenial(err, "", "Describe")
+	}
+	// The offsets are read first: a member that is still in the group afterwards held that token.
+	admin := kadm.NewClient(client)
+	offsets := admin.FetchManyOffsets(ctx, groups...)
+	for _, group := range groups {
+		if err := cmp.Or(offsets[group].Err, offsets[group].Fetched.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+			return nil, explainDenial(err, group, "Describe")
+		}
+	}
+	described, err := admin.DescribeGroups(ctx, groups...)
+	if err != nil {
+		return nil, err
+	}
+	statuses := make([]Status, 0, len(groups))
+	for _, group := range groups {
+		if err := described[group].Err; err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+			return nil, explainDenial(err, group, "Describe")
+		}
+		statuses = append(statuses, newStatus(strings.TrimPrefix(group, GroupPrefix), described[group], offsets[group].Fetched))
+	}
+	return statuses, nil
+}
+
+func newStatus(name string, group kadm.DescribedGroup, offsets kadm.OffsetResponses) Status {
+	status := Status{Name: name, Token: -1, Waiters: []Member{}}
+	var metadata commitMetadata
+	if offset, ok := offsets.Lookup(Topic, 0); ok {
+		status.Token = offset.At
+		_ = json.Unmarshal([]byte(offset.Metadata), &metadata) // Other metadata names no holder.
+	}
+	for _, m := range group.Members {
+		member := Member{m.MemberID, m.ClientID, strings.TrimPrefix(m.ClientHost, "/")}
+		assignment, ok := m.Assigned.AsConsumer()
+		// DescribeGroups returns assignments only for a stable group.
+		if m.MemberID == metadata.Member && (group.State != "Stable" || ok && includesPartition(assignment)) {
+			status.Holder, status.Value = &member, metadata.Value
+		} else {
+			status.Waiters = append(status.Waiters, member)
+		}
+	}
+	slices.SortFunc(status.Waiters, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
+	return status
+}
+
+// Check returns nil if the lock is held with token, and ErrNotHeld if it is not. The result is
+// advisory, because the lock can be lost immediately afterwards.
+func Check(ctx context.Context, client *kgo.Client, name string, token int64) error {
+	_, err := findHolder(ctx, client, name, token)
+	return err
+}
+
+func findHolder(ctx context.Context, client *kgo.Client, name string, token int64) (*Member, error) {
+	status, err := Describe(ctx, client, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case status.Holder == nil:
+		return nil, fmt.Errorf("%w: %q is free", ErrNotHeld, name)
+	case status.Token != token:
+		return nil, fmt.Errorf("%w: %q is held with token %d, not %d", ErrNotHeld, name, status.Token, token)
+	}
+	return status.Holder, nil
+}
+
+// Break removes the holder of token from the lock's group, or returns ErrNotHeld. A waiter can be
+// granted the lock before the holder notices, so their work can overlap.
+func Break(ctx context.Context, client *kgo.Client, name string, token int64) error {
+	holder, err := findHolder(ctx, client, name, token)
+	if err != nil {
+		return err
+	}
+	err = leaveGroup(ctx, client, GroupPrefix+name, holder.ID, "lock broken")
+	if isRemoved(err) {
+		return fmt.Errorf("%w: the holder of %q has already left", ErrNotHeld, name)
+	}
+	return explainDenial(err, GroupPrefix+name, "Read")
+}
+
+// Observe yields the current status of a lock and then the status after each change of holder, until
+// ctx is done. It polls, so it can miss a short-lived holder. If a poll fails, it yields the error
+// and then the status once a poll succeeds; an error that a retry cannot fix ends the sequence.
+func Observe(ctx context.Context, client *kgo.Client, name string) iter.Seq2[Status, error] {
+	return func(yield func(Status, error) bool) {
+		var last *Status // nil at first and after an error
+		failing := false
+		for delay := time.Duration(0); sleep(ctx, delay); delay = observeInterval {
+			pollCtx, cancel := context.WithTimeout(ctx, maxRequestTimeout)
+			status, err := Describe(pollCtx, client, name)
+			cancel()
+			switch {
+			case ctx.Err() != nil:
+			case isPermanent(err):
+				yield(Status{}, err)
+				return
+			case err != nil:
+				if !failing && !yield(Status{}, err) {
+					return
+				}
+				last, failing = nil, true
+			case last == nil || last.Token != status.Token || (last.Holder == nil) != (status.Holder == nil):
+				if last, failing = &status, false; !yield(status, nil) {
+					return
+				}
+			}
+		}
+	}
+}
