@@ -48,6 +48,9 @@ func testReformattedController(t *testing.T, removed bool) {
 	for id := 2; id <= 3; id++ {
 		awaitPartition(t, c, id, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
 	}
+	// Node 1 exits with an error once its periodic check finds the other quorum, so a clean stop
+	// could fail.
+	c.KillNode(1)
 }
 
 // The metadata log of an expanded quorum starts with a single voter. If that node refetches only a
