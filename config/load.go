@@ -2,12 +2,15 @@ package config
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Sources holds the inputs of a node's static configuration, in increasing order of precedence.
@@ -21,6 +24,9 @@ type Sources struct {
 	Environ []string
 	// Overrides holds name=value pairs, as passed to --override.
 	Overrides []string
+	// OnRetry, if not nil, makes Load retry remote config providers for
+	// minikafka.config.retry.timeout.ms. It is called before each retry with the time that remains.
+	OnRetry func(err error, remaining time.Duration)
 }
 
 // Warnings lists the configs that were set but are not applied. Callers should log them and
@@ -84,15 +90,21 @@ func Load(s Sources) (*Values, Warnings, error) {
 		}
 		overrides[strings.TrimSpace(name)] = value
 	}
-	resolver, err := newReferenceResolver(mergeProperties(s.Defaults, explicit, env, overrides), s.Environ)
+	all := mergeProperties(s.Defaults, explicit, env, overrides)
+	providers, err := newProviders(all, s.Environ)
 	if err != nil {
 		return nil, Warnings{}, err
 	}
-	if err := deriveListeners(env, resolver); err != nil {
+	ctx := context.Background() // Each request has a timeout.
+	resolver, err := s.awaitRemoteProviders(ctx, providers, all)
+	if err != nil {
+		return nil, Warnings{}, err
+	}
+	if err := deriveListeners(ctx, env, resolver); err != nil {
 		return nil, Warnings{}, err
 	}
 	explicit = mergeProperties(explicit, env, overrides)
-	resolved, err := resolver.resolveAll(explicit)
+	resolved, err := resolver.resolveAll(ctx, explicit)
 	if err != nil {
 		return nil, Warnings{}, err
 	}
@@ -105,12 +117,34 @@ func Load(s Sources) (*Values, Warnings, error) {
 		}
 	}
 	s.dropDevelopmentDefaults(props, explicit, env)
-	v, err := resolver.loadStatic(mergeProperties(props, explicit))
+	v, err := resolver.loadStatic(ctx, mergeProperties(props, explicit))
 	if v == nil {
 		return nil, Warnings{}, err
 	}
 	w := v.collectWarnings(mergeProperties(resolved, jvmSecurityProperties(s.Environ)))
 	return v, w, cmp.Or(err, rejectionError(w.Findings))
+}
+
+// awaitRemoteProviders returns a Resolver that has read the remote documents that props refers to.
+func (s Sources) awaitRemoteProviders(ctx context.Context, providers *Providers, props map[string]string) (*Resolver, error) {
+	if s.OnRetry == nil || len(providers.byAlias) == 0 {
+		return providers.NewResolver(), nil
+	}
+	timeout := Get(New(props), configRetryTimeoutMs)
+	deadline := time.Now().Add(timeout)
+	for backoff := 250 * time.Millisecond; ; backoff = min(2*backoff, 5*time.Second) {
+		resolver := providers.NewResolver()
+		_, err := resolver.resolveAll(ctx, props)
+		remaining := time.Until(deadline)
+		switch {
+		case !errors.Is(err, ErrRemoteProvider):
+			return resolver, nil // The caller reports other errors.
+		case remaining <= 0:
+			return nil, fmt.Errorf("%w (retried for %v; see %s)", err, timeout, configRetryTimeoutMs.Name())
+		}
+		s.OnRetry(err, remaining)
+		time.Sleep(min(backoff, remaining))
+	}
 }
 
 // dropDevelopmentDefaults removes the defaults that differ from Kafka's if the node is configured
@@ -155,11 +189,11 @@ func (s Sources) isBitnamiSingleVoter(explicit map[string]string) bool {
 // FromProperties resolves config provider references in static properties, validates them and
 // returns their Values.
 func FromProperties(props map[string]string) (*Values, error) {
-	resolver, err := newReferenceResolver(props, nil)
+	providers, err := NewProviders(props)
 	if err != nil {
 		return nil, err
 	}
-	return resolver.loadStatic(props)
+	return providers.NewResolver().loadStatic(context.Background(), props)
 }
 
 // newValidatedValues validates resolved static properties and returns their Values. It modifies
@@ -224,8 +258,8 @@ func PropertiesFromEnv(environ []string) map[string]string {
 
 // deriveListeners validates KAFKA_ADVERTISED_LISTENERS and, if KAFKA_LISTENERS is not set, derives
 // listeners from it, as Kafka's image does.
-func deriveListeners(props map[string]string, resolver referenceResolver) error {
-	advertised, err := resolver.resolveValue(advertisedListeners.Name(), props[advertisedListeners.Name()])
+func deriveListeners(ctx context.Context, props map[string]string, resolver *Resolver) error {
+	advertised, err := resolver.resolveValue(ctx, advertisedListeners.Name(), props[advertisedListeners.Name()])
 	if err != nil || advertised == "" {
 		return err
 	}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -16,13 +17,17 @@ var configProviders = listKey("config.providers", "",
 	"Aliases of the config providers that resolve `${ALIAS:[PATH:]KEY}` references at startup (docs/guides/config-providers.md). "+
 		"Unlike in Apache Kafka, dynamic updates are rejected.", clusterWide)
 
+var configRetryTimeoutMs = durationKey(extensionPrefix+"config.retry.timeout.ms", 60000,
+	"Time for which a starting node retries a remote config provider that is unavailable or lacks a key (docs/guides/config-centers.md).",
+	atLeast(0), hiddenUnlessSet)
+
 var (
 	// referencePattern captures the alias, path and key of ${ALIAS:[PATH:]KEY}. Quotes and braces
 	// are excluded so that an unterminated reference cannot extend over the next JAAS option.
 	referencePattern = regexp.MustCompile(`\$\{([^{}":]*):(?:([^{}":]*):)?([^{}"]*)\}`)
 	// printablePlaceholder matches placeholders that errors may quote. Other forms, such as the
 	// shell's ${NAME:-default}, may contain a password.
-	printablePlaceholder = regexp.MustCompile(`^\$\{[\w.-]+(:[\w./][\w./-]*)*\}`)
+	printablePlaceholder = regexp.MustCompile(`^\$\{[\w.-]+(:[\w./][\w./?&=%-]*)*\}`)
 )
 
 // HasPlaceholder reports whether value contains "${", the start of a config provider reference or
@@ -34,22 +39,31 @@ func HasPlaceholder(value string) bool { return strings.Contains(value, "${") }
 // provider is invalid, a reference cannot be resolved, or a sensitive value has another
 // placeholder.
 func ResolveReferences(props map[string]string) (map[string]string, error) {
-	r, err := newReferenceResolver(props, nil)
+	p, err := NewProviders(props)
 	if err != nil {
 		return nil, err
 	}
-	return r.resolveAll(props)
+	return p.NewResolver().resolveAll(context.Background(), props)
 }
 
-// referenceResolver holds the declared config providers by alias.
-type referenceResolver map[string]provider.Provider
+// ErrRemoteProvider matches the errors that depend on the state of a remote store, including a
+// missing document or key. A later attempt may succeed.
+var ErrRemoteProvider = provider.ErrRemote
 
-// newReferenceResolver creates the providers declared in props. A nil environ means os.Environ.
-func newReferenceResolver(props map[string]string, environ []string) (referenceResolver, error) {
+// Providers holds the declared config providers. It is safe for concurrent use, and nil is a valid
+// empty set. Errors name the reference and never contain a value.
+type Providers struct{ byAlias map[string]provider.Provider }
+
+// NewProviders creates the providers that props declares under config.providers, without contacting
+// a server. It fails if a class or parameter is invalid or unknown.
+func NewProviders(props map[string]string) (*Providers, error) { return newProviders(props, nil) }
+
+// newProviders is like NewProviders. A nil environ means os.Environ.
+func newProviders(props map[string]string, environ []string) (*Providers, error) {
 	if environ == nil {
 		environ = os.Environ()
 	}
-	r := referenceResolver{}
+	r := map[string]provider.Provider{}
 	for _, alias := range providerAliases(props) {
 		prefix := configProviders.Name() + "." + alias
 		params := map[string]string{}
@@ -72,7 +86,65 @@ func newReferenceResolver(props map[string]string, environ []string) (referenceR
 				"config.providers.ALIAS.param.NAME with an alias declared in config.providers", name)
 		}
 	}
-	return r, nil
+	return &Providers{r}, nil
+}
+
+// lookup returns the provider with the given alias, or nil if there is none.
+func (p *Providers) lookup(alias string) provider.Provider {
+	if p == nil {
+		return nil
+	}
+	return p.byAlias[alias]
+}
+
+// IsSource reports whether source has the form ALIAS:PATH with a declared alias.
+func (p *Providers) IsSource(source string) bool {
+	alias, _, ok := strings.Cut(source, ":")
+	return ok && p.lookup(alias) != nil
+}
+
+// Document returns the unparsed document at source, which has the form ALIAS:PATH. A missing or
+// blank document is an error. References in the document are not resolved.
+func (p *Providers) Document(ctx context.Context, source string) ([]byte, error) {
+	if !p.IsSource(source) {
+		return nil, fmt.Errorf("invalid source %q: expected ALIAS:PATH with an alias declared in config.providers", source)
+	}
+	alias, path, _ := strings.Cut(source, ":")
+	data, err := p.lookup(alias).Document(ctx, path)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read %s: %w", source, err)
+	}
+	return data, nil
+}
+
+// Resolver substitutes references. It reads each document once, so related values such as a key and
+// its certificate come from the same version. It is not safe for concurrent use.
+type Resolver struct {
+	providers *Providers
+	documents map[[2]string]provider.Lookup // By alias and path.
+}
+
+// NewResolver returns a Resolver that has not read any document.
+func (p *Providers) NewResolver() *Resolver {
+	return &Resolver{providers: p, documents: map[[2]string]provider.Lookup{}}
+}
+
+// Resolve substitutes the ${ALIAS:[PATH:]KEY} references in text. Any other placeholder is an
+// error. Resolved values are not expanded again.
+func (r *Resolver) Resolve(ctx context.Context, text string) (string, error) {
+	return r.substitute(ctx, text, rejectPlaceholder)
+}
+
+func (r *Resolver) get(ctx context.Context, alias, path, key string) (string, error) {
+	id := [2]string{alias, path}
+	if r.documents[id] == nil {
+		lookup, err := r.providers.lookup(alias).Load(ctx, path)
+		if err != nil {
+			return "", err
+		}
+		r.documents[id] = lookup
+	}
+	return r.documents[id](key)
 }
 
 func providerAliases(props map[string]string) []string {
@@ -93,10 +165,10 @@ func configuresDeclaredProvider(name string, props map[string]string) bool {
 	})
 }
 
-func (r referenceResolver) resolveAll(props map[string]string) (map[string]string, error) {
+func (r *Resolver) resolveAll(ctx context.Context, props map[string]string) (map[string]string, error) {
 	resolved := make(map[string]string, len(props))
 	for _, name := range slices.Sorted(maps.Keys(props)) {
-		value, err := r.resolveValue(name, props[name])
+		value, err := r.resolveValue(ctx, name, props[name])
 		if err != nil {
 			return nil, err
 		}
@@ -105,38 +177,55 @@ func (r referenceResolver) resolveAll(props map[string]string) (map[string]strin
 	return resolved, nil
 }
 
-// resolveValue substitutes references in a single pass, so provider output is never expanded. As in
-// Kafka, a reference to an undeclared alias stays literal, but in a sensitive value it is an error.
-func (r referenceResolver) resolveValue(name, value string) (string, error) {
+// resolveValue substitutes the references in the value of a config. As in Kafka, a reference to an
+// undeclared alias stays literal, but in a sensitive value it is an error.
+func (r *Resolver) resolveValue(ctx context.Context, name, value string) (string, error) {
+	resolved, err := r.substitute(ctx, value, func(literal string) error {
+		if HasPlaceholder(literal) && isSensitiveName(name) {
+			return rejectPlaceholder(literal)
+		}
+		return nil
+	})
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
+	}
+	return resolved, nil
+}
+
+// substitute replaces the references to declared providers in a single pass, so provider output is
+// never expanded. checkLiteral validates the text between them.
+func (r *Resolver) substitute(ctx context.Context, text string, checkLiteral func(string) error) (string, error) {
 	var resolved strings.Builder
 	consumed := 0
-	for _, span := range referencePattern.FindAllStringIndex(value, -1) {
-		match := referencePattern.FindStringSubmatch(value[span[0]:span[1]])
-		p, ok := r[match[1]]
-		if !ok {
+	for _, span := range referencePattern.FindAllStringIndex(text, -1) {
+		match := referencePattern.FindStringSubmatch(text[span[0]:span[1]])
+		if r.providers.lookup(match[1]) == nil {
 			continue
 		}
-		literal := value[consumed:span[0]]
-		if err := rejectSensitivePlaceholder(name, literal); err != nil {
+		literal := text[consumed:span[0]]
+		if err := checkLiteral(literal); err != nil {
 			return "", err
 		}
-		replacement, err := p.Get(match[2], match[3])
+		replacement, err := r.get(ctx, match[1], match[2], match[3])
 		if err != nil {
-			return "", fmt.Errorf("%s: cannot resolve %s: %w", name, redactPlaceholder(match[0]), err)
+			return "", fmt.Errorf("cannot resolve %s: %w", redactPlaceholder(match[0]), err)
 		}
 		resolved.WriteString(literal + replacement)
 		consumed = span[1]
 	}
-	return resolved.String() + value[consumed:], rejectSensitivePlaceholder(name, value[consumed:])
+	if err := checkLiteral(text[consumed:]); err != nil {
+		return "", err
+	}
+	return resolved.String() + text[consumed:], nil
 }
 
-func rejectSensitivePlaceholder(name, value string) error {
-	start := strings.Index(value, "${")
-	if start < 0 || !isSensitiveName(name) {
+func rejectPlaceholder(text string) error {
+	start := strings.Index(text, "${")
+	if start < 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: unresolved placeholder %s in a sensitive value; use ${ALIAS:[PATH:]KEY} with an alias "+
-		"declared in config.providers (see docs/guides/config-providers.md)", name, redactPlaceholder(value[start:]))
+	return fmt.Errorf("unresolved placeholder %s; use ${ALIAS:[PATH:]KEY} with an alias "+
+		"declared in config.providers (see docs/guides/config-providers.md)", redactPlaceholder(text[start:]))
 }
 
 // redactPlaceholder returns the placeholder at the start of text, or "${...}" if it may contain a
@@ -151,8 +240,8 @@ func isSensitiveName(name string) bool {
 }
 
 // loadStatic resolves and validates static broker properties.
-func (r referenceResolver) loadStatic(props map[string]string) (*Values, error) {
-	resolved, err := r.resolveAll(props)
+func (r *Resolver) loadStatic(ctx context.Context, props map[string]string) (*Values, error) {
+	resolved, err := r.resolveAll(ctx, props)
 	if err != nil {
 		return nil, err
 	}
@@ -170,8 +259,15 @@ func (r referenceResolver) loadStatic(props map[string]string) (*Values, error) 
 			}
 		}
 	}
-	return newValidatedValues(resolved, fromProvider)
+	v, err := newValidatedValues(resolved, fromProvider)
+	if v != nil {
+		v.providers = r.providers
+	}
+	return v, err
 }
+
+// Providers returns the config providers that the static configuration declares.
+func (v *Values) Providers() *Providers { return v.providers }
 
 // FromProvider reports whether a config provider supplied any part of the static value of name.
 func (v *Values) FromProvider(name string) bool { return v.fromProvider[name] }
@@ -180,8 +276,8 @@ func (v *Values) FromProvider(name string) bool { return v.fromProvider[name] }
 // That is possible only if v was created by New, which does not run config providers.
 func (v *Values) CheckResolved() error {
 	for _, name := range slices.Sorted(maps.Keys(v.static)) {
-		if err := rejectSensitivePlaceholder(name, v.static[name]); err != nil && !v.fromProvider[name] {
-			return fmt.Errorf("%w, and create the configuration with config.Load", err)
+		if err := rejectPlaceholder(v.static[name]); err != nil && isSensitiveName(name) && !v.fromProvider[name] {
+			return fmt.Errorf("%s: %w, and create the configuration with config.Load", name, err)
 		}
 	}
 	return nil

@@ -2,7 +2,13 @@ package config
 
 import (
 	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -98,4 +104,51 @@ func TestLoadRejectsUnknownProviderKeys(t *testing.T) {
 	}
 	_, _, err := loadWithEnvProvider("", "KAFKA_CONFIG_PROVIDERS_ENV_PARAMS_ALLOWLIST_PATTERN=P")
 	require.ErrorContains(t, err, "unknown config provider key")
+}
+
+// serveDocuments declares the HTTP provider "web", whose nth response is document(n).
+func serveDocuments(t *testing.T, document func(n int32) string) string {
+	var requests atomic.Int32
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, document(requests.Add(1)))
+	}))
+	t.Cleanup(s.Close)
+	return "config.providers=web\nconfig.providers.web.class=http\nconfig.providers.web.param.timeout.ms=60000\nconfig.providers.web.param.url=" + s.URL + "\n"
+}
+
+func TestLoadRetriesRemoteProviderAndUsesOneDocumentVersion(t *testing.T) {
+	file := serveDocuments(t, func(n int32) string {
+		if n == 1 {
+			return "a=1"
+		}
+		return fmt.Sprintf("a=%d\nb=%[1]d", n)
+	}) + "max.connections=${web:/doc:a}\nnum.partitions=${web:/doc:b}"
+	var retried []error
+	v, _, err := Load(Sources{Defaults: DevDefaults("data"), File: []byte(file), OnRetry: func(err error, _ time.Duration) { retried = append(retried, err) }})
+	require.NoError(t, err)
+	require.Len(t, retried, 1)
+	require.ErrorContains(t, retried[0], "num.partitions: cannot resolve ${web:/doc:b}: key not found")
+	require.Equal(t, []string{"2", "2"}, []string{v.static["max.connections"], v.static["num.partitions"]})
+}
+
+func TestLoadNamesReferenceAfterRetryTimeout(t *testing.T) {
+	file := serveDocuments(t, func(int32) string { return "" }) + "minikafka.config.retry.timeout.ms=20\nnum.partitions=${web:/doc?id=1:b}"
+	_, _, err := Load(Sources{Defaults: DevDefaults("data"), File: []byte(file), OnRetry: func(error, time.Duration) {}})
+	require.ErrorContains(t, err, "num.partitions: cannot resolve ${web:/doc?id=1:b}: content is empty (retried for 20ms")
+}
+
+func TestProvidersReadDocumentsAndResolveStrings(t *testing.T) {
+	props, err := ParseProperties([]byte(serveDocuments(t, func(int32) string { return "a=${web:/doc:a}" })))
+	require.NoError(t, err)
+	p, err := NewProviders(props)
+	require.NoError(t, err)
+	require.False(t, p.IsSource(`C:\state.yaml`))
+	document, err := p.Document(t.Context(), "web:/doc")
+	require.NoError(t, err)
+	require.Equal(t, "a=${web:/doc:a}", string(document))
+	resolved, err := p.NewResolver().Resolve(t.Context(), "<${web:/doc:a}>")
+	require.NoError(t, err)
+	require.Equal(t, "<${web:/doc:a}>", resolved)
+	_, err = (*Providers)(nil).NewResolver().Resolve(t.Context(), "${web:/doc:a}")
+	require.ErrorContains(t, err, "unresolved placeholder ${web:/doc:a}")
 }

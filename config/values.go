@@ -13,6 +13,7 @@ type Values struct {
 	// fromProvider holds the names of the static configs whose values were resolved by a config
 	// provider.
 	fromProvider map[string]bool
+	providers    *Providers
 	// ignoredDynamic lists the stored dynamic configs that are not in effect.
 	ignoredDynamic []Finding
 }
@@ -56,7 +57,7 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 // Configs that need a config provider are dropped; see IgnoredDynamic.
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
 	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topicDefaults: &topicDefaultsCache{}}
-	n.fromProvider = v.fromProvider
+	n.fromProvider, n.providers = v.fromProvider, v.providers
 	n.dropDynamicConfigsUsingProviders()
 	// Fast path for startup, when there are usually no dynamic configs.
 	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 {

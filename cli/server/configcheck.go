@@ -36,7 +36,7 @@ func ConfigCheckCommand() *cobra.Command {
 
 // checkConfig prints the findings and returns the error that would stop the node from starting.
 func (s *serverFlags) checkConfig(out io.Writer) error {
-	values, warnings, err := s.readConfig()
+	values, warnings, err := s.readConfig(nil)
 	printFindings(out, warnings.Findings)
 	if err == nil {
 		err = broker.CheckConfig(values)

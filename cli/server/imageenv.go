@@ -120,7 +120,8 @@ var fileVariablePattern = regexp.MustCompile(`^KAFKA_\w*(PASSWORDS?|USERS?|JAAS_
 // readFileVariables replaces NAME_FILE variables with NAME, set to the content of the file.
 func (e *imageEnv) readFileVariables() error {
 	for _, name := range slices.Sorted(maps.Keys(e.vars)) {
-		if !fileVariablePattern.MatchString(name) {
+		// A config provider reads its password.file itself.
+		if !fileVariablePattern.MatchString(name) || strings.Contains(name, "_CONFIG_PROVIDERS_") {
 			continue
 		}
 		if path := e.consume(name); path != "" {

@@ -297,7 +297,9 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 }
 
 func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
-	values, warnings, err := s.readConfig()
+	values, warnings, err := s.readConfig(func(err error, remaining time.Duration) {
+		log.Warn("failed to read a config provider; retrying", "error", err, "remaining", remaining.Round(time.Second))
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -309,9 +311,10 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	return values, nil
 }
 
-// readConfig merges the defaults, the file, the environment and the flags.
-func (s *serverFlags) readConfig() (*config.Values, config.Warnings, error) {
-	sources := config.Sources{Defaults: config.DevDefaults(s.dataDir), Environ: s.environ, Overrides: s.overrides}
+// readConfig merges the defaults, the file, the environment and the flags. For onRetry, see
+// config.Sources.
+func (s *serverFlags) readConfig(onRetry func(error, time.Duration)) (*config.Values, config.Warnings, error) {
+	sources := config.Sources{Defaults: config.DevDefaults(s.dataDir), Environ: s.environ, Overrides: s.overrides, OnRetry: onRetry}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")
 	}

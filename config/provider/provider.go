@@ -1,9 +1,12 @@
-// Package provider implements Apache Kafka's file, directory and environment variable config
-// providers (KIP-297, KIP-421, KIP-993). A provider supplies the value of a reference of the form
-// ${ALIAS:[PATH:]KEY}; package config finds and substitutes the references.
+// Package provider implements config providers: Apache Kafka's file, directory and environment
+// variable providers (KIP-297, KIP-421, KIP-993), and providers for etcd, Consul, Vault and HTTP
+// servers. A provider supplies the value of a reference of the form ${ALIAS:[PATH:]KEY}; package
+// config finds and substitutes the references.
 package provider
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,6 +20,10 @@ const (
 	FileClass      = "org.apache.kafka.common.config.provider.FileConfigProvider"
 	DirectoryClass = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
 	EnvVarClass    = "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+	EtcdClass      = "etcd"
+	ConsulClass    = "consul"
+	VaultClass     = "vault"
+	HTTPClass      = "http"
 )
 
 const (
@@ -24,12 +31,20 @@ const (
 	allowlistPatternParam = "allowlist.pattern"
 )
 
-// Provider looks up config values that are stored outside the configuration.
+var errKeyNotFound = errors.New("key not found in the document; add it or correct the reference")
+
+// Provider looks up config values that are stored outside the configuration. Its methods are safe
+// for concurrent use, and errors never contain a value or a credential.
 type Provider interface {
-	// Get returns the value of key at path, which is empty if the reference has no path. A missing
-	// key is an error. Errors never contain a value.
-	Get(path, key string) (string, error)
+	// Load reads the keys at path, which is empty if the reference has no path. Keys of one document
+	// come from a single read.
+	Load(ctx context.Context, path string) (Lookup, error)
+	// Document returns the unparsed content at path. A missing or blank document is an error.
+	Document(ctx context.Context, path string) ([]byte, error)
 }
+
+// Lookup returns the value of a key. A missing key is an error.
+type Lookup func(key string) (string, error)
 
 // Options holds the parameters and dependencies of a Provider.
 type Options struct {
@@ -37,12 +52,12 @@ type Options struct {
 	Params map[string]string
 	// Environ holds the NAME=value pairs that EnvVarClass reads. The last duplicate wins.
 	Environ []string
-	// ParseProperties parses the Java properties files that FileClass reads.
+	// ParseProperties parses the Java properties documents that providers read.
 	ParseProperties func([]byte) (map[string]string, error)
 }
 
-// New returns the provider for a Kafka class name. It fails if the class is unsupported or a
-// parameter is invalid or unknown.
+// New returns the provider for a class name without contacting a server. It fails if the class is
+// unsupported or a parameter is invalid or unknown.
 func New(class string, opts Options) (Provider, error) {
 	switch class {
 	case FileClass:
@@ -53,18 +68,37 @@ func New(class string, opts Options) (Provider, error) {
 		return directoryProvider{allowed}, err
 	case EnvVarClass:
 		return newEnvProvider(opts)
+	case EtcdClass:
+		return newRemoteProvider(&etcdStore{}, opts, usernameParam, passwordFileParam)
+	case ConsulClass:
+		return newRemoteProvider(consulStore{}, opts, tokenFileParam, namespaceParam)
+	case VaultClass:
+		opts.ParseProperties = parseVaultSecret
+		p, err := newRemoteProvider(vaultStore{}, opts, tokenFileParam, namespaceParam, mountParam)
+		return vaultProvider{p}, err
+	case HTTPClass:
+		return newRemoteProvider(httpStore{}, opts, tokenFileParam, usernameParam, passwordFileParam)
 	}
-	return nil, fmt.Errorf("unsupported provider class; use %s, %s or %s", FileClass, DirectoryClass, EnvVarClass)
+	return nil, fmt.Errorf("unsupported provider class; use %s, %s, %s, %s, %s, %s or %s",
+		EtcdClass, ConsulClass, VaultClass, HTTPClass, FileClass, DirectoryClass, EnvVarClass)
 }
 
 // rejectUnknownParams prevents a misspelled restriction from leaving a provider unrestricted.
-func rejectUnknownParams(params map[string]string, supported string) error {
+func rejectUnknownParams(params map[string]string, supported ...string) error {
 	for _, name := range slices.Sorted(maps.Keys(params)) {
-		if name != supported {
-			return fmt.Errorf("unknown parameter %q; this provider supports only %s", name, supported)
+		if !slices.Contains(supported, name) {
+			return fmt.Errorf("unknown parameter %q; this provider supports only %s", name, strings.Join(supported, ", "))
 		}
 	}
 	return nil
+}
+
+// rejectEmpty passes on the result of a read, but turns blank content into an error.
+func rejectEmpty(data []byte, err error) ([]byte, error) {
+	if err == nil && len(bytes.TrimSpace(data)) == 0 {
+		return nil, errors.New("content is empty")
+	}
+	return data, err
 }
 
 // envProvider resolves ${ALIAS:NAME} to an environment variable.
@@ -85,10 +119,19 @@ func newEnvProvider(opts Options) (Provider, error) {
 	return envProvider{opts.Environ, allowlist}, rejectUnknownParams(opts.Params, allowlistPatternParam)
 }
 
-func (p envProvider) Get(path, key string) (string, error) {
+func (p envProvider) Load(_ context.Context, path string) (Lookup, error) {
 	if path != "" {
-		return "", errors.New("environment variable references take no path; use ${ALIAS:NAME}")
+		return nil, errors.New("environment variable references take no path; use ${ALIAS:NAME}")
 	}
+	return p.lookup, nil
+}
+
+func (p envProvider) Document(_ context.Context, name string) ([]byte, error) {
+	value, err := p.lookup(name)
+	return rejectEmpty([]byte(value), err)
+}
+
+func (p envProvider) lookup(key string) (string, error) {
 	if !p.allowlist.MatchString(key) {
 		return "", errors.New("environment variable is not allowed; add it to the provider's " + allowlistPatternParam)
 	}

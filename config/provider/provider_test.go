@@ -14,6 +14,32 @@ func parseSingleProperty(data []byte) (map[string]string, error) {
 	return map[string]string{key: value}, nil
 }
 
+func get(t *testing.T, p Provider, path, key string) (string, error) {
+	lookup, err := p.Load(t.Context(), path)
+	if err != nil {
+		return "", err
+	}
+	return lookup(key)
+}
+
+func TestAllowedFileStaysAllowedAfterSymlinkSwap(t *testing.T) {
+	dir := t.TempDir()
+	swap := func(version string) {
+		require.NoError(t, os.WriteFile(dir+"/"+version, []byte("key="+version), 0o600))
+		require.NoError(t, os.Symlink(version, dir+"/tmp"))
+		require.NoError(t, os.Rename(dir+"/tmp", dir+"/file"))
+	}
+	swap("v1")
+	p, err := New(FileClass, Options{Params: map[string]string{allowedPathsParam: dir + "/file"}, ParseProperties: parseSingleProperty})
+	require.NoError(t, err)
+	swap("v2")
+	got, err := get(t, p, dir+"/file", "key")
+	require.NoError(t, err)
+	require.Equal(t, "v2", got)
+	_, err = p.Document(t.Context(), dir+"/v1")
+	require.ErrorContains(t, err, "not allowed")
+}
+
 func TestFileAndDirectoryProvidersEnforceAllowedPaths(t *testing.T) {
 	allowed := filepath.Join(t.TempDir(), "secrets")
 	outside := allowed + "-other"
@@ -39,7 +65,7 @@ func TestFileAndDirectoryProvidersEnforceAllowedPaths(t *testing.T) {
 	} {
 		p, err := New(tc.class, Options{Params: map[string]string{allowedPathsParam: allowed}, ParseProperties: parseSingleProperty})
 		require.NoError(t, err)
-		got, err := p.Get(tc.path, tc.key)
+		got, err := get(t, p, tc.path, tc.key)
 		require.Equal(t, tc.want, got, "%+v: %v", tc, err)
 		if tc.wantErr != "" {
 			require.ErrorContains(t, err, tc.wantErr)
@@ -50,10 +76,10 @@ func TestFileAndDirectoryProvidersEnforceAllowedPaths(t *testing.T) {
 func TestEnvProviderAllowlistMatchesFullName(t *testing.T) {
 	p, err := New(EnvVarClass, Options{Params: map[string]string{allowlistPatternParam: "A|B"}, Environ: []string{"A=1", "A=2", "AB=3"}})
 	require.NoError(t, err)
-	got, err := p.Get("", "A")
+	got, err := get(t, p, "", "A")
 	require.NoError(t, err)
 	require.Equal(t, "2", got)
-	_, err = p.Get("", "AB")
+	_, err = get(t, p, "", "AB")
 	require.ErrorContains(t, err, "not allowed")
 }
 
