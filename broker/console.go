@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -16,6 +17,12 @@ import (
 // with the given certificate chain, which may be empty.
 func (b *Broker) VerifyClientCertificate(listener string, chain []*x509.Certificate) error {
 	return b.network.VerifyClientCertificate(listener, chain)
+}
+
+// ClientTLSConfig returns a new TLS configuration for connecting to the named listener at host,
+// with the keystore and truststore that the node has last accepted for it.
+func (b *Broker) ClientTLSConfig(listener, host string) (*tls.Config, error) {
+	return b.network.ClientTLSConfig(listener, host)
 }
 
 // WatchUser returns a function that reports whether a user's credential for a SASL mechanism has

@@ -147,7 +147,11 @@ func TestBrokerValidatesControllerTruststoreAgainstControllers(t *testing.T) {
 	a := newTestCA(t)
 	c := brokertest.StartWithDedicatedController(t, 1, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
 	client := newClient(t, c.Node(1).Addr)
-	require.Contains(t, setBrokerConfigs(t, client, truststore, filepath.Join(newTestCA(t).dir, "ca.pem")), "connections to the node at")
+	other := newTestCA(t)
+	otherCA := filepath.Join(other.dir, "ca.pem")
+	foreign, _ := other.issueCert("node.pem", "node", "localhost")
+	require.Contains(t, setBrokerConfigs(t, client, truststore, otherCA), "must trust the keystore's certificate")
+	require.Contains(t, setBrokerConfigs(t, client, truststore, otherCA, "listener.name.controller.ssl.keystore.location", foreign), "connections to the node at")
 	require.Empty(t, setBrokerConfigs(t, client, truststore, filepath.Join(a.dir, "ca.pem")))
 	require.Empty(t, setBrokerConfigs(t, client, "listeners", "PLAINTEXT://"+c.Node(1).Addr), "the controller must not apply its own listener rules")
 
@@ -182,17 +186,4 @@ func TestDynamicSASLListenerRestrictsRemoteHTTPAccess(t *testing.T) {
 	require.Empty(t, setBrokerConfigs(t, client, "listeners", plaintext+",SASL_PLAINTEXT://127.0.0.1:0"))
 	require.Eventually(t, b.IsSecured, time.Minute, 10*time.Millisecond)
 	require.Equal(t, http.StatusUnauthorized, remoteStatus())
-}
-
-func TestReloadRejectsCertificateThatOtherNodesWouldNotTrust(t *testing.T) {
-	t.Parallel()
-	a, other := newTestCA(t), newTestCA(t)
-	keystore, _ := a.issueCert("rotated.pem", "node", "localhost", "127.0.0.1")
-	b := brokertest.Start(t, append(a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL"),
-		"ssl.keystore.location="+keystore)...)
-	before := serverCertSerial(t, a, b.Addr)
-	foreign, _ := other.issueCert("rotated.pem", "node", "localhost", "127.0.0.1")
-	require.NoError(t, os.Rename(foreign, keystore))
-	time.Sleep(1100 * time.Millisecond) // The files are checked at most once a second.
-	require.Equal(t, before, serverCertSerial(t, a, b.Addr))
 }

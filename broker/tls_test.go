@@ -24,11 +24,12 @@ import (
 
 // testCA is a certificate authority for tests.
 type testCA struct {
-	t        *testing.T
-	dir      string
-	cert     *x509.Certificate
-	key      *ecdsa.PrivateKey
-	validity time.Duration // Validity period of issued certificates.
+	t         *testing.T
+	dir       string
+	cert      *x509.Certificate
+	key       *ecdsa.PrivateKey
+	validity  time.Duration // Validity period of issued certificates.
+	notBefore time.Time     // Start of their validity.
 }
 
 func newTestCA(t *testing.T) *testCA {
@@ -72,7 +73,7 @@ func (a *testCA) issueCert(file, name string, hosts ...string) (string, tls.Cert
 	require.NoError(a.t, err)
 	c, key := a.sign(&x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name, Organization: []string{"Test"}}, NotAfter: time.Now().Add(a.validity),
-		DNSNames: hosts, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore: a.notBefore, DNSNames: hosts, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 	der, err := x509.MarshalPKCS8PrivateKey(key)

@@ -77,6 +77,12 @@ func VerifyPeers(server, client *tls.Config) error {
 	if len(client.Certificates) == 0 && server.ClientAuth == tls.RequireAndVerifyClientCert {
 		return errors.New("a client certificate is required, but no keystore is configured")
 	}
+	return VerifyClientCertificates(server, client)
+}
+
+// VerifyClientCertificates returns an error if the server's truststore rejects a certificate of the
+// client, whether or not the server requests one.
+func VerifyClientCertificates(server, client *tls.Config) error {
 	for _, c := range client.Certificates {
 		chain, err := parseCertificateChain(c)
 		if err != nil {

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,7 +42,7 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 			},
 			Broker:      func() string { return boundAddress(b, l) },
 			Connections: func() []web.Connection { return consoleConnections(b) },
-			Dial:        consoleDialer(v, b, l),
+			Dial:        consoleDialer(b, l),
 			Login:       login,
 		})
 	}
@@ -51,7 +50,7 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 
 // consoleDialer returns a dial function for listener l on this broker or on other brokers. It
 // performs the TLS handshake for SASL_SSL listeners.
-func consoleDialer(v *config.Values, b *broker.Broker, l config.Listener) func(context.Context, string, string) (net.Conn, error) {
+func consoleDialer(b *broker.Broker, l config.Listener) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, _ := net.SplitHostPort(address)
 		// The advertised host name may not resolve locally.
@@ -62,7 +61,7 @@ func consoleDialer(v *config.Values, b *broker.Broker, l config.Listener) func(c
 		if err != nil || l.Protocol != config.SASLSSL {
 			return nc, err
 		}
-		tlsConfig, err := consoleTLSConfig(v, l, host)
+		tlsConfig, err := consoleTLSConfig(b, l, host)
 		if err == nil {
 			tlsConn := tls.Client(nc, tlsConfig)
 			if err = tlsConn.HandshakeContext(ctx); err == nil {
@@ -76,8 +75,8 @@ func consoleDialer(v *config.Values, b *broker.Broker, l config.Listener) func(c
 
 // consoleTLSConfig returns a client TLS configuration that accepts this broker's own certificate
 // and any certificate that the listener's truststore accepts.
-func consoleTLSConfig(v *config.Values, l config.Listener, host string) (*tls.Config, error) {
-	c, err := security.ClientTLS(v.Listener(l.Name, ""), host, os.ReadFile)
+func consoleTLSConfig(b *broker.Broker, l config.Listener, host string) (*tls.Config, error) {
+	c, err := b.ClientTLSConfig(l.Name, host)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +103,7 @@ func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Log
 	}
 	l := listeners[0]
 	return &web.LoginOptions{
-		Mechanisms: passwordMechanisms(v, l), Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(v, b, l),
+		Mechanisms: passwordMechanisms(v, l), Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(b, l),
 		CheckTransport: func(r *http.Request) error {
 			return cmp.Or(requireSecureTransport(r), requireClientCertificate(v, b, listeners, r))
 		},

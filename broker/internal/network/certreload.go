@@ -3,6 +3,7 @@ package network
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -28,26 +29,27 @@ func (sec *listenerSecurity) initTLS() (err error) {
 	if sec.principalRules, err = security.ParseMappingRules(config.Get(view, config.SSLPrincipalMappingRules)); err != nil {
 		return err
 	}
-	sec.files = statCertificateFiles(view)
-	loaded, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), readRegularFile)
-	if err != nil {
+	if err := sec.initStores(); err != nil {
 		return err
 	}
+	loaded := sec.stores.Load().server
 	if skipped := security.UnsupportedTLSEntries(view); len(skipped) > 0 {
 		sec.log.Warn("skipping unsupported entries of ssl.enabled.protocols and ssl.cipher.suites", "entries", skipped)
 	}
 	if loaded.ClientAuth != tls.NoClientCert && loaded.ClientCAs == nil {
 		sec.log.Warn("no truststore configured; client certificates from any system-trusted CA are accepted; set ssl.truststore.location")
 	}
-	sec.currentTLS.Store(loaded)
 	sec.baseTLS = &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: sec.getConfigForClient}
 	sec.warnIfCertExpiring(time.Now())
 	return nil
 }
 
-// certificate returns the listener's current default leaf certificate.
-func (sec *listenerSecurity) certificate() *x509.Certificate {
-	return sec.currentTLS.Load().Certificates[0].Leaf
+// initStores loads the keystore and truststore for the first time.
+func (sec *listenerSecurity) initStores() error {
+	sec.files = statCertificateFiles(sec.config().Listener(sec.listener.Name, ""))
+	loaded, err := sec.loadStores(sec.config())
+	sec.stores.Store(loaded)
+	return err
 }
 
 // earliestExpiringCert returns the leaf certificate in c that expires first. A keystore may hold
@@ -59,7 +61,7 @@ func earliestExpiringCert(c *tls.Config) *x509.Certificate {
 // warnIfCertExpiring logs a warning, at most once a day, if a certificate has expired or expires
 // soon.
 func (sec *listenerSecurity) warnIfCertExpiring(now time.Time) {
-	c, last := earliestExpiringCert(sec.currentTLS.Load()), sec.lastExpiryWarning.Load()
+	c, last := earliestExpiringCert(sec.stores.Load().server), sec.lastExpiryWarning.Load()
 	if c.NotAfter.Sub(now) < certExpiryWarningPeriod && now.Sub(time.Unix(0, last)) > 24*time.Hour && sec.lastExpiryWarning.CompareAndSwap(last, now.UnixNano()) {
 		state := "expires soon"
 		if now.After(c.NotAfter) {
@@ -74,15 +76,20 @@ func (sec *listenerSecurity) getConfigForClient(*tls.ClientHelloInfo) (*tls.Conf
 	return sec.currentTLSConfig(), nil
 }
 
-// currentTLSConfig returns the TLS configuration, first reloading changed certificate files if
+// currentTLSConfig returns the server configuration of currentStores.
+func (sec *listenerSecurity) currentTLSConfig() *tls.Config { return sec.currentStores().server }
+
+// currentStores returns the accepted keystore and truststore, first reloading changed files if
 // certCheckInterval has elapsed.
-func (sec *listenerSecurity) currentTLSConfig() *tls.Config {
+func (sec *listenerSecurity) currentStores() *tlsStores {
 	now := time.Now()
 	if last := sec.lastFileCheck.Load(); now.UnixNano()-last > int64(certCheckInterval) && sec.lastFileCheck.CompareAndSwap(last, now.UnixNano()) {
 		sec.reloadCertificates(false)
-		sec.warnIfCertExpiring(now)
+		if !sec.outboundOnly {
+			sec.warnIfCertExpiring(now)
+		}
 	}
-	return sec.currentTLS.Load()
+	return sec.stores.Load()
 }
 
 // statCertificateFiles returns the current state of the keystore and truststore files, by path.
@@ -96,65 +103,53 @@ func statCertificateFiles(view *config.Values) map[string]fileState {
 	return files
 }
 
-// rejectionReason returns why next must not replace old, or "" if it may.
-func (sec *listenerSecurity) rejectionReason(view *config.Values, old, next *tls.Config) string {
-	if reason := security.CertificateIdentityChange(view, old, next); reason != "" {
-		return reason
-	}
-	now := time.Now()
-	if expiry := earliestExpiringCert(next).NotAfter; now.After(expiry) && now.Before(earliestExpiringCert(old).NotAfter) {
-		return "the certificate expired at " + expiry.UTC().Format(time.RFC3339)
-	}
-	if !slices.ContainsFunc(config.InterNodeListeners(sec.config()), func(l config.Listener) bool { return l.Name == sec.listener.Name }) {
-		return ""
-	}
-	// Other nodes are assumed to have this node's truststore, provided that it trusts the current
-	// certificate.
-	if client, err := security.ClientTLS(view, "", readRegularFile); err == nil && security.VerifyOwnCertificate(old, client) == nil {
-		if err := security.VerifyOwnCertificate(next, client); err != nil {
-			return "other nodes would not trust it; add its CA to the truststores first: " + err.Error()
-		}
-	}
-	return ""
-}
-
 // reloadCertificates reloads the keystore and truststore if their files have changed or force is
-// set. If the new files are invalid, the current certificates stay in use.
+// set. If the new files are invalid or rejected, the current ones stay in use.
 func (sec *listenerSecurity) reloadCertificates(force bool) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	view := sec.config().Listener(sec.listener.Name, "")
-	files := statCertificateFiles(view)
-	changed := len(files) != len(sec.files)
-	for name, state := range files {
-		changed = changed || sec.files[name] != state
-	}
-	if !changed && !force {
+	v := sec.config()
+	files := statCertificateFiles(v.Listener(sec.listener.Name, ""))
+	requested := force || !maps.Equal(files, sec.files)
+	if !requested && !sec.rejected {
 		return
 	}
-	sec.files = files
-	next, err := security.ServerTLS(view, config.ClientAuth(sec.config(), sec.listener), readRegularFile)
+	sec.files, sec.rejected = files, false
+	next, err := sec.loadStores(v)
 	if err != nil {
 		sec.log.Warn("failed to reload TLS certificates; keeping the current certificates", "error", err)
 		return
 	}
-	old := sec.currentTLS.Load()
-	if reason := sec.rejectionReason(view, old, next); reason != "" {
-		sec.log.Warn("rejected new TLS certificate; keeping the current certificate", "reason", reason)
+	if err := sec.checkReplacement(next); err != nil {
+		if sec.rejected = true; requested {
+			sec.log.Warn("rejected new TLS keystore and truststore; keeping the current ones", "reason", err)
+		}
 		return
 	}
-	sec.currentTLS.Store(next)
-	if leaf := sec.certificate(); !leaf.Equal(old.Certificates[0].Leaf) {
+	old := sec.stores.Swap(next)
+	if leaf := next.leaf(); leaf != nil && !leaf.Equal(old.leaf()) {
 		sec.lastExpiryWarning.Store(0)
 		sec.log.Info("reloaded TLS certificate", "name", security.DistinguishedName(leaf), "notAfter", leaf.NotAfter)
 	}
 }
 
-// reloadTLS reloads the keystores and truststores of all TLS listeners after a config change.
-func (s *Server) reloadTLS() {
+// tlsListeners returns everything that holds a keystore and truststore: the bound TLS listeners and
+// the TLS listeners of other nodes that this node only connects to.
+func (s *Server) tlsListeners() (all []*listenerSecurity) {
 	for _, l := range s.allListeners() {
 		if l.security != nil && l.security.baseTLS != nil {
-			l.security.reloadCertificates(true)
+			all = append(all, l.security)
 		}
+	}
+	for _, sec := range s.outbound.Range {
+		all = append(all, sec.(*listenerSecurity))
+	}
+	return all
+}
+
+// reloadTLS reloads all keystores and truststores after a config change.
+func (s *Server) reloadTLS() {
+	for _, sec := range s.tlsListeners() {
+		sec.reloadCertificates(true)
 	}
 }

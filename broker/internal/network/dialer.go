@@ -30,7 +30,7 @@ func (s *Server) NewDialer(listener string) (DialFunc, error) {
 	}
 	p := secureDialer{server: s, listener: listener, protocol: protocol}
 	if protocol != config.SASLPlaintext {
-		if _, err = s.clientTLSConfig(listener, ""); err != nil {
+		if _, err = s.ClientTLSConfig(listener, ""); err != nil {
 			return nil, fmt.Errorf("invalid TLS client configuration for listener %s: %w", listener, err)
 		}
 	}
@@ -138,31 +138,28 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 	}
 }
 
-// loadedStores holds a listener's configs and the contents of the files that they name.
-type loadedStores struct {
-	view  *config.Values
-	files map[string][]byte
-}
-
-// clientTLSConfig rereads the keystore and truststore on every call: inter-node connections are
-// rare, and a certificate may have been replaced. If the files have become unusable it uses their
-// last valid contents, as the listeners do.
-func (s *Server) clientTLSConfig(listener, host string) (*tls.Config, error) {
-	loaded := &loadedStores{view: s.opts.Config().Listener(listener, ""), files: map[string][]byte{}}
-	c, err := security.ClientTLS(loaded.view, host, func(name string) (content []byte, err error) {
-		loaded.files[name], err = readRegularFile(name)
-		return loaded.files[name], err
-	})
-	if err == nil {
-		s.lastClientTLS.Store(listener, loaded)
-		return c, nil
+// ClientTLSConfig returns a new TLS configuration for connecting to the named listener at host,
+// with the keystore and truststore that this node has last accepted for it.
+func (s *Server) ClientTLSConfig(listener, host string) (*tls.Config, error) {
+	for _, l := range s.allListeners() {
+		if l.name == listener && l.security != nil && l.security.baseTLS != nil {
+			return l.security.currentStores().clientConfig(host)
+		}
 	}
-	cached, ok := s.lastClientTLS.Load(listener)
+	found, ok := s.outbound.Load(listener)
 	if !ok {
-		return nil, err
+		protocol, err := config.ListenerSecurityProtocol(s.opts.Config(), listener)
+		if err != nil {
+			return nil, err
+		}
+		sec := &listenerSecurity{server: s, listener: config.Listener{Name: listener, Protocol: protocol}, outboundOnly: true,
+			config: s.opts.Config, log: s.opts.Logger.With("listener", listener)}
+		if err := sec.initStores(); err != nil {
+			return nil, err
+		}
+		found, _ = s.outbound.LoadOrStore(listener, sec)
 	}
-	last := cached.(*loadedStores)
-	return security.ClientTLS(last.view, host, func(name string) ([]byte, error) { return last.files[name], nil })
+	return found.(*listenerSecurity).currentStores().clientConfig(host)
 }
 
 func (s *Server) clientTLSHandshake(ctx context.Context, nc net.Conn, listener, address string) (net.Conn, error) {
@@ -170,7 +167,7 @@ func (s *Server) clientTLSHandshake(ctx context.Context, nc net.Conn, listener, 
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.clientTLSConfig(listener, host)
+	c, err := s.ClientTLSConfig(listener, host)
 	if err != nil {
 		return nil, err
 	}
@@ -187,19 +184,16 @@ func (s *Server) clientTLSHandshake(ctx context.Context, nc net.Conn, listener, 
 func (s *Server) VerifyCertificate(listener string) error {
 	for _, l := range s.Broker.snapshot() {
 		if l.name == listener {
-			return s.verifyOwnCertificate(l.security)
+			return l.security.verifyOwnCertificate()
 		}
 	}
 	return nil
 }
 
-func (s *Server) verifyOwnCertificate(sec *listenerSecurity) error {
+func (sec *listenerSecurity) verifyOwnCertificate() error {
 	if sec == nil || sec.baseTLS == nil {
 		return nil
 	}
-	client, err := s.clientTLSConfig(sec.listener.Name, "")
-	if err != nil {
-		return err
-	}
-	return security.VerifyOwnCertificate(sec.currentTLS.Load(), client)
+	stores := sec.stores.Load()
+	return security.VerifyOwnCertificate(stores.server, stores.client)
 }

@@ -38,7 +38,7 @@ func (s *Server) HTTPSConfig() (*tls.Config, error) {
 }
 
 func (l *listener) requiresClientCertificate() bool {
-	return l.security != nil && l.security.baseTLS != nil && l.security.currentTLS.Load().ClientAuth == tls.RequireAndVerifyClientCert
+	return l.security != nil && l.security.baseTLS != nil && l.security.stores.Load().server.ClientAuth == tls.RequireAndVerifyClientCert
 }
 
 // VerifyClientCertificate returns an error unless the named broker listener would accept a client

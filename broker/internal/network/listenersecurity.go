@@ -27,15 +27,22 @@ type listenerSecurity struct {
 	// mechanisms holds the enabled SASL mechanisms. It is nil if the listener does not use SASL.
 	mechanisms *security.Mechanisms
 
-	// baseTLS is nil without TLS. It delegates each handshake to currentTLS, so a certificate
-	// reload swaps that pointer and leaves existing connections open.
+	// outboundOnly is true for a listener of other nodes that this node does not bind, such as the
+	// controller listener on a broker. It has stores, but no baseTLS or mechanisms.
+	outboundOnly bool
+
+	// baseTLS is nil without TLS. It delegates each handshake to stores, so a certificate reload
+	// swaps that pointer and leaves existing connections open.
 	baseTLS       *tls.Config
-	currentTLS    atomic.Pointer[tls.Config]
+	stores        atomic.Pointer[tlsStores]
 	lastFileCheck atomic.Int64 // Time of the last certificate file check, in Unix nanoseconds.
 	// Time of the last certificate expiry warning, in Unix nanoseconds.
 	lastExpiryWarning atomic.Int64
-	mu                sync.Mutex // Serializes reloads and guards files.
+	mu                sync.Mutex // Serializes reloads and guards the fields below.
 	files             map[string]fileState
+	// rejected is true if the files loaded but were rejected. They are then checked again although
+	// unchanged, because the result depends on the time.
+	rejected bool
 }
 
 // authenticationTimeout limits the TLS handshake and SASL authentication. It is generous because

@@ -51,7 +51,7 @@ func TestClientAuthWithoutTruststoreLogsWarning(t *testing.T) {
 func TestCertificateExpiryWarningIsLoggedDaily(t *testing.T) {
 	var out strings.Builder
 	d := newTestListenerSecurity(t, config.SSL, &out, "none")
-	expiry := d.certificate().NotAfter
+	expiry := d.stores.Load().leaf().NotAfter
 	warned := func(before time.Duration) int {
 		out.Reset()
 		d.warnIfCertExpiring(expiry.Add(-before))

@@ -33,7 +33,7 @@ const (
 func (s *Server) withConfig(v *config.Values) *Server {
 	opts := s.opts
 	opts.Config, opts.Logger = func() *config.Values { return v }, slog.New(slog.DiscardHandler)
-	return &Server{opts: opts, Broker: s.Broker, Controller: s.Controller}
+	return &Server{opts: opts, Broker: new(ListenerGroup), Controller: new(ListenerGroup)}
 }
 
 // CheckStored returns an error if a listener could not keep serving with next, a configuration
@@ -83,12 +83,18 @@ func (s *Server) checkRetainedListeners(next *config.Values, touched []string, s
 			}
 		}
 	}
-	// A broker uses the controller listener's keystore and truststore without binding it.
-	for _, l := range config.InterNodeListeners(next) {
-		if l.Protocol.UsesTLS() && s.isAffected(next, l, touched) {
-			if _, err := s.withConfig(next).clientTLSConfig(l.Name, ""); err != nil {
-				return fmt.Errorf("listener %s: %w", l.Name, err)
-			}
+	// Apply the checks of a reload, which would otherwise reject the change after it is stored.
+	for _, sec := range s.tlsListeners() {
+		removed := !sec.outboundOnly && !slices.Contains(configured, sec.listener)
+		if removed || !s.isAffected(next, sec.listener, touched) {
+			continue
+		}
+		stores, err := sec.loadStores(next)
+		if err == nil {
+			err = sec.checkReplacement(stores)
+		}
+		if err != nil {
+			return fmt.Errorf("listener %s: %w", sec.listener.Name, err)
 		}
 	}
 	return nil
@@ -98,9 +104,6 @@ func (s *Server) checkListenerSecurity(l *listener, next *config.Values, stored 
 	updated, err := s.withConfig(next).newListenerSecurity(l.configured)
 	if err != nil || updated.baseTLS == nil {
 		return err
-	}
-	if reason := security.CertificateIdentityChange(next.Listener(l.name, ""), l.security.currentTLS.Load(), updated.currentTLS.Load()); reason != "" {
-		return errors.New(reason)
 	}
 	if !slices.ContainsFunc(config.InterNodeListeners(next), func(n config.Listener) bool { return n.Name == l.name }) {
 		return nil

@@ -53,9 +53,9 @@ type Server struct {
 
 	opts       Options
 	connQuotas *connectionQuotas // Shared by both groups; set by Bind.
-	// lastClientTLS maps a listener name to the *loadedStores that the dialers last used.
-	lastClientTLS sync.Map
-	decoys        atomic.Pointer[cachedDecoys]
+	// outbound maps the name of an outbound-only TLS listener to its *listenerSecurity.
+	outbound sync.Map
+	decoys   atomic.Pointer[cachedDecoys]
 }
 
 // New returns a Server that has not bound any listener yet.
@@ -105,7 +105,7 @@ func (s *Server) CheckListenerSecurity() error {
 	for _, l := range all {
 		sec, err := s.newListenerSecurity(l)
 		if err == nil && l.Name == interBroker {
-			err = s.verifyOwnCertificate(sec)
+			err = sec.verifyOwnCertificate()
 		}
 		if err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)

@@ -1,0 +1,94 @@
+package network
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"minikafka/config"
+	"minikafka/security"
+)
+
+// tlsStores is an immutable snapshot of a listener's TLS configs, keystore and truststore. Incoming
+// and outgoing connections use the same snapshot, so neither sees a file that a reload rejected.
+type tlsStores struct {
+	view  *config.Values
+	files map[string][]byte // File contents by path.
+	// server is nil for an outbound-only listener without a keystore.
+	server *tls.Config
+	client *tls.Config // client does not verify host names; see clientConfig.
+}
+
+// loadStores reads the keystore and truststore that v configures for the listener.
+func (sec *listenerSecurity) loadStores(v *config.Values) (_ *tlsStores, err error) {
+	s := &tlsStores{view: v.Listener(sec.listener.Name, ""), files: map[string][]byte{}}
+	if s.client, err = security.ClientTLS(s.view, "", func(name string) (_ []byte, err error) {
+		s.files[name], err = readRegularFile(name)
+		return s.files[name], err
+	}); err != nil {
+		return nil, err
+	}
+	if !sec.outboundOnly || s.leaf() != nil {
+		s.server, err = security.ServerTLS(s.view, config.ClientAuth(v, sec.listener), s.readFile)
+	}
+	return s, err
+}
+
+func (s *tlsStores) readFile(name string) ([]byte, error) { return s.files[name], nil }
+
+// clientConfig returns a new TLS configuration for connecting to host.
+func (s *tlsStores) clientConfig(host string) (*tls.Config, error) {
+	return security.ClientTLS(s.view, host, s.readFile)
+}
+
+// leaf returns the default certificate, or nil without a keystore.
+func (s *tlsStores) leaf() *x509.Certificate {
+	if len(s.client.Certificates) == 0 {
+		return nil
+	}
+	return s.client.Certificates[0].Leaf
+}
+
+// checkValidity returns an error if a certificate of the keystore has expired or is not valid yet.
+func (s *tlsStores) checkValidity(now time.Time) error {
+	for _, c := range s.client.Certificates {
+		switch {
+		case now.After(c.Leaf.NotAfter):
+			return errors.New("the certificate expired at " + c.Leaf.NotAfter.UTC().Format(time.RFC3339))
+		case now.Before(c.Leaf.NotBefore):
+			return errors.New("the certificate is not valid before " + c.Leaf.NotBefore.UTC().Format(time.RFC3339))
+		}
+	}
+	return nil
+}
+
+// checkReplacement returns an error if next must not replace the current stores. A check that the
+// current stores also fail does not apply.
+func (sec *listenerSecurity) checkReplacement(next *tlsStores) error {
+	old, now := sec.stores.Load(), time.Now()
+	if old.server == nil || next.server == nil {
+		return nil
+	}
+	if reason := security.CertificateIdentityChange(next.view, old.server, next.server); reason != "" {
+		return errors.New(reason)
+	}
+	if err := next.checkValidity(now); err != nil && old.checkValidity(now) == nil {
+		return err
+	}
+	if !slices.ContainsFunc(config.InterNodeListeners(sec.config()), func(l config.Listener) bool { return l.Name == sec.listener.Name }) {
+		return nil
+	}
+	// Other nodes are assumed to have this node's truststore, provided that it trusts the current
+	// certificate.
+	verify := security.VerifyPeers
+	if sec.outboundOnly {
+		verify = security.VerifyClientCertificates
+	}
+	if err := verify(next.server, next.client); err != nil && verify(old.server, old.client) == nil {
+		return fmt.Errorf("connections between nodes would fail; the truststore must trust the keystore's certificate: %w", err)
+	}
+	return nil
+}
