@@ -187,3 +187,33 @@ func TestDynamicSASLListenerRestrictsRemoteHTTPAccess(t *testing.T) {
 	require.Eventually(t, b.IsSecured, time.Minute, 10*time.Millisecond)
 	require.Equal(t, http.StatusUnauthorized, remoteStatus())
 }
+
+func TestDynamicHTTPSConfigsAreValidatedAndApplied(t *testing.T) {
+	t.Parallel()
+	const prefix = "listener.name.https."
+	a := newTestCA(t)
+	b := startHTTPBroker(t, broker.Options{}, a.brokerTLSProperties("minikafka.http.listeners=https://127.0.0.1:0")...)
+	client := newClient(t, b.BoundAddress("PLAINTEXT").String())
+	renamed, _ := a.issueCert("renamed.pem", "other subject", "localhost")
+	for want, pair := range map[string][]string{
+		"no such file":               {prefix + "ssl.keystore.location", filepath.Join(a.dir, "missing.pem")},
+		"not a regular file":         {prefix + "ssl.truststore.location", os.DevNull},
+		"distinguished name changed": {prefix + "ssl.keystore.location", renamed},
+		"the certificate expired":    {prefix + "ssl.keystore.location", a.issueExpiredCert("expired.pem")},
+		"none of TLSv1 is supported": {"ssl.enabled.protocols", "TLSv1"},
+		"reads only TLS configs":     {prefix + "max.connections", "100"},
+	} {
+		require.Contains(t, setBrokerConfigs(t, client, pair...), want)
+	}
+
+	// No file changes, so only the config update can trigger the reload.
+	require.Empty(t, setBrokerConfigs(t, client, prefix+"ssl.enabled.protocols", "TLSv1.2"))
+	require.Eventually(t, func() bool {
+		nc, err := tls.Dial("tcp", b.HTTPAddress(), a.clientTLSConfig())
+		if err != nil {
+			return false
+		}
+		defer func() { _ = nc.Close() }()
+		return nc.ConnectionState().Version == tls.VersionTLS12
+	}, time.Minute, 10*time.Millisecond)
+}

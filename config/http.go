@@ -31,6 +31,22 @@ var (
 		"Enables the test API, which lets any HTTP client (only local clients on a node with TLS, SASL or an authorizer) inject faults, move the broker's clock and delete all topics (docs/guides/fault-injection.md). For tests only.", hiddenUnlessSet)
 )
 
+// HTTPSListener is the name in the listener prefix of the HTTP server's TLS configs.
+const HTTPSListener = "HTTPS"
+
+// httpsPrefixProblem explains why the HTTP server does not read a config that has its listener
+// prefix, or returns "".
+func (v *Values) httpsPrefixProblem(base string) string {
+	usesTLS := func(address string) bool { return strings.HasPrefix(strings.ToLower(address), "https://") }
+	switch {
+	case !slices.ContainsFunc(Get(v, HTTPListeners), usesTLS):
+		return HTTPListeners.Name() + " has no https:// address"
+	case !strings.HasPrefix(base, "ssl.") || base == SSLPrincipalMappingRules.Name():
+		return "the HTTP server reads only TLS configs"
+	}
+	return ""
+}
+
 // isExtension reports whether the config is specific to Mini Kafka.
 func (r *Definition) isExtension() bool { return strings.HasPrefix(r.Name, extensionPrefix) }
 

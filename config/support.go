@@ -142,6 +142,10 @@ func (v *Values) classify(scope Scope, name, value string) Finding {
 	case f.Support == Rejected && isIgnorable(name) && (slices.Contains(ignored, name) || slices.Contains(ignored, stripListenerPrefix(name))):
 		return Finding{name, Ignored, "listed in " + ignoredConfigs.Name() + "; " + f.Reason}
 	case f.Support != Applied || scope != BrokerScope:
+	case listener == HTTPSListener && !v.knowsListener(listener):
+		if reason := v.httpsPrefixProblem(stripListenerPrefix(name)); reason != "" {
+			return Finding{name, Ignored, reason}
+		}
 	case listener != "" && !v.knowsListener(listener):
 		return Finding{name, Ignored, "listener.security.protocol.map has no listener " + listener}
 	case !IsController(v) && matchesAny(controllerOnlyConfigs, name):
@@ -159,11 +163,10 @@ func isIgnorable(name string) bool {
 	return r == nil || r.Support != Applied
 }
 
-// knowsListener reports whether name has a security protocol or selects the HTTP server's TLS
-// configs.
+// knowsListener reports whether name has a security protocol.
 func (v *Values) knowsListener(name string) bool {
 	_, err := ListenerSecurityProtocol(v, name)
-	return err == nil || name == "HTTPS"
+	return err == nil
 }
 
 func (v *Values) classifyAll(scope Scope, props map[string]string) []Finding {

@@ -94,6 +94,7 @@ func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
 		{"listener.name.ssl.plain.ssl.client.auth", Ignored, "cannot be set per SASL mechanism"},
 		{"listener.name.ssl.sasl.jaas.config", Ignored, "requires the prefix"},
 		{"listener.name.typo.ssl.client.auth", Ignored, "has no listener TYPO"},
+		{"listener.name.https.ssl.client.auth", Ignored, "has no https:// address"},
 		{"unclean.leader.election.enable", Ignored, "only controllers read it"},
 		{"listener.name.ssl.ssl.client.auth", Applied, ""},
 		{"listener.name.sasl_ssl.plain.sasl.jaas.config", Applied, ""},

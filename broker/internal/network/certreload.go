@@ -133,13 +133,16 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 	}
 }
 
-// tlsListeners returns everything that holds a keystore and truststore: the bound TLS listeners and
-// the TLS listeners of other nodes that this node only connects to.
+// tlsListeners returns everything that holds a keystore and truststore: the bound TLS listeners, the
+// HTTP server and the TLS listeners of other nodes that this node only connects to.
 func (s *Server) tlsListeners() (all []*listenerSecurity) {
 	for _, l := range s.allListeners() {
 		if l.security != nil && l.security.baseTLS != nil {
 			all = append(all, l.security)
 		}
+	}
+	if sec := s.https.Load(); sec != nil {
+		all = append(all, sec)
 	}
 	for _, sec := range s.outbound.Range {
 		all = append(all, sec.(*listenerSecurity))

@@ -14,18 +14,19 @@ import (
 
 // This file lets the HTTP server and the console enforce the security of the Kafka listeners.
 
-// httpsListenerName selects the config prefix listener.name.https. for the HTTP server.
-const httpsListenerName = "HTTPS"
-
 // HTTPSConfig returns the HTTP server's TLS configuration, which reloads changed certificates. If a
 // broker listener requires client certificates, it requests but does not verify them, so that
 // probes need none; see VerifyClientCertificate. It is valid after Bind.
 func (s *Server) HTTPSConfig() (*tls.Config, error) {
-	// As on a SASL_SSL listener, only the prefixed ssl.client.auth applies.
-	sec := &listenerSecurity{server: s, listener: config.Listener{Name: httpsListenerName, Protocol: config.SASLSSL},
-		config: s.opts.Config, log: s.opts.Logger.With("listener", httpsListenerName)}
-	if err := sec.initTLS(); err != nil {
-		return nil, err
+	sec := s.https.Load()
+	if sec == nil {
+		// As on a SASL_SSL listener, only the prefixed ssl.client.auth applies.
+		sec = &listenerSecurity{server: s, listener: config.Listener{Name: config.HTTPSListener, Protocol: config.SASLSSL},
+			config: s.opts.Config, log: s.opts.Logger.With("listener", config.HTTPSListener)}
+		if err := sec.initTLS(); err != nil {
+			return nil, err
+		}
+		s.https.Store(sec)
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c := sec.currentTLSConfig()

@@ -85,7 +85,7 @@ func (s *Server) checkRetainedListeners(next *config.Values, touched []string, s
 	}
 	// Apply the checks of a reload, which would otherwise reject the change after it is stored.
 	for _, sec := range s.tlsListeners() {
-		removed := !sec.outboundOnly && !slices.Contains(configured, sec.listener)
+		removed := !sec.outboundOnly && sec != s.https.Load() && !slices.Contains(configured, sec.listener)
 		if removed || !s.isAffected(next, sec.listener, touched) {
 			continue
 		}

@@ -55,6 +55,7 @@ type Server struct {
 	connQuotas *connectionQuotas // Shared by both groups; set by Bind.
 	// outbound maps the name of an outbound-only TLS listener to its *listenerSecurity.
 	outbound sync.Map
+	https    atomic.Pointer[listenerSecurity] // Nil unless the HTTP server uses TLS.
 	decoys   atomic.Pointer[cachedDecoys]
 }
 
