@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"minikafka/broker/internal/network"
 	"minikafka/config"
 	"minikafka/metadata"
 )
@@ -51,6 +52,11 @@ func (b *Broker) validateDynamicConfig(next *config.Values, touched []string, im
 			return err
 		}
 	}
+	if slices.Contains(touched, config.MaxConnectionsPerIPOverrides.Name()) {
+		if err := network.CheckIPLimitOverrides(context.Background(), b.currentConfig.Load(), next, nodeHosts(next, image)); err != nil {
+			return err
+		}
+	}
 	if !slices.ContainsFunc(touched, config.IsListenerSetting) && !config.ListenerSettingsDiffer(b.currentConfig.Load(), next) {
 		return nil
 	}
@@ -68,6 +74,21 @@ func (b *Broker) validateDynamicConfig(next *config.Values, touched []string, im
 		}
 		return addresses
 	})
+}
+
+// nodeHosts returns the distinct hosts of the registered brokers and the configured controllers.
+func nodeHosts(v *config.Values, image *metadata.Image) (hosts []string) {
+	for _, address := range config.QuorumServers(v) {
+		host, _, _ := net.SplitHostPort(address)
+		hosts = append(hosts, host)
+	}
+	for peer := range image.Brokers() {
+		for _, e := range peer.Endpoints {
+			hosts = append(hosts, e.Host)
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
 }
 
 // checkCordonedDirs returns an error if cordoned.log.dirs names a directory that is not in log.dirs.

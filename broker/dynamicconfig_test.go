@@ -217,3 +217,46 @@ func TestDynamicHTTPSConfigsAreValidatedAndApplied(t *testing.T) {
 		return nc.ConnectionState().Version == tls.VersionTLS12
 	}, time.Minute, 10*time.Millisecond)
 }
+
+// remoteListener makes its connections appear to come from 192.0.2.1.
+type remoteListener struct{ net.Listener }
+
+func (l remoteListener) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return remoteConn{nc}, nil
+}
+
+type remoteConn struct{ net.Conn }
+
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
+
+func TestDynamicIPOverrideBlocksAddressOrFails(t *testing.T) {
+	t.Parallel()
+	const overrides = "max.connections.per.ip.overrides"
+	b := startHTTPBroker(t, broker.Options{Listen: func(network, address string) (net.Listener, error) {
+		if address != "localhost:0" {
+			return net.Listen(network, address)
+		}
+		ln, err := net.Listen(network, "127.0.0.1:0")
+		return remoteListener{ln}, err
+	}}, "listeners=PLAINTEXT://127.0.0.1:0,EXT://localhost:0", "advertised.listeners=PLAINTEXT://127.0.0.1:0,EXT://192.0.2.7:9092",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT")
+	client := newClient(t, b.BoundAddress("PLAINTEXT").String())
+	for value, want := range map[string]string{
+		"foo": "host:count", "192.0.2.1:x": "host:count", ":1": "host:count", "no..host:1": "lookup no..host",
+		"127.0.0.1:0": "must be at least 16", "192.0.2.7:15": "must be at least 16",
+	} {
+		require.Contains(t, setBrokerConfigs(t, client, overrides, value), want, value)
+	}
+	remoteIsServed := func() bool {
+		nc := dialAndSendAPIVersions(t, b.BoundAddress("EXT").String())
+		defer func() { _ = nc.Close() }()
+		return awaitResponseBytes(nc, time.Minute) == nil
+	}
+	require.True(t, remoteIsServed())
+	require.Empty(t, setBrokerConfigs(t, client, overrides, "192.0.2.1:0,127.0.0.1:100"))
+	require.Eventually(t, func() bool { return !remoteIsServed() }, time.Minute, 50*time.Millisecond)
+}

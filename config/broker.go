@@ -66,7 +66,7 @@ var (
 	MaxConnectionsPerIP  = intKey("max.connections.per.ip", 2147483647,
 		"Maximum number of open connections per IP address.", clusterWide, atLeast(0))
 	MaxConnectionsPerIPOverrides = stringKey("max.connections.per.ip.overrides", "",
-		"Comma-separated host:count overrides of max.connections.per.ip, by IP address or hostname.", clusterWide)
+		"Comma-separated host:count overrides of max.connections.per.ip, by IP address or hostname.", clusterWide, withValidator(hostLimitsValidator{}))
 	MaxConnectionCreationRate = intKey("max.connection.creation.rate", 2147483647,
 		"Maximum rate of new connections per second. Excess connections are delayed by up to one quota window.", clusterWide, atLeast(0))
 	QuotaWindowNum = intKey("quota.window.num", 11,

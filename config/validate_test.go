@@ -13,7 +13,7 @@ import (
 var knownKafkaDifferences = map[string]string{
 	"controller.quorum.voters=UNSET":            "a standalone node needs no quorum configuration",
 	"controller.quorum.voters=":                 "a standalone node needs no quorum configuration",
-	"max.connections.per.ip.overrides=abc:x":    "not validated when the configuration is loaded",
+	"max.connections.per.ip.overrides=abc:x":    "the message names the config",
 	"offsets.topic.compression.codec=99":        "not validated when the configuration is loaded",
 	"principal.builder.class=nope":              "Java classes cannot be loaded",
 	"group.consumer.assignors=java.lang.String": "Java classes cannot be loaded",

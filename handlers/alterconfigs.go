@@ -282,7 +282,7 @@ func (h *Handlers) validateOwnConfigs(props, set map[string]string, touched []st
 // so that an operator can repair a broker that does not respond.
 func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		if config.IsListenerSetting(name) || name == config.CordonedLogDirs.Name() {
+		if config.IsListenerSetting(name) || name == config.CordonedLogDirs.Name() || name == config.MaxConnectionsPerIPOverrides.Name() {
 			return fmt.Errorf("only broker %s can validate %s; send the request to a broker listener (--bootstrap-server)", node, name)
 		}
 	}

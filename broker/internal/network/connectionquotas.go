@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"net"
 	"sync"
 	"time"
 
@@ -100,7 +101,8 @@ func (s *Server) configuredConnectionQuotas() *connectionQuotas {
 		switch {
 		case !ok:
 			return perIP()
-		case spec != config.Get(s.opts.StaticConfig, config.MaxConnectionsPerIPOverrides):
+		case spec != config.Get(s.opts.StaticConfig, config.MaxConnectionsPerIPOverrides) && net.ParseIP(ip).IsLoopback():
+			// CheckIPLimitOverrides rejects a lower limit, but Apache Kafka may have stored one.
 			return max(maxConns, minDynamicConnectionLimit)
 		}
 		return maxConns

@@ -2,12 +2,14 @@ package network
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
-	"strconv"
-	"strings"
+	"slices"
 	"sync"
 	"time"
+
+	"minikafka/config"
 )
 
 // ipLimitOverrides caches the parsed value of max.connections.per.ip.overrides.
@@ -42,25 +44,56 @@ func (a *ipLimitOverrides) parse(spec string) map[string]int {
 	ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
 	defer cancel()
 	limits := map[string]int{}
-	for entry := range strings.SplitSeq(spec, ",") {
-		colon := strings.LastIndexByte(entry, ':') // IPv6 addresses contain colons too.
-		if colon < 0 {
-			a.log.Warn("ignoring max.connections.per.ip.overrides entry: expected host:count", "entry", entry)
-			continue
-		}
-		host, number := strings.Trim(strings.TrimSpace(entry[:colon]), "[]"), strings.TrimSpace(entry[colon+1:])
-		limit, err := strconv.Atoi(number)
-		addresses := []string{host}
-		if err == nil && net.ParseIP(host) == nil {
-			addresses, err = net.DefaultResolver.LookupHost(ctx, host)
-		}
+	entries, _ := config.ParseHostLimits(spec) // The config's validator has accepted spec.
+	for _, e := range entries {
+		addresses, err := resolveHost(ctx, e.Host)
 		if err != nil {
-			a.log.Warn("ignoring invalid max.connections.per.ip.overrides entry", "entry", entry, "error", err)
-			continue
+			a.log.Warn("ignoring max.connections.per.ip.overrides entry", "host", e.Host, "error", err)
 		}
 		for _, address := range addresses {
-			limits[net.ParseIP(address).String()] = limit
+			limits[address.String()] = e.Limit
 		}
 	}
 	return limits
+}
+
+// resolveHost returns the addresses of a host name or IP address.
+func resolveHost(ctx context.Context, host string) ([]net.IP, error) {
+	return net.DefaultResolver.LookupIP(ctx, "ip", host)
+}
+
+// CheckIPLimitOverrides returns an error if a proposed dynamic max.connections.per.ip.overrides
+// has a host that does not resolve, or a limit that could lock out local tools or a node at one of
+// nodeHosts. Entries that are the same as in current pass.
+func CheckIPLimitOverrides(ctx context.Context, current, next *config.Values, nodeHosts []string) error {
+	ctx, cancel := context.WithTimeout(ctx, hostLookupTimeout)
+	defer cancel()
+	key := config.MaxConnectionsPerIPOverrides
+	existing, _ := config.ParseHostLimits(config.Get(current, key))
+	entries, err := config.ParseHostLimits(config.Get(next, key))
+	if err != nil {
+		return err
+	}
+	nodes := sync.OnceValue(func() (all []net.IP) {
+		for _, host := range nodeHosts {
+			addresses, _ := resolveHost(ctx, host) // A node that is down may have no address.
+			all = append(all, addresses...)
+		}
+		return all
+	})
+	isProtected := func(ip net.IP) bool { return ip.IsLoopback() || slices.ContainsFunc(nodes(), ip.Equal) }
+	for _, e := range entries {
+		if slices.Contains(existing, e) {
+			continue
+		}
+		addresses, err := resolveHost(ctx, e.Host)
+		if err != nil {
+			return fmt.Errorf("%s: %w", key.Name(), err)
+		}
+		if e.Limit < minDynamicConnectionLimit && slices.ContainsFunc(addresses, isProtected) {
+			return fmt.Errorf("%s: %s is a loopback address or the address of a node, so its dynamic limit must be at least %d",
+				key.Name(), e.Host, minDynamicConnectionLimit)
+		}
+	}
+	return nil
 }

@@ -63,7 +63,7 @@ func TestConnectionQuotasReserveSlotsForClusterNodes(t *testing.T) {
 func TestMaxConnectionsPerIPOverrides(t *testing.T) {
 	var out strings.Builder
 	limits := &ipLimitOverrides{log: slog.New(slog.NewTextHandler(&out, nil))}
-	const text = "localhost:3, 10.0.0.1:5,[2001:db8:0::1]:7,10.0.0.2"
+	const text = "localhost:3, 10.0.0.1:5,[2001:db8:0::1]:7,no..host:1"
 	for ip, want := range map[string]int{"127.0.0.1": 3, "10.0.0.1": 5, "2001:db8::1": 7} {
 		limit, ok := limits.lookup(ip, text)
 		require.True(t, ok, ip)
@@ -71,7 +71,7 @@ func TestMaxConnectionsPerIPOverrides(t *testing.T) {
 	}
 	_, ok := limits.lookup("10.0.0.2", text)
 	require.False(t, ok)
-	require.Contains(t, out.String(), "entry=10.0.0.2")
+	require.Contains(t, out.String(), "host=no..host")
 	limit, _ := limits.lookup("10.0.0.2", "10.0.0.2:0")
 	require.Zero(t, limit, "changed overrides must be reparsed")
 }
