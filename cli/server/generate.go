@@ -32,8 +32,8 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if nodes != 1 && nodes != 3 && nodes != 5 {
 				return fmt.Errorf("invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority", nodes)
 			}
-			if (tls || sasl) && args[0] != "compose" && args[0] != "k8s" {
-				return errors.New("--tls and --sasl apply only to compose and k8s; see docs/operations/security.md for other deployments")
+			if err := checkSecurityFlags(args[0]); err != nil && (tls || sasl) {
+				return err
 			}
 			if text, err := hosts.render(args[0], nodes); err != nil || text != "" {
 				_, writeErr := fmt.Fprint(cmd.OutOrStdout(), text)
@@ -52,9 +52,22 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	}
 	hosts.register(cmd.Flags())
 	cmd.Flags().IntVar(&nodes, "nodes", 1, "number of nodes: 1, 3 or 5")
-	cmd.Flags().BoolVar(&tls, "tls", false, "compose and k8s: encrypt all connections with TLS")
-	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs")
+	cmd.Flags().BoolVar(&tls, "tls", false, "compose, k8s and prometheus: encrypt all connections with TLS")
+	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
 	return cmd
+}
+
+// checkSecurityFlags returns an error that says what to do instead if --tls and --sasl do not apply
+// to a kind of file.
+func checkSecurityFlags(kind string) error {
+	switch kind {
+	case "systemd", "properties":
+		return fmt.Errorf("--tls and --sasl do not apply to %s: generate the file without them, run `minikafka secrets /etc/minikafka/secrets --tls HOST,… --sasl`, "+
+			"and add the settings from the section \"Hosts with systemd\" of docs/operations/security.md to server.properties", kind)
+	case "alerts", "grafana":
+		return fmt.Errorf("--tls and --sasl do not apply to %s: the file is the same for a secured cluster, so omit them", kind)
+	}
+	return nil
 }
 
 // deploymentFileName returns the name of the embedded file for a node count and security options.

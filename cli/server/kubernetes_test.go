@@ -117,4 +117,6 @@ func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
 		require.NoError(t, <-started)
 	}
 	requireSecuredClusterServes(t, network, dir, "minikafka-0.minikafka-nodes:9092")
+	requirePrometheusScrapes(t, network, dir, []string{"--nodes", "3", "--tls", "--sasl"},
+		strings.NewReplacer("-1:", "-0.minikafka-nodes:", "-2:", "-1.minikafka-nodes:", "-3:", "-2.minikafka-nodes:"))
 }

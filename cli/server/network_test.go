@@ -52,6 +52,7 @@ func (h *containerNetwork) start(ctx context.Context, name string, environment m
 	}
 	b, err := broker.New(broker.Options{
 		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Users: users, Dial: h.dial, Listen: h.listen(name, published),
+		HTTPDefault: s.defaultHTTP,
 	})
 	if err != nil {
 		return nil, err

@@ -34,10 +34,11 @@ func secretsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "secrets DIR",
 		Short: "Generate a TLS certificate and SCRAM passwords for a new cluster",
-		Long: `Generate a TLS certificate and SCRAM passwords in a new directory. An existing directory is never modified.
+		Long: `Generate a TLS certificate, SCRAM passwords and a metrics token in a new directory. An existing directory is never modified.
 The files are readable only by their owner; use chown -R if the broker runs as another user.
 
 client.properties  client configuration for --command-config and Java clients
+metrics-token      token for /metrics (minikafka.http.metrics.token; credentials_file of Prometheus)
 node.pem           with --tls: the nodes' certificate and its key (ssl.keystore.location)
 ca.pem             with --tls: the CA certificate (ssl.truststore.location; ssl.ca.location of librdkafka)
 users              with --sasl: SCRAM credentials of the users admin and node (--add-scram @users)
@@ -129,7 +130,7 @@ func writeSecret(name, text string) error {
 
 // generateSecretFiles returns the contents of the secret files, keyed by file name.
 func generateSecretFiles(hosts []string, sasl bool) (map[string]string, error) {
-	files, client, protocol := map[string]string{}, "", "PLAINTEXT"
+	files, client, protocol := map[string]string{"metrics-token": rand.Text()}, "", "PLAINTEXT"
 	if len(hosts) > 0 {
 		node, caPEM, err := newCertificate(hosts)
 		if err != nil {

@@ -1,10 +1,16 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +30,7 @@ func TestComposeFilesWithTLSAndSASLStart(t *testing.T) {
 	t.Parallel()
 	for _, flags := range []string{"--nodes 1 --tls", "--nodes 1 --sasl", "--nodes 3 --tls --sasl"} {
 		t.Run(flags, func(t *testing.T) {
-			requireComposeClusterServes(t, runGenerate(t, append([]string{"compose"}, strings.Fields(flags)...)...))
+			requireComposeClusterServes(t, strings.Fields(flags))
 		})
 	}
 }
@@ -57,7 +63,8 @@ type composeService struct {
 	Environment    map[string]string
 }
 
-func requireComposeClusterServes(t *testing.T, text string) {
+func requireComposeClusterServes(t *testing.T, options []string) {
+	text := strings.ReplaceAll(runGenerate(t, append([]string{"compose"}, options...)...), "$$", "$") // Compose's escape for $.
 	dir, network := filepath.Join(t.TempDir(), "cluster"), &containerNetwork{bound: map[string]string{}}
 	var file struct{ Services map[string]composeService }
 	require.NoError(t, yaml.Unmarshal([]byte(strings.ReplaceAll(text, "/etc/kafka/secrets/cluster", dir)), &file))
@@ -86,6 +93,63 @@ func requireComposeClusterServes(t *testing.T, text string) {
 	}
 
 	requireSecuredClusterServes(t, network, dir, "localhost:9092")
+	requirePrometheusScrapes(t, network, dir, options, strings.NewReplacer("localhost", "minikafka"))
+}
+
+// requirePrometheusScrapes requests /metrics from every target of `generate prometheus`, after
+// renaming it as the file's comment says.
+func requirePrometheusScrapes(t *testing.T, network *containerNetwork, dir string, options []string, rename *strings.Replacer) {
+	var file struct {
+		Jobs []struct {
+			Scheme        string
+			TLS           map[string]string `yaml:"tls_config"`
+			Authorization map[string]string
+			Static        []struct{ Targets []string } `yaml:"static_configs"`
+		} `yaml:"scrape_configs"`
+	}
+	require.NoError(t, yaml.Unmarshal([]byte(runGenerate(t, append([]string{"prometheus"}, options...)...)), &file))
+	job, roots := file.Jobs[0], x509.NewCertPool()
+	read := func(name string) []byte {
+		content, err := os.ReadFile(filepath.Join(dir, name))
+		require.NoError(t, err)
+		return content
+	}
+	require.Equal(t, slices.Contains(options, "--tls"), job.Scheme == "https")
+	if job.Scheme == "https" {
+		roots.AppendCertsFromPEM(read(job.TLS["ca_file"]))
+	}
+	transport := &http.Transport{DialContext: network.dial, TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, DisableKeepAlives: true}
+	require.NotEmpty(t, job.Static[0].Targets)
+	for _, target := range job.Static[0].Targets {
+		for token, want := range map[string]int{string(read(job.Authorization["credentials_file"])): http.StatusOK, "wrong": http.StatusUnauthorized} {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, cmp.Or(job.Scheme, "http")+"://"+rename.Replace(target)+"/metrics", nil)
+			require.NoError(t, err)
+			req.Header.Set("Authorization", "Bearer "+token)
+			resp, err := transport.RoundTrip(req)
+			require.NoError(t, err)
+			_ = resp.Body.Close()
+			require.Equal(t, want, resp.StatusCode, target)
+		}
+	}
+}
+
+// The error of `generate systemd --tls` refers to this section.
+func TestDocumentedHostSecuritySettingsAreValid(t *testing.T) {
+	cmd := RootCommand("dev")
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetArgs([]string{"generate", "systemd", "--tls"})
+	require.ErrorContains(t, cmd.Execute(), `"Hosts with systemd" of docs/operations/security.md`)
+	page, err := os.ReadFile("../../docs/operations/security.md")
+	require.NoError(t, err)
+	block := regexp.MustCompile("(?s)### Hosts with systemd\n.*?```properties\n(.*?)```").FindSubmatch(page)
+	require.NotNil(t, block)
+	dir := filepath.Join(t.TempDir(), "secrets")
+	require.NoError(t, ensureSecrets(dir, []string{"kafka1", "kafka2", "kafka3"}, true))
+	text := runGenerate(t, "properties", "--nodes", "3") + strings.ReplaceAll(string(block[1]), "/etc/minikafka/secrets", dir)
+	s := serverFlags{dataDir: t.TempDir(), config: writeFile(t, dir, "server.properties", text), environ: []string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + dir + "/jaas.conf"}}
+	var out strings.Builder
+	require.NoError(t, s.checkConfig(&out))
+	require.True(t, strings.HasPrefix(out.String(), s.config+" is valid"), out.String())
 }
 
 // requireSecuredClusterServes checks that the admin in the secrets directory can produce and, with

@@ -72,11 +72,9 @@ func TestPlansAreCurrent(t *testing.T) {
 		name := filepath.Base(path)
 		for _, nodes := range []int{1, 3, 5} {
 			requireRenderedFile(t, tmpl, name, newDeployment(nodes, false, false))
-			if name == "compose" || name == "k8s" {
-				requireRenderedFile(t, tmpl, name, newDeployment(nodes, true, false))
-				requireRenderedFile(t, tmpl, name, newDeployment(nodes, false, true))
-				requireRenderedFile(t, tmpl, name, newDeployment(nodes, true, true))
-			}
+			requireRenderedFile(t, tmpl, name, newDeployment(nodes, true, false))
+			requireRenderedFile(t, tmpl, name, newDeployment(nodes, false, true))
+			requireRenderedFile(t, tmpl, name, newDeployment(nodes, true, true))
 		}
 	}
 }
