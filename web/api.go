@@ -77,7 +77,7 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 		result, err := handle(ctx, client, r)
 		// Another broker may have handled the Kafka request, and audited it with this node's address.
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
-			c.audit(r, caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error", admin.ErrorMessage(err))
+			c.audit(clientHost(r), caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error", admin.ErrorMessage(err))
 		}
 		// The Kafka client reconnected with an outdated password.
 		if caller.user != "" && errors.Is(err, kerr.SaslAuthenticationFailed) {

@@ -185,7 +185,7 @@ func (x *exporter) writePartitions(ctx context.Context) error {
 			case x.err != nil:
 				return x.err
 			case ctx.Err() != nil:
-				return ctx.Err()
+				return context.Cause(ctx)
 			case err == nil:
 				continue
 			case errors.As(err, &code) && !code.Retriable || failures == maxReadRetries:

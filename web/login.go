@@ -57,7 +57,7 @@ type LoginOptions struct {
 	// credential has been revoked since, which ends the session. It may be nil.
 	WatchUser func(mechanism, user string) (revoked func() bool)
 	Logger    *slog.Logger // Logger receives warnings about failed logins. It may be nil.
-	// Audit receives the logins and write requests of users. It may be nil.
+	// Audit receives the logins, logouts and write requests of users. It may be nil.
 	Audit *slog.Logger
 }
 
@@ -80,6 +80,7 @@ type session struct {
 	createdAt   time.Time
 	lastUsed    time.Time
 	expiryTimer *time.Timer
+	closed      chan struct{} // Closed when the session ends.
 }
 
 // cookieName returns the session cookie's name. It includes the port because browsers share cookies
@@ -115,8 +116,13 @@ func sameHost(a, b string) bool {
 func (c *Console) checkSession(s *session, r *http.Request) error {
 	if s.revoked != nil && s.revoked() {
 		cookie, _ := r.Cookie(cookieName(r)) // touchSession found the session by this cookie.
-		c.closeSession(cookie.Value)
+		c.closeSession(cookie.Value, reasonRevoked)
 		return credentialsChangedError(s.user)
+	}
+	select {
+	case <-s.closed:
+		return httpErrorf(http.StatusUnauthorized, "the console session has ended; log in again")
+	default:
 	}
 	return c.opts.Login.requireSecureTransport(r)
 }
@@ -126,9 +132,9 @@ func credentialsChangedError(user string) error {
 }
 
 // audit logs an event of a logged-in user.
-func (c *Console) audit(r *http.Request, user, message string, attrs ...any) {
+func (c *Console) audit(host, user, message string, attrs ...any) {
 	if l := c.opts.Login; l != nil && l.Audit != nil && user != "" {
-		l.Audit.Info(message, append([]any{"principal", "User:" + user, "host", clientHost(r)}, attrs...)...)
+		l.Audit.Info(message, append([]any{"principal", "User:" + user, "host", host}, attrs...)...)
 	}
 }
 
@@ -148,16 +154,29 @@ func (c *Console) expireSession(id string) {
 	}
 	c.sessions.mu.Unlock()
 	if !busy {
-		c.closeSession(id)
+		c.closeSession(id, reasonExpired)
 	}
 }
 
-func (c *Console) closeSession(id string) {
+// Reasons for closing a session, as they appear in the audit log.
+const (
+	reasonLogout   = "logout"
+	reasonRevoked  = "revoked"
+	reasonExpired  = "expired"
+	reasonEvicted  = "evicted"
+	reasonReplaced = "replaced"
+	reasonShutdown = "shutdown"
+)
+
+// closeSession ends and audits a session, if it exists. Its requests and streams fail.
+func (c *Console) closeSession(id, reason string) {
 	c.sessions.mu.Lock()
 	s := c.sessions.byID[id]
 	delete(c.sessions.byID, id)
 	c.sessions.mu.Unlock()
 	if s != nil {
+		c.audit(s.host, s.user, "Console logout", "reason", reason)
+		close(s.closed)
 		s.expiryTimer.Stop()
 		s.close()
 	}
@@ -169,9 +188,10 @@ func (c *Console) createSession(s *session) string {
 	c.sessions.mu.Lock()
 	evicted := c.sessions.evictionCandidate(s.user)
 	s.createdAt, s.lastUsed, s.expiryTimer = now, now, time.AfterFunc(sessionIdleTimeout, func() { c.expireSession(id) })
+	s.closed = make(chan struct{})
 	c.sessions.byID[id] = s
 	c.sessions.mu.Unlock()
-	c.closeSession(evicted)
+	c.closeSession(evicted, reasonEvicted)
 	return id
 }
 
@@ -221,22 +241,26 @@ func (c *Console) handleLogin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if old, err := r.Cookie(cookieName(r)); err == nil {
-		c.closeSession(old.Value)
+		c.closeSession(old.Value, reasonReplaced)
 	}
 	http.SetCookie(w, newSessionCookie(r, c.createSession(s), 0))
-	c.audit(r, s.user, "Console login")
+	c.audit(s.host, s.user, "Console login")
 	writeJSON(w, http.StatusOK, resourceNameResponse{s.user})
 }
 
-// logOut closes the caller's session and clears the cookie. For a forced logout, reason is sent as
-// the error response.
-func (c *Console) logOut(w http.ResponseWriter, r *http.Request, reason error) {
+// logOut closes the caller's session and clears the cookie. If the session's credential was
+// rejected, revoked is sent as the error response.
+func (c *Console) logOut(w http.ResponseWriter, r *http.Request, revoked error) {
+	reason := reasonLogout
+	if revoked != nil {
+		reason = reasonRevoked
+	}
 	if cookie, err := r.Cookie(cookieName(r)); err == nil {
-		c.closeSession(cookie.Value)
+		c.closeSession(cookie.Value, reason)
 	}
 	http.SetCookie(w, newSessionCookie(r, "", -1))
-	if reason != nil {
-		writeError(w, reason)
+	if revoked != nil {
+		writeError(w, revoked)
 		return
 	}
 	writeJSON(w, http.StatusOK, struct{}{})

@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,7 +27,7 @@ import (
 
 // startSecuredConsole starts a console that requires login, backed by a broker where admin is a
 // super user. disconnect closes the Kafka connections of all sessions.
-func startSecuredConsole(t *testing.T) (_ *testConsole, disconnect func()) {
+func startSecuredConsole(t *testing.T, adjust ...func(*web.Options)) (_ *testConsole, disconnect func()) {
 	t.Helper()
 	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "super.users=User:node;User:admin", "connection.failed.authentication.delay.ms=150",
@@ -33,7 +35,7 @@ func startSecuredConsole(t *testing.T) (_ *testConsole, disconnect func()) {
 			`org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="n" user_node="n" user_admin="root";`)
 	var mu sync.Mutex
 	var connected []net.Conn
-	console := web.New(web.Options{
+	options := web.Options{
 		AuthorizeRead: func(*http.Request) error { return errors.New("log in") },
 		Login: &web.LoginOptions{Mechanisms: []string{"SCRAM-SHA-512", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -47,7 +49,11 @@ func startSecuredConsole(t *testing.T) (_ *testConsole, disconnect func()) {
 			}
 			return nil
 		}},
-	})
+	}
+	for _, f := range adjust {
+		f(&options)
+	}
+	console := web.New(options)
 	t.Cleanup(console.Close)
 	server := httptest.NewServer(behindTrustedProxy(console))
 	t.Cleanup(server.Close)
@@ -169,4 +175,72 @@ func TestLoginFailsWhenDisabled(t *testing.T) {
 	require.Contains(t, result, `404 {"error":"login is disabled`)
 	require.Empty(t, cookie)
 	require.Equal(t, `200 {"user":"","login":false,"deniedReason":"","readOnlyReason":""}`, s.request(http.MethodGet, "/api/v1/session", ""))
+}
+
+// lineWriter sends each write to a channel.
+type lineWriter chan string
+
+func (w lineWriter) Write(line []byte) (int, error) {
+	w <- string(line)
+	return len(line), nil
+}
+
+// awaitProblem returns the message of the stream's problem event, and checks that it is the last.
+func (s *testConsole) awaitProblem(next func() (name, data string)) string {
+	s.Helper()
+	name, data := next()
+	for name == "records" {
+		name, data = next()
+	}
+	require.Equal(s, "problem", name)
+	name, _ = next()
+	require.Empty(s, name)
+	return data
+}
+
+func TestLiveTailEndsWithSession(t *testing.T) {
+	t.Parallel()
+	var revoked atomic.Bool
+	audit := make(lineWriter, 10)
+	s, _ := startSecuredConsole(t, func(o *web.Options) {
+		// The broker keeps accepting the password, as it does if the same one is set again.
+		o.Login.WatchUser = func(string, string) func() bool { return revoked.Load }
+		o.Login.Audit = slog.New(slog.NewTextHandler(audit, nil))
+	})
+	s.createTopic("orders", 1)
+	for _, c := range []struct {
+		end             func(cookie string)
+		problem, reason string
+	}{
+		{func(cookie string) { s.request(http.MethodDelete, "/api/v1/session", "", "Cookie", cookie) }, "session has ended", "logout"},
+		{func(string) { revoked.Store(true) }, "changed or deleted", "revoked"},
+	} {
+		_, cookie := s.logIn("admin", "root")
+		require.Contains(t, <-audit, "Console login")
+		next := s.openEventStream("/api/v1/topics/orders/tail", cookie)
+		c.end(cookie)
+		require.Contains(t, s.awaitProblem(next), c.problem)
+		require.Len(t, audit, 1)
+		require.Contains(t, <-audit, `msg="Console logout" principal=User:admin host=127.0.0.1 reason=`+c.reason)
+	}
+}
+
+func TestAnonymousLiveTailEndsWhenAccessIsWithdrawn(t *testing.T) {
+	t.Parallel()
+	var secured atomic.Bool
+	s := startConsole(t)
+	console := web.New(web.Options{Broker: func() string { return s.addr }, AuthorizeRead: func(*http.Request) error {
+		if secured.Load() {
+			return errors.New("the broker is secured")
+		}
+		return nil
+	}})
+	t.Cleanup(console.Close)
+	server := httptest.NewServer(console)
+	t.Cleanup(server.Close)
+	s.url = server.URL
+	s.createTopic("orders", 1)
+	next := s.openEventStream("/api/v1/topics/orders/tail")
+	secured.Store(true)
+	require.Contains(t, s.awaitProblem(next), "the broker is secured")
 }

@@ -65,7 +65,11 @@ func serveSSE(run func(context.Context, *sseWriter) error) func(context.Context,
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Accel-Buffering", "no") // Keep nginx from buffering events.
 		e := &sseWriter{w, http.NewResponseController(w)}
-		if err := run(ctx, e); err != nil && ctx.Err() == nil {
+		err := run(ctx, e)
+		if ctx.Err() != nil {
+			err = context.Cause(ctx) // context.Canceled if the client has disconnected.
+		}
+		if err != nil && (ctx.Err() == nil || errors.As(err, new(*httpError))) {
 			// The error is ignored because sending fails only if the client is no longer reading.
 			_ = e.send("problem", admin.ErrorMessage(err))
 		}
@@ -115,8 +119,31 @@ func (c *Console) streamHandler(s streamRoute) http.Handler {
 			writeError(w, err)
 			return
 		}
-		run(r.Context(), w)
+		streamCtx, stop := context.WithCancelCause(r.Context())
+		defer stop(nil)
+		go func(r *http.Request) { stop(c.awaitAccessLoss(r, caller.session)) }(r.Clone(streamCtx))
+		run(streamCtx, w)
 	})
+}
+
+// awaitAccessLoss returns the error that a new request like r would get, as soon as there is one,
+// or nil when r's context is done. s is nil for an anonymous caller.
+func (c *Console) awaitAccessLoss(r *http.Request, s *session) (err error) {
+	check, closed := c.authorizeAnonymous, (<-chan struct{})(nil)
+	if s != nil {
+		check, closed = func(r *http.Request) error { return c.checkSession(s, r) }, s.closed
+	}
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for ; err == nil; err = check(r) {
+		select {
+		case <-r.Context().Done():
+			return nil
+		case <-closed:
+		case <-ticker.C:
+		}
+	}
+	return err
 }
 
 type skippedOffsetsEvent struct {

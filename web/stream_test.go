@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -19,11 +20,12 @@ import (
 
 // openEventStream opens a server-sent event stream. next returns the next event, or empty strings
 // at the end of the stream.
-func (s *testConsole) openEventStream(path string) (next func() (name, data string)) {
+func (s *testConsole) openEventStream(path string, cookies ...string) (next func() (name, data string)) {
 	s.Helper()
-	ctx, cancel := context.WithCancel(s.Context())
+	ctx, cancel := context.WithTimeout(s.Context(), 2*time.Minute)
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
 	require.NoError(s, err)
+	req.Header["Cookie"] = cookies
 	resp, err := http.DefaultClient.Do(req)
 	require.NoError(s, err)
 	s.Cleanup(func() { cancel(); _ = resp.Body.Close() })

@@ -110,7 +110,7 @@ func (c *Console) Close() {
 	ids := slices.Collect(maps.Keys(c.sessions.byID))
 	c.sessions.mu.Unlock()
 	for _, id := range ids {
-		c.closeSession(id)
+		c.closeSession(id, reasonShutdown)
 	}
 }
 
@@ -134,6 +134,7 @@ type caller struct {
 	// readOnlyErr explains why the caller cannot make changes. It is nil if the caller has write
 	// access.
 	readOnlyErr error
+	session     *session // session is nil for anonymous callers.
 }
 
 // identifyCaller returns the request's caller, or an error if anonymous access is denied. Logged-in
@@ -143,22 +144,31 @@ func (c *Console) identifyCaller(r *http.Request) (*caller, error) {
 		if err := c.checkSession(s, r); err != nil {
 			return nil, err
 		}
-		return &caller{s.lazyClient, s.user, nil}, nil
+		return &caller{s.lazyClient, s.user, nil, s}, nil
 	}
-	if c.opts.AuthorizeRead != nil {
-		if err := c.opts.AuthorizeRead(r); err != nil {
-			status := http.StatusForbidden
-			if c.opts.Login != nil {
-				status = http.StatusUnauthorized
-			}
-			return nil, &httpError{status, err.Error()}
-		}
+	if err := c.authorizeAnonymous(r); err != nil {
+		return nil, err
 	}
 	v := &caller{lazyClient: c.anonymous, readOnlyErr: errReadOnly}
 	if c.opts.AuthorizeWrite != nil {
 		v.readOnlyErr = c.opts.AuthorizeWrite(r)
 	}
 	return v, nil
+}
+
+// authorizeAnonymous returns an error if r may not use the console without a session.
+func (c *Console) authorizeAnonymous(r *http.Request) error {
+	if c.opts.AuthorizeRead == nil {
+		return nil
+	}
+	err := c.opts.AuthorizeRead(r)
+	switch {
+	case err == nil:
+		return nil
+	case c.opts.Login != nil:
+		return &httpError{http.StatusUnauthorized, err.Error()}
+	}
+	return &httpError{http.StatusForbidden, err.Error()}
 }
 
 // limiterKey returns the key for per-caller concurrency limits: the username, or the client address
