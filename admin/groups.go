@@ -10,6 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lockname"
+	"minikafka/lock"
 )
 
 // Group summarizes a consumer group for group listings.
@@ -83,13 +86,16 @@ func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
 	highWatermarks := c.listOffsets(ctx, m.Topics, latestTimestamp, false)
 	for i := range groups {
 		committed[groups[i].Name].Fetched.Each(func(o kadm.OffsetResponse) {
-			if end, ok := highWatermarks[partitionKey{o.Topic, o.Partition}]; ok && o.Err == nil && o.At >= 0 {
+			if end, ok := highWatermarks[partitionKey{o.Topic, o.Partition}]; ok && o.Err == nil && o.At >= 0 && !lockname.IsToken(groups[i].Name, o.Topic) {
 				groups[i].Lag = max(groups[i].Lag, 0) + max(end-o.At, 0)
 			}
 		})
 	}
 	return nil
 }
+
+// Locks returns the holder and waiters of every distributed lock, sorted by name.
+func (c *Cluster) Locks(ctx context.Context) ([]lock.Status, error) { return lock.List(ctx, c.raw) }
 
 // Member describes a consumer group member and its assignment.
 type Member struct {
@@ -233,6 +239,9 @@ func (c *Cluster) fillGroupOffsets(ctx context.Context, v *GroupDetail) error {
 		for _, p := range t.Partitions {
 			o := newGroupOffset(t.Topic, p, committed, stats[t.Topic][p])
 			o.Member = owners[partitionKey{t.Topic, p}]
+			if lockname.IsToken(v.Name, t.Topic) {
+				o.Lag = -1
+			}
 			if o.Lag >= 0 {
 				v.Lag = max(v.Lag, 0) + o.Lag
 			}

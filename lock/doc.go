@@ -1,6 +1,6 @@
 // Package lock implements distributed locks and leader election with fencing tokens. It uses only
 // the Kafka protocol, so it also works with Apache Kafka, and clients in other languages can contend
-// for the same lock.
+// for the same lock. See docs/guides/locks.md.
 //
 //	held, err := lock.Acquire(ctx, lock.Options{Name: "nightly", ClientOptions: client.Opts()})
 //	if err != nil {

@@ -2,8 +2,11 @@ package lock
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"io"
 	"iter"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 )
 
 const (
@@ -317,4 +321,75 @@ func TestLeaseEndsAtEarlierOfSessionAndRebalanceTimeout(t *testing.T) {
 	require.Equal(t, start.Add(4*time.Second), l.deadline())
 	l.committedAt = start.Add(59 * time.Second)
 	require.Equal(t, start.Add(60*time.Second), l.expiry())
+}
+
+// commitBlockingConn fails OffsetCommit requests while blocked is set.
+type commitBlockingConn struct {
+	net.Conn
+	blocked *atomic.Bool
+}
+
+func (c commitBlockingConn) Write(frame []byte) (int, error) {
+	if c.blocked.Load() && kmsg.Key(binary.BigEndian.Uint16(frame[4:])) == kmsg.OffsetCommit {
+		return 0, io.ErrClosedPipe
+	}
+	return c.Conn.Write(frame)
+}
+
+// An isolated coordinator accepts heartbeats but cannot replicate commits.
+func TestHeartbeatsDoNotRenewLease(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t, "group.min.session.timeout.ms=1000")
+	var blocked atomic.Bool
+	f.options.TTL = 3 * time.Second
+	f.options.ClientOptions = append(f.options.ClientOptions, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return commitBlockingConn{conn, &blocked}, err
+	}))
+	held := f.acquire()
+	blocked.Store(true)
+	require.Error(t, f.awaitLoss(held))
+}
+
+func TestHolderKeepsLockWhenCoordinatorMoves(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	cluster := brokertest.StartWithDedicatedController(t, 3, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=1")
+	f := newFixture(t, cluster.Addrs()...)
+	f.options.TTL = time.Minute
+	held := f.acquire()
+	waiter := f.acquireAsync()
+	f.awaitWaiters(1)
+	admin := kadm.NewClient(f.client)
+	require.Eventually(t, func() bool {
+		topics, err := admin.ListTopics(f.ctx, Topic)
+		return err == nil && len(topics[Topic].Partitions[0].ISR) == 3
+	}, testTimeout, 10*time.Millisecond)
+	coordinator := admin.FindGroupCoordinators(f.ctx, GroupPrefix+"job")[GroupPrefix+"job"]
+	require.NoError(t, coordinator.Err)
+
+	cluster.StopNode(int(coordinator.NodeID))
+	expiry := time.Now().Add(f.options.TTL)
+	require.Eventually(t, func() bool { return held.Expiry().After(expiry) }, testTimeout, 50*time.Millisecond)
+	require.NoError(t, held.Context().Err())
+	require.Empty(t, waiter)
+	require.NoError(t, held.Release())
+	require.Greater(t, f.await(waiter).Token(), held.Token())
+}
+
+func TestDeniedTransactionalIDIsNamed(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	_, err := kadm.NewClient(f.client).CreateACLs(f.ctx,
+		kadm.NewACLs().Allow("User:other").AllowHosts().TransactionalIDs(GroupPrefix+"job").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite))
+	require.NoError(t, err)
+	f.options.Transactional = true
+	require.Eventually(t, func() bool {
+		held, err := Acquire(f.ctx, f.options)
+		if err == nil {
+			_ = held.Release() // The ACL is not applied yet.
+			return false
+		}
+		return assert.ErrorContains(t, err, "needs the Write ACL on transactional ID minikafka.lock.job")
+	}, testTimeout, 10*time.Millisecond)
 }

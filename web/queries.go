@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"minikafka/admin"
+	"minikafka/lock"
 )
 
 type overviewResponse struct {
@@ -72,6 +73,21 @@ func handleListGroups(ctx context.Context, c *clusterClient, r *http.Request) (a
 
 func handleDescribeGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	return c.Group(ctx, r.PathValue("group"))
+}
+
+// handleListLocks lists distributed locks. The query parameter filter is a name substring.
+func handleListLocks(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	q := r.URL.Query()
+	p, err := parsePageParams(q)
+	if err != nil {
+		return nil, err
+	}
+	all, err := c.Locks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(l lock.Status) bool { return !strings.Contains(l.Name, q.Get("filter")) })
+	return listResponse[lock.Status]{len(all), paginate(p, all)}, nil
 }
 
 // maxFindings is the maximum number of problems in a diagnostics response. Further problems usually

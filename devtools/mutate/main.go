@@ -44,7 +44,7 @@ type mutant struct {
 }
 
 func allMutants() []mutant {
-	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, exerciseMutants)
+	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, lockMutants, exerciseMutants)
 }
 
 func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }

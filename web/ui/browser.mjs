@@ -23,6 +23,7 @@ function runTool(name, args, input) {
 const broker = spawn(binary, ['--data-dir', join(tempDir, 'data'), '--http', baseUrl.slice(7), '--log-level', 'warn',
   '--override', `listeners=PLAINTEXT://${kafka},SASL_PLAINTEXT://127.0.0.1:${port + 2}`, '--override', 'sasl.enabled.mechanisms=SCRAM-SHA-256',
   '--override', 'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer', '--override', 'super.users=User:ANONYMOUS'], { stdio: ['ignore', 'ignore', 'inherit'] })
+const contenders = []
 let browser
 try {
   while (!await fetch(baseUrl + '/readyz').then(r => r.ok, () => false)) {
@@ -100,6 +101,15 @@ try {
   runTool('kafka-console-producer', ['--topic', 'orders'], 'fresh from the farm\n')
   await page.getByText('fresh from the farm').waitFor()
   await screenshot('live')
+
+  await page.getByRole('link', { name: 'Locks' }).click()
+  await page.getByText(/^No locks/).waitFor()
+  execFileSync(binary, ['lock', 'run', 'nightly', '-b', kafka, '--', 'true'])
+  contenders.push(...['a', 'b', 'c'].map(host => spawn(binary, ['lock', 'run', 'scheduler', '-b', kafka, '--ttl', '2m', '--value', `host-${host}:8080`, '--', 'sleep', '600'], { stdio: 'ignore' })))
+  await page.getByRole('row', { name: /^scheduler Held \d+ minikafka on \S+ host-.:8080 minikafka on \S+ minikafka on/ }).waitFor()
+  await page.getByRole('row', { name: /^nightly Free/ }).waitFor()
+  await screenshot('locks')
+  for (const contender of contenders) contender.kill()
 
   await page.getByRole('link', { name: 'Groups' }).click()
   await page.getByRole('link', { name: 'billing' }).waitFor()
@@ -199,6 +209,7 @@ try {
   assert.deepEqual(problems, [])
   console.log('console: passed')
 } finally {
+  for (const contender of contenders) contender.kill('SIGKILL')
   await browser?.close()
   broker.kill()
   await new Promise(r => broker.exitCode === null ? broker.once('exit', r) : r())

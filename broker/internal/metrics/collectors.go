@@ -6,11 +6,13 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
 	"minikafka/groupcoord"
+	"minikafka/internal/lockname"
 	"minikafka/internal/membudget"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -209,8 +211,8 @@ func (s *scrape) collectGroupMembers() {
 	}
 }
 
-// forEachCommittedOffset calls f for every committed offset, ordered by topic and partition within
-// each group.
+// forEachCommittedOffset calls f for every committed offset except fencing tokens, ordered by topic
+// and partition within each group.
 func (s *scrape) forEachCommittedOffset(f func(group string, p groupcoord.Position)) {
 	for i := range s.groups.Groups {
 		g := &s.groups.Groups[i]
@@ -218,7 +220,27 @@ func (s *scrape) forEachCommittedOffset(f func(group string, p groupcoord.Positi
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
 		for _, p := range g.Committed {
-			f(formatLabel("consumergroup", g.Group), p)
+			if !lockname.IsToken(g.Group, p.Topic) {
+				f(formatLabel("consumergroup", g.Group), p)
+			}
+		}
+	}
+}
+
+func (s *scrape) collectLockContenders() {
+	for _, g := range s.groups.Groups {
+		if name, ok := strings.CutPrefix(g.Group, lockname.GroupPrefix); ok {
+			s.writeInt("{"+formatLabel("lock", name)+"} ", int64(g.Members))
+		}
+	}
+}
+
+func (s *scrape) collectLockTokens() {
+	for _, g := range s.groups.Groups {
+		for _, p := range g.Committed {
+			if p.Partition == 0 && lockname.IsToken(g.Group, p.Topic) {
+				s.writeInt("{"+formatLabel("lock", strings.TrimPrefix(g.Group, lockname.GroupPrefix))+"} ", p.Offset)
+			}
 		}
 	}
 }

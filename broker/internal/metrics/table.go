@@ -126,6 +126,8 @@ func clusterMetrics() []metric {
 		{"kafka_consumergroup_current_offset", gauge, "consumergroup,topic,partition", "Committed offset of a group for a partition.", groupPartitionCollector((*scrape).committedOffset)},
 		{"kafka_consumergroup_lag", gauge, "consumergroup,topic,partition", "High watermark minus committed offset. Absent if the coordinator hosts no replica of the partition.", groupPartitionCollector((*scrape).consumerLag)},
 		{"kafka_consumergroup_lag_sum", gauge, "consumergroup,topic", "Sum of kafka_consumergroup_lag over a topic's partitions.", groupTopicSumCollector((*scrape).consumerLag)},
+		{"minikafka_lock_contenders", gauge, "lock", "Holder and waiters of a distributed lock, reported by its group's coordinator.", (*scrape).collectLockContenders},
+		{"minikafka_lock_token", gauge, "lock", "Last fencing token granted for a distributed lock. It changes with each new holder.", (*scrape).collectLockTokens},
 
 		{"kafka_controller_kafkacontroller_activecontrollercount", gauge, "", "1 on the active controller, 0 on the others.", controllerMetricCollector(func(s *scrape) int64 { id, _ := s.Controller.Leader(); return boolToInt(id == s.NodeID) })},
 		{"kafka_controller_kafkacontroller_activebrokercount", gauge, "", "Unfenced brokers, as seen by this controller.", controllerMetricCollector(func(s *scrape) int64 { return s.countBrokers(func(b *metadata.Broker) bool { return !b.Fenced }) })},

@@ -39,6 +39,8 @@ export type GroupOffset = {
   topic: string; partition: number; committed: number; logStartOffset: number; highWatermark: number; lastStableOffset: number; lag: number; member: string
 }
 export type GroupDetail = Group & { assignor: string; members: Member[]; offsets: GroupOffset[] }
+export type LockMember = { id: string; clientId: string; host: string }
+export type Lock = { name: string; token: number; value: string; holder: LockMember | null; waiters: LockMember[] }
 export type Reset = { offsets: { partition: number; from: number; to: number }[]; done: boolean }
 export type Session = { user: string; login: boolean; deniedReason: string; readOnlyReason: string }
 export type Connection = {

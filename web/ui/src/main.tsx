@@ -6,6 +6,7 @@ import { Acls, Connections, Quotas, Users } from './access'
 import { api, mutate, errorMessage, useApi, type Session } from './api'
 import { BrokerPage, Overview } from './cluster'
 import { GroupPage, Groups } from './groups'
+import { Locks } from './locks'
 import { MessagesPage } from './messages'
 import { ErrorMessage, SessionContext } from './components'
 import { TopicPage, Topics } from './topics'
@@ -13,13 +14,14 @@ import { TopicPage, Topics } from './topics'
 const decode = (part: string) => { try { return decodeURIComponent(part) } catch { return part } }
 const currentPath = () => location.hash.replace(/^#?\/?/, '').split('/').map(decode)
 
-const tabs = [['', 'Overview'], ['topics', 'Topics'], ['groups', 'Groups'],
+const tabs = [['', 'Overview'], ['topics', 'Topics'], ['groups', 'Groups'], ['locks', 'Locks'],
   ['connections', 'Connections'], ['users', 'Users'], ['acls', 'ACLs'], ['quotas', 'Quotas']] as const
 
 function Page({ path: [kind, name, part] }: { path: string[] }) {
   if (kind === 'topics' && name && part === 'messages') return <MessagesPage topic={name} />
   if (kind === 'topics') return name ? <TopicPage topic={name} /> : <Topics />
   if (kind === 'groups') return name ? <GroupPage group={name} /> : <Groups />
+  if (kind === 'locks') return <Locks />
   if (kind === 'brokers' && name) return <BrokerPage broker={name} />
   if (kind === 'connections') return <Connections />
   if (kind === 'users') return <Users />
