@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -222,7 +224,10 @@ func TestRecreatedTopicFailsRenewal(t *testing.T) {
 			require.NoError(t, errors.Join(err, deleted.Err))
 			f.options.Name = "other"
 			require.Zero(t, f.acquire().Token())
-			require.ErrorIs(t, held.member.commit(f.ctx, held.grant, 1), errTopicDeleted)
+			held.mu.Lock()
+			generation := held.generation
+			held.mu.Unlock()
+			require.ErrorIs(t, held.member.commit(f.ctx, held.grant, generation), errTopicDeleted)
 		})
 	}
 }
@@ -392,4 +397,24 @@ func TestDeniedTransactionalIDIsNamed(t *testing.T) {
 		}
 		return assert.ErrorContains(t, err, "needs the Write ACL on transactional ID minikafka.lock.job")
 	}, testTimeout, 10*time.Millisecond)
+}
+
+func TestBrokerReportsLockMetricsInsteadOfLag(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0")
+	f := newFixture(t, b.Addr)
+	require.NoError(t, f.acquire().Release())
+	held := f.acquire()
+	req, err := http.NewRequestWithContext(f.ctx, http.MethodGet, "http://"+b.HTTPAddress()+"/metrics", nil)
+	require.NoError(t, err)
+	var metrics []byte
+	// A scrape omits the groups if their coordinator is slow.
+	for !strings.Contains(string(metrics), `minikafka_lock_contenders{lock="job"} 1`) {
+		resp, err := http.DefaultClient.Do(req)
+		require.NoError(t, err)
+		metrics, err = io.ReadAll(resp.Body)
+		require.NoError(t, errors.Join(err, resp.Body.Close()))
+	}
+	require.Contains(t, string(metrics), fmt.Sprintf(`minikafka_lock_token{lock="job"} %d`, held.Token()))
+	require.NotContains(t, string(metrics), "kafka_consumergroup_lag{")
 }
