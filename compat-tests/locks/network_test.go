@@ -154,7 +154,11 @@ func startCluster(t *testing.T) *cluster {
 		properties = append(properties, "advertised."+public[0],
 			"listeners=PLAINTEXT://"+c.proxy(public[1], h)+",CONTROLLER://"+c.proxy(public[2], h))
 		if *onKafka {
-			return brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
+			b, err := brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
+			if err == nil {
+				b.Timeout = 5 * time.Minute // Three JVMs start slowly on a loaded host.
+			}
+			return b, err
 		}
 		return brokerproc.New(dir, properties...)
 	})
