@@ -17,7 +17,6 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -263,18 +262,6 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 			return strings.Contains(text, `"replicationFactor": `+replicas+`,`) && strings.Contains(text, `"underReplicated": 0,`)
 		}, 20*time.Second, 20*time.Millisecond)
 	}
-}
-
-func TestAssignReplicasBalancesBrokersAndPrefersISR(t *testing.T) {
-	topic := kadm.PartitionDetails{}
-	for p := range int32(3) {
-		topic[p] = kadm.PartitionDetail{Partition: p, Replicas: []int32{0}}
-	}
-	require.Equal(t, map[int32][]int32{0: {0, 1}, 1: {0, 2}, 2: {0, 1}}, assignReplicas(topic, []int32{0, 1, 2}, 2))
-	topic[0] = kadm.PartitionDetail{Partition: 0, Replicas: []int32{2, 1, 0}}
-	require.Equal(t, []int32{2}, assignReplicas(topic, []int32{0, 1, 2}, 1)[0], "the preferred leader must be kept")
-	topic[0] = kadm.PartitionDetail{Partition: 0, Replicas: []int32{2, 1, 0}, ISR: []int32{0, 1}}
-	require.Equal(t, []int32{1, 0}, assignReplicas(topic, []int32{0, 1}, 2)[0], "the out-of-sync replica must be removed first")
 }
 
 func TestConsumeIsolationLevel(t *testing.T) {

@@ -108,7 +108,7 @@ func parsePosition(text string) (string, error) {
 		if _, err := strconv.ParseInt(text, 10, 64); err == nil {
 			return text, nil
 		}
-	} else if ago, ok := parseDuration(strings.TrimPrefix(since, "-")); ok {
+	} else if ago, ok := admin.ParseDuration(strings.TrimPrefix(since, "-")); ok {
 		return time.Now().Add(-ago).UTC().Format(time.RFC3339Nano), nil
 	} else if ms, err := strconv.ParseInt(since, 10, 64); err == nil {
 		return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano), nil

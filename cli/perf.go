@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/cli/kafkatools"
 )
 
@@ -70,7 +71,7 @@ func (l *perfRun) validateFlags() (err error) {
 
 // parseSize parses a flag value as a positive byte count with an optional unit.
 func parseSize(flag, text string) (int, error) {
-	n, err := strconv.ParseInt(expandSizeUnit(text), 10, 31)
+	n, err := strconv.ParseInt(admin.ExpandSizeUnit(text), 10, 31)
 	if err != nil || n < 1 {
 		return 0, usageError("invalid --%s %s: must be a size such as 100, 16kB or 1MB", flag, text)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -213,7 +212,7 @@ func topicAlterCommand() *cobra.Command {
 }
 
 // setReplicationFactor reassigns every partition of a topic to the given number of replicas,
-// keeping existing replicas where possible.
+// keeping existing replicas where possible and spreading them over racks.
 func (s *session) setReplicationFactor(topic string, replicas int) error {
 	t, err := s.lookupTopic(topic)
 	if err != nil {
@@ -227,7 +226,7 @@ func (s *session) setReplicationFactor(topic string, replicas int) error {
 		return fmt.Errorf("replication factor must be between 1 and the broker count (%d)", len(brokers))
 	}
 	var assignment kadm.AlterPartitionAssignmentsReq
-	for partition, replicaIDs := range assignReplicas(t.Partitions, brokers.NodeIDs(), replicas) {
+	for partition, replicaIDs := range admin.AssignReplicas(t.Partitions, brokers, replicas) {
 		assignment.Assign(topic, partition, replicaIDs)
 	}
 	results, err := s.AlterPartitionAssignments(s.ctx, assignment)
@@ -235,34 +234,6 @@ func (s *session) setReplicationFactor(topic string, replicas int) error {
 		err = cmp.Or(err, withBrokerMessage(a.Err, a.ErrMessage))
 	}
 	return err
-}
-
-// assignReplicas returns each partition's new replica list. A new replica goes to the broker with
-// the fewest replicas of this topic. When shrinking, out-of-sync replicas are removed first,
-// because their brokers may have failed.
-func assignReplicas(partitions kadm.PartitionDetails, brokers []int32, replicas int) map[int32][]int32 {
-	load, assignment := map[int32]int{}, map[int32][]int32{}
-	for _, p := range partitions {
-		retained := slices.Clone(p.Replicas)
-		if replicas < len(retained) {
-			inSync := slices.DeleteFunc(slices.Clone(retained), func(id int32) bool { return !slices.Contains(p.ISR, id) })
-			outOfSync := slices.DeleteFunc(retained, func(id int32) bool { return slices.Contains(p.ISR, id) })
-			retained = slices.Concat(inSync, outOfSync)[:replicas]
-		}
-		assignment[p.Partition] = retained
-		for _, id := range assignment[p.Partition] {
-			load[id]++
-		}
-	}
-	for _, p := range partitions.Numbers() {
-		for len(assignment[p]) < replicas {
-			candidates := slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return slices.Contains(assignment[p], id) })
-			next := slices.MinFunc(candidates, func(a, b int32) int { return cmp.Or(load[a]-load[b], int(a-b)) })
-			assignment[p] = append(assignment[p], next)
-			load[next]++
-		}
-	}
-	return assignment
 }
 
 func topicDeleteCommand() *cobra.Command {
