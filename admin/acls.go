@@ -61,9 +61,9 @@ func (c *Cluster) ACLs(ctx context.Context) ([]ACL, error) {
 	return acls, nil
 }
 
-// toCreateACLsEntry validates the ACL, fills in its defaults and converts it to the wire format. It
+// ToCreation validates the ACL, fills in its defaults and converts it to the wire format. It
 // rejects filter values such as "any", so the result identifies exactly one ACL.
-func (r *ACL) toCreateACLsEntry() (kmsg.CreateACLsRequestCreation, error) {
+func (r *ACL) ToCreation() (kmsg.CreateACLsRequestCreation, error) {
 	e := kmsg.NewCreateACLsRequestCreation()
 	r.PatternType = cmp.Or(r.PatternType, "literal")
 	var typeErr, operationErr error
@@ -106,7 +106,7 @@ func stringOrEmpty(s *string) string {
 
 // CreateACL creates one ACL and returns it with its defaults filled in.
 func (c *Cluster) CreateACL(ctx context.Context, acl ACL) (ACL, error) {
-	entry, err := acl.toCreateACLsEntry()
+	entry, err := acl.ToCreation()
 	if err != nil {
 		return ACL{}, err
 	}
@@ -127,7 +127,7 @@ func (c *Cluster) CreateACL(ctx context.Context, acl ACL) (ACL, error) {
 // DeleteACL deletes the ACL that matches acl exactly and returns it with its defaults filled in.
 // It returns ErrNotFound if there is no match.
 func (c *Cluster) DeleteACL(ctx context.Context, acl ACL) (ACL, error) {
-	e, err := acl.toCreateACLsEntry()
+	e, err := acl.ToCreation()
 	if err != nil {
 		return ACL{}, err
 	}

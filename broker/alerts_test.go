@@ -3,6 +3,7 @@
 package broker_test
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -37,12 +38,17 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	var broken atomic.Bool
 	a := newTestCA(t)
 	a.validity = 365 * 24 * time.Hour
-	disks, err := tryStartOnFS(t, vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
+	var task *broker.TaskEnv
+	tasks := []broker.Task{{Name: "test", Run: func(_ context.Context, env *broker.TaskEnv) error {
+		task = env
+		return nil
+	}}}
+	disks, err := tryStartWithOptions(t, broker.Options{Tasks: tasks, FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
 		if broken.Load() && strings.HasPrefix(path, "/b/") {
 			return syscall.EIO
 		}
 		return nil
-	}), append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), web, "log.dirs=/a,/b")...)
+	})}, append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), web, "log.dirs=/a,/b")...)
 	require.NoError(t, err)
 	p := startPrometheus(t, map[string][]*broker.Broker{"cluster": {nodes.Node(1).Broker, nodes.Node(2).Broker, nodes.Node(3).Broker}, "disks": {disks}})
 
@@ -60,6 +66,9 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	p.awaitFiring("KafkaConsumerGroupLagGrowing", "KafkaDiskFillingUp")
 	close(stop)
 	<-written
+
+	task.Report(syscall.ENOENT)
+	p.awaitFiring("KafkaBackgroundTaskFailing")
 
 	a.validity = 13 * 24 * time.Hour
 	a.brokerTLSProperties()

@@ -81,6 +81,7 @@ type Broker struct {
 	testAPI  *testapi.API // Nil unless the test API is enabled.
 	progress startupProgress
 	health   healthState
+	tasks    taskRunner
 
 	fatalOnce sync.Once
 	stopOnce  sync.Once
@@ -134,6 +135,9 @@ func (b *Broker) Start(ctx context.Context) error {
 
 func (b *Broker) start(ctx context.Context) error {
 	var err error
+	if len(config.Get(b.opts.Config, config.ApplySource)) > 0 && config.IsBroker(b.opts.Config) && len(b.opts.Tasks) == 0 {
+		return fmt.Errorf("%s needs the minikafka command; in a Go program, use package admin/apply", config.ApplySource.Name())
+	}
 	if err := b.network.Bind(); err != nil { // Detect port conflicts before writing to disk.
 		return err
 	}
@@ -168,7 +172,11 @@ func (b *Broker) start(ctx context.Context) error {
 		b.createInitialTopics(ctx)
 	}
 	b.stopDirMonitor = b.startDirMonitor()
+	b.tasks.starting.Store(len(b.opts.Tasks) > 0)
 	b.progress.setPhase(phaseRunning)
+	if err := b.startTasks(ctx); err != nil {
+		return err
+	}
 	b.printStartupLines()
 	return nil
 }
@@ -326,6 +334,7 @@ func (b *Broker) stop(ctx context.Context) error {
 	var errs []error
 	b.progress.setPhase(phaseStopping)
 	b.http.CancelRequests()
+	b.tasks.stop(ctx) // First, so that a task can still release its lock.
 	var epoch int64
 	if b.isOnlyActiveNode() {
 		b.drainConnections(ctx)

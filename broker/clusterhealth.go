@@ -162,6 +162,7 @@ func configuredMinISR(image *metadata.Image, r metadata.Resource, fallback int) 
 // localHealth returns the faults of this node's directories and replicas.
 func (b *Broker) localHealth(image *metadata.Image) health.Node {
 	n := health.Node{ID: b.nodeID, UnappliedConfigs: int(b.unappliedConfigs.Load())}
+	n.FailingTasks = b.tasks.failures()
 	dirs := b.store.DirStatuses()
 	for _, d := range dirs {
 		if d.State == logstore.DirOK {

@@ -93,6 +93,9 @@ func (b *Broker) Health() Health {
 			h.Reasons = append(h.Reasons, "no controller quorum")
 		}
 	}
+	if h.Started && b.tasks.starting.Load() {
+		h.Started, h.Reasons = false, append(h.Reasons, "a background task is starting")
+	}
 	h.Ready = len(h.Reasons) == 0
 	return h
 }

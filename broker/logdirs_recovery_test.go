@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -28,11 +27,18 @@ const testPartitions = 6
 // tryStartOnFS starts a broker on fsys with the development defaults and the given overrides.
 func tryStartOnFS(t *testing.T, fsys vfs.FS, properties ...string) (*broker.Broker, error) {
 	t.Helper()
+	return tryStartWithOptions(t, broker.Options{FS: fsys}, properties...)
+}
+
+// tryStartWithOptions is like tryStartOnFS. It sets the Config of o.
+func tryStartWithOptions(t *testing.T, o broker.Options, properties ...string) (*broker.Broker, error) {
+	t.Helper()
 	values, _, err := config.Load(config.Sources{
 		Defaults: config.DevDefaults("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
 	})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: values, FS: fsys, Logger: slog.New(slog.DiscardHandler)})
+	o.Config = values
+	b, err := broker.New(o)
 	require.NoError(t, err)
 	if err := b.Start(t.Context()); err != nil {
 		return nil, err

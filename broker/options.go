@@ -65,6 +65,9 @@ type Options struct {
 	// Start has returned; methods that are valid only after Start must not be used then. Stop
 	// cancels the handler's request contexts first.
 	HTTP func(*Broker) http.Handler
+	// Tasks are background jobs that run while the broker does. The minikafka command implements
+	// minikafka.apply.source as a Task; without any Task, Start rejects that config.
+	Tasks []Task
 	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the
 	// metadata log or the loss of all log directories. It should exit the process. If it is nil,
 	// the broker logs the error and stops.

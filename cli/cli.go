@@ -23,7 +23,7 @@ func AddCommands(root *cobra.Command) {
 		c.GroupID = "run"
 	}
 	for _, c := range []*cobra.Command{topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), configCommand(),
-		userCommand(), aclCommand(), lockCommand(), doctorCommand(), perfCommand()} {
+		userCommand(), aclCommand(), exportCommand(), diffCommand(), applyCommand(), lockCommand(), doctorCommand(), perfCommand()} {
 		c.GroupID = "use"
 		root.AddCommand(c)
 	}

@@ -20,6 +20,7 @@ const (
 	exitUsage       = 2 // The command line is invalid.
 	exitUnavailable = 3 // A required broker is unreachable.
 	exitNotFound    = 4 // The topic, group or other resource does not exist.
+	exitMismatch    = 5 // A check found a difference.
 )
 
 // exitError is an error with a process exit code.

@@ -192,7 +192,7 @@ func (s *session) lockResult(err error) error {
 	case errors.Is(err, lock.ErrInvalidOptions):
 		return &exitError{exitUsage, err}
 	case errors.Is(err, lock.ErrNotHeld):
-		return &exitError{exitTokenMismatch, err}
+		return &exitError{exitMismatch, err}
 	case errors.Is(err, lock.ErrHeld):
 		return &exitError{exitLockHeld, err}
 	}

@@ -23,7 +23,6 @@ const lockTokenEnvVar = "MINIKAFKA_LOCK_TOKEN" //nolint:gosec // not a credentia
 
 // Exit codes of the lock commands, documented in docs/reference/cli.md.
 const (
-	exitTokenMismatch = 5
 	exitLockHeld      = 75 // EX_TEMPFAIL
 	exitLockLost      = 76
 	exitCannotExecute = 127

@@ -9,7 +9,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 name=minikafka-test-$$
 port=${PORT:-24290}
 unit=$(mktemp --suffix .service)
-trap 'rm -f "$unit"; podman rm -f -i -t 1 "$name" "$name-other" >/dev/null 2>&1 || true; podman volume rm -f "$name" >/dev/null 2>&1 || true; cleanup_podman' EXIT
+state=$(mktemp --suffix .yaml)
+trap 'rm -f "$unit" "$state"; podman rm -f -i -t 1 "$name" "$name-other" >/dev/null 2>&1 || true; podman volume rm -f "$name" >/dev/null 2>&1 || true; cleanup_podman' EXIT
 need kcat kcat
 need systemd-analyze systemd
 "$here/build.sh"
@@ -81,6 +82,17 @@ stop
 podman volume rm "$name" >/dev/null
 run --read-only --user 12345:0 --cap-drop all localhost/minikafka:latest
 stop
+
+# A mounted state file is applied before the health check passes. An invalid one stops the start.
+podman volume rm "$name" >/dev/null
+chmod 644 "$state"
+printf 'version: 1\ntopics:\n  declared: {partitions: 2}\n' >"$state"
+run -v "$state:/etc/kafka/state.yaml:ro" -e MINIKAFKA_APPLY=/etc/kafka/state.yaml localhost/minikafka:latest
+podman exec "$name" minikafka diff -b "localhost:$port" -f /etc/kafka/state.yaml >/dev/null || die "healthy before the state file was applied"
+stop
+printf '  invalid: {partitons: 2}\n' >>"$state"
+! got=$(podman run --rm --timeout 60 -v "$state:/state.yaml:ro" -e MINIKAFKA_APPLY=/state.yaml localhost/minikafka:latest 2>&1) &&
+  [[ $got = *'/state.yaml:4: unknown field "partitons"'* ]] || die "an invalid state file did not stop the start: $got"
 
 # Start through Bitnami's entry point, with its volume path and variables.
 podman volume rm "$name" >/dev/null

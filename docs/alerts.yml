@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot replicate {{ $value }} partitions."
           description: minikafka cluster health and the follower's log show the error.
+      - alert: KafkaBackgroundTaskFailing
+        expr: minikafka_health_problems{code="task_failing"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A background task on {{ $labels.instance }}, such as applying the state file, is failing."
+          description: minikafka cluster health and the broker's log show the error.
       - alert: KafkaDiskFillingUp
         expr: predict_linear(minikafka_log_directory_usable_bytes[6h], 24 * 3600) < 0
         for: 30m

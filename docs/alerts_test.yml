@@ -17,6 +17,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '0x420'}
       - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '0x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1x420'}
@@ -39,6 +40,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '1x420'}
       - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '1x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1000x420'}
@@ -48,6 +50,7 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 7h
         exp_samples:
+          - {labels: '{alertname="KafkaBackgroundTaskFailing"}', value: 1}
           - {labels: '{alertname="KafkaBrokerDown"}', value: 1}
           - {labels: '{alertname="KafkaCertificateExpiringSoon"}', value: 1}
           - {labels: '{alertname="KafkaConsumerGroupLagGrowing"}', value: 1}

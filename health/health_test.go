@@ -79,6 +79,8 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Unhealthy, "which leads 1 partition, is stalled", []Code{DiskStalled}},
 		"corrupt last copy": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLastCopies = one, 1 },
 			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica}},
+		"failing task": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"apply", "file is missing"}} },
+			Degraded, "task apply fails on node 3: file is missing", []Code{TaskFailing}},
 		"unapplied config": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnappliedConfigs = 1 },
 			Degraded, "node 3 cannot apply 1 of its dynamic configs", []Code{ConfigNotApplied}},
 		"failing fetcher": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },

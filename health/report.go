@@ -39,6 +39,7 @@ const (
 	CorruptReplica      Code = "corrupt_replica"
 	ConfigNotApplied    Code = "config_not_applied"
 	ReplicationFailing  Code = "replication_failing"
+	TaskFailing         Code = "task_failing"
 	StaleData           Code = "stale_data"
 	QuorumAtRisk        Code = "quorum_at_risk"
 	PartitionsOffline   Code = "partitions_offline"
@@ -65,6 +66,7 @@ func codeTable() []codeInfo {
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
 		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
 		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
+		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
 		{StaleData, "Check the node's connection to the controllers, and that the principal has Describe on the cluster."},
 		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
@@ -231,6 +233,9 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	}
 	if n.UnappliedConfigs > 0 {
 		r.add(Problem{Code: ConfigNotApplied, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs)})
+	}
+	for _, t := range n.FailingTasks {
+		r.add(Problem{Code: TaskFailing, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("task %s fails on node %d: %s", t.Name, n.ID, t.Error)})
 	}
 	for _, d := range n.Dirs {
 		p := Problem{Code: d.Fault, Severity: Degraded, Node: &n.ID, Since: d.Since, Partitions: d.Leaders}

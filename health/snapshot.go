@@ -57,6 +57,14 @@ type Node struct {
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`
+	// FailingTasks holds the node's background tasks whose latest attempt failed.
+	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`
+}
+
+// TaskFailure is the latest error of a background task, such as the one that applies a state file.
+type TaskFailure struct {
+	Name  string `json:"name"`
+	Error string `json:"error"`
 }
 
 // Dir is a log or metadata directory with a fault.

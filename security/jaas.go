@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"minikafka/config"
 )
 
 // ErrInvalidResolvedJAAS replaces the syntax error of a JAAS configuration that contains values
@@ -201,4 +203,18 @@ func octalEscapeDigits(text string) string {
 		n++
 	}
 	return text[:n]
+}
+
+// Identity returns the principal of a client that authenticates with l and a SASL mechanism, and
+// its password if the mechanism is SCRAM. The principal is empty if l does not determine it.
+func (l JAASEntry) Identity(mechanism string) (principal string, scramPassword config.Password) {
+	switch user := l.Options["username"]; {
+	case user == "" || l.Options["tokenauth"] == "true":
+		return "", ""
+	case mechanism == Plain:
+		return "User:" + user, ""
+	case mechanism == ScramSHA256 || mechanism == ScramSHA512:
+		return "User:" + user, config.Password(l.Options["password"])
+	}
+	return "", ""
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -40,6 +41,9 @@ func (s *serverFlags) checkConfig(out io.Writer) error {
 	printFindings(out, warnings.Findings)
 	if err == nil {
 		err = broker.CheckConfig(values)
+	}
+	if err == nil {
+		_, err = applySources(context.Background(), values)
 	}
 	if err != nil {
 		return errors.Join(err, fmt.Errorf("a node would not start with %s", s.config))

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -83,11 +84,18 @@ func (s *serverFlags) runDevCluster(ctx context.Context, out io.Writer, nodes, p
 	}
 	var c devCluster
 	for id := 1; id <= nodes; id++ {
-		values, _, err := config.Load(config.Sources{Defaults: s.nodeProperties(id, nodes, port), Overrides: s.overrides})
+		overrides := s.overrides
+		if id < nodes { // The nodes start in order, and a state file may need all of them.
+			overrides = append(slices.Clone(overrides), config.ApplySource.Name()+"=")
+		}
+		values, _, err := config.Load(config.Sources{Defaults: s.nodeProperties(id, nodes, port), Overrides: overrides})
 		if err != nil {
 			return err
 		}
 		o := broker.Options{Config: values, Logger: log.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log), Fatal: func(error) { os.Exit(1) }}
+		if o.Tasks, err = brokerTasks(ctx, values); err != nil {
+			return err
+		}
 		if httpPort != 0 {
 			o.HTTPDefault = "127.0.0.1:" + strconv.Itoa(httpPort+id-1)
 		}

@@ -49,7 +49,10 @@ func healthCommand() *cobra.Command {
 				return err
 			}
 			for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
-				if err = probeListener(cmd.Context(), l); err == nil || time.Now().After(deadline) {
+				if err = probeListener(cmd.Context(), l); err == nil {
+					err = checkApplied(v)
+				}
+				if err == nil || time.Now().After(deadline) {
 					return err
 				}
 			}

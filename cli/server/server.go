@@ -90,6 +90,10 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		return err
 	}
 	s.logContainerMounts(log, values)
+	tasks, err := brokerTasks(ctx, values)
+	if err != nil {
+		return err
+	}
 	releaseZooKeeper, err := guardZooKeeper(ctx, values, log)
 	if err != nil {
 		return err
@@ -117,7 +121,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	}
 	options := broker.Options{
 		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Features: features, Topics: topics, Users: users,
-		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log),
+		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log), Tasks: tasks,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
 		Fatal: func(error) { os.Exit(1) },
@@ -319,11 +323,14 @@ func (s *serverFlags) readConfig(onRetry func(error, time.Duration)) (*config.Va
 		delete(sources.Defaults, "advertised.listeners")
 	}
 	maps.Copy(sources.Defaults, s.defaults)
+	if source := lookupEnv(s.environ, applyEnv); source != "" {
+		sources.Overrides = slices.Concat([]string{config.ApplySource.Name() + "=" + source}, s.overrides)
+	}
 	if s.listen != "" {
 		if _, _, err := net.SplitHostPort(s.listen); err != nil {
 			return nil, config.Warnings{}, fmt.Errorf("--listen: %w", err)
 		}
-		sources.Overrides = append(slices.Clone(s.overrides), "listeners=PLAINTEXT://"+s.listen)
+		sources.Overrides = append(slices.Clone(sources.Overrides), "listeners=PLAINTEXT://"+s.listen)
 	}
 	if s.http != "" {
 		sources.Overrides = append(slices.Clone(sources.Overrides), config.HTTPListeners.Name()+"="+strings.TrimPrefix(s.http, "none"))

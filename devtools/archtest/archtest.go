@@ -252,9 +252,10 @@ func restrictedLibraries() map[string][]string {
 		"github.com/spf13/cobra": {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
 		// Imports text/template, so a test generates the man pages.
 		"github.com/spf13/cobra/doc":         {},
+		"go.yaml.in/yaml/v3":                 {"admin/apply"},
 		"github.com/HdrHistogram/":           {"cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "lock", "web", "cli", "cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "lock", "web", "cli", "cli/kafkatools"},
+		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "admin/apply", "lock", "web", "cli", "cli/kafkatools"},
+		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "admin/apply", "lock", "web", "cli", "cli/kafkatools"},
 		"github.com/twmb/franz-go/pkg/kfake": {},
 		// Prevents the linker from removing unused methods, which adds 4 MB.
 		"text/template": {},

@@ -1,0 +1,165 @@
+package apply
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"go.yaml.in/yaml/v3"
+
+	"minikafka/admin"
+)
+
+// Export returns a state file with the cluster's resources of the given kinds. prefix limits
+// topics, groups and ACLs to the resource names that start with it. The file has no passwords,
+// internal topics, throttles, or listener and security configs.
+func Export(ctx context.Context, client *kgo.Client, kinds []Kind, prefix string) ([]byte, error) {
+	r, err := newSnapshotReader(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	for _, kind := range kinds {
+		if err := r.readKind(ctx, kind, func(r resource) bool { return strings.HasPrefix(r.name, prefix) }); err != nil {
+			return nil, err
+		}
+	}
+	return r.encode(kinds, prefix)
+}
+
+func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
+	root := &yaml.Node{Kind: yaml.MappingNode}
+	addEntry(root, "version", plainNode("1"))
+	for _, kind := range Kinds() {
+		if section := s.exportSection(kind, prefix); slices.Contains(kinds, kind) && len(section.Content) > 0 {
+			addEntry(root, string(kind), section)
+		}
+	}
+	var out bytes.Buffer
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	err := errors.Join(encoder.Encode(root), encoder.Close())
+	return out.Bytes(), err
+}
+
+// stringNode returns a scalar that the encoder quotes if it would otherwise not be a string.
+func stringNode(text string) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
+	if text == "<<" {
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	return n
+}
+
+// plainNode returns a scalar in which numbers and booleans are not quoted.
+func plainNode(text string) *yaml.Node {
+	if _, err := strconv.ParseFloat(text, 64); err == nil || text == "true" || text == "false" {
+		return &yaml.Node{Kind: yaml.ScalarNode, Value: text}
+	}
+	return stringNode(text)
+}
+
+func addEntry(mapping *yaml.Node, key string, value *yaml.Node) {
+	mapping.Content = append(mapping.Content, stringNode(key), value)
+}
+
+func (s *snapshot) exportSection(kind Kind, prefix string) *yaml.Node {
+	section := &yaml.Node{Kind: yaml.MappingNode}
+	switch kind {
+	case ACLs:
+		return s.exportACLs(prefix)
+	case Users:
+		for _, name := range slices.Sorted(maps.Keys(s.users)) {
+			addEntry(section, name, &yaml.Node{Kind: yaml.MappingNode})
+		}
+	case Quotas:
+		section.Kind = yaml.SequenceNode
+	case Topics, Brokers, Groups:
+	}
+	for _, r := range slices.SortedFunc(maps.Keys(s.settings), compareResources) {
+		if r.kind != kind {
+			continue
+		}
+		settings := s.exportSettings(r)
+		switch {
+		case kind == Topics:
+			addEntry(section, r.name, exportTopic(s.topics[r.name], settings))
+		case kind == Quotas:
+			settings.Style, section.Content = yaml.FlowStyle, append(section.Content, settings)
+		case len(settings.Content) > 0:
+			addEntry(section, r.name, settings)
+		}
+	}
+	return section
+}
+
+func (s *snapshot) exportSettings(r resource) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.MappingNode}
+	for _, c := range r.entity.components() {
+		if *c.name != "" {
+			addEntry(n, c.field, stringNode(*c.name))
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.settings[r])) {
+		if unmanagedReason(r.kind, key) == "" {
+			addEntry(n, key, plainNode(s.settings[r][key]))
+		}
+	}
+	return n
+}
+
+func exportTopic(topic *topicState, configs *yaml.Node) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.MappingNode}
+	addEntry(n, "partitions", plainNode(strconv.Itoa(len(topic.partitions))))
+	if factors := topic.replicationFactors(); len(factors) == 1 { // No single value describes a mix.
+		addEntry(n, "replicationFactor", plainNode(strconv.Itoa(factors[0])))
+	}
+	if len(configs.Content) > 0 {
+		addEntry(n, "config", configs)
+	}
+	return n
+}
+
+// exportACLs returns one entry for each run of ACLs that differ only in their operation.
+func (s *snapshot) exportACLs(prefix string) *yaml.Node {
+	section := &yaml.Node{Kind: yaml.SequenceNode}
+	var previous admin.ACL
+	var operations *yaml.Node
+	for _, acl := range slices.SortedFunc(maps.Keys(s.acls), compareACLs) {
+		if prefix != "" && (!hasNamespacedResource(acl) || !strings.HasPrefix(acl.ResourceName, prefix)) {
+			continue
+		}
+		if previous.Operation = acl.Operation; previous != acl {
+			previous, operations = acl, &yaml.Node{Kind: yaml.SequenceNode}
+			section.Content = append(section.Content, exportACL(acl, operations))
+		}
+		operations.Content = append(operations.Content, stringNode(acl.Operation))
+	}
+	return section
+}
+
+func exportACL(acl admin.ACL, operations *yaml.Node) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.MappingNode, Style: yaml.FlowStyle}
+	addEntry(n, "principal", stringNode(acl.Principal))
+	addEntry(n, acl.PermissionType, operations)
+	for field, resourceType := range aclResourceFields() {
+		switch {
+		case resourceType != acl.ResourceType:
+		case resourceType == "cluster":
+			addEntry(n, field, plainNode("true"))
+		default:
+			addEntry(n, field, stringNode(acl.ResourceName))
+		}
+	}
+	if acl.PatternType != "literal" {
+		addEntry(n, "patternType", stringNode(acl.PatternType))
+	}
+	if acl.Host != "*" {
+		addEntry(n, "host", stringNode(acl.Host))
+	}
+	return n
+}

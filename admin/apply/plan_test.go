@@ -1,0 +1,206 @@
+package apply
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/datadriven"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/admin"
+	"minikafka/config"
+)
+
+func loadText(t testing.TB, text string) (*Spec, error) {
+	return (&Sources{Names: []string{"-"}, Stdin: strings.NewReader(text)}).Load(t.Context())
+}
+
+func mustLoad(t testing.TB, text string) *Spec {
+	t.Helper()
+	spec, err := loadText(t, text)
+	require.NoError(t, err)
+	return spec
+}
+
+// snapshotOf returns a cluster of three brokers with default configs that matches spec.
+func snapshotOf(spec *Spec) *snapshot {
+	s := newSnapshot()
+	s.clusterID, s.mayAlterCluster, s.acls = "test", true, map[admin.ACL]bool{}
+	for id := range int32(3) {
+		s.brokers = append(s.brokers, kadm.BrokerDetail{NodeID: id + 1})
+		s.settings[brokerResource(id+1)] = map[string]string{}
+		s.effective[brokerResource(id+1)] = map[string]string{"log.retention.hours": "168", "log.retention.bytes": "-1", "log.cleanup.policy": "delete"}
+	}
+	for r, want := range spec.resources {
+		s.settings[r] = map[string]string{}
+		for key, setting := range want.settings {
+			s.settings[r][key] = setting.value
+		}
+		if r.kind != Topics {
+			continue
+		}
+		s.hasUserTopics, s.topics[r.name] = true, &topicState{partitions: kadm.PartitionDetails{}}
+		s.effective[r] = map[string]string{"retention.ms": "604800000", "retention.bytes": "-1", "cleanup.policy": "delete", "unclean.leader.election.enable": "false"}
+		maps.Copy(s.effective[r], s.settings[r])
+		for p := range int32(max(1, want.partitions.value)) {
+			replicas := []int32{1, 2, 3}[:max(1, want.replicationFactor.value)]
+			s.topics[r.name].partitions[p] = kadm.PartitionDetail{Partition: p, Replicas: replicas, ISR: replicas}
+		}
+	}
+	for acl := range spec.acls {
+		s.acls[acl] = true
+	}
+	for name := range spec.users {
+		s.users[name] = []int8{1, 2}
+	}
+	return s
+}
+
+// TestPlanScripts runs testdata/*.txt. The commands are:
+//
+//	cluster [reassigning=TOPIC] [allow-everyone] [no-authorizer] [read-only]: the input describes the cluster
+//	set: each input line, KIND NAME KEY VALUE, sets a config that a file cannot contain
+//	plan [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT]: the input is the state file
+//	export
+func TestPlanScripts(t *testing.T) {
+	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		state := snapshotOf(newSpec())
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			switch d.Cmd {
+			case "cluster":
+				state = snapshotOf(mustLoad(t, "version: 1\n"+d.Input))
+				state.mayAllowEveryone, state.mayAlterCluster = d.HasArg("allow-everyone"), !d.HasArg("read-only")
+				if topic := ""; d.MaybeScanArgs(t, "reassigning", &topic) {
+					state.reassigning, state.topics[topic].reassigning = true, true
+				}
+				if d.HasArg("no-authorizer") {
+					state.acls = nil
+				}
+			case "set":
+				for line := range strings.Lines(d.Input) {
+					f := strings.Fields(line)
+					state.settings[resource{kind: Kind(f[0]), name: f[1]}][f[2]] = f[3]
+				}
+			case "export":
+				text, err := state.encode(Kinds(), "")
+				require.NoError(t, err)
+				p, err := buildPlan(mustLoad(t, string(text)), state, &Options{})
+				require.NoError(t, err)
+				require.Empty(t, p.changes, "an export must match its cluster")
+				return string(text)
+			default:
+				return runPlanCommand(t, d, state)
+			}
+			return ""
+		})
+	})
+}
+
+func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) string {
+	opts := &Options{Prune: d.HasArg("prune"), AllowDataLoss: d.HasArg("data-loss"), AllowLockout: d.HasArg("lockout")}
+	var password string
+	d.MaybeScanArgs(t, "caller", &opts.Caller.Principal)
+	d.MaybeScanArgs(t, "password", &password)
+	opts.Caller.SCRAMPassword = config.Password(password)
+	var p *plan
+	spec, err := loadText(t, d.Input)
+	if err == nil {
+		p, err = buildPlan(spec, state, opts)
+	}
+	if err == nil {
+		err = checkPermitted(spec, p, state, opts)
+	}
+	if err != nil {
+		require.ErrorIs(t, err, ErrInvalid)
+		return err.Error()
+	}
+	var out strings.Builder
+	for _, c := range p.changes {
+		out.WriteString(c.String())
+		switch {
+		case c.Deferred != "":
+			fmt.Fprint(&out, " deferred: ", c.Deferred)
+		case c.step == stepReassign:
+			fmt.Fprint(&out, " ", c.replicas)
+		case c.step == stepThrottleTopics || c.step == stepThrottleBrokers:
+			fmt.Fprint(&out, " ", c.set)
+		case c.step <= stepUnthrottleTopics:
+			fmt.Fprint(&out, " ", c.unset)
+		}
+		out.WriteString("\n")
+	}
+	for _, c := range p.rewrites {
+		fmt.Fprintln(&out, "rewrite the password of", c.Name)
+	}
+	if p.awaitsReassignment {
+		out.WriteString("await the reassignment\n")
+	}
+	return out.String()
+}
+
+func TestErrorsNeverContainPasswords(t *testing.T) {
+	for _, users := range []string{
+		"hunter2", "[hunter2]", "{a: hunter2}", "{a:hunter2}", "{a: {password hunter2}}", "{a: {password: x,hunter2}}", "{a: {password: *hunter2}}",
+		"{a: {password: !hunter2 x}}", "{a: {password: &hunter2 x}}", "{a: {password: [hunter2]}}", "{a: {password: {hunter2: 1}}}", "{a: {password: 'hunter2}}",
+		"{a: {password: '${A:-hunter2}'}}", "{a: {password: 'hunter2${'}}", "{a: {password: hunter2, password: hunter2}}", "{a: {password: @hunter2}}",
+	} {
+		_, err := loadText(t, "version: 1\nusers: "+users)
+		require.ErrorIs(t, err, ErrInvalid, users)
+		require.NotContains(t, err.Error(), "hunter2", users)
+	}
+}
+
+func TestAliasExpansionIsBounded(t *testing.T) {
+	text := "version: 1\nscope: {prefixes: &p [" + strings.Repeat("a,", 20_000) + "]}\n"
+	_, err := loadText(t, text+strings.Repeat("---\nversion: 1\nscope: {users: *p}\n", 60))
+	require.ErrorContains(t, err, "use fewer aliases")
+}
+
+func TestLoadMergesDirectoryAndResolvesPasswords(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name, text string) {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	providers, err := config.NewProviders(map[string]string{
+		"config.providers": "file", "config.providers.file.class": "org.apache.kafka.common.config.provider.FileConfigProvider",
+	})
+	require.NoError(t, err)
+	sources := &Sources{Names: []string{dir}, Providers: providers}
+	_, err = sources.Load(t.Context())
+	require.ErrorContains(t, err, "directory contains no .yaml")
+
+	write("passwords", "alice=hunter2")
+	write(".hidden.yaml", "invalid")
+	write("a.yaml", "version: 1\ntopics: {a: {}}\nusers: {alice: {password: '${file:"+dir+"/passwords:alice}'}}")
+	write("b.json", `{"version": 1, "topics": {"b": {}}}`)
+	spec, err := sources.Load(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []resource{{kind: Topics, name: "a"}, {kind: Topics, name: "b"}}, slices.SortedFunc(maps.Keys(spec.resources), compareResources))
+	require.Equal(t, config.Password("hunter2"), spec.users["alice"].value)
+	_, err = (&Sources{Names: []string{"file:" + dir + "/b.json"}, Providers: providers}).Load(t.Context())
+	require.NoError(t, err)
+
+	write("c.yml", "version: 1\ntopics:\n  a: {}")
+	write("d.yml", "")
+	sources.Names = append(sources.Names, dir+"/missing")
+	_, err = sources.Load(t.Context())
+	require.EqualError(t, err, strings.ReplaceAll("D/c.yml:3: topic a is already defined at D/a.yaml:2\n"+
+		"D/d.yml: source is empty; a state file starts with version: 1\n"+
+		"D/missing: failed to open the state file: no such file or directory", "D/", dir+"/"))
+}
+
+func FuzzLoad(f *testing.F) {
+	f.Add("version: 1\ntopics: {a: &x {partitions: 2, config: {retention.ms: 1d}}, b: *x}\nacls: [{principal: 'User:a', allow: read, topic: a}]")
+	f.Add("version: 1\nscope: {prefixes: a}\nquotas: [{ip: '<default>', connection_creation_rate: 1}]\nusers: {a: {}}\nbrokers: {1: {}}\n---\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		if spec, err := loadText(t, text); err == nil {
+			_, _ = buildPlan(spec, snapshotOf(newSpec()), &Options{Prune: true})
+		}
+	})
+}

@@ -1,0 +1,321 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
+	"minikafka/config"
+	"minikafka/lock"
+)
+
+// LockName is the name of the lock that serializes changes.
+const LockName = "minikafka.apply"
+
+// DefaultThrottle is the default of Options.Throttle, in bytes per second.
+const DefaultThrottle = 50_000_000
+
+const (
+	lockGroup = lock.GroupPrefix + LockName
+	lockTopic = lock.Topic
+
+	// roundTimeout bounds a round, including the wait for the lock.
+	roundTimeout = 5 * time.Minute
+	// lockWaitNoticeDelay exceeds the default group.initial.rebalance.delay.ms.
+	lockWaitNoticeDelay = 8 * time.Second
+	// visibilityTimeout bounds the wait for committed changes to appear in a broker's metadata.
+	visibilityTimeout = 30 * time.Second
+	// maxAttempts and retryBackoff apply to rounds that conflict with a concurrent change.
+	maxAttempts  = 5
+	retryBackoff = 200 * time.Millisecond
+)
+
+// Options configures a Reconciler. The zero value neither deletes resources nor loses data.
+type Options struct {
+	// Prune deletes the resources and settings that are in the Spec's scope but not in the Spec.
+	Prune bool
+	// AllowDataLoss permits changes that can delete records.
+	AllowDataLoss bool
+	// DataLossHint tells the user how to set AllowDataLoss. The default is the command-line flag.
+	DataLossHint string
+	// AllowLockout permits changes that can revoke the access of Caller or of the brokers.
+	AllowLockout bool
+	Caller       Caller
+	// Throttle limits the replication of new replicas, in bytes per second and broker. Zero means
+	// DefaultThrottle. A rate that a broker already has is kept.
+	Throttle int64
+	// MinBrokers is the number of brokers that must be running for the first use of a lock, which
+	// creates its topic.
+	MinBrokers int
+	// OnLockWait, if not nil, is called on another goroutine when acquiring the lock is slow.
+	OnLockWait func()
+}
+
+func (o *Options) throttle() int64 { return cmp.Or(o.Throttle, DefaultThrottle) }
+
+// Result describes one round.
+type Result struct {
+	Applied  []*Change `json:"applied"`  // In the order of execution.
+	Deferred []*Change `json:"deferred"` // Changes that a later round must make.
+	// PasswordsWritten counts the existing users whose password was written. Passwords cannot be
+	// compared, so they may have been unchanged.
+	PasswordsWritten int `json:"passwordsWritten"`
+	// Reassigning is true if a replication factor change needs another round, which removes its
+	// throttle once the replicas have been copied.
+	Reassigning bool `json:"reassigning"`
+}
+
+// Reconciler applies Specs to one cluster. It is not safe for concurrent use.
+type Reconciler struct {
+	client *kgo.Client
+	opts   Options
+	// written holds the passwords that this Reconciler has set, so that it sets each only once.
+	written map[string]config.Password
+}
+
+// NewReconciler returns a Reconciler that uses client. The caller closes client.
+func NewReconciler(client *kgo.Client, opts Options) *Reconciler {
+	return &Reconciler{client: client, opts: opts, written: map[string]config.Password{}}
+}
+
+// Dial returns a Reconciler with a client of its own, and a function that closes the client. dial
+// must return connections that need no further TLS or SASL handshake.
+func Dial(address string, dial func(ctx context.Context, network, address string) (net.Conn, error), opts Options) (*Reconciler, func(), error) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.ClientID("minikafka-apply"),
+		kgo.DisableClientMetrics(), kgo.MetadataMinAge(100*time.Millisecond))
+	if err != nil {
+		return nil, nil, err
+	}
+	return NewReconciler(client, opts), client.Close, nil
+}
+
+func (r *Reconciler) readPlan(ctx context.Context, spec *Spec) (*plan, *snapshot, error) {
+	state, err := readSnapshot(ctx, r.client, spec, r.opts.Prune)
+	if err != nil {
+		return nil, nil, err
+	}
+	p, err := buildPlan(spec, state, &r.opts)
+	if err != nil {
+		return nil, nil, err
+	}
+	p.rewrites = slices.DeleteFunc(p.rewrites, func(c *Change) bool { return r.written[c.Name] == c.password })
+	return p, state, nil
+}
+
+// Diff returns the changes that Apply would make or defer. It needs only read permissions. For
+// users, it compares only whether they exist.
+func (r *Reconciler) Diff(ctx context.Context, spec *Spec) ([]*Change, error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	p, _, err := r.readPlan(ctx, spec)
+	if err != nil {
+		return nil, err
+	}
+	return append([]*Change{}, p.changes...), nil
+}
+
+// Apply runs one round. It changes nothing unless the whole plan passes validation, and takes the
+// lock only if there is a difference. The Result is never nil: after an error it holds the changes
+// that were made. The error wraps ErrInvalid if the Spec cannot be applied as it is.
+func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	result := &Result{Applied: []*Change{}, Deferred: []*Change{}}
+	// Validate before locking, because the first use of a lock creates a topic.
+	p, state, err := r.validatedPlan(ctx, spec, nil)
+	if err != nil {
+		return result, err
+	}
+	if len(p.executable()) == 0 {
+		return result, r.execute(ctx, spec, p, state, result)
+	}
+	if n := len(state.brokers); n < r.opts.MinBrokers && !r.lockTopicExists(ctx) {
+		return result, fmt.Errorf("%w: %d of %d are running", ErrTooFewBrokers, n, r.opts.MinBrokers)
+	}
+	held, err := r.acquireLock(ctx)
+	if err != nil {
+		return result, err
+	}
+	// The lock expires by itself if it cannot be released.
+	defer func() { _ = held.Release() }()
+	defer context.AfterFunc(held.Context(), cancel)()
+	for attempt := 1; ; attempt++ {
+		// The previous holder may have changed the cluster.
+		if p, state, err = r.validatedPlan(ctx, spec, p); err == nil {
+			err = r.execute(ctx, spec, p, state, result)
+		}
+		if err != nil && held.Context().Err() != nil {
+			return result, fmt.Errorf("stopped applying changes: %w", context.Cause(held.Context()))
+		}
+		if attempt == maxAttempts || !isTransient(err) || sleep(ctx, retryBackoff) != nil {
+			return result, err
+		}
+	}
+}
+
+func isTransient(err error) bool {
+	return kerr.IsRetriable(err) || errors.Is(err, kerr.TopicAlreadyExists)
+}
+
+func (r *Reconciler) lockTopicExists(ctx context.Context) bool {
+	_, err := admin.NewCluster(r.client).FindTopic(ctx, lockTopic)
+	return err == nil
+}
+
+func (r *Reconciler) acquireLock(ctx context.Context) (*lock.Lock, error) {
+	if r.opts.OnLockWait != nil {
+		notified := make(chan struct{})
+		notice := time.AfterFunc(lockWaitNoticeDelay, func() {
+			defer close(notified)
+			r.opts.OnLockWait()
+		})
+		defer func() {
+			if !notice.Stop() {
+				<-notified // The caller may write to the same output next.
+			}
+		}()
+	}
+	var lastErr atomic.Pointer[error]
+	held, err := lock.Acquire(ctx, lock.Options{Name: LockName, ClientOptions: r.client.Opts(), OnRetry: func(err error) { lastErr.Store(&err) }})
+	if last := lastErr.Load(); err != nil && last != nil && ctx.Err() != nil {
+		err = errors.Join(err, *last)
+	}
+	return held, wrapError("acquire lock "+LockName, err)
+}
+
+// fingerprint identifies a change across plans.
+func (c *Change) fingerprint() string { return fmt.Sprint(c.step, c.String(), c.replicas) }
+
+func sameChanges(a, b *plan) bool {
+	return slices.EqualFunc(a.executable(), b.executable(), func(x, y *Change) bool { return x.fingerprint() == y.fingerprint() })
+}
+
+// validatedPlan returns a plan that the options permit and that the cluster accepts with
+// ValidateOnly. It skips those requests if the plan equals validated, which may be nil.
+func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *plan) (*plan, *snapshot, error) {
+	var rejected *plan
+	var rejection error
+	for attempt := 1; ; attempt++ {
+		p, state, err := r.readPlan(ctx, spec)
+		if err == nil {
+			err = checkPermitted(spec, p, state, &r.opts)
+		}
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case validated != nil && sameChanges(p, validated):
+			return p, state, nil
+		// A rejection is final once the plan is stable. Until then a concurrent change may explain it.
+		case rejected != nil && sameChanges(p, rejected) && !isTransient(rejection):
+			return nil, nil, rejection
+		}
+		e := &executor{client: r.client, validateOnly: true}
+		if _, rejection = e.run(ctx, p.executable()); rejection == nil {
+			return p, state, nil
+		}
+		if rejected = p; attempt == maxAttempts || sleep(ctx, retryBackoff) != nil {
+			return nil, nil, rejection
+		}
+	}
+}
+
+// execute makes the plan's changes, adds them to result and waits until they are visible.
+func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *snapshot, result *Result) error {
+	result.Deferred = slices.DeleteFunc(append([]*Change{}, p.changes...), func(c *Change) bool { return c.Deferred == "" })
+	result.Reassigning = p.awaitsReassignment
+	changes := slices.Concat(p.executable(), p.rewrites)
+	slices.SortStableFunc(changes, func(a, b *Change) int { return cmp.Compare(a.step, b.step) })
+	e := &executor{client: r.client, clusterID: state.clusterID}
+	done, err := e.run(ctx, changes)
+	for _, c := range done {
+		if c.step == stepSetPasswords {
+			r.written[c.Name] = c.password
+		}
+		if slices.Contains(p.rewrites, c) {
+			result.PasswordsWritten++
+		} else {
+			result.Applied = append(result.Applied, c)
+		}
+	}
+	if err != nil || len(p.executable()) == 0 {
+		return err
+	}
+	return r.awaitVisible(ctx, spec, p)
+}
+
+// awaitVisible waits until a new plan contains none of the changes of executed.
+func (r *Reconciler) awaitVisible(ctx context.Context, spec *Spec, executed *plan) error {
+	sent := map[string]bool{}
+	for _, c := range executed.executable() {
+		// A new plan removes the throttle of a reassignment that has already completed.
+		isThrottle := c.step <= stepUnthrottleTopics || c.step == stepThrottleTopics || c.step == stepThrottleBrokers
+		sent[c.fingerprint()] = !isThrottle || !executed.awaitsReassignment
+	}
+	deadline := time.Now().Add(visibilityTimeout)
+	for backoff := 10 * time.Millisecond; ; backoff = min(2*backoff, time.Second) {
+		p, _, err := r.readPlan(ctx, spec)
+		if err == nil {
+			pending := p.executable()
+			i := slices.IndexFunc(pending, func(c *Change) bool { return sent[c.fingerprint()] })
+			if i < 0 {
+				return nil
+			}
+			err = fmt.Errorf("%s has no effect; another tool may be reverting it", pending[i])
+		} else if r.opts.AllowLockout && !errors.Is(err, ErrInvalid) && ctx.Err() == nil {
+			return nil // The caller may have given up its own access.
+		}
+		if time.Now().After(deadline) || sleep(ctx, backoff) != nil {
+			return fmt.Errorf("failed to confirm the changes: %v", err) //nolint:errorlint // the cause must not trigger a retry
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Complete runs rounds until the replication factor changes that it makes, or that an earlier call
+// made, are complete and their throttles are removed. It passes each round's Result to report.
+func (r *Reconciler) Complete(ctx context.Context, spec *Spec, report func(*Result)) error {
+	for backoff := retryBackoff; ; backoff = min(2*backoff, 2*time.Second) {
+		result, err := r.Apply(ctx, spec)
+		if report(result); err != nil || !result.Reassigning {
+			return err
+		}
+		if err := sleep(ctx, backoff); err != nil {
+			return err
+		}
+	}
+}
+
+// Watch loads the sources and runs a round, repeatedly, until ctx is done. After each round it
+// calls report, which returns the time until the next one. A round in which the sources cannot be
+// loaded changes nothing.
+func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*Result, error) time.Duration) {
+	for {
+		result := new(Result)
+		spec, err := sources.Load(ctx)
+		if err == nil {
+			result, err = r.Apply(ctx, spec)
+		}
+		if ctx.Err() != nil || sleep(ctx, report(result, err)) != nil {
+			return
+		}
+	}
+}

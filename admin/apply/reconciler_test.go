@@ -1,0 +1,224 @@
+package apply
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"minikafka/brokertest"
+	"minikafka/config"
+	"minikafka/internal/testtier"
+	"minikafka/lock"
+)
+
+var withAuthorizer = []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"}
+
+func newClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(address), kgo.MetadataMinAge(10*time.Millisecond))...)
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	return client
+}
+
+func export(t *testing.T, client *kgo.Client) string {
+	t.Helper()
+	text, err := Export(t.Context(), client, Kinds(), "")
+	require.NoError(t, err)
+	return string(text)
+}
+
+func TestRejectedFileChangesNothing(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, brokertest.Start(t, withAuthorizer...).Addr)
+	before := export(t, client)
+	result, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, `version: 1
+topics:
+  valid: {}
+  invalid:
+    config:
+      min.compaction.lag.ms: 10
+      max.compaction.lag.ms: 5
+quotas: [{user: a, connection_creation_rate: 1}]
+groups:
+  g:
+    consumer.session.timeout.ms: 1
+brokers: {1: {num.io.threads: 1000}}
+users: {alice: {password: secret}}
+acls: [{principal: "User:a", allow: read, topic: a}]`))
+	require.ErrorIs(t, err, ErrInvalid)
+	require.Regexp(t, `^<stdin>:[467]: cannot create topic invalid: INVALID_CONFIG: .*\n<stdin>:8: cannot create quota user=a: .*\n`+
+		`<stdin>:11: cannot update group g: .*\n<stdin>:12: cannot update broker 1: .*$`, err.Error())
+	require.Empty(t, result.Applied)
+	require.Equal(t, before, export(t, client))
+	require.False(t, NewReconciler(client, Options{}).lockTopicExists(t.Context()))
+}
+
+// requestHook calls a function after each request that the client writes.
+type requestHook func(key kmsg.Key)
+
+func (h requestHook) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	h(kmsg.Key(key))
+}
+
+// TestRerunCompletesInterruptedRound stops a round after each of its steps, as a kill would.
+func TestRerunCompletesInterruptedRound(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	cluster := brokertest.StartCluster(t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...)
+	client := newClient(t, cluster.Node(1).Addr)
+	opts := Options{Prune: true, AllowDataLoss: true, Caller: Caller{SuperUser: true}}
+	const header = "version: 1\nscope: {prefixes: [s.], users: [old, new], brokers: [default]}\n"
+	const before = header + `
+topics: {s.N.kept: {partitions: 1, replicationFactor: 1, config: {segment.ms: 1h}}, s.N.old: {}}
+acls: [{principal: "User:old", allow: read, topic: s.a}]
+quotas: [{user: old, producer_byte_rate: 1MB}]
+users: {old: {password: secret}}
+brokers: {}
+groups: {}`
+	const after = header + `
+topics: {s.N.kept: {partitions: 2, replicationFactor: 2, config: {retention.ms: 1d}}, s.N.new: {}}
+acls: [{principal: "User:new", allow: read, topic: s.a}]
+quotas: [{user: new, producer_byte_rate: 1MB}]
+users: {new: {password: secret}}
+brokers: {default: {message.max.bytes: 2MB}}
+groups: {s.g: {consumer.session.timeout.ms: 50s}}`
+	var covered []step
+	for last := stepSetTopicConfigs; last <= stepDeleteUsers; last++ {
+		load := func(text string) *Spec { return mustLoad(t, strings.ReplaceAll(text, "N", strconv.Itoa(int(last)))) }
+		r, spec := NewReconciler(client, opts), load(after)
+		require.NoError(t, r.Complete(t.Context(), load(before), func(*Result) {}))
+		p, state, err := r.readPlan(t.Context(), spec)
+		require.NoError(t, err)
+		p.changes = slices.DeleteFunc(p.changes, func(c *Change) bool { return c.step > last })
+		covered = append(covered, p.changes[len(p.changes)-1].step)
+		require.NoError(t, r.execute(t.Context(), spec, p, state, new(Result)), "step %d", last)
+
+		require.NoError(t, NewReconciler(client, opts).Complete(t.Context(), spec, func(*Result) {}), "step %d", last)
+		p, state, err = r.readPlan(t.Context(), spec)
+		require.NoError(t, err)
+		require.Empty(t, p.changes, "step %d", last)
+		for res, settings := range state.settings {
+			for key := range settings {
+				require.NotContains(t, key, "throttled", "%s after step %d", res, last)
+			}
+		}
+	}
+	require.Len(t, slices.Compact(covered), int(stepDeleteUsers-stepUnthrottleTopics), "the file must need every step")
+}
+
+func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
+	t.Parallel()
+	joined := make(chan struct{}, 100)
+	address := brokertest.Start(t).Addr
+	client := newClient(t, address, kgo.WithHooks(requestHook(func(key kmsg.Key) {
+		if key == kmsg.JoinGroup && len(joined) < 10 {
+			joined <- struct{}{}
+		}
+	})))
+	held, err := lock.Acquire(t.Context(), lock.Options{Name: LockName, ClientOptions: []kgo.Opt{kgo.SeedBrokers(address)}})
+	require.NoError(t, err)
+	defer func() { _ = held.Release() }()
+	_, err = NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, "version: 1\ntopics: {}"))
+	require.NoError(t, err)
+	require.Empty(t, joined)
+
+	spec := mustLoad(t, "version: 1\ntopics: {a: {}, b: {}}")
+	var result *Result
+	var wg sync.WaitGroup
+	var applyErr error
+	wg.Go(func() { result, applyErr = NewReconciler(client, Options{}).Apply(t.Context(), spec) })
+	<-joined
+	_, err = kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "a")
+	require.NoError(t, err, "apply must not have created the topic without the lock")
+	require.NoError(t, held.Release())
+	wg.Wait()
+	require.NoError(t, applyErr)
+	require.Len(t, result.Applied, 1, "the plan must be rebuilt after the wait")
+}
+
+func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512")
+	client := newClient(t, b.Addr)
+	apply := func(password string) *Result {
+		result, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, "version: 1\nusers: {alice: {password: "+password+"}}"))
+		require.NoError(t, err)
+		return result
+	}
+	require.Len(t, apply("first").Applied, 1)
+	auth := scram.Auth{User: "alice", Pass: "first"}
+	require.NoError(t, newClient(t, b.BoundAddress("SASL_PLAINTEXT").String(), kgo.SASL(auth.AsSha256Mechanism())).Ping(t.Context()))
+	require.NoError(t, newClient(t, b.BoundAddress("SASL_PLAINTEXT").String(), kgo.SASL(auth.AsSha512Mechanism())).Ping(t.Context()))
+
+	revoked := b.WatchUser("SCRAM-SHA-512", "alice")
+	require.Equal(t, &Result{Applied: []*Change{}, Deferred: []*Change{}, PasswordsWritten: 1}, apply("first"))
+	require.False(t, revoked())
+	apply("second")
+	require.Eventually(t, revoked, 30*time.Second, 10*time.Millisecond)
+}
+
+func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
+	t.Parallel()
+	const valid = "version: 1\nscope: {prefixes: [s.]}\ntopics: {s.a: {config: {segment.ms: 1h}}}\nusers: {alice: {password: secret}}"
+	var document atomic.Value
+	document.Store(valid)
+	center := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if text := document.Load().(string); text == "missing" {
+			http.NotFound(w, r)
+		} else {
+			_, _ = w.Write([]byte(text))
+		}
+	}))
+	defer center.Close()
+	providers, err := config.NewProviders(map[string]string{"config.providers": "c", "config.providers.c.class": "http", "config.providers.c.param.url": center.URL})
+	require.NoError(t, err)
+	client := newClient(t, brokertest.Start(t).Addr)
+	var want string
+	// Each function checks a round and prepares the next one.
+	rounds := []func(*Result, error){func(result *Result, err error) {
+		require.NoError(t, err)
+		require.Len(t, result.Applied, 2)
+		want = export(t, client)
+		_, err = kadm.NewClient(client).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "segment.ms", Value: new("5")}}, "s.a")
+		require.NoError(t, err)
+		for export(t, client) == want {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}, func(result *Result, err error) {
+		require.NoError(t, err)
+		require.Equal(t, "update topic s.a (segment.ms: 5 -> 3600000)", result.Applied[0].String())
+		require.Zero(t, result.PasswordsWritten, "an unchanged password must be written only once")
+	}}
+	for _, text := range []string{"missing", "", "# comment", "topics: [", "version: 1\nscope: {prefixes: [s.]}\ntopics: {}"} {
+		rounds = append(rounds, func(*Result, error) { document.Store(text) }, func(_ *Result, err error) { require.Error(t, err, text) })
+	}
+	rounds = append(rounds, func(*Result, error) { document.Store(strings.Replace(valid, "secret", "rotated", 1)) }, func(result *Result, err error) {
+		require.NoError(t, err)
+		require.Empty(t, result.Applied)
+		require.Equal(t, 1, result.PasswordsWritten)
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	sources := &Sources{Names: []string{"c:/state.yaml"}, Providers: providers}
+	NewReconciler(client, Options{Prune: true, AllowDataLoss: true}).Watch(ctx, sources, func(result *Result, err error) time.Duration {
+		if rounds[0](result, err); len(rounds) == 1 {
+			cancel()
+		}
+		rounds = rounds[1:]
+		return 0
+	})
+	require.Equal(t, want, export(t, client))
+}

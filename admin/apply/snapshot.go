@@ -1,0 +1,414 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
+	"minikafka/config"
+)
+
+// maxBatchEntries is the number of resources in one request. It is below every broker limit.
+const maxBatchEntries = 500
+
+// snapshot is the part of a cluster's state that a plan or an export needs.
+type snapshot struct {
+	clusterID string
+	brokers   kadm.BrokerDetails // Unfenced brokers, sorted by ID.
+	topics    map[string]*topicState
+	// settings holds the configs and quotas that are set on a resource itself.
+	settings map[resource]map[string]string
+	// effective holds the values of the configs that dataLossReason checks, wherever they are set.
+	effective map[resource]map[string]string
+	acls      map[admin.ACL]bool // Nil if the cluster has no authorizer.
+	users     map[string][]int8  // SCRAM mechanisms by user name.
+
+	// hasUserTopics is false only if no topic exists, including topics hidden from the caller.
+	hasUserTopics bool
+	// reassigning is true if any partition of the cluster is being reassigned.
+	reassigning bool
+	// mayAllowEveryone is true if a broker sets allow.everyone.if.no.acl.found. Its value is hidden.
+	mayAllowEveryone bool
+	mayAlterCluster  bool
+}
+
+func newSnapshot() *snapshot {
+	return &snapshot{
+		topics: map[string]*topicState{}, settings: map[resource]map[string]string{},
+		effective: map[resource]map[string]string{}, users: map[string][]int8{},
+	}
+}
+
+type topicState struct {
+	id [16]byte
+	// partitions holds the target replicas of a partition that is being reassigned.
+	partitions  kadm.PartitionDetails
+	reassigning bool
+}
+
+// replicationFactors returns the distinct replica counts of the partitions, in increasing order.
+func (t *topicState) replicationFactors() (factors []int) {
+	for _, p := range t.partitions {
+		if !slices.Contains(factors, len(p.Replicas)) {
+			factors = append(factors, len(p.Replicas))
+		}
+	}
+	slices.Sort(factors)
+	return factors
+}
+
+func brokerResource(id int32) resource { return resource{kind: Brokers, name: strconv.Itoa(int(id))} }
+
+func (s *snapshot) isBrokerRunning(r resource) bool {
+	return r.name == defaultBroker || slices.ContainsFunc(s.brokers, func(b kadm.BrokerDetail) bool { return brokerResource(b.NodeID) == r })
+}
+
+// snapshotReader fills a snapshot.
+type snapshotReader struct {
+	*snapshot
+	client *kgo.Client
+	// broker serves all reads. Brokers apply metadata changes at different times, so a write that
+	// was confirmed on one broker could otherwise appear to be missing in the next round.
+	broker kmsg.Requestor
+}
+
+// retryingBroker sends requests to one broker, and reconnects if the connection was closed.
+type retryingBroker struct{ *kgo.Broker }
+
+func (b retryingBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return b.RetriableRequest(ctx, req)
+}
+
+// responseError returns the error for a response's error code and message, or nil.
+func responseError(code int16, message *string) error {
+	err := kerr.TypedErrorForCode(code)
+	if err == nil {
+		return nil
+	}
+	if message == nil || *message == "" {
+		return err
+	}
+	return &brokerError{err, *message}
+}
+
+// brokerError is a Kafka error with the broker's message in place of the generic description.
+type brokerError struct {
+	code    *kerr.Error
+	message string
+}
+
+func (e *brokerError) Error() string { return e.code.Message + ": " + e.message }
+func (e *brokerError) Unwrap() error { return e.code }
+
+func wrapError(action string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("failed to %s: %w", action, err)
+}
+
+func newSnapshotReader(ctx context.Context, client *kgo.Client) (*snapshotReader, error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, client)
+	if err == nil {
+		err = responseError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err == nil && len(resp.Brokers) == 0 {
+		err = kerr.BrokerNotAvailable
+	}
+	if err != nil {
+		return nil, wrapError("describe the cluster", err)
+	}
+	r := &snapshotReader{snapshot: newSnapshot(), client: client}
+	r.clusterID, r.mayAlterCluster = resp.ClusterID, resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationAlter) != 0
+	for _, b := range resp.Brokers {
+		r.brokers = append(r.brokers, kadm.BrokerDetail{NodeID: b.NodeID, Rack: b.Rack})
+	}
+	slices.SortFunc(r.brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	r.broker = retryingBroker{client.Broker(int(r.brokers[0].NodeID))}
+	return r, nil
+}
+
+// readSnapshot reads the kinds of resources that spec has sections for. Other kinds need no ACLs.
+func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune bool) (*snapshot, error) {
+	r, err := newSnapshotReader(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	selected := func(res resource) bool {
+		return spec.resources[res] != nil || prune && spec.scope.containsResource(res)
+	}
+	var groups []resource
+	for res := range spec.resources {
+		if res.kind == Groups {
+			groups = append(groups, res)
+		}
+	}
+	for _, kind := range Kinds() {
+		switch {
+		case !spec.sections[kind]:
+		case kind == Groups && !prune:
+			err = r.readConfigs(ctx, groups)
+		default:
+			err = r.readKind(ctx, kind, selected)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if !spec.sections[Brokers] && (spec.sections[ACLs] || r.needsThrottleRates(spec)) {
+		err = r.readBrokerConfigs(ctx)
+	}
+	return r.snapshot, err
+}
+
+// readKind reads all resources of a kind, but the configs of only the selected topics and groups.
+func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(resource) bool) (err error) {
+	var names []string
+	switch kind {
+	case ACLs:
+		return wrapError("describe ACLs", r.readACLs(ctx))
+	case Quotas:
+		return wrapError("describe quotas", r.readQuotas(ctx))
+	case Users:
+		return wrapError("describe users", r.readUsers(ctx))
+	case Brokers:
+		topics, err := r.listConfigResources(ctx, kmsg.ConfigResourceTypeTopic)
+		r.hasUserTopics = err != nil || slices.ContainsFunc(topics, func(name string) bool { return !isInternalTopic(name) })
+		return r.readBrokerConfigs(ctx)
+	case Topics:
+		err = r.readTopics(ctx)
+		names = slices.Collect(maps.Keys(r.topics))
+	case Groups:
+		names, err = r.listConfigResources(ctx, kmsg.ConfigResourceTypeGroupConfig)
+	}
+	if err != nil {
+		return wrapError("list "+string(kind), err)
+	}
+	var resources []resource
+	for _, name := range names {
+		if res := (resource{kind: kind, name: name}); selected(res) {
+			resources = append(resources, res)
+		}
+	}
+	return r.readConfigs(ctx, resources)
+}
+
+// readTopics reads the topics and their reassignments. Metadata lists the union of a moving
+// partition's old and new replicas, which looks like a higher replication factor. Reassignments are
+// therefore listed both before and after it, to catch those that start or finish meanwhile.
+func (r *snapshotReader) readTopics(ctx context.Context) error {
+	before, err := r.listReassignments(ctx)
+	if err != nil {
+		return err
+	}
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, r.broker)
+	if err != nil {
+		return err
+	}
+	after, err := r.listReassignments(ctx)
+	if err != nil {
+		return err
+	}
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		if t.Topic == nil || isInternalTopic(*t.Topic) || len(t.Partitions) == 0 {
+			continue
+		}
+		state := &topicState{id: t.TopicID, partitions: kadm.PartitionDetails{}}
+		for j := range t.Partitions {
+			p := &t.Partitions[j]
+			state.partitions[p.Partition] = kadm.PartitionDetail{Partition: p.Partition, Replicas: p.Replicas, ISR: p.ISR}
+		}
+		r.topics[*t.Topic] = state
+	}
+	for _, t := range slices.Concat(before, after) {
+		for _, p := range t.Partitions {
+			r.reassigning = true
+			if state := r.topics[t.Topic]; state != nil {
+				target := slices.DeleteFunc(p.Replicas, func(id int32) bool { return slices.Contains(p.RemovingReplicas, id) })
+				state.reassigning, state.partitions[p.Partition] = true, kadm.PartitionDetail{Partition: p.Partition, Replicas: target}
+			}
+		}
+	}
+	return nil
+}
+
+func (r *snapshotReader) listReassignments(ctx context.Context) ([]kmsg.ListPartitionReassignmentsResponseTopic, error) {
+	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, r.broker)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Topics, wrapError("list reassignments, which needs Describe on the cluster", responseError(resp.ErrorCode, nil))
+}
+
+func (r *snapshotReader) listConfigResources(ctx context.Context, resourceType kmsg.ConfigResourceType) (names []string, err error) {
+	req := kmsg.NewPtrListConfigResourcesRequest()
+	req.ResourceTypes = []int8{int8(resourceType)}
+	resp, err := req.RequestWith(ctx, r.broker)
+	if err != nil {
+		return nil, err
+	}
+	if resp.Version == 0 {
+		return nil, errors.New("the broker is older than Apache Kafka 4.1")
+	}
+	for _, res := range resp.ConfigResources {
+		names = append(names, res.Name)
+	}
+	return names, responseError(resp.ErrorCode, nil)
+}
+
+// configResource returns the protocol's type and name of a topic, broker or group, and the source
+// of the configs that are set on it.
+func (r resource) configResource() (kmsg.ConfigResourceType, string, kmsg.ConfigSource) {
+	switch {
+	case r.kind == Topics:
+		return kmsg.ConfigResourceTypeTopic, r.name, kmsg.ConfigSourceDynamicTopicConfig
+	case r.kind == Groups:
+		return kmsg.ConfigResourceTypeGroupConfig, r.name, kmsg.ConfigSource(config.GroupSource)
+	case r.name == defaultBroker:
+		return kmsg.ConfigResourceTypeBroker, "", kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	return kmsg.ConfigResourceTypeBroker, r.name, kmsg.ConfigSourceDynamicBrokerConfig
+}
+
+func (r *snapshotReader) readBrokerConfigs(ctx context.Context) error {
+	if err := r.readConfigs(ctx, []resource{{kind: Brokers, name: defaultBroker}}); err != nil {
+		return err
+	}
+	for _, b := range r.brokers {
+		if err := r.describeConfigs(ctx, retryingBroker{r.client.Broker(int(b.NodeID))}, []resource{brokerResource(b.NodeID)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *snapshotReader) readConfigs(ctx context.Context, resources []resource) error {
+	for batch := range slices.Chunk(resources, maxBatchEntries) {
+		if err := r.describeConfigs(ctx, r.broker, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// describeConfigs reads the configs of resources, which must be of one kind.
+func (r *snapshotReader) describeConfigs(ctx context.Context, broker kmsg.Requestor, resources []resource) error {
+	req, byName := kmsg.NewPtrDescribeConfigsRequest(), map[string]resource{}
+	for _, res := range resources {
+		resourceType, name, _ := res.configResource()
+		req.Resources, byName[name] = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: resourceType, ResourceName: name}), res
+	}
+	resp, err := req.RequestWith(ctx, broker)
+	if err != nil {
+		return wrapError("describe the configs of "+string(resources[0].kind), err)
+	}
+	for i := range resp.Resources {
+		described := &resp.Resources[i]
+		res := byName[described.ResourceName]
+		if described.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+			delete(r.topics, res.name) // It was deleted after the Metadata request.
+			continue
+		}
+		if err := responseError(described.ErrorCode, described.ErrorMessage); err != nil {
+			return wrapError("describe the configs of "+res.String(), err)
+		}
+		r.addConfigs(res, described.Configs)
+	}
+	return nil
+}
+
+func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponseResourceConfig) {
+	_, _, ownSource := r.configResource()
+	s.settings[r], s.effective[r] = map[string]string{}, map[string]string{}
+	for i := range configs {
+		c, value := &configs[i], ""
+		if c.Value != nil {
+			value = *c.Value
+		}
+		if c.Source == ownSource {
+			if def := config.Lookup(r.kind.configScope(), c.Name); def != nil {
+				value = def.Canonical(value)
+			}
+			s.settings[r][c.Name] = value
+		}
+		if c.Value != nil && (r.kind == Brokers || dataLossCheck(c.Name) != nil) {
+			s.effective[r][c.Name] = value
+		}
+		s.mayAllowEveryone = s.mayAllowEveryone || c.Name == config.AllowEveryoneIfNoACLFound
+	}
+}
+
+func (r *snapshotReader) readACLs(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, r.broker)
+	if err != nil || resp.ErrorCode == kerr.SecurityDisabled.Code {
+		return err
+	}
+	r.acls = map[admin.ACL]bool{}
+	for _, res := range resp.Resources {
+		for _, e := range res.ACLs {
+			acl := admin.NewACL(e.Principal, e.Host, res.ResourceType, res.ResourceName, res.ResourcePatternType, e.Operation, e.PermissionType)
+			if _, err := acl.ToCreation(); err == nil { // A file cannot name an operation of a later release.
+				r.acls[acl] = true
+			}
+		}
+	}
+	return responseError(resp.ErrorCode, resp.ErrorMessage)
+}
+
+func (r *snapshotReader) readQuotas(ctx context.Context) error {
+	resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(ctx, r.broker)
+	if err != nil {
+		return err
+	}
+	for _, e := range resp.Entries {
+		var entity quotaEntity
+		for _, part := range e.Entity {
+			entity.setComponent(part.Type, part.Name)
+		}
+		settings := map[string]string{}
+		for _, v := range e.Values {
+			settings[v.Key] = formatQuota(v.Value)
+		}
+		r.settings[entity.toResource()] = settings
+	}
+	return responseError(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// setComponent sets a component from its protocol representation, in which nil is the default.
+func (e *quotaEntity) setComponent(entityType string, name *string) {
+	for _, c := range e.components() {
+		if c.entityType == entityType {
+			*c.name = *cmp.Or(name, new(defaultEntity))
+		}
+	}
+}
+
+func (r *snapshotReader) readUsers(ctx context.Context) error {
+	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, r.broker)
+	if err != nil {
+		return err
+	}
+	for _, user := range resp.Results {
+		for _, credential := range user.CredentialInfos {
+			r.users[user.User] = append(r.users[user.User], credential.Mechanism)
+		}
+		slices.Sort(r.users[user.User])
+	}
+	return responseError(resp.ErrorCode, resp.ErrorMessage)
+}

@@ -1,0 +1,114 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"minikafka/config"
+)
+
+// maxSourceBytes is the size limit of a file or of standard input.
+const maxSourceBytes = 16 << 20
+
+// Sources locates the documents of a Spec.
+type Sources struct {
+	// Names holds files, directories, ALIAS:PATH documents of Providers, and "-" for Stdin.
+	Names     []string
+	Providers *config.Providers // May be nil.
+	Stdin     io.Reader         // May be nil if Names does not contain "-".
+
+	readStdin func() ([]byte, error)
+}
+
+// Load reads and validates all sources. The error wraps config.ErrRemoteProvider if a retry may
+// help, and ErrInvalid otherwise. It never contains a password. Standard input is read only once.
+// Load is not safe for concurrent use.
+func (s *Sources) Load(ctx context.Context) (*Spec, error) {
+	var remoteErr error
+	resolver := s.Providers.NewResolver()
+	p := newParser(func(text string) (string, error) {
+		value, err := resolver.Resolve(ctx, text)
+		if errors.Is(err, config.ErrRemoteProvider) {
+			remoteErr = err
+		}
+		return value, err
+	})
+	for _, source := range s.Names {
+		names, err := s.expandDirectory(source)
+		if err != nil {
+			p.addf(position{source: source}, "%v", err)
+		}
+		for _, name := range names {
+			data, err := s.read(ctx, name)
+			if name == "-" {
+				name = "<stdin>"
+			}
+			switch {
+			case errors.Is(err, config.ErrRemoteProvider):
+				return nil, err
+			case err != nil:
+				p.addf(position{source: name}, "%v", err)
+			default:
+				p.parseSource(name, data)
+			}
+		}
+	}
+	if remoteErr != nil {
+		return nil, remoteErr
+	}
+	if err := p.err(); err != nil {
+		return nil, err
+	}
+	return p.spec, nil
+}
+
+// expandDirectory returns the state files in source if it is a directory, and otherwise source.
+func (s *Sources) expandDirectory(source string) (names []string, err error) {
+	if info, err := os.Stat(source); err != nil || !info.IsDir() || source == "-" || s.Providers.IsSource(source) {
+		return []string{source}, nil //nolint:nilerr // read reports the error
+	}
+	entries, err := os.ReadDir(source)
+	for _, e := range entries {
+		// Kubernetes keeps the versions of a mounted ConfigMap in hidden directories.
+		if !strings.HasPrefix(e.Name(), ".") && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
+			names = append(names, filepath.Join(source, e.Name()))
+		}
+	}
+	if err == nil && len(names) == 0 {
+		err = errors.New("directory contains no .yaml, .yml or .json file")
+	}
+	return names, err
+}
+
+func (s *Sources) read(ctx context.Context, name string) ([]byte, error) {
+	switch {
+	case name == "-" && s.Stdin != nil:
+		if s.readStdin == nil {
+			s.readStdin = sync.OnceValues(func() ([]byte, error) { return readLimited(s.Stdin) })
+		}
+		return s.readStdin()
+	case s.Providers.IsSource(name):
+		return s.Providers.Document(ctx, name)
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, fmt.Errorf("failed to open the state file: %w", errors.Unwrap(err))
+	}
+	defer func() { _ = file.Close() }()
+	return readLimited(file)
+}
+
+func readLimited(r io.Reader) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxSourceBytes+1))
+	if len(data) > maxSourceBytes {
+		return nil, fmt.Errorf("source exceeds %d MiB; split it into several files", maxSourceBytes>>20)
+	}
+	return data, err
+}
