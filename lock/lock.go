@@ -68,7 +68,7 @@ func ValidateName(name string) error {
 		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-/:", r)
 	}
 	if name == "" || len(name) > maxNameLength || strings.ContainsFunc(name, invalid) {
-		return fmt.Errorf("%w: name %q must be 1 to %d letters, digits and . _ - / :", ErrInvalidOptions, name, maxNameLength)
+		return fmt.Errorf("%w: name %q must be 1 to %d letters, digits or characters of \"._-/:\"", ErrInvalidOptions, name, maxNameLength)
 	}
 	return nil
 }

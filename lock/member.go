@@ -124,7 +124,7 @@ func (m *member) join(ctx context.Context) (resp *kmsg.JoinGroupResponse, err er
 	}
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.MemberID, req.ProtocolType = m.group, m.id, protocolType
-	req.SessionTimeoutMillis = int32(m.ttl.Milliseconds()) //nolint:gosec // limited by maxTTL
+	req.SessionTimeoutMillis = int32(m.ttl.Milliseconds())
 	req.RebalanceTimeoutMillis = rebalanceTimeoutFactor * req.SessionTimeoutMillis
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{
 		Name: assignorName, Metadata: kgo.CooperativeStickyBalancer().JoinGroupMetadata([]string{Topic}, owned, m.generation),

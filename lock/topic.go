@@ -110,7 +110,7 @@ func (m *member) produceToken(ctx context.Context, options Options) (grant, erro
 		return grant{}, fmt.Errorf("topic %s: %w", Topic, kerr.LeaderNotAvailable)
 	}
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, int32(m.requestTimeout.Milliseconds()) //nolint:gosec // limited by maxRequestTimeout
+	req.Acks, req.TimeoutMillis = -1, int32(m.requestTimeout.Milliseconds())
 	req.Topics = []kmsg.ProduceRequestTopic{{
 		Topic: Topic, TopicID: topic.id,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: encodeBatch(options.Name, m.id, time.Now())}},
@@ -136,12 +136,12 @@ func encodeBatch(key, value string, now time.Time) []byte {
 	const lengthEnd, crcStart, crcEnd = 12, 17, 21 // byte positions in the batch header
 	record := kmsg.Record{Key: []byte(key), Value: []byte(value)}
 	// The length excludes its own varint, which takes one byte while it is zero.
-	record.Length = int32(len(record.AppendTo(nil)) - 1) //nolint:gosec // a name and a member ID are short
+	record.Length = int32(len(record.AppendTo(nil)) - 1)
 	batch := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: now.UnixMilli(), MaxTimestamp: now.UnixMilli(),
 		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: record.AppendTo(nil),
 	}
-	batch.Length = int32(len(batch.AppendTo(nil)) - lengthEnd) //nolint:gosec // as above
+	batch.Length = int32(len(batch.AppendTo(nil)) - lengthEnd)
 	encoded := batch.AppendTo(nil)
 	binary.BigEndian.PutUint32(encoded[crcStart:], crc32.Checksum(encoded[crcEnd:], crc32.MakeTable(crc32.Castagnoli)))
 	return encoded

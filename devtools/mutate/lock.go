@@ -1,7 +1,7 @@
 package main
 
 // lockMutants remove steps of the protocol in package lock.
-var lockMutants = []mutant{
+var lockMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "only a commit in the generation of the assignment grants a lock",
 		pkg:    "lock",
