@@ -260,3 +260,10 @@ func TestDynamicIPOverrideBlocksAddressOrFails(t *testing.T) {
 	require.Empty(t, setBrokerConfigs(t, client, overrides, "192.0.2.1:0,127.0.0.1:100"))
 	require.Eventually(t, func() bool { return !remoteIsServed() }, time.Minute, 50*time.Millisecond)
 }
+
+func TestDedicatedControllerAcceptsBrokerOnlyConfigForBroker(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartWithDedicatedController(t, 1)
+	direct := newClient(t, c.Node(brokertest.ControllerID).Addr)
+	require.Empty(t, setBrokerConfigs(t, direct.SeedBrokers()[0], "log.retention.ms", "1000000"))
+}

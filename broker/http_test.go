@@ -348,6 +348,12 @@ func TestCheckConfigValidatesHTTPSettings(t *testing.T) {
 		return broker.CheckConfig(values)
 	}
 	require.NoError(t, check("minikafka.http.listeners=http://:8080"))
+	require.NoError(t, check("minikafka.http.listeners=127.0.0.2:9092,:0,127.0.0.1:0"))
+	for _, address := range []string{":9092", "localhost:9092", "http://0.0.0.0:9092"} {
+		require.ErrorContains(t, check("minikafka.http.listeners="+address), "listener PLAINTEXT also uses port 9092")
+	}
+	require.ErrorContains(t, check("minikafka.http.listeners=:8080,127.0.0.1:8080"), "also uses port 8080")
+	require.ErrorContains(t, check("minikafka.http.listeners=:80800"), "invalid port")
 	require.ErrorContains(t, check("minikafka.http.listeners=banana"), "missing port")
 	require.ErrorContains(t, check("minikafka.http.listeners=https://:8443"), "TLS requires a certificate")
 	require.ErrorContains(t, check("minikafka.http.trusted.proxies=banana"), "not an IP address")

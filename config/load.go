@@ -293,6 +293,12 @@ func envVarToProperty(name string) (string, bool) {
 func (v *Values) collectWarnings(explicit map[string]string) Warnings {
 	var w Warnings
 	for _, f := range v.classifyAll(BrokerScope, explicit) {
+		if f.Name == sslClientAuth.Name() && f.Support == Applied {
+			// The config takes effect on SSL listeners, but may not on others.
+			if reason := v.clientAuthProblem(); reason != "" {
+				f.Support, f.Reason = Ignored, reason
+			}
+		}
 		switch f.Support {
 		case Applied:
 			continue

@@ -258,7 +258,7 @@ func TestLoadValidatesConfigsHiddenFromDescribeConfigs(t *testing.T) {
 }
 
 func TestLoadWarnsAboutUnknownMinikafkaPrefixedConfig(t *testing.T) {
-	_, w, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"minikafka.http.login=false"}})
+	_, w, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"minikafka.log.scrub.interval=false"}})
 	require.NoError(t, err)
-	require.Equal(t, []string{"minikafka.http.login"}, w.Unknown)
+	require.Equal(t, []string{"minikafka.log.scrub.interval"}, w.Unknown)
 }

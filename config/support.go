@@ -34,7 +34,7 @@ func (s Support) String() string {
 }
 
 var ignoredConfigs = listKey(extensionPrefix+"ignored.configs", "",
-	"Unsupported configs to ignore with a warning instead of rejecting them. A name without a listener prefix also covers its prefixed forms.",
+	"Unsupported or unknown configs to ignore with a warning instead of rejecting them. A name without a listener prefix also covers its prefixed forms.",
 	hiddenUnlessSet)
 
 // Finding is the classification of one setting.
@@ -43,6 +43,12 @@ type Finding struct {
 	Support Support
 	Reason  string // Reason is empty if the setting is applied.
 }
+
+// acknowledgedPrefix starts the reason of a setting that is listed in minikafka.ignored.configs.
+const acknowledgedPrefix = "listed in " + extensionPrefix + "ignored.configs; "
+
+// IsAcknowledged reports whether the setting is ignored because minikafka.ignored.configs lists it.
+func (f Finding) IsAcknowledged() bool { return strings.HasPrefix(f.Reason, acknowledgedPrefix) }
 
 // AcceptedValues returns the values other than the default that a config is limited to. It is
 // empty if an applied or irrelevant config accepts any valid value.
@@ -137,23 +143,73 @@ func prefixedListener(name string) string {
 // minikafka.ignored.configs.
 func (v *Values) classify(scope Scope, name, value string) Finding {
 	f := Classify(scope, name, value)
-	ignored, listener := Get(v, ignoredConfigs), prefixedListener(name)
+	ignored := Get(v, ignoredConfigs)
+	listed := slices.Contains(ignored, name) || slices.Contains(ignored, stripListenerPrefix(name))
 	switch {
-	case f.Support == Rejected && isIgnorable(name) && (slices.Contains(ignored, name) || slices.Contains(ignored, stripListenerPrefix(name))):
-		return Finding{name, Ignored, "listed in " + ignoredConfigs.Name() + "; " + f.Reason}
-	case f.Support != Applied || scope != BrokerScope:
-	case listener == HTTPSListener && !v.knowsListener(listener):
-		if reason := v.httpsPrefixProblem(stripListenerPrefix(name)); reason != "" {
+	case listed && (f.Support == Unknown || f.Support == Rejected && isIgnorable(name)):
+		return Finding{name, Ignored, acknowledgedPrefix + f.Reason}
+	case scope != BrokerScope:
+	case f.Support == Unknown && value != "" && v.misspellsSecurityConfig(name):
+		return Finding{name, Rejected, "unknown name that resembles the security setting " + Suggest(name)}
+	case f.Support == Applied:
+		if reason := v.nodeProblem(name, value); reason != "" {
 			return Finding{name, Ignored, reason}
-		}
-	case listener != "" && !v.knowsListener(listener):
-		return Finding{name, Ignored, "listener.security.protocol.map has no listener " + listener}
-	case !IsController(v) && matchesAny(controllerOnlyConfigs, name):
-		if def, _ := Lookup(scope, name).Default(); Lookup(scope, name).Canonical(value) != def {
-			return Finding{name, Ignored, "only controllers read it; set it on the controllers"}
 		}
 	}
 	return f
+}
+
+// misspellsSecurityConfig reports whether an unknown name is probably a typo for a security config
+// that is not set. Ignoring it, as Apache Kafka does, could leave the node open.
+func (v *Values) misspellsSecurityConfig(name string) bool {
+	intended := Suggest(name)
+	base := stripListenerPrefix(intended)
+	r := Lookup(BrokerScope, base)
+	return matchesAny(securityConfigs, base) && (r == nil || r.Support != Irrelevant) && !v.IsSet(intended)
+}
+
+// nodeProblem explains why an applied broker config has no effect on this node, or returns "".
+func (v *Values) nodeProblem(name, value string) string {
+	if listener := prefixedListener(name); listener != "" {
+		switch {
+		case v.knowsListener(listener):
+			return ""
+		case listener == HTTPSListener:
+			return v.httpsPrefixProblem(stripListenerPrefix(name))
+		}
+		return "listener.security.protocol.map has no listener " + listener
+	}
+	r := Lookup(BrokerScope, name)
+	if r == nil {
+		return ""
+	}
+	switch def, _ := r.Default(); {
+	case r.Canonical(value) == def:
+	case !IsController(v) && matchesAny(controllerOnlyConfigs, name):
+		return "only controllers read it; set it on the controllers"
+	case IsController(v) && !IsBroker(v) && matchesAny(brokerOnlyConfigs, name):
+		return "only brokers read it; set it on the brokers"
+	case name == sslClientAuth.Name() && !v.bindsProtocol(SSL):
+		return v.clientAuthProblem()
+	}
+	return ""
+}
+
+func (v *Values) bindsProtocol(p SecurityProtocol) bool {
+	all, _ := BoundListeners(v) // Validation reports invalid listeners.
+	return slices.ContainsFunc(all, func(l Listener) bool { return l.Protocol == p })
+}
+
+// clientAuthProblem names a SASL_SSL listener that does not request client certificates although
+// the unprefixed ssl.client.auth does, or returns "". Apache Kafka behaves in the same way (KIP-684).
+func (v *Values) clientAuthProblem() string {
+	all, _ := BoundListeners(v) // Validation reports invalid listeners.
+	for _, l := range all {
+		if name := listenerConfigPrefix(l.Name) + sslClientAuth.Name(); l.Protocol == SASLSSL && !v.IsSet(name) && Get(v, sslClientAuth) != "none" {
+			return "it applies only to SSL listeners, so the SASL_SSL listener " + l.Name + " requests no client certificate; set " + name
+		}
+	}
+	return ""
 }
 
 // isIgnorable reports whether minikafka.ignored.configs can list name. An applied config, such as
@@ -185,7 +241,11 @@ type UnsupportedError struct{ Findings []Finding }
 func (e *UnsupportedError) Error() string {
 	var lines, ignorable []string
 	for _, f := range e.Findings {
-		lines = append(lines, fmt.Sprintf("Unsupported value for %s: %s.", f.Name, f.Reason))
+		format := "Unsupported value for %s: %s."
+		if Classify(BrokerScope, f.Name, "").Support == Unknown && Suggest(f.Name) != "" {
+			format = "Invalid config %s: %s."
+		}
+		lines = append(lines, fmt.Sprintf(format, f.Name, f.Reason))
 		if isIgnorable(f.Name) {
 			ignorable = append(ignorable, f.Name)
 		}

@@ -83,10 +83,10 @@ func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
 	}{
 		{"log.retention.hour", Unknown, "did you mean log.retention.hours?"},
 		{"retention.ms", Unknown, "did you mean log.retention.ms?"},
-		{"authorizer.class", Unknown, "did you mean authorizer.class.name?"},
-		{"super.user", Unknown, "did you mean super.users?"},
-		{"listener.name.ssl.ssl.client.auht", Unknown, "did you mean listener.name.ssl.ssl.client.auth?"},
-		{"listener.name.ssl.plain.sasl.jass.config", Unknown, "did you mean listener.name.ssl.plain.sasl.jaas.config?"},
+		{"authorizer.class", Rejected, "security setting authorizer.class.name"},
+		{"super.user", Rejected, "security setting super.users"},
+		{"listener.name.ssl.ssl.client.auht", Rejected, "security setting listener.name.ssl.ssl.client.auth"},
+		{"listener.name.ssl.plain.sasl.jass.config", Rejected, "security setting listener.name.ssl.plain.sasl.jaas.config"},
 		{"jmx.port", Unknown, "not a config"},
 		{"listener.name.", Unknown, "not a config"},
 		{"listener.name.SSL.ssl.client.auth", Ignored, "lowercase"},
@@ -127,4 +127,45 @@ func TestConfigFileDropsDevelopmentDefaults(t *testing.T) {
 	for name := range DevDefaults("") {
 		require.Equal(t, name == "node.id" || name == "process.roles" || name == "log.dirs", v.IsSet(name), name)
 	}
+}
+
+func TestMisspelledSecurityConfigStopsStartUnlessHarmless(t *testing.T) {
+	const typo = "ssl.client.auht=required"
+	_, _, err := loadFile(typo)
+	require.ErrorContains(t, err, "Invalid config ssl.client.auht: unknown name that resembles the security setting ssl.client.auth")
+	for _, lines := range [][]string{
+		{typo, "ssl.client.auth=none"}, {typo, "minikafka.ignored.configs=ssl.client.auht"},
+		{"ssl.client.auht="}, {"sasl.kerberos.service.nam=kafka"}, {"log.retention.hour=1"},
+	} {
+		_, w, err := loadFile(lines...)
+		require.NoError(t, err, lines)
+		require.Len(t, w.Findings, 1, lines)
+	}
+}
+
+func TestLoadWarnsThatClientAuthSkipsSASLListeners(t *testing.T) {
+	for lines, warns := range map[string]bool{
+		"listeners=SASL_SSL://:1":                                             true,
+		"listeners=SASL_SSL://:1,SSL://:2":                                    true,
+		"listeners=SASL_SSL://:1 ssl.client.auth=none":                        false,
+		"listeners=SASL_SSL://:1 listener.name.sasl_ssl.ssl.client.auth=none": false,
+		"listeners=SSL://:1 security.inter.broker.protocol=SSL":               false,
+	} {
+		_, w, err := loadFile(strings.Fields("ssl.client.auth=required security.inter.broker.protocol=SASL_SSL " +
+			"sasl.enabled.mechanisms=PLAIN sasl.mechanism.inter.broker.protocol=PLAIN " + lines)...)
+		require.NoError(t, err, lines)
+		require.Equal(t, warns, len(w.Findings) == 1 && strings.Contains(w.Findings[0].Reason, "set listener.name.sasl_ssl.ssl.client.auth"), lines)
+	}
+}
+
+func TestDedicatedControllerIgnoresBrokerOnlyConfigs(t *testing.T) {
+	controller, combined := New(map[string]string{"process.roles": "controller"}), New(map[string]string{"process.roles": "broker,controller"})
+	for _, name := range []string{"log.retention.hours", "offsets.topic.replication.factor", "num.replica.fetchers"} {
+		require.Equal(t, Finding{name, Ignored, "only brokers read it; set it on the brokers"}, controller.classify(BrokerScope, name, "7"))
+		require.Equal(t, Applied, combined.classify(BrokerScope, name, "7").Support)
+		require.Error(t, controller.CheckTakesEffect(map[string]string{name: "7"}, false))
+		require.NoError(t, controller.CheckTakesEffect(map[string]string{name: "7"}, true), "a cluster-wide default applies to brokers")
+	}
+	require.Equal(t, Applied, controller.classify(BrokerScope, "log.retention.hours", "168").Support, "the default value is not reported")
+	require.Equal(t, Applied, controller.classify(BrokerScope, "num.partitions", "7").Support)
 }

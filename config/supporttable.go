@@ -114,6 +114,18 @@ const (
 	// controllerOnlyConfigs have no effect on a node without the controller role.
 	controllerOnlyConfigs = "auto.leader.rebalance.enable leader.imbalance.check.interval.seconds unclean.leader.election.enable " +
 		"delegation.token.max.lifetime.ms delegation.token.expiry.time.ms delegation.token.expiry.check.interval.ms"
+	// brokerOnlyConfigs have no effect on a node without the broker role. The bounds of group
+	// configs are not listed, because a controller validates group configs against them.
+	brokerOnlyConfigs = "auto.create.topics.enable broker.rack broker.heartbeat.interval.ms controlled.shutdown.enable " +
+		"log.retention.* log.roll.* log.segment.* log.cleaner.* log.cleanup.policy log.message.* log.index.* log.preallocate " +
+		"log.flush.interval.* minikafka.log.scrub.* compression.* fetch.max.bytes max.incremental.fetch.session.cache.slots " +
+		"replica.* num.replica.fetchers leader.replication.throttled.rate follower.replication.throttled.rate " +
+		"offsets.* offset.metadata.max.bytes group.initial.rebalance.delay.ms group.min.* group.max.* group.coordinator.* " +
+		"group.consumer.assignors group.consumer.migration.policy group.consumer.max.size " +
+		"transaction.* transactional.id.expiration.ms producer.id.expiration.ms add.partitions.to.txn.*"
+	// securityConfigs must not be misspelled; see Values.misspellsSecurityConfig.
+	securityConfigs = "ssl.* sasl.* authorizer.class.name super.users allow.everyone.if.no.acl.found principal.builder.class " +
+		"security.inter.broker.protocol listener.security.protocol.map connections.max.reauth.ms delegation.token.* minikafka.http.*"
 )
 
 // matchesAny reports whether name is in a set written like supportRule.names.

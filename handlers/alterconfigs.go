@@ -289,7 +289,8 @@ func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) 
 	if err := h.Config().ValidateBroker(set, false); err != nil {
 		return err
 	}
-	return h.Config().CheckTakesEffect(set, false)
+	// As for a cluster-wide default, this node's roles do not matter.
+	return h.Config().CheckTakesEffect(set, true)
 }
 
 // applyBrokerChange applies one operation to a broker's dynamic configs.

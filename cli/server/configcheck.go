@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -19,6 +20,7 @@ import (
 // without binding ports or opening log directories.
 func ConfigCheckCommand() *cobra.Command {
 	s := serverFlags{dataDir: "minikafka-data"}
+	var strict bool
 	cmd := &cobra.Command{
 		Use:     "check --config FILE",
 		Short:   "Report which settings of a server.properties file are applied, irrelevant or rejected, without starting a node",
@@ -26,17 +28,19 @@ func ConfigCheckCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s.environ = os.Environ()
-			return s.checkConfig(cmd.OutOrStdout())
+			return s.checkConfig(cmd.OutOrStdout(), strict)
 		},
 	}
 	cmd.Flags().StringVar(&s.config, "config", "", "path to a server.properties file; KAFKA_* variables apply as they do at startup")
 	cmd.Flags().StringArrayVar(&s.overrides, "override", nil, "set a config, as name=value")
+	cmd.Flags().BoolVar(&strict, "strict", false, "also fail for ignored and unknown settings, not only for likely typos")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }
 
 // checkConfig prints the findings and returns the error that would stop the node from starting.
-func (s *serverFlags) checkConfig(out io.Writer) error {
+// It also fails for a likely typo and, if strict is set, for any other setting that causes a warning.
+func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 	values, warnings, err := s.readConfig(nil)
 	printFindings(out, warnings.Findings)
 	if err == nil {
@@ -47,6 +51,17 @@ func (s *serverFlags) checkConfig(out io.Writer) error {
 	}
 	if err != nil {
 		return errors.Join(err, fmt.Errorf("a node would not start with %s", s.config))
+	}
+	var ineffective []string
+	for _, f := range warnings.Findings {
+		isTypo := f.Support == config.Unknown && config.Suggest(f.Name) != ""
+		if isTypo || strict && f.Support != config.Irrelevant && !f.IsAcknowledged() {
+			ineffective = append(ineffective, f.Name)
+		}
+	}
+	if ineffective != nil {
+		return fmt.Errorf("a node would start with %s, but ignore %s; correct or remove each setting, or list an unknown name in minikafka.ignored.configs",
+			s.config, strings.Join(ineffective, ", "))
 	}
 	_, err = fmt.Fprintf(out, "%s is valid. All settings that are not listed above are applied.\n", s.config)
 	return err

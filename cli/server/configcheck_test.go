@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,7 +25,7 @@ func TestConfigCheckReportsFindingsWithoutStarting(t *testing.T) {
 		return out.String(), err
 	}
 	out, err := check("num.io.threads=4", "log.retention.hour=1", "num.partitions=2")
-	require.NoError(t, err)
+	require.ErrorContains(t, err, "but ignore log.retention.hour;")
 	require.Regexp(t, `unknown +log.retention.hour +did you mean log.retention.hours`, out)
 	require.Regexp(t, `irrelevant +num.io.threads +there are no thread pools`, out)
 	require.NotContains(t, out, "num.partitions")
@@ -36,4 +37,27 @@ func TestConfigCheckReportsFindingsWithoutStarting(t *testing.T) {
 
 	_, err = check("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL", "ssl.keystore.location=/no/such/file")
 	require.ErrorContains(t, err, "listener SSL: ssl.keystore.location")
+}
+
+func TestStrictConfigCheckFailsForSettingsWithoutEffect(t *testing.T) {
+	dir := t.TempDir()
+	const scram = "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2\nsasl.enabled.mechanisms=SCRAM-SHA-256\n"
+	const jaas = "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config"
+	jaasFile := writeFile(t, dir, "jaas.conf", "KafkaServer { com.example.LdapLoginModule required; };")
+	for _, c := range []struct{ text, options, ignored string }{
+		{text: "num.io.threads=4\nlog.retention.hour=1\nminikafka.ignored.configs=log.retention.hour"},
+		{text: scram + jaas + "=org.apache.kafka.common.security.scram.ScramLoginModule required;"},
+		{text: "vendor.setting=1", ignored: "vendor.setting"},
+		{text: scram + jaas + "=com.example.LdapLoginModule required;", ignored: jaas},
+		{text: scram + jaas + "=ScramLoginModule", ignored: jaas},
+		{text: scram, options: "-Djava.security.auth.login.config=" + jaasFile, ignored: jaasFile},
+	} {
+		s := serverFlags{dataDir: dir, config: writeFile(t, dir, "server.properties", c.text), environ: []string{"KAFKA_OPTS=" + c.options}}
+		require.NoError(t, s.checkConfig(io.Discard, false), c.text)
+		if err := s.checkConfig(io.Discard, true); c.ignored == "" {
+			require.NoError(t, err)
+		} else {
+			require.ErrorContains(t, err, "but ignore "+c.ignored+";")
+		}
+	}
 }

@@ -76,7 +76,7 @@ KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required u
 		"listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,OTHER:SASL_PLAINTEXT",
 	})
 	require.NoError(t, err)
-	got, err := jaasProperties("-Xmx1g -Djava.security.auth.login.config="+path+" -Dx=y", v)
+	got, _, err := jaasProperties("-Xmx1g -Djava.security.auth.login.config="+path+" -Dx=y", v)
 	require.NoError(t, err)
 	require.Len(t, got, 4)
 	plain := got["listener.name.sasl_plaintext.plain.sasl.jaas.config"]
@@ -86,10 +86,10 @@ KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required u
 	require.Equal(t, "org.apache.kafka.common.security.scram.ScramLoginModule required;", got["listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config"])
 	require.Contains(t, got["listener.name.other.plain.sasl.jaas.config"], `user_bob="y"`)
 
-	got, err = jaasProperties("-Xmx1g", v)
+	got, _, err = jaasProperties("-Xmx1g", v)
 	require.NoError(t, err)
 	require.Empty(t, got)
-	_, err = jaasProperties("-Djava.security.auth.login.config=/none", v)
+	_, _, err = jaasProperties("-Djava.security.auth.login.config=/none", v)
 	require.ErrorContains(t, err, "KAFKA_OPTS")
 }
 

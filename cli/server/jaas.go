@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"minikafka/config"
@@ -25,27 +26,27 @@ func loginModuleMechanisms(module string) []string {
 
 // jaasProperties converts the JAAS file named in KAFKA_OPTS
 // (-Djava.security.auth.login.config=FILE) to listener.name.{listener}.{mechanism}.sasl.jaas.config
-// properties for each SASL listener.
-func jaasProperties(options string, v *config.Values) (map[string]string, error) {
+// properties for each SASL listener. The findings name the login modules that it skips.
+func jaasProperties(options string, v *config.Values) (_ map[string]string, findings []config.Finding, _ error) {
 	path := security.JAASFileOption(options)
 	if path == "" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
+		return nil, nil, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
 	}
 	sections, err := security.ParseJAASFile(string(text))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	brokers, err := config.Listeners(v)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	controllers, err := config.ControllerListeners(v)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	properties := map[string]string{}
 	for _, l := range append(brokers, controllers...) {
@@ -58,10 +59,34 @@ func jaasProperties(options string, v *config.Values) (map[string]string, error)
 			logins = sections["KafkaServer"]
 		}
 		for _, login := range logins {
+			skipped := config.Finding{Name: path, Support: config.Ignored, Reason: "login module " + login.Module + " cannot be loaded and is skipped"}
+			if loginModuleMechanisms(login.Module) == nil && !slices.Contains(findings, skipped) {
+				findings = append(findings, skipped)
+			}
 			for _, mechanism := range loginModuleMechanisms(login.Module) {
 				properties["listener.name."+name+"."+mechanism+".sasl.jaas.config"] = login.String()
 			}
 		}
 	}
-	return properties, nil
+	return properties, findings, nil
+}
+
+// jaasConfigFindings returns the sasl.jaas.config settings of enabled mechanisms that are invalid or
+// name an unknown login module. Apache Kafka would fail or run that module; this broker does neither.
+func jaasConfigFindings(v *config.Values) (findings []config.Finding) {
+	all, _ := config.BoundListeners(v) // config.Load has validated the listeners.
+	for _, l := range all {
+		for _, mechanism := range config.Get(v.Listener(l.Name, ""), config.SaslEnabledMechanisms) {
+			name := strings.ToLower("listener.name." + l.Name + "." + mechanism + ".sasl.jaas.config")
+			if !l.Protocol.UsesSASL() || !v.IsSet(name) {
+				continue
+			}
+			// The reason omits the value, which holds passwords.
+			if login, err := security.FindJAASEntry(v, l.Name, mechanism); err != nil || loginModuleMechanisms(login.Module) == nil {
+				findings = append(findings, config.Finding{Name: name, Support: config.Ignored,
+					Reason: "not a valid entry for PlainLoginModule, ScramLoginModule or OAuthBearerLoginModule; other login modules are not run"})
+			}
+		}
+	}
+	return findings
 }

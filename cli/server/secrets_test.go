@@ -148,7 +148,7 @@ func TestDocumentedHostSecuritySettingsAreValid(t *testing.T) {
 	text := runGenerate(t, "properties", "--nodes", "3") + strings.ReplaceAll(string(block[1]), "/etc/minikafka/secrets", dir)
 	s := serverFlags{dataDir: t.TempDir(), config: writeFile(t, dir, "server.properties", text), environ: []string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + dir + "/jaas.conf"}}
 	var out strings.Builder
-	require.NoError(t, s.checkConfig(&out))
+	require.NoError(t, s.checkConfig(&out, true))
 	require.True(t, strings.HasPrefix(out.String(), s.config+" is valid"), out.String())
 }
 

@@ -349,14 +349,17 @@ func (s *serverFlags) readConfig(onRetry func(error, time.Duration)) (*config.Va
 	if err != nil {
 		return nil, warnings, err
 	}
-	if users, err := jaasProperties(lookupEnv(s.environ, "KAFKA_OPTS"), values); err != nil {
+	users, skipped, err := jaasProperties(lookupEnv(s.environ, "KAFKA_OPTS"), values)
+	if err != nil {
 		return nil, warnings, err
-	} else if len(users) > 0 {
+	}
+	if len(users) > 0 {
 		maps.Copy(sources.Defaults, users)
 		if values, warnings, err = config.Load(sources); err != nil {
 			return nil, warnings, err
 		}
 	}
+	warnings.Findings = slices.Concat(warnings.Findings, skipped, jaasConfigFindings(values))
 	return values, warnings, nil
 }
 

@@ -99,14 +99,20 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 }
 
 // Check returns the error that the access policy, an address or the TLS configuration would cause
-// in Listen. It binds no port.
+// in Listen, including a port that another listener of the node uses. It binds no port.
 func Check(opts Options) error {
 	if _, err := newAccessPolicy(opts.Config, opts.Secured); err != nil {
 		return err
 	}
+	bound, err := config.BoundListeners(opts.Config)
+	if err != nil {
+		return err
+	}
 	for _, address := range config.Get(opts.Config, config.HTTPListeners) {
 		hostPort, useTLS := splitScheme(address)
-		_, _, err := net.SplitHostPort(hostPort)
+		l, err := checkPortIsFree(hostPort, bound)
+		l.Name = address
+		bound = append(bound, l)
 		if err == nil && useTLS {
 			_, err = opts.TLS()
 		}
@@ -115,6 +121,40 @@ func Check(opts Options) error {
 		}
 	}
 	return nil
+}
+
+// checkPortIsFree returns the host and port of an address, and an error if it is invalid or
+// conflicts with one of bound. It resolves no host name other than localhost.
+func checkPortIsFree(address string, bound []config.Listener) (config.Listener, error) {
+	host, service, err := net.SplitHostPort(address)
+	if err != nil {
+		return config.Listener{}, err
+	}
+	port, err := net.DefaultResolver.LookupPort(context.Background(), "tcp", service)
+	if err != nil {
+		return config.Listener{}, err
+	}
+	l := config.Listener{Host: host, Port: int32(port)} //nolint:gosec // LookupPort returns at most 65535
+	for _, other := range bound {
+		a, b := canonicalBindHost(host), canonicalBindHost(other.Host)
+		if port != 0 && l.Port == other.Port && (a == b || a == "" || b == "") {
+			return l, fmt.Errorf("listener %s also uses port %d; choose another port", other.Name, port)
+		}
+	}
+	return l, nil
+}
+
+// canonicalBindHost returns one spelling for each address, and "" for a wildcard.
+func canonicalBindHost(host string) string {
+	switch ip := net.ParseIP(host); {
+	case ip.IsUnspecified():
+		return ""
+	case ip != nil:
+		return ip.String()
+	case strings.EqualFold(host, "localhost"):
+		return "127.0.0.1"
+	}
+	return strings.ToLower(host)
 }
 
 // bindAll binds every address, with a shared connection limit. If one fails, it closes the others.
