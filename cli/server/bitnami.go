@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -42,9 +43,25 @@ func (e *imageEnv) translateBitnami() error {
 	return e.translateBitnamiSASL()
 }
 
+// bitnamiConfigDirs returns the directories in which Bitnami's image looks for config files.
+func bitnamiConfigDirs() []string {
+	return []string{"/bitnami/kafka/config", "/opt/bitnami/kafka/config", "/opt/bitnami/kafka/conf"}
+}
+
+// dropGeneratedJAASOption cancels a JAAS file option in KAFKA_OPTS that names the absent
+// kafka_jaas.conf that Bitnami's image would generate. Any other missing file remains an error,
+// because it is probably a failed mount.
+func (e *imageEnv) dropGeneratedJAASOption() {
+	path := filepath.Clean(security.JAASFileOption(e.vars["KAFKA_OPTS"]))
+	isGenerated := filepath.Base(path) == "kafka_jaas.conf" && slices.Contains(bitnamiConfigDirs(), filepath.Dir(path))
+	if _, err := os.Stat(e.root + path); isGenerated && errors.Is(err, fs.ErrNotExist) {
+		e.vars["KAFKA_OPTS"] += " -Djava.security.auth.login.config=" // The last option wins.
+	}
+}
+
 // findBitnamiFile returns the path of a file in one of Bitnami's config directories, or "".
 func (e *imageEnv) findBitnamiFile(name string) string {
-	for _, dir := range []string{"/bitnami/kafka/config", "/opt/bitnami/kafka/config", "/opt/bitnami/kafka/conf"} {
+	for _, dir := range bitnamiConfigDirs() {
 		path := filepath.Join(e.root+dir, name)
 		if _, err := os.Stat(path); err == nil {
 			return path
@@ -136,17 +153,21 @@ func (e *imageEnv) translateBitnamiSASL() error {
 	e.consume("KAFKA_KRAFT_BOOTSTRAP_SCRAM_USERS") // Implied by an enabled SCRAM mechanism.
 	c, err := e.consumeBitnamiCredentials()
 	listeners := slices.DeleteFunc(e.listeners(), func(l imageListener) bool { return !strings.HasPrefix(l.protocol, "SASL_") })
+	jaasFile := e.findBitnamiFile("kafka_jaas.conf")
+	hasCredentials := jaasFile != "" || len(c.clients) > 0 || c.interBroker.password+c.controller.password != ""
+	if hasCredentials || len(listeners) == 0 {
+		e.dropGeneratedJAASOption()
+	}
 	if len(listeners) == 0 {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	jaasFile := e.findBitnamiFile("kafka_jaas.conf")
 	if jaasFile != "" && security.JAASFileOption(e.vars["KAFKA_OPTS"]) == "" {
 		e.vars["KAFKA_OPTS"] += " -Djava.security.auth.login.config=" + jaasFile
 	}
-	if jaasFile == "" && len(c.clients) == 0 && c.interBroker.password+c.controller.password == "" {
+	if !hasCredentials {
 		return nil
 	}
 	e.setDefault("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512")

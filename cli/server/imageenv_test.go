@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
+	"minikafka/security"
 )
 
 // loadImageEnv translates and loads a space-separated environment.
@@ -60,6 +61,29 @@ func TestBitnamiCredentialsApplyPerListener(t *testing.T) {
 		require.Equal(t, "org.apache.kafka.common.security.plain.PlainLoginModule required "+want, got)
 	}
 	require.Len(t, e.users, 4, "two clients with two SCRAM mechanisms")
+}
+
+func TestKafkaOptsMayNameJAASFileThatBitnamiGenerates(t *testing.T) {
+	const generated, option = "/opt/bitnami/kafka/config/kafka_jaas.conf", " KAFKA_OPTS=-Djava.security.auth.login.config="
+	const credentials = bitnamiSASLListeners + "KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS=1 KAFKA_INTER_BROKER_PASSWORD=2 KAFKA_CONTROLLER_PASSWORD=3"
+	root := t.TempDir()
+	jaasFile := func(environ string) string {
+		e := newImageEnv(root, strings.Fields(environ))
+		require.NoError(t, e.translate(t.Context(), nil, nil))
+		return security.JAASFileOption(lookupEnv(e.environ(), "KAFKA_OPTS"))
+	}
+	_, v, _ := loadImageEnv(t, root, credentials+option+generated)
+	client, _ := v.Raw("listener.name.client.plain.sasl.jaas.config")
+	require.Contains(t, client, `user_a="1"`)
+	require.Empty(t, jaasFile(credentials+option+generated))
+	require.Empty(t, jaasFile(option+generated), "no listener uses SASL")
+	require.Equal(t, generated, jaasFile(bitnamiSASLListeners+option+generated), "nothing else supplies credentials")
+	require.Equal(t, "/etc/kafka/jaas.conf", jaasFile(credentials+option+"/etc/kafka/jaas.conf"), "Bitnami does not generate this file")
+
+	// Bitnami copies a mounted file to the generated path.
+	require.NoError(t, os.MkdirAll(root+"/bitnami/kafka/config", 0o700))
+	mounted := writeFile(t, root+"/bitnami/kafka/config", "kafka_jaas.conf", "")
+	require.Equal(t, mounted, jaasFile(bitnamiSASLListeners+option+generated))
 }
 
 func TestInvalidImageVariablesAreRejected(t *testing.T) {
