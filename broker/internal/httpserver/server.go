@@ -134,7 +134,7 @@ func checkPortIsFree(address string, bound []config.Listener) (config.Listener, 
 	if err != nil {
 		return config.Listener{}, err
 	}
-	l := config.Listener{Host: host, Port: int32(port)} //nolint:gosec // LookupPort returns at most 65535
+	l := config.Listener{Host: host, Port: int32(port)}
 	for _, other := range bound {
 		a, b := canonicalBindHost(host), canonicalBindHost(other.Host)
 		if port != 0 && l.Port == other.Port && (a == b || a == "" || b == "") {
