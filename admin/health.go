@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"sync"
@@ -24,6 +25,8 @@ const (
 	nodeTimeout = 5 * time.Second
 	// fallbackTimeout bounds the standard requests that replace a broker's health.Snapshot.
 	fallbackTimeout = 4 * time.Second
+	// fencedTimeout bounds the request to a fenced broker. It is short because most are not running.
+	fencedTimeout = time.Second
 	// hedgeDelay is how long a bootstrap server may take to respond before the next one is tried.
 	hedgeDelay = 250 * time.Millisecond
 )
@@ -67,11 +70,12 @@ func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable
 // brokerView is the result of requesting one broker's health.Snapshot.
 type brokerView struct {
 	id       int32
-	snapshot *health.Snapshot // Nil if the broker does not provide one.
+	snapshot *health.Snapshot                     // Nil if the broker does not provide one.
+	brokers  []kmsg.DescribeClusterResponseBroker // Including fenced brokers.
 	err      error
 }
 
-// healthSnapshot queries every unfenced broker concurrently and merges the results.
+// healthSnapshot queries every broker and merges the results.
 func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
@@ -93,8 +97,57 @@ func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) 
 	}
 	s := health.Merge(snapshots)
 	s.Time = time.Now()
+	c.addFencedNodes(ctx, s, views)
 	c.addMissingNodes(ctx, s, views)
 	return s, nil
+}
+
+// addFencedNodes adds the disk faults of fenced brokers that are still running, because a stalled
+// metadata directory is a cause of fencing.
+func (c *Cluster) addFencedNodes(ctx context.Context, s *health.Snapshot, views []brokerView) {
+	ctx, cancel := context.WithTimeout(ctx, fencedTimeout)
+	defer cancel()
+	addresses := map[int32]string{}
+	for _, v := range views {
+		for _, b := range v.brokers {
+			if b.IsFenced && !slices.ContainsFunc(views, func(v brokerView) bool { return v.id == b.NodeID }) {
+				addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+			}
+		}
+	}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for id, address := range addresses {
+		wg.Go(func() {
+			// The Kafka client connects only to unfenced brokers and to its bootstrap servers.
+			client, err := kgo.NewClient(append(slices.Clone(c.raw.Opts()), kgo.SeedBrokers(address))...)
+			if err != nil {
+				return
+			}
+			defer client.Close()
+			if v := requestView(ctx, id, client.SeedBrokers()[0], health.LocalSnapshot); v.snapshot != nil && len(v.snapshot.Nodes[0].Dirs) > 0 {
+				mu.Lock()
+				defer mu.Unlock()
+				s.Nodes = append(s.Nodes, health.Node{ID: id, Dirs: v.snapshot.Nodes[0].Dirs})
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// DiagnoseSeeds explains why a bootstrap server closes connections that request metadata. It returns
+// nil if it finds no cause. addresses lists the client's bootstrap servers in order.
+func (c *Cluster) DiagnoseSeeds(ctx context.Context, addresses []string) error {
+	seeds := c.raw.SeedBrokers()
+	for i, address := range addresses[:min(len(addresses), len(seeds))] {
+		if v := requestView(ctx, -1, seeds[i], health.LocalSnapshot); v.snapshot != nil {
+			n := &v.snapshot.Nodes[0]
+			if j := slices.IndexFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskStalled }); j >= 0 {
+				return fmt.Errorf("%s serves no metadata: disk of node %d (%s) is stalled", address, n.ID, n.Dirs[j].Path)
+			}
+		}
+	}
+	return nil
 }
 
 // untilDone returns the result of call, or ctx's error if ctx is done first. The Kafka client ignores
@@ -188,9 +241,9 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 	views := make([]brokerView, len(brokers)+1)
 	var wg sync.WaitGroup
 	for i, b := range brokers {
-		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, c.raw.Broker(int(b.NodeID))) })
+		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, c.raw.Broker(int(b.NodeID)), "") })
 	}
-	fromSeed := requestView(ctx, -1, seed)
+	fromSeed := requestView(ctx, -1, seed, "")
 	wg.Wait()
 	if fromSeed.snapshot == nil {
 		return views[:len(brokers)]
@@ -204,9 +257,11 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 	return views
 }
 
-func requestView(ctx context.Context, id int32, b *kgo.Broker) brokerView {
+// requestView requests a broker's snapshot. scope is empty or health.LocalSnapshot.
+func requestView(ctx context.Context, id int32, b *kgo.Broker, scope string) brokerView {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(health.SnapshotTag, []byte{})
+	req.IncludeFencedBrokers = true
+	req.UnknownTags.Set(health.SnapshotTag, []byte(scope))
 	resp, err := request(ctx, b, req)
 	v := brokerView{id: id, err: err}
 	if err != nil {
@@ -223,7 +278,7 @@ func requestView(ctx context.Context, id int32, b *kgo.Broker) brokerView {
 		case id >= 0 && s.Nodes[0].ID != id:
 			v.err = fmt.Errorf("node %d responds at its advertised address", s.Nodes[0].ID)
 		default:
-			v.snapshot = s
+			v.snapshot, v.brokers = s, resp.(*kmsg.DescribeClusterResponse).Brokers
 		}
 	})
 	return v

@@ -147,3 +147,35 @@ func TestHealthNamesFullDisk(t *testing.T) {
 	awaitHealth(t, c, health.Healthy, "")
 	require.True(t, nodes.Node(2).Health().Ready)
 }
+
+func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := brokertest.StartCluster(t, 1, "log.dir.failure.timeout.ms=3600000")
+	c := newHealthClient(t, nodes.Addrs()...)
+	createTopicOn(t, c, "1", 1)
+	defer nodes.StallDisk(1)()
+	awaitHealth(t, c, health.Unhealthy, health.DiskStalled)
+}
+
+func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := brokertest.StartStaticQuorum(t, 3, "log.dir.failure.timeout.ms=5000")
+	c := newHealthClient(t, nodes.Addrs()...)
+	stalled := awaitHealth(t, c, health.Healthy, "").Controller
+	resume := nodes.StallDisk(int(stalled))
+	defer resume()
+	other := newHealthClient(t, nodes.Node(int(stalled%3+1)).Addr)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		r, err := other.Health(t.Context())
+		require.NoError(collect, err)
+		require.Equal(collect, []int32{stalled}, r.DownBrokers)
+		require.Equal(collect, health.DiskStalled, r.Problems[0].Code, r.Problems)
+		require.Equal(collect, stalled, *r.Problems[0].Node)
+	}, 2*time.Minute, 200*time.Millisecond)
+	address := nodes.Node(int(stalled)).Addr
+	require.ErrorContains(t, newHealthClient(t, address).DiagnoseSeeds(t.Context(), []string{address}), "is stalled")
+	resume()
+	awaitHealth(t, c, health.Healthy, "")
+}

@@ -165,6 +165,10 @@ func (b *Broker) localHealth(image *metadata.Image) health.Node {
 	n.FailingTasks = b.tasks.failures()
 	dirs := b.store.DirStatuses()
 	for _, d := range dirs {
+		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
+			// Writes already block, although the replicas resign only at log.dir.failure.timeout.ms.
+			d.State, d.Since = logstore.DirStalled, time.Time{}
+		}
 		if d.State == logstore.DirOK {
 			continue
 		}

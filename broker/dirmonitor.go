@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/controller"
 	"minikafka/internal/clock"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -29,6 +30,7 @@ func (b *Broker) startDirMonitor() (stop func()) {
 		defer close(checked)
 		timer := clock.WithoutOffset(b.opts.Clock).NewTimer(interval)
 		defer timer.Stop()
+		stalledChecks := map[string]int{}
 		for unreported := time.Duration(0); ; timer.Reset(interval) {
 			select {
 			case <-timer.C():
@@ -36,6 +38,7 @@ func (b *Broker) startDirMonitor() (stop func()) {
 				return
 			}
 			b.store.CheckDirs(interval, timeout)
+			b.handleStalledDirs(stalledChecks)
 			if dir := b.reportDirStates(); dir == "" {
 				unreported = 0
 			} else if unreported += interval; unreported > timeout {
@@ -59,6 +62,37 @@ func (b *Broker) startDirMonitor() (stop func()) {
 		<-checksDone
 		<-sendsDone
 	}
+}
+
+// handleStalledDirs moves the controller role and the clients away from a stalled disk.
+// stalledChecks counts the consecutive checks for which each directory has been stalled.
+func (b *Broker) handleStalledDirs(stalledChecks map[string]int) {
+	for _, d := range b.store.DirStatuses() {
+		stalled := d.State == logstore.DirStalled
+		if c, ok := b.cluster.(*controller.Controller); ok && d.Metadata {
+			c.ResignIfDiskHung(d.Overdue, stalled)
+		}
+		if !stalled {
+			delete(stalledChecks, d.Path)
+			continue
+		}
+		// A request that is blocked on the disk also blocks its connection, and librdkafka waits 60 s
+		// before it refreshes its metadata. By the second check, the leaderships have moved.
+		if stalledChecks[d.Path]++; stalledChecks[d.Path] == 2 && b.hasOtherUnfencedBroker() {
+			if n := b.network.Broker.CloseConnections(); n > 0 {
+				b.opts.Logger.Warn("closed client connections because a directory is stalled", "dir", d.Path, "connections", n)
+			}
+		}
+	}
+}
+
+func (b *Broker) hasOtherUnfencedBroker() bool {
+	for other := range b.cluster.Image().Brokers() {
+		if other.ID != b.nodeID && !other.Fenced {
+			return true
+		}
+	}
+	return false
 }
 
 // reportDirStates asks to be fenced while the metadata directory is stalled, because the broker

@@ -1,6 +1,8 @@
 package brokertest_test
 
 import (
+	"io"
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -68,11 +70,25 @@ func TestBrokerWithStalledDiskIsFencedAndReturns(t *testing.T) {
 	client := newClient(t, c)
 	createAssignedTopic(t, client, "a", nil, []int32{2, 1, 3})
 	produceValues(t, client, "a", "0")
+	// The request exempts the connection from the timeout for its first byte.
+	idle, err := net.Dial("tcp", c.Node(2).Addr)
+	require.NoError(t, err)
+	defer idle.Close()
+	_, err = idle.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1))
+	require.NoError(t, err)
 	resume := c.StallDisk(2)
 	defer resume()
 	awaitPartition(t, c, 1, "a", "the stalled replica leaves", excludes(2))
-	dirs := requestNode(t, client, 2, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs
-	require.Equal(t, kerr.RequestTimedOut.Code, dirs[0].ErrorCode)
+	require.NoError(t, idle.SetReadDeadline(time.Now().Add(testTimeout)))
+	_, err = io.ReadAll(idle)
+	require.NoError(t, err, "clients are disconnected, so that they find the new leaders")
+	direct, err := kgo.NewClient(kgo.SeedBrokers(c.Node(2).Addr))
+	require.NoError(t, err)
+	defer direct.Close()
+	require.Eventually(t, func() bool {
+		resp, err := direct.SeedBrokers()[0].Request(t.Context(), kmsg.NewPtrDescribeLogDirsRequest())
+		return err == nil && resp.(*kmsg.DescribeLogDirsResponse).Dirs[0].ErrorCode == kerr.RequestTimedOut.Code
+	}, testTimeout, 50*time.Millisecond)
 	produceValues(t, newClient(t, c), "a", "1")
 
 	resume()

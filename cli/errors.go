@@ -73,6 +73,11 @@ func (s *session) bootstrapError(err error) error {
 		return exitErrorf(exitUnavailable, "failed to verify the TLS certificate of %s: %w\n"+
 			"Check ssl.truststore.location in the --command-config file, and the certificate's hostnames and expiry", s.servers, err)
 	case errors.As(err, &closed):
+		ctx, cancel := context.WithTimeout(s.ctx, bootstrapTimeout)
+		defer cancel()
+		if cause := s.DiagnoseSeeds(ctx, s.seeds()); cause != nil {
+			return exitErrorf(exitUnavailable, "%w\nSet --bootstrap-server to the address of a working broker", cause)
+		}
 		return exitErrorf(exitUnavailable, "%s closed the connection: the client's TLS or SASL configuration may not match the listener\n"+
 			"Check security.protocol in the --command-config file (see docs/reference/cli.md)", s.servers)
 	}

@@ -81,17 +81,20 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	s.Cluster = admin.NewCluster(s.client)
 	err = s.withTimeout(bootstrapTimeout, func() error {
 		// Ping tries the servers sequentially, so a paused one would use up the timeout.
-		if err := s.PreferResponsiveSeed(s.ctx, strings.Split(strings.ReplaceAll(s.servers, " ", ""), ",")); err != nil {
+		if err := s.PreferResponsiveSeed(s.ctx, s.seeds()); err != nil {
 			return err
 		}
 		return s.client.Ping(s.ctx)
 	})
 	if err != nil {
-		s.client.Close()
+		defer s.client.Close()
 		return nil, s.bootstrapError(err)
 	}
 	return s, nil
 }
+
+// seeds returns the addresses of the bootstrap servers.
+func (s *session) seeds() []string { return strings.Split(strings.ReplaceAll(s.servers, " ", ""), ",") }
 
 // withDefaultPort appends port 9092 to each address in the list that has no port.
 func withDefaultPort(servers string) string {

@@ -127,6 +127,28 @@ func (c *Controller) Resign(ctx context.Context) {
 	c.loader.applied.expireWrites(math.MaxInt64)
 }
 
+// ResignIfDiskHung transfers leadership if a write to the metadata directory has been outstanding
+// for longer than a commit may take, or if the directory is stalled. An idle leader writes nothing,
+// so raft alone would detect the hung disk only when it must commit the failover of its broker.
+// It does not block.
+func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
+	r := c.replica
+	if c.IsStandalone() || outstanding == 0 || !stalled && outstanding < c.o.commitTimeout() {
+		return
+	}
+	if id, _ := c.Leader(); id != c.o.NodeID || len(*r.members.Load()) < 2 {
+		return
+	}
+	r.enqueue(func() error {
+		wasActive := r.activeEpoch != nil
+		err := r.transferLeadership()
+		if wasActive && r.activeEpoch == nil {
+			c.o.Logger.Error("metadata disk does not respond; resigning as the active controller", "dir", c.o.Dir, "duration", outstanding)
+		}
+		return err
+	})
+}
+
 // pollUntil polls condition until it holds, the timeout elapses or ctx is canceled.
 func (c *Controller) pollUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
 	const pollInterval = time.Millisecond

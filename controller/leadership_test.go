@@ -170,3 +170,22 @@ func TestRemoveVoterRequiresTwoWayContactWithMajority(t *testing.T) {
 		})
 	}
 }
+
+func TestIdleLeaderResignsOnlyIfDiskIsHung(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		leader, followers := n.waitForLeader(n.startQuorum(staticQuorumConfig("prod")), time.Minute)
+		time.Sleep(time.Second)
+		c := leader.controller.Load()
+		leader.fsyncLatency.Store(int64(20 * time.Second))
+		c.ResignIfDiskHung(c.o.commitTimeout()-time.Second, false)
+		followers[0].controller.Load().ResignIfDiskHung(time.Hour, true)
+		time.Sleep(10 * time.Second)
+		id, _ := followers[0].controller.Load().Leader()
+		require.Equal(t, leader.options.NodeID, id)
+
+		c.ResignIfDiskHung(c.o.commitTimeout(), false)
+		n.waitForLeader(followers, time.Second)
+		leader.fsyncLatency.Store(0)
+	})
+}

@@ -45,10 +45,16 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	}
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
-	if h.HealthSnapshot == nil || !requestsHealthSnapshot(req) || !r.authorizeCluster(opDescribe) {
+	requested, local := requestsHealthSnapshot(req)
+	if h.HealthSnapshot == nil || !requested || !r.authorizeCluster(opDescribe) {
 		return Result{Response: resp}
 	}
 	return Result{Async: func(ctx context.Context) kmsg.Response {
+		if local {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, 0)
+			defer cancel()
+		}
 		if snapshot, err := json.Marshal(h.HealthSnapshot(ctx)); err == nil {
 			resp.UnknownTags.Set(health.SnapshotTag, snapshot)
 		}
@@ -56,7 +62,11 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	}}
 }
 
-func requestsHealthSnapshot(req *kmsg.DescribeClusterRequest) (requested bool) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { requested = requested || tag == health.SnapshotTag })
-	return requested
+func requestsHealthSnapshot(req *kmsg.DescribeClusterRequest) (requested, local bool) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == health.SnapshotTag {
+			requested, local = true, string(value) == health.LocalSnapshot
+		}
+	})
+	return requested, local
 }

@@ -98,7 +98,8 @@ type Handlers struct {
 	MayBeFenced func() bool
 	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
 	MetadataStalled func() bool
-	// HealthSnapshot returns this node's view of the cluster's health. It may be nil.
+	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active
+	// controller only until ctx is done. It may be nil.
 	HealthSnapshot func(ctx context.Context) *health.Snapshot
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.

@@ -55,10 +55,10 @@ type codeInfo struct {
 // codeTable returns the codes in report order: causes precede their consequences.
 func codeTable() []codeInfo {
 	return []codeInfo{
+		{DiskStalled, "Check the disk and the kernel log. The node recovers when the disk responds."},
 		{NoQuorum, "Start a majority of the controllers and check the network between them."},
 		{BrokerDown, "Start the broker. If it was removed permanently, run kafka-cluster unregister."},
 		{DiskFailed, "Repair or replace the disk, then restart the node."},
-		{DiskStalled, "Check the disk and the kernel log. The node recovers when the disk responds."},
 		{DiskFull, "Add disk space, reduce retention or delete a topic."},
 		{NodeUnreachable, "Check that the broker is running and that its advertised.listeners is reachable from this host."},
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
@@ -138,6 +138,11 @@ func Evaluate(s *Snapshot) *Report {
 	r.addPartitions(Problem{Code: UnderMinISR, Severity: Unhealthy}, p.UnderMinISR, "%s below min.insync.replicas, rejecting acks=all")
 	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
 
+	for i := range r.Problems {
+		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) && p.Node != nil && s.hasStalledDisk(*p.Node) {
+			p.Remedy = "Its process is running, and it returns when its stalled disk responds."
+		}
+	}
 	codes := Codes()
 	slices.SortStableFunc(r.Problems, func(a, b Problem) int {
 		return cmp.Compare(slices.Index(codes, a.Code), slices.Index(codes, b.Code))

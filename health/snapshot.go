@@ -15,6 +15,10 @@ import (
 // Kafka ignores the tag.
 const SnapshotTag = 10_200
 
+// LocalSnapshot is the value of SnapshotTag that requests a Snapshot without waiting for the active
+// controller. Only the Nodes of such a Snapshot are current.
+const LocalSnapshot = "local"
+
 // maxExamples is the maximum number of partition names in a PartitionSet.
 const maxExamples = 10
 
@@ -199,4 +203,10 @@ func (s *Snapshot) broker(id int32) *Broker {
 func (s *Snapshot) isFenced(id int32) bool {
 	b := s.broker(id)
 	return b != nil && b.Fenced
+}
+
+func (s *Snapshot) hasStalledDisk(id int32) bool {
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool {
+		return n.ID == id && slices.ContainsFunc(n.Dirs, func(d Dir) bool { return d.Fault == DiskStalled })
+	})
 }

@@ -37,6 +37,8 @@ type DirStatus struct {
 	Metadata bool
 	// Slow is true if a write is overdue, but not yet for long enough to count as a stall.
 	Slow bool
+	// Overdue is how long CheckDirs has seen a write outstanding, or zero.
+	Overdue time.Duration
 }
 
 const (
@@ -46,6 +48,10 @@ const (
 	// ballastBytes is the size of probeFile. The space is released if another process fills the
 	// disk, so that the metadata log can still record the leader changes.
 	ballastBytes = 1 << 20
+	// OverdueWarning is the duration from which an outstanding write is reported to operators.
+	OverdueWarning = 5 * time.Second
+	// overdueLogInterval is the interval at which a write that remains outstanding is logged again.
+	overdueLogInterval = time.Minute
 )
 
 // dirHealth holds the recoverable conditions of a directory.
@@ -88,7 +94,8 @@ func (s *Store) DirStatuses() []DirStatus {
 	list := make([]DirStatus, 0, len(s.dirs))
 	for _, d := range s.dirs {
 		status := DirStatus{Path: d.path, ID: d.id, State: d.state(), Metadata: d.path == s.opts.MetadataDir}
-		status.Slow = status.State < DirStalled && d.health.overdue.Load() > 0
+		status.Overdue = time.Duration(d.health.overdue.Load())
+		status.Slow = status.State < DirStalled && status.Overdue > 0
 		if last := d.health.reported.Load(); last != nil && last.state == status.State {
 			status.Since = last.at
 		} else if status.State != DirOK {
@@ -108,8 +115,12 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 	for _, d := range s.dirs {
 		h := &d.health
 		if h.probing.Load() || h.retrying.Load() > 0 {
-			if time.Duration(h.overdue.Add(int64(interval))) >= timeout {
+			overdue := time.Duration(h.overdue.Add(int64(interval)))
+			if overdue >= timeout {
 				h.stalled.Store(true)
+			}
+			if overdue >= OverdueWarning && (overdue-OverdueWarning)%overdueLogInterval < interval {
+				d.logger.Warn("a write to the log directory has not completed; check the disk", "dir", d.path, "duration", overdue)
 			}
 		} else if time.Duration(h.overdue.Swap(0)) <= timeout/2 {
 			// The write that caused the stall does not end it. A later one must be prompt.

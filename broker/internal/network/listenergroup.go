@@ -173,6 +173,20 @@ func (g *ListenerGroup) Shutdown(ctx context.Context) {
 	g.advertisedCheck.stop()
 }
 
+// CloseConnections closes the open connections without waiting for their requests, and returns
+// their number. The listeners continue to accept connections.
+func (g *ListenerGroup) CloseConnections() (n int) {
+	for _, l := range g.snapshot() {
+		l.mu.Lock()
+		for c := range l.conns {
+			c.fail(errClosed)
+			n++
+		}
+		l.mu.Unlock()
+	}
+	return n
+}
+
 // Connection timeouts that have no Kafka config.
 const (
 	firstByteTimeout = 30 * time.Second
