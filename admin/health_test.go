@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -127,11 +128,32 @@ func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
 	createTopicOn(t, c, "2", 2, 3)
 	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	nodes.KillNode(1) // The only controller.
-	awaitHealth(t, c, health.Unhealthy, health.NoQuorum)
+	require.Contains(t, awaitHealth(t, c, health.Unhealthy, health.NoQuorum).Summary, "controller 1 is unavailable")
 	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	require.Eventually(t, func() bool { return nodes.Node(2).Health().Ready && nodes.Node(3).Health().Ready }, time.Minute, 50*time.Millisecond)
 	nodes.KillNode(3)
 	require.Eventually(t, func() bool { return !nodes.Node(2).Health().Ready }, time.Minute, 50*time.Millisecond)
+}
+
+func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := brokertest.StartStaticQuorum(t, 3)
+	c := newHealthClient(t, nodes.StartNode(4).Addr)
+	leader := awaitHealth(t, c, health.Healthy, "").Controller
+	var missing []any
+	for id := 1; id <= 3; id++ {
+		if id != int(leader) {
+			nodes.KillNode(id)
+			missing = append(missing, id)
+		}
+	}
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		s := requestView(t.Context(), 4, c.raw.SeedBrokers()[0], "").snapshot
+		require.NotNil(collect, s)
+		require.EqualValues(collect, -1, s.Quorum.Leader)
+		require.Contains(collect, health.Evaluate(s).Summary, fmt.Sprintf("controllers %d and %d are unavailable", missing...))
+	}, time.Minute, 200*time.Millisecond)
 }
 
 func TestHealthNamesFullDisk(t *testing.T) {

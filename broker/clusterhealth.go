@@ -24,6 +24,8 @@ import (
 const (
 	// quorumProbeTimeout is how long the active controller may take to describe the quorum.
 	quorumProbeTimeout = 3 * time.Second
+	// voterProbeDelay is how long the active controller may take before each voter is contacted.
+	voterProbeDelay = time.Second
 	// catchUpTimeout is how long the node may take to apply the metadata that was committed when the
 	// controller responded.
 	catchUpTimeout = time.Second
@@ -75,7 +77,8 @@ func (h *healthState) trackFencing(image *metadata.Image, delta *metadata.Delta)
 }
 
 // probeQuorum describes the quorum. Concurrent callers share one request. If ctx is done first, it
-// returns the previous result if that is recent, and otherwise an unknown quorum.
+// relies on the node's own contact with the quorum, and then on the previous result if that is
+// recent. Otherwise the quorum is unknown.
 func (b *Broker) probeQuorum(ctx context.Context) *quorumProbe {
 	h := &b.health
 	h.mu.Lock()
@@ -90,6 +93,9 @@ func (b *Broker) probeQuorum(ctx context.Context) *quorumProbe {
 		return probe
 	case <-ctx.Done():
 	}
+	if b.cluster.IsLeaderless() {
+		return &quorumProbe{quorum: health.Quorum{Known: true, Leader: -1, Error: "this node knows no active controller"}}
+	}
 	if last != nil && time.Since(last.finished) < maxProbeAge {
 		return last
 	}
@@ -99,7 +105,15 @@ func (b *Broker) probeQuorum(ctx context.Context) *quorumProbe {
 func (b *Broker) runQuorumProbe(ctx context.Context, p *quorumProbe) {
 	ctx, cancel := context.WithTimeout(ctx, quorumProbeTimeout)
 	defer cancel()
+	unresponsive := make(chan []int32, 1)
+	voterProbe := time.AfterFunc(voterProbeDelay, func() { unresponsive <- b.cluster.UnresponsiveVoters(ctx) })
 	p.quorum = health.NewQuorum(b.cluster.Request(ctx, health.NewDescribeQuorumRequest()))
+	if started := !voterProbe.Stop(); p.quorum.Known && p.quorum.Leader < 0 {
+		if !started { // A former leader rejects the request immediately.
+			unresponsive <- b.cluster.UnresponsiveVoters(ctx)
+		}
+		p.quorum.Unresponsive = <-unresponsive
+	}
 	if !p.quorum.HasLeader() {
 		p.stale = "it cannot reach the active controller"
 	}

@@ -32,6 +32,8 @@ type metadataQuorum interface {
 	handlers.Controller
 	Image() *metadata.Image
 	Subscribe(name string, s metadata.Subscriber)
+	IsLeaderless() bool
+	UnresponsiveVoters(ctx context.Context) []int32
 	Close() error
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 )
 
 // testCLI runs CLI commands against one broker.
@@ -300,4 +301,17 @@ func TestUnresponsiveBootstrapServerIsSkipped(t *testing.T) {
 	defer func() { _ = paused.Close() }()
 	s := newTestCLI(t, paused.Addr().String()+","+brokertest.Start(t).Addr)
 	require.Contains(t, s.run("", "cluster", "health"), "Cluster is healthy")
+}
+
+func TestTimeoutNamesMissingController(t *testing.T) {
+	testtier.Slow(t)
+	nodes := brokertest.StartWithDedicatedController(t, 1)
+	s := newTestCLI(t, nodes.Node(1).Addr)
+	nodes.KillNode(brokertest.ControllerID)
+	// On an overloaded host, the diagnosis itself can time out.
+	text := ""
+	for i := 0; i < 4 && !strings.Contains(text, "no controller quorum"); i++ {
+		text = s.run("", "topic", "create", "orders")
+	}
+	require.Contains(t, text, "no controller quorum: controller 100 is unavailable")
 }

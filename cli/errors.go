@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/health"
 )
 
 // Process exit codes, documented in docs/reference/cli.md.
@@ -100,9 +101,23 @@ func (s *session) annotateError(err error) error {
 		return exitErrorf(exitUnavailable, "broker %d is unreachable at its advertised address %s: %w\n"+
 			"Check that the broker is running and that its advertised.listeners is reachable from this host", a.id, a.address, a.cause)
 	case errors.Is(err, context.DeadlineExceeded):
-		return exitErrorf(exitUnavailable, "request to %s timed out after %v: a broker may be starting or unreachable", s.servers, requestTimeout)
+		return exitErrorf(exitUnavailable, "request to %s timed out after %v: %s", s.servers, requestTimeout, s.timeoutCause())
 	}
 	return err
+}
+
+// timeoutCause returns the fault that the health check blames for a timeout, or a general hint.
+func (s *session) timeoutCause() string {
+	ctx, cancel := context.WithTimeout(s.ctx, diagnosisTimeout)
+	defer cancel()
+	if r, err := s.Health(ctx); err == nil {
+		for i := range r.Problems {
+			if p := &r.Problems[i]; p.Code == health.NoQuorum || p.Code == health.DiskStalled {
+				return p.Message + "\n" + p.Remedy
+			}
+		}
+	}
+	return "a broker may be starting or unreachable"
 }
 
 // addKafkaErrorHint appends a suggested fix to authorization and message size errors.

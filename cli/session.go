@@ -27,6 +27,8 @@ const (
 	bootstrapTimeout = 5 * time.Second
 	// requestTimeout bounds an administrative operation.
 	requestTimeout = 10 * time.Second
+	// diagnosisTimeout bounds the health check that explains a failed operation.
+	diagnosisTimeout = 6 * time.Second
 	// retryTimeout bounds dialing and retrying an unreachable broker.
 	retryTimeout = 3 * time.Second
 	// waitNoticeDelay is how long an operation runs before a "waiting" notice is printed.

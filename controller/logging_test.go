@@ -32,3 +32,20 @@ func TestQuorumTimeoutBelowMinimumIsLogged(t *testing.T) {
 	require.Contains(t, logged.String(), "config=controller.quorum.fetch.timeout.ms value=100ms minimum=500ms")
 	require.NotContains(t, logged.String(), "election")
 }
+
+func TestObserverLogsLossAndReturnOfActiveController(t *testing.T) {
+	var logged strings.Builder
+	o, start := Options{Logger: slog.New(slog.NewTextHandler(&logged, nil))}, time.Now()
+	var ob Observer
+	ob.contact.recordFetch(o, start, true)
+	ob.contact.recordFetch(o, start.Add(time.Second), false)
+	require.False(t, ob.IsLeaderless(), "an election is not an outage")
+	for seconds := range 70 {
+		ob.contact.recordFetch(o, start.Add(time.Duration(seconds)*time.Second), false)
+	}
+	require.True(t, ob.IsLeaderless())
+	require.Equal(t, 2, strings.Count(logged.String(), "no active controller is reachable"))
+	ob.contact.recordFetch(o, start.Add(70*time.Second), true)
+	require.False(t, ob.IsLeaderless())
+	require.Contains(t, logged.String(), "reachable again")
+}

@@ -40,6 +40,7 @@ type Observer struct {
 	knownCommitted int64
 
 	leader    leaderTracker
+	contact   leaderContact
 	forwarder *forwarder
 	ctx       context.Context //nolint:containedctx // canceled by stop
 	stop      context.CancelFunc
@@ -225,6 +226,9 @@ func (ob *Observer) fetch(ctx context.Context) (backoff time.Duration, err error
 	attemptCtx, cancel := context.WithTimeout(ctx, ob.o.observerFetchTimeout())
 	defer cancel()
 	resp, err := ob.client.Do(attemptCtx, ob.buildFetchRequest())
+	if ctx.Err() == nil {
+		ob.contact.recordFetch(ob.o, time.Now(), err == nil && isServedByLeader(resp))
+	}
 	if backoff, err = ob.handleFetchResponse(ctx, resp, err); err == nil && backoff == 0 {
 		end, _ := ob.loader.committed.get()
 		ob.loader.applied.wait(ctx, ob.o.Clock, end, observerApplyWait)

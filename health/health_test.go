@@ -63,7 +63,7 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 		"deposed leader": {withISR(1, 2, 3), func(s *Snapshot) {
 			s.Quorum.Voters[1], s.Quorum.Voters[2] = Replica{ID: 2}, Replica{ID: 3}
 		},
-			Unhealthy, "no controller quorum", []Code{NoQuorum}},
+			Unhealthy, "no controller quorum: controllers 2 and 3 are unavailable", []Code{NoQuorum}},
 		"not authorized": {withISR(1, 2, 3), func(s *Snapshot) {
 			s.Quorum = NewQuorum(&kmsg.DescribeQuorumResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil)
 		}, Unknown, "CLUSTER_AUTHORIZATION_FAILED", []Code{StaleData}},

@@ -27,6 +27,8 @@ type Quorum struct {
 	Voters    []Replica `json:"voters,omitempty"`
 	Observers []Replica `json:"observers,omitempty"`
 	Error     string    `json:"error,omitempty"` // Why Known is false or Leader is -1.
+	// Unresponsive lists the voters that the reporting node could not reach, if Leader is -1.
+	Unresponsive []int32 `json:"unresponsive,omitempty"`
 }
 
 // Replica is a voter or observer of the metadata log.

@@ -209,8 +209,17 @@ func (r *Report) checkQuorum(s *Snapshot) {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: "state of the controller quorum is unknown: " + q.Error})
 		return
 	case !q.HasLeader():
+		cause, missing := "no active controller responds", q.Unresponsive
+		if q.Leader >= 0 {
+			missing = q.downVoters(voterTimeout)
+		}
+		if len(missing) == 1 {
+			cause = "controller " + joinIDs(missing) + " is unavailable"
+		} else if len(missing) > 1 {
+			cause = "controllers " + joinIDs(missing) + " are unavailable"
+		}
 		r.add(Problem{Code: NoQuorum, Severity: Unhealthy,
-			Message: "no controller quorum: no active controller responds, so leaders cannot change and partition states may be out of date"})
+			Message: "no controller quorum: " + cause + ", so leaders cannot change and partition states may be out of date"})
 		return
 	}
 	r.Controller = q.Leader
@@ -269,6 +278,16 @@ func formatTime(t, now time.Time) string {
 		return t.Format("15:04:05 MST")
 	}
 	return t.Format("2006-01-02 15:04:05 MST")
+}
+
+// joinIDs formats node IDs as "1", "1 and 2" or "1, 2 and 3". ids must not be empty.
+func joinIDs(ids []int32) string {
+	names := strings.Fields(strings.Trim(fmt.Sprint(ids), "[]"))
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
 func pluralize(n int, noun string) string {

@@ -1,0 +1,93 @@
+package controller
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/protocol"
+)
+
+// This file detects and explains the absence of an active controller.
+
+// leaderLossLogInterval is the interval at which an observer repeats its warning.
+const leaderLossLogInterval = time.Minute
+
+// leaderContact tracks an observer's contact with the active controller. Only lost may be accessed
+// from other goroutines.
+type leaderContact struct {
+	last, lastWarning time.Time
+	lost              atomic.Bool
+}
+
+// recordFetch logs the loss and the return of the active controller. served is true if a leader
+// served the fetch. Startup has its own message, so nothing is logged before the first contact.
+func (l *leaderContact) recordFetch(o Options, now time.Time, served bool) {
+	switch {
+	case served:
+		if l.lost.Swap(false) {
+			o.Logger.Info("active controller is reachable again", "duration", now.Sub(l.last).Round(time.Second))
+		}
+		l.last, l.lastWarning = now, time.Time{}
+	case !l.last.IsZero() && now.Sub(l.last) > unreachableWarnDelay && now.Sub(l.lastWarning) >= leaderLossLogInterval:
+		l.lost.Store(true)
+		l.lastWarning = now
+		o.Logger.Warn("no active controller is reachable; leaders and metadata cannot change until a majority of the controllers is running",
+			"duration", now.Sub(l.last).Round(time.Second))
+	}
+}
+
+// isServedByLeader reports whether resp is a metadata fetch response without an error.
+func isServedByLeader(resp kmsg.Response) bool {
+	r, _ := resp.(*kmsg.FetchResponse)
+	return r != nil && r.ErrorCode == 0 && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 && r.Topics[0].Partitions[0].ErrorCode == 0
+}
+
+// IsLeaderless reports whether this node has been without an active controller for several seconds.
+func (ob *Observer) IsLeaderless() bool { return ob.contact.lost.Load() }
+
+// IsLeaderless reports whether this node knows no active controller.
+func (c *Controller) IsLeaderless() bool {
+	id, _ := c.Leader()
+	return id < 0
+}
+
+// UnresponsiveVoters returns the sorted node IDs of the voters that do not respond to this node
+// before ctx is done.
+func (ob *Observer) UnresponsiveVoters(ctx context.Context) []int32 {
+	voters := voterSet(ob.Image().Voters).withStaticAddresses(ob.o.Config)
+	if len(voters) == 0 { // kraft.version 0 keeps the voters only in the config.
+		voters, _ = configuredVoters(ob.o.Config) // The config was validated at startup.
+	}
+	return unresponsiveVoters(ctx, ob.o, voters)
+}
+
+// UnresponsiveVoters is like [Observer.UnresponsiveVoters]. It never includes this node.
+func (c *Controller) UnresponsiveVoters(ctx context.Context) []int32 {
+	return unresponsiveVoters(ctx, c.o, c.fetchServer.voters().without(c.o.NodeID))
+}
+
+// unresponsiveVoters sends ApiVersions, which Apache Kafka's controllers also serve, to each voter.
+func unresponsiveVoters(ctx context.Context, o Options, voters voterSet) (ids []int32) {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for i := range voters {
+		wg.Go(func() {
+			client := protocol.Client{ID: strconv.Itoa(int(o.NodeID)), Address: voterAddress(&voters[i]), Dial: o.dialController()}
+			defer client.Close()
+			if _, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				ids = append(ids, voters[i].VoterID)
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(ids)
+	return ids
+}
