@@ -91,6 +91,7 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 				"without --standalone; if it has the correct metadata, restart the other controllers with empty directories", "voters", self.Voters.replicaKeys(), "otherVoters", other.Voters.replicaKeys())
 		}
 	case r.knownPeers.Load() != nil && other.ClusterID == self.ClusterID:
+		r.warnIfNodeIDInUse(other)
 		r.admitPeer(other)
 	case c.IsStandalone() && c.handshake.allowWarning(c.o.Clock.Now()):
 		c.o.Logger.Warn("another controller cannot join because this node runs in single-controller mode; list all controllers in "+
@@ -147,7 +148,14 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 		return errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
 	}
 	go c.run()
-	if err := c.loader.awaitInitialImage(ctx, c.o, catchUpOffset); err != nil {
+	catchUpCtx, stopCatchUp := context.WithCancelCause(ctx)
+	go c.failIfDuplicate(catchUpCtx, self.Incarnation, stopCatchUp)
+	err = c.loader.awaitInitialImage(catchUpCtx, c.o, catchUpOffset)
+	if err != nil && ctx.Err() == nil && catchUpCtx.Err() != nil {
+		err = context.Cause(catchUpCtx)
+	}
+	stopCatchUp(nil)
+	if err != nil {
 		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.Close())
 	}
 	// Regain the vote before the node reports ready, or a rolling replacement could move on to the

@@ -33,6 +33,9 @@ type identityState struct {
 	// duplicatePeers maps a peer's raft ID to the incarnation ID of the last other process that
 	// claimed the peer's identity.
 	duplicatePeers sync.Map
+	// checkedNewcomers maps a voter's raft ID to the incarnation ID of the last process with its
+	// node ID and another directory ID that was checked for being a duplicate.
+	checkedNewcomers sync.Map
 	// confirmedBrokers maps a broker ID to the broker epoch in its last heartbeat to this process.
 	confirmedBrokers sync.Map
 }
@@ -95,6 +98,49 @@ func (c *Controller) checkNotClone(ctx context.Context, self peerHandshake) erro
 	return fmt.Errorf("controller %d with directory ID %s is already running at %s, so %s is a copy of its disk: stop the original "+
 		"first, or list all cloned controllers in controller.quorum.voters to run them as a separate cluster",
 		c.o.NodeID, c.o.DirectoryID, voterAddress(previous), c.o.Dir)
+}
+
+// duplicateCheckInterval is the interval at which a static voter that has not finished starting
+// checks for another process at its address.
+const duplicateCheckInterval = 2 * time.Second
+
+// failIfDuplicate calls fail if another process with this static voter's node ID responds at its
+// configured address. The leader replicates only to that address, so startup could never finish.
+// It returns when ctx is done.
+func (c *Controller) failIfDuplicate(ctx context.Context, incarnation string, fail func(error)) {
+	address := c.o.staticAddress(c.o.NodeID)
+	for address != "" {
+		select {
+		case <-time.After(duplicateCheckInterval):
+		case <-ctx.Done():
+			return
+		}
+		for _, other := range probeControllers(ctx, c.o, []string{address}, nil) {
+			if other.ClusterID == c.o.ClusterID && other.Node.VoterID == c.o.NodeID && other.Incarnation != incarnation {
+				fail(fmt.Errorf("another controller with node.id %d is already running at %s: stop it first, or give this node "+
+					"an unused node.id and an empty directory", c.o.NodeID, address))
+				return
+			}
+		}
+	}
+}
+
+// warnIfNodeIDInUse logs one warning if the sender of a handshake has the node ID of a running
+// voter but another directory. If that voter does not respond, the sender is its replacement.
+func (r *replica) warnIfNodeIDInUse(other peerHandshake) {
+	voter := r.members.Load().withStaticAddresses(r.o.Config).byNodeID(other.Node.VoterID)
+	if voter == nil || voter.VoterDirectoryID == other.Node.VoterDirectoryID {
+		return
+	}
+	if checked, _ := r.identities.checkedNewcomers.Swap(raftID(voter.VoterID, voter.VoterDirectoryID), other.Incarnation); checked == other.Incarnation {
+		return
+	}
+	r.o.runAsync(func() {
+		if _, live := probeVoter(r.peers.ctx, r.o, voter); live {
+			r.o.Logger.Warn("a second controller uses the node.id of a running voter and cannot vote; correct its node.id",
+				"controller", voter.VoterID, "voterAddress", voterAddress(voter), "directory.id", other.Node.VoterDirectoryID.String())
+		}
+	})
 }
 
 // admitPeer registers the sender of a handshake, unless it claims a new address for a controller

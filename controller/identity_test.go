@@ -1,6 +1,10 @@
 package controller
 
 import (
+	"io"
+	"log/slog"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,6 +88,39 @@ func TestCloneOfLiveDynamicVoterFailsToStart(t *testing.T) {
 		for _, h := range n.startQuorum(dynamicQuorumConfig("prod")) {
 			require.ErrorContains(t, n.startClone(h, dynamicQuorumConfig("clone")).waitOpen(), "already running")
 		}
+	})
+}
+
+func TestDuplicateOfStaticVoterFailsToStartAndIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, overrides := newTestNetwork(t, time.Millisecond), staticQuorumConfig("prod")
+		var warnings atomic.Int32
+		var hosts []*testHost
+		for id := int32(1); id <= 3; id++ {
+			h := n.newHost("prod", id, newDataDir(t), overrides)
+			h.options.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+				if id == 1 && strings.Contains(a.Value.String(), "uses the node.id of a running voter") {
+					warnings.Add(1)
+				}
+				return a
+			}}))
+			hosts = append(hosts, n.start(h))
+		}
+		for _, h := range hosts {
+			require.NoError(t, h.waitOpen())
+		}
+		duplicate := n.newHost("new", 3, newDataDir(t), overrides)
+		duplicate.options.DirectoryID = metadata.UUID{99}
+		require.ErrorContains(t, n.start(duplicate).waitOpen(), "another controller with node.id 3 is already running at prod3:1")
+		require.EqualValues(t, 1, warnings.Load())
+		require.ErrorContains(t, n.startClone(hosts[2], overrides).waitOpen(), "already running")
+
+		hosts[2].kill()
+		replacement := n.newHost("prod", 3, newDataDir(t), overrides)
+		replacement.options.DirectoryID = metadata.UUID{100}
+		replacement.fsyncLatency.Store(int64(time.Second)) // Startup outlasts several checks.
+		require.NoError(t, n.start(replacement).waitOpen())
+		require.EqualValues(t, 1, warnings.Load())
 	})
 }
 

@@ -127,8 +127,8 @@ func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catch
 	for {
 		select {
 		case <-logTicker.C:
-			o.Logger.Info("waiting for an active controller; a majority of the voters must be running. " +
-				"If a majority has lost its disks, see `minikafka storage recover-quorum`")
+			o.Logger.Info("waiting for an active controller; a majority of the voters must be running. If they are, check " +
+				"the network and that no other process uses this node.id. For lost disks, see docs/operations/recovery.md")
 		case end := <-catchUpOffset:
 			a.applied.add(end, anyEpoch, done)
 		case err := <-done:
