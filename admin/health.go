@@ -97,9 +97,33 @@ func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) 
 	}
 	s := health.Merge(snapshots)
 	s.Time = time.Now()
+	for _, a := range sharedAddresses(m.Brokers) {
+		if !slices.ContainsFunc(s.SharedAddresses, func(known health.SharedAddress) bool { return known.Address == a.Address }) {
+			s.SharedAddresses = append(s.SharedAddresses, a)
+		}
+	}
 	c.addFencedNodes(ctx, s, views)
 	c.addMissingNodes(ctx, s, views)
 	return s, nil
+}
+
+// SharedAddresses returns the addresses that several brokers advertise to this client.
+func (c *Cluster) SharedAddresses(ctx context.Context) ([]health.SharedAddress, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	_, m, err := c.requestFirstSeed(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return sharedAddresses(m.Brokers), nil
+}
+
+func sharedAddresses(brokers []kmsg.MetadataResponseBroker) []health.SharedAddress {
+	addresses := map[int32]string{}
+	for _, b := range brokers {
+		addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+	}
+	return health.FindSharedAddresses(addresses)
 }
 
 // addFencedNodes adds the disk faults of fenced brokers that are still running, because a stalled
@@ -240,7 +264,13 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 	defer cancel()
 	views := make([]brokerView, len(brokers)+1)
 	var wg sync.WaitGroup
+	shared := sharedAddresses(brokers)
 	for i, b := range brokers {
+		// After it reaches the wrong broker, the Kafka client closes its connections to all brokers.
+		if health.SharesAddress(shared, b.NodeID) {
+			views[i] = brokerView{id: b.NodeID, err: errors.New("another broker advertises its address")}
+			continue
+		}
 		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, c.raw.Broker(int(b.NodeID)), "") })
 	}
 	fromSeed := requestView(ctx, -1, seed, "")

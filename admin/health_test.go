@@ -201,3 +201,13 @@ func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
 	resume()
 	awaitHealth(t, c, health.Healthy, "")
 }
+
+func TestHealthNamesBrokersThatAdvertiseSameAddress(t *testing.T) {
+	t.Parallel()
+	nodes := brokertest.StartCluster(t, 2, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
+	r := awaitHealth(t, newHealthClient(t, nodes.Node(1).BoundAddress("PLAINTEXT").String()), health.Unhealthy, health.AddressConflict)
+	require.Equal(t, "brokers 1 and 2 advertise the same address 127.0.0.1:1", r.Summary)
+	for _, p := range r.Problems[1:] {
+		require.NotContains(t, []health.Code{health.AddressConflict, health.NodeUnreachable}, p.Code)
+	}
+}

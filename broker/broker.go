@@ -163,6 +163,7 @@ func (b *Broker) start(ctx context.Context) error {
 	b.cluster.Subscribe("config", b.applyDynamicConfig)
 	b.cluster.Subscribe("health", b.health.trackFencing)
 	b.cluster.Subscribe("addresses", b.prefetchNodeAddresses)
+	b.cluster.Subscribe("address conflicts", b.logSharedAddresses)
 	b.cluster.Subscribe("revocation", b.network.CloseRevoked)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"sync"
@@ -138,7 +139,7 @@ func (b *Broker) runQuorumProbe(ctx context.Context, p *quorumProbe) {
 func (b *Broker) healthSnapshot(ctx context.Context) *health.Snapshot {
 	probe := b.probeQuorum(ctx)
 	image := b.cluster.Image()
-	s := &health.Snapshot{Time: time.Now(), MetadataOffset: image.Offset, Quorum: probe.quorum}
+	s := &health.Snapshot{Time: time.Now(), MetadataOffset: image.Offset, Quorum: probe.quorum, SharedAddresses: b.sharedAddresses(image)}
 	b.health.mu.Lock()
 	fencedAt := maps.Clone(b.health.fencedAt)
 	b.health.mu.Unlock()
@@ -161,6 +162,35 @@ func (b *Broker) healthSnapshot(ctx context.Context) *health.Snapshot {
 	node.Stale = probe.stale
 	s.Nodes = []health.Node{node}
 	return s
+}
+
+// sharedAddresses returns the inter-broker addresses that several unfenced brokers advertise. Other
+// listeners may share an address on purpose, such as localhost for tools on each broker's host.
+func (b *Broker) sharedAddresses(image *metadata.Image) []health.SharedAddress {
+	if !config.IsBroker(b.opts.Config) {
+		return nil // A dedicated controller's config need not name the inter-broker listener.
+	}
+	addresses := map[int32]string{}
+	for r := range image.Brokers() {
+		if e, ok := r.Endpoint(b.interBrokerListener); ok && !r.Fenced {
+			addresses[r.ID] = net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
+		}
+	}
+	return health.FindSharedAddresses(addresses)
+}
+
+// logSharedAddresses is a metadata.Subscriber that logs a broker that is unfenced with the address
+// of another one.
+func (b *Broker) logSharedAddresses(image *metadata.Image, delta *metadata.Delta) {
+	if len(delta.Brokers) == 0 {
+		return
+	}
+	for _, a := range b.sharedAddresses(image) {
+		if slices.ContainsFunc(a.Brokers, func(id int32) bool { _, changed := delta.Brokers[id]; return changed }) {
+			b.opts.Logger.Error("several brokers advertise the same address; give each its own in advertised.listeners",
+				"brokers", a.Brokers, "listener", b.interBrokerListener, "address", a.Address)
+		}
+	}
 }
 
 // configuredMinISR returns the resource's dynamic min.insync.replicas, or fallback if it has none.

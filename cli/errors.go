@@ -98,6 +98,11 @@ func (s *session) annotateError(err error) error {
 	case errors.As(err, &code) && !code.Retriable:
 		return addKafkaErrorHint(err, code)
 	case a != nil:
+		ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
+		defer cancel()
+		if shared, _ := s.SharedAddresses(ctx); len(shared) > 0 { // On error, report the original failure.
+			return exitErrorf(exitUnavailable, "%v\nGive each broker its own address in advertised.listeners", shared[0])
+		}
 		return exitErrorf(exitUnavailable, "broker %d is unreachable at its advertised address %s: %w\n"+
 			"Check that the broker is running and that its advertised.listeners is reachable from this host", a.id, a.address, a.cause)
 	case errors.Is(err, context.DeadlineExceeded):

@@ -33,6 +33,7 @@ const (
 	DiskFailed          Code = "disk_failed"
 	DiskStalled         Code = "disk_stalled"
 	DiskFull            Code = "disk_full"
+	AddressConflict     Code = "address_conflict"
 	NodeUnreachable     Code = "node_unreachable"
 	ControllerDown      Code = "controller_down"
 	ControllerNotVoting Code = "controller_not_voting"
@@ -60,6 +61,7 @@ func codeTable() []codeInfo {
 		{BrokerDown, "Start the broker. If it was removed permanently, run kafka-cluster unregister."},
 		{DiskFailed, "Repair or replace the disk, then restart the node."},
 		{DiskFull, "Add disk space, reduce retention or delete a topic."},
+		{AddressConflict, "Give each broker its own address in advertised.listeners, and restart the brokers that you changed."},
 		{NodeUnreachable, "Check that the broker is running and that its advertised.listeners is reachable from this host."},
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
@@ -194,6 +196,9 @@ func (r *Report) checkBrokers(s *Snapshot) {
 		}
 		r.add(p)
 	}
+	for _, a := range s.SharedAddresses {
+		r.add(Problem{Code: AddressConflict, Severity: Unhealthy, Message: a.String()})
+	}
 	if len(r.LiveBrokers) == 0 {
 		r.add(Problem{Code: BrokerDown, Severity: Unhealthy, Message: "no broker is running"})
 	}
@@ -238,8 +243,8 @@ func (r *Report) checkQuorum(s *Snapshot) {
 }
 
 func (r *Report) checkNode(s *Snapshot, n *Node) {
-	// A fenced broker is already reported, and a lost quorum explains why metadata is stale.
-	if n.Unreachable != "" && !s.isFenced(n.ID) {
+	// Fencing and shared addresses are already reported, and a lost quorum explains stale metadata.
+	if n.Unreachable != "" && !s.isFenced(n.ID) && !SharesAddress(s.SharedAddresses, n.ID) {
 		r.add(Problem{Code: NodeUnreachable, Severity: Unknown, Node: &n.ID, Message: fmt.Sprintf("broker %d does not respond: %s", n.ID, n.Unreachable)})
 	}
 	if n.Stale != "" && s.Quorum.HasLeader() {

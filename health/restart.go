@@ -63,6 +63,9 @@ func blocksRestart(s *Snapshot, p *Problem, node int32) bool {
 		// The node's own faults do not matter, unless it is the only source of the metadata.
 		return p.Code == StaleData && len(s.Nodes) == 1
 	}
+	if p.Code == AddressConflict { // The brokers were not queried, but the fix is to restart one.
+		return !SharesAddress(s.SharedAddresses, node)
+	}
 	// The controller has not yet removed these replicas from their ISRs.
 	leaving := p.Code == BrokerDown && p.Node != nil && !s.isFenced(*p.Node) || p.Code == DiskStalled
 	return p.Code == NoQuorum || p.Severity == Unknown || leaving

@@ -6,6 +6,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -32,6 +33,8 @@ type Snapshot struct {
 	Partitions     Partitions `json:"partitions"`
 	Quorum         Quorum     `json:"quorum"`
 	Nodes          []Node     `json:"nodes"` // Local state of the nodes that were queried.
+	// SharedAddresses lists the addresses that several unfenced brokers advertise.
+	SharedAddresses []SharedAddress `json:"sharedAddresses,omitempty"`
 	// Gaps describes the data that could not be collected. A Snapshot with gaps is never healthy.
 	Gaps []string `json:"gaps,omitempty"`
 }
@@ -42,6 +45,38 @@ type Broker struct {
 	Fenced       bool      `json:"fenced,omitempty"`
 	FencedAt     time.Time `json:"fencedAt,omitzero"` // Zero if unknown.
 	ShuttingDown bool      `json:"shuttingDown,omitempty"`
+}
+
+// SharedAddress is an address that several brokers advertise for the same listener. At most one of
+// them is reachable there.
+type SharedAddress struct {
+	Address string  `json:"address"`
+	Brokers []int32 `json:"brokers"` // Sorted.
+}
+
+// String describes the conflict.
+func (a SharedAddress) String() string {
+	return fmt.Sprintf("brokers %s advertise the same address %s", joinIDs(a.Brokers), a.Address)
+}
+
+// FindSharedAddresses returns the addresses that occur more than once among the given addresses,
+// which are keyed by broker ID.
+func FindSharedAddresses(addresses map[int32]string) (shared []SharedAddress) {
+	brokers := map[string][]int32{}
+	for _, id := range slices.Sorted(maps.Keys(addresses)) {
+		brokers[addresses[id]] = append(brokers[addresses[id]], id)
+	}
+	for _, address := range slices.Sorted(maps.Keys(brokers)) {
+		if len(brokers[address]) > 1 {
+			shared = append(shared, SharedAddress{address, brokers[address]})
+		}
+	}
+	return shared
+}
+
+// SharesAddress reports whether the broker is listed in shared.
+func SharesAddress(shared []SharedAddress, id int32) bool {
+	return slices.ContainsFunc(shared, func(a SharedAddress) bool { return slices.Contains(a.Brokers, id) })
 }
 
 // Node is the state that only a node itself can observe.
