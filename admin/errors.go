@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -75,7 +76,22 @@ func ErrorMessage(err error) string {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "request timed out: a broker may be starting or unreachable"
 	}
-	return err.Error()
+	return WithoutShardDetails(err).Error()
+}
+
+// WithoutShardDetails returns an error that wraps err and describes a request to several brokers by
+// its first failure, instead of in the Kafka client's terms. It returns other errors unchanged.
+func WithoutShardDetails(err error) error {
+	shards := new(kadm.ShardErrors)
+	if !errors.As(err, &shards) || len(shards.Errs) == 0 {
+		return err
+	}
+	first := shards.Errs[0]
+	message := fmt.Sprintf("%s request failed: %v", shards.Name, first.Err)
+	if first.Broker.NodeID >= 0 && first.Broker.Host != "" {
+		message = fmt.Sprintf("%s request to broker %d failed: %v", shards.Name, first.Broker.NodeID, first.Err)
+	}
+	return &categorizedError{err, strings.Replace(err.Error(), shards.Error(), message, 1)}
 }
 
 // ignorePartialFailure returns nil if a sharded request succeeded on at least one broker, so that

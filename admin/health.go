@@ -164,6 +164,11 @@ func (c *Cluster) addFencedNodes(ctx context.Context, s *health.Snapshot, views 
 func (c *Cluster) DiagnoseSeeds(ctx context.Context, addresses []string) error {
 	seeds := c.raw.SeedBrokers()
 	for i, address := range addresses[:min(len(addresses), len(seeds))] {
+		req := kmsg.NewPtrDescribeClusterRequest()
+		req.EndpointType = 2 // Controllers. A broker listener rejects this type.
+		if resp, err := request(ctx, seeds[i], req); err == nil && resp.GetVersion() >= 1 && resp.(*kmsg.DescribeClusterResponse).ErrorCode == 0 {
+			return fmt.Errorf("%s is a controller listener, which does not serve clients", address)
+		}
 		if v := requestView(ctx, -1, seeds[i], health.LocalSnapshot); v.snapshot != nil {
 			n := &v.snapshot.Nodes[0]
 			if j := slices.IndexFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskStalled }); j >= 0 {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"minikafka/admin"
 )
 
 // AddCommands adds the client commands to root. Commands that root already has are grouped as
@@ -99,7 +101,7 @@ func withSession(cmd *cobra.Command, o *commonFlags, run func(*session, []string
 			return err
 		}
 		defer s.close()
-		return s.annotateError(cmp.Or(run(s, args), s.out.Flush()))
+		return s.annotateError(admin.WithoutShardDetails(cmp.Or(run(s, args), s.out.Flush())))
 	}
 	return cmd
 }

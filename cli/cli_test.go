@@ -315,3 +315,17 @@ func TestTimeoutNamesMissingController(t *testing.T) {
 	}
 	require.Contains(t, text, "no controller quorum: controller 100 is unavailable")
 }
+
+func TestMinISRAboveReplicationFactorWarns(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	require.Contains(t, s.run("", "topic", "create", "a", "-c", "min.insync.replicas=2"), "exceeds the replication factor of topic a (1)")
+	require.Contains(t, s.run("", "topic", "alter", "a", "-c", "min.insync.replicas=3"), "warning: min.insync.replicas=3 exceeds")
+	require.Contains(t, s.run("", "config", "set", "min.insync.replicas=5"), "exceeds the number of running brokers (1)")
+	require.NotContains(t, s.run("", "config", "set", "min.insync.replicas=1"), "warning")
+}
+
+func TestControllerAddressAsBootstrapServerIsReported(t *testing.T) {
+	nodes := brokertest.StartCluster(t, 1)
+	s := newTestCLI(t, nodes.Node(1).ControllerEndpoints()[0].Address())
+	require.Contains(t, s.run("", "cluster", "health"), "is a controller listener")
+}

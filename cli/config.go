@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -69,8 +70,39 @@ func configSetCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.alterBrokerConfigs(alterConfigOps(configValues, nil), brokers)
+		if err := s.alterBrokerConfigs(alterConfigOps(configValues, nil), brokers); err != nil {
+			return err
+		}
+		s.warnIfMinISRExceedsReplicas(configValues)
+		return nil
 	})
+}
+
+// warnIfMinISRExceedsReplicas prints a warning if configValues sets min.insync.replicas above the
+// replication factor of one of the topics. Without topics, it checks all topics and the broker count.
+func (s *session) warnIfMinISRExceedsReplicas(configValues map[string]*string, topics ...string) {
+	value := configValues["min.insync.replicas"]
+	if value == nil {
+		return
+	}
+	minISR, _ := strconv.Atoi(*value) // The broker has validated the value.
+	m, err := s.Metadata(s.ctx, topics...)
+	if err != nil {
+		return // The change has succeeded, and the warning is only advice.
+	}
+	limit := ""
+	if len(topics) == 0 && minISR > len(m.Brokers) {
+		limit = fmt.Sprintf("the number of running brokers (%d)", len(m.Brokers))
+	}
+	for _, t := range m.Topics.Sorted() {
+		if replicas := t.Partitions.NumReplicas(); limit == "" && replicas > 0 && replicas < minISR {
+			limit = fmt.Sprintf("the replication factor of topic %s (%d)", t.Topic, replicas)
+		}
+	}
+	if limit != "" {
+		_, _ = fmt.Fprintf(s.stderr, "warning: min.insync.replicas=%d exceeds %s. It is capped at each topic's replication factor, "+
+			"so acks=all then needs every replica.\n", minISR, limit)
+	}
 }
 
 func configUnsetCommand() *cobra.Command {

@@ -26,7 +26,7 @@ is stale or a broker does not respond). The principal needs Describe on the clus
 		if err != nil {
 			return verdict{}, err
 		}
-		return verdict{r, r.Status == health.Healthy, fmt.Sprintf("cluster is %s: %s", r.Status, r.Summary), func() { s.printHealth(r) }}, nil
+		return verdict{r, r.Status == health.Healthy, fmt.Sprintf("cluster is %s: %s", describeStatus(r.Status), r.Summary), func() { s.printHealth(r) }}, nil
 	})
 }
 
@@ -34,7 +34,7 @@ func (s *session) printHealth(r *health.Report) {
 	if r.Status == health.Healthy {
 		s.printf("Cluster is healthy: %s.\n", r.Summary)
 	} else {
-		s.printf("Cluster is %s:\n", r.Status)
+		s.printf("Cluster is %s:\n", describeStatus(r.Status))
 	}
 	for i := range r.Problems {
 		s.printf("- %s\n  %s\n", r.Problems[i].Detail(), r.Problems[i].Remedy)
@@ -48,6 +48,14 @@ func (s *session) printHealth(r *health.Report) {
 	if r.Reassigning > 0 {
 		s.printf("Reassigning: %s\n", pluralize(r.Reassigning, "partition"))
 	}
+}
+
+// describeStatus returns the words that follow "cluster is".
+func describeStatus(status health.Status) string {
+	if status == health.Unknown {
+		return "in an unknown state"
+	}
+	return string(status)
 }
 
 func joinInts(ids []int32) string {

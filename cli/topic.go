@@ -93,6 +93,7 @@ func topicCreateCommand() *cobra.Command {
 				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, withBrokerMessage(t.Err, t.ErrMessage)))
 			default:
 				done = append(done, createdTopic{name, t.NumPartitions, t.ReplicationFactor})
+				s.warnIfMinISRExceedsReplicas(configValues, name)
 			}
 		}
 		return cmp.Or(s.printResult(done, func() {
@@ -206,6 +207,9 @@ func topicAlterCommand() *cobra.Command {
 			if err := s.setReplicationFactor(args[0], replicas); err != nil {
 				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
 			}
+		}
+		if replicas == 0 { // A new replication factor takes effect only after the reassignment.
+			s.warnIfMinISRExceedsReplicas(configValues, args[0])
 		}
 		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
 	}), (*session).topicNames)

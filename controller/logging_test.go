@@ -49,3 +49,10 @@ func TestObserverLogsLossAndReturnOfActiveController(t *testing.T) {
 	require.False(t, ob.IsLeaderless())
 	require.Contains(t, logged.String(), "reachable again")
 }
+
+func TestRaftLogNamesControllersByNodeID(t *testing.T) {
+	var logged strings.Builder
+	q := &quorum{nodeID: 7, id: 0xabc}
+	raftLogger{slog.New(slog.NewTextHandler(&logged, nil)), q.lookupController}.Warningf("%x lost %x at index %d", q.id, uint64(0xdef), q.id)
+	require.Contains(t, logged.String(), "controller 7 lost def at index 2748")
+}

@@ -94,7 +94,7 @@ func newQuorum(o Options, dir string, store *raftStore, state quorumState, membe
 		ID: q.id, ElectionTick: int(o.fetchTimeout() / tickInterval), HeartbeatTick: heartbeatTicks, Storage: store, Applied: store.hardState.GetCommit(),
 		MaxSizePerMsg: 1 << 20, MaxCommittedSizePerReady: maxApplyBytes, MaxUncommittedEntriesSize: maxUncommittedBytes,
 		MaxInflightMsgs: 256, CheckQuorum: true, PreVote: true, DisableProposalForwarding: true,
-		Logger: raftLogger{o.Logger},
+		Logger: raftLogger{o.Logger, q.lookupController},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("starting raft: %w", err)
@@ -343,7 +343,26 @@ func (q *quorum) voterRecordsToAppend() []metadata.ControlRecord {
 
 // raftLogger adapts slog to raft.Logger. Fatal and Panic both panic; raft calls them on invariant
 // violations.
-type raftLogger struct{ logger *slog.Logger }
+type raftLogger struct {
+	logger *slog.Logger
+	lookup func(raftID uint64) *metadata.KRaftVoter
+}
+
+// raftNumber is an argument of a raft log message. Raft formats only raft IDs with %x, and operators
+// know controllers by their node IDs.
+type raftNumber struct {
+	value  uint64
+	lookup func(raftID uint64) *metadata.KRaftVoter
+}
+
+// Format implements fmt.Formatter.
+func (n raftNumber) Format(f fmt.State, verb rune) {
+	if v := n.lookup(n.value); v != nil && verb == 'x' {
+		_, _ = fmt.Fprintf(f, "controller %d", v.VoterID)
+		return
+	}
+	_, _ = fmt.Fprintf(f, fmt.FormatString(f, verb), n.value)
+}
 
 func (l raftLogger) log(logLevel slog.Level, message string) {
 	l.logger.Log(context.Background(), logLevel, message, "component", "raft")
@@ -366,7 +385,14 @@ func (l raftLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, 
 
 // logf skips formatting if the level is disabled.
 func (l raftLogger) logf(logLevel slog.Level, format string, v []any) {
-	if l.logger.Enabled(context.Background(), logLevel) {
-		l.log(logLevel, fmt.Sprintf(format, v...))
+	if !l.logger.Enabled(context.Background(), logLevel) {
+		return
 	}
+	args := slices.Clone(v)
+	for i := range args {
+		if value, ok := args[i].(uint64); ok {
+			args[i] = raftNumber{value, l.lookup}
+		}
+	}
+	l.log(logLevel, fmt.Sprintf(format, args...))
 }

@@ -1,9 +1,11 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +14,10 @@ import (
 	"minikafka/broker"
 	"minikafka/config"
 )
+
+// unsetDataDir marks a missing data directory. The server's default depends on how it was started,
+// and a guess could rewrite the metadata of another node.
+const unsetDataDir = "/unset-data-dir"
 
 func recoverQuorumCommand() *cobra.Command {
 	var path, dataDir string
@@ -27,9 +33,13 @@ func recoverQuorumCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(dataDir), File: file, Environ: os.Environ()})
+			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(cmp.Or(dataDir, unsetDataDir)), File: file, Environ: os.Environ()})
 			if err != nil {
 				return err
+			}
+			if config.Get(values, config.MetadataLogDir) == "" && slices.Contains(config.Get(values, config.LogDirs), unsetDataDir) {
+				return fmt.Errorf("%s sets neither log.dirs nor metadata.log.dir: pass the server's data directory with --data-dir "+
+					"(%s in the container image)", path, containerDataDir)
 			}
 			plan, err := broker.RecoverQuorum(cmd.Context(), broker.Options{Config: values}, force)
 			if err != nil {
@@ -40,7 +50,7 @@ func recoverQuorumCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&path, "config", "c", "", "path to the surviving controller's server.properties; KAFKA_* variables take precedence")
-	cmd.Flags().StringVar(&dataDir, "data-dir", containerDataDir, "data directory to use if log.dirs is not set, as passed to the server")
+	cmd.Flags().StringVar(&dataDir, "data-dir", "", "data directory to use if log.dirs is not set, as passed to the server")
 	cmd.Flags().BoolVar(&force, "force", false, "rewrite the voter set, accepting the reported losses")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd

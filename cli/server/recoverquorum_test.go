@@ -1,6 +1,8 @@
 package server
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -19,4 +21,19 @@ func TestRecoveryReportListsLossesAndNextStep(t *testing.T) {
 	}
 	require.Less(t, len(report), 2000)
 	require.NotContains(t, formatRecoveryPlan(plan, true), "Nothing was changed")
+}
+
+func TestRecoverQuorumRequiresExplicitDataDir(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "server.properties")
+	run := func(properties string, args ...string) error {
+		require.NoError(t, os.WriteFile(file, []byte(properties), 0o600))
+		cmd := recoverQuorumCommand()
+		cmd.SilenceErrors, cmd.SilenceUsage = true, true
+		cmd.SetArgs(append([]string{"--config", file}, args...))
+		return cmd.ExecuteContext(t.Context())
+	}
+	require.ErrorContains(t, run("node.id=1\n"), "--data-dir")
+	require.ErrorContains(t, run("node.id=1\n", "--data-dir", dir), "no metadata log")
+	require.ErrorContains(t, run("log.dirs="+filepath.ToSlash(dir)+"\n"), "no metadata log")
 }
