@@ -275,11 +275,14 @@ func (s *scenario) activeController() *controllerNode {
 // sendPeerMessage delivers a message to another controller, adding the receiver's disk latency.
 func (s *scenario) sendPeerMessage(from *controllerNode, msg controller.PeerMessage) {
 	to := s.controllerAt(msg.To)
+	if from.process != nil && !s.connect(from.process, to.id) {
+		return
+	}
 	s.transmit(link{from.id, to.id}, func() {
 		if to.process != nil {
 			to.process.schedule(to.diskLatency(), func() { to.serve(peerMessage(msg.Content), nil) })
 		}
-	}, func() {})
+	}, func() { delete(s.connections, link{from.id, to.id}) })
 }
 
 var errNoActiveController = errors.New("no active controller")

@@ -14,7 +14,7 @@
 //	check.go              replication and metadata invariants
 //	coordinatorcheck.go   coordinator invariants
 //	faults.go             fault injection
-//	operationalfaults.go  availability phase: slow, wiped, rolled-back and corrupt disks, duplicate IDs
+//	operationalfaults.go  availability phase: slow, wiped, rolled-back and corrupt disks, duplicate IDs, DNS
 //	healthcheck.go        invariants of the health model
 //
 // See docs/internals/simulation.md for how to debug a failed run.

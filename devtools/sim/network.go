@@ -22,7 +22,14 @@ type network struct {
 	lossPerMille int
 	// maxExtraLatency bounds the additional delay of each message.
 	maxExtraLatency time.Duration
+	// connections maps each link with an established connection to the processes at its ends.
+	connections map[link]connection
+	// withoutDNS is the process that cannot resolve host names, or nil.
+	withoutDNS *process
 }
+
+// connection is valid until one of its processes exits or a message is lost.
+type connection struct{ from, to *process }
 
 // node is a broker or controller attached to the network.
 type node interface {
@@ -38,6 +45,7 @@ type link struct{ from, to int32 }
 var (
 	errConnRefused = errors.New("connection refused")
 	errConnReset   = errors.New("connection reset")
+	errNoSuchHost  = errors.New("no such host")
 	errTimeout     = errors.New("timed out")
 )
 
@@ -55,7 +63,12 @@ func (n *network) sendRequest(from *process, to int32, request any, timeout time
 		}
 	}
 	n.after(timeout, func() { finish(nil, errTimeout) })
+	if !n.connect(from, to) {
+		n.after(time.Millisecond, func() { finish(nil, errNoSuchHost) })
+		return
+	}
 	reset := func() {
+		delete(n.connections, link{from.id, to})
 		n.after(n.linkRNG(link{to, from.id}).randomDuration(time.Millisecond, time.Second), func() { finish(nil, errConnReset) })
 	}
 	n.transmit(link{from.id, to}, func() {
@@ -70,6 +83,17 @@ func (n *network) sendRequest(from *process, to int32, request any, timeout time
 			})
 		})
 	}, reset)
+}
+
+// connect reports whether a process has a connection to a node or can resolve its name to open one.
+// Real nodes also try the last known address, so this models a node that has none.
+func (n *network) connect(from *process, to int32) bool {
+	l, c := link{from.id, to}, connection{from, n.nodes[to].currentProcess()}
+	if from == n.withoutDNS {
+		return c.to != nil && n.connections[l] == c
+	}
+	n.connections[l] = c
+	return true
 }
 
 // transmit sends one message. It calls lost if the message is dropped, except on a blocked link,

@@ -45,25 +45,55 @@ const (
 // checks that every partition stays writable.
 func (s *scenario) runAvailabilityPhase() {
 	for _, i := range s.random.Perm(len(operationalFaults))[:operationalFaultsPerScenario] {
-		if s.violation != nil {
-			return
-		}
-		s.tracef("operational fault: %s", operationalFaults[i].name)
-		repair := operationalFaults[i].inject(s)
-		if repair == nil {
-			continue
-		}
-		s.faults++
-		for end := s.now + maxOutage + 10*time.Second; s.now < end && s.violation == nil; {
-			s.runUntil(s.now + time.Second)
-			if id, outage := s.longestOutage(); outage > maxOutage {
-				s.failf("%v has rejected writes for %v with only one faulty node", id, outage)
-			}
-		}
-		repair()
-		s.awaitRecovery()
+		s.checkAvailability(operationalFaults[i])
 	}
 	s.checkHealthDuringReassignment()
+	if s.chancePerMille(500) {
+		s.checkAvailability(operationalFault{"DNS failure", (*scenario).failDNS})
+	}
+}
+
+// checkAvailability holds one fault for longer than maxOutage, repairs it and waits for recovery.
+func (s *scenario) checkAvailability(f operationalFault) {
+	if s.violation != nil {
+		return
+	}
+	s.tracef("operational fault: %s", f.name)
+	repair := f.inject(s)
+	if repair == nil {
+		return
+	}
+	s.faults++
+	for end := s.now + maxOutage + 10*time.Second; s.now < end && s.violation == nil; {
+		s.runUntil(s.now + time.Second)
+		if id, outage := s.longestOutage(); outage > maxOutage {
+			s.failf("%v has rejected writes for %v with only one faulty node", id, outage)
+		}
+	}
+	repair()
+	s.awaitRecovery()
+}
+
+// failDNS keeps a broker or the active controller from opening connections. Its established
+// connections last until they are reset, and a reassignment makes it need new ones.
+func (s *scenario) failDNS() (repair func()) {
+	s.awaitRecovery()
+	p := s.randomBroker().process
+	if s.isMultiVoter() && s.chancePerMille(400) {
+		p = s.activeController().process
+	}
+	if p == nil {
+		return nil
+	}
+	s.tracef("node %d cannot resolve host names", p.id)
+	s.withoutDNS = p
+	for _, to := range s.nodeIDs() {
+		if s.chancePerMille(300) {
+			delete(s.connections, link{p.id, to})
+		}
+	}
+	s.reassignPartition()
+	return func() { s.withoutDNS = nil }
 }
 
 func (s *scenario) randomBroker() *brokerNode { return s.brokers[int32(1+s.random.IntN(brokerCount))] }

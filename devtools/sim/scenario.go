@@ -150,7 +150,10 @@ const minFiveVoterSeed = 1000
 func newScenario(seed uint64) *scenario {
 	w := &scheduler{rng: rng{rand.New(rand.NewPCG(seed, 0))}} //nolint:gosec // must be deterministic
 	s := &scenario{
-		network: &network{scheduler: w, nodes: map[int32]node{}, blocked: map[link][]func(){}, linkRNGs: map[link]*rand.Rand{}, seed: seed, lossPerMille: 1},
+		network: &network{
+			scheduler: w, nodes: map[int32]node{}, blocked: map[link][]func(){}, connections: map[link]connection{},
+			linkRNGs: map[link]*rand.Rand{}, seed: seed, lossPerMille: 1,
+		},
 		brokers: map[int32]*brokerNode{}, activeProducers: map[partitionID]*producer{}, deletedAt: map[string]time.Duration{},
 	}
 	s.checker = &checker{scheduler: w, scenario: s, partitions: map[partitionID]*partitionHistory{}, activeControllers: map[int32]int32{}, metadataBatches: map[int64]committedBatch{}, topics: map[metadata.UUID]bool{}}
