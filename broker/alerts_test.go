@@ -38,6 +38,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	var broken atomic.Bool
 	a := newTestCA(t)
 	a.validity = 365 * 24 * time.Hour
+	settings := configMap{t, t.TempDir()}
+	settings.update("limit", "1000")
 	var task *broker.TaskEnv
 	tasks := []broker.Task{{Name: "test", Run: func(_ context.Context, env *broker.TaskEnv) error {
 		task = env
@@ -48,7 +50,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 			return syscall.EIO
 		}
 		return nil
-	})}, append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), web, "log.dirs=/a,/b")...)
+	})}, append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), settings.properties("log.dirs=/a,/b", "max.connections=${dir:DIR:limit}")...)...)
 	require.NoError(t, err)
 	p := startPrometheus(t, map[string][]*broker.Broker{"cluster": {nodes.Node(1).Broker, nodes.Node(2).Broker, nodes.Node(3).Broker}, "disks": {disks}})
 
@@ -73,6 +75,9 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	a.validity = 13 * 24 * time.Hour
 	a.brokerTLSProperties()
 	p.awaitFiring("KafkaCertificateExpiringSoon")
+
+	settings.update("limit", "invalid")
+	p.awaitFiring("KafkaConfigReloadFailing")
 
 	onDisks := newClient(t, disks.Endpoints()[0].Address())
 	createTopic(t, onDisks, "t", testPartitions)

@@ -40,6 +40,8 @@ type Broker struct {
 	nodeID int32
 	// currentConfig is the node's configuration with the dynamic broker configs applied.
 	currentConfig atomic.Pointer[config.Values]
+	configMu      sync.Mutex      // Serializes changes of currentConfig.
+	reloader      *configReloader // Nil unless config providers are reloaded.
 	// unappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	unappliedConfigs atomic.Int64
 
@@ -104,6 +106,7 @@ func New(o Options) (*Broker, error) {
 	budget := membudget.Current()
 	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger), budget.NewAccount(membudget.Transactions, o.Logger)
 	b.currentConfig.Store(o.Config)
+	b.reloader = newConfigReloader(b)
 	b.metadataLog.options = b.controllerOptions
 	b.network = network.New(network.Options{
 		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas, Audit: b.audit, Budget: budget,
@@ -173,6 +176,7 @@ func (b *Broker) start(ctx context.Context) error {
 		b.createInitialTopics(ctx)
 	}
 	b.stopDirMonitor = b.startDirMonitor()
+	b.reloader.start()
 	b.tasks.starting.Store(len(b.opts.Tasks) > 0)
 	b.progress.setPhase(phaseRunning)
 	if err := b.startTasks(ctx); err != nil {
@@ -252,9 +256,13 @@ func (b *Broker) handleFatalError(err error) {
 
 // controllerOptions returns the controller options that do not depend on an open log store.
 func (b *Broker) controllerOptions(dir string) controller.Options {
+	var reloaded func() *config.Values
+	if b.reloader != nil {
+		reloaded = b.currentConfig.Load
+	}
 	return controller.Options{
 		FS: vfs.Private(b.opts.FS), Clock: b.opts.Clock, Logger: b.logger(loggers.Controller), Dir: dir, Config: b.opts.Config,
-		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config),
+		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config), ReloadedConfig: reloaded,
 		Standalone: b.opts.Standalone, InitialVoters: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
 		PartitionMemory: membudget.Current().Share(membudget.Partitions),
 		Features:        b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
@@ -336,6 +344,7 @@ func (b *Broker) stop(ctx context.Context) error {
 	b.progress.setPhase(phaseStopping)
 	b.http.CancelRequests()
 	b.tasks.stop(ctx) // First, so that a task can still release its lock.
+	b.reloader.close()
 	var epoch int64
 	if b.isOnlyActiveNode() {
 		b.drainConnections(ctx)

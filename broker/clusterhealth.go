@@ -207,6 +207,9 @@ func configuredMinISR(image *metadata.Image, r metadata.Resource, fallback int) 
 func (b *Broker) localHealth(image *metadata.Image) health.Node {
 	n := health.Node{ID: b.nodeID, UnappliedConfigs: int(b.unappliedConfigs.Load())}
 	n.FailingTasks = b.tasks.failures()
+	if reload := b.reloader.currentStatus(); reload != nil {
+		n.ReloadFailingSince = reload.FailingSince
+	}
 	dirs := b.store.DirStatuses()
 	for _, d := range dirs {
 		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {

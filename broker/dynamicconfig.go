@@ -21,6 +21,8 @@ func (b *Broker) applyDynamicConfig(image *metadata.Image, delta *metadata.Delta
 	if _, ok := delta.Configs[clusterDefault]; !ok && !changed {
 		return
 	}
+	b.configMu.Lock()
+	defer b.configMu.Unlock()
 	previous := b.currentConfig.Load()
 	v := previous.ApplyStored(image.Configs(perBroker), image.Configs(clusterDefault), b.network.CheckStored)
 	for _, f := range v.IgnoredDynamic() {
@@ -31,6 +33,11 @@ func (b *Broker) applyDynamicConfig(image *metadata.Image, delta *metadata.Delta
 		b.opts.Logger.Warn("a dynamic min.insync.replicas overrides this node's higher static value; a new cluster takes it from the controller",
 			"static", static, "dynamic", n)
 	}
+	b.applyConfig(v)
+}
+
+// applyConfig makes v the current configuration. The caller must hold configMu.
+func (b *Broker) applyConfig(v *config.Values) {
 	b.currentConfig.Store(v)
 	b.store.SetCleanerConfig(cleanerConfig(v))
 	b.store.SetScrubConfig(scrubConfig(v))

@@ -56,7 +56,7 @@ func (b *Broker) metricSources() metrics.Sources {
 	current := b.progress.currentPhase()
 	s := metrics.Sources{
 		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(), UnappliedConfigs: b.unappliedConfigs.Load(),
-		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.healthReport,
+		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.healthReport, ConfigReload: b.reloader.currentStatus(),
 	}
 	s.Memory = b.txnBudget.AppendUsage(b.groupBudget.AppendUsage(s.Network.Memory))
 	if current == phaseLoadingPartitions || current == phaseRunning {

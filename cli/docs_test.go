@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/cli/server"
 )
 
 //go:generate go test -count=1 -vet=off -run AreCurrent . -update
@@ -26,7 +28,11 @@ func TestDocsAreCurrent(t *testing.T) {
 	handwritten, _, found := strings.Cut(string(text), mark)
 	require.True(t, found)
 	want := handwritten + mark
-	for _, c := range newRootCommand().Commands() {
+	root := newRootCommand()
+	configs, _, err := root.Find([]string{"config"})
+	require.NoError(t, err)
+	configs.AddCommand(server.ConfigCheckCommand()) // As in cmd/minikafka.
+	for _, c := range root.Commands() {
 		if c.GroupID == "use" {
 			want += commandMarkdown(c)
 		}

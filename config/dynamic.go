@@ -32,7 +32,11 @@ func (v *Values) ValidateBroker(props map[string]string, isDefault bool) error {
 	if err := v.ValidateBrokerEntries(props, isDefault); err != nil {
 		return err
 	}
-	next := v.WithProposed(props, isDefault)
+	return v.validateChange(v.WithProposed(props, isDefault))
+}
+
+// validateChange returns an error if a running node cannot change its configuration from v to next.
+func (v *Values) validateChange(next *Values) error {
 	if err := next.validateStatic(); err != nil {
 		return err
 	}

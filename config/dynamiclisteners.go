@@ -17,12 +17,12 @@ func IsListenerSetting(name string) bool {
 	return Lookup(BrokerScope, base) != nil && (base != name || matchesAny("listeners listener.security.protocol.map ssl.* sasl.*", name))
 }
 
-// ListenerSettingsDiffer reports whether any dynamic listener setting differs between a and b.
+// ListenerSettingsDiffer reports whether any listener setting differs between a and b.
 func ListenerSettingsDiffer(a, b *Values) bool { return len(differingListenerSettings(a, b)) > 0 }
 
 func differingListenerSettings(a, b *Values) []string {
 	var names []string
-	for _, pair := range [][2]map[string]string{{a.broker, b.broker}, {a.cluster, b.cluster}} {
+	for _, pair := range [][2]map[string]string{{a.broker, b.broker}, {a.cluster, b.cluster}, {a.static, b.static}} {
 		names = slices.AppendSeq(names, maps.Keys(changedConfigs(pair[0], pair[1])))
 		names = slices.AppendSeq(names, maps.Keys(changedConfigs(pair[1], pair[0])))
 	}

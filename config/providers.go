@@ -14,7 +14,7 @@ import (
 )
 
 var configProviders = listKey("config.providers", "",
-	"Aliases of the config providers that resolve `${ALIAS:[PATH:]KEY}` references at startup (docs/guides/config-providers.md). "+
+	"Aliases of the config providers that resolve `${ALIAS:[PATH:]KEY}` references (docs/guides/config-providers.md). "+
 		"Unlike in Apache Kafka, dynamic updates are rejected.", clusterWide)
 
 var configRetryTimeoutMs = durationKey(extensionPrefix+"config.retry.timeout.ms", 60000,
@@ -52,7 +52,10 @@ var ErrRemoteProvider = provider.ErrRemote
 
 // Providers holds the declared config providers. It is safe for concurrent use, and nil is a valid
 // empty set. Errors name the reference and never contain a value.
-type Providers struct{ byAlias map[string]provider.Provider }
+type Providers struct {
+	byAlias map[string]provider.Provider
+	classes map[string]string // By alias.
+}
 
 // NewProviders creates the providers that props declares under config.providers, without contacting
 // a server. It fails if a class or parameter is invalid or unknown.
@@ -63,7 +66,7 @@ func newProviders(props map[string]string, environ []string) (*Providers, error)
 	if environ == nil {
 		environ = os.Environ()
 	}
-	r := map[string]provider.Provider{}
+	r := &Providers{byAlias: map[string]provider.Provider{}, classes: map[string]string{}}
 	for _, alias := range providerAliases(props) {
 		prefix := configProviders.Name() + "." + alias
 		params := map[string]string{}
@@ -77,7 +80,7 @@ func newProviders(props map[string]string, environ []string) (*Providers, error)
 		if err != nil {
 			return nil, fmt.Errorf("%s.class=%q: %w", prefix, class, err)
 		}
-		r[alias] = p
+		r.byAlias[alias], r.classes[alias] = p, class
 	}
 	// Ignoring a misspelled key could leave a provider without its allowlist.
 	for _, name := range slices.Sorted(maps.Keys(props)) {
@@ -86,7 +89,7 @@ func newProviders(props map[string]string, environ []string) (*Providers, error)
 				"config.providers.ALIAS.param.NAME with an alias declared in config.providers", name)
 		}
 	}
-	return &Providers{r}, nil
+	return r, nil
 }
 
 // lookup returns the provider with the given alias, or nil if there is none.
@@ -245,6 +248,12 @@ func (r *Resolver) loadStatic(ctx context.Context, props map[string]string) (*Va
 	if err != nil {
 		return nil, err
 	}
+	return r.providers.validateResolved(props, resolved)
+}
+
+// validateResolved returns the Values of resolved, the result of resolving props. The Values may be
+// non-nil even if they are invalid.
+func (p *Providers) validateResolved(props, resolved map[string]string) (*Values, error) {
 	fromProvider := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		if resolved[name] == props[name] {
@@ -261,7 +270,7 @@ func (r *Resolver) loadStatic(ctx context.Context, props map[string]string) (*Va
 	}
 	v, err := newValidatedValues(resolved, fromProvider)
 	if v != nil {
-		v.providers = r.providers
+		v.providers, v.unresolved = p, maps.Clone(props)
 	}
 	return v, err
 }

@@ -14,6 +14,8 @@ type Values struct {
 	// provider.
 	fromProvider map[string]bool
 	providers    *Providers
+	// unresolved holds the static configs before their references were resolved.
+	unresolved map[string]string
 	// ignoredDynamic lists the stored dynamic configs that are not in effect.
 	ignoredDynamic []Finding
 }
@@ -57,7 +59,7 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 // Configs that need a config provider are dropped; see IgnoredDynamic.
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
 	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topicDefaults: &topicDefaultsCache{}}
-	n.fromProvider, n.providers = v.fromProvider, v.providers
+	n.fromProvider, n.providers, n.unresolved = v.fromProvider, v.providers, v.unresolved
 	n.dropDynamicConfigsUsingProviders()
 	// Fast path for startup, when there are usually no dynamic configs.
 	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 {

@@ -37,6 +37,9 @@ type Options struct {
 	// registration.
 	LogDirectoryIDs []metadata.UUID
 	Config          *config.Values // static config; dynamic broker configs come from the image
+	// ReloadedConfig, if not nil, returns the node's configuration with the latest values from config
+	// providers. Requests use its static configs in place of those of Config.
+	ReloadedConfig func() *config.Values
 	// Standalone makes a new node start its own quorum even if controller.quorum.bootstrap.servers
 	// lists other nodes.
 	Standalone bool

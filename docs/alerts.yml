@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "A background task on {{ $labels.instance }}, such as applying the state file, is failing."
           description: minikafka cluster health and the broker's log show the error.
+      - alert: KafkaConfigReloadFailing
+        expr: minikafka_health_problems{code="config_reload_failing"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reload its config providers and uses its last good configuration."
+          description: The node's log shows the error. Do not restart the node until it is resolved.
       - alert: KafkaDiskFillingUp
         expr: predict_linear(minikafka_log_directory_usable_bytes[6h], 24 * 3600) < 0
         for: 30m

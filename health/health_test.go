@@ -83,6 +83,8 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Degraded, "task apply fails on node 3: file is missing", []Code{TaskFailing}},
 		"unapplied config": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnappliedConfigs = 1 },
 			Degraded, "node 3 cannot apply 1 of its dynamic configs", []Code{ConfigNotApplied}},
+		"failing reload": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ReloadFailingSince = s.Time },
+			Degraded, "node 3 has failed to reload its config providers since", []Code{ConfigReloadFailing}},
 		"failing fetcher": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },
 			Degraded, "broker 3 cannot replicate 1 partition: no such host", []Code{ReplicationFailing, UnderReplicated}},
 	} {
@@ -168,4 +170,11 @@ func TestEveryCodeAndAlertIsInRunbook(t *testing.T) {
 	for _, alert := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
 		require.Contains(t, string(runbook), "\n## "+alert[1]+"\n")
 	}
+}
+
+func TestRestartIsUnsafeOnlyForNodeThatCannotReloadItsConfig(t *testing.T) {
+	s := threeNodes(withISR(1, 2, 3))
+	s.Nodes[2].ReloadFailingSince = s.Time
+	require.False(t, CheckRestart(s, 3, true).Safe)
+	require.True(t, CheckRestart(s, 1, false).Safe)
 }

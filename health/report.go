@@ -39,6 +39,7 @@ const (
 	ControllerNotVoting Code = "controller_not_voting"
 	CorruptReplica      Code = "corrupt_replica"
 	ConfigNotApplied    Code = "config_not_applied"
+	ConfigReloadFailing Code = "config_reload_failing"
 	ReplicationFailing  Code = "replication_failing"
 	TaskFailing         Code = "task_failing"
 	StaleData           Code = "stale_data"
@@ -67,6 +68,7 @@ func codeTable() []codeInfo {
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
 		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
+		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
 		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
 		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
 		{StaleData, "Check the node's connection to the controllers, and that the principal has Describe on the cluster."},
@@ -255,6 +257,10 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	}
 	for _, t := range n.FailingTasks {
 		r.add(Problem{Code: TaskFailing, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("task %s fails on node %d: %s", t.Name, n.ID, t.Error)})
+	}
+	if !n.ReloadFailingSince.IsZero() {
+		r.add(Problem{Code: ConfigReloadFailing, Severity: Degraded, Node: &n.ID, Since: n.ReloadFailingSince,
+			Message: fmt.Sprintf("node %d has failed to reload its config providers", n.ID)})
 	}
 	for _, d := range n.Dirs {
 		p := Problem{Code: d.Fault, Severity: Degraded, Node: &n.ID, Since: d.Since, Partitions: d.Leaders}

@@ -57,11 +57,13 @@ func RecheckDelay(s *Snapshot, node int32) time.Duration {
 	return 0
 }
 
-// blocksRestart reports whether p means that the ISRs and voters in s cannot be relied on.
+// blocksRestart reports whether p means that the ISRs and voters in s cannot be relied on, or
+// that node may fail to start.
 func blocksRestart(s *Snapshot, p *Problem, node int32) bool {
 	if p.Node != nil && *p.Node == node {
-		// The node's own faults do not matter, unless it is the only source of the metadata.
-		return p.Code == StaleData && len(s.Nodes) == 1
+		// The node's own faults do not matter, unless it is the only source of the metadata or could not
+		// start again.
+		return p.Code == StaleData && len(s.Nodes) == 1 || p.Code == ConfigReloadFailing
 	}
 	if p.Code == AddressConflict { // The brokers were not queried, but the fix is to restart one.
 		return !SharesAddress(s.SharedAddresses, node)

@@ -93,6 +93,8 @@ type Node struct {
 	CorruptLastCopies int          `json:"corruptLastCopies,omitempty"`
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int `json:"unappliedConfigs,omitempty"`
+	// ReloadFailingSince is the time since which the config providers cannot be reloaded, or zero.
+	ReloadFailingSince time.Time `json:"reloadFailingSince,omitzero"`
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`

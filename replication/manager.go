@@ -58,6 +58,10 @@ type Manager struct {
 	backgroundMu sync.Mutex
 	background   sync.WaitGroup
 
+	// applyMu serializes Apply and Reconfigure, and guards lastImage.
+	applyMu   sync.Mutex
+	lastImage *metadata.Image
+
 	// resignationsDirty is set while a replica may have to resign or return although all
 	// directories are healthy.
 	resignationsDirty atomic.Bool
@@ -148,6 +152,9 @@ func (m *Manager) Close() {
 // The first call also marks logs that are absent from the image as stray. The cost is proportional
 // to the delta, except that a broker config change affects every topic.
 func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
+	m.lastImage = image
 	first := !m.started
 	if first {
 		m.started = true
@@ -166,6 +173,16 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	if !first { // On the first call, topics were just created with their current configs.
 		m.applyConfigs(image, delta, values)
 	}
+}
+
+// Reconfigure applies a change of Options.Config that does not come from the metadata log. It must
+// not be called before the first Apply.
+func (m *Manager) Reconfigure() {
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
+	values := m.o.Config()
+	m.fetchers.resize(uint32(config.Get(values, config.NumReplicaFetchers)), m.lastImage)
+	m.reconfigureTopics(m.lastImage, m.hostedTopics(), values)
 }
 
 // sortedByName returns the topics in a deterministic order.
@@ -331,6 +348,10 @@ func (m *Manager) applyConfigs(image *metadata.Image, delta *metadata.Delta, val
 	thisBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(m.o.NodeID))}
 	_, brokerChanged := delta.Configs[thisBroker]
 	_, defaultChanged := delta.Configs[metadata.Resource{Type: metadata.ResourceBroker}]
+	if brokerChanged || defaultChanged {
+		m.reconfigureTopics(image, m.hostedTopics(), values)
+		return
+	}
 	m.mu.RLock()
 	affected := make(map[string]*hostedTopic)
 	for r := range delta.Configs {
@@ -338,12 +359,18 @@ func (m *Manager) applyConfigs(image *metadata.Image, delta *metadata.Delta, val
 			affected[r.Name] = t
 		}
 	}
-	if brokerChanged || defaultChanged {
-		for name, t := range m.topics {
-			affected[name] = t
-		}
-	}
 	m.mu.RUnlock()
+	m.reconfigureTopics(image, affected, values)
+}
+
+// hostedTopics returns a copy of the topics map.
+func (m *Manager) hostedTopics() map[string]*hostedTopic {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return maps.Clone(m.topics)
+}
+
+func (m *Manager) reconfigureTopics(image *metadata.Image, affected map[string]*hostedTopic, values *config.Values) {
 	for name, t := range affected {
 		overrides := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: name})
 		t.config.Store(newTopicConfig(name, values.Topic(overrides)))

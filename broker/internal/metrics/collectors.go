@@ -180,6 +180,16 @@ func (s *scrape) collectUsableBytes() {
 
 func (s *scrape) collectUnappliedConfigs() { s.writeInt(" ", s.UnappliedConfigs) }
 
+// configReload returns a collector for one field of ConfigReload. It writes nothing on a node that
+// does not reload config providers.
+func configReload(field func(*ConfigReload) int64) func(*scrape) {
+	return func(s *scrape) {
+		if s.ConfigReload != nil {
+			s.writeInt(" ", field(s.ConfigReload))
+		}
+	}
+}
+
 // memoryUsage returns a collector for one field of each use of the memory budget.
 func memoryUsage(field func(membudget.Usage) int64) func(*scrape) {
 	return func(s *scrape) {

@@ -44,8 +44,18 @@ type Sources struct {
 	Groups        *groupcoord.Service
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int64
+	ConfigReload     *ConfigReload
 	// Health evaluates the health model. It returns promptly once ctx is done.
 	Health func(ctx context.Context) *health.Report
+}
+
+// ConfigReload is the state of the periodic reload of config providers.
+type ConfigReload struct {
+	LastSuccess  time.Time
+	FailingSince time.Time // Zero if the last reload succeeded.
+	Errors       int64
+	// RestartRequired counts the changed configs that take effect only after a restart.
+	RestartRequired int
 }
 
 // exporter holds the state that persists between scrapes.

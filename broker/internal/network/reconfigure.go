@@ -112,7 +112,7 @@ func (s *Server) checkListenerSecurity(l *listener, next *config.Values, stored 
 	// listener uses the static configuration until the node has loaded the metadata.
 	peers := []*config.Values{s.opts.Config(), next}
 	if l.group == s.Controller {
-		peers = append(peers, s.opts.StaticConfig)
+		peers = append(peers, next.StaticOnly())
 	}
 	trustsItself := func(v *config.Values) bool { return s.checkTLSPair(l.configured, v, v) == nil }
 	if !trustsItself(peers[0]) {

@@ -1,0 +1,187 @@
+package broker_test
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime/pprof"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/broker"
+	"minikafka/config/provider"
+)
+
+// configMap is a directory that is updated like a Kubernetes ConfigMap volume, by a symlink swap.
+type configMap struct {
+	t   *testing.T
+	dir string
+}
+
+// update replaces all files with the given name and content pairs.
+func (m configMap) update(pairs ...string) {
+	version, err := os.MkdirTemp(m.dir, "..v")
+	require.NoError(m.t, err)
+	for i := 0; i < len(pairs); i += 2 {
+		require.NoError(m.t, os.WriteFile(filepath.Join(version, pairs[i]), []byte(pairs[i+1]), 0o600))
+		_ = os.Symlink("..data/"+pairs[i], filepath.Join(m.dir, pairs[i])) // It exists after the first update.
+	}
+	require.NoError(m.t, os.Symlink(version, m.dir+"/..tmp"))
+	require.NoError(m.t, os.Rename(m.dir+"/..tmp", m.dir+"/..data"))
+}
+
+// properties declares the providers "file" and "dir", and replaces DIR in extra with the directory.
+func (m configMap) properties(extra ...string) []string {
+	all := []string{
+		"minikafka.http.listeners=127.0.0.1:0", "minikafka.config.reload.ms=20", "config.providers=file,dir",
+		"config.providers.file.class=" + provider.FileClass, "config.providers.dir.class=" + provider.DirectoryClass,
+	}
+	for _, p := range extra {
+		all = append(all, strings.ReplaceAll(p, "DIR", m.dir))
+	}
+	return all
+}
+
+func awaitLogCount(t *testing.T, log *lockedBuffer, text string, n int) {
+	t.Helper()
+	require.Eventually(t, func() bool { return strings.Count(log.String(), text) >= n }, time.Minute, 10*time.Millisecond, "%s\n%s", text, log)
+}
+
+func awaitMetricAtLeast(t *testing.T, b *broker.Broker, name string, minimum float64) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); scrapeMetrics(t, b)[name] < minimum; time.Sleep(20 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "%s stays below %v", name, minimum)
+	}
+}
+
+const reloadApplied, reloadFailed = "applied changed values from config providers", "failed to reload config providers"
+
+func TestReloadReachesPartitionsAndControllerButNotReadOnlyConfigs(t *testing.T) {
+	t.Parallel()
+	m, log := configMap{t, t.TempDir()}, &lockedBuffer{}
+	m.update("p", "size=100000\nrack=a")
+	b := startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))},
+		m.properties("message.max.bytes=${file:DIR/p:size}", "broker.rack=${file:DIR/p:rack}")...)
+	c := newClient(t, b.Endpoints()[0].Address())
+	createTopic(t, c, "t", 1)
+	produce := func() error {
+		p, err := kgo.NewClient(kgo.SeedBrokers(b.Endpoints()[0].Address()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		require.NoError(t, err)
+		defer p.Close()
+		return p.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 5000)}).FirstErr()
+	}
+	require.NoError(t, produce())
+
+	m.update("p", "size=1000\nrack=b")
+	awaitMetricAtLeast(t, b, "minikafka_config_restart_required", 1)
+	require.ErrorIs(t, produce(), kerr.MessageTooLarge)
+	created, err := kadm.NewClient(c).CreateTopic(t.Context(), 1, 1, nil, "u")
+	require.NoError(t, err)
+	require.Equal(t, "1000", *created.Configs["max.message.bytes"].Value, "the controller describes a new topic's configs")
+	described, err := kadm.NewClient(c).DescribeBrokerConfigs(t.Context(), 1)
+	require.NoError(t, err)
+	require.Contains(t, described[0].Configs, kadm.Config{Key: "broker.rack", Value: new("a"), Source: kmsg.ConfigSourceStaticBrokerConfig,
+		Synonyms: []kadm.ConfigSynonym{{Key: "broker.rack", Value: new("a"), Source: kmsg.ConfigSourceStaticBrokerConfig}}})
+
+	require.Empty(t, setBrokerConfigs(t, c, "message.max.bytes", "50000"))
+	m.update("p", "size=2000\nrack=b")
+	awaitLogCount(t, log, reloadApplied, 2)
+	require.Eventually(t, func() bool { return produce() == nil }, time.Minute, 20*time.Millisecond, "a dynamic config takes precedence")
+	require.Equal(t, 1, strings.Count(log.String(), "restart the node to apply them"))
+}
+
+func TestReloadRotatesCertificatesAndKeepsLastGoodConfiguration(t *testing.T) {
+	t.Parallel()
+	m, log, ca := configMap{t, t.TempDir()}, &lockedBuffer{}, newTestCA(t)
+	issue := func(name string) (key, chain, serial string) {
+		path, cert := ca.issueCert("node.pem", name, "localhost")
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		i := bytes.Index(text, []byte("-----BEGIN CERTIFICATE"))
+		return string(text[:i]), string(text[i:]), cert.Leaf.SerialNumber.String()
+	}
+	key, chain, serial := issue("node")
+	m.update("key", key, "chain", chain)
+	b := startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))}, m.properties(
+		"listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", "ssl.keystore.type=PEM",
+		"ssl.keystore.key=${dir:DIR:key}", "ssl.keystore.certificate.chain=${dir:DIR:chain}")...)
+	address := b.BoundAddress("SSL").String()
+	const failing = "minikafka_health_problems{code=config_reload_failing}"
+
+	otherKey, renamedChain, _ := issue("other")
+	ca.validity = -time.Hour
+	expiredKey, expiredChain, _ := issue("node")
+	ca.validity = time.Hour
+	for i, invalid := range [][]string{
+		{"key", otherKey, "chain", chain}, {"key", otherKey, "chain", renamedChain}, {"key", expiredKey, "chain", expiredChain},
+		{"key", "", "chain", chain}, {"chain", chain},
+	} {
+		m.update(invalid...)
+		awaitMetricAtLeast(t, b, failing, 1)
+		awaitMetricAtLeast(t, b, "minikafka_config_reload_errors_total", scrapeMetrics(t, b)["minikafka_config_reload_errors_total"]+2)
+		require.Equal(t, serial, serverCertSerial(t, ca, address), "case %d", i)
+		require.Equal(t, i+1, strings.Count(log.String(), reloadFailed), "repeated failures are rate-limited")
+
+		key, chain, serial = issue("node")
+		m.update("key", key, "chain", chain)
+		awaitLogCount(t, log, "config providers recovered", i+1)
+		require.Equal(t, serial, serverCertSerial(t, ca, address))
+		require.Eventually(t, func() bool { return scrapeMetrics(t, b)[failing] == 0 }, time.Minute, 20*time.Millisecond)
+	}
+	require.NotContains(t, log.String(), strings.Split(otherKey, "\n")[1])
+}
+
+func TestReloadRotatesHTTPSCertificate(t *testing.T) {
+	t.Parallel()
+	m, log, ca := configMap{t, t.TempDir()}, &lockedBuffer{}, newTestCA(t)
+	rotate := func() string {
+		path, cert := ca.issueCert("node.pem", "node", "localhost")
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		key, chain, _ := strings.Cut(string(text), "-----BEGIN CERTIFICATE")
+		m.update("key", key, "chain", "-----BEGIN CERTIFICATE"+chain)
+		return cert.Leaf.SerialNumber.String()
+	}
+	rotate()
+	b := startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))}, m.properties(
+		"minikafka.http.listeners=https://127.0.0.1:0", "ssl.keystore.type=PEM",
+		"ssl.keystore.key=${dir:DIR:key}", "ssl.keystore.certificate.chain=${dir:DIR:chain}")...)
+	serial := rotate()
+	awaitLogCount(t, log, reloadApplied, 1)
+	require.Equal(t, serial, serverCertSerial(t, ca, b.HTTPAddress()))
+	m.update("key", "invalid", "chain", "invalid")
+	awaitLogCount(t, log, reloadFailed, 1)
+}
+
+// It is not parallel, because it inspects all goroutines.
+func TestReloadGoroutineRunsOnlyIfAValueCanChange(t *testing.T) {
+	m := configMap{t, t.TempDir()}
+	m.update("n", "3")
+	t.Setenv("RELOAD_TEST", "3")
+	isRunning := func() bool {
+		var stacks strings.Builder
+		require.NoError(t, pprof.Lookup("goroutine").WriteTo(&stacks, 2))
+		return strings.Contains(stacks.String(), "configReloader")
+	}
+	for properties, want := range map[string]bool{
+		"num.partitions=3":            false,
+		"num.partitions=${dir:DIR:n}": true,
+		"num.partitions=${dir:DIR:n} minikafka.config.reload.ms=0":                                                           false,
+		"num.partitions=${env:RELOAD_TEST} config.providers=file,dir,env config.providers.env.class=" + provider.EnvVarClass: false,
+	} {
+		b := startHTTPBroker(t, broker.Options{}, m.properties(strings.Fields(properties)...)...)
+		require.Equal(t, want, isRunning(), properties)
+		require.Equal(t, want, strings.Contains(fmt.Sprint(scrapeMetrics(t, b)), "minikafka_config_last_success_seconds"))
+		require.NoError(t, b.Stop(t.Context()))
+		require.Eventually(t, func() bool { return !isRunning() }, time.Minute, 10*time.Millisecond)
+	}
+}
