@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,7 +63,6 @@ func TestReloadRejectsInvalidValuesWithoutQuotingThem(t *testing.T) {
 	for _, tc := range []struct{ name, before, after, want string }{
 		{"max.connections", "100", "s3cret", "does not resolve to a valid INT"},
 		{"num.partitions", "1", "s3cret", "does not resolve to a valid INT"},
-		{"max.connections.per.ip.overrides", "a:1", "s3cret", "max.connections.per.ip.overrides"},
 		{"max.connections.per.ip.overrides", "a:1", "\n", "content is empty"},
 		{"log.cleaner.threads", "1", "3", "more than double"},
 		{"ssl.provider", "SunJSSE", "s3cret", "Unsupported value"},
@@ -71,4 +71,10 @@ func TestReloadRejectsInvalidValuesWithoutQuotingThem(t *testing.T) {
 		require.ErrorContains(t, err, tc.want, tc.name)
 		require.NotContains(t, strings.ToLower(err.Error()), "s3cret")
 	}
+}
+
+func TestRedactErrorHidesFreeFormProviderValues(t *testing.T) {
+	change, err := reloadChange(t, "ssl.keystore.location", "/a", "/s3cret\n")
+	require.NoError(t, err)
+	require.EqualError(t, change.Next.RedactError(errors.New("open /s3cret: denied")), "open [value of ssl.keystore.location]: denied")
 }

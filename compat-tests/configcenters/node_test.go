@@ -67,6 +67,7 @@ func newNode(t *testing.T, s *store) *node {
 			t.Logf("broker log:\n%s", n.Log())
 		}
 	})
+	writeFile(t, filepath.Join(n.Dir, "broker.log"), "") // awaitLog reads it before the first start.
 	n.TLS = trusting(n.old.ca + n.next.ca)
 	n.httpAddress, _ = freeAddr(t)
 	controller, _ := freeAddr(t)

@@ -124,7 +124,7 @@ func newServer(t *testing.T) *server {
 func trusting(ca string) *tls.Config {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(ca))
-	return &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
+	return &tls.Config{RootCAs: roots, ServerName: "127.0.0.1", MinVersion: tls.VersionTLS12}
 }
 
 // start runs a program until the test ends and returns a store whose first URL refuses connections.
@@ -239,6 +239,7 @@ func startConsul(t *testing.T) *store {
 
 func startVault(t *testing.T) *store {
 	s := newServer(t)
+	cluster, _ := freeAddr(t)
 	st := s.start("vault", "server", "-config="+writeFile(t, filepath.Join(s.dir, "vault.hcl"), fmt.Sprintf(`
 		disable_mlock = true
 		api_addr = "https://%s"
@@ -247,7 +248,8 @@ func startVault(t *testing.T) *store {
 			address = %[1]q
 			tls_cert_file = %[2]q
 			tls_key_file = %[2]q
-		}`, s.address, s.keystore)))
+			cluster_address = %[3]q
+		}`, s.address, s.keystore, cluster)))
 	keys := s.call("", http.MethodPut, "/v1/sys/init", map[string]any{"secret_shares": 1, "secret_threshold": 1})
 	root := keys["root_token"].(string)
 	s.call("", http.MethodPut, "/v1/sys/unseal", map[string]any{"key": keys["keys"].([]any)[0]})
