@@ -17,6 +17,9 @@ import (
 	"minikafka/admin"
 )
 
+// The reference page is generated in cmd/minikafka, which assembles the complete command tree.
+//go:generate go test -count=1 -vet=off -run AreCurrent ../cmd/minikafka -update
+
 // AddCommands adds the client commands to root. Commands that root already has are grouped as
 // server commands in the help.
 func AddCommands(root *cobra.Command) {

@@ -63,6 +63,7 @@ func TestReloadRejectsInvalidValuesWithoutQuotingThem(t *testing.T) {
 	for _, tc := range []struct{ name, before, after, want string }{
 		{"max.connections", "100", "s3cret", "does not resolve to a valid INT"},
 		{"num.partitions", "1", "s3cret", "does not resolve to a valid INT"},
+		{"max.connections.per.ip.overrides", "a:1", "s3cret", "max.connections.per.ip.overrides"},
 		{"max.connections.per.ip.overrides", "a:1", "\n", "content is empty"},
 		{"log.cleaner.threads", "1", "3", "more than double"},
 		{"ssl.provider", "SunJSSE", "s3cret", "Unsupported value"},

@@ -1,4 +1,4 @@
-package cli
+package main
 
 import (
 	"flag"
@@ -11,28 +11,20 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
-
-	"minikafka/cli/server"
 )
-
-//go:generate go test -count=1 -vet=off -run AreCurrent . -update
 
 var update = flag.Bool("update", false, "rewrite docs/reference/cli.md")
 
 // TestDocsAreCurrent checks that the generated part of docs/reference/cli.md matches the commands'
 // help text.
 func TestDocsAreCurrent(t *testing.T) {
-	const path, mark = "../docs/reference/cli.md", "do not edit. -->\n"
+	const path, mark = "../../docs/reference/cli.md", "do not edit. -->\n"
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	handwritten, _, found := strings.Cut(string(text), mark)
 	require.True(t, found)
 	want := handwritten + mark
-	root := newRootCommand()
-	configs, _, err := root.Find([]string{"config"})
-	require.NoError(t, err)
-	configs.AddCommand(server.ConfigCheckCommand()) // As in cmd/minikafka.
-	for _, c := range root.Commands() {
+	for _, c := range rootCommand().Commands() {
 		if c.GroupID == "use" {
 			want += commandMarkdown(c)
 		}
