@@ -11,12 +11,15 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 const (
 	reloadInterval = 250 * time.Millisecond
 	reloadFailing  = `minikafka_health_problems{code="config_reload_failing"}`
 	invalidSecret  = "misplaced-secret-52be"
+	alicePassword  = "alice-password-d08e"
 )
 
 func TestSecuredBrokerFollowsStore(t *testing.T) {
@@ -33,8 +36,11 @@ func TestSecuredBrokerFollowsStore(t *testing.T) {
 				t.Errorf("the client had to reconnect %d times", extra)
 			}
 			n.checkCLI()
+			if n.store.putText != nil {
+				n.checkApply()
+			}
 			n.checkStartFailsWithoutStore()
-			n.requireNoSecrets(invalidSecret)
+			n.requireNoSecrets(invalidSecret, alicePassword)
 		})
 	}
 }
@@ -121,6 +127,43 @@ func (n *node) awaitCLI(want string, args ...string) {
 func (n *node) checkCLI() {
 	n.awaitCLI("message.max.bytes", "config", "show", "--all")
 	n.awaitCLI("only in the static configuration", "config", "set", "max.connections.per.ip.overrides="+n.store.reference("broker", "password"))
+}
+
+// checkApply applies a state document from the store that takes a password from the store.
+func (n *node) checkApply() {
+	s := n.store
+	apply := func() (string, error) {
+		return n.runCLI(s.declaration(), s.reference("broker", "password"), "apply", "-f", "store:"+s.prefix+"state", "--prune", "--allow-data-loss")
+	}
+	n.update("limit", "100000") // Internal topics need larger batches.
+	s.put("users", map[string]string{"alice": alicePassword})
+	s.putText("state", fmt.Sprintf(`version: 1
+scope: {prefixes: [shop.]}
+topics: {shop.orders: {partitions: 1}}
+users: {alice: {password: %q}}
+acls: [{principal: "User:alice", allow: [write], topic: shop., patternType: prefixed}]
+`, s.reference("users", "alice")))
+	await(n.t, func() error {
+		if out, err := apply(); err != nil {
+			return fmt.Errorf("apply: %w: %s", err, out)
+		}
+		return nil
+	})
+	// None of these faults may prune the topic.
+	for _, fault := range []func(){
+		func() { s.remove("users") }, func() { s.putText("state", "topics: [") }, func() { s.putText("state", "") }, func() { s.remove("state") },
+	} {
+		fault()
+		if out, err := apply(); err == nil {
+			n.t.Fatalf("apply succeeded with an unusable source: %s", out)
+		}
+	}
+	alice, err := kgo.NewClient(kgo.SeedBrokers(n.Addr), kgo.DialTLSConfig(n.TLS), kgo.RecordDeliveryTimeout(waitTimeout),
+		kgo.SASL(scram.Auth{User: "alice", Pass: alicePassword}.AsSha256Mechanism()))
+	check(n.t, err)
+	defer alice.Close()
+	check(n.t, alice.ProduceSync(n.t.Context(), &kgo.Record{Topic: "shop.orders"}).FirstErr())
+	n.awaitCLI("shop.orders", "export")
 }
 
 func (n *node) checkStartFailsWithoutStore() {

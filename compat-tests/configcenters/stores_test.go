@@ -34,6 +34,7 @@ type store struct {
 	credential string
 	process    *os.Process // Nil for a local store.
 	put        func(name string, values map[string]string)
+	putText    func(name, text string) // Writes an unparsed document. Nil for a local store.
 	remove     func(name string)
 	setAccess  func(allowed bool)
 }
@@ -49,6 +50,10 @@ func (s *store) declaration() []string {
 
 func (s *store) reference(name, key string) string {
 	return "${store:" + s.prefix + name + ":" + key + "}"
+}
+
+func (s *store) putProperties(name string, values map[string]string) {
+	s.putText(name, formatProperties(values))
 }
 
 func check(t *testing.T, err error) {
@@ -205,7 +210,8 @@ func startEtcd(t *testing.T) *store {
 	}
 	flags = append(flags, "--user=root:root")
 	st.params = append(st.params, "username=kafka", "password.file="+writeFile(t, filepath.Join(s.dir, "password"), st.credential))
-	st.put = func(name string, values map[string]string) { etcdctl("put", st.prefix+name, formatProperties(values)) }
+	st.putText = func(name, text string) { etcdctl("put", st.prefix+name, text) }
+	st.put = st.putProperties
 	st.remove = func(name string) { etcdctl("del", st.prefix+name) }
 	st.setAccess = func(allowed bool) {
 		etcdctl("user", map[bool]string{true: "grant-role", false: "revoke-role"}[allowed], "kafka", "reader")
@@ -230,9 +236,8 @@ func startConsul(t *testing.T) *store {
 	token := s.call(root, http.MethodPut, "/v1/acl/token", map[string]any{"Policies": []any{map[string]any{"Name": "reader"}}})
 	s.useToken(st, token["SecretID"].(string))
 	st.prefix = "kafka/"
-	st.put = func(name string, values map[string]string) {
-		s.call(root, http.MethodPut, "/v1/kv/kafka/"+name, formatProperties(values))
-	}
+	st.putText = func(name, text string) { s.call(root, http.MethodPut, "/v1/kv/kafka/"+name, text) }
+	st.put = st.putProperties
 	st.remove = func(name string) { s.call(root, http.MethodDelete, "/v1/kv/kafka/"+name, "") }
 	return st
 }
@@ -261,6 +266,7 @@ func startVault(t *testing.T) *store {
 	st.put = func(name string, values map[string]string) {
 		s.call(root, http.MethodPost, "/v1/secret/data/kafka/"+name, map[string]any{"data": values})
 	}
+	st.putText = func(name, text string) { st.put(name, map[string]string{"document": text}) }
 	st.remove = func(name string) { s.call(root, http.MethodDelete, "/v1/secret/data/kafka/"+name, "") }
 	return st
 }
