@@ -85,7 +85,6 @@ type applyTask struct {
 	// appliedBefore is true if an earlier process applied a state file on this node. The node may
 	// then hold data, so a file that conflicts with the cluster must not keep it from serving.
 	appliedBefore bool
-	applied       bool   // True once this process has applied the file and recorded that.
 	lastDeferred  string // The deferred change that was logged last.
 }
 
@@ -168,11 +167,11 @@ func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err e
 		}
 	}
 	t.lastDeferred = deferred
-	if err == nil && !t.applied {
+	// The status is checked every time, because a failed start of a second process also resets it.
+	if err == nil && checkApplied(t.config) != nil {
 		// One directory suffices, because the others may have failed.
 		for _, path := range applyStatusPaths(t.config) {
 			if err = os.WriteFile(path, []byte(applyDone), 0o644); err == nil { //nolint:gosec // the health check may run as another user
-				t.applied = true
 				env.Logger.Info("applied the state file", "source", t.sources.Names)
 				break
 			}

@@ -95,6 +95,9 @@ func TestBrokerAppliesStateFileAndCorrectsDrift(t *testing.T) {
 		require.NoError(t, err, "the topic must exist before the startup lines")
 		require.NoError(t, f.probe())
 
+		require.ErrorContains(t, f.run(func() { t.Error("a second broker started") }), "address already in use")
+		require.Eventually(t, func() bool { return f.probe() == nil }, 30*time.Second, 20*time.Millisecond, "the second process reset the status")
+
 		_, err = c.DeleteTopic(t.Context(), "orders")
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {
