@@ -353,7 +353,11 @@ func TestHeartbeatsDoNotRenewLease(t *testing.T) {
 	}))
 	held := f.acquire()
 	blocked.Store(true)
-	require.Error(t, f.awaitLoss(held))
+	latestExpiry := time.Now().Add(f.options.TTL)
+	require.Eventually(t, func() bool {
+		return held.Context().Err() != nil || held.Expiry().After(latestExpiry)
+	}, testTimeout, 10*time.Millisecond)
+	require.ErrorIs(t, context.Cause(held.Context()), ErrLost, "the lease was renewed without a commit")
 }
 
 func TestHolderKeepsLockWhenCoordinatorMoves(t *testing.T) {

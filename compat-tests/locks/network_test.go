@@ -56,10 +56,15 @@ func (n *network) isolate(hosts ...*host) (heal func()) {
 
 // findSource returns the host that opened conn, or a new host on side 0 for any other process.
 func (n *network) findSource(conn net.Conn) *host {
-	table, _ := os.ReadFile("/proc/net/tcp")
-	ends := fmt.Sprintf(":%04X 0100007F:%04X ", conn.RemoteAddr().(*net.TCPAddr).Port, conn.LocalAddr().(*net.TCPAddr).Port)
-	_, rest, _ := strings.Cut(string(table), ends)
-	line, _, _ := strings.Cut(rest, "\n")
+	// Java connects to IPv4 addresses with IPv6 sockets.
+	var line string
+	for path, loopback := range map[string]string{"/proc/net/tcp": "0100007F", "/proc/net/tcp6": "0000000000000000FFFF00000100007F"} {
+		table, _ := os.ReadFile(path)
+		ends := fmt.Sprintf(":%04X %s:%04X ", conn.RemoteAddr().(*net.TCPAddr).Port, loopback, conn.LocalAddr().(*net.TCPAddr).Port)
+		if _, rest, found := strings.Cut(string(table), ends); found {
+			line, _, _ = strings.Cut(rest, "\n")
+		}
+	}
 	const inodeField = 6
 	if fields := strings.Fields(line); len(fields) > inodeField {
 		n.mu.Lock()
