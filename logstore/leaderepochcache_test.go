@@ -95,6 +95,32 @@ func TestFirstAppendDoesNotSync(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
+// Recovery of thousands of new partitions must not wait for an fsync of each epoch checkpoint.
+func TestRecoveryDoesNotSyncFirstEpochCheckpoint(t *testing.T) {
+	mem := vfs.NewMem()
+	s, err := testStore(t, mem, Options{})
+	require.NoError(t, err)
+	s.scheduler.stop()
+	l, err := s.Create(crashTP, UUID{1}, Config{})
+	require.NoError(t, err)
+	_, err = l.Append(testBatch(t, 2, 1000, "value"), 4, OriginClient, -1)
+	require.NoError(t, err)
+
+	var syncs atomic.Int32
+	for _, unsynced := range []vfs.CrashOptions{{Unsynced: vfs.KeepAll}, {Unsynced: vfs.KeepNone}} {
+		mem = mem.CrashClone(unsynced)
+		s, err = testStore(t, vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {
+			if op == vfs.OpSync && strings.Contains(path, epochsFile) {
+				syncs.Add(1)
+			}
+			return nil
+		}), Options{})
+		require.NoError(t, err)
+		require.EqualValues(t, 4, s.Log(crashTP).EpochAt(0))
+		require.Zero(t, syncs.Load())
+	}
+}
+
 // The first epoch file is not synced, and recovery scans only from the recovery point, so the cache
 // needs a full rebuild.
 func TestLostEpochCheckpointRebuiltWithOriginalOffsets(t *testing.T) {

@@ -257,6 +257,12 @@ func (l *Log) rebuildEpochs() error {
 // trimEpochs truncates the leader epoch cache to the log's offset range and persists the epochs
 // found during recovery.
 func (l *Log) trimEpochs() error {
+	// Create a missing file with persist, which unlike truncateFromEnd needs no fsync.
+	if !l.epochs.exists {
+		if err := l.epochs.persist(l.leo.Load()); err != nil {
+			return err
+		}
+	}
 	if err := l.epochs.truncateFromEnd(l.leo.Load()); err != nil {
 		return err
 	}
