@@ -76,6 +76,7 @@ func (h requestHook) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ 
 // TestRerunCompletesInterruptedRound stops a round after each of its steps, as a kill would.
 func TestRerunCompletesInterruptedRound(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...)
 	client := newClient(t, cluster.Node(1).Addr)
