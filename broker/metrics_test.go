@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -22,6 +23,7 @@ import (
 	"minikafka/broker/internal/metrics"
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
+	"minikafka/lock"
 )
 
 // scrapeMetrics returns a node's series, keyed by "name{label=value,…}" with sorted labels.
@@ -140,6 +142,7 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 	}
 	requireDashboardMetrics(t, b.Broker)
 
+	maps.Copy(m, scrapeOptionalFeatures(t))
 	var missing []string
 	for _, name := range metrics.Names() {
 		found := strings.Contains(name, "_linux_") // /proc/self/io is not available on every host.
@@ -156,6 +159,21 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 	m = scrapeMetrics(t, b.Broker)
 	require.NotContains(t, m, topics+"messagesin_total{topic=gone}")
 	require.GreaterOrEqual(t, m[topics+"messagesin_total"], all, "a counter must not decrease")
+}
+
+// scrapeOptionalFeatures returns the series of a broker that has a config provider and a held lock.
+func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
+	values := configMap{t, t.TempDir()}
+	values.update("n", "3")
+	b := brokertest.Start(t, values.properties("num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0")...)
+	held, err := lock.Acquire(t.Context(), lock.Options{Name: "job", TTL: time.Minute, ClientOptions: []kgo.Opt{kgo.SeedBrokers(b.Addr)}})
+	require.NoError(t, err)
+	// A scrape omits the groups if their coordinator is slow.
+	for deadline := time.Now().Add(time.Minute); m["minikafka_lock_contenders{lock=job}"] != 1; m = scrapeMetrics(t, b.Broker) {
+		require.True(t, time.Now().Before(deadline), "the lock has no series")
+	}
+	require.NoError(t, held.Release())
+	return m
 }
 
 // The target for a scrape is 20 ms. The assertion uses CPU time, which does not depend on the
