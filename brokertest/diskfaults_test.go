@@ -73,7 +73,7 @@ func TestBrokerWithStalledDiskIsFencedAndReturns(t *testing.T) {
 	// The request exempts the connection from the timeout for its first byte.
 	idle, err := net.Dial("tcp", c.Node(2).Addr)
 	require.NoError(t, err)
-	defer idle.Close()
+	defer func() { _ = idle.Close() }()
 	_, err = idle.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1))
 	require.NoError(t, err)
 	resume := c.StallDisk(2)
