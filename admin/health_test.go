@@ -176,7 +176,6 @@ func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
 	nodes := brokertest.StartCluster(t, 1, "log.dir.failure.timeout.ms=3600000")
 	c := newHealthClient(t, nodes.Addrs()...)
 	createTopicOn(t, c, "1", 1)
-	defer nodes.KillNode(1) // A clean shutdown could time out behind the writes that resume.
 	defer nodes.StallDisk(1)()
 	awaitHealth(t, c, health.Unhealthy, health.DiskStalled)
 }

@@ -346,13 +346,20 @@ func (b *Broker) stop(ctx context.Context) error {
 	b.tasks.stop(ctx) // First, so that a task can still release its lock.
 	b.reloader.close()
 	var epoch int64
+	var err error
 	if b.isOnlyActiveNode() {
 		b.drainConnections(ctx)
 		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		epoch = b.controlledShutdown(shutdownCtx, &errs)
+		// No other broker could take over, so a timeout on a slow disk does not fail the shutdown.
+		if epoch, err = b.controlledShutdown(shutdownCtx); errors.Is(err, context.DeadlineExceeded) {
+			b.opts.Logger.Warn("controlled shutdown timed out; continuing to stop")
+		} else {
+			errs = append(errs, err)
+		}
 	} else {
-		epoch = b.controlledShutdown(ctx, &errs)
+		epoch, err = b.controlledShutdown(ctx)
+		errs = append(errs, err)
 		b.drainConnections(ctx)
 	}
 	if b.stopDirMonitor != nil {

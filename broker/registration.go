@@ -107,17 +107,16 @@ func (b *Broker) mayBeFenced() bool {
 }
 
 // controlledShutdown moves the broker's partition leaderships and returns its final broker epoch,
-// or -1 if it never registered. It appends any error to errs.
-func (b *Broker) controlledShutdown(ctx context.Context, errs *[]error) (epoch int64) {
+// or -1 if it never registered.
+func (b *Broker) controlledShutdown(ctx context.Context) (epoch int64, err error) {
 	l := b.lifecycle.Load()
 	if l == nil {
-		return -1
+		return -1, nil
 	}
 	epoch = l.Epoch()
 	if !config.Get(b.opts.Config, config.ControlledShutdownEnable) {
 		l.Stop()
-		return epoch
+		return epoch, nil
 	}
-	*errs = append(*errs, l.Shutdown(ctx))
-	return epoch
+	return epoch, l.Shutdown(ctx)
 }

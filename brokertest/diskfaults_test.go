@@ -3,6 +3,7 @@ package brokertest_test
 import (
 	"io"
 	"net"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -122,4 +123,15 @@ func TestIsolatedLeaderAndCoordinatorRejectOffsetReads(t *testing.T) {
 	c.PartitionNetwork(2, 3)
 	defer c.HealNetwork()
 	awaitCodes(kerr.NotLeaderForPartition.Code, kerr.NotCoordinator.Code)
+}
+
+// The controlled shutdown of a cluster's only broker moves no leadership, so its timeout must not
+// fail a shutdown that flushes all logs.
+func TestOnlyBrokerStopsCleanlyOnSlowDisk(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, 1)
+	dir := c.Node(1).Dir
+	time.AfterFunc(3*time.Second, c.StallDisk(1))
+	require.NoError(t, c.Node(1).Stop(t.Context()))
+	require.FileExists(t, filepath.Join(dir, ".kafka_cleanshutdown"))
 }
