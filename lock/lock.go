@@ -87,6 +87,7 @@ type Lock struct {
 	releaseOnce sync.Once
 	releaseErr  error
 	produceMu   sync.Mutex // serializes transactions
+	closeOnce   sync.Once  // closes producer
 
 	mu          sync.Mutex
 	lease       lease
@@ -131,7 +132,7 @@ func (l *Lock) Release() error {
 		l.loops.Wait()
 		l.expiryTimer.Stop()
 		if l.producer != nil {
-			l.producer.Close()
+			l.closeOnce.Do(l.producer.Close)
 		}
 		l.releaseErr = l.member.close()
 	})
@@ -144,8 +145,9 @@ func (l *Lock) Release() error {
 func (l *Lock) Producer() *kgo.Client { return l.producer }
 
 // Produce writes records in one transaction, which cannot commit once a later holder with
-// Options.Transactional has been granted the lock. Consumers must use read_committed. Any failure
-// counts as loss of the lock, and the outcome of that transaction is unknown.
+// Options.Transactional has been granted the lock. Consumers must use read_committed. Any failure,
+// including cancellation of ctx, counts as loss of the lock, and the outcome of that transaction is
+// unknown.
 func (l *Lock) Produce(ctx context.Context, records ...*kgo.Record) error {
 	if l.producer == nil {
 		return fmt.Errorf("%w: Produce requires Options.Transactional", ErrInvalidOptions)
@@ -158,6 +160,11 @@ func (l *Lock) Produce(ctx context.Context, records ...*kgo.Record) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
+	// A transactional client abandons records that are in flight only when it is closed.
+	defer context.AfterFunc(ctx, func() {
+		l.markLost(fmt.Errorf("transaction failed: %w", context.Cause(ctx)))
+		l.closeOnce.Do(l.producer.Close)
+	})()
 	err := l.producer.BeginTransaction()
 	if err == nil {
 		err = l.producer.ProduceSync(ctx, records...).FirstErr()

@@ -212,6 +212,20 @@ func TestExpiredAssigneeIsNotGrantedLock(t *testing.T) {
 	require.ErrorIs(t, err, kerr.UnknownMemberID)
 }
 
+// A log that loses its tail issues the same tokens again.
+func TestTopicIsConfiguredAgainstLossOfTokens(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t, "unclean.leader.election.enable=true")
+	f.acquire()
+	described, err := kadm.NewClient(f.client).DescribeTopicConfigs(f.ctx, Topic)
+	require.NoError(t, err)
+	configs := map[string]string{}
+	for _, c := range described[0].Configs {
+		configs[c.Key] = c.MaybeValue()
+	}
+	require.Subset(t, configs, map[string]string{"flush.messages": "1", "unclean.leader.election.enable": "false"})
+}
+
 func TestRecreatedTopicFailsRenewal(t *testing.T) {
 	t.Parallel()
 	for name, versions := range map[string]*kversion.Versions{"commit by ID": kversion.Stable(), "commit by name": kversion.V3_9_0()} {
@@ -250,6 +264,46 @@ func TestNextHolderFencesKafkaWrites(t *testing.T) {
 	require.True(t, isAny(err, kerr.ProducerFenced, kerr.InvalidProducerEpoch), "%v", err)
 	require.ErrorIs(t, first.Produce(f.ctx, record()), ErrLost)
 	require.NoError(t, second.Produce(f.ctx, record()))
+}
+
+// produceDroppingConn discards Produce requests while blocked is set, and then calls onDrop.
+type produceDroppingConn struct {
+	net.Conn
+	blocked *atomic.Bool
+	onDrop  func()
+}
+
+func (c produceDroppingConn) Write(frame []byte) (int, error) {
+	if c.blocked.Load() && kmsg.Key(binary.BigEndian.Uint16(frame[4:])) == kmsg.Produce {
+		c.onDrop()
+		return len(frame), nil
+	}
+	return c.Conn.Write(frame)
+}
+
+func TestProduceReturnsOnCancelWhileRecordsAreInFlight(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t)
+	_, err := kadm.NewClient(f.client).CreateTopic(f.ctx, 1, 1, nil, "out")
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	var blocked atomic.Bool
+	f.options.Transactional = true
+	f.options.ClientOptions = append(f.options.ClientOptions, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return produceDroppingConn{conn, &blocked, cancel}, err
+	}))
+	held := f.acquire()
+	blocked.Store(true)
+	result := make(chan error, 1)
+	go func() { result <- held.Produce(ctx, &kgo.Record{Topic: "out"}) }()
+	select {
+	case err := <-result:
+		require.ErrorIs(t, err, ErrLost)
+	case <-time.After(testTimeout):
+		t.Fatal("Produce did not return")
+	}
 }
 
 func TestObserveYieldsEachHolder(t *testing.T) {
@@ -401,6 +455,26 @@ func TestDeniedTransactionalIDIsNamed(t *testing.T) {
 		}
 		return assert.ErrorContains(t, err, "needs the Write ACL on transactional ID minikafka.lock.job")
 	}, testTimeout, 10*time.Millisecond)
+}
+
+// ListGroups returns all groups to a principal that may describe the cluster.
+func TestListOmitsLocksThatThePrincipalMayNotDescribe(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	for _, f.options.Name = range []string{"job", "private"} {
+		require.NoError(t, f.acquire().Release())
+	}
+	_, err := kadm.NewClient(f.client).CreateACLs(f.ctx,
+		kadm.NewACLs().Allow("User:other").AllowHosts().Groups(GroupPrefix+"private").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead))
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		_, err := Describe(f.ctx, f.client, "private")
+		return errors.Is(err, kerr.GroupAuthorizationFailed)
+	}, testTimeout, 10*time.Millisecond)
+	all, err := List(f.ctx, f.client)
+	require.NoError(t, err)
+	require.Len(t, all, 1)
+	require.Equal(t, "job", all[0].Name)
 }
 
 func TestBrokerReportsLockMetricsInsteadOfLag(t *testing.T) {

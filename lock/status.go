@@ -41,7 +41,7 @@ func Describe(ctx context.Context, client *kgo.Client, name string) (Status, err
 	if err := ValidateName(name); err != nil {
 		return Status{}, err
 	}
-	statuses, err := describeGroups(ctx, client, []string{GroupPrefix + name})
+	statuses, err := describeGroups(ctx, client, []string{GroupPrefix + name}, false)
 	if err != nil {
 		return Status{}, err
 	}
@@ -58,10 +58,13 @@ func List(ctx context.Context, client *kgo.Client) ([]Status, error) {
 	if len(groups) == 0 {
 		return []Status{}, nil
 	}
-	return describeGroups(ctx, client, groups)
+	// ListGroups returns all groups to a principal that may describe the cluster.
+	return describeGroups(ctx, client, groups, true)
 }
 
-func describeGroups(ctx context.Context, client *kgo.Client, groups []string) ([]Status, error) {
+// describeGroups returns the status of each group. If skipDenied is true, it omits the groups that
+// the principal may not describe instead of failing.
+func describeGroups(ctx context.Context, client *kgo.Client, groups []string, skipDenied bool) ([]Status, error) {
 	// OffsetFetch silently omits a topic that the principal may not describe.
 	if _, err := describeTopic(ctx, client); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return nil, explainDenial(err, "", "Describe")
@@ -69,6 +72,12 @@ func describeGroups(ctx context.Context, client *kgo.Client, groups []string) ([
 	// The offsets are read first: a member that is still in the group afterwards held that token.
 	admin := kadm.NewClient(client)
 	offsets := admin.FetchManyOffsets(ctx, groups...)
+	groups = slices.DeleteFunc(groups, func(group string) bool {
+		return skipDenied && errors.Is(offsets[group].Err, kerr.GroupAuthorizationFailed)
+	})
+	if len(groups) == 0 {
+		return []Status{}, nil // DescribeGroups would describe every group.
+	}
 	for _, group := range groups {
 		if err := cmp.Or(offsets[group].Err, offsets[group].Fetched.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 			return nil, explainDenial(err, group, "Describe")

@@ -85,6 +85,8 @@ func (m *member) createTopic(ctx context.Context, replicas int16) error {
 			{Name: "min.insync.replicas", Value: &minISR},
 			// An unclean election could truncate the log and issue a token twice.
 			{Name: "unclean.leader.election.enable", Value: new("false")},
+			// So could a power failure of all in-sync replicas, unless each token is flushed.
+			{Name: "flush.messages", Value: new("1")},
 		},
 	}}
 	ctx, cancel := context.WithTimeout(ctx, maxRequestTimeout)
