@@ -93,6 +93,7 @@ func (c *lockRunCmd) run(child *exec.Cmd) error {
 	}
 	defer func() {
 		if err := held.Release(); err != nil {
+			signal.Stop(c.signals) // While SIGTTOU is caught, a background write can restart forever.
 			c.warn("%v", err)
 		}
 	}()

@@ -126,6 +126,19 @@ func awaitExit(t *testing.T, pid string) {
 	}, testTimeout, pollInterval)
 }
 
+// caughtSignals returns the mask of the signals that a process catches or ignores.
+func caughtSignals(t *testing.T, pid int) (mask uint64) {
+	t.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	require.NoError(t, err)
+	for _, match := range regexp.MustCompile(`Sig(?:Cgt|Ign):\s*(\w+)`).FindAllSubmatch(status, -1) {
+		bits, err := strconv.ParseUint(string(match[1]), 16, 64)
+		require.NoError(t, err)
+		mask |= bits
+	}
+	return mask
+}
+
 func TestRunForwardsSignalsAndReleasesLock(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t, brokerproc.Start(t).Addr)
@@ -160,6 +173,10 @@ func TestProcessGroupDiesWithLockRun(t *testing.T) {
 	// Forwarding shows that lock run has finished setting up the process group.
 	require.NoError(t, holder.Process.Signal(syscall.SIGUSR1))
 	require.Equal(t, "forwarded", holder.readLine())
+	// A stopped lock run would let the lock expire while the command continues.
+	for _, sig := range []syscall.Signal{syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU} {
+		require.NotZero(t, caughtSignals(t, holder.Process.Pid)&(1<<(sig-1)), "%v is not caught", sig)
+	}
 	require.NoError(t, holder.Process.Kill())
 	awaitExit(t, descendant)
 }
