@@ -150,10 +150,11 @@ func (p *remoteProvider) Load(ctx context.Context, path string) (Lookup, error) 
 }
 
 func (p *remoteProvider) Document(ctx context.Context, path string) ([]byte, error) {
-	if _, isHTTP := p.store.(httpStore); path == "" && !isHTTP {
+	_, isHTTP := p.store.(httpStore)
+	if path == "" && !isHTTP {
 		return nil, errors.New("missing path; use ${ALIAS:PATH:KEY}")
 	}
-	if hasParentSegment(path) {
+	if hasParentSegment(path, isHTTP) {
 		return nil, errors.New(`invalid path: it cannot contain ".." or an invalid %-escape`)
 	}
 	data, err := p.fetchWithFailover(ctx, path)
@@ -167,9 +168,11 @@ func (p *remoteProvider) Document(ctx context.Context, path string) ([]byte, err
 }
 
 // hasParentSegment reports whether path could make a request, and its credentials, leave the base
-// URL.
-func hasParentSegment(path string) bool {
-	path, _, _ = strings.Cut(path, "?")
+// URL. allowsQuery is true if "?" ends the path.
+func hasParentSegment(path string, allowsQuery bool) bool {
+	if allowsQuery {
+		path, _, _ = strings.Cut(path, "?")
+	}
 	path, err := url.PathUnescape(path)
 	return err != nil || slices.Contains(strings.Split(path, "/"), "..")
 }
@@ -181,6 +184,8 @@ func (p *remoteProvider) fetchWithFailover(ctx context.Context, path string) ([]
 	if err != nil {
 		return nil, err
 	}
+	// A dial and its TLS handshake outlive a canceled request unless they are aborted here.
+	defer client.CloseIdleConnections()
 	var failures []string
 	first := int(p.preferred.Load())
 	for i := range p.urls {

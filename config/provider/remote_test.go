@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -15,6 +17,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -197,6 +200,29 @@ func TestRemoteProviderErrorsAreRetriableAndOmitSecrets(t *testing.T) {
 		_, err := mustRemote(t, HTTPClass, "url="+address).Document(t.Context(), path)
 		require.ErrorContains(t, err, "invalid path")
 	}
+	// Only the http provider treats "?" as the start of a query.
+	for _, class := range []string{ConsulClass, VaultClass} {
+		_, err := mustRemote(t, class, "url="+address).Document(t.Context(), "a/b?/../../c")
+		require.ErrorContains(t, err, "invalid path")
+	}
+}
+
+// A frozen server accepts connections but never completes a TLS handshake.
+func TestRemoteProviderClosesConnectionOfAbandonedHandshake(t *testing.T) {
+	ln, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer func() { _ = ln.Close() }()
+	p := mustRemote(t, HTTPClass, "url=https://"+ln.Addr().String())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() { _, _ = p.Document(ctx, "") }()
+	conn, err := ln.Accept()
+	require.NoError(t, err)
+	defer func() { _ = conn.Close() }()
+	cancel()
+	require.NoError(t, conn.SetReadDeadline(time.Now().Add(30*time.Second)))
+	_, err = io.Copy(io.Discard, conn)
+	require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
 func TestRemoteProviderVerifiesServerAndPresentsClientCertificate(t *testing.T) {

@@ -30,6 +30,7 @@ func fetchJWKS(address *url.URL, trust *config.Values) ([]byte, error) {
 		return nil, err
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig, DisableKeepAlives: true}
+	defer transport.CloseIdleConnections() // Aborts a TLS handshake that outlives the request.
 	client := &http.Client{Timeout: jwksFetchTimeout, Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
 		if next.URL.Scheme != address.Scheme || len(via) > 5 {
 			return errors.New("too many redirects, or redirect to a different URL scheme")
