@@ -125,11 +125,12 @@ func (p *Providers) Document(ctx context.Context, source string) ([]byte, error)
 type Resolver struct {
 	providers *Providers
 	documents map[[2]string]provider.Lookup // By alias and path.
+	blank     map[string]bool               // References that resolved to blank text.
 }
 
 // NewResolver returns a Resolver that has not read any document.
 func (p *Providers) NewResolver() *Resolver {
-	return &Resolver{providers: p, documents: map[[2]string]provider.Lookup{}}
+	return &Resolver{providers: p, documents: map[[2]string]provider.Lookup{}, blank: map[string]bool{}}
 }
 
 // Resolve substitutes the ${ALIAS:[PATH:]KEY} references in text. Any other placeholder is an
@@ -212,6 +213,9 @@ func (r *Resolver) substitute(ctx context.Context, text string, checkLiteral fun
 		replacement, err := r.get(ctx, match[1], match[2], match[3])
 		if err != nil {
 			return "", fmt.Errorf("cannot resolve %s: %w", redactPlaceholder(match[0]), err)
+		}
+		if strings.TrimSpace(replacement) == "" {
+			r.blank[match[0]] = true
 		}
 		resolved.WriteString(literal + replacement)
 		consumed = span[1]

@@ -43,7 +43,7 @@ func (v *Values) Reload(ctx context.Context) (*Values, error) {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(changedConfigs(v.static, resolved))) {
-		if err := r.rejectEmptyFiles(ctx, v.unresolved[name]); err != nil {
+		if err := r.rejectBlankValues(name, v.unresolved[name]); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -62,6 +62,7 @@ func (v *Values) Reload(ctx context.Context) (*Values, error) {
 func (r *Resolver) resolveStable(ctx context.Context, props map[string]string) (map[string]string, error) {
 	var previous map[string]string
 	for range maxResolvePasses {
+		clear(r.blank)
 		resolved, err := r.resolveAll(ctx, props)
 		if err != nil || maps.Equal(resolved, previous) {
 			return resolved, err
@@ -72,14 +73,14 @@ func (r *Resolver) resolveStable(ctx context.Context, props map[string]string) (
 	return nil, errors.New("the files of a config provider changed during each read")
 }
 
-// rejectEmptyFiles returns an error if text refers to an empty file of a directory provider. A
-// writer that does not replace files atomically truncates them first.
-func (r *Resolver) rejectEmptyFiles(ctx context.Context, text string) error {
+// rejectBlankValues returns an error if a reference in text, the unresolved value of the config name,
+// resolved to blank text where that is unsafe. A blank TLS or password config can disable a check:
+// without a truststore, every public CA is trusted. A file of a directory provider is blank while a
+// writer that does not replace it atomically has truncated it.
+func (r *Resolver) rejectBlankValues(name, text string) error {
+	isSecurity := isSensitiveName(name) || strings.HasPrefix(stripListenerPrefix(name), "ssl.")
 	for _, match := range referencePattern.FindAllStringSubmatch(text, -1) {
-		if r.providers.classes[match[1]] != provider.DirectoryClass {
-			continue
-		}
-		if content, err := r.get(ctx, match[1], match[2], match[3]); err == nil && strings.TrimSpace(content) == "" {
+		if r.blank[match[0]] && (isSecurity || r.providers.classes[match[1]] == provider.DirectoryClass) {
 			return fmt.Errorf("cannot resolve %s: content is empty", redactPlaceholder(match[0]))
 		}
 	}

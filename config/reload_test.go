@@ -74,6 +74,27 @@ func TestReloadRejectsInvalidValuesWithoutQuotingThem(t *testing.T) {
 	}
 }
 
+// An empty truststore would make the listener accept client certificates from any public CA.
+func TestReloadRejectsEmptyKeyOnlyForSecurityConfigs(t *testing.T) {
+	for name, rejected := range map[string]bool{
+		"ssl.truststore.certificates": true, "listener.name.ssl.ssl.truststore.location": true,
+		"ssl.endpoint.identification.algorithm": true, "max.connections.per.ip.overrides": false,
+	} {
+		file := filepath.Join(t.TempDir(), "p")
+		require.NoError(t, os.WriteFile(file, []byte("key=a:1"), 0o600))
+		v, err := FromProperties(mergeProperties(DevDefaults("data"), map[string]string{
+			"config.providers": "file", "config.providers.file.class": provider.FileClass, name: "${file:" + file + ":key}",
+		}))
+		require.NoError(t, err, name)
+		require.NoError(t, os.WriteFile(file, []byte("key="), 0o600))
+		if _, err = v.Reload(t.Context()); rejected {
+			require.ErrorContains(t, err, "content is empty", name)
+		} else {
+			require.NoError(t, err, name)
+		}
+	}
+}
+
 func TestRedactErrorHidesFreeFormProviderValues(t *testing.T) {
 	change, err := reloadChange(t, "ssl.keystore.location", "/a", "/s3cret\n")
 	require.NoError(t, err)
