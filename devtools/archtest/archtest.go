@@ -214,7 +214,7 @@ func exemptFromImportPolicy(pkg string) bool {
 }
 
 // Violations returns the imports that violate the policy. Test files may also import their
-// package's transitive dependencies and the test support packages.
+// package's transitive dependencies, the test support packages and the client in package lock.
 func (l Layers) Violations(sources []Source) []string {
 	var violations []string
 	for _, s := range sources {
@@ -234,7 +234,7 @@ func (l Layers) Violations(sources []Source) []string {
 			}
 			allowed := slices.Contains(permitted, p)
 			if s.Test {
-				allowed = allowed || reach[p] || p == "brokertest" || p == "internal/vfs" || p == "internal/clock" || p == "internal/testtier"
+				allowed = allowed || reach[p] || p == "brokertest" || p == "lock" || p == "internal/vfs" || p == "internal/clock" || p == "internal/testtier"
 			}
 			if !allowed {
 				violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, p))
