@@ -55,6 +55,8 @@ var ErrRemoteProvider = provider.ErrRemote
 type Providers struct {
 	byAlias map[string]provider.Provider
 	classes map[string]string // By alias.
+	// missingRestrictions holds the result of provider.MissingRestriction, by alias.
+	missingRestrictions map[string]string
 }
 
 // NewProviders creates the providers that props declares under config.providers, without contacting
@@ -66,7 +68,7 @@ func newProviders(props map[string]string, environ []string) (*Providers, error)
 	if environ == nil {
 		environ = os.Environ()
 	}
-	r := &Providers{byAlias: map[string]provider.Provider{}, classes: map[string]string{}}
+	r := &Providers{byAlias: map[string]provider.Provider{}, classes: map[string]string{}, missingRestrictions: map[string]string{}}
 	for _, alias := range providerAliases(props) {
 		prefix := configProviders.Name() + "." + alias
 		params := map[string]string{}
@@ -81,6 +83,7 @@ func newProviders(props map[string]string, environ []string) (*Providers, error)
 			return nil, fmt.Errorf("%s.class=%q: %w", prefix, class, err)
 		}
 		r.byAlias[alias], r.classes[alias] = p, class
+		r.missingRestrictions[alias] = provider.MissingRestriction(class, params)
 	}
 	// Ignoring a misspelled key could leave a provider without its allowlist.
 	for _, name := range slices.Sorted(maps.Keys(props)) {
@@ -118,6 +121,21 @@ func (p *Providers) Document(ctx context.Context, source string) ([]byte, error)
 		return nil, fmt.Errorf("cannot read %s: %w", source, err)
 	}
 	return data, nil
+}
+
+// CheckReferences returns an error if source is the ALIAS:PATH of a remote document and text, a part
+// of that document, refers to a local provider without an allowlist. Write access to the store must
+// not give access to every file and environment variable of this process.
+func (p *Providers) CheckReferences(source, text string) error {
+	if alias, _, _ := strings.Cut(source, ":"); !p.IsSource(source) || !provider.IsRemote(p.classes[alias]) {
+		return nil
+	}
+	for _, match := range referencePattern.FindAllStringSubmatch(text, -1) {
+		if param := p.missingRestrictions[match[1]]; param != "" {
+			return fmt.Errorf("a remote document may use provider %[1]s only if %[2]s.%[1]s.param.%[3]s is set", match[1], configProviders.Name(), param)
+		}
+	}
+	return nil
 }
 
 // Resolver substitutes references. It reads each document once, so related values such as a key and

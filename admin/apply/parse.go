@@ -17,8 +17,12 @@ import (
 	"minikafka/config"
 )
 
-// maxVisitedNodes bounds the work for one source. YAML aliases can multiply a small document.
-const maxVisitedNodes = 1_000_000
+const (
+	// maxVisitedNodes bounds the work for one source. YAML aliases can multiply a small document.
+	maxVisitedNodes = 1_000_000
+	// scalarBytesPerNode is the length of scalar text that counts as one more node.
+	scalarBytesPerNode = 64
+)
 
 // parser adds documents to a Spec. It continues after an error, to report all errors at once.
 // Errors in the users section never quote the document, because a typo can put a password anywhere
@@ -28,13 +32,13 @@ type parser struct {
 	spec    *Spec
 	source  string
 	visited int
-	// resolve substitutes the config provider references in a password.
-	resolve func(text string) (string, error)
+	// resolve substitutes the config provider references in a password of a source.
+	resolve func(source, text string) (string, error)
 	// topicNames maps each topic name, with dots replaced by underscores, to the original name.
 	topicNames map[string]string
 }
 
-func newParser(resolve func(string) (string, error)) *parser {
+func newParser(resolve func(source, text string) (string, error)) *parser {
 	return &parser{spec: newSpec(), resolve: resolve, topicNames: map[string]string{}}
 }
 
@@ -100,7 +104,13 @@ func (p *parser) children(n *yaml.Node, kind yaml.Kind, what string) []*yaml.Nod
 		p.errorf(n, "%s must be a %s", what, map[yaml.Kind]string{yaml.MappingNode: "mapping", yaml.SequenceNode: "list"}[kind])
 		return nil
 	}
-	if p.visited += len(n.Content); p.visited > maxVisitedNodes {
+	for _, child := range n.Content {
+		if p.visited > maxVisitedNodes {
+			break
+		}
+		p.visited += 1 + len(dereference(child).Value)/scalarBytesPerNode
+	}
+	if p.visited > maxVisitedNodes {
 		return nil
 	}
 	return n.Content
@@ -138,6 +148,16 @@ func (p *parser) parseScalar(n *yaml.Node, what string) (string, bool) {
 	return "", false
 }
 
+// parseNonEmpty is like parseScalar for an optional field. An empty value is probably an unset
+// template variable, and must not select the default.
+func (p *parser) parseNonEmpty(n *yaml.Node, what string) string {
+	text, ok := p.parseScalar(n, what)
+	if ok && text == "" {
+		p.errorf(n, "%s must not be empty", what)
+	}
+	return text
+}
+
 // parseList returns the elements of a list of scalars. A single scalar is a list of one element.
 func (p *parser) parseList(n *yaml.Node, what string) (list []string) {
 	elements := []*yaml.Node{n}
@@ -161,7 +181,7 @@ func (p *parser) parseCount(n *yaml.Node, what string, limit int) located[int] {
 }
 
 func (p *parser) parseDocument(root *yaml.Node) {
-	hasVersion := false
+	hasVersion, d := false, &document{pos: p.position(root)}
 	p.forEachEntry(root, "the document", func(key, value *yaml.Node) {
 		switch key.Value {
 		case "version":
@@ -169,24 +189,25 @@ func (p *parser) parseDocument(root *yaml.Node) {
 				p.errorf(value, "unsupported version; this release reads version 1")
 			}
 		case "cluster":
-			id, _ := p.parseScalar(value, "cluster")
+			id := p.parseNonEmpty(value, "cluster")
 			if other := p.spec.clusterID; other.value != "" && other.value != id {
 				p.errorf(value, "cluster differs from the one at %s", other.pos)
 			}
 			p.spec.clusterID = located[string]{id, p.position(value)}
 		case "scope":
-			p.parseScope(key, value)
+			p.parseScope(&d.scope, key, value)
 		default:
-			p.parseSection(key, value)
+			p.parseSection(d, key, value)
 		}
 	})
+	p.spec.documents = append(p.spec.documents, d)
+	p.spec.scope.add(&d.scope)
 	if !hasVersion && root.Kind == yaml.MappingNode {
 		p.errorf(root, "missing version; add version: 1")
 	}
 }
 
-func (p *parser) parseScope(key, n *yaml.Node) {
-	s := &p.spec.scope
+func (p *parser) parseScope(s *scope, key, n *yaml.Node) {
 	s.pos = p.position(key)
 	p.forEachEntry(n, "scope", func(key, value *yaml.Node) {
 		list := map[string]*[]string{"prefixes": &s.prefixes, "users": &s.users, "brokers": &s.brokers}[key.Value]
@@ -202,7 +223,7 @@ func (p *parser) parseScope(key, n *yaml.Node) {
 	})
 }
 
-func (p *parser) parseSection(key, n *yaml.Node) {
+func (p *parser) parseSection(d *document, key, n *yaml.Node) {
 	kind := Kind(key.Value)
 	switch kind {
 	case Topics:
@@ -228,7 +249,9 @@ func (p *parser) parseSection(key, n *yaml.Node) {
 		p.errorf(key, "unknown field %q; expected version, cluster, scope, topics, acls, quotas, users, brokers or groups", key.Value)
 	}
 	// A section without a value may be the end of a truncated file, so it must not enable pruning.
-	p.spec.sections[kind] = p.spec.sections[kind] || !isNull(n)
+	if !isNull(n) {
+		p.spec.sections[kind], d.sections = true, append(d.sections, kind)
+	}
 }
 
 func (p *parser) checkBrokerName(n *yaml.Node, name string) bool {
@@ -345,7 +368,7 @@ func (p *parser) parseACL(n *yaml.Node) {
 		field := map[string]*string{"principal": &common.Principal, "host": &common.Host, "patternType": &common.PatternType}[key.Value]
 		switch resourceType := aclResourceFields()[key.Value]; {
 		case field != nil:
-			*field, _ = p.parseScalar(value, key.Value)
+			*field = p.parseNonEmpty(value, key.Value)
 		case key.Value == "allow" || key.Value == "deny":
 			for _, operation := range p.parseList(value, key.Value) {
 				operations = append(operations, admin.ACL{PermissionType: key.Value, Operation: operation})
@@ -415,7 +438,7 @@ func (p *parser) parseUser(name, n *yaml.Node) {
 		case value.Kind != yaml.ScalarNode || isNull(value) || value.Style&yaml.TaggedStyle != 0 || value.Anchor != "":
 			p.errorf(key, "password must be a string; put it in quotes")
 		default:
-			password, err := p.resolve(value.Value)
+			password, err := p.resolve(p.source, value.Value)
 			if err != nil {
 				p.errorf(key, "%v", err)
 			} else if password == "" {

@@ -100,17 +100,22 @@ type planner struct {
 	spec  *Spec
 	state *snapshot
 	opts  *Options
+	// pruned holds the scope in which each kind is pruned. It is empty without Options.Prune.
+	pruned map[Kind]*scope
 }
 
 // buildPlan compares spec with state. It performs no I/O. The error wraps ErrInvalid. Whether the
 // options permit data loss or a lockout is checked separately, by checkPermitted.
 func buildPlan(spec *Spec, state *snapshot, opts *Options) (*plan, error) {
-	p := &planner{spec: spec, state: state, opts: opts}
+	p := &planner{spec: spec, state: state, opts: opts, pruned: map[Kind]*scope{}}
 	if id := spec.clusterID; id.value != "" && id.value != state.clusterID {
 		p.addf(id.pos, "the file is for cluster %s, but this is cluster %s", id.value, state.clusterID)
 	}
 	if opts.Prune {
 		p.checkPrunable()
+		for _, kind := range Kinds() {
+			p.pruned[kind] = spec.pruneScope(kind)
+		}
 	}
 	if err := p.err(); err != nil {
 		return nil, err
@@ -137,17 +142,21 @@ func buildPlan(spec *Spec, state *snapshot, opts *Options) (*plan, error) {
 func (p *planner) checkPrunable() {
 	s := &p.spec.scope
 	switch {
-	case len(s.prefixes)+len(s.users)+len(s.brokers) == 0:
+	case s.isEmpty():
 		p.addf(s.pos, "pruning requires a scope, such as scope: {prefixes: [shop.]}")
 	case len(p.spec.resources)+len(p.spec.acls)+len(p.spec.users) == 0:
 		p.addf(s.pos, "the sources define no resources, so pruning would delete everything in scope; delete the last resources by hand")
+	default:
+		for _, d := range p.spec.documents {
+			if len(d.sections) == 0 {
+				p.addf(d.pos, "document has no resource section and may be truncated; to prune, complete it or remove it")
+			}
+		}
 	}
 }
 
-func (p *planner) prunesKind(kind Kind) bool { return p.opts.Prune && p.spec.sections[kind] }
-
 func (p *planner) prunes(r resource) bool {
-	return p.prunesKind(r.kind) && p.spec.scope.containsResource(r)
+	return p.opts.Prune && p.pruned[r.kind].containsResource(r)
 }
 
 // newChange returns a change of r that is not yet part of the plan.
@@ -305,7 +314,7 @@ func (p *planner) planACLs() {
 		}
 	}
 	for _, acl := range slices.SortedFunc(maps.Keys(p.state.acls), compareACLs) {
-		if _, listed := p.spec.acls[acl]; !listed && p.prunesKind(ACLs) && p.spec.scope.containsACL(acl) {
+		if _, listed := p.spec.acls[acl]; !listed && p.opts.Prune && p.pruned[ACLs].containsACL(acl) {
 			p.addChange(stepDeleteACLs, Delete, resource{kind: ACLs, name: formatACL(acl)}).acl = acl
 		}
 	}
@@ -329,7 +338,7 @@ func (p *planner) planUsers() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.state.users)) {
-		if _, listed := p.spec.users[name]; !listed && p.prunesKind(Users) && slices.Contains(p.spec.scope.users, name) {
+		if _, listed := p.spec.users[name]; !listed && p.opts.Prune && slices.Contains(p.pruned[Users].users, name) {
 			p.addChange(stepDeleteUsers, Delete, resource{kind: Users, name: name}).mechanisms = p.state.users[name]
 		}
 	}

@@ -3,6 +3,8 @@ package apply
 import (
 	"fmt"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -160,6 +162,43 @@ func TestAliasExpansionIsBounded(t *testing.T) {
 	text := "version: 1\nscope: {prefixes: &p [" + strings.Repeat("a,", 20_000) + "]}\n"
 	_, err := loadText(t, text+strings.Repeat("---\nversion: 1\nscope: {users: *p}\n", 60))
 	require.ErrorContains(t, err, "use fewer aliases")
+
+	long := "version: 1\ncluster: &s " + strings.Repeat("a", 100_000)
+	_, err = loadText(t, long+"\nscope: {users: ["+strings.Repeat("*s,", 1000)+"]}")
+	require.ErrorContains(t, err, "use fewer aliases")
+}
+
+func TestRemoteDocumentCannotUseUnrestrictedLocalProvider(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "passwords"), []byte("alice=hunter2"), 0o600))
+	t.Setenv("ALICE", "hunter2")
+	// The server returns a document whose password is the request's path.
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprintf(w, "version: 1\nusers: {alice: {password: '${%s}'}}", r.URL.Path[1:])
+	}))
+	defer server.Close()
+	const prefix = "org.apache.kafka.common.config.provider."
+	for _, tc := range []struct{ class, reference, param, value string }{
+		{"FileConfigProvider", "local:" + dir + "/passwords:alice", "allowed.paths", dir},
+		{"DirectoryConfigProvider", "local:" + dir + ":passwords", "allowed.paths", dir},
+		{"EnvVarConfigProvider", "local:ALICE", "allowlist.pattern", "ALICE"},
+	} {
+		props := map[string]string{
+			"config.providers": "remote,local", "config.providers.local.class": prefix + tc.class,
+			"config.providers.remote.class": "http", "config.providers.remote.param.url": server.URL,
+		}
+		load := func() error {
+			providers, err := config.NewProviders(props)
+			require.NoError(t, err)
+			_, err = (&Sources{Names: []string{"remote:/" + tc.reference}, Providers: providers}).Load(t.Context())
+			return err
+		}
+		err := load()
+		require.ErrorIs(t, err, ErrInvalid, tc.class)
+		require.ErrorContains(t, err, ":2: a remote document may use provider local only if config.providers.local.param."+tc.param+" is set")
+		props["config.providers.local.param."+tc.param] = tc.value
+		require.NoError(t, load(), tc.class)
+	}
 }
 
 func TestLoadMergesDirectoryAndResolvesPasswords(t *testing.T) {

@@ -99,6 +99,13 @@ func (p *planner) planThrottles(resources []resource) {
 		p.awaitsReassignment = slices.ContainsFunc(resources, func(r resource) bool {
 			return p.state.ownsThrottle(r) && p.state.topics[r.name].reassigning
 		})
+		// Another tool's reassignment may depend on the rates. Report the throttles that remain.
+		for _, r := range resources {
+			if !p.awaitsReassignment && p.state.ownsThrottle(r) {
+				c := p.addChange(stepUnthrottleTopics, Update, r)
+				c.Details, c.Deferred = []string{"remove the replication throttle"}, reassignmentRunning
+			}
+		}
 		return
 	}
 	removed, added := map[resource][]string{}, map[resource][]string{} // Rate configs by broker.

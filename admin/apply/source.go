@@ -33,7 +33,10 @@ type Sources struct {
 func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 	var remoteErr error
 	resolver := s.Providers.NewResolver()
-	p := newParser(func(text string) (string, error) {
+	p := newParser(func(source, text string) (string, error) {
+		if err := s.Providers.CheckReferences(source, text); err != nil {
+			return "", err
+		}
 		value, err := resolver.Resolve(ctx, text)
 		if errors.Is(err, config.ErrRemoteProvider) {
 			remoteErr = err

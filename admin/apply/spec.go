@@ -114,8 +114,9 @@ type resourceSpec struct {
 // Spec is the desired state of a cluster, merged from one or more documents.
 type Spec struct {
 	clusterID located[string]
-	scope     scope
-	// sections holds the kinds that have a section. Other kinds are never pruned.
+	scope     scope // The union of the documents' scopes.
+	documents []*document
+	// sections holds the kinds that have a section in any document.
 	sections  map[Kind]bool
 	resources map[resource]*resourceSpec
 	acls      map[admin.ACL]position
@@ -130,10 +131,38 @@ func newSpec() *Spec {
 	}
 }
 
+// document holds the parts of one YAML document that control pruning.
+type document struct {
+	pos      position
+	scope    scope
+	sections []Kind // The sections that have a value.
+}
+
+// pruneScope returns the scope in which resources of a kind may be pruned. A document's scope covers
+// its own sections and those of documents without a scope. Otherwise one team's topics section would
+// prune the topics in the scope of another team's file that manages only ACLs.
+func (s *Spec) pruneScope(kind Kind) *scope {
+	shared := slices.ContainsFunc(s.documents, func(d *document) bool { return d.scope.isEmpty() && slices.Contains(d.sections, kind) })
+	result := new(scope)
+	for _, d := range s.documents {
+		if shared || slices.Contains(d.sections, kind) {
+			result.add(&d.scope)
+		}
+	}
+	return result
+}
+
 // scope limits what pruning may delete.
 type scope struct {
 	pos                      position
 	prefixes, users, brokers []string
+}
+
+func (s *scope) isEmpty() bool { return len(s.prefixes)+len(s.users)+len(s.brokers) == 0 }
+
+func (s *scope) add(other *scope) {
+	s.pos = cmp.Or(other.pos, s.pos)
+	s.prefixes, s.users, s.brokers = append(s.prefixes, other.prefixes...), append(s.users, other.users...), append(s.brokers, other.brokers...)
 }
 
 func (s *scope) hasPrefixOf(name string) bool {

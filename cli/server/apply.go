@@ -30,15 +30,15 @@ const (
 	minApplyStartupWait = 30 * time.Second
 )
 
-// applySources returns the sources in minikafka.apply.source, or nil if there are none. It fails if
-// they are invalid. An unreachable configuration center is not an error yet.
+// applySources returns the sources in minikafka.apply.source, or nil if there are none. If they are
+// invalid, it also returns an error. An unreachable configuration center is not an error yet.
 func applySources(ctx context.Context, v *config.Values) (*apply.Sources, error) {
 	sources := &apply.Sources{Names: config.Get(v, config.ApplySource), Providers: v.Providers()}
 	if len(sources.Names) == 0 || !config.IsBroker(v) {
 		return nil, nil //nolint:nilnil // nil means that the feature is off
 	}
 	if _, err := sources.Load(ctx); errors.Is(err, apply.ErrInvalid) {
-		return nil, fmt.Errorf("invalid %s:\n%w", config.ApplySource.Name(), err)
+		return sources, fmt.Errorf("invalid %s:\n%w", config.ApplySource.Name(), err)
 	}
 	return sources, nil
 }
@@ -54,6 +54,9 @@ func brokerTasks(ctx context.Context, v *config.Values) ([]broker.Task, error) {
 		if os.Truncate(path, 0) == nil {
 			task.appliedBefore = true
 		}
+	}
+	if err != nil && !task.appliedBefore {
+		return nil, err
 	}
 	return []broker.Task{{Name: "apply", Run: task.run}}, nil
 }
@@ -83,7 +86,7 @@ type applyTask struct {
 	config  *config.Values
 	sources *apply.Sources
 	// appliedBefore is true if an earlier process applied a state file on this node. The node may
-	// then hold data, so a file that conflicts with the cluster must not keep it from serving.
+	// then hold data, so an invalid or conflicting file must not keep it from serving.
 	appliedBefore bool
 	lastDeferred  string // The deferred change that was logged last.
 }

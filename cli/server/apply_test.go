@@ -121,6 +121,13 @@ func TestBrokerAppliesStateFileAndCorrectsDrift(t *testing.T) {
 		f.awaitMetric(failing + "0")
 		require.NoError(t, f.probe())
 	}))
+
+	// It also keeps serving if the file has become invalid.
+	f.writeState("topics: {orders: {partitons: 4}}")
+	require.NoError(t, f.run(func() {
+		require.ErrorContains(t, f.probe(), "has not been applied yet")
+		f.awaitMetric(failing + "1")
+	}))
 }
 
 func TestInvalidStateFileFailsStart(t *testing.T) {

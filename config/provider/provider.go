@@ -83,6 +83,21 @@ func New(class string, opts Options) (Provider, error) {
 		EtcdClass, ConsulClass, VaultClass, HTTPClass, FileClass, DirectoryClass, EnvVarClass)
 }
 
+// IsRemote reports whether providers of a class read from a server.
+func IsRemote(class string) bool {
+	return slices.Contains([]string{EtcdClass, ConsulClass, VaultClass, HTTPClass}, class)
+}
+
+// MissingRestriction returns the name of the parameter that would limit a local provider, if the
+// provider can read every file or environment variable. Otherwise it returns "".
+func MissingRestriction(class string, params map[string]string) string {
+	param := map[string]string{FileClass: allowedPathsParam, DirectoryClass: allowedPathsParam, EnvVarClass: allowlistPatternParam}[class]
+	if params[param] != "" {
+		return ""
+	}
+	return param
+}
+
 // rejectUnknownParams prevents a misspelled restriction from leaving a provider unrestricted.
 func rejectUnknownParams(params map[string]string, supported ...string) error {
 	for _, name := range slices.Sorted(maps.Keys(params)) {
