@@ -211,6 +211,11 @@ func (r *Resolver) resolveValue(ctx context.Context, name, value string) (string
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", name, err)
 	}
+	// Without a truststore, a listener accepts client certificates from every public CA.
+	base := stripListenerPrefix(name)
+	if resolved != value && strings.TrimSpace(resolved) == "" && (base == "ssl.truststore.location" || base == "ssl.truststore.certificates") {
+		return "", fmt.Errorf("%s: cannot resolve %s: content is empty; remove the config to trust the system's CAs", name, redactPlaceholder(strings.TrimSpace(value)))
+	}
 	return resolved, nil
 }
 

@@ -95,6 +95,16 @@ func TestReloadRejectsEmptyKeyOnlyForSecurityConfigs(t *testing.T) {
 	}
 }
 
+func TestEmptyTruststoreFromProviderStopsStart(t *testing.T) {
+	t.Setenv("EMPTY", "")
+	for _, name := range []string{"ssl.truststore.certificates", "listener.name.ssl.ssl.truststore.location"} {
+		_, err := FromProperties(mergeProperties(DevDefaults("data"), map[string]string{
+			"config.providers": "env", "config.providers.env.class": provider.EnvVarClass, name: "${env:EMPTY}",
+		}))
+		require.ErrorContains(t, err, name+": cannot resolve ${env:EMPTY}: content is empty")
+	}
+}
+
 func TestRedactErrorHidesFreeFormProviderValues(t *testing.T) {
 	change, err := reloadChange(t, "ssl.keystore.location", "/a", "/s3cret\n")
 	require.NoError(t, err)
