@@ -39,7 +39,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	a := newTestCA(t)
 	a.validity = 365 * 24 * time.Hour
 	settings := configMap{t, t.TempDir()}
-	settings.update("limit", "1000")
+	settings.update("limit", "1000", "rack", "a")
 	var task *broker.TaskEnv
 	tasks := []broker.Task{{Name: "test", Run: func(_ context.Context, env *broker.TaskEnv) error {
 		task = env
@@ -50,7 +50,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 			return syscall.EIO
 		}
 		return nil
-	})}, append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), settings.properties("log.dirs=/a,/b", "max.connections=${dir:DIR:limit}")...)...)
+	})}, append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), settings.properties("log.dirs=/a,/b", "max.connections=${dir:DIR:limit}", "broker.rack=${dir:DIR:rack}")...)...)
 	require.NoError(t, err)
 	p := startPrometheus(t, map[string][]*broker.Broker{"cluster": {nodes.Node(1).Broker, nodes.Node(2).Broker, nodes.Node(3).Broker}, "disks": {disks}})
 
@@ -76,7 +76,9 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	a.brokerTLSProperties()
 	p.awaitFiring("KafkaCertificateExpiringSoon")
 
-	settings.update("limit", "invalid")
+	settings.update("limit", "1000", "rack", "b")
+	p.awaitFiring("KafkaConfigRestartRequired")
+	settings.update("limit", "invalid", "rack", "b")
 	p.awaitFiring("KafkaConfigReloadFailing")
 
 	onDisks := newClient(t, disks.Endpoints()[0].Address())

@@ -3,15 +3,17 @@ package broker
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"minikafka/broker/internal/metrics"
 	"minikafka/config"
 	"minikafka/internal/clock"
 )
 
-// reloadErrorLogInterval is the minimum interval between the log lines of consecutive failures.
+// reloadErrorLogInterval is the minimum interval between the log lines of the same failure.
 const reloadErrorLogInterval = time.Minute
 
 // configReloader periodically applies the changed values of config providers (ADR 0022). After a
@@ -26,6 +28,7 @@ type configReloader struct {
 	restartRequired []string
 	failures        int // Consecutive failures.
 	lastErrorLog    time.Time
+	lastError       string // The error that was logged last, without digits.
 }
 
 // newConfigReloader returns nil if reloading is disabled or no config can change.
@@ -101,11 +104,23 @@ func (r *configReloader) reload(ctx context.Context) (restartRequired []string, 
 			return nil, change.Next.RedactError(err)
 		}
 		if b.swapConfig(current, change.Next) {
-			b.opts.Logger.Info("applied changed values from config providers", "names", change.Changed)
+			r.logChange(current, change)
 			return change.RestartRequired, nil
 		}
 	}
 	return nil, ctx.Err()
+}
+
+// logChange logs a change that was applied to previous.
+func (r *configReloader) logChange(previous *config.Values, change config.StaticChange) {
+	log := r.broker.opts.Logger
+	for _, c := range previous.DataLossChanges(change.Next) {
+		log.Warn("config providers changed a topic default in a way that can delete records", "name", c.TopicConfig, "from", c.From, "to", c.To)
+	}
+	if names := change.Next.OverriddenByDynamic(change.Changed); len(names) > 0 {
+		log.Warn("dynamic configs override values that config providers changed; remove them with `minikafka config unset` to use the new values", "names", names)
+	}
+	log.Info("applied changed values from config providers", "names", change.Changed)
 }
 
 // swapConfig applies next and returns true if the configuration is still current.
@@ -128,12 +143,14 @@ func (r *configReloader) recordResult(restartRequired []string, err error) {
 	defer r.status.Store(&status)
 	if err != nil {
 		status.Errors++
+		// Ephemeral ports and timestamps differ between occurrences of the same error.
+		text := strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
 		if r.failures++; r.failures == 1 {
 			status.FailingSince = now
-		} else if now.Sub(r.lastErrorLog) < reloadErrorLogInterval {
+		} else if text == r.lastError && now.Sub(r.lastErrorLog) < reloadErrorLogInterval {
 			return
 		}
-		r.lastErrorLog = now
+		r.lastErrorLog, r.lastError = now, text
 		log.Error("failed to reload config providers; keeping the last good configuration", "error", err, "failures", r.failures)
 		return
 	}

@@ -97,6 +97,24 @@ func TestReloadReachesPartitionsAndControllerButNotReadOnlyConfigs(t *testing.T)
 	awaitLogCount(t, log, reloadApplied, 2)
 	require.Eventually(t, func() bool { return produce() == nil }, time.Minute, 20*time.Millisecond, "a dynamic config takes precedence")
 	require.Equal(t, 1, strings.Count(log.String(), "restart the node to apply them"))
+	require.Regexp(t, `WARN msg="dynamic configs override .* names=\[message.max.bytes\]`, log.String())
+}
+
+func TestReloadLogsDataLossAndEachNewError(t *testing.T) {
+	t.Parallel()
+	m, log := configMap{t, t.TempDir()}, &lockedBuffer{}
+	m.update("p", "ms=259200000")
+	b := startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))}, m.properties("log.retention.ms=${file:DIR/p:ms}")...)
+	m.update("p", "ms=2592")
+	awaitLogCount(t, log, `can delete records" name=retention.ms from=259200000 to=2592`, 1)
+
+	m.update("p", "ms=invalid")
+	awaitLogCount(t, log, "does not resolve to a valid LONG", 1)
+	m.update("p", "other=1")
+	// The first of these reloads may have read the previous file.
+	const errorsTotal = "minikafka_config_reload_errors_total"
+	awaitMetricAtLeast(t, b, errorsTotal, scrapeMetrics(t, b)[errorsTotal]+3)
+	require.Contains(t, log.String(), "key not found")
 }
 
 func TestReloadRotatesCertificatesAndKeepsLastGoodConfiguration(t *testing.T) {

@@ -27,6 +27,9 @@ type Sources struct {
 	// OnRetry, if not nil, makes Load retry remote config providers for
 	// minikafka.config.retry.timeout.ms. It is called before each retry with the time that remains.
 	OnRetry func(err error, remaining time.Duration)
+	// Needed, if not nil, names the only configs that the caller reads. Other configs that refer to
+	// a provider are omitted, so it may be unavailable. If Load omits any, it validates nothing.
+	Needed []string
 }
 
 // Warnings lists the configs that were set but are not applied. Callers should log them and
@@ -35,6 +38,9 @@ type Warnings struct {
 	Findings []Finding // One entry per setting, sorted by name.
 	Unknown  []string  // Names of the Unknown findings.
 	NoEffect []string  // Names of the Irrelevant findings.
+	// UndeclaredAliases has one message for each config whose value stays literal because it refers
+	// to an undeclared config provider.
+	UndeclaredAliases []string
 }
 
 // DevDefaults returns the properties of a development server: a combined broker and controller on
@@ -100,11 +106,15 @@ func Load(s Sources) (*Values, Warnings, error) {
 	if err != nil {
 		return nil, Warnings{}, err
 	}
-	if err := deriveListeners(ctx, env, resolver); err != nil {
-		return nil, Warnings{}, err
+	omitted := s.unneededReferences(providers, all)
+	isPartial := len(omitted) > 0
+	if !isPartial || env[listeners.Name()] == "" && slices.Contains(s.Needed, listeners.Name()) {
+		if err := deriveListeners(ctx, env, resolver); err != nil {
+			return nil, Warnings{}, err
+		}
 	}
 	explicit = mergeProperties(explicit, env, overrides)
-	resolved, err := resolver.resolveAll(ctx, explicit)
+	resolved, err := resolver.resolveAll(ctx, withoutNames(explicit, omitted))
 	if err != nil {
 		return nil, Warnings{}, err
 	}
@@ -117,12 +127,40 @@ func Load(s Sources) (*Values, Warnings, error) {
 		}
 	}
 	s.dropDevelopmentDefaults(props, explicit, env)
+	if isPartial {
+		props = withoutNames(mergeProperties(props, resolved), omitted)
+		_ = syncNodeIDAlias(props) // A node with conflicting IDs does not start.
+		return New(props), Warnings{}, nil
+	}
 	v, err := resolver.loadStatic(ctx, mergeProperties(props, explicit))
+	undeclared := providers.undeclaredAliasWarnings(explicit)
+	if err != nil && undeclared != nil {
+		err, undeclared = fmt.Errorf("%w\n%s", err, strings.Join(undeclared, "\n")), nil
+	}
 	if v == nil {
 		return nil, Warnings{}, err
 	}
 	w := v.collectWarnings(mergeProperties(resolved, jvmSecurityProperties(s.Environ)))
+	w.UndeclaredAliases = undeclared
 	return v, w, cmp.Or(err, rejectionError(w.Findings))
+}
+
+// unneededReferences returns the names of the configs that refer to a provider and that the caller
+// does not read.
+func (s Sources) unneededReferences(providers *Providers, props map[string]string) (names []string) {
+	for name, value := range props {
+		if s.Needed != nil && !slices.Contains(s.Needed, name) && providers.hasReference(value) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// withoutNames returns a copy of props without the named entries.
+func withoutNames(props map[string]string, names []string) map[string]string {
+	props = maps.Clone(props)
+	maps.DeleteFunc(props, func(name, _ string) bool { return slices.Contains(names, name) })
+	return props
 }
 
 // awaitRemoteProviders returns a Resolver that has read the remote documents that props refers to.

@@ -103,6 +103,25 @@ func (p *Providers) lookup(alias string) provider.Provider {
 	return p.byAlias[alias]
 }
 
+// hasReference reports whether value refers to a declared provider.
+func (p *Providers) hasReference(value string) bool {
+	return slices.ContainsFunc(referencePattern.FindAllStringSubmatch(value, -1), func(match []string) bool { return p.lookup(match[1]) != nil })
+}
+
+// undeclaredAliasWarnings returns a message for each config that refers to an undeclared alias. The
+// messages omit the rest of the reference, which may be a secret, as in ${NAME:-default}.
+func (p *Providers) undeclaredAliasWarnings(props map[string]string) (warnings []string) {
+	for _, name := range slices.Sorted(maps.Keys(props)) {
+		for _, match := range referencePattern.FindAllStringSubmatch(props[name], -1) {
+			if p.lookup(match[1]) == nil {
+				warnings = append(warnings, fmt.Sprintf("%s: alias %q is not declared in config.providers, so the reference stays literal", name, match[1]))
+				break
+			}
+		}
+	}
+	return warnings
+}
+
 // IsSource reports whether source has the form ALIAS:PATH with a declared alias.
 func (p *Providers) IsSource(source string) bool {
 	alias, _, ok := strings.Cut(source, ":")

@@ -38,7 +38,9 @@ func TestLoadResolvesReferencesFromEverySource(t *testing.T) {
 		},
 	})
 	require.NoError(t, err)
-	require.Zero(t, warnings)
+	require.Equal(t, Warnings{UndeclaredAliases: []string{
+		`broker.rack: alias "undeclared" is not declared in config.providers, so the reference stays literal`,
+	}}, warnings)
 	for name, want := range map[string]string{
 		plainJAASName:          `M required user_admin="s3cret";`,
 		"num.partitions":       "7",
@@ -60,6 +62,8 @@ func TestLoadRejectsUnresolvableReferences(t *testing.T) {
 	for file, want := range map[string]string{
 		"broker.rack=${env:MISSING}":                         "broker.rack: cannot resolve ${env:MISSING}",
 		"num.partitions=${env:PW}":                           "num.partitions: ${env:PW} does not resolve to a valid INT",
+		"log.retention.ms=${ectd:/a:b}":                      `log.retention.ms: alias "ectd" is not declared`,
+		"listeners=${ectd:/a:b}":                             `listeners: alias "ectd" is not declared`,
 		"ssl.key.password=${vault:a:b}":                      "ssl.key.password: unresolved placeholder ${vault:a:b}",
 		"ssl.key.password=${PW:-s3cret}":                     "ssl.key.password: unresolved placeholder ${...}",
 		plainJAASName + `=M required a="s3cret" b="${PW}";`:  "unresolved placeholder ${PW}",

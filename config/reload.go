@@ -129,6 +129,20 @@ func (v *Values) requiresRestart(name string, reloaded *Values) bool {
 	return static.checkInterNodeListeners(static.withStaticFrom(reloaded, []string{name})) != nil
 }
 
+// OverriddenByDynamic returns those of the named static configs for which a dynamic config, of the
+// same name or a synonym, takes precedence.
+func (v *Values) OverriddenByDynamic(names []string) (overridden []string) {
+	dynamic := slices.Collect(maps.Keys(mergeProperties(v.cluster, v.broker)))
+	for _, name := range dynamic {
+		if r := Lookup(BrokerScope, name); r != nil {
+			for _, fallback := range r.fallbacks {
+				dynamic = append(dynamic, fallback.Name)
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !slices.Contains(dynamic, name) })
+}
+
 // StaticOnly returns v without its dynamic configs.
 func (v *Values) StaticOnly() *Values { return v.WithDynamic(nil, nil) }
 

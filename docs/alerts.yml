@@ -100,6 +100,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reload its config providers and uses its last good configuration."
           description: The node's log shows the error. Do not restart the node until it is resolved.
+      - alert: KafkaConfigRestartRequired
+        expr: minikafka_config_restart_required > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} needs a restart to apply configs that its config providers changed."
+          description: The node's log names the configs. Until the restart, their old values, including credentials, stay in effect.
       - alert: KafkaDiskFillingUp
         expr: predict_linear(minikafka_log_directory_usable_bytes[6h], 24 * 3600) < 0
         for: 30m

@@ -20,6 +20,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="config_reload_failing"}', values: '0x420'}
+      - {series: 'minikafka_config_restart_required{instance="a"}', values: '0x420'}
       - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '0x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1x420'}
       - {series: 'minikafka_certificate_expiry_timestamp_seconds{instance="a",listener="l"}', values: '1300000x420'}
@@ -44,6 +45,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="config_reload_failing"}', values: '1x420'}
+      - {series: 'minikafka_config_restart_required{instance="a"}', values: '1x420'}
       - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '1x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1000x420'}
       - {series: 'minikafka_certificate_expiry_timestamp_seconds{instance="a",listener="l"}', values: '1000000x420'}
@@ -56,6 +58,7 @@ tests:
           - {labels: '{alertname="KafkaBrokerDown"}', value: 1}
           - {labels: '{alertname="KafkaCertificateExpiringSoon"}', value: 1}
           - {labels: '{alertname="KafkaConfigReloadFailing"}', value: 1}
+          - {labels: '{alertname="KafkaConfigRestartRequired"}', value: 1}
           - {labels: '{alertname="KafkaConsumerGroupLagGrowing"}', value: 1}
           - {labels: '{alertname="KafkaControllerDown"}', value: 1}
           - {labels: '{alertname="KafkaCorruptReplica"}', value: 1}

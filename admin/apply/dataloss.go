@@ -4,33 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"minikafka/config"
 )
-
-// dataLossCheck returns a function that reports whether changing a topic config can delete records,
-// or nil if no change of that config can.
-func dataLossCheck(topicKey string) func(from, to string) bool {
-	switch topicKey {
-	case "retention.ms", "retention.bytes", "local.retention.ms", "local.retention.bytes",
-		"delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms":
-		return func(from, to string) bool {
-			old, err := strconv.ParseInt(from, 10, 64)
-			limit, _ := strconv.ParseInt(to, 10, 64)
-			return limit >= 0 && (err != nil || old < 0 || limit < old) // A negative limit is unlimited.
-		}
-	case "cleanup.policy":
-		return func(from, to string) bool {
-			return !slices.Equal(slices.Sorted(strings.SplitSeq(from, ",")), slices.Sorted(strings.SplitSeq(to, ",")))
-		}
-	case "unclean.leader.election.enable", "remote.log.delete.on.disable":
-		return func(from, to string) bool { return from != "true" && to == "true" }
-	case "remote.storage.enable":
-		return func(from, to string) bool { return from != "false" && to == "false" }
-	}
-	return nil
-}
 
 // dataLossReason explains how setting a config of r to value can delete records, or returns "".
 // A nil value unsets the config. That always counts: the inherited value can differ between
@@ -40,9 +16,9 @@ func (s *snapshot) dataLossReason(r resource, key string, value *string) string 
 	var current []string
 	switch {
 	case r.kind == Topics && s.topics[r.name] != nil:
-		check, current = dataLossCheck(key), []string{s.effective[r][key]}
+		check, current = config.DataLossCheck(key), []string{s.effective[r][key]}
 	case r.kind == Brokers && s.hasUserTopics:
-		check, current = dataLossCheck(topicKeyForDefault(key)), s.brokerValues(r, key)
+		check, current = config.DataLossCheck(topicKeyForDefault(key)), s.brokerValues(r, key)
 	}
 	if check == nil {
 		return ""

@@ -344,7 +344,7 @@ func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponse
 			}
 			s.settings[r][c.Name] = value
 		}
-		if c.Value != nil && (r.kind == Brokers || dataLossCheck(c.Name) != nil) {
+		if c.Value != nil && (r.kind == Brokers || config.DataLossCheck(c.Name) != nil) {
 			s.effective[r][c.Name] = value
 		}
 		s.mayAllowEveryone = s.mayAllowEveryone || c.Name == config.AllowEveryoneIfNoACLFound

@@ -43,6 +43,9 @@ func ConfigCheckCommand() *cobra.Command {
 func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 	values, warnings, err := s.readConfig(nil)
 	printFindings(out, warnings.Findings)
+	for _, warning := range warnings.UndeclaredAliases {
+		_, _ = fmt.Fprintln(out, "Warning:", warning)
+	}
 	if err == nil {
 		err = broker.CheckConfig(values)
 	}
@@ -62,6 +65,9 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 	if ineffective != nil {
 		return fmt.Errorf("a node would start with %s, but ignore %s; correct or remove each setting, or list an unknown name in minikafka.ignored.configs",
 			s.config, strings.Join(ineffective, ", "))
+	}
+	if strict && warnings.UndeclaredAliases != nil {
+		return fmt.Errorf("a node would start with %s, but with unresolved references; correct each alias or declare it in config.providers", s.config)
 	}
 	_, err = fmt.Fprintf(out, "%s is valid. All settings that are not listed above are applied.\n", s.config)
 	return err
@@ -91,6 +97,9 @@ func logConfigWarnings(log *slog.Logger, w config.Warnings) {
 			log.Warn("ignoring configuration", "name", f.Name, "reason", f.Reason)
 		case config.Applied, config.Irrelevant, config.Rejected:
 		}
+	}
+	for _, warning := range w.UndeclaredAliases {
+		log.Warn("config refers to an undeclared config provider", "reason", warning)
 	}
 	if len(w.NoEffect) > 0 {
 		log.Info("some configs are irrelevant to Mini Kafka; `minikafka config check` shows the reasons", "names", w.NoEffect)

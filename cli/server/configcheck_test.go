@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -60,4 +61,16 @@ func TestStrictConfigCheckFailsForSettingsWithoutEffect(t *testing.T) {
 			require.ErrorContains(t, err, "but ignore "+c.ignored+";")
 		}
 	}
+}
+
+func TestUndeclaredAliasCausesWarningAndFailsStrictCheck(t *testing.T) {
+	dir := t.TempDir()
+	s := serverFlags{dataDir: dir, config: writeFile(t, dir, "server.properties", "broker.rack=${ectd:/a:rack}")}
+	var out, log bytes.Buffer
+	require.NoError(t, s.checkConfig(&out, false))
+	require.Contains(t, out.String(), `Warning: broker.rack: alias "ectd" is not declared`)
+	require.ErrorContains(t, s.checkConfig(io.Discard, true), "unresolved references")
+	_, err := s.loadConfig(slog.New(slog.NewTextHandler(&log, nil)))
+	require.NoError(t, err)
+	require.Regexp(t, `WARN .*broker.rack: alias .*ectd`, log.String())
 }

@@ -5,11 +5,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -40,7 +40,7 @@ func healthCommand() *cobra.Command {
 			if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
 				return err
 			}
-			v, err := s.loadConfig(slog.New(slog.DiscardHandler))
+			v, err := s.readHealthConfig()
 			if err != nil {
 				return err
 			}
@@ -50,7 +50,7 @@ func healthCommand() *cobra.Command {
 			}
 			for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
 				if err = probeListener(cmd.Context(), l); err == nil {
-					err = checkApplied(v)
+					err = checkAppliedInLogDirs(v)
 				}
 				if err == nil || time.Now().After(deadline) {
 					return err
@@ -61,6 +61,32 @@ func healthCommand() *cobra.Command {
 	s.register(cmd)
 	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to retry until the broker is healthy")
 	return cmd
+}
+
+// readHealthConfig resolves only the configs that the health check reads, because a node stays
+// healthy while its config providers are unavailable.
+func (s *serverFlags) readHealthConfig() (*config.Values, error) {
+	needed := []string{"listeners", "listener.security.protocol.map", "controller.listener.names", "process.roles", config.ApplySource.Name()}
+	v, _, err := s.readConfig(nil, needed...)
+	if err == nil && len(config.Get(v, config.ApplySource)) > 0 {
+		v, _, err = s.readConfig(nil, append(needed, config.LogDirs.Name(), "log.dir")...)
+	}
+	return v, err
+}
+
+// checkAppliedInLogDirs is like checkApplied, but its error also covers the case that v names other
+// log directories than those of the running broker.
+func checkAppliedInLogDirs(v *config.Values) error {
+	err := checkApplied(v)
+	if err == nil {
+		return nil
+	}
+	dirs := config.Get(v, config.LogDirs)
+	if !slices.ContainsFunc(dirs, isFormatted) {
+		return fmt.Errorf("cannot check whether %s is applied: found no log directory at %s; use the broker's --data-dir and working directory",
+			config.ApplySource.Name(), strings.Join(dirs, ", "))
+	}
+	return fmt.Errorf("%w (checked %s; if the broker uses another directory, pass its --data-dir)", err, strings.Join(dirs, ", "))
 }
 
 // inheritContainerConfig copies the arguments and environment of the running broker process from

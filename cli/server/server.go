@@ -300,6 +300,8 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 	return nil, fmt.Errorf("--log-format: %q is neither text nor json", s.logFormat)
 }
 
+// loadConfig reads the configuration of a starting node. It retries remote config providers, so
+// other commands use readConfig.
 func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	values, warnings, err := s.readConfig(func(err error, remaining time.Duration) {
 		log.Warn("failed to read a config provider; retrying", "error", err, "remaining", remaining.Round(time.Second))
@@ -315,10 +317,10 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	return values, nil
 }
 
-// readConfig merges the defaults, the file, the environment and the flags. For onRetry, see
-// config.Sources.
-func (s *serverFlags) readConfig(onRetry func(error, time.Duration)) (*config.Values, config.Warnings, error) {
-	sources := config.Sources{Defaults: config.DevDefaults(s.dataDir), Environ: s.environ, Overrides: s.overrides, OnRetry: onRetry}
+// readConfig merges the defaults, the file, the environment and the flags. For onRetry and needed,
+// see config.Sources.
+func (s *serverFlags) readConfig(onRetry func(error, time.Duration), needed ...string) (*config.Values, config.Warnings, error) {
+	sources := config.Sources{Defaults: config.DevDefaults(s.dataDir), Environ: s.environ, Overrides: s.overrides, OnRetry: onRetry, Needed: needed}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")
 	}
@@ -348,6 +350,9 @@ func (s *serverFlags) readConfig(onRetry func(error, time.Duration)) (*config.Va
 	values, warnings, err := config.Load(sources)
 	if err != nil {
 		return nil, warnings, err
+	}
+	if needed != nil {
+		return values, warnings, nil
 	}
 	users, skipped, err := jaasProperties(lookupEnv(s.environ, "KAFKA_OPTS"), values)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -118,7 +117,7 @@ func (p brokerProcess) matches(role, nodeID string) bool {
 		cwd, _ := os.Readlink(filepath.Join(p.dir, "cwd"))
 		s.config = filepath.Join(cwd, s.config)
 	}
-	v, err := s.loadConfig(slog.New(slog.DiscardHandler))
+	v, _, err := s.readConfig(nil, config.NodeID.Name(), "broker.id", "process.roles")
 	if err != nil {
 		return false
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -90,7 +89,8 @@ func (s *serverFlags) loadStorageConfig(cmd *cobra.Command) (*config.Values, err
 			return nil, err
 		}
 	}
-	return s.loadConfig(slog.New(slog.DiscardHandler))
+	values, _, err := s.readConfig(nil)
+	return values, err
 }
 
 // featureLevels returns the defaults of --release-version, overridden by --feature.

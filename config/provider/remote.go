@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -56,6 +57,7 @@ var (
 	errTooLarge = fmt.Errorf("document is larger than %d bytes", maxDocumentBytes)
 	// errMalformed replaces decoding errors, which may quote the response.
 	errMalformed = errors.New("malformed response; check the provider's url and class")
+	errUnframed  = errors.New("response has neither Content-Length nor chunked encoding, so it may be truncated; configure the server to send one")
 )
 
 // store implements the HTTP API of one kind of configuration center.
@@ -252,6 +254,9 @@ type request struct {
 	path, query string            // path is unescaped and relative to the base URL.
 	header      map[string]string // Empty values are omitted.
 	body        []byte            // The method is POST if body is not nil, and GET otherwise.
+	// isRaw is true if the response body is the document itself. Unlike JSON, it can be valid after
+	// truncation.
+	isRaw bool
 }
 
 // statusError is an unexpected HTTP status. The response body is not reported, because it may echo
@@ -285,6 +290,9 @@ func (s server) send(ctx context.Context, r request) ([]byte, error) {
 		}
 	}
 	resp, err := s.client.Do(req)
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return nil, fmt.Errorf("server closed the connection without a response (%w); check that it serves %s on this port", sanitizeTransportError(err), target.Scheme)
+	}
 	if err != nil {
 		return nil, sanitizeTransportError(err)
 	}
@@ -297,6 +305,11 @@ func (s server) send(ctx context.Context, r request) ([]byte, error) {
 		return nil, errDenied
 	default:
 		return nil, statusError(resp.StatusCode)
+	}
+	// A body that ends when the connection closes looks complete after a failure. The gzip trailer
+	// delimits a compressed body.
+	if r.isRaw && resp.ContentLength < 0 && !slices.Contains(resp.TransferEncoding, "chunked") && !resp.Uncompressed {
+		return nil, errUnframed
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	switch {

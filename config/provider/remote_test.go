@@ -262,3 +262,33 @@ func TestRemoteProviderRejectsInvalidParams(t *testing.T) {
 		require.NotContains(t, err.Error(), "s3cret")
 	}
 }
+
+func TestRawDocumentRequiresDelimitedResponse(t *testing.T) {
+	address := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if filepath.Base(r.URL.Path) == "unframed" {
+			w.Header().Set("Transfer-Encoding", "identity") // The server then closes the connection.
+		}
+		_, _ = io.WriteString(w, "key=7")
+		_ = http.NewResponseController(w).Flush()
+	})
+	for _, class := range []string{HTTPClass, ConsulClass} {
+		p := mustRemote(t, class, "url="+address)
+		requireValue(t, "7", p, "chunked")
+		_, err := p.Document(t.Context(), "unframed")
+		require.ErrorContains(t, err, errUnframed.Error())
+	}
+}
+
+func TestRemoteProviderSuggestsSchemeIfServerClosesConnection(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer func() { _ = l.Close() }()
+	go func() {
+		if c, err := l.Accept(); err == nil {
+			_, _ = c.Read(make([]byte, 64<<10))
+			_ = c.Close()
+		}
+	}()
+	_, err = mustRemote(t, EtcdClass, "url=https://"+l.Addr().String()).Document(t.Context(), "/a")
+	require.ErrorContains(t, err, "check that it serves https on this port")
+}

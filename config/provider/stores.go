@@ -31,7 +31,7 @@ func (httpStore) fetch(ctx context.Context, s server, path string) ([]byte, erro
 	} else if password != "" {
 		authorization = "Basic " + base64.StdEncoding.EncodeToString([]byte(s.params[usernameParam]+":"+password))
 	}
-	return s.send(ctx, request{path: path, query: query, header: map[string]string{"Authorization": authorization}})
+	return s.send(ctx, request{path: path, query: query, isRaw: true, header: map[string]string{"Authorization": authorization}})
 }
 
 // consulStore reads a key of Consul's KV store with a consistent read.
@@ -43,7 +43,7 @@ func (consulStore) fetch(ctx context.Context, s server, path string) ([]byte, er
 		return nil, err
 	}
 	return s.send(ctx, request{
-		path: "v1/kv/" + strings.TrimPrefix(path, "/"), query: "raw&consistent",
+		path: "v1/kv/" + strings.TrimPrefix(path, "/"), query: "raw&consistent", isRaw: true,
 		header: map[string]string{"X-Consul-Token": token, "X-Consul-Namespace": s.params[namespaceParam]},
 	})
 }
