@@ -48,8 +48,10 @@ func exportCommand() *cobra.Command {
 		ctx, cancel := context.WithTimeout(s.ctx, exportTimeout)
 		defer cancel()
 		text, err := apply.Export(ctx, s.client, kinds, prefix)
-		if err != nil {
+		if err != nil && len(kinds) > 1 {
 			return fmt.Errorf("%w\nUse --kinds to export only some kinds of resources", err)
+		} else if err != nil {
+			return err
 		}
 		_, err = s.out.Write(text)
 		return err
@@ -93,7 +95,8 @@ func diffCommand() *cobra.Command {
 		if err != nil {
 			return annotateApplyError(err)
 		}
-		changes, err := apply.NewReconciler(s.client, f.opts).Diff(s.ctx, spec)
+		f.opts.Caller.Principal, f.opts.Caller.SCRAMPassword = s.props.Identity()
+		changes, rewritten, err := apply.NewReconciler(s.client, f.opts).Diff(s.ctx, spec)
 		if err != nil {
 			return annotateApplyError(err)
 		}
@@ -102,6 +105,10 @@ func diffCommand() *cobra.Command {
 				s.printf("No differences.\n")
 			}
 		})
+		_ = s.out.Flush() // Write errors are reported by the final flush.
+		for _, name := range rewritten {
+			_, _ = fmt.Fprintf(s.stderr, "apply would set the password of user %s; passwords cannot be compared\n", logguard.Escape(name, ""))
+		}
 		if err == nil && len(changes) > 0 {
 			return exitErrorf(exitMismatch, "found %s", pluralize(len(changes), "difference"))
 		}
@@ -164,6 +171,9 @@ func applyCommand() *cobra.Command {
 		f.opts.Caller.Principal, f.opts.Caller.SCRAMPassword = s.props.Identity()
 		if principal != "" {
 			f.opts.Caller.Principal = principal
+		}
+		if f.opts.LockClientID = s.lockClientID(); watch {
+			f.opts.LockTimeout = apply.WatchLockTimeout
 		}
 		if isTerminal(s.stderr) || watch {
 			f.opts.OnLockWait = func() {

@@ -9,11 +9,13 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/logguard"
 	"minikafka/lock"
@@ -51,7 +53,7 @@ func lockRunCommand() *cobra.Command {
 	f.DurationVar(&c.wait, "wait", 0, "how long to wait for another holder; 0 makes one attempt (default: forever)")
 	f.StringVar(&c.options.Value, "value", "", "text to publish while holding the lock, such as the leader's address")
 	return withSession(cmd, new(commonFlags), func(s *session, args []string) error {
-		c.session, c.options.Name, c.options.ClientOptions = s, args[0], s.client.Opts()
+		c.session, c.options.Name, c.options.ClientOptions = s, args[0], append(slices.Clone(s.client.Opts()), kgo.ClientID(s.lockClientID()))
 		if !f.Changed("wait") {
 			c.wait = -1
 		}
@@ -62,6 +64,15 @@ func lockRunCommand() *cobra.Command {
 		}
 		return s.lockResult(c.run(child))
 	})
+}
+
+// lockClientID returns the client ID for holding a lock. A configured client.id is kept, because
+// quotas may depend on it.
+func (s *session) lockClientID() string {
+	if id := s.props["client.id"]; id != defaultClientID {
+		return id
+	}
+	return lock.ProcessClientID(defaultClientID)
 }
 
 // validateArgs rejects an invalid command line before the command connects or waits.

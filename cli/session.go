@@ -22,6 +22,9 @@ import (
 	"minikafka/cli/kafkatools"
 )
 
+// defaultClientID applies unless --command-config sets client.id.
+const defaultClientID = "minikafka"
+
 const (
 	// bootstrapTimeout bounds the initial request to the bootstrap servers.
 	bootstrapTimeout = 5 * time.Second
@@ -76,7 +79,7 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		ctx: cmd.Context(), props: props, output: o.output, in: cmd.InOrStdin(), out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
 		servers: withDefaultPort(cmp.Or(o.brokers, props["bootstrap.servers"], defaultBroker)),
 	}
-	props["bootstrap.servers"], props["client.id"] = s.servers, cmp.Or(props["client.id"], "minikafka")
+	props["bootstrap.servers"], props["client.id"] = s.servers, cmp.Or(props["client.id"], defaultClientID)
 	if s.client, err = s.newClient(); err != nil {
 		return nil, usageError("invalid --command-config %s: %v", o.config, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -34,6 +35,13 @@ type Member struct {
 	ID       string `json:"id"`
 	ClientID string `json:"clientId"`
 	Host     string `json:"host"`
+}
+
+// ProcessClientID returns PREFIX-HOSTNAME-PID. As the kgo.ClientID in Options.ClientOptions, it
+// identifies this process in a Status.
+func ProcessClientID(prefix string) string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%s-%s-%d", prefix, cmp.Or(host, "unknown"), os.Getpid())
 }
 
 // Describe returns the status of a lock. A lock that was never used is free and has token -1.

@@ -18,6 +18,9 @@ type Caller struct {
 	SCRAMPassword config.Password
 	SuperUser     bool // True if the caller is known to be a super user.
 	DenyByDefault bool // True if allow.everyone.if.no.acl.found is known to be false.
+	// IsBroker is true if a broker applies the file. Only then are SuperUsers known.
+	IsBroker   bool
+	SuperUsers []string
 }
 
 // permission is an operation on a resource, in the spelling of admin.ACL.
@@ -144,12 +147,54 @@ func callerPermissions(spec *Spec, changes []*Change, mayAllowEveryone bool) []p
 
 const lockoutRemedy = "if this is intended, run minikafka apply --allow-lockout"
 
+// brokerUserEvidence returns the reason why brokers may authenticate as the user that c deletes or
+// updates, or "" if there is none. No API reveals their user, but it needs ClusterAction, either
+// from an ACL or as a super user.
+func brokerUserEvidence(c *Change, state *snapshot, caller *Caller) string {
+	// A broker cannot allow a lockout, so it could never apply a file with such a user's password.
+	if !state.brokersMayUseSCRAM || caller.IsBroker && c.Action != Delete {
+		return ""
+	}
+	principal, acls := "User:"+c.Name, slices.Collect(maps.Keys(state.acls))
+	switch {
+	case len(matchACLs(acls, principal, permission{"cluster-action", "cluster", clusterResource}).allow) > 0:
+		return "it has ClusterAction"
+	case slices.Contains(caller.SuperUsers, principal):
+		return "it is a super user"
+	case caller.IsBroker:
+		return ""
+	case state.acls == nil:
+		return "the cluster has no authorizer"
+	case !slices.ContainsFunc(acls, func(acl admin.ACL) bool { return acl.Principal == principal }):
+		return "it has no ACLs, like a super user"
+	}
+	return ""
+}
+
+// checkUserLockout reports a change of a user that could invalidate the credentials of the caller or
+// the brokers.
+func checkUserLockout(found *problems, c *Change, state *snapshot, caller *Caller) {
+	if "User:"+c.Name == caller.Principal && caller.SCRAMPassword != "" {
+		if c.password != caller.SCRAMPassword {
+			found.addf(c.pos, "%s is the caller, and its current password would stop working; %s", c.resource, lockoutRemedy)
+		}
+		return
+	}
+	switch evidence := brokerUserEvidence(c, state, caller); {
+	case evidence == "" || c.Action == Create:
+	case c.Action == Delete:
+		found.addf(c.pos, "%s would be deleted, and brokers may authenticate as it (%s); %s", c.resource, evidence, lockoutRemedy)
+	default:
+		found.addf(c.pos, "the password of %s would be set, and brokers may authenticate as it (%s); omit the password or, %s", c.resource, evidence, lockoutRemedy)
+	}
+}
+
 // checkLockout reports the changes that could stop the caller from applying the file again, or the
 // brokers from replicating.
 func checkLockout(found *problems, spec *Spec, changes []*Change, state *snapshot, caller *Caller) {
 	for _, c := range changes {
-		if c.Kind == Users && "User:"+c.Name == caller.Principal && caller.SCRAMPassword != "" && c.password != caller.SCRAMPassword {
-			found.addf(c.pos, "%s is the caller, and its current password would stop working; %s", c.resource, lockoutRemedy)
+		if c.Kind == Users {
+			checkUserLockout(found, c, state, caller)
 		}
 	}
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c *Change) bool { return c.Kind != ACLs })

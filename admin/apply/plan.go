@@ -332,7 +332,7 @@ func (p *planner) planUsers() {
 		case len(mechanisms) == 0:
 			c.Action, p.changes = Create, append(p.changes, c)
 		case len(mechanisms) < len(scramMechanisms()):
-			c.Details, p.changes = []string{"add the missing SCRAM mechanism"}, append(p.changes, c)
+			c.Details, p.changes = []string{"set the password", "add the missing SCRAM mechanism"}, append(p.changes, c)
 		case "User:"+name != p.opts.Caller.Principal || user.value != p.opts.Caller.SCRAMPassword:
 			p.rewrites = append(p.rewrites, c)
 		}

@@ -66,9 +66,9 @@ func snapshotOf(spec *Spec) *snapshot {
 
 // TestPlanScripts runs testdata/*.txt. The commands are:
 //
-//	cluster [reassigning=TOPIC] [allow-everyone] [no-authorizer] [read-only]: the input describes the cluster
+//	cluster [reassigning=TOPIC] [allow-everyone] [no-authorizer] [read-only] [scram]: the input describes the cluster
 //	set: each input line, KIND NAME KEY VALUE, sets a config that a file cannot contain
-//	plan [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT]: the input is the state file
+//	plan [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]: the input is the state file
 //	export
 func TestPlanScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -81,6 +81,7 @@ func TestPlanScripts(t *testing.T) {
 				if topic := ""; d.MaybeScanArgs(t, "reassigning", &topic) {
 					state.reassigning, state.topics[topic].reassigning = true, true
 				}
+				state.brokersMayUseSCRAM = d.HasArg("scram")
 				if d.HasArg("no-authorizer") {
 					state.acls = nil
 				}
@@ -110,6 +111,7 @@ func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) strin
 	d.MaybeScanArgs(t, "caller", &opts.Caller.Principal)
 	d.MaybeScanArgs(t, "password", &password)
 	opts.Caller.SCRAMPassword = config.Password(password)
+	opts.Caller.IsBroker = d.MaybeScanArgs(t, "broker", &opts.Caller.SuperUsers)
 	var p *plan
 	spec, err := loadText(t, d.Input)
 	if err == nil {
@@ -232,6 +234,22 @@ func TestLoadMergesDirectoryAndResolvesPasswords(t *testing.T) {
 	require.EqualError(t, err, strings.ReplaceAll("D/c.yml:3: topic a is already defined at D/a.yaml:2\n"+
 		"D/d.yml: source is empty; a state file starts with version: 1\n"+
 		"D/missing: failed to open the state file: no such file or directory", "D/", dir+"/"))
+}
+
+func TestChangeHistoryDetectsRevertedChange(t *testing.T) {
+	var h changeHistory
+	reverted := []*Change{{Action: Create, Kind: Topics, Name: "a", step: stepCreateTopics}}
+	for range historyRounds {
+		require.NoError(t, h.addRound([]*Change{{Action: Update, Kind: Brokers, Name: "1", step: stepThrottleBrokers}}))
+	}
+	for _, round := range [][]*Change{reverted, nil, nil, slices.Concat(reverted, reverted), nil} {
+		require.NoError(t, h.addRound(round))
+	}
+	require.ErrorContains(t, h.addRound(reverted), `change "create topic a" keeps being reverted`)
+	for range historyRounds - 6 {
+		require.Error(t, h.addRound(nil))
+	}
+	require.NoError(t, h.addRound(nil))
 }
 
 func FuzzLoad(f *testing.F) {

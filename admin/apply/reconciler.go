@@ -24,6 +24,9 @@ const LockName = "minikafka.apply"
 // DefaultThrottle is the default of Options.Throttle, in bytes per second.
 const DefaultThrottle = 50_000_000
 
+// WatchLockTimeout is the Options.LockTimeout for Watch. It outlasts the lock of a killed holder.
+const WatchLockTimeout = 2 * lock.DefaultTTL
+
 const (
 	lockGroup = lock.GroupPrefix + LockName
 	lockTopic = lock.Topic
@@ -34,6 +37,8 @@ const (
 	lockWaitNoticeDelay = 8 * time.Second
 	// visibilityTimeout bounds the wait for committed changes to appear in a broker's metadata.
 	visibilityTimeout = 30 * time.Second
+	// describeHolderTimeout bounds the lookup of the lock's holder for an error message.
+	describeHolderTimeout = 30 * time.Second
 	// maxAttempts and retryBackoff apply to rounds that conflict with a concurrent change.
 	maxAttempts  = 5
 	retryBackoff = 200 * time.Millisecond
@@ -58,6 +63,10 @@ type Options struct {
 	MinBrokers int
 	// OnLockWait, if not nil, is called on another goroutine when acquiring the lock is slow.
 	OnLockWait func()
+	// LockTimeout bounds the wait for the lock. Zero means until the round times out.
+	LockTimeout time.Duration
+	// LockClientID, if not empty, replaces the client ID under which the lock's holder is shown.
+	LockClientID string
 }
 
 func (o *Options) throttle() int64 { return cmp.Or(o.Throttle, DefaultThrottle) }
@@ -95,6 +104,7 @@ func Dial(address string, dial func(ctx context.Context, network, address string
 	if err != nil {
 		return nil, nil, err
 	}
+	opts.LockClientID = lock.ProcessClientID("minikafka-apply")
 	return NewReconciler(client, opts), client.Close, nil
 }
 
@@ -112,15 +122,19 @@ func (r *Reconciler) readPlan(ctx context.Context, spec *Spec) (*plan, *snapshot
 }
 
 // Diff returns the changes that Apply would make or defer. It needs only read permissions. For
-// users, it compares only whether they exist.
-func (r *Reconciler) Diff(ctx context.Context, spec *Spec) ([]*Change, error) {
+// users, it compares only whether they exist; rewritten names the other users whose password Apply
+// would set.
+func (r *Reconciler) Diff(ctx context.Context, spec *Spec) (changes []*Change, rewritten []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	p, _, err := r.readPlan(ctx, spec)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return append([]*Change{}, p.changes...), nil
+	for _, c := range p.rewrites {
+		rewritten = append(rewritten, c.Name)
+	}
+	return append([]*Change{}, p.changes...), rewritten, nil
 }
 
 // Apply runs one round. It changes nothing unless the whole plan passes validation, and takes the
@@ -185,15 +199,39 @@ func (r *Reconciler) acquireLock(ctx context.Context) (*lock.Lock, error) {
 		}()
 	}
 	var lastErr atomic.Pointer[error]
-	held, err := lock.Acquire(ctx, lock.Options{Name: LockName, ClientOptions: r.client.Opts(), OnRetry: func(err error) { lastErr.Store(&err) }})
-	if last := lastErr.Load(); err != nil && last != nil && ctx.Err() != nil {
-		err = errors.Join(err, *last)
+	options := lock.Options{Name: LockName, ClientOptions: r.client.Opts(), OnRetry: func(err error) { lastErr.Store(&err) }}
+	if r.opts.LockClientID != "" {
+		options.ClientOptions = append(slices.Clone(options.ClientOptions), kgo.ClientID(r.opts.LockClientID))
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, cmp.Or(r.opts.LockTimeout, roundTimeout))
+	defer cancel()
+	held, err := lock.Acquire(waitCtx, options)
+	if err != nil && waitCtx.Err() != nil {
+		if holder := r.lockHolder(ctx); holder != nil {
+			return nil, fmt.Errorf("timed out waiting for lock %s, which %s on %s holds; stop the holder or run minikafka lock break %[1]s",
+				LockName, holder.ClientID, holder.Host)
+		}
+		if last := lastErr.Load(); last != nil {
+			err = errors.Join(err, *last)
+		}
 	}
 	return held, wrapError("acquire lock "+LockName, err)
 }
 
+// lockHolder returns the holder of the lock, or nil if it is free or cannot be described.
+func (r *Reconciler) lockHolder(ctx context.Context) *lock.Member {
+	ctx, cancel := context.WithTimeout(ctx, describeHolderTimeout)
+	defer cancel()
+	status, _ := lock.Describe(ctx, r.client, LockName)
+	return status.Holder
+}
+
 // fingerprint identifies a change across plans.
 func (c *Change) fingerprint() string { return fmt.Sprint(c.step, c.String(), c.replicas) }
+
+func (c *Change) isThrottle() bool {
+	return c.step <= stepUnthrottleTopics || c.step == stepThrottleTopics || c.step == stepThrottleBrokers
+}
 
 func sameChanges(a, b *plan) bool {
 	return slices.EqualFunc(a.executable(), b.executable(), func(x, y *Change) bool { return x.fingerprint() == y.fingerprint() })
@@ -257,8 +295,7 @@ func (r *Reconciler) awaitVisible(ctx context.Context, spec *Spec, executed *pla
 	sent := map[string]bool{}
 	for _, c := range executed.executable() {
 		// A new plan removes the throttle of a reassignment that has already completed.
-		isThrottle := c.step <= stepUnthrottleTopics || c.step == stepThrottleTopics || c.step == stepThrottleBrokers
-		sent[c.fingerprint()] = !isThrottle || !executed.awaitsReassignment
+		sent[c.fingerprint()] = !c.isThrottle() || !executed.awaitsReassignment
 	}
 	deadline := time.Now().Add(visibilityTimeout)
 	for backoff := 10 * time.Millisecond; ; backoff = min(2*backoff, time.Second) {
@@ -306,14 +343,16 @@ func (r *Reconciler) Complete(ctx context.Context, spec *Spec, report func(*Resu
 
 // Watch loads the sources and runs a round, repeatedly, until ctx is done. After each round it
 // calls report, which returns the time until the next one. A round in which the sources cannot be
-// loaded changes nothing.
+// loaded changes nothing. Rounds are also reported as failed while a change keeps being reverted.
 func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*Result, error) time.Duration) {
+	var history changeHistory
 	for {
 		result := new(Result)
 		spec, err := sources.Load(ctx)
 		if err == nil {
 			result, err = r.Apply(ctx, spec)
 		}
+		err = cmp.Or(err, history.addRound(result.Applied))
 		if ctx.Err() != nil || sleep(ctx, report(result, err)) != nil {
 			return
 		}

@@ -150,6 +150,29 @@ func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 	require.Len(t, result.Applied, 1, "the plan must be rebuilt after the wait")
 }
 
+func TestLockTimeoutNamesHolder(t *testing.T) {
+	t.Parallel()
+	address := brokertest.Start(t).Addr
+	id := lock.ProcessClientID("stuck")
+	held, err := lock.Acquire(t.Context(), lock.Options{Name: LockName, TTL: 5 * time.Minute, ClientOptions: []kgo.Opt{kgo.SeedBrokers(address), kgo.ClientID(id)}})
+	require.NoError(t, err)
+	defer func() { _ = held.Release() }()
+	_, err = NewReconciler(newClient(t, address), Options{LockTimeout: time.Nanosecond}).Apply(t.Context(), mustLoad(t, "version: 1\ntopics: {a: {}}"))
+	require.ErrorContains(t, err, "timed out waiting for lock minikafka.apply, which "+id+" on 127.0.0.1 holds")
+}
+
+func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, brokertest.Start(t, append(withAuthorizer, "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")...).Addr)
+	apply := func(opts Options, users string) error {
+		_, err := NewReconciler(client, opts).Apply(t.Context(), mustLoad(t, "version: 1\nscope: {users: [node]}\nusers: "+users))
+		return err
+	}
+	require.NoError(t, apply(Options{}, "{node: {password: secret}, admin: {password: secret}}"))
+	require.ErrorContains(t, apply(Options{Prune: true}, "{admin: {}}"), "user node would be deleted, and brokers may authenticate as it (it has no ACLs")
+	require.NoError(t, apply(Options{Prune: true, AllowLockout: true}, "{admin: {}}"))
+}
+
 func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512")
@@ -222,4 +245,23 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 		return 0
 	})
 	require.Equal(t, want, export(t, client))
+}
+
+func TestWatchReportsRevertedChange(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, brokertest.Start(t).Addr)
+	const quota = "version: 1\nquotas: [{user: a, producer_byte_rate: 1000}]"
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var errs []error
+	NewReconciler(client, Options{}).Watch(ctx, &Sources{Names: []string{"-"}, Stdin: strings.NewReader(quota)}, func(_ *Result, err error) time.Duration {
+		if errs = append(errs, err); len(errs) == repeatThreshold+1 { // The first round creates the quota.
+			cancel()
+		}
+		_, err = NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, strings.Replace(quota, "1000", "2000", 1)))
+		require.NoError(t, err)
+		return 0
+	})
+	require.Equal(t, make([]error, repeatThreshold), errs[:repeatThreshold])
+	require.ErrorContains(t, errs[repeatThreshold], "keeps being reverted")
 }

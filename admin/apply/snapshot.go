@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -40,6 +41,9 @@ type snapshot struct {
 	// mayAllowEveryone is true if a broker sets allow.everyone.if.no.acl.found. Its value is hidden.
 	mayAllowEveryone bool
 	mayAlterCluster  bool
+	// brokersMayUseSCRAM is true unless nodes are known to authenticate to each other without SCRAM.
+	// It is read only for a Spec with users.
+	brokersMayUseSCRAM bool
 }
 
 func newSnapshot() *snapshot {
@@ -170,7 +174,26 @@ func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune boo
 	if !spec.sections[Brokers] && (spec.sections[ACLs] || r.needsThrottleRates(spec)) {
 		err = r.readBrokerConfigs(ctx)
 	}
+	if err == nil && spec.sections[Users] {
+		err = r.readBrokerAuthentication(ctx)
+	}
 	return r.snapshot, err
+}
+
+// readBrokerAuthentication reads the state that brokerUserEvidence needs.
+func (r *snapshotReader) readBrokerAuthentication(ctx context.Context) error {
+	// A separate snapshot keeps these configs out of the plan.
+	configs, broker := &snapshotReader{snapshot: newSnapshot()}, brokerResource(r.brokers[0].NodeID)
+	err := configs.describeConfigs(ctx, r.broker, []resource{broker})
+	if err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return err
+	}
+	isSCRAM := func(name string) bool { return strings.HasPrefix(configs.effective[broker][name], "SCRAM-") }
+	r.brokersMayUseSCRAM = err != nil || isSCRAM("sasl.mechanism.inter.broker.protocol") || isSCRAM("sasl.mechanism.controller.protocol")
+	if !r.brokersMayUseSCRAM || r.acls != nil {
+		return nil
+	}
+	return wrapError("describe ACLs", r.readACLs(ctx))
 }
 
 // readKind reads all resources of a kind, but the configs of only the selected topics and groups.

@@ -101,6 +101,10 @@ func (s *Sources) read(ctx context.Context, name string) ([]byte, error) {
 		return s.Providers.Document(ctx, name)
 	}
 	file, err := os.Open(name)
+	// A single letter is a Windows drive.
+	if alias, _, ok := strings.Cut(name, ":"); errors.Is(err, os.ErrNotExist) && ok && len(alias) > 1 && !strings.ContainsAny(alias, `/\`) {
+		return nil, fmt.Errorf("no such file, and config.providers does not declare a provider %q", alias)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("failed to open the state file: %w", errors.Unwrap(err))
 	}

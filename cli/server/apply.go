@@ -68,6 +68,14 @@ func applyStatusPaths(v *config.Values) (paths []string) {
 	return paths
 }
 
+// hasAppliedBefore reports whether any process has applied a state file on this node.
+func hasAppliedBefore(v *config.Values) bool {
+	return slices.ContainsFunc(applyStatusPaths(v), func(path string) bool {
+		_, err := os.Stat(path)
+		return err == nil
+	})
+}
+
 // checkApplied returns an error if the running broker has yet to apply its state file.
 func checkApplied(v *config.Values) error {
 	if len(config.Get(v, config.ApplySource)) == 0 || !config.IsBroker(v) {
@@ -96,8 +104,9 @@ func (t *applyTask) run(ctx context.Context, env *broker.TaskEnv) error {
 		Prune: config.Get(t.config, config.ApplyPrune), AllowDataLoss: config.Get(t.config, config.ApplyAllowDataLoss),
 		DataLossHint: config.ApplyAllowDataLoss.Name() + "=true", Caller: interBrokerCaller(t.config),
 		// With fewer brokers, the lock's topics would be missing or have too few replicas.
-		MinBrokers: int(config.Get(t.config, config.OffsetsTopicReplicationFactor)),
-		OnLockWait: func() { env.Logger.Info("waiting for a lock", "lock", apply.LockName) },
+		MinBrokers:  int(config.Get(t.config, config.OffsetsTopicReplicationFactor)),
+		OnLockWait:  func() { env.Logger.Info("waiting for a lock", "lock", apply.LockName) },
+		LockTimeout: apply.WatchLockTimeout,
 	})
 	if err != nil {
 		return err
@@ -198,7 +207,10 @@ func interBrokerCaller(v *config.Values) (c apply.Caller) {
 	case config.SSL:
 	}
 	superUsers, _ := v.Static(config.SuperUsers)
-	c.SuperUser = c.Principal != "" && slices.ContainsFunc(strings.Split(superUsers, ";"), func(user string) bool { return strings.TrimSpace(user) == c.Principal })
+	for user := range strings.SplitSeq(superUsers, ";") {
+		c.SuperUsers = append(c.SuperUsers, strings.TrimSpace(user))
+	}
+	c.IsBroker, c.SuperUser = true, c.Principal != "" && slices.Contains(c.SuperUsers, c.Principal)
 	allowEveryone, _ := v.Static(config.AllowEveryoneIfNoACLFound)
 	c.DenyByDefault = !strings.EqualFold(strings.TrimSpace(allowEveryone), "true")
 	return c

@@ -124,6 +124,13 @@ func TestBrokerAppliesStateFileAndCorrectsDrift(t *testing.T) {
 
 	// It also keeps serving if the file has become invalid.
 	f.writeState("topics: {orders: {partitons: 4}}")
+	check := func(logDir string) error {
+		file := writeFile(t, t.TempDir(), "server.properties", "")
+		s := serverFlags{dataDir: t.TempDir(), config: file, overrides: []string{"minikafka.apply.source=" + f.file, "log.dirs=" + logDir}}
+		return s.checkConfig(io.Discard, false)
+	}
+	require.ErrorContains(t, check(lookupEnv(f.environ, "KAFKA_LOG_DIRS")), "this node would start")
+	require.ErrorContains(t, check(t.TempDir()), "a node would not start")
 	require.NoError(t, f.run(func() {
 		require.ErrorContains(t, f.probe(), "has not been applied yet")
 		f.awaitMetric(failing + "1")

@@ -50,7 +50,10 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 		err = broker.CheckConfig(values)
 	}
 	if err == nil {
-		_, err = applySources(context.Background(), values)
+		if _, err = applySources(context.Background(), values); err != nil && hasAppliedBefore(values) {
+			return errors.Join(err, fmt.Errorf("this node would start with %s, because it has applied a state file before, "+
+				"but fail its health check until the source is corrected", s.config))
+		}
 	}
 	if err != nil {
 		return errors.Join(err, fmt.Errorf("a node would not start with %s", s.config))

@@ -55,7 +55,7 @@ func TestDocumentedACLsOnSecuredCluster(t *testing.T) {
 
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
-	alice.awaitOutput(`(?s)nightly +minikafka on .*is held by.*is held with token.*Revoked the lock.*status 76$`,
+	alice.awaitOutput(`(?s)nightly +minikafka-\S+-\d+ on .*is held by.*is held with token.*Revoked the lock.*status 76$`,
 		"lock", "run", "nightly", "--ttl", "1m", "--", "sh", "-c",
 		`trap '' TERM; "$0" lock list && "$0" lock describe nightly && "$0" lock check nightly $MINIKAFKA_LOCK_TOKEN &&
 		"$0" lock break nightly && trap - TERM && exec sleep 2`, binary)

@@ -146,7 +146,7 @@ func TestRunForwardsSignalsAndReleasesLock(t *testing.T) {
 	require.Equal(t, "Lock job is free.", follower.readLine())
 	holder := c.startScript(`trap '' TERM; sleep 600 & trap 'exit 9' TERM; echo $!; wait`, "--value", "a:80")
 	descendant := holder.readLine()
-	require.Equal(t, `Lock job is held by minikafka on 127.0.0.1 with token 0 and value "a:80".`, follower.readLine())
+	require.Regexp(t, `^Lock job is held by minikafka-\S+-\d+ on 127.0.0.1 with token 0 and value "a:80"\.$`, follower.readLine())
 	require.Equal(t, "Lock job is held with token 0.\nstatus 0", c.run("lock", "check", "job", "0"))
 	for _, wait := range []string{"0", "100ms"} {
 		require.Regexp(t, "held by another contender\nstatus 75", c.run("lock", "run", "job", "--wait", wait, "--", "true"))
