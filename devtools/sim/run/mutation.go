@@ -37,6 +37,7 @@ type mutant struct {
 	pkg        string // directory of the mutated package
 	old, new   string // source text, which must be unique in pkg, and its replacement
 	multiVoter bool   // detectable only with multiple controllers (odd seeds)
+	likelySeed int    // seed that last detected it, tried first; a stale value only costs time
 	wantPanic  string // substring of the expected panic message or stack trace, if any
 }
 
@@ -116,14 +117,27 @@ func runMutants(pattern string) error {
 	return nil
 }
 
-// searchSeeds runs scenarios with the mutant enabled until one fails. It starts with the seeds that
-// `make sim` also runs without mutants.
-func (m *mutant) searchSeeds(binary string) (report string, detected bool) {
+// seeds returns the seeds to search. After likelySeed, it starts with the seeds that `make sim` also
+// runs without mutants.
+func (m *mutant) seeds() (seeds []int) {
+	if m.likelySeed != 0 {
+		seeds = append(seeds, m.likelySeed)
+	}
 	for n := range maxSeedsPerMutant {
 		seed := n + 1
 		if m.multiVoter {
 			seed = 2*n + 1
 		}
+		if seed != m.likelySeed {
+			seeds = append(seeds, seed)
+		}
+	}
+	return seeds
+}
+
+// searchSeeds runs scenarios with the mutant enabled until one fails.
+func (m *mutant) searchSeeds(binary string) (report string, detected bool) {
+	for _, seed := range m.seeds() {
 		cmd := exec.Command(binary, "-seed", strconv.Itoa(seed)) //nolint:gosec // built by this command
 		cmd.Env = append(os.Environ(), mutantEnvVar+"="+m.name, "GOMAXPROCS=1")
 		out, err := cmd.CombinedOutput()
