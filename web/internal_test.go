@@ -29,6 +29,7 @@ import (
 
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
+	"minikafka/lock"
 	"minikafka/protocol"
 )
 
@@ -164,6 +165,9 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	t.Cleanup(payments.Close)
 	require.NoError(t, payments.BeginTransaction())
 	require.NoError(t, payments.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	held, err := lock.Acquire(t.Context(), lock.Options{Name: "scheduler", TTL: time.Minute, Value: "host-a:8080", ClientOptions: []kgo.Opt{kgo.SeedBrokers(b.Addr)}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, held.Release()) })
 	console := New(Options{Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
 		Connections: func() []Connection { return []Connection{{ClientID: "billing-1"}} }})
 	t.Cleanup(console.Close)
