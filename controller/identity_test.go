@@ -64,6 +64,7 @@ func TestCloneDoesNotDisplaceLiveVoter(t *testing.T) {
 				_, epoch := hosts[0].controller.Load().Leader()
 				clone := n.startClone(hosts[2], map[string]string{"controller.quorum.voters": "1@prod1:1,2@prod2:1,3@clone3:1"})
 				time.Sleep(5 * time.Second)
+				synctest.Wait() // Synchronizes with the clone's startup, which sets peers.
 				clone.controller.Load().replica.peers.send([]*raftpb.Message{{
 					Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(epoch + 10)),
 					From: new(raftID(3, metadata.UUID{3})), To: new(raftID(1, metadata.UUID{1})),
