@@ -106,7 +106,7 @@ try {
   await page.getByText(/^No locks/).waitFor()
   execFileSync(binary, ['lock', 'run', 'nightly', '-b', kafka, '--', 'true'])
   contenders.push(...['a', 'b', 'c'].map(host => spawn(binary, ['lock', 'run', 'scheduler', '-b', kafka, '--ttl', '2m', '--value', `host-${host}:8080`, '--', 'sleep', '600'], { stdio: 'ignore' })))
-  await page.getByRole('row', { name: /^scheduler Held \d+ minikafka on \S+ host-.:8080 minikafka on \S+ minikafka on/ }).waitFor()
+  await page.getByRole('row', { name: /^scheduler Held \d+ minikafka-\S+ on \S+ host-.:8080 minikafka-\S+ on \S+ minikafka-\S+ on/ }).waitFor()
   await page.getByRole('row', { name: /^nightly Free/ }).waitFor()
   await screenshot('locks')
   for (const contender of contenders) contender.kill()
