@@ -3,6 +3,7 @@
 package interop
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,7 +19,7 @@ import (
 )
 
 // The test runs a mixed workload with clean stops and kills. After each, and before log recovery,
-// Kafka's DumpLogSegments must accept every file.
+// Kafka's DumpLogSegments must accept every file, except for a torn write at the end of a log.
 func TestDumpLogSegmentsAcceptsMiniKafkaFiles(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, staticQuorum, 2, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=500",
@@ -100,14 +101,21 @@ var dumpErrorPattern = regexp.MustCompile(`(?i)exception|mismatch|isvalid: false
 func (n *node) requireDumpsClean(records int, clean bool) {
 	n.t.Helper()
 	filesByKind := map[string][]string{}
-	for path := range n.readFiles(func(p string) bool { return !strings.Contains(p, "-delete/") }) {
+	for path, data := range n.readFiles(func(p string) bool { return !strings.Contains(p, "-delete/") }) {
 		kind := filepath.Ext(path)
+		if !clean && kind == ".snapshot" && len(data) == 0 {
+			continue // killed between creating and writing a producer snapshot
+		}
 		if strings.Contains(path, "__cluster_metadata-0/") {
 			kind = "metadata" + kind
 		}
 		filesByKind[kind] = append(filesByKind[kind], path)
 	}
-	out := n.dumpLogSegments(filesByKind[".log"], "--deep-iteration")
+	var torn []string
+	if !clean {
+		torn = activeSegments(append(filesByKind[".log"], filesByKind["metadata.log"]...))
+	}
+	out := n.dumpTornLogSegments(filesByKind[".log"], torn, "--deep-iteration")
 	require.GreaterOrEqual(n.t, strings.Count(out, "| offset: "), records, "DumpLogSegments printed fewer records than were acknowledged")
 	indexes := append(append([]string{}, filesByKind[".index"]...), filesByKind[".timeindex"]...)
 	indexes = append(append(indexes, filesByKind["metadata.index"]...), filesByKind["metadata.timeindex"]...)
@@ -119,14 +127,33 @@ func (n *node) requireDumpsClean(records int, clean bool) {
 		require.NotEmpty(n.t, filesByKind[".snapshot"])
 	}
 	n.dumpLogSegments(append(filesByKind[".snapshot"], filesByKind[".txnindex"]...))
-	out = n.dumpLogSegments(append(filesByKind["metadata.log"], filesByKind["metadata.checkpoint"]...), "--cluster-metadata-decoder")
+	out = n.dumpTornLogSegments(append(filesByKind["metadata.log"], filesByKind["metadata.checkpoint"]...), torn, "--cluster-metadata-decoder")
 	require.Contains(n.t, out, `"type":"TOPIC_RECORD"`)
 	require.Contains(n.t, out, `"type":"REGISTER_BROKER_RECORD"`)
 	n.t.Logf("dump clean: %d logs, %d indexes, %d snapshots, %d metadata files", len(filesByKind[".log"]), len(indexes), len(filesByKind[".snapshot"]),
 		len(filesByKind["metadata.log"])+len(filesByKind["metadata.checkpoint"]))
 }
 
+// activeSegments returns the segment with the highest base offset of each partition.
+func activeSegments(segments []string) []string {
+	last := map[string]string{}
+	for _, path := range segments {
+		dir := filepath.Dir(path)
+		last[dir] = max(last[dir], path)
+	}
+	return slices.Collect(maps.Values(last))
+}
+
+var tornWritePattern = regexp.MustCompile(`^Found \d+ invalid bytes at the end of `)
+
 func (n *node) dumpLogSegments(files []string, args ...string) string {
+	n.t.Helper()
+	return n.dumpTornLogSegments(files, nil, args...)
+}
+
+// dumpTornLogSegments runs DumpLogSegments and fails if it reports an invalid file. The segments in
+// torn may end with a partial batch: SIGKILL interrupts a write between two pages.
+func (n *node) dumpTornLogSegments(files, torn []string, args ...string) string {
 	n.t.Helper()
 	if len(files) == 0 {
 		return ""
@@ -138,13 +165,17 @@ func (n *node) dumpLogSegments(files []string, args ...string) string {
 	}
 	file := ""
 	for line := range strings.Lines(string(out)) {
-		if strings.HasPrefix(line, "Dumping ") {
-			file = line
+		if path, ok := strings.CutPrefix(line, "Dumping "); ok {
+			file = strings.TrimSpace(path)
+			continue
 		}
-		if dumpErrorPattern.MatchString(line) && !strings.HasPrefix(line, "Dumping ") {
+		if tornWritePattern.MatchString(line) && slices.Contains(torn, file) {
+			continue
+		}
+		if dumpErrorPattern.MatchString(line) {
 			outputDir, _ := os.MkdirTemp("", "interop-dump")
 			_ = os.WriteFile(filepath.Join(outputDir, "out"), out, 0o600)
-			n.t.Fatalf("%v, %s%.500s\n(full output in %s/out)", args, file, line, outputDir)
+			n.t.Fatalf("%v, %s: %.500s\n(full output in %s/out)", args, file, line, outputDir)
 		}
 	}
 	return string(out)
