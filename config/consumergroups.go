@@ -87,7 +87,7 @@ func (assignorListValidator) check(name string, value any) error {
 
 func (assignorListValidator) String() string { return "" }
 
-// validateGroups applies Kafka's consistency checks across the consumer group configs.
+// validateGroups applies Kafka's consistency checks across the consumer and share group configs.
 func (v *Values) validateGroups() error {
 	requireAtLeast := func(a, b string) func() error {
 		return v.comparisonCheck(v.int64Value(a) >= v.int64Value(b), a, "greater than or equal to", b)
@@ -97,12 +97,20 @@ func (v *Values) validateGroups() error {
 	}
 	const heartbeat, session, assignment = "heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"
 	var checks []func() error
-	for _, suffix := range []string{heartbeat, session, assignment} {
-		name, low, high := "group.consumer."+suffix, "group.consumer.min."+suffix, "group.consumer.max."+suffix
-		checks = append(checks, requireAtLeast(high, low), requireAtLeast(name, low), requireAtMost(name, high))
-		if suffix == session {
-			h := "group.consumer." + heartbeat
-			checks = append(checks, v.comparisonCheck(v.int64Value(h) < v.int64Value(name), h, "less than", name))
+	for _, family := range []struct {
+		prefix   string
+		suffixes []string
+	}{
+		{"group.consumer.", []string{heartbeat, session, assignment}},
+		{"group.share.", []string{heartbeat, session, assignment, "record.lock.duration.ms", "delivery.count.limit", "partition.max.record.locks"}},
+	} {
+		for _, suffix := range family.suffixes {
+			name, low, high := family.prefix+suffix, family.prefix+"min."+suffix, family.prefix+"max."+suffix
+			checks = append(checks, requireAtLeast(high, low), requireAtLeast(name, low), requireAtMost(name, high))
+			if suffix == session {
+				h := family.prefix + heartbeat
+				checks = append(checks, v.comparisonCheck(v.int64Value(h) < v.int64Value(name), h, "less than", name))
+			}
 		}
 	}
 	return firstError(append(checks, func() error {
@@ -126,18 +134,26 @@ func (v *Values) comparisonCheck(ok bool, a, relation, b string) func() error {
 // whether it was set explicitly on the group or broker. An override is clamped to the broker's
 // current bounds.
 func (v *Values) GroupDuration(k Key[time.Duration], overrides map[string]string) (d time.Duration, set bool) {
-	name := strings.TrimPrefix(k.Name(), "group.")
+	if n, ok := v.clampedGroupOverride(k.def, overrides); ok {
+		return toDuration(n, k.def.unit), true
+	}
+	return Get(v, k), v.IsSet(k.Name())
+}
+
+// clampedGroupOverride returns a group's override of a numeric broker config, clamped to the
+// broker's current bounds. ok is false if the override is unset or invalid.
+func (v *Values) clampedGroupOverride(r *Definition, overrides map[string]string) (n int64, ok bool) {
+	name := strings.TrimPrefix(r.Name, "group.")
 	text, ok := overrides[name]
 	if !ok {
-		return Get(v, k), v.IsSet(k.Name())
+		return 0, false
 	}
 	parsed, err := Lookup(GroupScope, name).Parse(text)
-	n, isNumber := parsed.(int64)
-	if err != nil || !isNumber {
-		return Get(v, k), v.IsSet(k.Name())
+	if n, ok = parsed.(int64); err != nil || !ok {
+		return 0, false
 	}
 	if low, high := groupConfigBounds(name); low != nil && high != nil {
 		n = min(max(n, v.int64Value(low.Name)), v.int64Value(high.Name))
 	}
-	return toDuration(n, k.def.unit), true
+	return n, true
 }

@@ -263,6 +263,9 @@ var definitionIndex = sync.OnceValue(func() *[4]map[string]*Definition {
 		}
 	}
 	for _, r := range byName[GroupScope] {
+		if doc := groupOnlyConfigDocs[r.Name]; doc != "" {
+			r.Support, r.Doc = Applied, doc
+		}
 		if b := byName[BrokerScope]["group."+r.Name]; b != nil {
 			r.synonyms = []*Definition{b}
 			if b.Support == Applied {

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 )
 
 // perListenerOnlyConfigs can be updated dynamically only with a listener prefix.
@@ -195,6 +193,9 @@ func (v *Values) ValidateGroup(overrides map[string]string) error {
 			}
 		}
 	}
+	if strings.HasPrefix(groupOverride(overrides, deadLetterTopicName, ""), "__") {
+		return &Error{Text: deadLetterTopicName + ": DLQ topic name must not start with '__'"}
+	}
 	return nil
 }
 
@@ -225,13 +226,9 @@ func groupConfigBounds(name string) (low, high *Definition) {
 // ISO 8601 duration.
 type offsetResetValidator struct{}
 
-var isoDuration = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i)^by_duration:[-+]?P([-+]?[0-9]+D)?(T([-+]?[0-9]+H)?([-+]?[0-9]+M)?([-+]?[0-9]+([.,][0-9]{0,9})?S)?)?$`)
-})
-
 func (offsetResetValidator) check(name string, value any) error {
 	s, _ := value.(string)
-	if s == "latest" || s == "earliest" || isoDuration().MatchString(s) && strings.ContainsAny(s[len("by_duration:"):], "0123456789") {
+	if _, ok := parseOffsetReset(s); ok {
 		return nil
 	}
 	return invalidValueError(name, value, fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', "+

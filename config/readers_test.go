@@ -144,7 +144,7 @@ func keyVariable(n ast.Node, inConfig bool) string {
 func parseNodeSources(t *testing.T) (files []*ast.File) {
 	t.Helper()
 	skipped := []string{"validate.go", "dynamic.go", "dynamiclisteners.go", "describe.go", "reconfigure.go"}
-	for _, dir := range strings.Fields("config broker cli/server controller coordinator groupcoord handlers replication security txncoord") {
+	for _, dir := range strings.Fields("config broker cli/server controller coordinator groupcoord handlers replication security sharecoord txncoord") {
 		require.NoError(t, filepath.WalkDir(filepath.Join("..", dir), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || slices.Contains(skipped, d.Name()) {
 				return err
@@ -197,6 +197,7 @@ func TestAppliedConfigsAreReadAndDynamicOnesAreReread(t *testing.T) {
 		case !isRead || variables[r.Name] == "_":
 			unread = append(unread, r.Name)
 		case r == NumRecoveryThreadsPerDataDir.def: // Logs are recovered only at startup, with the stored value.
+		case r == shareAssignmentIntervalMs.def, r == deadLetterAutoCreate.def, r == deadLetterTopicPrefix.def: // Read through accessors.
 		case r.Mode != ReadOnly && !seesUpdate && !rejectsDynamicChange(r):
 			readOnce = append(readOnce, r.Name)
 		}

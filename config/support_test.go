@@ -72,7 +72,7 @@ func TestLoadAcceptsCommonSettings(t *testing.T) {
 		"remote.log.storage.system.enable=False", "sasl.kerberos.service.name=kafka", "controlled.shutdown.enable=false")
 	require.NoError(t, err)
 	require.Equal(t, []string{"confluent.license.topic.replication.factor"}, w.Unknown)
-	require.Len(t, w.NoEffect, 14)
+	require.Len(t, w.NoEffect, 13)
 }
 
 func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
@@ -106,10 +106,10 @@ func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
 }
 
 func TestCheckChangeSupportedRejectsOnlyNewValues(t *testing.T) {
-	v, stored := New(nil), map[string]string{"share.auto.offset.reset": "earliest"}
-	require.ErrorContains(t, v.CheckChangeSupported(GroupScope, nil, stored), "share groups")
+	v, stored := New(nil), map[string]string{"streams.num.standby.replicas": "1"}
+	require.ErrorContains(t, v.CheckChangeSupported(GroupScope, nil, stored), "streams groups")
 	require.NoError(t, v.CheckChangeSupported(GroupScope, stored, map[string]string{
-		"share.auto.offset.reset": "earliest", "share.isolation.level": "read_uncommitted", "consumer.session.timeout.ms": "50000",
+		"streams.num.standby.replicas": "1", "streams.session.timeout.ms": "45000", "consumer.session.timeout.ms": "50000",
 	}))
 }
 

@@ -56,15 +56,17 @@ var supportRules = []supportRule{
 	rejected("remote.log.storage.system.enable", "tiered storage is not implemented, so records in remote storage would be unreadable"),
 	rejected("transaction.two.phase.commit.enable", "two-phase commit (KIP-939) is not implemented"),
 	rejected("remote.storage.enable", "tiered storage is not implemented").in(TopicScope),
-	rejected("share.* errors.deadletterqueue.*", "share groups (KIP-932) are not implemented").in(GroupScope),
+	rejected("group.share.assignors", "custom assignors cannot be loaded", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"),
 	rejected("streams.*", "streams groups (KIP-1071) are not implemented").in(GroupScope),
 
 	irrelevant("num.io.threads num.network.threads background.threads queued.max.requests num.replica.alter.log.dirs.threads "+
-		"group.coordinator.threads group.coordinator.background.threads", "there are no thread pools or request queues to size"),
-	irrelevant("fetch.purgatory.* producer.purgatory.* delete.records.purgatory.*", "completed delayed operations are removed immediately"),
-	irrelevant("group.coordinator.append.linger.ms controller.quorum.append.linger.ms", "writes are batched without a linger time"),
+		"group.coordinator.threads group.coordinator.background.threads share.coordinator.threads", "there are no thread pools or request queues to size"),
+	irrelevant("fetch.purgatory.* producer.purgatory.* delete.records.purgatory.* share.fetch.purgatory.*",
+		"completed delayed operations are removed immediately"),
+	irrelevant("group.coordinator.append.linger.ms share.coordinator.append.linger.ms controller.quorum.append.linger.ms",
+		"writes are batched without a linger time"),
 	irrelevant("group.coordinator.cached.buffer.max.bytes log.cleaner.io.buffer.size controller.quorum.fetch.max.bytes "+
-		"controller.quorum.fetch.snapshot.max.bytes", "internal buffers have built-in sizes"),
+		"controller.quorum.fetch.snapshot.max.bytes share.coordinator.cached.buffer.max.bytes", "internal buffers have built-in sizes"),
 	irrelevant("offsets.topic.compression.codec", "group records are written uncompressed, which affects only their size"),
 	irrelevant("request.timeout.ms controller.socket.timeout.ms socket.connection.setup.*",
 		"requests between nodes use controller.quorum.request.timeout.ms or built-in timeouts, and are retried"),
@@ -85,8 +87,7 @@ var supportRules = []supportRule{
 		"sasl.oauthbearer.scope sasl.oauthbearer.token.endpoint.url", "it applies only to OAUTHBEARER between nodes, which is rejected"),
 	irrelevant("remote.* log.local.retention.* log.remote.* follower.fetch.last.tiered.offset.enable", noTieredStorage),
 	irrelevant("remote.* local.retention.*", noTieredStorage).in(TopicScope),
-	irrelevant("group.share.* share.* errors.deadletterqueue.*", noShareGroups),
-	irrelevant("errors.deadletterqueue.*", noShareGroups).in(TopicScope),
+	irrelevant("share.coordinator.state.topic.compression.codec", "share state records are written uncompressed, which affects only their size"),
 	irrelevant("group.streams.*", "it applies only to streams groups (KIP-1071), whose APIs are not offered to clients"),
 }
 
@@ -94,7 +95,6 @@ var supportRules = []supportRule{
 const (
 	noTelemetry     = "client telemetry (KIP-714) is not collected, as in Apache Kafka without a telemetry plugin"
 	noTieredStorage = "it applies only to tiered storage, which cannot be enabled"
-	noShareGroups   = "it applies only to share groups (KIP-932), whose APIs are not offered to clients"
 )
 
 // Sets of config names, in the syntax of supportRule.names.
@@ -122,6 +122,7 @@ const (
 		"replica.* num.replica.fetchers leader.replication.throttled.rate follower.replication.throttled.rate " +
 		"offsets.* offset.metadata.max.bytes group.initial.rebalance.delay.ms group.min.* group.max.* group.coordinator.* " +
 		"group.consumer.assignors group.consumer.migration.policy group.consumer.max.size " +
+		"group.share.max.size group.share.max.share.sessions share.coordinator.* errors.deadletterqueue.* " +
 		"transaction.* transactional.id.expiration.ms producer.id.expiration.ms add.partitions.to.txn.*"
 	// securityConfigs must not be misspelled; see Values.misspellsSecurityConfig.
 	securityConfigs = "ssl.* sasl.* authorizer.class.name super.users allow.everyone.if.no.acl.found principal.builder.class " +

@@ -105,8 +105,6 @@ var (
 
 // Topic configs that are validated, stored and described but not implemented.
 var (
-	_ = boolKey("errors.deadletterqueue.group.enable", false, "Whether share groups may use the topic as a dead-letter queue.",
-		topicOnly, unimplemented)
 	_ = boolKey("remote.storage.enable", false, "Whether tiered storage is enabled for the topic.", topicOnly, unimplemented)
 	_ = boolKey("remote.log.copy.disable", false, "Whether uploads to tiered storage are disabled.", topicOnly, unimplemented)
 	_ = boolKey("remote.log.delete.on.disable", false,

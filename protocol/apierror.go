@@ -28,3 +28,6 @@ func (r *APIError) Message() *string {
 	}
 	return &r.Text
 }
+
+// Unwrap returns Code, so that errors.Is matches kerr values.
+func (r *APIError) Unwrap() error { return r.Code }
