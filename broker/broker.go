@@ -182,6 +182,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.startTasks(ctx); err != nil {
 		return err
 	}
+	b.startDynamicTasks(ctx)
 	b.printStartupLines()
 	return nil
 }

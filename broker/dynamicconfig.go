@@ -49,6 +49,7 @@ func (b *Broker) applyConfig(v *config.Values) {
 		b.opts.Logger.Error("failed to open listener; correct or delete the dynamic listeners config", "error", err)
 	}
 	b.unappliedConfigs.Store(int64(len(v.IgnoredDynamic()) + len(failed)))
+	b.updateDynamicTasks()
 }
 
 // validateDynamicConfig checks a proposed configuration against this node's files, ports and peers.

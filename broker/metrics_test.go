@@ -143,6 +143,7 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 	requireDashboardMetrics(t, b.Broker)
 
 	maps.Copy(m, scrapeOptionalFeatures(t))
+	maps.Copy(m, scrapeTaskMetrics(t))
 	var missing []string
 	for _, name := range metrics.Names() {
 		found := strings.Contains(name, "_linux_") // /proc/self/io is not available on every host.

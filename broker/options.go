@@ -68,6 +68,11 @@ type Options struct {
 	// Tasks are background jobs that run while the broker does. The minikafka command implements
 	// minikafka.apply.source as a Task; without any Task, Start rejects that config.
 	Tasks []Task
+	// DynamicTasks, if not nil, returns the tasks that a configuration enables. It is called at the
+	// end of Start and after each config change, and must not block. A task starts when its name
+	// appears, stops when the name disappears and restarts when its Revision changes. Start does not
+	// wait for these tasks.
+	DynamicTasks func(*config.Values) []Task
 	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the
 	// metadata log or the loss of all log directories. It should exit the process. If it is nil,
 	// the broker logs the error and stops.

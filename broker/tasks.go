@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +20,9 @@ import (
 type Task struct {
 	// Name identifies the task in logs and health reports.
 	Name string
+	// Revision represents the configs that a task of Options.DynamicTasks was built from. It is only
+	// compared, so it may contain secrets.
+	Revision string
 	// Run is called once the broker serves requests, and must return when ctx is done. Start waits
 	// until Run calls TaskEnv.Started or returns, and fails if it returns an error before that call.
 	Run func(ctx context.Context, env *TaskEnv) error
@@ -31,11 +36,14 @@ type TaskEnv struct {
 	// TLS and SASL with this broker's credentials.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Logger *slog.Logger
+	// Config returns the broker's current configuration, including dynamic configs.
+	Config func() *config.Values
 
 	name      string
 	started   atomic.Bool
 	onStarted func()
 	failure   atomic.Pointer[string]
+	metrics   atomic.Pointer[[]health.Metric]
 }
 
 // Started lets the broker complete its startup. Repeated calls have no effect.
@@ -60,7 +68,11 @@ func (e *TaskEnv) Report(err error) {
 	}
 }
 
-// taskRunner runs Options.Tasks.
+// SetMetrics replaces the series that the task contributes to /metrics. Only the names listed in
+// docs/reference/metrics.md are exported. The caller must not modify metrics afterwards.
+func (e *TaskEnv) SetMetrics(metrics []health.Metric) { e.metrics.Store(&metrics) }
+
+// taskRunner runs Options.Tasks and Options.DynamicTasks.
 type taskRunner struct {
 	starting atomic.Bool // True until every task has started.
 	running  sync.WaitGroup
@@ -68,6 +80,91 @@ type taskRunner struct {
 	mu     sync.Mutex
 	envs   []*TaskEnv
 	cancel context.CancelFunc
+	// startDynamic starts a dynamic task. It is nil before the end of Start.
+	startDynamic func(Task, *dynamicTask) *dynamicTask
+	dynamic      map[string]*dynamicTask // The latest run of each task, by name.
+	stopped      bool
+}
+
+// dynamicTask is one run of a task of Options.DynamicTasks.
+type dynamicTask struct {
+	revision string
+	env      *TaskEnv
+	cancel   context.CancelFunc // Nil once the run has been canceled.
+	done     chan struct{}
+}
+
+func (t *dynamicTask) stop() {
+	if t.cancel != nil {
+		t.cancel()
+		t.cancel = nil
+	}
+}
+
+// startDynamicTasks starts the tasks that the current configuration enables.
+func (b *Broker) startDynamicTasks(ctx context.Context) {
+	if b.opts.DynamicTasks == nil || !config.IsBroker(b.opts.Config) {
+		return
+	}
+	r := &b.tasks
+	r.mu.Lock()
+	r.dynamic = map[string]*dynamicTask{}
+	r.startDynamic = func(task Task, previous *dynamicTask) *dynamicTask {
+		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		t := &dynamicTask{revision: task.Revision, env: b.newTaskEnv(task.Name), cancel: cancel, done: make(chan struct{})}
+		t.env.started.Store(true)
+		r.running.Go(func() {
+			defer close(t.done)
+			if previous != nil {
+				<-previous.done
+			}
+			if ctx.Err() != nil {
+				return
+			}
+			t.env.Logger.Info("starting background task")
+			if err := task.Run(ctx, t.env); err != nil && ctx.Err() == nil {
+				t.env.Report(err)
+			}
+			t.env.Logger.Info("background task stopped")
+		})
+		return t
+	}
+	r.mu.Unlock()
+	b.updateDynamicTasks()
+}
+
+// updateDynamicTasks starts and stops tasks to match the current configuration. It does not block.
+func (b *Broker) updateDynamicTasks() {
+	r := &b.tasks
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.startDynamic == nil || r.stopped {
+		return
+	}
+	enabled := map[string]bool{}
+	for _, task := range b.opts.DynamicTasks(b.currentConfig.Load()) {
+		enabled[task.Name] = true
+		previous := r.dynamic[task.Name]
+		if previous != nil && previous.cancel != nil && previous.revision == task.Revision {
+			continue
+		}
+		if previous != nil {
+			previous.stop()
+		}
+		r.dynamic[task.Name] = r.startDynamic(task, previous)
+	}
+	for name, t := range r.dynamic {
+		if enabled[name] {
+			continue
+		}
+		t.stop()
+		// The entry remains while the run is stopping, so that a new run waits for it.
+		select {
+		case <-t.done:
+			delete(r.dynamic, name)
+		default:
+		}
+	}
 }
 
 // startTasks starts the tasks one after another.
@@ -110,7 +207,7 @@ func (b *Broker) startTasks(ctx context.Context) error {
 }
 
 func (b *Broker) newTaskEnv(name string) *TaskEnv {
-	env := &TaskEnv{name: name, Logger: b.opts.Logger.With("task", name), Dial: b.dialBroker}
+	env := &TaskEnv{name: name, Logger: b.opts.Logger.With("task", name), Dial: b.dialBroker, Config: b.currentConfig.Load}
 	for _, e := range b.Endpoints() {
 		if e.Listener == b.interBrokerListener {
 			env.Address = e.Address()
@@ -139,12 +236,18 @@ func (b *Broker) newTaskEnv(name string) *TaskEnv {
 // stop cancels the tasks and waits until they have returned or ctx is done.
 func (r *taskRunner) stop(ctx context.Context) {
 	r.mu.Lock()
-	cancel := r.cancel
+	r.stopped = true
+	if r.cancel != nil {
+		r.cancel()
+	}
+	for _, t := range r.dynamic {
+		t.stop()
+	}
+	idle := r.cancel == nil && len(r.dynamic) == 0
 	r.mu.Unlock()
-	if cancel == nil {
+	if idle {
 		return
 	}
-	cancel()
 	ctx, stopped := context.WithTimeout(ctx, drainTimeout)
 	defer stopped()
 	go func() {
@@ -154,11 +257,32 @@ func (r *taskRunner) stop(ctx context.Context) {
 	<-ctx.Done()
 }
 
-// failures returns the tasks whose latest attempt failed.
-func (r *taskRunner) failures() (failures []health.TaskFailure) {
+// activeEnvs returns the environments of the tasks that are enabled.
+func (r *taskRunner) activeEnvs() []*TaskEnv {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, env := range r.envs {
+	envs := slices.Clone(r.envs)
+	for _, name := range slices.Sorted(maps.Keys(r.dynamic)) {
+		if t := r.dynamic[name]; t.cancel != nil {
+			envs = append(envs, t.env)
+		}
+	}
+	return envs
+}
+
+// metrics returns the series of all tasks.
+func (r *taskRunner) metrics() (metrics []health.Metric) {
+	for _, env := range r.activeEnvs() {
+		if m := env.metrics.Load(); m != nil {
+			metrics = append(metrics, *m...)
+		}
+	}
+	return metrics
+}
+
+// failures returns the tasks whose latest attempt failed.
+func (r *taskRunner) failures() (failures []health.TaskFailure) {
+	for _, env := range r.activeEnvs() {
 		if message := env.failure.Load(); message != nil {
 			firstLine, _, _ := strings.Cut(*message, "\n")
 			failures = append(failures, health.TaskFailure{Name: env.name, Error: firstLine})

@@ -2,17 +2,14 @@ package lock
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-)
 
-const maxReplicationFactor = 3
+	"minikafka/internal/systemtopic"
+)
 
 // topicInfo identifies one incarnation of Topic and its leader.
 type topicInfo struct {
@@ -60,45 +57,10 @@ func (m *member) ensureTopic(ctx context.Context) (topicInfo, error) {
 	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return topic, err
 	}
-	// Metadata lists only running brokers, so the controller decides how many replicas are possible.
-	for replicas := int16(maxReplicationFactor); replicas > 0; replicas-- {
-		if err = m.createTopic(ctx, replicas); !errors.Is(err, kerr.InvalidReplicationFactor) {
-			break
-		}
-	}
-	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+	if err := systemtopic.Create(ctx, m.client, Topic); err != nil {
 		return topicInfo{}, fmt.Errorf("failed to create topic %s: %w", Topic, explainDenial(err, m.group, "Create"))
 	}
 	return describe()
-}
-
-func (m *member) createTopic(ctx context.Context, replicas int16) error {
-	minISR := "1"
-	if replicas == maxReplicationFactor {
-		minISR = "2"
-	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics = []kmsg.CreateTopicsRequestTopic{{
-		Topic: Topic, NumPartitions: 1, ReplicationFactor: replicas,
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{
-			{Name: "cleanup.policy", Value: new("compact")},
-			{Name: "min.insync.replicas", Value: &minISR},
-			// An unclean election could truncate the log and issue a token twice.
-			{Name: "unclean.leader.election.enable", Value: new("false")},
-			// So could a power failure of all in-sync replicas, unless each token is flushed.
-			{Name: "flush.messages", Value: new("1")},
-		},
-	}}
-	ctx, cancel := context.WithTimeout(ctx, maxRequestTimeout)
-	defer cancel()
-	resp, err := req.RequestWith(ctx, m.client)
-	if err != nil {
-		return err
-	}
-	if len(resp.Topics) != 1 {
-		return errors.New("invalid CreateTopics response")
-	}
-	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
 // produceToken appends a record to Topic and returns its offset as a token. It sends the request
@@ -111,40 +73,10 @@ func (m *member) produceToken(ctx context.Context, options Options) (grant, erro
 	if topic.leader < 0 {
 		return grant{}, fmt.Errorf("topic %s: %w", Topic, kerr.LeaderNotAvailable)
 	}
-	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, int32(m.requestTimeout.Milliseconds())
-	req.Topics = []kmsg.ProduceRequestTopic{{
-		Topic: Topic, TopicID: topic.id,
-		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: encodeBatch(options.Name, m.id, time.Now())}},
-	}}
-	ctx, cancel := context.WithTimeout(ctx, m.requestTimeout)
-	defer cancel()
-	resp, err := req.RequestWith(ctx, m.client.Broker(int(topic.leader)))
+	record := kmsg.Record{Key: []byte(options.Name), Value: []byte(m.id)}
+	token, err := systemtopic.Append(ctx, m.client.Broker(int(topic.leader)), Topic, topic.id, m.requestTimeout, record)
 	if err != nil {
-		return grant{}, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return grant{}, errors.New("invalid Produce response")
-	}
-	partition := resp.Topics[0].Partitions[0]
-	if err := kerr.ErrorForCode(partition.ErrorCode); err != nil {
 		return grant{}, fmt.Errorf("failed to produce a token: %w", explainDenial(err, m.group, "Write"))
 	}
-	return grant{partition.BaseOffset, topic.id, options.Value}, nil
-}
-
-// encodeBatch returns a record batch with one record.
-func encodeBatch(key, value string, now time.Time) []byte {
-	const lengthEnd, crcStart, crcEnd = 12, 17, 21 // byte positions in the batch header
-	record := kmsg.Record{Key: []byte(key), Value: []byte(value)}
-	// The length excludes its own varint, which takes one byte while it is zero.
-	record.Length = int32(len(record.AppendTo(nil)) - 1)
-	batch := kmsg.RecordBatch{
-		PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: now.UnixMilli(), MaxTimestamp: now.UnixMilli(),
-		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: record.AppendTo(nil),
-	}
-	batch.Length = int32(len(batch.AppendTo(nil)) - lengthEnd)
-	encoded := batch.AppendTo(nil)
-	binary.BigEndian.PutUint32(encoded[crcStart:], crc32.Checksum(encoded[crcEnd:], crc32.MakeTable(crc32.Castagnoli)))
-	return encoded
+	return grant{token, topic.id, options.Value}, nil
 }

@@ -96,6 +96,7 @@ func (s *serverFlags) runDevCluster(ctx context.Context, out io.Writer, nodes, p
 		if o.Tasks, err = brokerTasks(ctx, values); err != nil {
 			return err
 		}
+		o.DynamicTasks = dynamicTasks
 		if httpPort != 0 {
 			o.HTTPDefault = "127.0.0.1:" + strconv.Itoa(httpPort+id-1)
 		}

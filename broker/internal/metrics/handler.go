@@ -45,6 +45,7 @@ type Sources struct {
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int64
 	ConfigReload     *ConfigReload
+	Tasks            []health.Metric // The series of the background tasks.
 	// Health evaluates the health model. It returns promptly once ctx is done.
 	Health func(ctx context.Context) *health.Report
 }

@@ -1,0 +1,85 @@
+package task_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin/task"
+	"minikafka/brokertest"
+	"minikafka/health"
+	"minikafka/lock"
+)
+
+func newClient(t *testing.T) *kgo.Client {
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokertest.Start(t).Addr))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	return client
+}
+
+func TestRunHandsOverToStandby(t *testing.T) {
+	t.Parallel()
+	client := newClient(t)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	var running atomic.Int32
+	var stop [2]context.CancelFunc
+	var metrics [2]atomic.Pointer[[]health.Metric]
+	started := make(chan int, 2)
+	for i := range stop {
+		var ctx context.Context
+		ctx, stop[i] = context.WithCancel(t.Context())
+		defer stop[i]()
+		env := task.NewEnv(client, nil)
+		env.SetMetrics = func(m []health.Metric) { metrics[i].Store(&m) }
+		wg.Go(func() {
+			_ = task.Run(ctx, task.Options{Lock: "job"}, env, func(ctx context.Context, env *task.Env) error {
+				if running.Add(1) > 1 {
+					t.Error("two holders are running")
+				}
+				defer running.Add(-1)
+				env.SetMetrics([]health.Metric{{Name: "progress"}})
+				started <- i
+				<-ctx.Done()
+				return nil
+			})
+		})
+	}
+	first := <-started
+	require.Len(t, *metrics[first].Load(), 2)
+	stop[first]()
+	require.Equal(t, 1-first, <-started)
+	require.Eventually(t, func() bool {
+		m := *metrics[first].Load()
+		return len(m) == 1 && m[0].Value == 0
+	}, time.Minute, 10*time.Millisecond, "a former holder exports only that it is on standby")
+}
+
+func TestRunReportsFailureAndReleasesLock(t *testing.T) {
+	t.Parallel()
+	client, failure := newClient(t), errors.New("failure")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	env := task.NewEnv(client, nil)
+	env.Report = func(err error) {
+		if errors.Is(err, failure) {
+			cancel()
+		}
+	}
+	require.ErrorIs(t, task.Run(ctx, task.Options{Lock: "job"}, env, func(context.Context, *task.Env) error { return failure }), context.Canceled)
+	require.NoError(t, task.Run(t.Context(), task.Options{Lock: "job"}, env, func(context.Context, *task.Env) error { return nil }))
+	require.ErrorIs(t, task.Run(t.Context(), task.Options{Lock: "a b"}, env, nil), lock.ErrInvalidOptions)
+}
+
+func TestTryAcquireWaitsForEnoughBrokers(t *testing.T) {
+	t.Parallel()
+	_, err := task.TryAcquire(t.Context(), newClient(t), task.Options{Lock: "job", MinBrokers: 3})
+	require.ErrorContains(t, err, "1 of 3 brokers are running")
+}

@@ -1,0 +1,71 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/broker"
+	"minikafka/broker/internal/metrics"
+	"minikafka/config"
+	"minikafka/health"
+)
+
+func TestDynamicTasksFollowConfig(t *testing.T) {
+	t.Parallel()
+	const active, failing = "minikafka_task_active{lock=job}", "minikafka_health_problems{code=task_failing}"
+	events := make(chan string, 10)
+	// Any dynamic config can control a task: this one runs while max.connections is below 1000.
+	b := startHTTPBroker(t, broker.Options{DynamicTasks: func(v *config.Values) []broker.Task {
+		limit := config.Get(v, config.MaxConnections)
+		if limit >= 1000 {
+			return nil
+		}
+		return []broker.Task{{Name: "job", Revision: fmt.Sprint(limit), Run: func(ctx context.Context, env *broker.TaskEnv) error {
+			env.SetMetrics([]health.Metric{{Name: "minikafka_task_active", Labels: map[string]string{"lock": "job"}, Value: float64(limit)}})
+			env.Report(errors.New("failure"))
+			events <- fmt.Sprint("start ", limit)
+			<-ctx.Done()
+			events <- fmt.Sprint("stop ", limit)
+			return nil
+		}}}
+	}}, "minikafka.http.listeners=127.0.0.1:0")
+	client := newClient(t, b.Endpoints()[0].Address())
+	require.NotContains(t, scrapeMetrics(t, b), active)
+
+	require.Empty(t, setBrokerConfigs(t, client, "max.connections", "100"))
+	require.Equal(t, "start 100", <-events)
+	require.EqualValues(t, 100, scrapeMetrics(t, b)[active])
+	require.Eventually(t, func() bool { return scrapeMetrics(t, b)[failing] == 1 }, time.Minute, 20*time.Millisecond)
+
+	require.Empty(t, setBrokerConfigs(t, client, "log.cleaner.threads", "2"), "another config does not restart the task")
+	require.Empty(t, setBrokerConfigs(t, client, "max.connections", "200"))
+	require.Equal(t, []string{"stop 100", "start 200"}, []string{<-events, <-events})
+
+	require.Empty(t, setBrokerConfigs(t, client, "max.connections", "1000"))
+	require.Equal(t, "stop 200", <-events)
+	require.NotContains(t, scrapeMetrics(t, b), active)
+	require.Eventually(t, func() bool { return scrapeMetrics(t, b)[failing] == 0 }, time.Minute, 20*time.Millisecond)
+
+	require.Empty(t, setBrokerConfigs(t, client, "max.connections", "300"))
+	require.Equal(t, "start 300", <-events)
+	require.NoError(t, b.Stop(t.Context()))
+	require.Equal(t, "stop 300", <-events)
+}
+
+// scrapeTaskMetrics returns the series of a broker whose task sets a value for every metric name.
+func scrapeTaskMetrics(t *testing.T) map[string]float64 {
+	run := func(_ context.Context, env *broker.TaskEnv) error {
+		var all []health.Metric
+		for _, name := range metrics.Names() {
+			all = append(all, health.Metric{Name: name})
+		}
+		env.SetMetrics(all)
+		return nil
+	}
+	return scrapeMetrics(t, startHTTPBroker(t, broker.Options{Tasks: []broker.Task{{Name: "all", Run: run}}}, "minikafka.http.listeners=127.0.0.1:0"))
+}

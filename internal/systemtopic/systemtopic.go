@@ -1,0 +1,105 @@
+// Package systemtopic creates and appends to the single-partition compacted topics in which clients
+// keep locks and shared state. It uses only the Kafka protocol.
+package systemtopic
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	maxReplicationFactor = 3
+	createTimeout        = 5 * time.Second
+)
+
+// Create creates a topic with one partition, as many replicas as possible up to three, and the
+// given additional configs. It returns nil if the topic already exists.
+func Create(ctx context.Context, client kmsg.Requestor, name string, configs ...kmsg.CreateTopicsRequestTopicConfig) (err error) {
+	// Metadata lists only running brokers, so the controller decides how many replicas are possible.
+	for replicas := int16(maxReplicationFactor); replicas > 0; replicas-- {
+		if err = create(ctx, client, name, replicas, configs); !errors.Is(err, kerr.InvalidReplicationFactor) {
+			break
+		}
+	}
+	if errors.Is(err, kerr.TopicAlreadyExists) {
+		return nil
+	}
+	return err
+}
+
+func create(ctx context.Context, client kmsg.Requestor, name string, replicas int16, configs []kmsg.CreateTopicsRequestTopicConfig) error {
+	minISR := "1"
+	if replicas == maxReplicationFactor {
+		minISR = "2"
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: name, NumPartitions: 1, ReplicationFactor: replicas,
+		Configs: append([]kmsg.CreateTopicsRequestTopicConfig{
+			{Name: "cleanup.policy", Value: new("compact")},
+			{Name: "min.insync.replicas", Value: &minISR},
+			// An unclean election could truncate the log and assign an offset twice.
+			{Name: "unclean.leader.election.enable", Value: new("false")},
+			// So could a power failure of all in-sync replicas, unless each record is flushed.
+			{Name: "flush.messages", Value: new("1")},
+		}, configs...),
+	}}
+	ctx, cancel := context.WithTimeout(ctx, createTimeout)
+	defer cancel()
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	if len(resp.Topics) != 1 {
+		return errors.New("invalid CreateTopics response")
+	}
+	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+}
+
+// Append appends records, of which only the keys and values are used, as one batch with acks=all and
+// returns the offset of the first. It sends a single request, so that no retry outlives ctx. timeout
+// bounds the request.
+func Append(ctx context.Context, leader kmsg.Requestor, name string, id [16]byte, timeout time.Duration, records ...kmsg.Record) (int64, error) {
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks, req.TimeoutMillis = -1, int32(timeout.Milliseconds())
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: name, TopicID: id,
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: encodeBatch(records, time.Now())}},
+	}}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	resp, err := req.RequestWith(ctx, leader)
+	if err != nil {
+		return 0, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return 0, errors.New("invalid Produce response")
+	}
+	partition := resp.Topics[0].Partitions[0]
+	return partition.BaseOffset, kerr.ErrorForCode(partition.ErrorCode)
+}
+
+func encodeBatch(records []kmsg.Record, now time.Time) []byte {
+	const lengthEnd, crcStart, crcEnd = 12, 17, 21 // byte positions in the batch header
+	batch := kmsg.RecordBatch{
+		PartitionLeaderEpoch: -1, Magic: 2, FirstTimestamp: now.UnixMilli(), MaxTimestamp: now.UnixMilli(),
+		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
+		NumRecords: int32(len(records)), LastOffsetDelta: int32(len(records) - 1),
+	}
+	for i := range records {
+		record := kmsg.Record{OffsetDelta: int32(i), Key: records[i].Key, Value: records[i].Value}
+		// The length excludes its own varint, which takes one byte while it is zero.
+		record.Length = int32(len(record.AppendTo(nil)) - 1)
+		batch.Records = record.AppendTo(batch.Records)
+	}
+	batch.Length = int32(len(batch.AppendTo(nil)) - lengthEnd)
+	encoded := batch.AppendTo(nil)
+	binary.BigEndian.PutUint32(encoded[crcStart:], crc32.Checksum(encoded[crcEnd:], crc32.MakeTable(crc32.Castagnoli)))
+	return encoded
+}
