@@ -71,6 +71,8 @@ func ErrorMessage(err error) string {
 		return ""
 	case IsAuthorizationError(err):
 		return kafkaErr.Message + ": the principal is not authorized by any ACL"
+	case isKafkaErr && errors.As(err, new(*categorizedError)):
+		return kafkaErr.Message + ": " + WithoutShardDetails(err).Error()
 	case isKafkaErr:
 		return kafkaErr.Message + ": " + kafkaErr.Description
 	case errors.Is(err, context.DeadlineExceeded):
@@ -101,4 +103,13 @@ func ignorePartialFailure(err error) error {
 		return nil
 	}
 	return err
+}
+
+// WithBrokerMessage returns an error that wraps err and has the broker's message in place of the
+// error code's generic description. It returns err if either is empty.
+func WithBrokerMessage(err error, message string) error {
+	if err == nil || message == "" {
+		return err
+	}
+	return &categorizedError{err, message}
 }

@@ -246,3 +246,18 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 	}
 	return t, t.Err
 }
+
+// CheckNotInternal returns ErrRejected for a topic that holds cluster state, such as committed
+// offsets. Brokers allow deleting such a topic, so destructive operations call this first.
+func CheckNotInternal(topic string) error {
+	contents, ok := map[string]string{
+		"__consumer_offsets":  "the committed offsets of all groups",
+		"__transaction_state": "the state of all transactions",
+		"__share_group_state": "the acknowledgements of all share groups",
+		"__minikafka_state":   "the state of the balancer and of mirrors",
+	}[topic]
+	if !ok {
+		return nil
+	}
+	return errorf(ErrRejected, "topic %s is internal and holds %s", topic, contents)
+}

@@ -7,7 +7,6 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -28,7 +27,8 @@ func AddCommands(root *cobra.Command) {
 		c.GroupID = "run"
 	}
 	for _, c := range []*cobra.Command{topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), configCommand(),
-		userCommand(), aclCommand(), exportCommand(), diffCommand(), applyCommand(), lockCommand(), doctorCommand(), perfCommand()} {
+		userCommand(), aclCommand(), quotaCommand(), transactionCommand(), logLevelCommand(), profileCommand(),
+		exportCommand(), diffCommand(), applyCommand(), lockCommand(), doctorCommand(), perfCommand()} {
 		c.GroupID = "use"
 		root.AddCommand(c)
 	}
@@ -51,18 +51,19 @@ const (
 	defaultBroker       = "127.0.0.1:9092"
 )
 
-// commonFlags holds the connection and output flags shared by the client commands.
-type commonFlags struct{ brokers, config, output string }
+// commonFlags holds the connection flags shared by the client commands.
+type commonFlags struct {
+	brokers, config, profile string
+	properties               []string // Values of -X.
+}
 
 func (o *commonFlags) register(f *pflag.FlagSet) {
 	f.SetNormalizeFunc(resolveFlagAlias)
-	f.StringVarP(&o.brokers, "bootstrap-server", "b", os.Getenv(brokersEnvVar),
+	f.StringVarP(&o.brokers, "bootstrap-server", "b", "",
 		"comma-separated host:port list of bootstrap brokers; env "+brokersEnvVar+" (default \""+defaultBroker+"\")")
-	f.StringVar(&o.config, "command-config", os.Getenv(commandConfigEnvVar),
-		"client properties file with TLS and SASL configs, as for Kafka's tools; env "+commandConfigEnvVar)
-	for _, name := range []string{"bootstrap-server", "command-config"} {
-		f.Lookup(name).DefValue = ""
-	}
+	f.StringVar(&o.config, "command-config", "", "client properties file with TLS and SASL configs, as for Kafka's tools; env "+commandConfigEnvVar)
+	f.StringVar(&o.profile, "profile", "", "saved connection settings (see minikafka profile); env "+profileEnvVar)
+	f.StringArrayVarP(&o.properties, "command-property", "X", nil, "client property as name=value, such as security.protocol=SSL (repeatable)")
 }
 
 // resolveFlagAlias maps alternative flag names to the names that Apache Kafka's tools use.
@@ -85,14 +86,25 @@ func adminCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra
 
 // withOutputFlag adds the --output flag to cmd and makes it call run with a connected session.
 func withOutputFlag(cmd *cobra.Command, run func(*session, []string) error) *cobra.Command {
-	o := new(commonFlags)
-	cmd.Flags().StringVarP(&o.output, "output", "o", "table", "output format: table, json or yaml")
-	return withSession(cmd, o, func(s *session, args []string) error {
-		if !slices.Contains([]string{"table", "json", "yaml"}, o.output) {
-			return usageError("invalid --output %s: must be table, json or yaml", o.output)
+	output := addOutputFlag(cmd)
+	return withSession(cmd, new(commonFlags), func(s *session, args []string) error {
+		if err := checkOutputFormat(*output); err != nil {
+			return err
 		}
+		s.output = *output
 		return run(s, args)
 	})
+}
+
+func addOutputFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().StringP("output", "o", "table", "output format: table, json or yaml")
+}
+
+func checkOutputFormat(format string) error {
+	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
+		return usageError("invalid --output %s: must be table, json or yaml", format)
+	}
+	return nil
 }
 
 // withSession adds the connection flags to cmd and makes it call run with a connected session.
@@ -162,7 +174,9 @@ func requireArgs(argName string, minArgs, maxArgs int) cobra.PositionalArgs {
 // withCompletion adds shell completion of cmd's arguments, using names fetched from the cluster.
 func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (list []string, _ cobra.ShellCompDirective) {
-		o := commonFlags{brokers: cmd.Flag("bootstrap-server").Value.String(), config: cmd.Flag("command-config").Value.String()}
+		o := commonFlags{brokers: cmd.Flag("bootstrap-server").Value.String(), config: cmd.Flag("command-config").Value.String(),
+			profile: cmd.Flag("profile").Value.String()}
+		o.properties, _ = cmd.Flags().GetStringArray("command-property")
 		s, err := o.openSession(cmd)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError

@@ -229,7 +229,7 @@ func TestConsumeFollowWaitsForTopicAndNewRecords(t *testing.T) {
 
 func TestConsumeGroupResumesFromCommittedOffsets(t *testing.T) {
 	s := startBrokerAndCLI(t)
-	require.Empty(t, s.run("a\nb\n", "produce", "orders"))
+	require.Regexp(t, `^created topic .*\n$`, s.run("a\nb\n", "produce", "orders"))
 	require.Equal(t, "a\n", s.run("", "consume", "orders", "-g", "billing", "-n", "1", "-f", `%s\n`))
 	f := s.startConsumer("consume", "orders", "-g", "billing", "-n", "1")
 	require.Equal(t, "b\n", f.awaitOutput())
@@ -244,11 +244,11 @@ func TestConsumeGroupResumesFromCommittedOffsets(t *testing.T) {
 
 func TestConsumeAndProduceJSONRoundTrip(t *testing.T) {
 	s := startBrokerAndCLI(t)
-	require.Empty(t, s.run("", "produce", "from", "\xff\x00", "-k", "k", "-H", "h=\xfe"))
+	require.Regexp(t, `^created topic .*\n$`, s.run("", "produce", "from", "\xff\x00", "-k", "k", "-H", "h=\xfe"))
 	require.Empty(t, s.run("", "produce", "from", "{\"a\":\"<é>\"}"))
 	lines := s.run("", "consume", "from")
 	require.Contains(t, lines, `"value":"/wA="`)
-	require.Empty(t, s.run(lines, "produce", "to", "--json"))
+	require.Regexp(t, `^created topic to .*\n$`, s.run(lines, "produce", "to", "--json"))
 	require.Equal(t, strings.ReplaceAll(lines, `"from"`, `"to"`), s.run("", "consume", "to"))
 }
 
@@ -267,7 +267,7 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 
 func TestConsumeIsolationLevel(t *testing.T) {
 	s := startBrokerAndCLI(t)
-	require.Empty(t, s.run("", "produce", "orders", "plain", "--brokers", s.broker))
+	require.Regexp(t, `^created topic .*\n$`, s.run("", "produce", "orders", "plain", "--brokers", s.broker))
 	producer, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.TransactionalID("txn"))
 	require.NoError(t, err)
 	t.Cleanup(producer.Close)

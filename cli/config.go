@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
 )
@@ -64,13 +63,13 @@ func configSetCommand() *cobra.Command {
 		Use: "set NAME=VALUE…", Short: "Set dynamic broker configs, cluster-wide or per broker", Args: requireArgs("config", 1, -1),
 		Example: "minikafka config set log.retention.ms=7d",
 	}
-	addBrokerIDsFlag(cmd.Flags(), &brokers)
+	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
 	return adminCommand(cmd, func(s *session, args []string) error {
 		configValues, err := parseConfigs(args)
 		if err != nil {
 			return err
 		}
-		if err := s.alterBrokerConfigs(alterConfigOps(configValues, nil), brokers); err != nil {
+		if err := s.alterBrokerConfigs(admin.ConfigChange{Set: configValues, AllowUnknown: *force}, brokers); err != nil {
 			return err
 		}
 		s.warnIfMinISRExceedsReplicas(configValues)
@@ -110,44 +109,25 @@ func configUnsetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "unset NAME…", Short: "Remove dynamic broker configs", Args: requireArgs("config", 1, -1), Example: "minikafka config unset log.retention.ms",
 	}
-	addBrokerIDsFlag(cmd.Flags(), &brokers)
-	return adminCommand(cmd, func(s *session, args []string) error { return s.alterBrokerConfigs(alterConfigOps(nil, args), brokers) })
+	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
+	return adminCommand(cmd, func(s *session, args []string) error {
+		return s.alterBrokerConfigs(admin.ConfigChange{Unset: args, AllowUnknown: *force}, brokers)
+	})
 }
 
-func addBrokerIDsFlag(f *pflag.FlagSet, brokers *[]int32) {
+func addBrokerConfigFlags(f *pflag.FlagSet, brokers *[]int32) (force *bool) {
 	f.Int32SliceVar(brokers, "broker", nil, "broker IDs to alter (default: cluster-wide)")
+	return f.Bool("force", false, "accept config names that the broker does not define")
 }
 
-// alterBrokerConfigs applies changes to the given brokers, or to the cluster-wide default if
+// alterBrokerConfigs applies a change to the given brokers, or to the cluster-wide default if
 // brokers is empty.
-func (s *session) alterBrokerConfigs(changes []kadm.AlterConfig, brokers []int32) error {
-	if err := firstAlterConfigsError(s.AlterBrokerConfigs(s.ctx, changes, brokers...)); err != nil {
+func (s *session) alterBrokerConfigs(change admin.ConfigChange, brokers []int32) error {
+	if err := s.ChangeBrokerConfigs(s.ctx, change, brokers...); errors.Is(err, admin.ErrInvalidArgument) {
+		return usageError("%w\nNothing was changed. For the config of a broker plugin, add --force", err)
+	} else if err != nil {
 		return fmt.Errorf("failed to alter broker configs: %w", err)
 	}
-	names := make([]string, len(changes))
-	for i, c := range changes {
-		names[i] = c.Name
-	}
-	slices.Sort(names)
+	names := change.Names()
 	return s.printResult(names, func() { s.printf("Changed %s.\n", strings.Join(names, ", ")) })
-}
-
-// alterConfigOps returns the IncrementalAlterConfigs operations that set and delete the given
-// configs.
-func alterConfigOps(configValues map[string]*string, unset []string) (list []kadm.AlterConfig) {
-	for name, value := range configValues {
-		list = append(list, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})
-	}
-	for _, name := range unset {
-		list = append(list, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
-	}
-	return list
-}
-
-// firstAlterConfigsError returns err if it is not nil, otherwise the first per-resource error.
-func firstAlterConfigsError(results kadm.AlterConfigsResponses, err error) error {
-	for _, a := range results {
-		err = cmp.Or(err, withBrokerMessage(a.Err, a.ErrMessage))
-	}
-	return err
 }

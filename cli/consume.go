@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,71 +23,116 @@ import (
 	"minikafka/admin"
 )
 
+// topicDiscoveryInterval is how often --follow looks for new topics and partitions.
+const topicDiscoveryInterval = 2 * time.Second
+
 // consumeCmd holds the flags and the progress of the consume command.
 type consumeCmd struct {
 	commonFlags
-	from, group, format   string
-	partition             int32
-	remaining             int // Number of records left to print. Negative means no limit.
-	follow, readCommitted bool
-	fromBeginning         bool
-	isolationLevel        string
+	from, until, group, format string
+	partitions                 []int32
+	remaining                  int // Number of records left to print. Negative means no limit.
+	follow, readCommitted      bool
+	fromBeginning, regex       bool
+	isolationLevel, output     string
 
 	*session
-	topic   kadm.TopicDetail
-	print   recordPrinter
-	offsets map[int32]int64 // Next offset to read in each selected partition.
+	names    []string         // The arguments: topic names, or patterns with --regex.
+	patterns []*regexp.Regexp // The compiled patterns.
+	topics   kadm.TopicDetails
+	print    recordPrinter
+	offsets  map[string]map[int32]int64 // Next offset to read in each selected partition.
 }
 
 func consumeCommand() *cobra.Command {
 	c := new(consumeCmd)
 	cmd := &cobra.Command{
-		Use:   "consume TOPIC",
-		Short: "Print the records of a topic as JSON lines or in a custom format",
-		Long: `Print the records of a topic as JSON lines or in a custom format.
+		Use:   "consume TOPIC…",
+		Short: "Print the records of topics as JSON lines or in a custom format",
+		Long: `Print the records of topics as JSON lines or in a custom format.
 
-By default, consume reads each partition in turn from the earliest offset to the current high
+By default, consume reads one partition after another from the earliest offset to the current high
 watermark, then exits. With --follow it keeps waiting for new records. With --group it starts at
 the group's committed offsets and commits the records it prints.`,
-		Args: requireArgs("topic", 1, 1),
+		Args: requireArgs("topic", 1, -1),
 		Example: `minikafka consume orders --follow
 minikafka consume orders -f '%k: %s\n'
-minikafka consume orders -o -10
-minikafka consume orders -o @15m -n 100
+minikafka consume orders --offset -10
+minikafka consume orders -p 0 --offset 100 --until 200
+minikafka consume --regex 'order.*' --offset @1h --until @15m -n 100
 minikafka consume orders --group billing`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&c.follow, "follow", false, "keep waiting for new records")
-	f.StringVarP(&c.from, "offset", "o", "earliest", "start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
+	f.StringVar(&c.from, "offset", "earliest", "start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
+	f.StringVar(&c.until, "until", "latest", "end position, exclusive, in the same form as --offset")
+	f.StringVarP(&c.output, "output", "o", "json", "output format: json (one line per record) or value (only the values)")
 	f.StringVarP(&c.format, "format", "f", "", `kcat-style format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %s value, %h headers, %K and %S lengths; \n newline`)
 	f.IntVarP(&c.remaining, "count", "n", -1, "exit after this many records")
 	f.StringVarP(&c.group, "group", "g", "", "resume from and commit this group's offsets; with --follow, join the group")
-	f.Int32VarP(&c.partition, "partition", "p", -1, "consume only this partition")
+	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "consume only these partitions, such as 0,3")
+	f.BoolVarP(&c.regex, "regex", "r", false, "treat each TOPIC as a regular expression for the whole name; with --follow, new topics match too")
 	f.BoolVar(&c.fromBeginning, "from-beginning", false, "same as --offset earliest, which is the default")
 	f.StringVar(&c.isolationLevel, "isolation-level", "", "read_committed or read_uncommitted (default: the isolation.level property, else read_uncommitted)")
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
 	return withCompletion(withSession(cmd, &c.commonFlags, func(s *session, args []string) (err error) {
-		if c.from, err = parsePosition(c.from); err != nil {
-			return usageError("invalid --offset %w", err)
-		}
-		if c.fromBeginning && c.from != "oldest" {
-			return usageError("--from-beginning conflicts with --offset")
-		}
-		if c.print, err = newRecordPrinter(c.format); err != nil {
+		c.session, c.names = s, args
+		if err := cmp.Or(c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel()); err != nil {
 			return err
 		}
-		if c.group != "" && c.partition >= 0 {
-			return usageError("--partition %d cannot be combined with --group", c.partition)
-		}
-		c.session = s
-		if err := c.resolveIsolationLevel(); err != nil {
-			return err
-		}
-		if err = c.run(args[0]); errors.Is(err, kerr.TopicAuthorizationFailed) {
-			return fmt.Errorf("failed to consume topic %s: %w", args[0], err)
+		if err = c.run(); errors.Is(err, kerr.TopicAuthorizationFailed) {
+			return fmt.Errorf("failed to consume topic %s: %w", strings.Join(args, ", "), err)
 		}
 		return err
 	}), (*session).topicNames)
+}
+
+// parseSelection validates the flags that select topics, partitions and offsets.
+func (c *consumeCmd) parseSelection() (err error) {
+	if c.from, err = parsePosition(c.from); err != nil {
+		return usageError("invalid --offset %w", err)
+	}
+	if c.until, err = parsePosition(c.until); err != nil {
+		return usageError("invalid --until %w", err)
+	}
+	switch {
+	case c.fromBeginning && c.from != "oldest":
+		return usageError("--from-beginning conflicts with --offset")
+	case c.follow && c.until != "newest":
+		return usageError("--until cannot be combined with --follow")
+	case len(c.partitions) > 0 && c.group != "":
+		return usageError("--partition %s cannot be combined with --group", formatIDs(c.partitions))
+	case len(c.partitions) > 0 && c.regex:
+		return usageError("--partition %s cannot be combined with --regex", formatIDs(c.partitions))
+	case !c.regex:
+		return nil
+	}
+	for i, name := range c.names {
+		c.names[i] = "^(?:" + name + ")$"
+		pattern, err := regexp.Compile(c.names[i])
+		if err != nil {
+			return usageError("invalid --regex %s: %w", name, err)
+		}
+		c.patterns = append(c.patterns, pattern)
+	}
+	return nil
+}
+
+// parseOutput selects the record printer from --output and --format.
+func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
+	if _, err := parsePosition(c.output); err == nil {
+		return usageError("invalid --output %s: must be json or value; for a start position, use --offset %[1]s", c.output)
+	}
+	switch {
+	case c.output != "json" && c.output != "value":
+		return usageError("invalid --output %s: must be json or value", c.output)
+	case outputSet && c.format != "":
+		return usageError("--output cannot be combined with --format")
+	case c.output == "value":
+		c.format = `%s\n`
+	}
+	c.print, err = newRecordPrinter(c.format)
+	return err
 }
 
 // resolveIsolationLevel sets readCommitted from the flags, or else from the client properties.
@@ -122,8 +168,8 @@ func parsePosition(text string) (string, error) {
 	return "", fmt.Errorf("%q: must be earliest, latest, an offset, -N for the last N offsets, or a time such as @15m or @2026-01-31T12:00:00Z", text)
 }
 
-func (c *consumeCmd) run(topic string) error {
-	if err := c.awaitTopic(topic); err != nil {
+func (c *consumeCmd) run() error {
+	if err := c.loadTopics(); err != nil {
 		return err
 	}
 	if c.group != "" {
@@ -139,9 +185,11 @@ func (c *consumeCmd) run(topic string) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range slices.Sorted(maps.Keys(c.offsets)) {
-		if err = c.consumePartition(p, endOffsets[p]); err != nil {
-			break
+	for _, topic := range c.topics.Names() {
+		for _, p := range slices.Sorted(maps.Keys(c.offsets[topic])) {
+			if err == nil {
+				err = c.consumePartition(topic, p, endOffsets[topic][p])
+			}
 		}
 	}
 	switch {
@@ -153,52 +201,93 @@ func (c *consumeCmd) run(topic string) error {
 	return c.followPartitions()
 }
 
-// awaitTopic loads the topic's metadata. With --follow, it waits for the topic to be created.
-func (c *consumeCmd) awaitTopic(topic string) (err error) {
-	if c.topic, err = c.FindTopic(c.ctx, topic); !c.follow || !admin.IsNotFound(err) {
-		return c.suggestIfNotFound(err, "topic", topic, c.topicNames)
+// loadTopics loads the metadata of the selected topics.
+func (c *consumeCmd) loadTopics() (err error) {
+	c.topics = kadm.TopicDetails{}
+	if !c.regex {
+		for _, name := range c.names {
+			if c.topics[name], err = c.awaitTopic(name); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
-	_, _ = fmt.Fprintf(c.stderr, "waiting for topic %s, which does not exist yet\n", topic)
+	if c.topics, err = c.ListTopics(c.ctx); err != nil {
+		return err
+	}
+	maps.DeleteFunc(c.topics, func(name string, _ kadm.TopicDetail) bool { return !c.matchesPattern(name) })
+	if len(c.topics) == 0 && !c.follow {
+		return exitErrorf(exitNotFound, "no topic matches %s; see minikafka topic list", strings.Join(c.names, " or "))
+	} else if len(c.topics) == 0 {
+		_, _ = fmt.Fprintf(c.stderr, "waiting for a topic that matches %s\n", strings.Join(c.names, " or "))
+	}
+	return nil
+}
+
+// awaitTopic returns a topic's metadata. With --follow, it waits for the topic to be created.
+func (c *consumeCmd) awaitTopic(name string) (kadm.TopicDetail, error) {
+	t, err := c.FindTopic(c.ctx, name)
+	if !c.follow || !admin.IsNotFound(err) {
+		return t, c.suggestIfNotFound(err, "topic", name, c.topicNames)
+	}
+	_, _ = fmt.Fprintf(c.stderr, "waiting for topic %s, which does not exist yet\n", name)
 	for admin.IsNotFound(err) {
 		select {
 		case <-c.ctx.Done():
-			return c.ctx.Err()
+			return t, c.ctx.Err()
 		case <-time.After(100 * time.Millisecond):
-			c.topic, err = c.FindTopic(c.ctx, topic)
+			t, err = c.FindTopic(c.ctx, name)
 		}
 	}
-	return err
+	return t, err
 }
 
-// initOffsets sets the starting offset of each selected partition and returns the current high
-// watermarks.
-func (c *consumeCmd) initOffsets() (endOffsets map[int32]int64, err error) {
-	err = c.withTimeout(requestTimeout, func() error {
-		if c.offsets, err = c.ResolveOffsets(c.ctx, c.topic, c.from); err != nil {
+// initOffsets sets the starting offset of each selected partition and returns the end offsets.
+func (c *consumeCmd) initOffsets() (endOffsets map[string]map[int32]int64, err error) {
+	c.offsets, endOffsets = map[string]map[int32]int64{}, map[string]map[int32]int64{}
+	for _, t := range c.topics.Sorted() {
+		err := c.withTimeout(requestTimeout, func() (err error) {
+			c.offsets[t.Topic], endOffsets[t.Topic], err = c.resolveRange(t)
 			return err
-		}
-		if endOffsets, err = c.ResolveOffsets(c.ctx, c.topic, "newest"); err != nil || c.group == "" {
-			return err
-		}
-		return c.seekToCommitted()
-	})
-	if err != nil {
-		return nil, err
-	}
-	if c.partition >= 0 {
-		if _, ok := c.topic.Partitions[c.partition]; !ok {
-			return nil, exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0", c.topic.Topic, c.partition, pluralize(len(c.topic.Partitions), "partition"))
-		}
-		maps.DeleteFunc(c.offsets, func(p int32, _ int64) bool { return p != c.partition })
-	}
-	for p := range c.topic.Partitions {
-		_, hasStart := c.offsets[p]
-		_, hasEnd := endOffsets[p]
-		if (!hasStart || !hasEnd) && (c.partition < 0 || p == c.partition) {
-			return nil, exitErrorf(exitUnavailable, "partition %d of %s has no leader; run minikafka topic show %[2]s for diagnostics, or select another with --partition", p, c.topic.Topic)
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
-	return endOffsets, nil
+	if c.group != "" {
+		err = c.withTimeout(requestTimeout, c.seekToCommitted)
+	}
+	return endOffsets, err
+}
+
+// resolveRange returns the start and end offsets of a topic's selected partitions.
+func (c *consumeCmd) resolveRange(t kadm.TopicDetail) (start, end map[int32]int64, err error) {
+	selected := c.partitions
+	if len(selected) == 0 {
+		selected = t.Partitions.Numbers()
+	}
+	if start, err = c.ResolveOffsets(c.ctx, t, c.from); err != nil {
+		return nil, nil, err
+	}
+	if end, err = c.ResolveOffsets(c.ctx, t, c.until); err != nil {
+		return nil, nil, err
+	}
+	maps.DeleteFunc(start, func(p int32, _ int64) bool { return !slices.Contains(selected, p) })
+	for _, p := range selected {
+		_, exists := t.Partitions[p]
+		_, hasStart := start[p]
+		_, hasEnd := end[p]
+		if !exists {
+			return nil, nil, errNoPartition(t, p)
+		} else if !hasStart || !hasEnd {
+			return nil, nil, exitErrorf(exitUnavailable, "partition %d of %s has no leader; run minikafka topic show %[2]s for diagnostics, or select another with --partition", p, t.Topic)
+		}
+	}
+	return start, end, nil
+}
+
+func errNoPartition(t kadm.TopicDetail, p int32) error {
+	return exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0", t.Topic, p, pluralize(len(t.Partitions), "partition"))
 }
 
 // seekToCommitted moves the starting offsets to the group's committed offsets. It fails if the
@@ -215,60 +304,61 @@ func (c *consumeCmd) seekToCommitted() error {
 		return fmt.Errorf("group %s already has %s; join it with --follow or stop the other consumers", c.group, pluralize(len(g.Members), "member"))
 	}
 	for _, o := range g.Offsets {
-		if _, ok := c.offsets[o.Partition]; ok && o.Topic == c.topic.Topic && o.Committed >= 0 {
-			c.offsets[o.Partition] = max(o.Committed, o.LogStartOffset)
+		if _, ok := c.offsets[o.Topic][o.Partition]; ok && o.Committed >= 0 {
+			c.offsets[o.Topic][o.Partition] = max(o.Committed, o.LogStartOffset)
 		}
 	}
 	return nil
 }
 
 // consumePartition prints the records of partition p up to, but not including, offset end.
-func (c *consumeCmd) consumePartition(p int32, end int64) error {
-	opts := kgo.ProcessFetchPartitionOpts{Topic: c.topic.Topic, Partition: p}
+func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
+	offsets := c.offsets[topic]
+	opts := kgo.ProcessFetchPartitionOpts{Topic: topic, Partition: p}
 	if c.readCommitted {
 		opts.IsolationLevel = kgo.ReadCommitted()
 	}
 	// A signal stops the loop; the caller then commits the printed offsets.
-	for c.offsets[p] < end && c.remaining != 0 && c.ctx.Err() == nil {
-		resp, err := c.Fetch(c.ctx, c.topic, p, c.offsets[p], c.readCommitted)
+	for offsets[p] < end && c.remaining != 0 && c.ctx.Err() == nil {
+		resp, err := c.Fetch(c.ctx, c.topics[topic], p, offsets[p], c.readCommitted)
 		// The partition leader may have changed.
 		if code := new(kerr.Error); errors.As(err, &code) && code.Retriable {
-			if err = c.withTimeout(requestTimeout, func() error { return c.awaitLeader(p) }); err == nil {
+			if err = c.withTimeout(requestTimeout, func() error { return c.awaitLeader(topic, p) }); err == nil {
 				continue
 			}
 		}
 		if err != nil {
 			return err
 		}
-		opts.Offset = c.offsets[p]
+		opts.Offset = offsets[p]
 		read, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
 		if read.Err != nil {
 			return read.Err
 		}
 		// The remaining offsets are blocked by an open transaction or were removed by compaction.
-		if next == c.offsets[p] {
+		if next == offsets[p] {
 			return nil
 		}
 		read.Records = slices.DeleteFunc(read.Records, func(r *kgo.Record) bool { return r.Offset >= end })
 		if all, err := c.printRecords(read.Records); err != nil || !all {
 			return err
 		}
-		c.offsets[p] = min(next, end)
+		offsets[p] = min(next, end)
 	}
 	return nil
 }
 
 // awaitLeader polls the topic metadata until partition p has a leader.
-func (c *consumeCmd) awaitLeader(p int32) error {
+func (c *consumeCmd) awaitLeader(topic string, p int32) error {
 	for {
 		select {
 		case <-c.ctx.Done():
 			return c.ctx.Err()
 		case <-time.After(100 * time.Millisecond):
 		}
-		t, err := c.FindTopic(c.ctx, c.topic.Topic)
+		t, err := c.FindTopic(c.ctx, topic)
 		if err != nil || t.Partitions[p].Leader >= 0 {
-			c.topic = t
+			c.topics[topic] = t
 			return err
 		}
 	}
@@ -284,8 +374,8 @@ func (c *consumeCmd) printRecords(records []*kgo.Record) (all bool, err error) {
 			return false, err
 		}
 		c.remaining--
-		if c.offsets != nil {
-			c.offsets[r.Partition] = r.Offset + 1
+		if offsets := c.offsets[r.Topic]; offsets != nil {
+			offsets[r.Partition] = r.Offset + 1
 		}
 	}
 	return true, c.out.Flush()
@@ -294,8 +384,10 @@ func (c *consumeCmd) printRecords(records []*kgo.Record) (all bool, err error) {
 // commitOffsets commits the offsets that follow the last printed records.
 func (c *consumeCmd) commitOffsets() error {
 	offsets := kadm.Offsets{}
-	for p, offset := range c.offsets {
-		offsets.AddOffset(c.topic.Topic, p, offset, -1)
+	for topic, partitions := range c.offsets {
+		for p, offset := range partitions {
+			offsets.AddOffset(topic, p, offset, -1)
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), requestTimeout)
 	defer cancel()
@@ -304,11 +396,41 @@ func (c *consumeCmd) commitOffsets() error {
 
 // followPartitions prints new records from the current offsets, without joining a group.
 func (c *consumeCmd) followPartitions() error {
-	from := map[int32]kgo.Offset{}
-	for p, offset := range c.offsets {
-		from[p] = kgo.NewOffset().At(offset)
+	from := map[string]map[int32]kgo.Offset{}
+	for topic, partitions := range c.offsets {
+		from[topic] = map[int32]kgo.Offset{}
+		for p, offset := range partitions {
+			from[topic][p] = kgo.NewOffset().At(offset)
+		}
 	}
-	return c.pollAndPrint(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{c.topic.Topic: from}))
+	return c.pollAndPrint(kgo.ConsumePartitions(from))
+}
+
+// discoverPartitions periodically adds new partitions and matching topics to client, from their
+// start, until ctx is done. franz-go cannot combine a subscription with explicit offsets.
+func (c *consumeCmd) discoverPartitions(ctx context.Context, client *kgo.Client, known kadm.TopicsSet) {
+	names := c.names
+	if c.regex {
+		names = nil
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(topicDiscoveryInterval):
+		}
+		topics, _ := c.ListTopics(ctx, names...) // The session reports outages.
+		topics.EachPartition(func(p kadm.PartitionDetail) {
+			if !known.Lookup(p.Topic, p.Partition) && (!c.regex || c.matchesPattern(p.Topic)) {
+				known.Add(p.Topic, p.Partition)
+				client.AddConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}})
+			}
+		})
+	}
+}
+
+func (c *consumeCmd) matchesPattern(topic string) bool {
+	return slices.ContainsFunc(c.patterns, func(p *regexp.Regexp) bool { return p.MatchString(topic) })
 }
 
 // consumeAsGroupMember joins the group and prints the records of the assigned partitions.
@@ -321,8 +443,12 @@ func (c *consumeCmd) consumeAsGroupMember() error {
 	default:
 		return usageError("--offset must be earliest or latest with --group and --follow; use minikafka group reset for other positions")
 	}
-	return c.pollAndPrint(kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.topic.Topic), kgo.ConsumeResetOffset(resetOffset), kgo.AutoCommitMarks(),
-		kgo.SessionTimeout(c.props.Millis("session.timeout.ms", 45*time.Second)))
+	opts := []kgo.Opt{kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.names...), kgo.ConsumeResetOffset(resetOffset), kgo.AutoCommitMarks(),
+		kgo.SessionTimeout(c.props.Millis("session.timeout.ms", 45*time.Second)), kgo.MetadataMaxAge(topicDiscoveryInterval)}
+	if c.regex {
+		opts = append(opts, kgo.ConsumeRegex())
+	}
+	return c.pollAndPrint(opts...)
 }
 
 func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
@@ -335,6 +461,11 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 	}
 	defer client.Close()
 	c.reportOutages.Store(true)
+	if c.group == "" && len(c.partitions) == 0 {
+		ctx, cancel := context.WithCancel(c.ctx)
+		defer cancel()
+		go c.discoverPartitions(ctx, client, c.topics.TopicsSet())
+	}
 	for c.remaining != 0 {
 		// A limit below 1 returns all buffered records.
 		fetches := client.PollRecords(c.ctx, c.remaining)

@@ -33,9 +33,9 @@ func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
 	})))
 	require.NoError(t, err)
 	defer client.Close()
-	c := &consumeCmd{from: "oldest", partition: -1, remaining: -1}
+	c := &consumeCmd{from: "oldest", until: "newest", names: []string{"orders"}, remaining: -1}
 	c.session = &session{Cluster: admin.NewCluster(client), ctx: t.Context(), stderr: io.Discard}
-	require.NoError(t, c.awaitTopic("orders"))
+	require.NoError(t, c.loadTopics())
 	_, err = c.initOffsets()
 	require.ErrorContains(t, err, "partition 0 of orders has no leader")
 }

@@ -64,18 +64,20 @@ func (r *perfConsumer) consumeAll(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	c := consumeCmd{session: r.session, partition: -1, from: "oldest"}
+	c := consumeCmd{session: r.session, from: "oldest", until: "newest", names: []string{r.topic}}
 	if r.follow {
 		c.from = "newest"
 	}
-	if c.topic, err = r.lookupTopic(r.topic); err != nil {
+	if err := c.loadTopics(); err != nil {
 		return err
 	}
-	if r.endOffsets, err = c.initOffsets(); err != nil {
+	endOffsets, err := c.initOffsets()
+	if err != nil {
 		return err
 	}
+	r.endOffsets = endOffsets[r.topic]
 	from := map[int32]kgo.Offset{}
-	for p, offset := range c.offsets {
+	for p, offset := range c.offsets[r.topic] {
 		if r.follow {
 			r.endOffsets[p] = math.MaxInt64
 		} else if offset == r.endOffsets[p] { // The partition is empty.

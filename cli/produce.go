@@ -4,16 +4,19 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"encoding/json"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
 )
 
 const (
@@ -22,6 +25,8 @@ const (
 	// maxBufferedBytes limits the input read ahead, so that a slow network can drain it within the
 	// delivery timeout.
 	maxBufferedBytes = 16 << 20
+	// maxBatchBytes keeps a request below the default socket.request.max.bytes.
+	maxBatchBytes = 99 << 20
 )
 
 // produceCmd holds the flags of the produce command.
@@ -30,7 +35,7 @@ type produceCmd struct {
 	key, separator, compression string
 	headers                     []string
 	partition                   int32
-	json                        bool
+	json, tombstone             bool
 }
 
 func produceCommand() *cobra.Command {
@@ -45,6 +50,7 @@ A missing topic is created, unless the broker sets auto.create.topics.enable=fal
 		Example: `echo hello | minikafka produce orders
 minikafka produce orders hello
 echo 42:tea | minikafka produce orders -K :
+minikafka produce orders --key 42 --tombstone
 minikafka consume orders | minikafka produce copy --json`,
 	}
 	f := cmd.Flags()
@@ -54,22 +60,40 @@ minikafka consume orders | minikafka produce copy --json`,
 	f.Int32VarP(&p.partition, "partition", "p", -1, "target partition; -1 partitions by key")
 	f.StringVarP(&p.compression, "compression", "z", "", "compression codec: none, gzip, snappy, lz4 or zstd")
 	f.BoolVar(&p.json, "json", false, "parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
+	f.BoolVarP(&p.tombstone, "tombstone", "Z", false, "produce a null value for --key, or with --key-separator for each empty value")
 	return withCompletion(withSession(cmd, &p.commonFlags, func(s *session, args []string) error {
 		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
 			return usageError("--json cannot be combined with --key, --key-separator or --header")
+		}
+		if p.separator != "" && p.key != "" {
+			return usageError("--key cannot be combined with --key-separator")
+		}
+		if p.tombstone && p.separator == "" {
+			if p.key == "" || len(args) > 1 {
+				return usageError("--tombstone needs either --key and no value, or --key-separator")
+			}
+			args = append(args, "")
 		}
 		return p.run(s, args[0], args[1:])
 	}), (*session).topicNames)
 }
 
 func (p *produceCmd) run(s *session, topic string, values []string) error {
-	client, err := p.newProducer(s)
+	s.reportOutages.Store(true)
+	opts, missing, err := p.topicOpts(s, topic)
+	if err != nil {
+		return err
+	}
+	client, err := p.newProducer(s, opts...)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	s.reportOutages.Store(true)
 	var firstErr atomic.Pointer[error]
+	var delivered atomic.Int64
+	if p.json {
+		defer s.failOnStall(client, &delivered, &firstErr)()
+	}
 	sent := 0
 	send := func(line []byte) error {
 		if err := firstErr.Load(); err != nil {
@@ -86,6 +110,8 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 			if err != nil {
 				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w", number, formatBytes(int64(len(line))), topic, err)
 				firstErr.CompareAndSwap(nil, &err)
+			} else if delivered.Add(1) == 1 && missing {
+				_, _ = fmt.Fprintf(s.stderr, "created topic %s with the broker's default settings\n", topic)
 			}
 		})
 		return nil
@@ -108,6 +134,51 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	}
 	s.printHint("%s written to %s", pluralize(sent, "record"), topic)
 	return nil
+}
+
+// topicOpts returns the producer options that depend on the topic, and whether the topic is missing.
+func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missing bool, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
+	defer cancel()
+	t, err := s.FindTopic(ctx, topic) // Producing reports any other error.
+	if err == nil && int(p.partition) >= len(t.Partitions) {
+		return nil, false, errNoPartition(t, p.partition)
+	}
+	missing = admin.IsNotFound(err)
+	if p.json {
+		// franz-go measures the delivery timeout from a record's timestamp, which --json preserves.
+		opts = append(opts, kgo.RecordDeliveryTimeout(0))
+	}
+	size, err := strconv.ParseInt(s.props["max.request.size"], 10, 32)
+	limit, ok := int32(size), err == nil
+	if !ok {
+		limit, ok = s.MaxMessageBytes(ctx, topic)
+	}
+	if ok {
+		limit = min(max(limit, 512), maxBatchBytes) // franz-go requires at least 512 bytes.
+		opts = append(opts, kgo.ProducerBatchMaxBytes(limit), kgo.MaxBufferedBytes(max(maxBufferedBytes, int(limit))))
+	}
+	return opts, missing, nil
+}
+
+// failOnStall sets firstErr and cancels s.ctx if records are buffered and none is delivered for
+// delivery.timeout.ms. The caller must call stop.
+func (s *session) failOnStall(client *kgo.Client, delivered *atomic.Int64, firstErr *atomic.Pointer[error]) (stop func()) {
+	parent, timeout := s.ctx, s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
+	ctx, cancel := context.WithCancel(parent)
+	s.ctx = ctx
+	go func() {
+		defer cancel()
+		for count, since := int64(0), time.Now(); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			if n := delivered.Load(); n != count || client.BufferedProduceRecords() == 0 {
+				count, since = n, time.Now()
+			} else if time.Since(since) > timeout {
+				firstErr.CompareAndSwap(nil, new(fmt.Errorf("failed to produce after %s: no acknowledgement for %v", pluralize(n, "record"), timeout)))
+				return
+			}
+		}
+	}()
+	return func() { cancel(); s.ctx = parent }
 }
 
 func forEachInputLine(s *session, fn func([]byte) error) error {
@@ -148,12 +219,8 @@ func (p *produceCmd) newProducer(s *session, extraOpts ...kgo.Opt) (*kgo.Client,
 func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
 	r := &kgo.Record{Value: line}
 	if p.json {
-		var m jsonRecord
-		if err := json.Unmarshal(line, &m); err != nil {
-			return nil, fmt.Errorf("invalid JSON record %.60q: %w", line, err)
-		}
 		var err error
-		if r, err = m.toKafkaRecord(); err != nil {
+		if r, err = parseJSONRecord(line); err != nil {
 			return nil, err
 		}
 	}
@@ -165,6 +232,9 @@ func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
 		r.Key, r.Value = key[:len(key):len(key)], value
 	} else if p.key != "" {
 		r.Key = []byte(p.key)
+	}
+	if p.tombstone && len(r.Value) == 0 {
+		r.Value = nil
 	}
 	for _, h := range p.headers {
 		name, value, found := strings.Cut(h, "=")

@@ -2,7 +2,10 @@ package cli
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/base64"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -15,6 +18,11 @@ import (
 
 // jsonRecord is an input line of "produce --json", as written by consume or a console export.
 type jsonRecord struct {
+	// The original position of a record is accepted and not kept.
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+
 	Timestamp time.Time    `json:"timestamp"`
 	Key       *string      `json:"key"`   // Nil for a null key.
 	Value     *string      `json:"value"` // Nil for a null value (tombstone).
@@ -30,12 +38,32 @@ type jsonHeader struct {
 	Value *string `json:"value"`
 }
 
-// toKafkaRecord converts the line to a record for producing. The original topic, partition and
-// offset are not kept.
-func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
-	if m.Error != "" {
+// parseJSONRecord parses an input line of "produce --json". It rejects unknown fields and a missing
+// value, which would otherwise produce a tombstone.
+func parseJSONRecord(line []byte) (*kgo.Record, error) {
+	m := jsonRecord{Value: new(missingValue)}
+	d := json.NewDecoder(bytes.NewReader(line))
+	d.DisallowUnknownFields()
+	err := d.Decode(&m)
+	switch {
+	case err == nil && m.Error != "":
 		return nil, fmt.Errorf("input is an incomplete export: %s", m.Error)
+	case err == nil && len(bytes.TrimSpace(line[d.InputOffset():])) > 0:
+		err = errors.New("unexpected text after the record")
+	case err == nil && m.Value != nil && *m.Value == missingValue:
+		err = errors.New(`missing field "value"`)
 	}
+	if err != nil {
+		return nil, fmt.Errorf("invalid JSON record %.60q: %w\n"+
+			`--json expects lines such as {"key":"k","value":"text"}. To produce each line as a value, omit --json`, line, err)
+	}
+	return m.toKafkaRecord()
+}
+
+// missingValue marks a value that the input did not set. Decoded JSON is never invalid UTF-8.
+const missingValue = "\xff"
+
+func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 	var decodeErr error
 	decode := func(s *string) []byte {
 		if s == nil {

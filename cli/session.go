@@ -68,20 +68,20 @@ func (a *unreachableBroker) String() string {
 // openSession creates a session and pings the bootstrap servers, so that connection errors surface
 // immediately.
 func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
-	props, err := kafkatools.ReadProperties(o.config)
-	if err == nil {
-		err = props.ResolveReferences()
-	}
+	props, err := o.clientConfig()
 	if err != nil {
-		return nil, usageError("failed to read --command-config: %v", err)
+		return nil, err
 	}
-	s := &session{
-		ctx: cmd.Context(), props: props, output: o.output, in: cmd.InOrStdin(), out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
-		servers: withDefaultPort(cmp.Or(o.brokers, props["bootstrap.servers"], defaultBroker)),
+	if err := props.ResolveReferences(); err != nil {
+		return nil, usageError("invalid client properties: %v", err)
 	}
-	props["bootstrap.servers"], props["client.id"] = s.servers, cmp.Or(props["client.id"], defaultClientID)
+	if err := applySASLCredentials(props); err != nil {
+		return nil, err
+	}
+	s := &session{ctx: cmd.Context(), props: props, in: cmd.InOrStdin(), out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(), servers: props["bootstrap.servers"]}
+	props["client.id"] = cmp.Or(props["client.id"], defaultClientID)
 	if s.client, err = s.newClient(); err != nil {
-		return nil, usageError("invalid --command-config %s: %v", o.config, err)
+		return nil, usageError("invalid client properties: %v", err)
 	}
 	s.Cluster = admin.NewCluster(s.client)
 	err = s.withTimeout(bootstrapTimeout, func() error {
@@ -105,7 +105,7 @@ func (s *session) seeds() []string { return strings.Split(strings.ReplaceAll(s.s
 func withDefaultPort(servers string) string {
 	list := strings.Split(servers, ",")
 	for i, server := range list {
-		if _, _, err := net.SplitHostPort(strings.TrimSpace(server)); err != nil {
+		if _, _, err := net.SplitHostPort(strings.TrimSpace(server)); err != nil && !strings.Contains(server, "${") && !strings.Contains(server, "://") {
 			list[i] = net.JoinHostPort(strings.Trim(strings.TrimSpace(server), "[]"), "9092")
 		}
 	}

@@ -90,7 +90,7 @@ func topicCreateCommand() *cobra.Command {
 			case errors.Is(t.Err, kerr.TopicAlreadyExists):
 				errs = append(errs, fmt.Errorf("topic %s already exists; see minikafka topic show %[1]s, or use --if-not-exists", name))
 			case t.Err != nil:
-				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, withBrokerMessage(t.Err, t.ErrMessage)))
+				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, admin.WithBrokerMessage(t.Err, t.ErrMessage)))
 			default:
 				done = append(done, createdTopic{name, t.NumPartitions, t.ReplicationFactor})
 				s.warnIfMinISRExceedsReplicas(configValues, name)
@@ -103,24 +103,6 @@ func topicCreateCommand() *cobra.Command {
 		}), errors.Join(errs...))
 	})
 }
-
-// withBrokerMessage replaces the text of err by the broker's error message, if there is one.
-func withBrokerMessage(err error, message string) error {
-	if err == nil || message == "" {
-		return err
-	}
-	return &brokerError{err, message}
-}
-
-// brokerError wraps a Kafka error with the broker's message in place of the error code's generic
-// description.
-type brokerError struct {
-	error
-	message string
-}
-
-func (e *brokerError) Error() string { return e.message }
-func (e *brokerError) Unwrap() error { return e.error }
 
 // topicDescription is the output of "topic show": the topic's details and diagnostics.
 type topicDescription struct {
@@ -192,14 +174,14 @@ func topicAlterCommand() *cobra.Command {
 		if _, err := s.lookupTopic(args[0]); err != nil {
 			return err
 		}
-		if changes := alterConfigOps(configValues, unset); len(changes) > 0 {
-			if err := firstAlterConfigsError(s.AlterTopicConfigs(s.ctx, changes, args[0])); err != nil {
+		if len(configs)+len(unset) > 0 {
+			if err := s.ChangeTopicConfigs(s.ctx, args[0], admin.ConfigChange{Set: configValues, Unset: unset}); err != nil {
 				return fmt.Errorf("failed to alter configs of topic %s: %w", args[0], err)
 			}
 		}
 		if partitions > 0 {
 			results, err := s.UpdatePartitions(s.ctx, partitions, args[0])
-			if err := cmp.Or(err, withBrokerMessage(results[args[0]].Err, results[args[0]].ErrMessage)); err != nil {
+			if err := cmp.Or(err, admin.WithBrokerMessage(results[args[0]].Err, results[args[0]].ErrMessage)); err != nil {
 				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(partitions, "partition"), err)
 			}
 		}
@@ -235,7 +217,7 @@ func (s *session) setReplicationFactor(topic string, replicas int) error {
 	}
 	results, err := s.AlterPartitionAssignments(s.ctx, assignment)
 	for _, a := range results.Sorted() {
-		err = cmp.Or(err, withBrokerMessage(a.Err, a.ErrMessage))
+		err = cmp.Or(err, admin.WithBrokerMessage(a.Err, a.ErrMessage))
 	}
 	return err
 }
@@ -246,7 +228,11 @@ func topicDeleteCommand() *cobra.Command {
 		Use: "delete TOPIC…", Short: "Delete topics with all their records", Args: requireArgs("topic", 1, -1), Example: "minikafka topic delete orders",
 	}
 	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
+	checkInternal := addInternalTopicGuard(cmd)
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		if err := checkInternal(args); err != nil {
+			return err
+		}
 		results, err := s.DeleteTopics(s.ctx, args...)
 		if err != nil {
 			return err
@@ -254,13 +240,27 @@ func topicDeleteCommand() *cobra.Command {
 		return s.applyToEach("Deleted topic %s.\n", args, func(name string) error {
 			t := results[name]
 			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil || ExitCode(err) != exitNotFound {
-				return withBrokerMessage(err, t.ErrMessage)
+				return admin.WithBrokerMessage(err, t.ErrMessage)
 			} else if !ifExists {
 				return err
 			}
 			return errSkipped
 		})
 	}), (*session).topicNames)
+}
+
+// addInternalTopicGuard adds --force to a destructive command. The returned function rejects
+// internal topics unless the flag is set.
+func addInternalTopicGuard(cmd *cobra.Command) func(topics []string) error {
+	force := cmd.Flags().Bool("force", false, "allow internal topics, such as __consumer_offsets")
+	return func(topics []string) error {
+		for _, topic := range topics {
+			if err := admin.CheckNotInternal(topic); err != nil && !*force {
+				return fmt.Errorf("%w; nothing was changed. To %s it anyway, add --force", err, cmd.Name())
+			}
+		}
+		return nil
+	}
 }
 
 // errSkipped makes applyToEach report neither success nor failure for a resource.
@@ -285,9 +285,14 @@ func (s *session) applyToEach(successFormat string, names []string, fn func(name
 }
 
 func topicPurgeCommand() *cobra.Command {
-	return withCompletion(adminCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use: "purge TOPIC…", Short: "Delete all records of topics but keep the topics", Args: requireArgs("topic", 1, -1), Example: "minikafka topic purge orders",
-	}, func(s *session, args []string) error {
+	}
+	checkInternal := addInternalTopicGuard(cmd)
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		if err := checkInternal(args); err != nil {
+			return err
+		}
 		return s.applyToEach("Purged topic %s.\n", args, func(name string) error {
 			t, err := s.lookupTopic(name)
 			if err != nil {

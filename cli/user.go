@@ -56,10 +56,30 @@ func userCreateCommand() *cobra.Command {
 			return fmt.Errorf("failed to create user %s: %w", args[0], err)
 		}
 		return s.printResult(u, func() {
-			s.printf("Set the password of user %s. Client properties:\n\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\n"+
-				"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"%[1]s\" password=\"…\";\n", args[0])
+			s.printf("Set the password of user %s.\n", args[0])
+			s.printSCRAMProperties(args[0])
 		})
 	})
+}
+
+// printSCRAMProperties prints client properties for each listener that offers SCRAM.
+func (s *session) printSCRAMProperties(user string) {
+	listeners, err := s.SCRAMListeners(s.ctx)
+	switch {
+	case err != nil:
+		s.printf("The user can authenticate on listeners that enable SCRAM-SHA-256 or SCRAM-SHA-512.\n")
+	case len(listeners) == 0:
+		_, _ = fmt.Fprintln(s.stderr, "warning: no listener offers SCRAM, so the user cannot authenticate yet. "+
+			"Add a SASL_SSL listener with SCRAM-SHA-512 in sasl.enabled.mechanisms.")
+	}
+	for _, l := range listeners {
+		s.printf("\nClient properties for listener %s:\n\n", l.Name)
+		if l.Address != "" {
+			s.printf("bootstrap.servers=%s\n", l.Address)
+		}
+		s.printf("security.protocol=%s\nsasl.mechanism=%s\n"+
+			"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=\"…\";\n", l.SecurityProtocol, l.Mechanism, user)
+	}
 }
 
 func userDeleteCommand() *cobra.Command {

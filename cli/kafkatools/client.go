@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -243,7 +244,11 @@ func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if id := p["client.id"]; id != "" {
 		all = append(all, kgo.ClientID(id))
 	}
-	protocol := strings.ToUpper(p["security.protocol"])
+	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
+	// A misspelled protocol must not select an unencrypted connection.
+	if !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
+		return nil, fmt.Errorf("Invalid value %s for configuration security.protocol: String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT", p["security.protocol"])
+	}
 	if strings.HasSuffix(protocol, "SSL") {
 		if _, err := p.tlsConfig(""); err != nil {
 			return nil, err

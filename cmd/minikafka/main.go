@@ -13,7 +13,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"runtime/debug"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -93,6 +93,8 @@ func commandForProgram(name string) *cobra.Command {
 func rootCommand() *cobra.Command {
 	cmd := server.RootCommand(version)
 	cmd.AddCommand(dumplog.Command(), versionCommand(), toolsCommand())
+	cmd.Version = versionString()
+	cmd.SetVersionTemplate("minikafka {{.Version}}\n")
 	cli.AddCommands(cmd)
 	if parent, _, err := cmd.Find([]string{"config"}); err == nil {
 		parent.AddCommand(server.ConfigCheckCommand())
@@ -106,14 +108,12 @@ func versionCommand() *cobra.Command {
 		Short: "Print the version",
 		Args:  cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
-			v := version
-			if info, ok := debug.ReadBuildInfo(); ok {
-				v += " " + info.GoVersion
-			}
-			_, _ = fmt.Fprintln(cmd.OutOrStdout(), "minikafka", v)
+			_, _ = fmt.Fprintln(cmd.OutOrStdout(), "minikafka", versionString())
 		},
 	}
 }
+
+func versionString() string { return version + " " + runtime.Version() }
 
 // toolsCommand returns a hidden command that lists the tool names, so that install scripts can
 // create a symlink for each.

@@ -1,0 +1,208 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Transaction is the coordinator's state of one transactional ID (KIP-664).
+type Transaction struct {
+	ID            string `json:"transactionalId"`
+	State         string `json:"state"` // Such as Ongoing or CompleteCommit.
+	Coordinator   int32  `json:"coordinator"`
+	ProducerID    int64  `json:"producerId,string"` // A string, because it can exceed 2^53.
+	ProducerEpoch int16  `json:"producerEpoch"`
+	TimeoutMs     int32  `json:"timeoutMs"`
+	// StartTimestamp is the start of the latest transaction in Unix milliseconds, or -1.
+	StartTimestamp int64 `json:"startTimestamp"`
+	// Partitions holds the partitions of the open transaction by topic.
+	Partitions map[string][]int32 `json:"partitions"`
+}
+
+// Transactions returns the transactional IDs that the principal may describe, sorted by ID. With
+// states, it returns only those in one of the states. It fails if any broker does not respond.
+func (c *Cluster) Transactions(ctx context.Context, states ...string) ([]Transaction, error) {
+	return c.listTransactions(ctx, nil, states)
+}
+
+func (c *Cluster) listTransactions(ctx context.Context, producerIDs []int64, states []string) ([]Transaction, error) {
+	listed, err := c.ListTransactions(ctx, producerIDs, states)
+	if err != nil || len(listed) == 0 {
+		return []Transaction{}, err
+	}
+	return c.describeTransactions(ctx, listed.TransactionalIDs()...)
+}
+
+// describeTransactions omits the IDs that do not exist.
+func (c *Cluster) describeTransactions(ctx context.Context, ids ...string) ([]Transaction, error) {
+	described, err := c.DescribeTransactions(ctx, ids...)
+	all := []Transaction{}
+	for _, d := range described.Sorted() {
+		if d.Err != nil {
+			if !errors.Is(d.Err, kerr.TransactionalIDNotFound) {
+				err = cmp.Or(err, d.Err)
+			}
+			continue
+		}
+		t := Transaction{d.TxnID, d.State, d.Coordinator, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, d.StartTimestamp, map[string][]int32{}}
+		for _, topic := range d.Topics.Sorted() {
+			t.Partitions[topic.Topic] = topic.Partitions
+		}
+		all = append(all, t)
+	}
+	return all, err
+}
+
+// Transaction describes one transactional ID. It returns ErrNotFound if the ID does not exist.
+func (c *Cluster) Transaction(ctx context.Context, id string) (Transaction, error) {
+	found, err := c.describeTransactions(ctx, id)
+	if err != nil || len(found) == 0 {
+		return Transaction{}, cmp.Or(err, errorf(ErrNotFound, "transactional ID %q does not exist", id))
+	}
+	return found[0], nil
+}
+
+// AbortTransaction makes the coordinator abort the open transaction of a transactional ID on all
+// its partitions, which fences the producer. It returns ErrRejected if no transaction is ongoing.
+func (c *Cluster) AbortTransaction(ctx context.Context, id string) error {
+	t, err := c.Transaction(ctx, id)
+	if err != nil {
+		return err
+	}
+	if t.State != "Ongoing" {
+		return errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s", id, t.State)
+	}
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = &id, t.TimeoutMs, -1, -1
+	for {
+		resp, err := req.RequestWith(ctx, c.raw)
+		if err != nil {
+			return err
+		}
+		if resp.ErrorCode != kerr.ConcurrentTransactions.Code {
+			return kerr.ErrorForCode(resp.ErrorCode)
+		}
+		select { // The coordinator is still writing the markers.
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+// DefaultHangingAge is the default of transaction.max.timeout.ms. A coordinator has aborted every
+// transaction that it tracks by then.
+const DefaultHangingAge = 15 * time.Minute
+
+// HangingTransaction is a transaction that is open on a partition although no coordinator tracks it.
+// It blocks read_committed consumers and compaction until it is aborted.
+type HangingTransaction struct {
+	Topic         string `json:"topic"`
+	Partition     int32  `json:"partition"`
+	StartOffset   int64  `json:"startOffset"`
+	ProducerID    int64  `json:"producerId,string"`
+	ProducerEpoch int16  `json:"producerEpoch"`
+	LastTimestamp int64  `json:"lastTimestamp"` // The producer's last write, in Unix milliseconds.
+
+	coordinatorEpoch int32
+}
+
+// HangingTransactions returns the hanging transactions of the given topics, or of all topics, whose
+// last write is older than minAge. Partitions without a leader are skipped. A transaction whose ID
+// the principal may not describe looks untracked, so minAge should be DefaultHangingAge.
+func (c *Cluster) HangingTransactions(ctx context.Context, minAge time.Duration, topics ...string) ([]HangingTransaction, error) {
+	m, err := c.Metadata(ctx, topics...)
+	if err := cmp.Or(err, m.Topics.Error()); err != nil {
+		return nil, err
+	}
+	set := kadm.TopicsSet{}
+	m.Topics.EachPartition(func(p kadm.PartitionDetail) {
+		if p.Leader >= 0 {
+			set.Add(p.Topic, p.Partition)
+		}
+	})
+	open, err := c.openTransactions(ctx, set)
+	open = slices.DeleteFunc(open, func(t HangingTransaction) bool { return time.Since(time.UnixMilli(t.LastTimestamp)) < minAge })
+	if err != nil || len(open) == 0 {
+		return open, err
+	}
+	return c.untrackedTransactions(ctx, open)
+}
+
+// openTransactions returns the transactions that are open on the given partitions.
+func (c *Cluster) openTransactions(ctx context.Context, set kadm.TopicsSet) ([]HangingTransaction, error) {
+	open := []HangingTransaction{}
+	if len(set) == 0 { // kadm would describe all partitions.
+		return open, nil
+	}
+	described, err := c.DescribeProducers(ctx, set)
+	for _, partition := range described.SortedPartitions() {
+		err = cmp.Or(err, WithBrokerMessage(partition.Err, partition.ErrMessage))
+		for _, p := range partition.ActiveProducers.Sorted() {
+			if p.CurrentTxnStartOffset >= 0 {
+				open = append(open, HangingTransaction{p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.LastTimestamp, p.CoordinatorEpoch})
+			}
+		}
+	}
+	return open, err
+}
+
+// untrackedTransactions returns the open transactions for which no coordinator will write a marker.
+func (c *Cluster) untrackedTransactions(ctx context.Context, open []HangingTransaction) ([]HangingTransaction, error) {
+	var producerIDs []int64
+	for _, t := range open {
+		producerIDs = append(producerIDs, t.ProducerID)
+	}
+	tracked, err := c.listTransactions(ctx, producerIDs, nil)
+	if err != nil {
+		return nil, err
+	}
+	set := kadm.TopicsSet{}
+	open = slices.DeleteFunc(open, func(h HangingTransaction) bool {
+		set.Add(h.Topic, h.Partition)
+		return slices.ContainsFunc(tracked, func(t Transaction) bool {
+			return t.ProducerID == h.ProducerID && slices.Contains(t.Partitions[h.Topic], h.Partition)
+		})
+	})
+	// A transaction may have completed before its coordinator was queried.
+	stillOpen, err := c.openTransactions(ctx, set)
+	return slices.DeleteFunc(open, func(h HangingTransaction) bool { return !slices.Contains(stillOpen, h) }), err
+}
+
+// AbortHangingTransaction writes an abort marker for the transaction that starts at startOffset. It
+// needs ALTER on the cluster. It returns ErrNotFound if there is no such transaction, and
+// ErrRejected if a coordinator tracks it, because a later commit would then be partial.
+func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, partition int32, startOffset int64) error {
+	set := kadm.TopicsSet{}
+	set.Add(topic, partition)
+	find := func() ([]HangingTransaction, error) {
+		open, err := c.openTransactions(ctx, set)
+		return slices.DeleteFunc(open, func(t HangingTransaction) bool { return t.StartOffset != startOffset }), err
+	}
+	open, err := find()
+	if err != nil || len(open) == 0 {
+		return cmp.Or(err, errorf(ErrNotFound, "no open transaction starts at offset %d of %s-%d", startOffset, topic, partition))
+	}
+	t := open[0]
+	if open, err = c.untrackedTransactions(ctx, open); err != nil || len(open) == 0 {
+		return cmp.Or(err, errorf(ErrRejected, "the transaction at offset %d of %s-%d is not hanging: its coordinator tracks it; abort it by its transactional ID",
+			startOffset, topic, partition))
+	}
+	// The coordinator epoch is -1 before the first marker. Epoch 0 cannot fence a coordinator.
+	written, err := c.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch, CoordinatorEpoch: max(t.coordinatorEpoch, 0), Topics: set})
+	written.EachPartition(func(r kadm.TxnMarkersPartitionResponse) { err = cmp.Or(err, r.Err) })
+	if err != nil {
+		return err
+	}
+	if open, err = find(); len(open) > 0 {
+		return errorf(ErrRejected, "the transaction at offset %d of %s-%d is still open; in a mirror topic, abort it in the source cluster", startOffset, topic, partition)
+	}
+	return err
+}

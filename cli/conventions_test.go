@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/brokertest"
+	"minikafka/cli/kafkatools"
+	"minikafka/config"
+	"minikafka/internal/testtier"
+)
+
+func TestProduceAcceptsRecordsUpToTopicLimit(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "large", "-c", "max.message.bytes=3MB")
+	require.Empty(t, s.run(strings.Repeat("x", 2e6), "produce", "large"))
+	require.Equal(t, "2000000", s.run("", "consume", "large", "-f", "%S"))
+	require.Contains(t, s.run(strings.Repeat("x", 3e6), "produce", "large"), "max.message.bytes")
+}
+
+func TestProduceJSONTimesOutWithoutAcknowledgement(t *testing.T) {
+	testtier.Slow(t)
+	b := brokertest.Start(t, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
+	s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
+	require.Contains(t, s.run(`{"timestamp":"2999-01-01T00:00:00Z","value":"a"}`, "produce", "orders", "--json", "-X", "delivery.timeout.ms=1000"), "status 3\n")
+}
+
+func TestConsumeFollowsNewMatchingTopics(t *testing.T) {
+	testtier.Slow(t)
+	s := startBrokerAndCLI(t)
+	s.run("", "produce", "log-a", "first")
+	var out, stderr bytes.Buffer
+	done := make(chan error)
+	go func() {
+		done <- s.execute(t.Context(), "", &out, &stderr, "consume", "-r", "log-.*", "--follow", "-n", "2", "-o", "value")
+	}()
+	time.Sleep(200 * time.Millisecond) // Usually lets the command start first; the result is the same otherwise.
+	s.run("", "produce", "other", "ignored")
+	s.run("", "produce", "log-b", "second")
+	require.NoError(t, <-done)
+	require.Equal(t, "first\nsecond\n", out.String())
+}
+
+func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	t.Setenv("HOME", t.TempDir())
+	const password = ` pä"ss\word`
+	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512")
+	s := newTestCLI(t, "")
+	plain, secured := b.BoundAddress("PLAINTEXT").String(), b.BoundAddress("SASL_PLAINTEXT").String()
+	require.Contains(t, s.run(password, "user", "create", "alice", "-b", plain), "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n")
+	require.Contains(t, s.run("", "profile", "create", "prod", "-b", secured, "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanisms=SCRAM-SHA-512",
+		"-X", "sasl.username=alice", "-X", "sasl.password="+password), "Saved profile prod.")
+	path, err := profileFile("prod")
+	require.NoError(t, err)
+	info, err := os.Stat(path)
+	require.NoError(t, err)
+	require.EqualValues(t, 0o600, info.Mode().Perm())
+	require.Contains(t, s.run("", "profile", "show", "prod"), "sasl.password=[hidden]\n")
+	require.Contains(t, s.run("", "profile", "create", "prod", "-b", plain), "already exists")
+	require.Contains(t, s.run("", "profile", "create", "../prod", "-b", plain), "invalid profile name")
+
+	require.Contains(t, s.run("", "topic", "create", "orders", "--profile", "prod"), "Created topic orders")
+	s.run("", "profile", "use", "prod")
+	require.Contains(t, s.run("", "topic", "list"), "orders")
+	require.Contains(t, s.run("", "topic", "list", "-X", "sasl.password=wrong"), "authentication to "+secured+" failed")
+	require.Contains(t, s.run("", "topic", "list", "-b", plain), "orders", "SASL must not be attempted on another address")
+	require.Regexp(t, `prod +\* +`+secured, s.run("", "profile", "list"))
+	s.run("", "profile", "delete", "prod")
+	require.Empty(t, currentProfile())
+	require.Contains(t, s.run("", "topic", "list", "--profile", "prod"), "status 4")
+}
+
+func TestFormatPropertiesRoundTrips(t *testing.T) {
+	props := kafkatools.Properties{"a": " x\\y\n#=:ü😀 ", "b": ""}
+	parsed, err := config.ParseProperties([]byte(formatProperties(props)))
+	require.NoError(t, err)
+	require.EqualValues(t, props, parsed)
+}
+
+// beginTransaction leaves a transaction with one record open on the topic.
+func beginTransaction(t testCLI, id, topic string) *kgo.Client {
+	client, err := kgo.NewClient(kgo.SeedBrokers(t.broker), kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic), kgo.TransactionTimeout(10*time.Minute))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	require.NoError(t, client.BeginTransaction())
+	require.NoError(t, client.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
+	return client
+}
+
+func TestTransactionAbortFencesProducer(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders")
+	producer := beginTransaction(s, "payments", "orders")
+	require.Regexp(t, `payments +Ongoing`, s.run("", "transaction", "list", "--open"))
+	require.NotContains(t, s.run("", "transaction", "find-hanging", "--min-age", "0s"), "orders")
+	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"), "is not hanging")
+	require.Regexp(t, `orders +0\n\nDry run`, s.run("", "transaction", "abort", "payments", "--dry-run"))
+	require.Equal(t, "Aborted the transaction of payments.\n", s.run("", "transaction", "abort", "payments"))
+	require.Error(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	require.Contains(t, s.run("", "transaction", "abort", "payments"), "has no ongoing transaction")
+}
+
+func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders")
+	beginTransaction(s, "payments", "orders")
+	s.run("", "produce", "orders", "blocked")
+	s.run("", "topic", "delete", "__transaction_state", "--force")
+	require.Eventually(t, func() bool {
+		return strings.Contains(s.run("", "transaction", "find-hanging", "--min-age", "0s"), "orders  0")
+	}, time.Minute, 20*time.Millisecond)
+	require.NotContains(t, s.run("", "transaction", "find-hanging"), "orders")
+	require.Empty(t, s.run("", "consume", "orders", "--committed"))
+	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "1"), "status 4")
+	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"), "Aborted")
+	require.Equal(t, "blocked\n", s.run("", "consume", "orders", "--committed", "-o", "value"))
+}
