@@ -79,7 +79,7 @@ func (b *Broker) registrationRequest() kmsg.BrokerRegistrationRequest {
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Name, e.Host, e.Port, e.SecurityProtocol
 		req.Listeners = append(req.Listeners, l)
 	}
-	for _, f := range metadata.SupportedFeatures() {
+	for _, f := range metadata.BrokerFeatures() {
 		feature := kmsg.NewBrokerRegistrationRequestFeature()
 		feature.Name, feature.MinSupportedVersion, feature.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, feature)

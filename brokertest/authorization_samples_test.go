@@ -115,6 +115,7 @@ func topicSamples() []sample {
 		{key: kmsg.CreateTopics, need: topic(create), with: []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
 		{key: kmsg.CreateTopics, need: cluster(create), with: []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
 		{key: kmsg.CreateTopics, need: topic(kmsg.ACLOperationDescribeConfigs), with: []handlers.RequiredACL{cluster(create)}, name: none, request: func() kmsg.Request { return createTopic(none, true) }},
+		{key: kmsg.CreateTopics, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{cluster(create)}, request: createMirrorTopic},
 		{key: kmsg.DeleteTopics, need: topic(describe), name: none, request: deleteTopic(none)},
 		{key: kmsg.DeleteTopics, need: topic(remove), name: doomed, before: createTopic(doomed, false), request: deleteTopic(doomed)},
 		{key: kmsg.DeleteTopics, need: cluster(remove), request: deleteTopic(none)},
@@ -126,6 +127,8 @@ func topicSamples() []sample {
 		{key: kmsg.CreatePartitions, need: topic(alter), request: func() kmsg.Request {
 			return &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: sampleTopic, Count: 2}}}
 		}},
+		{key: kmsg.CreatePartitions, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{topic(alter)}, request: addPartitionToFrozenTopic, hidden: isPolicyViolation},
+		{key: kmsg.IncrementalAlterConfigs, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{topic(kmsg.ACLOperationAlterConfigs)}, request: freezeTopic},
 		{key: kmsg.DescribeProducers, need: topic(read), request: func() kmsg.Request {
 			return &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: sampleTopic, Partitions: []int32{noPartition}}}}
 		}},

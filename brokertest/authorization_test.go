@@ -19,6 +19,7 @@ import (
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/handlers"
+	"minikafka/internal/mirrorspec"
 	"minikafka/protocol"
 	"minikafka/security"
 )
@@ -133,7 +134,7 @@ func (m *pipeListener) Close() error {
 
 // client returns a client whose connections appear to come from host.
 func (m *pipeListener) client(host string) *protocol.Client {
-	return &protocol.Client{ID: "authorization", Address: "memory", Dial: func(context.Context, string, string) (net.Conn, error) {
+	return &protocol.Client{ID: mirrorspec.ClientIDPrefix, Address: "memory", Dial: func(context.Context, string, string) (net.Conn, error) {
 		client, server := net.Pipe()
 		select {
 		case m.conns <- connWithAddr{server, &net.TCPAddr{IP: net.ParseIP(host), Port: 1}}:
@@ -169,6 +170,8 @@ func mustRequest(t *testing.T, c *protocol.Client, req kmsg.Request) kmsg.Respon
 func createSampleResources(t *testing.T, admin *protocol.Client) {
 	t.Helper()
 	mustRequest(t, admin, createTopic(sampleTopic, false))
+	mustRequest(t, admin, createTopic(frozenTopic, false))
+	mustRequest(t, admin, freezeTopic())
 	// FindCoordinator creates the internal topics.
 	for kind, key := range []string{sampleGroup, sampleTxnID} {
 		mustRequest(t, admin, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: int8(kind), CoordinatorKeys: []string{key}})

@@ -76,6 +76,9 @@ func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
 	entries := slices.Clone(v.cachedTopicDefaults().entries)
 	known := len(entries)
 	for name, text := range overrides {
+		if IsMirrorConfig(TopicScope, name) {
+			continue
+		}
 		r := Lookup(TopicScope, name)
 		if r == nil { // Unknown config, written by a different release.
 			entries = append(entries, Entry{Name: name, Source: TopicSource, Sensitive: true,

@@ -56,9 +56,10 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 }
 
 // WithDynamic returns a copy of v with its per-broker and cluster-wide dynamic configs replaced.
-// Configs that need a config provider are dropped; see IgnoredDynamic.
+// Configs that need a config provider are dropped (see IgnoredDynamic), as are mirror configs.
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
-	n := &Values{static: v.static, broker: maps.Clone(broker), cluster: maps.Clone(cluster), topicDefaults: &topicDefaultsCache{}}
+	broker, cluster = WithoutMirrorConfigs(BrokerScope, broker), WithoutMirrorConfigs(BrokerScope, cluster)
+	n := &Values{static: v.static, broker: broker, cluster: cluster, topicDefaults: &topicDefaultsCache{}}
 	n.fromProvider, n.providers, n.unresolved = v.fromProvider, v.providers, v.unresolved
 	n.dropDynamicConfigsUsingProviders()
 	// Fast path for startup, when there are usually no dynamic configs.

@@ -3,7 +3,9 @@ package controller
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -204,6 +206,9 @@ func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistr
 		event.generate = func(v fsm.View) ([]metadata.Record, error) {
 			if c.mustDeferRegistration(v.Image, req) {
 				return nil, nil
+			}
+			if r := fsm.CheckBrokerFeatures(v.Image, req); r != nil {
+				c.clientChanges.Log(slog.LevelWarn, "rejecting broker registration", strconv.Itoa(int(req.BrokerID)), "broker", req.BrokerID, "reason", r.Text)
 			}
 			return register(v)
 		}

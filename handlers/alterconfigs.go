@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/mirrorspec"
 	"minikafka/metadata"
 )
 
@@ -204,6 +205,11 @@ func (h *Handlers) validateAlteration(caller *Request, a configAlteration, valid
 			return denied
 		}
 	}
+	if a.changesMirrorState() {
+		if denied := caller.authorizeMirrorState(); denied != nil {
+			return denied
+		}
+	}
 	switch {
 	case a.kind == kmsg.ConfigResourceTypeTopic && a.name != "":
 		if err := metadata.CheckTopicName(a.name); err != nil {
@@ -246,6 +252,11 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 			set[c.key] = props[c.key]
 		}
 	}
+	if _, ok := set[mirrorspec.StatusKey]; ok {
+		return invalidRequest("Cannot update these configs dynamically: [" + mirrorspec.StatusKey + "]")
+	}
+	// The controller validates mirror configs.
+	props, set = config.WithoutMirrorConfigs(config.BrokerScope, props), config.WithoutMirrorConfigs(config.BrokerScope, set)
 	var err error
 	switch {
 	case caller.forwarded:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -20,11 +19,11 @@ func (h *Handlers) handleCreatePartitions(
 		resp.Topics = append(resp.Topics, createPartitionsErrorEntry(name, invalidRequest(duplicateTopicMessage)))
 	}
 	wanted = slices.DeleteFunc(wanted, func(t kmsg.CreatePartitionsRequestTopic) bool {
-		denied := !r.Authorize(opAlter, resourceTopic, t.Topic)
-		if denied {
-			resp.Topics = append(resp.Topics, createPartitionsErrorEntry(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed}))
+		denied := h.authorizePartitionCreation(r, t.Topic)
+		if denied != nil {
+			resp.Topics = append(resp.Topics, createPartitionsErrorEntry(t.Topic, denied))
 		}
-		return denied
+		return denied != nil
 	})
 	if len(wanted) == 0 {
 		return Result{Response: resp}

@@ -64,10 +64,16 @@ func (r *Request) authorizeTopicCreations(topics []kmsg.CreateTopicsRequestTopic
 	}
 	var wanted []kmsg.CreateTopicsRequestTopic
 	for _, t := range topics {
-		if r.authorizeTopicOrCluster(opCreate, t.Topic) {
+		var denied *apiError
+		if !r.authorizeTopicOrCluster(opCreate, t.Topic) {
+			denied = &apiError{Code: kerr.TopicAuthorizationFailed, Text: authorizationFailedMessage}
+		} else if hasMirrorState(&t) {
+			denied = r.authorizeMirrorState()
+		}
+		if denied == nil {
 			wanted = append(wanted, t)
 		} else {
-			rejected = append(rejected, createTopicsErrorEntry(t.Topic, &apiError{Code: kerr.TopicAuthorizationFailed, Text: authorizationFailedMessage}))
+			rejected = append(rejected, createTopicsErrorEntry(t.Topic, denied))
 		}
 	}
 	return wanted, rejected

@@ -116,6 +116,7 @@ func (h *Handlers) handleDescribeConfigs(
 			entries, err := h.describeResource(requested.ResourceType, requested.ResourceName)
 			out := newDescribeConfigsResult(requested, err)
 			out.Configs = toResponseConfigs(entries, requested.ConfigNames, req)
+			out.Configs = append(out.Configs, toResponseConfigs(h.describeMirrorConfigs(requested), nil, req)...)
 			return out
 		},
 	}}

@@ -1,6 +1,10 @@
 package metadata
 
-import "fmt"
+import (
+	"fmt"
+
+	"minikafka/internal/mirrorspec"
+)
 
 // KRaftVersion is the name of the kraft.version feature. Its level is stored in a control record,
 // not a FeatureLevelRecord.
@@ -12,8 +16,14 @@ const MetadataVersion = "metadata.version"
 // latestMetadataVersion is the highest supported metadata.version, Kafka's 4.4-IV2.
 const latestMetadataVersion = 33
 
-// SupportedFeatures returns the feature ranges advertised in broker registrations and ApiVersions,
-// sorted by name. They match Kafka 4.4.
+// BrokerFeatures returns the feature ranges of a broker registration: SupportedFeatures, and the
+// features that only Mini Kafka has. Those are never finalized, so Apache Kafka ignores them.
+func BrokerFeatures() []FeatureRange {
+	return append(SupportedFeatures(), FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion})
+}
+
+// SupportedFeatures returns the feature ranges that can be finalized and that ApiVersions
+// advertises, sorted by name. They match Kafka 4.4.
 func SupportedFeatures() []FeatureRange {
 	return []FeatureRange{
 		{Name: "eligible.leader.replicas.version", Max: 1},

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/mirrorspec"
 )
 
 // MigrateCheck returns `minikafka migrate check`, which reports conditions that would block a
@@ -199,12 +200,32 @@ func (f *migrationChecker) checkTopics(a *adminClient) error {
 	for i, t := range topics {
 		names[i] = *t.Topic
 	}
-	resources, err := a.describeConfigs(kmsg.ConfigResourceTypeTopic, []string{"remote.storage.enable"}, names...)
+	resources, err := a.describeConfigs(kmsg.ConfigResourceTypeTopic, []string{"remote.storage.enable", mirrorspec.TopicKey}, names...)
 	if err != nil {
 		return err
 	}
 	f.checkTieredStorage(resources)
+	f.checkMirrorStates(resources)
 	return nil
+}
+
+// checkMirrorStates reports read-only topics. Apache Kafka ignores the state and accepts writes.
+func (f *migrationChecker) checkMirrorStates(topics []kmsg.DescribeConfigsResponseResource) {
+	for _, r := range topics {
+		configs := map[string]string{}
+		for _, c := range r.Configs {
+			if c.Value != nil {
+				configs[c.Name] = *c.Value
+			}
+		}
+		switch t, err := mirrorspec.ParseTopic(configs); {
+		case err != nil:
+			f.reportBlocker("topic %s has an unknown mirror state: %v", r.ResourceName, err)
+		case t.State.ReadOnly():
+			f.reportBlocker("topic %s is read-only (mirror state %s), which Apache Kafka does not enforce: "+
+				"make it writable with `minikafka mirror promote` or `failover`, or delete it", r.ResourceName, t.State)
+		}
+	}
 }
 
 func (f *migrationChecker) checkTieredStorage(topics []kmsg.DescribeConfigsResponseResource) {

@@ -105,6 +105,15 @@ func TestMigrateCheckRejectsTieredStorage(t *testing.T) {
 	require.Regexp(t, "^STOP  topic old .* DELETES them\n$", out.String())
 }
 
+func TestMigrateCheckReportsReadOnlyTopics(t *testing.T) {
+	t.Parallel()
+	s := toolRunner{t, brokertest.Start(t).Addr}
+	s.mustRun(Topics(), "", "$B --create --topic orders")
+	s.mustRun(Configs(), "", `$B --alter --topic orders --add-config minikafka.mirror=[{"state":"frozen","sinceMs":1}]`)
+	out, _ := s.execute(MigrateCheck(func(string, int16) error { return nil }), "", "$B")
+	require.Contains(t, out, "STOP  topic orders is read-only (mirror state frozen)")
+}
+
 func TestMigratePlanRejectsRetentionMismatch(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartCluster(t, 2)

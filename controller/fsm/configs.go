@@ -71,11 +71,15 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 		}
 		result := kmsg.NewAlterConfigsResponseResource()
 		result.ResourceType, result.ResourceName = r.ResourceType, r.ResourceName
-		newRecords, apiErr := alterResourceConfigs(v, resource, next, touched)
+		apiErr := retainMirrorConfigs(v.Image, resource, next)
+		if apiErr == nil {
+			var newRecords []metadata.Record
+			newRecords, apiErr = alterResourceConfigs(v, resource, next, touched)
+			records = append(records, newRecords...)
+		}
 		if apiErr != nil {
 			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		}
-		records = append(records, newRecords...)
 		resp.Resources = append(resp.Resources, result)
 	}
 	if req.ValidateOnly {
@@ -156,7 +160,11 @@ func alterResourceConfigs(v View, resource metadata.Resource, next map[string]st
 	if r := checkResourceExists(v, resource); r != nil {
 		return nil, r
 	}
-	records := diffConfigs(resource, current, next)
+	epochBumps, apiErr := alterMirrorConfigs(v.Image, resource, next)
+	if apiErr != nil {
+		return nil, apiErr
+	}
+	records := append(diffConfigs(resource, current, next), epochBumps...)
 	if resource.Type == metadata.ResourceBroker {
 		for _, name := range touched {
 			if old, had := current[name]; had && next[name] == old {
@@ -304,7 +312,7 @@ func validateConfigs(v View, r metadata.Resource, next map[string]string) *apiEr
 	var err error
 	switch r.Type {
 	case metadata.ResourceTopic:
-		err = v.Config.ValidateTopic(next)
+		err = v.Config.ValidateTopic(config.WithoutMirrorConfigs(config.TopicScope, next))
 	case resourceGroup:
 		err = v.Config.ValidateGroup(next)
 	case resourceClientMetrics:

@@ -77,6 +77,9 @@ func (m *Machine) createTopic(
 	if r != nil {
 		return nil, r
 	}
+	if r := validateNewMirrorState(v.Image, t.Topic, configs); r != nil {
+		return nil, r
+	}
 	assignments, r := m.assignReplicas(v, t)
 	if r != nil {
 		return nil, r

@@ -74,7 +74,7 @@ func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 }
 
 // validateRegistration applies the checks of Kafka's ClusterControlManager.registerBroker, in the
-// same order.
+// same order, and then the check for mirroring.
 func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.ClusterID != v.Image.ClusterID {
 		return protocol.NewAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", v.Image.ClusterID, req.ClusterID)
@@ -86,7 +86,17 @@ func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistra
 	if r := validateLogDirs(v.Image, req); r != nil {
 		return r
 	}
-	return validateBrokerFeatures(v.Image, req)
+	return CheckBrokerFeatures(v.Image, req)
+}
+
+// CheckBrokerFeatures returns an error if a broker lacks a feature that the cluster uses. The
+// response to the registration has only the error code.
+func CheckBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequest) *protocol.APIError {
+	if r := validateBrokerFeatures(image, req); r != nil {
+		return r
+	}
+	b := brokerFromRequest(req)
+	return validateBrokerSupportsMirroring(image, &b)
 }
 
 // reservedDirectoryIDs is the number of low directory IDs reserved for sentinels such as

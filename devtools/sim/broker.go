@@ -139,7 +139,7 @@ func (b *brokerNode) newRegistrationRequest() kmsg.BrokerRegistrationRequest {
 		req.IncarnationID[i] = byte(b.scenario.random.IntN(256))
 	}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: brokerListener, Host: "broker", Port: uint16(9092 + b.id)}}
-	for _, f := range metadata.SupportedFeatures() {
+	for _, f := range metadata.BrokerFeatures() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
 	}
 	for _, d := range b.store.Dirs() {

@@ -24,6 +24,9 @@ const (
 	Feature = "minikafka.mirror"
 	// FeatureVersion is the highest supported version of Feature.
 	FeatureVersion = 1
+	// ClientIDPrefix starts the client ID of a client that acts for a mirror. Only such a client can
+	// add partitions to a read-only topic.
+	ClientIDPrefix = "minikafka-mirror"
 	// MaxValueBytes is the maximum length of a config value in a ConfigRecord.
 	MaxValueBytes = 32767
 

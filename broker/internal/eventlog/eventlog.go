@@ -150,7 +150,7 @@ func formatConfig(r metadata.Resource, name, value string, isSet bool) string {
 	case !isSet:
 		return "(unset)"
 	case r.Type == metadata.ResourceBroker && config.MayBeSecret(name),
-		r.Type == metadata.ResourceTopic && config.Lookup(config.TopicScope, name) == nil:
+		r.Type == metadata.ResourceTopic && config.Lookup(config.TopicScope, name) == nil && !config.IsMirrorConfig(config.TopicScope, name):
 		return "[hidden]"
 	case len(value) > maxConfigValueBytes:
 		return value[:maxConfigValueBytes] + "..."

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker/internal/httpserver"
+	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/internal/clock"
 	"minikafka/logstore"
@@ -151,7 +152,8 @@ func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snaps
 		s.bytes += snapshotBytesPerTopic + snapshotBytesPerPartition*int64(len(t.Partitions))
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = t.Name, int32(len(t.Partitions)), 1
-		for name, value := range image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}) {
+		// A mirror state describes the log at one moment, so topics are restored as ordinary topics.
+		for name, value := range config.WithoutMirrorConfigs(config.TopicScope, image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name})) {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 		}
 		s.topics = append(s.topics, topic)

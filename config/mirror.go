@@ -1,0 +1,46 @@
+package config
+
+import (
+	"maps"
+	"slices"
+
+	"minikafka/internal/mirrorspec"
+)
+
+// Mirror configs store the state of mirroring (ADR 0025). They are not settings of a node: Values
+// never holds them, DescribeConfigs omits them unless they are requested by name, and the controller
+// validates them. A tool that reconciles configs therefore cannot delete or copy them.
+
+// IsMirrorConfig reports whether name is a mirror config in the given scope.
+func IsMirrorConfig(scope Scope, name string) bool {
+	_, _, isBrokerKey := mirrorspec.ParseBrokerKey(name)
+	return scope == BrokerScope && isBrokerKey || scope == TopicScope && mirrorspec.IsTopicKey(name)
+}
+
+// WithoutMirrorConfigs returns a copy of configs without the mirror configs.
+func WithoutMirrorConfigs(scope Scope, configs map[string]string) map[string]string {
+	configs = maps.Clone(configs)
+	maps.DeleteFunc(configs, func(name, _ string) bool { return IsMirrorConfig(scope, name) })
+	return configs
+}
+
+// DescribeMirrorConfigs returns the requested mirror configs among the stored configs of a topic or
+// of the cluster-wide default, sorted by name. The name "minikafka.mirror" requests all of them.
+// Secrets have no value.
+func DescribeMirrorConfigs(scope Scope, stored map[string]string, requested []string) (entries []Entry) {
+	for name, value := range stored {
+		if !IsMirrorConfig(scope, name) || !slices.Contains(requested, name) && !slices.Contains(requested, mirrorspec.TopicKey) {
+			continue
+		}
+		e := Entry{Name: name, Value: &value, Type: String, Source: TopicSource}
+		if scope == BrokerScope {
+			e.Source = DynamicDefaultBrokerSource
+		}
+		if _, isSecret, _ := mirrorspec.ParseBrokerKey(name); isSecret {
+			e.Value, e.Type, e.Sensitive = nil, PasswordText, true
+		}
+		e.Synonyms = []Synonym{{name, e.Value, e.Source}}
+		entries = append(entries, e)
+	}
+	return sortEntries(entries)
+}

@@ -1,0 +1,232 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/config"
+	"minikafka/internal/mirrorspec"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// This file enforces the rules for the configs that store the state of mirroring (ADR 0025).
+
+// IsTopicReadOnly reports whether a topic's mirror state rejects writes. A state that this version
+// cannot parse counts as read-only.
+func IsTopicReadOnly(image *metadata.Image, topic string) bool {
+	t, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}))
+	return err != nil || t.State.ReadOnly()
+}
+
+// mirrorConfigs returns the mirror configs among the configs of a resource.
+func mirrorConfigs(r metadata.Resource, configs map[string]string) map[string]string {
+	selected := map[string]string{}
+	for name, value := range configs {
+		if config.IsMirrorConfig(configScope(r.Type), name) {
+			selected[name] = value
+		}
+	}
+	return selected
+}
+
+// retainMirrorConfigs adds a resource's mirror configs to next, the configs of a legacy AlterConfigs
+// request. Its sender cannot see them in DescribeConfigs and would otherwise delete them.
+func retainMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[string]string) *apiError {
+	current := mirrorConfigs(r, image.Configs(r))
+	for _, name := range slices.Sorted(maps.Keys(mirrorConfigs(r, next))) {
+		if old, ok := current[name]; !ok || old != next[name] {
+			return protocol.NewAPIError(kerr.InvalidConfig, "AlterConfigs cannot change %s; use `minikafka mirror` or IncrementalAlterConfigs.", name)
+		}
+	}
+	maps.Copy(next, current)
+	return nil
+}
+
+// alterMirrorConfigs validates the changes to the mirror configs of an existing resource. It returns
+// the records that must be in the same batch as the ConfigRecords.
+func alterMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[string]string) ([]metadata.Record, *apiError) {
+	current, next := mirrorConfigs(r, image.Configs(r)), mirrorConfigs(r, next)
+	switch {
+	case maps.Equal(current, next):
+		return nil, nil
+	case r.Type == metadata.ResourceTopic:
+		return changeMirrorState(image, image.TopicByName(r.Name), current, next)
+	case isClusterDefault(r):
+		return nil, validateMirrors(image, current, next)
+	}
+	// Deletions pass, so that an operator can remove a key that Apache Kafka's controller stored.
+	for _, name := range slices.Sorted(maps.Keys(next)) {
+		if old, ok := current[name]; !ok || old != next[name] {
+			return nil, protocol.NewAPIError(kerr.InvalidConfig, "%s can be set only as a cluster-wide default.", name)
+		}
+	}
+	return nil, nil
+}
+
+// validateMirrors validates the mirror definitions and secrets that differ between current and next.
+func validateMirrors(image *metadata.Image, current, next map[string]string) *apiError {
+	for _, record := range diffConfigs(metadata.Resource{}, current, next) {
+		change := record.(*metadata.ConfigRecord)
+		name, isSecret, _ := mirrorspec.ParseBrokerKey(change.Name)
+		_, defined := next[mirrorspec.MirrorKey(name)]
+		if _, hasSecret := next[mirrorspec.SecretKey(name)]; hasSecret && !defined {
+			return protocol.NewAPIError(kerr.InvalidConfig, "%s needs %s; set or delete both in one request.", mirrorspec.SecretKey(name), mirrorspec.MirrorKey(name))
+		}
+		if change.Value != nil {
+			if err := validateMirrorValue(name, isSecret, *change.Value); err != nil {
+				return protocol.NewAPIError(kerr.InvalidConfig, "Invalid value for %s: %s", change.Name, err)
+			}
+		}
+		var apiErr *apiError
+		switch _, existed := current[change.Name]; {
+		case isSecret:
+		case !defined:
+			apiErr = checkMirrorUnused(image, name)
+		case !existed:
+			apiErr = checkBrokersSupportMirroring(image)
+		}
+		if apiErr != nil {
+			return apiErr
+		}
+	}
+	return nil
+}
+
+func validateMirrorValue(name string, isSecret bool, value string) (err error) {
+	if err := mirrorspec.ValidateName(name); err != nil {
+		return err
+	}
+	if isSecret {
+		_, err = mirrorspec.ParseSecret(value)
+	} else {
+		_, err = mirrorspec.ParseMirror(value)
+	}
+	return err
+}
+
+// checkMirrorUnused returns POLICY_VIOLATION if a topic of the mirror is not stopped.
+func checkMirrorUnused(image *metadata.Image, name string) *apiError {
+	for topic := range sortedTopics(image) {
+		t, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic.Name}))
+		if err == nil && t.Mirror == name && t.State.IsCopy() {
+			return protocol.NewAPIError(kerr.PolicyViolation, "Mirror %s cannot be deleted while its topic %s is %s; promote, fail over or delete the topic first.",
+				name, topic.Name, t.State)
+		}
+	}
+	return nil
+}
+
+// changeMirrorState validates a transition and returns the records that bump the topic's leader
+// epochs. Leaders change state only with a new epoch, so the epoch fences the requests and replicas
+// that still act on the previous state.
+func changeMirrorState(image *metadata.Image, topic *metadata.Topic, current, next map[string]string) ([]metadata.Record, *apiError) {
+	to, apiErr := parseMirrorState(topic.Name, next)
+	if apiErr != nil {
+		return nil, apiErr
+	}
+	// Any valid state may replace a state that cannot be parsed; there is no other way to repair it.
+	from, err := mirrorspec.ParseTopic(current)
+	if err == nil {
+		if from.Equal(to) {
+			return nil, nil
+		}
+		if err := mirrorspec.ValidateChange(from, to); err != nil {
+			return nil, protocol.NewAPIError(kerr.InvalidConfig, "Invalid change of topic %s: %s", topic.Name, err)
+		}
+	}
+	if apiErr := checkMirrorPrerequisites(image, from, to); apiErr != nil {
+		return nil, apiErr
+	}
+	records := make([]metadata.Record, len(topic.Partitions))
+	for i, p := range topic.Partitions {
+		records[i] = &metadata.PartitionChangeRecord{TopicID: topic.ID, PartitionID: int32(i), Leader: &p.Leader}
+	}
+	return records, nil
+}
+
+// validateNewMirrorState validates the mirror configs of a topic that is being created.
+func validateNewMirrorState(image *metadata.Image, topic string, configs map[string]string) *apiError {
+	t, apiErr := parseMirrorState(topic, mirrorConfigs(metadata.Resource{Type: metadata.ResourceTopic}, configs))
+	if apiErr != nil {
+		return apiErr
+	}
+	if err := mirrorspec.ValidateCreate(t); err != nil {
+		return protocol.NewAPIError(kerr.InvalidConfig, "Invalid config of topic %s: %s", topic, err)
+	}
+	return checkMirrorPrerequisites(image, mirrorspec.Topic{}, t)
+}
+
+// parseMirrorState parses the requested mirror configs of a topic. configs has no other keys.
+func parseMirrorState(topic string, configs map[string]string) (mirrorspec.Topic, *apiError) {
+	t, err := mirrorspec.ParseTopic(configs)
+	switch {
+	case err != nil:
+		return t, protocol.NewAPIError(kerr.InvalidConfig, "Invalid config of topic %s: %s", topic, err)
+	case len(configs) != len(t.Encode()):
+		return t, protocol.NewAPIError(kerr.InvalidConfig, "Invalid config of topic %s: delete the empty or unused %s keys.", topic, mirrorspec.TopicKey)
+	case t.State != mirrorspec.None && isBrokerWrittenTopic(topic):
+		return t, protocol.NewAPIError(kerr.InvalidConfig, "The internal topic %s cannot have a mirror state.", topic)
+	}
+	return t, nil
+}
+
+// isBrokerWrittenTopic reports whether the brokers keep their own state in a topic.
+func isBrokerWrittenTopic(name string) bool {
+	return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state" || strings.HasPrefix(name, "__minikafka_")
+}
+
+// checkMirrorPrerequisites checks that the cluster can put a topic into the state to.
+func checkMirrorPrerequisites(image *metadata.Image, from, to mirrorspec.Topic) *apiError {
+	if to.State == mirrorspec.Mirroring || to.State == mirrorspec.Paused && from.State == mirrorspec.None {
+		if _, ok := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[mirrorspec.MirrorKey(to.Mirror)]; !ok {
+			return protocol.NewAPIError(kerr.InvalidConfig, "Mirror %s does not exist.", to.Mirror)
+		}
+	}
+	if to.State.ReadOnly() && !from.State.ReadOnly() {
+		return checkBrokersSupportMirroring(image)
+	}
+	return nil
+}
+
+func supportsMirroring(b *metadata.Broker) bool {
+	return slices.ContainsFunc(b.Features, func(f metadata.FeatureRange) bool {
+		return f.Name == mirrorspec.Feature && f.Max >= mirrorspec.FeatureVersion
+	})
+}
+
+// checkBrokersSupportMirroring returns POLICY_VIOLATION if a registered broker would ignore mirror
+// states and accept writes, as Apache Kafka does. A fenced broker counts, because it can be unfenced
+// without registering again.
+func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
+	var unsupported []int32
+	for b := range image.Brokers() {
+		if !supportsMirroring(b) {
+			unsupported = append(unsupported, b.ID)
+		}
+	}
+	if unsupported == nil {
+		return nil
+	}
+	slices.Sort(unsupported)
+	return protocol.NewAPIError(kerr.PolicyViolation, "Brokers %v do not support the feature %s and would accept writes to read-only topics; "+
+		"upgrade them to Mini Kafka or unregister them.", unsupported, mirrorspec.Feature)
+}
+
+// validateBrokerSupportsMirroring rejects the registration of a broker that would accept writes to
+// a read-only topic.
+func validateBrokerSupportsMirroring(image *metadata.Image, b *metadata.Broker) *apiError {
+	if supportsMirroring(b) {
+		return nil
+	}
+	for t := range sortedTopics(image) {
+		if IsTopicReadOnly(image, t.Name) {
+			return protocol.NewAPIError(kerr.UnsupportedVersion, "Unable to register because the broker does not support the feature %s, "+
+				"which the read-only topic %s requires.", mirrorspec.Feature, t.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+package handlers
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/controller/fsm"
+	"minikafka/internal/mirrorspec"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// This file authorizes and describes the configs that store the state of mirroring (ADR 0025). The
+// controller validates their values.
+
+// authorizeMirrorState returns an error unless the client may set the mirror state of topics. The
+// state makes the brokers read any source topic with the mirror's credentials, so permissions on
+// the local topic are not sufficient.
+func (r *Request) authorizeMirrorState() *apiError {
+	if r.authorizeCluster(opAlterConfigs) {
+		return nil
+	}
+	return protocol.NewAPIError(kerr.ClusterAuthorizationFailed, "Changing %s needs the AlterConfigs ACL on the cluster.", mirrorspec.TopicKey)
+}
+
+// changesMirrorState reports whether a is an operation on the mirror state of a topic.
+func (a *configAlteration) changesMirrorState() bool {
+	return a.kind == kmsg.ConfigResourceTypeTopic && slices.ContainsFunc(a.changes, func(c configChange) bool { return mirrorspec.IsTopicKey(c.key) })
+}
+
+func hasMirrorState(t *kmsg.CreateTopicsRequestTopic) bool {
+	return slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return mirrorspec.IsTopicKey(c.Name) })
+}
+
+// authorizePartitionCreation returns an error unless the client may add partitions to topic. Only a
+// mirror's own client may add them to a read-only topic, because each needs a source partition.
+func (h *Handlers) authorizePartitionCreation(r *Request, topic string) *apiError {
+	switch {
+	case !r.Authorize(opAlter, resourceTopic, topic):
+		return &apiError{Code: kerr.TopicAuthorizationFailed}
+	case !fsm.IsTopicReadOnly(h.Image(), topic), strings.HasPrefix(r.ClientID, mirrorspec.ClientIDPrefix) && r.authorizeCluster(opAlterConfigs):
+		return nil
+	}
+	return protocol.NewAPIError(kerr.PolicyViolation, "Topic %s is read-only because of mirroring; add partitions to its source topic instead.", topic)
+}
+
+// describeMirrorConfigs returns the mirror configs that a DescribeConfigs resource requests by name.
+func (h *Handlers) describeMirrorConfigs(r *kmsg.DescribeConfigsRequestResource) []config.Entry {
+	switch resource := toConfigResource(*r); {
+	case len(r.ConfigNames) == 0:
+	case resource.Type == metadata.ResourceTopic:
+		return config.DescribeMirrorConfigs(config.TopicScope, h.Image().Configs(resource), r.ConfigNames)
+	case resource == metadata.Resource{Type: metadata.ResourceBroker}:
+		return config.DescribeMirrorConfigs(config.BrokerScope, h.Image().Configs(resource), r.ConfigNames)
+	}
+	return nil
+}
