@@ -22,6 +22,8 @@ func EachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 			failed(r.Rejected[i].ErrorCode)
 		}
 		return eachErrorCode(r.FetchResponse, version, failed)
+	case *ShareFetchResponse:
+		return eachErrorCode(r.ShareFetchResponse, version, failed)
 	case LazyResponse:
 		for code, count := range r.ErrorCodes() {
 			if code == 0 {

@@ -33,6 +33,13 @@ type ResponsePart struct {
 	Source RecordSource
 }
 
+// RecordsResponse is a response that references record sources, which its sender must release.
+type RecordsResponse interface {
+	kmsg.Response
+	// AppendParts encodes the response body; see FetchResponse.AppendParts.
+	AppendParts(parts []ResponsePart) (out []ResponsePart, size int)
+}
+
 const (
 	fetchFlexibleVersion = 12 // First Fetch version with tagged fields.
 	// First Fetch version with node endpoints (kmsg's Brokers field).

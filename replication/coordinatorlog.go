@@ -26,5 +26,10 @@ func (p *Partition) HighWatermarkInEpoch(leaderEpoch int32) int64 {
 	return highWatermark
 }
 
+// HasLedSince reports whether this broker has led the partition continuously since leaderEpoch.
+func (p *Partition) HasLedSince(leaderEpoch int32) bool {
+	return p.role.Load().hasLedSince(leaderEpoch)
+}
+
 // MaxMessageBytes returns the topic's max.message.bytes.
 func (p *Partition) MaxMessageBytes() int32 { return p.config.Load().validate.MaxMessageBytes }

@@ -220,10 +220,10 @@ func (q *responseQueue) add(h protocol.Header, result handlers.Result) error {
 	return q.push(w)
 }
 
-// addImmediate coalesces resp into the buffer, or writes it directly if it is a Fetch response. No
+// addImmediate coalesces resp into the buffer, or writes it directly if it references records. No
 // earlier response may be pending.
 func (q *responseQueue) addImmediate(h protocol.Header, resp kmsg.Response) error {
-	if records, ok := resp.(*protocol.FetchResponse); ok {
+	if records, ok := resp.(protocol.RecordsResponse); ok {
 		w := &pendingResponse{header: h}
 		w.encode(records)
 		q.counts.recordResponse(&q.timing, resp)
@@ -500,7 +500,7 @@ func appendResponseFrame(dst []byte, h protocol.Header, resp kmsg.Response) []by
 func (w *pendingResponse) encode(resp kmsg.Response) {
 	w.ready = true
 	w.pooled = w.memory.responseBuffer()
-	records, ok := resp.(*protocol.FetchResponse)
+	records, ok := resp.(protocol.RecordsResponse)
 	if !ok {
 		w.pooled = appendResponseFrame(w.pooled, w.header, resp)
 		// Do not hold an oversized buffer while waiting for a slow peer.
