@@ -1,0 +1,133 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// plan returns the difference between the model's placement and the snapshot's.
+func (c *cluster) plan(imbalanceBefore float64) Plan {
+	c.computeShares(false)
+	plan := Plan{Blocked: c.blocked, ImbalanceBefore: imbalanceBefore, ImbalanceAfter: c.imbalance(), Resume: c.resume}
+	changed := slices.DeleteFunc(slices.Clone(c.partitions), func(p *partition) bool { return p.reason == "" })
+	slices.SortStableFunc(changed, func(a, b *partition) int {
+		if a.goal == GoalEvacuate && b.goal == GoalEvacuate {
+			return cmp.Compare(len(a.ISR), len(b.ISR))
+		}
+		return cmp.Compare(a.goal, b.goal)
+	})
+	for _, p := range changed {
+		first := p.replicas[0].broker
+		p.elect = first.ID != p.Leader && !first.Fenced && p.willBeInSync(first)
+		m := p.move()
+		plan.Moves, plan.Bytes = append(plan.Moves, m), plan.Bytes+m.Bytes
+	}
+	plan.Partial = c.partial && len(plan.Moves) > 0
+	for _, b := range c.brokers {
+		plan.Brokers = append(plan.Brokers, BrokerLoad{
+			ID: b.ID, Rack: b.Rack, State: b.state(), CapacityBytes: b.capacity, Before: b.before, After: b.load((*partition).finalLeader),
+		})
+	}
+	return plan
+}
+
+func (p *partition) move() Move {
+	m := Move{
+		Topic: p.Topic, Partition: p.Partition.Partition, From: brokerIDs(p.original), To: brokerIDs(p.replicas),
+		Elect: p.elect, Goal: p.goal, Reason: p.reason,
+	}
+	for _, r := range p.replicas {
+		if slices.Contains(p.original, r) {
+			continue
+		}
+		m.Bytes += p.Bytes
+		if len(r.broker.dirs) > 1 {
+			if m.Dirs == nil {
+				m.Dirs = map[int32]string{}
+			}
+			m.Dirs[r.broker.ID] = r.dir.Path
+		}
+	}
+	return m
+}
+
+// applyMove applies m to the model. It ignores a move with an unknown partition or broker.
+func (c *cluster) applyMove(m Move) {
+	i, found := slices.BinarySearchFunc(c.partitions, m, func(p *partition, m Move) int {
+		return cmp.Or(cmp.Compare(p.Topic, m.Topic), cmp.Compare(p.Partition.Partition, m.Partition))
+	})
+	if !found {
+		return
+	}
+	p := c.partitions[i]
+	var replicas []replica
+	for _, id := range m.To {
+		j, found := slices.BinarySearchFunc(c.brokers, id, func(b *broker, id int32) int { return cmp.Compare(b.ID, id) })
+		if !found {
+			return
+		}
+		r := replica{broker: c.brokers[j]}
+		if path, ok := m.Dirs[id]; ok {
+			r.dir = r.broker.dirByPath(path)
+		} else if k := indexOf(p.replicas, r.broker); k >= 0 {
+			r = p.replicas[k]
+		} else if len(r.broker.dirs) > 0 {
+			r.dir = r.broker.dirs[0]
+		}
+		replicas = append(replicas, r)
+	}
+	c.assign(p, replicas, m.Goal, m.Reason)
+	p.elect = m.Elect
+}
+
+func (b *broker) state() string {
+	switch {
+	case !b.registered:
+		return "unregistered"
+	case b.Dead:
+		return "dead"
+	case b.Draining:
+		return "draining"
+	case b.Fenced:
+		return "fenced"
+	case b.cordoned:
+		return "cordoned"
+	}
+	return "active"
+}
+
+func (b *broker) load(leader func(*partition) int32) Load {
+	load := Load{Replicas: len(b.partitions)}
+	for _, p := range b.partitions {
+		load.Bytes, load.WriteRate = load.Bytes+p.Bytes, load.WriteRate+p.WriteRate
+		if leader(p) == b.ID {
+			load.Leaders++
+		}
+	}
+	for _, d := range b.dirs {
+		if d.TotalBytes > 0 && !d.Offline {
+			load.DiskPercent = max(load.DiskPercent, 100*float64(d.used)/float64(d.TotalBytes))
+		}
+	}
+	return load
+}
+
+func formatNumber(n float64) string { return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") }
+
+func formatBytes(n float64) string {
+	units := []string{"B", "kB", "MB", "GB", "TB"}
+	for ; n >= 1000 && len(units) > 1; units = units[1:] {
+		n /= 1000
+	}
+	return formatNumber(n) + " " + units[0]
+}
+
+func formatCount(noun string) func(float64) string {
+	return func(n float64) string { return formatNumber(n) + " " + noun }
+}
+
+func formatRate(suffix string) func(float64) string {
+	return func(n float64) string { return formatBytes(n) + "/s " + suffix }
+}
