@@ -234,7 +234,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	h.HealthSnapshot = b.healthSnapshot
 	b.handlers = h
 	b.network.Broker.Serve(network.Dispatch{
-		Lookup: handlers.Lookup, Serve: b.testAPI.Wrap(h.Serve, b.cluster.Image),
+		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
 		ResponseMemory: h.EstimateResponseBytes, AwaitElection: b.partitions.AwaitElection,
 	})
 	b.partitions.OpenAll()

@@ -85,7 +85,7 @@ func produceRange(t *testing.T, c *kgo.Client, topic string, from, to int) {
 
 func TestRollingRestartLosesNoRecords(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartWithSingleController(t, 3)
 	c := clusterClient(t, nodes)
 	createReplicatedTopic(t, c, "t", 3)
 	const batchSize = 30
@@ -120,7 +120,7 @@ func TestRollingRestartLosesNoRecords(t *testing.T) {
 // the records.
 func TestBrokerReplicatesLostLogsAgain(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartWithSingleController(t, 3)
 	c := clusterClient(t, nodes)
 	createReplicatedTopic(t, c, "t", 2)
 	produceRange(t, c, "t", 0, 20)
@@ -188,7 +188,7 @@ func corruptFirstBatch(t *testing.T, dir, partition string) {
 // from it.
 func TestLeaderWithCorruptLogResignsAndRejoinsISR(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartWithSingleController(t, 3)
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 2, 3)
 	produceRange(t, c, "t", 0, 20)
@@ -213,7 +213,7 @@ func TestLeaderWithCorruptLogResignsAndRejoinsISR(t *testing.T) {
 // next leader cannot expose the deleted records.
 func TestDeleteRecordsAppliesToAllReplicas(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartWithSingleController(t, 3)
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 2, 3)
 	produceRange(t, c, "t", 0, 20)
@@ -247,7 +247,7 @@ func consumeAll(t *testing.T, nodes *brokertest.Cluster, topic string, n int) (r
 // One of the leader's two disks fails. Replicas on the other broker must take over its partitions.
 func TestLogDirFailureMovesLeadership(t *testing.T) {
 	t.Parallel()
-	first := brokertest.StartCluster(t, 1).Node(1)
+	first := brokertest.StartWithSingleController(t, 1).Node(1)
 	var broken atomic.Bool
 	dir := t.TempDir()
 	properties := config.DevDefaults(dir)
@@ -295,7 +295,7 @@ func TestLogDirFailureMovesLeadership(t *testing.T) {
 // Each broker handles requests for its own configs, whether or not it also runs the controller.
 func TestPerBrokerDynamicConfigWorksOnEveryBroker(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 2)
+	c := brokertest.StartWithSingleController(t, 2)
 	client := clusterClient(t, c)
 	for id := 1; id <= 2; id++ {
 		name := strconv.Itoa(id)

@@ -125,7 +125,7 @@ func requireCoordinatorAccepts(t *testing.T, c *kgo.Client, kind int8, key strin
 // respond with NOT_COORDINATOR.
 func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
+	nodes := brokertest.StartWithSingleController(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
 	c := clusterClient(t, nodes, kgo.MaxVersions(kversion.V3_8_0()))
 	createReplicatedTopic(t, c, "t", 1)
 	const groupKeyType, txnKeyType = 0, 1

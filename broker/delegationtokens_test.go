@@ -31,7 +31,7 @@ func createDelegationToken(t *testing.T, client *kgo.Client, lifetime time.Durat
 
 func TestDelegationTokenAuthenticatesAsOwner(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+	c := brokertest.StartWithSingleController(t, 3, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "connection.failed.authentication.delay.ms=10", tokenSecret,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:node;User:alice;User:ANONYMOUS")

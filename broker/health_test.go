@@ -61,7 +61,7 @@ func createTopicWithMinISR(t *testing.T, c *kgo.Client, name, minISR string, rep
 }
 
 func TestReadinessWaitsForCatchUpOnlyAfterStartup(t *testing.T) {
-	nodes := brokertest.StartCluster(t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500")
+	nodes := brokertest.StartWithSingleController(t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500")
 	c := clusterClient(t, nodes, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	createTopicWithMinISR(t, c, "t", "1", 2, 3)
 	restartz := func(id, want int) func() bool {

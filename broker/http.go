@@ -71,6 +71,7 @@ func (b *Broker) metricSources() metrics.Sources {
 
 func (b *Broker) newTestAPI() *testapi.API {
 	return testapi.New(testapi.Options{
+		Faults:              b.opts.Faults,
 		Clock:               b.opts.Clock,
 		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.opts.Config)),
 		CreateInitialTopics: func(ctx context.Context) { b.tryCreateTopics(ctx, b.opts.Topics) },

@@ -11,6 +11,7 @@ import (
 	"net/http"
 
 	"minikafka/broker/internal/network"
+	"minikafka/broker/internal/testapi"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
@@ -73,6 +74,9 @@ type Options struct {
 	// appears, stops when the name disappears and restarts when its Revision changes. Start does not
 	// wait for these tasks.
 	DynamicTasks func(*config.Values) []Task
+	// Faults, if not nil, holds rules that inject faults into requests. Brokers that share it share
+	// the rules, including those that are added over HTTP.
+	Faults *Faults
 	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the
 	// metadata log or the loss of all log directories. It should exit the process. If it is nil,
 	// the broker logs the error and stops.
@@ -89,6 +93,12 @@ type Options struct {
 	// initialVoters is the voter set parsed from InitialControllers.
 	initialVoters []metadata.KRaftVoter
 }
+
+// Faults is a set of fault injection rules. The zero value is empty.
+type Faults = testapi.Faults
+
+// Fault is a fault injection rule; see docs/guides/fault-injection.md.
+type Fault = testapi.Fault
 
 func (o Options) validate() (Options, error) {
 	if o.Config == nil {
@@ -122,6 +132,9 @@ func (o Options) validate() (Options, error) {
 		if config.Get(o.Config, config.HTTPTestAPIEnable) {
 			o.Clock = clock.NewOffsetClock()
 		}
+	}
+	if o.Faults == nil && config.Get(o.Config, config.HTTPTestAPIEnable) {
+		o.Faults = new(Faults)
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -17,7 +17,7 @@ import (
 // No acknowledged record may be lost or duplicated by a reassignment.
 func TestPartitionReassignmentUnderProduceLoad(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 4)
+	nodes := brokertest.StartWithSingleController(t, 4)
 	c := clusterClient(t, nodes)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 60_000
@@ -82,7 +82,7 @@ func firstPartitionMetadata(t *testing.T, c *kgo.Client, topic string) kmsg.Meta
 // Broker-only nodes replicate the metadata log and are listed as observers.
 func TestDescribeQuorumWorksOnEveryNode(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartWithSingleController(t, 3)
 	c := clusterClient(t, nodes)
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}

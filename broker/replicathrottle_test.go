@@ -31,7 +31,7 @@ func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
 	// Test the leader-side and follower-side throttles separately.
 	for side, replica := range map[string]string{"leader": "0:1", "follower": "0:2"} {
 		t.Run(side, func(t *testing.T) {
-			nodes := brokertest.StartCluster(t, 2)
+			nodes := brokertest.StartWithSingleController(t, 2)
 			c := clusterClient(t, nodes, kgo.ProducerBatchCompression(kgo.NoCompression()))
 			createTopicOnReplicas(t, c, "t", 1)
 			for range megabytes {

@@ -62,7 +62,7 @@ func scramLogin(user, password string) sasl.Mechanism {
 
 func TestRevocationClosesIdleConnectionsOnEveryBroker(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 2, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+	c := brokertest.StartWithSingleController(t, 2, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, tokenSecret)
 	admin := newSASLClient(t, c.Addrs()[0], plainMechanism("alice", "alice-secret"))

@@ -93,7 +93,7 @@ func TestSASLPlainAndSCRAMAuthentication(t *testing.T) {
 func TestInterBrokerSASLSurvivesSessionExpiry(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	c := brokertest.StartCluster(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+	c := brokertest.StartWithSingleController(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "listener.name.controller.plain.sasl.jaas.config="+plainJAAS,
 		"connections.max.reauth.ms=2000")...)

@@ -47,12 +47,15 @@ func TestFaultInjectionGuideCurlExamples(t *testing.T) {
 	createTopic(t, producer, "orders", 1)
 	doc, err := os.ReadFile("../docs/guides/fault-injection.md")
 	require.NoError(t, err)
-	examples := regexp.MustCompile(`(?m)^\$ curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8080(/\w+)\n(\W.*\n)`).FindAllStringSubmatch(string(doc), -1)
-	require.Len(t, examples, 9)
+	examples := regexp.MustCompile(`(?m)^\$ curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8080(/[\w/]+)\n(\W.*\n)`).FindAllStringSubmatch(string(doc), -1)
+	require.Len(t, examples, 10)
 	clock := regexp.MustCompile(`"now":"[-\dT:.]+Z"`)
 	for _, e := range examples {
 		method, want := cmp.Or(e[1], http.MethodGet), strings.TrimPrefix(e[4], "```\n")
 		switch {
+		case method == http.MethodDelete && e[3] == "/faults":
+			_, remaining := callFaultsAPI(t, b.Broker, http.MethodGet, "")
+			require.Equal(t, 4, strings.Count(remaining, `"id"`))
 		case method == http.MethodDelete:
 			requireClientsSurviveFaults(t, b, producer)
 		case e[2] != "":

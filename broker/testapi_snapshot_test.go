@@ -255,7 +255,7 @@ func TestSnapshotPreconditionFailuresReturnConflict(t *testing.T) {
 
 func TestSnapshotRequiresSingleBroker(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 2, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	nodes := brokertest.StartWithSingleController(t, 2, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
 	status, response := callTestAPI(t, nodes.Node(1).Broker, http.MethodPost, "/snapshot", "")
 	require.Equal(t, http.StatusConflict, status)
 	require.Contains(t, response, "this cluster has 2 brokers")

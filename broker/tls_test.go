@@ -183,7 +183,7 @@ func TestCertificateIsReloadedWithoutRestart(t *testing.T) {
 func TestClusterReplicatesOverMutualTLS(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	c := brokertest.StartCluster(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL", "inter.broker.listener.name=PLAINTEXT",
+	c := brokertest.StartWithSingleController(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL", "inter.broker.listener.name=PLAINTEXT",
 		"ssl.client.auth=required")...)
 	_, alice := a.issueCert("alice.pem", "alice")
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DialTLSConfig(a.clientTLSConfig(alice)))

@@ -103,7 +103,7 @@ func dialWithRetry(ctx context.Context, network, address string) (net.Conn, erro
 // nodes and move with each restart.
 func TestExactlyOnceDuringRollingRestart(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
+	nodes := brokertest.StartWithSingleController(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
 	admin := clusterClient(t, nodes)
 	createReplicatedTopic(t, admin, "in", 3)
 	createReplicatedTopic(t, admin, "out", 3)

@@ -24,7 +24,7 @@ func brokersSeenBy(t *testing.T, b *brokertest.Broker) int {
 
 func TestUnregisteredBrokerRejoinsAfterRestart(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 2, "broker.heartbeat.interval.ms=50")
+	nodes := brokertest.StartWithSingleController(t, 2, "broker.heartbeat.interval.ms=50")
 	require.Equal(t, 2, brokersSeenBy(t, nodes.Node(2)), "a started broker must list itself")
 	c := clusterClient(t, nodes)
 	req := kmsg.NewPtrUnregisterBrokerRequest()

@@ -51,7 +51,7 @@ func logDirs(t *testing.T, c *kgo.Client, node int32, topic string) (current, fu
 // during the move.
 func TestAlterReplicaLogDirsSurvivesLeaderKillUnderLoad(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3, "log.dirs={dir}/a,{dir}/b")
+	nodes := brokertest.StartWithSingleController(t, 3, "log.dirs={dir}/a,{dir}/b")
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
 	filler := strings.Repeat("x", 10_000)

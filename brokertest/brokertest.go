@@ -4,13 +4,13 @@
 //	b := brokertest.Start(t)
 //	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 //
-// [StartCluster], [StartWithDedicatedController], [StartStaticQuorum] and [StartDynamicQuorum]
-// start a [Cluster], which supports killing nodes and partitioning the network. See
-// examples/unittest.
+// [StartCluster] and its variants start a [Cluster], which supports killing nodes and partitioning
+// the network. Both types can create and seed topics and inject faults. See examples/unittest.
 package brokertest
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"testing"
 	"time"
@@ -29,6 +29,7 @@ type Broker struct {
 	Addr string
 	Dir  string // data directory
 
+	fixtures
 	clock *Clock
 }
 
@@ -37,7 +38,7 @@ func (b *Broker) Clock() *Clock { return b.clock }
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
 // properties, each "name=value", override the development defaults ([config.DevDefaults]). It fails
-// the test if the broker cannot start.
+// the test if the broker cannot start or a property name is unknown.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
 	return StartIn(t, t.TempDir(), properties...)
@@ -51,7 +52,7 @@ func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	clock := newClock()
-	b := mustStart(t, defaults, properties, broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock})
+	b := mustStart(t, defaults, properties, broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)})
 	b.Dir, b.clock = dir, clock
 	t.Cleanup(func() { stopBroker(t, b, "the broker") })
 	return b
@@ -82,9 +83,14 @@ func mustStart(t testing.TB, defaults map[string]string, properties []string, o 
 // tryStart starts a broker. It returns an error instead of failing the test, so any goroutine may
 // call it.
 func tryStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) (*Broker, error) {
-	values, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
+	values, warnings, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
 	if err != nil {
 		return nil, err
+	}
+	for _, f := range warnings.Findings {
+		if f.Support == config.Unknown {
+			return nil, fmt.Errorf("unknown property %s: %s", f.Name, f.Reason)
+		}
 	}
 	o.Config = values
 	b, err := broker.New(o)
@@ -94,7 +100,8 @@ func tryStart(t testing.TB, defaults map[string]string, properties []string, o b
 	if err := b.Start(t.Context()); err != nil {
 		return nil, err
 	}
-	return &Broker{Broker: b, Addr: append(b.Endpoints(), b.ControllerEndpoints()...)[0].Address()}, nil
+	addr := append(b.Endpoints(), b.ControllerEndpoints()...)[0].Address()
+	return &Broker{Broker: b, Addr: addr, fixtures: fixtures{t, func() []string { return []string{addr} }, o.Faults}}, nil
 }
 
 // logWriter forwards the broker's log to the test log.

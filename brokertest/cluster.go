@@ -21,7 +21,7 @@ import (
 // fail over. A test can stop and kill nodes, partition the network, stall disks and advance the
 // clock.
 type Cluster struct {
-	t              testing.TB
+	fixtures
 	dir            string
 	properties     []string
 	controller     int            // ID of the only controller, or 0 if there are several
@@ -40,22 +40,45 @@ type Cluster struct {
 // ControllerID is the node ID of the controller started by [StartWithDedicatedController].
 const ControllerID = 100
 
-// StartCluster starts a cluster of n brokers with node IDs 1 to n. Node 1 is also the only
-// controller. Each property has the form "name=value", and "{dir}" in it expands to the node's data
-// directory.
+// StartCluster starts a cluster of n brokers with node IDs 1 to n, whose topics have up to three
+// replicas by default. With three or more nodes it survives the loss of any node: nodes 1 to 3 are
+// controllers. Otherwise node 1 is the only controller. Each property has the form "name=value",
+// and "{dir}" in it expands to the node's data directory.
 func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
+	t.Helper()
+	var defaults []string
+	for name, value := range config.DevReplication(n) {
+		defaults = append(defaults, name+"="+value)
+	}
+	properties = append(defaults, properties...)
+	if n < 3 {
+		return startWithSingleController(t, 1, n, properties)
+	}
+	c := newCluster(t, 0, properties)
+	ids := c.reserveControllerPorts(3)
+	for id := 4; id <= n; id++ {
+		ids = append(ids, id)
+	}
+	c.StartNodes(ids...)
+	c.awaitBrokers(n)
+	return c
+}
+
+// StartWithSingleController starts n brokers, of which node 1 is also the only controller. No
+// leaders are elected while it is down. Unlike in [StartCluster], topics have one replica by default.
+func StartWithSingleController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	return startWithSingleController(t, 1, n, properties)
 }
 
-// StartWithDedicatedController is like [StartCluster] but runs the controller on a separate node,
-// [ControllerID].
+// StartWithDedicatedController is like [StartWithSingleController] but runs the controller on a
+// separate node, [ControllerID].
 func StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	return startWithSingleController(t, ControllerID, n, properties)
 }
 
-// StartStaticQuorum is like [StartCluster] but every node is also a voting controller
+// StartStaticQuorum is like [StartWithSingleController] but every node is a voting controller
 // (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
 func StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
@@ -96,9 +119,10 @@ func (c *Cluster) ChangeControllerAddress(id int) {
 
 func newCluster(t testing.TB, controller int, properties []string) *Cluster {
 	c := &Cluster{
-		t: t, dir: t.TempDir(), properties: properties, controller: controller,
+		dir: t.TempDir(), properties: properties, controller: controller,
 		nodes: map[int]*process{}, ports: map[int]string{}, network: newNetwork(), clock: newClock(),
 	}
+	c.fixtures = fixtures{t, c.Addrs, new(broker.Faults)}
 	t.Cleanup(c.close)
 	if controller != 0 {
 		c.controllerAddr = c.reservePort()
@@ -233,7 +257,7 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 	}
 	b, err := tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
 		Logger: slog.New(p.muteAfterKill(newTestLogger(c.t).Handler())).With("node", id), Clock: c.clock.offsetClock,
-		Standalone: c.dynamicQuorum && id == 1, FS: p.fileSystem(), Listen: p.listen, Dial: c.network.dialer(id, p.connected),
+		Standalone: c.dynamicQuorum && id == 1, FS: p.fileSystem(), Listen: p.listen, Dial: c.network.dialer(id, p.connected), Faults: c.faults,
 	})
 	if err != nil {
 		return nil, err

@@ -95,7 +95,7 @@ func awaitPartition(t *testing.T, c *brokertest.Cluster, nodeID int, topic, desc
 
 func TestNewClusterListsAllBrokersOnEveryNode(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3)
+	c := brokertest.StartWithSingleController(t, 3)
 	for _, address := range c.Addrs() {
 		client, err := kgo.NewClient(kgo.SeedBrokers(address))
 		require.NoError(t, err)
@@ -144,7 +144,7 @@ func TestBrokersServeWhileControllerIsDown(t *testing.T) {
 
 func TestIsolatedBrokerLosesLeadershipAndRejoinsISR(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3, "broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300")
+	nodes := brokertest.StartWithSingleController(t, 3, "broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300")
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
 	produceValues(t, c, "t", "before")
@@ -165,7 +165,7 @@ func TestIsolatedBrokerLosesLeadershipAndRejoinsISR(t *testing.T) {
 
 func TestClockAdvanceExpiresTransactionsAndRecords(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartWithSingleController(t, 3)
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", map[string]string{"retention.ms": "86400000"}, []int32{2, 3})
 	produceValues(t, c, "t", "old")
@@ -217,7 +217,7 @@ func ExampleStartCluster() {
 // restart.
 func TestPortStaysReservedWhileNodeIsDown(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 2)
+	c := brokertest.StartWithSingleController(t, 2)
 	address := c.Node(2).Addr
 	c.KillNode(2)
 	_, port, err := net.SplitHostPort(address)
@@ -236,7 +236,7 @@ func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
 	t.Parallel()
 	for name, corrupt := range map[string]bool{"intact": false, "corrupt": true} {
 		t.Run(name, func(t *testing.T) {
-			nodes := brokertest.StartCluster(t, 3)
+			nodes := brokertest.StartWithSingleController(t, 3)
 			c := newClient(t, nodes)
 			createAssignedTopic(t, c, "t", map[string]string{"unclean.leader.election.enable": "true", "index.interval.bytes": "1"}, []int32{2, 3})
 			produceValues(t, c, "t", "a", "b", "c")
@@ -262,7 +262,7 @@ func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
 
 func TestAutoLeaderRebalanceRestoresPreferredLeader(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 3, "leader.imbalance.check.interval.seconds=1")
+	nodes := brokertest.StartWithSingleController(t, 3, "leader.imbalance.check.interval.seconds=1")
 	createAssignedTopic(t, newClient(t, nodes), "t", nil, []int32{2, 3})
 	nodes.StopNode(2)
 	awaitPartition(t, nodes, 1, "t", "node 3 becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })

@@ -43,7 +43,7 @@ func electPreferredLeader(t *testing.T, client *kgo.Client, topic string) error 
 
 func TestBrokerWithFullDiskResignsAndReturns(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3, "log.dir.failure.timeout.ms=5000")
+	c := brokertest.StartWithSingleController(t, 3, "log.dir.failure.timeout.ms=5000")
 	client := newClient(t, c)
 	for topic, replicas := range map[string][]int32{"led": {2, 1, 3}, "followed": {1, 2, 3}, "sole": {2}} {
 		createAssignedTopic(t, client, topic, nil, replicas)
@@ -67,7 +67,7 @@ func TestBrokerWithFullDiskResignsAndReturns(t *testing.T) {
 
 func TestBrokerWithStalledDiskIsFencedAndReturns(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3, "log.dir.failure.timeout.ms=2000")
+	c := brokertest.StartWithSingleController(t, 3, "log.dir.failure.timeout.ms=2000")
 	client := newClient(t, c)
 	createAssignedTopic(t, client, "a", nil, []int32{2, 1, 3})
 	produceValues(t, client, "a", "0")
@@ -100,7 +100,7 @@ func TestBrokerWithStalledDiskIsFencedAndReturns(t *testing.T) {
 func TestIsolatedLeaderAndCoordinatorRejectOffsetReads(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1")
+	c := brokertest.StartWithSingleController(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1")
 	client := newClient(t, c)
 	createAssignedTopic(t, client, "a", nil, []int32{2, 1, 3})
 	createAssignedTopic(t, client, "__consumer_offsets", nil, []int32{2, 1, 3})
@@ -129,7 +129,7 @@ func TestIsolatedLeaderAndCoordinatorRejectOffsetReads(t *testing.T) {
 // fail a shutdown that flushes all logs.
 func TestOnlyBrokerStopsCleanlyOnSlowDisk(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 1)
+	c := brokertest.StartWithSingleController(t, 1)
 	dir := c.Node(1).Dir
 	time.AfterFunc(3*time.Second, c.StallDisk(1))
 	require.NoError(t, c.Node(1).Stop(t.Context()))

@@ -78,7 +78,7 @@ func TestCoordinatorDoesNotLoadCorruptOffsets(t *testing.T) {
 func TestReplicasCorruptInDifferentPlacesRepairEachOther(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := brokertest.StartCluster(t, 2, "log.dir.failure.timeout.ms=5000")
+	c := brokertest.StartWithSingleController(t, 2, "log.dir.failure.timeout.ms=5000")
 	client := newClient(t, c)
 	createAssignedTopic(t, client, "t", nil, []int32{1, 2})
 	values := []string{"record-1", "record-2", "record-3"}

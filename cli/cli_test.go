@@ -123,7 +123,7 @@ func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
 }
 
 func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
-	nodes := brokertest.StartCluster(t, 3)
+	nodes := brokertest.StartWithSingleController(t, 3)
 	s := newTestCLI(t, nodes.Node(1).Addr)
 	require.Regexp(t, `(?m)^2 +127.0.0.1:\d+ +0 +0 +0 B +\S+ .B +/`, s.run("", "cluster", "info"))
 	require.Regexp(t, `(?m)^1 +leader +\d+ +0 +0s ago$`, s.run("", "cluster", "quorum"))
@@ -253,7 +253,7 @@ func TestConsumeAndProduceJSONRoundTrip(t *testing.T) {
 }
 
 func TestTopicAlterChangesReplicationFactor(t *testing.T) {
-	s := newTestCLI(t, brokertest.StartCluster(t, 3).Addrs()[0])
+	s := newTestCLI(t, brokertest.StartWithSingleController(t, 3).Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "3", "-r", "1"), "Created")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "4"), "failed to alter topic orders to 4 replicas: replication factor must be between 1 and the broker count (3)")
 	for _, replicas := range []string{"3", "2"} {
@@ -325,7 +325,7 @@ func TestMinISRAboveReplicationFactorWarns(t *testing.T) {
 }
 
 func TestControllerAddressAsBootstrapServerIsReported(t *testing.T) {
-	nodes := brokertest.StartCluster(t, 1)
+	nodes := brokertest.StartWithSingleController(t, 1)
 	s := newTestCLI(t, nodes.Node(1).ControllerEndpoints()[0].Address())
 	require.Contains(t, s.run("", "cluster", "health"), "is a controller listener")
 }

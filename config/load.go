@@ -62,6 +62,17 @@ func DevDefaults(dataDir string) map[string]string {
 	}
 }
 
+// DevReplication returns the properties that give all topics of a development cluster up to three
+// replicas, so that a cluster of three or more brokers survives the loss of one.
+func DevReplication(brokers int) map[string]string {
+	replicas, minISR := strconv.Itoa(min(brokers, 3)), strconv.Itoa(max(min(brokers, 3)-1, 1))
+	return map[string]string{
+		"default.replication.factor": replicas, "offsets.topic.replication.factor": replicas,
+		"transaction.state.log.replication.factor": replicas, "transaction.state.log.min.isr": minISR,
+		"share.coordinator.state.topic.replication.factor": replicas, "share.coordinator.state.topic.min.isr": minISR,
+	}
+}
+
 // supersededDefaults maps a config to the defaults that are dropped when the user sets it.
 var supersededDefaults = map[string][]string{
 	"listeners": {"advertised.listeners"},

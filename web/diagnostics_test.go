@@ -82,7 +82,7 @@ func TestDiagnosticsReportEmptyGroupAndOutOfRangeOffset(t *testing.T) {
 
 func TestDiagnosticsReportOfflineBroker(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartCluster(t, 2)
+	nodes := brokertest.StartWithSingleController(t, 2)
 	s := startConsoleForBroker(t, nodes.Node(1).Addr)
 	s.createTopic("unreplicated", 2) // Each broker hosts one partition.
 	two := "2"

@@ -78,7 +78,7 @@ func TestRerunCompletesInterruptedRound(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	cluster := brokertest.StartCluster(t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...)
+	cluster := brokertest.StartWithSingleController(t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...)
 	client := newClient(t, cluster.Node(1).Addr)
 	opts := Options{Prune: true, AllowDataLoss: true, Caller: Caller{SuperUser: true}}
 	const header = "version: 1\nscope: {prefixes: [s.], users: [old, new], brokers: [default]}\n"

@@ -16,7 +16,7 @@ import (
 
 func TestMigrateCheckAndPlan(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3)
+	c := brokertest.StartWithSingleController(t, 3)
 	s := toolRunner{t, c.Node(1).Addr}
 	supportsAll := func(string, int16) error { return nil }
 	s.mustRun(Topics(), "", "$B --create --topic t1 --replica-assignment 1:2,2:1")
@@ -49,7 +49,7 @@ func TestMigrateCheckGivesSingleNodeInstructions(t *testing.T) {
 		start    func(*testing.T) *brokertest.Broker
 		blockers int
 	}{
-		"bootstrap servers": {func(t *testing.T) *brokertest.Broker { return brokertest.StartCluster(t, 1).Node(1) }, 1},
+		"bootstrap servers": {func(t *testing.T) *brokertest.Broker { return brokertest.StartWithSingleController(t, 1).Node(1) }, 1},
 		"static voters":     {func(t *testing.T) *brokertest.Broker { return brokertest.StartStaticQuorum(t, 1).Node(1) }, 1},
 		"neither":           {func(t *testing.T) *brokertest.Broker { return brokertest.Start(t) }, 2},
 	} {
@@ -116,7 +116,7 @@ func TestMigrateCheckReportsReadOnlyTopics(t *testing.T) {
 
 func TestMigratePlanRejectsRetentionMismatch(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 2)
+	c := brokertest.StartWithSingleController(t, 2)
 	s := toolRunner{t, c.Node(1).Addr}
 	s.mustRun(Topics(), "", "$B --create --topic t1 --replica-assignment 1")
 	s.mustRun(Configs(), "", "$B --alter --broker 1 --add-config log.retention.ms=-1")
@@ -166,7 +166,7 @@ func TestMigrateRequiresOAuthBearerHandlerClass(t *testing.T) {
 	require.Empty(t, testBrokerConfigs(1, tokens...).unsupportedConfigs())
 	require.Len(t, testBrokerConfigs(1, tokens...).diff(testBrokerConfigs(2, append(tokens, "sasl.oauthbearer.expected.issuer=other")...)), 1)
 
-	c := brokertest.StartCluster(t, 1, tokens[2])
+	c := brokertest.StartWithSingleController(t, 1, tokens[2])
 	require.Contains(t, toolRunner{t, c.Node(1).Addr}.mustRun(Configs(), "", "$B --describe --broker 1 --all"), tokens[2], "DescribeConfigs must not redact the handler class")
 }
 
@@ -188,7 +188,7 @@ func TestMigrateChecksOAuthBearerOnUnadvertisedListeners(t *testing.T) {
 func TestAllowConfigMismatchDoesNotSkipOAuthBearerCheck(t *testing.T) {
 	t.Parallel()
 	const prefix = "listener.name.controller."
-	c := brokertest.StartCluster(t, 2, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.mechanism.controller.protocol=PLAIN",
+	c := brokertest.StartWithSingleController(t, 2, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.mechanism.controller.protocol=PLAIN",
 		prefix+"sasl.enabled.mechanisms=PLAIN,OAUTHBEARER", prefix+"plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;",
 		prefix+"oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=a;")
 	s := toolRunner{t, c.Node(1).Addr}
@@ -227,7 +227,7 @@ func TestMigratePlanDetectsListenerSecurityMismatch(t *testing.T) {
 // An empty plan tells the operator that the old brokers can be stopped, so it must not omit topics.
 func TestMigratePlanFailsOnUnauthorizedTopics(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 2, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	c := brokertest.StartWithSingleController(t, 2, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
 	s := toolRunner{t, c.Node(1).Addr}
 	s.mustRun(Topics(), "", "$B --create --topic secret --replica-assignment 1")
 	require.Eventually(t, func() bool {

@@ -183,7 +183,7 @@ func TestDeleteRecordsLogDirsElectionAndQuorumTools(t *testing.T) {
 
 func TestReassignPartitionsToolExecutesVerifiesAndCancels(t *testing.T) {
 	t.Parallel()
-	cluster := brokertest.StartCluster(t, 3)
+	cluster := brokertest.StartWithSingleController(t, 3)
 	s := toolRunner{t, strings.Join(cluster.Addrs(), ",")}
 	s.mustRun(Topics(), "", "$B --create --topic t --replica-assignment 1,1")
 	file := func(text string) string {

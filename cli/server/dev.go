@@ -2,10 +2,12 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"net"
+	"net/http"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,62 +23,61 @@ import (
 	"minikafka/config"
 )
 
-// controllerPortOffset is added to the first broker's port to get the controller port.
-const controllerPortOffset = 1000
+const (
+	// controllerPortOffset is added to a broker's port to get its controller port.
+	controllerPortOffset = 1000
+	// httpPortStep separates the nodes' HTTP ports. Consecutive ports would take 8081 to 8083 from
+	// Schema Registry, REST Proxy and Kafka Connect.
+	httpPortStep = 100
+)
+
+// devFlags holds the flags of the dev command.
+type devFlags struct {
+	serverFlags
+	nodes, port, httpPort, controlPort int
+}
 
 func devCommand() *cobra.Command {
-	var s serverFlags
-	var nodes, port, httpPort int
+	var s devFlags
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a multi-broker development cluster in one process",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return s.runDevCluster(cmd.Context(), cmd.OutOrStdout(), nodes, port, httpPort)
+			if !cmd.Flags().Changed("control-port") {
+				s.controlPort = max(s.httpPort-1, 0)
+			}
+			return s.runCluster(cmd.Context(), cmd.OutOrStdout())
 		},
 	}
-	cmd.Flags().IntVar(&nodes, "nodes", 3, "number of brokers")
-	cmd.Flags().IntVar(&port, "port", 9092, "port of the first broker on 127.0.0.1; further brokers use consecutive ports")
-	cmd.Flags().IntVar(&httpPort, "http-port", 8080, "HTTP port (console, health, metrics) of the first broker on 127.0.0.1, if free; further brokers use consecutive ports; 0 disables HTTP")
-	cmd.Flags().StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
-	cmd.Flags().StringVar(&s.dataDir, "data-dir", "minikafka-cluster", "data directory; each broker uses a subdirectory")
-	cmd.Flags().StringVar(&s.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
-	cmd.Flags().StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
+	f := cmd.Flags()
+	f.IntVar(&s.nodes, "nodes", 3, "number of brokers; with three or more, the cluster survives the loss of any node")
+	f.IntVar(&s.port, "port", 9092, "port of the first broker on 127.0.0.1; further brokers use consecutive ports")
+	f.IntVar(&s.httpPort, "http-port", 8080, "HTTP port (console, health, metrics) of the first broker on 127.0.0.1, if free; each further broker adds 100; 0 disables HTTP")
+	f.IntVar(&s.controlPort, "control-port", 0, "HTTP port on 127.0.0.1 for stopping and starting nodes; 0 disables it (default: one below --http-port)")
+	f.StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
+	f.StringVar(&s.dataDir, "data-dir", "minikafka-cluster", "data directory; each broker uses a subdirectory")
+	f.StringVar(&s.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
+	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
 	return cmd
 }
 
-// devCluster is a set of brokers in one process. They replicate and elect leaders over TCP like
-// separate processes.
-type devCluster []*broker.Broker
-
-// Start starts the controller node and then the other brokers. It returns once every broker's
-// metadata lists all brokers.
-func (c devCluster) Start(ctx context.Context) error {
-	for i, b := range c {
-		if err := b.Start(ctx); err != nil {
-			return errors.Join(fmt.Errorf("node %d: %w", i+1, err), c[:i].Stop(context.WithoutCancel(ctx)))
-		}
+// devVoterCount returns the number of controllers in a development cluster. Two voters would
+// tolerate no more failures than one.
+func devVoterCount(nodes int) int {
+	if nodes < 3 {
+		return 1
 	}
-	for _, b := range c {
-		if err := b.AwaitBrokers(ctx, len(c)); err != nil {
-			return errors.Join(err, c.Stop(context.WithoutCancel(ctx)))
-		}
-	}
-	return nil
+	return 3
 }
 
-// Stop stops the brokers in reverse order, so the controller stops last.
-func (c devCluster) Stop(ctx context.Context) error {
-	var errs []error
-	for i := len(c) - 1; i >= 0; i-- {
-		errs = append(errs, c[i].Stop(ctx))
-	}
-	return errors.Join(errs...)
-}
+func loopbackAddress(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
-func (s *serverFlags) runDevCluster(ctx context.Context, out io.Writer, nodes, port, httpPort int) error {
-	if nodes < 1 {
-		return fmt.Errorf("invalid --nodes %d: must be at least 1", nodes)
+func (s *devFlags) nodeDir(id int) string { return filepath.Join(s.dataDir, "node"+strconv.Itoa(id)) }
+
+func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
+	if err := s.checkNodeCount(); err != nil {
+		return err
 	}
 	level := new(slog.LevelVar)
 	log, err := s.newLogger(level)
@@ -83,67 +85,106 @@ func (s *serverFlags) runDevCluster(ctx context.Context, out io.Writer, nodes, p
 		return err
 	}
 	var c devCluster
-	for id := 1; id <= nodes; id++ {
+	faults := new(broker.Faults)
+	for id := 1; id <= s.nodes; id++ {
 		overrides := s.overrides
-		if id < nodes { // The nodes start in order, and a state file may need all of them.
+		if id < s.nodes { // One node is enough to apply a state file.
 			overrides = append(slices.Clone(overrides), config.ApplySource.Name()+"=")
 		}
-		values, _, err := config.Load(config.Sources{Defaults: s.nodeProperties(id, nodes, port), Overrides: overrides})
+		values, warnings, err := config.Load(config.Sources{Defaults: s.nodeProperties(id), Overrides: overrides})
 		if err != nil {
 			return err
+		}
+		for _, f := range warnings.Findings {
+			if f.Support == config.Unknown {
+				return fmt.Errorf("invalid --override %s: %s", f.Name, f.Reason)
+			}
 		}
 		o := broker.Options{Config: values, Logger: log.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log), Fatal: func(error) { os.Exit(1) }}
 		if o.Tasks, err = brokerTasks(ctx, values); err != nil {
 			return err
 		}
-		o.DynamicTasks = dynamicTasks
-		if httpPort != 0 {
-			o.HTTPDefault = "127.0.0.1:" + strconv.Itoa(httpPort+id-1)
+		if config.Get(values, config.HTTPTestAPIEnable) {
+			o.Faults = faults
 		}
-		b, err := broker.New(o)
-		if err != nil {
-			return err
+		if s.httpPort != 0 {
+			o.HTTPDefault = loopbackAddress(s.httpPort + (id-1)*httpPortStep)
 		}
-		c = append(c, b)
+		c = append(c, &devNode{id: id, options: o})
 	}
+	controlCtx, stopControl := context.WithCancel(ctx)
+	defer stopControl()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
-	return withErrorHint([]string{s.dataDir}, serveUntilSignal(ctx, c, signals, log, func() { s.printClusterBanner(out, c) }))
+	return withErrorHint([]string{s.dataDir}, serveUntilSignal(ctx, c, signals, log, func() {
+		s.printClusterBanner(out, c, s.serveControl(controlCtx, c, log))
+	}))
 }
 
-func (s *serverFlags) nodeProperties(id, nodes, port int) map[string]string {
-	address := func(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
-	p := config.DevDefaults(filepath.Join(s.dataDir, "node"+strconv.Itoa(id)))
-	delete(p, "advertised.listeners")
-	replicas := strconv.Itoa(min(nodes, 3))
-	for name, value := range map[string]string{
-		"node.id": strconv.Itoa(id), "process.roles": "broker", "listeners": "PLAINTEXT://" + address(port+id-1),
-		"controller.listener.names": "CONTROLLER", "controller.quorum.bootstrap.servers": address(port + controllerPortOffset),
-		"default.replication.factor": replicas, "offsets.topic.replication.factor": replicas,
-		"transaction.state.log.replication.factor": replicas, "transaction.state.log.min.isr": strconv.Itoa(min(nodes, 2)),
-	} {
-		p[name] = value
+// checkNodeCount rejects a node count that changes the controller quorum of an existing cluster.
+func (s *devFlags) checkNodeCount() error {
+	if s.nodes < 1 {
+		return fmt.Errorf("invalid --nodes %d: must be at least 1", s.nodes)
 	}
-	if id == 1 {
+	exists := func(id int) bool { _, err := os.Stat(s.nodeDir(id)); return err == nil }
+	if exists(1) && exists(3) != (s.nodes >= 3) {
+		return fmt.Errorf("--nodes %d would change the number of controllers of the cluster in %s; "+
+			"use the previous --nodes, select another --data-dir, or delete the directory", s.nodes, s.dataDir)
+	}
+	return nil
+}
+
+// serveControl serves the node control API until ctx is done, and returns its URL or "".
+func (s *devFlags) serveControl(ctx context.Context, c devCluster, log *slog.Logger) string {
+	if s.controlPort == 0 {
+		return ""
+	}
+	l, err := net.Listen("tcp", loopbackAddress(s.controlPort))
+	if err != nil {
+		log.Warn("failed to open the control port; nodes cannot be stopped over HTTP; set --control-port", "error", err)
+		return ""
+	}
+	server := &http.Server{Handler: c.controlHandler(ctx, log), ReadHeaderTimeout: 10 * time.Second}
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+	go server.Serve(l) //nolint:errcheck // It returns ErrServerClosed.
+	return "http://" + l.Addr().String()
+}
+
+func (s *devFlags) nodeProperties(id int) map[string]string {
+	controllerAddress := func(id int) string { return loopbackAddress(s.port + controllerPortOffset + id - 1) }
+	p := config.DevDefaults(s.nodeDir(id))
+	maps.Copy(p, config.DevReplication(s.nodes))
+	delete(p, "advertised.listeners")
+	var voters []string
+	for voter := 1; voter <= devVoterCount(s.nodes); voter++ {
+		voters = append(voters, fmt.Sprintf("%d@%s", voter, controllerAddress(voter)))
+	}
+	p["node.id"], p["process.roles"], p["listeners"] = strconv.Itoa(id), "broker", "PLAINTEXT://"+loopbackAddress(s.port+id-1)
+	p["controller.listener.names"], p["controller.quorum.voters"] = "CONTROLLER", strings.Join(voters, ",")
+	if id <= len(voters) {
 		p["process.roles"] = "broker,controller"
-		p["listeners"] += ",CONTROLLER://" + address(port+controllerPortOffset)
+		p["listeners"] += ",CONTROLLER://" + controllerAddress(id)
 	}
 	return p
 }
 
-func (s *serverFlags) printClusterBanner(out io.Writer, c devCluster) {
+func (s *devFlags) printClusterBanner(out io.Writer, c devCluster, controlURL string) {
 	var all []string
-	for i, b := range c {
-		address := b.Endpoints()[0].Address()
+	for _, n := range c {
+		address := n.broker.Endpoints()[0].Address()
 		all = append(all, address)
-		_, _ = fmt.Fprintf(out, "node %d is listening on %s, data in %s%s\n", i+1, address, filepath.Join(s.dataDir, "node"+strconv.Itoa(i+1)), consoleBannerSuffix(b))
+		_, _ = fmt.Fprintf(out, "node %d is listening on %s, data in %s%s\n", n.id, address, s.nodeDir(n.id), consoleBannerSuffix(n.broker))
+	}
+	control := ""
+	if controlURL != "" {
+		control = fmt.Sprintf("  curl -X POST %s/nodes/1/stop\n  curl -X POST %[1]s/nodes/1/start\n", controlURL)
 	}
 	_, _ = fmt.Fprintf(out, `
 Started a %d-node cluster. New topics get up to 3 replicas. Try in another terminal:
 
   echo hello | %[2]s produce greetings -b %[3]s
   %[2]s topic show greetings -b %[3]s
-
+%[4]s
 Press Ctrl-C to stop.
-`, len(c), os.Args[0], strings.Join(all, ","))
+`, len(c), os.Args[0], strings.Join(all, ","), control)
 }

@@ -3,15 +3,20 @@ package server
 import (
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testtier"
 )
 
 // bannerWatcher is an io.Writer that calls f when the last line of the startup banner is written.
@@ -28,7 +33,7 @@ func (g *bannerWatcher) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// freePorts reserves n consecutive ports and the matching controller port, all below the ephemeral
+// freePorts reserves n consecutive ports and the matching controller ports, all below the ephemeral
 // range, and returns the first. A UDP socket on each port reserves it against concurrent test runs.
 func freePorts(t *testing.T, n int) int {
 	reserve := func(port int) bool {
@@ -44,9 +49,9 @@ func freePorts(t *testing.T, n int) int {
 	for range 100 {
 		// This range and the controller range above it avoid the ports of compat-tests.
 		port := 23_000 + rand.IntN(1_000)
-		free := reserve(port + controllerPortOffset)
+		free := true
 		for i := range n {
-			free = free && reserve(port+i)
+			free = free && reserve(port+i) && reserve(port+i+controllerPortOffset)
 		}
 		if free {
 			return port
@@ -61,22 +66,51 @@ func freePort(t *testing.T) string {
 	return fmt.Sprint("127.0.0.1:", freePorts(t, 1))
 }
 
-func TestDevCommandStartsMultiBrokerCluster(t *testing.T) {
-	port := freePorts(t, 3)
+func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	port := freePorts(t, 4)
 	ctx, stop := context.WithCancel(t.Context())
-	s := serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"}
-	brokers := 0
-	out := &bannerWatcher{f: func(text string) {
-		defer stop()
-		require.Contains(t, text, "node 3 is listening on 127.0.0.1:")
-		addresses := strings.Fields(text[strings.Index(text, "produce greetings -b"):])[3]
-		c, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(addresses, ",")...))
+	defer stop()
+	s := devFlags{serverFlags: serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"}, nodes: 3, port: port, controlPort: port + 3}
+	banner, done := make(chan string, 1), make(chan error, 1)
+	go func() { done <- s.runCluster(ctx, &bannerWatcher{f: func(text string) { banner <- text }}) }()
+	var text string
+	select {
+	case text = <-banner:
+	case err := <-done:
+		t.Fatal(err)
+	}
+	addresses := strings.Fields(text[strings.Index(text, "produce greetings -b"):])[3]
+	c, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(addresses, ",")...), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	require.NoError(t, err)
+	defer c.Close()
+	call := func(method, path, origin string) string {
+		req, err := http.NewRequestWithContext(ctx, method, "http://"+loopbackAddress(s.controlPort)+path, http.NoBody)
 		require.NoError(t, err)
-		defer c.Close()
-		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c)
+		req.Header.Set("Origin", origin)
+		resp, err := http.DefaultClient.Do(req)
 		require.NoError(t, err)
-		brokers = len(resp.Brokers)
-	}}
-	require.NoError(t, s.runDevCluster(ctx, out, 3, port, 0))
-	require.Equal(t, 3, brokers)
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return fmt.Sprint(resp.StatusCode, " ", strings.TrimSpace(string(body)))
+	}
+	require.Regexp(t, "^403", call("POST", "/nodes/1/stop", "https://example.com"))
+	require.Regexp(t, "^404", call("POST", "/nodes/4/stop", ""))
+	for id := 1; id <= 3; id++ {
+		require.NoError(t, c.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr())
+		require.Eventually(t, func() bool {
+			resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c)
+			return err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions[0].ISR) == 3
+		}, time.Minute, 20*time.Millisecond)
+		require.Equal(t, fmt.Sprintf(`200 {"id":%d,"state":"stopped"}`, id), call("POST", fmt.Sprintf("/nodes/%d/stop", id), ""))
+		require.NoError(t, c.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr())
+		require.Regexp(t, "^20[02]", call("POST", fmt.Sprintf("/nodes/%d/start", id), ""))
+	}
+	require.NotContains(t, call("GET", "/nodes", ""), "stopped")
+	stop()
+	require.NoError(t, <-done)
+	s.nodes = 1
+	require.ErrorContains(t, s.checkNodeCount(), "would change the number of controllers")
 }

@@ -220,7 +220,7 @@ Alternatively, run the broker as the directory's owner (for a volume of Bitnami'
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf(`%w
 Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address:
-  minikafka --listen 127.0.0.1:9093 --http 127.0.0.1:8081 --data-dir minikafka-data-2`, err)
+  minikafka --listen 127.0.0.1:9093 --http 127.0.0.1:8180 --data-dir minikafka-data-2`, err)
 	}
 	return err
 }

@@ -8,20 +8,24 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/network"
 	"minikafka/handlers"
+	"minikafka/metadata"
 	"minikafka/protocol"
 )
 
-// fault is a fault injection rule (see docs/guides/fault-injection.md). Its fields select requests,
+// Fault is a fault injection rule (see docs/guides/fault-injection.md). Its fields select requests,
 // specify the effect, and limit how often it fires. An unset selector matches every request.
-type fault struct {
+type Fault struct {
 	ID int `json:"id"`
 
 	API       string `json:"api,omitempty"` // API name, such as "Produce".
@@ -29,6 +33,7 @@ type fault struct {
 	Partition *int32 `json:"partition,omitempty"`
 	ClientID  string `json:"clientId,omitempty"`
 	Group     string `json:"group,omitempty"`
+	Node      *int32 `json:"node,omitempty"` // ID of the node that receives the request.
 
 	// DelayMs delays the request before the fault's error, disconnect or leader override applies.
 	DelayMs int    `json:"delayMs,omitempty"`
@@ -52,7 +57,7 @@ const (
 	maxFaults                         = 1000
 )
 
-func (f *fault) validate() error {
+func (f *Fault) validate() error {
 	metadata := protocol.APIName(kmsg.Metadata.Int16())
 	if f.Leader != nil {
 		f.API = cmp.Or(f.API, metadata)
@@ -77,29 +82,84 @@ func (f *fault) validate() error {
 	return nil
 }
 
-// faultInjector holds a broker's fault injection rules.
-type faultInjector struct {
+// Faults holds the fault injection rules of one or more brokers in a process. The zero value has no
+// rules. It is safe for concurrent use.
+type Faults struct {
 	mu     sync.Mutex
 	lastID int // ID of the most recently added fault.
-	rules  []*fault
+	rules  []*Fault
+	used   atomic.Bool // Set by the first rule, or if the HTTP endpoints are enabled.
+}
+
+// Add validates and adds a rule, and returns it with its ID.
+func (f *Faults) Add(rule Fault) (Fault, error) {
+	if err := rule.validate(); err != nil {
+		return rule, err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.rules) == maxFaults {
+		return rule, fmt.Errorf("too many faults (limit %d)", maxFaults)
+	}
+	f.lastID++
+	rule.ID, rule.Fired, rule.rng = f.lastID, 0, rand.New(rand.NewPCG(rule.Seed, 0)) //nolint:gosec // Faults must be reproducible from the seed.
+	f.rules = append(f.rules, new(rule))
+	f.used.Store(true)
+	return rule, nil
+}
+
+// Remove removes the rule with the given ID and reports whether it existed.
+func (f *Faults) Remove(id int) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n := len(f.rules)
+	f.rules = slices.DeleteFunc(f.rules, func(rule *Fault) bool { return rule.ID == id })
+	return len(f.rules) < n
+}
+
+// List returns copies of the rules, oldest first.
+func (f *Faults) List() []Fault {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	list := make([]Fault, len(f.rules))
+	for i, rule := range f.rules {
+		list[i] = *rule
+	}
+	return list
 }
 
 // ServeFunc handles a decoded Kafka request.
 type ServeFunc = func(context.Context, handlers.API, *handlers.Request, kmsg.Request) handlers.Result
 
-// wrapHandler returns serve with the faults applied. Fetches from followers are never affected.
-func (f *faultInjector) wrapHandler(serve ServeFunc, topicName func(id [16]byte) string) ServeFunc {
+// Wrap returns serve with the faults applied, or serve itself if f is nil. It uses image to resolve
+// topic IDs. Fetches from followers are never affected.
+func (f *Faults) Wrap(serve ServeFunc, node int32, image func() *metadata.Image) ServeFunc {
+	if f == nil {
+		return serve
+	}
+	topicName := func(id [16]byte) string {
+		if t := image().TopicByID(id); t != nil {
+			return t.Name
+		}
+		return ""
+	}
 	return func(ctx context.Context, api handlers.API, r *handlers.Request, body kmsg.Request) handlers.Result {
+		if !f.used.Load() {
+			return serve(ctx, api, r, body)
+		}
 		if fetch, ok := body.(*kmsg.FetchRequest); ok {
 			if max(fetch.ReplicaID, fetch.ReplicaState.ID) >= 0 {
 				return serve(ctx, api, r, body)
 			}
-			// Decline the fetch session, so that every Fetch lists its topics.
-			if fetch.SessionEpoch == 0 {
-				fetch.SessionID, fetch.SessionEpoch = 0, -1
+			// Decline new fetch sessions and expire older ones, so that every Fetch lists its topics.
+			if fetch.SessionEpoch > 0 {
+				resp := fetch.ResponseKind().(*kmsg.FetchResponse)
+				resp.ErrorCode = kerr.FetchSessionIDNotFound.Code
+				return handlers.Result{Response: resp}
 			}
+			fetch.SessionID, fetch.SessionEpoch = 0, -1
 		}
-		hit := f.matchFault(r, body, topicName)
+		hit := f.matchFault(node, r, body, topicName)
 		if hit == nil {
 			return serve(ctx, api, r, body)
 		}
@@ -112,7 +172,7 @@ func (f *faultInjector) wrapHandler(serve ServeFunc, topicName func(id [16]byte)
 }
 
 // matchFault returns the first fault that fires for the request, or nil.
-func (f *faultInjector) matchFault(r *handlers.Request, body kmsg.Request, topicName func(id [16]byte) string) *fault {
+func (f *Faults) matchFault(node int32, r *handlers.Request, body kmsg.Request, topicName func(id [16]byte) string) *Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.rules) == 0 {
@@ -120,7 +180,7 @@ func (f *faultInjector) matchFault(r *handlers.Request, body kmsg.Request, topic
 	}
 	resources := extractResources(body, topicName)
 	for _, rule := range f.rules {
-		if rule.Times > 0 && rule.Fired == rule.Times || !rule.matches(r, resources) || rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
+		if rule.Times > 0 && rule.Fired == rule.Times || !rule.matches(node, r, resources) || rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
 			continue
 		}
 		rule.Fired++
@@ -129,13 +189,13 @@ func (f *faultInjector) matchFault(r *handlers.Request, body kmsg.Request, topic
 	return nil
 }
 
-func (f *fault) matches(r *handlers.Request, resources requestResources) bool {
+func (f *Fault) matches(node int32, r *handlers.Request, resources requestResources) bool {
 	return (f.API == "" || f.API == protocol.APIName(r.Key)) && (f.ClientID == "" || f.ClientID == r.ClientID) &&
-		(f.Group == "" || slices.Contains(resources.groups, f.Group)) && resources.contains(f.Topic, f.Partition)
+		(f.Group == "" || slices.Contains(resources.groups, f.Group)) && resources.contains(f.Topic, f.Partition) && (f.Node == nil || *f.Node == node)
 }
 
 // inject applies the fault's error, disconnect or leader override and returns the result.
-func (f *fault) inject(ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Result) handlers.Result {
+func (f *Fault) inject(ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Result) handlers.Result {
 	produce, ok := body.(*kmsg.ProduceRequest)
 	acksZero := ok && produce.Acks == 0
 	switch {
@@ -162,7 +222,7 @@ func (f *fault) inject(ctx context.Context, api handlers.API, body kmsg.Request,
 var errInjectedDisconnect = errors.New("disconnect injected by the test API")
 
 // overrideLeader replaces the leader of the matching partitions in resp.
-func (f *fault) overrideLeader(resp *kmsg.MetadataResponse) {
+func (f *Fault) overrideLeader(resp *kmsg.MetadataResponse) {
 	for t := range resp.Topics {
 		topic := &resp.Topics[t]
 		for p := range topic.Partitions {
@@ -197,47 +257,41 @@ func awaitResponse(ctx context.Context, a handlers.Result) kmsg.Response {
 	}
 }
 
-// ServeHTTP implements /faults: GET lists the faults, POST adds one and DELETE removes all.
-func (f *faultInjector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Method == http.MethodDelete {
-		f.clear()
-		w.WriteHeader(http.StatusNoContent)
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// serveFaults implements /faults: GET lists the faults, POST adds one and DELETE removes all.
+func (a *API) serveFaults(w http.ResponseWriter, r *http.Request) {
 	switch r.Method {
 	case http.MethodGet:
-		httpserver.WriteJSON(w, http.StatusOK, append([]*fault{}, f.rules...))
+		httpserver.WriteJSON(w, http.StatusOK, a.opts.Faults.List())
 	case http.MethodPost:
-		f.addFault(w, r)
+		var rule Fault
+		err := readJSON(w, r, &rule)
+		if err == nil {
+			rule, err = a.opts.Faults.Add(rule)
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		httpserver.WriteJSON(w, http.StatusCreated, rule)
+	case http.MethodDelete:
+		a.opts.Faults.clear()
+		w.WriteHeader(http.StatusNoContent)
 	default:
 		http.Error(w, "method must be GET, POST or DELETE", http.StatusMethodNotAllowed)
 	}
 }
 
-func (f *faultInjector) clear() {
+// serveRemoveFault implements DELETE /faults/{id}.
+func (a *API) serveRemoveFault(w http.ResponseWriter, r *http.Request) {
+	if id, _ := strconv.Atoi(r.PathValue("id")); !a.opts.Faults.Remove(id) {
+		http.Error(w, fmt.Sprintf("fault %q does not exist", r.PathValue("id")), http.StatusNotFound)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+func (f *Faults) clear() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.rules = nil
-}
-
-// addFault adds the fault in the request body. The caller must hold mu.
-func (f *faultInjector) addFault(w http.ResponseWriter, r *http.Request) {
-	rule := &fault{}
-	err := readJSON(w, r, rule)
-	if err == nil {
-		err = rule.validate()
-	}
-	if err == nil && len(f.rules) == maxFaults {
-		err = fmt.Errorf("too many faults (limit %d)", maxFaults)
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	f.lastID++
-	rule.ID, rule.Fired, rule.rng = f.lastID, 0, rand.New(rand.NewPCG(rule.Seed, 0)) //nolint:gosec // Faults must be reproducible from the seed.
-	f.rules = append(f.rules, rule)
-	httpserver.WriteJSON(w, http.StatusCreated, rule)
 }

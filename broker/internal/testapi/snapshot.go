@@ -228,7 +228,7 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 			copies[logstore.TopicPartition{Topic: t.Topic, Partition: partition}] = &logstore.Copy{Batches: records}
 		}
 	}
-	a.faults.clear()
+	a.opts.Faults.clear()
 	defer a.node.Partitions.SetInitialLogs(nil)
 	for attempt := 1; ; attempt++ {
 		a.node.Partitions.SetInitialLogs(nil)

@@ -32,6 +32,8 @@ import (
 
 // Options configures the test API.
 type Options struct {
+	// Faults holds the rules that /faults manages.
+	Faults *Faults
 	// Clock is the broker's clock. The /clock endpoint works only if it can be advanced.
 	Clock clock.Clock
 	// MaxSnapshotBytes limits the total size of all snapshots.
@@ -56,40 +58,27 @@ type Node struct {
 
 // API implements the test endpoints. A nil *API represents a disabled test API.
 type API struct {
-	opts   Options
-	faults faultInjector
+	opts Options
 
 	mu        sync.Mutex // Serializes reset, snapshot and restore, and guards the fields below.
 	node      Node
 	snapshots map[string]*snapshot
 }
 
-// New returns an API with no faults and no snapshots.
-func New(opts Options) *API { return &API{opts: opts} }
+// New returns an API without snapshots.
+func New(opts Options) *API {
+	opts.Faults.used.Store(true)
+	return &API{opts: opts}
+}
 
 // controllerTimeout is the timeout of CreateTopics and DeleteTopics requests.
 const controllerTimeout = 10 * time.Second
 
-// Wrap returns serve with fault injection applied, or serve itself if a is nil. It uses image to
-// resolve topic IDs.
-func (a *API) Wrap(serve ServeFunc, image func() *metadata.Image) ServeFunc {
-	if a == nil {
-		return serve
-	}
-	return a.faults.wrapHandler(serve, func(id [16]byte) string {
-		if t := image().TopicByID(id); t != nil {
-			return t.Name
-		}
-		return ""
-	})
-}
-
-func (a *API) serveFaults(w http.ResponseWriter, r *http.Request) { a.faults.ServeHTTP(w, r) }
-
 // Mount registers the test endpoints on mux. If a is nil, they respond with 403 Forbidden.
 func (a *API) Mount(mux *http.ServeMux) {
 	for path, serve := range map[string]http.HandlerFunc{
-		"/faults": a.serveFaults, "/clock": a.serveClock, "/reset": a.serveReset, "/snapshot": a.serveSnapshot, "/restore": a.serveRestore,
+		"/faults": a.serveFaults, "DELETE /faults/{id}": a.serveRemoveFault,
+		"/clock": a.serveClock, "/reset": a.serveReset, "/snapshot": a.serveSnapshot, "/restore": a.serveRestore,
 	} {
 		if a == nil {
 			serve = func(w http.ResponseWriter, _ *http.Request) {
@@ -192,7 +181,7 @@ const operationTimeout = time.Minute
 // reset removes all faults and topics, then recreates the initial topics. Deleting the internal
 // topics also removes all groups and transactions.
 func (a *API) reset(ctx context.Context) error {
-	a.faults.clear()
+	a.opts.Faults.clear()
 	if err := a.deleteAllTopics(ctx); err != nil {
 		return err
 	}
