@@ -14,6 +14,8 @@ import (
 
 // clientProperties lists the properties that -X accepts, with their valid values if these are
 // enumerated. A properties file can hold others, because applications share such files.
+//
+//nolint:gochecknoglobals // Read-only table.
 var clientProperties = map[string][]string{
 	"bootstrap.servers": nil, "client.id": nil, "retry.backoff.ms": nil,
 	"security.protocol": {"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"},

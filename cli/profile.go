@@ -213,9 +213,9 @@ func profileShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		secret := regexp.MustCompile(`password|jaas|\.key$`)
 		for name := range props {
-			_, known := clientProperties[name]
-			if secret, _ := regexp.MatchString(`password|jaas|\.key$`, name); secret || !known {
+			if _, known := clientProperties[name]; !known || secret.MatchString(name) {
 				props[name] = "[hidden]"
 			}
 		}

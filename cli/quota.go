@@ -13,6 +13,8 @@ import (
 )
 
 // quotaKeys lists the client quotas of Kafka 4.4.
+//
+//nolint:gochecknoglobals // Read-only table.
 var quotaKeys = []string{"connection_creation_rate", "consumer_byte_rate", "controller_mutation_rate", "producer_byte_rate", "request_percentage"}
 
 func quotaCommand() *cobra.Command {

@@ -81,7 +81,7 @@ func TestSameBatchComparesRecordsUnlessCompacted(t *testing.T) {
 		binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], 1)
 		binary.BigEndian.PutUint64(b[producerIDAt:], producerID)
 		binary.BigEndian.PutUint32(b[recordCountAt:], count)
-		return append(b, records...)
+		return slices.Concat(b, []byte(records))
 	}
 	require.True(t, mask.SameBatch(batch(1, 2, "ab"), batch(7, 2, "ab")))
 	require.True(t, mask.SameBatch(batch(1, 2, "ab"), batch(7, 1, "b")))

@@ -32,6 +32,8 @@ const (
 )
 
 // transitions lists the states that may follow each state.
+//
+//nolint:gochecknoglobals // Read-only table.
 var transitions = map[State][]State{
 	None:       {Frozen, Truncating},
 	Mirroring:  {Paused, Stopping, Truncating},

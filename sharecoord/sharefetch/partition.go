@@ -82,7 +82,7 @@ func newPartition(m *Manager, g *group, tp TopicPartition, replica *replication.
 		manager: m, group: g, key: sharecoord.Key{Group: g.name, TopicID: tp.TopicID, Partition: tp.Partition}, replica: replica,
 		leaderEpoch: leaderEpoch, watch: replication.NewWatchSet(1), timerDeadline: noDeadline, reservedRuns: baseRuns,
 	}
-	p.ctx, p.cancel = context.WithCancelCause(context.Background()) //nolint:gosec // markDropped calls cancel.
+	p.ctx, p.cancel = context.WithCancelCause(context.Background())
 	p.fetchOffset.Store(notFetchable)
 	p.watch.Add(replica, (*dispatcher)(p))
 	return p
