@@ -19,12 +19,15 @@ import (
 
 // Overview summarizes a cluster's brokers, topics and health.
 type Overview struct {
-	ID         string         `json:"id"`
-	Controller int32          `json:"controller"` // Active controller, or -1 if unknown.
-	Brokers    []Broker       `json:"brokers"`
-	Topics     int            `json:"topics"` // Number of topics, excluding internal topics.
-	Partitions int            `json:"partitions"`
-	Health     *health.Report `json:"health"`
+	ID         string   `json:"id"`
+	Controller int32    `json:"controller"` // Active controller, or -1 if unknown.
+	Brokers    []Broker `json:"brokers"`
+	// Topics and Partitions exclude internal topics, which are counted separately.
+	Topics             int            `json:"topics"`
+	Partitions         int            `json:"partitions"`
+	InternalTopics     int            `json:"internalTopics"`
+	InternalPartitions int            `json:"internalPartitions"`
+	Health             *health.Report `json:"health"`
 }
 
 // Broker describes a broker's endpoint, partition counts and log directories.
@@ -77,10 +80,13 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	leaderCounts, replicas := map[int32]int{}, map[int32]int{}
 	for i := range m.Topics {
 		t := &m.Topics[i]
-		if !t.IsInternal {
+		if t.IsInternal {
+			overview.InternalTopics++
+			overview.InternalPartitions += len(t.Partitions)
+		} else {
 			overview.Topics++
+			overview.Partitions += len(t.Partitions)
 		}
-		overview.Partitions += len(t.Partitions)
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			leaderCounts[p.Leader]++

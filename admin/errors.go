@@ -60,6 +60,9 @@ func MutationError(err error, brokerMessage string) error {
 	if !errors.As(err, &kafkaErr) || IsAuthorizationError(err) || kafkaErr.Retriable {
 		return err
 	}
+	if wrapped := new(categorizedError); errors.As(err, &wrapped) { // From WithBrokerMessage.
+		brokerMessage = cmp.Or(brokerMessage, wrapped.message)
+	}
 	return errorf(ErrRejected, "%s: %s", kafkaErr.Message, cmp.Or(brokerMessage, kafkaErr.Description))
 }
 

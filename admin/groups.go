@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/lockname"
 	"minikafka/lock"
 )
 
@@ -22,8 +22,9 @@ type Group struct {
 	Protocol    string `json:"protocol"` // Protocol type, such as "consumer" or "connect".
 	State       string `json:"state"`
 	Coordinator int32  `json:"coordinator"`
-	// Lag is the total lag, in offsets, of all partitions with a committed offset, or -1 if
-	// unknown.
+	MemberCount int    `json:"memberCount"` // Number of members, or -1 if unknown.
+	// Lag is the total lag, in offsets, of all partitions that have a committed offset or are
+	// assigned to a member, or -1 if unknown. See GroupOffset.Lag.
 	Lag int64 `json:"lag"`
 }
 
@@ -36,8 +37,8 @@ func (c *Cluster) Groups(ctx context.Context) ([]Group, error) {
 	return all, c.FillGroupLag(ctx, all)
 }
 
-// GroupSummaries returns all groups sorted by name, with Lag set to -1. It fails only if ListGroups
-// fails on every broker.
+// GroupSummaries returns all groups sorted by name, with MemberCount and Lag set to -1. It fails
+// only if ListGroups fails on every broker.
 func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
 	var all []Group
 	var lastErr error
@@ -54,7 +55,7 @@ func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
 		}
 		anySucceeded = true
 		for _, g := range resp.Groups {
-			all = append(all, Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, shard.Meta.NodeID, -1})
+			all = append(all, Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, shard.Meta.NodeID, -1, -1})
 		}
 	}
 	if !anySucceeded {
@@ -62,36 +63,6 @@ func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
-}
-
-// FillGroupLag sets the Lag of each group, batching requests per coordinator and per partition
-// leader.
-func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
-	names := make([]string, 0, len(groups))
-	for _, v := range groups {
-		names = append(names, v.Name)
-	}
-	committed := c.FetchManyOffsets(ctx, names...)
-	set := kadm.TopicsSet{}
-	for _, g := range committed {
-		set.Merge(g.CommittedPartitions())
-	}
-	if len(set) == 0 {
-		return ctx.Err()
-	}
-	m, err := c.Metadata(ctx, set.Topics()...)
-	if err != nil {
-		return err
-	}
-	highWatermarks := c.listOffsets(ctx, m.Topics, latestTimestamp, false)
-	for i := range groups {
-		committed[groups[i].Name].Fetched.Each(func(o kadm.OffsetResponse) {
-			if end, ok := highWatermarks[partitionKey{o.Topic, o.Partition}]; ok && o.Err == nil && o.At >= 0 && !lockname.IsToken(groups[i].Name, o.Topic) {
-				groups[i].Lag = max(groups[i].Lag, 0) + max(end-o.At, 0)
-			}
-		})
-	}
-	return nil
 }
 
 // Locks returns the holder and waiters of every distributed lock, sorted by name.
@@ -125,7 +96,9 @@ type GroupOffset struct {
 	LogStartOffset   int64 `json:"logStartOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
 	LastStableOffset int64 `json:"lastStableOffset"`
-	// Lag is the high watermark minus the committed offset, or -1 if either is unknown.
+	// Lag is the high watermark minus the committed offset, or -1 if unknown. For an assigned
+	// partition without a committed offset, it is counted from the log start offset, which is an
+	// upper bound if the consumer started at the end of the log.
 	Lag    int64  `json:"lag"`
 	Member string `json:"member"` // ID of the assigned member, or empty if unassigned.
 }
@@ -149,33 +122,63 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 		return nil, errorf(ErrNotFound, "group %q does not exist", name)
 	}
 	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []GroupOffset{}}
-	if v.Type == "consumer" {
-		err = c.fillConsumerMembers(ctx, v)
-	} else {
-		err = c.fillClassicMembers(ctx, v)
+	if err := c.fillMembers(ctx, []*GroupDetail{v}); err != nil || v.Type == "share" {
+		return v, err
 	}
+	committed, err := c.FetchOffsets(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	return v, c.fillGroupOffsets(ctx, v)
+	v.setOffsets(committed)
+	return v, c.fillLag(ctx, v)
 }
 
-// fillConsumerMembers sets the state, assignor and members of a KIP-848 consumer group.
-func (c *Cluster) fillConsumerMembers(ctx context.Context, v *GroupDetail) error {
-	groups, err := c.DescribeConsumerGroups(ctx, v.Name)
-	if err := cmp.Or(err, groups[v.Name].Err); err != nil {
-		return err
+// DeleteInactiveGroup deletes a group and its committed offsets. It returns ErrRejected if the
+// group has members.
+func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) error {
+	results, err := c.DeleteGroups(ctx, name)
+	if err = cmp.Or(err, results[name].Err); errors.Is(err, kerr.NonEmptyGroup) {
+		return errorf(ErrRejected, "group %s has active members; stop them first", name)
 	}
-	g := groups[v.Name]
-	v.State, v.Assignor = g.State, g.AssignorName
-	for _, m := range g.Members {
-		member := Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), sortedTopicPartitions(m.TargetAssignment)}
-		if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
-			member.Target = nil
+	return err
+}
+
+// fillMembers sets the state, assignor and members of classic and consumer groups, batching
+// requests per coordinator. MemberCount remains -1 for other groups and those that fail.
+func (c *Cluster) fillMembers(ctx context.Context, groups []*GroupDetail) error {
+	classic, consumer := map[string]*GroupDetail{}, map[string]*GroupDetail{}
+	for _, g := range groups {
+		switch g.Type {
+		case "consumer":
+			consumer[g.Name] = g
+		case "classic", "": // Brokers before Kafka 3.8 do not report the type.
+			classic[g.Name] = g
 		}
-		v.Members = append(v.Members, member)
 	}
-	return nil
+	return cmp.Or(c.fillClassicMembers(ctx, classic), c.fillConsumerMembers(ctx, consumer))
+}
+
+// fillConsumerMembers describes KIP-848 consumer groups.
+func (c *Cluster) fillConsumerMembers(ctx context.Context, groups map[string]*GroupDetail) error {
+	if len(groups) == 0 { // kadm would describe all groups.
+		return nil
+	}
+	described, err := c.DescribeConsumerGroups(ctx, slices.Collect(maps.Keys(groups))...)
+	for name, v := range groups {
+		g, ok := described[name]
+		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
+			continue
+		}
+		v.State, v.Assignor, v.MemberCount = g.State, g.AssignorName, len(g.Members)
+		for _, m := range g.Members {
+			member := Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), sortedTopicPartitions(m.TargetAssignment)}
+			if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
+				member.Target = nil
+			}
+			v.Members = append(v.Members, member)
+		}
+	}
+	return err
 }
 
 func samePartitions(a, b TopicPartitions) bool {
@@ -190,91 +193,26 @@ func sortedTopicPartitions(set kadm.TopicsSet) []TopicPartitions {
 	return list
 }
 
-func (c *Cluster) fillClassicMembers(ctx context.Context, v *GroupDetail) error {
-	groups, err := c.DescribeGroups(ctx, v.Name)
-	if err := cmp.Or(err, groups[v.Name].Err); err != nil {
-		// DescribeGroups does not cover share and streams groups.
-		if errors.Is(err, kerr.GroupIDNotFound) {
-			return nil
-		}
-		return err
-	}
-	g := groups[v.Name]
-	v.State, v.Assignor = g.State, g.Protocol
-	for _, m := range g.Members {
-		assigned := kadm.TopicsSet{}
-		if consumer, ok := m.Assigned.AsConsumer(); ok {
-			for _, t := range consumer.Topics {
-				assigned.Add(t.Topic, t.Partitions...)
-			}
-		}
-		v.Members = append(v.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil})
-	}
-	return nil
-}
-
-// fillGroupOffsets sets the offsets and lag of every partition that has a committed offset or is
-// assigned to a member.
-func (c *Cluster) fillGroupOffsets(ctx context.Context, v *GroupDetail) error {
-	committed, err := c.FetchOffsets(ctx, v.Name)
-	if err != nil {
-		return err
-	}
-	owners, set := partitionOwners(v.Members), committed.Partitions()
-	for p := range owners {
-		set.Add(p.topic, p.partition)
-	}
-	if len(set) == 0 {
+func (c *Cluster) fillClassicMembers(ctx context.Context, groups map[string]*GroupDetail) error {
+	if len(groups) == 0 { // kadm would describe all groups.
 		return nil
 	}
-	m, err := c.Metadata(ctx, set.Topics()...)
-	if err != nil {
-		return err
-	}
-	stats, err := c.fetchPartitionStats(ctx, m.Topics)
-	if err != nil {
-		return err
-	}
-	for _, t := range set.Sorted() {
-		for _, p := range t.Partitions {
-			o := newGroupOffset(t.Topic, p, committed, stats[t.Topic][p])
-			o.Member = owners[partitionKey{t.Topic, p}]
-			if lockname.IsToken(v.Name, t.Topic) {
-				o.Lag = -1
+	described, err := c.DescribeGroups(ctx, slices.Collect(maps.Keys(groups))...)
+	for name, v := range groups {
+		g, ok := described[name]
+		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
+			continue
+		}
+		v.State, v.Assignor, v.MemberCount = g.State, g.Protocol, len(g.Members)
+		for _, m := range g.Members {
+			assigned := kadm.TopicsSet{}
+			if consumer, ok := m.Assigned.AsConsumer(); ok {
+				for _, t := range consumer.Topics {
+					assigned.Add(t.Topic, t.Partitions...)
+				}
 			}
-			if o.Lag >= 0 {
-				v.Lag = max(v.Lag, 0) + o.Lag
-			}
-			v.Offsets = append(v.Offsets, o)
+			v.Members = append(v.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil})
 		}
 	}
-	return nil
-}
-
-// partitionOwners maps each assigned partition to the ID of its member.
-func partitionOwners(members []Member) map[partitionKey]string {
-	owners := map[partitionKey]string{}
-	for _, m := range members {
-		for _, t := range m.Partitions {
-			for _, p := range t.Partitions {
-				owners[partitionKey{t.Topic, p}] = m.ID
-			}
-		}
-	}
-	return owners
-}
-
-// newGroupOffset builds the GroupOffset of one partition. stats is nil if the topic was deleted.
-func newGroupOffset(topic string, partition int32, committed kadm.OffsetResponses, stats *partitionStats) GroupOffset {
-	o := GroupOffset{Topic: topic, Partition: partition, Committed: -1, LogStartOffset: -1, HighWatermark: -1, LastStableOffset: -1, Lag: -1}
-	if stats != nil {
-		o.LogStartOffset, o.HighWatermark, o.LastStableOffset = stats.logStartOffset, stats.highWatermark, stats.lastStableOffset
-	}
-	if commit, ok := committed.Lookup(topic, partition); ok && commit.Err == nil {
-		o.Committed = commit.At
-	}
-	if o.Committed >= 0 && o.HighWatermark >= 0 {
-		o.Lag = max(o.HighWatermark-o.Committed, 0)
-	}
-	return o
+	return err
 }

@@ -2,30 +2,39 @@ package admin
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// OffsetReset is a request to reset a group's committed offsets for one topic.
+// OffsetReset is a request to reset a group's committed offsets.
 type OffsetReset struct {
-	Topic string `json:"topic"`
+	Topics     []string // If empty, all topics with committed offsets are reset.
+	Partitions []int32  // If empty, all partitions of each topic are reset.
 	// To is the position to reset to, such as "oldest" or a timestamp; see SeekOffsets.
-	To     string `json:"to"`
-	DryRun bool   `json:"dryRun"` // Compute the new offsets without committing them.
+	To string
+	// ShiftBy, instead of To, moves the committed offsets by this many offsets. Partitions without
+	// a committed offset are skipped.
+	ShiftBy int64
+	DryRun  bool // Compute the new offsets without committing them.
 }
 
-// OffsetChange holds a partition's committed offset before and after a reset.
+// OffsetChange holds a partition's committed offset or log start offset before and after a change.
 type OffsetChange struct {
-	Partition int32 `json:"partition"`
-	// From is the committed offset before the reset, or -1 if there was none.
-	From int64 `json:"from"`
-	To   int64 `json:"to"`
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	From      int64  `json:"from"` // From is -1 if there was no committed offset.
+	To        int64  `json:"to"`
 }
 
-// ResetGroupOffsets commits new offsets for all partitions of a topic and returns the changes. It
-// returns ErrRejected if the group has members, ErrNotFound if the group or topic does not exist,
-// and ErrUnavailable if a partition's target offset cannot be resolved.
+// ResetGroupOffsets commits new offsets in one request and returns the changes. It returns
+// ErrRejected if the group has members, ErrNotFound if the group, a topic or a partition does not
+// exist, and ErrUnavailable if a partition's target offset cannot be resolved.
 func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset OffsetReset) ([]OffsetChange, error) {
+	if reset.To != "" && reset.ShiftBy != 0 {
+		return nil, errorf(ErrInvalidArgument, "an offset reset takes either a position or a shift, not both")
+	}
 	g, err := c.Group(ctx, group)
 	if err != nil {
 		return nil, err
@@ -33,43 +42,93 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 	if len(g.Members) > 0 {
 		return nil, errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets", g.Name, len(g.Members))
 	}
-	changes, err := c.planOffsetReset(ctx, g, reset)
-	if err != nil || reset.DryRun {
-		return changes, err
+	committed := map[string]map[int32]int64{}
+	for _, o := range g.Offsets {
+		if committed[o.Topic] == nil {
+			committed[o.Topic] = map[int32]int64{}
+		}
+		committed[o.Topic][o.Partition] = o.Committed
 	}
-	offsets := kadm.Offsets{}
-	for _, change := range changes {
-		offsets.AddOffset(reset.Topic, change.Partition, change.To, -1)
+	if len(reset.Topics) == 0 {
+		reset.Topics = slices.Sorted(maps.Keys(committed))
+	}
+	changes, offsets := []OffsetChange{}, kadm.Offsets{}
+	for _, topic := range reset.Topics {
+		planned, err := c.planOffsetReset(ctx, topic, committed[topic], reset)
+		if err != nil {
+			return nil, err
+		}
+		for _, change := range planned {
+			offsets.AddOffset(topic, change.Partition, change.To, -1)
+		}
+		changes = append(changes, planned...)
+	}
+	if reset.DryRun || len(changes) == 0 {
+		return changes, nil
 	}
 	return changes, MutationError(c.CommitAllOffsets(ctx, g.Name, offsets), "")
 }
 
-// planOffsetReset computes the new offset of every partition of the topic. It never returns a
-// partial plan.
-func (c *Cluster) planOffsetReset(ctx context.Context, g *GroupDetail, reset OffsetReset) ([]OffsetChange, error) {
-	t, err := c.FindTopic(ctx, reset.Topic)
+// planOffsetReset computes the new offsets of one topic. It never returns a partial plan.
+func (c *Cluster) planOffsetReset(ctx context.Context, topic string, committed map[int32]int64, reset OffsetReset) ([]OffsetChange, error) {
+	t, err := c.findPartitions(ctx, topic, reset.Partitions)
 	if err != nil {
 		return nil, err
 	}
-	targets, err := c.ResolveOffsets(ctx, t, reset.To)
+	targets := map[int32]int64{}
+	if reset.ShiftBy == 0 {
+		targets, err = c.ResolveOffsets(ctx, t, reset.To)
+	} else {
+		maps.DeleteFunc(t.Partitions, func(p int32, _ kadm.PartitionDetail) bool { _, ok := committed[p]; return !ok })
+		for p := range t.Partitions {
+			targets[p] = max(committed[p]+min(reset.ShiftBy, maxShift), 0)
+		}
+		var ranges map[int32]OffsetRange
+		ranges, err = c.ClampOffsets(ctx, t, targets)
+		maps.DeleteFunc(targets, func(p int32, _ int64) bool { _, ok := ranges[p]; return !ok })
+	}
 	if err != nil {
 		return nil, err
 	}
-	committed := map[partitionKey]int64{}
-	for _, o := range g.Offsets {
-		committed[partitionKey{o.Topic, o.Partition}] = o.Committed
-	}
-	var changes []OffsetChange
+	return offsetChanges(t, committed, targets)
+}
+
+// maxShift keeps a shifted offset from overflowing.
+const maxShift = 1 << 62
+
+// offsetChanges pairs the old and new offset of every partition of t. It returns ErrUnavailable if
+// a new offset is missing.
+func offsetChanges(t kadm.TopicDetail, from, to map[int32]int64) ([]OffsetChange, error) {
+	changes := []OffsetChange{}
 	for _, p := range t.Partitions.Sorted() {
-		to, ok := targets[p.Partition]
+		target, ok := to[p.Partition]
 		if !ok {
 			return nil, errorf(ErrUnavailable, "the leader of %s-%d is unavailable; no offsets were changed", t.Topic, p.Partition)
 		}
-		change := OffsetChange{p.Partition, -1, to}
-		if from, ok := committed[partitionKey{t.Topic, p.Partition}]; ok {
-			change.From = from
+		change := OffsetChange{t.Topic, p.Partition, -1, target}
+		if offset, ok := from[p.Partition]; ok {
+			change.From = offset
 		}
 		changes = append(changes, change)
 	}
 	return changes, nil
+}
+
+// findPartitions returns a topic's metadata with only the given partitions, or with all of them if
+// none are given. It returns ErrNotFound if the topic or a partition does not exist.
+func (c *Cluster) findPartitions(ctx context.Context, topic string, partitions []int32) (kadm.TopicDetail, error) {
+	t, err := c.FindTopic(ctx, topic)
+	if err != nil || len(partitions) == 0 {
+		return t, err
+	}
+	selected := kadm.PartitionDetails{}
+	for _, p := range partitions {
+		detail, ok := t.Partitions[p]
+		if !ok {
+			return t, errorf(ErrNotFound, "topic %s has no partition %d", topic, p)
+		}
+		selected[p] = detail
+	}
+	t.Partitions = selected
+	return t, nil
 }

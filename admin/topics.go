@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -27,6 +26,8 @@ type Topic struct {
 	ApproxRecordCount int64 `json:"approxRecordCount"`
 	// Bytes is the topic's size on disk, counting one replica per partition, or -1 if unknown.
 	Bytes int64 `json:"bytes"`
+
+	partitions []kmsg.MetadataResponseTopicPartition
 }
 
 // Topics returns the topics whose name contains filter, with their sizes, sorted by name.
@@ -35,7 +36,7 @@ func (c *Cluster) Topics(ctx context.Context, filter string, includeInternal boo
 	if err != nil {
 		return nil, err
 	}
-	_ = SortTopics(topics, "name")
+	slices.SortFunc(topics, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
 	return topics, c.FillTopicSizes(ctx, topics)
 }
 
@@ -66,7 +67,7 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 }
 
 func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
-	v := &Topic{Name: stringOrEmpty(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions), ApproxRecordCount: -1, Bytes: -1}
+	v := &Topic{Name: stringOrEmpty(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions), ApproxRecordCount: -1, Bytes: -1, partitions: t.Partitions}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		v.ReplicationFactor = max(v.ReplicationFactor, len(p.Replicas))
@@ -79,31 +80,6 @@ func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
 	return v
 }
 
-// SortTopics sorts topics by "name" (the default), "partitions" (descending) or "problems" (least
-// healthy first). It returns ErrInvalidArgument for any other key.
-func SortTopics(topics []*Topic, by string) error {
-	var order func(a, b *Topic) int
-	switch by {
-	case "", "name":
-		order = func(a, b *Topic) int { return 0 }
-	case "partitions":
-		order = func(a, b *Topic) int { return cmp.Compare(b.Partitions, a.Partitions) }
-	case "problems":
-		order = func(a, b *Topic) int {
-			return cmp.Or(cmp.Compare(b.Offline, a.Offline), cmp.Compare(b.UnderReplicated, a.UnderReplicated))
-		}
-	default:
-		return errorf(ErrInvalidArgument, "invalid sort=%s: must be name, partitions or problems", by)
-	}
-	slices.SortFunc(topics, func(a, b *Topic) int {
-		if first := order(a, b); first != 0 {
-			return first
-		}
-		return strings.Compare(a.Name, b.Name)
-	})
-	return nil
-}
-
 // partitionStats holds a partition's offsets and size on disk. Unknown values are -1.
 type partitionStats struct {
 	logStartOffset, highWatermark int64
@@ -113,39 +89,40 @@ type partitionStats struct {
 
 type statsByPartition map[string]map[int32]*partitionStats
 
-// fetchPartitionStats queries the leaders for offsets and all brokers for log sizes. Values that
-// are unavailable, or that the principal is not authorized to read, are -1.
-func (c *Cluster) fetchPartitionStats(ctx context.Context, topics kadm.TopicDetails) (statsByPartition, error) {
-	stats, set := statsByPartition{}, kadm.TopicsSet{}
-	for _, t := range topics {
-		stats[t.Topic] = map[int32]*partitionStats{}
-		for p := range t.Partitions {
-			stats[t.Topic][p] = &partitionStats{-1, -1, -1, -1}
-			set.Add(t.Topic, p)
-		}
-	}
-	if len(set) == 0 {
-		return stats, nil
-	}
+// fetchPartitionOffsets queries the leaders for offsets. Values that are unavailable, or that the
+// principal is not authorized to read, are -1, and so are the sizes.
+func (c *Cluster) fetchPartitionOffsets(ctx context.Context, topics kadm.TopicDetails) statsByPartition {
 	var wg sync.WaitGroup
 	var starts, ends, stable map[partitionKey]int64
-	var dirs kadm.DescribedAllLogDirs
 	wg.Go(func() { starts = c.listOffsets(ctx, topics, earliestTimestamp, false) })
 	wg.Go(func() { ends = c.listOffsets(ctx, topics, latestTimestamp, false) })
 	wg.Go(func() { stable = c.listOffsets(ctx, topics, latestTimestamp, true) })
-	wg.Go(func() { dirs, _ = c.DescribeAllLogDirs(ctx, set) })
 	wg.Wait()
-	if ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
-	setOffsets := func(offsets map[partitionKey]int64, field func(*partitionStats) *int64) {
-		for p, offset := range offsets {
-			*field(stats[p.topic][p.partition]) = offset
+	stats := statsByPartition{}
+	for _, t := range topics {
+		stats[t.Topic] = map[int32]*partitionStats{}
+		for p := range t.Partitions {
+			lookup := func(offsets map[partitionKey]int64) int64 {
+				if offset, ok := offsets[partitionKey{t.Topic, p}]; ok {
+					return offset
+				}
+				return -1
+			}
+			stats[t.Topic][p] = &partitionStats{lookup(starts), lookup(ends), lookup(stable), -1}
 		}
 	}
-	setOffsets(starts, func(e *partitionStats) *int64 { return &e.logStartOffset })
-	setOffsets(ends, func(e *partitionStats) *int64 { return &e.highWatermark })
-	setOffsets(stable, func(e *partitionStats) *int64 { return &e.lastStableOffset })
+	return stats
+}
+
+// fetchPartitionStats is like fetchPartitionOffsets but also queries all brokers for log sizes.
+func (c *Cluster) fetchPartitionStats(ctx context.Context, topics kadm.TopicDetails) (statsByPartition, error) {
+	var wg sync.WaitGroup
+	var dirs kadm.DescribedAllLogDirs
+	if set := topics.TopicsSet(); len(set) > 0 { // kadm would describe all partitions.
+		wg.Go(func() { dirs, _ = c.DescribeAllLogDirs(ctx, set) })
+	}
+	stats := c.fetchPartitionOffsets(ctx, topics)
+	wg.Wait()
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
 			if e := stats[p.Topic][p.Partition]; e != nil {
@@ -153,37 +130,7 @@ func (c *Cluster) fetchPartitionStats(ctx context.Context, topics kadm.TopicDeta
 			}
 		})
 	})
-	return stats, nil
-}
-
-// FillTopicSizes sets ApproxRecordCount and Bytes, which are not part of the topic metadata.
-func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
-	if len(topics) == 0 {
-		return nil
-	}
-	names := make([]string, 0, len(topics))
-	for _, v := range topics {
-		names = append(names, v.Name)
-	}
-	m, err := c.Metadata(ctx, names...)
-	if err != nil {
-		return err
-	}
-	stats, err := c.fetchPartitionStats(ctx, m.Topics)
-	if err != nil {
-		return err
-	}
-	for _, v := range topics {
-		for _, e := range stats[v.Name] {
-			if e.highWatermark >= 0 && e.logStartOffset >= 0 {
-				v.ApproxRecordCount = max(v.ApproxRecordCount, 0) + e.highWatermark - e.logStartOffset
-			}
-			if e.bytes >= 0 {
-				v.Bytes = max(v.Bytes, 0) + e.bytes
-			}
-		}
-	}
-	return nil
+	return stats, ctx.Err()
 }
 
 // Partition describes a partition's replicas, offsets and size. Unknown offsets and sizes are -1.
@@ -224,7 +171,8 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	v := &TopicDetail{Name: t.Topic, ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Internal: t.IsInternal, Partitions: []Partition{}}
 	for _, p := range t.Partitions.Sorted() {
 		e := stats[t.Topic][p.Partition]
-		v.Partitions = append(v.Partitions, Partition{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, e.logStartOffset, e.highWatermark, e.lastStableOffset, e.bytes})
+		isr := append([]int32{}, p.ISR...) // An empty ISR must not be encoded as null.
+		v.Partitions = append(v.Partitions, Partition{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, isr, e.logStartOffset, e.highWatermark, e.lastStableOffset, e.bytes})
 	}
 	described, err := c.DescribeTopicConfigs(ctx, t.Topic)
 	v.Configs, err = sortedConfigs(described, err)

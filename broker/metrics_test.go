@@ -108,9 +108,12 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 			}
 		})
 	}
+	m := scrapeMetrics(t, b.Broker)
+	require.EqualValues(t, 3, m["kafka_consumergroup_lag_sum{consumergroup="+group+",topic=t}"], "the whole log counts before the first commit")
+	require.NotContains(t, m, "kafka_consumergroup_current_offset{consumergroup="+group+",partition=0,topic=t}")
 	require.NoError(t, consumer.CommitRecords(ctx, first))
 
-	m := scrapeMetrics(t, b.Broker)
+	m = scrapeMetrics(t, b.Broker)
 	const topics = "kafka_server_brokertopicmetrics_"
 	require.EqualValues(t, 3, m[topics+"messagesin_total{topic=t}"])
 	require.EqualValues(t, 2, m[topics+"messagesin_total{topic=gone}"])

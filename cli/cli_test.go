@@ -18,7 +18,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
@@ -287,12 +286,6 @@ func TestCertificateErrorSuggestsTruststore(t *testing.T) {
 	err := new(session).bootstrapError(fmt.Errorf("unable to dial: %w", x509.UnknownAuthorityError{}))
 	require.ErrorContains(t, err, "ssl.truststore.location")
 	require.NotContains(t, err.Error(), "Start a broker")
-}
-
-func TestQuorumReportsNonLeaderVoterAsFollower(t *testing.T) {
-	q := kmsg.NewDescribeQuorumResponseTopicPartition()
-	q.LeaderID, q.CurrentVoters = 1, []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{{ReplicaID: 1}, {ReplicaID: 2}}
-	require.Equal(t, "follower", quorumReplicas(q)[1].Role)
 }
 
 func TestUnresponsiveBootstrapServerIsSkipped(t *testing.T) {

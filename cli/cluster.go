@@ -42,26 +42,14 @@ func clusterInfoCommand() *cobra.Command {
 	})
 }
 
-// quorumReplica is the replication status of one voter or observer of the metadata log.
-type quorumReplica struct {
-	ID           int32  `json:"id"`
-	Role         string `json:"role"` // One of "leader", "follower" or "observer".
-	LogEndOffset int64  `json:"logEndOffset"`
-	Lag          int64  `json:"lag"` // Number of offsets behind the leader.
-	// CaughtUpMs is the time in milliseconds since the replica was last caught up with the leader,
-	// or -1 if unknown.
-	CaughtUpMs int64 `json:"caughtUpMs"`
-}
-
 func clusterQuorumCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: "quorum", Short: "Show the controller quorum and each node's metadata log lag", Args: requireArgs("", 0, 0), Example: "minikafka cluster quorum",
 	}, func(s *session, _ []string) error {
-		q, err := kafkatools.DescribeQuorum(s.ctx, s.client)
+		nodes, err := s.Quorum(s.ctx)
 		if err != nil {
 			return err
 		}
-		nodes := quorumReplicas(q)
 		return s.printResult(nodes, func() {
 			rows := [][]string{{"NODE", "ROLE", "LOG-END-OFFSET", "LAG", "LAST-CAUGHT-UP"}}
 			for _, n := range nodes {
@@ -74,34 +62,6 @@ func clusterQuorumCommand() *cobra.Command {
 			s.printTable(rows...)
 		})
 	})
-}
-
-// quorumReplicas converts a DescribeQuorum response. Times are relative to the leader's
-// LastCaughtUpTimestamp, which is the time of the response.
-func quorumReplicas(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []quorumReplica) {
-	var leader kmsg.DescribeQuorumResponseTopicPartitionReplicaState
-	for _, v := range q.CurrentVoters {
-		if v.ReplicaID == q.LeaderID {
-			leader = v
-		}
-	}
-	add := func(role string, r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) {
-		c := quorumReplica{r.ReplicaID, role, r.LogEndOffset, leader.LogEndOffset - r.LogEndOffset, -1}
-		if r.LastCaughtUpTimestamp >= 0 {
-			c.CaughtUpMs = max(leader.LastCaughtUpTimestamp-r.LastCaughtUpTimestamp, 0)
-		}
-		nodes = append(nodes, c)
-	}
-	add("leader", leader)
-	for _, v := range q.CurrentVoters {
-		if v.ReplicaID != q.LeaderID {
-			add("follower", v)
-		}
-	}
-	for _, o := range q.Observers {
-		add("observer", o)
-	}
-	return nodes
 }
 
 // checkResult is the outcome of one check of the doctor command.

@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
 )
@@ -103,7 +101,7 @@ func groupResetCommand() *cobra.Command {
 		if err != nil {
 			return usageError("invalid --to %w", err)
 		}
-		offsetChanges, err := s.resetOffsets(args[0], topics, admin.OffsetReset{To: target, DryRun: dryRun})
+		offsetChanges, err := s.resetOffsets(args[0], admin.OffsetReset{Topics: topics, To: target, DryRun: dryRun})
 		if err != nil {
 			return err
 		}
@@ -124,61 +122,29 @@ func groupResetCommand() *cobra.Command {
 	}), (*session).groupNames)
 }
 
-type topicOffsetChange struct {
-	Topic string `json:"topic"`
-	admin.OffsetChange
-}
-
-// resetOffsets resets a group's offsets for the given topics, or for all of the group's topics if
-// none are given.
-func (s *session) resetOffsets(group string, topics []string, opts admin.OffsetReset) ([]topicOffsetChange, error) {
-	g, err := s.Group(s.ctx, group)
-	if err != nil {
+// resetOffsets resets a group's offsets, with suggestions for misspelled names.
+func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.OffsetChange, error) {
+	if _, err := s.Group(s.ctx, group); err != nil {
 		return nil, s.suggestIfNotFound(err, "group", group, s.groupNames)
 	}
-	if len(topics) == 0 {
-		for _, o := range g.Offsets {
-			topics = append(topics, o.Topic)
-		}
-		topics = slices.Compact(topics) // g.Offsets is sorted by topic, so duplicates are adjacent.
-	}
-	if !opts.DryRun && len(topics) > 1 {
-		// Topics are committed one at a time, so validate all of them before the first commit.
-		if _, err := s.resetOffsets(group, topics, admin.OffsetReset{To: opts.To, DryRun: true}); err != nil {
+	for _, topic := range reset.Topics {
+		if _, err := s.lookupTopic(topic); err != nil {
 			return nil, err
 		}
 	}
-	offsetChanges := []topicOffsetChange{}
-	for i, topic := range topics {
-		opts.Topic = topic
-		all, err := s.ResetGroupOffsets(s.ctx, group, opts)
-		if err != nil && i > 0 && !opts.DryRun {
-			_, _ = fmt.Fprintf(s.stderr, "failed to reset topic %s; these topics were already reset: %s\n", topic, strings.Join(topics[:i], ", "))
-		}
-		if err != nil {
-			return nil, s.suggestIfNotFound(err, "topic", opts.Topic, s.topicNames)
-		}
-		for _, m := range all {
-			offsetChanges = append(offsetChanges, topicOffsetChange{opts.Topic, m})
-		}
-	}
-	return offsetChanges, nil
+	return s.ResetGroupOffsets(s.ctx, group, reset)
 }
 
 func groupDeleteCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
 		Use: "delete GROUP…", Short: "Delete inactive groups and their committed offsets", Args: requireArgs("group", 1, -1), Example: "minikafka group delete billing",
 	}, func(s *session, args []string) error {
-		results, err := s.DeleteGroups(s.ctx, args...)
-		if err != nil {
-			return err
-		}
 		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
-			err := results[name].Err
-			if errors.Is(err, kerr.NonEmptyGroup) {
-				return fmt.Errorf("group %s has active members; stop them first (see minikafka group show %[1]s)", name)
+			err := s.DeleteInactiveGroup(s.ctx, name)
+			if errors.Is(err, admin.ErrRejected) {
+				return fmt.Errorf("%w (see minikafka group show %s)", err, name)
 			}
-			return cmp.Or(s.suggestIfNotFound(err, "group", name, s.groupNames), nil)
+			return s.suggestIfNotFound(err, "group", name, s.groupNames)
 		})
 	}), (*session).groupNames)
 }

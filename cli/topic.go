@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
@@ -180,13 +179,12 @@ func topicAlterCommand() *cobra.Command {
 			}
 		}
 		if partitions > 0 {
-			results, err := s.UpdatePartitions(s.ctx, partitions, args[0])
-			if err := cmp.Or(err, admin.WithBrokerMessage(results[args[0]].Err, results[args[0]].ErrMessage)); err != nil {
+			if err := s.GrowTopic(s.ctx, args[0], partitions); err != nil {
 				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(partitions, "partition"), err)
 			}
 		}
 		if replicas != 0 {
-			if err := s.setReplicationFactor(args[0], replicas); err != nil {
+			if _, err := s.SetReplicationFactor(s.ctx, args[0], replicas, false); err != nil {
 				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
 			}
 		}
@@ -195,31 +193,6 @@ func topicAlterCommand() *cobra.Command {
 		}
 		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
 	}), (*session).topicNames)
-}
-
-// setReplicationFactor reassigns every partition of a topic to the given number of replicas,
-// keeping existing replicas where possible and spreading them over racks.
-func (s *session) setReplicationFactor(topic string, replicas int) error {
-	t, err := s.lookupTopic(topic)
-	if err != nil {
-		return err
-	}
-	brokers, err := s.ListBrokers(s.ctx)
-	if err != nil {
-		return err
-	}
-	if replicas < 1 || replicas > len(brokers) {
-		return fmt.Errorf("replication factor must be between 1 and the broker count (%d)", len(brokers))
-	}
-	var assignment kadm.AlterPartitionAssignmentsReq
-	for partition, replicaIDs := range admin.AssignReplicas(t.Partitions, brokers, replicas) {
-		assignment.Assign(topic, partition, replicaIDs)
-	}
-	results, err := s.AlterPartitionAssignments(s.ctx, assignment)
-	for _, a := range results.Sorted() {
-		err = cmp.Or(err, admin.WithBrokerMessage(a.Err, a.ErrMessage))
-	}
-	return err
 }
 
 func topicDeleteCommand() *cobra.Command {
@@ -294,24 +267,15 @@ func topicPurgeCommand() *cobra.Command {
 			return err
 		}
 		return s.applyToEach("Purged topic %s.\n", args, func(name string) error {
-			t, err := s.lookupTopic(name)
-			if err != nil {
+			if _, err := s.lookupTopic(name); err != nil {
 				return err
 			}
-			endOffsets, err := s.ResolveOffsets(s.ctx, t, "newest")
+			plan, err := s.PlanRecordDeletion(s.ctx, name, nil, "newest")
+			if err == nil {
+				err = s.ApplyRecordDeletion(s.ctx, plan)
+			}
 			if err != nil {
-				return err
-			}
-			offsets := kadm.Offsets{}
-			for p, end := range endOffsets {
-				offsets.AddOffset(name, p, end, -1)
-			}
-			results, err := s.DeleteRecords(s.ctx, offsets)
-			if err := cmp.Or(err, results.Error()); err != nil {
-				return fmt.Errorf("failed to purge topic %s: %w (records cannot be deleted if cleanup.policy is only compact)", name, err)
-			}
-			if len(endOffsets) < len(t.Partitions) {
-				return fmt.Errorf("topic %s was only partly purged: %s without a leader", name, pluralize(len(t.Partitions)-len(endOffsets), "partition"))
+				return fmt.Errorf("failed to purge topic %s: %w", name, err)
 			}
 			return nil
 		})

@@ -1,6 +1,7 @@
 package groupcoord
 
 import (
+	"iter"
 	"time"
 
 	"minikafka/coordinator"
@@ -22,6 +23,8 @@ type GroupSummary struct {
 	Group     string
 	Members   int
 	Committed []Position
+	// Uncommitted lists the assigned partitions without a committed offset. Their Offset is -1.
+	Uncommitted []Position
 }
 
 // Position is a group's committed offset for one partition.
@@ -29,6 +32,15 @@ type Position struct {
 	Topic     string
 	Partition int32
 	Offset    int64
+}
+
+// Lag returns the number of offsets that the group has yet to consume. Without a committed offset,
+// the whole log counts. Package admin uses the same definition.
+func (p Position) Lag(logStartOffset, highWatermark int64) int64 {
+	if p.Offset < 0 {
+		return max(0, highWatermark-logStartOffset)
+	}
+	return max(0, highWatermark-p.Offset)
 }
 
 // addGroup adds a group to the summary. The group and each of its offsets count toward maxEntries;
@@ -55,6 +67,55 @@ func (s *Summary) addGroup(id, state string, members int, committed partitionMap
 	s.Groups = append(s.Groups, g)
 }
 
+// addUncommitted adds the assigned partitions without a committed offset to the group that was
+// added last. They count toward maxEntries.
+func (s *Summary) addUncommitted(assigned iter.Seq[namedPartitions], committed partitionMap[offsetAndMetadata]) {
+	if s.remaining < 0 {
+		return
+	}
+	g := &s.Groups[len(s.Groups)-1]
+	seen := map[Position]bool{} // A classic group's leader can assign a partition twice.
+	for t := range assigned {
+		for _, partition := range t.partitions {
+			p := Position{t.topic, partition, -1}
+			if _, ok := committed[t.topic][partition]; ok || seen[p] {
+				continue
+			}
+			if s.remaining--; s.remaining < 0 {
+				s.Groups = nil
+				return
+			}
+			seen[p] = true
+			g.Uncommitted = append(g.Uncommitted, p)
+		}
+	}
+}
+
+// memberAssignments returns the partitions that a group's members own.
+func (m *Machine) memberAssignments(id string) iter.Seq[namedPartitions] {
+	return func(yield func(namedPartitions) bool) {
+		if g := m.findConsumerGroup(id); g != nil {
+			for _, member := range g.members {
+				for topicID, partitions := range member.ownedPartitions() {
+					if t, ok := m.topics.ByID(topicID); ok && !yield(namedPartitions{t.Name, partitions}) {
+						return
+					}
+				}
+			}
+		}
+		if g := m.findClassicGroup(id); g != nil && g.protocolType == consumerProtocolType {
+			for _, member := range g.members {
+				assigned, _, ok := parseAssignment(member.assignment)
+				for _, t := range assigned {
+					if ok && !yield(t) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
 // LimitExceeded reports whether the groups and offsets exceeded the entry limit.
 func (s *Summary) LimitExceeded() bool { return s.remaining < 0 }
 
@@ -65,6 +126,7 @@ func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries in
 		s := &Summary{States: map[string]int{}, remaining: maxEntries}
 		for id, g := range m.groups {
 			s.addGroup(id, g.stateName(), g.memberCount(), m.offsets.byGroup[id])
+			s.addUncommitted(m.memberAssignments(id), m.offsets.byGroup[id])
 		}
 		for id, committed := range m.offsets.byGroup {
 			if m.groups[id] == nil {

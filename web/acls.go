@@ -26,7 +26,13 @@ func handleListACLs(ctx context.Context, c *clusterClient, r *http.Request) (any
 	if err != nil {
 		return nil, err
 	}
-	found, err := filterAndPaginate(r, all, func(acl admin.ACL) string { return acl.Principal + "\n" + acl.ResourceName })
+	found, err := filterAndPaginate(r, all, func(acl admin.ACL) string { return acl.Principal + "\n" + acl.ResourceName },
+		ascendingBy("principal", func(acl admin.ACL) string { return acl.Principal }),
+		ascendingBy("permissionType", func(acl admin.ACL) string { return acl.PermissionType }),
+		ascendingBy("operation", func(acl admin.ACL) string { return acl.Operation }),
+		ascendingBy("resource", func(acl admin.ACL) string { return acl.ResourceType + " " + acl.ResourceName }),
+		ascendingBy("patternType", func(acl admin.ACL) string { return acl.PatternType }),
+		ascendingBy("host", func(acl admin.ACL) string { return acl.Host }))
 	return aclsResponse{listResponse: found}, err
 }
 

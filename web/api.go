@@ -20,9 +20,16 @@ type handlerFunc func(ctx context.Context, c *clusterClient, r *http.Request) (a
 func (c *Console) queryRoutes() map[string]handlerFunc {
 	return map[string]handlerFunc{
 		"GET /api/v1/cluster":                    handleOverview,
+		"GET /api/v1/quorum":                     handleDescribeQuorum,
 		"GET /api/v1/brokers/{broker}":           handleDescribeBroker,
+		"GET /api/v1/brokers/{broker}/configs":   handleBrokerConfigs,
+		"GET /api/v1/topic-configs":              handleTopicConfigDefinitions,
+		"GET /api/v1/topics/{topic}/configs":     handleTopicConfigs,
+		"GET /api/v1/transactions":               handleListTransactions,
+		"GET /api/v1/transactions/hanging":       handleListHangingTransactions,
 		"GET /api/v1/topics":                     handleListTopics,
 		"GET /api/v1/topics/{topic}":             handleDescribeTopic,
+		"GET /api/v1/topics/{topic}/consumers":   handleListTopicConsumers,
 		"GET /api/v1/topics/{topic}/messages":    handleListMessages,
 		"GET /api/v1/topics/{topic}/diagnostics": handleTopicDiagnostics,
 		"GET /api/v1/groups/{group}/diagnostics": handleGroupDiagnostics,

@@ -32,7 +32,7 @@ type Connection struct {
 const maxClientNameBytes = 256
 
 // handleListConnections lists this broker's connections. The filter parameter matches a substring
-// of the client ID, software, address or principal; sort is client, requests or since.
+// of the client ID, software, address or principal.
 func (c *Console) handleListConnections(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {
 	if err := cluster.authorizeDescribeCluster(ctx); err != nil {
 		return nil, err
@@ -41,18 +41,18 @@ func (c *Console) handleListConnections(ctx context.Context, cluster *clusterCli
 	if c.opts.Connections != nil {
 		all = c.opts.Connections()
 	}
-	order := map[string]func(a, b Connection) int{
-		"client":   func(a, b Connection) int { return strings.Compare(a.ClientID, b.ClientID) },
-		"requests": func(a, b Connection) int { return cmp.Compare(b.Requests, a.Requests) },
-		"since":    func(a, b Connection) int { return a.Since.Compare(b.Since) },
-	}[cmp.Or(r.URL.Query().Get("sort"), "client")]
-	if order == nil {
-		return nil, httpErrorf(http.StatusBadRequest, "invalid sort=%s: must be client, requests or since", r.URL.Query().Get("sort"))
-	}
-	slices.SortFunc(all, func(a, b Connection) int { return cmp.Or(order(a, b), strings.Compare(a.Address, b.Address)) })
-	found, err := filterAndPaginate(r, all, func(c Connection) string {
+	slices.SortFunc(all, func(a, b Connection) int { return strings.Compare(a.Address, b.Address) })
+	searchText := func(c Connection) string {
 		return fmt.Sprint(c.ClientID, "\n", c.Software, "\n", c.Address, "\n", c.Principal)
-	})
+	}
+	found, err := filterAndPaginate(r, all, searchText,
+		ascendingBy("client", func(c Connection) string { return c.ClientID }),
+		ascendingBy("software", func(c Connection) string { return c.Software }),
+		ascendingBy("address", func(c Connection) string { return c.Address }),
+		ascendingBy("principal", func(c Connection) string { return c.Principal }),
+		ascendingBy("listener", func(c Connection) string { return c.Listener }),
+		ascendingBy("since", func(c Connection) int64 { return c.Since.UnixMicro() }),
+		descendingBy("requests", func(c Connection) int64 { return c.Requests }))
 	for i := range found.Items {
 		for _, name := range []*string{&found.Items[i].ClientID, &found.Items[i].Software} {
 			*name = strings.ToValidUTF8((*name)[:min(len(*name), maxClientNameBytes)], "�")

@@ -49,7 +49,7 @@ type exporter struct {
 }
 
 // startExport validates an export request and returns the function that streams it. The query
-// parameters are from, to, partition, q, limit, format and uncommitted.
+// parameters are from, to, partition, limit, format, uncommitted and those of a recordFilter.
 func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
 	q := r.URL.Query()
 	limit, err := parseIntParam(q, "limit", math.MaxInt64, 1, math.MaxInt64)
@@ -60,13 +60,21 @@ func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(c
 	if exportFileExtensions()[x.format] == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, keys or values", x.format)
 	}
+	conditions, err := parseRecordFilter(q)
+	if err != nil {
+		return nil, err
+	}
 	// Remove the export's limit parameter, which newTopicReader would parse as a page size.
 	q.Del("limit")
 	q.Set("bytes", "0")
 	r.URL.RawQuery = q.Encode()
+	defaultToOldest(r)
 	var ranges map[int32]admin.OffsetRange
-	if x.topicReader, ranges, err = newForwardReader(ctx, c, r); err != nil {
+	if x.topicReader, ranges, err = newTopicReader(ctx, c, r); err != nil {
 		return nil, err
+	}
+	if x.reverse {
+		return nil, httpErrorf(http.StatusBadRequest, "an export reads forward: from must be oldest, an offset or a timestamp")
 	}
 	if x.endOffsets, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest")); err != nil {
 		return nil, err
@@ -80,20 +88,19 @@ func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(c
 			return nil, httpErrorf(http.StatusServiceUnavailable, "cannot export: %s-%d has no leader; select another partition with partition=", x.topic.Topic, p)
 		}
 	}
-	x.setFilter(q.Get("q"))
+	x.setFilter(conditions)
 	return x.run, nil
 }
 
-// setFilter restricts the export to records that contain q. The filter also flushes the output
+// setFilter restricts the export to the matching records. The filter also flushes the output
 // periodically, so that sparse matches are not delayed.
-func (x *exporter) setFilter(q string) {
-	text := []byte(q)
+func (x *exporter) setFilter(conditions *recordFilter) {
 	// Setting a filter also excludes control records.
-	x.filter = func(_ int64, e *protocol.Record) bool {
+	x.filter = func(timestamp int64, e *protocol.Record) bool {
 		if time.Since(x.response.lastWrite) > exportFlushInterval {
 			x.flush()
 		}
-		return recordContains(e, text) // An empty query matches every record.
+		return conditions.matches(timestamp, e)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -261,7 +262,9 @@ func TestExportFlushesPeriodically(t *testing.T) {
 	w := httptest.NewRecorder()
 	x := &exporter{response: &deadlineWriter{ResponseWriter: w, lastWrite: time.Now().Add(-time.Minute)}, topicReader: &topicReader{}}
 	x.out = bufio.NewWriter(x.response)
-	x.setFilter("tea")
+	conditions, err := parseRecordFilter(url.Values{"q": {"tea"}})
+	require.NoError(t, err)
+	x.setFilter(conditions)
 	_, _ = x.out.WriteString("found before")
 	require.False(t, x.filter(0, &protocol.Record{}))
 	require.Equal(t, "found before", w.Body.String())

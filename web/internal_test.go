@@ -377,3 +377,15 @@ func TestSessionDoesNotExpireWithRequestInFlight(t *testing.T) {
 	c.sessions.byID[id].expiryTimer.Reset(0)
 	require.Eventually(t, func() bool { return !sessionExists() }, 10*time.Second, time.Millisecond)
 }
+
+func TestEveryMutationRejectsReadOnlyCallers(t *testing.T) {
+	c := New(Options{Broker: func() string { return "127.0.0.1:1" }})
+	t.Cleanup(c.Close)
+	for pattern := range c.mutationRoutes() {
+		method, path, _ := strings.Cut(pattern, " ")
+		w := httptest.NewRecorder()
+		c.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, regexp.MustCompile(`{\w+}`).ReplaceAllString(path, "1"), strings.NewReader("{}")))
+		require.Equal(t, http.StatusForbidden, w.Code, pattern)
+		require.Contains(t, w.Body.String(), errReadOnly.Error(), pattern)
+	}
+}

@@ -4,10 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"slices"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 )
@@ -19,15 +16,24 @@ const maxRequestBodyBytes = 1 << 20
 // Options.AuthorizeWrite controls anonymous access to them.
 func (c *Console) mutationRoutes() map[string]handlerFunc {
 	return map[string]handlerFunc{
-		"POST /api/v1/topics":                  handleCreateTopic,
-		"DELETE /api/v1/topics/{topic}":        handleDeleteTopic,
-		"POST /api/v1/topics/{topic}/messages": handleProduce,
-		"POST /api/v1/groups/{group}/reset":    handleResetOffsets,
-		"POST /api/v1/users":                   c.handleUpsertUser,
-		"DELETE /api/v1/users/{user}":          handleDeleteUser,
-		"POST /api/v1/acls":                    handleCreateACL,
-		"DELETE /api/v1/acls":                  handleDeleteACL,
-		"POST /api/v1/quotas":                  handleAlterQuota,
+		"POST /api/v1/topics":                        handleCreateTopic,
+		"DELETE /api/v1/topics/{topic}":              handleDeleteTopic,
+		"POST /api/v1/topics/{topic}/messages":       handleProduce,
+		"PATCH /api/v1/topics/{topic}/configs":       handleChangeTopicConfigs,
+		"POST /api/v1/topics/{topic}/partitions":     handleAddPartitions,
+		"POST /api/v1/topics/{topic}/replication":    handleSetReplicationFactor,
+		"POST /api/v1/topics/{topic}/delete-records": handleDeleteRecords,
+		"PATCH /api/v1/brokers/{broker}/configs":     handleChangeBrokerConfigs,
+		"POST /api/v1/elections":                     handleElectLeaders,
+		"POST /api/v1/transactions/abort":            handleAbortTransaction,
+		"POST /api/v1/transactions/hanging/abort":    handleAbortHangingTransaction,
+		"POST /api/v1/groups/{group}/reset":          handleResetOffsets,
+		"DELETE /api/v1/groups/{group}":              handleDeleteGroup,
+		"POST /api/v1/users":                         c.handleUpsertUser,
+		"DELETE /api/v1/users/{user}":                handleDeleteUser,
+		"POST /api/v1/acls":                          handleCreateACL,
+		"DELETE /api/v1/acls":                        handleDeleteACL,
+		"POST /api/v1/quotas":                        handleAlterQuota,
 	}
 }
 
@@ -55,95 +61,37 @@ func decodeJSONBody(r *http.Request, dst any) error {
 	return nil
 }
 
-type topicSpec struct {
-	Name string `json:"name"`
-	// Partitions is the partition count, or 0 to use the broker's num.partitions.
-	Partitions int32 `json:"partitions"`
-	// ReplicationFactor is the replica count, or 0 to use the broker's default.replication.factor.
-	ReplicationFactor int16              `json:"replicationFactor"`
-	Configs           map[string]*string `json:"configs"`
-}
-
-func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	var t topicSpec
-	if err := decodeJSONBody(r, &t); err != nil {
-		return nil, err
-	}
-	if t.Partitions == 0 {
-		t.Partitions = -1
-	}
-	if t.ReplicationFactor == 0 {
-		t.ReplicationFactor = -1
-	}
-	created, err := c.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, t.Configs, t.Name)
-	if err != nil {
-		return nil, admin.MutationError(err, created.ErrMessage)
-	}
-	return topicSpec{t.Name, created.NumPartitions, created.ReplicationFactor, t.Configs}, nil
-}
-
 type resourceNameResponse struct {
 	Name string `json:"name"`
 }
 
-func handleDeleteTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	t, err := c.FindTopic(ctx, r.PathValue("topic"))
-	if err != nil {
-		return nil, err
-	}
-	deleted, err := c.DeleteTopic(ctx, t.Topic)
-	return resourceNameResponse{t.Topic}, admin.MutationError(err, deleted.ErrMessage)
+type resetOffsetsRequest struct {
+	Topic      string  `json:"topic"` // If empty, all topics with committed offsets are reset.
+	Partitions []int32 `json:"partitions"`
+	To         string  `json:"to"`
+	ShiftBy    int64   `json:"shiftBy"`
+	DryRun     bool    `json:"dryRun"`
 }
 
-type produceRequest struct {
-	Key     *string           `json:"key"`   // Key is nil for a record without a key.
-	Value   *string           `json:"value"` // Value is nil for a tombstone.
-	Headers map[string]string `json:"headers"`
-}
-
-type produceResponse struct {
-	Partition int32 `json:"partition"`
-	Offset    int64 `json:"offset"`
-}
-
-// handleProduce produces one record, partitioned by key like the Java producer.
-func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	t, err := c.FindTopic(ctx, r.PathValue("topic"))
-	if err != nil {
-		return nil, err
-	}
-	var m produceRequest
-	if err := decodeJSONBody(r, &m); err != nil {
-		return nil, err
-	}
-	record := &kgo.Record{Topic: t.Topic, Key: nullableBytes(m.Key), Value: nullableBytes(m.Value)}
-	for name, value := range m.Headers {
-		record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
-	}
-	slices.SortFunc(record.Headers, func(a, b kgo.RecordHeader) int { return strings.Compare(a.Key, b.Key) })
-	if err := c.raw.ProduceSync(ctx, record).FirstErr(); err != nil {
-		return nil, admin.MutationError(err, "")
-	}
-	return produceResponse{record.Partition, record.Offset}, nil
-}
-
-func nullableBytes(s *string) []byte {
-	if s == nil {
-		return nil
-	}
-	return []byte(*s)
-}
-
-type resetOffsetsResponse struct {
+type offsetChangesResponse struct {
 	Offsets []admin.OffsetChange `json:"offsets"`
-	Done    bool                 `json:"done"`
+	Done    bool                 `json:"done"` // Done is false for a dry run.
 }
 
 func handleResetOffsets(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	var reset admin.OffsetReset
-	if err := decodeJSONBody(r, &reset); err != nil {
+	var req resetOffsetsRequest
+	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
+	reset := admin.OffsetReset{Partitions: req.Partitions, To: req.To, ShiftBy: req.ShiftBy, DryRun: req.DryRun}
+	if req.Topic != "" {
+		reset.Topics = []string{req.Topic}
+	}
 	changes, err := c.ResetGroupOffsets(ctx, r.PathValue("group"), reset)
-	return resetOffsetsResponse{changes, !reset.DryRun}, err
+	return offsetChangesResponse{changes, !req.DryRun}, err
+}
+
+func handleDeleteGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	name := r.PathValue("group")
+	return resourceNameResponse{name}, c.DeleteInactiveGroup(ctx, name)
 }

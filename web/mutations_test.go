@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -56,14 +58,21 @@ func TestResetGroupOffsets(t *testing.T) {
 	require.Contains(t, s.request(http.MethodPost, "/api/v1/groups/g/reset", `{"topic":"t","to":"oldest"}`), "409 {\"error\":\"group g has 1 active member")
 	member.LeaveGroup()
 	for _, c := range [][2]string{
-		{`{"topic":"t","to":"1","dryRun":true}`, `200 {"offsets":[{"partition":0,"from":3,"to":1}],"done":false}`},
-		{`{"topic":"t","to":"1"}`, `200 {"offsets":[{"partition":0,"from":3,"to":1}],"done":true}`},
-		{`{"topic":"t","to":"99"}`, `200 {"offsets":[{"partition":0,"from":1,"to":3}],"done":true}`},
-		{`{"topic":"t","to":"oldest"}`, `200 {"offsets":[{"partition":0,"from":3,"to":0}],"done":true}`},
-		{`{"topic":"t","to":"2999-01-01T00:00:00Z"}`, `200 {"offsets":[{"partition":0,"from":0,"to":3}],"done":true}`},
+		{`{"topic":"t","to":"1","dryRun":true}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":1}],"done":false}`},
+		{`{"topic":"t","to":"1"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":1}],"done":true}`},
+		{`{"topic":"t","to":"99"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":1,"to":3}],"done":true}`},
+		{`{"topic":"t","to":"oldest"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":0}],"done":true}`},
+		{`{"topic":"t","to":"2999-01-01T00:00:00Z"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":0,"to":3}],"done":true}`},
+		{`{"shiftBy":-2}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":1}],"done":true}`},
+		{`{"shiftBy":-2,"partitions":[0]}`, `200 {"offsets":[{"topic":"t","partition":0,"from":1,"to":0}],"done":true}`},
+		{`{"shiftBy":9223372036854775807}`, `200 {"offsets":[{"topic":"t","partition":0,"from":0,"to":3}],"done":true}`},
+		{`{"to":"oldest","partitions":[1]}`, `404 {"error":"topic t has no partition 1"}`},
+		{`{"to":"oldest","shiftBy":1}`, `400 {"error":"an offset reset takes either a position or a shift, not both"}`},
 	} {
 		require.Equal(t, c[1], s.request(http.MethodPost, "/api/v1/groups/g/reset", c[0]), c[0])
 	}
+	require.Equal(t, `200 {"name":"g"}`, s.request(http.MethodDelete, "/api/v1/groups/g", ""))
+	require.Regexp(t, `^404 `, s.request(http.MethodDelete, "/api/v1/groups/g", ""))
 }
 
 func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
@@ -82,4 +91,66 @@ func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
 	var topics struct{ Total int }
 	s.getJSON("/api/v1/topics", &topics)
 	require.Equal(t, 1, topics.Total)
+}
+
+// requireResponse polls, because a broker can apply a change after the controller's response.
+func (s *testConsole) requireResponse(want, method, path, body string) {
+	s.Helper()
+	require.EventuallyWithT(s, func(c *assert.CollectT) { assert.Contains(c, s.request(method, path, body), want) }, time.Minute, 10*time.Millisecond)
+}
+
+func TestProduceAfterTopicGrowsOrIsCreatedAgain(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	const messages = "/api/v1/topics/t/messages"
+	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"key":"k"}`))
+	require.Equal(t, `404 {"error":"topic t has no partition 2"}`, s.request(http.MethodPost, messages, `{"partition":2}`))
+	require.Equal(t, `200 {"partitions":3}`, s.request(http.MethodPost, "/api/v1/topics/t/partitions", `{"partitions":3}`))
+	require.Regexp(t, `^409 .*INVALID_PARTITIONS.*3`, s.request(http.MethodPost, "/api/v1/topics/t/partitions", `{"partitions":2}`))
+	s.requireResponse(`"partition":2`, http.MethodGet, "/api/v1/topics/t", "")
+	require.Equal(t, `200 {"partition":2,"offset":0}`, s.request(http.MethodPost, messages, `{"partition":2}`))
+	require.Equal(t, `200 {"name":"t"}`, s.request(http.MethodDelete, "/api/v1/topics/t", ""))
+	s.createTopic("t", 1)
+	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"key":"k"}`))
+}
+
+func TestDeleteRecordsKeepsRecordsProducedAfterDryRun(t *testing.T) {
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
+	const path, plan = "/api/v1/topics/t/delete-records", `"offsets":[{"topic":"t","partition":0,"from":0,"to":2}]`
+	require.Equal(t, `200 {`+plan+`,"done":false}`, s.request(http.MethodPost, path, `{"before":"newest","dryRun":true}`))
+	s.produce(&kgo.Record{Topic: "t"})
+	for _, body := range []string{`{}`, `{"before":"newest",` + plan + `}`, `{"offsets":[{"topic":"u"}]}`, `{"offsets":[{"topic":"t","to":-1}]}`} {
+		require.Regexp(t, `^400 `, s.request(http.MethodPost, path, body), body)
+	}
+	require.Len(t, s.readAllPages("/api/v1/topics/t/messages?"), 3)
+	require.Equal(t, `200 {`+plan+`,"done":true}`, s.request(http.MethodPost, path, `{`+plan+`}`))
+	require.Equal(t, []string{"0:2"}, s.readAllPages("/api/v1/topics/t/messages?"))
+}
+
+func TestInternalTopicsRejectDestructiveChanges(t *testing.T) {
+	s := startConsole(t)
+	s.createTopic("__minikafka_state", 1)
+	for _, c := range [][3]string{
+		{http.MethodDelete, "", ""}, {http.MethodPost, "/messages", "{}"},
+		{http.MethodPost, "/partitions", `{"partitions":2}`}, {http.MethodPost, "/delete-records", `{"before":"newest"}`},
+	} {
+		require.Regexp(t, `^409 .*is internal`, s.request(c[0], "/api/v1/topics/__minikafka_state"+c[1], c[2]), c[1])
+	}
+}
+
+func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {
+	s := startConsole(t, "log.retention.hours=2")
+	s.createTopic("t", 1)
+	const topic, broker = "/api/v1/topics/t/configs", "/api/v1/brokers/1/configs"
+	require.Equal(t, `200 {"changed":["retention.ms"]}`, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"1d"}}`))
+	s.requireResponse(`{"name":"retention.ms","value":"86400000","source":"DYNAMIC_TOPIC_CONFIG","default":"7200000",`, http.MethodGet, topic, "")
+	require.Regexp(t, `^409 .*retention.ms`, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"soon"}}`))
+	require.Regexp(t, `^200 `, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":null}}`))
+	s.requireResponse(`{"name":"retention.ms","value":"7200000",`, http.MethodGet, topic, "")
+	require.Regexp(t, `^400 .*unknown config log.retention.mss`, s.request(http.MethodPatch, broker, `{"configs":{"log.retention.mss":"1"}}`))
+	require.Regexp(t, `^200 `, s.request(http.MethodPatch, "/api/v1/brokers/default/configs", `{"configs":{"message.max.bytes":"2MiB"}}`))
+	s.requireResponse(`"value":"2097152","source":"DYNAMIC_DEFAULT_BROKER_CONFIG","default":"1048588",`, http.MethodGet, broker, "")
 }

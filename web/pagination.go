@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
@@ -52,10 +53,72 @@ func parseIntParam(q url.Values, name string, defaultValue, minValue, maxValue i
 }
 
 // filterAndPaginate returns the requested page of the items whose searchText contains the filter
-// parameter.
-func filterAndPaginate[T any](r *http.Request, items []T, searchText func(T) string) (listResponse[T], error) {
+// parameter, ignoring case. With keys, it also applies the sort and order parameters.
+func filterAndPaginate[T any](r *http.Request, items []T, searchText func(T) string, keys ...sortKey[T]) (listResponse[T], error) {
 	q := r.URL.Query()
 	p, err := parsePageParams(q)
-	items = slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(searchText(item), q.Get("filter")) })
+	if err != nil {
+		return listResponse[T]{}, err
+	}
+	items = filterItems(q, items, searchText)
+	if len(keys) > 0 {
+		err = sortItems(q, items, keys)
+	}
 	return listResponse[T]{Total: len(items), Items: paginate(p, items)}, err
+}
+
+// filterItems removes the items whose searchText does not contain the filter parameter.
+func filterItems[T any](q url.Values, items []T, searchText func(T) string) []T {
+	filter := strings.ToLower(q.Get("filter"))
+	if filter == "" {
+		return items
+	}
+	return slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(strings.ToLower(searchText(item)), filter) })
+}
+
+// sortKey is one value of a list's sort parameter.
+type sortKey[T any] struct {
+	name       string
+	compare    func(a, b T) int
+	descending bool // The order if the request has no order parameter.
+}
+
+// ascendingBy returns a sort key whose default order is ascending.
+func ascendingBy[T any, V cmp.Ordered](name string, value func(T) V) sortKey[T] {
+	return sortKey[T]{name, func(a, b T) int { return cmp.Compare(value(a), value(b)) }, false}
+}
+
+// descendingBy returns a sort key whose default order is descending.
+func descendingBy[T any, V cmp.Ordered](name string, value func(T) V) sortKey[T] {
+	key := ascendingBy(name, value)
+	key.descending = true
+	return key
+}
+
+// sortItems applies the sort and order parameters. The first key is the default and breaks ties.
+// Items that are still equal keep their order.
+func sortItems[T any](q url.Values, items []T, keys []sortKey[T]) error {
+	names := make([]string, len(keys))
+	for i, key := range keys {
+		names[i] = key.name
+	}
+	i := slices.Index(names, cmp.Or(q.Get("sort"), names[0]))
+	if i < 0 {
+		return httpErrorf(http.StatusBadRequest, "invalid sort=%s: must be one of %s", q.Get("sort"), strings.Join(names, ", "))
+	}
+	order := q.Get("order")
+	if order != "" && order != "asc" && order != "desc" {
+		return httpErrorf(http.StatusBadRequest, "invalid order=%s: must be asc or desc", order)
+	}
+	sign := 1
+	if order == "desc" || order == "" && keys[i].descending {
+		sign = -1
+	}
+	slices.SortStableFunc(items, func(a, b T) int {
+		if c := keys[i].compare(a, b); c != 0 {
+			return sign * c
+		}
+		return keys[0].compare(a, b)
+	})
+	return nil
 }

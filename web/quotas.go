@@ -2,7 +2,10 @@ package web
 
 import (
 	"context"
+	"maps"
 	"net/http"
+	"slices"
+	"strings"
 
 	"minikafka/admin"
 )
@@ -13,7 +16,8 @@ func handleListQuotas(ctx context.Context, c *clusterClient, r *http.Request) (a
 	if err != nil {
 		return nil, err
 	}
-	return filterAndPaginate(r, all, admin.Quota.EntityString)
+	return filterAndPaginate(r, all, admin.Quota.EntityString, ascendingBy("entity", admin.Quota.EntityString),
+		ascendingBy("limits", func(q admin.Quota) string { return strings.Join(slices.Sorted(maps.Keys(q.Limits)), ",") }))
 }
 
 func handleAlterQuota(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {

@@ -98,13 +98,18 @@ func timestampToTime(ms int64) time.Time {
 	return t
 }
 
+// recordTimestamp returns a record's timestamp in Unix milliseconds.
+func recordTimestamp(batch protocol.Batch, r *protocol.Record) int64 {
+	if batch.IsLogAppendTime() {
+		return batch.MaxTimestamp()
+	}
+	return batch.BaseTimestamp() + r.TimestampDelta
+}
+
 // newRecordView copies a record for display. The key, the value and the combined headers are each
 // truncated to limit bytes.
 func newRecordView(partition int32, batch protocol.Batch, r *protocol.Record, limit int) *recordView {
-	ms := batch.BaseTimestamp() + r.TimestampDelta
-	if batch.IsLogAppendTime() {
-		ms = batch.MaxTimestamp()
-	}
+	ms := recordTimestamp(batch, r)
 	v := &recordView{
 		Partition: partition, Offset: batch.BaseOffset() + int64(r.OffsetDelta), Timestamp: timestampToTime(ms), sortKey: ms,
 		Headers: []headerView{}, ProducerID: batch.ProducerID(), source: r,

@@ -1,19 +1,15 @@
 package web
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"time"
 
 	"minikafka/admin"
 	"minikafka/internal/limit"
-	"minikafka/protocol"
 )
 
 const (
@@ -24,10 +20,6 @@ const (
 	// maxReadRetries limits consecutive retries of a tail or export, for example during a leader
 	// election.
 	maxReadRetries = 20
-	// searchTimeout bounds a search. A search that times out returns a cursor to resume from.
-	searchTimeout = 10 * time.Minute
-	// progressInterval is the minimum time between a search's progress events.
-	progressInterval = 200 * time.Millisecond
 )
 
 // streamRoutes returns the streaming endpoints by URL pattern. See docs/guides/console.md.
@@ -150,19 +142,34 @@ type skippedOffsetsEvent struct {
 	Offsets int64 `json:"offsets"`
 }
 
-// startTail returns a stream of newly produced records. If more than a page arrives between polls,
-// it skips the older records and reports the count.
+// liveTail follows the end of a topic.
+type liveTail struct {
+	*topicReader
+	// behind is true if the last poll filled its page or timed out. A tail with a filter skips
+	// records only then, because most of the records between two polls may not match.
+	behind bool
+}
+
+// startTail returns a stream of the newly produced records that pass the request's filter. If more
+// than a page arrives between polls, it skips the older records and reports the count.
 func startTail(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+	conditions, err := parseRecordFilter(r.URL.Query())
+	if err != nil {
+		return nil, err
+	}
 	reader, _, err := newTopicReader(ctx, c, r)
 	if err != nil {
 		return nil, err
 	}
 	reader.reverse = false // Read forward from the high watermark.
-	return serveSSE(reader.streamNewRecords), nil
+	if !conditions.isEmpty() {
+		reader.filter, reader.scanLock = conditions.matches, c.searchMu
+	}
+	return serveSSE((&liveTail{topicReader: reader}).streamNewRecords), nil
 }
 
 // streamNewRecords polls for new records and sends them until the client disconnects.
-func (r *topicReader) streamNewRecords(ctx context.Context, e *sseWriter) error {
+func (r *liveTail) streamNewRecords(ctx context.Context, e *sseWriter) error {
 	if err := e.send("records", []*recordView{}); err != nil {
 		return err
 	}
@@ -201,7 +208,7 @@ func (e *sseWriter) sendTailUpdate(skipCount int64, records []*recordView) error
 
 // pollNewRecords returns the newest page of records after the cursor, and the number of offsets
 // skipped to reach it.
-func (r *topicReader) pollNewRecords(ctx context.Context) (skipCount int64, records []*recordView, err error) {
+func (r *liveTail) pollNewRecords(ctx context.Context) (skipCount int64, records []*recordView, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	// Refresh the metadata to detect leader changes and topic deletion.
@@ -214,11 +221,15 @@ func (r *topicReader) pollNewRecords(ctx context.Context) (skipCount int64, reco
 	if err != nil {
 		return 0, nil, err
 	}
-	skipCount = r.skipToLastPage(ranges)
+	if r.filter == nil || r.behind {
+		skipCount = r.skipToLastPage(ranges)
+	}
 	page, err := r.readPage(ctx, ranges)
 	if err != nil {
+		r.behind = ctx.Err() != nil
 		return skipCount, nil, err
 	}
+	r.behind = len(page.Records) == r.limit
 	return skipCount, page.Records, nil
 }
 
@@ -243,136 +254,4 @@ func (r *topicReader) skipToLastPage(ranges map[int32]admin.OffsetRange) (totalS
 		totalSkipped += skipCount
 	}
 	return totalSkipped
-}
-
-type searchProgress struct {
-	Searched int64 `json:"searched"` // Number of offsets scanned so far.
-	Total    int64 `json:"total"`
-	Found    int   `json:"found"`
-	Done     bool  `json:"done"`
-	// Cursor to resume from if the search stopped at the record limit or timed out. Empty
-	// otherwise.
-	Next string `json:"next"`
-}
-
-// topicSearch scans a topic for records that contain a substring.
-type topicSearch struct {
-	*topicReader
-	text         []byte
-	endOffsets   map[int32]int64
-	events       *sseWriter
-	progress     searchProgress
-	lastProgress time.Time // When the last progress event was sent.
-	// progressBase is subtracted from an offset in the current partition to get the total number of
-	// offsets searched in all partitions.
-	progressBase int64
-	pending      []*recordView // Matches found since the last progress event.
-}
-
-// newForwardReader returns a topicReader that reads forward, by default from the oldest record.
-func newForwardReader(ctx context.Context, c *clusterClient, r *http.Request) (*topicReader, map[int32]admin.OffsetRange, error) {
-	if q := r.URL.Query(); !q.Has("from") {
-		q.Set("from", "oldest")
-		r.URL.RawQuery = q.Encode()
-	}
-	reader, ranges, err := newTopicReader(ctx, c, r)
-	if err != nil {
-		return nil, nil, err
-	}
-	if reader.reverse {
-		return nil, nil, httpErrorf(http.StatusBadRequest, "search and export read forward: from must be oldest, an offset or a timestamp")
-	}
-	return reader, ranges, nil
-}
-
-// startSearch returns a stream of the records whose key, value or header values contain the q
-// parameter.
-func startSearch(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
-	q := r.URL.Query().Get("q")
-	if q == "" {
-		return nil, httpErrorf(http.StatusBadRequest, "missing query parameter q (the search text)")
-	}
-	reader, ranges, err := newForwardReader(ctx, c, r)
-	if err != nil {
-		return nil, err
-	}
-	s := &topicSearch{topicReader: reader, text: []byte(q), endOffsets: map[int32]int64{}}
-	reader.filter, reader.scanLock = s.matches, c.searchMu
-	for p, e := range ranges {
-		s.endOffsets[p] = e.HighWatermark
-		s.progress.Total += e.HighWatermark - reader.offsets[p]
-	}
-	return serveSSE(s.run), nil
-}
-
-func (s *topicSearch) matches(offset int64, r *protocol.Record) bool {
-	if offset%1024 == 0 && time.Since(s.lastProgress) > progressInterval {
-		s.progress.Searched = offset - s.progressBase
-		s.sendProgressUnlocked()
-	}
-	return recordContains(r, s.text)
-}
-
-// sendProgressUnlocked releases scanLock while it sends progress, so that a slow client does not
-// block other searches. The next fetch detects a disconnected client.
-func (s *topicSearch) sendProgressUnlocked() {
-	s.scanLock.Unlock()
-	defer s.scanLock.Lock()
-	_ = s.sendProgress()
-}
-
-// recordContains reports whether text occurs in the record's key, value or a header value.
-func recordContains(e *protocol.Record, text []byte) bool {
-	if bytes.Contains(e.Value, text) || bytes.Contains(e.Key, text) {
-		return true
-	}
-	for _, value := range e.AllHeaders() {
-		if bytes.Contains(value, text) {
-			return true
-		}
-	}
-	return false
-}
-
-// run searches the partitions sequentially and sends a final progress event.
-func (s *topicSearch) run(ctx context.Context, e *sseWriter) error {
-	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
-	defer cancel()
-	s.events, s.lastProgress = e, time.Now()
-	for _, p := range slices.Sorted(maps.Keys(s.endOffsets)) {
-		if s.progress.Found == s.limit {
-			break
-		}
-		start, before := s.offsets[p], s.progress.Searched
-		s.progressBase = start - before
-		next, err := s.readRange(ctx, p, start, s.endOffsets[p], func(m *recordView) bool {
-			s.pending = append(s.pending, m)
-			s.progress.Found++
-			return s.progress.Found < s.limit
-		})
-		s.offsets[p], s.progress.Searched = next, before+next-start
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-	}
-	s.progress.Done = true
-	if s.progress.Searched < s.progress.Total {
-		s.progress.Next = s.formatCursor()
-	}
-	return s.sendProgress()
-}
-
-// sendProgress sends the pending matches, followed by a progress event.
-func (s *topicSearch) sendProgress() error {
-	s.lastProgress = time.Now()
-	if len(s.pending) > 0 {
-		if err := s.events.send("records", s.pending); err != nil {
-			return err
-		}
-		s.pending = nil
-	}
-	return s.events.send("progress", s.progress)
 }

@@ -53,7 +53,7 @@ type topicReader struct {
 	limit        int // Maximum number of records per page.
 	previewBytes int // Truncation length of each record field.
 	reverse      bool
-	// filter reports whether to include the record at the given offset. If nil, all records are
+	// filter reports whether to include a record with the given timestamp. If nil, all records are
 	// included.
 	filter func(int64, *protocol.Record) bool
 	// offsets holds each partition's next offset to read, or its exclusive upper bound when reading
@@ -98,6 +98,14 @@ func newTopicReader(ctx context.Context, c *clusterClient, r *http.Request) (*to
 	}
 	reader.capPageSize(ctx, ranges)
 	return reader, ranges, nil
+}
+
+// defaultToOldest makes a request without a from parameter read forward from the oldest record.
+func defaultToOldest(r *http.Request) {
+	if q := r.URL.Query(); !q.Has("from") {
+		q.Set("from", "oldest")
+		r.URL.RawQuery = q.Encode()
+	}
 }
 
 // initCursor sets the starting offsets from the "cursor" query parameter or, without it, from
@@ -179,7 +187,7 @@ func (r *topicReader) readPage(ctx context.Context, ranges map[int32]admin.Offse
 		if r.reverse {
 			records, reached[p], err = r.readBackward(ctx, p, e.LogStartOffset)
 		} else {
-			records, reached[p], err = r.readForward(ctx, p, e.HighWatermark)
+			records, reached[p], err = r.readFirst(ctx, p, r.offsets[p], e.HighWatermark)
 		}
 		if err != nil {
 			return nil, err
@@ -258,9 +266,9 @@ func (r *topicReader) advanceCursor(merged []*recordView, counts map[int32]int, 
 	}
 }
 
-// readForward returns up to limit records from the cursor, and the offset where it stopped.
-func (r *topicReader) readForward(ctx context.Context, p int32, end int64) (records []*recordView, reached int64, err error) {
-	reached, err = r.readRange(ctx, p, r.offsets[p], end, func(m *recordView) bool {
+// readFirst returns the first limit records of [from, to), and the offset where it stopped.
+func (r *topicReader) readFirst(ctx context.Context, p int32, from, to int64) (records []*recordView, reached int64, err error) {
+	reached, err = r.readRange(ctx, p, from, to, func(m *recordView) bool {
 		records = append(records, m)
 		return len(records) < r.limit
 	})
@@ -273,23 +281,29 @@ func (r *topicReader) readBackward(ctx context.Context, p int32, start int64) (r
 	reached = r.offsets[p]
 	width := int64(r.limit)
 	for step := 0; step < maxBackwardScans && reached > start && len(records) < r.limit; step++ {
-		from, wanted := max(start, reached-width), r.limit-len(records)
-		var last []*recordView // The newest records of this offset window.
-		_, err = r.readRange(ctx, p, from, reached, func(m *recordView) bool {
-			if last = append(last, m); len(last) > wanted {
-				last[0] = nil
-				last = last[1:]
-				from = last[0].Offset // Earlier records belong to the next page.
-			}
-			return true
-		})
-		if err != nil {
+		var last []*recordView
+		if last, reached, err = r.readLast(ctx, p, max(start, reached-width), reached, r.limit-len(records)); err != nil {
 			return nil, 0, err
 		}
-		slices.Reverse(last)
-		records, reached, width = append(records, last...), from, width*8
+		records, width = append(records, last...), width*8
 	}
 	return records, reached, nil
+}
+
+// readLast returns the last n records of [from, to), newest first, and the offset down to which
+// they cover the range.
+func (r *topicReader) readLast(ctx context.Context, p int32, from, to int64, n int) (last []*recordView, reached int64, err error) {
+	reached = from
+	_, err = r.readRange(ctx, p, from, to, func(m *recordView) bool {
+		if last = append(last, m); len(last) > n {
+			last[0] = nil
+			last = last[1:]
+			reached = last[0].Offset // Earlier records belong to the next page.
+		}
+		return true
+	})
+	slices.Reverse(last)
+	return last, reached, err
 }
 
 // partitionRange tracks the progress of reading an offset range of one partition.
@@ -370,7 +384,7 @@ func (r *topicReader) visitBatch(batch protocol.Batch, transaction string, s *pa
 			return offset < s.to
 		}
 		s.from = offset + 1
-		if r.filter != nil && (batch.IsControl() || !r.filter(offset, rec)) {
+		if r.filter != nil && (batch.IsControl() || !r.filter(recordTimestamp(batch, rec), rec)) {
 			return true
 		}
 		m := newRecordView(s.partition, batch, rec, r.previewBytes)

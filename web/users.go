@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"minikafka/admin"
 )
@@ -13,7 +14,9 @@ func handleListUsers(ctx context.Context, c *clusterClient, r *http.Request) (an
 	if err != nil {
 		return nil, err
 	}
-	return filterAndPaginate(r, all, func(u admin.User) string { return u.Name })
+	name := func(u admin.User) string { return u.Name }
+	return filterAndPaginate(r, all, name, ascendingBy("name", name),
+		ascendingBy("mechanisms", func(u admin.User) string { return strings.Join(u.Mechanisms, ",") }))
 }
 
 func (c *Console) handleUpsertUser(ctx context.Context, cluster *clusterClient, r *http.Request) (any, error) {

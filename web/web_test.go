@@ -201,7 +201,7 @@ func TestDescribeClassicAndConsumerGroupsWithLag(t *testing.T) {
 	})
 	next := s.newKafkaClient(kgo.ConsumerGroup("next"), kgo.ConsumeTopics("t"), kgo.ClientID("reader"), kgo.DisableAutoCommit(), kgo.ServerSideBalancer())
 	require.NoError(t, next.PollFetches(t.Context()).Err())
-	for group, lag := range map[string]int64{"a/ b": 2, "next": -1} {
+	for group, lag := range map[string]int64{"a/ b": 2, "next": 3} {
 		var g struct {
 			Type, State string
 			Lag         int64
@@ -293,7 +293,8 @@ func TestInvalidRequestsReturnDescriptiveErrors(t *testing.T) {
 		"/api/v1/topics/t/messages?limit=200&bytes=90000": `400 {"error":"invalid bytes=90000: must be an integer from 0 to 5242"}`,
 		"/api/v1/topics/t/messages?cursor=older-9:1":      `400 {"error":"invalid cursor=older-9:1: must be the next field of a previous response"}`,
 		"/api/v1/topics/t/messages?from=noon":             `400 {"error":"invalid position \"noon\": must be newest, oldest, an offset, -N for the last N offsets, or a timestamp such as 2026-01-31T12:00:00Z"}`,
-		"/api/v1/topics?sort=colour":                      `400 {"error":"invalid sort=colour: must be name, partitions or problems"}`,
+		"/api/v1/topics?sort=colour":                      `400 {"error":"invalid sort=colour: must be one of name, partitions, replicationFactor, records, bytes, problems"}`,
+		"/api/v1/topics?order=up":                         `400 {"error":"invalid order=up: must be asc or desc"}`,
 		"/api/v1/brokers/77":                              `404 {"error":"broker 77 does not exist or is offline"}`,
 		"/api/v1/nothing":                                 `404 {"error":"unknown API endpoint GET /api/v1/nothing; see docs/guides/console.md"}`,
 	} {

@@ -221,15 +221,16 @@ func (s *scrape) collectGroupMembers() {
 	}
 }
 
-// forEachCommittedOffset calls f for every committed offset except fencing tokens, ordered by topic
-// and partition within each group.
-func (s *scrape) forEachCommittedOffset(f func(group string, p groupcoord.Position)) {
+// forEachPosition calls f for every committed offset except fencing tokens, and for every assigned
+// partition without one, ordered by topic and partition within each group.
+func (s *scrape) forEachPosition(f func(group string, p groupcoord.Position)) {
 	for i := range s.groups.Groups {
 		g := &s.groups.Groups[i]
-		slices.SortFunc(g.Committed, func(a, b groupcoord.Position) int {
+		positions := slices.Concat(g.Committed, g.Uncommitted)
+		slices.SortFunc(positions, func(a, b groupcoord.Position) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
-		for _, p := range g.Committed {
+		for _, p := range positions {
 			if !lockname.IsToken(g.Group, p.Topic) {
 				f(formatLabel("consumergroup", g.Group), p)
 			}
@@ -255,9 +256,10 @@ func (s *scrape) collectLockTokens() {
 	}
 }
 
-// committedOffset returns a group's committed offset. ok is always true; it exists so that the
-// signature matches consumerLag.
-func (s *scrape) committedOffset(p groupcoord.Position) (n int64, ok bool) { return p.Offset, true }
+// committedOffset returns a group's committed offset. ok is false if there is none.
+func (s *scrape) committedOffset(p groupcoord.Position) (n int64, ok bool) {
+	return p.Offset, p.Offset >= 0
+}
 
 // consumerLag returns the distance from p to the high watermark. ok is false if this broker has no
 // open replica of the partition.
@@ -266,14 +268,14 @@ func (s *scrape) consumerLag(p groupcoord.Position) (n int64, ok bool) {
 	if hosted == nil || hosted.NeedsLogOpen() || hosted.Log() == nil {
 		return 0, false
 	}
-	_, highWatermark, _, _ := hosted.Offsets()
-	return max(0, highWatermark-p.Offset), true
+	logStartOffset, highWatermark, _, _ := hosted.Offsets()
+	return p.Lag(logStartOffset, highWatermark), true
 }
 
 // groupPartitionCollector returns a collector with one series per group and partition.
 func groupPartitionCollector(value func(*scrape, groupcoord.Position) (int64, bool)) func(*scrape) {
 	return func(s *scrape) {
-		s.forEachCommittedOffset(func(group string, p groupcoord.Position) {
+		s.forEachPosition(func(group string, p groupcoord.Position) {
 			if n, ok := value(s, p); ok {
 				s.writeInt("{"+group+","+formatLabel("topic", p.Topic)+`,partition="`+strconv.Itoa(int(p.Partition))+`"} `, n)
 			}
@@ -290,7 +292,7 @@ func groupTopicSumCollector(value func(*scrape, groupcoord.Position) (int64, boo
 				s.writeInt(current, sum)
 			}
 		}
-		s.forEachCommittedOffset(func(group string, p groupcoord.Position) {
+		s.forEachPosition(func(group string, p groupcoord.Position) {
 			n, ok := value(s, p)
 			if !ok {
 				return

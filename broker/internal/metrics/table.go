@@ -127,7 +127,7 @@ func clusterMetrics() []metric {
 		{"kafka_consumergroup_members", gauge, "consumergroup", "Number of group members, reported by the group's coordinator.", (*scrape).collectGroupMembers},
 		{"kafka_consumergroup_current_offset_sum", gauge, "consumergroup,topic", "Sum of a group's committed offsets for a topic.", groupTopicSumCollector((*scrape).committedOffset)},
 		{"kafka_consumergroup_current_offset", gauge, "consumergroup,topic,partition", "Committed offset of a group for a partition.", groupPartitionCollector((*scrape).committedOffset)},
-		{"kafka_consumergroup_lag", gauge, "consumergroup,topic,partition", "High watermark minus committed offset. Absent if the coordinator hosts no replica of the partition.", groupPartitionCollector((*scrape).consumerLag)},
+		{"kafka_consumergroup_lag", gauge, "consumergroup,topic,partition", "High watermark minus committed offset, or minus the log start offset for an assigned partition without one. Absent if the coordinator hosts no replica of the partition.", groupPartitionCollector((*scrape).consumerLag)},
 		{"kafka_consumergroup_lag_sum", gauge, "consumergroup,topic", "Sum of kafka_consumergroup_lag over a topic's partitions.", groupTopicSumCollector((*scrape).consumerLag)},
 		{"minikafka_lock_contenders", gauge, "lock", "Holder and waiters of a distributed lock, reported by its group's coordinator.", (*scrape).collectLockContenders},
 		{"minikafka_lock_token", gauge, "lock", "Last fencing token granted for a distributed lock. It changes with each new holder.", (*scrape).collectLockTokens},

@@ -1,62 +1,79 @@
-import { api, mutate, type Connection, type Quota, type Acl, type User } from './api'
-import { Badge, ActionForm, formatCount, DeleteButton, ListPage } from './components'
+import { api, mutate, type Acl, type Connection, type Quota, type User } from './api'
+import { Badge, formatCount, formatTime, PageHeader } from './components'
+import { Action, Input, Select, text } from './forms'
+import { PagedTable } from './table'
 
 export const Connections = () => <>
-  <ListPage<Connection> name="Connections" sorts={['client', 'requests', 'since']} columns={['Client ID', 'Software', 'Address', 'Principal', 'Listener', 'Connected since', '#Requests']}
-    emptyMessage="No open connections."
-    row={c => <tr key={c.address}>
-      <td class="value">{c.clientId || <span class="muted">no client.id</span>}</td><td>{c.software || '–'}</td><td>{c.address}</td>
-      <td class="value">{c.principal || <Badge kind="warn">unauthenticated</Badge>}</td>
-      <td>{c.listener}</td><td class="time">{new Date(c.since).toLocaleString('sv')}</td><td class="n">{formatCount(c.requests)}</td>
-    </tr>} />
+  <PageHeader title="Connections" />
+  <PagedTable<Connection> label="Connections" url={api('connections')} rowKey={c => c.address} empty="No open connections." columns={[
+    { title: 'Client ID', sort: 'client', class: 'wrap', render: c => c.clientId || <span class="muted">no client.id</span> },
+    { title: 'Software', sort: 'software', value: c => c.software },
+    { title: 'Address', sort: 'address', value: c => c.address },
+    { title: 'Principal', sort: 'principal', class: 'wrap', render: c => c.principal || <Badge kind="warn">unauthenticated</Badge> },
+    { title: 'Listener', sort: 'listener', value: c => c.listener },
+    { title: 'Connected since', sort: 'since', class: 'nowrap', value: c => formatTime(c.since) },
+    { title: 'Requests', sort: 'requests', numeric: true, value: c => c.requests },
+  ]} />
   <p class="muted">Only connections to this broker are listed. Each broker has its own console.</p>
 </>
 
-export const Users = () =>
-  <ListPage<User> name="Users" columns={['User', 'Mechanisms', '']} emptyMessage="No SCRAM users."
-    row={(u, refresh) => <tr key={u.name}>
-      <td class="value">{u.name}</td><td>{u.mechanisms.join(', ')}</td>
-      <td><DeleteButton of={u.name} action={async () => { await mutate('DELETE', api('users', u.name)); refresh() }} /></td>
-    </tr>}>
-    {refresh => <ActionForm name="Create user or change password" submitLabel="Save" action={async form => {
-      const u = await mutate<User>('POST', api('users'), { name: form.get('name'), password: form.get('password') })
-      refresh()
-      return `Saved the password for ${u.name}.`
-    }}>
-      <label>Name <input name="name" required autocomplete="off" /></label>
-      <label>Password <input name="password" type="password" required autocomplete="new-password" /></label>
-    </ActionForm>}
-  </ListPage>
+async function savePassword(name: string, form: FormData) {
+  await mutate('POST', api('users'), { name, password: form.get('password') })
+  return `Saved the password for ${name}.`
+}
+
+const PasswordInput = () => <Input label="Password" name="password" type="password" required autocomplete="new-password" />
+
+export const Users = () => <>
+  <PageHeader title="Users">
+    <Action primary label="Create user" onSubmit={form => savePassword(text(form, 'name'), form)}>
+      <Input label="Name" name="name" required hint="If the user exists, the password is replaced." />
+      <PasswordInput />
+    </Action>
+  </PageHeader>
+  <PagedTable<User> label="Users" url={api('users')} rowKey={u => u.name} empty="No SCRAM users." columns={[
+    { title: 'User', sort: 'name', class: 'wrap', value: u => u.name },
+    { title: 'Mechanisms', sort: 'mechanisms', value: u => u.mechanisms.join(', ') },
+    { title: 'Actions', class: 'row-actions', render: u => <>
+      <Action quiet label="Change password" title={`Change password of ${u.name}`} onSubmit={form => savePassword(u.name, form)}><PasswordInput /></Action>
+      <Action quiet danger label="Delete" title={`Delete user ${u.name}`} onSubmit={async () => {
+        await mutate('DELETE', api('users', u.name))
+        return `Deleted user ${u.name}.`
+      }}><p>The user can no longer authenticate. The user's ACLs and quotas remain.</p></Action>
+    </> },
+  ]} />
+</>
 
 const resourceTypes = ['topic', 'group', 'cluster', 'transactional-id', 'delegation-token', 'user']
 const operations = ['read', 'write', 'create', 'delete', 'alter', 'describe', 'describe-configs', 'alter-configs', 'cluster-action',
   'idempotent-write', 'create-tokens', 'describe-tokens', 'all']
-const options = (of: string[]) => of.map(o => <option value={o}>{o}</option>)
 
-export const Acls = () =>
-  <ListPage<Acl> name="ACLs" columns={['Principal', 'Permission', 'Operation', 'Resource', 'Pattern type', 'Host', '']} emptyMessage="No ACLs."
-    row={(r, refresh) => <tr key={Object.values(r).join('\n')}>
-      <td class="value">{r.principal}</td><td><Badge kind={r.permissionType === 'allow' ? 'good' : 'bad'}>{r.permissionType}</Badge></td>
-      <td>{r.operation}</td><td class="value">{r.resourceType} {r.resourceName}</td><td>{r.patternType}</td><td>{r.host}</td>
-      <td><DeleteButton of={`${r.principal} ${r.operation} ${r.resourceType} ${r.resourceName}`} action={async () => { await mutate('DELETE', api('acls'), r); refresh() }} /></td>
-    </tr>}>
-    {refresh => <ActionForm name="Create ACL" submitLabel="Create" action={async form => {
-      const created = await mutate<Acl>('POST', api('acls'), {
-        principal: form.get('principal'), permissionType: form.get('permissionType'), operation: form.get('operation'),
-        resourceType: form.get('resourceType'), resourceName: form.get('resourceName'), patternType: form.get('patternType'), host: form.get('host'),
-      })
-      refresh()
+export const Acls = () => <>
+  <PageHeader title="ACLs">
+    <Action primary label="Create ACL" onSubmit={async form => {
+      const created = await mutate<Acl>('POST', api('acls'), Object.fromEntries(form))
       return `Created the ACL for ${created.principal}.`
     }}>
-      <label>Principal <input name="principal" required placeholder="User:alice or User:*" /></label>
-      <label>Permission <select name="permissionType">{options(['allow', 'deny'])}</select></label>
-      <label>Operation <select name="operation">{options(operations)}</select></label>
-      <label>Resource type <select name="resourceType">{options(resourceTypes)}</select></label>
-      <label>Resource name <input name="resourceName" placeholder="* for all" /></label>
-      <label>Pattern type <select name="patternType">{options(['literal', 'prefixed'])}</select></label>
-      <label>Host <input name="host" placeholder="*" /></label>
-    </ActionForm>}
-  </ListPage>
+      <Input label="Principal" name="principal" required placeholder="User:alice or User:*" />
+      <div class="row"><Select label="Permission" name="permissionType" options={['allow', 'deny']} /><Select label="Operation" name="operation" options={operations} /></div>
+      <div class="row"><Select label="Resource type" name="resourceType" options={resourceTypes} /><Select label="Pattern type" name="patternType" options={['literal', 'prefixed']} /></div>
+      <div class="row"><Input label="Resource name" name="resourceName" placeholder="* for all" /><Input label="Host" name="host" placeholder="*" /></div>
+    </Action>
+  </PageHeader>
+  <PagedTable<Acl> label="ACLs" url={api('acls')} rowKey={a => Object.values(a).join('\n')} empty="No ACLs." columns={[
+    { title: 'Principal', sort: 'principal', class: 'wrap', value: a => a.principal },
+    { title: 'Permission', sort: 'permissionType', render: a => <Badge kind={a.permissionType === 'allow' ? 'good' : 'bad'}>{a.permissionType}</Badge> },
+    { title: 'Operation', sort: 'operation', class: 'nowrap', value: a => a.operation },
+    { title: 'Resource', sort: 'resource', class: 'wrap', render: a => <><span class="muted">{a.resourceType}</span> {a.resourceName}</> },
+    { title: 'Pattern type', sort: 'patternType', value: a => a.patternType },
+    { title: 'Host', sort: 'host', value: a => a.host },
+    { title: 'Actions', class: 'row-actions', render: a =>
+      <Action quiet danger label="Delete" title={`Delete ACL: ${a.permissionType} ${a.principal} to ${a.operation} ${a.resourceType} ${a.resourceName}`} onSubmit={async () => {
+        await mutate('DELETE', api('acls'), a)
+        return `Deleted the ACL for ${a.principal}.`
+      }}><p>The change applies to connected clients immediately.</p></Action> },
+  ]} />
+</>
 
 const units: { [limit: string]: string } = {
   producer_byte_rate: 'bytes/s', consumer_byte_rate: 'bytes/s', request_percentage: '%', controller_mutation_rate: 'partitions/s', connection_creation_rate: 'connections/s',
@@ -66,27 +83,27 @@ const entityLabels = { user: 'user', 'client-id': 'client ID', ip: 'IP' }
 const formatEntity = (q: Quota) => Object.entries(entityLabels).filter(([kind]) => kind in q.entity)
   .map(([kind, label]) => q.entity[kind] === null ? `default ${label}` : `${label} ${q.entity[kind]}`).join(', ')
 
-export const Quotas = () =>
-  <ListPage<Quota> name="Quotas" columns={['Entity', 'Limits', '']} emptyMessage="No quotas are configured."
-    row={(q, refresh) => <tr key={formatEntity(q)}>
-      <td class="value">{formatEntity(q)}</td>
-      <td>{Object.entries(q.limits).map(([name, limit]) => <div>{name}: {formatCount(limit!)} {units[name]}</div>)}</td>
-      <td><DeleteButton of={`the quota of ${formatEntity(q)}`} action={async () => {
-        await mutate('POST', api('quotas'), { entity: q.entity, limits: Object.fromEntries(Object.keys(q.limits).map(name => [name, null])) })
-        refresh()
-      }} /></td>
-    </tr>}>
-    {refresh => <ActionForm name="Set quota" submitLabel="Set" action={async form => {
-      const named = Object.keys(entityLabels).map(kind => [kind, form.get(kind)]).filter(([, name]) => name)
-      const q: Quota = { entity: Object.fromEntries(named.map(([kind, name]) => [kind, name === '*' ? null : name])), limits: { [String(form.get('limit'))]: Number(form.get('value')) } }
+export const Quotas = () => <>
+  <PageHeader title="Quotas">
+    <Action primary label="Set quota" onSubmit={async form => {
+      const named = Object.keys(entityLabels).map(kind => [kind, text(form, kind)]).filter(([, name]) => name)
+      const q: Quota = { entity: Object.fromEntries(named.map(([kind, name]) => [kind, name === '*' ? null : name])), limits: { [text(form, 'limit')]: Number(form.get('value')) } }
       await mutate('POST', api('quotas'), q)
-      refresh()
       return `Updated the quota for ${formatEntity(q)}.`
     }}>
-      <label>User <input name="user" placeholder="* for default" /></label>
-      <label>Client ID <input name="client-id" placeholder="* for default" /></label>
-      <label>IP address <input name="ip" placeholder="* for default" /></label>
-      <label>Limit <select name="limit">{Object.entries(units).map(([name, unit]) => <option value={name}>{name}, {unit}</option>)}</select></label>
-      <label>Value <input name="value" type="number" min={0} step="any" required /></label>
-    </ActionForm>}
-  </ListPage>
+      <p class="muted">Enter a user, a client ID, both, or an IP address. Enter * for the default.</p>
+      <div class="row"><Input label="User" name="user" /><Input label="Client ID" name="client-id" /><Input label="IP address" name="ip" /></div>
+      <Select label="Limit" name="limit" options={Object.entries(units).map(([name, unit]) => [name, `${name} (${unit})`])} />
+      <Input label="Value" name="value" type="number" min={0} step="any" required />
+    </Action>
+  </PageHeader>
+  <PagedTable<Quota> label="Quotas" url={api('quotas')} rowKey={formatEntity} empty="No quotas are configured." columns={[
+    { title: 'Entity', sort: 'entity', class: 'wrap', value: formatEntity },
+    { title: 'Limits', sort: 'limits', render: q => Object.entries(q.limits).map(([name, limit]) => <div>{name}: {formatCount(limit!)} {units[name]}</div>) },
+    { title: 'Actions', class: 'row-actions', render: q =>
+      <Action quiet danger label="Delete" title={`Delete the quota of ${formatEntity(q)}`} onSubmit={async () => {
+        await mutate('POST', api('quotas'), { entity: q.entity, limits: Object.fromEntries(Object.keys(q.limits).map(name => [name, null])) })
+        return `Deleted the quota of ${formatEntity(q)}.`
+      }}><p>All limits of this entity are removed.</p></Action> },
+  ]} />
+</>

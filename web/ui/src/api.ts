@@ -4,7 +4,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 export type LogDir = { path: string; bytes: number; total: number; usable: number; error?: string }
 export type Broker = { id: number; address: string; rack: string | null; leaderCount: number; replicaCount: number; logDirs: LogDir[]; error?: string }
 export type Cluster = {
-  id: string; controller: number; brokers: Broker[]; topics: number; partitions: number
+  id: string; controller: number; brokers: Broker[]; topics: number; partitions: number; internalTopics: number; internalPartitions: number
   health: Health; readOnlyReason: string
 }
 export type Status = 'healthy' | 'degraded' | 'unknown' | 'unhealthy'
@@ -32,7 +32,7 @@ export type Message = {
   transaction?: string; control?: string; producerId: number; error?: string
 }
 export type Messages = { records: Message[]; next: string }
-export type Group = { name: string; type: string; protocol: string; state: string; coordinator: number; lag: number }
+export type Group = { name: string; type: string; protocol: string; state: string; coordinator: number; memberCount: number; lag: number }
 export type TopicPartitions = { topic: string; partitions: number[] }
 export type Member = { id: string; groupInstanceId: string | null; clientId: string; host: string; partitions: TopicPartitions[]; target?: TopicPartitions[] }
 export type GroupOffset = {
@@ -41,7 +41,8 @@ export type GroupOffset = {
 export type GroupDetail = Group & { assignor: string; members: Member[]; offsets: GroupOffset[] }
 export type LockMember = { id: string; clientId: string; host: string }
 export type Lock = { name: string; token: number; value: string; holder: LockMember | null; waiters: LockMember[] }
-export type Reset = { offsets: { partition: number; from: number; to: number }[]; done: boolean }
+export type OffsetChange = { topic: string; partition: number; from: number; to: number }
+export type OffsetChanges = { offsets: OffsetChange[]; done: boolean }
 export type Session = { user: string; login: boolean; deniedReason: string; readOnlyReason: string }
 export type Connection = {
   clientId: string; software: string; address: string; principal: string; listener: string; since: string; requests: number
@@ -59,7 +60,7 @@ export const api = (...path: string[]) => '/api/v1/' + path.map(encodeURICompone
 export const get = <T,>(url: string, signal?: AbortSignal) => request<T>(url, { signal })
 
 // mutate sends a write request with an optional JSON body.
-export const mutate = <T,>(method: 'POST' | 'DELETE', url: string, body?: object) =>
+export const mutate = <T,>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', url: string, body?: object) =>
   request<T>(url, { method, headers: { 'Content-Type': 'application/json' }, body: body && JSON.stringify(body) })
 
 async function request<T>(url: string, init: RequestInit): Promise<T> {
@@ -81,7 +82,12 @@ export type Progress = { searched: number; total: number; found: number; done: b
 // stream dispatches server-sent events until the response ends. It uses fetch because EventSource
 // does not expose error responses.
 export async function stream(url: string, signal: AbortSignal, on: { [event: string]: (data: any) => void }) {
-  const response = await fetch(url, { signal })
+  let response = await fetch(url, { signal })
+  // The broker may not have noticed yet that the caller's previous stream was canceled.
+  for (let retries = 0; response.status === 503 && retries < 5; retries++) {
+    await new Promise(resolve => setTimeout(resolve, 200))
+    response = await fetch(url, { signal })
+  }
   if (!response.ok) throw new Error((await response.json()).error)
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader()
   for (let rest = ''; ;) {
@@ -97,11 +103,19 @@ export async function stream(url: string, signal: AbortSignal, on: { [event: str
   }
 }
 
+// refreshAll reloads every useApi hook after a change. It does so twice, because a broker can apply
+// a metadata change slightly after the controller has acknowledged it.
+export function refreshAll() {
+  dispatchEvent(new Event('changed')) // For views that do not use useApi.
+  for (const delay of [0, 600]) setTimeout(() => dispatchEvent(new Event('refresh')), delay)
+}
+
 // useApi polls url while the tab is visible and whenever refresh is called. After an error it keeps
 // the last successful response.
 export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string; refresh: () => void } {
   const [state, set] = useState<{ url: string; data?: T; error?: string }>({ url })
   const [refreshCount, setRefreshCount] = useState(0)
+  const refresh = () => setRefreshCount(n => n + 1)
   useLayoutEffect(() => { // useEffect would delay the request until after the first paint.
     const controller = new AbortController()
     let timer = 0
@@ -120,14 +134,16 @@ export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string;
       if (!document.hidden && !controller.signal.aborted) timer = window.setTimeout(poll, seconds * 1000)
     }
     document.addEventListener('visibilitychange', schedulePoll)
+    addEventListener('refresh', refresh)
     void poll()
     return () => {
       controller.abort()
       clearTimeout(timer)
+      removeEventListener('refresh', refresh)
       document.removeEventListener('visibilitychange', schedulePoll)
     }
   }, [url, seconds, refreshCount])
-  return { ...state.url === url ? state : {}, refresh: () => setRefreshCount(n => n + 1) }
+  return { ...state.url === url ? state : {}, refresh }
 }
 
 export const errorMessage = (e: unknown) =>

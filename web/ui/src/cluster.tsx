@@ -1,90 +1,132 @@
-import { api, useApi, type Broker, type BrokerDetail, type Cluster, type Config } from './api'
-import { Badge, bytes, formatCount, ErrorMessage, link, Table, Tile } from './components'
-import { useState } from 'preact/hooks'
+import { api, useApi, type Broker, type BrokerDetail, type Cluster, type List, type LogDir } from './api'
+import { Badge, bytes, ErrorMessage, formatCount, formatDuration, PageHeader, Pending, Tabs, Tile } from './components'
+import { ConfigTable } from './configs'
+import { link } from './router'
+import { DataTable } from './table'
+import { ElectLeaders } from './topicactions'
 
 const statusKinds = { healthy: 'good', degraded: 'warn', unknown: 'warn', unhealthy: 'bad' } as const
 
 export function Overview() {
-  const { data: c, error } = useApi<Cluster>(api('cluster'))
-  if (!c) return <ErrorMessage of={error} />
-  const h = c.health
+  const response = useApi<Cluster>(api('cluster')), c = response.data
   // After a failed refresh the last report is stale, so its status is not shown.
-  const status = error ? 'unknown' : h.status
-  const unwritable = h.offline + h.underMinIsr
+  const status = response.error ? 'unknown' : c?.health.status
   return <>
-    <h1>Overview <Badge kind={statusKinds[status]}>{status}</Badge></h1>
-    <ErrorMessage of={error} />
-    {h.problems.length > 0 && <ul class="health" aria-label="Problems">
-      {h.problems.map(p => <li class={statusKinds[p.severity]}>
-        <b>{p.message}</b>
-        {p.examples && <span>: {p.examples.join(', ')}{p.partitions! > p.examples.length && ', …'}</span>}
-        <div class="muted">{p.remedy}</div>
-      </li>)}
-    </ul>}
-    <div class="tiles">
-      <Tile name="Brokers" bad={h.downBrokers.length > 0}>
-        {formatCount(h.liveBrokers.length)}{h.downBrokers.length > 0 && ` of ${h.liveBrokers.length + h.downBrokers.length}`}
-      </Tile>
-      <Tile name="Active controller" bad={h.problems.some(p => p.code === 'no_quorum')}>{h.controller < 0 ? '–' : h.controller}</Tile>
-      <Tile name="Topics"><a href="#/topics">{formatCount(c.topics)}</a></Tile>
-      <Tile name="Partitions">{formatCount(c.partitions)}</Tile>
-      <Tile name="Unwritable" bad={unwritable > 0}>{formatCount(unwritable)}</Tile>
-      <Tile name="Under-replicated" bad={h.underReplicated > 0}>{formatCount(h.underReplicated)}</Tile>
-    </div>
-    {h.reassigning > 0 && <p class="muted">Partitions being reassigned: {formatCount(h.reassigning)}</p>}
-    <h2>Brokers</h2>
-    <Table columns={['Broker', 'Address', 'Rack', '#Leaders', '#Replicas', '#Log size', 'Disk']}>
-      {c.brokers.map(b => <tr>
-        <td><a href={link('brokers', String(b.id))}>{b.id}</a> {b.id === c.controller && <Badge kind="plain">controller</Badge>}</td>
-        <td>{b.address}</td><td>{b.rack ?? '–'}</td>
-        <td class="n">{formatCount(b.leaderCount)}</td><td class="n">{formatCount(b.replicaCount)}</td>
-        <td class="n">{b.error ? '–' : bytes(b.logDirs.reduce((sum, d) => sum + d.bytes, 0))}</td><td><DiskUsage of={b} /></td>
-      </tr>)}
-      {h.downBrokers.filter(id => !c.brokers.some(b => b.id === id)).map(id => <tr>
-        <td>{id} <Badge kind="bad">down</Badge></td><td>–</td><td>–</td><td class="n">–</td><td class="n">–</td><td class="n">–</td><td>–</td>
-      </tr>)}
-    </Table>
-    <p class="muted">Cluster {c.id}</p>
-  </>
-}
-
-const DiskUsage = ({ of }: { of: Broker }) => <>
-  {of.error && <span class="muted">{of.error}</span>}
-  {of.logDirs.map(d => <div title={d.path}>{d.error
-    ? <Badge kind="bad">{d.path}: {d.error}</Badge>
-    : d.total > 0 ? <><meter min={0} max={d.total} high={d.total * 0.85} value={d.total - d.usable} aria-label={`Disk usage of ${d.path}`} /> {bytes(d.usable)} free</> : '–'}
-  </div>)}
-</>
-
-export function BrokerPage({ broker }: { broker: string }) {
-  const { data: b, error } = useApi<BrokerDetail>(api('brokers', broker), 30)
-  return <>
-    <h1>Broker {broker}</h1>
-    <ErrorMessage of={error} />
-    {b && <>
-      <p>{b.address}</p>
-      <h2>Log directories</h2>
-      <ErrorMessage of={b.error} />
-      <Table columns={['Path', '#Log size', 'Disk']}>
-        {b.logDirs.map(d => <tr><td>{d.path}</td><td class="n">{bytes(d.bytes)}</td><td><DiskUsage of={{ ...b, logDirs: [d] }} /></td></tr>)}
-      </Table>
-      <Configs of={b.configs} />
+    <PageHeader title="Overview" badge={status && <Badge kind={statusKinds[status]}>{status}</Badge>}>
+      {c && <span class="muted">Cluster {c.id}</span>}
+    </PageHeader>
+    <Pending of={response} />
+    {c && <>
+      <Problems of={c} />
+      <ClusterTiles of={c} />
+      <h2>Brokers</h2>
+      <BrokerTable of={c} />
     </>}
   </>
 }
 
-// Configs renders a config table. Default values are hidden initially.
-export function Configs({ of }: { of: Config[] }) {
-  const [all, showAll] = useState(false)
-  const set = of.filter(c => c.source !== 'DEFAULT_CONFIG')
+const Problems = ({ of: { health } }: { of: Cluster }) => health.problems.length ? <ul class="findings" aria-label="Problems">
+  {health.problems.map(p => <li class={statusKinds[p.severity]}>
+    <b>{p.message}</b>
+    {p.examples && <span>: {p.examples.join(', ')}{p.partitions! > p.examples.length && ', …'}</span>}
+    <p class="muted">{p.remedy}</p>
+  </li>)}
+</ul> : null
+
+function ClusterTiles({ of: c }: { of: Cluster }) {
+  const h = c.health, unwritable = h.offline + h.underMinIsr
+  const internal = (n: number) => n > 0 && `and ${formatCount(n)} internal`
+  return <div class="tiles">
+    <Tile name="Brokers" bad={h.downBrokers.length > 0}>
+      {formatCount(h.liveBrokers.length)}{h.downBrokers.length > 0 && ` of ${h.liveBrokers.length + h.downBrokers.length}`}
+    </Tile>
+    <Tile name="Active controller" bad={h.problems.some(p => p.code === 'no_quorum')}>{h.controller < 0 ? 'none' : h.controller}</Tile>
+    <Tile name="Topics" note={internal(c.internalTopics)}><a href={link('topics')}>{formatCount(c.topics)}</a></Tile>
+    <Tile name="Partitions" note={internal(c.internalPartitions)}>{formatCount(c.partitions)}</Tile>
+    <Tile name="Unwritable" bad={unwritable > 0} note={h.offline > 0 && `${formatCount(h.offline)} offline`}>{formatCount(unwritable)}</Tile>
+    <Tile name="Under-replicated" bad={h.underReplicated > 0} note={h.reassigning > 0 && `${formatCount(h.reassigning)} being reassigned`}>{formatCount(h.underReplicated)}</Tile>
+  </div>
+}
+
+const logSize = (b: Broker) => b.logDirs.length ? b.logDirs.reduce((sum, d) => sum + d.bytes, 0) : -1
+
+const DiskUsage = ({ of: d }: { of: LogDir }) => <div title={d.path} class="nowrap">{d.error
+  ? <Badge kind="bad">{d.error}</Badge>
+  : d.total > 0 ? <><meter min={0} max={d.total} high={d.total * 0.85} value={d.total - d.usable} aria-label={`Disk usage of ${d.path}`} /> {bytes(d.usable)} free</> : '–'}
+</div>
+
+function BrokerTable({ of: c }: { of: Cluster }) {
+  const isDown = (b: Broker) => c.health.downBrokers.includes(b.id)
+  const missing = c.health.downBrokers.filter(id => !c.brokers.some(b => b.id === id))
+    .map((id): Broker => ({ id, address: '', rack: null, leaderCount: -1, replicaCount: -1, logDirs: [] }))
+  return <DataTable label="Brokers" rows={[...c.brokers, ...missing].sort((a, b) => a.id - b.id)} rowKey={b => b.id} columns={[
+    { title: 'Broker', class: 'nowrap', value: b => b.id, render: b => <>
+      <a href={link('brokers', String(b.id))}>Broker {b.id}</a> {isDown(b) ? <Badge kind="bad">down</Badge> : b.id === c.controller && <Badge kind="plain">controller</Badge>}
+    </> },
+    { title: 'Address', value: b => b.address },
+    { title: 'Rack', value: b => b.rack ?? '' },
+    { title: 'Leaders', numeric: true, value: b => b.leaderCount },
+    { title: 'Replicas', numeric: true, value: b => b.replicaCount },
+    { title: 'Log size', numeric: true, value: logSize, render: b => bytes(logSize(b)) },
+    { title: 'Disk', value: b => Math.min(...b.logDirs.map(d => d.usable)),
+      render: b => b.logDirs.length ? b.logDirs.map(d => <DiskUsage of={d} />) : <span class="muted" title={b.error}>{b.error ? 'unavailable' : '–'}</span> },
+  ]} />
+}
+
+type QuorumReplica = { id: number; role: string; logEndOffset: number; lag: number; caughtUpMs: number }
+
+// staleQuorumMs is how long a node may be behind the active controller before it is highlighted.
+const staleQuorumMs = 5000
+
+function Quorum() {
+  const response = useApi<List<QuorumReplica>>(api('quorum'))
   return <>
-    <h2>Configuration <button class="quiet" onClick={() => showAll(!all)}>{all ? 'Hide defaults' : `Show all ${of.length}`}</button></h2>
-    {!all && !set.length ? <p class="muted">All configs have their default values.</p> :
-      <Table columns={['Name', 'Value', 'Source']}>
-        {(all ? of : set).map(c => <tr>
-          <td>{c.name}</td><td class="value">{c.sensitive ? '(sensitive)' : c.value ?? '–'}</td>
-          <td class="muted">{c.source.replace('_CONFIG', '').replaceAll('_', ' ').toLowerCase()}</td>
-        </tr>)}
-      </Table>}
+    <h2>Controller quorum</h2>
+    <Pending of={response} />
+    {response.data && !response.error && <DataTable label="Controller quorum" rows={response.data.items} rowKey={n => n.id} columns={[
+      { title: 'Node', value: n => n.id, render: n => n.id },
+      { title: 'Role', value: n => n.role, render: n => <Badge kind={n.role === 'leader' ? 'good' : 'plain'}>{n.role}</Badge> },
+      { title: 'Log end offset', numeric: true, value: n => n.logEndOffset },
+      { title: 'Lag', numeric: true, value: n => n.lag },
+      { title: 'Last caught up', numeric: true, value: n => n.caughtUpMs, render: n => n.caughtUpMs < 0 ? <Badge kind="warn">unknown</Badge>
+        : n.caughtUpMs > staleQuorumMs ? <Badge kind="warn">{formatDuration(n.caughtUpMs)} ago</Badge> : `${formatDuration(n.caughtUpMs)} ago` },
+    ]} />}
+  </>
+}
+
+export function Brokers() {
+  const response = useApi<Cluster>(api('cluster')), c = response.data
+  return <>
+    <PageHeader title="Brokers"><ElectLeaders /></PageHeader>
+    <Pending of={response} />
+    {c && <><Problems of={c} /><BrokerTable of={c} /></>}
+    <Quorum />
+  </>
+}
+
+const BrokerOverview = ({ of: b }: { of: BrokerDetail }) => <>
+  <div class="tiles">
+    <Tile name="Address">{b.address}</Tile>
+    <Tile name="Rack">{b.rack ?? '–'}</Tile>
+    <Tile name="Log size">{bytes(logSize(b))}</Tile>
+  </div>
+  <h2>Log directories</h2>
+  <ErrorMessage of={b.error} />
+  {!b.error && <DataTable label="Log directories" rows={b.logDirs} rowKey={d => d.path} columns={[
+    { title: 'Path', class: 'wrap', value: d => d.path },
+    { title: 'Log size', numeric: true, value: d => d.bytes, render: d => bytes(d.bytes) },
+    { title: 'Capacity', numeric: true, value: d => d.total, render: d => bytes(d.total) },
+    { title: 'Disk', value: d => d.usable, render: d => <DiskUsage of={d} /> },
+  ]} />}
+</>
+
+export function BrokerPage({ broker, tab }: { broker: string; tab?: string }) {
+  const response = useApi<BrokerDetail>(api('brokers', broker), 15), b = response.data
+  const overview = link('brokers', broker), configs = link('brokers', broker, 'configs')
+  return <>
+    <PageHeader title={`Broker ${broker}`} parent={['Brokers', link('brokers')]} />
+    <Tabs current={tab === 'configs' ? configs : overview} of={[['Overview', overview], ['Configuration', configs]]} />
+    <Pending of={response} />
+    {b && (tab === 'configs' ? <ConfigTable kind="brokers" name={broker} /> : <BrokerOverview of={b} />)}
   </>
 }

@@ -1,34 +1,12 @@
-import { render } from 'preact'
-import { useEffect, useState } from 'preact/hooks'
+import { render, type ComponentChildren } from 'preact'
+import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import 'uplot/dist/uPlot.min.css'
 import './style.css'
-import { Acls, Connections, Quotas, Users } from './access'
 import { api, mutate, errorMessage, useApi, type Session } from './api'
-import { BrokerPage, Overview } from './cluster'
-import { GroupPage, Groups } from './groups'
-import { Locks } from './locks'
-import { MessagesPage } from './messages'
-import { ErrorMessage, SessionContext } from './components'
-import { TopicPage, Topics } from './topics'
-
-const decode = (part: string) => { try { return decodeURIComponent(part) } catch { return part } }
-const currentPath = () => location.hash.replace(/^#?\/?/, '').split('/').map(decode)
-
-const tabs = [['', 'Overview'], ['topics', 'Topics'], ['groups', 'Groups'], ['locks', 'Locks'],
-  ['connections', 'Connections'], ['users', 'Users'], ['acls', 'ACLs'], ['quotas', 'Quotas']] as const
-
-function Page({ path: [kind, name, part] }: { path: string[] }) {
-  if (kind === 'topics' && name && part === 'messages') return <MessagesPage topic={name} />
-  if (kind === 'topics') return name ? <TopicPage topic={name} /> : <Topics />
-  if (kind === 'groups') return name ? <GroupPage group={name} /> : <Groups />
-  if (kind === 'locks') return <Locks />
-  if (kind === 'brokers' && name) return <BrokerPage broker={name} />
-  if (kind === 'connections') return <Connections />
-  if (kind === 'users') return <Users />
-  if (kind === 'acls') return <Acls />
-  if (kind === 'quotas') return <Quotas />
-  return <Overview />
-}
+import { Badge, ErrorMessage, SessionContext } from './components'
+import { Input, Notifications } from './forms'
+import { pages, type Page } from './pages'
+import { currentPath } from './router'
 
 function LoginForm({ onLogin }: { onLogin: () => void }) {
   const [error, setError] = useState<string>()
@@ -49,38 +27,65 @@ function LoginForm({ onLogin }: { onLogin: () => void }) {
   }}>
     <h1>Log in</h1>
     <p class="muted">Use your Kafka SASL credentials. Your ACLs determine what you can view and change.</p>
-    <label>User <input name="user" required autocomplete="username" /></label>
-    <label>Password <input name="password" type="password" required autocomplete="current-password" /></label>
+    <Input label="User" name="user" required autocomplete="username" />
+    <Input label="Password" name="password" type="password" required autocomplete="current-password" />
     <ErrorMessage of={error} />
-    <button disabled={busy}>Log in</button>
+    <button class="primary" disabled={busy}>Log in</button>
   </form>
+}
+
+const Navigation = ({ current }: { current?: Page }) =>
+  <nav id="navigation" aria-label="Main navigation">
+    {['Cluster', 'Data', 'Security'].map(section => <div role="group" aria-label={section}>
+      <span aria-hidden="true">{section}</span>
+      {pages.filter(p => p.section === section).map(p => <a href={'#/' + p.path} aria-current={p === current ? 'page' : undefined}>
+        <svg viewBox="0 0 16 16" aria-hidden="true"><path d={p.icon ?? 'M3 3h10v10H3z'} /></svg>{p.title}
+      </a>)}
+    </div>)}
+  </nav>
+
+// ErrorBoundary replaces a page that failed to render, which would otherwise look incomplete.
+function ErrorBoundary({ children }: { children: ComponentChildren }) {
+  const [error] = useErrorBoundary(e => console.error(e))
+  return error ? <ErrorMessage of={`Failed to display this page: ${error}. Reload it to retry.`} /> : <>{children}</>
 }
 
 function App() {
   const [path, navigate] = useState(currentPath)
+  const [menuOpen, setMenuOpen] = useState(false) // Narrow screens collapse the navigation.
+  const main = useRef<HTMLElement>(null)
   useEffect(() => {
-    const onHashChange = () => { navigate(currentPath()); scrollTo(0, 0) }
+    const onHashChange = () => { navigate(currentPath()); setMenuOpen(false); scrollTo(0, 0) }
     addEventListener('hashchange', onHashChange)
     return () => removeEventListener('hashchange', onHashChange)
   }, [])
-  useEffect(() => { document.title = [...path.filter(Boolean).reverse(), 'Mini Kafka'].join(' · ') }, [path])
   const { data: session, error, refresh } = useApi<Session>(api('session'), 60)
   useEffect(() => {
     addEventListener('sessionexpired', refresh)
     return () => removeEventListener('sessionexpired', refresh)
   }, [])
-  const tab = path[0] === 'brokers' ? '' : path[0]
+  const page = pages.find(p => p.path === path[0]) ?? pages[0]!
+  const resource = [session?.user, page.path, path[1]].join('/')
+  useEffect(() => { document.title = [path[1], page.title, 'Mini Kafka'].filter(Boolean).join(' · ') }, [path])
+  // Move the focus to the new page, as a full page load would. Switching tabs keeps the focus.
+  useEffect(() => { if (!main.current!.contains(document.activeElement)) main.current!.focus({ preventScroll: true }) }, [resource])
+  const showLogin = session?.login && !session.user && (session.deniedReason || path[0] === 'login')
   return <>
-    <header>
-      <a class="brand" href="#/"><img src="/icon.svg" alt="" width="22" height="22" />Mini Kafka</a>
-      <nav aria-label="Main navigation">
-        {tabs.map(([to, title]) => <a href={'#/' + to} aria-current={tab === to ? 'page' : undefined}>{title}</a>)}
-      </nav>
-      {session?.user ? <span class="account">{session.user} <button class="quiet" onClick={async () => { await mutate('DELETE', api('session')); refresh() }}>Log out</button></span>
-        : session?.login && <a class="account" href="#/login">Log in</a>}
+    <button class="skip" onClick={() => main.current!.focus()}>Skip to content</button>
+    <header class={menuOpen ? 'open' : undefined}>
+      <a class="brand" href="#/"><img src="/icon.svg" alt="" width="24" height="24" />Mini Kafka</a>
+      <button class="menu" aria-expanded={menuOpen} aria-controls="navigation" onClick={() => setMenuOpen(!menuOpen)}>Menu</button>
+      <Navigation current={showLogin ? undefined : page} />
+      <div class="account">
+        {session?.readOnlyReason && !session.deniedReason && <span title={session.readOnlyReason}><Badge kind="plain">Read-only</Badge></span>}
+        {session?.user ? <><b>{session.user}</b><button class="quiet" onClick={async () => { await mutate('DELETE', api('session')); refresh() }}>Log out</button></>
+          : session?.login && <a href="#/login">Log in</a>}
+      </div>
     </header>
-    <main key={[session?.user, ...path].join('/')}>{session?.login && !session.user && (session.deniedReason || path[0] === 'login') ? <LoginForm onLogin={refresh} />
-      : (session || error) && <SessionContext.Provider value={session}><Page path={path} /></SessionContext.Provider>}</main>
+    <main ref={main} tabIndex={-1}><div key={resource}>{showLogin ? <LoginForm onLogin={refresh} />
+      : (session || error) && <SessionContext.Provider value={session}><ErrorBoundary>{page.render(path[1], path[2])}</ErrorBoundary></SessionContext.Provider>}</div>
+      <Notifications />
+    </main>
   </>
 }
 

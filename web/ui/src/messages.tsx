@@ -1,231 +1,233 @@
-import { useEffect, useRef, useState } from 'preact/hooks'
-import { api, mutate, get, stream, errorMessage, useApi, type Content, type Message, type Messages, type Progress, type TopicDetail } from './api'
-import { Badge, bytes, ActionForm, formatCount, ErrorMessage, link, PositionSuggestions } from './components'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { api, errorMessage, get, mutate, stream, type Content, type Message, type Messages as Page, type Progress, type TopicDetail } from './api'
+import { Badge, bytes, Empty, ErrorMessage, formatCount, formatTime } from './components'
+import { contentBytes, ContentView, Highlight, Preview, type Format } from './content'
+import { Action, CancelButton, Checkbox, Dialog, Input, Select, text, TextArea } from './forms'
+import { queryString, useQuery } from './router'
+import { internalReason } from './topicactions'
 
-type Format = 'auto' | 'text' | 'json' | 'hex'
+const partitionOptions = (t: TopicDetail) => t.partitions.map(p => String(p.partition))
 
-const contentBytes = (c: Content) => c.text !== undefined ? new TextEncoder().encode(c.text)
-  : Uint8Array.from(atob(c.base64 ?? ''), b => b.charCodeAt(0))
-
-const hexLine = (b: Uint8Array) => [...b].map(x => x.toString(16).padStart(2, '0')).join(' ')
-
-function hexDump(b: Uint8Array): string {
-  const lines = []
-  for (let i = 0; i < b.length; i += 16) {
-    const row = b.subarray(i, i + 16)
-    lines.push(i.toString(16).padStart(6, '0') + '  ' + hexLine(row).padEnd(47) + '  ' + [...row].map(x => x > 31 && x < 127 ? String.fromCharCode(x) : '.').join(''))
-  }
-  return lines.join('\n')
-}
-
-// indentJson pretty-prints JSON token by token, because JSON.parse would round numbers with more
-// than 15 digits.
-function indentJson(json: string): string {
-  let depth = 0, out = ''
-  const tokens = json.match(/"(?:[^"\\]+|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g) ?? []
-  const line = () => '\n' + '  '.repeat(Math.min(depth, 20)) // Cap the indent to bound the output size.
-  tokens.forEach((token, i) => {
-    const empty = '{['.includes(tokens[i - 1] ?? ' ') // The previous token is an opening bracket.
-    if ('}]'.includes(token)) { depth--; out += (empty ? '' : line()) + token } else {
-      if (i && empty) out += line()
-      out += token === ':' ? ': ' : token
-      if (token === ',') out += line()
-    }
-    if ('{['.includes(token)) depth++
-  })
-  return out
-}
-
-// formatContent renders a key or value in the given format. Truncated or invalid JSON is unchanged.
-function formatContent(c: Content, format: Format): string {
-  if (format === 'hex' || c.text === undefined && format !== 'text') return hexDump(contentBytes(c))
-  const t = c.text ?? new TextDecoder().decode(contentBytes(c))
-  if (format === 'text') return t
-  try { JSON.parse(t) } catch { return t }
-  return indentJson(t)
-}
-
-const previewContent = (c: Content | null, format: Format) => !c ? <i class="muted">null</i>
-  : !c.size ? <i class="muted">empty</i>
-  : format === 'hex' || c.text === undefined ? hexLine(contentBytes(c).subarray(0, 40)) : c.text.slice(0, 200)
-
-// exportUrl returns the download URL of an export, omitting empty parameters.
-const exportUrl = (topic: string, params: { [parameter: string]: string }) =>
-  `${api('topics', topic, 'export')}?${new URLSearchParams(Object.entries(params).filter(([, value]) => value))}`
-
-function Export({ topic, partition, search }: { topic: string; partition: string; search: string }) {
-  const [params, set] = useState({ format: 'json', from: '', to: '' })
-  return <details class="action"><summary>Export</summary>
-    <p class="muted">{partition ? `Partition ${partition}` : 'All partitions'}{search && `, records containing “${search}”`}, up to the last stable offset. Aborted transactions are excluded.</p>
-    <div class="controls">
-      <label>Format <select value={params.format} onChange={e => set({ ...params, format: e.currentTarget.value })}>
-        <option value="json">JSON lines</option><option value="values">Raw values</option><option value="keys">Raw keys</option>
-      </select></label>
-      <label>Start at <input placeholder="oldest" list="positions" onInput={e => set({ ...params, from: e.currentTarget.value.trim() })} /></label>
-      <label>End before <input placeholder="newest" list="positions" onInput={e => set({ ...params, to: e.currentTarget.value.trim() })} /></label>
-      <PositionSuggestions />
-      <a class="button" href={exportUrl(topic, { ...params, partition, q: search })}>Download</a>
+function ProduceFields({ of: t }: { of: TopicDetail }) {
+  const [tombstone, setTombstone] = useState(false)
+  return <>
+    <div class="row">
+      <Input label="Key" name="key" required={tombstone} placeholder={tombstone ? '' : 'null'} />
+      <Select label="Partition" name="partition" options={[['', 'By key'], ...partitionOptions(t)]} />
     </div>
-  </details>
+    <TextArea label="Value" name="value" rows={6} disabled={tombstone} />
+    <Checkbox label="Tombstone (null value)" name="tombstone" onChange={e => setTombstone(e.currentTarget.checked)} />
+    <TextArea label="Headers" name="headers" rows={2} hint="One name: value per line." />
+  </>
 }
 
-const Field = ({ name, of, format }: { name: string; of: Content | null; format: Format }) => <>
-  <h3>{name} {of && <span class="muted">{bytes(of.size)}</span>}</h3>
-  {of ? <pre>{formatContent(of, format)}</pre> : <p class="muted">null</p>}
-</>
+function parseHeaders(lines: string) {
+  const headers = new Map<string, string>()
+  for (const line of lines.split(/\r?\n/).filter(Boolean)) {
+    const [name, value = ''] = line.split(/:\s*(.*)/s, 2)
+    if (headers.has(name!)) throw new Error(`The header ${name} is listed twice.`)
+    headers.set(name!, value)
+  }
+  return Object.fromEntries(headers)
+}
 
-function RecordDetail({ topic, of: shown, format }: { topic: string; of: Message; format: Format }) {
+export const Produce = ({ of: t }: { of: TopicDetail }) =>
+  <Action primary label="Produce" title={`Produce to ${t.name}`} disabledReason={internalReason(t)} onSubmit={async form => {
+    const created = await mutate<{ partition: number; offset: number }>('POST', api('topics', t.name, 'messages'), {
+      partition: text(form, 'partition') ? Number(form.get('partition')) : null, key: form.get('key') || null,
+      value: form.has('tombstone') ? null : form.get('value'), headers: parseHeaders(text(form, 'headers')),
+    })
+    return `Produced to partition ${created.partition} at offset ${created.offset}.`
+  }}><ProduceFields of={t} /></Action>
+
+const exportUrl = (topic: string, params: { [name: string]: string }) => `${api('topics', topic, 'export')}?${queryString(params)}`
+
+function Export({ topic, params }: { topic: string; params: { [name: string]: string } }) {
+  const [open, setOpen] = useState(false)
+  const [format, setFormat] = useState('json')
+  return <>
+    <button type="button" aria-haspopup="dialog" onClick={() => setOpen(true)}>Export</button>
+    {open && <Dialog title="Export records" onClose={() => setOpen(false)}><div class="fields">
+      <p>Download all records that match the current partition, start offset and filters, oldest first. Open and aborted transactions are excluded.</p>
+      <Select label="Format" value={format} onInput={e => setFormat(e.currentTarget.value)} options={[['json', 'JSON lines'], ['values', 'Raw values'], ['keys', 'Raw keys']]} />
+      <div class="buttons"><CancelButton label="Close" /><a class="button primary" href={exportUrl(topic, { ...params, format })}>Download</a></div>
+    </div></Dialog>}
+  </>
+}
+
+type View = { topic: string; format: Format; search: string }
+
+function RecordDetail({ of: shown, view: { topic, format, search } }: { of: Message; view: View }) {
   const [m, set] = useState(shown)
   const [error, setError] = useState<string>()
-  const truncated = [m.key, m.value].some(c => c && c.size > (c.text !== undefined ? new TextEncoder().encode(c.text).length : contentBytes(c).length))
+  const truncated = m === shown && [m.key, m.value].some(c => c && c.size > contentBytes(c).length)
   const loadFullRecord = async () => {
-    const query = new URLSearchParams({ partition: String(m.partition), from: String(m.offset), limit: '1', bytes: String(1 << 20) })
+    const query = queryString({ partition: String(m.partition), from: String(m.offset), limit: '1', bytes: String(1 << 20) })
     try {
-      const found = (await get<Messages>(`${api('topics', topic, 'messages')}?${query}`)).records[0]
+      const found = (await get<Page>(`${api('topics', topic, 'messages')}?${query}`)).records[0]
       if (found?.offset === m.offset) set(found)
       else setError('This record has been deleted.')
     } catch (e) { setError(errorMessage(e)) }
   }
+  const field = (name: string, c: Content | null) => <>
+    <div class="label"><b>{name}</b> {c ? <>{bytes(c.size)} <a aria-label={`Download ${name.toLowerCase()}`} href={exportUrl(topic, {
+      partition: String(m.partition), from: String(m.offset), to: String(m.offset + 1), format: name.toLowerCase() + 's', uncommitted: 'true',
+    })}>Download</a></> : 'null'}</div>
+    {c && c.size > 0 && <ContentView name={name} of={c} format={format} search={search} />}
+  </>
   return <div class="detail">
-    {truncated && <p><button onClick={loadFullRecord}>Show up to 1 MiB</button></p>}
+    {truncated && <div><button onClick={loadFullRecord}>Show up to 1 MiB</button></div>}
     <ErrorMessage of={error} />
-    <Field name="Key" of={m.key} format={format} />
-    <Field name="Value" of={m.value} format={format} />
-    {m.headers.length > 0 && <><h3>Headers</h3><dl>
-      {m.headers.map(h => <><dt>{h.name}</dt><dd>{h.value ? formatContent(h.value, format === 'json' ? 'auto' : format) : <i>null</i>}</dd></>)}
+    {field('Key', m.key)}
+    {field('Value', m.value)}
+    {m.headers.length > 0 && <><div class="label"><b>Headers</b> {m.skippedHeaders && `${m.skippedHeaders} more are not shown`}</div><dl>
+      {m.headers.map(h => <><dt>{h.name}</dt><dd>{h.value?.text && format !== 'hex' ? <Highlight text={h.value.text} search={search} /> : <Preview of={h.value} format={format} search="" />}</dd></>)}
     </dl></>}
-    {m.skippedHeaders && <p class="muted">and {m.skippedHeaders} more headers</p>}
-    <p class="muted">{m.timestamp}{m.producerId >= 0 && `, producer ${m.producerId}`}{(['key', 'value'] as const).map(f => m[f] && <>, <a href={exportUrl(topic, {
-      partition: String(m.partition), from: String(m.offset), to: String(m.offset + 1), format: f + 's', uncommitted: 'true',
-    })}>download {f}</a></>)}</p>
+    <div class="label">{m.timestamp}{m.producerId >= 0 && ` · producer ${m.producerId}`}</div>
   </div>
 }
 
-const transactionBadges = { aborted: 'bad', open: 'warn', committed: 'plain' } as const
+const transactionBadges: { [state: string]: 'bad' | 'warn' } = { aborted: 'bad', open: 'warn' }
 
-function RecordRow({ topic, m, format }: { topic: string; m: Message; format: Format }) {
-  const [open, set] = useState(false)
-  const special = !!(m.control || m.error)
+function RecordRow({ m, view }: { m: Message; view: View }) {
+  const [open, setOpen] = useState(false)
+  const expandable = !m.control && !m.error
+  // The button's click bubbles to the row. Selecting text in the row does not toggle it.
+  const toggle = (e: MouseEvent) => { if (e.target instanceof HTMLButtonElement || getSelection()?.isCollapsed) setOpen(!open) }
   return <>
-    <tr class={m.control || m.transaction === 'aborted' ? 'dim' : ''}>
-      <td class="n">{special ? m.partition : <button class="quiet" aria-expanded={open} aria-label={`Partition ${m.partition}, offset ${m.offset}`} onClick={() => set(!open)}>
-        {open ? '▾' : '▸'} {m.partition}</button>}</td>
+    <tr class={(expandable ? 'record' : '') + (m.control || m.transaction === 'aborted' ? ' dim' : '')} onClick={expandable ? toggle : undefined}>
+      <td class="n">{expandable && <button class="toggle" aria-expanded={open} aria-label={`Partition ${m.partition}, offset ${m.offset}`} />}{m.partition}</td>
       <td class="n">{m.offset}</td>
-      <td class="time" title={m.timestamp}>{new Date(m.timestamp).toLocaleString('sv').replace(',', '.')}</td>
-      {m.error ? <td colSpan={2} class="error-text">{m.error}</td>
-        : m.control ? <td colSpan={2}>Transaction marker: {m.control}</td>
-        : <><td class="cell key">{previewContent(m.key, format)}</td><td class="cell">{previewContent(m.value, format)}</td></>}
-      <td>{m.transaction && <Badge kind={transactionBadges[m.transaction as keyof typeof transactionBadges] ?? 'plain'}>{m.transaction}</Badge>}</td>
+      <td class="nowrap optional" title={m.timestamp}>{formatTime(m.timestamp)}</td>
+      <td class="cell optional">{expandable && <Preview of={m.key} {...view} />}</td>
+      <td class={expandable ? 'cell' : m.error && 'error-text'}>
+        {m.transaction && <><Badge kind={transactionBadges[m.transaction] ?? 'plain'}>{m.transaction}</Badge> </>}
+        {m.error ?? (m.control ? `Transaction marker: ${m.control}` : m.value ? <Preview of={m.value} {...view} /> : <Badge kind="plain">tombstone</Badge>)}
+      </td>
     </tr>
-    {open && <tr><td colSpan={6}><RecordDetail topic={topic} of={m} format={format} /></td></tr>}
+    {open && <tr class="expanded"><td colSpan={5}><RecordDetail of={m} view={view} /></td></tr>}
   </>
 }
 
 // maxRows is the maximum number of records kept in the table.
 const maxRows = 2000
 
-export function MessagesPage({ topic }: { topic: string }) {
-  const { data: t } = useApi<TopicDetail>(api('topics', topic), 60)
-  const [from, setFrom] = useState('newest')
-  const [position, setPosition] = useState('')
-  const [partition, setPartition] = useState('')
-  const [format, setFormat] = useState<Format>('auto')
-  const [search, setSearch] = useState('')
-  const [rows, setRows] = useState<Message[]>([])
-  const [next, setNext] = useState('')
-  const [error, setError] = useState<string>()
-  const [busy, setBusy] = useState(false)
-  const [progress, setProgress] = useState<Progress>()
-  const [skipped, setSkipped] = useState(0)
-  const activeRequest = useRef<AbortController | undefined>(undefined)
-  const live = from === 'live' && !search
+type Results = { rows: Message[]; next: string; busy: boolean; skipped: number; progress?: Progress; error?: string }
 
-  // load cancels the active request, then fetches the first page or continues from cursor.
+// useRecords reads records from an endpoint with the given query. load(cursor) appends the next page.
+function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', query: string) {
+  const [results, set] = useState<Results>({ rows: [], next: '', busy: true, skipped: 0 })
+  const active = useRef<AbortController | undefined>(undefined)
   const load = async (cursor?: string) => {
-    activeRequest.current?.abort()
-    const controller = activeRequest.current = new AbortController()
-    const start = from === 'offset' ? position || '0' : from === 'time' ? new Date(position || 0).toISOString() : from
-    const query = new URLSearchParams(cursor ? { cursor } : {
-      ...(search ? ['offset', 'time'].includes(from) && { from: start } : !live && { from: start }), ...(partition && { partition }),
-    })
-    if (!cursor) setRows([])
-    setBusy(true)
-    setNext('')
-    setProgress(undefined)
-    setSkipped(0)
-    setError(undefined)
-    const add = (found: Message[]) => setRows(rows => [...rows, ...found].slice(-maxRows))
+    active.current?.abort()
+    const { signal } = active.current = new AbortController()
+    const update = (change: (r: Results) => Partial<Results>) => { if (!signal.aborted) set(r => ({ ...r, ...change(r) })) }
+    const append = (found: Message[]) => update(r => ({ rows: [...r.rows, ...found].slice(-maxRows) }))
+    const url = `${api('topics', topic, endpoint)}?${query}${cursor ? '&' + queryString({ cursor }) : ''}`
+    set(r => ({ rows: cursor ? r.rows : [], next: cursor ?? '', busy: true, skipped: 0 }))
     try {
-      if (search) {
-        query.set('q', search)
-        await stream(`${api('topics', topic, 'search')}?${query}`, controller.signal, {
-          records: add, progress: (p: Progress) => { setProgress(p); setNext(p.next) },
+      if (endpoint === 'search') {
+        await stream(url, signal, { records: append, progress: (progress: Progress) => update(() => ({ progress, next: progress.next })) })
+      } else if (endpoint === 'tail') {
+        await stream(url + '&limit=200', signal, {
+          records: (found: Message[]) => update(r => ({ rows: [...[...found].reverse(), ...r.rows].slice(0, maxRows) })),
+          skipped: (s: { offsets: number }) => update(r => ({ skipped: r.skipped + s.offsets })),
         })
-      } else if (live) {
-        query.set('limit', '200')
-        await stream(`${api('topics', topic, 'tail')}?${query}`, controller.signal, {
-          records: (found: Message[]) => setRows(rows => [...found.reverse(), ...rows].slice(0, maxRows)),
-          skipped: (s: { offsets: number }) => setSkipped(n => n + s.offsets),
-        })
-        setError('The broker closed the live tail.')
+        throw new Error('The broker closed the live tail.')
       } else {
-        const page = await get<Messages>(`${api('topics', topic, 'messages')}?${query}`, controller.signal)
-        add(page.records)
-        setNext(page.next)
+        const page = await get<Page>(url, signal)
+        append(page.records)
+        update(() => ({ next: page.next }))
       }
-    } catch (e) {
-      if (controller.signal.aborted) return
-      setError(errorMessage(e))
-    }
-    if (activeRequest.current === controller) setBusy(false)
+    } catch (e) { update(() => ({ error: errorMessage(e) })) }
+    update(() => ({ busy: false }))
   }
-  useEffect(() => { void load() }, [topic, from, position, partition, search])
-  useEffect(() => () => activeRequest.current?.abort(), [])
+  useLayoutEffect(() => {
+    const reload = () => { if (endpoint !== 'tail') void load() }
+    void load()
+    addEventListener('changed', reload)
+    return () => { removeEventListener('changed', reload); active.current?.abort() }
+  }, [topic, endpoint, query])
+  return { ...results, load, stop: () => { active.current?.abort(); set(r => ({ ...r, busy: false })) } }
+}
 
-  return <>
-    <h1><a href={link('topics', topic)}>{topic}</a> messages</h1>
-    <form class="controls" onSubmit={e => { e.preventDefault(); setSearch(new FormData(e.currentTarget).get('q') as string) }}>
-      <label>From <select value={from} onChange={e => { setPosition(''); setFrom(e.currentTarget.value) }}>
-        <option value="newest">Newest</option><option value="oldest">Oldest</option>
-        <option value="offset">Offset</option><option value="time">Timestamp</option><option value="live">Live tail</option>
-      </select></label>
-      {from === 'offset' && <input type="number" min={0} placeholder="0" aria-label="Offset" onChange={e => setPosition(e.currentTarget.value)} />}
-      {from === 'time' && <input type="datetime-local" step={1} aria-label="Time" onChange={e => setPosition(e.currentTarget.value)} />}
-      <label>Partition <select value={partition} onChange={e => setPartition(e.currentTarget.value)}>
-        <option value="">all</option>{t?.partitions.map(p => <option value={p.partition}>{p.partition}</option>)}
-      </select></label>
-      <label>Show as <select value={format} onChange={e => setFormat(e.currentTarget.value as Format)}>
-        <option value="auto">Auto</option><option value="text">Text</option><option value="json">JSON</option><option value="hex">Hex</option>
-      </select></label>
-      <input type="search" name="q" placeholder="Search keys, values, headers" aria-label="Search keys, values and headers"
-        onInput={e => { if (!e.currentTarget.value) setSearch('') }} />
+const noFilters = { q: '', key: '', header: '', field: '', since: '', until: '' }
+type Filters = typeof noFilters
+
+// The URL holds times in UTC, so that a link means the same in every time zone.
+const toLocalInput = (time: string) => isNaN(Date.parse(time)) ? '' : formatTime(time).replace(' ', 'T')
+const fromLocalInput = (value: string) => value && new Date(value).toISOString()
+const isTime = (name: string) => name === 'since' || name === 'until'
+
+function FilterForm({ filters, onChange }: { filters: Filters; onChange: (filters: Filters) => void }) {
+  const form = useRef<HTMLFormElement>(null)
+  const count = Object.entries(filters).filter(([name, value]) => value && name !== 'q').length
+  const [open, setOpen] = useState(count > 0)
+  useEffect(() => {
+    for (const [name, value] of Object.entries(filters)) (form.current!.elements.namedItem(name) as HTMLInputElement).value = isTime(name) ? toLocalInput(value) : value
+  }, [queryString(filters)])
+  return <form ref={form} class="filters" role="search" onSubmit={e => {
+    e.preventDefault()
+    const data = new FormData(e.currentTarget)
+    onChange(Object.fromEntries(Object.keys(noFilters).map(name => [name, isTime(name) ? fromLocalInput(text(data, name)) : data.get(name)])) as Filters)
+  }}>
+    <div class="search">
+      <input type="search" name="q" placeholder="Search keys, values and headers" aria-label="Search keys, values and headers"
+        onInput={e => { if (!e.currentTarget.value) onChange({ ...filters, q: '' }) }} />
       <button>Search</button>
-      {!live && <button type="button" onClick={() => load()} disabled={busy}>Refresh</button>}
-    </form>
-    <ActionForm name="Produce" submitLabel="Send" action={async form => {
-      const headers = String(form.get('headers')).split('\n').filter(Boolean).map(line => line.split(/:\s*(.*)/s, 2))
-      const created = await mutate<{ partition: number; offset: number }>('POST', api('topics', topic, 'messages'), {
-        key: form.get('key') || null, value: form.get('value'), headers: Object.fromEntries(headers.map(([name, value]) => [name, value ?? ''])),
-      })
-      if (!live) void load()
-      return `Produced to partition ${created.partition} at offset ${created.offset}.`
-    }}>
-      <label>Key <input name="key" /></label>
-      <label>Value <textarea name="value" rows={3} /></label>
-      <label>Headers (one name: value per line) <textarea name="headers" rows={3} /></label>
-    </ActionForm>
-    <Export topic={topic} partition={partition} search={search} />
-    <ErrorMessage of={error} />
-    {progress && <p role="status"><progress max={progress.total || 1} value={progress.done ? progress.total || 1 : progress.searched} aria-label="Search progress" />
-      {' '}{formatCount(progress.found)} found in {formatCount(progress.searched)} of {formatCount(progress.total)} offsets
-      {!progress.done && busy && <> <button onClick={() => { activeRequest.current?.abort(); setBusy(false) }}>Stop</button></>}</p>}
-    {live && busy && <p class="muted" role="status">New records appear here as they arrive.{skipped > 0 && ` ${formatCount(skipped)} skipped to keep up with the produce rate.`}</p>}
-    {rows.length > 0 && <div class="scroll"><table class="messages">
-      <thead><tr><th class="n">Partition</th><th class="n">Offset</th><th>Timestamp</th><th>Key</th><th>Value</th><th>Transaction</th></tr></thead>
-      <tbody>{rows.map(m => <RecordRow key={`${m.partition}:${m.offset}`} topic={topic} m={m} format={format} />)}</tbody>
-    </table></div>}
-    {!rows.length && !busy && !error && <p class="muted">No records found.</p>}
-    <p>{next && <button onClick={() => load(next)} disabled={busy}>{next.startsWith('older') ? 'Load older' : 'Load more'}</button>}
-      {rows.length > 0 && <span class="muted"> {formatCount(rows.length)} shown</span>}</p>
+      <button type="button" aria-expanded={open} onClick={() => setOpen(!open)}>Filters{count > 0 && ` (${count})`}</button>
+      {queryString(filters) && <button type="button" onClick={() => onChange(noFilters)}>Clear</button>}
+    </div>
+    <div class="row" hidden={!open}>
+      <Input label="Key equals" name="key" />
+      <Input label="Header" name="header" placeholder="name or name=value" />
+      <Input label="JSON field" name="field" placeholder="customer.id=42 or total>100" />
+      <Input label="Since" name="since" type="datetime-local" step={1} />
+      <Input label="Until" name="until" type="datetime-local" step={1} />
+    </div>
+  </form>
+}
+
+// maxMergedPartitions is the API's limit on the partitions of one request.
+const maxMergedPartitions = 100
+
+export function Messages({ of: t }: { of: TopicDetail }) {
+  const canMerge = t.partitions.length <= maxMergedPartitions
+  const [query, setQuery] = useQuery({ from: 'newest', offset: '', partition: canMerge ? '' : '0', format: 'auto', ...noFilters })
+  const { from, offset, partition, format, ...filters } = query
+  const live = from === 'live', start = from === 'offset' ? offset || '0' : live ? '' : from
+  const r = useRecords(t.name, live ? 'tail' : queryString(filters) ? 'search' : 'messages', queryString({ ...filters, partition, from: start }))
+  const view = { topic: t.name, format: format as Format, search: filters.q }
+  const offline = t.partitions.filter(p => p.leader < 0 && (!partition || partition === String(p.partition))).map(p => p.partition)
+  return <>
+    <div class="panel">
+      <div class="controls">
+        <Select label="From" value={from} onInput={e => setQuery({ from: e.currentTarget.value, offset: '' })}
+          options={[['newest', 'Newest'], ['oldest', 'Oldest'], ['offset', 'Offset'], ['live', 'Live tail']]} />
+        {from === 'offset' && <Input label="Offset" type="number" min={0} placeholder="0" defaultValue={offset} onChange={e => setQuery({ offset: e.currentTarget.value })} />}
+        <Select label="Partition" value={partition} onInput={e => setQuery({ partition: e.currentTarget.value })} options={[...canMerge ? [['', 'All'] as [string, string]] : [], ...partitionOptions(t)]} />
+        <Select label="Show as" value={format} onInput={e => setQuery({ format: e.currentTarget.value })} options={[['auto', 'Auto'], ['text', 'Text'], ['hex', 'Hex']]} />
+        <div class="actions">
+          {live && r.busy ? <button onClick={r.stop}>Stop</button> : <button onClick={() => r.load()}>{live ? 'Restart' : 'Refresh'}</button>}
+          <Export topic={t.name} params={{ ...filters, partition, from: from === 'offset' ? start : filters.since, to: filters.until }} />
+        </div>
+      </div>
+      <FilterForm filters={filters} onChange={setQuery} />
+    </div>
+    <ErrorMessage of={r.error} />
+    {offline.length > 0 && <p class="notice">Records of offline partitions are not shown: {offline.join(', ')}.</p>}
+    {r.progress && <p role="status" class="muted">
+      {!r.progress.done && <progress max={r.progress.total || 1} value={r.progress.searched} aria-label="Search progress" />}
+      {' '}{formatCount(r.progress.found)} found in {formatCount(r.progress.searched)} of {formatCount(r.progress.total)} offsets
+      {!r.progress.done && r.busy && <> <button onClick={r.stop}>Stop</button></>}</p>}
+    {live && r.busy && <p class="muted" role="status"><Badge kind="good">live</Badge> New records appear here as they arrive.{r.skipped > 0 && ` ${formatCount(r.skipped)} skipped to keep up with the produce rate.`}</p>}
+    {r.rows.length > 0 ? <div class="scroll"><table class="messages" aria-label="Records">
+      <thead><tr><th class="n">Partition</th><th class="n">Offset</th><th class="optional">Timestamp</th><th class="optional">Key</th><th>Value</th></tr></thead>
+      <tbody>{r.rows.map(m => <RecordRow key={`${m.partition}:${m.offset}`} m={m} view={view} />)}</tbody>
+    </table></div> : !r.busy && !r.error && <Empty>No records found.</Empty>}
+    <div class="pager">
+      {r.rows.length > 0 && <span>{formatCount(r.rows.length)} shown</span>}
+      {r.next && <button aria-busy={r.busy} onClick={() => r.busy || r.load(r.next)}>{r.next.startsWith('older') ? 'Load older' : 'Load more'}</button>}
+    </div>
   </>
 }

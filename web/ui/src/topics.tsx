@@ -1,89 +1,86 @@
-import { useMemo, useRef, useState } from 'preact/hooks'
-import { api, mutate, useApi, type List, type Topic, type TopicDetail } from './api'
-import { Configs } from './cluster'
-import { Badge, bytes, ActionForm, formatCount, ErrorMessage, Filter, link, Pager, pageSize, Plot, Table, Diagnostics } from './components'
+import { api, useApi, type Group, type Partition, type Topic, type TopicDetail } from './api'
+import { Badge, bytes, Diagnostics, formatCount, PageHeader, Pending, Tabs, Tile } from './components'
+import { ConfigTable } from './configs'
+import { Checkbox } from './forms'
+import { groupColumns } from './groups'
+import { Messages, Produce } from './messages'
+import { link, useQuery } from './router'
+import { DataTable, Joined, PagedTable } from './table'
+import { AddPartitions, ChangeReplication, CreateTopic, DeleteRecords, DeleteTopic, ElectLeaders, replicationFactor } from './topicactions'
 
 export function Topics() {
-  const [params, set] = useState({ filter: '', sort: 'name', internal: false, offset: 0 })
-  const query = new URLSearchParams({ filter: params.filter, sort: params.sort, internal: String(params.internal), offset: String(params.offset), limit: String(pageSize) })
-  const { data, error } = useApi<List<Topic>>(`${api('topics')}?${query}`)
-  const last = useRef<List<Topic> | undefined>(undefined)
-  if (data) last.current = data
-  const shown = data ?? last.current
+  const [query, setQuery] = useQuery({ internal: '' })
   return <>
-    <h1>Topics</h1>
-    <div class="controls">
-      <Filter of="topics" value={params.filter} onChange={filter => set({ ...params, filter, offset: 0 })} />
-      <label>Sort by <select value={params.sort} onChange={e => set({ ...params, sort: e.currentTarget.value, offset: 0 })}>
-        <option value="name">name</option><option value="partitions">partitions</option><option value="problems">problems</option>
-      </select></label>
-      <label><input type="checkbox" checked={params.internal} onChange={e => set({ ...params, internal: e.currentTarget.checked, offset: 0 })} /> Show internal topics</label>
-    </div>
-    <ErrorMessage of={error} />
-    {shown && (shown.total ? <Table columns={['Topic', '#Partitions', '#Replication factor', '#Records (approx.)', '#Size', 'State']}>
-      {shown.items.map(t => <tr key={t.name}>
-        <td><a href={link('topics', t.name)}>{t.name}</a></td>
-        <td class="n">{formatCount(t.partitions)}</td><td class="n">{t.replicationFactor}</td><td class="n">{formatCount(t.approxRecordCount)}</td><td class="n">{bytes(t.bytes)}</td>
-        <td>{t.offline ? <Badge kind="bad">{t.offline} offline</Badge>
-          : t.underReplicated ? <Badge kind="warn">{t.underReplicated} under-replicated</Badge> : <Badge kind="good">in sync</Badge>}</td>
-      </tr>)}
-    </Table> : <p class="muted">{params.filter ? `No topics match “${params.filter}”.` : 'No topics yet. Create one below or with kafka-topics --create.'}</p>)}
-    <ActionForm name="Create topic" submitLabel="Create" action={async form => {
-      const name = String(form.get('name'))
-      await mutate('POST', api('topics'), { name, partitions: Number(form.get('partitions')), replicationFactor: Number(form.get('replicas')) })
-      return <>Created topic <a href={link('topics', name)}>{name}</a>.</>
-    }}>
-      <label>Name <input name="name" required maxLength={249} pattern="[a-zA-Z0-9._\-]+" /></label>
-      <label>Partitions <input name="partitions" type="number" min={1} placeholder="default" /></label>
-      <label>Replication factor <input name="replicas" type="number" min={1} placeholder="default" /></label>
-    </ActionForm>
-    {shown && <Pager offset={params.offset} total={shown.total} navigate={offset => set({ ...params, offset })} />}
+    <PageHeader title="Topics"><CreateTopic /></PageHeader>
+    <PagedTable<Topic> label="Topics" url={api('topics')} params={query} rowKey={t => t.name} empty="No topics yet." columns={[
+      { title: 'Topic', sort: 'name', class: 'wrap', render: t => <><a href={link('topics', t.name)}>{t.name}</a> {t.internal && <Badge kind="plain">internal</Badge>}</> },
+      { title: 'Partitions', sort: 'partitions', numeric: true, value: t => t.partitions },
+      { title: 'Replication factor', sort: 'replicationFactor', numeric: true, value: t => t.replicationFactor },
+      { title: 'Records (approx.)', sort: 'records', numeric: true, value: t => t.approxRecordCount },
+      { title: 'Size', sort: 'bytes', numeric: true, render: t => bytes(t.bytes) },
+      { title: 'State', sort: 'problems', numeric: true, render: t => t.offline ? <Badge kind="bad">{t.offline} offline</Badge>
+        : t.underReplicated ? <Badge kind="warn">{t.underReplicated} under-replicated</Badge> : <Badge kind="good">in sync</Badge> },
+    ]}>
+      <Checkbox label="Show internal topics" checked={!!query.internal} onChange={e => setQuery({ internal: e.currentTarget.checked ? 'true' : '' })} />
+    </PagedTable>
   </>
 }
 
-// useRate returns the combined growth of a topic's high watermarks, in offsets per second.
-function useRate(t?: TopicDetail): number | undefined {
-  const last = useRef<{ sum: number; at: number } | undefined>(undefined)
-  return useMemo(() => {
-    if (!t) return
-    const before = last.current
-    const now = { sum: t.partitions.reduce((sum, p) => sum + Math.max(p.highWatermark, 0), 0), at: performance.now() }
-    last.current = now
-    return before && Math.max(0, (now.sum - before.sum) / (now.at - before.at) * 1000)
-  }, [t])
+const recordCount = (p: Partition) => p.highWatermark < 0 || p.logStartOffset < 0 ? -1 : p.highWatermark - p.logStartOffset
+const outOfSync = (p: Partition) => p.replicas.filter(r => !p.isr.includes(r))
+
+// sumKnown adds the values that are not -1. It returns -1 if none is known.
+const sumKnown = (values: number[]) => values.reduce((sum, n) => n < 0 ? sum : Math.max(sum, 0) + n, -1)
+
+const PartitionState = ({ of: p }: { of: Partition }) => <>
+  {p.leader < 0 ? <Badge kind="bad">offline</Badge>
+    : outOfSync(p).length ? <Badge kind="warn">{outOfSync(p).join(', ')} out of sync</Badge> : <Badge kind="good">in sync</Badge>}
+  {p.leader >= 0 && p.leader !== p.replicas[0] && <> <Badge kind="plain">leader not preferred</Badge></>}
+  {p.lastStableOffset >= 0 && p.lastStableOffset < p.highWatermark && <> <Badge kind="warn">transaction open since offset {formatCount(p.lastStableOffset)}</Badge></>}
+</>
+
+function TopicOverview({ of: t }: { of: TopicDetail }) {
+  const underReplicated = t.partitions.filter(p => p.leader >= 0 && outOfSync(p).length).length
+  return <>
+    <Diagnostics kind="topics" name={t.name} />
+    <div class="tiles">
+      <Tile name="Partitions">{formatCount(t.partitions.length)}</Tile>
+      <Tile name="Replication factor">{replicationFactor(t)}</Tile>
+      <Tile name="Under-replicated" bad={underReplicated > 0}>{formatCount(underReplicated)}</Tile>
+      <Tile name="Records (approx.)">{formatCount(sumKnown(t.partitions.map(recordCount)))}</Tile>
+      <Tile name="Size">{bytes(sumKnown(t.partitions.map(p => p.bytes)))}</Tile>
+      <Tile name="Cleanup policy">{t.configs.find(c => c.name === 'cleanup.policy')?.value || '–'}</Tile>
+    </div>
+    <h2>Partitions</h2>
+    <DataTable label="Partitions" rows={t.partitions} rowKey={p => p.partition} columns={[
+      { title: 'Partition', value: p => p.partition, render: p => <a href={`${link('topics', t.name, 'messages')}?partition=${p.partition}`}>{p.partition}</a> },
+      { title: 'Leader', value: p => p.leader, render: p => p.leader < 0 ? 'none' : p.leader },
+      { title: 'Replicas', class: 'nowrap', value: p => p.replicas.join(), render: p => <Joined of={p.replicas.map(r => <span class={p.isr.includes(r) ? '' : 'error-text'}>{r}</span>)} /> },
+      { title: 'Log start offset', numeric: true, value: p => p.logStartOffset },
+      { title: 'High watermark', numeric: true, value: p => p.highWatermark },
+      { title: 'Size', numeric: true, value: p => p.bytes, render: p => bytes(p.bytes) },
+      { title: 'State', value: p => p.leader < 0 ? -Infinity : -outOfSync(p).length, render: p => <PartitionState of={p} /> },
+    ]} />
+  </>
 }
 
-export function TopicPage({ topic }: { topic: string }) {
-  const { data: t, error } = useApi<TopicDetail>(api('topics', topic), 3)
-  const rate = useRate(t)
+export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) {
+  const response = useApi<TopicDetail>(api('topics', topic)), t = response.data
+  const tabLink = (tab: string) => tab ? link('topics', topic, tab) : link('topics', topic)
   return <>
-    <h1>{topic} {t?.internal && <Badge kind="plain">internal</Badge>}</h1>
-    <ErrorMessage of={error} />
-    {t && <>
-      <p><a class="button" href={link('topics', topic, 'messages')}>Messages</a></p>
-      <Diagnostics of={api('topics', topic)} />
-      <Plot name="Offsets per second" value={rate} response={t} />
-      <h2>Partitions</h2>
-      <Table columns={['#Partition', '#Leader', 'Replicas', '#Log start offset', '#High watermark', '#Size', 'State']}>
-        {t.partitions.map(p => <tr key={p.partition}>
-          <td class="n">{p.partition}</td><td class="n">{p.leader < 0 ? 'none' : p.leader}</td>
-          <td>{p.replicas.map((r, i) => <>{i > 0 && ', '}<span class={p.isr.includes(r) ? '' : 'error-text'}>{r}</span></>)}</td>
-          <td class="n">{formatCount(p.logStartOffset)}</td><td class="n">{formatCount(p.highWatermark)}</td><td class="n">{bytes(p.bytes)}</td>
-          <td>{p.leader < 0 ? <Badge kind="bad">offline</Badge>
-            : p.isr.length < p.replicas.length ? <Badge kind="warn">{p.replicas.filter(r => !p.isr.includes(r)).join(', ')} out of sync</Badge>
-            : <Badge kind="good">in sync</Badge>}
-            {p.lastStableOffset >= 0 && p.lastStableOffset < p.highWatermark && <> <Badge kind="warn">transaction open since offset {formatCount(p.lastStableOffset)}</Badge></>}</td>
-        </tr>)}
-      </Table>
-      <Configs of={t.configs} />
-      <ActionForm name="Delete topic" submitLabel="Delete permanently" action={async form => {
-        if (form.get('name') !== topic) throw new Error('The topic name does not match.')
-        await mutate('DELETE', api('topics', topic))
-        location.hash = '#/topics'
-        return 'Topic deleted.'
-      }}>
-        <label>Type the topic name to confirm <input name="name" required autocomplete="off" /></label>
-      </ActionForm>
-    </>}
+    <PageHeader title={topic} parent={['Topics', link('topics')]} badge={t?.internal && <Badge kind="plain">internal</Badge>}>
+      {t && <>
+        <Produce of={t} /><AddPartitions of={t} /><ChangeReplication of={t} />
+        <ElectLeaders topic={topic} offline={t.partitions.filter(p => p.leader < 0).length} />
+        <DeleteRecords of={t} /><DeleteTopic of={t} />
+      </>}
+    </PageHeader>
+    <Tabs current={tabLink(tab)} of={[['Overview', tabLink('')], ['Messages', tabLink('messages')], ['Consumers', tabLink('consumers')], ['Configuration', tabLink('configs')]]} />
+    <Pending of={response} />
+    {t && (tab === 'messages' ? <Messages of={t} />
+      : tab === 'configs' ? <ConfigTable kind="topics" name={topic} />
+      : tab === 'consumers' ? <PagedTable<Group> label="Groups" url={api('topics', topic, 'consumers')} rowKey={g => g.name} columns={groupColumns}
+        empty="No group has committed offsets or assigned partitions in this topic." />
+      : <TopicOverview of={t} />)}
   </>
 }

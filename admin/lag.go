@@ -1,0 +1,130 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/lockname"
+)
+
+// FillGroupLag sets the MemberCount and Lag of each group, batching requests per coordinator and
+// per partition leader.
+func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
+	details := c.describeGroups(ctx, groups)
+	err := c.fillLag(ctx, details...)
+	for i, d := range details {
+		groups[i] = d.Group
+	}
+	return err
+}
+
+// TopicConsumers returns the groups that have a committed offset or an assigned partition in a
+// topic, sorted by name. MemberCount and Lag cover only that topic.
+func (c *Cluster) TopicConsumers(ctx context.Context, topic string) ([]Group, error) {
+	if _, err := c.FindTopic(ctx, topic); err != nil {
+		return nil, err
+	}
+	all, err := c.GroupSummaries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var details []*GroupDetail
+	for _, d := range c.describeGroups(ctx, all) {
+		if d.Offsets = slices.DeleteFunc(d.Offsets, func(o GroupOffset) bool { return o.Topic != topic }); len(d.Offsets) > 0 {
+			details = append(details, d)
+		}
+	}
+	err = c.fillLag(ctx, details...)
+	consumers := []Group{}
+	for _, d := range details {
+		members := map[string]bool{}
+		for _, o := range d.Offsets {
+			members[o.Member] = true
+		}
+		delete(members, "")
+		d.MemberCount = min(d.MemberCount, len(members))
+		consumers = append(consumers, d.Group)
+	}
+	return consumers, err
+}
+
+// describeGroups returns the members and committed offsets of groups, in the same order. A group
+// that cannot be described has neither, so that one failure does not hide the other groups.
+func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDetail {
+	details, names := make([]*GroupDetail, len(groups)), make([]string, len(groups))
+	for i, g := range groups {
+		details[i], names[i] = &GroupDetail{Group: g}, g.Name
+	}
+	committed := c.FetchManyOffsets(ctx, names...)
+	readable := slices.DeleteFunc(slices.Clone(details), func(d *GroupDetail) bool { return committed[d.Name].Err != nil })
+	err := c.fillMembers(ctx, readable)
+	for _, d := range readable {
+		// kadm drops the rest of a response at the first authorization error.
+		if d.MemberCount < 0 && IsAuthorizationError(err) {
+			_ = c.fillMembers(ctx, []*GroupDetail{d})
+		}
+		d.setOffsets(committed[d.Name].Fetched)
+	}
+	return details
+}
+
+// setOffsets lists every partition that has a committed offset or is assigned to a member.
+func (v *GroupDetail) setOffsets(committed kadm.OffsetResponses) {
+	owners, set := map[partitionKey]string{}, committed.Partitions()
+	for _, m := range v.Members {
+		for _, t := range m.Partitions {
+			for _, p := range t.Partitions {
+				set.Add(t.Topic, p)
+				owners[partitionKey{t.Topic, p}] = m.ID
+			}
+		}
+	}
+	for _, t := range set.Sorted() {
+		for _, p := range t.Partitions {
+			o := GroupOffset{Topic: t.Topic, Partition: p, Committed: -1, LogStartOffset: -1, HighWatermark: -1, LastStableOffset: -1, Lag: -1, Member: owners[partitionKey{t.Topic, p}]}
+			if commit, ok := committed.Lookup(t.Topic, p); ok && commit.Err == nil {
+				o.Committed = commit.At
+			}
+			v.Offsets = append(v.Offsets, o)
+		}
+	}
+}
+
+// fillLag sets the log offsets and lag of the groups' Offsets, and each group's total lag.
+func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
+	set := kadm.TopicsSet{}
+	for _, g := range groups {
+		for _, o := range g.Offsets {
+			set.Add(o.Topic, o.Partition)
+		}
+	}
+	if len(set) == 0 {
+		return ctx.Err()
+	}
+	m, err := c.Metadata(ctx, set.Topics()...)
+	if err != nil {
+		return err
+	}
+	stats := c.fetchPartitionOffsets(ctx, m.Topics)
+	for _, g := range groups {
+		for i := range g.Offsets {
+			o := &g.Offsets[i]
+			e := stats[o.Topic][o.Partition]
+			if e == nil { // The topic was deleted.
+				continue
+			}
+			o.LogStartOffset, o.HighWatermark, o.LastStableOffset = e.logStartOffset, e.highWatermark, e.lastStableOffset
+			position := o.Committed
+			if position < 0 && o.Member != "" {
+				position = o.LogStartOffset
+			}
+			if position >= 0 && o.HighWatermark >= 0 && !lockname.IsToken(g.Name, o.Topic) {
+				o.Lag = max(o.HighWatermark-position, 0)
+				g.Lag = max(g.Lag, 0) + o.Lag
+			}
+		}
+	}
+	return ctx.Err()
+}

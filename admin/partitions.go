@@ -1,0 +1,155 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// GrowTopic adds partitions to a topic until it has count partitions.
+func (c *Cluster) GrowTopic(ctx context.Context, topic string, count int) error {
+	results, err := c.UpdatePartitions(ctx, count, topic)
+	return cmp.Or(err, WithBrokerMessage(results[topic].Err, results[topic].ErrMessage))
+}
+
+// PlanRecordDeletion returns the log start offsets before and after deleting the records that
+// precede position; see SeekOffsets. With no partitions, it covers all of them. It returns
+// ErrUnavailable if a partition has no leader.
+func (c *Cluster) PlanRecordDeletion(ctx context.Context, topic string, partitions []int32, position string) ([]OffsetChange, error) {
+	t, err := c.findPartitions(ctx, topic, partitions)
+	if err != nil {
+		return nil, err
+	}
+	targets, err := c.ResolveOffsets(ctx, t, position)
+	if err != nil {
+		return nil, err
+	}
+	return offsetChanges(t, c.LogStartOffsets(ctx, t), targets)
+}
+
+// ApplyRecordDeletion advances the log start offset of each partition in plan to its To offset. If
+// it fails, the records of some partitions may have been deleted.
+func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) error {
+	offsets := kadm.Offsets{}
+	for _, change := range plan {
+		if change.To < 0 { // DeleteRecords would read -1 as the high watermark.
+			return errorf(ErrInvalidArgument, "invalid offset %d for %s-%d: must not be negative", change.To, change.Topic, change.Partition)
+		}
+		offsets.AddOffset(change.Topic, change.Partition, change.To, -1)
+	}
+	results, err := c.DeleteRecords(ctx, offsets)
+	if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.PolicyViolation) {
+		return WithBrokerMessage(err, "records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror topic")
+	}
+	return err
+}
+
+// ReplicaChange holds a partition's replicas before and after a reassignment.
+type ReplicaChange struct {
+	Partition int32   `json:"partition"`
+	From      []int32 `json:"from"`
+	To        []int32 `json:"to"`
+}
+
+// SetReplicationFactor starts reassigning a topic's partitions to factor replicas each, unless
+// dryRun is set, and returns the partitions that change. It does not wait for the new replicas.
+func (c *Cluster) SetReplicationFactor(ctx context.Context, topic string, factor int, dryRun bool) ([]ReplicaChange, error) {
+	t, err := c.FindTopic(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	brokers, err := c.ListBrokers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if factor < 1 || factor > len(brokers) {
+		return nil, errorf(ErrInvalidArgument, "replication factor must be between 1 and the broker count (%d)", len(brokers))
+	}
+	var req kadm.AlterPartitionAssignmentsReq
+	changes, assignment := []ReplicaChange{}, AssignReplicas(t.Partitions, brokers, factor)
+	for _, p := range t.Partitions.Sorted() {
+		// Unchanged lists are sent too, because they replace a reassignment in progress.
+		req.Assign(topic, p.Partition, assignment[p.Partition])
+		if !slices.Equal(p.Replicas, assignment[p.Partition]) {
+			changes = append(changes, ReplicaChange{p.Partition, p.Replicas, assignment[p.Partition]})
+		}
+	}
+	if dryRun {
+		return changes, nil
+	}
+	results, err := c.AlterPartitionAssignments(ctx, req)
+	for _, r := range results.Sorted() {
+		err = cmp.Or(err, WithBrokerMessage(r.Err, r.ErrMessage))
+	}
+	return changes, err
+}
+
+// Election is the outcome of a leader election on several partitions. Partitions that needed no
+// election are not counted.
+type Election struct {
+	Elected int `json:"elected"`
+	Failed  int `json:"failed"`
+	// FirstError describes the first failure, such as a preferred leader that is not in the ISR.
+	FirstError string `json:"firstError"`
+}
+
+// RunElection moves the leadership of a topic's partitions, or of all partitions if topic is empty,
+// to their preferred replicas. An unclean election instead gives each offline partition a leader
+// that is not in the ISR, which can lose records. It needs ALTER on the cluster.
+func (c *Cluster) RunElection(ctx context.Context, topic string, unclean bool) (Election, error) {
+	var set kadm.TopicsSet
+	if topic != "" {
+		t, err := c.FindTopic(ctx, topic)
+		if err != nil {
+			return Election{}, err
+		}
+		set.Add(topic, t.Partitions.Numbers()...)
+	}
+	how := kadm.ElectPreferredReplica
+	if unclean {
+		how = kadm.ElectLiveReplica
+	}
+	results, err := c.electLeaders(ctx, how, set)
+	var e Election
+	for _, name := range slices.Sorted(maps.Keys(results)) {
+		for _, p := range slices.Sorted(maps.Keys(results[name])) {
+			switch err := results[name][p]; {
+			case err == nil:
+				e.Elected++
+			case !errors.Is(err, kerr.ElectionNotNeeded):
+				e.Failed++
+				e.FirstError = cmp.Or(e.FirstError, fmt.Sprintf("%s-%d: %s", name, p, ErrorMessage(err)))
+			}
+		}
+	}
+	return e, err
+}
+
+// electLeaders returns each partition's result. It sends the request itself because kadm ignores
+// most top-level errors. A nil set selects all partitions.
+func (c *Cluster) electLeaders(ctx context.Context, how kadm.ElectLeadersHow, set kadm.TopicsSet) (map[string]map[int32]error, error) {
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.ElectionType = int8(how)
+	for _, t := range set.Sorted() {
+		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: t.Topic, Partitions: t.Partitions})
+	}
+	resp, err := req.RequestWith(ctx, c.raw)
+	if err != nil {
+		return nil, err
+	}
+	results := map[string]map[int32]error{}
+	for _, t := range resp.Topics {
+		results[t.Topic] = map[int32]error{}
+		for _, p := range t.Partitions {
+			results[t.Topic][p.Partition] = responseError(p.ErrorCode, p.ErrorMessage)
+		}
+	}
+	return results, kerr.ErrorForCode(resp.ErrorCode)
+}

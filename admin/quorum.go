@@ -1,0 +1,72 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/health"
+)
+
+// QuorumReplica is the replication status of one voter or observer of the metadata log.
+type QuorumReplica struct {
+	ID           int32  `json:"id"`
+	Role         string `json:"role"` // One of "leader", "follower" or "observer".
+	LogEndOffset int64  `json:"logEndOffset"`
+	Lag          int64  `json:"lag"` // Number of offsets behind the leader.
+	// CaughtUpMs is the time in milliseconds since the replica was last caught up with the leader,
+	// or -1 if unknown.
+	CaughtUpMs int64 `json:"caughtUpMs"`
+}
+
+// Quorum returns the voters of the controller quorum, starting with the leader, and its observers.
+// It needs DESCRIBE on the cluster, and returns ErrUnavailable if there is no active controller.
+func (c *Cluster) Quorum(ctx context.Context) ([]QuorumReplica, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	resp, err := untilDone(ctx, func() (*kmsg.DescribeQuorumResponse, error) {
+		return health.NewDescribeQuorumRequest().RequestWith(ctx, c.raw)
+	})
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
+		q := resp.Topics[0].Partitions[0]
+		if err = kerr.ErrorForCode(q.ErrorCode); err == nil {
+			return quorumReplicas(q), nil
+		}
+	}
+	if IsAuthorizationError(err) {
+		return nil, err
+	}
+	return nil, errorf(ErrUnavailable, "the active controller did not respond; check that a majority of the controllers is running (%s)", ErrorMessage(err))
+}
+
+// quorumReplicas converts a DescribeQuorum response. Times are relative to the leader's
+// LastCaughtUpTimestamp, which is the time of the response.
+func quorumReplicas(q kmsg.DescribeQuorumResponseTopicPartition) (nodes []QuorumReplica) {
+	var leader kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+	for _, v := range q.CurrentVoters {
+		if v.ReplicaID == q.LeaderID {
+			leader = v
+		}
+	}
+	add := func(role string, r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) {
+		c := QuorumReplica{r.ReplicaID, role, r.LogEndOffset, leader.LogEndOffset - r.LogEndOffset, -1}
+		if r.LastCaughtUpTimestamp >= 0 {
+			c.CaughtUpMs = max(leader.LastCaughtUpTimestamp-r.LastCaughtUpTimestamp, 0)
+		}
+		nodes = append(nodes, c)
+	}
+	add("leader", leader)
+	for _, v := range q.CurrentVoters {
+		if v.ReplicaID != q.LeaderID {
+			add("follower", v)
+		}
+	}
+	for _, o := range q.Observers {
+		add("observer", o)
+	}
+	return nodes
+}

@@ -1,0 +1,14 @@
+package admin
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func TestQuorumReportsNonLeaderVoterAsFollower(t *testing.T) {
+	q := kmsg.NewDescribeQuorumResponseTopicPartition()
+	q.LeaderID, q.CurrentVoters = 1, []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{{ReplicaID: 1}, {ReplicaID: 2}}
+	require.Equal(t, "follower", quorumReplicas(q)[1].Role)
+}

@@ -1,0 +1,138 @@
+package admin
+
+import (
+	"context"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// The functions in this file take topics from TopicSummaries and send their requests directly to
+// the brokers in that metadata. With 10,000 topics, the client's routing would take longer than
+// the requests.
+
+// FillTopicSizes sets ApproxRecordCount and Bytes, which are not part of the topic metadata.
+func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
+	var wg sync.WaitGroup
+	wg.Go(func() { c.FillTopicBytes(ctx, topics) })
+	c.FillRecordCounts(ctx, topics)
+	wg.Wait()
+	return ctx.Err()
+}
+
+// FillTopicBytes sets Bytes to the total size of the leader replicas whose brokers respond.
+func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
+	for _, t := range topics {
+		t.Bytes = -1
+	}
+	var mu sync.Mutex
+	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		req.Topics = make([]kmsg.DescribeLogDirsRequestTopic, len(led))
+		for i, t := range led {
+			req.Topics[i].Topic, req.Topics[i].Partitions = t.topic, t.partitions
+		}
+		resp, ok := c.tryRequest(ctx, leader, req).(*kmsg.DescribeLogDirsResponse)
+		if !ok {
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, dir := range resp.Dirs {
+			for _, t := range dir.Topics {
+				for _, p := range t.Partitions {
+					if v := byName[t.Topic]; v != nil && !p.IsFuture {
+						v.Bytes = max(v.Bytes, 0) + p.Size
+					}
+				}
+			}
+		}
+	})
+}
+
+// FillRecordCounts sets ApproxRecordCount from the partitions whose leaders respond.
+func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
+	for _, t := range topics {
+		t.ApproxRecordCount = -1
+	}
+	var mu sync.Mutex
+	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
+		starts := make(map[partitionKey]int64, len(led))
+		c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(p partitionKey, offset int64) { starts[p] = offset })
+		c.listLeaderOffsets(ctx, leader, led, latestTimestamp, func(p partitionKey, offset int64) {
+			mu.Lock()
+			defer mu.Unlock()
+			if start, ok := starts[p]; ok && byName[p.topic] != nil {
+				v := byName[p.topic]
+				v.ApproxRecordCount = max(v.ApproxRecordCount, 0) + offset - start
+			}
+		})
+	})
+}
+
+// ledPartitions lists the partitions of a topic that one broker leads.
+type ledPartitions struct {
+	topic      string
+	partitions []int32
+}
+
+// forEachLeader calls f concurrently for each broker that leads a partition of topics.
+func forEachLeader(topics []*Topic, f func(leader int32, led []ledPartitions, byName map[string]*Topic)) {
+	byLeader, byName := map[int32][]ledPartitions{}, make(map[string]*Topic, len(topics))
+	for _, t := range topics {
+		byName[t.Name] = t
+		for i := range t.partitions {
+			p := &t.partitions[i]
+			led := byLeader[p.Leader]
+			if len(led) == 0 || led[len(led)-1].topic != t.Name {
+				led = append(led, ledPartitions{topic: t.Name})
+				byLeader[p.Leader] = led
+			}
+			last := &led[len(led)-1]
+			last.partitions = append(last.partitions, p.Partition)
+		}
+	}
+	delete(byLeader, -1)
+	var wg sync.WaitGroup
+	for leader, led := range byLeader {
+		wg.Go(func() { f(leader, led, byName) })
+	}
+	wg.Wait()
+}
+
+// listLeaderOffsets calls visit with the offset of each partition whose lookup succeeds.
+func (c *Cluster) listLeaderOffsets(ctx context.Context, leader int32, led []ledPartitions, timestamp int64, visit func(partitionKey, int64)) {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = make([]kmsg.ListOffsetsRequestTopic, len(led))
+	for i, t := range led {
+		req.Topics[i].Topic = t.topic
+		for _, p := range t.partitions {
+			partition := kmsg.NewListOffsetsRequestTopicPartition()
+			partition.Partition, partition.Timestamp = p, timestamp
+			req.Topics[i].Partitions = append(req.Topics[i].Partitions, partition)
+		}
+	}
+	resp, ok := c.tryRequest(ctx, leader, req).(*kmsg.ListOffsetsResponse)
+	if !ok {
+		return
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == 0 {
+				visit(partitionKey{t.Topic, p.Partition}, p.Offset)
+			}
+		}
+	}
+}
+
+// tryRequest returns a broker's response, or nil if the request fails or takes longer than
+// nodeTimeout.
+func (c *Cluster) tryRequest(ctx context.Context, broker int32, req kmsg.Request) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	resp, err := untilDone(ctx, func() (kmsg.Response, error) { return c.raw.Broker(int(broker)).RetriableRequest(ctx, req) })
+	if err != nil {
+		return nil
+	}
+	return resp
+}

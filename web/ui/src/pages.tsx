@@ -1,0 +1,31 @@
+import type { ComponentChildren } from 'preact'
+import { Acls, Connections, Quotas, Users } from './access'
+import { BrokerPage, Brokers, Overview } from './cluster'
+import { GroupPage, Groups } from './groups'
+import { Locks } from './locks'
+import { TopicPage, Topics } from './topics'
+import { Transactions } from './transactions'
+
+export type Page = {
+  path: string // The first segment of the URL's path.
+  title: string
+  section?: 'Data' | 'Cluster' | 'Security' // The page is not in the navigation if this is unset.
+  icon?: string // SVG path data on a 16×16 grid, drawn as a stroke.
+  render: (name?: string, tab?: string) => ComponentChildren // Receives the further path segments.
+}
+
+// pages lists the console's pages in navigation order. The first one is the default.
+export const pages: Page[] = [
+  { path: '', title: 'Overview', section: 'Cluster', icon: 'M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z', render: () => <Overview /> },
+  { path: 'brokers', title: 'Brokers', section: 'Cluster', icon: 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.8h.1M4.5 11.3h.1', render: (name, tab) => name ? <BrokerPage broker={name} tab={tab} /> : <Brokers /> },
+  { path: 'connections', title: 'Connections', section: 'Cluster', icon: 'M2 5h11l-3-3M14 11H3l3 3', render: () => <Connections /> },
+
+  { path: 'topics', title: 'Topics', section: 'Data', icon: 'M2 3.5h12M2 8h12M2 12.5h8', render: (name, tab) => name ? <TopicPage topic={name} tab={tab} /> : <Topics /> },
+  { path: 'groups', title: 'Groups', section: 'Data', icon: 'M6 2.5a2.5 2.5 0 100 5 2.5 2.5 0 000-5M1.5 14a4.5 4.5 0 019 0M11 3a2.5 2.5 0 010 4.5M12.5 10a4.5 4.5 0 012 4', render: name => name ? <GroupPage group={name} /> : <Groups /> },
+  { path: 'transactions', title: 'Transactions', section: 'Data', icon: 'M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M5 8l2 2 4-4', render: () => <Transactions /> },
+  { path: 'locks', title: 'Locks', section: 'Data', icon: 'M3 7h10v7H3zM5 7V5a3 3 0 016 0v2', render: () => <Locks /> },
+
+  { path: 'users', title: 'Users', section: 'Security', icon: 'M8 2a3 3 0 100 6 3 3 0 000-6M2.5 14.5a5.5 4.5 0 0111 0', render: () => <Users /> },
+  { path: 'acls', title: 'ACLs', section: 'Security', icon: 'M8 1.5l5.5 2v4c0 3.5-2.5 6-5.5 7-3-1-5.5-3.5-5.5-7v-4zM5.5 8l2 2 3-4', render: () => <Acls /> },
+  { path: 'quotas', title: 'Quotas', section: 'Security', icon: 'M3 13a6.5 6.5 0 1110 0M8 9l3-4', render: () => <Quotas /> },
+]
