@@ -27,6 +27,7 @@ import (
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
+	"minikafka/replication/mirror"
 	"minikafka/security"
 	"minikafka/txncoord"
 )
@@ -56,6 +57,7 @@ type Broker struct {
 	audit          *security.AuditLogger
 	quotas         *security.Quotas
 	partitions     *replication.Manager
+	mirrors        *mirror.Manager // Nil until the broker role has started.
 	dirAssignments pendingDirAssignments
 	groups         *groupcoord.Service
 	transactions   *txncoord.Service
@@ -201,6 +203,9 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	})
 	b.progress.setPhase(phaseLoadingPartitions)
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
+	b.mirrors = mirror.NewManager(mirror.Options{
+		NodeID: b.nodeID, Partitions: b.partitions, Clock: b.opts.Clock, Logger: b.logger(loggers.ReplicaFetcher), Dial: b.network.DialMirrorSource,
+	})
 	b.groups = b.newGroupCoordinator()
 	ids := txncoord.NewProducerIDManager(b.allocateProducerIDs)
 	peers := interbroker.Options{
@@ -221,11 +226,12 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	// incarnation's leaderships, so the coordinators would load their partitions twice.
 	b.cluster.Subscribe("groups", b.groups.Apply)
 	b.cluster.Subscribe("transactions", b.transactions.Apply)
+	b.cluster.Subscribe("mirrors", b.mirrors.Apply)
 	h := &handlers.Handlers{
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock,
 		Config: b.currentConfig.Load, ValidateConfig: b.validateDynamicConfig, Image: b.cluster.Image,
-		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled,
+		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled, MirrorStatus: b.mirrors.Status,
 		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
 	}
@@ -379,6 +385,7 @@ func (b *Broker) stop(ctx context.Context) error {
 			b.groups.Close()
 		}
 		if b.partitions != nil {
+			b.mirrors.Close()
 			b.partitions.Close()
 		}
 	}

@@ -53,6 +53,7 @@ var errorTable = []struct {
 	{replication.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{replication.ErrNotEnoughReplicasAfterAppend, kerr.NotEnoughReplicasAfterAppend},
 	{replication.ErrPolicyViolation, kerr.PolicyViolation},
+	{replication.ErrReadOnly, kerr.PolicyViolation},
 	{replication.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{replication.ErrUnsupportedTimestamp, kerr.UnsupportedVersion},
 

@@ -12,6 +12,7 @@ import (
 	"minikafka/health"
 	"minikafka/internal/clock"
 	"minikafka/internal/loggers"
+	"minikafka/internal/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -101,6 +102,9 @@ type Handlers struct {
 	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active
 	// controller only until ctx is done. It may be nil.
 	HealthSnapshot func(ctx context.Context) *health.Snapshot
+	// MirrorStatus returns the status of the read-only partitions that this broker leads. It may be
+	// nil.
+	MirrorStatus func() mirrorspec.Status
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
 	RunAsync func(func())

@@ -2,6 +2,7 @@ package handlers
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -56,6 +57,11 @@ func (h *Handlers) describeMirrorConfigs(r *kmsg.DescribeConfigsRequestResource)
 		return config.DescribeMirrorConfigs(config.TopicScope, h.Image().Configs(resource), r.ConfigNames)
 	case resource == metadata.Resource{Type: metadata.ResourceBroker}:
 		return config.DescribeMirrorConfigs(config.BrokerScope, h.Image().Configs(resource), r.ConfigNames)
+	case resource == metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(h.NodeID))}:
+		if h.MirrorStatus != nil && slices.Contains(r.ConfigNames, mirrorspec.StatusKey) {
+			status := h.MirrorStatus().Encode()
+			return []config.Entry{{Name: mirrorspec.StatusKey, Value: &status, Type: config.String, Source: config.DefaultSource, ReadOnly: true}}
+		}
 	}
 	return nil
 }

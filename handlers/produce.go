@@ -236,6 +236,9 @@ func (c *produceCall) failPartition(to *kmsg.ProduceResponseTopicPartition, err 
 		c.firstErr = err
 	}
 	to.ErrorCode = c.h.errorCodeFor(err, kmsg.Produce, c.version)
+	if errors.Is(err, replication.ErrReadOnly) {
+		to.ErrorMessage = kmsg.StringPtr(err.Error())
+	}
 	var records *protocol.RecordErrors
 	if !errors.As(err, &records) {
 		return

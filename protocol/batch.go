@@ -211,6 +211,12 @@ func (b Batch) SetLeaderEpoch(epoch int32) {
 	binary.BigEndian.PutUint32(b[leaderEpochPos:], uint32(epoch))
 }
 
+// SetProducerID sets the producer ID in place and updates the CRC.
+func (b Batch) SetProducerID(id int64) {
+	binary.BigEndian.PutUint64(b[producerIDPos:], uint64(id))
+	b.SetCRC()
+}
+
 // SetMaxTimestamp sets the timestamp type and max timestamp in place, and updates the CRC if either
 // changed.
 func (b Batch) SetMaxTimestamp(logAppendTime bool, maxTimestamp int64) {

@@ -11,7 +11,7 @@ import (
 
 // Append validates a batch and appends it to the leader's log. If flush.messages is reached, it
 // returns only after the records are flushed. It fails with ErrNotLeader, ErrNotEnoughReplicas,
-// *protocol.RecordErrors, or another protocol or logstore error.
+// ErrReadOnly, *protocol.RecordErrors, or another protocol or logstore error.
 func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	p.AddStat(ProduceRequests, 1)
 	role := p.role.Load()
@@ -75,7 +75,13 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result AppendResult, err error) {
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()
-	if result, err = p.appendToLog(p.role.Load(), r, v); err != nil {
+	role := p.role.Load()
+	if role.mirror != nil {
+		if handled, err := role.interceptReadOnlyAppend(&r); handled {
+			return AppendResult{logstore.AppendInfo{FirstOffset: -1, LastOffset: -1}, role.leaderEpoch}, err
+		}
+	}
+	if result, err = p.appendToLog(role, r, v); err != nil {
 		return result, err
 	}
 	p.AddStat(MessagesIn, result.LastOffset-result.FirstOffset+1)

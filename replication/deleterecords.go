@@ -7,8 +7,12 @@ import "minikafka/logstore"
 func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()
-	if err := p.role.Load().checkLeader(-1); err != nil {
+	role := p.role.Load()
+	if err := role.checkLeader(-1); err != nil {
 		return -1, err
+	}
+	if role.mirror != nil {
+		return -1, role.readOnlyError()
 	}
 	if !p.config.Load().deletable {
 		return -1, ErrPolicyViolation

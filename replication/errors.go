@@ -11,6 +11,8 @@ var (
 	ErrNotEnoughReplicas            = errors.New("fewer in-sync replicas than min.insync.replicas")
 	ErrNotEnoughReplicasAfterAppend = errors.New("fewer in-sync replicas than min.insync.replicas after the append")
 	ErrPolicyViolation              = errors.New("records of a compacted topic cannot be deleted")
+	// ErrReadOnly means that the topic's mirror state rejects writes.
+	ErrReadOnly = errors.New("topic is read-only")
 	// ErrOffsetNotAvailable means that a new leader's high watermark has not yet reached the start
 	// offset of its leader epoch.
 	ErrOffsetNotAvailable = errors.New("high watermark is below the leader epoch start offset")

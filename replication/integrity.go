@@ -205,6 +205,9 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 	// The leader verifies a read from the high watermark or above only if the fetch is repeated. So
 	// reject an offset gap once, and accept it if the leader sends it again.
 	opts := logstore.AppendOptions{Origin: logstore.OriginReplication, Contiguous: end >= highWatermark && !p.lastAppendFailed}
+	if p.role.Load().isCopy() {
+		opts.Contiguous = false // The leader appends the gaps of a compacted source.
+	}
 	_, err = p.log.AppendWithOptions(opts, batches, leaderEpoch, -1)
 	p.lastAppendFailed = err != nil
 	return err

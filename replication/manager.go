@@ -14,6 +14,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/clock"
+	"minikafka/internal/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/metadata"
 )
@@ -242,6 +243,7 @@ type replicaUpdate struct {
 	state     *metadata.Partition
 	topic     *hostedTopic
 	slot      **Partition
+	mirror    *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
 }
 
 func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, values *config.Values, first bool) {
@@ -257,8 +259,13 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 		list := make([]*Partition, len(t.Partitions))
 		copy(list, *hosted.partitions.Load())
 		lists[hosted] = list
+		planned := len(updates)
 		for i := range t.Partitions {
 			updates = m.planReplicaUpdate(updates, hosted, t, int32(i), &list[i])
+		}
+		mirror, _ := MirrorState(image, t.Name) // The mirror manager reports an invalid state.
+		for i := planned; i < len(updates); i++ {
+			updates[i].mirror = mirror
 		}
 	}
 	for i := range updates {
@@ -266,6 +273,7 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 	}
 	c := leadershipChangeOptions{nodeID: m.o.NodeID, maxLag: config.Get(values, config.ReplicaLagTimeMaxMs), eligible: isrEligibility(image)}
 	for i := range updates {
+		c.mirror = updates[i].mirror
 		m.applyReplicaUpdate(&updates[i], c)
 	}
 	m.mu.Lock()
@@ -310,8 +318,7 @@ func (m *Manager) getOrCreateTopic(image *metadata.Image, t *metadata.Topic, val
 		return nil
 	}
 	hosted = &hostedTopic{id: t.ID}
-	overrides := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name})
-	hosted.config.Store(newTopicConfig(t.Name, values.Topic(overrides)))
+	hosted.config.Store(topicConfigInImage(image, t.Name, values))
 	hosted.partitions.Store(&[]*Partition{})
 	return hosted
 }
@@ -372,8 +379,7 @@ func (m *Manager) hostedTopics() map[string]*hostedTopic {
 
 func (m *Manager) reconfigureTopics(image *metadata.Image, affected map[string]*hostedTopic, values *config.Values) {
 	for name, t := range affected {
-		overrides := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: name})
-		t.config.Store(newTopicConfig(name, values.Topic(overrides)))
+		t.config.Store(topicConfigInImage(image, name, values))
 		for _, p := range *t.partitions.Load() {
 			if p != nil {
 				p.reconfigure()

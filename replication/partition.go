@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -72,6 +73,8 @@ type replicaRole struct {
 	soleReplica bool
 	fullISR     bool // fullISR is true if every assigned replica is in the ISR.
 	hasPeer     bool // hasPeer is true if another replica is in the ISR or ELR.
+	// mirror is the topic's mirror state in this leader epoch, or nil if the topic is writable.
+	mirror *mirrorspec.Topic
 	// offlineErr is set if the partition was deleted or its log is unavailable.
 	offlineErr error
 }

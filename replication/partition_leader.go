@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"minikafka/internal/mirrorspec"
 	"minikafka/metadata"
 )
 
@@ -13,6 +14,7 @@ type leadershipChangeOptions struct {
 	nodeID   int32
 	maxLag   time.Duration
 	eligible func(broker int32) bool // Reports whether a broker may join an ISR.
+	mirror   *mirrorspec.Topic       // The topic's mirror state, or nil if it is writable.
 }
 
 // applyStateLocked makes the partition a leader or follower according to state. It does no disk
@@ -25,6 +27,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		isLeader: state.Leader == c.nodeID, leaderSinceEpoch: state.LeaderEpoch,
 		soleReplica: len(state.Replicas) == 1 && slices.Equal(state.ISR, state.Replicas),
 		fullISR:     len(state.ISR) >= len(state.Replicas), hasPeer: hasCompletePeer(state, c.nodeID),
+		mirror: c.mirror,
 	}
 	if slices.Contains(state.ISR, c.nodeID) && p.rebuilding.Swap(false) {
 		p.logger.Info("rebuilt replica rejoined the ISR", "topic", p.tp.Topic, "partition", p.tp.Partition)
@@ -32,8 +35,8 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	if old != nil {
 		next.offlineErr = old.offlineErr
 		// Leadership was uninterrupted if the epoch grew by at most one, because another leader
-		// would have had an epoch of its own.
-		if old.isLeader && state.LeaderEpoch-old.leaderEpoch <= 1 {
+		// would have had an epoch of its own. A truncation discards records like another leader.
+		if old.isLeader && state.LeaderEpoch-old.leaderEpoch <= 1 && !next.isTruncating() {
 			next.leaderSinceEpoch = old.leaderSinceEpoch
 		}
 	}
@@ -86,6 +89,9 @@ func (p *Partition) startLeaderEpochLocked() error {
 	if !role.needsEpochStart() {
 		return nil
 	}
+	if err := p.truncateToCut(role); err != nil {
+		return err
+	}
 	logEnd := p.log.LogEndOffset()
 	if err := p.log.AssignEpoch(role.leaderEpoch, logEnd); err != nil {
 		return fmt.Errorf("starting leader epoch %d of %v: %w", role.leaderEpoch, p.tp, err)
@@ -97,6 +103,9 @@ func (p *Partition) startLeaderEpochLocked() error {
 		return nil // The role changed concurrently; a newer leader epoch is started separately.
 	}
 	current.epochStarted = true
+	if current.isTruncating() {
+		p.isr.forgetProgressAbove(logEnd)
+	}
 	p.isr.startEpoch(logEnd, max(p.log.HighWatermark(), p.log.LogStartOffset()), p.now())
 	p.role.Store(&current)
 	p.publishHighWatermark(p.isr.highWatermark, nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/mirrorspec"
 	"minikafka/protocol"
 	"minikafka/security"
 )
@@ -56,6 +57,8 @@ type secureDialer struct {
 	protocol  config.SecurityProtocol
 	mechanism string
 	jaas      security.JAASEntry
+	// external is true if the peer belongs to another cluster and may be an older version.
+	external bool
 }
 
 func (p secureDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
@@ -69,6 +72,36 @@ func (p secureDialer) dial(ctx context.Context, network, address string) (net.Co
 	}
 	if err == nil && p.protocol != config.SSL {
 		ready, err = p.authenticate(ctx, ready)
+	}
+	if err != nil {
+		_ = nc.Close()
+		return nil, err
+	}
+	return ready, nil
+}
+
+// DialMirrorSource opens an authenticated connection to a broker of a mirror's source cluster. It
+// never uses this node's own certificates or credentials.
+func (s *Server) DialMirrorSource(ctx context.Context, address string, secret mirrorspec.Secret) (net.Conn, error) {
+	tlsConfig, err := secret.TLSConfig()
+	if err != nil {
+		return nil, err
+	}
+	nc, err := s.opts.Dial(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	ready := nc
+	if tlsConfig != nil {
+		tlsConfig.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address.
+		tlsConn := tls.Client(nc, tlsConfig)
+		if ready, err = tlsConn, tlsConn.HandshakeContext(ctx); err != nil {
+			err = fmt.Errorf("SSL handshake failed: %w", err)
+		}
+	}
+	if sasl := secret.SASL; err == nil && sasl != nil {
+		jaas := security.JAASEntry{Options: map[string]string{"username": sasl.Username, "password": sasl.Password}}
+		ready, err = secureDialer{server: s, mechanism: sasl.Mechanism, jaas: jaas, external: true}.authenticate(ctx, ready)
 	}
 	if err != nil {
 		_ = nc.Close()
@@ -93,7 +126,7 @@ func (s saslSessionConn) Expired() bool { return time.Now().After(s.expiry) }
 // authenticate performs the client side of SASL authentication on nc.
 func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, error) {
 	client := protocol.Client{ID: strconv.Itoa(int(p.server.opts.NodeID)), Address: nc.RemoteAddr().String(),
-		Dial: func(context.Context, string, string) (net.Conn, error) { return nc, nil }}
+		Dial: func(context.Context, string, string) (net.Conn, error) { return nc, nil }, NegotiateVersions: p.external}
 	handshake := kmsg.NewPtrSASLHandshakeRequest()
 	handshake.Version, handshake.Mechanism = 1, p.mechanism
 	resp, err := client.Do(ctx, handshake)

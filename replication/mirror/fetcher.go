@@ -1,0 +1,337 @@
+package mirror
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/mirrorspec"
+)
+
+const (
+	// Fetch v12 added LastFetchedEpoch, and v13 replaced topic names with topic IDs.
+	fetchByNameVersion, fetchByIDVersion = 12, 13
+	listOffsetsVersion                   = 6
+	earliestTimestamp, latestTimestamp   = -2, -1
+
+	maxFetchWait = 500 * time.Millisecond
+	// minPartitionBytes is the smallest share of a response that a partition is offered.
+	minPartitionBytes = 1 << 20
+	// followerPollInterval is the time between checks of a partition that awaits its followers.
+	followerPollInterval = 5 * time.Millisecond
+
+	// After a response below minBufferBytes, the next fetch starts no sooner than minFetchInterval
+	// plus fetchIntervalPerPartition for each partition after the previous one. A nearby source would
+	// otherwise receive one request, listing every partition, for each batch.
+	minFetchInterval          = 5 * time.Millisecond
+	fetchIntervalPerPartition = 50 * time.Microsecond
+	// bufferIdleTimeout is how long a large response buffer is kept without being needed.
+	bufferIdleTimeout = 10 * time.Second
+)
+
+// fetcher copies the partitions that one source broker leads. It has one request in flight, because
+// the offset of a fetch is known only from the previous response. It is guarded by Manager.mu.
+type fetcher struct {
+	source        *source
+	conn          *connection
+	partitions    []*partition
+	busy          bool
+	notBefore     time.Time // Earliest time of the next request.
+	lastLargeRead time.Time
+}
+
+// requestedPartition is a partition in a request, with the state that the request was built from.
+type requestedPartition struct {
+	*partition
+	log       logRange
+	comparing bool
+	restartAt int64 // The fetch offset in phaseRestart, otherwise -1.
+	firstCopy bool  // Copying has not begun, so offsets that the source lacks are not a loss.
+}
+
+// partitionKey identifies a source partition in a response.
+type partitionKey struct {
+	topic     string
+	partition int32
+}
+
+// request holds the partitions of a request in flight.
+type request struct {
+	partitions []*requestedPartition
+	byKey      map[partitionKey]*requestedPartition
+}
+
+// schedule adds the fetcher's next request to plan if one is due.
+func (f *fetcher) schedule(plan *schedule, maxBytes int) {
+	if f.busy || !plan.isDue(f.notBefore) {
+		return
+	}
+	// A long poll must end when a partition that it omits becomes due.
+	waiting := schedule{now: plan.now, next: plan.now.Add(maxFetchWait)}
+	due := map[phase][]*partition{}
+	for _, p := range f.partitions {
+		switch ph := p.phase; {
+		case !f.isReady(p, &waiting):
+		case ph == phaseListStart || ph == phaseListEnd:
+			due[ph] = append(due[ph], p)
+		default:
+			due[phaseCopy] = append(due[phaseCopy], p)
+		}
+	}
+	switch {
+	case len(due[phaseListEnd]) > 0:
+		plan.tasks = append(plan.tasks, f.newListOffsetsTask(due[phaseListEnd], latestTimestamp))
+	case len(due[phaseListStart]) > 0:
+		plan.tasks = append(plan.tasks, f.newListOffsetsTask(due[phaseListStart], earliestTimestamp))
+	case len(due[phaseCopy]) > 0:
+		plan.tasks = append(plan.tasks, f.newFetchTask(plan.now, due[phaseCopy], maxBytes, waiting.next.Sub(plan.now)))
+	default:
+		plan.isDue(waiting.next)
+	}
+}
+
+// isReady reports whether p can be part of a request now. If not, it adds the time of the next check
+// to waiting.
+func (f *fetcher) isReady(p *partition, waiting *schedule) bool {
+	switch {
+	case p.phase == phaseHalted:
+		return false
+	case p.busy || !p.prepared:
+		return waiting.isDue(waiting.now.Add(minBackoff))
+	case !waiting.isDue(p.retryAt):
+		return false
+	}
+	if err := p.replica.CheckWritable(p.leaderEpoch); err != nil {
+		f.source.m.failLocally(p, err)
+		return waiting.isDue(p.retryAt)
+	}
+	return !p.awaitsFollowers() || waiting.isDue(waiting.now.Add(followerPollInterval))
+}
+
+// startRequest marks the fetcher and the partitions as busy. If two local topics copy the same source
+// partition, the second waits for the next request.
+func (f *fetcher) startRequest(partitions []*partition) request {
+	f.busy = true
+	r := request{byKey: make(map[partitionKey]*requestedPartition, len(partitions))}
+	for _, p := range partitions {
+		key := partitionKey{p.spec.SourceTopic, p.tp.Partition}
+		if r.byKey[key] != nil {
+			continue
+		}
+		entry := &requestedPartition{partition: p, log: p.logRange(), restartAt: -1}
+		entry.firstCopy = entry.log.end == 0 && p.lastFetch.IsZero()
+		if entry.comparing = p.isComparing(entry.log); p.phase == phaseRestart {
+			entry.restartAt = p.sourceStart
+		}
+		p.busy, r.byKey[key], r.partitions = true, entry, append(r.partitions, entry)
+	}
+	return r
+}
+
+// claim returns a partition of the request the first time that the response names it, otherwise nil.
+func (r request) claim(topic string, partition int32) *requestedPartition {
+	key := partitionKey{topic, partition}
+	defer delete(r.byKey, key)
+	return r.byKey[key]
+}
+
+// finishRequest releases the fetcher and its partitions. The caller holds Manager.mu.
+func (f *fetcher) finishRequest(r request, throttleMs int32, err error) {
+	f.busy = false
+	if throttleMs > 0 {
+		f.notBefore = f.source.m.now().Add(time.Duration(throttleMs) * time.Millisecond)
+	}
+	for _, p := range r.partitions {
+		if p.busy = false; err != nil && f.conn.isOpen() {
+			f.retry(p.partition, err.Error())
+		} else if err != nil {
+			p.onError(f.source.m.now(), "")
+		}
+		if p.failure == mirrorspec.Diverged {
+			f.source.metadataStale = true // The broker may no longer be the leader.
+		}
+		f.source.m.logProblem(p.partition)
+	}
+}
+
+// retry handles an error from the source or its connection. The caller holds Manager.mu.
+func (f *fetcher) retry(p *partition, problem string) {
+	p.onError(f.source.m.now(), problem)
+	f.source.metadataStale = true
+}
+
+func (f *fetcher) newListOffsetsTask(partitions []*partition, timestamp int64) *Task {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Version = listOffsetsVersion
+	r := f.startRequest(partitions)
+	for _, p := range r.partitions {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.spec.SourceTopic {
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.spec.SourceTopic})
+		}
+		entry := kmsg.NewListOffsetsRequestTopicPartition()
+		entry.Partition, entry.CurrentLeaderEpoch, entry.Timestamp = p.tp.Partition, p.route.leaderEpoch, timestamp
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, entry)
+	}
+	return f.conn.newTask(req, maxFetchBytes, func(response kmsg.Response, err error) {
+		f.source.m.mu.Lock()
+		defer f.source.m.mu.Unlock()
+		if err != nil {
+			f.finishRequest(r, 0, err)
+			return
+		}
+		resp := response.(*kmsg.ListOffsetsResponse)
+		for _, t := range resp.Topics {
+			for _, entry := range t.Partitions {
+				if p := r.claim(t.Topic, entry.Partition); p != nil && entry.ErrorCode == 0 && entry.Offset >= 0 {
+					p.onListedOffset(f.source.m.now(), p.log, entry.Offset)
+				} else if p != nil {
+					f.retry(p.partition, describeErrorCode(p.partition, cmp.Or(entry.ErrorCode, kerr.OffsetNotAvailable.Code)))
+				}
+			}
+		}
+		for _, p := range r.byKey {
+			f.retry(p.partition, "the source omitted the partition from a ListOffsets response")
+		}
+		f.finishRequest(r, resp.ThrottleMillis, nil)
+	})
+}
+
+func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes int, maxWait time.Duration) *Task {
+	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.lastServed, b.lastServed) })
+	r := f.startRequest(partitions)
+	req := kmsg.NewPtrFetchRequest()
+	req.Version, req.SessionEpoch = fetchByIDVersion, -1
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(maxWait.Milliseconds()), 1, int32(maxBytes)
+	lagging, names := 0, map[mirrorspec.TopicID]string{}
+	for _, p := range r.partitions {
+		if p.sourceHighWatermark < 0 || p.sourceHighWatermark > p.log.end {
+			lagging++
+		}
+		if p.phase != phaseCopy {
+			req.MaxWaitMillis = 0 // Report the new state without waiting for records.
+		}
+		if names[p.spec.SourceTopicID] = p.spec.SourceTopic; p.spec.SourceTopicID == (mirrorspec.TopicID{}) {
+			req.Version = fetchByNameVersion
+		}
+	}
+	for _, p := range r.partitions {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.spec.SourceTopic {
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.spec.SourceTopic, TopicID: p.spec.SourceTopicID})
+		}
+		entry := kmsg.NewFetchRequestTopicPartition()
+		entry.Partition, entry.CurrentLeaderEpoch = p.tp.Partition, p.route.leaderEpoch
+		entry.FetchOffset, entry.LastFetchedEpoch = p.fetchPosition(p.log)
+		entry.PartitionMaxBytes = int32(min(max(maxBytes/max(lagging, 1), minPartitionBytes), maxBytes))
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, entry)
+	}
+	bufferLimit := minBufferBytes
+	if now.Sub(f.lastLargeRead) < bufferIdleTimeout {
+		bufferLimit = maxBytes
+	}
+	return f.conn.newTask(req, bufferLimit, func(response kmsg.Response, err error) {
+		size, throttleMs := 0, int32(0)
+		if resp, _ := response.(*kmsg.FetchResponse); err == nil {
+			if err, throttleMs = kerr.ErrorForCode(resp.ErrorCode), resp.ThrottleMillis; err == nil {
+				size = f.handleFetchResponse(r, resp, names)
+			}
+		}
+		f.source.m.mu.Lock()
+		defer f.source.m.mu.Unlock()
+		if size >= min(minBufferBytes, maxBytes) {
+			f.lastLargeRead = f.source.m.now()
+		} else {
+			f.notBefore = now.Add(minFetchInterval + time.Duration(len(r.partitions))*fetchIntervalPerPartition)
+		}
+		f.source.recordFetched(f.source.m.now(), size)
+		f.finishRequest(r, throttleMs, err)
+	})
+}
+
+// handleFetchResponse applies a response and returns the size of its records. A throttled response
+// may omit partitions.
+func (f *fetcher) handleFetchResponse(r request, resp *kmsg.FetchResponse, names map[mirrorspec.TopicID]string) (size int) {
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		for j := range t.Partitions {
+			entry := &t.Partitions[j]
+			if p := r.claim(cmp.Or(t.Topic, names[t.TopicID]), entry.Partition); p != nil {
+				f.handlePartitionResponse(p, entry, size+len(entry.RecordBatches) == 0 && resp.ThrottleMillis == 0)
+			}
+			size += len(entry.RecordBatches)
+		}
+	}
+	return size
+}
+
+// handlePartitionResponse applies one partition's response. It holds Manager.mu only while it
+// updates the state machine, never during disk I/O.
+func (f *fetcher) handlePartitionResponse(p *requestedPartition, entry *kmsg.FetchResponseTopicPartition, exhausted bool) {
+	m := f.source.m
+	result := fetchResult{highWatermark: entry.HighWatermark, divergingEnd: -1, exhausted: exhausted}
+	if entry.DivergingEpoch.Epoch >= 0 {
+		result.divergingEnd = max(entry.DivergingEpoch.EndOffset, 0)
+	}
+	records, err := p.inspect(&result, entry.RecordBatches, p.log, p.comparing)
+	if !f.acceptResponse(p, entry.ErrorCode, result, err) {
+		return
+	}
+	skipped, size, lastEpoch := int64(0), 0, int32(-1)
+	if p.restartAt >= 0 {
+		if err = p.replica.RestartCopy(p.restartAt, p.leaderEpoch); err == nil && !p.firstCopy {
+			skipped = p.restartAt - p.log.end
+			m.logSkipped(p.partition, p.log.end, p.restartAt)
+		}
+	}
+	if err == nil {
+		size, lastEpoch, err = p.appendRecords(records, entry.LogStartOffset)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p.skippedOffsets += skipped
+	p.uncommittedBytes += size
+	f.source.counters.SkippedOffsets += skipped
+	f.source.counters.Bytes += int64(size)
+	if err != nil {
+		m.failLocally(p.partition, err)
+		return
+	}
+	p.onApplied(m.now(), p.logRange(), entry.HighWatermark, lastEpoch)
+}
+
+// acceptResponse passes a partition's response to the state machine and reports whether to apply it.
+func (f *fetcher) acceptResponse(p *requestedPartition, code int16, result fetchResult, inspectErr error) bool {
+	m := f.source.m
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if result.hasBatch {
+		m.served++
+		p.lastServed = m.served
+	}
+	switch {
+	case code == kerr.OffsetOutOfRange.Code:
+		p.onOutOfRange(p.log)
+	case code != 0:
+		f.retry(p.partition, describeErrorCode(p.partition, code))
+	case inspectErr != nil:
+		m.failLocally(p.partition, inspectErr)
+	default:
+		return p.onFetch(m.now(), p.log, result)
+	}
+	return false
+}
+
+// failLocally handles an error that new source metadata cannot resolve. The caller holds mu.
+func (m *Manager) failLocally(p *partition, err error) {
+	if errors.Is(err, errLegacyFormat) {
+		p.halt(mirrorspec.UnsupportedFormat, err.Error())
+	} else {
+		p.onError(m.now(), "failed to write the copy: "+err.Error())
+	}
+	m.logProblem(p)
+}

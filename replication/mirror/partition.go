@@ -1,0 +1,233 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"minikafka/internal/mirrorspec"
+	"minikafka/logstore"
+	"minikafka/protocol"
+	"minikafka/replication"
+)
+
+// maxUncommittedBytes is the amount that a leader appends before it waits for its followers. A fast
+// source would otherwise push them out of the ISR during the initial copy.
+const maxUncommittedBytes = 64 << 20
+
+// partition is a read-only partition that this broker leads, during one leader epoch.
+type partition struct {
+	// These fields are immutable.
+	replica     *replication.Partition
+	tp          logstore.TopicPartition
+	leaderEpoch int32
+	spec        *mirrorspec.Topic
+	mask        mirrorspec.ProducerIDMask
+
+	// The remaining fields are guarded by Manager.mu.
+	copyMachine
+	busy bool // A task owns the partition. Only that task writes to the log.
+	// prepared is true once the log is open and the local work of the state is done.
+	prepared bool
+	route    route
+	// lastServed is the sequence number of the last response with records. Requests list partitions
+	// in this order, so that a partition with a backlog cannot starve the others.
+	lastServed       int64
+	uncommittedBytes int
+	skippedOffsets   int64
+	cut              int64
+	aborted          []int64
+	loggedProblem    string
+}
+
+// route locates a partition's leader in the source cluster.
+type route struct {
+	address     string // Empty if the leader is unknown.
+	leaderEpoch int32
+	// failure and problem explain an empty address.
+	failure mirrorspec.Failure
+	problem string
+	// missingSince is the time since which the source's metadata has lacked the partition.
+	missingSince time.Time
+}
+
+func (p *partition) logRange() logRange {
+	log := p.replica.Log()
+	return logRange{log.LogStartOffset(), log.LogEndOffset()}
+}
+
+// awaitsFollowers reports whether fetching must wait until the appended records are committed.
+func (p *partition) awaitsFollowers() bool {
+	if _, highWatermark, _, logEnd := p.replica.Offsets(); highWatermark >= logEnd {
+		p.uncommittedBytes = 0
+	}
+	return p.uncommittedBytes >= maxUncommittedBytes
+}
+
+// prepare opens the log and starts the leader epoch. In the state Stopping it also aborts the open
+// transactions and returns the cut and the source's IDs of their producers.
+func (p *partition) prepare(replicas *replication.Manager) (cut int64, aborted []int64, err error) {
+	replicas.Open(p.replica)
+	if err := p.replica.CheckEpoch(p.leaderEpoch); err != nil || p.spec.State != mirrorspec.Stopping {
+		return mirrorspec.NoCut, nil, err
+	}
+	if err := p.replica.AbortCopiedTransactions(p.spec.SinceMs, p.leaderEpoch); err != nil {
+		return mirrorspec.NoCut, nil, err
+	}
+	// An earlier leader may have written some of the markers. Their timestamp identifies them.
+	log := p.logRange()
+	for !log.isEmpty() {
+		b, err := p.readLastBatch(log)
+		if err != nil {
+			return mirrorspec.NoCut, nil, err
+		}
+		if b == nil || !b.IsControl() || b.MaxTimestamp() != p.spec.SinceMs {
+			break
+		}
+		if marker, ok, _ := protocol.ParseMarker(b); !ok || marker.Commit {
+			break
+		}
+		log.end, aborted = b.BaseOffset(), append(aborted, p.mask.Map(b.ProducerID()))
+	}
+	slices.Sort(aborted)
+	return log.end, aborted, nil
+}
+
+// readLastBatch returns the local batch that ends at log.end, or nil if there is none.
+func (p *partition) readLastBatch(log logRange) (last protocol.Batch, err error) {
+	read, err := p.replica.Log().Read(log.end-1, log.end, 1, true)
+	if err != nil || read.Records == nil {
+		return nil, err
+	}
+	defer read.Records.Release()
+	data, err := read.Records.AppendTo(nil)
+	if err != nil {
+		return nil, err
+	}
+	last, _, err = protocol.NextBatch(data)
+	return last, err
+}
+
+// errLegacyFormat means that the source returned a message set of format v0 or v1.
+var errLegacyFormat = errors.New("the source has messages in a format before v2, which cannot be mirrored")
+
+// parseBatch returns the first batch of a response's records, or nil if no complete batch remains.
+func parseBatch(records []byte) (protocol.Batch, error) {
+	const magicPosition = 16
+	b, _, err := protocol.NextBatch(records)
+	switch {
+	case errors.Is(err, protocol.ErrShortBatch):
+		return nil, nil
+	case err != nil && records[magicPosition] < 2:
+		return nil, errLegacyFormat
+	}
+	return b, err
+}
+
+// inspect fills in the fields of r that depend on the fetched records and the local log. It returns
+// the records that follow the local log.
+func (p *partition) inspect(r *fetchResult, records []byte, log logRange, comparing bool) (rest []byte, err error) {
+	first, err := parseBatch(records)
+	if err != nil || first == nil {
+		return nil, err
+	}
+	r.hasBatch, r.baseOffset, r.epoch = true, first.BaseOffset(), first.LeaderEpoch()
+	if comparing && r.baseOffset < log.end {
+		if !first.CheckCRC() { // Corruption must not be reported as divergence.
+			return nil, checksumError(first)
+		}
+		last, err := p.readLastBatch(log)
+		if err != nil {
+			return nil, err
+		}
+		r.matches, records = p.mask.SameBatch(first, last), records[len(first):]
+	}
+	if c := p.replica.Log().Config(); c.CleanupCompact && logstore.HasCompactedRecords(records, log.end) {
+		r.compacted, r.deleteRetention = true, c.DeleteRetentionMs
+		r.logExpired, err = p.replica.Log().OlderThanDeleteRetention()
+	}
+	return records, err
+}
+
+func checksumError(b protocol.Batch) error {
+	return fmt.Errorf("%w: checksum mismatch in the source's batch at offset %d", protocol.ErrCorrupt, b.BaseOffset())
+}
+
+// localize rewrites source batches in place for the local log. It returns the complete batches
+// before the first invalid one, and the source's leader epoch of the last, or -1. An invalid batch
+// is an error only if it is the first.
+func localize(records []byte, mask mirrorspec.ProducerIDMask, leaderEpoch int32) (batches []byte, lastEpoch int32, err error) {
+	size, lastEpoch := 0, int32(-1)
+	for {
+		b, err := parseBatch(records[size:])
+		if b != nil && !b.CheckCRC() { // Check first, because a new checksum would hide corruption.
+			b, err = nil, checksumError(b)
+		}
+		if b == nil && size == 0 {
+			return nil, -1, err
+		}
+		if b == nil {
+			return records[:size], lastEpoch, nil
+		}
+		if lastEpoch = b.LeaderEpoch(); b.HasProducerID() {
+			b.SetProducerID(mask.Map(b.ProducerID()))
+		}
+		b.SetLeaderEpoch(leaderEpoch)
+		size += len(b)
+	}
+}
+
+// appendRecords appends fetched records and follows the source's log start offset. It returns the
+// bytes appended and the source's leader epoch of the last batch, or -1.
+func (p *partition) appendRecords(records []byte, sourceStart int64) (size int, lastEpoch int32, err error) {
+	batches, lastEpoch, err := localize(records, p.mask, p.leaderEpoch)
+	if err == nil && len(batches) > 0 {
+		err = p.replica.AppendCopied(batches, p.leaderEpoch)
+	}
+	if err != nil {
+		return 0, -1, err
+	}
+	// The append must be recorded even if this fails. The next response repeats the attempt, and the
+	// log reports its own storage errors.
+	_ = p.replica.AdvanceCopyStart(sourceStart, p.leaderEpoch)
+	return len(batches), lastEpoch, nil
+}
+
+// currentProblem returns the failure, if any, and the description of the failure or retried error.
+func (p *partition) currentProblem() (mirrorspec.Failure, string) {
+	if p.route.failure != "" || p.failure == "" && p.route.problem != "" {
+		return p.route.failure, p.route.problem
+	}
+	return p.failure, p.problem
+}
+
+// status returns the partition's status, or false if it is not open or no longer led here.
+func (p *partition) status(now time.Time) (s mirrorspec.PartitionStatus, ok bool) {
+	if !p.prepared && p.problem == "" || p.replica.NeedsLogOpen() {
+		return s, false
+	}
+	s = mirrorspec.PartitionStatus{
+		Partition: p.tp.Partition, LeaderEpoch: p.leaderEpoch, SourceHighWatermark: p.sourceHighWatermark,
+		LastFetchAgeMs: -1, SkippedOffsets: p.skippedOffsets, Unverified: p.unverified, Cut: mirrorspec.NoCut,
+	}
+	s.Failure, s.Error = p.currentProblem()
+	s.LogStartOffset, s.HighWatermark, s.LastStableOffset, s.LogEndOffset = p.replica.Offsets()
+	s.LastStableOffset = min(s.LastStableOffset, s.HighWatermark) // They are not read atomically.
+	if s.CopiedOffset = s.HighWatermark; s.HighWatermark == s.LogEndOffset {
+		s.CopiedOffset = max(s.CopiedOffset, p.gapEnd)
+	}
+	if !p.lastFetch.IsZero() {
+		s.LastFetchAgeMs = max(0, now.Sub(p.lastFetch).Milliseconds())
+	}
+	switch state := p.spec.State; {
+	case !p.prepared, state == mirrorspec.Mirroring, state == mirrorspec.Paused:
+	case state == mirrorspec.Truncating || s.LastStableOffset == s.LogEndOffset:
+		s.Settled = p.replica.IsSettledAt(s.LogEndOffset, p.leaderEpoch)
+	}
+	if s.Settled && p.spec.State == mirrorspec.Stopping {
+		s.Cut, s.CopiedOffset, s.AbortedProducerIDs = p.cut, p.cut, p.aborted
+	}
+	// Check last, so that the offsets cannot belong to a later leader epoch.
+	return s, p.replica.CheckEpoch(p.leaderEpoch) == nil
+}

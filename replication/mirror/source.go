@@ -1,0 +1,264 @@
+package mirror
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/mirrorspec"
+)
+
+const (
+	metadataVersion = 12
+	// metadataMaxAge bounds the time for which a deposed source leader can go unnoticed.
+	metadataMaxAge = 10 * time.Second
+	// deletionGracePeriod is how long a source partition must be missing before it counts as deleted.
+	// A source broker may not have learned of a new topic yet.
+	deletionGracePeriod = 2 * time.Second
+	// rateBurst is the period whose unused rate may be spent later.
+	rateBurst = 250 * time.Millisecond
+)
+
+// source is the source cluster of one mirror. It is guarded by Manager.mu.
+type source struct {
+	m        *Manager
+	counters mirrorspec.MirrorStatus
+
+	definition mirrorspec.Mirror
+	secret     mirrorspec.Secret
+	rawSecret  string
+	invalid    error // The definition or the secret is unusable.
+
+	partitions []*partition        // The partitions in the state Mirroring, sorted.
+	fetchers   map[string]*fetcher // By the address of the source broker.
+	// throttledUntil is the time at which the fetched bytes no longer exceed the rate limit.
+	throttledUntil time.Time
+
+	metadataConn    *connection
+	metadataBusy    bool
+	metadataStale   bool // A partition has no leader or has received an error.
+	metadataAt      time.Time
+	metadataBackoff time.Duration
+	brokers         []string // Addresses in the last Metadata response.
+	nextServer      int      // Index into the bootstrap servers followed by brokers.
+}
+
+// configure applies the mirror's configs. It reconnects only if they affect the connections.
+func (s *source) configure(configs map[string]string) {
+	rawSecret := configs[mirrorspec.SecretKey(s.counters.Name)]
+	definition, err := mirrorspec.ParseMirror(configs[mirrorspec.MirrorKey(s.counters.Name)])
+	unchanged := err == nil && s.invalid == nil && rawSecret == s.rawSecret && definition.SourceClusterID == s.definition.SourceClusterID &&
+		slices.Equal(definition.BootstrapServers, s.definition.BootstrapServers)
+	if definition.RateBytesPerSecond != s.definition.RateBytesPerSecond {
+		s.throttledUntil = time.Time{}
+	}
+	if s.definition = definition; unchanged {
+		return
+	}
+	if err == nil {
+		s.secret, err = mirrorspec.ParseSecret(rawSecret)
+	}
+	s.rawSecret, s.invalid = rawSecret, err
+	s.disconnect()
+	for _, p := range s.partitions {
+		p.route = route{}
+	}
+}
+
+// disconnect closes all connections and forgets the source's metadata.
+func (s *source) disconnect() {
+	for _, f := range s.fetchers {
+		f.conn.close()
+	}
+	s.metadataConn.close()
+	s.fetchers, s.metadataConn, s.metadataBusy = nil, nil, false
+	s.brokers, s.nextServer, s.metadataAt = nil, 0, time.Time{}
+}
+
+// assignFetchers gives each partition to the fetcher of its source leader and closes idle fetchers.
+func (s *source) assignFetchers() {
+	if len(s.partitions) == 0 || s.invalid != nil {
+		s.disconnect()
+		return
+	}
+	for _, f := range s.fetchers {
+		f.partitions = f.partitions[:0]
+	}
+	for _, p := range s.partitions {
+		if p.route.address == "" {
+			s.metadataStale = true
+			continue
+		}
+		f := s.fetchers[p.route.address]
+		if f == nil {
+			if f = (&fetcher{source: s, conn: s.newConnection(p.route.address)}); s.fetchers == nil {
+				s.fetchers = map[string]*fetcher{}
+			}
+			s.fetchers[p.route.address] = f
+		}
+		f.partitions = append(f.partitions, p)
+	}
+	for address, f := range s.fetchers {
+		if len(f.partitions) == 0 {
+			f.conn.close()
+			delete(s.fetchers, address)
+		}
+	}
+}
+
+func (s *source) newConnection(address string) *connection {
+	return newConnection(s.m.closing, address, mirrorspec.ClientIDPrefix+"-"+s.counters.Name, s.secret, s.m.o.Dial)
+}
+
+// schedule adds the source's due requests to plan. maxBytes limits each fetch response.
+func (s *source) schedule(plan *schedule, maxBytes int) {
+	if len(s.partitions) == 0 || s.invalid != nil {
+		return
+	}
+	refreshAfter := metadataMaxAge
+	if s.metadataStale {
+		refreshAfter = max(s.metadataBackoff, minBackoff)
+	}
+	if !s.metadataBusy && plan.isDue(s.metadataAt.Add(refreshAfter)) {
+		plan.tasks = append(plan.tasks, s.newMetadataTask())
+	}
+	if rate := s.definition.RateBytesPerSecond; rate > 0 && len(s.fetchers) > 0 {
+		if !plan.isDue(s.throttledUntil) {
+			return
+		}
+		maxBytes = int(min(int64(maxBytes), max(rate/int64(time.Second/rateBurst)/int64(len(s.fetchers)), 1)))
+	}
+	for _, address := range slices.Sorted(maps.Keys(s.fetchers)) {
+		s.fetchers[address].schedule(plan, maxBytes)
+	}
+}
+
+// recordFetched charges the bytes of a response to the rate limit.
+func (s *source) recordFetched(now time.Time, bytes int) {
+	rate := s.definition.RateBytesPerSecond
+	if rate <= 0 {
+		return
+	}
+	if earliest := now.Add(-rateBurst); s.throttledUntil.Before(earliest) {
+		s.throttledUntil = earliest
+	}
+	s.throttledUntil = s.throttledUntil.Add(time.Duration(int64(bytes) * int64(time.Second) / rate))
+}
+
+func (s *source) newMetadataTask() *Task {
+	if s.metadataConn == nil {
+		servers := slices.Concat(s.definition.BootstrapServers, s.brokers)
+		s.metadataConn = s.newConnection(servers[s.nextServer%len(servers)])
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Version, req.AllowAutoTopicCreation = metadataVersion, false
+	partitions, requested := slices.Clone(s.partitions), map[string]bool{}
+	for _, p := range partitions {
+		if !requested[p.spec.SourceTopic] {
+			requested[p.spec.SourceTopic] = true
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &p.spec.SourceTopic})
+		}
+	}
+	conn := s.metadataConn
+	s.metadataBusy, s.metadataStale = true, false
+	return conn.newTask(req, minBufferBytes, func(resp kmsg.Response, err error) {
+		s.m.mu.Lock()
+		defer s.m.mu.Unlock()
+		if s.metadataConn == conn { // Otherwise the mirror was reconfigured.
+			metadata, _ := resp.(*kmsg.MetadataResponse)
+			s.handleMetadata(partitions, metadata, err)
+		}
+	})
+}
+
+// handleMetadata updates the routes of the partitions for which metadata was requested.
+func (s *source) handleMetadata(partitions []*partition, resp *kmsg.MetadataResponse, err error) {
+	now := s.m.now()
+	s.metadataBusy, s.metadataAt, s.m.routesChanged = false, now, true
+	switch {
+	case err != nil:
+		for _, p := range partitions {
+			// A partition with a route keeps fetching, and a failure is more important than err.
+			if p.route.address == "" && p.route.failure == "" {
+				p.route.problem = err.Error()
+			}
+		}
+	case resp.ClusterID == nil || *resp.ClusterID != s.definition.SourceClusterID:
+		s.brokers = nil
+		problem := fmt.Sprintf("%s does not belong to the source cluster %s; correct the mirror's bootstrap servers", s.metadataConn.address, s.definition.SourceClusterID)
+		for _, p := range partitions {
+			p.route = route{failure: mirrorspec.ClusterChanged, problem: problem}
+		}
+	default:
+		s.updateRoutes(now, partitions, resp)
+	}
+	for _, p := range partitions {
+		s.m.logProblem(p)
+	}
+	if err == nil && !slices.ContainsFunc(partitions, func(p *partition) bool { return p.route.address == "" }) {
+		s.metadataBackoff = 0
+		return
+	}
+	// Try another broker, because this one may be down or have stale metadata.
+	s.metadataConn.close()
+	s.metadataConn, s.metadataStale, s.metadataBackoff = nil, true, min(max(2*s.metadataBackoff, minBackoff), maxBackoff)
+	s.nextServer++
+}
+
+func (s *source) updateRoutes(now time.Time, partitions []*partition, resp *kmsg.MetadataResponse) {
+	addresses := map[int32]string{}
+	for _, b := range resp.Brokers {
+		addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+	}
+	s.brokers = slices.Sorted(maps.Values(addresses))
+	topics := map[string]*kmsg.MetadataResponseTopic{}
+	for i := range resp.Topics {
+		if t := &resp.Topics[i]; t.Topic != nil {
+			slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition) - int(b.Partition) })
+			topics[*t.Topic] = t
+		}
+	}
+	for _, p := range partitions {
+		p.route = findRoute(now, p, topics[p.spec.SourceTopic], addresses)
+	}
+}
+
+// findRoute returns the route of p in the metadata of its source topic, whose partitions are sorted.
+func findRoute(now time.Time, p *partition, t *kmsg.MetadataResponseTopic, addresses map[int32]string) route {
+	name, id, index := p.spec.SourceTopic, p.spec.SourceTopicID, int(p.tp.Partition)
+	switch {
+	case t != nil && t.ErrorCode != 0 && t.ErrorCode != kerr.UnknownTopicOrPartition.Code:
+		return route{problem: describeErrorCode(p, t.ErrorCode)}
+	case t != nil && t.ErrorCode == 0 && id != mirrorspec.TopicID{} && id != t.TopicID:
+		return route{failure: mirrorspec.SourceRecreated, problem: fmt.Sprintf("source topic %s was deleted and created again (topic ID %s, was %s); "+
+			"run `minikafka mirror resync` to copy the new topic or `minikafka mirror failover` to keep the copy", name, mirrorspec.TopicID(t.TopicID), id)}
+	case t == nil || t.ErrorCode != 0 || index >= len(t.Partitions):
+		r := route{missingSince: p.route.missingSince, problem: fmt.Sprintf("partition %d of source topic %s does not exist", index, name)}
+		if r.missingSince.IsZero() {
+			r.missingSince = now
+		}
+		if now.Sub(r.missingSince) >= deletionGracePeriod {
+			r.failure, r.problem = mirrorspec.SourceDeleted, r.problem+"; run `minikafka mirror failover` to keep the copy, or delete the topic"
+		}
+		return r
+	}
+	entry := &t.Partitions[index]
+	if addresses[entry.Leader] == "" {
+		return route{problem: fmt.Sprintf("partition %d of source topic %s has no leader", index, name)}
+	}
+	return route{address: addresses[entry.Leader], leaderEpoch: entry.LeaderEpoch}
+}
+
+// describeErrorCode describes an error that the source returned for a partition.
+func describeErrorCode(p *partition, code int16) string {
+	if code == kerr.TopicAuthorizationFailed.Code {
+		return fmt.Sprintf("the source denied access to topic %s (TOPIC_AUTHORIZATION_FAILED); allow Describe and Read for the mirror's principal", p.spec.SourceTopic)
+	}
+	return "the source returned " + kerr.ErrorForCode(code).Error()
+}
