@@ -249,7 +249,8 @@ func validateManualAssignment(image *metadata.Image, partition int32, replicas [
 	return nil
 }
 
-// validateReplicas checks that replicas lists distinct, registered brokers. A factor of -1 allows
+// validateReplicas checks that replicas lists distinct, registered brokers that are not fully
+// cordoned. As in Kafka, this includes brokers that already hold the replica. A factor of -1 allows
 // any replication factor.
 func validateReplicas(image *metadata.Image, replicas []int32, factor int) *apiError {
 	if len(replicas) == 0 {
@@ -257,8 +258,12 @@ func validateReplicas(image *metadata.Image, replicas []int32, factor int) *apiE
 	}
 	sorted := slices.Sorted(slices.Values(replicas))
 	for i, id := range sorted {
-		if image.Broker(id) == nil {
+		b := image.Broker(id)
+		if b == nil {
 			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
+		}
+		if isFullyCordoned(b) {
+			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but all its log directories are cordoned.", id)
 		}
 		if i > 0 && sorted[i-1] == id {
 			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)

@@ -30,6 +30,13 @@ func placeReplicas(image *metadata.Image, rng *rand.Rand, partitions, replicas i
 	return assignments, ""
 }
 
+// isFullyCordoned reports whether all of a broker's online log directories are cordoned (KIP-1066).
+func isFullyCordoned(b *metadata.Broker) bool {
+	return len(b.Directories) > 0 && !slices.ContainsFunc(b.Directories, func(d metadata.UUID) bool {
+		return !slices.Contains(b.CordonedDirectories, d)
+	})
+}
+
 // brokerRing iterates over brokers round-robin. It yields each broker at most once per round (the
 // placement of one partition) and starts each round one position later.
 type brokerRing struct {
@@ -87,7 +94,7 @@ func newRackList(image *metadata.Image, rng *rand.Rand) *rackList {
 	l := &rackList{rng: rng}
 	byName := map[string]*rack{}
 	for b := range image.Brokers() {
-		if b.InControlledShutdown || len(b.CordonedDirectories) > 0 && len(b.CordonedDirectories) >= len(b.Directories) {
+		if b.InControlledShutdown || isFullyCordoned(b) {
 			continue
 		}
 		name := ""

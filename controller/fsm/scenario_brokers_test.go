@@ -74,7 +74,7 @@ func (s *scenario) brokerIDAndEpoch(d *datadriven.TestData) (id int32, epoch int
 
 // heartbeat sends a BrokerHeartbeat. "behind" is the broker's metadata lag in offsets.
 //
-//	heartbeat ID [behind=N] [fence] [shutdown] [offline=DIR] [epoch=N]
+//	heartbeat ID [behind=N] [fence] [shutdown] [offline=DIR] [cordoned=DIR] [epoch=N]
 func (s *scenario) heartbeat(d *datadriven.TestData) []metadata.Record {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.BrokerID, req.BrokerEpoch = s.brokerIDAndEpoch(d)
@@ -85,6 +85,9 @@ func (s *scenario) heartbeat(d *datadriven.TestData) []metadata.Record {
 	}
 	for _, n := range argValues(d, "offline") {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, [16]byte{15: byte(mustAtoi(n))})
+	}
+	for _, n := range argValues(d, "cordoned") {
+		req.CordonedLogDirs = append(req.CordonedLogDirs, [16]byte{15: byte(mustAtoi(n))})
 	}
 	records, resp := s.machine.brokerHeartbeat(s.view(), req)
 	fmt.Fprint(&s.out, errorName(resp.ErrorCode))
