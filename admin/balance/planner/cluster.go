@@ -80,20 +80,22 @@ type replica struct {
 }
 
 type partition struct {
-	Partition
-	index              int
-	topic              *topic
-	original, replicas []replica // replicas is replaced, never modified in place.
-	placed             []replica // The replicas before preferLeader first reordered them.
-	selected           bool      // The topic matches Policy.Topics.
-	busy               bool      // Pinned or being reassigned.
+	// Searches are limited by cache misses, so the fields that they read come first.
+
 	// bytesWeight and rateWeight are Bytes and WriteRate, or 0 if those are negligible.
 	bytesWeight, rateWeight float64
-	// balanceable caches isBalanceable.
-	balanceable bool
-	elect       bool
-	goal        Goal
-	reason      string // Empty if no step changed the partition.
+	topic                   *topic
+	balanceable             bool      // Caches isBalanceable.
+	selected                bool      // The topic matches Policy.Topics.
+	busy                    bool      // Pinned or being reassigned.
+	replicas, original      []replica // replicas is replaced, never modified in place.
+
+	Partition
+	index  int
+	placed []replica // The replicas before preferLeader first reordered them.
+	elect  bool
+	goal   Goal
+	reason string // Empty if no step changed the partition.
 }
 
 func (p *partition) isMovable() bool { return p.selected && !p.busy && p.Leader >= 0 }

@@ -61,7 +61,7 @@ func (c *cluster) resize(p *partition, factor int) (replicas []replica, obstacle
 		replicas = append(replicas, target)
 	}
 	if after := rackSpread(replicas); after < spread && !c.policy.AllowRackViolation {
-		return nil, fmt.Sprintf("without its cordoned brokers, the partition would span %d racks instead of %d", after, spread)
+		return nil, fmt.Sprintf("without its cordoned brokers, the partition would span only %d of its %d racks", after, spread)
 	}
 	return replicas, ""
 }

@@ -102,7 +102,7 @@ func (c *cluster) rackLoss(p *partition, replicas []replica) string {
 		return rackSpread(slices.DeleteFunc(slices.Clone(replicas), func(r replica) bool { return r.broker.isLost() || p.isOffline(r.broker) }))
 	}
 	if before, after := min(intact(p.replicas), len(replicas)), intact(replicas); after < before {
-		return fmt.Sprintf("the partition would span %d racks instead of %d", after, before)
+		return fmt.Sprintf("the partition would span only %d of its %d racks", after, before)
 	}
 	return ""
 }

@@ -9,7 +9,7 @@ import (
 
 const (
 	// sampleSize is the number of valid candidates among which a step chooses.
-	sampleSize = 40
+	sampleSize = 24
 	// swapAttempts is the number of partitions for which a step seeks a partner to swap with.
 	swapAttempts = 4
 	// maxGapFraction is the largest part of the gap between two brokers that a step may transfer. A
@@ -117,7 +117,7 @@ func (s *search) canTransfer(p *partition, from, to *broker) bool {
 	if s.leaders {
 		return p.replicas[0].broker == from && indexOf(p.replicas, to) > 0
 	}
-	if p.RecentlyMoved || indexOf(p.replicas, to) >= 0 || indexOf(p.replicas, from) < 0 {
+	if indexOf(p.replicas, to) >= 0 || indexOf(p.replicas, from) < 0 || p.RecentlyMoved {
 		return false
 	}
 	if from.rack != to.rack && countInRack(p.replicas, to.rack) > 0 && countInRack(p.replicas, from.rack) == 1 {
