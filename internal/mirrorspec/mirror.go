@@ -80,6 +80,8 @@ type Mirror struct {
 	Groups  string `json:"groups,omitempty"`
 	Prefix  string `json:"prefix,omitempty"` // Prepended to the names of the source topics.
 	ACLs    bool   `json:"acls,omitempty"`   // Copy ACLs.
+	// MaxRPOMs is the RPO above which the cluster's health is degraded. Zero means one minute.
+	MaxRPOMs int64 `json:"maxRpoMs,omitempty"`
 	// Paused suspends the sync task. Copying depends only on the State of each topic.
 	Paused bool `json:"paused,omitempty"`
 }
@@ -106,6 +108,8 @@ func (m Mirror) Validate() error {
 		return errors.New("mirror definition has no sourceClusterId")
 	case m.RateBytesPerSecond < 0:
 		return fmt.Errorf("invalid rateBytesPerSecond %d: use 0 for no limit", m.RateBytesPerSecond)
+	case m.MaxRPOMs < 0:
+		return fmt.Errorf("invalid maxRpoMs %d: must be positive", m.MaxRPOMs)
 	case m.ACLs && m.Prefix != "":
 		return errors.New("a mirror with a topic prefix cannot copy ACLs")
 	}

@@ -1,0 +1,216 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+)
+
+// liveSourceAge is the age of a successful fetch below which the source counts as running.
+const liveSourceAge = 2 * time.Second
+
+// SwitchResult is the result of Failover and Promote.
+type SwitchResult struct {
+	Name   string `json:"name"`
+	DryRun bool   `json:"dryRun"`
+	// RPOSeconds is the age of the last checkpoint, or nil if there is none or the topics were
+	// already stopped. It is 0 after Promote.
+	RPOSeconds     *float64       `json:"rpoSeconds"`
+	CheckpointTime time.Time      `json:"checkpointTime,omitzero"`
+	Topics         []StoppedTopic `json:"topics"`
+	Warnings       []string       `json:"warnings"`
+	// Reverse is the result of the failback that PromoteOptions.Reverse requests.
+	Reverse *RejoinResult `json:"reverse,omitempty"`
+}
+
+// StoppedTopic is a topic that has become writable, or would in a dry run.
+type StoppedTopic struct {
+	Topic      string             `json:"topic"`
+	Partitions []StoppedPartition `json:"partitions"`
+}
+
+// StoppedPartition describes where a partition stopped following its source. Unknown values are -1.
+type StoppedPartition struct {
+	Partition int32 `json:"partition"`
+	// CutOffset is the first offset that was not copied.
+	CutOffset int64 `json:"cutOffset"`
+	// AbortedTransactions counts the transactions that were open at CutOffset.
+	AbortedTransactions int `json:"abortedTransactions"`
+	// Lag counts the offsets from CutOffset to the last known high watermark of the source.
+	Lag int64 `json:"lag"`
+}
+
+// Failover makes the named topics of a mirror writable, or all of them if names is empty, without
+// contacting the source. It aborts the open transactions. Each topic becomes writable as soon as all
+// of its partitions are ready. Without names, it also pauses the sync task.
+func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRun bool) (*SwitchResult, error) {
+	_, local, topics, err := a.load(ctx, name, names)
+	if err != nil {
+		return nil, err
+	}
+	before, err := a.local.readReports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := before.checkVisible(name, local); err != nil && len(names) == 0 {
+		return nil, err
+	}
+	state, stateErr := a.peekSyncState(ctx, name)
+	result := &SwitchResult{Name: name, DryRun: dryRun, Warnings: failoverWarnings(topics, before, state, stateErr)}
+	if result.RPOSeconds = state.rpo(withState(topics, mirrorspec.Mirroring, mirrorspec.Paused, mirrorspec.Stopping), time.Now()); result.RPOSeconds != nil {
+		result.CheckpointTime = state.status.CheckpointTime
+	}
+	if dryRun {
+		result.Topics = a.previewStop(ctx, topics, before)
+		return result, nil
+	}
+	if len(names) == 0 {
+		if err := a.setSyncPaused(ctx, name, true); err != nil {
+			return nil, err
+		}
+		if _, _, topics, err = a.load(ctx, name, nil); err != nil { // The task may have created a topic.
+			return nil, err
+		}
+	}
+	result.Topics, err = a.stop(ctx, topics, before)
+	return result, err
+}
+
+func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, stateErr error) []string {
+	var initial, live []string
+	for _, t := range withState(topics, mirrorspec.Mirroring, mirrorspec.Paused) {
+		if stateErr == nil && !state.covers(t) {
+			initial = append(initial, t.name)
+		}
+		if r := reports.current(t, 0); r != nil && r.Error == "" && r.LastFetchAgeMs >= 0 && r.LastFetchAgeMs < liveSourceAge.Milliseconds() {
+			live = append(live, t.name)
+		}
+	}
+	warnings := append([]string{}, errorMessages([]error{stateErr})...)
+	if len(initial) > 0 {
+		warnings = append(warnings, "the RPO does not apply to these topics, whose initial copy is incomplete and whose group offsets were not copied: "+listNames(initial))
+	}
+	if len(live) > 0 {
+		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
+	}
+	if frozen := withState(topics, mirrorspec.Frozen); len(frozen) > 0 {
+		warnings = append(warnings, "these topics stay frozen until you run minikafka mirror unfreeze: "+listNames(topicNames(frozen)))
+	}
+	if groups := state.status.ActiveGroups; len(groups) > 0 {
+		warnings = append(warnings, "these groups had members in this cluster, so their offsets were not copied: "+listNames(groups))
+	}
+	return warnings
+}
+
+// stop moves the topics through Stopping to Stopped. before holds the source's high watermarks.
+func (a *Admin) stop(ctx context.Context, topics []*topic, before leaderReports) ([]StoppedTopic, error) {
+	// Truncating has no other successor than Mirroring, and completing it needs no source.
+	if err := a.finishTruncation(ctx, withState(topics, mirrorspec.Truncating)); err != nil {
+		return nil, err
+	}
+	if err := a.changeState(ctx, withState(topics, mirrorspec.Mirroring, mirrorspec.Paused), mirrorspec.Stopping); err != nil {
+		return nil, err
+	}
+	settled := leaderReports{}
+	err := a.await(ctx, func() (string, error) {
+		stopping := withState(topics, mirrorspec.Stopping)
+		if len(stopping) == 0 {
+			return "", nil
+		}
+		reports, err := a.local.readReports(ctx)
+		if err != nil {
+			return "", err
+		}
+		ready := slices.DeleteFunc(stopping, func(t *topic) bool { return reports.firstPending([]*topic{t}, checkSettled) != "" })
+		err = a.writeStates(ctx, ready, func(t *topic) mirrorspec.Topic {
+			spec := t.spec.WithState(mirrorspec.Stopped, time.Now())
+			spec.Cuts = nil
+			for _, tp := range t.partitions() {
+				spec.Cuts, settled[tp] = append(spec.Cuts, reports[tp].Cut), reports[tp]
+			}
+			return spec
+		})
+		return reports.firstPending(withState(topics, mirrorspec.Stopping), checkSettled), err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w\nThese topics are not writable yet: %s. Run the command again to continue", err, listNames(topicNames(withState(topics, mirrorspec.Stopping))))
+	}
+	return describeStops(withState(topics, mirrorspec.Stopped), before, func(t *topic, tp topicPartition) (int64, int) {
+		if r := settled[tp]; r != nil {
+			return r.Cut, len(r.AbortedProducerIDs)
+		}
+		return t.spec.Cut(tp.partition), -1
+	}), nil
+}
+
+// previewStop returns the result that stop would have now.
+func (a *Admin) previewStop(ctx context.Context, topics []*topic, reports leaderReports) []StoppedTopic {
+	var unstable kadm.TopicsSet
+	for _, t := range topics {
+		for _, tp := range t.partitions() {
+			if r := reports.current(t, tp.partition); r != nil && r.LastStableOffset < r.HighWatermark {
+				unstable.Add(tp.topic, tp.partition)
+			}
+		}
+	}
+	open := map[topicPartition]int{}
+	if len(unstable) > 0 {
+		// On error the counts are reported as unknown.
+		described, _ := withTimeout(ctx, brokerTimeout, func(ctx context.Context) (kadm.DescribedProducersTopics, error) {
+			return kadm.NewClient(a.local.client).DescribeProducers(ctx, unstable)
+		})
+		described.EachProducer(func(p kadm.DescribedProducer) {
+			if p.CurrentTxnStartOffset >= 0 {
+				open[topicPartition{p.Topic, p.Partition}]++
+			}
+		})
+	}
+	topics = slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return t.hasState(mirrorspec.Frozen) })
+	return describeStops(topics, reports, func(t *topic, tp topicPartition) (int64, int) {
+		switch r := reports.current(t, tp.partition); {
+		case r == nil:
+			return t.spec.Cut(tp.partition), -1
+		case t.hasState(mirrorspec.Stopping):
+			return r.Cut, len(r.AbortedProducerIDs)
+		case unstable.Lookup(tp.topic, tp.partition) && open[tp] == 0:
+			return r.LogEndOffset, -1
+		default:
+			return r.LogEndOffset, open[tp]
+		}
+	})
+}
+
+func describeStops(topics []*topic, before leaderReports, outcome func(*topic, topicPartition) (cut int64, aborted int)) []StoppedTopic {
+	list := []StoppedTopic{}
+	for _, t := range topics {
+		stopped := StoppedTopic{Topic: t.name}
+		for _, tp := range t.partitions() {
+			p := StoppedPartition{Partition: tp.partition, Lag: -1}
+			p.CutOffset, p.AbortedTransactions = outcome(t, tp)
+			if r := before[tp]; r != nil && r.SourceHighWatermark >= 0 && p.CutOffset >= 0 {
+				p.Lag = max(0, r.SourceHighWatermark-max(p.CutOffset, r.CopiedOffset))
+			}
+			stopped.Partitions = append(stopped.Partitions, p)
+		}
+		list = append(list, stopped)
+	}
+	return list
+}
+
+// checkVisible returns an error if the leaders report a topic of the mirror that local omits,
+// because an operation on all topics would skip it.
+func (rs leaderReports) checkVisible(mirror string, local *snapshot) error {
+	for tp, r := range rs {
+		// A topic that was created after the snapshot is not hidden.
+		if r.mirror == mirror && local.topics[tp.topic] == nil && r.sinceMs < local.time.Add(-time.Minute).UnixMilli() {
+			return errorf(admin.ErrRejected, "the principal lacks the Describe or DescribeConfigs ACL on some topics of mirror %s", mirror)
+		}
+	}
+	return nil
+}

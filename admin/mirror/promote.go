@@ -1,0 +1,339 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+)
+
+// rollbackTimeout bounds unfreezing the source after a failed promotion.
+const rollbackTimeout = 30 * time.Second
+
+// PromoteOptions configures Promote.
+type PromoteOptions struct {
+	Topics []string // If empty, all topics of the mirror are promoted and its sync task is paused.
+	// SourceSecret holds the caller's credentials for the source. Nil means PLAINTEXT.
+	SourceSecret *mirrorspec.Secret
+	// Reverse makes the old source mirror the promoted topics, with the credentials ReverseSecret.
+	Reverse       bool
+	ReverseSecret *mirrorspec.Secret
+	DryRun        bool
+}
+
+// promotion is one run of Promote.
+type promotion struct {
+	*link
+	opts PromoteOptions
+	// remote manages the source. It is nil if the source cannot freeze topics.
+	remote   *Admin
+	warnings []string
+}
+
+// Promote makes mirror topics writable without losing a record. It freezes the source topics, waits
+// until their records and group offsets are copied, and stops the copies. If it fails before the
+// last step, it unfreezes the source.
+//
+// A source that is not Mini Kafka cannot be frozen. The caller must stop its producers, and Promote
+// waits until its end offsets have not changed for QuietPeriod.
+func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (*SwitchResult, error) {
+	def, local, topics, err := a.load(ctx, name, opts.Topics)
+	if err != nil {
+		return nil, err
+	}
+	if len(topics) > 0 && len(withState(topics, mirrorspec.Stopping, mirrorspec.Stopped)) == len(topics) && !opts.Reverse {
+		return a.Failover(ctx, name, opts.Topics, opts.DryRun) // The source is no longer needed.
+	}
+	source, err := a.connectStoredSource(ctx, name, def, opts.SourceSecret)
+	if err != nil {
+		return nil, err
+	}
+	defer source.close()
+	p := &promotion{link: a.newLink(name, def, source), opts: opts, warnings: []string{}}
+	reports, err := p.check(ctx, local, topics)
+	if err != nil {
+		return nil, err
+	}
+	result := &SwitchResult{Name: name, DryRun: opts.DryRun}
+	if opts.DryRun {
+		result.Topics, result.Warnings = a.previewStop(ctx, topics, reports), p.warnings
+		return result, nil
+	}
+	topics, final, err := p.drain(ctx)
+	if err != nil {
+		return nil, p.rollBack(ctx, err)
+	}
+	// From here on a topic may be writable, so the source must stay frozen.
+	if len(opts.Topics) == 0 {
+		if err := a.setSyncPaused(ctx, name, true); err != nil {
+			return nil, p.rollBack(ctx, err)
+		}
+	}
+	drained := withState(topics, mirrorspec.Mirroring)
+	if reports, err = a.local.readReports(ctx); err != nil {
+		reports = leaderReports{} // The lags are reported as unknown.
+	}
+	if result.Topics, err = a.stop(ctx, topics, reports); err != nil {
+		return nil, err
+	}
+	if result.Warnings = p.warnings; final != nil {
+		result.RPOSeconds, result.CheckpointTime = new(0.0), final.time
+	}
+	switch {
+	case p.remote == nil && final != nil:
+		err = p.checkStillQuiet(ctx, drained, final)
+	case opts.Reverse:
+		result.Reverse, err = p.reverse(ctx, local)
+	}
+	return result, err
+}
+
+// check rejects a promotion that cannot complete, before anything is changed.
+func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic) (leaderReports, error) {
+	reports, err := p.local.readReports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := reports.checkVisible(p.name, local); err != nil && len(p.opts.Topics) == 0 {
+		return nil, err
+	}
+	for _, t := range topics {
+		if t.hasState(mirrorspec.Paused, mirrorspec.Truncating) {
+			return nil, errorf(admin.ErrRejected, "topic %s is %s and cannot catch up; resume the mirror or complete its failback or resync first", t.name, t.spec.State)
+		}
+		for _, tp := range t.partitions() {
+			if r := reports.current(t, tp.partition); r != nil && r.Failure != "" {
+				return nil, errorf(admin.ErrRejected, "partition %s cannot catch up: %s: %s\n%s", tp, r.Failure, r.Error, Remedy(r.Failure, p.name, t.name))
+			}
+		}
+	}
+	switch _, err := p.source.readReports(ctx); {
+	case errors.Is(err, errUnsupported) && p.opts.Reverse:
+		return nil, errorf(admin.ErrRejected, "--reverse needs a source whose brokers all run Mini Kafka")
+	case errors.Is(err, errUnsupported):
+		p.warnings = append(p.warnings, "the source cannot be frozen, because it is not Mini Kafka: its producers must be stopped and stay stopped")
+		return reports, nil
+	case err != nil:
+		return nil, explainSourceError(p.def, err)
+	}
+	p.remote = newAdmin(p.source)
+	p.remote.Progress = p.Progress
+	if _, err := p.sourceTopics(ctx, withState(topics, mirrorspec.Mirroring)); err != nil || !p.opts.Reverse {
+		return reports, err
+	}
+	if p.def.Prefix != "" {
+		return nil, errPrefixedFailback
+	}
+	back, _, err := connectSource(ctx, &mirrorspec.Mirror{BootstrapServers: local.addresses()}, p.opts.ReverseSecret)
+	if err != nil {
+		return nil, fmt.Errorf("the old source could not mirror this cluster with the settings of --reverse-config: %w", err)
+	}
+	back.close()
+	return reports, nil
+}
+
+// sourceTopics returns the source topics of the copies, with their mirror states.
+func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources []*topic, err error) {
+	remote, err := p.snapshot(ctx, p.source, sourceNames(copies))
+	if err != nil {
+		return nil, explainSourceError(p.def, err)
+	}
+	for _, t := range copies {
+		s := remote.topics[t.spec.SourceTopic]
+		if !t.isCopyOf(s) {
+			return nil, errorf(admin.ErrRejected, "source topic %s was deleted or recreated, or the source principal lacks the DescribeConfigs ACL on it", t.spec.SourceTopic)
+		}
+		if s.spec.State.IsCopy() {
+			return nil, errorf(admin.ErrRejected, "source topic %s is itself a copy in mirror %s and cannot be frozen; promote it first", s.name, s.spec.Mirror)
+		}
+		sources = append(sources, s)
+	}
+	return sources, nil
+}
+
+// refresh copies new topics, partitions, configs and ACLs, and returns the selected topics.
+func (p *promotion) refresh(ctx context.Context) (topics []*topic, err error) {
+	if !p.def.Paused {
+		for _, message := range errorMessages(p.syncTopics(ctx)) {
+			if !slices.Contains(p.warnings, message) {
+				p.warnings = append(p.warnings, message)
+			}
+		}
+	}
+	_, _, topics, err = p.load(ctx, p.name, p.opts.Topics)
+	return topics, err
+}
+
+// drain returns the selected topics once those in Mirroring have every record and group offset of a
+// source that no longer changes. The checkpoint is nil if no topic is in Mirroring.
+func (p *promotion) drain(ctx context.Context) ([]*topic, *checkpoint, error) {
+	topics, err := p.refresh(ctx)
+	for err == nil {
+		copies := withState(topics, mirrorspec.Mirroring)
+		if len(copies) == 0 {
+			return topics, nil, nil
+		}
+		// Catching up first keeps the source's downtime short.
+		if _, err := p.catchUp(ctx, copies, (*leaderReport).checkCopied); err != nil {
+			return nil, nil, err
+		}
+		var quiet *checkpoint
+		if p.remote != nil {
+			err = p.freeze(ctx, copies)
+		} else {
+			quiet, err = p.awaitQuiet(ctx, copies)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		if topics, err = p.refresh(ctx); err != nil || !slices.Equal(topicNames(withState(topics, mirrorspec.Mirroring)), topicNames(copies)) {
+			continue
+		}
+		copies = withState(topics, mirrorspec.Mirroring)
+		final, err := p.catchUp(ctx, copies, (*leaderReport).checkStable)
+		if err != nil {
+			return nil, nil, err
+		}
+		if quiet == nil || final.hasWatermarksOf(quiet) {
+			return topics, final, p.copyFinalOffsets(ctx, copies, final)
+		}
+	}
+	return nil, nil, err
+}
+
+func (c *checkpoint) hasWatermarksOf(other *checkpoint) bool {
+	return maps.EqualFunc(c.watermarks, other.watermarks, slices.Equal)
+}
+
+// catchUp takes a checkpoint and waits until the copies have reached it.
+func (p *promotion) catchUp(ctx context.Context, copies []*topic, check func(*leaderReport, int64) string) (c *checkpoint, err error) {
+	err = p.await(ctx, func() (pending string, err error) {
+		if c == nil {
+			if c, err = p.takeCheckpoint(ctx, copies); err != nil {
+				return "", err
+			}
+		}
+		if slices.ContainsFunc(copies, func(t *topic) bool { return len(t.leaders) < len(c.watermarks[t.name]) }) {
+			local, err := p.local.readMetadata(ctx, topicNames(copies), false) // The sync task adds the partitions.
+			if err != nil {
+				return "", err
+			}
+			for _, t := range copies {
+				t.leaders = cmp.Or(local.topics[t.name], t).leaders
+			}
+		}
+		reports, err := p.local.readReports(ctx)
+		return c.pending(copies, reports, check), err
+	})
+	return c, err
+}
+
+func (p *promotion) freeze(ctx context.Context, copies []*topic) error {
+	sources, err := p.sourceTopics(ctx, copies)
+	if err != nil {
+		return err
+	}
+	p.progressf("freezing the source topics %s", listNames(topicNames(sources)))
+	if err := p.remote.changeState(ctx, sources, mirrorspec.Frozen); err != nil {
+		return fmt.Errorf("failed to freeze the source: %w", err)
+	}
+	if sources, err = p.sourceTopics(ctx, copies); err != nil { // Only now are the partition counts final.
+		return err
+	}
+	_, err = p.remote.awaitReports(ctx, sources, func(t *topic, r *leaderReport) string {
+		if !t.hasState(mirrorspec.Frozen) {
+			return "to be frozen"
+		}
+		return checkSettled(t, r)
+	})
+	return err
+}
+
+// awaitQuiet returns a checkpoint whose watermarks have not changed for QuietPeriod.
+func (p *promotion) awaitQuiet(ctx context.Context, copies []*topic) (quiet *checkpoint, err error) {
+	p.progressf("the source cannot be frozen; waiting until its end offsets are unchanged for %v", p.QuietPeriod)
+	changing := ""
+	err = p.await(ctx, func() (string, error) {
+		c, err := p.takeCheckpoint(ctx, copies)
+		if err != nil {
+			return "", err
+		}
+		for _, t := range copies {
+			if quiet != nil && !slices.Equal(c.watermarks[t.name], quiet.watermarks[t.name]) {
+				changing = "; stop the producers of " + t.spec.SourceTopic
+			}
+		}
+		if quiet == nil || !c.hasWatermarksOf(quiet) {
+			quiet = c
+			quiet.time = time.Now() // The offsets may have changed while they were read.
+		}
+		if c.time.Sub(quiet.time) < p.QuietPeriod {
+			return fmt.Sprintf("the source's end offsets to be unchanged for %v%s", p.QuietPeriod, changing), nil
+		}
+		return "", nil
+	})
+	return quiet, err
+}
+
+func (p *promotion) copyFinalOffsets(ctx context.Context, copies []*topic, final *checkpoint) error {
+	if err := final.deniedError(); err != nil {
+		p.warnings = append(p.warnings, err.Error())
+	}
+	return p.retry(ctx, func() error {
+		active, err := (&offsetCopier{local: p.local}).copy(ctx, final, copies, false)
+		if err == nil && len(active) > 0 {
+			p.warnings = append(p.warnings, "these groups have members in this cluster, so their offsets were not copied: "+listNames(active))
+		}
+		return err
+	})
+}
+
+// rollBack unfreezes the sources of the topics that are still mirrored, and returns cause.
+func (p *promotion) rollBack(ctx context.Context, cause error) error {
+	if p.remote == nil {
+		return fmt.Errorf("%w\nNo topic was promoted", cause)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+	defer cancel()
+	_, _, topics, err := p.load(ctx, p.name, p.opts.Topics)
+	var remote *snapshot
+	if err == nil {
+		remote, err = p.snapshot(ctx, p.source, sourceNames(withState(topics, mirrorspec.Mirroring, mirrorspec.Paused)))
+	}
+	if err == nil {
+		err = p.remote.unfreeze(ctx, remote.sortedTopics())
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nThe source topics may still be frozen (%s). Run the command again, or run minikafka mirror unfreeze on the source", cause, err.Error())
+	}
+	return fmt.Errorf("%w\nNo topic was promoted, and the source topics are writable", cause)
+}
+
+// checkStillQuiet returns an error if a source that cannot be frozen has records beyond final.
+func (p *promotion) checkStillQuiet(ctx context.Context, copies []*topic, final *checkpoint) error {
+	c, err := p.takeCheckpoint(ctx, copies)
+	if err != nil {
+		return fmt.Errorf("the topics are promoted, but the source's end offsets could not be checked again: %w", err)
+	}
+	for _, t := range copies {
+		if !slices.Equal(c.watermarks[t.name], final.watermarks[t.name]) {
+			return errorf(admin.ErrRejected, "the topics are promoted, but source topic %s has received records that were not copied; minikafka mirror describe %s shows the cut offsets",
+				t.spec.SourceTopic, p.name)
+		}
+	}
+	return nil
+}
+
+func (p *promotion) reverse(ctx context.Context, local *snapshot) (*RejoinResult, error) {
+	result, err := p.remote.Failback(ctx, p.name, local.addresses(), RejoinOptions{Topics: p.opts.Topics, SourceSecret: p.opts.ReverseSecret})
+	if err != nil {
+		return nil, fmt.Errorf("the topics are promoted, but the old source does not mirror them yet: %w", err)
+	}
+	return result, nil
+}

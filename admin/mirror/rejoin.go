@@ -1,0 +1,382 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+)
+
+var errPrefixedFailback = errorf(admin.ErrRejected, "a mirror with a prefix cannot be reversed, because each site keeps writing to its own topics")
+
+// RejoinOptions configures Failback and Resync. If there are diverged records, they fail unless
+// SaveDir, Discard or DryRun is set.
+type RejoinOptions struct {
+	Topics []string
+	// SourceSecret holds the credentials for the cluster to follow. Nil means PLAINTEXT.
+	SourceSecret *mirrorspec.Secret
+	// SaveDir is the directory for the diverged records. It is created if necessary.
+	SaveDir string
+	Discard bool
+	DryRun  bool
+}
+
+// RejoinResult is the result of Failback and Resync. It omits the topics that already followed the
+// source, and those that an interrupted run had already saved.
+type RejoinResult struct {
+	Name            string          `json:"name"`
+	DryRun          bool            `json:"dryRun"`
+	DivergedRecords int64           `json:"divergedRecords"`
+	Topics          []RejoinedTopic `json:"topics"`
+	Warnings        []string        `json:"warnings"`
+}
+
+// RejoinedTopic is a topic that was truncated to follow its source, or would be in a dry run.
+type RejoinedTopic struct {
+	Topic      string              `json:"topic"`
+	Partitions []RejoinedPartition `json:"partitions"`
+}
+
+// RejoinedPartition describes the truncation of a partition.
+type RejoinedPartition struct {
+	Partition int32 `json:"partition"`
+	// CutOffset is the first offset at which the local log differs from the source's.
+	CutOffset    int64 `json:"cutOffset"`
+	LogEndOffset int64 `json:"logEndOffset"` // Before the truncation.
+	// Recopy is true if the partition had records and keeps none.
+	Recopy bool `json:"recopy"`
+	// DivergedRecords counts the committed records that the source lacks: those from CutOffset, and
+	// earlier ones whose transaction the source has aborted.
+	DivergedRecords int64 `json:"divergedRecords"`
+	// UncommittedRecords counts the corresponding records of transactions that are still open.
+	UncommittedRecords int64    `json:"uncommittedRecords"`
+	Files              []string `json:"files"`
+}
+
+// rejoinPair is a local topic and the topic that it will follow.
+type rejoinPair struct {
+	local, source *topic
+	// knownCut returns the offset below which a partition is known to be a copy, or NoCut.
+	knownCut func(partition int32) int64
+	recopy   bool // The logs cannot be compared.
+}
+
+// Failback makes this cluster, the source before a failover, follow the stopped topics of the mirror
+// with the same name in the cluster at servers. It freezes the local topics, saves their diverged
+// records, truncates them, and defines the mirror in the opposite direction.
+func (a *Admin) Failback(ctx context.Context, name string, servers []string, opts RejoinOptions) (*RejoinResult, error) {
+	def := mirrorspec.Mirror{BootstrapServers: servers}
+	if err := validateDefinition(name, def); err != nil {
+		return nil, err
+	}
+	source, id, err := connectSource(ctx, &def, opts.SourceSecret)
+	if err != nil {
+		return nil, err
+	}
+	defer source.close()
+	forward, remote, stopped, err := newAdmin(source).load(ctx, name, opts.Topics)
+	if errors.Is(err, admin.ErrNotFound) {
+		return nil, errorf(admin.ErrNotFound, "the cluster at --from has no mirror %q with these topics: --from must be the cluster that took over, and --bootstrap-server the old source", name)
+	} else if err != nil {
+		return nil, explainSourceError(&def, err)
+	}
+	local, err := a.snapshot(ctx, a.local, nil)
+	if err != nil {
+		return nil, err
+	}
+	def = *forward
+	def.BootstrapServers, def.SourceClusterID, def.Paused = servers, id, false
+	if err := a.checkReversible(ctx, name, forward, id, local); err != nil {
+		return nil, err
+	}
+	pairs, err := pairStoppedTopics(name, stopped, local, len(opts.Topics) > 0)
+	if err != nil {
+		return nil, err
+	}
+	l := a.newLink(name, &def, source)
+	result, err := l.rejoin(ctx, pairs, opts, func() error {
+		return a.local.writeDefinition(ctx, name, &def, cmp.Or(opts.SourceSecret, new(mirrorspec.Secret)), false)
+	})
+	uncopied := slices.DeleteFunc(local.sortedTopics(), func(t *topic) bool {
+		return t.internal || !l.selector.selectsTopic(t.name) || remote.topics[t.name] != nil || t.spec.State.IsCopy()
+	})
+	if err == nil && len(uncopied) > 0 && len(opts.Topics) == 0 {
+		result.Warnings = append(result.Warnings, "these topics exist only in this cluster and stay writable: "+listNames(topicNames(uncopied)))
+	}
+	return result, err
+}
+
+// checkReversible returns an error unless the local cluster may follow the cluster sourceID, whose
+// mirror is forward.
+func (a *Admin) checkReversible(ctx context.Context, name string, forward *mirrorspec.Mirror, sourceID string, local *snapshot) error {
+	if forward.Prefix != "" {
+		return errPrefixedFailback
+	}
+	if forward.SourceClusterID != local.clusterID {
+		return errorf(admin.ErrRejected, "mirror %s copied cluster %s, but --bootstrap-server is cluster %s; to fill a new cluster, use minikafka mirror create",
+			name, forward.SourceClusterID, local.clusterID)
+	}
+	if _, err := a.local.readReports(ctx); err != nil {
+		return err
+	}
+	existing, err := a.Definition(ctx, name)
+	if errors.Is(err, admin.ErrNotFound) {
+		return nil
+	}
+	if err == nil && (existing.SourceClusterID != sourceID || existing.Prefix != "") {
+		return errorf(admin.ErrRejected, "this cluster has an unrelated mirror named %s, whose source is cluster %s", name, existing.SourceClusterID)
+	}
+	return err
+}
+
+// pairStoppedTopics returns the local topics that must rejoin the stopped copies among remote.
+func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bool) (pairs []rejoinPair, err error) {
+	for _, s := range remote {
+		switch t := local.topics[s.spec.SourceTopic]; {
+		case t != nil && t.isActive() && t.isCopyOf(s): // An earlier run has completed this topic.
+		case !s.hasState(mirrorspec.Stopped):
+			if named || s.hasState(mirrorspec.Stopping) || len(withState(remote, mirrorspec.Stopped)) == 0 {
+				return nil, errorf(admin.ErrRejected, "topic %s is %s in the cluster at --from; complete minikafka mirror failover or promote there first", s.name, s.spec.State)
+			}
+		case t == nil: // The sync task creates the topic.
+		case !s.isCopyOf(t):
+			return nil, errorf(admin.ErrRejected, "topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic", t.name)
+		case t.spec.State.IsCopy() && !(t.hasState(mirrorspec.Truncating) && t.isCopyOf(s)):
+			return nil, errorf(admin.ErrRejected, "topic %s is %s in mirror %s of this cluster; fail it over first", t.name, t.spec.State, t.spec.Mirror)
+		case t.hasState(mirrorspec.Stopped) && t.isCopyOf(s) && t.spec.SinceMs > s.spec.SinceMs:
+			return nil, errorf(admin.ErrRejected, "this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
+				"to give up the local records instead, run minikafka mirror resync %s --topic %[1]s", t.name, mirror)
+		default:
+			// A partition without a cut was added after the failover, so the two logs are unrelated.
+			pairs = append(pairs, rejoinPair{local: t, source: s, knownCut: func(p int32) int64 { return max(0, s.spec.Cut(p)) }})
+		}
+	}
+	return pairs, nil
+}
+
+// Resync makes topics of a mirror follow their source again after they have failed or were stopped.
+// It saves the records after the last batch that matches the source, and truncates them.
+func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*RejoinResult, error) {
+	def, _, topics, err := a.load(ctx, name, opts.Topics)
+	if err != nil {
+		return nil, err
+	}
+	source, err := a.connectStoredSource(ctx, name, def, opts.SourceSecret)
+	if err != nil {
+		return nil, err
+	}
+	defer source.close()
+	remote, err := a.snapshot(ctx, source, sourceNames(topics))
+	if err != nil {
+		return nil, explainSourceError(def, err)
+	}
+	reports, err := a.local.readReports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var pairs []rejoinPair
+	for _, t := range topics {
+		s := remote.topics[t.spec.SourceTopic]
+		switch {
+		case s == nil:
+			return nil, errorf(admin.ErrRejected, "source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
+				t.spec.SourceTopic, Remedy(mirrorspec.SourceDeleted, name, t.name))
+		case s.spec.State.IsCopy() && s.isCopyOf(t):
+			return nil, errorf(admin.ErrRejected, "source topic %s is now a copy of this cluster's topic; promote it to switch back", s.name)
+		case t.hasState(mirrorspec.Stopping):
+			return nil, errorf(admin.ErrRejected, "topic %s is stopping; complete minikafka mirror failover first", t.name)
+		}
+		isStale := slices.ContainsFunc(t.partitions(), func(tp topicPartition) bool {
+			r := reports.current(t, tp.partition)
+			return r != nil && r.Failure == mirrorspec.Stale
+		})
+		pairs = append(pairs, rejoinPair{t, s, func(int32) int64 { return mirrorspec.NoCut }, isStale || !t.isCopyOf(s)})
+	}
+	return a.newLink(name, def, source).rejoin(ctx, pairs, opts, func() error { return a.setSyncPaused(ctx, name, false) })
+}
+
+// rejoin makes the local topics follow their sources. It calls define once the diverged records are
+// saved and before it truncates any.
+func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOptions, define func() error) (*RejoinResult, error) {
+	var all, unsaved []*topic
+	for _, p := range pairs {
+		if len(p.local.leaders) > len(p.source.leaders) {
+			return nil, errorf(admin.ErrRejected, "topic %s has %d partitions, but its source has %d; add partitions to the source, or delete the local topic",
+				p.local.name, len(p.local.leaders), len(p.source.leaders))
+		}
+		all = append(all, p.local)
+	}
+	pairs = slices.DeleteFunc(pairs, func(p rejoinPair) bool { return p.local.hasState(mirrorspec.Truncating) })
+	for _, p := range pairs {
+		unsaved = append(unsaved, p.local)
+	}
+	if opts.DryRun {
+		return l.compare(ctx, pairs, "", true)
+	}
+	if err := prepareSaveDir(opts.SaveDir); err != nil {
+		return nil, err
+	}
+	err := l.holdStill(ctx, unsaved)
+	var result *RejoinResult
+	if err == nil {
+		result, err = l.compare(ctx, pairs, opts.SaveDir, false)
+	}
+	if err == nil && opts.SaveDir == "" && !opts.Discard && result.hasRecords() {
+		err = errorf(admin.ErrRejected, "the topics have records that their source lacks; run minikafka mirror failback with --save or --discard")
+	}
+	if err == nil {
+		err = define()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w\nNo record was removed, and the topics may be frozen or paused. Run the command again to continue", err)
+	}
+	if err = l.startTruncation(ctx, pairs, result); err == nil {
+		err = l.finishTruncation(ctx, all)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w\nThe topics are read-only and do not follow their source yet. Run the command again to continue", err)
+	}
+	return result, nil
+}
+
+func (r *RejoinResult) hasRecords() bool {
+	return slices.ContainsFunc(r.Topics, func(t RejoinedTopic) bool {
+		return slices.ContainsFunc(t.Partitions, func(p RejoinedPartition) bool { return p.DivergedRecords+p.UncommittedRecords > 0 })
+	})
+}
+
+// holdStill freezes or pauses the topics, and waits until consumers can read all of their records.
+// It does not wait for open transactions, whose producers may never return.
+func (l *link) holdStill(ctx context.Context, topics []*topic) error {
+	err := l.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic {
+		if t.isActive() {
+			return t.spec.WithState(mirrorspec.Paused, time.Now())
+		}
+		return t.spec.WithState(mirrorspec.Frozen, time.Now())
+	})
+	if err != nil {
+		return err
+	}
+	_, err = l.awaitReports(ctx, topics, func(t *topic, r *leaderReport) string {
+		if r.HighWatermark == r.LogEndOffset && (t.isActive() || r.LastStableOffset < r.HighWatermark) {
+			return ""
+		}
+		return checkSettled(t, r)
+	})
+	return err
+}
+
+// compare finds the cut of each partition, and counts the diverged records. It saves them unless dir
+// is empty.
+func (l *link) compare(ctx context.Context, pairs []rejoinPair, dir string, dryRun bool) (*RejoinResult, error) {
+	result := &RejoinResult{Name: l.name, DryRun: dryRun, Topics: make([]RejoinedTopic, len(pairs)), Warnings: []string{}}
+	var bounds *pairBounds
+	err := l.retry(ctx, func() (err error) {
+		bounds, err = l.readBounds(ctx, pairs)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	workers, workerCtx := errgroup.WithContext(ctx)
+	workers.SetLimit(maxConcurrency)
+	quiet := newAdmin(l.local) // Concurrent waits must not call Progress.
+	for i, pair := range pairs {
+		result.Topics[i] = RejoinedTopic{pair.local.name, make([]RejoinedPartition, len(pair.local.leaders))}
+		l.progressf("comparing topic %s with its source", pair.local.name)
+		for _, tp := range pair.local.partitions() {
+			workers.Go(func() (err error) {
+				c := l.newComparison(quiet, pair, tp.partition, bounds)
+				if result.Topics[i].Partitions[tp.partition], err = c.run(workerCtx, dir); err != nil {
+					return fmt.Errorf("partition %s: %w", tp, err)
+				}
+				return nil
+			})
+		}
+	}
+	if err := workers.Wait(); err != nil {
+		return nil, err
+	}
+	for _, t := range result.Topics {
+		for _, p := range t.Partitions {
+			result.DivergedRecords += p.DivergedRecords
+		}
+	}
+	return result, nil
+}
+
+// startTruncation moves the topics to Truncating with the cuts of result.
+func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *RejoinResult) error {
+	var topics []*topic
+	specs := map[*topic]mirrorspec.Topic{}
+	for i, p := range pairs {
+		spec := p.local.spec.WithState(mirrorspec.Truncating, time.Now())
+		spec.Mirror, spec.SourceTopic, spec.SourceTopicID, spec.Cuts = l.name, p.source.name, p.source.id, nil
+		for _, partition := range result.Topics[i].Partitions {
+			spec.Cuts = append(spec.Cuts, partition.CutOffset)
+		}
+		if slices.Max(spec.Cuts) == 0 {
+			spec.CopyStartMs = spec.SinceMs
+		}
+		topics, specs[p.local] = append(topics, p.local), spec
+	}
+	return l.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic { return specs[t] })
+}
+
+// finishTruncation waits until the topics in Truncating are truncated, and moves them to Mirroring.
+func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) error {
+	if len(topics) == 0 {
+		return nil
+	}
+	if _, err := a.awaitReports(ctx, topics, checkSettled); err != nil {
+		return err
+	}
+	if err := a.await(ctx, func() (string, error) { return a.clampOffsets(ctx, topics) }); err != nil {
+		return err
+	}
+	return a.changeState(ctx, topics, mirrorspec.Mirroring)
+}
+
+// clampOffsets lowers the committed offsets that are beyond a cut, where a consumer would skip the
+// source's records. It also removes the leader epochs, so that the offsets follow the source's even
+// if those are lower. It returns a condition while a group with such an offset has members.
+func (a *Admin) clampOffsets(ctx context.Context, topics []*topic) (pending string, err error) {
+	groups, err := a.local.listGroups(ctx, new(selector).selectsGroup)
+	if err != nil {
+		return "", err
+	}
+	offsets, denied, err := a.local.fetchOffsets(ctx, groups)
+	if err != nil {
+		return "", err
+	}
+	if len(denied) > 0 {
+		return "", errorf(admin.ErrRejected, "the principal needs the Read ACL on these groups to reset their offsets: %s", listNames(denied))
+	}
+	specs := map[string]mirrorspec.Topic{}
+	for _, t := range topics {
+		specs[t.name] = t.spec
+	}
+	changes, beyondCut := groupOffsets{}, map[string]bool{}
+	for group, partitions := range offsets {
+		for tp, o := range partitions {
+			if cut := specs[tp.topic].Cut(tp.partition); cut != mirrorspec.NoCut && (o.offset > cut || o.leaderEpoch >= 0) {
+				beyondCut[group] = beyondCut[group] || o.offset > cut
+				changes.set(group, tp, committedOffset{min(o.offset, cut), -1, o.metadata})
+			}
+		}
+	}
+	active, failed := a.local.commitOffsets(ctx, changes)
+	maps.DeleteFunc(failed, func(group string, _ error) bool { return !beyondCut[group] })
+	if active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] }); len(active) > 0 {
+		return "the consumers of these groups to stop, so that their offsets can be moved back to the cut: " + listNames(active), nil
+	}
+	return "", firstError(failed)
+}

@@ -1,0 +1,161 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+)
+
+// errUnsupported reports a broker without mirroring, such as Apache Kafka.
+var errUnsupported = errorf(admin.ErrRejected, "the cluster does not support mirror topics: all of its brokers must run Mini Kafka")
+
+// leaderReport is a leader's status of a partition, with the topic state that it has applied.
+type leaderReport struct {
+	mirrorspec.PartitionStatus
+	mirror  string
+	state   mirrorspec.State
+	sinceMs int64
+}
+
+// leaderReports holds the status of the partitions of read-only topics.
+type leaderReports map[topicPartition]*leaderReport
+
+// readReports merges the status of all brokers. It fails only if no broker responds.
+func (c *cluster) readReports(ctx context.Context) (leaderReports, error) {
+	var mu sync.Mutex
+	reports := leaderReports{}
+	errs, err := c.forEachBroker(ctx, func(ctx context.Context, id int32, broker kmsg.Requestor) error {
+		values, err := describeBroker(ctx, broker, strconv.Itoa(int(id)), mirrorspec.StatusKey)
+		if err != nil {
+			return err
+		}
+		if values[mirrorspec.StatusKey] == "" {
+			return errUnsupported
+		}
+		status, err := mirrorspec.ParseStatus(values[mirrorspec.StatusKey])
+		mu.Lock()
+		defer mu.Unlock()
+		reports.add(status)
+		return err
+	})
+	responded := false
+	for _, id := range slices.Sorted(maps.Keys(errs)) {
+		if errors.Is(errs[id], errUnsupported) {
+			return nil, errUnsupported
+		}
+		err, responded = cmp.Or(err, errs[id]), responded || errs[id] == nil
+	}
+	if !responded {
+		return nil, cmp.Or(err, errors.New("no broker is running"))
+	}
+	return reports, nil
+}
+
+func (rs leaderReports) add(status mirrorspec.Status) {
+	for _, t := range status.Topics {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			if tp := (topicPartition{t.Topic, p.Partition}); rs[tp] == nil || rs[tp].LeaderEpoch < p.LeaderEpoch {
+				rs[tp] = &leaderReport{*p, t.Mirror, t.State, t.SinceMs}
+			}
+		}
+	}
+}
+
+// current returns the report on a partition of t, or nil unless its leader has applied t's state.
+func (rs leaderReports) current(t *topic, partition int32) *leaderReport {
+	if r := rs[topicPartition{t.name, partition}]; r != nil && r.state == t.spec.State && r.sinceMs == t.spec.SinceMs {
+		return r
+	}
+	return nil
+}
+
+// firstPending describes the first partition of the topics for which check returns a condition. It
+// returns "" if there is none.
+func (rs leaderReports) firstPending(topics []*topic, check func(*topic, *leaderReport) string) string {
+	first, count := "", 0
+	for _, t := range topics {
+		for _, tp := range t.partitions() {
+			pending := "to have a leader in state " + t.spec.State.String()
+			r := rs.current(t, tp.partition)
+			if r != nil {
+				pending = check(t, r)
+			}
+			if pending == "" {
+				continue
+			}
+			if count++; count > 1 {
+				continue
+			}
+			if first = fmt.Sprintf("partition %s %s", tp, pending); r != nil && r.Error != "" {
+				first += " (" + r.Error + ")"
+			}
+		}
+	}
+	if count > 1 {
+		return fmt.Sprintf("%s, and for %d more", first, count-1)
+	}
+	return first
+}
+
+// awaitReports waits until check returns "" for every partition of the topics.
+func (a *Admin) awaitReports(ctx context.Context, topics []*topic, check func(*topic, *leaderReport) string) (reports leaderReports, err error) {
+	if len(topics) == 0 {
+		return leaderReports{}, nil
+	}
+	err = a.await(ctx, func() (string, error) {
+		if reports, err = a.local.readReports(ctx); err != nil {
+			return "", err
+		}
+		return reports.firstPending(topics, check), nil
+	})
+	return reports, err
+}
+
+// checkSettled is the condition for leaving the states Stopping, Frozen and Truncating.
+func checkSettled(t *topic, r *leaderReport) string {
+	switch {
+	case r.Settled:
+		return ""
+	case t.spec.State == mirrorspec.Frozen && r.LastStableOffset < r.HighWatermark:
+		return fmt.Sprintf("to complete the transaction at offset %d", r.LastStableOffset)
+	}
+	return "to be replicated to min.insync.replicas and to all in-sync replicas"
+}
+
+// checkCopied returns the unmet condition for the partition to have all records below the source
+// offset end.
+func (r *leaderReport) checkCopied(end int64) string {
+	switch {
+	case r.state != mirrorspec.Mirroring:
+		return "to be resumed"
+	case r.Failure != "":
+		return "to recover from the failure " + string(r.Failure)
+	case r.LastFetchAgeMs < 0: // An unverified copy can be longer than its source.
+		return "to be fetched from the source"
+	case max(r.CopiedOffset, r.HighWatermark) < end:
+		return fmt.Sprintf("to copy %d offsets", end-max(r.CopiedOffset, r.HighWatermark))
+	}
+	return ""
+}
+
+// checkStable is like checkCopied, but also requires the markers of the transactions below end.
+func (r *leaderReport) checkStable(end int64) string {
+	if pending := r.checkCopied(end); pending != "" {
+		return pending
+	}
+	if r.LastStableOffset < min(end, r.HighWatermark) {
+		return fmt.Sprintf("to receive the marker of the transaction at offset %d", r.LastStableOffset)
+	}
+	return ""
+}

@@ -1,0 +1,398 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"minikafka/admin/task"
+	"minikafka/health"
+	"minikafka/internal/mirrorspec"
+)
+
+const (
+	// DefaultMaxRPO applies to a mirror whose MaxRPOMs is 0.
+	DefaultMaxRPO = time.Minute
+
+	topicSyncInterval  = 10 * time.Second
+	checkpointInterval = time.Second
+	// checkpointPollInterval is the time between two checks of a checkpoint that is not complete.
+	checkpointPollInterval = 250 * time.Millisecond
+	// maxJoinLag is the lag in time below which a topic's initial copy is complete. A topic that
+	// joined the checkpoints earlier would raise the RPO of the other topics.
+	maxJoinLag = 10 * time.Second
+	// recommitInterval keeps the copied offsets of idle groups from expiring.
+	recommitInterval = time.Hour
+	// errorGracePeriod is the time for which an error must last before it degrades the cluster's
+	// health. It outlasts a leader election.
+	errorGracePeriod = 15 * time.Second
+	// maxReportedErrors limits the errors in a status entry or a description.
+	maxReportedErrors = 10
+)
+
+func maxRPO(def *mirrorspec.Mirror) time.Duration {
+	return cmp.Or(time.Duration(def.MaxRPOMs)*time.Millisecond, DefaultMaxRPO)
+}
+
+// syncer is the sync task of one mirror. The requests to the source have their own goroutines, so
+// that the RPO and the errors are reported while the source does not respond.
+type syncer struct {
+	*link
+	env *task.Env
+
+	// Only the goroutine of completeCheckpoints uses these fields.
+	state       *syncState
+	tracker     checkpointTracker
+	copier      offsetCopier
+	recommitAt  time.Time
+	copyError   error
+	sample      Sample
+	lastWritten syncStatus
+
+	mu          sync.Mutex
+	topics      []*topic // The active topics.
+	topicErrors []error
+	sourceError error
+	summary     summary
+}
+
+// summary holds the inputs of the task's metrics and health report.
+type summary struct {
+	checkpointTime   time.Time // Zero if no active topic has a checkpoint.
+	lagByTopic       map[string]int64
+	failedPartitions int
+	initialCopies    int
+	firstFailure     string
+	errors           []string
+}
+
+// Sync runs the sync task of a mirror until ctx is done. It copies topics, partition counts, topic
+// configs and ACLs every 10 s, and group offsets with a checkpoint every second. Only one Sync may
+// run for a mirror at a time; see package task.
+func Sync(ctx context.Context, env *task.Env, name string, def mirrorspec.Mirror, secret mirrorspec.Secret) error {
+	a, err := NewAdmin(env.Client)
+	if err != nil {
+		return err
+	}
+	defer a.Close()
+	a.Progress = func(message string) { env.Logger.Info("mirror sync", "action", message) }
+	source, err := newSource(def.BootstrapServers, &secret)
+	if err != nil {
+		return err
+	}
+	defer source.close()
+	s := &syncer{link: a.newLink(name, &def, source), env: env, copier: offsetCopier{local: a.local}}
+	if s.state, err = a.readSyncState(ctx, name); err != nil {
+		return err
+	}
+	checkpoints := make(chan *checkpoint, 1)
+	var wg sync.WaitGroup
+	if !def.Paused {
+		wg.Go(func() { s.followTopics(ctx) })
+		wg.Go(func() { s.takeCheckpoints(ctx, checkpoints) })
+	}
+	wg.Go(func() { s.completeCheckpoints(ctx, checkpoints) })
+	s.publish(ctx)
+	wg.Wait()
+	return ctx.Err()
+}
+
+// syncTopics copies the source's topics, partition counts, configs and ACLs once.
+func (l *link) syncTopics(ctx context.Context) []error {
+	var errs []error
+	// ACLs come first, so that a new topic is never readable without its deny ACLs.
+	if l.def.ACLs {
+		if err := l.copyACLs(ctx); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	local, err := l.snapshot(ctx, l.local, nil)
+	if err != nil {
+		return append(errs, err)
+	}
+	plan, err := l.planTopics(ctx, local)
+	if err != nil {
+		return []error{err}
+	}
+	if len(errs) > 0 {
+		plan.missing = nil
+	}
+	return slices.Concat(errs, plan.problems, l.applyTopics(ctx, plan))
+}
+
+func (s *syncer) followTopics(ctx context.Context) {
+	for delay := time.Duration(0); sleep(ctx, delay); {
+		errs := s.syncTopics(ctx)
+		s.mu.Lock()
+		s.topicErrors = errs
+		s.mu.Unlock()
+		if delay = topicSyncInterval; len(errs) > 0 {
+			delay /= 2
+		}
+	}
+}
+
+// takeCheckpoints sends a checkpoint of the active topics every checkpointInterval.
+func (s *syncer) takeCheckpoints(ctx context.Context, out chan<- *checkpoint) {
+	for next := time.Now(); sleep(ctx, time.Until(next)); {
+		s.mu.Lock()
+		topics := s.topics
+		if len(topics) == 0 {
+			s.sourceError = nil
+		}
+		s.mu.Unlock()
+		if next = time.Now().Add(checkpointPollInterval); len(topics) == 0 {
+			continue
+		}
+		next = time.Now().Add(checkpointInterval)
+		c, err := s.takeCheckpoint(ctx, topics)
+		if err == nil {
+			err = c.deniedError()
+			select {
+			case out <- c:
+			case <-ctx.Done():
+			}
+		}
+		s.mu.Lock()
+		s.sourceError = err
+		s.mu.Unlock()
+	}
+}
+
+func (s *syncer) completeCheckpoints(ctx context.Context, in <-chan *checkpoint) {
+	for delay := time.Duration(0); ctx.Err() == nil; {
+		select {
+		case c := <-in:
+			s.tracker.add(c)
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return
+		}
+		if err := s.runRound(ctx); err != nil {
+			s.mu.Lock()
+			s.summary.errors = []string{err.Error()}
+			s.mu.Unlock()
+		}
+		if delay = 2 * checkpointInterval; s.tracker.shouldPoll(time.Now()) {
+			delay = checkpointPollInterval
+		}
+	}
+}
+
+// runRound completes a checkpoint if the leaders have reached one, and stores the status.
+func (s *syncer) runRound(ctx context.Context) error {
+	local, err := s.snapshot(ctx, s.local, nil)
+	if err != nil {
+		return err
+	}
+	topics := withState(local.mirrorTopics(s.name), mirrorspec.Mirroring, mirrorspec.Paused)
+	s.mu.Lock()
+	s.topics = topics
+	errs := append([]error{s.sourceError}, s.topicErrors...)
+	s.mu.Unlock()
+	reports, err := s.local.readReports(ctx)
+	if err != nil {
+		return err
+	}
+	// A failover reports the RPO of the topics in Stopping.
+	if err := s.uncoverOthers(ctx, slices.Concat(topics, withState(local.mirrorTopics(s.name), mirrorspec.Stopping))); err != nil {
+		return err
+	}
+	s.sample.RPOSeconds = maxOf(s.sample.RPOSeconds, s.state.rpo(topics, time.Now()))
+	c, included, blockedBy := s.tracker.advance(topics, reports, s.state.covers, time.Now())
+	if s.state.status.BlockedBy = blockedBy; c != nil {
+		s.copyError = s.commitCheckpoint(ctx, c, included)
+	} else if len(topics) == 0 {
+		s.copyError = nil
+	}
+	s.state.status.Errors = errorMessages(append(errs, s.copyError))
+	sum := s.summarize(topics, reports)
+	s.mu.Lock()
+	s.summary = sum
+	s.mu.Unlock()
+	return s.writeStatus(ctx, topics, sum)
+}
+
+func maxOf(a, b *float64) *float64 {
+	if a == nil || b != nil && *b > *a {
+		return b
+	}
+	return a
+}
+
+// errorMessages returns the first distinct messages of the non-nil errors.
+func errorMessages(errs []error) (messages []string) {
+	for _, err := range errs {
+		if err != nil && len(messages) < maxReportedErrors && !slices.Contains(messages, err.Error()) {
+			messages = append(messages, err.Error())
+		}
+	}
+	return messages
+}
+
+// uncoverOthers removes the topics that are not in keep from the covered topics.
+func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
+	stale := maps.Clone(s.state.covered)
+	for _, t := range keep {
+		delete(stale, t.name)
+	}
+	var keys []string
+	for name := range stale {
+		keys = append(keys, coveredKey(s.name, name))
+	}
+	if err := s.deleteEntries(ctx, keys); err != nil {
+		return err
+	}
+	for name := range stale {
+		delete(s.state.covered, name)
+	}
+	return nil
+}
+
+// commitCheckpoint copies the group offsets of a checkpoint that the included topics have reached.
+func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic) error {
+	recommit := time.Now().After(s.recommitAt)
+	active, err := s.copier.copy(ctx, c, included, recommit)
+	if err != nil {
+		return err
+	}
+	if recommit {
+		s.recommitAt = time.Now().Add(recommitInterval)
+	}
+	s.state.status.CheckpointTime, s.state.status.ActiveGroups = c.time, active[:min(len(active), maxReportedErrors)]
+	joined := slices.DeleteFunc(slices.Clone(included), s.state.covers)
+	for chunk := range slices.Chunk(joined, maxResourcesPerRequest) {
+		// The status is in the same batch, so that no reader combines a new topic with an old RPO.
+		s.state.status.Time = time.Now()
+		entries := map[string]any{stateKeyPrefix(s.name) + statusKey: s.state.status}
+		for _, t := range chunk {
+			entries[coveredKey(s.name, t.name)] = t.copyID()
+		}
+		if err := s.store.Write(ctx, entries); err != nil {
+			return err
+		}
+		for _, t := range chunk {
+			s.state.covered[t.name] = t.copyID()
+		}
+		s.progressf("completed the initial copy of %s", listNames(topicNames(chunk)))
+	}
+	return nil
+}
+
+func (s *syncer) summarize(topics []*topic, reports leaderReports) summary {
+	sum := summary{lagByTopic: map[string]int64{}, errors: s.state.status.Errors}
+	if slices.ContainsFunc(topics, s.state.covers) {
+		sum.checkpointTime = s.state.status.CheckpointTime
+	}
+	for _, t := range topics {
+		d := describeTopic(t, reports, s.state)
+		if d.Lag >= 0 {
+			sum.lagByTopic[t.name] = d.Lag
+		}
+		if d.InitialCopy {
+			sum.initialCopies++
+		}
+		for _, p := range d.Partitions {
+			if p.ErrorCode != "" {
+				sum.failedPartitions++
+				sum.firstFailure = cmp.Or(sum.firstFailure, fmt.Sprintf("partition %s-%d has stopped copying (%s)", t.name, p.Partition, p.ErrorCode))
+			} else if p.Error != "" && len(sum.errors) == 0 {
+				sum.errors = []string{fmt.Sprintf("partition %s-%d: %s", t.name, p.Partition, p.Error)}
+			}
+		}
+	}
+	return sum
+}
+
+// writeStatus stores the status if it has changed, and a sample every sampleInterval.
+func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) error {
+	now, status, last := time.Now(), &s.state.status, &s.lastWritten
+	lag := int64(0)
+	for _, n := range sum.lagByTopic {
+		lag += n
+	}
+	if len(sum.lagByTopic) == 0 {
+		lag = -1
+	}
+	s.sample.Lag = max(s.sample.Lag, lag)
+	entries := map[string]any{}
+	isIdle := s.def.Paused && len(topics) == 0
+	isDue := !isIdle && !now.Truncate(sampleInterval).Equal(s.sample.Time)
+	if isDue {
+		if !s.sample.Time.IsZero() && len(topics) > 0 {
+			slot := s.sample.Time.UnixMilli() / sampleInterval.Milliseconds() % historySlots
+			entries[fmt.Sprint(stateKeyPrefix(s.name), historyKeyPrefix, slot)] = s.sample
+		}
+		s.sample = Sample{Time: now.Truncate(sampleInterval), Lag: -1}
+	}
+	if !isDue && !last.Time.IsZero() && status.CheckpointTime.Equal(last.CheckpointTime) && slices.Equal(status.Errors, last.Errors) &&
+		(status.BlockedBy == last.BlockedBy || now.Sub(last.Time) < checkpointInterval) {
+		return nil
+	}
+	status.Time = now
+	entries[stateKeyPrefix(s.name)+statusKey] = *status
+	if err := s.store.Write(ctx, entries); err != nil {
+		return err
+	}
+	*last = *status
+	return nil
+}
+
+// publish updates the metrics and the health report until ctx is done.
+func (s *syncer) publish(ctx context.Context) {
+	healthyAt := time.Now()
+	for sleep(ctx, checkpointPollInterval) {
+		s.mu.Lock()
+		sum := s.summary
+		s.mu.Unlock()
+		now := time.Now()
+		if len(sum.errors) == 0 {
+			healthyAt = now
+		}
+		s.env.SetMetrics(sum.metrics(s.name, maxRPO(s.def), now))
+		s.env.Report(sum.problem(maxRPO(s.def), now, now.Sub(healthyAt) > errorGracePeriod))
+	}
+}
+
+// problem returns the reasons why the mirror is degraded, or nil. The message has no measured
+// values, because the broker logs each new message.
+func (sum *summary) problem(limit time.Duration, now time.Time, withErrors bool) error {
+	var reasons []string
+	if !sum.checkpointTime.IsZero() && now.Sub(sum.checkpointTime) > limit {
+		reasons = append(reasons, fmt.Sprintf("the RPO exceeds %v", limit))
+	}
+	if sum.firstFailure != "" {
+		reasons = append(reasons, sum.firstFailure)
+	}
+	if withErrors && len(sum.errors) > 0 {
+		reasons = append(reasons, sum.errors[0])
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(reasons, "; "))
+}
+
+func (sum *summary) metrics(mirror string, limit time.Duration, now time.Time) []health.Metric {
+	labels := map[string]string{"mirror": mirror}
+	metrics := []health.Metric{
+		{Name: "minikafka_mirror_max_rpo_seconds", Labels: labels, Value: limit.Seconds()},
+		{Name: "minikafka_mirror_failed_partitions", Labels: labels, Value: float64(sum.failedPartitions)},
+		{Name: "minikafka_mirror_initial_copy_topics", Labels: labels, Value: float64(sum.initialCopies)},
+	}
+	if !sum.checkpointTime.IsZero() {
+		metrics = append(metrics, health.Metric{Name: "minikafka_mirror_rpo_seconds", Labels: labels, Value: max(0, now.Sub(sum.checkpointTime).Seconds())})
+	}
+	for _, name := range slices.Sorted(maps.Keys(sum.lagByTopic)) {
+		metrics = append(metrics, health.Metric{
+			Name: "minikafka_mirror_lag_offsets", Labels: map[string]string{"mirror": mirror, "topic": name}, Value: float64(sum.lagByTopic[name]),
+		})
+	}
+	return metrics
+}

@@ -1,0 +1,135 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"minikafka/internal/mirrorspec"
+)
+
+// The sync task keeps one Sample per sampleInterval in a ring of historySlots state entries.
+const (
+	sampleInterval = 10 * time.Second
+	historySlots   = 360
+)
+
+// The keys of a mirror's entries in the state store, after stateKeyPrefix.
+const (
+	statusKey        = "status"
+	coveredKeyPrefix = "covered/"
+	historyKeyPrefix = "history/"
+)
+
+func stateKeyPrefix(mirror string) string { return "mirror/" + mirror + "/" }
+
+func coveredKey(mirror, topic string) string {
+	return stateKeyPrefix(mirror) + coveredKeyPrefix + topic
+}
+
+// syncStatus is the sync task's latest report.
+type syncStatus struct {
+	Time time.Time `json:"time"`
+	// CheckpointTime is the start of the last completed checkpoint, or zero.
+	CheckpointTime time.Time `json:"checkpointTime,omitzero"`
+	BlockedBy      string    `json:"blockedBy,omitempty"`
+	// ActiveGroups lists the first groups whose offsets are not copied because they have local members.
+	ActiveGroups []string `json:"activeGroups,omitempty"`
+	Errors       []string `json:"errors,omitempty"`
+}
+
+// copyID identifies one copy of a topic. It changes when the topic is recreated or recopied.
+type copyID struct {
+	TopicID     mirrorspec.TopicID `json:"topicId"`
+	CopyStartMs int64              `json:"copyStartMs"`
+}
+
+func (t *topic) copyID() copyID { return copyID{t.id, t.spec.CopyStartMs} }
+
+// Sample is a mirror's highest RPO and lag in an interval of 10 s.
+type Sample struct {
+	Time       time.Time `json:"time"`
+	RPOSeconds *float64  `json:"rpoSeconds"` // Nil before the first checkpoint.
+	Lag        int64     `json:"lag"`        // In offsets; -1 if unknown.
+}
+
+// syncState holds a mirror's entries in the state store.
+type syncState struct {
+	status syncStatus
+	// covered holds the topics that checkpoints include. The other active topics are in their
+	// initial copy.
+	covered map[string]copyID
+	history []Sample // Oldest first.
+}
+
+func (s *syncState) covers(t *topic) bool { return s.covered[t.name] == t.copyID() }
+
+// rpo returns the age of the last checkpoint in seconds, or nil if it covers none of the topics.
+func (s *syncState) rpo(topics []*topic, now time.Time) *float64 {
+	if s.status.CheckpointTime.IsZero() || !slices.ContainsFunc(topics, s.covers) {
+		return nil
+	}
+	return new(float64(max(0, now.Sub(s.status.CheckpointTime).Milliseconds())) / 1000)
+}
+
+// readSyncState returns the stored state of a mirror. The result is usable even with an error.
+func (a *Admin) readSyncState(ctx context.Context, mirror string) (*syncState, error) {
+	s := &syncState{covered: map[string]copyID{}, history: []Sample{}}
+	entries, err := a.store.List(ctx, stateKeyPrefix(mirror))
+	for fullKey, value := range entries {
+		var invalid error
+		switch key := strings.TrimPrefix(fullKey, stateKeyPrefix(mirror)); {
+		case key == statusKey:
+			invalid = json.Unmarshal(value, &s.status)
+		case strings.HasPrefix(key, coveredKeyPrefix):
+			var id copyID
+			invalid = json.Unmarshal(value, &id)
+			s.covered[strings.TrimPrefix(key, coveredKeyPrefix)] = id
+		case strings.HasPrefix(key, historyKeyPrefix):
+			var sample Sample
+			if invalid = json.Unmarshal(value, &sample); time.Since(sample.Time) < historySlots*sampleInterval {
+				s.history = append(s.history, sample)
+			}
+		}
+		if invalid != nil {
+			err = cmp.Or(err, fmt.Errorf("invalid state entry %s: %w", fullKey, invalid))
+		}
+	}
+	slices.SortFunc(s.history, func(a, b Sample) int { return a.Time.Compare(b.Time) })
+	return s, err
+}
+
+// peekSyncState is like readSyncState with a short timeout, for the operations that must work while
+// the state topic is offline.
+func (a *Admin) peekSyncState(ctx context.Context, mirror string) (*syncState, error) {
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
+	s, err := a.readSyncState(ctx, mirror)
+	if err != nil {
+		err = fmt.Errorf("the RPO is unknown: %w", err)
+	}
+	return s, err
+}
+
+// deleteSyncState removes all entries of a mirror.
+func (a *Admin) deleteSyncState(ctx context.Context, mirror string) error {
+	entries, err := a.store.List(ctx, stateKeyPrefix(mirror))
+	if err != nil {
+		return err
+	}
+	return a.deleteEntries(ctx, slices.Sorted(maps.Keys(entries)))
+}
+
+func (a *Admin) deleteEntries(ctx context.Context, keys []string) error {
+	for chunk := range slices.Chunk(keys, maxResourcesPerRequest) {
+		if err := a.store.Delete(ctx, chunk...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,338 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
+	"minikafka/config"
+	"minikafka/internal/mirrorspec"
+)
+
+// maxPartitionsPerRequest keeps CreateTopics below the controller's limit of 10,000 records.
+const maxPartitionsPerRequest = 2000
+
+// link is a mirror with clients for both of its clusters.
+type link struct {
+	*Admin
+	name     string
+	def      *mirrorspec.Mirror
+	selector *selector
+	source   *cluster
+	// tolerateProblems makes preflight report the topics that cannot be mirrored as warnings.
+	tolerateProblems bool
+}
+
+func (a *Admin) newLink(name string, def *mirrorspec.Mirror, source *cluster) *link {
+	return &link{Admin: a, name: name, def: def, selector: newSelector(def), source: source}
+}
+
+// readSource returns the source's metadata, as readMetadata does.
+func (l *link) readSource(ctx context.Context, names []string, withOperations bool) (*snapshot, error) {
+	s, err := l.source.readMetadata(ctx, names, withOperations)
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	}
+	return s, checkSourceID(l.def, s)
+}
+
+// topicPair is a source topic and its copy.
+type topicPair struct {
+	source, local *topic
+	configs       resourceConfigs // Configs of the source topic.
+}
+
+// topicPlan holds the differences between the topics of the two clusters.
+type topicPlan struct {
+	missing  []topicPair // The local topics do not exist yet.
+	existing []topicPair
+	problems []error // Topics that cannot be mirrored.
+}
+
+// planTopics compares the source's topics with the local ones.
+func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, error) {
+	source, err := l.readSource(ctx, nil, true)
+	if err != nil {
+		return nil, err
+	}
+	copies := map[string]*topic{}
+	for _, t := range local.mirrorTopics(l.name) {
+		copies[t.spec.SourceTopic] = t
+	}
+	selected := slices.DeleteFunc(source.sortedTopics(), func(t *topic) bool {
+		if c := copies[t.name]; c != nil { // The leaders report a recreated source topic.
+			return !c.isActive() || !c.isCopyOf(t)
+		}
+		return t.internal || !l.selector.selectsTopic(t.name)
+	})
+	undiscovered := slices.DeleteFunc(slices.Clone(selected), func(t *topic) bool { return copies[t.name] != nil })
+	states, err := describeTopics(ctx, l.source.client, undiscovered, stateKeys)
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	}
+	configs, err := describeTopics(ctx, l.source.client, selected, allKeys)
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	}
+	plan := new(topicPlan)
+	var denied, clashes []string
+	for _, t := range selected {
+		pair, err := topicPair{t, copies[t.name], configs[t.name]}, cmp.Or(configs[t.name].err, states[t.name].err)
+		t.spec, _ = mirrorspec.ParseTopic(states[t.name].values) // An invalid state is the source's problem.
+		switch name := l.def.Prefix + t.name; {
+		case admin.IsAuthorizationError(err) || !t.allows(kmsg.ACLOperationRead):
+			denied = append(denied, t.name)
+		case errors.Is(err, kerr.UnknownTopicOrPartition): // The topic was just created or deleted.
+		case err != nil:
+			plan.problems = append(plan.problems, fmt.Errorf("failed to describe source topic %s: %w", t.name, err))
+		case pair.local != nil:
+			plan.existing = append(plan.existing, pair)
+		case l.wouldLoop(t, local):
+		case local.topics[name] != nil:
+			clashes = append(clashes, name)
+		default:
+			pair.local = &topic{name: name, leaders: t.leaders}
+			plan.missing = append(plan.missing, pair)
+		}
+	}
+	plan.addProblems(denied, clashes)
+	return plan, nil
+}
+
+func (p *topicPlan) addProblems(denied, clashes []string) {
+	if len(denied) > 0 {
+		p.problems = append(p.problems, errorf(admin.ErrRejected,
+			"the source principal needs the Read and DescribeConfigs ACLs on these source topics: %s; grant them or use --exclude", listNames(denied)))
+	}
+	if len(clashes) > 0 {
+		p.problems = append(p.problems, errorf(admin.ErrRejected,
+			"these topics already exist in the destination and cannot be mirrored: %s; delete them, or use --exclude or --prefix", listNames(clashes)))
+	}
+}
+
+// allows reports whether the principal is authorized for op, or the broker did not report it.
+func (t *topic) allows(op kmsg.ACLOperation) bool {
+	return t.operations == math.MinInt32 || t.operations&(1<<op) != 0
+}
+
+// wouldLoop reports whether mirroring the source topic t could copy records back to their origin.
+func (l *link) wouldLoop(t *topic, local *snapshot) bool {
+	isPrefixedCopy := t.spec.Mirror != "" && t.spec.SourceTopic != t.name
+	if l.def.Prefix != "" {
+		return t.spec.State.IsCopy() || isPrefixedCopy
+	}
+	return t.isCopyOf(local.topics[t.spec.SourceTopic])
+}
+
+// applyTopics creates the missing topics, and adds partitions and configs to the existing ones. It
+// continues after a failure and returns all errors.
+func (l *link) applyTopics(ctx context.Context, plan *topicPlan) (errs []error) {
+	errs = l.createTopics(ctx, plan.missing, false)
+	errs = append(errs, l.addPartitions(ctx, plan.existing)...)
+	return append(errs, l.copyConfigs(ctx, plan.existing)...)
+}
+
+// isCopiedConfig reports whether a topic config follows the source. The others depend on the size,
+// the broker IDs or the storage of a cluster.
+func isCopiedConfig(key string) bool {
+	return key != "min.insync.replicas" && key != "unclean.leader.election.enable" && !strings.HasSuffix(key, ".throttled.replicas") &&
+		!strings.HasPrefix(key, "remote.") && !strings.HasPrefix(key, "local.retention.") && !strings.HasPrefix(key, "minikafka.")
+}
+
+// configChanges returns the overrides that give a topic the effective configs of source. Keys that
+// the local cluster does not describe are unknown to it and left out.
+func configChanges(source, local resourceConfigs) map[string]*string {
+	changes := map[string]*string{}
+	for key, value := range source.values {
+		current, known := local.values[key]
+		if known && isCopiedConfig(key) && (current != value || source.overrides[key] && !local.overrides[key]) {
+			changes[key] = &value
+		}
+	}
+	return changes
+}
+
+// topicDefaults returns the configs and the replication factor of a new local topic, and the number
+// of registered brokers.
+func (l *link) topicDefaults(ctx context.Context) (configs resourceConfigs, replicationFactor, brokers int16, err error) {
+	describe := kmsg.NewPtrDescribeClusterRequest()
+	describe.IncludeFencedBrokers = true
+	described, err := send[*kmsg.DescribeClusterResponse](ctx, l.local.client, describe)
+	if err != nil {
+		return configs, 0, 0, err
+	}
+	probe := kmsg.CreateTopicsRequestTopic{Topic: "minikafka-mirror-defaults-" + l.name, NumPartitions: 1, ReplicationFactor: -1}
+	results, err := l.sendCreateTopics(ctx, []kmsg.CreateTopicsRequestTopic{probe}, true)
+	if err != nil {
+		return configs, 0, 0, err
+	}
+	r := &results[0]
+	if err := cmp.Or(apiError(r.ErrorCode, r.ErrorMessage), apiError(r.ConfigErrorCode, nil)); err != nil {
+		return configs, 0, 0, fmt.Errorf("failed to read the defaults of new topics, which needs the Create and DescribeConfigs ACLs on all topics: %w", err)
+	}
+	configs.values = map[string]string{}
+	for _, c := range r.Configs {
+		configs.values[c.Name] = deref(c.Value)
+	}
+	return configs, r.ReplicationFactor, int16(min(len(described.Brokers), math.MaxInt16)), nil
+}
+
+// sendCreateTopics returns one result for each topic.
+func (l *link) sendCreateTopics(ctx context.Context, topics []kmsg.CreateTopicsRequestTopic, validateOnly bool) (results []kmsg.CreateTopicsResponseTopic, err error) {
+	for len(topics) > 0 {
+		n := 1
+		for size := topics[0].NumPartitions; n < min(len(topics), maxResourcesPerRequest); n++ {
+			if size += topics[n].NumPartitions; size > maxPartitionsPerRequest {
+				break
+			}
+		}
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics, req.ValidateOnly, req.TimeoutMillis = topics[:n], validateOnly, int32(requestTimeout.Milliseconds())
+		resp, err := send[*kmsg.CreateTopicsResponse](ctx, l.local.client, req)
+		if err != nil {
+			return nil, err
+		}
+		if len(resp.Topics) != n {
+			return nil, errors.New("invalid CreateTopics response")
+		}
+		results, topics = append(results, resp.Topics...), topics[n:]
+	}
+	return results, nil
+}
+
+// createTopics creates the copies with the source's replication factor or the local default,
+// whichever is higher, as far as there are brokers. With validateOnly it omits the mirror state,
+// which the controller accepts only once the mirror exists.
+func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly bool) (errs []error) {
+	if len(pairs) == 0 {
+		return nil
+	}
+	defaults, defaultReplicas, brokers, err := l.topicDefaults(ctx)
+	if err != nil {
+		return []error{err}
+	}
+	requests, topics := make([]kmsg.CreateTopicsRequestTopic, len(pairs)), map[string]*topic{}
+	for i, p := range pairs {
+		now := time.Now()
+		p.local.spec = mirrorspec.Topic{
+			Mirror: l.name, SourceTopic: p.source.name, SourceTopicID: p.source.id, CopyStartMs: now.UnixMilli(),
+		}.WithState(mirrorspec.Mirroring, now)
+		configs := configChanges(p.configs, defaults)
+		if dropInvalidConfigs(configs); !validateOnly {
+			maps.Copy(configs, stateChanges(mirrorspec.Topic{}, p.local.spec))
+		}
+		topics[p.local.name] = p.local
+		requests[i] = kmsg.CreateTopicsRequestTopic{
+			Topic: p.local.name, NumPartitions: int32(len(p.source.leaders)),
+			ReplicationFactor: max(defaultReplicas, min(p.source.replicationFactor, brokers)),
+		}
+		for key, value := range configs {
+			requests[i].Configs = append(requests[i].Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: value})
+		}
+	}
+	results, err := l.sendCreateTopics(ctx, requests, validateOnly)
+	if err != nil {
+		return []error{err}
+	}
+	var created []*topic
+	for i := range results {
+		// If the topic exists, the sync task and a command have raced, or the next plan reports a clash.
+		switch r := &results[i]; {
+		case r.ErrorCode == 0 && !validateOnly && topics[r.Topic] != nil:
+			created = append(created, topics[r.Topic])
+		case r.ErrorCode != 0 && r.ErrorCode != kerr.TopicAlreadyExists.Code:
+			errs = append(errs, fmt.Errorf("failed to create topic %s: %w", r.Topic, apiError(r.ErrorCode, r.ErrorMessage)))
+		}
+	}
+	if len(created) > 0 {
+		l.progressf("created the mirror topics %s", listNames(topicNames(created)))
+		l.local.awaitStates(ctx, created)
+	}
+	return errs
+}
+
+// dropInvalidConfigs removes the values that only the source accepts, such as a segment.bytes below
+// 1 MiB in Apache Kafka 3, so that they do not block the topic. It returns the reasons.
+func dropInvalidConfigs(changes map[string]*string) (errs []error) {
+	for _, key := range slices.Sorted(maps.Keys(changes)) {
+		def := config.Lookup(config.TopicScope, key)
+		if def == nil { // The destination is newer than this program.
+			continue
+		}
+		if _, err := def.Parse(*changes[key]); err != nil {
+			errs = append(errs, err)
+			delete(changes, key)
+		}
+	}
+	return errs
+}
+
+func (l *link) addPartitions(ctx context.Context, pairs []topicPair) (errs []error) {
+	req := kmsg.NewPtrCreatePartitionsRequest()
+	req.TimeoutMillis = int32(requestTimeout.Milliseconds())
+	for _, p := range pairs {
+		if len(p.source.leaders) > len(p.local.leaders) {
+			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: p.local.name, Count: int32(len(p.source.leaders))})
+		}
+	}
+	if len(req.Topics) == 0 {
+		return nil
+	}
+	resp, err := send[*kmsg.CreatePartitionsResponse](ctx, l.local.client, req)
+	if err != nil {
+		return []error{err}
+	}
+	for _, r := range resp.Topics {
+		switch r.ErrorCode {
+		case 0:
+			l.progressf("added partitions to the mirror topic %s", r.Topic)
+		case kerr.InvalidPartitions.Code: // The partitions were added concurrently.
+		default:
+			errs = append(errs, fmt.Errorf("failed to add partitions to topic %s: %w", r.Topic, apiError(r.ErrorCode, r.ErrorMessage)))
+		}
+	}
+	return errs
+}
+
+func (l *link) copyConfigs(ctx context.Context, pairs []topicPair) (errs []error) {
+	topics := make([]*topic, len(pairs))
+	for i, p := range pairs {
+		topics[i] = p.local
+	}
+	current, err := describeTopics(ctx, l.local.client, topics, allKeys)
+	if err != nil {
+		return []error{err}
+	}
+	changes := map[string]map[string]*string{}
+	for _, p := range pairs {
+		c := configChanges(p.configs, current[p.local.name])
+		for _, err := range dropInvalidConfigs(c) {
+			errs = append(errs, fmt.Errorf("failed to copy a config of topic %s: %w", p.source.name, err))
+		}
+		if len(c) > 0 {
+			changes[p.local.name] = c
+		}
+	}
+	failed, err := l.local.alterConfigs(ctx, kmsg.ConfigResourceTypeTopic, changes, false)
+	if err != nil {
+		return append(errs, err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		if failed[name] != nil {
+			errs = append(errs, fmt.Errorf("failed to copy the configs of topic %s: %w", name, failed[name]))
+		} else {
+			l.progressf("copied %s of topic %s", listNames(slices.Sorted(maps.Keys(changes[name]))), name)
+		}
+	}
+	return errs
+}
