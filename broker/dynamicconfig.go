@@ -23,6 +23,7 @@ func (b *Broker) applyDynamicConfig(image *metadata.Image, delta *metadata.Delta
 	}
 	b.configMu.Lock()
 	defer b.configMu.Unlock()
+	b.tasks.clusterConfigs.Store(new(image.Configs(clusterDefault)))
 	previous := b.currentConfig.Load()
 	v := previous.ApplyStored(image.Configs(perBroker), image.Configs(clusterDefault), b.network.CheckStored)
 	for _, f := range v.IgnoredDynamic() {

@@ -74,6 +74,9 @@ type Options struct {
 	// appears, stops when the name disappears and restarts when its Revision changes. Start does not
 	// wait for these tasks.
 	DynamicTasks func(*config.Values) []Task
+	// MirrorTask, if not nil, returns the sync task of a mirror from the values of its two configs
+	// (see package mirrorspec). The tasks are managed like those of DynamicTasks.
+	MirrorTask func(name, definition, secret string) Task
 	// Faults, if not nil, holds rules that inject faults into requests. Brokers that share it share
 	// the rules, including those that are added over HTTP.
 	Faults *Faults

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/health"
+	"minikafka/internal/mirrorspec"
 )
 
 // Task is a background job that manages the cluster as a Kafka client from inside a broker. It does
@@ -76,6 +77,8 @@ func (e *TaskEnv) SetMetrics(metrics []health.Metric) { e.metrics.Store(&metrics
 type taskRunner struct {
 	starting atomic.Bool // True until every task has started.
 	running  sync.WaitGroup
+	// clusterConfigs holds the stored cluster-wide configs, which include the mirrors.
+	clusterConfigs atomic.Pointer[map[string]string]
 
 	mu     sync.Mutex
 	envs   []*TaskEnv
@@ -103,7 +106,7 @@ func (t *dynamicTask) stop() {
 
 // startDynamicTasks starts the tasks that the current configuration enables.
 func (b *Broker) startDynamicTasks(ctx context.Context) {
-	if b.opts.DynamicTasks == nil || !config.IsBroker(b.opts.Config) {
+	if b.opts.DynamicTasks == nil && b.opts.MirrorTask == nil || !config.IsBroker(b.opts.Config) {
 		return
 	}
 	r := &b.tasks
@@ -133,6 +136,21 @@ func (b *Broker) startDynamicTasks(ctx context.Context) {
 	b.updateDynamicTasks()
 }
 
+// enabledTasks returns the dynamic tasks of the current configuration and of the mirrors.
+func (b *Broker) enabledTasks() (tasks []Task) {
+	if b.opts.DynamicTasks != nil {
+		tasks = b.opts.DynamicTasks(b.currentConfig.Load())
+	}
+	if configs := b.tasks.clusterConfigs.Load(); configs != nil && b.opts.MirrorTask != nil {
+		for key, definition := range *configs {
+			if name, isSecret, ok := mirrorspec.ParseBrokerKey(key); ok && !isSecret {
+				tasks = append(tasks, b.opts.MirrorTask(name, definition, (*configs)[mirrorspec.SecretKey(name)]))
+			}
+		}
+	}
+	return tasks
+}
+
 // updateDynamicTasks starts and stops tasks to match the current configuration. It does not block.
 func (b *Broker) updateDynamicTasks() {
 	r := &b.tasks
@@ -142,7 +160,7 @@ func (b *Broker) updateDynamicTasks() {
 		return
 	}
 	enabled := map[string]bool{}
-	for _, task := range b.opts.DynamicTasks(b.currentConfig.Load()) {
+	for _, task := range b.enabledTasks() {
 		enabled[task.Name] = true
 		previous := r.dynamic[task.Name]
 		if previous != nil && previous.cancel != nil && previous.revision == task.Revision {

@@ -28,7 +28,7 @@ func AddCommands(root *cobra.Command) {
 	}
 	for _, c := range []*cobra.Command{topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), configCommand(),
 		userCommand(), aclCommand(), quotaCommand(), transactionCommand(), logLevelCommand(), profileCommand(),
-		exportCommand(), diffCommand(), applyCommand(), lockCommand(), doctorCommand(), perfCommand()} {
+		exportCommand(), diffCommand(), applyCommand(), lockCommand(), mirrorCommand(), doctorCommand(), perfCommand()} {
 		c.GroupID = "use"
 		root.AddCommand(c)
 	}

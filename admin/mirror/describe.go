@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"minikafka/internal/mirrorspec"
 )
 
@@ -57,7 +59,8 @@ type TopicDescription struct {
 	// Progress is the copied fraction of the source's offsets, from 0 to 1.
 	Progress   float64                `json:"progress"`
 	Lag        int64                  `json:"lag"`
-	Error      string                 `json:"error,omitempty"` // The most severe partition error.
+	Error      string                 `json:"error,omitempty"`  // The most severe partition error.
+	Remedy     string                 `json:"remedy,omitempty"` // Set if a partition has stopped copying.
 	Partitions []PartitionDescription `json:"partitions"`
 }
 
@@ -77,6 +80,12 @@ type PartitionDescription struct {
 	Unverified bool `json:"unverified,omitempty"`
 	// SkippedOffsets counts the offsets that the source deleted before the current leader copied them.
 	SkippedOffsets int64 `json:"skippedOffsets,omitempty"`
+}
+
+// Names returns the sorted names of the mirrors of the cluster that client connects to.
+func Names(ctx context.Context, client *kgo.Client) ([]string, error) {
+	definitions, err := readDefinitions(ctx, client)
+	return slices.Sorted(maps.Keys(definitions)), err
 }
 
 // List returns the descriptions of all mirrors without Topics, sorted by name.
@@ -193,6 +202,7 @@ func describeTopic(t *topic, reports leaderReports, state *syncState) TopicDescr
 		}
 		if p.ErrorCode != "" {
 			failure = cmp.Or(failure, fmt.Sprintf("%s: %s: %s", tp, p.ErrorCode, p.Error))
+			d.Remedy = cmp.Or(d.Remedy, remedy(p.ErrorCode, t.spec.Mirror, t.name))
 		} else if p.Error != "" {
 			retrying = cmp.Or(retrying, fmt.Sprintf("%s: %s", tp, p.Error))
 		}
@@ -207,8 +217,8 @@ func describeTopic(t *topic, reports leaderReports, state *syncState) TopicDescr
 	return d
 }
 
-// Remedy returns the operator's next step for a partition that has stopped copying.
-func Remedy(failure mirrorspec.Failure, mirror, topic string) string {
+// remedy returns the operator's next step for a partition that has stopped copying.
+func remedy(failure mirrorspec.Failure, mirror, topic string) string {
 	resync := fmt.Sprintf("minikafka mirror resync %s --topic %s --save DIR", mirror, topic)
 	failover := fmt.Sprintf("minikafka mirror failover %s --topic %s", mirror, topic)
 	switch failure {

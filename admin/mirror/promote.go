@@ -109,7 +109,7 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 		}
 		for _, tp := range t.partitions() {
 			if r := reports.current(t, tp.partition); r != nil && r.Failure != "" {
-				return nil, errorf(admin.ErrRejected, "partition %s cannot catch up: %s: %s\n%s", tp, r.Failure, r.Error, Remedy(r.Failure, p.name, t.name))
+				return nil, errorf(admin.ErrRejected, "partition %s cannot catch up: %s: %s\n%s", tp, r.Failure, r.Error, remedy(r.Failure, p.name, t.name))
 			}
 		}
 	}

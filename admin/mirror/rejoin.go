@@ -188,7 +188,7 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 		switch {
 		case s == nil:
 			return nil, errorf(admin.ErrRejected, "source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
-				t.spec.SourceTopic, Remedy(mirrorspec.SourceDeleted, name, t.name))
+				t.spec.SourceTopic, remedy(mirrorspec.SourceDeleted, name, t.name))
 		case s.spec.State.IsCopy() && s.isCopyOf(t):
 			return nil, errorf(admin.ErrRejected, "source topic %s is now a copy of this cluster's topic; promote it to switch back", s.name)
 		case t.hasState(mirrorspec.Stopping):

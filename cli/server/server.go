@@ -122,6 +122,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	options := broker.Options{
 		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Features: features, Topics: topics, Users: users,
 		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log), Tasks: tasks, DynamicTasks: dynamicTasks,
+		MirrorTask: mirrorTask,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
 		Fatal: func(error) { os.Exit(1) },

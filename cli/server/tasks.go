@@ -17,8 +17,6 @@ func dynamicTasks(v *config.Values) (tasks []broker.Task) {
 
 // lockedTask returns a task that calls work on the broker that holds lock minikafka.NAME. See
 // task.Run and broker.Task.Revision.
-//
-//nolint:unused // No task is registered yet.
 func lockedTask(name, revision string, work func(context.Context, *task.Env) error) broker.Task {
 	return broker.Task{Name: name, Revision: revision, Run: func(ctx context.Context, env *broker.TaskEnv) error {
 		client, err := task.Dial(name, env.Address, env.Dial)

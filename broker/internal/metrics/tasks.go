@@ -6,6 +6,12 @@ import "strings"
 func taskMetrics() []metric {
 	return []metric{
 		taskMetric("minikafka_task_active", gauge, "lock", "1 if this broker holds the lock of an enabled background task and runs it, 0 if it is on standby."),
+		taskMetric("minikafka_mirror_rpo_seconds", gauge, "mirror",
+			"Age of a mirror's last checkpoint: a failover loses at most the records and offset commits of this period. Only the broker that runs the sync task exports it."),
+		taskMetric("minikafka_mirror_max_rpo_seconds", gauge, "mirror", "RPO above which a mirror degrades the cluster's health (--max-rpo)."),
+		taskMetric("minikafka_mirror_lag_offsets", gauge, "mirror,topic", "Offsets of a source topic that are not copied yet, as of the last fetch. It does not grow while the source is unreachable."),
+		taskMetric("minikafka_mirror_failed_partitions", gauge, "mirror", "Partitions that have stopped copying until an operator acts."),
+		taskMetric("minikafka_mirror_initial_copy_topics", gauge, "mirror", "Topics in their initial copy, to which the RPO does not apply yet."),
 	}
 }
 

@@ -1,0 +1,23 @@
+package server
+
+import (
+	"cmp"
+	"context"
+
+	"minikafka/admin/mirror"
+	"minikafka/admin/task"
+	"minikafka/broker"
+	"minikafka/internal/mirrorspec"
+)
+
+// mirrorTask returns the sync task of a mirror. It implements broker.Options.MirrorTask.
+func mirrorTask(name, definition, secret string) broker.Task {
+	return lockedTask("mirror."+name, definition+secret, func(ctx context.Context, env *task.Env) error {
+		def, defErr := mirrorspec.ParseMirror(definition)
+		credentials, secretErr := mirrorspec.ParseSecret(secret)
+		if err := cmp.Or(defErr, secretErr); err != nil {
+			return err
+		}
+		return mirror.Sync(ctx, env, name, def, credentials)
+	})
+}
