@@ -35,6 +35,8 @@ type Call struct {
 	done chan struct{}
 	resp any
 	err  error
+	// onDone, if not nil, receives the result instead; see Shard.SubmitFunc.
+	onDone func(resp any, err *kerr.Error)
 }
 
 func newCall() *Call { return &Call{done: make(chan struct{})} }
@@ -47,6 +49,10 @@ func CompletedCall(resp any, err error) *Call {
 }
 
 func (c *Call) finish(resp any, err error) {
+	if c.onDone != nil {
+		c.onDone(resp, kafkaError(err))
+		return
+	}
 	c.resp, c.err = resp, err
 	close(c.done)
 }
@@ -104,11 +110,21 @@ func Wait[T any](ctx context.Context, c *Call) (T, *kerr.Error) {
 		return resp.(T), nil
 	}
 	var zero T
-	switch {
-	case errors.Is(err, ErrLoading), errors.Is(err, ErrBusy):
-		return zero, kerr.CoordinatorLoadInProgress
-	case errors.Is(err, ErrTimedOut), errors.Is(err, ErrUnavailable), ctx.Err() != nil:
+	if ctx.Err() != nil && !errors.Is(err, ErrLoading) && !errors.Is(err, ErrBusy) {
 		return zero, kerr.CoordinatorNotAvailable
 	}
-	return zero, kerr.NotCoordinator
+	return zero, kafkaError(err)
+}
+
+// kafkaError returns the Kafka error for a call's error, or nil if err is nil.
+func kafkaError(err error) *kerr.Error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrLoading), errors.Is(err, ErrBusy):
+		return kerr.CoordinatorLoadInProgress
+	case errors.Is(err, ErrTimedOut), errors.Is(err, ErrUnavailable):
+		return kerr.CoordinatorNotAvailable
+	}
+	return kerr.NotCoordinator
 }

@@ -41,6 +41,7 @@ type Reply struct {
 type LogEvent struct {
 	Message string
 	Args    []any
+	Warning bool // Log at level WARN instead of INFO.
 }
 
 // Result is the output of a state machine step. Its records are appended atomically in one batch,

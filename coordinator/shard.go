@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"minikafka/internal/clock"
 	"minikafka/protocol"
 )
@@ -181,7 +183,22 @@ func (s *Shard[M]) Notify(step Step[M]) *Call {
 	return s.submit(queuedRequest[M]{step: step, read: true, mustDeliver: true})
 }
 
+// SubmitFunc is like Read or Write, but passes the result to done, which saves the caller a
+// goroutine. done runs on the event loop and must not block. If SubmitFunc returns an error, done
+// is not called.
+func (s *Shard[M]) SubmitFunc(read bool, step Step[M], done func(resp any, err *kerr.Error)) *kerr.Error {
+	return kafkaError(s.enqueue(queuedRequest[M]{step: step, read: read, call: &Call{onDone: done}}))
+}
+
 func (s *Shard[M]) submit(o queuedRequest[M]) *Call {
+	o.call = newCall()
+	if err := s.enqueue(o); err != nil {
+		o.call.finish(nil, err)
+	}
+	return o.call
+}
+
+func (s *Shard[M]) enqueue(o queuedRequest[M]) error {
 	s.mu.Lock()
 	err := s.stateErr
 	if o.mustDeliver && errors.Is(err, ErrLoading) {
@@ -192,16 +209,15 @@ func (s *Shard[M]) submit(o queuedRequest[M]) *Call {
 	}
 	if err != nil {
 		s.mu.Unlock()
-		return CompletedCall(nil, err)
+		return err
 	}
-	o.call = newCall()
 	s.queue, s.queuedItems = append(s.queue, o), s.queuedItems+o.items
 	first := len(s.queue) == 1
 	s.mu.Unlock()
 	if first {
 		s.wakeUp()
 	}
-	return o.call
+	return nil
 }
 
 func (s *Shard[M]) wakeUp() {
@@ -347,7 +363,11 @@ func (s *Shard[M]) applyResult(o Result, now time.Time) error {
 		s.actions = append(s.actions, pendingAction{s.endOffset, a})
 	}
 	for _, e := range o.Events {
-		s.o.Logger.Info(e.Message, e.Args...)
+		if e.Warning {
+			s.o.Logger.Warn(e.Message, e.Args...)
+		} else {
+			s.o.Logger.Info(e.Message, e.Args...)
+		}
 	}
 	return nil
 }
