@@ -65,7 +65,8 @@ type State struct {
 //   - INVALID_REQUEST if the share partition is not initialized.
 //   - COORDINATOR_NOT_AVAILABLE if the retries timed out. A write may still have been applied.
 type Persister interface {
-	// Read returns the state and fences the writes of earlier leader epochs.
+	// Read returns the state and fences the writes of earlier leader epochs. A remote coordinator
+	// does not return DeliveryCompleteCount, so the caller must derive it from the batches.
 	Read(key Key, leaderEpoch int32, done func(State, error))
 	// Write merges update into the state and takes ownership of update.Batches. Concurrent writes
 	// may be reordered: the start offset never decreases, and where batches overlap, the higher

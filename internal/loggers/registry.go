@@ -28,6 +28,7 @@ const (
 	LogCleaner       = "org.apache.kafka.storage.internals.log.LogCleaner"
 	Controller       = "org.apache.kafka.controller.QuorumController"
 	GroupCoordinator = "org.apache.kafka.coordinator.group"
+	ShareCoordinator = "org.apache.kafka.coordinator.share"
 	TxnCoordinator   = "kafka.coordinator.transaction"
 )
 
@@ -52,6 +53,7 @@ func chains() [][]string {
 		{LogCleaner, "kafka.log.LogCleaner", apache},
 		{Controller, "org.apache.kafka.controller", "kafka.controller", apache},
 		{GroupCoordinator, "kafka.coordinator.group", apache},
+		{ShareCoordinator, apache},
 		{TxnCoordinator, kafka},
 	}
 }

@@ -1,0 +1,55 @@
+package sharecoord
+
+import (
+	"context"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/protocol"
+)
+
+// Operation is one of the five share group state APIs.
+type Operation int8
+
+// Operations, with the fields of Request.State that they use.
+const (
+	Initialize Operation = iota // StateEpoch and StartOffset.
+	Read                        // LeaderEpoch.
+	Write                       // All fields.
+	Delete
+	ReadSummary
+)
+
+// Request is an operation on one share partition.
+type Request struct {
+	Operation Operation
+	Key       Key
+	State     State
+}
+
+// Response is the result of a Request. State is set by Read and, without its batches, by
+// ReadSummary.
+type Response struct {
+	State State
+	Err   *protocol.APIError // Nil on success.
+}
+
+// ErrorResponse returns a Response with the given error and its default message.
+func ErrorResponse(code *kerr.Error) Response {
+	text := code.Description
+	if !strings.HasSuffix(text, ".") { // Kafka's messages end with a period; some of kerr's do not.
+		text += "."
+	}
+	return Response{Err: &protocol.APIError{Code: code, Text: text}}
+}
+
+// Uninitialized returns the result of ReadSummary for a share partition that has no state.
+func Uninitialized() State { return State{StartOffset: Unset, DeliveryCompleteCount: Unset} }
+
+// Client sends requests to the local or remote coordinators of their share partitions.
+type Client interface {
+	// Do returns one response per request, in order. It creates Topic if a request initializes a
+	// share partition, and retries as a Persister does until ctx is done.
+	Do(ctx context.Context, requests []Request) []Response
+}
