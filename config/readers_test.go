@@ -197,7 +197,7 @@ func TestAppliedConfigsAreReadAndDynamicOnesAreReread(t *testing.T) {
 		case !isRead || variables[r.Name] == "_":
 			unread = append(unread, r.Name)
 		case r == NumRecoveryThreadsPerDataDir.def: // Logs are recovered only at startup, with the stored value.
-		case r == shareAssignmentIntervalMs.def, r == deadLetterAutoCreate.def, r == deadLetterTopicPrefix.def: // Read through accessors.
+		case r == deadLetterAutoCreate.def, r == deadLetterTopicPrefix.def: // Read through accessors.
 		case r.Mode != ReadOnly && !seesUpdate && !rejectsDynamicChange(r):
 			readOnce = append(readOnce, r.Name)
 		}

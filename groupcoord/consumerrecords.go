@@ -50,7 +50,8 @@ func parseConsumerGroupKey(key int16, b []byte) (group, part string, err error) 
 	}
 	group = readString()
 	switch key {
-	case keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupTargetAssignmentMetadata:
+	case keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupTargetAssignmentMetadata,
+		keyShareGroupMetadata, keyShareGroupTargetAssignmentMetadata, keyShareGroupStatePartitionMetadata:
 	default:
 		part = readString()
 	}

@@ -1,5 +1,6 @@
-// Package groupcoord implements the group coordinator: classic groups, consumer groups (KIP-848)
-// and committed offsets, stored in __consumer_offsets in Kafka's record formats.
+// Package groupcoord implements the group coordinator: classic groups, consumer groups (KIP-848),
+// the members of share groups (KIP-932) and committed offsets, stored in __consumer_offsets in
+// Kafka's record formats.
 //
 // A [Machine] holds the groups of one partition, like Kafka's GroupMetadataManager and
 // OffsetMetadataManager. It does no I/O; package coordinator runs it. [Service] routes each request
@@ -27,6 +28,8 @@
 //     includes the matching topics. Kafka resolves it asynchronously, as this package does only if
 //     the topic names change in the same heartbeat. The state machine never evaluates a regex: when
 //     topics change, it emits a RefreshRegexAction.
+//   - A share group is assigned only partitions whose state the share coordinator has initialized.
+//     The state machine requests that with a ShareStateAction, one at a time per group.
 //   - The state machine must never emit a record that exceeds the batch limit; see
 //     machine_recordsize.go.
 //   - Deadlines share one lazily updated heap, so extending a session needs no heap operation.

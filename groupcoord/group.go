@@ -10,9 +10,10 @@ import (
 const (
 	classicGroupType  = "classic"
 	consumerGroupType = "consumer"
+	shareGroupType    = "share"
 )
 
-// group is the interface shared by classic and consumer groups.
+// group is the interface shared by all group types.
 type group interface {
 	// typeName, protocolTypeName and stateName return the fields of a ListGroups entry.
 	typeName() string
@@ -29,6 +30,9 @@ type group interface {
 	largeMemberBytes() int
 	// memoryBytes estimates the memory of the members and assignments.
 	memoryBytes() int
+	// storesOffsets reports whether the group type has committed offsets. If not, OffsetDelete
+	// fails with GROUP_ID_NOT_FOUND and the group never expires.
+	storesOffsets() bool
 	// subscribesTo reports whether the group consumes a topic, in which case the topic's offsets do
 	// not expire and OffsetDelete rejects them.
 	subscribesTo(topic string) bool
@@ -63,6 +67,21 @@ func (m *Machine) findConsumerGroup(id string) *consumerGroup {
 	g, _ := m.groups[id].(*consumerGroup)
 	return g
 }
+
+// findShareGroup returns the group with the given ID, or nil if it is missing or not a share group.
+func (m *Machine) findShareGroup(id string) *shareGroup {
+	g, _ := m.groups[id].(*shareGroup)
+	return g
+}
+
+// isConvertible reports whether g can be converted between the classic and consumer protocols.
+// Groups of other types keep their ID until they are deleted.
+func isConvertible(g group) bool {
+	return g.typeName() == classicGroupType || g.typeName() == consumerGroupType
+}
+
+func (*classicGroup) storesOffsets() bool  { return true }
+func (*consumerGroup) storesOffsets() bool { return true }
 
 // dropGroup deletes a group and writes its tombstones. Its offsets are kept.
 func (m *Machine) dropGroup(id string) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/config"
 	"minikafka/coordinator"
 	"minikafka/internal/membudget"
 )
@@ -17,6 +18,8 @@ type Settings struct {
 	OffsetMetadataMaxBytes               int
 	OffsetsRetention, ExpiryInterval     time.Duration
 	Consumer                             ConsumerSettings
+	// ShareConfig returns a share group's current configuration.
+	ShareConfig func(group string) config.ShareGroupConfig
 	// Topics returns the current topic snapshot.
 	Topics func() Topics
 	// MaxBatchBytes returns the maximum total size of the records in one batch.
@@ -149,6 +152,8 @@ func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) e
 		return m.replayClassicGroup(p.group, r.Value)
 	case isConsumerGroupRecordType(p.recordType):
 		return m.replayConsumerGroup(p, r.Value)
+	case isShareGroupRecordType(p.recordType):
+		return m.replayShareGroup(p, r.Value)
 	}
 	return m.replayOffset(recordOffset, producerID, p, r.Value)
 }

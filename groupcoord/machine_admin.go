@@ -94,17 +94,28 @@ func (m *Machine) groupNotFoundMessage(kind, id string) string {
 }
 
 // Delete handles DeleteGroups and replies with a []kmsg.DeleteGroupsResponseGroup in the order of
-// ids. Only empty groups are deleted, together with their offsets.
+// ids. Only empty groups are deleted, together with their offsets. If there are share groups,
+// the reply waits until the share coordinator has deleted their state.
 func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
 	return m.runEvent(now, func() {
-		list := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
-		for _, id := range ids {
-			r := kmsg.NewDeleteGroupsResponseGroup()
-			r.Group = id
-			r.ErrorCode = errorCode(m.deleteGroup(id))
-			list = append(list, r)
+		list, pending := make([]kmsg.DeleteGroupsResponseGroup, len(ids)), len(ids)+1
+		finish := func() {
+			if pending--; pending == 0 {
+				m.reply(from, list)
+			}
 		}
-		m.reply(from, list)
+		for i, id := range ids {
+			done := func(e *kerr.Error) {
+				list[i] = kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: errorCode(e)}
+				finish()
+			}
+			if g := m.findShareGroup(id); g != nil {
+				m.deleteShareGroup(g, done)
+			} else {
+				done(m.deleteGroup(id))
+			}
+		}
+		finish()
 	})
 }
 

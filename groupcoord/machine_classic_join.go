@@ -62,6 +62,10 @@ func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
 
 func (m *Machine) joinGroup(j joinContext) {
 	id := j.req.MemberID
+	if g := m.groups[j.req.Group]; g != nil && !isConvertible(g) {
+		m.reply(j.from, JoinError(id, kerr.InconsistentGroupProtocol))
+		return
+	}
 	if protocolMetadataBytes(j.protocols) > batchLimitMultiplier*m.settings.MaxBatchBytes() {
 		// The metadata is far too large for the group's record, which stores one protocol per
 		// member. Apache Kafka accepts the join and returns the same error when it persists the

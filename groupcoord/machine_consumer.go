@@ -189,12 +189,10 @@ func (m *Machine) getOrCreateConsumerGroup(hb *heartbeatRequest) (*consumerGroup
 	case g != nil:
 	case existing == nil && hb.epoch != joinGroupEpoch:
 		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", hb.group)
-	case hb.epoch != joinGroupEpoch:
+	case hb.epoch != joinGroupEpoch, existing != nil && !isConvertible(existing):
 		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	case existing == nil || existing.isEmpty():
 		g = newConsumerGroup(hb.group)
-	case classic == nil:
-		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "%s", m.groupNotFoundMessage("consumer", hb.group))
 	default:
 		var apiErr *apiError
 		if upgrade, apiErr = m.planUpgrade(classic); apiErr != nil {

@@ -66,7 +66,7 @@ func (m *Machine) continueExpiryScan() {
 	}
 	for cost := 0; len(m.scan.groups) > 0 && cost < scanBudgetPerTick; m.scan.groups = m.scan.groups[1:] {
 		id := m.scan.groups[0]
-		if cost += scanCostPerGroup + m.removeDeletedTopicOffsets(id); m.scan.expires {
+		if cost += scanCostPerGroup + m.removeDeletedTopicOffsets(id) + m.removeDeletedShareTopics(id); m.scan.expires {
 			cost += m.expireGroup(id)
 		}
 	}
@@ -107,7 +107,7 @@ func (m *Machine) appendTombstone(r coordinator.Record) int {
 // group is deleted with its last offset.
 func (m *Machine) expireGroup(id string) (cost int) {
 	g := m.groups[id]
-	if g == nil {
+	if g == nil || !g.storesOffsets() {
 		return 0
 	}
 	since, expires := g.offsetExpiryCondition()

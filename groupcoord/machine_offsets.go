@@ -258,7 +258,7 @@ func (m *Machine) OffsetDelete(now time.Time, from coordinator.Token, req *kmsg.
 	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
 		switch g := m.groups[req.Group]; {
-		case g == nil:
+		case g == nil || !g.storesOffsets():
 			resp.ErrorCode = kerr.GroupIDNotFound.Code
 		case g.blocksOffsetDeletion():
 			resp.ErrorCode = kerr.NonEmptyGroup.Code

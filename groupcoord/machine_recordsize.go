@@ -46,7 +46,7 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 			return protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
 		}
 		if !m.reserve(hb.client, g.id, next.memoryBytes()-heldBytes) {
-			return protocol.NewAPIError(kerr.CoordinatorLoadInProgress, "The broker's memory budget for groups has been reached.")
+			return groupBudgetError()
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"minikafka/protocol"
 )
 
-// Consumer group record types, stored in the first int16 of the record key.
+// Group record types, stored in the first int16 of the record key.
 const (
 	keyConsumerGroupMetadata                 int16 = 3
 	keyConsumerGroupMemberMetadata           int16 = 5
@@ -16,6 +16,12 @@ const (
 	keyConsumerGroupTargetAssignmentMember   int16 = 7
 	keyConsumerGroupCurrentMemberAssignment  int16 = 8
 	keyConsumerGroupRegularExpression        int16 = 16
+	keyShareGroupMemberMetadata              int16 = 10
+	keyShareGroupMetadata                    int16 = 11
+	keyShareGroupTargetAssignmentMetadata    int16 = 12
+	keyShareGroupTargetAssignmentMember      int16 = 13
+	keyShareGroupCurrentMemberAssignment     int16 = 14
+	keyShareGroupStatePartitionMetadata      int16 = 15
 )
 
 // consumerGroupValue is the value of __consumer_offsets record type 3, version 0.
@@ -363,5 +369,240 @@ func (x *consumerRegexValue) decode(r *protocol.FieldReader, v int16) {
 	}
 	x.Version = r.Int64()
 	x.Timestamp = r.Int64()
+	r.SkipTags()
+}
+
+// shareMemberValue is the value of __consumer_offsets record type 10, version 0.
+type shareMemberValue struct {
+	RackID               *string // nullable
+	ClientID             string
+	ClientHost           string
+	SubscribedTopicNames []string
+}
+
+func (x *shareMemberValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactNullableString(dst, x.RackID)
+	dst = protocol.AppendCompactString(dst, x.ClientID)
+	dst = protocol.AppendCompactString(dst, x.ClientHost)
+	dst = protocol.AppendCompactCount(dst, len(x.SubscribedTopicNames), false)
+	for _, e := range x.SubscribedTopicNames {
+		dst = protocol.AppendCompactString(dst, e)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *shareMemberValue) decode(r *protocol.FieldReader, v int16) {
+	x.RackID = r.CompactNullableString()
+	x.ClientID = r.CompactString()
+	x.ClientHost = r.CompactString()
+	if n, null := r.CompactCount(1, false); !null {
+		x.SubscribedTopicNames = make([]string, n)
+		for i := range x.SubscribedTopicNames {
+			x.SubscribedTopicNames[i] = r.CompactString()
+		}
+	}
+	r.SkipTags()
+}
+
+// shareGroupValue is the value of __consumer_offsets record type 11, version 0.
+type shareGroupValue struct {
+	Epoch        int32
+	MetadataHash int64
+}
+
+func (x *shareGroupValue) encode(dst []byte, v int16) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Epoch))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(x.MetadataHash))
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *shareGroupValue) decode(r *protocol.FieldReader, v int16) {
+	x.Epoch = r.Int32()
+	x.MetadataHash = r.Int64()
+	r.SkipTags()
+}
+
+// shareTargetValue is the value of __consumer_offsets record type 12, version 0.
+type shareTargetValue struct {
+	AssignmentEpoch     int32
+	AssignmentTimestamp int64
+}
+
+func (x *shareTargetValue) encode(dst []byte, v int16) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.AssignmentEpoch))
+	var tags protocol.TaggedFields
+	if x.AssignmentTimestamp != 0 {
+		tags.Add(0, func(dst []byte) []byte {
+			dst = binary.BigEndian.AppendUint64(dst, uint64(x.AssignmentTimestamp))
+			return dst
+		})
+	}
+	dst = tags.AppendTo(dst)
+	return dst
+}
+
+func (x *shareTargetValue) decode(r *protocol.FieldReader, v int16) {
+	x.AssignmentEpoch = r.Int32()
+	for tag, r := range r.Tags() {
+		switch {
+		case tag == 0:
+			x.AssignmentTimestamp = r.Int64()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+// shareTargetMemberValue is the value of __consumer_offsets record type 13, version 0.
+type shareTargetMemberValue struct {
+	TopicPartitions []targetPartitions
+}
+
+func (x *shareTargetMemberValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactCount(dst, len(x.TopicPartitions), false)
+	for i := range x.TopicPartitions {
+		dst = x.TopicPartitions[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *shareTargetMemberValue) decode(r *protocol.FieldReader, v int16) {
+	if n, null := r.CompactCount(18, false); !null {
+		x.TopicPartitions = make([]targetPartitions, n)
+		for i := range x.TopicPartitions {
+			x.TopicPartitions[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// shareCurrentValue is the value of __consumer_offsets record type 14, version 0.
+type shareCurrentValue struct {
+	MemberEpoch         int32
+	PreviousMemberEpoch int32
+	State               int8
+	AssignedPartitions  []targetPartitions
+}
+
+func (x *shareCurrentValue) encode(dst []byte, v int16) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.MemberEpoch))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PreviousMemberEpoch))
+	dst = append(dst, byte(x.State))
+	dst = protocol.AppendCompactCount(dst, len(x.AssignedPartitions), false)
+	for i := range x.AssignedPartitions {
+		dst = x.AssignedPartitions[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *shareCurrentValue) decode(r *protocol.FieldReader, v int16) {
+	x.MemberEpoch = r.Int32()
+	x.PreviousMemberEpoch = r.Int32()
+	x.State = r.Int8()
+	if n, null := r.CompactCount(18, false); !null {
+		x.AssignedPartitions = make([]targetPartitions, n)
+		for i := range x.AssignedPartitions {
+			x.AssignedPartitions[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// sharePartitionsValue is the value of __consumer_offsets record type 15, version 0.
+type sharePartitionsValue struct {
+	InitializingTopics []shareTopicValue
+	InitializedTopics  []shareTopicValue
+	DeletingTopics     []shareDeletingTopicValue
+}
+
+func (x *sharePartitionsValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactCount(dst, len(x.InitializingTopics), false)
+	for i := range x.InitializingTopics {
+		dst = x.InitializingTopics[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.InitializedTopics), false)
+	for i := range x.InitializedTopics {
+		dst = x.InitializedTopics[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.DeletingTopics), false)
+	for i := range x.DeletingTopics {
+		dst = x.DeletingTopics[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *sharePartitionsValue) decode(r *protocol.FieldReader, v int16) {
+	if n, null := r.CompactCount(19, false); !null {
+		x.InitializingTopics = make([]shareTopicValue, n)
+		for i := range x.InitializingTopics {
+			x.InitializingTopics[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(19, false); !null {
+		x.InitializedTopics = make([]shareTopicValue, n)
+		for i := range x.InitializedTopics {
+			x.InitializedTopics[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(18, false); !null {
+		x.DeletingTopics = make([]shareDeletingTopicValue, n)
+		for i := range x.DeletingTopics {
+			x.DeletingTopics[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// shareTopicValue is an element of sharePartitionsValue's InitializingTopics.
+type shareTopicValue struct {
+	TopicID    UUID
+	TopicName  string
+	Partitions []int32
+}
+
+func (x *shareTopicValue) encode(dst []byte, v int16) []byte {
+	dst = append(dst, x.TopicID[:]...)
+	dst = protocol.AppendCompactString(dst, x.TopicName)
+	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
+	for _, e := range x.Partitions {
+		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *shareTopicValue) decode(r *protocol.FieldReader, v int16) {
+	x.TopicID = r.UUID()
+	x.TopicName = r.CompactString()
+	if n, null := r.CompactCount(4, false); !null {
+		x.Partitions = make([]int32, n)
+		for i := range x.Partitions {
+			x.Partitions[i] = r.Int32()
+		}
+	}
+	r.SkipTags()
+}
+
+// shareDeletingTopicValue is an element of sharePartitionsValue's DeletingTopics.
+type shareDeletingTopicValue struct {
+	TopicID   UUID
+	TopicName string
+}
+
+func (x *shareDeletingTopicValue) encode(dst []byte, v int16) []byte {
+	dst = append(dst, x.TopicID[:]...)
+	dst = protocol.AppendCompactString(dst, x.TopicName)
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *shareDeletingTopicValue) decode(r *protocol.FieldReader, v int16) {
+	x.TopicID = r.UUID()
+	x.TopicName = r.CompactString()
 	r.SkipTags()
 }

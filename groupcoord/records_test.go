@@ -128,7 +128,7 @@ func TestParseRejectsTruncatedAndUnknownRecords(t *testing.T) {
 	}
 	_, err = parseOffsetCommitValue([]byte{0, 5, 0})
 	require.ErrorIs(t, err, protocol.ErrMalformedRecord)
-	_, err = parseKey([]byte{0, 10, 0, 1, 'g', 0, 1, 'm'})
+	_, err = parseKey([]byte{0, 99, 0, 1, 'g', 0, 1, 'm'})
 	require.ErrorIs(t, err, errUnknownRecord)
 }
 

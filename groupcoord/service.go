@@ -16,6 +16,7 @@ import (
 	"minikafka/coordinator"
 	"minikafka/internal/membudget"
 	"minikafka/metadata"
+	"minikafka/sharecoord"
 )
 
 // Topic is the internal topic that stores group metadata and committed offsets.
@@ -36,6 +37,8 @@ type ServiceOptions struct {
 	NewMemberID func() string
 	// Budget limits the memory of groups and offsets. If nil, there is no limit.
 	Budget *membudget.Account
+	// ShareState initializes and deletes the state of share partitions.
+	ShareState sharecoord.Client
 	// SimDriver lets the simulator schedule the shards. If nil, they run on goroutines.
 	SimDriver coordinator.SimDriver
 }
@@ -55,13 +58,15 @@ type Service struct {
 
 type shard struct {
 	*coordinator.Shard[*Machine]
-	memory *shardMemory
-	budget *membudget.Part
+	memory  *shardMemory
+	budget  *membudget.Part
+	actions *actionScope
 }
 
 // Stop stops the shard and releases its members' memory reservation.
 func (sh *shard) Stop() {
 	sh.Shard.Stop()
+	sh.actions.reset()
 	sh.memory.setUsed(0)
 	sh.budget.Set(0)
 }
@@ -83,7 +88,7 @@ func NewService(o ServiceOptions) *Service {
 	}}
 	empty := metadata.Empty("")
 	s.topics.Store(&imageTopics{empty, empty.Offset})
-	s.settings.Consumer = s.consumerSettings()
+	s.settings.Consumer, s.settings.ShareConfig = NewConsumerSettings(s.config, s.groupConfigOverrides), s.shareConfig
 	s.settings.Topics = func() Topics { return s.topics.Load() }
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.OffsetsTopicNumPartitions),
@@ -130,16 +135,25 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
 	reservation := &shardMemory{total: &s.memory}
 	settings.memory, settings.budget = reservation, s.opts.Budget.NewPart()
-	return &shard{memory: reservation, budget: settings.budget, Shard: coordinator.Start(coordinator.Options[*Machine]{
+	actions := &actionScope{}
+	return &shard{memory: reservation, budget: settings.budget, actions: actions, Shard: coordinator.Start(coordinator.Options[*Machine]{
 		Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
 		NewMachine: func() *Machine {
 			reservation.setUsed(0)
+			actions.reset()
 			return NewMachine(settings)
 		},
 		Logger:          s.opts.Logger.With("topic", Topic, "partition", partition),
 		CommitTimeout:   config.Get(s.opts.Config, config.OffsetsCommitTimeoutMs),
 		LoadBufferBytes: config.Get(s.opts.Config, config.OffsetsLoadBufferSize),
-		RunAction:       func(action any) { go s.refreshRegexes(action.(RefreshRegexAction)) },
+		RunAction: func(action any) {
+			switch a := action.(type) {
+			case RefreshRegexAction:
+				go s.refreshRegexes(a)
+			case *ShareStateAction:
+				go s.runShareStateAction(actions.context(), a)
+			}
+		},
 	})}, true
 }
 

@@ -81,11 +81,10 @@ func (s *Service) resolveAndSubmitRegexes(action RefreshRegexAction) *Call {
 	})
 }
 
-// consumerSettings returns the consumer group configuration. Dynamic configs are read on each use.
-func (s *Service) consumerSettings() ConsumerSettings {
-	values := s.opts.Values
-	if values == nil {
-		values = func() *config.Values { return s.opts.Config }
+// config returns the current broker config, including dynamic updates.
+func (s *Service) config() *config.Values {
+	if s.opts.Values == nil {
+		return s.opts.Config
 	}
-	return NewConsumerSettings(values, s.groupConfigOverrides)
+	return s.opts.Values()
 }

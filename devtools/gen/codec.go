@@ -106,8 +106,8 @@ func generateControlRecords(all []*schemadef.Message) (string, error) {
 	return c.String(), nil
 }
 
-// groupRecordTypes maps the value schemas of consumer group records to Go type names. Record keys,
-// classic group records and offset commits are encoded by kmsg or groupcoord.
+// groupRecordTypes maps the value schemas of consumer and share group records to Go type names.
+// Record keys, classic group records and offset commits are encoded by kmsg or groupcoord.
 //
 //nolint:gochecknoglobals // read-only lookup table
 var groupRecordTypes = []struct{ message, name string }{
@@ -117,6 +117,12 @@ var groupRecordTypes = []struct{ message, name string }{
 	{"ConsumerGroupTargetAssignmentMemberValue", "consumerTargetMemberValue"},
 	{"ConsumerGroupCurrentMemberAssignmentValue", "consumerCurrentValue"},
 	{"ConsumerGroupRegularExpressionValue", "consumerRegexValue"},
+	{"ShareGroupMemberMetadataValue", "shareMemberValue"},
+	{"ShareGroupMetadataValue", "shareGroupValue"},
+	{"ShareGroupTargetAssignmentMetadataValue", "shareTargetValue"},
+	{"ShareGroupTargetAssignmentMemberValue", "shareTargetMemberValue"},
+	{"ShareGroupCurrentMemberAssignmentValue", "shareCurrentValue"},
+	{"ShareGroupStatePartitionMetadataValue", "sharePartitionsValue"},
 }
 
 // generateGroupRecords returns the source of groupcoord/record_gen.go.
@@ -124,7 +130,7 @@ func generateGroupRecords(all []*schemadef.Message) (string, error) {
 	c := &codeWriter{written: map[string]bool{}}
 	c.linef("%s\npackage groupcoord\n", generatedHeader)
 	c.linef("import (\n\"encoding/binary\"\n\n\"minikafka/protocol\"\n)\n")
-	c.linef("// Consumer group record types, stored in the first int16 of the record key.\nconst (")
+	c.linef("// Group record types, stored in the first int16 of the record key.\nconst (")
 	var values []*schemadef.Message
 	for _, t := range groupRecordTypes {
 		i := slices.IndexFunc(all, func(m *schemadef.Message) bool { return m.Name == t.message })

@@ -1,6 +1,6 @@
 // Command gen generates Go code from Apache Kafka's wire schemas:
 //   - metadata/record_gen.go and metadata/control_gen.go: metadata log record codecs
-//   - groupcoord/record_gen.go: consumer group record codecs
+//   - groupcoord/record_gen.go: consumer and share group record codecs
 //   - protocol/schema_gen.go: tables for validating untrusted requests before decoding
 //   - protocol/errorcodes_gen.go: iteration over the error codes of a response
 //

@@ -84,6 +84,11 @@ var structNames = map[string]string{
 	"ConsumerGroupTargetAssignmentMemberValue.topic_partitions":               "targetPartitions",
 	"ConsumerGroupCurrentMemberAssignmentValue.assigned_partitions":           "currentPartitions",
 	"ConsumerGroupCurrentMemberAssignmentValue.partitions_pending_revocation": "currentPartitions",
+	"ShareGroupTargetAssignmentMemberValue.topic_partitions":                  "targetPartitions",
+	"ShareGroupCurrentMemberAssignmentValue.assigned_partitions":              "targetPartitions",
+	"ShareGroupStatePartitionMetadataValue.initializing_topics":               "shareTopicValue",
+	"ShareGroupStatePartitionMetadataValue.initialized_topics":                "shareTopicValue",
+	"ShareGroupStatePartitionMetadataValue.deleting_topics":                   "shareDeletingTopicValue",
 	"KRaftVoter.endpoints":                                                    "KRaftVoterEndpoint",
 	"KRaftVoter.kraft_version_feature":                                        "KRaftVersionRange",
 }

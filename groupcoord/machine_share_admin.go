@@ -1,0 +1,211 @@
+package groupcoord
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/coordinator"
+	"minikafka/protocol"
+	"minikafka/sharecoord"
+)
+
+// ShareDescribe replies with a []kmsg.ShareGroupDescribeResponseGroup in the order of ids.
+func (m *Machine) ShareDescribe(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
+	return m.runEvent(now, func() {
+		list := make([]kmsg.ShareGroupDescribeResponseGroup, 0, len(ids))
+		for _, id := range ids {
+			list = append(list, m.describeShareGroup(id))
+		}
+		m.reply(from, list)
+	})
+}
+
+func (m *Machine) describeShareGroup(id string) kmsg.ShareGroupDescribeResponseGroup {
+	g := m.findShareGroup(id)
+	if g == nil {
+		resp := ShareDescribeError(id, kerr.GroupIDNotFound)
+		resp.ErrorMessage = m.shareGroupNotFoundError(id).Message()
+		return resp
+	}
+	resp := kmsg.NewShareGroupDescribeResponseGroup()
+	resp.GroupID, resp.GroupState, resp.Assignor = id, g.stateName(), simpleAssignorName
+	resp.GroupEpoch, resp.AssignmentEpoch = g.epoch, g.assignmentEpoch
+	for _, memberID := range g.memberIDs() {
+		s := g.members[memberID]
+		r := kmsg.ShareGroupDescribeResponseGroupMember{
+			MemberID: s.id, RackID: s.rack, MemberEpoch: s.epoch, ClientID: s.clientID, ClientHost: s.clientHost, SubscribedTopicNames: s.topics,
+		}
+		for _, t := range describeAssignment(s.assigned, m.topics).TopicPartitions {
+			r.Assignment.TopicPartitions = append(r.Assignment.TopicPartitions,
+				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{TopicID: t.TopicID, Topic: t.Topic, Partitions: t.Partitions})
+		}
+		resp.Members = append(resp.Members, r)
+	}
+	return resp
+}
+
+// InitializedSharePartitions replies with an Assignment of the partitions that have state. It is
+// empty if there is no such share group.
+func (m *Machine) InitializedSharePartitions(now time.Time, from coordinator.Token, id string) coordinator.Result {
+	return m.runEvent(now, func() {
+		initialized := Assignment{}
+		if g := m.findShareGroup(id); g != nil {
+			for topic, t := range g.partitions {
+				if len(t.initialized) > 0 {
+					initialized[topic] = t.initialized
+				}
+			}
+		}
+		m.reply(from, initialized)
+	})
+}
+
+// checkIdle returns an error unless the group's state may be altered or deleted now.
+func (g *shareGroup) checkIdle() *apiError {
+	switch {
+	case !g.isEmpty():
+		return &apiError{Code: kerr.NonEmptyGroup, Text: kerr.NonEmptyGroup.Description}
+	case g.operation != nil:
+		return protocol.NewAPIError(kerr.CoordinatorLoadInProgress, "Another change to the state of share group %s is in progress.", g.id)
+	}
+	return nil
+}
+
+// StartOffsets holds the new start offsets of share partitions, by topic ID and partition.
+type StartOffsets map[UUID]map[int32]int64
+
+// AlterShareOffsetsResult is the reply of AlterShareOffsets.
+type AlterShareOffsetsResult struct {
+	Err    *protocol.APIError // Error for the whole request.
+	Failed map[sharecoord.Key]*protocol.APIError
+}
+
+// AlterShareOffsets resets share partitions of an empty group, which it creates if necessary, and
+// replies with an AlterShareOffsetsResult once the share coordinator has responded.
+//
+// Unlike Kafka 4.4, it starts a new group epoch. That becomes the state epoch, which fences a
+// partition leader that still holds the old state (KAFKA-20910).
+func (m *Machine) AlterShareOffsets(now time.Time, from coordinator.Token, c Client, id string, offsets StartOffsets) coordinator.Result {
+	return m.runEvent(now, func() {
+		if apiErr := m.alterShareOffsets(from, c, id, offsets); apiErr != nil {
+			m.reply(from, AlterShareOffsetsResult{Err: apiErr})
+		}
+	})
+}
+
+func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string, offsets StartOffsets) *apiError {
+	g := m.findShareGroup(id)
+	if g == nil && m.groups[id] != nil {
+		return m.shareGroupNotFoundError(id)
+	} else if g == nil {
+		g = newShareGroup(id)
+	}
+	if apiErr := g.checkIdle(); apiErr != nil {
+		return apiErr
+	}
+	result, partitions := AlterShareOffsetsResult{Failed: map[sharecoord.Key]*apiError{}}, Assignment{}
+	for topic, starts := range offsets {
+		t, _ := m.topics.ByID(topic)
+		for partition := range starts {
+			if partition < 0 || partition >= t.Partitions {
+				result.Failed[sharecoord.Key{Group: id, TopicID: topic, Partition: partition}] = sharecoord.ErrorResponse(kerr.UnknownTopicOrPartition).Err
+			} else {
+				partitions[topic] = append(partitions[topic], partition)
+			}
+		}
+		slices.Sort(partitions[topic])
+	}
+	if len(partitions) == 0 {
+		m.reply(from, result)
+		return nil
+	}
+	if apiErr := m.markInitializing(g, c, partitions); apiErr != nil {
+		return apiErr
+	}
+	m.groups[id] = g
+	m.bumpShareGroupEpoch(g)
+	var requests []sharecoord.Request
+	for _, topic := range sortedTopics(partitions) {
+		for _, partition := range partitions[topic] {
+			requests = append(requests, g.initializeRequest(topic, partition, offsets[topic][partition]))
+		}
+	}
+	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {
+		succeeded := Assignment{}
+		for i := range requests {
+			if key := requests[i].Key; responses[i].Err != nil {
+				result.Failed[key] = responses[i].Err
+			} else {
+				succeeded[key.TopicID] = append(succeeded[key.TopicID], key.Partition)
+			}
+		}
+		result.Err = m.markInitialized(g, succeeded)
+		m.logEvent(g, "altered share group start offsets", "partitions", len(requests), "failed", len(result.Failed))
+		m.reply(from, result)
+	})
+	return nil
+}
+
+// DeleteShareOffsets deletes an empty group's state in the named topics, which must be distinct. It
+// replies with a *kmsg.DeleteShareGroupOffsetsResponse once the share coordinator has responded.
+func (m *Machine) DeleteShareOffsets(now time.Time, from coordinator.Token, id string, names []string) coordinator.Result {
+	return m.runEvent(now, func() {
+		if apiErr := m.deleteShareOffsets(from, id, names); apiErr != nil {
+			m.reply(from, &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: apiErr.Code.Code, ErrorMessage: apiErr.Message()})
+		}
+	})
+}
+
+func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []string) *apiError {
+	g := m.findShareGroup(id)
+	if g == nil {
+		return m.shareGroupNotFoundError(id)
+	}
+	if apiErr := g.checkIdle(); apiErr != nil {
+		return apiErr
+	}
+	var topics []UUID
+	resp := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
+	for _, name := range names {
+		entry := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: name, ErrorCode: kerr.UnknownTopicOrPartition.Code}
+		t, exists := m.topics.ByName(name)
+		switch _, hasState := g.partitions[t.ID]; {
+		case !exists:
+			entry.ErrorMessage = &kerr.UnknownTopicOrPartition.Description
+		case !hasState:
+			entry.ErrorMessage = kmsg.StringPtr("There is no offset information to delete.")
+		default:
+			entry.TopicID, entry.ErrorCode, topics = t.ID, 0, append(topics, t.ID)
+		}
+		resp.Topics = append(resp.Topics, entry)
+	}
+	return m.deleteShareState(g, topics, func(failed map[UUID]*apiError) {
+		for i := range resp.Topics {
+			if t := &resp.Topics[i]; failed[t.TopicID] != nil {
+				t.ErrorCode, t.ErrorMessage = failed[t.TopicID].Code.Code, failed[t.TopicID].Message()
+			}
+		}
+		m.reply(from, resp)
+	})
+}
+
+// deleteShareGroup deletes the state of an empty group and then the group. It calls done with the
+// result, possibly in a later event.
+func (m *Machine) deleteShareGroup(g *shareGroup, done func(*kerr.Error)) {
+	apiErr := g.checkIdle()
+	if apiErr == nil {
+		apiErr = m.deleteShareState(g, sortedTopics(g.partitions), func(failed map[UUID]*apiError) {
+			if topics := sortedTopics(failed); len(topics) > 0 {
+				done(failed[topics[0]].Code)
+				return
+			}
+			done(m.deleteGroup(g.id)) // Fails if a member has joined meanwhile.
+		})
+	}
+	if apiErr != nil {
+		done(apiErr.Code)
+	}
+}

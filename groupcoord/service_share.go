@@ -1,0 +1,104 @@
+package groupcoord
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/coordinator"
+	"minikafka/internal/clock"
+)
+
+// ShareGroupHeartbeat submits [Machine.ShareGroupHeartbeat] to the group's shard.
+func (s *Service) ShareGroupHeartbeat(c Client, req *kmsg.ShareGroupHeartbeatRequest) *Call {
+	return s.shards.Write(req.GroupID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		return m.ShareGroupHeartbeat(now, t, c, req)
+	})
+}
+
+// ShareDescribe fans [Machine.ShareDescribe] out to the groups' shards.
+func (s *Service) ShareDescribe(groups []string) *GroupCalls[kmsg.ShareGroupDescribeResponseGroup] {
+	return fanOutByGroup(s, groups, (*shard).ReadMany, (*Machine).ShareDescribe, ShareDescribeError)
+}
+
+// ShareDescribeError returns a ShareGroupDescribe response entry with the given error.
+func ShareDescribeError(group string, e *kerr.Error) kmsg.ShareGroupDescribeResponseGroup {
+	g := kmsg.NewShareGroupDescribeResponseGroup()
+	g.GroupID, g.ErrorCode = group, e.Code
+	return g
+}
+
+// InitializedSharePartitions submits [Machine.InitializedSharePartitions] to the group's shard.
+func (s *Service) InitializedSharePartitions(group string) *Call {
+	return s.shards.Read(group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		return m.InitializedSharePartitions(now, t, group)
+	})
+}
+
+// AlterShareOffsets submits [Machine.AlterShareOffsets] to the group's shard.
+func (s *Service) AlterShareOffsets(c Client, group string, offsets StartOffsets) *Call {
+	return s.shards.Write(group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		return m.AlterShareOffsets(now, t, c, group, offsets)
+	})
+}
+
+// DeleteShareOffsets submits [Machine.DeleteShareOffsets] to the group's shard.
+func (s *Service) DeleteShareOffsets(group string, topics []string) *Call {
+	return s.shards.Write(group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		return m.DeleteShareOffsets(now, t, group, topics)
+	})
+}
+
+// shareConfig returns a share group's current configuration.
+func (s *Service) shareConfig(group string) config.ShareGroupConfig {
+	return s.config().ShareGroup(s.groupConfigOverrides(group))
+}
+
+// completionBackoff is the delay before the result of a ShareStateAction is submitted again.
+const completionBackoff = 200 * time.Millisecond
+
+// runShareStateAction sends an action's requests and retries until the shard accepts the responses,
+// because the group starts no other operation until then. ctx is canceled when the Machine that
+// emitted the action is discarded, so that it does not race with its successor's operations.
+func (s *Service) runShareStateAction(ctx context.Context, a *ShareStateAction) {
+	responses := s.opts.ShareState.Do(ctx, a.Requests)
+	for ctx.Err() == nil {
+		_, err := s.shards.Write(a.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.CompleteShareState(now, t, a, responses)
+		}).Wait(ctx)
+		if err == nil {
+			return
+		}
+		backoff := clock.WithoutOffset(s.opts.Clock).NewTimer(completionBackoff)
+		select {
+		case <-backoff.C():
+		case <-ctx.Done():
+			backoff.Stop()
+		}
+	}
+}
+
+// actionScope holds the context of the actions of a shard's current Machine. It is used only on the
+// shard's event loop, or after that has exited.
+type actionScope struct {
+	ctx    context.Context //nolint:containedctx // Its lifetime is that of a Machine.
+	cancel context.CancelFunc
+}
+
+func (a *actionScope) context() context.Context {
+	if a.ctx == nil {
+		a.ctx, a.cancel = context.WithCancel(context.Background()) //nolint:gosec // reset calls cancel.
+	}
+	return a.ctx
+}
+
+// reset cancels the running actions.
+func (a *actionScope) reset() {
+	if a.cancel != nil {
+		a.cancel()
+	}
+	*a = actionScope{}
+}
