@@ -29,6 +29,7 @@ import (
 	"minikafka/replication"
 	"minikafka/replication/mirror"
 	"minikafka/security"
+	"minikafka/sharecoord"
 	"minikafka/txncoord"
 )
 
@@ -70,6 +71,9 @@ type Broker struct {
 	// guessedClusterID is true if this process formatted the directories without a configured
 	// cluster ID.
 	guessedClusterID bool
+	shareCoordinator *sharecoord.Service
+	sharePersister   *interbroker.SharePersister
+	offsetLister     *interbroker.OffsetLister
 	// groupBudget and txnBudget are nil if the process has no memory limit.
 	groupBudget, txnBudget *membudget.Account
 
@@ -206,11 +210,12 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.mirrors = mirror.NewManager(mirror.Options{
 		NodeID: b.nodeID, Partitions: b.partitions, Clock: b.opts.Clock, Logger: b.logger(loggers.ReplicaFetcher), Dial: b.network.DialMirrorSource,
 	})
-	b.groups = b.newGroupCoordinator()
 	ids := txncoord.NewProducerIDManager(b.allocateProducerIDs)
 	peers := interbroker.Options{
 		NodeID: b.nodeID, Config: b.opts.Config, Clock: b.opts.Clock, Image: b.cluster.Image, Listener: b.interBrokerListener, Dial: b.dialBroker,
 	}
+	b.initShareCoordinator(peers)
+	b.groups = b.newGroupCoordinator()
 	localMarkers := &interbroker.MarkerWriter{Partitions: b.partitions, Groups: b.groups, Clock: b.opts.Clock}
 	b.markers = interbroker.NewMarkerSender(peers, localMarkers)
 	b.transactions = b.newTxnCoordinator(ids)
@@ -218,12 +223,15 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.cluster.Subscribe("interbroker", func(image *metadata.Image, delta *metadata.Delta) {
 		b.markers.Apply(image, delta)
 		b.partitionAdder.Apply(image, delta)
+		b.sharePersister.Apply(image, delta)
+		b.offsetLister.Apply(image, delta)
 	})
 	if err := b.registerAndUnfence(ctx); err != nil {
 		return err
 	}
 	// Subscribe only after registering. After a crash, earlier images still show the previous
 	// incarnation's leaderships, so the coordinators would load their partitions twice.
+	b.cluster.Subscribe("share state", b.shareCoordinator.Apply)
 	b.cluster.Subscribe("groups", b.groups.Apply)
 	b.cluster.Subscribe("transactions", b.transactions.Apply)
 	b.cluster.Subscribe("mirrors", b.mirrors.Apply)
@@ -234,6 +242,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled, MirrorStatus: b.mirrors.Status,
 		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
+		ShareCoordinator: b.shareCoordinator, ShareState: b.sharePersister, LatestOffsets: b.offsetLister,
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.trackInitialCatchUp)
@@ -383,6 +392,7 @@ func (b *Broker) stop(ctx context.Context) error {
 		}
 		if b.groups != nil {
 			b.groups.Close()
+			b.closeShareCoordinator()
 		}
 		if b.partitions != nil {
 			b.mirrors.Close()

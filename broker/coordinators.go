@@ -25,7 +25,7 @@ func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
-		NewMemberID: randomUUID, Budget: b.groupBudget,
+		NewMemberID: randomUUID, Budget: b.groupBudget, ShareState: b.sharePersister,
 	})
 }
 

@@ -80,7 +80,7 @@ func metadataRequest(version int16, name string) *kmsg.MetadataRequest {
 }
 
 func samples() []sample {
-	return slices.Concat(topicSamples(), groupSamples(), transactionSamples(), clusterSamples())
+	return slices.Concat(topicSamples(), groupSamples(), shareGroupSamples(), transactionSamples(), clusterSamples())
 }
 
 func topicSamples() []sample {

@@ -150,7 +150,8 @@ func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
 	defaults := config.DevDefaults(t.TempDir())
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:9092"
 	delete(defaults, "advertised.listeners")
-	values, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: append(properties, "authorizer.class.name="+security.StandardAuthorizer)})
+	values, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: append(properties,
+		"authorizer.class.name="+security.StandardAuthorizer, "share.coordinator.state.topic.num.partitions=1")})
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{Config: values, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})), Listen: func(string, string) (net.Listener, error) { return m, nil }})
 	require.NoError(t, err)
@@ -183,6 +184,7 @@ func createSampleResources(t *testing.T, admin *protocol.Client) {
 	heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis = consumers, "member", 60_000
 	heartbeat.SubscribedTopicNames, heartbeat.Topics = []string{sampleTopic}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	require.Zero(t, mustRequest(t, admin, heartbeat).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode)
+	joinSampleShareGroup(t, admin)
 	id := sampleTxnID
 	var producer *kmsg.InitProducerIDResponse
 	require.Eventually(t, func() bool {

@@ -196,7 +196,8 @@ func TestLimitsBoundMemoryOfCoordinatorRequests(t *testing.T) {
 	drop := kmsg.NewPtrDeleteGroupsRequest()
 	describe.Version, describe.Groups, consumers.Groups, transactions.TransactionalIDs = 5, names, names, names
 	drop.Version, drop.Groups = 2, names
-	for _, req := range []kmsg.Request{describe, consumers, transactions, drop} {
+	shares := &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: names}
+	for _, req := range []kmsg.Request{describe, consumers, shares, transactions, drop} {
 		b.checkRequestCost(t, "49,000 names in "+kmsg.NameForKey(req.Key()), idle, slices.Repeat([][]byte{encode(req)}, 4)...)
 	}
 
@@ -450,9 +451,9 @@ func createLargeTopic(t *testing.T, addr string) [16]byte {
 	require.NoError(t, err)
 	require.Zero(t, resp.Topics[0].ErrorCode)
 	require.Zero(t, resp.Topics[1].ErrorCode)
-	for _, kind := range []int8{0, 1} {
+	for _, kind := range []int8{0, 1, 2} {
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.CoordinatorKey, find.CoordinatorType = "x", kind
+		find.CoordinatorKey, find.CoordinatorType = "x:AAAAAAAAAAAAAAAAAAAAAQ:0", kind
 		_, err := find.RequestWith(t.Context(), client)
 		require.NoError(t, err)
 	}

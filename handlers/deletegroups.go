@@ -16,6 +16,8 @@ func (h *Handlers) handleDeleteGroups(_ context.Context, r *Request, req *kmsg.D
 	rejected := appendGroupErrors(nil, denied, groupcoord.DeleteError, kerr.GroupAuthorizationFailed)
 	calls := h.Groups.Delete(allowed)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
+		ctx, cancel := context.WithTimeout(ctx, shareAdminTimeout)
+		defer cancel()
 		resp := kmsg.NewPtrDeleteGroupsResponse()
 		resp.Groups = appendGroupResults(ctx, rejected, calls, len(allowed))
 		return resp

@@ -92,13 +92,7 @@ func (h *Handlers) lookupCoordinator(ctx context.Context, r *Request, req *kmsg.
 		}
 		name, partitionFor = txncoord.Topic, h.Transactions.PartitionFor
 	case keyTypeShare:
-		if req.Version < findCoordinatorShareVersion {
-			return coordinatorError(kerr.InvalidRequest)
-		}
-		if !r.authorizeCluster(opClusterAction) {
-			return coordinatorError(kerr.ClusterAuthorizationFailed)
-		}
-		return coordinatorError(kerr.CoordinatorNotAvailable) // Share groups are not supported.
+		return h.lookupShareCoordinator(ctx, r, req.Version, key, tried)
 	default:
 		f := coordinatorError(kerr.InvalidRequest)
 		f.message = kerr.InvalidRequest.Description
@@ -139,7 +133,7 @@ func (h *Handlers) createOffsetsTopic(ctx context.Context) {
 	t.Topic = groupcoord.Topic
 	t.NumPartitions = config.Get(values, config.OffsetsTopicNumPartitions)
 	t.ReplicationFactor = config.Get(values, config.OffsetsTopicReplicationFactor)
-	h.createInternalTopic(ctx, t, [][2]string{
+	_ = h.createInternalTopic(ctx, t, [][2]string{
 		{"cleanup.policy", "compact"},
 		{"compression.type", "producer"},
 		{"segment.bytes", strconv.Itoa(int(config.Get(values, config.OffsetsTopicSegmentBytes)))},
@@ -152,7 +146,7 @@ func (h *Handlers) createTransactionTopic(ctx context.Context) {
 	t.Topic = txncoord.Topic
 	t.NumPartitions = config.Get(values, config.TransactionStateLogNumPartitions)
 	t.ReplicationFactor = config.Get(values, config.TransactionStateLogReplicationFactor)
-	h.createInternalTopic(ctx, t, [][2]string{
+	_ = h.createInternalTopic(ctx, t, [][2]string{
 		{"cleanup.policy", "compact"},
 		{"compression.type", "uncompressed"},
 		{"min.insync.replicas", strconv.Itoa(int(config.Get(values, config.TransactionStateLogMinISR)))},
@@ -161,21 +155,20 @@ func (h *Handlers) createTransactionTopic(ctx context.Context) {
 	})
 }
 
-// createInternalTopic creates a coordinator's topic. Concurrent creation is not an error.
-func (h *Handlers) createInternalTopic(ctx context.Context, t kmsg.CreateTopicsRequestTopic, configs [][2]string) {
+// createInternalTopic creates a coordinator's topic, and logs and returns any error. Concurrent
+// creation is not an error.
+func (h *Handlers) createInternalTopic(ctx context.Context, t kmsg.CreateTopicsRequestTopic, configs [][2]string) error {
 	for _, c := range configs {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c[0], Value: &c[1]})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis, req.Topics = 7, autoCreateTimeoutMs, []kmsg.CreateTopicsRequestTopic{t}
 	resp, err := callController[*kmsg.CreateTopicsResponse](ctx, h.Controller, req)
+	if err == nil && len(resp.Topics) > 0 && resp.Topics[0].ErrorCode != kerr.TopicAlreadyExists.Code {
+		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	}
 	if err != nil {
-		h.Logger.Error("failed to create internal topic", "topic", t.Topic, "error", err)
-		return
+		h.Logger.Error("failed to create internal topic", "topic", t.Topic, "replicationFactor", t.ReplicationFactor, "error", err)
 	}
-	for _, result := range resp.Topics {
-		if e := result.ErrorCode; e != 0 && e != kerr.TopicAlreadyExists.Code {
-			h.Logger.Error("failed to create internal topic", "topic", t.Topic, "error", kerr.ErrorForCode(e))
-		}
-	}
+	return err
 }

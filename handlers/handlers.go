@@ -17,6 +17,7 @@ import (
 	"minikafka/metadata"
 	"minikafka/replication"
 	"minikafka/security"
+	"minikafka/sharecoord"
 	"minikafka/txncoord"
 )
 
@@ -89,6 +90,10 @@ type Handlers struct {
 	Quorum       Quorum
 	Groups       *groupcoord.Service
 	Transactions *txncoord.Service
+	// ShareCoordinator is this broker's share coordinator, and ShareState reaches any broker's.
+	ShareCoordinator *sharecoord.Service
+	ShareState       sharecoord.Client
+	LatestOffsets    LatestOffsetLister
 	// TxnPartitionAdder sends AddPartitionsToTxn requests to the local or a remote transaction
 	// coordinator.
 	TxnPartitionAdder TxnPartitionAdder

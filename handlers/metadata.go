@@ -12,6 +12,7 @@ import (
 	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/metadata"
+	"minikafka/sharecoord"
 )
 
 // This file implements Metadata v0-v13.
@@ -32,7 +33,7 @@ const (
 const (
 	offsetsTopic     = groupcoord.Topic
 	transactionTopic = "__transaction_state"
-	shareTopic       = "__share_group_state"
+	shareTopic       = sharecoord.Topic
 )
 
 func isInternalTopic(topic string) bool {

@@ -94,6 +94,8 @@ const (
 	maxTopics = 50_000
 	// maxOffsets is bounded because a group's offset commit must fit in one record batch.
 	maxOffsets = 50_000
+	// maxSharePartitions covers the partitions of one share group at one share coordinator.
+	maxSharePartitions = 20_000
 	// maxFetchPartitions lets a mirroring tool fetch every partition that a broker leads.
 	maxFetchPartitions = 60_000
 	// maxPartitions allows for the tens of thousands of partitions that MirrorMaker and Kafka
@@ -247,7 +249,17 @@ var Table = []API{
 	withMemoryPool(PoolCoordinator, newAPI(kmsg.ConsumerGroupDescribe, 0, 1, maxGroups, (*Handlers).handleConsumerGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
 	withClusterACL(newAPI(kmsg.ListConfigResources, 0, 1, maxShortListElements, (*Handlers).handleListConfigResources), opDescribeConfigs),
 	newAPI(kmsg.DescribeTopicPartitions, 0, 0, maxTopics, (*Handlers).handleDescribeTopicPartitions, requireACLs(resourceTopic, opDescribe)),
+	newAPI(kmsg.ShareGroupHeartbeat, 1, 1, maxTopics, (*Handlers).handleShareGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.ShareGroupDescribe, 1, 1, maxGroups, (*Handlers).handleShareGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
 	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
 	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
+	newAPI(kmsg.InitializeShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.InitializeShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.ReadShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.ReadShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.WriteShareGroupState, 0, 1, maxSharePartitions, handleShareState[*kmsg.WriteShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.DeleteShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.DeleteShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.ReadShareGroupStateSummary, 0, 1, maxSharePartitions, handleShareState[*kmsg.ReadShareGroupStateSummaryRequest], requireACLs(resourceCluster, opClusterAction)),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.DescribeShareGroupOffsets, 0, 1, maxOffsets, (*Handlers).handleDescribeShareGroupOffsets, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.AlterShareGroupOffsets, 0, 0, maxOffsets, (*Handlers).handleAlterShareGroupOffsets, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead))),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.DeleteShareGroupOffsets, 0, 0, maxTopics, (*Handlers).handleDeleteShareGroupOffsets, requireACLs(resourceGroup, opDelete), requireACLs(resourceTopic, opRead))),
 	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
 }

@@ -70,6 +70,8 @@ func authorizationScenario(s *script) {
 	s.createTopic("t", 1)
 	s.createTopic("read", 1)
 	s.appendBatches(s.scopedName("read"), newBatch("a"))
+	s.awaitShareCoordinator(s.scopedName("read"))
+	s.sendUnrecorded(0, alterShareOffsets(s.scopedName("share"), s.scopedName("read"), 0, 0))
 	const administrator = "127.0.0.1" // The broker also connects from this address.
 	var acls []kmsg.CreateACLsRequestCreation
 	for _, kind := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
@@ -189,7 +191,7 @@ func (s *script) authzCases() []authzCase {
 		{"epochs", "tc", 4, offsetForLeaderEpoch(t, -1, 0)},
 		{"epochs of none", "tc", 4, offsetForLeaderEpoch(missing, -1, 0)},
 		{"producers", "t", 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: s.scopedName("read"), Partitions: []int32{0}}, {Topic: missing, Partitions: []int32{0}}}}},
-	}, s.groupAuthzCases(group, t, missing), s.transactionAuthzCases(id, t, missing, group), s.clusterAuthzCases(t))
+	}, s.groupAuthzCases(group, t, missing), s.shareAuthzCases(t, missing), s.transactionAuthzCases(id, t, missing, group), s.clusterAuthzCases(t))
 }
 
 func (s *script) groupAuthzCases(group, t, missing string) []authzCase {
@@ -219,6 +221,24 @@ func (s *script) groupAuthzCases(group, t, missing string) []authzCase {
 		{"delete offsets of none", "gt", 0, offsetDelete(group, missing, 0)},
 		{"consumer heartbeat", "gt", 1, consumerHeartbeat(s.scopedName("none"), "m", 5, withTopics(t, missing))},
 		{"describe consumers", "g", 1, describeConsumers(s.scopedName("none"), "other")},
+	}
+}
+
+func (s *script) shareAuthzCases(t, missing string) []authzCase {
+	group := s.scopedName("share")
+	state := shareStateKey{group, unknownTopicID, 0}
+	return []authzCase{
+		{"share heartbeat", "gt", 1, shareHeartbeat(group, "m", 5, t, missing)},
+		{"describe share groups", "g", 1, describeShareGroups(group, "other")},
+		{"describe share offsets", "gt", 1, describeShareOffsets(group, missing, 0)},
+		{"alter share offsets", "gt", 0, alterShareOffsets(group, missing, 0, 0)},
+		{"delete share offsets", "gt", 0, deleteShareOffsets(group, missing)},
+		{"share coordinator", "c", 6, state.findCoordinator()},
+		{"initialize share state", "c", 0, state.initialize(1, 0)},
+		{"read share state", "c", 0, state.read(0)},
+		{"write share state", "c", 1, state.write(1, 0, 0, 0)},
+		{"delete share state", "c", 0, state.delete()},
+		{"share state summary", "c", 1, state.summary()},
 	}
 }
 

@@ -82,6 +82,10 @@ func corpus() []scenario {
 		{"acls-off", aclsDisabledScenario},
 		// Must be last because it unregisters the broker.
 		{"unregister", unregisterScenario},
+		{"share-validation", shareValidationScenario},
+		{"share-lifecycle", shareLifecycleScenario},
+		{"share-offsets", shareOffsetsScenario},
+		{"share-state", shareStateScenario},
 	}
 }
 

@@ -209,8 +209,7 @@ func findCoordinatorScenario(s *script) {
 	s.awaitCoordinator()
 	for v := range int16(7) {
 		for _, kind := range []int8{0, 2, 9, -1} {
-			// Share coordinators are not implemented.
-			if kind != 0 && v < 1 || kind == 2 && v >= 6 {
+			if kind != 0 && v < 1 {
 				continue
 			}
 			req := kmsg.NewPtrFindCoordinatorRequest()

@@ -115,7 +115,7 @@ func (t *normalizer) normalizeValue(name string, v reflect.Value) any {
 		}
 		return "<id " + hex.EncodeToString(x[:]) + ">"
 	case []byte:
-		if name == "RecordBatches" {
+		if name == "RecordBatches" || name == "Records" {
 			return describeRecords(x)
 		}
 		if name == "HMAC" && len(x) > 0 {
@@ -199,7 +199,7 @@ func (t *normalizer) maskMemberID(id string) string {
 
 func (t *normalizer) normalizeInt(name string, n int64) any {
 	switch {
-	case name == "ErrorCode":
+	case name == "ErrorCode" || name == "AcknowledgeErrorCode":
 		text := strconv.FormatInt(n, 10)
 		if e := kerr.TypedErrorForCode(int16(n)); e != nil {
 			text = e.Message + " " + text
@@ -252,42 +252,50 @@ func (t *normalizer) normalizeList(name string, v reflect.Value) any {
 // unorderedElementTypes lists the element types of arrays that Kafka fills from a hash map. All
 // other arrays are compared in wire order.
 var unorderedElementTypes = map[string]bool{
-	"AddPartitionsToTxnResponseTopicPartition":            true,
-	"AddPartitionsToTxnResponseTransactionTopicPartition": true,
-	"AlterClientQuotasResponseEntry":                      true,
-	"AlterClientQuotasResponseEntryEntity":                true,
-	"AlterReplicaLogDirsResponseTopic":                    true,
-	"AlterReplicaLogDirsResponseTopicPartition":           true,
-	"ApiVersionsResponseFinalizedFeature":                 true,
-	"ApiVersionsResponseSupportedFeature":                 true,
-	"AssignmentTopicPartition":                            true,
-	"ConsumerGroupDescribeResponseGroup":                  true,
-	"ConsumerGroupDescribeResponseGroupMember":            true,
-	"ConsumerGroupHeartbeatResponseAssignmentTopic":       true,
-	"CreatePartitionsResponseTopic":                       true,
-	"DeleteACLsResponseResultMatchingACL":                 true,
-	"DeleteGroupsResponseGroup":                           true,
-	"DeleteTopicsResponseTopic":                           true,
-	"DescribeACLsResponseResource":                        true,
-	"DescribeACLsResponseResourceACL":                     true,
-	"DescribeClientQuotasResponseEntry":                   true,
-	"DescribeClientQuotasResponseEntryEntity":             true,
-	"DescribeClientQuotasResponseEntryValue":              true,
-	"DescribeConfigsResponseResourceConfig":               true,
-	"DescribeDelegationTokenResponseTokenDetail":          true,
-	"DescribeGroupsResponseGroup":                         true,
-	"DescribeGroupsResponseGroupMember":                   true,
-	"DescribeLogDirsResponseDirTopic":                     true,
-	"DescribeLogDirsResponseDirTopicPartition":            true,
-	"JoinGroupResponseMember":                             true,
-	"ListConfigResourcesResponseConfigResource":           true,
-	"ListGroupsResponseGroup":                             true,
-	"ListOffsetsResponseTopicPartition":                   true,
-	"MetadataResponseTopic":                               true,
-	"OffsetFetchResponseGroupTopic":                       true,
-	"OffsetFetchResponseGroupTopicPartition":              true,
-	"OffsetFetchResponseTopicPartition":                   true,
-	"ProduceResponseTopicPartition":                       true,
+	"AddPartitionsToTxnResponseTopicPartition":                      true,
+	"AddPartitionsToTxnResponseTransactionTopicPartition":           true,
+	"AlterClientQuotasResponseEntry":                                true,
+	"AlterClientQuotasResponseEntryEntity":                          true,
+	"AlterReplicaLogDirsResponseTopic":                              true,
+	"AlterReplicaLogDirsResponseTopicPartition":                     true,
+	"ApiVersionsResponseFinalizedFeature":                           true,
+	"ApiVersionsResponseSupportedFeature":                           true,
+	"AssignmentTopicPartition":                                      true,
+	"ConsumerGroupDescribeResponseGroup":                            true,
+	"ConsumerGroupDescribeResponseGroupMember":                      true,
+	"ConsumerGroupHeartbeatResponseAssignmentTopic":                 true,
+	"CreatePartitionsResponseTopic":                                 true,
+	"DeleteACLsResponseResultMatchingACL":                           true,
+	"DeleteGroupsResponseGroup":                                     true,
+	"DeleteTopicsResponseTopic":                                     true,
+	"DescribeACLsResponseResource":                                  true,
+	"DescribeACLsResponseResourceACL":                               true,
+	"DescribeClientQuotasResponseEntry":                             true,
+	"DescribeClientQuotasResponseEntryEntity":                       true,
+	"DescribeClientQuotasResponseEntryValue":                        true,
+	"DescribeConfigsResponseResourceConfig":                         true,
+	"DescribeDelegationTokenResponseTokenDetail":                    true,
+	"DescribeGroupsResponseGroup":                                   true,
+	"DescribeGroupsResponseGroupMember":                             true,
+	"DescribeLogDirsResponseDirTopic":                               true,
+	"DescribeLogDirsResponseDirTopicPartition":                      true,
+	"JoinGroupResponseMember":                                       true,
+	"ListConfigResourcesResponseConfigResource":                     true,
+	"ListGroupsResponseGroup":                                       true,
+	"ListOffsetsResponseTopicPartition":                             true,
+	"MetadataResponseTopic":                                         true,
+	"OffsetFetchResponseGroupTopic":                                 true,
+	"OffsetFetchResponseGroupTopicPartition":                        true,
+	"OffsetFetchResponseTopicPartition":                             true,
+	"ProduceResponseTopicPartition":                                 true,
+	"AlterShareGroupOffsetsResponseTopicPartition":                  true,
+	"DeleteShareGroupOffsetsResponseTopic":                          true,
+	"DescribeShareGroupOffsetsResponseGroupTopic":                   true,
+	"DescribeShareGroupOffsetsResponseGroupTopicPartition":          true,
+	"ShareGroupDescribeResponseGroup":                               true,
+	"ShareGroupDescribeResponseGroupMember":                         true,
+	"ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition": true,
+	"ShareGroupHeartbeatResponseAssignmentTopicPartition":           true,
 }
 
 // sortKey returns the sort key of a list element and reports whether the element is compared.
@@ -328,7 +336,7 @@ func (t *normalizer) sortKey(list string, e reflect.Value) (string, bool) {
 	for i := range e.NumField() {
 		f := e.Field(i)
 		switch e.Type().Field(i).Name {
-		case "Topic", "Name", "ResourceName", "Group", "Principal", "Host", "Type":
+		case "Topic", "Name", "ResourceName", "Group", "GroupID", "Principal", "Host", "Type":
 			if f.Kind() == reflect.Pointer {
 				if f.IsNil() {
 					continue

@@ -1,5 +1,6 @@
-// Package interbroker sends the requests that brokers exchange for transactions: WriteTxnMarkers
-// from a coordinator to partition leaders, and AddPartitionsToTxn from a leader to the coordinator.
+// Package interbroker sends the requests that brokers exchange for transactions and share groups:
+// WriteTxnMarkers and ListOffsets from a coordinator to partition leaders, and AddPartitionsToTxn
+// and the share group state APIs to a coordinator.
 // Requests are queued and batched per destination broker; local destinations are called directly.
 package interbroker
 

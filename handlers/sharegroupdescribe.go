@@ -1,0 +1,54 @@
+package handlers
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/groupcoord"
+)
+
+// handleShareGroupDescribe serves ShareGroupDescribe v1.
+func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *kmsg.ShareGroupDescribeRequest) Result {
+	resp := kmsg.NewPtrShareGroupDescribeResponse()
+	req.GroupIDs = limitDuplicates(req.GroupIDs, identityKey)
+	if !h.shareGroupsEnabled() {
+		resp.Groups = appendGroupErrors(resp.Groups, req.GroupIDs, groupcoord.ShareDescribeError, kerr.UnsupportedVersion)
+		return Result{Response: resp}
+	}
+	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.GroupIDs)
+	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.ShareDescribeError, kerr.GroupAuthorizationFailed)
+	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
+	resp.Groups = appendGroupErrors(resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ShareDescribeError, kerr.InvalidGroupID)
+	calls := h.Groups.ShareDescribe(named)
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
+		for i := range resp.Groups {
+			switch g := &resp.Groups[i]; {
+			case g.ErrorCode != 0:
+			case r.auth != nil && !r.canDescribeSharedTopics(g):
+				*g = groupcoord.ShareDescribeError(g.GroupID, kerr.TopicAuthorizationFailed)
+				g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
+			case req.IncludeAuthorizedOperations:
+				g.AuthorizedOperations = r.authorizedOperations(resourceGroup, g.GroupID, allGroupOperations)
+			}
+		}
+		return resp
+	}}
+}
+
+// canDescribeSharedTopics reports whether the client may describe every topic assigned in the group.
+func (r *Request) canDescribeSharedTopics(g *kmsg.ShareGroupDescribeResponseGroup) bool {
+	seen := map[string]bool{}
+	for i := range g.Members {
+		for _, t := range g.Members[i].Assignment.TopicPartitions {
+			if !seen[t.Topic] && !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic) {
+				return false
+			}
+			seen[t.Topic] = true
+		}
+	}
+	return true
+}

@@ -1,0 +1,141 @@
+package handlers
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/groupcoord"
+	"minikafka/sharecoord"
+)
+
+// LatestOffsetLister looks up the high watermarks of partitions at their local or remote leaders.
+type LatestOffsetLister interface {
+	// LatestOffsets returns the offset or the error of each key's topic partition, in order.
+	LatestOffsets(ctx context.Context, keys []sharecoord.Key) ([]int64, []*kerr.Error)
+}
+
+type (
+	shareOffsetsTopic     = kmsg.DescribeShareGroupOffsetsResponseGroupTopic
+	shareOffsetsPartition = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
+)
+
+// handleDescribeShareGroupOffsets serves DescribeShareGroupOffsets v0-v1. v1 adds the lag
+// (KIP-1226). An unknown group, topic or partition has start offset -1 and no error.
+func (h *Handlers) handleDescribeShareGroupOffsets(_ context.Context, r *Request, req *kmsg.DescribeShareGroupOffsetsRequest) Result {
+	groups := limitDuplicates(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		ctx, cancel := context.WithTimeout(ctx, shareAdminTimeout)
+		defer cancel()
+		resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
+		var query shareOffsetsQuery
+		for _, g := range groups {
+			entry := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
+			switch {
+			case !h.shareGroupsEnabled():
+				entry.ErrorCode = kerr.UnsupportedVersion.Code
+			case !r.Authorize(opDescribe, resourceGroup, g.GroupID):
+				entry.ErrorCode = kerr.GroupAuthorizationFailed.Code
+			default:
+				if g.Topics == nil {
+					var e *kerr.Error
+					if g.Topics, e = h.initializedShareTopics(ctx, r, g.GroupID); e != nil {
+						entry.ErrorCode, entry.ErrorMessage = e.Code, &e.Description
+					}
+				}
+				entry.Topics = h.addShareOffsetsTopics(r, &query, g)
+			}
+			resp.Groups = append(resp.Groups, entry)
+		}
+		h.runShareOffsetsQuery(ctx, &query, req.Version >= 1)
+		return resp
+	}}
+}
+
+// initializedShareTopics returns the partitions that have state in a share group, without the
+// topics that the client may not describe.
+func (h *Handlers) initializedShareTopics(
+	ctx context.Context, r *Request, group string,
+) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, e *kerr.Error) {
+	initialized, e := groupcoord.Wait[groupcoord.Assignment](ctx, h.Groups.InitializedSharePartitions(group))
+	for id, partitions := range initialized {
+		if t := h.Image().TopicByID(id); t != nil && r.authorizeUnaudited(opDescribe, resourceTopic, t.Name) {
+			topics = append(topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: t.Name, Partitions: slices.Clone(partitions)})
+		}
+	}
+	slices.SortFunc(topics, func(a, b kmsg.DescribeShareGroupOffsetsRequestGroupTopic) int {
+		return strings.Compare(a.Topic, b.Topic)
+	})
+	return topics, e
+}
+
+// shareOffsetsQuery holds the share partitions to look up and their response entries.
+type shareOffsetsQuery struct {
+	requests []sharecoord.Request
+	entries  []*shareOffsetsPartition
+}
+
+// addShareOffsetsTopics returns a group's response entries, and adds the existing partitions that
+// the client may describe to query.
+func (h *Handlers) addShareOffsetsTopics(r *Request, query *shareOffsetsQuery, g kmsg.DescribeShareGroupOffsetsRequestGroup) []shareOffsetsTopic {
+	topics, image := make([]shareOffsetsTopic, len(g.Topics)), h.Image()
+	for i, t := range g.Topics {
+		partitions := distinct(t.Partitions)
+		topics[i] = shareOffsetsTopic{Topic: t.Topic, Partitions: make([]shareOffsetsPartition, len(partitions))}
+		allowed := r.Authorize(opDescribe, resourceTopic, t.Topic)
+		if found := image.TopicByName(t.Topic); allowed && found != nil {
+			topics[i].TopicID = found.ID
+		}
+		for j, partition := range partitions {
+			entry, key := &topics[i].Partitions[j], sharecoord.Key{Group: g.GroupID, TopicID: topics[i].TopicID, Partition: partition}
+			*entry = shareOffsetsPartition{Partition: partition, StartOffset: sharecoord.Unset, Lag: sharecoord.Unset}
+			switch {
+			case !allowed:
+				setShareOffsetsError(entry, authorizationError(resourceTopic))
+			case key.ExistsIn(image) && strings.TrimSpace(key.Group) != "":
+				query.requests = append(query.requests, sharecoord.Request{Operation: sharecoord.ReadSummary, Key: key})
+				query.entries = append(query.entries, entry)
+			}
+		}
+	}
+	return topics
+}
+
+func setShareOffsetsError(entry *shareOffsetsPartition, e *apiError) {
+	entry.ErrorCode, entry.ErrorMessage = e.Code.Code, e.Message()
+}
+
+// runShareOffsetsQuery fills the response entries. If a share coordinator is unavailable, Kafka
+// reports its partitions as uninitialized; this function reports the error.
+func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsetsQuery, withLag bool) {
+	if apiErr := checkShareKeyBytes(query.requests); apiErr != nil {
+		for _, entry := range query.entries {
+			setShareOffsetsError(entry, apiErr)
+		}
+		return
+	}
+	var keys []sharecoord.Key
+	var indexes []int
+	summaries := h.ShareState.Do(ctx, query.requests)
+	for i, s := range summaries {
+		if s.Err != nil {
+			setShareOffsetsError(query.entries[i], s.Err)
+			continue
+		}
+		query.entries[i].StartOffset, query.entries[i].LeaderEpoch = s.State.StartOffset, s.State.LeaderEpoch
+		if withLag && s.State.StartOffset != sharecoord.Unset && s.State.DeliveryCompleteCount != sharecoord.Unset {
+			keys, indexes = append(keys, query.requests[i].Key), append(indexes, i)
+		}
+	}
+	offsets, errs := h.LatestOffsets.LatestOffsets(ctx, keys)
+	for j, i := range indexes {
+		if errs[j] != nil {
+			setShareOffsetsError(query.entries[i], defaultAPIError(errs[j]))
+			continue
+		}
+		query.entries[i].Lag = offsets[j] - summaries[i].State.StartOffset - int64(summaries[i].State.DeliveryCompleteCount)
+	}
+}
