@@ -256,17 +256,23 @@ func (f *migrationChecker) checkGroups(a *adminClient) error {
 	return nil
 }
 
-// checkGroupTypes reports share and streams groups, which Mini Kafka does not support.
+// checkGroupTypes reports streams groups, which Mini Kafka does not support.
 func (f *migrationChecker) checkGroupTypes(groups []kmsg.ListGroupsResponseGroup) {
-	served := 0
+	consumer, share := 0, 0
 	for _, g := range groups {
-		if kind := strings.ToLower(g.GroupType); kind == "share" || kind == "streams" {
-			f.reportBlocker("%s is a %s group, which Mini Kafka does not support: switch its members to a consumer group and delete it", g.Group, kind)
-			continue
+		switch strings.ToLower(g.GroupType) {
+		case "streams":
+			f.reportBlocker("%s is a streams group, which Mini Kafka does not support: switch its members to a consumer group and delete it", g.Group)
+		case "share":
+			share++
+		default:
+			consumer++
 		}
-		served++
 	}
-	f.reportOK("%d consumer groups", served)
+	f.reportOK("%d consumer groups", consumer)
+	if share > 0 {
+		f.reportOK("%d share groups", share)
+	}
 }
 
 func (f *migrationChecker) checkReassignments(a *adminClient) error {
