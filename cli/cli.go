@@ -26,7 +26,7 @@ func AddCommands(root *cobra.Command) {
 	for _, c := range root.Commands() {
 		c.GroupID = "run"
 	}
-	for _, c := range []*cobra.Command{topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), configCommand(),
+	for _, c := range []*cobra.Command{topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), brokerCommand(), configCommand(),
 		userCommand(), aclCommand(), quotaCommand(), transactionCommand(), logLevelCommand(), profileCommand(),
 		exportCommand(), diffCommand(), applyCommand(), lockCommand(), mirrorCommand(), doctorCommand(), perfCommand()} {
 		c.GroupID = "use"

@@ -15,7 +15,8 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	return parentCommand("cluster", "Show brokers, cluster health and the controller quorum", clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand())
+	return parentCommand("cluster", "Show brokers, health and the controller quorum, and balance partitions", clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand(),
+		clusterBalanceCommand())
 }
 
 func clusterInfoCommand() *cobra.Command {

@@ -80,6 +80,8 @@ func summarizeFunc(fn *ast.FuncDecl, inConfig bool, reads map[string]bool) []*fu
 	isStartup := startupFunc.MatchString(fn.Name.Name)
 	// The controller's View holds the configuration of the current metadata image.
 	outer := &funcSummary{name: fn.Name.Name, takesValue: strings.Contains(signature, "Values"), seesUpdate: strings.Contains(signature, "v View")}
+	// The broker calls this function through broker.Options after each change.
+	outer.seesUpdate = outer.seesUpdate || fn.Name.Name == "dynamicTasks"
 	all := []*funcSummary{outer}
 	var visit func(f *funcSummary, root ast.Node, static bool)
 	visit = func(f *funcSummary, root ast.Node, static bool) {

@@ -12,6 +12,7 @@ import (
 // dynamicTasks returns the background tasks that v enables. It implements
 // broker.Options.DynamicTasks.
 func dynamicTasks(v *config.Values) (tasks []broker.Task) {
+	tasks = append(tasks, balanceTasks(v)...)
 	return tasks
 }
 

@@ -12,6 +12,13 @@ func taskMetrics() []metric {
 		taskMetric("minikafka_mirror_lag_offsets", gauge, "mirror,topic", "Offsets of a source topic that are not copied yet, as of the last fetch. It does not grow while the source is unreachable."),
 		taskMetric("minikafka_mirror_failed_partitions", gauge, "mirror", "Partitions that have stopped copying until an operator acts."),
 		taskMetric("minikafka_mirror_initial_copy_topics", gauge, "mirror", "Topics in their initial copy, to which the RPO does not apply yet."),
+		taskMetric("minikafka_balance_moves", gauge, "state", "Partition moves of the balancer that are running or pending. Only the broker that runs the balancer exports the balance metrics."),
+		taskMetric("minikafka_balance_remaining_bytes", gauge, "", "Bytes that the running and pending moves have yet to copy."),
+		taskMetric("minikafka_balance_blocked_partitions", gauge, "", "Replicas and log directories that violate a goal of the balancer and that no move can fix."),
+		taskMetric("minikafka_balance_imbalance_ratio", gauge, "", "Largest deviation of a broker's bytes or replica count from its share, as a fraction of that share."),
+		taskMetric("minikafka_balance_draining_brokers", gauge, "", "Brokers that are being decommissioned and are not drained yet."),
+		taskMetric("minikafka_balance_dead_brokers", gauge, "", "Brokers that have been fenced for longer than minikafka.balance.repair.after.ms."),
+		taskMetric("minikafka_balance_paused", gauge, "", "1 if balancing is paused, which also stops the repair of dead brokers."),
 	}
 }
 

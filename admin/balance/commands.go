@@ -1,0 +1,343 @@
+package balance
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
+	"minikafka/admin/balance/planner"
+	"minikafka/admin/task"
+	"minikafka/lock"
+)
+
+// WriteRateSample is the time for which a one-off run measures write rates before it plans.
+const WriteRateSample = 5 * time.Second
+
+func newRequest(settings Settings) *request {
+	return &request{ID: rand.Text(), At: time.Now().UTC(), Settings: settings}
+}
+
+// Balance balances the cluster once and returns when its moves are complete and unthrottled. It
+// replaces a pending request. progress, if not nil, is called after each round. It returns a
+// *BlockedError if a goal cannot be reached.
+//
+// If ctx ends first, the request is withdrawn. Running moves continue with their throttles until an
+// executor adopts them.
+func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func(*Status)) error {
+	_, plan, err := b.Plan(ctx, settings, WriteRateSample)
+	if err != nil {
+		return err
+	}
+	j, err := b.readJournal(ctx)
+	if err != nil {
+		return err
+	}
+	if len(plan.Moves)+len(j.moves) == 0 && !j.hasThrottles() {
+		switch {
+		case plan.Waiting != "":
+			return &BlockedError{"cannot balance the cluster: " + plan.Waiting + "; start it, or remove it with minikafka broker decommission", plan.Blocked}
+		case len(plan.Blocked) > 0:
+			return &BlockedError{"some moves are blocked", plan.Blocked}
+		}
+		return nil
+	}
+	if err := b.checkCanStart(ctx, plan); err != nil {
+		return err
+	}
+	req := newRequest(settings)
+	if err := b.store.Put(ctx, requestKey, req); err != nil {
+		return err
+	}
+	err = b.drive(ctx, false, progress, func(j *journal) (bool, error) {
+		switch {
+		case j.request == nil:
+			return true, &BlockedError{Summary: "another command withdrew the request to balance"}
+		case j.hasPendingRequest():
+			return false, nil
+		case j.report.Result.Failure != "":
+			return true, j.blockedError(j.report.Result.Failure)
+		}
+		return true, nil
+	})
+	if ctx.Err() != nil {
+		b.withdraw(ctx, req)
+	}
+	return err
+}
+
+// withdraw deletes req unless it has been replaced. On failure, the request expires later.
+func (b *Balancer) withdraw(ctx context.Context, req *request) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	if j, err := b.readJournal(ctx); err == nil && j.request != nil && j.request.ID == req.ID {
+		_ = b.store.Delete(ctx, requestKey)
+	}
+}
+
+func (j *journal) blockedError(summary string) error {
+	err := &BlockedError{Summary: summary}
+	for _, b := range j.report.Blocked {
+		err.Blocked = append(err.Blocked, planner.Blocked{Topic: b.Topic, Partition: b.Partition, Broker: b.Broker, Reason: b.Reason})
+	}
+	return err
+}
+
+// checkCanStart fails if balancing is paused or the principal lacks an ACL that plan needs.
+func (b *Balancer) checkCanStart(ctx context.Context, plan planner.Plan) error {
+	cluster, err := describeCluster(ctx, b.client)
+	if err != nil {
+		return err
+	}
+	for op, name := range map[kmsg.ACLOperation]string{kmsg.ACLOperationAlter: "Alter", kmsg.ACLOperationAlterConfigs: "AlterConfigs"} {
+		if cluster.ClusterAuthorizedOperations&(1<<op) == 0 {
+			return newError(kerr.ClusterAuthorizationFailed, "the principal needs the %s ACL on the cluster", name)
+		}
+	}
+	ops := configOps{}
+	for _, m := range plan.Moves {
+		if ops[m.Topic] == nil && len(m.Adding()) > 0 {
+			ops.set(m.Topic, leaderReplicasConfig, nil)
+		}
+	}
+	if err := alterConfigs(ctx, b.client, kmsg.ConfigResourceTypeTopic, ops, true); err != nil {
+		return fmt.Errorf("cannot throttle the moves: %w", err)
+	}
+	j, err := b.readJournal(ctx)
+	if err != nil {
+		return err
+	}
+	if j.control.Paused {
+		return ErrPaused
+	}
+	if _, err := lock.Describe(ctx, b.client, LockName); admin.IsAuthorizationError(err) {
+		return err
+	}
+	return nil
+}
+
+// Decommission is like StartDrain, but returns when each broker is drained or, if it is fenced,
+// unregistered. It returns a *BlockedError if that becomes impossible. The drains remain in force
+// after any error.
+func (b *Balancer) Decommission(ctx context.Context, settings Settings, progress func(*Status), ids ...int32) error {
+	if err := b.StartDrain(ctx, settings, ids...); err != nil {
+		return err
+	}
+	summary := "failed to decommission " + describeBrokers(ids)
+	err := b.drive(ctx, false, progress, func(j *journal) (bool, error) {
+		drains := slices.DeleteFunc(j.status().Drains, func(d DrainStatus) bool { return d.Drained || !slices.Contains(ids, d.Broker) })
+		switch {
+		case len(drains) == 0:
+			return true, nil
+		case j.control.Canceled && j.report.Clean:
+			return true, &BlockedError{Summary: summary + ": balancing was canceled; resume it, or run minikafka broker recommission"}
+		case slices.ContainsFunc(drains, func(d DrainStatus) bool { return !d.Blocked }):
+			return false, nil
+		case j.report.Waiting != "":
+			summary += ": " + j.report.Waiting
+		}
+		return true, j.blockedError(summary)
+	})
+	if err != nil {
+		return err
+	}
+	// A drain also disappears when another command recommissions the broker.
+	j, err := b.readJournal(ctx)
+	if err != nil {
+		return err
+	}
+	return b.awaitUnregistered(ctx, slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return j.drains[id] != nil }), summary)
+}
+
+func (b *Balancer) awaitUnregistered(ctx context.Context, ids []int32, summary string) error {
+	for deadline := time.Now().Add(b.timeouts.propagation); len(ids) > 0; {
+		o, err := b.collector.collect(ctx)
+		if err != nil {
+			return err
+		}
+		if ids = slices.DeleteFunc(ids, func(id int32) bool { return o.broker(id) == nil }); len(ids) == 0 {
+			break
+		}
+		if o.at.After(deadline) {
+			return &BlockedError{Summary: summary + ": another command recommissioned " + describeBrokers(ids)}
+		}
+		if err := sleep(ctx, b.timeouts.round); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Recommission ends the brokers' drains, reverts their running moves and restores their cordons.
+// Replicas that have moved stay where they are. It returns admin.ErrRejected for a broker that is
+// not being decommissioned.
+func (b *Balancer) Recommission(ctx context.Context, ids ...int32) error {
+	o, err := b.collector.collect(ctx)
+	if err != nil {
+		return err
+	}
+	j, err := b.readJournal(ctx)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		switch broker := o.broker(id); {
+		case j.drains[id] != nil || j.cordons[id] != nil:
+		case broker == nil:
+			return unknownBroker(o, id)
+		case isCordoned(broker):
+			return newError(admin.ErrRejected, "broker %d is cordoned, but not being decommissioned; use: minikafka broker uncordon %[1]d", id)
+		default:
+			return newError(admin.ErrRejected, "broker %d is not being decommissioned", id)
+		}
+	}
+	if err := b.StopDrain(ctx, ids...); err != nil {
+		return err
+	}
+	return b.drive(ctx, true, nil, func(j *journal) (bool, error) {
+		for _, m := range j.moves {
+			if len(m.Draining) > 0 && len(subtract(m.Draining, ids)) == 0 {
+				return false, nil
+			}
+		}
+		restored := !slices.ContainsFunc(ids, func(id int32) bool { return j.cordons[id] != nil && o.isLive(id) })
+		return restored && (len(j.moves) > 0 || j.report.Clean || !j.hasThrottles()), nil
+	})
+}
+
+// Pause prevents new moves until Resume. Running moves complete.
+func (b *Balancer) Pause(ctx context.Context) error {
+	j, err := b.readJournal(ctx)
+	if err != nil || j.control.Paused {
+		return err
+	}
+	return b.store.Put(ctx, controlKey, control{Paused: true})
+}
+
+// Resume undoes Pause and Cancel. Drains continue once an executor runs.
+func (b *Balancer) Resume(ctx context.Context) error {
+	j, err := b.readJournal(ctx)
+	if err != nil || !j.control.Paused {
+		return err
+	}
+	return b.store.Delete(ctx, controlKey)
+}
+
+// Cancel pauses balancing, reverts the balancer's running moves and removes its throttles. It
+// leaves the reassignments of other clients alone.
+func (b *Balancer) Cancel(ctx context.Context) error {
+	if err := b.store.Put(ctx, controlKey, control{Paused: true, Canceled: true}); err != nil {
+		return err
+	}
+	return b.drive(ctx, true, nil, func(j *journal) (bool, error) {
+		if !j.control.Canceled {
+			return true, &BlockedError{Summary: "another command resumed balancing"}
+		}
+		return len(j.moves) == 0 && (j.report.Clean || !j.hasThrottles()) && !j.hasPendingRequest(), nil
+	})
+}
+
+// command is a call that waits for the executor, and is the executor while the lock is free.
+type command struct {
+	*Balancer
+	finishing bool
+	progress  func(*Status)
+	// isDone reports whether the command is complete, and its result.
+	isDone    func(*journal) (bool, error)
+	done      bool
+	result    error
+	succeeded time.Time // The time of the last step without an error.
+}
+
+// drive returns the result of isDone. With finishing, it starts no moves.
+func (b *Balancer) drive(ctx context.Context, finishing bool, progress func(*Status), isDone func(*journal) (bool, error)) error {
+	c := &command{Balancer: b, finishing: finishing, progress: progress, isDone: isDone, succeeded: time.Now()}
+	for {
+		held, err := task.TryAcquire(ctx, b.client, b.lockOptions())
+		switch {
+		case err == nil:
+			err = c.execute(ctx, held)
+		case errors.Is(err, lock.ErrHeld):
+			var j *journal
+			if j, err = b.readJournal(ctx); err == nil {
+				c.update(j)
+			}
+		}
+		switch {
+		case c.done && err == nil:
+			return c.result
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil && c.isFatal(err):
+			return err
+		}
+		if err := sleep(ctx, 2*b.timeouts.round); err != nil {
+			return err
+		}
+	}
+}
+
+func (b *Balancer) lockOptions() task.Options {
+	host, _ := os.Hostname() // The value is only informational.
+	return task.Options{Lock: LockName, Value: fmt.Sprintf("process %d on %s", os.Getpid(), host), TTL: b.timeouts.lockTTL}
+}
+
+func (c *command) update(j *journal) {
+	c.succeeded = time.Now()
+	if c.done {
+		return
+	}
+	c.done, c.result = c.isDone(j)
+	if c.progress != nil {
+		c.progress(j.status())
+	}
+}
+
+// isFatal reports whether retrying after err is pointless, and otherwise reports it as progress.
+func (c *command) isFatal(err error) bool {
+	if admin.IsAuthorizationError(err) || errors.Is(err, admin.ErrInvalidArgument) || time.Since(c.succeeded) > c.timeouts.stall {
+		return true
+	}
+	if c.progress != nil && time.Since(c.succeeded) > c.timeouts.propagation {
+		c.progress(&Status{Progress: Progress{Waiting: "retrying: " + admin.ErrorMessage(err)}})
+	}
+	return false
+}
+
+// execute runs rounds until the command is done and no move or throttle is left, or the lock is
+// lost. It releases the lock.
+func (c *command) execute(ctx context.Context, held *lock.Lock) error {
+	defer func() { _ = held.Release() }() // The lock expires by itself if it cannot be released.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(held.Context(), cancel)()
+	e := c.newExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler))
+	for {
+		start, delay := time.Now(), 2*c.timeouts.round
+		e.finishing = c.finishing || c.done
+		r, err := e.runRound(ctx)
+		if err == nil {
+			if c.update(r.journal); c.done && r.report.Clean {
+				return nil
+			}
+			if r.problem != nil && r.journal.control.Canceled && !r.report.Clean {
+				c.done, c.result = true, r.problem
+				return nil
+			}
+			delay = r.delay(time.Since(start))
+		} else if ctx.Err() != nil || c.isFatal(err) {
+			return err
+		}
+		if err := sleep(ctx, delay); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,393 @@
+package balance
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin/balance/planner"
+)
+
+const (
+	// moveCooldown is the time for which a moved partition is not copied again for load balancing.
+	moveCooldown = time.Hour
+	// maxPasses is the number of times that one request may copy a partition.
+	maxPasses = 3
+	// minContinuousSample is the time for which continuous mode ignores write rates, so that a burst
+	// moves nothing.
+	minContinuousSample = time.Minute
+	// speedWindow is the time over which Progress.BytesPerSecond is measured.
+	speedWindow = 10 * time.Second
+)
+
+// executor holds the state of one tenure of the lock. Losing it delays timeouts, but never leaves a
+// move or a throttle without an owner.
+type executor struct {
+	*Balancer
+	opts   WatchOptions
+	logger *slog.Logger
+	// finishing prevents new moves, so that the executor can stop without leaving any.
+	finishing bool
+
+	report    report // Of the latest round.
+	trackers  map[partitionKey]*moveTracker
+	failures  map[partitionKey]*failure
+	movedAt   map[partitionKey]time.Time
+	cordoned  map[int32]time.Time // The time of the first attempt to cordon each draining broker.
+	inputs    string              // Identifies the requests and the brokers that accept replicas.
+	passes    int
+	idleSince time.Time // Zero while there are moves.
+	wasIdle   bool      // The previous round had no work, so the next move resets the totals.
+	speed     []speedSample
+}
+
+type speedSample struct {
+	at     time.Time
+	copied int64
+}
+
+func (b *Balancer) newExecutor(opts WatchOptions, logger *slog.Logger) *executor {
+	return &executor{
+		Balancer: b, opts: opts, logger: logger, trackers: map[partitionKey]*moveTracker{},
+		failures: map[partitionKey]*failure{}, movedAt: map[partitionKey]time.Time{}, cordoned: map[int32]time.Time{},
+	}
+}
+
+// round holds the state of one round of an executor.
+type round struct {
+	*executor
+	journal     *journal
+	observation *observation
+	now         time.Time
+	replicas    map[int32]int // Replica counts by broker.
+	plan        planner.Plan
+	settings    Settings // The settings of plan.
+	// forRequest reports whether plan is for the pending request to balance.
+	forRequest bool
+	pending    int   // The number of planned moves that did not start.
+	problem    error // A condition that needs an operator, but does not stop the round.
+}
+
+func (r *round) source() kmsg.Requestor { return r.client.Broker(int(r.observation.source)) }
+
+func (e *executor) runRound(ctx context.Context) (*round, error) {
+	j, err := e.readJournal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	o, err := e.collector.collect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := &round{executor: e, journal: j, observation: o, now: o.at, replicas: o.replicaCounts()}
+	if e.report.UpdatedAt.IsZero() {
+		r.adoptReport()
+	}
+	r.markBrokers()
+	for _, step := range []func(context.Context) error{r.syncCordons, r.trackMoves, r.makePlan, r.startMoves, r.unregisterDrained, r.writeReport} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+	}
+	e.wasIdle = !r.isBusy() && r.pending == 0
+	return r, nil
+}
+
+// adoptReport continues from the report of the previous executor.
+func (r *round) adoptReport() {
+	previous := r.journal.report
+	r.report = report{Result: previous.Result}
+	// After a long gap, a fenced broker may have been running in between.
+	if r.now.Sub(previous.UpdatedAt) < maxReportAge {
+		r.report.FencedSince, r.report.Resume = maps.Clone(previous.FencedSince), previous.Resume
+	}
+	if len(r.journal.moves) > 0 {
+		r.report.CompletedMoves, r.report.CompletedBytes, r.report.RateLimit = previous.CompletedMoves, previous.CompletedBytes, previous.RateLimit
+	}
+	if req := r.journal.request; r.journal.hasPendingRequest() && min(r.now.Sub(previous.UpdatedAt), r.now.Sub(req.At)) > maxReportAge {
+		r.report.Result = result{req.ID, "the request expired without an executor"}
+	}
+}
+
+func (r *round) hasPendingRequest() bool {
+	return r.journal.request != nil && r.journal.request.ID != r.report.Result.RequestID
+}
+
+// markBrokers decides which brokers are draining or dead.
+func (r *round) markBrokers() {
+	o, fencedSince, remaining, fenced := r.observation, map[int32]time.Time{}, 0, 0
+	for i := range o.Brokers {
+		b := &o.Brokers[i]
+		if o.fenced[b.ID] {
+			fencedSince[b.ID] = cmp.Or(r.report.FencedSince[b.ID], r.now.UTC())
+		}
+		if b.Draining = r.journal.drains[b.ID] != nil; b.Draining {
+			continue
+		}
+		// An empty fenced broker, such as one that has been replaced, says nothing about an outage.
+		if !o.fenced[b.ID] {
+			remaining++
+		} else if r.replicas[b.ID] > 0 {
+			remaining, fenced = remaining+1, fenced+1
+		}
+	}
+	// So many failures are more likely one outage, and rebuilding could fill the remaining brokers.
+	outage := fenced > 1 && 3*fenced > remaining
+	if outage && r.opts.Mode != ModeOff {
+		r.problem = fmt.Errorf("automatic repair is suspended because %d of %d brokers are fenced; restart them, or run minikafka broker decommission", fenced, remaining)
+	}
+	var dead []int32
+	for i := range o.Brokers {
+		b := &o.Brokers[i]
+		if since, ok := fencedSince[b.ID]; ok && r.opts.Mode != ModeOff && !outage && r.now.Sub(since) >= r.opts.RepairAfter {
+			if b.Dead, dead = true, append(dead, b.ID); !slices.Contains(r.report.Dead, b.ID) && r.replicas[b.ID] > 0 {
+				r.logger.Warn("broker is dead; rebuilding its replicas on other brokers", "broker", b.ID, "fencedSince", since, "replicas", r.replicas[b.ID])
+			}
+		}
+	}
+	r.report.FencedSince, r.report.Dead = fencedSince, dead
+}
+
+// resetOnNewInputs forgets failures and cooldowns when a request or the set of usable brokers has
+// changed, because either may call for moving the same partitions again.
+func (r *round) resetOnNewInputs() {
+	var inputs []any
+	if r.journal.request != nil {
+		inputs = append(inputs, r.journal.request.ID)
+	}
+	for _, id := range slices.Sorted(maps.Keys(r.journal.drains)) {
+		inputs = append(inputs, r.journal.drains[id].ID)
+	}
+	for i := range r.observation.Brokers {
+		if b := &r.observation.Brokers[i]; !b.Dead && !isCordoned(b) {
+			inputs = append(inputs, b.ID)
+		}
+	}
+	if text := fmt.Sprintln(inputs...); text != r.inputs {
+		r.inputs, r.passes, r.idleSince = text, 0, time.Time{}
+		clear(r.failures)
+		clear(r.movedAt)
+	}
+	maps.DeleteFunc(r.movedAt, func(_ partitionKey, at time.Time) bool { return r.now.Sub(at) > moveCooldown })
+	maps.DeleteFunc(r.failures, func(key partitionKey, f *failure) bool {
+		return r.now.Sub(f.retryAt) > r.timeouts.propagation && r.journal.moves[key] == nil || r.observation.partitions[key] == nil
+	})
+}
+
+// makePlan plans for the most urgent job: the drains, the pending request, or continuous mode.
+func (r *round) makePlan(context.Context) error {
+	r.resetOnNewInputs()
+	if drain := r.latestDrain(); drain != nil {
+		if err := r.planWith(drain.Settings, planner.ScopeEvacuate); err != nil {
+			return err
+		}
+		if len(r.plan.Moves) > 0 || r.isEvacuating() || !r.hasPendingRequest() && r.opts.Mode == ModeOff {
+			return nil
+		}
+		// The drains are blocked, which must not stop other work. Their settings determine the reasons.
+		blocked := r.plan.Blocked
+		defer func() {
+			others := slices.DeleteFunc(r.plan.Blocked, func(b planner.Blocked) bool { return b.Goal == planner.GoalEvacuate })
+			r.plan.Blocked = append(blocked, others...)
+		}()
+	}
+	switch {
+	case r.hasPendingRequest():
+		r.forRequest = true
+		err := r.planWith(r.journal.request.Settings, planner.ScopeAll)
+		if err == nil && len(r.plan.Moves)+len(r.journal.moves) == 0 && len(r.movedAt) > 0 && r.passes < maxPasses-1 {
+			r.passes++
+			clear(r.movedAt)
+			return r.planWith(r.journal.request.Settings, planner.ScopeAll)
+		}
+		return err
+	case r.opts.Mode == ModeFull:
+		return r.planWith(r.opts.Settings, planner.ScopeAll)
+	case r.opts.Mode == ModeRepair:
+		return r.planWith(r.opts.Settings, planner.ScopeRepair)
+	}
+	// Only the moves of an earlier executor remain, and they keep their rate.
+	err := r.planWith(Settings{Rate: r.report.RateLimit}, planner.ScopeEvacuate)
+	r.plan.Moves, r.plan.Blocked = nil, nil
+	return err
+}
+
+func (r *round) planWith(settings Settings, scope planner.Scope) error {
+	policy, err := settings.policy(scope)
+	if err != nil {
+		return err
+	}
+	if policy.Resume = r.report.Resume; !r.forRequest && r.observation.sampled < minContinuousSample {
+		policy.MinWriteRate = 1e18
+	}
+	for key, p := range r.observation.partitions {
+		_, p.RecentlyMoved = r.movedAt[key]
+		if f := r.failures[key]; f != nil && r.now.Before(f.retryAt) {
+			p.Pinned = true
+		}
+	}
+	r.settings, r.plan = settings, planner.Balance(r.observation.Snapshot, policy)
+	shrinkSystemTopics(r.observation, &r.plan)
+	if scope != planner.ScopeAll {
+		r.plan.Waiting = ""
+	}
+	if r.report.Resume = r.plan.Resume; len(r.journal.moves) > 0 {
+		r.report.Resume |= policy.Resume
+	}
+	r.plan.Blocked = append(r.plan.Blocked, r.failedMoves()...)
+	return nil
+}
+
+// waitingReason returns the condition that may hide work from the planner and is likely to pass.
+func (r *round) waitingReason() string {
+	o := r.observation
+	for _, b := range o.Brokers {
+		if b.Fenced && !b.Dead && (r.replicas[b.ID] > 0 || r.plan.Waiting != "" && !b.Draining) {
+			if o.fenced[b.ID] {
+				return fmt.Sprintf("broker %d is fenced", b.ID)
+			}
+			return fmt.Sprintf("broker %d is unreachable", b.ID)
+		}
+	}
+	for i := range o.Partitions {
+		p := &o.Partitions[i]
+		key := partitionKey{p.Topic, p.Partition}
+		if r.journal.moves[key] != nil {
+			continue
+		}
+		if slices.ContainsFunc(p.Replicas, func(id int32) bool {
+			return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) && o.isLive(id)
+		}) {
+			return fmt.Sprintf("partition %s is under-replicated", key)
+		}
+		if len(p.Adding)+len(p.Removing) > 0 && slices.ContainsFunc(p.Replicas, func(id int32) bool { return r.journal.drains[id] != nil }) {
+			return fmt.Sprintf("another client is reassigning partition %s", key)
+		}
+	}
+	return ""
+}
+
+// writeReport completes the round's report, decides the outcome of the requests, and commits the
+// journal.
+func (r *round) writeReport(ctx context.Context) error {
+	p := &r.report
+	p.UpdatedAt, p.Mode, p.Imbalance, p.RateLimit = r.now.UTC(), r.opts.Mode, r.plan.ImbalanceBefore, r.settings.rate()
+	p.Clean, p.Waiting = len(r.journal.moves) == 0 && !r.hasRemovableThrottles(), r.waitingReason()
+	p.Blocked, p.BlockedCount = nil, len(r.plan.Blocked)
+	for _, b := range r.plan.Blocked[:min(p.BlockedCount, maxReported)] {
+		p.Blocked = append(p.Blocked, newBlocked(b))
+	}
+	r.reportMoves()
+	if !p.Clean || len(r.plan.Moves) > 0 || r.isRetrying() {
+		r.idleSince = time.Time{}
+	} else if r.idleSince.IsZero() {
+		r.idleSince = r.now
+	}
+	// A blocked job fails only once the cluster has had time to recover.
+	timeout := r.timeouts.propagation
+	if p.Waiting != "" {
+		timeout = r.timeouts.stall
+	}
+	expired := !r.idleSince.IsZero() && r.now.Sub(r.idleSince) >= timeout
+	r.reportDrains(expired)
+	r.reportResult(expired)
+	if expired && p.BlockedCount > 0 && r.problem == nil {
+		r.problem = fmt.Errorf("cannot move %s; see minikafka cluster balance status", p.Blocked[0])
+	}
+	extra := map[string]any{}
+	if r.isReportDue() {
+		extra[reportKey] = p
+	}
+	if err := r.commit(ctx, r.journal, extra); err != nil {
+		return err
+	}
+	r.journal.report = *p
+	return nil
+}
+
+func (r *round) reportResult(expired bool) {
+	if !r.hasPendingRequest() {
+		return
+	}
+	outcome := result{RequestID: r.journal.request.ID}
+	switch p := &r.report; {
+	case r.journal.control.Canceled && p.Clean:
+		outcome.Failure = "balancing was canceled"
+	case !r.forRequest || r.idleSince.IsZero():
+		return
+	case p.BlockedCount == 0 && p.Waiting == "":
+	case !expired:
+		return
+	case p.Waiting != "":
+		outcome.Failure = "cannot balance the cluster: " + p.Waiting
+	default:
+		outcome.Failure = "some moves are blocked"
+	}
+	r.report.Result = outcome
+}
+
+// isReportDue reports whether the stored report is old or differs in more than its measurements.
+func (r *round) isReportDue() bool {
+	stored, current := r.journal.report, r.report
+	age := r.now.Sub(stored.UpdatedAt).Abs()
+	essentials := func(p report) any {
+		return []any{p.Mode, p.Result, p.Clean, p.Waiting, p.BlockedCount, p.PendingMoves > 0, fmt.Sprint(p.Drains, p.Dead, p.FencedSince)}
+	}
+	return age >= reportInterval || !current.Clean && age >= time.Second || !reflect.DeepEqual(essentials(stored), essentials(current))
+}
+
+// reportMoves fills in the running moves and the totals.
+func (r *round) reportMoves() {
+	p := &r.report
+	p.Moves, p.RunningMoves, p.PendingMoves = nil, len(r.journal.moves), r.pending
+	p.CopiedBytes, p.RemainingBytes = p.CompletedBytes, 0
+	for _, m := range r.plan.Moves {
+		if r.journal.moves[partitionKey{m.Topic, m.Partition}] == nil {
+			p.RemainingBytes += m.Bytes
+		}
+	}
+	for _, m := range r.journal.moves {
+		total, remaining := r.measureMove(m)
+		p.CopiedBytes, p.RemainingBytes = p.CopiedBytes+total-remaining, p.RemainingBytes+remaining
+		p.Moves = append(p.Moves, MoveStatus{m.Topic, m.Partition, m.From, m.To, total, total - remaining, m.Reason, m.StartedAt})
+	}
+	slices.SortFunc(p.Moves, func(a, b MoveStatus) int {
+		return cmp.Or(a.StartedAt.Compare(b.StartedAt), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	p.Moves = p.Moves[:min(len(p.Moves), maxReported)]
+	if p.BytesPerSecond = 0; p.RunningMoves == 0 {
+		r.speed = nil
+		return
+	}
+	r.speed = append(r.speed, speedSample{r.now, p.CopiedBytes})
+	for len(r.speed) > 2 && r.now.Sub(r.speed[1].at) >= speedWindow {
+		r.speed = r.speed[1:]
+	}
+	if elapsed := r.now.Sub(r.speed[0].at); elapsed >= time.Second {
+		p.BytesPerSecond = max(0, int64(float64(p.CopiedBytes-r.speed[0].copied)/elapsed.Seconds()))
+	}
+}
+
+// isBusy reports whether the next round should follow without waiting for the interval.
+func (r *round) isBusy() bool {
+	return !r.report.Clean || !r.journal.control.Paused && (len(r.plan.Moves) > 0 || r.isRetrying() || r.hasPendingRequest()) ||
+		slices.ContainsFunc(r.report.Drains, func(d DrainStatus) bool { return !d.Drained && !d.Blocked && !r.journal.control.Paused })
+}
+
+// delay returns the time until the next round of a busy executor. Rounds take at most about a third
+// of the time, and are rare while only long moves are running.
+func (r *round) delay(roundDuration time.Duration) time.Duration {
+	delay := r.timeouts.round
+	isShort := func(m MoveStatus) bool { return m.Bytes-m.CopiedBytes < r.report.RateLimit }
+	if len(r.report.Moves) > 0 && !slices.ContainsFunc(r.report.Moves, isShort) || !r.idleSince.IsZero() {
+		delay *= 5
+	}
+	return max(delay, min(2*roundDuration, r.timeouts.round*5))
+}

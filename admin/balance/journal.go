@@ -1,0 +1,238 @@
+package balance
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"minikafka/admin/balance/planner"
+	"minikafka/admin/state"
+)
+
+// Keys in the state topic. The store has no compare-and-swap, so commands write the first three and
+// only the executor writes the others. Each move and throttle has its own key, so that an executor
+// that lost the lock cannot overwrite unrelated entries of its successor.
+const (
+	keyPrefix           = "balance/"
+	controlKey          = keyPrefix + "control"
+	requestKey          = keyPrefix + "request"
+	drainPrefix         = keyPrefix + "drain/" // Followed by a broker ID.
+	reportKey           = keyPrefix + "status"
+	cordonPrefix        = keyPrefix + "cordon/"          // Followed by a broker ID.
+	movePrefix          = keyPrefix + "move/"            // Followed by TOPIC-PARTITION.
+	topicThrottlePrefix = keyPrefix + "throttle/topic/"  // Followed by a topic name.
+	rateThrottlePrefix  = keyPrefix + "throttle/broker/" // Followed by a broker ID or defaultBroker.
+)
+
+// control is the state that Pause, Cancel and Resume set.
+type control struct {
+	Paused bool `json:"paused"`
+	// Canceled makes the executor revert its moves. It implies Paused.
+	Canceled bool `json:"canceled"`
+}
+
+// request asks the executor to balance the cluster once, or to drain a broker.
+type request struct {
+	ID       string    `json:"id"` // Random. The executor's report refers to it.
+	At       time.Time `json:"at"`
+	Settings Settings  `json:"settings"`
+}
+
+// cordonRecord holds the dynamic cordoned.log.dirs that a broker had before it was drained.
+type cordonRecord struct {
+	Previous *string `json:"previous"`
+}
+
+// moveRecord is a move that the executor has started or is about to start.
+type moveRecord struct {
+	Topic     string           `json:"topic"`
+	Partition int32            `json:"partition"`
+	From      []int32          `json:"from"`
+	To        []int32          `json:"to"`
+	Dirs      map[int32]string `json:"dirs,omitempty"`
+	Elect     bool             `json:"elect,omitempty"`
+	Bytes     int64            `json:"bytes"`
+	Reason    string           `json:"reason"`
+	// Draining lists the draining brokers that the move evacuates.
+	Draining  []int32   `json:"draining,omitempty"`
+	StartedAt time.Time `json:"startedAt"`
+}
+
+func newMoveRecord(m planner.Move) *moveRecord {
+	return &moveRecord{Topic: m.Topic, Partition: m.Partition, From: m.From, To: m.To, Dirs: m.Dirs, Elect: m.Elect, Bytes: m.Bytes, Reason: m.Reason}
+}
+
+func (m *moveRecord) key() partitionKey { return partitionKey{m.Topic, m.Partition} }
+func (m *moveRecord) adding() []int32   { return subtract(m.To, m.From) }
+func (m *moveRecord) removing() []int32 { return subtract(m.From, m.To) }
+
+// relocating returns the brokers that move their replica to another log directory.
+func (m *moveRecord) relocating() []int32 {
+	return subtract(slices.Sorted(maps.Keys(m.Dirs)), m.adding())
+}
+
+// targets returns the brokers that write a new copy of the partition.
+func (m *moveRecord) targets() []int32 { return append(m.adding(), m.relocating()...) }
+
+// topicThrottle holds, by config name, the throttled replicas that the executor added to a topic.
+type topicThrottle map[string][]string
+
+// rateThrottle holds, by config name, the rates that the executor set on a broker resource.
+type rateThrottle map[string]*rateChange
+
+type rateChange struct {
+	Previous *string  `json:"previous"` // Nil if the config was not set.
+	Values   []string `json:"values"`   // The values that the executor has set.
+	Restored bool     `json:"restored,omitempty"`
+}
+
+// journal is the balancer's part of the state topic. Its fields are a copy that the reader owns.
+type journal struct {
+	control control
+	request *request
+	drains  map[int32]*request
+	report  report
+	cordons map[int32]*cordonRecord
+	moves   map[partitionKey]*moveRecord
+	topics  map[string]topicThrottle
+	rates   map[string]rateThrottle
+
+	// stored holds the executor's entries as they are in the topic, except for the report.
+	stored map[string]string
+}
+
+func (b *Balancer) readJournal(ctx context.Context) (*journal, error) {
+	entries, err := b.store.List(ctx, keyPrefix)
+	if err != nil {
+		return nil, err
+	}
+	j := &journal{
+		drains: map[int32]*request{}, cordons: map[int32]*cordonRecord{}, moves: map[partitionKey]*moveRecord{},
+		topics: map[string]topicThrottle{}, rates: map[string]rateThrottle{},
+	}
+	for key, value := range entries {
+		if err := j.decode(key, value); err != nil {
+			return nil, fmt.Errorf("invalid entry %q in topic %s: %w", key, state.Topic, err)
+		}
+	}
+	j.stored, err = j.encode()
+	return j, err
+}
+
+func (j *journal) decode(key string, value json.RawMessage) error {
+	prefix := key[:strings.LastIndex(key, "/")+1]
+	name := key[len(prefix):]
+	switch {
+	case key == controlKey:
+		return json.Unmarshal(value, &j.control)
+	case key == requestKey:
+		return json.Unmarshal(value, &j.request)
+	case key == reportKey:
+		return json.Unmarshal(value, &j.report)
+	case prefix == drainPrefix:
+		return decodeByBroker(j.drains, name, value)
+	case prefix == cordonPrefix:
+		return decodeByBroker(j.cordons, name, value)
+	case prefix == movePrefix:
+		m := new(moveRecord)
+		err := json.Unmarshal(value, m)
+		j.moves[m.key()] = m
+		return err
+	case prefix == topicThrottlePrefix:
+		t := topicThrottle{}
+		j.topics[name] = t
+		return json.Unmarshal(value, &t)
+	case prefix == rateThrottlePrefix:
+		r := rateThrottle{}
+		j.rates[name] = r
+		err := json.Unmarshal(value, &r)
+		maps.DeleteFunc(r, func(_ string, c *rateChange) bool { return c == nil })
+		return err
+	}
+	return nil
+}
+
+func decodeByBroker[T any](entries map[int32]*T, name string, value json.RawMessage) error {
+	id, err := strconv.ParseInt(name, 10, 32)
+	if err != nil {
+		return err
+	}
+	entries[int32(id)] = new(T)
+	return json.Unmarshal(value, entries[int32(id)])
+}
+
+func brokerName(id int32) string { return strconv.Itoa(int(id)) }
+
+// encode returns the entries that only the executor writes, except for the report.
+func (j *journal) encode() (map[string]string, error) {
+	values := map[string]any{}
+	for id, c := range j.cordons {
+		values[cordonPrefix+brokerName(id)] = c
+	}
+	for key, m := range j.moves {
+		values[movePrefix+key.String()] = m
+	}
+	for name, t := range j.topics {
+		values[topicThrottlePrefix+name] = t
+	}
+	for name, r := range j.rates {
+		values[rateThrottlePrefix+name] = r
+	}
+	encoded := make(map[string]string, len(values))
+	for key, value := range values {
+		data, err := json.Marshal(value)
+		if err != nil {
+			return nil, err
+		}
+		encoded[key] = string(data)
+	}
+	return encoded, nil
+}
+
+// commit atomically writes the executor's changes to j, together with the changes in extra.
+func (b *Balancer) commit(ctx context.Context, j *journal, extra map[string]any) error {
+	encoded, err := j.encode()
+	if err != nil {
+		return err
+	}
+	changes := map[string]any{}
+	maps.Copy(changes, extra)
+	for key, value := range encoded {
+		if j.stored[key] != value {
+			changes[key] = json.RawMessage(value)
+		}
+	}
+	for key := range j.stored {
+		if _, ok := encoded[key]; !ok {
+			changes[key] = nil
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	if err := b.store.Write(ctx, changes); err != nil {
+		return err
+	}
+	j.stored = encoded
+	return b.endStep(nil)
+}
+
+// endStep returns the error of a step that changed the cluster or the journal.
+func (b *Balancer) endStep(err error) error {
+	if err == nil && b.afterStep != nil {
+		return b.afterStep()
+	}
+	return err
+}
+
+// hasPendingRequest reports whether a request to balance has no result yet.
+func (j *journal) hasPendingRequest() bool {
+	return j.request != nil && j.request.ID != j.report.Result.RequestID
+}
+
+func (j *journal) hasThrottles() bool { return len(j.topics)+len(j.rates) > 0 }

@@ -1,0 +1,376 @@
+package balance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/admin/balance/planner"
+)
+
+const (
+	// emptyMovesPerSlot is the number of moves of empty partitions that share one slot.
+	emptyMovesPerSlot = 25
+	// maxStartsPerRound keeps a round's journal entries within one record batch.
+	maxStartsPerRound = 200
+	// maxElectionsPerRound limits the partitions whose clients must find a new leader together.
+	maxElectionsPerRound = 500
+	// maxAttempts is the number of consecutive rejections after which a move counts as blocked.
+	maxAttempts = 5
+)
+
+// moveTracker holds the timers of a running move.
+type moveTracker struct {
+	minRemaining int64
+	rate         int64
+	progressAt   time.Time
+	seenAt       time.Time // The last time at which the move was submitted or seen running.
+}
+
+// failure postpones the moves of a partition.
+type failure struct {
+	attempts int
+	retryAt  time.Time
+	reason   string
+	broker   int32 // A broker that should lose its replica, or -1.
+}
+
+func (r *round) recordFailure(m *moveRecord, attempts int, reason string) {
+	f := r.failures[m.key()]
+	if f == nil {
+		f = &failure{broker: -1}
+		r.failures[m.key()] = f
+	}
+	if removing := m.removing(); len(removing) > 0 {
+		f.broker = removing[0]
+	}
+	f.attempts, f.reason = f.attempts+attempts, reason
+	if f.retryAt = r.now.Add(r.timeouts.round << f.attempts); f.attempts >= maxAttempts {
+		f.retryAt = r.now.Add(moveCooldown)
+	}
+	r.logger.Warn("failed to move partition", "partition", m.key().String(), "from", m.From, "to", m.To, "error", reason)
+}
+
+// failedMoves returns the partitions whose moves are no longer retried.
+func (r *round) failedMoves() (blocked []planner.Blocked) {
+	for key, f := range r.failures {
+		if f.attempts >= maxAttempts {
+			blocked = append(blocked, planner.Blocked{Topic: key.topic, Partition: key.partition, Broker: f.broker, Goal: planner.GoalEvacuate, Reason: f.reason})
+		}
+	}
+	slices.SortFunc(blocked, func(a, b planner.Blocked) int {
+		return compareKeys(partitionKey{a.Topic, a.Partition}, partitionKey{b.Topic, b.Partition})
+	})
+	return blocked
+}
+
+func (r *round) isRetrying() bool {
+	for _, f := range r.failures {
+		if f.attempts < maxAttempts && r.now.Before(f.retryAt) {
+			return true
+		}
+	}
+	return false
+}
+
+// measureMove returns the bytes that a move copies in total, and the part that is left.
+func (r *round) measureMove(m *moveRecord) (total, remaining int64) {
+	p := r.observation.partitions[m.key()]
+	for _, id := range m.targets() {
+		log := r.observation.logs[replicaKey{m.key(), id}]
+		total += p.Bytes
+		switch {
+		case slices.Contains(m.From, id) && log.dir != m.Dirs[id]:
+			remaining += max(0, p.Bytes-log.futureSize)
+		case !slices.Contains(p.ISR, id):
+			remaining += p.Bytes - min(log.size, p.Bytes)
+		}
+	}
+	return total, remaining
+}
+
+// trackMoves removes the moves that have ended from the journal, and reverts those that cannot or
+// should not complete.
+func (r *round) trackMoves(ctx context.Context) error {
+	var elections []partitionKey
+	var reverts []*moveRecord
+	for key, m := range r.journal.moves {
+		p, t := r.observation.partitions[key], r.trackers[key]
+		if t == nil {
+			t = &moveTracker{progressAt: r.now, seenAt: r.now}
+			r.trackers[key] = t
+		}
+		reassigning := p != nil && len(p.Adding)+len(p.Removing) > 0
+		switch {
+		case p == nil || reassigning && !slices.Equal(subtract(p.Replicas, p.Removing), m.To):
+			r.logger.Info("move ended: another client deleted or reassigned the partition", "partition", key.String())
+			delete(r.journal.moves, key)
+		case reassigning || r.isRelocating(m):
+			if t.seenAt = r.now; r.shouldRevert(m, t) {
+				reverts = append(reverts, m)
+			}
+		case slices.Equal(p.Replicas, m.To) && r.isInTargetDirs(m):
+			if m.Elect && p.Leader != m.To[0] {
+				elections = append(elections, key)
+			}
+			r.completeMove(m)
+		case r.now.Sub(t.seenAt) < r.timeouts.propagation:
+			// The broker's metadata may lag, or a previous executor's request may still be in flight.
+			p.Replicas, p.Adding, p.Removing, p.Dirs, p.Pinned = slices.Concat(m.To, m.removing()), m.adding(), m.removing(), nil, true
+		default:
+			delete(r.journal.moves, key)
+			r.recordFailure(m, 1, "the move did not start, or another client canceled it")
+		}
+	}
+	maps.DeleteFunc(r.trackers, func(key partitionKey, _ *moveTracker) bool { return r.journal.moves[key] == nil })
+	// A failed election leaves a healthy partition, which the goal for leaders corrects later.
+	if _, err := electPreferred(ctx, r.source(), elections); err != nil {
+		return err
+	}
+	return r.revertMoves(ctx, reverts)
+}
+
+func (r *round) completeMove(m *moveRecord) {
+	total, _ := r.measureMove(m)
+	r.report.CompletedMoves++
+	r.report.CompletedBytes += total
+	r.movedAt[m.key()] = r.now
+	delete(r.journal.moves, m.key())
+	delete(r.failures, m.key())
+	r.logger.Info("completed move", "partition", m.key().String(), "from", m.From, "to", m.To, "bytes", total)
+}
+
+func (r *round) isRelocating(m *moveRecord) bool {
+	return slices.ContainsFunc(m.relocating(), func(id int32) bool { return r.observation.logs[replicaKey{m.key(), id}].futureDir != "" })
+}
+
+func (r *round) isInTargetDirs(m *moveRecord) bool {
+	return !slices.ContainsFunc(m.relocating(), func(id int32) bool { return r.observation.logs[replicaKey{m.key(), id}].dir != m.Dirs[id] })
+}
+
+// shouldRevert updates the timers of a running move and reports whether to revert it.
+func (r *round) shouldRevert(m *moveRecord, t *moveTracker) bool {
+	_, remaining := r.measureMove(m)
+	if remaining > 0 && remaining < t.minRemaining || t.rate != r.report.RateLimit {
+		t.progressAt, t.rate, t.minRemaining = r.now, r.report.RateLimit, 0
+	}
+	if t.minRemaining == 0 {
+		t.minRemaining = remaining
+	}
+	reason := r.revertReason(m)
+	if reason == "" && r.now.Sub(t.progressAt) >= r.timeouts.stall {
+		reason = fmt.Sprintf("the move made no progress for %v", r.timeouts.stall)
+		// The leader's throttle also counts the traffic to the followers that are in sync.
+		if needed := int64(r.observation.partitions[m.key()].WriteRate) * int64(len(m.From)-1+len(m.adding())); needed > r.report.RateLimit/2 {
+			reason += fmt.Sprintf("; its writes need a rate above %d bytes/s for each concurrent move, but the limit is %d", needed, r.report.RateLimit)
+		}
+		r.recordFailure(m, maxAttempts, reason)
+	}
+	if reason != "" {
+		r.logger.Info("reverting move", "partition", m.key().String(), "from", m.From, "to", m.To, "reason", reason)
+	}
+	return reason != ""
+}
+
+// revertReason returns why a move is no longer wanted or cannot complete, or "".
+func (r *round) revertReason(m *moveRecord) string {
+	if r.journal.control.Canceled {
+		return "balancing was canceled"
+	}
+	if len(m.Draining) > 0 && !slices.ContainsFunc(m.Draining, func(id int32) bool { return r.journal.drains[id] != nil }) {
+		return "the broker was recommissioned"
+	}
+	p := r.observation.partitions[m.key()]
+	for _, id := range subtract(m.adding(), p.ISR) {
+		b := r.observation.broker(id)
+		since, fenced := r.report.FencedSince[id]
+		missing := p.Bytes - r.observation.logs[replicaKey{m.key(), id}].size
+		hasSpace := func(d planner.LogDir) bool { return !d.Offline && (d.TotalBytes <= 0 || d.UsableBytes >= missing) }
+		switch {
+		case b == nil || b.Dead || fenced && r.now.Sub(since) >= r.timeouts.fencedTarget:
+			return fmt.Sprintf("target broker %d is down", id)
+		case b.Draining:
+			return fmt.Sprintf("target broker %d is draining", id)
+		case !b.Fenced && !slices.ContainsFunc(b.Dirs, hasSpace):
+			return fmt.Sprintf("target broker %d is out of disk space", id)
+		}
+	}
+	return ""
+}
+
+// revertMoves cancels the moves and removes them from the journal. A move stays if the controller
+// rejects the cancellation, which it does if only new replicas are in sync.
+func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
+	if len(moves) == 0 {
+		return nil
+	}
+	cancellations, original := map[partitionKey][]int32{}, map[partitionKey][]int32{}
+	for _, m := range moves {
+		cancellations[m.key()] = nil
+		for _, id := range m.relocating() {
+			// A move to the current directory cancels the move to another one.
+			if log := r.observation.logs[replicaKey{m.key(), id}]; log.futureDir != "" {
+				if err := alterLogDir(ctx, r.client.Broker(int(id)), m.key(), log.dir); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	rejected, err := reassign(ctx, r.source(), cancellations, true)
+	if err = r.endStep(err); err != nil {
+		return err
+	}
+	for _, m := range moves {
+		switch err := rejected[m.key()]; {
+		case err == nil:
+			original[m.key()] = m.From
+			fallthrough
+		case errors.Is(err, kerr.NoReassignmentInProgress):
+			delete(r.journal.moves, m.key())
+			r.observation.partitions[m.key()].Pinned = true
+		default:
+			r.problem = fmt.Errorf("cannot revert the move of %s: %w", m.key(), err)
+		}
+	}
+	// A cancellation keeps the target's order, which may change the preferred leader. The controller
+	// rejects the original order if it includes a cordoned broker; the replicas are right regardless.
+	_, err = reassign(ctx, r.source(), original, false)
+	return r.endStep(err)
+}
+
+// slotCost returns the brokers whose slots a move occupies, and the share that it takes of each.
+func (r *round) slotCost(m *moveRecord) (brokers []int32, cost int) {
+	if brokers = m.targets(); len(m.adding()) > 0 {
+		brokers = append(brokers, r.observation.partitions[m.key()].Leader)
+	}
+	if m.Bytes == 0 {
+		return brokers, 1
+	}
+	return brokers, emptyMovesPerSlot
+}
+
+// selectMoves returns the planned moves that can start now. Leader moves wait for all other moves,
+// because they assume the final placement.
+func (r *round) selectMoves() (copies, elections []*moveRecord) {
+	if r.finishing || r.journal.control.Paused {
+		return nil, nil
+	}
+	limit, used := emptyMovesPerSlot*max(r.settings.Moves, 0), map[int32]int{}
+	if limit == 0 {
+		limit = emptyMovesPerSlot * DefaultMoves
+	}
+	occupy := func(m *moveRecord, force bool) bool {
+		brokers, cost := r.slotCost(m)
+		if !force && slices.ContainsFunc(brokers, func(id int32) bool { return used[id]+cost > limit }) {
+			return false
+		}
+		for _, id := range brokers {
+			used[id] += cost
+		}
+		return true
+	}
+	for _, m := range r.journal.moves {
+		occupy(m, true)
+	}
+	for _, planned := range r.plan.Moves {
+		m := newMoveRecord(planned)
+		switch {
+		case len(m.targets())+len(m.removing()) == 0:
+			elections = append(elections, m)
+		case len(copies) < maxStartsPerRound && occupy(m, false):
+			m.StartedAt = r.now.UTC()
+			m.Draining = slices.DeleteFunc(m.removing(), func(id int32) bool { return r.journal.drains[id] == nil })
+			copies = append(copies, m)
+		}
+	}
+	if len(copies)+len(r.journal.moves) > 0 {
+		return copies, nil
+	}
+	return nil, elections[:min(len(elections), maxElectionsPerRound)]
+}
+
+// startMoves records the next moves, throttles them, and submits them, in that order.
+func (r *round) startMoves(ctx context.Context) error {
+	copies, elections := r.selectMoves()
+	r.pending = len(r.plan.Moves) - len(copies) - len(elections)
+	if len(copies)+len(elections) > 0 && r.wasIdle {
+		r.report.CompletedMoves, r.report.CompletedBytes = 0, 0
+	}
+	for _, m := range copies {
+		r.journal.moves[m.key()] = m
+	}
+	if err := r.syncThrottles(ctx, r.settings.rate()); err != nil || len(copies)+len(elections) == 0 {
+		return err
+	}
+	rejected, err := r.submit(ctx, slices.Concat(copies, elections))
+	if err != nil {
+		return err // The next round finds out which moves started.
+	}
+	var keys []partitionKey
+	for _, m := range elections {
+		if m.Elect && rejected[m.key()] == nil {
+			keys = append(keys, m.key())
+		}
+	}
+	failed, err := electPreferred(ctx, r.source(), keys)
+	if err != nil {
+		return err
+	}
+	maps.Copy(rejected, failed)
+	for _, m := range slices.Concat(copies, elections) {
+		switch err := rejected[m.key()]; {
+		case err != nil:
+			delete(r.journal.moves, m.key())
+			r.recordFailure(m, 1, err.Error())
+		case r.journal.moves[m.key()] == nil:
+			r.report.CompletedMoves++
+		default:
+			r.trackers[m.key()] = &moveTracker{progressAt: r.now, seenAt: time.Now()}
+			r.logger.Info("started move", "partition", m.key().String(), "from", m.From, "to", m.To, "bytes", m.Bytes, "reason", m.Reason)
+		}
+	}
+	if len(elections) > 0 {
+		r.logger.Info("moved preferred leaders", "partitions", len(elections)-len(rejected))
+	}
+	return nil
+}
+
+// submit sends the moves to the cluster and returns the errors of the rejected moves.
+func (r *round) submit(ctx context.Context, moves []*moveRecord) (map[partitionKey]error, error) {
+	// Planning takes time, in which another client may have started a reassignment.
+	running, err := listReassignments(ctx, r.source())
+	if err != nil {
+		return nil, err
+	}
+	rejected := map[partitionKey]error{}
+	targets := map[bool]map[partitionKey][]int32{false: {}, true: {}} // By change of replication factor.
+	for _, m := range moves {
+		var err error
+		if _, ok := running[m.key()]; ok {
+			err = errors.New("another client is reassigning the partition")
+		}
+		for id, dir := range m.Dirs {
+			if err == nil {
+				err = alterLogDir(ctx, r.client.Broker(int(id)), m.key(), dir)
+			}
+		}
+		if err != nil {
+			rejected[m.key()] = err
+		} else if !slices.Equal(m.From, m.To) {
+			targets[len(m.From) != len(m.To)][m.key()] = m.To
+		}
+	}
+	for changesFactor, replicas := range targets {
+		errs, err := reassign(ctx, r.source(), replicas, changesFactor)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(rejected, errs)
+	}
+	return rejected, r.endStep(nil)
+}

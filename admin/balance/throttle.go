@@ -1,0 +1,239 @@
+package balance
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Replication throttles (KIP-73) consist of replica lists on topics and rates on brokers.
+//
+// The executor changes the lists only with the APPEND and SUBTRACT operations, so the entries of
+// other tools survive. It sets the rates as the cluster-wide default, which can be removed while a
+// broker is down, and overrides a per-broker rate only where one exists.
+const (
+	leaderReplicasConfig   = "leader.replication.throttled.replicas"
+	followerReplicasConfig = "follower.replication.throttled.replicas"
+	leaderRateConfig       = "leader.replication.throttled.rate"
+	followerRateConfig     = "follower.replication.throttled.rate"
+	logDirRateConfig       = "replica.alter.log.dirs.io.max.bytes.per.second"
+)
+
+func replicaConfigs() []string { return []string{leaderReplicasConfig, followerReplicasConfig} }
+func rateConfigs() []string    { return []string{leaderRateConfig, followerRateConfig, logDirRateConfig} }
+
+// requiredThrottles returns the throttled replicas by topic, and the rates by config name, that the
+// moves need.
+func requiredThrottles(moves map[partitionKey]*moveRecord, rate int64) (map[string]topicThrottle, map[string]string) {
+	topics, rates, value := map[string]topicThrottle{}, map[string]string{}, strconv.FormatInt(rate, 10)
+	for _, m := range moves {
+		rates[leaderRateConfig], rates[followerRateConfig] = value, value
+		if len(m.relocating()) > 0 {
+			rates[logDirRateConfig] = value
+		}
+		if len(m.adding()) == 0 {
+			continue
+		}
+		if topics[m.Topic] == nil {
+			topics[m.Topic] = topicThrottle{}
+		}
+		for name, brokers := range map[string][]int32{leaderReplicasConfig: m.From, followerReplicasConfig: m.adding()} {
+			for _, id := range brokers {
+				topics[m.Topic][name] = append(topics[m.Topic][name], fmt.Sprintf("%d:%d", m.Partition, id))
+			}
+		}
+	}
+	return topics, rates
+}
+
+// syncThrottles makes the throttles match the journal's moves, and commits the journal. It runs in
+// every round, so it also restores a throttle that another tool removed.
+func (r *round) syncThrottles(ctx context.Context, rate int64) error {
+	j := r.journal
+	topics, rates := requiredThrottles(j.moves, rate)
+	names := slices.Concat(slices.Collect(maps.Keys(topics)), slices.Collect(maps.Keys(j.topics)))
+	slices.Sort(names)
+	current, err := describeConfigs(ctx, r.source(), kmsg.ConfigResourceTypeTopic, slices.Compact(names), replicaConfigs()...)
+	if err != nil {
+		return err
+	}
+	var views map[int32]configValues
+	if len(rates)+len(j.rates) > 0 {
+		if views, err = r.describeRates(ctx); err != nil {
+			return err
+		}
+	}
+	removals, additions, remaining := planTopicThrottles(j.topics, topics, current)
+	rateOps, restored := planRates(j.rates, rates, views, r.observation.source)
+	if err := r.commit(ctx, j, nil); err != nil {
+		return err
+	}
+	// The rates are set first and removed last, because brokers look for leftovers while one is set.
+	if err := r.alterConfigs(ctx, r.source(), kmsg.ConfigResourceTypeTopic, removals); err != nil {
+		return err
+	}
+	for name, ops := range rateOps {
+		to := r.source()
+		if id, err := strconv.Atoi(name); err == nil {
+			to = r.client.Broker(id)
+		}
+		if err := r.alterConfigs(ctx, to, kmsg.ConfigResourceTypeBroker, configOps{name: ops}); err != nil {
+			return err
+		}
+	}
+	if err := r.alterConfigs(ctx, r.source(), kmsg.ConfigResourceTypeTopic, additions); err != nil {
+		return err
+	}
+	j.topics = remaining
+	for _, change := range restored {
+		change.Restored = true
+	}
+	return nil
+}
+
+func (r *round) alterConfigs(ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps) error {
+	if len(ops) == 0 {
+		return nil
+	}
+	return r.endStep(alterConfigs(ctx, to, kind, ops, false))
+}
+
+// planTopicThrottles returns the changes that turn the owned entries into the required entries. It
+// adds the new entries to owned, which must be committed before the changes are made. remaining is
+// the value of owned after the changes.
+func planTopicThrottles(owned, required map[string]topicThrottle, current configValues) (removals, additions configOps, remaining map[string]topicThrottle) {
+	removals, additions, remaining = configOps{}, configOps{}, map[string]topicThrottle{}
+	for topic, configs := range current {
+		left := topicThrottle{}
+		for _, name := range replicaConfigs() {
+			var entries []string
+			if value := configs[name]; value != nil {
+				entries = strings.FieldsFunc(*value, func(r rune) bool { return r == ',' || r == ' ' })
+			}
+			ours, changed := owned[topic][name]
+			needed := required[topic][name]
+			obsolete, missing := subtract(ours, needed), subtract(needed, entries)
+			if slices.Contains(entries, "*") {
+				continue // Another tool throttles all replicas, and has replaced any entries of ours.
+			}
+			// Removals are sent even if the entries are not visible, because the broker may lag.
+			switch {
+			case changed && len(needed) == 0 && len(subtract(entries, ours)) == 0:
+				removals.set(topic, name, nil)
+				continue
+			case len(obsolete) > 0:
+				removals.add(topic, name, kmsg.IncrementalAlterConfigOpSubtract, new(strings.Join(obsolete, ",")))
+			}
+			if len(missing) > 0 {
+				additions.add(topic, name, kmsg.IncrementalAlterConfigOpAppend, new(strings.Join(missing, ",")))
+				if owned[topic] == nil {
+					owned[topic] = topicThrottle{}
+				}
+				ours = slices.Concat(ours, subtract(missing, ours))
+				owned[topic][name] = ours
+			}
+			// An empty list stays for one more round, which deletes the config if SUBTRACT emptied it.
+			if len(ours) > 0 {
+				left[name] = subtract(ours, obsolete)
+			}
+		}
+		if len(left) > 0 {
+			remaining[topic] = left
+		}
+	}
+	return removals, additions, remaining
+}
+
+// describeRates returns each responding broker's view of its own and of the default rates.
+func (r *round) describeRates(ctx context.Context) (map[int32]configValues, error) {
+	responses, errs := sendToLiveBrokers[*kmsg.DescribeConfigsResponse](ctx, r.client, r.observation, func(id int32) kmsg.Request {
+		return newDescribeConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{defaultBroker, brokerName(id)}, rateConfigs())
+	})
+	views := map[int32]configValues{}
+	for id, resp := range responses {
+		var err error
+		if views[id], err = dynamicConfigs(resp); err != nil {
+			return nil, err
+		}
+	}
+	return views, errs[r.observation.source]
+}
+
+// isOurs reports whether value was set by the executor and differs from the previous value.
+func (c *rateChange) isOurs(value *string) bool {
+	return value != nil && slices.Contains(c.Values, *value) && !equalValues(value, c.Previous)
+}
+
+func equalValues(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+
+// planRates returns the changes that set the required rates and restore the others. It updates
+// owned, which must be committed before the changes are made. The caller marks the restored entries
+// once the changes are acknowledged.
+func planRates(owned map[string]rateThrottle, required map[string]string, views map[int32]configValues, source int32) (ops configOps, restored []*rateChange) {
+	ops = configOps{}
+	resources := configValues{}
+	for id, view := range views {
+		if resources[brokerName(id)] = view[brokerName(id)]; id == source {
+			resources[defaultBroker] = view[defaultBroker]
+		}
+	}
+	for resource, configs := range resources {
+		changes := rateThrottle{}
+		maps.Copy(changes, owned[resource])
+		for _, name := range rateConfigs() {
+			current, isSet := configs[name]
+			change := changes[name]
+			if change != nil && !change.isOurs(current) {
+				change.Previous = current // Another tool's value replaces the value to restore.
+			}
+			value, isRequired := required[name]
+			switch {
+			case isRequired && (equalValues(current, &value) || current == nil && (isSet || resource != defaultBroker)):
+				// The rate is in place, is inherited, or is hidden and so could not be restored.
+			case isRequired:
+				if change == nil {
+					change = &rateChange{Previous: current}
+				}
+				change.Values, change.Restored = append(subtract(change.Values, []string{value}), value), false
+				changes[name] = change
+				ops.set(resource, name, &value)
+			case change == nil:
+			case !change.Restored || change.isOurs(current):
+				ops.set(resource, name, change.Previous)
+				restored = append(restored, change)
+			case !isVisible(views, resource, name, change):
+				delete(changes, name)
+			}
+		}
+		if owned[resource] = changes; len(changes) == 0 {
+			delete(owned, resource)
+		}
+	}
+	return ops, restored
+}
+
+// isVisible reports whether a broker still shows the executor's value. Until none does, a later
+// round could mistake that value for the one to restore.
+func isVisible(views map[int32]configValues, resource, name string, change *rateChange) bool {
+	for _, view := range views {
+		if change.isOurs(view[resource][name]) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasRemovableThrottles reports whether a throttle remains, other than on a broker that is down.
+func (r *round) hasRemovableThrottles() bool {
+	for name := range r.journal.rates {
+		if id, err := strconv.ParseInt(name, 10, 32); err != nil || r.observation.isLive(int32(id)) {
+			return true
+		}
+	}
+	return len(r.journal.topics) > 0
+}

@@ -1,0 +1,173 @@
+package balance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"minikafka/admin"
+	"minikafka/admin/balance/planner"
+	"minikafka/admin/task"
+	"minikafka/lock"
+)
+
+// Mode selects the moves that an executor makes without a request.
+type Mode string
+
+// The values of minikafka.balance.mode.
+const (
+	ModeOff    Mode = "off"    // No moves.
+	ModeRepair Mode = "repair" // The moves of planner.ScopeRepair.
+	ModeFull   Mode = "full"   // All moves.
+)
+
+const (
+	// requestPollInterval is the time between an idle executor's checks for new requests.
+	requestPollInterval = time.Second
+	// failureDelay is how long rounds must fail before that is reported. It outlasts a failover.
+	failureDelay = 30 * time.Second
+	// cleanupInterval is the time between checks for the leftovers of an executor.
+	cleanupInterval = 5 * time.Second
+	// cleanupTimeout bounds the time for which RemoveLeftovers holds the lock.
+	cleanupTimeout = 20 * time.Second
+)
+
+// WatchOptions configures Watch. Zero values select ModeFull and the defaults.
+type WatchOptions struct {
+	Mode     Mode
+	Settings Settings
+	// RepairAfter is the time for which a broker must be fenced before its replicas are rebuilt.
+	RepairAfter time.Duration
+	// Interval is the time between rounds while nothing moves.
+	Interval time.Duration
+	// Hook, if not nil, is called after each round. Its error is passed to Env.Report.
+	Hook func(context.Context, Round) error
+}
+
+// Round is the outcome of one round of Watch.
+type Round struct {
+	Snapshot planner.Snapshot
+	Plan     planner.Plan
+	Status   *Status
+}
+
+// Watch balances the cluster continuously, and executes the requests of commands, until ctx is done.
+// The caller must hold lock LockName; see task.Run.
+func (b *Balancer) Watch(ctx context.Context, env *task.Env, opts WatchOptions) error {
+	opts.Mode, opts.RepairAfter, opts.Interval = cmp.Or(opts.Mode, ModeFull), cmp.Or(opts.RepairAfter, DefaultRepairAfter), cmp.Or(opts.Interval, DefaultInterval)
+	policy, err := opts.Settings.policy(planner.ScopeAll)
+	if err != nil {
+		return err
+	}
+	e, succeeded := b.newExecutor(opts, env.Logger), time.Now()
+	for ctx.Err() == nil {
+		start := time.Now()
+		r, err := e.runRound(ctx)
+		if err != nil {
+			// Another process may have the connectivity or the permissions that this one lacks.
+			if admin.IsAuthorizationError(err) || time.Since(succeeded) > b.timeouts.stall {
+				return err
+			}
+			if time.Since(succeeded) > failureDelay+opts.Interval && ctx.Err() == nil {
+				env.Report(err)
+			}
+			_ = sleep(ctx, 5*b.timeouts.round)
+			continue
+		}
+		succeeded = time.Now()
+		status := r.journal.status()
+		env.SetMetrics(status.metrics())
+		if opts.Hook != nil {
+			err = opts.Hook(ctx, Round{r.observation.Snapshot, r.plan, status})
+		}
+		env.Report(errors.Join(r.problem, checkNames(r.observation.Snapshot, policy, opts.Settings.Topics), err))
+		if r.isBusy() {
+			_ = sleep(ctx, r.delay(succeeded.Sub(start)))
+		} else {
+			b.awaitRequest(ctx, r.journal, opts.Interval)
+		}
+	}
+	return ctx.Err()
+}
+
+// awaitRequest returns after timeout, or earlier if a command has changed the journal.
+func (b *Balancer) awaitRequest(ctx context.Context, previous *journal, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for sleep(ctx, requestPollInterval) == nil {
+		// Canceling a request in flight would close its connection.
+		readCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestPollInterval)
+		j, err := b.readJournal(readCtx)
+		if cancel(); err == nil && j.requests() != previous.requests() {
+			return
+		}
+	}
+}
+
+// requests identifies the entries that commands write.
+func (j *journal) requests() string {
+	text := fmt.Sprint(j.control)
+	if j.request != nil {
+		text += j.request.ID
+	}
+	for _, id := range slices.Sorted(maps.Keys(j.drains)) {
+		text += j.drains[id].ID
+	}
+	return text
+}
+
+// RemoveLeftovers removes the throttles of an executor that has stopped, once its moves are complete,
+// until ctx is done. It starts no moves, and takes the lock only while it removes throttles.
+func (b *Balancer) RemoveLeftovers(ctx context.Context, env *task.Env, holder string) error {
+	for sleep(ctx, cleanupInterval) == nil {
+		if err := b.removeLeftovers(ctx, env, holder); err != nil && !errors.Is(err, lock.ErrHeld) && ctx.Err() == nil {
+			env.Logger.Debug("failed to remove the throttles of a stopped balancer; retrying", "error", err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (b *Balancer) removeLeftovers(ctx context.Context, env *task.Env, holder string) error {
+	j, err := b.readJournal(ctx)
+	if err != nil || !j.hasThrottles() {
+		return err
+	}
+	running, err := listReassignments(ctx, b.client)
+	if err != nil {
+		return err
+	}
+	for key := range running {
+		if j.moves[key] != nil && !j.control.Canceled {
+			return nil
+		}
+	}
+	opts := b.lockOptions()
+	opts.Value = holder
+	held, err := task.TryAcquire(ctx, b.client, opts)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = held.Release() }() // The lock expires by itself if it cannot be released.
+	// Removing the rate ends ctx in a broker, before the journal is up to date.
+	lockCtx, cancel := context.WithTimeout(held.Context(), cleanupTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(10*b.timeouts.round, cancel) })()
+	e := b.newExecutor(WatchOptions{Mode: ModeOff}, env.Logger)
+	for e.finishing = true; ; {
+		r, err := e.runRound(lockCtx)
+		if err != nil {
+			return err
+		}
+		if r.report.Clean {
+			env.Logger.Info("removed the throttles of a stopped balancer")
+			return nil
+		}
+		if err := sleep(lockCtx, b.timeouts.round); err != nil {
+			return err
+		}
+	}
+}

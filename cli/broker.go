@@ -1,0 +1,210 @@
+package cli
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin/balance"
+	"minikafka/admin/balance/planner"
+	"minikafka/cli/kafkatools"
+)
+
+func brokerCommand() *cobra.Command {
+	return parentCommand("broker", "Decommission and cordon brokers", brokerDecommissionCommand(),
+		brokerChangeCommand("recommission", "Stop decommissioning brokers; replicas that have moved stay where they are",
+			(*balance.Balancer).Recommission, "Recommissioned broker %d. Give it replicas again with: minikafka cluster balance\n"),
+		brokerChangeCommand("cordon", "Stop placing new replicas on brokers; their replicas stay",
+			(*balance.Balancer).Cordon, "Cordoned broker %d.\n"),
+		brokerChangeCommand("uncordon", "Allow new replicas on cordoned brokers",
+			(*balance.Balancer).Uncordon, "Uncordoned broker %d.\n"))
+}
+
+// parseBrokerIDs accepts IDs as separate arguments or separated by commas.
+func parseBrokerIDs(args []string) (ids []int32, err error) {
+	for text := range strings.SplitSeq(strings.Join(args, ","), ",") {
+		id, err := strconv.ParseInt(text, 10, 32)
+		if err != nil || id < 0 {
+			return nil, usageError("invalid broker ID %q; minikafka cluster info lists the brokers", text)
+		}
+		ids = append(ids, int32(id))
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), nil
+}
+
+func brokerChangeCommand(name, short string, change func(*balance.Balancer, context.Context, ...int32) error, message string) *cobra.Command {
+	cmd := &cobra.Command{Use: name + " ID…", Short: short, Args: requireArgs("broker ID", 1, -1), Example: "minikafka broker " + name + " 3"}
+	return withOutputFlag(cmd, func(s *session, args []string) error {
+		ids, err := parseBrokerIDs(args)
+		if err != nil {
+			return err
+		}
+		if err := s.withBalancer(func(ctx context.Context, b *balance.Balancer) error { return change(b, ctx, ids...) }); err != nil {
+			return err
+		}
+		return s.printResult(map[string][]int32{"brokers": ids}, func() {
+			for _, id := range ids {
+				s.printf(message, id)
+			}
+		})
+	})
+}
+
+// decommissionCmd holds the flags of broker decommission.
+type decommissionCmd struct {
+	balanceFlags
+	dryRun, allowRackViolation bool
+	wait                       time.Duration
+}
+
+func brokerDecommissionCommand() *cobra.Command {
+	var c decommissionCmd
+	cmd := &cobra.Command{
+		Use: "decommission ID…", Short: "Move all replicas off brokers so that they can be removed", Args: requireArgs("broker ID", 1, -1),
+		Long: `Cordon the brokers and move their replicas, including those of internal topics, to the other brokers.
+If that is impossible, the command changes nothing and exits with status 5 and the reasons. When it prints
+"safe to stop", stop the broker and run the command again to unregister it. It also works for a broker that is
+down. See docs/operations/balancing.md.`,
+		Example: "minikafka broker decommission 4 --dry-run\nminikafka broker decommission 4 5 --rate 100MB",
+	}
+	c.registerExecution(cmd.Flags())
+	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the plan and change nothing")
+	cmd.Flags().BoolVar(&c.allowRackViolation, "allow-rack-violation", false, "proceed even if partitions then span fewer racks")
+	cmd.Flags().DurationVar(&c.wait, "wait", 0, "exit with status 5 if the brokers are not drained after this time; default no limit")
+	return withOutputFlag(cmd, func(s *session, args []string) error {
+		ids, err := parseBrokerIDs(args)
+		if err != nil {
+			return err
+		}
+		if c.wait < 0 {
+			return usageError("invalid --wait %v: must not be negative", c.wait)
+		}
+		return annotateBalanceError(c.run(s, ids))
+	})
+}
+
+// decommissionResult is the output of a completed decommission.
+type decommissionResult struct {
+	moveTotals
+	Brokers []drainedBroker `json:"brokers"`
+}
+
+type drainedBroker struct {
+	ID           int32 `json:"id"`
+	Unregistered bool  `json:"unregistered"`
+	Voter        bool  `json:"voter"` // The node is still a voter of the controller quorum.
+}
+
+func (c *decommissionCmd) run(s *session, ids []int32) error {
+	settings, err := c.settings()
+	if err != nil {
+		return err
+	}
+	settings.AllowRackViolation = c.allowRackViolation
+	ctx, stop := s.interruptible()
+	defer stop()
+	b := balance.New(s.client)
+	snapshot, plan, err := b.CheckDrain(ctx, settings, ids...)
+	if blocked := new(balance.BlockedError); errors.As(err, &blocked) {
+		if c.dryRun {
+			result := newPlanResult(snapshot, plan, settings)
+			_ = s.printResult(result, func() { s.printPlan(result, true) }) // The reasons matter more.
+			_ = s.out.Flush()
+		}
+		return exitErrorf(exitMismatch, "%w%s", err, drainRemedy(blocked.Blocked))
+	} else if err != nil {
+		return err
+	}
+	result := newPlanResult(snapshot, plan, settings)
+	if c.dryRun {
+		return s.printResult(result, func() { s.printPlan(result, true) })
+	}
+	waitCtx := ctx
+	if c.wait > 0 {
+		var cancel context.CancelFunc
+		waitCtx, cancel = context.WithTimeout(ctx, c.wait)
+		defer cancel()
+	}
+	bar := s.newMoveProgress(result)
+	err = b.Decommission(waitCtx, settings, bar.update, ids...)
+	switch bar.finish(); {
+	case err == nil:
+		return s.printDecommissioned(ctx, b, bar, ids)
+	case ctx.Err() != nil:
+		return errInterrupted
+	case waitCtx.Err() != nil:
+		return exitErrorf(exitMismatch, "the brokers are not drained after %v; running moves continue with their throttle\n"+
+			"Run the command again to continue, or stop it with: minikafka broker recommission %s", c.wait, formatIDs(ids))
+	}
+	return err
+}
+
+// drainRemedy returns lines that suggest how to unblock a drain.
+func drainRemedy(blocked []planner.Blocked) (text string) {
+	for _, r := range []struct{ cause, remedy string }{
+		{"replication factor", "Add a broker, or lower the replication factor with: minikafka topic alter TOPIC --replication-factor N"},
+		{"racks", "Add a broker to the rack, or accept fewer racks with --allow-rack-violation"},
+		{"disk limit", "Add a broker or disks, or raise --max-disk"},
+		{"no leader", "Start a broker that has the partition, or delete the topic"},
+	} {
+		if slices.ContainsFunc(blocked, func(b planner.Blocked) bool { return strings.Contains(b.Reason, r.cause) }) {
+			text += "\n" + r.remedy
+		}
+	}
+	return text
+}
+
+func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, bar *moveProgress, ids []int32) error {
+	ctx, cancel := context.WithTimeout(ctx, balanceTimeout)
+	defer cancel()
+	status, err := b.Status(ctx)
+	if err != nil {
+		return err
+	}
+	quorum, err := kafkatools.DescribeQuorum(ctx, s.client)
+	if err != nil {
+		return exitErrorf(exitUnavailable, "the brokers are drained, but checking whether they are voters failed: %w\nRun the command again", err)
+	}
+	s.unreachable.Store(nil)
+	result := decommissionResult{moveTotals: bar.result()}
+	for _, id := range ids {
+		broker := drainedBroker{ID: id, Unregistered: !slices.ContainsFunc(status.Drains, func(d balance.DrainStatus) bool { return d.Broker == id })}
+		for _, v := range quorum.CurrentVoters {
+			broker.Voter = broker.Voter || v.ReplicaID == id
+		}
+		result.Brokers = append(result.Brokers, broker)
+	}
+	return s.printResult(result, func() {
+		if summary := bar.summary(); summary != "" {
+			s.printf("%s\n", strings.TrimSpace(summary))
+		}
+		for _, broker := range result.Brokers {
+			switch {
+			case broker.Unregistered:
+				s.printf("Broker %d has no replicas and is unregistered. If its ID is reused, run: minikafka broker uncordon %[1]d\n", broker.ID)
+			case broker.Voter:
+				s.printf("Broker %d has no replicas.\n", broker.ID)
+			default:
+				s.printf("Broker %d has no replicas and is safe to stop. Afterwards, run this command again to unregister it.\n", broker.ID)
+			}
+			if broker.Voter {
+				s.printf("Node %d is still a voter of the controller quorum. Before you retire it, run (dynamic quorums only):\n"+
+					"  kafka-metadata-quorum --bootstrap-server %s remove-controller --controller-id %[1]d --controller-directory-id %[3]s\n",
+					broker.ID, s.servers, voterDirectoryID(quorum.CurrentVoters, broker.ID))
+			}
+		}
+	})
+}
+
+func voterDirectoryID(voters []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, id int32) string {
+	i := slices.IndexFunc(voters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return v.ReplicaID == id })
+	return base64.RawURLEncoding.EncodeToString(voters[i].ReplicaDirectoryID[:])
+}

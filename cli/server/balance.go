@@ -1,0 +1,45 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"minikafka/admin/balance"
+	"minikafka/admin/task"
+	"minikafka/broker"
+	"minikafka/config"
+)
+
+// balanceTasks returns the balancer if minikafka.balance.mode enables it. Otherwise, while a
+// replication throttle is set, it returns a task that removes the throttles of a stopped balancer.
+func balanceTasks(v *config.Values) []broker.Task {
+	opts := balance.WatchOptions{
+		Mode:        balance.Mode(config.Get(v, config.BalanceMode)),
+		RepairAfter: config.Get(v, config.BalanceRepairAfterMs),
+		Interval:    config.Get(v, config.BalanceIntervalMs),
+		Settings: balance.Settings{
+			Rate: config.Get(v, config.BalanceRate), Moves: int(config.Get(v, config.BalanceMoves)),
+			TolerancePercent: float64(config.Get(v, config.BalanceTolerancePercent)),
+			MaxDiskPercent:   float64(config.Get(v, config.BalanceMaxDiskPercent)),
+			MinBytes:         config.Get(v, config.BalanceMinBytes), LeaderRacks: config.Get(v, config.BalanceLeaderRacks),
+		},
+	}
+	if opts.Mode != balance.ModeOff {
+		return []broker.Task{lockedTask("balance", fmt.Sprintf("%+v", opts), func(ctx context.Context, env *task.Env) error {
+			return balance.New(env.Client).Watch(ctx, env, opts)
+		})}
+	}
+	if min(config.Get(v, config.LeaderReplicationThrottledRate), config.Get(v, config.FollowerReplicationThrottledRate)) == math.MaxInt64 {
+		return nil
+	}
+	return []broker.Task{{Name: "throttle-cleanup", Run: func(ctx context.Context, env *broker.TaskEnv) error {
+		client, err := task.Dial("throttle-cleanup", env.Address, env.Dial)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		holder := fmt.Sprintf("broker %d", config.Get(v, config.NodeID))
+		return balance.New(client).RemoveLeftovers(ctx, task.NewEnv(client, env.Logger), holder)
+	}}}
+}
