@@ -11,6 +11,15 @@ import (
 
 // TestOperationsGuideCommandOutput runs the pages of the operations guide in order, on one cluster.
 func TestOperationsGuideCommandOutput(t *testing.T) {
+	runOperationsPages(t, "deploy.md", "upgrade.md", "backup.md", "recovery.md")
+}
+
+func TestDisasterRecoveryDrillCommandOutput(t *testing.T) {
+	runOperationsPages(t, "disaster-recovery.md")
+}
+
+// runOperationsPages runs the commands of the given pages in one shell.
+func runOperationsPages(t *testing.T, pages ...string) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the guide uses loopback addresses that only Linux configures")
 	}
@@ -21,7 +30,7 @@ func TestOperationsGuideCommandOutput(t *testing.T) {
 	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))
 	s.toTestPorts, s.toGuidePorts = strings.NewReplacer("127.0.0.", subnet), strings.NewReplacer(subnet, "127.0.0.")
 	s.run(t, `unset KAFKA_LISTENERS; PATH=$PWD/bin:$PATH; ln -s '`+absPath(t, dir)+`' docs/operations`)
-	for _, page := range []string{"deploy.md", "upgrade.md", "backup.md", "recovery.md"} {
+	for _, page := range pages {
 		path := filepath.Join(dir, page)
 		steps := parseSteps(readFile(t, path))
 		if len(steps) == 0 {

@@ -1,0 +1,351 @@
+//go:build mirrorsuite
+
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/compat-tests/brokerproc"
+)
+
+const (
+	testTimeout  = 90 * time.Second
+	pollInterval = 100 * time.Millisecond
+	// mirrorName names the mirror in tests that have only one.
+	mirrorName = "dr"
+)
+
+var kafkaSource = flag.Bool("kafka", false, "use Apache Kafka as the source cluster")
+
+// network is the subnet of one site.
+type network struct {
+	prefix string // The first three octets, with a trailing dot.
+	// wrapper prefixes a command line to run the command in the site's network namespace, if any.
+	wrapper []string
+}
+
+// loopbackNetwork returns a random loopback subnet, so that all sites can use the default ports.
+func loopbackNetwork() network {
+	return network{prefix: fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))}
+}
+
+func (n network) host(nodeID int) string { return n.prefix + strconv.Itoa(10+nodeID) }
+
+// site is one cluster.
+type site struct {
+	t     *testing.T
+	nodes []*brokerproc.Broker
+	network
+	client *kgo.Client
+	admin  *kadm.Client
+}
+
+// siteProperties returns the broker configs of a site with n nodes.
+func siteProperties(n int) []string {
+	return []string{
+		fmt.Sprint("default.replication.factor=", n), fmt.Sprint("min.insync.replicas=", (n+1)/2),
+		fmt.Sprint("offsets.topic.replication.factor=", n), "offsets.topic.num.partitions=3",
+		fmt.Sprint("transaction.state.log.replication.factor=", n), fmt.Sprint("transaction.state.log.min.isr=", (n+1)/2),
+		"transaction.state.log.num.partitions=3", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=200",
+		"group.min.session.timeout.ms=1000",
+	}
+}
+
+// nodeFactory prepares a node in dir without starting it.
+type nodeFactory func(dir string, properties ...string) (*brokerproc.Broker, error)
+
+// startSite starts a Mini Kafka cluster of n combined nodes.
+func startSite(t *testing.T, n int, properties ...string) *site {
+	t.Helper()
+	return startSiteOn(t, loopbackNetwork(), n, brokerproc.New, properties...)
+}
+
+// startSource starts a cluster of the implementation that -kafka selects.
+func startSource(t *testing.T, n int, properties ...string) *site {
+	t.Helper()
+	return startSiteOn(t, loopbackNetwork(), n, sourceFactory(), properties...)
+}
+
+func sourceFactory() nodeFactory {
+	if !*kafkaSource {
+		return brokerproc.New
+	}
+	return func(dir string, properties ...string) (*brokerproc.Broker, error) {
+		return brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA",
+			append(properties, "log.initial.task.delay.ms=0", "initial.broker.registration.timeout.ms=300000")...)
+	}
+}
+
+// startSiteOn starts a cluster of n combined nodes on a network. Test cleanup kills the nodes.
+func startSiteOn(t *testing.T, network network, n int, newNode nodeFactory, properties ...string) *site {
+	t.Helper()
+	s, dir := &site{t: t, network: network}, t.TempDir()
+	var voters []string
+	for id := 1; id <= n; id++ {
+		voters = append(voters, fmt.Sprintf("%d@%s:9093", id, network.host(id)))
+	}
+	for id := 1; id <= n; id++ {
+		host := network.host(id)
+		node, err := newNode(filepath.Join(dir, fmt.Sprint("node", id)), slices.Concat([]string{
+			fmt.Sprint("node.id=", id), "controller.listener.names=CONTROLLER", "controller.quorum.voters=" + strings.Join(voters, ","),
+			"listeners=PLAINTEXT://" + host + ":9092,CONTROLLER://" + host + ":9093", "advertised.listeners=PLAINTEXT://" + host + ":9092",
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "minikafka.http.listeners=" + host + ":8080",
+		}, siteProperties(n), properties)...)
+		require.NoError(t, err)
+		node.Addr, node.Timeout = host+":9092", 2*testTimeout
+		s.nodes = append(s.nodes, node)
+		t.Cleanup(func() {
+			_ = node.Kill()
+			if log := node.Log(); t.Failed() {
+				t.Logf("log tail of %s:\n%s", host, log[max(0, len(log)-2500):])
+			}
+		})
+	}
+	s.start()
+	return s.connect()
+}
+
+// connect creates the site's admin client and waits until all brokers are unfenced.
+func (s *site) connect() *site {
+	s.t.Helper()
+	s.client = s.newClient()
+	s.admin = kadm.NewClient(s.client)
+	eventually(s.t, func(ctx context.Context) error {
+		brokers, err := s.admin.ListBrokers(ctx)
+		if err == nil && len(brokers) < len(s.nodes) {
+			err = fmt.Errorf("%d of %d brokers are unfenced", len(brokers), len(s.nodes))
+		}
+		return err
+	})
+	return s
+}
+
+// addr returns the comma-separated bootstrap addresses.
+func (s *site) addr() string {
+	var addrs []string
+	for _, n := range s.nodes {
+		addrs = append(addrs, n.Addr)
+	}
+	return strings.Join(addrs, ",")
+}
+
+// newClient returns a client that produces to Record.Partition. Test cleanup closes it.
+func (s *site) newClient(opts ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(strings.Split(s.addr(), ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10 * time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
+	}, opts...)...)
+	require.NoError(s.t, err)
+	s.t.Cleanup(client.Close)
+	return client
+}
+
+// kill sends SIGKILL to all nodes.
+func (s *site) kill() {
+	require.NoError(s.t, brokerproc.ForEachConcurrently(s.nodes, (*brokerproc.Broker).Kill))
+}
+
+// start starts all nodes.
+func (s *site) start() {
+	require.NoError(s.t, brokerproc.ForEachConcurrently(s.nodes, func(b *brokerproc.Broker) error { return b.RunUnder(s.wrapper...) }))
+}
+
+// eventually retries check until it returns nil, and fails the test after testTimeout.
+func eventually(t *testing.T, check func(context.Context) error) {
+	t.Helper()
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(pollInterval) {
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		err := check(ctx)
+		cancel()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out after %v: %v", testTimeout, err)
+		}
+	}
+}
+
+// run runs a minikafka command against the site and returns its output and exit status.
+func (s *site) run(args ...string) (output string, status int) {
+	cmd := s.command(args...)
+	out, _ := cmd.CombinedOutput() // The exit status reports the error.
+	return string(out), cmd.ProcessState.ExitCode()
+}
+
+func (s *site) command(args ...string) *exec.Cmd {
+	binary, err := brokerproc.Binary()
+	require.NoError(s.t, err)
+	args = slices.Concat(s.wrapper, []string{binary}, args, []string{"--bootstrap-server", s.addr()})
+	return exec.CommandContext(s.t.Context(), args[0], args[1:]...)
+}
+
+// mirror runs a `minikafka mirror` command, requires it to succeed and returns its output.
+func (s *site) mirror(args ...string) string {
+	s.t.Helper()
+	out, status := s.run(append([]string{"mirror"}, args...)...)
+	require.Zero(s.t, status, "minikafka mirror %s:\n%s", strings.Join(args, " "), out)
+	return out
+}
+
+// description holds the fields of `mirror describe -o json` that tests check.
+type description struct {
+	RPOSeconds *float64 // Nil before the first checkpoint.
+	BlockedBy  string
+}
+
+func (s *site) describe() (d description) {
+	s.t.Helper()
+	eventually(s.t, func(context.Context) error {
+		out, _ := s.run("mirror", "describe", mirrorName, "-o", "json")
+		if err := json.NewDecoder(strings.NewReader(out)).Decode(&d); err != nil {
+			return fmt.Errorf("%w:\n%s", err, out)
+		}
+		return nil
+	})
+	return d
+}
+
+// awaitRPO waits until all initial copies are complete and the RPO is at most maxRPO.
+func (s *site) awaitRPO(maxRPO time.Duration) {
+	s.t.Helper()
+	eventually(s.t, func(context.Context) error {
+		if out, status := s.run("mirror", "describe", mirrorName, "--max-rpo", maxRPO.String()); status != 0 {
+			return fmt.Errorf("exit status %d:\n%.3000s", status, out)
+		}
+		return nil
+	})
+}
+
+// awaitDescription waits until the output of `mirror describe` matches pattern.
+func (s *site) awaitDescription(pattern string) {
+	s.t.Helper()
+	eventually(s.t, func(context.Context) error {
+		if out, _ := s.run("mirror", "describe", mirrorName); !regexp.MustCompile(pattern).MatchString(out) {
+			return fmt.Errorf("mirror describe does not print %q:\n%s", pattern, out)
+		}
+		return nil
+	})
+}
+
+// metric returns the sum of a metric's samples on all running nodes.
+func (s *site) metric(name string) (sum float64) {
+	s.t.Helper()
+	for i, node := range s.nodes {
+		if !node.Running() {
+			continue
+		}
+		for line := range strings.Lines(httpGet(s.t, "http://"+s.host(i+1)+":8080/metrics")) {
+			if strings.HasPrefix(line, name+"{") || strings.HasPrefix(line, name+" ") {
+				value, err := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]), 64)
+				require.NoError(s.t, err)
+				sum += value
+			}
+		}
+	}
+	return sum
+}
+
+func httpGet(t *testing.T, url string) string {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	require.NoError(t, err)
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	return string(body)
+}
+
+// createTopic creates a topic with "key=value" configs and waits until its partitions have leaders.
+func (s *site) createTopic(topic string, partitions int32, configs ...string) {
+	s.t.Helper()
+	values := map[string]*string{}
+	for _, c := range configs {
+		key, value, _ := strings.Cut(c, "=")
+		values[key] = &value
+	}
+	eventually(s.t, func(ctx context.Context) error {
+		if _, err := s.admin.CreateTopic(ctx, partitions, -1, values, topic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+			return err
+		}
+		_, err := s.endOffsets(ctx, topic)
+		return err
+	})
+}
+
+// endOffsets returns the high watermark of each partition.
+func (s *site) endOffsets(ctx context.Context, topic string) (map[int32]int64, error) {
+	listed, err := s.admin.ListEndOffsets(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	offsets := map[int32]int64{}
+	listed.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = o.Offset })
+	if err := listed.Error(); err != nil {
+		return nil, err
+	}
+	if len(offsets) == 0 {
+		return nil, kerr.UnknownTopicOrPartition
+	}
+	return offsets, nil
+}
+
+// commitOffset commits a group's offset for partition 0.
+func (s *site) commitOffset(group, topic string, offset int64) {
+	s.t.Helper()
+	var offsets kadm.Offsets
+	offsets.AddOffset(topic, 0, offset, -1)
+	eventually(s.t, func(ctx context.Context) error { return s.admin.CommitAllOffsets(ctx, group, offsets) })
+}
+
+// committedOffsets returns a group's committed offset for each partition that has one.
+func (s *site) committedOffsets(group, topic string) (offsets map[int32]int64) {
+	s.t.Helper()
+	eventually(s.t, func(ctx context.Context) error {
+		fetched, err := s.admin.FetchOffsets(ctx, group)
+		if errors.Is(err, kerr.GroupIDNotFound) {
+			err = nil
+		}
+		offsets = map[int32]int64{}
+		for p, o := range fetched[topic] {
+			offsets[p] = o.At
+		}
+		return errors.Join(err, fetched.Error())
+	})
+	return offsets
+}
+
+// awaitCommittedOffset waits until a group's committed offset for partition 0 is at least want.
+func (s *site) awaitCommittedOffset(group, topic string, want int64) {
+	s.t.Helper()
+	eventually(s.t, func(context.Context) error {
+		if got := s.committedOffsets(group, topic)[0]; got < want {
+			out, _ := s.run("mirror", "describe", mirrorName)
+			return fmt.Errorf("group %s is at offset %d of %s, want %d\n%s", group, got, topic, want, out)
+		}
+		return nil
+	})
+}
