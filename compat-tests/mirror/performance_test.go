@@ -54,6 +54,10 @@ type copyResult struct {
 	cpuSecondsPerGB    float64
 }
 
+func (r copyResult) String() string {
+	return fmt.Sprintf("%.0f MB/s, %.2f CPU-s/GB", r.megabytesPerSecond, r.cpuSecondsPerGB)
+}
+
 // measureCopy waits until the destination has all records of a topic. It measures the throughput
 // and the CPU time of the given processes. It excludes the first third of the records, which covers
 // startup, JIT compilation and TCP slow start.
@@ -112,13 +116,13 @@ func TestMirrorMakerComparisonPerformance(t *testing.T) {
 				native = measureCopy(destination, "backlog", records, destination.nodes[0].Pid())
 				require.NoError(t, create.Wait())
 				_, peak := memoryMiB(t, destination.nodes[0])
-				t.Logf("%+.2f, peak memory %d MiB above idle, load average %s", native, peak-idle, loadAverage())
+				t.Logf("%v, peak memory %d MiB above idle, load average %s", native, peak-idle, loadAverage())
 			})
 			t.Run("MirrorMaker", func(t *testing.T) {
 				destination := startSite(t, 1)
 				pid := startMirrorMaker(t, source, destination, name)
 				mirrorMaker = measureCopy(destination, "east.backlog", records, destination.nodes[0].Pid(), pid)
-				t.Logf("%+.2f, load average %s", mirrorMaker, loadAverage())
+				t.Logf("%v, load average %s", mirrorMaker, loadAverage())
 			})
 			t.Logf("the mirror has %.1f times the throughput of MirrorMaker 2 and uses 1/%.1f of its CPU time per GB",
 				native.megabytesPerSecond/mirrorMaker.megabytesPerSecond, mirrorMaker.cpuSecondsPerGB/native.cpuSecondsPerGB)
@@ -168,7 +172,7 @@ func TestWANSinglePartitionPerformance(t *testing.T) {
 	destination.mirror("create", mirrorName, "--from", source.addr())
 	result := measureCopy(destination, "backlog", records, destination.nodes[0].Pid())
 	_, peak := memoryMiB(t, destination.nodes[0])
-	t.Logf("%+.2f, peak memory %d MiB above idle, load average %s", result, peak-idle, loadAverage())
+	t.Logf("%v, peak memory %d MiB above idle, load average %s", result, peak-idle, loadAverage())
 }
 
 func TestWANRecoveryPointPerformance(t *testing.T) {
