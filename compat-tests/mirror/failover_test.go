@@ -47,8 +47,7 @@ func TestFailbackSavesExactlyTheUncopiedTail(t *testing.T) {
 	east.mirror("failback", mirrorName, "--from", west.addr(), "--save", saveDir)
 	require.Equal(t, tail, savedValues(t, saveDir))
 	awaitCopy(west, east, "orders")
-	require.Less(t, east.metric("minikafka_mirror_bytes_total"), 1000.0, "failback must transfer only the difference")
-	require.Positive(t, east.metric("minikafka_mirror_bytes_total"))
+	east.awaitMetric("minikafka_mirror_bytes_total", 1, 1000) // Only the difference is transferred.
 
 	east.mirror("promote", mirrorName)
 	west.requireReadOnly("orders")

@@ -121,7 +121,7 @@ func checkDivergence(source, destination *site, topic string, kept, lost []strin
 	t := source.t
 	t.Helper()
 	destination.awaitDescription("diverged")
-	require.EqualValues(t, 1, destination.metric("minikafka_mirror_failed_partitions"))
+	destination.awaitMetric("minikafka_mirror_failed_partitions", 1, 1)
 	_, status := destination.run("mirror", "resync", mirrorName, "--topic", topic)
 	require.NotZero(t, status, "resync requires --save or --discard")
 	destination.mirror("resync", mirrorName, "--topic", topic, "--dry-run")
@@ -154,7 +154,7 @@ func TestRecordsDeletedBeforeCopyAreCounted(t *testing.T) {
 	require.NoError(t, source.deleteRecords("orders", 50))
 	destination.mirror("resume", mirrorName)
 	awaitCopy(source, destination, "orders")
-	require.EqualValues(t, 30, destination.metric("minikafka_mirror_skipped_offsets_total"))
+	destination.awaitMetric("minikafka_mirror_skipped_offsets_total", 30, 30)
 }
 
 // The source compacts a tombstone away while the mirror is paused. Continuing would keep the
@@ -244,7 +244,7 @@ func TestRPOGrowsWhileSourceIsUnreachable(t *testing.T) {
 	destination.start()
 	time.Sleep(time.Until(killedAt.Add(outage)))
 	require.GreaterOrEqual(t, *destination.describe().RPOSeconds, outage.Seconds())
-	require.GreaterOrEqual(t, destination.metric("minikafka_mirror_rpo_seconds"), outage.Seconds())
+	destination.awaitMetric("minikafka_mirror_rpo_seconds", outage.Seconds(), (outage + testTimeout).Seconds())
 	out, status := destination.run("mirror", "describe", mirrorName, "--max-rpo", "20s")
 	require.Equal(t, 5, status, out)
 	require.Equal(t, []string{"before"}, valuesOf(destination.read("orders", readCommitted)))

@@ -218,11 +218,11 @@ func (s *site) beginTransaction(id, topic string, values ...string) *kgo.Client 
 	return client
 }
 
-// savedValues returns the values of the records that `--save dir` wrote as JSON lines.
+// savedValues returns the values of the committed records that `--save dir` wrote as JSON lines.
 func savedValues(t *testing.T, dir string) (values []string) {
 	t.Helper()
 	require.NoError(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
+		if err != nil || entry.IsDir() || strings.HasSuffix(path, ".uncommitted.jsonl") {
 			return err
 		}
 		data, err := os.ReadFile(path)

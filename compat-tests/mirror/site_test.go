@@ -116,8 +116,9 @@ func startSiteOn(t *testing.T, network network, n int, newNode nodeFactory, prop
 		s.nodes = append(s.nodes, node)
 		t.Cleanup(func() {
 			_ = node.Kill()
-			if log := node.Log(); t.Failed() {
-				t.Logf("log tail of %s:\n%s", host, log[max(0, len(log)-2500):])
+			if t.Failed() {
+				log := strings.Join(regexp.MustCompile(`.*(WARN|ERROR|panic).*\n`).FindAllString(node.Log(), -1), "")
+				t.Logf("last warnings of %s:\n%s", host, log[max(0, len(log)-2500):])
 			}
 		})
 	}
@@ -265,6 +266,17 @@ func (s *site) metric(name string) (sum float64) {
 		}
 	}
 	return sum
+}
+
+// awaitMetric waits until the sum of a metric's samples is in the closed range from low to high.
+func (s *site) awaitMetric(name string, low, high float64) {
+	s.t.Helper()
+	eventually(s.t, func(context.Context) error {
+		if got := s.metric(name); got < low || got > high {
+			return fmt.Errorf("%s is %v, want %v to %v", name, got, low, high)
+		}
+		return nil
+	})
 }
 
 func httpGet(t *testing.T, url string) string {
