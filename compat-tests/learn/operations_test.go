@@ -11,15 +11,17 @@ import (
 
 // TestOperationsGuideCommandOutput runs the pages of the operations guide in order, on one cluster.
 func TestOperationsGuideCommandOutput(t *testing.T) {
-	runOperationsPages(t, "deploy.md", "upgrade.md", "backup.md", "recovery.md")
+	runOperationsPages(t, "", "deploy.md", "upgrade.md", "backup.md", "recovery.md")
 }
 
 func TestDisasterRecoveryDrillCommandOutput(t *testing.T) {
-	runOperationsPages(t, "disaster-recovery.md")
+	// The delay would postpone the start of each mirror's sync task, which waits for a lock.
+	runOperationsPages(t, "KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", "disaster-recovery.md")
 }
 
-// runOperationsPages runs the commands of the given pages in one shell.
-func runOperationsPages(t *testing.T, pages ...string) {
+// runOperationsPages runs the commands of the given pages in one shell. env is an optional
+// NAME=value environment variable.
+func runOperationsPages(t *testing.T, env string, pages ...string) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the guide uses loopback addresses that only Linux configures")
 	}
@@ -30,6 +32,9 @@ func runOperationsPages(t *testing.T, pages ...string) {
 	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))
 	s.toTestPorts, s.toGuidePorts = strings.NewReplacer("127.0.0.", subnet), strings.NewReplacer(subnet, "127.0.0.")
 	s.run(t, `unset KAFKA_LISTENERS; PATH=$PWD/bin:$PATH; ln -s '`+absPath(t, dir)+`' docs/operations`)
+	if env != "" {
+		s.run(t, "export "+env)
+	}
 	for _, page := range pages {
 		path := filepath.Join(dir, page)
 		steps := parseSteps(readFile(t, path))
