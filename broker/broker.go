@@ -90,6 +90,7 @@ type Broker struct {
 	progress startupProgress
 	health   healthState
 	tasks    taskRunner
+	history  historyRecorder
 
 	fatalOnce sync.Once
 	stopOnce  sync.Once
@@ -107,7 +108,8 @@ func New(o Options) (*Broker, error) {
 		return nil, err
 	}
 	b.audit = security.NewAuditLogger(b.logger(loggers.Authorizer), o.Clock.Now)
-	b.events = eventlog.New(o.Logger, o.Clock)
+	b.history = newHistoryRecorder(o.Config)
+	b.events = eventlog.New(o.Logger, o.Clock, b.history.timeline)
 	b.quotas = security.NewQuotas(o.Config)
 	budget := membudget.Current()
 	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger), budget.NewAccount(membudget.Transactions, o.Logger)
@@ -183,6 +185,7 @@ func (b *Broker) start(ctx context.Context) error {
 	}
 	b.stopDirMonitor = b.startDirMonitor()
 	b.reloader.start()
+	b.startHistory(ctx)
 	b.tasks.starting.Store(len(b.opts.Tasks) > 0)
 	b.progress.setPhase(phaseRunning)
 	if err := b.startTasks(ctx); err != nil {
@@ -246,7 +249,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.trackInitialCatchUp)
-	h.HealthSnapshot = b.healthSnapshot
+	h.HealthSnapshot, h.History = b.healthSnapshot, b.history.query
 	b.handlers = h
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
@@ -361,6 +364,7 @@ func (b *Broker) stop(ctx context.Context) error {
 	b.http.CancelRequests()
 	b.tasks.stop(ctx) // First, so that a task can still release its lock.
 	b.reloader.close()
+	b.history.close()
 	var epoch int64
 	var err error
 	if b.isOnlyActiveNode() {

@@ -11,11 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/health"
+	"minikafka/internal/history"
 )
+
+// maxHistoryQueryBytes allows for the longest group ID.
+const maxHistoryQueryBytes = 64 << 10
 
 // handleDescribeCluster serves DescribeCluster v0-v2 on a broker listener. Endpoint type 1 means
 // brokers and 2 means controllers.
-
 func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, authorizedOperationsOmitted, -1
@@ -44,6 +47,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		resp.Brokers = append(resp.Brokers, m)
 	}
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	h.addHistory(r, req, resp)
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
 	requested, local := requestsHealthSnapshot(req)
 	if h.HealthSnapshot == nil || !requested || !r.authorizeCluster(opDescribe) {
@@ -69,4 +73,22 @@ func requestsHealthSnapshot(req *kmsg.DescribeClusterRequest) (requested, local 
 		}
 	})
 	return requested, local
+}
+
+// addHistory responds to the history query in req, if there is one.
+func (h *Handlers) addHistory(r *Request, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		var q history.Query
+		switch {
+		case tag != history.Tag || h.History == nil:
+		case !r.authorizeCluster(opDescribe):
+			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+		case len(value) > maxHistoryQueryBytes || json.Unmarshal(value, &q) != nil:
+			resp.ErrorCode = kerr.InvalidRequest.Code
+		default:
+			if result, err := json.Marshal(h.History(q)); err == nil {
+				resp.UnknownTags.Set(history.Tag, result)
+			}
+		}
+	})
 }

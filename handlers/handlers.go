@@ -11,6 +11,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/health"
 	"minikafka/internal/clock"
+	"minikafka/internal/history"
 	"minikafka/internal/loggers"
 	"minikafka/internal/mirrorspec"
 	"minikafka/logstore"
@@ -110,6 +111,8 @@ type Handlers struct {
 	// MirrorStatus returns the status of the read-only partitions that this broker leads. It may be
 	// nil.
 	MirrorStatus func() mirrorspec.Status
+	// History returns the broker's recent samples or events. It may be nil.
+	History func(history.Query) *history.Result
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
 	RunAsync func(func())

@@ -102,6 +102,22 @@ func (m *Manager) Stats() (all Stats, topics []TopicStats) {
 	return all, topics
 }
 
+// TopicSizes returns the total size in bytes of the open local logs of each topic.
+func (m *Manager) TopicSizes() map[string]int64 {
+	m.mu.RLock()
+	topics := slices.Collect(maps.Values(m.topics))
+	m.mu.RUnlock()
+	sizes := make(map[string]int64, len(topics))
+	for _, t := range topics {
+		for _, p := range *t.partitions.Load() {
+			if p != nil && !p.NeedsLogOpen() && p.Log() != nil {
+				sizes[p.tp.Topic] += p.Log().SizeBytes()
+			}
+		}
+	}
+	return sizes
+}
+
 // MinISR returns the topic's min.insync.replicas.
 func (p *Partition) MinISR() int { return int(p.config.Load().minInsync) }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
 	"minikafka/lock"
@@ -122,7 +123,7 @@ func TestKafkaClientClosesAfterIdleTimeout(t *testing.T) {
 }
 
 // jsonShape replaces the strings and numbers in a JSON value by their type, and each array by its
-// first element.
+// first element that is not null.
 func jsonShape(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
@@ -132,10 +133,12 @@ func jsonShape(v any) any {
 		}
 		return all
 	case []any:
-		if len(v) == 0 {
-			return "list"
+		for _, element := range v {
+			if element != nil {
+				return []any{jsonShape(element)}
+			}
 		}
-		return []any{jsonShape(v[0])}
+		return "list"
 	case string:
 		return "text"
 	case float64:
@@ -149,7 +152,8 @@ func jsonShape(v any) any {
 func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	doc, err := os.ReadFile("../docs/guides/console.md")
 	require.NoError(t, err)
-	b := brokertest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+	b := brokertest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+		"minikafka.history.interval.ms=100")
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
@@ -178,6 +182,11 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 		console.ServeHTTP(w, r)
 		require.Equal(t, http.StatusOK, w.Code, "%s: %s", change[0], w.Body)
 	}
+
+	require.Eventually(t, func() bool {
+		h, err := admin.NewCluster(client).History(t.Context(), admin.HistoryQuery{Group: "billing"})
+		return err == nil && slices.ContainsFunc(h.Series["lag"], func(lag *float32) bool { return lag != nil })
+	}, time.Minute, 10*time.Millisecond)
 
 	covered := map[string]bool{}
 	for _, example := range regexp.MustCompile(`(?m)^\$ curl -s '?http://127.0.0.1:8080([^' \n]*)'?\n(.*)$`).FindAllStringSubmatch(string(doc), -1) {

@@ -11,11 +11,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
 	"minikafka/internal/clock"
+	"minikafka/internal/history"
 	"minikafka/internal/loggers"
 	"minikafka/metadata"
 )
@@ -23,17 +25,18 @@ import (
 // maxConfigValueBytes limits a logged config value. Lists of throttled replicas can be very long.
 const maxConfigValueBytes = 200
 
-// Log writes the events to the state change logger.
+// Log writes the events to the state change logger and to the console's timeline.
 type Log struct {
 	log      *slog.Logger
 	events   *loggers.Limiter
-	previous *metadata.Image // Accessed only by Apply.
+	timeline *history.Timeline // Nil if the history is disabled.
+	previous *metadata.Image   // Accessed only by Apply.
 }
 
-// New returns a Log that has not seen an image yet.
-func New(log *slog.Logger, c clock.Clock) *Log {
+// New returns a Log that has not seen an image yet. timeline may be nil.
+func New(log *slog.Logger, c clock.Clock, timeline *history.Timeline) *Log {
 	log = log.With(loggers.Key, loggers.StateChange)
-	return &Log{log: log, events: loggers.NewLimiter(log, c)}
+	return &Log{log: log, events: loggers.NewLimiter(log, c), timeline: timeline}
 }
 
 // Close logs the summaries of suppressed events.
@@ -44,17 +47,22 @@ func (l *Log) Close() { l.events.Flush() }
 func (l *Log) Apply(image *metadata.Image, delta *metadata.Delta) {
 	previous := l.previous
 	l.previous = image
-	if previous == nil || !l.log.Enabled(context.Background(), slog.LevelWarn) {
+	if previous == nil || (l.timeline == nil && !l.log.Enabled(context.Background(), slog.LevelWarn)) {
 		return
+	}
+	if image.Epoch != previous.Epoch { // The controllers log their elections themselves.
+		l.record(slog.LevelInfo, "controller elected", "epoch "+strconv.Itoa(int(image.Epoch)), 1)
 	}
 	for _, id := range slices.Sorted(maps.Keys(delta.Brokers)) {
 		l.logBroker(id, previous.Broker(id), image.Broker(id), len(delta.Topics) > 0)
 	}
 	if delta.Features && !maps.Equal(previous.Features(), image.Features()) {
 		l.events.Log(slog.LevelInfo, "feature levels changed", "", "from", previous.Features(), "to", image.Features())
+		l.record(slog.LevelInfo, "feature levels changed", "", 1)
 	}
 	for _, t := range sortedByName(delta.DeletedTopics) {
 		l.events.Log(slog.LevelInfo, "topic deleted", t.Name, "topic", t.Name, "topicId", t.ID.String(), "partitions", len(t.Partitions))
+		l.record(slog.LevelInfo, "topic deleted", "", 1, t.Name)
 	}
 	changes := partitionChanges{previous: previous, image: image, ungrouped: l.log.Enabled(context.Background(), slog.LevelDebug)}
 	for _, t := range sortedByName(delta.Topics) {
@@ -64,10 +72,22 @@ func (l *Log) Apply(image *metadata.Image, delta *metadata.Delta) {
 			changes.compare(old, t)
 		}
 	}
-	changes.log(l.events)
+	changes.log(l)
 	for _, r := range slices.SortedFunc(maps.Keys(delta.Configs), compareResources) {
 		l.logConfigs(r, previous, image)
 	}
+}
+
+// record adds count changes of the image that is being applied to the timeline.
+func (l *Log) record(level slog.Level, message, detail string, count int, subjects ...string) {
+	if l.timeline == nil {
+		return
+	}
+	e := history.Event{Time: time.UnixMilli(l.previous.Timestamp), Level: "info", Message: message, Subjects: subjects, Count: count, Detail: detail}
+	if level >= slog.LevelWarn {
+		e.Level = "warning"
+	}
+	l.timeline.Add(e)
 }
 
 func sortedByName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
@@ -84,10 +104,12 @@ func (l *Log) logBroker(id int32, old, b *metadata.Broker, partitionsChanged boo
 	subject := strconv.Itoa(int(id))
 	if b == nil {
 		l.events.Log(slog.LevelInfo, "broker unregistered", subject, "broker", id)
+		l.record(slog.LevelInfo, "broker unregistered", "", 1, "broker "+subject)
 		return
 	}
 	log := func(level slog.Level, message string, attrs ...any) {
 		l.events.Log(level, message, subject, append([]any{"broker", id, "brokerEpoch", b.Epoch}, attrs...)...)
+		l.record(level, message, "", 1, "broker "+subject)
 	}
 	if old == nil || old.Epoch != b.Epoch {
 		var listeners []string
@@ -118,8 +140,10 @@ func (l *Log) logTopic(old, t *metadata.Topic) {
 	case old == nil && len(t.Partitions) > 0:
 		l.events.Log(slog.LevelInfo, "topic created", t.Name, "topic", t.Name, "topicId", t.ID.String(),
 			"partitions", len(t.Partitions), "replicationFactor", len(t.Partitions[0].Replicas))
+		l.record(slog.LevelInfo, "topic created", "", 1, t.Name)
 	case old != nil && len(old.Partitions) != len(t.Partitions):
 		l.events.Log(slog.LevelInfo, "partition count changed", t.Name, "topic", t.Name, "from", len(old.Partitions), "to", len(t.Partitions))
+		l.record(slog.LevelInfo, "partition count changed", fmt.Sprintf("%d → %d", len(old.Partitions), len(t.Partitions)), 1, t.Name)
 	}
 }
 
@@ -131,17 +155,23 @@ func (l *Log) logConfigs(r metadata.Resource, previous, image *metadata.Image) {
 	old, current := previous.Configs(r), image.Configs(r)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(current))
 	slices.Sort(names)
-	var changes []string
+	var changes, changed []string
 	for _, name := range slices.Compact(names) {
 		from, wasSet := old[name]
 		if to, isSet := current[name]; wasSet != isSet || from != to {
 			changes = append(changes, name+": "+formatConfig(r, name, from, wasSet)+" -> "+formatConfig(r, name, to, isSet))
+			changed = append(changed, name)
 		}
 	}
 	if len(changes) > 0 {
 		name := cmp.Or(r.Name, "<default>")
 		l.events.Log(slog.LevelInfo, "configs changed", name, "resourceType", kmsg.ConfigResourceType(r.Type).String(),
 			"resourceName", name, "changes", strings.Join(changes, "; "))
+		if r.Type != metadata.ResourceTopic {
+			name = strings.ToLower(kmsg.ConfigResourceType(r.Type).String()) + " " + name
+		}
+		// The timeline omits the values, because reading it does not require DESCRIBE_CONFIGS.
+		l.record(slog.LevelInfo, "configs changed", strings.Join(changed, ", "), 1, name)
 	}
 }
 

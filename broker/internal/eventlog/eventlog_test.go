@@ -5,10 +5,12 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/history"
 	"minikafka/metadata"
 )
 
@@ -22,7 +24,7 @@ type testLog struct {
 
 func newTestLog(t *testing.T, partitions int) *testLog {
 	l := &testLog{t: t, image: metadata.Empty("c")}
-	l.Log = New(slog.New(slog.NewTextHandler(&l.out, nil)), clock.Real())
+	l.Log = New(slog.New(slog.NewTextHandler(&l.out, nil)), clock.Real(), history.NewTimeline(time.Time{}))
 	t.Cleanup(l.Close)
 	l.expect(append(topicRecords("t", 1, partitions), &metadata.RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5})) // Replay logs nothing.
 	return l
@@ -101,4 +103,13 @@ func TestLogSummarizesFailover(t *testing.T) {
 	l.expect(records, `WARN msg="broker fenced" broker=1 brokerEpoch=5`, `msg="partition leader changed" partitions=500 examples=t-0,t-2,`,
 		`msg="ISR shrank" partitions=1000`, `t-19 from=1 to=3`)
 	l.expect([]metadata.Record{&metadata.RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 9}}, "broker registered", "broker unfenced")
+}
+
+func TestTimelineOmitsConfigValues(t *testing.T) {
+	l := newTestLog(t, 1)
+	l.expect([]metadata.Record{&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "retention.ms", Value: new("5")}}, "retention.ms")
+	_, events := l.timeline.Events()
+	require.Equal(t, []history.Event{
+		{Time: time.UnixMilli(0), Level: "info", Message: "configs changed", Subjects: []string{"t"}, Count: 1, Detail: "retention.ms"},
+	}, events)
 }

@@ -67,13 +67,14 @@ func (c *partitionChanges) add(event partitionEvent, t *metadata.Topic, partitio
 	}
 }
 
-func (c *partitionChanges) log(events *loggers.Limiter) {
+func (c *partitionChanges) log(l *Log) {
 	for _, g := range c.groups {
 		attrs := []any{"partitions", g.count, "examples", strings.Join(g.examples, ",")}
 		if g.count == 1 {
 			attrs = []any{"topic", g.topic, "partition", g.partition, "leaderEpoch", g.state.LeaderEpoch}
 		}
-		events.Log(g.level, g.message, g.examples[0], append(attrs, "from", g.from, "to", g.to)...)
+		l.events.Log(g.level, g.message, g.examples[0], append(attrs, "from", g.from, "to", g.to)...)
+		l.record(g.level, g.message, g.from+" → "+g.to, g.count, g.examples...)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"minikafka/txncoord"
 )
 
-// OffsetLister looks up high watermarks at partition leaders, for the lag of share partitions. It
+// OffsetLister looks up offsets at partition leaders, for the lag of share and consumer groups. It
 // corresponds to Apache Kafka's PartitionMetadataClient.
 type OffsetLister struct {
 	opts   Options
@@ -37,6 +37,7 @@ func (l *OffsetLister) Close() { l.sender.close() }
 // offsetLookup is the lookup of one partition. offset and err are valid once done is closed.
 type offsetLookup struct {
 	partition txncoord.TopicPartition
+	timestamp int64
 	done      chan struct{}
 	offset    int64
 	err       *kerr.Error
@@ -50,21 +51,61 @@ func (o *offsetLookup) complete(offset int64, err *kerr.Error) {
 // LatestOffsets returns the high watermark or the error of each key's topic partition, in order. It
 // does not retry.
 func (l *OffsetLister) LatestOffsets(ctx context.Context, keys []sharecoord.Key) ([]int64, []*kerr.Error) {
-	image, lookups, remote := l.opts.Image(), map[sharecoord.Key]*offsetLookup{}, map[int32][]*offsetLookup{}
-	for _, key := range keys {
-		if key.Group = ""; lookups[key] != nil {
+	image, partitions := l.opts.Image(), make([]txncoord.TopicPartition, len(keys))
+	for i, key := range keys {
+		if t := image.TopicByID(key.TopicID); t != nil {
+			partitions[i] = txncoord.TopicPartition{Topic: t.Name, Partition: key.Partition}
+		}
+	}
+	lookups := l.startLookups(image, partitions, replication.TimestampLatest)
+	offsets, errs := make([]int64, len(keys)), make([]*kerr.Error, len(keys))
+	for i, tp := range partitions {
+		offsets[i], errs[i] = lookups[tp].wait(ctx)
+	}
+	return offsets, errs
+}
+
+// ListOffsets returns the partitions' offsets for a ListOffsets timestamp. It omits the partitions
+// whose lookup failed, and does not retry.
+func (l *OffsetLister) ListOffsets(ctx context.Context, partitions []txncoord.TopicPartition, timestamp int64) map[txncoord.TopicPartition]int64 {
+	offsets := map[txncoord.TopicPartition]int64{}
+	for tp, o := range l.startLookups(l.opts.Image(), partitions, timestamp) {
+		if offset, err := o.wait(ctx); err == nil {
+			offsets[tp] = offset
+		}
+	}
+	return offsets
+}
+
+func (o *offsetLookup) wait(ctx context.Context) (int64, *kerr.Error) {
+	select {
+	case <-o.done:
+	case <-ctx.Done():
+	}
+	select { // A completed lookup counts even if another one used up the time.
+	case <-o.done:
+		return o.offset, o.err
+	default:
+		return 0, kerr.RequestTimedOut
+	}
+}
+
+// startLookups starts one lookup for each distinct partition.
+func (l *OffsetLister) startLookups(image *metadata.Image, partitions []txncoord.TopicPartition, timestamp int64) map[txncoord.TopicPartition]*offsetLookup {
+	lookups, remote := map[txncoord.TopicPartition]*offsetLookup{}, map[int32][]*offsetLookup{}
+	for _, tp := range partitions {
+		if lookups[tp] != nil {
 			continue
 		}
-		o := &offsetLookup{done: make(chan struct{})}
-		if lookups[key] = o; !key.ExistsIn(image) {
+		o := &offsetLookup{partition: tp, timestamp: timestamp, done: make(chan struct{})}
+		lookups[tp] = o
+		switch t := image.TopicByName(tp.Topic); {
+		case t == nil || tp.Partition < 0 || int(tp.Partition) >= len(t.Partitions):
 			o.complete(0, kerr.UnknownTopicOrPartition)
-			continue
-		}
-		t := image.TopicByID(key.TopicID)
-		o.partition = txncoord.TopicPartition{Topic: t.Name, Partition: key.Partition}
-		if leader := t.Partitions[key.Partition].Leader; leader == l.opts.NodeID {
-			o.complete(l.localOffset(o.partition))
-		} else {
+		case t.Partitions[tp.Partition].Leader == l.opts.NodeID:
+			o.complete(l.localOffset(tp, timestamp))
+		default:
+			leader := t.Partitions[tp.Partition].Leader
 			remote[leader] = append(remote[leader], o)
 		}
 	}
@@ -75,26 +116,16 @@ func (l *OffsetLister) LatestOffsets(ctx context.Context, keys []sharecoord.Key)
 			}
 		}
 	}
-	offsets, errs := make([]int64, len(keys)), make([]*kerr.Error, len(keys))
-	for i, key := range keys {
-		key.Group = ""
-		select {
-		case <-lookups[key].done:
-			offsets[i], errs[i] = lookups[key].offset, lookups[key].err
-		case <-ctx.Done():
-			errs[i] = kerr.RequestTimedOut
-		}
-	}
-	return offsets, errs
+	return lookups
 }
 
-func (l *OffsetLister) localOffset(tp txncoord.TopicPartition) (int64, *kerr.Error) {
+func (l *OffsetLister) localOffset(tp txncoord.TopicPartition, timestamp int64) (int64, *kerr.Error) {
 	p := l.local.Partition(tp.Topic, tp.Partition)
 	if p == nil {
 		return 0, kerr.NotLeaderForPartition
 	}
 	found, err := p.ListOffset(replication.ListOffsetsRequest{
-		Timestamp: replication.TimestampLatest, Isolation: replication.ReadUncommitted, CurrentLeaderEpoch: -1,
+		Timestamp: timestamp, Isolation: replication.ReadUncommitted, CurrentLeaderEpoch: -1,
 	})
 	if err != nil {
 		return 0, kerr.OffsetNotAvailable
@@ -107,7 +138,7 @@ func sendOffsetLookups(roundTrip roundTripFunc, queued []*offsetLookup) (remaini
 	var partitions []txncoord.TopicPartition
 	sent := map[txncoord.TopicPartition][]*offsetLookup{}
 	for _, o := range queued {
-		if sent[o.partition] == nil && len(sent) == maxPartitionsPerRequest {
+		if o.timestamp != queued[0].timestamp || sent[o.partition] == nil && len(sent) == maxPartitionsPerRequest {
 			remaining = append(remaining, o)
 			continue
 		}
@@ -122,7 +153,7 @@ func sendOffsetLookups(roundTrip roundTripFunc, queued []*offsetLookup) (remaini
 		entry := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range numbers {
 			entry.Partitions = append(entry.Partitions,
-				kmsg.ListOffsetsRequestTopicPartition{Partition: n, CurrentLeaderEpoch: -1, Timestamp: replication.TimestampLatest})
+				kmsg.ListOffsetsRequestTopicPartition{Partition: n, CurrentLeaderEpoch: -1, Timestamp: queued[0].timestamp})
 		}
 		req.Topics = append(req.Topics, entry)
 	}

@@ -1,0 +1,141 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/history"
+)
+
+// historyTimeout is how long a broker may take to return its history, which it holds in memory.
+const historyTimeout = 2 * time.Second
+
+// HistoryQuery selects the series of a topic, of a group or, if both are empty, of the brokers.
+type HistoryQuery struct {
+	Topic, Group string
+	// Broker restricts the query to one broker. If nil, the series of all brokers are merged.
+	Broker *int32
+}
+
+// History holds evenly spaced samples of the recent past.
+type History struct {
+	IntervalMs int64     `json:"intervalMs"`
+	Times      []float64 `json:"times"` // Unix seconds.
+	// Series holds one value per time, which is nil if unknown. docs/guides/console.md lists the names.
+	Series map[string][]*float32 `json:"series"`
+	// Warnings names the brokers whose data is missing.
+	Warnings []string `json:"warnings"`
+}
+
+// Events lists recent changes of the cluster metadata.
+type Events struct {
+	Since    time.Time       `json:"since,omitzero"` // Start of the recording.
+	Events   []history.Event `json:"events"`         // Newest first.
+	Warnings []string        `json:"warnings"`
+}
+
+// History returns the samples that the brokers retain. It requires DESCRIBE on the cluster. Apache
+// Kafka brokers have no history, which results in a warning.
+func (c *Cluster) History(ctx context.Context, q HistoryQuery) (*History, error) {
+	results, warnings, err := c.queryHistory(ctx, q.Broker, history.Query{Topic: q.Topic, Group: q.Group})
+	if err != nil {
+		return nil, err
+	}
+	merged := history.Merge(results)
+	h := &History{IntervalMs: merged.IntervalMs, Times: []float64{}, Series: merged.Series, Warnings: warnings}
+	for _, ms := range merged.Times {
+		h.Times = append(h.Times, float64(ms)/1000)
+	}
+	return h, nil
+}
+
+// Events returns the events from the broker that has recorded them longest. It requires DESCRIBE on
+// the cluster.
+func (c *Cluster) Events(ctx context.Context) (*Events, error) {
+	results, warnings, err := c.queryHistory(ctx, nil, history.Query{Events: true})
+	if err != nil {
+		return nil, err
+	}
+	if len(results) == 0 {
+		return &Events{Events: []history.Event{}, Warnings: warnings}, nil
+	}
+	// Every broker sees every change, so one response is complete.
+	oldest := slices.MinFunc(results, func(a, b *history.Result) int { return a.Since.Compare(b.Since) })
+	return &Events{Since: oldest.Since, Events: append([]history.Event{}, oldest.Events...), Warnings: []string{}}, nil
+}
+
+// queryHistory sends q to one broker, or to all if only is nil. It returns a warning for each broker
+// without a result.
+func (c *Cluster) queryHistory(ctx context.Context, only *int32, q history.Query) (results []*history.Result, warnings []string, err error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	resp, err := req.RequestWith(ctx, c.raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	brokers := slices.DeleteFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return only != nil && b.NodeID != *only })
+	if only != nil && len(brokers) == 0 {
+		return nil, nil, errorf(ErrNotFound, "broker %d is not registered", *only)
+	}
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	all, errs := make([]*history.Result, len(brokers)), make([]error, len(brokers))
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		if !b.IsFenced {
+			wg.Go(func() { all[i], errs[i] = c.requestHistory(ctx, b.NodeID, q) })
+		}
+	}
+	wg.Wait()
+	warnings = []string{}
+	for i, b := range brokers {
+		reason := ""
+		switch {
+		case IsAuthorizationError(errs[i]):
+			return nil, nil, fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[i])
+		case errs[i] != nil:
+			reason = ErrorMessage(errs[i])
+		case b.IsFenced:
+			reason = "it is fenced"
+		case all[i] == nil:
+			reason = "it does not support the history"
+		case all[i].IntervalMs == 0:
+			reason = "it has " + config.HistoryEnable.Name() + "=false"
+		default:
+			results = append(results, all[i])
+			continue
+		}
+		warnings = append(warnings, fmt.Sprintf("The history of broker %d is missing: %s.", b.NodeID, reason))
+	}
+	return results, warnings, nil
+}
+
+// requestHistory returns nil if the broker ignores the query.
+func (c *Cluster) requestHistory(ctx context.Context, id int32, q history.Query) (result *history.Result, err error) {
+	query, err := json.Marshal(q)
+	if err != nil {
+		return nil, err
+	}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(history.Tag, query)
+	raw, err := request(ctx, c.raw.Broker(int(id)), req)
+	if err != nil {
+		return nil, err
+	}
+	resp := raw.(*kmsg.DescribeClusterResponse)
+	err = kerr.ErrorForCode(resp.ErrorCode)
+	resp.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == history.Tag {
+			err = json.Unmarshal(value, &result)
+		}
+	})
+	return result, err
+}

@@ -1,0 +1,162 @@
+package metrics
+
+import (
+	"context"
+	"time"
+
+	"minikafka/broker/internal/network"
+	"minikafka/groupcoord"
+	"minikafka/internal/history"
+	"minikafka/internal/lockname"
+	"minikafka/replication"
+	"minikafka/txncoord"
+)
+
+// maxSampledPositions is the number of groups plus committed offsets above which lag is unknown.
+const maxSampledPositions = 100_000
+
+// ListOffsetsFunc returns the offsets for a ListOffsets timestamp from the partitions' leaders. It
+// omits the partitions whose lookup failed.
+type ListOffsetsFunc func(ctx context.Context, partitions []txncoord.TopicPartition, timestamp int64) map[txncoord.TopicPartition]int64
+
+// Sampler turns a broker's cumulative counters into history samples. It is not safe for concurrent
+// use.
+type Sampler struct {
+	ListOffsets ListOffsetsFunc
+
+	last       counterSample
+	lastTotals replication.Stats
+	lastTopics map[string]topicCounters // Only topics with a nonzero counter.
+}
+
+// topicCounters holds a topic's cumulative counters, indexed by history.Field.
+type topicCounters [history.DiskBytes]int64
+
+func countersOf(s *replication.Stats) topicCounters {
+	return topicCounters{
+		history.BytesIn: s[replication.BytesIn], history.BytesOut: s[replication.BytesOut], history.RecordsIn: s[replication.MessagesIn],
+		history.Errors: s[replication.FailedProduceRequests] + s[replication.FailedFetchRequests],
+	}
+}
+
+// rates returns the per-second increase since old. Counters that decreased belong to a recreated
+// topic and started at zero.
+func (c topicCounters) rates(old topicCounters, seconds float64) (v history.TopicValues) {
+	for f := range c {
+		if c[f] < old[f] {
+			old = topicCounters{}
+		}
+	}
+	for f := range c {
+		v[f] = float32(float64(c[f]-old[f]) / seconds)
+	}
+	return v
+}
+
+// Reset starts the first sampling period at now.
+func (s *Sampler) Reset(now time.Time) { s.last.takenAt = now }
+
+// Sample returns the current state of a running broker, with rates since the previous call. Values
+// that cannot be collected before ctx is done are unknown. The caller sets the sample's time.
+func (s *Sampler) Sample(ctx context.Context, src *Sources) *history.Sample {
+	now := counterSample{takenAt: time.Now(), requests: src.Network.Requests}
+	seconds := max(now.takenAt.Sub(s.last.takenAt), time.Millisecond).Seconds()
+	totals, topics := src.Partitions.Stats()
+	sample := &history.Sample{Topics: make(map[string]history.TopicValues, len(topics))}
+	rates := countersOf(&totals).rates(countersOf(&s.lastTotals), seconds)
+	copy(sample.Broker[:], rates[:])
+	sampleRequests(sample, &now, &s.last, seconds)
+
+	sizes, counters := src.Partitions.TopicSizes(), map[string]topicCounters{}
+	var diskBytes int64
+	for i := range topics {
+		name, c := topics[i].Topic, countersOf(&topics[i].Stats)
+		if c != (topicCounters{}) {
+			counters[name] = c
+		}
+		v := c.rates(s.lastTopics[name], seconds)
+		v[history.DiskBytes], diskBytes = float32(sizes[name]), diskBytes+sizes[name]
+		sample.Topics[name] = v
+	}
+	sample.Broker[history.DiskBytes] = float32(diskBytes)
+	s.last, s.lastTotals, s.lastTopics = now, totals, counters
+	s.sampleLag(ctx, sample, src)
+	return sample
+}
+
+func sampleRequests(sample *history.Sample, now, last *counterSample, seconds float64) {
+	var requests, errors int64
+	for i := range now.requests {
+		api := &now.requests[i]
+		if api.Name == "FetchConsumer" || api.Name == "FetchFollower" {
+			continue // Fetch includes them.
+		}
+		old := last.apiStats(api.Name)
+		requests += api.TotalTime().Count() - old.TotalTime().Count()
+		for slot, n := range api.ErrorCounts {
+			if code := slot - 1; code != 0 {
+				errors += n - old.ErrorCounts[slot]
+			}
+		}
+	}
+	sample.Broker[history.Requests], sample.Broker[history.Errors] = float32(float64(requests)/seconds), float32(float64(errors)/seconds)
+	quantile := func(name string, stage func(*network.APIStats) network.LatencyHistogram, q float64) float32 {
+		recent := stage(now.apiStats(name)).AddScaled(stage(last.apiStats(name)), -1)
+		if recent.Count() <= 0 {
+			return history.Unknown()
+		}
+		return float32(toMilliseconds(recent.Quantile(q)))
+	}
+	sample.Broker[history.ProduceP50Ms] = quantile("Produce", (*network.APIStats).TotalTime, 0.5)
+	sample.Broker[history.ProduceP99Ms] = quantile("Produce", (*network.APIStats).TotalTime, 0.99)
+	// The total time of a fetch is mostly its wait for new records.
+	sample.Broker[history.FetchP99Ms] = quantile("FetchConsumer", (*network.APIStats).LocalTime, 0.99)
+}
+
+// sampleLag adds the lag of the groups that this broker coordinates.
+func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *Sources) {
+	summary := src.Groups.Summary(ctx, maxSampledPositions)
+	if summary.LimitExceeded() || ctx.Err() != nil {
+		sample.Broker[history.Lag] = history.Unknown()
+		for name, v := range sample.Topics {
+			v[history.Lag] = history.Unknown()
+			sample.Topics[name] = v
+		}
+		return
+	}
+	forEachPosition := func(f func(g *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position)) {
+		for i := range summary.Groups {
+			g := &summary.Groups[i]
+			for _, positions := range [][]groupcoord.Position{g.Committed, g.Uncommitted} {
+				for _, p := range positions {
+					if t := src.Image.TopicByName(p.Topic); t != nil && int(p.Partition) < len(t.Partitions) && !lockname.IsToken(g.Group, p.Topic) {
+						f(g, txncoord.TopicPartition{Topic: p.Topic, Partition: p.Partition}, p)
+					}
+				}
+			}
+		}
+	}
+	var all, uncommitted []txncoord.TopicPartition
+	forEachPosition(func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
+		if all = append(all, tp); p.Offset < 0 {
+			uncommitted = append(uncommitted, tp)
+		}
+	})
+	ends, starts := s.ListOffsets(ctx, all, replication.TimestampLatest), s.ListOffsets(ctx, uncommitted, replication.TimestampEarliest)
+	sample.Groups = make(map[string]history.GroupValues, len(summary.Groups))
+	for _, g := range summary.Groups {
+		sample.Groups[g.Group] = history.GroupValues{Members: float32(g.Members)}
+	}
+	forEachPosition(func(g *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
+		start, hasStart := starts[tp]
+		lag := history.Unknown()
+		if end, ok := ends[tp]; ok && (hasStart || p.Offset >= 0) {
+			lag = float32(p.Lag(start, end))
+		}
+		group, topic := sample.Groups[g.Group], sample.Topics[p.Topic]
+		group.Lag += lag
+		topic[history.Lag] += lag
+		sample.Broker[history.Lag] += lag
+		sample.Groups[g.Group], sample.Topics[p.Topic] = group, topic
+	})
+}

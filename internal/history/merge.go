@@ -1,0 +1,70 @@
+package history
+
+// Merge combines the series of several brokers into at most MaxSamples evenly spaced samples. It
+// uses the longest interval of any broker. Latencies are the maximum of the known values, and other
+// series are their sum. Results whose history is disabled or malformed are skipped.
+func Merge(results []*Result) *Result {
+	merged := &Result{Series: map[string][]*float32{}}
+	var valid []*Result
+	for _, r := range results {
+		if r.IntervalMs > 0 {
+			merged.IntervalMs = max(merged.IntervalMs, r.IntervalMs)
+			if len(r.Times) > 0 {
+				valid = append(valid, r)
+			}
+		}
+	}
+	if len(valid) == 0 {
+		return merged
+	}
+	first, last := slotRange(valid, merged.IntervalMs)
+	for slot := first; slot <= last; slot++ {
+		merged.Times = append(merged.Times, slot*merged.IntervalMs)
+	}
+	for _, r := range valid {
+		for name, values := range r.Series {
+			if len(values) != len(r.Times) {
+				continue
+			}
+			if merged.Series[name] == nil {
+				merged.Series[name] = make([]*float32, len(merged.Times))
+			}
+			previous := first - 1
+			for i, t := range r.Times {
+				// A broker with a shorter interval contributes its first sample of each slot.
+				if slot := t / merged.IntervalMs; slot > previous && slot <= last {
+					merged.Series[name][slot-first], previous = combine(name, merged.Series[name][slot-first], values[i]), slot
+				}
+			}
+		}
+	}
+	return merged
+}
+
+// slotRange returns the first and last slot to merge, where a slot is a time divided by intervalMs.
+func slotRange(results []*Result, intervalMs int64) (first, last int64) {
+	first = results[0].Times[0] / intervalMs
+	for _, r := range results {
+		first, last = min(first, r.Times[0]/intervalMs), max(last, r.Times[len(r.Times)-1]/intervalMs)
+	}
+	// Omit the newest slot while a broker has yet to sample it, because the sum would dip.
+	for _, r := range results {
+		if r.Times[len(r.Times)-1]/intervalMs == last-1 {
+			last--
+			break
+		}
+	}
+	return max(first, last-MaxSamples+1), last
+}
+
+func combine(name string, a, b *float32) *float32 {
+	switch {
+	case a == nil:
+		return b
+	case b == nil:
+		return a
+	case name == ProduceP50Ms.String(), name == ProduceP99Ms.String(), name == FetchP99Ms.String():
+		return new(max(*a, *b))
+	}
+	return new(*a + *b)
+}
