@@ -48,6 +48,11 @@ func jaasProperties(options string, v *config.Values) (_ map[string]string, find
 	if err != nil {
 		return nil, nil, err
 	}
+	// A node that is only a broker binds no controller listener, but authenticates to one.
+	outbound := config.ControllerListener(v)
+	if protocol, err := config.ListenerSecurityProtocol(v, outbound); err == nil {
+		controllers = append(controllers, config.Listener{Name: outbound, Protocol: protocol})
+	}
 	properties := map[string]string{}
 	for _, l := range append(brokers, controllers...) {
 		if l.Protocol != config.SASLPlaintext && l.Protocol != config.SASLSSL {
