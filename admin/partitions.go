@@ -51,46 +51,6 @@ func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) 
 	return err
 }
 
-// ReplicaChange holds a partition's replicas before and after a reassignment.
-type ReplicaChange struct {
-	Partition int32   `json:"partition"`
-	From      []int32 `json:"from"`
-	To        []int32 `json:"to"`
-}
-
-// SetReplicationFactor starts reassigning a topic's partitions to factor replicas each, unless
-// dryRun is set, and returns the partitions that change. It does not wait for the new replicas.
-func (c *Cluster) SetReplicationFactor(ctx context.Context, topic string, factor int, dryRun bool) ([]ReplicaChange, error) {
-	t, err := c.FindTopic(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	brokers, err := c.ListBrokers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if factor < 1 || factor > len(brokers) {
-		return nil, errorf(ErrInvalidArgument, "replication factor must be between 1 and the broker count (%d)", len(brokers))
-	}
-	var req kadm.AlterPartitionAssignmentsReq
-	changes, assignment := []ReplicaChange{}, AssignReplicas(t.Partitions, brokers, factor)
-	for _, p := range t.Partitions.Sorted() {
-		// Unchanged lists are sent too, because they replace a reassignment in progress.
-		req.Assign(topic, p.Partition, assignment[p.Partition])
-		if !slices.Equal(p.Replicas, assignment[p.Partition]) {
-			changes = append(changes, ReplicaChange{p.Partition, p.Replicas, assignment[p.Partition]})
-		}
-	}
-	if dryRun {
-		return changes, nil
-	}
-	results, err := c.AlterPartitionAssignments(ctx, req)
-	for _, r := range results.Sorted() {
-		err = cmp.Or(err, WithBrokerMessage(r.Err, r.ErrMessage))
-	}
-	return changes, err
-}
-
 // Election is the outcome of a leader election on several partitions. Partitions that needed no
 // election are not counted.
 type Election struct {

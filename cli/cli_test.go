@@ -255,8 +255,12 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 	s := newTestCLI(t, brokertest.StartWithSingleController(t, 3).Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "3", "-r", "1"), "Created")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "4"), "failed to alter topic orders to 4 replicas: replication factor must be between 1 and the broker count (3)")
+	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "2", "--dry-run"), "Would change 3 partitions")
+	require.Contains(t, s.run("", "topic", "list", "orders", "-o", "json"), `"replicationFactor": 1,`)
 	for _, replicas := range []string{"3", "2"} {
-		require.Equal(t, "Changed topic orders.\n", s.run("", "topic", "alter", "orders", "-r", replicas))
+		require.Eventually(t, func() bool { // The previous reassignment may still be running.
+			return s.run("", "topic", "alter", "orders", "-r", replicas) == "Changed topic orders.\n"
+		}, time.Minute, 20*time.Millisecond)
 		require.Eventually(t, func() bool {
 			text := s.run("", "topic", "list", "orders", "-o", "json")
 			return strings.Contains(text, `"replicationFactor": `+replicas+`,`) && strings.Contains(text, `"underReplicated": 0,`)

@@ -16,7 +16,7 @@ import (
 
 func clusterCommand() *cobra.Command {
 	return parentCommand("cluster", "Show brokers, health and the controller quorum, and balance partitions", clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand(),
-		clusterBalanceCommand())
+		clusterBalanceCommand(), clusterAutoscaleCommand())
 }
 
 func clusterInfoCommand() *cobra.Command {

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
+	"minikafka/admin/balance"
+	"minikafka/admin/balance/planner"
 )
 
 func topicCommand() *cobra.Command {
@@ -162,9 +165,13 @@ func topicAlterCommand() *cobra.Command {
 	f.IntVarP(&replicas, "replication-factor", "r", 0, "new replication factor; starts a partition reassignment")
 	f.StringArrayVarP(&configs, "config", "c", nil, "topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
+	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
 		if partitions == 0 && replicas == 0 && len(configs)+len(unset) == 0 {
 			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset", args[0])
+		}
+		if *dryRun && (partitions != 0 || len(configs)+len(unset) > 0) {
+			return usageError("topic alter %s: --dry-run applies only to --replication-factor", args[0])
 		}
 		configValues, err := parseConfigs(configs)
 		if err != nil {
@@ -172,6 +179,9 @@ func topicAlterCommand() *cobra.Command {
 		}
 		if _, err := s.lookupTopic(args[0]); err != nil {
 			return err
+		}
+		if *dryRun {
+			return s.previewReplicationFactor(args[0], replicas)
 		}
 		if len(configs)+len(unset) > 0 {
 			if err := s.ChangeTopicConfigs(s.ctx, args[0], admin.ConfigChange{Set: configValues, Unset: unset}); err != nil {
@@ -184,7 +194,7 @@ func topicAlterCommand() *cobra.Command {
 			}
 		}
 		if replicas != 0 {
-			if _, err := s.SetReplicationFactor(s.ctx, args[0], replicas, false); err != nil {
+			if err := s.setReplicationFactor(args[0], replicas, partitions); err != nil {
 				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
 			}
 		}
@@ -193,6 +203,37 @@ func topicAlterCommand() *cobra.Command {
 		}
 		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
 	}), (*session).topicNames)
+}
+
+// setReplicationFactor starts the reassignment of a topic that has at least the given number of
+// partitions. Partitions that were just added may not be in the metadata yet.
+func (s *session) setReplicationFactor(topic string, replicas, partitions int) error {
+	for {
+		t, err := s.lookupTopic(topic)
+		if err != nil {
+			return err
+		}
+		if len(t.Partitions) >= partitions {
+			_, err = balance.ChangeReplicationFactor(s.ctx, s.client, topic, replicas, false)
+			return err
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func (s *session) previewReplicationFactor(topic string, replicas int) error {
+	plan, err := balance.ChangeReplicationFactor(s.ctx, s.client, topic, replicas, true)
+	if err != nil {
+		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
+	}
+	return s.printResult(append([]planner.Move{}, plan.Moves...), func() {
+		rows := [][]string{{"PARTITION", "REPLICAS", "COPY"}}
+		for _, m := range plan.Moves {
+			rows = append(rows, []string{fmt.Sprint(m.Partition), formatChange(formatIDs(m.From), formatIDs(m.To)), formatBytes(m.Bytes)})
+		}
+		s.printTable(rows...)
+		s.printf("\nWould change %s and copy %s.\n", pluralize(len(plan.Moves), "partition"), formatBytes(plan.Bytes))
+	})
 }
 
 func topicDeleteCommand() *cobra.Command {

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
+	"minikafka/admin/balance"
+	"minikafka/admin/balance/planner"
 )
 
 type topicSpec struct {
@@ -69,8 +71,8 @@ func handleAddPartitions(ctx context.Context, c *clusterClient, r *http.Request)
 }
 
 type replicaChangesResponse struct {
-	Partitions []admin.ReplicaChange `json:"partitions"`
-	Done       bool                  `json:"done"` // Done is true if the reassignment has started.
+	Partitions []planner.Move `json:"partitions"`
+	Done       bool           `json:"done"` // Done is true if the reassignment has started.
 }
 
 func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -81,8 +83,8 @@ func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.R
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
-	changes, err := c.SetReplicationFactor(ctx, r.PathValue("topic"), req.ReplicationFactor, req.DryRun)
-	return replicaChangesResponse{changes, !req.DryRun}, admin.MutationError(err, "")
+	plan, err := balance.ChangeReplicationFactor(ctx, c.raw, r.PathValue("topic"), req.ReplicationFactor, req.DryRun)
+	return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), !req.DryRun}, admin.MutationError(err, "")
 }
 
 type deleteRecordsRequest struct {

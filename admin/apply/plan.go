@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"minikafka/admin"
+	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 )
 
@@ -100,6 +101,8 @@ type planner struct {
 	spec  *Spec
 	state *snapshot
 	opts  *Options
+	// placement is the snapshot's placement after the reassignments that are planned so far.
+	placement placement.Snapshot
 	// pruned holds the scope in which each kind is pruned. It is empty without Options.Prune.
 	pruned map[Kind]*scope
 }
@@ -107,7 +110,7 @@ type planner struct {
 // buildPlan compares spec with state. It performs no I/O. The error wraps ErrInvalid. Whether the
 // options permit data loss or a lockout is checked separately, by checkPermitted.
 func buildPlan(spec *Spec, state *snapshot, opts *Options) (*plan, error) {
-	p := &planner{spec: spec, state: state, opts: opts, pruned: map[Kind]*scope{}}
+	p := &planner{spec: spec, state: state, opts: opts, placement: state.placement, pruned: map[Kind]*scope{}}
 	if id := spec.clusterID; id.value != "" && id.value != state.clusterID {
 		p.addf(id.pos, "the file is for cluster %s, but this is cluster %s", id.value, state.clusterID)
 	}

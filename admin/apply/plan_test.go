@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
+	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 )
 
@@ -36,6 +37,7 @@ func snapshotOf(spec *Spec) *snapshot {
 	s.clusterID, s.mayAlterCluster, s.acls = "test", true, map[admin.ACL]bool{}
 	for id := range int32(3) {
 		s.brokers = append(s.brokers, kadm.BrokerDetail{NodeID: id + 1})
+		s.placement.Brokers = append(s.placement.Brokers, placement.Broker{ID: id + 1})
 		s.settings[brokerResource(id+1)] = map[string]string{}
 		s.effective[brokerResource(id+1)] = map[string]string{"log.retention.hours": "168", "log.retention.bytes": "-1", "log.cleanup.policy": "delete"}
 	}
@@ -53,6 +55,7 @@ func snapshotOf(spec *Spec) *snapshot {
 		for p := range int32(max(1, want.partitions.value)) {
 			replicas := []int32{1, 2, 3}[:max(1, want.replicationFactor.value)]
 			s.topics[r.name].partitions[p] = kadm.PartitionDetail{Partition: p, Replicas: replicas, ISR: replicas}
+			s.placement.Partitions = append(s.placement.Partitions, placement.Partition{Topic: r.name, Partition: p, Leader: 1, Replicas: replicas, ISR: replicas})
 		}
 	}
 	for acl := range spec.acls {

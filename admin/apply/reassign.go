@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/admin"
+	"minikafka/admin/balance"
 )
 
 // This file plans replication factor changes. It is pure, like plan.go.
@@ -63,6 +63,17 @@ func (s *snapshot) needsThrottleRates(spec *Spec) bool {
 	return false
 }
 
+// needsPlacement reports whether a plan for spec may change a replication factor.
+func (s *snapshot) needsPlacement(spec *Spec) bool {
+	for r, want := range spec.resources {
+		if topic := s.topics[r.name]; r.kind == Topics && topic != nil && want.replicationFactor.value != 0 &&
+			!slices.Equal(topic.replicationFactors(), []int{want.replicationFactor.value}) {
+			return !s.reassigning
+		}
+	}
+	return false
+}
+
 func (p *planner) checkBrokerCount(r resource) bool {
 	want := p.spec.resources[r].replicationFactor
 	if want.value > len(p.state.brokers) {
@@ -88,8 +99,16 @@ func (p *planner) planReplicationFactor(r resource, want located[int], topic *to
 		c.Deferred = reassignmentRunning
 		return
 	}
-	c.replicas = admin.AssignReplicas(topic.partitions, p.state.brokers, want.value)
-	maps.DeleteFunc(c.replicas, func(partition int32, _ []int32) bool { return len(topic.partitions[partition].Replicas) == want.value })
+	plan := balance.PlanReplicationFactor(p.placement, r.name, want.value)
+	if len(plan.Blocked) > 0 {
+		c.Deferred = fmt.Sprintf("partition %d: %s", plan.Blocked[0].Partition, plan.Blocked[0].Reason)
+		return
+	}
+	c.replicas = map[int32][]int32{}
+	for _, m := range plan.Moves {
+		c.replicas[m.Partition] = m.To
+	}
+	p.placement = p.placement.Apply(plan.Moves) // The next topic must count this load.
 	p.awaitsReassignment = true
 }
 
@@ -115,7 +134,7 @@ func (p *planner) planThrottles(resources []resource) {
 		}
 	}
 	for _, c := range slices.Clone(p.changes) {
-		if c.step == stepReassign {
+		if c.step == stepReassign && c.Deferred == "" {
 			p.planThrottleTopic(c, removed, added)
 		}
 	}
@@ -159,15 +178,14 @@ func (p *planner) planUnthrottleTopic(topic resource, removedRates map[resource]
 func movingReplicas(topic *topicState, target map[int32][]int32) (sides [2][][2]int32) {
 	for _, partition := range slices.Sorted(maps.Keys(target)) {
 		current := topic.partitions[partition].Replicas
-		if len(target[partition]) < len(current) {
+		added := slices.DeleteFunc(slices.Clone(target[partition]), func(id int32) bool { return slices.Contains(current, id) })
+		if len(added) == 0 {
 			continue // Removing a replica copies no data.
 		}
-		for _, id := range target[partition] {
-			side := 1
-			if slices.Contains(current, id) {
-				side = 0
+		for side, ids := range [2][]int32{current, added} {
+			for _, id := range ids {
+				sides[side] = append(sides[side], [2]int32{partition, id})
 			}
-			sides[side] = append(sides[side], [2]int32{partition, id})
 		}
 	}
 	return sides

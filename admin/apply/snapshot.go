@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/admin/balance"
+	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 )
 
@@ -33,6 +35,8 @@ type snapshot struct {
 	effective map[resource]map[string]string
 	acls      map[admin.ACL]bool // Nil if the cluster has no authorizer.
 	users     map[string][]int8  // SCRAM mechanisms by user name.
+	// placement holds racks, disks and replica sizes. It is read only to change a replication factor.
+	placement placement.Snapshot
 
 	// hasUserTopics is false only if no topic exists, including topics hidden from the caller.
 	hasUserTopics bool
@@ -173,6 +177,9 @@ func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune boo
 	}
 	if !spec.sections[Brokers] && (spec.sections[ACLs] || r.needsThrottleRates(spec)) {
 		err = r.readBrokerConfigs(ctx)
+	}
+	if err == nil && r.needsPlacement(spec) {
+		r.placement, err = balance.VisibleSnapshot(ctx, client)
 	}
 	if err == nil && spec.sections[Users] {
 		err = r.readBrokerAuthentication(ctx)

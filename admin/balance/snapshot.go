@@ -100,6 +100,8 @@ type writeSample struct {
 // collector observes a cluster.
 type collector struct {
 	client *kgo.Client
+	// allowHiddenTopics omits the topics that the principal may not describe, instead of failing.
+	allowHiddenTopics bool
 
 	mu sync.Mutex // Serializes observations. Requests under it have timeouts.
 	// source is the broker to read metadata from, or -1. Reading from one broker keeps successive
@@ -203,7 +205,7 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 	if err := c.addPartitions(o, metadata, reassignments); err != nil {
 		return nil, err
 	}
-	if err := checkHiddenTopics(ctx, source, o); err != nil {
+	if err := checkHiddenTopics(ctx, source, o); err != nil && !c.allowHiddenTopics {
 		return nil, err
 	}
 	c.reassignments = reassignments

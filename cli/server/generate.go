@@ -21,6 +21,7 @@ func generateCommand() *cobra.Command {
 	var nodes int
 	var hosts hostFlags
 	var tls, sasl bool
+	var autoscale string
 	cmd := &cobra.Command{
 		Use:   "generate compose|systemd|properties|k8s|prometheus|alerts|grafana",
 		Short: "Print a deployment or monitoring configuration file",
@@ -35,6 +36,9 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if err := checkSecurityFlags(args[0]); err != nil && (tls || sasl) {
 				return err
 			}
+			if autoscale != "" && (args[0] != "k8s" || nodes == 1) {
+				return errors.New("--autoscale applies only to k8s with --nodes 3 or 5")
+			}
 			if text, err := hosts.render(args[0], nodes); err != nil || text != "" {
 				_, writeErr := fmt.Fprint(cmd.OutOrStdout(), text)
 				return errors.Join(err, writeErr)
@@ -43,10 +47,14 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if errors.Is(err, fs.ErrNotExist) {
 				text, err = generatedFiles.ReadFile("generate/" + deploymentFileName(args[0], nodes, tls, sasl))
 			}
+			output := string(text)
+			if err == nil && autoscale != "" {
+				output, err = addAutoscaler(output, autoscale, nodes, tls || sasl)
+			}
 			if err != nil {
 				return err
 			}
-			_, err = cmd.OutOrStdout().Write(text)
+			_, err = fmt.Fprint(cmd.OutOrStdout(), output)
 			return err
 		},
 	}
@@ -54,6 +62,7 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	cmd.Flags().IntVar(&nodes, "nodes", 1, "number of nodes: 1, 3 or 5")
 	cmd.Flags().BoolVar(&tls, "tls", false, "compose, k8s and prometheus: encrypt all connections with TLS")
 	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
+	cmd.Flags().StringVar(&autoscale, "autoscale", "", "k8s only: add an autoscaler that keeps the number of brokers within MIN:MAX")
 	return cmd
 }
 

@@ -22,7 +22,11 @@ import (
 // manifest.
 func podEnvironment(t *testing.T, text string, index int) (name string, environment map[string]string) {
 	t.Helper()
-	_, text, found := strings.Cut(text, "\nkind: StatefulSet\n")
+	setName := "minikafka"
+	if index >= firstAutoscaledID {
+		setName = "minikafka-brokers"
+	}
+	_, text, found := strings.Cut(text, "\nkind: StatefulSet\nmetadata:\n  name: "+setName+"\n")
 	require.True(t, found)
 	var set struct {
 		Spec struct {
@@ -36,7 +40,7 @@ func podEnvironment(t *testing.T, text string, index int) (name string, environm
 		}
 	}
 	require.NoError(t, yaml.Unmarshal([]byte(text), &set))
-	name = fmt.Sprint("minikafka-", index)
+	name = fmt.Sprint(setName, "-", index)
 	environment = map[string]string{}
 	for _, v := range set.Spec.Template.Spec.Containers[0].Env {
 		environment[v.Name] = strings.NewReplacer("$(POD)", name, "$(INDEX)", fmt.Sprint(index)).Replace(v.Value)
@@ -96,7 +100,7 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
 	t.Parallel()
 	dir, network := filepath.Join(t.TempDir(), "secrets"), &containerNetwork{bound: map[string]string{}}
-	text := strings.ReplaceAll(runGenerate(t, "k8s", "--nodes", "3", "--tls", "--sasl"), "/etc/kafka/secrets", dir)
+	text := strings.ReplaceAll(runGenerate(t, "k8s", "--nodes", "3", "--tls", "--sasl", "--autoscale", "3:4"), "/etc/kafka/secrets", dir)
 	secrets := RootCommand("dev")
 	secrets.SetArgs(append([]string{"secrets", dir}, strings.Fields(regexp.MustCompile(`minikafka secrets \S+ (.*)`).FindStringSubmatch(text)[1])...))
 	require.NoError(t, secrets.Execute())
@@ -119,4 +123,19 @@ func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
 	requireSecuredClusterServes(t, network, dir, "minikafka-0.minikafka-nodes:9092")
 	requirePrometheusScrapes(t, network, dir, []string{"--nodes", "3", "--tls", "--sasl"},
 		strings.NewReplacer("-1:", "-0.minikafka-nodes:", "-2:", "-1.minikafka-nodes:", "-3:", "-2.minikafka-nodes:"))
+
+	// A pod of the autoscaled StatefulSet joins as a broker.
+	name, environment := podEnvironment(t, text, firstAutoscaledID)
+	require.Equal(t, "broker", environment["KAFKA_PROCESS_ROLES"])
+	b, err := network.start(t.Context(), name, environment, t.TempDir(), nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = b.Stop(context.Background()) })
+}
+
+func TestGenerateRejectsInvalidAutoscaleLimits(t *testing.T) {
+	for _, args := range []string{"3", "3:3", "2:5", "6:5", "3:5x", "3:1000", "3:5 --nodes 1"} {
+		cmd := RootCommand("dev")
+		cmd.SetArgs(strings.Fields("generate k8s --nodes 3 --autoscale " + args))
+		require.ErrorContains(t, cmd.Execute(), "--autoscale", args)
+	}
 }

@@ -1,0 +1,211 @@
+// Package autoscale adds and removes brokers as the load changes. It is a Kafka client: a pure
+// state machine chooses the number of brokers, a Provisioner starts and stops them, and package
+// balance moves the replicas. A broker is stopped only after it has been drained.
+package autoscale
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin/balance"
+	"minikafka/admin/state"
+	"minikafka/admin/task"
+	"minikafka/health"
+)
+
+// LockName is the name of the lock that the active autoscaler holds.
+const LockName = "minikafka.autoscale"
+
+const (
+	operationKey = "autoscale/operation"
+	// observeTimeout bounds the requests that read the cluster in one round.
+	observeTimeout = time.Minute
+)
+
+// Provisioner starts and stops brokers. Its methods must be idempotent, because a call is repeated
+// after an error and after a failover. They need not wait for the brokers.
+type Provisioner interface {
+	// ScaleUp ensures that the cluster will have at least count brokers. registered lists the brokers
+	// that existed when the operation started. ScaleUp must not stop a broker.
+	ScaleUp(ctx context.Context, count int, registered []int32) error
+	// CheckRemoval returns an error if ScaleDown could not stop the broker. It precedes the drain.
+	CheckRemoval(ctx context.Context, id int32) error
+	// ScaleDown permanently stops an empty broker, and no other.
+	ScaleDown(ctx context.Context, id int32) error
+}
+
+// Options configures an Autoscaler. All numbers must be positive, except the two delays.
+type Options struct {
+	Min, Max int // Limits of the number of brokers, including brokers that are voters.
+	// The load at which a broker is full: the size of its replicas as a percentage of its disks, the
+	// bytes per second written to its replicas, and their number.
+	TargetDiskPercent, TargetWriteRate float64
+	TargetReplicas                     int
+	// UpAfter and DownAfter are how long the load must be high or low before scaling starts.
+	UpAfter, DownAfter time.Duration
+	// ProvisionTimeout bounds a call of the Provisioner, and is the time after which a broker that
+	// has not started or stopped is reported.
+	ProvisionTimeout time.Duration
+	Interval         time.Duration // Time between rounds.
+	Balance          balance.Settings
+}
+
+// Autoscaler scales one cluster. It is not safe for concurrent use.
+type Autoscaler struct {
+	opts        Options
+	client      *kgo.Client
+	balancer    *balance.Balancer
+	store       *state.Store
+	provisioner Provisioner
+}
+
+// New returns an Autoscaler. It performs no I/O. Only Run needs the provisioner.
+func New(client *kgo.Client, provisioner Provisioner, opts Options) *Autoscaler {
+	return &Autoscaler{opts: opts, client: client, balancer: balance.New(client), store: state.NewStore(client), provisioner: provisioner}
+}
+
+// Demand measures the write rates for the sample time and returns the current demand. It changes
+// nothing and takes no lock.
+func (a *Autoscaler) Demand(ctx context.Context, sample time.Duration) (Demand, error) {
+	snapshot, _, err := a.balancer.Plan(ctx, a.opts.Balance, sample)
+	if err != nil {
+		return Demand{}, err
+	}
+	return computeDemand(snapshot, &a.opts, 1), nil
+}
+
+// scale runs rounds while the lock is held, and continues the operation of the previous holder. It
+// returns only ctx's error or an error of the state topic.
+func (a *Autoscaler) scale(ctx context.Context, env *task.Env) error {
+	r := &runner{Autoscaler: a, env: env, machine: machine{opts: &a.opts}}
+	r.machine.policy.MaxDiskPercent, r.machine.policy.AllowRackViolation = a.opts.Balance.MaxDiskPercent, a.opts.Balance.AllowRackViolation
+	if _, err := a.store.Get(ctx, operationKey, &r.machine.op); err != nil {
+		return err
+	}
+	for {
+		err := r.runRound(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if errors.Is(err, errUnrecorded) {
+			return err // The write may have succeeded, so the next holder must read the state again.
+		}
+		env.Report(err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(a.opts.Interval):
+		}
+	}
+}
+
+var errUnrecorded = errors.New("failed to record the scaling operation")
+
+// runner holds the state of one call of scale.
+type runner struct {
+	*Autoscaler
+	env     *task.Env
+	machine machine
+	status  string // The last logged status.
+}
+
+func (r *runner) runRound(ctx context.Context) error {
+	o, err := r.observe(ctx)
+	if err != nil {
+		// The load is unknown, so it has not been high or low continuously.
+		r.machine.aboveSince, r.machine.belowSince = time.Time{}, time.Time{}
+		return err
+	}
+	demand := computeDemand(o.Snapshot, &r.opts, 1)
+	r.env.SetMetrics([]health.Metric{
+		{Name: "minikafka_autoscale_brokers", Value: float64(demand.Brokers)},
+		{Name: "minikafka_autoscale_desired_brokers", Value: float64(demand.Desired)},
+		{Name: "minikafka_autoscale_needed_brokers", Value: float64(max(demand.ForBytes, demand.ForWriteRate, demand.ForReplicas))},
+	})
+	next := r.machine
+	d := next.step(o)
+	if d.action == actionStartDrain {
+		if err := r.provisioner.CheckRemoval(ctx, d.broker); err != nil {
+			return err
+		}
+	}
+	if next.op.Phase != r.machine.op.Phase {
+		if err := r.store.Put(ctx, operationKey, next.op); err != nil {
+			return fmt.Errorf("%w: %w", errUnrecorded, err)
+		}
+	}
+	if r.machine = next; d.status != r.status && d.status != "" {
+		r.status = d.status
+		r.env.Logger.Info(d.status, "brokers", demand.Brokers, "desired", demand.Desired)
+	}
+	return cmp.Or(r.perform(ctx, d), d.problem)
+}
+
+func (r *runner) perform(ctx context.Context, d decision) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.opts.ProvisionTimeout)
+	defer cancel()
+	switch d.action {
+	case actionNone:
+	case actionUncordon:
+		return r.balancer.Uncordon(ctx, d.broker)
+	case actionStartDrain:
+		return r.balancer.StartDrain(ctx, r.opts.Balance, d.broker)
+	case actionStopDrain:
+		return r.balancer.StopDrain(ctx, d.broker)
+	case actionScaleUp:
+		err = r.provisioner.ScaleUp(ctx, r.machine.op.Count, r.machine.op.Existing)
+		r.machine.provisioned = err == nil
+	case actionScaleDown:
+		err = r.provisioner.ScaleDown(ctx, d.broker)
+		r.machine.provisioned = err == nil
+	}
+	return err
+}
+
+func (a *Autoscaler) observe(ctx context.Context) (o *observation, err error) {
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	defer cancel()
+	o = &observation{}
+	if o.voters, err = a.describeVoters(ctx); err != nil {
+		return nil, fmt.Errorf("failed to describe the controller quorum: %w", err)
+	}
+	status, err := a.balancer.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// The snapshot comes last, so that it is the most recent evidence that a broker is empty.
+	o.Snapshot, _, err = a.balancer.Plan(ctx, a.opts.Balance, 0)
+	for _, drain := range status.Drains {
+		if drain.Drained {
+			o.drained = append(o.drained, drain.Broker)
+		}
+		for i := range o.Brokers { // Plan omits the drains if it cannot read them.
+			o.Brokers[i].Draining = o.Brokers[i].Draining || o.Brokers[i].ID == drain.Broker
+		}
+	}
+	o.now = time.Now()
+	return o, err
+}
+
+func (a *Autoscaler) describeVoters(ctx context.Context) (voters []int32, err error) {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	resp, err := req.RequestWith(ctx, a.client)
+	if err != nil {
+		return nil, err
+	}
+	if resp.ErrorCode != 0 || len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
+		return nil, cmp.Or[error](kerr.ErrorForCode(resp.ErrorCode), kerr.UnknownTopicOrPartition)
+	}
+	quorum := &resp.Topics[0].Partitions[0]
+	for _, v := range quorum.CurrentVoters {
+		voters = append(voters, v.ReplicaID)
+	}
+	return voters, kerr.ErrorForCode(quorum.ErrorCode)
+}
