@@ -81,7 +81,7 @@ func (c *cluster) growAndShrink() {
 
 // runWithKills runs a command to completion while the executor and three brokers are killed.
 func (c *cluster) runWithKills(args ...string) {
-	args = append(args, "--rate", "1MB", "--moves", "8")
+	args = append(args, "--rate", "1MB", "--moves", "24")
 	executor := c.startCommand(args...)
 	for _, victim := range []string{"executor", "source", "target", "controller"} {
 		var move *kmsg.ListPartitionReassignmentsResponseTopicPartition
