@@ -21,6 +21,7 @@ type autoscaleCmd struct {
 	opts                                        autoscale.Options
 	kubernetes                                  autoscale.KubernetesConfig
 	statefulSet, program, targetWrite, httpAddr string
+	leaderRacks                                 []string
 	firstID                                     int32
 	dryRun                                      bool
 }
@@ -51,6 +52,8 @@ interrupted. A broker is always drained before it is removed. See docs/operation
 	flags.DurationVar(&c.opts.DownAfter, "down-after", 30*time.Minute, "how long the load must be low before each removal")
 	flags.DurationVar(&c.opts.ProvisionTimeout, "provision-timeout", 10*time.Minute, "time after which a broker that has not started or stopped is reported")
 	flags.DurationVar(&c.opts.Interval, "interval", balance.DefaultInterval, "time between measurements")
+	flags.DurationVar(&c.opts.RepairAfter, "repair-after", balance.DefaultRepairAfter, "time after which a fenced broker's replicas are rebuilt elsewhere")
+	flags.StringSliceVar(&c.leaderRacks, "leader-racks", nil, "racks that should hold the leaders; default all")
 	flags.StringVar(&c.httpAddr, "http", "", "host:port at which to serve /metrics and /healthz")
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
 		if c.statefulSet == "" && (flags.Changed("first-id") || c.kubernetes != autoscale.KubernetesConfig{}) {
@@ -72,6 +75,7 @@ func (c *autoscaleCmd) validate() (err error) {
 	if o.Balance, err = c.settings(); err != nil {
 		return err
 	}
+	o.Balance.LeaderRacks = c.leaderRacks
 	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(c.targetWrite, "/s")), 10, 64)
 	switch o.TargetWriteRate = float64(rate); {
 	case o.Min < 1 || o.Max < o.Min:
@@ -88,6 +92,8 @@ func (c *autoscaleCmd) validate() (err error) {
 		return usageError("invalid --first-id %d: must not be negative", c.firstID)
 	case o.UpAfter < 0 || o.DownAfter < 0:
 		return usageError("invalid --up-after %v or --down-after %v: must not be negative", o.UpAfter, o.DownAfter)
+	case o.RepairAfter < time.Second:
+		return usageError("invalid --repair-after %v: must be at least 1s", o.RepairAfter)
 	case o.Interval <= 0 || o.ProvisionTimeout <= 0:
 		return usageError("invalid --interval %v or --provision-timeout %v: must be positive", o.Interval, o.ProvisionTimeout)
 	}
@@ -140,8 +146,8 @@ func (c *autoscaleCmd) run(s *session) error {
 		return err
 	}
 	scaler := autoscale.New(s.client, provisioner, c.opts)
-	// A missing ACL should end the command instead of being retried.
-	if _, err := scaler.Demand(ctx, 0); admin.IsAuthorizationError(err) {
+	// A misspelled rack or a missing ACL should end the command instead of being retried.
+	if _, err := scaler.Demand(ctx, 0); admin.IsNotFound(err) || admin.IsAuthorizationError(err) {
 		return err
 	}
 	env, stopServer, err := s.watchEnv(c.httpAddr)

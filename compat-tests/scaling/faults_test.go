@@ -38,7 +38,9 @@ func TestGrowAndShrinkSurviveKills(t *testing.T) {
 			racks[threeRacks(id)] = true
 		}
 		if len(racks) < 3 {
-			reported.Do(func() { t.Errorf("%s-%d has replicas %v in only %d racks", p.Topic, p.Partition, p.Replicas, len(racks)) })
+			reported.Do(func() {
+				t.Errorf("%s-%d has replicas %v in only %d racks", p.Topic, p.Partition, p.Replicas, len(racks))
+			})
 		}
 	})
 	const workloadPartitions = 14

@@ -54,7 +54,9 @@ type Options struct {
 	// has not started or stopped is reported.
 	ProvisionTimeout time.Duration
 	Interval         time.Duration // Time between rounds.
-	Balance          balance.Settings
+	// Balance and RepairAfter configure the moves; see balance.WatchOptions.
+	Balance     balance.Settings
+	RepairAfter time.Duration
 }
 
 // Autoscaler scales one cluster. It is not safe for concurrent use.

@@ -194,10 +194,10 @@ func TestDrainIsCanceled(t *testing.T) {
 
 func TestUnsafeRemovalDoesNotStart(t *testing.T) {
 	for obstacle, disturb := range map[string]func(*simulation){
-		"broker 2 is fenced":              func(s *simulation) { s.update(2, func(b *planner.Broker) { b.Fenced = true }) },
-		"broker 4 is draining":            func(s *simulation) { s.setDraining(4, true) },
-		"under-replicated":                func(s *simulation) { s.Partitions[0].ISR = s.Partitions[0].ISR[:1] },
-		"every broker is a controller":    func(s *simulation) { s.voters = []int32{1, 2, 3, 4, 5} },
+		"broker 2 is fenced":               func(s *simulation) { s.update(2, func(b *planner.Broker) { b.Fenced = true }) },
+		"broker 4 is draining":             func(s *simulation) { s.setDraining(4, true) },
+		"under-replicated":                 func(s *simulation) { s.Partitions[0].ISR = s.Partitions[0].ISR[:1] },
+		"every broker is a controller":     func(s *simulation) { s.voters = []int32{1, 2, 3, 4, 5} },
 		"would span only 1 of its 2 racks": func(s *simulation) { s.update(5, func(b *planner.Broker) { b.Rack = "other" }) },
 	} {
 		s := grownSimulation(t)
