@@ -27,6 +27,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/brokertest"
+	"minikafka/health"
 	"minikafka/internal/vfs"
 )
 
@@ -40,9 +41,12 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	a.validity = 365 * 24 * time.Hour
 	settings := configMap{t, t.TempDir()}
 	settings.update("limit", "1000", "rack", "a")
-	var task *broker.TaskEnv
+	var task, mirror *broker.TaskEnv
 	tasks := []broker.Task{{Name: "test", Run: func(_ context.Context, env *broker.TaskEnv) error {
 		task = env
+		return nil
+	}}, {Name: "mirror.dr", Run: func(_ context.Context, env *broker.TaskEnv) error {
+		mirror = env
 		return nil
 	}}}
 	disks, err := tryStartWithOptions(t, broker.Options{Tasks: tasks, FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
@@ -71,6 +75,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 
 	task.Report(syscall.ENOENT)
 	p.awaitFiring("KafkaBackgroundTaskFailing")
+	provokeMirrorAlerts(p, mirror)
 
 	a.validity = 13 * 24 * time.Hour
 	a.brokerTLSProperties()
@@ -103,6 +108,22 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController", "KafkaReplicationFailing")
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
+}
+
+// provokeMirrorAlerts publishes the series and the error of a mirror that is behind.
+func provokeMirrorAlerts(p *prometheus, env *broker.TaskEnv) {
+	set := func(skipped float64) {
+		var series []health.Metric
+		for name, value := range map[string]float64{"rpo_seconds": 90, "max_rpo_seconds": 60, "failed_partitions": 1, "skipped_offsets_total": skipped} {
+			series = append(series, health.Metric{Name: "minikafka_mirror_" + name, Labels: map[string]string{"mirror": "dr"}, Value: value})
+		}
+		env.SetMetrics(series)
+	}
+	set(0)
+	env.Report(syscall.ECONNREFUSED)
+	p.awaitFiring("KafkaMirrorRPOExceeded", "KafkaMirrorPartitionsFailed", "KafkaMirrorDegraded")
+	set(100)
+	p.awaitFiring("KafkaMirrorSkippedOffsets")
 }
 
 // produceCorruptRecord produces a record to an empty topic and changes a checksummed byte of it in dir.

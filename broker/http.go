@@ -64,7 +64,7 @@ func (b *Broker) metricSources() metrics.Sources {
 		s.Controller, _ = b.cluster.(*controller.Controller)
 	}
 	if s.Running {
-		s.Groups, s.Tasks = b.groups, b.tasks.metrics()
+		s.Groups, s.Tasks = b.groups, append(b.tasks.metrics(), b.mirrorMetrics()...)
 	}
 	return s
 }

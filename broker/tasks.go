@@ -298,6 +298,19 @@ func (r *taskRunner) metrics() (metrics []health.Metric) {
 	return metrics
 }
 
+// mirrorMetrics returns the counters of the mirror partitions that this broker leads or has led.
+func (b *Broker) mirrorMetrics() (metrics []health.Metric) {
+	if b.mirrors == nil {
+		return nil
+	}
+	for _, m := range b.mirrors.Status().Mirrors {
+		labels := map[string]string{"mirror": m.Name}
+		metrics = append(metrics, health.Metric{Name: "minikafka_mirror_bytes_total", Labels: labels, Value: float64(m.Bytes)},
+			health.Metric{Name: "minikafka_mirror_skipped_offsets_total", Labels: labels, Value: float64(m.SkippedOffsets)})
+	}
+	return metrics
+}
+
 // failures returns the tasks whose latest attempt failed.
 func (r *taskRunner) failures() (failures []health.TaskFailure) {
 	for _, env := range r.activeEnvs() {

@@ -70,7 +70,7 @@ func mirrorSummary(d *mirror.Description) [][]string {
 		}
 	}
 	add("Waiting for:", d.BlockedBy, d.BlockedBy != "")
-	add("Lag:", pluralize(d.Lag, "offset"), d.Lag >= 0)
+	add("Lag:", pluralize(d.Lag, "offset")+" as of the last fetch", d.Lag >= 0)
 	add("Topics:", d.TopicPattern, d.TopicPattern != "")
 	add("Exclude:", d.ExcludePattern, d.ExcludePattern != "")
 	add("Prefix:", d.Prefix, d.Prefix != "")

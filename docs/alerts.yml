@@ -93,6 +93,33 @@ groups:
         annotations:
           summary: "A background task on {{ $labels.instance }}, such as applying the state file, is failing."
           description: minikafka cluster health and the broker's log show the error.
+      - alert: KafkaMirrorRPOExceeded
+        expr: max by (job, mirror) (minikafka_mirror_rpo_seconds > minikafka_mirror_max_rpo_seconds)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A failover of mirror {{ $labels.mirror }} would lose the last {{ $value | humanizeDuration }}."
+          description: minikafka mirror describe shows what blocks the checkpoint.
+      - alert: KafkaMirrorPartitionsFailed
+        expr: max by (job, mirror) (minikafka_mirror_failed_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions of mirror {{ $labels.mirror }} have stopped copying."
+          description: The local records are intact. minikafka mirror describe shows the cause and the next step.
+      - alert: KafkaMirrorSkippedOffsets
+        expr: sum by (job, mirror) (increase(minikafka_mirror_skipped_offsets_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} deleted records before they were copied."
+          description: Raise the source's retention or the mirror's rate limit.
+      - alert: KafkaMirrorDegraded
+        expr: max by (job) (minikafka_health_problems{code="mirror_degraded"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A mirror is behind, or cannot copy a topic, a config, an ACL or group offsets.
+          description: minikafka cluster health names the mirror, and minikafka mirror describe shows the errors.
       - alert: KafkaConfigReloadFailing
         expr: minikafka_health_problems{code="config_reload_failing"} > 0
         for: 5m

@@ -18,6 +18,11 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '0x420'}
+      - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '1x420'}
+      - {series: 'minikafka_mirror_max_rpo_seconds{instance="a",mirror="dr"}', values: '60x420'}
+      - {series: 'minikafka_mirror_failed_partitions{instance="a",mirror="dr"}', values: '0x420'}
+      - {series: 'minikafka_mirror_skipped_offsets_total{instance="a",mirror="dr"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="config_reload_failing"}', values: '0x420'}
       - {series: 'minikafka_config_restart_required{instance="a"}', values: '0x420'}
@@ -43,6 +48,11 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '1x420'}
+      - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '90x420'}
+      - {series: 'minikafka_mirror_max_rpo_seconds{instance="a",mirror="dr"}', values: '60x420'}
+      - {series: 'minikafka_mirror_failed_partitions{instance="a",mirror="dr"}', values: '1x420'}
+      - {series: 'minikafka_mirror_skipped_offsets_total{instance="a",mirror="dr"}', values: '0+1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="config_reload_failing"}', values: '1x420'}
       - {series: 'minikafka_config_restart_required{instance="a"}', values: '1x420'}
@@ -66,6 +76,10 @@ tests:
           - {labels: '{alertname="KafkaDiskUnwritable"}', value: 2}
           - {labels: '{alertname="KafkaHealthUnknown"}', value: 1}
           - {labels: '{alertname="KafkaLogDirectoryOffline"}', value: 1}
+          - {labels: '{alertname="KafkaMirrorDegraded"}', value: 1}
+          - {labels: '{alertname="KafkaMirrorPartitionsFailed"}', value: 1}
+          - {labels: '{alertname="KafkaMirrorRPOExceeded"}', value: 1}
+          - {labels: '{alertname="KafkaMirrorSkippedOffsets"}', value: 1}
           - {labels: '{alertname="KafkaNoActiveController"}', value: 1}
           - {labels: '{alertname="KafkaOfflinePartitions"}', value: 1}
           - {labels: '{alertname="KafkaQuorumAtRisk"}', value: 1}

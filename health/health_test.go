@@ -81,6 +81,8 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica}},
 		"failing task": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"apply", "file is missing"}} },
 			Degraded, "task apply fails on node 3: file is missing", []Code{TaskFailing}},
+		"degraded mirror": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"mirror.dr", "the RPO exceeds 1m0s"}} },
+			Degraded, "mirror dr is degraded: the RPO exceeds 1m0s", []Code{MirrorDegraded}},
 		"unapplied config": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnappliedConfigs = 1 },
 			Degraded, "node 3 cannot apply 1 of its dynamic configs", []Code{ConfigNotApplied}},
 		"failing reload": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ReloadFailingSince = s.Time },

@@ -42,12 +42,16 @@ const (
 	ConfigReloadFailing Code = "config_reload_failing"
 	ReplicationFailing  Code = "replication_failing"
 	TaskFailing         Code = "task_failing"
+	MirrorDegraded      Code = "mirror_degraded"
 	StaleData           Code = "stale_data"
 	QuorumAtRisk        Code = "quorum_at_risk"
 	PartitionsOffline   Code = "partitions_offline"
 	UnderMinISR         Code = "under_min_isr"
 	UnderReplicated     Code = "under_replicated"
 )
+
+// MirrorTaskPrefix precedes the name of a mirror in the name of its sync task.
+const MirrorTaskPrefix = "mirror."
 
 type codeInfo struct {
 	code   Code
@@ -71,6 +75,7 @@ func codeTable() []codeInfo {
 		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
 		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
 		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
+		{MirrorDegraded, "Run minikafka mirror describe NAME, which shows the cause and the next step."},
 		{StaleData, "Check the node's connection to the controllers, and that the principal has Describe on the cluster."},
 		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
@@ -256,6 +261,10 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		r.add(Problem{Code: ConfigNotApplied, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs)})
 	}
 	for _, t := range n.FailingTasks {
+		if mirror, ok := strings.CutPrefix(t.Name, MirrorTaskPrefix); ok {
+			r.add(Problem{Code: MirrorDegraded, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("mirror %s is degraded: %s", mirror, t.Error)})
+			continue
+		}
 		r.add(Problem{Code: TaskFailing, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("task %s fails on node %d: %s", t.Name, n.ID, t.Error)})
 	}
 	if !n.ReloadFailingSince.IsZero() {

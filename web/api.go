@@ -37,6 +37,8 @@ func (c *Console) queryRoutes() map[string]handlerFunc {
 		"GET /api/v1/groups/{group}":             handleDescribeGroup,
 		"GET /api/v1/history":                    handleHistory,
 		"GET /api/v1/events":                     handleEvents,
+		"GET /api/v1/mirrors":                    handleListMirrors,
+		"GET /api/v1/mirrors/{mirror}":           handleDescribeMirror,
 		"GET /api/v1/locks":                      handleListLocks,
 		"GET /api/v1/connections":                c.handleListConnections,
 		"GET /api/v1/users":                      handleListUsers,

@@ -28,6 +28,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/admin/mirror"
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
 	"minikafka/lock"
@@ -172,6 +173,13 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	held, err := lock.Acquire(t.Context(), lock.Options{Name: "scheduler", TTL: time.Minute, Value: "host-a:8080", ClientOptions: []kgo.Opt{kgo.SeedBrokers(b.Addr)}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, held.Release()) })
+	definition := `{"bootstrapServers":["127.0.0.1:1"],"sourceClusterId":"east"}`
+	require.NoError(t, admin.NewCluster(client).ChangeBrokerConfigs(t.Context(),
+		admin.ConfigChange{Set: map[string]*string{"minikafka.mirror.dr": &definition}, AllowUnknown: true}))
+	require.Eventually(t, func() bool {
+		names, _ := mirror.Names(t.Context(), client)
+		return len(names) == 1
+	}, time.Minute, time.Millisecond)
 	console := New(Options{Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
 		Connections: func() []Connection { return []Connection{{ClientID: "billing-1"}} }})
 	t.Cleanup(console.Close)

@@ -29,6 +29,8 @@ func (c *Console) mutationRoutes() map[string]handlerFunc {
 		"POST /api/v1/transactions/hanging/abort":    handleAbortHangingTransaction,
 		"POST /api/v1/groups/{group}/reset":          handleResetOffsets,
 		"DELETE /api/v1/groups/{group}":              handleDeleteGroup,
+		"POST /api/v1/mirrors/{mirror}/pause":        handlePauseMirror,
+		"POST /api/v1/mirrors/{mirror}/resume":       handleResumeMirror,
 		"POST /api/v1/users":                         c.handleUpsertUser,
 		"DELETE /api/v1/users/{user}":                handleDeleteUser,
 		"POST /api/v1/acls":                          handleCreateACL,

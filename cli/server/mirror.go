@@ -7,12 +7,13 @@ import (
 	"minikafka/admin/mirror"
 	"minikafka/admin/task"
 	"minikafka/broker"
+	"minikafka/health"
 	"minikafka/internal/mirrorspec"
 )
 
 // mirrorTask returns the sync task of a mirror. It implements broker.Options.MirrorTask.
 func mirrorTask(name, definition, secret string) broker.Task {
-	return lockedTask("mirror."+name, definition+secret, func(ctx context.Context, env *task.Env) error {
+	return lockedTask(health.MirrorTaskPrefix+name, definition+secret, func(ctx context.Context, env *task.Env) error {
 		def, defErr := mirrorspec.ParseMirror(definition)
 		credentials, secretErr := mirrorspec.ParseSecret(secret)
 		if err := cmp.Or(defErr, secretErr); err != nil {

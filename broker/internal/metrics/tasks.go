@@ -12,6 +12,8 @@ func taskMetrics() []metric {
 		taskMetric("minikafka_mirror_lag_offsets", gauge, "mirror,topic", "Offsets of a source topic that are not copied yet, as of the last fetch. It does not grow while the source is unreachable."),
 		taskMetric("minikafka_mirror_failed_partitions", gauge, "mirror", "Partitions that have stopped copying until an operator acts."),
 		taskMetric("minikafka_mirror_initial_copy_topics", gauge, "mirror", "Topics in their initial copy, to which the RPO does not apply yet."),
+		taskMetric("minikafka_mirror_bytes_total", counter, "mirror", "Bytes that this broker has copied from a mirror's source."),
+		taskMetric("minikafka_mirror_skipped_offsets_total", counter, "mirror", "Offsets that the source deleted before this broker copied them."),
 		taskMetric("minikafka_balance_moves", gauge, "state", "Partition moves of the balancer that are running or pending. Only the broker that runs the balancer exports the balance metrics."),
 		taskMetric("minikafka_balance_remaining_bytes", gauge, "", "Bytes that the running and pending moves have yet to copy."),
 		taskMetric("minikafka_balance_blocked_partitions", gauge, "", "Replicas and log directories that violate a goal of the balancer and that no move can fix."),

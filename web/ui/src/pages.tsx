@@ -3,6 +3,7 @@ import { Acls, Connections, Quotas, Users } from './access'
 import { BrokerPage, Brokers, Overview } from './cluster'
 import { GroupPage, Groups } from './groups'
 import { Locks } from './locks'
+import { MirrorPage, Mirrors } from './mirrors'
 import { TopicPage, Topics } from './topics'
 import { Transactions } from './transactions'
 
@@ -23,6 +24,7 @@ export const pages: Page[] = [
   { path: 'topics', title: 'Topics', section: 'Data', icon: 'M2 3.5h12M2 8h12M2 12.5h8', render: (name, tab) => name ? <TopicPage topic={name} tab={tab} /> : <Topics /> },
   { path: 'groups', title: 'Groups', section: 'Data', icon: 'M6 2.5a2.5 2.5 0 100 5 2.5 2.5 0 000-5M1.5 14a4.5 4.5 0 019 0M11 3a2.5 2.5 0 010 4.5M12.5 10a4.5 4.5 0 012 4', render: name => name ? <GroupPage group={name} /> : <Groups /> },
   { path: 'transactions', title: 'Transactions', section: 'Data', icon: 'M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M5 8l2 2 4-4', render: () => <Transactions /> },
+  { path: 'mirrors', title: 'Mirrors', section: 'Data', icon: 'M5.5 5.5h8.5v8.5h-8.5zM2 10.5v-8.5h8.5', render: name => name ? <MirrorPage name={name} /> : <Mirrors /> },
   { path: 'locks', title: 'Locks', section: 'Data', icon: 'M3 7h10v7H3zM5 7V5a3 3 0 016 0v2', render: () => <Locks /> },
 
   { path: 'users', title: 'Users', section: 'Security', icon: 'M8 2a3 3 0 100 6 3 3 0 000-6M2.5 14.5a5.5 4.5 0 0111 0', render: () => <Users /> },
