@@ -353,6 +353,18 @@ func TestPromoteWithReverseSwitchesBackAndForth(t *testing.T) {
 	standby.requireValues(want...)
 }
 
+func TestPromoteRejectsMirrorThatLacksSelectedTopic(t *testing.T) {
+	east, west := startPair(t, "a")
+	west.CreateTopic("payments", 1)
+	east.CreateTopic("payments", 1)
+	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{})
+	require.ErrorContains(t, err, "cannot be mirrored: payments")
+	east.produce(east.client, "b")
+	_, err = west.Promote(west.ctx, testMirror, PromoteOptions{Topics: []string{"orders"}})
+	require.NoError(t, err)
+	west.requireValues("a", "b")
+}
+
 func TestFailedPromoteUnfreezesSource(t *testing.T) {
 	east, west := startPair(t, "a")
 	east.begin("open", "blocks the promotion")

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"minikafka/admin"
 	"minikafka/internal/mirrorspec"
 )
@@ -113,6 +115,9 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 			}
 		}
 	}
+	if err := p.checkComplete(ctx, local, false); err != nil {
+		return nil, err
+	}
 	switch _, err := p.source.readReports(ctx); {
 	case errors.Is(err, errUnsupported) && p.opts.Reverse:
 		return nil, errorf(admin.ErrRejected, "--reverse needs a source whose brokers all run Mini Kafka")
@@ -124,7 +129,7 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	p.remote = newAdmin(p.source)
 	p.remote.Progress = p.Progress
-	if _, err := p.sourceTopics(ctx, withState(topics, mirrorspec.Mirroring)); err != nil || !p.opts.Reverse {
+	if err := p.checkFreezable(ctx, withState(topics, mirrorspec.Mirroring)); err != nil || !p.opts.Reverse {
 		return reports, err
 	}
 	if p.def.Prefix != "" {
@@ -136,6 +141,23 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	back.close()
 	return reports, nil
+}
+
+// checkFreezable returns an error unless the source accepts freezing the sources of the copies.
+func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
+	sources, err := p.sourceTopics(ctx, copies)
+	if err != nil {
+		return err
+	}
+	changes := map[string]map[string]*string{}
+	for _, s := range sources {
+		changes[s.name] = stateChanges(s.spec, s.spec.WithState(mirrorspec.Frozen, time.Now()))
+	}
+	errs, err := p.source.alterConfigs(ctx, kmsg.ConfigResourceTypeTopic, changes, true)
+	if err = cmp.Or(err, firstError(errs)); err != nil {
+		return fmt.Errorf("cannot freeze the source, which needs the AlterConfigs ACL on its cluster and topics: %w", err)
+	}
+	return nil
 }
 
 // sourceTopics returns the source topics of the copies, with their mirror states.
@@ -158,7 +180,7 @@ func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources 
 }
 
 // refresh copies new topics, partitions, configs and ACLs, and returns the selected topics.
-func (p *promotion) refresh(ctx context.Context) (topics []*topic, err error) {
+func (p *promotion) refresh(ctx context.Context) ([]*topic, error) {
 	if !p.def.Paused {
 		for _, message := range errorMessages(p.syncTopics(ctx)) {
 			if !slices.Contains(p.warnings, message) {
@@ -166,8 +188,27 @@ func (p *promotion) refresh(ctx context.Context) (topics []*topic, err error) {
 			}
 		}
 	}
-	_, _, topics, err = p.load(ctx, p.name, p.opts.Topics)
-	return topics, err
+	_, local, topics, err := p.load(ctx, p.name, p.opts.Topics)
+	if err != nil {
+		return nil, err
+	}
+	return topics, p.checkComplete(ctx, local, true)
+}
+
+// checkComplete returns an error if a promotion of the whole mirror would leave out a selected source
+// topic. Unless isSynced is set, it accepts the topics that are only not created yet.
+func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced bool) error {
+	if len(p.opts.Topics) > 0 || p.def.Paused {
+		return nil
+	}
+	plan, err := p.planTopics(ctx, local)
+	if err != nil {
+		return err
+	}
+	if isSynced && len(plan.missing) > 0 {
+		plan.problems = append(plan.problems, errorf(admin.ErrRejected, "source topic %s has no copy yet; see minikafka mirror describe %s", plan.missing[0].source.name, p.name))
+	}
+	return errors.Join(plan.problems...)
 }
 
 // drain returns the selected topics once those in Mirroring have every record and group offset of a
