@@ -39,9 +39,14 @@ type site struct {
 
 func startSite(t *testing.T, properties ...string) *site {
 	t.Helper()
+	return newSite(t, brokertest.Start(t, append(properties, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...))
+}
+
+func newSite(t *testing.T, b *brokertest.Broker) *site {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	s := &site{t: t, ctx: ctx, Broker: brokertest.Start(t, append(properties, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...)}
+	s := &site{t: t, ctx: ctx, Broker: b}
 	s.client = s.newClient()
 	s.adm = kadm.NewClient(s.client)
 	var err error
@@ -215,7 +220,8 @@ func TestCreateRejectsNameClashAndChangesNothing(t *testing.T) {
 func TestSyncCopiesTopicsPartitionsConfigsAndACLs(t *testing.T) {
 	t.Parallel()
 	secured := []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"}
-	east, west := startSite(t, secured...), startSite(t, secured...)
+	// The dedicated controller authorizes each forwarded request again.
+	east, west := startSite(t, secured...), newSite(t, brokertest.StartWithDedicatedController(t, 1, secured...).Node(1))
 	acl := func(principal string) admin.ACL {
 		return admin.ACL{Principal: principal, Host: "*", ResourceType: "topic", ResourceName: "orders", PatternType: "literal", Operation: "read", PermissionType: "allow"}
 	}
