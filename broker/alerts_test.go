@@ -76,6 +76,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	task.Report(syscall.ENOENT)
 	p.awaitFiring("KafkaBackgroundTaskFailing")
 	provokeMirrorAlerts(p, mirror)
+	task.SetMetrics([]health.Metric{{Name: "minikafka_balance_blocked_partitions", Value: 1}, {Name: "minikafka_balance_paused", Value: 1}})
+	p.awaitFiring("KafkaBalancerBlocked", "KafkaBalancerPaused")
 
 	a.validity = 13 * 24 * time.Hour
 	a.brokerTLSProperties()

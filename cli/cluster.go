@@ -69,14 +69,16 @@ func clusterQuorumCommand() *cobra.Command {
 type checkResult struct {
 	OK      bool   `json:"ok"`
 	Message string `json:"message"`
-	Remedy  string `json:"remedy,omitempty"`
+	// Remedy is set for a failed check, and for a passed check that is a warning.
+	Remedy string `json:"remedy,omitempty"`
 }
 
 func doctorCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: "doctor", Short: "Diagnose cluster health, connectivity, disk space, clock skew and open file limits", Args: requireArgs("", 0, 0),
 		Long: `Check that every broker is reachable at its advertised address, report the problems that
-"cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.`,
+"cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
+If the brokers are in several racks, show what stops if each rack fails.`,
 		Example: "minikafka doctor",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
@@ -93,7 +95,7 @@ func doctorCommand() *cobra.Command {
 		if o.Health.Controller >= 0 {
 			results = append(results, s.checkClockSkew())
 		}
-		results = append(results, checkOpenFileLimit())
+		results = append(append(results, s.checkRackFailures(o.Brokers)...), checkOpenFileLimit())
 		failures := 0
 		for _, c := range results {
 			if !c.OK {
@@ -102,10 +104,13 @@ func doctorCommand() *cobra.Command {
 		}
 		err = s.printResult(results, func() {
 			for _, c := range results {
-				if c.OK {
-					s.printf("OK   %s\n", c.Message)
-				} else {
+				switch {
+				case !c.OK:
 					s.printf("FAIL %s\n     %s\n", c.Message, c.Remedy)
+				case c.Remedy != "":
+					s.printf("WARN %s\n     %s\n", c.Message, c.Remedy)
+				default:
+					s.printf("OK   %s\n", c.Message)
 				}
 			}
 		})

@@ -120,6 +120,20 @@ groups:
         annotations:
           summary: A mirror is behind, or cannot copy a topic, a config, an ACL or group offsets.
           description: minikafka cluster health names the mirror, and minikafka mirror describe shows the errors.
+      - alert: KafkaBalancerBlocked
+        expr: minikafka_balance_blocked_partitions > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The balancer cannot move {{ $value }} replicas."
+          description: minikafka cluster balance status shows the reason for each.
+      - alert: KafkaBalancerPaused
+        expr: minikafka_balance_paused > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: Continuous balancing is paused, so dead brokers are not repaired.
+          description: Run minikafka cluster balance resume.
       - alert: KafkaConfigReloadFailing
         expr: minikafka_health_problems{code="config_reload_failing"} > 0
         for: 5m

@@ -26,6 +26,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="config_reload_failing"}', values: '0x420'}
       - {series: 'minikafka_config_restart_required{instance="a"}', values: '0x420'}
+      - {series: 'minikafka_balance_blocked_partitions{instance="a"}', values: '0x420'}
+      - {series: 'minikafka_balance_paused{instance="a"}', values: '0x420'}
       - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '0x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1x420'}
       - {series: 'minikafka_certificate_expiry_timestamp_seconds{instance="a",listener="l"}', values: '1300000x420'}
@@ -56,6 +58,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="replication_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="config_reload_failing"}', values: '1x420'}
       - {series: 'minikafka_config_restart_required{instance="a"}', values: '1x420'}
+      - {series: 'minikafka_balance_blocked_partitions{instance="a"}', values: '1x420'}
+      - {series: 'minikafka_balance_paused{instance="a"}', values: '1x420'}
       - {series: 'minikafka_health_status{instance="a",status="unknown"}', values: '1x420'}
       - {series: 'minikafka_log_directory_usable_bytes{instance="a",directory="/d"}', values: '1000000-1000x420'}
       - {series: 'minikafka_certificate_expiry_timestamp_seconds{instance="a",listener="l"}', values: '1000000x420'}
@@ -65,6 +69,8 @@ tests:
         eval_time: 7h
         exp_samples:
           - {labels: '{alertname="KafkaBackgroundTaskFailing"}', value: 1}
+          - {labels: '{alertname="KafkaBalancerBlocked"}', value: 1}
+          - {labels: '{alertname="KafkaBalancerPaused"}', value: 1}
           - {labels: '{alertname="KafkaBrokerDown"}', value: 1}
           - {labels: '{alertname="KafkaCertificateExpiringSoon"}', value: 1}
           - {labels: '{alertname="KafkaConfigReloadFailing"}', value: 1}

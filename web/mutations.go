@@ -24,6 +24,7 @@ func (c *Console) mutationRoutes() map[string]handlerFunc {
 		"POST /api/v1/topics/{topic}/replication":    handleSetReplicationFactor,
 		"POST /api/v1/topics/{topic}/delete-records": handleDeleteRecords,
 		"PATCH /api/v1/brokers/{broker}/configs":     handleChangeBrokerConfigs,
+		"POST /api/v1/balance/control":               handleBalanceControl,
 		"POST /api/v1/elections":                     handleElectLeaders,
 		"POST /api/v1/transactions/abort":            handleAbortTransaction,
 		"POST /api/v1/transactions/hanging/abort":    handleAbortHangingTransaction,

@@ -14,14 +14,17 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/state"
+	"minikafka/config"
 )
 
 // LockName is the lock that the executor holds.
@@ -140,6 +143,48 @@ func New(client *kgo.Client) *Balancer {
 			propagation: 5 * time.Second, lockTTL: 10 * time.Second,
 		},
 	}
+}
+
+// ConfiguredSettings returns the settings in a broker's minikafka.balance configs. Configs that are
+// unset or that the principal cannot read have their defaults.
+func (b *Balancer) ConfiguredSettings(ctx context.Context) Settings {
+	values := map[string]string{}
+	if id, err := b.collector.chooseSource(ctx, nil); err == nil {
+		values, _ = b.brokerConfigs(ctx, id)
+	}
+	number := func(name string) int64 {
+		n, _ := strconv.ParseInt(values[name], 10, 64) // Zero selects the default.
+		return n
+	}
+	return Settings{
+		Rate: cmp.Or(number(config.BalanceRate.Name()), DefaultRate), Moves: int(number(config.BalanceMoves.Name())),
+		TolerancePercent: float64(number(config.BalanceTolerancePercent.Name())),
+		MaxDiskPercent:   float64(number(config.BalanceMaxDiskPercent.Name())),
+		MinBytes:         number(config.BalanceMinBytes.Name()),
+		LeaderRacks:      splitList(values[config.BalanceLeaderRacks.Name()]),
+	}
+}
+
+// brokerConfigs returns a broker's effective configs, or none if the principal may not read them.
+func (b *Balancer) brokerConfigs(ctx context.Context, id int32) (map[string]string, error) {
+	req := newDescribeConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, nil)
+	resp, err := send[*kmsg.DescribeConfigsResponse](ctx, b.client.Broker(int(id)), req)
+	if err != nil {
+		return nil, err
+	}
+	values := map[string]string{}
+	for _, r := range resp.Resources {
+		for i := range r.Configs {
+			if c := &r.Configs[i]; c.Value != nil {
+				values[c.Name] = *c.Value
+			}
+		}
+	}
+	return values, nil
+}
+
+func splitList(text string) []string {
+	return strings.Fields(strings.ReplaceAll(text, ",", " "))
 }
 
 // Snapshot observes the cluster. It needs neither the lock nor the state topic, so no broker is

@@ -231,10 +231,15 @@ func (b *Balancer) Resume(ctx context.Context) error {
 	return b.store.Delete(ctx, controlKey)
 }
 
+// StartCancel is like Cancel, but leaves the work to the executor or to RemoveLeftovers.
+func (b *Balancer) StartCancel(ctx context.Context) error {
+	return b.store.Put(ctx, controlKey, control{Paused: true, Canceled: true})
+}
+
 // Cancel pauses balancing, reverts the balancer's running moves and removes its throttles. It
 // leaves the reassignments of other clients alone.
 func (b *Balancer) Cancel(ctx context.Context) error {
-	if err := b.store.Put(ctx, controlKey, control{Paused: true, Canceled: true}); err != nil {
+	if err := b.StartCancel(ctx); err != nil {
 		return err
 	}
 	return b.drive(ctx, true, nil, func(j *journal) (bool, error) {

@@ -57,25 +57,11 @@ func (b *Balancer) CheckDrain(ctx context.Context, settings Settings, ids ...int
 		return o.Snapshot, plan, nil
 	}
 	// Acquiring the lock creates this topic, whose replicas would then block the drain.
-	factor, err := b.offsetsReplicationFactor(ctx, o.source)
-	if err == nil && factor > remaining {
+	configs, err := b.brokerConfigs(ctx, o.source)
+	if factor, _ := strconv.Atoi(configs["offsets.topic.replication.factor"]); factor > remaining {
 		err = &BlockedError{Summary: fmt.Sprintf("%s: offsets.topic.replication.factor is %d, but only %d of the brokers would remain", summary, factor, remaining)}
 	}
 	return o.Snapshot, plan, err
-}
-
-func (b *Balancer) offsetsReplicationFactor(ctx context.Context, id int32) (factor int, err error) {
-	req := newDescribeConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, []string{"offsets.topic.replication.factor"})
-	resp, err := send[*kmsg.DescribeConfigsResponse](ctx, b.client.Broker(int(id)), req)
-	if err != nil {
-		return 0, err
-	}
-	for _, r := range resp.Resources {
-		if len(r.Configs) > 0 && r.Configs[0].Value != nil {
-			return strconv.Atoi(*r.Configs[0].Value)
-		}
-	}
-	return 0, nil // A dry run does not require the DescribeConfigs ACL.
 }
 
 func remainingBrokers(o *observation) (n int) {

@@ -113,7 +113,7 @@ func planTopicThrottles(owned, required map[string]topicThrottle, current config
 		for _, name := range replicaConfigs() {
 			var entries []string
 			if value := configs[name]; value != nil {
-				entries = strings.FieldsFunc(*value, func(r rune) bool { return r == ',' || r == ' ' })
+				entries = splitList(*value)
 			}
 			ours, changed := owned[topic][name]
 			needed := required[topic][name]

@@ -44,15 +44,6 @@ type WatchOptions struct {
 	RepairAfter time.Duration
 	// Interval is the time between rounds while nothing moves.
 	Interval time.Duration
-	// Hook, if not nil, is called after each round. Its error is passed to Env.Report.
-	Hook func(context.Context, Round) error
-}
-
-// Round is the outcome of one round of Watch.
-type Round struct {
-	Snapshot planner.Snapshot
-	Plan     planner.Plan
-	Status   *Status
 }
 
 // Watch balances the cluster continuously, and executes the requests of commands, until ctx is done.
@@ -79,12 +70,8 @@ func (b *Balancer) Watch(ctx context.Context, env *task.Env, opts WatchOptions) 
 			continue
 		}
 		succeeded = time.Now()
-		status := r.journal.status()
-		env.SetMetrics(status.metrics())
-		if opts.Hook != nil {
-			err = opts.Hook(ctx, Round{r.observation.Snapshot, r.plan, status})
-		}
-		env.Report(errors.Join(r.problem, checkNames(r.observation.Snapshot, policy, opts.Settings.Topics), err))
+		env.SetMetrics(r.journal.status().metrics())
+		env.Report(errors.Join(r.problem, checkNames(r.observation.Snapshot, policy, opts.Settings.Topics)))
 		if r.isBusy() {
 			_ = sleep(ctx, r.delay(succeeded.Sub(start)))
 		} else {

@@ -1,0 +1,93 @@
+package balance
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin/balance/planner"
+)
+
+// newTestRound returns a round in which partition t-0 moves from broker 1 to broker 2.
+func newTestRound() (*round, *moveRecord) {
+	m := &moveRecord{Topic: "t", From: []int32{1}, To: []int32{2}, Bytes: 1000}
+	p := &planner.Partition{Topic: "t", Leader: 1, Replicas: []int32{2, 1}, ISR: []int32{1}, Adding: m.To, Removing: m.From, Bytes: 1000}
+	dirs := []planner.LogDir{{TotalBytes: 10000, UsableBytes: 5000}}
+	return &round{
+		executor: New(nil).newExecutor(WatchOptions{}, slog.New(slog.DiscardHandler)), now: time.Unix(1e9, 0),
+		journal: &journal{moves: map[partitionKey]*moveRecord{m.key(): m}},
+		observation: &observation{
+			Snapshot:   planner.Snapshot{Brokers: []planner.Broker{{ID: 1}, {ID: 2, Dirs: dirs}}},
+			partitions: map[partitionKey]*planner.Partition{m.key(): p}, logs: map[replicaKey]replicaLog{},
+		},
+	}, m
+}
+
+func TestMoveIsRevertedIfTargetIsFull(t *testing.T) {
+	r, m := newTestRound()
+	require.Empty(t, r.revertReason(m))
+	r.observation.Brokers[1].Dirs[0].UsableBytes = 999
+	require.Equal(t, "target broker 2 is out of disk space", r.revertReason(m))
+}
+
+func TestStalledMoveReportsRequiredRate(t *testing.T) {
+	r, m := newTestRound()
+	r.report.RateLimit = 100
+	p, tracker := r.observation.partitions[m.key()], new(moveTracker)
+	copyFor := func(d time.Duration, copied, written int64) bool {
+		key := replicaKey{m.key(), 2}
+		r.now, p.Bytes = r.now.Add(d), p.Bytes+written
+		r.observation.logs[key] = replicaLog{size: r.observation.logs[key].size + copied}
+		return r.shouldRevert(m, tracker)
+	}
+	for range 5 {
+		require.False(t, copyFor(9*time.Minute, 10, 0), "a slow move is not stalled")
+	}
+	p.WriteRate = 300
+	require.False(t, copyFor(9*time.Minute, 100, 300))
+	require.True(t, copyFor(time.Minute, 100, 300), "the target copies data but does not catch up")
+	require.Contains(t, r.failedMoves()[0].Reason, "a rate above 300 bytes/s")
+}
+
+func TestNewExecutorDiscardsOldFencingTimesAndRequests(t *testing.T) {
+	for age, kept := range map[time.Duration]bool{time.Minute: true, time.Hour: false} {
+		r, _ := newTestRound()
+		r.journal.report.UpdatedAt, r.journal.report.FencedSince = r.now.Add(-age), map[int32]time.Time{2: r.now.Add(-age)}
+		r.journal.request = &request{ID: "a", At: r.now.Add(-2 * time.Hour)}
+		r.adoptReport()
+		require.Equal(t, kept, len(r.report.FencedSince) == 1)
+		require.Equal(t, kept, r.hasPendingRequest())
+	}
+}
+
+func TestWriteRateIgnoresRetentionAndLeaderChanges(t *testing.T) {
+	r, m := newTestRound()
+	c, o := newCollector(nil), r.observation
+	p := o.partitions[m.key()]
+	o.at = r.now
+	rate := func(leader int32, size int64) float64 {
+		o.at, p.Leader, o.logs[replicaKey{m.key(), leader}] = o.at.Add(10*time.Second), leader, replicaLog{size: size}
+		c.measureWriteRates(o)
+		return p.WriteRate
+	}
+	require.Equal(t, []float64{0, 100, 100, 100, 200}, []float64{rate(1, 5000), rate(1, 6000), rate(1, 10), rate(2, 90000), rate(2, 93000)})
+}
+
+// A broker that lags shows neither the entry that was added nor, later, that it was removed.
+func TestThrottlesAreRemovedDespiteStaleReads(t *testing.T) {
+	removals, _, _ := planTopicThrottles(map[string]topicThrottle{"t": {leaderReplicasConfig: {"0:1"}}}, nil,
+		configValues{"t": {leaderReplicasConfig: new("5:5")}})
+	require.Equal(t, configOps{"t": {{Name: leaderReplicasConfig, Op: kmsg.IncrementalAlterConfigOpSubtract, Value: new("0:1")}}}, removals)
+
+	owned := map[string]rateThrottle{defaultBroker: {leaderRateConfig: {Values: []string{"7"}}}}
+	ops, restored := planRates(owned, nil, map[int32]configValues{1: {}}, 1)
+	require.Equal(t, configOps{defaultBroker: {{Name: leaderRateConfig, Op: kmsg.IncrementalAlterConfigOpDelete}}}, ops)
+	restored[0].Restored = true
+	planRates(owned, nil, map[int32]configValues{1: {}, 2: {defaultBroker: {leaderRateConfig: new("7")}}}, 1)
+	require.NotEmpty(t, owned, "broker 2 still shows the rate")
+	planRates(owned, nil, map[int32]configValues{1: {}, 2: {}}, 1)
+	require.Empty(t, owned)
+}

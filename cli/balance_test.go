@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/admin/balance"
+	"minikafka/admin/balance/planner"
+)
+
+func TestBalanceCommandsRejectInvalidInput(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	for line, want := range map[string]string{
+		"cluster balance --rate fast":          "invalid --rate fast.*\nstatus 2",
+		"cluster balance --rate 0":             "invalid --rate 0.*\nstatus 2",
+		"cluster balance --max-disk 0":         "invalid --max-disk 0.*\nstatus 2",
+		"cluster balance --topics (":           "invalid --topics .*\nstatus 2",
+		"cluster balance --topics typo":        "no topic matches \"typo\".*\nstatus 4",
+		"cluster balance --watch --dry-run":    "cannot be combined.*\nstatus 2",
+		"cluster balance --repair-after 1m":    "require --watch\nstatus 2",
+		"cluster balance staus":                "did you mean status.*\nstatus 2",
+		"broker decommission one":              "invalid broker ID \"one\".*\nstatus 2",
+		"broker decommission 7":                "broker 7 is not registered; the cluster has broker 1\nstatus 4",
+		"broker decommission 1":                "no broker would remain\nstatus 5",
+		"broker recommission 1":                "broker 1 is not being decommissioned\nstatus 1",
+		"cluster balance status":               "^The balancer is not running.\n$",
+		"cluster balance status --output json": `"moves": \[\]`,
+	} {
+		require.Regexp(t, want, s.run("", strings.Fields(line)...), line)
+	}
+}
+
+func TestCordonedBrokerReceivesNoPartitions(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	require.Equal(t, "Cordoned broker 1.\n", s.run("", "broker", "cordon", "1"))
+	require.Contains(t, s.run("", "topic", "create", "orders"), "status 1")
+	require.Equal(t, "Uncordoned broker 1.\n", s.run("", "broker", "uncordon", "1"))
+	require.Contains(t, s.run("", "topic", "create", "orders"), "Created topic orders")
+}
+
+func TestProgressShowsBytesRateAndTimeLeft(t *testing.T) {
+	status := &balance.Status{Progress: balance.Progress{
+		CompletedMoves: 1, RunningMoves: 2, PendingMoves: 3, CopiedBytes: 250e6, RemainingBytes: 750e6, BytesPerSecond: 10e6,
+	}}
+	require.Equal(t, "[=====               ] 25%  250.0 MB of 1.0 GB  1 of 6 moves  10.0 MB/s  1m16s left", formatProgress(status, true))
+}
+
+func TestPlanFileHasKafkasFormat(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "plan.json")
+	require.NoError(t, writeReassignmentFile(file, []planner.Move{
+		{Topic: "t", From: []int32{1, 2}, To: []int32{1, 3}, Dirs: map[int32]string{3: "/b"}},
+		{Topic: "t", Partition: 1, From: []int32{1, 2}, To: []int32{1, 2}, Elect: true},
+	}))
+	data, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.JSONEq(t, `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,3],"log_dirs":["any","/b"]}]}`, string(data))
+}
+
+func TestRackFailureEffects(t *testing.T) {
+	partitions := kadm.PartitionDetails{}
+	for i, replicas := range [][]int32{{1, 2}, {1, 2, 3}, {1, 3, 4}} {
+		partitions[int32(i)] = kadm.PartitionDetail{Partition: int32(i), Replicas: replicas, ISR: replicas}
+	}
+	topics, minISR, voters := kadm.TopicDetails{"t": {Topic: "t", Partitions: partitions}}, map[string]int{"t": 2}, []int32{1, 2, 3}
+	require.Equal(t, []string{
+		"the controller quorum loses its majority", "1 partition would be offline (such as t-0)", "1 partition would reject acks=all (such as t-1)",
+	}, rackFailureEffects([]int32{1, 2}, topics, minISR, voters))
+	require.Empty(t, rackFailureEffects([]int32{3}, topics, minISR, voters))
+}

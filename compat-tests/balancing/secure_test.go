@@ -1,0 +1,178 @@
+//go:build kafka
+
+package balancing
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"minikafka/compat-tests/brokerproc"
+)
+
+// secureCluster uses SASL_SSL on all listeners and has an authorizer. The user node is a super user,
+// and the user operator has no ACLs.
+type secureCluster struct {
+	*cluster
+	ca   string
+	http map[int]string
+}
+
+func startSecureCluster(t *testing.T) *secureCluster {
+	if *brokers != "minikafka" {
+		t.Skip("only Mini Kafka brokers run the balancer")
+	}
+	c := &secureCluster{cluster: newCluster(t), http: map[int]string{}}
+	ca, keystore, err := brokerproc.WriteCertificates(c.dir)
+	require.NoError(t, err)
+	pem, err := os.ReadFile(ca)
+	require.NoError(t, err)
+	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
+	config.RootCAs.AppendCertsFromPEM(pem)
+	const jaas = `PlainLoginModule required username="node" password="secret" user_node="secret" user_operator="secret";`
+	c.properties = func(id int) []string {
+		c.http[id] = freeAddr(t)
+		return []string{
+			"listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
+			"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "ssl.truststore.type=PEM", "ssl.truststore.location=" + ca,
+			"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
+			"listener.name.plaintext.plain.sasl.jaas.config=" + jaas, "listener.name.controller.plain.sasl.jaas.config=" + jaas,
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:node",
+			"minikafka.http.listeners=" + c.http[id], "minikafka.http.metrics.anonymous.enable=true",
+		}
+	}
+	c.ca, c.prepare = ca, func(b *brokerproc.Broker) { b.TLS = config }
+	c.options = []kgo.Opt{kgo.DialTLSConfig(config), kgo.SASL(plain.Auth{User: "node", Pass: "secret"}.AsMechanism())}
+	c.logIn("node")
+	c.add(1, 2, 3)
+	return c
+}
+
+// logIn makes the next commands run as user.
+func (c *secureCluster) logIn(user string) {
+	file := filepath.Join(c.dir, user+".properties")
+	require.NoError(c.t, os.WriteFile(file, []byte("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location="+c.ca+
+		"\nsasl.jaas.config=PlainLoginModule required username=\""+user+"\" password=\"secret\";\n"), 0o600))
+	c.flags = []string{"--command-config", file}
+}
+
+// awaitMetric waits until one of the brokers 1 to 3 exports line.
+func (c *secureCluster) awaitMetric(line string) {
+	c.t.Helper()
+	c.eventually(func(t *assert.CollectT) {
+		var all []byte
+		for id := 1; id <= 3; id++ {
+			req, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://"+c.http[id]+"/metrics", nil)
+			require.NoError(t, err)
+			resp, err := http.DefaultClient.Do(req)
+			require.NoError(t, err)
+			body, _ := io.ReadAll(resp.Body)
+			_ = resp.Body.Close()
+			all = append(all, body...)
+		}
+		require.True(t, bytes.Contains(all, []byte("\n"+line+"\n")), "no broker exports %s", line)
+	})
+}
+
+func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
+	c := startSecureCluster(t)
+	c.add(4)
+	l := c.startLoad(8, 100_000)
+	before := c.placement()
+	decommission := []string{"broker", "decommission", "4", "--max-disk", "100"}
+	for _, step := range []struct {
+		denial string
+		acl    *kadm.ACLBuilder
+	}{
+		{"(?i)cluster.authorization", kadm.NewACLs().Clusters().Operations(kadm.OpDescribe, kadm.OpDescribeConfigs)},
+		{"Describe ACL on every topic", kadm.NewACLs().Topics("*").Operations(kadm.OpDescribe)},
+		{"needs the Alter(Configs)? ACL on the cluster", kadm.NewACLs().Clusters().Operations(kadm.OpAlter, kadm.OpAlterConfigs)},
+		{"cannot throttle the moves", kadm.NewACLs().Topics("*").Operations(kadm.OpAlterConfigs)},
+		{"(?i)group", kadm.NewACLs().Groups("minikafka.lock.minikafka.balance").Operations(kadm.OpRead)},
+		{"__minikafka_state", kadm.NewACLs().Topics("__minikafka_state", "__minikafka_locks").Operations(kadm.OpCreate, kadm.OpRead, kadm.OpWrite)},
+	} {
+		c.logIn("operator")
+		require.Regexp(t, step.denial, c.run(1, decommission...))
+		after := c.placement()
+		for name := range before {
+			require.Equal(t, before[name], after[name])
+		}
+		c.awaitThrottles()
+		_, err := c.admin.CreateACLs(t.Context(), step.acl.Allow("User:operator").AllowHosts().ResourcePatternType(kadm.ACLPatternLiteral))
+		require.NoError(t, err)
+		time.Sleep(time.Second) // No request shows that every broker has the ACL.
+	}
+	require.Contains(t, c.run(0, decommission...), "safe to stop")
+	require.Zero(t, c.counts(t, "")[4])
+	c.awaitThrottles()
+	l.verify()
+}
+
+func TestBrokersBalanceRepairAndRemoveLeftoverThrottles(t *testing.T) {
+	c := startSecureCluster(t)
+	l := c.startLoad(12, 500_000)
+	setConfigs := func(configs ...string) {
+		var changes []kadm.AlterConfig
+		for _, config := range configs {
+			name, value, _ := strings.Cut(config, "=")
+			changes = append(changes, kadm.AlterConfig{Name: "minikafka.balance." + name, Value: &value})
+		}
+		results, err := c.admin.AlterBrokerConfigs(t.Context(), changes)
+		require.NoError(t, err)
+		require.NoError(t, results[0].Err)
+	}
+	c.add(4)
+
+	// The mode is off, so the brokers only remove the throttles of the killed command.
+	kill := c.spawn(balanceArgs("--rate", "200kB")...)
+	c.awaitStatus(func(s status) bool { return s.RunningMoves > 0 && s.CopiedBytes > 0 })
+	kill()
+	c.awaitThrottles()
+	c.placement()
+	require.Less(t, c.counts(t, topic)[4], 8)
+
+	setConfigs("mode=full", "max.disk.percent=100", "min.bytes=100000", "interval.ms=500", "repair.after.ms=3000")
+	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[4], 8) })
+	c.add(5)
+	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[5], 6) })
+	require.Contains(t, c.awaitStatus(func(s status) bool { return !s.Throttled && s.PendingMoves == 0 }).Executor, "broker ")
+
+	require.NoError(t, c.nodes[4].Kill())
+	c.eventually(func(t *assert.CollectT) { require.Zero(t, c.counts(t, "")[4]) })
+	c.placement()
+
+	// The command only follows the broker that holds the lock.
+	require.Contains(t, c.run(0, "broker", "decommission", "4", "5", "--max-disk", "100"), "Broker 5 has no replicas and is safe to stop")
+	require.NoError(t, c.nodes[5].Stop())
+	c.awaitMetric("minikafka_balance_draining_brokers 0")
+
+	// A partition that cannot be repaired degrades the cluster's health.
+	c.add(6)
+	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[6], 8) })
+	_, err := c.admin.CreateTopic(t.Context(), 1, 4, nil, "wide")
+	require.NoError(t, err)
+	require.NoError(t, c.nodes[6].Kill())
+	c.awaitMetric("minikafka_balance_blocked_partitions 1")
+	c.awaitMetric("minikafka_balance_dead_brokers 1")
+	c.eventually(func(t *assert.CollectT) {
+		out, _ := c.command("cluster", "health").CombinedOutput()
+		require.Contains(t, string(out), "cannot move wide-0: broker 6 is dead")
+	})
+	setConfigs("mode=off")
+	c.awaitStatus(func(s status) bool { return s.Executor == "" })
+	c.awaitThrottles()
+	l.verify()
+}
