@@ -371,6 +371,39 @@ func TestPromoteRejectsMirrorThatLacksSelectedTopic(t *testing.T) {
 	west.requireValues("a", "b")
 }
 
+// Each step leaves the states that a killed command would, and then runs the command again.
+func TestInterruptedSwitchOversContinue(t *testing.T) {
+	east, west := startPair(t, "a")
+	setState := func(s *site, next func(*topic) mirrorspec.Topic) {
+		local, err := s.snapshot(s.ctx, s.local, []string{"orders"})
+		require.NoError(t, err)
+		require.NoError(t, s.writeStates(s.ctx, local.sortedTopics(), next))
+	}
+	enter := func(state mirrorspec.State) func(*topic) mirrorspec.Topic {
+		return func(t *topic) mirrorspec.Topic { return t.spec.WithState(state, time.Now()) }
+	}
+	setState(east, enter(mirrorspec.Frozen))
+	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true})
+	require.NoError(t, err)
+	west.produce(west.newClient(), "b")
+	east.awaitEnd(2)
+
+	setState(west, enter(mirrorspec.Frozen))
+	setState(east, enter(mirrorspec.Stopping))
+	_, err = east.Promote(east.ctx, testMirror, PromoteOptions{})
+	require.NoError(t, err)
+	east.produce(east.newClient(), "c")
+
+	setState(west, func(t *topic) mirrorspec.Topic {
+		spec := t.spec.WithState(mirrorspec.Truncating, time.Now())
+		spec.Cuts = []int64{1}
+		return spec
+	})
+	_, err = west.Failback(west.ctx, testMirror, []string{east.Addr}, RejoinOptions{})
+	require.NoError(t, err)
+	west.requireValues("a", "b", "c")
+}
+
 func TestFailedPromoteUnfreezesSource(t *testing.T) {
 	east, west := startPair(t, "a")
 	east.begin("open", "blocks the promotion")

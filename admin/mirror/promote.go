@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -137,7 +138,7 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	back, _, err := connectSource(ctx, &mirrorspec.Mirror{BootstrapServers: local.addresses()}, p.opts.ReverseSecret)
 	if err != nil {
-		return nil, fmt.Errorf("the old source could not mirror this cluster with the settings of --reverse-config: %w", err)
+		return nil, errorf(err, "--reverse would make this cluster the source, but %s", strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
 	}
 	back.close()
 	return reports, nil
