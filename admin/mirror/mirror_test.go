@@ -52,7 +52,7 @@ func newSite(t *testing.T, b *brokertest.Broker) *site {
 	var err error
 	s.Admin, err = NewAdmin(s.client)
 	require.NoError(t, err)
-	t.Cleanup(s.Admin.Close)
+	t.Cleanup(s.Close)
 	return s
 }
 

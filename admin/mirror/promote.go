@@ -288,13 +288,12 @@ func (p *promotion) freeze(ctx context.Context, copies []*topic) error {
 	if sources, err = p.sourceTopics(ctx, copies); err != nil { // Only now are the partition counts final.
 		return err
 	}
-	_, err = p.remote.awaitReports(ctx, sources, func(t *topic, r *leaderReport) string {
+	return p.remote.awaitReports(ctx, sources, func(t *topic, r *leaderReport) string {
 		if !t.hasState(mirrorspec.Frozen) {
 			return "to be frozen"
 		}
 		return checkSettled(t, r)
 	})
-	return err
 }
 
 // awaitQuiet returns a checkpoint whose watermarks have not changed for QuietPeriod.

@@ -149,7 +149,7 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 		case t == nil: // The sync task creates the topic.
 		case !s.isCopyOf(t):
 			return nil, errorf(admin.ErrRejected, "topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic", t.name)
-		case t.spec.State.IsCopy() && !(t.hasState(mirrorspec.Truncating) && t.isCopyOf(s)):
+		case t.spec.State.IsCopy() && (!t.hasState(mirrorspec.Truncating) || !t.isCopyOf(s)):
 			return nil, errorf(admin.ErrRejected, "topic %s is %s in mirror %s of this cluster; fail it over first", t.name, t.spec.State, t.spec.Mirror)
 		case t.hasState(mirrorspec.Stopped) && t.isCopyOf(s) && t.spec.SinceMs > s.spec.SinceMs:
 			return nil, errorf(admin.ErrRejected, "this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
@@ -235,6 +235,9 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 	if err == nil {
 		err = define()
 	}
+	if err == nil {
+		err = l.checkUnchanged(ctx, unsaved)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w\nNo record was removed, and the topics may be frozen or paused. Run the command again to continue", err)
 	}
@@ -245,6 +248,21 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 		return nil, fmt.Errorf("%w\nThe topics are read-only and do not follow their source yet. Run the command again to continue", err)
 	}
 	return result, nil
+}
+
+// checkUnchanged returns an error if another command has changed the state of a topic, which may then
+// have records that were not saved.
+func (l *link) checkUnchanged(ctx context.Context, topics []*topic) error {
+	local, err := l.snapshot(ctx, l.local, topicNames(topics))
+	if err != nil {
+		return err
+	}
+	for _, t := range topics {
+		if now := local.topics[t.name]; now == nil || now.id != t.id || !now.spec.Equal(t.spec) {
+			return errorf(admin.ErrRejected, "topic %s was changed concurrently", t.name)
+		}
+	}
+	return nil
 }
 
 func (r *RejoinResult) hasRecords() bool {
@@ -265,13 +283,12 @@ func (l *link) holdStill(ctx context.Context, topics []*topic) error {
 	if err != nil {
 		return err
 	}
-	_, err = l.awaitReports(ctx, topics, func(t *topic, r *leaderReport) string {
+	return l.awaitReports(ctx, topics, func(t *topic, r *leaderReport) string {
 		if r.HighWatermark == r.LogEndOffset && (t.isActive() || r.LastStableOffset < r.HighWatermark) {
 			return ""
 		}
 		return checkSettled(t, r)
 	})
-	return err
 }
 
 // compare finds the cut of each partition, and counts the diverged records. It saves them unless dir
@@ -336,7 +353,7 @@ func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
-	if _, err := a.awaitReports(ctx, topics, checkSettled); err != nil {
+	if err := a.awaitReports(ctx, topics, checkSettled); err != nil {
 		return err
 	}
 	if err := a.await(ctx, func() (string, error) { return a.clampOffsets(ctx, topics) }); err != nil {

@@ -109,17 +109,14 @@ func (rs leaderReports) firstPending(topics []*topic, check func(*topic, *leader
 }
 
 // awaitReports waits until check returns "" for every partition of the topics.
-func (a *Admin) awaitReports(ctx context.Context, topics []*topic, check func(*topic, *leaderReport) string) (reports leaderReports, err error) {
+func (a *Admin) awaitReports(ctx context.Context, topics []*topic, check func(*topic, *leaderReport) string) error {
 	if len(topics) == 0 {
-		return leaderReports{}, nil
+		return nil
 	}
-	err = a.await(ctx, func() (string, error) {
-		if reports, err = a.local.readReports(ctx); err != nil {
-			return "", err
-		}
-		return reports.firstPending(topics, check), nil
+	return a.await(ctx, func() (string, error) {
+		reports, err := a.local.readReports(ctx)
+		return reports.firstPending(topics, check), err
 	})
-	return reports, err
 }
 
 // checkSettled is the condition for leaving the states Stopping, Frozen and Truncating.
