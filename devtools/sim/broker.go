@@ -20,6 +20,7 @@ import (
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
+	"minikafka/replication/mirror"
 )
 
 const clusterID = "AAAAAAAAQACEAAAAAAAAAA"
@@ -46,6 +47,9 @@ type brokerState struct {
 	replicas      *replication.SimDriver
 	handlers      *handlers.Handlers
 	*coordinators // The coordinators are nil until the broker is unfenced.
+	// mirrors is nil until the broker is unfenced, and always in a scenario with one site.
+	mirrors *mirror.Manager
+	scans   map[*replication.Partition]*logScan
 
 	// listening is set once the broker is first unfenced and accepts requests.
 	listening         bool
@@ -245,6 +249,7 @@ func (b *brokerNode) runPendingWork() {
 		return // The lifecycle step shut the broker down.
 	}
 	if b.replicas != nil {
+		next = b.pollMirrors(next)
 		for {
 			due, nextPoll := b.replicas.Poll()
 			for _, x := range due {
@@ -263,6 +268,7 @@ func (b *brokerNode) runPendingWork() {
 			}
 		}
 		b.scenario.checker.checkReplicas(b)
+		b.scanMirroredLogs()
 		b.completeProduces()
 		next = b.pollCoordinators(next)
 	}

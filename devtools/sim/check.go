@@ -38,7 +38,7 @@ type partitionHistory struct {
 	// nextSequence is the expected sequence number by producer ID.
 	nextSequence map[int64]int32
 	// lossy is set if the topic allows unclean leader election. Committed records may then be lost,
-	// but the replicas must still converge.
+	// but the replicas must still converge. It is also set for the topics that mirrorcheck.go checks.
 	lossy bool
 	// coordinator is nil unless the partition belongs to a coordinator's internal topic.
 	coordinator *coordinatorHistory
@@ -65,7 +65,7 @@ type trackedReplica struct {
 func (c *checker) historyFor(id partitionID) *partitionHistory {
 	h := c.partitions[id]
 	if h == nil {
-		h = &partitionHistory{id: id, leaders: map[int32]int32{}, nextSequence: map[int64]int32{}, lossy: id.name == lossyTopic}
+		h = &partitionHistory{id: id, leaders: map[int32]int32{}, nextSequence: map[int64]int32{}, lossy: id.name == lossyTopic || isMirroredTopic(id.name)}
 		if isCoordinatorTopic(id.name) {
 			h.coordinator = newCoordinatorHistory()
 		}

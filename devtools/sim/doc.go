@@ -16,6 +16,9 @@
 //	faults.go             fault injection
 //	operationalfaults.go  availability phase: slow, wiped, rolled-back and corrupt disks, duplicate IDs, DNS
 //	healthcheck.go        invariants of the health model
+//	mirror.go             two clusters that mirror each other, and the link between them
+//	mirroroperator.go     state changes of mirror topics: resync, failover, promotion and failback
+//	mirrorcheck.go        invariants of mirroring
 //
 // See docs/internals/simulation.md for how to debug a failed run.
 package sim

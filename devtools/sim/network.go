@@ -28,6 +28,13 @@ type network struct {
 	withoutDNS *process
 }
 
+func newNetwork(w *scheduler, nodes map[int32]node, seed uint64) *network {
+	return &network{
+		scheduler: w, nodes: nodes, blocked: map[link][]func(){}, connections: map[link]connection{},
+		linkRNGs: map[link]*rand.Rand{}, seed: seed, lossPerMille: 1,
+	}
+}
+
 // connection is valid until one of its processes exits or a message is lost.
 type connection struct{ from, to *process }
 

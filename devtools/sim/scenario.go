@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -79,6 +78,8 @@ type scenario struct {
 	deletedAt      map[string]time.Duration // time of the last delete request, by topic
 	lastProducerID int64                    // highest allocated producer ID
 
+	site *site // site is nil unless the cluster is part of a two-site scenario.
+
 	// recovering is the broker that lost data in a power failure and has not rejoined all ISRs, or
 	// nil.
 	recovering   *brokerNode
@@ -95,6 +96,8 @@ type Result struct {
 	CoordinatorResponses, ShardLoads int
 	// ControllerElections counts the epochs that had an active controller.
 	ControllerElections int
+	// SwitchOvers and Resyncs count the completed operations of a two-site scenario.
+	SwitchOvers, Resyncs int
 	// Digest is a hash of all event times, used to verify determinism.
 	Digest uint64
 	// Trace holds the most recent trace lines, oldest first.
@@ -122,14 +125,11 @@ func (r zeroJitterReader) Read(b []byte) (int, error) {
 // violation as an error. Run permanently replaces crypto/rand.Reader in the calling process.
 func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	disableRaftJitter()
+	if seed >= MinTwoSiteSeed {
+		return runTwoSites(seed, faultPhase)
+	}
 	s := newScenario(seed)
-	for _, c := range s.controllers {
-		c.start()
-	}
-	for id := range int32(brokerCount) {
-		s.brokers[id+1].start()
-	}
-	s.after(time.Second, s.createTopics)
+	s.startCluster()
 	s.after(2*time.Second, s.startCoordinatorClients)
 	s.after(5*time.Second, func() { s.injectFaults(faultPhase) })
 	s.after(healthCheckInterval, func() { s.checkHealthPeriodically(false) })
@@ -143,17 +143,28 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	}, s.violation
 }
 
+// startCluster starts all nodes and creates the topics.
+func (s *scenario) startCluster() {
+	for _, c := range s.controllers {
+		c.start()
+	}
+	for id := range int32(brokerCount) {
+		s.brokers[id+1].start()
+	}
+	s.after(time.Second, s.createTopics)
+}
+
 // minFiveVoterSeed is the seed from which some scenarios have five controllers. Mutation testing
 // uses lower seeds, because five voters mask defects for longer.
 const minFiveVoterSeed = 1000
 
-func newScenario(seed uint64) *scenario {
-	w := &scheduler{rng: rng{rand.New(rand.NewPCG(seed, 0))}} //nolint:gosec // must be deterministic
+func newScenario(seed uint64) *scenario { return newScenarioOn(newScheduler(seed), seed) }
+
+// newScenarioOn returns a cluster that runs on w, which other clusters may share.
+func newScenarioOn(w *scheduler, seed uint64) *scenario {
+	w.clusters++
 	s := &scenario{
-		network: &network{
-			scheduler: w, nodes: map[int32]node{}, blocked: map[link][]func(){}, connections: map[link]connection{},
-			linkRNGs: map[link]*rand.Rand{}, seed: seed, lossPerMille: 1,
-		},
+		network: newNetwork(w, map[int32]node{}, seed),
 		brokers: map[int32]*brokerNode{}, activeProducers: map[partitionID]*producer{}, deletedAt: map[string]time.Duration{},
 	}
 	s.checker = &checker{scheduler: w, scenario: s, partitions: map[partitionID]*partitionHistory{}, activeControllers: map[int32]int32{}, metadataBatches: map[int64]committedBatch{}, topics: map[metadata.UUID]bool{}}

@@ -17,12 +17,17 @@ type scheduler struct {
 	now      time.Duration // virtual time since the scenario started
 	events   eventHeap
 	sequence int    // sequence numbers the events, so that simultaneous events run in FIFO order.
+	clusters int    // number of clusters that run on the scheduler
 	steps    int    // number of events executed
 	digest   uint64 // digest is a hash of all event times, used to verify determinism.
 
 	trace      [traceLines]string
 	traceCount int
 	violation  error // first invariant violation
+}
+
+func newScheduler(seed uint64) *scheduler {
+	return &scheduler{rng: rng{rand.New(rand.NewPCG(seed, 0))}} //nolint:gosec // must be deterministic
 }
 
 // traceLines is the number of trace lines retained for a failure report.
@@ -56,7 +61,7 @@ func (s *scheduler) after(d time.Duration, do func()) {
 	heap.Push(&s.events, event{s.now + max(d, 0), s.sequence, do})
 }
 
-// maxEventsPerSecond is the livelock threshold, about four times the usual event rate.
+// maxEventsPerSecond is the livelock threshold per cluster, about four times the usual event rate.
 const maxEventsPerSecond = 1000
 
 // runUntil executes events up to the given virtual time or the first invariant violation.
@@ -67,7 +72,7 @@ func (s *scheduler) runUntil(until time.Duration) {
 		s.steps++
 		s.digest = (s.digest ^ uint64(e.at)) * 1099511628211 // FNV-1a prime
 		e.do()
-		if s.steps > 100_000+maxEventsPerSecond*int(s.now/time.Second) {
+		if s.steps > 100_000+s.clusters*maxEventsPerSecond*int(s.now/time.Second) {
 			s.failf("livelock: %d events in %v", s.steps, s.now)
 		}
 	}

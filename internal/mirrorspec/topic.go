@@ -219,6 +219,9 @@ func ValidateChange(old, next Topic) error {
 		return nil
 	case !old.State.CanTransitionTo(next.State):
 		return fmt.Errorf("the mirror state cannot change from %s to %s", old.State, next.State)
+	case next.State != None && next.SinceMs < old.SinceMs:
+		// A delayed request to truncate could otherwise discard records written after a failover.
+		return errors.New("the mirror state has changed since this change was requested")
 	case next.State == Truncating && next.SinceMs == old.SinceMs:
 		return errors.New("a new truncation needs a new sinceMs")
 	case next.State == Truncating:

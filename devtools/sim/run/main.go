@@ -23,6 +23,7 @@ type summary struct {
 	virtual                                time.Duration
 	scenarios, steps, faults, acknowledged int
 	elections, responses, shardLoads       int
+	switchOvers, resyncs                   int
 }
 
 func (s *summary) add(r sim.Result) {
@@ -36,6 +37,8 @@ func (s *summary) add(r sim.Result) {
 	s.elections += r.ControllerElections
 	s.responses += r.CoordinatorResponses
 	s.shardLoads += r.ShardLoads
+	s.switchOvers += r.SwitchOvers
+	s.resyncs += r.Resyncs
 }
 
 // progressInterval is the number of scenarios between progress lines.
@@ -88,6 +91,9 @@ func run() error {
 	_, _ = fmt.Fprintf(os.Stdout, "%.1f virtual hours in %d scenarios from seed %d: %d faults, %d controller elections, %d batches acknowledged, "+
 		"%d coordinator responses, %d shard loads, %d steps, no invariant violations (%v)\n",
 		sum.virtual.Hours(), sum.scenarios, *seed, sum.faults, sum.elections, sum.acknowledged, sum.responses, sum.shardLoads, sum.steps, time.Since(start).Round(time.Second))
+	if *seed >= sim.MinTwoSiteSeed {
+		_, _ = fmt.Fprintf(os.Stdout, "two sites: %d switch-overs, %d resyncs\n", sum.switchOvers, sum.resyncs)
+	}
 	if *mutantPattern == "" {
 		return nil
 	}

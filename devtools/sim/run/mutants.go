@@ -1,7 +1,7 @@
 package main
 
 // mutants lists the defects that the simulation must detect. Each violates one rule of
-// replication, the controller quorum or the coordinators.
+// replication, the controller quorum, the coordinators or mirroring.
 var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:   "truncate-to-high-watermark",
@@ -326,5 +326,53 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		pkg:    "coordinator",
 		old:    "&& epochs[p] == l.epoch {",
 		new:    "&& (epochs[p] == l.epoch || mutantEnabled && epochs[p] != NotLeaderEpoch) {",
+	},
+	{
+		name:     "mirror-unmapped-producer-id",
+		defect:   "a copy keeps the source's producer IDs",
+		pkg:      "replication/mirror",
+		old:      "lastEpoch = b.LeaderEpoch(); b.HasProducerID() {",
+		new:      "lastEpoch = b.LeaderEpoch(); b.HasProducerID() && !mutantEnabled {",
+		twoSites: true,
+	},
+	{
+		name:     "mirror-skip-comparison",
+		defect:   "a copy resumes without comparing its last batch with the source",
+		pkg:      "replication/mirror",
+		old:      "case r.hasBatch && r.matches && (m.sourceEpoch < 0 || r.epoch == m.sourceEpoch):",
+		new:      "case r.hasBatch && (mutantEnabled || r.matches && (m.sourceEpoch < 0 || r.epoch == m.sourceEpoch)):",
+		twoSites: true,
+	},
+	{
+		name:     "mirror-local-marker",
+		defect:   "a copy appends the markers of the local transaction coordinator",
+		pkg:      "replication",
+		old:      "\t\treturn r.isCopy(), nil\n",
+		new:      "\t\treturn r.isCopy() && !mutantEnabled, nil\n",
+		twoSites: true,
+	},
+	{
+		name:     "mirror-settle-without-followers",
+		defect:   "a truncation counts as complete before the followers have truncated",
+		pkg:      "replication",
+		old:      "s.inMaximalISR(f.id) && f.logEndOffset != logEnd {",
+		new:      "s.inMaximalISR(f.id) && f.logEndOffset != logEnd && !mutantEnabled {",
+		twoSites: true,
+	},
+	{
+		name:     "mirror-cut-after-markers",
+		defect:   "the cut of a failover includes the local abort markers",
+		pkg:      "replication/mirror",
+		old:      "b.MaxTimestamp() != p.spec.SinceMs {",
+		new:      "b.MaxTimestamp() != p.spec.SinceMs || mutantEnabled {",
+		twoSites: true,
+	},
+	{
+		name:     "mirror-local-retention",
+		defect:   "local retention deletes records of a copy",
+		pkg:      "replication",
+		old:      "mirror != nil && mirror.State.IsCopy() {\n\t\t// A copy",
+		new:      "mirror != nil && mirror.State.IsCopy() && !mutantEnabled {\n\t\t// A copy",
+		twoSites: true,
 	},
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"minikafka/devtools/overlay"
+	"minikafka/devtools/sim"
 	"minikafka/internal/invariant"
 )
 
@@ -37,6 +38,7 @@ type mutant struct {
 	pkg        string // directory of the mutated package
 	old, new   string // source text, which must be unique in pkg, and its replacement
 	multiVoter bool   // detectable only with multiple controllers (odd seeds)
+	twoSites   bool   // detectable only in scenarios with mirroring
 	likelySeed int    // seed that last detected it, tried first; a stale value only costs time
 	wantPanic  string // substring of the expected panic message or stack trace, if any
 }
@@ -127,6 +129,9 @@ func (m *mutant) seeds() (seeds []int) {
 		seed := n + 1
 		if m.multiVoter {
 			seed = 2*n + 1
+		}
+		if m.twoSites {
+			seed += sim.MinTwoSiteSeed
 		}
 		if seed != m.likelySeed {
 			seeds = append(seeds, seed)
