@@ -57,8 +57,8 @@ type site struct {
 	peer *site
 	wan  *network // Carries this site's requests to the peer's brokers.
 
-	// committedEnd holds the highest high watermark of each partition of switchTopic in the states
-	// since generationMs, in which the log is not truncated.
+	// committedEnd holds the highest high watermark of each partition's leaders of switchTopic in the
+	// states since generationMs, in which the log is not truncated.
 	committedEnd [partitionCount]int64
 	generationMs int64
 }

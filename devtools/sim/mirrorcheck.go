@@ -69,6 +69,7 @@ func (b *brokerNode) scanMirroredLogs() {
 func (s *site) scanLog(b *brokerNode, p *replication.Partition, scan *logScan, highWatermark int64) {
 	tp, known := p.TopicPartition(), s.pair.predecessors
 	spec := mirrorState(b.observer.Image(), tp.Topic)
+	_, _, isLeader := p.Leader()
 	err := p.Log().Batches(scan.offset, highWatermark, func(batch protocol.Batch) error {
 		id, previous := newFingerprint(p, batch), scan.last
 		scan.last = id
@@ -86,7 +87,7 @@ func (s *site) scanLog(b *brokerNode, p *replication.Partition, scan *logScan, h
 		default:
 			s.failf("%s broker %d: the batch at offset %d of %v follows another batch than at the source", s.name, b.id, batch.BaseOffset(), tp)
 		}
-		if tp.Topic == switchTopic && spec.SinceMs >= s.generationMs && spec.State != mirrorspec.Stopping {
+		if isLeader && tp.Topic == switchTopic && spec.SinceMs >= s.generationMs && spec.State != mirrorspec.Stopping {
 			s.committedEnd[tp.Partition] = max(s.committedEnd[tp.Partition], batch.NextOffset())
 		}
 		return nil

@@ -36,6 +36,7 @@ const (
 // fetcher copies the partitions that one source broker leads. It has one request in flight, because
 // the offset of a fetch is known only from the previous response. It is guarded by Manager.mu.
 type fetcher struct {
+	id            int64
 	source        *source
 	conn          *connection
 	partitions    []*partition
@@ -121,6 +122,10 @@ func (f *fetcher) startRequest(partitions []*partition) request {
 		key := partitionKey{p.spec.SourceTopic, p.tp.Partition}
 		if r.byKey[key] != nil {
 			continue
+		}
+		if p.lastFetcherID != f.id || p.lastLeaderEpoch != p.route.leaderEpoch {
+			p.lastFetcherID, p.lastLeaderEpoch = f.id, p.route.leaderEpoch
+			p.onSourceLeaderChange()
 		}
 		entry := &requestedPartition{partition: p, log: p.logRange(), restartAt: -1}
 		entry.firstCopy = entry.log.end == 0 && p.lastFetch.IsZero()

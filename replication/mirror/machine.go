@@ -139,7 +139,7 @@ func (m *copyMachine) onFetch(now time.Time, log logRange, r fetchResult) (apply
 	}
 	if m.mayHaveMissedTombstones(now, r) {
 		m.halt(mirrorspec.Stale, fmt.Sprintf("the copy is more than delete.retention.ms (%v) behind a compacted source and may have missed "+
-			"tombstones or transaction markers; run `minikafka mirror resync`", r.deleteRetention))
+			"tombstones or transaction markers", r.deleteRetention))
 		return false
 	}
 	m.gapEnd = max(m.gapEnd, gapEnd)
@@ -227,6 +227,14 @@ func (m *copyMachine) onListedOffset(now time.Time, log logRange, offset int64) 
 	}
 }
 
+// onSourceLeaderChange makes the next fetch compare the logs again. LastFetchedEpoch is not enough:
+// a source before Kafka 2.7 ignores it, and a source restored from a backup reuses epochs.
+func (m *copyMachine) onSourceLeaderChange() {
+	if m.seenHighWatermark = -1; m.phase == phaseCopy {
+		m.phase, m.uninterrupted = phaseVerify, false
+	}
+}
+
 // onError schedules a retry, which compares the logs again: the source may have changed meanwhile.
 func (m *copyMachine) onError(now time.Time, problem string) {
 	if m.phase == phaseHalted {
@@ -243,7 +251,7 @@ func (m *copyMachine) diverge(now time.Time, problem string) {
 	m.onError(now, "")
 	m.retryAt, m.sourceHighWatermark, m.gapEnd = now.Add(recheckInterval), -1, 0
 	if m.failure == "" { // Keep the first description, which is the most precise.
-		m.failure, m.problem = mirrorspec.Diverged, problem+"; run `minikafka mirror resync` or `minikafka mirror failover`"
+		m.failure, m.problem = mirrorspec.Diverged, problem
 	}
 }
 

@@ -60,6 +60,7 @@ type Manager struct {
 	prepareTasks  int
 	routesChanged bool  // The partitions must be assigned to fetchers again.
 	served        int64 // Sequence for partition.lastServed.
+	lastFetcherID int64
 }
 
 // topic is a read-only topic of which this broker leads at least one partition.
@@ -164,7 +165,7 @@ func (m *Manager) configureSources(configs map[string]string) {
 			continue
 		}
 		if m.sources[name] == nil {
-			m.sources[name] = &source{m: m, counters: mirrorspec.MirrorStatus{Name: name}}
+			m.sources[name] = &source{m: m, fetchers: map[string]*fetcher{}, counters: mirrorspec.MirrorStatus{Name: name}}
 		}
 		m.sources[name].configure(configs)
 	}
@@ -333,7 +334,7 @@ func (m *Manager) logProblem(p *partition) {
 	var message string
 	switch {
 	case failure != "":
-		level, message = slog.LevelError, "mirroring failed; the local records remain readable"
+		level, message = slog.LevelError, "mirroring failed; the local records remain readable; `minikafka mirror describe` shows the remedy"
 	case retrying:
 		level, message = slog.LevelWarn, "mirroring is interrupted; retrying"
 	case problem == "" && p.phase == phaseCopy && p.loggedProblem != "":

@@ -59,6 +59,11 @@ func TestDivergenceKeepsLocalRecords(t *testing.T) {
 			h.produce(l, 9, 0)
 			h.startEpoch()
 		},
+		"replaced together with the mirror's secret": func(h *harness, l *sourceLog) {
+			l.truncate(2)
+			h.produce(l, 9, 0)
+			h.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: mirrorspec.SecretKey("dr"), Value: new("{}")})
+		},
 		"restored from a backup with a lower epoch": func(h *harness, l *sourceLog) {
 			*l = sourceLog{}
 			h.produce(l, 9, 0)

@@ -31,6 +31,9 @@ type partition struct {
 	// prepared is true once the log is open and the local work of the state is done.
 	prepared bool
 	route    route
+	// lastFetcherID and lastLeaderEpoch identify the source leader of the previous request.
+	lastFetcherID   int64
+	lastLeaderEpoch int32
 	// lastServed is the sequence number of the last response with records. Requests list partitions
 	// in this order, so that a partition with a backlog cannot starve the others.
 	lastServed       int64

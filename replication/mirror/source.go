@@ -77,7 +77,7 @@ func (s *source) disconnect() {
 		f.conn.close()
 	}
 	s.metadataConn.close()
-	s.fetchers, s.metadataConn, s.metadataBusy = nil, nil, false
+	s.fetchers, s.metadataConn, s.metadataBusy = map[string]*fetcher{}, nil, false
 	s.brokers, s.nextServer, s.metadataAt = nil, 0, time.Time{}
 }
 
@@ -97,9 +97,8 @@ func (s *source) assignFetchers() {
 		}
 		f := s.fetchers[p.route.address]
 		if f == nil {
-			if f = (&fetcher{source: s, conn: s.newConnection(p.route.address)}); s.fetchers == nil {
-				s.fetchers = map[string]*fetcher{}
-			}
+			s.m.lastFetcherID++
+			f = &fetcher{id: s.m.lastFetcherID, source: s, conn: s.newConnection(p.route.address)}
 			s.fetchers[p.route.address] = f
 		}
 		f.partitions = append(f.partitions, p)
@@ -191,7 +190,7 @@ func (s *source) handleMetadata(partitions []*partition, resp *kmsg.MetadataResp
 		}
 	case resp.ClusterID == nil || *resp.ClusterID != s.definition.SourceClusterID:
 		s.brokers = nil
-		problem := fmt.Sprintf("%s does not belong to the source cluster %s; correct the mirror's bootstrap servers", s.metadataConn.address, s.definition.SourceClusterID)
+		problem := fmt.Sprintf("%s does not belong to the source cluster %s", s.metadataConn.address, s.definition.SourceClusterID)
 		for _, p := range partitions {
 			p.route = route{failure: mirrorspec.ClusterChanged, problem: problem}
 		}
@@ -236,15 +235,15 @@ func findRoute(now time.Time, p *partition, t *kmsg.MetadataResponseTopic, addre
 	case t != nil && t.ErrorCode != 0 && t.ErrorCode != kerr.UnknownTopicOrPartition.Code:
 		return route{problem: describeErrorCode(p, t.ErrorCode)}
 	case t != nil && t.ErrorCode == 0 && id != mirrorspec.TopicID{} && id != t.TopicID:
-		return route{failure: mirrorspec.SourceRecreated, problem: fmt.Sprintf("source topic %s was deleted and created again (topic ID %s, was %s); "+
-			"run `minikafka mirror resync` to copy the new topic or `minikafka mirror failover` to keep the copy", name, mirrorspec.TopicID(t.TopicID), id)}
+		return route{failure: mirrorspec.SourceRecreated, problem: fmt.Sprintf("source topic %s was deleted and created again (topic ID %s, was %s)",
+			name, mirrorspec.TopicID(t.TopicID), id)}
 	case t == nil || t.ErrorCode != 0 || index >= len(t.Partitions):
 		r := route{missingSince: p.route.missingSince, problem: fmt.Sprintf("partition %d of source topic %s does not exist", index, name)}
 		if r.missingSince.IsZero() {
 			r.missingSince = now
 		}
 		if now.Sub(r.missingSince) >= deletionGracePeriod {
-			r.failure, r.problem = mirrorspec.SourceDeleted, r.problem+"; run `minikafka mirror failover` to keep the copy, or delete the topic"
+			r.failure = mirrorspec.SourceDeleted
 		}
 		return r
 	}
