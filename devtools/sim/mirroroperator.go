@@ -190,12 +190,15 @@ func (t *twoSites) operateSwitchTopic(primary *site) {
 		default:
 			primary.settle(switchTopic, mirrorspec.Frozen, nil, func(frozen topicStatus) {
 				standby.awaitStatus(switchTopic, func(p *mirrorspec.PartitionStatus) bool {
-					return p.Failure == "" && p.LastFetchAgeMs >= 0 && p.CopiedOffset >= frozen[p.Partition].LogEndOffset
+					return isVerified(p) && p.CopiedOffset >= frozen[p.Partition].LogEndOffset
 				}, func(topicStatus) { standby.failOver(true) })
 			})
 		}
 	})
 }
+
+// isVerified reports whether the leader of a copy has found its log to be a prefix of the source's.
+func isVerified(p *mirrorspec.PartitionStatus) bool { return p.Failure == "" && p.LastFetchAgeMs >= 0 }
 
 // failOver makes the site's switchTopic writable and later fails back the peer. If planned, the peer
 // is frozen and has been copied completely.
@@ -214,8 +217,11 @@ func (s *site) failOver(planned bool) {
 					s.checkPeerFullyCopied(cuts)
 				}
 				s.peer.truncateAndMirror(switchTopic, s.latestImage.TopicByName(switchTopic), cuts, func() {
-					s.pair.switchOvers++
-					s.pair.operateSwitchTopic(s)
+					// Wait for the comparison, because the next failover would hide a wrong cut.
+					s.peer.awaitStatus(switchTopic, isVerified, func(topicStatus) {
+						s.pair.switchOvers++
+						s.pair.operateSwitchTopic(s)
+					})
 				})
 			})
 		})

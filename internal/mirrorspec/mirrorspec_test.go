@@ -61,6 +61,8 @@ func TestValidateChangeFollowsTransitions(t *testing.T) {
 	otherSource.SourceTopicID = TopicID{9}
 	require.Error(t, ValidateChange(mirroringTopic, otherSource))
 	require.NoError(t, ValidateChange(mirroringTopic, otherSource.WithState(Truncating, now)))
+	stopped := mirroringTopic.WithState(Stopping, now).WithState(Stopped, now)
+	require.Error(t, ValidateChange(stopped, mirroringTopic.WithState(Truncating, now)), "a delayed request")
 }
 
 func TestProducerIDMaskComposesAndInverts(t *testing.T) {
