@@ -58,11 +58,31 @@ func (r copyResult) String() string {
 	return fmt.Sprintf("%.0f MB/s, %.2f CPU-s/GB", r.megabytesPerSecond, r.cpuSecondsPerGB)
 }
 
-// measureCopy waits until the destination has all records of a topic. It measures the throughput
-// and the CPU time of the given processes. It excludes the first third of the records, which covers
-// startup, JIT compilation and TCP slow start.
-func measureCopy(destination *site, topic string, records int64, pids ...int) copyResult {
+// prefaultMemory fills the page cache with a file as large as the backlog, and returns a function
+// that frees it ahead of a copy. A virtual machine returns free memory to the hypervisor, and
+// faulting it back in would cost more than the copy (see bench/prefault.go).
+func prefaultMemory(t *testing.T) (release func(copiedBytes int64)) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "prefault"))
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = f.Close() })
+	chunk := make([]byte, 1e6)
+	for range *backlogMB {
+		_, err := f.Write(chunk)
+		require.NoError(t, err)
+	}
+	return func(copiedBytes int64) {
+		require.NoError(t, f.Truncate(max(0, int64(*backlogMB)*1e6-copiedBytes-128*mib)))
+	}
+}
+
+// measureCopy calls start and waits until the destination has all records of a topic. It
+// measures the throughput, and the CPU time of the destination and of the processes whose IDs start
+// returns. It excludes the first third of the records, which covers startup, JIT compilation and
+// TCP slow start.
+func measureCopy(destination *site, topic string, records int64, start func() (pids []int)) copyResult {
 	t := destination.t
+	release := prefaultMemory(t)
+	pids := append(start(), destination.nodes[0].Pid())
 	sample := func(atLeast int64) (copied int64, at time.Time, cpu time.Duration) {
 		for deadline := time.Now().Add(10 * time.Minute); copied < atLeast; time.Sleep(20 * time.Millisecond) {
 			ends, err := destination.endOffsets(t.Context(), topic)
@@ -70,6 +90,7 @@ func measureCopy(destination *site, topic string, records int64, pids ...int) co
 			for _, end := range ends {
 				copied += end
 			}
+			release(copied * recordBytes)
 			require.True(t, at.Before(deadline), "copied %d of %d records: %v", copied, records, err)
 		}
 		for _, pid := range pids {
@@ -79,12 +100,27 @@ func measureCopy(destination *site, topic string, records int64, pids ...int) co
 		}
 		return copied, at, cpu
 	}
-	first, start, startCPU := sample(records / 3)
-	last, end, endCPU := sample(records)
+	first, startTime, startCPU := sample(records / 3)
+	last, endTime, endCPU := sample(records)
 	require.Equal(t, records, last)
 	require.Less(t, first, last, "the copy was too short to measure; raise -backlog")
 	bytes := float64(last-first) * recordBytes
-	return copyResult{bytes / 1e6 / end.Sub(start).Seconds(), (endCPU - startCPU).Seconds() / (bytes / 1e9)}
+	return copyResult{bytes / 1e6 / endTime.Sub(startTime).Seconds(), (endCPU - startCPU).Seconds() / (bytes / 1e9)}
+}
+
+// measureMirror creates a mirror, and measures and logs its copy of the topic "backlog".
+func measureMirror(source, destination *site, records int64) copyResult {
+	t := destination.t
+	idle, _ := memoryMiB(t, destination.nodes[0])
+	create := destination.command("mirror", "create", mirrorName, "--from", source.addr())
+	result := measureCopy(destination, "backlog", records, func() []int {
+		require.NoError(t, create.Start())
+		return nil
+	})
+	require.NoError(t, create.Wait())
+	_, peak := memoryMiB(t, destination.nodes[0])
+	t.Logf("%v, peak memory %d MiB above idle, load average %s", result, peak-idle, loadAverage())
+	return result
 }
 
 // memoryMiB returns the current and the peak resident memory of a process.
@@ -110,18 +146,13 @@ func TestMirrorMakerComparisonPerformance(t *testing.T) {
 			var native, mirrorMaker copyResult
 			t.Run("mirror", func(t *testing.T) {
 				destination := startSite(t, 1)
-				idle, _ := memoryMiB(t, destination.nodes[0])
-				create := destination.command("mirror", "create", mirrorName, "--from", source.addr())
-				require.NoError(t, create.Start())
-				native = measureCopy(destination, "backlog", records, destination.nodes[0].Pid())
-				require.NoError(t, create.Wait())
-				_, peak := memoryMiB(t, destination.nodes[0])
-				t.Logf("%v, peak memory %d MiB above idle, load average %s", native, peak-idle, loadAverage())
+				native = measureMirror(source, destination, records)
 			})
 			t.Run("MirrorMaker", func(t *testing.T) {
 				destination := startSite(t, 1)
-				pid := startMirrorMaker(t, source, destination, name)
-				mirrorMaker = measureCopy(destination, "east.backlog", records, destination.nodes[0].Pid(), pid)
+				mirrorMaker = measureCopy(destination, "east.backlog", records, func() []int {
+					return []int{startMirrorMaker(t, source, destination, name)}
+				})
 				t.Logf("%v, load average %s", mirrorMaker, loadAverage())
 			})
 			t.Logf("the mirror has %.1f times the throughput of MirrorMaker 2 and uses 1/%.1f of its CPU time per GB",
@@ -168,11 +199,7 @@ func TestWANSinglePartitionPerformance(t *testing.T) {
 	destination := startSiteOn(t, link.west, 1, brokerproc.New)
 	link.requireDelay(t)
 	records := fillTopic(source, "backlog", 1, kgo.NoCompression())
-	idle, _ := memoryMiB(t, destination.nodes[0])
-	destination.mirror("create", mirrorName, "--from", source.addr())
-	result := measureCopy(destination, "backlog", records, destination.nodes[0].Pid())
-	_, peak := memoryMiB(t, destination.nodes[0])
-	t.Logf("%v, peak memory %d MiB above idle, load average %s", result, peak-idle, loadAverage())
+	measureMirror(source, destination, records)
 }
 
 func TestWANRecoveryPointPerformance(t *testing.T) {
