@@ -20,6 +20,7 @@ type ShareStateAction struct {
 	Requests []sharecoord.Request
 	// complete continues the operation on the state machine.
 	complete func(responses []sharecoord.Response)
+	waiters  []coordinator.Token // Calls of AwaitShareInitialization.
 }
 
 // startShareOperation emits the group's only operation in flight.
@@ -35,8 +36,26 @@ func (m *Machine) CompleteShareState(now time.Time, from coordinator.Token, a *S
 		if g := m.findShareGroup(a.Group); g != nil && g.operation == a {
 			g.operation, g.checkedVersion = nil, unchecked
 			a.complete(responses)
+			for _, waiter := range a.waiters {
+				m.reply(waiter, nil)
+			}
 		}
 		m.reply(from, nil)
+	})
+}
+
+// maxShareJoinWait limits the time for which a join waits for the group's first partitions.
+const maxShareJoinWait = time.Second
+
+// AwaitShareInitialization replies with nil when the group's initialization in flight completes. It
+// replies immediately if there is none, or if the group has already waited for maxShareJoinWait.
+func (m *Machine) AwaitShareInitialization(now time.Time, from coordinator.Token, id string) coordinator.Result {
+	return m.runEvent(now, func() {
+		if g := m.findShareGroup(id); g != nil && g.operation != nil && now.Sub(g.waitingSince) < maxShareJoinWait {
+			g.operation.waiters = append(g.operation.waiters, from)
+		} else {
+			m.reply(from, nil)
+		}
 	})
 }
 

@@ -19,6 +19,32 @@ func (s *Service) ShareGroupHeartbeat(c Client, req *kmsg.ShareGroupHeartbeatReq
 	})
 }
 
+// AwaitFirstShareAssignment returns the response to send for a join. If joined has no partitions,
+// it waits up to maxShareJoinWait for their initialization and sends the member's next heartbeat.
+// A short heartbeat interval is not enough, because franz-go raises it to one second.
+func (s *Service) AwaitFirstShareAssignment(
+	ctx context.Context, c Client, join *kmsg.ShareGroupHeartbeatRequest, joined *kmsg.ShareGroupHeartbeatResponse,
+) *kmsg.ShareGroupHeartbeatResponse {
+	if joined.Assignment == nil || len(joined.Assignment.TopicPartitions) > 0 {
+		return joined
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, maxShareJoinWait)
+	defer cancel()
+	if _, err := s.shards.Write(join.GroupID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+		return m.AwaitShareInitialization(now, t, join.GroupID)
+	}).Wait(waitCtx); err != nil {
+		return joined
+	}
+	// With its epoch, the heartbeat cannot re-add a member that has left meanwhile.
+	next := *join
+	next.MemberEpoch = joined.MemberEpoch
+	resp, e := Wait[*kmsg.ShareGroupHeartbeatResponse](ctx, s.ShareGroupHeartbeat(c, &next))
+	if e != nil || resp.ErrorCode != 0 {
+		return joined
+	}
+	return resp
+}
+
 // ShareDescribe fans [Machine.ShareDescribe] out to the groups' shards.
 func (s *Service) ShareDescribe(groups []string) *GroupCalls[kmsg.ShareGroupDescribeResponseGroup] {
 	return fanOutByGroup(s, groups, (*shard).ReadMany, (*Machine).ShareDescribe, ShareDescribeError)

@@ -33,5 +33,16 @@ func (h *Handlers) handleShareGroupHeartbeat(_ context.Context, r *Request, req 
 	if errResp := groupcoord.CheckShareHeartbeat(req); errResp != nil {
 		return Result{Response: errResp}
 	}
-	return groupCallResult(h.Groups.ShareGroupHeartbeat(groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}, req), reject)
+	client := groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
+	call := h.Groups.ShareGroupHeartbeat(client, req)
+	if req.MemberEpoch != 0 {
+		return groupCallResult(call, reject)
+	}
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		resp, e := groupcoord.Wait[*kmsg.ShareGroupHeartbeatResponse](ctx, call)
+		if e != nil {
+			return reject(e)
+		}
+		return h.Groups.AwaitFirstShareAssignment(ctx, client, req, resp)
+	}}
 }
