@@ -91,7 +91,8 @@ type TopicPartitions struct {
 type GroupOffset struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// Committed is the committed offset, or -1 if the group has none for this partition.
+	// Committed is the committed offset, or -1 if the group has none for this partition. For a
+	// share group it is the share-partition start offset, and Lag counts the unfinished records.
 	Committed        int64 `json:"committed"`
 	LogStartOffset   int64 `json:"logStartOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
@@ -100,7 +101,7 @@ type GroupOffset struct {
 	// partition without a committed offset, it is counted from the log start offset, which is an
 	// upper bound if the consumer started at the end of the log.
 	Lag    int64  `json:"lag"`
-	Member string `json:"member"` // ID of the assigned member, or empty if unassigned.
+	Member string `json:"member"` // ID of an assigned member, or empty if unassigned.
 }
 
 // GroupDetail describes a group with its members and committed offsets.
@@ -122,7 +123,13 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 		return nil, errorf(ErrNotFound, "group %q does not exist", name)
 	}
 	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []GroupOffset{}}
-	if err := c.fillMembers(ctx, []*GroupDetail{v}); err != nil || v.Type == "share" {
+	if v.Type == ShareGroupType {
+		if err := c.fillShareGroups(ctx, v); err != nil {
+			return nil, err
+		}
+		return v, c.fillLag(ctx, v)
+	}
+	if err := c.fillMembers(ctx, []*GroupDetail{v}); err != nil {
 		return v, err
 	}
 	committed, err := c.FetchOffsets(ctx, name)

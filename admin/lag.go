@@ -39,12 +39,13 @@ func (c *Cluster) TopicConsumers(ctx context.Context, topic string) ([]Group, er
 	err = c.fillLag(ctx, details...)
 	consumers := []Group{}
 	for _, d := range details {
-		members := map[string]bool{}
-		for _, o := range d.Offsets {
-			members[o.Member] = true
+		members := 0
+		for _, m := range d.Members {
+			if slices.ContainsFunc(m.Partitions, func(t TopicPartitions) bool { return t.Topic == topic }) {
+				members++
+			}
 		}
-		delete(members, "")
-		d.MemberCount = min(d.MemberCount, len(members))
+		d.MemberCount = min(d.MemberCount, members)
 		consumers = append(consumers, d.Group)
 	}
 	return consumers, err
@@ -53,12 +54,25 @@ func (c *Cluster) TopicConsumers(ctx context.Context, topic string) ([]Group, er
 // describeGroups returns the members and committed offsets of groups, in the same order. A group
 // that cannot be described has neither, so that one failure does not hide the other groups.
 func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDetail {
-	details, names := make([]*GroupDetail, len(groups)), make([]string, len(groups))
+	details := make([]*GroupDetail, len(groups))
+	var shared, readable []*GroupDetail
+	var names []string
 	for i, g := range groups {
-		details[i], names[i] = &GroupDetail{Group: g}, g.Name
+		if details[i] = (&GroupDetail{Group: g}); g.Type == ShareGroupType {
+			shared = append(shared, details[i])
+		} else {
+			readable, names = append(readable, details[i]), append(names, g.Name)
+		}
+	}
+	if IsAuthorizationError(c.fillShareGroups(ctx, shared...)) {
+		for _, d := range shared {
+			if d.MemberCount < 0 { // See the same case below.
+				_ = c.fillShareGroups(ctx, d)
+			}
+		}
 	}
 	committed := c.FetchManyOffsets(ctx, names...)
-	readable := slices.DeleteFunc(slices.Clone(details), func(d *GroupDetail) bool { return committed[d.Name].Err != nil })
+	readable = slices.DeleteFunc(readable, func(d *GroupDetail) bool { return committed[d.Name].Err != nil })
 	err := c.fillMembers(ctx, readable)
 	for _, d := range readable {
 		// kadm drops the rest of a response at the first authorization error.
@@ -120,8 +134,10 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 			if position < 0 && o.Member != "" {
 				position = o.LogStartOffset
 			}
-			if position >= 0 && o.HighWatermark >= 0 && !lockname.IsToken(g.Name, o.Topic) {
+			if position >= 0 && o.HighWatermark >= 0 && !lockname.IsToken(g.Name, o.Topic) && g.Type != ShareGroupType {
 				o.Lag = max(o.HighWatermark-position, 0)
+			}
+			if o.Lag >= 0 {
 				g.Lag = max(g.Lag, 0) + o.Lag
 			}
 		}

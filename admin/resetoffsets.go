@@ -47,7 +47,9 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 		if committed[o.Topic] == nil {
 			committed[o.Topic] = map[int32]int64{}
 		}
-		committed[o.Topic][o.Partition] = o.Committed
+		if o.Committed >= 0 {
+			committed[o.Topic][o.Partition] = o.Committed
+		}
 	}
 	if len(reset.Topics) == 0 {
 		reset.Topics = slices.Sorted(maps.Keys(committed))
@@ -65,6 +67,9 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 	}
 	if reset.DryRun || len(changes) == 0 {
 		return changes, nil
+	}
+	if g.Type == ShareGroupType {
+		return changes, c.alterShareOffsets(ctx, g.Name, offsets)
 	}
 	return changes, MutationError(c.CommitAllOffsets(ctx, g.Name, offsets), "")
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func groupCommand() *cobra.Command {
-	return parentCommand("group", "List, describe, reset and delete consumer groups",
+	return parentCommand("group", "List, describe, reset and delete consumer groups and share groups",
 		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteCommand())
 }
 
@@ -74,14 +74,32 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 		consumers[m.ID] = m.ClientID + " on " + strings.TrimPrefix(m.Host, "/")
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "HIGH-WATERMARK", "LAG", "CONSUMER"}}
+	if g.Type == admin.ShareGroupType {
+		rows[0][2], rows[0][5] = "START-OFFSET", "CONSUMERS"
+	}
 	for _, o := range g.Offsets {
+		consumer := consumers[o.Member]
+		if g.Type == admin.ShareGroupType {
+			consumer = fmt.Sprint(countAssignedMembers(g.Members, o.Topic, o.Partition))
+		}
 		committed := "none"
 		if o.Committed >= 0 {
 			committed = formatCount(o.Committed)
 		}
-		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumers[o.Member]})
+		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumer})
 	}
 	return rows
+}
+
+func countAssignedMembers(members []admin.Member, topic string, partition int32) (n int) {
+	for _, m := range members {
+		for _, t := range m.Partitions {
+			if t.Topic == topic && slices.Contains(t.Partitions, partition) {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 func groupResetCommand() *cobra.Command {
@@ -89,7 +107,7 @@ func groupResetCommand() *cobra.Command {
 	var to string
 	var dryRun bool
 	cmd := &cobra.Command{
-		Use: "reset GROUP --to POSITION", Short: "Reset the committed offsets of an inactive consumer group", Args: requireArgs("group", 1, 1),
+		Use: "reset GROUP --to POSITION", Short: "Reset the offsets of an inactive consumer group or share group", Args: requireArgs("group", 1, 1),
 		Example: "minikafka group reset billing --to earliest --dry-run\nminikafka group reset billing --to @2h --topic orders",
 	}
 	f := cmd.Flags()
