@@ -144,21 +144,26 @@ func (g *consumerGroup) warnIfNotStable(l *commandLine) bool {
 	return true
 }
 
+// formatCoordinator returns the COORDINATOR (ID) column of a group.
+func (a *adminClient) formatCoordinator(group string) (string, error) {
+	req := kmsg.NewPtrFindCoordinatorRequest()
+	req.CoordinatorKeys = []string{group}
+	resp, err := sendRequest[*kmsg.FindCoordinatorResponse](a, req)
+	if err != nil {
+		return "", err
+	}
+	c := resp.Coordinators[0]
+	return fmt.Sprintf("%s:%d  (%d)", c.Host, c.Port, c.NodeID), errorForCode(c.ErrorCode, c.ErrorMessage)
+}
+
 func (g *consumerGroup) printState(l *commandLine, a *adminClient) error {
 	if !g.warnIfNotStable(l) {
 		return nil
 	}
-	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorKeys = []string{g.name}
-	resp, err := sendRequest[*kmsg.FindCoordinatorResponse](a, req)
+	coordinator, err := a.formatCoordinator(g.name)
 	if err != nil {
-		return err
-	}
-	c := resp.Coordinators[0]
-	if err := errorForCode(c.ErrorCode, c.ErrorMessage); err != nil {
 		return asJavaException(err)
 	}
-	coordinator := fmt.Sprintf("%s:%d  (%d)", c.Host, c.Port, c.NodeID)
 	row := func(group, coordinator, assignor, state, epoch, target, members string) {
 		l.printf("\n%-*s %-*s %-20s %-20s ", max(15, len(g.name)), group, max(25, len(coordinator)), coordinator, assignor, state)
 		if l.hasFlag("verbose") {

@@ -73,7 +73,11 @@ func resetOffsets(l *commandLine, a *adminClient) error {
 			plans[name] = nil
 			continue
 		}
-		plan, err := a.planOffsetReset(l, name)
+		committed, err := a.fetchCommittedOffsets(name)
+		if err != nil {
+			return err
+		}
+		plan, err := a.planOffsetReset(l, name, committed)
 		if err != nil {
 			return err
 		}
@@ -162,12 +166,9 @@ func (a *adminClient) partitionsToReset(l *commandLine, committed map[topicParti
 	return found, nil
 }
 
-// planOffsetReset returns the new offset of each selected partition of a group.
-func (a *adminClient) planOffsetReset(l *commandLine, group string) (map[topicPartition]int64, error) {
-	committed, err := a.fetchCommittedOffsets(group)
-	if err != nil {
-		return nil, err
-	}
+// planOffsetReset returns the new offset of each selected partition of a group. committed holds its
+// current offsets, which are -1 for share partitions without a start offset.
+func (a *adminClient) planOffsetReset(l *commandLine, group string, committed map[topicPartition]kadm.Offset) (map[topicPartition]int64, error) {
 	partitions, err := a.partitionsToReset(l, committed)
 	if err != nil {
 		return nil, err
@@ -187,7 +188,7 @@ func (a *adminClient) planOffsetReset(l *commandLine, group string) (map[topicPa
 	case l.hasFlag("to-current"):
 		endOffsets, err := a.listOffsetsStrict(partitions, -1)
 		for p := range endOffsets {
-			if offset, ok := committed[p]; ok {
+			if offset, ok := committed[p]; ok && offset.At >= 0 {
 				endOffsets[p] = offset.At
 			}
 		}

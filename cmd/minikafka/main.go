@@ -70,6 +70,7 @@ func kafkaTools() map[string]func() *cobra.Command {
 		"kafka-reassign-partitions": kafkatools.ReassignPartitions,
 		"kafka-server-start":        func() *cobra.Command { return server.StartCommand(version) },
 		"kafka-server-stop":         server.StopCommand,
+		"kafka-share-groups":        kafkatools.ShareGroups,
 		"kafka-storage":             server.StorageCommand,
 		"kafka-topics":              kafkatools.Topics,
 		"kafka-transactions":        kafkatools.Transactions,

@@ -54,6 +54,7 @@ var toolClasses = map[string]string{
 	"kafka-metadata-quorum":     "MetadataQuorumCommand",
 	"kafka-producer-perf-test":  "ProducerPerformance",
 	"kafka-reassign-partitions": "reassign.ReassignPartitionsCommand",
+	"kafka-share-groups":        "consumer.group.ShareGroupCommand",
 	"kafka-topics":              "TopicCommand",
 	"kafka-transactions":        "TransactionsCommand",
 }
