@@ -10,6 +10,7 @@ import (
 // Summary holds the group statistics exported as metrics.
 type Summary struct {
 	States map[string]int // number of groups by state name
+	Types  map[string]int // number of groups by type name
 	// Groups lists all groups. It is nil if there are more groups and offsets than the maxEntries
 	// argument allows.
 	Groups []GroupSummary
@@ -123,13 +124,15 @@ func (s *Summary) LimitExceeded() bool { return s.remaining < 0 }
 // maxEntries limits the total number of groups and offsets listed.
 func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries int) coordinator.Result {
 	return m.runEvent(now, func() {
-		s := &Summary{States: map[string]int{}, remaining: maxEntries}
+		s := &Summary{States: map[string]int{}, Types: map[string]int{}, remaining: maxEntries}
 		for id, g := range m.groups {
+			s.Types[g.typeName()]++
 			s.addGroup(id, g.stateName(), g.memberCount(), m.offsets.byGroup[id])
 			s.addUncommitted(m.memberAssignments(id), m.offsets.byGroup[id])
 		}
 		for id, committed := range m.offsets.byGroup {
 			if m.groups[id] == nil {
+				s.Types[classicGroupType]++
 				s.addGroup(id, Empty.String(), 0, committed)
 			}
 		}

@@ -26,6 +26,7 @@ import (
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
+	"minikafka/sharecoord"
 )
 
 // Sources holds the components that one scrape reads. A pointer is nil if the component has not
@@ -42,6 +43,7 @@ type Sources struct {
 	Store         *logstore.Store
 	Partitions    *replication.Manager
 	Groups        *groupcoord.Service
+	ShareState    *sharecoord.Service
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int64
 	ConfigReload     *ConfigReload

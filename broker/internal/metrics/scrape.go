@@ -14,6 +14,7 @@ import (
 	"minikafka/health"
 	"minikafka/metadata"
 	"minikafka/replication"
+	"minikafka/sharecoord"
 )
 
 const (
@@ -48,6 +49,8 @@ type scrape struct {
 	detailed bool
 	groups   *groupcoord.Summary
 	health   *health.Report
+	// shareState holds the share partitions that this broker coordinates.
+	shareState sharecoord.Summary
 	// now and baseline hold the cumulative counters at present and one to two minutes ago.
 	now, baseline counterSample
 
@@ -132,6 +135,9 @@ func (e *exporter) gatherGroups(ctx context.Context, s *scrape) {
 	ctx, cancel := context.WithTimeout(ctx, groupSummaryTimeout)
 	defer cancel()
 	s.groups = s.Groups.Summary(ctx, maxCardinality)
+	if s.ShareState != nil {
+		s.shareState = s.ShareState.Summary(ctx, maxCardinality)
+	}
 	if s.groups.LimitExceeded() {
 		e.warnTooManyGroups.Do(func() {
 			e.log.Warn("too many groups and committed offsets; omitting per-group metrics", "limit", maxCardinality)
