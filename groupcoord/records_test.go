@@ -3,6 +3,7 @@ package groupcoord
 import (
 	"encoding/hex"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -134,7 +135,7 @@ func TestParseRejectsTruncatedAndUnknownRecords(t *testing.T) {
 
 // FuzzReplay checks that replaying an arbitrary record neither panics nor hangs.
 func FuzzReplay(f *testing.F) {
-	for _, r := range append(kafkaRecords(f), readRecordFixture(f, "consumer-records-4.4.0.txt")...) {
+	for _, r := range slices.Concat(kafkaRecords(f), readRecordFixture(f, "consumer-records-4.4.0.txt"), readRecordFixture(f, "share-records-4.4.0.txt")) {
 		f.Add(r.Key, r.Value)
 	}
 	f.Fuzz(func(_ *testing.T, key, value []byte) {
