@@ -56,6 +56,7 @@ func startCluster(t *testing.T, controller serverKind) *cluster {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "group.initial.rebalance.delay.ms=0",
 		"offsets.topic.num.partitions=2", "offsets.topic.replication.factor=2", "transaction.state.log.num.partitions=2",
 		"transaction.state.log.replication.factor=2", "transaction.state.log.min.isr=1",
+		"share.coordinator.state.topic.num.partitions=2", "share.coordinator.state.topic.replication.factor=2", "share.coordinator.state.topic.min.isr=1",
 		// Apache Kafka's controller rejects a restarted broker until its previous session expires.
 		"broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500",
 	}
