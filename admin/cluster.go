@@ -80,7 +80,7 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	leaderCounts, replicas := map[int32]int{}, map[int32]int{}
 	for i := range m.Topics {
 		t := &m.Topics[i]
-		if t.IsInternal {
+		if isInternal(t) {
 			overview.InternalTopics++
 			overview.InternalPartitions += len(t.Partitions)
 		} else {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -28,29 +29,30 @@ type Group struct {
 	Lag int64 `json:"lag"`
 }
 
-// Groups returns all groups with their lag, sorted by name.
-func (c *Cluster) Groups(ctx context.Context) ([]Group, error) {
-	all, err := c.GroupSummaries(ctx)
+// Groups returns all groups with their lag, sorted by name. See GroupSummaries for warning.
+func (c *Cluster) Groups(ctx context.Context) (_ []Group, warning string, _ error) {
+	all, warning, err := c.GroupSummaries(ctx)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	return all, c.FillGroupLag(ctx, all)
+	return all, warning, c.FillGroupLag(ctx, all)
 }
 
 // GroupSummaries returns all groups sorted by name, with MemberCount and Lag set to -1. It fails
-// only if ListGroups fails on every broker.
-func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
-	var all []Group
+// only if ListGroups fails on every broker. If it fails on some, warning says that their groups are
+// missing.
+func (c *Cluster) GroupSummaries(ctx context.Context) (all []Group, warning string, err error) {
+	var failed []int32
 	var lastErr error
 	anySucceeded := false
 	for _, shard := range c.raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
 		if shard.Err != nil {
-			lastErr = shard.Err
+			failed, lastErr = append(failed, shard.Meta.NodeID), shard.Err
 			continue
 		}
 		resp := shard.Resp.(*kmsg.ListGroupsResponse)
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			lastErr = err
+			failed, lastErr = append(failed, shard.Meta.NodeID), err
 			continue
 		}
 		anySucceeded = true
@@ -59,10 +61,13 @@ func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
 		}
 	}
 	if !anySucceeded {
-		return nil, lastErr
+		return nil, "", lastErr
+	}
+	if slices.Sort(failed); len(failed) > 0 {
+		warning = fmt.Sprintf("failed to list the groups on broker %s: %s", joinIDs(failed), ErrorMessage(lastErr))
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
-	return all, nil
+	return all, warning, nil
 }
 
 // Locks returns the holder and waiters of every distributed lock, sorted by name.
@@ -112,13 +117,17 @@ type GroupDetail struct {
 	Offsets  []GroupOffset `json:"offsets"`
 }
 
-// Group describes the named group. It returns ErrNotFound if the group does not exist.
+// Group describes the named group. It returns ErrNotFound if the group does not exist, and
+// ErrUnavailable if it may be on a broker that does not respond.
 func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
-	all, err := c.GroupSummaries(ctx)
+	all, warning, err := c.GroupSummaries(ctx)
 	if err != nil {
 		return nil, err
 	}
 	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
+	if i < 0 && warning != "" {
+		return nil, errorf(ErrUnavailable, "cannot find group %q: %s", name, warning)
+	}
 	if i < 0 {
 		return nil, errorf(ErrNotFound, "group %q does not exist", name)
 	}

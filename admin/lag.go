@@ -21,14 +21,14 @@ func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
 }
 
 // TopicConsumers returns the groups that have a committed offset or an assigned partition in a
-// topic, sorted by name. MemberCount and Lag cover only that topic.
-func (c *Cluster) TopicConsumers(ctx context.Context, topic string) ([]Group, error) {
+// topic, sorted by name. MemberCount and Lag cover only that topic. See GroupSummaries for warning.
+func (c *Cluster) TopicConsumers(ctx context.Context, topic string) (_ []Group, warning string, _ error) {
 	if _, err := c.FindTopic(ctx, topic); err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	all, err := c.GroupSummaries(ctx)
+	all, warning, err := c.GroupSummaries(ctx)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	var details []*GroupDetail
 	for _, d := range c.describeGroups(ctx, all) {
@@ -48,7 +48,7 @@ func (c *Cluster) TopicConsumers(ctx context.Context, topic string) ([]Group, er
 		d.MemberCount = min(d.MemberCount, members)
 		consumers = append(consumers, d.Group)
 	}
-	return consumers, err
+	return consumers, warning, err
 }
 
 // describeGroups returns the members and committed offsets of groups, in the same order. A group

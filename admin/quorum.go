@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/health"
@@ -23,10 +24,16 @@ type QuorumReplica struct {
 // Quorum returns the voters of the controller quorum, starting with the leader, and its observers.
 // It needs DESCRIBE on the cluster, and returns ErrUnavailable if there is no active controller.
 func (c *Cluster) Quorum(ctx context.Context) ([]QuorumReplica, error) {
+	// Without an active controller, the request would block all later requests on its connection.
+	client, err := kgo.NewClient(c.raw.Opts()...)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	resp, err := untilDone(ctx, func() (*kmsg.DescribeQuorumResponse, error) {
-		return health.NewDescribeQuorumRequest().RequestWith(ctx, c.raw)
+		return health.NewDescribeQuorumRequest().RequestWith(ctx, client)
 	})
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)

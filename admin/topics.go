@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lockname"
 )
 
 // Topic summarizes a topic for topic listings.
@@ -59,7 +61,7 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 	}
 	topics := make([]*Topic, 0, len(m.Topics))
 	for i := range m.Topics {
-		if t := &m.Topics[i]; strings.Contains(stringOrEmpty(t.Topic), filter) && (!t.IsInternal || includeInternal) {
+		if t := &m.Topics[i]; strings.Contains(stringOrEmpty(t.Topic), filter) && (includeInternal || !isInternal(t)) {
 			topics = append(topics, newTopic(t))
 		}
 	}
@@ -67,7 +69,7 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 }
 
 func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
-	v := &Topic{Name: stringOrEmpty(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions), ApproxRecordCount: -1, Bytes: -1, partitions: t.Partitions}
+	v := &Topic{Name: stringOrEmpty(t.Topic), Internal: isInternal(t), Partitions: len(t.Partitions), ApproxRecordCount: -1, Bytes: -1, partitions: t.Partitions}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		v.ReplicationFactor = max(v.ReplicationFactor, len(p.Replicas))
@@ -168,7 +170,7 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	if err != nil {
 		return nil, err
 	}
-	v := &TopicDetail{Name: t.Topic, ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Internal: t.IsInternal, Partitions: []Partition{}}
+	v := &TopicDetail{Name: t.Topic, ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Internal: t.IsInternal || internalContents(t.Topic) != "", Partitions: []Partition{}}
 	for _, p := range t.Partitions.Sorted() {
 		e := stats[t.Topic][p.Partition]
 		isr := append([]int32{}, p.ISR...) // An empty ISR must not be encoded as null.
@@ -198,14 +200,30 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 // CheckNotInternal returns ErrRejected for a topic that holds cluster state, such as committed
 // offsets. Brokers allow deleting such a topic, so destructive operations call this first.
 func CheckNotInternal(topic string) error {
-	contents, ok := map[string]string{
-		"__consumer_offsets":  "the committed offsets of all groups",
-		"__transaction_state": "the state of all transactions",
-		"__share_group_state": "the acknowledgements of all share groups",
-		"__minikafka_state":   "the state of the balancer and of mirrors",
-	}[topic]
-	if !ok {
-		return nil
+	if contents := internalContents(topic); contents != "" {
+		return errorf(ErrRejected, "topic %s is internal and holds %s", topic, contents)
 	}
-	return errorf(ErrRejected, "topic %s is internal and holds %s", topic, contents)
+	return nil
+}
+
+// isInternal reports whether a topic holds cluster state. Brokers do not flag all such topics.
+func isInternal(t *kmsg.MetadataResponseTopic) bool {
+	return t.IsInternal || internalContents(stringOrEmpty(t.Topic)) != ""
+}
+
+// internalContents describes the state that an internal topic holds. It returns "" for other topics.
+func internalContents(topic string) string {
+	switch topic {
+	case "__consumer_offsets":
+		return "the committed offsets of all groups"
+	case "__transaction_state":
+		return "the state of all transactions"
+	case "__share_group_state":
+		return "the acknowledgements of all share groups"
+	case "__minikafka_state":
+		return "the state of the balancer and of mirrors"
+	case lockname.Topic:
+		return "the fencing tokens of all locks"
+	}
+	return ""
 }

@@ -50,12 +50,14 @@ func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
 	})
 }
 
-// FillRecordCounts sets ApproxRecordCount from the partitions whose leaders respond.
+// FillRecordCounts sets ApproxRecordCount from the partitions that have a leader. It is -1 if one
+// of the leaders does not respond.
 func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 	for _, t := range topics {
 		t.ApproxRecordCount = -1
 	}
 	var mu sync.Mutex
+	responses := make(map[*Topic]int, len(topics))
 	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
 		starts := make(map[partitionKey]int64, len(led))
 		c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(p partitionKey, offset int64) { starts[p] = offset })
@@ -65,9 +67,15 @@ func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 			if start, ok := starts[p]; ok && byName[p.topic] != nil {
 				v := byName[p.topic]
 				v.ApproxRecordCount = max(v.ApproxRecordCount, 0) + offset - start
+				responses[v]++
 			}
 		})
 	})
+	for t, n := range responses {
+		if n < t.Partitions-t.Offline {
+			t.ApproxRecordCount = -1
+		}
+	}
 }
 
 // ledPartitions lists the partitions of a topic that one broker leads.

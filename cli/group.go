@@ -20,9 +20,12 @@ func groupListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: "list [FILTER]", Short: "List groups with their lag", Args: requireArgs("filter", 0, 1), Example: "minikafka group list",
 	}, func(s *session, args []string) error {
-		groups, err := s.Groups(s.ctx)
+		groups, warning, err := s.Groups(s.ctx)
 		if err != nil {
 			return err
+		}
+		if warning != "" {
+			_, _ = fmt.Fprintf(s.stderr, "Warning: %s\n", warning)
 		}
 		groups = slices.DeleteFunc(groups, func(g admin.Group) bool { return !strings.Contains(g.Name, strings.Join(args, "")) })
 		return s.printResult(groups, func() {

@@ -132,12 +132,14 @@ func TestDeleteRecordsKeepsRecordsProducedAfterDryRun(t *testing.T) {
 
 func TestInternalTopicsRejectDestructiveChanges(t *testing.T) {
 	s := startConsole(t)
-	s.createTopic("__minikafka_state", 1)
+	s.createTopic("__minikafka_locks", 1)
+	require.Contains(t, s.request(http.MethodGet, "/api/v1/cluster", ""), `"topics":0,"partitions":0,"internalTopics":1,"internalPartitions":1`)
+	require.Contains(t, s.request(http.MethodGet, "/api/v1/topics", ""), `"total":0`)
 	for _, c := range [][3]string{
 		{http.MethodDelete, "", ""}, {http.MethodPost, "/messages", "{}"},
 		{http.MethodPost, "/partitions", `{"partitions":2}`}, {http.MethodPost, "/delete-records", `{"before":"newest"}`},
 	} {
-		require.Regexp(t, `^409 .*is internal`, s.request(c[0], "/api/v1/topics/__minikafka_state"+c[1], c[2]), c[1])
+		require.Regexp(t, `^409 .*is internal`, s.request(c[0], "/api/v1/topics/__minikafka_locks"+c[1], c[2]), c[1])
 	}
 }
 

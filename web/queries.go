@@ -64,15 +64,21 @@ func handleListTopics(ctx context.Context, c *clusterClient, r *http.Request) (a
 	if err != nil {
 		return nil, err
 	}
-	return list, c.FillTopicSizes(ctx, list.Items)
+	err = c.FillTopicSizes(ctx, list.Items)
+	resp := partialListResponse[*admin.Topic]{listResponse: list}
+	if slices.ContainsFunc(list.Items, func(t *admin.Topic) bool { return t.ApproxRecordCount < 0 && t.Offline < t.Partitions }) {
+		resp.Warning = "some partition leaders did not respond, so sizes and states may be inaccurate"
+	}
+	return resp, err
 }
 
 func handleListTopicConsumers(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	all, err := c.TopicConsumers(ctx, r.PathValue("topic"))
+	all, warning, err := c.TopicConsumers(ctx, r.PathValue("topic"))
 	if err != nil {
 		return nil, err
 	}
-	return filterAndPaginate(r, all, groupName, groupSortKeys()...)
+	list, err := filterAndPaginate(r, all, groupName, groupSortKeys()...)
+	return partialListResponse[admin.Group]{list, warning}, err
 }
 
 func handleDescribeQuorum(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {
@@ -101,7 +107,7 @@ func groupSortKeys() []sortKey[admin.Group] {
 // and order.
 func handleListGroups(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	q := r.URL.Query()
-	all, err := c.GroupSummaries(ctx)
+	all, warning, err := c.GroupSummaries(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -115,10 +121,10 @@ func handleListGroups(ctx context.Context, c *clusterClient, r *http.Request) (a
 		}
 	}
 	list, err := filterAndPaginate(r, all, groupName, groupSortKeys()...)
-	if err != nil || describeAll {
-		return list, err
+	if err == nil && !describeAll {
+		err = c.FillGroupLag(ctx, list.Items)
 	}
-	return list, c.FillGroupLag(ctx, list.Items)
+	return partialListResponse[admin.Group]{list, warning}, err
 }
 
 func handleDescribeGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {

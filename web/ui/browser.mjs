@@ -8,7 +8,8 @@ import { withHarness } from './tests/harness.mjs'
 
 const { values, positionals } = parseArgs({ options: { screenshots: { type: 'string' } }, allowPositionals: true })
 const names = positionals.length ? positionals
-  : readdirSync(join(import.meta.dirname, 'tests')).filter(file => file.endsWith('.test.mjs')).map(file => file.replace('.test.mjs', '')).sort()
+  : readdirSync(join(import.meta.dirname, 'tests')).filter(file => file.endsWith('.test.mjs')).map(file => file.replace('.test.mjs', ''))
+    .sort((a, b) => (a === 'outage') - (b === 'outage') || a.localeCompare(b)) // outage stops the cluster.
 
 await withHarness({ screenshotDir: values.screenshots }, async t => {
   for (const name of names) {

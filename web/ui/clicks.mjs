@@ -1,72 +1,67 @@
-// Measures the console's click-to-paint latency on a broker with many topics. Usage:
-// node clicks.mjs [TOPICS]. Needs bin/minikafka (make build) and chromium.
-import { spawn } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { chromium } from 'playwright-core'
+// Measures the console's click-to-paint latency on a cluster with many topics.
+// Usage: node clicks.mjs [TOPICS [NODES]]. Needs bin/minikafka (make build) and chromium.
+import assert from 'node:assert/strict'
+import { loadavg } from 'node:os'
+import { withHarness } from './tests/harness.mjs'
 
-const topics = Number(process.argv[2] ?? 10_000), rounds = 9
-const binary = resolve(process.env.MINIKAFKA_TEST_BINARY ?? join(import.meta.dirname, '../../bin/minikafka'))
-const tempDir = mkdtempSync(join(tmpdir(), 'clicks-'))
-const port = 20000 + Math.floor(Math.random() * 5000), baseUrl = `http://127.0.0.1:${port + 1}`
-const broker = spawn(binary, ['--data-dir', tempDir, '--listen', `127.0.0.1:${port}`, '--http', baseUrl.slice(7), '--log-level', 'warn'], { stdio: 'inherit' })
-
+const topics = Number(process.argv[2] ?? 10_000), nodes = Number(process.argv[3] ?? 1), rounds = 9
 const names = Array.from({ length: topics }, (_, i) => 't-' + i)
 
 // Each entry is a selector, the label to click, and text that appears only on the resulting page.
 const clicks = [
-  ['a', 'Topics', ' of ' + topics.toLocaleString('en')],
+  ['nav a', 'Topics', ' of ' + topics.toLocaleString('en')],
   ['button', 'Next', names.toSorted()[75]],
+  ['button', 'Size', 'KiB'],
+  ['button', 'Topic', names.toSorted()[45]],
+  ['button', 'Records (approx.)', 'KiB'],
   ['td a', 't-', 'Log start offset'],
-  ['a', 'Messages', 'No records found.'],
-  ['a', 'Groups', 'No consumer groups'],
-  ['a', 'Connections', 'Only connections to this broker'],
-  ['a', 'Overview', 'Cluster '],
-  ['td a', '1', 'Log directories'],
+  ['a', 'Messages', '50 shown'],
+  ['a', 'Consumers', 'billing'],
+  ['a', 'Configs', 'cleanup.policy'],
+  ['nav a', 'Groups', 'Coordinator'],
+  ['td a', 'billing', 'Total lag'],
+  ['nav a', 'Transactions', 'No hanging transactions'],
+  ['nav a', 'Events', 'Subjects'],
+  ['nav a', 'Connections', 'Connected since'],
+  ['nav a', 'Overview', 'Under-replicated'],
+  ['td a', 'Broker 1', 'Capacity'],
+  ['nav a', 'Brokers', 'Leaders'],
 ]
 
-let browser
-try {
-  while (!await fetch(baseUrl + '/readyz').then(r => r.ok, () => false)) await new Promise(r => setTimeout(r, 50))
-  const all = names.values()
-  await Promise.all(Array.from({ length: 20 }, async () => {
-    for (const name of all) {
-      const body = JSON.stringify({ name, partitions: 1 })
-      const response = await fetch(baseUrl + '/api/v1/topics', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body })
-      if (!response.ok) throw new Error(await response.text())
+// measureClick runs in the page. It waits until the text is painted and nothing is still loading.
+const measureClick = ([selector, name, text]) => new Promise((done, fail) => {
+  const all = [...document.querySelectorAll(selector)], main = document.querySelector('main')
+  const target = all.find(e => e.textContent === name) ?? all.find(e => e.textContent.startsWith(name))
+  if (!target) return fail(new Error('element not found: ' + name))
+  const start = performance.now()
+  const poll = () => {
+    if (main.textContent.includes(text) && !main.querySelector('.loading')) requestAnimationFrame(() => setTimeout(() => done(performance.now() - start)))
+    else if (performance.now() - start > 20_000) fail(new Error(`${name}: no ${text}`))
+    else setTimeout(poll, 1)
+  }
+  target.click()
+  poll()
+})
+
+await withHarness({ cluster: { nodes, properties: { 'default.replication.factor': 1, 'minikafka.history.interval.ms': 10_000 } } }, async ({ page, tool, open, cluster }) => {
+  const remaining = names.values()
+  await Promise.all(Array.from({ length: 4 }, async () => {
+    for (const name of remaining) {
+      const response = await fetch(cluster.url() + '/api/v1/topics', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ name }) })
+      assert.ok(response.ok, await response.text())
     }
   }))
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox'] })
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } })
-  await page.goto(baseUrl)
-  await page.getByText('Cluster ').waitFor()
+  // The topic with records is on the first page only if the list is sorted by size.
+  await tool('kafka-console-producer', ['--topic', 't-9'], 'record\n'.repeat(1000))
+  await tool('kafka-consumer-groups', ['--reset-offsets', '--group', 'billing', '--topic', 't-9', '--to-earliest', '--execute'])
+  await open(page, '')
   const timings = clicks.map(() => [])
   for (let round = 0; round < rounds; round++) {
-    for (const [i, click] of clicks.entries()) {
-      timings[i].push(await page.evaluate(([selector, name, text]) => new Promise((done, fail) => {
-        const all = [...document.querySelectorAll(selector)]
-        const target = all.find(e => e.textContent === name) ?? all.find(e => e.textContent.startsWith(name))
-        if (!target) return fail(new Error('element not found: ' + name))
-        const start = performance.now()
-        const poll = () => {
-          if (document.querySelector('main').textContent.includes(text)) requestAnimationFrame(() => setTimeout(() => done(performance.now() - start)))
-          else if (performance.now() - start > 10_000) fail(new Error(`${name}: no ${text}`))
-          else setTimeout(poll, 1)
-        }
-        target.click()
-        poll()
-      }), click))
-    }
+    for (const [i, click] of clicks.entries()) timings[i].push(await page.evaluate(measureClick, click))
   }
-  console.log(`${topics} topics, ms from click to paint: median of ${rounds}, min, max`)
+  console.log(`${topics} topics on ${nodes} nodes, load average ${loadavg()[0].toFixed(1)}. Milliseconds from click to paint: median of ${rounds}, min, max`)
   for (const [i, [, name]] of clicks.entries()) {
     const sorted = timings[i].sort((a, b) => a - b)
-    console.log(name.padEnd(12), ...[sorted[rounds >> 1], sorted[0], sorted[rounds - 1]].map(ms => ms.toFixed(0).padStart(5)))
+    console.log(name.padEnd(18), ...[sorted[rounds >> 1], sorted[0], sorted[rounds - 1]].map(ms => ms.toFixed(0).padStart(5)))
   }
-} finally {
-  await browser?.close()
-  broker.kill()
-  await new Promise(r => broker.once('exit', r))
-  rmSync(tempDir, { recursive: true, force: true })
-}
+})

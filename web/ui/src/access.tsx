@@ -7,12 +7,12 @@ export const Connections = () => <>
   <PageHeader title="Connections" />
   <PagedTable<Connection> label="Connections" url={api('connections')} rowKey={c => c.address} empty="No open connections." columns={[
     { title: 'Client ID', sort: 'client', class: 'wrap', render: c => c.clientId || <span class="muted">no client.id</span> },
-    { title: 'Software', sort: 'software', value: c => c.software },
-    { title: 'Address', sort: 'address', value: c => c.address },
+    { title: 'Software', optional: true, sort: 'software', value: c => c.software },
+    { title: 'Address', optional: true, sort: 'address', value: c => c.address },
     { title: 'Principal', sort: 'principal', class: 'wrap', render: c => c.principal || <Badge kind="warn">unauthenticated</Badge> },
-    { title: 'Listener', sort: 'listener', value: c => c.listener },
-    { title: 'Connected since', sort: 'since', class: 'nowrap', value: c => formatTime(c.since) },
-    { title: 'Requests', sort: 'requests', numeric: true, value: c => c.requests },
+    { title: 'Listener', optional: true, sort: 'listener', value: c => c.listener },
+    { title: 'Connected since', optional: true, sort: 'since', class: 'nowrap', value: c => formatTime(c.since) },
+    { title: 'Requests', optional: true, sort: 'requests', numeric: true, value: c => c.requests },
   ]} />
   <p class="muted">Only connections to this broker are listed. Each broker has its own console.</p>
 </>
@@ -33,7 +33,7 @@ export const Users = () => <>
   </PageHeader>
   <PagedTable<User> label="Users" url={api('users')} rowKey={u => u.name} empty="No SCRAM users." columns={[
     { title: 'User', sort: 'name', class: 'wrap', value: u => u.name },
-    { title: 'Mechanisms', sort: 'mechanisms', value: u => u.mechanisms.join(', ') },
+    { title: 'Mechanisms', optional: true, sort: 'mechanisms', value: u => u.mechanisms.join(', ') },
     { title: 'Actions', class: 'row-actions', render: u => <>
       <Action quiet label="Change password" title={`Change password of ${u.name}`} onSubmit={form => savePassword(u.name, form)}><PasswordInput /></Action>
       <Action quiet danger label="Delete" title={`Delete user ${u.name}`} onSubmit={async () => {

@@ -15,7 +15,7 @@ export type Health = {
 }
 export type Config = { name: string; value: string | null; source: string; sensitive?: boolean }
 export type BrokerDetail = Broker & { configs: Config[] }
-export type List<T> = { total: number; items: T[]; disabledReason?: string }
+export type List<T> = { total: number; items: T[]; disabledReason?: string; warning?: string }
 export type Topic = {
   name: string; internal: boolean; partitions: number; replicationFactor: number
   offline: number; underReplicated: number; approxRecordCount: number; bytes: number
@@ -63,6 +63,10 @@ export const get = <T,>(url: string, signal?: AbortSignal) => request<T>(url, { 
 export const mutate = <T,>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', url: string, body?: object) =>
   request<T>(url, { method, headers: { 'Content-Type': 'application/json' }, body: body && JSON.stringify(body) })
 
+class HttpError extends Error {
+  constructor(message: string, readonly status: number) { super(message) }
+}
+
 async function request<T>(url: string, init: RequestInit): Promise<T> {
   const response = await fetch(url, init)
   if (response.status === 401) dispatchEvent(new Event('sessionexpired')) // Makes App reload the session.
@@ -71,9 +75,9 @@ async function request<T>(url: string, init: RequestInit): Promise<T> {
   try {
     body = JSON.parse(text)
   } catch {
-    throw new Error(text || response.statusText)
+    throw new HttpError(text || response.statusText, response.status)
   }
-  if (!response.ok) throw new Error(body.error)
+  if (!response.ok) throw new HttpError(body.error, response.status)
   return body
 }
 
@@ -111,9 +115,9 @@ export function refreshAll() {
 }
 
 // useApi polls url while the tab is visible and whenever refresh is called. After an error it keeps
-// the last successful response.
-export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string; refresh: () => void } {
-  const [state, set] = useState<{ url: string; data?: T; error?: string }>({ url })
+// the last successful response, and status is the HTTP status code if there is one.
+export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string; status?: number; refresh: () => void } {
+  const [state, set] = useState<{ url: string; data?: T; error?: string; status?: number }>({ url })
   const [refreshCount, setRefreshCount] = useState(0)
   const refresh = () => setRefreshCount(n => n + 1)
   useLayoutEffect(() => { // useEffect would delay the request until after the first paint.
@@ -125,7 +129,7 @@ export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string;
         set({ url, data })
       } catch (e) {
         if (controller.signal.aborted) return
-        set(last => ({ url, data: last.url === url ? last.data : undefined, error: errorMessage(e) }))
+        set(last => ({ url, data: last.url === url ? last.data : undefined, error: errorMessage(e), status: e instanceof HttpError ? e.status : undefined }))
       }
       schedulePoll()
     }

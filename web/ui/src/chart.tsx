@@ -4,19 +4,28 @@ import uPlot from 'uplot'
 // Series holds one value per sample time. A null value is a gap.
 export type Series = { label: string; values: (number | null)[] }
 
-const height = 150, colorCount = 6
+const height = 130, colorCount = 6
 const compactFormat = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })
 const clockFormat = new Intl.DateTimeFormat('sv', { timeStyle: 'short' }), secondsFormat = new Intl.DateTimeFormat('sv', { timeStyle: 'medium' })
 
 export const formatCompact = (n: number) => compactFormat.format(n)
 
-// Axis steps for byte values, so that the labels are round in binary units.
-const binarySteps = Array.from({ length: 50 }, (_, i) => 2 ** i)
+// axisSteps keeps the labels round: in binary units for bytes, and without fractions for counts.
+const axisSteps = {
+  bytes: Array.from({ length: 50 }, (_, i) => 2 ** i),
+  count: Array.from({ length: 54 }, (_, i) => [1, 2, 5][i % 3]! * 10 ** Math.floor(i / 3)),
+}
+
+// isolatedPoints returns the indexes of the values between two gaps, which a line does not show.
+function isolatedPoints(u: uPlot, seriesIndex: number) {
+  const values = u.data[seriesIndex] as Series['values']
+  return values.flatMap((value, i) => value != null && values[i - 1] == null && values[i + 1] == null ? [i] : [])
+}
 
 // Chart plots series over times, which are Unix seconds. The legend shows the values under the
 // pointer, or else the latest ones. Place charts in <div class="charts">.
-export function Chart({ title, times, series, format = formatCompact, binary }: {
-  title: string; times: number[]; series: Series[]; format?: (value: number) => string; binary?: boolean
+export function Chart({ title, times, series, format = formatCompact, unit }: {
+  title: string; times: number[]; series: Series[]; format?: (value: number) => string; unit?: keyof typeof axisSteps
 }) {
   const container = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot | undefined>(undefined)
@@ -27,7 +36,7 @@ export function Chart({ title, times, series, format = formatCompact, binary }: 
     const color = (name: string, alpha = '') => () => getComputedStyle(box).getPropertyValue(name) + alpha
     const axis = { stroke: color('--muted'), grid: { stroke: color('--line'), width: 1 }, ticks: { show: false }, font: '11px system-ui' }
     const chart = plot.current = new uPlot({
-      width: box.clientWidth, height, legend: { show: false }, cursor: { y: false, drag: { x: false } }, padding: [8, 16, 0, 0],
+      width: box.clientWidth, height, legend: { show: false }, cursor: { y: false, drag: { x: false } }, padding: [8, 26, 0, 0],
       scales: {
         // Span at least a minute; uPlot scales a single point to years.
         x: { range: u => { const to = u.data[0].at(-1) ?? Date.now() / 1000; return [Math.min(u.data[0][0] ?? to, to - 60), to] } },
@@ -35,11 +44,11 @@ export function Chart({ title, times, series, format = formatCompact, binary }: 
       },
       axes: [
         { ...axis, size: 26, space: 70, grid: { show: false }, values: (_, ticks, __, ___, step) => ticks.map(t => (step < 60 ? secondsFormat : clockFormat).format(t * 1000)) },
-        { ...axis, size: 68, space: 28, incrs: binary ? binarySteps : undefined, values: (_, ticks) => ticks.map(format) },
+        { ...axis, size: 66, space: 28, incrs: unit && axisSteps[unit], values: (_, ticks) => ticks.map(format) },
       ],
       series: [{}, ...series.map((_, i) => ({
         stroke: color(`--series-${i % colorCount}`), fill: series.length < 3 ? color(`--series-${i}`, '1a') : undefined, width: 1.5,
-        points: { show: (u: uPlot) => u.data[0].length < 3, size: 5 },
+        points: { show: true, filter: isolatedPoints, size: 4, width: 0, fill: color(`--series-${i % colorCount}`) },
       }))],
       hooks: { setCursor: [u => setHovered(u.cursor.idx ?? null)] },
     }, data, box)

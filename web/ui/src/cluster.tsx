@@ -1,6 +1,7 @@
 import { api, useApi, type Broker, type BrokerDetail, type Cluster, type List, type LogDir } from './api'
 import { Badge, bytes, ErrorMessage, formatCount, formatDuration, PageHeader, Pending, Tabs, Tile } from './components'
 import { ConfigTable } from './configs'
+import { History, RecentEvents } from './history'
 import { link } from './router'
 import { DataTable } from './table'
 import { ElectLeaders } from './topicactions'
@@ -19,14 +20,15 @@ export function Overview() {
     {c && <>
       <Problems of={c} />
       <ClusterTiles of={c} />
-      <h2>Brokers</h2>
-      <BrokerTable of={c} />
     </>}
+    <History />
+    {c && <><h2>Brokers</h2><BrokerTable of={c} /></>}
+    <RecentEvents />
   </>
 }
 
 const Problems = ({ of: { health } }: { of: Cluster }) => health.problems.length ? <ul class="findings" aria-label="Problems">
-  {health.problems.map(p => <li class={statusKinds[p.severity]}>
+  {[...health.problems].sort((a, b) => Number(b.severity === 'unhealthy') - Number(a.severity === 'unhealthy')).map(p => <li class={statusKinds[p.severity]}>
     <b>{p.message}</b>
     {p.examples && <span>: {p.examples.join(', ')}{p.partitions! > p.examples.length && ', …'}</span>}
     <p class="muted">{p.remedy}</p>
@@ -61,13 +63,14 @@ function BrokerTable({ of: c }: { of: Cluster }) {
     .map((id): Broker => ({ id, address: '', rack: null, leaderCount: -1, replicaCount: -1, logDirs: [] }))
   return <DataTable label="Brokers" rows={[...c.brokers, ...missing].sort((a, b) => a.id - b.id)} rowKey={b => b.id} columns={[
     { title: 'Broker', class: 'nowrap', value: b => b.id, render: b => <>
-      <a href={link('brokers', String(b.id))}>Broker {b.id}</a> {isDown(b) ? <Badge kind="bad">down</Badge> : b.id === c.controller && <Badge kind="plain">controller</Badge>}
+      <a href={link('brokers', String(b.id))}>Broker {b.id}</a> {isDown(b) ? <Badge kind="bad">down</Badge>
+        : b.error && !b.error.includes('AUTHORIZATION') ? <Badge kind="warn">unreachable</Badge> : b.id === c.controller && <Badge kind="plain">controller</Badge>}
     </> },
-    { title: 'Address', value: b => b.address },
-    { title: 'Rack', value: b => b.rack ?? '' },
+    { title: 'Address', optional: true, value: b => b.address },
+    { title: 'Rack', optional: true, value: b => b.rack ?? '' },
     { title: 'Leaders', numeric: true, value: b => b.leaderCount },
-    { title: 'Replicas', numeric: true, value: b => b.replicaCount },
-    { title: 'Log size', numeric: true, value: logSize, render: b => bytes(logSize(b)) },
+    { title: 'Replicas', optional: true, numeric: true, value: b => b.replicaCount },
+    { title: 'Log size', optional: true, numeric: true, value: logSize, render: b => bytes(logSize(b)) },
     { title: 'Disk', value: b => Math.min(...b.logDirs.map(d => d.usable)),
       render: b => b.logDirs.length ? b.logDirs.map(d => <DiskUsage of={d} />) : <span class="muted" title={b.error}>{b.error ? 'unavailable' : '–'}</span> },
   ]} />
@@ -79,14 +82,14 @@ type QuorumReplica = { id: number; role: string; logEndOffset: number; lag: numb
 const staleQuorumMs = 5000
 
 function Quorum() {
-  const response = useApi<List<QuorumReplica>>(api('quorum'))
+  const response = useApi<List<QuorumReplica>>(api('quorum'), 10)
   return <>
     <h2>Controller quorum</h2>
     <Pending of={response} />
     {response.data && !response.error && <DataTable label="Controller quorum" rows={response.data.items} rowKey={n => n.id} columns={[
       { title: 'Node', value: n => n.id, render: n => n.id },
       { title: 'Role', value: n => n.role, render: n => <Badge kind={n.role === 'leader' ? 'good' : 'plain'}>{n.role}</Badge> },
-      { title: 'Log end offset', numeric: true, value: n => n.logEndOffset },
+      { title: 'Log end offset', optional: true, numeric: true, value: n => n.logEndOffset },
       { title: 'Lag', numeric: true, value: n => n.lag },
       { title: 'Last caught up', numeric: true, value: n => n.caughtUpMs, render: n => n.caughtUpMs < 0 ? <Badge kind="warn">unknown</Badge>
         : n.caughtUpMs > staleQuorumMs ? <Badge kind="warn">{formatDuration(n.caughtUpMs)} ago</Badge> : `${formatDuration(n.caughtUpMs)} ago` },
@@ -104,18 +107,20 @@ export function Brokers() {
   </>
 }
 
-const BrokerOverview = ({ of: b }: { of: BrokerDetail }) => <>
+const BrokerTiles = ({ of: b }: { of: BrokerDetail }) =>
   <div class="tiles">
-    <Tile name="Address">{b.address}</Tile>
-    <Tile name="Rack">{b.rack ?? '–'}</Tile>
     <Tile name="Log size">{bytes(logSize(b))}</Tile>
+    <Tile name="Log directories" bad={b.logDirs.some(d => d.error)}>{b.error ? '–' : b.logDirs.length}</Tile>
+    <Tile name="Rack">{b.rack ?? '–'}</Tile>
   </div>
+
+const LogDirs = ({ of: b }: { of: BrokerDetail }) => <>
   <h2>Log directories</h2>
   <ErrorMessage of={b.error} />
   {!b.error && <DataTable label="Log directories" rows={b.logDirs} rowKey={d => d.path} columns={[
     { title: 'Path', class: 'wrap', value: d => d.path },
     { title: 'Log size', numeric: true, value: d => d.bytes, render: d => bytes(d.bytes) },
-    { title: 'Capacity', numeric: true, value: d => d.total, render: d => bytes(d.total) },
+    { title: 'Capacity', optional: true, numeric: true, value: d => d.total, render: d => bytes(d.total) },
     { title: 'Disk', value: d => d.usable, render: d => <DiskUsage of={d} /> },
   ]} />}
 </>
@@ -124,9 +129,9 @@ export function BrokerPage({ broker, tab }: { broker: string; tab?: string }) {
   const response = useApi<BrokerDetail>(api('brokers', broker), 15), b = response.data
   const overview = link('brokers', broker), configs = link('brokers', broker, 'configs')
   return <>
-    <PageHeader title={`Broker ${broker}`} parent={['Brokers', link('brokers')]} />
-    <Tabs current={tab === 'configs' ? configs : overview} of={[['Overview', overview], ['Configuration', configs]]} />
+    <PageHeader title={`Broker ${broker}`} parent={['Brokers', link('brokers')]}>{b && <span class="muted">{b.address}</span>}</PageHeader>
+    <Tabs current={tab === 'configs' ? configs : overview} of={[['Overview', overview], ['Configs', configs]]} />
     <Pending of={response} />
-    {b && (tab === 'configs' ? <ConfigTable kind="brokers" name={broker} /> : <BrokerOverview of={b} />)}
+    {tab === 'configs' ? b && <ConfigTable kind="brokers" name={broker} /> : b && <><BrokerTiles of={b} /><History of={{ broker }} /><LogDirs of={b} /></>}
   </>
 }

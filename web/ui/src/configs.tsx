@@ -94,8 +94,8 @@ export function ConfigTable(resource: Resource) {
     {rows && <DataTable key={query.filter} label="Configs" rows={rows} rowKey={c => c.name} empty="No matching configs." columns={[
       { title: 'Name', class: 'wrap description', value: c => c.name, render: c => <>{c.name}<small>{c.documentation}</small></> },
       { title: 'Value', class: 'wrap', value: c => c.value ?? '', render: c => c.sensitive ? <span class="muted">sensitive</span> : <Value name={c.name} value={c.value} /> },
-      { title: 'Default', class: 'wrap', value: c => c.default ?? '', render: c => c.sensitive ? '–' : <Value name={c.name} value={c.default} /> },
-      { title: 'Source', value: c => sourceNames[c.source] ?? c.source, render: c => isDefault(c) ? <span class="muted">default</span> : <Badge kind="plain">{sourceNames[c.source] ?? c.source}</Badge> },
+      { title: 'Default', optional: true, class: 'wrap', value: c => c.default ?? '', render: c => c.sensitive ? '–' : <Value name={c.name} value={c.default} /> },
+      { title: 'Source', optional: true, value: c => sourceNames[c.source] ?? c.source, render: c => isDefault(c) ? <span class="muted">default</span> : <Badge kind="plain">{sourceNames[c.source] ?? c.source}</Badge> },
       { title: 'Actions', class: 'row-actions', render: c => <ConfigActions of={c} resource={resource} /> },
     ]} />}
   </>

@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks'
 import { api, mutate, useApi, type Group, type GroupDetail, type List, type OffsetChanges, type Topic, type TopicPartitions } from './api'
 import { Badge, Diagnostics, formatCount, PageHeader, Pending, pluralize, Tile } from './components'
 import { Action, Input, Select, text } from './forms'
+import { History } from './history'
 import { lockGroupPrefix } from './locks'
 import { PartitionsField, PositionFields, readPartitions, readPosition } from './positions'
 import { link, queryString } from './router'
@@ -13,9 +14,9 @@ export const GroupState = ({ of }: { of: string }) =>
 export const groupColumns: Column<Group>[] = [
   { title: 'Group', sort: 'name', class: 'wrap', render: g => <a href={link('groups', g.name)}>{g.name || '(no name)'}</a> },
   { title: 'State', sort: 'state', render: g => <GroupState of={g.state} /> },
-  { title: 'Type', sort: 'type', value: g => g.type + (g.protocol && g.protocol !== 'consumer' && g.protocol !== g.type ? `, ${g.protocol}` : '') },
-  { title: 'Coordinator', sort: 'coordinator', render: g => <a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a> },
-  { title: 'Members', sort: 'members', numeric: true, value: g => g.memberCount },
+  { title: 'Type', optional: true, sort: 'type', value: g => g.type + (g.protocol && g.protocol !== 'consumer' && g.protocol !== g.type ? `, ${g.protocol}` : '') },
+  { title: 'Coordinator', optional: true, sort: 'coordinator', render: g => <a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a> },
+  { title: 'Members', optional: true, sort: 'members', numeric: true, value: g => g.memberCount },
   { title: 'Lag', sort: 'lag', numeric: true, value: g => g.lag },
 ]
 
@@ -67,7 +68,7 @@ function ResetOffsets({ of: g }: { of: GroupDetail }) {
     <DataTable label="New offsets" rows={await request(form, true)} rowKey={o => `${o.topic}:${o.partition}`} empty="No offsets would change." columns={[
       { title: 'Topic', class: 'wrap', value: o => o.topic },
       { title: 'Partition', value: o => o.partition },
-      { title: 'Current offset', numeric: true, value: o => o.from },
+      { title: 'Current offset', optional: true, numeric: true, value: o => o.from },
       { title: 'New offset', numeric: true, value: o => o.to },
       { title: 'Effect', class: 'nowrap', value: o => o.to - o.from, render: o => o.from < 0 ? 'first commit' : o.to === o.from ? <span class="muted">none</span>
         : o.to < o.from ? `replay ${formatCount(o.from - o.to)}` : <span class="warn">skip {formatCount(o.to - o.from)}</span> },
@@ -101,20 +102,21 @@ function ConsumerGroup({ of: g }: { of: GroupDetail }) {
       <Tile name="Type" note={g.assignor && `${g.assignor} assignor`}>{g.type}</Tile>
       <Tile name="Coordinator"><a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a></Tile>
     </div>
+    <History of={{ group: g.name }} />
     <h2>Members</h2>
     <DataTable label="Members" rows={g.members} rowKey={m => m.id} empty="No active members." columns={[
       { title: 'Client ID', class: 'wrap', value: m => m.clientId, render: m => <>{m.clientId}<small>{m.groupInstanceId ? `Static member ${m.groupInstanceId}` : m.id}</small></> },
-      { title: 'Host', value: m => m.host.replace(/^\//, '') },
-      { title: 'Assignment', class: 'wrap', value: m => formatAssignment(m.partitions), render: m => <>{formatAssignment(m.partitions)}{m.target && <small>Target: {formatAssignment(m.target)}</small>}</> },
+      { title: 'Host', optional: true, value: m => m.host.replace(/^\//, '') },
+      { title: 'Assignment', optional: true, class: 'wrap', value: m => formatAssignment(m.partitions), render: m => <>{formatAssignment(m.partitions)}{m.target && <small>Target: {formatAssignment(m.target)}</small>}</> },
       { title: 'Lag', numeric: true, value: m => memberLag.get(m.id) ?? -1 },
     ]} />
     <h2>Offsets</h2>
     <DataTable label="Offsets" rows={g.offsets} rowKey={o => `${o.topic}:${o.partition}`} empty="No committed offsets or assigned partitions." columns={[
       { title: 'Topic', class: 'wrap', value: o => o.topic, render: o => <a href={link('topics', o.topic)}>{o.topic}</a> },
       { title: 'Partition', value: o => o.partition },
-      { title: 'Consumer', value: o => clients.get(o.member) ?? '', render: o => clients.get(o.member) ?? <span class="muted">unassigned</span> },
-      { title: 'Committed offset', numeric: true, value: o => o.committed, render: o => o.committed < 0 ? <span class="muted">none</span> : formatCount(o.committed) },
-      { title: 'High watermark', numeric: true, value: o => o.highWatermark },
+      { title: 'Consumer', optional: true, value: o => clients.get(o.member) ?? '', render: o => clients.get(o.member) ?? <span class="muted">unassigned</span> },
+      { title: 'Committed offset', optional: true, numeric: true, value: o => o.committed, render: o => o.committed < 0 ? <span class="muted">none</span> : formatCount(o.committed) },
+      { title: 'High watermark', optional: true, numeric: true, value: o => o.highWatermark },
       { title: 'Lag', numeric: true, value: o => o.lag },
     ]} />
     {uncommitted > 0 && <p class="muted">Without a committed offset, lag is counted from the start of the log.</p>}

@@ -14,10 +14,10 @@ export const Locks = () => <>
   <PagedTable<Lock> label="Locks" url={api('locks')} rowKey={l => l.name} empty={<>No locks. Run a command under a lock with <code>minikafka lock run NAME -- COMMAND</code></>} columns={[
     { title: 'Lock', sort: 'name', render: l => <a href={link('groups', lockGroupPrefix + l.name)}>{l.name}</a> },
     { title: 'State', sort: 'state', render: l => l.holder ? <Badge kind="good">Held</Badge> : l.waiters.length ? <Badge kind="warn">Acquiring</Badge> : <Badge kind="plain">Free</Badge> },
-    { title: 'Last token', sort: 'token', numeric: true, render: l => l.token < 0 ? '–' : l.token },
+    { title: 'Last token', optional: true, sort: 'token', numeric: true, render: l => l.token < 0 ? '–' : l.token },
     { title: 'Holder', sort: 'holder', class: 'wrap', render: l => l.holder ? <Contender of={l.holder} /> : '–' },
-    { title: 'Value', sort: 'value', class: 'wrap', value: l => l.value },
-    { title: 'Waiters', sort: 'waiters', class: 'wrap', render: l => <>
+    { title: 'Value', optional: true, sort: 'value', class: 'wrap', value: l => l.value },
+    { title: 'Waiters', optional: true, sort: 'waiters', class: 'wrap', render: l => <>
       {l.waiters.slice(0, maxWaitersShown).map(m => <Contender key={m.id} of={m} />)}
       {l.waiters.length > maxWaitersShown && <div class="muted">and {l.waiters.length - maxWaitersShown} more</div>}
     </> },

@@ -2,7 +2,7 @@ import { Fragment, type ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { useApi, type List } from './api'
 import { Empty, formatCount, Pending } from './components'
-import { queryString, useQuery } from './router'
+import { link, queryString, useQuery } from './router'
 
 export type Column<T> = {
   title: string
@@ -15,13 +15,15 @@ export type Column<T> = {
   numeric?: boolean
   // class is "wrap" for long values, "nowrap" for times or "row-actions" for buttons.
   class?: string
+  // optional hides the column on narrow screens.
+  optional?: boolean
 }
 
 type Order = { column: string; descending: boolean }
 
 const pageSize = 50
 const collator = new Intl.Collator('en', { numeric: true })
-const columnClass = <T,>(c: Column<T>) => c.numeric ? 'n' : c.class
+const columnClass = <T,>(c: Column<T>) => [c.numeric ? 'n' : c.class, c.optional && 'optional'].filter(Boolean).join(' ')
 
 function renderCell<T>(c: Column<T>, row: T) {
   if (c.render) return c.render(row)
@@ -85,10 +87,11 @@ export function PagedTable<T>({ url, params, empty, children, ...table }: TableP
       {children}
     </div>
     <Pending of={{ data: list, error: response.error }} />
+    {list?.warning && <p class="notice">Incomplete list: {list.warning}. See the <a href={link()}>cluster's health</a>.</p>}
     {list && (list.total
       ? <Table {...table} rows={list.items} order={{ column: query.sort, descending: query.order === 'desc' }} sortId={c => c.sort}
         onSort={o => setQuery({ sort: o.column, order: o.descending ? 'desc' : 'asc', offset: '0' })} />
-      : <Empty>{list.disabledReason ?? (query.filter ? `No results for “${query.filter}”.` : empty)}</Empty>)}
+      : !list.warning && <Empty>{list.disabledReason ?? (query.filter ? `No results for “${query.filter}”.` : empty)}</Empty>)}
     {list && <Pager label={table.label} offset={Number(query.offset)} total={list.total} navigate={offset => setQuery({ offset: String(offset) })} />}
   </>
 }

@@ -1,8 +1,9 @@
 import { api, useApi, type Group, type Partition, type Topic, type TopicDetail } from './api'
-import { Badge, bytes, Diagnostics, formatCount, PageHeader, Pending, Tabs, Tile } from './components'
+import { Badge, bytes, Diagnostics, formatCount, PageHeader, Pending, pluralize, Tabs, Tile } from './components'
 import { ConfigTable } from './configs'
 import { Checkbox } from './forms'
 import { groupColumns } from './groups'
+import { History } from './history'
 import { Messages, Produce } from './messages'
 import { link, useQuery } from './router'
 import { DataTable, Joined, PagedTable } from './table'
@@ -14,9 +15,9 @@ export function Topics() {
     <PageHeader title="Topics"><CreateTopic /></PageHeader>
     <PagedTable<Topic> label="Topics" url={api('topics')} params={query} rowKey={t => t.name} empty="No topics yet." columns={[
       { title: 'Topic', sort: 'name', class: 'wrap', render: t => <><a href={link('topics', t.name)}>{t.name}</a> {t.internal && <Badge kind="plain">internal</Badge>}</> },
-      { title: 'Partitions', sort: 'partitions', numeric: true, value: t => t.partitions },
-      { title: 'Replication factor', sort: 'replicationFactor', numeric: true, value: t => t.replicationFactor },
-      { title: 'Records (approx.)', sort: 'records', numeric: true, value: t => t.approxRecordCount },
+      { title: 'Partitions', optional: true, sort: 'partitions', numeric: true, value: t => t.partitions },
+      { title: 'Replication factor', optional: true, sort: 'replicationFactor', numeric: true, value: t => t.replicationFactor },
+      { title: 'Records (approx.)', optional: true, sort: 'records', numeric: true, value: t => t.approxRecordCount },
       { title: 'Size', sort: 'bytes', numeric: true, render: t => bytes(t.bytes) },
       { title: 'State', sort: 'problems', numeric: true, render: t => t.offline ? <Badge kind="bad">{t.offline} offline</Badge>
         : t.underReplicated ? <Badge kind="warn">{t.underReplicated} under-replicated</Badge> : <Badge kind="good">in sync</Badge> },
@@ -34,7 +35,7 @@ const sumKnown = (values: number[]) => values.reduce((sum, n) => n < 0 ? sum : M
 
 const PartitionState = ({ of: p }: { of: Partition }) => <>
   {p.leader < 0 ? <Badge kind="bad">offline</Badge>
-    : outOfSync(p).length ? <Badge kind="warn">{outOfSync(p).join(', ')} out of sync</Badge> : <Badge kind="good">in sync</Badge>}
+    : outOfSync(p).length ? <Badge kind="warn">broker {outOfSync(p).join(', ')} out of sync</Badge> : <Badge kind="good">in sync</Badge>}
   {p.leader >= 0 && p.leader !== p.replicas[0] && <> <Badge kind="plain">leader not preferred</Badge></>}
   {p.lastStableOffset >= 0 && p.lastStableOffset < p.highWatermark && <> <Badge kind="warn">transaction open since offset {formatCount(p.lastStableOffset)}</Badge></>}
 </>
@@ -51,17 +52,27 @@ function TopicOverview({ of: t }: { of: TopicDetail }) {
       <Tile name="Size">{bytes(sumKnown(t.partitions.map(p => p.bytes)))}</Tile>
       <Tile name="Cleanup policy">{t.configs.find(c => c.name === 'cleanup.policy')?.value || '–'}</Tile>
     </div>
+    <History of={{ topic: t.name }} />
     <h2>Partitions</h2>
     <DataTable label="Partitions" rows={t.partitions} rowKey={p => p.partition} columns={[
       { title: 'Partition', value: p => p.partition, render: p => <a href={`${link('topics', t.name, 'messages')}?partition=${p.partition}`}>{p.partition}</a> },
       { title: 'Leader', value: p => p.leader, render: p => p.leader < 0 ? 'none' : p.leader },
-      { title: 'Replicas', class: 'nowrap', value: p => p.replicas.join(), render: p => <Joined of={p.replicas.map(r => <span class={p.isr.includes(r) ? '' : 'error-text'}>{r}</span>)} /> },
-      { title: 'Log start offset', numeric: true, value: p => p.logStartOffset },
-      { title: 'High watermark', numeric: true, value: p => p.highWatermark },
-      { title: 'Size', numeric: true, value: p => p.bytes, render: p => bytes(p.bytes) },
+      { title: 'Replicas', optional: true, class: 'nowrap', value: p => p.replicas.join(), render: p => <Joined of={p.replicas.map(r => <span class={p.isr.includes(r) ? '' : 'error-text'}>{r}</span>)} /> },
+      { title: 'Log start offset', optional: true, numeric: true, value: p => p.logStartOffset },
+      { title: 'High watermark', optional: true, numeric: true, value: p => p.highWatermark },
+      { title: 'Size', optional: true, numeric: true, value: p => p.bytes, render: p => bytes(p.bytes) },
       { title: 'State', value: p => p.leader < 0 ? -Infinity : -outOfSync(p).length, render: p => <PartitionState of={p} /> },
     ]} />
   </>
+}
+
+// UnavailableOffsets explains missing data: a leader that has lost contact with the controller, or
+// has stopped while there is no controller to replace it, remains in the metadata.
+function UnavailableOffsets({ of: t }: { of: TopicDetail }) {
+  const count = t.partitions.filter(p => p.leader >= 0 && p.highWatermark < 0).length
+  return count > 0 ? <p class="notice">
+    Failed to get the offsets of {pluralize(count, 'partition')}, whose records cannot be shown. See the <a href={link()}>cluster's health</a>.
+  </p> : null
 }
 
 export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) {
@@ -75,8 +86,9 @@ export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) 
         <DeleteRecords of={t} /><DeleteTopic of={t} />
       </>}
     </PageHeader>
-    <Tabs current={tabLink(tab)} of={[['Overview', tabLink('')], ['Messages', tabLink('messages')], ['Consumers', tabLink('consumers')], ['Configuration', tabLink('configs')]]} />
+    <Tabs current={tabLink(tab)} of={[['Overview', tabLink('')], ['Messages', tabLink('messages')], ['Consumers', tabLink('consumers')], ['Configs', tabLink('configs')]]} />
     <Pending of={response} />
+    {t && <UnavailableOffsets of={t} />}
     {t && (tab === 'messages' ? <Messages of={t} />
       : tab === 'configs' ? <ConfigTable kind="topics" name={topic} />
       : tab === 'consumers' ? <PagedTable<Group> label="Groups" url={api('topics', topic, 'consumers')} rowKey={g => g.name} columns={groupColumns}

@@ -27,9 +27,9 @@ function HangingTransactions() {
     {response.data && <DataTable label="Hanging transactions" rows={response.data.items} rowKey={t => `${t.topic}:${t.partition}:${t.startOffset}`} empty="No hanging transactions." columns={[
       { title: 'Topic', class: 'wrap', value: t => t.topic, render: t => <a href={link('topics', t.topic)}>{t.topic}</a> },
       { title: 'Partition', value: t => t.partition },
-      { title: 'Start offset', numeric: true, value: t => t.startOffset },
-      { title: 'Producer ID', value: t => t.producerId },
-      { title: 'Last write', class: 'nowrap', value: t => t.lastTimestamp, render: t => formatTime(t.lastTimestamp) },
+      { title: 'Start offset', optional: true, numeric: true, value: t => t.startOffset },
+      { title: 'Producer ID', optional: true, value: t => t.producerId },
+      { title: 'Last write', optional: true, class: 'nowrap', value: t => t.lastTimestamp, render: t => formatTime(t.lastTimestamp) },
       { title: 'Actions', class: 'row-actions', render: ({ topic, partition, startOffset }) =>
         <Action quiet danger label="Abort" title={`Abort the transaction at offset ${startOffset} of ${topic}-${partition}`} onSubmit={async () => {
           await mutate('POST', api('transactions', 'hanging', 'abort'), { topic, partition, startOffset })
@@ -48,11 +48,11 @@ export function Transactions() {
       empty={query.state ? 'No ongoing transactions.' : 'No transactional producers.'} columns={[
         { title: 'Transactional ID', sort: 'id', class: 'wrap', value: t => t.transactionalId },
         { title: 'State', sort: 'state', render: t => <Badge kind={t.state === 'Ongoing' ? 'good' : t.state.startsWith('Prepare') ? 'warn' : 'plain'}>{t.state}</Badge> },
-        { title: 'Started', sort: 'start', class: 'nowrap', value: t => t.startTimestamp < 0 ? '' : formatTime(t.startTimestamp) },
-        { title: 'Timeout', sort: 'timeout', numeric: true, value: t => formatDuration(t.timeoutMs) },
-        { title: 'Partitions', sort: 'topics', class: 'wrap', value: t => Object.entries(t.partitions).map(([topic, ids]) => `${topic}: ${ids.join(', ')}`).join(' · ') },
-        { title: 'Producer ID', sort: 'producerId', value: t => t.producerId },
-        { title: 'Coordinator', sort: 'coordinator', render: t => t.coordinator },
+        { title: 'Started', optional: true, sort: 'start', class: 'nowrap', value: t => t.startTimestamp < 0 ? '' : formatTime(t.startTimestamp) },
+        { title: 'Timeout', optional: true, sort: 'timeout', numeric: true, value: t => formatDuration(t.timeoutMs) },
+        { title: 'Partitions', optional: true, sort: 'topics', class: 'wrap', value: t => Object.entries(t.partitions).map(([topic, ids]) => `${topic}: ${ids.join(', ')}`).join(' · ') },
+        { title: 'Producer ID', optional: true, sort: 'producerId', value: t => t.producerId },
+        { title: 'Coordinator', optional: true, sort: 'coordinator', render: t => t.coordinator },
         { title: 'Actions', class: 'row-actions', render: ({ state, transactionalId }) => state === 'Ongoing' &&
           <Action quiet danger label="Abort" title={`Abort the transaction of ${transactionalId}`} onSubmit={async () => {
             await mutate('POST', api('transactions', 'abort'), { transactionalId })

@@ -39,7 +39,8 @@ export default async function (t) {
   await alice.getByRole('button', { name: 'Log out' }).waitFor()
   assert.doesNotMatch(await alice.evaluate(() => document.cookie + JSON.stringify(localStorage) + document.documentElement.outerHTML), /changed|minikafka\d/,
     'the password or session cookie is exposed to scripts')
-  await t.press(alice, 'Topics', 'link')
+  await alice.getByRole('region', { name: 'History' }).getByText('requires the DESCRIBE permission').waitFor()
+  await t.press(alice.locator('header'), 'Topics', 'link')
   await alice.getByText('No topics yet').waitFor()
   await t.press(alice, 'Users', 'link')
   await alice.getByText('CLUSTER_AUTHORIZATION_FAILED').waitFor()

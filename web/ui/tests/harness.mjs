@@ -155,13 +155,13 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
       await page.waitForFunction(() => document.querySelector('h1') && !document.querySelector('.loading'))
     },
     // check requires that the page has no serious accessibility violation and does not overflow,
-    // and saves a screenshot.
-    async check(page, name, screenshotOptions) {
+    // and saves a screenshot. rules limits the axe-core rules.
+    async check(page, name, screenshotOptions, rules) {
       if (screenshotDir) await page.screenshot({ path: join(screenshotDir, name + '.png'), ...screenshotOptions })
       if (!await page.evaluate(() => 'axe' in window)) await page.evaluate(axe.source)
-      const { violations, overflow } = await page.evaluate(async () => ({
-        violations: (await window.axe.run({ resultTypes: ['violations'] })).violations, overflow: document.documentElement.scrollWidth - innerWidth,
-      }))
+      const { violations, overflow } = await page.evaluate(async runOnly => ({
+        violations: (await window.axe.run({ resultTypes: ['violations'], runOnly })).violations, overflow: document.documentElement.scrollWidth - innerWidth,
+      }), rules)
       for (const v of violations.filter(v => ['serious', 'critical'].includes(v.impact))) problems.push(`${name}: ${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`)
       if (overflow > 0) problems.push(`${name}: the page is ${overflow} pixels wider than the window`)
       assert.ok(!(await page.title()).includes('owned'), 'data was executed as a script')
