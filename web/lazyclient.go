@@ -95,7 +95,7 @@ func newClient(broker string, dial dialFunc, extraOpts ...kgo.Opt) (*kgo.Client,
 		// Allow cancellation so that a produce request cannot outlive the HTTP request's deadline.
 		kgo.AllowIdempotentProduceCancellation(),
 		// The size of a record is limited by the request body and the topic.
-		kgo.RecordPartitioner(explicitPartitioner()), kgo.ProducerBatchMaxBytes(2 * maxRequestBodyBytes),
+		kgo.ProducerBatchMaxBytes(2 * maxRequestBodyBytes),
 	}, extraOpts...)
 	if dial != nil {
 		options = append(options, kgo.Dialer(dial))

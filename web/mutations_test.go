@@ -112,6 +112,8 @@ func TestProduceAfterTopicGrowsOrIsCreatedAgain(t *testing.T) {
 	require.Equal(t, `200 {"partition":2,"offset":0}`, s.request(http.MethodPost, messages, `{"partition":2}`))
 	require.Equal(t, `200 {"name":"t"}`, s.request(http.MethodDelete, "/api/v1/topics/t", ""))
 	s.createTopic("t", 1)
+	// The console caches metadata for a few milliseconds.
+	s.requireResponse("has no partition 2", http.MethodPost, messages, `{"partition":2}`)
 	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"key":"k"}`))
 }
 

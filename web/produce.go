@@ -2,23 +2,16 @@ package web
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 )
-
-// staleMetadataBackoff is the delay before producing again after a metadata refresh.
-const staleMetadataBackoff = 50 * time.Millisecond
 
 type produceRequest struct {
 	Partition *int32            `json:"partition"` // If nil, the key selects the partition.
@@ -57,8 +50,8 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	} else if p.Leader < 0 {
 		return nil, httpErrorf(http.StatusServiceUnavailable, "cannot produce: %s-%d has no leader", t.Topic, record.Partition)
 	}
-	produced, err := c.produce(ctx, record)
-	return produceResponse{produced.Partition, produced.Offset}, admin.MutationError(err, "")
+	err = c.produce(ctx, &record)
+	return produceResponse{record.Partition, record.Offset}, admin.MutationError(err, "")
 }
 
 // choosePartition hashes the record's key like the Java producer. Without a key, it returns a
@@ -74,43 +67,15 @@ func choosePartition(t kadm.TopicDetail, record *kgo.Record) int32 {
 	return online[rand.IntN(len(online))]
 }
 
-// unknownPartitionKey is the context key of an *atomic.Bool that explicitPartitioner sets if the
-// record's partition is not in the client's cached metadata.
-type unknownPartitionKey struct{}
-
-// explicitPartitioner sends each record to its Partition.
-func explicitPartitioner() kgo.Partitioner {
-	return kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int {
-		return func(r *kgo.Record, partitions int) int {
-			if unknown, ok := r.Context.Value(unknownPartitionKey{}).(*atomic.Bool); ok && int(r.Partition) >= partitions {
-				unknown.Store(true)
-			}
-			return int(r.Partition)
-		}
-	})
-}
-
-// produce sends a record and returns it with its offset. The client outlives changes to the topic,
-// so produce retries if partitions were added or the topic was created again. In both cases the
-// record was not written.
-func (c *clusterClient) produce(ctx context.Context, template kgo.Record) (*kgo.Record, error) {
-	for {
-		record, unknownPartition := template, new(atomic.Bool)
-		err := c.raw.ProduceSync(context.WithValue(ctx, unknownPartitionKey{}, unknownPartition), &record).FirstErr()
-		switch {
-		case unknownPartition.Load():
-			c.raw.ForceMetadataRefresh()
-		case errors.Is(err, kerr.UnknownTopicID):
-			c.raw.PurgeTopicsFromProducing(record.Topic)
-		default:
-			return &record, err
-		}
-		select {
-		case <-ctx.Done():
-			return &record, ctx.Err()
-		case <-time.After(staleMetadataBackoff):
-		}
+// produce sends a record to its Partition and sets its offset. It uses a new Kafka client, because
+// the caller's client may have cached the topic before it was grown or created again.
+func (c *clusterClient) produce(ctx context.Context, record *kgo.Record) error {
+	producer, err := kgo.NewClient(append(slices.Clone(c.raw.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	if err != nil {
+		return err
 	}
+	defer producer.Close()
+	return producer.ProduceSync(ctx, record).FirstErr()
 }
 
 func nullableBytes(s *string) []byte {
