@@ -30,6 +30,7 @@ import (
 	"minikafka/replication/mirror"
 	"minikafka/security"
 	"minikafka/sharecoord"
+	"minikafka/sharecoord/sharefetch"
 	"minikafka/txncoord"
 )
 
@@ -65,6 +66,8 @@ type Broker struct {
 	markers        *interbroker.MarkerSender
 	partitionAdder *interbroker.PartitionAdder
 	handlers       *handlers.Handlers
+	shareFetch     *sharefetch.Manager
+	deadLetters    *interbroker.DeadLetterProducer
 	lifecycle      atomic.Pointer[lifecycle.Manager]
 	incarnation    [16]byte // Incarnation ID of this process.
 	recordsLost    bool     // A log directory was wiped or rolled back since the last registration.
@@ -229,6 +232,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		b.sharePersister.Apply(image, delta)
 		b.offsetLister.Apply(image, delta)
 	})
+	b.startShareFetch(peers)
 	if err := b.registerAndUnfence(ctx); err != nil {
 		return err
 	}
@@ -249,7 +253,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.trackInitialCatchUp)
-	h.HealthSnapshot, h.History = b.healthSnapshot, b.history.query
+	h.HealthSnapshot, h.History, h.ShareFetch = b.healthSnapshot, b.history.query, b.shareFetch
 	b.handlers = h
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
@@ -388,6 +392,7 @@ func (b *Broker) stop(ctx context.Context) error {
 	if b.store != nil {
 		b.store.SetRetries(false) // An operation that waits for disk space would block the shutdown.
 	}
+	b.stopShareFetch()
 	if b.cluster != nil {
 		if b.transactions != nil {
 			b.transactions.Close()

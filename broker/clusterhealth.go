@@ -206,7 +206,7 @@ func configuredMinISR(image *metadata.Image, r metadata.Resource, fallback int) 
 // localHealth returns the faults of this node's directories and replicas.
 func (b *Broker) localHealth(image *metadata.Image) health.Node {
 	n := health.Node{ID: b.nodeID, UnappliedConfigs: int(b.unappliedConfigs.Load())}
-	n.FailingTasks = b.tasks.failures()
+	n.FailingTasks = append(b.tasks.failures(), b.deadLetterFailures()...)
 	if reload := b.reloader.currentStatus(); reload != nil {
 		n.ReloadFailingSince = reload.FailingSince
 	}

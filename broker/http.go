@@ -66,6 +66,7 @@ func (b *Broker) metricSources() metrics.Sources {
 	if s.Running {
 		s.Groups, s.Tasks = b.groups, append(b.tasks.metrics(), b.mirrorMetrics()...)
 		s.ShareState = b.shareCoordinator
+		s.ShareFetch = b.shareFetch
 	}
 	return s
 }

@@ -19,6 +19,8 @@ type sample struct {
 	name    string                   // resource name; defaults to resourceName
 	hidden  func(kmsg.Response) bool // detects a denial that has no error code
 	before  kmsg.Request             // setup request sent by the administrator
+	// requestByID replaces request for APIs that need the ID of sampleTopic.
+	requestByID func(topicID [16]byte) kmsg.Request
 }
 
 func (s *sample) withResourceName(c kmsg.CreateACLsRequestCreation) kmsg.CreateACLsRequestCreation {
@@ -80,7 +82,7 @@ func metadataRequest(version int16, name string) *kmsg.MetadataRequest {
 }
 
 func samples() []sample {
-	return slices.Concat(topicSamples(), groupSamples(), shareGroupSamples(), transactionSamples(), clusterSamples())
+	return slices.Concat(topicSamples(), groupSamples(), shareGroupSamples(), shareFetchSamples(), transactionSamples(), clusterSamples())
 }
 
 func topicSamples() []sample {

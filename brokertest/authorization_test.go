@@ -160,7 +160,7 @@ func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
 	return m
 }
 
-func mustRequest(t *testing.T, c *protocol.Client, req kmsg.Request) kmsg.Response {
+func mustRequest(t testing.TB, c *protocol.Client, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	resp, err := c.Do(t.Context(), req)
 	require.NoError(t, err)
@@ -227,7 +227,12 @@ func (s *sample) isDenied(t *testing.T, admin, client *protocol.Client) bool {
 	if s.before != nil {
 		mustRequest(t, admin, s.before)
 	}
-	req := s.request()
+	var req kmsg.Request
+	if s.requestByID != nil {
+		req = s.requestByID(mustRequest(t, admin, metadataRequest(12, sampleTopic)).(*kmsg.MetadataResponse).Topics[0].TopicID)
+	} else {
+		req = s.request()
+	}
 	resp := mustRequest(t, client, req)
 	if s.hidden != nil {
 		return s.hidden(resp)
@@ -408,6 +413,9 @@ func TestResourceExistenceIsHiddenFromUnauthorizedClients(t *testing.T) {
 		client, existing, compared := m.client(host), resourceName(resourceType), 0
 		missing := strings.ReplaceAll(existing, "one", "two")
 		for _, s := range samples() {
+			if s.requestByID != nil {
+				continue // Topic IDs are not secret, and a share session does not depend on its group.
+			}
 			req := s.request()
 			existingResp := mustRequest(t, client, req)
 			if !replaceString(reflect.ValueOf(req), existing, missing) {

@@ -19,6 +19,7 @@ import (
 	"minikafka/replication"
 	"minikafka/security"
 	"minikafka/sharecoord"
+	"minikafka/sharecoord/sharefetch"
 	"minikafka/txncoord"
 )
 
@@ -95,6 +96,8 @@ type Handlers struct {
 	ShareCoordinator *sharecoord.Service
 	ShareState       sharecoord.Client
 	LatestOffsets    LatestOffsetLister
+	// ShareFetch owns the share sessions and share partitions.
+	ShareFetch *sharefetch.Manager
 	// TxnPartitionAdder sends AddPartitionsToTxn requests to the local or a remote transaction
 	// coordinator.
 	TxnPartitionAdder TxnPartitionAdder

@@ -47,6 +47,7 @@ func (h *Handlers) handleDescribeShareGroupOffsets(_ context.Context, r *Request
 					}
 				}
 				entry.Topics = h.addShareOffsetsTopics(r, &query, g)
+				h.addShareStats(r, &g, &entry)
 			}
 			resp.Groups = append(resp.Groups, entry)
 		}

@@ -251,6 +251,8 @@ var Table = []API{
 	newAPI(kmsg.DescribeTopicPartitions, 0, 0, maxTopics, (*Handlers).handleDescribeTopicPartitions, requireACLs(resourceTopic, opDescribe)),
 	newAPI(kmsg.ShareGroupHeartbeat, 1, 1, maxTopics, (*Handlers).handleShareGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),
 	withMemoryPool(PoolCoordinator, newAPI(kmsg.ShareGroupDescribe, 1, 1, maxGroups, (*Handlers).handleShareGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	newAPI(kmsg.ShareFetch, 1, 2, maxPartitions, (*Handlers).handleShareFetch, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
+	newAPI(kmsg.ShareAcknowledge, 1, 2, maxPartitions, (*Handlers).handleShareAcknowledge, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
 	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
 	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
 	newAPI(kmsg.InitializeShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.InitializeShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),

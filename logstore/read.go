@@ -20,7 +20,6 @@ type Slice struct {
 	position int64
 	size     int
 	data     []byte
-	borrowed bool // Another Slice holds the reference to the file; see View.
 }
 
 var (
@@ -79,7 +78,7 @@ func (s *Slice) FileRange() (fd uintptr, position int64, ok bool) {
 
 // Release releases the reference to the segment file. It must be called exactly once.
 func (s *Slice) Release() {
-	if s.f != nil && !s.borrowed {
+	if s.f != nil {
 		s.file.release()
 	}
 	*s = Slice{}

@@ -55,11 +55,3 @@ func (s *Slice) Narrow(pos, size int) {
 		s.data = s.data[pos : pos+size]
 	}
 }
-
-// View returns size bytes of the slice starting at pos. The view is valid until s is released.
-func (s *Slice) View(pos, size int) *Slice {
-	view := *s
-	view.borrowed = true
-	view.Narrow(pos, size)
-	return &view
-}

@@ -5,11 +5,11 @@ import (
 )
 
 // ShareFetchResponse is a kmsg.ShareFetchResponse that references its records instead of copying
-// them. Sources has one entry per partition, in response order; a partition's records are the
-// concatenation of its sources. The Records fields and unknown tags are ignored.
+// them. Sources has one entry per partition, in response order; a nil or missing entry means no
+// records. The Records fields and unknown tags are ignored.
 type ShareFetchResponse struct {
 	*kmsg.ShareFetchResponse
-	Sources [][]RecordSource
+	Sources []RecordSource
 }
 
 // AppendParts implements RecordsResponse for versions 1 and 2. As in Kafka, records are never null.
@@ -28,7 +28,7 @@ func (r *ShareFetchResponse) AppendParts(parts []ResponsePart) (out []ResponsePa
 		e.dst = append(e.dst, t.TopicID[:]...)
 		e.writeLength(len(t.Partitions))
 		for j := range t.Partitions {
-			var records []RecordSource
+			var records RecordSource
 			if len(sources) > 0 {
 				records, sources = sources[0], sources[1:]
 			}
@@ -63,33 +63,27 @@ func (r *ShareFetchResponse) AppendTo(dst []byte) []byte {
 		} else {
 			dst = append(dst, make([]byte, p.Source.Size())...)
 		}
-	}
-	for _, p := range parts {
-		if p.Source != nil {
-			p.Source.Release()
-		}
+		p.Source.Release()
 	}
 	r.Sources = nil
 	return dst
 }
 
-func (e *fetchEncoder) writeSharePartition(p *kmsg.ShareFetchResponseTopicPartition, records []RecordSource) {
+func (e *fetchEncoder) writeSharePartition(p *kmsg.ShareFetchResponseTopicPartition, records RecordSource) {
 	e.writeInt32(p.Partition)
 	e.writeError(p.ErrorCode, p.ErrorMessage)
 	e.writeError(p.AcknowledgeErrorCode, p.AcknowledgeErrorMessage)
 	e.writeInt32(p.CurrentLeader.LeaderID)
 	e.writeInt32(p.CurrentLeader.LeaderEpoch)
 	e.writeNoTags()
-	size := 0
-	for _, source := range records {
-		size += source.Size()
-	}
-	e.writeLength(size)
-	for _, source := range records {
+	if records == nil {
+		e.writeLength(0)
+	} else {
+		e.writeLength(records.Size())
 		e.flush()
-		e.parts = append(e.parts, ResponsePart{Source: source})
+		e.parts = append(e.parts, ResponsePart{Source: records})
+		e.size += records.Size()
 	}
-	e.size += size
 	e.writeLength(len(p.AcquiredRecords))
 	for i := range p.AcquiredRecords {
 		a := &p.AcquiredRecords[i]

@@ -18,7 +18,7 @@ func TestShareFetchResponseEncodingMatchesKmsg(t *testing.T) {
 			}}},
 			NodeEndpoints: []kmsg.ShareFetchResponseNodeEndpoint{{NodeID: 8, Host: "host", Port: 13, Rack: new("rack")}},
 		}
-		resp := &ShareFetchResponse{body, [][]RecordSource{nil, {memoryRecordSource("first"), memoryRecordSource("second")}}}
+		resp := &ShareFetchResponse{body, []RecordSource{nil, memoryRecordSource("firstsecond")}}
 		want := body.AppendTo(nil)
 		_, size := resp.AppendParts([]ResponsePart{{Bytes: []byte("header")}})
 		require.Len(t, want, size)

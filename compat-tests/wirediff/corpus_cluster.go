@@ -86,6 +86,10 @@ func corpus() []scenario {
 		{"share-lifecycle", shareLifecycleScenario},
 		{"share-offsets", shareOffsetsScenario},
 		{"share-state", shareStateScenario},
+		{"share-delivery", shareDeliveryScenario},
+		{"share-sessions", shareSessionsScenario},
+		{"share-limits", shareLimitsScenario},
+		{"share-log", shareLogScenario},
 	}
 }
 

@@ -292,6 +292,8 @@ var unorderedElementTypes = map[string]bool{
 	"DeleteShareGroupOffsetsResponseTopic":                          true,
 	"DescribeShareGroupOffsetsResponseGroupTopic":                   true,
 	"DescribeShareGroupOffsetsResponseGroupTopicPartition":          true,
+	"ShareFetchResponseTopic":                                       true,
+	"ShareFetchResponseTopicPartition":                              true,
 	"ShareGroupDescribeResponseGroup":                               true,
 	"ShareGroupDescribeResponseGroupMember":                         true,
 	"ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition": true,

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/clock"
+	"minikafka/internal/sharestats"
 	"minikafka/metadata"
 )
 
@@ -52,7 +53,7 @@ func (m *Manager) DeadLetterFailure() *DeadLetterFailure {
 	if m == nil {
 		return nil
 	}
-	if f := m.deadLetterFailure.Load(); f != nil && m.now()-f.time < 5*time.Minute {
+	if f := m.deadLetterFailure.Load(); f != nil && m.now()-f.time < faultRetention {
 		return f
 	}
 	return nil
@@ -118,6 +119,9 @@ func isPermanentDeadLetterError(err error) bool {
 }
 
 func (p *Partition) reportDeadLetterFailure(err error, permanent bool, letters []deadLetter) {
+	p.mu.Lock()
+	p.recordFault(sharestats.DeadLetterFailed)
+	p.mu.Unlock()
 	p.manager.counters.failedDeadLetterWrites.Add(1)
 	p.manager.deadLetterFailure.Store(&DeadLetterFailure{p.key.Group, err, p.manager.now()})
 	if !permanent {

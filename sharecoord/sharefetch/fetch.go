@@ -26,9 +26,9 @@ const (
 // FetchResult holds the records that a member has acquired in one partition.
 type FetchResult struct {
 	Acquired []AcquiredRange
-	// Records holds the record batches from the first to the last acquired offset, except those of
-	// aborted transactions. The caller must release all sources together, after their last use.
-	Records []protocol.RecordSource
+	// Records holds the record batches from the first to the last acquired offset, or is nil. As in
+	// Kafka, it may include other offsets, which the client skips. The caller must release it.
+	Records protocol.RecordSource
 	Count   int64 // Number of acquired offsets.
 	Bytes   int
 }
@@ -189,28 +189,25 @@ func maxNewRuns(params AcquireParams, batches []logBatch) int {
 	return 2 + int(min(int64(len(batches)), offsets/max(1, params.BatchSize)))
 }
 
-// selectRecords sets the result's records to the parts of records that the client needs, and takes
+// selectRecords sets the result's records to the part of records that the client needs, and takes
 // ownership of records.
 func (r *FetchResult) selectRecords(records *logstore.Slice, batches []logBatch) {
 	for _, a := range r.Acquired {
 		r.Count += a.Last - a.First + 1
 	}
 	first, last := r.Acquired[0].First, r.Acquired[len(r.Acquired)-1].Last
-	position, size := 0, 0
+	position := -1
 	for _, b := range batches {
-		if b.aborted || b.last < first || b.first > last {
+		if b.last < first || b.first > last {
 			continue
 		}
-		if size > 0 && b.position != position+size {
-			r.Records, size = append(r.Records, records.View(position, size)), 0
-		}
-		if size == 0 {
+		if position < 0 {
 			position = b.position
 		}
-		size, r.Bytes = size+b.size, r.Bytes+b.size
+		r.Bytes += b.size
 	}
-	records.Narrow(position, size)
-	r.Records = append(r.Records, records)
+	records.Narrow(position, r.Bytes)
+	r.Records = records
 }
 
 // abortFilter finds the batches of aborted transactions, as a read_committed consumer does.

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/internal/clock"
 	"minikafka/internal/membudget"
+	"minikafka/internal/sharestats"
 	"minikafka/protocol"
 	"minikafka/replication"
 	"minikafka/sharecoord"
@@ -74,7 +75,8 @@ type Partition struct {
 	deadLettering bool          // A goroutine is writing to the dead-letter topic.
 	reservedRuns  int
 	events        EventCounts
-	waiters       list.List // The waiting fetches (replication.DelayedOperation), longest first.
+	faults        map[sharestats.Fault]time.Duration // Time of each fault's last occurrence.
+	waiters       list.List                          // The waiting fetches (replication.DelayedOperation), longest first.
 }
 
 func newPartition(m *Manager, g *group, tp TopicPartition, replica *replication.Partition, leaderEpoch int32) *Partition {
@@ -126,6 +128,12 @@ func (p *Partition) unlockMachine() {
 }
 
 func (p *Partition) collectEvents(m *machine) {
+	if m.events[LockExpired] > 0 {
+		p.recordFault(sharestats.LockExpired)
+	}
+	if m.events[LimitReached] > 0 && !m.limits.deadLetters {
+		p.recordFault(sharestats.Discarded)
+	}
 	for e, n := range m.events {
 		if n != 0 {
 			p.events[e] += n
@@ -223,7 +231,9 @@ func (p *Partition) startWrite(m *machine) {
 func (p *Partition) finishWrite(m *machine, acks []func(error), err error) {
 	// The machine differs if the state was reloaded or the partition was dropped meanwhile.
 	current := p.lockMachine() == m
-	p.writing = false
+	if p.writing = false; current && err != nil && !errors.Is(err, kerr.FencedStateEpoch) {
+		p.recordFault(sharestats.StateWriteFailed)
+	}
 	if current && (errors.Is(err, kerr.FencedStateEpoch) || errors.Is(err, kerr.InvalidRequest)) {
 		acks = append(acks, p.discardMachine()...)
 		p.startRead()

@@ -2,9 +2,16 @@ package sharefetch
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
+
+	"minikafka/internal/sharestats"
 )
+
+// faultRetention is the time for which a fault is reported.
+const faultRetention = 5 * time.Minute
 
 // counters holds a broker's totals, which outlive the share partitions.
 type counters struct {
@@ -27,14 +34,8 @@ type Stats struct {
 
 // PartitionStats describes a loaded share partition.
 type PartitionStats struct {
-	Group, Topic string
-	Partition    int32
-	// StartOffset is the first offset that is not final, and EndOffset the first never read.
-	StartOffset, EndOffset int64
-	// Acquired, AwaitingRedelivery and AwaitingDeadLetter count the offsets in those states.
-	Acquired, AwaitingRedelivery, AwaitingDeadLetter int64
-	// Events counts since this broker loaded the share partition.
-	Events EventCounts
+	Group string
+	sharestats.Partition
 }
 
 // Stats returns the current statistics. The receiver may be nil.
@@ -48,28 +49,62 @@ func (m *Manager) Stats() (s Stats) {
 	for e := range s.Events {
 		s.Events[e] = c.events[e].Load()
 	}
-	for _, p := range partitions {
-		if stats, ok := p.stats(); ok {
-			s.Partitions = append(s.Partitions, stats)
-		}
-	}
-	slices.SortFunc(s.Partitions, func(a, b PartitionStats) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
+	s.Partitions = collectStats(partitions)
 	return s
 }
 
+// GroupStats returns the statistics of a group's loaded share partitions, sorted by topic and
+// partition.
+func (m *Manager) GroupStats(groupID string) []PartitionStats {
+	var partitions []*Partition
+	m.mu.Lock()
+	if g := m.groups[groupID]; g != nil {
+		partitions = slices.Collect(maps.Values(g.partitions))
+	}
+	m.mu.Unlock()
+	return collectStats(partitions)
+}
+
+func collectStats(partitions []*Partition) (all []PartitionStats) {
+	for _, p := range partitions {
+		if stats, ok := p.stats(); ok {
+			all = append(all, PartitionStats{p.key.Group, stats})
+		}
+	}
+	slices.SortFunc(all, func(a, b PartitionStats) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition.Partition, b.Partition.Partition))
+	})
+	return all
+}
+
 // stats returns false if the state is not loaded.
-func (p *Partition) stats() (PartitionStats, bool) {
+func (p *Partition) stats() (s sharestats.Partition, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.machine
 	if m == nil {
-		return PartitionStats{}, false
+		return s, false
 	}
-	counts := m.countInFlight()
-	return PartitionStats{
-		Group: p.key.Group, Topic: p.replica.TopicPartition().Topic, Partition: p.key.Partition, StartOffset: m.start, EndOffset: m.end,
-		Acquired: counts.acquired, AwaitingRedelivery: counts.available, AwaitingDeadLetter: counts.archiving, Events: p.events,
-	}, true
+	counts, e := m.countInFlight(), &p.events
+	s = sharestats.Partition{
+		Topic: p.replica.TopicPartition().Topic, Partition: p.key.Partition, StartOffset: m.start, EndOffset: m.end, MaxRecordLocks: m.limits.maxInFlight,
+		Acquired: counts.acquired, AwaitingRedelivery: counts.available, AwaitingDeadLetter: counts.archiving,
+		Accepted: e[Accepted], Rejected: e[Rejected], Redelivered: e[Redelivered], LockExpired: e[LockExpired],
+		LimitReached: e[LimitReached], DeadLettered: e[DeadLettered],
+	}
+	for fault, last := range p.faults {
+		if p.manager.now()-last < faultRetention {
+			s.Faults = append(s.Faults, fault)
+		}
+	}
+	slices.Sort(s.Faults)
+	return s, true
+}
+
+// recordFault notes that fault has just occurred. The caller must hold mu.
+func (p *Partition) recordFault(fault sharestats.Fault) {
+	if p.faults == nil {
+		p.faults = map[sharestats.Fault]time.Duration{}
+	}
+	p.faults[fault] = p.manager.now()
 }

@@ -27,6 +27,7 @@ import (
 	"minikafka/metadata"
 	"minikafka/replication"
 	"minikafka/sharecoord"
+	"minikafka/sharecoord/sharefetch"
 )
 
 // Sources holds the components that one scrape reads. A pointer is nil if the component has not
@@ -44,6 +45,7 @@ type Sources struct {
 	Partitions    *replication.Manager
 	Groups        *groupcoord.Service
 	ShareState    *sharecoord.Service
+	ShareFetch    *sharefetch.Manager
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int64
 	ConfigReload     *ConfigReload

@@ -15,6 +15,7 @@ import (
 	"minikafka/metadata"
 	"minikafka/replication"
 	"minikafka/sharecoord"
+	"minikafka/sharecoord/sharefetch"
 )
 
 const (
@@ -48,6 +49,7 @@ type scrape struct {
 	// partitions.
 	detailed bool
 	groups   *groupcoord.Summary
+	share    sharefetch.Stats
 	health   *health.Report
 	// shareState holds the share partitions that this broker coordinates.
 	shareState sharecoord.Summary
@@ -125,6 +127,7 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 		s.replicas[i] = r
 	}
 	e.gatherGroups(ctx, s)
+	s.share = s.ShareFetch.Stats()
 	return s
 }
 

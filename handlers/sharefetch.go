@@ -1,0 +1,402 @@
+package handlers
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
+	"minikafka/metadata"
+	"minikafka/protocol"
+	"minikafka/replication"
+	"minikafka/security"
+	"minikafka/sharecoord"
+	"minikafka/sharecoord/sharefetch"
+)
+
+// This file implements ShareFetch v1-v2. A request updates its share session, applies its
+// acknowledgements, waits until they are persisted, and then acquires records. Acquiring last means
+// that no lock runs while the response waits, and that the acknowledgements have already made room
+// for more records. As in Fetch, the response holds file ranges instead of copies.
+
+// Values of ShareFetchRequest.ShareAcquireMode.
+const (
+	acquireBatchOptimized = 0
+	acquireRecordLimit    = 1
+)
+
+const (
+	// maxShareFetchRecords limits MaxRecords, so that a client can acknowledge each record of a
+	// response separately without exceeding the element limit of a request.
+	maxShareFetchRecords = 20_000
+	// maxUnknownSharePartitions limits the nonexistent partitions in a session, which cost memory
+	// but require no topic ACL.
+	maxUnknownSharePartitions = 1000
+)
+
+// shareFetchTarget is a partition of a share session during one request.
+type shareFetchTarget struct {
+	*sharefetch.SessionPartition
+	replica *replication.Partition
+	share   *sharefetch.Partition // Nil if the request does not fetch from the partition.
+	watch   sharefetch.Watch
+	result  sharefetch.FetchResult
+	err     error
+}
+
+// delayedShareFetch is the state of one ShareFetch request, like Kafka's DelayedShareFetch. It does
+// not reference the request buffer.
+type delayedShareFetch struct {
+	delayedOperation
+	h       *Handlers
+	conn    context.Context //nolint:containedctx // No records are acquired once it is canceled.
+	session *sharefetch.Session
+	acks    shareAcks
+	hints   leaderHints
+
+	targets []shareFetchTarget
+	// inlineTarget is the backing array of targets for a single partition, saving an allocation.
+	inlineTarget [1]shareFetchTarget
+	// rotation is the index of the first target to fetch from, so that no partition starves.
+	rotation           int
+	params             sharefetch.AcquireParams
+	minBytes, maxBytes int
+	deadline           time.Time             // End of the request's maximum wait time.
+	quota              *security.ClientQuota // Nil if unlimited.
+	throttle           time.Duration
+	// awaitsAcks is true while the timer is set to shareAckTimeout instead of the deadline.
+	awaitsAcks   bool
+	started      bool
+	opensSession bool
+}
+
+func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.ShareFetchRequest) Result {
+	session, partitions, err := h.updateShareSession(ctx, r, req)
+	if err != nil {
+		return h.shareFetchErrorResult(req, err)
+	}
+	d := &delayedShareFetch{h: h, conn: ctx, session: session, hints: leaderHints{h: h, endpoints: r.endpointResolver()}}
+	d.delayedOperation = delayedOperation{completer: d, clock: clock.WithoutOffset(h.Clock), runAsync: h.RunAsync, timeout: time.Duration(req.MaxWaitMillis) * time.Millisecond}
+	d.deadline = d.clock.Now().Add(d.timeout)
+	if hasAcknowledgements(req) {
+		d.applyAcks(r, req)
+	}
+	if req.ShareSessionEpoch == sharefetch.CloseEpoch {
+		session.Close()
+	} else if !req.IsRenewAck {
+		d.setLimits(r, req)
+		d.collectTargets(r, partitions)
+	}
+	if resp := d.tryRespond(false); resp != nil {
+		return Result{Response: resp}
+	}
+	return Result{Delayed: d}
+}
+
+// shareFetchErrorResult returns a response with only a top-level error. As in Kafka, a client that
+// cannot get a session waits for its maximum wait time, so that it does not retry in a tight loop.
+func (h *Handlers) shareFetchErrorResult(req *kmsg.ShareFetchRequest, err error) Result {
+	resp := req.ResponseKind().(*kmsg.ShareFetchResponse)
+	if resp.ErrorCode = h.errorCodeFor(err, kmsg.ShareFetch, req.Version); resp.ErrorCode != kerr.ShareSessionLimitReached.Code {
+		return Result{Response: resp}
+	}
+	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		timer := clock.WithoutOffset(h.Clock).NewTimer(wait)
+		defer timer.Stop()
+		select {
+		case <-timer.C():
+		case <-ctx.Done():
+		}
+		return resp
+	}}
+}
+
+// updateShareSession validates the request and opens or updates its session. It returns the
+// partitions of the session, or none if the request closes it.
+func (h *Handlers) updateShareSession(conn context.Context, r *Request, req *kmsg.ShareFetchRequest) (*sharefetch.Session, []*sharefetch.SessionPartition, error) {
+	var session *sharefetch.Session
+	err := h.checkShareRequest(r, req.GroupID, req.MemberID)
+	switch {
+	case err != nil:
+	case req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0):
+		err = kerr.InvalidRequest
+	case req.ShareAcquireMode != acquireBatchOptimized && req.ShareAcquireMode != acquireRecordLimit:
+		err = kerr.UnknownServerError // As in Kafka.
+	case req.ShareSessionEpoch != sharefetch.OpenEpoch:
+		session, err = h.resumeShareSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
+	case hasAcknowledgements(req):
+		err = kerr.InvalidRequest
+	default:
+		session, err = h.ShareFetch.OpenSession(conn, membudget.Client{Host: r.ClientHost, ID: r.ClientID}, *req.GroupID, *req.MemberID)
+	}
+	if err != nil || req.ShareSessionEpoch == sharefetch.CloseEpoch {
+		return session, nil, err
+	}
+	var inline [4]sharefetch.TopicPartition
+	add, forget := inline[:0], []sharefetch.TopicPartition(nil)
+	for i := range req.Topics {
+		for j := range req.Topics[i].Partitions {
+			add = append(add, sharefetch.TopicPartition{TopicID: req.Topics[i].TopicID, Partition: req.Topics[i].Partitions[j].Partition})
+		}
+	}
+	for _, t := range req.ForgottenTopicsData {
+		for _, partition := range t.Partitions {
+			if req.ShareSessionEpoch != sharefetch.OpenEpoch {
+				forget = append(forget, sharefetch.TopicPartition{TopicID: t.TopicID, Partition: partition})
+			}
+		}
+	}
+	partitions, err := session.Update(add, forget)
+	if len(add) > 0 && hasTooManyUnknownPartitions(h.Image(), partitions) {
+		session.Close()
+		return nil, nil, kerr.ShareSessionLimitReached
+	}
+	return session, partitions, err
+}
+
+// hasTooManyUnknownPartitions reports whether a session holds more than maxUnknownSharePartitions.
+func hasTooManyUnknownPartitions(image *metadata.Image, partitions []*sharefetch.SessionPartition) bool {
+	if len(partitions) <= maxUnknownSharePartitions {
+		return false
+	}
+	unknown := 0
+	for _, p := range partitions {
+		if !(sharecoord.Key{TopicID: p.TopicID, Partition: p.Partition}).ExistsIn(image) {
+			unknown++
+		}
+	}
+	return unknown > maxUnknownSharePartitions
+}
+
+func hasAcknowledgements(req *kmsg.ShareFetchRequest) bool {
+	for i := range req.Topics {
+		for j := range req.Topics[i].Partitions {
+			if len(req.Topics[i].Partitions[j].AcknowledgementBatches) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (d *delayedShareFetch) applyAcks(r *Request, req *kmsg.ShareFetchRequest) {
+	for i := range req.Topics {
+		t := &req.Topics[i]
+		for j := range t.Partitions {
+			p := &t.Partitions[j]
+			acks := d.acks.add(sharefetch.TopicPartition{TopicID: t.TopicID, Partition: p.Partition})
+			for _, b := range p.AcknowledgementBatches {
+				acks.addBatch(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes, req.IsRenewAck)
+			}
+		}
+	}
+	d.acks.apply(d.h, r, d.session, &d.delayedOperation)
+}
+
+func (d *delayedShareFetch) setLimits(r *Request, req *kmsg.ShareFetchRequest) {
+	d.params = sharefetch.AcquireParams{
+		MaxRecords: int64(min(req.MaxRecords, maxShareFetchRecords)), BatchSize: int64(req.BatchSize), RecordLimit: req.ShareAcquireMode == acquireRecordLimit,
+	}
+	d.maxBytes = int(min(req.MaxBytes, config.Get(d.h.Config(), config.FetchMaxBytes)))
+	if r.quotas != nil {
+		if d.quota = r.quotas.Fetch.QuotaFor(r.Principal, r.ClientID); d.quota != nil && d.maxBytes > 0 {
+			d.maxBytes = max(1, int(min(float64(d.maxBytes), d.quota.MaxInWindow())))
+		}
+	}
+	d.minBytes = min(int(req.MinBytes), d.maxBytes)
+	d.rotation, d.opensSession = int(req.ShareSessionEpoch), req.ShareSessionEpoch == sharefetch.OpenEpoch
+}
+
+// collectTargets authorizes the session's partitions and, if the request asks for records, opens
+// their share partitions.
+func (d *delayedShareFetch) collectTargets(r *Request, partitions []*sharefetch.SessionPartition) {
+	topics := shareTopicLookup{request: r, image: d.h.Image()}
+	d.targets = sliceWithInlineStorage(len(partitions), &d.inlineTarget)
+	for _, p := range partitions {
+		t := shareFetchTarget{SessionPartition: p}
+		topic, err := topics.authorizedPartition(p.TopicPartition)
+		if t.err = err; err == nil && d.params.MaxRecords > 0 && d.maxBytes > 0 {
+			switch replica := d.h.Partitions.Partition(topic.Name, p.Partition); {
+			case replica == nil:
+				t.err = replication.ErrNotLeader
+			case replica.TopicID() != p.TopicID:
+				t.err = ErrInconsistentTopicID
+			default:
+				t.replica = replica
+				t.share, t.err = d.session.OpenPartition(p, replica)
+			}
+		}
+		d.targets = append(d.targets, t)
+	}
+}
+
+// Start implements DelayedResponse.
+func (d *delayedShareFetch) Start(run func(tryComplete func() kmsg.Response)) {
+	d.prepare(run, 0)
+	if d.awaitsAcks {
+		d.timeout = shareAckTimeout
+	}
+	d.started = true
+	d.acks.waiting.Store(true)
+	for i := range d.targets {
+		if t := &d.targets[i]; t.share != nil {
+			t.watch = t.share.Watch(&d.delayedOperation)
+		}
+	}
+	d.startWaiting()
+}
+
+// mayComplete returns true, because share partitions wake only the fetches that they can serve.
+func (d *delayedShareFetch) mayComplete() bool { return true }
+
+func (d *delayedShareFetch) tryRespond(expired bool) kmsg.Response {
+	if d.acks.pending.Load() > 0 {
+		if d.awaitsAcks = true; !expired {
+			return nil
+		}
+		return d.buildResponse()
+	}
+	remaining := d.deadline.Sub(d.clock.Now())
+	if expired = expired || remaining <= 0; d.acquireRecords(expired) || expired {
+		return d.buildResponse()
+	}
+	if d.awaitsAcks && d.started {
+		d.awaitsAcks = false
+		d.timer.Reset(remaining)
+	}
+	return nil
+}
+
+// acquireRecords fetches from the ready partitions and reports whether the request is complete. If
+// expired is set, it ignores the minimum size.
+func (d *delayedShareFetch) acquireRecords(expired bool) (done bool) {
+	fetchable, ready := 0, 0
+	for i := range d.targets {
+		if t := &d.targets[i]; t.share != nil {
+			if fetchable++; t.err == nil && t.share.Ready(d.session) {
+				ready++
+			}
+		}
+	}
+	if fetchable == 0 || d.session.Closed() || d.conn.Err() != nil || d.hasMovedLeader() && ready == 0 {
+		return true
+	}
+	if ready == 0 || !expired && !d.hasMinBytes() {
+		return false
+	}
+	// A client over its quota gets no records, and one within it is not throttled until its next
+	// request. A throttled client cannot acknowledge, so its locks could expire.
+	if d.quota != nil {
+		if d.throttle = d.quota.Record(0, d.h.Clock.Now()); d.throttle > 0 {
+			return true
+		}
+	}
+	bytes := d.fetchReadyPartitions(ready)
+	if d.quota != nil {
+		d.quota.Record(float64(bytes), d.h.Clock.Now())
+	}
+	return bytes > 0 || d.hasMovedLeader()
+}
+
+// fetchReadyPartitions divides the size limit among the given number of ready partitions and
+// returns the size of the acquired records. The last batch may exceed the limit.
+func (d *delayedShareFetch) fetchReadyPartitions(ready int) (bytes int) {
+	params := d.params
+	for i := 0; i < len(d.targets) && params.MaxRecords > 0 && bytes < d.maxBytes; i++ {
+		t := &d.targets[(i+d.rotation)%len(d.targets)]
+		if t.share == nil || t.err != nil || !t.share.Ready(d.session) {
+			continue
+		}
+		// A replaced leader would deliver records that were accepted on its successor.
+		if t.err = d.h.Partitions.CheckConfirmed(t.replica); t.err != nil {
+			continue
+		}
+		t.result, t.err = t.share.Fetch(d.session, params, int32((d.maxBytes-bytes)/max(1, ready)))
+		params.MaxRecords -= t.result.Count
+		bytes += t.result.Bytes
+		ready--
+	}
+	return bytes
+}
+
+// hasMovedLeader reports whether a partition has failed because the client must fetch it elsewhere.
+// Other errors do not end the wait, so that the client does not retry in a tight loop.
+func (d *delayedShareFetch) hasMovedLeader() bool {
+	for i := range d.targets {
+		if err := d.targets[i].err; err != nil && (errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrUnknownPartition)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *delayedShareFetch) hasMinBytes() bool {
+	if d.minBytes <= 1 {
+		return true
+	}
+	bytes := 0
+	for i := 0; i < len(d.targets) && bytes < d.minBytes; i++ {
+		if t := &d.targets[i]; t.share != nil && t.err == nil && t.share.Ready(d.session) {
+			bytes += t.share.ReadableBytes(int32(d.minBytes))
+		}
+	}
+	return bytes >= d.minBytes
+}
+
+// buildResponse ends the wait and returns the response. It omits the partitions that have nothing
+// to report, unless the session has not reported them yet.
+func (d *delayedShareFetch) buildResponse() kmsg.Response {
+	resp := &protocol.ShareFetchResponse{ShareFetchResponse: kmsg.NewPtrShareFetchResponse()}
+	resp.ThrottleMillis = int32(d.throttle.Milliseconds())
+	resp.AcquisitionLockTimeoutMillis = int32(d.session.LockDuration().Milliseconds())
+	for i := range d.targets {
+		t := &d.targets[i]
+		t.watch.Close()
+		acks := d.acks.find(t.TopicPartition)
+		first := t.share != nil && !t.Reported.Load() && t.share.Loaded(d.session)
+		if t.err != nil || t.result.Count > 0 || first {
+			t.Reported.Store(t.err == nil)
+		} else if acks == nil {
+			if d.opensSession { // Kafka does not report these partitions later.
+				t.Reported.Store(true)
+			}
+			continue
+		}
+		d.addPartitionResponse(resp, t, acks)
+	}
+	for _, acks := range d.acks.partitions {
+		if !acks.reported {
+			d.addPartitionResponse(resp, &shareFetchTarget{SessionPartition: &sharefetch.SessionPartition{TopicPartition: acks.TopicPartition}}, acks)
+		}
+	}
+	resp.NodeEndpoints = d.hints.nodes
+	return resp
+}
+
+// addPartitionResponse appends the entry for t. acks is nil if the partition has none.
+func (d *delayedShareFetch) addPartitionResponse(resp *protocol.ShareFetchResponse, t *shareFetchTarget, acks *partitionAcks) {
+	entry := kmsg.ShareFetchResponseTopicPartition{Partition: t.Partition, ErrorCode: d.h.errorCodeFor(t.err, kmsg.ShareFetch, 0)}
+	leader := &entry.CurrentLeader
+	leader.LeaderID, leader.LeaderEpoch = d.hints.leaderFor(t.TopicPartition, entry.ErrorCode)
+	if acks != nil {
+		acks.reported = true
+		if entry.AcknowledgeErrorCode, entry.AcknowledgeErrorMessage = acks.result(d.h); entry.ErrorCode == 0 {
+			leader.LeaderID, leader.LeaderEpoch = d.hints.leaderFor(t.TopicPartition, entry.AcknowledgeErrorCode)
+		}
+	}
+	entry.AcquiredRecords = make([]kmsg.ShareFetchResponseTopicPartitionAcquiredRecord, len(t.result.Acquired))
+	for i, a := range t.result.Acquired {
+		entry.AcquiredRecords[i] = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{FirstOffset: a.First, LastOffset: a.Last, DeliveryCount: a.DeliveryCount}
+	}
+	if n := len(resp.Topics); n == 0 || resp.Topics[n-1].TopicID != t.TopicID {
+		resp.Topics = append(resp.Topics, kmsg.ShareFetchResponseTopic{TopicID: t.TopicID})
+	}
+	topic := &resp.Topics[len(resp.Topics)-1]
+	topic.Partitions, resp.Sources = append(topic.Partitions, entry), append(resp.Sources, t.result.Records)
+}
