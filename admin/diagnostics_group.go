@@ -12,9 +12,16 @@ import (
 )
 
 // DiagnoseGroup returns the conditions that block a consumer group: stalled rebalances, unconsumed
-// or deleted records, and the topic findings for the group's partitions.
+// or deleted records, the delivery faults of a share group, and the topic findings for the group's
+// partitions.
 func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
 	all := append(diagnoseRebalance(g), diagnoseGroupOffsets(g)...)
+	if g.Type == "share" {
+		var err error
+		if all, err = c.diagnoseShareGroup(ctx, g); err != nil {
+			return nil, err
+		}
+	}
 	set := kadm.TopicsSet{}
 	for _, o := range g.Offsets {
 		set.Add(o.Topic, o.Partition)

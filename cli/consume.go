@@ -35,6 +35,7 @@ type consumeCmd struct {
 	follow, readCommitted      bool
 	fromBeginning, regex       bool
 	isolationLevel, output     string
+	share                      shareFlags
 
 	*session
 	names    []string         // The arguments: topic names, or patterns with --regex.
@@ -53,14 +54,19 @@ func consumeCommand() *cobra.Command {
 
 By default, consume reads one partition after another from the earliest offset to the current high
 watermark, then exits. With --follow it keeps waiting for new records. With --group it starts at
-the group's committed offsets and commits the records it prints.`,
+the group's committed offsets and commits the records it prints.
+
+With --share-group it joins a share group, whose members divide the records among themselves, and
+acknowledges each record after printing it. A new share group starts at the latest offset, unless
+--offset or --from-beginning sets its share.auto.offset.reset.`,
 		Args: requireArgs("topic", 1, -1),
 		Example: `minikafka consume orders --follow
 minikafka consume orders -f '%k: %s\n'
 minikafka consume orders --offset -10
 minikafka consume orders -p 0 --offset 100 --until 200
 minikafka consume --regex 'order.*' --offset @1h --until @15m -n 100
-minikafka consume orders --group billing`,
+minikafka consume orders --group billing
+minikafka consume orders --share-group workers --from-beginning -n 1`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&c.follow, "follow", false, "keep waiting for new records")
@@ -75,9 +81,10 @@ minikafka consume orders --group billing`,
 	f.BoolVar(&c.fromBeginning, "from-beginning", false, "same as --offset earliest, which is the default")
 	f.StringVar(&c.isolationLevel, "isolation-level", "", "read_committed or read_uncommitted (default: the isolation.level property, else read_uncommitted)")
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
+	c.share.register(f)
 	return withCompletion(withSession(cmd, &c.commonFlags, func(s *session, args []string) (err error) {
 		c.session, c.names = s, args
-		if err := cmp.Or(c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel()); err != nil {
+		if err := cmp.Or(c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from)); err != nil {
 			return err
 		}
 		if err = c.run(); errors.Is(err, kerr.TopicAuthorizationFailed) {
@@ -171,6 +178,9 @@ func parsePosition(text string) (string, error) {
 func (c *consumeCmd) run() error {
 	if err := c.loadTopics(); err != nil {
 		return err
+	}
+	if c.share.group != "" {
+		return c.consumeAsShareMember()
 	}
 	if c.group != "" {
 		var stop func()

@@ -33,6 +33,7 @@ func (c *Console) queryRoutes() map[string]handlerFunc {
 		"GET /api/v1/topics/{topic}/messages":    handleListMessages,
 		"GET /api/v1/topics/{topic}/diagnostics": handleTopicDiagnostics,
 		"GET /api/v1/groups/{group}/diagnostics": handleGroupDiagnostics,
+		"GET /api/v1/groups/{group}/delivery":    handleShareDelivery,
 		"GET /api/v1/groups":                     handleListGroups,
 		"GET /api/v1/groups/{group}":             handleDescribeGroup,
 		"GET /api/v1/history":                    handleHistory,

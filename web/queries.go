@@ -182,6 +182,10 @@ func handleTopicDiagnostics(ctx context.Context, c *clusterClient, r *http.Reque
 	return newDiagnosticsResponse(all), nil
 }
 
+func handleShareDelivery(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	return c.ShareDelivery(ctx, r.PathValue("group"))
+}
+
 func handleGroupDiagnostics(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	g, err := c.Group(ctx, r.PathValue("group"))
 	if err != nil {

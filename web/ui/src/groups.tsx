@@ -6,6 +6,7 @@ import { History } from './history'
 import { lockGroupPrefix } from './locks'
 import { PartitionsField, PositionFields, readPartitions, readPosition } from './positions'
 import { link, queryString } from './router'
+import { ShareGroup } from './sharegroups'
 import { DataTable, PagedTable, type Column } from './table'
 
 export const GroupState = ({ of }: { of: string }) =>
@@ -25,7 +26,7 @@ export const Groups = () => <>
   <PagedTable<Group> label="Groups" url={api('groups')} rowKey={g => g.name} columns={groupColumns} empty="No consumer groups. Start a consumer with a group.id to create one." />
 </>
 
-const formatAssignment = (of: TopicPartitions[]) => of.map(t => `${t.topic}: ${t.partitions.join(', ')}`).join(' · ') || 'none'
+export const formatAssignment = (of: TopicPartitions[]) => of.map(t => `${t.topic}: ${t.partitions.join(', ')}`).join(' · ') || 'none'
 const topicsOf = (g: GroupDetail) => [...new Set(g.offsets.map(o => o.topic))]
 const activeReason = (g: GroupDetail) => g.members.length ? `The group has ${pluralize(g.members.length, 'active member')}. Stop its consumers first.` : undefined
 
@@ -85,7 +86,8 @@ export const DeleteGroup = ({ of: g }: { of: GroupDetail }) =>
     location.hash = link('groups')
     return `Deleted group ${g.name}.`
   }}>
-    <p>The group's committed offsets are deleted. A consumer that joins later starts according to its auto.offset.reset.</p>
+    <p>{g.type === 'share' ? "The group's start offsets and acknowledgements are deleted. A consumer that joins later starts according to the group's share.auto.offset.reset."
+      : "The group's committed offsets are deleted. A consumer that joins later starts according to its auto.offset.reset."}</p>
     <LockWarning of={g} />
   </Action>
 
@@ -130,6 +132,6 @@ export function GroupPage({ group }: { group: string }) {
       {g && <>{g.type !== 'share' && <ResetOffsets of={g} />}<DeleteGroup of={g} /></>}
     </PageHeader>
     <Pending of={response} />
-    {g && <ConsumerGroup of={g} />}
+    {g && (g.type === 'share' ? <ShareGroup of={g} /> : <ConsumerGroup of={g} />)}
   </>
 }

@@ -1,0 +1,167 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/sharestats"
+)
+
+// ShareDelivery describes the delivery of records to a share group.
+type ShareDelivery struct {
+	// Partitions is sorted by topic and partition. It has only the share partitions that their
+	// leaders have loaded, which requires a connected member. Apache Kafka reports none.
+	Partitions []sharestats.Partition `json:"partitions"`
+	// FailedBrokers lists the brokers that did not respond.
+	FailedBrokers []int32 `json:"failedBrokers"`
+	// Configs holds the group's share.* and errors.deadletterqueue.* configs, including defaults. It
+	// is empty unless the principal has DescribeConfigs on the group.
+	Configs map[string]string `json:"configs"`
+}
+
+// ShareDelivery queries all brokers for a share group's delivery statistics. It needs Describe on
+// the group, and omits the topics that the principal may not describe.
+func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelivery, error) {
+	m, err := c.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	d := &ShareDelivery{Partitions: []sharestats.Partition{}, FailedBrokers: []int32{}}
+	partitions, errs := make([][]sharestats.Partition, len(m.Brokers)), make([]error, len(m.Brokers))
+	var wg sync.WaitGroup
+	for i, b := range m.Brokers {
+		wg.Go(func() { partitions[i], errs[i] = c.requestShareStats(ctx, b.NodeID, group) })
+	}
+	d.Configs = c.shareGroupConfigs(ctx, group)
+	wg.Wait()
+	for i, b := range m.Brokers {
+		if d.Partitions = append(d.Partitions, partitions[i]...); errs[i] != nil {
+			d.FailedBrokers = append(d.FailedBrokers, b.NodeID)
+		}
+	}
+	if len(errs) > 0 && len(d.FailedBrokers) == len(errs) {
+		return nil, errs[0]
+	}
+	// During a leader change two brokers can report a partition. Keep the more advanced report.
+	slices.SortFunc(d.Partitions, func(a, b sharestats.Partition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.StartOffset, a.StartOffset))
+	})
+	d.Partitions = slices.CompactFunc(d.Partitions, func(a, b sharestats.Partition) bool { return a.Topic == b.Topic && a.Partition == b.Partition })
+	return d, nil
+}
+
+func (c *Cluster) requestShareStats(ctx context.Context, broker int32, group string) (partitions []sharestats.Partition, err error) {
+	// With an empty list of topics, the broker need not be the group's coordinator.
+	entry := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{}}
+	entry.UnknownTags.Set(sharestats.Tag, nil)
+	resp, err := request(ctx, c.raw.Broker(int(broker)), &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{entry}})
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
+		err = kerr.ErrorForCode(g.ErrorCode)
+		g.UnknownTags.Each(func(tag uint32, value []byte) {
+			if tag == sharestats.Tag {
+				err = json.Unmarshal(value, &partitions)
+			}
+		})
+	}
+	return partitions, err
+}
+
+// shareGroupConfigs returns no configs if DescribeConfigs fails.
+func (c *Cluster) shareGroupConfigs(ctx context.Context, group string) map[string]string {
+	configs := map[string]string{}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}}
+	if resp, err := req.RequestWith(ctx, c.raw); err == nil && len(resp.Resources) == 1 {
+		for i := range resp.Resources[0].Configs {
+			if e := &resp.Resources[0].Configs[i]; strings.HasPrefix(e.Name, "share.") || strings.HasPrefix(e.Name, "errors.deadletterqueue.") {
+				configs[e.Name] = stringOrEmpty(e.Value)
+			}
+		}
+	}
+	return configs
+}
+
+// diagnoseShareGroup returns findings about a share group's consumers and delivery.
+func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
+	if len(g.Members) == 0 {
+		if g.Lag <= 0 {
+			return nil, nil
+		}
+		return []Finding{{
+			fmt.Sprintf("No active consumers: lag is %d", g.Lag),
+			fmt.Sprintf("The share group has no members. Its consumers have stopped, cannot reach broker %d, or missed heartbeats for longer than share.session.timeout.ms.", g.Coordinator),
+			"Start a share consumer with group.id=" + g.Name + ". If one is running, check its log for connection errors.",
+		}}, nil
+	}
+	d, err := c.ShareDelivery(ctx, g.Name)
+	if err != nil {
+		return nil, err
+	}
+	return diagnoseShareDelivery(d.Partitions), nil
+}
+
+// diagnoseShareDelivery returns one finding per condition, which names up to 10 partitions.
+func diagnoseShareDelivery(partitions []sharestats.Partition) (all []Finding) {
+	hasFault := func(f sharestats.Fault) func(*sharestats.Partition) bool {
+		return func(p *sharestats.Partition) bool { return slices.Contains(p.Faults, f) }
+	}
+	// A busy group is often at the limit, but then most of the range is acquired.
+	isBlocked := func(p *sharestats.Partition) bool {
+		return p.EndOffset-p.StartOffset >= p.MaxRecordLocks && p.Acquired+p.AwaitingRedelivery < p.MaxRecordLocks/2
+	}
+	for _, rule := range []struct {
+		applies func(*sharestats.Partition) bool
+		Finding
+	}{
+		{hasFault(sharestats.StateWriteFailed), Finding{
+			"Acknowledgements failed",
+			"The partition leader recently could not write to __share_group_state, so the records are delivered again.",
+			"Check that __share_group_state has leaders and enough in-sync replicas with minikafka cluster health.",
+		}},
+		{hasFault(sharestats.DeadLetterFailed), Finding{
+			"Writes to the dead-letter topic failed",
+			"Records wait while the topic is unavailable. If it is missing or misconfigured, they are archived without a dead-letter record.",
+			"minikafka cluster health and the partition leader's log show the error.",
+		}},
+		{hasFault(sharestats.Discarded), Finding{
+			"Records were skipped",
+			"They were recently delivered share.delivery.count.limit times without being accepted, and the group has no dead-letter topic.",
+			"Find the failure in the consumers' logs. Set the group config errors.deadletterqueue.topic.name to keep such records.",
+		}},
+		{hasFault(sharestats.LockExpired), Finding{
+			"Acquisition locks expired",
+			"A consumer recently did not acknowledge records within share.record.lock.duration.ms, so they are delivered again.",
+			"Acquire fewer records (max.poll.records with share.acquire.mode=record_limit), renew the locks, or increase the lock duration.",
+		}},
+		{isBlocked, Finding{
+			"Unfinished records block delivery",
+			"The oldest unfinished record is share.partition.max.record.locks offsets behind the newest delivered one, so no new records are delivered.",
+			"Delivery resumes when that record is acknowledged or archived. Find the slow consumer, or increase share.partition.max.record.locks.",
+		}},
+	} {
+		var names []string
+		for i := range partitions {
+			if p := &partitions[i]; len(names) < 10 && rule.applies(p) {
+				names = append(names, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
+			}
+		}
+		if len(names) > 0 {
+			rule.Problem += " in " + strings.Join(names, ", ")
+			all = append(all, rule.Finding)
+		}
+	}
+	return all
+}
