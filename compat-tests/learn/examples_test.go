@@ -81,7 +81,7 @@ func TestExampleOutput(t *testing.T) {
 	}
 }
 
-// worker is a running process of the consumer group example.
+// worker is a running process of a consumer example.
 type worker struct {
 	cmd       *exec.Cmd
 	lines     *bufio.Scanner
@@ -90,8 +90,13 @@ type worker struct {
 
 func startWorker(t *testing.T, dir, addr string) *worker {
 	t.Helper()
+	return startExample(t, filepath.Join(dir, "group"), "-broker", addr, "-session", "1s")
+}
+
+func startExample(t *testing.T, program string, args ...string) *worker {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
-	w := &worker{cmd: exec.CommandContext(ctx, filepath.Join(dir, "group"), "-broker", addr, "-session", "1s")}
+	w := &worker{cmd: exec.CommandContext(ctx, program, args...)}
 	out, err := w.cmd.StdoutPipe()
 	requireNoError(t, err)
 	w.lines = bufio.NewScanner(out)
@@ -142,4 +147,28 @@ func TestGroupExampleRebalancesAfterMemberKilled(t *testing.T) {
 	second.readUntil(t, func(string) bool {
 		return !slices.ContainsFunc(jobs, func(job string) bool { return !slices.Contains(second.processed, job) })
 	})
+}
+
+func TestWorkQueueExampleRetriesAndDeadLetters(t *testing.T) {
+	dir := buildExamples(t, "./workqueue")
+	broker := brokerproc.Start(t)
+	client := newClient(t, broker.Addr)
+	createTopics(t, client, 1, "tasks")
+	for _, task := range []string{"a", "flaky", "bad"} {
+		produce(t, client, "tasks", 0, task)
+	}
+	missing := []string{"a: done on attempt 1", "flaky: failed, will be retried", "flaky: done on attempt 2", "bad: rejected"}
+	startExample(t, filepath.Join(dir, "workqueue"), "-broker", broker.Addr).readUntil(t, func(line string) bool {
+		if !slices.Contains(missing, line) {
+			t.Fatalf("unexpected line %q; want one of %q", line, missing)
+		}
+		missing = slices.DeleteFunc(missing, func(want string) bool { return want == line })
+		return len(missing) == 0
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
+	defer cancel()
+	client.AddConsumeTopics("dlq.tasks")
+	if letters := client.PollFetches(ctx).Records(); len(letters) != 1 || string(letters[0].Value) != "bad" {
+		t.Fatalf("dlq.tasks has %v; want one record with the value bad", letters)
+	}
 }

@@ -3,7 +3,7 @@
 import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka import TIMESTAMP_CREATE_TIME
+from confluent_kafka import TIMESTAMP_CREATE_TIME, AcknowledgeType, ShareConsumer
 
 from worker import PARTITIONS, Worker, run_concurrently, compare, now_ms, records, require, emit, offset_ranges
 
@@ -212,5 +212,26 @@ def copy(w):
     consumer.close()
 
 
+def choose_acknowledgement(value, delivery_count):
+    if value.startswith("bad"):
+        return AcknowledgeType.REJECT
+    if value.startswith("poison") or value.startswith("flaky") and delivery_count == 1:
+        return AcknowledgeType.RELEASE
+    return AcknowledgeType.ACCEPT
+
+
+def share(w):
+    with ShareConsumer({"bootstrap.servers": w.bootstrap, "group.id": w.group, "share.acknowledgement.mode": w.mode}) as consumer:
+        consumer.subscribe([w.topic])
+        while not w.stopping.is_set():
+            for m in consumer.poll(0.1):
+                require(m.error() is None, m.error())
+                value, kind = m.value().decode(), AcknowledgeType.ACCEPT
+                if w.mode == "explicit":
+                    kind = choose_acknowledgement(value, m.delivery_count())
+                    consumer.acknowledge(m, kind)
+                emit(kind.name.lower(), value)
+
+
 if __name__ == "__main__":
-    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read})
+    Worker.run(Worker(), {"roundtrip": roundtrip, "member": member, "copy": copy, "authenticate": authenticate, "write": write, "read": read, "share": share})
