@@ -80,8 +80,6 @@ func corpus() []scenario {
 		{"config-resources", configResourcesScenario},
 		{"features", updateFeaturesScenario},
 		{"acls-off", aclsDisabledScenario},
-		// Must be last because it unregisters the broker.
-		{"unregister", unregisterScenario},
 		{"share-validation", shareValidationScenario},
 		{"share-lifecycle", shareLifecycleScenario},
 		{"share-offsets", shareOffsetsScenario},
@@ -90,6 +88,8 @@ func corpus() []scenario {
 		{"share-sessions", shareSessionsScenario},
 		{"share-limits", shareLimitsScenario},
 		{"share-log", shareLogScenario},
+		// Must be last because it unregisters the broker.
+		{"unregister", unregisterScenario},
 	}
 }
 
