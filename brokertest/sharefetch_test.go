@@ -200,7 +200,11 @@ func TestShareStartOffsetIsPersistedBeforeTheFirstDelivery(t *testing.T) {
 	q.produce("old")
 	q.resetOffset(-1)
 	m := q.member(b.Addr, "first")
-	q.eventually(func() bool { q.produce("new"); p, _ := m.send(m.fetchRequest(50 * time.Millisecond)); return len(p.AcquiredRecords) > 0 }, "records")
+	q.eventually(func() bool {
+		q.produce("new")
+		p, _ := m.send(m.fetchRequest(50 * time.Millisecond))
+		return len(p.AcquiredRecords) > 0
+	}, "records")
 	state, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "workers"}}}).RequestWith(t.Context(), q.client)
 	require.NoError(t, err)
 	start := state.Groups[0].Topics[0].Partitions[0].StartOffset

@@ -129,7 +129,9 @@ func (s *shareScenario) awaitCompletion(t *testing.T) {
 		}
 		resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: s.name}}}).RequestWith(t.Context(), s.client)
 		return err == nil && len(resp.Groups[0].Topics) == 1 && !slices.ContainsFunc(resp.Groups[0].Topics[0].Partitions,
-			func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool { return p.ErrorCode != 0 || p.Lag != 0 })
+			func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool {
+				return p.ErrorCode != 0 || p.Lag != 0
+			})
 	}, testTimeout, 100*time.Millisecond, "share group %s did not process all records", s.name)
 }
 
