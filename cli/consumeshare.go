@@ -135,7 +135,7 @@ func (c *consumeCmd) flushShareAcks(client *kgo.Client, ackErrs <-chan error) er
 func (c *consumeCmd) prepareShareGroup() error {
 	const key = "share.auto.offset.reset"
 	// The client would retry forever to join a group of another type.
-	groups, err := c.GroupSummaries(c.ctx)
+	groups, _, err := c.GroupSummaries(c.ctx)
 	if err != nil {
 		return err
 	}
