@@ -116,7 +116,7 @@ type actionScope struct {
 
 func (a *actionScope) context() context.Context {
 	if a.ctx == nil {
-		a.ctx, a.cancel = context.WithCancel(context.Background()) //nolint:gosec // reset calls cancel.
+		a.ctx, a.cancel = context.WithCancel(context.Background())
 	}
 	return a.ctx
 }

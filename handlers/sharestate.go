@@ -14,7 +14,7 @@ import (
 
 // handleShareState serves InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState,
 // DeleteShareGroupState and ReadShareGroupStateSummary, which brokers send to share coordinators.
-func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request, req R) Result {
+func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request, req R) Result { //nolint:revive // h comes first because methods cannot be generic
 	resp := req.ResponseKind()
 	requests, hasEmptyTopic := sharecoord.DecodeRequests(req)
 	apiErr := checkShareKeyBytes(requests)

@@ -63,6 +63,8 @@ func EncodeRequests(requests []Request) kmsg.Request {
 
 // DecodeRequests returns the requests in one of the five Kafka requests, in order. hasEmptyTopic
 // reports whether a topic entry has no partitions.
+//
+//nolint:gocognit // One flat case per API; kmsg has no common types to loop over.
 func DecodeRequests(req kmsg.Request) (requests []Request, hasEmptyTopic bool) {
 	switch req := req.(type) {
 	case *kmsg.InitializeShareGroupStateRequest:
@@ -161,6 +163,8 @@ func EncodeResponses(resp kmsg.Response, requests []Request, responses []Respons
 }
 
 // DecodeResponses returns the results in one of the five Kafka responses to a request for group.
+//
+//nolint:gocognit // One flat case per API; kmsg has no common types to loop over.
 func DecodeResponses(group string, resp kmsg.Response) map[Key]Response {
 	responses := map[Key]Response{}
 	switch resp := resp.(type) {
