@@ -1,0 +1,25 @@
+package kafkatools
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestShareGroupsToolManagesOffsetsAndDeletesOnlyShareGroups(t *testing.T) {
+	t.Parallel()
+	s := startBroker(t)
+	run := func(args string) string { return s.mustRun(ShareGroups(), "", "$B "+args) }
+	s.mustRun(Topics(), "", "$B --create --topic queue")
+	s.mustRun(ConsoleProducer(), "a\nb\nc\n", "$B --topic queue")
+	s.mustRun(ConsumerGroups(), "", "$B --reset-offsets --group plain --topic queue --to-earliest --execute")
+	run("--reset-offsets --group workers --topic queue --to-offset 1 --dry-run")
+	require.Empty(t, run("--list"))
+	run("--reset-offsets --group workers --topic queue --to-offset 1 --execute")
+	require.Regexp(t, `\nworkers +queue +0 +1 +2\n`, run("--describe --group workers"))
+	require.Regexp(t, `\nqueue +Successful\n`, run("--delete-offsets --group workers --topic queue"))
+	require.Contains(t, run("--describe --group workers"), "has no offset information")
+	deleted := run("--delete --group workers --group plain")
+	require.Contains(t, deleted, "Group 'plain' is not a share group.")
+	require.Contains(t, deleted, "deleted successfully: 'workers'")
+}
