@@ -44,7 +44,7 @@ type mutant struct {
 }
 
 func allMutants() []mutant {
-	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, lockMutants, exerciseMutants)
+	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, lockMutants, mirrorMutants, exerciseMutants)
 }
 
 func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }
