@@ -72,7 +72,9 @@ func (s *site) scanLog(b *brokerNode, p *replication.Partition, scan *logScan, h
 	_, _, isLeader := p.Leader()
 	err := p.Log().Batches(scan.offset, highWatermark, func(batch protocol.Batch) error {
 		id, previous := newFingerprint(p, batch), scan.last
-		scan.last = id
+		if scan.last = id; id == previous {
+			return nil // A high watermark that was checkpointed before a truncation can split a batch.
+		}
 		isLocalMarker := spec.State == mirrorspec.Stopping && batch.IsControl() && batch.MaxTimestamp() == spec.SinceMs
 		switch {
 		case !spec.State.IsCopy() || isLocalMarker:
