@@ -1,5 +1,6 @@
 import type { ComponentChildren } from 'preact'
 import { Acls, Connections, Quotas, Users } from './access'
+import { Balancing } from './balance'
 import { BrokerPage, Brokers, Overview } from './cluster'
 import { GroupPage, Groups } from './groups'
 import { Events } from './history'
@@ -21,6 +22,7 @@ export const pages: Page[] = [
   { path: '', title: 'Overview', section: 'Cluster', icon: 'M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z', render: () => <Overview /> },
   { path: 'brokers', title: 'Brokers', section: 'Cluster', icon: 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.8h.1M4.5 11.3h.1', render: (name, tab) => name ? <BrokerPage broker={name} tab={tab} /> : <Brokers /> },
   { path: 'events', title: 'Events', section: 'Cluster', icon: 'M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M8 4.5V8l2.5 1.5', render: () => <Events /> },
+  { path: 'balancing', title: 'Balancing', section: 'Cluster', icon: 'M8 2v12M5 14h6M2.5 4h11M3.5 4l-2 5h4zM12.5 4l-2 5h4z', render: () => <Balancing /> },
   { path: 'connections', title: 'Connections', section: 'Cluster', icon: 'M2 5h11l-3-3M14 11H3l3 3', render: () => <Connections /> },
 
   { path: 'topics', title: 'Topics', section: 'Data', icon: 'M2 3.5h12M2 8h12M2 12.5h8', render: (name, tab) => name ? <TopicPage topic={name} tab={tab} /> : <Topics /> },
