@@ -215,7 +215,7 @@ func writeReassignmentFile(path string, moves []planner.Move) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, append(data, '\n'), 0o644)
+	return os.WriteFile(path, append(data, '\n'), 0o600)
 }
 
 func balanceControlCommand(name, short string, action func(*balance.Balancer, context.Context) error, message string) *cobra.Command {

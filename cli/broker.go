@@ -196,15 +196,20 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 				s.printf("Broker %d has no replicas and is safe to stop. Afterwards, run this command again to unregister it.\n", broker.ID)
 			}
 			if broker.Voter {
-				s.printf("Node %d is still a voter of the controller quorum. Before you retire it, run (dynamic quorums only):\n"+
-					"  kafka-metadata-quorum --bootstrap-server %s remove-controller --controller-id %[1]d --controller-directory-id %[3]s\n",
-					broker.ID, s.servers, voterDirectoryID(quorum.CurrentVoters, broker.ID))
+				s.printVoterHint(quorum.CurrentVoters, broker.ID)
 			}
 		}
 	})
 }
 
-func voterDirectoryID(voters []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, id int32) string {
+// printVoterHint explains how to retire a voter. The voters of a static quorum have no directory ID.
+func (s *session) printVoterHint(voters []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, id int32) {
 	i := slices.IndexFunc(voters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return v.ReplicaID == id })
-	return base64.RawURLEncoding.EncodeToString(voters[i].ReplicaDirectoryID[:])
+	if directory := voters[i].ReplicaDirectoryID; directory != [16]byte{} && len(voters) > 1 {
+		s.printf("Node %d is still a voter of the controller quorum. Before you retire it, run:\n"+
+			"  kafka-metadata-quorum --bootstrap-server %s remove-controller --controller-id %[1]d --controller-directory-id %[3]s\n",
+			id, s.servers, base64.RawURLEncoding.EncodeToString(directory[:]))
+		return
+	}
+	s.printf("Node %d is still a voter of the controller quorum, and cannot be removed from a static or single-voter quorum. Keep it running.\n", id)
 }

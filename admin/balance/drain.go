@@ -224,27 +224,35 @@ func (r *round) syncCordons(ctx context.Context) error {
 		if !r.observation.isLive(id) || j.cordons[id] != nil && isCordoned(r.observation.broker(id)) {
 			continue
 		}
-		values, err := describeConfigs(ctx, r.client.Broker(int(id)), kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, cordonConfig)
-		if err != nil {
+		if err := r.cordonDraining(ctx, id); err != nil {
 			return err
 		}
-		current, isSet := values[brokerName(id)][cordonConfig]
-		if j.cordons[id] == nil {
-			j.cordons[id] = &cordonRecord{Previous: current}
-			if err := r.commit(ctx, j, nil); err != nil {
-				return err
-			}
-			r.logger.Info("draining broker", "broker", id, "replicas", r.replicas[id])
-		}
-		if _, tried := r.cordoned[id]; !tried {
-			r.cordoned[id] = r.now
-		} else if isSet && (current == nil || *current == "*") {
-			continue
-		}
-		// A cluster whose metadata version predates cordoning rejects the config, but can be drained.
-		if err := r.setCordon(ctx, id, new("*")); err != nil && !errors.Is(err, kerr.InvalidConfig) && !errors.Is(err, kerr.InvalidRequest) {
+	}
+	return nil
+}
+
+// cordonDraining records a broker's previous cordon and then cordons all its log directories.
+func (r *round) cordonDraining(ctx context.Context, id int32) error {
+	values, err := describeConfigs(ctx, r.client.Broker(int(id)), kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, cordonConfig)
+	if err != nil {
+		return err
+	}
+	current, isSet := values[brokerName(id)][cordonConfig]
+	if r.journal.cordons[id] == nil {
+		r.journal.cordons[id] = &cordonRecord{Previous: current}
+		if err := r.commit(ctx, r.journal, nil); err != nil {
 			return err
 		}
+		r.logger.Info("draining broker", "broker", id, "replicas", r.replicas[id])
+	}
+	if _, tried := r.cordoned[id]; !tried {
+		r.cordoned[id] = r.now
+	} else if isSet && (current == nil || *current == "*") {
+		return nil
+	}
+	// A cluster whose metadata version predates cordoning rejects the config, but can be drained.
+	if err := r.setCordon(ctx, id, new("*")); !errors.Is(err, kerr.InvalidConfig) && !errors.Is(err, kerr.InvalidRequest) {
+		return err
 	}
 	return nil
 }

@@ -171,7 +171,7 @@ func (c *collector) chooseSource(ctx context.Context, failed []int32) (int32, er
 	if len(ids) == 0 {
 		return -1, errors.New("no broker is running")
 	}
-	return ids[rand.IntN(len(ids))], nil
+	return ids[rand.IntN(len(ids))], nil //nolint:gosec // The choice only spreads load.
 }
 
 func (c *collector) observe(ctx context.Context) (*observation, error) {
