@@ -108,7 +108,7 @@ function PlanView() {
   const largest = Math.max(1, ...p?.brokers.map(b => b.before.bytes) ?? [])
   return <>
     <h2>Load per broker, before and after the plan</h2>
-    <div class="row">
+    <div class="controls">
       <Select label="Plan" value={query.decommission} onChange={e => setQuery({ decommission: e.currentTarget.value })}
         options={[['', 'Balance the cluster'], ...ids.map((id): [string, string] => [id, `Decommission broker ${id}`])]} />
     </div>

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 
 // The balancer creates topics and moves replicas, so it gets a cluster of its own.
 export default async function (t) {
-  const cluster = await t.startCluster({ nodes: 2, secure: false, properties: { 'minikafka.balance.max.disk.percent': 100 } })
+  const cluster = await t.startCluster({ nodes: 2, secure: false, properties: { 'minikafka.balance.max.disk.percent': 100, 'replica.fetch.max.bytes': 20000 } })
   const page = await t.newPage(cluster)
   const status = async () => (await fetch(cluster.url() + '/api/v1/balance')).json()
   await cluster.tool('kafka-topics', ['--create', '--topic', 'skewed', '--replica-assignment', '1,1,1,1'])
