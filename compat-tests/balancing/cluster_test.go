@@ -27,7 +27,7 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-var brokers = flag.String("brokers", "minikafka", "minikafka, kafka, or mixed for Apache Kafka on the odd node IDs")
+var brokers = flag.String("brokers", "minikafka", "minikafka, kafka, or mixed for Apache Kafka on nodes 1 and 2")
 
 const topic = "orders"
 
@@ -91,7 +91,7 @@ func (c *cluster) create(id int) *brokerproc.Broker {
 	dir := filepath.Join(c.dir, "node"+strconv.Itoa(id))
 	var b *brokerproc.Broker
 	var err error
-	if *brokers == "kafka" || *brokers == "mixed" && id%2 == 1 {
+	if *brokers == "kafka" || *brokers == "mixed" && id <= 2 {
 		// With its default of 11 windows, Kafka lets the first ten seconds' worth of bytes pass at once.
 		b, err = brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", append(properties, "replication.quota.window.num=2")...)
 	} else {
