@@ -19,7 +19,7 @@ import (
 
 var (
 	shareDuration = flag.Duration("share-duration", 5*time.Second, "maximum duration of one share group throughput measurement")
-	shareMaxBytes = flag.Int("share-max-bytes", 1<<20, "fetch.max.bytes of the share consumers; Apache Kafka is slower with Java's default of 50 MiB")
+	shareMaxBytes = flag.Int("share-max-bytes", 1<<20, "fetch.max.bytes of the share consumers; Java's default is 50 MiB")
 )
 
 const (
