@@ -82,6 +82,9 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 		}
 		injectFaults = n.upgradeAndRun
 	}
+	if !*apacheKafka {
+		injectFaults = n.withBalancer(injectFaults)
+	}
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 6, Burst: *burst, Racks: []string{nodeRack(1), nodeRack(2), nodeRack(3)},
 		InjectFaults: func(ctx context.Context) error { return workloads.run(ctx, injectFaults) },

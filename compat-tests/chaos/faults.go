@@ -25,6 +25,8 @@ type faultInjector struct {
 	monitor     *availabilityMonitor
 	rng         *rand.Rand
 	faultCounts map[string]int // faultCounts counts the injected faults by fault name.
+	// killBalancer makes the supervisor kill and restart the balancer.
+	killBalancer chan struct{}
 }
 
 // fault is a named failure. Its inject function returns with all nodes running and connected.

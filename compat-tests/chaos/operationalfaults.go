@@ -53,6 +53,7 @@ var operationalFaults = []fault{
 	{name: "rolled-back disk", needsHealthyCluster: true, inject: (*faultInjector).restoreBackup},
 	{name: "bit flip", needsHealthyCluster: true, inject: (*faultInjector).flipBit},
 	{name: "reassignment without faults", needsHealthyCluster: true, inject: (*faultInjector).reassignAndCheckHealth},
+	{name: "kill -9 of the balancer and its target", needsHealthyCluster: true, inject: (*faultInjector).interruptBalancer},
 }
 
 // minFaultDuration is longer than the broker needs to notice any fault, so that the writes that

@@ -28,7 +28,11 @@ func (n *faultInjector) highWatermarks(t *testing.T) map[string]int64 {
 	quorum := n.describeQuorum()
 	require.NotNil(t, quorum)
 	committed := map[string]int64{metadataLog: quorum.HighWatermark}
-	ends, err := n.admin.ListEndOffsets(t.Context(), "__consumer_offsets", "__transaction_state", compactedTopic)
+	topics := []string{"__consumer_offsets", "__transaction_state", compactedTopic}
+	if !*apacheKafka { // The balancer's topics.
+		topics = append(topics, "__minikafka_state", "__minikafka_locks")
+	}
+	ends, err := n.admin.ListEndOffsets(t.Context(), topics...)
 	require.NoError(t, err)
 	require.NoError(t, ends.Error())
 	ends.Each(func(end kadm.ListedOffset) { committed[fmt.Sprintf("%s-%d", end.Topic, end.Partition)] = end.Offset })
