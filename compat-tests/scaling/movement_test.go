@@ -20,21 +20,25 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-// TestGrowthMovesLittleDataAndKeepsLatency adds a fourth broker. It compares the bytes that are copied
+// TestGrowthMovesLittleDataAndKeepsLatency adds a sixth broker. It compares the bytes that are copied
 // with the minimum and with Apache Kafka's proposal, and reports the copy rate and produce latency.
 func TestGrowthMovesLittleDataAndKeepsLatency(t *testing.T) {
 	c := startCluster(t, oneRack)
-	const count, rate = 48, 5e6
-	records := func(p int32) int { return 32 + 16*int(p%4) }
+	// With only three brokers, each would hold every partition, and any plan would be minimal.
+	c.addBroker(4)
+	c.addBroker(5)
+	c.awaitBrokers(5)
+	const count, rate = 50, 5e6
+	records := func(p int32) int { return 64 + 32*int(p%4) }
 	c.fillTopic("data", count, records)
 	c.fillTopic("probe", 8, func(int32) int { return 1 })
-	c.addBroker(4)
-	c.awaitBrokers(4)
+	c.addBroker(6)
+	c.awaitBrokers(6)
 	size := func(p int32) float64 { return float64(records(p) * recordSize) }
 	var minimum, proposed, copied float64
 	before := c.topics()["data"].Partitions
-	for p, replicas := range c.kafkaProposal("data", "1,2,3,4") {
-		minimum += size(p) * 3 / 4
+	for p, replicas := range c.kafkaProposal("data", "1,2,3,4,5,6") {
+		minimum += size(p) * 3 / 6
 		for _, id := range replicas {
 			if !slices.Contains(before[p].Replicas, id) {
 				proposed += size(p)
@@ -69,7 +73,7 @@ func TestGrowthMovesLittleDataAndKeepsLatency(t *testing.T) {
 		copied/1e6, minimum/1e6, copied/minimum, proposed/1e6)
 	t.Logf("copy rate %.2f MB/s with --rate %.0f MB/s", copied/1e6/last.Sub(first).Seconds(), rate/1e6)
 	t.Logf("acks=all produce latency without moves: %s; during the moves: %s", idle, moving)
-	require.InEpsilon(t, minimum, copied, 0.1)
+	require.InEpsilon(t, minimum, copied, 0.1, "bytes copied")
 	c.requireFilled("data", count, records)
 	c.requireNoThrottles()
 }
