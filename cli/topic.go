@@ -183,26 +183,34 @@ func topicAlterCommand() *cobra.Command {
 		if *dryRun {
 			return s.previewReplicationFactor(args[0], replicas)
 		}
-		if len(configs)+len(unset) > 0 {
-			if err := s.ChangeTopicConfigs(s.ctx, args[0], admin.ConfigChange{Set: configValues, Unset: unset}); err != nil {
-				return fmt.Errorf("failed to alter configs of topic %s: %w", args[0], err)
-			}
-		}
-		if partitions > 0 {
-			if err := s.GrowTopic(s.ctx, args[0], partitions); err != nil {
-				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(partitions, "partition"), err)
-			}
-		}
-		if replicas != 0 {
-			if err := s.setReplicationFactor(args[0], replicas, partitions); err != nil {
-				return fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
-			}
+		if err := s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas); err != nil {
+			return err
 		}
 		if replicas == 0 { // A new replication factor takes effect only after the reassignment.
 			s.warnIfMinISRExceedsReplicas(configValues, args[0])
 		}
 		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
 	}), (*session).topicNames)
+}
+
+// alterTopic applies the changes that are not empty or 0.
+func (s *session) alterTopic(topic string, configs admin.ConfigChange, partitions, replicas int) error {
+	if len(configs.Set)+len(configs.Unset) > 0 {
+		if err := s.ChangeTopicConfigs(s.ctx, topic, configs); err != nil {
+			return fmt.Errorf("failed to alter configs of topic %s: %w", topic, err)
+		}
+	}
+	if partitions > 0 {
+		if err := s.GrowTopic(s.ctx, topic, partitions); err != nil {
+			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(partitions, "partition"), err)
+		}
+	}
+	if replicas != 0 {
+		if err := s.setReplicationFactor(topic, replicas, partitions); err != nil {
+			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
+		}
+	}
+	return nil
 }
 
 // setReplicationFactor starts the reassignment of a topic that has at least the given number of

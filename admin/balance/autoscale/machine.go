@@ -166,9 +166,10 @@ func (m *machine) step(o *observation) decision {
 		return m.stepCancel(o)
 	case phaseRemove:
 		return m.stepRemove(o)
-	default:
+	case phaseIdle:
 		return m.stepIdle(o)
 	}
+	return decision{problem: fmt.Errorf("unknown scaling phase %q; a newer autoscaler must complete it", m.op.Phase)}
 }
 
 func (m *machine) stepIdle(o *observation) decision {

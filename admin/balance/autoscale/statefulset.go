@@ -181,7 +181,7 @@ func (s *StatefulSet) request(ctx context.Context, method, query string, body []
 	if err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 	decoder := json.NewDecoder(io.LimitReader(resp.Body, maxKubeResponse))
 	if resp.StatusCode != http.StatusOK {
 		var status struct{ Message string }
