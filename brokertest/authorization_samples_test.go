@@ -82,7 +82,7 @@ func metadataRequest(version int16, name string) *kmsg.MetadataRequest {
 }
 
 func samples() []sample {
-	return slices.Concat(topicSamples(), groupSamples(), shareGroupSamples(), shareFetchSamples(), transactionSamples(), clusterSamples())
+	return slices.Concat(topicSamples(), groupSamples(), shareGroupSamples(), shareFetchSamples(), streamsGroupSamples(), transactionSamples(), clusterSamples())
 }
 
 func topicSamples() []sample {

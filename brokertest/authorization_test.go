@@ -185,6 +185,7 @@ func createSampleResources(t *testing.T, admin *protocol.Client) {
 	heartbeat.SubscribedTopicNames, heartbeat.Topics = []string{sampleTopic}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	require.Zero(t, mustRequest(t, admin, heartbeat).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode)
 	joinSampleShareGroup(t, admin)
+	joinSampleStreamsGroup(t, admin)
 	id := sampleTxnID
 	var producer *kmsg.InitProducerIDResponse
 	require.Eventually(t, func() bool {

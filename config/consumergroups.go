@@ -87,7 +87,7 @@ func (assignorListValidator) check(name string, value any) error {
 
 func (assignorListValidator) String() string { return "" }
 
-// validateGroups applies Kafka's consistency checks across the consumer and share group configs.
+// validateGroups applies Kafka's consistency checks across the configs of each group type.
 func (v *Values) validateGroups() error {
 	requireAtLeast := func(a, b string) func() error {
 		return v.comparisonCheck(v.int64Value(a) >= v.int64Value(b), a, "greater than or equal to", b)
@@ -102,6 +102,7 @@ func (v *Values) validateGroups() error {
 		suffixes []string
 	}{
 		{"group.consumer.", []string{heartbeat, session, assignment}},
+		{"group.streams.", []string{heartbeat, session, assignment}},
 		{"group.share.", []string{heartbeat, session, assignment, "record.lock.duration.ms", "delivery.count.limit", "partition.max.record.locks"}},
 	} {
 		for _, suffix := range family.suffixes {
@@ -113,6 +114,7 @@ func (v *Values) validateGroups() error {
 			}
 		}
 	}
+	checks = append(checks, requireAtMost(streamsStandbyReplicas.Name(), streamsMaxStandbyReplicas.Name()))
 	return firstError(append(checks, func() error {
 		if !slices.Contains(Get(v, GroupCoordinatorRebalanceProtocols), "classic") {
 			return &Error{Text: "Disabling the 'classic' protocol is not supported."}

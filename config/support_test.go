@@ -106,10 +106,10 @@ func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
 }
 
 func TestCheckChangeSupportedRejectsOnlyNewValues(t *testing.T) {
-	v, stored := New(nil), map[string]string{"streams.num.standby.replicas": "1"}
-	require.ErrorContains(t, v.CheckChangeSupported(GroupScope, nil, stored), "streams groups")
+	v, stored := New(nil), map[string]string{"streams.assignor.name": "custom"}
+	require.ErrorContains(t, v.CheckChangeSupported(GroupScope, nil, stored), "custom assignors")
 	require.NoError(t, v.CheckChangeSupported(GroupScope, stored, map[string]string{
-		"streams.num.standby.replicas": "1", "streams.session.timeout.ms": "45000", "consumer.session.timeout.ms": "50000",
+		"streams.assignor.name": "custom", "streams.session.timeout.ms": "45000", "consumer.session.timeout.ms": "50000",
 	}))
 }
 

@@ -57,7 +57,9 @@ var supportRules = []supportRule{
 	rejected("transaction.two.phase.commit.enable", "two-phase commit (KIP-939) is not implemented"),
 	rejected("remote.storage.enable", "tiered storage is not implemented").in(TopicScope),
 	rejected("group.share.assignors", "custom assignors cannot be loaded", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"),
-	rejected("streams.*", "streams groups (KIP-1071) are not implemented").in(GroupScope),
+	rejected("group.streams.assignors", "custom assignors cannot be loaded", "sticky"),
+	rejected("streams.assignor.name", "custom assignors cannot be loaded", "sticky").in(GroupScope),
+	rejected("group.streams.topology.description.plugin.class", "topology description plugins (KIP-1331) cannot be loaded"),
 
 	irrelevant("num.io.threads num.network.threads background.threads queued.max.requests num.replica.alter.log.dirs.threads "+
 		"group.coordinator.threads group.coordinator.background.threads share.coordinator.threads", "there are no thread pools or request queues to size"),
@@ -88,7 +90,6 @@ var supportRules = []supportRule{
 	irrelevant("remote.* log.local.retention.* log.remote.* follower.fetch.last.tiered.offset.enable", noTieredStorage),
 	irrelevant("remote.* local.retention.*", noTieredStorage).in(TopicScope),
 	irrelevant("share.coordinator.state.topic.compression.codec", "share state records are written uncompressed, which affects only their size"),
-	irrelevant("group.streams.*", "it applies only to streams groups (KIP-1071), whose APIs are not offered to clients"),
 }
 
 // Reasons that several rules share.

@@ -51,7 +51,8 @@ func parseConsumerGroupKey(key int16, b []byte) (group, part string, err error) 
 	group = readString()
 	switch key {
 	case keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupTargetAssignmentMetadata,
-		keyShareGroupMetadata, keyShareGroupTargetAssignmentMetadata, keyShareGroupStatePartitionMetadata:
+		keyShareGroupMetadata, keyShareGroupTargetAssignmentMetadata, keyShareGroupStatePartitionMetadata,
+		keyStreamsGroupMetadata, keyStreamsGroupTargetAssignmentMetadata, keyStreamsGroupTopology:
 	default:
 		part = readString()
 	}

@@ -1,6 +1,6 @@
 // Package groupcoord implements the group coordinator: classic groups, consumer groups (KIP-848),
-// the members of share groups (KIP-932) and committed offsets, stored in __consumer_offsets in
-// Kafka's record formats.
+// streams groups (KIP-1071), the members of share groups (KIP-932) and committed offsets, stored in
+// __consumer_offsets in Kafka's record formats.
 //
 // A [Machine] holds the groups of one partition, like Kafka's GroupMetadataManager and
 // OffsetMetadataManager. It does no I/O; package coordinator runs it. [Service] routes each request

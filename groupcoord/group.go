@@ -11,6 +11,7 @@ const (
 	classicGroupType  = "classic"
 	consumerGroupType = "consumer"
 	shareGroupType    = "share"
+	streamsGroupType  = "streams"
 )
 
 // group is the interface shared by all group types.
@@ -71,6 +72,13 @@ func (m *Machine) findConsumerGroup(id string) *consumerGroup {
 // findShareGroup returns the group with the given ID, or nil if it is missing or not a share group.
 func (m *Machine) findShareGroup(id string) *shareGroup {
 	g, _ := m.groups[id].(*shareGroup)
+	return g
+}
+
+// findStreamsGroup returns the group with the given ID, or nil if it is missing or not a streams
+// group.
+func (m *Machine) findStreamsGroup(id string) *streamsGroup {
+	g, _ := m.groups[id].(*streamsGroup)
 	return g
 }
 

@@ -20,6 +20,8 @@ type Settings struct {
 	Consumer                             ConsumerSettings
 	// ShareConfig returns a share group's current configuration.
 	ShareConfig func(group string) config.ShareGroupConfig
+	// StreamsConfig returns a streams group's current configuration.
+	StreamsConfig func(group string) config.StreamsGroupConfig
 	// Topics returns the current topic snapshot.
 	Topics func() Topics
 	// MaxBatchBytes returns the maximum total size of the records in one batch.
@@ -154,6 +156,8 @@ func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) e
 		return m.replayConsumerGroup(p, r.Value)
 	case isShareGroupRecordType(p.recordType):
 		return m.replayShareGroup(p, r.Value)
+	case isStreamsGroupRecordType(p.recordType):
+		return m.replayStreamsGroup(p, r.Value)
 	}
 	return m.replayOffset(recordOffset, producerID, p, r.Value)
 }

@@ -23,6 +23,9 @@ func NewFilter(names []string) Filter {
 	for _, name := range names {
 		f[strings.ToLower(strings.TrimSpace(name))] = true
 	}
+	if f["not_ready"] { // Kafka accepts only this spelling, although clients send NotReady.
+		f[strings.ToLower(notReadyState)] = true
+	}
 	return f
 }
 

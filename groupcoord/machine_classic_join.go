@@ -62,7 +62,8 @@ func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
 
 func (m *Machine) joinGroup(j joinContext) {
 	id := j.req.MemberID
-	if g := m.groups[j.req.Group]; g != nil && !isConvertible(g) {
+	// An empty streams group is replaced, which migrates an application back to the classic protocol.
+	if g := m.groups[j.req.Group]; g != nil && !isConvertible(g) && (g.typeName() != streamsGroupType || !g.isEmpty()) {
 		m.reply(j.from, JoinError(id, kerr.InconsistentGroupProtocol))
 		return
 	}
@@ -84,8 +85,8 @@ func (m *Machine) joinGroup(j joinContext) {
 	if c := m.findConsumerGroup(j.req.Group); c != nil && !c.isEmpty() {
 		m.joinConsumerGroup(c, j)
 		return
-	} else if c != nil && id == "" {
-		m.dropGroup(c.id)
+	} else if id == "" && (c != nil || m.findStreamsGroup(j.req.Group) != nil) {
+		m.dropGroup(j.req.Group)
 	}
 	g := m.findClassicGroup(j.req.Group)
 	isNew, records := g == nil, len(m.out.Records)

@@ -58,8 +58,14 @@ func (m *Machine) ownedSinceEpoch(c *consumerMember, epoch int32, topics []kmsg.
 
 // validateOffsetFetch checks the member ID and epoch of an OffsetFetch, if the request has them.
 func (m *Machine) validateOffsetFetch(f *Fetch) *kerr.Error {
+	if f.MemberID == nil && f.MemberEpoch < 0 {
+		return nil
+	}
+	if g := m.findStreamsGroup(f.Group); g != nil {
+		return g.validateOffsetFetch(f)
+	}
 	g := m.findConsumerGroup(f.Group)
-	if g == nil || f.MemberID == nil && f.MemberEpoch < 0 {
+	if g == nil {
 		return nil
 	}
 	if f.MemberID == nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"minikafka/coordinator"
+	"minikafka/groupcoord/streams"
 )
 
 // Summary holds the group statistics exported as metrics.
@@ -99,6 +100,15 @@ func (m *Machine) memberAssignments(id string) iter.Seq[namedPartitions] {
 			for _, member := range g.members {
 				for topicID, partitions := range member.ownedPartitions() {
 					if t, ok := m.topics.ByID(topicID); ok && !yield(namedPartitions{t.Name, partitions}) {
+						return
+					}
+				}
+			}
+		}
+		if g := m.findStreamsGroup(id); g != nil {
+			for _, member := range g.members {
+				for _, t := range g.inputPartitions(m.topics, member.current.Assigned[streams.Active]) {
+					if !yield(t) {
 						return
 					}
 				}

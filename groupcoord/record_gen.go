@@ -22,6 +22,12 @@ const (
 	keyShareGroupTargetAssignmentMember      int16 = 13
 	keyShareGroupCurrentMemberAssignment     int16 = 14
 	keyShareGroupStatePartitionMetadata      int16 = 15
+	keyStreamsGroupMetadata                  int16 = 17
+	keyStreamsGroupMemberMetadata            int16 = 19
+	keyStreamsGroupTargetAssignmentMetadata  int16 = 20
+	keyStreamsGroupTargetAssignmentMember    int16 = 21
+	keyStreamsGroupCurrentMemberAssignment   int16 = 22
+	keyStreamsGroupTopology                  int16 = 23
 )
 
 // consumerGroupValue is the value of __consumer_offsets record type 3, version 0.
@@ -604,5 +610,600 @@ func (x *shareDeletingTopicValue) encode(dst []byte, v int16) []byte {
 func (x *shareDeletingTopicValue) decode(r *protocol.FieldReader, v int16) {
 	x.TopicID = r.UUID()
 	x.TopicName = r.CompactString()
+	r.SkipTags()
+}
+
+// streamsGroupValue is the value of __consumer_offsets record type 17, version 0.
+type streamsGroupValue struct {
+	Epoch                          int32
+	MetadataHash                   int64
+	ValidatedTopologyEpoch         *int32     // nil if absent; the default is -1
+	LastAssignmentConfigs          []keyValue // nullable
+	StoredDescriptionTopologyEpoch *int32     // nil if absent; the default is -1
+	FailedDescriptionTopologyEpoch *int32     // nil if absent; the default is -1
+}
+
+func (x *streamsGroupValue) encode(dst []byte, v int16) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Epoch))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(x.MetadataHash))
+	var tags protocol.TaggedFields
+	if x.ValidatedTopologyEpoch != nil && *x.ValidatedTopologyEpoch != -1 {
+		tags.Add(0, func(dst []byte) []byte {
+			dst = binary.BigEndian.AppendUint32(dst, uint32(*x.ValidatedTopologyEpoch))
+			return dst
+		})
+	}
+	if x.LastAssignmentConfigs != nil {
+		tags.Add(1, func(dst []byte) []byte {
+			dst = protocol.AppendCompactCount(dst, len(x.LastAssignmentConfigs), x.LastAssignmentConfigs == nil)
+			for i := range x.LastAssignmentConfigs {
+				dst = x.LastAssignmentConfigs[i].encode(dst, v)
+			}
+			return dst
+		})
+	}
+	if x.StoredDescriptionTopologyEpoch != nil && *x.StoredDescriptionTopologyEpoch != -1 {
+		tags.Add(2, func(dst []byte) []byte {
+			dst = binary.BigEndian.AppendUint32(dst, uint32(*x.StoredDescriptionTopologyEpoch))
+			return dst
+		})
+	}
+	if x.FailedDescriptionTopologyEpoch != nil && *x.FailedDescriptionTopologyEpoch != -1 {
+		tags.Add(3, func(dst []byte) []byte {
+			dst = binary.BigEndian.AppendUint32(dst, uint32(*x.FailedDescriptionTopologyEpoch))
+			return dst
+		})
+	}
+	dst = tags.AppendTo(dst)
+	return dst
+}
+
+func (x *streamsGroupValue) decode(r *protocol.FieldReader, v int16) {
+	x.Epoch = r.Int32()
+	x.MetadataHash = r.Int64()
+	for tag, r := range r.Tags() {
+		switch {
+		case tag == 0:
+			value := r.Int32()
+			x.ValidatedTopologyEpoch = &value
+		case tag == 1:
+			if n, null := r.CompactCount(3, true); !null {
+				x.LastAssignmentConfigs = make([]keyValue, n)
+				for i := range x.LastAssignmentConfigs {
+					x.LastAssignmentConfigs[i].decode(r, v)
+				}
+			}
+		case tag == 2:
+			value := r.Int32()
+			x.StoredDescriptionTopologyEpoch = &value
+		case tag == 3:
+			value := r.Int32()
+			x.FailedDescriptionTopologyEpoch = &value
+		default:
+			r.Skip()
+		}
+	}
+}
+
+// keyValue is an element of streamsGroupValue's LastAssignmentConfigs.
+type keyValue struct {
+	Key   string
+	Value string
+}
+
+func (x *keyValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactString(dst, x.Key)
+	dst = protocol.AppendCompactString(dst, x.Value)
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *keyValue) decode(r *protocol.FieldReader, v int16) {
+	x.Key = r.CompactString()
+	x.Value = r.CompactString()
+	r.SkipTags()
+}
+
+// streamsMemberValue is the value of __consumer_offsets record type 19, version 0.
+type streamsMemberValue struct {
+	InstanceID         *string // nullable
+	RackID             *string // nullable
+	ClientID           string
+	ClientHost         string
+	RebalanceTimeoutMs int32
+	TopologyEpoch      int32
+	ProcessID          string
+	UserEndpoint       *endpointValue // nullable
+	ClientTags         []keyValue
+}
+
+func (x *streamsMemberValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactNullableString(dst, x.InstanceID)
+	dst = protocol.AppendCompactNullableString(dst, x.RackID)
+	dst = protocol.AppendCompactString(dst, x.ClientID)
+	dst = protocol.AppendCompactString(dst, x.ClientHost)
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.RebalanceTimeoutMs))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.TopologyEpoch))
+	dst = protocol.AppendCompactString(dst, x.ProcessID)
+	if x.UserEndpoint == nil {
+		dst = append(dst, 0) // null
+	} else {
+		dst = x.UserEndpoint.encode(append(dst, 1), v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.ClientTags), false)
+	for i := range x.ClientTags {
+		dst = x.ClientTags[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *streamsMemberValue) decode(r *protocol.FieldReader, v int16) {
+	x.InstanceID = r.CompactNullableString()
+	x.RackID = r.CompactNullableString()
+	x.ClientID = r.CompactString()
+	x.ClientHost = r.CompactString()
+	x.RebalanceTimeoutMs = r.Int32()
+	x.TopologyEpoch = r.Int32()
+	x.ProcessID = r.CompactString()
+	if r.Uvarint() > 0 {
+		x.UserEndpoint = &endpointValue{}
+		x.UserEndpoint.decode(r, v)
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.ClientTags = make([]keyValue, n)
+		for i := range x.ClientTags {
+			x.ClientTags[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// endpointValue is an element of streamsMemberValue's UserEndpoint.
+type endpointValue struct {
+	Host string
+	Port uint16
+}
+
+func (x *endpointValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactString(dst, x.Host)
+	dst = binary.BigEndian.AppendUint16(dst, x.Port)
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *endpointValue) decode(r *protocol.FieldReader, v int16) {
+	x.Host = r.CompactString()
+	x.Port = r.Uint16()
+	r.SkipTags()
+}
+
+// streamsTargetValue is the value of __consumer_offsets record type 20, version 0.
+type streamsTargetValue struct {
+	AssignmentEpoch     int32
+	AssignmentTimestamp int64
+}
+
+func (x *streamsTargetValue) encode(dst []byte, v int16) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.AssignmentEpoch))
+	var tags protocol.TaggedFields
+	if x.AssignmentTimestamp != 0 {
+		tags.Add(0, func(dst []byte) []byte {
+			dst = binary.BigEndian.AppendUint64(dst, uint64(x.AssignmentTimestamp))
+			return dst
+		})
+	}
+	dst = tags.AppendTo(dst)
+	return dst
+}
+
+func (x *streamsTargetValue) decode(r *protocol.FieldReader, v int16) {
+	x.AssignmentEpoch = r.Int32()
+	for tag, r := range r.Tags() {
+		switch {
+		case tag == 0:
+			x.AssignmentTimestamp = r.Int64()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+// streamsTargetMemberValue is the value of __consumer_offsets record type 21, version 0.
+type streamsTargetMemberValue struct {
+	ActiveTasks  []targetTasks
+	StandbyTasks []targetTasks
+	WarmupTasks  []targetTasks
+}
+
+func (x *streamsTargetMemberValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactCount(dst, len(x.ActiveTasks), false)
+	for i := range x.ActiveTasks {
+		dst = x.ActiveTasks[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.StandbyTasks), false)
+	for i := range x.StandbyTasks {
+		dst = x.StandbyTasks[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.WarmupTasks), false)
+	for i := range x.WarmupTasks {
+		dst = x.WarmupTasks[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *streamsTargetMemberValue) decode(r *protocol.FieldReader, v int16) {
+	if n, null := r.CompactCount(3, false); !null {
+		x.ActiveTasks = make([]targetTasks, n)
+		for i := range x.ActiveTasks {
+			x.ActiveTasks[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.StandbyTasks = make([]targetTasks, n)
+		for i := range x.StandbyTasks {
+			x.StandbyTasks[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.WarmupTasks = make([]targetTasks, n)
+		for i := range x.WarmupTasks {
+			x.WarmupTasks[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// targetTasks is an element of streamsTargetMemberValue's ActiveTasks.
+type targetTasks struct {
+	SubtopologyID string
+	Partitions    []int32
+}
+
+func (x *targetTasks) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactString(dst, x.SubtopologyID)
+	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
+	for _, e := range x.Partitions {
+		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *targetTasks) decode(r *protocol.FieldReader, v int16) {
+	x.SubtopologyID = r.CompactString()
+	if n, null := r.CompactCount(4, false); !null {
+		x.Partitions = make([]int32, n)
+		for i := range x.Partitions {
+			x.Partitions[i] = r.Int32()
+		}
+	}
+	r.SkipTags()
+}
+
+// streamsCurrentValue is the value of __consumer_offsets record type 22, version 0.
+type streamsCurrentValue struct {
+	MemberEpoch                   int32
+	PreviousMemberEpoch           int32
+	State                         int8
+	ActiveTasks                   []currentTasks
+	StandbyTasks                  []currentTasks
+	WarmupTasks                   []currentTasks
+	ActiveTasksPendingRevocation  []currentTasks
+	StandbyTasksPendingRevocation []currentTasks
+	WarmupTasksPendingRevocation  []currentTasks
+}
+
+func (x *streamsCurrentValue) encode(dst []byte, v int16) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.MemberEpoch))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PreviousMemberEpoch))
+	dst = append(dst, byte(x.State))
+	dst = protocol.AppendCompactCount(dst, len(x.ActiveTasks), false)
+	for i := range x.ActiveTasks {
+		dst = x.ActiveTasks[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.StandbyTasks), false)
+	for i := range x.StandbyTasks {
+		dst = x.StandbyTasks[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.WarmupTasks), false)
+	for i := range x.WarmupTasks {
+		dst = x.WarmupTasks[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.ActiveTasksPendingRevocation), false)
+	for i := range x.ActiveTasksPendingRevocation {
+		dst = x.ActiveTasksPendingRevocation[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.StandbyTasksPendingRevocation), false)
+	for i := range x.StandbyTasksPendingRevocation {
+		dst = x.StandbyTasksPendingRevocation[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.WarmupTasksPendingRevocation), false)
+	for i := range x.WarmupTasksPendingRevocation {
+		dst = x.WarmupTasksPendingRevocation[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *streamsCurrentValue) decode(r *protocol.FieldReader, v int16) {
+	x.MemberEpoch = r.Int32()
+	x.PreviousMemberEpoch = r.Int32()
+	x.State = r.Int8()
+	if n, null := r.CompactCount(3, false); !null {
+		x.ActiveTasks = make([]currentTasks, n)
+		for i := range x.ActiveTasks {
+			x.ActiveTasks[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.StandbyTasks = make([]currentTasks, n)
+		for i := range x.StandbyTasks {
+			x.StandbyTasks[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.WarmupTasks = make([]currentTasks, n)
+		for i := range x.WarmupTasks {
+			x.WarmupTasks[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.ActiveTasksPendingRevocation = make([]currentTasks, n)
+		for i := range x.ActiveTasksPendingRevocation {
+			x.ActiveTasksPendingRevocation[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.StandbyTasksPendingRevocation = make([]currentTasks, n)
+		for i := range x.StandbyTasksPendingRevocation {
+			x.StandbyTasksPendingRevocation[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(3, false); !null {
+		x.WarmupTasksPendingRevocation = make([]currentTasks, n)
+		for i := range x.WarmupTasksPendingRevocation {
+			x.WarmupTasksPendingRevocation[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// currentTasks is an element of streamsCurrentValue's ActiveTasks.
+type currentTasks struct {
+	SubtopologyID    string
+	Partitions       []int32
+	AssignmentEpochs []int32 // nullable
+}
+
+func (x *currentTasks) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactString(dst, x.SubtopologyID)
+	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
+	for _, e := range x.Partitions {
+		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
+	}
+	var tags protocol.TaggedFields
+	if x.AssignmentEpochs != nil {
+		tags.Add(0, func(dst []byte) []byte {
+			dst = protocol.AppendCompactCount(dst, len(x.AssignmentEpochs), x.AssignmentEpochs == nil)
+			for _, e := range x.AssignmentEpochs {
+				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
+			}
+			return dst
+		})
+	}
+	dst = tags.AppendTo(dst)
+	return dst
+}
+
+func (x *currentTasks) decode(r *protocol.FieldReader, v int16) {
+	x.SubtopologyID = r.CompactString()
+	if n, null := r.CompactCount(4, false); !null {
+		x.Partitions = make([]int32, n)
+		for i := range x.Partitions {
+			x.Partitions[i] = r.Int32()
+		}
+	}
+	for tag, r := range r.Tags() {
+		switch {
+		case tag == 0:
+			if n, null := r.CompactCount(4, true); !null {
+				x.AssignmentEpochs = make([]int32, n)
+				for i := range x.AssignmentEpochs {
+					x.AssignmentEpochs[i] = r.Int32()
+				}
+			}
+		default:
+			r.Skip()
+		}
+	}
+}
+
+// streamsTopologyValue is the value of __consumer_offsets record type 23, version 0.
+type streamsTopologyValue struct {
+	Epoch         int32
+	Subtopologies []subtopologyValue
+}
+
+func (x *streamsTopologyValue) encode(dst []byte, v int16) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Epoch))
+	dst = protocol.AppendCompactCount(dst, len(x.Subtopologies), false)
+	for i := range x.Subtopologies {
+		dst = x.Subtopologies[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *streamsTopologyValue) decode(r *protocol.FieldReader, v int16) {
+	x.Epoch = r.Int32()
+	if n, null := r.CompactCount(8, false); !null {
+		x.Subtopologies = make([]subtopologyValue, n)
+		for i := range x.Subtopologies {
+			x.Subtopologies[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// subtopologyValue is an element of streamsTopologyValue's Subtopologies.
+type subtopologyValue struct {
+	SubtopologyID           string
+	SourceTopics            []string
+	SourceTopicRegex        []string
+	StateChangelogTopics    []internalTopicValue
+	RepartitionSinkTopics   []string
+	RepartitionSourceTopics []internalTopicValue
+	CopartitionGroups       []copartitionGroupValue
+}
+
+func (x *subtopologyValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactString(dst, x.SubtopologyID)
+	dst = protocol.AppendCompactCount(dst, len(x.SourceTopics), false)
+	for _, e := range x.SourceTopics {
+		dst = protocol.AppendCompactString(dst, e)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.SourceTopicRegex), false)
+	for _, e := range x.SourceTopicRegex {
+		dst = protocol.AppendCompactString(dst, e)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.StateChangelogTopics), false)
+	for i := range x.StateChangelogTopics {
+		dst = x.StateChangelogTopics[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.RepartitionSinkTopics), false)
+	for _, e := range x.RepartitionSinkTopics {
+		dst = protocol.AppendCompactString(dst, e)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.RepartitionSourceTopics), false)
+	for i := range x.RepartitionSourceTopics {
+		dst = x.RepartitionSourceTopics[i].encode(dst, v)
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.CopartitionGroups), false)
+	for i := range x.CopartitionGroups {
+		dst = x.CopartitionGroups[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *subtopologyValue) decode(r *protocol.FieldReader, v int16) {
+	x.SubtopologyID = r.CompactString()
+	if n, null := r.CompactCount(1, false); !null {
+		x.SourceTopics = make([]string, n)
+		for i := range x.SourceTopics {
+			x.SourceTopics[i] = r.CompactString()
+		}
+	}
+	if n, null := r.CompactCount(1, false); !null {
+		x.SourceTopicRegex = make([]string, n)
+		for i := range x.SourceTopicRegex {
+			x.SourceTopicRegex[i] = r.CompactString()
+		}
+	}
+	if n, null := r.CompactCount(9, false); !null {
+		x.StateChangelogTopics = make([]internalTopicValue, n)
+		for i := range x.StateChangelogTopics {
+			x.StateChangelogTopics[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(1, false); !null {
+		x.RepartitionSinkTopics = make([]string, n)
+		for i := range x.RepartitionSinkTopics {
+			x.RepartitionSinkTopics[i] = r.CompactString()
+		}
+	}
+	if n, null := r.CompactCount(9, false); !null {
+		x.RepartitionSourceTopics = make([]internalTopicValue, n)
+		for i := range x.RepartitionSourceTopics {
+			x.RepartitionSourceTopics[i].decode(r, v)
+		}
+	}
+	if n, null := r.CompactCount(4, false); !null {
+		x.CopartitionGroups = make([]copartitionGroupValue, n)
+		for i := range x.CopartitionGroups {
+			x.CopartitionGroups[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// internalTopicValue is an element of subtopologyValue's StateChangelogTopics.
+type internalTopicValue struct {
+	Name              string
+	Partitions        int32
+	ReplicationFactor int16
+	TopicConfigs      []keyValue
+}
+
+func (x *internalTopicValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactString(dst, x.Name)
+	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Partitions))
+	dst = binary.BigEndian.AppendUint16(dst, uint16(x.ReplicationFactor))
+	dst = protocol.AppendCompactCount(dst, len(x.TopicConfigs), false)
+	for i := range x.TopicConfigs {
+		dst = x.TopicConfigs[i].encode(dst, v)
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *internalTopicValue) decode(r *protocol.FieldReader, v int16) {
+	x.Name = r.CompactString()
+	x.Partitions = r.Int32()
+	x.ReplicationFactor = r.Int16()
+	if n, null := r.CompactCount(3, false); !null {
+		x.TopicConfigs = make([]keyValue, n)
+		for i := range x.TopicConfigs {
+			x.TopicConfigs[i].decode(r, v)
+		}
+	}
+	r.SkipTags()
+}
+
+// copartitionGroupValue is an element of subtopologyValue's CopartitionGroups.
+type copartitionGroupValue struct {
+	SourceTopics            []int16
+	SourceTopicRegex        []int16
+	RepartitionSourceTopics []int16
+}
+
+func (x *copartitionGroupValue) encode(dst []byte, v int16) []byte {
+	dst = protocol.AppendCompactCount(dst, len(x.SourceTopics), false)
+	for _, e := range x.SourceTopics {
+		dst = binary.BigEndian.AppendUint16(dst, uint16(e))
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.SourceTopicRegex), false)
+	for _, e := range x.SourceTopicRegex {
+		dst = binary.BigEndian.AppendUint16(dst, uint16(e))
+	}
+	dst = protocol.AppendCompactCount(dst, len(x.RepartitionSourceTopics), false)
+	for _, e := range x.RepartitionSourceTopics {
+		dst = binary.BigEndian.AppendUint16(dst, uint16(e))
+	}
+	dst = append(dst, 0) // no tags
+	return dst
+}
+
+func (x *copartitionGroupValue) decode(r *protocol.FieldReader, v int16) {
+	if n, null := r.CompactCount(2, false); !null {
+		x.SourceTopics = make([]int16, n)
+		for i := range x.SourceTopics {
+			x.SourceTopics[i] = r.Int16()
+		}
+	}
+	if n, null := r.CompactCount(2, false); !null {
+		x.SourceTopicRegex = make([]int16, n)
+		for i := range x.SourceTopicRegex {
+			x.SourceTopicRegex[i] = r.Int16()
+		}
+	}
+	if n, null := r.CompactCount(2, false); !null {
+		x.RepartitionSourceTopics = make([]int16, n)
+		for i := range x.RepartitionSourceTopics {
+			x.RepartitionSourceTopics[i] = r.Int16()
+		}
+	}
 	r.SkipTags()
 }

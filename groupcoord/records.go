@@ -81,7 +81,7 @@ type recordKey struct {
 	group      string
 	topic      string // topic is set only for offset commit records.
 	partition  int32  // partition is set only for offset commit records.
-	member     string // member ID or regex, for consumer and share group records
+	member     string // member ID or regex, for consumer, share and streams group records
 }
 
 func parseKey(key []byte) (recordKey, error) {
@@ -105,7 +105,7 @@ func parseKey(key []byte) (recordKey, error) {
 		p.group = k.Group
 		return p, nil
 	}
-	if isConsumerGroupRecordType(p.recordType) || isShareGroupRecordType(p.recordType) {
+	if isConsumerGroupRecordType(p.recordType) || isShareGroupRecordType(p.recordType) || isStreamsGroupRecordType(p.recordType) {
 		var err error
 		p.group, p.member, err = parseConsumerGroupKey(p.recordType, key[2:])
 		return p, err

@@ -89,6 +89,7 @@ func NewService(o ServiceOptions) *Service {
 	empty := metadata.Empty("")
 	s.topics.Store(&imageTopics{empty, empty.Offset})
 	s.settings.Consumer, s.settings.ShareConfig = NewConsumerSettings(s.config, s.groupConfigOverrides), s.shareConfig
+	s.settings.StreamsConfig = s.streamsConfig
 	s.settings.Topics = func() Topics { return s.topics.Load() }
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.OffsetsTopicNumPartitions),

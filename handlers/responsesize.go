@@ -36,7 +36,7 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 			return responseEntryBytes * countTopicsAndPartitions(h.Image())
 		}
 	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest,
-		*kmsg.ShareGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest,
+		*kmsg.ShareGroupDescribeRequest, *kmsg.StreamsGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest,
 		*kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest:
 		return coordinatorListingBytes
 	case *kmsg.OffsetFetchRequest:

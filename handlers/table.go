@@ -260,8 +260,11 @@ var Table = []API{
 	newAPI(kmsg.WriteShareGroupState, 0, 1, maxSharePartitions, handleShareState[*kmsg.WriteShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
 	newAPI(kmsg.DeleteShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.DeleteShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
 	newAPI(kmsg.ReadShareGroupStateSummary, 0, 1, maxSharePartitions, handleShareState[*kmsg.ReadShareGroupStateSummaryRequest], requireACLs(resourceCluster, opClusterAction)),
+	newAPI(kmsg.StreamsGroupHeartbeat, 0, 1, maxOffsets, (*Handlers).handleStreamsGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe, opCreate), requireACLs(resourceCluster, opCreate)),
+	withMemoryPool(PoolCoordinator, newAPI(kmsg.StreamsGroupDescribe, 0, 1, maxGroups, (*Handlers).handleStreamsGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
 	withMemoryPool(PoolCoordinator, newAPI(kmsg.DescribeShareGroupOffsets, 0, 1, maxOffsets, (*Handlers).handleDescribeShareGroupOffsets, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
 	withMemoryPool(PoolCoordinator, newAPI(kmsg.AlterShareGroupOffsets, 0, 0, maxOffsets, (*Handlers).handleAlterShareGroupOffsets, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead))),
 	withMemoryPool(PoolCoordinator, newAPI(kmsg.DeleteShareGroupOffsets, 0, 0, maxTopics, (*Handlers).handleDeleteShareGroupOffsets, requireACLs(resourceGroup, opDelete), requireACLs(resourceTopic, opRead))),
+	newAPI(kmsg.StreamsGroupTopologyDescriptionUpdate, 0, 0, maxTopics, (*Handlers).handleTopologyDescriptionUpdate, requireACLs(resourceGroup, opRead)),
 	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
 }

@@ -68,6 +68,7 @@ func TestAPITableIsSortedAndMatchesKafkaVersions(t *testing.T) {
 	}
 	// Versions added between Kafka 4.3.1 and 4.4.
 	kafka[18], kafka[28], kafka[42] = [2]int16{0, 5}, [2]int16{0, 6}, [2]int16{0, 3}
+	kafka[88], kafka[89] = [2]int16{0, 1}, [2]int16{0, 1}
 	last := int16(-1)
 	for _, a := range Table {
 		require.Greater(t, a.Key, last, "%s: keep the table sorted, each key once", kmsg.NameForKey(a.Key))

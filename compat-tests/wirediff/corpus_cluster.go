@@ -88,6 +88,10 @@ func corpus() []scenario {
 		{"share-sessions", shareSessionsScenario},
 		{"share-limits", shareLimitsScenario},
 		{"share-log", shareLogScenario},
+		{"streams-validation", streamsValidationScenario},
+		{"streams-lifecycle", streamsLifecycleScenario},
+		{"streams-topics", streamsTopicsScenario},
+		{"streams-migration", streamsMigrationScenario},
 		// Must be last because it unregisters the broker.
 		{"unregister", unregisterScenario},
 	}

@@ -213,6 +213,8 @@ func coverageTable(runs map[string][]Exchange) string {
 	for k, test := range map[kv]string{
 		{80, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {80, 1}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks",
 		{81, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {94, 0}: "brokertest.TestUnregisterControllerRemovesKafkaRegistration",
+		// StreamsGroupTopologyDescriptionUpdate succeeds only with a Java plugin.
+		{93, 0}: "wirediff.TestResponsesMatchKafka/streams-validation: topology description",
 	} {
 		tests[k] = coveringTest{test: test}
 	}

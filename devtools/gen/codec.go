@@ -52,6 +52,11 @@ func generateMetadataRecords(all []*schemadef.Message) (string, error) {
 		if err != nil {
 			return "", err
 		}
+		for _, f := range s.fields {
+			if f.name == "key" {
+				f.name = "quota_key" // Avoid a conflict with the Key method.
+			}
+		}
 		c.emitStruct(s, versions, fmt.Sprintf("is metadata record type %d, versions 0 to %d.", m.Key, m.MaxVersion))
 		c.linef("// Key returns the record type ID, %d.\nfunc (*%s) Key() int16 { return Key%s }\n", m.Key, m.Name, strings.TrimSuffix(m.Name, "Record"))
 	}
@@ -106,8 +111,8 @@ func generateControlRecords(all []*schemadef.Message) (string, error) {
 	return c.String(), nil
 }
 
-// groupRecordTypes maps the value schemas of consumer and share group records to Go type names.
-// Record keys, classic group records and offset commits are encoded by kmsg or groupcoord.
+// groupRecordTypes maps the value schemas of consumer, share and streams group records to Go type
+// names. Record keys, classic group records and offset commits are encoded by kmsg or groupcoord.
 //
 //nolint:gochecknoglobals // read-only lookup table
 var groupRecordTypes = []struct{ message, name string }{
@@ -123,6 +128,12 @@ var groupRecordTypes = []struct{ message, name string }{
 	{"ShareGroupTargetAssignmentMemberValue", "shareTargetMemberValue"},
 	{"ShareGroupCurrentMemberAssignmentValue", "shareCurrentValue"},
 	{"ShareGroupStatePartitionMetadataValue", "sharePartitionsValue"},
+	{"StreamsGroupMetadataValue", "streamsGroupValue"},
+	{"StreamsGroupMemberMetadataValue", "streamsMemberValue"},
+	{"StreamsGroupTargetAssignmentMetadataValue", "streamsTargetValue"},
+	{"StreamsGroupTargetAssignmentMemberValue", "streamsTargetMemberValue"},
+	{"StreamsGroupCurrentMemberAssignmentValue", "streamsCurrentValue"},
+	{"StreamsGroupTopologyValue", "streamsTopologyValue"},
 }
 
 // generateGroupRecords returns the source of groupcoord/record_gen.go.

@@ -63,8 +63,11 @@ func (s versionSet) bounds() (low, high int16) {
 //
 //nolint:gochecknoglobals // read-only lookup table
 var nonZeroDefaults = map[string]string{
-	"PartitionChangeRecord.leader":                "-2",
-	"PartitionChangeRecord.leader_recovery_state": "-1",
+	"PartitionChangeRecord.leader":                        "-2",
+	"PartitionChangeRecord.leader_recovery_state":         "-1",
+	"streamsGroupValue.validated_topology_epoch":          "-1",
+	"streamsGroupValue.stored_description_topology_epoch": "-1",
+	"streamsGroupValue.failed_description_topology_epoch": "-1",
 }
 
 // structNames maps "Owner.field" to the Go type name of the nested struct.
@@ -91,6 +94,24 @@ var structNames = map[string]string{
 	"ShareGroupStatePartitionMetadataValue.deleting_topics":                   "shareDeletingTopicValue",
 	"KRaftVoter.endpoints":                                                    "KRaftVoterEndpoint",
 	"KRaftVoter.kraft_version_feature":                                        "KRaftVersionRange",
+
+	"StreamsGroupCurrentMemberAssignmentValue.active_tasks":                     "currentTasks",
+	"StreamsGroupCurrentMemberAssignmentValue.active_tasks_pending_revocation":  "currentTasks",
+	"StreamsGroupCurrentMemberAssignmentValue.standby_tasks":                    "currentTasks",
+	"StreamsGroupCurrentMemberAssignmentValue.standby_tasks_pending_revocation": "currentTasks",
+	"StreamsGroupCurrentMemberAssignmentValue.warmup_tasks":                     "currentTasks",
+	"StreamsGroupCurrentMemberAssignmentValue.warmup_tasks_pending_revocation":  "currentTasks",
+	"StreamsGroupMemberMetadataValue.client_tags":                               "keyValue",
+	"StreamsGroupMemberMetadataValue.user_endpoint":                             "endpointValue",
+	"StreamsGroupMetadataValue.last_assignment_configs":                         "keyValue",
+	"StreamsGroupTargetAssignmentMemberValue.active_tasks":                      "targetTasks",
+	"StreamsGroupTargetAssignmentMemberValue.standby_tasks":                     "targetTasks",
+	"StreamsGroupTargetAssignmentMemberValue.warmup_tasks":                      "targetTasks",
+	"StreamsGroupTopologyValue.subtopologies":                                   "subtopologyValue",
+	"internalTopicValue.topic_configs":                                          "keyValue",
+	"subtopologyValue.copartition_groups":                                       "copartitionGroupValue",
+	"subtopologyValue.repartition_source_topics":                                "internalTopicValue",
+	"subtopologyValue.state_changelog_topics":                                   "internalTopicValue",
 }
 
 // mergeMessage merges all versions of a record into one struct and returns it with the set of
@@ -171,12 +192,8 @@ func (f *mergedField) mergeStruct(owner string) error {
 //nolint:gochecknoglobals // read-only lookup table
 var acronyms = map[string]string{"id": "ID", "ids": "IDs", "isr": "ISR", "elr": "ELR", "zk": "Zk", "kraft": "KRaft"}
 
-// goName converts a snake_case field name to an exported Go name. "key" becomes QuotaKey to avoid a
-// conflict with the Key method.
+// goName converts a snake_case field name to an exported Go name.
 func goName(name string) string {
-	if name == "key" {
-		return "QuotaKey"
-	}
 	var b strings.Builder
 	for _, w := range strings.Split(name, "_") {
 		if a, ok := acronyms[w]; ok {

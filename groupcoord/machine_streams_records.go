@@ -1,0 +1,255 @@
+package groupcoord
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/coordinator"
+	"minikafka/groupcoord/streams"
+)
+
+// Each save method updates a streams group and writes the matching record. These records are
+// therefore already applied when Replay receives them.
+
+// isStreamsGroupRecordType reports whether a record type belongs to streams groups.
+func isStreamsGroupRecordType(key int16) bool {
+	return key == keyStreamsGroupMetadata || key >= keyStreamsGroupMemberMetadata && key <= keyStreamsGroupTopology
+}
+
+func (m *Machine) saveStreamsMember(g *streamsGroup, member *streamsMember, metadata streamsMemberValue) {
+	g.setMetadata(member, metadata)
+	m.appendRecord(consumerGroupRecord(&metadata, keyStreamsGroupMemberMetadata, g.id, member.id))
+}
+
+func (m *Machine) saveStreamsCurrent(g *streamsGroup, member *streamsMember, c streams.Current) {
+	g.setCurrent(member, c)
+	g.lastProgress = m.now
+	m.appendRecord(consumerGroupRecord(&streamsCurrentValue{
+		MemberEpoch: c.Epoch, PreviousMemberEpoch: c.PreviousEpoch, State: int8(c.State),
+		ActiveTasks: currentTaskValues(c.Assigned, streams.Active), ActiveTasksPendingRevocation: currentTaskValues(c.Revoking, streams.Active),
+		StandbyTasks: currentTaskValues(c.Assigned, streams.Standby), StandbyTasksPendingRevocation: currentTaskValues(c.Revoking, streams.Standby),
+		WarmupTasks: currentTaskValues(c.Assigned, streams.Warmup), WarmupTasksPendingRevocation: currentTaskValues(c.Revoking, streams.Warmup),
+	}, keyStreamsGroupCurrentMemberAssignment, g.id, member.id))
+}
+
+func (m *Machine) saveStreamsTarget(g *streamsGroup, member string, a streams.Assignment) {
+	g.target[member] = a
+	values := func(role streams.Role) []targetTasks {
+		return convertAll(a[role].IDs(), func(t kmsg.TaskIDs) targetTasks { return targetTasks{t.SubtopologyID, t.Partitions} })
+	}
+	m.appendRecord(consumerGroupRecord(&streamsTargetMemberValue{values(streams.Active), values(streams.Standby), values(streams.Warmup)},
+		keyStreamsGroupTargetAssignmentMember, g.id, member))
+}
+
+// bumpStreamsGroupEpoch starts a new group epoch with the other fields of metadata.
+func (m *Machine) bumpStreamsGroupEpoch(g *streamsGroup, metadata streamsGroupValue) {
+	metadata.Epoch = g.metadata.Epoch + 1
+	g.metadata, g.lastProgress = metadata, m.now
+	m.appendRecord(consumerGroupRecord(&metadata, keyStreamsGroupMetadata, g.id))
+}
+
+func (m *Machine) saveStreamsAssignmentEpoch(g *streamsGroup) {
+	g.assignmentEpoch, g.assignedAt, g.lastProgress = g.metadata.Epoch, m.nowMs(), m.now
+	m.appendRecord(consumerGroupRecord(&streamsTargetValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt},
+		keyStreamsGroupTargetAssignmentMetadata, g.id))
+}
+
+func (m *Machine) dropStreamsMember(g *streamsGroup, id string) {
+	g.removeMember(id)
+	delete(g.target, id)
+	m.appendRecord(consumerTombstone(keyStreamsGroupCurrentMemberAssignment, g.id, id))
+	m.appendRecord(consumerTombstone(keyStreamsGroupTargetAssignmentMember, g.id, id))
+	m.appendRecord(consumerTombstone(keyStreamsGroupMemberMetadata, g.id, id))
+}
+
+// removeStreamsMember removes a member. The next heartbeat recomputes the target assignment, which
+// an empty group does not need (KAFKA-20442).
+func (m *Machine) removeStreamsMember(g *streamsGroup, member *streamsMember) {
+	if member.metadata.UserEndpoint != nil {
+		g.endpointEpoch++
+	}
+	m.dropStreamsMember(g, member.id)
+	m.bumpStreamsGroupEpoch(g, g.metadata)
+	if g.isEmpty() {
+		g.shutdownRequester = ""
+		g.initialDelay.Clear()
+		m.saveStreamsAssignmentEpoch(g)
+		m.logEvent(g, "group is empty")
+	}
+}
+
+// tombstones returns the tombstones of an empty group, in Kafka's order.
+func (g *streamsGroup) tombstones() []coordinator.Record {
+	return []coordinator.Record{
+		consumerTombstone(keyStreamsGroupTargetAssignmentMetadata, g.id),
+		consumerTombstone(keyStreamsGroupMetadata, g.id),
+		consumerTombstone(keyStreamsGroupTopology, g.id),
+	}
+}
+
+// replayStreamsGroup applies a streams group record during loading.
+func (m *Machine) replayStreamsGroup(p recordKey, value []byte) error {
+	g := m.findStreamsGroup(p.group)
+	switch {
+	case m.loaded:
+		return nil
+	case value == nil:
+		if g != nil {
+			m.replayStreamsTombstone(g, p)
+		}
+		return nil
+	case g == nil:
+		g = newStreamsGroup(p.group)
+	}
+	if err := g.replay(p, value); err != nil {
+		return err
+	}
+	m.groups[g.id] = g
+	return nil
+}
+
+func (m *Machine) replayStreamsTombstone(g *streamsGroup, p recordKey) {
+	switch p.recordType {
+	case keyStreamsGroupMetadata:
+		delete(m.groups, g.id)
+	case keyStreamsGroupMemberMetadata:
+		g.removeMember(p.member)
+	case keyStreamsGroupTargetAssignmentMetadata:
+		g.assignmentEpoch, g.assignedAt = -1, 0
+	case keyStreamsGroupTargetAssignmentMember:
+		delete(g.target, p.member)
+	case keyStreamsGroupCurrentMemberAssignment:
+		if member := g.members[p.member]; member != nil {
+			g.setCurrent(member, streams.Current{Epoch: leaveGroupEpoch, PreviousEpoch: leaveGroupEpoch, State: streams.Stable})
+		}
+	case keyStreamsGroupTopology:
+		g.topology = nil
+	}
+}
+
+// replay applies a non-tombstone record to the group.
+func (g *streamsGroup) replay(p recordKey, value []byte) error {
+	switch p.recordType {
+	case keyStreamsGroupMetadata:
+		return replayValue(value, func(v *streamsGroupValue) { g.metadata = *v })
+	case keyStreamsGroupMemberMetadata:
+		return replayValue(value, func(v *streamsMemberValue) {
+			v.ClientTags = sortedTags(v.ClientTags)
+			g.setMetadata(g.getOrCreateMember(p.member), *v)
+		})
+	case keyStreamsGroupTargetAssignmentMetadata:
+		return replayValue(value, func(v *streamsTargetValue) {
+			g.assignmentEpoch, g.assignedAt = v.AssignmentEpoch, v.AssignmentTimestamp
+		})
+	case keyStreamsGroupTargetAssignmentMember:
+		load := func(values []targetTasks) streams.Tasks {
+			return streams.NewTasks(convertAll(values, func(t targetTasks) kmsg.TaskIDs {
+				return kmsg.TaskIDs{SubtopologyID: t.SubtopologyID, Partitions: t.Partitions}
+			}))
+		}
+		return replayValue(value, func(v *streamsTargetMemberValue) {
+			g.target[p.member] = streams.Assignment{load(v.ActiveTasks), load(v.StandbyTasks), load(v.WarmupTasks)}
+		})
+	case keyStreamsGroupCurrentMemberAssignment:
+		return replayValue(value, func(v *streamsCurrentValue) {
+			g.setCurrent(g.getOrCreateMember(p.member), streams.Current{
+				Epoch: v.MemberEpoch, PreviousEpoch: v.PreviousMemberEpoch, State: streams.MemberState(v.State),
+				Assigned: loadCurrentTasks(v.MemberEpoch, v.ActiveTasks, v.StandbyTasks, v.WarmupTasks),
+				Revoking: loadCurrentTasks(v.MemberEpoch, v.ActiveTasksPendingRevocation, v.StandbyTasksPendingRevocation, v.WarmupTasksPendingRevocation),
+			})
+		})
+	}
+	return replayValue(value, func(v *streamsTopologyValue) { g.topology = loadStreamsTopology(v) })
+}
+
+func convertAll[From, To any](list []From, convert func(From) To) []To {
+	converted := make([]To, len(list))
+	for i := range list {
+		converted[i] = convert(list[i])
+	}
+	return converted
+}
+
+func sortedTags(tags []keyValue) []keyValue {
+	slices.SortStableFunc(tags, func(a, b keyValue) int { return cmp.Compare(a.Key, b.Key) })
+	return tags
+}
+
+func currentTaskValues(a streams.Assignment, role streams.Role) []currentTasks {
+	return convertAll(a[role].IDs(), func(t kmsg.TaskIDs) currentTasks {
+		v := currentTasks{SubtopologyID: t.SubtopologyID, Partitions: t.Partitions}
+		if role == streams.Active {
+			v.AssignmentEpochs = convertAll(t.Partitions, func(p int32) int32 { return a[role][streams.Task{Subtopology: t.SubtopologyID, Partition: p}] })
+		}
+		return v
+	})
+}
+
+// loadCurrentTasks converts task lists in the order of the roles. Active tasks without assignment
+// epochs, which Kafka 4.1 wrote, get the member's epoch.
+func loadCurrentTasks(memberEpoch int32, roles ...[]currentTasks) (a streams.Assignment) {
+	for role, values := range roles {
+		a[role] = streams.Tasks{}
+		for _, v := range values {
+			for i, p := range v.Partitions {
+				var epoch int32
+				if i < len(v.AssignmentEpochs) {
+					epoch = v.AssignmentEpochs[i]
+				} else if streams.Role(role) == streams.Active {
+					epoch = max(0, memberEpoch)
+				}
+				a[role][streams.Task{Subtopology: v.SubtopologyID, Partition: p}] = epoch
+			}
+		}
+	}
+	return a
+}
+
+func newStreamsTopologyValue(t *streams.Topology) *streamsTopologyValue {
+	topic := func(t kmsg.TopicInfo) internalTopicValue {
+		return internalTopicValue{t.Topic, t.NumPartitions, t.ReplicationFactor,
+			convertAll(t.Configs, func(c kmsg.TopicInfoConfig) keyValue { return keyValue{c.Key, c.Value} })}
+	}
+	return &streamsTopologyValue{Epoch: t.Epoch, Subtopologies: convertAll(t.Subtopologies, func(s streams.Subtopology) subtopologyValue {
+		return subtopologyValue{
+			SubtopologyID: s.SubtopologyID, SourceTopics: s.SourceTopics, SourceTopicRegex: s.SourceTopicRegex, RepartitionSinkTopics: s.RepartitionSinkTopics,
+			StateChangelogTopics: convertAll(s.StateChangelogTopics, topic), RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
+			CopartitionGroups: convertAll(s.CopartitionGroups, func(g streams.CopartitionGroup) copartitionGroupValue {
+				return copartitionGroupValue{g.SourceTopics, g.SourceTopicRegex, g.RepartitionSourceTopics}
+			}),
+		}
+	})}
+}
+
+// loadStreamsTopology builds the in-memory form of a topology. It sorts v's subtopologies.
+func loadStreamsTopology(v *streamsTopologyValue) *streamsTopology {
+	topic := func(t internalTopicValue) kmsg.TopicInfo {
+		return kmsg.TopicInfo{Topic: t.Name, NumPartitions: t.Partitions, ReplicationFactor: t.ReplicationFactor,
+			Configs: convertAll(t.TopicConfigs, func(c keyValue) kmsg.TopicInfoConfig { return kmsg.TopicInfoConfig{Key: c.Key, Value: c.Value} })}
+	}
+	slices.SortFunc(v.Subtopologies, func(a, b subtopologyValue) int { return cmp.Compare(a.SubtopologyID, b.SubtopologyID) })
+	t := &streamsTopology{encoded: v.encode([]byte{0, 0}, 0), byID: map[string]*streams.Subtopology{}, readers: map[string][]string{}}
+	t.Topology = &streams.Topology{Epoch: v.Epoch, Subtopologies: convertAll(v.Subtopologies, func(s subtopologyValue) streams.Subtopology {
+		return streams.Subtopology{
+			SubtopologyID: s.SubtopologyID, SourceTopics: s.SourceTopics, SourceTopicRegex: s.SourceTopicRegex, RepartitionSinkTopics: s.RepartitionSinkTopics,
+			StateChangelogTopics: convertAll(s.StateChangelogTopics, topic), RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
+			CopartitionGroups: convertAll(s.CopartitionGroups, func(g copartitionGroupValue) streams.CopartitionGroup {
+				return streams.CopartitionGroup{SourceTopics: g.SourceTopics, SourceTopicRegex: g.SourceTopicRegex, RepartitionSourceTopics: g.RepartitionSourceTopics}
+			}),
+		}
+	})}
+	for i := range t.Subtopologies {
+		s := &t.Subtopologies[i]
+		t.byID[s.SubtopologyID] = s
+		for _, name := range streams.InputTopics(s) {
+			t.readers[name] = append(t.readers[name], s.SubtopologyID)
+		}
+	}
+	return t
+}
+
+func (t *streamsTopology) record(group string) coordinator.Record {
+	return coordinator.Record{Key: encodeConsumerGroupKey(keyStreamsGroupTopology, group), Value: t.encoded}
+}

@@ -1,0 +1,192 @@
+package streams
+
+import (
+	"cmp"
+	"slices"
+)
+
+// AssignorName is the name of the only task assignor.
+const AssignorName = "sticky"
+
+// Member is a member as the assignor sees it.
+type Member struct {
+	// Process identifies the application instance. Its members share a state directory, so at most
+	// one of them can have a task.
+	Process string
+	// Previous is the member's previous target assignment.
+	Previous Assignment
+	// Offsets holds the changelog positions of the local state that the member reported.
+	Offsets map[Task]int64
+}
+
+// Assign returns the target assignment of each member, like Apache Kafka's StickyTaskAssignor. The
+// members' numbers of active tasks differ by at most one. Within that limit, a task stays on its
+// member, or else goes to one that has its state. Each task with a changelog gets up to standbys
+// standby tasks on other processes. The result depends only on the arguments.
+func Assign(t *Topology, c *Configured, members []Member, standbys int) []Assignment {
+	var tasks, stateful []Task
+	for i := range t.Subtopologies {
+		s := &t.Subtopologies[i]
+		for p := range c.Tasks[s.SubtopologyID] {
+			if tasks = append(tasks, Task{s.SubtopologyID, p}); len(s.StateChangelogTopics) > 0 {
+				stateful = append(stateful, Task{s.SubtopologyID, p})
+			}
+		}
+	}
+	if len(members) == 0 {
+		return nil
+	}
+	a := newAssigner(members)
+	a.assignActive(tasks)
+	a.assignStandby(stateful, min(standbys, a.processCount-1), len(tasks))
+	result := make([]Assignment, len(members))
+	for i, m := range a.members {
+		result[i] = m.next
+	}
+	return result
+}
+
+type process struct {
+	members int
+	tasks   Tasks
+}
+
+type assignee struct {
+	*Member
+	process *process
+	next    Assignment
+}
+
+type assigner struct {
+	members      []*assignee
+	processCount int
+	// candidates lists the members that have a task's state, most recent state first.
+	candidates map[Task][]*assignee
+	// A member may have quota tasks, and extra members may have one more.
+	quota, extra int
+}
+
+func newAssigner(members []Member) *assigner {
+	a, processes := &assigner{candidates: map[Task][]*assignee{}}, map[string]*process{}
+	for i := range members {
+		m := &assignee{Member: &members[i], process: processes[members[i].Process]}
+		if m.process == nil {
+			m.process = &process{tasks: Tasks{}}
+			processes[m.Process] = m.process
+		}
+		m.process.members++
+		a.members = append(a.members, m)
+		for _, tasks := range m.Previous {
+			for task := range tasks {
+				a.candidates[task] = append(a.candidates[task], m)
+			}
+		}
+		for task := range m.Offsets {
+			if !m.Previous.Has(task) {
+				a.candidates[task] = append(a.candidates[task], m)
+			}
+		}
+	}
+	for task, list := range a.candidates {
+		slices.SortStableFunc(list, func(x, y *assignee) int {
+			return cmp.Or(cmp.Compare(x.previousRole(task), y.previousRole(task)), cmp.Compare(y.Offsets[task], x.Offsets[task]))
+		})
+	}
+	a.processCount = len(processes)
+	return a
+}
+
+// previousRole returns the task's role in the previous target, or roleCount if it had none.
+func (m *assignee) previousRole(task Task) Role {
+	role := Active
+	for role < roleCount && !m.Previous[role].Has(task) {
+		role++
+	}
+	return role
+}
+
+// setQuota distributes a total number of tasks over the members.
+func (a *assigner) setQuota(total int) {
+	a.quota, a.extra = total/len(a.members), total%len(a.members)
+	for _, m := range a.members {
+		if m.next.Len() > a.quota {
+			a.extra--
+		}
+	}
+}
+
+func (a *assigner) hasCapacity(m *assignee) bool {
+	return m.next.Len() < a.quota || m.next.Len() == a.quota && a.extra > 0
+}
+
+func (a *assigner) assign(m *assignee, role Role, task Task) {
+	if m.next.Len() == a.quota {
+		a.extra--
+	}
+	m.next.add(role, task, 0)
+	m.process.tasks[task] = 0
+}
+
+// assignToCandidate assigns the task to the first member with its state that has capacity and whose
+// previous role is at most maxRole. It reports whether there was one.
+func (a *assigner) assignToCandidate(role Role, task Task, maxRole Role) bool {
+	for _, m := range a.candidates[task] {
+		if m.previousRole(task) <= maxRole && a.hasCapacity(m) && !m.process.tasks.Has(task) {
+			a.assign(m, role, task)
+			return true
+		}
+	}
+	return false
+}
+
+// assignToLeastLoaded assigns the task to the member with the fewest tasks among the processes that
+// do not have it. There must be such a process.
+func (a *assigner) assignToLeastLoaded(role Role, task Task) {
+	var best *assignee
+	for _, m := range a.members {
+		if !m.process.tasks.Has(task) && (best == nil || cmp.Or(
+			cmp.Compare(m.next.Len(), best.next.Len()),
+			cmp.Compare(len(m.process.tasks)*best.process.members, len(best.process.tasks)*m.process.members),
+		) < 0) {
+			best = m
+		}
+	}
+	// Moving state is not worth a difference of one task.
+	for _, m := range a.candidates[task] {
+		if role == Standby && !m.process.tasks.Has(task) && m.next.Len() <= best.next.Len()+1 {
+			best = m
+			break
+		}
+	}
+	a.assign(best, role, task)
+}
+
+func (a *assigner) assignActive(tasks []Task) {
+	a.setQuota(len(tasks))
+	// Going by partition makes a member that loses tasks keep some of each subtopology.
+	slices.SortFunc(tasks, func(x, y Task) int { return cmp.Or(cmp.Compare(x.Partition, y.Partition), compareTasks(x, y)) })
+	for _, maxRole := range []Role{Active, roleCount} {
+		tasks = slices.DeleteFunc(tasks, func(task Task) bool { return a.assignToCandidate(Active, task, maxRole) })
+	}
+	// Going by subtopology spreads each one over the members.
+	slices.SortFunc(tasks, compareTasks)
+	for _, task := range tasks {
+		a.assignToLeastLoaded(Active, task)
+	}
+}
+
+func (a *assigner) assignStandby(tasks []Task, standbys, activeCount int) {
+	a.setQuota(activeCount + standbys*len(tasks))
+	slices.SortFunc(tasks, func(x, y Task) int { return cmp.Or(cmp.Compare(y.Partition, x.Partition), compareTasks(y, x)) })
+	var unassigned []Task
+	for _, task := range tasks {
+		for range standbys {
+			if !a.assignToCandidate(Standby, task, roleCount) {
+				unassigned = append(unassigned, task)
+			}
+		}
+	}
+	for _, task := range unassigned {
+		a.assignToLeastLoaded(Standby, task)
+	}
+}

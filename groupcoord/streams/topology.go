@@ -1,0 +1,286 @@
+// Package streams holds the pure parts of streams groups (KIP-1071): resolving a topology against
+// the existing topics, the sticky task assignor, and the reconciliation of a member with its target
+// assignment. Package groupcoord owns the state and writes the records.
+package streams
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Topology and its parts have the form in which members send them.
+type (
+	Topology         = kmsg.StreamsGroupHeartbeatRequestTopology
+	Subtopology      = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+	CopartitionGroup = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
+	Status           = kmsg.StreamsGroupHeartbeatResponseStatus
+)
+
+// Status codes of StreamsGroupHeartbeat responses.
+const (
+	StaleTopology int8 = iota
+	MissingSourceTopics
+	IncorrectlyPartitionedTopics
+	MissingInternalTopics
+	ShutdownApplication
+	AssignmentDelayed
+	MissingClientTags
+)
+
+// MaxSubtopologies bounds the time that Configure takes. Apache Kafka has no limit.
+const MaxSubtopologies = 2000
+
+// TopicNames returns the sorted names of all topics that t refers to.
+func TopicNames(t *Topology) []string {
+	var names []string
+	for i := range t.Subtopologies {
+		s := &t.Subtopologies[i]
+		names = append(append(names, InputTopics(s)...), s.RepartitionSinkTopics...)
+		for _, changelog := range s.StateChangelogTopics {
+			names = append(names, changelog.Topic)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// InputTopics returns the source and repartition source topics of s.
+func InputTopics(s *Subtopology) []string {
+	names := slices.Clone(s.SourceTopics)
+	for _, t := range s.RepartitionSourceTopics {
+		names = append(names, t.Topic)
+	}
+	return names
+}
+
+// Validate returns an error if t is invalid regardless of the existing topics. The message is meant
+// for a STREAMS_INVALID_TOPOLOGY response.
+func Validate(t *Topology) error {
+	if len(t.Subtopologies) > MaxSubtopologies {
+		return fmt.Errorf("The topology has %d subtopologies; the maximum is %d.", len(t.Subtopologies), MaxSubtopologies)
+	}
+	seen := map[string]bool{}
+	for i := range t.Subtopologies {
+		s := &t.Subtopologies[i]
+		if seen[s.SubtopologyID] {
+			return fmt.Errorf("Subtopology %s is defined twice.", s.SubtopologyID)
+		}
+		seen[s.SubtopologyID] = true
+		if err := validateSubtopology(s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func validateSubtopology(s *Subtopology) error {
+	for _, t := range s.StateChangelogTopics {
+		if t.NumPartitions != 0 {
+			return fmt.Errorf("Changelog topic %s must have an undefined partition count, but it is set to %d.", t.Topic, t.NumPartitions)
+		}
+	}
+	for _, t := range s.RepartitionSourceTopics {
+		if t.NumPartitions < 0 {
+			return fmt.Errorf("Repartition topic %s has a negative partition count.", t.Topic)
+		}
+	}
+	inRange := func(indexes []int16, n int) bool {
+		return !slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= n })
+	}
+	for _, g := range s.CopartitionGroups {
+		if !inRange(g.SourceTopics, len(s.SourceTopics)) || !inRange(g.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
+			return fmt.Errorf("A copartition group of subtopology %s refers to a topic that the subtopology does not have.", s.SubtopologyID)
+		}
+	}
+	return nil
+}
+
+// Configured is a topology resolved against the existing topics.
+type Configured struct {
+	// Status explains why no tasks can be assigned. It is nil if the topology is ready.
+	Status *Status
+	// MissingTopics lists the internal topics to create, with their partition counts.
+	MissingTopics []kmsg.TopicInfo
+	// Partitions holds the partition count of each topic, and Tasks the number of tasks of each
+	// subtopology. They are nil unless the topology is ready.
+	Partitions map[string]int32
+	Tasks      map[string]int32
+}
+
+// Ready reports whether all topics exist with the right partition counts.
+func (c *Configured) Ready() bool { return c.Status == nil }
+
+// HasTask reports whether the topology is ready and includes the task.
+func (c *Configured) HasTask(t Task) bool {
+	return t.Partition >= 0 && t.Partition < c.Tasks[t.Subtopology]
+}
+
+func notReady(code int8, format string, args ...any) *Configured {
+	return &Configured{Status: &Status{StatusCode: code, StatusDetail: fmt.Sprintf(format, args...)}}
+}
+
+// Configure computes the partition counts of the internal topics of a valid topology, like Apache
+// Kafka's InternalTopicManager. existing returns a topic's partition count, or 0 if it does not
+// exist. An error means that the topology is invalid.
+func Configure(t *Topology, existing func(topic string) int32) (*Configured, error) {
+	counts, missing := map[string]int32{}, map[string]bool{}
+	for i := range t.Subtopologies {
+		for _, name := range t.Subtopologies[i].SourceTopics {
+			if counts[name] = existing(name); counts[name] == 0 {
+				missing[name] = true
+			}
+		}
+	}
+	if len(missing) > 0 {
+		return notReady(MissingSourceTopics, "Source topics %s are missing.", summarize(slices.Sorted(maps.Keys(missing)))), nil
+	}
+	if err := countRepartitionTopics(t, counts); err != nil {
+		return nil, err
+	}
+	for i := range t.Subtopologies {
+		for _, g := range t.Subtopologies[i].CopartitionGroups {
+			if problem := enforceCopartitioning(&t.Subtopologies[i], g, counts); problem != "" {
+				return notReady(IncorrectlyPartitionedTopics, "%s", problem), nil
+			}
+		}
+	}
+	c := &Configured{Partitions: counts, Tasks: map[string]int32{}}
+	var internal []kmsg.TopicInfo
+	for i := range t.Subtopologies {
+		s := &t.Subtopologies[i]
+		if c.Tasks[s.SubtopologyID] = maxInputCount(s, counts); c.Tasks[s.SubtopologyID] == 0 {
+			return nil, errors.New("No source topics found for subtopology " + s.SubtopologyID)
+		}
+		for _, changelog := range s.StateChangelogTopics {
+			// A source topic can serve as its table's changelog, and keeps its count.
+			counts[changelog.Topic] = cmp.Or(counts[changelog.Topic], c.Tasks[s.SubtopologyID])
+		}
+		internal = append(append(internal, s.RepartitionSourceTopics...), s.StateChangelogTopics...)
+	}
+	return c.checkInternalTopics(internal, existing), nil
+}
+
+func (c *Configured) checkInternalTopics(internal []kmsg.TopicInfo, existing func(string) int32) *Configured {
+	slices.SortStableFunc(internal, func(a, b kmsg.TopicInfo) int { return cmp.Compare(a.Topic, b.Topic) })
+	var missing []kmsg.TopicInfo
+	var names []string
+	for _, t := range slices.CompactFunc(internal, func(a, b kmsg.TopicInfo) bool { return a.Topic == b.Topic }) {
+		t.NumPartitions = c.Partitions[t.Topic]
+		switch found := existing(t.Topic); {
+		case found == 0:
+			missing, names = append(missing, t), append(names, t.Topic)
+		case found != t.NumPartitions:
+			return notReady(IncorrectlyPartitionedTopics, "Existing topic %s has different number of partitions: expected %d, found %d",
+				t.Topic, t.NumPartitions, found)
+		}
+	}
+	if len(missing) > 0 {
+		c = notReady(MissingInternalTopics, "Internal topics are missing: %s", summarize(names))
+		c.MissingTopics = missing
+	}
+	return c
+}
+
+// summarize lists up to three names.
+func summarize(names []string) string {
+	const listed = 3
+	if len(names) <= listed {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d additional topics", strings.Join(names[:listed], ", "), len(names)-listed)
+}
+
+// maxInputCount returns the largest known partition count of the inputs of s, or 0.
+func maxInputCount(s *Subtopology, counts map[string]int32) (n int32) {
+	for _, name := range s.SourceTopics {
+		n = max(n, counts[name])
+	}
+	for _, t := range s.RepartitionSourceTopics {
+		n = max(n, counts[t.Topic])
+	}
+	return n
+}
+
+// countRepartitionTopics gives each repartition topic without a fixed count the largest count of
+// the inputs of the first subtopology that writes to it.
+func countRepartitionTopics(t *Topology, counts map[string]int32) error {
+	var pending []*Subtopology
+	for i := range t.Subtopologies {
+		pending = append(pending, &t.Subtopologies[i])
+		for _, topic := range t.Subtopologies[i].RepartitionSourceTopics {
+			counts[topic.Topic] = cmp.Or(topic.NumPartitions, counts[topic.Topic])
+		}
+	}
+	for len(pending) > 0 {
+		before := len(pending)
+		pending = slices.DeleteFunc(pending, func(s *Subtopology) (resolved bool) {
+			n := maxInputCount(s, counts)
+			resolved = true
+			for _, sink := range s.RepartitionSinkTopics {
+				counts[sink] = cmp.Or(counts[sink], n)
+				resolved = resolved && counts[sink] > 0
+			}
+			return resolved
+		})
+		if len(pending) == before {
+			return errors.New("Failed to compute number of partitions for all repartition topics. " +
+				"There may be loops in the topology that cannot be resolved.")
+		}
+	}
+	for _, n := range counts {
+		if n == 0 {
+			return errors.New("Failed to compute number of partitions for all repartition topics, " +
+				"because a repartition source topic is never used as a sink topic.")
+		}
+	}
+	return nil
+}
+
+// enforceCopartitioning gives the group's repartition topics without a fixed count the count of its
+// other topics. It returns a description of the conflict if those differ.
+func enforceCopartitioning(s *Subtopology, g CopartitionGroup, counts map[string]int32) string {
+	var sources, fixed, flexible []string
+	for _, i := range g.SourceTopics {
+		sources = append(sources, s.SourceTopics[i])
+	}
+	for _, i := range g.RepartitionSourceTopics {
+		if t := s.RepartitionSourceTopics[i]; t.NumPartitions > 0 {
+			fixed = append(fixed, t.Topic)
+		} else {
+			flexible = append(flexible, t.Topic)
+		}
+	}
+	deciding, n := sources, int32(0)
+	if len(sources) == 0 {
+		deciding = fixed
+	}
+	if slices.ContainsFunc(deciding, func(name string) bool { return counts[name] != counts[deciding[0]] }) {
+		var entries []string
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(deciding))) {
+			entries = append(entries, fmt.Sprintf("%s=%d", name, counts[name]))
+		}
+		return "Following topics do not have the same number of partitions: [{" + strings.Join(entries, ", ") + "}]"
+	}
+	if len(deciding) == 0 {
+		deciding = flexible
+	}
+	for _, name := range deciding {
+		n = max(n, counts[name])
+	}
+	for _, name := range fixed {
+		if counts[name] != n {
+			return fmt.Sprintf("Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.",
+				counts[name], name, n)
+		}
+	}
+	for _, name := range flexible {
+		counts[name] = n
+	}
+	return ""
+}

@@ -1,0 +1,78 @@
+package handlers
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/groupcoord"
+)
+
+// topologyDescriptionNotStored is the TopologyDescriptionStatus of a broker without a topology
+// description plugin (KIP-1331). Mini Kafka cannot load one.
+const topologyDescriptionNotStored = 1
+
+// handleStreamsGroupDescribe serves StreamsGroupDescribe v0-v1.
+func (h *Handlers) handleStreamsGroupDescribe(_ context.Context, r *Request, req *kmsg.StreamsGroupDescribeRequest) Result {
+	resp := kmsg.NewPtrStreamsGroupDescribeResponse()
+	req.Groups = limitDuplicates(req.Groups, identityKey)
+	if !h.Groups.StreamsProtocolEnabled() {
+		resp.Groups = appendGroupErrors(resp.Groups, req.Groups, groupcoord.StreamsDescribeError, kerr.UnsupportedVersion)
+		return Result{Response: resp}
+	}
+	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.Groups)
+	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.StreamsDescribeError, kerr.GroupAuthorizationFailed)
+	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
+	resp.Groups = appendGroupErrors(resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.StreamsDescribeError, kerr.InvalidGroupID)
+	calls := h.Groups.StreamsDescribe(named)
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
+		for i := range resp.Groups {
+			g := &resp.Groups[i]
+			if g.ErrorCode == 0 && !r.canDescribeTopology(g.Topology) {
+				*g = groupcoord.StreamsDescribeError(g.Group, kerr.TopicAuthorizationFailed)
+				g.ErrorMessage = new("The described group uses topics that the client is not authorized to describe.")
+			}
+			if g.ErrorCode == 0 && req.IncludeAuthorizedOperations {
+				g.AuthorizedOperations = r.authorizedOperations(resourceGroup, g.Group, allGroupOperations)
+			}
+			if g.ErrorCode == 0 && req.IncludeTopologyDescription {
+				g.TopologyDescriptionStatus = topologyDescriptionNotStored
+			}
+		}
+		return resp
+	}}
+}
+
+// canDescribeTopology reports whether the client may describe every topic of t, which may be nil.
+func (r *Request) canDescribeTopology(t *kmsg.StreamsGroupDescribeResponseGroupTopology) bool {
+	if t == nil || r.auth == nil {
+		return true
+	}
+	for _, s := range t.Subtopologies {
+		names := slices.Concat(s.SourceTopics, s.RepartitionSinkTopics)
+		for _, topic := range slices.Concat(s.StateChangelogTopics, s.RepartitionSourceTopics) {
+			names = append(names, topic.Topic)
+		}
+		if slices.ContainsFunc(names, func(name string) bool { return !r.authorizeUnaudited(opDescribe, resourceTopic, name) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// handleTopologyDescriptionUpdate serves StreamsGroupTopologyDescriptionUpdate v0 (KIP-1331) as
+// Apache Kafka does without a plugin. Clients send it only if a heartbeat response asks for it.
+func (h *Handlers) handleTopologyDescriptionUpdate(_ context.Context, r *Request, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) Result {
+	resp := kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateResponse()
+	switch resp.ErrorCode = kerr.UnsupportedVersion.Code; {
+	case !h.Groups.StreamsProtocolEnabled():
+	case !r.Authorize(opRead, resourceGroup, req.Group):
+		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code
+	default:
+		resp.ErrorMessage = new("The broker has no streams group topology description plugin configured.")
+	}
+	return Result{Response: resp}
+}

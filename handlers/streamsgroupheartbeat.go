@@ -1,0 +1,120 @@
+package handlers
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/groupcoord"
+	"minikafka/groupcoord/streams"
+	"minikafka/metadata"
+)
+
+// handleStreamsGroupHeartbeat serves StreamsGroupHeartbeat v0-v1 (KIP-1071).
+func (h *Handlers) handleStreamsGroupHeartbeat(_ context.Context, r *Request, req *kmsg.StreamsGroupHeartbeatRequest) Result {
+	if errResp := h.checkStreamsHeartbeat(r, req); errResp != nil {
+		return Result{Response: errResp}
+	}
+	call := h.Groups.StreamsGroupHeartbeat(groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}, req)
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		result, e := groupcoord.Wait[groupcoord.StreamsHeartbeatResult](ctx, call)
+		if e != nil {
+			return groupcoord.StreamsHeartbeatError(e, "")
+		}
+		for i := range result.Response.Status {
+			if status := &result.Response.Status[i]; status.StatusCode == streams.MissingInternalTopics {
+				status.StatusDetail += h.createStreamsTopics(ctx, r, result.MissingTopics)
+			}
+		}
+		return result.Response
+	}}
+}
+
+// checkStreamsHeartbeat returns an error response, or nil if the request may go to the coordinator.
+func (h *Handlers) checkStreamsHeartbeat(r *Request, req *kmsg.StreamsGroupHeartbeatRequest) *kmsg.StreamsGroupHeartbeatResponse {
+	switch {
+	case !h.Groups.StreamsProtocolEnabled():
+		return groupcoord.StreamsHeartbeatError(kerr.UnsupportedVersion, "")
+	case !r.Authorize(opRead, resourceGroup, req.Group):
+		return groupcoord.StreamsHeartbeatError(kerr.GroupAuthorizationFailed, "")
+	case req.Topology == nil:
+		return groupcoord.CheckStreamsHeartbeat(req)
+	}
+	names := streams.TopicNames(req.Topology)
+	var internal, invalid []string
+	for _, name := range names {
+		if isInternalTopic(name) || name == metadataTopic {
+			internal = append(internal, name)
+		} else if metadata.CheckTopicName(name) != nil {
+			invalid = append(invalid, name)
+		}
+	}
+	switch {
+	case len(internal) > 0:
+		return groupcoord.StreamsHeartbeatError(kerr.StreamsInvalidTopology,
+			"Use of Kafka internal topics "+strings.Join(internal, ",")+" in a Kafka Streams topology is prohibited.")
+	case len(invalid) > 0:
+		return groupcoord.StreamsHeartbeatError(kerr.StreamsInvalidTopology, "Topic names "+strings.Join(invalid, ",")+" are not valid topic names.")
+	}
+	if _, denied := r.splitByAuthorization(opDescribe, resourceTopic, names); len(denied) > 0 {
+		return groupcoord.StreamsHeartbeatError(kerr.TopicAuthorizationFailed, "")
+	}
+	return groupcoord.CheckStreamsHeartbeat(req)
+}
+
+// streamsCreateTimeout limits how long a heartbeat waits for the creation of internal topics. The
+// next heartbeat retries.
+const streamsCreateTimeout = 2 * time.Second
+
+// createStreamsTopics creates a topology's internal topics with the client's permissions. It returns
+// the text to append to the MISSING_INTERNAL_TOPICS status, which is empty on success. Kafka creates
+// them in the background and reports a failure in a later response.
+func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing []kmsg.TopicInfo) string {
+	create := kmsg.NewPtrCreateTopicsRequest()
+	create.Version, create.TimeoutMillis = 7, int32(streamsCreateTimeout.Milliseconds())
+	_, defaultReplicationFactor := autoCreateDefaults(h.Config())
+	for _, t := range missing {
+		c := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
+		if c.ReplicationFactor == -1 {
+			c.ReplicationFactor = defaultReplicationFactor
+		}
+		for _, config := range t.Configs {
+			c.Configs = append(c.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config.Key, Value: &config.Value})
+		}
+		create.Topics = append(create.Topics, c)
+	}
+	var denied []kmsg.CreateTopicsResponseTopic
+	var detail string
+	if create.Topics, denied = r.authorizeTopicCreations(create.Topics, nil); len(denied) > 0 {
+		var names []string
+		for _, t := range denied {
+			names = append(names, t.Topic)
+		}
+		detail = "; Unauthorized to CREATE on topics " + strings.Join(names, ", ") + "."
+	}
+	if len(create.Topics) == 0 {
+		return detail
+	}
+	ctx, cancel := context.WithTimeout(ctx, streamsCreateTimeout)
+	defer cancel()
+	resp, err := callController[*kmsg.CreateTopicsResponse](r.controllerContext(ctx), h.Controller, create)
+	if err != nil {
+		return detail + "; Creation failed: " + h.controllerError("CreateTopics", err).Code.Description
+	}
+	var failures []string
+	for _, t := range resp.Topics {
+		if e := kerr.TypedErrorForCode(t.ErrorCode); e != nil && t.ErrorCode != kerr.TopicAlreadyExists.Code {
+			failures = append(failures, t.Topic+" ("+*cmp.Or(t.ErrorMessage, &e.Description)+")")
+		}
+	}
+	if len(failures) > 0 {
+		slices.Sort(failures)
+		detail += "; Creation failed: " + strings.Join(failures[:min(len(failures), 3)], ", ") + "."
+	}
+	return detail
+}
