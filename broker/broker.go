@@ -23,6 +23,7 @@ import (
 	"minikafka/handlers"
 	"minikafka/internal/loggers"
 	"minikafka/internal/membudget"
+	"minikafka/internal/telemetry"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -88,12 +89,13 @@ type Broker struct {
 	// credentials and delegation tokens.
 	credentialSource atomic.Pointer[func() *metadata.Image]
 
-	http     *httpserver.Server
-	testAPI  *testapi.API // Nil unless the test API is enabled.
-	progress startupProgress
-	health   healthState
-	tasks    taskRunner
-	history  historyRecorder
+	http      *httpserver.Server
+	testAPI   *testapi.API // Nil unless the test API is enabled.
+	progress  startupProgress
+	health    healthState
+	tasks     taskRunner
+	history   historyRecorder
+	telemetry *telemetry.Manager
 
 	fatalOnce sync.Once
 	stopOnce  sync.Once
@@ -111,7 +113,7 @@ func New(o Options) (*Broker, error) {
 		return nil, err
 	}
 	b.audit = security.NewAuditLogger(b.logger(loggers.Authorizer), o.Clock.Now)
-	b.history = newHistoryRecorder(o.Config)
+	b.history, b.telemetry = newHistoryRecorder(o.Config), telemetry.NewManager(o.Config)
 	b.events = eventlog.New(o.Logger, o.Clock, b.history.timeline)
 	b.quotas = security.NewQuotas(o.Config)
 	budget := membudget.Current()
@@ -254,7 +256,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.trackInitialCatchUp)
 	h.HealthSnapshot, h.History, h.ShareFetch = b.healthSnapshot, b.history.query, b.shareFetch
-	b.handlers = h
+	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
+	b.handlers, h.Telemetry = h, b.telemetry
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
 		ResponseMemory: h.EstimateResponseBytes, AwaitElection: b.partitions.AwaitElection,

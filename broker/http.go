@@ -12,6 +12,7 @@ import (
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
 	"minikafka/controller"
+	"minikafka/internal/telemetry"
 )
 
 // startHTTP starts the HTTP server, if one is configured. It starts before the logs are loaded and
@@ -57,6 +58,9 @@ func (b *Broker) metricSources() metrics.Sources {
 	s := metrics.Sources{
 		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(), UnappliedConfigs: b.unappliedConfigs.Load(),
 		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.healthReport, ConfigReload: b.reloader.currentStatus(),
+	}
+	if b.telemetry.Enabled() {
+		s.ClientTelemetry = func() ([]telemetry.Series, int64) { return b.telemetry.Series(b.opts.Clock.Now()) }
 	}
 	s.Memory = b.txnBudget.AppendUsage(b.groupBudget.AppendUsage(s.Network.Memory))
 	if current == phaseLoadingPartitions || current == phaseRunning {

@@ -262,6 +262,10 @@ var definitionIndex = sync.OnceValue(func() *[4]map[string]*Definition {
 			byName[TopicScope][r.topic.Name] = r.topic
 		}
 	}
+	for name, doc := range clientMetricsConfigDocs {
+		r := byName[ClientMetricsScope][name]
+		r.Support, r.Doc = Applied, doc
+	}
 	for _, r := range byName[GroupScope] {
 		if doc := groupOnlyConfigDocs[r.Name]; doc != "" {
 			r.Support, r.Doc = Applied, doc

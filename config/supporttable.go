@@ -80,8 +80,6 @@ var supportRules = []supportRule{
 	irrelevant("transaction.abort.timed.out.transaction.cleanup.interval.ms", "transactions are aborted when they time out, without a periodic scan"),
 	irrelevant("replication.quota.window.* alter.log.dirs.replication.quota.window.*", "replication throttles do not use sample windows"),
 	irrelevant("metric.reporters kafka.metrics.* metrics.*", "there is no JMX and there are no reporter plugins; metrics are served at /metrics"),
-	irrelevant("telemetry.max.bytes", noTelemetry),
-	irrelevant("interval.ms match metrics", noTelemetry).in(ClientMetricsScope),
 	irrelevant("ssl.protocol", "ssl.enabled.protocols selects the TLS versions"),
 	irrelevant("ssl.secure.random.implementation", "TLS uses the operating system's random number generator"),
 	irrelevant("sasl.kerberos.*", "it applies only to GSSAPI, which is rejected in sasl.enabled.mechanisms"),
@@ -94,7 +92,6 @@ var supportRules = []supportRule{
 
 // Reasons that several rules share.
 const (
-	noTelemetry     = "client telemetry (KIP-714) is not collected, as in Apache Kafka without a telemetry plugin"
 	noTieredStorage = "it applies only to tiered storage, which cannot be enabled"
 )
 

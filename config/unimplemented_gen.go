@@ -120,7 +120,6 @@ var generatedConfigs = []Definition{
 	unimplementedBrokerConfig("ssl.provider", String, null, PerBroker, nil),
 	unimplementedBrokerConfig("ssl.secure.random.implementation", String, null, PerBroker, nil),
 	unimplementedBrokerConfig("ssl.trustmanager.algorithm", String, "PKIX", PerBroker, nil),
-	unimplementedBrokerConfig("telemetry.max.bytes", Int, "1048576", ReadOnly, Range{1, unbounded}),
 	unimplementedBrokerConfig("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, "10000", ReadOnly, Range{1, unbounded}),
 	unimplementedBrokerConfig("transaction.two.phase.commit.enable", Boolean, "false", ReadOnly, nil),
 	groupConfig("consumer.assignment.interval.ms", Int, "1000", Range{0, unbounded}),

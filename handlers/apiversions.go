@@ -25,6 +25,9 @@ func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.Ap
 	}
 	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(h.APIs))
 	for _, a := range h.APIs {
+		if isTelemetryAPI(a.Key) && !h.Telemetry.Enabled() {
+			continue
+		}
 		k := kmsg.NewApiVersionsResponseApiKey()
 		k.ApiKey, k.MinVersion, k.MaxVersion = a.Key, a.AdvertisedMin, a.Max
 		resp.ApiKeys = append(resp.ApiKeys, k)

@@ -14,6 +14,7 @@ import (
 	"minikafka/internal/history"
 	"minikafka/internal/loggers"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/telemetry"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -114,6 +115,7 @@ type Handlers struct {
 	// MirrorStatus returns the status of the read-only partitions that this broker leads. It may be
 	// nil.
 	MirrorStatus func() mirrorspec.Status
+	Telemetry    *telemetry.Manager // Nil on a controller listener.
 	// History returns the broker's recent samples or events. It may be nil.
 	History func(history.Query) *history.Result
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,

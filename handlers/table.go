@@ -18,6 +18,7 @@ type Request struct {
 	Listener string // Listener name; responses advertise this listener's endpoints.
 	// ClientHost is the client's address in Kafka's format, such as "/127.0.0.1".
 	ClientHost      string
+	RemoteAddress   string // The client's host:port.
 	AutoAddress     *AutoAdvertisedAddress
 	Principal       string // Principal identifies the client, for example "User:ANONYMOUS".
 	AuthMethod      security.AuthMethod
@@ -247,6 +248,8 @@ var Table = []API{
 	withMemoryPool(PoolCoordinator, newAPI(kmsg.ListTransactions, 0, 2, maxShortListElements, (*Handlers).handleListTransactions, requireACLs(resourceTransactionalID, opDescribe))),
 	newAPI(kmsg.ConsumerGroupHeartbeat, 0, 1, maxPartitions, (*Handlers).handleConsumerGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),
 	withMemoryPool(PoolCoordinator, newAPI(kmsg.ConsumerGroupDescribe, 0, 1, maxGroups, (*Handlers).handleConsumerGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
+	newAPI(kmsg.GetTelemetrySubscriptions, 0, 0, maxShortListElements, (*Handlers).handleGetTelemetrySubscriptions, noACLRequired),
+	newAPI(kmsg.PushTelemetry, 0, 0, maxShortListElements, (*Handlers).handlePushTelemetry, noACLRequired),
 	withClusterACL(newAPI(kmsg.ListConfigResources, 0, 1, maxShortListElements, (*Handlers).handleListConfigResources), opDescribeConfigs),
 	newAPI(kmsg.DescribeTopicPartitions, 0, 0, maxTopics, (*Handlers).handleDescribeTopicPartitions, requireACLs(resourceTopic, opDescribe)),
 	newAPI(kmsg.ShareGroupHeartbeat, 1, 1, maxTopics, (*Handlers).handleShareGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),

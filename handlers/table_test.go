@@ -69,6 +69,7 @@ func TestAPITableIsSortedAndMatchesKafkaVersions(t *testing.T) {
 	// Versions added between Kafka 4.3.1 and 4.4.
 	kafka[18], kafka[28], kafka[42] = [2]int16{0, 5}, [2]int16{0, 6}, [2]int16{0, 3}
 	kafka[88], kafka[89] = [2]int16{0, 1}, [2]int16{0, 1}
+	kafka[71], kafka[72] = [2]int16{0, 0}, [2]int16{0, 0} // Advertised only with a telemetry plugin.
 	last := int16(-1)
 	for _, a := range Table {
 		require.Greater(t, a.Key, last, "%s: keep the table sorted, each key once", kmsg.NameForKey(a.Key))
@@ -77,13 +78,6 @@ func TestAPITableIsSortedAndMatchesKafkaVersions(t *testing.T) {
 		require.GreaterOrEqual(t, a.Min, a.AdvertisedMin)
 		require.Positive(t, a.MaxElements)
 		require.GreaterOrEqual(t, kmsg.RequestForKey(a.Key).MaxVersion(), a.Max)
-	}
-}
-
-func TestClientTelemetryAPIsAreNotServed(t *testing.T) {
-	for _, key := range []int16{71, 72} {
-		_, ok := Lookup(key)
-		require.False(t, ok)
 	}
 }
 

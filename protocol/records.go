@@ -152,6 +152,13 @@ func (b Batch) IterateBuffered(maxBytes int) RecordIterator {
 	return it
 }
 
+// Decompress returns the decompressed form of a payload that is not a record batch. It returns
+// ErrTooLarge if that exceeds maxBytes, and waits if too many payloads are being decompressed.
+func Decompress(codec Codec, payload []byte, maxBytes int) ([]byte, error) {
+	defer acquireDecompressPermit(codec, payload, maxBytes)()
+	return decompressBody(codec, payload, maxBytes)
+}
+
 // decompressBody returns the decompressed body of a batch, or ErrTooLarge if it exceeds maxBytes.
 func decompressBody(codec Codec, body []byte, maxBytes int) ([]byte, error) {
 	// The snappy decoder allocates a full block before the stream's limit applies.

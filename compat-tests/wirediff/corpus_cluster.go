@@ -92,6 +92,7 @@ func corpus() []scenario {
 		{"streams-lifecycle", streamsLifecycleScenario},
 		{"streams-topics", streamsTopicsScenario},
 		{"streams-migration", streamsMigrationScenario},
+		{"telemetry", telemetryScenario},
 		// Must be last because it unregisters the broker.
 		{"unregister", unregisterScenario},
 	}

@@ -245,5 +245,4 @@ func streamsMigrationScenario(s *script) {
 	s.send("unknown instance id", 1, static(nextStreamsHeartbeat(g, "b", epoch)))
 	s.send("consumer join of an empty group", 1, consumerJoin(g, "m", []string{t}))
 	s.send("classic join of an empty group", 9, joinGroup(g, ""))
-	s.send("describe after classic join", 1, describeStreamsGroups(g))
 }

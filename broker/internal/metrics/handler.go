@@ -23,6 +23,7 @@ import (
 	"minikafka/health"
 	"minikafka/internal/limit"
 	"minikafka/internal/membudget"
+	"minikafka/internal/telemetry"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -50,6 +51,9 @@ type Sources struct {
 	UnappliedConfigs int64
 	ConfigReload     *ConfigReload
 	Tasks            []health.Metric // The series of the background tasks.
+	// ClientTelemetry returns the series that clients pushed and the number of dropped data points.
+	// It is nil if client telemetry is disabled.
+	ClientTelemetry func() ([]telemetry.Series, int64)
 	// Health evaluates the health model. It returns promptly once ctx is done.
 	Health func(ctx context.Context) *health.Report
 }

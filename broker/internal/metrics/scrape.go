@@ -12,6 +12,7 @@ import (
 
 	"minikafka/groupcoord"
 	"minikafka/health"
+	"minikafka/internal/telemetry"
 	"minikafka/metadata"
 	"minikafka/replication"
 	"minikafka/sharecoord"
@@ -53,6 +54,9 @@ type scrape struct {
 	health   *health.Report
 	// shareState holds the share partitions that this broker coordinates.
 	shareState sharecoord.Summary
+
+	clientSeries        []telemetry.Series
+	droppedClientPoints int64
 	// now and baseline hold the cumulative counters at present and one to two minutes ago.
 	now, baseline counterSample
 
@@ -103,6 +107,9 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 	s.health = s.Health(healthCtx)
 	if s.Controller != nil {
 		s.now.quorum = s.Controller.Metrics()
+	}
+	if s.ClientTelemetry != nil {
+		s.clientSeries, s.droppedClientPoints = s.ClientTelemetry()
 	}
 	if s.Partitions == nil {
 		return s

@@ -34,7 +34,7 @@ type metric struct {
 // kafka_exporter, and jmx_exporter with the common rules for Apache Kafka; other names start with
 // minikafka_. docs/reference/metrics.md is generated from this table.
 func metricTable() []metric {
-	return slices.Concat(healthMetrics(), brokerMetrics(), clusterMetrics(), shareCoordinatorMetrics(), sharePartitionMetrics(), requestMetrics(), taskMetrics())
+	return slices.Concat(healthMetrics(), brokerMetrics(), clusterMetrics(), shareCoordinatorMetrics(), sharePartitionMetrics(), requestMetrics(), taskMetrics(), telemetryMetrics())
 }
 
 // exportedNames returns the names under which m is exported. Strimzi's jmx_exporter rules drop the

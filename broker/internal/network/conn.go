@@ -361,7 +361,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		return handlers.Result{Response: c.handleSASLRequest(req)}, nil
 	}
 	result := c.group.dispatch.Serve(ctx, api, &handlers.Request{
-		Header: h, Listener: c.listener, ClientHost: c.host, AutoAddress: c.advertised, Principal: c.principal, AuthMethod: c.authMethod(), Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
+		Header: h, Listener: c.listener, ClientHost: c.host, RemoteAddress: c.remote, AutoAddress: c.advertised, Principal: c.principal, AuthMethod: c.authMethod(), Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
 		Software: &c.software, Actions: &c.delayedActions, Size: c.frames.frameLen - frameSizeBytes,
 	}, req)
 	if result.Throttle > 0 {
