@@ -256,13 +256,13 @@ func (f *migrationChecker) checkGroups(a *adminClient) error {
 	return nil
 }
 
-// checkGroupTypes reports streams groups, which Mini Kafka does not support.
+// checkGroupTypes reports the number of groups of each type.
 func (f *migrationChecker) checkGroupTypes(groups []kmsg.ListGroupsResponseGroup) {
-	consumer, share := 0, 0
+	consumer, share, streams := 0, 0, 0
 	for _, g := range groups {
 		switch strings.ToLower(g.GroupType) {
 		case "streams":
-			f.reportBlocker("%s is a streams group, which Mini Kafka does not support: switch its members to a consumer group and delete it", g.Group)
+			streams++
 		case "share":
 			share++
 		default:
@@ -272,6 +272,9 @@ func (f *migrationChecker) checkGroupTypes(groups []kmsg.ListGroupsResponseGroup
 	f.reportOK("%d consumer groups", consumer)
 	if share > 0 {
 		f.reportOK("%d share groups", share)
+	}
+	if streams > 0 {
+		f.reportOK("%d streams groups", streams)
 	}
 }
 

@@ -87,14 +87,13 @@ func TestMigrateCheckRequiresCommonControllerAddress(t *testing.T) {
 	}
 }
 
-func TestMigrateCheckRejectsOnlyStreamsGroups(t *testing.T) {
+func TestMigrateCheckAcceptsAllGroupTypes(t *testing.T) {
 	var out bytes.Buffer
 	f := &migrationChecker{commandLine: &commandLine{out: bufio.NewWriter(&out)}}
 	f.checkGroupTypes([]kmsg.ListGroupsResponseGroup{{Group: "a", GroupType: "classic"}, {Group: "b", GroupType: "share"}, {Group: "c", GroupType: "Streams"}, {Group: "d"}})
 	require.NoError(t, f.out.Flush())
-	require.Equal(t, 1, f.blockers)
-	require.Contains(t, out.String(), "STOP  c is a streams group")
-	require.Contains(t, out.String(), "ok    2 consumer groups\nok    1 share groups\n")
+	require.Zero(t, f.blockers)
+	require.Contains(t, out.String(), "ok    2 consumer groups\nok    1 share groups\nok    1 streams groups\n")
 }
 
 func TestMigrateCheckRejectsTieredStorage(t *testing.T) {
