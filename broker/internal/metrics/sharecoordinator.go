@@ -21,7 +21,7 @@ func (s *scrape) collectGroupTypes() {
 	if s.Groups == nil {
 		return
 	}
-	for _, name := range []string{"classic", "consumer", "share"} {
+	for _, name := range []string{"classic", "consumer", "share", "streams"} {
 		s.writeInt("{"+formatLabel("protocol", name)+"} ", int64(s.groups.Types[name]))
 	}
 }
