@@ -147,6 +147,7 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 
 	maps.Copy(m, scrapeOptionalFeatures(t))
 	maps.Copy(m, scrapeTaskMetrics(t))
+	maps.Copy(m, scrapeClientDrivenMetrics(t))
 	var missing []string
 	for _, name := range metrics.Names() {
 		found := strings.Contains(name, "_linux_") // /proc/self/io is not available on every host.

@@ -1,9 +1,10 @@
 package broker_test
 
 import (
-	"io"
-	"net/http"
-	"regexp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,30 +28,37 @@ func TestClientTelemetryIsAdvertisedOnlyIfEnabled(t *testing.T) {
 	}
 }
 
-func TestClientTelemetryIsExported(t *testing.T) {
-	b := brokertest.Start(t, "minikafka.client.telemetry.enable=true", "minikafka.http.listeners=127.0.0.1:0")
+// scrapeClientDrivenMetrics returns the metrics of a broker with a share consumer and a client that
+// pushes telemetry.
+func scrapeClientDrivenMetrics(t *testing.T) (m map[string]float64) {
+	t.Helper()
+	b := brokertest.Start(t, "minikafka.client.telemetry.enable=true", "minikafka.http.listeners=127.0.0.1:0",
+		"offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")
+	b.CreateTopic("t", 1)
 	admin, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DisableClientMetrics())
 	require.NoError(t, err)
 	t.Cleanup(admin.Close)
 	resp, err := (&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeClientMetrics, ResourceName: "all",
-		Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "metrics", Value: new("*")}, {Name: "interval.ms", Value: new("100")}},
+		Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "metrics", Value: new("org.apache.kafka.")}, {Name: "interval.ms", Value: new("100")}},
 	}}}).RequestWith(t.Context(), admin)
 	require.NoError(t, err)
 	require.Zero(t, resp.Resources[0].ErrorCode)
 
-	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ClientID("shop"), kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation())
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ClientID("shop"), kgo.DefaultProduceTopic("t"), kgo.ShareGroup("workers"), kgo.ConsumeTopics("t"))
 	require.NoError(t, err)
-	t.Cleanup(producer.Close)
-	pushed := regexp.MustCompile(`(?m)^minikafka_client_telemetry_total\{metric="org\.apache\.kafka\.[a-z.]*connection\.creation\.total",client_id="shop",.* [1-9]`)
-	require.Eventually(t, func() bool {
-		_ = producer.ProduceSync(t.Context(), kgo.StringRecord("v"))
-		resp, err := http.Get("http://" + b.HTTPAddress() + "/metrics") //nolint:noctx // Eventually has the deadline.
-		if err != nil {
-			return false
-		}
-		defer func() { _ = resp.Body.Close() }()
-		body, _ := io.ReadAll(resp.Body)
-		return pushed.Match(body)
-	}, time.Minute, 50*time.Millisecond)
+	t.Cleanup(client.Close)
+	has := func(prefix string) bool {
+		return slices.ContainsFunc(slices.Collect(maps.Keys(m)), func(series string) bool { return strings.HasPrefix(series, prefix) })
+	}
+	for deadline := time.Now().Add(time.Minute); !has("minikafka_client_telemetry_total{") || !has("minikafka_client_telemetry_value{") ||
+		!has("minikafka_share_group_lag{") || !has("kafka_server_sharepartitionmetrics_inflightmessagecount{"); m = scrapeMetrics(t, b.Broker) {
+		require.True(t, time.Now().Before(deadline), "the clients have no series")
+		require.NoError(t, client.ProduceSync(t.Context(), kgo.StringRecord("v")).FirstErr())
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		client.PollFetches(ctx)
+		<-ctx.Done()
+		cancel()
+	}
+	return m
 }

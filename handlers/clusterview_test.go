@@ -185,7 +185,7 @@ func TestApiVersionsListsAPIsAndFeatures(t *testing.T) {
 		return resp.(*kmsg.ApiVersionsResponse)
 	}
 	resp := send(4, nil)
-	require.Len(t, resp.ApiKeys, len(Table))
+	require.Len(t, resp.ApiKeys, len(Table)-2, "all but the telemetry APIs")
 	require.Len(t, resp.SupportedFeatures, 7)
 	require.Len(t, resp.FinalizedFeatures, 2)
 	require.EqualValues(t, 77, resp.FinalizedFeaturesEpoch)

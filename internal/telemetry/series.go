@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -41,7 +42,8 @@ func label(s string) string {
 	return strings.Clone(strings.ToValidUTF8(s[:min(len(s), maxLabelBytes)], ""))
 }
 
-// store replaces an instance's series with those of its latest push.
+// store applies a push. Gauges that it omits are removed. Counters are kept, because a client may omit
+// a delta of zero.
 func (m *Manager) store(in *instance, points []point, dropped int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -51,11 +53,12 @@ func (m *Manager) store(in *instance, points []point, dropped int) {
 	if m.seriesCount+len(points) > MaxSeries {
 		m.expire(in.lastRequest)
 	}
+	m.seriesCount -= len(in.series)
 	previous := in.series
-	m.seriesCount -= len(previous)
-	in.series = map[seriesKey]float64{}
+	in.series = maps.Collect(maps.All(previous))
+	maps.DeleteFunc(in.series, func(k seriesKey, _ float64) bool { return !k.counter })
 	for _, p := range points {
-		if m.seriesCount+len(in.series) == MaxSeries {
+		if _, exists := in.series[p.seriesKey]; !exists && len(in.series) >= min(MaxSeriesPerInstance, MaxSeries-m.seriesCount) {
 			dropped++
 			continue
 		}

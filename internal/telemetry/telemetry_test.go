@@ -62,11 +62,12 @@ func TestPushAccumulatesRequestedMetricsUntilExpiry(t *testing.T) {
 	require.Nil(t, push(2, 0, deltaCounter("p.sent", 3, "t")))
 	require.Equal(t, kerr.ThrottlingQuotaExceeded, push(2, 0, deltaCounter("p.sent", 100, "t")))
 	require.Nil(t, push(3, 0, append(deltaCounter("p.sent", 4, "t"), deltaCounter("other", 1, "t")...)))
+	require.Nil(t, push(4, 0, deltaCounter("other", 1, "t")), "an omitted counter is kept")
 	require.Nil(t, subscribe(m, "my-app")(2, 0, deltaCounter("p.sent", 1, "t")), "the pattern must match the whole client ID")
 	series, _ := m.Series(time.Unix(3, 0))
 	require.Len(t, series, 1)
 	require.Equal(t, Series{"app-1", series[0].InstanceID, "p.sent", "topic=t", true, 7}, series[0])
-	series, _ = m.Series(time.Unix(63, 0))
+	series, _ = m.Series(time.Unix(64, 0))
 	require.Empty(t, series)
 	require.Zero(t, m.seriesCount)
 }
