@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -118,22 +119,62 @@ type HangingTransaction struct {
 // last write is older than minAge. Partitions without a leader are skipped. A transaction whose ID
 // the principal may not describe looks untracked, so minAge should be DefaultHangingAge.
 func (c *Cluster) HangingTransactions(ctx context.Context, minAge time.Duration, topics ...string) ([]HangingTransaction, error) {
-	m, err := c.Metadata(ctx, topics...)
-	if err := cmp.Or(err, m.Topics.Error()); err != nil {
+	set, err := c.transactionCandidates(ctx, topics)
+	if err != nil {
 		return nil, err
 	}
-	set := kadm.TopicsSet{}
-	m.Topics.EachPartition(func(p kadm.PartitionDetail) {
-		if p.Leader >= 0 {
-			set.Add(p.Topic, p.Partition)
-		}
-	})
 	open, err := c.openTransactions(ctx, set)
 	open = slices.DeleteFunc(open, func(t HangingTransaction) bool { return time.Since(time.UnixMilli(t.LastTimestamp)) < minAge })
 	if err != nil || len(open) == 0 {
 		return open, err
 	}
 	return c.untrackedTransactions(ctx, open)
+}
+
+// transactionCandidates returns the partitions of topics, or of all topics, that may have an open
+// transaction or whose producers cannot be described. Partitions without a leader are skipped.
+func (c *Cluster) transactionCandidates(ctx context.Context, topics []string) (kadm.TopicsSet, error) {
+	set := kadm.TopicsSet{}
+	if len(topics) > 0 {
+		m, err := c.Metadata(ctx, topics...)
+		m.Topics.EachPartition(func(p kadm.PartitionDetail) {
+			if p.Leader >= 0 {
+				set.Add(p.Topic, p.Partition)
+			}
+		})
+		return set, cmp.Or(err, m.Topics.Error())
+	}
+	// With 10,000 topics, querying the leaders directly is several times faster than kadm.
+	all, err := c.TopicSummaries(ctx, "", true)
+	var mu sync.Mutex
+	forEachLeader(all, func(leader int32, led []ledPartitions, _ map[string]*Topic) {
+		req := kmsg.NewPtrDescribeProducersRequest()
+		req.Topics = make([]kmsg.DescribeProducersRequestTopic, len(led))
+		for i, t := range led {
+			req.Topics[i].Topic, req.Topics[i].Partitions = t.topic, t.partitions
+		}
+		resp, ok := c.tryRequest(ctx, leader, req).(*kmsg.DescribeProducersResponse)
+		mu.Lock()
+		defer mu.Unlock()
+		if !ok {
+			for _, t := range led {
+				set.Add(t.topic, t.partitions...)
+			}
+			return
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if p.ErrorCode != 0 || slices.ContainsFunc(p.ActiveProducers, hasOpenTransaction) {
+					set.Add(t.Topic, p.Partition)
+				}
+			}
+		}
+	})
+	return set, err
+}
+
+func hasOpenTransaction(p kmsg.DescribeProducersResponseTopicPartitionActiveProducer) bool {
+	return p.CurrentTxnStartOffset >= 0
 }
 
 // openTransactions returns the transactions that are open on the given partitions.

@@ -1,6 +1,5 @@
 // Measures the console's click-to-paint latency on a cluster with many topics.
 // Usage: node clicks.mjs [TOPICS [NODES]]. Needs bin/minikafka (make build) and chromium.
-import assert from 'node:assert/strict'
 import { loadavg } from 'node:os'
 import { withHarness } from './tests/harness.mjs'
 
@@ -43,14 +42,8 @@ const measureClick = ([selector, name, text]) => new Promise((done, fail) => {
   poll()
 })
 
-await withHarness({ cluster: { nodes, properties: { 'default.replication.factor': 1, 'minikafka.history.interval.ms': 10_000 } } }, async ({ page, tool, open, cluster }) => {
-  const remaining = names.values()
-  await Promise.all(Array.from({ length: 4 }, async () => {
-    for (const name of remaining) {
-      const response = await fetch(cluster.url() + '/api/v1/topics', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ name }) })
-      assert.ok(response.ok, await response.text())
-    }
-  }))
+await withHarness({ cluster: { nodes, properties: { 'default.replication.factor': 1, 'minikafka.history.interval.ms': 10_000 } } }, async ({ page, tool, open, cli }) => {
+  for (let i = 0; i < topics; i += 1000) await cli('topic', 'create', ...names.slice(i, i + 1000))
   // The topic with records is on the first page only if the list is sorted by size.
   await tool('kafka-console-producer', ['--topic', 't-9'], 'record\n'.repeat(1000))
   await tool('kafka-consumer-groups', ['--reset-offsets', '--group', 'billing', '--topic', 't-9', '--to-earliest', '--execute'])

@@ -1,7 +1,8 @@
 // Takes a screenshot of every page in three views (light, dark, narrow) and three cluster states,
 // and checks each with axe-core. The files are named STATE-VIEW-PAGE.png.
 // Usage: node screenshots.mjs DIR [STATE...], where STATE is healthy, broker-down, quorum-lost or
-// docs. docs writes the images of docs/console. Needs bin/minikafka (make build) and chromium.
+// docs. docs writes the images of docs/console. The environment variable PAGES selects pages by
+// regular expression. Needs bin/minikafka (make build) and chromium.
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { narrow, wide, withHarness } from './tests/harness.mjs'
@@ -73,6 +74,7 @@ async function capture(t, state) {
   await t.open(page, 'connections')
   const paths = await page.locator('header nav a').evaluateAll(links => links.map(a => a.hash.slice(2)))
   for (const [name, [path, step]] of Object.entries({ ...Object.fromEntries(paths.map(path => [path || 'overview', [path]])), ...detailPages(t) })) {
+    if (!new RegExp(process.env.PAGES ?? '').test(name)) continue
     const p = name === 'login' ? anonymous : page, start = performance.now()
     await p.setViewportSize(wide)
     await t.open(p, path)
@@ -90,8 +92,8 @@ async function capture(t, state) {
   }
 }
 
-await withHarness({ screenshotDir, cluster: { properties: { 'minikafka.history.interval.ms': 1000 } } }, async t => {
-  await seed(t, states.includes('docs') ? 60 : 10)
+await withHarness({ screenshotDir, cluster: { properties: { 'minikafka.history.interval.ms': 500 } } }, async t => {
+  await seed(t, states.includes('docs') ? 40 : 10)
   for (const state of ['docs', 'healthy'].filter(state => states.includes(state))) await capture(t, state)
   if (!states.includes('broker-down') && !states.includes('quorum-lost')) return
   await t.cluster.stopNode(3, 'SIGKILL')

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 
-// This test stops and restarts nodes of the shared cluster. Node 1 serves the console.
+// This test stops nodes of the shared cluster, so it runs last. Node 1 serves the console.
 export default async function (t) {
   const { page, viewer, cluster } = t
   const partition = async () => (await t.json('topic', 'show', 'fragile')).partitions[0]
@@ -22,6 +22,12 @@ export default async function (t) {
   await t.act(page, 'Unclean election')
   await t.eventually(async () => assert.equal((await partition()).leader, 3))
 
-  await cluster.startNode(2)
-  await t.eventually(async () => assert.equal((await t.json('cluster', 'health')).status, 'healthy'))
+  // Without a quorum, broker 3 stays in the metadata. Its data must be reported as missing.
+  await cluster.stopNode(3, 'SIGKILL')
+  await t.open(viewer, 'groups/unknown')
+  await viewer.getByText('failed to list the groups on broker 3').waitFor()
+  await Promise.all([t.open(page, 'topics/fragile/messages'), t.open(viewer, '')])
+  await page.getByText('Failed to get the offsets of 1 partition').waitFor()
+  await viewer.getByText('no controller quorum').waitFor()
+  await t.check(viewer, 'overview-quorum-lost')
 }
