@@ -120,7 +120,7 @@ func (p *partitionAcks) addBatch(first, last int64, types []int8, renewAllowed b
 
 // result returns the error code and message for the response.
 func (p *partitionAcks) result(h *Handlers) (code int16, message *string) {
-	err := error(context.DeadlineExceeded) // The acknowledgements may still take effect.
+	err := context.DeadlineExceeded // The acknowledgements may still take effect.
 	if !p.pending.Load() {
 		err = p.err
 	}
