@@ -14,6 +14,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -36,6 +37,9 @@ const (
 	retryBackoff     = 100 * time.Millisecond
 	// maxCacheAge is far below delete.retention.ms, after which a reader would miss tombstones.
 	maxCacheAge = time.Hour
+	// deletionDelay is how long a topic that has existed must be unknown before it counts as deleted.
+	// The retries in that time reach other brokers than one whose metadata is stale.
+	deletionDelay = 3 * time.Second
 )
 
 var errPartitionCount = errors.New("the topic must have exactly one partition")
@@ -51,6 +55,8 @@ type Store struct {
 	client *kgo.Client
 	// cache holds the only *cache, which a reader takes for the duration of its requests.
 	cache chan *cache
+	// topicExists records that a read or write has found the topic.
+	topicExists atomic.Bool
 }
 
 // cache is the content of the topic below nextOffset.
@@ -142,7 +148,27 @@ func (s *Store) read(ctx context.Context, matches func(key string) bool) (map[st
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if err := retry(ctx, "read", "Read", func(ctx context.Context) error { return s.catchUp(ctx, c) }); err != nil {
+	var unknownSince time.Time
+	err := retry(ctx, "read", "Read", func(ctx context.Context) error {
+		topic, err := s.describeTopic(ctx)
+		if err == nil {
+			unknownSince = time.Time{}
+			return s.catchUp(ctx, topic, c)
+		}
+		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return err
+		}
+		if unknownSince.IsZero() {
+			unknownSince = time.Now()
+		}
+		if s.topicExists.Load() && time.Since(unknownSince) < deletionDelay {
+			return err
+		}
+		s.topicExists.Store(false)
+		*c = cache{}
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
 	values := map[string]json.RawMessage{}
@@ -163,18 +189,7 @@ func (s *Store) read(ctx context.Context, matches func(key string) bool) (map[st
 }
 
 // catchUp reads the topic into c up to its high watermark.
-func (s *Store) catchUp(ctx context.Context, c *cache) error {
-	topic, err := s.describeTopic(ctx)
-	if errors.Is(err, kerr.UnknownTopicOrPartition) && c.nextOffset == 0 {
-		return nil
-	}
-	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		// One broker's metadata may be stale, so the topic counts as deleted only on the retry.
-		*c = cache{}
-	}
-	if err != nil {
-		return err
-	}
+func (s *Store) catchUp(ctx context.Context, topic kadm.TopicDetail, c *cache) error {
 	// Unlike Fetch, ListOffsets fails while a new leader's high watermark may be behind (KIP-207).
 	end, err := s.listOffset(ctx, topic, -1)
 	if err != nil {
@@ -246,6 +261,7 @@ func (s *Store) describeTopic(ctx context.Context) (topic kadm.TopicDetail, err 
 	case resp.Topics[0].Partitions[0].Leader < 0:
 		return topic, kerr.LeaderNotAvailable
 	}
+	s.topicExists.Store(true)
 	t := resp.Topics[0]
 	return kadm.TopicDetail{Topic: Topic, ID: t.TopicID, Partitions: kadm.PartitionDetails{0: {Leader: t.Partitions[0].Leader}}}, nil
 }

@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"context"
 	"encoding/json"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"minikafka/admin/state"
 	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 )
 
 func newClient(t *testing.T, addrs ...string) *kgo.Client {
@@ -78,4 +80,25 @@ func TestStoreSurvivesLeaderFailure(t *testing.T) {
 	entries, err := state.NewStore(client).List(ctx, "")
 	require.NoError(t, err)
 	require.Len(t, entries, 2)
+}
+
+// A broker with stale metadata responds as if the topic had been deleted.
+func TestStoreDoesNotReportUnknownTopicAsEmptyImmediately(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	client := newClient(t, brokertest.Start(t).Addr)
+	store := state.NewStore(client)
+	require.NoError(t, store.Put(t.Context(), "a", 1))
+	_, err := kadm.NewClient(client).DeleteTopic(t.Context(), state.Topic)
+	require.NoError(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	if entries, err := store.List(ctx, ""); err == nil {
+		require.Len(t, entries, 1)
+	}
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		entries, err := store.List(t.Context(), "")
+		require.NoError(c, err)
+		require.Empty(c, entries)
+	}, time.Minute, 50*time.Millisecond)
 }
