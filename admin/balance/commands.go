@@ -149,31 +149,39 @@ func (b *Balancer) Decommission(ctx context.Context, settings Settings, progress
 	if err != nil {
 		return err
 	}
-	// A drain also disappears when another command recommissions the broker.
-	j, err := b.readJournal(ctx)
-	if err != nil {
-		return err
-	}
-	return b.awaitUnregistered(ctx, slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return j.drains[id] != nil }), summary)
+	return b.confirmDrained(ctx, ids, summary)
 }
 
-func (b *Balancer) awaitUnregistered(ctx context.Context, ids []int32, summary string) error {
-	for deadline := time.Now().Add(b.timeouts.propagation); len(ids) > 0; {
+// confirmDrained checks in the cluster's metadata that each broker is empty, and that it is draining
+// or unregistered. The journal is not proof: a drain also disappears if the broker is recommissioned.
+func (b *Balancer) confirmDrained(ctx context.Context, ids []int32, summary string) error {
+	for deadline := time.Now().Add(2 * b.timeouts.propagation); ; {
+		j, err := b.readJournal(ctx)
+		if err != nil {
+			return err
+		}
 		o, err := b.collector.collect(ctx)
 		if err != nil {
 			return err
 		}
-		if ids = slices.DeleteFunc(ids, func(id int32) bool { return o.broker(id) == nil }); len(ids) == 0 {
-			break
+		replicas, reason := o.replicaCounts(), ""
+		for _, id := range ids {
+			if j.drains[id] == nil && o.broker(id) != nil {
+				reason = fmt.Sprintf("another command recommissioned broker %d", id)
+			} else if replicas[id] > 0 {
+				reason = fmt.Sprintf("broker %d still has replicas; run the command again", id)
+			}
+		}
+		if reason == "" {
+			return nil
 		}
 		if o.at.After(deadline) {
-			return &BlockedError{Summary: summary + ": another command recommissioned " + describeBrokers(ids)}
+			return &BlockedError{Summary: summary + ": " + reason}
 		}
 		if err := sleep(ctx, b.timeouts.round); err != nil {
 			return err
 		}
 	}
-	return nil
 }
 
 // Recommission ends the brokers' drains, reverts their running moves and restores their cordons.

@@ -258,14 +258,34 @@ func (r *round) cordonDraining(ctx context.Context, id int32) error {
 }
 
 // latestDrain returns the newest drain of a broker that has replicas, or nil. Its settings apply to
-// all drains, because one move may evacuate several brokers.
+// all drains, because one move may evacuate several brokers. The result allows a rack violation only
+// if each of these drains does.
 func (r *round) latestDrain() (latest *request) {
+	allowRackViolation := true
 	for id, drain := range r.journal.drains {
-		if r.replicas[id] > 0 && (latest == nil || drain.At.After(latest.At)) {
-			latest = drain
+		if r.replicas[id] == 0 {
+			continue
+		}
+		allowRackViolation = allowRackViolation && drain.Settings.AllowRackViolation
+		if latest == nil || drain.At.After(latest.At) {
+			latest = new(*drain)
 		}
 	}
+	if latest != nil {
+		latest.Settings.AllowRackViolation = allowRackViolation
+	}
 	return latest
+}
+
+// isEmpty reports whether a broker has no replicas and is not the target of a move, which the
+// metadata may not show yet.
+func (r *round) isEmpty(id int32) bool {
+	for _, m := range r.journal.moves {
+		if slices.Contains(m.To, id) {
+			return false
+		}
+	}
+	return r.replicas[id] == 0
 }
 
 func (r *round) isEvacuating() bool {
@@ -277,7 +297,7 @@ func (r *round) isEvacuating() bool {
 func (r *round) unregisterDrained(ctx context.Context) error {
 	for id := range r.journal.drains {
 		fenced, registered := r.observation.fenced[id]
-		if r.replicas[id] > 0 || registered && !fenced || !r.report.Clean && len(r.plan.Moves) == 0 {
+		if !r.isEmpty(id) || registered && !fenced || !r.report.Clean && len(r.plan.Moves) == 0 {
 			continue
 		}
 		if err := r.endStep(unregister(ctx, r.source(), id)); err != nil {
@@ -323,14 +343,16 @@ func (r *round) reportDrains(expired bool) {
 	r.report.Drains = nil
 	for _, id := range slices.Sorted(maps.Keys(r.journal.drains)) {
 		d := DrainStatus{Broker: id, Replicas: r.replicas[id], RequestID: r.journal.drains[id].ID}
-		if r.observation.isLive(id) && d.Replicas == 0 {
-			// A broker without support for cordoning never reports it.
+		if r.observation.isLive(id) && r.isEmpty(id) {
+			// The controller places new replicas on the broker until a heartbeat reports the cordon.
 			at, tried := r.cordoned[id]
-			d.Drained = isCordoned(r.observation.broker(id)) || tried && r.now.Sub(at) > 2*r.timeouts.propagation
+			d.Drained = isCordoned(r.observation.broker(id)) && (!tried || r.now.Sub(at) > r.timeouts.propagation)
+			// A broker without support for cordoning never reports it.
+			d.Drained = d.Drained || tried && r.now.Sub(at) > 2*r.timeouts.propagation
 			// Waiting for the throttles means that a command that follows the drain leaves none behind.
 			d.Drained = d.Drained && (r.report.Clean || len(r.journal.moves) > 0 || slices.Contains(previous, d))
 		}
-		d.Blocked = d.Replicas > 0 && expired
+		d.Blocked = expired && (d.Replicas > 0 || r.observation.isUnreachable(id))
 		r.report.Drains = append(r.report.Drains, d)
 	}
 }

@@ -249,7 +249,7 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 func (r *round) waitingReason() string {
 	o := r.observation
 	for _, b := range o.Brokers {
-		if b.Fenced && !b.Dead && (r.replicas[b.ID] > 0 || r.plan.Waiting != "" && !b.Draining) {
+		if b.Fenced && !b.Dead && (r.replicas[b.ID] > 0 || r.plan.Waiting != "" && !b.Draining || b.Draining && o.isUnreachable(b.ID)) {
 			if o.fenced[b.ID] {
 				return fmt.Sprintf("broker %d is fenced", b.ID)
 			}

@@ -156,7 +156,8 @@ func (r *round) isInTargetDirs(m *moveRecord) bool {
 // shouldRevert updates the timers of a running move and reports whether to revert it.
 func (r *round) shouldRevert(m *moveRecord, t *moveTracker) bool {
 	_, remaining := r.measureMove(m)
-	if remaining > 0 && remaining < t.minRemaining || t.rate != r.report.RateLimit {
+	// A move cannot progress without a leader. Counting that time would postpone it after the outage.
+	if remaining > 0 && remaining < t.minRemaining || t.rate != r.report.RateLimit || r.observation.partitions[m.key()].Leader < 0 {
 		t.progressAt, t.rate, t.minRemaining = r.now, r.report.RateLimit, 0
 	}
 	if t.minRemaining == 0 {
@@ -203,9 +204,17 @@ func (r *round) revertReason(m *moveRecord) string {
 	return ""
 }
 
-// revertMoves cancels the moves and removes them from the journal. A move stays if the controller
-// rejects the cancellation, which it does if only new replicas are in sync.
+// revertMoves cancels the moves and removes them from the journal. A move stays if none of its
+// original replicas is in sync, or if the controller rejects the cancellation.
 func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
+	// With unclean.leader.election.enable, the controller would delete the only in-sync replicas.
+	moves = slices.DeleteFunc(moves, func(m *moveRecord) bool {
+		unclean := len(m.adding()) > 0 && len(subtract(r.observation.partitions[m.key()].ISR, m.adding())) == 0
+		if unclean {
+			r.problem = fmt.Errorf("cannot revert the move of %s: none of its original replicas is in sync; start %s", m.key(), describeBrokers(m.From))
+		}
+		return unclean
+	})
 	if len(moves) == 0 {
 		return nil
 	}

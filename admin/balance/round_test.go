@@ -91,3 +91,49 @@ func TestThrottlesAreRemovedDespiteStaleReads(t *testing.T) {
 	planRates(owned, nil, map[int32]configValues{1: {}, 2: {}}, 1)
 	require.Empty(t, owned)
 }
+
+// The round has no client, so it would panic if it sent the cancellation.
+func TestMoveIsNotRevertedIfOnlyNewReplicasAreInSync(t *testing.T) {
+	r, m := newTestRound()
+	r.observation.partitions[m.key()].ISR = []int32{2}
+	require.NoError(t, r.revertMoves(t.Context(), []*moveRecord{m}))
+	require.ErrorContains(t, r.problem, "none of its original replicas is in sync")
+	require.Len(t, r.journal.moves, 1)
+}
+
+func TestMoveDoesNotStallWhilePartitionHasNoLeader(t *testing.T) {
+	r, m := newTestRound()
+	p, tracker := r.observation.partitions[m.key()], &moveTracker{progressAt: r.now}
+	p.Leader, r.now = -1, r.now.Add(time.Hour)
+	require.False(t, r.shouldRevert(m, tracker))
+	p.Leader, r.now = 1, r.now.Add(time.Second)
+	require.False(t, r.shouldRevert(m, tracker))
+}
+
+func TestRackViolationNeedsConsentOfEveryDrain(t *testing.T) {
+	r, _ := newTestRound()
+	r.journal.drains = map[int32]*request{1: {}, 2: {At: r.now, Settings: Settings{AllowRackViolation: true}}}
+	r.replicas = map[int32]int{1: 1, 2: 1}
+	require.False(t, r.latestDrain().Settings.AllowRackViolation)
+	r.replicas[1] = 0
+	require.True(t, r.latestDrain().Settings.AllowRackViolation)
+}
+
+func TestBrokerIsDrainedOnlyIfItCannotReceiveReplicas(t *testing.T) {
+	r, _ := newTestRound()
+	drain := func(expired bool) DrainStatus {
+		r.reportDrains(expired)
+		return r.report.Drains[0]
+	}
+	r.journal.drains, r.report.Clean, r.observation.Brokers[1].Dirs[0].Cordoned = map[int32]*request{2: {}}, true, true
+	require.False(t, drain(false).Drained, "the broker is the target of a move")
+	clear(r.journal.moves)
+	r.cordoned[2] = r.now
+	require.False(t, drain(false).Drained, "the controller may not know of the cordon")
+	r.now = r.now.Add(r.timeouts.propagation + time.Second)
+	require.True(t, drain(false).Drained)
+
+	r.observation.Brokers[1].Fenced, r.observation.Brokers[1].Draining = true, true
+	require.Equal(t, "broker 2 is unreachable", r.waitingReason())
+	require.Equal(t, DrainStatus{Broker: 2, Blocked: true}, drain(true))
+}

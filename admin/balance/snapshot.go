@@ -75,6 +75,12 @@ func (o *observation) isLive(id int32) bool {
 	return b != nil && !b.Fenced
 }
 
+// isUnreachable reports whether a broker is unfenced but did not respond.
+func (o *observation) isUnreachable(id int32) bool {
+	b := o.broker(id)
+	return b != nil && b.Fenced && !o.fenced[id]
+}
+
 func (o *observation) replicaCounts() map[int32]int {
 	counts := map[int32]int{}
 	for i := range o.Partitions {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/task"
@@ -130,6 +132,15 @@ func (b *Balancer) removeLeftovers(ctx context.Context, env *task.Env, holder st
 	for key := range running {
 		if j.moves[key] != nil && !j.control.Canceled {
 			return nil
+		}
+	}
+	if len(j.topics)+len(j.moves) == 0 && j.rates[defaultBroker] == nil {
+		// Only per-broker rates remain, and those of a broker that is down cannot be restored.
+		cluster, err := describeCluster(ctx, b.client)
+		if err != nil || !slices.ContainsFunc(cluster.Brokers, func(broker kmsg.DescribeClusterResponseBroker) bool {
+			return !broker.IsFenced && j.rates[brokerName(broker.NodeID)] != nil
+		}) {
+			return err
 		}
 	}
 	opts := b.lockOptions()

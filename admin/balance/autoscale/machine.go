@@ -268,6 +268,8 @@ func (m *machine) stepAdd(o *observation) decision {
 	return d
 }
 
+const becameVoter = "it has become a controller quorum voter"
+
 func (m *machine) stepDrain(o *observation) decision {
 	id := m.op.Broker
 	b, registered := o.broker(id)
@@ -281,6 +283,8 @@ func (m *machine) stepDrain(o *observation) decision {
 		// The broker stopped by itself and was unregistered, but its host or pod still exists.
 	case !b.Draining:
 		reason = "it is no longer draining"
+	case slices.Contains(o.voters, id):
+		reason = becameVoter
 	case computeDemand(o.Snapshot, m.opts, 1).Desired > remaining:
 		reason = "the load has increased"
 	case slices.ContainsFunc(o.Brokers, func(other planner.Broker) bool { return other.Dead && other.ID != id }):
@@ -325,6 +329,8 @@ func (m *machine) stepRemove(o *observation) decision {
 	switch {
 	case o.hasReplicas(id) || registered && !b.Draining:
 		return m.cancel(o, "it has replicas or is no longer draining")
+	case slices.Contains(o.voters, id):
+		return m.cancel(o, becameVoter)
 	case !m.provisioned && (!registered || slices.Contains(o.drained, id)):
 		d.action = actionScaleDown
 	case !registered:

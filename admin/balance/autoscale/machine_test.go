@@ -178,6 +178,7 @@ func TestDrainIsCanceled(t *testing.T) {
 	for reason, disturb := range map[string]func(*simulation){
 		"the load has increased":   func(s *simulation) { s.setLoad(4.5) },
 		"it is no longer draining": func(s *simulation) { s.setDraining(5, false) },
+		becameVoter:                func(s *simulation) { s.voters = append(s.voters, 5) },
 		"another broker is dead":   func(s *simulation) { s.update(4, func(b *planner.Broker) { b.Fenced, b.Dead = true, true }) },
 	} {
 		s := grownSimulation(t)
