@@ -15,8 +15,9 @@ import (
 	"minikafka/internal/history"
 )
 
-// historyTimeout is how long a broker may take to return its history, which it holds in memory.
-const historyTimeout = 2 * time.Second
+// historyTimeout is how long a broker may take to return its history. The request can queue behind
+// a health request on the same connection, which takes 3 s without a controller quorum.
+const historyTimeout = 4 * time.Second
 
 // HistoryQuery selects the series of a topic, of a group or, if both are empty, of the brokers.
 type HistoryQuery struct {
@@ -37,7 +38,7 @@ type History struct {
 
 // Events lists recent changes of the cluster metadata.
 type Events struct {
-	Since    time.Time       `json:"since,omitzero"` // Start of the recording.
+	Since    time.Time       `json:"since,omitzero"` // Start of the recording; zero without events from any broker.
 	Events   []history.Event `json:"events"`         // Newest first.
 	Warnings []string        `json:"warnings"`
 }

@@ -201,6 +201,9 @@ func (c *Cluster) untrackedTransactions(ctx context.Context, open []HangingTrans
 	for _, t := range open {
 		producerIDs = append(producerIDs, t.ProducerID)
 	}
+	if err := c.checkCoordinatorsOnline(ctx); err != nil {
+		return nil, err
+	}
 	tracked, err := c.listTransactions(ctx, producerIDs, nil)
 	if err != nil {
 		return nil, err
@@ -217,9 +220,26 @@ func (c *Cluster) untrackedTransactions(ctx context.Context, open []HangingTrans
 	return slices.DeleteFunc(open, func(h HangingTransaction) bool { return !slices.Contains(stillOpen, h) }), err
 }
 
+// checkCoordinatorsOnline returns ErrUnavailable if a partition of the transaction log has no
+// leader. No broker lists the transactions of such a partition, although its next leader may commit
+// them. The check passes if the topic does not exist or the principal may not describe it.
+func (c *Cluster) checkCoordinatorsOnline(ctx context.Context) error {
+	t, err := c.FindTopic(ctx, "__transaction_state")
+	if IsNotFound(err) || IsAuthorizationError(err) {
+		return nil
+	}
+	for _, p := range t.Partitions.Sorted() {
+		if p.Leader < 0 {
+			return errorf(ErrUnavailable, "cannot determine which transactions hang: %s-%d has no leader; restart its brokers first", t.Topic, p.Partition)
+		}
+	}
+	return err
+}
+
 // AbortHangingTransaction writes an abort marker for the transaction that starts at startOffset. It
 // needs ALTER on the cluster. It returns ErrNotFound if there is no such transaction, and
-// ErrRejected if a coordinator tracks it, because a later commit would then be partial.
+// ErrRejected if a coordinator tracks it, because a later commit would then be partial. For the
+// same reason it returns ErrUnavailable while a coordinator is offline.
 func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, partition int32, startOffset int64) error {
 	set := kadm.TopicsSet{}
 	set.Add(topic, partition)

@@ -45,10 +45,13 @@ func profileFile(name string) (string, error) {
 }
 
 // currentProfile returns the profile that the environment or "profile use" selects, or "".
-func currentProfile() string {
+func currentProfile() string { return cmp.Or(os.Getenv(profileEnvVar), savedProfile()) }
+
+// savedProfile returns the profile that "profile use" selected, or "".
+func savedProfile() string {
 	path, _ := profilePath(currentProfileFile) // Without a directory, no profile is selected.
 	name, _ := os.ReadFile(path)
-	return cmp.Or(os.Getenv(profileEnvVar), strings.TrimSpace(string(name)))
+	return strings.TrimSpace(string(name))
 }
 
 // setCurrentProfile selects a profile. An empty name selects none.
@@ -261,7 +264,7 @@ func profileDeleteCommand() *cobra.Command {
 			if err = os.Remove(path); errors.Is(err, fs.ErrNotExist) {
 				return exitErrorf(exitNotFound, "profile %q does not exist; see minikafka profile list", name)
 			}
-			if err == nil && name == currentProfile() {
+			if err == nil && name == savedProfile() {
 				return setCurrentProfile("")
 			}
 			return err

@@ -22,6 +22,10 @@ type recordFilter struct {
 	conditions   []func(*protocol.Record) bool
 }
 
+// maxRepeatedConditions limits the header conditions, and the field conditions, of a filter. Each
+// one scans the record again, and a scan cannot be canceled within a batch.
+const maxRepeatedConditions = 8
+
 // parseRecordFilter reads the query parameters q, key, header, field, since and until.
 func parseRecordFilter(q url.Values) (*recordFilter, error) {
 	f := &recordFilter{since: math.MinInt64, until: math.MaxInt64}
@@ -34,6 +38,9 @@ func parseRecordFilter(q url.Values) (*recordFilter, error) {
 			return nil, httpErrorf(http.StatusBadRequest, "invalid %s=%s: must be a timestamp such as 2026-01-31T12:00:00Z", name, q.Get(name))
 		}
 		*bound = t.UnixMilli()
+	}
+	if max(len(q["header"]), len(q["field"])) > maxRepeatedConditions {
+		return nil, httpErrorf(http.StatusBadRequest, "too many conditions: header and field can each be given at most %d times", maxRepeatedConditions)
 	}
 	// The cheapest conditions come first.
 	if key := q.Get("key"); key != "" {
@@ -160,20 +167,43 @@ func fieldCondition(field string) (func(*protocol.Record) bool, error) {
 
 // lookupJSON returns the JSON value at path, or nil if there is none or doc is not valid JSON.
 func lookupJSON(doc json.RawMessage, path []string) json.RawMessage {
+	if !json.Valid(doc) {
+		return nil
+	}
 	for _, segment := range path {
-		var object map[string]json.RawMessage
-		if json.Unmarshal(doc, &object) == nil {
-			doc = object[segment]
-			continue
-		}
-		var array []json.RawMessage
-		i, err := strconv.Atoi(segment)
-		if err != nil || json.Unmarshal(doc, &array) != nil || i < 0 || i >= len(array) {
+		if doc = jsonChild(doc, segment); doc == nil {
 			return nil
 		}
-		doc = array[i]
 	}
 	return doc
+}
+
+// jsonChild returns the first member of a valid JSON object with the given name, or the element of
+// an array at that index, or nil. It decodes one value at a time, because a map or slice of millions
+// of tiny values would take many times the size of the record.
+func jsonChild(doc json.RawMessage, name string) json.RawMessage {
+	d := json.NewDecoder(bytes.NewReader(doc))
+	open, _ := d.Token() // A nil token is rejected below.
+	index, err := strconv.Atoi(name)
+	isObject := open == json.Delim('{')
+	if !isObject && (open != json.Delim('[') || err != nil) {
+		return nil
+	}
+	var value json.RawMessage
+	for i := 0; d.More(); i++ {
+		found := i == index
+		if isObject {
+			key, _ := d.Token() // Decode reports the error.
+			found = key == name
+		}
+		if d.Decode(&value) != nil {
+			return nil
+		}
+		if found {
+			return value
+		}
+	}
+	return nil
 }
 
 // jsonText returns the content of a JSON string, and any other input unchanged.

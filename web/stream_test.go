@@ -237,7 +237,7 @@ func TestSearchFilters(t *testing.T) {
 	}
 	ids, _ := s.search("key=k1&q=total&field=total")
 	require.Equal(t, []string{"0:0"}, ids)
-	for _, query := range []string{"field==1", "field=a!1", "since=noon"} {
+	for _, query := range []string{"field==1", "field=a!1", "since=noon", strings.Repeat("field=a&", 9)} {
 		status, body := s.get("/api/v1/topics/t/search?" + query)
 		require.Equal(t, http.StatusBadRequest, status, body)
 	}

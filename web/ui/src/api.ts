@@ -114,6 +114,9 @@ export function refreshAll() {
   for (const delay of [0, 600]) setTimeout(() => dispatchEvent(new Event('refresh')), delay)
 }
 
+// retrySeconds is the longest delay before a request that failed for a transient reason is repeated.
+const retrySeconds = 5
+
 // useApi polls url while the tab is visible and whenever refresh is called. After an error it keeps
 // the last successful response, and status is the HTTP status code if there is one.
 export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string; status?: number; refresh: () => void } {
@@ -122,20 +125,22 @@ export function useApi<T>(url: string, seconds = 5): { data?: T; error?: string;
   const refresh = () => setRefreshCount(n => n + 1)
   useLayoutEffect(() => { // useEffect would delay the request until after the first paint.
     const controller = new AbortController()
-    let timer = 0
+    let timer = 0, delay = seconds
     const poll = async () => {
+      delay = seconds
       try {
         const data = await get<T>(url, controller.signal)
         set({ url, data })
       } catch (e) {
         if (controller.signal.aborted) return
+        if (!(e instanceof HttpError) || e.status >= 500) delay = Math.min(seconds, retrySeconds)
         set(last => ({ url, data: last.url === url ? last.data : undefined, error: errorMessage(e), status: e instanceof HttpError ? e.status : undefined }))
       }
       schedulePoll()
     }
     const schedulePoll = () => {
       clearTimeout(timer)
-      if (!document.hidden && !controller.signal.aborted) timer = window.setTimeout(poll, seconds * 1000)
+      if (!document.hidden && !controller.signal.aborted) timer = window.setTimeout(poll, delay * 1000)
     }
     document.addEventListener('visibilitychange', schedulePoll)
     addEventListener('refresh', refresh)

@@ -25,7 +25,11 @@ export function formatDuration(ms: number): string {
 const timeFormat = new Intl.DateTimeFormat('sv', { dateStyle: 'short', timeStyle: 'medium' })
 
 // formatTime formats an RFC 3339 time or Unix milliseconds as YYYY-MM-DD HH:MM:SS in local time.
-export const formatTime = (time: string | number) => timeFormat.format(new Date(time))
+// It returns a dash for an invalid time, such as an out-of-range timestamp from a producer.
+export function formatTime(time: string | number): string {
+  const date = new Date(time)
+  return isNaN(date.getTime()) ? '–' : timeFormat.format(date)
+}
 
 // SessionContext holds the caller's session. It is undefined until the session has loaded.
 export const SessionContext = createContext<Session | undefined>(undefined)

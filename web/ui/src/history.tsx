@@ -7,7 +7,8 @@ import { DataTable, Filter, Joined } from './table'
 
 type HistoryResponse = { intervalMs: number; times: number[]; series: { [name: string]: (number | null)[] }; warnings?: string[] }
 type ClusterEvent = { time: string; level: 'info' | 'warning'; message: string; subjects?: string[]; count: number; detail?: string }
-type EventsResponse = { since: string; events: ClusterEvent[]; warnings?: string[] }
+// since is absent if no broker returned its events.
+type EventsResponse = { since?: string; events: ClusterEvent[]; warnings?: string[] }
 
 const perSecond = (format: (n: number) => string) => (n: number) => format(n) + '/s'
 
@@ -61,7 +62,7 @@ function Subjects({ of: e }: { of: ClusterEvent }) {
 }
 
 const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1)
-const noEvents = (r: EventsResponse) => `No events since ${formatTime(r.since)}.`
+const noEvents = (r: EventsResponse) => r.since ? `No events since ${formatTime(r.since)}.` : 'The events are unavailable.'
 
 // recentEventCount is the number of events on the overview.
 const recentEventCount = 8
@@ -85,7 +86,7 @@ export function Events() {
   const rows = r?.events.map((e, id) => ({ ...e, id })).filter(e => (!query.level || e.level === query.level)
     && [e.message, e.detail, ...e.subjects ?? []].join(' ').toLowerCase().includes(query.filter.toLowerCase()))
   return <>
-    <PageHeader title="Events">{r && <span class="muted">Since {formatTime(r.since)}</span>}</PageHeader>
+    <PageHeader title="Events">{r?.since && <span class="muted">Since {formatTime(r.since)}</span>}</PageHeader>
     <div class="controls">
       <Filter of="events" value={query.filter} onChange={filter => setQuery({ filter })} />
       <Checkbox label="Only warnings" checked={!!query.level} onChange={e => setQuery({ level: e.currentTarget.checked ? 'warning' : '' })} />

@@ -15,14 +15,14 @@ export default async function (t) {
   ])
 
   await t.open(page, 'balancing')
-  assert.match((await t.column(page, 'Running moves', 0))[0], /^skewed-\d$/)
+  await t.eventually(async () => assert.match((await t.column(page, 'Running moves', 0))[0], /^skewed-\d$/))
   assert.equal((await t.column(page, 'Running moves', 1))[0], '1 → 2')
-  assert.deepEqual(await t.column(page, 'Load per broker', 0), ['1', '2'])
+  await t.eventually(async () => assert.deepEqual(await t.column(page, 'Load per broker', 0), ['1', '2']))
   await t.check(page, 'balancing')
 
   await t.act(page, 'Revert moves')
   await t.eventually(async () => assert.equal((await status()).throttled, false))
-  assert.deepEqual((await cluster.json('topic', 'show', 'skewed')).partitions.map(p => p.replicas), [[1], [1], [1], [1]])
+  await t.eventually(async () => assert.deepEqual((await cluster.json('topic', 'show', 'skewed')).partitions.map(p => p.replicas), [[1], [1], [1], [1]]))
 
   await t.fill(page, { Plan: '1' })
   await page.getByText('Broker 1 cannot be decommissioned').waitFor()
@@ -30,7 +30,7 @@ export default async function (t) {
   assert.match((await t.column(page, 'Load per broker', 5))[0], /^\d+ → \d+$/)
   assert.ok((await t.column(page, 'Planned moves', 0)).includes('skewed-0'))
   await t.act(page, 'Resume')
-  assert.equal((await status()).paused, false)
+  await t.eventually(async () => assert.equal((await status()).paused, false))
   await page.close()
   await cluster.stop()
 }

@@ -46,7 +46,7 @@ export default async function (t) {
     assert.match(await t.act(page, 'Elect leaders'), /^Elected \d+ leader/)
     await t.eventually(async () => assert.deepEqual(await leaders(), [replicas[0]]))
   }
-  assert.deepEqual(await t.column(page, 'Controller quorum', 1), ['leader', 'follower', 'follower'])
+  await t.eventually(async () => assert.deepEqual(await t.column(page, 'Controller quorum', 1), ['leader', 'follower', 'follower']))
   assert.equal((await t.column(page, 'Controller quorum', 0))[0], /LeaderId:\s+(\d)/.exec(await t.tool('kafka-metadata-quorum', ['describe', '--status']))[1])
   await t.check(page, 'brokers')
 

@@ -71,7 +71,7 @@ export async function startCluster({ nodes = 3, secure = true, host = '127.0.0.1
         'listener.security.protocol.map': 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT',
         'default.replication.factor': nodes, 'offsets.topic.replication.factor': nodes, 'transaction.state.log.replication.factor': nodes,
         'offsets.topic.num.partitions': 3, 'transaction.state.log.num.partitions': 3, 'group.initial.rebalance.delay.ms': 0,
-        'minikafka.history.interval.ms': 500,
+        'minikafka.history.interval.ms': 500, 'auto.leader.rebalance.enable': false, // The tests elect leaders themselves.
         ...secure && {
           'sasl.enabled.mechanisms': 'SCRAM-SHA-256', 'super.users': 'User:ANONYMOUS;User:admin',
           'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',

@@ -152,7 +152,9 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
     async open(page, path) {
       await page.goto(`${baseUrls.get(page)}/#/${path}`)
       await page.evaluate(() => new Promise(requestAnimationFrame))
-      await page.waitForFunction(() => document.querySelector('h1') && !document.querySelector('.loading'))
+      const crashed = page.getByText('Failed to display this page')
+      await page.waitForFunction(() => document.querySelector('h1, main [role=alert]') && !document.querySelector('.loading'))
+      assert.deepEqual(await crashed.allInnerTexts(), [], path)
     },
     // check requires that the page has no serious accessibility violation and does not overflow,
     // and saves a screenshot. rules limits the axe-core rules.

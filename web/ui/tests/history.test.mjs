@@ -5,6 +5,7 @@ export default async function (t) {
   // expectCharts opens a page and checks its charts. Their samples were taken before it was opened.
   const expectCharts = async (path, titles) => {
     await t.open(page, path)
+    await page.locator('.chart').first().waitFor() // The first request can time out under load.
     const charts = await page.locator('.chart').evaluateAll(all => all.map(c => [c.querySelector('figcaption').firstChild.textContent, Number(c.dataset.samples)]))
     assert.deepEqual(charts.map(([title]) => title), titles, path)
     for (const [title, samples] of charts) assert.ok(samples > 1, `${title} on ${path} has ${samples} samples`)
@@ -27,6 +28,18 @@ export default async function (t) {
 
   await t.open(page, 'events')
   await t.fill(page, { 'Filter events': 'clicks' })
-  await t.eventually(async () => assert.deepEqual(await t.column(page, 'Events', 2), ['Topic created']))
+  await t.eventually(async () => { // Under load, the topic can also have ISR and leader changes.
+    assert.ok((await t.column(page, 'Events', 2)).includes('Topic created'))
+    for (const subjects of await t.column(page, 'Events', 3)) assert.match(subjects, /clicks/)
+  })
   await t.check(page, 'events')
+
+  const disabled = await t.startCluster({ nodes: 1, secure: false, properties: { 'minikafka.history.enable': false } })
+  const other = await t.newPage(disabled)
+  for (const path of ['', 'events']) {
+    await t.open(other, path)
+    await other.getByText('The events are unavailable').waitFor()
+  }
+  await other.close()
+  await disabled.stop()
 }
