@@ -154,7 +154,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	doc, err := os.ReadFile("../docs/guides/console.md")
 	require.NoError(t, err)
 	b := brokertest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-		"minikafka.history.interval.ms=100")
+		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100")
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
