@@ -266,6 +266,10 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 			return strings.Contains(text, `"replicationFactor": `+replicas+`,`) && strings.Contains(text, `"underReplicated": 0,`)
 		}, 20*time.Second, 20*time.Millisecond)
 	}
+	require.Contains(t, s.run("", "topic", "alter", "orders", "-c", "min.insync.replicas=2"), "Changed")
+	require.Eventually(t, func() bool {
+		return strings.Contains(s.run("", "topic", "alter", "orders", "-r", "1", "--dry-run"), "acks=all then succeeds with 1 replica.")
+	}, time.Minute, 20*time.Millisecond)
 }
 
 func TestConsumeIsolationLevel(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -222,10 +223,33 @@ func (s *session) setReplicationFactor(topic string, replicas, partitions int) e
 			return err
 		}
 		if len(t.Partitions) >= partitions {
-			_, err = balance.ChangeReplicationFactor(s.ctx, s.client, topic, replicas, false)
+			plan, err := balance.ChangeReplicationFactor(s.ctx, s.client, topic, replicas, false)
+			if err == nil && len(plan.Moves) > 0 {
+				s.warnAboutReplicationFactor(topic, replicas, plan)
+				s.printHint("reassigning %s in the background, without a throttle", pluralize(len(plan.Moves), "partition"))
+			}
 			return err
 		}
 		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// warnAboutReplicationFactor prints a warning if plan gives less durability than the racks or the
+// topic's min.insync.replicas suggest.
+func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan planner.Plan) {
+	if plan.RackViolations > 0 {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s of topic %s will span fewer racks than possible. When a broker in each rack is "+
+			"running, uncordoned and has space, run: minikafka cluster balance\n", pluralize(plan.RackViolations, "partition"), topic)
+	}
+	configs, _ := s.TopicConfigs(s.ctx, topic) // The warning is only advice.
+	for _, c := range configs {
+		if c.Name != "min.insync.replicas" || c.Value == nil {
+			continue
+		}
+		if minISR, _ := strconv.Atoi(*c.Value); minISR > replicas {
+			_, _ = fmt.Fprintf(s.stderr, "warning: min.insync.replicas=%d exceeds the new replication factor of topic %s. It is capped, "+
+				"so acks=all then succeeds with %s.\n", minISR, topic, pluralize(replicas, "replica"))
+		}
 	}
 }
 
@@ -234,6 +258,7 @@ func (s *session) previewReplicationFactor(topic string, replicas int) error {
 	if err != nil {
 		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
 	}
+	s.warnAboutReplicationFactor(topic, replicas, plan)
 	return s.printResult(append([]planner.Move{}, plan.Moves...), func() {
 		rows := [][]string{{"PARTITION", "REPLICAS", "COPY"}}
 		for _, m := range plan.Moves {

@@ -30,7 +30,13 @@ func ChangeReplicationFactor(s Snapshot, policy Policy, topic string, factor int
 			c.assign(p, replicas, GoalReplicationFactor, fmt.Sprintf("replication factor changes from %d to %d", len(p.replicas), factor))
 		}
 	}
-	return c.plan(imbalance)
+	plan := c.plan(imbalance)
+	for _, p := range partitions {
+		if p.reason != "" && rackSpread(p.replicas) < min(factor, c.racks) {
+			plan.RackViolations++
+		}
+	}
+	return plan
 }
 
 // resize returns factor replicas for p, or the reason why there are none.

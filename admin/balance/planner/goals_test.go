@@ -30,10 +30,13 @@ func TestReplicationFactorIncreaseSpreadsOverRacksAndBrokers(t *testing.T) {
 	plan := ChangeReplicationFactor(s, Policy{}, "t", 3)
 	require.Equal(t, [][]int32{{0, 3, 4}, {2, 1, 5}}, targets(plan))
 	require.Equal(t, int64(40e9), plan.Bytes)
+	require.Zero(t, plan.RackViolations)
 
 	s.Brokers[3].Dirs[0].Cordoned, s.Brokers[4].Dirs[0].UsableBytes = true, 0
 	require.ElementsMatch(t, []int32{0, 2, 5}, ChangeReplicationFactor(s, Policy{}, "t", 3).Moves[0].To)
 	require.Equal(t, "replication factor 6 exceeds the number of brokers that accept replicas (5)", ChangeReplicationFactor(s, Policy{}, "t", 6).Blocked[0].Reason)
+	s.Brokers[5].Dirs[0].Cordoned = true
+	require.Equal(t, 2, ChangeReplicationFactor(s, Policy{}, "t", 3).RackViolations, "rack c accepts no replicas")
 }
 
 func TestReplicationFactorDecreaseKeepsISRRacksAndLeader(t *testing.T) {

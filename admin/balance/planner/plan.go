@@ -99,6 +99,9 @@ type Plan struct {
 	// Partial reports that further moves may become possible when these complete, usually because
 	// they free disk space.
 	Partial bool `json:"partial,omitempty"`
+	// RackViolations is the number of partitions that ChangeReplicationFactor leaves in fewer racks
+	// than their replication factor and the registered brokers allow. Balance does not set it.
+	RackViolations int `json:"-"`
 	// Resume is the value for Policy.Resume while this plan is being executed.
 	Resume GoalSet `json:"-"`
 }
