@@ -45,17 +45,18 @@ func startClusterParallel(t *testing.T) *testCluster {
 	return startCluster(t)
 }
 
-func startCluster(t *testing.T) *testCluster {
+func startCluster(t *testing.T, properties ...string) *testCluster {
 	t.Helper()
+	properties = append(properties, brokerProperties...)
 	if addr := os.Getenv(brokerproc.BootstrapEnv); addr != "" {
 		return &testCluster{addr: addr}
 	}
 	n, _ := strconv.Atoi(os.Getenv(brokerproc.NodesEnv)) //nolint:errcheck // an unset variable selects a single broker
 	if n < 2 {
-		b := brokerproc.Start(t, brokerProperties...)
+		b := brokerproc.Start(t, properties...)
 		return &testCluster{addr: b.Addr, brokers: []*brokerproc.Broker{b}}
 	}
-	s := &testCluster{brokers: brokerproc.StartCluster(t, n, append([]string{"default.replication.factor=3", "min.insync.replicas=2"}, brokerProperties...)...)}
+	s := &testCluster{brokers: brokerproc.StartCluster(t, n, append([]string{"default.replication.factor=3", "min.insync.replicas=2"}, properties...)...)}
 	addrs := make([]string, n)
 	for i, b := range s.brokers {
 		addrs[i] = b.Addr

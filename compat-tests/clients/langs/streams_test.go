@@ -22,7 +22,13 @@ func inputLine(n int) string { return fmt.Sprintf("w%d w%d x%d", n%17, n%5, n%23
 func TestStreamsExactlyOnceUnderFailures(t *testing.T) {
 	// Not parallel: competing with twenty other workers, an instance takes a minute to send its
 	// first group request.
-	s := startCluster(t)
+	runStreamsUnderFailures(t, startCluster(t), nil)
+}
+
+// runStreamsUnderFailures uses the classic protocol if checkStable is nil. Otherwise it uses the
+// streams protocol, and calls checkStable between failures.
+func runStreamsUnderFailures(t *testing.T, s *testCluster, checkStable func(group string, instances []*worker)) {
+	t.Helper()
 	cl := newFranzClient(t, s.addr)
 	prefix := createUniqueTopic(t, cl, 1)
 	for _, name := range []string{"lines", "counts", "left", "right", "joined"} {
@@ -39,8 +45,11 @@ func TestStreamsExactlyOnceUnderFailures(t *testing.T) {
 	dir, startTime, incarnation := t.TempDir(), time.Now(), 0
 	run := func(n int) *worker {
 		incarnation++
-		return streams.startWorker(t, fmt.Sprintf("instance %d, incarnation %d", n, incarnation), "streams", "bootstrap="+s.addr, "prefix="+prefix,
-			"state="+filepath.Join(dir, strconv.Itoa(n)))
+		args := []string{"bootstrap=" + s.addr, "prefix=" + prefix, "state=" + filepath.Join(dir, strconv.Itoa(n))}
+		if checkStable != nil {
+			args = append(args, fmt.Sprintf("endpoint=instance%d:80", n))
+		}
+		return streams.startWorker(t, fmt.Sprintf("instance %d, incarnation %d", n, incarnation), "streams", args...)
 	}
 	running := []*worker{run(0), run(1)}
 	progress := func(phase string) {
@@ -60,6 +69,9 @@ func TestStreamsExactlyOnceUnderFailures(t *testing.T) {
 	awaitRunning(1)
 	progress("both instances running")
 	for n := range running {
+		if checkStable != nil {
+			checkStable(prefix, running)
+		}
 		running[n].kill()
 		progress(fmt.Sprintf("instance %d was killed", n))
 		running[n] = run(n)
@@ -75,6 +87,9 @@ func TestStreamsExactlyOnceUnderFailures(t *testing.T) {
 	s.restartCoordinator(t, prefix)
 	progress("the broker was stopped")
 	total := l.stop(t) / 3
+	if checkStable != nil {
+		checkStable(prefix, running)
+	}
 	verifyStreamsOutput(t, s.addr, prefix, total)
 	for _, p := range running {
 		require.Empty(t, p.events("error"), "%s saw an error", p.name)

@@ -5,10 +5,12 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Properties;
+import java.util.TreeMap;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.utils.Bytes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.StreamsMetadata;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 import org.apache.kafka.streams.kstream.Consumed;
 import org.apache.kafka.streams.kstream.Grouped;
@@ -22,7 +24,8 @@ import org.apache.kafka.streams.state.KeyValueStore;
 /**
  * Runs a word count (PREFIX-lines to PREFIX-counts) and a stream-stream join (PREFIX-left and
  * PREFIX-right to PREFIX-joined) with exactly_once_v2. Every count update is written, so a
- * read_committed consumer must see consecutive counts for each word.
+ * read_committed consumer must see consecutive counts for each word. The argument endpoint selects
+ * group.protocol=streams. Any input line other than "leave" prints the interactive query routes.
  */
 public final class Streams {
     public static void main(String[] argv) throws Exception {
@@ -37,6 +40,9 @@ public final class Streams {
         config.putAll(Map.of("consumer.session.timeout.ms", 5000, "consumer.heartbeat.interval.ms", 300, "metadata.max.age.ms", 2000,
             "reconnect.backoff.max.ms", 200));
         config.putAll(Map.of("default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
+        if (args.containsKey("endpoint")) {
+            config.putAll(Map.of("group.protocol", "streams", "application.server", args.get("endpoint")));
+        }
         KafkaStreams streams = new KafkaStreams(topology(args.get("prefix")).build(), config);
         streams.setStateListener((now, before) -> Worker.emit("state", now));
         streams.setUncaughtExceptionHandler(e -> {
@@ -47,12 +53,25 @@ public final class Streams {
         streams.start();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
         for (String line = in.readLine(); line != null && !line.trim().equals("leave"); line = in.readLine()) {
-            continue;
+            emitRoutes(streams);
         }
         if (!streams.close(Duration.ofSeconds(30))) {
             throw new IllegalStateException("close timed out");
         }
         Worker.emit("left");
+    }
+
+    /** Prints the numbers of active and standby partitions that each endpoint serves. */
+    static void emitRoutes(KafkaStreams streams) {
+        Map<String, int[]> routes = new TreeMap<>();
+        for (StreamsMetadata m : streams.metadataForAllStreamsClients()) {
+            int[] counts = routes.computeIfAbsent(m.host(), host -> new int[2]);
+            counts[0] += m.topicPartitions().size();
+            counts[1] += m.standbyTopicPartitions().size();
+        }
+        StringBuilder line = new StringBuilder();
+        routes.forEach((host, counts) -> line.append(host + " " + counts[0] + " " + counts[1] + " "));
+        Worker.emit("routes", line.toString().trim());
     }
 
     static StreamsBuilder topology(String prefix) {
