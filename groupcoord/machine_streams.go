@@ -33,9 +33,19 @@ type StreamsHeartbeatResult struct {
 // error message.
 func StreamsHeartbeatError(e *kerr.Error, text string) *kmsg.StreamsGroupHeartbeatResponse {
 	resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
-	resp.ErrorCode, resp.ErrorMessage = errorCode(e), (&apiError{Text: text}).Message()
+	resp.ErrorCode, resp.ErrorMessage = errorCode(e), (&apiError{Text: TruncateStreamsMessage(text)}).Message()
 	resp.Status = []streams.Status{} // The Java client fails on a null list (KAFKA-19945).
 	return resp
+}
+
+// TruncateStreamsMessage shortens an error message or status detail, which can quote many names of
+// a request. The Java client cannot decode a response with a string above 32767 bytes.
+func TruncateStreamsMessage(text string) string {
+	const maxBytes = 4096
+	if len(text) <= maxBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxBytes], "") + "..."
 }
 
 // StreamsGroupHeartbeat replies with a StreamsHeartbeatResult. The request must have passed
@@ -179,9 +189,9 @@ func (m *Machine) updateStreamsGroup(hb *streamsHeartbeat, membersChanged bool) 
 		m.appendRecord(g.topology.record(g.id))
 	}
 	if status := hb.resolved.Status; status != nil && (g.resolved == nil || g.resolved.Configured != hb.resolved.Configured) {
-		m.logEvent(g, "topology is not ready", "reason", status.StatusDetail)
+		m.logEvent(g, "topology is not ready", "reason", TruncateStreamsMessage(status.StatusDetail))
 	}
-	g.resolved = hb.resolved
+	g.resolved, g.reservedTasks = hb.resolved, hb.reservedTasks
 	next, validated := g.metadata, int32(-1)
 	if g.resolved.Ready() {
 		validated = g.topology.Epoch

@@ -73,7 +73,7 @@ func (m *Machine) removeStreamsMember(g *streamsGroup, member *streamsMember) {
 	m.dropStreamsMember(g, member.id)
 	m.bumpStreamsGroupEpoch(g, g.metadata)
 	if g.isEmpty() {
-		g.shutdownRequester = ""
+		g.shutdownRequester, g.reservedTasks = "", 0
 		g.initialDelay.Clear()
 		m.saveStreamsAssignmentEpoch(g)
 		m.logEvent(g, "group is empty")

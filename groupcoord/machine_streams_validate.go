@@ -30,7 +30,11 @@ func CheckStreamsHeartbeat(req *kmsg.StreamsGroupHeartbeatRequest) *kmsg.Streams
 	return nil
 }
 
+// maxEndpointHostBytes is the limit of DNS names. Every member receives every endpoint.
+const maxEndpointHostBytes = 255
+
 func streamsRequestProblem(req *kmsg.StreamsGroupHeartbeatRequest) string {
+	hasLongID := func(t kmsg.TaskIDs) bool { return len(t.SubtopologyID) > streams.MaxIDBytes }
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	switch {
 	case req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, func(s streams.Subtopology) bool { return len(s.SourceTopicRegex) > 0 }):
@@ -45,6 +49,10 @@ func streamsRequestProblem(req *kmsg.StreamsGroupHeartbeatRequest) string {
 		return "RackId can't be empty."
 	case len(req.Group) > math.MaxInt16 || len(req.MemberID) > math.MaxInt16:
 		return "GroupId and MemberId can't be longer than 32767 bytes."
+	case req.UserEndpoint != nil && len(req.UserEndpoint.Host) > maxEndpointHostBytes:
+		return fmt.Sprintf("The host of UserEndpoint can't be longer than %d bytes.", maxEndpointHostBytes)
+	case slices.ContainsFunc(slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks), hasLongID):
+		return fmt.Sprintf("SubtopologyId can't be longer than %d bytes.", streams.MaxIDBytes)
 	case req.MemberEpoch == joinGroupEpoch:
 		return streamsJoinProblem(req)
 	case req.MemberEpoch == staticLeaveEpoch && req.InstanceID == nil:
@@ -87,6 +95,8 @@ type streamsHeartbeat struct {
 	owned    *streams.Assignment // nil if the request has no task lists
 	topology *streamsTopology
 	resolved *resolvedTopology
+	// reservedTasks is the next value of streamsGroup.reservedTasks.
+	reservedTasks int
 }
 
 func (m *Machine) validateStreamsHeartbeat(c Client, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsHeartbeat, *apiError) {
@@ -250,7 +260,7 @@ func (m *Machine) resolveTopology(g *streamsGroup, t *streamsTopology) (*resolve
 	}
 	r := &resolvedTopology{version: m.topics.Version(), hash: metadataHash(names, m.topics)}
 	if g.resolved != nil && g.resolved.hash == r.hash {
-		r.Configured = g.resolved.Configured
+		r.Configured, r.taskCount = g.resolved.Configured, g.resolved.taskCount
 		return r, nil
 	}
 	err := streams.Validate(t.Topology) // Apache Kafka stores topologies that Validate rejects.
@@ -263,6 +273,7 @@ func (m *Machine) resolveTopology(g *streamsGroup, t *streamsTopology) (*resolve
 	if err != nil {
 		return nil, &apiError{Code: kerr.StreamsInvalidTopology, Text: err.Error()}
 	}
+	r.taskCount = r.TaskCount()
 	return r, nil
 }
 
@@ -307,6 +318,15 @@ func (hb *streamsHeartbeat) updateMember(c Client) {
 	}
 }
 
+// maxTasks returns an upper bound on the active and standby tasks of the next target assignment.
+func (hb *streamsHeartbeat) maxTasks() int {
+	members := len(hb.group.members)
+	if hb.existing == nil {
+		members++
+	}
+	return hb.resolved.taskCount * min(1+hb.config.StandbyReplicas, members)
+}
+
 // reserveStreamsMemory rejects a heartbeat that would lead to a record above the batch limit or
 // exceed a memory limit.
 func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError {
@@ -320,15 +340,16 @@ func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError
 	if reconfigured := g.resolved == nil || g.resolved.Configured != hb.resolved.Configured; reconfigured || hb.MemberEpoch == joinGroupEpoch {
 		// One member may get all tasks. A subtopology can appear in each of its six task lists, and
 		// a task can be both active with an epoch and standby.
-		size, tasks := coordinator.RecordSize(consumerTombstone(keyStreamsGroupCurrentMemberAssignment, g.id, hb.MemberID))+32, 0
+		size := coordinator.RecordSize(consumerTombstone(keyStreamsGroupCurrentMemberAssignment, g.id, hb.MemberID)) + 32
 		for id, count := range hb.resolved.Tasks {
-			size, tasks = size+6*(len(id)+20)+12*int(count), tasks+int(count)
+			size += 6*(len(id)+20) + 12*int(count)
 		}
 		if size > m.settings.MaxBatchBytes() {
 			return recordTooLargeError("an assignment", g.id)
 		}
-		growth += taskBytes * max(0, tasks-len(g.holders))
 	}
+	hb.reservedTasks = hb.maxTasks()
+	growth += taskBytes * max(0, hb.reservedTasks-g.reservedTasks)
 	if g.topology == nil {
 		growth += topologyBytesFactor * len(hb.topology.encoded)
 	}

@@ -12,6 +12,8 @@ import (
 type Summary struct {
 	States map[string]int // number of groups by state name
 	Types  map[string]int // number of groups by type name
+	// StreamsStates holds the number of streams groups by state name.
+	StreamsStates map[string]int
 	// Groups lists all groups. It is nil if there are more groups and offsets than the maxEntries
 	// argument allows.
 	Groups []GroupSummary
@@ -134,10 +136,14 @@ func (s *Summary) LimitExceeded() bool { return s.remaining < 0 }
 // maxEntries limits the total number of groups and offsets listed.
 func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries int) coordinator.Result {
 	return m.runEvent(now, func() {
-		s := &Summary{States: map[string]int{}, Types: map[string]int{}, remaining: maxEntries}
+		s := &Summary{States: map[string]int{}, Types: map[string]int{}, StreamsStates: map[string]int{}, remaining: maxEntries}
 		for id, g := range m.groups {
 			s.Types[g.typeName()]++
-			s.addGroup(id, g.stateName(), g.memberCount(), m.offsets.byGroup[id])
+			state := g.stateName()
+			if g.typeName() == streamsGroupType {
+				s.StreamsStates[state]++
+			}
+			s.addGroup(id, state, g.memberCount(), m.offsets.byGroup[id])
 			s.addUncommitted(m.memberAssignments(id), m.offsets.byGroup[id])
 		}
 		for id, committed := range m.offsets.byGroup {

@@ -14,7 +14,7 @@ import (
 // Shards are queried sequentially so that maxEntries bounds the total. Shards that are loading or
 // do not respond before ctx is done are skipped.
 func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
-	all := &Summary{States: map[string]int{}, Types: map[string]int{}, remaining: maxEntries}
+	all := &Summary{States: map[string]int{}, Types: map[string]int{}, StreamsStates: map[string]int{}, remaining: maxEntries}
 	shards := s.shards.All()
 	for _, p := range slices.Sorted(maps.Keys(shards)) {
 		part, apiErr := Wait[*Summary](ctx, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
@@ -25,6 +25,9 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 		}
 		for state, n := range part.States {
 			all.States[state] += n
+		}
+		for state, n := range part.StreamsStates {
+			all.StreamsStates[state] += n
 		}
 		for name, n := range part.Types {
 			all.Types[name] += n

@@ -45,6 +45,9 @@ type streamsGroup struct {
 	holders map[streams.Task][]*streamsMember
 	// resolved is the topology's configuration for one Topics.Version. It is nil until first needed.
 	resolved *resolvedTopology
+	// reservedTasks is the number of tasks whose memory is reserved, since the assignment that
+	// allocates them may be delayed.
+	reservedTasks int
 	// endpointEpoch increases when the partitions of a member with an endpoint change.
 	endpointEpoch     int32
 	shutdownRequester string // ID of the member that asked the application to shut down, or ""
@@ -64,6 +67,7 @@ type streamsTopology struct {
 type resolvedTopology struct {
 	*streams.Configured
 	version, hash int64
+	taskCount     int
 }
 
 // initialStreamsGroupEpoch is the group and assignment epoch of a new group, as in Kafka.
@@ -214,8 +218,14 @@ func (g *streamsGroup) validateOffsetCommit(_ *Machine, c *Commit) *kerr.Error {
 // wasActiveSince reports whether the tasks of all partitions in c have been active on the member
 // since the commit's epoch.
 func (g *streamsGroup) wasActiveSince(member *streamsMember, c *Commit) bool {
+	checked := map[Position]bool{} // A repeated partition must not scan its topic's readers again.
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
+			key := Position{Topic: t.Topic, Partition: p.Partition}
+			if checked[key] {
+				continue
+			}
+			checked[key] = true
 			if g.topology == nil || !slices.ContainsFunc(g.topology.readers[t.Topic], func(subtopology string) bool {
 				task := streams.Task{Subtopology: subtopology, Partition: p.Partition}
 				since, held := member.current.Assigned[streams.Active][task]
@@ -289,9 +299,12 @@ func (g *streamsGroup) largeMemberBytes() (n int) {
 }
 
 func (g *streamsGroup) memoryBytes() (n int) {
+	tasks := 0
 	for _, member := range g.members {
-		n += memberBytes + member.metadataBytes() + taskBytes*max(g.target[member.id].Len(), member.current.Assigned.Len())
+		n += memberBytes + member.metadataBytes()
+		tasks += max(g.target[member.id].Len(), member.current.Assigned.Len())
 	}
+	n += taskBytes * max(tasks, g.reservedTasks)
 	if g.topology != nil {
 		n += topologyBytesFactor * len(g.topology.encoded)
 	}

@@ -27,9 +27,11 @@ func (h *Handlers) handleStreamsGroupHeartbeat(_ context.Context, r *Request, re
 			return groupcoord.StreamsHeartbeatError(e, "")
 		}
 		for i := range result.Response.Status {
-			if status := &result.Response.Status[i]; status.StatusCode == streams.MissingInternalTopics {
+			status := &result.Response.Status[i]
+			if status.StatusCode == streams.MissingInternalTopics {
 				status.StatusDetail += h.createStreamsTopics(ctx, r, result.MissingTopics)
 			}
+			status.StatusDetail = groupcoord.TruncateStreamsMessage(status.StatusDetail)
 		}
 		return result.Response
 	}}
@@ -71,6 +73,10 @@ func (h *Handlers) checkStreamsHeartbeat(r *Request, req *kmsg.StreamsGroupHeart
 // next heartbeat retries.
 const streamsCreateTimeout = 2 * time.Second
 
+// maxStreamsCreations limits the topics that one small heartbeat makes the controller validate.
+// Later heartbeats create the rest.
+const maxStreamsCreations = 500
+
 // createStreamsTopics creates a topology's internal topics with the client's permissions. It returns
 // the text to append to the MISSING_INTERNAL_TOPICS status, which is empty on success. Kafka creates
 // them in the background and reports a failure in a later response.
@@ -78,7 +84,7 @@ func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing 
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version, create.TimeoutMillis = 7, int32(streamsCreateTimeout.Milliseconds())
 	_, defaultReplicationFactor := autoCreateDefaults(h.Config())
-	for _, t := range missing {
+	for _, t := range missing[:min(len(missing), maxStreamsCreations)] {
 		c := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
 		if c.ReplicationFactor == -1 {
 			c.ReplicationFactor = defaultReplicationFactor

@@ -38,7 +38,7 @@ func Assign(t *Topology, c *Configured, members []Member, standbys int) []Assign
 	}
 	a := newAssigner(members)
 	a.assignActive(tasks)
-	a.assignStandby(stateful, min(standbys, a.processCount-1), len(tasks))
+	a.assignStandby(stateful, min(standbys, len(a.processes)-1), len(tasks))
 	result := make([]Assignment, len(members))
 	for i, m := range a.members {
 		result[i] = m.next
@@ -47,19 +47,22 @@ func Assign(t *Topology, c *Configured, members []Member, standbys int) []Assign
 }
 
 type process struct {
-	members int
+	members loadHeap[*assignee]
 	tasks   Tasks
+	index   int // in assigner.processes
 }
 
 type assignee struct {
 	*Member
 	process *process
 	next    Assignment
+	order   int // in assigner.members
+	index   int // in process.members
 }
 
 type assigner struct {
-	members      []*assignee
-	processCount int
+	members   []*assignee
+	processes loadHeap[*process]
 	// candidates lists the members that have a task's state, most recent state first.
 	candidates map[Task][]*assignee
 	// A member may have quota tasks, and extra members may have one more.
@@ -69,12 +72,13 @@ type assigner struct {
 func newAssigner(members []Member) *assigner {
 	a, processes := &assigner{candidates: map[Task][]*assignee{}}, map[string]*process{}
 	for i := range members {
-		m := &assignee{Member: &members[i], process: processes[members[i].Process]}
+		m := &assignee{Member: &members[i], process: processes[members[i].Process], order: i}
 		if m.process == nil {
 			m.process = &process{tasks: Tasks{}}
 			processes[m.Process] = m.process
+			a.processes.push(m.process)
 		}
-		m.process.members++
+		m.process.members.push(m)
 		a.members = append(a.members, m)
 		for _, tasks := range m.Previous {
 			for task := range tasks {
@@ -92,7 +96,6 @@ func newAssigner(members []Member) *assigner {
 			return cmp.Or(cmp.Compare(x.previousRole(task), y.previousRole(task)), cmp.Compare(y.Offsets[task], x.Offsets[task]))
 		})
 	}
-	a.processCount = len(processes)
 	return a
 }
 
@@ -125,6 +128,8 @@ func (a *assigner) assign(m *assignee, role Role, task Task) {
 	}
 	m.next.add(role, task, 0)
 	m.process.tasks[task] = 0
+	m.process.members.fix(m)
+	a.processes.fix(m.process)
 }
 
 // assignToCandidate assigns the task to the first member with its state that has capacity and whose
@@ -142,15 +147,7 @@ func (a *assigner) assignToCandidate(role Role, task Task, maxRole Role) bool {
 // assignToLeastLoaded assigns the task to the member with the fewest tasks among the processes that
 // do not have it. There must be such a process.
 func (a *assigner) assignToLeastLoaded(role Role, task Task) {
-	var best *assignee
-	for _, m := range a.members {
-		if !m.process.tasks.Has(task) && (best == nil || cmp.Or(
-			cmp.Compare(m.next.Len(), best.next.Len()),
-			cmp.Compare(len(m.process.tasks)*best.process.members, len(best.process.tasks)*m.process.members),
-		) < 0) {
-			best = m
-		}
-	}
+	best := a.leastLoadedWithout(task, 0).members[0]
 	// Moving state is not worth a difference of one task.
 	for _, m := range a.candidates[task] {
 		if role == Standby && !m.process.tasks.Has(task) && m.next.Len() <= best.next.Len()+1 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -51,6 +52,8 @@ func TestInvalidTopologiesAreRejected(t *testing.T) {
 		"No source topics": {{}},
 		"defined twice":    {{}, {}},
 		"copartition":      {{CopartitionGroups: []CopartitionGroup{{SourceTopics: []int16{0}}}}},
+		"ID has 256 bytes": {{SubtopologyID: strings.Repeat("x", MaxIDBytes+1)}},
+		"input partitions": {{RepartitionSourceTopics: slices.Repeat([]kmsg.TopicInfo{{Topic: "r", NumPartitions: 1000}}, 201)}},
 		"negative":         {{RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "r", NumPartitions: -1}}}},
 	} {
 		topology := &Topology{Subtopologies: subtopologies}
@@ -125,4 +128,52 @@ func TestAssignPrefersMembersWithState(t *testing.T) {
 	require.Equal(t, []Assignment{{Active: {{"1", 1}: 0}}, {Active: {{"1", 0}: 0}}}, restarted)
 	failedOver := Assign(topology, c, []Member{{Process: "a"}, {Process: "b", Previous: Assignment{Standby: {{"1", 0}: 0}}}}, 0)
 	require.True(t, failedOver[1][Active].Has(Task{"1", 0}))
+}
+
+func TestNegativeTopologyEpochIsRejected(t *testing.T) {
+	require.ErrorContains(t, Validate(&Topology{Epoch: -1}), "must not be negative")
+}
+
+// Each round resolves only one subtopology of a chain that is listed backward.
+func TestConfigureResolvesLongChain(t *testing.T) {
+	topology := &Topology{}
+	for i := MaxSubtopologies - 1; i > 0; i-- {
+		topology.Subtopologies = append(topology.Subtopologies, Subtopology{
+			SubtopologyID: fmt.Sprint(i), RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: fmt.Sprint("r", i)}},
+			RepartitionSinkTopics: []string{fmt.Sprint("r", i+1)},
+		})
+	}
+	topology.Subtopologies[0].RepartitionSinkTopics = slices.Repeat([]string{"out"}, 40_000)
+	topology.Subtopologies = append(topology.Subtopologies, Subtopology{SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"r1"}})
+	missing := configure(t, topology, map[string]int32{"in": 7}).MissingTopics
+	require.Len(t, missing, MaxSubtopologies-1)
+	require.False(t, slices.ContainsFunc(missing, func(t kmsg.TopicInfo) bool { return t.NumPartitions != 7 }))
+}
+
+func TestLeastLoadedProcessMatchesLinearScan(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 0))
+	members := make([]Member, 60)
+	for i := range members {
+		members[i].Process = fmt.Sprint(rng.IntN(20))
+	}
+	a := newAssigner(members)
+	for i := range int32(600) {
+		task := Task{"0", i / 3}
+		free := slices.DeleteFunc(slices.Clone(a.processes), func(p *process) bool { return p.tasks.Has(task) })
+		got := a.leastLoadedWithout(task, 0)
+		require.Same(t, slices.MinFunc(free, (*process).compareLoad), got)
+		require.Same(t, slices.MinFunc(got.members, (*assignee).compareLoad), got.members[0])
+		p := free[rng.IntN(len(free))]
+		a.assign(p.members[rng.IntN(len(p.members))], Active, task)
+	}
+}
+
+func BenchmarkAssign(b *testing.B) {
+	members := make([]Member, 5000)
+	for i := range members {
+		members[i].Process = fmt.Sprint(i / 4)
+	}
+	for b.Loop() {
+		Assign(joinTopology(0), &Configured{Tasks: map[string]int32{"0": 10_000, "1": 10_000}}, members, 2)
+	}
 }

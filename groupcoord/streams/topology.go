@@ -33,8 +33,15 @@ const (
 	MissingClientTags
 )
 
-// MaxSubtopologies bounds the time that Configure takes. Apache Kafka has no limit.
-const MaxSubtopologies = 2000
+// Limits that bound the coordinator's work for one heartbeat. Apache Kafka has none.
+const (
+	MaxSubtopologies = 2000
+	// MaxIDBytes limits a subtopology ID, which is hashed for each of its tasks. Kafka Streams uses
+	// small numbers.
+	MaxIDBytes = 255
+	// MaxTaskInputs limits the sum over all tasks of their numbers of input topics.
+	MaxTaskInputs = 200_000
+)
 
 // TopicNames returns the sorted names of all topics that t refers to.
 func TopicNames(t *Topology) []string {
@@ -65,6 +72,11 @@ func Validate(t *Topology) error {
 	if len(t.Subtopologies) > MaxSubtopologies {
 		return fmt.Errorf("The topology has %d subtopologies; the maximum is %d.", len(t.Subtopologies), MaxSubtopologies)
 	}
+	// A member whose epoch is below the group's may join with any topology. Kafka Streams always
+	// sends 0, so a negative epoch would only serve to avoid the ACLs of the group's topics.
+	if t.Epoch < 0 {
+		return fmt.Errorf("The topology epoch is %d, but must not be negative.", t.Epoch)
+	}
 	seen := map[string]bool{}
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
@@ -80,6 +92,9 @@ func Validate(t *Topology) error {
 }
 
 func validateSubtopology(s *Subtopology) error {
+	if len(s.SubtopologyID) > MaxIDBytes {
+		return fmt.Errorf("A subtopology ID has %d bytes; the maximum is %d.", len(s.SubtopologyID), MaxIDBytes)
+	}
 	for _, t := range s.StateChangelogTopics {
 		if t.NumPartitions != 0 {
 			return fmt.Errorf("Changelog topic %s must have an undefined partition count, but it is set to %d.", t.Topic, t.NumPartitions)
@@ -115,6 +130,14 @@ type Configured struct {
 
 // Ready reports whether all topics exist with the right partition counts.
 func (c *Configured) Ready() bool { return c.Status == nil }
+
+// TaskCount returns the number of active tasks.
+func (c *Configured) TaskCount() (n int) {
+	for _, count := range c.Tasks {
+		n += int(count)
+	}
+	return n
+}
 
 // HasTask reports whether the topology is ready and includes the task.
 func (c *Configured) HasTask(t Task) bool {
@@ -152,16 +175,21 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 	}
 	c := &Configured{Partitions: counts, Tasks: map[string]int32{}}
 	var internal []kmsg.TopicInfo
+	var taskInputs int64
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		if c.Tasks[s.SubtopologyID] = maxInputCount(s, counts); c.Tasks[s.SubtopologyID] == 0 {
 			return nil, errors.New("No source topics found for subtopology " + s.SubtopologyID)
 		}
+		taskInputs += int64(c.Tasks[s.SubtopologyID]) * int64(len(s.SourceTopics)+len(s.RepartitionSourceTopics))
 		for _, changelog := range s.StateChangelogTopics {
 			// A source topic can serve as its table's changelog, and keeps its count.
 			counts[changelog.Topic] = cmp.Or(counts[changelog.Topic], c.Tasks[s.SubtopologyID])
 		}
 		internal = append(append(internal, s.RepartitionSourceTopics...), s.StateChangelogTopics...)
+	}
+	if taskInputs > MaxTaskInputs {
+		return nil, fmt.Errorf("The topology's tasks have %d input partitions; the maximum is %d.", taskInputs, MaxTaskInputs)
 	}
 	return c.checkInternalTopics(internal, existing), nil
 }
@@ -210,25 +238,39 @@ func maxInputCount(s *Subtopology, counts map[string]int32) (n int32) {
 // countRepartitionTopics gives each repartition topic without a fixed count the largest count of
 // the inputs of the first subtopology that writes to it.
 func countRepartitionTopics(t *Topology, counts map[string]int32) error {
-	var pending []*Subtopology
+	readers, pending := map[string][]int{}, make([]int, len(t.Subtopologies))
 	for i := range t.Subtopologies {
-		pending = append(pending, &t.Subtopologies[i])
 		for _, topic := range t.Subtopologies[i].RepartitionSourceTopics {
 			counts[topic.Topic] = cmp.Or(topic.NumPartitions, counts[topic.Topic])
+			readers[topic.Topic] = append(readers[topic.Topic], i)
 		}
 	}
-	for len(pending) > 0 {
-		before := len(pending)
-		pending = slices.DeleteFunc(pending, func(s *Subtopology) (resolved bool) {
-			n := maxInputCount(s, counts)
-			resolved = true
-			for _, sink := range s.RepartitionSinkTopics {
-				counts[sink] = cmp.Or(counts[sink], n)
-				resolved = resolved && counts[sink] > 0
+	// hasCount spares each round from scanning the topics of the subtopologies that still wait.
+	hasCount := make([]bool, len(t.Subtopologies))
+	for i := range t.Subtopologies {
+		pending[i], hasCount[i] = i, maxInputCount(&t.Subtopologies[i], counts) > 0
+	}
+	resolve := func(i int) bool {
+		if !hasCount[i] {
+			return false
+		}
+		n := maxInputCount(&t.Subtopologies[i], counts)
+		for _, sink := range t.Subtopologies[i].RepartitionSinkTopics {
+			if counts[sink] == 0 {
+				counts[sink] = n
+				for _, reader := range readers[sink] {
+					hasCount[reader] = true
+				}
 			}
-			return resolved
-		})
-		if len(pending) == before {
+		}
+		return true
+	}
+	for before := -1; len(pending) != before; {
+		before = len(pending)
+		pending = slices.DeleteFunc(pending, resolve)
+	}
+	for _, i := range pending {
+		if slices.ContainsFunc(t.Subtopologies[i].RepartitionSinkTopics, func(sink string) bool { return counts[sink] == 0 }) {
 			return errors.New("Failed to compute number of partitions for all repartition topics. " +
 				"There may be loops in the topology that cannot be resolved.")
 		}
