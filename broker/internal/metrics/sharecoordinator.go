@@ -11,6 +11,7 @@ func shareCoordinatorMetrics() []metric {
 	const labels = "group,topic,partition"
 	return []metric{
 		{"kafka_server_group_coordinator_metrics_group_count", gauge, "protocol", "Groups that this broker coordinates, by type: classic, consumer, share or streams.", (*scrape).collectGroupTypes},
+		{"kafka_server_group_coordinator_metrics_streams_group_count", gauge, "state", "Streams groups that this broker coordinates, by state. A NotReady group processes nothing.", (*scrape).collectStreamsGroupStates},
 		{"minikafka_share_coordinator_partitions", gauge, "", "Share partitions whose state this broker stores as their share coordinator.", brokerMetricCollector(func(s *scrape) int64 { return int64(s.shareState.Partitions) })},
 		{"minikafka_share_group_start_offset", gauge, labels, "Persisted start offset of a share partition, reported by its share coordinator.", sharePositionCollector(func(_ *scrape, _ string, p sharecoord.Position) (int64, bool) { return p.StartOffset, true })},
 		{"minikafka_share_group_lag", gauge, labels, "Offsets below the high watermark that a share group has not finished. Absent if the share coordinator hosts no replica of the partition.", sharePositionCollector((*scrape).shareLag)},
@@ -23,6 +24,15 @@ func (s *scrape) collectGroupTypes() {
 	}
 	for _, name := range []string{"classic", "consumer", "share", "streams"} {
 		s.writeInt("{"+formatLabel("protocol", name)+"} ", int64(s.groups.Types[name]))
+	}
+}
+
+func (s *scrape) collectStreamsGroupStates() {
+	if s.Groups == nil {
+		return
+	}
+	for _, state := range []string{"Empty", "NotReady", "Assigning", "Reconciling", "Stable"} {
+		s.writeInt("{"+formatLabel("state", state)+"} ", int64(s.groups.StreamsStates[state]))
 	}
 }
 
