@@ -36,15 +36,19 @@ func ConsumerGroups() *cobra.Command {
 		f.Bool("dry-run", false, "show the new offsets without committing them")
 		f.Bool("execute", false, "commit the new offsets")
 		f.Bool("export", false, "print as CSV")
-		f.Int64("to-offset", 0, "reset to this offset")
-		f.Int64("shift-by", 0, "shift the committed offset by this amount, which may be negative")
-		f.String("to-datetime", "", "reset to the first offset at or after this time: YYYY-MM-DDThh:mm:ss.sss")
-		f.String("by-duration", "", "reset to the offset this long ago: PnDTnHnMnS")
-		f.Bool("to-earliest", false, "reset to the earliest offset")
-		f.Bool("to-latest", false, "reset to the latest offset")
-		f.Bool("to-current", false, "reset to the current committed offset")
-		f.String("from-file", "", "reset to the offsets in a CSV file written by --export")
+		addResetTargetFlags(f)
 	}, runConsumerGroups)
+}
+
+func addResetTargetFlags(f *pflag.FlagSet) {
+	f.Int64("to-offset", 0, "reset to this offset")
+	f.Int64("shift-by", 0, "shift the committed offset by this amount, which may be negative")
+	f.String("to-datetime", "", "reset to the first offset at or after this time: YYYY-MM-DDThh:mm:ss.sss")
+	f.String("by-duration", "", "reset to the offset this long ago: PnDTnHnMnS")
+	f.Bool("to-earliest", false, "reset to the earliest offset")
+	f.Bool("to-latest", false, "reset to the latest offset")
+	f.Bool("to-current", false, "reset to the current committed offset")
+	f.String("from-file", "", "reset to the offsets in a CSV file written by --export")
 }
 
 // resetTargetFlags returns the mutually exclusive flags that select the target of --reset-offsets.
@@ -255,8 +259,14 @@ func deleteOffsets(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return l.usageErrorf("%v", err)
 	}
+	return deletePartitionOffsets(l, a, l.stringsFlag("group")[0], found, missing)
+}
+
+// deletePartitionOffsets deletes committed offsets and prints the results, which include the topics
+// that do not exist.
+func deletePartitionOffsets(l *commandLine, a *adminClient, group string, found []topicPartition, missing []string) error {
 	req := kmsg.NewPtrOffsetDeleteRequest()
-	req.Group = l.stringsFlag("group")[0]
+	req.Group = group
 	for _, p := range found {
 		rp := kmsg.NewOffsetDeleteRequestTopicPartition()
 		rp.Partition = p.id

@@ -173,7 +173,12 @@ func (a *adminClient) planOffsetReset(l *commandLine, group string, committed ma
 	if err != nil {
 		return nil, err
 	}
-	plan := map[topicPartition]int64{}
+	return a.planPartitionReset(l, group, partitions, committed)
+}
+
+// planPartitionReset is like planOffsetReset for the given partitions.
+func (a *adminClient) planPartitionReset(l *commandLine, group string, partitions []topicPartition, committed map[topicPartition]kadm.Offset) (plan map[topicPartition]int64, err error) {
+	plan = map[topicPartition]int64{}
 	switch {
 	case l.hasFlag("to-earliest"):
 		return a.listOffsetsStrict(partitions, -2)

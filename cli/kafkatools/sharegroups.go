@@ -121,13 +121,14 @@ func validateShareResetFlags(l *commandLine) error {
 	return nil
 }
 
-// listShareGroups returns the share groups in the given states, or in any state, sorted by ID.
-func (a *adminClient) listShareGroups(states []string) ([]kmsg.ListGroupsResponseGroup, error) {
-	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, &kmsg.ListGroupsRequest{StatesFilter: states, TypesFilter: []string{"Share"}})
+// listGroupsOfType returns the "share" or "streams" groups in the given states, or in any state,
+// sorted by ID.
+func (a *adminClient) listGroupsOfType(groupType string, states []string) ([]kmsg.ListGroupsResponseGroup, error) {
+	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, &kmsg.ListGroupsRequest{StatesFilter: states, TypesFilter: []string{capitalize(groupType)}})
 	if err != nil {
 		return nil, err
 	}
-	groups := slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.ProtocolType != "share" })
+	groups := slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.ProtocolType != groupType })
 	slices.SortFunc(groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 	return groups, errorForCode(resp.ErrorCode, nil)
 }
@@ -137,7 +138,7 @@ func listShareGroups(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return l.usageErrorf("%v", err)
 	}
-	groups, err := a.listShareGroups(states)
+	groups, err := a.listGroupsOfType("share", states)
 	if err != nil {
 		return err
 	}
@@ -181,8 +182,8 @@ func (l *commandLine) verboseWidth(width int) int {
 	return -1
 }
 
-// selectShareGroups returns the IDs selected by --group, or those in all for --all-groups.
-func selectShareGroups(l *commandLine, all []kmsg.ListGroupsResponseGroup) []string {
+// selectGroupIDs returns the IDs selected by --group, or those in all for --all-groups.
+func selectGroupIDs(l *commandLine, all []kmsg.ListGroupsResponseGroup) []string {
 	names := slices.Clone(l.stringsFlag("group"))
 	if l.hasFlag("all-groups") {
 		for _, g := range all {
@@ -207,11 +208,11 @@ func (a *adminClient) describeShareGroup(name string) (*kmsg.ShareGroupDescribeR
 func describeShareGroups(l *commandLine, a *adminClient) (err error) {
 	var all []kmsg.ListGroupsResponseGroup
 	if l.hasFlag("all-groups") {
-		if all, err = a.listShareGroups(nil); err != nil {
+		if all, err = a.listGroupsOfType("share", nil); err != nil {
 			return err
 		}
 	}
-	for _, name := range selectShareGroups(l, all) {
+	for _, name := range selectGroupIDs(l, all) {
 		g, err := a.describeShareGroup(name)
 		switch {
 		case err != nil:
@@ -269,12 +270,12 @@ func printShareState(l *commandLine, a *adminClient, g *kmsg.ShareGroupDescribeR
 }
 
 func deleteShareGroups(l *commandLine, a *adminClient) error {
-	all, err := a.listShareGroups(nil)
+	all, err := a.listGroupsOfType("share", nil)
 	if err != nil {
 		return err
 	}
 	var deleted, failed []string
-	for _, name := range selectShareGroups(l, all) {
+	for _, name := range selectGroupIDs(l, all) {
 		if err := a.deleteShareGroup(name, all); err != nil {
 			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n", name, asJavaException(err)))
 		} else {
@@ -301,6 +302,10 @@ func (a *adminClient) deleteShareGroup(name string, all []kmsg.ListGroupsRespons
 	case all[i].GroupState != "Empty":
 		return fmt.Errorf("org.apache.kafka.common.errors.GroupNotEmptyException: Share group '%s' is not EMPTY.", name)
 	}
+	return a.deleteGroup(name)
+}
+
+func (a *adminClient) deleteGroup(name string) error {
 	resp, err := sendRequest[*kmsg.DeleteGroupsResponse](a, &kmsg.DeleteGroupsRequest{Groups: []string{name}})
 	if err != nil {
 		return err

@@ -72,6 +72,7 @@ func kafkaTools() map[string]func() *cobra.Command {
 		"kafka-server-stop":         server.StopCommand,
 		"kafka-share-groups":        kafkatools.ShareGroups,
 		"kafka-storage":             server.StorageCommand,
+		"kafka-streams-groups":      kafkatools.StreamsGroups,
 		"kafka-topics":              kafkatools.Topics,
 		"kafka-transactions":        kafkatools.Transactions,
 	}

@@ -55,6 +55,7 @@ var toolClasses = map[string]string{
 	"kafka-producer-perf-test":  "ProducerPerformance",
 	"kafka-reassign-partitions": "reassign.ReassignPartitionsCommand",
 	"kafka-share-groups":        "consumer.group.ShareGroupCommand",
+	"kafka-streams-groups":      "streams.StreamsGroupCommand",
 	"kafka-topics":              "TopicCommand",
 	"kafka-transactions":        "TransactionsCommand",
 }
@@ -286,7 +287,9 @@ func diffLines(want, got string) string {
 }
 
 func TestToolOutputMatchesApacheKafka(t *testing.T) {
-	broker := brokerproc.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS").Addr
+	broker := brokerproc.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
+		"group.streams.max.session.timeout.ms=600000", "group.streams.session.timeout.ms=600000").Addr
 	dir, kafka := createToolSymlinks(t), startJava(t)
 	files, err := filepath.Glob(filepath.Join("testdata", *scenarios+".txt"))
 	require.NoError(t, err)
@@ -294,14 +297,21 @@ func TestToolOutputMatchesApacheKafka(t *testing.T) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			steps := readScenario(t, file, broker)
-			resetCluster(t, broker)
+			prepare := func() (cleanup func()) {
+				if resetCluster(t, broker); filepath.Base(file) == "streamsgroups.txt" {
+					return createStreamsGroups(t, broker)
+				}
+				return func() {}
+			}
+			cleanup := prepare()
 			wanted := make([]toolResult, len(steps))
 			start := time.Now()
 			for i, s := range steps {
 				wanted[i] = kafka.run(t, s)
 			}
 			kafkaElapsed := time.Since(start)
-			resetCluster(t, broker)
+			cleanup()
+			defer prepare()()
 			start = time.Now()
 			for i, s := range steps {
 				got := runMiniKafkaTool(t, dir, s)
