@@ -12,8 +12,8 @@ import (
 )
 
 // DiagnoseGroup returns the conditions that block a consumer group: stalled rebalances, unconsumed
-// or deleted records, the delivery faults of a share group, and the topic findings for the group's
-// partitions.
+// or deleted records, the delivery faults of a share group, the topics that a streams group lacks,
+// and the topic findings for the group's partitions.
 func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
 	all := append(diagnoseRebalance(g), diagnoseGroupOffsets(g)...)
 	if g.Type == "share" {
@@ -21,6 +21,9 @@ func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding,
 		if all, err = c.diagnoseShareGroup(ctx, g); err != nil {
 			return nil, err
 		}
+	}
+	if g.State == "NotReady" && g.topology != nil {
+		all = append(all, g.topology.diagnoseNotReady())
 	}
 	set := kadm.TopicsSet{}
 	for _, o := range g.Offsets {
@@ -56,7 +59,7 @@ func diagnoseRebalance(g *GroupDetail) (all []Finding) {
 			"If this persists, the group leader is stalled. It is removed after session.timeout.ms.",
 		})
 	}
-	for _, m := range g.Members { // Only KIP-848 members have a target assignment.
+	for _, m := range g.Members { // Only members of consumer and streams groups have a target assignment.
 		if pending := pendingRevocations(m); pending != "" {
 			all = append(all, Finding{
 				"Other members are waiting for partitions " + pending,
@@ -104,10 +107,14 @@ func formatMembers(members []Member) string {
 // offsets below the log start offset.
 func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 	if len(g.Members) == 0 && g.Lag > 0 {
+		client := "a consumer with group.id="
+		if g.Type == StreamsGroupType {
+			client = "the Kafka Streams application with application.id="
+		}
 		all = append(all, Finding{
 			fmt.Sprintf("No active consumers: lag is %d", g.Lag),
 			"The group has no members. Its consumers have stopped, cannot reach broker " + fmt.Sprint(g.Coordinator) + ", or missed heartbeats for longer than session.timeout.ms.",
-			"Start a consumer with group.id=" + g.Name + ". If one is running, check its log for connection errors.",
+			"Start " + client + g.Name + ". If one is running, check its log for connection errors.",
 		})
 	}
 	var unassigned []string

@@ -84,6 +84,9 @@ type Member struct {
 	// two are equal.
 	Partitions []TopicPartitions `json:"partitions"`
 	Target     []TopicPartitions `json:"target,omitempty"`
+	// Streams is nil unless the group is a streams group. Partitions and Target then hold the input
+	// partitions of the member's active tasks.
+	Streams *StreamsMember `json:"streams,omitempty"`
 }
 
 // TopicPartitions is a set of partitions of one topic.
@@ -115,6 +118,8 @@ type GroupDetail struct {
 	Assignor string        `json:"assignor"`
 	Members  []Member      `json:"members"`
 	Offsets  []GroupOffset `json:"offsets"`
+
+	topology *streamsTopology // nil unless a streams group was described
 }
 
 // Group describes the named group. It returns ErrNotFound if the group does not exist, and
@@ -159,19 +164,21 @@ func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) error {
 	return err
 }
 
-// fillMembers sets the state, assignor and members of classic and consumer groups, batching
-// requests per coordinator. MemberCount remains -1 for other groups and those that fail.
+// fillMembers sets the state, assignor and members of classic, consumer and streams groups,
+// batching requests per coordinator. MemberCount remains -1 for other groups and those that fail.
 func (c *Cluster) fillMembers(ctx context.Context, groups []*GroupDetail) error {
-	classic, consumer := map[string]*GroupDetail{}, map[string]*GroupDetail{}
+	classic, consumer, streams := map[string]*GroupDetail{}, map[string]*GroupDetail{}, map[string]*GroupDetail{}
 	for _, g := range groups {
 		switch g.Type {
 		case "consumer":
 			consumer[g.Name] = g
+		case StreamsGroupType:
+			streams[g.Name] = g
 		case "classic", "": // Brokers before Kafka 3.8 do not report the type.
 			classic[g.Name] = g
 		}
 	}
-	return cmp.Or(c.fillClassicMembers(ctx, classic), c.fillConsumerMembers(ctx, consumer))
+	return cmp.Or(c.fillClassicMembers(ctx, classic), c.fillConsumerMembers(ctx, consumer), c.fillStreamsMembers(ctx, streams))
 }
 
 // fillConsumerMembers describes KIP-848 consumer groups.
@@ -187,7 +194,7 @@ func (c *Cluster) fillConsumerMembers(ctx context.Context, groups map[string]*Gr
 		}
 		v.State, v.Assignor, v.MemberCount = g.State, g.AssignorName, len(g.Members)
 		for _, m := range g.Members {
-			member := Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), sortedTopicPartitions(m.TargetAssignment)}
+			member := Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), sortedTopicPartitions(m.TargetAssignment), nil}
 			if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
 				member.Target = nil
 			}
@@ -227,7 +234,7 @@ func (c *Cluster) fillClassicMembers(ctx context.Context, groups map[string]*Gro
 					assigned.Add(t.Topic, t.Partitions...)
 				}
 			}
-			v.Members = append(v.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil})
+			v.Members = append(v.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil})
 		}
 	}
 	return err

@@ -36,7 +36,7 @@ func (c *Cluster) fillShareGroups(ctx context.Context, groups ...*GroupDetail) e
 		}
 		v.State, v.Assignor, v.MemberCount = g.GroupState, g.Assignor, len(g.Members)
 		for _, m := range g.Members {
-			v.Members = append(v.Members, Member{m.MemberID, nil, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), nil})
+			v.Members = append(v.Members, Member{m.MemberID, nil, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), nil, nil})
 		}
 		v.setShareOffsets(o.Offsets)
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,6 +64,10 @@ func groupShowCommand() *cobra.Command {
 		return s.printResult(groupDescription{g, findings}, func() {
 			s.printf("Group %s is %s: %s, lag %s, coordinator %d.\n\n", g.Name, g.State, pluralize(len(g.Members), "member"), formatCount(g.Lag), g.Coordinator)
 			s.printTable(offsetRows(g)...)
+			if g.Type == admin.StreamsGroupType && len(g.Members) > 0 {
+				s.printf("\n")
+				s.printTable(taskRows(g)...)
+			}
 			if len(findings) == 0 {
 				s.printf("\nNo problems detected.\n")
 			}
@@ -90,6 +95,15 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 			committed = formatCount(o.Committed)
 		}
 		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumer})
+	}
+	return rows
+}
+
+func taskRows(g *admin.GroupDetail) [][]string {
+	format := func(tasks []string) string { return cmp.Or(strings.Join(tasks, ","), "none") }
+	rows := [][]string{{"MEMBER", "PROCESS", "ACTIVE-TASKS", "STANDBY-TASKS"}}
+	for _, m := range g.Members {
+		rows = append(rows, []string{m.ClientID, m.Streams.ProcessID, format(m.Streams.ActiveTasks), format(m.Streams.StandbyTasks)})
 	}
 	return rows
 }

@@ -34,7 +34,10 @@ export type Message = {
 export type Messages = { records: Message[]; next: string }
 export type Group = { name: string; type: string; protocol: string; state: string; coordinator: number; memberCount: number; lag: number }
 export type TopicPartitions = { topic: string; partitions: number[] }
-export type Member = { id: string; groupInstanceId: string | null; clientId: string; host: string; partitions: TopicPartitions[]; target?: TopicPartitions[] }
+export type StreamsMember = { processId: string; endpoint: string; activeTasks: string[]; standbyTasks: string[] }
+export type Member = {
+  id: string; groupInstanceId: string | null; clientId: string; host: string; partitions: TopicPartitions[]; target?: TopicPartitions[]; streams?: StreamsMember
+}
 export type GroupOffset = {
   topic: string; partition: number; committed: number; logStartOffset: number; highWatermark: number; lastStableOffset: number; lag: number; member: string
 }

@@ -91,6 +91,16 @@ export const DeleteGroup = ({ of: g }: { of: GroupDetail }) =>
     <LockWarning of={g} />
   </Action>
 
+const StreamsTasks = ({ of: g }: { of: GroupDetail }) => <>
+  <h2>Tasks</h2>
+  <DataTable label="Tasks" rows={g.members} rowKey={m => m.id} empty="No tasks are assigned." columns={[
+    { title: 'Client ID', class: 'wrap', value: m => m.clientId },
+    { title: 'Instance', optional: true, class: 'wrap', value: m => m.streams?.endpoint || m.streams?.processId || '' },
+    { title: 'Active tasks', class: 'wrap', value: m => m.streams?.activeTasks.join(', ') || 'none' },
+    { title: 'Standby tasks', optional: true, class: 'wrap', value: m => m.streams?.standbyTasks.join(', ') || 'none' },
+  ]} />
+</>
+
 function ConsumerGroup({ of: g }: { of: GroupDetail }) {
   const clients = new Map(g.members.map(m => [m.id, m.clientId])), memberLag = new Map<string, number>()
   for (const o of g.offsets) if (o.lag >= 0) memberLag.set(o.member, (memberLag.get(o.member) ?? 0) + o.lag)
@@ -112,6 +122,7 @@ function ConsumerGroup({ of: g }: { of: GroupDetail }) {
       { title: 'Assignment', optional: true, class: 'wrap', value: m => formatAssignment(m.partitions), render: m => <>{formatAssignment(m.partitions)}{m.target && <small>Target: {formatAssignment(m.target)}</small>}</> },
       { title: 'Lag', numeric: true, value: m => memberLag.get(m.id) ?? -1 },
     ]} />
+    {g.type === 'streams' && <StreamsTasks of={g} />}
     <h2>Offsets</h2>
     <DataTable label="Offsets" rows={g.offsets} rowKey={o => `${o.topic}:${o.partition}`} empty="No committed offsets or assigned partitions." columns={[
       { title: 'Topic', class: 'wrap', value: o => o.topic, render: o => <a href={link('topics', o.topic)}>{o.topic}</a> },
