@@ -160,7 +160,7 @@ func alterResourceConfigs(v View, resource metadata.Resource, next map[string]st
 	if r := checkResourceExists(v, resource); r != nil {
 		return nil, r
 	}
-	epochBumps, apiErr := alterMirrorConfigs(v.Image, resource, next)
+	epochBumps, apiErr := alterMirrorConfigs(v.Image, resource, next, touched)
 	if apiErr != nil {
 		return nil, apiErr
 	}

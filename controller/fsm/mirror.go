@@ -48,7 +48,7 @@ func retainMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[st
 
 // alterMirrorConfigs validates the changes to the mirror configs of an existing resource. It returns
 // the records that must be in the same batch as the ConfigRecords.
-func alterMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[string]string) ([]metadata.Record, *apiError) {
+func alterMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[string]string, touched []string) ([]metadata.Record, *apiError) {
 	current, next := mirrorConfigs(r, image.Configs(r)), mirrorConfigs(r, next)
 	switch {
 	case maps.Equal(current, next):
@@ -56,7 +56,7 @@ func alterMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[str
 	case r.Type == metadata.ResourceTopic:
 		return changeMirrorState(image, image.TopicByName(r.Name), current, next)
 	case isClusterDefault(r):
-		return nil, validateMirrors(image, current, next)
+		return nil, validateMirrors(image, current, next, touched)
 	}
 	// Deletions pass, so that an operator can remove a key that Apache Kafka's controller stored.
 	for _, name := range slices.Sorted(maps.Keys(next)) {
@@ -68,7 +68,8 @@ func alterMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[str
 }
 
 // validateMirrors validates the mirror definitions and secrets that differ between current and next.
-func validateMirrors(image *metadata.Image, current, next map[string]string) *apiError {
+// touched lists the keys in the request.
+func validateMirrors(image *metadata.Image, current, next map[string]string, touched []string) *apiError {
 	for _, record := range diffConfigs(metadata.Resource{}, current, next) {
 		change := record.(*metadata.ConfigRecord)
 		name, isSecret, _ := mirrorspec.ParseBrokerKey(change.Name)
@@ -88,12 +89,25 @@ func validateMirrors(image *metadata.Image, current, next map[string]string) *ap
 			apiErr = checkMirrorUnused(image, name)
 		case !existed:
 			apiErr = checkBrokersSupportMirroring(image)
+		case next[mirrorspec.SecretKey(name)] != "" && !slices.Contains(touched, mirrorspec.SecretKey(name)):
+			apiErr = checkSameAddress(name, current[change.Name], *change.Value)
 		}
 		if apiErr != nil {
 			return apiErr
 		}
 	}
 	return nil
+}
+
+// checkSameAddress returns INVALID_CONFIG if two definitions have different bootstrap servers. The
+// brokers would send the stored credentials, which no client can read, to the new address.
+func checkSameAddress(name, current, next string) *apiError {
+	from, _ := mirrorspec.ParseMirror(current) // An invalid definition keeps the fields that it has.
+	if to, _ := mirrorspec.ParseMirror(next); slices.Equal(from.BootstrapServers, to.BootstrapServers) {
+		return nil
+	}
+	return protocol.NewAPIError(kerr.InvalidConfig, "Mirror %s has stored credentials; to change its bootstrapServers, set or delete %s in the same request.",
+		name, mirrorspec.SecretKey(name))
 }
 
 func validateMirrorValue(name string, isSecret bool, value string) (err error) {

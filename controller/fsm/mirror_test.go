@@ -167,3 +167,13 @@ func TestBrokerWithoutMirrorFeatureExcludesReadOnlyTopics(t *testing.T) {
 	require.ErrorIs(t, s.create("prices", mirrorState(mirrorspec.Mirroring)), kerr.PolicyViolation)
 	require.ErrorIs(t, s.alter(metadata.ResourceBroker, "", map[string]string{"minikafka.mirror.other": mirrorValue}), kerr.PolicyViolation)
 }
+
+func TestStoredSecretDoesNotFollowNewAddress(t *testing.T) {
+	s := newMirrorScenario(t)
+	const moved = `{"bootstrapServers":["other:9092"],"sourceClusterId":"east"}`
+	require.ErrorIs(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: moved}), kerr.InvalidConfig)
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: `{"bootstrapServers":["east:9092"],"sourceClusterId":"east","paused":true}`}))
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: moved, secretKey: secretValue}))
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: mirrorValue}, secretKey))
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: moved}))
+}
