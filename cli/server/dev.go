@@ -100,7 +100,10 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 				return fmt.Errorf("invalid --override %s: %s", f.Name, f.Reason)
 			}
 		}
-		o := broker.Options{Config: values, Logger: log.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log), Fatal: func(error) { os.Exit(1) }}
+		o := broker.Options{
+			Config: values, Logger: log.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log),
+			DynamicTasks: dynamicTasks, MirrorTask: mirrorTask, Fatal: func(error) { os.Exit(1) },
+		}
 		if o.Tasks, err = brokerTasks(ctx, values); err != nil {
 			return err
 		}
