@@ -116,3 +116,13 @@ func WithBrokerMessage(err error, message string) error {
 	}
 	return &categorizedError{err, message}
 }
+
+// ProduceError adds the cause and the fix to the POLICY_VIOLATION of a read-only topic, because the
+// Kafka client drops the broker's message. It returns other errors unchanged.
+func ProduceError(err error) error {
+	if !errors.Is(err, kerr.PolicyViolation) {
+		return err
+	}
+	return WithBrokerMessage(err, "the topic is read-only, because it is a mirror's copy or is frozen for a switch-over; "+
+		"write to the other cluster, or make it writable with minikafka mirror promote, failover or unfreeze")
+}

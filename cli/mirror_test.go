@@ -35,6 +35,9 @@ func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
 		{[]string{"list", "-o", "json"}, `^\[\]\n$`},
 	} {
 		require.Regexp(t, step.want, c.run("", append([]string{"mirror"}, step.args...)...), step.args)
+		if step.args[0] == "alter" {
+			require.Regexp(t, `the topic is read-only.*\nstatus 1`, c.run("", "produce", "orders", "rejected"))
+		}
 	}
 }
 
