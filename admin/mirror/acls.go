@@ -91,23 +91,55 @@ func planACLs(source, local, added []admin.ACL) []aclChange {
 	return append(changes[false], changes[true]...)
 }
 
+// readAddedACLs returns the ACLs that a mirror has added to this cluster. It ignores the entries for
+// ACLs that no mirror copies, so that a client that can write to the state topic cannot make the
+// sync task delete a cluster ACL.
+func (a *Admin) readAddedACLs(ctx context.Context, mirror string) (added []admin.ACL, err error) {
+	entries, err := a.store.List(ctx, aclKeyPrefix(mirror))
+	if err != nil {
+		return nil, err
+	}
+	for key, value := range entries {
+		var acl admin.ACL
+		if err := json.Unmarshal(value, &acl); err != nil {
+			return nil, fmt.Errorf("invalid state entry %s: %w", key, err)
+		}
+		if new(selector).selectsACL(acl) {
+			added = append(added, acl)
+		}
+	}
+	return added, nil
+}
+
+// adoptACLs makes a reversed mirror own the ACLs that the forward mirror copied from this cluster.
+// Otherwise an ACL that is deleted in the new source would remain here, and return there with the
+// next switch-over.
+func (l *link) adoptACLs(ctx context.Context) error {
+	copied, err := newAdmin(l.source).readAddedACLs(ctx, l.name)
+	if err != nil {
+		return explainSourceError(l.def, err)
+	}
+	for chunk := range slices.Chunk(copied, maxResourcesPerRequest) {
+		entries := map[string]any{}
+		for _, acl := range chunk {
+			entries[aclKey(l.name, acl)] = acl
+		}
+		if err := l.store.Write(ctx, entries); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // copyACLs makes the local ACLs follow the source's. It stops at the first error.
 func (l *link) copyACLs(ctx context.Context) error {
 	source, local, err := l.readACLs(ctx)
 	if err != nil {
 		return err
 	}
-	entries, err := l.store.List(ctx, aclKeyPrefix(l.name))
+	added, err := l.readAddedACLs(ctx, l.name)
 	if err != nil {
 		return err
-	}
-	var added []admin.ACL
-	for key, value := range entries {
-		var acl admin.ACL
-		if err := json.Unmarshal(value, &acl); err != nil {
-			return fmt.Errorf("invalid state entry %s: %w", key, err)
-		}
-		added = append(added, acl)
 	}
 	for _, change := range planACLs(source, local, added) {
 		if err := l.applyACL(ctx, change); err != nil {

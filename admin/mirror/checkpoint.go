@@ -289,11 +289,30 @@ type offsetCopier struct {
 	local *cluster
 	// copied holds the source offsets that each group last received.
 	copied groupOffsets
+	// sinceMs identifies, by topic, the mirror state in which the offsets were copied.
+	sinceMs map[string]int64
+}
+
+// forgetChangedTopics discards the copied offsets of the topics whose state has changed. A local
+// consumer or a truncation may have moved their local offsets while the source's stayed the same.
+func (oc *offsetCopier) forgetChangedTopics(included []*topic) {
+	current := map[string]int64{}
+	for _, t := range included {
+		current[t.name] = t.spec.SinceMs
+	}
+	if maps.Equal(current, oc.sinceMs) {
+		return
+	}
+	for _, partitions := range oc.copied {
+		maps.DeleteFunc(partitions, func(tp topicPartition, _ committedOffset) bool { return current[tp.topic] != oc.sinceMs[tp.topic] })
+	}
+	oc.sinceMs = current
 }
 
 // copy commits the offsets of the included topics. Unless recommit is set, it skips the groups whose
 // source offsets are unchanged. It returns the groups that have local members.
 func (oc *offsetCopier) copy(ctx context.Context, c *checkpoint, included []*topic, recommit bool) (active []string, err error) {
+	oc.forgetChangedTopics(included)
 	isIncluded := map[string]bool{}
 	for _, t := range included {
 		isIncluded[t.name] = true

@@ -75,7 +75,7 @@ func (a *Admin) Create(ctx context.Context, name string, def mirrorspec.Mirror, 
 	defer source.close()
 	def.SourceClusterID = id
 	l := a.newLink(name, &def, source)
-	plan, result, err := l.preflight(ctx, dryRun)
+	plan, result, err := l.preflight(ctx, secret, dryRun)
 	if err != nil || dryRun {
 		return result, err
 	}
@@ -126,7 +126,7 @@ func (a *Admin) Alter(ctx context.Context, name string, change func(*mirrorspec.
 	defer source.close()
 	l := a.newLink(name, &def, source)
 	l.tolerateProblems = isSameSelection // A name clash must not prevent a change of the password.
-	plan, result, err := l.preflight(ctx, dryRun)
+	plan, result, err := l.preflight(ctx, secret, dryRun)
 	if err != nil || dryRun {
 		return result, err
 	}
@@ -153,7 +153,7 @@ func (a *Admin) connectStoredSource(ctx context.Context, name string, def *mirro
 }
 
 // preflight checks that both clusters allow the definition, without changing either.
-func (l *link) preflight(ctx context.Context, dryRun bool) (*topicPlan, *DefineResult, error) {
+func (l *link) preflight(ctx context.Context, secret *mirrorspec.Secret, dryRun bool) (*topicPlan, *DefineResult, error) {
 	local, err := l.snapshot(ctx, l.local, nil)
 	if err != nil {
 		return nil, nil, err
@@ -161,10 +161,10 @@ func (l *link) preflight(ctx context.Context, dryRun bool) (*topicPlan, *DefineR
 	if local.clusterID == l.def.SourceClusterID {
 		return nil, nil, errorf(admin.ErrRejected, "the source and the destination have the same cluster ID %s: --from must be another cluster, with its own ID", local.clusterID)
 	}
-	if _, err := l.local.readReports(ctx); err != nil {
+	if err := l.local.checkSupportsMirrors(ctx, l.name); err != nil {
 		return nil, nil, err
 	}
-	if err := l.local.writeDefinition(ctx, l.name, l.def, nil, true); err != nil {
+	if err := l.local.writeDefinition(ctx, l.name, l.def, secret, true); err != nil {
 		return nil, nil, err
 	}
 	plan, err := l.planTopics(ctx, local)

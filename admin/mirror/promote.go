@@ -36,6 +36,7 @@ type promotion struct {
 	opts PromoteOptions
 	// remote manages the source. It is nil if the source cannot freeze topics.
 	remote   *Admin
+	frozen   []*topic // The source topics, as freeze left them.
 	warnings []string
 }
 
@@ -93,6 +94,11 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 		err = p.checkStillQuiet(ctx, drained, final)
 	case opts.Reverse:
 		result.Reverse, err = p.reverse(ctx, local)
+	case final != nil:
+		// The source is no longer needed, so only a confirmed change is an error.
+		if err := p.checkStillFrozen(ctx); errors.Is(err, admin.ErrRejected) {
+			return result, fmt.Errorf("the topics are promoted, but %w; minikafka mirror failback --dry-run counts its records that were not copied", err)
+		}
 	}
 	return result, err
 }
@@ -243,7 +249,10 @@ func (p *promotion) drain(ctx context.Context) ([]*topic, *checkpoint, error) {
 			return nil, nil, err
 		}
 		if quiet == nil || final.hasWatermarksOf(quiet) {
-			return topics, final, p.copyFinalOffsets(ctx, copies, final)
+			if err := p.copyFinalOffsets(ctx, copies, final); err != nil {
+				return nil, nil, err
+			}
+			return topics, final, p.checkStillFrozen(ctx)
 		}
 	}
 	return nil, nil, err
@@ -288,12 +297,25 @@ func (p *promotion) freeze(ctx context.Context, copies []*topic) error {
 	if sources, err = p.sourceTopics(ctx, copies); err != nil { // Only now are the partition counts final.
 		return err
 	}
+	p.frozen = sources
 	return p.remote.awaitReports(ctx, sources, func(t *topic, r *leaderReport) string {
 		if !t.hasState(mirrorspec.Frozen) {
 			return "to be frozen"
 		}
 		return checkSettled(t, r)
 	})
+}
+
+// checkStillFrozen returns an error if another command has unfrozen a source topic, which may then
+// have records beyond the final checkpoint.
+func (p *promotion) checkStillFrozen(ctx context.Context) error {
+	if len(p.frozen) == 0 {
+		return nil
+	}
+	if err := p.remote.checkUnchanged(ctx, p.frozen); err != nil {
+		return fmt.Errorf("the source may have been unfrozen: %w", err)
+	}
+	return nil
 }
 
 // awaitQuiet returns a checkpoint whose watermarks have not changed for QuietPeriod.

@@ -102,9 +102,16 @@ func (a *Admin) Failback(ctx context.Context, name string, servers []string, opt
 		return nil, err
 	}
 	l := a.newLink(name, &def, source)
+	var adoptErr error
 	result, err := l.rejoin(ctx, pairs, opts, func() error {
+		if def.ACLs && forward.Paused { // A running sync task still owns its ACLs.
+			adoptErr = l.adoptACLs(ctx)
+		}
 		return a.local.writeDefinition(ctx, name, &def, cmp.Or(opts.SourceSecret, new(mirrorspec.Secret)), false)
 	})
+	if err == nil && adoptErr != nil {
+		result.Warnings = append(result.Warnings, "ACLs that are deleted in the new source will remain in this cluster: "+adoptErr.Error())
+	}
 	uncopied := slices.DeleteFunc(local.sortedTopics(), func(t *topic) bool {
 		return t.internal || !l.selector.selectsTopic(t.name) || remote.topics[t.name] != nil || t.spec.State.IsCopy()
 	})
@@ -250,10 +257,10 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 	return result, nil
 }
 
-// checkUnchanged returns an error if another command has changed the state of a topic, which may then
-// have records that were not saved.
-func (l *link) checkUnchanged(ctx context.Context, topics []*topic) error {
-	local, err := l.snapshot(ctx, l.local, topicNames(topics))
+// checkUnchanged returns ErrRejected if another command has changed the state of a topic, which may
+// then have records that were not saved or copied.
+func (a *Admin) checkUnchanged(ctx context.Context, topics []*topic) error {
+	local, err := a.snapshot(ctx, a.local, topicNames(topics))
 	if err != nil {
 		return err
 	}

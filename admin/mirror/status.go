@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
@@ -61,6 +62,23 @@ func (c *cluster) readReports(ctx context.Context) (leaderReports, error) {
 	return reports, nil
 }
 
+// checkSupportsMirrors returns an error unless the brokers and the active controller run Mini Kafka.
+// Apache Kafka's controller would store a mirror with its credentials, and then reject the topics.
+// Unlike Mini Kafka's, it accepts an invalid definition.
+func (c *cluster) checkSupportsMirrors(ctx context.Context, name string) error {
+	if _, err := c.readReports(ctx); err != nil {
+		return err
+	}
+	err := c.writeDefinition(ctx, name, new(mirrorspec.Mirror), nil, true)
+	switch {
+	case err == nil:
+		return errorf(admin.ErrRejected, "the cluster does not support mirror topics: its controllers must run Mini Kafka")
+	case errors.Is(err, kerr.InvalidConfig):
+		return nil
+	}
+	return err
+}
+
 func (rs leaderReports) add(status mirrorspec.Status) {
 	for _, t := range status.Topics {
 		for i := range t.Partitions {
@@ -78,6 +96,25 @@ func (rs leaderReports) current(t *topic, partition int32) *leaderReport {
 		return r
 	}
 	return nil
+}
+
+// divergedEnds returns the new value of t.spec.DivergedEnds. A partition keeps its entry until its
+// leader has fetched successfully.
+func (rs leaderReports) divergedEnds(t *topic) (ends []int64) {
+	for _, tp := range t.partitions() {
+		end := t.spec.DivergedEnd(tp.partition)
+		switch r := rs.current(t, tp.partition); {
+		case r == nil:
+		case r.Failure == mirrorspec.Diverged:
+			end = r.LogEndOffset
+		case r.Failure == "" && r.LastFetchAgeMs >= 0:
+			end = 0
+		}
+		if end > 0 {
+			ends = append(append(ends, make([]int64, int(tp.partition)-len(ends))...), end)
+		}
+	}
+	return ends
 }
 
 // firstPending describes the first partition of the topics for which check returns a condition. It

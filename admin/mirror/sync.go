@@ -32,6 +32,9 @@ const (
 	// errorGracePeriod is the time for which an error must last before it degrades the cluster's
 	// health. It outlasts a leader election.
 	errorGracePeriod = 15 * time.Second
+	// divergenceDelay is the time for which a divergence must last before it is stored. A source
+	// election can cause a brief one, and each change starts new leader epochs.
+	divergenceDelay = 30 * time.Second
 	// maxReportedErrors limits the errors in a status entry or a description.
 	maxReportedErrors = 10
 )
@@ -54,6 +57,8 @@ type syncer struct {
 	copyError   error
 	sample      Sample
 	lastWritten syncStatus
+	// divergenceDue is the time at which to store the changed divergences, or zero if there are none.
+	divergenceDue time.Time
 
 	mu          sync.Mutex
 	topics      []*topic // The active topics.
@@ -211,12 +216,40 @@ func (s *syncer) runRound(ctx context.Context) error {
 	} else if len(topics) == 0 {
 		s.copyError = nil
 	}
-	s.state.status.Errors = errorMessages(append(errs, s.copyError))
+	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.recordDivergence(ctx, topics, reports, time.Now())))
 	sum := s.summarize(topics, reports)
 	s.mu.Lock()
 	s.summary = sum
 	s.mu.Unlock()
 	return s.writeStatus(ctx, topics, sum)
+}
+
+// recordDivergence stores the diverged partitions in the topics' states. A new leader would otherwise
+// resume copying, and delete the diverged records, once the source's retention has passed them.
+func (s *syncer) recordDivergence(ctx context.Context, topics []*topic, reports leaderReports, now time.Time) error {
+	var changed []*topic
+	for _, t := range withState(topics, mirrorspec.Mirroring) {
+		if !slices.Equal(reports.divergedEnds(t), t.spec.DivergedEnds) {
+			changed = append(changed, new(*t)) // takeCheckpoints reads t concurrently.
+		}
+	}
+	switch {
+	case len(changed) == 0:
+		s.divergenceDue = time.Time{}
+		return nil
+	case s.divergenceDue.IsZero():
+		s.divergenceDue = now.Add(divergenceDelay)
+		return nil
+	case now.Before(s.divergenceDue):
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return s.writeStates(ctx, changed, func(t *topic) mirrorspec.Topic {
+		spec := t.spec
+		spec.DivergedEnds = reports.divergedEnds(t)
+		return spec
+	})
 }
 
 func maxOf(a, b *float64) *float64 {

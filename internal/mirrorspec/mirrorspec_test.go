@@ -57,6 +57,12 @@ func TestValidateChangeFollowsTransitions(t *testing.T) {
 	require.Error(t, ValidateChange(Topic{}, mirroringTopic), "a local topic is never adopted")
 	require.Error(t, ValidateChange(mirroringTopic, Topic{}))
 	require.Error(t, ValidateChange(mirroringTopic, mirroringTopic.WithState(Stopped, now)))
+	diverged := mirroringTopic
+	diverged.DivergedEnds = []int64{5}
+	require.NoError(t, ValidateChange(mirroringTopic, diverged))
+	require.Error(t, ValidateChange(mirroringTopic.WithState(Paused, now), diverged), "a delayed request")
+	require.EqualValues(t, 5, diverged.WithState(Paused, now).WithState(Mirroring, now).DivergedEnd(0))
+	require.Zero(t, diverged.WithState(Truncating, now).DivergedEnd(0))
 	otherSource := mirroringTopic.WithState(Paused, now)
 	otherSource.SourceTopicID = TopicID{9}
 	require.Error(t, ValidateChange(mirroringTopic, otherSource))

@@ -106,6 +106,10 @@ type Topic struct {
 	// the source. In Truncating, it holds the offset to truncate to: 0 discards all records, and
 	// NoCut or a missing entry discards none.
 	Cuts []int64 `json:"cuts,omitempty"`
+	// DivergedEnds is indexed by partition and set only in Mirroring and Paused. It holds the log end
+	// offset at which a partition has failed as Diverged, or 0. A new leader whose log ends there
+	// keeps the failure even if the source has deleted the batch that showed the difference.
+	DivergedEnds []int64 `json:"divergedEnds,omitempty"`
 }
 
 // WithState returns t after a change to state at time now. It returns t itself if the state is the
@@ -118,7 +122,9 @@ func (t Topic) WithState(state State, now time.Time) Topic {
 		return Topic{}
 	case Mirroring:
 		t.Cuts = nil
-	case Paused, Stopping, Stopped, Frozen, Truncating:
+	case Paused:
+	case Stopping, Stopped, Frozen, Truncating:
+		t.DivergedEnds = nil
 	}
 	t.State, t.SinceMs = state, max(now.UnixMilli(), t.SinceMs+1)
 	return t
@@ -132,8 +138,21 @@ func (t Topic) Cut(partition int32) int64 {
 	return t.Cuts[partition]
 }
 
+// DivergedEnd returns the entry of DivergedEnds for a partition, or 0.
+func (t Topic) DivergedEnd(partition int32) int64 {
+	if partition < 0 || int(partition) >= len(t.DivergedEnds) {
+		return 0
+	}
+	return t.DivergedEnds[partition]
+}
+
 // Equal reports whether all fields of t and other are equal.
 func (t Topic) Equal(other Topic) bool {
+	return t.hasStateOf(other) && slices.Equal(t.DivergedEnds, other.DivergedEnds)
+}
+
+// hasStateOf reports whether t and other differ at most in DivergedEnds.
+func (t Topic) hasStateOf(other Topic) bool {
 	return t.State == other.State && t.SinceMs == other.SinceMs && t.hasSourceOf(other) &&
 		t.CopyStartMs == other.CopyStartMs && slices.Equal(t.Cuts, other.Cuts)
 }
@@ -215,7 +234,7 @@ func ValidateCreate(t Topic) error {
 // it may and the two are not Equal, the controller must also increment the leader epochs.
 func ValidateChange(old, next Topic) error {
 	switch {
-	case old.Equal(next):
+	case old.Equal(next), old.State == Mirroring && old.hasStateOf(next):
 		return nil
 	case !old.State.CanTransitionTo(next.State):
 		return fmt.Errorf("the mirror state cannot change from %s to %s", old.State, next.State)

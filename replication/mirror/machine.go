@@ -95,6 +95,9 @@ type copyMachine struct {
 	problem             string
 }
 
+// inheritedDivergence describes a divergence that this leader has not observed itself.
+const inheritedDivergence = "an earlier comparison showed that the source has lost or replaced copied records"
+
 // newCopyMachine returns the state at the start of a leader epoch. copyStart is a time at which the
 // local log was empty, or the zero time.
 func newCopyMachine(copyStart time.Time) copyMachine {
@@ -250,8 +253,16 @@ func (m *copyMachine) onError(now time.Time, problem string) {
 func (m *copyMachine) diverge(now time.Time, problem string) {
 	m.onError(now, "")
 	m.retryAt, m.sourceHighWatermark, m.gapEnd = now.Add(recheckInterval), -1, 0
-	if m.failure == "" { // Keep the first description, which is the most precise.
+	if m.failure == "" || m.problem == inheritedDivergence { // Keep the first description, which is the most precise.
 		m.failure, m.problem = mirrorspec.Diverged, problem
+	}
+}
+
+// inheritDivergence starts the leader epoch as Diverged if the log ends at divergedEnd, where an
+// earlier leader failed.
+func (m *copyMachine) inheritDivergence(log logRange, divergedEnd int64) {
+	if !log.isEmpty() && log.end == divergedEnd {
+		m.failure, m.problem = mirrorspec.Diverged, inheritedDivergence
 	}
 }
 

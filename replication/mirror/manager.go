@@ -286,6 +286,9 @@ func (m *Manager) prepare(partitions []*partition) {
 			m.failLocally(p, err)
 		} else {
 			p.prepared, p.cut, p.aborted, p.problem = true, cut, aborted, ""
+			if end := p.spec.DivergedEnd(p.tp.Partition); end > 0 {
+				p.inheritDivergence(p.logRange(), end)
+			}
 		}
 		m.mu.Unlock()
 		if len(aborted) > 0 {

@@ -101,6 +101,24 @@ func TestDivergenceClearsIfSourceHasLastBatchAgain(t *testing.T) {
 	require.Contains(t, h.logs.String(), "mirroring resumed")
 }
 
+func TestRecordedDivergenceOutlastsLeaderAndSourceRetention(t *testing.T) {
+	for _, isDiverged := range []bool{true, false} {
+		h, source := newCopiedHarness(t)
+		before := h.localBatches(0)
+		if h.produce(source, 9, 0); isDiverged {
+			source.start = source.end - 1
+		}
+		spec := mirrorspec.Topic{Mirror: "dr", SourceTopic: "t", SourceTopicID: sourceID, DivergedEnds: []int64{5}}.WithState(mirrorspec.Mirroring, h.clock.Now())
+		h.startEpoch(topicConfig(mirrorspec.TopicKey, spec.Encode()[mirrorspec.TopicKey]))
+		if h.run(settleTime); isDiverged {
+			require.Equal(t, mirrorspec.Diverged, h.partitionStatus(0).Failure)
+			require.Equal(t, before, h.localBatches(0))
+		} else {
+			h.requireCopied(0)
+		}
+	}
+}
+
 func TestLaggingSourceHighWatermarkIsNotDivergence(t *testing.T) {
 	h, source := newCopiedHarness(t)
 	source.elect()
