@@ -454,6 +454,7 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 	case actionTruncate:
 		if err = f.truncate(p, offset, false); err == nil {
 			p.resetBackoff()
+			f.clearFailure(&p.failure) // Further responses omit the partition while it is idle.
 		}
 	case actionStopFetching:
 		f.mu.Lock()

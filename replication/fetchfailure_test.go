@@ -64,6 +64,21 @@ func TestFetcherReportsPersistentFailureOnceAndRecovery(t *testing.T) {
 	}
 }
 
+// After the truncation, an incremental response omits the partition until it changes.
+func TestFetcherClearsFailureAfterTruncation(t *testing.T) {
+	f, p := newTestFetcher(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.addPartition(p, 0)
+		f.handleResponse(fetchResponseFor(requireNextFetch(t, f, 0), kerr.UnknownLeaderEpoch.Code), nil, false)
+		time.Sleep(maxFetchBackoff)
+		diverged := fetchResponseFor(requireNextFetch(t, f, 0), 0)
+		diverged.Topics[0].Partitions[0].DivergingEpoch.Epoch, diverged.Topics[0].Partitions[0].DivergingEpoch.EndOffset = 0, 0
+		f.handleResponse(diverged, nil, false)
+		_, failing := f.failures(time.Now())
+		require.False(t, failing)
+	})
+}
+
 func TestFetcherKeepsConnectionUntilReplacementIsOpen(t *testing.T) {
 	n := newTestNode(t)
 	n.apply(topicLedByBroker2(3)...)
