@@ -63,7 +63,7 @@ func codeTable() []codeInfo {
 	return []codeInfo{
 		{DiskStalled, "Check the disk and the kernel log. The node recovers when the disk responds."},
 		{NoQuorum, "Start a majority of the controllers and check the network between them."},
-		{BrokerDown, "Start the broker. If it was removed permanently, run kafka-cluster unregister."},
+		{BrokerDown, "Start the broker. If it was removed permanently, run minikafka broker decommission with its ID."},
 		{DiskFailed, "Repair or replace the disk, then restart the node."},
 		{DiskFull, "Add disk space, reduce retention or delete a topic."},
 		{AddressConflict, "Give each broker its own address in advertised.listeners, and restart the brokers that you changed."},
