@@ -27,6 +27,7 @@ func TestDelayedRequestsShareMemoryLimit(t *testing.T) {
 		{"JoinGroup of one group", 100, func(int) kmsg.Request { return largeJoinGroup("g") }},
 		{"JoinGroup of many groups", 100, func(i int) kmsg.Request { return largeJoinGroup(strconv.Itoa(i)) }},
 		{"ConsumerGroupHeartbeat", 40, largeSubscription},
+		{"ShareGroupHeartbeat", 20, largeShareSubscription},
 		{"Fetch of unknown partitions", 40, fetchUnknown},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -89,6 +89,8 @@ func (h *Handlers) resumeShareSession(group, member string, epoch int32) (*share
 // partitionAcks holds one partition's acknowledgements and their result.
 type partitionAcks struct {
 	sharefetch.TopicPartition
+	// acks is nil once it has been applied. It is much larger than its encoding, and a waiting
+	// request holds no memory reservation.
 	acks []sharefetch.Ack
 	// err is the result. If pending is true, it may be read only after that becomes false.
 	err     error
@@ -102,6 +104,9 @@ func (p *partitionAcks) addBatch(first, last int64, types []int8, renewAllowed b
 	overlaps := len(p.acks) > 0 && first < p.acks[len(p.acks)-1].Last
 	if first > last || overlaps || len(types) == 0 || len(types) > 1 && uint64(last-first) != uint64(len(types)-1) {
 		p.err = kerr.InvalidRequest
+	}
+	if p.err == nil {
+		p.acks = slices.Grow(p.acks, len(types))
 	}
 	for i := 0; i < len(types) && p.err == nil; i++ {
 		ack := sharefetch.Ack{First: first + int64(i), Last: last, Type: sharefetch.AckType(types[i])}
@@ -142,6 +147,8 @@ type shareAcks struct {
 	pending atomic.Int32
 	// waiting is set once the delayed operation has started and may be woken.
 	waiting atomic.Bool
+	// hasResults is true if any partition has acknowledgements or an error.
+	hasResults bool
 }
 
 // maxUnindexedAcks is the number of partitions up to which shareAcks searches linearly.
@@ -186,7 +193,9 @@ func (a *shareAcks) apply(h *Handlers, r *Request, session *sharefetch.Session, 
 		if p.err == nil || errors.Is(err, ErrUnknownTopicID) {
 			p.err = err
 		}
-		if p.err != nil || len(p.acks) == 0 {
+		acks := p.acks
+		p.acks, a.hasResults = nil, a.hasResults || p.err != nil || len(acks) > 0
+		if p.err != nil || len(acks) == 0 {
 			continue
 		}
 		done := func(err error) {
@@ -198,7 +207,7 @@ func (a *shareAcks) apply(h *Handlers, r *Request, session *sharefetch.Session, 
 		}
 		p.pending.Store(true)
 		a.pending.Add(1)
-		if pending, err := session.Acknowledge(p.TopicPartition, p.acks, done); !pending {
+		if pending, err := session.Acknowledge(p.TopicPartition, acks, done); !pending {
 			done(err)
 		}
 	}
@@ -275,7 +284,7 @@ func (d *delayedShareAcknowledge) mayComplete() bool { return d.acks.pending.Loa
 
 func (d *delayedShareAcknowledge) tryRespond(bool) kmsg.Response {
 	resp := d.resp
-	if !slices.ContainsFunc(d.acks.partitions, func(p *partitionAcks) bool { return len(p.acks) > 0 || p.err != nil }) {
+	if !d.acks.hasResults {
 		return resp // Kafka omits the partitions of a request without acknowledgements.
 	}
 	for _, p := range d.acks.partitions {

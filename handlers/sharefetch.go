@@ -11,7 +11,6 @@ import (
 	"minikafka/config"
 	"minikafka/internal/clock"
 	"minikafka/internal/membudget"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
 	"minikafka/security"
@@ -152,22 +151,29 @@ func (h *Handlers) updateShareSession(conn context.Context, r *Request, req *kms
 			}
 		}
 	}
+	// Check the request as well as the session: a partition that is both added and forgotten does
+	// not stay in the session, but the waiting request holds its acknowledgement result.
+	if h.hasTooManyUnknownPartitions(len(add), func(i int) sharefetch.TopicPartition { return add[i] }) {
+		session.Close()
+		return nil, nil, kerr.ShareSessionLimitReached
+	}
 	partitions, err := session.Update(add, forget)
-	if len(add) > 0 && hasTooManyUnknownPartitions(h.Image(), partitions) {
+	if len(add) > 0 && h.hasTooManyUnknownPartitions(len(partitions), func(i int) sharefetch.TopicPartition { return partitions[i].TopicPartition }) {
 		session.Close()
 		return nil, nil, kerr.ShareSessionLimitReached
 	}
 	return session, partitions, err
 }
 
-// hasTooManyUnknownPartitions reports whether a session holds more than maxUnknownSharePartitions.
-func hasTooManyUnknownPartitions(image *metadata.Image, partitions []*sharefetch.SessionPartition) bool {
-	if len(partitions) <= maxUnknownSharePartitions {
+// hasTooManyUnknownPartitions reports whether more than maxUnknownSharePartitions of n partitions
+// do not exist.
+func (h *Handlers) hasTooManyUnknownPartitions(n int, partition func(int) sharefetch.TopicPartition) bool {
+	if n <= maxUnknownSharePartitions {
 		return false
 	}
-	unknown := 0
-	for _, p := range partitions {
-		if !(sharecoord.Key{TopicID: p.TopicID, Partition: p.Partition}).ExistsIn(image) {
+	unknown, image := 0, h.Image()
+	for i := range n {
+		if tp := partition(i); !(sharecoord.Key{TopicID: tp.TopicID, Partition: tp.Partition}).ExistsIn(image) {
 			unknown++
 		}
 	}
