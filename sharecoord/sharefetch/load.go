@@ -128,9 +128,10 @@ func (p *Partition) loadMachine(state sharecoord.State) (err error) {
 	if p.machine, err = newMachine(p.manager.groupConfig(p.group).limits(), state.StartOffset, state.Batches); err != nil {
 		return err
 	}
-	if _, _, _, logEnd := p.replica.Offsets(); state.StartOffset > logEnd {
+	// The persisted start offset lags one write behind, so use the one that the batches imply.
+	if _, _, _, logEnd := p.replica.Offsets(); p.machine.start > logEnd {
 		p.logEvent(slog.LevelWarn, "share partition starts beyond the log end offset; lower offsets will not be delivered unless the group's offsets are reset",
-			"startOffset", state.StartOffset, "logEndOffset", logEnd)
+			"startOffset", p.machine.start, "logEndOffset", logEnd)
 	}
 	return nil
 }

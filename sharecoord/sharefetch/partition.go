@@ -252,6 +252,10 @@ func (p *Partition) finishWrite(m *machine, acks []func(error), err error) {
 			p.logEvent(slog.LevelWarn, "failed to write share partition state; its acknowledgements fail and the records will be delivered again", "error", err)
 		}
 		err = p.ackError(err)
+	} else if !current && p.replica.HasLedSince(p.leaderEpoch) {
+		// Leader epochs do not order this write and a reload on the same leader. The reloaded state
+		// may lack the write, so its records may be delivered again.
+		err = replication.ErrNotLeader
 	}
 	for _, done := range acks {
 		done(err)
