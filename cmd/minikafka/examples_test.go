@@ -1,0 +1,221 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/brokertest"
+	"minikafka/internal/testtier"
+)
+
+// exampleContext describes the situation that the help examples matching pattern assume, beyond a
+// broker with topic orders and the files in exampleFiles.
+type exampleContext struct {
+	pattern    string
+	nodes      int
+	properties []string
+	// script runs before the example. $OTHER is the address of a second cluster if the example or
+	// the script names one.
+	script  string
+	prepare func(t *testing.T, addr string)
+	// until is output after which the example is interrupted, because it does not exit by itself.
+	until string
+}
+
+const holdLock = `minikafka lock run nightly -- sh -c 'echo $MINIKAFKA_LOCK_TOKEN >token; exec sleep 600' >/dev/null 2>&1 &
+until [ -s token ]; do sleep 0.02; done; export MINIKAFKA_LOCK_TOKEN=$(cat token)`
+
+// startSites runs two clusters as processes, because brokertest does not run the mirror sync task.
+const startSites = `serve() { minikafka --data-dir $1 --listen $2 --http none >$1.log 2>&1 & minikafka cluster health --wait 1m -b $2; }
+serve east $EAST; serve west $WEST; minikafka produce orders tea -b $EAST; export MINIKAFKA_BROKERS=$WEST
+`
+
+const (
+	createMirror = startSites + "minikafka mirror create dr --from $EAST; until minikafka mirror describe dr --max-rpo 1m; do sleep 0.1; done\n"
+	failOver     = createMirror + "minikafka mirror failover dr\n"
+)
+
+var exampleContexts = []exampleContext{
+	{pattern: `^minikafka acl`, properties: []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"},
+		script: "minikafka acl allow alice read --topic orders"},
+	{pattern: `^minikafka apply .*--watch`, until: "shop.orders"},
+	{pattern: `^minikafka diff`, script: "minikafka apply -f cluster.yaml"},
+	{pattern: `^minikafka broker decommission`, nodes: 5},
+	{pattern: `^minikafka broker recommission`, nodes: 5, script: "minikafka broker decommission 3 --max-disk 100"},
+	{pattern: `^minikafka broker uncordon`, nodes: 3, script: "minikafka broker cordon 3"},
+	{pattern: `^minikafka (broker|cluster (autoscale|check-restart))`, nodes: 3},
+	{pattern: `^minikafka config unset`, script: "minikafka config set log.retention.ms=7d"},
+	{pattern: `^minikafka consume .*(--follow|--group)`, until: "tea"},
+	{pattern: `^minikafka consume .*--offset 100`, script: "seq 300 | minikafka produce orders"},
+	{pattern: `^minikafka group`, script: "minikafka consume orders --group billing -n 1"},
+	{pattern: `^minikafka lock (break|check|describe nightly)`, script: holdLock},
+	{pattern: `^minikafka lock describe .*--follow`, script: "minikafka lock run scheduler -- true", until: "scheduler"},
+	{pattern: `^minikafka mirror create`, script: startSites},
+	{pattern: `^minikafka mirror (delete|resync)`, script: failOver},
+	{pattern: `^minikafka mirror failback`, script: failOver + "MINIKAFKA_BROKERS=$EAST"},
+	{pattern: `^minikafka mirror resume`, script: createMirror + "minikafka mirror pause dr"},
+	{pattern: `^minikafka mirror unfreeze`, script: createMirror + "minikafka mirror promote dr; MINIKAFKA_BROKERS=$EAST"},
+	{pattern: `^minikafka mirror`, script: createMirror},
+	{pattern: `^minikafka profile (delete|show|use)`, script: "minikafka profile create local -b $MINIKAFKA_BROKERS; minikafka profile create prod -b other:1"},
+	{pattern: `^minikafka quota unset`, script: "minikafka quota set producer_byte_rate=1MB --user alice"},
+	{pattern: `^minikafka topic create`, script: "minikafka topic delete orders"},
+	{pattern: `^minikafka transaction (abort|show) `, prepare: beginTransaction},
+	{pattern: `^minikafka transaction abort-hanging`, prepare: beginTransaction, script: "minikafka topic delete __transaction_state --force"},
+	{pattern: `^minikafka user delete`, script: "minikafka user create alice <password.txt"},
+}
+
+// exampleValues replaces the values in examples that depend on the reader's environment, and those
+// that would make the test slow.
+var exampleValues = strings.NewReplacer(
+	"other:9092", "$OTHER", "/etc/minikafka/", "./", "--token 41", "--token $MINIKAFKA_LOCK_TOKEN", "--start-offset 42", "--start-offset 1",
+	"east:9092", "$EAST", "east:9093", "$EAST", "west:9092", "$WEST", "--max-disk 95", "--max-disk 100", "--duration 1m", "--duration 100ms", "-n 1000000", "-n 1000",
+)
+
+const exampleState = "version: 1\nscope:\n  prefixes: [shop.]\ntopics:\n  shop.orders:\n    partitions: 2\n"
+
+var exampleFiles = map[string]string{
+	"cluster.yaml": exampleState, "state/shop.yaml": exampleState, "password.txt": "secret\n",
+	"east.properties": "security.protocol=PLAINTEXT\n", "new-password.properties": "security.protocol=PLAINTEXT\n",
+	"server.properties": "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n" +
+		"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:9093\n",
+	"job": "#!/bin/sh\n", "scheduler": "#!/bin/sh\n", "bin/ssh": "#!/bin/sh\n", "bin/make": "#!/bin/sh\n",
+}
+
+func beginTransaction(t *testing.T, addr string) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.TransactionalID("payments-1"), kgo.DefaultProduceTopic("orders"), kgo.TransactionTimeout(10*time.Minute))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	require.NoError(t, client.BeginTransaction())
+	require.NoError(t, client.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
+}
+
+func helpExamples(cmd *cobra.Command) (examples []string) {
+	for line := range strings.Lines(cmd.Example) {
+		if line = strings.TrimSpace(line); line != "" {
+			examples = append(examples, line)
+		}
+	}
+	for _, child := range cmd.Commands() {
+		examples = append(examples, helpExamples(child)...)
+	}
+	return examples
+}
+
+func TestHelpExamplesRun(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
+	binary, err := filepath.Abs(testBinary(t))
+	require.NoError(t, err)
+	examples := helpExamples(rootCommand())
+	require.Greater(t, len(examples), 80)
+	contexts := map[string]exampleContext{}
+	for _, c := range exampleContexts {
+		matched := false
+		for _, example := range examples {
+			if _, taken := contexts[example]; !taken && regexp.MustCompile(c.pattern).MatchString(example) {
+				contexts[example], matched = c, true
+			}
+		}
+		require.True(t, matched, "no example matches %s", c.pattern)
+	}
+	for _, example := range examples {
+		t.Run(example, func(t *testing.T) {
+			t.Parallel()
+			runExample(t, binary, example, contexts[example])
+		})
+	}
+}
+
+// startExampleCluster returns the environment variables for the clusters that script uses.
+func startExampleCluster(t *testing.T, script string, c exampleContext) (env []string) {
+	if strings.Contains(script, "$EAST") {
+		return []string{"EAST=" + freePort(t), "WEST=" + freePort(t)}
+	}
+	cluster := brokertest.StartCluster(t, cmp.Or(c.nodes, 1), c.properties...)
+	cluster.CreateTopic("orders", 1)
+	cluster.Seed("orders", "tea")
+	if c.prepare != nil {
+		c.prepare(t, cluster.Addrs()[0])
+	}
+	if strings.Contains(script, "$OTHER") {
+		other := brokertest.Start(t)
+		other.CreateTopic("payments", 1)
+		env = append(env, "OTHER="+other.Addr)
+	}
+	return append(env, "MINIKAFKA_BROKERS="+strings.Join(cluster.Addrs(), ","))
+}
+
+func createExampleDir(t *testing.T, binary string) string {
+	dir := t.TempDir()
+	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, exampleState) }))
+	t.Cleanup(store.Close)
+	write := func(name, content string) {
+		path := filepath.Join(dir, name)
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		// A concurrent fork must not inherit the descriptor, or running the file fails with ETXTBSY.
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+		require.NoError(t, os.WriteFile(path, []byte(content), 0o700))
+	}
+	for name, content := range exampleFiles {
+		write(name, content)
+	}
+	write("admin.properties", "config.providers=consul\nconfig.providers.consul.class=http\nconfig.providers.consul.param.url="+store.URL+"\n")
+	require.NoError(t, os.Symlink(binary, filepath.Join(dir, "bin", "minikafka")))
+	return dir
+}
+
+func runExample(t *testing.T, binary, example string, c exampleContext) {
+	command := exampleValues.Replace(example)
+	if strings.HasPrefix(command, "minikafka perf ") && !strings.Contains(command, " -n ") {
+		command += " -n 1000"
+	}
+	if strings.HasPrefix(command, "minikafka broker decommission") { // The host's disk may be nearly full.
+		command += " --max-disk 100"
+	}
+	if c.until != "" {
+		command = "exec " + command
+	}
+	script := "{ :\n" + c.script + "\n} >/dev/null\n" + command
+	dir := createExampleDir(t, binary)
+	output, err := os.Create(filepath.Join(dir, "output"))
+	require.NoError(t, err)
+	defer func() { _ = output.Close() }()
+	readOutput := func() string {
+		data, _ := os.ReadFile(output.Name())
+		return string(data)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", script)
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, output, output, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env = append(startExampleCluster(t, script, c), "HOME="+dir, "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
+	require.NoError(t, cmd.Start())
+	defer func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }() // The script's background jobs.
+	if c.until != "" {
+		for !strings.Contains(readOutput(), c.until) {
+			require.NoError(t, ctx.Err(), readOutput())
+			time.Sleep(10 * time.Millisecond)
+		}
+		require.NoError(t, cmd.Process.Signal(os.Interrupt))
+	}
+	if err := cmd.Wait(); c.until == "" || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGINT {
+		require.NoError(t, err, readOutput())
+	}
+}
