@@ -98,7 +98,7 @@ func (c *Cluster) queryHistory(ctx context.Context, only *int32, q history.Query
 	wg.Wait()
 	warnings = []string{}
 	for i, b := range brokers {
-		reason := ""
+		var reason string
 		switch {
 		case IsAuthorizationError(errs[i]):
 			return nil, nil, fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[i])

@@ -177,7 +177,8 @@ func (hb *streamsHeartbeat) findMember() (apiErr *apiError) {
 // validateEpoch accepts the previous epoch, since a response may have been lost, if the member owns
 // only tasks that are assigned to it.
 func (hb *streamsHeartbeat) validateEpoch() *apiError {
-	current, comparison := &hb.existing.current, ""
+	current := &hb.existing.current
+	var comparison string
 	switch epoch := hb.MemberEpoch; {
 	case epoch > current.Epoch:
 		comparison = "greater"

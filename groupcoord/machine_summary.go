@@ -2,6 +2,7 @@ package groupcoord
 
 import (
 	"iter"
+	"slices"
 	"time"
 
 	"minikafka/coordinator"
@@ -97,33 +98,37 @@ func (s *Summary) addUncommitted(assigned iter.Seq[namedPartitions], committed p
 
 // memberAssignments returns the partitions that a group's members own.
 func (m *Machine) memberAssignments(id string) iter.Seq[namedPartitions] {
-	return func(yield func(namedPartitions) bool) {
-		if g := m.findConsumerGroup(id); g != nil {
-			for _, member := range g.members {
-				for topicID, partitions := range member.ownedPartitions() {
-					if t, ok := m.topics.ByID(topicID); ok && !yield(namedPartitions{t.Name, partitions}) {
-						return
-					}
+	var all []namedPartitions
+	switch g := m.groups[id].(type) {
+	case *consumerGroup:
+		for _, member := range g.members {
+			for topicID, partitions := range member.ownedPartitions() {
+				if t, ok := m.topics.ByID(topicID); ok {
+					all = append(all, namedPartitions{t.Name, partitions})
 				}
 			}
 		}
-		if g := m.findStreamsGroup(id); g != nil {
-			for _, member := range g.members {
-				for _, t := range g.inputPartitions(m.topics, member.current.Assigned[streams.Active]) {
-					if !yield(t) {
-						return
-					}
-				}
-			}
+	case *streamsGroup:
+		for _, member := range g.members {
+			all = append(all, g.inputPartitions(m.topics, member.current.Assigned[streams.Active])...)
 		}
-		if g := m.findClassicGroup(id); g != nil && g.protocolType == consumerProtocolType {
-			for _, member := range g.members {
-				assigned, _, ok := parseAssignment(member.assignment)
-				for _, t := range assigned {
-					if ok && !yield(t) {
-						return
-					}
-				}
+	case *classicGroup:
+		return g.memberAssignments
+	}
+	return slices.Values(all)
+}
+
+// memberAssignments yields the partitions of one member at a time, because clients supply the
+// assignments and they can be large.
+func (g *classicGroup) memberAssignments(yield func(namedPartitions) bool) {
+	if g.protocolType != consumerProtocolType {
+		return
+	}
+	for _, member := range g.members {
+		assigned, _, ok := parseAssignment(member.assignment)
+		for _, t := range assigned {
+			if ok && !yield(t) {
+				return
 			}
 		}
 	}

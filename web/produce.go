@@ -64,7 +64,7 @@ func choosePartition(t kadm.TopicDetail, record *kgo.Record) int32 {
 	if len(online) == 0 {
 		return 0
 	}
-	return online[rand.IntN(len(online))]
+	return online[rand.IntN(len(online))] //nolint:gosec // The choice of a partition need not be unpredictable.
 }
 
 // produce sends a record to its Partition and sets its offset. It uses a new Kafka client, because

@@ -91,7 +91,7 @@ func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
 		req.Header.Set("Origin", origin)
 		resp, err := http.DefaultClient.Do(req)
 		require.NoError(t, err)
-		defer resp.Body.Close()
+		defer func() { _ = resp.Body.Close() }()
 		body, err := io.ReadAll(resp.Body)
 		require.NoError(t, err)
 		return fmt.Sprint(resp.StatusCode, " ", strings.TrimSpace(string(body)))

@@ -69,7 +69,7 @@ func (n *devNode) stop(ctx context.Context) error {
 		n.cancel()
 	}
 	if n.currentState() == "stopped" || n.started() != nil {
-		return nil //nolint:nilerr // A node that failed to start has stopped.
+		return nil // A node that failed to start has stopped.
 	}
 	defer n.cancel()
 	n.state.Store(new("stopping"))

@@ -14,13 +14,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Topology and its parts have the form in which members send them.
-type (
-	Topology         = kmsg.StreamsGroupHeartbeatRequestTopology
-	Subtopology      = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
-	CopartitionGroup = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
-	Status           = kmsg.StreamsGroupHeartbeatResponseStatus
-)
+// Topology is an application's topology in the form in which members send it.
+type Topology = kmsg.StreamsGroupHeartbeatRequestTopology
+
+// Subtopology is a part of a Topology that is connected to the others only through topics.
+type Subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+
+// CopartitionGroup lists the topics of a Subtopology that need equal partition counts.
+type CopartitionGroup = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
+
+// Status is an entry of a heartbeat response's status list.
+type Status = kmsg.StreamsGroupHeartbeatResponseStatus
 
 // Status codes of StreamsGroupHeartbeat responses.
 const (

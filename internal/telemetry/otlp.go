@@ -91,7 +91,7 @@ func (d *decoder) forEach(message []byte, number protowire.Number, visit func([]
 func (d *decoder) decodeMetric(metric []byte) {
 	var name, data []byte
 	d.scan(metric, func(f field) {
-		switch f.number {
+		switch f.number { //nolint:exhaustive // Field numbers are not an enumeration.
 		case nameField:
 			name = f.bytes
 		case gaugeField, sumField:

@@ -2,12 +2,14 @@ package metrics
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"minikafka/broker/internal/network"
 	"minikafka/groupcoord"
 	"minikafka/internal/history"
 	"minikafka/internal/lockname"
+	"minikafka/metadata"
 	"minikafka/replication"
 	"minikafka/txncoord"
 )
@@ -124,20 +126,8 @@ func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *So
 		}
 		return
 	}
-	forEachPosition := func(f func(g *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position)) {
-		for i := range summary.Groups {
-			g := &summary.Groups[i]
-			for _, positions := range [][]groupcoord.Position{g.Committed, g.Uncommitted} {
-				for _, p := range positions {
-					if t := src.Image.TopicByName(p.Topic); t != nil && int(p.Partition) < len(t.Partitions) && !lockname.IsToken(g.Group, p.Topic) {
-						f(g, txncoord.TopicPartition{Topic: p.Topic, Partition: p.Partition}, p)
-					}
-				}
-			}
-		}
-	}
 	var all, uncommitted []txncoord.TopicPartition
-	forEachPosition(func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
+	forEachPosition(summary, src.Image, func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
 		if all = append(all, tp); p.Offset < 0 {
 			uncommitted = append(uncommitted, tp)
 		}
@@ -147,7 +137,7 @@ func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *So
 	for _, g := range summary.Groups {
 		sample.Groups[g.Group] = history.GroupValues{Members: float32(g.Members)}
 	}
-	forEachPosition(func(g *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
+	forEachPosition(summary, src.Image, func(g *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
 		start, hasStart := starts[tp]
 		lag := history.Unknown()
 		if end, ok := ends[tp]; ok && (hasStart || p.Offset >= 0) {
@@ -159,4 +149,17 @@ func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *So
 		sample.Broker[history.Lag] += lag
 		sample.Groups[g.Group], sample.Topics[p.Topic] = group, topic
 	})
+}
+
+// forEachPosition calls f for each position of a group in an existing partition, except fencing
+// tokens.
+func forEachPosition(summary *groupcoord.Summary, image *metadata.Image, f func(*groupcoord.GroupSummary, txncoord.TopicPartition, groupcoord.Position)) {
+	for i := range summary.Groups {
+		g := &summary.Groups[i]
+		for _, p := range slices.Concat(g.Committed, g.Uncommitted) {
+			if t := image.TopicByName(p.Topic); t != nil && int(p.Partition) < len(t.Partitions) && !lockname.IsToken(g.Group, p.Topic) {
+				f(g, txncoord.TopicPartition{Topic: p.Topic, Partition: p.Partition}, p)
+			}
+		}
+	}
 }
