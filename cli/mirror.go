@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -246,6 +247,13 @@ func mirrorListCommand() *cobra.Command {
 		list, err := a.List(s.ctx)
 		if err != nil {
 			return err
+		}
+		frozen, err := a.FrozenTopics(s.ctx)
+		if err != nil {
+			return err
+		}
+		if len(frozen) > 0 {
+			a.Progress("Warning: these topics are frozen for a switch-over and reject records; see minikafka mirror unfreeze --help: " + strings.Join(frozen, ", "))
 		}
 		return s.printResult(list, func() { s.printMirrors(list) })
 	})

@@ -90,6 +90,11 @@ func (t *topic) isCopyOf(other *topic) bool {
 	return other != nil && t.spec.SourceTopic == other.name && t.spec.SourceTopicID == other.id
 }
 
+// tookOverFrom reports whether t is a copy of other that was stopped after other's last state change.
+func (t *topic) tookOverFrom(other *topic) bool {
+	return t.hasState(mirrorspec.Stopped) && t.isCopyOf(other) && t.spec.SinceMs > other.spec.SinceMs
+}
+
 // isActive reports whether the topic follows its source, or will when it is resumed.
 func (t *topic) isActive() bool { return t.hasState(mirrorspec.Mirroring, mirrorspec.Paused) }
 

@@ -101,6 +101,16 @@ func (a *Admin) List(ctx context.Context) ([]*Description, error) {
 	return list, err
 }
 
+// FrozenTopics returns the sorted names of the topics that Promote, Failback or Resync has frozen in
+// this cluster.
+func (a *Admin) FrozenTopics(ctx context.Context) ([]string, error) {
+	local, err := a.snapshot(ctx, a.local, nil)
+	if err != nil {
+		return nil, err
+	}
+	return topicNames(withState(local.sortedTopics(), mirrorspec.Frozen)), nil
+}
+
 // Describe returns the description of a mirror, or admin.ErrNotFound. It does not contact the source.
 func (a *Admin) Describe(ctx context.Context, name string) (*Description, error) {
 	def, err := a.Definition(ctx, name)

@@ -142,12 +142,30 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	if p.def.Prefix != "" {
 		return nil, errPrefixedFailback
 	}
+	if err := p.checkNotSuperseded(ctx, withState(topics, mirrorspec.Stopped)); err != nil {
+		return nil, err
+	}
 	back, _, err := connectSource(ctx, &mirrorspec.Mirror{BootstrapServers: local.addresses()}, p.opts.ReverseSecret)
 	if err != nil {
 		return nil, errorf(err, "--reverse would make this cluster the source, but %s", strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
 	}
 	back.close()
 	return reports, nil
+}
+
+// checkNotSuperseded returns an error if the source has taken over a topic after it was stopped here.
+func (p *promotion) checkNotSuperseded(ctx context.Context, stopped []*topic) error {
+	remote, err := p.snapshot(ctx, p.source, sourceNames(stopped))
+	if err != nil {
+		return explainSourceError(p.def, err)
+	}
+	for _, t := range stopped {
+		if s := remote.topics[t.spec.SourceTopic]; s != nil && s.tookOverFrom(t) {
+			return errorf(admin.ErrRejected, "cluster %s has taken over topic %s since it was promoted here; to follow that cluster, run minikafka mirror failback %s --from %[1]s",
+				strings.Join(p.def.BootstrapServers, ","), t.name, p.name)
+		}
+	}
+	return nil
 }
 
 // checkFreezable returns an error unless the source accepts freezing the sources of the copies.

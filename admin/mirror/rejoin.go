@@ -158,7 +158,7 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 			return nil, errorf(admin.ErrRejected, "topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic", t.name)
 		case t.spec.State.IsCopy() && (!t.hasState(mirrorspec.Truncating) || !t.isCopyOf(s)):
 			return nil, errorf(admin.ErrRejected, "topic %s is %s in mirror %s of this cluster; fail it over first", t.name, t.spec.State, t.spec.Mirror)
-		case t.hasState(mirrorspec.Stopped) && t.isCopyOf(s) && t.spec.SinceMs > s.spec.SinceMs:
+		case t.tookOverFrom(s):
 			return nil, errorf(admin.ErrRejected, "this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
 				"to give up the local records instead, run minikafka mirror resync %s --topic %[1]s", t.name, mirror)
 		default:

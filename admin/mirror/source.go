@@ -94,7 +94,8 @@ func explainSourceError(def *mirrorspec.Mirror, err error) error {
 		return nil
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism), errors.Is(err, kerr.IllegalSaslState):
 		errors.As(err, &apiErr)
-		return errorf(admin.ErrRejected, "authentication to the source %s failed with %s; check security.protocol, sasl.mechanism and sasl.jaas.config in --source-config",
+		return errorf(admin.ErrRejected, "authentication to the source %s failed with %s; check security.protocol, sasl.mechanism and sasl.jaas.config in --source-config "+
+			"(minikafka mirror alter replaces stored credentials)",
 			servers, apiErr.Message)
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(x509.UnknownAuthorityError)):
 		return errorf(admin.ErrRejected, "failed to verify the TLS certificate of the source %s: %v; check the truststore in --source-config", servers, err)

@@ -113,3 +113,18 @@ func TestACLDeletedAfterSwitchOverIsDeletedInOldSource(t *testing.T) {
 		require.Equal(c, []admin.ACL{kept}, acls)
 	})
 }
+
+func TestPromoteRejectsTopicThatSourceHasTakenOverAgain(t *testing.T) {
+	east, west := startPair(t, "a")
+	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{})
+	require.NoError(t, err)
+	frozen, err := east.FrozenTopics(east.ctx)
+	require.NoError(t, err)
+	require.Equal(t, []string{"orders"}, frozen)
+	_, err = west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true})
+	require.NoError(t, err)
+	_, err = east.Failover(east.ctx, testMirror, nil, false)
+	require.NoError(t, err)
+	_, err = west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true, DryRun: true})
+	require.ErrorContains(t, err, "has taken over topic orders since it was promoted here")
+}

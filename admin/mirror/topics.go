@@ -98,6 +98,8 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		case pair.local != nil:
 			plan.existing = append(plan.existing, pair)
 		case l.wouldLoop(t, local):
+		case local.topics[name] != nil && local.topics[name].spec.State.IsCopy():
+			clashes = append(clashes, fmt.Sprintf("%s (a copy in mirror %s)", name, local.topics[name].spec.Mirror))
 		case local.topics[name] != nil:
 			clashes = append(clashes, name)
 		default:

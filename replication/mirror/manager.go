@@ -291,6 +291,10 @@ func (m *Manager) prepare(partitions []*partition) {
 			}
 		}
 		m.mu.Unlock()
+		if err == nil && p.spec.State == mirrorspec.Frozen {
+			m.events.Log(slog.LevelWarn, "topic is frozen for a switch-over and rejects records; `minikafka mirror unfreeze` makes it writable", p.tp.Topic,
+				"topic", p.tp.Topic)
+		}
 		if len(aborted) > 0 {
 			m.events.Log(slog.LevelWarn, "aborted open transactions to stop mirroring", p.tp.String(),
 				"mirror", p.spec.Mirror, "topic", p.tp.Topic, "partition", p.tp.Partition, "cut", cut, "transactions", len(aborted))
