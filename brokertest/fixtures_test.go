@@ -93,3 +93,13 @@ func TestMisspelledPropertyFailsTest(t *testing.T) {
 	go brokertest.Start(r, "num.partition=3")
 	require.Equal(t, "brokertest: unknown property num.partition: did you mean num.partitions?", <-r.message)
 }
+
+func TestTopicIsCreatedWhileNodeIsStopped(t *testing.T) {
+	testtier.NoRace(t)
+	t.Parallel()
+	c := brokertest.StartWithSingleController(t, 2, "default.replication.factor=2")
+	c.CreateTopic("before", 2) // Node 2 leads a partition, so it needs a controlled shutdown.
+	c.StopNode(2)
+	c.CreateTopic("after", 2)
+	c.Seed("after", "tea")
+}

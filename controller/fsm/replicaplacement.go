@@ -94,7 +94,9 @@ func newRackList(image *metadata.Image, rng *rand.Rand) *rackList {
 	l := &rackList{rng: rng}
 	byName := map[string]*rack{}
 	for b := range image.Brokers() {
-		if b.InControlledShutdown || isFullyCordoned(b) {
+		// InControlledShutdown stays set until the broker registers again. As in Kafka, a broker
+		// that has completed its shutdown counts as fenced, so that topics can still be created.
+		if b.InControlledShutdown && !b.Fenced || isFullyCordoned(b) {
 			continue
 		}
 		name := ""
