@@ -102,7 +102,11 @@ func (c *consumeCmd) parseSelection() (err error) {
 	if c.until, err = parsePosition(c.until); err != nil {
 		return usageError("invalid --until %w", err)
 	}
+	start, startErr := strconv.ParseUint(c.from, 10, 63)
+	end, endErr := strconv.ParseUint(c.until, 10, 63)
 	switch {
+	case startErr == nil && endErr == nil && end < start:
+		return usageError("--until %d is before --offset %d", end, start)
 	case c.fromBeginning && c.from != "oldest":
 		return usageError("--from-beginning conflicts with --offset")
 	case c.follow && c.until != "newest":

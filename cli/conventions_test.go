@@ -122,3 +122,16 @@ func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
 	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"), "Aborted")
 	require.Equal(t, "blocked\n", s.run("", "consume", "orders", "--committed", "-o", "value"))
 }
+
+func TestMistakenInputIsReported(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "__transaction_state")
+	for command, want := range map[string]string{
+		"topic alter __transaction_state -p 60":           "must not change",
+		"consume orders --offset 5 --until 3":             "--until 3 is before --offset 5",
+		"quota set producer_byte_rate=1MB --user User:bo": "use --user bo",
+		"quota unset producer_byte_rate --user alcie":     "warning: user=alcie has no producer_byte_rate quota",
+	} {
+		require.Contains(t, s.run("", strings.Fields(command)...), want)
+	}
+}

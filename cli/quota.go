@@ -101,11 +101,29 @@ func quotaChangeCommand(cmd *cobra.Command, parse func(arg string) (key string, 
 			if !slices.Contains(quotaKeys, key) {
 				return usageError("unknown quota %s: must be one of %s", key, strings.Join(quotaKeys, ", "))
 			}
+			if user, ok := strings.CutPrefix(*names["user"], "User:"); ok && limit != nil {
+				return usageError("invalid --user User:%s: quotas use the name without the prefix; use --user %[1]s", user)
+			}
 			q.Limits[key] = limit
 		}
+		s.warnIfQuotaIsNotSet(q)
 		if err := s.ChangeQuota(s.ctx, q); err != nil {
 			return fmt.Errorf("failed to change the quotas of %s: %w", q.EntityString(), err)
 		}
 		return s.printResult(q, func() { s.printf("Changed the quotas of %s.\n", q.EntityString()) })
 	})
+}
+
+// warnIfQuotaIsNotSet warns about each removal in change that has no effect, which suggests a typo.
+func (s *session) warnIfQuotaIsNotSet(change admin.Quota) {
+	for _, key := range slices.Sorted(maps.Keys(change.Limits)) {
+		if change.Limits[key] != nil {
+			continue
+		}
+		isSet := func(q admin.Quota) bool { return q.EntityString() == change.EntityString() && q.Limits[key] != nil }
+		// The principal may be allowed to alter quotas but not to describe them.
+		if all, err := s.Quotas(s.ctx); err == nil && !slices.ContainsFunc(all, isSet) {
+			_, _ = fmt.Fprintf(s.stderr, "warning: %s has no %s quota; see minikafka quota list\n", change.EntityString(), key)
+		}
+	}
 }

@@ -168,7 +168,7 @@ func topicAlterCommand() *cobra.Command {
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
 	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
-		if partitions == 0 && replicas == 0 && len(configs)+len(unset) == 0 {
+		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
 			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset", args[0])
 		}
 		if *dryRun && (partitions != 0 || len(configs)+len(unset) > 0) {
@@ -196,6 +196,9 @@ func topicAlterCommand() *cobra.Command {
 
 // alterTopic applies the changes that are not empty or 0.
 func (s *session) alterTopic(topic string, configs admin.ConfigChange, partitions, replicas int) error {
+	if err := admin.CheckNotInternal(topic); err != nil && partitions > 0 {
+		return fmt.Errorf("%w; its partition count locates that state and must not change", err)
+	}
 	if len(configs.Set)+len(configs.Unset) > 0 {
 		if err := s.ChangeTopicConfigs(s.ctx, topic, configs); err != nil {
 			return fmt.Errorf("failed to alter configs of topic %s: %w", topic, err)

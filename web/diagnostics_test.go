@@ -2,6 +2,7 @@ package web_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -91,5 +92,11 @@ func TestDiagnosticsReportOfflineBroker(t *testing.T) {
 	s.awaitDiagnostics("/api/v1/topics/replicated", "[]")
 	nodes.KillNode(2)
 	s.awaitDiagnostics("/api/v1/topics/unreplicated", "has no leader", "Offline brokers: 2", "Restart broker 2")
+	var statuses []int
+	for _, partition := range []string{"0", "1"} {
+		status, _ := s.get("/api/v1/topics/unreplicated/messages?partition=" + partition)
+		statuses = append(statuses, status)
+	}
+	require.Contains(t, statuses, http.StatusServiceUnavailable, "an offline partition must not look empty")
 	s.awaitDiagnostics("/api/v1/topics/replicated", "replicated-0 rejects produce requests with acks=all", "min.insync.replicas is 2. Out-of-sync replicas: 2")
 }

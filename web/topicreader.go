@@ -96,6 +96,9 @@ func newTopicReader(ctx context.Context, c *clusterClient, r *http.Request) (*to
 	if err != nil {
 		return nil, nil, err
 	}
+	if len(ranges) == 0 { // An empty result would look like an empty topic.
+		return nil, nil, httpErrorf(http.StatusServiceUnavailable, "cannot read %s: the leaders of the selected partitions are unavailable", t.Topic)
+	}
 	reader.capPageSize(ctx, ranges)
 	return reader, ranges, nil
 }

@@ -52,7 +52,7 @@ func devCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.IntVar(&s.nodes, "nodes", 3, "number of brokers; with three or more, the cluster survives the loss of any node")
-	f.IntVar(&s.port, "port", 9092, "port of the first broker on 127.0.0.1; further brokers use consecutive ports")
+	f.IntVar(&s.port, "port", 9092, "port of the first broker on 127.0.0.1; further brokers use consecutive ports, and controllers add 1000")
 	f.IntVar(&s.httpPort, "http-port", 8080, "HTTP port (console, health, metrics) of the first broker on 127.0.0.1, if free; each further broker adds 100; 0 disables HTTP")
 	f.IntVar(&s.controlPort, "control-port", 0, "HTTP port on 127.0.0.1 for stopping and starting nodes; 0 disables it (default: one below --http-port)")
 	f.StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
@@ -79,8 +79,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 	if err := s.checkNodeCount(); err != nil {
 		return err
 	}
-	level := new(slog.LevelVar)
-	log, err := s.newLogger(level)
+	log, err := s.newLogger(new(slog.LevelVar))
 	if err != nil {
 		return err
 	}
@@ -100,8 +99,13 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 				return fmt.Errorf("invalid --override %s: %s", f.Name, f.Reason)
 			}
 		}
+		level := new(slog.LevelVar) // Each node's log level can be changed separately.
+		nodeLog, err := s.newLogger(level)
+		if err != nil {
+			return err
+		}
 		o := broker.Options{
-			Config: values, Logger: log.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log),
+			Config: values, Logger: nodeLog.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log),
 			DynamicTasks: dynamicTasks, MirrorTask: mirrorTask, Fatal: func(error) { os.Exit(1) },
 		}
 		if o.Tasks, err = brokerTasks(ctx, values); err != nil {
