@@ -269,6 +269,12 @@ func TestShareSessionLimitsUnknownPartitions(t *testing.T) {
 	}
 }
 
+// silentTB discards the broker's log. The methods of testing.F panic while the fuzz target runs.
+type silentTB struct{ testing.TB }
+
+func (silentTB) Helper()    {}
+func (silentTB) Log(...any) {}
+
 // For any request fields, the broker responds and acquires only offsets that are in the log. The
 // reset at the start of each run also checks that the share partition remains usable.
 func FuzzShareFetch(f *testing.F) {
@@ -277,7 +283,7 @@ func FuzzShareFetch(f *testing.F) {
 	f.Add(int32(-1), int32(0), int32(-1), int32(-1), int32(-1), int8(0), false, int64(math.MaxInt64-1), int64(math.MaxInt64), []byte{0, 1})
 	f.Add(int32(0), int32(0), int32(0), int32(0), int32(1), int8(0), true, int64(-1), int64(1), []byte{4, 2, 4})
 	f.Add(int32(1), int32(1), int32(0), int32(math.MaxInt32), int32(1), int8(1), false, int64(0), int64(0), []byte{2})
-	b := brokertest.Start(f, smallShareTopics...)
+	b := brokertest.Start(silentTB{f}, smallShareTopics...)
 	q := newShareQueue(f, []string{b.Addr})
 	q.produce("a", "b", "c")
 	f.Fuzz(func(t *testing.T, maxRecords, batchSize, minBytes, maxBytes, epoch int32, mode int8, renew bool, first, last int64, types []byte) {
