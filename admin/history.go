@@ -112,11 +112,24 @@ func (c *Cluster) queryHistory(ctx context.Context, only *int32, q history.Query
 			reason = "it has " + config.HistoryEnable.Name() + "=false"
 		default:
 			results = append(results, all[i])
+			if startsLate(all[i], all) {
+				warnings = append(warnings, fmt.Sprintf("The history of broker %d starts at %s, so earlier values omit that broker.",
+					b.NodeID, time.UnixMilli(all[i].Times[0]).UTC().Format("15:04:05 MST")))
+			}
 			continue
 		}
 		warnings = append(warnings, fmt.Sprintf("The history of broker %d is missing: %s.", b.NodeID, reason))
 	}
 	return results, warnings, nil
+}
+
+// startsLate reports whether another broker has much older samples than r, as after a restart. all
+// can have nil entries.
+func startsLate(r *history.Result, all []*history.Result) bool {
+	const toleranceMs = 30_000 // The brokers of a new cluster do not start simultaneously.
+	return len(r.Times) > 0 && slices.ContainsFunc(all, func(other *history.Result) bool {
+		return other != nil && len(other.Times) > 0 && r.Times[0]-other.Times[0] > max(toleranceMs, 2*r.IntervalMs)
+	})
 }
 
 // requestHistory returns nil if the broker ignores the query.
