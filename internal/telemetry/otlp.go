@@ -3,6 +3,7 @@ package telemetry
 import (
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -24,7 +25,7 @@ const (
 	dataPointsField, temporalityField, monotonicField = 1, 2, 3 // Gauge and Sum
 	doubleField, intField, attributesField            = 4, 6, 7 // NumberDataPoint
 	keyField, valueField                              = 1, 2    // KeyValue
-	stringValueField                                  = 1       // AnyValue
+	stringValueField, boolValueField, intValueField   = 1, 2, 3 // AnyValue
 
 	deltaTemporality = 1
 )
@@ -124,7 +125,7 @@ func (d *decoder) decodePoint(dataPoint []byte, p point) {
 		case f.number == attributesField && size <= maxLabelBytes:
 			var key, value []byte
 			d.forEach(f.bytes, keyField, func(b []byte) { key = b })
-			d.forEach(f.bytes, valueField, func(anyValue []byte) { d.forEach(anyValue, stringValueField, func(b []byte) { value = b }) })
+			d.forEach(f.bytes, valueField, func(anyValue []byte) { value = d.formatValue(anyValue) })
 			if size += len(key) + len(value) + 2; size <= maxLabelBytes {
 				attributes = append(attributes, string(key)+"="+string(value))
 			}
@@ -137,4 +138,19 @@ func (d *decoder) decodePoint(dataPoint []byte, p point) {
 	slices.Sort(attributes)
 	p.attributes = label(strings.Join(attributes, ","))
 	d.points = append(d.points, p)
+}
+
+// formatValue returns the text of a string, boolean or integer AnyValue, and nil for other types.
+func (d *decoder) formatValue(anyValue []byte) (text []byte) {
+	d.scan(anyValue, func(f field) {
+		switch f.number { //nolint:exhaustive // Field numbers are not an enumeration.
+		case stringValueField:
+			text = f.bytes
+		case boolValueField:
+			text = strconv.AppendBool(nil, f.value != 0)
+		case intValueField:
+			text = strconv.AppendInt(nil, int64(f.value), 10)
+		}
+	})
+	return text
 }

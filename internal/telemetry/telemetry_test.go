@@ -101,6 +101,10 @@ func TestSeriesAndInstancesAreBounded(t *testing.T) {
 	require.Zero(t, m.seriesCount)
 }
 
+func TestIntegerAttributeIsFormatted(t *testing.T) {
+	require.Equal(t, "7", string(new(decoder).formatValue([]byte{intValueField << 3, 7})))
+}
+
 func FuzzDecodePush(f *testing.F) {
 	f.Add(deltaCounter("p.sent", 3, "t", "u"))
 	f.Fuzz(func(t *testing.T, payload []byte) {
