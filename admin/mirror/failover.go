@@ -54,6 +54,9 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 	if err != nil {
 		return nil, err
 	}
+	if len(topics) > 0 && len(withState(topics, mirrorspec.Frozen)) == len(topics) {
+		return nil, errorf(admin.ErrRejected, "these topics are frozen and do not follow a source: %s; make them writable with minikafka mirror unfreeze", listNames(topicNames(topics)))
+	}
 	before, err := a.local.readReports(ctx)
 	if err != nil {
 		return nil, err

@@ -142,7 +142,7 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	if p.def.Prefix != "" {
 		return nil, errPrefixedFailback
 	}
-	if err := p.checkNotSuperseded(ctx, withState(topics, mirrorspec.Stopped)); err != nil {
+	if err := p.checkReverse(ctx, local, withState(topics, mirrorspec.Stopped)); err != nil {
 		return nil, err
 	}
 	back, _, err := connectSource(ctx, &mirrorspec.Mirror{BootstrapServers: local.addresses()}, p.opts.ReverseSecret)
@@ -153,16 +153,26 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	return reports, nil
 }
 
-// checkNotSuperseded returns an error if the source has taken over a topic after it was stopped here.
-func (p *promotion) checkNotSuperseded(ctx context.Context, stopped []*topic) error {
+// checkReverse returns an error if the source could not follow this cluster after the promotion.
+// stopped holds the topics that are already writable here.
+func (p *promotion) checkReverse(ctx context.Context, local *snapshot, stopped []*topic) error {
 	remote, err := p.snapshot(ctx, p.source, sourceNames(stopped))
 	if err != nil {
 		return explainSourceError(p.def, err)
 	}
+	servers := strings.Join(p.def.BootstrapServers, ",")
+	if err := p.remote.checkReversible(ctx, p.name, p.def, local.clusterID, remote); err != nil {
+		return fmt.Errorf("--reverse runs a failback on %s, which would fail there: %w", servers, err)
+	}
 	for _, t := range stopped {
-		if s := remote.topics[t.spec.SourceTopic]; s != nil && s.tookOverFrom(t) {
+		switch s := remote.topics[t.spec.SourceTopic]; {
+		case s == nil, s.isActive() && s.isCopyOf(t):
+		case !t.isCopyOf(s):
+			return errorf(admin.ErrRejected, "topic %s was recreated in cluster %s and cannot follow this cluster; delete one of the two topics, or select the others with --topic",
+				t.name, servers)
+		case s.tookOverFrom(t):
 			return errorf(admin.ErrRejected, "cluster %s has taken over topic %s since it was promoted here; to follow that cluster, run minikafka mirror failback %s --from %[1]s",
-				strings.Join(p.def.BootstrapServers, ","), t.name, p.name)
+				servers, t.name, p.name)
 		}
 	}
 	return nil
@@ -414,7 +424,8 @@ func (p *promotion) checkStillQuiet(ctx context.Context, copies []*topic, final 
 func (p *promotion) reverse(ctx context.Context, local *snapshot) (*RejoinResult, error) {
 	result, err := p.remote.Failback(ctx, p.name, local.addresses(), RejoinOptions{Topics: p.opts.Topics, SourceSecret: p.opts.ReverseSecret})
 	if err != nil {
-		return nil, fmt.Errorf("the topics are promoted, but the old source does not mirror them yet: %w", err)
+		return nil, fmt.Errorf("the topics are promoted, but the old source does not mirror them yet; the failback on %s failed there: %w",
+			strings.Join(p.def.BootstrapServers, ","), err)
 	}
 	return result, nil
 }

@@ -112,13 +112,32 @@ func (a *Admin) Failback(ctx context.Context, name string, servers []string, opt
 	if err == nil && adoptErr != nil {
 		result.Warnings = append(result.Warnings, "ACLs that are deleted in the new source will remain in this cluster: "+adoptErr.Error())
 	}
-	uncopied := slices.DeleteFunc(local.sortedTopics(), func(t *topic) bool {
-		return t.internal || !l.selector.selectsTopic(t.name) || remote.topics[t.name] != nil || t.spec.State.IsCopy()
-	})
-	if err == nil && len(uncopied) > 0 && len(opts.Topics) == 0 {
-		result.Warnings = append(result.Warnings, "these topics exist only in this cluster and stay writable: "+listNames(topicNames(uncopied)))
+	if err == nil && len(opts.Topics) == 0 {
+		result.Warnings = append(result.Warnings, l.skippedTopicWarnings(local, remote)...)
 	}
 	return result, err
+}
+
+// skippedTopicWarnings describes the selected local topics that a failback leaves writable.
+func (l *link) skippedTopicWarnings(local, remote *snapshot) (warnings []string) {
+	var onlyLocal, unrelated []string
+	for _, t := range local.sortedTopics() {
+		switch s := remote.topics[t.name]; {
+		case t.internal || !l.selector.selectsTopic(t.name) || t.spec.State.IsCopy():
+		case s == nil:
+			onlyLocal = append(onlyLocal, t.name)
+		case s.spec.Mirror != l.name:
+			unrelated = append(unrelated, t.name)
+		}
+	}
+	if len(onlyLocal) > 0 {
+		warnings = append(warnings, "these topics exist only in this cluster and stay writable: "+listNames(onlyLocal))
+	}
+	if len(unrelated) > 0 {
+		warnings = append(warnings, "these topics were created separately in each cluster, so they stay writable and are not mirrored until you delete them in the old source: "+
+			listNames(unrelated))
+	}
+	return warnings
 }
 
 // checkReversible returns an error unless the local cluster may follow the cluster sourceID, whose

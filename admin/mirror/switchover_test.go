@@ -128,3 +128,20 @@ func TestPromoteRejectsTopicThatSourceHasTakenOverAgain(t *testing.T) {
 	_, err = west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true, DryRun: true})
 	require.ErrorContains(t, err, "has taken over topic orders since it was promoted here")
 }
+
+func TestRecreatedTopicIsReportedBeforeReversal(t *testing.T) {
+	east, west := startPair(t, "a")
+	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true})
+	require.NoError(t, err)
+	_, err = east.Failover(east.ctx, testMirror, nil, false)
+	require.NoError(t, err)
+	_, err = east.adm.DeleteTopic(east.ctx, "orders")
+	require.NoError(t, err)
+	east.CreateTopic("orders", 1)
+	result, err := west.Failback(west.ctx, testMirror, []string{east.Addr}, RejoinOptions{DryRun: true})
+	require.NoError(t, err)
+	require.Len(t, result.Warnings, 1)
+	require.Contains(t, result.Warnings[0], "created separately")
+	_, err = west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true, DryRun: true})
+	require.ErrorContains(t, err, "topic orders was recreated in cluster "+east.Addr)
+}
