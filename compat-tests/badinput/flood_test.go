@@ -176,6 +176,17 @@ func stateFloods() []flood {
 					Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
 			})
 		}},
+		{"streams group tasks", func(f *flooder) {
+			topology, none := &kmsg.StreamsGroupHeartbeatRequestTopology{}, []kmsg.TaskIDs{}
+			for i := range 50 { // 5,000 tasks
+				topology.Subtopologies = append(topology.Subtopologies,
+					kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{SubtopologyID: fmt.Sprint(i), SourceTopics: []string{"flood"}})
+			}
+			f.pipeline(5000, func(i int) kmsg.Request {
+				return &kmsg.StreamsGroupHeartbeatRequest{Group: fmt.Sprint("s", i), MemberID: "m", Topology: topology,
+					ActiveTasks: none, StandbyTasks: none, WarmupTasks: none}
+			})
+		}},
 		{"committed offsets", func(f *flooder) {
 			f.pipeline(10_000, func(i int) kmsg.Request {
 				return &kmsg.OffsetCommitRequest{Version: 5, Group: fmt.Sprint(i, long), Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
