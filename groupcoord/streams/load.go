@@ -5,19 +5,19 @@ import "cmp"
 // loadHeap is a min-heap of elements whose load only grows.
 type loadHeap[T interface {
 	compareLoad(T) int
-	heapIndex() *int
+	HeapIndex() *int
 }] []T
 
 // push adds an element that is not less than any other.
 func (h *loadHeap[T]) push(e T) {
-	*e.heapIndex() = len(*h)
+	*e.HeapIndex() = len(*h)
 	*h = append(*h, e)
 }
 
 // fix restores the order after the load of e has grown.
 func (h *loadHeap[T]) fix(e T) {
 	for list := *h; ; {
-		i := *e.heapIndex()
+		i := *e.HeapIndex()
 		child := 2*i + 1
 		if child+1 < len(list) && list[child+1].compareLoad(list[child]) < 0 {
 			child++
@@ -26,12 +26,15 @@ func (h *loadHeap[T]) fix(e T) {
 			return
 		}
 		list[i], list[child] = list[child], e
-		*list[i].heapIndex(), *e.heapIndex() = i, child
+		*list[i].HeapIndex(), *e.HeapIndex() = i, child
 	}
 }
 
-func (m *assignee) heapIndex() *int { return &m.index }
-func (p *process) heapIndex() *int  { return &p.index }
+// HeapIndex returns the member's position in its process's heap.
+func (m *assignee) HeapIndex() *int { return &m.index }
+
+// HeapIndex returns the process's position in the assigner's heap.
+func (p *process) HeapIndex() *int { return &p.index }
 
 // compareLoad orders the members of one process.
 func (m *assignee) compareLoad(other *assignee) int {
