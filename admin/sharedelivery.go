@@ -110,6 +110,15 @@ func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Fin
 	if err != nil {
 		return nil, err
 	}
+	// Offsets includes the assigned partitions.
+	if len(g.Offsets) == 0 && len(d.Partitions) == 0 {
+		return []Finding{{
+			"No partitions are assigned",
+			"The subscribed topics do not exist, or the group's state cannot be stored in __share_group_state, which needs 3 brokers by default.",
+			fmt.Sprintf("Check the topic names and the log of broker %d. On a smaller cluster, lower share.coordinator.state.topic.replication.factor "+
+				"and share.coordinator.state.topic.min.isr, and restart the brokers.", g.Coordinator),
+		}}, nil
+	}
 	return diagnoseShareDelivery(d.Partitions), nil
 }
 

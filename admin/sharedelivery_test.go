@@ -83,6 +83,24 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	requireDelivery()
 }
 
+func TestDiagnoseShareGroupReportsMissingStateTopic(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, "share.coordinator.state.topic.replication.factor=3", "offsets.topic.num.partitions=1")
+	b.CreateTopic("queue", 1)
+	cluster := newHealthClient(t, b.Addr)
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ShareGroup("workers"), kgo.ConsumeTopics("queue"))
+	require.NoError(t, err)
+	defer consumer.Close()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		g, err := cluster.Group(t.Context(), "workers")
+		require.NoError(c, err)
+		findings, err := cluster.DiagnoseGroup(t.Context(), g)
+		require.NoError(c, err)
+		require.Len(c, findings, 1)
+		require.Equal(c, "No partitions are assigned", findings[0].Problem)
+	}, time.Minute, 10*time.Millisecond)
+}
+
 func scrapeLines(t *testing.T, b *brokertest.Broker) []string {
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+"/metrics", nil)
 	require.NoError(t, err)

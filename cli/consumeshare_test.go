@@ -24,4 +24,5 @@ func TestConsumeShareGroupAcknowledgesPrintedRecords(t *testing.T) {
 	require.Contains(t, s.run("", "consume", "tasks", "--ack", "reject"), "--ack requires --share-group")
 	require.Contains(t, s.run("", "consume", "tasks", "--group", "billing", "-n", "1"), `"value":"a"`)
 	require.Contains(t, s.run("", "consume", "tasks", "--share-group", "billing"), "not a share group")
+	require.Contains(t, s.run("", "consume", "tasks", "--group", "workers"), "workers is a share group")
 }

@@ -2,6 +2,8 @@ package handlers
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,13 +57,17 @@ func (h *Handlers) CreateShareStateTopic(ctx context.Context) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = sharecoord.Topic, c.Partitions, c.ReplicationFactor
 	// Updates are deltas, so compaction would lose state. The coordinator prunes the log instead.
-	return h.createInternalTopic(ctx, t, [][2]string{
+	err := h.createInternalTopic(ctx, t, [][2]string{
 		{"cleanup.policy", "delete"},
 		{"compression.type", "producer"},
 		{"min.insync.replicas", strconv.Itoa(int(c.MinISR))},
 		{"retention.ms", "-1"},
 		{"segment.bytes", strconv.Itoa(int(c.SegmentBytes))},
 	})
+	if errors.Is(err, kerr.InvalidReplicationFactor) {
+		return fmt.Errorf("start %d brokers, or lower share.coordinator.state.topic.replication.factor and share.coordinator.state.topic.min.isr: %w", c.ReplicationFactor, err)
+	}
+	return err
 }
 
 // lookupShareCoordinator serves a FindCoordinator key of type share; see lookupCoordinator.
