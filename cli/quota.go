@@ -78,21 +78,11 @@ func quotaChangeCommand(cmd *cobra.Command, parse func(arg string) (key string, 
 	}
 	defaults := f.StringSlice("default", nil, "select the default entity of this type: user, client-id or ip")
 	return adminCommand(cmd, func(s *session, args []string) error {
-		q := admin.Quota{Entity: map[string]*string{}, Limits: map[string]*float64{}}
-		for entityType, name := range names {
-			if f.Changed(entityType) {
-				q.Entity[entityType] = name
-			}
+		entity, err := quotaEntity(cmd, names, *defaults)
+		if err != nil {
+			return err
 		}
-		for _, entityType := range *defaults {
-			if names[entityType] == nil || f.Changed(entityType) {
-				return usageError("invalid --default %s: must be user, client-id or ip, and not also be selected by name", entityType)
-			}
-			q.Entity[entityType] = nil
-		}
-		if len(q.Entity) == 0 {
-			return usageError("%s: select an entity with --user, --client-id, --ip or --default", cmd.CommandPath())
-		}
+		q := admin.Quota{Entity: entity, Limits: map[string]*float64{}}
 		for _, arg := range args {
 			key, limit, err := parse(arg)
 			if err != nil {
@@ -112,6 +102,26 @@ func quotaChangeCommand(cmd *cobra.Command, parse func(arg string) (key string, 
 		}
 		return s.printResult(q, func() { s.printf("Changed the quotas of %s.\n", q.EntityString()) })
 	})
+}
+
+// quotaEntity returns the entity that the flags select. names holds the flag values by entity type.
+func quotaEntity(cmd *cobra.Command, names map[string]*string, defaults []string) (map[string]*string, error) {
+	entity := map[string]*string{}
+	for entityType, name := range names {
+		if cmd.Flags().Changed(entityType) {
+			entity[entityType] = name
+		}
+	}
+	for _, entityType := range defaults {
+		if names[entityType] == nil || cmd.Flags().Changed(entityType) {
+			return nil, usageError("invalid --default %s: must be user, client-id or ip, and not also be selected by name", entityType)
+		}
+		entity[entityType] = nil
+	}
+	if len(entity) == 0 {
+		return nil, usageError("%s: select an entity with --user, --client-id, --ip or --default", cmd.CommandPath())
+	}
+	return entity, nil
 }
 
 // warnIfQuotaIsNotSet warns about each removal in change that has no effect, which suggests a typo.
