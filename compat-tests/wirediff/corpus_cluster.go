@@ -23,6 +23,7 @@ func corpus() []scenario {
 		{"versions", unsupportedVersionsScenario},
 		{"framing", framingScenario},
 		{"pipeline", pipelineScenario},
+		{"telemetry", telemetryScenario}, // Before config-resources, which subscribes all clients.
 		{"cluster", describeClusterScenario},
 		{"metadata", metadataScenario},
 		{"metadata-autocreate", autoCreateScenario},
@@ -92,7 +93,6 @@ func corpus() []scenario {
 		{"streams-lifecycle", streamsLifecycleScenario},
 		{"streams-topics", streamsTopicsScenario},
 		{"streams-migration", streamsMigrationScenario},
-		{"telemetry", telemetryScenario},
 		// Must be last because it unregisters the broker.
 		{"unregister", unregisterScenario},
 	}
