@@ -87,12 +87,16 @@ func (l *transactionalLoad) start(s *site) (stop func(graceful bool)) {
 		producers.Go(func() {
 			for incarnation := 0; running.Err() == nil; incarnation++ {
 				client := s.newClient(kgo.WithContext(ctx), kgo.TransactionalID(fmt.Sprint("load", producer)))
+				// Only Close fails the records that were in flight when all brokers died.
+				keepOpen := context.AfterFunc(ctx, client.Close)
 				for n := 0; running.Err() == nil; n++ {
 					if l.runTransaction(ctx, client, fmt.Sprint(prefix, ".", incarnation, "-txn", n), n%4 != 3) != nil {
 						break
 					}
 				}
-				client.Close()
+				if keepOpen() {
+					client.Close()
+				}
 				time.Sleep(loadInterval)
 			}
 		})
