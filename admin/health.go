@@ -166,7 +166,13 @@ func (c *Cluster) DiagnoseSeeds(ctx context.Context, addresses []string) error {
 	for i, address := range addresses[:min(len(addresses), len(seeds))] {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 2 // Controllers. A broker listener rejects this type.
-		if resp, err := request(ctx, seeds[i], req); err == nil && resp.GetVersion() >= 1 && resp.(*kmsg.DescribeClusterResponse).ErrorCode == 0 {
+		resp, err := request(ctx, seeds[i], req)
+		// An attempt fails if it is sent on the connection that the server is just closing.
+		for retries := 2; err != nil && retries > 0 && ctx.Err() == nil; retries-- {
+			time.Sleep(50 * time.Millisecond)
+			resp, err = request(ctx, seeds[i], req)
+		}
+		if err == nil && resp.GetVersion() >= 1 && resp.(*kmsg.DescribeClusterResponse).ErrorCode == 0 {
 			return fmt.Errorf("%s is a controller listener, which does not serve clients", address)
 		}
 		if v := requestView(ctx, -1, seeds[i], health.LocalSnapshot); v.snapshot != nil {
