@@ -138,12 +138,22 @@ func hasTransactionalRecords(req *kmsg.ProduceRequest) bool {
 }
 
 // resolveTopic authorizes and looks up a topic, by ID from v13 on.
-func (c *produceCall) resolveTopic(t *kmsg.ProduceResponseTopic) (*metadata.Topic, error) {
+func (c *produceCall) resolveTopic(t *kmsg.ProduceResponseTopic) (topic *metadata.Topic, err error) {
+	name := t.Topic
 	if c.version < 13 {
-		return c.request.authorizedTopic(opWrite, c.image, t.Topic)
+		topic, err = c.request.authorizedTopic(opWrite, c.image, name)
+	} else if topic, err = c.request.authorizedTopicByID(opWrite, c.image, t.TopicID); err == nil {
+		name = topic.Name
 	}
-	return c.request.authorizedTopicByID(opWrite, c.image, t.TopicID)
+	if name == stateTopic && !c.request.authorizeCluster(opAlterConfigs) {
+		return nil, ErrTopicAuthorization
+	}
+	return topic, err
 }
+
+// stateTopic holds the state of the balancer and of mirrors. The brokers act on its entries with
+// their own principal, so a wildcard Write ACL must not be sufficient to produce to it.
+const stateTopic = "__minikafka_state"
 
 // appendToPartition appends one partition's records and fills its response entry. An error affects
 // only that partition.

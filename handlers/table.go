@@ -190,7 +190,7 @@ func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, bod
 // Table lists the APIs of a broker listener, sorted by key. It drives ApiVersions, dispatch,
 // docs/reference/apis.md and the version coverage test.
 var Table = []API{
-	withAdvertisedMin(0, newAPI(kmsg.Produce, 3, 13, maxPartitions, (*Handlers).handleProduce, requireACLs(resourceTopic, opWrite), requireACLs(resourceTransactionalID, opWrite))),
+	withAdvertisedMin(0, newAPI(kmsg.Produce, 3, 13, maxPartitions, (*Handlers).handleProduce, requireACLs(resourceTopic, opWrite), requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opAlterConfigs))),
 	newAPI(kmsg.Fetch, 4, 18, maxFetchPartitions, (*Handlers).handleFetch, requireACLs(resourceTopic, opRead), requireACLs(resourceCluster, opClusterAction)),
 	newAPI(kmsg.ListOffsets, 1, 11, maxPartitions, (*Handlers).handleListOffsets, requireACLs(resourceTopic, opDescribe)),
 	newAPI(kmsg.Metadata, 0, 13, maxTopics, (*Handlers).handleMetadata, requireACLs(resourceTopic, opDescribe, opCreate), requireACLs(resourceCluster, opDescribe, opCreate)),
