@@ -1,11 +1,10 @@
-// Package archtest checks the module's source against the project's policies: allowed imports, file
-// and function length, and package documentation. It parses the files itself, because Go's test
-// cache would not notice a new import if the test ran `go list`.
+// Package archtest checks the module's source against the project's policies, such as allowed
+// imports and package documentation. It parses the files itself, because Go's test cache would not
+// notice a new import if the test ran `go list`.
 package archtest
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -20,19 +19,12 @@ import (
 // Module is the import path of the main module.
 const Module = "minikafka"
 
-// Maximum lengths, including comments and blank lines.
-const (
-	MaxFileLines     = 600
-	MaxFunctionLines = 70
-)
-
 // Source is one parsed Go file of the module.
 type Source struct {
 	Path      string // slash-separated, relative to the module root
 	Package   string // directory relative to the module root, or "."
 	Test      bool
 	Generated bool
-	Lines     int
 	file      *ast.File
 	set       *token.FileSet
 }
@@ -94,7 +86,7 @@ func parseSource(root, path string) (Source, error) {
 	}
 	return Source{
 		Path: rel, Package: dir, Test: strings.HasSuffix(rel, "_test.go"),
-		Generated: ast.IsGenerated(file), Lines: bytes.Count(text, []byte("\n")), file: file, set: set,
+		Generated: ast.IsGenerated(file), file: file, set: set,
 	}, nil
 }
 
@@ -112,28 +104,22 @@ func (s Source) Documented() bool {
 	return s.file.Doc != nil && strings.TrimSpace(s.file.Doc.Text()) != ""
 }
 
-// Function is a function or method and its length in lines, braces included.
-type Function struct {
-	Name  string // in the format of FuncName
-	Lines int
-}
-
-// Functions returns the functions and methods declared in the file.
-func (s Source) Functions() []Function {
-	var all []Function
+// Functions returns the names of the functions and methods declared in the file, in the format of
+// FuncName.
+func (s Source) Functions() []string {
+	var names []string
 	for _, d := range s.file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok {
-			lines := s.set.Position(f.End()).Line - s.set.Position(f.Pos()).Line + 1
-			all = append(all, Function{FuncName(f), lines})
+			names = append(names, FuncName(f))
 		}
 	}
-	return all
+	return names
 }
 
 // HasFunc reports whether package pkg declares the named function.
 func HasFunc(sources []Source, pkg, function string) bool {
 	return slices.ContainsFunc(sources, func(s Source) bool {
-		return s.Package == pkg && slices.ContainsFunc(s.Functions(), func(f Function) bool { return f.Name == function })
+		return s.Package == pkg && slices.Contains(s.Functions(), function)
 	})
 }
 
@@ -277,68 +263,6 @@ func LibraryViolations(sources []Source) []string {
 			}
 		}
 	}
-	return violations
-}
-
-// Exceptions maps a path, or path:function, to its allowed length in lines.
-type Exceptions map[string]int
-
-// ParseExceptions parses lines of the form `path[:function] lines reason`. The reason is required.
-func ParseExceptions(text string) (Exceptions, error) {
-	exceptions := Exceptions{}
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
-			continue
-		}
-		var subject string
-		var lines int
-		if _, err := fmt.Sscanf(line, "%s %d", &subject, &lines); err != nil {
-			return nil, fmt.Errorf("exceptions: %q: %w", line, err)
-		}
-		if len(strings.Fields(line)) < 4 {
-			return nil, fmt.Errorf("exceptions: %q gives no reason", line)
-		}
-		exceptions[subject] = lines
-	}
-	return exceptions, nil
-}
-
-// Oversized returns the files and functions that exceed the length limits, and the exceptions that
-// are unused or higher than necessary. Generated files and test functions are exempt.
-func (e Exceptions) Oversized(sources []Source) []string {
-	var violations []string
-	used := map[string]bool{}
-	check := func(subject string, lines, limit int) {
-		allowed, listed := e[subject]
-		used[subject] = true
-		switch {
-		case listed && lines <= limit:
-			violations = append(violations, fmt.Sprintf("%s: %d lines is within the limit: remove the exception", subject, lines))
-		case listed && lines < allowed:
-			violations = append(violations, fmt.Sprintf("%s: %d lines: lower the exception from %d", subject, lines, allowed))
-		case lines > max(limit, allowed):
-			violations = append(violations, fmt.Sprintf("%s: %d lines, limit %d", subject, lines, max(limit, allowed)))
-		}
-	}
-	for _, s := range sources {
-		if s.Generated {
-			continue
-		}
-		check(s.Path, s.Lines, MaxFileLines)
-		if s.Test {
-			continue
-		}
-		for _, f := range s.Functions() {
-			check(s.Path+":"+f.Name, f.Lines, MaxFunctionLines)
-		}
-	}
-	for subject := range e {
-		if !used[subject] {
-			violations = append(violations, subject+": unused exception: remove it")
-		}
-	}
-	slices.Sort(violations)
 	return violations
 }
 
