@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"minikafka/internal/lockname"
+	"minikafka/internal/topics"
 )
 
 // DiagnoseGroup returns the conditions that block a consumer group: stalled rebalances, unconsumed
@@ -122,7 +122,7 @@ func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 		if o.Member == "" && o.Lag > 0 && g.State == "Stable" {
 			unassigned = append(unassigned, fmt.Sprintf("%s-%d", o.Topic, o.Partition))
 		}
-		if o.Committed >= 0 && o.Committed < o.LogStartOffset && !lockname.IsToken(g.Name, o.Topic) {
+		if o.Committed >= 0 && o.Committed < o.LogStartOffset && !topics.IsLockToken(g.Name, o.Topic) {
 			all = append(all, Finding{
 				fmt.Sprintf("%s-%d: committed offset %d is out of range", o.Topic, o.Partition, o.Committed),
 				fmt.Sprintf("The log start offset is %d: records were deleted before the group consumed them (retention.ms, retention.bytes).", o.LogStartOffset),

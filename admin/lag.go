@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"minikafka/internal/lockname"
+	"minikafka/internal/topics"
 )
 
 // FillGroupLag sets the MemberCount and Lag of each group, batching requests per coordinator and
@@ -134,7 +134,7 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 			if position < 0 && o.Member != "" {
 				position = o.LogStartOffset
 			}
-			if position >= 0 && o.HighWatermark >= 0 && !lockname.IsToken(g.Name, o.Topic) && g.Type != ShareGroupType {
+			if position >= 0 && o.HighWatermark >= 0 && !topics.IsLockToken(g.Name, o.Topic) && g.Type != ShareGroupType {
 				o.Lag = max(o.HighWatermark-position, 0)
 			}
 			if o.Lag >= 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/lockname"
+	"minikafka/internal/topics"
 )
 
 // Topic summarizes a topic for topic listings.
@@ -170,7 +170,7 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	if err != nil {
 		return nil, err
 	}
-	v := &TopicDetail{Name: t.Topic, ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Internal: t.IsInternal || internalContents(t.Topic) != "", Partitions: []Partition{}}
+	v := &TopicDetail{Name: t.Topic, ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Internal: t.IsInternal || topics.IsInternal(t.Topic), Partitions: []Partition{}}
 	for _, p := range t.Partitions.Sorted() {
 		e := stats[t.Topic][p.Partition]
 		isr := append([]int32{}, p.ISR...) // An empty ISR must not be encoded as null.
@@ -200,30 +200,13 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 // CheckNotInternal returns ErrRejected for a topic that holds cluster state, such as committed
 // offsets. Brokers allow deleting such a topic, so destructive operations call this first.
 func CheckNotInternal(topic string) error {
-	if contents := internalContents(topic); contents != "" {
-		return errorf(ErrRejected, "topic %s is internal and holds %s", topic, contents)
+	if topics.IsInternal(topic) {
+		return errorf(ErrRejected, "topic %s is internal and holds %s", topic, topics.Lookup(topic).Contents)
 	}
 	return nil
 }
 
 // isInternal reports whether a topic holds cluster state. Brokers do not flag all such topics.
 func isInternal(t *kmsg.MetadataResponseTopic) bool {
-	return t.IsInternal || internalContents(stringOrEmpty(t.Topic)) != ""
-}
-
-// internalContents describes the state that an internal topic holds. It returns "" for other topics.
-func internalContents(topic string) string {
-	switch topic {
-	case "__consumer_offsets":
-		return "the committed offsets of all groups"
-	case "__transaction_state":
-		return "the state of all transactions"
-	case "__share_group_state":
-		return "the acknowledgements of all share groups"
-	case "__minikafka_state":
-		return "the state of the balancer and of mirrors"
-	case lockname.Topic:
-		return "the fencing tokens of all locks"
-	}
-	return ""
+	return t.IsInternal || topics.IsInternal(stringOrEmpty(t.Topic))
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/topics"
 )
 
 // Transaction is the coordinator's state of one transactional ID (KIP-664).
@@ -224,7 +226,7 @@ func (c *Cluster) untrackedTransactions(ctx context.Context, open []HangingTrans
 // leader. No broker lists the transactions of such a partition, although its next leader may commit
 // them. The check passes if the topic does not exist or the principal may not describe it.
 func (c *Cluster) checkCoordinatorsOnline(ctx context.Context) error {
-	t, err := c.FindTopic(ctx, "__transaction_state")
+	t, err := c.FindTopic(ctx, topics.TransactionState)
 	if IsNotFound(err) || IsAuthorizationError(err) {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
+	"minikafka/internal/topics"
 )
 
 // RecoveryPlan describes the effects of RecoverQuorum.
@@ -59,7 +60,7 @@ func (b *Broker) undoFormatOnClusterIDMismatch(cause error) error {
 	if !b.guessedClusterID || !errors.As(cause, &mismatch) {
 		return cause
 	}
-	if err := b.opts.FS.RemoveAll(filepath.Join(b.store.MetadataDir(), "__cluster_metadata-0")); err != nil {
+	if err := b.opts.FS.RemoveAll(filepath.Join(b.store.MetadataDir(), topics.ClusterMetadataDir)); err != nil {
 		return errors.Join(cause, err)
 	}
 	for _, dir := range append([]string{b.store.MetadataDir()}, config.Get(b.opts.Config, config.LogDirs)...) {

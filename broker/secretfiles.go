@@ -3,6 +3,8 @@ package broker
 import (
 	"path/filepath"
 	"runtime"
+
+	"minikafka/internal/topics"
 )
 
 // restrictMetadataFiles removes group and other permissions from metadata that Apache Kafka or an
@@ -12,7 +14,7 @@ func (b *Broker) restrictMetadataFiles() {
 		return
 	}
 	const groupAndOthers = 0o077
-	dir := filepath.Join(b.store.MetadataDir(), "__cluster_metadata-0")
+	dir := filepath.Join(b.store.MetadataDir(), topics.ClusterMetadataDir)
 	paths := []string{dir, filepath.Join(b.store.MetadataDir(), "bootstrap.checkpoint")}
 	entries, _ := b.opts.FS.ReadDir(dir) // The quorum reports an unreadable directory.
 	for _, e := range entries {

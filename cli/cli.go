@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/admin"
+	"minikafka/internal/topics"
 )
 
 // The reference page is generated in cmd/minikafka, which assembles the complete command tree.
@@ -191,7 +192,7 @@ func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Co
 func (s *session) topicNames() (names []string) {
 	m, _ := s.Metadata(s.ctx) // On error, no names are suggested.
 	for _, t := range m.Topics.Sorted() {
-		if !t.IsInternal {
+		if !t.IsInternal && !topics.IsInternal(t.Topic) {
 			names = append(names, t.Topic)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"minikafka/internal/topics"
 )
 
 // perListenerOnlyConfigs can be updated dynamically only with a listener prefix.
@@ -193,7 +195,7 @@ func (v *Values) ValidateGroup(overrides map[string]string) error {
 			}
 		}
 	}
-	if strings.HasPrefix(groupOverride(overrides, deadLetterTopicName, ""), "__") {
+	if topics.HasReservedPrefix(groupOverride(overrides, deadLetterTopicName, "")) {
 		return &Error{Text: deadLetterTopicName + ": DLQ topic name must not start with '__'"}
 	}
 	return nil

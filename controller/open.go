@@ -11,13 +11,14 @@ import (
 	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
 	"minikafka/internal/loggers"
+	"minikafka/internal/topics"
 	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
 const (
-	metadataTopicName = "__cluster_metadata"
-	metadataLogName   = metadataTopicName + "-0"
+	metadataTopicName = topics.ClusterMetadata
+	metadataLogName   = topics.ClusterMetadataDir
 )
 
 // metadataTopicID is Kafka's fixed topic ID for __cluster_metadata.

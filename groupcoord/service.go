@@ -15,12 +15,13 @@ import (
 	"minikafka/config"
 	"minikafka/coordinator"
 	"minikafka/internal/membudget"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 	"minikafka/sharecoord"
 )
 
 // Topic is the internal topic that stores group metadata and committed offsets.
-const Topic = "__consumer_offsets"
+const Topic = topics.ConsumerOffsets
 
 // ServiceOptions holds the configuration and dependencies of a Service.
 type ServiceOptions struct {

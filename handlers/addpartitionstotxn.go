@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 	"minikafka/txncoord"
 )
@@ -81,7 +82,7 @@ func (h *Handlers) submitAddPartitions(r *Request, t *kmsg.AddPartitionsToTxnReq
 		// From v4 on, the request comes from a broker that has already authorized its client.
 		if version < addPartitionsBatchVersion && !denied {
 			known, err = r.authorizedTopic(opWrite, image, topic.Topic)
-			if isInternalTopic(topic.Topic) { // Clients may not add internal topics directly.
+			if topics.Lookup(topic.Topic).KafkaInternal { // Clients may not add internal topics directly.
 				err = ErrTopicAuthorization
 			}
 		}

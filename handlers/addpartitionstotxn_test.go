@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
 
@@ -16,7 +17,7 @@ func TestAddPartitionsToTxnRejectsInternalTopics(t *testing.T) {
 	h := &Handlers{Image: func() *metadata.Image { return &metadata.Image{} }}
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version, req.TransactionalID = addPartitionsBatchVersion-1, "t"
-	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: transactionTopic, Partitions: []int32{0}}}
+	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topics.TransactionState, Partitions: []int32{0}}}
 	resp := h.handleAddPartitionsToTxn(t.Context(), &Request{}, req).Async(t.Context()).(*kmsg.AddPartitionsToTxnResponse)
 	require.Equal(t, kerr.TopicAuthorizationFailed.Code, resp.Topics[0].Partitions[0].ErrorCode)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
 
@@ -100,7 +101,7 @@ func (v clusterView) partitionLeader(p *metadata.Partition, listenerNotFound boo
 // topicMetadata returns the Metadata response entry for t.
 func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
-	m.Topic, m.TopicID, m.IsInternal = &t.Name, t.ID, isInternalTopic(t.Name)
+	m.Topic, m.TopicID, m.IsInternal = &t.Name, t.ID, topics.Lookup(t.Name).KafkaInternal
 	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
@@ -175,7 +176,7 @@ func (v clusterView) topicMetadataByName(name string, version int16) kmsg.Metada
 // topicMetadataError returns a Metadata entry with only a name and an error code.
 func topicMetadataError(name string, code int16) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
-	m.Topic, m.IsInternal, m.Partitions, m.ErrorCode = &name, isInternalTopic(name), []kmsg.MetadataResponseTopicPartition{}, code
+	m.Topic, m.IsInternal, m.Partitions, m.ErrorCode = &name, topics.Lookup(name).KafkaInternal, []kmsg.MetadataResponseTopicPartition{}, code
 	return m
 }
 

@@ -8,13 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller"
+	"minikafka/internal/topics"
 )
 
 // This file implements CreateTopics v2-v7. The broker checks for duplicate names, the reserved
 // metadata topic and the timeout; the controller validates each topic.
 
 // metadataTopic is the name of the metadata log, which clients cannot create, alter or delete.
-const metadataTopic = "__cluster_metadata"
+const metadataTopic = topics.ClusterMetadata
 
 const duplicateTopicMessage = "Duplicate topic name."
 

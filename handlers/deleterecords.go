@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/topics"
 	"minikafka/replication"
 )
 
@@ -32,7 +33,7 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			switch {
 			case err != nil:
-			case isInternalTopic(from.Topic):
+			case topics.Lookup(from.Topic).KafkaInternal:
 				err = ErrInternalTopic
 			default:
 				d := pendingDeleteRecords{partition: h.Partitions.Partition(from.Topic, requested.Partition), resp: entry}

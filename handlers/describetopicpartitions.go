@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
 
@@ -119,7 +120,7 @@ func newPageCursor(topic string, partition int32) *kmsg.DescribeTopicPartitionsR
 
 func describeUnknownTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic {
 	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	d.ErrorCode, d.Topic, d.IsInternal = missingTopicErrorCode(name), &name, isInternalTopic(name)
+	d.ErrorCode, d.Topic, d.IsInternal = missingTopicErrorCode(name), &name, topics.Lookup(name).KafkaInternal
 	d.AuthorizedOperations, d.Partitions = allTopicOperations, []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	return d
 }
@@ -127,7 +128,7 @@ func describeUnknownTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic
 // describePartitionRange returns the response entry for t's partitions in [first, end).
 func (v clusterView) describePartitionRange(t *metadata.Topic, first, end int32) kmsg.DescribeTopicPartitionsResponseTopic {
 	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	d.Topic, d.TopicID, d.IsInternal, d.AuthorizedOperations = &t.Name, t.ID, isInternalTopic(t.Name), allTopicOperations
+	d.Topic, d.TopicID, d.IsInternal, d.AuthorizedOperations = &t.Name, t.ID, topics.Lookup(t.Name).KafkaInternal, allTopicOperations
 	d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	for i := first; i < end; i++ {
 		p := &t.Partitions[i]

@@ -10,9 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/groupcoord"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
-	"minikafka/sharecoord"
 )
 
 // This file implements Metadata v0-v13.
@@ -28,17 +27,6 @@ const (
 	allClusterOperations        int32 = 8096
 	authorizedOperationsOmitted int32 = -2147483648
 )
-
-// Names of the internal topics.
-const (
-	offsetsTopic     = groupcoord.Topic
-	transactionTopic = "__transaction_state"
-	shareTopic       = sharecoord.Topic
-)
-
-func isInternalTopic(topic string) bool {
-	return topic == offsetsTopic || topic == transactionTopic || topic == shareTopic
-}
 
 func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.MetadataRequest) Result {
 	if h.MetadataStalled != nil && h.MetadataStalled() {
@@ -138,7 +126,7 @@ func (h *Handlers) autoCreateTopics(ctx context.Context, r *Request, req *kmsg.M
 			continue
 		}
 		seen[*t.Topic] = true
-		if isInternalTopic(*t.Topic) || metadata.CheckTopicName(*t.Topic) != nil {
+		if topics.Lookup(*t.Topic).KafkaInternal || metadata.CheckTopicName(*t.Topic) != nil {
 			denied[*t.Topic] = !r.authorizeUnaudited(opCreate, resourceCluster, clusterResourceName) && !r.authorizeUnaudited(opCreate, resourceTopic, *t.Topic)
 			continue
 		}

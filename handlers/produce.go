@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/topics"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -145,15 +146,11 @@ func (c *produceCall) resolveTopic(t *kmsg.ProduceResponseTopic) (topic *metadat
 	} else if topic, err = c.request.authorizedTopicByID(opWrite, c.image, t.TopicID); err == nil {
 		name = topic.Name
 	}
-	if name == stateTopic && !c.request.authorizeCluster(opAlterConfigs) {
+	if topics.Lookup(name).Producers == topics.ClusterAdmins && !c.request.authorizeCluster(opAlterConfigs) {
 		return nil, ErrTopicAuthorization
 	}
 	return topic, err
 }
-
-// stateTopic holds the state of the balancer and of mirrors. The brokers act on its entries with
-// their own principal, so a wildcard Write ACL must not be sufficient to produce to it.
-const stateTopic = "__minikafka_state"
 
 // appendToPartition appends one partition's records and fills its response entry. An error affects
 // only that partition.
@@ -169,7 +166,7 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 		return err
 	case c.acks < -1 || c.acks > 1:
 		return ErrInvalidAcks
-	case isInternalTopic(name) && !c.allowInternal:
+	case !c.allowInternal && topics.Lookup(name).Producers == topics.AdminClientID:
 		return ErrInternalTopic
 	}
 	partition := c.h.Partitions.Partition(name, entry.Partition)

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/clock"
+	"minikafka/internal/topics"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -163,10 +164,10 @@ func TestProduceMapsTxnCoordinatorErrorsByVersion(t *testing.T) {
 
 func TestOnlyTheAdminClientProducesToInternalTopics(t *testing.T) {
 	n := newTestBroker(t)
-	n.apply(&metadata.TopicRecord{Name: offsetsTopic, TopicID: metadata.UUID{9}},
+	n.apply(&metadata.TopicRecord{Name: topics.ConsumerOffsets, TopicID: metadata.UUID{9}},
 		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{{1}}})
 	for client, want := range map[string]int16{"": kerr.InvalidTopicException.Code, adminClientID: 0} {
-		req := produceRequest(9, 1, offsetsTopic, 0, newTestBatch(t, false))
+		req := produceRequest(9, 1, topics.ConsumerOffsets, 0, newTestBatch(t, false))
 		resp := n.handleProduce(context.Background(), &Request{Header: protocol.Header{ClientID: client}}, req).Response
 		require.Equal(t, want, resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode, "client id %q", client)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/groupcoord"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
 
@@ -50,7 +51,7 @@ func (h *Handlers) checkStreamsHeartbeat(r *Request, req *kmsg.StreamsGroupHeart
 	names := streams.TopicNames(req.Topology)
 	var internal, invalid []string
 	for _, name := range names {
-		if isInternalTopic(name) || name == metadataTopic {
+		if topics.Lookup(name).KafkaInternal || name == metadataTopic {
 			internal = append(internal, name)
 		} else if metadata.CheckTopicName(name) != nil {
 			invalid = append(invalid, name)

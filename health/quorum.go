@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/topics"
 )
 
 // voterTimeout is how long a voter may be out of sync with the active controller before it is
@@ -42,7 +44,7 @@ type Replica struct {
 // NewDescribeQuorumRequest returns the request whose response NewQuorum interprets.
 func NewDescribeQuorumRequest() *kmsg.DescribeQuorumRequest {
 	req, topic := kmsg.NewPtrDescribeQuorumRequest(), kmsg.NewDescribeQuorumRequestTopic()
-	topic.Topic = "__cluster_metadata"
+	topic.Topic = topics.ClusterMetadata
 	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	req.Version, req.Topics = 2, append(req.Topics, topic)
 	return req

@@ -12,14 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/internal/lockname"
+	"minikafka/internal/topics"
 )
 
 const (
 	// Topic is the topic whose offsets are the fencing tokens. The first Acquire creates it.
-	Topic = lockname.Topic
+	Topic = topics.Locks
 	// GroupPrefix precedes a lock's name in its group ID and transactional ID.
-	GroupPrefix = lockname.GroupPrefix
+	GroupPrefix = topics.LockGroupPrefix
 	// DefaultTTL is the TTL used if Options.TTL is zero.
 	DefaultTTL = 15 * time.Second
 

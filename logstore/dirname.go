@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"minikafka/internal/topics"
 )
 
 // Directory name suffixes of deleted, future and stray logs.
@@ -18,7 +20,7 @@ const (
 
 // metadataLogDir is the directory of the KRaft metadata log. It is opened with OpenLog and is not
 // one of the store's partitions.
-const metadataLogDir = "__cluster_metadata-0"
+const metadataLogDir = topics.ClusterMetadataDir
 
 const maxFileNameLength = 255
 

@@ -6,10 +6,13 @@
 // through a [Persister]. Package groupcoord manages the members of share groups.
 package sharecoord
 
-import "minikafka/metadata"
+import (
+	"minikafka/internal/topics"
+	"minikafka/metadata"
+)
 
 // Topic is the internal topic that stores the state of share partitions.
-const Topic = "__share_group_state"
+const Topic = topics.ShareGroupState
 
 // Key identifies a share partition.
 type Key struct {

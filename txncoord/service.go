@@ -13,11 +13,12 @@ import (
 	"minikafka/config"
 	"minikafka/coordinator"
 	"minikafka/internal/membudget"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
 
 // Topic is the internal topic that stores transaction state.
-const Topic = "__transaction_state"
+const Topic = topics.TransactionState
 
 // commitTimeout limits how long a response waits for its records to be committed.
 const commitTimeout = 5 * time.Second

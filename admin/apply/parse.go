@@ -15,6 +15,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/config"
+	"minikafka/internal/topics"
 )
 
 const (
@@ -277,8 +278,8 @@ func (p *parser) parseTopic(name, n *yaml.Node) {
 	switch other := p.topicNames[normalized]; {
 	case !isValidTopicName(r.name):
 		p.errorf(name, "invalid topic name %q: use up to 249 ASCII letters, digits, '.', '_' and '-'", r.name)
-	case isInternalTopic(r.name):
-		p.errorf(name, "%s is internal; topics that start with __ cannot be managed", r)
+	case topics.IsReserved(r.name):
+		p.errorf(name, "%s is internal; internal topics and topics that start with __ cannot be managed", r)
 	case other != "" && other != r.name:
 		p.errorf(name, "%s collides with topic %s: Kafka treats '.' and '_' as equal", r, other)
 	}

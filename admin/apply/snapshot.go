@@ -19,6 +19,7 @@ import (
 	"minikafka/admin/balance"
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
+	"minikafka/internal/topics"
 )
 
 // maxBatchEntries is the number of resources in one request. It is below every broker limit.
@@ -214,8 +215,8 @@ func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(
 	case Users:
 		return wrapError("describe users", r.readUsers(ctx))
 	case Brokers:
-		topics, err := r.listConfigResources(ctx, kmsg.ConfigResourceTypeTopic)
-		r.hasUserTopics = err != nil || slices.ContainsFunc(topics, func(name string) bool { return !isInternalTopic(name) })
+		listed, err := r.listConfigResources(ctx, kmsg.ConfigResourceTypeTopic)
+		r.hasUserTopics = err != nil || slices.ContainsFunc(listed, func(name string) bool { return !topics.IsReserved(name) })
 		return r.readBrokerConfigs(ctx)
 	case Topics:
 		err = r.readTopics(ctx)
@@ -253,7 +254,7 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 	}
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
-		if t.Topic == nil || isInternalTopic(*t.Topic) || len(t.Partitions) == 0 {
+		if t.Topic == nil || topics.IsReserved(*t.Topic) || len(t.Partitions) == 0 {
 			continue
 		}
 		state := &topicState{id: t.TopicID, partitions: kadm.PartitionDetails{}}

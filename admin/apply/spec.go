@@ -15,6 +15,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/config"
+	"minikafka/internal/topics"
 )
 
 // Kind is a type of resource. Its value is the name of the resource's section in a state file.
@@ -178,7 +179,7 @@ func (s *scope) containsResource(r resource) bool {
 	case r.kind == Quotas:
 		return r.entity.clientID != "" && s.hasPrefixOf(r.entity.clientID)
 	}
-	return s.hasPrefixOf(r.name) && (r.kind != Topics || !isInternalTopic(r.name))
+	return s.hasPrefixOf(r.name) && (r.kind != Topics || !topics.IsReserved(r.name))
 }
 
 func (s *scope) containsACL(acl admin.ACL) bool {
@@ -192,8 +193,6 @@ func (s *scope) containsACL(acl admin.ACL) bool {
 func hasNamespacedResource(acl admin.ACL) bool {
 	return acl.ResourceType == "topic" || acl.ResourceType == "group" || acl.ResourceType == "transactional-id"
 }
-
-func isInternalTopic(name string) bool { return strings.HasPrefix(name, "__") }
 
 // unmanagedReason returns why a state file cannot contain a setting, or "" if it can. Such settings
 // are also neither exported nor pruned.

@@ -15,13 +15,11 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/state"
+	"minikafka/internal/topics"
 	"minikafka/lock"
 )
 
-const (
-	cordonConfig = "cordoned.log.dirs"
-	offsetsTopic = "__consumer_offsets"
-)
+const cordonConfig = "cordoned.log.dirs"
 
 // CheckDrain returns the plan that empties the brokers, and the snapshot that it is based on, without
 // changing anything. It returns the plan and a *BlockedError if a replica cannot move, and
@@ -53,7 +51,7 @@ func (b *Balancer) CheckDrain(ctx context.Context, settings Settings, ids ...int
 	if remaining == 0 {
 		return o.Snapshot, plan, &BlockedError{Summary: summary + ": no broker would remain"}
 	}
-	if o.partitions[partitionKey{offsetsTopic, 0}] != nil {
+	if o.partitions[partitionKey{topics.ConsumerOffsets, 0}] != nil {
 		return o.Snapshot, plan, nil
 	}
 	// Acquiring the lock creates this topic, whose replicas would then block the drain.

@@ -17,6 +17,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
+	"minikafka/internal/topics"
 )
 
 const (
@@ -304,7 +305,7 @@ const firstMetadataVersionOfKafka4 = 13
 func checkHiddenTopics(ctx context.Context, source kmsg.Requestor, o *observation) error {
 	names := map[string]bool{}
 	for key := range o.logs {
-		if o.partitions[key.partitionKey] == nil && key.topic != "__cluster_metadata" {
+		if o.partitions[key.partitionKey] == nil && key.topic != topics.ClusterMetadata {
 			names[key.topic] = true
 		}
 	}

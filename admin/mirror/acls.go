@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
+	"minikafka/internal/topics"
 	"minikafka/lock"
 )
 
@@ -31,7 +32,7 @@ func (s *selector) selectsACL(acl admin.ACL) bool {
 	case strings.HasPrefix(acl.ResourceName, lock.GroupPrefix):
 		return false
 	case acl.ResourceType == "topic":
-		return s.selectsTopic(acl.ResourceName) || isPattern && !strings.HasPrefix(acl.ResourceName, "__")
+		return s.selectsTopic(acl.ResourceName) || isPattern && !topics.HasReservedPrefix(acl.ResourceName)
 	case acl.ResourceType == "group":
 		return isPattern || s.selectsGroup(acl.ResourceName)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/topics"
 )
 
 // DefineResult is the result of Create and Alter.
@@ -43,7 +44,7 @@ func validateDefinition(name string, def mirrorspec.Mirror) error {
 	if err := cmp.Or(mirrorspec.ValidateName(name), def.Validate()); err != nil {
 		return errorf(admin.ErrInvalidArgument, "%v", err)
 	}
-	if strings.HasPrefix(def.Prefix, "__") || mirrorspec.ValidateName("a"+strings.ReplaceAll(def.Prefix, ".", "-")) != nil {
+	if topics.HasReservedPrefix(def.Prefix) || mirrorspec.ValidateName("a"+strings.ReplaceAll(def.Prefix, ".", "-")) != nil {
 		return errorf(admin.ErrInvalidArgument, "invalid prefix %q: use letters, digits, '.', '-' and '_', and do not start with \"__\"", def.Prefix)
 	}
 	return nil

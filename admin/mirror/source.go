@@ -17,6 +17,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/topics"
 	"minikafka/lock"
 )
 
@@ -134,7 +135,7 @@ func matchesEntirely(re *regexp.Regexp, name string) bool {
 func (s *selector) selectsTopic(name string) bool {
 	// A name with the mirror's own prefix has come back through another tool, such as MirrorMaker.
 	isLoop := s.prefix != "" && (strings.HasPrefix(name, s.prefix) || strings.Contains(name, "."+s.prefix))
-	return !strings.HasPrefix(name, "__") && !isLoop &&
+	return topics.IsMirrored(name) && !isLoop &&
 		(s.topics == nil || matchesEntirely(s.topics, name)) && (s.exclude == nil || !matchesEntirely(s.exclude, name))
 }
 

@@ -24,10 +24,11 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/systemtopic"
+	"minikafka/internal/topics"
 )
 
 // Topic is the topic that holds the entries. The first write creates it.
-const Topic = "__minikafka_state"
+const Topic = topics.State
 
 const (
 	formatVersion = 1

@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/topics"
 )
 
 // MetadataQuorum returns the kafka-metadata-quorum command.
@@ -81,7 +83,7 @@ func DescribeQuorum(ctx context.Context, client *kgo.Client) (kmsg.DescribeQuoru
 func (a *adminClient) describeQuorum() (p kmsg.DescribeQuorumResponseTopicPartition, nodes []kmsg.DescribeQuorumResponseNode, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	topic, metadata := kmsg.NewDescribeQuorumRequestTopic(), kmsg.NewDescribeQuorumRequestTopicPartition()
-	topic.Topic, topic.Partitions = "__cluster_metadata", append(topic.Partitions, metadata)
+	topic.Topic, topic.Partitions = topics.ClusterMetadata, append(topic.Partitions, metadata)
 	req.Topics = append(req.Topics, topic)
 	resp, err := sendRequest[*kmsg.DescribeQuorumResponse](a, req)
 	if err == nil {

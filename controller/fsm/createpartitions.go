@@ -58,7 +58,7 @@ func (m *Machine) addPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, li
 	if r != nil {
 		return nil, r
 	}
-	if r := v.reservePartitions(t.Topic, assignments); r != nil {
+	if r := v.reservePartitions(t.Topic, current, assignments); r != nil {
 		return nil, r
 	}
 	var records []metadata.Record

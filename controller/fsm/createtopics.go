@@ -84,7 +84,7 @@ func (m *Machine) createTopic(
 	if r != nil {
 		return nil, r
 	}
-	if r := v.reservePartitions(t.Topic, assignments); r != nil {
+	if r := v.reservePartitions(t.Topic, 0, assignments); r != nil {
 		return nil, r
 	}
 	if r := v.chargeMutationQuota(len(assignments)); r != nil {

@@ -3,12 +3,12 @@ package fsm
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -182,15 +182,10 @@ func parseMirrorState(topic string, configs map[string]string) (mirrorspec.Topic
 		return t, protocol.NewAPIError(kerr.InvalidConfig, "Invalid config of topic %s: %s", topic, err)
 	case len(configs) != len(t.Encode()):
 		return t, protocol.NewAPIError(kerr.InvalidConfig, "Invalid config of topic %s: delete the empty or unused %s keys.", topic, mirrorspec.TopicKey)
-	case t.State != mirrorspec.None && isBrokerWrittenTopic(topic):
+	case t.State != mirrorspec.None && !topics.AllowsMirrorState(topic):
 		return t, protocol.NewAPIError(kerr.InvalidConfig, "The internal topic %s cannot have a mirror state.", topic)
 	}
 	return t, nil
-}
-
-// isBrokerWrittenTopic reports whether the brokers keep their own state in a topic.
-func isBrokerWrittenTopic(name string) bool {
-	return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state" || strings.HasPrefix(name, "__minikafka_")
 }
 
 // checkMirrorPrerequisites checks that the cluster can put a topic into the state to.

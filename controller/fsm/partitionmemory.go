@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/internal/topics"
 	"minikafka/protocol"
 )
 
@@ -32,10 +33,11 @@ func (m *PartitionMemory) bytes(replicas []int32) int {
 }
 
 // reservePartitions returns POLICY_VIOLATION if new partitions of a topic, with the given replicas,
-// exceed the limit. The coordinators' topics are exempt.
-func (v View) reservePartitions(topic string, assignments [][]int32) *apiError {
+// exceed the limit. existing is the topic's partition count before the request. An internal topic may
+// exceed the limit as long as it has at most topics.Topic.ExemptPartitions partitions.
+func (v View) reservePartitions(topic string, existing int, assignments [][]int32) *apiError {
 	m := v.Memory
-	if m == nil || m.Limit == 0 || m.Limit == math.MaxInt || topic == "__consumer_offsets" || topic == "__transaction_state" {
+	if m == nil || m.Limit == 0 || m.Limit == math.MaxInt {
 		return nil
 	}
 	if m.used == 0 {
@@ -49,7 +51,8 @@ func (v View) reservePartitions(topic string, assignments [][]int32) *apiError {
 	for _, replicas := range assignments {
 		used += m.bytes(replicas)
 	}
-	if used > m.Limit {
+	isExempt := existing+len(assignments) <= topics.Lookup(topic).ExemptPartitions
+	if used > m.Limit && !isExempt {
 		return protocol.NewAPIError(kerr.PolicyViolation, "Node %d has too little memory for %d more partition(s): its budget for partitions is %d MiB. "+
 			"Delete topics or raise the node's memory limit.", m.NodeID, len(assignments), m.Limit>>20)
 	}

@@ -297,8 +297,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "clients cannot produce to internal topics",
 		pkg:    "handlers",
-		old:    "case isInternalTopic(name) && !c.allowInternal:",
-		new:    "case isInternalTopic(name) && c.allowInternal:",
+		old:    "case !c.allowInternal && topics.Lookup(name).Producers == topics.AdminClientID:",
+		new:    "case c.allowInternal && topics.Lookup(name).Producers == topics.AdminClientID:",
 		test:   "TestOnlyTheAdminClientProducesToInternalTopics",
 	},
 	{

@@ -13,6 +13,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/clock"
 	"minikafka/internal/sharestats"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
 
@@ -199,7 +200,7 @@ func (m *Manager) findDeadLetterTopic(ctx context.Context, name string) (*metada
 	switch {
 	case name == "":
 		return nil, nil, fmt.Errorf("%w: the group's errors.deadletterqueue.topic.name is no longer set", errDeadLetterConfig)
-	case strings.HasPrefix(name, "__"):
+	case topics.IsReserved(name):
 		return nil, nil, fmt.Errorf("%w: %s is reserved for internal topics", errDeadLetterConfig, name)
 	case !strings.HasPrefix(name, c.TopicPrefix):
 		return nil, nil, fmt.Errorf("%w: %s does not start with %q (errors.deadletterqueue.topic.name.prefix)", errDeadLetterConfig, name, c.TopicPrefix)

@@ -18,6 +18,7 @@ import (
 	"minikafka/admin/state"
 	"minikafka/admin/task"
 	"minikafka/health"
+	"minikafka/internal/topics"
 )
 
 // LockName is the name of the lock that the active autoscaler holds.
@@ -197,7 +198,7 @@ func (a *Autoscaler) observe(ctx context.Context) (o *observation, err error) {
 
 func (a *Autoscaler) describeVoters(ctx context.Context) (voters []int32, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: topics.ClusterMetadata, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	resp, err := req.RequestWith(ctx, a.client)
 	if err != nil {
 		return nil, err

@@ -12,8 +12,8 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
 	"minikafka/groupcoord"
-	"minikafka/internal/lockname"
 	"minikafka/internal/membudget"
+	"minikafka/internal/topics"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -231,7 +231,7 @@ func (s *scrape) forEachPosition(f func(group string, p groupcoord.Position)) {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
 		for _, p := range positions {
-			if !lockname.IsToken(g.Group, p.Topic) {
+			if !topics.IsLockToken(g.Group, p.Topic) {
 				f(formatLabel("consumergroup", g.Group), p)
 			}
 		}
@@ -240,7 +240,7 @@ func (s *scrape) forEachPosition(f func(group string, p groupcoord.Position)) {
 
 func (s *scrape) collectLockContenders() {
 	for _, g := range s.groups.Groups {
-		if name, ok := strings.CutPrefix(g.Group, lockname.GroupPrefix); ok {
+		if name, ok := strings.CutPrefix(g.Group, topics.LockGroupPrefix); ok {
 			s.writeInt("{"+formatLabel("lock", name)+"} ", int64(g.Members))
 		}
 	}
@@ -249,8 +249,8 @@ func (s *scrape) collectLockContenders() {
 func (s *scrape) collectLockTokens() {
 	for _, g := range s.groups.Groups {
 		for _, p := range g.Committed {
-			if p.Partition == 0 && lockname.IsToken(g.Group, p.Topic) {
-				s.writeInt("{"+formatLabel("lock", strings.TrimPrefix(g.Group, lockname.GroupPrefix))+"} ", p.Offset)
+			if p.Partition == 0 && topics.IsLockToken(g.Group, p.Topic) {
+				s.writeInt("{"+formatLabel("lock", strings.TrimPrefix(g.Group, topics.LockGroupPrefix))+"} ", p.Offset)
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/groupcoord"
 	"minikafka/internal/history"
-	"minikafka/internal/lockname"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 	"minikafka/replication"
 	"minikafka/txncoord"
@@ -157,7 +157,7 @@ func forEachPosition(summary *groupcoord.Summary, image *metadata.Image, f func(
 	for i := range summary.Groups {
 		g := &summary.Groups[i]
 		for _, p := range slices.Concat(g.Committed, g.Uncommitted) {
-			if t := image.TopicByName(p.Topic); t != nil && int(p.Partition) < len(t.Partitions) && !lockname.IsToken(g.Group, p.Topic) {
+			if t := image.TopicByName(p.Topic); t != nil && int(p.Partition) < len(t.Partitions) && !topics.IsLockToken(g.Group, p.Topic) {
 				f(g, txncoord.TopicPartition{Topic: p.Topic, Partition: p.Partition}, p)
 			}
 		}

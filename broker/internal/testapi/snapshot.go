@@ -15,10 +15,10 @@ import (
 	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/internal/clock"
+	"minikafka/internal/topics"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // snapshot is an immutable in-memory copy of all topics with their configs and record batches, and
@@ -168,7 +168,7 @@ func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snaps
 			if err := awaitNoOpenTransactions(ctx, p); err != nil {
 				return nil, err
 			}
-			if t.Name != groupcoord.Topic && t.Name != txncoord.Topic {
+			if !topics.Lookup(t.Name).KafkaInternal {
 				list = append(list, p)
 			}
 		}
