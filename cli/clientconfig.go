@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/cli/kafkatools"
+	"minikafka/internal/kclient/properties"
 )
 
 // clientProperties lists the properties that -X accepts, with their valid values if these are
@@ -31,7 +31,7 @@ var clientProperties = map[string][]string{
 }
 
 // setProperty applies a -X flag. It also accepts the librdkafka names that kcat users know.
-func setProperty(props kafkatools.Properties, pair string) error {
+func setProperty(props properties.Properties, pair string) error {
 	name, value, ok := strings.Cut(pair, "=")
 	switch name {
 	case "sasl.mechanisms":
@@ -64,13 +64,13 @@ func setProperty(props kafkatools.Properties, pair string) error {
 
 // clientConfig merges the profile, the properties file, the -X flags and --bootstrap-server, in
 // increasing order of precedence. Config provider references are not resolved.
-func (o *commonFlags) clientConfig() (kafkatools.Properties, error) {
+func (o *commonFlags) clientConfig() (properties.Properties, error) {
 	brokers, file, profile := o.brokers, o.config, o.profile
 	// A profile that the command line names overrides the environment.
 	if profile == "" {
 		brokers, file = cmp.Or(brokers, os.Getenv(brokersEnvVar)), cmp.Or(file, os.Getenv(commandConfigEnvVar))
 	}
-	overrides := kafkatools.Properties{}
+	overrides := properties.Properties{}
 	for _, pair := range o.properties {
 		if err := setProperty(overrides, pair); err != nil {
 			return nil, err
@@ -87,7 +87,7 @@ func (o *commonFlags) clientConfig() (kafkatools.Properties, error) {
 	if err != nil {
 		return nil, err
 	}
-	fromFile, err := kafkatools.ReadProperties(file)
+	fromFile, err := properties.Read(file)
 	if err != nil {
 		return nil, usageError("failed to read --command-config: %v", err)
 	}
@@ -98,7 +98,7 @@ func (o *commonFlags) clientConfig() (kafkatools.Properties, error) {
 }
 
 // applySASLCredentials converts sasl.username and sasl.password to sasl.jaas.config.
-func applySASLCredentials(props kafkatools.Properties) error {
+func applySASLCredentials(props properties.Properties) error {
 	if props["sasl.username"] == "" && props["sasl.password"] == "" {
 		return nil
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/brokertest"
-	"minikafka/cli/kafkatools"
 	"minikafka/config"
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/testtier"
 )
 
@@ -78,7 +78,7 @@ func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
 }
 
 func TestFormatPropertiesRoundTrips(t *testing.T) {
-	props := kafkatools.Properties{"a": " x\\y\n#=:ü😀 ", "b": ""}
+	props := properties.Properties{"a": " x\\y\n#=:ü😀 ", "b": ""}
 	parsed, err := config.ParseProperties([]byte(formatProperties(props)))
 	require.NoError(t, err)
 	require.EqualValues(t, props, parsed)

@@ -16,7 +16,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/mirror"
-	"minikafka/cli/kafkatools"
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/logguard"
 	"minikafka/internal/mirrorspec"
 )
@@ -106,7 +106,7 @@ func readMirrorSecret(flag, file string) (*mirrorspec.Secret, error) {
 	if file == "" {
 		return nil, nil
 	}
-	props, err := kafkatools.ReadProperties(file)
+	props, err := properties.Read(file)
 	if err == nil {
 		err = props.ResolveReferences()
 	}
@@ -127,7 +127,7 @@ func parseFromFlag(from string) ([]string, error) {
 	if from == "" {
 		return nil, usageError("--from is required: the host:port of a broker in the source cluster")
 	}
-	servers, err := kafkatools.ParseBootstrapServers(withDefaultPort(from))
+	servers, err := properties.ParseBootstrapServers(withDefaultPort(from))
 	if err != nil {
 		return nil, usageError("invalid --from %s: must be host:port[,host:port…]", from)
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"minikafka/cli/kafkatools"
+	"minikafka/internal/kclient/properties"
 )
 
 const (
@@ -92,15 +92,15 @@ func profileNames() (names []string) {
 }
 
 // readProfile returns the properties of a profile, which are empty for an empty name.
-func readProfile(name string) (kafkatools.Properties, error) {
+func readProfile(name string) (properties.Properties, error) {
 	if name == "" {
-		return kafkatools.Properties{}, nil
+		return properties.Properties{}, nil
 	}
 	path, err := profileFile(name)
 	if err != nil {
 		return nil, err
 	}
-	props, err := kafkatools.ReadProperties(path)
+	props, err := properties.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, exitErrorf(exitNotFound, "profile %q does not exist; see minikafka profile list", name)
 	}
@@ -108,7 +108,7 @@ func readProfile(name string) (kafkatools.Properties, error) {
 }
 
 // formatProperties encodes properties in Java's format, which is ASCII with \u escapes.
-func formatProperties(props kafkatools.Properties) string {
+func formatProperties(props properties.Properties) string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		b.WriteString(name + "=")

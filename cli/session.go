@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/cli/kafkatools"
+	"minikafka/internal/kclient/properties"
 )
 
 // defaultClientID applies unless --command-config sets client.id.
@@ -43,7 +43,7 @@ type session struct {
 	*admin.Cluster
 	ctx         context.Context
 	client      *kgo.Client
-	props       kafkatools.Properties
+	props       properties.Properties
 	output      string // Value of the --output flag.
 	in          io.Reader
 	out         *bufio.Writer

@@ -1,15 +1,10 @@
 package kafkatools
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,50 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"minikafka/config"
-	"minikafka/security"
+	"minikafka/internal/kclient"
+	"minikafka/internal/kclient/properties"
 )
-
-// Properties holds client configuration under the Java client's key names, such as
-// security.protocol.
-type Properties map[string]string
-
-// ReadProperties parses a Java properties file. If file is empty, it returns empty Properties.
-func ReadProperties(file string) (Properties, error) {
-	if file == "" {
-		return Properties{}, nil
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	props, err := config.ParseProperties(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	return props, nil
-}
-
-// setPairs applies key=value pairs from the command line.
-func (p Properties) setPairs(pairs []string) {
-	for _, pair := range pairs {
-		name, value, _ := strings.Cut(pair, "=")
-		p[name] = value
-	}
-}
-
-// Millis parses a property in milliseconds. It returns fallback if the property is unset or not an
-// integer.
-func (p Properties) Millis(name string, fallback time.Duration) time.Duration {
-	if ms, err := strconv.ParseInt(p[name], 10, 64); err == nil {
-		return time.Duration(ms) * time.Millisecond
-	}
-	return fallback
-}
 
 // addConnectionFlags defines --bootstrap-server and --command-config.
 func addConnectionFlags(flags *pflag.FlagSet) {
@@ -111,7 +66,7 @@ func withAdminClient(handler func(*commandLine, *adminClient) error, required ..
 }
 
 func (l *commandLine) connect(file, servers string) (*adminClient, error) {
-	props, err := ReadProperties(file)
+	props, err := properties.Read(file)
 	if err != nil {
 		return nil, err
 	}
@@ -153,14 +108,7 @@ func sendRequest[R kmsg.Response](a *adminClient, req kmsg.Request) (R, error) {
 }
 
 // waitBackoff sleeps for the retry backoff. It returns false if ctx is done first.
-func waitBackoff(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(100 * time.Millisecond):
-		return true
-	}
-}
+func waitBackoff(ctx context.Context) bool { return kclient.Sleep(ctx, 100*time.Millisecond) }
 
 // requestError converts the error of a failed request. Network errors and timeouts get Apache
 // Kafka's timeout message, followed by the cause.
@@ -227,123 +175,4 @@ func asJavaException(err error) error {
 		}
 	}
 	return fmt.Errorf("org.apache.kafka.common.errors.%sException: %w", class, err)
-}
-
-// NewClient returns a franz-go client configured from bootstrap.servers, client.id,
-// retry.backoff.ms and the TLS and SASL properties. Other properties are ignored. opts take
-// precedence. The caller must close the client.
-func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
-	servers, err := ParseBootstrapServers(p["bootstrap.servers"])
-	if err != nil {
-		return nil, err
-	}
-	all := []kgo.Opt{
-		kgo.SeedBrokers(servers...), kgo.RequestRetries(1 << 30),
-		kgo.RetryBackoffFn(func(int) time.Duration { return p.Millis("retry.backoff.ms", 100*time.Millisecond) }),
-	}
-	if id := p["client.id"]; id != "" {
-		all = append(all, kgo.ClientID(id))
-	}
-	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
-	// A misspelled protocol must not select an unencrypted connection.
-	if !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
-		return nil, fmt.Errorf("Invalid value %s for configuration security.protocol: String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT", p["security.protocol"])
-	}
-	if strings.HasSuffix(protocol, "SSL") {
-		if _, err := p.tlsConfig(""); err != nil {
-			return nil, err
-		}
-		all = append(all, kgo.Dialer(p.dialTLS))
-	}
-	if strings.HasPrefix(protocol, "SASL_") {
-		mechanism, err := p.saslMechanism()
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, kgo.SASL(mechanism))
-	}
-	return kgo.NewClient(append(all, opts...)...)
-}
-
-// ParseBootstrapServers returns the host:port addresses in a list of [LISTENER://]host:port entries,
-// separated by commas or white space. As in Kafka's clients, the listener name has no effect.
-func ParseBootstrapServers(list string) ([]string, error) {
-	servers := strings.Fields(strings.ReplaceAll(list, ",", " "))
-	if len(servers) == 0 {
-		servers = []string{list}
-	}
-	for i, server := range servers {
-		if _, address, ok := strings.Cut(server, "://"); ok {
-			servers[i] = address
-		}
-		if strings.HasPrefix(servers[i], ":") && strings.Count(servers[i], ":") == 1 {
-			servers[i] = "localhost" + servers[i]
-		}
-		if !strings.Contains(servers[i], ":") {
-			return nil, fmt.Errorf("Invalid url in bootstrap.servers: %s\n--bootstrap-server must be host:port[,host:port…]", server)
-		}
-	}
-	return servers, nil
-}
-
-// jaasLogin returns the login module in sasl.jaas.config or, if that is unset, in the KafkaClient
-// section of the JAAS file that KAFKA_OPTS names.
-func (p Properties) jaasLogin() (security.JAASEntry, error) {
-	path := security.JAASFileOption(os.Getenv("KAFKA_OPTS"))
-	if p["sasl.jaas.config"] != "" || path == "" {
-		login, err := security.ParseJAASConfig(p["sasl.jaas.config"])
-		if err != nil {
-			return login, fmt.Errorf("sasl.jaas.config: %w", err)
-		}
-		return login, nil
-	}
-	text, err := os.ReadFile(path) //nolint:gosec // the user names the file
-	if err != nil {
-		return security.JAASEntry{}, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
-	}
-	sections, err := security.ParseJAASFile(string(text))
-	if err != nil {
-		return security.JAASEntry{}, fmt.Errorf("%s: %w", path, err)
-	}
-	if len(sections["KafkaClient"]) == 0 {
-		return security.JAASEntry{}, fmt.Errorf("Could not find a 'KafkaClient' entry in the JAAS configuration. System property 'java.security.auth.login.config' is %s", path)
-	}
-	return sections["KafkaClient"][0], nil
-}
-
-func (p Properties) saslMechanism() (sasl.Mechanism, error) {
-	login, err := p.jaasLogin()
-	if err != nil {
-		return nil, err
-	}
-	user, password := login.Options["username"], login.Options["password"]
-	token := login.Options["tokenauth"] == "true"
-	switch mechanism := p["sasl.mechanism"]; mechanism {
-	case security.Plain:
-		return plain.Auth{User: user, Pass: password}.AsMechanism(), nil
-	case security.ScramSHA256:
-		return scram.Auth{User: user, Pass: password, IsToken: token}.AsSha256Mechanism(), nil
-	case security.ScramSHA512:
-		return scram.Auth{User: user, Pass: password, IsToken: token}.AsSha512Mechanism(), nil
-	default:
-		return nil, fmt.Errorf("unsupported sasl.mechanism %q: must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", mechanism)
-	}
-}
-
-// tlsConfig returns the client TLS configuration for host. The host may be empty when only
-// validating the properties.
-func (p Properties) tlsConfig(host string) (*tls.Config, error) {
-	return security.ClientTLS(config.New(p), host, os.ReadFile)
-}
-
-func (p Properties) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return nil, err
-	}
-	cfg, err := p.tlsConfig(cmp.Or(host, "localhost"))
-	if err != nil {
-		return nil, err
-	}
-	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: cfg}).DialContext(ctx, network, address)
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // configEntity identifies a topic, broker, user or other entity that has configs.
@@ -197,8 +199,8 @@ func (l *commandLine) validateEntities(list []configEntity) error {
 }
 
 // configsToAdd parses --add-config (k1=v1,k2=[v1,v2]) or reads --add-config-file.
-func (l *commandLine) configsToAdd() (Properties, error) {
-	set, err := ReadProperties(l.stringFlag("add-config-file"))
+func (l *commandLine) configsToAdd() (properties.Properties, error) {
+	set, err := properties.Read(l.stringFlag("add-config-file"))
 	if err != nil || !l.hasFlag("add-config") {
 		return set, err
 	}
@@ -246,7 +248,7 @@ func (e configEntity) resourceType() (kmsg.ConfigResourceType, kmsg.ConfigSource
 	}
 }
 
-func alterConfigs(l *commandLine, a *adminClient, e configEntity, set Properties) error {
+func alterConfigs(l *commandLine, a *adminClient, e configEntity, set properties.Properties) error {
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
 	resource.ResourceType, _ = e.resourceType()
 	resource.ResourceName = e.name

@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // ConsoleConsumer returns the kafka-console-consumer command.
@@ -108,14 +110,14 @@ func validateConsumerFlags(l *commandLine) error {
 }
 
 // consumerProperties merges the consumer's config file with the command-line flags.
-func (l *commandLine) consumerProperties() (Properties, error) {
-	props, err := ReadProperties(l.stringFlag("command-config") + l.stringFlag("consumer.config"))
+func (l *commandLine) consumerProperties() (properties.Properties, error) {
+	props, err := properties.Read(l.stringFlag("command-config") + l.stringFlag("consumer.config"))
 	if err != nil {
 		return nil, err
 	}
 	groups := []string{l.stringFlag("group"), props["group.id"]}
-	overrides := Properties{}
-	overrides.setPairs(append(l.stringsFlag("command-property"), l.stringsFlag("consumer-property")...))
+	overrides := properties.Properties{}
+	overrides.SetPairs(append(l.stringsFlag("command-property"), l.stringsFlag("consumer-property")...))
 	groups = slices.DeleteFunc(append(groups, overrides["group.id"]), func(g string) bool { return g == "" })
 	if groups = slices.Compact(slices.Sorted(slices.Values(groups))); len(groups) > 1 {
 		return nil, l.usageErrorf("The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') "+
@@ -164,7 +166,7 @@ func (l *commandLine) startOffset() (kgo.Offset, error) {
 }
 
 // consumerOpts translates the flags and consumer properties to franz-go options.
-func (l *commandLine) consumerOpts(props Properties, start kgo.Offset) ([]kgo.Opt, error) {
+func (l *commandLine) consumerOpts(props properties.Properties, start kgo.Offset) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.FetchMaxWait(max(10*time.Millisecond, props.Millis("fetch.max.wait.ms", 500*time.Millisecond))),
 		kgo.MetadataMinAge(100 * time.Millisecond), kgo.AllowAutoTopicCreation(),
@@ -248,7 +250,7 @@ func printRecords(ctx context.Context, l *commandLine, client *kgo.Client, forma
 
 // closeConsumer commits the offsets of processed records if auto-commit is enabled, leaves the
 // group and closes the client.
-func closeConsumer(client *kgo.Client, props Properties) {
+func closeConsumer(client *kgo.Client, props properties.Properties) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	if props["group.id"] != "" {

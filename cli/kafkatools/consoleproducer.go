@@ -8,14 +8,14 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // ConsoleProducer returns the kafka-console-producer command.
@@ -86,11 +86,11 @@ func runConsoleProducer(l *commandLine) error {
 
 // newProducer returns a producer client. Explicit flags take precedence over properties.
 func (l *commandLine) newProducer() (*kgo.Client, error) {
-	props, err := ReadProperties(l.stringFlag("command-config") + l.stringFlag("producer.config"))
+	props, err := properties.Read(l.stringFlag("command-config") + l.stringFlag("producer.config"))
 	if err != nil {
 		return nil, err
 	}
-	props.setPairs(append(l.stringsFlag("command-property"), l.stringsFlag("producer-property")...))
+	props.SetPairs(append(l.stringsFlag("command-property"), l.stringsFlag("producer-property")...))
 	if err := props.ResolveReferences(); err != nil {
 		return nil, err
 	}
@@ -120,37 +120,6 @@ func (l *commandLine) newProducer() (*kgo.Client, error) {
 	return props.NewClient(opts...)
 }
 
-// ProducerOpts translates Java producer properties to franz-go options. An empty compression.type
-// means gzip. It returns an error if acks or compression.type is invalid.
-func (p Properties) ProducerOpts() ([]kgo.Opt, error) {
-	opts := []kgo.Opt{
-		kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(p.Millis("linger.ms", 0)),
-		kgo.ProduceRequestTimeout(p.Millis("request.timeout.ms", 30*time.Second)),
-		kgo.RecordDeliveryTimeout(max(time.Second, p.Millis("delivery.timeout.ms", p.Millis("max.block.ms", time.Minute)))),
-	}
-	switch p["acks"] {
-	case "0":
-		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
-	case "1":
-		opts = append(opts, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
-	case "", "-1", "all":
-	default:
-		return nil, fmt.Errorf("org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration acks: String must be one of: all, -1, 0, 1", p["acks"])
-	}
-	codec, ok := map[string]kgo.CompressionCodec{
-		"": kgo.GzipCompression(), "none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
-		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
-	}[p["compression.type"]]
-	if !ok {
-		return nil, fmt.Errorf("org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration compression.type: String must be one of: none, gzip, snappy, lz4, zstd", p["compression.type"])
-	}
-	opts = append(opts, kgo.ProducerBatchCompression(codec))
-	if size, err := strconv.ParseInt(p["max.request.size"], 10, 32); err == nil {
-		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(size)))
-	}
-	return opts, nil
-}
-
 // lineMessageReader parses input lines into records like Kafka's LineMessageReader.
 type lineMessageReader struct {
 	topic                                               string
@@ -162,11 +131,11 @@ type lineMessageReader struct {
 }
 
 func newLineReader(l *commandLine) (*lineMessageReader, error) {
-	props, err := ReadProperties(l.stringFlag("reader-config"))
+	props, err := properties.Read(l.stringFlag("reader-config"))
 	if err != nil {
 		return nil, err
 	}
-	props.setPairs(append(l.stringsFlag("reader-property"), l.stringsFlag("property")...))
+	props.SetPairs(append(l.stringsFlag("reader-property"), l.stringsFlag("property")...))
 	isTrue := func(name string) bool { return strings.EqualFold(strings.TrimSpace(props[name]), "true") }
 	text := func(name, fallback string) string {
 		if value, ok := props[name]; ok {

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // ConsumerPerf returns the kafka-consumer-perf-test command.
@@ -131,12 +133,12 @@ func runConsumerPerf(l *commandLine) error {
 
 // newPerfConsumer returns a client configured like the consumer in Kafka's tool. It calls
 // onAssigned on each partition assignment.
-func newPerfConsumer(l *commandLine, onAssigned func()) (*kgo.Client, Properties, error) {
-	props, err := ReadProperties(l.stringFlag("command-config") + l.stringFlag("consumer.config"))
+func newPerfConsumer(l *commandLine, onAssigned func()) (*kgo.Client, properties.Properties, error) {
+	props, err := properties.Read(l.stringFlag("command-config") + l.stringFlag("consumer.config"))
 	if err != nil {
 		return nil, nil, err
 	}
-	props.setPairs(l.stringsFlag("command-property"))
+	props.SetPairs(l.stringsFlag("command-property"))
 	if err := props.ResolveReferences(); err != nil {
 		return nil, nil, err
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // Class names of the supported Kafka message formatters.
@@ -37,7 +39,7 @@ func newMessageFormatter(l *commandLine) (*messageFormatter, error) {
 	default:
 		return nil, l.usageErrorf("%s\n--formatter: Java classes cannot be loaded; only %s and %s are built in", class, defaultFormatter, noOpFormatter)
 	}
-	props, err := ReadProperties(l.stringFlag("formatter-config"))
+	props, err := properties.Read(l.stringFlag("formatter-config"))
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +48,7 @@ func newMessageFormatter(l *commandLine) (*messageFormatter, error) {
 			props[name] = l.stringFlag(option)
 		}
 	}
-	props.setPairs(append(l.stringsFlag("formatter-property"), l.stringsFlag("property")...))
+	props.SetPairs(append(l.stringsFlag("formatter-property"), l.stringsFlag("property")...))
 	for name, field := range map[string]*bool{
 		"print.timestamp": &f.timestamp, "print.partition": &f.partition, "print.offset": &f.offset, "print.epoch": &f.epoch,
 		"print.headers": &f.headers, "print.key": &f.key, "print.value": &f.value, "print.delivery": &f.delivery,

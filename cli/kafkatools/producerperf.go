@@ -18,6 +18,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // ProducerPerf returns the kafka-producer-perf-test command.
@@ -139,7 +141,7 @@ func newPerfProducer(l *commandLine, maxValueBytes int) (*kgo.Client, string, er
 			l.printf("Option --%s has been deprecated and will be removed in a future version. Use --%s instead.\n", names[0], names[1])
 		}
 	}
-	props, err := ReadProperties(l.stringFlag("command-config") + l.stringFlag("producer.config"))
+	props, err := properties.Read(l.stringFlag("command-config") + l.stringFlag("producer.config"))
 	if err != nil {
 		return nil, "", err
 	}
@@ -147,7 +149,7 @@ func newPerfProducer(l *commandLine, maxValueBytes int) (*kgo.Client, string, er
 	if i := slices.IndexFunc(pairs, func(pair string) bool { return !strings.Contains(pair, "=") }); i >= 0 {
 		return nil, "", fmt.Errorf("java.lang.IllegalArgumentException: Invalid property: %s", pairs[i])
 	}
-	props.setPairs(pairs)
+	props.SetPairs(pairs)
 	if err := props.ResolveReferences(); err != nil {
 		return nil, "", err
 	}

@@ -9,11 +9,12 @@ import (
 	"minikafka/brokertest"
 	"minikafka/config"
 	"minikafka/config/provider"
+	"minikafka/internal/kclient/properties"
 	"minikafka/security"
 )
 
-func envProviderClientProperties() Properties {
-	return Properties{
+func envProviderClientProperties() properties.Properties {
+	return properties.Properties{
 		"config.providers": "env", "config.providers.env.class": provider.EnvVarClass,
 		"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
 		"sasl.jaas.config": `PlainLoginModule required username="admin" password="${env:PW}";`,

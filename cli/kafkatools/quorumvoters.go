@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // addController adds a controller to the voter set (KIP-853). --command-config is both the new
@@ -21,7 +23,7 @@ func addController(l *commandLine, a *adminClient) error {
 	if file == "" {
 		return errors.New("You must supply the configuration file of the controller you are adding when using add-controller.")
 	}
-	props, err := ReadProperties(file)
+	props, err := properties.Read(file)
 	if err != nil {
 		return err
 	}
@@ -29,13 +31,13 @@ func addController(l *commandLine, a *adminClient) error {
 		return err
 	}
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	if req.VoterID, err = props.controllerID(); err != nil {
+	if req.VoterID, err = controllerID(props); err != nil {
 		return err
 	}
-	if req.VoterDirectoryID, err = props.metadataDirectoryID(); err != nil {
+	if req.VoterDirectoryID, err = metadataDirectoryID(props); err != nil {
 		return err
 	}
-	if req.Listeners, err = props.controllerListeners(); err != nil {
+	if req.Listeners, err = controllerListeners(props); err != nil {
 		return err
 	}
 	verb := "DRY RUN of adding"
@@ -57,7 +59,7 @@ func addController(l *commandLine, a *adminClient) error {
 	return nil
 }
 
-func (p Properties) controllerID() (int32, error) {
+func controllerID(p properties.Properties) (int32, error) {
 	const hint = " in configuration file. Is this a valid controller configuration file?"
 	text, ok := p["node.id"]
 	if !ok {
@@ -77,7 +79,7 @@ func (p Properties) controllerID() (int32, error) {
 
 // metadataDirectoryID reads directory.id from meta.properties in the controller's metadata log
 // directory.
-func (p Properties) metadataDirectoryID() (id [16]byte, err error) {
+func metadataDirectoryID(p properties.Properties) (id [16]byte, err error) {
 	dir, ok := p["metadata.log.dir"]
 	if !ok {
 		if dir, ok = p["log.dirs"]; !ok {
@@ -88,7 +90,7 @@ func (p Properties) metadataDirectoryID() (id [16]byte, err error) {
 	if _, err := os.Stat(filepath.Join(dir, "meta.properties")); err != nil {
 		return id, fmt.Errorf("Unable to read meta.properties from %s", dir)
 	}
-	meta, err := ReadProperties(filepath.Join(dir, "meta.properties"))
+	meta, err := properties.Read(filepath.Join(dir, "meta.properties"))
 	if err != nil {
 		return id, err
 	}
@@ -100,7 +102,7 @@ func (p Properties) metadataDirectoryID() (id [16]byte, err error) {
 
 // controllerListeners returns the controller's endpoints, preferring advertised.listeners over
 // listeners.
-func (p Properties) controllerListeners() (list []kmsg.AddRaftVoterRequestListener, err error) {
+func controllerListeners(p properties.Properties) (list []kmsg.AddRaftVoterRequestListener, err error) {
 	known := map[string]kmsg.AddRaftVoterRequestListener{}
 	for _, property := range []string{"listeners", "advertised.listeners"} {
 		for _, text := range strings.Split(p[property], ",") {

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient/properties"
 )
 
 // quotaEntityType converts an --entity-type value to the protocol's quota entity type.
@@ -126,7 +128,7 @@ func validateQuotaNames(kind, verb string, names []string) error {
 	return fmt.Errorf("Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s", known.label, verb, kind, strings.Join(unknown, ","))
 }
 
-func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set Properties) error {
+func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set properties.Properties) error {
 	remove := l.configsToDelete()
 	kind := entities[0].kind
 	if len(entities) == 2 {
@@ -181,7 +183,7 @@ func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set Pr
 
 // alterScram sets or deletes a user's SCRAM credentials. Values have the form
 // iterations=8192,password=secret.
-func alterScram(a *adminClient, user string, set Properties, remove []string) error {
+func alterScram(a *adminClient, user string, set properties.Properties, remove []string) error {
 	mechanisms := map[string]kadm.ScramMechanism{"SCRAM-SHA-256": kadm.ScramSha256, "SCRAM-SHA-512": kadm.ScramSha512}
 	var deletions []kadm.DeleteSCRAM
 	var additions []kadm.UpsertSCRAM

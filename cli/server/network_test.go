@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
-	"minikafka/cli/kafkatools"
 	"minikafka/config"
+	"minikafka/internal/kclient/properties"
 	"minikafka/security"
 )
 
@@ -91,14 +91,14 @@ func (h *containerNetwork) dial(ctx context.Context, network, address string) (n
 }
 
 // clientDialer returns a dial function that uses TLS if the client properties require it.
-func (h *containerNetwork) clientDialer(properties kafkatools.Properties) func(context.Context, string, string) (net.Conn, error) {
+func (h *containerNetwork) clientDialer(props properties.Properties) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := h.dial(ctx, network, address)
-		if err != nil || !strings.HasSuffix(properties["security.protocol"], "SSL") {
+		if err != nil || !strings.HasSuffix(props["security.protocol"], "SSL") {
 			return nc, err
 		}
 		host, _, _ := net.SplitHostPort(address)
-		c, err := security.ClientTLS(config.New(properties), host, os.ReadFile)
+		c, err := security.ClientTLS(config.New(props), host, os.ReadFile)
 		if err != nil {
 			return nil, err
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/cli/kafkatools"
+	"minikafka/internal/kclient/properties"
 )
 
 // This test simulates `docker compose up` in one process: each node generates the secrets and then
@@ -155,27 +155,27 @@ func TestDocumentedHostSecuritySettingsAreValid(t *testing.T) {
 // requireSecuredClusterServes checks that the admin in the secrets directory can produce and, with
 // SASL, that a wrong password is rejected and a new user cannot replace the admin's password.
 func requireSecuredClusterServes(t *testing.T, network *containerNetwork, dir, address string) {
-	properties, err := kafkatools.ReadProperties(filepath.Join(dir, "client.properties"))
+	props, err := properties.Read(filepath.Join(dir, "client.properties"))
 	require.NoError(t, err)
-	properties["bootstrap.servers"] = address
+	props["bootstrap.servers"] = address
 	client := func() *kgo.Client {
-		c, err := properties.NewClient(kgo.Dialer(network.clientDialer(properties)), kgo.AllowAutoTopicCreation())
+		c, err := props.NewClient(kgo.Dialer(network.clientDialer(props)), kgo.AllowAutoTopicCreation())
 		require.NoError(t, err)
 		t.Cleanup(c.Close)
 		return c
 	}
 	require.NoError(t, client().ProduceSync(t.Context(), &kgo.Record{Topic: "greetings", Value: []byte("hello")}).FirstErr())
-	if login := properties["sasl.jaas.config"]; login != "" {
+	if login := props["sasl.jaas.config"]; login != "" {
 		setPassword := func(user string) error {
 			results, err := kadm.NewClient(client()).AlterUserSCRAMs(t.Context(), nil,
 				[]kadm.UpsertSCRAM{{User: user, Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "pw"}})
 			return errors.Join(err, results.Error())
 		}
 		require.NoError(t, setPassword("app"))
-		properties["sasl.jaas.config"] = `ScramLoginModule required username="app" password="pw";`
+		props["sasl.jaas.config"] = `ScramLoginModule required username="app" password="pw";`
 		require.Eventually(t, func() bool { return errors.Is(setPassword("admin"), kerr.ClusterAuthorizationFailed) }, time.Minute, 50*time.Millisecond)
 
-		properties["sasl.jaas.config"] = strings.Replace(login, `password="`, `password="x`, 1)
+		props["sasl.jaas.config"] = strings.Replace(login, `password="`, `password="x`, 1)
 		require.ErrorIs(t, client().Ping(t.Context()), kerr.SaslAuthenticationFailed)
 	}
 }

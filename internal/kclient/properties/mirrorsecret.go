@@ -1,4 +1,4 @@
-package kafkatools
+package properties
 
 import (
 	"errors"

@@ -1,0 +1,191 @@
+// Package kclient is the request layer of the code that acts as a Kafka client: the CLI, the console,
+// locks and the background tasks. It adds to franz-go a timeout that also holds against a frozen
+// broker, errors that keep the broker's message, retries, and batched config requests. Package
+// properties builds the client itself.
+//
+// A request that fails without a response may or may not have taken effect. This package therefore
+// resends only idempotent requests (see Broker), and leaves any other retry to the caller (see Retry).
+// A *kgo.Client additionally retries as its own options specify.
+package kclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// DefaultTimeout bounds a request unless WithTimeout overrides it. It exceeds the 10 s after which
+// franz-go abandons a silent connection, so a request that any broker can serve reaches a second one.
+const DefaultTimeout = 15 * time.Second
+
+// NoTimeout makes WithTimeout bound a request only by its context.
+const NoTimeout time.Duration = -1
+
+// Request is a kmsg request whose response has type R.
+type Request[R kmsg.Response] interface {
+	kmsg.Request
+	RequestWith(context.Context, kmsg.Requestor) (R, error)
+}
+
+// Send sends req and returns its response. It returns as soon as ctx is done or the timeout expires,
+// with an error that wraps the context's error. Errors name the API. Send does not inspect the
+// response's error codes; see ResponseError.
+//
+// After an error the client may still be reading req. The caller may send it again, but must not
+// modify the slices that it references.
+func Send[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req Request[R]) (R, error) {
+	t := asTarget(to)
+	if t.timeout != NoTimeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, t.timeout)
+		defer cancel()
+	}
+	own := shallowCopy(req)
+	resp, err := Call(ctx, func(ctx context.Context) (R, error) { return own.RequestWith(ctx, t) })
+	if err == nil {
+		return resp, nil
+	}
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
+		err = fmt.Errorf("no response: %w", err)
+	}
+	var none R
+	return none, fmt.Errorf("%s request%s failed: %w", kmsg.NameForKey(req.Key()), t.destination, err)
+}
+
+// shallowCopy returns a copy of the struct that req points to. The client stores the negotiated
+// version in a request, possibly after Send has abandoned it.
+func shallowCopy[T kmsg.Request](req T) T {
+	original := reflect.ValueOf(req).Elem()
+	own := reflect.New(original.Type())
+	own.Elem().Set(original)
+	return own.Interface().(T)
+}
+
+// Call returns the result of call, or ctx's error if ctx is done first. call then continues in the
+// background, so it must not write to the caller's variables. Call is for the methods of kadm and kgo
+// that Send cannot replace: a *kgo.Client ignores the context while it negotiates API versions, which
+// takes 10 s with a frozen broker.
+func Call[T any](ctx context.Context, call func(context.Context) (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := call(ctx)
+		done <- result{value, err}
+	}()
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		var none T
+		return none, ctx.Err()
+	}
+}
+
+// target is a kmsg.Requestor with the settings that Send applies to it.
+type target struct {
+	request     func(context.Context, kmsg.Request) (kmsg.Response, error)
+	timeout     time.Duration
+	destination string // " to broker N", or empty if the broker's ID is unknown.
+}
+
+func (t target) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return t.request(ctx, req)
+}
+
+func asTarget(to kmsg.Requestor) target {
+	if t, ok := to.(target); ok {
+		return t
+	}
+	return target{request: to.Request, timeout: DefaultTimeout}
+}
+
+// WithTimeout returns a requestor for which Send uses timeout instead of DefaultTimeout.
+func WithTimeout(to kmsg.Requestor, timeout time.Duration) kmsg.Requestor {
+	t := asTarget(to)
+	t.timeout = timeout
+	return t
+}
+
+// Broker returns a requestor for one broker that fails immediately if the broker is down. It resends
+// a failed idempotent request once, because the first request after a restart of the broker fails on
+// the old connection.
+func Broker(client *kgo.Client, id int32) kmsg.Requestor {
+	broker := client.Broker(int(id))
+	return brokerTarget(id, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		resp, err := broker.Request(ctx, req)
+		if err != nil && ctx.Err() == nil && isIdempotent(req) {
+			return broker.Request(ctx, req)
+		}
+		return resp, err
+	})
+}
+
+// RetryingBroker is like Broker, but an idempotent request waits for a broker that is down, for up to
+// the client's kgo.RetryTimeout.
+func RetryingBroker(client *kgo.Client, id int32) kmsg.Requestor {
+	broker := client.Broker(int(id))
+	return brokerTarget(id, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		if isIdempotent(req) {
+			return broker.RetriableRequest(ctx, req)
+		}
+		return broker.Request(ctx, req)
+	})
+}
+
+func brokerTarget(id int32, request func(context.Context, kmsg.Request) (kmsg.Response, error)) target {
+	return target{request: request, timeout: DefaultTimeout, destination: fmt.Sprintf(" to broker %d", id)}
+}
+
+// isIdempotent reports whether a repetition of req has the same effect and the same response as req.
+// CreateTopics, for example, does not qualify: its repetition fails with TOPIC_ALREADY_EXISTS.
+func isIdempotent(req kmsg.Request) bool {
+	switch req := req.(type) {
+	case *kmsg.ApiVersionsRequest, *kmsg.MetadataRequest, *kmsg.OffsetFetchRequest, *kmsg.OffsetForLeaderEpochRequest:
+		return true
+	case *kmsg.IncrementalAlterConfigsRequest: // APPEND and SUBTRACT treat the list as a set.
+		return true
+	case *kmsg.FetchRequest:
+		return req.SessionEpoch == -1 // A fetch session advances with each request (KIP-227).
+	}
+	name := kmsg.NameForKey(req.Key())
+	return strings.HasPrefix(name, "List") || strings.Contains(name, "Describe")
+}
+
+// EachBroker runs call concurrently for each ID, with the requestor that Broker returns. The calls'
+// context expires after timeout, so that a frozen broker delays the others' results by at most that.
+// Each ID has an entry in exactly one of the two maps.
+func EachBroker[T any](
+	ctx context.Context, client *kgo.Client, ids []int32, timeout time.Duration,
+	call func(ctx context.Context, id int32, broker kmsg.Requestor) (T, error),
+) (results map[int32]T, errs map[int32]error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	results = map[int32]T{}
+	errs = map[int32]error{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, id := range ids {
+		wg.Go(func() {
+			result, err := call(ctx, id, Broker(client, id))
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				errs[id] = err
+			} else {
+				results[id] = result
+			}
+		})
+	}
+	wg.Wait()
+	return results, errs
+}

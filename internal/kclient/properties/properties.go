@@ -1,0 +1,162 @@
+// Package properties creates franz-go clients from the Java client's configuration properties,
+// including TLS and SASL. It is separate from package kclient so that programs that import package
+// lock do not link the broker's config and security packages. Error messages match Apache Kafka's.
+package properties
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/config"
+	"minikafka/security"
+)
+
+// Properties holds client configuration under the Java client's key names, such as
+// security.protocol.
+type Properties map[string]string
+
+// Read parses a Java properties file. If file is empty, it returns empty Properties.
+func Read(file string) (Properties, error) {
+	if file == "" {
+		return Properties{}, nil
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	props, err := config.ParseProperties(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return props, nil
+}
+
+// SetPairs applies key=value pairs from the command line.
+func (p Properties) SetPairs(pairs []string) {
+	for _, pair := range pairs {
+		name, value, _ := strings.Cut(pair, "=")
+		p[name] = value
+	}
+}
+
+// Millis parses a property in milliseconds. It returns fallback if the property is unset or not an
+// integer.
+func (p Properties) Millis(name string, fallback time.Duration) time.Duration {
+	if ms, err := strconv.ParseInt(p[name], 10, 64); err == nil {
+		return time.Duration(ms) * time.Millisecond
+	}
+	return fallback
+}
+
+// NewClient returns a franz-go client configured from bootstrap.servers, client.id,
+// retry.backoff.ms and the TLS and SASL properties. Other properties are ignored. opts take
+// precedence. The caller must close the client.
+func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	servers, err := ParseBootstrapServers(p["bootstrap.servers"])
+	if err != nil {
+		return nil, err
+	}
+	all := []kgo.Opt{
+		kgo.SeedBrokers(servers...), kgo.RequestRetries(1 << 30),
+		kgo.RetryBackoffFn(func(int) time.Duration { return p.Millis("retry.backoff.ms", 100*time.Millisecond) }),
+	}
+	if id := p["client.id"]; id != "" {
+		all = append(all, kgo.ClientID(id))
+	}
+	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
+	// A misspelled protocol must not select an unencrypted connection.
+	if !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
+		return nil, fmt.Errorf("Invalid value %s for configuration security.protocol: String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT", p["security.protocol"])
+	}
+	if strings.HasSuffix(protocol, "SSL") {
+		if _, err := p.tlsConfig(""); err != nil {
+			return nil, err
+		}
+		all = append(all, kgo.Dialer(p.dialTLS))
+	}
+	if strings.HasPrefix(protocol, "SASL_") {
+		mechanism, err := p.saslMechanism()
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, kgo.SASL(mechanism))
+	}
+	return kgo.NewClient(append(all, opts...)...)
+}
+
+// ParseBootstrapServers returns the host:port addresses in a list of [LISTENER://]host:port entries,
+// separated by commas or white space. As in Kafka's clients, the listener name has no effect.
+func ParseBootstrapServers(list string) ([]string, error) {
+	servers := strings.Fields(strings.ReplaceAll(list, ",", " "))
+	if len(servers) == 0 {
+		servers = []string{list}
+	}
+	for i, server := range servers {
+		if _, address, ok := strings.Cut(server, "://"); ok {
+			servers[i] = address
+		}
+		if strings.HasPrefix(servers[i], ":") && strings.Count(servers[i], ":") == 1 {
+			servers[i] = "localhost" + servers[i]
+		}
+		if !strings.Contains(servers[i], ":") {
+			return nil, fmt.Errorf("Invalid url in bootstrap.servers: %s\n--bootstrap-server must be host:port[,host:port…]", server)
+		}
+	}
+	return servers, nil
+}
+
+// ResolveReferences substitutes config provider references in place. Call it exactly once, after
+// merging the properties file with the command-line properties. Errors never contain a resolved
+// value.
+func (p Properties) ResolveReferences() error {
+	resolved, err := config.ResolveReferences(p)
+	if err != nil {
+		return err
+	}
+	const jaas = "sasl.jaas.config"
+	if resolved[jaas] != p[jaas] {
+		if _, err := security.ParseJAASConfig(resolved[jaas]); err != nil {
+			return fmt.Errorf("%s: %w", jaas, security.ErrInvalidResolvedJAAS)
+		}
+	}
+	maps.Copy(p, resolved)
+	return nil
+}
+
+// ProducerOpts translates Java producer properties to franz-go options. An empty compression.type
+// means gzip. It returns an error if acks or compression.type is invalid.
+func (p Properties) ProducerOpts() ([]kgo.Opt, error) {
+	opts := []kgo.Opt{
+		kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(p.Millis("linger.ms", 0)),
+		kgo.ProduceRequestTimeout(p.Millis("request.timeout.ms", 30*time.Second)),
+		kgo.RecordDeliveryTimeout(max(time.Second, p.Millis("delivery.timeout.ms", p.Millis("max.block.ms", time.Minute)))),
+	}
+	switch p["acks"] {
+	case "0":
+		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
+	case "1":
+		opts = append(opts, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+	case "", "-1", "all":
+	default:
+		return nil, fmt.Errorf("org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration acks: String must be one of: all, -1, 0, 1", p["acks"])
+	}
+	codec, ok := map[string]kgo.CompressionCodec{
+		"": kgo.GzipCompression(), "none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
+		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	}[p["compression.type"]]
+	if !ok {
+		return nil, fmt.Errorf("org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration compression.type: String must be one of: none, gzip, snappy, lz4, zstd", p["compression.type"])
+	}
+	opts = append(opts, kgo.ProducerBatchCompression(codec))
+	if size, err := strconv.ParseInt(p["max.request.size"], 10, 32); err == nil {
+		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(size)))
+	}
+	return opts, nil
+}
