@@ -122,14 +122,6 @@ func subtractIDs(ids, excluded []int32) []int32 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
 }
 
-func joinIDs(ids []int32) string {
-	texts := make([]string, 0, len(ids))
-	for _, id := range ids {
-		texts = append(texts, strconv.Itoa(int(id)))
-	}
-	return strings.Join(texts, ", ")
-}
-
 func newBroker(b kadm.BrokerDetail) Broker {
 	return Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, LeaderCount: -1, ReplicaCount: -1, LogDirs: []LogDir{}}
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/health"
+	"minikafka/internal/humanize"
 )
 
 // Finding is a diagnosed condition that blocks clients, with its cause and a suggested fix.
@@ -84,19 +84,19 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 	case p.Leader < 0 && len(offline) > 0:
 		return &Finding{
 			name + " has no leader: produce and fetch requests fail",
-			fmt.Sprintf("Replicas: %s. Offline brokers: %s.", joinIDs(p.Replicas), joinIDs(offline)),
-			"Restart broker " + strings.ReplaceAll(joinIDs(offline), ", ", " or ") + ": a replica from the last ISR can become the leader.",
+			fmt.Sprintf("Replicas: %s. Offline brokers: %s.", humanize.IDs(p.Replicas, ", "), humanize.IDs(offline, ", ")),
+			"Restart broker " + humanize.IDs(offline, " or ") + ": a replica from the last ISR can become the leader.",
 		}
 	case p.Leader < 0:
 		return &Finding{
 			name + " has no leader: produce and fetch requests fail",
 			"All replica brokers are online, but none can open the partition's log.",
-			"Check the log directories of brokers " + joinIDs(p.Replicas) + " for a full or failed disk. See the broker logs for details.",
+			"Check the log directories of brokers " + humanize.IDs(p.Replicas, ", ") + " for a full or failed disk. See the broker logs for details.",
 		}
 	case len(p.ISR) < minISR:
 		return &Finding{
 			name + " rejects produce requests with acks=all",
-			fmt.Sprintf("The ISR size is %d, but min.insync.replicas is %d. Out-of-sync replicas: %s.", len(p.ISR), minISR, joinIDs(subtractIDs(p.Replicas, p.ISR))),
+			fmt.Sprintf("The ISR size is %d, but min.insync.replicas is %d. Out-of-sync replicas: %s.", len(p.ISR), minISR, humanize.IDs(subtractIDs(p.Replicas, p.ISR), ", ")),
 			"Restart the out-of-sync brokers if they are offline, or investigate their replication lag.",
 		}
 	}

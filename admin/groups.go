@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/humanize"
 	"minikafka/lock"
 )
 
@@ -64,7 +65,7 @@ func (c *Cluster) GroupSummaries(ctx context.Context) (all []Group, warning stri
 		return nil, "", lastErr
 	}
 	if slices.Sort(failed); len(failed) > 0 {
-		warning = fmt.Sprintf("failed to list the groups on broker %s: %s", joinIDs(failed), ErrorMessage(lastErr))
+		warning = fmt.Sprintf("failed to list the groups on broker %s: %s", humanize.IDs(failed, ", "), ErrorMessage(lastErr))
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
 	return all, warning, nil

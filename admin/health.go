@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/health"
+	"minikafka/internal/privatetag"
 )
 
 const (
@@ -302,14 +303,14 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 func requestView(ctx context.Context, id int32, b *kgo.Broker, scope string) brokerView {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	req.UnknownTags.Set(health.SnapshotTag, []byte(scope))
+	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(scope))
 	resp, err := request(ctx, b, req)
 	v := brokerView{id: id, err: err}
 	if err != nil {
 		return v
 	}
 	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag != health.SnapshotTag {
+		if tag != privatetag.HealthSnapshot {
 			return
 		}
 		s := new(health.Snapshot)

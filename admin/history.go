@@ -13,6 +13,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/history"
+	"minikafka/internal/privatetag"
 )
 
 // historyTimeout is how long a broker may take to return its history. The request can queue behind
@@ -139,7 +140,7 @@ func (c *Cluster) requestHistory(ctx context.Context, id int32, q history.Query)
 		return nil, err
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(history.Tag, query)
+	req.UnknownTags.Set(privatetag.History, query)
 	raw, err := request(ctx, c.raw.Broker(int(id)), req)
 	if err != nil {
 		return nil, err
@@ -147,7 +148,7 @@ func (c *Cluster) requestHistory(ctx context.Context, id int32, q history.Query)
 	resp := raw.(*kmsg.DescribeClusterResponse)
 	err = kerr.ErrorForCode(resp.ErrorCode)
 	resp.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == history.Tag {
+		if tag == privatetag.History {
 			err = json.Unmarshal(value, &result)
 		}
 	})

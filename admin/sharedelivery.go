@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/internal/sharestats"
 )
 
@@ -63,7 +64,7 @@ func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelive
 func (c *Cluster) requestShareStats(ctx context.Context, broker int32, group string) (partitions []sharestats.Partition, err error) {
 	// With an empty list of topics, the broker need not be the group's coordinator.
 	entry := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{}}
-	entry.UnknownTags.Set(sharestats.Tag, nil)
+	entry.UnknownTags.Set(privatetag.ShareStats, nil)
 	resp, err := request(ctx, c.raw.Broker(int(broker)), &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{entry}})
 	if err != nil {
 		return nil, err
@@ -71,7 +72,7 @@ func (c *Cluster) requestShareStats(ctx context.Context, broker int32, group str
 	for _, g := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
 		err = kerr.ErrorForCode(g.ErrorCode)
 		g.UnknownTags.Each(func(tag uint32, value []byte) {
-			if tag == sharestats.Tag {
+			if tag == privatetag.ShareStats {
 				err = json.Unmarshal(value, &partitions)
 			}
 		})

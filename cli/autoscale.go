@@ -13,6 +13,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance"
 	"minikafka/admin/balance/autoscale"
+	"minikafka/internal/humanize"
 )
 
 // autoscaleCmd holds the flags of cluster autoscale.
@@ -111,8 +112,8 @@ func (c *autoscaleCmd) printDemand(s *session) error {
 	return s.printResult(d, func() {
 		s.printTable(
 			[]string{"LOAD", "TOTAL", "TARGET PER BROKER", "BROKERS NEEDED"},
-			[]string{"size", formatBytes(d.Bytes), fmt.Sprintf("%g%% of its disks", c.opts.TargetDiskPercent), fmt.Sprint(d.ForBytes)},
-			[]string{"writes", formatBytes(int64(d.WriteRate)) + "/s", formatBytes(int64(c.opts.TargetWriteRate)) + "/s", fmt.Sprint(d.ForWriteRate)},
+			[]string{"size", humanize.Bytes(d.Bytes), fmt.Sprintf("%g%% of its disks", c.opts.TargetDiskPercent), fmt.Sprint(d.ForBytes)},
+			[]string{"writes", humanize.Bytes(int64(d.WriteRate)) + "/s", humanize.Bytes(int64(c.opts.TargetWriteRate)) + "/s", fmt.Sprint(d.ForWriteRate)},
 			[]string{"replicas", fmt.Sprint(d.Replicas), fmt.Sprint(c.opts.TargetReplicas), fmt.Sprint(d.ForReplicas)},
 			[]string{"replication factor", fmt.Sprint(d.ReplicationFactor), "-", fmt.Sprint(d.ReplicationFactor)},
 		)

@@ -8,6 +8,7 @@ import (
 
 	"minikafka/admin/balance"
 	"minikafka/admin/balance/planner"
+	"minikafka/internal/humanize"
 	"minikafka/internal/logguard"
 )
 
@@ -51,8 +52,8 @@ func (s *session) printPlan(plan planResult, details bool) {
 			fmt.Sprint(b.ID), cmp.Or(b.Rack, "-"), b.State,
 			column(func(l planner.Load) string { return fmt.Sprint(l.Replicas) }),
 			column(func(l planner.Load) string { return fmt.Sprint(l.Leaders) }),
-			column(func(l planner.Load) string { return formatBytes(l.Bytes) }), disk,
-			column(func(l planner.Load) string { return formatBytes(int64(l.WriteRate)) }),
+			column(func(l planner.Load) string { return humanize.Bytes(l.Bytes) }), disk,
+			column(func(l planner.Load) string { return humanize.Bytes(int64(l.WriteRate)) }),
 		})
 	}
 	s.printTable(rows...)
@@ -64,7 +65,7 @@ func (s *session) printPlan(plan planResult, details bool) {
 				duration = formatSeconds(float64(m.Bytes) / float64(plan.Rate))
 			}
 			rows = append(rows, []string{
-				fmt.Sprintf("%s-%d", m.Topic, m.Partition), formatChange(formatIDs(m.From), formatIDs(m.To)), formatBytes(m.Bytes), duration, m.Goal.String(), m.Reason,
+				fmt.Sprintf("%s-%d", m.Topic, m.Partition), formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.Bytes), duration, m.Goal.String(), m.Reason,
 			})
 		}
 		s.printf("\n")
@@ -84,7 +85,7 @@ func (s *session) printPlan(plan planResult, details bool) {
 		return
 	}
 	s.printf("Plan: %s, %s to copy, about %s at %s/s per broker.\n",
-		pluralize(len(plan.Moves), "move"), formatBytes(plan.Bytes), formatSeconds(plan.EstimatedSeconds), formatBytes(plan.Rate))
+		pluralize(len(plan.Moves), "move"), humanize.Bytes(plan.Bytes), formatSeconds(plan.EstimatedSeconds), humanize.Bytes(plan.Rate))
 }
 
 // moveProgress shows the progress of moves on standard error: a bar on a terminal, and otherwise
@@ -153,7 +154,7 @@ func (p *moveProgress) summary() string {
 	if t.Moves == 0 {
 		return ""
 	}
-	return fmt.Sprintf("Completed %s and copied %s in %s. ", pluralize(t.Moves, "move"), formatBytes(t.Bytes), formatSeconds(t.Seconds))
+	return fmt.Sprintf("Completed %s and copied %s in %s. ", pluralize(t.Moves, "move"), humanize.Bytes(t.Bytes), formatSeconds(t.Seconds))
 }
 
 // formatProgress returns one line about the moves, or "" if there is nothing to report.
@@ -170,9 +171,9 @@ func formatProgress(status *balance.Status, withBar bool) string {
 			const width = 20
 			head = fmt.Sprintf("[%-*s] %s", width, strings.Repeat("=", int(width*done)), head)
 		}
-		parts = append(parts, head, formatBytes(status.CopiedBytes)+" of "+formatBytes(total), fmt.Sprintf("%d of %d moves", status.CompletedMoves, moves))
+		parts = append(parts, head, humanize.Bytes(status.CopiedBytes)+" of "+humanize.Bytes(total), fmt.Sprintf("%d of %d moves", status.CompletedMoves, moves))
 		if d, ok := status.TimeLeft(); ok {
-			parts = append(parts, formatBytes(status.BytesPerSecond)+"/s", d.String()+" left")
+			parts = append(parts, humanize.Bytes(status.BytesPerSecond)+"/s", d.String()+" left")
 		}
 	}
 	if status.Paused {
@@ -228,7 +229,7 @@ func (s *session) printBalanceStatus(status *balance.Status) {
 	rows := [][]string{{"PARTITION", "REPLICAS", "COPIED", "SIZE", "REASON"}}
 	for _, m := range status.Moves {
 		rows = append(rows, []string{
-			fmt.Sprintf("%s-%d", m.Topic, m.Partition), formatChange(formatIDs(m.From), formatIDs(m.To)), formatBytes(m.CopiedBytes), formatBytes(m.Bytes), m.Reason,
+			fmt.Sprintf("%s-%d", m.Topic, m.Partition), formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.CopiedBytes), humanize.Bytes(m.Bytes), m.Reason,
 		})
 	}
 	s.printf("\n")

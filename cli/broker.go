@@ -15,6 +15,7 @@ import (
 	"minikafka/admin/balance"
 	"minikafka/admin/balance/planner"
 	"minikafka/cli/kafkatools"
+	"minikafka/internal/humanize"
 )
 
 func brokerCommand() *cobra.Command {
@@ -142,7 +143,7 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 		return errInterrupted
 	case waitCtx.Err() != nil:
 		return exitErrorf(exitMismatch, "the brokers are not drained after %v; running moves continue with their throttle\n"+
-			"Run the command again to continue, or stop it with: minikafka broker recommission %s", c.wait, formatIDs(ids))
+			"Run the command again to continue, or stop it with: minikafka broker recommission %s", c.wait, humanize.IDs(ids, ","))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"minikafka/admin"
 	"minikafka/cli/kafkatools"
 	"minikafka/health"
+	"minikafka/internal/humanize"
 )
 
 func clusterCommand() *cobra.Command {
@@ -32,7 +33,7 @@ func clusterInfoCommand() *cobra.Command {
 			rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
 			for _, b := range o.Brokers {
 				for _, d := range b.LogDirs {
-					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), formatBytes(d.Bytes), formatBytes(d.Usable), d.Path})
+					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), humanize.Bytes(d.Bytes), humanize.Bytes(d.Usable), d.Path})
 				}
 				if len(b.LogDirs) == 0 {
 					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), "?", "?", b.Error})
@@ -137,7 +138,7 @@ func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
 const minFreeDiskRatio = 0.1
 
 func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
-	usage := fmt.Sprintf("%s on broker %d has %s free of %s", d.Path, b.ID, formatBytes(d.Usable), formatBytes(d.Total))
+	usage := fmt.Sprintf("%s on broker %d has %s free of %s", d.Path, b.ID, humanize.Bytes(d.Usable), humanize.Bytes(d.Total))
 	switch {
 	case d.Error != "":
 		return checkResult{false, fmt.Sprintf("%s on broker %d: %s", d.Path, b.ID, d.Error), "Check the disk and the broker log."}

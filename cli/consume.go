@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/internal/humanize"
 )
 
 // topicDiscoveryInterval is how often --follow looks for new topics and partitions.
@@ -112,9 +113,9 @@ func (c *consumeCmd) parseSelection() (err error) {
 	case c.follow && c.until != "newest":
 		return usageError("--until cannot be combined with --follow")
 	case len(c.partitions) > 0 && c.group != "":
-		return usageError("--partition %s cannot be combined with --group", formatIDs(c.partitions))
+		return usageError("--partition %s cannot be combined with --group", humanize.IDs(c.partitions, ","))
 	case len(c.partitions) > 0 && c.regex:
-		return usageError("--partition %s cannot be combined with --regex", formatIDs(c.partitions))
+		return usageError("--partition %s cannot be combined with --regex", humanize.IDs(c.partitions, ","))
 	case !c.regex:
 		return nil
 	}

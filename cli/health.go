@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/health"
+	"minikafka/internal/humanize"
 )
 
 // healthPollInterval is the delay between the attempts of --wait.
@@ -40,10 +41,10 @@ func (s *session) printHealth(r *health.Report) {
 		s.printf("- %s\n  %s\n", r.Problems[i].Detail(), r.Problems[i].Remedy)
 	}
 	if r.Controller >= 0 {
-		s.printf("Active controller: %d (voters: %s)\n", r.Controller, joinInts(r.Voters))
+		s.printf("Active controller: %d (voters: %s)\n", r.Controller, humanize.IDs(r.Voters, ", "))
 	}
 	if len(r.DownBrokers) > 0 {
-		s.printf("Brokers down: %s\n", joinInts(r.DownBrokers))
+		s.printf("Brokers down: %s\n", humanize.IDs(r.DownBrokers, ", "))
 	}
 	if r.Reassigning > 0 {
 		s.printf("Reassigning: %s\n", pluralize(r.Reassigning, "partition"))
@@ -56,10 +57,6 @@ func describeStatus(status health.Status) string {
 		return "in an unknown state"
 	}
 	return string(status)
-}
-
-func joinInts(ids []int32) string {
-	return strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ", ")
 }
 
 func clusterCheckRestartCommand() *cobra.Command {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/admin"
+	"minikafka/internal/humanize"
 )
 
 func logLevelCommand() *cobra.Command {
@@ -89,7 +90,7 @@ func withBrokerSelection(cmd *cobra.Command, run func(s *session, brokers []int3
 		running := m.Brokers.NodeIDs()
 		for _, id := range *selected {
 			if !slices.Contains(running, id) {
-				return exitErrorf(exitNotFound, "broker %d does not exist or is offline; running brokers: %s", id, formatIDs(running))
+				return exitErrorf(exitNotFound, "broker %d does not exist or is offline; running brokers: %s", id, humanize.IDs(running, ","))
 			}
 		}
 		if len(*selected) > 0 {

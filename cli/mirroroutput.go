@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"minikafka/admin/mirror"
+	"minikafka/internal/humanize"
 )
 
 func (s *session) printWarnings(warnings []string) {
@@ -78,7 +79,7 @@ func mirrorSummary(d *mirror.Description) [][]string {
 	add("Groups:", d.GroupPattern, d.GroupPattern != "" && d.GroupPattern != mirror.NoGroups)
 	add("Skipped groups:", strings.Join(d.ActiveGroups, ", ")+" (they have members in this cluster)", len(d.ActiveGroups) > 0)
 	add("ACLs:", "copied", d.ACLs)
-	add("Rate limit:", formatBytes(d.BytesPerSecond)+"/s per broker", d.BytesPerSecond > 0)
+	add("Rate limit:", humanize.Bytes(d.BytesPerSecond)+"/s per broker", d.BytesPerSecond > 0)
 	return rows
 }
 

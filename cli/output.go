@@ -1,13 +1,15 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"text/tabwriter"
+
+	"go.yaml.in/yaml/v3"
 
 	"minikafka/internal/logguard"
 )
@@ -26,49 +28,71 @@ func (s *session) printResult(result any, table func()) error {
 		return err
 	}
 	if s.output == "yaml" {
-		d := json.NewDecoder(&text)
-		d.UseNumber()
-		return writeYAML(s.out, d, "", "")
+		return convertJSONToYAML(s.out, &text)
 	}
 	_, err := text.WriteTo(s.out)
 	return err
 }
 
-// writeYAML converts the next JSON value of d to YAML. prefix precedes the first line and indent
-// precedes the following lines.
-func writeYAML(out *bufio.Writer, d *json.Decoder, prefix, indent string) error {
-	token, err := d.Token()
+// convertJSONToYAML writes one JSON value as a YAML document. Results are converted from JSON so that
+// both formats have the same field names, field order and omitted fields.
+func convertJSONToYAML(out io.Writer, text io.Reader) error {
+	decoder := json.NewDecoder(text)
+	decoder.UseNumber()
+	document, err := decodeYAMLNode(decoder)
 	if err != nil {
 		return err
 	}
-	bracket, nested := token.(json.Delim)
-	if !nested {
-		text, err := json.Marshal(token) // JSON scalars are valid YAML.
-		_, _ = fmt.Fprintf(out, "%s%s\n", prefix, text)
+	encoder := yaml.NewEncoder(out)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(document); err != nil {
 		return err
 	}
-	if !d.More() {
-		_, _ = fmt.Fprintf(out, "%s%s", prefix, map[json.Delim]string{'{': "{}\n", '[': "[]\n"}[bracket])
-	} else if strings.HasSuffix(prefix, ": ") {
-		_, _ = fmt.Fprintln(out, strings.TrimSuffix(prefix, " "))
-		prefix = indent
+	return encoder.Close()
+}
+
+// decodeYAMLNode returns the next JSON value of d as a node. The YAML parser cannot do this, because
+// it rejects some characters that JSON leaves unescaped, such as DEL.
+func decodeYAMLNode(d *json.Decoder) (*yaml.Node, error) {
+	token, err := d.Token()
+	if err != nil {
+		return nil, err
+	}
+	node := &yaml.Node{Kind: yaml.SequenceNode}
+	switch token := token.(type) {
+	case nil:
+		return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}, nil
+	case string:
+		return &yaml.Node{Kind: yaml.ScalarNode, Value: token, Style: yaml.DoubleQuotedStyle}, nil
+	case bool, json.Number:
+		return &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(token)}, nil
+	case json.Delim:
+		if token == '{' {
+			node.Kind = yaml.MappingNode
+		}
 	}
 	for d.More() {
-		item := "- "
-		if bracket == '{' {
-			name, err := d.Token()
-			if err != nil {
-				return err
-			}
-			item = fmt.Sprintf("%s: ", name)
+		child, err := decodeYAMLNode(d)
+		if err != nil {
+			return nil, err
 		}
-		if err := writeYAML(out, d, prefix+item, indent+"  "); err != nil {
-			return err
+		if isKey := node.Kind == yaml.MappingNode && len(node.Content)%2 == 0; isKey && isPlainYAMLKey(child.Value) {
+			child.Style = 0
 		}
-		prefix = indent
+		node.Content = append(node.Content, child)
 	}
-	_, err = d.Token()
-	return err
+	_, err = d.Token() // The closing bracket.
+	return node, err
+}
+
+// isPlainYAMLKey reports whether both YAML 1.1 and 1.2 read key as a string if it is not quoted. The
+// encoder still adds the quotes that the syntax requires.
+func isPlainYAMLKey(key string) bool {
+	switch key = strings.ToLower(key); key {
+	case "", "null", "true", "false", "y", "n", "yes", "no", "on", "off":
+		return false
+	}
+	return key[0] >= 'a' && key[0] <= 'z'
 }
 
 // printTable prints rows in aligned columns. The first row is the header.
@@ -94,28 +118,4 @@ func formatCount(n int64) string {
 		return "?"
 	}
 	return strconv.FormatInt(n, 10)
-}
-
-// formatBytes formats a size with a decimal unit, or returns "?" if n is negative (unknown).
-func formatBytes(n int64) string {
-	switch {
-	case n < 0:
-		return "?"
-	case n < 1000:
-		return fmt.Sprintf("%d B", n)
-	}
-	value, unit := float64(n), -1
-	for value >= 999.95 && unit < 3 {
-		value, unit = value/1000, unit+1
-	}
-	return fmt.Sprintf("%.1f %cB", value, "kMGT"[unit])
-}
-
-// formatIDs returns ids as a comma-separated list.
-func formatIDs(ids []int32) string {
-	parts := make([]string, len(ids))
-	for i, id := range ids {
-		parts[i] = strconv.Itoa(int(id))
-	}
-	return strings.Join(parts, ",")
 }

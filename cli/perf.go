@@ -22,6 +22,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/cli/kafkatools"
+	"minikafka/internal/humanize"
 )
 
 func perfCommand() *cobra.Command {
@@ -143,7 +144,7 @@ func (l *perfRun) limitCountToFreeSpace() error {
 	maxRecords := free / 2 / int64(l.recordSize)
 	if l.count > maxRecords {
 		return fmt.Errorf("--count %d: records of %s would use more than half of a broker's free disk space (%s)\n"+
-			"Write to a topic with size-based retention: minikafka topic create load -c retention.bytes=1GB", l.count, formatBytes(int64(l.recordSize)), formatBytes(free))
+			"Write to a topic with size-based retention: minikafka topic create load -c retention.bytes=1GB", l.count, humanize.Bytes(int64(l.recordSize)), humanize.Bytes(free))
 	}
 	l.count = cmp.Or(l.count, maxRecords)
 	return nil
@@ -196,7 +197,7 @@ func (l *perfRun) printProgress(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := newPerfResult(l.interval, now)
-	text := fmt.Sprintf("%.0f records/s, %s/s", m.RecordsPerSecond, formatBytes(int64(m.BytesPerSecond)))
+	text := fmt.Sprintf("%.0f records/s, %s/s", m.RecordsPerSecond, humanize.Bytes(int64(m.BytesPerSecond)))
 	for _, name := range percentileNames() {
 		if latency, ok := m.Latency[name]; ok {
 			text += fmt.Sprintf(", %s %.2f ms", name, latency)
@@ -246,8 +247,8 @@ func (l *perfRun) printSummary() error {
 	m := newPerfResult(l.total, l.lastSample)
 	m.Errors = l.failures
 	return l.printResult(m, func() {
-		l.printf("%s (%s) in %.2f s\n\n", pluralize(m.Records, "record"), formatBytes(m.Bytes), m.Seconds)
-		head, row := []string{"RECORDS/S", "BYTES/S"}, []string{fmt.Sprintf("%.0f", m.RecordsPerSecond), formatBytes(int64(m.BytesPerSecond))}
+		l.printf("%s (%s) in %.2f s\n\n", pluralize(m.Records, "record"), humanize.Bytes(m.Bytes), m.Seconds)
+		head, row := []string{"RECORDS/S", "BYTES/S"}, []string{fmt.Sprintf("%.0f", m.RecordsPerSecond), humanize.Bytes(int64(m.BytesPerSecond))}
 		for _, name := range percentileNames() {
 			if latency, ok := m.Latency[name]; ok {
 				head, row = append(head, strings.ToUpper(name)), append(row, fmt.Sprintf("%.2f ms", latency))

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/admin"
+	"minikafka/internal/humanize"
 )
 
 // quotaKeys lists the client quotas of Kafka 4.4.
@@ -36,7 +37,7 @@ func quotaListCommand() *cobra.Command {
 				for _, key := range slices.Sorted(maps.Keys(q.Limits)) {
 					limit := strconv.FormatFloat(*q.Limits[key], 'f', -1, 64)
 					if strings.HasSuffix(key, "_byte_rate") {
-						limit = formatBytes(int64(*q.Limits[key])) + "/s"
+						limit = humanize.Bytes(int64(*q.Limits[key])) + "/s"
 					}
 					rows = append(rows, []string{q.EntityString(), key, limit})
 				}

@@ -14,6 +14,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance"
 	"minikafka/admin/balance/planner"
+	"minikafka/internal/humanize"
 )
 
 func topicCommand() *cobra.Command {
@@ -39,7 +40,7 @@ func topicListCommand() *cobra.Command {
 			}
 			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "APPROX-RECORDS", "SIZE", "HEALTH"}}
 			for _, t := range topics {
-				rows = append(rows, []string{t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.ReplicationFactor), formatCount(t.ApproxRecordCount), formatBytes(t.Bytes), formatTopicHealth(t)})
+				rows = append(rows, []string{t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.ReplicationFactor), formatCount(t.ApproxRecordCount), humanize.Bytes(t.Bytes), formatTopicHealth(t)})
 			}
 			s.printTable(rows...)
 		})
@@ -139,7 +140,7 @@ func topicShowCommand() *cobra.Command {
 				if p.Leader >= 0 {
 					leader = fmt.Sprint(p.Leader)
 				}
-				rows = append(rows, []string{fmt.Sprint(p.Partition), leader, formatIDs(p.Replicas), formatIDs(p.ISR), formatCount(p.LogStartOffset), formatCount(p.HighWatermark), formatBytes(p.Bytes)})
+				rows = append(rows, []string{fmt.Sprint(p.Partition), leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","), formatCount(p.LogStartOffset), formatCount(p.HighWatermark), humanize.Bytes(p.Bytes)})
 			}
 			s.printf("\n")
 			s.printTable(rows...)
@@ -265,10 +266,10 @@ func (s *session) previewReplicationFactor(topic string, replicas int) error {
 	return s.printResult(append([]planner.Move{}, plan.Moves...), func() {
 		rows := [][]string{{"PARTITION", "REPLICAS", "COPY"}}
 		for _, m := range plan.Moves {
-			rows = append(rows, []string{fmt.Sprint(m.Partition), formatChange(formatIDs(m.From), formatIDs(m.To)), formatBytes(m.Bytes)})
+			rows = append(rows, []string{fmt.Sprint(m.Partition), formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.Bytes)})
 		}
 		s.printTable(rows...)
-		s.printf("\nWould change %s and copy %s.\n", pluralize(len(plan.Moves), "partition"), formatBytes(plan.Bytes))
+		s.printf("\nWould change %s and copy %s.\n", pluralize(len(plan.Moves), "partition"), humanize.Bytes(plan.Bytes))
 	})
 }
 

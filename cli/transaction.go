@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/admin"
+	"minikafka/internal/humanize"
 )
 
 func transactionCommand() *cobra.Command {
@@ -69,7 +70,7 @@ func (s *session) printTransaction(t admin.Transaction) {
 		t.ID, t.State, t.Coordinator, t.ProducerID, t.ProducerEpoch, time.Duration(t.TimeoutMs)*time.Millisecond, formatUnixMillis(t.StartTimestamp))
 	rows := [][]string{{"TOPIC", "PARTITIONS"}}
 	for _, topic := range slices.Sorted(maps.Keys(t.Partitions)) {
-		rows = append(rows, []string{topic, formatIDs(t.Partitions[topic])})
+		rows = append(rows, []string{topic, humanize.IDs(t.Partitions[topic], ",")})
 	}
 	if len(rows) > 1 {
 		s.printf("\n")

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"minikafka/internal/humanize"
 )
 
 // Valid values of process.roles.
@@ -157,7 +159,7 @@ func (v *Values) validateQuorum() error {
 	}
 	node, roles := Get(v, NodeID), Get(v, processRoles)
 	isVoter := slices.Contains(voters, node)
-	formatted := strings.Trim(strings.Join(strings.Fields(fmt.Sprint(voters)), ", "), "[]")
+	formatted := humanize.IDs(voters, ", ")
 	if !slices.Contains(roles, RoleController) {
 		return checkRequirement(!isVoter, fmt.Sprintf("If process.roles contains just the 'broker' role, the node id %d must not be "+
 			"included in the set of voters controller.quorum.voters=Set(%s)", node, formatted))

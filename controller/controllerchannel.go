@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -225,7 +226,7 @@ func (f *forwarder) sendOnce(ctx context.Context, channel *controllerChannel, ad
 }
 
 // awaitTopics waits until the local image reflects a CreateTopics or DeleteTopics response, because
-// Apache Kafka's controller does not send AppliedOffsetTag. It returns the image's offset, or -1 on
+// Apache Kafka's controller does not send privatetag.AppliedOffset. It returns the image's offset, or -1 on
 // timeout or for other requests.
 func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg.Response) int64 {
 	creation, creates := req.(*kmsg.CreateTopicsRequest)
@@ -312,11 +313,6 @@ func topLevelErrorCode(resp kmsg.Response) int16 {
 	return 0
 }
 
-// AppliedOffsetTag is the key of a Mini Kafka tagged field in controller responses. Its value is
-// the metadata offset that includes the change, as a big-endian int64. Apache Kafka's brokers
-// ignore it.
-const AppliedOffsetTag = 0x6d6b
-
 // AppliedOffset returns the controller's last applied metadata offset from a BrokerHeartbeat
 // response. It returns -1 for other responses or if the tag is absent.
 func AppliedOffset(resp kmsg.Response) int64 {
@@ -326,11 +322,11 @@ func AppliedOffset(resp kmsg.Response) int64 {
 	return -1
 }
 
-// parseAppliedOffset returns the value of AppliedOffsetTag, or -1 if the tag is absent.
+// parseAppliedOffset returns the value of privatetag.AppliedOffset, or -1 if the tag is absent.
 func parseAppliedOffset(tags *kmsg.Tags) int64 {
 	applied := int64(-1)
 	tags.Each(func(key uint32, value []byte) {
-		if key == AppliedOffsetTag && len(value) == 8 {
+		if key == privatetag.AppliedOffset && len(value) == 8 {
 			applied = int64(binary.BigEndian.Uint64(value))
 		}
 	})

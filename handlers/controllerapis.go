@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller"
+	"minikafka/internal/privatetag"
 	"minikafka/protocol"
 	"minikafka/security"
 )
@@ -249,5 +250,5 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 
 // setAppliedOffsetTag adds the metadata offset at which the request's changes are visible.
 func (h *Handlers) setAppliedOffsetTag(tags *kmsg.Tags) {
-	tags.Set(controller.AppliedOffsetTag, binary.BigEndian.AppendUint64(nil, uint64(h.Image().Offset)))
+	tags.Set(privatetag.AppliedOffset, binary.BigEndian.AppendUint64(nil, uint64(h.Image().Offset)))
 }

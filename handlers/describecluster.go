@@ -12,6 +12,7 @@ import (
 
 	"minikafka/health"
 	"minikafka/internal/history"
+	"minikafka/internal/privatetag"
 )
 
 // maxHistoryQueryBytes allows for the longest group ID.
@@ -60,7 +61,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 			defer cancel()
 		}
 		if snapshot, err := json.Marshal(h.HealthSnapshot(ctx)); err == nil {
-			resp.UnknownTags.Set(health.SnapshotTag, snapshot)
+			resp.UnknownTags.Set(privatetag.HealthSnapshot, snapshot)
 		}
 		return resp
 	}}
@@ -68,7 +69,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 
 func requestsHealthSnapshot(req *kmsg.DescribeClusterRequest) (requested, local bool) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == health.SnapshotTag {
+		if tag == privatetag.HealthSnapshot {
 			requested, local = true, string(value) == health.LocalSnapshot
 		}
 	})
@@ -80,14 +81,14 @@ func (h *Handlers) addHistory(r *Request, req *kmsg.DescribeClusterRequest, resp
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		var q history.Query
 		switch {
-		case tag != history.Tag || h.History == nil:
+		case tag != privatetag.History || h.History == nil:
 		case !r.authorizeCluster(opDescribe):
 			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		case len(value) > maxHistoryQueryBytes || json.Unmarshal(value, &q) != nil:
 			resp.ErrorCode = kerr.InvalidRequest.Code
 		default:
 			if result, err := json.Marshal(h.History(q)); err == nil {
-				resp.UnknownTags.Set(history.Tag, result)
+				resp.UnknownTags.Set(privatetag.History, result)
 			}
 		}
 	})

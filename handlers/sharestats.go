@@ -5,14 +5,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/internal/sharestats"
 )
 
-// addShareStats sets sharestats.Tag in entry if g requests it. The client must be authorized to
+// addShareStats sets privatetag.ShareStats in entry if g requests it. The client must be authorized to
 // describe the group.
 func (h *Handlers) addShareStats(r *Request, g *kmsg.DescribeShareGroupOffsetsRequestGroup, entry *kmsg.DescribeShareGroupOffsetsResponseGroup) {
 	requested := false
-	g.UnknownTags.Each(func(tag uint32, _ []byte) { requested = requested || tag == sharestats.Tag })
+	g.UnknownTags.Each(func(tag uint32, _ []byte) { requested = requested || tag == privatetag.ShareStats })
 	if !requested {
 		return
 	}
@@ -23,6 +24,6 @@ func (h *Handlers) addShareStats(r *Request, g *kmsg.DescribeShareGroupOffsetsRe
 		}
 	}
 	if encoded, err := json.Marshal(partitions); err == nil {
-		entry.UnknownTags.Set(sharestats.Tag, encoded)
+		entry.UnknownTags.Set(privatetag.ShareStats, encoded)
 	}
 }

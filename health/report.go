@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"minikafka/internal/humanize"
 )
 
 // Status is the health of a cluster, or the severity of a problem.
@@ -226,9 +228,9 @@ func (r *Report) checkQuorum(s *Snapshot) {
 			missing = q.downVoters(voterTimeout)
 		}
 		if len(missing) == 1 {
-			cause = "controller " + joinIDs(missing) + " is unavailable"
+			cause = "controller " + humanize.IDSeries(missing) + " is unavailable"
 		} else if len(missing) > 1 {
-			cause = "controllers " + joinIDs(missing) + " are unavailable"
+			cause = "controllers " + humanize.IDSeries(missing) + " are unavailable"
 		}
 		r.add(Problem{Code: NoQuorum, Severity: Unhealthy,
 			Message: "no controller quorum: " + cause + ", so leaders cannot change and partition states may be out of date"})
@@ -298,16 +300,6 @@ func formatTime(t, now time.Time) string {
 		return t.Format("15:04:05 MST")
 	}
 	return t.Format("2006-01-02 15:04:05 MST")
-}
-
-// joinIDs formats node IDs as "1", "1 and 2" or "1, 2 and 3". ids must not be empty.
-func joinIDs(ids []int32) string {
-	names := strings.Fields(strings.Trim(fmt.Sprint(ids), "[]"))
-	last := len(names) - 1
-	if last == 0 {
-		return names[0]
-	}
-	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
 func pluralize(n int, noun string) string {

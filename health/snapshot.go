@@ -9,15 +9,12 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"minikafka/internal/humanize"
 )
 
-// SnapshotTag is the private tagged field of DescribeCluster that carries a Snapshot. A request
-// sets it to an empty value, and a Mini Kafka broker responds with its Snapshot as JSON. Apache
-// Kafka ignores the tag.
-const SnapshotTag = 10_200
-
-// LocalSnapshot is the value of SnapshotTag that requests a Snapshot without waiting for the active
-// controller. Only the Nodes of such a Snapshot are current.
+// LocalSnapshot is the value of privatetag.HealthSnapshot that requests a Snapshot without waiting
+// for the active controller. Only the Nodes of such a Snapshot are current.
 const LocalSnapshot = "local"
 
 // maxExamples is the maximum number of partition names in a PartitionSet.
@@ -56,7 +53,7 @@ type SharedAddress struct {
 
 // String describes the conflict.
 func (a SharedAddress) String() string {
-	return fmt.Sprintf("brokers %s advertise the same address %s", joinIDs(a.Brokers), a.Address)
+	return fmt.Sprintf("brokers %s advertise the same address %s", humanize.IDSeries(a.Brokers), a.Address)
 }
 
 // FindSharedAddresses returns the addresses that occur more than once among the given addresses,

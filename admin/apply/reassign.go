@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"minikafka/admin/balance"
+	"minikafka/internal/humanize"
 )
 
 // This file plans replication factor changes. It is pure, like plan.go.
@@ -89,7 +90,7 @@ func (p *planner) planReplicationFactor(r resource, want located[int], topic *to
 		return
 	}
 	c := p.addChange(stepReassign, Update, r)
-	current := strings.ReplaceAll(strings.Trim(fmt.Sprint(factors), "[]"), " ", "/")
+	current := humanize.IDs(factors, "/")
 	c.pos, c.Details = want.pos, []string{fmt.Sprintf("replicationFactor: %s -> %d", current, want.value)}
 	if factors[len(factors)-1] > want.value {
 		c.DataLoss = fmt.Sprintf("lowering replicationFactor from %s to %d deletes replicas", current, want.value)

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +14,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/state"
+	"minikafka/internal/humanize"
 	"minikafka/internal/topics"
 	"minikafka/lock"
 )
@@ -102,14 +102,10 @@ func unknownBroker(o *observation, id int32) error {
 
 // describeBrokers returns text such as "broker 1" or "brokers 1, 2".
 func describeBrokers(ids []int32) string {
-	var names []string
-	for _, id := range ids {
-		names = append(names, brokerName(id))
-	}
 	if len(ids) == 1 {
-		return "broker " + names[0]
+		return "broker " + brokerName(ids[0])
 	}
-	return "brokers " + strings.Join(names, ", ")
+	return "brokers " + humanize.IDs(ids, ", ")
 }
 
 // StartDrain records that the brokers are to be emptied, unless CheckDrain fails. It does not wait.

@@ -12,10 +12,6 @@ import (
 	"time"
 )
 
-// Tag is the private tagged field of DescribeCluster that carries a Query in the request and a
-// Result in the response, both as JSON. Apache Kafka ignores it.
-const Tag = 10_201
-
 const (
 	// MaxSamples is the number of samples that a Store retains.
 	MaxSamples = 360

@@ -2,11 +2,6 @@
 // groups. Kafka's APIs expose only the start offset and the lag.
 package sharestats
 
-// Tag is a private tagged field of a group entry in DescribeShareGroupOffsets. If the request sets
-// it, a Mini Kafka broker responds with a JSON array that has a Partition for each of the group's
-// share partitions that it has loaded and that the client may describe. Apache Kafka ignores it.
-const Tag = 10_210
-
 // Partition describes a share partition on its leader. All counts are in offsets.
 type Partition struct {
 	Topic     string `json:"topic"`

@@ -3,6 +3,8 @@ package planner
 import (
 	"math"
 	"slices"
+
+	"minikafka/internal/humanize"
 )
 
 // dimension is a quantity that should be distributed over brokers, such as bytes or the replicas of
@@ -83,7 +85,9 @@ func (c *cluster) addDimensions() {
 		}
 	}
 	minBytes, minRate := float64(c.policy.MinBytes), c.policy.MinWriteRate
-	c.bytes = c.newDimension(GoalBytes, bytesWeight, minBytes, minBytes/2, formatBytes)
+	c.bytes = c.newDimension(GoalBytes, bytesWeight, minBytes, minBytes/2, func(n float64) string {
+		return humanize.Bytes(int64(n))
+	})
 	c.count = c.newDimension(GoalReplicaCount, unitWeight, almostOne, almostOne, formatCount("replicas"))
 	c.writeRate = c.newDimension(GoalWriteRate, rateWeight, minRate, minRate/2, formatRate("of writes"))
 	c.writeRate.minStep = rate / float64(max(len(c.partitions), 1))

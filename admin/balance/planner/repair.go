@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"minikafka/internal/humanize"
 )
 
 // repair pursues the goals that protect data, as far as the policy's scope includes them.
@@ -167,7 +169,7 @@ func (c *cluster) explainNoTarget(p *partition, factor int) string {
 	if usable < factor {
 		return fmt.Sprintf("replication factor %d exceeds the number of brokers that accept replicas (%d)", factor, usable)
 	}
-	return fmt.Sprintf("no other broker has room for %s below the disk limit of %g%%", formatBytes(float64(p.Bytes)), c.policy.MaxDiskPercent)
+	return fmt.Sprintf("no other broker has room for %s below the disk limit of %g%%", humanize.Bytes(p.Bytes), c.policy.MaxDiskPercent)
 }
 
 // increaseRackSpread moves one replica from a shared rack to an unused rack, and reports whether it

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"minikafka/internal/humanize"
 )
 
 // plan returns the difference between the model's placement and the snapshot's.
@@ -116,18 +118,10 @@ func (b *broker) load(leader func(*partition) int32) Load {
 
 func formatNumber(n float64) string { return strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") }
 
-func formatBytes(n float64) string {
-	units := []string{"B", "kB", "MB", "GB", "TB"}
-	for ; n >= 1000 && len(units) > 1; units = units[1:] {
-		n /= 1000
-	}
-	return formatNumber(n) + " " + units[0]
-}
-
 func formatCount(noun string) func(float64) string {
 	return func(n float64) string { return formatNumber(n) + " " + noun }
 }
 
 func formatRate(suffix string) func(float64) string {
-	return func(n float64) string { return formatBytes(n) + "/s " + suffix }
+	return func(n float64) string { return humanize.Bytes(int64(n)) + "/s " + suffix }
 }

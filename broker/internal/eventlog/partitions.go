@@ -1,13 +1,13 @@
 package eventlog
 
 import (
-	"fmt"
 	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
 
 	"minikafka/controller/fsm"
+	"minikafka/internal/humanize"
 	"minikafka/internal/loggers"
 	"minikafka/metadata"
 )
@@ -117,7 +117,7 @@ func isrEvent(before, after *metadata.Partition) partitionEvent {
 	case !shrank:
 		message = "ISR expanded"
 	}
-	return partitionEvent{slog.LevelInfo, message, formatIDs(slices.Sorted(slices.Values(before.ISR))), formatIDs(slices.Sorted(slices.Values(after.ISR)))}
+	return partitionEvent{slog.LevelInfo, message, formatReplicas(slices.Sorted(slices.Values(before.ISR))), formatReplicas(slices.Sorted(slices.Values(after.ISR)))}
 }
 
 func reassignmentEvent(before, after *metadata.Partition) partitionEvent {
@@ -132,7 +132,7 @@ func reassignmentEvent(before, after *metadata.Partition) partitionEvent {
 	case len(before.Adding)+len(before.Removing) > 0 && slices.Equal(from, to):
 		message, from = "reassignment canceled", before.Replicas
 	}
-	return partitionEvent{slog.LevelInfo, message, formatIDs(from), formatIDs(to)}
+	return partitionEvent{slog.LevelInfo, message, formatReplicas(from), formatReplicas(to)}
 }
 
 func isSubset(ids, of []int32) bool {
@@ -143,4 +143,5 @@ func without(ids, excluded []int32) []int32 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
 }
 
-func formatIDs(ids []int32) string { return strings.ReplaceAll(fmt.Sprint(ids), " ", ",") }
+// formatReplicas returns text such as "[1,2,3]".
+func formatReplicas(ids []int32) string { return "[" + humanize.IDs(ids, ",") + "]" }

@@ -1,0 +1,25 @@
+// Package privatetag declares the tagged fields (KIP-482) that Mini Kafka adds to Kafka's messages.
+// Apache Kafka and its clients ignore unknown tags, so a sender must work without a reply to its tag.
+//
+// The numbers are part of the wire format: never change or reuse one. Kafka numbers the tags of each
+// struct from 0, so private tags start at 10,000. They are unique across all messages.
+package privatetag
+
+const (
+	// HealthSnapshot is a field of DescribeCluster. In the request it is empty or
+	// health.LocalSnapshot. In the response it is a health.Snapshot as JSON.
+	HealthSnapshot = 10_200
+
+	// History is a field of DescribeCluster. It is a history.Query in the request and a
+	// history.Result in the response, both as JSON.
+	History = 10_201
+
+	// ShareStats is a field of a group entry in DescribeShareGroupOffsets. In the request it is
+	// empty. In the response it is a JSON array with a sharestats.Partition for each of the group's
+	// share partitions that the broker has loaded and that the client may describe.
+	ShareStats = 10_210
+
+	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
+	// responses. It is the metadata offset that includes the change, as a big-endian int64.
+	AppliedOffset = 0x6d6b
+)
