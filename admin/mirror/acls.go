@@ -24,22 +24,85 @@ func aclKey(mirror string, acl admin.ACL) string {
 	})
 }
 
-// selectsACL reports whether an ACL is copied. Wildcard and prefixed ACLs always are, because they
-// can apply to a selected resource. Cluster ACLs never are.
+// selectsACL reports whether the selection alone makes a mirror copy an ACL; see selectACLs.
+// Wildcard and prefixed ACLs are selected, because they can apply to a selected resource. Cluster
+// ACLs never are.
 func (s *selector) selectsACL(acl admin.ACL) bool {
-	isPattern := acl.PatternType == "prefixed" || acl.ResourceName == "*"
 	switch {
-	case strings.HasPrefix(acl.ResourceName, lock.GroupPrefix):
-		return false
 	case acl.ResourceType == "topic":
-		return s.selectsTopic(acl.ResourceName) || isPattern && !topics.HasReservedPrefix(acl.ResourceName)
+		return s.selectsTopic(acl.ResourceName) || isPattern(acl) && !topics.HasReservedPrefix(acl.ResourceName)
+	case strings.HasPrefix(acl.ResourceName, lock.GroupPrefix): // A lock's group or transactional ID.
+		return false
 	case acl.ResourceType == "group":
-		return isPattern || s.selectsGroup(acl.ResourceName)
+		// A mirror does not record the groups that it has copied, so a Deny on any group may protect
+		// the offsets of an earlier selection.
+		return isPattern(acl) || isDeny(acl) || s.selectsGroup(acl.ResourceName)
 	}
 	return acl.ResourceType == "transactional-id"
 }
 
-// readACLs returns the selected ACLs of the source and all local ACLs.
+func isDeny(acl admin.ACL) bool { return acl.PermissionType == "deny" }
+
+// isPattern reports whether an ACL can apply to more than one resource.
+func isPattern(acl admin.ACL) bool { return acl.PatternType == "prefixed" || acl.ResourceName == "*" }
+
+// matchesName reports whether the resource pattern of an ACL matches name.
+func matchesName(acl admin.ACL, name string) bool {
+	if acl.PatternType == "prefixed" {
+		return strings.HasPrefix(name, acl.ResourceName)
+	}
+	return acl.ResourceName == "*" || acl.ResourceName == name
+}
+
+// sharesResource reports whether some resource matches the patterns of both ACLs.
+func sharesResource(a, b admin.ACL) bool {
+	return a.ResourceType == b.ResourceType && (matchesName(a, b.ResourceName) || matchesName(b, a.ResourceName))
+}
+
+// selectACLs returns the ACLs of source that the destination must have. copies holds the names of
+// the mirror's topics, and added the ACLs that the mirror has added before.
+//
+// Invariant: the result allows no request that source denies. Leaving out an Allow only narrows
+// access, but leaving out a Deny widens it, so the selection alone never drops a Deny:
+//
+//   - A Deny is copied if it shares a resource with a copied Allow. Principals, hosts and operations
+//     are not compared, because they have wildcards and implications of their own, and a redundant
+//     Deny rejects nothing that the source accepts.
+//   - A topic keeps its ACLs for as long as its copy exists, even if it is no longer selected. The
+//     destination's own Allows could otherwise expose it, and so could allow.everyone.if.no.acl.found.
+//   - A Deny that was copied stays until the source deletes it. Its removal therefore never depends
+//     on copies being complete, which it is not if the principal may not describe every topic.
+//
+// Resource names are the same in both clusters, because a mirror with a prefix cannot copy ACLs.
+func (s *selector) selectACLs(source []admin.ACL, copies []string, added []admin.ACL) []admin.ACL {
+	isSelected := func(acl admin.ACL) bool {
+		matches := func(name string) bool { return matchesName(acl, name) }
+		return s.selectsACL(acl) || acl.ResourceType == "topic" && slices.ContainsFunc(copies, matches)
+	}
+	var allows, denies []admin.ACL
+	for _, acl := range source {
+		if !isDeny(acl) && isSelected(acl) {
+			allows = append(allows, acl)
+		}
+	}
+	for _, acl := range source {
+		overlaps := func(allow admin.ACL) bool { return sharesResource(acl, allow) }
+		if isDeny(acl) && (isSelected(acl) || slices.Contains(added, acl) || slices.ContainsFunc(allows, overlaps)) {
+			denies = append(denies, acl)
+		}
+	}
+	return append(denies, allows...)
+}
+
+// isCopyable reports whether selectACLs can return the ACL under some selection.
+func isCopyable(acl admin.ACL) bool {
+	if isDeny(acl) {
+		return slices.Contains([]string{"topic", "group", "transactional-id"}, acl.ResourceType)
+	}
+	return new(selector).selectsACL(acl)
+}
+
+// readACLs returns all ACLs of the source and all local ACLs.
 func (l *link) readACLs(ctx context.Context) (source, local []admin.ACL, err error) {
 	read := func(c *cluster, role string) ([]admin.ACL, error) {
 		acls, err := withTimeout(ctx, requestTimeout, admin.NewCluster(c.client).ACLs)
@@ -57,7 +120,7 @@ func (l *link) readACLs(ctx context.Context) (source, local []admin.ACL, err err
 		return nil, nil, err
 	}
 	local, err = read(l.local, "destination")
-	return slices.DeleteFunc(source, func(acl admin.ACL) bool { return !l.selector.selectsACL(acl) }), local, err
+	return source, local, err
 }
 
 // aclChange adds or removes one ACL.
@@ -66,30 +129,30 @@ type aclChange struct {
 	remove bool
 }
 
-// grantsAccess reports whether the change can only widen access.
-func (c aclChange) grantsAccess() bool { return (c.PermissionType == "allow") != c.remove }
-
-// planACLs returns the changes that make local contain source and no other ACL of added. Changes
-// that restrict access come first, so that no intermediate state grants more than either cluster.
-func planACLs(source, local, added []admin.ACL) []aclChange {
-	inSource, inLocal := map[admin.ACL]bool{}, map[admin.ACL]bool{}
+// planACLs returns the changes that make local contain wanted and no other ACL of added.
+//
+// The order is: add Denies, add Allows, remove Allows, remove Denies. An Allow is then never present
+// without the Denies of its own ACL set, old or new, so an interrupted plan allows only what one of
+// the two sets allows. Allows are added before others are removed, because a resource without any
+// ACL is open to all under allow.everyone.if.no.acl.found.
+func planACLs(wanted, local, added []admin.ACL) []aclChange {
+	isWanted, isLocal := map[admin.ACL]bool{}, map[admin.ACL]bool{}
 	for _, acl := range local {
-		inLocal[acl] = true
+		isLocal[acl] = true
 	}
-	changes := map[bool][]aclChange{}
-	for _, acl := range source {
-		if inSource[acl] = true; !inLocal[acl] {
-			c := aclChange{ACL: acl}
-			changes[c.grantsAccess()] = append(changes[c.grantsAccess()], c)
+	additions, removals := map[bool][]aclChange{}, map[bool][]aclChange{} // By isDeny.
+	for _, acl := range wanted {
+		isWanted[acl] = true
+		if !isLocal[acl] {
+			additions[isDeny(acl)] = append(additions[isDeny(acl)], aclChange{ACL: acl})
 		}
 	}
 	for _, acl := range added {
-		if !inSource[acl] {
-			c := aclChange{acl, true}
-			changes[c.grantsAccess()] = append(changes[c.grantsAccess()], c)
+		if !isWanted[acl] {
+			removals[isDeny(acl)] = append(removals[isDeny(acl)], aclChange{ACL: acl, remove: true})
 		}
 	}
-	return append(changes[false], changes[true]...)
+	return slices.Concat(additions[true], additions[false], removals[false], removals[true])
 }
 
 // readAddedACLs returns the ACLs that a mirror has added to this cluster. It ignores the entries for
@@ -105,7 +168,7 @@ func (a *Admin) readAddedACLs(ctx context.Context, mirror string) (added []admin
 		if err := json.Unmarshal(value, &acl); err != nil {
 			return nil, fmt.Errorf("invalid state entry %s: %w", key, err)
 		}
-		if new(selector).selectsACL(acl) {
+		if isCopyable(acl) {
 			added = append(added, acl)
 		}
 	}
@@ -132,7 +195,7 @@ func (l *link) adoptACLs(ctx context.Context) error {
 	return nil
 }
 
-// copyACLs makes the local ACLs follow the source's. It stops at the first error.
+// copyACLs makes the local ACLs follow the source's.
 func (l *link) copyACLs(ctx context.Context) error {
 	source, local, err := l.readACLs(ctx)
 	if err != nil {
@@ -142,12 +205,32 @@ func (l *link) copyACLs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, change := range planACLs(source, local, added) {
-		if err := l.applyACL(ctx, change); err != nil {
-			return fmt.Errorf("failed to copy an ACL of %s on %s %s: %w", change.Principal, change.ResourceType, change.ResourceName, err)
+	metadata, err := l.snapshot(ctx, l.local, nil)
+	if err != nil {
+		return err
+	}
+	wanted := l.selector.selectACLs(source, topicNames(metadata.mirrorTopics(l.name)), added)
+	return applyACLPlan(planACLs(wanted, local, added), func(c aclChange) error { return l.applyACL(ctx, c) })
+}
+
+// applyACLPlan applies the changes in order. It stops at an error, because each change relies on the
+// earlier ones. The exception is an Allow that cannot be added, which must not delay revocations.
+func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
+	var failed error
+	for _, c := range plan {
+		addsAllow := !c.remove && !isDeny(c.ACL)
+		if addsAllow && failed != nil {
+			continue
+		}
+		if err := apply(c); err != nil {
+			err = fmt.Errorf("failed to copy an ACL of %s on %s %s: %w", c.Principal, c.ResourceType, c.ResourceName, err)
+			failed = errors.Join(failed, err)
+			if !addsAllow {
+				break
+			}
 		}
 	}
-	return nil
+	return failed
 }
 
 // applyACL makes a change. The state entry outlives the ACL on both sides, so that a crash cannot
