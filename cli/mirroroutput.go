@@ -160,10 +160,11 @@ func (s *session) printSwitchResult(r *mirror.SwitchResult, verb string) error {
 
 func (s *session) printRejoinResult(r *mirror.RejoinResult, discard bool) {
 	rows := [][]string{{"TOPIC", "PARTITION", "CUT-OFFSET", "LOG-END-OFFSET", "RECOPY", "DIVERGED", "UNCOMMITTED", "FILES"}}
-	var uncommitted int64
+	var uncommitted, deleted int64
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
 			uncommitted += p.UncommittedRecords
+			deleted += p.DeletedRecords
 			rows = append(rows, []string{t.Topic, fmt.Sprint(p.Partition), fmt.Sprint(p.CutOffset), fmt.Sprint(p.LogEndOffset), fmt.Sprint(p.Recopy),
 				fmt.Sprint(p.DivergedRecords), fmt.Sprint(p.UncommittedRecords), strings.Join(p.Files, " ")})
 		}
@@ -176,6 +177,9 @@ func (s *session) printRejoinResult(r *mirror.RejoinResult, discard bool) {
 	records := pluralize(r.DivergedRecords, "diverged record")
 	if uncommitted > 0 {
 		records += " and " + pluralize(uncommitted, "uncommitted record")
+	}
+	if deleted > 0 {
+		records += " and " + pluralize(deleted, "earlier record") + " that the source has deleted"
 	}
 	switch {
 	case r.DryRun:

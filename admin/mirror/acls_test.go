@@ -136,7 +136,9 @@ func TestCopiedACLsNeverAllowWhatSourceDenies(t *testing.T) {
 }
 
 func TestFailedACLChangeBlocksOnlyDependentChanges(t *testing.T) {
-	acl := func(permission, name string) admin.ACL { return admin.ACL{PermissionType: permission, ResourceName: name} }
+	acl := func(permission, name string) admin.ACL {
+		return admin.ACL{PermissionType: permission, ResourceName: name}
+	}
 	old := []admin.ACL{acl("deny", "-deny"), acl("allow", "-allow")}
 	plan := planACLs([]admin.ACL{acl("allow", "+allow"), acl("deny", "+deny")}, old, old)
 	for failing, want := range map[string][]string{

@@ -112,14 +112,17 @@ func (r *logReader) read(ctx context.Context, offset int64, maxBytes int32) ([]*
 	return batches, err
 }
 
-// scan calls visit for each batch from offset to the end of the log.
-func (r *logReader) scan(ctx context.Context, offset int64, visit func(*batch) error) error {
-	for offset < r.end {
+// scan calls visit for each batch that overlaps the offsets [offset, end).
+func (r *logReader) scan(ctx context.Context, offset, end int64, visit func(*batch) error) error {
+	for offset < min(end, r.end) {
 		batches, err := r.read(ctx, offset, admin.FetchMaxBytes)
 		if err != nil || len(batches) == 0 {
 			return err
 		}
 		for _, b := range batches {
+			if b.FirstOffset >= end {
+				return nil
+			}
 			if err := visit(b); err != nil {
 				return err
 			}
@@ -154,12 +157,14 @@ func (l *link) readBounds(ctx context.Context, pairs []rejoinPair) (*pairBounds,
 	}
 	b := new(pairBounds)
 	var err error
-	if b.sourceStarts, b.sourceEnds, _, err = read(l.source, sourceNames); err != nil {
-		return nil, explainSourceError(l.def, err)
-	}
+	// A copy adopts its source's log start offset. It is read first, so that a deletion between the
+	// two reads cannot make it appear to lack records.
 	var current map[string]*topic
 	if b.localStarts, b.localEnds, current, err = read(l.local, localNames); err != nil {
 		return nil, err
+	}
+	if b.sourceStarts, b.sourceEnds, _, err = read(l.source, sourceNames); err != nil {
+		return nil, explainSourceError(l.def, err)
 	}
 	for _, p := range pairs {
 		if t := current[p.local.name]; t.id != p.local.id || len(t.leaders) != len(p.local.leaders) {
@@ -175,18 +180,25 @@ type comparison struct {
 	mask          mirrorspec.ProducerIDMask
 	knownCut      int64
 	recopy        bool
+	drained       bool // See rejoinPair.
 }
 
 func (l *link) newComparison(retrier *Admin, pair rejoinPair, p int32, b *pairBounds) *comparison {
 	local, source := topicPartition{pair.local.name, p}, topicPartition{pair.source.name, p}
+	localLeader := int32(-1)
+	if int(p) < len(pair.local.leaders) { // A partition that does not exist yet is an empty log.
+		localLeader = pair.local.leaders[p]
+	}
 	return &comparison{
-		local:  &logReader{retrier, l.local, pair.local, p, pair.local.leaders[p], b.localStarts[local], b.localEnds[local]},
+		local:  &logReader{retrier, l.local, pair.local, p, localLeader, b.localStarts[local], b.localEnds[local]},
 		source: &logReader{retrier, l.source, pair.source, p, pair.source.leaders[p], b.sourceStarts[source], b.sourceEnds[source]},
 		mask:   mirrorspec.NewProducerIDMask(pair.source.id, pair.local.id), knownCut: pair.knownCut(p), recopy: pair.recopy,
+		drained: pair.drained,
 	}
 }
 
-// run finds the cut and saves the diverged records in dir, or only counts them if dir is empty.
+// run finds the cut and the truncation offset. It saves the records that only the local log has in
+// dir, or only counts them if dir is empty.
 func (c *comparison) run(ctx context.Context, dir string) (p RejoinedPartition, err error) {
 	p = RejoinedPartition{Partition: c.local.partition, LogEndOffset: c.local.end, Files: []string{}}
 	if !c.recopy {
@@ -195,7 +207,19 @@ func (c *comparison) run(ctx context.Context, dir string) (p RejoinedPartition, 
 		}
 	}
 	p.Recopy = p.CutOffset <= c.local.start && c.local.start < c.local.end && p.CutOffset < c.local.end
-	return p, c.saveDiverged(ctx, dir, &p)
+	p.truncateTo = p.CutOffset
+	lacksPrefix, err := c.lacksPrefix(ctx, p.CutOffset)
+	if err != nil {
+		return p, err
+	}
+	if lacksPrefix {
+		// The source has every local record below the cut, so those need not be saved. Truncating to
+		// its log start offset, and not to 0, keeps the clamped group offsets in range.
+		p.truncateTo = c.source.start
+		p.Recopy = true
+	}
+	err = c.saveLocalOnly(ctx, dir, &p)
+	return p, err
 }
 
 // verdict is the result of comparing the two logs at an offset.

@@ -64,6 +64,9 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if err != nil {
 		return nil, err
 	}
+	if err := p.checkNoRecordsMissing(ctx, topicsUnderRPO(topics)); err != nil {
+		return nil, err
+	}
 	result := &SwitchResult{Name: name, DryRun: opts.DryRun}
 	if opts.DryRun {
 		result.Topics, result.Warnings = a.previewStop(ctx, topics, reports), p.warnings
@@ -93,7 +96,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	case p.remote == nil && final != nil:
 		err = p.checkStillQuiet(ctx, drained, final)
 	case opts.Reverse:
-		result.Reverse, err = p.reverse(ctx, local)
+		result.Reverse, err = p.reverse(ctx, local, drained)
 	case final != nil:
 		// The source is no longer needed, so only a confirmed change is an error.
 		if err := p.checkStillFrozen(ctx); errors.Is(err, admin.ErrRejected) {
@@ -101,6 +104,15 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 		}
 	}
 	return result, err
+}
+
+// topicsUnderRPO returns the topics to which the reported RPO of 0 will apply. A promotion that
+// drains no topic reports no RPO.
+func topicsUnderRPO(topics []*topic) []*topic {
+	if len(withState(topics, mirrorspec.Mirroring)) == 0 {
+		return nil
+	}
+	return withState(topics, mirrorspec.Mirroring, mirrorspec.Stopping, mirrorspec.Stopped)
 }
 
 // check rejects a promotion that cannot complete, before anything is changed.
@@ -254,6 +266,9 @@ func (p *promotion) drain(ctx context.Context) ([]*topic, *checkpoint, error) {
 		copies := withState(topics, mirrorspec.Mirroring)
 		if len(copies) == 0 {
 			return topics, nil, nil
+		}
+		if err := p.copyRetention(ctx, copies); err != nil {
+			return nil, nil, err
 		}
 		// Catching up first keeps the source's downtime short.
 		if _, err := p.catchUp(ctx, copies, (*leaderReport).checkCopied); err != nil {
@@ -421,8 +436,9 @@ func (p *promotion) checkStillQuiet(ctx context.Context, copies []*topic, final 
 	return nil
 }
 
-func (p *promotion) reverse(ctx context.Context, local *snapshot) (*RejoinResult, error) {
-	result, err := p.remote.Failback(ctx, p.name, local.addresses(), RejoinOptions{Topics: p.opts.Topics, SourceSecret: p.opts.ReverseSecret})
+func (p *promotion) reverse(ctx context.Context, local *snapshot, drained []*topic) (*RejoinResult, error) {
+	opts := RejoinOptions{Topics: p.opts.Topics, SourceSecret: p.opts.ReverseSecret, drained: topicNames(drained)}
+	result, err := p.remote.Failback(ctx, p.name, local.addresses(), opts)
 	if err != nil {
 		return nil, fmt.Errorf("the topics are promoted, but the old source does not mirror them yet; the failback on %s failed there: %w",
 			strings.Join(p.def.BootstrapServers, ","), err)

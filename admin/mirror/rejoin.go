@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,8 +18,8 @@ import (
 
 var errPrefixedFailback = errorf(admin.ErrRejected, "a mirror with a prefix cannot be reversed, because each site keeps writing to its own topics")
 
-// RejoinOptions configures Failback and Resync. If there are diverged records, they fail unless
-// SaveDir, Discard or DryRun is set.
+// RejoinOptions configures Failback and Resync. If the local topics have records that their source
+// lacks, they fail unless SaveDir, Discard or DryRun is set.
 type RejoinOptions struct {
 	Topics []string
 	// SourceSecret holds the credentials for the cluster to follow. Nil means PLAINTEXT.
@@ -27,6 +28,8 @@ type RejoinOptions struct {
 	SaveDir string
 	Discard bool
 	DryRun  bool
+
+	drained []string // The topics that Promote has just drained; see rejoinPair.
 }
 
 // RejoinResult is the result of Failback and Resync. It omits the topics that already followed the
@@ -51,14 +54,20 @@ type RejoinedPartition struct {
 	// CutOffset is the first offset at which the local log differs from the source's.
 	CutOffset    int64 `json:"cutOffset"`
 	LogEndOffset int64 `json:"logEndOffset"` // Before the truncation.
-	// Recopy is true if the partition had records and keeps none.
+	// Recopy is true if the partition is copied again from its start: no local record matches the
+	// source, or the source has earlier records than the local log.
 	Recopy bool `json:"recopy"`
 	// DivergedRecords counts the committed records that the source lacks: those from CutOffset, and
 	// earlier ones whose transaction the source has aborted.
 	DivergedRecords int64 `json:"divergedRecords"`
 	// UncommittedRecords counts the corresponding records of transactions that are still open.
-	UncommittedRecords int64    `json:"uncommittedRecords"`
-	Files              []string `json:"files"`
+	UncommittedRecords int64 `json:"uncommittedRecords"`
+	// DeletedRecords counts the committed records below CutOffset that the source has deleted, unless
+	// they are older than the local retention.ms. Following the source deletes them here too.
+	DeletedRecords int64    `json:"deletedRecords"`
+	Files          []string `json:"files"`
+
+	truncateTo int64 // CutOffset, or the source's log start offset if the local log starts above it.
 }
 
 // rejoinPair is a local topic and the topic that it will follow.
@@ -67,6 +76,9 @@ type rejoinPair struct {
 	// knownCut returns the offset below which a partition is known to be a copy, or NoCut.
 	knownCut func(partition int32) int64
 	recopy   bool // The logs cannot be compared.
+	// drained is true if the source had every local record and the same retention a moment ago. The
+	// records that it lacks at its start were then deleted by its own retention or clients.
+	drained bool
 }
 
 // Failback makes this cluster, the source before a failover, follow the stopped topics of the mirror
@@ -100,6 +112,9 @@ func (a *Admin) Failback(ctx context.Context, name string, servers []string, opt
 	pairs, err := pairStoppedTopics(name, stopped, local, len(opts.Topics) > 0)
 	if err != nil {
 		return nil, err
+	}
+	for i := range pairs {
+		pairs[i].drained = slices.Contains(opts.drained, pairs[i].source.name)
 	}
 	l := a.newLink(name, &def, source)
 	var adoptErr error
@@ -224,7 +239,12 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 			r := reports.current(t, tp.partition)
 			return r != nil && r.Failure == mirrorspec.Stale
 		})
-		pairs = append(pairs, rejoinPair{t, s, func(int32) int64 { return mirrorspec.NoCut }, isStale || !t.isCopyOf(s)})
+		pairs = append(pairs, rejoinPair{
+			local:    t,
+			source:   s,
+			knownCut: func(int32) int64 { return mirrorspec.NoCut },
+			recopy:   isStale || !t.isCopyOf(s),
+		})
 	}
 	return a.newLink(name, def, source).rejoin(ctx, pairs, opts, func() error { return a.setSyncPaused(ctx, name, false) })
 }
@@ -255,8 +275,8 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 	if err == nil {
 		result, err = l.compare(ctx, pairs, opts.SaveDir, false)
 	}
-	if err == nil && opts.SaveDir == "" && !opts.Discard && result.hasRecords() {
-		err = errorf(admin.ErrRejected, "the topics have records that their source lacks; run minikafka mirror failback with --save or --discard")
+	if err == nil && opts.SaveDir == "" && !opts.Discard {
+		err = l.checkNothingToSave(result)
 	}
 	if err == nil {
 		err = define()
@@ -291,10 +311,18 @@ func (a *Admin) checkUnchanged(ctx context.Context, topics []*topic) error {
 	return nil
 }
 
-func (r *RejoinResult) hasRecords() bool {
-	return slices.ContainsFunc(r.Topics, func(t RejoinedTopic) bool {
-		return slices.ContainsFunc(t.Partitions, func(p RejoinedPartition) bool { return p.DivergedRecords+p.UncommittedRecords > 0 })
-	})
+// checkNothingToSave returns ErrRejected if a partition has records that its source lacks.
+func (l *link) checkNothingToSave(result *RejoinResult) error {
+	for _, t := range result.Topics {
+		for _, p := range t.Partitions {
+			if n := p.DivergedRecords + p.UncommittedRecords + p.DeletedRecords; n > 0 {
+				return errorf(admin.ErrRejected, "partition %s has %d records that its source lacks; "+
+					"run minikafka mirror failback %s --from %s with --save or --discard",
+					topicPartition{t.Topic, p.Partition}, n, l.name, strings.Join(l.def.BootstrapServers, ","))
+			}
+		}
+	}
+	return nil
 }
 
 // holdStill freezes or pauses the topics, and waits until consumers can read all of their records.
@@ -364,10 +392,14 @@ func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *
 		spec := p.local.spec.WithState(mirrorspec.Truncating, time.Now())
 		spec.Mirror, spec.SourceTopic, spec.SourceTopicID, spec.Cuts = l.name, p.source.name, p.source.id, nil
 		for _, partition := range result.Topics[i].Partitions {
-			spec.Cuts = append(spec.Cuts, partition.CutOffset)
+			spec.Cuts = append(spec.Cuts, partition.truncateTo)
 		}
 		if slices.Max(spec.Cuts) == 0 {
 			spec.CopyStartMs = spec.SinceMs
+		} else if slices.ContainsFunc(result.Topics[i].Partitions, func(p RejoinedPartition) bool { return p.Recopy }) {
+			// A new copyID takes the topic out of the RPO until it has caught up. The time must not
+			// advance further, because the other partitions keep their records.
+			spec.CopyStartMs++
 		}
 		topics, specs[p.local] = append(topics, p.local), spec
 	}

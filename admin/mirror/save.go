@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,19 +46,27 @@ func syncDir(dir string) error {
 
 // recordFile counts records and writes them as JSON lines to a temporary file, which commit renames.
 type recordFile struct {
-	path   string // Empty if the records are only counted.
-	count  int64
-	file   *os.File
-	writer *bufio.Writer
+	path string // Empty if the records are only counted.
+	// Only the records in [from, to) are added. A log start offset can be inside a batch.
+	from, to int64
+	count    int64
+	file     *os.File
+	writer   *bufio.Writer
 }
 
 func (f *recordFile) add(b *batch, topic string, partition int32) error {
-	if f.count += int64(b.NumRecords); f.path == "" || b.NumRecords == 0 {
+	if b.NumRecords == 0 || f.path == "" && f.from <= b.FirstOffset && b.endOffset() <= f.to {
+		f.count += int64(b.NumRecords)
 		return nil
 	}
 	records, err := decodeBatch(b)
 	if err != nil {
 		return err
+	}
+	records = slices.DeleteFunc(records, func(r *kgo.Record) bool { return r.Offset < f.from || r.Offset >= f.to })
+	f.count += int64(len(records))
+	if f.path == "" || len(records) == 0 {
+		return nil
 	}
 	if f.file == nil {
 		if f.file, err = os.CreateTemp(filepath.Dir(f.path), ".tmp"); err != nil {
@@ -124,7 +133,7 @@ type marker struct {
 // readMarkers returns the markers from offset by producer ID, in offset order.
 func (r *logReader) readMarkers(ctx context.Context, offset int64) (map[int64][]marker, error) {
 	markers := map[int64][]marker{}
-	return markers, r.scan(ctx, offset, func(b *batch) error {
+	return markers, r.scan(ctx, offset, r.end, func(b *batch) error {
 		if !b.isControl() {
 			return nil
 		}
@@ -159,50 +168,92 @@ func (c *comparison) abortedAcrossCut(ctx context.Context, cut int64) (map[int64
 	return firstOffsets, nil
 }
 
-// saveDiverged counts the records that a truncation to p.CutOffset loses, and writes them to dir
-// unless it is empty. It skips the records of aborted transactions.
-func (c *comparison) saveDiverged(ctx context.Context, dir string, p *RejoinedPartition) error {
+// saveLocalOnly counts the records that the local log loses by following the source, and writes them
+// to dir unless it is empty. They are the diverged records, which the truncation to p.CutOffset
+// removes, and the unexpired records below the source's log start offset, which the copy adopts. It
+// skips the records of aborted transactions.
+func (c *comparison) saveLocalOnly(ctx context.Context, dir string, p *RejoinedPartition) error {
 	aborted, err := c.abortedAcrossCut(ctx, p.CutOffset)
 	if err != nil {
 		return err
 	}
-	start, t := p.CutOffset, c.local.topic
+	divergedFrom := p.CutOffset
 	for _, offset := range aborted {
-		start = min(start, offset)
+		divergedFrom = min(divergedFrom, offset)
 	}
-	var committed, uncommitted recordFile
-	defer committed.discard()
+	isDiverged := func(b *batch) bool {
+		first, isAborted := aborted[b.ProducerID]
+		return b.endOffset() > p.CutOffset || isAborted && b.isTransactional() && b.FirstOffset >= first
+	}
+	diverged := recordFile{from: c.local.start, to: math.MaxInt64}
+	uncommitted := recordFile{from: c.local.start, to: math.MaxInt64}
+	deleted := recordFile{from: c.local.start, to: min(c.source.start, p.CutOffset)}
+	defer diverged.discard()
 	defer uncommitted.discard()
+	defer deleted.discard()
+	if c.drained {
+		deleted.to = deleted.from
+	}
+	if deleted.from < deleted.to {
+		if deleted.from, err = c.local.unexpiredStart(ctx); err != nil {
+			return err
+		}
+	}
 	if dir != "" {
 		// A rerun replaces its own files, but not those of an earlier failback.
-		base := filepath.Join(dir, fmt.Sprintf("%s-%d.%d", t.name, p.Partition, t.spec.SinceMs))
-		committed.path, uncommitted.path = base+".jsonl", base+".uncommitted.jsonl"
+		base := filepath.Join(dir, fmt.Sprintf("%s-%d.%d", c.local.topic.name, p.Partition, c.local.topic.spec.SinceMs))
+		diverged.path = base + ".jsonl"
+		uncommitted.path = base + ".uncommitted.jsonl"
+		deleted.path = base + ".deleted.jsonl"
 	}
-	var markers map[int64][]marker
-	err = c.local.scan(ctx, max(start, c.local.start), func(b *batch) (err error) {
-		first, isAborted := aborted[b.ProducerID]
-		switch {
-		case b.isControl(), b.endOffset() <= p.CutOffset && (!isAborted || !b.isTransactional() || b.FirstOffset < first):
-			return nil
-		case !b.isTransactional():
-			return committed.add(b, t.name, p.Partition)
-		case markers == nil:
-			if markers, err = c.local.readMarkers(ctx, b.FirstOffset); err != nil {
-				return err
-			}
-		}
-		list := markers[b.ProducerID]
-		switch i, _ := slices.BinarySearchFunc(list, b.FirstOffset, func(m marker, offset int64) int { return cmp.Compare(m.offset, offset) }); {
-		case i == len(list):
-			return uncommitted.add(b, t.name, p.Partition)
-		case list[i].isCommit:
-			return committed.add(b, t.name, p.Partition)
-		}
-		return nil
-	})
+	saver := batchSaver{log: c.local, uncommitted: &uncommitted}
+	err = saver.save(ctx, deleted.from, deleted.to, &deleted, func(b *batch) bool { return !isDiverged(b) })
+	if err == nil {
+		err = saver.save(ctx, max(divergedFrom, c.local.start), c.local.end, &diverged, isDiverged)
+	}
 	if err != nil {
 		return err
 	}
-	p.DivergedRecords, p.UncommittedRecords = committed.count, uncommitted.count
-	return cmp.Or(committed.commit(&p.Files), uncommitted.commit(&p.Files))
+	p.DivergedRecords = diverged.count
+	p.UncommittedRecords = uncommitted.count
+	p.DeletedRecords = deleted.count
+	return cmp.Or(diverged.commit(&p.Files), uncommitted.commit(&p.Files), deleted.commit(&p.Files))
+}
+
+// batchSaver sorts the data batches of a log into files by the outcome of their transactions.
+type batchSaver struct {
+	log         *logReader
+	uncommitted *recordFile
+	// markers holds the markers from offset markersFrom. It is nil until a batch is transactional.
+	markers     map[int64][]marker
+	markersFrom int64
+}
+
+// save adds the selected batches in [from, to) to committed, or to s.uncommitted if their transaction
+// is open.
+func (s *batchSaver) save(ctx context.Context, from, to int64, committed *recordFile, selects func(*batch) bool) error {
+	return s.log.scan(ctx, from, to, func(b *batch) (err error) {
+		switch {
+		case b.isControl() || !selects(b):
+			return nil
+		case !b.isTransactional():
+			return committed.add(b, s.log.topic.name, s.log.partition)
+		case s.markers == nil || b.FirstOffset < s.markersFrom:
+			s.markersFrom = b.FirstOffset
+			if s.markers, err = s.log.readMarkers(ctx, max(b.FirstOffset, s.log.start)); err != nil {
+				return err
+			}
+		}
+		list := s.markers[b.ProducerID]
+		i, _ := slices.BinarySearchFunc(list, b.FirstOffset, func(m marker, offset int64) int {
+			return cmp.Compare(m.offset, offset)
+		})
+		switch {
+		case i == len(list):
+			return s.uncommitted.add(b, s.log.topic.name, s.log.partition)
+		case list[i].isCommit:
+			return committed.add(b, s.log.topic.name, s.log.partition)
+		}
+		return nil
+	})
 }

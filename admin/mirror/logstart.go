@@ -1,0 +1,226 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+)
+
+// This file compares the starts of two logs. A copy appends only at its end and adopts its source's
+// log start offset, so copying never repairs a difference at the start:
+//
+//   - Records that only the source has stay missing, and a reversal would delete them there too.
+//   - Records that only the local log has are deleted as soon as it follows the source.
+//
+// Retention deletes whole segments, and two clusters roll segments at different offsets, so their
+// log start offsets routinely differ by records that are older than retention.ms. The cluster that
+// has such records would delete them itself, so they do not count as lost.
+
+// maxCheapRecopyOffsets is the size up to which a log is copied again even for expired records. A
+// larger log is not, because the partition has no second copy until the recopy is complete.
+const maxCheapRecopyOffsets = 100_000
+
+// Topic configs that make a cluster delete the start of a log.
+const (
+	cleanupPolicyKey  = "cleanup.policy"
+	retentionMsKey    = "retention.ms"
+	retentionBytesKey = "retention.bytes"
+)
+
+func retentionKeys(*topic) []string {
+	return []string{cleanupPolicyKey, retentionMsKey, retentionBytesKey}
+}
+
+// unexpiredStart returns the first offset whose timestamp is within the topic's retention.ms, or the
+// end of the log if there is none.
+func (r *logReader) unexpiredStart(ctx context.Context) (start int64, err error) {
+	err = r.retrier.retry(ctx, func() error {
+		described, err := describeTopics(ctx, r.cluster.client, []*topic{r.topic}, retentionKeys)
+		configs := described[r.topic.name]
+		if err = cmp.Or(err, configs.err); err != nil {
+			return err
+		}
+		now := time.Now().UnixMilli()
+		retention, _ := strconv.ParseInt(configs.values[retentionMsKey], 10, 64) // 0 if unknown.
+		if retention <= 0 || retention >= now || !strings.Contains(configs.values[cleanupPolicyKey], "delete") {
+			start = r.start
+			return nil
+		}
+		start, err = r.offsetForTimestamp(ctx, now-retention)
+		return err
+	})
+	return max(start, r.start), err
+}
+
+// offsetForTimestamp returns the first offset with at least the timestamp, or the end of the log.
+func (r *logReader) offsetForTimestamp(ctx context.Context, timestamp int64) (int64, error) {
+	partition := kmsg.NewListOffsetsRequestTopicPartition()
+	partition.Partition = r.partition
+	partition.Timestamp = timestamp
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic:      r.topic.name,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition},
+	}}
+	resp, err := send[*kmsg.ListOffsetsResponse](ctx, r.cluster.client, req)
+	if err != nil {
+		return 0, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return 0, kerr.OffsetNotAvailable
+	}
+	result := &resp.Topics[0].Partitions[0]
+	if result.Offset < 0 {
+		return r.end, apiError(result.ErrorCode, nil)
+	}
+	return result.Offset, apiError(result.ErrorCode, nil)
+}
+
+// hasRecords reports whether a data batch overlaps the offsets [from, to). Offsets alone do not show
+// that, because the range may hold only markers or a gap that compaction has left.
+func (r *logReader) hasRecords(ctx context.Context, from, to int64) (bool, error) {
+	errFound := errors.New("found a record")
+	err := r.scan(ctx, max(from, r.start), to, func(b *batch) error {
+		if b.isControl() || b.NumRecords == 0 {
+			return nil
+		}
+		return errFound
+	})
+	if errors.Is(err, errFound) {
+		return true, nil
+	}
+	return false, err
+}
+
+// lacksPrefix reports whether the source has records below the start of the local log, once that is
+// truncated to end. Only copying the partition again can restore them.
+func (c *comparison) lacksPrefix(ctx context.Context, end int64) (bool, error) {
+	localStart := min(c.local.start, end)
+	from := c.source.start
+	if from < localStart && end-localStart > maxCheapRecopyOffsets {
+		var err error
+		if from, err = c.source.unexpiredStart(ctx); err != nil {
+			return false, err
+		}
+	}
+	return c.source.hasRecords(ctx, from, localStart)
+}
+
+// checkNoRecordsMissing returns ErrRejected if a source topic has records that draining will not
+// copy: those below the start of a copy, and those beyond the cut of a topic that is stopped.
+func (p *promotion) checkNoRecordsMissing(ctx context.Context, topics []*topic) error {
+	if len(topics) == 0 {
+		return nil
+	}
+	return p.await(ctx, func() (string, error) {
+		pairs, err := p.pairWithSources(ctx, topics)
+		if err != nil {
+			return "", err
+		}
+		bounds, err := p.readBounds(ctx, pairs)
+		if err != nil {
+			return "", err
+		}
+		workers, workerCtx := errgroup.WithContext(ctx)
+		workers.SetLimit(maxConcurrency)
+		quiet := newAdmin(p.local) // Concurrent waits must not call Progress.
+		for _, pair := range pairs {
+			for _, tp := range pair.source.partitions() {
+				workers.Go(func() error {
+					return p.checkPartition(workerCtx, pair.local, p.newComparison(quiet, pair, tp.partition, bounds))
+				})
+			}
+		}
+		if err = workers.Wait(); errors.Is(err, kerr.OffsetOutOfRange) {
+			return "the source's log start offsets to be stable", nil
+		}
+		return "", err
+	})
+}
+
+// pairWithSources returns the topics whose source topic still exists and has not followed them.
+func (p *promotion) pairWithSources(ctx context.Context, topics []*topic) (pairs []rejoinPair, err error) {
+	remote, err := p.snapshot(ctx, p.source, sourceNames(topics))
+	if err != nil {
+		return nil, explainSourceError(p.def, err)
+	}
+	// The sync task may have added partitions since topics was read.
+	local, err := p.snapshot(ctx, p.local, topicNames(topics))
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range local.sortedTopics() {
+		s := remote.topics[t.spec.SourceTopic]
+		if t.isCopyOf(s) && (t.isActive() || !s.spec.State.IsCopy() && !s.tookOverFrom(t)) {
+			pairs = append(pairs, rejoinPair{local: t, source: s, knownCut: t.spec.Cut})
+		}
+	}
+	return pairs, nil
+}
+
+// checkPartition is checkNoRecordsMissing for one partition of t.
+func (p *promotion) checkPartition(ctx context.Context, t *topic, c *comparison) error {
+	tp := topicPartition{t.name, c.local.partition}
+	resync := fmt.Sprintf("minikafka mirror resync %s --topic %s --save DIR", p.name, t.name)
+	if t.isActive() {
+		if missing, err := c.lacksPrefix(ctx, c.local.end); err != nil || !missing {
+			return err
+		}
+		return errorf(admin.ErrRejected,
+			"partition %s starts at offset %d, but its source has records from offset %d; to copy them, run %s",
+			tp, c.local.start, c.source.start, resync)
+	}
+	cut := c.knownCut
+	if cut < 0 { // The topic is still stopping, or the partition was added after it stopped.
+		cut = 0
+		if t.hasState(mirrorspec.Stopping) {
+			cut = c.local.end
+		}
+	}
+	if missing, err := c.source.hasRecords(ctx, cut, c.source.end); err != nil || !missing {
+		return err
+	}
+	return errorf(admin.ErrRejected,
+		"partition %s stopped following its source at offset %d, but the source has records up to offset %d; "+
+			"to copy them, run %s; to promote only the other topics, select them with --topic",
+		tp, cut, c.source.end, resync)
+}
+
+// copyRetention gives the copies the retention configs of their sources. Local retention starts when
+// a topic becomes writable, and with a stale config it would delete records that the source keeps.
+// The sync task copies these configs too, but it may be paused or failing.
+func (p *promotion) copyRetention(ctx context.Context, copies []*topic) error {
+	return p.retry(ctx, func() error {
+		pairs, err := p.pairWithSources(ctx, copies)
+		if err != nil {
+			return err
+		}
+		sources := make([]*topic, len(pairs))
+		for i, pair := range pairs {
+			sources[i] = pair.source
+		}
+		configs, err := describeTopics(ctx, p.source.client, sources, retentionKeys)
+		if err != nil {
+			return explainSourceError(p.def, err)
+		}
+		described := make([]topicPair, len(pairs))
+		for i, pair := range pairs {
+			described[i] = topicPair{source: pair.source, local: pair.local, configs: configs[pair.source.name]}
+			if err := described[i].configs.err; err != nil {
+				return explainSourceError(p.def, err)
+			}
+		}
+		return errors.Join(p.copyConfigs(ctx, described)...)
+	})
+}
