@@ -42,14 +42,14 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	settings := configMap{t, t.TempDir()}
 	settings.update("limit", "1000", "rack", "a")
 	var task, mirror *broker.TaskEnv
-	tasks := []broker.Task{{Name: "test", Run: func(_ context.Context, env *broker.TaskEnv) error {
+	tasks := []broker.Task{{Name: "test", BlocksStartup: true, Run: func(_ context.Context, env *broker.TaskEnv) error {
 		task = env
 		return nil
-	}}, {Name: "mirror.dr", Run: func(_ context.Context, env *broker.TaskEnv) error {
+	}}, {Name: "mirror.dr", BlocksStartup: true, Run: func(_ context.Context, env *broker.TaskEnv) error {
 		mirror = env
 		return nil
 	}}}
-	disks, err := tryStartWithOptions(t, broker.Options{Tasks: tasks, FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
+	disks, err := tryStartWithOptions(t, broker.Options{Tasks: fixedTasks(tasks...), FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
 		if broken.Load() && strings.HasPrefix(path, "/b/") {
 			return syscall.EIO
 		}

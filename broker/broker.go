@@ -11,10 +11,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"minikafka/broker/internal/dynamicconfig"
 	"minikafka/broker/internal/eventlog"
 	"minikafka/broker/internal/httpserver"
+	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/interbroker"
+	"minikafka/broker/internal/logdirs"
+	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
+	"minikafka/broker/internal/nodehealth"
+	"minikafka/broker/internal/shutdown"
+	"minikafka/broker/internal/tasks"
 	"minikafka/broker/internal/testapi"
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
@@ -42,16 +49,12 @@ const drainTimeout = 5 * time.Second
 type Broker struct {
 	opts   Options
 	nodeID int32
-	// currentConfig is the node's configuration with the dynamic broker configs applied.
-	currentConfig atomic.Pointer[config.Values]
-	configMu      sync.Mutex      // Serializes changes of currentConfig.
-	reloader      *configReloader // Nil unless config providers are reloaded.
-	// unappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
-	unappliedConfigs atomic.Int64
+	// currentConfig holds the node's configuration with the dynamic broker configs applied.
+	currentConfig *dynamicconfig.Manager
+	reloader      *dynamicconfig.Reloader // Nil unless config providers are reloaded.
 
 	store          *logstore.Store
 	storeOpened    chan struct{} // Closed when opening the store has succeeded or failed.
-	stopDirMonitor func()        // Nil until the node has started.
 	metadataLog    metadataLogFormatter
 	cluster        metadataQuorum
 	standalone     bool                 // standalone is true if this node is the only controller.
@@ -61,14 +64,11 @@ type Broker struct {
 	quotas         *security.Quotas
 	partitions     *replication.Manager
 	mirrors        *mirror.Manager // Nil until the broker role has started.
-	dirAssignments pendingDirAssignments
+	dirAssignments *logdirs.AssignmentsManager
 	groups         *groupcoord.Service
 	transactions   *txncoord.Service
-	markers        *interbroker.MarkerSender
-	partitionAdder *interbroker.PartitionAdder
 	handlers       *handlers.Handlers
 	shareFetch     *sharefetch.Manager
-	deadLetters    *interbroker.DeadLetterProducer
 	lifecycle      atomic.Pointer[lifecycle.Manager]
 	incarnation    [16]byte // Incarnation ID of this process.
 	recordsLost    bool     // A log directory was wiped or rolled back since the last registration.
@@ -91,15 +91,32 @@ type Broker struct {
 
 	http      *httpserver.Server
 	testAPI   *testapi.API // Nil unless the test API is enabled.
-	progress  startupProgress
-	health    healthState
-	tasks     taskRunner
-	history   historyRecorder
+	progress  nodehealth.Progress
+	health    *nodehealth.Monitor
+	tasks     *tasks.Runner
+	history   metrics.Recorder
 	telemetry *telemetry.Manager
 
-	fatalOnce sync.Once
-	stopOnce  sync.Once
-	stopErr   error
+	stops stopStages
+	// finalEpoch is the broker epoch that marks the shutdown as clean, or -1 if the broker never
+	// registered. The controlled shutdown sets it.
+	finalEpoch int64
+	fatalOnce  sync.Once
+	stopOnce   sync.Once
+	stopErr    error
+}
+
+// stopStages holds the stop functions of the components that have started. Broker.stop runs the
+// stages in the order of the fields, and each stage in the reverse of its start order.
+type stopStages struct {
+	// background stops before the controlled shutdown, while the broker still serves requests: a task
+	// needs that to release its lock.
+	background shutdown.Stack
+	// diskHandling stops after the controlled shutdown, which a stalled disk could otherwise block,
+	// and before the components, whose last writes must not wait for disk space.
+	diskHandling shutdown.Stack
+	// components stops last, when no client request is in flight.
+	components shutdown.Stack
 }
 
 // New validates the options and returns a Broker. No logs or ports are opened until Start.
@@ -108,18 +125,30 @@ func New(o Options) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Broker{opts: o, nodeID: config.Get(o.Config, config.NodeID), storeOpened: make(chan struct{})}
+	b := &Broker{opts: o, nodeID: config.Get(o.Config, config.NodeID), storeOpened: make(chan struct{}), finalEpoch: -1}
 	if b.authorizer, err = security.NewAuthorizer(o.Config); err != nil {
 		return nil, err
 	}
 	b.audit = security.NewAuditLogger(b.logger(loggers.Authorizer), o.Clock.Now)
-	b.history, b.telemetry = newHistoryRecorder(o.Config), telemetry.NewManager(o.Config)
-	b.events = eventlog.New(o.Logger, o.Clock, b.history.timeline)
+	b.history = metrics.NewRecorder(o.Config)
+	b.telemetry = telemetry.NewManager(o.Config)
+	b.events = eventlog.New(o.Logger, o.Clock, b.history.Timeline())
 	b.quotas = security.NewQuotas(o.Config)
 	budget := membudget.Current()
 	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger), budget.NewAccount(membudget.Transactions, o.Logger)
-	b.currentConfig.Store(o.Config)
-	b.reloader = newConfigReloader(b)
+	b.currentConfig = dynamicconfig.NewManager(dynamicconfig.Options{
+		NodeID: b.nodeID, Config: o.Config, OnChange: b.reconfigure, Logger: o.Logger,
+		RejectTaskConfigs: o.Tasks == nil && config.IsBroker(o.Config),
+	})
+	b.reloader = dynamicconfig.NewReloader(b.currentConfig, o.Clock)
+	b.tasks = tasks.NewRunner(tasks.Options{Desired: b.desiredTasks, Config: b.currentConfig.Load, Logger: o.Logger})
+	b.health = nodehealth.NewMonitor(nodehealth.Options{
+		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Progress: &b.progress,
+		Lifecycle: b.lifecycle.Load, TasksStarting: b.tasks.Starting, Logger: o.Logger,
+	})
+	b.health.AddCheck(b.currentConfig.CheckHealth)
+	b.health.AddCheck(b.reloader.CheckHealth)
+	b.health.AddCheck(b.tasks.CheckHealth)
 	b.metadataLog.options = b.controllerOptions
 	b.network = network.New(network.Options{
 		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas, Audit: b.audit, Budget: budget,
@@ -127,6 +156,7 @@ func New(o Options) (*Broker, error) {
 		DelayListening: !b.isSoleController(),
 		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: b.logger(loggers.Network),
 	})
+	b.currentConfig.SetNetwork(b.network)
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {
 		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics", "config", config.HTTPTestAPIEnable.Name())
 		b.testAPI = b.newTestAPI()
@@ -149,11 +179,18 @@ func (b *Broker) Start(ctx context.Context) error {
 	return err
 }
 
+// start starts the components. Each step registers its stop function before the next step can fail.
+// docs/architecture.md explains the order.
 func (b *Broker) start(ctx context.Context) error {
-	var err error
-	if len(config.Get(b.opts.Config, config.ApplySource)) > 0 && config.IsBroker(b.opts.Config) && len(b.opts.Tasks) == 0 {
-		return fmt.Errorf("%s needs the minikafka command; in a Go program, use package admin/apply", config.ApplySource.Name())
+	err := b.currentConfig.CheckStatic()
+	if err != nil {
+		return err
 	}
+	// stopQuorum closes the controller listeners, unless startup fails before it is registered.
+	b.stops.components.PushContext(func(ctx context.Context) error {
+		b.network.Controller.Shutdown(ctx)
+		return nil
+	})
 	if err := b.network.Bind(); err != nil { // Detect port conflicts before writing to disk.
 		return err
 	}
@@ -163,40 +200,53 @@ func (b *Broker) start(ctx context.Context) error {
 	if err = b.initDialers(); err != nil {
 		return err
 	}
-	b.progress.setPhase(phaseOpeningLogDirs)
+	b.progress.SetPhase(nodehealth.PhaseOpeningLogDirs)
 	if err := b.openStore(ctx); err != nil {
 		return err
 	}
+	b.stops.components.Push(b.events.Close)
 	// On a full disk, startup waits for space until ctx is done.
 	b.store.SetRetries(true)
+	b.stops.diskHandling.Push(func() { b.store.SetRetries(false) })
 	defer context.AfterFunc(ctx, func() { b.store.SetRetries(false) })()
-	b.restrictMetadataFiles()
-	b.progress.setPhase(phaseWaitingForMetadata)
-	if err := b.joinQuorum(ctx); err != nil {
+	logdirs.RestrictMetadataFiles(b.opts.FS, b.store.MetadataDir(), b.opts.Logger)
+	b.progress.SetPhase(nodehealth.PhaseWaitingForMetadata)
+	err = b.joinQuorum(ctx)
+	b.stops.components.PushContext(b.stopQuorum) // A failed join may have served the controller listeners.
+	if err != nil {
 		return err
 	}
+	b.health.SetQuorum(b.cluster, b.store, b.interBrokerListener)
+	prefetcher := network.AddressPrefetcher{
+		Dialer: b.opts.nodeDialer, NodeID: b.nodeID, Config: b.opts.Config,
+		Listener: b.interBrokerListener, Standalone: b.standalone,
+	}
 	b.cluster.Subscribe("events", b.events.Apply)
-	b.cluster.Subscribe("config", b.applyDynamicConfig)
-	b.cluster.Subscribe("health", b.health.trackFencing)
-	b.cluster.Subscribe("addresses", b.prefetchNodeAddresses)
-	b.cluster.Subscribe("address conflicts", b.logSharedAddresses)
+	b.cluster.Subscribe("config", b.currentConfig.Apply)
+	b.cluster.Subscribe("health", b.health.TrackFencing)
+	b.cluster.Subscribe("addresses", prefetcher.Apply)
+	b.cluster.Subscribe("address conflicts", b.health.LogSharedAddresses)
 	b.cluster.Subscribe("revocation", b.network.CloseRevoked)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {
 		if err := b.startBrokerRole(ctx); err != nil {
 			return err
 		}
-		b.createInitialTopics(ctx)
+		creator := initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}
+		creator.Create(ctx, b.opts.Topics, b.lifecycle.Load().Done())
 	}
-	b.stopDirMonitor = b.startDirMonitor()
-	b.reloader.start()
-	b.startHistory(ctx)
-	b.tasks.starting.Store(len(b.opts.Tasks) > 0)
-	b.progress.setPhase(phaseRunning)
+	b.startDirMonitor()
+	stopReloader := b.reloader.Start(b.cluster.Image, func() {
+		if b.partitions != nil {
+			b.partitions.Reconfigure()
+		}
+	})
+	stopHistory := b.history.Start(ctx, b.metricSources, b.offsetLister.ListOffsets)
+	b.stops.background.Push(stopReloader, stopHistory)
+	b.progress.SetPhase(nodehealth.PhaseRunning)
 	if err := b.startTasks(ctx); err != nil {
 		return err
 	}
-	b.startDynamicTasks(ctx)
 	b.printStartupLines()
 	return nil
 }
@@ -208,29 +258,37 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		return err
 	}
 	b.startIncarnation()
+	b.dirAssignments = logdirs.NewAssignmentsManager(logdirs.AssignmentOptions{
+		NodeID: b.nodeID, Request: b.cluster.Request, BrokerEpoch: b.brokerEpoch, Clock: b.opts.Clock, Logger: b.opts.Logger,
+	})
 	b.partitions = replication.NewManager(replication.Options{
 		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.ReplicaManager), Config: b.currentConfig.Load,
-		AssignDirs: b.onDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
+		AssignDirs: b.dirAssignments.OnDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
 		MayBeFenced: b.mayBeFenced,
 	})
-	b.progress.setPhase(phaseLoadingPartitions)
+	b.stops.components.Push(b.partitions.Close)
+	b.health.SetPartitions(b.partitions)
+	b.progress.SetPhase(nodehealth.PhaseLoadingPartitions)
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
 	b.mirrors = mirror.NewManager(mirror.Options{
 		NodeID: b.nodeID, Partitions: b.partitions, Clock: b.opts.Clock, Logger: b.logger(loggers.ReplicaFetcher), Dial: b.network.DialMirrorSource,
 	})
+	b.stops.components.Push(b.mirrors.Close)
 	ids := txncoord.NewProducerIDManager(b.allocateProducerIDs)
 	peers := interbroker.Options{
 		NodeID: b.nodeID, Config: b.opts.Config, Clock: b.opts.Clock, Image: b.cluster.Image, Listener: b.interBrokerListener, Dial: b.dialBroker,
 	}
 	b.initShareCoordinator(peers)
 	b.groups = b.newGroupCoordinator()
+	b.stops.components.Push(b.groups.Close)
 	localMarkers := &interbroker.MarkerWriter{Partitions: b.partitions, Groups: b.groups, Clock: b.opts.Clock}
-	b.markers = interbroker.NewMarkerSender(peers, localMarkers)
-	b.transactions = b.newTxnCoordinator(ids)
-	b.partitionAdder = interbroker.NewPartitionAdder(peers, b.transactions)
+	markers := interbroker.NewMarkerSender(peers, localMarkers)
+	b.transactions = b.newTxnCoordinator(ids, markers)
+	partitionAdder := interbroker.NewPartitionAdder(peers, b.transactions)
+	b.stops.components.Push(b.transactions.Close, markers.Close, partitionAdder.Close)
 	b.cluster.Subscribe("interbroker", func(image *metadata.Image, delta *metadata.Delta) {
-		b.markers.Apply(image, delta)
-		b.partitionAdder.Apply(image, delta)
+		markers.Apply(image, delta)
+		partitionAdder.Apply(image, delta)
 		b.sharePersister.Apply(image, delta)
 		b.offsetLister.Apply(image, delta)
 	})
@@ -247,15 +305,15 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	h := &handlers.Handlers{
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
 		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock,
-		Config: b.currentConfig.Load, ValidateConfig: b.validateDynamicConfig, Image: b.cluster.Image,
+		Config: b.currentConfig.Load, ValidateConfig: b.currentConfig.Validate, Image: b.cluster.Image,
 		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled, MirrorStatus: b.mirrors.Status,
 		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
-		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: b.partitionAdder, Markers: localMarkers, ProducerIDs: ids,
+		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: partitionAdder, Markers: localMarkers, ProducerIDs: ids,
 		ShareCoordinator: b.shareCoordinator, ShareState: b.sharePersister, LatestOffsets: b.offsetLister,
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
-	b.cluster.Subscribe("readiness", b.trackInitialCatchUp)
-	h.HealthSnapshot, h.History, h.ShareFetch = b.healthSnapshot, b.history.query, b.shareFetch
+	b.cluster.Subscribe("readiness", b.health.TrackInitialCatchUp)
+	h.HealthSnapshot, h.History, h.ShareFetch = b.health.Snapshot, b.history.Query, b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
 	b.handlers, h.Telemetry = h, b.telemetry
 	b.network.Broker.Serve(network.Dispatch{
@@ -264,6 +322,17 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	})
 	b.partitions.OpenAll()
 	return nil
+}
+
+// reconfigure passes a changed configuration to the components that do not read it on each use.
+func (b *Broker) reconfigure() {
+	v := b.currentConfig.Load()
+	b.store.SetCleanerConfig(cleanerConfig(v))
+	b.store.SetScrubConfig(scrubConfig(v))
+	if l := b.lifecycle.Load(); l != nil {
+		l.RefreshCordonedDirs()
+	}
+	b.tasks.Update()
 }
 
 // logger returns the logger with the given name from package loggers.
@@ -352,6 +421,37 @@ func (b *Broker) ControllerEndpoints() []Endpoint {
 // ClusterID returns the cluster ID. It is valid after Start.
 func (b *Broker) ClusterID() string { return b.store.ClusterID() }
 
+// Health is a node's health status, as returned by /startupz and /readyz?verbose.
+type Health = nodehealth.Health
+
+// LogsHealth reports how many of the broker's partition logs have been opened.
+type LogsHealth = nodehealth.LogsHealth
+
+// Health returns the node's current health. It may be called at any time, from any goroutine.
+func (b *Broker) Health() Health { return b.health.Health() }
+
+// AwaitBrokers blocks until this node's metadata shows at least n unfenced brokers, or ctx is done.
+// It is useful because other nodes learn of a broker slightly after its Start has returned. It is
+// valid after Start.
+func (b *Broker) AwaitBrokers(ctx context.Context, n int) error {
+	for {
+		unfenced := 0
+		for registration := range b.cluster.Image().Brokers() {
+			if !registration.Fenced {
+				unfenced++
+			}
+		}
+		if unfenced >= n {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("node %d sees only %d of %d brokers unfenced: %w", b.nodeID, unfenced, n, context.Cause(ctx))
+		case <-time.After(time.Millisecond):
+		}
+	}
+}
+
 // Stop shuts the node down cleanly. It moves partition leaderships to other brokers, completes
 // in-flight requests until ctx is done or for at most five seconds, then flushes the logs and marks
 // the shutdown as clean. The only broker of a cluster drains its connections before the controlled
@@ -366,63 +466,28 @@ func (b *Broker) Stop(ctx context.Context) error {
 // learn the new leaders and a slow reader cannot use up the deadline. A cluster's only broker has
 // no other leader to redirect clients to, so it closes its listeners first.
 func (b *Broker) stop(ctx context.Context) error {
-	var errs []error
-	b.progress.setPhase(phaseStopping)
+	b.progress.SetPhase(nodehealth.PhaseStopping)
 	b.http.CancelRequests()
-	b.tasks.stop(ctx) // First, so that a task can still release its lock.
-	b.reloader.close()
-	b.history.close()
-	var epoch int64
+	errs := []error{b.stops.background.Stop(ctx)}
 	var err error
 	if b.isOnlyActiveNode() {
 		b.drainConnections(ctx)
 		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		// No other broker could take over, so a timeout on a slow disk does not fail the shutdown.
-		if epoch, err = b.controlledShutdown(shutdownCtx); errors.Is(err, context.DeadlineExceeded) {
+		if b.finalEpoch, err = b.controlledShutdown(shutdownCtx); errors.Is(err, context.DeadlineExceeded) {
 			b.opts.Logger.Warn("controlled shutdown timed out; continuing to stop")
 		} else {
 			errs = append(errs, err)
 		}
 	} else {
-		epoch, err = b.controlledShutdown(ctx)
+		b.finalEpoch, err = b.controlledShutdown(ctx)
 		errs = append(errs, err)
 		b.drainConnections(ctx)
 	}
-	if b.stopDirMonitor != nil {
-		b.stopDirMonitor()
-	}
-	if b.store != nil {
-		b.store.SetRetries(false) // An operation that waits for disk space would block the shutdown.
-	}
-	b.stopShareFetch()
-	if b.cluster != nil {
-		if b.transactions != nil {
-			b.transactions.Close()
-			b.markers.Close()
-			b.partitionAdder.Close()
-		}
-		if b.groups != nil {
-			b.groups.Close()
-			b.closeShareCoordinator()
-		}
-		if b.partitions != nil {
-			b.mirrors.Close()
-			b.partitions.Close()
-		}
-	}
-	if c, ok := b.cluster.(*controller.Controller); ok {
-		c.Resign(ctx)
-	}
-	b.network.Controller.Shutdown(ctx)
-	if b.cluster != nil {
-		errs = append(errs, b.cluster.Close())
-	}
-	b.events.Close()
-	if b.store != nil {
-		errs = append(errs, b.store.Close(epoch))
-	}
-	return errors.Join(append(errs, b.http.Close())...)
+	errs = append(errs, b.stops.diskHandling.Stop(ctx))
+	errs = append(errs, b.stops.components.Stop(ctx))
+	return errors.Join(errs...)
 }
 
 // isOnlyActiveNode reports whether this node is the only controller and no other broker is

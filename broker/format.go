@@ -14,8 +14,5 @@ func Format(ctx context.Context, o Options) error {
 		return err
 	}
 	err = b.openStore(ctx)
-	if b.store != nil {
-		err = errors.Join(err, b.store.Close(-1))
-	}
-	return err
+	return errors.Join(err, b.stops.components.Stop(ctx))
 }

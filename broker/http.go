@@ -7,8 +7,10 @@ import (
 	"sync"
 
 	"minikafka/broker/internal/httpserver"
+	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
+	"minikafka/broker/internal/nodehealth"
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
 	"minikafka/controller"
@@ -19,7 +21,7 @@ import (
 // stops last, so that health probes work throughout startup and shutdown.
 func (b *Broker) startHTTP() (err error) {
 	mux := http.NewServeMux()
-	b.mountHealth(mux)
+	b.health.Mount(mux)
 	mux.Handle("GET /metrics", metrics.Handler(b.opts.Logger, b.metricSources))
 	b.testAPI.Mount(mux)
 	if b.opts.HTTP != nil {
@@ -35,6 +37,7 @@ func (b *Broker) startHTTP() (err error) {
 		opts.AdvertisedHosts = append(opts.AdvertisedHosts, e.Host)
 	}
 	b.http, err = httpserver.Listen(opts, mux)
+	b.stops.components.PushContext(func(context.Context) error { return b.http.Close() })
 	return err
 }
 
@@ -54,21 +57,25 @@ func IsLocalRequest(r *http.Request) bool { return httpserver.IsLocalRequest(r) 
 
 // metricSources returns the components that are safe to read in the current startup phase.
 func (b *Broker) metricSources() metrics.Sources {
-	current := b.progress.currentPhase()
+	current := b.progress.Phase()
 	s := metrics.Sources{
-		NodeID: b.nodeID, Running: current == phaseRunning, Lifecycle: b.lifecycle.Load(), UnappliedConfigs: b.unappliedConfigs.Load(),
-		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.healthReport, ConfigReload: b.reloader.currentStatus(),
+		NodeID: b.nodeID, Running: current == nodehealth.PhaseRunning, Lifecycle: b.lifecycle.Load(), UnappliedConfigs: b.currentConfig.Unapplied(),
+		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.health.Report, ConfigReload: b.reloader.Status(),
 	}
 	if b.telemetry.Enabled() {
 		s.ClientTelemetry = func() ([]telemetry.Series, int64) { return b.telemetry.Series(b.opts.Clock.Now()) }
 	}
 	s.Memory = b.txnBudget.AppendUsage(b.groupBudget.AppendUsage(s.Network.Memory))
-	if current == phaseLoadingPartitions || current == phaseRunning {
+	if current == nodehealth.PhaseLoadingPartitions || current == nodehealth.PhaseRunning {
 		s.Image, s.Store, s.Partitions = b.cluster.Image(), b.store, b.partitions
 		s.Controller, _ = b.cluster.(*controller.Controller)
 	}
 	if s.Running {
-		s.Groups, s.Tasks = b.groups, append(b.tasks.metrics(), b.mirrorMetrics()...)
+		s.Tasks = b.tasks.Metrics()
+		if b.mirrors != nil {
+			s.Tasks = append(s.Tasks, metrics.MirrorCounters(b.mirrors.Status())...)
+		}
+		s.Groups = b.groups
 		s.ShareState = b.shareCoordinator
 		s.ShareFetch = b.shareFetch
 	}
@@ -77,12 +84,14 @@ func (b *Broker) metricSources() metrics.Sources {
 
 func (b *Broker) newTestAPI() *testapi.API {
 	return testapi.New(testapi.Options{
-		Faults:              b.opts.Faults,
-		Clock:               b.opts.Clock,
-		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.opts.Config)),
-		CreateInitialTopics: func(ctx context.Context) { b.tryCreateTopics(ctx, b.opts.Topics) },
+		Faults:           b.opts.Faults,
+		Clock:            b.opts.Clock,
+		MaxSnapshotBytes: int64(network.MaxRequestMemory(b.opts.Config)),
+		CreateInitialTopics: func(ctx context.Context) {
+			initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}.TryCreate(ctx, b.opts.Topics)
+		},
 		Node: func() (testapi.Node, error) {
-			if current := b.progress.currentPhase(); current != phaseRunning {
+			if current := b.progress.Phase(); current != nodehealth.PhaseRunning {
 				return testapi.Node{}, errors.New("node is in phase " + current.String())
 			}
 			return testapi.Node{Cluster: b.cluster, Partitions: b.partitions, Groups: b.groups, Handlers: b.handlers}, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"minikafka/broker/internal/logdirs"
 	"minikafka/broker/internal/network"
 	"minikafka/config"
 	"minikafka/controller"
@@ -51,7 +52,22 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		CanRefetchMetadata:     func(clusterID string) bool { return b.canRefetchMetadata(ctx, clusterID) },
 		MetadataDirID:          logstore.UUID(controller.VoterDirectoryID(b.opts.initialVoters, b.nodeID)),
 	})
+	if b.store != nil {
+		b.stops.components.PushContext(func(context.Context) error { return b.store.Close(b.finalEpoch) })
+	}
 	return err
+}
+
+// startDirMonitor starts acting on full, stalled and failed directories.
+func (b *Broker) startDirMonitor() {
+	local, _ := b.cluster.(*controller.Controller)
+	b.stops.diskHandling.Push(logdirs.StartMonitor(logdirs.MonitorOptions{
+		NodeID: b.nodeID, Config: b.opts.Config, Standalone: b.standalone,
+		Store: b.store, Image: b.cluster.Image, Controller: local,
+		Lifecycle: b.lifecycle.Load(), Partitions: b.partitions, Assignments: b.dirAssignments,
+		CloseConnections: b.network.Broker.CloseConnections, Fatal: b.handleFatalError,
+		Clock: b.opts.Clock, Logger: b.opts.Logger,
+	}))
 }
 
 // metadataLogFormatter lets the log store inspect and format the controller's metadata log.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker/internal/network"
+	"minikafka/broker/internal/nodehealth"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
@@ -81,6 +82,19 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 	return nil
 }
 
+// stopQuorum leaves the quorum. An active controller resigns while its listeners are still open, so
+// that a successor is elected without a timeout. The metadata log closes once no request uses it.
+func (b *Broker) stopQuorum(ctx context.Context) error {
+	if c, ok := b.cluster.(*controller.Controller); ok {
+		c.Resign(ctx)
+	}
+	b.network.Controller.Shutdown(ctx)
+	if b.cluster == nil {
+		return nil
+	}
+	return b.cluster.Close()
+}
+
 // localController handles requests from other nodes on this controller, without forwarding them.
 type localController struct{ *controller.Controller }
 
@@ -114,7 +128,7 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.ControllerTable,
 		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock, Config: b.currentConfig.Load, Image: c.Image,
 		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Controller: localController{c}, Quorum: c,
-		ValidateConfig: b.validateDynamicConfig,
+		ValidateConfig: b.currentConfig.Validate,
 	}
 	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.EstimateResponseBytes})
 }
@@ -168,8 +182,8 @@ func (b *Broker) newClusterID(ctx context.Context) (string, error) {
 func (b *Broker) fetchClusterID(ctx context.Context, servers []string) (id string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, config.Get(b.opts.Config, config.InitialBrokerRegistrationTimeoutMs))
 	defer cancel()
-	defer b.progress.setPhase(b.progress.currentPhase()) // Restore the current phase on return.
-	b.progress.setPhase(phaseWaitingForMetadata)
+	defer b.progress.SetPhase(b.progress.Phase()) // Restore the current phase on return.
+	b.progress.SetPhase(nodehealth.PhaseWaitingForMetadata)
 	for attempt := 0; ; attempt++ {
 		client := protocol.Client{ID: strconv.Itoa(int(b.nodeID)), NegotiateVersions: true, Address: servers[attempt%len(servers)], Dial: b.dialController}
 		if len(servers) > 1 {

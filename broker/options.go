@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 
+	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
@@ -66,17 +67,14 @@ type Options struct {
 	// Start has returned; methods that are valid only after Start must not be used then. Stop
 	// cancels the handler's request contexts first.
 	HTTP func(*Broker) http.Handler
-	// Tasks are background jobs that run while the broker does. The minikafka command implements
-	// minikafka.apply.source as a Task; without any Task, Start rejects that config.
-	Tasks []Task
-	// DynamicTasks, if not nil, returns the tasks that a configuration enables. It is called at the
-	// end of Start and after each config change, and must not block. A task starts when its name
-	// appears, stops when the name disappears and restarts when its Revision changes. Start does not
-	// wait for these tasks.
-	DynamicTasks func(*config.Values) []Task
-	// MirrorTask, if not nil, returns the sync task of a mirror from the values of its two configs
-	// (see package mirrorspec). The tasks are managed like those of DynamicTasks.
-	MirrorTask func(name, definition, secret string) Task
+	// Tasks returns the background tasks that a configuration enables. It is called at the end of
+	// Start and after each config change, except on a dedicated controller. A task starts when its
+	// name appears, restarts when its Revision changes and stops when the name disappears.
+	//
+	// brokertasks.New returns the hook for minikafka.apply.source, minikafka.balance.mode and mirrors;
+	// a hook with other tasks should include its result. If Tasks is nil, Start and requests that
+	// alter configs reject these features.
+	Tasks TaskHook
 	// Faults, if not nil, holds rules that inject faults into requests. Brokers that share it share
 	// the rules, including those that are added over HTTP.
 	Faults *Faults
@@ -96,6 +94,9 @@ type Options struct {
 	// initialVoters is the voter set parsed from InitialControllers.
 	initialVoters []metadata.KRaftVoter
 }
+
+// Topic describes a topic that the broker creates at startup if it does not exist.
+type Topic = initialtopics.Topic
 
 // Faults is a set of fault injection rules. The zero value is empty.
 type Faults = testapi.Faults

@@ -20,7 +20,7 @@ import (
 func (b *Broker) registerAndUnfence(ctx context.Context) error {
 	// Report directory assignments first: registering overwrites the previous list of directories.
 	if last := b.cluster.Image().Broker(b.nodeID); last != nil {
-		if err := b.sendDirAssignments(ctx, last.Epoch, b.partitions.MismatchedDirAssignments(last, b.cluster.Image())); err != nil {
+		if err := b.dirAssignments.Send(ctx, last.Epoch, b.partitions.MismatchedDirAssignments(last, b.cluster.Image())); err != nil {
 			return fmt.Errorf("failed to report log directory assignments: %w", err)
 		}
 	}

@@ -33,10 +33,5 @@ func (b *Broker) initShareCoordinator(peers interbroker.Options) {
 		return b.handlers.CreateShareStateTopic(ctx)
 	})
 	b.offsetLister = interbroker.NewOffsetLister(peers, b.partitions)
-}
-
-func (b *Broker) closeShareCoordinator() {
-	b.sharePersister.Close()
-	b.offsetLister.Close()
-	b.shareCoordinator.Close()
+	b.stops.components.Push(b.sharePersister.Close, b.offsetLister.Close, b.shareCoordinator.Close)
 }

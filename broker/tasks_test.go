@@ -20,8 +20,8 @@ func TestDynamicTasksFollowConfig(t *testing.T) {
 	const active, failing = "minikafka_task_active{lock=job}", "minikafka_health_problems{code=task_failing}"
 	events := make(chan string, 10)
 	// Any dynamic config can control a task: this one runs while max.connections is below 1000.
-	b := startHTTPBroker(t, broker.Options{DynamicTasks: func(v *config.Values) []broker.Task {
-		limit := config.Get(v, config.MaxConnections)
+	b := startHTTPBroker(t, broker.Options{Tasks: func(c broker.TaskConfig) []broker.Task {
+		limit := config.Get(c.Values, config.MaxConnections)
 		if limit >= 1000 {
 			return nil
 		}
@@ -67,5 +67,10 @@ func scrapeTaskMetrics(t *testing.T) map[string]float64 {
 		env.SetMetrics(all)
 		return nil
 	}
-	return scrapeMetrics(t, startHTTPBroker(t, broker.Options{Tasks: []broker.Task{{Name: "all", Run: run}}}, "minikafka.http.listeners=127.0.0.1:0"))
+	return scrapeMetrics(t, startHTTPBroker(t, broker.Options{Tasks: fixedTasks(broker.Task{Name: "all", BlocksStartup: true, Run: run})}, "minikafka.http.listeners=127.0.0.1:0"))
+}
+
+// fixedTasks returns a hook that enables tasks regardless of the configuration.
+func fixedTasks(tasks ...broker.Task) broker.TaskHook {
+	return func(broker.TaskConfig) []broker.Task { return tasks }
 }

@@ -1,4 +1,4 @@
-package server
+package brokertasks
 
 import (
 	"context"
@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"minikafka/admin/apply"
+	"minikafka/admin/task"
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/lock"
 	"minikafka/security"
 )
 
 const (
-	// applyEnv is a short name for the variable that sets minikafka.apply.source.
-	applyEnv = "MINIKAFKA_APPLY"
 	// applyStatusFile, in each log directory, exists once the node has applied a state file. It
 	// contains applyDone once the running process has. `minikafka health` reads it, because it has
 	// no credentials for a request and the HTTP port is optional.
@@ -43,22 +43,32 @@ func applySources(ctx context.Context, v *config.Values) (*apply.Sources, error)
 	return sources, nil
 }
 
-// brokerTasks returns the background tasks that v configures. Call it before the broker starts.
-func brokerTasks(ctx context.Context, v *config.Values) ([]broker.Task, error) {
+// CheckApplySource returns an error if minikafka.apply.source is invalid. An unreachable
+// configuration center is not an error.
+func CheckApplySource(ctx context.Context, v *config.Values) error {
+	_, err := applySources(ctx, v)
+	return err
+}
+
+// applyTasks returns the task for minikafka.apply.source, if that is set, and marks the state file
+// as not yet applied by this process.
+func applyTasks(ctx context.Context, v *config.Values) ([]broker.Task, error) {
 	sources, err := applySources(ctx, v)
 	if sources == nil {
 		return nil, err
 	}
-	task := &applyTask{config: v, sources: sources}
+	t := &applyTask{config: v, sources: sources}
 	for _, path := range applyStatusPaths(v) {
 		if os.Truncate(path, 0) == nil {
-			task.appliedBefore = true
+			t.appliedBefore = true
 		}
 	}
-	if err != nil && !task.appliedBefore {
+	if err != nil && !t.appliedBefore {
 		return nil, err
 	}
-	return []broker.Task{{Name: "apply", Run: task.run}}, nil
+	blocking := clientTask("apply", "", t.run)
+	blocking.BlocksStartup = true
+	return []broker.Task{blocking}, nil
 }
 
 func applyStatusPaths(v *config.Values) (paths []string) {
@@ -68,16 +78,16 @@ func applyStatusPaths(v *config.Values) (paths []string) {
 	return paths
 }
 
-// hasAppliedBefore reports whether any process has applied a state file on this node.
-func hasAppliedBefore(v *config.Values) bool {
+// HasAppliedBefore reports whether any process has applied a state file on this node.
+func HasAppliedBefore(v *config.Values) bool {
 	return slices.ContainsFunc(applyStatusPaths(v), func(path string) bool {
 		_, err := os.Stat(path)
 		return err == nil
 	})
 }
 
-// checkApplied returns an error if the running broker has yet to apply its state file.
-func checkApplied(v *config.Values) error {
+// CheckApplied returns an error if the running broker has yet to apply its state file.
+func CheckApplied(v *config.Values) error {
 	if len(config.Get(v, config.ApplySource)) == 0 || !config.IsBroker(v) {
 		return nil
 	}
@@ -99,19 +109,16 @@ type applyTask struct {
 	lastDeferred  string // The deferred change that was logged last.
 }
 
-func (t *applyTask) run(ctx context.Context, env *broker.TaskEnv) error {
-	reconciler, closeClient, err := apply.Dial(env.Address, env.Dial, apply.Options{
+func (t *applyTask) run(ctx context.Context, env *broker.TaskEnv, cluster *task.Env) error {
+	reconciler := apply.NewReconciler(cluster.Client, apply.Options{
 		Prune: config.Get(t.config, config.ApplyPrune), AllowDataLoss: config.Get(t.config, config.ApplyAllowDataLoss),
 		DataLossHint: config.ApplyAllowDataLoss.Name() + "=true", Caller: interBrokerCaller(t.config),
 		// With fewer brokers, the lock's topics would be missing or have too few replicas.
-		MinBrokers:  int(config.Get(t.config, config.OffsetsTopicReplicationFactor)),
-		OnLockWait:  func() { env.Logger.Info("waiting for a lock", "lock", apply.LockName) },
-		LockTimeout: apply.WatchLockTimeout,
+		MinBrokers:   int(config.Get(t.config, config.OffsetsTopicReplicationFactor)),
+		OnLockWait:   func() { env.Logger.Info("waiting for a lock", "lock", apply.LockName) },
+		LockTimeout:  apply.WatchLockTimeout,
+		LockClientID: lock.ProcessClientID("minikafka-apply"),
 	})
-	if err != nil {
-		return err
-	}
-	defer closeClient()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// startup receives the outcome of each round until the broker has started.
@@ -131,11 +138,11 @@ func (t *applyTask) run(ctx context.Context, env *broker.TaskEnv) error {
 			return config.Get(t.config, config.ApplyIntervalMs)
 		})
 	}()
-	err = t.awaitStartup(ctx, startup)
+	err := t.awaitStartup(ctx, startup)
 	if close(started); err != nil {
 		cancel()
 	} else {
-		if checkApplied(t.config) != nil {
+		if CheckApplied(t.config) != nil {
 			env.Logger.Warn("starting before the state file is applied; retrying in the background")
 		}
 		env.Started()
@@ -180,7 +187,7 @@ func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err e
 	}
 	t.lastDeferred = deferred
 	// The status is checked every time, because a failed start of a second process also resets it.
-	if err == nil && checkApplied(t.config) != nil {
+	if err == nil && CheckApplied(t.config) != nil {
 		// One directory suffices, because the others may have failed.
 		for _, path := range applyStatusPaths(t.config) {
 			if err = os.WriteFile(path, []byte(applyDone), 0o644); err == nil { //nolint:gosec // the health check may run as another user

@@ -1,4 +1,4 @@
-package server
+package brokertasks
 
 import (
 	"context"
@@ -33,13 +33,8 @@ func balanceTasks(v *config.Values) []broker.Task {
 	if min(config.Get(v, config.LeaderReplicationThrottledRate), config.Get(v, config.FollowerReplicationThrottledRate)) == math.MaxInt64 {
 		return nil
 	}
-	return []broker.Task{{Name: "throttle-cleanup", Run: func(ctx context.Context, env *broker.TaskEnv) error {
-		client, err := task.Dial("throttle-cleanup", env.Address, env.Dial)
-		if err != nil {
-			return err
-		}
-		defer client.Close()
-		holder := fmt.Sprintf("broker %d", config.Get(v, config.NodeID))
-		return balance.New(client).RemoveLeftovers(ctx, task.NewEnv(client, env.Logger), holder)
-	}}}
+	cleanup := func(ctx context.Context, _ *broker.TaskEnv, env *task.Env) error {
+		return balance.New(env.Client).RemoveLeftovers(ctx, env, lockHolder(v))
+	}
+	return []broker.Task{clientTask("throttle-cleanup", "", cleanup)}
 }

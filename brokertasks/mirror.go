@@ -1,4 +1,4 @@
-package server
+package brokertasks
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 	"minikafka/internal/mirrorspec"
 )
 
-// mirrorTask returns the sync task of a mirror. It implements broker.Options.MirrorTask.
+// mirrorTask returns the sync task of a mirror.
 func mirrorTask(name, definition, secret string) broker.Task {
 	return lockedTask(health.MirrorTaskPrefix+name, definition+secret, func(ctx context.Context, env *task.Env) error {
 		def, defErr := mirrorspec.ParseMirror(definition)

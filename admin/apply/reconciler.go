@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -94,18 +93,6 @@ type Reconciler struct {
 // NewReconciler returns a Reconciler that uses client. The caller closes client.
 func NewReconciler(client *kgo.Client, opts Options) *Reconciler {
 	return &Reconciler{client: client, opts: opts, written: map[string]config.Password{}}
-}
-
-// Dial returns a Reconciler with a client of its own, and a function that closes the client. dial
-// must return connections that need no further TLS or SASL handshake.
-func Dial(address string, dial func(ctx context.Context, network, address string) (net.Conn, error), opts Options) (*Reconciler, func(), error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.ClientID("minikafka-apply"),
-		kgo.DisableClientMetrics(), kgo.MetadataMinAge(100*time.Millisecond))
-	if err != nil {
-		return nil, nil, err
-	}
-	opts.LockClientID = lock.ProcessClientID("minikafka-apply")
-	return NewReconciler(client, opts), client.Close, nil
 }
 
 func (r *Reconciler) readPlan(ctx context.Context, spec *Spec) (*plan, *snapshot, error) {

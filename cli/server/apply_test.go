@@ -18,6 +18,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/broker"
+	"minikafka/brokertasks"
 	"minikafka/config"
 	"minikafka/health"
 )
@@ -156,12 +157,15 @@ func TestBrokerAppliesStateFileThroughUnreachableAdvertisedAddress(t *testing.T)
 	require.NoError(t, f.run(func() { require.NoError(t, f.probe()) }))
 }
 
+// applyStatusFile is the file in which package brokertasks records that a state file is applied.
+const applyStatusFile = ".minikafka_apply"
+
 func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
 	dir, address := t.TempDir(), freePort(t)
 	overrides := []string{"listeners=PLAINTEXT://" + address, "advertised.listeners=PLAINTEXT://" + address}
 	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(dir), Overrides: overrides})
 	require.NoError(t, err)
-	tasks, err := brokerTasks(t.Context(), v)
+	tasks, err := brokertasks.New(t.Context(), v)
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{Config: v, Tasks: tasks})
 	require.NoError(t, err)
@@ -173,7 +177,7 @@ func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
 	require.Eventually(t, func() bool { // The goroutines of earlier tests may still be exiting.
 		stacks := make([]byte, 8<<20)
 		text := string(stacks[:runtime.Stack(stacks, true)])
-		return !slices.ContainsFunc([]string{"admin/apply", "applyTask", "startTasks"}, func(name string) bool { return strings.Contains(text, name) })
+		return !slices.ContainsFunc([]string{"admin/apply", "minikafka/brokertasks", "broker/internal/tasks"}, func(name string) bool { return strings.Contains(text, name) })
 	}, 30*time.Second, 20*time.Millisecond)
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	require.NoError(t, err)
@@ -187,5 +191,5 @@ func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
 	require.NoError(t, err)
 	embedded, err := broker.New(broker.Options{Config: v})
 	require.NoError(t, err)
-	require.ErrorContains(t, embedded.Start(t.Context()), "minikafka.apply.source needs the minikafka command")
+	require.ErrorContains(t, embedded.Start(t.Context()), "minikafka.apply.source needs a background task")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/brokertasks"
 	"minikafka/config"
 )
 
@@ -50,7 +51,7 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 		err = broker.CheckConfig(values)
 	}
 	if err == nil {
-		if _, err = applySources(context.Background(), values); err != nil && hasAppliedBefore(values) {
+		if err = brokertasks.CheckApplySource(context.Background(), values); err != nil && brokertasks.HasAppliedBefore(values) {
 			return errors.Join(err, fmt.Errorf("this node would start with %s, because it has applied a state file before, "+
 				"but fail its health check until the source is corrected", s.config))
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/brokertasks"
 	"minikafka/config"
 )
 
@@ -106,9 +107,9 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 		}
 		o := broker.Options{
 			Config: values, Logger: nodeLog.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log),
-			DynamicTasks: dynamicTasks, MirrorTask: mirrorTask, Fatal: func(error) { os.Exit(1) },
+			Fatal: func(error) { os.Exit(1) },
 		}
-		if o.Tasks, err = brokerTasks(ctx, values); err != nil {
+		if o.Tasks, err = brokertasks.New(ctx, values); err != nil {
 			return err
 		}
 		if config.Get(values, config.HTTPTestAPIEnable) {

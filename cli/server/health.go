@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/brokertasks"
 	"minikafka/config"
 	"minikafka/protocol"
 )
@@ -74,10 +75,10 @@ func (s *serverFlags) readHealthConfig() (*config.Values, error) {
 	return v, err
 }
 
-// checkAppliedInLogDirs is like checkApplied, but its error also covers the case that v names other
-// log directories than those of the running broker.
+// checkAppliedInLogDirs is like brokertasks.CheckApplied, but its error also covers the case that v
+// names other log directories than those of the running broker.
 func checkAppliedInLogDirs(v *config.Values) error {
-	err := checkApplied(v)
+	err := brokertasks.CheckApplied(v)
 	if err == nil {
 		return nil
 	}

@@ -68,6 +68,6 @@ func TestHealthNamesLogDirectoryThatLacksApplyStatus(t *testing.T) {
 	require.ErrorContains(t, checkAppliedInLogDirs(v), "found no log directory at "+dir+"; use the broker's --data-dir")
 	writeFile(t, dir, "meta.properties", "version=1")
 	require.ErrorContains(t, checkAppliedInLogDirs(v), "has not been applied yet")
-	writeFile(t, dir, applyStatusFile, applyDone)
+	writeFile(t, dir, applyStatusFile, "applied\n")
 	require.NoError(t, checkAppliedInLogDirs(v))
 }

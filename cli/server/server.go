@@ -22,6 +22,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/broker"
+	"minikafka/brokertasks"
 	"minikafka/config"
 )
 
@@ -35,6 +36,9 @@ const featuresEnv = "MINIKAFKA_FEATURES"
 // defaultHTTPAddr is the HTTP address of a broker started without a config file. It is skipped if
 // the port is in use.
 const defaultHTTPAddr = "127.0.0.1:8080"
+
+// applyEnv is a short name for the variable that sets minikafka.apply.source.
+const applyEnv = "MINIKAFKA_APPLY"
 
 // serverFlags holds the flags and defaults shared by all commands that run a broker.
 type serverFlags struct {
@@ -90,7 +94,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		return err
 	}
 	s.logContainerMounts(log, values)
-	tasks, err := brokerTasks(ctx, values)
+	tasks, err := brokertasks.New(ctx, values)
 	if err != nil {
 		return err
 	}
@@ -121,8 +125,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	}
 	options := broker.Options{
 		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Features: features, Topics: topics, Users: users,
-		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log), Tasks: tasks, DynamicTasks: dynamicTasks,
-		MirrorTask: mirrorTask,
+		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log), Tasks: tasks,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
 		Fatal: func(error) { os.Exit(1) },

@@ -1,88 +1,186 @@
-package broker
+// Package dynamicconfig owns a node's current configuration. It validates and applies dynamic broker
+// configs from the metadata log, and changed values from config providers. It corresponds to Apache
+// Kafka's DynamicBrokerConfig.
+package dynamicconfig
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
+	"sync/atomic"
 
 	"minikafka/broker/internal/network"
+	"minikafka/broker/internal/tasks"
 	"minikafka/config"
+	"minikafka/health"
 	"minikafka/metadata"
 )
 
-// applyDynamicConfig is a metadata.Subscriber that applies changes to dynamic broker configs.
-func (b *Broker) applyDynamicConfig(image *metadata.Image, delta *metadata.Delta) {
-	perBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.nodeID))}
+// Options configures a Manager.
+type Options struct {
+	NodeID int32
+	// Config is the node's static configuration.
+	Config *config.Values
+	// RejectTaskConfigs is true on a broker that has no task hook. See tasks.Config.RequiringTasks.
+	RejectTaskConfigs bool
+	// OnChange is called after each change, once Load returns the new configuration. The calls do not
+	// overlap, and they block metadata updates.
+	OnChange func()
+	Logger   *slog.Logger
+}
+
+// Manager holds the node's configuration with the dynamic broker configs applied. Its methods are
+// safe for concurrent use.
+type Manager struct {
+	opts    Options
+	network *network.Server
+
+	mu            sync.Mutex // Serializes changes of currentConfig.
+	currentConfig atomic.Pointer[config.Values]
+	// clusterConfigs holds the stored cluster-wide configs, which include the mirrors.
+	clusterConfigs atomic.Pointer[map[string]string]
+	unapplied      atomic.Int64
+}
+
+// NewManager returns a Manager whose current configuration is the static one.
+func NewManager(opts Options) *Manager {
+	m := &Manager{opts: opts}
+	m.currentConfig.Store(opts.Config)
+	m.clusterConfigs.Store(new(map[string]string))
+	return m
+}
+
+// SetNetwork sets the server whose listeners the Manager validates and reconfigures. It must be
+// called before Apply and Validate. It is separate from NewManager because the server needs Load.
+func (m *Manager) SetNetwork(server *network.Server) { m.network = server }
+
+// Load returns the current configuration.
+func (m *Manager) Load() *config.Values { return m.currentConfig.Load() }
+
+// TaskConfig returns the current configuration together with the cluster's mirrors.
+func (m *Manager) TaskConfig() tasks.Config {
+	return tasks.NewConfig(m.Load(), *m.clusterConfigs.Load())
+}
+
+// Unapplied returns the number of stored dynamic configs and listeners that are not in effect.
+func (m *Manager) Unapplied() int64 { return m.unapplied.Load() }
+
+// CheckHealth adds the number of unapplied configs to n.
+func (m *Manager) CheckHealth(n *health.Node) { n.UnappliedConfigs = int(m.Unapplied()) }
+
+// CheckStatic returns an error if the static configuration enables a feature that cannot run.
+func (m *Manager) CheckStatic() error {
+	if names := m.configsLackingTasks(tasks.Config{Values: m.opts.Config}); len(names) > 0 {
+		return tasks.NoHookError(names[0])
+	}
+	return nil
+}
+
+// configsLackingTasks returns the configs of c that have no effect because the broker has no task
+// hook.
+func (m *Manager) configsLackingTasks(c tasks.Config) []string {
+	if !m.opts.RejectTaskConfigs {
+		return nil
+	}
+	return c.RequiringTasks()
+}
+
+// Apply is a metadata.Subscriber that applies changes to dynamic broker configs.
+func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
+	perBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(m.opts.NodeID))}
 	clusterDefault := metadata.Resource{Type: metadata.ResourceBroker}
 	_, changed := delta.Configs[perBroker]
 	if _, ok := delta.Configs[clusterDefault]; !ok && !changed {
 		return
 	}
-	b.configMu.Lock()
-	defer b.configMu.Unlock()
-	b.tasks.clusterConfigs.Store(new(image.Configs(clusterDefault)))
-	previous := b.currentConfig.Load()
-	v := previous.ApplyStored(image.Configs(perBroker), image.Configs(clusterDefault), b.network.CheckStored)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.clusterConfigs.Store(new(image.Configs(clusterDefault)))
+	previous := m.currentConfig.Load()
+	v := previous.ApplyStored(image.Configs(perBroker), image.Configs(clusterDefault), m.network.CheckStored)
 	for _, f := range v.IgnoredDynamic() {
-		b.opts.Logger.Error("ignoring stored dynamic config; correct or delete it", "name", f.Name, "reason", f.Reason)
+		m.opts.Logger.Error("ignoring stored dynamic config; correct or delete it", "name", f.Name, "reason", f.Reason)
 	}
-	if static, n := config.Get(b.opts.Config, config.MinInsyncReplicas), config.Get(v, config.MinInsyncReplicas); n < static &&
+	if static, n := config.Get(m.opts.Config, config.MinInsyncReplicas), config.Get(v, config.MinInsyncReplicas); n < static &&
 		n != config.Get(previous, config.MinInsyncReplicas) {
-		b.opts.Logger.Warn("a dynamic min.insync.replicas overrides this node's higher static value; a new cluster takes it from the controller",
+		m.opts.Logger.Warn("a dynamic min.insync.replicas overrides this node's higher static value; a new cluster takes it from the controller",
 			"static", static, "dynamic", n)
 	}
-	b.applyConfig(v)
+	m.applyConfig(v)
 }
 
-// applyConfig makes v the current configuration. The caller must hold configMu.
-func (b *Broker) applyConfig(v *config.Values) {
-	b.currentConfig.Store(v)
-	b.store.SetCleanerConfig(cleanerConfig(v))
-	b.store.SetScrubConfig(scrubConfig(v))
-	if l := b.lifecycle.Load(); l != nil {
-		l.RefreshCordonedDirs()
-	}
-	failed := b.network.Reconfigure()
+// applyConfig makes v the current configuration. The caller must hold mu.
+func (m *Manager) applyConfig(v *config.Values) {
+	m.currentConfig.Store(v)
+	m.opts.OnChange()
+	failed := m.network.Reconfigure()
 	for _, err := range failed {
-		b.opts.Logger.Error("failed to open listener; correct or delete the dynamic listeners config", "error", err)
+		m.opts.Logger.Error("failed to open listener; correct or delete the dynamic listeners config", "error", err)
 	}
-	b.unappliedConfigs.Store(int64(len(v.IgnoredDynamic()) + len(failed)))
-	b.updateDynamicTasks()
+	// Another broker, or an earlier process with a task hook, may have accepted these configs.
+	lackingTasks := m.configsLackingTasks(m.TaskConfig())
+	for _, name := range lackingTasks {
+		m.opts.Logger.Error("ignoring stored dynamic config", "name", name, "reason", tasks.NoHookError(name))
+	}
+	m.unapplied.Store(int64(len(v.IgnoredDynamic()) + len(failed) + len(lackingTasks)))
 }
 
-// validateDynamicConfig checks a proposed configuration against this node's files, ports and peers.
+// Validate checks a proposed configuration against this node's files, ports and peers.
 // touched names the configs in the request.
-func (b *Broker) validateDynamicConfig(next *config.Values, touched []string, image *metadata.Image) error {
+func (m *Manager) Validate(next *config.Values, touched []string, image *metadata.Image) error {
+	if err := m.checkTaskConfigs(next, touched, image); err != nil {
+		return err
+	}
 	if slices.Contains(touched, config.CordonedLogDirs.Name()) {
 		if err := checkCordonedDirs(next); err != nil {
 			return err
 		}
 	}
 	if slices.Contains(touched, config.MaxConnectionsPerIPOverrides.Name()) {
-		if err := network.CheckIPLimitOverrides(context.Background(), b.currentConfig.Load(), next, nodeHosts(next, image)); err != nil {
+		if err := network.CheckIPLimitOverrides(context.Background(), m.currentConfig.Load(), next, nodeHosts(next, image)); err != nil {
 			return err
 		}
 	}
-	if !slices.ContainsFunc(touched, config.IsListenerSetting) && !config.ListenerSettingsDiffer(b.currentConfig.Load(), next) {
+	if !slices.ContainsFunc(touched, config.IsListenerSetting) && !config.ListenerSettingsDiffer(m.currentConfig.Load(), next) {
 		return nil
 	}
 	// Each probe has its own timeout.
-	return b.network.ValidateChange(context.Background(), next, touched, func(listener string) (addresses []string) {
+	return m.network.ValidateChange(context.Background(), next, touched, func(listener string) (addresses []string) {
 		if listener == config.ControllerListener(next) {
 			return config.QuorumServers(next)
 		}
 		for peer := range image.Brokers() {
 			for _, e := range peer.Endpoints {
-				if e.Name == listener && peer.ID != b.nodeID && !peer.Fenced {
+				if e.Name == listener && peer.ID != m.opts.NodeID && !peer.Fenced {
 					addresses = append(addresses, net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))))
 				}
 			}
 		}
 		return addresses
 	})
+}
+
+// checkTaskConfigs returns an error if a request enables a feature for which the broker has no task.
+// A stored mirror can still be changed and deleted, so that an operator can remove it.
+func (m *Manager) checkTaskConfigs(next *config.Values, touched []string, image *metadata.Image) error {
+	stored := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})
+	added := map[string]string{}
+	for _, name := range touched {
+		if _, exists := stored[name]; !exists {
+			added[name] = ""
+		}
+	}
+	for _, name := range m.configsLackingTasks(tasks.NewConfig(next, added)) {
+		if slices.Contains(touched, name) {
+			return tasks.NoHookError(name)
+		}
+	}
+	return nil
 }
 
 // nodeHosts returns the distinct hosts of the registered brokers and the configured controllers.

@@ -1,4 +1,4 @@
-package broker
+package dynamicconfig
 
 import (
 	"context"
@@ -10,19 +10,24 @@ import (
 
 	"minikafka/broker/internal/metrics"
 	"minikafka/config"
+	"minikafka/health"
 	"minikafka/internal/clock"
+	"minikafka/metadata"
 )
 
 // reloadErrorLogInterval is the minimum interval between the log lines of the same failure.
 const reloadErrorLogInterval = time.Minute
 
-// configReloader periodically applies the changed values of config providers (ADR 0022). After a
-// failure, the node keeps its last good configuration.
-type configReloader struct {
-	broker *Broker
-	clock  clock.Clock
-	status atomic.Pointer[metrics.ConfigReload]
-	stop   func() // Nil until start.
+// Reloader periodically applies the changed values of config providers (ADR 0022). After a failure,
+// the node keeps its last good configuration. A nil Reloader is valid and does nothing.
+type Reloader struct {
+	manager *Manager
+	clock   clock.Clock
+	status  atomic.Pointer[metrics.ConfigReload]
+
+	// Start sets these fields.
+	image    func() *metadata.Image
+	onReload func()
 
 	// Only the reload goroutine uses these fields.
 	restartRequired []string
@@ -31,36 +36,42 @@ type configReloader struct {
 	lastError       string // The error that was logged last, without digits.
 }
 
-// newConfigReloader returns nil if reloading is disabled or no config can change.
-func newConfigReloader(b *Broker) *configReloader {
-	if !b.opts.Config.IsReloadable() || config.Get(b.opts.Config, config.ReloadMs) == 0 {
+// NewReloader returns nil if reloading is disabled or no config can change.
+func NewReloader(m *Manager, c clock.Clock) *Reloader {
+	if !m.opts.Config.IsReloadable() || config.Get(m.opts.Config, config.ReloadMs) == 0 {
 		return nil
 	}
-	r := &configReloader{broker: b, clock: clock.WithoutOffset(b.opts.Clock)}
+	r := &Reloader{manager: m, clock: clock.WithoutOffset(c)}
 	r.status.Store(&metrics.ConfigReload{LastSuccess: r.clock.Now()})
 	return r
 }
 
-// currentStatus returns the result of the reloads so far, or nil if r is nil.
-func (r *configReloader) currentStatus() *metrics.ConfigReload {
+// Status returns the result of the reloads so far, or nil if r is nil.
+func (r *Reloader) Status() *metrics.ConfigReload {
 	if r == nil {
 		return nil
 	}
 	return r.status.Load()
 }
 
-// start starts the reload goroutine. It does nothing if r is nil.
-func (r *configReloader) start() {
-	if r == nil {
-		return
+// CheckHealth adds a failing reload to n.
+func (r *Reloader) CheckHealth(n *health.Node) {
+	if status := r.Status(); status != nil {
+		n.ReloadFailingSince = status.FailingSince
 	}
-	interval := config.Get(r.broker.opts.Config, config.ReloadMs)
+}
+
+// Start starts the reload goroutine and returns a function that stops it. onReload is called after
+// Options.OnChange for changes that come from a provider, of which metadata subscribers do not learn.
+func (r *Reloader) Start(image func() *metadata.Image, onReload func()) (stop func()) {
+	if r == nil {
+		return func() {}
+	}
+	r.image = image
+	r.onReload = onReload
+	interval := config.Get(r.manager.opts.Config, config.ReloadMs)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	r.stop = func() {
-		cancel()
-		<-done
-	}
 	go func() {
 		defer close(done)
 		timer := r.clock.NewTimer(interval)
@@ -76,34 +87,31 @@ func (r *configReloader) start() {
 			}
 		}
 	}()
-}
-
-// close stops the reload goroutine, if there is one, and waits for it.
-func (r *configReloader) close() {
-	if r != nil && r.stop != nil {
-		r.stop()
+	return func() {
+		cancel()
+		<-done
 	}
 }
 
 // reload applies either all changed values that need no restart, or none.
-func (r *configReloader) reload(ctx context.Context) (restartRequired []string, err error) {
-	b := r.broker
-	reloaded, err := b.currentConfig.Load().Reload(ctx)
+func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err error) {
+	m := r.manager
+	reloaded, err := m.currentConfig.Load().Reload(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// Validation may wait for other nodes, so it must not block metadata updates by holding configMu.
+	// Validation may wait for other nodes, so it must not block metadata updates by holding m.mu.
 	// It is repeated if a dynamic update intervenes.
 	for ctx.Err() == nil {
-		current := b.currentConfig.Load()
+		current := m.currentConfig.Load()
 		change, err := current.WithReloaded(reloaded)
 		if err != nil || len(change.Changed) == 0 {
 			return change.RestartRequired, err
 		}
-		if err := b.validateDynamicConfig(change.Next, change.Changed, b.cluster.Image()); err != nil {
+		if err := m.Validate(change.Next, change.Changed, r.image()); err != nil {
 			return nil, change.Next.RedactError(err)
 		}
-		if b.swapConfig(current, change.Next) {
+		if r.swapConfig(current, change.Next) {
 			r.logChange(current, change)
 			return change.RestartRequired, nil
 		}
@@ -112,8 +120,8 @@ func (r *configReloader) reload(ctx context.Context) (restartRequired []string, 
 }
 
 // logChange logs a change that was applied to previous.
-func (r *configReloader) logChange(previous *config.Values, change config.StaticChange) {
-	log := r.broker.opts.Logger
+func (r *Reloader) logChange(previous *config.Values, change config.StaticChange) {
+	log := r.manager.opts.Logger
 	for _, c := range previous.DataLossChanges(change.Next) {
 		log.Warn("config providers changed a topic default in a way that can delete records", "name", c.TopicConfig, "from", c.From, "to", c.To)
 	}
@@ -124,22 +132,21 @@ func (r *configReloader) logChange(previous *config.Values, change config.Static
 }
 
 // swapConfig applies next and returns true if the configuration is still current.
-func (b *Broker) swapConfig(current, next *config.Values) bool {
-	b.configMu.Lock()
-	defer b.configMu.Unlock()
-	if b.currentConfig.Load() != current {
+func (r *Reloader) swapConfig(current, next *config.Values) bool {
+	m := r.manager
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.currentConfig.Load() != current {
 		return false
 	}
-	b.applyConfig(next)
-	if b.partitions != nil {
-		b.partitions.Reconfigure()
-	}
+	m.applyConfig(next)
+	r.onReload()
 	return true
 }
 
 // recordResult logs the result of a reload and then publishes it to metrics and health.
-func (r *configReloader) recordResult(restartRequired []string, err error) {
-	log, now, status := r.broker.opts.Logger, r.clock.Now(), *r.status.Load()
+func (r *Reloader) recordResult(restartRequired []string, err error) {
+	log, now, status := r.manager.opts.Logger, r.clock.Now(), *r.status.Load()
 	defer r.status.Store(&status)
 	if err != nil {
 		status.Errors++

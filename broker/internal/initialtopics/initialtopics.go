@@ -1,7 +1,9 @@
-package broker
+// Package initialtopics creates the topics that a broker is configured to have at startup.
+package initialtopics
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -24,15 +26,22 @@ const (
 	maxCreateTopicsAttempts = 120
 )
 
-// createInitialTopics creates Options.Topics before the broker reports that it has started. Topics
-// that need more brokers are retried in the background.
-func (b *Broker) createInitialTopics(ctx context.Context) {
-	missing := b.tryCreateTopics(ctx, b.opts.Topics)
+// Creator creates topics through the active controller.
+type Creator struct {
+	// Request sends a request to the active controller.
+	Request func(context.Context, kmsg.Request) (kmsg.Response, error)
+	Logger  *slog.Logger
+}
+
+// Create creates the topics that do not exist. Topics that need more brokers are retried in the
+// background for a minute, or until stopped is closed.
+func (c Creator) Create(ctx context.Context, topics []Topic, stopped <-chan struct{}) {
+	missing := c.TryCreate(ctx, topics)
 	if len(missing) == 0 {
 		return
 	}
-	b.opts.Logger.Info("waiting for more brokers to create initial topics", "topics", len(missing))
-	stopped, backgroundCtx := b.lifecycle.Load().Done(), context.WithoutCancel(ctx)
+	c.Logger.Info("waiting for more brokers to create initial topics", "topics", len(missing))
+	backgroundCtx := context.WithoutCancel(ctx)
 	go func() {
 		for attempt := 1; len(missing) > 0 && attempt < maxCreateTopicsAttempts; attempt++ {
 			select {
@@ -40,16 +49,16 @@ func (b *Broker) createInitialTopics(ctx context.Context) {
 			case <-stopped:
 				return
 			}
-			missing = b.tryCreateTopics(backgroundCtx, missing)
+			missing = c.TryCreate(backgroundCtx, missing)
 		}
 		for _, t := range missing {
-			b.opts.Logger.Error("failed to create initial topic: replication factor exceeds the number of brokers", "topic", t.Name, "replicas", t.Replicas)
+			c.Logger.Error("failed to create initial topic: replication factor exceeds the number of brokers", "topic", t.Name, "replicas", t.Replicas)
 		}
 	}()
 }
 
-// tryCreateTopics creates topics and returns those that need more brokers. It logs other errors.
-func (b *Broker) tryCreateTopics(ctx context.Context, topics []Topic) (missing []Topic) {
+// TryCreate creates topics and returns those that need more brokers. It logs other errors.
+func (c Creator) TryCreate(ctx context.Context, topics []Topic) (missing []Topic) {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -65,9 +74,9 @@ func (b *Broker) tryCreateTopics(ctx context.Context, topics []Topic) (missing [
 		}
 		req.Topics = append(req.Topics, entry)
 	}
-	resp, err := b.cluster.Request(ctx, req)
+	resp, err := c.Request(ctx, req)
 	if err != nil {
-		b.opts.Logger.Error("failed to create initial topics", "error", err)
+		c.Logger.Error("failed to create initial topics", "error", err)
 		return nil
 	}
 	for _, result := range resp.(*kmsg.CreateTopicsResponse).Topics {
@@ -80,7 +89,7 @@ func (b *Broker) tryCreateTopics(ctx context.Context, topics []Topic) (missing [
 			if result.ErrorMessage != nil {
 				message = *result.ErrorMessage
 			}
-			b.opts.Logger.Error("failed to create initial topic", "topic", result.Topic, "error", kerr.ErrorForCode(result.ErrorCode), "reason", message)
+			c.Logger.Error("failed to create initial topic", "topic", result.Topic, "error", kerr.ErrorForCode(result.ErrorCode), "reason", message)
 		}
 	}
 	return missing

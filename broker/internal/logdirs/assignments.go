@@ -1,7 +1,8 @@
-package broker
+package logdirs
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/clock"
 	"minikafka/metadata"
 	"minikafka/replication"
 )
@@ -16,18 +18,41 @@ import (
 // maxAssignmentsPerRequest limits the partitions in one AssignReplicasToDirs request.
 const maxAssignmentsPerRequest = 10_000
 
-// sendDirAssignments reports the log directories of local replicas to the controller (KIP-858).
+// AssignmentOptions configures an AssignmentsManager.
+type AssignmentOptions struct {
+	NodeID int32
+	// Request sends a request to the active controller.
+	Request func(context.Context, kmsg.Request) (kmsg.Response, error)
+	// BrokerEpoch returns the current broker epoch, or -1 before registration.
+	BrokerEpoch func() int64
+	Clock       clock.Clock
+	Logger      *slog.Logger
+}
+
+// AssignmentsManager reports the log directories of local replicas to the controller (KIP-858), like
+// Apache Kafka's class of the same name. Its methods are safe for concurrent use.
+type AssignmentsManager struct {
+	opts    AssignmentOptions
+	pending pendingDirAssignments
+}
+
+// NewAssignmentsManager returns an AssignmentsManager. It has no goroutine of its own.
+func NewAssignmentsManager(opts AssignmentOptions) *AssignmentsManager {
+	return &AssignmentsManager{opts: opts}
+}
+
+// Send reports assignments to the controller, without retrying.
 // epoch is the broker epoch of the latest registration, which may be the previous incarnation's.
-func (b *Broker) sendDirAssignments(ctx context.Context, epoch int64, assignments []replication.DirAssignment) error {
+func (m *AssignmentsManager) Send(ctx context.Context, epoch int64, assignments []replication.DirAssignment) error {
 	for part := range slices.Chunk(assignments, maxAssignmentsPerRequest) {
-		if err := b.sendDirAssignmentBatch(ctx, epoch, part); err != nil {
+		if err := m.sendBatch(ctx, epoch, part); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assignments []replication.DirAssignment) error {
+func (m *AssignmentsManager) sendBatch(ctx context.Context, epoch int64, assignments []replication.DirAssignment) error {
 	type topic struct{ directory, id metadata.UUID }
 	partitions := map[topic][]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}
 	for _, p := range assignments {
@@ -35,13 +60,13 @@ func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assign
 		partitions[key] = append(partitions[key], kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{Partition: p.Partition})
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
-	req.BrokerID, req.BrokerEpoch = b.nodeID, epoch
+	req.BrokerID, req.BrokerEpoch = m.opts.NodeID, epoch
 	for key, list := range partitions {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID: key.directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: key.id, Partitions: list}},
 		})
 	}
-	resp, err := b.cluster.Request(ctx, req)
+	resp, err := m.opts.Request(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -49,7 +74,7 @@ func (b *Broker) sendDirAssignmentBatch(ctx context.Context, epoch int64, assign
 }
 
 // pendingDirAssignments holds the directory assignments that the controller has not acknowledged
-// yet, like Apache Kafka's AssignmentsManager. The zero value is ready to use.
+// yet. The zero value is ready to use.
 type pendingDirAssignments struct {
 	mu sync.Mutex
 	// dirs maps each partition to the ID of its latest log directory. The keys leave their
@@ -102,24 +127,24 @@ func (d *pendingDirAssignments) acknowledge(assignments []replication.DirAssignm
 // dirAssignmentBackoff is the delay before a failed AssignReplicasToDirs request is retried.
 const dirAssignmentBackoff = 5 * time.Second
 
-// onDirsAssigned reports the directories of new logs, or the loss of a log, to the controller. It
+// OnDirsAssigned reports the directories of new logs, or the loss of a log, to the controller. It
 // retries until ctx is done, because on a directory failure the controller moves leadership only
 // for the partitions it knows to be in that directory.
-func (b *Broker) onDirsAssigned(ctx context.Context, assignments []replication.DirAssignment) {
-	if !b.dirAssignments.add(assignments) {
+func (m *AssignmentsManager) OnDirsAssigned(ctx context.Context, assignments []replication.DirAssignment) {
+	if !m.pending.add(assignments) {
 		return
 	}
-	for assignments = b.dirAssignments.nextBatch(); len(assignments) > 0; assignments = b.dirAssignments.nextBatch() {
-		err := b.sendDirAssignments(ctx, b.brokerEpoch(), assignments)
+	for assignments = m.pending.nextBatch(); len(assignments) > 0; assignments = m.pending.nextBatch() {
+		err := m.Send(ctx, m.opts.BrokerEpoch(), assignments)
 		switch {
 		case err == nil:
-			b.dirAssignments.acknowledge(assignments)
+			m.pending.acknowledge(assignments)
 			continue
 		case ctx.Err() != nil:
 			return
 		}
-		b.opts.Logger.Warn("failed to report log directory assignments to the controller; retrying", "logs", len(assignments), "error", err)
-		timer := b.opts.Clock.NewTimer(dirAssignmentBackoff)
+		m.opts.Logger.Warn("failed to report log directory assignments to the controller; retrying", "logs", len(assignments), "error", err)
+		timer := m.opts.Clock.NewTimer(dirAssignmentBackoff)
 		select {
 		case <-timer.C():
 		case <-ctx.Done():

@@ -1,4 +1,4 @@
-package broker
+package logdirs
 
 import (
 	"context"
@@ -18,7 +18,6 @@ import (
 
 // flakyController fails the first two AssignReplicasToDirs requests.
 type flakyController struct {
-	metadataQuorum
 	requests       []*kmsg.AssignReplicasToDirsRequest
 	onFirstRequest func() // Called while the first request is in flight.
 }
@@ -44,14 +43,17 @@ func TestDirAssignmentIsRetriedWithLatestDirectory(t *testing.T) {
 			return []replication.DirAssignment{{Topic: metadata.UUID{topic}, Directory: directory}}
 		}
 		controller := &flakyController{}
-		b := &Broker{opts: Options{Logger: slog.New(slog.DiscardHandler), Clock: clock.Real()}, cluster: controller}
-		controller.onFirstRequest = func() { b.onDirsAssigned(t.Context(), assignment(7, metadata.UUID{1})) }
-		b.onDirsAssigned(t.Context(), assignment(7, metadata.LostDirectory))
+		m := NewAssignmentsManager(AssignmentOptions{
+			Request: controller.Request, BrokerEpoch: func() int64 { return -1 },
+			Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
+		})
+		controller.onFirstRequest = func() { m.OnDirsAssigned(t.Context(), assignment(7, metadata.UUID{1})) }
+		m.OnDirsAssigned(t.Context(), assignment(7, metadata.LostDirectory))
 		require.Len(t, controller.requests, 3)
 		last := controller.requests[2].Directories
 		require.Len(t, last, 1)
 		require.Equal(t, [16]byte{1}, last[0].ID)
-		b.onDirsAssigned(t.Context(), assignment(8, metadata.UUID{1}))
+		m.OnDirsAssigned(t.Context(), assignment(8, metadata.UUID{1}))
 		require.Len(t, controller.requests, 4)
 		require.Equal(t, [16]byte{8}, controller.requests[3].Directories[0].Topics[0].TopicID)
 	})

@@ -1,11 +1,15 @@
-package broker
+// Package logdirs connects a node's log directories to the cluster. It reacts to full, stalled and
+// failed disks, and reports to the controller which directory holds each replica.
+package logdirs
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
+	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
@@ -17,10 +21,37 @@ import (
 // Bounds of the interval between directory checks, which is a tenth of log.dir.failure.timeout.ms.
 const minDirCheckInterval, maxDirCheckInterval = 50 * time.Millisecond, 2 * time.Second
 
-// startDirMonitor starts checking the directories and acting on their states (ADR 0013). It returns
+// MonitorOptions configures StartMonitor.
+type MonitorOptions struct {
+	NodeID int32
+	// Config is the node's static configuration.
+	Config *config.Values
+	// Standalone is true if this node is the only controller.
+	Standalone bool
+	Store      *logstore.Store
+	Image      func() *metadata.Image
+	// Controller is nil on a broker-only node.
+	Controller *controller.Controller
+	// Lifecycle, Partitions and Assignments are nil on a dedicated controller.
+	Lifecycle   *lifecycle.Manager
+	Partitions  *replication.Manager
+	Assignments *AssignmentsManager
+	// CloseConnections closes the connections to the broker listeners and returns their number.
+	CloseConnections func() int
+	// Fatal stops the node.
+	Fatal  func(error)
+	Clock  clock.Clock
+	Logger *slog.Logger
+}
+
+// monitor acts on the states of a node's directories.
+type monitor struct{ opts MonitorOptions }
+
+// StartMonitor starts checking the directories and acting on their states (ADR 0013). It returns
 // a function that stops the checks.
-func (b *Broker) startDirMonitor() (stop func()) {
-	timeout := config.Get(b.opts.Config, config.LogDirFailureTimeoutMs)
+func StartMonitor(opts MonitorOptions) (stop func()) {
+	m := &monitor{opts}
+	timeout := config.Get(m.opts.Config, config.LogDirFailureTimeoutMs)
 	interval := min(max(timeout/10, minDirCheckInterval), maxDirCheckInterval)
 	ctx, cancel := context.WithCancel(context.Background())
 	// Sending has its own goroutine, so that an unreachable controller does not delay the checks.
@@ -28,7 +59,7 @@ func (b *Broker) startDirMonitor() (stop func()) {
 	go func() {
 		defer close(checksDone)
 		defer close(checked)
-		timer := clock.WithoutOffset(b.opts.Clock).NewTimer(interval)
+		timer := clock.WithoutOffset(m.opts.Clock).NewTimer(interval)
 		defer timer.Stop()
 		stalledChecks := map[string]int{}
 		for unreported := time.Duration(0); ; timer.Reset(interval) {
@@ -37,12 +68,12 @@ func (b *Broker) startDirMonitor() (stop func()) {
 			case <-ctx.Done():
 				return
 			}
-			b.store.CheckDirs(interval, timeout)
-			b.handleStalledDirs(stalledChecks)
-			if dir := b.reportDirStates(); dir == "" {
+			m.opts.Store.CheckDirs(interval, timeout)
+			m.handleStalledDirs(stalledChecks)
+			if dir := m.reportDirStates(); dir == "" {
 				unreported = 0
 			} else if unreported += interval; unreported > timeout {
-				b.handleFatalError(fmt.Errorf("failed to report offline log directory %s to the controller within %s=%d",
+				m.opts.Fatal(fmt.Errorf("failed to report offline log directory %s to the controller within %s=%d",
 					dir, config.LogDirFailureTimeoutMs.Name(), timeout.Milliseconds()))
 			}
 			select {
@@ -54,7 +85,7 @@ func (b *Broker) startDirMonitor() (stop func()) {
 	go func() {
 		defer close(sendsDone)
 		for range checked {
-			b.sendResignations(ctx)
+			m.sendResignations(ctx)
 		}
 	}()
 	return func() {
@@ -66,10 +97,10 @@ func (b *Broker) startDirMonitor() (stop func()) {
 
 // handleStalledDirs moves the controller role and the clients away from a stalled disk.
 // stalledChecks counts the consecutive checks for which each directory has been stalled.
-func (b *Broker) handleStalledDirs(stalledChecks map[string]int) {
-	for _, d := range b.store.DirStatuses() {
+func (m *monitor) handleStalledDirs(stalledChecks map[string]int) {
+	for _, d := range m.opts.Store.DirStatuses() {
 		stalled := d.State == logstore.DirStalled
-		if c, ok := b.cluster.(*controller.Controller); ok && d.Metadata {
+		if c := m.opts.Controller; c != nil && d.Metadata {
 			c.ResignIfDiskHung(d.Overdue, stalled)
 		}
 		if !stalled {
@@ -78,17 +109,17 @@ func (b *Broker) handleStalledDirs(stalledChecks map[string]int) {
 		}
 		// A request that is blocked on the disk also blocks its connection, and librdkafka waits 60 s
 		// before it refreshes its metadata. By the second check, the leaderships have moved.
-		if stalledChecks[d.Path]++; stalledChecks[d.Path] == 2 && b.hasOtherUnfencedBroker() {
-			if n := b.network.Broker.CloseConnections(); n > 0 {
-				b.opts.Logger.Warn("closed client connections because a directory is stalled", "dir", d.Path, "connections", n)
+		if stalledChecks[d.Path]++; stalledChecks[d.Path] == 2 && m.hasOtherUnfencedBroker() {
+			if n := m.opts.CloseConnections(); n > 0 {
+				m.opts.Logger.Warn("closed client connections because a directory is stalled", "dir", d.Path, "connections", n)
 			}
 		}
 	}
 }
 
-func (b *Broker) hasOtherUnfencedBroker() bool {
-	for other := range b.cluster.Image().Brokers() {
-		if other.ID != b.nodeID && !other.Fenced {
+func (m *monitor) hasOtherUnfencedBroker() bool {
+	for other := range m.opts.Image().Brokers() {
+		if other.ID != m.opts.NodeID && !other.Fenced {
 			return true
 		}
 	}
@@ -98,14 +129,14 @@ func (b *Broker) hasOtherUnfencedBroker() bool {
 // reportDirStates asks to be fenced while the metadata directory is stalled, because the broker
 // then cannot learn of leader changes. It returns a failed directory that the controller still
 // considers online, or "".
-func (b *Broker) reportDirStates() (unreported string) {
-	l := b.lifecycle.Load()
+func (m *monitor) reportDirStates() (unreported string) {
+	l := m.opts.Lifecycle
 	if l == nil {
 		return ""
 	}
-	registration := b.cluster.Image().Broker(b.nodeID)
-	for _, d := range b.store.DirStatuses() {
-		if d.Metadata && !b.standalone { // A stalled sole controller cannot commit the fencing.
+	registration := m.opts.Image().Broker(m.opts.NodeID)
+	for _, d := range m.opts.Store.DirStatuses() {
+		if d.Metadata && !m.opts.Standalone { // A stalled sole controller cannot commit the fencing.
 			l.SetMetadataStalled(d.State == logstore.DirStalled)
 		}
 		if d.State == logstore.DirFailed && registration != nil && slices.Contains(registration.Directories, metadata.UUID(d.ID)) {
@@ -117,23 +148,23 @@ func (b *Broker) reportDirStates() (unreported string) {
 
 // sendResignations reports resigning and returning replicas to the controller. The next check
 // repeats a failed request.
-func (b *Broker) sendResignations(ctx context.Context) {
-	l := b.lifecycle.Load()
+func (m *monitor) sendResignations(ctx context.Context) {
+	l := m.opts.Lifecycle
 	if l == nil || l.MetadataStalled() {
 		return
 	}
-	assignments := b.partitions.ReconcileResignations(b.cluster.Image())
+	assignments := m.opts.Partitions.ReconcileResignations(m.opts.Image())
 	if len(assignments) == 0 {
 		return
 	}
-	err := b.sendDirAssignments(ctx, l.Epoch(), assignments)
+	err := m.opts.Assignments.Send(ctx, l.Epoch(), assignments)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		b.opts.Logger.Warn("failed to report resigning or returning replicas to the controller; retrying", "replicas", len(assignments), "error", err)
+		m.opts.Logger.Warn("failed to report resigning or returning replicas to the controller; retrying", "replicas", len(assignments), "error", err)
 	default:
 		total := len(assignments)
 		returned := len(slices.DeleteFunc(assignments, func(a replication.DirAssignment) bool { return a.Directory == metadata.ResignedDirectory }))
-		b.opts.Logger.Info("reported replica availability to the controller", "resigned", total-returned, "returned", returned)
+		m.opts.Logger.Info("reported replica availability to the controller", "resigned", total-returned, "returned", returned)
 	}
 }

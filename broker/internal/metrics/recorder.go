@@ -1,41 +1,41 @@
-package broker
+package metrics
 
 import (
 	"context"
 	"time"
 
-	"minikafka/broker/internal/metrics"
 	"minikafka/config"
 	"minikafka/internal/history"
 )
 
-// historyRecorder holds the samples and events for the console. The zero value is disabled.
-type historyRecorder struct {
+// Recorder holds the samples and events for the console. The zero value is disabled.
+type Recorder struct {
 	interval time.Duration
 	samples  *history.Store
 	timeline *history.Timeline
-	stop     func() // Nil until sampling has started.
 }
 
-func newHistoryRecorder(v *config.Values) historyRecorder {
+// NewRecorder returns a Recorder, which is disabled on a dedicated controller or by configuration.
+func NewRecorder(v *config.Values) Recorder {
 	interval := config.Get(v, config.HistoryIntervalMs)
 	if !config.Get(v, config.HistoryEnable) || !config.IsBroker(v) {
-		return historyRecorder{}
+		return Recorder{}
 	}
-	return historyRecorder{interval: interval, samples: history.NewStore(interval), timeline: history.NewTimeline(time.Now())}
+	return Recorder{interval: interval, samples: history.NewStore(interval), timeline: history.NewTimeline(time.Now())}
 }
 
-// startHistory samples at each multiple of the interval, so that the samples of all brokers line
-// up.
-func (b *Broker) startHistory(ctx context.Context) {
-	h := &b.history
+// Timeline returns the store for events, or nil if the Recorder is disabled.
+func (h *Recorder) Timeline() *history.Timeline { return h.timeline }
+
+// Start samples at each multiple of the interval, so that the samples of all brokers line up. It
+// returns a function that stops sampling.
+func (h *Recorder) Start(ctx context.Context, currentSources func() Sources, listOffsets ListOffsetsFunc) (stop func()) {
 	if h.samples == nil {
-		return
+		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
-	h.stop = func() { cancel(); <-done }
-	sampler := &metrics.Sampler{ListOffsets: b.offsetLister.ListOffsets}
+	sampler := &Sampler{ListOffsets: listOffsets}
 	sampler.Reset(time.Now())
 	go func() {
 		defer close(done)
@@ -47,7 +47,7 @@ func (b *Broker) startHistory(ctx context.Context) {
 				return
 			case <-time.After(min(time.Until(next), h.interval)):
 			}
-			if sources := b.metricSources(); sources.Running {
+			if sources := currentSources(); sources.Running {
 				sampleCtx, cancel := context.WithTimeout(ctx, max(h.interval/2, time.Second))
 				sample := sampler.Sample(sampleCtx, &sources)
 				cancel()
@@ -56,9 +56,14 @@ func (b *Broker) startHistory(ctx context.Context) {
 			}
 		}
 	}()
+	return func() {
+		cancel()
+		<-done
+	}
 }
 
-func (h *historyRecorder) query(q history.Query) *history.Result {
+// Query returns the samples or events that q selects. The result is empty if the Recorder is disabled.
+func (h *Recorder) Query(q history.Query) *history.Result {
 	switch {
 	case h.samples == nil:
 		return &history.Result{}
@@ -68,10 +73,4 @@ func (h *historyRecorder) query(q history.Query) *history.Result {
 	r := &history.Result{IntervalMs: h.interval.Milliseconds()}
 	r.Since, r.Events = h.timeline.Events()
 	return r
-}
-
-func (h *historyRecorder) close() {
-	if h.stop != nil {
-		h.stop()
-	}
 }

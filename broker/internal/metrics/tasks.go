@@ -1,6 +1,11 @@
 package metrics
 
-import "strings"
+import (
+	"strings"
+
+	"minikafka/health"
+	"minikafka/internal/mirrorspec"
+)
 
 // taskMetrics returns the metrics whose values background tasks set with TaskEnv.SetMetrics.
 func taskMetrics() []metric {
@@ -42,4 +47,16 @@ func taskMetric(name string, kind metricType, labels, help string) metric {
 			s.writeFloat("{"+strings.Join(pairs, ",")+"} ", m.Value)
 		}
 	}}
+}
+
+// MirrorCounters returns the series, for Sources.Tasks, of the mirror partitions that this broker
+// leads or has led.
+func MirrorCounters(status mirrorspec.Status) (series []health.Metric) {
+	for _, m := range status.Mirrors {
+		labels := map[string]string{"mirror": m.Name}
+		series = append(series,
+			health.Metric{Name: "minikafka_mirror_bytes_total", Labels: labels, Value: float64(m.Bytes)},
+			health.Metric{Name: "minikafka_mirror_skipped_offsets_total", Labels: labels, Value: float64(m.SkippedOffsets)})
+	}
+	return series
 }

@@ -1,4 +1,4 @@
-package broker
+package network
 
 import (
 	"net"
@@ -7,22 +7,33 @@ import (
 	"minikafka/metadata"
 )
 
-// prefetchNodeAddresses is a metadata.Subscriber that resolves the host names of the other nodes.
-// After a failover, this node connects to nodes that it has never connected to, and DNS may be
-// unavailable by then.
-func (b *Broker) prefetchNodeAddresses(image *metadata.Image, delta *metadata.Delta) {
-	dialer := b.opts.nodeDialer
+// AddressPrefetcher resolves the host names of the other nodes in advance. After a failover, this node
+// connects to nodes that it has never connected to, and DNS may be unavailable by then.
+type AddressPrefetcher struct {
+	Dialer *NodeDialer // Nil if the node has a custom dialer, which disables prefetching.
+	NodeID int32
+	// Config is the node's static configuration.
+	Config *config.Values
+	// Listener is the name of the inter-broker listener.
+	Listener string
+	// Standalone is true if this node is the only controller.
+	Standalone bool
+}
+
+// Apply is a metadata.Subscriber.
+func (p AddressPrefetcher) Apply(image *metadata.Image, delta *metadata.Delta) {
+	dialer := p.Dialer
 	if dialer == nil || len(delta.Brokers) == 0 {
 		return
 	}
 	for id := range delta.Brokers {
-		if other := image.Broker(id); other != nil && id != b.nodeID && config.IsBroker(b.opts.Config) {
-			if e, ok := other.Endpoint(b.interBrokerListener); ok {
+		if other := image.Broker(id); other != nil && id != p.NodeID && config.IsBroker(p.Config) {
+			if e, ok := other.Endpoint(p.Listener); ok {
 				dialer.Prefetch(e.Host)
 			}
 		}
 	}
-	if b.standalone {
+	if p.Standalone {
 		return
 	}
 	for _, voter := range image.Voters {
@@ -30,7 +41,7 @@ func (b *Broker) prefetchNodeAddresses(image *metadata.Image, delta *metadata.De
 			dialer.Prefetch(e.Host)
 		}
 	}
-	for _, address := range config.QuorumServers(b.opts.Config) {
+	for _, address := range config.QuorumServers(p.Config) {
 		if host, _, err := net.SplitHostPort(address); err == nil {
 			dialer.Prefetch(host)
 		}

@@ -1,11 +1,9 @@
-package broker
+package nodehealth
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"minikafka/broker/internal/httpserver"
@@ -19,42 +17,6 @@ import (
 
 // This file implements the liveness (/livez), readiness (/readyz), startup (/startupz) and
 // restart (/restartz) probes.
-
-// nodePhase is a stage of a node's startup or shutdown.
-type nodePhase int32
-
-const (
-	phaseNew nodePhase = iota
-	phaseOpeningLogDirs
-	phaseWaitingForMetadata
-	phaseLoadingPartitions
-	phaseRunning
-	phaseStopping
-)
-
-// String returns the phase's name as reported in Health.Phase.
-func (p nodePhase) String() string {
-	return [...]string{
-		"new", "opening_log_dirs", "waiting_for_metadata",
-		"loading_partitions", "running", "stopping",
-	}[p]
-}
-
-// startupProgress tracks the current phase. Only Start and Stop write it. A goroutine that observes
-// a phase may read the Broker fields that were set before that phase began.
-type startupProgress struct {
-	phase     atomic.Int32
-	loadStart atomic.Int64 // When partition loading started, in Unix nanoseconds.
-}
-
-func (p *startupProgress) currentPhase() nodePhase { return nodePhase(p.phase.Load()) }
-
-func (p *startupProgress) setPhase(next nodePhase) {
-	if next == phaseLoadingPartitions {
-		p.loadStart.Store(time.Now().UnixNano())
-	}
-	p.phase.Store(int32(next))
-}
 
 // Health is a node's health status, as returned by /startupz and /readyz?verbose.
 type Health struct {
@@ -79,21 +41,21 @@ type LogsHealth struct {
 }
 
 // Health returns the node's current health. It may be called at any time, from any goroutine.
-func (b *Broker) Health() Health {
-	current := b.progress.currentPhase()
-	h := Health{Reasons: []string{}, Phase: current.String(), Started: current == phaseRunning}
-	if current != phaseRunning {
+func (m *Monitor) Health() Health {
+	current := m.opts.Progress.Phase()
+	h := Health{Reasons: []string{}, Phase: current.String(), Started: current == PhaseRunning}
+	if current != PhaseRunning {
 		h.Reasons = append(h.Reasons, "node is in phase "+current.String())
 	}
-	if (current == phaseLoadingPartitions || current == phaseRunning) && config.IsBroker(b.opts.Config) {
-		b.addBrokerHealth(&h)
+	if (current == PhaseLoadingPartitions || current == PhaseRunning) && config.IsBroker(m.opts.StaticConfig) {
+		m.addBrokerHealth(&h)
 	}
-	if c, ok := b.dedicatedController(current); ok {
+	if c, ok := m.dedicatedController(current); ok {
 		if leader, _ := c.Leader(); leader < 0 {
 			h.Reasons = append(h.Reasons, "no controller quorum")
 		}
 	}
-	if h.Started && b.tasks.starting.Load() {
+	if h.Started && m.opts.TasksStarting() {
 		h.Started, h.Reasons = false, append(h.Reasons, "a background task is starting")
 	}
 	h.Ready = len(h.Reasons) == 0
@@ -101,43 +63,21 @@ func (b *Broker) Health() Health {
 }
 
 // dedicatedController returns the controller of a running node that has no broker role.
-func (b *Broker) dedicatedController(current nodePhase) (*controller.Controller, bool) {
-	if current != phaseRunning || config.IsBroker(b.opts.Config) {
+func (m *Monitor) dedicatedController(current Phase) (*controller.Controller, bool) {
+	if current != PhaseRunning || config.IsBroker(m.opts.StaticConfig) {
 		return nil, false
 	}
-	c, ok := b.cluster.(*controller.Controller)
+	c, ok := m.node.Quorum.(*controller.Controller)
 	return c, ok
 }
 
-// AwaitBrokers blocks until this node's metadata shows at least n unfenced brokers, or ctx is done.
-// It is useful because other nodes learn of a broker slightly after its Start has returned. It is
-// valid after Start.
-func (b *Broker) AwaitBrokers(ctx context.Context, n int) error {
-	for {
-		unfenced := 0
-		for registration := range b.cluster.Image().Brokers() {
-			if !registration.Fenced {
-				unfenced++
-			}
-		}
-		if unfenced >= n {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("node %d sees only %d of %d brokers unfenced: %w", b.nodeID, unfenced, n, context.Cause(ctx))
-		case <-time.After(time.Millisecond):
-		}
-	}
-}
-
 // addBrokerHealth adds the log loading, lifecycle and availability status to h.
-func (b *Broker) addBrokerHealth(h *Health) {
-	h.Logs.Total, h.Logs.Opened = b.partitions.LoadProgress()
+func (m *Monitor) addBrokerHealth(h *Health) {
+	h.Logs.Total, h.Logs.Opened = m.node.Partitions.LoadProgress()
 	if remaining := h.Logs.Total - h.Logs.Opened; remaining > 0 && h.Logs.Opened > 0 {
-		h.Logs.SecondsLeft = time.Since(time.Unix(0, b.progress.loadStart.Load())).Seconds() * float64(remaining) / float64(h.Logs.Opened)
+		h.Logs.SecondsLeft = time.Since(time.Unix(0, m.opts.Progress.loadStart.Load())).Seconds() * float64(remaining) / float64(h.Logs.Opened)
 	}
-	if l := b.lifecycle.Load(); l != nil {
+	if l := m.opts.Lifecycle(); l != nil {
 		state, unregistered := l.State()
 		h.State = state.String()
 		switch {
@@ -148,23 +88,23 @@ func (b *Broker) addBrokerHealth(h *Health) {
 		}
 	}
 	if h.Started {
-		h.Reasons = append(h.Reasons, b.unavailabilityReasons()...)
+		h.Reasons = append(h.Reasons, m.unavailabilityReasons()...)
 	}
 }
 
 // unavailabilityReasons returns the reasons why a running broker cannot serve clients.
-func (b *Broker) unavailabilityReasons() (reasons []string) {
-	image := b.cluster.Image()
-	if r := image.Broker(b.nodeID); r != nil && r.Fenced {
+func (m *Monitor) unavailabilityReasons() (reasons []string) {
+	image := m.node.Quorum.Image()
+	if r := image.Broker(m.opts.NodeID); r != nil && r.Fenced {
 		reasons = append(reasons, "broker is fenced")
 	}
-	if !b.health.caughtUp.Load() && b.hasOutOfSyncReplica(image) {
+	if !m.caughtUp.Load() && m.hasOutOfSyncReplica(image) {
 		reasons = append(reasons, "replicas are catching up after startup")
 	}
-	if reason := b.storageFault(); reason != "" {
+	if reason := m.storageFault(); reason != "" {
 		reasons = append(reasons, reason)
 	}
-	if n := b.countBlockedPartitions(); n > 0 {
+	if n := m.countBlockedPartitions(); n > 0 {
 		reasons = append(reasons, fmt.Sprintf("controller is unreachable and partitions cannot commit writes: %d", n))
 	}
 	return reasons
@@ -172,12 +112,12 @@ func (b *Broker) unavailabilityReasons() (reasons []string) {
 
 // storageFault describes a disk fault that affects the whole broker, or returns "". One faulty
 // directory among several affects only its own replicas.
-func (b *Broker) storageFault() string {
-	dirs := b.store.DirStatuses()
+func (m *Monitor) storageFault() string {
+	dirs := m.node.Store.DirStatuses()
 	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.Metadata && d.State == logstore.DirStalled }) {
 		return "metadata directory is stalled"
 	}
-	dirs = dirs[:len(config.Get(b.opts.Config, config.LogDirs))] // Omit a separate metadata directory.
+	dirs = dirs[:len(config.Get(m.opts.StaticConfig, config.LogDirs))] // Omit a separate metadata directory.
 	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.State == logstore.DirOK }) {
 		return ""
 	}
@@ -186,33 +126,33 @@ func (b *Broker) storageFault() string {
 
 // countBlockedPartitions returns the number of local partitions that cannot commit writes until the
 // controller is reachable, because an ISR member is out of contact and cannot be removed.
-func (b *Broker) countBlockedPartitions() (n int) {
-	if !b.lifecycle.Load().MayBeFenced() {
+func (m *Monitor) countBlockedPartitions() (n int) {
+	if !m.opts.Lifecycle().MayBeFenced() {
 		return 0
 	}
-	for _, p := range b.partitions.Partitions() {
-		if b.partitions.CheckConfirmed(p) != nil {
+	for _, p := range m.node.Partitions.Partitions() {
+		if m.node.Partitions.CheckConfirmed(p) != nil {
 			n++
 		}
 	}
 	return n
 }
 
-// trackInitialCatchUp is a metadata.Subscriber that records when the broker has first caught up.
+// TrackInitialCatchUp is a metadata.Subscriber that records when the broker has first caught up.
 // Readiness waits for that, because Kubernetes stops the next pod once the restarted one is ready.
-func (b *Broker) trackInitialCatchUp(image *metadata.Image, _ *metadata.Delta) {
-	if !b.health.caughtUp.Load() && !b.hasOutOfSyncReplica(image) {
-		b.health.caughtUp.Store(true)
+func (m *Monitor) TrackInitialCatchUp(image *metadata.Image, _ *metadata.Delta) {
+	if !m.caughtUp.Load() && !m.hasOutOfSyncReplica(image) {
+		m.caughtUp.Store(true)
 	}
 }
 
 // hasOutOfSyncReplica reports whether a local replica is outside the ISR. It ignores replicas that
 // a reassignment is adding, and those that have no leader to catch up with.
-func (b *Broker) hasOutOfSyncReplica(image *metadata.Image) bool {
+func (m *Monitor) hasOutOfSyncReplica(image *metadata.Image) bool {
 	for t := range image.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if p.Leader >= 0 && slices.Contains(p.Replicas, b.nodeID) && !slices.Contains(p.ISR, b.nodeID) && !slices.Contains(p.Adding, b.nodeID) {
+			if p.Leader >= 0 && slices.Contains(p.Replicas, m.opts.NodeID) && !slices.Contains(p.ISR, m.opts.NodeID) && !slices.Contains(p.Adding, m.opts.NodeID) {
 				return true
 			}
 		}
@@ -221,10 +161,10 @@ func (b *Broker) hasOutOfSyncReplica(image *metadata.Image) bool {
 }
 
 // serveRestartCheck serves /restartz. The port is unauthenticated, so it omits topic names.
-func (b *Broker) serveRestartCheck(w http.ResponseWriter, r *http.Request) {
-	c := &health.RestartCheck{Node: b.nodeID}
-	if current := b.progress.currentPhase(); current == phaseRunning {
-		c = health.CheckRestart(b.healthSnapshot(r.Context()), b.nodeID, r.URL.Query().Has("allow-unavoidable"))
+func (m *Monitor) serveRestartCheck(w http.ResponseWriter, r *http.Request) {
+	c := &health.RestartCheck{Node: m.opts.NodeID}
+	if current := m.opts.Progress.Phase(); current == PhaseRunning {
+		c = health.CheckRestart(m.Snapshot(r.Context()), m.opts.NodeID, r.URL.Query().Has("allow-unavoidable"))
 	} else {
 		c.Reasons = []health.RestartReason{{Message: "node is in phase " + current.String()}}
 	}
@@ -234,12 +174,13 @@ func (b *Broker) serveRestartCheck(w http.ResponseWriter, r *http.Request) {
 	writeHealthResponse(w, c.Safe, c)
 }
 
-func (b *Broker) mountHealth(mux *http.ServeMux) {
+// Mount adds the probes to mux.
+func (m *Monitor) Mount(mux *http.ServeMux) {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) {
 		writeHealthResponse(w, true, map[string]bool{"alive": true})
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		h := b.Health()
+		h := m.Health()
 		if r.URL.Query().Has("verbose") {
 			writeHealthResponse(w, h.Ready, h)
 			return
@@ -249,9 +190,9 @@ func (b *Broker) mountHealth(mux *http.ServeMux) {
 			Reasons []string `json:"reasons"`
 		}{h.Ready, h.Reasons})
 	})
-	mux.HandleFunc("GET /restartz", b.serveRestartCheck)
+	mux.HandleFunc("GET /restartz", m.serveRestartCheck)
 	mux.HandleFunc("GET /startupz", func(w http.ResponseWriter, _ *http.Request) {
-		h := b.Health()
+		h := m.Health()
 		writeHealthResponse(w, h.Started, h)
 	})
 }

@@ -1,4 +1,4 @@
-package broker
+package nodehealth
 
 import (
 	"cmp"
@@ -8,8 +8,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"minikafka/config"
@@ -35,17 +33,6 @@ const (
 	maxProbeAge = 75 * time.Second
 )
 
-// healthState holds the health data that persists between requests.
-type healthState struct {
-	// caughtUp is set once every local replica has been in its ISR since the node started.
-	caughtUp atomic.Bool
-
-	mu            sync.Mutex
-	fencedAt      map[int32]time.Time // Zero for an unfenced broker, or if the time is unknown.
-	unfenced      map[int32]bool
-	running, last *quorumProbe
-}
-
 // quorumProbe is one DescribeQuorum request. Its results are valid once done is closed.
 type quorumProbe struct {
 	done     chan struct{}
@@ -54,25 +41,25 @@ type quorumProbe struct {
 	stale    string // Why the node's metadata is not current, or empty.
 }
 
-// trackFencing is a metadata.Subscriber that records when each broker was fenced.
-func (h *healthState) trackFencing(image *metadata.Image, delta *metadata.Delta) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.fencedAt == nil {
-		h.fencedAt, h.unfenced = map[int32]time.Time{}, map[int32]bool{}
+// TrackFencing is a metadata.Subscriber that records when each broker was fenced.
+func (m *Monitor) TrackFencing(image *metadata.Image, delta *metadata.Delta) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.fencedAt == nil {
+		m.fencedAt, m.unfenced = map[int32]time.Time{}, map[int32]bool{}
 	}
 	for id := range delta.Brokers {
 		b := image.Broker(id)
 		switch {
 		case b == nil:
-			delete(h.fencedAt, id)
-			delete(h.unfenced, id)
+			delete(m.fencedAt, id)
+			delete(m.unfenced, id)
 		case !b.Fenced:
-			delete(h.fencedAt, id)
-			h.unfenced[id] = true
-		case h.unfenced[id]:
-			h.fencedAt[id] = time.UnixMilli(image.Timestamp)
-			delete(h.unfenced, id)
+			delete(m.fencedAt, id)
+			m.unfenced[id] = true
+		case m.unfenced[id]:
+			m.fencedAt[id] = time.UnixMilli(image.Timestamp)
+			delete(m.unfenced, id)
 		}
 	}
 }
@@ -80,21 +67,20 @@ func (h *healthState) trackFencing(image *metadata.Image, delta *metadata.Delta)
 // probeQuorum describes the quorum. Concurrent callers share one request. If ctx is done first, it
 // relies on the node's own contact with the quorum, and then on the previous result if that is
 // recent. Otherwise the quorum is unknown.
-func (b *Broker) probeQuorum(ctx context.Context) *quorumProbe {
-	h := &b.health
-	h.mu.Lock()
-	if h.running == nil {
-		h.running = &quorumProbe{done: make(chan struct{})}
-		go b.runQuorumProbe(context.WithoutCancel(ctx), h.running)
+func (m *Monitor) probeQuorum(ctx context.Context) *quorumProbe {
+	m.mu.Lock()
+	if m.running == nil {
+		m.running = &quorumProbe{done: make(chan struct{})}
+		go m.runQuorumProbe(context.WithoutCancel(ctx), m.running)
 	}
-	probe, last := h.running, h.last
-	h.mu.Unlock()
+	probe, last := m.running, m.last
+	m.mu.Unlock()
 	select {
 	case <-probe.done:
 		return probe
 	case <-ctx.Done():
 	}
-	if b.cluster.IsLeaderless() {
+	if m.node.Quorum.IsLeaderless() {
 		return &quorumProbe{quorum: health.Quorum{Known: true, Leader: -1, Error: "this node knows no active controller"}}
 	}
 	if last != nil && time.Since(last.finished) < maxProbeAge {
@@ -103,15 +89,15 @@ func (b *Broker) probeQuorum(ctx context.Context) *quorumProbe {
 	return &quorumProbe{quorum: health.Quorum{Leader: -1, Error: "the active controller has not responded yet"}}
 }
 
-func (b *Broker) runQuorumProbe(ctx context.Context, p *quorumProbe) {
+func (m *Monitor) runQuorumProbe(ctx context.Context, p *quorumProbe) {
 	ctx, cancel := context.WithTimeout(ctx, quorumProbeTimeout)
 	defer cancel()
 	unresponsive := make(chan []int32, 1)
-	voterProbe := time.AfterFunc(voterProbeDelay, func() { unresponsive <- b.cluster.UnresponsiveVoters(ctx) })
-	p.quorum = health.NewQuorum(b.cluster.Request(ctx, health.NewDescribeQuorumRequest()))
+	voterProbe := time.AfterFunc(voterProbeDelay, func() { unresponsive <- m.node.Quorum.UnresponsiveVoters(ctx) })
+	p.quorum = health.NewQuorum(m.node.Quorum.Request(ctx, health.NewDescribeQuorumRequest()))
 	if started := !voterProbe.Stop(); p.quorum.Known && p.quorum.Leader < 0 {
 		if !started { // A former leader rejects the request immediately.
-			unresponsive <- b.cluster.UnresponsiveVoters(ctx)
+			unresponsive <- m.node.Quorum.UnresponsiveVoters(ctx)
 		}
 		p.quorum.Unresponsive = <-unresponsive
 	}
@@ -119,7 +105,7 @@ func (b *Broker) runQuorumProbe(ctx context.Context, p *quorumProbe) {
 		p.stale = "it cannot reach the active controller"
 	}
 	for deadline := time.Now().Add(catchUpTimeout); p.stale == ""; time.Sleep(5 * time.Millisecond) {
-		lag := p.quorum.HighWatermark - 1 - b.cluster.Image().Offset
+		lag := p.quorum.HighWatermark - 1 - m.node.Quorum.Image().Offset
 		if lag <= 0 {
 			break
 		}
@@ -128,26 +114,26 @@ func (b *Broker) runQuorumProbe(ctx context.Context, p *quorumProbe) {
 		}
 	}
 	p.finished = time.Now()
-	b.health.mu.Lock()
-	defer b.health.mu.Unlock()
-	b.health.running, b.health.last = nil, p
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.running, m.last = nil, p
 	close(p.done)
 }
 
-// healthSnapshot returns the cluster as this node sees it, with this node's local state. It is
-// valid from phaseLoadingPartitions on.
-func (b *Broker) healthSnapshot(ctx context.Context) *health.Snapshot {
-	probe := b.probeQuorum(ctx)
-	image := b.cluster.Image()
-	s := &health.Snapshot{Time: time.Now(), MetadataOffset: image.Offset, Quorum: probe.quorum, SharedAddresses: b.sharedAddresses(image)}
-	b.health.mu.Lock()
-	fencedAt := maps.Clone(b.health.fencedAt)
-	b.health.mu.Unlock()
+// Snapshot returns the cluster as this node sees it, with this node's local state. It is
+// valid from PhaseLoadingPartitions on.
+func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
+	probe := m.probeQuorum(ctx)
+	image := m.node.Quorum.Image()
+	s := &health.Snapshot{Time: time.Now(), MetadataOffset: image.Offset, Quorum: probe.quorum, SharedAddresses: m.sharedAddresses(image)}
+	m.mu.Lock()
+	fencedAt := maps.Clone(m.fencedAt)
+	m.mu.Unlock()
 	for r := range image.Brokers() {
 		s.Brokers = append(s.Brokers, health.Broker{ID: r.ID, Fenced: r.Fenced, FencedAt: fencedAt[r.ID], ShuttingDown: r.InControlledShutdown})
 	}
 	slices.SortFunc(s.Brokers, func(a, b health.Broker) int { return cmp.Compare(a.ID, b.ID) })
-	defaultMinISR := int(config.Get(b.currentConfig.Load(), config.MinInsyncReplicas))
+	defaultMinISR := int(config.Get(m.opts.Config(), config.MinInsyncReplicas))
 	clusterMinISR := configuredMinISR(image, metadata.Resource{Type: metadata.ResourceBroker}, defaultMinISR)
 	for t := range image.Topics() {
 		minISR := configuredMinISR(image, metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}, clusterMinISR)
@@ -158,7 +144,7 @@ func (b *Broker) healthSnapshot(ctx context.Context) *health.Snapshot {
 			})
 		}
 	}
-	node := b.localHealth(image)
+	node := m.localHealth(image)
 	node.Stale = probe.stale
 	s.Nodes = []health.Node{node}
 	return s
@@ -166,29 +152,29 @@ func (b *Broker) healthSnapshot(ctx context.Context) *health.Snapshot {
 
 // sharedAddresses returns the inter-broker addresses that several unfenced brokers advertise. Other
 // listeners may share an address on purpose, such as localhost for tools on each broker's host.
-func (b *Broker) sharedAddresses(image *metadata.Image) []health.SharedAddress {
-	if !config.IsBroker(b.opts.Config) {
+func (m *Monitor) sharedAddresses(image *metadata.Image) []health.SharedAddress {
+	if !config.IsBroker(m.opts.StaticConfig) {
 		return nil // A dedicated controller's config need not name the inter-broker listener.
 	}
 	addresses := map[int32]string{}
 	for r := range image.Brokers() {
-		if e, ok := r.Endpoint(b.interBrokerListener); ok && !r.Fenced {
+		if e, ok := r.Endpoint(m.node.Listener); ok && !r.Fenced {
 			addresses[r.ID] = net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
 		}
 	}
 	return health.FindSharedAddresses(addresses)
 }
 
-// logSharedAddresses is a metadata.Subscriber that logs a broker that is unfenced with the address
+// LogSharedAddresses is a metadata.Subscriber that logs a broker that is unfenced with the address
 // of another one.
-func (b *Broker) logSharedAddresses(image *metadata.Image, delta *metadata.Delta) {
+func (m *Monitor) LogSharedAddresses(image *metadata.Image, delta *metadata.Delta) {
 	if len(delta.Brokers) == 0 {
 		return
 	}
-	for _, a := range b.sharedAddresses(image) {
+	for _, a := range m.sharedAddresses(image) {
 		if slices.ContainsFunc(a.Brokers, func(id int32) bool { _, changed := delta.Brokers[id]; return changed }) {
-			b.opts.Logger.Error("several brokers advertise the same address; give each its own in advertised.listeners",
-				"brokers", a.Brokers, "listener", b.interBrokerListener, "address", a.Address)
+			m.opts.Logger.Error("several brokers advertise the same address; give each its own in advertised.listeners",
+				"brokers", a.Brokers, "listener", m.node.Listener, "address", a.Address)
 		}
 	}
 }
@@ -203,14 +189,14 @@ func configuredMinISR(image *metadata.Image, r metadata.Resource, fallback int) 
 	return fallback
 }
 
-// localHealth returns the faults of this node's directories and replicas.
-func (b *Broker) localHealth(image *metadata.Image) health.Node {
-	n := health.Node{ID: b.nodeID, UnappliedConfigs: int(b.unappliedConfigs.Load())}
-	n.FailingTasks = append(b.tasks.failures(), b.deadLetterFailures()...)
-	if reload := b.reloader.currentStatus(); reload != nil {
-		n.ReloadFailingSince = reload.FailingSince
+// localHealth returns the results of the registered checks, and the faults of this node's directories
+// and replicas.
+func (m *Monitor) localHealth(image *metadata.Image) health.Node {
+	n := health.Node{ID: m.opts.NodeID}
+	for _, check := range m.currentChecks() {
+		check(&n)
 	}
-	dirs := b.store.DirStatuses()
+	dirs := m.node.Store.DirStatuses()
 	for _, d := range dirs {
 		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
 			// Writes already block, although the replicas resign only at log.dir.failure.timeout.ms.
@@ -220,16 +206,16 @@ func (b *Broker) localHealth(image *metadata.Image) health.Node {
 			continue
 		}
 		fault := map[logstore.DirState]health.Code{logstore.DirFull: health.DiskFull, logstore.DirStalled: health.DiskStalled}[d.State]
-		n.Dirs = append(n.Dirs, health.Dir{Path: d.Path, Fault: cmp.Or(fault, health.DiskFailed), Since: d.Since, Leaders: b.countLeaders(image, dirs, d.ID)})
+		n.Dirs = append(n.Dirs, health.Dir{Path: d.Path, Fault: cmp.Or(fault, health.DiskFailed), Since: d.Since, Leaders: m.countLeaders(image, dirs, d.ID)})
 	}
-	if b.partitions == nil { // A dedicated controller has no replicas.
+	if m.node.Partitions == nil { // A dedicated controller has no replicas.
 		return n
 	}
-	for _, f := range b.partitions.FetchFailures() {
+	for _, f := range m.node.Partitions.FetchFailures() {
 		n.NotReplicating.Add(f.Topic, f.Partition)
 		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v; %s", f.Leader, f.Err, f.Reason.Advice())
 	}
-	for _, p := range b.partitions.IntegrityProblems() {
+	for _, p := range m.node.Partitions.IntegrityProblems() {
 		if p.State == replication.ReplicaCorrupt {
 			n.Corrupt.Add(p.Topic, p.Partition)
 			if p.LastCopy {
@@ -242,14 +228,14 @@ func (b *Broker) localHealth(image *metadata.Image) health.Node {
 
 // countLeaders returns the number of partitions in dir that this node leads. A replica that is not
 // assigned to any of dirs, such as a resigned one, may be in dir and is counted.
-func (b *Broker) countLeaders(image *metadata.Image, dirs []logstore.DirStatus, dir logstore.UUID) (n int) {
+func (m *Monitor) countLeaders(image *metadata.Image, dirs []logstore.DirStatus, dir logstore.UUID) (n int) {
 	for t := range image.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if p.Leader != b.nodeID {
+			if p.Leader != m.opts.NodeID {
 				continue
 			}
-			assigned := logstore.UUID(p.ReplicaDirectory(b.nodeID))
+			assigned := logstore.UUID(p.ReplicaDirectory(m.opts.NodeID))
 			if assigned == dir || !slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.ID == assigned }) {
 				n++
 			}
@@ -258,11 +244,11 @@ func (b *Broker) countLeaders(image *metadata.Image, dirs []logstore.DirStatus, 
 	return n
 }
 
-// healthReport returns the health of the cluster as this node sees it. The status is unknown
+// Report returns the health of the cluster as this node sees it. The status is unknown
 // unless the node is running.
-func (b *Broker) healthReport(ctx context.Context) *health.Report {
-	if b.progress.currentPhase() != phaseRunning {
+func (m *Monitor) Report(ctx context.Context) *health.Report {
+	if m.opts.Progress.Phase() != PhaseRunning {
 		return &health.Report{Status: health.Unknown}
 	}
-	return health.Evaluate(b.healthSnapshot(ctx))
+	return health.Evaluate(m.Snapshot(ctx))
 }

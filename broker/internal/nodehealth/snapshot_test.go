@@ -1,4 +1,4 @@
-package broker
+package nodehealth
 
 import (
 	"context"
@@ -9,15 +9,15 @@ import (
 	"minikafka/health"
 )
 
-type leaderlessQuorum struct{ metadataQuorum }
+type leaderlessQuorum struct{ Quorum }
 
 func (leaderlessQuorum) IsLeaderless() bool { return true }
 
 // A metrics scrape does not wait for the probe, which takes seconds without a quorum.
 func TestFirstScrapeOfLeaderlessNodeReportsNoQuorum(t *testing.T) {
-	b := &Broker{cluster: leaderlessQuorum{}}
-	b.health.running = &quorumProbe{done: make(chan struct{})}
+	m := &Monitor{node: components{Quorum: leaderlessQuorum{}}}
+	m.running = &quorumProbe{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.Equal(t, health.NoQuorum, health.Evaluate(&health.Snapshot{Quorum: b.probeQuorum(ctx).quorum}).Problems[0].Code)
+	require.Equal(t, health.NoQuorum, health.Evaluate(&health.Snapshot{Quorum: m.probeQuorum(ctx).quorum}).Problems[0].Code)
 }

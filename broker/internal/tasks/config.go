@@ -1,0 +1,59 @@
+package tasks
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"minikafka/config"
+	"minikafka/internal/mirrorspec"
+)
+
+// Config is the configuration that determines the desired tasks.
+type Config struct {
+	// Values is the broker's current configuration, including dynamic configs.
+	Values *config.Values
+	// Mirrors lists the cluster's mirrors by name. They are stored as cluster-wide configs that
+	// Values does not hold.
+	Mirrors []Mirror
+}
+
+// Mirror holds the stored configs of a mirror, in the JSON encoding of package mirrorspec.
+type Mirror struct {
+	Name       string
+	Definition string
+	Secret     string // Empty if the source needs no credentials.
+}
+
+// NewConfig returns the Config for v and the stored cluster-wide configs.
+func NewConfig(v *config.Values, clusterConfigs map[string]string) Config {
+	c := Config{Values: v}
+	for _, key := range slices.Sorted(maps.Keys(clusterConfigs)) {
+		if name, isSecret, ok := mirrorspec.ParseBrokerKey(key); ok && !isSecret {
+			secret := clusterConfigs[mirrorspec.SecretKey(name)]
+			c.Mirrors = append(c.Mirrors, Mirror{Name: name, Definition: clusterConfigs[key], Secret: secret})
+		}
+	}
+	return c
+}
+
+// RequiringTasks returns the names of the configs that enable a feature which only a task
+// implements. A broker without a task hook rejects them, because they would have no effect.
+func (c Config) RequiringTasks() (names []string) {
+	if len(config.Get(c.Values, config.ApplySource)) > 0 {
+		names = append(names, config.ApplySource.Name())
+	}
+	if config.Get(c.Values, config.BalanceMode) != "off" {
+		names = append(names, config.BalanceMode.Name())
+	}
+	for _, m := range c.Mirrors {
+		names = append(names, mirrorspec.MirrorKey(m.Name))
+	}
+	return names
+}
+
+// NoHookError returns the error for a config of RequiringTasks on a broker without a task hook.
+func NoHookError(name string) error {
+	return fmt.Errorf("%s needs a background task, but this broker is embedded without tasks; "+
+		"set broker.Options.Tasks to the result of brokertasks.New", name)
+}
