@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
 	"minikafka/health"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
@@ -33,7 +33,7 @@ func TestDiagnoseReplicasCapsMinISRAtReplicationFactor(t *testing.T) {
 
 func TestHealthFromStandardAPIsMatchesNodeSnapshots(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 2)
+	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2)
 	c := newHealthClient(t, "127.0.0.1:1", nodes.Node(1).Addr)
 	_, err := c.CreateTopic(t.Context(), 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "t")
 	require.NoError(t, err)
@@ -49,7 +49,7 @@ func TestHealthFromStandardAPIsMatchesNodeSnapshots(t *testing.T) {
 
 func TestHealthIsUnknownWithoutDescribeOnCluster(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	b := testcluster.WithoutTasks().Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	r, err := newHealthClient(t, b.Addr).Health(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, health.Unknown, r.Status)
@@ -88,7 +88,7 @@ func awaitHealth(t *testing.T, c *Cluster, status health.Status, cause health.Co
 
 func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 3)
+	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 3)
 	c := newHealthClient(t, nodes.Addrs()...)
 	createTopicOn(t, c, "1", 2)
 	nodes.PartitionNetwork(2, 3) // The new replica cannot catch up.
@@ -102,7 +102,7 @@ func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
 func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := brokertest.StartStaticQuorum(t, 3)
+	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3)
 	c := newHealthClient(t, nodes.Node(1).Addr)
 	createTopicOn(t, c, "2", 1, 2, 3)
 	require.Equal(t, []int32{1, 2, 3}, awaitHealth(t, c, health.Healthy, "").Voters)
@@ -123,7 +123,7 @@ func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300")
+	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300")
 	c := newHealthClient(t, nodes.Node(2).Addr)
 	createTopicOn(t, c, "2", 2, 3)
 	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
@@ -138,7 +138,7 @@ func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
 func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := brokertest.StartStaticQuorum(t, 3)
+	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3)
 	c := newHealthClient(t, nodes.StartNode(4).Addr)
 	leader := awaitHealth(t, c, health.Healthy, "").Controller
 	var missing []any
@@ -159,7 +159,7 @@ func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
 func TestHealthNamesFullDisk(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 2)
+	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2)
 	c := newHealthClient(t, nodes.Node(1).Addr)
 	createTopicOn(t, c, "1", 2)
 	free := nodes.FillDisk(2)
@@ -173,7 +173,7 @@ func TestHealthNamesFullDisk(t *testing.T) {
 func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 1, "log.dir.failure.timeout.ms=3600000")
+	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 1, "log.dir.failure.timeout.ms=3600000")
 	c := newHealthClient(t, nodes.Addrs()...)
 	createTopicOn(t, c, "1", 1)
 	defer nodes.StallDisk(1)()
@@ -183,7 +183,7 @@ func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
 func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := brokertest.StartStaticQuorum(t, 3, "log.dir.failure.timeout.ms=5000")
+	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3, "log.dir.failure.timeout.ms=5000")
 	c := newHealthClient(t, nodes.Addrs()...)
 	stalled := awaitHealth(t, c, health.Healthy, "").Controller
 	resume := nodes.StallDisk(int(stalled))
@@ -204,7 +204,7 @@ func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
 
 func TestHealthNamesBrokersThatAdvertiseSameAddress(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 2, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
+	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
 	r := awaitHealth(t, newHealthClient(t, nodes.Node(1).BoundAddress("PLAINTEXT").String()), health.Unhealthy, health.AddressConflict)
 	require.Equal(t, "brokers 1 and 2 advertise the same address 127.0.0.1:1", r.Summary)
 	for _, p := range r.Problems[1:] {

@@ -15,16 +15,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
 	"minikafka/health"
 	"minikafka/internal/sharestats"
+	"minikafka/internal/testcluster"
 )
 
 // A consumer accepts one record, rejects one into a missing dead-letter topic, and lets the lock of
 // the third expire once.
 func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0",
+	b := testcluster.WithoutTasks().Start(t, "minikafka.http.listeners=127.0.0.1:0",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
 	b.CreateTopic("queue", 1)
 	b.Seed("queue", "good", "bad", "slow")
@@ -85,7 +85,7 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 
 func TestDiagnoseShareGroupReportsMissingStateTopic(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, "share.coordinator.state.topic.replication.factor=3", "offsets.topic.num.partitions=1")
+	b := testcluster.WithoutTasks().Start(t, "share.coordinator.state.topic.replication.factor=3", "offsets.topic.num.partitions=1")
 	b.CreateTopic("queue", 1)
 	cluster := newHealthClient(t, b.Addr)
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ShareGroup("workers"), kgo.ConsumeTopics("queue"))
@@ -101,7 +101,7 @@ func TestDiagnoseShareGroupReportsMissingStateTopic(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 }
 
-func scrapeLines(t *testing.T, b *brokertest.Broker) []string {
+func scrapeLines(t *testing.T, b *testcluster.Broker) []string {
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+"/metrics", nil)
 	require.NoError(t, err)
 	resp, err := http.DefaultClient.Do(req)

@@ -9,14 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
 func TestTransactionOfOfflineCoordinatorIsNotAbortedAsHanging(t *testing.T) {
 	testtier.NoRace(t)
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 2)
+	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2)
 	c := newHealthClient(t, nodes.Node(1).Addr)
 	createTopicOn(t, c, "1", 1)
 	req := kmsg.NewPtrCreateTopicsRequest()

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/broker"
 	"minikafka/broker/internal/metrics"
 	"minikafka/config"
 	"minikafka/health"
+	"minikafka/internal/mirrorspec"
 )
 
 func TestDynamicTasksFollowConfig(t *testing.T) {
@@ -55,6 +57,63 @@ func TestDynamicTasksFollowConfig(t *testing.T) {
 	require.Equal(t, "start 300", <-events)
 	require.NoError(t, b.Stop(t.Context()))
 	require.Equal(t, "stop 300", <-events)
+}
+
+func TestBrokerWithoutTaskHookRejectsConfigsOfTasks(t *testing.T) {
+	t.Parallel()
+	const rejected = "needs a background task"
+	for _, property := range []string{"minikafka.apply.source=state.yaml", "minikafka.balance.mode=repair"} {
+		require.ErrorContains(t, newHTTPBroker(t, broker.Options{}, property).Start(t.Context()), rejected, property)
+	}
+
+	admin := kadm.NewClient(newClient(t, startHTTPBroker(t, broker.Options{}).Endpoints()[0].Address()))
+	require.Contains(t, alterClusterConfig(t, admin, "minikafka.balance.mode", new("full")), rejected)
+	require.Contains(t, alterClusterConfig(t, admin, mirrorspec.MirrorKey("dr"), new(pausedMirror())), rejected)
+	require.Empty(t, alterClusterConfig(t, admin, "minikafka.balance.mode", new("off")))
+}
+
+func TestBrokerWithoutTaskHookReportsStoredConfigsOfTasks(t *testing.T) {
+	t.Parallel()
+	properties := config.DevDefaults(t.TempDir())
+	properties["listeners"] = "PLAINTEXT://127.0.0.1:0"
+	properties["minikafka.http.listeners"] = "127.0.0.1:0"
+	delete(properties, "advertised.listeners")
+	start := func(hook broker.TaskHook) (*broker.Broker, *kadm.Client) {
+		b, err := broker.New(broker.Options{Config: config.New(properties), Tasks: hook})
+		require.NoError(t, err)
+		require.NoError(t, b.Start(t.Context()))
+		t.Cleanup(func() { require.NoError(t, b.Stop(context.Background())) })
+		return b, kadm.NewClient(newClient(t, b.Endpoints()[0].Address()))
+	}
+	b, admin := start(fixedTasks())
+	require.Empty(t, alterClusterConfig(t, admin, "minikafka.balance.mode", new("full")))
+	require.Empty(t, alterClusterConfig(t, admin, mirrorspec.MirrorKey("dr"), new(pausedMirror())))
+	require.NoError(t, b.Stop(t.Context()))
+
+	b, admin = start(nil)
+	const unapplied = "minikafka_unapplied_dynamic_configs"
+	require.EqualValues(t, 2, scrapeMetrics(t, b)[unapplied])
+	require.Empty(t, alterClusterConfig(t, admin, mirrorspec.MirrorKey("dr"), nil))
+	require.Empty(t, alterClusterConfig(t, admin, "minikafka.balance.mode", nil))
+	require.Eventually(t, func() bool { return scrapeMetrics(t, b)[unapplied] == 0 }, time.Minute, 20*time.Millisecond)
+}
+
+func pausedMirror() string {
+	return mirrorspec.Mirror{BootstrapServers: []string{"127.0.0.1:1"}, SourceClusterID: "east", Paused: true}.Encode()
+}
+
+// alterClusterConfig sets a cluster-wide config, or deletes it if value is nil. It returns the
+// broker's error message.
+func alterClusterConfig(t *testing.T, admin *kadm.Client, name string, value *string) string {
+	t.Helper()
+	change := kadm.AlterConfig{Name: name, Value: value}
+	if value == nil {
+		change.Op = kadm.DeleteConfig
+	}
+	resp, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{change})
+	require.NoError(t, err)
+	require.Equal(t, resp[0].Err != nil, resp[0].ErrMessage != "")
+	return resp[0].ErrMessage
 }
 
 // scrapeTaskMetrics returns the series of a broker whose task sets a value for every metric name.

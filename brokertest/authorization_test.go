@@ -153,7 +153,7 @@ func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
 	values, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: append(properties,
 		"authorizer.class.name="+security.StandardAuthorizer, "share.coordinator.state.topic.num.partitions=1")})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: values, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})), Listen: func(string, string) (net.Listener, error) { return m, nil }})
+	b, err := broker.New(broker.Options{Config: values, Tasks: func(broker.TaskConfig) []broker.Task { return nil }, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})), Listen: func(string, string) (net.Listener, error) { return m, nil }})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, b.Stop(context.Background())) })

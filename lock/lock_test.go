@@ -23,7 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"minikafka/brokertest"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
@@ -53,7 +53,7 @@ func newFixture(t *testing.T, addrs ...string) *fixture {
 
 func startFixture(t *testing.T, properties ...string) *fixture {
 	t.Helper()
-	return newFixture(t, brokertest.Start(t, properties...).Addr)
+	return newFixture(t, testcluster.WithoutTasks().Start(t, properties...).Addr)
 }
 
 func (f *fixture) acquire() *Lock {
@@ -417,7 +417,7 @@ func TestHeartbeatsDoNotRenewLease(t *testing.T) {
 func TestHolderKeepsLockWhenCoordinatorMoves(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := brokertest.StartWithDedicatedController(t, 3, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=1")
+	cluster := testcluster.WithoutTasks().StartWithDedicatedController(t, 3, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=1")
 	f := newFixture(t, cluster.Addrs()...)
 	f.options.TTL = time.Minute
 	held := f.acquire()
@@ -479,7 +479,7 @@ func TestListOmitsLocksThatThePrincipalMayNotDescribe(t *testing.T) {
 
 func TestBrokerReportsLockMetricsInsteadOfLag(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0")
+	b := testcluster.WithoutTasks().Start(t, "minikafka.http.listeners=127.0.0.1:0")
 	f := newFixture(t, b.Addr)
 	require.NoError(t, f.acquire().Release())
 	held := f.acquire()

@@ -7,12 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
+	"minikafka/internal/testcluster"
 )
 
 func TestPruneAndExportIgnoreMirrorConfigs(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, brokertest.Start(t, withAuthorizer...).Addr)
+	client := newClient(t, testcluster.WithoutTasks().Start(t, withAuthorizer...).Addr)
 	admin := kadm.NewClient(client)
 	_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "orders")
 	require.NoError(t, err)

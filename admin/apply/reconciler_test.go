@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"minikafka/brokertest"
 	"minikafka/config"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 	"minikafka/lock"
 )
@@ -42,7 +42,7 @@ func export(t *testing.T, client *kgo.Client) string {
 
 func TestRejectedFileChangesNothing(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, brokertest.Start(t, withAuthorizer...).Addr)
+	client := newClient(t, testcluster.WithoutTasks().Start(t, withAuthorizer...).Addr)
 	before := export(t, client)
 	result, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, `version: 1
 topics:
@@ -78,7 +78,7 @@ func TestRerunCompletesInterruptedRound(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	cluster := brokertest.StartWithSingleController(t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...)
+	cluster := testcluster.WithoutTasks().StartWithSingleController(t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...)
 	client := newClient(t, cluster.Node(1).Addr)
 	opts := Options{Prune: true, AllowDataLoss: true, Caller: Caller{SuperUser: true}}
 	const header = "version: 1\nscope: {prefixes: [s.], users: [old, new], brokers: [default]}\n"
@@ -123,7 +123,7 @@ groups: {s.g: {consumer.session.timeout.ms: 50s}}`
 func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 	t.Parallel()
 	joined := make(chan struct{}, 100)
-	address := brokertest.Start(t).Addr
+	address := testcluster.WithoutTasks().Start(t).Addr
 	client := newClient(t, address, kgo.WithHooks(requestHook(func(key kmsg.Key) {
 		if key == kmsg.JoinGroup && len(joined) < 10 {
 			joined <- struct{}{}
@@ -152,7 +152,7 @@ func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 
 func TestLockTimeoutNamesHolder(t *testing.T) {
 	t.Parallel()
-	address := brokertest.Start(t).Addr
+	address := testcluster.WithoutTasks().Start(t).Addr
 	id := lock.ProcessClientID("stuck")
 	held, err := lock.Acquire(t.Context(), lock.Options{Name: LockName, TTL: 5 * time.Minute, ClientOptions: []kgo.Opt{kgo.SeedBrokers(address), kgo.ClientID(id)}})
 	require.NoError(t, err)
@@ -163,7 +163,7 @@ func TestLockTimeoutNamesHolder(t *testing.T) {
 
 func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, brokertest.Start(t, append(withAuthorizer, "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")...).Addr)
+	client := newClient(t, testcluster.WithoutTasks().Start(t, append(withAuthorizer, "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")...).Addr)
 	apply := func(opts Options, users string) error {
 		_, err := NewReconciler(client, opts).Apply(t.Context(), mustLoad(t, "version: 1\nscope: {users: [node]}\nusers: "+users))
 		return err
@@ -175,7 +175,7 @@ func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 
 func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512")
+	b := testcluster.WithoutTasks().Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512")
 	client := newClient(t, b.Addr)
 	apply := func(password string) *Result {
 		result, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, "version: 1\nusers: {alice: {password: "+password+"}}"))
@@ -209,7 +209,7 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 	defer center.Close()
 	providers, err := config.NewProviders(map[string]string{"config.providers": "c", "config.providers.c.class": "http", "config.providers.c.param.url": center.URL})
 	require.NoError(t, err)
-	client := newClient(t, brokertest.Start(t).Addr)
+	client := newClient(t, testcluster.WithoutTasks().Start(t).Addr)
 	var want string
 	// Each function checks a round and prepares the next one.
 	rounds := []func(*Result, error){func(result *Result, err error) {
@@ -249,7 +249,7 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 
 func TestWatchReportsRevertedChange(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, brokertest.Start(t).Addr)
+	client := newClient(t, testcluster.WithoutTasks().Start(t).Addr)
 	const quota = "version: 1\nquotas: [{user: a, producer_byte_rate: 1000}]"
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

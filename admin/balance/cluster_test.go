@@ -18,13 +18,13 @@ import (
 
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/task"
-	"minikafka/brokertest"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
 // testCluster is an in-process cluster whose node 1 is the only controller.
 type testCluster struct {
-	*brokertest.Cluster
+	*testcluster.Cluster
 	t      *testing.T
 	client *kgo.Client
 	admin  *kadm.Client
@@ -40,7 +40,7 @@ func startCluster(t *testing.T, n int, properties ...string) *testCluster {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	c := &testCluster{t: t, Cluster: brokertest.StartWithSingleController(t, n, append([]string{
+	c := &testCluster{t: t, Cluster: testcluster.WithoutTasks().StartWithSingleController(t, n, append([]string{
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2", "group.initial.rebalance.delay.ms=0", "replica.fetch.max.bytes=2000",
 	}, properties...)...)}
 	var err error

@@ -20,8 +20,8 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/task"
-	"minikafka/brokertest"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
@@ -30,7 +30,7 @@ const testMirror = "dr"
 // site is a single-node cluster.
 type site struct {
 	*Admin
-	*brokertest.Broker
+	*testcluster.Broker
 	t      *testing.T
 	ctx    context.Context
 	client *kgo.Client
@@ -39,10 +39,10 @@ type site struct {
 
 func startSite(t *testing.T, properties ...string) *site {
 	t.Helper()
-	return newSite(t, brokertest.Start(t, append(properties, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...))
+	return newSite(t, testcluster.WithoutTasks().Start(t, append(properties, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...))
 }
 
-func newSite(t *testing.T, b *brokertest.Broker) *site {
+func newSite(t *testing.T, b *testcluster.Broker) *site {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -221,7 +221,7 @@ func TestSyncCopiesTopicsPartitionsConfigsAndACLs(t *testing.T) {
 	t.Parallel()
 	secured := []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"}
 	// The dedicated controller authorizes each forwarded request again.
-	east, west := startSite(t, secured...), newSite(t, brokertest.StartWithDedicatedController(t, 1, secured...).Node(1))
+	east, west := startSite(t, secured...), newSite(t, testcluster.WithoutTasks().StartWithDedicatedController(t, 1, secured...).Node(1))
 	acl := func(principal string) admin.ACL {
 		return admin.ACL{Principal: principal, Host: "*", ResourceType: "topic", ResourceName: "orders", PatternType: "literal", Operation: "read", PermissionType: "allow"}
 	}

@@ -202,6 +202,7 @@ func exemptFromImportPolicy(pkg string) bool {
 // Violations returns the imports that violate the policy. Test files may also import their
 // package's transitive dependencies, the test support packages and the client in package lock.
 func (l Layers) Violations(sources []Source) []string {
+	linkedByBrokertest := l.transitiveImports("brokertest")
 	var violations []string
 	for _, s := range sources {
 		if exemptFromImportPolicy(s.Package) {
@@ -220,7 +221,11 @@ func (l Layers) Violations(sources []Source) []string {
 			}
 			allowed := slices.Contains(permitted, p)
 			if s.Test {
-				allowed = allowed || reach[p] || p == "brokertest" || p == "lock" || p == "internal/vfs" || p == "internal/clock" || p == "internal/testtier"
+				allowed = allowed || reach[p] || p == "brokertest" || p == "internal/testcluster" || p == "lock" || p == "internal/vfs" || p == "internal/clock" || p == "internal/testtier"
+			}
+			if p == "brokertest" && linkedByBrokertest[s.Package] && !strings.HasSuffix(s.file.Name.Name, "_test") {
+				violations = append(violations, s.Path+": importing brokertest is a cycle; "+
+					"use testcluster.WithoutTasks or an external test package")
 			}
 			if !allowed {
 				violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, p))
@@ -240,8 +245,8 @@ func restrictedLibraries() map[string][]string {
 		"github.com/spf13/cobra/doc":         {},
 		"go.yaml.in/yaml/v3":                 {"admin/apply", "cli"},
 		"github.com/HdrHistogram/":           {"cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state", "admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools", "brokertest"},
-		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli", "cli/kafkatools", "brokertest"},
+		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state", "admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools", "brokertest", "internal/testcluster"},
+		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli", "cli/kafkatools", "brokertest", "internal/testcluster"},
 		"github.com/twmb/franz-go/pkg/kfake": {},
 		// Prevents the linker from removing unused methods, which adds 4 MB.
 		"text/template": {},

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
+	"minikafka/internal/testcluster"
 )
 
 func newClient(t *testing.T, seed string, opts ...kgo.Opt) *kgo.Client {
@@ -70,7 +70,7 @@ func TestSendAbandonsFrozenBroker(t *testing.T) {
 
 func TestEachBrokerReportsFrozenBrokerAndKeepsOtherResults(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 3)
+	c := testcluster.WithoutTasks().StartCluster(t, 3)
 	client := newClient(t, c.Node(1).Addr, freeze(t, c.Node(2).Addr))
 	start := time.Now()
 	results, errs := EachBroker(t.Context(), client, []int32{1, 2, 3}, 2*time.Second,
@@ -86,7 +86,7 @@ func TestEachBrokerReportsFrozenBrokerAndKeepsOtherResults(t *testing.T) {
 
 func TestRequestsSurviveBrokerRestart(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartCluster(t, 1)
+	c := testcluster.WithoutTasks().StartCluster(t, 1)
 	client := newClient(t, c.Node(1).Addr)
 	describe := func(ctx context.Context, to kmsg.Requestor) error {
 		_, err := Send(ctx, to, kmsg.NewPtrDescribeClusterRequest())
@@ -114,17 +114,17 @@ func TestRequestsSurviveBrokerRestart(t *testing.T) {
 
 func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := testcluster.WithoutTasks().Start(t)
 	client := newClient(t, b.Addr)
 	id := brokerIDs(t, client)[0]
 	for name, broker := range map[string]kmsg.Requestor{"once": Broker(client, id), "retrying": RetryingBroker(client, id)} {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}
-		b.InjectFault(brokertest.Fault{API: "CreateTopics", Disconnect: "after", Times: 1})
+		b.InjectFault(testcluster.Fault{API: "CreateTopics", Disconnect: "after", Times: 1})
 		_, err := Send(t.Context(), broker, create)
 		require.Error(t, err, "a second request would report TOPIC_ALREADY_EXISTS")
 
-		b.InjectFault(brokertest.Fault{API: "DescribeCluster", Disconnect: "after", Times: 1})
+		b.InjectFault(testcluster.Fault{API: "DescribeCluster", Disconnect: "after", Times: 1})
 		_, err = Send(t.Context(), broker, kmsg.NewPtrDescribeClusterRequest())
 		require.NoError(t, err)
 	}
@@ -143,7 +143,7 @@ func (c *countingRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg
 
 func TestConfigRequestsAreBatchedAndKeepOrder(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := testcluster.WithoutTasks().Start(t)
 	to := &countingRequestor{Requestor: newClient(t, b.Addr)}
 	const key, invalid = "consumer.session.timeout.ms", 700
 	var changes []ConfigChange

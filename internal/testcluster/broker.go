@@ -1,17 +1,16 @@
-// Package brokertest runs brokers inside a Go test. A broker listens on a free loopback port,
-// stores its data in a temporary directory, and stops when the test finishes.
+// Package testcluster runs brokers and clusters inside a Go test. It implements package brokertest,
+// which most tests should use.
 //
-//	b := brokertest.Start(t)
-//	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
-//
-// [StartCluster] and its variants start a [Cluster], which supports killing nodes and partitioning
-// the network. Both types can create and seed topics and inject faults. See examples/unittest.
-package brokertest
+// brokertest links the background tasks, so the in-package tests of what those tasks import (admin,
+// its subpackages and lock) cannot import it. They start their brokers with [WithoutTasks], which
+// also keeps a task from competing with the code under test.
+package testcluster
 
 import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +19,19 @@ import (
 )
 
 const stopTimeout = 10 * time.Second
+
+// Starter starts brokers and clusters.
+type Starter struct {
+	// NewTasks returns broker.Options.Tasks for a node with the given static configuration.
+	NewTasks func(context.Context, *config.Values) (broker.TaskHook, error)
+}
+
+// WithoutTasks returns a Starter whose brokers accept the configs of background tasks, but run none.
+func WithoutTasks() Starter {
+	return Starter{NewTasks: func(context.Context, *config.Values) (broker.TaskHook, error) {
+		return func(broker.TaskConfig) []broker.Task { return nil }, nil
+	}}
+}
 
 // Broker is a running in-process broker.
 type Broker struct {
@@ -36,23 +48,20 @@ type Broker struct {
 // Clock returns the broker's clock.
 func (b *Broker) Clock() *Clock { return b.clock }
 
-// Start starts a broker with an empty data directory and returns once it accepts requests. The
-// properties, each "name=value", override the development defaults ([config.DevDefaults]). It fails
-// the test if the broker cannot start or a property name is unknown.
-func Start(t testing.TB, properties ...string) *Broker {
+// Start implements brokertest.Start.
+func (s Starter) Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
-	return StartIn(t, t.TempDir(), properties...)
+	return s.StartIn(t, t.TempDir(), properties...)
 }
 
-// StartIn is like [Start] but uses dir as the data directory, which may contain the data of an
-// earlier broker.
-func StartIn(t testing.TB, dir string, properties ...string) *Broker {
+// StartIn implements brokertest.StartIn.
+func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
 	defaults := config.DevDefaults(dir)
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	clock := newClock()
-	b := mustStart(t, defaults, properties, broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)})
+	b := s.mustStart(t, defaults, properties, broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)})
 	b.Dir, b.clock = dir, clock
 	t.Cleanup(func() { stopBroker(t, b, "the broker") })
 	return b
@@ -67,13 +76,16 @@ func stopBroker(t testing.TB, b *Broker, name string) {
 	}
 }
 
+// newTestLogger returns a logger for brokers whose cleanup is registered after this call.
 func newTestLogger(t testing.TB) *slog.Logger {
-	return slog.New(slog.NewTextHandler(logWriter{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	w := &logWriter{t: t}
+	t.Cleanup(w.close)
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-func mustStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) *Broker {
+func (s Starter) mustStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) *Broker {
 	t.Helper()
-	b, err := tryStart(t, defaults, properties, o)
+	b, err := s.tryStart(t, defaults, properties, o)
 	if err != nil {
 		t.Fatalf("brokertest: %v", err)
 	}
@@ -82,7 +94,7 @@ func mustStart(t testing.TB, defaults map[string]string, properties []string, o 
 
 // tryStart starts a broker. It returns an error instead of failing the test, so any goroutine may
 // call it.
-func tryStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) (*Broker, error) {
+func (s Starter) tryStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) (*Broker, error) {
 	values, warnings, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
 	if err != nil {
 		return nil, err
@@ -93,6 +105,9 @@ func tryStart(t testing.TB, defaults map[string]string, properties []string, o b
 		}
 	}
 	o.Config = values
+	if o.Tasks, err = s.NewTasks(t.Context(), values); err != nil {
+		return nil, err
+	}
 	b, err := broker.New(o)
 	if err != nil {
 		return nil, err
@@ -104,11 +119,26 @@ func tryStart(t testing.TB, defaults map[string]string, properties []string, o b
 	return &Broker{Broker: b, Addr: addr, fixtures: fixtures{t, func() []string { return []string{addr} }, o.Faults}}, nil
 }
 
-// logWriter forwards the broker's log to the test log.
-type logWriter struct{ t testing.TB }
+// logWriter forwards the broker's log to the test log. It discards lines after the test, when
+// logging would panic: Broker.Stop waits only a limited time for a background task.
+type logWriter struct {
+	t      testing.TB
+	mu     sync.Mutex
+	closed bool
+}
 
-func (w logWriter) Write(p []byte) (int, error) {
+func (w *logWriter) Write(p []byte) (int, error) {
 	w.t.Helper()
-	w.t.Log(string(p))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.closed {
+		w.t.Log(string(p))
+	}
 	return len(p), nil
+}
+
+func (w *logWriter) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.closed = true
 }

@@ -1,4 +1,4 @@
-package brokertest
+package testcluster
 
 import (
 	"context"
@@ -22,6 +22,8 @@ import (
 // clock.
 type Cluster struct {
 	fixtures
+	starter        Starter
+	logger         *slog.Logger
 	dir            string
 	properties     []string
 	controller     int            // ID of the only controller, or 0 if there are several
@@ -37,14 +39,11 @@ type Cluster struct {
 	clock         *Clock
 }
 
-// ControllerID is the node ID of the controller started by [StartWithDedicatedController].
+// ControllerID is the node ID of the controller started by [Starter.StartWithDedicatedController].
 const ControllerID = 100
 
-// StartCluster starts a cluster of n brokers with node IDs 1 to n, whose topics have up to three
-// replicas by default. With three or more nodes it survives the loss of any node: nodes 1 to 3 are
-// controllers. Otherwise node 1 is the only controller. Each property has the form "name=value",
-// and "{dir}" in it expands to the node's data directory.
-func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
+// StartCluster implements brokertest.StartCluster.
+func (s Starter) StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
 	var defaults []string
 	for name, value := range config.DevReplication(n) {
@@ -52,9 +51,9 @@ func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 	}
 	properties = append(defaults, properties...)
 	if n < 3 {
-		return startWithSingleController(t, 1, n, properties)
+		return s.startWithSingleController(t, 1, n, properties)
 	}
-	c := newCluster(t, 0, properties)
+	c := s.newCluster(t, 0, properties)
 	ids := c.reserveControllerPorts(3)
 	for id := 4; id <= n; id++ {
 		ids = append(ids, id)
@@ -64,35 +63,31 @@ func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 	return c
 }
 
-// StartWithSingleController starts n brokers, of which node 1 is also the only controller. No
-// leaders are elected while it is down. Unlike in [StartCluster], topics have one replica by default.
-func StartWithSingleController(t testing.TB, n int, properties ...string) *Cluster {
+// StartWithSingleController implements brokertest.StartWithSingleController.
+func (s Starter) StartWithSingleController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return startWithSingleController(t, 1, n, properties)
+	return s.startWithSingleController(t, 1, n, properties)
 }
 
-// StartWithDedicatedController is like [StartWithSingleController] but runs the controller on a
-// separate node, [ControllerID].
-func StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
+// StartWithDedicatedController implements brokertest.StartWithDedicatedController.
+func (s Starter) StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return startWithSingleController(t, ControllerID, n, properties)
+	return s.startWithSingleController(t, ControllerID, n, properties)
 }
 
-// StartStaticQuorum is like [StartWithSingleController] but every node is a voting controller
-// (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
-func StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
+// StartStaticQuorum implements brokertest.StartStaticQuorum.
+func (s Starter) StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	c := newCluster(t, 0, properties)
+	c := s.newCluster(t, 0, properties)
 	c.StartNodes(c.reserveControllerPorts(n)...)
 	c.awaitBrokers(n)
 	return c
 }
 
-// StartDynamicQuorum starts node 1 as the only voter of a dynamic quorum (KIP-853). Nodes 2 to n
-// can be started later; their controllers are observers until they are added as voters.
-func StartDynamicQuorum(t testing.TB, n int, properties ...string) *Cluster {
+// StartDynamicQuorum implements brokertest.StartDynamicQuorum.
+func (s Starter) StartDynamicQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	c := newCluster(t, 0, properties)
+	c := s.newCluster(t, 0, properties)
 	c.dynamicQuorum = true
 	c.reserveControllerPorts(n)
 	c.StartNode(1)
@@ -117,8 +112,9 @@ func (c *Cluster) ChangeControllerAddress(id int) {
 	c.voters[id] = c.reservePort()
 }
 
-func newCluster(t testing.TB, controller int, properties []string) *Cluster {
+func (s Starter) newCluster(t testing.TB, controller int, properties []string) *Cluster {
 	c := &Cluster{
+		starter: s, logger: newTestLogger(t),
 		dir: t.TempDir(), properties: properties, controller: controller,
 		nodes: map[int]*process{}, ports: map[int]string{}, network: newNetwork(), clock: newClock(),
 	}
@@ -130,9 +126,9 @@ func newCluster(t testing.TB, controller int, properties []string) *Cluster {
 	return c
 }
 
-func startWithSingleController(t testing.TB, controller, n int, properties []string) *Cluster {
+func (s Starter) startWithSingleController(t testing.TB, controller, n int, properties []string) *Cluster {
 	t.Helper()
-	c := newCluster(t, controller, properties)
+	c := s.newCluster(t, controller, properties)
 	c.StartNode(controller)
 	for id := 1; id <= n; id++ {
 		if id != controller {
@@ -255,8 +251,8 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 	for i, p := range c.properties {
 		properties[i] = strings.ReplaceAll(p, "{dir}", dir)
 	}
-	b, err := tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
-		Logger: slog.New(p.muteAfterKill(newTestLogger(c.t).Handler())).With("node", id), Clock: c.clock.offsetClock,
+	b, err := c.starter.tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
+		Logger: slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id), Clock: c.clock.offsetClock,
 		Standalone: c.dynamicQuorum && id == 1, FS: p.fileSystem(), Listen: p.listen, Dial: c.network.dialer(id, p.connected), Faults: c.faults,
 	})
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
@@ -173,7 +173,7 @@ func (s *site) deleteRecords(offset int64) error {
 }
 
 func startSites(t *testing.T) (east, west *site) {
-	east, west = newSite(t, brokertest.Start(t).Addr), newSite(t, brokertest.Start(t).Addr)
+	east, west = newSite(t, testcluster.WithoutTasks().Start(t).Addr), newSite(t, testcluster.WithoutTasks().Start(t).Addr)
 	east.createTopic(nil)
 	return east, west
 }

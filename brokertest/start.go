@@ -1,0 +1,101 @@
+// Package brokertest runs brokers inside a Go test. A broker listens on a free loopback port,
+// stores its data in a temporary directory, and stops when the test finishes.
+//
+//	b := brokertest.Start(t)
+//	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
+//
+// [StartCluster] and its variants start a [Cluster], which supports killing nodes and partitioning
+// the network. Both types can create and seed topics and inject faults. See examples/unittest.
+//
+// The brokers run the same background tasks as the minikafka command, so minikafka.apply.source and
+// minikafka.balance.mode take effect. [StartMirror] mirrors one cluster to another.
+package brokertest
+
+import (
+	"testing"
+
+	"minikafka/brokertasks"
+	"minikafka/internal/testcluster"
+)
+
+// Broker is a running in-process broker. It embeds *broker.Broker, and has the fields Addr
+// (host:port of the first listener) and Dir (data directory) and the methods Clock, CreateTopic,
+// Seed, SeedRecords and InjectFault. For details, run: go doc minikafka/internal/testcluster.Broker
+type Broker = testcluster.Broker
+
+// Cluster is a set of in-process nodes on the loopback interface that replicate, elect leaders and
+// fail over. Besides the methods of [Broker] for test setup, it has:
+//
+//	Addrs, Node                                        addresses and running nodes
+//	StartNode, StartNodes, TryStartNode                start or restart nodes
+//	StopNode, StopAll, KillNode                        controlled shutdown and kill -9
+//	PartitionNetwork, HealNetwork, StallDisk, FillDisk faults
+//	ChangeControllerAddress                            a new port for a stopped controller
+//
+// For details, run: go doc minikafka/internal/testcluster.Cluster
+type Cluster = testcluster.Cluster
+
+// Clock is the brokers' clock. It follows the system clock, and its method Advance triggers
+// retention, group session timeouts and transaction timeouts. Advancing it does not expire broker
+// heartbeat sessions.
+type Clock = testcluster.Clock
+
+// Fault is a fault injection rule; see docs/guides/fault-injection.md.
+type Fault = testcluster.Fault
+
+// ControllerID is the node ID of the controller started by [StartWithDedicatedController].
+const ControllerID = testcluster.ControllerID
+
+func starter() testcluster.Starter { return testcluster.Starter{NewTasks: brokertasks.New} }
+
+// Start starts a broker with an empty data directory and returns once it accepts requests. The
+// properties, each "name=value", override the development defaults (config.DevDefaults). It fails
+// the test if the broker cannot start or a property name is unknown.
+func Start(t testing.TB, properties ...string) *Broker {
+	t.Helper()
+	return starter().Start(t, properties...)
+}
+
+// StartIn is like [Start] but uses dir as the data directory, which may contain the data of an
+// earlier broker.
+func StartIn(t testing.TB, dir string, properties ...string) *Broker {
+	t.Helper()
+	return starter().StartIn(t, dir, properties...)
+}
+
+// StartCluster starts a cluster of n brokers with node IDs 1 to n, whose topics have up to three
+// replicas by default. With three or more nodes it survives the loss of any node: nodes 1 to 3 are
+// controllers. Otherwise node 1 is the only controller. Each property has the form "name=value",
+// and "{dir}" in it expands to the node's data directory.
+func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
+	t.Helper()
+	return starter().StartCluster(t, n, properties...)
+}
+
+// StartWithSingleController starts n brokers, of which node 1 is also the only controller. No
+// leaders are elected while it is down. Unlike in [StartCluster], topics have one replica by default.
+func StartWithSingleController(t testing.TB, n int, properties ...string) *Cluster {
+	t.Helper()
+	return starter().StartWithSingleController(t, n, properties...)
+}
+
+// StartWithDedicatedController is like [StartWithSingleController] but runs the controller on a
+// separate node, [ControllerID].
+func StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
+	t.Helper()
+	return starter().StartWithDedicatedController(t, n, properties...)
+}
+
+// StartStaticQuorum is like [StartWithSingleController] but every node is a voting controller
+// (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
+func StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
+	t.Helper()
+	return starter().StartStaticQuorum(t, n, properties...)
+}
+
+// StartDynamicQuorum starts node 1 as the only voter of a dynamic quorum (KIP-853). Nodes 2 to n
+// can be started later; their controllers are observers until they are added as voters.
+func StartDynamicQuorum(t testing.TB, n int, properties ...string) *Cluster {
+	t.Helper()
+	return starter().StartDynamicQuorum(t, n, properties...)
+}
