@@ -188,7 +188,7 @@ func TestReloadGoroutineRunsOnlyIfAValueCanChange(t *testing.T) {
 	isRunning := func() bool {
 		var stacks strings.Builder
 		require.NoError(t, pprof.Lookup("goroutine").WriteTo(&stacks, 2))
-		return strings.Contains(stacks.String(), "configReloader")
+		return strings.Contains(stacks.String(), "dynamicconfig.(*Reloader)")
 	}
 	for properties, want := range map[string]bool{
 		"num.partitions=3":            false,
