@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // ACL is one access control entry and the resource pattern it applies to. Enum fields hold Kafka's
@@ -44,12 +45,12 @@ func (c *Cluster) ACLs(ctx context.Context) ([]ACL, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, c.raw)
+	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return nil, err
 	}
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, fmt.Errorf("%w %s", err, stringOrEmpty(resp.ErrorMessage))
+	if err := kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return nil, err
 	}
 	acls := []ACL{}
 	for _, resource := range resp.Resources {
@@ -71,19 +72,19 @@ func (r *ACL) ToCreation() (kmsg.CreateACLsRequestCreation, error) {
 	e.Operation, operationErr = kmsg.ParseACLOperation(r.Operation)
 	switch {
 	case typeErr != nil || e.ResourceType == kmsg.ACLResourceTypeAny:
-		return e, errorf(ErrInvalidArgument, "invalid resourceType %q: must be topic, group, cluster, transactional-id, delegation-token or user", r.ResourceType)
+		return e, Errorf(ErrInvalidArgument, "invalid resourceType %q: must be topic, group, cluster, transactional-id, delegation-token or user", r.ResourceType)
 	case operationErr != nil || e.Operation == kmsg.ACLOperationAny:
-		return e, errorf(ErrInvalidArgument, "invalid operation %q: expected an ACL operation such as read, write, create, delete, alter, describe, describe-configs, alter-configs or all", r.Operation)
+		return e, Errorf(ErrInvalidArgument, "invalid operation %q: expected an ACL operation such as read, write, create, delete, alter, describe, describe-configs, alter-configs or all", r.Operation)
 	case !strings.Contains(r.Principal, ":"):
-		return e, errorf(ErrInvalidArgument, "principal is required in the form User:alice; User:* matches all users")
+		return e, Errorf(ErrInvalidArgument, "principal is required in the form User:alice; User:* matches all users")
 	case r.PermissionType != "allow" && r.PermissionType != "deny":
-		return e, errorf(ErrInvalidArgument, "invalid permissionType %q: must be allow or deny", r.PermissionType)
+		return e, Errorf(ErrInvalidArgument, "invalid permissionType %q: must be allow or deny", r.PermissionType)
 	case r.PatternType != "literal" && r.PatternType != "prefixed":
-		return e, errorf(ErrInvalidArgument, "invalid patternType %q: must be literal or prefixed", r.PatternType)
+		return e, Errorf(ErrInvalidArgument, "invalid patternType %q: must be literal or prefixed", r.PatternType)
 	case e.ResourceType == kmsg.ACLResourceTypeCluster:
 		r.ResourceName = cmp.Or(r.ResourceName, "kafka-cluster")
 	case r.ResourceName == "":
-		return e, errorf(ErrInvalidArgument, "resourceName is required for resource type %s; * matches all names", r.ResourceType)
+		return e, Errorf(ErrInvalidArgument, "resourceName is required for resource type %s; * matches all names", r.ResourceType)
 	}
 	r.Host = cmp.Or(r.Host, "*")
 	e.ResourceName, e.Principal, e.Host = r.ResourceName, r.Principal, r.Host
@@ -112,13 +113,13 @@ func (c *Cluster) CreateACL(ctx context.Context, acl ACL) (ACL, error) {
 	}
 	req := kmsg.NewPtrCreateACLsRequest()
 	req.Creations = append(req.Creations, entry)
-	resp, err := req.RequestWith(ctx, c.raw)
+	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return ACL{}, err
 	}
 	for _, result := range resp.Results {
-		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-			return ACL{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
+		if err := kclient.ResponseError(result.ErrorCode, result.ErrorMessage); err != nil {
+			return ACL{}, MutationError(err, "")
 		}
 	}
 	return acl, nil
@@ -136,16 +137,16 @@ func (c *Cluster) DeleteACL(ctx context.Context, acl ACL) (ACL, error) {
 		ResourceType: e.ResourceType, ResourceName: &e.ResourceName, ResourcePatternType: e.ResourcePatternType,
 		Principal: &e.Principal, Host: &e.Host, Operation: e.Operation, PermissionType: e.PermissionType,
 	})
-	resp, err := req.RequestWith(ctx, c.raw)
+	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return ACL{}, err
 	}
 	for _, result := range resp.Results {
-		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-			return ACL{}, MutationError(err, stringOrEmpty(result.ErrorMessage))
+		if err := kclient.ResponseError(result.ErrorCode, result.ErrorMessage); err != nil {
+			return ACL{}, MutationError(err, "")
 		}
 		if len(result.MatchingACLs) == 0 {
-			return ACL{}, errorf(ErrNotFound, "no matching ACL found")
+			return ACL{}, Errorf(ErrNotFound, "no matching ACL found")
 		}
 	}
 	return acl, nil

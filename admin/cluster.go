@@ -10,11 +10,10 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/health"
+	"minikafka/internal/kclient"
 )
 
 // Overview summarizes a cluster's brokers, topics and health.
@@ -58,18 +57,18 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	var dirs []kgo.ResponseShard
+	var dirs map[int32]*kmsg.DescribeLogDirsResponse
+	var dirErrs map[int32]error
+	var ids []int32
+	for _, b := range m.Brokers {
+		ids = append(ids, b.NodeID)
+	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-		defer cancel()
-		var err error
-		dirs, err = untilDone(ctx, func() ([]kgo.ResponseShard, error) {
-			return c.raw.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()), nil
-		})
-		if err != nil {
-			dirs = []kgo.ResponseShard{{Meta: kgo.BrokerMetadata{NodeID: -1}, Err: err}}
-		}
+		dirs, dirErrs = kclient.EachBroker(ctx, c.raw, ids, nodeTimeout,
+			func(ctx context.Context, _ int32, broker kmsg.Requestor) (*kmsg.DescribeLogDirsResponse, error) {
+				return kclient.Send(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
+			})
 	})
 	report, err := c.Health(ctx)
 	wg.Wait()
@@ -99,22 +98,10 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	for _, b := range m.Brokers {
 		v := newBroker(kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
 		v.LeaderCount, v.ReplicaCount = leaderCounts[b.NodeID], replicas[b.NodeID]
-		v.setLogDirs(brokerResponse(dirs, b.NodeID))
+		v.setLogDirs(dirs[b.NodeID], dirErrs[b.NodeID])
 		overview.Brokers = append(overview.Brokers, v)
 	}
 	return overview, nil
-}
-
-// brokerResponse picks one broker's response from a request that was sent to several brokers. If
-// there is no result for that broker, it returns the first error among the other results.
-func brokerResponse(shards []kgo.ResponseShard, broker int32) (resp kmsg.Response, err error) {
-	for _, s := range shards {
-		if s.Meta.NodeID == broker {
-			return s.Resp, s.Err
-		}
-		err = cmp.Or(err, s.Err)
-	}
-	return nil, err
 }
 
 // subtractIDs returns the elements of ids that are not in excluded.
@@ -128,17 +115,16 @@ func newBroker(b kadm.BrokerDetail) Broker {
 
 // setLogDirs sets LogDirs or Error from a DescribeLogDirs response. It reads the raw response
 // because kadm would build a map entry for every partition.
-func (b *Broker) setLogDirs(response kmsg.Response, err error) {
-	resp, ok := response.(*kmsg.DescribeLogDirsResponse)
-	if err == nil && ok {
-		err = kerr.ErrorForCode(resp.ErrorCode)
+func (b *Broker) setLogDirs(resp *kmsg.DescribeLogDirsResponse, err error) {
+	if err == nil {
+		err = kclient.ResponseError(resp.ErrorCode, nil)
 	}
-	if b.Error = ErrorMessage(err); err != nil || !ok {
+	if b.Error = ErrorMessage(err); err != nil {
 		return
 	}
 	for i := range resp.Dirs {
 		d := &resp.Dirs[i]
-		v := LogDir{Path: d.Dir, Total: d.TotalBytes, Usable: d.UsableBytes, Error: ErrorMessage(kerr.ErrorForCode(d.ErrorCode))}
+		v := LogDir{Path: d.Dir, Total: d.TotalBytes, Usable: d.UsableBytes, Error: ErrorMessage(kclient.ResponseError(d.ErrorCode, nil))}
 		for j := range d.Topics {
 			for k := range d.Topics[j].Partitions {
 				v.Bytes += d.Topics[j].Partitions[k].Size
@@ -172,32 +158,13 @@ func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	}
 	i := slices.IndexFunc(m.Brokers, func(b kadm.BrokerDetail) bool { return b.NodeID == id })
 	if i < 0 {
-		return nil, errorf(ErrNotFound, "broker %d does not exist or is offline", id)
+		return nil, Errorf(ErrNotFound, "broker %d does not exist or is offline", id)
 	}
-	described, err := c.DescribeBrokerConfigs(ctx, id)
-	configs, err := sortedConfigs(described, err)
+	configs, err := c.brokerConfigs(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	v := &BrokerDetail{newBroker(m.Brokers[i]), configs}
-	v.setLogDirs(c.raw.Broker(int(id)).RetriableRequest(ctx, kmsg.NewPtrDescribeLogDirsRequest()))
+	v.setLogDirs(kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), kmsg.NewPtrDescribeLogDirsRequest()))
 	return v, nil
-}
-
-// sortedConfigs returns the entries of a single-resource DescribeConfigs response, sorted by name.
-func sortedConfigs(described kadm.ResourceConfigs, err error) ([]Config, error) {
-	if err != nil {
-		return nil, err
-	}
-	list := []Config{}
-	for _, resource := range described {
-		if resource.Err != nil {
-			return nil, resource.Err
-		}
-		for _, c := range resource.Configs {
-			list = append(list, Config{c.Key, c.Value, c.Source.String(), c.Sensitive})
-		}
-	}
-	slices.SortFunc(list, func(a, b Config) int { return strings.Compare(a.Name, b.Name) })
-	return list, nil
 }

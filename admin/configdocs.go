@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 )
 
 // DocumentedConfig is a config entry with the information needed to edit it.
@@ -26,35 +27,30 @@ type DocumentedConfig struct {
 
 // TopicConfigs returns a topic's configs, sorted by name. It needs DESCRIBE_CONFIGS on the topic.
 func (c *Cluster) TopicConfigs(ctx context.Context, topic string) ([]DocumentedConfig, error) {
-	return c.documentedConfigs(ctx, kmsg.ConfigResourceTypeTopic, topic, config.TopicScope, kmsg.ConfigSourceDynamicTopicConfig)
+	return c.documentedConfigs(ctx, kclient.TopicResource(topic), config.TopicScope, kmsg.ConfigSourceDynamicTopicConfig)
 }
 
 // BrokerConfigs returns a broker's configs, sorted by name. It needs DESCRIBE_CONFIGS on the cluster.
 func (c *Cluster) BrokerConfigs(ctx context.Context, broker int32) ([]DocumentedConfig, error) {
-	return c.documentedConfigs(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(broker)), config.BrokerScope,
+	return c.documentedConfigs(ctx, kclient.BrokerResource(broker), config.BrokerScope,
 		kmsg.ConfigSourceDynamicBrokerConfig, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 }
 
-func (c *Cluster) documentedConfigs(ctx context.Context, kind kmsg.ConfigResourceType, name string, scope config.Scope, overrides ...kmsg.ConfigSource) ([]DocumentedConfig, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms, req.IncludeDocumentation = true, true
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}
-	resp, err := req.RequestWith(ctx, c.raw)
+func (c *Cluster) documentedConfigs(ctx context.Context, resource kclient.Resource, scope config.Scope, overrides ...kmsg.ConfigSource) ([]DocumentedConfig, error) {
+	described, err := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{Resource: resource, Documented: true})
 	if err != nil {
 		return nil, err
 	}
 	list := []DocumentedConfig{}
-	for _, r := range resp.Resources {
-		if err := responseError(r.ErrorCode, r.ErrorMessage); err != nil {
-			return nil, err
-		}
-		for i := range r.Configs {
-			e := &r.Configs[i]
-			list = append(list, DocumentedConfig{
-				Config: Config{e.Name, e.Value, e.Source.String(), e.IsSensitive}, Default: c.inheritedValue(ctx, e, scope, overrides),
-				ReadOnly: e.ReadOnly, Documentation: stringOrEmpty(e.Documentation), Choices: configChoices(config.Lookup(scope, e.Name)),
-			})
-		}
+	for i := range described.Entries {
+		e := &described.Entries[i]
+		list = append(list, DocumentedConfig{
+			Config:        Config{e.Name, e.Value, e.Source.String(), e.IsSensitive},
+			Default:       c.inheritedValue(ctx, e, scope, overrides),
+			ReadOnly:      e.ReadOnly,
+			Documentation: stringOrEmpty(e.Documentation),
+			Choices:       configChoices(config.Lookup(scope, e.Name)),
+		})
 	}
 	slices.SortFunc(list, func(a, b DocumentedConfig) int { return strings.Compare(a.Name, b.Name) })
 	return list, nil

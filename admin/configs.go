@@ -8,11 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 )
 
 // ConfigChange lists the configs to set and to remove on one resource.
@@ -28,14 +27,15 @@ func (c ConfigChange) Names() []string {
 	return slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(c.Unset), maps.Keys(c.Set))))
 }
 
-func (c ConfigChange) operations() (ops []kadm.AlterConfig) {
+func (c ConfigChange) forResource(resource kclient.Resource) kclient.ConfigChange {
+	change := kclient.ConfigChange{Resource: resource}
 	for name, value := range c.Set {
-		ops = append(ops, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})
+		change.Ops = append(change.Ops, kclient.ConfigOp{Op: kmsg.IncrementalAlterConfigOpSet, Name: name, Value: value})
 	}
 	for _, name := range c.Unset {
-		ops = append(ops, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
+		change.Ops = append(change.Ops, kclient.SetConfig(name, nil))
 	}
-	return ops
+	return change
 }
 
 // checkNames returns ErrInvalidArgument for a name that neither Kafka 4.4 nor the broker defines.
@@ -52,7 +52,7 @@ func (c ConfigChange) checkNames(scope config.Scope, describe func() ([]Config, 
 		if slices.ContainsFunc(described, func(d Config) bool { return d.Name == name && (!d.Sensitive || c.Set[name] == nil) }) {
 			continue
 		}
-		return errorf(ErrInvalidArgument, "unknown config %s: %s", name, finding.Reason)
+		return Errorf(ErrInvalidArgument, "unknown config %s: %s", name, finding.Reason)
 	}
 	return nil
 }
@@ -62,32 +62,90 @@ func (c ConfigChange) checkNames(scope config.Scope, describe func() ([]Config, 
 func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, brokers ...int32) error {
 	err := change.checkNames(config.BrokerScope, func() ([]Config, error) {
 		if len(brokers) > 0 {
-			return sortedConfigs(c.DescribeBrokerConfigs(ctx, brokers...))
+			var all []Config
+			for _, id := range brokers {
+				configs, err := c.brokerConfigs(ctx, id)
+				if err != nil {
+					return nil, err
+				}
+				all = append(all, configs...)
+			}
+			return all, nil
 		}
-		defaults, _ := sortedConfigs(c.DescribeBrokerConfigs(ctx)) // The next request reports the error.
+		defaults, _ := sortedConfigs(ctx, c.raw, kclient.DefaultBrokerResource()) // The next request reports the error.
 		own, err := c.anyBrokerConfigs(ctx)
 		return append(own, defaults...), err
 	})
 	if err != nil {
 		return err
 	}
-	return firstAlterError(c.AlterBrokerConfigs(ctx, change.operations(), brokers...))
+	if len(brokers) == 0 {
+		return kclient.AlterResource(ctx, c.raw, change.forResource(kclient.DefaultBrokerResource()))
+	}
+	_, errs := kclient.EachBroker(ctx, c.raw, brokers, kclient.DefaultTimeout,
+		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
+			return struct{}{}, kclient.AlterResource(ctx, broker, change.forResource(kclient.BrokerResource(id)))
+		})
+	for _, id := range brokers {
+		err = cmp.Or(err, errs[id])
+	}
+	return err
 }
 
 // ChangeTopicConfigs changes a topic's configs. It returns ErrInvalidArgument for a misspelled name.
 func (c *Cluster) ChangeTopicConfigs(ctx context.Context, topic string, change ConfigChange) error {
 	removal := ConfigChange{Unset: change.Unset, AllowUnknown: change.AllowUnknown} // Brokers check the names that are set.
-	if err := removal.checkNames(config.TopicScope, func() ([]Config, error) { return sortedConfigs(c.DescribeTopicConfigs(ctx, topic)) }); err != nil {
+	if err := removal.checkNames(config.TopicScope, func() ([]Config, error) { return c.topicConfigs(ctx, topic) }); err != nil {
 		return err
 	}
-	return firstAlterError(c.AlterTopicConfigs(ctx, change.operations(), topic))
+	return kclient.AlterResource(ctx, c.raw, change.forResource(kclient.TopicResource(topic)))
 }
 
-func firstAlterError(results kadm.AlterConfigsResponses, err error) error {
-	for _, r := range results {
-		err = cmp.Or(err, WithBrokerMessage(r.Err, r.ErrMessage))
+// sortedConfigs returns the configs of a resource, sorted by name.
+func sortedConfigs(ctx context.Context, from kmsg.Requestor, resource kclient.Resource) ([]Config, error) {
+	described, err := kclient.DescribeResource(ctx, from, kclient.ConfigQuery{Resource: resource})
+	if err != nil {
+		return nil, err
 	}
-	return err
+	list := []Config{}
+	for i := range described.Entries {
+		e := &described.Entries[i]
+		list = append(list, Config{e.Name, e.Value, e.Source.String(), e.IsSensitive})
+	}
+	slices.SortFunc(list, func(a, b Config) int { return strings.Compare(a.Name, b.Name) })
+	return list, nil
+}
+
+func (c *Cluster) topicConfigs(ctx context.Context, topic string) ([]Config, error) {
+	return sortedConfigs(ctx, c.raw, kclient.TopicResource(topic))
+}
+
+func (c *Cluster) brokerConfigs(ctx context.Context, id int32) ([]Config, error) {
+	return sortedConfigs(ctx, kclient.RetryingBroker(c.raw, id), kclient.BrokerResource(id))
+}
+
+// MinISRByTopic returns min.insync.replicas by topic. It omits the topics whose configs cannot be
+// described, and returns the first such error unless the topic does not exist.
+func (c *Cluster) MinISRByTopic(ctx context.Context, topics []string) (map[string]int, error) {
+	return requestMinISR(ctx, c.raw, topics)
+}
+
+func requestMinISR(ctx context.Context, from kmsg.Requestor, topics []string) (map[string]int, error) {
+	const key = "min.insync.replicas"
+	queries := make([]kclient.ConfigQuery, len(topics))
+	for i, topic := range topics {
+		queries[i] = kclient.ConfigQuery{Resource: kclient.TopicResource(topic), Keys: []string{key}}
+	}
+	results, err := kclient.DescribeConfigs(ctx, from, queries...)
+	minISR := map[string]int{}
+	for _, r := range results {
+		if r.Err == nil {
+			minISR[r.Name], _ = strconv.Atoi(r.Values()[key])
+		} else if !IsNotFound(r.Err) {
+			err = cmp.Or(err, r.Err)
+		}
+	}
+	return minISR, err
 }
 
 // anyBrokerConfigs returns the configs of the broker with the lowest ID.
@@ -96,7 +154,7 @@ func (c *Cluster) anyBrokerConfigs(ctx context.Context) ([]Config, error) {
 	if err != nil || len(m.Brokers) == 0 {
 		return nil, err
 	}
-	return sortedConfigs(c.DescribeBrokerConfigs(ctx, slices.Min(m.Brokers.NodeIDs())))
+	return c.brokerConfigs(ctx, slices.Min(m.Brokers.NodeIDs()))
 }
 
 // configValue returns the value of the named config, or "" if it is missing, unset or sensitive.
@@ -110,7 +168,7 @@ func configValue(configs []Config, name string) string {
 // MaxMessageBytes returns the size limit of a topic's record batches. For a topic that does not
 // exist it returns the limit that the topic would get. ok is false if the limit cannot be described.
 func (c *Cluster) MaxMessageBytes(ctx context.Context, topic string) (limit int32, ok bool) {
-	configs, err := sortedConfigs(c.DescribeTopicConfigs(ctx, topic))
+	configs, err := c.topicConfigs(ctx, topic)
 	value := configValue(configs, "max.message.bytes")
 	if IsNotFound(err) {
 		configs, _ = c.anyBrokerConfigs(ctx)
@@ -166,46 +224,23 @@ type LogLevel struct {
 
 // LogLevels returns the loggers of a broker, sorted by name.
 func (c *Cluster) LogLevels(ctx context.Context, broker int32) ([]LogLevel, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBrokerLogger, ResourceName: strconv.Itoa(int(broker))}}
-	resp, err := req.RequestWith(ctx, c.raw)
+	loggers, err := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{Resource: loggerResource(broker)})
 	if err != nil {
 		return nil, err
 	}
 	levels := []LogLevel{}
-	for _, r := range resp.Resources {
-		err = cmp.Or(err, responseError(r.ErrorCode, r.ErrorMessage))
-		for _, entry := range r.Configs {
-			levels = append(levels, LogLevel{broker, entry.Name, stringOrEmpty(entry.Value)})
-		}
+	for logger, level := range loggers.Values() {
+		levels = append(levels, LogLevel{broker, logger, level})
 	}
 	slices.SortFunc(levels, func(a, b LogLevel) int { return strings.Compare(a.Logger, b.Logger) })
-	return levels, err
+	return levels, nil
 }
 
 // ChangeLogLevels sets and resets the levels of a broker's loggers until the broker restarts.
 func (c *Cluster) ChangeLogLevels(ctx context.Context, broker int32, change ConfigChange) error {
-	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBrokerLogger, ResourceName: strconv.Itoa(int(broker))}
-	for _, op := range change.operations() {
-		entry := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: op.Name, Value: op.Value}
-		if op.Op == kadm.DeleteConfig {
-			entry.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
-		resource.Configs = append(resource.Configs, entry)
-	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = append(req.Resources, resource)
-	resp, err := req.RequestWith(ctx, c.raw)
-	if err != nil {
-		return err
-	}
-	for _, r := range resp.Resources {
-		err = cmp.Or(err, responseError(r.ErrorCode, r.ErrorMessage))
-	}
-	return err
+	return kclient.AlterResource(ctx, c.raw, change.forResource(loggerResource(broker)))
 }
 
-// responseError returns the error for a response's error code and message, or nil for code 0.
-func responseError(code int16, message *string) error {
-	return WithBrokerMessage(kerr.ErrorForCode(code), stringOrEmpty(message))
+func loggerResource(broker int32) kclient.Resource {
+	return kclient.Resource{Type: kmsg.ConfigResourceTypeBrokerLogger, Name: strconv.Itoa(int(broker))}
 }

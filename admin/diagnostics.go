@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -39,7 +38,7 @@ func (c *Cluster) diagnosePartitions(ctx context.Context, topics kadm.TopicDetai
 	if err != nil {
 		return nil, err
 	}
-	minISR := c.minISRByTopic(ctx, topics)
+	minISR, _ := c.MinISRByTopic(ctx, topics.Names()) // The other findings need no configs.
 	var findings []Finding
 	open := kadm.TopicsSet{}
 	for _, t := range topics.Sorted() {
@@ -57,21 +56,6 @@ func (c *Cluster) diagnosePartitions(ctx context.Context, topics kadm.TopicDetai
 	}
 	blocked, err := c.diagnoseOpenTransactions(ctx, open, stats)
 	return append(findings, blocked...), err
-}
-
-// minISRByTopic returns min.insync.replicas by topic. Topics whose configs cannot be described are
-// omitted.
-func (c *Cluster) minISRByTopic(ctx context.Context, topics kadm.TopicDetails) map[string]int {
-	minISR := map[string]int{}
-	described, _ := c.DescribeTopicConfigs(ctx, topics.Names()...)
-	for _, resource := range described {
-		for _, config := range resource.Configs {
-			if config.Key == "min.insync.replicas" {
-				minISR[resource.Name], _ = strconv.Atoi(config.MaybeValue())
-			}
-		}
-	}
-	return minISR
 }
 
 // diagnoseReplicas returns a finding if p is offline or its ISR is smaller than minISR, and nil

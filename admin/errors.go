@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/internal/kclient"
 )
 
 // Error categories, for use with errors.Is. Operations can also return a *kerr.Error, a network
@@ -30,7 +32,9 @@ type categorizedError struct {
 func (e *categorizedError) Error() string { return e.message }
 func (e *categorizedError) Unwrap() error { return e.category }
 
-func errorf(category error, format string, args ...any) error {
+// Errorf returns an error with the formatted message that unwraps to category, which is one of the
+// error categories or a Kafka error. The message does not include that of category.
+func Errorf(category error, format string, args ...any) error {
 	return &categorizedError{category, fmt.Sprintf(format, args...)}
 }
 
@@ -57,13 +61,15 @@ func hasErrorCode(err error, codes ...*kerr.Error) bool {
 // non-Kafka errors unchanged.
 func MutationError(err error, brokerMessage string) error {
 	kafkaErr := new(kerr.Error)
-	if !errors.As(err, &kafkaErr) || IsAuthorizationError(err) || kafkaErr.Retriable {
+	if !errors.As(err, &kafkaErr) || IsAuthorizationError(err) || kclient.IsRetriable(err) {
 		return err
 	}
-	if wrapped := new(categorizedError); errors.As(err, &wrapped) { // From WithBrokerMessage.
-		brokerMessage = cmp.Or(brokerMessage, wrapped.message)
+	if explained := new(categorizedError); errors.As(err, &explained) {
+		brokerMessage = cmp.Or(brokerMessage, explained.message)
+	} else if response := new(kclient.Error); errors.As(err, &response) {
+		brokerMessage = cmp.Or(brokerMessage, response.Message)
 	}
-	return errorf(ErrRejected, "%s: %s", kafkaErr.Message, cmp.Or(brokerMessage, kafkaErr.Description))
+	return Errorf(ErrRejected, "%s: %s", kafkaErr.Message, cmp.Or(brokerMessage, kafkaErr.Description))
 }
 
 // ErrorMessage returns a user-facing description of err, or "" if err is nil.
@@ -76,6 +82,8 @@ func ErrorMessage(err error) string {
 		return kafkaErr.Message + ": the principal is not authorized by any ACL"
 	case isKafkaErr && errors.As(err, new(*categorizedError)):
 		return kafkaErr.Message + ": " + WithoutShardDetails(err).Error()
+	case errors.As(err, new(*kclient.Error)):
+		return WithoutShardDetails(err).Error()
 	case isKafkaErr:
 		return kafkaErr.Message + ": " + kafkaErr.Description
 	case errors.Is(err, context.DeadlineExceeded):
@@ -108,21 +116,12 @@ func ignorePartialFailure(err error) error {
 	return err
 }
 
-// WithBrokerMessage returns an error that wraps err and has the broker's message in place of the
-// error code's generic description. It returns err if either is empty.
-func WithBrokerMessage(err error, message string) error {
-	if err == nil || message == "" {
-		return err
-	}
-	return &categorizedError{err, message}
-}
-
 // ProduceError adds the cause and the fix to the POLICY_VIOLATION of a read-only topic, because the
 // Kafka client drops the broker's message. It returns other errors unchanged.
 func ProduceError(err error) error {
 	if !errors.Is(err, kerr.PolicyViolation) {
 		return err
 	}
-	return WithBrokerMessage(err, "the topic is read-only, because it is a mirror's copy or is frozen for a switch-over; "+
+	return Errorf(err, "the topic is read-only, because it is a mirror's copy or is frozen for a switch-over; "+
 		"write to the other cluster, or make it writable with minikafka mirror promote, failover or unfreeze")
 }

@@ -5,8 +5,9 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // FetchMaxBytes is the size limit of one Fetch request. As in Kafka, the first batch is returned in
@@ -26,12 +27,13 @@ func (c *Cluster) Fetch(ctx context.Context, topic kadm.TopicDetail, p int32, of
 	if readCommitted {
 		req.IsolationLevel = 1
 	}
-	response, err := c.raw.Broker(int(topic.Partitions[p].Leader)).RetriableRequest(ctx, req)
+	// A quota can delay the request for longer than any fixed timeout.
+	leader := kclient.WithTimeout(kclient.RetryingBroker(c.raw, topic.Partitions[p].Leader), kclient.NoTimeout)
+	resp, err := kclient.Send(ctx, leader, req)
 	if err != nil {
 		return nil, err
 	}
-	resp := response.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+	if err := kclient.ResponseError(resp.ErrorCode, nil); err != nil {
 		return nil, err
 	}
 	// Throttled by a quota. The client waits out the throttle time before it sends the retry.
@@ -42,5 +44,5 @@ func (c *Cluster) Fetch(ctx context.Context, topic kadm.TopicDetail, p int32, of
 		return nil, fmt.Errorf("fetch response is missing partition %s-%d", topic.Topic, p)
 	}
 	partitionResp := &resp.Topics[0].Partitions[0]
-	return partitionResp, kerr.ErrorForCode(partitionResp.ErrorCode)
+	return partitionResp, kclient.ResponseError(partitionResp.ErrorCode, nil)
 }

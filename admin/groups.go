@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/humanize"
+	"minikafka/internal/kclient"
 	"minikafka/lock"
 )
 
@@ -52,7 +53,7 @@ func (c *Cluster) GroupSummaries(ctx context.Context) (all []Group, warning stri
 			continue
 		}
 		resp := shard.Resp.(*kmsg.ListGroupsResponse)
-		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		if err := kclient.ResponseError(resp.ErrorCode, nil); err != nil {
 			failed, lastErr = append(failed, shard.Meta.NodeID), err
 			continue
 		}
@@ -132,10 +133,10 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 	}
 	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
 	if i < 0 && warning != "" {
-		return nil, errorf(ErrUnavailable, "cannot find group %q: %s", name, warning)
+		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, warning)
 	}
 	if i < 0 {
-		return nil, errorf(ErrNotFound, "group %q does not exist", name)
+		return nil, Errorf(ErrNotFound, "group %q does not exist", name)
 	}
 	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []GroupOffset{}}
 	if v.Type == ShareGroupType {
@@ -160,7 +161,7 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) error {
 	results, err := c.DeleteGroups(ctx, name)
 	if err = cmp.Or(err, results[name].Err); errors.Is(err, kerr.NonEmptyGroup) {
-		return errorf(ErrRejected, "group %s has active members; stop them first", name)
+		return Errorf(ErrRejected, "group %s has active members; stop them first", name)
 	}
 	return err
 }

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/health"
+	"minikafka/internal/kclient"
 	"minikafka/internal/privatetag"
 )
 
@@ -51,7 +51,7 @@ func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable
 		return nil, err
 	}
 	if s.Quorum.HasLeader() && !s.HasNode(node) {
-		return nil, errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
+		return nil, Errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
 	}
 	check, delay := health.CheckRestart(s, node, allowUnavoidable), health.RecheckDelay(s, node)
 	if !check.Safe || delay == 0 {
@@ -167,13 +167,14 @@ func (c *Cluster) DiagnoseSeeds(ctx context.Context, addresses []string) error {
 	for i, address := range addresses[:min(len(addresses), len(seeds))] {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 2 // Controllers. A broker listener rejects this type.
-		resp, err := request(ctx, seeds[i], req)
+		var resp *kmsg.DescribeClusterResponse
 		// An attempt fails if it is sent on the connection that the server is just closing.
-		for retries := 2; err != nil && retries > 0 && ctx.Err() == nil; retries-- {
-			time.Sleep(50 * time.Millisecond)
-			resp, err = request(ctx, seeds[i], req)
-		}
-		if err == nil && resp.GetVersion() >= 1 && resp.(*kmsg.DescribeClusterResponse).ErrorCode == 0 {
+		policy := kclient.Policy{MaxAttempts: 3, MinBackoff: 50 * time.Millisecond}
+		err := kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+			resp, err = kclient.Send(ctx, seeds[i], req)
+			return err
+		})
+		if err == nil && resp.Version >= 1 && resp.ErrorCode == 0 {
 			return fmt.Errorf("%s is a controller listener, which does not serve clients", address)
 		}
 		if v := requestView(ctx, -1, seeds[i], health.LocalSnapshot); v.snapshot != nil {
@@ -184,30 +185,6 @@ func (c *Cluster) DiagnoseSeeds(ctx context.Context, addresses []string) error {
 		}
 	}
 	return nil
-}
-
-// untilDone returns the result of call, or ctx's error if ctx is done first. The Kafka client ignores
-// the context while it negotiates API versions, which takes 10 s with a paused broker.
-func untilDone[T any](ctx context.Context, call func() (T, error)) (value T, err error) {
-	type result struct {
-		value T
-		err   error
-	}
-	done := make(chan result, 1)
-	go func() {
-		value, err := call()
-		done <- result{value, err}
-	}()
-	select {
-	case r := <-done:
-		return r.value, r.err
-	case <-ctx.Done():
-		return value, ctx.Err()
-	}
-}
-
-func request(ctx context.Context, b *kgo.Broker, req kmsg.Request) (kmsg.Response, error) {
-	return untilDone(ctx, func() (kmsg.Response, error) { return b.Request(ctx, req) })
 }
 
 // PreferResponsiveSeed reorders the client's bootstrap servers, given as addresses in their current
@@ -234,7 +211,7 @@ func (c *Cluster) PreferResponsiveSeed(ctx context.Context, addresses []string) 
 func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataRequest) (*kgo.Broker, *kmsg.MetadataResponse, error) {
 	type result struct {
 		seed *kgo.Broker
-		resp kmsg.Response
+		resp *kmsg.MetadataResponse
 		err  error
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -243,12 +220,8 @@ func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataReques
 	results := make(chan result, len(seeds))
 	for i, seed := range seeds {
 		go func() {
-			select {
-			case <-time.After(time.Duration(i) * hedgeDelay):
-			case <-ctx.Done():
-			}
-			own := *req // The client sets the version in the request.
-			resp, err := request(ctx, seed, &own)
+			kclient.Sleep(ctx, time.Duration(i)*hedgeDelay)
+			resp, err := kclient.Send(ctx, seed, req)
 			results <- result{seed, resp, err}
 		}()
 	}
@@ -256,14 +229,14 @@ func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataReques
 	for range seeds {
 		r := <-results
 		if r.err == nil {
-			return r.seed, r.resp.(*kmsg.MetadataResponse), nil
+			return r.seed, r.resp, nil
 		}
 		err = cmp.Or(err, r.err)
 	}
 	// The seeds may have left the cluster since the client discovered other brokers.
 	for _, b := range c.raw.DiscoveredBrokers() {
-		if resp, err := request(ctx, b, req); err == nil {
-			return b, resp.(*kmsg.MetadataResponse), nil
+		if resp, err := kclient.Send(ctx, b, req); err == nil {
+			return b, resp, nil
 		}
 	}
 	return nil, nil, err
@@ -283,7 +256,7 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 			views[i] = brokerView{id: b.NodeID, err: errors.New("another broker advertises its address")}
 			continue
 		}
-		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, c.raw.Broker(int(b.NodeID)), "") })
+		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, kclient.Broker(c.raw, b.NodeID), "") })
 	}
 	fromSeed := requestView(ctx, -1, seed, "")
 	wg.Wait()
@@ -300,16 +273,16 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 }
 
 // requestView requests a broker's snapshot. scope is empty or health.LocalSnapshot.
-func requestView(ctx context.Context, id int32, b *kgo.Broker, scope string) brokerView {
+func requestView(ctx context.Context, id int32, b kmsg.Requestor, scope string) brokerView {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(scope))
-	resp, err := request(ctx, b, req)
+	resp, err := kclient.Send(ctx, b, req)
 	v := brokerView{id: id, err: err}
 	if err != nil {
 		return v
 	}
-	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
+	resp.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag != privatetag.HealthSnapshot {
 			return
 		}
@@ -320,7 +293,7 @@ func requestView(ctx context.Context, id int32, b *kgo.Broker, scope string) bro
 		case id >= 0 && s.Nodes[0].ID != id:
 			v.err = fmt.Errorf("node %d responds at its advertised address", s.Nodes[0].ID)
 		default:
-			v.snapshot, v.brokers = s, resp.(*kmsg.DescribeClusterResponse).Brokers
+			v.snapshot, v.brokers = s, resp.Brokers
 		}
 	})
 	return v
@@ -347,20 +320,22 @@ func (c *Cluster) addMissingNodes(ctx context.Context, s *health.Snapshot, views
 // standardNode derives a broker's disk faults from DescribeLogDirs.
 func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
 	n := health.Node{ID: v.id}
-	var response kmsg.Response
+	var response *kmsg.DescribeLogDirsResponse
 	if v.err == nil {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
-		response, v.err = request(ctx, c.raw.Broker(int(v.id)), req)
+		response, v.err = kclient.Send(ctx, kclient.Broker(c.raw, v.id), req)
 	}
 	if v.err != nil {
-		if n.Unreachable = v.err.Error(); errors.Is(v.err, context.DeadlineExceeded) {
+		// The report names the broker, and the API is irrelevant to the cause.
+		n.Unreachable = cmp.Or(errors.Unwrap(v.err), v.err).Error()
+		if errors.Is(v.err, context.DeadlineExceeded) {
 			n.Unreachable = "request timed out"
 		}
 		return n
 	}
 	// An authorization failure leaves Dirs empty, and standardSnapshot reports it.
-	for _, d := range response.(*kmsg.DescribeLogDirsResponse).Dirs {
+	for _, d := range response.Dirs {
 		switch {
 		case d.ErrorCode != 0:
 			n.Dirs = append(n.Dirs, health.Dir{Path: d.Dir, Fault: health.DiskFailed})
@@ -375,17 +350,20 @@ func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
 // that the principal may describe.
 func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *health.Snapshot {
 	s := &health.Snapshot{MetadataOffset: -1}
-	response, err := request(ctx, seed, kmsg.NewPtrMetadataRequest())
+	m, err := kclient.Send(ctx, seed, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		s.Gaps = append(s.Gaps, "failed to read the cluster metadata: "+ErrorMessage(err))
 		s.Quorum = health.Quorum{Leader: -1, Error: ErrorMessage(err)}
 		return s
 	}
-	m := response.(*kmsg.MetadataResponse)
 	s.Brokers = standardBrokers(ctx, seed, m)
-	minISR, err := requestMinISR(ctx, seed, m)
+	names := make([]string, len(m.Topics))
+	for i := range m.Topics {
+		names[i] = stringOrEmpty(m.Topics[i].Topic)
+	}
+	minISR, err := requestMinISR(ctx, seed, names)
 	// These two come last: without a quorum they block the connection until the timeout.
-	s.Quorum = health.NewQuorum(request(ctx, seed, health.NewDescribeQuorumRequest()))
+	s.Quorum = health.NewQuorum(kclient.Send(ctx, seed, health.NewDescribeQuorumRequest()))
 	adding := requestAddingReplicas(ctx, seed)
 	if err != nil {
 		s.Gaps = append(s.Gaps, "failed to read min.insync.replicas: "+ErrorMessage(err))
@@ -409,8 +387,8 @@ func standardBrokers(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResp
 	fenced := map[int32]bool{}
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	if resp, err := request(ctx, seed, req); err == nil {
-		for _, b := range resp.(*kmsg.DescribeClusterResponse).Brokers {
+	if resp, err := kclient.Send(ctx, seed, req); err == nil {
+		for _, b := range resp.Brokers {
 			fenced[b.NodeID] = true
 		}
 	}
@@ -431,36 +409,12 @@ func standardBrokers(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResp
 	return brokers
 }
 
-// requestMinISR returns min.insync.replicas by topic, and the first error for any topic.
-func requestMinISR(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResponse) (minISR map[string]int, err error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for i := range m.Topics {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: stringOrEmpty(m.Topics[i].Topic), ConfigNames: []string{"min.insync.replicas"},
-		})
-	}
-	resp, err := request(ctx, seed, req)
-	if err != nil {
-		return nil, err
-	}
-	minISR = map[string]int{}
-	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-		if r.ErrorCode != kerr.UnknownTopicOrPartition.Code {
-			err = cmp.Or(err, kerr.ErrorForCode(r.ErrorCode))
-		}
-		for i := range r.Configs {
-			minISR[r.ResourceName], _ = strconv.Atoi(stringOrEmpty(r.Configs[i].Value))
-		}
-	}
-	return minISR, err
-}
-
 // requestAddingReplicas returns the replicas that reassignments are adding. If the request fails it
 // returns none, so that those partitions count as under-replicated.
 func requestAddingReplicas(ctx context.Context, seed *kgo.Broker) map[partitionKey][]int32 {
 	adding := map[partitionKey][]int32{}
-	if resp, err := request(ctx, seed, kmsg.NewPtrListPartitionReassignmentsRequest()); err == nil {
-		for _, t := range resp.(*kmsg.ListPartitionReassignmentsResponse).Topics {
+	if resp, err := kclient.Send(ctx, seed, kmsg.NewPtrListPartitionReassignmentsRequest()); err == nil {
+		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				adding[partitionKey{t.Topic, p.Partition}] = p.AddingReplicas
 			}

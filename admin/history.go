@@ -4,15 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
 	"minikafka/internal/history"
+	"minikafka/internal/kclient"
 	"minikafka/internal/privatetag"
 )
 
@@ -79,43 +79,43 @@ func (c *Cluster) Events(ctx context.Context) (*Events, error) {
 func (c *Cluster) queryHistory(ctx context.Context, only *int32, q history.Query) (results []*history.Result, warnings []string, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	resp, err := req.RequestWith(ctx, c.raw)
+	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return nil, nil, err
 	}
 	brokers := slices.DeleteFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return only != nil && b.NodeID != *only })
 	if only != nil && len(brokers) == 0 {
-		return nil, nil, errorf(ErrNotFound, "broker %d is not registered", *only)
+		return nil, nil, Errorf(ErrNotFound, "broker %d is not registered", *only)
 	}
-	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
-	defer cancel()
-	all, errs := make([]*history.Result, len(brokers)), make([]error, len(brokers))
-	var wg sync.WaitGroup
-	for i, b := range brokers {
+	var unfenced []int32
+	for _, b := range brokers {
 		if !b.IsFenced {
-			wg.Go(func() { all[i], errs[i] = c.requestHistory(ctx, b.NodeID, q) })
+			unfenced = append(unfenced, b.NodeID)
 		}
 	}
-	wg.Wait()
+	all, errs := kclient.EachBroker(ctx, c.raw, unfenced, historyTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (*history.Result, error) {
+			return requestHistory(ctx, broker, q)
+		})
 	warnings = []string{}
-	for i, b := range brokers {
+	for _, b := range brokers {
 		var reason string
 		switch {
-		case IsAuthorizationError(errs[i]):
-			return nil, nil, fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[i])
-		case errs[i] != nil:
-			reason = ErrorMessage(errs[i])
+		case IsAuthorizationError(errs[b.NodeID]):
+			return nil, nil, fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[b.NodeID])
+		case errs[b.NodeID] != nil:
+			reason = ErrorMessage(errs[b.NodeID])
 		case b.IsFenced:
 			reason = "it is fenced"
-		case all[i] == nil:
+		case all[b.NodeID] == nil:
 			reason = "it does not support the history"
-		case all[i].IntervalMs == 0:
+		case all[b.NodeID].IntervalMs == 0:
 			reason = "it has " + config.HistoryEnable.Name() + "=false"
 		default:
-			results = append(results, all[i])
-			if startsLate(all[i], all) {
+			results = append(results, all[b.NodeID])
+			if startsLate(all[b.NodeID], slices.Collect(maps.Values(all))) {
 				warnings = append(warnings, fmt.Sprintf("The history of broker %d starts at %s, so earlier values omit that broker.",
-					b.NodeID, time.UnixMilli(all[i].Times[0]).UTC().Format("15:04:05 MST")))
+					b.NodeID, time.UnixMilli(all[b.NodeID].Times[0]).UTC().Format("15:04:05 MST")))
 			}
 			continue
 		}
@@ -134,19 +134,18 @@ func startsLate(r *history.Result, all []*history.Result) bool {
 }
 
 // requestHistory returns nil if the broker ignores the query.
-func (c *Cluster) requestHistory(ctx context.Context, id int32, q history.Query) (result *history.Result, err error) {
+func requestHistory(ctx context.Context, broker kmsg.Requestor, q history.Query) (result *history.Result, err error) {
 	query, err := json.Marshal(q)
 	if err != nil {
 		return nil, err
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.UnknownTags.Set(privatetag.History, query)
-	raw, err := request(ctx, c.raw.Broker(int(id)), req)
+	resp, err := kclient.Send(ctx, broker, req)
 	if err != nil {
 		return nil, err
 	}
-	resp := raw.(*kmsg.DescribeClusterResponse)
-	err = kerr.ErrorForCode(resp.ErrorCode)
+	err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
 	resp.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == privatetag.History {
 			err = json.Unmarshal(value, &result)

@@ -126,7 +126,7 @@ func (c *Cluster) SeekOffsets(ctx context.Context, topic kadm.TopicDetail, offse
 func (c *Cluster) seekToTimestamp(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string) error {
 	timestamp, err := time.Parse(time.RFC3339, position)
 	if err != nil {
-		return errorf(ErrInvalidArgument, "invalid position %q: must be newest, oldest, an offset, -N for the last N offsets, or a timestamp such as 2026-01-31T12:00:00Z", position)
+		return Errorf(ErrInvalidArgument, "invalid position %q: must be newest, oldest, an offset, -N for the last N offsets, or a timestamp such as 2026-01-31T12:00:00Z", position)
 	}
 	listed := c.listTopicOffsets(ctx, topic, max(timestamp.UnixMilli(), 0), false)
 	for p := range offsets {

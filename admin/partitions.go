@@ -11,12 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // GrowTopic adds partitions to a topic until it has count partitions.
 func (c *Cluster) GrowTopic(ctx context.Context, topic string, count int) error {
 	results, err := c.UpdatePartitions(ctx, count, topic)
-	return cmp.Or(err, WithBrokerMessage(results[topic].Err, results[topic].ErrMessage))
+	return cmp.Or(err, kclient.WithMessage(results[topic].Err, results[topic].ErrMessage))
 }
 
 // PlanRecordDeletion returns the log start offsets before and after deleting the records that
@@ -40,13 +42,13 @@ func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) 
 	offsets := kadm.Offsets{}
 	for _, change := range plan {
 		if change.To < 0 { // DeleteRecords would read -1 as the high watermark.
-			return errorf(ErrInvalidArgument, "invalid offset %d for %s-%d: must not be negative", change.To, change.Topic, change.Partition)
+			return Errorf(ErrInvalidArgument, "invalid offset %d for %s-%d: must not be negative", change.To, change.Topic, change.Partition)
 		}
 		offsets.AddOffset(change.Topic, change.Partition, change.To, -1)
 	}
 	results, err := c.DeleteRecords(ctx, offsets)
 	if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.PolicyViolation) {
-		return WithBrokerMessage(err, "records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror topic")
+		return Errorf(err, "records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror topic")
 	}
 	return err
 }
@@ -100,7 +102,7 @@ func (c *Cluster) electLeaders(ctx context.Context, how kadm.ElectLeadersHow, se
 	for _, t := range set.Sorted() {
 		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	resp, err := req.RequestWith(ctx, c.raw)
+	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return nil, err
 	}
@@ -108,8 +110,8 @@ func (c *Cluster) electLeaders(ctx context.Context, how kadm.ElectLeadersHow, se
 	for _, t := range resp.Topics {
 		results[t.Topic] = map[int32]error{}
 		for _, p := range t.Partitions {
-			results[t.Topic][p.Partition] = responseError(p.ErrorCode, p.ErrorMessage)
+			results[t.Topic][p.Partition] = kclient.ResponseError(p.ErrorCode, p.ErrorMessage)
 		}
 	}
-	return results, kerr.ErrorForCode(resp.ErrorCode)
+	return results, kclient.ResponseError(resp.ErrorCode, nil)
 }

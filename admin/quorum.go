@@ -2,12 +2,13 @@ package admin
 
 import (
 	"context"
+	"errors"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/health"
+	"minikafka/internal/kclient"
 )
 
 // QuorumReplica is the replication status of one voter or observer of the metadata log.
@@ -32,22 +33,31 @@ func (c *Cluster) Quorum(ctx context.Context) ([]QuorumReplica, error) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	resp, err := untilDone(ctx, func() (*kmsg.DescribeQuorumResponse, error) {
-		return health.NewDescribeQuorumRequest().RequestWith(ctx, client)
-	})
+	q, err := NewCluster(client).DescribeQuorum(ctx)
 	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
-		q := resp.Topics[0].Partitions[0]
-		if err = kerr.ErrorForCode(q.ErrorCode); err == nil {
-			return quorumReplicas(q), nil
-		}
+		return quorumReplicas(q), nil
 	}
 	if IsAuthorizationError(err) {
 		return nil, err
 	}
-	return nil, errorf(ErrUnavailable, "the active controller did not respond; check that a majority of the controllers is running (%s)", ErrorMessage(err))
+	return nil, Errorf(ErrUnavailable, "the active controller did not respond; check that a majority of the controllers is running (%s)", ErrorMessage(err))
+}
+
+// DescribeQuorum returns the leader, voters and observers of the metadata log (KIP-595). It needs
+// DESCRIBE on the cluster.
+func (c *Cluster) DescribeQuorum(ctx context.Context) (q kmsg.DescribeQuorumResponseTopicPartition, err error) {
+	resp, err := kclient.Send(ctx, c.raw, health.NewDescribeQuorumRequest())
+	if err == nil {
+		err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		return q, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return q, errors.New("invalid DescribeQuorum response")
+	}
+	q = resp.Topics[0].Partitions[0]
+	return q, kclient.ResponseError(q.ErrorCode, q.ErrorMessage)
 }
 
 // quorumReplicas converts a DescribeQuorum response. Times are relative to the leader's

@@ -33,14 +33,14 @@ type OffsetChange struct {
 // exist, and ErrUnavailable if a partition's target offset cannot be resolved.
 func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset OffsetReset) ([]OffsetChange, error) {
 	if reset.To != "" && reset.ShiftBy != 0 {
-		return nil, errorf(ErrInvalidArgument, "an offset reset takes either a position or a shift, not both")
+		return nil, Errorf(ErrInvalidArgument, "an offset reset takes either a position or a shift, not both")
 	}
 	g, err := c.Group(ctx, group)
 	if err != nil {
 		return nil, err
 	}
 	if len(g.Members) > 0 {
-		return nil, errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets", g.Name, len(g.Members))
+		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets", g.Name, len(g.Members))
 	}
 	committed := map[string]map[int32]int64{}
 	for _, o := range g.Offsets {
@@ -108,7 +108,7 @@ func offsetChanges(t kadm.TopicDetail, from, to map[int32]int64) ([]OffsetChange
 	for _, p := range t.Partitions.Sorted() {
 		target, ok := to[p.Partition]
 		if !ok {
-			return nil, errorf(ErrUnavailable, "the leader of %s-%d is unavailable; no offsets were changed", t.Topic, p.Partition)
+			return nil, Errorf(ErrUnavailable, "the leader of %s-%d is unavailable; no offsets were changed", t.Topic, p.Partition)
 		}
 		change := OffsetChange{t.Topic, p.Partition, -1, target}
 		if offset, ok := from[p.Partition]; ok {
@@ -130,7 +130,7 @@ func (c *Cluster) findPartitions(ctx context.Context, topic string, partitions [
 	for _, p := range partitions {
 		detail, ok := t.Partitions[p]
 		if !ok {
-			return t, errorf(ErrNotFound, "topic %s has no partition %d", topic, p)
+			return t, Errorf(ErrNotFound, "topic %s has no partition %d", topic, p)
 		}
 		selected[p] = detail
 	}

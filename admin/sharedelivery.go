@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/privatetag"
 	"minikafka/internal/sharestats"
 )
@@ -38,20 +38,21 @@ func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelive
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	d := &ShareDelivery{Partitions: []sharestats.Partition{}, FailedBrokers: []int32{}}
-	partitions, errs := make([][]sharestats.Partition, len(m.Brokers)), make([]error, len(m.Brokers))
 	var wg sync.WaitGroup
-	for i, b := range m.Brokers {
-		wg.Go(func() { partitions[i], errs[i] = c.requestShareStats(ctx, b.NodeID, group) })
-	}
-	d.Configs = c.shareGroupConfigs(ctx, group)
+	wg.Go(func() { d.Configs = c.shareGroupConfigs(ctx, group) })
+	ids := m.Brokers.NodeIDs()
+	partitions, errs := kclient.EachBroker(ctx, c.raw, ids, nodeTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) ([]sharestats.Partition, error) {
+			return requestShareStats(ctx, broker, group)
+		})
 	wg.Wait()
-	for i, b := range m.Brokers {
-		if d.Partitions = append(d.Partitions, partitions[i]...); errs[i] != nil {
-			d.FailedBrokers = append(d.FailedBrokers, b.NodeID)
+	for _, id := range ids {
+		if d.Partitions = append(d.Partitions, partitions[id]...); errs[id] != nil {
+			d.FailedBrokers = append(d.FailedBrokers, id)
 		}
 	}
-	if len(errs) > 0 && len(d.FailedBrokers) == len(errs) {
-		return nil, errs[0]
+	if len(errs) > 0 && len(partitions) == 0 {
+		return nil, errs[ids[0]]
 	}
 	// During a leader change two brokers can report a partition. Keep the more advanced report.
 	slices.SortFunc(d.Partitions, func(a, b sharestats.Partition) int {
@@ -61,16 +62,16 @@ func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelive
 	return d, nil
 }
 
-func (c *Cluster) requestShareStats(ctx context.Context, broker int32, group string) (partitions []sharestats.Partition, err error) {
+func requestShareStats(ctx context.Context, broker kmsg.Requestor, group string) (partitions []sharestats.Partition, err error) {
 	// With an empty list of topics, the broker need not be the group's coordinator.
 	entry := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{}}
 	entry.UnknownTags.Set(privatetag.ShareStats, nil)
-	resp, err := request(ctx, c.raw.Broker(int(broker)), &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{entry}})
+	resp, err := kclient.Send(ctx, broker, &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{entry}})
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
-		err = kerr.ErrorForCode(g.ErrorCode)
+	for _, g := range resp.Groups {
+		err = kclient.ResponseError(g.ErrorCode, g.ErrorMessage)
 		g.UnknownTags.Each(func(tag uint32, value []byte) {
 			if tag == privatetag.ShareStats {
 				err = json.Unmarshal(value, &partitions)
@@ -82,14 +83,12 @@ func (c *Cluster) requestShareStats(ctx context.Context, broker int32, group str
 
 // shareGroupConfigs returns no configs if DescribeConfigs fails.
 func (c *Cluster) shareGroupConfigs(ctx context.Context, group string) map[string]string {
+	described, _ := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{Resource: kclient.GroupResource(group)})
 	configs := map[string]string{}
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}}
-	if resp, err := req.RequestWith(ctx, c.raw); err == nil && len(resp.Resources) == 1 {
-		for i := range resp.Resources[0].Configs {
-			if e := &resp.Resources[0].Configs[i]; strings.HasPrefix(e.Name, "share.") || strings.HasPrefix(e.Name, "errors.deadletterqueue.") {
-				configs[e.Name] = stringOrEmpty(e.Value)
-			}
+	for i := range described.Entries {
+		e := &described.Entries[i]
+		if strings.HasPrefix(e.Name, "share.") || strings.HasPrefix(e.Name, "errors.deadletterqueue.") {
+			configs[e.Name] = stringOrEmpty(e.Value)
 		}
 	}
 	return configs

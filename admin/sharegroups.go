@@ -65,10 +65,10 @@ func (v *GroupDetail) setShareOffsets(offsets kadm.ShareOffsets) {
 func (c *Cluster) alterShareOffsets(ctx context.Context, group string, offsets kadm.Offsets) error {
 	results, err := c.AlterShareGroupOffsets(ctx, group, offsets)
 	if errors.Is(err, kerr.NonEmptyGroup) {
-		return errorf(ErrRejected, "group %s has active members; stop them before resetting offsets", group)
+		return Errorf(ErrRejected, "group %s has active members; stop them before resetting offsets", group)
 	}
 	results.EachError(func(topic string, partition int32, cause error) {
-		err = errorf(ErrUnavailable, "failed to reset %s-%d: %v; other partitions may have been reset, so repeat the command", topic, partition, cause)
+		err = Errorf(ErrUnavailable, "failed to reset %s-%d: %v; other partitions may have been reset, so repeat the command", topic, partition, cause)
 	})
 	return MutationError(err, "")
 }

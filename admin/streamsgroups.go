@@ -9,8 +9,9 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // StreamsGroupType is the Type of a streams group (KIP-1071).
@@ -87,14 +88,15 @@ func (c *Cluster) describeStreamsGroups(ctx context.Context, groups map[string]*
 		byCoordinator[g.Coordinator] = append(byCoordinator[g.Coordinator], name)
 	}
 	for id, names := range byCoordinator {
-		raw, requestErr := c.raw.Broker(int(id)).RetriableRequest(ctx, &kmsg.StreamsGroupDescribeRequest{Groups: names})
+		req := &kmsg.StreamsGroupDescribeRequest{Groups: names}
+		resp, requestErr := kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), req)
 		if err = cmp.Or(err, requestErr); requestErr != nil {
 			continue
 		}
-		resp := raw.(*kmsg.StreamsGroupDescribeResponse)
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			if err = cmp.Or(err, kerr.ErrorForCode(g.ErrorCode)); g.ErrorCode == 0 && groups[g.Group] != nil {
+			err = cmp.Or(err, kclient.ResponseError(g.ErrorCode, g.ErrorMessage))
+			if g.ErrorCode == 0 && groups[g.Group] != nil {
 				g.Topology = cmp.Or(g.Topology, &kmsg.StreamsGroupDescribeResponseGroupTopology{})
 				all = append(all, g)
 			}

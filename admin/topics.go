@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 )
 
@@ -47,10 +48,10 @@ func (c *Cluster) Topics(ctx context.Context, filter string, includeInternal boo
 // builds a map, and kgo caches responses to requests that it routes.
 func (c *Cluster) fetchAllMetadata(ctx context.Context) (*kmsg.MetadataResponse, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	if resp, err := c.raw.SeedBrokers()[0].Request(ctx, req); err == nil {
-		return resp.(*kmsg.MetadataResponse), nil
+	if resp, err := kclient.Send(ctx, c.raw.SeedBrokers()[0], req); err == nil {
+		return resp, nil
 	}
-	return req.RequestWith(ctx, c.raw) // Fall back to the client's broker selection and retries.
+	return kclient.Send(ctx, c.raw, req) // Fall back to the client's broker selection and retries.
 }
 
 // TopicSummaries returns the topics whose name contains filter, unsorted and without sizes.
@@ -176,8 +177,7 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 		isr := append([]int32{}, p.ISR...) // An empty ISR must not be encoded as null.
 		v.Partitions = append(v.Partitions, Partition{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, isr, e.logStartOffset, e.highWatermark, e.lastStableOffset, e.bytes})
 	}
-	described, err := c.DescribeTopicConfigs(ctx, t.Topic)
-	v.Configs, err = sortedConfigs(described, err)
+	v.Configs, err = c.topicConfigs(ctx, t.Topic)
 	if err != nil && !IsAuthorizationError(err) {
 		return nil, err
 	}
@@ -192,7 +192,7 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 	}
 	t, ok := m.Topics[name]
 	if !ok || errors.Is(t.Err, kerr.UnknownTopicOrPartition) || errors.Is(t.Err, kerr.InvalidTopicException) {
-		return t, errorf(ErrNotFound, "topic %q does not exist", name)
+		return t, Errorf(ErrNotFound, "topic %q does not exist", name)
 	}
 	return t, t.Err
 }
@@ -201,7 +201,7 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 // offsets. Brokers allow deleting such a topic, so destructive operations call this first.
 func CheckNotInternal(topic string) error {
 	if topics.IsInternal(topic) {
-		return errorf(ErrRejected, "topic %s is internal and holds %s", topic, topics.Lookup(topic).Contents)
+		return Errorf(ErrRejected, "topic %s is internal and holds %s", topic, topics.Lookup(topic).Contents)
 	}
 	return nil
 }

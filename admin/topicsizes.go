@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // The functions in this file take topics from TopicSummaries and send their requests directly to
@@ -32,8 +34,8 @@ func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
 		for i, t := range led {
 			req.Topics[i].Topic, req.Topics[i].Partitions = t.topic, t.partitions
 		}
-		resp, ok := c.tryRequest(ctx, leader, req).(*kmsg.DescribeLogDirsResponse)
-		if !ok {
+		resp, err := kclient.Send(ctx, c.node(leader), req)
+		if err != nil {
 			return
 		}
 		mu.Lock()
@@ -120,8 +122,8 @@ func (c *Cluster) listLeaderOffsets(ctx context.Context, leader int32, led []led
 			req.Topics[i].Partitions = append(req.Topics[i].Partitions, partition)
 		}
 	}
-	resp, ok := c.tryRequest(ctx, leader, req).(*kmsg.ListOffsetsResponse)
-	if !ok {
+	resp, err := kclient.Send(ctx, c.node(leader), req)
+	if err != nil {
 		return
 	}
 	for _, t := range resp.Topics {
@@ -133,14 +135,7 @@ func (c *Cluster) listLeaderOffsets(ctx context.Context, leader int32, led []led
 	}
 }
 
-// tryRequest returns a broker's response, or nil if the request fails or takes longer than
-// nodeTimeout.
-func (c *Cluster) tryRequest(ctx context.Context, broker int32, req kmsg.Request) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-	defer cancel()
-	resp, err := untilDone(ctx, func() (kmsg.Response, error) { return c.raw.Broker(int(broker)).RetriableRequest(ctx, req) })
-	if err != nil {
-		return nil
-	}
-	return resp
+// node returns the requestor for a broker whose response is one part of a larger result.
+func (c *Cluster) node(id int32) kmsg.Requestor {
+	return kclient.WithTimeout(kclient.Broker(c.raw, id), nodeTimeout)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 )
 
@@ -67,7 +68,7 @@ func (c *Cluster) describeTransactions(ctx context.Context, ids ...string) ([]Tr
 func (c *Cluster) Transaction(ctx context.Context, id string) (Transaction, error) {
 	found, err := c.describeTransactions(ctx, id)
 	if err != nil || len(found) == 0 {
-		return Transaction{}, cmp.Or(err, errorf(ErrNotFound, "transactional ID %q does not exist", id))
+		return Transaction{}, cmp.Or(err, Errorf(ErrNotFound, "transactional ID %q does not exist", id))
 	}
 	return found[0], nil
 }
@@ -80,22 +81,20 @@ func (c *Cluster) AbortTransaction(ctx context.Context, id string) error {
 		return err
 	}
 	if t.State != "Ongoing" {
-		return errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s", id, t.State)
+		return Errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s", id, t.State)
 	}
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = &id, t.TimeoutMs, -1, -1
 	for {
-		resp, err := req.RequestWith(ctx, c.raw)
+		resp, err := kclient.Send(ctx, c.raw, req)
 		if err != nil {
 			return err
 		}
 		if resp.ErrorCode != kerr.ConcurrentTransactions.Code {
-			return kerr.ErrorForCode(resp.ErrorCode)
+			return kclient.ResponseError(resp.ErrorCode, nil)
 		}
-		select { // The coordinator is still writing the markers.
-		case <-ctx.Done():
+		if !kclient.Sleep(ctx, 50*time.Millisecond) { // The coordinator is still writing the markers.
 			return ctx.Err()
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -155,10 +154,10 @@ func (c *Cluster) transactionCandidates(ctx context.Context, topics []string) (k
 		for i, t := range led {
 			req.Topics[i].Topic, req.Topics[i].Partitions = t.topic, t.partitions
 		}
-		resp, ok := c.tryRequest(ctx, leader, req).(*kmsg.DescribeProducersResponse)
+		resp, requestErr := kclient.Send(ctx, c.node(leader), req)
 		mu.Lock()
 		defer mu.Unlock()
-		if !ok {
+		if requestErr != nil {
 			for _, t := range led {
 				set.Add(t.topic, t.partitions...)
 			}
@@ -187,7 +186,7 @@ func (c *Cluster) openTransactions(ctx context.Context, set kadm.TopicsSet) ([]H
 	}
 	described, err := c.DescribeProducers(ctx, set)
 	for _, partition := range described.SortedPartitions() {
-		err = cmp.Or(err, WithBrokerMessage(partition.Err, partition.ErrMessage))
+		err = cmp.Or(err, kclient.WithMessage(partition.Err, partition.ErrMessage))
 		for _, p := range partition.ActiveProducers.Sorted() {
 			if p.CurrentTxnStartOffset >= 0 {
 				open = append(open, HangingTransaction{p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.LastTimestamp, p.CoordinatorEpoch})
@@ -232,7 +231,7 @@ func (c *Cluster) checkCoordinatorsOnline(ctx context.Context) error {
 	}
 	for _, p := range t.Partitions.Sorted() {
 		if p.Leader < 0 {
-			return errorf(ErrUnavailable, "cannot determine which transactions hang: %s-%d has no leader; restart its brokers first", t.Topic, p.Partition)
+			return Errorf(ErrUnavailable, "cannot determine which transactions hang: %s-%d has no leader; restart its brokers first", t.Topic, p.Partition)
 		}
 	}
 	return err
@@ -251,11 +250,11 @@ func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, par
 	}
 	open, err := find()
 	if err != nil || len(open) == 0 {
-		return cmp.Or(err, errorf(ErrNotFound, "no open transaction starts at offset %d of %s-%d", startOffset, topic, partition))
+		return cmp.Or(err, Errorf(ErrNotFound, "no open transaction starts at offset %d of %s-%d", startOffset, topic, partition))
 	}
 	t := open[0]
 	if open, err = c.untrackedTransactions(ctx, open); err != nil || len(open) == 0 {
-		return cmp.Or(err, errorf(ErrRejected, "the transaction at offset %d of %s-%d is not hanging: its coordinator tracks it; abort it by its transactional ID",
+		return cmp.Or(err, Errorf(ErrRejected, "the transaction at offset %d of %s-%d is not hanging: its coordinator tracks it; abort it by its transactional ID",
 			startOffset, topic, partition))
 	}
 	// The coordinator epoch is -1 before the first marker. Epoch 0 cannot fence a coordinator.
@@ -265,7 +264,7 @@ func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, par
 		return err
 	}
 	if open, err = find(); len(open) > 0 {
-		return errorf(ErrRejected, "the transaction at offset %d of %s-%d is still open; in a mirror topic, abort it in the source cluster", startOffset, topic, partition)
+		return Errorf(ErrRejected, "the transaction at offset %d of %s-%d is still open; in a mirror topic, abort it in the source cluster", startOffset, topic, partition)
 	}
 	return err
 }

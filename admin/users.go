@@ -55,7 +55,7 @@ func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
 		return err
 	}
 	if errors.Is(described[name].Err, kerr.ResourceNotFound) {
-		return errorf(ErrNotFound, "user %q does not exist", name)
+		return Errorf(ErrNotFound, "user %q does not exist", name)
 	}
 	for _, info := range described[name].CredInfos {
 		results, err := c.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: name, Mechanism: info.Mechanism}}, nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 )
 
 // shareFetchRecords is the number of records that consume holds at a time, as in Java's default.
@@ -177,7 +178,7 @@ func (c *consumeCmd) setGroupConfig(key, value string) error {
 	resp, err := req.RequestWith(c.ctx, c.client)
 	if err == nil && len(resp.Resources) == 1 {
 		if r := resp.Resources[0]; r.ErrorCode != 0 {
-			err = admin.WithBrokerMessage(kerr.ErrorForCode(r.ErrorCode), *cmp.Or(r.ErrorMessage, new("")))
+			err = kclient.WithMessage(kerr.ErrorForCode(r.ErrorCode), *cmp.Or(r.ErrorMessage, new("")))
 		}
 	}
 	if err != nil {

@@ -91,7 +91,7 @@ func checkNames(snapshot planner.Snapshot, policy planner.Policy, pattern string
 
 // newError returns an error that wraps category and has the given message.
 func newError(category error, format string, args ...any) error {
-	return admin.WithBrokerMessage(category, fmt.Sprintf(format, args...))
+	return admin.Errorf(category, format, args...)
 }
 
 // BlockedError reports a request that cannot be completed.

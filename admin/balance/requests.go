@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/admin"
+	"minikafka/internal/kclient"
 )
 
 // This file wraps the Kafka requests. They go to a chosen broker, which kadm cannot do.
@@ -86,7 +86,7 @@ func responseError(action string, code int16, message *string) error {
 		return nil
 	}
 	if message != nil {
-		err = admin.WithBrokerMessage(err, *message)
+		err = kclient.WithMessage(err, *message)
 	}
 	return fmt.Errorf("failed to %s: %w", action, err)
 }
