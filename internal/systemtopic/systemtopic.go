@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 const (
@@ -50,16 +52,14 @@ func create(ctx context.Context, client kmsg.Requestor, name string, replicas in
 			{Name: "flush.messages", Value: new("1")},
 		}, configs...),
 	}}
-	ctx, cancel := context.WithTimeout(ctx, createTimeout)
-	defer cancel()
-	resp, err := req.RequestWith(ctx, client)
+	resp, err := kclient.Send(ctx, kclient.WithTimeout(client, createTimeout), req)
 	if err != nil {
 		return err
 	}
 	if len(resp.Topics) != 1 {
 		return errors.New("invalid CreateTopics response")
 	}
-	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	return kclient.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
 }
 
 // Append appends records, of which only the keys and values are used, as one batch with acks=all and
@@ -72,9 +72,7 @@ func Append(ctx context.Context, leader kmsg.Requestor, name string, id [16]byte
 		Topic: name, TopicID: id,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: encodeBatch(records, time.Now())}},
 	}}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	resp, err := req.RequestWith(ctx, leader)
+	resp, err := kclient.Send(ctx, kclient.WithTimeout(leader, timeout), req)
 	if err != nil {
 		return 0, err
 	}
@@ -82,7 +80,7 @@ func Append(ctx context.Context, leader kmsg.Requestor, name string, id [16]byte
 		return 0, errors.New("invalid Produce response")
 	}
 	partition := resp.Topics[0].Partitions[0]
-	return partition.BaseOffset, kerr.ErrorForCode(partition.ErrorCode)
+	return partition.BaseOffset, kclient.ResponseError(partition.ErrorCode, partition.ErrorMessage)
 }
 
 func encodeBatch(records []kmsg.Record, now time.Time) []byte {
