@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/systemtopic"
 	"minikafka/internal/topics"
 )
@@ -35,7 +36,6 @@ const (
 	// operationTimeout bounds a read or write, including its retries.
 	operationTimeout = 30 * time.Second
 	requestTimeout   = 5 * time.Second
-	retryBackoff     = 100 * time.Millisecond
 	// maxCacheAge is far below delete.retention.ms, after which a reader would miss tombstones.
 	maxCacheAge = time.Hour
 	// deletionDelay is how long a topic that has existed must be unknown before it counts as deleted.
@@ -239,24 +239,22 @@ func (s *Store) fetch(ctx context.Context, topic kadm.TopicDetail, c *cache) err
 	return fetched.Err
 }
 
-func (s *Store) leader(topic kadm.TopicDetail) *kgo.Broker {
-	return s.client.Broker(int(topic.Partitions[0].Leader))
+func (s *Store) leader(topic kadm.TopicDetail) kmsg.Requestor {
+	return kclient.WithTimeout(kclient.Broker(s.client, topic.Partitions[0].Leader), requestTimeout)
 }
 
 // describeTopic bypasses the client's metadata cache. The result has a leader.
 func (s *Store) describeTopic(ctx context.Context) (topic kadm.TopicDetail, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(Topic)}}
-	resp, err := req.RequestWith(ctx, s.client)
+	resp, err := kclient.Send(ctx, kclient.WithTimeout(s.client, requestTimeout), req)
 	switch {
 	case err != nil:
 		return topic, err
 	case len(resp.Topics) != 1:
 		return topic, errors.New("invalid Metadata response")
 	case resp.Topics[0].ErrorCode != 0:
-		return topic, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+		return topic, kclient.ResponseError(resp.Topics[0].ErrorCode, nil)
 	case len(resp.Topics[0].Partitions) != 1:
 		return topic, errPartitionCount
 	case resp.Topics[0].Partitions[0].Leader < 0:
@@ -269,20 +267,19 @@ func (s *Store) describeTopic(ctx context.Context) (topic kadm.TopicDetail, err 
 
 // listOffset returns the high watermark if timestamp is -1, and the log start offset if it is -2.
 func (s *Store) listOffset(ctx context.Context, topic kadm.TopicDetail, timestamp int64) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	partition := kmsg.NewListOffsetsRequestTopicPartition()
 	partition.Timestamp = timestamp
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}}}
-	resp, err := req.RequestWith(ctx, s.leader(topic))
+	resp, err := kclient.Send(ctx, s.leader(topic), req)
 	if err != nil {
 		return 0, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return 0, errors.New("invalid ListOffsets response")
 	}
-	return resp.Topics[0].Partitions[0].Offset, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	result := &resp.Topics[0].Partitions[0]
+	return result.Offset, kclient.ResponseError(result.ErrorCode, nil)
 }
 
 // retry calls attempt until it succeeds, fails permanently or operationTimeout expires. action and
@@ -290,31 +287,12 @@ func (s *Store) listOffset(ctx context.Context, topic kadm.TopicDetail, timestam
 func retry(ctx context.Context, action, acl string, attempt func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
-	var last error
-	for backoff := retryBackoff; ; backoff = min(2*backoff, time.Second) {
-		err := attempt(ctx)
-		if err == nil {
-			return nil
-		}
-		if errors.Is(err, kerr.TopicAuthorizationFailed) {
-			return fmt.Errorf("the principal needs the %s ACL on topic %s: %w", acl, Topic, err)
-		}
-		if last == nil || ctx.Err() == nil {
-			last = err
-		}
-		if !isPermanent(err) {
-			select {
-			case <-time.After(backoff):
-				continue
-			case <-ctx.Done():
-			}
-		}
-		return fmt.Errorf("failed to %s topic %s: %w", action, Topic, last)
+	err := kclient.Retry(ctx, kclient.Policy{Permanent: []error{errPartitionCount}}, attempt)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return fmt.Errorf("the principal needs the %s ACL on topic %s: %w", acl, Topic, err)
 	}
-}
-
-func isPermanent(err error) bool {
-	apiErr := new(kerr.Error)
-	return errors.Is(err, errPartitionCount) || errors.Is(err, kgo.ErrClientClosed) ||
-		errors.As(err, &apiErr) && !apiErr.Retriable && !errors.Is(err, kerr.BrokerNotAvailable)
+	return fmt.Errorf("failed to %s topic %s: %w", action, Topic, err)
 }
