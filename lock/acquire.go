@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient"
 )
 
 const (
@@ -62,7 +64,7 @@ func contendWithRetries(ctx context.Context, m *member, options Options, wait bo
 			if options.OnRetry != nil {
 				options.OnRetry(err)
 			}
-			sleep(ctx, backoff)
+			kclient.Sleep(ctx, backoff)
 			backoff = min(2*backoff, maxRetryBackoff, max(m.ttl/renewalsPerTTL, retryBackoff))
 		}
 	}
@@ -95,7 +97,7 @@ func contend(ctx context.Context, m *member, options Options, wait bool) (*Lock,
 	if !wait {
 		return nil, ErrHeld
 	}
-	for sleep(ctx, min(waiterHeartbeatInterval, m.ttl/renewalsPerTTL)) {
+	for kclient.Sleep(ctx, min(waiterHeartbeatInterval, m.ttl/renewalsPerTTL)) {
 		if err := m.heartbeat(ctx); err != nil {
 			return nil, err
 		}

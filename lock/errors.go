@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/internal/kclient"
 )
 
 var (
@@ -25,15 +27,22 @@ func needsRejoin(err error) bool {
 	return isAny(err, kerr.RebalanceInProgress, kerr.IllegalGeneration)
 }
 
-// isPermanent reports whether a retry cannot succeed without a change of options, ACLs or configs.
-func isPermanent(err error) bool {
-	if isAny(err, ErrInvalidOptions, errInvalidTopic) {
-		return true
+// retryPolicy classifies the errors of a member's requests.
+func retryPolicy() kclient.Policy {
+	return kclient.Policy{
+		Retriable: []error{
+			kerr.UnknownMemberID, kerr.GroupIDNotFound, // See isRemoved.
+			kerr.RebalanceInProgress, kerr.IllegalGeneration, // See needsRejoin.
+			kerr.UnknownServerError, kerr.ConcurrentTransactions,
+		},
+		Permanent:  []error{ErrInvalidOptions, errInvalidTopic},
+		MinBackoff: retryBackoff,
+		MaxBackoff: retryBackoff,
 	}
-	kafkaErr := new(kerr.Error)
-	return errors.As(err, &kafkaErr) && !kafkaErr.Retriable && !isRemoved(err) && !needsRejoin(err) &&
-		!isAny(err, kerr.UnknownServerError, kerr.ConcurrentTransactions, kerr.BrokerNotAvailable)
 }
+
+// isPermanent reports whether a retry cannot succeed without a change of options, ACLs or configs.
+func isPermanent(err error) bool { return retryPolicy().IsPermanent(err) }
 
 // explainDenial names the missing ACL if err is an authorization error. operation is the operation
 // that the request needs on the group or on Topic.

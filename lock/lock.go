@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 )
 
@@ -212,7 +213,7 @@ func (l *Lock) checkDeadline() {
 // runRenewals repeats the commit that granted the lock until the lock is lost or released.
 func (l *Lock) runRenewals() {
 	interval := l.member.ttl / renewalsPerTTL
-	for delay := interval; sleep(l.ctx, delay); {
+	for delay := interval; kclient.Sleep(l.ctx, delay); {
 		l.mu.Lock()
 		generation := l.generation
 		l.mu.Unlock()
@@ -235,7 +236,7 @@ func (l *Lock) runRenewals() {
 // runMembership takes part in the rebalances that waiters cause, until the lock is lost or released.
 func (l *Lock) runMembership() {
 	m := l.member
-	for sleep(l.ctx, min(holderHeartbeatInterval, m.ttl/renewalsPerTTL)) {
+	for kclient.Sleep(l.ctx, min(holderHeartbeatInterval, m.ttl/renewalsPerTTL)) {
 		err := m.heartbeat(l.ctx)
 		for needsRejoin(err) {
 			err = m.rebalance(l.ctx)
@@ -259,15 +260,4 @@ func explainRemoval(err error) error {
 		return fmt.Errorf("the lock was broken or its session expired (%s)", kerr.UnknownMemberID.Message)
 	}
 	return err
-}
-
-// sleep waits for d and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-	return ctx.Err() == nil
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 const (
@@ -66,9 +68,9 @@ func (m *member) findCoordinator(ctx context.Context) (*kgo.Broker, error) {
 	defer cancel()
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKey = m.group
-	resp, err := req.RequestWith(ctx, m.client)
+	resp, err := kclient.Send(ctx, m.client, req)
 	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
+		err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if err != nil {
 		return nil, err
@@ -80,12 +82,13 @@ func (m *member) findCoordinator(ctx context.Context) (*kgo.Broker, error) {
 
 // callCoordinator runs send, which returns the error of the request or of its response. It discards
 // the cached coordinator unless the error is a decision of the group.
-func (m *member) callCoordinator(ctx context.Context, timeout time.Duration, send func(context.Context, *kgo.Broker) error) error {
+func (m *member) callCoordinator(ctx context.Context, timeout time.Duration, send func(context.Context, kmsg.Requestor) error) error {
 	coordinator, err := m.findCoordinator(ctx)
 	if err == nil {
 		requestCtx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		err = send(requestCtx, coordinator)
+		// A join can take longer than kclient.DefaultTimeout.
+		err = send(requestCtx, kclient.WithTimeout(coordinator, kclient.NoTimeout))
 	}
 	if err != nil && ctx.Err() == nil && !needsRejoin(err) && !isRemoved(err) && !errors.Is(err, kerr.MemberIDRequired) {
 		m.coordinator.CompareAndSwap(coordinator, nil)
@@ -130,11 +133,11 @@ func (m *member) join(ctx context.Context) (resp *kmsg.JoinGroupResponse, err er
 		Name: assignorName, Metadata: kgo.CooperativeStickyBalancer().JoinGroupMetadata([]string{Topic}, owned, m.generation),
 	}}
 	// A join that times out is sent again, in case the coordinator has moved.
-	err = m.callCoordinator(ctx, m.ttl+m.requestTimeout, func(ctx context.Context, b *kgo.Broker) (err error) {
-		if resp, err = req.RequestWith(ctx, b); err != nil {
+	err = m.callCoordinator(ctx, m.ttl+m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) (err error) {
+		if resp, err = kclient.Send(ctx, b, req); err != nil {
 			return err
 		}
-		return kerr.ErrorForCode(resp.ErrorCode)
+		return kclient.ResponseError(resp.ErrorCode, nil)
 	})
 	return resp, err
 }
@@ -146,13 +149,13 @@ func (m *member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) error
 	if joined.LeaderID == m.id {
 		req.GroupAssignment = assignPartition(joined.Members)
 	}
-	return m.callCoordinator(ctx, m.ttl+m.requestTimeout, func(ctx context.Context, b *kgo.Broker) error {
+	return m.callCoordinator(ctx, m.ttl+m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) error {
 		sent := time.Now()
-		resp, err := req.RequestWith(ctx, b)
+		resp, err := kclient.Send(ctx, b, req)
 		if err != nil {
 			return err
 		}
-		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		if err := kclient.ResponseError(resp.ErrorCode, nil); err != nil {
 			return err
 		}
 		var assignment kmsg.ConsumerMemberAssignment
@@ -202,16 +205,16 @@ func (m *member) heartbeat(ctx context.Context) error {
 	}
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
-	return m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b *kgo.Broker) error {
+	return m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) error {
 		sent := time.Now()
-		resp, err := req.RequestWith(ctx, b)
+		resp, err := kclient.Send(ctx, b, req)
 		if err != nil {
 			return err
 		}
 		if resp.ErrorCode == 0 {
 			m.stableAt = sent
 		}
-		return kerr.ErrorForCode(resp.ErrorCode)
+		return kclient.ResponseError(resp.ErrorCode, nil)
 	})
 }
 
@@ -234,15 +237,15 @@ func (m *member) commit(ctx context.Context, g grant, generation int32) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.MemberID, req.Generation = m.group, m.id, generation
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: Topic, TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{partition}}}
-	err = m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b *kgo.Broker) error {
-		resp, err := req.RequestWith(ctx, b)
+	err = m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) error {
+		resp, err := kclient.Send(ctx, b, req)
 		if err != nil {
 			return err
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return errors.New("invalid OffsetCommit response")
 		}
-		if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); err != nil || resp.Version >= commitTopicIDVersion {
+		if err := kclient.ResponseError(resp.Topics[0].Partitions[0].ErrorCode, nil); err != nil || resp.Version >= commitTopicIDVersion {
 			return err
 		}
 		topic, err := describeTopic(ctx, b)
@@ -268,31 +271,33 @@ func (m *member) close() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*m.requestTimeout)
 	defer cancel()
-	for {
-		err := m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b *kgo.Broker) error {
+	err := kclient.Retry(ctx, retryPolicy(), func(ctx context.Context) error {
+		err := m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) error {
 			return leaveGroup(ctx, b, m.group, m.id, "lock released")
 		})
-		if err == nil || isRemoved(err) {
+		if isRemoved(err) {
 			return nil
 		}
-		if isPermanent(err) || !sleep(ctx, retryBackoff) {
-			return fmt.Errorf("failed to leave group %s; its session expires within %v: %w", m.group, m.ttl, err)
-		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("failed to leave group %s; its session expires within %v: %w", m.group, m.ttl, err)
 	}
+	return nil
 }
 
 func leaveGroup(ctx context.Context, to kmsg.Requestor, group, memberID, reason string) error {
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group, req.MemberID = group, memberID
 	req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: memberID, Reason: &reason}}
-	resp, err := req.RequestWith(ctx, to)
+	resp, err := kclient.Send(ctx, to, req)
 	if err != nil {
 		return err
 	}
 	if resp.ErrorCode == 0 && len(resp.Members) == 1 {
-		return kerr.ErrorForCode(resp.Members[0].ErrorCode)
+		return kclient.ResponseError(resp.Members[0].ErrorCode, nil)
 	}
-	return kerr.ErrorForCode(resp.ErrorCode)
+	return kclient.ResponseError(resp.ErrorCode, nil)
 }
 
 // isHeld reports whether the lock is known to have a holder.

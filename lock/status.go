@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/kclient"
 )
 
 const observeInterval = 250 * time.Millisecond
@@ -167,7 +169,7 @@ func Observe(ctx context.Context, client *kgo.Client, name string) iter.Seq2[Sta
 	return func(yield func(Status, error) bool) {
 		var last *Status // nil at first and after an error
 		failing := false
-		for delay := time.Duration(0); sleep(ctx, delay); delay = observeInterval {
+		for delay := time.Duration(0); kclient.Sleep(ctx, delay); delay = observeInterval {
 			pollCtx, cancel := context.WithTimeout(ctx, maxRequestTimeout)
 			status, err := Describe(pollCtx, client, name)
 			cancel()

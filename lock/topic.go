@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/systemtopic"
 )
 
@@ -27,7 +28,7 @@ type grant struct {
 func describeTopic(ctx context.Context, from kmsg.Requestor) (topicInfo, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(Topic)}}
-	resp, err := req.RequestWith(ctx, from)
+	resp, err := kclient.Send(ctx, from, req)
 	if err != nil {
 		return topicInfo{}, err
 	}
@@ -35,7 +36,7 @@ func describeTopic(ctx context.Context, from kmsg.Requestor) (topicInfo, error) 
 		return topicInfo{}, errors.New("invalid Metadata response")
 	}
 	t := resp.Topics[0]
-	if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+	if err := kclient.ResponseError(t.ErrorCode, nil); err != nil {
 		return topicInfo{}, err
 	}
 	if len(t.Partitions) != 1 {
