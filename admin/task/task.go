@@ -16,6 +16,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/health"
+	"minikafka/internal/kclient"
 	"minikafka/lock"
 )
 
@@ -80,7 +81,7 @@ func Run(ctx context.Context, opts Options, env *Env, work func(context.Context,
 		return err
 	}
 	availableAt := time.Now() // The last time at which the state of the lock was known.
-	for delay := time.Duration(0); sleep(ctx, delay); {
+	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
 		delay = standbyInterval
 		env.SetMetrics(activeMetric(opts.Lock, 0))
 		held, err := TryAcquire(ctx, env.Client, opts)
@@ -158,13 +159,4 @@ func runLocked(ctx context.Context, held *lock.Lock, name string, env *Env, work
 
 func activeMetric(name string, value float64) []health.Metric {
 	return []health.Metric{{Name: "minikafka_task_active", Labels: map[string]string{"lock": name}, Value: value}}
-}
-
-// sleep waits for d and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }
