@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // Connection describes an open client connection to the broker that serves the console. The Kafka
@@ -66,12 +68,12 @@ func (c *Console) handleListConnections(ctx context.Context, cluster *clusterCli
 func (c *clusterClient) authorizeDescribeCluster(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, c.raw)
+	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return err
 	}
 	if resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) == 0 {
-		return cmp.Or(kerr.ErrorForCode(resp.ErrorCode), error(kerr.ClusterAuthorizationFailed))
+		return cmp.Or(kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage), error(kerr.ClusterAuthorizationFailed))
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -13,9 +12,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/protocol"
 )
 
@@ -188,18 +186,20 @@ func (x *exporter) writePartitions(ctx context.Context) error {
 				failures = 0
 			}
 			x.offsets[p] = next
-			switch code := new(kerr.Error); {
+			switch {
 			case x.err != nil:
 				return x.err
 			case ctx.Err() != nil:
 				return context.Cause(ctx)
 			case err == nil:
 				continue
-			case errors.As(err, &code) && !code.Retriable || failures == maxReadRetries:
+			case kclient.IsRejection(err) || failures == maxReadRetries:
 				return err
 			}
 			failures++
-			time.Sleep(pollInterval)
+			if !kclient.Sleep(ctx, pollInterval) {
+				return context.Cause(ctx)
+			}
 			if x.topic, err = x.FindTopic(ctx, x.topic.Topic); err != nil {
 				return err
 			}

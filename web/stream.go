@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/limit"
 )
 
@@ -186,10 +187,8 @@ func (r *liveTail) streamNewRecords(ctx context.Context, e *sseWriter) error {
 		if err := e.sendTailUpdate(skipCount, records); err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !kclient.Sleep(ctx, pollInterval) {
 			return nil
-		case <-time.After(pollInterval):
 		}
 	}
 }
