@@ -14,8 +14,8 @@ import (
 
 	"minikafka/admin/balance"
 	"minikafka/admin/balance/planner"
-	"minikafka/cli/kafkatools"
 	"minikafka/internal/humanize"
+	"minikafka/internal/kclient"
 )
 
 func brokerCommand() *cobra.Command {
@@ -170,7 +170,12 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 	if err != nil {
 		return err
 	}
-	quorum, err := kafkatools.DescribeQuorum(ctx, s.client)
+	// The request may be routed to a drained broker that is shutting down.
+	var quorum kmsg.DescribeQuorumResponseTopicPartition
+	err = kclient.Retry(ctx, kclient.Policy{MaxElapsed: requestTimeout}, func(ctx context.Context) (err error) {
+		quorum, err = s.DescribeQuorum(ctx)
+		return err
+	})
 	if err != nil {
 		return exitErrorf(exitUnavailable, "the brokers are drained, but checking whether they are voters failed: %w\nRun the command again", err)
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
-	"minikafka/cli/kafkatools"
 	"minikafka/health"
 	"minikafka/internal/humanize"
+	"minikafka/internal/kclient"
 )
 
 func clusterCommand() *cobra.Command {
@@ -126,7 +126,7 @@ func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Second)
 	defer cancel()
 	start := time.Now()
-	if _, err := s.client.Broker(int(b.ID)).Request(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
+	if _, err := kclient.Send(ctx, kclient.Broker(s.client, b.ID), kmsg.NewPtrApiVersionsRequest()); err != nil {
 		return checkResult{false, fmt.Sprintf("broker %d is unreachable at its advertised address %s: %v", b.ID, b.Address, connectErrorCause(err)),
 			"Check that the broker is running and that its advertised.listeners is reachable from this host."}
 	}
@@ -166,7 +166,7 @@ const maxClockSkew = 2 * time.Second
 func (s *session) checkClockSkew() checkResult {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
-	q, err := kafkatools.DescribeQuorum(ctx, s.client)
+	q, err := s.DescribeQuorum(ctx)
 	if err != nil {
 		return checkResult{false, "failed to read the controller's clock: " + err.Error(), "The principal needs Describe on the cluster, and the brokers must be able to reach the controller."}
 	}

@@ -22,6 +22,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/humanize"
+	"minikafka/internal/kclient"
 )
 
 // topicDiscoveryInterval is how often --follow looks for new topics and partitions.
@@ -247,12 +248,10 @@ func (c *consumeCmd) awaitTopic(name string) (kadm.TopicDetail, error) {
 	}
 	_, _ = fmt.Fprintf(c.stderr, "waiting for topic %s, which does not exist yet\n", name)
 	for admin.IsNotFound(err) {
-		select {
-		case <-c.ctx.Done():
+		if !kclient.Sleep(c.ctx, 100*time.Millisecond) {
 			return t, c.ctx.Err()
-		case <-time.After(100 * time.Millisecond):
-			t, err = c.FindTopic(c.ctx, name)
 		}
+		t, err = c.FindTopic(c.ctx, name)
 	}
 	return t, err
 }
@@ -340,7 +339,7 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 	for offsets[p] < end && c.remaining != 0 && c.ctx.Err() == nil {
 		resp, err := c.Fetch(c.ctx, c.topics[topic], p, offsets[p], c.readCommitted)
 		// The partition leader may have changed.
-		if code := new(kerr.Error); errors.As(err, &code) && code.Retriable {
+		if kclient.IsRetriable(err) {
 			if err = c.withTimeout(requestTimeout, func() error { return c.awaitLeader(topic, p) }); err == nil {
 				continue
 			}
@@ -369,10 +368,8 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 // awaitLeader polls the topic metadata until partition p has a leader.
 func (c *consumeCmd) awaitLeader(topic string, p int32) error {
 	for {
-		select {
-		case <-c.ctx.Done():
+		if !kclient.Sleep(c.ctx, 100*time.Millisecond) {
 			return c.ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 		t, err := c.FindTopic(c.ctx, topic)
 		if err != nil || t.Partitions[p].Leader >= 0 {
@@ -431,12 +428,7 @@ func (c *consumeCmd) discoverPartitions(ctx context.Context, client *kgo.Client,
 	if c.regex {
 		names = nil
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(topicDiscoveryInterval):
-		}
+	for kclient.Sleep(ctx, topicDiscoveryInterval) {
 		topics, _ := c.ListTopics(ctx, names...) // The session reports outages.
 		topics.EachPartition(func(p kadm.PartitionDetail) {
 			if !known.Lookup(p.Topic, p.Partition) && (!c.regex || c.matchesPattern(p.Topic)) {

@@ -10,9 +10,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
@@ -156,13 +154,9 @@ func (c *consumeCmd) prepareShareGroup() error {
 }
 
 func (c *consumeCmd) groupConfig(key string) (string, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: c.share.group, ConfigNames: []string{key}}}
-	resp, err := req.RequestWith(c.ctx, c.client)
-	if err != nil || len(resp.Resources) != 1 || len(resp.Resources[0].Configs) != 1 || resp.Resources[0].Configs[0].Value == nil {
-		return "", err
-	}
-	return *resp.Resources[0].Configs[0].Value, nil
+	query := kclient.ConfigQuery{Resource: kclient.GroupResource(c.share.group), Keys: []string{key}}
+	configs, err := kclient.DescribeResource(c.ctx, c.client, query)
+	return configs.Values()[key], err
 }
 
 // setGroupConfig sets a config of the share group, unless it already has that value.
@@ -170,18 +164,11 @@ func (c *consumeCmd) setGroupConfig(key, value string) error {
 	if current, err := c.groupConfig(key); err == nil && current == value {
 		return nil
 	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: c.share.group,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
-	}}
-	resp, err := req.RequestWith(c.ctx, c.client)
-	if err == nil && len(resp.Resources) == 1 {
-		if r := resp.Resources[0]; r.ErrorCode != 0 {
-			err = kclient.WithMessage(kerr.ErrorForCode(r.ErrorCode), *cmp.Or(r.ErrorMessage, new("")))
-		}
+	change := kclient.ConfigChange{
+		Resource: kclient.GroupResource(c.share.group),
+		Ops:      []kclient.ConfigOp{kclient.SetConfig(key, &value)},
 	}
-	if err != nil {
+	if err := kclient.AlterResource(c.ctx, c.client, change); err != nil {
 		return fmt.Errorf("failed to set %s=%s for group %s: %w", key, value, c.share.group, err)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/health"
+	"minikafka/internal/kclient"
 )
 
 // Process exit codes, documented in docs/reference/cli.md.
@@ -95,7 +96,7 @@ func (s *session) annotateError(err error) error {
 		return err
 	case admin.IsNotFound(err):
 		return &exitError{exitNotFound, err}
-	case errors.As(err, &code) && !code.Retriable:
+	case errors.As(err, &code) && !kclient.IsRetriable(err):
 		return addKafkaErrorHint(err, code)
 	case a != nil:
 		ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)

@@ -4,13 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
-	"minikafka/cli/kafkatools"
 )
 
 // checkRackFailures returns a warning for each rack whose failure would stop part of the cluster. It
@@ -47,20 +45,10 @@ func (s *session) describeRedundancy() (topics kadm.TopicDetails, minISR map[str
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	configs, err := s.DescribeTopicConfigs(s.ctx, m.Topics.Names()...)
-	if err != nil {
+	if minISR, err = s.MinISRByTopic(s.ctx, m.Topics.Names()); err != nil {
 		return nil, nil, nil, err
 	}
-	minISR = map[string]int{}
-	for _, topic := range configs {
-		if admin.IsAuthorizationError(topic.Err) {
-			return nil, nil, nil, topic.Err
-		}
-		if i := slices.IndexFunc(topic.Configs, func(c kadm.Config) bool { return c.Key == "min.insync.replicas" }); i >= 0 {
-			minISR[topic.Name], _ = strconv.Atoi(topic.Configs[i].MaybeValue())
-		}
-	}
-	quorum, err := kafkatools.DescribeQuorum(s.ctx, s.client)
+	quorum, err := s.DescribeQuorum(s.ctx)
 	for _, v := range quorum.CurrentVoters {
 		voters = append(voters, v.ReplicaID)
 	}

@@ -1,7 +1,6 @@
 package kafkatools
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/topics"
@@ -70,13 +68,6 @@ func describeQuorum(l *commandLine, a *adminClient) error {
 	l.printf("MaxFollowerLag:         %d\nMaxFollowerLagTimeMs:   %d\nCurrentVoters:          %s\nCurrentObservers:       %s\n",
 		leader.LogEndOffset-slowest.LogEndOffset, lagMillis, formatReplicaStates(p.CurrentVoters, nodes), formatReplicaStates(p.Observers, nodes))
 	return nil
-}
-
-// DescribeQuorum returns the leader, voters and observers of the metadata log with their log end
-// offsets. It retries dial errors until ctx is done.
-func DescribeQuorum(ctx context.Context, client *kgo.Client) (kmsg.DescribeQuorumResponseTopicPartition, error) {
-	p, _, err := (&adminClient{Client: client, ctx: ctx}).describeQuorum()
-	return p, err
 }
 
 // describeQuorum returns the quorum state of the metadata log and the controllers' endpoints.
