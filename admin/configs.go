@@ -27,7 +27,7 @@ func (c ConfigChange) Names() []string {
 	return slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(c.Unset), maps.Keys(c.Set))))
 }
 
-func (c ConfigChange) forResource(resource kclient.Resource) kclient.ConfigChange {
+func (c ConfigChange) apply(ctx context.Context, to kmsg.Requestor, resource kclient.Resource) error {
 	change := kclient.ConfigChange{Resource: resource}
 	for name, value := range c.Set {
 		change.Ops = append(change.Ops, kclient.ConfigOp{Op: kmsg.IncrementalAlterConfigOpSet, Name: name, Value: value})
@@ -35,7 +35,7 @@ func (c ConfigChange) forResource(resource kclient.Resource) kclient.ConfigChang
 	for _, name := range c.Unset {
 		change.Ops = append(change.Ops, kclient.SetConfig(name, nil))
 	}
-	return change
+	return WithoutErrorCode(kclient.AlterResource(ctx, to, change))
 }
 
 // checkNames returns ErrInvalidArgument for a name that neither Kafka 4.4 nor the broker defines.
@@ -80,11 +80,11 @@ func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, 
 		return err
 	}
 	if len(brokers) == 0 {
-		return kclient.AlterResource(ctx, c.raw, change.forResource(kclient.DefaultBrokerResource()))
+		return change.apply(ctx, c.raw, kclient.DefaultBrokerResource())
 	}
 	_, errs := kclient.EachBroker(ctx, c.raw, brokers, kclient.DefaultTimeout,
 		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
-			return struct{}{}, kclient.AlterResource(ctx, broker, change.forResource(kclient.BrokerResource(id)))
+			return struct{}{}, change.apply(ctx, broker, kclient.BrokerResource(id))
 		})
 	for _, id := range brokers {
 		err = cmp.Or(err, errs[id])
@@ -98,7 +98,7 @@ func (c *Cluster) ChangeTopicConfigs(ctx context.Context, topic string, change C
 	if err := removal.checkNames(config.TopicScope, func() ([]Config, error) { return c.topicConfigs(ctx, topic) }); err != nil {
 		return err
 	}
-	return kclient.AlterResource(ctx, c.raw, change.forResource(kclient.TopicResource(topic)))
+	return change.apply(ctx, c.raw, kclient.TopicResource(topic))
 }
 
 // sortedConfigs returns the configs of a resource, sorted by name.
@@ -238,7 +238,7 @@ func (c *Cluster) LogLevels(ctx context.Context, broker int32) ([]LogLevel, erro
 
 // ChangeLogLevels sets and resets the levels of a broker's loggers until the broker restarts.
 func (c *Cluster) ChangeLogLevels(ctx context.Context, broker int32, change ConfigChange) error {
-	return kclient.AlterResource(ctx, c.raw, change.forResource(loggerResource(broker)))
+	return change.apply(ctx, c.raw, loggerResource(broker))
 }
 
 func loggerResource(broker int32) kclient.Resource {

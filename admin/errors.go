@@ -107,6 +107,15 @@ func WithoutShardDetails(err error) error {
 	return &categorizedError{err, strings.Replace(err.Error(), shards.Error(), message, 1)}
 }
 
+// WithoutErrorCode returns an error that wraps err and has only the broker's message, if err has a
+// *kclient.Error. It is for rejected user input, which the message explains better than the code.
+func WithoutErrorCode(err error) error {
+	if response, ok := errors.AsType[*kclient.Error](err); ok {
+		return Errorf(err, "%s", response.Message)
+	}
+	return err
+}
+
 // ignorePartialFailure returns nil if a sharded request succeeded on at least one broker, so that
 // callers can use the partial result. Otherwise it returns err.
 func ignorePartialFailure(err error) error {

@@ -18,7 +18,7 @@ import (
 // GrowTopic adds partitions to a topic until it has count partitions.
 func (c *Cluster) GrowTopic(ctx context.Context, topic string, count int) error {
 	results, err := c.UpdatePartitions(ctx, count, topic)
-	return cmp.Or(err, kclient.WithMessage(results[topic].Err, results[topic].ErrMessage))
+	return cmp.Or(err, WithoutErrorCode(kclient.WithMessage(results[topic].Err, results[topic].ErrMessage)))
 }
 
 // PlanRecordDeletion returns the log start offsets before and after deleting the records that
@@ -110,7 +110,7 @@ func (c *Cluster) electLeaders(ctx context.Context, how kadm.ElectLeadersHow, se
 	for _, t := range resp.Topics {
 		results[t.Topic] = map[int32]error{}
 		for _, p := range t.Partitions {
-			results[t.Topic][p.Partition] = kclient.ResponseError(p.ErrorCode, p.ErrorMessage)
+			results[t.Topic][p.Partition] = WithoutErrorCode(kclient.ResponseError(p.ErrorCode, p.ErrorMessage))
 		}
 	}
 	return results, kclient.ResponseError(resp.ErrorCode, nil)

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
-	"minikafka/internal/kclient"
 )
 
 func aclCommand() *cobra.Command {
@@ -108,7 +107,7 @@ func aclCreateCommand(allow bool) *cobra.Command {
 		for _, a := range results {
 			r := admin.NewACL(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
 			if a.Err != nil {
-				errs = append(errs, fmt.Errorf("failed to create ACL for %s on %s %s: %w", r.Operation, r.ResourceType, r.ResourceName, kclient.WithMessage(a.Err, a.ErrMessage)))
+				errs = append(errs, fmt.Errorf("failed to create ACL for %s on %s %s: %w", r.Operation, r.ResourceType, r.ResourceName, rejection(a.Err, a.ErrMessage)))
 			} else {
 				acls = append(acls, r)
 			}
@@ -140,7 +139,7 @@ func aclDeleteCommand() *cobra.Command {
 		acls := []admin.ACL{}
 		for _, a := range results {
 			if a.Err != nil {
-				return kclient.WithMessage(a.Err, a.ErrMessage)
+				return rejection(a.Err, a.ErrMessage)
 			}
 			for _, d := range a.Deleted {
 				acls = append(acls, admin.NewACL(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))

@@ -169,7 +169,7 @@ func (c *consumeCmd) setGroupConfig(key, value string) error {
 		Ops:      []kclient.ConfigOp{kclient.SetConfig(key, &value)},
 	}
 	if err := kclient.AlterResource(c.ctx, c.client, change); err != nil {
-		return fmt.Errorf("failed to set %s=%s for group %s: %w", key, value, c.share.group, err)
+		return fmt.Errorf("failed to set %s=%s for group %s: %w", key, value, c.share.group, admin.WithoutErrorCode(err))
 	}
 	return nil
 }

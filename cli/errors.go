@@ -48,6 +48,11 @@ func exitErrorf(status int, format string, args ...any) error {
 // usageError returns an error for an invalid command line.
 func usageError(format string, args ...any) error { return exitErrorf(exitUsage, format, args...) }
 
+// rejection returns the error for the Err and ErrMessage fields of a kadm result.
+func rejection(err error, message string) error {
+	return admin.WithoutErrorCode(kclient.WithMessage(err, message))
+}
+
 // connectErrorCause returns the underlying cause of a connection error, without the addresses.
 func connectErrorCause(err error) error {
 	if op := new(net.OpError); errors.As(err, &op) {

@@ -15,7 +15,6 @@ import (
 	"minikafka/admin/balance"
 	"minikafka/admin/balance/planner"
 	"minikafka/internal/humanize"
-	"minikafka/internal/kclient"
 )
 
 func topicCommand() *cobra.Command {
@@ -95,7 +94,7 @@ func topicCreateCommand() *cobra.Command {
 			case errors.Is(t.Err, kerr.TopicAlreadyExists):
 				errs = append(errs, fmt.Errorf("topic %s already exists; see minikafka topic show %[1]s, or use --if-not-exists", name))
 			case t.Err != nil:
-				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, kclient.WithMessage(t.Err, t.ErrMessage)))
+				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, rejection(t.Err, t.ErrMessage)))
 			default:
 				done = append(done, createdTopic{name, t.NumPartitions, t.ReplicationFactor})
 				s.warnIfMinISRExceedsReplicas(configValues, name)
@@ -292,7 +291,7 @@ func topicDeleteCommand() *cobra.Command {
 		return s.applyToEach("Deleted topic %s.\n", args, func(name string) error {
 			t := results[name]
 			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil || ExitCode(err) != exitNotFound {
-				return kclient.WithMessage(err, t.ErrMessage)
+				return rejection(err, t.ErrMessage)
 			} else if !ifExists {
 				return err
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/internal/kclient"
 )
 
@@ -86,7 +87,7 @@ func responseError(action string, code int16, message *string) error {
 		return nil
 	}
 	if message != nil {
-		err = kclient.WithMessage(err, *message)
+		err = admin.WithoutErrorCode(kclient.WithMessage(err, *message))
 	}
 	return fmt.Errorf("failed to %s: %w", action, err)
 }
