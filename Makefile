@@ -24,7 +24,7 @@ all: build lint test ## Build, lint and run the quick tests
 build: ## Build the release binary, bin/minikafka
 	$(GO) build -trimpath -pgo=bench/minikafka.pgo -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/minikafka
 
-run: build ## Start a broker on 127.0.0.1:9092 with its data in ./minikafka-data
+run: build ## Start a broker on localhost:9092 with its data in ./minikafka-data
 	$(BIN)
 
 # The binary is built without PGO so that it shares compiled packages with the unit tests.

@@ -31,7 +31,7 @@ func (p SecurityProtocol) String() string { return protocolNames[p] }
 // Listener is an entry of the listeners config, combined with its advertised address.
 type Listener struct {
 	Name     string // Name is the listener name in uppercase.
-	Host     string // Host is the address to bind; empty means all interfaces.
+	Host     string // Host is the address to bind; empty means all interfaces, and localhost both loopback addresses.
 	Port     int32  // Port is the port to bind; 0 means an ephemeral port.
 	Protocol SecurityProtocol
 	// Advertised is false if advertised.listeners omits the listener. It still accepts connections.

@@ -44,13 +44,13 @@ type Warnings struct {
 }
 
 // DevDefaults returns the properties of a development server: a combined broker and controller on
-// the loopback interface, with single-replica internal topics and no initial rebalance delay. Like
+// both loopback addresses, with single-replica internal topics and no initial rebalance delay. Like
 // the server.properties in Kafka's image, they appear as STATIC_BROKER_CONFIG in DescribeConfigs.
 func DevDefaults(dataDir string) map[string]string {
 	return map[string]string{
 		"node.id":                          "1",
 		"process.roles":                    "broker,controller",
-		"listeners":                        "PLAINTEXT://127.0.0.1:9092",
+		"listeners":                        "PLAINTEXT://localhost:9092",
 		"advertised.listeners":             "PLAINTEXT://localhost:9092",
 		"log.dirs":                         dataDir,
 		"offsets.topic.replication.factor": "1",

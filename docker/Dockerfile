@@ -1,7 +1,7 @@
 # A drop-in replacement for the apache/kafka and confluentinc/cp-kafka images. From the repository
 # root:
 #   docker build -f docker/Dockerfile -t localhost/minikafka .
-#   docker run -d --name minikafka -p 9092:9092 localhost/minikafka
+#   docker run -d --name minikafka -p 127.0.0.1:9092:9092 localhost/minikafka
 # With buildx, add --platform linux/amd64,linux/arm64 for a multi-platform image. `make image`
 # builds the same image with podman and no registry: docker/build.sh prepares the "files" stage on
 # the host.

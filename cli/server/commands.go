@@ -23,7 +23,7 @@ func RootCommand(version string) *cobra.Command {
 		Short: "A Kafka-compatible message broker",
 		Long: `A Kafka-compatible message broker.
 
-Without arguments, runs a single-node development broker on 127.0.0.1:9092 and stores data in ./minikafka-data.`,
+Without arguments, runs a single-node development broker on localhost:9092 and stores data in ./minikafka-data.`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), true) },

@@ -22,6 +22,7 @@ import (
 	"minikafka/broker"
 	"minikafka/brokertasks"
 	"minikafka/config"
+	"minikafka/internal/loopback"
 )
 
 const (
@@ -53,9 +54,9 @@ func devCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.IntVar(&s.nodes, "nodes", 3, "number of brokers; with three or more, the cluster survives the loss of any node")
-	f.IntVar(&s.port, "port", 9092, "port of the first broker on 127.0.0.1; further brokers use consecutive ports, and controllers add 1000")
-	f.IntVar(&s.httpPort, "http-port", 8080, "HTTP port (console, health, metrics) of the first broker on 127.0.0.1, if free; each further broker adds 100; 0 disables HTTP")
-	f.IntVar(&s.controlPort, "control-port", 0, "HTTP port on 127.0.0.1 for stopping and starting nodes; 0 disables it (default: one below --http-port)")
+	f.IntVar(&s.port, "port", 9092, "port of the first broker on localhost; further brokers use consecutive ports, and controllers add 1000")
+	f.IntVar(&s.httpPort, "http-port", 8080, "HTTP port (console, health, metrics) of the first broker on localhost, if free; each further broker adds 100; 0 disables HTTP")
+	f.IntVar(&s.controlPort, "control-port", 0, "HTTP port on localhost for stopping and starting nodes; 0 disables it (default: one below --http-port)")
 	f.StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
 	f.StringVar(&s.dataDir, "data-dir", "minikafka-cluster", "data directory; each broker uses a subdirectory")
 	f.StringVar(&s.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
@@ -72,7 +73,11 @@ func devVoterCount(nodes int) int {
 	return 3
 }
 
+// loopbackAddress returns the address to advertise for a port. It needs no name resolution.
 func loopbackAddress(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
+
+// localhostAddress returns the address that binds a port on both loopback addresses.
+func localhostAddress(port int) string { return net.JoinHostPort(loopback.Host, strconv.Itoa(port)) }
 
 func (s *devFlags) nodeDir(id int) string { return filepath.Join(s.dataDir, "node"+strconv.Itoa(id)) }
 
@@ -116,7 +121,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 			o.Faults = faults
 		}
 		if s.httpPort != 0 {
-			o.HTTPDefault = loopbackAddress(s.httpPort + (id-1)*httpPortStep)
+			o.HTTPDefault = localhostAddress(s.httpPort + (id-1)*httpPortStep)
 		}
 		c = append(c, &devNode{id: id, options: o})
 	}
@@ -147,27 +152,31 @@ func (s *devFlags) serveControl(ctx context.Context, c devCluster, log *slog.Log
 	if s.controlPort == 0 {
 		return ""
 	}
-	l, err := net.Listen("tcp", loopbackAddress(s.controlPort))
+	sockets, err := loopback.Listen(net.Listen, localhostAddress(s.controlPort))
 	if err != nil {
 		log.Warn("failed to open the control port; nodes cannot be stopped over HTTP; set --control-port", "error", err)
 		return ""
 	}
 	server := &http.Server{Handler: c.controlHandler(ctx, log), ReadHeaderTimeout: 10 * time.Second}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
-	go server.Serve(l) //nolint:errcheck // It returns ErrServerClosed.
-	return "http://" + l.Addr().String()
+	for _, socket := range sockets {
+		go server.Serve(socket) //nolint:errcheck // It returns ErrServerClosed.
+	}
+	return "http://" + sockets[0].Addr().String()
 }
 
 func (s *devFlags) nodeProperties(id int) map[string]string {
 	controllerAddress := func(id int) string { return loopbackAddress(s.port + controllerPortOffset + id - 1) }
 	p := config.DevDefaults(s.nodeDir(id))
 	maps.Copy(p, config.DevReplication(s.nodes))
-	delete(p, "advertised.listeners")
 	var voters []string
 	for voter := 1; voter <= devVoterCount(s.nodes); voter++ {
 		voters = append(voters, fmt.Sprintf("%d@%s", voter, controllerAddress(voter)))
 	}
-	p["node.id"], p["process.roles"], p["listeners"] = strconv.Itoa(id), "broker", "PLAINTEXT://"+loopbackAddress(s.port+id-1)
+	p["node.id"] = strconv.Itoa(id)
+	p["process.roles"] = "broker"
+	p["listeners"] = "PLAINTEXT://" + localhostAddress(s.port+id-1)
+	p["advertised.listeners"] = "PLAINTEXT://" + loopbackAddress(s.port+id-1)
 	p["controller.listener.names"], p["controller.quorum.voters"] = "CONTROLLER", strings.Join(voters, ",")
 	if id <= len(voters) {
 		p["process.roles"] = "broker,controller"

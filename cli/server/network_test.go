@@ -19,7 +19,7 @@ import (
 )
 
 // containerNetwork simulates a Docker network on loopback. Containers are addressed by name, and
-// published ports by "localhost".
+// published ports by 127.0.0.1.
 type containerNetwork struct {
 	sync.Mutex
 	bound map[string]string // simulated name:port to actual loopback address
@@ -71,7 +71,7 @@ func (h *containerNetwork) listen(name string, published []string) func(string, 
 		h.bound[name+address] = l.Addr().String()
 		for _, p := range published {
 			if hostPort, found := strings.CutSuffix(p, address); found {
-				h.bound["localhost:"+strings.TrimPrefix(hostPort, "127.0.0.1:")] = l.Addr().String()
+				h.bound[hostPort] = l.Addr().String()
 			}
 		}
 		// Hide the *net.TCPListener type: the broker would stop listening until it is ready and

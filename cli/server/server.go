@@ -24,6 +24,7 @@ import (
 	"minikafka/broker"
 	"minikafka/brokertasks"
 	"minikafka/config"
+	"minikafka/internal/loopback"
 )
 
 // shutdownTimeout is the time limit for a graceful shutdown.
@@ -35,7 +36,7 @@ const featuresEnv = "MINIKAFKA_FEATURES"
 
 // defaultHTTPAddr is the HTTP address of a broker started without a config file. It is skipped if
 // the port is in use.
-const defaultHTTPAddr = "127.0.0.1:8080"
+const defaultHTTPAddr = "localhost:8080"
 
 // applyEnv is a short name for the variable that sets minikafka.apply.source.
 const applyEnv = "MINIKAFKA_APPLY"
@@ -221,10 +222,10 @@ Alternatively, run the broker as the directory's owner (for a volume of Bitnami'
 			}
 		}
 	}
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if loopback.IsAddrInUse(err) {
 		return fmt.Errorf(`%w
 Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address:
-  minikafka --listen 127.0.0.1:9093 --http 127.0.0.1:8180 --data-dir minikafka-data-2`, err)
+  minikafka --listen localhost:9093 --http localhost:8180 --data-dir minikafka-data-2`, err)
 	}
 	return err
 }

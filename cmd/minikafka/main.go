@@ -1,6 +1,6 @@
 // Command minikafka is the Mini Kafka broker and its command-line tools.
 //
-// Without arguments it runs a development broker on 127.0.0.1:9092. `minikafka server --config
+// Without arguments it runs a development broker on localhost:9092. `minikafka server --config
 // server.properties` runs a broker from a Kafka configuration file. When invoked through a symlink
 // such as kafka-topics, it behaves as that Apache Kafka tool.
 //

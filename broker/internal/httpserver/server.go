@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/loopback"
 	"minikafka/internal/membudget"
 )
 
@@ -136,12 +137,17 @@ func checkPortIsFree(address string, bound []config.Listener) (config.Listener, 
 	}
 	l := config.Listener{Host: host, Port: int32(port)}
 	for _, other := range bound {
-		a, b := canonicalBindHost(host), canonicalBindHost(other.Host)
-		if port != 0 && l.Port == other.Port && (a == b || a == "" || b == "") {
+		if port != 0 && l.Port == other.Port && (bindsHost(host, other.Host) || bindsHost(other.Host, host)) {
 			return l, fmt.Errorf("listener %s also uses port %d; choose another port", other.Name, port)
 		}
 	}
 	return l, nil
+}
+
+// bindsHost reports whether a listener on host occupies its port on other.
+func bindsHost(host, other string) bool {
+	host, other = canonicalBindHost(host), canonicalBindHost(other)
+	return host == "" || host == other || host == loopback.Host && (other == "127.0.0.1" || other == "::1")
 }
 
 // canonicalBindHost returns one spelling for each address, and "" for a wildcard.
@@ -151,8 +157,6 @@ func canonicalBindHost(host string) string {
 		return ""
 	case ip != nil:
 		return ip.String()
-	case strings.EqualFold(host, "localhost"):
-		return "127.0.0.1"
 	}
 	return strings.ToLower(host)
 }
@@ -162,19 +166,19 @@ func bindAll(opts Options, addresses []string) (bound []net.Listener, err error)
 	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}}
 	limiter.max = max(minConnections, membudget.Current().Cap(membudget.HTTP, maxConnections*connectionBytes)/connectionBytes)
 	for _, address := range addresses {
-		ln, err := bind(opts, address, limiter)
+		sockets, err := bind(opts, address, limiter)
 		if err != nil {
 			for _, ln := range bound {
 				_ = ln.Close()
 			}
 			return nil, err
 		}
-		bound = append(bound, ln)
+		bound = append(bound, sockets...)
 	}
 	return bound, nil
 }
 
-func bind(opts Options, address string, limiter *connLimiter) (_ net.Listener, err error) {
+func bind(opts Options, address string, limiter *connLimiter) (sockets []net.Listener, err error) {
 	hostPort, useTLS := splitScheme(address)
 	var tlsConfig *tls.Config
 	if useTLS {
@@ -182,14 +186,16 @@ func bind(opts Options, address string, limiter *connLimiter) (_ net.Listener, e
 			return nil, fmt.Errorf("%s: %w", address, err)
 		}
 	}
-	ln, err := opts.Listen("tcp", hostPort)
-	if err != nil {
+	if sockets, err = loopback.Listen(opts.Listen, hostPort); err != nil {
 		return nil, err
 	}
-	if ln = (&limitedListener{ln, limiter}); useTLS {
-		ln = tls.NewListener(ln, tlsConfig)
+	for i := range sockets {
+		sockets[i] = &limitedListener{sockets[i], limiter}
+		if useTLS {
+			sockets[i] = tls.NewListener(sockets[i], tlsConfig)
+		}
 	}
-	return ln, nil
+	return sockets, nil
 }
 
 // splitScheme removes an http:// or https:// prefix from a configured address.

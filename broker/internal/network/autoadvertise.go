@@ -17,8 +17,8 @@ import (
 
 // If no advertised address is configured, each client is given the address it connected to, which
 // it can evidently reach. That is the connection's local address, unless the client came through a
-// container's published port. Such a client usually runs on the container's host, where "localhost"
-// works if the port is published under the same number.
+// container's published port. Such a client usually runs on the container's host, where the
+// loopback address works if the port is published under the same number.
 
 // newAutoAdvertiser returns a function that picks the address to advertise on a connection. It
 // returns nil if the listener advertises its registered endpoint.
@@ -61,10 +61,14 @@ func advertisedAddress(nodeID int32, nc net.Conn, subnetFor func(netip.Addr) net
 // subnet's first address (the gateway) or outside the subnet came through a published port.
 func advertisedHost(to, from netip.Addr, network netip.Prefix) string {
 	published := network.IsValid() && (!network.Contains(from) || from == network.Masked().Addr().Next())
-	if from.IsLoopback() || from == to || published {
-		return "localhost"
+	switch {
+	case !from.IsLoopback() && from != to && !published:
+		return to.String()
+	case to.Is4():
+		// "localhost" may resolve to ::1, where a port published with -p 127.0.0.1:9092:9092 is closed.
+		return "127.0.0.1"
 	}
-	return to.String()
+	return "localhost"
 }
 
 // inContainer reports whether this process runs under Docker or Podman. It returns false on

@@ -11,14 +11,15 @@ import (
 
 func TestAdvertisedHostIsReachableByClient(t *testing.T) {
 	for _, c := range []struct{ desc, to, from, network, want string }{
-		{"same host, via loopback", "127.0.0.1", "127.0.0.1", "", "localhost"},
-		{"same host, via a non-loopback address", "192.168.1.10", "192.168.1.10", "", "localhost"},
+		{"same host, via loopback", "127.0.0.1", "127.0.0.1", "", "127.0.0.1"},
+		{"same host, via IPv6 loopback", "::1", "::1", "", "localhost"},
+		{"same host, via a non-loopback address", "192.168.1.10", "192.168.1.10", "", "127.0.0.1"},
 		{"another host", "192.168.1.10", "192.168.1.1", "", "192.168.1.10"},
 		{"another host, IPv6", "fd00::10", "fd00::1", "", "fd00::10"},
 		{"another container", "10.88.0.2", "10.88.0.3", "10.88.0.2/16", "10.88.0.2"},
-		{"the container's host, through a published port", "10.88.0.2", "10.88.0.1", "10.88.0.2/16", "localhost"},
-		{"the container's host, through a published port and a VM", "172.17.0.2", "192.168.65.1", "172.17.0.2/16", "localhost"},
-		{"kubectl port-forward", "127.0.0.1", "127.0.0.1", "10.1.2.3/24", "localhost"},
+		{"the container's host, through a published port", "10.88.0.2", "10.88.0.1", "10.88.0.2/16", "127.0.0.1"},
+		{"the container's host, through a published port and a VM", "172.17.0.2", "192.168.65.1", "172.17.0.2/16", "127.0.0.1"},
+		{"kubectl port-forward", "127.0.0.1", "127.0.0.1", "10.1.2.3/24", "127.0.0.1"},
 	} {
 		var network netip.Prefix
 		if c.network != "" {

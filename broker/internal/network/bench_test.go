@@ -41,7 +41,7 @@ func benchServer(b *testing.B, h handlerFunc) net.Conn {
 	unlimited := func() int { return 1 << 30 }
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(b, err)
-	l := newListener("PLAINTEXT", ln, group, newConnectionQuotas(unlimited, func(string) int { return unlimited() }))
+	l := newListener("PLAINTEXT", []net.Listener{ln}, group, newConnectionQuotas(unlimited, func(string) int { return unlimited() }))
 	l.start()
 	nc, err := net.Dial("tcp", ln.Addr().String())
 	require.NoError(b, err)

@@ -89,7 +89,7 @@ func startServerWithSecurity(t *testing.T, d *listenerSecurity, h handlerFunc, c
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	l := newListener("PLAINTEXT", ln, group, g)
+	l := newListener("PLAINTEXT", []net.Listener{ln}, group, g)
 	l.security = d
 	l.start()
 	t.Cleanup(func() {

@@ -27,10 +27,11 @@ type listener struct {
 	limits     *listenerLimits // Nil means no limits other than the node's.
 	// Picks a connection's advertised address; nil to use the registered endpoint.
 	autoAdvertise func(net.Conn) *handlers.AutoAdvertisedAddress
-	ln            net.Listener
-	// resumeListening makes the bound port accept TCP connections again after
-	// Options.DelayListening suspended it. It is nil if listening was not suspended.
-	resumeListening func() error
+	// sockets holds the listening sockets, which share one port: two for localhost, otherwise one.
+	sockets []net.Listener
+	// resumeListening holds a function for each socket that Options.DelayListening suspended. It
+	// makes the socket accept TCP connections again.
+	resumeListening []func() error
 	security        *listenerSecurity // Nil for PLAINTEXT listeners.
 	// clusterInternal is true for controller listeners and dedicated inter-broker listeners, which
 	// may use the reserved connection slots.
@@ -43,6 +44,9 @@ type listener struct {
 	ctx    context.Context //nolint:containedctx // Canceled to stop the accept loop.
 	cancel context.CancelFunc
 	loop   sync.WaitGroup
+	// admitting is a semaphore that serializes admitConn, so that the rate limits apply to all
+	// sockets together.
+	admitting chan struct{}
 
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
@@ -50,18 +54,26 @@ type listener struct {
 	running sync.WaitGroup // Counts connection goroutines.
 }
 
-func newListener(name string, ln net.Listener, group *ListenerGroup, connQuotas *connectionQuotas) *listener {
-	l := &listener{name: name, ln: ln, group: group, connQuotas: connQuotas, log: group.log.With("listener", name), conns: map[*conn]struct{}{}}
+func newListener(name string, sockets []net.Listener, group *ListenerGroup, connQuotas *connectionQuotas) *listener {
+	l := &listener{name: name, sockets: sockets, group: group, connQuotas: connQuotas, log: group.log.With("listener", name), conns: map[*conn]struct{}{}}
+	l.admitting = make(chan struct{}, 1)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
 
-// start starts the accept loop.
-func (l *listener) start() { l.loop.Go(l.acceptLoop) }
+// addr returns the address of the first socket.
+func (l *listener) addr() net.Addr { return l.sockets[0].Addr() }
 
-func (l *listener) acceptLoop() {
+// start starts an accept loop for each socket.
+func (l *listener) start() {
+	for _, socket := range l.sockets {
+		l.loop.Go(func() { l.acceptLoop(socket) })
+	}
+}
+
+func (l *listener) acceptLoop(socket net.Listener) {
 	for {
-		nc, err := l.ln.Accept()
+		nc, err := socket.Accept()
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
@@ -81,7 +93,9 @@ func (l *listener) acceptLoop() {
 		}
 		l.group.handshakes.awaitEvicted(l.ctx)
 		l.group.established.awaitEvicted(l.ctx)
+		l.admitting <- struct{}{}
 		l.admitConn(nc)
+		<-l.admitting
 	}
 }
 
@@ -168,11 +182,17 @@ func (l *listener) closeAfterThrottle(nc net.Conn, wait time.Duration) {
 	})
 }
 
-// stopAccepting closes the listening socket. Established connections stay open.
+// stopAccepting closes the listening sockets. Established connections stay open.
 func (l *listener) stopAccepting() {
 	l.cancel()
-	_ = l.ln.Close()
+	closeAll(l.sockets)
 	l.loop.Wait()
+}
+
+func closeAll(sockets []net.Listener) {
+	for _, socket := range sockets {
+		_ = socket.Close()
+	}
 }
 
 // close stops accepting and lets each connection finish its in-flight requests. Connections still

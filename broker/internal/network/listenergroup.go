@@ -125,7 +125,7 @@ func (g *ListenerGroup) Endpoints() []metadata.Endpoint { return g.endpoints }
 func (g *ListenerGroup) BoundAddress(name string) net.Addr {
 	for _, l := range g.snapshot() {
 		if l.name == name {
-			return l.ln.Addr()
+			return l.addr()
 		}
 	}
 	return nil
@@ -138,11 +138,10 @@ func (g *ListenerGroup) ResumeListening() error {
 	defer g.lifecycleMu.Unlock()
 	g.resumed = true
 	for _, l := range g.snapshot() {
-		if l.resumeListening == nil {
-			continue
-		}
-		if err := l.resumeListening(); err != nil {
-			return fmt.Errorf("failed to resume listener %s: %w", l.name, err)
+		for _, resume := range l.resumeListening {
+			if err := resume(); err != nil {
+				return fmt.Errorf("failed to resume listener %s: %w", l.name, err)
+			}
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/loopback"
 	"minikafka/protocol"
 	"minikafka/security"
 )
@@ -165,11 +166,11 @@ func (s *Server) checkAddedListeners(next *config.Values) error {
 		}) {
 			l.Port = 0 // A removed listener will release the port; check only the host.
 		}
-		ln, err := s.opts.Listen("tcp", bindAddress(l))
+		sockets, err := loopback.Listen(s.opts.Listen, bindAddress(l))
 		if err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
-		_ = ln.Close()
+		closeAll(sockets)
 	}
 	return nil
 }
@@ -229,7 +230,7 @@ func (s *Server) Reconfigure() (failed []error) {
 			open = append(open, l)
 			continue
 		}
-		reopenAt[l.configured] = l.ln.Addr().String()
+		_, reopenAt[l.configured], _ = net.SplitHostPort(l.addr().String())
 		g.retire(l)
 	}
 	for _, c := range configured {
@@ -238,14 +239,14 @@ func (s *Server) Reconfigure() (failed []error) {
 		}
 		address := bindAddress(c)
 		if previous, ok := reopenAt[c]; ok && c.Port == 0 {
-			address = previous
+			address = net.JoinHostPort(c.Host, previous)
 		}
 		l, err := s.openListener(c, address, g)
 		if err != nil {
 			failed = append(failed, err)
 			continue
 		}
-		l.log.Info("opened listener", "address", l.ln.Addr().String(), "protocol", c.Protocol.String())
+		l.log.Info("opened listener", "address", l.addr().String(), "protocol", c.Protocol.String())
 		if open = append(open, l); g.serving {
 			l.start()
 		}
@@ -259,7 +260,7 @@ func (s *Server) Reconfigure() (failed []error) {
 // of them may be waiting for the response to this config change.
 func (g *ListenerGroup) retire(l *listener) {
 	l.stopAccepting()
-	l.log.Info("closed listener", "address", l.ln.Addr().String())
+	l.log.Info("closed listener", "address", l.addr().String())
 	g.draining.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), listenerDrainTimeout)
 		defer cancel()

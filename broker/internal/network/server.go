@@ -14,6 +14,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/internal/clock"
+	"minikafka/internal/loopback"
 	"minikafka/internal/membudget"
 	"minikafka/metadata"
 	"minikafka/security"
@@ -135,11 +136,11 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 	if err != nil {
 		return nil, fmt.Errorf("listener %s: %w", l.Name, err)
 	}
-	ln, err := s.opts.Listen("tcp", address)
+	sockets, err := loopback.Listen(s.opts.Listen, address)
 	if err != nil {
 		return nil, fmt.Errorf("listener %s: %w", l.Name, err)
 	}
-	acceptor := newListener(l.Name, ln, group, s.connQuotas)
+	acceptor := newListener(l.Name, sockets, group, s.connQuotas)
 	acceptor.configured, acceptor.openedWith, acceptor.limits = l, v, s.newListenerLimits(l.Name)
 	acceptor.security, acceptor.autoAdvertise = sec, newAutoAdvertiser(l, s.opts.NodeID)
 	acceptor.buffers = configuredSocketBuffers(s.opts.StaticConfig)
@@ -147,11 +148,15 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 	if l.Port != 0 && group == s.Broker && s.opts.DelayListening && !group.resumed {
 		// A refused connection makes clients try another broker instead of waiting, and lets the
 		// controller move this broker's partition leaderships.
-		acceptor.resumeListening = refuseConnections(ln)
+		for _, socket := range sockets {
+			if resume := refuseConnections(socket); resume != nil {
+				acceptor.resumeListening = append(acceptor.resumeListening, resume)
+			}
+		}
 	}
-	if allowsUnauthenticatedRemoteAccess(l, sec, ln, config.ClientAuth(v, l)) {
+	if allowsUnauthenticatedRemoteAccess(l, sec, sockets[0], config.ClientAuth(v, l)) {
 		s.opts.Logger.Warn("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 or see docs/operations/security.md",
-			"listener", l.Name, "address", ln.Addr().String(), "protocol", l.Protocol.String())
+			"listener", l.Name, "address", acceptor.addr().String(), "protocol", l.Protocol.String())
 	}
 	return acceptor, nil
 }
@@ -174,7 +179,7 @@ func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup) e
 			}
 			host, port = config.UnadvertisedControllerHost(s.opts.StaticConfig, l), l.Port
 		}
-		if tcp, ok := acceptor.ln.Addr().(*net.TCPAddr); ok && port == 0 {
+		if tcp, ok := acceptor.addr().(*net.TCPAddr); ok && port == 0 {
 			port = int32(tcp.Port)
 		}
 		group.endpoints = append(group.endpoints, metadata.Endpoint{

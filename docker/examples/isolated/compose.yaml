@@ -1,5 +1,5 @@
 # Three dedicated controllers and three brokers, with the environment variables of Apache Kafka's
-# example. From the host, connect to localhost:29092, :39092 or :49092.
+# example. From the host, connect to 127.0.0.1:29092, :39092 or :49092.
 version: "2.4"
 x-node: &node
   KAFKA_CONTROLLER_QUORUM_VOTERS: "1@controller-1:9093,2@controller-2:9093,3@controller-3:9093"
@@ -41,27 +41,27 @@ services:
   kafka-1:
     image: ${IMAGE:-localhost/minikafka}
     hostname: kafka-1
-    ports: ["${PORT_1:-29092}:9092"]
+    ports: ["127.0.0.1:${PORT_1:-29092}:9092"]
     environment:
       <<: *broker
       KAFKA_NODE_ID: 4
-      KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://kafka-1:19092,PLAINTEXT_HOST://localhost:${PORT_1:-29092}"
+      KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://kafka-1:19092,PLAINTEXT_HOST://127.0.0.1:${PORT_1:-29092}"
     depends_on: [controller-1, controller-2, controller-3]
   kafka-2:
     image: ${IMAGE:-localhost/minikafka}
     hostname: kafka-2
-    ports: ["${PORT_2:-39092}:9092"]
+    ports: ["127.0.0.1:${PORT_2:-39092}:9092"]
     environment:
       <<: *broker
       KAFKA_NODE_ID: 5
-      KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://kafka-2:19092,PLAINTEXT_HOST://localhost:${PORT_2:-39092}"
+      KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://kafka-2:19092,PLAINTEXT_HOST://127.0.0.1:${PORT_2:-39092}"
     depends_on: [controller-1, controller-2, controller-3]
   kafka-3:
     image: ${IMAGE:-localhost/minikafka}
     hostname: kafka-3
-    ports: ["${PORT_3:-49092}:9092"]
+    ports: ["127.0.0.1:${PORT_3:-49092}:9092"]
     environment:
       <<: *broker
       KAFKA_NODE_ID: 6
-      KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://kafka-3:19092,PLAINTEXT_HOST://localhost:${PORT_3:-49092}"
+      KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://kafka-3:19092,PLAINTEXT_HOST://127.0.0.1:${PORT_3:-49092}"
     depends_on: [controller-1, controller-2, controller-3]

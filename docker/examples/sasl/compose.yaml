@@ -7,13 +7,13 @@ services:
     hostname: broker
     container_name: broker
     ports:
-      - "${PORT:-9092}:9092"
+      - "127.0.0.1:${PORT:-9092}:9092"
     volumes:
       - ./secrets:/etc/kafka/secrets
     environment:
       KAFKA_NODE_ID: 1
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT"
-      KAFKA_ADVERTISED_LISTENERS: "SASL_PLAINTEXT://localhost:${PORT:-9092},PLAINTEXT://broker:19092"
+      KAFKA_ADVERTISED_LISTENERS: "SASL_PLAINTEXT://127.0.0.1:${PORT:-9092},PLAINTEXT://broker:19092"
       KAFKA_PROCESS_ROLES: "broker,controller"
       KAFKA_CONTROLLER_QUORUM_VOTERS: "1@broker:29093"
       KAFKA_LISTENERS: "CONTROLLER://:29093,SASL_PLAINTEXT://:9092,PLAINTEXT://:19092"
