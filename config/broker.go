@@ -91,9 +91,9 @@ const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthori
 
 // Log, replication and metadata configs.
 var (
-	LogDirs                  = listKey("log.dirs", null, "Log directories. Defaults to log.dir.", nonEmptyList, withFallbacks(logDir.def))
-	CordonedLogDirs          = listKey("cordoned.log.dirs", "", "Log directories that receive no new partitions; * cordons all of them.", perBroker)
-	logDir                   = listKey("log.dir", "/tmp/kafka-logs", "Log directory used if log.dirs is not set.", nonEmptyList)
+	LogDirs                  = listKey("log.dirs", null, "Log directories. Defaults to log.dir.", nonEmptyList, pathList, withFallbacks(logDir.def))
+	CordonedLogDirs          = listKey("cordoned.log.dirs", "", "Log directories that receive no new partitions; * cordons all of them.", perBroker, pathList)
+	logDir                   = listKey("log.dir", "/tmp/kafka-logs", "Log directory used if log.dirs is not set.", nonEmptyList, pathList)
 	MetadataLogDir           = stringKey("metadata.log.dir", null, "Directory of the metadata log. Defaults to the log directory that already contains it, or else the first log directory.")
 	NumPartitions            = intKey("num.partitions", 1, "Default number of partitions for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.", atLeast(1))
 	DefaultReplicationFactor = intKey("default.replication.factor", 1, "Default replication factor for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.")

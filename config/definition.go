@@ -99,6 +99,8 @@ type Definition struct {
 	synonyms []*Definition
 	// hiddenUnlessSet is true if the config appears in DescribeConfigs only when it is set.
 	hiddenUnlessSet bool
+	// isPathList is true if the elements are paths, which EscapePath may have escaped.
+	isPathList bool
 	// fallbacks are consulted in order if this config is unset, such as log.retention.minutes for
 	// log.retention.ms.
 	fallbacks []*Definition

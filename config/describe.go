@@ -282,6 +282,9 @@ func newSynonym(name, text string, source Source) Synonym {
 	if MayBeSecret(name) {
 		return Synonym{name, nil, source}
 	}
+	if IsPathList(name) {
+		text = unescapePath(text)
+	}
 	return Synonym{name, &text, source}
 }
 

@@ -46,13 +46,14 @@ type Warnings struct {
 // DevDefaults returns the properties of a development server: a combined broker and controller on
 // both loopback addresses, with single-replica internal topics and no initial rebalance delay. Like
 // the server.properties in Kafka's image, they appear as STATIC_BROKER_CONFIG in DescribeConfigs.
+// dataDir is a single path, which may contain commas.
 func DevDefaults(dataDir string) map[string]string {
 	return map[string]string{
 		"node.id":                          "1",
 		"process.roles":                    "broker,controller",
 		"listeners":                        "PLAINTEXT://localhost:9092",
 		"advertised.listeners":             "PLAINTEXT://localhost:9092",
-		"log.dirs":                         dataDir,
+		"log.dirs":                         EscapePath(dataDir),
 		"offsets.topic.replication.factor": "1",
 		"transaction.state.log.replication.factor":         "1",
 		"transaction.state.log.min.isr":                    "1",

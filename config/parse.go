@@ -42,7 +42,13 @@ func (r *Definition) parseType(raw string) (any, error) {
 		if trimmed == "" {
 			return []string{}, nil
 		}
-		return listSeparator.Split(trimmed, -1), nil
+		elements := listSeparator.Split(trimmed, -1)
+		if r.isPathList {
+			for i := range elements {
+				elements[i] = unescapePath(elements[i])
+			}
+		}
+		return elements, nil
 	case String, Class, PasswordText, typeUndefined:
 	}
 	return trimmed, nil

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -57,11 +58,12 @@ All data that is read is verified. The exit status is 1 if verification fails.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			d.out, d.errOut = bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), cmd.ErrOrStderr()
+			d.files = splitFileLists(d.files)
 			return d.run()
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&d.files, "files", nil, "comma-separated files to dump")
+	f.StringArrayVar(&d.files, "files", nil, "comma-separated files to dump, or one file whose path contains commas")
 	f.BoolVar(&d.deep, "deep-iteration", false, "print each record, not only each batch")
 	f.BoolVar(&d.printData, "print-data-log", false, "print the contents of records")
 	f.BoolVar(&d.metadata, "cluster-metadata-decoder", false, "decode records as cluster metadata")
@@ -76,6 +78,18 @@ All data that is read is verified. The exit status is 1 if verification fails.`,
 	f.Int64Var(&d.maxBatch, "max-message-size", 5<<20, "maximum batch size in bytes")
 	_ = cmd.MarkFlagRequired("files")
 	return cmd
+}
+
+// splitFileLists splits each value at its commas, unless the whole value names a file.
+func splitFileLists(values []string) (files []string) {
+	for _, value := range values {
+		if _, err := os.Stat(value); err == nil {
+			files = append(files, value)
+		} else {
+			files = append(files, strings.Split(value, ",")...)
+		}
+	}
+	return files
 }
 
 // errVerificationFailed sets exit status 1 after the individual errors have been printed.

@@ -92,7 +92,7 @@ func requireComposeClusterServes(t *testing.T, options []string) {
 		require.NoError(t, <-started)
 	}
 
-	requireSecuredClusterServes(t, network, dir, "localhost:9092")
+	requireSecuredClusterServes(t, network, dir, "127.0.0.1:9092")
 	requirePrometheusScrapes(t, network, dir, options, strings.NewReplacer("localhost", "minikafka"))
 }
 

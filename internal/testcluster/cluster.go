@@ -249,7 +249,7 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 	p := &process{network: c.network, id: id}
 	properties := make([]string, len(c.properties))
 	for i, p := range c.properties {
-		properties[i] = strings.ReplaceAll(p, "{dir}", dir)
+		properties[i] = expandDir(p, dir)
 	}
 	b, err := c.starter.tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
 		Logger: slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id), Clock: c.clock.offsetClock,
@@ -264,6 +264,15 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 		c.network.registerAddress(e.Address(), id)
 	}
 	return p, nil
+}
+
+// expandDir replaces {dir} in a name=value property. dir contains the test's name, and so may
+// contain commas.
+func expandDir(property, dir string) string {
+	if name, _, _ := strings.Cut(property, "="); config.IsPathList(strings.TrimSpace(name)) {
+		dir = config.EscapePath(dir)
+	}
+	return strings.ReplaceAll(property, "{dir}", dir)
 }
 
 func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
