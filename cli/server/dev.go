@@ -9,12 +9,10 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -82,6 +80,7 @@ func localhostAddress(port int) string { return net.JoinHostPort(loopback.Host, 
 func (s *devFlags) nodeDir(id int) string { return filepath.Join(s.dataDir, "node"+strconv.Itoa(id)) }
 
 func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
+	surviveClosedOutput()
 	if err := s.checkNodeCount(); err != nil {
 		return err
 	}
@@ -127,8 +126,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 	}
 	controlCtx, stopControl := context.WithCancel(ctx)
 	defer stopControl()
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+	signals := notifyStopSignals()
 	return withErrorHint([]string{s.dataDir}, serveUntilSignal(ctx, c, signals, log, func() {
 		s.printClusterBanner(out, c, s.serveControl(controlCtx, c, log))
 	}))

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -82,9 +81,10 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 	f.StringVar(&s.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 }
 
-// run starts a broker and serves until SIGINT or SIGTERM. If dev is true it prints a
+// run starts a broker and serves until SIGINT, SIGTERM or SIGHUP. If dev is true it prints a
 // getting-started banner.
 func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
+	surviveClosedOutput()
 	level := new(slog.LevelVar)
 	log, err := s.newLogger(level)
 	if err != nil {
@@ -146,8 +146,7 @@ func runBroker(ctx context.Context, o broker.Options, started func(*broker.Broke
 	if err != nil {
 		return err
 	}
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+	signals := notifyStopSignals()
 	err = serveUntilSignal(ctx, b, signals, o.Logger, func() { started(b) })
 	var wrongID *broker.WrongClusterIDError
 	if !errors.As(err, &wrongID) {
@@ -196,7 +195,7 @@ func serveUntilSignal(ctx context.Context, b startStopper, signals <-chan os.Sig
 	return nil
 }
 
-// awaitSecondInterrupt blocks until the second SIGINT. It ignores repeated SIGTERMs, because a
+// awaitSecondInterrupt blocks until the second SIGINT. It ignores other repeated signals, because a
 // container's init process and a wrapper script's trap may each send one.
 func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 	for interrupted := first == os.Interrupt; ; {
