@@ -53,6 +53,9 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 		if broken.Load() && strings.HasPrefix(path, "/b/") {
 			return syscall.EIO
 		}
+		if strings.Contains(path, "aux.events") {
+			return syscall.EINVAL
+		}
 		return nil
 	})}, append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), settings.properties("log.dirs=/a,/b", "max.connections=${dir:DIR:limit}", "broker.rack=${dir:DIR:rack}")...)...)
 	require.NoError(t, err)
@@ -89,6 +92,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	p.awaitFiring("KafkaConfigReloadFailing")
 
 	onDisks := newClient(t, disks.Endpoints()[0].Address())
+	createTopic(t, onDisks, "aux.events", 1)
+	p.awaitFiring("KafkaLogUnavailable")
 	createTopic(t, onDisks, "t", testPartitions)
 	broken.Store(true)
 	for i := range int32(testPartitions) { // Half of the partitions are in /b.

@@ -109,7 +109,7 @@ func TestDevDefaultsAreSingleNodeOnLoopback(t *testing.T) {
 	ls, err := Listeners(v)
 	require.NoError(t, err)
 	require.Equal(t, []Listener{{
-		Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092, Advertised: true, AdvertisedHost: "localhost", AdvertisedPort: 9092,
+		Name: "PLAINTEXT", Host: "localhost", Port: 9092, Advertised: true, AdvertisedHost: "localhost", AdvertisedPort: 9092,
 	}}, ls)
 	for name, value := range map[string]string{"offsets.topic.replication.factor": "1", "group.initial.rebalance.delay.ms": "0"} {
 		set, ok := v.Static(name)

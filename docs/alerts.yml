@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are corrupt and have not been rebuilt."
           description: A corrupt replica can be rebuilt only from an intact replica on another broker.
+      - alert: KafkaLogUnavailable
+        expr: minikafka_health_problems{code="log_unavailable"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load or create the logs of {{ $value }} replicas."
+          description: Its disks work. minikafka cluster health names the partitions and the cause.
       - alert: KafkaReplicationFailing
         expr: minikafka_health_problems{code="replication_failing"} > 0
         for: 2m

@@ -17,6 +17,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '0x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '1x420'}
@@ -49,6 +50,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '1x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '90x420'}
@@ -82,6 +84,7 @@ tests:
           - {labels: '{alertname="KafkaDiskUnwritable"}', value: 2}
           - {labels: '{alertname="KafkaHealthUnknown"}', value: 1}
           - {labels: '{alertname="KafkaLogDirectoryOffline"}', value: 1}
+          - {labels: '{alertname="KafkaLogUnavailable"}', value: 1}
           - {labels: '{alertname="KafkaMirrorDegraded"}', value: 1}
           - {labels: '{alertname="KafkaMirrorPartitionsFailed"}', value: 1}
           - {labels: '{alertname="KafkaMirrorRPOExceeded"}', value: 1}

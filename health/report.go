@@ -40,6 +40,7 @@ const (
 	ControllerDown      Code = "controller_down"
 	ControllerNotVoting Code = "controller_not_voting"
 	CorruptReplica      Code = "corrupt_replica"
+	LogUnavailable      Code = "log_unavailable"
 	ConfigNotApplied    Code = "config_not_applied"
 	ConfigReloadFailing Code = "config_reload_failing"
 	ReplicationFailing  Code = "replication_failing"
@@ -73,6 +74,8 @@ func codeTable() []codeInfo {
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
+		{LogUnavailable, "If the file system cannot store the topic's name, delete the topic and choose another name. " +
+			"Otherwise correct the cause and restart the node."},
 		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
 		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
 		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
@@ -289,6 +292,11 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		corrupt.Severity = Unhealthy
 	}
 	r.addPartitions(corrupt, n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
+	unavailable := Problem{Code: LogUnavailable, Severity: Degraded, Node: &n.ID}
+	if n.UnavailableLeaders > 0 {
+		unavailable.Severity = Unhealthy
+	}
+	r.addPartitions(unavailable, n.UnavailableLogs, "broker %[2]d cannot open the log of %[1]s: %[3]s", n.ID, n.LogError)
 	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,
 		"broker %[2]d cannot replicate %[1]s: %[3]s", n.ID, n.FetchError)
 }

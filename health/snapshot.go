@@ -88,6 +88,11 @@ type Node struct {
 	// have no intact replica to be rebuilt from.
 	Corrupt           PartitionSet `json:"corrupt,omitzero"`
 	CorruptLastCopies int          `json:"corruptLastCopies,omitempty"`
+	// UnavailableLogs holds the local replicas whose logs cannot be loaded or created although their
+	// disks work. UnavailableLeaders counts those that the node leads, and LogError is one of the errors.
+	UnavailableLogs    PartitionSet `json:"unavailableLogs,omitzero"`
+	UnavailableLeaders int          `json:"unavailableLeaders,omitempty"`
+	LogError           string       `json:"logError,omitempty"`
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int `json:"unappliedConfigs,omitempty"`
 	// ReloadFailingSince is the time since which the config providers cannot be reloaded, or zero.

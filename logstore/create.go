@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,11 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // Create creates a partition's log in its preferred directory or else the directory with the fewest
 // logs. The partition directory becomes durable with the first flush. Create is safe for concurrent
-// use.
+// use. It returns ErrUnusableName if the file system cannot store the partition's name.
 func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) {
 	d, err := s.reserveCreation(tp)
 	if err != nil {
@@ -38,22 +40,22 @@ func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) 
 // create creates the partition directory, or loads the log if the directory already exists.
 func (l *Log) create() error {
 	dir := l.path().get()
-	err := l.fs.Mkdir(dir, 0o755)
-	created := err == nil
-	if errors.Is(err, fs.ErrExist) {
-		err = nil
-	}
+	created, err := l.makeDir()
 	if err == nil && l.topicID != (UUID{}) {
 		text := "version: 0\ntopic_id: " + formatUUID(l.topicID)
 		err = writeInPlace(l.fs, filepath.Join(dir, partitionMetadataFile), []byte(text), false)
 	}
-	switch {
-	case err != nil:
-		return err
-	case created:
-		return l.initEmpty()
+	if err == nil && !created {
+		return l.load(checkpointState{cleanShutdown: true})
 	}
-	return l.load(checkpointState{cleanShutdown: true})
+	if err == nil {
+		err = l.initEmpty()
+	}
+	if created && errors.Is(err, syscall.ENAMETOOLONG) {
+		// The directory's path is within the limit, but the paths of its files are not.
+		return cmp.Or(l.fs.RemoveAll(dir), rejectedNameError(dir, err))
+	}
+	return err
 }
 
 // initEmpty initializes the log in a newly created directory, skipping the scan that load performs.

@@ -13,7 +13,7 @@ var (
 	ErrOffsetOutOfRange = errors.New("offset out of range")
 	// ErrStorage means that a log or its directory is unavailable. It is wrapped together with its
 	// cause.
-	ErrStorage = errors.New("log directory is offline")
+	ErrStorage = errors.New("storage error")
 	// ErrCorruptRecords means that a read reached records that are corrupt on this replica.
 	ErrCorruptRecords = errors.New("stored records are corrupt")
 	// ErrDiskFull means that only the space reserved for metadata and coordinators is left.

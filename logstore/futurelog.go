@@ -118,6 +118,9 @@ func (s *Store) FutureDir(tp TopicPartition) string {
 // ends, because otherwise a record could be copied without its tombstone.
 func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	d := s.dirByPath(dir)
+	if err := s.checkNameIsFree(d, l.tp); err != nil {
+		return nil, err
+	}
 	if err := s.clearStaleCheckpoints(d, l.tp); err != nil {
 		return nil, err
 	}
@@ -228,6 +231,9 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 	l, f := s.Log(tp), s.lookupFuture(tp)
 	if l == nil || f == nil || f.log == nil {
 		return fmt.Errorf("moving %s: %w", tp, fs.ErrNotExist)
+	}
+	if err := s.checkNameIsFree(f.logDir, tp); err != nil {
+		return err
 	}
 	next := f.log
 	next.cleanedTo.Store(max(l.cleanedTo.Load(), next.cleanedTo.Load()))

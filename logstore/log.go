@@ -110,16 +110,19 @@ func (l *Log) checkOnline() error {
 func (l *Log) CheckOnline() error { return l.checkOnline() }
 
 // handleIOError takes the log directory offline, or only this log if its own data caused the error,
-// and returns an ErrStorage. A missing file in a concurrently deleted log does not count as a
-// failure.
+// and returns an ErrStorage. An unusable name and a missing file in a concurrently deleted log do
+// not count as failures.
 func (l *Log) handleIOError(op string, cause error) error {
 	err := fmt.Errorf("%s %s: %w", op, l.tp, cause)
 	if o := l.offline.Load(); o != nil && errors.Is(o.cause, errClosed) && errors.Is(cause, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	if isContentError(cause) {
+	switch {
+	case errors.Is(cause, ErrUnusableName):
+		return fmt.Errorf("%w: %w", ErrStorage, cause)
+	case isContentError(cause):
 		l.markCorrupt(err)
-	} else {
+	default:
 		l.logDir().markOffline(err)
 	}
 	return fmt.Errorf("%w: %w", ErrStorage, err)

@@ -48,7 +48,7 @@ type logDir struct {
 // checkOnline returns an ErrStorage if the directory is offline.
 func (d *logDir) checkOnline() error {
 	if f := d.failed.Load(); f != nil {
-		return fmt.Errorf("%w: %s: %w", ErrStorage, d.path, f.cause)
+		return fmt.Errorf("%w: log directory %s is offline: %w", ErrStorage, d.path, f.cause)
 	}
 	return nil
 }

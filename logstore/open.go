@@ -153,7 +153,8 @@ func (l *Log) closeAndRename(dir string) error {
 	defer l.appendMu.Unlock()
 	l.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	l.closeFiles()
-	if err := l.fs.Rename(l.path().get(), dir); err != nil {
+	dir, err := renameAside(l.fs, l.path().get(), dir)
+	if err != nil {
 		return l.handleIOError("renaming", err)
 	}
 	l.path().set(dir)

@@ -203,9 +203,13 @@ func (s *Store) removeAndRename(tp TopicPartition, suffix string) (removedLog, e
 		defer removed.logDir.trackRename(tp)
 	}
 	if l != nil {
-		return removed, l.closeAndRename(removed.path)
+		err := l.closeAndRename(removed.path)
+		removed.path = l.path().get()
+		return removed, err
 	}
-	if err := s.opts.FS.Rename(filepath.Join(removed.logDir.path, tp.dirName()), removed.path); err != nil {
+	var err error
+	removed.path, err = renameAside(s.opts.FS, filepath.Join(removed.logDir.path, tp.dirName()), removed.path)
+	if err != nil {
 		removed.logDir.markOffline(fmt.Errorf("renaming %s: %w", tp, err))
 		return removed, removed.logDir.checkOnline()
 	}

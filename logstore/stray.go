@@ -126,6 +126,9 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 	if err := best.logDir.checkOnline(); err != nil {
 		return err
 	}
+	if err := s.checkNameIsFree(best.logDir, tp); err != nil {
+		return err
+	}
 	if l != nil {
 		if err := s.Delete(tp); err != nil {
 			return err

@@ -178,6 +178,12 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 		move.resetBackoff()
 		return false
 	}
+	if errors.Is(err, logstore.ErrUnusableName) {
+		m.o.Logger.Error("failed to move log to target log directory; canceling the move",
+			"topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "to", future.Dir(), "error", err)
+		m.resetFutureLog(move.p, future)
+		return true
+	}
 	if future.CheckOnline() != nil {
 		return m.resetFutureLog(move.p, future)
 	}

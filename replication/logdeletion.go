@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"strings"
 	"sync"
 
 	"minikafka/logstore"
@@ -15,6 +16,13 @@ type pendingDeletions struct {
 	logs map[logstore.TopicPartition]chan struct{}
 }
 
+// deletionKey returns tp in lowercase. On a file system that ignores case, a new log also needs the
+// directory of a deleted topic whose name differs only in case. Elsewhere the wait is harmless.
+func deletionKey(tp logstore.TopicPartition) logstore.TopicPartition {
+	tp.Topic = strings.ToLower(tp.Topic)
+	return tp
+}
+
 // add registers a deletion and returns the done channel of the previous deletion of tp, or nil.
 func (l *pendingDeletions) add(tp logstore.TopicPartition, done chan struct{}) (previous chan struct{}) {
 	l.mu.Lock()
@@ -22,6 +30,7 @@ func (l *pendingDeletions) add(tp logstore.TopicPartition, done chan struct{}) (
 	if l.logs == nil {
 		l.logs = map[logstore.TopicPartition]chan struct{}{}
 	}
+	tp = deletionKey(tp)
 	previous, l.logs[tp] = l.logs[tp], done
 	return previous
 }
@@ -30,7 +39,7 @@ func (l *pendingDeletions) finish(tp logstore.TopicPartition, done chan struct{}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	close(done)
-	if l.logs[tp] == done {
+	if tp = deletionKey(tp); l.logs[tp] == done {
 		delete(l.logs, tp)
 	}
 }
@@ -40,7 +49,7 @@ func (l *pendingDeletions) finish(tp logstore.TopicPartition, done chan struct{}
 func (l *pendingDeletions) doneChan(tp logstore.TopicPartition) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.logs[tp]
+	return l.logs[deletionKey(tp)]
 }
 
 // removePartitions takes partitions offline, fails their waiters with reason and deletes their logs

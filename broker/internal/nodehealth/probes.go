@@ -1,6 +1,7 @@
 package nodehealth
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -98,7 +99,15 @@ func (m *Monitor) unavailabilityReasons() (reasons []string) {
 	if r := image.Broker(m.opts.NodeID); r != nil && r.Fenced {
 		reasons = append(reasons, "broker is fenced")
 	}
-	if !m.caughtUp.Load() && m.hasOutOfSyncReplica(image) {
+	if !m.caughtUp.Load() {
+		// A replica whose name cannot be stored never catches up, and must not fail the other topics.
+		unusable := map[logstore.TopicPartition]bool{}
+		for _, l := range m.node.Partitions.UnavailableLogs() {
+			unusable[l.TopicPartition] = errors.Is(l.Err, logstore.ErrUnusableName)
+		}
+		m.caughtUp.CompareAndSwap(false, !m.hasOutOfSyncReplica(image, unusable))
+	}
+	if !m.caughtUp.Load() {
 		reasons = append(reasons, "replicas are catching up after startup")
 	}
 	if reason := m.storageFault(); reason != "" {
@@ -141,17 +150,20 @@ func (m *Monitor) countBlockedPartitions() (n int) {
 // TrackInitialCatchUp is a metadata.Subscriber that records when the broker has first caught up.
 // Readiness waits for that, because Kubernetes stops the next pod once the restarted one is ready.
 func (m *Monitor) TrackInitialCatchUp(image *metadata.Image, _ *metadata.Delta) {
-	if !m.caughtUp.Load() && !m.hasOutOfSyncReplica(image) {
+	if !m.caughtUp.Load() && !m.hasOutOfSyncReplica(image, nil) {
 		m.caughtUp.Store(true)
 	}
 }
 
 // hasOutOfSyncReplica reports whether a local replica is outside the ISR. It ignores replicas that
-// a reassignment is adding, and those that have no leader to catch up with.
-func (m *Monitor) hasOutOfSyncReplica(image *metadata.Image) bool {
+// a reassignment is adding, those that have no leader to catch up with, and those in ignored.
+func (m *Monitor) hasOutOfSyncReplica(image *metadata.Image, ignored map[logstore.TopicPartition]bool) bool {
 	for t := range image.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
+			if ignored[logstore.TopicPartition{Topic: t.Name, Partition: int32(i)}] {
+				continue
+			}
 			if p.Leader >= 0 && slices.Contains(p.Replicas, m.opts.NodeID) && !slices.Contains(p.ISR, m.opts.NodeID) && !slices.Contains(p.Adding, m.opts.NodeID) {
 				return true
 			}

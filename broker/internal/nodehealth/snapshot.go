@@ -3,6 +3,7 @@ package nodehealth
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -214,6 +215,18 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	for _, f := range m.node.Partitions.FetchFailures() {
 		n.NotReplicating.Add(f.Topic, f.Partition)
 		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v; %s", f.Leader, f.Err, f.Reason.Advice())
+	}
+	anyDirFailed := slices.ContainsFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskFailed })
+	for _, l := range m.node.Partitions.UnavailableLogs() {
+		if anyDirFailed && !errors.Is(l.Err, logstore.ErrUnusableName) {
+			continue // The failed directory explains the missing log.
+		}
+		n.UnavailableLogs.Add(l.Topic, l.Partition)
+		n.LogError = cmp.Or(n.LogError, l.Err.Error())
+		t := image.TopicByName(l.Topic)
+		if t != nil && int(l.Partition) < len(t.Partitions) && t.Partitions[l.Partition].Leader == m.opts.NodeID {
+			n.UnavailableLeaders++
+		}
 	}
 	for _, p := range m.node.Partitions.IntegrityProblems() {
 		if p.State == replication.ReplicaCorrupt {

@@ -1,0 +1,130 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"minikafka/internal/vfs"
+)
+
+// A legal topic name is not a usable directory name everywhere. macOS and Windows ignore case,
+// Windows reserves device names, and eCryptfs limits names to 143 bytes. Two invariants hold on every
+// file system:
+//
+//   - A log uses only a directory that has exactly its name and no other topic's ID.
+//   - An unusable name fails only its partition. It would otherwise take the log directory offline
+//     again after every restart, and on every replica.
+//
+// Both are decided from the file system's responses, not from the name, so that every topic that can
+// be stored stays legal.
+
+// ErrUnusableName means that the file system cannot store a partition's directory under its name.
+// It wraps no I/O error, and the log directory stays online. It is returned together with ErrStorage.
+var ErrUnusableName = errors.New("cannot create directory")
+
+func unusableNameError(path, reason string) error {
+	return fmt.Errorf("%w %s: %s", ErrUnusableName, filepath.Base(path), reason)
+}
+
+// makeDir creates the log's directory and reports whether it is new. An existing directory is
+// accepted if it can belong to this log, for example because an operator has just restored it.
+func (l *Log) makeDir() (created bool, err error) {
+	path := l.path().get()
+	err = l.fs.Mkdir(path, 0o755)
+	switch {
+	case err == nil:
+		return true, nil
+	case errors.Is(err, fs.ErrExist):
+		return false, l.checkOwnsDir(path)
+	case vfs.IsDiskFailure(err), isExhaustion(err), !canCreateOtherDir(l.fs, filepath.Dir(path)):
+		return false, err
+	}
+	return false, rejectedNameError(path, err)
+}
+
+func rejectedNameError(path string, cause error) error {
+	if pathErr, ok := errors.AsType[*fs.PathError](cause); ok {
+		cause = pathErr.Err
+	}
+	return unusableNameError(path, "the file system rejects this name: "+cause.Error())
+}
+
+// canCreateOtherDir reports whether parent accepts a directory with an ordinary name. File systems
+// reject names with many different errors, so this tells a rejected name from a failed disk.
+func canCreateOtherDir(fsys vfs.FS, parent string) bool {
+	// After a crash, both Mini Kafka and Apache Kafka remove a directory with this suffix.
+	path := filepath.Join(parent, TopicPartition{Topic: "_"}.suffixedDirName(deleteDirSuffix))
+	return fsys.Mkdir(path, 0o755) == nil && fsys.Remove(path) == nil
+}
+
+// checkOwnsDir returns ErrUnusableName if the existing entry at path belongs to something else.
+func (l *Log) checkOwnsDir(path string) error {
+	if err := checkExactName(l.fs, path); err != nil {
+		return err
+	}
+	if info, err := l.fs.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
+		return unusableNameError(path, "a file or broken symbolic link has this name")
+	}
+	id, err := readPartitionMetadata(l.fs, path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, errMalformedFile):
+		return nil
+	case err == nil && id != l.topicID && l.topicID != UUID{}:
+		return unusableNameError(path, "it exists and belongs to the topic with ID "+formatUUID(id))
+	}
+	return err
+}
+
+// checkExactName returns ErrUnusableName unless the existing entry at path is stored under exactly
+// that name.
+func checkExactName(fsys vfs.FS, path string) error {
+	entries, err := fsys.ReadDir(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	name, other := filepath.Base(path), "another directory"
+	for _, e := range entries {
+		if e.Name() == name {
+			return nil
+		}
+		if strings.EqualFold(e.Name(), name) {
+			other = e.Name()
+		}
+	}
+	return unusableNameError(path, "the file system does not distinguish it from "+other)
+}
+
+// checkNameIsFree returns an ErrStorage and ErrUnusableName if a log cannot be renamed to the
+// partition's name in d, because that name refers to another entry. It leaves I/O errors to the
+// rename.
+func (s *Store) checkNameIsFree(d *logDir, tp TopicPartition) error {
+	path := filepath.Join(d.path, tp.dirName())
+	if _, err := s.opts.FS.Stat(path); err == nil {
+		if err := checkExactName(s.opts.FS, path); errors.Is(err, ErrUnusableName) {
+			return fmt.Errorf("%w: %w", ErrStorage, err)
+		}
+	}
+	return nil
+}
+
+// renameAside renames a partition directory to the path to, which has a name from suffixedDirName,
+// and returns the new path. If the longer name exceeds the file system's limit, it shortens the
+// topic part to fit in the length of the old name.
+func renameAside(fsys vfs.FS, from, to string) (string, error) {
+	err := fsys.Rename(from, to)
+	if !errors.Is(err, syscall.ENAMETOOLONG) {
+		return to, err
+	}
+	name := filepath.Base(to)
+	tp, suffix, parseErr := parseDirName(name)
+	if parseErr != nil || suffix == "" {
+		return to, err
+	}
+	excess := max(0, len(name)-len(filepath.Base(from)))
+	to = filepath.Join(filepath.Dir(to), tp.Topic[:max(1, len(tp.Topic)-excess)]+name[len(tp.Topic):])
+	return to, fsys.Rename(from, to)
+}

@@ -1,0 +1,148 @@
+package logstore
+
+import (
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
+)
+
+// caseInsensitiveFS resolves the names that logs are created under like macOS and Windows do.
+type caseInsensitiveFS struct{ vfs.FS }
+
+func (f caseInsensitiveFS) resolve(path string) string {
+	parent, name := filepath.Dir(path), filepath.Base(path)
+	if parent == path {
+		return path
+	}
+	parent = f.resolve(parent)
+	entries, _ := f.FS.ReadDir(parent)
+	for _, e := range entries {
+		if strings.EqualFold(e.Name(), name) {
+			name = e.Name()
+		}
+	}
+	return filepath.Join(parent, name)
+}
+
+func (f caseInsensitiveFS) Mkdir(name string, perm fs.FileMode) error {
+	return f.FS.Mkdir(f.resolve(name), perm)
+}
+func (f caseInsensitiveFS) Stat(name string) (fs.FileInfo, error) { return f.FS.Stat(f.resolve(name)) }
+func (f caseInsensitiveFS) ReadFile(name string) ([]byte, error) {
+	return f.FS.ReadFile(f.resolve(name))
+}
+func (f caseInsensitiveFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	return f.FS.OpenFile(f.resolve(name), flag, perm)
+}
+
+func openNameTestStore(t *testing.T, fsys vfs.FS, dirs ...string) *Store {
+	t.Helper()
+	s, err := Open(t.Context(), Options{FS: fsys, Dirs: dirs, NodeID: 1, ManualScheduling: true})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = s.Close(-1) })
+	return s
+}
+
+func TestCreateNeverAdoptsAnotherTopicsDirectory(t *testing.T) {
+	mem := vfs.NewMem()
+	s := openNameTestStore(t, caseInsensitiveFS{mem}, "/a", "/b")
+	orders, mistyped := TopicPartition{Topic: "orders"}, TopicPartition{Topic: "Orders"}
+	s.SetPreferredDir(orders, "/a")
+	_, err := s.Create(orders, UUID{1}, Config{})
+	require.NoError(t, err)
+	before := readDirContents(t, mem, "/a/orders-0")
+
+	s.SetPreferredDir(mistyped, "/a")
+	_, err = s.Create(mistyped, UUID{2}, Config{})
+	require.ErrorIs(t, err, ErrUnusableName)
+	require.ErrorIs(t, err, ErrStorage)
+	require.ErrorContains(t, err, "Orders-0: the file system does not distinguish it from orders-0")
+	require.NoError(t, s.Delete(mistyped))
+
+	s.SetPreferredDir(mistyped, "/b")
+	other, err := s.Create(mistyped, UUID{2}, Config{})
+	require.NoError(t, err, "the name is free in the other log directory")
+	_, err = s.CreateFuture(other, "/a")
+	require.ErrorIs(t, err, ErrUnusableName)
+
+	require.Equal(t, before, readDirContents(t, mem, "/a/orders-0"))
+	require.False(t, s.Dirs()[0].Offline)
+}
+
+func TestCreateKeepsNamesThatDifferInCaseApart(t *testing.T) {
+	s := openNameTestStore(t, vfs.NewMem(), "/a")
+	for i, topic := range []string{"orders", "Orders"} {
+		_, err := s.Create(TopicPartition{Topic: topic}, UUID{byte(i + 1)}, Config{})
+		require.NoError(t, err)
+	}
+}
+
+func TestCreateChecksTheOwnerOfAnExistingDirectory(t *testing.T) {
+	mem := vfs.NewMem()
+	s := openNameTestStore(t, mem, "/a")
+	for _, name := range []string{"empty-0", "own-0", "foreign-0"} {
+		require.NoError(t, mem.Mkdir("/a/"+name, 0o755))
+	}
+	require.NoError(t, writePartitionMetadata(mem, "/a/own-0", UUID{1}))
+	require.NoError(t, writePartitionMetadata(mem, "/a/foreign-0", UUID{2}))
+	writeTestFile(t, mem, "/a/file-0", nil)
+	for topic, want := range map[string]error{"empty": nil, "own": nil, "foreign": ErrUnusableName, "file": ErrUnusableName} {
+		_, err := s.Create(TopicPartition{Topic: topic}, UUID{1}, Config{})
+		require.ErrorIs(t, err, want, topic)
+	}
+	id, err := readPartitionMetadata(mem, "/a/foreign-0")
+	require.NoError(t, err)
+	require.Equal(t, UUID{2}, id)
+}
+
+func TestRejectedNameFailsOnlyItsPartition(t *testing.T) {
+	for name, c := range map[string]struct {
+		op          vfs.Op
+		path        string
+		err         error
+		wantOffline bool
+	}{
+		"invalid name":        {vfs.OpMkdir, "aux.events", syscall.EINVAL, false},
+		"reported as missing": {vfs.OpMkdir, "aux.events", syscall.ENOENT, false},
+		"path of a file":      {vfs.OpOpen, "aux.events", syscall.ENAMETOOLONG, false},
+		"I/O error":           {vfs.OpMkdir, "aux.events", syscall.EIO, true},
+		"read-only disk":      {vfs.OpMkdir, "-0", syscall.EROFS, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem := vfs.NewMem()
+			s := openNameTestStore(t, vfs.Faulty(mem, vfs.FailNth(c.op, c.path, 1, true, c.err)), "/a")
+			_, err := s.Create(TopicPartition{Topic: "aux.events"}, UUID{1}, Config{})
+			require.ErrorIs(t, err, ErrStorage)
+			require.ErrorContains(t, err, c.err.Error())
+			require.Equal(t, c.wantOffline, s.Dirs()[0].Offline)
+			entries, err := mem.ReadDir("/a")
+			require.NoError(t, err)
+			for _, e := range entries {
+				require.False(t, e.IsDir(), "%s was left behind", e.Name())
+			}
+		})
+	}
+}
+
+func TestDeleteShortensANameThatExceedsTheLimit(t *testing.T) {
+	mem := vfs.NewMem()
+	s := openNameTestStore(t, vfs.Faulty(mem, func(_ vfs.Op, name string, _ int) error {
+		if len(filepath.Base(name)) > 143 {
+			return syscall.ENAMETOOLONG
+		}
+		return nil
+	}), "/a")
+	tp := TopicPartition{Topic: strings.Repeat("x", 140)}
+	for id := range byte(2) {
+		_, err := s.Create(tp, UUID{id + 1}, Config{})
+		require.NoError(t, err)
+		require.NoError(t, s.Delete(tp))
+	}
+	require.False(t, s.Dirs()[0].Offline)
+}

@@ -1,0 +1,32 @@
+package replication
+
+import (
+	"cmp"
+	"slices"
+
+	"minikafka/logstore"
+)
+
+// UnavailableLog is a local replica whose log could not be loaded or created.
+type UnavailableLog struct {
+	logstore.TopicPartition
+	Err error
+}
+
+// UnavailableLogs returns the replicas without a log, sorted by topic and partition. It performs no
+// I/O.
+func (m *Manager) UnavailableLogs() (logs []UnavailableLog) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, t := range m.topics {
+		for _, p := range *t.partitions.Load() {
+			if p != nil && !p.NeedsLogOpen() && p.log == nil && p.isOffline() {
+				logs = append(logs, UnavailableLog{p.tp, p.role.Load().offlineErr})
+			}
+		}
+	}
+	slices.SortFunc(logs, func(a, b UnavailableLog) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return logs
+}
