@@ -66,9 +66,10 @@ func newTestKeystore(t *testing.T) (string, tls.Certificate) {
 func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 	store, trusted := newTestKeystore(t)
 	_, untrusted := newTestKeystore(t)
+	const httpAddress = "[::ffff:127.0.0.1]:0" // This spelling of 127.0.0.1 identifies the HTTP listener.
 	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{
 		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0", "advertised.listeners=PLAINTEXT://localhost:0,SASL_SSL://localhost:0",
-		"minikafka.http.listeners=https://localhost:0", "minikafka.http.remote.console.enable=true", "listener.name.sasl_ssl.ssl.client.auth=required",
+		"minikafka.http.listeners=https://" + httpAddress, "minikafka.http.remote.console.enable=true", "listener.name.sasl_ssl.ssl.client.auth=required",
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "ssl.truststore.type=PEM", "ssl.truststore.location=" + store,
 		"sasl.enabled.mechanisms=SCRAM-SHA-256", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin;User:ANONYMOUS",
 	}})
@@ -82,7 +83,7 @@ func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 		Users: []string{"SCRAM-SHA-256=[name=admin,password=pw]", "SCRAM-SHA-256=[name=bob,password=pw]"},
 		Listen: func(network, address string) (net.Listener, error) {
 			ln, err := net.Listen(network, address)
-			if address == "localhost:0" {
+			if address == httpAddress {
 				ln = spoofingListener{ln, &from}
 			}
 			return ln, err

@@ -26,7 +26,7 @@ func TestImageVariablesTranslateToConfigs(t *testing.T) {
 		"KAFKA_ADVERTISED_HOST_NAME=h":                                             "advertised.listeners=PLAINTEXT://h:9092",
 		"KAFKA_CFG_ADVERTISED_HOST_NAME=h KAFKA_PORT=1 KAFKA_ADVERTISED_PORT=2":    "listeners=PLAINTEXT://:1 advertised.listeners=PLAINTEXT://h:2",
 		"KAFKA_ADVERTISED_HOST_NAME=h KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1":  "advertised.listeners=PLAINTEXT://a:1",
-		"KAFKA_PORT=tcp://10.0.0.1:1 KAFKA_SERVICE_HOST=a KAFKA_PORT_1_TCP_ADDR=a": "listeners=PLAINTEXT://127.0.0.1:9092",
+		"KAFKA_PORT=tcp://10.0.0.1:1 KAFKA_SERVICE_HOST=a KAFKA_PORT_1_TCP_ADDR=a": "listeners=PLAINTEXT://localhost:9092",
 		"KAFKA_CFG_NUM_PARTITIONS=2 KAFKA_NUM_PARTITIONS=3 KAFKA_ENABLE_KRAFT=yes": "num.partitions=2",
 		"KAFKA_BROKER_ID=-1": "node.id=1",
 		"KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer":                   "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -108,7 +108,7 @@ func TestAddressInUseErrorIncludesHint(t *testing.T) {
 	cmd.SetArgs([]string{"--data-dir", dir, "--listen", ln.Addr().String()})
 	err = cmd.Execute()
 	require.ErrorContains(t, err, ln.Addr().String())
-	require.ErrorContains(t, err, "minikafka --listen 127.0.0.1:9093")
+	require.ErrorContains(t, err, "minikafka --listen localhost:9093")
 	require.NoDirExists(t, dir)
 	cmd.SetArgs([]string{"--listen", "9093"})
 	require.ErrorContains(t, cmd.Execute(), "--listen: address 9093: missing port in address")
