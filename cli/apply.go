@@ -17,6 +17,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/apply"
+	"minikafka/admin/balance"
 	"minikafka/config"
 	"minikafka/internal/logguard"
 )
@@ -153,13 +154,13 @@ func applyCommand() *cobra.Command {
 	flags.BoolVar(&f.opts.AllowDataLoss, "allow-data-loss", false, "allow changes that can delete records, such as deleting a topic or lowering its retention")
 	flags.BoolVar(&f.opts.AllowLockout, "allow-lockout", false, "allow ACL and user changes that can revoke the access of the caller or the brokers")
 	flags.StringVar(&principal, "principal", "", "the caller's principal for the lockout check, if it authenticates with a certificate or a token")
-	flags.StringVar(&throttle, "throttle", "50MB", "bytes per second and broker for copying new replicas; default 50MB")
+	flags.StringVar(&throttle, "throttle", "", "bytes per second and broker for copying new replicas; default minikafka.balance.rate")
 	flags.BoolVar(&watch, "watch", false, "keep running, read the sources again and correct drift")
 	flags.DurationVar(&interval, "interval", 10*time.Second, "time between the rounds of --watch; default 10s")
-	flags.Lookup("throttle").DefValue, flags.Lookup("interval").DefValue = "", "0"
+	flags.Lookup("interval").DefValue = "0"
 	return withOutputFlag(cmd, func(s *session, args []string) (err error) {
-		if f.opts.Throttle, err = strconv.ParseInt(admin.ExpandSizeUnit(throttle), 10, 64); err != nil || f.opts.Throttle < 1000 {
-			return usageError("invalid --throttle %s: must be at least 1000 bytes per second, such as 50MB", throttle)
+		if f.opts.Throttle, err = parseThrottle(throttle); err != nil {
+			return err
 		}
 		if interval <= 0 || flags.Changed("interval") && !watch {
 			return usageError("invalid --interval %v: must be positive and requires --watch", interval)
@@ -192,6 +193,18 @@ func applyCommand() *cobra.Command {
 	})
 }
 
+// parseThrottle returns the value of a --throttle flag in bytes per second, or 0 if it is empty.
+func parseThrottle(text string) (int64, error) {
+	if text == "" {
+		return 0, nil
+	}
+	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(text), 10, 64)
+	if err != nil || rate < 1000 {
+		return 0, usageError("invalid --throttle %s: must be at least 1000 bytes per second, such as 50MB", text)
+	}
+	return rate, nil
+}
+
 func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, sources *apply.Sources) error {
 	spec, err := sources.Load(ctx)
 	if err != nil {
@@ -201,7 +214,7 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 	err = reconciler.Complete(ctx, spec, func(round *apply.Result) {
 		if s.output == "table" {
 			if s.printChanges(round.Applied); round.Reassigning && !total.Reassigning {
-				s.printf("Waiting for the reassignment. If you interrupt this command, run it again to remove the throttle.\n")
+				s.printf("Waiting for the reassignment. If you interrupt this command, run it again to continue.\n")
 			}
 			_ = s.out.Flush() // Write errors are reported by the final flush.
 		}
@@ -223,6 +236,8 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return exitErrorf(exitFailure, "interrupted; run the command again to complete the changes")
+	case errors.As(err, new(*balance.BlockedError)):
+		return &exitError{exitMismatch, err}
 	case err == nil && len(total.Deferred) > 0:
 		return exitErrorf(exitMismatch, "deferred %s; run the command again later", pluralize(len(total.Deferred), "change"))
 	}

@@ -3,6 +3,8 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -216,6 +218,9 @@ func (s *session) printBalanceStatus(status *balance.Status) {
 		default:
 			s.printf("Broker %d is draining and has %s left.\n", d.Broker, pluralize(d.Replicas, "replica"))
 		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(status.FactorChanges)) {
+		s.printf("The replication factor of topic %s is to become %d.\n", topic, status.FactorChanges[topic])
 	}
 	for _, b := range status.Blocked {
 		s.printf("Blocked: %s\n", b)

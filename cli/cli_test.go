@@ -3,7 +3,9 @@ package cli
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/x509"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
@@ -252,15 +254,13 @@ func TestConsumeAndProduceJSONRoundTrip(t *testing.T) {
 }
 
 func TestTopicAlterChangesReplicationFactor(t *testing.T) {
-	s := newTestCLI(t, brokertest.StartWithSingleController(t, 3).Addrs()[0])
+	s := newTestCLI(t, brokertest.StartWithSingleController(t, 3, "offsets.topic.num.partitions=1").Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "3", "-r", "1"), "Created")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "4"), "failed to alter topic orders to 4 replicas: replication factor must be between 1 and the broker count (3)")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "2", "--dry-run"), "Would change 3 partitions")
 	require.Contains(t, s.run("", "topic", "list", "orders", "-o", "json"), `"replicationFactor": 1,`)
 	for _, replicas := range []string{"3", "2"} {
-		require.Eventually(t, func() bool { // The previous reassignment may still be running.
-			return s.run("", "topic", "alter", "orders", "-r", replicas) == "Changed topic orders.\n"
-		}, time.Minute, 20*time.Millisecond)
+		require.Contains(t, s.run("", "topic", "alter", "orders", "-r", replicas), "Changed topic orders.\n")
 		require.Eventually(t, func() bool {
 			text := s.run("", "topic", "list", "orders", "-o", "json")
 			return strings.Contains(text, `"replicationFactor": `+replicas+`,`) && strings.Contains(text, `"underReplicated": 0,`)
@@ -270,6 +270,33 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return strings.Contains(s.run("", "topic", "alter", "orders", "-r", "1", "--dry-run"), "acks=all then succeeds with 1 replica.")
 	}, time.Minute, 20*time.Millisecond)
+}
+
+func TestTopicAlterResumesInterruptedReplicationFactorChange(t *testing.T) {
+	testtier.Slow(t)
+	s := newTestCLI(t, brokertest.StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
+		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2").Addrs()[0])
+	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "1", "-r", "1"), "Created")
+	for range 4 { // The throttle applies between batches.
+		value := make([]byte, 200_000)
+		_, _ = rand.Read(value)
+		require.Empty(t, s.run("", "produce", "orders", hex.EncodeToString(value)))
+	}
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	done := make(chan error, 1)
+	go func() {
+		done <- s.execute(ctx, "", new(bytes.Buffer), new(bytes.Buffer), "topic", "alter", "orders", "-r", "2", "--throttle", "1000")
+	}()
+	status := func() string { return s.run("", "cluster", "balance", "status") }
+	require.Eventually(t, func() bool { return strings.Contains(status(), "orders-0") }, time.Minute, 100*time.Millisecond)
+	interrupt()
+	require.ErrorIs(t, <-done, errInterrupted)
+	require.Regexp(t, `(?s)throttles are still set.*The replication factor of topic orders is to become 2`, status())
+
+	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "2"), "Changed topic orders.\n")
+	require.Equal(t, "The balancer is not running.\n", status())
+	require.Contains(t, s.run("", "topic", "list", "orders", "-o", "json"), `"replicationFactor": 2,`)
 }
 
 func TestConsumeIsolationLevel(t *testing.T) {

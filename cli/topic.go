@@ -164,11 +164,12 @@ func topicAlterCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.IntVarP(&partitions, "partitions", "p", 0, "new partition count; can only be increased")
-	f.IntVarP(&replicas, "replication-factor", "r", 0, "new replication factor; starts a partition reassignment")
+	f.IntVarP(&replicas, "replication-factor", "r", 0, "new replication factor; waits until the new replicas are copied")
+	throttle := f.String("throttle", "", "bytes per second and broker for copying new replicas; default minikafka.balance.rate")
 	f.StringArrayVarP(&configs, "config", "c", nil, "topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
 	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
 		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
 			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset", args[0])
 		}
@@ -179,24 +180,38 @@ func topicAlterCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if _, err := s.lookupTopic(args[0]); err != nil {
+		rate, err := parseThrottle(*throttle)
+		if err != nil {
 			return err
+		}
+		if rate != 0 && replicas == 0 {
+			return usageError("topic alter %s: --throttle applies only to --replication-factor", args[0])
 		}
 		if *dryRun {
-			return s.previewReplicationFactor(args[0], replicas)
+			return s.withTimeout(requestTimeout, func() error { return s.previewReplicationFactor(args[0], replicas) })
 		}
-		if err := s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas); err != nil {
+		err = s.withTimeout(requestTimeout, func() error {
+			return s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas == 0)
+		})
+		if err != nil {
 			return err
 		}
-		if replicas == 0 { // A new replication factor takes effect only after the reassignment.
-			s.warnIfMinISRExceedsReplicas(configValues, args[0])
+		if replicas != 0 {
+			if err := s.setReplicationFactor(args[0], replicas, partitions, rate); err != nil {
+				err = fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
+				return annotateBalanceError(err)
+			}
 		}
 		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
 	}), (*session).topicNames)
 }
 
-// alterTopic applies the changes that are not empty or 0.
-func (s *session) alterTopic(topic string, configs admin.ConfigChange, partitions, replicas int) error {
+// alterTopic applies the changes that are not empty or 0. keepsFactor is false if the replication
+// factor changes next.
+func (s *session) alterTopic(topic string, configs admin.ConfigChange, partitions int, keepsFactor bool) error {
+	if _, err := s.lookupTopic(topic); err != nil {
+		return err
+	}
 	if err := admin.CheckNotInternal(topic); err != nil && partitions > 0 {
 		return fmt.Errorf("%w; its partition count locates that state and must not change", err)
 	}
@@ -210,32 +225,43 @@ func (s *session) alterTopic(topic string, configs admin.ConfigChange, partition
 			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(partitions, "partition"), err)
 		}
 	}
-	if replicas != 0 {
-		if err := s.setReplicationFactor(topic, replicas, partitions); err != nil {
-			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
-		}
+	if keepsFactor {
+		s.warnIfMinISRExceedsReplicas(configs.Set, topic)
 	}
 	return nil
 }
 
-// setReplicationFactor starts the reassignment of a topic that has at least the given number of
-// partitions. Partitions that were just added may not be in the metadata yet.
-func (s *session) setReplicationFactor(topic string, replicas, partitions int) error {
-	for {
-		t, err := s.lookupTopic(topic)
-		if err != nil {
-			return err
-		}
-		if len(t.Partitions) >= partitions {
-			plan, err := balance.ChangeReplicationFactor(s.ctx, s.client, topic, replicas, false)
-			if err == nil && len(plan.Moves) > 0 {
-				s.warnAboutReplicationFactor(topic, replicas, plan)
-				s.printHint("reassigning %s in the background, without a throttle", pluralize(len(plan.Moves), "partition"))
+// setReplicationFactor changes the replication factor of a topic that has at least the given number
+// of partitions, and waits until the change is complete.
+func (s *session) setReplicationFactor(topic string, replicas, partitions int, rate int64) error {
+	b := balance.New(s.client)
+	var requests []balance.FactorRequest
+	err := s.withTimeout(balanceTimeout, func() error {
+		// Partitions that were just added may not be in the metadata yet.
+		for t, err := s.lookupTopic(topic); len(t.Partitions) < partitions; t, err = s.lookupTopic(topic) {
+			if err != nil {
+				return err
 			}
-			return err
+			time.Sleep(20 * time.Millisecond)
 		}
-		time.Sleep(20 * time.Millisecond)
+		plan, started, err := b.RequestReplicationFactor(s.ctx, topic, replicas, rate)
+		if err == nil && len(plan.Moves) > 0 {
+			s.warnAboutReplicationFactor(topic, replicas, plan)
+		}
+		requests = started
+		return err
+	})
+	if err != nil {
+		return err
 	}
+	ctx, stop := s.interruptible()
+	defer stop()
+	bar := &moveProgress{s: s, terminal: isTerminal(s.stderr), started: time.Now(), printedAt: time.Now()}
+	err = b.AwaitFactorChanges(ctx, bar.update, requests...)
+	if bar.finish(); ctx.Err() != nil {
+		return errInterrupted
+	}
+	return err
 }
 
 // warnAboutReplicationFactor prints a warning if plan gives less durability than the racks or the
@@ -258,7 +284,10 @@ func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan pl
 }
 
 func (s *session) previewReplicationFactor(topic string, replicas int) error {
-	plan, err := balance.ChangeReplicationFactor(s.ctx, s.client, topic, replicas, true)
+	if _, err := s.lookupTopic(topic); err != nil {
+		return err
+	}
+	_, plan, err := balance.New(s.client).CheckReplicationFactor(s.ctx, topic, replicas)
 	if err != nil {
 		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
 	}

@@ -2,6 +2,7 @@ package web_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,7 +12,12 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin/balance"
+	"minikafka/brokertest"
+	"minikafka/internal/testtier"
 )
 
 // request sends a JSON request and returns the response as "status body".
@@ -157,4 +163,42 @@ func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {
 	require.Regexp(t, `^400 .*unknown config log.retention.mss`, s.request(http.MethodPatch, broker, `{"configs":{"log.retention.mss":"1"}}`))
 	require.Regexp(t, `^200 `, s.request(http.MethodPatch, "/api/v1/brokers/default/configs", `{"configs":{"message.max.bytes":"2MiB"}}`))
 	s.requireResponse(`"value":"2097152","source":"DYNAMIC_DEFAULT_BROKER_CONFIG","default":"1048588",`, http.MethodGet, broker, "")
+}
+
+func TestReplicationFactorChangeIsThrottledAndOutlastsRequest(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	cluster := brokertest.StartWithSingleController(t, 2, "minikafka.balance.rate=1", "replica.fetch.max.bytes=2000",
+		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2", "group.initial.rebalance.delay.ms=0")
+	s := startConsoleForBroker(t, cluster.Node(1).Addr)
+	s.createTopic("t", 1)
+	for range 100 {
+		value := make([]byte, 2000)
+		_, _ = rand.Read(value)
+		s.produce(&kgo.Record{Topic: "t", Value: value})
+	}
+	change := func() {
+		require.Regexp(t, `^200 .*"done":true`, s.request(http.MethodPost, "/api/v1/topics/t/replication", `{"replicationFactor":2}`))
+	}
+	awaitStatus := func(check func(*balance.Status) bool) {
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			status, err := balance.New(s.client).Status(t.Context())
+			require.NoError(c, err)
+			require.True(c, check(status), "%+v", status)
+		}, time.Minute, 100*time.Millisecond)
+	}
+	change()
+	awaitStatus(func(s *balance.Status) bool { return s.Throttled && s.RunningMoves == 1 && s.RateLimit == 1 })
+
+	adm := kadm.NewClient(s.client)
+	_, err := adm.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "minikafka.balance.rate", Value: new("50000000")}})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		return balance.New(s.client).ConfiguredSettings(t.Context()).Rate > 1
+	}, time.Minute, 100*time.Millisecond)
+	change()
+	awaitStatus(func(s *balance.Status) bool { return !s.Throttled && len(s.FactorChanges) == 0 })
+	topics, err := adm.ListTopics(t.Context(), "t")
+	require.NoError(t, err)
+	require.Len(t, topics["t"].Partitions[0].ISR, 2)
 }

@@ -3,10 +3,12 @@ package web
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 	"minikafka/admin/balance"
@@ -72,7 +74,7 @@ func handleAddPartitions(ctx context.Context, c *clusterClient, r *http.Request)
 
 type replicaChangesResponse struct {
 	Partitions []planner.Move `json:"partitions"`
-	Done       bool           `json:"done"` // Done is true if the reassignment has started.
+	Done       bool           `json:"done"` // Done is true if the change has been requested.
 }
 
 func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -83,8 +85,28 @@ func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.R
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
-	plan, err := balance.ChangeReplicationFactor(ctx, c.raw, r.PathValue("topic"), req.ReplicationFactor, req.DryRun)
-	return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), !req.DryRun}, admin.MutationError(err, "")
+	b, topic := balance.New(c.raw), r.PathValue("topic")
+	if req.DryRun {
+		_, plan, err := b.CheckReplicationFactor(ctx, topic, req.ReplicationFactor)
+		return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), false}, admin.MutationError(err, "")
+	}
+	plan, requests, err := b.RequestReplicationFactor(ctx, topic, req.ReplicationFactor, 0)
+	switch {
+	case admin.IsAuthorizationError(err):
+		return nil, httpErrorf(http.StatusForbidden, "%v", err) // Keep the names of the missing ACLs.
+	case errors.Is(err, balance.ErrPaused):
+		return nil, httpErrorf(http.StatusConflict, "%v", err)
+	case err != nil:
+		return nil, admin.MutationError(err, "")
+	case len(requests) > 0:
+		// Copying outlasts the HTTP request, and the cluster may have no other executor.
+		err = c.background.start(c.raw, func(ctx context.Context, client *kgo.Client) {
+			if err := balance.New(client).AwaitFactorChanges(ctx, nil, requests...); err != nil && ctx.Err() == nil {
+				c.background.logger.Warn("failed to change the replication factor", "topic", topic, "error", err)
+			}
+		})
+	}
+	return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), true}, err
 }
 
 type deleteRecordsRequest struct {

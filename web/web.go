@@ -8,6 +8,7 @@ package web
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
@@ -55,6 +56,8 @@ type Options struct {
 	Connections func() []Connection
 	// Dial connects to a broker's advertised address. If nil, plain TCP is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Logger receives the failures of work that outlasts its request. If nil, they are discarded.
+	Logger *slog.Logger
 	// Login enables console login if it is not nil. Logged-in users are subject to ACLs instead of
 	// AuthorizeRead and AuthorizeWrite.
 	Login *LoginOptions
@@ -71,8 +74,9 @@ type Console struct {
 	searchMu sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
 
 	// anonymous is the Kafka client shared by all callers that are not logged in.
-	anonymous *lazyClient
-	sessions  sessionStore
+	anonymous  *lazyClient
+	sessions   sessionStore
+	background *backgroundJobs
 }
 
 // New returns a Console. It does not connect to the cluster until the first API request.
@@ -80,6 +84,7 @@ func New(o Options) *Console {
 	c := &Console{opts: o, mux: http.NewServeMux(), requestLimiter: limit.NewKeyed(maxConcurrentRequests, maxRequestsPerCaller),
 		loginsByClient: limit.NewKeyed(limit.Unlimited, maxLoginsPerClient),
 		loginPermits:   make(chan struct{}, maxConcurrentLogins), sessions: sessionStore{byID: map[string]*session{}}}
+	c.background = newBackgroundJobs(o.Logger)
 	c.anonymous = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) }}
 	for pattern, handle := range c.queryRoutes() {
 		c.mux.Handle(pattern, c.apiHandler(handle))
@@ -105,6 +110,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.mux.Serv
 
 // Close closes all sessions and their connections to the cluster.
 func (c *Console) Close() {
+	c.background.close()
 	c.anonymous.close()
 	c.sessions.mu.Lock()
 	ids := slices.Collect(maps.Keys(c.sessions.byID))
@@ -122,7 +128,8 @@ type clusterClient struct {
 	// access.
 	readOnlyErr error
 
-	searchMu sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
+	searchMu   sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
+	background *backgroundJobs
 }
 
 var errReadOnly = errors.New("the console is read-only")
@@ -186,7 +193,7 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 	if err != nil {
 		return nil, nil, &httpError{http.StatusServiceUnavailable, err.Error()}
 	}
-	return &clusterClient{admin.NewCluster(client), client, v.readOnlyErr, &c.searchMu}, release, nil
+	return &clusterClient{admin.NewCluster(client), client, v.readOnlyErr, &c.searchMu, c.background}, release, nil
 }
 
 // clientHost returns the client's IP address.

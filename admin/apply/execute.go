@@ -17,6 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
+	"minikafka/admin/balance"
 )
 
 const (
@@ -30,6 +33,10 @@ type executor struct {
 	client       *kgo.Client
 	clusterID    string
 	validateOnly bool
+	balancer     *balance.Balancer
+	throttle     int64 // See Options.Throttle.
+	// requested holds the replication factor changes that were passed to the balancer.
+	requested []balance.FactorRequest
 	// failed maps each change that the cluster rejected to its error.
 	failed map[*Change]error
 }
@@ -53,7 +60,7 @@ func (e *executor) run(ctx context.Context, changes []*Change) (done []*Change, 
 func nextBatch(changes []*Change) []*Change {
 	records := 0
 	for i, c := range changes {
-		records += len(c.set) + len(c.unset) + len(c.replicas)
+		records += len(c.set) + len(c.unset)
 		if c.spec != nil && (c.step == stepCreateTopics || c.step == stepAddPartitions) {
 			records += c.spec.partitions.value
 		}
@@ -107,14 +114,14 @@ func (e *executor) send(ctx context.Context, batch []*Change) error {
 		return e.createTopics(ctx, batch)
 	case s == stepAddPartitions:
 		return e.addPartitions(ctx, batch)
+	case s == stepReassign:
+		return e.requestFactorChanges(ctx, batch)
 	case s == stepQuotas:
 		return e.alterQuotas(ctx, batch)
 	case len(batch[0].set)+len(batch[0].unset) > 0:
 		return e.alterConfigs(ctx, batch)
 	case e.validateOnly:
 		return nil // The remaining requests have no ValidateOnly field.
-	case s == stepReassign:
-		return e.reassign(ctx, batch)
 	case s == stepDeleteTopics:
 		return e.deleteTopics(ctx, batch)
 	case s == stepCreateACLs:
@@ -228,26 +235,25 @@ func (e *executor) alterQuotas(ctx context.Context, batch []*Change) error {
 	return nil
 }
 
-func (e *executor) reassign(ctx context.Context, batch []*Change) error {
-	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+// requestFactorChanges records the changes for the balancer's executor. It does not wait for them.
+func (e *executor) requestFactorChanges(ctx context.Context, batch []*Change) error {
+	var changes []balance.FactorChange
 	for _, c := range batch {
-		t := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: c.Name}
-		for partition, replicas := range c.replicas {
-			t.Partitions = append(t.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: partition, Replicas: replicas})
-		}
-		req.Topics = append(req.Topics, t)
+		changes = append(changes, c.factor)
 	}
-	resp, err := req.RequestWith(ctx, e.client)
-	if err != nil {
+	if e.validateOnly {
+		err := e.balancer.CheckFactorChanges(ctx, changes...)
+		if admin.IsAuthorizationError(err) || errors.Is(err, admin.ErrRejected) {
+			e.failed[batch[0]] = err
+			return nil
+		}
 		return err
 	}
-	byName := indexByName(batch)
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			e.recordResult(byName[t.Topic], p.ErrorCode, p.ErrorMessage)
-		}
+	requests, err := e.balancer.StartFactorChanges(ctx, e.throttle, changes...)
+	if err == nil {
+		e.requested = append(e.requested, requests...)
 	}
-	return responseError(resp.ErrorCode, resp.ErrorMessage)
+	return err
 }
 
 // deleteTopics deletes by topic ID, so a topic that was created again after the snapshot survives.

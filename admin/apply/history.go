@@ -22,9 +22,7 @@ type changeHistory struct {
 func (h *changeHistory) addRound(applied []*Change) error {
 	latest := map[string]bool{}
 	for _, c := range applied {
-		if !c.isThrottle() { // Successive reassignments set and remove the same throttles.
-			latest[c.String()] = true
-		}
+		latest[c.String()] = true
 	}
 	if h.rounds = append(h.rounds, latest); len(h.rounds) > historyRounds {
 		h.rounds = slices.Delete(h.rounds, 0, 1)

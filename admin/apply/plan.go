@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"minikafka/admin"
+	"minikafka/admin/balance"
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 )
@@ -27,17 +28,13 @@ const (
 type step int
 
 const (
-	stepUnthrottleBrokers step = iota // Precedes the topics, which record the rates to remove.
-	stepUnthrottleTopics
-	stepSetTopicConfigs // Precedes the broker defaults that the new values override.
+	stepSetTopicConfigs step = iota // Precedes the broker defaults that the new values override.
 	stepBrokerConfigs
 	stepUnsetTopicConfigs // Follows the broker defaults that the topics then inherit.
 	stepCreateTopics
 	stepAddPartitions
 	stepGroupConfigs
 	stepQuotas
-	stepThrottleTopics // Precedes the brokers, so that no rate is set without a record of it.
-	stepThrottleBrokers
 	stepReassign
 	stepSetPasswords
 	stepCreateACLs
@@ -64,7 +61,7 @@ type Change struct {
 	set      map[string]string
 	unset    []string
 	topicID  [16]byte
-	replicas map[int32][]int32
+	factor   balance.FactorChange
 	acl      admin.ACL
 	password config.Password
 	// mechanisms lists the SCRAM mechanisms of a user that is deleted.
@@ -86,8 +83,8 @@ type plan struct {
 	// rewrites sets the passwords of existing users. Passwords cannot be read, so these are not
 	// known to be differences.
 	rewrites []*Change
-	// awaitsReassignment is true if a later round must complete a replication factor change.
-	awaitsReassignment bool
+	// awaited holds the pending replication factor changes of the listed topics.
+	awaited []balance.FactorRequest
 }
 
 // executable returns the changes that are not deferred.
@@ -135,7 +132,6 @@ func buildPlan(spec *Spec, state *snapshot, opts *Options) (*plan, error) {
 			p.planSettings(r)
 		}
 	}
-	p.planThrottles(resources)
 	p.planACLs()
 	p.planUsers()
 	slices.SortStableFunc(p.changes, func(a, b *Change) int { return cmp.Compare(a.step, b.step) })
@@ -183,7 +179,7 @@ func (p *planner) planTopic(r resource) {
 	case spec == nil:
 		c := p.addChange(stepDeleteTopics, Delete, r)
 		c.topicID, c.DataLoss = topic.id, "deletes all records of the topic"
-		if topic.reassigning || p.state.reassigning && p.state.ownsThrottle(r) {
+		if topic.reassigning {
 			c.Deferred = reassignmentRunning
 		}
 	case topic == nil:
@@ -211,7 +207,7 @@ func (p *planner) planPartitions(r resource, want located[int], topic *topicStat
 		c := p.addChange(stepAddPartitions, Update, r)
 		c.pos, c.Details = want.pos, []string{fmt.Sprintf("partitions: %d -> %d", current, want.value)}
 		// New partitions would get the temporary replica count of a moving partition.
-		if topic.reassigning {
+		if p.state.isMoving(r.name) {
 			c.Deferred = reassignmentRunning
 		}
 	}
@@ -357,7 +353,7 @@ func checkPermitted(spec *Spec, p *plan, state *snapshot, opts *Options) error {
 		}
 	}
 	// These requests have no ValidateOnly that would detect the missing permission.
-	if i := slices.IndexFunc(changes, func(c *Change) bool { return c.Kind == ACLs || c.Kind == Users || c.step == stepReassign }); i >= 0 && !state.mayAlterCluster {
+	if i := slices.IndexFunc(changes, func(c *Change) bool { return c.Kind == ACLs || c.Kind == Users }); i >= 0 && !state.mayAlterCluster {
 		found.addf(changes[i].pos, "not authorized to %s: the principal needs Alter on the cluster", changes[i])
 	}
 	if !opts.AllowLockout {

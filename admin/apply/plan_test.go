@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
+	"minikafka/admin/balance"
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 )
@@ -71,7 +72,8 @@ func snapshotOf(spec *Spec) *snapshot {
 //
 //	cluster [reassigning=TOPIC] [allow-everyone] [no-authorizer] [read-only] [scram]: the input describes the cluster
 //	set: each input line, KIND NAME KEY VALUE, sets a config that a file cannot contain
-//	plan [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]: the input is the state file
+//	pending topic=TOPIC factor=N [paused]: the balancer has a request, at 5000 bytes/s
+//	plan [throttle=N] [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]: the input is the state file
 //	export
 func TestPlanScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -82,7 +84,7 @@ func TestPlanScripts(t *testing.T) {
 				state = snapshotOf(mustLoad(t, "version: 1\n"+d.Input))
 				state.mayAllowEveryone, state.mayAlterCluster = d.HasArg("allow-everyone"), !d.HasArg("read-only")
 				if topic := ""; d.MaybeScanArgs(t, "reassigning", &topic) {
-					state.reassigning, state.topics[topic].reassigning = true, true
+					state.topics[topic].reassigning = true
 				}
 				state.brokersMayUseSCRAM = d.HasArg("scram")
 				if d.HasArg("no-authorizer") {
@@ -92,6 +94,15 @@ func TestPlanScripts(t *testing.T) {
 				for line := range strings.Lines(d.Input) {
 					f := strings.Fields(line)
 					state.settings[resource{kind: Kind(f[0]), name: f[1]}][f[2]] = f[3]
+				}
+			case "pending":
+				var request balance.FactorRequest
+				d.ScanArgs(t, "topic", &request.Topic)
+				d.ScanArgs(t, "factor", &request.Factor)
+				request.Settings.Rate = 5000
+				state.factorChanges = map[string]balance.FactorRequest{request.Topic: request}
+				if d.HasArg("paused") {
+					state.balancerObstacle = "balancing is paused"
 				}
 			case "export":
 				text, err := state.encode(Kinds(), "")
@@ -110,6 +121,7 @@ func TestPlanScripts(t *testing.T) {
 
 func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) string {
 	opts := &Options{Prune: d.HasArg("prune"), AllowDataLoss: d.HasArg("data-loss"), AllowLockout: d.HasArg("lockout")}
+	d.MaybeScanArgs(t, "throttle", &opts.Throttle)
 	var password string
 	d.MaybeScanArgs(t, "caller", &opts.Caller.Principal)
 	d.MaybeScanArgs(t, "password", &password)
@@ -130,22 +142,15 @@ func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) strin
 	var out strings.Builder
 	for _, c := range p.changes {
 		out.WriteString(c.String())
-		switch {
-		case c.Deferred != "":
+		if c.Deferred != "" {
 			fmt.Fprint(&out, " deferred: ", c.Deferred)
-		case c.step == stepReassign:
-			fmt.Fprint(&out, " ", c.replicas)
-		case c.step == stepThrottleTopics || c.step == stepThrottleBrokers:
-			fmt.Fprint(&out, " ", c.set)
-		case c.step <= stepUnthrottleTopics:
-			fmt.Fprint(&out, " ", c.unset)
 		}
 		out.WriteString("\n")
 	}
 	for _, c := range p.rewrites {
 		fmt.Fprintln(&out, "rewrite the password of", c.Name)
 	}
-	if p.awaitsReassignment {
+	if len(p.awaited) > 0 {
 		out.WriteString("await the reassignment\n")
 	}
 	return out.String()
@@ -242,9 +247,6 @@ func TestLoadMergesDirectoryAndResolvesPasswords(t *testing.T) {
 func TestChangeHistoryDetectsRevertedChange(t *testing.T) {
 	var h changeHistory
 	reverted := []*Change{{Action: Create, Kind: Topics, Name: "a", step: stepCreateTopics}}
-	for range historyRounds {
-		require.NoError(t, h.addRound([]*Change{{Action: Update, Kind: Brokers, Name: "1", step: stepThrottleBrokers}}))
-	}
 	for _, round := range [][]*Change{reverted, nil, nil, slices.Concat(reverted, reverted), nil} {
 		require.NoError(t, h.addRound(round))
 	}

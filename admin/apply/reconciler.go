@@ -13,15 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/admin/balance"
 	"minikafka/config"
 	"minikafka/lock"
 )
 
 // LockName is the name of the lock that serializes changes.
 const LockName = "minikafka.apply"
-
-// DefaultThrottle is the default of Options.Throttle, in bytes per second.
-const DefaultThrottle = 50_000_000
 
 // WatchLockTimeout is the Options.LockTimeout for Watch. It outlasts the lock of a killed holder.
 const WatchLockTimeout = 2 * lock.DefaultTTL
@@ -55,7 +53,7 @@ type Options struct {
 	AllowLockout bool
 	Caller       Caller
 	// Throttle limits the replication of new replicas, in bytes per second and broker. Zero means
-	// DefaultThrottle. A rate that a broker already has is kept.
+	// the cluster's minikafka.balance.rate, or the rate of a change that is in progress.
 	Throttle int64
 	// MinBrokers is the number of brokers that must be running for the first use of a lock, which
 	// creates its topic.
@@ -68,8 +66,6 @@ type Options struct {
 	LockClientID string
 }
 
-func (o *Options) throttle() int64 { return cmp.Or(o.Throttle, DefaultThrottle) }
-
 // Result describes one round.
 type Result struct {
 	Applied  []*Change `json:"applied"`  // In the order of execution.
@@ -77,28 +73,34 @@ type Result struct {
 	// PasswordsWritten counts the existing users whose password was written. Passwords cannot be
 	// compared, so they may have been unchanged.
 	PasswordsWritten int `json:"passwordsWritten"`
-	// Reassigning is true if a replication factor change needs another round, which removes its
-	// throttle once the replicas have been copied.
+	// Reassigning is true if the balancer has yet to complete a replication factor change.
 	Reassigning bool `json:"reassigning"`
+
+	requests           []balance.FactorRequest // The changes for which Reassigning is true.
+	hasLegacyThrottles bool
 }
 
 // Reconciler applies Specs to one cluster. It is not safe for concurrent use.
 type Reconciler struct {
-	client *kgo.Client
-	opts   Options
+	client   *kgo.Client
+	opts     Options
+	balancer *balance.Balancer
 	// written holds the passwords that this Reconciler has set, so that it sets each only once.
 	written map[string]config.Password
 }
 
 // NewReconciler returns a Reconciler that uses client. The caller closes client.
 func NewReconciler(client *kgo.Client, opts Options) *Reconciler {
-	return &Reconciler{client: client, opts: opts, written: map[string]config.Password{}}
+	return &Reconciler{client: client, opts: opts, balancer: balance.New(client), written: map[string]config.Password{}}
 }
 
 func (r *Reconciler) readPlan(ctx context.Context, spec *Spec) (*plan, *snapshot, error) {
 	state, err := readSnapshot(ctx, r.client, spec, r.opts.Prune)
 	if err != nil {
 		return nil, nil, err
+	}
+	if state.needsFactorChanges(spec) {
+		state.readFactorChanges(ctx, r.balancer)
 	}
 	p, err := buildPlan(spec, state, &r.opts)
 	if err != nil {
@@ -127,6 +129,8 @@ func (r *Reconciler) Diff(ctx context.Context, spec *Spec) (changes []*Change, r
 // Apply runs one round. It changes nothing unless the whole plan passes validation, and takes the
 // lock only if there is a difference. The Result is never nil: after an error it holds the changes
 // that were made. The error wraps ErrInvalid if the Spec cannot be applied as it is.
+//
+// Apply only requests replication factor changes. Complete and Watch also see to their execution.
 func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
@@ -136,6 +140,7 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 	if err != nil {
 		return result, err
 	}
+	result.hasLegacyThrottles = state.hasLegacyThrottles()
 	if len(p.executable()) == 0 {
 		return result, r.execute(ctx, spec, p, state, result)
 	}
@@ -214,11 +219,7 @@ func (r *Reconciler) lockHolder(ctx context.Context) *lock.Member {
 }
 
 // fingerprint identifies a change across plans.
-func (c *Change) fingerprint() string { return fmt.Sprint(c.step, c.String(), c.replicas) }
-
-func (c *Change) isThrottle() bool {
-	return c.step <= stepUnthrottleTopics || c.step == stepThrottleTopics || c.step == stepThrottleBrokers
-}
+func (c *Change) fingerprint() string { return fmt.Sprint(c.step, c.String()) }
 
 func sameChanges(a, b *plan) bool {
 	return slices.EqualFunc(a.executable(), b.executable(), func(x, y *Change) bool { return x.fingerprint() == y.fingerprint() })
@@ -243,7 +244,7 @@ func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *p
 		case rejected != nil && sameChanges(p, rejected) && !isTransient(rejection):
 			return nil, nil, rejection
 		}
-		e := &executor{client: r.client, validateOnly: true}
+		e := &executor{client: r.client, balancer: r.balancer, validateOnly: true}
 		if _, rejection = e.run(ctx, p.executable()); rejection == nil {
 			return p, state, nil
 		}
@@ -256,11 +257,12 @@ func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *p
 // execute makes the plan's changes, adds them to result and waits until they are visible.
 func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *snapshot, result *Result) error {
 	result.Deferred = slices.DeleteFunc(append([]*Change{}, p.changes...), func(c *Change) bool { return c.Deferred == "" })
-	result.Reassigning = p.awaitsReassignment
 	changes := slices.Concat(p.executable(), p.rewrites)
 	slices.SortStableFunc(changes, func(a, b *Change) int { return cmp.Compare(a.step, b.step) })
-	e := &executor{client: r.client, clusterID: state.clusterID}
+	e := &executor{client: r.client, clusterID: state.clusterID, balancer: r.balancer, throttle: r.opts.Throttle}
 	done, err := e.run(ctx, changes)
+	result.requests = slices.Concat(p.awaited, e.requested)
+	result.Reassigning = len(result.requests) > 0
 	for _, c := range done {
 		if c.step == stepSetPasswords {
 			r.written[c.Name] = c.password
@@ -281,8 +283,8 @@ func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *sn
 func (r *Reconciler) awaitVisible(ctx context.Context, spec *Spec, executed *plan) error {
 	sent := map[string]bool{}
 	for _, c := range executed.executable() {
-		// A new plan removes the throttle of a reassignment that has already completed.
-		sent[c.fingerprint()] = !c.isThrottle() || !executed.awaitsReassignment
+		// The state topic has acknowledged a replication factor change, which may have failed since.
+		sent[c.fingerprint()] = c.step != stepReassign
 	}
 	deadline := time.Now().Add(visibilityTimeout)
 	for backoff := 10 * time.Millisecond; ; backoff = min(2*backoff, time.Second) {
@@ -314,12 +316,31 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
+// awaitMoves waits for the replication factor changes of a round, and is the balancer's executor
+// unless another process is. The caller does not hold LockName, so other rounds can run meanwhile.
+func (r *Reconciler) awaitMoves(ctx context.Context, round *Result) error {
+	err := r.balancer.AwaitFactorChanges(ctx, nil, round.requests...)
+	// The next round requests a dropped change again if the Spec still needs it.
+	if err != nil && !errors.Is(err, balance.ErrRequestDropped) {
+		return fmt.Errorf("failed to change the replication factor: %w", err)
+	}
+	if round.hasLegacyThrottles {
+		if err := r.balancer.RemoveLegacyThrottles(ctx); err != nil {
+			return fmt.Errorf("failed to remove the throttles of an earlier version: %w", err)
+		}
+	}
+	return nil
+}
+
 // Complete runs rounds until the replication factor changes that it makes, or that an earlier call
 // made, are complete and their throttles are removed. It passes each round's Result to report.
 func (r *Reconciler) Complete(ctx context.Context, spec *Spec, report func(*Result)) error {
 	for backoff := retryBackoff; ; backoff = min(2*backoff, 2*time.Second) {
 		result, err := r.Apply(ctx, spec)
-		if report(result); err != nil || !result.Reassigning {
+		if report(result); err == nil {
+			err = r.awaitMoves(ctx, result)
+		}
+		if err != nil || !result.Reassigning {
 			return err
 		}
 		if err := sleep(ctx, backoff); err != nil {
@@ -331,8 +352,17 @@ func (r *Reconciler) Complete(ctx context.Context, spec *Spec, report func(*Resu
 // Watch loads the sources and runs a round, repeatedly, until ctx is done. After each round it
 // calls report, which returns the time until the next one. A round in which the sources cannot be
 // loaded changes nothing. Rounds are also reported as failed while a change keeps being reverted.
+//
+// Replication factor changes run in the background, so that copying does not delay other changes.
+// Their failure is reported with the next round.
 func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*Result, error) time.Duration) {
 	var history changeHistory
+	var moving chan error // Receives the result of awaitMoves. Nil while that is not running.
+	defer func() {
+		if moving != nil {
+			<-moving // ctx is done. The caller may close the client only after the lock is released.
+		}
+	}()
 	for {
 		result := new(Result)
 		spec, err := sources.Load(ctx)
@@ -340,6 +370,16 @@ func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*R
 			result, err = r.Apply(ctx, spec)
 		}
 		err = cmp.Or(err, history.addRound(result.Applied))
+		select {
+		case moveErr := <-moving:
+			moving = nil
+			err = cmp.Or(err, moveErr)
+		default:
+		}
+		if moving == nil && (result.Reassigning || result.hasLegacyThrottles) {
+			moving = make(chan error, 1)
+			go func(done chan<- error) { done <- r.awaitMoves(ctx, result) }(moving)
+		}
 		if ctx.Err() != nil || sleep(ctx, report(result, err)) != nil {
 			return
 		}

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"crypto/rand"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -12,12 +13,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"minikafka/admin/balance"
+	"minikafka/admin/task"
 	"minikafka/config"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
@@ -117,7 +121,114 @@ groups: {s.g: {consumer.session.timeout.ms: 50s}}`
 			}
 		}
 	}
-	require.Len(t, slices.Compact(covered), int(stepDeleteUsers-stepUnthrottleTopics), "the file must need every step")
+	require.Len(t, slices.Compact(covered), int(stepDeleteUsers-stepSetTopicConfigs)+1, "the file must need every step")
+}
+
+// startFactorCluster returns a client of two brokers with topic t, which has one replica and more
+// data than a rate of 1000 bytes/s can copy during a test.
+func startFactorCluster(t *testing.T) *kgo.Client {
+	testtier.Slow(t)
+	t.Parallel()
+	cluster := testcluster.StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
+		"offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0")
+	client := newClient(t, cluster.Node(1).Addr)
+	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "t")
+	require.NoError(t, err)
+	for range 20 {
+		value := make([]byte, 20_000)
+		_, _ = rand.Read(value)
+		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: value}).FirstErr())
+	}
+	return client
+}
+
+func awaitBalancer(t *testing.T, client *kgo.Client, check func(*balance.Status) bool) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		status, err := balance.New(client).Status(t.Context())
+		require.NoError(c, err)
+		require.True(c, check(status), "%+v", status)
+	}, time.Minute, 100*time.Millisecond)
+}
+
+const twoReplicas = "version: 1\ntopics: {t: {replicationFactor: 2}}"
+
+func TestInterruptedFactorChangeIsReportedAndCompleted(t *testing.T) {
+	client := startFactorCluster(t)
+	spec := mustLoad(t, twoReplicas)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	done := make(chan error, 1)
+	go func() { done <- NewReconciler(client, Options{Throttle: 1000}).Complete(ctx, spec, func(*Result) {}) }()
+	awaitBalancer(t, client, func(s *balance.Status) bool { return s.Throttled && s.RunningMoves == 1 })
+	interrupt()
+	require.ErrorIs(t, <-done, context.Canceled)
+
+	r := NewReconciler(client, Options{})
+	changes, _, err := r.Diff(t.Context(), spec)
+	require.NoError(t, err)
+	require.Len(t, changes, 1)
+	require.Equal(t, "the change is in progress, throttled to 1000 bytes/s", changes[0].Deferred)
+
+	require.NoError(t, NewReconciler(client, Options{Throttle: 1e9}).Complete(t.Context(), spec, func(*Result) {}))
+	changes, _, err = r.Diff(t.Context(), spec)
+	require.NoError(t, err)
+	require.Empty(t, changes)
+	awaitBalancer(t, client, func(s *balance.Status) bool { return !s.Throttled })
+}
+
+func TestWatchChangesFactorWithAndWithoutContinuousBalancer(t *testing.T) {
+	for _, continuous := range []bool{false, true} {
+		t.Run(strconv.FormatBool(continuous), func(t *testing.T) {
+			client := startFactorCluster(t)
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if continuous {
+				wg.Go(func() {
+					_ = task.Run(ctx, task.Options{Lock: balance.LockName}, task.NewEnv(client, nil), func(ctx context.Context, env *task.Env) error {
+						opts := balance.WatchOptions{Mode: balance.ModeRepair, Settings: balance.Settings{MaxDiskPercent: 100}}
+						return balance.New(client).Watch(ctx, env, opts)
+					})
+				})
+				awaitBalancer(t, client, func(s *balance.Status) bool { return s.Mode == balance.ModeRepair })
+			}
+			var applied []string
+			sources := &Sources{Names: []string{"-"}, Stdin: strings.NewReader(twoReplicas)}
+			NewReconciler(client, Options{}).Watch(ctx, sources, func(result *Result, err error) time.Duration {
+				require.NoError(t, err)
+				for _, c := range result.Applied {
+					applied = append(applied, c.String())
+				}
+				if !result.Reassigning {
+					cancel()
+				}
+				return 200 * time.Millisecond
+			})
+			require.ErrorIs(t, ctx.Err(), context.Canceled)
+			require.Equal(t, []string{"update topic t (replicationFactor: 1 -> 2)"}, applied)
+			require.Contains(t, export(t, client), "replicationFactor: 2")
+			awaitBalancer(t, client, func(s *balance.Status) bool { return !s.Throttled })
+		})
+	}
+}
+
+func TestCompleteRemovesLegacyThrottles(t *testing.T) {
+	client := startFactorCluster(t)
+	adm, spec := kadm.NewClient(client), mustLoad(t, "version: 1\ntopics: {t: {}}")
+	legacy := kadm.AlterConfig{Name: "leader.replication.throttled.replicas", Value: new("0:1,2147483647:2147483647")}
+	_, err := adm.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{legacy}, "t")
+	require.NoError(t, err)
+	awaitLegacy := func(want bool) {
+		require.Eventually(t, func() bool {
+			state, err := readSnapshot(t.Context(), client, spec, false)
+			return err == nil && state.hasLegacyThrottles() == want
+		}, time.Minute, 50*time.Millisecond)
+	}
+	awaitLegacy(true)
+	require.NoError(t, NewReconciler(client, Options{}).Complete(t.Context(), spec, func(*Result) {}))
+	awaitLegacy(false)
 }
 
 func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {

@@ -38,11 +38,15 @@ type snapshot struct {
 	users     map[string][]int8  // SCRAM mechanisms by user name.
 	// placement holds racks, disks and replica sizes. It is read only to change a replication factor.
 	placement placement.Snapshot
+	// factorChanges holds the balancer's pending requests by topic. balancerObstacle, if not empty,
+	// explains why it accepts none. Both are read only if needsFactorChanges is true.
+	factorChanges    map[string]balance.FactorRequest
+	balancerObstacle string
 
 	// hasUserTopics is false only if no topic exists, including topics hidden from the caller.
 	hasUserTopics bool
-	// reassigning is true if any partition of the cluster is being reassigned.
-	reassigning bool
+	// hasStateTopic is true if the balancer's state topic is visible to the caller and has a leader.
+	hasStateTopic bool
 	// mayAllowEveryone is true if a broker sets allow.everyone.if.no.acl.found. Its value is hidden.
 	mayAllowEveryone bool
 	mayAlterCluster  bool
@@ -176,7 +180,7 @@ func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune boo
 			return nil, err
 		}
 	}
-	if !spec.sections[Brokers] && (spec.sections[ACLs] || r.needsThrottleRates(spec)) {
+	if !spec.sections[Brokers] && spec.sections[ACLs] {
 		err = r.readBrokerConfigs(ctx)
 	}
 	if err == nil && r.needsPlacement(spec) {
@@ -186,6 +190,20 @@ func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune boo
 		err = r.readBrokerAuthentication(ctx)
 	}
 	return r.snapshot, err
+}
+
+// readFactorChanges reads the balancer's pending requests. A failure defers only the replication
+// factor changes, because the other changes do not depend on the state topic.
+func (s *snapshot) readFactorChanges(ctx context.Context, balancer *balance.Balancer) {
+	pending, paused, err := balancer.PendingFactorChanges(ctx)
+	switch s.factorChanges = pending; {
+	case admin.IsAuthorizationError(err):
+		// Diff works without this permission, and the validation of a change names all missing ACLs.
+	case err != nil:
+		s.balancerObstacle = err.Error()
+	case paused:
+		s.balancerObstacle = balance.ErrPaused.Error()
+	}
 }
 
 // readBrokerAuthentication reads the state that brokerUserEvidence needs.
@@ -254,6 +272,9 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 	}
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
+		if t.Topic != nil && *t.Topic == topics.State && len(t.Partitions) > 0 {
+			r.hasStateTopic = t.Partitions[0].Leader >= 0
+		}
 		if t.Topic == nil || topics.IsReserved(*t.Topic) || len(t.Partitions) == 0 {
 			continue
 		}
@@ -266,7 +287,6 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 	}
 	for _, t := range slices.Concat(before, after) {
 		for _, p := range t.Partitions {
-			r.reassigning = true
 			if state := r.topics[t.Topic]; state != nil {
 				target := slices.DeleteFunc(p.Replicas, func(id int32) bool { return slices.Contains(p.RemovingReplicas, id) })
 				state.reassigning, state.partitions[p.Partition] = true, kadm.PartitionDetail{Partition: p.Partition, Replicas: target}

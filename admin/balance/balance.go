@@ -5,6 +5,9 @@
 // starts the moves for which the brokers have a free slot. Plans are not stored. Each change is
 // recorded in the state topic before it is made, so the next executor can complete or undo it.
 // Commands record a request there, and then execute it or follow the executor's status.
+//
+// The executor is the only code, other than the Kafka-compatible tools, that reassigns partitions or
+// sets replication throttles. The comment on runRound explains its invariants.
 package balance
 
 import (
@@ -148,10 +151,7 @@ func New(client *kgo.Client) *Balancer {
 // ConfiguredSettings returns the settings in a broker's minikafka.balance configs. Configs that are
 // unset or that the principal cannot read have their defaults.
 func (b *Balancer) ConfiguredSettings(ctx context.Context) Settings {
-	values := map[string]string{}
-	if id, err := b.collector.chooseSource(ctx, nil); err == nil {
-		values, _ = b.brokerConfigs(ctx, id)
-	}
+	values := b.anyBrokerConfigs(ctx)
 	number := func(name string) int64 {
 		n, _ := strconv.ParseInt(values[name], 10, 64) // Zero selects the default.
 		return n
@@ -163,6 +163,16 @@ func (b *Balancer) ConfiguredSettings(ctx context.Context) Settings {
 		MinBytes:         number(config.BalanceMinBytes.Name()),
 		LeaderRacks:      splitList(values[config.BalanceLeaderRacks.Name()]),
 	}
+}
+
+// anyBrokerConfigs returns the effective configs of a running broker, or nil if they cannot be read.
+func (b *Balancer) anyBrokerConfigs(ctx context.Context) map[string]string {
+	id, err := b.collector.chooseSource(ctx, nil)
+	if err != nil {
+		return nil
+	}
+	values, _ := b.brokerConfigs(ctx, id)
+	return values
 }
 
 // brokerConfigs returns a broker's effective configs, or none if the principal may not read them.

@@ -10,9 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/task"
@@ -50,7 +47,7 @@ func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func
 		}
 		return nil
 	}
-	if err := b.checkCanStart(ctx, plan); err != nil {
+	if err := b.checkCanStart(ctx, throttledTopics(plan)); err != nil {
 		return err
 	}
 	req := newRequest(settings)
@@ -84,44 +81,39 @@ func (b *Balancer) withdraw(ctx context.Context, req *request) {
 }
 
 func (j *journal) blockedError(summary string) error {
+	return newBlockedError(summary, j.report.Blocked)
+}
+
+func newBlockedError(summary string, blocked []Blocked) error {
 	err := &BlockedError{Summary: summary}
-	for _, b := range j.report.Blocked {
+	for _, b := range blocked {
 		err.Blocked = append(err.Blocked, planner.Blocked{Topic: b.Topic, Partition: b.Partition, Broker: b.Broker, Reason: b.Reason})
 	}
 	return err
 }
 
-// checkCanStart fails if balancing is paused or the principal lacks an ACL that plan needs.
-func (b *Balancer) checkCanStart(ctx context.Context, plan planner.Plan) error {
-	cluster, err := describeCluster(ctx, b.client)
-	if err != nil {
-		return err
-	}
-	for op, name := range map[kmsg.ACLOperation]string{kmsg.ACLOperationAlter: "Alter", kmsg.ACLOperationAlterConfigs: "AlterConfigs"} {
-		if cluster.ClusterAuthorizedOperations&(1<<op) == 0 {
-			return newError(kerr.ClusterAuthorizationFailed, "the principal needs the %s ACL on the cluster", name)
-		}
-	}
-	ops := configOps{}
+// throttledTopics returns the topics to which plan adds replicas.
+func throttledTopics(plan planner.Plan) (topics []string) {
 	for _, m := range plan.Moves {
-		if ops[m.Topic] == nil && len(m.Adding()) > 0 {
-			ops.set(m.Topic, leaderReplicasConfig, nil)
+		if len(m.Adding()) > 0 {
+			topics = append(topics, m.Topic)
 		}
 	}
-	if err := alterConfigs(ctx, b.client, kmsg.ConfigResourceTypeTopic, ops, true); err != nil {
-		return fmt.Errorf("cannot throttle the moves: %w", err)
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// checkCanStart fails if balancing is paused or the principal lacks an ACL to move replicas of the
+// topics.
+func (b *Balancer) checkCanStart(ctx context.Context, topics []string) error {
+	if err := b.checkPermissions(ctx, topics); err != nil {
+		return err
 	}
 	j, err := b.readJournal(ctx)
-	if err != nil {
-		return err
-	}
-	if j.control.Paused {
+	if err == nil && j.control.Paused {
 		return ErrPaused
 	}
-	if _, err := lock.Describe(ctx, b.client, LockName); admin.IsAuthorizationError(err) {
-		return err
-	}
-	return nil
+	return err
 }
 
 // Decommission is like StartDrain, but returns when each broker is drained or, if it is fenced,
@@ -254,7 +246,8 @@ func (b *Balancer) Cancel(ctx context.Context) error {
 		if !j.control.Canceled {
 			return true, &BlockedError{Summary: "another command resumed balancing"}
 		}
-		return len(j.moves) == 0 && (j.report.Clean || !j.hasThrottles()) && !j.hasPendingRequest(), nil
+		requestsEnded := !j.hasPendingRequest() && len(j.pendingFactors()) == 0
+		return len(j.moves) == 0 && (j.report.Clean || !j.hasThrottles()) && requestsEnded, nil
 	})
 }
 
@@ -262,7 +255,11 @@ func (b *Balancer) Cancel(ctx context.Context) error {
 type command struct {
 	*Balancer
 	finishing bool
-	progress  func(*Status)
+	// yieldsLock leaves the lock to the brokers' continuous balancer, unless that seems not to run.
+	yieldsLock bool
+	// executorSeenAt is the time of the latest report, or the start of the command if that is later.
+	executorSeenAt time.Time
+	progress       func(*Status)
 	// isDone reports whether the command is complete, and its result.
 	isDone    func(*journal) (bool, error)
 	done      bool
@@ -270,17 +267,37 @@ type command struct {
 	succeeded time.Time // The time of the last step without an error.
 }
 
+func (b *Balancer) newCommand(progress func(*Status), isDone func(*journal) (bool, error)) *command {
+	now := time.Now()
+	return &command{Balancer: b, progress: progress, isDone: isDone, succeeded: now, executorSeenAt: now}
+}
+
 // drive returns the result of isDone. With finishing, it starts no moves.
 func (b *Balancer) drive(ctx context.Context, finishing bool, progress func(*Status), isDone func(*journal) (bool, error)) error {
-	c := &command{Balancer: b, finishing: finishing, progress: progress, isDone: isDone, succeeded: time.Now()}
+	c := b.newCommand(progress, isDone)
+	c.finishing = finishing
+	return c.run(ctx)
+}
+
+// tryAcquire returns the lock, or lock.ErrHeld if the command should follow another executor.
+func (c *command) tryAcquire(ctx context.Context) (*lock.Lock, error) {
+	if c.yieldsLock && time.Since(c.executorSeenAt) < 2*reportInterval {
+		return nil, lock.ErrHeld
+	}
+	return task.TryAcquire(ctx, c.client, c.lockOptions())
+}
+
+// run returns the result of isDone. The request is in the journal, so it does not matter which
+// process executes it: the command is the executor whenever the lock is free, and otherwise polls.
+func (c *command) run(ctx context.Context) error {
 	for {
-		held, err := task.TryAcquire(ctx, b.client, b.lockOptions())
+		held, err := c.tryAcquire(ctx)
 		switch {
 		case err == nil:
 			err = c.execute(ctx, held)
 		case errors.Is(err, lock.ErrHeld):
 			var j *journal
-			if j, err = b.readJournal(ctx); err == nil {
+			if j, err = c.readJournal(ctx); err == nil {
 				c.update(j)
 			}
 		}
@@ -292,7 +309,7 @@ func (b *Balancer) drive(ctx context.Context, finishing bool, progress func(*Sta
 		case err != nil && c.isFatal(err):
 			return err
 		}
-		if err := sleep(ctx, 2*b.timeouts.round); err != nil {
+		if err := sleep(ctx, 2*c.timeouts.round); err != nil {
 			return err
 		}
 	}
@@ -305,6 +322,9 @@ func (b *Balancer) lockOptions() task.Options {
 
 func (c *command) update(j *journal) {
 	c.succeeded = time.Now()
+	if j.report.UpdatedAt.After(c.executorSeenAt) {
+		c.executorSeenAt = j.report.UpdatedAt
+	}
 	if c.done {
 		return
 	}
@@ -335,12 +355,15 @@ func (c *command) execute(ctx context.Context, held *lock.Lock) error {
 	e := c.newExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler))
 	for {
 		start, delay := time.Now(), 2*c.timeouts.round
+		// A command that is done stays until its moves end, because there may be no other executor to
+		// remove their throttles. It starts no more, or it would serve other requests indefinitely.
 		e.finishing = c.finishing || c.done
 		r, err := e.runRound(ctx)
 		if err == nil {
 			if c.update(r.journal); c.done && r.report.Clean {
 				return nil
 			}
+			// A move that cannot be reverted needs an operator, so Cancel would wait indefinitely.
 			if r.problem != nil && r.journal.control.Canceled && !r.report.Clean {
 				c.done, c.result = true, r.problem
 				return nil

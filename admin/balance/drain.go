@@ -114,7 +114,7 @@ func describeBrokers(ids []int32) string {
 func (b *Balancer) StartDrain(ctx context.Context, settings Settings, ids ...int32) error {
 	_, plan, err := b.CheckDrain(ctx, settings, ids...)
 	if err == nil {
-		err = b.checkCanStart(ctx, plan)
+		err = b.checkCanStart(ctx, throttledTopics(plan))
 	}
 	if err != nil {
 		return err

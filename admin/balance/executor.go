@@ -46,6 +46,11 @@ type executor struct {
 	idleSince time.Time // Zero while there are moves.
 	wasIdle   bool      // The previous round had no work, so the next move resets the totals.
 	speed     []speedSample
+
+	// factorBlockedSince has an entry for each pending factor request. It is zero unless the request
+	// is blocked.
+	factorBlockedSince map[string]time.Time
+	legacyCheckedAt    time.Time
 }
 
 type speedSample struct {
@@ -73,10 +78,75 @@ type round struct {
 	forRequest bool
 	pending    int   // The number of planned moves that did not start.
 	problem    error // A condition that needs an operator, but does not stop the round.
+	// factorObstacles holds, by request ID, the reasons why a factor request has no move to start.
+	factorObstacles map[string][]Blocked
 }
 
 func (r *round) source() kmsg.Requestor { return r.client.Broker(int(r.observation.source)) }
 
+// runRound advances the cluster by one step toward the requests in the journal and the goals of the
+// executor's mode. The caller holds lock LockName. Watch, command.execute and removeLeftovers all
+// call it in a loop, and differ only in their mode and in when they stop.
+//
+// # State
+//
+// There are three kinds of state. The cluster (assignments, reassignments and configs) is the truth,
+// but does not record who made a change. The journal records the requests, and the moves, throttles
+// and cordons that the balancer owns. The executor's memory holds timers, backoffs and cooldowns. No
+// transaction spans the cluster and the journal, any request may take effect although it returned an
+// error, and the process may stop between any two requests. A round therefore never continues its
+// predecessor: it reads the journal and the cluster again, and after an error it is just abandoned.
+//
+// # Invariants
+//
+//  1. The journal covers the cluster. A move, throttle or cordon is committed before it is made, and
+//     its entry is deleted only after it was seen to end or its removal was acknowledged. An entry
+//     may describe a change that never happened, so each undo is idempotent. There are two
+//     exceptions. A change of only the preferred leader copies nothing and is not recorded. A drained
+//     broker keeps its cordon when it is unregistered.
+//  2. A move is throttled from before it is submitted until it leaves the journal. The throttles are
+//     a function of the journal's moves, which syncThrottles applies in every round, so no separate
+//     cleanup path exists that a crash could skip.
+//  3. A partition has at most one move. The planner skips a partition that is being reassigned or is
+//     pinned, and trackMoves makes each move in the journal appear as one or the other, even if the
+//     metadata does not show it yet.
+//  4. Other clients' changes survive. The executor cancels only a reassignment whose target matches
+//     its journal, removes only its own throttled replicas, and restores the rates that it replaced.
+//  5. The last in-sync replica is never removed. The controller completes a reassignment only when
+//     the new replicas are in sync and the target has an in-sync replica. A cancellation has no such
+//     guarantee under unclean leader election, so revertMoves checks the ISR itself.
+//  6. A request succeeds only if an observation shows that it is satisfied, and only after the
+//     throttles are gone, unless other moves still need them. A requester may then exit.
+//
+// The lock is a lease and admin requests carry no fencing token. An executor that was paused past
+// its TTL can finish its current step after a successor has started, and so break 2 and 4 for one
+// batch of moves. Invariant 4 also has a window between submit's check and its request, because
+// Kafka has no conditional reassignment.
+//
+// # Order of the steps
+//
+//   - The journal is read before the cluster, so the observation is newer than each request and move
+//     in it. Otherwise a request could be declared satisfied by a cluster state that preceded it.
+//   - markBrokers comes next, because all later steps depend on which brokers are draining or dead.
+//   - syncCordons precedes the moves, so that the controller stops placing new replicas on a broker
+//     before the executor starts to empty it.
+//   - trackMoves precedes makePlan. It frees the slots of the moves that have ended, and corrects the
+//     observation for invariant 3.
+//   - startMoves commits, throttles and submits, for invariants 1 and 2. The same commit drops the
+//     moves that have ended, so the rate stays set from one batch of moves to the next. Brokers rely
+//     on that: they run RemoveLeftovers only while a rate is set.
+//   - unregisterDrained follows startMoves, so that isEmpty counts the targets of the new moves.
+//   - writeReport follows all changes to the cluster that the journal covers, for invariant 6. It
+//     commits the outcomes atomically with the last changes to the journal's throttles.
+//
+// # Termination
+//
+// Plans are not stored, so progress needs successive plans to agree. The planner is deterministic
+// and counts running moves as complete. A partition that has moved is not copied for load balancing
+// again for moveCooldown, and a request to balance lifts that at most maxPasses-1 times. A failing
+// move backs off, and counts as blocked after maxAttempts. A move without progress is reverted. A
+// request that can start no move fails after a timeout. A new executor forgets these limits, which
+// can repeat work but breaks no invariant.
 func (e *executor) runRound(ctx context.Context) (*round, error) {
 	j, err := e.readJournal(ctx)
 	if err != nil {
@@ -91,11 +161,13 @@ func (e *executor) runRound(ctx context.Context) (*round, error) {
 		r.adoptReport()
 	}
 	r.markBrokers()
+	r.admitFactorRequests()
 	for _, step := range []func(context.Context) error{r.syncCordons, r.trackMoves, r.makePlan, r.startMoves, r.unregisterDrained, r.writeReport} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
+	r.removeLegacyThrottles(ctx)
 	e.wasIdle = !r.isBusy() && r.pending == 0
 	return r, nil
 }
@@ -111,8 +183,16 @@ func (r *round) adoptReport() {
 	if len(r.journal.moves) > 0 {
 		r.report.CompletedMoves, r.report.CompletedBytes, r.report.RateLimit = previous.CompletedMoves, previous.CompletedBytes, previous.RateLimit
 	}
-	if req := r.journal.request; r.journal.hasPendingRequest() && min(r.now.Sub(previous.UpdatedAt), r.now.Sub(req.At)) > maxReportAge {
-		r.report.Result = result{req.ID, "the request expired without an executor"}
+	// An abandoned request must not take effect much later, as a side effect of another command.
+	const expired = "the request expired without an executor"
+	isExpired := func(at time.Time) bool { return min(r.now.Sub(previous.UpdatedAt), r.now.Sub(at)) > maxReportAge }
+	if req := r.journal.request; r.journal.hasPendingRequest() && isExpired(req.At) {
+		r.report.Result = result{req.ID, expired}
+	}
+	for _, f := range r.journal.pendingFactors() {
+		if isExpired(f.At) {
+			r.endFactorRequest(f, factorOutcome{Failure: expired, Dropped: true})
+		}
 	}
 }
 
@@ -181,14 +261,23 @@ func (r *round) resetOnNewInputs() {
 	})
 }
 
-// makePlan plans for the most urgent job: the drains, the pending request, or continuous mode.
+// makePlan plans for the most urgent job that has work. The order is: drains, replication factor
+// changes, the request to balance, and continuous mode. Jobs are not merged, because two plans could
+// move the same partition or claim the same disk space.
 func (r *round) makePlan(context.Context) error {
 	r.resetOnNewInputs()
+	for key, p := range r.observation.partitions {
+		if f := r.failures[key]; f != nil && r.now.Before(f.retryAt) {
+			p.Pinned = true
+		}
+	}
+	hasFactors := len(r.journal.pendingFactors()) > 0
 	if drain := r.latestDrain(); drain != nil {
 		if err := r.planWith(drain.Settings, planner.ScopeEvacuate); err != nil {
 			return err
 		}
-		if len(r.plan.Moves) > 0 || r.isEvacuating() || !r.hasPendingRequest() && r.opts.Mode == ModeOff {
+		hasOtherWork := hasFactors || r.hasPendingRequest() || r.opts.Mode != ModeOff
+		if len(r.plan.Moves) > 0 || r.isEvacuating() || !hasOtherWork {
 			return nil
 		}
 		// The drains are blocked, which must not stop other work. Their settings determine the reasons.
@@ -198,10 +287,25 @@ func (r *round) makePlan(context.Context) error {
 			r.plan.Blocked = append(blocked, others...)
 		}()
 	}
+	if hasFactors && r.opts.Mode != ModeOff {
+		// A factor change can take hours, and must not delay the repair of a dead broker's replicas.
+		if err := r.planWith(r.opts.Settings, planner.ScopeRepair); err != nil || len(r.plan.Moves) > 0 {
+			return err
+		}
+	}
+	if r.planFactors() {
+		return nil
+	}
+	return r.planBalancing()
+}
+
+// planBalancing plans for the pending request to balance, or else for continuous mode.
+func (r *round) planBalancing() error {
 	switch {
 	case r.hasPendingRequest():
 		r.forRequest = true
 		err := r.planWith(r.journal.request.Settings, planner.ScopeAll)
+		// The cooldown may be all that keeps the cluster from being balanced.
 		if err == nil && len(r.plan.Moves)+len(r.journal.moves) == 0 && len(r.movedAt) > 0 && r.passes < maxPasses-1 {
 			r.passes++
 			clear(r.movedAt)
@@ -229,9 +333,6 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 	}
 	for key, p := range r.observation.partitions {
 		_, p.RecentlyMoved = r.movedAt[key]
-		if f := r.failures[key]; f != nil && r.now.Before(f.retryAt) {
-			p.Pinned = true
-		}
 	}
 	r.settings, r.plan = settings, planner.Balance(r.observation.Snapshot, policy)
 	shrinkSystemTopics(r.observation, &r.plan)
@@ -298,6 +399,7 @@ func (r *round) writeReport(ctx context.Context) error {
 	expired := !r.idleSince.IsZero() && r.now.Sub(r.idleSince) >= timeout
 	r.reportDrains(expired)
 	r.reportResult(expired)
+	r.reportFactors()
 	if expired && p.BlockedCount > 0 && r.problem == nil {
 		r.problem = fmt.Errorf("cannot move %s; see minikafka cluster balance status", p.Blocked[0])
 	}
@@ -377,7 +479,8 @@ func (r *round) reportMoves() {
 
 // isBusy reports whether the next round should follow without waiting for the interval.
 func (r *round) isBusy() bool {
-	return !r.report.Clean || !r.journal.control.Paused && (len(r.plan.Moves) > 0 || r.isRetrying() || r.hasPendingRequest()) ||
+	return !r.report.Clean || r.journal.hasFactorWork() ||
+		!r.journal.control.Paused && (len(r.plan.Moves) > 0 || r.isRetrying() || r.hasPendingRequest()) ||
 		slices.ContainsFunc(r.report.Drains, func(d DrainStatus) bool { return !d.Drained && !d.Blocked && !r.journal.control.Paused })
 }
 

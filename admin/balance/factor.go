@@ -1,17 +1,48 @@
 package balance
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
+	"minikafka/config"
+	"minikafka/internal/topics"
 )
+
+// This file has the client side of a replication factor change: planning it, recording the request
+// and waiting for its outcome. factorround.go has the executor's side.
+
+// ErrRequestDropped is returned for a replication factor change that another request replaced, or
+// that expired because no executor ran.
+var ErrRequestDropped = errors.New("the request was replaced or has expired")
+
+// FactorChange is the replication factor that all partitions of a topic are to have.
+type FactorChange struct {
+	Topic string `json:"topic"`
+	// TopicID keeps the change from applying to a later topic with the same name.
+	TopicID [16]byte `json:"topicId"`
+	// Partitions is the number of partitions that the requester knows of. The executor's metadata
+	// may lag, and the change is not complete while that has fewer.
+	Partitions int `json:"partitions"`
+	Factor     int `json:"factor"`
+}
+
+// FactorRequest is a FactorChange that has been recorded for the executor.
+type FactorRequest struct {
+	FactorChange
+	ID       string    `json:"id"`
+	At       time.Time `json:"at"`
+	Settings Settings  `json:"settings"`
+}
 
 // VisibleSnapshot observes the cluster once, without write rates. Unlike Balancer.Snapshot, it omits
 // the topics that the principal may not describe, so it must not be used to find empty brokers.
@@ -31,50 +62,45 @@ func PlanReplicationFactor(snapshot planner.Snapshot, topic string, factor int) 
 	return planner.ChangeReplicationFactor(snapshot, planner.Policy{MaxDiskPercent: 100}, topic, factor)
 }
 
-// ChangeReplicationFactor starts the reassignments that give each partition of a topic factor
-// replicas, unless dryRun is set. It neither throttles them nor waits for them.
+// CheckReplicationFactor returns the change that gives each partition of a topic factor replicas,
+// and the moves that it needs once the running reassignments are complete. It changes nothing, and
+// needs only Describe on the cluster and the topic.
 //
-// It returns admin.ErrNotFound for an unknown topic and admin.ErrInvalidArgument for an impossible
-// factor. If any partition cannot be changed, it changes none and returns admin.ErrRejected.
-func ChangeReplicationFactor(ctx context.Context, client *kgo.Client, topic string, factor int, dryRun bool) (planner.Plan, error) {
-	snapshot, err := snapshotWithTopic(ctx, client, topic)
+// It returns admin.ErrNotFound for an unknown topic, admin.ErrInvalidArgument for an impossible
+// factor, and admin.ErrRejected if any partition cannot be changed.
+func (b *Balancer) CheckReplicationFactor(
+	ctx context.Context, topic string, factor int,
+) (FactorChange, planner.Plan, error) {
+	t, err := admin.NewCluster(b.client).FindTopic(ctx, topic)
 	if err != nil {
-		return planner.Plan{}, err
+		return FactorChange{}, planner.Plan{}, err
 	}
-	if factor < 1 || factor > len(snapshot.Brokers) {
-		return planner.Plan{}, newError(admin.ErrInvalidArgument, "replication factor must be between 1 and the broker count (%d)", len(snapshot.Brokers))
+	change := FactorChange{Topic: topic, TopicID: t.ID, Partitions: len(t.Partitions), Factor: factor}
+	snapshot, err := b.snapshotWithTopic(ctx, change)
+	if err != nil {
+		return change, planner.Plan{}, err
 	}
-	plan := PlanReplicationFactor(snapshot, topic, factor)
+	if n := len(snapshot.Brokers); factor < 1 || factor > n {
+		err := newError(admin.ErrInvalidArgument, "replication factor must be between 1 and the broker count (%d)", n)
+		return change, planner.Plan{}, err
+	}
+	// A running reassignment only delays the change, because the executor waits for it.
+	plan := PlanReplicationFactor(snapshot.Apply(nil), topic, factor)
 	if len(plan.Blocked) > 0 {
-		return plan, newError(admin.ErrRejected, "%v", &BlockedError{"no partition was changed, because some are blocked", plan.Blocked})
+		blocked := &BlockedError{"no partition was changed, because some are blocked", plan.Blocked}
+		return change, plan, newError(admin.ErrRejected, "%v", blocked)
 	}
-	if dryRun {
-		return plan, nil
-	}
-	targets := map[partitionKey][]int32{}
-	for _, m := range plan.Moves {
-		targets[partitionKey{m.Topic, m.Partition}] = m.To
-	}
-	rejected, err := reassign(ctx, client, targets, true)
-	if err == nil && len(rejected) > 0 {
-		first := slices.MinFunc(slices.Collect(maps.Keys(rejected)), compareKeys)
-		err = fmt.Errorf("%d of %d partitions were not changed, such as %s: %w", len(rejected), len(targets), first, rejected[first])
-	}
-	return plan, err
+	return change, plan, nil
 }
 
 // snapshotWithTopic returns a snapshot that has all known partitions of a topic. The broker that
 // serves it may lag behind the one that reported the topic.
-func snapshotWithTopic(ctx context.Context, client *kgo.Client, topic string) (planner.Snapshot, error) {
-	t, err := admin.NewCluster(client).FindTopic(ctx, topic)
-	if err != nil {
-		return planner.Snapshot{}, err
-	}
+func (b *Balancer) snapshotWithTopic(ctx context.Context, change FactorChange) (planner.Snapshot, error) {
 	const attempts, backoff = 20, 100 * time.Millisecond
 	for range attempts {
-		snapshot, err := VisibleSnapshot(ctx, client)
+		snapshot, err := VisibleSnapshot(ctx, b.client)
 		if err != nil || slices.ContainsFunc(snapshot.Partitions, func(p planner.Partition) bool {
-			return p.Topic == topic && int(p.Partition) >= len(t.Partitions)-1
+			return p.Topic == change.Topic && int(p.Partition) >= change.Partitions-1
 		}) {
 			return snapshot, err
 		}
@@ -82,5 +108,128 @@ func snapshotWithTopic(ctx context.Context, client *kgo.Client, topic string) (p
 			return snapshot, err
 		}
 	}
-	return planner.Snapshot{}, newError(admin.ErrNotFound, "topic %s was deleted or is not yet known to all brokers", topic)
+	return planner.Snapshot{},
+		newError(admin.ErrNotFound, "topic %s was deleted or is not yet known to all brokers", change.Topic)
+}
+
+// RequestReplicationFactor calls CheckReplicationFactor, CheckFactorChanges and StartFactorChanges.
+// It returns no request if the topic has the factor already and nothing is left to clean up.
+func (b *Balancer) RequestReplicationFactor(
+	ctx context.Context, topic string, factor int, rate int64,
+) (planner.Plan, []FactorRequest, error) {
+	change, plan, err := b.CheckReplicationFactor(ctx, topic, factor)
+	if err != nil {
+		return plan, nil, err
+	}
+	if len(plan.Moves) == 0 {
+		// An interrupted call may have started all moves. A new request makes the caller wait for them.
+		j, err := b.readJournal(ctx)
+		if err != nil || j.pendingFactor(topic) == nil && j.topics[topic] == nil {
+			return plan, nil, err
+		}
+	}
+	if err := b.CheckFactorChanges(ctx, change); err != nil {
+		return plan, nil, err
+	}
+	requests, err := b.StartFactorChanges(ctx, rate, change)
+	return plan, requests, err
+}
+
+// CheckFactorChanges returns an error if the caller could not execute the changes: an authorization
+// error that names the missing ACLs, ErrPaused, or admin.ErrRejected if the lock cannot be created.
+func (b *Balancer) CheckFactorChanges(ctx context.Context, changes ...FactorChange) error {
+	var names []string
+	for _, c := range changes {
+		names = append(names, c.Topic)
+	}
+	if err := b.checkCanStart(ctx, names); err != nil {
+		return err
+	}
+	o, err := b.collector.collect(ctx) // Fails unless the principal may describe every topic.
+	if err != nil || o.partitions[partitionKey{topics.ConsumerOffsets, 0}] != nil {
+		return err
+	}
+	configs, err := b.brokerConfigs(ctx, o.source)
+	if factor, _ := strconv.Atoi(configs[config.OffsetsTopicReplicationFactor.Name()]); factor > len(o.Brokers) {
+		return newError(admin.ErrRejected,
+			"the balancer's lock needs topic %s, which cannot be created: %s is %d, but the broker count is %d",
+			topics.ConsumerOffsets, config.OffsetsTopicReplicationFactor.Name(), factor, len(o.Brokers))
+	}
+	return err
+}
+
+// StartFactorChanges records the changes for the executor, in place of earlier requests for the same
+// topics. rate is in bytes per second and broker; zero selects minikafka.balance.rate. The caller
+// should have called CheckFactorChanges, and should call AwaitFactorChanges next, because there may
+// be no other executor.
+func (b *Balancer) StartFactorChanges(
+	ctx context.Context, rate int64, changes ...FactorChange,
+) ([]FactorRequest, error) {
+	j, err := b.readJournal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	configured := b.ConfiguredSettings(ctx)
+	settings := Settings{Rate: cmp.Or(rate, configured.Rate), Moves: configured.Moves}
+	var requests []FactorRequest
+	entries := map[string]any{}
+	for _, change := range changes {
+		for id, earlier := range j.factors {
+			if earlier.Topic == change.Topic {
+				entries[factorPrefix+id] = nil
+			}
+		}
+		req := FactorRequest{FactorChange: change, ID: rand.Text(), At: time.Now().UTC(), Settings: settings}
+		entries[factorPrefix+req.ID] = factorRecord{FactorRequest: req}
+		requests = append(requests, req)
+	}
+	return requests, b.store.Write(ctx, entries)
+}
+
+// PendingFactorChanges returns the requests that have no outcome yet, by topic, and reports whether
+// balancing is paused. It needs Read on the state topic.
+func (b *Balancer) PendingFactorChanges(ctx context.Context) (_ map[string]FactorRequest, paused bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	j, err := b.readJournal(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	pending := map[string]FactorRequest{}
+	for _, f := range j.pendingFactors() {
+		pending[f.Topic] = f.FactorRequest
+	}
+	return pending, j.control.Paused, nil
+}
+
+// AwaitFactorChanges returns when each request is complete and unthrottled, or has failed. It is the
+// executor unless another process is. progress, if not nil, is called after each round. The error
+// wraps a *BlockedError or ErrRequestDropped if a request failed.
+//
+// If ctx ends first, the requests stay in force and their running moves stay throttled. The next
+// executor continues them; see RemoveLeftovers.
+func (b *Balancer) AwaitFactorChanges(ctx context.Context, progress func(*Status), requests ...FactorRequest) error {
+	if len(requests) == 0 {
+		return nil
+	}
+	c := b.newCommand(progress, func(j *journal) (bool, error) {
+		var failure, dropped error
+		for i := range requests {
+			req := &requests[i]
+			switch f := j.factors[req.ID]; {
+			case f == nil || f.Outcome != nil && f.Outcome.Dropped:
+				dropped = fmt.Errorf("topic %s: %w", req.Topic, ErrRequestDropped)
+			case f.Outcome == nil:
+				return false, nil
+			case f.Outcome.Failure != "":
+				failure = newBlockedError("topic "+req.Topic+": "+f.Outcome.Failure, f.Outcome.Blocked)
+			}
+		}
+		return true, cmp.Or(failure, dropped)
+	})
+	// A command's executor does not repair. Every broker with a state file waits here, and one of
+	// them would take the lock just when the continuous balancer's broker has failed.
+	mode := Mode(b.anyBrokerConfigs(ctx)[config.BalanceMode.Name()])
+	c.yieldsLock = mode == ModeRepair || mode == ModeFull
+	return c.run(ctx)
 }

@@ -14,14 +14,16 @@ import (
 	"minikafka/admin/state"
 )
 
-// Keys in the state topic. The store has no compare-and-swap, so commands write the first three and
-// only the executor writes the others. Each move and throttle has its own key, so that an executor
-// that lost the lock cannot overwrite unrelated entries of its successor.
+// Keys in the state topic. The store has no compare-and-swap, so commands write the first four and
+// only the executor writes the others. The executor also ends drains and factor requests.
+// Each move and throttle has its own key, so that an executor that lost the lock cannot overwrite
+// unrelated entries of its successor.
 const (
 	keyPrefix           = "balance/"
 	controlKey          = keyPrefix + "control"
 	requestKey          = keyPrefix + "request"
-	drainPrefix         = keyPrefix + "drain/" // Followed by a broker ID.
+	drainPrefix         = keyPrefix + "drain/"  // Followed by a broker ID.
+	factorPrefix        = keyPrefix + "factor/" // Followed by a request ID.
 	reportKey           = keyPrefix + "status"
 	cordonPrefix        = keyPrefix + "cordon/"          // Followed by a broker ID.
 	movePrefix          = keyPrefix + "move/"            // Followed by TOPIC-PARTITION.
@@ -96,6 +98,7 @@ type journal struct {
 	control control
 	request *request
 	drains  map[int32]*request
+	factors map[string]*factorRecord // By request ID.
 	report  report
 	cordons map[int32]*cordonRecord
 	moves   map[partitionKey]*moveRecord
@@ -113,7 +116,7 @@ func (b *Balancer) readJournal(ctx context.Context) (*journal, error) {
 	}
 	j := &journal{
 		drains: map[int32]*request{}, cordons: map[int32]*cordonRecord{}, moves: map[partitionKey]*moveRecord{},
-		topics: map[string]topicThrottle{}, rates: map[string]rateThrottle{},
+		topics: map[string]topicThrottle{}, rates: map[string]rateThrottle{}, factors: map[string]*factorRecord{},
 	}
 	for key, value := range entries {
 		if err := j.decode(key, value); err != nil {
@@ -136,6 +139,9 @@ func (j *journal) decode(key string, value json.RawMessage) error {
 		return json.Unmarshal(value, &j.report)
 	case prefix == drainPrefix:
 		return decodeByBroker(j.drains, name, value)
+	case prefix == factorPrefix:
+		j.factors[name] = new(factorRecord)
+		return json.Unmarshal(value, j.factors[name])
 	case prefix == cordonPrefix:
 		return decodeByBroker(j.cordons, name, value)
 	case prefix == movePrefix:
@@ -168,9 +174,12 @@ func decodeByBroker[T any](entries map[int32]*T, name string, value json.RawMess
 
 func brokerName(id int32) string { return strconv.Itoa(int(id)) }
 
-// encode returns the entries that only the executor writes, except for the report.
+// encode returns the entries that commit may change, except for the report.
 func (j *journal) encode() (map[string]string, error) {
 	values := map[string]any{}
+	for id, f := range j.factors {
+		values[factorPrefix+id] = f
+	}
 	for id, c := range j.cordons {
 		values[cordonPrefix+brokerName(id)] = c
 	}

@@ -102,6 +102,7 @@ func (r *round) trackMoves(ctx context.Context) error {
 	for key, m := range r.journal.moves {
 		p, t := r.observation.partitions[key], r.trackers[key]
 		if t == nil {
+			// The move is a predecessor's, or its submission failed. Its timeouts start now.
 			t = &moveTracker{progressAt: r.now, seenAt: r.now}
 			r.trackers[key] = t
 		}
@@ -121,6 +122,7 @@ func (r *round) trackMoves(ctx context.Context) error {
 			r.completeMove(m)
 		case r.now.Sub(t.seenAt) < r.timeouts.propagation:
 			// The broker's metadata may lag, or a previous executor's request may still be in flight.
+			// The planner must see the move as running, or it would plan the partition again.
 			p.Replicas, p.Adding, p.Removing, p.Dirs, p.Pinned = slices.Concat(m.To, m.removing()), m.adding(), m.removing(), nil, true
 		default:
 			delete(r.journal.moves, key)
@@ -186,6 +188,11 @@ func (r *round) revertReason(m *moveRecord) string {
 	if len(m.Draining) > 0 && !slices.ContainsFunc(m.Draining, func(id int32) bool { return r.journal.drains[id] != nil }) {
 		return "the broker was recommissioned"
 	}
+	if m.changesFactor() {
+		if f := r.journal.pendingFactor(m.Topic); f != nil && f.Factor != len(m.To) {
+			return "a newer request asks for another replication factor"
+		}
+	}
 	p := r.observation.partitions[m.key()]
 	for _, id := range subtract(m.adding(), p.ISR) {
 		b := r.observation.broker(id)
@@ -241,6 +248,7 @@ func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
 			fallthrough
 		case errors.Is(err, kerr.NoReassignmentInProgress):
 			delete(r.journal.moves, m.key())
+			// The observation predates the cancellation, so this round must not plan from it.
 			r.observation.partitions[m.key()].Pinned = true
 		default:
 			r.problem = fmt.Errorf("cannot revert the move of %s: %w", m.key(), err)
@@ -283,6 +291,7 @@ func (r *round) selectMoves() (copies, elections []*moveRecord) {
 		}
 		return true
 	}
+	// Running moves keep their slots even if the limit has been lowered.
 	for _, m := range r.journal.moves {
 		occupy(m, true)
 	}
@@ -313,6 +322,7 @@ func (r *round) startMoves(ctx context.Context) error {
 	for _, m := range copies {
 		r.journal.moves[m.key()] = m
 	}
+	// This commits the journal. It runs without new moves too, to unthrottle those that have ended.
 	if err := r.syncThrottles(ctx, r.settings.rate()); err != nil || len(copies)+len(elections) == 0 {
 		return err
 	}
@@ -363,6 +373,7 @@ func (r *round) submit(ctx context.Context, moves []*moveRecord) (map[partitionK
 		if _, ok := running[m.key()]; ok {
 			err = errors.New("another client is reassigning the partition")
 		}
+		// The directory is sent before the reassignment, so that the new replica is created in it.
 		for id, dir := range m.Dirs {
 			if err == nil {
 				err = alterLogDir(ctx, r.client.Broker(int(id)), m.key(), dir)

@@ -55,6 +55,7 @@ type observation struct {
 	// the next observation shows them.
 	source     int32
 	partitions map[partitionKey]*planner.Partition // Points into Snapshot.Partitions.
+	topicIDs   map[string][16]byte
 	logs       map[replicaKey]replicaLog
 	// fenced has an entry for each registered broker. Unlike Broker.Fenced, it is false for a broker
 	// that is merely unreachable.
@@ -257,6 +258,7 @@ func (c *collector) describeLogDirs(ctx context.Context, o *observation) error {
 }
 
 func (c *collector) addPartitions(o *observation, metadata *kmsg.MetadataResponse, reassignments map[partitionKey]reassignment) error {
+	o.topicIDs = map[string][16]byte{}
 	for i := range metadata.Topics {
 		t := &metadata.Topics[i]
 		if t.Topic == nil || t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
@@ -265,15 +267,18 @@ func (c *collector) addPartitions(o *observation, metadata *kmsg.MetadataRespons
 		if t.ErrorCode != 0 {
 			return responseError("describe topic "+*t.Topic, t.ErrorCode, nil)
 		}
+		o.topicIDs[*t.Topic] = t.TopicID
 		for j := range t.Partitions {
 			m := &t.Partitions[j]
 			key := partitionKey{*t.Topic, m.Partition}
 			p := planner.Partition{Topic: key.topic, Partition: m.Partition, Leader: m.Leader, Replicas: m.Replicas, ISR: m.ISR, Offline: m.OfflineReplicas}
 			r, running := reassignments[key]
 			if !running {
-				// The broker's metadata may still list the replicas of a reassignment that just ended.
+				// The broker's metadata may still list the replicas of a reassignment that just ended:
+				// the removed replicas if it completed, and the added replicas if it was canceled.
 				r = c.reassignments[key]
-				running = len(r.RemovingReplicas) > 0 && slices.Equal(r.Replicas, p.Replicas)
+				running = len(r.RemovingReplicas)+len(subtract(r.AddingReplicas, p.ISR)) > 0 &&
+					slices.Equal(r.Replicas, p.Replicas)
 			}
 			if running {
 				p.Replicas, p.Adding, p.Removing = r.Replicas, r.AddingReplicas, r.RemovingReplicas

@@ -20,6 +20,9 @@ const (
 	maxReportAge = 5 * time.Minute
 	// maxReported limits the moves and blocked partitions in a report, which must fit one record.
 	maxReported = 200
+	// maxReportedObstacles limits the blocked partitions in the outcome of a factor request. One
+	// record batch may hold the outcomes of many requests.
+	maxReportedObstacles = 5
 )
 
 // Status describes the balancer. Its JSON encoding is the format of the CLI and the console API.
@@ -30,6 +33,8 @@ type Status struct {
 	Paused   bool   `json:"paused"`
 	// Throttled reports whether throttles of the balancer are set.
 	Throttled bool `json:"throttled"`
+	// FactorChanges maps each topic with a pending replication factor change to its new factor.
+	FactorChanges map[string]int `json:"factorChanges,omitempty"`
 	Progress
 }
 
@@ -158,6 +163,12 @@ func (j *journal) status() *Status {
 			drain = j.report.Drains[i]
 		}
 		s.Drains = append(s.Drains, drain)
+	}
+	for _, f := range j.pendingFactors() {
+		if s.FactorChanges == nil {
+			s.FactorChanges = map[string]int{}
+		}
+		s.FactorChanges[f.Topic] = f.Factor
 	}
 	return s
 }

@@ -48,6 +48,11 @@ func requiredThrottles(moves map[partitionKey]*moveRecord, rate int64) (map[stri
 			}
 		}
 	}
+	for _, throttle := range topics {
+		for _, entries := range throttle {
+			slices.Sort(entries) // The order of moves is random.
+		}
+	}
 	return topics, rates
 }
 
@@ -70,6 +75,7 @@ func (r *round) syncThrottles(ctx context.Context, rate int64) error {
 	}
 	removals, additions, remaining := planTopicThrottles(j.topics, topics, current)
 	rateOps, restored := planRates(j.rates, rates, views, r.observation.source)
+	// The journal now lists both the old and the new throttles, so it covers a crash at any point below.
 	if err := r.commit(ctx, j, nil); err != nil {
 		return err
 	}
@@ -89,6 +95,7 @@ func (r *round) syncThrottles(ctx context.Context, rate int64) error {
 	if err := r.alterConfigs(ctx, r.source(), kmsg.ConfigResourceTypeTopic, additions); err != nil {
 		return err
 	}
+	// Only acknowledged removals leave the journal. A later step of the round commits this.
 	j.topics = remaining
 	for _, change := range restored {
 		change.Restored = true

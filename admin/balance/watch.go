@@ -34,7 +34,7 @@ const (
 	failureDelay = 30 * time.Second
 	// cleanupInterval is the time between checks for the leftovers of an executor.
 	cleanupInterval = 5 * time.Second
-	// cleanupTimeout bounds the time for which RemoveLeftovers holds the lock.
+	// cleanupTimeout bounds the time for which RemoveLeftovers holds the lock to remove throttles.
 	cleanupTimeout = 20 * time.Second
 )
 
@@ -68,6 +68,7 @@ func (b *Balancer) Watch(ctx context.Context, env *task.Env, opts WatchOptions) 
 			if time.Since(succeeded) > failureDelay+opts.Interval && ctx.Err() == nil {
 				env.Report(err)
 			}
+			// A failed round needs no undoing: the next one starts from the journal and the cluster.
 			_ = sleep(ctx, 5*b.timeouts.round)
 			continue
 		}
@@ -106,42 +107,61 @@ func (j *journal) requests() string {
 	for _, id := range slices.Sorted(maps.Keys(j.drains)) {
 		text += j.drains[id].ID
 	}
+	for _, f := range j.pendingFactors() {
+		text += f.ID
+	}
 	return text
 }
 
-// RemoveLeftovers removes the throttles of an executor that has stopped, once its moves are complete,
-// until ctx is done. It starts no moves, and takes the lock only while it removes throttles.
+// RemoveLeftovers takes over from an executor that has stopped, until ctx is done. It completes the
+// pending replication factor changes, and removes throttles once their moves are complete. It holds
+// the lock only for that, and starts moves only while a replication factor change is pending.
 func (b *Balancer) RemoveLeftovers(ctx context.Context, env *task.Env, holder string) error {
+	var legacyCheckedAt time.Time
 	for sleep(ctx, cleanupInterval) == nil {
-		if err := b.removeLeftovers(ctx, env, holder); err != nil && !errors.Is(err, lock.ErrHeld) && ctx.Err() == nil {
+		err := b.removeLeftovers(ctx, env, holder)
+		if err == nil && time.Since(legacyCheckedAt) >= legacyCheckInterval {
+			legacyCheckedAt = time.Now()
+			err = b.RemoveLegacyThrottles(ctx)
+		}
+		if err != nil && !errors.Is(err, lock.ErrHeld) && ctx.Err() == nil {
 			env.Logger.Debug("failed to remove the throttles of a stopped balancer; retrying", "error", err)
 		}
 	}
 	return ctx.Err()
 }
 
-func (b *Balancer) removeLeftovers(ctx context.Context, env *task.Env, holder string) error {
+// hasLeftovers reports whether the journal has work that RemoveLeftovers can do now.
+func (b *Balancer) hasLeftovers(ctx context.Context) (bool, error) {
 	j, err := b.readJournal(ctx)
 	if err != nil || !j.hasThrottles() {
-		return err
+		return false, err
+	}
+	if j.hasFactorWork() {
+		return true, nil
 	}
 	running, err := listReassignments(ctx, b.client)
 	if err != nil {
-		return err
+		return false, err
 	}
 	for key := range running {
 		if j.moves[key] != nil && !j.control.Canceled {
-			return nil
+			return false, nil
 		}
 	}
-	if len(j.topics)+len(j.moves) == 0 && j.rates[defaultBroker] == nil {
-		// Only per-broker rates remain, and those of a broker that is down cannot be restored.
-		cluster, err := describeCluster(ctx, b.client)
-		if err != nil || !slices.ContainsFunc(cluster.Brokers, func(broker kmsg.DescribeClusterResponseBroker) bool {
-			return !broker.IsFenced && j.rates[brokerName(broker.NodeID)] != nil
-		}) {
-			return err
-		}
+	if len(j.topics)+len(j.moves) > 0 || j.rates[defaultBroker] != nil {
+		return true, nil
+	}
+	// Only per-broker rates remain, and those of a broker that is down cannot be restored.
+	cluster, err := describeCluster(ctx, b.client)
+	return err == nil && slices.ContainsFunc(cluster.Brokers, func(broker kmsg.DescribeClusterResponseBroker) bool {
+		return !broker.IsFenced && j.rates[brokerName(broker.NodeID)] != nil
+	}), err
+}
+
+func (b *Balancer) removeLeftovers(ctx context.Context, env *task.Env, holder string) error {
+	if found, err := b.hasLeftovers(ctx); !found {
+		return err
 	}
 	opts := b.lockOptions()
 	opts.Value = holder
@@ -151,21 +171,31 @@ func (b *Balancer) removeLeftovers(ctx context.Context, env *task.Env, holder st
 	}
 	defer func() { _ = held.Release() }() // The lock expires by itself if it cannot be released.
 	// Removing the rate ends ctx in a broker, before the journal is up to date.
-	lockCtx, cancel := context.WithTimeout(held.Context(), cleanupTimeout)
+	lockCtx, cancel := context.WithCancel(held.Context())
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(10*b.timeouts.round, cancel) })()
+	j, err := b.readJournal(lockCtx)
+	if err != nil {
+		return err
+	}
 	e := b.newExecutor(WatchOptions{Mode: ModeOff}, env.Logger)
-	for e.finishing = true; ; {
+	for deadline := time.Now().Add(cleanupTimeout); time.Now().Before(deadline); {
+		start, delay := time.Now(), b.timeouts.round
+		e.finishing = !j.hasFactorWork()
 		r, err := e.runRound(lockCtx)
 		if err != nil {
 			return err
 		}
-		if r.report.Clean {
+		if j = r.journal; j.hasFactorWork() {
+			deadline = time.Now().Add(cleanupTimeout)
+			delay = r.delay(time.Since(start))
+		} else if r.report.Clean {
 			env.Logger.Info("removed the throttles of a stopped balancer")
 			return nil
 		}
-		if err := sleep(lockCtx, b.timeouts.round); err != nil {
+		if err := sleep(lockCtx, delay); err != nil {
 			return err
 		}
 	}
+	return context.DeadlineExceeded
 }

@@ -28,6 +28,7 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 		l, err := consoleListener(v)
 		login := consoleLogin(v, b, log)
 		return web.New(web.Options{
+			Logger: log,
 			AuthorizeRead: func(r *http.Request) error {
 				return cmp.Or(err, authorizeAnonymous(b.IsSecured(), b.BoundAddress(l.Name), r))
 			},

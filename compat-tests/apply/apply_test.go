@@ -57,20 +57,24 @@ func (c cli) run(status int, input, args string) string {
 	return stdout.String()
 }
 
-// killAt runs a command and kills it when it prints a line with the given prefix.
-func (c cli) killAt(prefix, input, args string) {
+// killAt runs a command and kills it when it prints a line with the given prefix, and then
+// await has returned.
+func (c cli) killAt(prefix, input, args string, await func()) {
 	cmd := c.command(input, args)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	require.NoError(c, err)
 	require.NoError(c, cmd.Start())
+	defer func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}()
 	found := false
 	for lines := bufio.NewScanner(out); !found && lines.Scan(); {
 		found = strings.HasPrefix(lines.Text(), prefix)
 	}
-	_ = cmd.Process.Kill()
-	_ = cmd.Wait()
 	require.True(c, found, "no line starts with %q", prefix)
+	await()
 }
 
 const state = `version: 1
@@ -117,27 +121,28 @@ func testApplyConverges(t *testing.T, address string) {
 		require.NoError(t, client.ProduceSync(t.Context(), kgo.SliceRecord(value)).FirstErr())
 	}
 	replicated := strings.Replace(state, "partitions: 1, replicationFactor: 1", "partitions: 1, replicationFactor: 2", 1)
-	c.killAt("Waiting for the reassignment", replicated, "apply -f - --throttle 1000")
-	require.Eventually(t, func() bool { return strings.Count(describeThrottles(t, adm), "\n") == 4 }, time.Minute, 50*time.Millisecond)
+	var moving kadm.ListPartitionReassignmentsResponses
+	c.killAt("Waiting for the reassignment", replicated, "apply -f - --throttle 1000", func() {
+		require.Eventually(t, func() bool {
+			moving, err = adm.ListPartitionReassignments(t.Context(), kadm.TopicsSet{"shop.orders": {0: {}}})
+			return err == nil && len(moving["shop.orders"]) == 1
+		}, time.Minute, 50*time.Millisecond)
+	})
+	// The topic has two lists, and each broker inherits two rates.
+	require.Eventually(t, func() bool { return strings.Count(describeThrottles(t, adm), "\n") == 6 }, time.Minute, 50*time.Millisecond)
 	throttles := describeThrottles(t, adm)
-	moving, err := adm.ListPartitionReassignments(t.Context(), kadm.TopicsSet{"shop.orders": {0: {}}})
-	require.NoError(t, err)
-	require.Len(t, moving["shop.orders"], 1)
 
-	// Neither a file that reverts the move nor one that needs another move may interfere with it.
-	c.run(0, replicated, "diff -f - --prune")
-	c.run(0, c.run(0, "", "export"), "diff -f -")
-	c.killAt("Waiting for the reassignment", strings.Replace(state, "partitions: 2, replicationFactor: 1", "replicationFactor: 2", 1), "apply -f - --prune --allow-data-loss")
+	// diff reports the change, and a file that reverts it may not interfere with it.
+	require.Contains(t, c.run(5, replicated, "diff -f - --prune"), "in progress, throttled to 1000 bytes/s")
+	require.Equal(t, 1, strings.Count(c.run(5, c.run(0, "", "export"), "diff -f -"), "update "))
+	c.killAt("Waiting for the reassignment", state, "apply -f - --prune --allow-data-loss", func() { time.Sleep(time.Second) })
 	require.Equal(t, throttles, describeThrottles(t, adm))
 	stillMoving, err := adm.ListPartitionReassignments(t.Context(), kadm.TopicsSet{"shop.orders": {0: {}}, "shop.other": {0: {}, 1: {}}})
 	require.NoError(t, err)
 	require.Equal(t, moving, stillMoving)
 
-	// Let the reassignment finish. The rerun removes the throttles of the killed command.
-	for _, rate := range regexp.MustCompile(`(?m)^(\d) (\S+rate)=`).FindAllStringSubmatch(throttles, -1) {
-		c.run(0, "", fmt.Sprintf("config set --broker %s %s=1000000000", rate[1], rate[2]))
-	}
-	require.Contains(t, c.run(0, replicated, "apply -f -"), "remove the replication throttle")
+	// The rerun raises the rate, and removes the throttles of the killed command.
+	require.Contains(t, c.run(0, replicated, "apply -f - --throttle 1GB"), "throttle: 1000 -> ")
 	require.Eventually(t, func() bool { return describeThrottles(t, adm) == "" }, time.Minute, 50*time.Millisecond)
 	c.run(0, replicated, "diff -f - --prune")
 

@@ -99,8 +99,8 @@ func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
 	}{
 		{"(?i)cluster.authorization", kadm.NewACLs().Clusters().Operations(kadm.OpDescribe, kadm.OpDescribeConfigs)},
 		{"Describe ACL on every topic", kadm.NewACLs().Topics("*").Operations(kadm.OpDescribe)},
-		{"needs the Alter(Configs)? ACL on the cluster", kadm.NewACLs().Clusters().Operations(kadm.OpAlter, kadm.OpAlterConfigs)},
-		{"cannot throttle the moves", kadm.NewACLs().Topics("*").Operations(kadm.OpAlterConfigs)},
+		{"ACLs: Alter, AlterConfigs on the cluster", kadm.NewACLs().Clusters().Operations(kadm.OpAlter, kadm.OpAlterConfigs)},
+		{"AlterConfigs on topic", kadm.NewACLs().Topics("*").Operations(kadm.OpAlterConfigs)},
 		{"(?i)group", kadm.NewACLs().Groups("minikafka.lock.minikafka.balance").Operations(kadm.OpRead)},
 		{"__minikafka_state", kadm.NewACLs().Topics("__minikafka_state", "__minikafka_locks").Operations(kadm.OpCreate, kadm.OpRead, kadm.OpWrite)},
 	} {

@@ -9,9 +9,10 @@ import (
 // Partitions that cannot have them are listed in Plan.Blocked.
 //
 // Existing replicas stay where possible. A new replica goes to the partition's least used rack, and
-// there to the least loaded broker. Out-of-sync replicas are removed first, then replicas that
-// share a rack. Replicas on cordoned brokers are replaced, because the controller requires it. Of
-// the policy, only the disk limit and AllowRackViolation apply.
+// there to the least loaded broker. Out-of-sync replicas are removed first, then replicas on
+// unreachable brokers, then replicas that share a rack, so an in-sync replica is always the last to
+// go. Replicas on cordoned brokers are replaced, because the controller requires it. Of the
+// policy, only the disk limit and AllowRackViolation apply.
 func ChangeReplicationFactor(s Snapshot, policy Policy, topic string, factor int) Plan {
 	c := newCluster(s, policy)
 	c.computeShares(false)

@@ -202,6 +202,7 @@ func (c *cluster) chooseRemoval(p *partition, candidates []replica) replica {
 	key := func(r replica) []float64 {
 		return []float64{
 			boolWeight(!p.willBeInSync(r.broker)), // Its broker may have failed.
+			boolWeight(r.broker.Fenced),           // A broker that has crashed stays in the ISR until its session expires.
 			float64(countInRack(candidates, r.broker.rack)),
 			boolWeight(r.broker.cordoned),
 			boolWeight(r.broker != p.replicas[0].broker),
