@@ -111,6 +111,8 @@ func (s *session) annotateError(err error) error {
 		}
 		return exitErrorf(exitUnavailable, "broker %d is unreachable at its advertised address %s: %w\n"+
 			"Check that the broker is running and that its advertised.listeners is reachable from this host", a.id, a.address, a.cause)
+	case errors.Is(err, kclient.ErrTimeout):
+		return exitErrorf(exitUnavailable, "%w\nPossible cause: %s", err, s.timeoutCause())
 	case errors.Is(err, context.DeadlineExceeded):
 		return exitErrorf(exitUnavailable, "request to %s timed out after %v: %s", s.servers, requestTimeout, s.timeoutCause())
 	}

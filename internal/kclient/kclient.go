@@ -25,8 +25,12 @@ import (
 // franz-go abandons a silent connection, so a request that any broker can serve reaches a second one.
 const DefaultTimeout = 15 * time.Second
 
-// NoTimeout makes WithTimeout bound a request only by its context.
+// NoTimeout is the timeout of a request that only its context bounds.
 const NoTimeout time.Duration = -1
+
+// ErrTimeout reports that the timeout of one request expired before the caller's context did. Send and
+// Call wrap it together with context.DeadlineExceeded.
+var ErrTimeout = errors.New("no response")
 
 // Request is a kmsg request whose response has type R.
 type Request[R kmsg.Response] interface {
@@ -42,21 +46,13 @@ type Request[R kmsg.Response] interface {
 // modify the slices that it references.
 func Send[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req Request[R]) (R, error) {
 	t := asTarget(to)
-	if t.timeout != NoTimeout {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, t.timeout)
-		defer cancel()
-	}
 	own := shallowCopy(req)
-	resp, err := Call(ctx, func(ctx context.Context) (R, error) { return own.RequestWith(ctx, t) })
-	if err == nil {
-		return resp, nil
+	resp, err := Call(ctx, t.timeout, func(ctx context.Context) (R, error) { return own.RequestWith(ctx, t) })
+	if err != nil {
+		var none R
+		return none, fmt.Errorf("%s request%s failed: %w", kmsg.NameForKey(req.Key()), t.destination, err)
 	}
-	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
-		err = fmt.Errorf("no response: %w", err)
-	}
-	var none R
-	return none, fmt.Errorf("%s request%s failed: %w", kmsg.NameForKey(req.Key()), t.destination, err)
+	return resp, nil
 }
 
 // shallowCopy returns a copy of the struct that req points to. The client stores the negotiated
@@ -68,11 +64,16 @@ func shallowCopy[T kmsg.Request](req T) T {
 	return own.Interface().(T)
 }
 
-// Call returns the result of call, or ctx's error if ctx is done first. call then continues in the
-// background, so it must not write to the caller's variables. Call is for the methods of kadm and kgo
-// that Send cannot replace: a *kgo.Client ignores the context while it negotiates API versions, which
-// takes 10 s with a frozen broker.
-func Call[T any](ctx context.Context, call func(context.Context) (T, error)) (T, error) {
+// Call returns the result of call, or an error as soon as ctx is done or timeout expires. call then
+// continues in the background, so it must not write to the caller's variables. Use it for the methods
+// of kadm and kgo that Send cannot replace: a *kgo.Client ignores the context while it negotiates API
+// versions, which takes 10 s with a frozen broker.
+func Call[T any](ctx context.Context, timeout time.Duration, call func(context.Context) (T, error)) (T, error) {
+	if timeout != NoTimeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, ErrTimeout)
+		defer cancel()
+	}
 	type result struct {
 		value T
 		err   error
@@ -82,13 +83,20 @@ func Call[T any](ctx context.Context, call func(context.Context) (T, error)) (T,
 		value, err := call(ctx)
 		done <- result{value, err}
 	}()
+	var r result
 	select {
-	case r := <-done:
-		return r.value, r.err
+	case r = <-done:
 	case <-ctx.Done():
-		var none T
-		return none, ctx.Err()
+		r.err = ctx.Err()
 	}
+	switch {
+	case !errors.Is(r.err, context.DeadlineExceeded):
+	case errors.Is(context.Cause(ctx), ErrTimeout):
+		r.err = fmt.Errorf("%w within %v: %w", ErrTimeout, timeout, r.err)
+	case ctx.Err() != nil:
+		r.err = fmt.Errorf("no response: %w", r.err)
+	}
+	return r.value, r.err
 }
 
 // target is a kmsg.Requestor with the settings that Send applies to it.

@@ -59,7 +59,8 @@ func TestSendAbandonsFrozenBroker(t *testing.T) {
 	start := time.Now()
 	_, err := Send(t.Context(), WithTimeout(client, 100*time.Millisecond), req)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.ErrorContains(t, err, "DescribeCluster request failed: no response")
+	require.ErrorContains(t, err, "DescribeCluster request failed: no response within 100ms")
+	require.ErrorIs(t, err, ErrTimeout)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(100*time.Millisecond, cancel)
@@ -218,6 +219,8 @@ func TestRetryStopsAtEachLimit(t *testing.T) {
 			return attempts, time.Since(start)
 		}
 		attempts, _ := run(Policy{}, kerr.InvalidConfig)
+		require.Equal(t, 1, attempts)
+		attempts, _ = run(Policy{RetryIf: func(err error) bool { return IsRetriable(err) }}, io.EOF)
 		require.Equal(t, 1, attempts)
 		attempts, elapsed := run(Policy{MaxAttempts: 4, MaxBackoff: 300 * time.Millisecond}, io.EOF)
 		require.Equal(t, 4, attempts)

@@ -21,6 +21,8 @@ type Policy struct {
 	Retriable []error
 	// Permanent lists the caller's own errors that a retry cannot fix. It takes precedence.
 	Permanent []error
+	// RetryIf, if not nil, replaces the classification above: only the errors that it selects are retried.
+	RetryIf func(error) bool
 	// The backoff doubles from MinBackoff to MaxBackoff. Zero means 100 ms and 1 s.
 	MinBackoff, MaxBackoff time.Duration
 	// MaxAttempts, if positive, limits the number of attempts.
@@ -33,6 +35,9 @@ type Policy struct {
 // IsPermanent reports whether a retry cannot fix err: it matches p.Permanent, the client is closed, or
 // it is a Kafka error that neither Kafka nor p.Retriable defines as retriable. It is false for nil.
 func (p Policy) IsPermanent(err error) bool {
+	if p.RetryIf != nil {
+		return err != nil && !p.RetryIf(err)
+	}
 	return isAny(err, p.Permanent) || errors.Is(err, kgo.ErrClientClosed) ||
 		IsRejection(err) && !isAny(err, p.Retriable)
 }
