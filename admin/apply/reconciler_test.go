@@ -129,7 +129,7 @@ groups: {s.g: {consumer.session.timeout.ms: 50s}}`
 func startFactorCluster(t *testing.T) *kgo.Client {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := testcluster.StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
+	cluster := testcluster.WithoutTasks().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
 		"offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0")
 	client := newClient(t, cluster.Node(1).Addr)
 	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "t")
