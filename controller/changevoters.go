@@ -185,7 +185,7 @@ func (c *Controller) maintainMembership() {
 		}
 		if round%supersededCheckRounds == 0 && c.mayBeSuperseded() {
 			peers := c.o.probePeers(ctx, nil)
-			c.fail(c.checkNotSuperseded(c.localHandshake(), peers))
+			c.fail(checkNotSuperseded(c.replica.dir, c.localHandshake(), peers))
 		}
 		c.fail(c.finishRejoin())
 		req := c.nextMembershipRequest()

@@ -18,6 +18,7 @@ import (
 	"minikafka/internal/loggers"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
+	"minikafka/protocol"
 )
 
 // Options holds the configuration and dependencies of a Controller or Observer.
@@ -80,6 +81,14 @@ func (o Options) runAsync(f func()) {
 		return
 	}
 	go f()
+}
+
+// sendRequest sends req with client, or through syncRequest in simulation.
+func (o Options) sendRequest(ctx context.Context, client *protocol.Client, req kmsg.Request) (kmsg.Response, error) {
+	if o.syncRequest != nil {
+		return o.syncRequest(client.Address, req)
+	}
+	return client.Do(ctx, req)
 }
 
 // dial opens a raw connection to another node, without a TLS or SASL handshake.

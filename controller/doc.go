@@ -17,15 +17,16 @@
 //	timeouts.go           controller.quorum.* timeouts; see also keepalive.go
 //	changevoters.go       voter changes (KIP-853); see also learners.go
 //	identity.go           protection against cloned nodes
-//	voterrecovery.go      voters with a wiped or old disk; see also startupcheck.go
+//	voterrecovery.go      voters with a wiped or old disk
 //	recoverquorum.go      recovery from the loss of a majority
 //	exitdetector.go       fast fencing of brokers whose process exited
 //	metadataloader.go     publishing of committed metadata
 //	snapshot.go           snapshot files; see also snapshotgenerator.go
 //	observer.go           metadata replication to brokers; served by observerfetch.go
 //	controllerchannel.go  requests from brokers to the active controller
-//	open.go, inspect.go   startup and validation
-//	bootstrap.go          creation of a new quorum; see also format.go
+//	open.go, inspect.go   opening and validation of the metadata log; see also format.go
+//	machine_startup.go    the decision to bootstrap, join, recover, wait or refuse
+//	startup.go            its probes and disk writes; see also handshake.go
 //	takeover.go           migration from another quorum
 //
 // Invariants:

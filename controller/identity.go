@@ -19,7 +19,7 @@ import (
 
 // A copy of a disk has the cluster ID, node ID and directory ID of the original, and its metadata
 // holds the original cluster's addresses. This file keeps such clones out of that cluster (ADR
-// 0010).
+// 0010) while it runs; quorumBootstrap.checkNotClone is the check at startup.
 
 // probeNodeID is the sender's node ID in a handshake that only queries the receiver's identity.
 const probeNodeID = -1
@@ -75,31 +75,12 @@ func (o Options) staticAddress(nodeID int32) string {
 // probeVoter reports whether a process with v's identity responds at v's address, and returns its
 // incarnation, which is empty for versions that do not send one.
 func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarnation string, live bool) {
-	if o.syncRequest != nil {
-		return "", false // The simulator has no connections.
-	}
 	client := protocol.Client{
 		ID: fmt.Sprintf("controller-%d", o.NodeID), Address: voterAddress(v), Dial: o.dialController(), Timeout: o.requestTimeout(),
 	}
 	defer client.Close()
-	resp, err := exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
-	sameNode := resp.Node.VoterID == v.VoterID && resp.Node.VoterDirectoryID == v.VoterDirectoryID
-	return resp.Incarnation, err == nil && resp.ClusterID == o.ClusterID && sameNode
-}
-
-// checkNotClone returns an error if this dynamic voter has a new address while another process with
-// its identity still responds at the address in the metadata log.
-func (c *Controller) checkNotClone(ctx context.Context, self peerHandshake) error {
-	previous := self.Voters.byRaftID(raftID(c.o.NodeID, c.o.DirectoryID))
-	if config.HasStaticVoters(c.o.Config) || previous == nil || voterAddress(previous) == voterAddress(&self.Node) {
-		return nil
-	}
-	if _, live := probeVoter(ctx, c.o, previous); !live {
-		return nil
-	}
-	return fmt.Errorf("controller %d with directory ID %s is already running at %s, so %s is a copy of its disk: stop the original "+
-		"first, or list all cloned controllers in controller.quorum.voters to run them as a separate cluster",
-		c.o.NodeID, c.o.DirectoryID, voterAddress(previous), c.o.Dir)
+	resp, err := o.exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
+	return resp.Incarnation, err == nil && resp.isFrom(o.ClusterID, v)
 }
 
 // duplicateCheckInterval is the interval at which a static voter that has not finished starting

@@ -176,12 +176,12 @@ func (r *replica) maybeDiscoverLeader() {
 		addresses = append(addresses, voterAddress(&(*r.knownPeers.Load())[i]))
 	}
 	self := r.localHandshake()
-	go func() {
+	r.o.runAsync(func() {
 		r.discoverPeers(self, addresses)
 		for r.peers.ctx.Err() == nil && !r.enqueue(func() error { discovery.inProgress = false; return nil }) {
 			time.Sleep(time.Millisecond)
 		}
-	}()
+	})
 }
 
 // maxDiscoveryAddresses limits the addresses contacted in one discovery round.
@@ -200,7 +200,7 @@ func (r *replica) discoverPeers(self peerHandshake, addresses []string) {
 		visited[address] = true
 		client := protocol.Client{ID: fmt.Sprintf("controller-%d", r.o.NodeID), Address: address, Dial: r.o.dialController()}
 		ctx, cancel := context.WithTimeout(r.peers.ctx, r.o.requestTimeout())
-		other, err := exchangeHandshake(ctx, &client, self)
+		other, err := r.o.exchangeHandshake(ctx, &client, self)
 		cancel()
 		client.Close()
 		if err != nil || other.ClusterID != self.ClusterID || self.isSeparateQuorum(other) {

@@ -86,13 +86,7 @@ func fetchSnapshotChunk(ctx context.Context, client *protocol.Client, o Options,
 	p.CurrentLeaderEpoch, p.Position, p.ReplicaDirectoryID = epoch, position, o.DirectoryID
 	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = id.EndOffset, id.Epoch
 	req.Topics = []kmsg.FetchSnapshotRequestTopic{{Topic: metadataTopicName, Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p}}}
-	do := client.Do
-	if o.syncRequest != nil {
-		do = func(_ context.Context, req kmsg.Request) (kmsg.Response, error) {
-			return o.syncRequest(client.Address, req)
-		}
-	}
-	rawResp, err := do(ctx, req)
+	rawResp, err := o.sendRequest(ctx, client, req)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -357,13 +358,24 @@ func TestInitialVoterWithEmptyLogVotesOnlyInNewCluster(t *testing.T) {
 		votes        bool
 	}{"empty": {0, 0, true}, "leaders that committed nothing": {2, 2, true}, "metadata": {3, 2, false}} {
 		o := testOptions(t, newDataDir(t))
-		o.InitialVoters = voterSet{newVoter(o.NodeID, o.DirectoryID, nil), newVoter(2, metadata.UUID{8}, nil), newVoter(3, metadata.UUID{9}, nil)}
+		peers := map[string]metadata.KRaftVoter{
+			"prod2:1": newVoter(2, metadata.UUID{8}, siteEndpoints("prod", 2)),
+			"prod3:1": newVoter(3, metadata.UUID{9}, siteEndpoints("prod", 3)),
+		}
+		o.InitialVoters = voterSet{newVoter(o.NodeID, o.DirectoryID, nil), peers["prod2:1"], peers["prod3:1"]}
 		inspection, err := Inspect(o)
 		require.NoError(t, err)
 		require.NoError(t, inspection.Format(o))
 		o.InitialVoters = nil // Only `storage format` receives the initial voters.
-		s, err := JoinSimDriver(o, rand.New(rand.NewPCG(1, 1)), nil, nil)
+		// Both peers run an older version, whose handshake does not show its log.
+		s, err := JoinSimDriver(o, rand.New(rand.NewPCG(1, 1)), func(address string, req kmsg.Request) (kmsg.Response, error) {
+			other := peerHandshake{ClusterID: o.ClusterID, Node: peers[address]}
+			return respondToHandshake(t, other, req.(*kmsg.EnvelopeRequest)), nil
+		})
 		require.NoError(t, err)
+		started, err := s.Start()
+		require.NoError(t, err)
+		require.True(t, started)
 		candidate := raftID(2, metadata.UUID{8})
 		require.NoError(t, s.replica.stepMessages([]*raftpb.Message{{
 			Type: raftpb.MsgVote.Enum(), From: &candidate, To: &s.replica.quorum.id, Term: new(uint64(5)), Index: &c.index, LogTerm: &c.epoch,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -19,6 +20,7 @@ import (
 // can run a whole cluster deterministically from one seed.
 type SimDriver struct {
 	*Controller
+	startup     *quorumStartup // non-nil until a multi-voter controller has started raft
 	pending     []pendingRequest
 	activeEpoch *activeEpoch // non-nil while this node leads a multi-voter quorum
 }
@@ -46,43 +48,39 @@ func OpenSimDriver(o Options, rng *rand.Rand) (*SimDriver, error) {
 	return s, s.Flush()
 }
 
-// JoinSimDriver opens one of the controllers in controller.quorum.voters for simulation. directory
-// returns each voter's directory ID, and syncRequest performs FetchSnapshot requests.
+// JoinSimDriver opens a controller of a multi-voter quorum for simulation. Call Start next.
+// syncRequest performs FetchSnapshot requests and the Envelope requests that carry handshakes.
 func JoinSimDriver(
-	o Options, rng *rand.Rand, directory func(node int32) metadata.UUID, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
+	o Options, rng *rand.Rand, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
 ) (*SimDriver, error) {
 	o.syncRequest = syncRequest
 	c, inspection, err := prepareController(context.Background(), o)
 	if err != nil {
 		return nil, err
 	}
+	// Startup would recover from a stale quorum-state file. No simulated fault separates that file
+	// from its log, so here it shows that the controller wrote them in the wrong order.
+	if err := inspection.checkQuorumState(c.o); err != nil {
+		return nil, err
+	}
 	c.multiVoter, c.loader.synchronous = true, true
-	members := voterSet(inspection.image.Voters)
-	if members == nil {
-		members = slices.Clone(c.staticVoters)
-		for i := range members {
-			members[i].VoterDirectoryID = directory(members[i].VoterID)
-		}
-		err = inspection.writeInitialVoters(c.o, members)
-		inspection.state.version, inspection.state.voters = 1, nil
-	} else {
-		err = inspection.checkQuorumState(c.o)
-	}
-	if err != nil {
-		return nil, err
-	}
-	self := newVoter(o.NodeID, o.DirectoryID, o.Endpoints)
-	if v := c.staticVoters.byNodeID(o.NodeID); v != nil {
-		self.Endpoints = v.Endpoints
-	}
-	c.handshake.set(peerHandshake{ClusterID: o.ClusterID, Node: self, Voters: members})
-	if _, err := c.initRaftMember(inspection, members); err != nil {
-		return nil, err
-	}
-	c.replica.discovery.inProgress = true // Disable discovery, because all peers are known.
-	s := &SimDriver{Controller: c}
+	s := &SimDriver{Controller: c, startup: c.newQuorumStartup(inspection, "")}
 	s.seedStateMachine(rng)
-	return s, s.Advance()
+	return s, nil
+}
+
+// Start runs the startup sequence of [Open] until raft has started. It returns false if the
+// controller must wait for a peer; call it again later. Until it returns true, the driver supports
+// only HandlePeerMessage, and only after it has called Options.Serve.
+func (s *SimDriver) Start() (started bool, err error) {
+	if done, err := s.startup.advance(context.Background()); !done {
+		return false, err
+	}
+	if _, err := s.initRaftMember(s.startup.inspection, s.startup.action.voters); err != nil {
+		return false, err
+	}
+	s.startup = nil
+	return true, s.Advance()
 }
 
 func (s *SimDriver) seedStateMachine(rng *rand.Rand) {
@@ -96,7 +94,7 @@ func (s *SimDriver) seedStateMachine(rng *rand.Rand) {
 }
 
 // MembershipRequest returns the RemoveRaftVoter or AddRaftVoter request with which a controller
-// regains its vote after a disk replacement, or nil. Submit it to the active controller.
+// regains its vote after a disk replacement, or nil. Pass it to the leader's ChangeVoters.
 func (s *SimDriver) MembershipRequest() (kmsg.Request, error) {
 	if err := s.finishRejoin(); err != nil {
 		return nil, err
@@ -104,19 +102,20 @@ func (s *SimDriver) MembershipRequest() (kmsg.Request, error) {
 	return s.nextMembershipRequest(), nil
 }
 
-// Handshake exchanges handshakes with another controller, in place of discovery. A controller with
-// a new directory ID needs that to become a learner.
-func (s *SimDriver) Handshake(other *SimDriver) error {
-	return errors.Join(s.replica.registerPeer(other.localHandshake().Node), other.replica.registerPeer(s.localHandshake().Node))
-}
-
-// CompareLog performs the startup check of a controller whose log may have been wiped, against
-// another running controller. Call it before the first Tick or Deliver.
-func (s *SimDriver) CompareLog(other *SimDriver) error {
-	if s.replica.log.LogEndOffset() > 0 {
+// ChangeVoters processes a request from MembershipRequest and discards the response. It drops the
+// request unless this controller is active and idle, because a voter change blocks until all earlier
+// batches are committed. It omits the reachability checks of [Controller.HandleLocally].
+func (s *SimDriver) ChangeVoters(req kmsg.Request) error {
+	if s.active == nil || s.active.pending.events > 0 || len(s.active.proposalPermit) == 0 {
 		return nil
 	}
-	return s.recoverIfVoter(other.localHandshake())
+	s.Submit(req, func(kmsg.Response) {})
+	if len(s.replica.proposals) > 0 {
+		if err := s.replica.propose(<-s.replica.proposals); err != nil {
+			return err
+		}
+	}
+	return s.Advance()
 }
 
 // Tick advances the raft clock of a multi-voter controller. Call it once per TickInterval.
@@ -136,7 +135,9 @@ func (s *SimDriver) DrainMessages() (all []PeerMessage) {
 	if s.replica.raftMember == nil {
 		return nil
 	}
-	for _, to := range s.replica.peers.byID {
+	// A replaced voter and its successor share an address, so order them by raft ID.
+	for _, id := range slices.Sorted(maps.Keys(s.replica.peers.byID)) {
+		to := s.replica.peers.byID[id]
 		select {
 		case <-to.wakeup:
 		default:
@@ -146,7 +147,7 @@ func (s *SimDriver) DrainMessages() (all []PeerMessage) {
 			all = append(all, PeerMessage{To: to.client.Address, Content: content})
 		}
 	}
-	slices.SortFunc(all, func(a, b PeerMessage) int { return cmp.Compare(a.To, b.To) })
+	slices.SortStableFunc(all, func(a, b PeerMessage) int { return cmp.Compare(a.To, b.To) })
 	return all
 }
 

@@ -51,11 +51,13 @@ func IsPeerMessage(request []byte) bool {
 }
 
 // sendPeerMessage sends a message to another controller and returns the response payload.
-func sendPeerMessage(ctx context.Context, client *protocol.Client, kind byte, content []byte) ([]byte, error) {
+func (o Options) sendPeerMessage(
+	ctx context.Context, client *protocol.Client, kind byte, content []byte,
+) ([]byte, error) {
 	envelope := kmsg.NewPtrEnvelopeRequest()
 	envelope.RequestData = append(append(binary.BigEndian.AppendUint16(make([]byte, 0, peerHeaderSize+len(content)), peerAPIKey), kind), content...)
 	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal("User:ANONYMOUS", false), []byte{127, 0, 0, 1}
-	rawResp, err := client.Do(ctx, envelope)
+	rawResp, err := o.sendRequest(ctx, client, envelope)
 	if err != nil {
 		return nil, err
 	}
@@ -67,12 +69,14 @@ func sendPeerMessage(ctx context.Context, client *protocol.Client, kind byte, co
 }
 
 // exchangeHandshake sends this node's handshake and returns the peer's.
-func exchangeHandshake(ctx context.Context, client *protocol.Client, self peerHandshake) (other peerHandshake, err error) {
+func (o Options) exchangeHandshake(
+	ctx context.Context, client *protocol.Client, self peerHandshake,
+) (other peerHandshake, err error) {
 	content, err := json.Marshal(self)
 	if err != nil {
 		return other, fmt.Errorf("encoding the controller handshake: %w", err)
 	}
-	resp, err := sendPeerMessage(ctx, client, peerMsgHandshake, content)
+	resp, err := o.sendPeerMessage(ctx, client, peerMsgHandshake, content)
 	if err != nil {
 		return other, err
 	}
@@ -212,7 +216,7 @@ func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 		if err == nil {
 			var resp []byte
 			start := time.Now()
-			resp, err = sendPeerMessage(ctx, &to.client, peerMsgRaft, content)
+			resp, err = p.o.sendPeerMessage(ctx, &to.client, peerMsgRaft, content)
 			if to.unreachable.Store(err != nil || len(resp) > 0); !to.unreachable.Load() {
 				to.lastAcked.Store(&start)
 			}

@@ -66,13 +66,12 @@ func (m *markerFile) store(value bool) (err error) {
 	return nil
 }
 
-// startRecovery suspends this node's vote until it has caught up with a leader of voters. One of
-// two voters needs no recovery: the other has every committed entry and took part in every
-// election.
-func (r *replica) startRecovery(voters voterSet, reason string) error {
-	if r.recovering.isSet() || len(voters) == 2 {
-		return nil
-	}
+// needsRecovery reports whether a member of v that has lost state must suspend its vote. One of two
+// voters need not: the other has every committed entry and took part in every election.
+func (v voterSet) needsRecovery() bool { return len(v) != 2 }
+
+// suspendVote starts recovery, which lasts until this node has caught up with a leader.
+func (r *replica) suspendVote(reason string) error {
 	r.o.Logger.Info("not voting until the metadata log has caught up with the active controller", "reason", reason)
 	if r.raftMember != nil {
 		r.readIndex = 0 // This node's own acknowledgment may have confirmed it.
@@ -93,10 +92,10 @@ func (r *replica) detectRollback(m *raftpb.Message) error {
 	if lost || q.store.lastTerm() != m.GetTerm() {
 		m.Commit = nil // The local log may end in entries that the leader has since replaced.
 	}
-	if !lost || q.members.byRaftID(q.id) == nil {
+	if !lost || q.members.byRaftID(q.id) == nil || r.recovering.isSet() || !q.members.needsRecovery() {
 		return nil
 	}
-	return r.startRecovery(q.members, "the disk was wiped or restored from an old copy")
+	return r.suspendVote("the disk was wiped or restored from an old copy")
 }
 
 // admitDuringRecovery reports whether a recovering voter may process m. It removes the fields of m

@@ -84,7 +84,7 @@ func (b *brokerNode) start() {
 	b.observer, err = controller.OpenObserverSimDriver(controller.Options{
 		FS: b.disk, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Dir: store.MetadataDir(), NodeID: b.id, ClusterID: clusterID,
 		DirectoryID: metadata.UUID(store.MetadataDirID()), Config: b.config,
-	}, b.scenario.controllerAddresses(), b.scenario.snapshotFetcher(b.id))
+	}, b.scenario.controllerAddresses(), b.scenario.syncRequester(b.id))
 	if err != nil {
 		b.scenario.failf("broker %d failed to open its metadata log: %v", b.id, err)
 		return

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -29,7 +31,16 @@ type controllerNode struct {
 	*host
 	scenario *scenario
 	config   *config.Values
-	process  *process // process is nil while the controller is down.
+	process  *process // process is nil while the controller is down or starting.
+	// starting is the process that has not started raft yet, or nil.
+	starting *process
+	// serving is true while the controller responds to handshakes.
+	serving bool
+
+	directoryID metadata.UUID
+	// initialVoters and standalone correspond to the flags with which an empty disk is formatted.
+	initialVoters []metadata.KRaftVoter
+	standalone    bool
 
 	driver         *controller.SimDriver
 	flushing       bool
@@ -58,8 +69,12 @@ func hostName(id int32) string { return fmt.Sprintf("node%d", id) }
 
 func controllerAddress(id int32) string { return net.JoinHostPort(hostName(id), "9093") }
 
-// controllerDirectoryID returns the metadata directory ID of a controller.
+// controllerDirectoryID returns the metadata directory ID of a controller's first disk.
 func controllerDirectoryID(id int32) metadata.UUID { return metadata.UUID{byte(id)} }
+
+func controllerEndpoints(host string) []metadata.Endpoint {
+	return []metadata.Endpoint{{Name: quorumListener, Host: host, Port: 9093}}
+}
 
 func (c *controllerNode) currentProcess() *process { return c.process }
 
@@ -67,14 +82,11 @@ func (c *controllerNode) start() {
 	p := &process{scheduler: c.scenario.scheduler, host: c.host}
 	p.afterEvent = c.runPendingWork
 	c.clock.process, c.flushing, c.delayedFetches, c.nextWakeup, c.verifiedOffset, c.writesUntilCrash, c.crashedDisk = p, false, nil, 0, 0, 0, nil
-	o := controller.Options{
-		FS: vfs.Faulty(c.disk, c.injectPowerFailure), Clock: c.clock, Logger: slog.New(slog.DiscardHandler), Dir: "/data", NodeID: c.id, ClusterID: clusterID,
-		DirectoryID: controllerDirectoryID(c.id), LogDirectoryIDs: []metadata.UUID{controllerDirectoryID(c.id)}, Config: c.config,
-		Endpoints: []metadata.Endpoint{{Name: quorumListener, Host: hostName(c.id), Port: 9093}},
-	}
+	o := c.options(vfs.Faulty(c.disk, c.injectPowerFailure), hostName(c.id))
+	o.Serve = func(*controller.Controller) { c.serving = true }
 	var err error
 	if c.scenario.isMultiVoter() {
-		c.driver, err = controller.JoinSimDriver(o, c.scenario.random, controllerDirectoryID, c.scenario.snapshotFetcher(c.id))
+		c.driver, err = controller.JoinSimDriver(o, c.scenario.random, c.scenario.syncRequester(c.id))
 	} else {
 		c.driver, err = controller.OpenSimDriver(o, c.scenario.random)
 	}
@@ -82,15 +94,38 @@ func (c *controllerNode) start() {
 		c.scenario.failf("controller %d failed to start: %v", c.id, err)
 		return
 	}
-	for _, other := range c.scenario.controllers {
-		if other != c && other.process != nil && c.scenario.now > 0 && err == nil {
-			err = c.driver.CompareLog(other.driver)
-		}
+	c.starting = p
+	c.continueStartup()
+}
+
+// options returns the options with which this controller runs on the given disk and host.
+func (c *controllerNode) options(disk vfs.FS, host string) controller.Options {
+	return controller.Options{
+		FS: disk, Clock: c.clock, Logger: slog.New(slog.DiscardHandler), Dir: "/data", Config: c.config,
+		NodeID: c.id, ClusterID: clusterID, DirectoryID: c.directoryID, LogDirectoryIDs: []metadata.UUID{c.directoryID},
+		Endpoints: controllerEndpoints(host), InitialVoters: c.initialVoters, Standalone: c.standalone,
 	}
-	if err != nil {
-		c.scenario.failf("controller %d failed to compare its log with its peers': %v", c.id, err)
+}
+
+// continueStartup runs the startup checks of a starting controller, and repeats them while the
+// controller waits for a peer.
+func (c *controllerNode) continueStartup() {
+	p := c.starting
+	if p == nil {
 		return
 	}
+	if c.scenario.isMultiVoter() {
+		started, err := c.driver.Start()
+		if err != nil {
+			c.scenario.failf("controller %d failed to start: %v", c.id, err)
+			return
+		}
+		if !started {
+			c.scenario.after(controller.TickInterval, c.continueStartup)
+			return
+		}
+	}
+	c.starting = nil
 	c.process = p
 	c.status = controller.QuorumStatus{}
 	c.scenario.tracef("controller %d started at metadata offset %d", c.id, c.driver.Image().Offset)
@@ -108,6 +143,17 @@ func (c *controllerNode) tick() {
 	}
 	if c.process != nil {
 		c.process.schedule(time.Duration(float64(controller.TickInterval)/c.clock.rate), c.tick)
+		c.maintainMembership()
+	}
+}
+
+// maintainMembership asks the leader for the next voter change that this controller needs. A lost or
+// rejected request is repeated on the next tick.
+func (c *controllerNode) maintainMembership() {
+	req, err := c.driver.MembershipRequest()
+	c.handleStepError(err)
+	if req != nil && c.process != nil && c.status.Leader >= firstControllerID {
+		c.scenario.sendRequest(c.process, c.status.Leader, req, controllerRequestTimeout, func(any, error) {})
 	}
 }
 
@@ -145,8 +191,10 @@ func (c *controllerNode) injectPowerFailure(op vfs.Op, name string, _ int) error
 // kill terminates the process. unsynced selects which unflushed writes survive; acknowledged writes
 // must survive in any case.
 func (c *controllerNode) kill(unsynced vfs.Unsynced) {
-	c.process.exited = true
+	cmp.Or(c.process, c.starting).exited = true
 	c.process = nil
+	c.starting = nil
+	c.serving = false
 	c.crash(c.scenario.scheduler, unsynced)
 }
 
@@ -160,6 +208,8 @@ func (c *controllerNode) serve(request any, reply func(any)) {
 	case *kmsg.FetchRequest:
 		clone := *r
 		c.handleFetch(&delayedFetch{request: &clone, reply: reply})
+	case *kmsg.AddRaftVoterRequest, *kmsg.RemoveRaftVoterRequest, *kmsg.UpdateRaftVoterRequest:
+		c.handleStepError(c.driver.ChangeVoters(r.(kmsg.Request)))
 	case kmsg.Request:
 		c.driver.Submit(r, func(resp kmsg.Response) { reply(resp) })
 	}
@@ -287,14 +337,22 @@ func (s *scenario) sendPeerMessage(from *controllerNode, msg controller.PeerMess
 
 var errNoActiveController = errors.New("no active controller")
 
-// snapshotFetcher returns a function that serves FetchSnapshot requests synchronously: each
-// succeeds or fails without taking virtual time.
-func (s *scenario) snapshotFetcher(from int32) func(address string, req kmsg.Request) (kmsg.Response, error) {
+// syncRequester returns a function that serves handshakes and FetchSnapshot requests synchronously:
+// each succeeds or fails without taking virtual time. Handshakes with a reachable controller are never
+// lost, because the startup checks that probe only once promise nothing in that case.
+func (s *scenario) syncRequester(from int32) func(address string, req kmsg.Request) (kmsg.Response, error) {
 	return func(address string, req kmsg.Request) (kmsg.Response, error) {
 		to := s.controllerAt(address)
 		_, requestBlocked := s.blocked[link{from, to.id}]
 		_, responseBlocked := s.blocked[link{to.id, from}]
-		if requestBlocked || responseBlocked || to.process == nil || to.process.paused || s.linkRNG(link{from, to.id}).chancePerMille(20) {
+		if requestBlocked || responseBlocked || to.process != nil && to.process.paused {
+			return nil, errConnRefused
+		}
+		if envelope, ok := req.(*kmsg.EnvelopeRequest); ok && to.serving {
+			data, err := to.driver.HandlePeerMessage(context.Background(), envelope.RequestData)
+			return &kmsg.EnvelopeResponse{ResponseData: data}, err
+		}
+		if to.process == nil || s.linkRNG(link{from, to.id}).chancePerMille(20) {
 			return nil, errConnRefused
 		}
 		return to.driver.FetchSnapshot(req.(*kmsg.FetchSnapshotRequest), quorumListener), nil
@@ -325,16 +383,22 @@ func (s *scenario) notifyVoterExit(exited *controllerNode) {
 	}
 }
 
-// quorumConfig returns the configuration of one controller in a static quorum of count voters.
-func quorumConfig(id int32, count int) *config.Values {
+// quorumConfig returns the configuration of one controller in a quorum of count voters.
+func quorumConfig(id int32, count int, dynamic bool) *config.Values {
 	p := config.DevDefaults("/data")
-	var voters []string
+	var voters, servers []string
 	for i := range int32(count) {
 		voters = append(voters, fmt.Sprintf("%d@%s", firstControllerID+i, controllerAddress(firstControllerID+i)))
+		servers = append(servers, controllerAddress(firstControllerID+i))
 	}
 	p["node.id"], p["process.roles"], p["min.insync.replicas"] = fmt.Sprint(id), "controller", "2"
 	p["listeners"], p["controller.listener.names"] = quorumListener+"://"+controllerAddress(id), quorumListener
-	p["controller.quorum.voters"] = strings.Join(voters, ",")
+	if dynamic {
+		delete(p, "controller.quorum.voters")
+		p["controller.quorum.bootstrap.servers"] = strings.Join(servers, ",")
+	} else {
+		p["controller.quorum.voters"] = strings.Join(voters, ",")
+	}
 	p["metadata.log.max.record.bytes.between.snapshots"] = "500"
 	return config.New(p)
 }

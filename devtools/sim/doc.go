@@ -15,6 +15,7 @@
 //	coordinatorcheck.go   coordinator invariants
 //	faults.go             fault injection
 //	operationalfaults.go  availability phase: slow, wiped, rolled-back and corrupt disks, duplicate IDs, DNS
+//	startupfaults.go      controller startup phase: a cloned disk, a wiped majority, a new directory ID
 //	healthcheck.go        invariants of the health model
 //	mirror.go             two clusters that mirror each other, and the link between them
 //	mirroroperator.go     state changes of mirror topics: resync, failover, promotion and failback

@@ -78,6 +78,10 @@ type scenario struct {
 	deletedAt      map[string]time.Duration // time of the last delete request, by topic
 	lastProducerID int64                    // highest allocated producer ID
 
+	// dynamicQuorum is true if the controllers have bootstrap servers and initial controllers instead
+	// of controller.quorum.voters.
+	dynamicQuorum bool
+
 	site *site // site is nil unless the cluster is part of a two-site scenario.
 
 	// recovering is the broker that lost data in a power failure and has not rejoined all ISRs, or
@@ -137,6 +141,7 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	s.healFaults()
 	s.awaitRecovery()
 	s.runAvailabilityPhase()
+	s.runControllerStartupPhase()
 	return Result{
 		VirtualTime: s.now, Steps: s.steps, Faults: s.faults, Acknowledged: s.acknowledged, CoordinatorResponses: s.checker.coordinatorResponses, ShardLoads: s.checker.shardLoads,
 		ControllerElections: len(s.checker.activeControllers), Digest: s.digest, Trace: s.recentTrace(),
@@ -147,6 +152,9 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 func (s *scenario) startCluster() {
 	for _, c := range s.controllers {
 		c.start()
+	}
+	for _, c := range s.controllers {
+		c.continueStartup() // Every controller now responds to handshakes.
 	}
 	for id := range int32(brokerCount) {
 		s.brokers[id+1].start()
@@ -172,12 +180,21 @@ func newScenarioOn(w *scheduler, seed uint64) *scenario {
 	if seed >= minFiveVoterSeed && seed%4 == 3 {
 		count = 5
 	}
+	s.dynamicQuorum = count > 1 && seed%3 == 0
+	var initialVoters []metadata.KRaftVoter
 	for id := firstControllerID; id < firstControllerID+int32(count); id++ {
 		c := &controllerNode{host: newHost(w, id), scenario: s, config: nodeConfig(id, 0)}
+		c.directoryID = controllerDirectoryID(id)
 		if count > 1 {
-			c.config = quorumConfig(id, count)
+			c.config = quorumConfig(id, count, s.dynamicQuorum)
 		}
 		s.controllers, s.nodes[id] = append(s.controllers, c), c
+		initialVoters = append(initialVoters, metadata.NewVoter(id, c.directoryID, controllerEndpoints(hostName(id))))
+	}
+	if s.dynamicQuorum {
+		for _, c := range s.controllers {
+			c.initialVoters = initialVoters
+		}
 	}
 	maxLagMs := []int{1000, 5000, 30_000}[w.random.IntN(3)]
 	for id := int32(1); id <= brokerCount; id++ {

@@ -270,6 +270,35 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		multiVoter: true,
 	},
 
+	// Controller startup.
+	{
+		name:       "startup-clone",
+		defect:     "a copy of a running voter's disk starts at another address",
+		likelySeed: 3,
+		pkg:        "controller",
+		old:        "if other.isFrom(f.self.ClusterID, node) {",
+		new:        "if other.isFrom(f.self.ClusterID, node) && !mutantEnabled {",
+		multiVoter: true,
+	},
+	{
+		name:       "startup-sole-voter",
+		defect:     "a wiped voter that is formatted as standalone elects itself without asking its peers",
+		likelySeed: 3,
+		pkg:        "controller",
+		old:        "if !f.soleVoter || f.recovering {",
+		new:        "if !f.soleVoter || f.recovering || mutantEnabled {",
+		multiVoter: true,
+	},
+	{
+		name:       "startup-wiped-majority",
+		defect:     "a majority of initial voters with empty logs starts a new cluster",
+		likelySeed: 3,
+		pkg:        "controller",
+		old:        "if len(f.unverified) > 0 {",
+		new:        "if len(f.unverified) > 0 && (!mutantEnabled || len(f.unverified) > len(f.self.Voters)/2) {",
+		multiVoter: true,
+	},
+
 	// Coordinators.
 	{
 		name:   "coordinator-early-reply",

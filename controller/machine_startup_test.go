@@ -46,7 +46,7 @@ func (s modelHandshake) toHandshake(id int) peerHandshake {
 // other nodes.
 type transitionCache [3]map[modelNode]modelNode
 
-// deliver delivers a handshake response to a node, as bootstrapQuorum does.
+// deliver delivers a handshake response to a node, as quorumStartup does.
 func (d transitionCache) deliver(w bootstrapModel, to, from int) bootstrapModel {
 	n := &w.nodes[to]
 	n.received[from], n.inflight[from] = n.inflight[from], modelHandshake{}
@@ -62,17 +62,33 @@ func (d transitionCache) deliver(w bootstrapModel, to, from int) bootstrapModel 
 }
 
 func (n modelNode) resolveVoters(id int) modelNode {
-	f := newQuorumBootstrap(n.toHandshake(id), []int32{0, 1, 2})
+	f := newQuorumBootstrap(startupState{self: n.toHandshake(id), staticVoters: []int32{0, 1, 2}})
+	var responses []peerHandshake
 	for other, s := range n.received {
-		if s.disk != 0 && f.handleHandshake(s.toHandshake(other)) != nil {
-			n.failed = true
-			return n
+		if s.disk != 0 {
+			responses = append(responses, s.toHandshake(other))
 		}
 	}
-	for _, v := range f.resolveVoters() {
+	action := decideWithResponses(f, responses)
+	n.failed = action.kind == startupRefuse
+	for _, v := range action.voters {
 		n.voters[v.VoterID] = v.VoterDirectoryID[0]
 	}
 	return n
+}
+
+// decideWithResponses gives every probe the same responses, and returns the first action that waits
+// or ends startup.
+func decideWithResponses(f *quorumBootstrap, responses []peerHandshake) startupAction {
+	action := f.decide(nil)
+	for action.kind == startupProbe || action.kind == startupServe {
+		if action.kind == startupProbe {
+			action = f.decide(responses)
+		} else {
+			action = f.decide(nil)
+		}
+	}
+	return action
 }
 
 // successors returns all states reachable from w in one step.
@@ -173,4 +189,29 @@ func TestHandshakeDetectsReformattedVoter(t *testing.T) {
 	require.True(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{second}}), "peer has removed the old directory from its voter set")
 	require.False(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{current, second}}), "peer is a removed voter")
 	require.False(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{newVoter(9, metadata.UUID{9}, nil)}}), "peer is a learner that is catching up")
+}
+
+// An initial voter remembers the peers that have reported an empty log, so they need not all be
+// running at the same time.
+func TestNewClusterCheckSpansSeveralRounds(t *testing.T) {
+	const all = "1a 2b 3c"
+	for lastEpoch, want := range []startupActionKind{startupBootstrap, startupRecover} {
+		f := newQuorumBootstrap(startupState{self: startupPeer{node: "1a", voters: all}.handshake("c")})
+		action := decideWithResponses(f, []peerHandshake{startupPeer{node: "2b", voters: all}.handshake("c")})
+		require.Equal(t, startupWait, action.kind)
+		require.Equal(t, []int32{3}, action.missing)
+		require.Equal(t, startupWait, f.decide(nil).kind)
+		last := startupPeer{node: "3c", voters: all, epoch: int32(lastEpoch)}
+		require.Equal(t, want, f.decide([]peerHandshake{last.handshake("c")}).kind)
+	}
+}
+
+func TestReformattedSoleVoterStoresQuorumBeforeServing(t *testing.T) {
+	f := newQuorumBootstrap(startupState{self: startupPeer{node: "1x", voters: "1x"}.handshake("c"), soleVoter: true})
+	require.Equal(t, probeConfigured, f.decide(nil).probe)
+	action := f.decide([]peerHandshake{startupPeer{node: "2b", voters: "1a 2b 3c", epoch: 3}.handshake("c")})
+	require.Equal(t, startupAction{
+		kind: startupServe, voters: parseVoters("1a 2b 3c"), startupWrites: startupWrites{storeVoters: true},
+	}, action)
+	require.Equal(t, startupAction{kind: startupJoin, voters: parseVoters("1a 2b 3c")}, f.decide(nil))
 }

@@ -1,0 +1,163 @@
+package controller
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// handshakeState holds the handshake that this node sends to its peers, during and after bootstrap.
+type handshakeState struct {
+	mu          sync.Mutex
+	self        peerHandshake
+	lastWarning time.Time // time of the last warning about a misconfigured controller
+}
+
+// handshakeWarnInterval is the minimum time between warnings about misconfigured controllers, which
+// retry their handshake twice a second.
+const handshakeWarnInterval = time.Minute
+
+func (f *handshakeState) allowWarning(now time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now.Sub(f.lastWarning) < handshakeWarnInterval {
+		return false
+	}
+	f.lastWarning = now
+	return true
+}
+
+func (f *handshakeState) set(self peerHandshake) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.self = self
+}
+
+func (f *handshakeState) get() peerHandshake {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.self
+}
+
+// localHandshake returns this node's handshake with the latest voter set in its log.
+func (c *Controller) localHandshake() peerHandshake {
+	self := c.handshake.get()
+	if members := c.replica.members.Load(); members != nil && len(*members) > 0 {
+		self.Voters = *members
+	}
+	return c.replica.withLogPosition(self)
+}
+
+// withLogPosition returns self with the current end of the log and leader state.
+func (r *replica) withLogPosition(self peerHandshake) peerHandshake {
+	if self.EndOffset = r.log.LogEndOffset(); self.EndOffset > 0 {
+		self.LastEpoch = max(r.log.LatestEpoch(), r.snapshots.latest.Load().Epoch)
+	}
+	// A recovering voter runs no election timer, so it never forgets a leader.
+	self.HasLeader = r.leader.Load().id >= 0 && !r.recovering.isSet()
+	return self
+}
+
+// maxHandshakeBytes limits the size of a handshake. It is enough for 100 voters.
+const maxHandshakeBytes = 64 << 10
+
+// handleHandshake processes a peer's handshake and returns this node's encoded handshake.
+func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
+	if len(content) > maxHandshakeBytes {
+		return nil, fmt.Errorf("%w: handshake of %d bytes exceeds the limit of %d", kerr.InvalidRequest, len(content), maxHandshakeBytes)
+	}
+	var other peerHandshake
+	if err := json.Unmarshal(content, &other); err != nil {
+		return nil, fmt.Errorf("decoding the controller handshake: %w", err)
+	}
+	self := c.localHandshake()
+	switch r := c.replica; {
+	case other.Node.VoterID == probeNodeID:
+	case other.ClusterID == self.ClusterID && self.isSeparateQuorum(other):
+		if c.handshake.allowWarning(c.o.Clock.Now()) {
+			c.o.Logger.Error("ignoring a separate quorum with the same cluster ID. If a standalone voter lost its disk, restart it with an empty directory and "+
+				"without --standalone; if it has the correct metadata, restart the other controllers with empty directories", "voters", self.Voters.replicaKeys(), "otherVoters", other.Voters.replicaKeys())
+		}
+	case r.knownPeers.Load() != nil && other.ClusterID == self.ClusterID:
+		r.warnIfNodeIDInUse(other)
+		r.admitPeer(other)
+	case c.IsStandalone() && c.handshake.allowWarning(c.o.Clock.Now()):
+		c.o.Logger.Warn("another controller cannot join because this node runs in single-controller mode; list all controllers in "+
+			"controller.quorum.bootstrap.servers and restart this node", "controller", other.Node.VoterID)
+	}
+	resp, err := json.Marshal(self)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the controller handshake: %w", err)
+	}
+	return resp, nil
+}
+
+// probeControllers concurrently queries the controllers at the given addresses and returns the
+// handshakes of those that respond. It stops at the first one for which sufficient, if not nil,
+// returns true.
+func probeControllers(ctx context.Context, o Options, addresses []string, sufficient func(peerHandshake) bool) (responses []peerHandshake) {
+	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
+		wg.Add(1)
+		o.runAsync(func() {
+			defer wg.Done()
+			client := protocol.Client{ID: fmt.Sprintf("controller-%d", o.NodeID), Address: address, Dial: o.dialController()}
+			defer client.Close()
+			other, err := o.exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if responses = append(responses, other); sufficient != nil && sufficient(other) {
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return responses
+}
+
+// peerAddresses returns the addresses of the other controllers in the config and in voters.
+func (o Options) peerAddresses(voters voterSet) []string {
+	addresses := OtherControllers(o.Config, o.Endpoints)
+	configured, _ := configuredVoters(o.Config) // The config was validated at startup.
+	for _, v := range append(configured, voters.withStaticAddresses(o.Config)...) {
+		if v.VoterID != o.NodeID {
+			addresses = append(addresses, voterAddress(&v))
+		}
+	}
+	return addresses
+}
+
+// probePeers returns the handshakes of the other running controllers of this cluster, with the
+// most up-to-date log first.
+func (o Options) probePeers(ctx context.Context, voters voterSet) []peerHandshake {
+	return rankPeers(o.ClusterID, o.NodeID, probeControllers(ctx, o, o.peerAddresses(voters), nil))
+}
+
+// FindClusterID queries the other configured controllers once and returns the cluster ID of the
+// first that responds, or "" if none does.
+func FindClusterID(ctx context.Context, o Options) string {
+	for _, other := range probeControllers(ctx, o, o.peerAddresses(nil), func(peerHandshake) bool { return true }) {
+		return other.ClusterID
+	}
+	return ""
+}
+
+// PeerHasLog reports whether another configured controller of cluster o.ClusterID responds and has
+// a metadata log. A controller with an empty log then joins that quorum and creates no new one.
+func PeerHasLog(ctx context.Context, o Options) bool {
+	return slices.ContainsFunc(o.probePeers(ctx, nil), func(other peerHandshake) bool { return other.EndOffset > 0 })
+}

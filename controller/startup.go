@@ -1,0 +1,291 @@
+package controller
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"minikafka/config"
+	"minikafka/protocol"
+)
+
+// This file performs the I/O of a multi-voter controller's startup. quorumBootstrap makes the
+// decisions and explains them.
+
+const (
+	// bootstrapRetryInterval is the delay between handshake rounds while startup waits for peers.
+	bootstrapRetryInterval = 20 * time.Millisecond
+	// bootstrapLogInterval is the interval at which a waiting node logs the missing peers.
+	bootstrapLogInterval = 5 * time.Second
+)
+
+// isMultiVoter reports whether the quorum has other voters or is configured to accept them.
+func (c *Controller) isMultiVoter(inspection *Inspection) bool {
+	members := voterSet(inspection.image.Voters)
+	return members.isMultiVoter() || len(members) == 1 && members.byNodeID(c.o.NodeID) == nil || c.staticVoters.isMultiVoter() ||
+		inspection.image.KRaftVersion > 0 && config.ExpectsDynamicQuorum(c.o.Config)
+}
+
+// joinQuorum discovers the other voters and starts raft. It returns when the image has caught up
+// with the leader's high watermark.
+func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) error {
+	incarnation := rand.Text()
+	members, err := c.newQuorumStartup(inspection, incarnation).run(ctx)
+	if err != nil {
+		return errors.Join(err, c.replica.log.Close())
+	}
+	catchUpOffset, err := c.initRaftMember(inspection, members)
+	if err != nil {
+		return errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
+	}
+	go c.run()
+	catchUpCtx, stopCatchUp := context.WithCancelCause(ctx)
+	go c.failIfDuplicate(catchUpCtx, incarnation, stopCatchUp)
+	err = c.loader.awaitInitialImage(catchUpCtx, c.o, catchUpOffset)
+	if err != nil && ctx.Err() == nil && catchUpCtx.Err() != nil {
+		err = context.Cause(catchUpCtx)
+	}
+	stopCatchUp(nil)
+	if err != nil {
+		return errors.Join(fmt.Errorf("joining the metadata quorum: %w", err), c.Close())
+	}
+	// Regain the vote before the node reports ready, or a rolling replacement could move on to the
+	// next node too early.
+	c.pollUntil(ctx, 2*c.o.commitTimeout(), func() bool { return !c.replica.rejoining.isSet() })
+	if members := *c.replica.members.Load(); members.byRaftID(c.replica.peers.self) == nil {
+		c.o.Logger.Warn("this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
+			"controller", c.o.NodeID, "directory.id", c.o.DirectoryID.String(), "voters", members.nodeIDs())
+	}
+	return nil
+}
+
+// quorumStartup carries out the actions of a quorumBootstrap.
+type quorumStartup struct {
+	c          *Controller
+	inspection *Inspection
+	machine    *quorumBootstrap
+	// self is the handshake to publish. It has no log position, which localHandshake adds.
+	self    peerHandshake
+	action  startupAction // the latest action
+	serving bool          // startupServe has been carried out
+	// staticPeers holds a client for each other static voter. The connections outlast a round.
+	staticPeers []*protocol.Client
+}
+
+func (c *Controller) newQuorumStartup(inspection *Inspection, incarnation string) *quorumStartup {
+	o, r := c.o, c.replica
+	s := &quorumStartup{c: c, inspection: inspection}
+	s.self = peerHandshake{
+		ClusterID:   o.ClusterID,
+		Node:        newVoter(o.NodeID, o.DirectoryID, o.Endpoints),
+		Voters:      inspection.image.Voters,
+		Incarnation: incarnation,
+	}
+	for _, v := range c.staticVoters {
+		if v.VoterID == o.NodeID {
+			// Advertise the address from controller.quorum.voters, which the other controllers dial.
+			s.self.Node.Endpoints = v.Endpoints
+			continue
+		}
+		s.staticPeers = append(s.staticPeers, &protocol.Client{
+			ID: fmt.Sprintf("controller-%d", o.NodeID), Address: voterAddress(&v), Dial: o.dialController(),
+		})
+	}
+	s.machine = newQuorumBootstrap(startupState{
+		self:             r.withLogPosition(s.self),
+		dir:              o.Dir,
+		logDir:           r.dir,
+		staticVoters:     c.staticVoters.nodeIDs(),
+		soleVoter:        inspection.isSoleVoter(o),
+		stateEpoch:       inspection.state.leaderEpoch,
+		staleQuorumState: inspection.checkQuorumState(o) != nil,
+		recovering:       r.recovering.isSet(),
+		rejoining:        r.rejoining.isSet(),
+	})
+	return s
+}
+
+// run blocks until raft may start and returns the voter set to start it with. The set is nil if the
+// node joins a quorum whose voters it does not know yet.
+func (s *quorumStartup) run(ctx context.Context) (voterSet, error) {
+	defer func() {
+		for _, client := range s.staticPeers {
+			client.Close()
+		}
+	}()
+	lastLog := time.Now()
+	for {
+		if done, err := s.advance(ctx); done || err != nil {
+			return s.action.voters, err
+		}
+		if time.Since(lastLog) > bootstrapLogInterval {
+			lastLog = time.Now()
+			s.c.o.Logger.Info(s.action.message, "missing", s.action.missing)
+		}
+		select {
+		case <-time.After(bootstrapRetryInterval):
+		case <-ctx.Done():
+			return nil, s.wrapError(fmt.Errorf("no response from controllers %v: %w", s.action.missing, ctx.Err()))
+		}
+	}
+}
+
+// advance carries out actions until raft may start or the node must wait for a peer, in which case
+// it returns false and the caller tries again later.
+func (s *quorumStartup) advance(ctx context.Context) (done bool, err error) {
+	for {
+		responses, err := s.sendProbe(ctx)
+		if err != nil {
+			return false, s.wrapError(err)
+		}
+		s.action = s.machine.decide(responses)
+		if err := s.persist(); err != nil {
+			return false, s.wrapError(err)
+		}
+		switch s.action.kind {
+		case startupProbe:
+		case startupWait:
+			return false, nil
+		case startupServe:
+			s.serve()
+		case startupBootstrap, startupJoin, startupRecover:
+			s.publishHandshake()
+			return true, nil
+		case startupRefuse:
+			return false, s.wrapError(s.action.err)
+		}
+	}
+}
+
+func (s *quorumStartup) wrapError(err error) error {
+	if s.serving {
+		return fmt.Errorf("bootstrapping the metadata quorum: %w", err)
+	}
+	return fmt.Errorf("joining the metadata quorum: %w", err)
+}
+
+// sendProbe sends the latest action's probe, if any, and returns the responses.
+func (s *quorumStartup) sendProbe(ctx context.Context) ([]peerHandshake, error) {
+	o := s.c.o
+	var addresses []string
+	switch s.action.probe {
+	case probeNone:
+		return nil, nil
+	case probeStaticVoters:
+		return s.exchangeWithStaticVoters(ctx)
+	case probePreviousAddress:
+		addresses = []string{voterAddress(s.action.voters.byRaftID(s.self.raftID()))}
+	case probeConfigured:
+		addresses = o.peerAddresses(nil)
+	case probeVoters:
+		addresses = o.peerAddresses(s.action.voters)
+	}
+	return probeControllers(ctx, o, addresses, nil), nil
+}
+
+// exchangeWithStaticVoters sends this node's handshake to each other static voter and returns the
+// responses. It fails only if ctx is done.
+func (s *quorumStartup) exchangeWithStaticVoters(ctx context.Context) (responses []peerHandshake, err error) {
+	for _, client := range s.staticPeers {
+		attemptCtx, cancel := context.WithTimeout(ctx, s.c.o.requestTimeout())
+		other, err := s.c.o.exchangeHandshake(attemptCtx, client, s.self)
+		cancel()
+		if err == nil {
+			responses = append(responses, other)
+		} else if ctx.Err() != nil {
+			return nil, err
+		}
+	}
+	return responses, nil
+}
+
+// persist makes the latest action's writes durable. The markers precede the voter set, because a node
+// that restarts with a stored voter set does not repeat the step that requested them.
+func (s *quorumStartup) persist() error {
+	r, action := s.c.replica, s.action
+	if action.storeVoters && action.kind == startupServe {
+		r.o.Logger.Warn("joining the existing quorum instead of creating a standalone one",
+			"voters", action.voters.nodeIDs())
+	}
+	if action.recoveryReason != "" {
+		if err := r.suspendVote(action.recoveryReason); err != nil {
+			return err
+		}
+	}
+	if err := r.rejoining.store(action.rejoining); err != nil {
+		return err
+	}
+	if !action.storeVoters {
+		return nil
+	}
+	return s.inspection.writeInitialVoters(r.o, action.voters)
+}
+
+// publishHandshake makes peers see the latest action's voter set. It must follow persist, because a
+// peer may adopt that set, and this node must then not create another after a restart.
+func (s *quorumStartup) publishHandshake() {
+	s.self.Voters = s.action.voters
+	s.c.handshake.set(s.self)
+}
+
+// serve starts to respond to the other controllers.
+func (s *quorumStartup) serve() {
+	s.serving = true
+	s.publishHandshake()
+	if s.c.o.Serve != nil {
+		s.c.o.Serve(s.c)
+	}
+	if s.self.Voters == nil {
+		// Any voter set that this node creates or learns has directory IDs (kraft.version 1).
+		s.inspection.state.version = 1
+		s.inspection.state.voters = nil
+	}
+}
+
+// initRaftMember sets up raft and the peer transport. The returned channel receives the offset that
+// the initial image must reach.
+func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (catchUpOffset <-chan int64, err error) {
+	r := c.replica
+	offsets := make(chan int64, 1)
+	c.forwarder = newForwarder(c)
+	r.raftMember = &raftMember{
+		forwarder: c.forwarder,
+		events:    make(chan func() error, 1024), activations: make(chan activeEpoch, 1), catchUpOffset: offsets,
+		peers: newPeerTransport(c.o, c.loader.applied.endOffset), localHandshake: c.localHandshake,
+		electionTimer: electionTimer{epoch: inspection.state.leaderEpoch},
+		discovery:     discoveryState{idleTicks: map[uint64]int{}, leaderlessTicks: discoveryDelayTicks - 1},
+	}
+	r.peers.incarnation = c.handshake.get().Incarnation
+	if members == nil {
+		members = voterSet{}
+	}
+	r.store.history = inspection.history
+	if r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, members, r); err != nil {
+		r.peers.close()
+		return nil, err
+	}
+	c.loader.onPublish = func() { r.peers.reportAppliedOffset(r.leader.Load().raftID) }
+	r.members.Store(&members)
+	r.syncPeers()
+	// Campaign as if a leader had just exited, so that the first election need not wait for a
+	// timeout.
+	r.exitedLeader, r.exitEpoch = sentinelRaftID, r.quorum.epoch()
+	r.enqueue(func() error {
+		r.campaignStaggered()
+		if err := r.processReady(); err != nil {
+			return err
+		}
+		// A sole voter has just elected itself, so it can serve the startup ReadIndex without
+		// waiting for a tick.
+		r.requestStartupReadIndex()
+		return r.processReady()
+	})
+	return offsets, nil
+}
+
+// mayBeSuperseded reports whether this node leads alone although other controllers are configured.
+func (c *Controller) mayBeSuperseded() bool {
+	return len(*c.replica.members.Load()) == 1 && c.replica.leader.Load().id == c.o.NodeID && len(config.QuorumServers(c.o.Config)) > 1
+}
