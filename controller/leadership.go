@@ -14,6 +14,49 @@ import (
 	"minikafka/metadata"
 )
 
+// Leadership and activation
+//
+// Winning a raft election does not make a node the active controller. The active controller decides
+// each request against an image that includes its own uncommitted records, and it derives values
+// such as broker epochs from the offsets that those records will have. Its results are valid only if
+// the log consists of exactly that image's records, in that order. A node therefore passes through
+// these states in each epoch that it leads:
+//
+//  1. Elected. The log has every committed entry, but the node does not know which of its entries are
+//     committed. It appends a LeaderChange batch and proposes nothing else.
+//  2. Established (replica.processReady). That batch is committed, and with it the entire log. Raft
+//     commits the entries of earlier epochs only in this way. The high watermark is now current and
+//     equal to the log end offset. onLeaderChange records it in an activeEpoch.
+//  3. Applied (runActive). The loader has applied the log up to that offset, so its image is the
+//     state that the predecessors left.
+//  4. Active (activate). A new activeController copies that image. Before it reads a request, it
+//     aborts an open metadata transaction, writes the bootstrap records if the log lacks them, and
+//     completes partition changes that a predecessor left unfinished (fsm.ReconcilePartitions).
+//  5. Deposed (replica.deactivate), by raft or before a leadership transfer. The activeController is
+//     discarded with its uncommitted image, so nothing needs to be undone.
+//
+// The raft goroutine, the loader and leadershipLoop do not change state together, so an
+// activeController may run for a moment after it is deposed. These invariants make that harmless:
+//
+//   - An epoch has at most one activeController. A node that has resigned does not activate again in
+//     that epoch, even if the transfer fails, because it may have dropped a batch.
+//   - A batch enters the log only in the epoch that generated it. replica.propose drops all others.
+//   - At most one proposed batch is uncommitted (proposalPermit). Voter changes (ADR 0008) and
+//     provenCommitIndex depend on this.
+//   - A write succeeds only when the loader has applied a batch of the write's own epoch at its end
+//     offset. Deposal alone does not fail it, because the next leader may still commit the batch. It
+//     fails once a later epoch is applied instead (offsetWaiters).
+//   - Subscribers see only committed records.
+//
+// An isolated leader remains active until raft's CheckQuorum deposes it. It cannot commit, but it can
+// complete an event that writes nothing, from an image that may be stale. A heartbeat response renews
+// a broker's lease, so HandleLocally also requires recent contact with a majority for it.
+//
+// Broker sessions are not replicated. Each activeController gives every unfenced broker a full session
+// timeout, so a failover fences a broker early only if a probe shows that its process has exited.
+//
+// A single controller passes through states 1 to 4 once, in Open, and is never deposed.
+
 // leadershipLoop runs an activeController for each epoch in which this node leads a multi-voter
 // quorum. At other times it rejects events with NOT_CONTROLLER.
 func (c *Controller) leadershipLoop() {
@@ -45,11 +88,13 @@ func (c *Controller) runActive(t activeEpoch) {
 	case <-c.failed:
 		return
 	}
+	// Pause the loader, so that the image and the next offset are copied from the same position.
 	var a *activeController
 	c.loader.runExclusive(func() { a = c.activate(t) })
 	if a == nil {
 		return // The metadata loader has stopped.
 	}
+	// A broker that exited before this epoch has no connection here whose closing would reveal it.
 	for b := range c.Image().Brokers() {
 		if !b.Fenced && b.ID != c.o.NodeID {
 			c.fetchServer.replicas.expectBroker(b.ID)

@@ -257,6 +257,8 @@ func (r *replica) processReady() error {
 	s := r.quorum.node.BasicStatus()
 	r.recordElectionMetrics(s)
 	current := leaderAndEpoch{id: -1, epoch: int32(s.GetTerm())}
+	// Ignore a leader with this node's ID but another directory ID. Code that compares only node IDs
+	// would take this node for the leader.
 	if leader := r.quorum.lookupController(s.Lead); leader != nil && (s.Lead == r.quorum.id || leader.VoterID != r.o.NodeID) {
 		current.id, current.raftID = leader.VoterID, s.Lead
 	}
@@ -273,13 +275,15 @@ func (r *replica) processReady() error {
 }
 
 // onLeaderChange notifies the forwarder of a leader change and activates or deactivates this
-// controller.
+// controller. See "Leadership and activation" in leadership.go.
 func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 	r.forwarder.setLeader(current, *r.knownPeers.Load())
 	if current.id >= 0 && current.id != previous.id {
 		r.exitedLeader = raft.None
 		r.o.Logger.Info("active controller changed", "controller", current.id, "leaderEpoch", current.epoch)
 	}
+	// Deactivate first: a node that leads two epochs in a row needs a new activeController, because
+	// the old one's last batch may have been dropped.
 	if !current.established || r.activeEpoch != nil && current.epoch != r.activeEpoch.epoch {
 		r.deactivate()
 	}
@@ -294,6 +298,7 @@ func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 		case <-r.activations: // Discard an epoch that ended before it was activated.
 		default:
 		}
+		// This send cannot block: the channel is now empty, and only this goroutine sends on it.
 		r.activations <- *r.activeEpoch
 	}
 }
