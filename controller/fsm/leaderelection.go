@@ -26,6 +26,35 @@ const (
 // partitionChange builds a PartitionChangeRecord, like Kafka's PartitionChangeBuilder. Given a
 // target state and the available replicas, it computes the new ISR, eligible leader replicas (ELR,
 // KIP-966) and leader. All leader elections go through it.
+//
+// Followers truncate their logs to match a new leader, so a leader that lacks a committed record
+// erases it everywhere. The controller does not know the replicas' logs. It relies on these invariants:
+//
+//   - Every ISR member has all committed records. The leader advances the high watermark only when
+//     the whole ISR has the records, and proposes a new member only when it has caught up.
+//   - Every ELR member has all committed records. A replica enters the ELR only from the ISR and only
+//     if the ISR is then below min.insync.replicas (capped at the number of replicas), which stops
+//     the high watermark. The change that brings the ISR back to that size clears the ELR.
+//   - A broker that may have lost unflushed records leaves both sets when it registers again.
+//   - LastKnownELR is empty while there is a leader. From the moment the ISR becomes empty it holds the
+//     last leader, unless revokeLastKnownLeader has found that broker's log to be lost.
+//
+// chooseLeader tries the available replicas in order of decreasing safety:
+//
+//  1. An ISR member.
+//  2. An ELR member, if the ISR is empty. It is out of sync, so it may lack records above the high
+//     watermark that the ISR has, such as those acknowledged with acks=1.
+//  3. The last known leader, if the ISR and ELR are both empty. No replica is then certain to have the
+//     committed records, so waiting would not help, and that replica had the most recent log. This
+//     election is unclean but does not need unclean.leader.election.enable, as in Kafka.
+//  4. Any replica, if the topic or the operator allows an unclean election.
+//
+// Within 1 and 2, the current leader stays, except in a preferred election; otherwise replica order
+// decides. An unclean leader's log redefines what is committed, so it becomes the only ISR member, the
+// ELR is cleared, and the partition is LeaderRecovering.
+//
+// Without the ELR feature, no new ELR or last known leader is recorded. The ISR never becomes empty
+// instead: its last members stay in it while they are unavailable, and lead again when they return.
 type partitionChange struct {
 	topic     *metadata.Topic
 	partition int32
@@ -63,9 +92,12 @@ func (c *partitionChange) removeFromISR(id int32) *partitionChange {
 // buildRecord runs the leader election and returns the resulting record, or nil if nothing changes.
 func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 	old := &c.topic.Partitions[c.partition]
+	// The order matters. The reassignment determines the final replicas and ISR. The ELR depends on
+	// both, and the election must see the replicas that this change moves into or out of the ELR.
 	c.completeReassignment()
 	c.updateELR(old)
 	c.electLeader(old)
+	// An election refills the ISR, so an ISR that is still empty means that there is no leader.
 	if c.elrEnabled && len(c.target.ISR) == 0 && len(old.ISR) > 0 && old.Leader != metadata.NoLeader {
 		c.target.LastKnownELR = []int32{old.Leader}
 	}
@@ -172,8 +204,11 @@ func (c *partitionChange) electLeader(old *metadata.Partition) {
 	case !slices.Contains(c.target.ISR, leader): // the leader was elected from the ELR
 		c.target.ISR = []int32{leader}
 		c.target.ELR = slices.DeleteFunc(slices.Clone(c.target.ELR), func(id int32) bool { return id == leader })
+		// The previous leader no longer has the most recent log, so it must not win a later election.
+		c.target.LastKnownELR = nil
+		// The other ELR members stay eligible only while the high watermark cannot advance.
 		if !c.elrEnabled || len(c.target.ISR) >= min(c.minISR, len(c.target.Replicas)) {
-			c.target.ELR, c.target.LastKnownELR = nil, nil
+			c.target.ELR = nil
 		}
 	}
 }
@@ -198,8 +233,9 @@ func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
 		return c.target.Replicas[i]
 	}
 	// If the ISR and ELR are both empty, the last known leader is the replica most likely to have
-	// the committed records.
-	if c.elrEnabled && len(c.target.ISR) == 0 && len(c.target.ELR) == 0 && len(old.LastKnownELR) == 1 && c.isAvailable(old.LastKnownELR[0]) {
+	// the committed records. A canceled reassignment may have just removed it from the replicas.
+	if c.elrEnabled && len(c.target.ISR) == 0 && len(c.target.ELR) == 0 && len(old.LastKnownELR) == 1 &&
+		slices.Contains(c.target.Replicas, old.LastKnownELR[0]) && c.isAvailable(old.LastKnownELR[0]) {
 		c.uncleanLeader = true
 		return old.LastKnownELR[0]
 	}

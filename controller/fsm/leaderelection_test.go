@@ -28,6 +28,10 @@ func TestLeaderLessons(t *testing.T) {
 		{isr: []int32{1}, alive: []int32{2, 3}, old: 1, want: metadata.NoLeader},
 		{isr: []int32{1}, alive: []int32{2, 3}, old: 1, election: electUnclean, want: 2, unclean: true},
 		{last: []int32{3}, alive: []int32{2, 3}, old: metadata.NoLeader, want: 3, unclean: true},
+		// The ELR does not count while the ISR has a member, even an unavailable one.
+		{isr: []int32{3}, elr: []int32{1}, alive: []int32{1, 3}, old: 2, want: 3},
+		{isr: []int32{2}, elr: []int32{1}, alive: []int32{1, 2}, old: 2, election: electPreferred, want: 2},
+		{isr: []int32{1}, elr: []int32{2}, alive: []int32{2}, old: 1, want: metadata.NoLeader},
 	} {
 		replicas := []int32{1, 2, 3}
 		old := metadata.Partition{Replicas: replicas, ISR: c.isr, ELR: c.elr, LastKnownELR: c.last, Leader: c.old}
@@ -63,6 +67,9 @@ func explainWrongLeader(c *partitionChange, old, got, want int32) string {
 		return "The partition would be offline although a replica is eligible to lead it."
 	case !c.isAvailable(got):
 		return "The elected leader is unavailable, so clients could not produce or fetch."
+	case len(c.target.ISR) > 0 && slices.Contains(c.target.ELR, got):
+		return "An ELR member may lead only if the ISR is empty. It is out of sync, so the ISR members " +
+			"would truncate records that were acknowledged with acks=1."
 	case want == metadata.NoLeader:
 		return "No available replica has all committed records. They would be lost although unclean leader election is disabled."
 	case !slices.Contains(complete, got):

@@ -139,6 +139,26 @@ func incorrectSolutions() map[string][]struct{ body, feedback string } {
 				}
 			}
 			return metadata.NoLeader`, "All clients would have to discover a new leader"},
+			{`t := c.target
+			candidate := func(id int32) bool { // treats the ELR like the ISR
+				return c.isAvailable(id) && (slices.Contains(t.ISR, id) || slices.Contains(t.ELR, id))
+			}
+			if c.election == electPreferred && candidate(t.Replicas[0]) {
+				return t.Replicas[0]
+			}
+			for _, id := range append([]int32{old.Leader}, t.Replicas...) {
+				if candidate(id) {
+					return id
+				}
+			}
+			for _, id := range t.Replicas {
+				last := c.elrEnabled && len(t.ISR)+len(t.ELR) == 0 && slices.Equal(old.LastKnownELR, []int32{id})
+				if c.isAvailable(id) && (last || c.election == electUnclean) {
+					c.uncleanLeader = true
+					return id
+				}
+			}
+			return metadata.NoLeader`, "An ELR member may lead only if the ISR is empty"},
 		},
 	}
 }
@@ -175,7 +195,7 @@ func TestIncorrectSolutionsGetSpecificFeedback(t *testing.T) {
 			for _, solution := range incorrect[e.name] {
 				bodies = append(bodies, solution.body)
 			}
-			require.Len(t, bodies, 3)
+			require.GreaterOrEqual(t, len(bodies), 3)
 			binary := buildWithSolutions(t, e, bodies)
 			require.Empty(t, e.runTests(binary), "the reference solution must pass")
 			for i, solution := range incorrect[e.name] {

@@ -63,7 +63,8 @@ ELR (replicas that left the ISR but have all committed records). old is the part
 - If c.election is electPreferred and the first replica is a candidate, choose it. Otherwise keep old.Leader if it is a
   candidate. Otherwise choose the first candidate in replica order.
 - Without a candidate: if c.elrEnabled is set, the ISR and ELR are empty and old.LastKnownELR has exactly one member, choose
-  it if available. Otherwise, only for electUnclean, choose the first available replica. In both cases set c.uncleanLeader.
+  it if it is an available replica. Otherwise, only for electUnclean, choose the first available replica. In both cases
+  set c.uncleanLeader.
 - Otherwise return metadata.NoLeader.`,
 			tests:       []string{"TestScenarios"},
 			consequence: "An out-of-sync leader lacks acknowledged records, and the other replicas truncate their logs to match it.",

@@ -87,6 +87,13 @@ var exerciseMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestScenarios",
 	},
 	{
+		breaks: "a leader is elected from the ELR only if the ISR is empty",
+		pkg:    "controller/fsm",
+		old:    "len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))",
+		new:    "slices.Contains(c.target.ELR, id))",
+		test:   "TestLeaderLessons",
+	},
+	{
 		breaks: "an unclean election happens only if the topic allows it",
 		pkg:    "controller/fsm",
 		old:    "i >= 0 && c.election == electUnclean {",
