@@ -283,7 +283,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "startup-sole-voter",
 		defect:     "a wiped voter that is formatted as standalone elects itself without asking its peers",
-		likelySeed: 3,
+		likelySeed: 9,
 		pkg:        "controller",
 		old:        "if !f.soleVoter || f.recovering {",
 		new:        "if !f.soleVoter || f.recovering || mutantEnabled {",
