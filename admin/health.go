@@ -374,7 +374,7 @@ func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *healt
 			p := &m.Topics[i].Partitions[j]
 			s.Partitions.Add(&health.Partition{
 				Topic: topic, Index: p.Partition, Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR,
-				Adding: adding[partitionKey{topic, p.Partition}], MinISR: minISR[topic],
+				Adding: adding[partitionKey{topic, p.Partition}], MinISR: minISR[topic], Offline: p.OfflineReplicas,
 			})
 		}
 	}

@@ -75,11 +75,18 @@ func (v clusterView) advertisedControllerID() int32 {
 	return -1
 }
 
-// offlineReplicas returns the replicas that are unreachable through this listener.
+// isUnreachable reports whether a broker is down or has no endpoint for this listener.
+func (v clusterView) isUnreachable(id int32) bool {
+	_, reachable := v.brokerStatus(id)
+	return !reachable
+}
+
+// offlineReplicas returns the replicas that are unreachable through this listener or in an offline
+// log directory (Kafka's KRaftMetadataCache.getOfflineReplicas).
 func (v clusterView) offlineReplicas(p *metadata.Partition) []int32 {
 	list := []int32{}
 	for _, id := range p.Replicas {
-		if _, reachable := v.brokerStatus(id); !reachable {
+		if v.isUnreachable(id) || !p.IsReplicaDirOnline(v.image.Broker(id)) {
 			list = append(list, id)
 		}
 	}
@@ -109,7 +116,7 @@ func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.Metada
 		r.Partition, r.LeaderEpoch = int32(i), p.LeaderEpoch
 		r.Leader, r.ErrorCode = v.partitionLeader(p, version >= 6)
 		r.Replicas, r.ISR, r.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
-		if version == 0 && r.ErrorCode == 0 && len(r.OfflineReplicas) > 0 {
+		if version == 0 && r.ErrorCode == 0 && slices.ContainsFunc(p.Replicas, v.isUnreachable) {
 			r.ErrorCode = kerr.ReplicaNotAvailable.Code
 		}
 		m.Partitions[i] = r

@@ -123,6 +123,27 @@ func TestMetadataErrorCodesForUnavailableLeaders(t *testing.T) {
 	}
 }
 
+func TestMetadataListsReplicasInOfflineDirs(t *testing.T) {
+	client := []metadata.Endpoint{{Name: "CLIENT", Host: "h", Port: 9092}}
+	id := metadata.UUID{7}
+	image, _, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{
+		(&metadata.Broker{ID: 1, Endpoints: client, Directories: []metadata.UUID{{1}}}).Registration(),
+		(&metadata.Broker{ID: 2, Endpoints: client, Directories: []metadata.UUID{{2}}}).Registration(),
+		&metadata.TopicRecord{Name: "t", TopicID: id},
+		&metadata.PartitionRecord{
+			TopicID: id, Replicas: []int32{1, 2}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{{1}, {3}},
+		},
+	}, metadata.Position{Offset: 3, Epoch: 1})
+	require.NoError(t, err)
+	h := newClusterHandlers(t)
+	h.Image = func() *metadata.Image { return image }
+	for _, version := range []int16{0, 12} {
+		p := h.newClusterView(&Request{Listener: "CLIENT"}).topicMetadata(image.TopicByID(id), version).Partitions[0]
+		require.Equal(t, []int32{2}, p.OfflineReplicas)
+		require.Zero(t, p.ErrorCode)
+	}
+}
+
 func TestMetadataMarksInternalTopics(t *testing.T) {
 	resp := requestMetadata(t, 12, "CLIENT", nil)
 	require.Len(t, resp.Topics, 2)

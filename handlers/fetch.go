@@ -406,10 +406,11 @@ func (c *fetchCall) isRegisteredFollower() bool {
 
 // reportFollowerProgress passes the follower's offsets to the partition.
 func (c *fetchCall) reportFollowerProgress(t *fetchTarget) error {
-	b := c.image.Broker(c.replica)
+	eligible := t.partition.IsReplicaAvailable(c.image, c.replica) &&
+		(c.brokerEpoch == -1 || c.brokerEpoch == c.image.Broker(c.replica).Epoch)
 	return t.partition.UpdateFollowerState(replication.FollowerFetch{
 		Replica: c.replica, BrokerEpoch: c.brokerEpoch, Offset: t.read.Offset, LastEpoch: t.read.LastFetchedEpoch, LogStart: t.followerLogStart,
-		Eligible: b != nil && b.Active() && (c.brokerEpoch == -1 || c.brokerEpoch == b.Epoch),
+		Eligible: eligible,
 		Actions:  c.request.Actions,
 	}, t.read.CurrentLeaderEpoch)
 }

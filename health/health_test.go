@@ -180,3 +180,12 @@ func TestRestartIsUnsafeOnlyForNodeThatCannotReloadItsConfig(t *testing.T) {
 	require.False(t, CheckRestart(s, 3, true).Safe)
 	require.True(t, CheckRestart(s, 1, false).Safe)
 }
+
+func TestOfflineReplicaInISRDoesNotMakeRestartSafe(t *testing.T) {
+	var s Partitions
+	all := []int32{1, 2, 3}
+	s.Add(&Partition{Topic: "t", Leader: 1, Replicas: all, ISR: all, Offline: []int32{3}, MinISR: 2})
+	require.Equal(t, 1, s.UnderReplicated.Count)
+	require.Equal(t, 1, s.Dependents[2].Degraded.Count)
+	require.Nil(t, s.Dependents[3])
+}

@@ -126,6 +126,7 @@ type Partition struct {
 	Leader        int32 // Negative if the partition has no leader.
 	Replicas, ISR []int32
 	Adding        []int32 // Replicas that a reassignment is adding.
+	Offline       []int32 // Replicas that cannot serve. They do not count, even if the ISR lists them.
 	MinISR        int     // min.insync.replicas as configured.
 }
 
@@ -181,6 +182,13 @@ type Dependents struct {
 
 // Add adds p to the summary. It does not retain p.
 func (s *Partitions) Add(p *Partition) {
+	if len(p.Offline) > 0 {
+		online := *p
+		online.ISR = slices.DeleteFunc(slices.Clone(p.ISR), func(id int32) bool {
+			return slices.Contains(p.Offline, id)
+		})
+		p = &online
+	}
 	s.Total++
 	if len(p.Adding) > 0 {
 		s.Reassigning++

@@ -39,6 +39,11 @@ type DirStatus struct {
 	Slow bool
 	// Overdue is how long CheckDirs has seen a write outstanding, or zero.
 	Overdue time.Duration
+	// WritesBlocked is true if a stall affects buffered writes. Otherwise only fsync is stalled, and
+	// appends that do not flush still complete.
+	WritesBlocked bool
+	// Full is true if the directory is full, even if State reports a more severe fault.
+	Full bool
 }
 
 const (
@@ -58,14 +63,38 @@ const (
 type dirHealth struct {
 	// full stays set until half of the disk reserve is available to producers again, so that
 	// leadership does not move back and forth at the limit.
-	full       atomic.Bool
-	stalled    atomic.Bool
-	overdue    atomic.Int64 // Nanoseconds for which CheckDirs has seen a write outstanding.
-	probing    atomic.Bool  // A probe is in flight.
-	retrying   atomic.Int32 // Number of operations that retryFS is retrying.
-	hasBallast atomic.Bool
-	probed     bool                           // A probe has been started. Only CheckDirs and Close access it.
-	reported   atomic.Pointer[dirStateChange] // Nil until the first state change.
+	full            atomic.Bool
+	durable         stallDetector // Watches writes including their fsync.
+	buffered        stallDetector // Watches writes excluding their fsync.
+	probing         atomic.Bool   // A probe is in flight.
+	syncing         atomic.Bool   // The probe in flight has reached its fsync.
+	probingBuffered atomic.Bool   // A second probe, which does not sync, is in flight.
+	retrying        atomic.Int32  // Number of operations that retryFS is retrying.
+	hasBallast      atomic.Bool
+	probed          bool                           // A probe has been started. Only CheckDirs and Close access it.
+	reported        atomic.Pointer[dirStateChange] // Nil until the first state change.
+}
+
+// stallDetector turns periodic samples of an outstanding operation into a stall with hysteresis.
+type stallDetector struct {
+	stalled atomic.Bool
+	overdue atomic.Int64 // Nanoseconds for which an operation has been seen outstanding.
+}
+
+// observe records one sample and returns how long the operation has been outstanding.
+func (s *stallDetector) observe(outstanding bool, interval, timeout time.Duration) time.Duration {
+	if !outstanding {
+		// The write that caused the stall does not end it. A later one must be prompt.
+		if time.Duration(s.overdue.Swap(0)) <= timeout/2 {
+			s.stalled.Store(false)
+		}
+		return 0
+	}
+	overdue := time.Duration(s.overdue.Add(int64(interval)))
+	if overdue >= timeout {
+		s.stalled.Store(true)
+	}
+	return overdue
 }
 
 type dirStateChange struct {
@@ -77,7 +106,7 @@ func (d *logDir) state() DirState {
 	switch {
 	case d.failed.Load() != nil:
 		return DirFailed
-	case d.health.stalled.Load():
+	case d.health.durable.stalled.Load(), d.health.buffered.stalled.Load():
 		return DirStalled
 	case d.health.full.Load():
 		return DirFull
@@ -88,13 +117,21 @@ func (d *logDir) state() DirState {
 // DirState returns the state of the directory that contains the log. It does not block.
 func (l *Log) DirState() DirState { return l.logDir().state() }
 
+// WritesBlocked returns DirStatus.WritesBlocked for the log's directory. It does not block.
+func (l *Log) WritesBlocked() bool { return l.logDir().health.buffered.stalled.Load() }
+
+// DirFull returns DirStatus.Full for the log's directory. It does not block.
+func (l *Log) DirFull() bool { return l.logDir().health.full.Load() }
+
 // DirStatuses returns the state of each log directory, followed by that of the metadata directory
 // if it is separate. It performs no I/O.
 func (s *Store) DirStatuses() []DirStatus {
 	list := make([]DirStatus, 0, len(s.dirs))
 	for _, d := range s.dirs {
 		status := DirStatus{Path: d.path, ID: d.id, State: d.state(), Metadata: d.path == s.opts.MetadataDir}
-		status.Overdue = time.Duration(d.health.overdue.Load())
+		status.Overdue = time.Duration(d.health.durable.overdue.Load())
+		status.WritesBlocked = d.health.buffered.stalled.Load()
+		status.Full = d.health.full.Load()
 		status.Slow = status.State < DirStalled && status.Overdue > 0
 		if last := d.health.reported.Load(); last != nil && last.state == status.State {
 			status.Since = last.at
@@ -114,17 +151,21 @@ func (s *Store) DirStatuses() []DirStatus {
 func (s *Store) CheckDirs(interval, timeout time.Duration) {
 	for _, d := range s.dirs {
 		h := &d.health
-		if h.probing.Load() || h.retrying.Load() > 0 {
-			overdue := time.Duration(h.overdue.Add(int64(interval)))
-			if overdue >= timeout {
-				h.stalled.Store(true)
-			}
-			if overdue >= OverdueWarning && (overdue-OverdueWarning)%overdueLogInterval < interval {
-				d.logger.Warn("a write to the log directory has not completed; check the disk", "dir", d.path, "duration", overdue)
-			}
-		} else if time.Duration(h.overdue.Swap(0)) <= timeout/2 {
-			// The write that caused the stall does not end it. A later one must be prompt.
-			h.stalled.Store(false)
+		retrying := h.retrying.Load() > 0
+		syncing := h.syncing.Load()
+		probing := h.probing.Load()
+		h.buffered.observe(retrying || probing && !syncing || h.probingBuffered.Load(), interval, timeout)
+		overdue := h.durable.observe(retrying || probing, interval, timeout)
+		if overdue >= OverdueWarning && (overdue-OverdueWarning)%overdueLogInterval < interval {
+			d.logger.Warn("a write to the log directory has not completed; check the disk", "dir", d.path, "duration", overdue)
+		}
+		if syncing && h.probingBuffered.CompareAndSwap(false, true) {
+			// A stalled fsync does not show whether appends still complete, so test that separately.
+			s.probes.Go(func() {
+				defer h.probingBuffered.Store(false)
+				// Only the duration matters. The next durable probe reports any error.
+				_ = writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), 1, nil)
+			})
 		}
 		if d.failed.Load() == nil && h.probing.CompareAndSwap(false, true) {
 			h.probed = true
@@ -154,7 +195,7 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 	case DirFull:
 		d.logger.Error("log directory is full; its replicas resign until space is freed", "dir", d.path)
 	case DirStalled:
-		d.logger.Error("log directory is stalled; its replicas resign until writes complete again", "dir", d.path, "timeout", timeout)
+		d.logger.Error("log directory is stalled; its replicas yield to healthy ones until it recovers", "dir", d.path, "timeout", timeout)
 	case DirFailed: // markOffline has logged the cause.
 	}
 }
@@ -173,7 +214,7 @@ func (s *Store) probeDir(d *logDir) {
 	case !h.full.Load() && !h.hasBallast.Load():
 		size = ballastBytes
 	}
-	switch err := writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), size); {
+	switch err := writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), size, &h.syncing); {
 	case vfs.IsDiskFull(err):
 		h.full.Store(true)
 	case vfs.IsTooManyOpenFiles(err): // The probe is inconclusive.
@@ -187,8 +228,9 @@ func (s *Store) probeDir(d *logDir) {
 	}
 }
 
-// writeProbe durably writes size bytes and then limits the file to ballastBytes.
-func writeProbe(fsys vfs.FS, path string, size int) error {
+// writeProbe durably writes size bytes and then limits the file to ballastBytes. syncing is set
+// during the fsync. If it is nil, the write is not synced.
+func writeProbe(fsys vfs.FS, path string, size int, syncing *atomic.Bool) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
@@ -202,8 +244,10 @@ func writeProbe(fsys vfs.FS, path string, size int) error {
 			err = errors.Join(err, f.Truncate(ballastBytes))
 		}
 	}
-	if err == nil {
+	if err == nil && syncing != nil {
+		syncing.Store(true)
 		err = f.Sync()
+		syncing.Store(false)
 	}
 	return errors.Join(err, f.Close())
 }

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"io/fs"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -61,6 +62,64 @@ func TestStalledDirRecoversOnlyAfterPromptProbe(t *testing.T) {
 	require.Equal(t, DirStalled, w.l.DirState(), "completing the stalled write is not enough")
 	checkDirsAndWait(w.s)
 	require.Equal(t, DirOK, w.l.DirState())
+}
+
+// slowProbeFS calls wait before each write and sync of the probe file. Unlike a vfs.FaultRule, a
+// blocked call does not block other operations.
+type slowProbeFS struct {
+	vfs.FS
+	wait func(vfs.Op)
+}
+
+type slowProbeFile struct {
+	vfs.File
+	wait func(vfs.Op)
+}
+
+func (s slowProbeFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := s.FS.OpenFile(name, flag, perm)
+	if err != nil || !strings.HasSuffix(name, probeFile) {
+		return f, err
+	}
+	return slowProbeFile{f, s.wait}, nil
+}
+
+func (f slowProbeFile) WriteAt(b []byte, position int64) (int, error) {
+	f.wait(vfs.OpWrite)
+	return f.File.WriteAt(b, position)
+}
+
+func (f slowProbeFile) Sync() error {
+	f.wait(vfs.OpSync)
+	return f.File.Sync()
+}
+
+func TestStalledFsyncBlocksWritesOnlyIfTheyStallToo(t *testing.T) {
+	w := newDirtyLog(t, nil, "a")
+	release := make(chan struct{})
+	defer close(release)
+	var writesStall atomic.Bool
+	require.NoError(t, w.s.Close(1))
+	w.openStore(slowProbeFS{w.fs, func(op vfs.Op) {
+		if op == vfs.OpSync || writesStall.Load() {
+			<-release
+		}
+	}})
+	w.s.opts.ManualScheduling = false
+	h := &w.l.logDir().health
+	for range 10 {
+		w.s.CheckDirs(time.Second, 4*time.Second)
+		settled := func() bool { return h.syncing.Load() && !h.probingBuffered.Load() }
+		require.Eventually(t, settled, 20*time.Second, time.Millisecond)
+	}
+	require.Equal(t, DirStalled, w.l.DirState())
+	require.False(t, w.l.WritesBlocked())
+
+	writesStall.Store(true)
+	for range 5 {
+		w.s.CheckDirs(time.Second, 4*time.Second)
+	}
+	require.True(t, w.l.WritesBlocked())
 }
 
 func TestProbeErrorTakesIdleDirOffline(t *testing.T) {

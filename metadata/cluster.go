@@ -36,6 +36,9 @@ var (
 	// ResignedDirectory marks a replica that has its records but cannot write. It is an ID that
 	// Apache Kafka reserves and does not use, so every controller treats it as offline.
 	ResignedDirectory = UUID{15: 99}
+	// DegradedDirectory marks a replica that has a fault but serves while the partition needs it;
+	// see Partition.CanSpare. Apache Kafka treats this reserved ID as offline, too.
+	DegradedDirectory = UUID{15: 98}
 )
 
 // Partition holds a partition's replica assignment and leadership (Kafka's PartitionRegistration).

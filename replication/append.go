@@ -18,7 +18,7 @@ func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
 	}
-	if p.log.DirState() == logstore.DirStalled {
+	if p.log.WritesBlocked() {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, errDirStalled
 	}
 	v := p.validateBatch(r)

@@ -9,8 +9,8 @@ type FollowerFetch struct {
 	Offset      int64 // The follower's log end offset.
 	LastEpoch   int32 // Leader epoch of the follower's last record, or -1.
 	LogStart    int64
-	// Eligible is true if the broker is registered with BrokerEpoch, unfenced and not shutting
-	// down.
+	// Eligible is true if the broker is registered with BrokerEpoch and its replica is available;
+	// see Partition.IsReplicaAvailable.
 	Eligible bool
 	Actions  *ActionQueue // Collects unblocked delayed operations; may be nil.
 }

@@ -14,8 +14,9 @@ import (
 
 // A replica with corrupt records resigns. As a follower it then fetches from the first corrupt
 // offset instead of its log end offset, and overwrites the corrupt batches. If that is impossible,
-// its log is marked stray and replicated again. The last in-sync replica keeps leading. See ADR
-// 0014.
+// its log is marked stray and replicated again. The last in-sync replica keeps leading. If that
+// replica has a fault too and cannot supply the records, no replica is better off: the follower
+// keeps its log and rejoins the ISR as a degraded replica. See ADR 0014.
 
 // IntegrityState classifies an IntegrityProblem.
 type IntegrityState string
@@ -120,7 +121,7 @@ func (m *Manager) isFullyReplicated(log *logstore.Log) bool {
 	return r.soleReplica || r.fullISR && (m.o.MayBeFenced == nil || !m.o.MayBeFenced())
 }
 
-// errRepairPending delays the next fetch of a corrupt replica whose leader sent no records.
+// errRepairPending delays the next fetch of a corrupt replica that cannot be repaired yet.
 var errRepairPending = errors.New("waiting for the leader to send the records that are corrupt on this replica")
 
 // repairAsFollower applies the response to a fetch from the first corrupt offset.
@@ -136,6 +137,9 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 		return nil
 	case errors.Is(err, kerr.OffsetOutOfRange): // The leader does not have these records.
 	case err != nil:
+		if errors.Is(err, kerr.KafkaStorageError) {
+			p.blockRepairWithoutHealthyPeer()
+		}
 		return err
 	case resp.DivergingEpoch.Epoch >= 0, len(resp.RecordBatches) == 0 && requested.logEndOffset >= resp.HighWatermark:
 	default:
@@ -147,8 +151,25 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 			return err
 		}
 	}
+	// An ISR member keeps its log online, because the leader may be resigning at the same time.
+	if p.role.Load().inISR || p.blockRepairWithoutHealthyPeer() {
+		return errRepairPending
+	}
 	p.log.MarkCorrupt(corruption)
 	return p.log.CheckOnline()
+}
+
+// blockRepairWithoutHealthyPeer suspends a failed repair if every other ISR member has reported a
+// fault, and reports whether it did. ReconcileResignations resumes the repair.
+func (p *Partition) blockRepairWithoutHealthyPeer() bool {
+	if p.role.Load().hasHealthyPeer {
+		return false
+	}
+	if !p.repairBlocked.Swap(true) {
+		p.logger.Warn("failed to repair corrupt records because no replica is healthy; replicating without the repair",
+			"topic", p.tp.Topic, "partition", p.tp.Partition)
+	}
+	return true
 }
 
 // tombstoneRisk records whether a compacted follower log may hold records whose tombstones or abort

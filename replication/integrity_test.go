@@ -97,12 +97,46 @@ func TestCorruptFollowerIsReplacedOnlyIfLeaderCannotRepairIt(t *testing.T) {
 	require.False(t, p.resignRequested.Load())
 	require.EqualValues(t, 2, p.currentFetchPosition(0).logEndOffset)
 
+	require.ErrorIs(t, respond(kerr.OffsetOutOfRange.Code, nil), errRepairPending)
+	require.NoError(t, p.log.CheckOnline(), "an ISR member may be elected")
+	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2}})
 	require.ErrorIs(t, respond(kerr.OffsetOutOfRange.Code, nil), logstore.ErrStorage)
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2}})
 	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
 	require.Equal(t, ReplicaRebuilding, n.IntegrityProblems()[0].State)
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2, 1}})
 	require.Empty(t, n.IntegrityProblems())
+}
+
+func TestCorruptFollowerKeepsReplicatingWhileNoPeerIsHealthy(t *testing.T) {
+	for _, code := range []int16{kerr.KafkaStorageError.Code, kerr.OffsetOutOfRange.Code} {
+		n := newTestNode(t)
+		n.apply(replicatedTopic(2, 2)...)
+		p := n.Partition("t", 0)
+		require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, 0), 1, 0))
+		n.flipBit(65)
+		_, err := p.log.ReadVerified(0, 1, 1<<20, true)
+		require.ErrorIs(t, err, logstore.ErrCorruptRecords)
+		assign := func(dirs ...metadata.UUID) {
+			n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, Directories: dirs})
+		}
+
+		assign(metadata.ResignedDirectory, metadata.DegradedDirectory)
+		resp := kmsg.NewFetchResponseTopicPartition()
+		resp.ErrorCode = code
+		require.Error(t, p.repairAsFollower(p.currentFetchPosition(0), &resp))
+		require.NoError(t, p.log.CheckOnline())
+		want := []DirAssignment{{Topic: metadata.UUID{1}, Directory: metadata.DegradedDirectory}}
+		require.Equal(t, want, n.ReconcileResignations(n.replay.Image()))
+		assign(metadata.DegradedDirectory, metadata.DegradedDirectory)
+		require.False(t, p.mustResign())
+		require.Equal(t, fetchPosition{logEndOffset: 1}, p.currentFetchPosition(0))
+		require.Len(t, n.IntegrityProblems(), 1)
+
+		assign(metadata.DegradedDirectory, metadata.UUID{2})
+		n.ReconcileResignations(n.replay.Image())
+		require.True(t, p.currentFetchPosition(0).repair, "the leader has recovered")
+	}
 }
 
 func TestTombstonesExpireOnlyWithCompleteISR(t *testing.T) {

@@ -25,7 +25,7 @@ type followerState struct {
 	// proposedEpoch is the follower's broker epoch at the time of the last ISR proposal. A later
 	// incarnation may have lost the records (KIP-903).
 	proposedEpoch int64
-	// eligible is false while the broker is fenced or shutting down and so cannot join the ISR.
+	// eligible is false while the replica is unavailable and so cannot join the ISR.
 	eligible bool
 
 	lastFetch          time.Time
@@ -76,7 +76,7 @@ type isrTrackerOptions struct {
 	logEnd                      int64
 	minInsync                   int32
 	maxLag                      time.Duration
-	// Reports whether a broker is unfenced and not shutting down.
+	// Reports whether a broker's replica is available.
 	eligible func(id int32) bool
 	now      time.Time
 }
@@ -167,8 +167,7 @@ type followerFetch struct {
 	offset      int64
 	logStart    int64
 	brokerEpoch int64 // -1 if the request has no broker epoch.
-	// eligible is true if the broker is unfenced, not shutting down, and registered with
-	// brokerEpoch.
+	// eligible is true if the replica is available and its broker is registered with brokerEpoch.
 	eligible bool
 	now      time.Time
 }

@@ -33,7 +33,7 @@ func (p *Partition) IsInitialized() bool {
 // applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
 // no disk I/O.
 func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions) {
-	if w.state.ReplicaDirectory(m.o.NodeID) == metadata.ResignedDirectory {
+	if isFaultMarker(w.state.ReplicaDirectory(m.o.NodeID)) {
 		m.resignationsDirty.Store(true)
 	}
 	p := w.partition

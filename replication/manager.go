@@ -271,7 +271,7 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 	for i := range updates {
 		updates[i].expectLog = updates[i].expectLog || first
 	}
-	c := leadershipChangeOptions{nodeID: m.o.NodeID, maxLag: config.Get(values, config.ReplicaLagTimeMaxMs), eligible: isrEligibility(image)}
+	c := leadershipChangeOptions{nodeID: m.o.NodeID, maxLag: config.Get(values, config.ReplicaLagTimeMaxMs), image: image}
 	for i := range updates {
 		c.mirror = updates[i].mirror
 		m.applyReplicaUpdate(&updates[i], c)
@@ -290,12 +290,16 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 	}
 }
 
-// createdPartitions returns the new partitions and whether any lacks a directory assignment.
+// createdPartitions returns the new partitions and whether any is not assigned to one of this
+// broker's directories. The controller may have assigned a directory of a previous incarnation.
 func (m *Manager) createdPartitions(updates []replicaUpdate) (list []*Partition, unassigned bool) {
+	dirs := m.o.Store.DirStatuses()
 	for _, w := range updates {
 		if w.partition == nil {
 			list = append(list, *w.slot)
-			unassigned = unassigned || !isDirAssigned(w.state.ReplicaDirectory(m.o.NodeID))
+			assigned := logstore.UUID(w.state.ReplicaDirectory(m.o.NodeID))
+			isAssigned := func(d logstore.DirStatus) bool { return d.ID == assigned }
+			unassigned = unassigned || !slices.ContainsFunc(dirs, isAssigned)
 		}
 	}
 	return list, unassigned

@@ -13,9 +13,19 @@ import (
 // This file holds the Manager's work for replicated partitions: fetcher assignment and periodic ISR
 // checks.
 
-// isrEligibility returns a predicate that reports whether a broker may join an ISR.
-func isrEligibility(image *metadata.Image) func(id int32) bool {
-	return func(id int32) bool { b := image.Broker(id); return b != nil && b.Active() }
+// IsReplicaAvailable reports whether, according to image, a broker's replica of this partition may
+// join the ISR. It is false if image does not have the partition.
+func (p *Partition) IsReplicaAvailable(image *metadata.Image, broker int32) bool {
+	t := image.TopicByID(p.topicID)
+	if t == nil || int(p.tp.Partition) >= len(t.Partitions) {
+		return false
+	}
+	return image.IsReplicaAvailable(&t.Partitions[p.tp.Partition], broker)
+}
+
+// isrEligibility returns a predicate that reports whether a broker's replica may join the ISR.
+func (p *Partition) isrEligibility(image *metadata.Image) func(id int32) bool {
+	return func(id int32) bool { return p.IsReplicaAvailable(image, id) }
 }
 
 // updateFetchers starts or stops fetching for each changed partition.
@@ -37,17 +47,16 @@ func (m *Manager) updateFetchers(image *metadata.Image, updates []replicaUpdate)
 	}
 }
 
-// applyBrokers applies broker registration changes. Fenced brokers outside the ISR stop holding
-// back high watermarks, and fetchers reconnect to leaders whose address changed.
+// applyBrokers applies broker registration changes. Unavailable replicas outside the ISR stop
+// holding back high watermarks, and fetchers reconnect to leaders whose address changed.
 func (m *Manager) applyBrokers(image *metadata.Image, delta *metadata.Delta) {
 	for _, id := range slices.Sorted(maps.Keys(delta.Brokers)) {
 		if b := image.Broker(id); b != nil && id != m.o.NodeID {
 			m.fetchers.updateLeaderAddress(b)
 		}
 	}
-	eligible := isrEligibility(image)
 	m.forEachReplicatedLeader(func(p *Partition) {
-		p.isr.setEligible(eligible)
+		p.isr.setEligible(p.isrEligibility(image))
 		if p.isr.advanceHighWatermark(p.now()) {
 			p.publishHighWatermark(p.isr.highWatermark, nil)
 		}
@@ -108,7 +117,7 @@ func (m *Manager) maybeShrinkISRs() {
 	m.postponedShrinks = 0
 	m.forEachReplicatedLeader(func(p *Partition) {
 		now := p.now()
-		if p.log.DirState() != logstore.DirStalled && p.isr.maybeShrink(now) != nil {
+		if !p.log.WritesBlocked() && p.isr.maybeShrink(now) != nil {
 			m.alterPartition.changes.Shrinks.Add(1)
 			m.alterPartition.enqueue(p)
 		}

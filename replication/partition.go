@@ -44,10 +44,11 @@ type Partition struct {
 	mu     sync.RWMutex
 	isr    *isrTracker // Nil unless this broker is the leader.
 
-	resignRequested atomic.Bool // See Manager.Resign.
-	// returning is true if the last ReconcileResignations call, which owns the field, reported the
-	// replica's real directory.
-	returning bool
+	resignRequested atomic.Bool        // See Manager.Resign.
+	resignation     resignationHistory // Owned by Manager.ReconcileResignations.
+	// repairBlocked is true if the log is corrupt and no ISR member is fit to repair it. The replica
+	// then fetches from its log end offset again.
+	repairBlocked atomic.Bool
 
 	// rebuilding is true from the replacement of the log until the replica rejoins the ISR.
 	rebuilding atomic.Bool
@@ -73,6 +74,10 @@ type replicaRole struct {
 	soleReplica bool
 	fullISR     bool // fullISR is true if every assigned replica is in the ISR.
 	hasPeer     bool // hasPeer is true if another replica is in the ISR or ELR.
+	// hasHealthyPeer is true if another ISR member has reported no fault.
+	hasHealthyPeer bool
+	inISR          bool
+	resigned       bool // See metadata.Partition.HasResigned.
 	// mirror is the topic's mirror state in this leader epoch, or nil if the topic is writable.
 	mirror *mirrorspec.Topic
 	// offlineErr is set if the partition was deleted or its log is unavailable.

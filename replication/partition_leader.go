@@ -11,10 +11,10 @@ import (
 
 // leadershipChangeOptions holds the broker-wide parameters for making a replica leader or follower.
 type leadershipChangeOptions struct {
-	nodeID   int32
-	maxLag   time.Duration
-	eligible func(broker int32) bool // Reports whether a broker may join an ISR.
-	mirror   *mirrorspec.Topic       // The topic's mirror state, or nil if it is writable.
+	nodeID int32
+	maxLag time.Duration
+	image  *metadata.Image   // Determines which replicas may join an ISR.
+	mirror *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
 }
 
 // applyStateLocked makes the partition a leader or follower according to state. It does no disk
@@ -28,8 +28,12 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		soleReplica: len(state.Replicas) == 1 && slices.Equal(state.ISR, state.Replicas),
 		fullISR:     len(state.ISR) >= len(state.Replicas), hasPeer: hasCompletePeer(state, c.nodeID),
 		mirror: c.mirror,
+
+		inISR:          slices.Contains(state.ISR, c.nodeID),
+		hasHealthyPeer: state.HealthyPeers(c.nodeID) > 0,
+		resigned:       state.HasResigned(c.nodeID),
 	}
-	if slices.Contains(state.ISR, c.nodeID) && p.rebuilding.Swap(false) {
+	if next.inISR && p.rebuilding.Swap(false) {
 		p.logger.Info("rebuilt replica rejoined the ISR", "topic", p.tp.Topic, "partition", p.tp.Partition)
 	}
 	if old != nil {
@@ -51,7 +55,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		p.isr = newISRTracker(isrTrackerOptions{
 			self: c.nodeID, replicas: state.Replicas, isr: state.ISR,
 			leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch, logEnd: p.log.LogEndOffset(),
-			minInsync: p.config.Load().minInsync, maxLag: c.maxLag, eligible: c.eligible, now: p.now(),
+			minInsync: p.config.Load().minInsync, maxLag: c.maxLag, eligible: p.isrEligibility(c.image), now: p.now(),
 		})
 	}
 	p.role.Store(next)
@@ -66,7 +70,7 @@ func (p *Partition) applyISRUpdate(state *metadata.Partition, c leadershipChange
 		p.isr.logEnd = max(p.isr.logEnd, p.isr.highWatermark)
 	}
 	p.isr.setReplicas(state.Replicas)
-	p.isr.setEligible(c.eligible)
+	p.isr.setEligible(p.isrEligibility(c.image))
 	p.isr.commitISR(state.ISR, state.PartitionEpoch, now)
 	p.isr.advanceHighWatermark(now)
 	p.publishHighWatermark(p.isr.highWatermark, nil)

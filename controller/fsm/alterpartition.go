@@ -62,7 +62,7 @@ func alterISR(v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPar
 	if code := validateISRChange(v.Image, p, req, request, newISR); code != nil {
 		return nil, code
 	}
-	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
+	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	c.target.ISR, c.target.LeaderRecoveryState = make([]int32, len(newISR)), req.LeaderRecoveryState
 	for i, w := range newISR {
 		c.target.ISR[i] = w.BrokerID
@@ -114,6 +114,11 @@ func validateISRChange(image *metadata.Image, p *metadata.Partition, req *kmsg.A
 	for _, w := range newISR {
 		b := image.Broker(w.BrokerID)
 		if b == nil || !b.Active() || w.BrokerEpoch != -1 && w.BrokerEpoch != b.Epoch {
+			return kerr.IneligibleReplica
+		}
+		// Kafka omits this check, so a fetch that was sent before the directory failed can undo the
+		// replica's removal. Current members are exempt, so that they cannot block other changes.
+		if !slices.Contains(p.ISR, w.BrokerID) && !image.IsReplicaAvailable(p, w.BrokerID) {
 			return kerr.IneligibleReplica
 		}
 	}

@@ -65,7 +65,7 @@ func electLeader(v View, name string, t *metadata.Topic, partition int32, unclea
 	if unclean && p.Leader != metadata.NoLeader || !unclean && p.Leader == p.Replicas[0] {
 		return nil, protocol.NewAPIError(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
-	c := newPartitionChange(v, t, partition, func(id int32) bool { return canLead(v.Image, p, id) })
+	c := newPartitionChange(v, t, partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	c.election = electPreferred
 	errUnavailable := protocol.NewAPIError(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	if unclean {
@@ -103,7 +103,7 @@ func BalanceLeaders(v View) (records []metadata.Record) {
 			if p.Leader == p.Replicas[0] || p.Leader != metadata.NoLeader && !preferred {
 				continue
 			}
-			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return canLead(v.Image, p, id) })
+			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 			if p.Leader != metadata.NoLeader {
 				c.election = electPreferred
 			}

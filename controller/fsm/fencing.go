@@ -89,7 +89,7 @@ func unfenceBroker(v View, b *metadata.Broker) []metadata.Record {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Leader == metadata.NoLeader {
-				isAvailable := func(id int32) bool { return canLead(v.Image, p, id) || id == b.ID && isReplicaDirOnline(b, p) }
+				isAvailable := func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) || id == b.ID && p.IsReplicaDirOnline(b) }
 				records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).buildRecord())
 			}
 		}
@@ -105,7 +105,7 @@ func ReconcilePartitions(v View) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			unavailable := func(id int32) bool { return !canLead(v.Image, p, id) }
+			unavailable := func(id int32) bool { return !v.Image.IsReplicaAvailable(p, id) }
 			if p.Leader != metadata.NoLeader && !slices.ContainsFunc(p.ISR, unavailable) {
 				continue
 			}
@@ -122,12 +122,6 @@ func ReconcilePartitions(v View) (records []metadata.Record) {
 func isBrokerActive(image *metadata.Image, id int32) bool {
 	b := image.Broker(id)
 	return b != nil && b.Active()
-}
-
-// canLead reports whether a replica's broker is active and its log directory is online.
-func canLead(image *metadata.Image, p *metadata.Partition, id int32) bool {
-	b := image.Broker(id)
-	return b != nil && b.Active() && isReplicaDirOnline(b, p)
 }
 
 func leadsAnyPartition(image *metadata.Image, id int32) bool {
@@ -151,7 +145,7 @@ func removeFromISRs(v View, id int32, unclean bool) (records []metadata.Record) 
 			if !affected {
 				continue
 			}
-			c := newPartitionChange(v, t, int32(i), func(other int32) bool { return other != id && canLead(v.Image, p, other) }).removeFromISR(id)
+			c := newPartitionChange(v, t, int32(i), func(other int32) bool { return other != id && v.Image.IsReplicaAvailable(p, other) }).removeFromISR(id)
 			if unclean {
 				c.uncleanShutdown = []int32{id}
 			}

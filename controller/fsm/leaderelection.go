@@ -220,8 +220,13 @@ const LeaderRecovering int8 = 1
 // chooseLeader returns the new leader, or NoLeader. It sets c.uncleanLeader if the new leader may
 // lack committed records.
 func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
-	electable := func(id int32) bool {
+	complete := func(id int32) bool {
 		return c.isAvailable(id) && (slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))
+	}
+	// A degraded replica leads only if no healthy replica can.
+	electable := func(id int32) bool { return complete(id) && !c.target.IsDegraded(id) }
+	if !slices.ContainsFunc(c.target.Replicas, electable) {
+		electable = complete
 	}
 	if c.election == electPreferred && electable(c.target.Replicas[0]) {
 		return c.target.Replicas[0]

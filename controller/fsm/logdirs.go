@@ -55,18 +55,18 @@ func assignDirectory(v View, b *metadata.Broker, directory, topicID metadata.UUI
 	if index < 0 {
 		return nil, kerr.NotLeaderForPartition
 	}
+	spare := p.CanSpare(b.ID, directory, minISR(v.Image, t.Name))
+	if directory == metadata.ResignedDirectory && slices.Contains(p.ISR, b.ID) && !spare {
+		// The other replicas have left since this one decided to resign. It keeps serving.
+		directory = metadata.DegradedDirectory
+	}
 	moved := *p
 	moved.Directories = slices.Clone(p.Directories)
 	moved.Directories[index] = directory
-	isAvailable := func(id int32) bool {
-		if id == b.ID {
-			return b.Active() && isReplicaDirOnline(b, &moved)
-		}
-		return canLead(v.Image, p, id)
-	}
+	isAvailable := func(id int32) bool { return v.Image.IsReplicaAvailable(&moved, id) }
 	c := newPartitionChange(v, t, partition, isAvailable)
 	c.target.Directories = moved.Directories
-	if !isAvailable(b.ID) {
+	if !isAvailable(b.ID) || directory == metadata.DegradedDirectory && spare {
 		c.removeFromISR(b.ID)
 		if directory == metadata.LostDirectory && (len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
 			// Keep the replica out of the ELR, as after an unclean shutdown: its log is lost and
@@ -117,22 +117,11 @@ func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHe
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if slices.Contains(p.Replicas, b.ID) && isReplicaDirOnline(b, p) && !isReplicaDirOnline(updated, p) {
-				isAvailable := func(id int32) bool { return id != b.ID && canLead(v.Image, p, id) }
+			if slices.Contains(p.Replicas, b.ID) && p.IsReplicaDirOnline(b) && !p.IsReplicaDirOnline(updated) {
+				isAvailable := func(id int32) bool { return id != b.ID && v.Image.IsReplicaAvailable(p, id) }
 				records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).removeFromISR(b.ID).buildRecord())
 			}
 		}
 	}
 	return records
-}
-
-// isReplicaDirOnline reports whether the log directory of b's replica is online. An unassigned
-// directory counts as online.
-func isReplicaDirOnline(b *metadata.Broker, p *metadata.Partition) bool {
-	i := slices.Index(p.Replicas, b.ID)
-	if i < 0 || i >= len(p.Directories) {
-		return i >= 0
-	}
-	d := p.Directories[i]
-	return d == metadata.MigratingDirectory || d == metadata.UnassignedDirectory || slices.Contains(b.Directories, d)
 }

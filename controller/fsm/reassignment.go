@@ -54,7 +54,7 @@ func reassignPartition(v View, topic string, req kmsg.AlterPartitionAssignmentsR
 		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition)
 	}
 	p := &t.Partitions[req.Partition]
-	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return canLead(v.Image, p, id) })
+	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	if req.Replicas == nil {
 		return cancelReassignment(c, p)
 	}

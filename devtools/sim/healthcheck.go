@@ -66,6 +66,7 @@ func (s *scenario) evaluateHealth() *health.Report {
 			p := &t.Partitions[i]
 			snapshot.Partitions.Add(&health.Partition{
 				Topic: t.Name, Index: int32(i), Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, MinISR: topicMinISR(t.Name),
+				Offline: s.latestImage.ReplicasInOfflineDirs(p),
 			})
 		}
 	}

@@ -137,7 +137,8 @@ func (m *monitor) reportDirStates() (unreported string) {
 	registration := m.opts.Image().Broker(m.opts.NodeID)
 	for _, d := range m.opts.Store.DirStatuses() {
 		if d.Metadata && !m.opts.Standalone { // A stalled sole controller cannot commit the fencing.
-			l.SetMetadataStalled(d.State == logstore.DirStalled)
+			// A controller syncs metadata records before it applies them. An observer only writes them.
+			l.SetMetadataStalled(d.WritesBlocked || m.opts.Controller != nil && d.State == logstore.DirStalled)
 		}
 		if d.State == logstore.DirFailed && registration != nil && slices.Contains(registration.Directories, metadata.UUID(d.ID)) {
 			unreported = d.Path
@@ -164,7 +165,9 @@ func (m *monitor) sendResignations(ctx context.Context) {
 		m.opts.Logger.Warn("failed to report resigning or returning replicas to the controller; retrying", "replicas", len(assignments), "error", err)
 	default:
 		total := len(assignments)
-		returned := len(slices.DeleteFunc(assignments, func(a replication.DirAssignment) bool { return a.Directory == metadata.ResignedDirectory }))
+		returned := len(slices.DeleteFunc(assignments, func(a replication.DirAssignment) bool {
+			return a.Directory == metadata.ResignedDirectory || a.Directory == metadata.DegradedDirectory
+		}))
 		m.opts.Logger.Info("reported replica availability to the controller", "resigned", total-returned, "returned", returned)
 	}
 }

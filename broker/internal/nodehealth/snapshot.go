@@ -142,6 +142,7 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 			p := &t.Partitions[i]
 			s.Partitions.Add(&health.Partition{
 				Topic: t.Name, Index: int32(i), Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, MinISR: minISR,
+				Offline: image.ReplicasInOfflineDirs(p),
 			})
 		}
 	}
