@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
@@ -274,7 +275,8 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 
 func TestTopicAlterResumesInterruptedReplicationFactorChange(t *testing.T) {
 	testtier.Slow(t)
-	s := newTestCLI(t, brokertest.StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
+	// Without tasks, as on Apache Kafka, no broker takes over from the command.
+	s := newTestCLI(t, testcluster.WithoutTasks().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2").Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "1", "-r", "1"), "Created")
 	for range 4 { // The throttle applies between batches.

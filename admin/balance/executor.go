@@ -125,9 +125,12 @@ func (r *round) source() kmsg.Requestor { return r.client.Broker(int(r.observati
 //
 // # Order of the steps
 //
-//   - The journal is read before the cluster, so the observation is newer than each request and move
-//     in it. Otherwise a request could be declared satisfied by a cluster state that preceded it.
+//   - The journal is read before the cluster, so the observation follows each request and move in
+//     it. Otherwise a request could be declared satisfied by a cluster state that preceded it. The
+//     observed broker's metadata can still lag, which timeouts.propagation allows for.
 //   - markBrokers comes next, because all later steps depend on which brokers are draining or dead.
+//   - admitFactorRequests leaves one request for each topic, before trackMoves reverts the moves
+//     that contradict it.
 //   - syncCordons precedes the moves, so that the controller stops placing new replicas on a broker
 //     before the executor starts to empty it.
 //   - trackMoves precedes makePlan. It frees the slots of the moves that have ended, and corrects the
@@ -138,6 +141,8 @@ func (r *round) source() kmsg.Requestor { return r.client.Broker(int(r.observati
 //   - unregisterDrained follows startMoves, so that isEmpty counts the targets of the new moves.
 //   - writeReport follows all changes to the cluster that the journal covers, for invariant 6. It
 //     commits the outcomes atomically with the last changes to the journal's throttles.
+//   - removeLegacyThrottles changes configs that the journal does not cover. It comes last and needs
+//     a clean report, so that the executor has no saved rate that it would restore afterwards.
 //
 // # Termination
 //
