@@ -32,7 +32,7 @@ import (
 // The steps run in this order:
 //
 //	checkNotClone       refuse if the original of this disk is running
-//	verifySoleVoter     refuse, adopt the peers' voter set or recover if the quorum has moved on
+//	verifySoleVoter     refuse, adopt the peers' voter set or recover if the disk is outdated
 //	                    (startupServe: the node now responds to handshakes)
 //	then one of:
 //	  bootstrapStatic   no voter set, several static voters: create or adopt a voter set
@@ -46,7 +46,7 @@ import (
 // down. The clone check is first because verifySoleVoter overwrites the address that it needs. The
 // remaining steps follow startupServe because they may wait for peers that are waiting for this node.
 //
-// Silence is not evidence, so these checks miss a fault if the relevant peers are down. Later checks
+// A check that probes only once misses the fault if the relevant peers are down. Later checks
 // cover part of that gap: detectRollback and checkHistory examine the leader's messages, verifySender
 // and failIfDuplicate find duplicates, and a sole voter repeats checkNotSuperseded periodically.
 type quorumBootstrap struct {
@@ -87,7 +87,7 @@ type startupState struct {
 	recovering, rejoining bool
 }
 
-// startupActionKind says how startup continues. The last four kinds end it.
+// startupActionKind selects how startup continues. The last four kinds end it.
 type startupActionKind int8
 
 const (
@@ -254,7 +254,7 @@ func (f *quorumBootstrap) verifySoleVoter(responses []peerHandshake) startupActi
 	peers := f.rankPeers(responses)
 	if len(peers) > 0 && f.self.EndOffset == 0 && peers[0].EndOffset > 0 && peers[0].Voters != nil {
 		// The disk was wiped and formatted again with --standalone. It holds nothing yet, so the node
-		// can still give up its own voter set.
+		// can still discard its own voter set.
 		f.recoverIfVoter(peers[0])
 		f.self.Voters = peers[0].Voters
 		f.writes.storeVoters = true
@@ -321,7 +321,7 @@ func (f *quorumBootstrap) joinDynamic(responses []peerHandshake) startupAction {
 	return f.startRaft()
 }
 
-// verifyNewCluster holds back an initial voter with an empty log until all other voters have shown
+// verifyNewCluster blocks an initial voter with an empty log until all other voters have shown
 // that their logs are empty too. If any peer has a log, this node has lost its own and recovers.
 func (f *quorumBootstrap) verifyNewCluster(responses []peerHandshake) startupAction {
 	for _, other := range f.rankPeers(responses) {
