@@ -86,7 +86,8 @@ func (s *scenario) replaceControllerDirectory() (repair func()) {
 	}
 	c.directoryID[1]++
 	c.initialVoters = nil
-	c.standalone = s.dynamicQuorum && s.chancePerMille(500)
+	// Choose by seed, so that the seed that covers this case survives changes to the random stream.
+	c.standalone = s.dynamicQuorum && s.seed%9 == 0
 	s.tracef("controller %d has directory ID %s (standalone: %t)", c.id, c.directoryID, c.standalone)
 	return func() {
 		for _, other := range s.controllers {
