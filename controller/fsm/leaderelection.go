@@ -49,9 +49,12 @@ const (
 //     election is unclean but does not need unclean.leader.election.enable, as in Kafka.
 //  4. Any replica, if the topic or the operator allows an unclean election.
 //
-// Within 1 and 2, the current leader stays, except in a preferred election; otherwise replica order
-// decides. An unclean leader's log redefines what is committed, so it becomes the only ISR member, the
-// ELR is cleared, and the partition is LeaderRecovering.
+// Within 1 and 2 every candidate is safe, so other goals decide. A healthy replica precedes a degraded
+// one. Then a preferred election takes the first replica; otherwise the current leader stays, which
+// spares clients a leader change; otherwise replica order decides.
+//
+// An unclean leader's log redefines what is committed, so it becomes the only ISR member, the ELR is
+// cleared, and the partition is LeaderRecovering.
 //
 // Without the ELR feature, no new ELR or last known leader is recorded. The ISR never becomes empty
 // instead: its last members stay in it while they are unavailable, and lead again when they return.
