@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,12 +21,16 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance"
+	"minikafka/internal/kclient"
 )
 
 const (
 	// maxBatchPartitions stays below Kafka's limit of 10,000 metadata records per request.
 	maxBatchPartitions = 4000
 	scramIterations    = 4096
+	// changeTimeout bounds a request that changes the cluster, like the Java client's
+	// default.api.timeout.ms. A change that times out is not retried, because it may have been made.
+	changeTimeout = time.Minute
 )
 
 // executor sends changes to the cluster.
@@ -40,6 +45,8 @@ type executor struct {
 	// failed maps each change that the cluster rejected to its error.
 	failed map[*Change]error
 }
+
+func (e *executor) cluster() kmsg.Requestor { return kclient.WithTimeout(e.client, changeTimeout) }
 
 // run sends changes, which must be sorted by step, and returns those that succeeded. It stops after
 // the first batch with an error, unless it only validates.
@@ -94,7 +101,7 @@ func (e *executor) failure() error {
 }
 
 func (e *executor) recordResult(c *Change, code int16, message *string) {
-	if err := responseError(code, message); err != nil && c != nil {
+	if err := kclient.ResponseError(code, message); err != nil && c != nil {
 		e.failed[c] = err
 	}
 }
@@ -144,7 +151,7 @@ func (e *executor) createTopics(ctx context.Context, batch []*Change) error {
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	resp, err := req.RequestWith(ctx, e.client)
+	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
 		return err
 	}
@@ -162,7 +169,7 @@ func (e *executor) addPartitions(ctx context.Context, batch []*Change) error {
 	for _, c := range batch {
 		req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: c.Name, Count: int32(c.spec.partitions.value)})
 	}
-	resp, err := req.RequestWith(ctx, e.client)
+	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
 		return err
 	}
@@ -174,27 +181,23 @@ func (e *executor) addPartitions(ctx context.Context, batch []*Change) error {
 }
 
 func (e *executor) alterConfigs(ctx context.Context, batch []*Change) error {
-	req, byName := kmsg.NewPtrIncrementalAlterConfigsRequest(), map[string]*Change{}
-	req.ValidateOnly = e.validateOnly
-	for _, c := range batch {
-		var r kmsg.IncrementalAlterConfigsRequestResource
-		r.ResourceType, r.ResourceName, _ = c.resource.configResource()
+	changes := make([]kclient.ConfigChange, len(batch))
+	for i, c := range batch {
+		changes[i].Resource = c.resource.configResource()
 		for key, value := range c.set {
-			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: &value})
+			changes[i].Ops = append(changes[i].Ops, kclient.SetConfig(key, &value))
 		}
 		for _, key := range c.unset {
-			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
+			changes[i].Ops = append(changes[i].Ops, kclient.SetConfig(key, nil))
 		}
-		req.Resources, byName[r.ResourceName] = append(req.Resources, r), c
 	}
-	resp, err := req.RequestWith(ctx, e.client)
-	if err != nil {
-		return err
+	errs, err := kclient.AlterConfigs(ctx, e.cluster(), e.validateOnly, changes...)
+	for i, err := range errs {
+		if err != nil {
+			e.failed[batch[i]] = err
+		}
 	}
-	for _, r := range resp.Resources {
-		e.recordResult(byName[r.ResourceName], r.ErrorCode, r.ErrorMessage)
-	}
-	return nil
+	return err
 }
 
 func (e *executor) alterQuotas(ctx context.Context, batch []*Change) error {
@@ -220,7 +223,7 @@ func (e *executor) alterQuotas(ctx context.Context, batch []*Change) error {
 		}
 		req.Entries = append(req.Entries, entry)
 	}
-	resp, err := req.RequestWith(ctx, e.client)
+	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
 		return err
 	}
@@ -262,7 +265,7 @@ func (e *executor) deleteTopics(ctx context.Context, batch []*Change) error {
 	for _, c := range batch {
 		req.Topics, byID[c.topicID] = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: c.topicID}), c
 	}
-	resp, err := req.RequestWith(ctx, e.client)
+	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
 		return err
 	}
@@ -281,7 +284,7 @@ func (e *executor) createACLs(ctx context.Context, batch []*Change) error {
 		}
 		req.Creations = append(req.Creations, creation)
 	}
-	resp, err := req.RequestWith(ctx, e.client)
+	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
 		return err
 	}
@@ -303,7 +306,7 @@ func (e *executor) deleteACLs(ctx context.Context, batch []*Change) error {
 			Principal: &acl.Principal, Host: &acl.Host, Operation: acl.Operation, PermissionType: acl.PermissionType,
 		})
 	}
-	resp, err := req.RequestWith(ctx, e.client)
+	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
 		return err
 	}
@@ -344,7 +347,7 @@ func (e *executor) alterUsers(ctx context.Context, batch []*Change) error {
 		if len(req.Deletions)+len(req.Upsertions) == 0 {
 			continue
 		}
-		resp, err := req.RequestWith(ctx, e.client)
+		resp, err := kclient.Send(ctx, e.cluster(), req)
 		if err != nil {
 			return err
 		}

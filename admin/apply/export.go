@@ -19,16 +19,19 @@ import (
 // topics, groups and ACLs to the resource names that start with it. The file has no passwords,
 // internal topics, throttles, or listener and security configs.
 func Export(ctx context.Context, client *kgo.Client, kinds []Kind, prefix string) ([]byte, error) {
-	r, err := newSnapshotReader(ctx, client)
+	selected := func(r resource) bool { return strings.HasPrefix(r.name, prefix) }
+	s, err := readCluster(ctx, client, func(r *snapshotReader) error {
+		for _, kind := range kinds {
+			if err := r.readKind(ctx, kind, selected); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	for _, kind := range kinds {
-		if err := r.readKind(ctx, kind, func(r resource) bool { return strings.HasPrefix(r.name, prefix) }); err != nil {
-			return nil, err
-		}
-	}
-	return r.encode(kinds, prefix)
+	return s.encode(kinds, prefix)
 }
 
 func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {

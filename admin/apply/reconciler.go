@@ -15,6 +15,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance"
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/lock"
 )
 
@@ -154,25 +155,28 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 	// The lock expires by itself if it cannot be released.
 	defer func() { _ = held.Release() }()
 	defer context.AfterFunc(held.Context(), cancel)()
-	for attempt := 1; ; attempt++ {
-		// The previous holder may have changed the cluster.
-		if p, state, err = r.validatedPlan(ctx, spec, p); err == nil {
-			err = r.execute(ctx, spec, p, state, result)
-		}
-		if err != nil && held.Context().Err() != nil {
-			return result, fmt.Errorf("stopped applying changes: %w", context.Cause(held.Context()))
-		}
-		if attempt == maxAttempts || !isTransient(err) || sleep(ctx, retryBackoff) != nil {
-			return result, err
-		}
+	policy := kclient.Policy{
+		RetryIf: isTransient, MaxAttempts: maxAttempts, MinBackoff: retryBackoff, MaxBackoff: retryBackoff,
 	}
+	err = kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+		// The previous holder may have changed the cluster.
+		if p, state, err = r.validatedPlan(ctx, spec, p); err != nil {
+			return err
+		}
+		return r.execute(ctx, spec, p, state, result)
+	})
+	if err != nil && held.Context().Err() != nil {
+		return result, fmt.Errorf("stopped applying changes: %w", context.Cause(held.Context()))
+	}
+	return result, err
 }
 
-func isTransient(err error) bool {
-	return kerr.IsRetriable(err) || errors.Is(err, kerr.TopicAlreadyExists)
-}
+// isTransient reports whether the cluster rejected a change for a reason that a new plan may avoid.
+func isTransient(err error) bool { return kclient.IsRetriable(err, kerr.TopicAlreadyExists) }
 
 func (r *Reconciler) lockTopicExists(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, kclient.DefaultTimeout)
+	defer cancel()
 	_, err := admin.NewCluster(r.client).FindTopic(ctx, lockTopic)
 	return err == nil
 }
@@ -248,7 +252,7 @@ func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *p
 		if _, rejection = e.run(ctx, p.executable()); rejection == nil {
 			return p, state, nil
 		}
-		if rejected = p; attempt == maxAttempts || sleep(ctx, retryBackoff) != nil {
+		if rejected = p; attempt == maxAttempts || !kclient.Sleep(ctx, retryBackoff) {
 			return nil, nil, rejection
 		}
 	}
@@ -299,20 +303,9 @@ func (r *Reconciler) awaitVisible(ctx context.Context, spec *Spec, executed *pla
 		} else if r.opts.AllowLockout && !errors.Is(err, ErrInvalid) && ctx.Err() == nil {
 			return nil // The caller may have given up its own access.
 		}
-		if time.Now().After(deadline) || sleep(ctx, backoff) != nil {
+		if time.Now().After(deadline) || !kclient.Sleep(ctx, backoff) {
 			return fmt.Errorf("failed to confirm the changes: %v", err) //nolint:errorlint // the cause must not trigger a retry
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
@@ -343,8 +336,8 @@ func (r *Reconciler) Complete(ctx context.Context, spec *Spec, report func(*Resu
 		if err != nil || !result.Reassigning {
 			return err
 		}
-		if err := sleep(ctx, backoff); err != nil {
-			return err
+		if !kclient.Sleep(ctx, backoff) {
+			return ctx.Err()
 		}
 	}
 }
@@ -380,7 +373,7 @@ func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*R
 			moving = make(chan error, 1)
 			go func(done chan<- error) { done <- r.awaitMoves(ctx, result) }(moving)
 		}
-		if ctx.Err() != nil || sleep(ctx, report(result, err)) != nil {
+		if ctx.Err() != nil || !kclient.Sleep(ctx, report(result, err)) {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,11 +20,15 @@ import (
 	"minikafka/admin/balance"
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 )
 
 // maxBatchEntries is the number of resources in one request. It is below every broker limit.
 const maxBatchEntries = 500
+
+// maxReadAttempts applies to reading a snapshot when a request times out.
+const maxReadAttempts = 3
 
 // snapshot is the part of a cluster's state that a plan or an export needs.
 type snapshot struct {
@@ -95,34 +100,6 @@ type snapshotReader struct {
 	broker kmsg.Requestor
 }
 
-// retryingBroker sends requests to one broker, and reconnects if the connection was closed.
-type retryingBroker struct{ *kgo.Broker }
-
-func (b retryingBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return b.RetriableRequest(ctx, req)
-}
-
-// responseError returns the error for a response's error code and message, or nil.
-func responseError(code int16, message *string) error {
-	err := kerr.TypedErrorForCode(code)
-	if err == nil {
-		return nil
-	}
-	if message == nil || *message == "" {
-		return err
-	}
-	return &brokerError{err, *message}
-}
-
-// brokerError is a Kafka error with the broker's message in place of the generic description.
-type brokerError struct {
-	code    *kerr.Error
-	message string
-}
-
-func (e *brokerError) Error() string { return e.code.Message + ": " + e.message }
-func (e *brokerError) Unwrap() error { return e.code }
-
 func wrapError(action string, err error) error {
 	if err == nil {
 		return nil
@@ -133,9 +110,9 @@ func wrapError(action string, err error) error {
 func newSnapshotReader(ctx context.Context, client *kgo.Client) (*snapshotReader, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, client)
+	resp, err := kclient.Send(ctx, client, req)
 	if err == nil {
-		err = responseError(resp.ErrorCode, resp.ErrorMessage)
+		err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if err == nil && len(resp.Brokers) == 0 {
 		err = kerr.BrokerNotAvailable
@@ -149,16 +126,37 @@ func newSnapshotReader(ctx context.Context, client *kgo.Client) (*snapshotReader
 		r.brokers = append(r.brokers, kadm.BrokerDetail{NodeID: b.NodeID, Rack: b.Rack})
 	}
 	slices.SortFunc(r.brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	r.broker = retryingBroker{client.Broker(int(r.brokers[0].NodeID))}
+	r.broker = kclient.RetryingBroker(client, r.brokers[0].NodeID)
 	return r, nil
+}
+
+// readCluster returns the snapshot that read fills. If a request times out, it starts again with a new
+// list of brokers: the timeout outlasts a broker's session, so a frozen broker is fenced by then.
+func readCluster(ctx context.Context, client *kgo.Client, read func(*snapshotReader) error) (*snapshot, error) {
+	isTimeout := func(err error) bool {
+		netErr, ok := errors.AsType[net.Error](err)
+		return ok && netErr.Timeout()
+	}
+	var r *snapshotReader
+	policy := kclient.Policy{RetryIf: isTimeout, MaxAttempts: maxReadAttempts}
+	err := kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+		if r, err = newSnapshotReader(ctx, client); err != nil {
+			return err
+		}
+		return read(r)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return r.snapshot, nil
 }
 
 // readSnapshot reads the kinds of resources that spec has sections for. Other kinds need no ACLs.
 func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune bool) (*snapshot, error) {
-	r, err := newSnapshotReader(ctx, client)
-	if err != nil {
-		return nil, err
-	}
+	return readCluster(ctx, client, func(r *snapshotReader) error { return r.readSections(ctx, spec, prune) })
+}
+
+func (r *snapshotReader) readSections(ctx context.Context, spec *Spec, prune bool) (err error) {
 	selected := func(res resource) bool {
 		return spec.resources[res] != nil || prune && spec.scope.containsResource(res)
 	}
@@ -177,19 +175,19 @@ func readSnapshot(ctx context.Context, client *kgo.Client, spec *Spec, prune boo
 			err = r.readKind(ctx, kind, selected)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if !spec.sections[Brokers] && spec.sections[ACLs] {
 		err = r.readBrokerConfigs(ctx)
 	}
 	if err == nil && r.needsPlacement(spec) {
-		r.placement, err = balance.VisibleSnapshot(ctx, client)
+		r.placement, err = balance.VisibleSnapshot(ctx, r.client)
 	}
 	if err == nil && spec.sections[Users] {
 		err = r.readBrokerAuthentication(ctx)
 	}
-	return r.snapshot, err
+	return err
 }
 
 // readFactorChanges reads the balancer's pending requests. A failure defers only the replication
@@ -262,7 +260,7 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, r.broker)
+	resp, err := kclient.Send(ctx, r.broker, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return err
 	}
@@ -297,17 +295,17 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 }
 
 func (r *snapshotReader) listReassignments(ctx context.Context) ([]kmsg.ListPartitionReassignmentsResponseTopic, error) {
-	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, r.broker)
+	resp, err := kclient.Send(ctx, r.broker, kmsg.NewPtrListPartitionReassignmentsRequest())
 	if err != nil {
 		return nil, err
 	}
-	return resp.Topics, wrapError("list reassignments, which needs Describe on the cluster", responseError(resp.ErrorCode, nil))
+	return resp.Topics, wrapError("list reassignments, which needs Describe on the cluster", kclient.ResponseError(resp.ErrorCode, nil))
 }
 
 func (r *snapshotReader) listConfigResources(ctx context.Context, resourceType kmsg.ConfigResourceType) (names []string, err error) {
 	req := kmsg.NewPtrListConfigResourcesRequest()
 	req.ResourceTypes = []int8{int8(resourceType)}
-	resp, err := req.RequestWith(ctx, r.broker)
+	resp, err := kclient.Send(ctx, r.broker, req)
 	if err != nil {
 		return nil, err
 	}
@@ -317,21 +315,20 @@ func (r *snapshotReader) listConfigResources(ctx context.Context, resourceType k
 	for _, res := range resp.ConfigResources {
 		names = append(names, res.Name)
 	}
-	return names, responseError(resp.ErrorCode, nil)
+	return names, kclient.ResponseError(resp.ErrorCode, nil)
 }
 
-// configResource returns the protocol's type and name of a topic, broker or group, and the source
-// of the configs that are set on it.
-func (r resource) configResource() (kmsg.ConfigResourceType, string, kmsg.ConfigSource) {
+// configResource returns the protocol's name of a topic, broker or group.
+func (r resource) configResource() kclient.Resource {
 	switch {
 	case r.kind == Topics:
-		return kmsg.ConfigResourceTypeTopic, r.name, kmsg.ConfigSourceDynamicTopicConfig
+		return kclient.TopicResource(r.name)
 	case r.kind == Groups:
-		return kmsg.ConfigResourceTypeGroupConfig, r.name, kmsg.ConfigSource(config.GroupSource)
+		return kclient.GroupResource(r.name)
 	case r.name == defaultBroker:
-		return kmsg.ConfigResourceTypeBroker, "", kmsg.ConfigSourceDynamicDefaultBrokerConfig
+		return kclient.DefaultBrokerResource()
 	}
-	return kmsg.ConfigResourceTypeBroker, r.name, kmsg.ConfigSourceDynamicBrokerConfig
+	return kclient.Resource{Type: kmsg.ConfigResourceTypeBroker, Name: r.name}
 }
 
 func (r *snapshotReader) readBrokerConfigs(ctx context.Context) error {
@@ -339,7 +336,8 @@ func (r *snapshotReader) readBrokerConfigs(ctx context.Context) error {
 		return err
 	}
 	for _, b := range r.brokers {
-		if err := r.describeConfigs(ctx, retryingBroker{r.client.Broker(int(b.NodeID))}, []resource{brokerResource(b.NodeID)}); err != nil {
+		broker := kclient.RetryingBroker(r.client, b.NodeID)
+		if err := r.describeConfigs(ctx, broker, []resource{brokerResource(b.NodeID)}); err != nil {
 			return err
 		}
 	}
@@ -347,42 +345,34 @@ func (r *snapshotReader) readBrokerConfigs(ctx context.Context) error {
 }
 
 func (r *snapshotReader) readConfigs(ctx context.Context, resources []resource) error {
-	for batch := range slices.Chunk(resources, maxBatchEntries) {
-		if err := r.describeConfigs(ctx, r.broker, batch); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.describeConfigs(ctx, r.broker, resources)
 }
 
 // describeConfigs reads the configs of resources, which must be of one kind.
 func (r *snapshotReader) describeConfigs(ctx context.Context, broker kmsg.Requestor, resources []resource) error {
-	req, byName := kmsg.NewPtrDescribeConfigsRequest(), map[string]resource{}
-	for _, res := range resources {
-		resourceType, name, _ := res.configResource()
-		req.Resources, byName[name] = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: resourceType, ResourceName: name}), res
+	queries := make([]kclient.ConfigQuery, len(resources))
+	for i, res := range resources {
+		queries[i].Resource = res.configResource()
 	}
-	resp, err := req.RequestWith(ctx, broker)
+	results, err := kclient.DescribeConfigs(ctx, broker, queries...)
 	if err != nil {
 		return wrapError("describe the configs of "+string(resources[0].kind), err)
 	}
-	for i := range resp.Resources {
-		described := &resp.Resources[i]
-		res := byName[described.ResourceName]
-		if described.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+	for i, res := range resources {
+		switch err := results[i].Err; {
+		case errors.Is(err, kerr.UnknownTopicOrPartition):
 			delete(r.topics, res.name) // It was deleted after the Metadata request.
-			continue
-		}
-		if err := responseError(described.ErrorCode, described.ErrorMessage); err != nil {
+		case err != nil:
 			return wrapError("describe the configs of "+res.String(), err)
+		default:
+			r.addConfigs(res, results[i].Entries)
 		}
-		r.addConfigs(res, described.Configs)
 	}
 	return nil
 }
 
 func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponseResourceConfig) {
-	_, _, ownSource := r.configResource()
+	ownSource := r.configResource().OwnSource()
 	s.settings[r], s.effective[r] = map[string]string{}, map[string]string{}
 	for i := range configs {
 		c, value := &configs[i], ""
@@ -406,7 +396,7 @@ func (r *snapshotReader) readACLs(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, r.broker)
+	resp, err := kclient.Send(ctx, r.broker, req)
 	if err != nil || resp.ErrorCode == kerr.SecurityDisabled.Code {
 		return err
 	}
@@ -419,11 +409,11 @@ func (r *snapshotReader) readACLs(ctx context.Context) error {
 			}
 		}
 	}
-	return responseError(resp.ErrorCode, resp.ErrorMessage)
+	return kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
 }
 
 func (r *snapshotReader) readQuotas(ctx context.Context) error {
-	resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(ctx, r.broker)
+	resp, err := kclient.Send(ctx, r.broker, kmsg.NewPtrDescribeClientQuotasRequest())
 	if err != nil {
 		return err
 	}
@@ -438,7 +428,7 @@ func (r *snapshotReader) readQuotas(ctx context.Context) error {
 		}
 		r.settings[entity.toResource()] = settings
 	}
-	return responseError(resp.ErrorCode, resp.ErrorMessage)
+	return kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
 }
 
 // setComponent sets a component from its protocol representation, in which nil is the default.
@@ -451,7 +441,7 @@ func (e *quotaEntity) setComponent(entityType string, name *string) {
 }
 
 func (r *snapshotReader) readUsers(ctx context.Context) error {
-	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, r.broker)
+	resp, err := kclient.Send(ctx, r.broker, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())
 	if err != nil {
 		return err
 	}
@@ -461,5 +451,5 @@ func (r *snapshotReader) readUsers(ctx context.Context) error {
 		}
 		slices.Sort(r.users[user.User])
 	}
-	return responseError(resp.ErrorCode, resp.ErrorMessage)
+	return kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
 }
