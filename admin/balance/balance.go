@@ -22,12 +22,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/state"
 	"minikafka/config"
+	"minikafka/internal/kclient"
 )
 
 // LockName is the lock that the executor holds.
@@ -177,20 +177,12 @@ func (b *Balancer) anyBrokerConfigs(ctx context.Context) map[string]string {
 
 // brokerConfigs returns a broker's effective configs, or none if the principal may not read them.
 func (b *Balancer) brokerConfigs(ctx context.Context, id int32) (map[string]string, error) {
-	req := newDescribeConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, nil)
-	resp, err := send[*kmsg.DescribeConfigsResponse](ctx, b.client.Broker(int(id)), req)
+	query := kclient.ConfigQuery{Resource: kclient.BrokerResource(id)}
+	results, err := kclient.DescribeConfigs(ctx, toBroker(b.client, id), query)
 	if err != nil {
 		return nil, err
 	}
-	values := map[string]string{}
-	for _, r := range resp.Resources {
-		for i := range r.Configs {
-			if c := &r.Configs[i]; c.Value != nil {
-				values[c.Name] = *c.Value
-			}
-		}
-	}
-	return values, nil
+	return results[0].Values(), nil
 }
 
 func splitList(text string) []string {
@@ -269,13 +261,4 @@ func subtract[T comparable](a, b []T) []T {
 		excluded[x] = true
 	}
 	return slices.DeleteFunc(slices.Clone(a), func(x T) bool { return excluded[x] })
-}
-
-// sleep waits for d, or returns the error of ctx.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
 }

@@ -13,6 +13,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/task"
+	"minikafka/internal/kclient"
 	"minikafka/lock"
 )
 
@@ -170,8 +171,8 @@ func (b *Balancer) confirmDrained(ctx context.Context, ids []int32, summary stri
 		if o.at.After(deadline) {
 			return &BlockedError{Summary: summary + ": " + reason}
 		}
-		if err := sleep(ctx, b.timeouts.round); err != nil {
-			return err
+		if !kclient.Sleep(ctx, b.timeouts.round) {
+			return ctx.Err()
 		}
 	}
 }
@@ -309,8 +310,8 @@ func (c *command) run(ctx context.Context) error {
 		case err != nil && c.isFatal(err):
 			return err
 		}
-		if err := sleep(ctx, 2*c.timeouts.round); err != nil {
-			return err
+		if !kclient.Sleep(ctx, 2*c.timeouts.round) {
+			return ctx.Err()
 		}
 	}
 }
@@ -372,8 +373,8 @@ func (c *command) execute(ctx context.Context, held *lock.Lock) error {
 		} else if ctx.Err() != nil || c.isFatal(err) {
 			return err
 		}
-		if err := sleep(ctx, delay); err != nil {
-			return err
+		if !kclient.Sleep(ctx, delay) {
+			return ctx.Err()
 		}
 	}
 }

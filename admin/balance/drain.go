@@ -15,6 +15,7 @@ import (
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/state"
 	"minikafka/internal/humanize"
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 	"minikafka/lock"
 )
@@ -184,8 +185,8 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 		if o.at.After(deadline) {
 			return fmt.Errorf("broker %d did not apply the change to %s; check that it supports cordoning (Kafka 4.3) and does not set that config in its properties file", ids[i], cordonConfig)
 		}
-		if err := sleep(ctx, b.timeouts.round); err != nil {
-			return err
+		if !kclient.Sleep(ctx, b.timeouts.round) {
+			return ctx.Err()
 		}
 	}
 }
@@ -193,7 +194,7 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 func (b *Balancer) setCordon(ctx context.Context, id int32, value *string) error {
 	ops := configOps{}
 	ops.set(brokerName(id), cordonConfig, value)
-	return b.endStep(alterConfigs(ctx, retrying{b.client.Broker(int(id))}, kmsg.ConfigResourceTypeBroker, ops, false))
+	return b.endStep(alterConfigs(ctx, toBroker(b.client, id), kmsg.ConfigResourceTypeBroker, ops, false))
 }
 
 // syncCordons cordons the draining brokers and restores the cordons of recommissioned brokers. A
@@ -227,7 +228,7 @@ func (r *round) syncCordons(ctx context.Context) error {
 
 // cordonDraining records a broker's previous cordon and then cordons all its log directories.
 func (r *round) cordonDraining(ctx context.Context, id int32) error {
-	values, err := describeConfigs(ctx, r.client.Broker(int(id)), kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, cordonConfig)
+	values, err := describeConfigs(ctx, toBroker(r.client, id), kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, cordonConfig)
 	if err != nil {
 		return err
 	}
@@ -317,17 +318,17 @@ func (b *Balancer) Unregister(ctx context.Context, id int32) error {
 	if fenced, registered := o.fenced[id]; registered && !fenced || o.replicaCounts()[id] > 0 {
 		return newError(admin.ErrRejected, "cannot unregister broker %d: it is running or has replicas", id)
 	}
-	return unregister(ctx, b.client.Broker(int(o.source)), id)
+	return unregister(ctx, toBroker(b.client, o.source), id)
 }
 
 func unregister(ctx context.Context, to kmsg.Requestor, id int32) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = id
-	resp, err := send[*kmsg.UnregisterBrokerResponse](ctx, to, req)
+	resp, err := kclient.Send(ctx, to, req)
 	if err != nil || resp.ErrorCode == kerr.BrokerIDNotRegistered.Code {
 		return err
 	}
-	return responseError("unregister broker "+brokerName(id), resp.ErrorCode, resp.ErrorMessage)
+	return actionError("unregister broker "+brokerName(id), resp.ErrorCode, resp.ErrorMessage)
 }
 
 // reportDrains fills in the state of the drains. expired reports whether the executor has been

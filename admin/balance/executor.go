@@ -82,7 +82,7 @@ type round struct {
 	factorObstacles map[string][]Blocked
 }
 
-func (r *round) source() kmsg.Requestor { return r.client.Broker(int(r.observation.source)) }
+func (r *round) source() kmsg.Requestor { return toBroker(r.client, r.observation.source) }
 
 // runRound advances the cluster by one step toward the requests in the journal and the goals of the
 // executor's mode. The caller holds lock LockName. Watch, command.execute and removeLeftovers all

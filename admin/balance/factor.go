@@ -15,6 +15,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 )
 
@@ -104,8 +105,8 @@ func (b *Balancer) snapshotWithTopic(ctx context.Context, change FactorChange) (
 		}) {
 			return snapshot, err
 		}
-		if err := sleep(ctx, backoff); err != nil {
-			return snapshot, err
+		if !kclient.Sleep(ctx, backoff) {
+			return snapshot, ctx.Err()
 		}
 	}
 	return planner.Snapshot{},

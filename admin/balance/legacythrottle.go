@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // Earlier versions of minikafka apply set throttles themselves, and recorded that in the throttled
@@ -22,8 +24,6 @@ const (
 
 	// legacyCheckInterval is the time between checks, each of which reads the configs of all topics.
 	legacyCheckInterval = time.Minute
-	// maxDescribedTopics is the number of topics in one DescribeConfigs request of a check.
-	maxDescribedTopics = 500
 )
 
 // HasLegacyThrottle reports whether a topic's own configs have a throttled replica list that an
@@ -100,21 +100,19 @@ func (b *Balancer) findLegacyThrottles(ctx context.Context, o *observation) (leg
 			return legacyRemoval{}, nil
 		}
 	}
+	var queries []kclient.ConfigQuery
+	for _, name := range slices.Sorted(maps.Keys(o.topicIDs)) {
+		queries = append(queries, kclient.ConfigQuery{Resource: kclient.TopicResource(name), Keys: replicaConfigs()})
+	}
+	results, err := kclient.DescribeConfigs(ctx, toBroker(b.client, o.source), queries...)
+	if err != nil {
+		return legacyRemoval{}, err
+	}
 	topics := configValues{}
-	for names := range slices.Chunk(slices.Sorted(maps.Keys(o.topicIDs)), maxDescribedTopics) {
-		req := newDescribeConfigsRequest(kmsg.ConfigResourceTypeTopic, names, replicaConfigs())
-		resp, err := send[*kmsg.DescribeConfigsResponse](ctx, b.client.Broker(int(o.source)), req)
-		if err != nil {
-			return legacyRemoval{}, err
+	for _, r := range results {
+		if r.Err == nil {
+			topics[r.Name] = r.Overrides()
 		}
-		resp.Resources = slices.DeleteFunc(resp.Resources, func(r kmsg.DescribeConfigsResponseResource) bool {
-			return r.ErrorCode != 0
-		})
-		values, err := dynamicConfigs(resp)
-		if err != nil {
-			return legacyRemoval{}, err
-		}
-		maps.Copy(topics, values)
 	}
 	return planLegacyRemoval(topics, o.isLive), nil
 }
@@ -147,7 +145,7 @@ func (r *round) removeLegacyThrottles(ctx context.Context) {
 	// The rates are removed first, because the lists are the only record of them.
 	for id, ops := range removal.brokers {
 		if err == nil {
-			err = r.alterConfigs(ctx, r.client.Broker(int(id)), kmsg.ConfigResourceTypeBroker, ops)
+			err = r.alterConfigs(ctx, toBroker(r.client, id), kmsg.ConfigResourceTypeBroker, ops)
 		}
 	}
 	if err == nil {

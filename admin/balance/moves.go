@@ -231,7 +231,7 @@ func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
 		for _, id := range m.relocating() {
 			// A move to the current directory cancels the move to another one.
 			if log := r.observation.logs[replicaKey{m.key(), id}]; log.futureDir != "" {
-				if err := alterLogDir(ctx, r.client.Broker(int(id)), m.key(), log.dir); err != nil {
+				if err := alterLogDir(ctx, toBroker(r.client, id), m.key(), log.dir); err != nil {
 					return err
 				}
 			}
@@ -376,7 +376,7 @@ func (r *round) submit(ctx context.Context, moves []*moveRecord) (map[partitionK
 		// The directory is sent before the reassignment, so that the new replica is created in it.
 		for id, dir := range m.Dirs {
 			if err == nil {
-				err = alterLogDir(ctx, r.client.Broker(int(id)), m.key(), dir)
+				err = alterLogDir(ctx, toBroker(r.client, id), m.key(), dir)
 			}
 		}
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin/state"
+	"minikafka/internal/kclient"
 	"minikafka/lock"
 )
 
@@ -36,7 +37,7 @@ func (b *Balancer) checkPermissions(ctx context.Context, topics []string) error 
 	// FindCoordinator needs.
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKey = lock.GroupPrefix + LockName
-	found, err := send[*kmsg.FindCoordinatorResponse](ctx, b.client, find)
+	found, err := kclient.Send(ctx, b.client, find)
 	if err == nil && found.ErrorCode == kerr.GroupAuthorizationFailed.Code {
 		missing = append(missing, "Read on group "+lock.GroupPrefix+LockName)
 	}
@@ -55,7 +56,7 @@ func (b *Balancer) missingTopicACLs(ctx context.Context, topics []string, cluste
 	for _, name := range slices.Concat(subtract(topics, system), system) {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := send[*kmsg.MetadataResponse](ctx, b.client, req)
+	resp, err := kclient.Send(ctx, b.client, req)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 )
 
@@ -137,8 +138,8 @@ func (c *collector) sample(ctx context.Context, d time.Duration) (*observation, 
 			}
 			wait = max(wait, d-o.sampled)
 		}
-		if err := sleep(ctx, wait); err != nil {
-			return nil, err
+		if !kclient.Sleep(ctx, wait) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -165,7 +166,7 @@ func (c *collector) collect(ctx context.Context) (o *observation, err error) {
 func (c *collector) chooseSource(ctx context.Context, failed []int32) (int32, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
-	resp, err := send[*kmsg.MetadataResponse](ctx, c.client, req)
+	resp, err := kclient.Send(ctx, c.client, req)
 	if err != nil {
 		return -1, err
 	}
@@ -183,7 +184,7 @@ func (c *collector) chooseSource(ctx context.Context, failed []int32) (int32, er
 }
 
 func (c *collector) observe(ctx context.Context) (*observation, error) {
-	source := c.client.Broker(int(c.source))
+	source := toBroker(c.client, c.source)
 	// This request goes to the controller, so it also fails on a broker that cannot get new metadata.
 	reassignments, err := listReassignments(ctx, source)
 	if err != nil {
@@ -193,7 +194,7 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 	if err != nil {
 		return nil, err
 	}
-	metadata, err := send[*kmsg.MetadataResponse](ctx, source, kmsg.NewPtrMetadataRequest())
+	metadata, err := kclient.Send(ctx, source, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -223,14 +224,15 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 
 // describeLogDirs fills in the directories and logs of the unfenced brokers.
 func (c *collector) describeLogDirs(ctx context.Context, o *observation) error {
-	responses, errs := sendToLiveBrokers[*kmsg.DescribeLogDirsResponse](ctx, c.client, o, func(int32) kmsg.Request {
-		return kmsg.NewPtrDescribeLogDirsRequest()
-	})
+	responses, errs := kclient.EachBroker(ctx, c.client, o.unfencedIDs(), requestTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (*kmsg.DescribeLogDirsResponse, error) {
+			return kclient.Send(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
+		})
 	for i := range o.Brokers {
 		b := &o.Brokers[i]
 		resp := responses[b.ID]
 		if resp != nil && resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
-			return responseError("describe the log directories", resp.ErrorCode, nil)
+			return actionError("describe the log directories", resp.ErrorCode, nil)
 		}
 		if resp == nil || resp.ErrorCode != 0 {
 			b.Fenced = true
@@ -265,7 +267,7 @@ func (c *collector) addPartitions(o *observation, metadata *kmsg.MetadataRespons
 			continue
 		}
 		if t.ErrorCode != 0 {
-			return responseError("describe topic "+*t.Topic, t.ErrorCode, nil)
+			return actionError("describe topic "+*t.Topic, t.ErrorCode, nil)
 		}
 		o.topicIDs[*t.Topic] = t.TopicID
 		for j := range t.Partitions {
@@ -321,7 +323,7 @@ func checkHiddenTopics(ctx context.Context, source kmsg.Requestor, o *observatio
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := send[*kmsg.MetadataResponse](ctx, source, req)
+	resp, err := kclient.Send(ctx, source, req)
 	if err != nil {
 		return err
 	}

@@ -2,13 +2,17 @@ package balance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // Replication throttles (KIP-73) consist of replica lists on topics and rates on brokers.
@@ -85,8 +89,8 @@ func (r *round) syncThrottles(ctx context.Context, rate int64) error {
 	}
 	for name, ops := range rateOps {
 		to := r.source()
-		if id, err := strconv.Atoi(name); err == nil {
-			to = r.client.Broker(id)
+		if id, err := strconv.ParseInt(name, 10, 32); err == nil {
+			to = toBroker(r.client, int32(id))
 		}
 		if err := r.alterConfigs(ctx, to, kmsg.ConfigResourceTypeBroker, configOps{name: ops}); err != nil {
 			return err
@@ -158,13 +162,14 @@ func planTopicThrottles(owned, required map[string]topicThrottle, current config
 
 // describeRates returns each responding broker's view of its own and of the default rates.
 func (r *round) describeRates(ctx context.Context) (map[int32]configValues, error) {
-	responses, errs := sendToLiveBrokers[*kmsg.DescribeConfigsResponse](ctx, r.client, r.observation, func(id int32) kmsg.Request {
-		return newDescribeConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{defaultBroker, brokerName(id)}, rateConfigs())
-	})
-	views := map[int32]configValues{}
-	for id, resp := range responses {
-		var err error
-		if views[id], err = dynamicConfigs(resp); err != nil {
+	views, errs := kclient.EachBroker(ctx, r.client, r.observation.unfencedIDs(), requestTimeout,
+		func(ctx context.Context, id int32, broker kmsg.Requestor) (configValues, error) {
+			resources := []string{defaultBroker, brokerName(id)}
+			return describeConfigs(ctx, broker, kmsg.ConfigResourceTypeBroker, resources, rateConfigs()...)
+		})
+	for _, err := range errs {
+		// Only a broker that does not respond may be left out. An error code would recur in each round.
+		if errors.As(err, new(*kerr.Error)) {
 			return nil, err
 		}
 	}

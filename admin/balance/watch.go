@@ -14,6 +14,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/task"
+	"minikafka/internal/kclient"
 	"minikafka/lock"
 )
 
@@ -69,14 +70,14 @@ func (b *Balancer) Watch(ctx context.Context, env *task.Env, opts WatchOptions) 
 				env.Report(err)
 			}
 			// A failed round needs no undoing: the next one starts from the journal and the cluster.
-			_ = sleep(ctx, 5*b.timeouts.round)
+			kclient.Sleep(ctx, 5*b.timeouts.round)
 			continue
 		}
 		succeeded = time.Now()
 		env.SetMetrics(r.journal.status().metrics())
 		env.Report(errors.Join(r.problem, checkNames(r.observation.Snapshot, policy, opts.Settings.Topics)))
 		if r.isBusy() {
-			_ = sleep(ctx, r.delay(succeeded.Sub(start)))
+			kclient.Sleep(ctx, r.delay(succeeded.Sub(start)))
 		} else {
 			b.awaitRequest(ctx, r.journal, opts.Interval)
 		}
@@ -88,7 +89,7 @@ func (b *Balancer) Watch(ctx context.Context, env *task.Env, opts WatchOptions) 
 func (b *Balancer) awaitRequest(ctx context.Context, previous *journal, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for sleep(ctx, requestPollInterval) == nil {
+	for kclient.Sleep(ctx, requestPollInterval) {
 		// Canceling a request in flight would close its connection.
 		readCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestPollInterval)
 		j, err := b.readJournal(readCtx)
@@ -118,7 +119,7 @@ func (j *journal) requests() string {
 // the lock only for that, and starts moves only while a replication factor change is pending.
 func (b *Balancer) RemoveLeftovers(ctx context.Context, env *task.Env, holder string) error {
 	var legacyCheckedAt time.Time
-	for sleep(ctx, cleanupInterval) == nil {
+	for kclient.Sleep(ctx, cleanupInterval) {
 		err := b.removeLeftovers(ctx, env, holder)
 		if err == nil && time.Since(legacyCheckedAt) >= legacyCheckInterval {
 			legacyCheckedAt = time.Now()
@@ -193,8 +194,8 @@ func (b *Balancer) removeLeftovers(ctx context.Context, env *task.Env, holder st
 			env.Logger.Info("removed the throttles of a stopped balancer")
 			return nil
 		}
-		if err := sleep(lockCtx, delay); err != nil {
-			return err
+		if !kclient.Sleep(lockCtx, delay) {
+			return lockCtx.Err()
 		}
 	}
 	return context.DeadlineExceeded

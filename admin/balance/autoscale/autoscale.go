@@ -10,15 +10,14 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/admin/balance"
 	"minikafka/admin/state"
 	"minikafka/admin/task"
 	"minikafka/health"
-	"minikafka/internal/topics"
+	"minikafka/internal/kclient"
 )
 
 // LockName is the name of the lock that the active autoscaler holds.
@@ -101,10 +100,7 @@ func (a *Autoscaler) scale(ctx context.Context, env *task.Env) error {
 			return err // The write may have succeeded, so the next holder must read the state again.
 		}
 		env.Report(err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(a.opts.Interval):
-		}
+		kclient.Sleep(ctx, a.opts.Interval)
 	}
 }
 
@@ -197,18 +193,9 @@ func (a *Autoscaler) observe(ctx context.Context) (o *observation, err error) {
 }
 
 func (a *Autoscaler) describeVoters(ctx context.Context) (voters []int32, err error) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: topics.ClusterMetadata, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp, err := req.RequestWith(ctx, a.client)
-	if err != nil {
-		return nil, err
-	}
-	if resp.ErrorCode != 0 || len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
-		return nil, cmp.Or[error](kerr.ErrorForCode(resp.ErrorCode), kerr.UnknownTopicOrPartition)
-	}
-	quorum := &resp.Topics[0].Partitions[0]
+	quorum, err := admin.NewCluster(a.client).DescribeQuorum(ctx)
 	for _, v := range quorum.CurrentVoters {
 		voters = append(voters, v.ReplicaID)
 	}
-	return voters, kerr.ErrorForCode(quorum.ErrorCode)
+	return voters, err
 }
