@@ -11,9 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"minikafka/broker/internal/clusterid"
 	"minikafka/broker/internal/dynamicconfig"
 	"minikafka/broker/internal/eventlog"
 	"minikafka/broker/internal/httpserver"
+	"minikafka/broker/internal/incarnation"
 	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/interbroker"
 	"minikafka/broker/internal/logdirs"
@@ -53,28 +55,24 @@ type Broker struct {
 	currentConfig *dynamicconfig.Manager
 	reloader      *dynamicconfig.Reloader // Nil unless config providers are reloaded.
 
-	store          *logstore.Store
-	storeOpened    chan struct{} // Closed when opening the store has succeeded or failed.
-	metadataLog    metadataLogFormatter
-	cluster        metadataQuorum
-	standalone     bool                 // standalone is true if this node is the only controller.
-	authorizer     *security.Authorizer // authorizer is nil if authorization is disabled.
-	events         *eventlog.Log
-	audit          *security.AuditLogger
-	quotas         *security.Quotas
-	partitions     *replication.Manager
-	mirrors        *mirror.Manager // Nil until the broker role has started.
-	dirAssignments *logdirs.AssignmentsManager
-	groups         *groupcoord.Service
-	transactions   *txncoord.Service
-	handlers       *handlers.Handlers
-	shareFetch     *sharefetch.Manager
-	lifecycle      atomic.Pointer[lifecycle.Manager]
-	incarnation    [16]byte // Incarnation ID of this process.
-	recordsLost    bool     // A log directory was wiped or rolled back since the last registration.
-	// guessedClusterID is true if this process formatted the directories without a configured
-	// cluster ID.
-	guessedClusterID bool
+	store            *logstore.Store
+	storeOpened      chan struct{} // Closed when opening the store has succeeded or failed.
+	clusterID        clusterid.Resolver
+	metadataLog      metadataLogFormatter
+	cluster          metadataQuorum
+	standalone       bool                 // standalone is true if this node is the only controller.
+	authorizer       *security.Authorizer // authorizer is nil if authorization is disabled.
+	events           *eventlog.Log
+	audit            *security.AuditLogger
+	quotas           *security.Quotas
+	partitions       *replication.Manager
+	mirrors          *mirror.Manager // Nil until the broker role has started.
+	dirAssignments   *logdirs.AssignmentsManager
+	groups           *groupcoord.Service
+	transactions     *txncoord.Service
+	handlers         *handlers.Handlers
+	shareFetch       *sharefetch.Manager
+	lifecycle        atomic.Pointer[lifecycle.Manager]
 	shareCoordinator *sharecoord.Service
 	sharePersister   *interbroker.SharePersister
 	offsetLister     *interbroker.OffsetLister
@@ -150,6 +148,10 @@ func New(o Options) (*Broker, error) {
 	b.health.AddCheck(b.reloader.CheckHealth)
 	b.health.AddCheck(b.tasks.CheckHealth)
 	b.metadataLog.options = b.controllerOptions
+	b.clusterID = clusterid.Resolver{
+		ControllerOptions: func() controller.Options { return b.controllerOptions("") },
+		Progress:          &b.progress,
+	}
 	b.network = network.New(network.Options{
 		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas, Audit: b.audit, Budget: budget,
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
@@ -174,7 +176,7 @@ func (b *Broker) Start(ctx context.Context) error {
 		stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
 		_ = b.Stop(stopCtx)
-		err = b.undoFormatOnClusterIDMismatch(err)
+		err = b.clusterID.UndoWrongGuess(err, b.store)
 	}
 	return err
 }
@@ -254,10 +256,11 @@ func (b *Broker) start(ctx context.Context) error {
 // startBrokerRole starts replication and the coordinators, registers the broker and serves the
 // broker listeners.
 func (b *Broker) startBrokerRole(ctx context.Context) error {
-	if err := b.findStaleLogs(); err != nil {
+	lastRegistration := b.cluster.Image().Broker(b.nodeID)
+	if err := logdirs.CheckStale(b.store, lastRegistration); err != nil {
 		return err
 	}
-	b.startIncarnation()
+	current := incarnation.Start(b.store, lastRegistration, b.standalone, b.opts.Logger)
 	b.dirAssignments = logdirs.NewAssignmentsManager(logdirs.AssignmentOptions{
 		NodeID: b.nodeID, Request: b.cluster.Request, BrokerEpoch: b.brokerEpoch, Clock: b.opts.Clock, Logger: b.opts.Logger,
 	})
@@ -293,7 +296,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		b.offsetLister.Apply(image, delta)
 	})
 	b.startShareFetch(peers)
-	if err := b.registerAndUnfence(ctx); err != nil {
+	if err := b.registerAndUnfence(ctx, current); err != nil {
 		return err
 	}
 	// Subscribe only after registering. After a crash, earlier images still show the previous

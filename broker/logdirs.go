@@ -24,7 +24,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		// A broker-only node just replicates the metadata log and does not format it.
 		formatter = nil
 		if clusterID == "" {
-			if clusterID, err = b.fetchClusterID(ctx, config.QuorumServers(v)); err != nil {
+			if clusterID, err = b.clusterID.Fetch(ctx, config.QuorumServers(v)); err != nil {
 				return err
 			}
 		}
@@ -32,7 +32,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 	b.store, err = logstore.Open(ctx, logstore.Options{
 		FS: b.opts.FS, Clock: b.opts.Clock, Logger: b.logger(loggers.LogManager),
 		Dirs: config.Get(v, config.LogDirs), MetadataDir: config.Get(v, config.MetadataLogDir),
-		NodeID: b.nodeID, ClusterID: clusterID, NewClusterID: func() (string, error) { return b.newClusterID(ctx) },
+		NodeID: b.nodeID, ClusterID: clusterID, NewClusterID: func() (string, error) { return b.clusterID.Choose(ctx) },
 		// Disable retention until each topic's config is known.
 		DefaultConfig:          logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1},
 		RecoveryThreads:        int(config.Get(v, config.NumRecoveryThreadsPerDataDir)),
@@ -117,19 +117,6 @@ func (b *Broker) onLogDirFailure(dir string, cause error) {
 	if l := b.lifecycle.Load(); l != nil {
 		l.SetOfflineDirs(offline)
 	}
-}
-
-// findStaleLogs checks the log directories against those in the broker's previous registration.
-func (b *Broker) findStaleLogs() error {
-	last := b.cluster.Image().Broker(b.nodeID)
-	if last == nil {
-		return nil
-	}
-	known := make([]logstore.UUID, 0, len(last.Directories))
-	for _, id := range last.Directories {
-		known = append(known, logstore.UUID(id))
-	}
-	return b.store.CheckStaleDirs(known)
 }
 
 // cordonLogDirs stops the creation of new logs in cordoned.log.dirs and returns the IDs of these

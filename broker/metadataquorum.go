@@ -1,28 +1,17 @@
 package broker
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"net"
-	"slices"
-	"strconv"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker/internal/network"
-	"minikafka/broker/internal/nodehealth"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
 	"minikafka/internal/loggers"
 	"minikafka/internal/vfs"
-	"minikafka/logstore"
 	"minikafka/metadata"
-	"minikafka/protocol"
 	"minikafka/security"
 )
 
@@ -131,81 +120,6 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 		ValidateConfig: b.currentConfig.Validate,
 	}
 	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.EstimateResponseBytes})
-}
-
-// findClusterIDTimeout limits a static voter's search for an existing cluster. It is short because
-// voters that are waiting for the ID of a new cluster accept connections but do not respond, and a
-// wrong guess is corrected later (see WrongClusterIDError).
-const findClusterIDTimeout = 500 * time.Millisecond
-
-// fetchClusterIDAttemptTimeout is the minimum timeout per attempt if there are several controllers,
-// since some may not be up yet.
-const fetchClusterIDAttemptTimeout = time.Second
-
-// newClusterID returns the cluster ID for unformatted log directories, or "" to generate a random
-// one. A running controller's ID takes precedence. In a new static quorum, the voter with the
-// lowest node ID generates it and the others fetch it from that voter.
-func (b *Broker) newClusterID(ctx context.Context) (string, error) {
-	if len(b.opts.Predecessors) > 0 {
-		id, _, _, err := logstore.ReadDirIdentity(b.opts.FS, b.opts.Predecessors[0])
-		return id, err
-	}
-	voters, err := config.QuorumVoters(b.opts.Config)
-	if err != nil || !config.IsController(b.opts.Config) {
-		return "", err
-	}
-	if others := controller.OtherControllers(b.opts.Config, b.network.Controller.Endpoints()); len(others) > 0 && !b.opts.Standalone {
-		id, err := b.fetchClusterID(ctx, others)
-		if err != nil {
-			err = fmt.Errorf("%w. To bootstrap a cluster with several controllers, list them in controller.quorum.voters instead of "+
-				"controller.quorum.bootstrap.servers, or format the first controller with --standalone", err)
-		}
-		return id, err
-	}
-	if len(voters) == 0 {
-		return controller.FindClusterID(ctx, b.controllerOptions("")), nil
-	}
-	b.guessedClusterID = true
-	findCtx, cancel := context.WithTimeout(ctx, findClusterIDTimeout)
-	defer cancel()
-	if id := controller.FindClusterID(findCtx, b.controllerOptions("")); id != "" {
-		return id, nil
-	}
-	first := slices.MinFunc(voters, func(a, b config.Voter) int { return cmp.Compare(a.ID, b.ID) })
-	if first.ID == b.nodeID {
-		return "", nil
-	}
-	return b.fetchClusterID(ctx, []string{net.JoinHostPort(first.Host, strconv.Itoa(int(first.Port)))})
-}
-
-// fetchClusterID requests the cluster ID from the controllers, so that it need not be configured.
-func (b *Broker) fetchClusterID(ctx context.Context, servers []string) (id string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, config.Get(b.opts.Config, config.InitialBrokerRegistrationTimeoutMs))
-	defer cancel()
-	defer b.progress.SetPhase(b.progress.Phase()) // Restore the current phase on return.
-	b.progress.SetPhase(nodehealth.PhaseWaitingForMetadata)
-	for attempt := 0; ; attempt++ {
-		client := protocol.Client{ID: strconv.Itoa(int(b.nodeID)), NegotiateVersions: true, Address: servers[attempt%len(servers)], Dial: b.dialController}
-		if len(servers) > 1 {
-			client.Timeout = max(fetchClusterIDAttemptTimeout, config.Get(b.opts.Config, config.QuorumRequestTimeoutMs))
-		}
-		req := kmsg.NewPtrDescribeClusterRequest()
-		req.Version, req.EndpointType = 1, 2
-		var resp kmsg.Response
-		resp, err = client.Do(ctx, req)
-		client.Close()
-		if err == nil {
-			described := resp.(*kmsg.DescribeClusterResponse)
-			if err = kerr.ErrorForCode(described.ErrorCode); err == nil {
-				return described.ClusterID, nil
-			}
-		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
-			return "", fmt.Errorf("failed to fetch cluster ID from controllers %v: %w", servers, errors.Join(ctx.Err(), err))
-		}
-	}
 }
 
 // initDialers creates the dialers for the inter-broker and controller listeners of other nodes.

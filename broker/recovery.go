@@ -3,12 +3,10 @@ package broker
 import (
 	"context"
 	"errors"
-	"fmt"
-	"path/filepath"
 
+	"minikafka/broker/internal/clusterid"
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/topics"
 )
 
 // RecoveryPlan describes the effects of RecoverQuorum.
@@ -46,27 +44,5 @@ func (b *Broker) canRefetchMetadata(ctx context.Context, clusterID string) bool 
 
 // WrongClusterIDError is returned by Start if a static voter with empty directories and no
 // configured cluster ID assumed a new cluster, and then found an existing one. The directories are
-// empty again, so a new Broker with this ClusterID can join.
-type WrongClusterIDError struct{ ClusterID string }
-
-func (e *WrongClusterIDError) Error() string {
-	return fmt.Sprintf("the configured controllers already form cluster %s: restart this node to join it", e.ClusterID)
-}
-
-// undoFormatOnClusterIDMismatch removes the files that this process formatted with a wrongly
-// guessed cluster ID. It returns other startup errors unchanged. The broker must be stopped.
-func (b *Broker) undoFormatOnClusterIDMismatch(cause error) error {
-	var mismatch *controller.ClusterIDMismatchError
-	if !b.guessedClusterID || !errors.As(cause, &mismatch) {
-		return cause
-	}
-	if err := b.opts.FS.RemoveAll(filepath.Join(b.store.MetadataDir(), topics.ClusterMetadataDir)); err != nil {
-		return errors.Join(cause, err)
-	}
-	for _, dir := range append([]string{b.store.MetadataDir()}, config.Get(b.opts.Config, config.LogDirs)...) {
-		if err := b.opts.FS.RemoveAll(filepath.Join(dir, "meta.properties")); err != nil {
-			return errors.Join(cause, err)
-		}
-	}
-	return &WrongClusterIDError{ClusterID: mismatch.ClusterID}
-}
+// empty again, so a new Broker with the error's ClusterID can join.
+type WrongClusterIDError = clusterid.WrongGuessError
