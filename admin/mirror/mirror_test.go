@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,13 +18,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
-	"minikafka/admin/task"
 	"minikafka/internal/mirrorspec"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
 const testMirror = "dr"
+
+// WithTasks starts brokers that run the sync task. The external test package sets it, because this
+// one cannot import brokertasks.
+var WithTasks testcluster.Starter
 
 // site is a single-node cluster.
 type site struct {
@@ -84,16 +86,14 @@ func (s *site) create(source *site, def mirrorspec.Mirror) *DefineResult {
 	return result
 }
 
-// startSync runs the sync task until the returned function is called.
-func (s *site) startSync(env *task.Env) (stop func()) {
+// restartSync makes the broker restart the sync task, by changing the mirror's definition.
+func (s *site) restartSync() {
 	def, err := s.Definition(s.ctx, testMirror)
 	require.NoError(s.t, err)
-	ctx, cancel := context.WithCancel(s.ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { assert.ErrorIs(s.t, Sync(ctx, env, testMirror, def, mirrorspec.Secret{}), context.Canceled) })
-	stop = func() { cancel(); wg.Wait() }
-	s.t.Cleanup(stop)
-	return stop
+	def.MaxRPOMs = maxRPO(&def).Milliseconds() + 1
+	resp, err := s.adm.AlterBrokerConfigs(s.ctx, []kadm.AlterConfig{{Name: mirrorspec.MirrorKey(testMirror), Value: new(def.Encode())}})
+	require.NoError(s.t, err)
+	require.NoError(s.t, resp[0].Err)
 }
 
 // syncOnce runs one round of the sync task's topic synchronization.
@@ -276,9 +276,13 @@ func TestActiveActiveMirrorsDoNotLoop(t *testing.T) {
 
 func TestCheckpointWaitsForOpenTransaction(t *testing.T) {
 	testtier.Slow(t)
-	east, west := startPair(t, "a", "b")
+	t.Parallel()
+	east := startSite(t)
+	west := newSite(t, WithTasks.Start(t, "offsets.topic.num.partitions=1"))
+	east.CreateTopic("orders", 1)
+	east.produce(east.client, "a", "b")
 	east.commit(1)
-	stop := west.startSync(task.NewEnv(west.client, nil))
+	west.create(east, mirrorspec.Mirror{})
 	west.awaitCommitted(1)
 	west.awaitDescription(func(c *assert.CollectT, d *Description) { require.NoError(c, d.CheckRPO(time.Minute)) })
 
@@ -288,8 +292,7 @@ func TestCheckpointWaitsForOpenTransaction(t *testing.T) {
 		require.Equal(c, "partition orders-0 to receive the marker of the transaction at offset 2", d.BlockedBy)
 	})
 	west.awaitCommitted(1)
-	stop()
-	west.startSync(task.NewEnv(west.client, nil))
+	west.restartSync()
 	require.NoError(t, txn.EndTransaction(east.ctx, kgo.TryCommit))
 	west.awaitCommitted(2)
 	east.commit(0)
