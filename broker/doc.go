@@ -1,17 +1,55 @@
-// Package broker is the embeddable Kafka broker. It wires together the log store, the metadata
-// quorum, replication, the coordinators and the request handlers, and starts and stops them in
-// order.
+// Package broker is the embeddable Kafka broker. It only wires components together, and starts and
+// stops them in order.
 //
-//	b, err := broker.New(broker.Options{Config: values}) // values come from config.Load
+//	tasks, err := brokertasks.New(ctx, values) // values come from config.Load
+//	b, err := broker.New(broker.Options{Config: values, Tasks: tasks})
 //	if err := b.Start(ctx); err != nil { … }
 //	defer b.Stop(ctx)
 //
-// Its subpackages are:
+// Options.Tasks is optional. Without it, the broker rejects the configs of state files, balancing
+// and mirroring. The supported Go API consists of this package and brokertasks, brokertest, config
+// and lock.
 //
-//	lifecycle             registration, heartbeats and controlled shutdown
-//	internal/network      listeners, connections, TLS, SASL and request memory
-//	internal/interbroker  WriteTxnMarkers and AddPartitionsToTxn between brokers
-//	internal/httpserver   HTTP server, Host and Origin checks, pprof
-//	internal/metrics      Prometheus metrics
-//	internal/testapi      fault injection, clock, reset and snapshot endpoints
+// # Subsystems
+//
+// A node consists of these packages. docs/architecture.md explains how they work together.
+//
+//	handlers               API dispatch, authorization and quotas
+//	controller, metadata   metadata quorum and the immutable cluster image
+//	replication, logstore  partition leaders and followers, and their logs
+//	replication/mirror     copies the records of mirror topics from another cluster
+//	groupcoord             classic, consumer, share and streams groups; distributed locks are groups
+//	txncoord               transactions and producer IDs
+//	sharecoord             delivery state of share groups; sharefetch serves it on partition leaders
+//	brokertasks            background tasks: state files (apply), balancing and mirror sync
+//	health                 the rules that turn observed state into problems
+//	internal/membudget     a fixed share of the memory limit for everything that clients can grow
+//
+// # Components
+//
+// The node's own logic is in subpackages, none of which can refer to a Broker:
+//
+//	lifecycle                registration, heartbeats and controlled shutdown
+//	internal/network         listeners, connections, TLS, SASL and request memory
+//	internal/interbroker     requests that coordinators send to other brokers
+//	internal/coordinatorlog  a partition as the log of a coordinator
+//	internal/dynamicconfig   current configuration: dynamic configs and provider reloads
+//	internal/tasks           runner of background tasks
+//	internal/nodehealth      startup phase, health probes and health snapshots
+//	internal/logdirs         reaction to disk faults, and directory assignments
+//	internal/clusterid       cluster ID of unformatted directories
+//	internal/incarnation     registration request, and detection of a wiped disk
+//	internal/initialtopics   topics to create at startup
+//	internal/eventlog        log lines for metadata changes
+//	internal/httpserver      HTTP server, Host and Origin checks, pprof
+//	internal/metrics         Prometheus metrics and the console's history
+//	internal/testapi         fault injection, clock, reset and snapshot endpoints
+//	internal/shutdown        stack of stop functions
+//
+// # Adding a component
+//
+// Give it an options struct with the dependencies it needs. Create it in Broker.start or
+// Broker.startBrokerRole after those dependencies, and push its stop function onto a stage of
+// Broker.stops before the next step can fail. For a background task or a health check, follow the
+// sections "Adding a background task" and "Adding a health check" of docs/architecture.md.
 package broker
