@@ -6,16 +6,24 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { withHarness } from './tests/harness.mjs'
 
-const { values, positionals } = parseArgs({ options: { screenshots: { type: 'string' } }, allowPositionals: true })
-const names = positionals.length ? positionals
-  : readdirSync(join(import.meta.dirname, 'tests')).filter(file => file.endsWith('.test.mjs')).map(file => file.replace('.test.mjs', ''))
-    .sort((a, b) => (a === 'outage') - (b === 'outage') || a.localeCompare(b)) // outage stops the cluster.
+const { values, positionals } = parseArgs({
+  options: { screenshots: { type: 'string' } },
+  allowPositionals: true,
+})
+const names = positionals.length
+  ? positionals
+  : readdirSync(join(import.meta.dirname, 'tests'))
+      .filter(file => file.endsWith('.test.mjs'))
+      .map(file => file.replace('.test.mjs', ''))
+      .sort((a, b) => (a === 'outage') - (b === 'outage') || a.localeCompare(b)) // outage stops the cluster.
 
 await withHarness({ screenshotDir: values.screenshots }, async t => {
   for (const name of names) {
     const start = performance.now()
     const passed = await t.run(name, (await import(`./tests/${name}.test.mjs`)).default)
-    console.log(`${passed ? 'ok  ' : 'FAIL'} ${name} ${((performance.now() - start) / 1000).toFixed(1)} s`)
+    console.log(
+      `${passed ? 'ok  ' : 'FAIL'} ${name} ${((performance.now() - start) / 1000).toFixed(1)} s`,
+    )
   }
 })
 console.log('console: passed')

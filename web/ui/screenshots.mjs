@@ -21,47 +21,149 @@ const detailPages = t => ({
   'broker-3': ['brokers/3'],
   'broker-configs': ['brokers/1/configs?filter=retention'],
   topic: ['topics/orders'],
-  messages: ['topics/orders/messages?q=cocoa&field=total>20', page => page.locator('.record button').nth(1).click({ timeout: 5000 })],
+  messages: [
+    'topics/orders/messages?q=cocoa&field=total>20',
+    page => page.locator('.record button').nth(1).click({ timeout: 5000 }),
+  ],
   'topic-consumers': ['topics/orders/consumers'],
   'topic-configs': ['topics/orders/configs?filter=retention'],
-  'create-topic': ['topics', async page => {
-    const dialog = await t.openDialog(page, 'Create topic', { Name: 'refunds', Partitions: '6' })
-    await t.press(dialog, 'Add config')
-    await t.fill(dialog, { 'Config 1': 'retention.ms', 'Value 1': '30d' })
-  }],
+  'create-topic': [
+    'topics',
+    async page => {
+      const dialog = await t.openDialog(page, 'Create topic', { Name: 'refunds', Partitions: '6' })
+      await t.press(dialog, 'Add config')
+      await t.fill(dialog, { 'Config 1': 'retention.ms', 'Value 1': '30d' })
+    },
+  ],
   group: ['groups/analytics'],
-  'reset-offsets': ['groups/billing', async page => {
-    await page.getByRole('button', { name: 'Reset offsets' }).click({ timeout: 5000 })
-    await t.press(page, 'Preview')
-    await page.locator('dialog :is(table, [role=alert])').waitFor()
-  }],
+  'reset-offsets': [
+    'groups/billing',
+    async page => {
+      await page.getByRole('button', { name: 'Reset offsets' }).click({ timeout: 5000 })
+      await t.press(page, 'Preview')
+      await page.locator('dialog :is(table, [role=alert])').waitFor()
+    },
+  ],
   login: ['login'],
 })
 
 // seed creates a small shop's topics, groups and users, and produces at a varying rate.
 async function seed({ cli, tool, cluster }, seconds) {
-  await Promise.all([['orders', 6], ['payments', 3], ['page-views', 6], ['inventory', 3], ['shipments', 3]].map(([name, partitions]) =>
-    cli('topic', 'create', name, '--partitions', String(partitions))))
+  await Promise.all(
+    [
+      ['orders', 6],
+      ['payments', 3],
+      ['page-views', 6],
+      ['inventory', 3],
+      ['shipments', 3],
+    ].map(([name, partitions]) => cli('topic', 'create', name, '--partitions', String(partitions))),
+  )
   await tool('kafka-topics', ['--create', '--topic', 'debug-logs', '--replica-assignment', '3'])
-  const produceOrders = (from, count) => tool('kafka-console-producer', ['--topic', 'orders', '--reader-property', 'parse.key=true', '--reader-property', 'parse.headers=true'],
-    Array.from({ length: count }, (_, i) => from + i).map(i => `source:web,trace-id:${(i * 2654435761 >>> 0).toString(16)}\tcustomer-${i % 97}\t${JSON.stringify({
-      order: 10_000 + i, total: 5 + i * 37 % 900 / 10, paid: i % 5 > 0, items: [{ name: ['Green tea', 'Espresso', 'Cocoa'][i % 3], quantity: 1 + i % 4 }],
-    })}\n`).join(''))
+  const produceOrders = (from, count) =>
+    tool(
+      'kafka-console-producer',
+      [
+        '--topic',
+        'orders',
+        '--reader-property',
+        'parse.key=true',
+        '--reader-property',
+        'parse.headers=true',
+      ],
+      Array.from({ length: count }, (_, i) => from + i)
+        .map(
+          i =>
+            `source:web,trace-id:${((i * 2654435761) >>> 0).toString(16)}\tcustomer-${i % 97}\t${JSON.stringify(
+              {
+                order: 10_000 + i,
+                total: 5 + ((i * 37) % 900) / 10,
+                paid: i % 5 > 0,
+                items: [{ name: ['Green tea', 'Espresso', 'Cocoa'][i % 3], quantity: 1 + (i % 4) }],
+              },
+            )}\n`,
+        )
+        .join(''),
+    )
   await produceOrders(0, 300)
   await Promise.all([
-    tool('kafka-consumer-groups', ['--reset-offsets', '--group', 'billing', '--topic', 'orders', '--to-offset', '25', '--execute']),
-    tool('kafka-configs', ['--alter', '--topic', 'orders', '--add-config', 'retention.ms=2592000000']),
-    tool('kafka-configs', ['--alter', '--entity-type', 'clients', '--entity-name', 'importer', '--add-config', 'producer_byte_rate=5000000']),
+    tool('kafka-consumer-groups', [
+      '--reset-offsets',
+      '--group',
+      'billing',
+      '--topic',
+      'orders',
+      '--to-offset',
+      '25',
+      '--execute',
+    ]),
+    tool('kafka-configs', [
+      '--alter',
+      '--topic',
+      'orders',
+      '--add-config',
+      'retention.ms=2592000000',
+    ]),
+    tool('kafka-configs', [
+      '--alter',
+      '--entity-type',
+      'clients',
+      '--entity-name',
+      'importer',
+      '--add-config',
+      'producer_byte_rate=5000000',
+    ]),
     cli('lock', 'run', 'nightly-report', '--', 'true'),
   ])
   for (const i of [1, 2]) {
-    cluster.spawnTool('kafka-console-consumer', ['--include', 'orders|page-views', '--group', 'analytics', '--from-beginning',
-      '--command-property', `client.id=analytics-${i}`, '--command-property', 'auto.commit.interval.ms=3000'])
-    cluster.spawnCli('lock', 'run', 'scheduler', '--ttl', '10m', '--value', `host-${i}:8080`, '--', 'sleep', '600')
+    cluster.spawnTool('kafka-console-consumer', [
+      '--include',
+      'orders|page-views',
+      '--group',
+      'analytics',
+      '--from-beginning',
+      '--command-property',
+      `client.id=analytics-${i}`,
+      '--command-property',
+      'auto.commit.interval.ms=3000',
+    ])
+    cluster.spawnCli(
+      'lock',
+      'run',
+      'scheduler',
+      '--ttl',
+      '10m',
+      '--value',
+      `host-${i}:8080`,
+      '--',
+      'sleep',
+      '600',
+    )
   }
-  cluster.spawnTool('kafka-producer-perf-test', ['--topic', 'payments', '--num-records', '100000', '--record-size', '200', '--throughput', '5',
-    '--transactional-id', 'checkout-1', '--transaction-duration-ms', '20000'])
-  cluster.spawnCli('perf', 'produce', 'page-views', '--rate', '100', '--record-size', '300', '--duration', '20m')
+  cluster.spawnTool('kafka-producer-perf-test', [
+    '--topic',
+    'payments',
+    '--num-records',
+    '100000',
+    '--record-size',
+    '200',
+    '--throughput',
+    '5',
+    '--transactional-id',
+    'checkout-1',
+    '--transaction-duration-ms',
+    '20000',
+  ])
+  cluster.spawnCli(
+    'perf',
+    'produce',
+    'page-views',
+    '--rate',
+    '100',
+    '--record-size',
+    '300',
+    '--duration',
+    '20m',
+  )
   for (let i = 0, produced = 300, end = Date.now() + seconds * 1000; Date.now() < end; i++) {
     const count = Math.round(150 + 100 * Math.sin(i / 6))
     await Promise.all([produceOrders(produced, count), sleep(250)])
@@ -70,36 +172,63 @@ async function seed({ cli, tool, cluster }, seconds) {
 }
 
 async function capture(t, state) {
-  const { page, cluster } = t, anonymous = await t.newPage(cluster)
+  const { page, cluster } = t,
+    anonymous = await t.newPage(cluster)
   await t.open(page, 'connections')
-  const paths = await page.locator('header nav a').evaluateAll(links => links.map(a => a.hash.slice(2)))
-  for (const [name, [path, step]] of Object.entries({ ...Object.fromEntries(paths.map(path => [path || 'overview', [path]])), ...detailPages(t) })) {
+  const paths = await page
+    .locator('header nav a')
+    .evaluateAll(links => links.map(a => a.hash.slice(2)))
+  for (const [name, [path, step]] of Object.entries({
+    ...Object.fromEntries(paths.map(path => [path || 'overview', [path]])),
+    ...detailPages(t),
+  })) {
     if (!new RegExp(process.env.PAGES ?? '').test(name)) continue
-    const p = name === 'login' ? anonymous : page, start = performance.now()
+    const p = name === 'login' ? anonymous : page,
+      start = performance.now()
     await p.setViewportSize(wide)
     await t.open(p, path)
     await sleep(300) // Diagnostics have no placeholder to wait for.
     console.log(`${state} ${name}: ${((performance.now() - start) / 1000).toFixed(1)} s`)
-    await step?.(p).catch(e => { if (state !== 'quorum-lost') throw e })
-    for (const [view, [colorScheme, viewport]] of Object.entries(state === 'docs' ? { light: views.light } : views)) {
+    await step?.(p).catch(e => {
+      if (state !== 'quorum-lost') throw e
+    })
+    for (const [view, [colorScheme, viewport]] of Object.entries(
+      state === 'docs' ? { light: views.light } : views,
+    )) {
       await p.emulateMedia({ colorScheme })
       await p.setViewportSize(viewport)
-      await p.evaluate(() => new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done))))
-      await t.check(p, state === 'docs' ? name : `${state}-${view}-${name}`, { fullPage: state !== 'docs' && name !== 'messages' && !await p.getByRole('dialog').count() }, view === 'light' ? undefined : viewRules)
+      await p.evaluate(
+        () => new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done))),
+      )
+      await t.check(
+        p,
+        state === 'docs' ? name : `${state}-${view}-${name}`,
+        {
+          fullPage:
+            state !== 'docs' && name !== 'messages' && !(await p.getByRole('dialog').count()),
+        },
+        view === 'light' ? undefined : viewRules,
+      )
     }
     if (await p.getByRole('dialog').count()) await t.closeDialog(p)
     await p.emulateMedia({ colorScheme: 'light' })
   }
 }
 
-await withHarness({ screenshotDir, cluster: { properties: { 'minikafka.history.interval.ms': 500 } } }, async t => {
-  await seed(t, states.includes('docs') ? 40 : 10)
-  for (const state of ['docs', 'healthy'].filter(state => states.includes(state))) await capture(t, state)
-  if (!states.includes('broker-down') && !states.includes('quorum-lost')) return
-  await t.cluster.stopNode(3, 'SIGKILL')
-  await t.eventually(async () => assert.equal((await t.json('topic', 'show', 'debug-logs')).partitions[0].leader, -1))
-  if (states.includes('broker-down')) await capture(t, 'broker-down')
-  await t.cluster.stopNode(2, 'SIGKILL')
-  if (states.includes('quorum-lost')) await capture(t, 'quorum-lost')
-})
+await withHarness(
+  { screenshotDir, cluster: { properties: { 'minikafka.history.interval.ms': 500 } } },
+  async t => {
+    await seed(t, states.includes('docs') ? 40 : 10)
+    for (const state of ['docs', 'healthy'].filter(state => states.includes(state)))
+      await capture(t, state)
+    if (!states.includes('broker-down') && !states.includes('quorum-lost')) return
+    await t.cluster.stopNode(3, 'SIGKILL')
+    await t.eventually(async () =>
+      assert.equal((await t.json('topic', 'show', 'debug-logs')).partitions[0].leader, -1),
+    )
+    if (states.includes('broker-down')) await capture(t, 'broker-down')
+    await t.cluster.stopNode(2, 'SIGKILL')
+    if (states.includes('quorum-lost')) await capture(t, 'quorum-lost')
+  },
+)
 console.log('screenshots: passed')

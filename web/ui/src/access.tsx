@@ -3,107 +3,305 @@ import { Badge, formatCount, formatTime, PageHeader } from './components'
 import { Action, Input, Select, text } from './forms'
 import { PagedTable } from './table'
 
-export const Connections = () => <>
-  <PageHeader title="Connections" />
-  <PagedTable<Connection> label="Connections" url={api('connections')} rowKey={c => c.address} empty="No open connections." columns={[
-    { title: 'Client ID', sort: 'client', class: 'wrap', render: c => c.clientId || <span class="muted">no client.id</span> },
-    { title: 'Software', optional: true, sort: 'software', value: c => c.software },
-    { title: 'Address', optional: true, sort: 'address', value: c => c.address },
-    { title: 'Principal', sort: 'principal', class: 'wrap', render: c => c.principal || <Badge kind="warn">unauthenticated</Badge> },
-    { title: 'Listener', optional: true, sort: 'listener', value: c => c.listener },
-    { title: 'Connected since', optional: true, sort: 'since', class: 'nowrap', value: c => formatTime(c.since) },
-    { title: 'Requests', optional: true, sort: 'requests', numeric: true, value: c => c.requests },
-  ]} />
-  <p class="muted">Only connections to this broker are listed. Each broker has its own console.</p>
-</>
+export const Connections = () => (
+  <>
+    <PageHeader title="Connections" />
+    <PagedTable<Connection>
+      label="Connections"
+      url={api('connections')}
+      rowKey={c => c.address}
+      empty="No open connections."
+      columns={[
+        {
+          title: 'Client ID',
+          sort: 'client',
+          class: 'wrap',
+          render: c => c.clientId || <span class="muted">no client.id</span>,
+        },
+        { title: 'Software', optional: true, sort: 'software', value: c => c.software },
+        { title: 'Address', optional: true, sort: 'address', value: c => c.address },
+        {
+          title: 'Principal',
+          sort: 'principal',
+          class: 'wrap',
+          render: c => c.principal || <Badge kind="warn">unauthenticated</Badge>,
+        },
+        { title: 'Listener', optional: true, sort: 'listener', value: c => c.listener },
+        {
+          title: 'Connected since',
+          optional: true,
+          sort: 'since',
+          class: 'nowrap',
+          value: c => formatTime(c.since),
+        },
+        {
+          title: 'Requests',
+          optional: true,
+          sort: 'requests',
+          numeric: true,
+          value: c => c.requests,
+        },
+      ]}
+    />
+    <p class="muted">
+      Only connections to this broker are listed. Each broker has its own console.
+    </p>
+  </>
+)
 
 async function savePassword(name: string, form: FormData) {
   await mutate('POST', api('users'), { name, password: form.get('password') })
   return `Saved the password for ${name}.`
 }
 
-const PasswordInput = () => <Input label="Password" name="password" type="password" required autocomplete="new-password" />
+const PasswordInput = () => (
+  <Input label="Password" name="password" type="password" required autocomplete="new-password" />
+)
 
-export const Users = () => <>
-  <PageHeader title="Users">
-    <Action primary label="Create user" onSubmit={form => savePassword(text(form, 'name'), form)}>
-      <Input label="Name" name="name" required hint="If the user exists, the password is replaced." />
-      <PasswordInput />
-    </Action>
-  </PageHeader>
-  <PagedTable<User> label="Users" url={api('users')} rowKey={u => u.name} empty="No SCRAM users." columns={[
-    { title: 'User', sort: 'name', class: 'wrap', value: u => u.name },
-    { title: 'Mechanisms', optional: true, sort: 'mechanisms', value: u => u.mechanisms.join(', ') },
-    { title: 'Actions', class: 'row-actions', render: u => <>
-      <Action quiet label="Change password" title={`Change password of ${u.name}`} onSubmit={form => savePassword(u.name, form)}><PasswordInput /></Action>
-      <Action quiet danger label="Delete" title={`Delete user ${u.name}`} onSubmit={async () => {
-        await mutate('DELETE', api('users', u.name))
-        return `Deleted user ${u.name}.`
-      }}><p>The user can no longer authenticate. The user's ACLs and quotas remain.</p></Action>
-    </> },
-  ]} />
-</>
+export const Users = () => (
+  <>
+    <PageHeader title="Users">
+      <Action primary label="Create user" onSubmit={form => savePassword(text(form, 'name'), form)}>
+        <Input
+          label="Name"
+          name="name"
+          required
+          hint="If the user exists, the password is replaced."
+        />
+        <PasswordInput />
+      </Action>
+    </PageHeader>
+    <PagedTable<User>
+      label="Users"
+      url={api('users')}
+      rowKey={u => u.name}
+      empty="No SCRAM users."
+      columns={[
+        { title: 'User', sort: 'name', class: 'wrap', value: u => u.name },
+        {
+          title: 'Mechanisms',
+          optional: true,
+          sort: 'mechanisms',
+          value: u => u.mechanisms.join(', '),
+        },
+        {
+          title: 'Actions',
+          class: 'row-actions',
+          render: u => (
+            <>
+              <Action
+                quiet
+                label="Change password"
+                title={`Change password of ${u.name}`}
+                onSubmit={form => savePassword(u.name, form)}
+              >
+                <PasswordInput />
+              </Action>
+              <Action
+                quiet
+                danger
+                label="Delete"
+                title={`Delete user ${u.name}`}
+                onSubmit={async () => {
+                  await mutate('DELETE', api('users', u.name))
+                  return `Deleted user ${u.name}.`
+                }}
+              >
+                <p>The user can no longer authenticate. The user's ACLs and quotas remain.</p>
+              </Action>
+            </>
+          ),
+        },
+      ]}
+    />
+  </>
+)
 
 const resourceTypes = ['topic', 'group', 'cluster', 'transactional-id', 'delegation-token', 'user']
-const operations = ['read', 'write', 'create', 'delete', 'alter', 'describe', 'describe-configs', 'alter-configs', 'cluster-action',
-  'idempotent-write', 'create-tokens', 'describe-tokens', 'all']
+const operations = [
+  'read',
+  'write',
+  'create',
+  'delete',
+  'alter',
+  'describe',
+  'describe-configs',
+  'alter-configs',
+  'cluster-action',
+  'idempotent-write',
+  'create-tokens',
+  'describe-tokens',
+  'all',
+]
 
-export const Acls = () => <>
-  <PageHeader title="ACLs">
-    <Action primary label="Create ACL" onSubmit={async form => {
-      const created = await mutate<Acl>('POST', api('acls'), Object.fromEntries(form))
-      return `Created the ACL for ${created.principal}.`
-    }}>
-      <Input label="Principal" name="principal" required placeholder="User:alice or User:*" />
-      <div class="row"><Select label="Permission" name="permissionType" options={['allow', 'deny']} /><Select label="Operation" name="operation" options={operations} /></div>
-      <div class="row"><Select label="Resource type" name="resourceType" options={resourceTypes} /><Select label="Pattern type" name="patternType" options={['literal', 'prefixed']} /></div>
-      <div class="row"><Input label="Resource name" name="resourceName" placeholder="* for all" /><Input label="Host" name="host" placeholder="*" /></div>
-    </Action>
-  </PageHeader>
-  <PagedTable<Acl> label="ACLs" url={api('acls')} rowKey={a => Object.values(a).join('\n')} empty="No ACLs." columns={[
-    { title: 'Principal', sort: 'principal', class: 'wrap', value: a => a.principal },
-    { title: 'Permission', sort: 'permissionType', render: a => <Badge kind={a.permissionType === 'allow' ? 'good' : 'bad'}>{a.permissionType}</Badge> },
-    { title: 'Operation', sort: 'operation', class: 'nowrap', value: a => a.operation },
-    { title: 'Resource', sort: 'resource', class: 'wrap', render: a => <><span class="muted">{a.resourceType}</span> {a.resourceName}</> },
-    { title: 'Pattern type', sort: 'patternType', value: a => a.patternType },
-    { title: 'Host', sort: 'host', value: a => a.host },
-    { title: 'Actions', class: 'row-actions', render: a =>
-      <Action quiet danger label="Delete" title={`Delete ACL: ${a.permissionType} ${a.principal} to ${a.operation} ${a.resourceType} ${a.resourceName}`} onSubmit={async () => {
-        await mutate('DELETE', api('acls'), a)
-        return `Deleted the ACL for ${a.principal}.`
-      }}><p>The change applies to connected clients immediately.</p></Action> },
-  ]} />
-</>
+export const Acls = () => (
+  <>
+    <PageHeader title="ACLs">
+      <Action
+        primary
+        label="Create ACL"
+        onSubmit={async form => {
+          const created = await mutate<Acl>('POST', api('acls'), Object.fromEntries(form))
+          return `Created the ACL for ${created.principal}.`
+        }}
+      >
+        <Input label="Principal" name="principal" required placeholder="User:alice or User:*" />
+        <div class="row">
+          <Select label="Permission" name="permissionType" options={['allow', 'deny']} />
+          <Select label="Operation" name="operation" options={operations} />
+        </div>
+        <div class="row">
+          <Select label="Resource type" name="resourceType" options={resourceTypes} />
+          <Select label="Pattern type" name="patternType" options={['literal', 'prefixed']} />
+        </div>
+        <div class="row">
+          <Input label="Resource name" name="resourceName" placeholder="* for all" />
+          <Input label="Host" name="host" placeholder="*" />
+        </div>
+      </Action>
+    </PageHeader>
+    <PagedTable<Acl>
+      label="ACLs"
+      url={api('acls')}
+      rowKey={a => Object.values(a).join('\n')}
+      empty="No ACLs."
+      columns={[
+        { title: 'Principal', sort: 'principal', class: 'wrap', value: a => a.principal },
+        {
+          title: 'Permission',
+          sort: 'permissionType',
+          render: a => (
+            <Badge kind={a.permissionType === 'allow' ? 'good' : 'bad'}>{a.permissionType}</Badge>
+          ),
+        },
+        { title: 'Operation', sort: 'operation', class: 'nowrap', value: a => a.operation },
+        {
+          title: 'Resource',
+          sort: 'resource',
+          class: 'wrap',
+          render: a => (
+            <>
+              <span class="muted">{a.resourceType}</span> {a.resourceName}
+            </>
+          ),
+        },
+        { title: 'Pattern type', sort: 'patternType', value: a => a.patternType },
+        { title: 'Host', sort: 'host', value: a => a.host },
+        {
+          title: 'Actions',
+          class: 'row-actions',
+          render: a => (
+            <Action
+              quiet
+              danger
+              label="Delete"
+              title={`Delete ACL: ${a.permissionType} ${a.principal} to ${a.operation} ${a.resourceType} ${a.resourceName}`}
+              onSubmit={async () => {
+                await mutate('DELETE', api('acls'), a)
+                return `Deleted the ACL for ${a.principal}.`
+              }}
+            >
+              <p>The change applies to connected clients immediately.</p>
+            </Action>
+          ),
+        },
+      ]}
+    />
+  </>
+)
 
 const units: { [limit: string]: string } = {
-  producer_byte_rate: 'bytes/s', consumer_byte_rate: 'bytes/s', request_percentage: '%', controller_mutation_rate: 'partitions/s', connection_creation_rate: 'connections/s',
+  producer_byte_rate: 'bytes/s',
+  consumer_byte_rate: 'bytes/s',
+  request_percentage: '%',
+  controller_mutation_rate: 'partitions/s',
+  connection_creation_rate: 'connections/s',
 }
 const entityLabels = { user: 'user', 'client-id': 'client ID', ip: 'IP' }
 
-const formatEntity = (q: Quota) => Object.entries(entityLabels).filter(([kind]) => kind in q.entity)
-  .map(([kind, label]) => q.entity[kind] === null ? `default ${label}` : `${label} ${q.entity[kind]}`).join(', ')
+const formatEntity = (q: Quota) =>
+  Object.entries(entityLabels)
+    .filter(([kind]) => kind in q.entity)
+    .map(([kind, label]) =>
+      q.entity[kind] === null ? `default ${label}` : `${label} ${q.entity[kind]}`,
+    )
+    .join(', ')
 
-export const Quotas = () => <>
-  <PageHeader title="Quotas">
-    <Action primary label="Set quota" onSubmit={async form => {
-      const named = Object.keys(entityLabels).map(kind => [kind, text(form, kind)]).filter(([, name]) => name)
-      const q: Quota = { entity: Object.fromEntries(named.map(([kind, name]) => [kind, name === '*' ? null : name])), limits: { [text(form, 'limit')]: Number(form.get('value')) } }
-      await mutate('POST', api('quotas'), q)
-      return `Updated the quota for ${formatEntity(q)}.`
-    }}>
-      <p class="muted">Enter a user, a client ID, both, or an IP address. Enter * for the default.</p>
-      <div class="row"><Input label="User" name="user" /><Input label="Client ID" name="client-id" /><Input label="IP address" name="ip" /></div>
-      <Select label="Limit" name="limit" options={Object.entries(units).map(([name, unit]) => [name, `${name} (${unit})`])} />
-      <Input label="Value" name="value" type="number" min={0} step="any" required />
-    </Action>
-  </PageHeader>
-  <PagedTable<Quota> label="Quotas" url={api('quotas')} rowKey={formatEntity} empty="No quotas are configured." columns={[
-    { title: 'Entity', sort: 'entity', class: 'wrap', value: formatEntity },
-    { title: 'Limits', sort: 'limits', render: q => Object.entries(q.limits).map(([name, limit]) => <div>{name}: {formatCount(limit!)} {units[name]}</div>) },
-    { title: 'Actions', class: 'row-actions', render: q =>
-      <Action quiet danger label="Delete" title={`Delete the quota of ${formatEntity(q)}`} onSubmit={async () => {
-        await mutate('POST', api('quotas'), { entity: q.entity, limits: Object.fromEntries(Object.keys(q.limits).map(name => [name, null])) })
-        return `Deleted the quota of ${formatEntity(q)}.`
-      }}><p>All limits of this entity are removed.</p></Action> },
-  ]} />
-</>
+export const Quotas = () => (
+  <>
+    <PageHeader title="Quotas">
+      <Action
+        primary
+        label="Set quota"
+        onSubmit={async form => {
+          const named = Object.keys(entityLabels)
+            .map(kind => [kind, text(form, kind)])
+            .filter(([, name]) => name)
+          const q: Quota = {
+            entity: Object.fromEntries(
+              named.map(([kind, name]) => [kind, name === '*' ? null : name]),
+            ),
+            limits: { [text(form, 'limit')]: Number(form.get('value')) },
+          }
+          await mutate('POST', api('quotas'), q)
+          return `Updated the quota for ${formatEntity(q)}.`
+        }}
+      >
+        <p class="muted">
+          Enter a user, a client ID, both, or an IP address. Enter * for the default.
+        </p>
+        <div class="row">
+          <Input label="User" name="user" />
+          <Input label="Client ID" name="client-id" />
+          <Input label="IP address" name="ip" />
+        </div>
+        <Select
+          label="Limit"
+          name="limit"
+          options={Object.entries(units).map(([name, unit]) => [name, `${name} (${unit})`])}
+        />
+        <Input label="Value" name="value" type="number" min={0} step="any" required />
+      </Action>
+    </PageHeader>
+    <PagedTable<Quota>
+      label="Quotas"
+      url={api('quotas')}
+      rowKey={formatEntity}
+      empty="No quotas are configured."
+      columns={[
+        { title: 'Entity', sort: 'entity', class: 'wrap', value: formatEntity },
+        {
+          title: 'Limits',
+          sort: 'limits',
+          render: q =>
+            Object.entries(q.limits).map(([name, limit]) => (
+              <div>
+                {name}: {formatCount(limit!)} {units[name]}
+              </div>
+            )),
+        },
+        {
+          title: 'Actions',
+          class: 'row-actions',
+          render: q => (
+            <Action
+              quiet
+              danger
+              label="Delete"
+              title={`Delete the quota of ${formatEntity(q)}`}
+              onSubmit={async () => {
+                await mutate('POST', api('quotas'), {
+                  entity: q.entity,
+                  limits: Object.fromEntries(Object.keys(q.limits).map(name => [name, null])),
+                })
+                return `Deleted the quota of ${formatEntity(q)}.`
+              }}
+            >
+              <p>All limits of this entity are removed.</p>
+            </Action>
+          ),
+        },
+      ]}
+    />
+  </>
+)

@@ -1,137 +1,348 @@
-import { api, useApi, type Broker, type BrokerDetail, type Cluster, type List, type LogDir } from './api'
-import { Badge, bytes, ErrorMessage, formatCount, formatDuration, PageHeader, Pending, Tabs, Tile } from './components'
+import {
+  api,
+  useApi,
+  type Broker,
+  type BrokerDetail,
+  type Cluster,
+  type List,
+  type LogDir,
+} from './api'
+import {
+  Badge,
+  bytes,
+  ErrorMessage,
+  formatCount,
+  formatDuration,
+  PageHeader,
+  Pending,
+  Tabs,
+  Tile,
+} from './components'
 import { ConfigTable } from './configs'
 import { History, RecentEvents } from './history'
 import { link } from './router'
 import { DataTable } from './table'
 import { ElectLeaders } from './topicactions'
 
-const statusKinds = { healthy: 'good', degraded: 'warn', unknown: 'warn', unhealthy: 'bad' } as const
+const statusKinds = {
+  healthy: 'good',
+  degraded: 'warn',
+  unknown: 'warn',
+  unhealthy: 'bad',
+} as const
 
 export function Overview() {
-  const response = useApi<Cluster>(api('cluster')), c = response.data
+  const response = useApi<Cluster>(api('cluster')),
+    c = response.data
   // After a failed refresh the last report is stale, so its status is not shown.
   const status = response.error ? 'unknown' : c?.health.status
-  return <>
-    <PageHeader title="Overview" badge={status && <Badge kind={statusKinds[status]}>{status}</Badge>}>
-      {c && <span class="muted">Cluster {c.id}</span>}
-    </PageHeader>
-    <Pending of={response} />
-    {c && <>
-      <Problems of={c} />
-      <ClusterTiles of={c} />
-    </>}
-    <History />
-    {c && <><h2>Brokers</h2><BrokerTable of={c} /></>}
-    <RecentEvents />
-  </>
+  return (
+    <>
+      <PageHeader
+        title="Overview"
+        badge={status && <Badge kind={statusKinds[status]}>{status}</Badge>}
+      >
+        {c && <span class="muted">Cluster {c.id}</span>}
+      </PageHeader>
+      <Pending of={response} />
+      {c && (
+        <>
+          <Problems of={c} />
+          <ClusterTiles of={c} />
+        </>
+      )}
+      <History />
+      {c && (
+        <>
+          <h2>Brokers</h2>
+          <BrokerTable of={c} />
+        </>
+      )}
+      <RecentEvents />
+    </>
+  )
 }
 
-const Problems = ({ of: { health } }: { of: Cluster }) => health.problems.length ? <ul class="findings" aria-label="Problems">
-  {[...health.problems].sort((a, b) => Number(b.severity === 'unhealthy') - Number(a.severity === 'unhealthy')).map(p => <li class={statusKinds[p.severity]}>
-    <b>{p.message}</b>
-    {p.examples && <span>: {p.examples.join(', ')}{p.partitions! > p.examples.length && ', …'}</span>}
-    <p class="muted">{p.remedy}</p>
-  </li>)}
-</ul> : null
+const Problems = ({ of: { health } }: { of: Cluster }) =>
+  health.problems.length ? (
+    <ul class="findings" aria-label="Problems">
+      {[...health.problems]
+        .sort((a, b) => Number(b.severity === 'unhealthy') - Number(a.severity === 'unhealthy'))
+        .map(p => (
+          <li class={statusKinds[p.severity]}>
+            <b>{p.message}</b>
+            {p.examples && (
+              <span>
+                : {p.examples.join(', ')}
+                {p.partitions! > p.examples.length && ', …'}
+              </span>
+            )}
+            <p class="muted">{p.remedy}</p>
+          </li>
+        ))}
+    </ul>
+  ) : null
 
 function ClusterTiles({ of: c }: { of: Cluster }) {
-  const h = c.health, unwritable = h.offline + h.underMinIsr
+  const h = c.health,
+    unwritable = h.offline + h.underMinIsr
   const internal = (n: number) => n > 0 && `and ${formatCount(n)} internal`
-  return <div class="tiles">
-    <Tile name="Brokers" bad={h.downBrokers.length > 0}>
-      {formatCount(h.liveBrokers.length)}{h.downBrokers.length > 0 && ` of ${h.liveBrokers.length + h.downBrokers.length}`}
-    </Tile>
-    <Tile name="Active controller" bad={h.problems.some(p => p.code === 'no_quorum')}>{h.controller < 0 ? 'none' : h.controller}</Tile>
-    <Tile name="Topics" note={internal(c.internalTopics)}><a href={link('topics')}>{formatCount(c.topics)}</a></Tile>
-    <Tile name="Partitions" note={internal(c.internalPartitions)}>{formatCount(c.partitions)}</Tile>
-    <Tile name="Unwritable" bad={unwritable > 0} note={h.offline > 0 && `${formatCount(h.offline)} offline`}>{formatCount(unwritable)}</Tile>
-    <Tile name="Under-replicated" bad={h.underReplicated > 0} note={h.reassigning > 0 && `${formatCount(h.reassigning)} being reassigned`}>{formatCount(h.underReplicated)}</Tile>
-  </div>
+  return (
+    <div class="tiles">
+      <Tile name="Brokers" bad={h.downBrokers.length > 0}>
+        {formatCount(h.liveBrokers.length)}
+        {h.downBrokers.length > 0 && ` of ${h.liveBrokers.length + h.downBrokers.length}`}
+      </Tile>
+      <Tile name="Active controller" bad={h.problems.some(p => p.code === 'no_quorum')}>
+        {h.controller < 0 ? 'none' : h.controller}
+      </Tile>
+      <Tile name="Topics" note={internal(c.internalTopics)}>
+        <a href={link('topics')}>{formatCount(c.topics)}</a>
+      </Tile>
+      <Tile name="Partitions" note={internal(c.internalPartitions)}>
+        {formatCount(c.partitions)}
+      </Tile>
+      <Tile
+        name="Unwritable"
+        bad={unwritable > 0}
+        note={h.offline > 0 && `${formatCount(h.offline)} offline`}
+      >
+        {formatCount(unwritable)}
+      </Tile>
+      <Tile
+        name="Under-replicated"
+        bad={h.underReplicated > 0}
+        note={h.reassigning > 0 && `${formatCount(h.reassigning)} being reassigned`}
+      >
+        {formatCount(h.underReplicated)}
+      </Tile>
+    </div>
+  )
 }
 
-const logSize = (b: Broker) => b.logDirs.length ? b.logDirs.reduce((sum, d) => sum + d.bytes, 0) : -1
+const logSize = (b: Broker) =>
+  b.logDirs.length ? b.logDirs.reduce((sum, d) => sum + d.bytes, 0) : -1
 
-const DiskUsage = ({ of: d }: { of: LogDir }) => <div title={d.path} class="nowrap">{d.error
-  ? <Badge kind="bad">{d.error}</Badge>
-  : d.total > 0 ? <><meter min={0} max={d.total} high={d.total * 0.85} value={d.total - d.usable} aria-label={`Disk usage of ${d.path}`} /> {bytes(d.usable)} free</> : '–'}
-</div>
+const DiskUsage = ({ of: d }: { of: LogDir }) => (
+  <div title={d.path} class="nowrap">
+    {d.error ? (
+      <Badge kind="bad">{d.error}</Badge>
+    ) : d.total > 0 ? (
+      <>
+        <meter
+          min={0}
+          max={d.total}
+          high={d.total * 0.85}
+          value={d.total - d.usable}
+          aria-label={`Disk usage of ${d.path}`}
+        />{' '}
+        {bytes(d.usable)} free
+      </>
+    ) : (
+      '–'
+    )}
+  </div>
+)
 
 function BrokerTable({ of: c }: { of: Cluster }) {
   const isDown = (b: Broker) => c.health.downBrokers.includes(b.id)
-  const missing = c.health.downBrokers.filter(id => !c.brokers.some(b => b.id === id))
-    .map((id): Broker => ({ id, address: '', rack: null, leaderCount: -1, replicaCount: -1, logDirs: [] }))
-  return <DataTable label="Brokers" rows={[...c.brokers, ...missing].sort((a, b) => a.id - b.id)} rowKey={b => b.id} columns={[
-    { title: 'Broker', class: 'nowrap', value: b => b.id, render: b => <>
-      <a href={link('brokers', String(b.id))}>Broker {b.id}</a> {isDown(b) ? <Badge kind="bad">down</Badge>
-        : b.error && !b.error.includes('AUTHORIZATION') ? <Badge kind="warn">unreachable</Badge> : b.id === c.controller && <Badge kind="plain">controller</Badge>}
-    </> },
-    { title: 'Address', optional: true, value: b => b.address },
-    { title: 'Rack', optional: true, value: b => b.rack ?? '' },
-    { title: 'Leaders', numeric: true, value: b => b.leaderCount },
-    { title: 'Replicas', optional: true, numeric: true, value: b => b.replicaCount },
-    { title: 'Log size', optional: true, numeric: true, value: logSize, render: b => bytes(logSize(b)) },
-    { title: 'Disk', value: b => Math.min(...b.logDirs.map(d => d.usable)),
-      render: b => b.logDirs.length ? b.logDirs.map(d => <DiskUsage of={d} />) : <span class="muted" title={b.error}>{b.error ? 'unavailable' : '–'}</span> },
-  ]} />
+  const missing = c.health.downBrokers
+    .filter(id => !c.brokers.some(b => b.id === id))
+    .map(
+      (id): Broker => ({
+        id,
+        address: '',
+        rack: null,
+        leaderCount: -1,
+        replicaCount: -1,
+        logDirs: [],
+      }),
+    )
+  return (
+    <DataTable
+      label="Brokers"
+      rows={[...c.brokers, ...missing].sort((a, b) => a.id - b.id)}
+      rowKey={b => b.id}
+      columns={[
+        {
+          title: 'Broker',
+          class: 'nowrap',
+          value: b => b.id,
+          render: b => (
+            <>
+              <a href={link('brokers', String(b.id))}>Broker {b.id}</a>{' '}
+              {isDown(b) ? (
+                <Badge kind="bad">down</Badge>
+              ) : b.error && !b.error.includes('AUTHORIZATION') ? (
+                <Badge kind="warn">unreachable</Badge>
+              ) : (
+                b.id === c.controller && <Badge kind="plain">controller</Badge>
+              )}
+            </>
+          ),
+        },
+        { title: 'Address', optional: true, value: b => b.address },
+        { title: 'Rack', optional: true, value: b => b.rack ?? '' },
+        { title: 'Leaders', numeric: true, value: b => b.leaderCount },
+        { title: 'Replicas', optional: true, numeric: true, value: b => b.replicaCount },
+        {
+          title: 'Log size',
+          optional: true,
+          numeric: true,
+          value: logSize,
+          render: b => bytes(logSize(b)),
+        },
+        {
+          title: 'Disk',
+          value: b => Math.min(...b.logDirs.map(d => d.usable)),
+          render: b =>
+            b.logDirs.length ? (
+              b.logDirs.map(d => <DiskUsage of={d} />)
+            ) : (
+              <span class="muted" title={b.error}>
+                {b.error ? 'unavailable' : '–'}
+              </span>
+            ),
+        },
+      ]}
+    />
+  )
 }
 
-type QuorumReplica = { id: number; role: string; logEndOffset: number; lag: number; caughtUpMs: number }
+type QuorumReplica = {
+  id: number
+  role: string
+  logEndOffset: number
+  lag: number
+  caughtUpMs: number
+}
 
 // staleQuorumMs is how long a node may be behind the active controller before it is highlighted.
 const staleQuorumMs = 5000
 
 function Quorum() {
   const response = useApi<List<QuorumReplica>>(api('quorum'), 10)
-  return <>
-    <h2>Controller quorum</h2>
-    <Pending of={response} />
-    {response.data && !response.error && <DataTable label="Controller quorum" rows={response.data.items} rowKey={n => n.id} columns={[
-      { title: 'Node', value: n => n.id, render: n => n.id },
-      { title: 'Role', value: n => n.role, render: n => <Badge kind={n.role === 'leader' ? 'good' : 'plain'}>{n.role}</Badge> },
-      { title: 'Log end offset', optional: true, numeric: true, value: n => n.logEndOffset },
-      { title: 'Lag', numeric: true, value: n => n.lag },
-      { title: 'Last caught up', numeric: true, value: n => n.caughtUpMs, render: n => n.caughtUpMs < 0 ? <Badge kind="warn">unknown</Badge>
-        : n.caughtUpMs > staleQuorumMs ? <Badge kind="warn">{formatDuration(n.caughtUpMs)} ago</Badge> : `${formatDuration(n.caughtUpMs)} ago` },
-    ]} />}
-  </>
+  return (
+    <>
+      <h2>Controller quorum</h2>
+      <Pending of={response} />
+      {response.data && !response.error && (
+        <DataTable
+          label="Controller quorum"
+          rows={response.data.items}
+          rowKey={n => n.id}
+          columns={[
+            { title: 'Node', value: n => n.id, render: n => n.id },
+            {
+              title: 'Role',
+              value: n => n.role,
+              render: n => <Badge kind={n.role === 'leader' ? 'good' : 'plain'}>{n.role}</Badge>,
+            },
+            { title: 'Log end offset', optional: true, numeric: true, value: n => n.logEndOffset },
+            { title: 'Lag', numeric: true, value: n => n.lag },
+            {
+              title: 'Last caught up',
+              numeric: true,
+              value: n => n.caughtUpMs,
+              render: n =>
+                n.caughtUpMs < 0 ? (
+                  <Badge kind="warn">unknown</Badge>
+                ) : n.caughtUpMs > staleQuorumMs ? (
+                  <Badge kind="warn">{formatDuration(n.caughtUpMs)} ago</Badge>
+                ) : (
+                  `${formatDuration(n.caughtUpMs)} ago`
+                ),
+            },
+          ]}
+        />
+      )}
+    </>
+  )
 }
 
 export function Brokers() {
-  const response = useApi<Cluster>(api('cluster')), c = response.data
-  return <>
-    <PageHeader title="Brokers"><ElectLeaders /></PageHeader>
-    <Pending of={response} />
-    {c && <><Problems of={c} /><BrokerTable of={c} /></>}
-    <Quorum />
-  </>
+  const response = useApi<Cluster>(api('cluster')),
+    c = response.data
+  return (
+    <>
+      <PageHeader title="Brokers">
+        <ElectLeaders />
+      </PageHeader>
+      <Pending of={response} />
+      {c && (
+        <>
+          <Problems of={c} />
+          <BrokerTable of={c} />
+        </>
+      )}
+      <Quorum />
+    </>
+  )
 }
 
-const BrokerTiles = ({ of: b }: { of: BrokerDetail }) =>
+const BrokerTiles = ({ of: b }: { of: BrokerDetail }) => (
   <div class="tiles">
     <Tile name="Log size">{bytes(logSize(b))}</Tile>
-    <Tile name="Log directories" bad={b.logDirs.some(d => d.error)}>{b.error ? '–' : b.logDirs.length}</Tile>
+    <Tile name="Log directories" bad={b.logDirs.some(d => d.error)}>
+      {b.error ? '–' : b.logDirs.length}
+    </Tile>
     <Tile name="Rack">{b.rack ?? '–'}</Tile>
   </div>
+)
 
-const LogDirs = ({ of: b }: { of: BrokerDetail }) => <>
-  <h2>Log directories</h2>
-  <ErrorMessage of={b.error} />
-  {!b.error && <DataTable label="Log directories" rows={b.logDirs} rowKey={d => d.path} columns={[
-    { title: 'Path', class: 'wrap', value: d => d.path },
-    { title: 'Log size', numeric: true, value: d => d.bytes, render: d => bytes(d.bytes) },
-    { title: 'Capacity', optional: true, numeric: true, value: d => d.total, render: d => bytes(d.total) },
-    { title: 'Disk', value: d => d.usable, render: d => <DiskUsage of={d} /> },
-  ]} />}
-</>
+const LogDirs = ({ of: b }: { of: BrokerDetail }) => (
+  <>
+    <h2>Log directories</h2>
+    <ErrorMessage of={b.error} />
+    {!b.error && (
+      <DataTable
+        label="Log directories"
+        rows={b.logDirs}
+        rowKey={d => d.path}
+        columns={[
+          { title: 'Path', class: 'wrap', value: d => d.path },
+          { title: 'Log size', numeric: true, value: d => d.bytes, render: d => bytes(d.bytes) },
+          {
+            title: 'Capacity',
+            optional: true,
+            numeric: true,
+            value: d => d.total,
+            render: d => bytes(d.total),
+          },
+          { title: 'Disk', value: d => d.usable, render: d => <DiskUsage of={d} /> },
+        ]}
+      />
+    )}
+  </>
+)
 
 export function BrokerPage({ broker, tab }: { broker: string; tab?: string }) {
-  const response = useApi<BrokerDetail>(api('brokers', broker), 15), b = response.data
-  const overview = link('brokers', broker), configs = link('brokers', broker, 'configs')
-  return <>
-    <PageHeader title={`Broker ${broker}`} parent={['Brokers', link('brokers')]}>{b && <span class="muted">{b.address}</span>}</PageHeader>
-    <Tabs current={tab === 'configs' ? configs : overview} of={[['Overview', overview], ['Configs', configs]]} />
-    <Pending of={response} />
-    {tab === 'configs' ? b && <ConfigTable kind="brokers" name={broker} /> : b && <><BrokerTiles of={b} /><History of={{ broker }} /><LogDirs of={b} /></>}
-  </>
+  const response = useApi<BrokerDetail>(api('brokers', broker), 15),
+    b = response.data
+  const overview = link('brokers', broker),
+    configs = link('brokers', broker, 'configs')
+  return (
+    <>
+      <PageHeader title={`Broker ${broker}`} parent={['Brokers', link('brokers')]}>
+        {b && <span class="muted">{b.address}</span>}
+      </PageHeader>
+      <Tabs
+        current={tab === 'configs' ? configs : overview}
+        of={[
+          ['Overview', overview],
+          ['Configs', configs],
+        ]}
+      />
+      <Pending of={response} />
+      {tab === 'configs'
+        ? b && <ConfigTable kind="brokers" name={broker} />
+        : b && (
+            <>
+              <BrokerTiles of={b} />
+              <History of={{ broker }} />
+              <LogDirs of={b} />
+            </>
+          )}
+    </>
+  )
 }

@@ -4,9 +4,10 @@ import { api, useApi, type Findings, type Session } from './api'
 const numberFormat = new Intl.NumberFormat('en')
 
 // formatCount adds thousands separators. Negative values mean unknown and render as a dash.
-export const formatCount = (n: number) => n < 0 ? '–' : numberFormat.format(n)
+export const formatCount = (n: number) => (n < 0 ? '–' : numberFormat.format(n))
 
-export const pluralize = (n: number, noun: string) => `${formatCount(n)} ${noun}${n === 1 ? '' : 's'}`
+export const pluralize = (n: number, noun: string) =>
+  `${formatCount(n)} ${noun}${n === 1 ? '' : 's'}`
 
 export function bytes(n: number): string {
   if (n < 0) return '–'
@@ -18,7 +19,14 @@ export function bytes(n: number): string {
 // formatDuration formats milliseconds in the largest unit that fits, such as "1.5 h".
 export function formatDuration(ms: number): string {
   if (ms < 0) return '–'
-  const [size, unit] = ([[86_400_000, 'd'], [3_600_000, 'h'], [60_000, 'min'], [1000, 's']] as const).find(([size]) => ms >= size) ?? [1, 'ms']
+  const [size, unit] = (
+    [
+      [86_400_000, 'd'],
+      [3_600_000, 'h'],
+      [60_000, 'min'],
+      [1000, 's'],
+    ] as const
+  ).find(([size]) => ms >= size) ?? [1, 'ms']
   return `${numberFormat.format(Number((ms / size).toFixed(ms < 1 ? 2 : 1)))} ${unit}`
 }
 
@@ -34,44 +42,106 @@ export function formatTime(time: string | number): string {
 // SessionContext holds the caller's session. It is undefined until the session has loaded.
 export const SessionContext = createContext<Session | undefined>(undefined)
 
-export const ErrorMessage = ({ of }: { of?: string }) => of ? <p class="failure" role="alert">{of}</p> : null
+export const ErrorMessage = ({ of }: { of?: string }) =>
+  of ? (
+    <p class="failure" role="alert">
+      {of}
+    </p>
+  ) : null
 
 // Pending renders a request's error, or a placeholder until its first response arrives.
 export const Pending = ({ of }: { of: { data?: unknown; error?: string } }) =>
-  of.error ? <ErrorMessage of={of.error} /> : of.data ? null : <p class="loading" role="status">Loading…</p>
+  of.error ? (
+    <ErrorMessage of={of.error} />
+  ) : of.data ? null : (
+    <p class="loading" role="status">
+      Loading…
+    </p>
+  )
 
-export const Empty = ({ children }: { children: ComponentChildren }) => <p class="empty">{children}</p>
+export const Empty = ({ children }: { children: ComponentChildren }) => (
+  <p class="empty">{children}</p>
+)
 
-export const Badge = ({ kind, children }: { kind: 'good' | 'bad' | 'warn' | 'plain'; children: ComponentChildren }) =>
-  <span class={'badge ' + kind}>{children}</span>
+export const Badge = ({
+  kind,
+  children,
+}: {
+  kind: 'good' | 'bad' | 'warn' | 'plain'
+  children: ComponentChildren
+}) => <span class={'badge ' + kind}>{children}</span>
 
 // Tile shows one headline number. Place tiles in <div class="tiles">.
-export const Tile = ({ name, bad, note, children }: { name: string; bad?: boolean; note?: ComponentChildren; children: ComponentChildren }) =>
-  <div class={bad ? 'tile bad' : 'tile'}><span>{name}</span><strong>{children}</strong>{note && <small>{note}</small>}</div>
+export const Tile = ({
+  name,
+  bad,
+  note,
+  children,
+}: {
+  name: string
+  bad?: boolean
+  note?: ComponentChildren
+  children: ComponentChildren
+}) => (
+  <div class={bad ? 'tile bad' : 'tile'}>
+    <span>{name}</span>
+    <strong>{children}</strong>
+    {note && <small>{note}</small>}
+  </div>
+)
 
 // PageHeader renders the page title and the action bar, whose buttons are the children. parent is
 // the title and link of the list that the page belongs to.
-export const PageHeader = ({ title, badge, parent, children }: {
-  title: string; badge?: ComponentChildren; parent?: [string, string]; children?: ComponentChildren
-}) =>
+export const PageHeader = ({
+  title,
+  badge,
+  parent,
+  children,
+}: {
+  title: string
+  badge?: ComponentChildren
+  parent?: [string, string]
+  children?: ComponentChildren
+}) => (
   <div class="page-header">
     <div>
-      {parent && <a class="breadcrumb" href={parent[1]}>{parent[0]}</a>}
-      <div class="title"><h1>{title}</h1>{badge}</div>
+      {parent && (
+        <a class="breadcrumb" href={parent[1]}>
+          {parent[0]}
+        </a>
+      )}
+      <div class="title">
+        <h1>{title}</h1>
+        {badge}
+      </div>
     </div>
     {children && <div class="actions">{children}</div>}
   </div>
+)
 
 // Tabs links the subpages of a resource. Each tab is a title and a link.
-export const Tabs = ({ of, current }: { of: [string, string][]; current: string }) =>
+export const Tabs = ({ of, current }: { of: [string, string][]; current: string }) => (
   <nav class="tabs" aria-label="Sections">
-    {of.map(([title, href]) => <a key={href} href={href} aria-current={href === current ? 'page' : undefined}>{title}</a>)}
+    {of.map(([title, href]) => (
+      <a key={href} href={href} aria-current={href === current ? 'page' : undefined}>
+        {title}
+      </a>
+    ))}
   </nav>
+)
 
 // Diagnostics renders the findings for a topic or group, if there are any.
 export function Diagnostics({ kind, name }: { kind: 'topics' | 'groups'; name: string }) {
   const { data } = useApi<Findings>(api(kind, name, 'diagnostics'))
-  return data?.findings.length ? <ul class="findings" aria-label="Diagnostics">
-    {data.findings.map(f => <li key={f.problem} class="warn"><b>{f.problem}</b><p>{f.cause}</p><p class="muted">Suggested fix: {f.remedy}</p></li>)}
-  </ul> : null
+  return data?.findings.length ? (
+    <ul class="findings" aria-label="Diagnostics">
+      {data.findings.map(f => (
+        <li key={f.problem} class="warn">
+          <b>{f.problem}</b>
+          <p>{f.cause}</p>
+          <p class="muted">Suggested fix: {f.remedy}</p>
+        </li>
+      ))}
+    </ul>
+  ) : null
 }

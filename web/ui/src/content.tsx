@@ -7,8 +7,10 @@ import { pluralize } from './components'
 
 export type Format = 'auto' | 'text' | 'hex'
 
-export const contentBytes = (c: Content) => c.text !== undefined ? new TextEncoder().encode(c.text)
-  : Uint8Array.from(atob(c.base64 ?? ''), b => b.charCodeAt(0))
+export const contentBytes = (c: Content) =>
+  c.text !== undefined
+    ? new TextEncoder().encode(c.text)
+    : Uint8Array.from(atob(c.base64 ?? ''), b => b.charCodeAt(0))
 
 const hexLine = (b: Uint8Array) => [...b].map(x => x.toString(16).padStart(2, '0')).join(' ')
 
@@ -16,13 +18,21 @@ function hexDump(b: Uint8Array): string {
   const lines = []
   for (let i = 0; i < b.length; i += 16) {
     const row = b.subarray(i, i + 16)
-    lines.push(i.toString(16).padStart(6, '0') + '  ' + hexLine(row).padEnd(47) + '  ' + [...row].map(x => x > 31 && x < 127 ? String.fromCharCode(x) : '.').join(''))
+    lines.push(
+      i.toString(16).padStart(6, '0') +
+        '  ' +
+        hexLine(row).padEnd(47) +
+        '  ' +
+        [...row].map(x => (x > 31 && x < 127 ? String.fromCharCode(x) : '.')).join(''),
+    )
   }
   return lines.join('\n')
 }
 
 // Limits on the elements that one value creates, because records are untrusted.
-const maxMarks = 200, maxJsonTokens = 20_000, maxJsonDepth = 64
+const maxMarks = 200,
+  maxJsonTokens = 20_000,
+  maxJsonDepth = 64
 
 // findMatches returns the [start, end) ranges of search in text, ignoring case.
 function findMatches(text: string, search: string): [number, number][] {
@@ -35,17 +45,27 @@ function findMatches(text: string, search: string): [number, number][] {
 }
 
 // mark returns text[start, end) with the parts that are in ranges highlighted.
-function mark(text: string, ranges: [number, number][], start = 0, end = text.length): ComponentChildren[] {
+function mark(
+  text: string,
+  ranges: [number, number][],
+  start = 0,
+  end = text.length,
+): ComponentChildren[] {
   const parts = []
   for (const [from, to] of ranges) {
     if (to <= start || from >= end) continue
-    parts.push(text.slice(start, Math.max(from, start)), <mark>{text.slice(Math.max(from, start), Math.min(to, end))}</mark>)
+    parts.push(
+      text.slice(start, Math.max(from, start)),
+      <mark>{text.slice(Math.max(from, start), Math.min(to, end))}</mark>,
+    )
     start = Math.min(to, end)
   }
   return [...parts, text.slice(start, end)]
 }
 
-export const Highlight = ({ text, search }: { text: string; search: string }) => <>{mark(text, findMatches(text, search))}</>
+export const Highlight = ({ text, search }: { text: string; search: string }) => (
+  <>{mark(text, findMatches(text, search))}</>
+)
 
 // A JsonNode refers to tokens by their position in the source. JSON.parse would round numbers with
 // more than 15 digits, reorder integer keys and drop duplicate ones.
@@ -54,9 +74,15 @@ type JsonNode = { key?: Token; token: Token; children?: JsonNode[] }
 
 // parseJson returns undefined unless text is a JSON object or array within the limits.
 function parseJson(text: string): JsonNode | undefined {
-  try { JSON.parse(text) } catch { return }
-  const root: JsonNode[] = [], stack = [root]
-  let key: Token | undefined, count = 0
+  try {
+    JSON.parse(text)
+  } catch {
+    return
+  }
+  const root: JsonNode[] = [],
+    stack = [root]
+  let key: Token | undefined,
+    count = 0
   for (const m of text.matchAll(/("[^"\\]*(?:\\.[^"\\]*)*")(\s*:)?|[{}[\]]|[^\s{}[\],:"]+/gs)) {
     if (++count > maxJsonTokens || stack.length > maxJsonDepth) return
     const token: Token = [m.index, m.index + (m[1] ?? m[0]).length]
@@ -72,41 +98,143 @@ function parseJson(text: string): JsonNode | undefined {
   return root[0]?.children && root[0]
 }
 
-function JsonTree({ text, ranges, node, path, last }: { text: string; ranges: [number, number][]; node: JsonNode; path: string; last: boolean }) {
+function JsonTree({
+  text,
+  ranges,
+  node,
+  path,
+  last,
+}: {
+  text: string
+  ranges: [number, number][]
+  node: JsonNode
+  path: string
+  last: boolean
+}) {
   const [open, setOpen] = useState(true)
-  const first = text[node.token[0]]!, comma = last ? '' : ','
-  const key = node.key && <><span class="json-key">{mark(text, ranges, ...node.key)}</span>: </>
+  const first = text[node.token[0]]!,
+    comma = last ? '' : ','
+  const key = node.key && (
+    <>
+      <span class="json-key">{mark(text, ranges, ...node.key)}</span>:{' '}
+    </>
+  )
   if (!node.children) {
-    return <div>{key}<span class={first === '"' ? 'json-string' : 'tfn'.includes(first) ? 'json-literal' : 'json-number'}>{mark(text, ranges, ...node.token)}</span>{comma}</div>
+    return (
+      <div>
+        {key}
+        <span
+          class={
+            first === '"' ? 'json-string' : 'tfn'.includes(first) ? 'json-literal' : 'json-number'
+          }
+        >
+          {mark(text, ranges, ...node.token)}
+        </span>
+        {comma}
+      </div>
+    )
   }
-  const close = (first === '{' ? '}' : ']') + comma, count = node.children.length
-  if (!count) return <div>{key}{first}{close}</div>
-  return <div>
-    <button class="toggle" aria-expanded={open} aria-label={path} onClick={() => setOpen(!open)} />{key}{first}
-    {open ? <div class="json-children">{node.children.map((child, i) =>
-      <JsonTree text={text} ranges={ranges} node={child} last={i === count - 1} path={`${path}.${child.key ? text.slice(child.key[0] + 1, child.key[1] - 1) : i}`} />)}
-    </div> : <span class="muted"> {pluralize(count, first === '{' ? 'field' : 'item')} </span>}{close}
-  </div>
+  const close = (first === '{' ? '}' : ']') + comma,
+    count = node.children.length
+  if (!count)
+    return (
+      <div>
+        {key}
+        {first}
+        {close}
+      </div>
+    )
+  return (
+    <div>
+      <button
+        class="toggle"
+        aria-expanded={open}
+        aria-label={path}
+        onClick={() => setOpen(!open)}
+      />
+      {key}
+      {first}
+      {open ? (
+        <div class="json-children">
+          {node.children.map((child, i) => (
+            <JsonTree
+              text={text}
+              ranges={ranges}
+              node={child}
+              last={i === count - 1}
+              path={`${path}.${child.key ? text.slice(child.key[0] + 1, child.key[1] - 1) : i}`}
+            />
+          ))}
+        </div>
+      ) : (
+        <span class="muted"> {pluralize(count, first === '{' ? 'field' : 'item')} </span>
+      )}
+      {close}
+    </div>
+  )
 }
 
 // ContentView renders a whole key or value. Truncated or invalid JSON is shown as text.
-export function ContentView({ name, of: c, format, search }: { name: string; of: Content; format: Format; search: string }) {
-  const hex = format === 'hex' || c.text === undefined && format !== 'text'
-  const text = useMemo(() => hex ? hexDump(contentBytes(c)) : c.text ?? new TextDecoder().decode(contentBytes(c)), [c, hex])
-  const tree = useMemo(() => hex || format === 'text' ? undefined : parseJson(text), [text, format])
+export function ContentView({
+  name,
+  of: c,
+  format,
+  search,
+}: {
+  name: string
+  of: Content
+  format: Format
+  search: string
+}) {
+  const hex = format === 'hex' || (c.text === undefined && format !== 'text')
+  const text = useMemo(
+    () => (hex ? hexDump(contentBytes(c)) : (c.text ?? new TextDecoder().decode(contentBytes(c)))),
+    [c, hex],
+  )
+  const tree = useMemo(
+    () => (hex || format === 'text' ? undefined : parseJson(text)),
+    [text, format],
+  )
   const ranges = hex ? [] : findMatches(text, search)
-  return <div class={tree ? 'content json' : hex ? 'content hex' : 'content'} role="group" aria-label={name} tabIndex={0}>
-    {tree ? <JsonTree text={text} ranges={ranges} node={tree} path={name} last /> : mark(text, ranges)}
-  </div>
+  return (
+    <div
+      class={tree ? 'content json' : hex ? 'content hex' : 'content'}
+      role="group"
+      aria-label={name}
+      tabIndex={0}
+    >
+      {tree ? (
+        <JsonTree text={text} ranges={ranges} node={tree} path={name} last />
+      ) : (
+        mark(text, ranges)
+      )}
+    </div>
+  )
 }
 
-const previewLength = 200, previewContext = 20
+const previewLength = 200,
+  previewContext = 20
 
 // Preview renders one line of a key or value. It starts near the first match if that is far in.
-export function Preview({ of: c, format, search }: { of: Content | null; format: Format; search: string }) {
+export function Preview({
+  of: c,
+  format,
+  search,
+}: {
+  of: Content | null
+  format: Format
+  search: string
+}) {
   if (!c?.size) return <i class="muted">{c ? 'empty' : 'null'}</i>
-  if (format === 'hex' || c.text === undefined) return <>{hexLine(contentBytes(c).subarray(0, 40))}</>
-  const ranges = findMatches(c.text, search), match = ranges[0]?.[0] ?? 0
+  if (format === 'hex' || c.text === undefined)
+    return <>{hexLine(contentBytes(c).subarray(0, 40))}</>
+  const ranges = findMatches(c.text, search),
+    match = ranges[0]?.[0] ?? 0
   const start = match > 2 * previewContext ? match - previewContext : 0
-  return <>{start > 0 && '…'}{mark(c.text, ranges, start, start + previewLength)}</>
+  return (
+    <>
+      {start > 0 && '…'}
+      {mark(c.text, ranges, start, start + previewLength)}
+    </>
+  )
 }

@@ -5,38 +5,79 @@ import { ErrorMessage, SessionContext } from './components'
 
 type Labeled = { label: string; hint?: ComponentChildren }
 
-function Field({ label, hint, control }: Labeled & { control: (ids: { id: string; 'aria-describedby'?: string }) => ComponentChildren }) {
+function Field({
+  label,
+  hint,
+  control,
+}: Labeled & { control: (ids: { id: string; 'aria-describedby'?: string }) => ComponentChildren }) {
   const id = useId()
-  return <div class="field">
-    <label for={id}>{label}</label>
-    {control({ id, 'aria-describedby': hint ? id + '-hint' : undefined })}
-    {hint && <small id={id + '-hint'}>{hint}</small>}
-  </div>
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {control({ id, 'aria-describedby': hint ? id + '-hint' : undefined })}
+      {hint && <small id={id + '-hint'}>{hint}</small>}
+    </div>
+  )
 }
 
 // The form fields pass their other properties to the HTML element. To place fields side by side,
 // wrap them in <div class="row">.
 
-export const Input = ({ label, hint, ...props }: Labeled & ComponentProps<'input'>) =>
-  <Field label={label} hint={hint} control={ids => <input autocomplete="off" {...ids} {...props} />} />
+export const Input = ({ label, hint, ...props }: Labeled & ComponentProps<'input'>) => (
+  <Field
+    label={label}
+    hint={hint}
+    control={ids => <input autocomplete="off" {...ids} {...props} />}
+  />
+)
 
-export const TextArea = ({ label, hint, ...props }: Labeled & ComponentProps<'textarea'>) =>
-  <Field label={label} hint={hint} control={ids => <textarea spellcheck={false} {...ids} {...props} />} />
+export const TextArea = ({ label, hint, ...props }: Labeled & ComponentProps<'textarea'>) => (
+  <Field
+    label={label}
+    hint={hint}
+    control={ids => <textarea spellcheck={false} {...ids} {...props} />}
+  />
+)
 
 // Select takes each option as a value or as a [value, title] pair.
-export const Select = ({ label, hint, options, ...props }: Labeled & { options: (string | [string, string])[] } & ComponentProps<'select'>) =>
-  <Field label={label} hint={hint} control={ids => <select {...ids} {...props}>
-    {options.map(o => typeof o === 'string' ? <option value={o}>{o}</option> : <option value={o[0]}>{o[1]}</option>)}
-  </select>} />
+export const Select = ({
+  label,
+  hint,
+  options,
+  ...props
+}: Labeled & { options: (string | [string, string])[] } & ComponentProps<'select'>) => (
+  <Field
+    label={label}
+    hint={hint}
+    control={ids => (
+      <select {...ids} {...props}>
+        {options.map(o =>
+          typeof o === 'string' ? (
+            <option value={o}>{o}</option>
+          ) : (
+            <option value={o[0]}>{o[1]}</option>
+          ),
+        )}
+      </select>
+    )}
+  />
+)
 
-export const Checkbox = ({ label, ...props }: { label: string } & Omit<ComponentProps<'input'>, 'role' | 'type' | 'list'>) =>
-  <label class="checkbox"><input type="checkbox" {...props} /> {label}</label>
+export const Checkbox = ({
+  label,
+  ...props
+}: { label: string } & Omit<ComponentProps<'input'>, 'role' | 'type' | 'list'>) => (
+  <label class="checkbox">
+    <input type="checkbox" {...props} /> {label}
+  </label>
+)
 
 // text returns a form field's value without surrounding whitespace, or "" if the field is absent.
 export const text = (form: FormData, name: string) => String(form.get(name) ?? '').trim()
 
 // notify shows a message for a few seconds. It remains visible across navigation.
-export const notify = (message: ComponentChildren) => dispatchEvent(new CustomEvent('notify', { detail: message }))
+export const notify = (message: ComponentChildren) =>
+  dispatchEvent(new CustomEvent('notify', { detail: message }))
 
 export function Notifications() {
   const [message, setMessage] = useState<ComponentChildren>()
@@ -50,22 +91,49 @@ export function Notifications() {
     addEventListener('notify', show)
     return () => removeEventListener('notify', show)
   }, [])
-  return <div class="notifications" role="status">
-    {message && <p><span>{message}</span><button class="quiet" aria-label="Dismiss" onClick={() => setMessage(undefined)}>×</button></p>}
-  </div>
+  return (
+    <div class="notifications" role="status">
+      {message && (
+        <p>
+          <span>{message}</span>
+          <button class="quiet" aria-label="Dismiss" onClick={() => setMessage(undefined)}>
+            ×
+          </button>
+        </p>
+      )}
+    </div>
+  )
 }
 
 // Dialog is a modal dialog that is open while it is mounted. The browser traps the focus in it,
 // closes it on Escape and then restores the focus.
-export function Dialog({ title, wide, onClose, children }: { title: string; wide?: boolean; onClose: () => void; children: ComponentChildren }) {
+export function Dialog({
+  title,
+  wide,
+  onClose,
+  children,
+}: {
+  title: string
+  wide?: boolean
+  onClose: () => void
+  children: ComponentChildren
+}) {
   const dialog = useRef<HTMLDialogElement>(null)
   const id = useId()
   useLayoutEffect(() => dialog.current!.showModal(), [])
-  return <dialog ref={dialog} class={wide ? 'wide' : undefined} aria-labelledby={id} onClose={onClose}><h2 id={id}>{title}</h2>{children}</dialog>
+  return (
+    <dialog ref={dialog} class={wide ? 'wide' : undefined} aria-labelledby={id} onClose={onClose}>
+      <h2 id={id}>{title}</h2>
+      {children}
+    </dialog>
+  )
 }
 
-export const CancelButton = ({ label = 'Cancel' }: { label?: string }) =>
-  <button type="button" onClick={e => e.currentTarget.closest('dialog')!.close()}>{label}</button>
+export const CancelButton = ({ label = 'Cancel' }: { label?: string }) => (
+  <button type="button" onClick={e => e.currentTarget.closest('dialog')!.close()}>
+    {label}
+  </button>
+)
 
 type ActionProps = {
   label: string // The button's text.
@@ -90,53 +158,100 @@ export function Action(props: ActionProps) {
   const session = useContext(SessionContext)
   const [open, setOpen] = useState(false)
   const { label, title = label, quiet } = props
-  const reason = session ? session.readOnlyReason || props.disabledReason : 'The session has not loaded.'
-  const classes = [quiet && 'quiet', props.primary && 'primary', props.danger && 'danger'].filter(Boolean).join(' ')
+  const reason = session
+    ? session.readOnlyReason || props.disabledReason
+    : 'The session has not loaded.'
+  const classes = [quiet && 'quiet', props.primary && 'primary', props.danger && 'danger']
+    .filter(Boolean)
+    .join(' ')
   // Unlike disabled, aria-disabled keeps the button focusable, so that it can explain the reason.
-  return <>
-    <button type="button" class={classes} aria-haspopup="dialog" aria-label={quiet ? title : undefined} aria-disabled={reason ? true : undefined}
-      title={reason || undefined} onClick={() => reason ? notify(reason) : setOpen(true)}>{label}</button>
-    {open && <Dialog title={title} wide={props.wide} onClose={() => setOpen(false)}><ActionForm {...props} /></Dialog>}
-  </>
+  return (
+    <>
+      <button
+        type="button"
+        class={classes}
+        aria-haspopup="dialog"
+        aria-label={quiet ? title : undefined}
+        aria-disabled={reason ? true : undefined}
+        title={reason || undefined}
+        onClick={() => (reason ? notify(reason) : setOpen(true))}
+      >
+        {label}
+      </button>
+      {open && (
+        <Dialog title={title} wide={props.wide} onClose={() => setOpen(false)}>
+          <ActionForm {...props} />
+        </Dialog>
+      )}
+    </>
+  )
 }
 
-function ActionForm({ label, submitLabel = label, danger, confirmText, preview, onSubmit, children }: ActionProps) {
+function ActionForm({
+  label,
+  submitLabel = label,
+  danger,
+  confirmText,
+  preview,
+  onSubmit,
+  children,
+}: ActionProps) {
   const [busy, setBusy] = useState(false)
   const [error, setError] = useState<string>()
   const [previewed, setPreviewed] = useState<ComponentChildren>()
   const edits = useRef(0)
   const needsPreview = preview && previewed === undefined
   const submit = async (form: HTMLFormElement) => {
-    const data = new FormData(form), editsAtSubmit = edits.current
+    const data = new FormData(form),
+      editsAtSubmit = edits.current
     if (needsPreview) {
       const result = await preview(data)
       if (edits.current === editsAtSubmit) setPreviewed(result ?? null)
       return
     }
-    if (confirmText !== undefined && data.get('confirmation') !== confirmText) throw new Error(`The confirmation does not match “${confirmText}”.`)
+    if (confirmText !== undefined && data.get('confirmation') !== confirmText)
+      throw new Error(`The confirmation does not match “${confirmText}”.`)
     notify(await onSubmit(data))
     form.closest('dialog')?.close()
     refreshAll()
   }
-  return <form onSubmit={async e => {
-    e.preventDefault()
-    if (busy) return
-    const form = e.currentTarget
-    setBusy(true)
-    setError(undefined)
-    try { await submit(form) } catch (e) {
-      if (form.isConnected) setError(errorMessage(e))
-      else notify(`${label} failed: ${errorMessage(e)}`) // The dialog was closed during the request.
-    }
-    setBusy(false)
-  }}>
-    <div class="fields" onInput={() => { edits.current++; setPreviewed(undefined) }}>{children}</div>
-    {previewed && <div class="fields">{previewed}</div>}
-    {confirmText !== undefined && !needsPreview && <Input label={`Type “${confirmText}” to confirm`} name="confirmation" required />}
-    <ErrorMessage of={error} />
-    <div class="buttons">
-      <CancelButton />
-      <button class={danger && !needsPreview ? 'primary danger' : 'primary'} aria-busy={busy}>{needsPreview ? 'Preview' : submitLabel}</button>
-    </div>
-  </form>
+  return (
+    <form
+      onSubmit={async e => {
+        e.preventDefault()
+        if (busy) return
+        const form = e.currentTarget
+        setBusy(true)
+        setError(undefined)
+        try {
+          await submit(form)
+        } catch (e) {
+          if (form.isConnected) setError(errorMessage(e))
+          else notify(`${label} failed: ${errorMessage(e)}`) // The dialog was closed during the request.
+        }
+        setBusy(false)
+      }}
+    >
+      <div
+        class="fields"
+        onInput={() => {
+          edits.current++
+          setPreviewed(undefined)
+        }}
+      >
+        {children}
+      </div>
+      {previewed && <div class="fields">{previewed}</div>}
+      {confirmText !== undefined && !needsPreview && (
+        <Input label={`Type “${confirmText}” to confirm`} name="confirmation" required />
+      )}
+      <ErrorMessage of={error} />
+      <div class="buttons">
+        <CancelButton />
+        <button class={danger && !needsPreview ? 'primary danger' : 'primary'} aria-busy={busy}>
+          {needsPreview ? 'Preview' : submitLabel}
+        </button>
+      </div>
+    </form>
+  )
 }

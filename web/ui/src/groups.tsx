@@ -1,5 +1,15 @@
 import { useState } from 'preact/hooks'
-import { api, mutate, useApi, type Group, type GroupDetail, type List, type OffsetChanges, type Topic, type TopicPartitions } from './api'
+import {
+  api,
+  mutate,
+  useApi,
+  type Group,
+  type GroupDetail,
+  type List,
+  type OffsetChanges,
+  type Topic,
+  type TopicPartitions,
+} from './api'
 import { Badge, Diagnostics, formatCount, PageHeader, Pending, pluralize, Tile } from './components'
 import { Action, Input, Select, text } from './forms'
 import { History } from './history'
@@ -9,140 +19,363 @@ import { link, queryString } from './router'
 import { ShareGroup } from './sharegroups'
 import { DataTable, PagedTable, type Column } from './table'
 
-export const GroupState = ({ of }: { of: string }) =>
-  <Badge kind={of === 'Stable' ? 'good' : of === 'Empty' || of === 'Dead' ? 'plain' : 'warn'}>{of || 'unknown'}</Badge>
+export const GroupState = ({ of }: { of: string }) => (
+  <Badge kind={of === 'Stable' ? 'good' : of === 'Empty' || of === 'Dead' ? 'plain' : 'warn'}>
+    {of || 'unknown'}
+  </Badge>
+)
 
 export const groupColumns: Column<Group>[] = [
-  { title: 'Group', sort: 'name', class: 'wrap', render: g => <a href={link('groups', g.name)}>{g.name || '(no name)'}</a> },
+  {
+    title: 'Group',
+    sort: 'name',
+    class: 'wrap',
+    render: g => <a href={link('groups', g.name)}>{g.name || '(no name)'}</a>,
+  },
   { title: 'State', sort: 'state', render: g => <GroupState of={g.state} /> },
-  { title: 'Type', optional: true, sort: 'type', value: g => g.type + (g.protocol && g.protocol !== 'consumer' && g.protocol !== g.type ? `, ${g.protocol}` : '') },
-  { title: 'Coordinator', optional: true, sort: 'coordinator', render: g => <a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a> },
+  {
+    title: 'Type',
+    optional: true,
+    sort: 'type',
+    value: g =>
+      g.type +
+      (g.protocol && g.protocol !== 'consumer' && g.protocol !== g.type ? `, ${g.protocol}` : ''),
+  },
+  {
+    title: 'Coordinator',
+    optional: true,
+    sort: 'coordinator',
+    render: g => <a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a>,
+  },
   { title: 'Members', optional: true, sort: 'members', numeric: true, value: g => g.memberCount },
   { title: 'Lag', sort: 'lag', numeric: true, value: g => g.lag },
 ]
 
-export const Groups = () => <>
-  <PageHeader title="Groups" />
-  <PagedTable<Group> label="Groups" url={api('groups')} rowKey={g => g.name} columns={groupColumns} empty="No consumer groups. Start a consumer with a group.id to create one." />
-</>
+export const Groups = () => (
+  <>
+    <PageHeader title="Groups" />
+    <PagedTable<Group>
+      label="Groups"
+      url={api('groups')}
+      rowKey={g => g.name}
+      columns={groupColumns}
+      empty="No consumer groups. Start a consumer with a group.id to create one."
+    />
+  </>
+)
 
-export const formatAssignment = (of: TopicPartitions[]) => of.map(t => `${t.topic}: ${t.partitions.join(', ')}`).join(' · ') || 'none'
+export const formatAssignment = (of: TopicPartitions[]) =>
+  of.map(t => `${t.topic}: ${t.partitions.join(', ')}`).join(' · ') || 'none'
 const topicsOf = (g: GroupDetail) => [...new Set(g.offsets.map(o => o.topic))]
-const activeReason = (g: GroupDetail) => g.members.length ? `The group has ${pluralize(g.members.length, 'active member')}. Stop its consumers first.` : undefined
+const activeReason = (g: GroupDetail) =>
+  g.members.length
+    ? `The group has ${pluralize(g.members.length, 'active member')}. Stop its consumers first.`
+    : undefined
 
-const LockWarning = ({ of }: { of: GroupDetail }) => of.name.startsWith(lockGroupPrefix)
-  ? <p class="notice">This group's committed offset is a lock's fencing token. Changing or deleting it can make tokens repeat.</p> : null
+const LockWarning = ({ of }: { of: GroupDetail }) =>
+  of.name.startsWith(lockGroupPrefix) ? (
+    <p class="notice">
+      This group's committed offset is a lock's fencing token. Changing or deleting it can make
+      tokens repeat.
+    </p>
+  ) : null
 
 // otherTopic is not a valid topic name.
 const otherTopic = '*'
 
 function TopicSearchField() {
   const [filter, setFilter] = useState('')
-  const { data } = useApi<List<Topic>>(`${api('topics')}?${queryString({ filter, limit: '20' })}`, 3600)
-  return <>
-    <Input label="Topic name" name="otherTopic" list="topic-names" required onInput={e => setFilter(e.currentTarget.value)} />
-    <datalist id="topic-names">{data?.items.map(t => <option value={t.name} />)}</datalist>
-  </>
+  const { data } = useApi<List<Topic>>(
+    `${api('topics')}?${queryString({ filter, limit: '20' })}`,
+    3600,
+  )
+  return (
+    <>
+      <Input
+        label="Topic name"
+        name="otherTopic"
+        list="topic-names"
+        required
+        onInput={e => setFilter(e.currentTarget.value)}
+      />
+      <datalist id="topic-names">
+        {data?.items.map(t => (
+          <option value={t.name} />
+        ))}
+      </datalist>
+    </>
+  )
 }
 
 function ResetFields({ topics }: { topics: string[] }) {
-  const [topic, setTopic] = useState(topics.length > 1 ? '' : topics[0] ?? otherTopic)
-  const options: [string, string][] = [['', 'All topics of the group'], ...topics.map(t => [t, t] as [string, string]), [otherTopic, 'Another topic…']]
-  return <>
-    <div class="row">
-      <Select label="Topic" name="topic" options={options} value={topic} onInput={e => setTopic(e.currentTarget.value)} />
-      {topic === otherTopic && <TopicSearchField />}
-      {topic && <PartitionsField key="partitions" />}
-    </div>
-    <PositionFields label="Reset to" options={[['oldest', 'Earliest'], ['newest', 'Latest'], ['time', 'A time'], ['offset', 'An offset'], ['shift', 'Shift by']]} />
-  </>
+  const [topic, setTopic] = useState(topics.length > 1 ? '' : (topics[0] ?? otherTopic))
+  const options: [string, string][] = [
+    ['', 'All topics of the group'],
+    ...topics.map(t => [t, t] as [string, string]),
+    [otherTopic, 'Another topic…'],
+  ]
+  return (
+    <>
+      <div class="row">
+        <Select
+          label="Topic"
+          name="topic"
+          options={options}
+          value={topic}
+          onInput={e => setTopic(e.currentTarget.value)}
+        />
+        {topic === otherTopic && <TopicSearchField />}
+        {topic && <PartitionsField key="partitions" />}
+      </div>
+      <PositionFields
+        label="Reset to"
+        options={[
+          ['oldest', 'Earliest'],
+          ['newest', 'Latest'],
+          ['time', 'A time'],
+          ['offset', 'An offset'],
+          ['shift', 'Shift by'],
+        ]}
+      />
+    </>
+  )
 }
 
 function ResetOffsets({ of: g }: { of: GroupDetail }) {
   const request = async (form: FormData, dryRun: boolean) => {
-    const to = readPosition(form), shiftBy = Number(form.get('shift'))
+    const to = readPosition(form),
+      shiftBy = Number(form.get('shift'))
     if (!to && !shiftBy) throw new Error('Enter a number of offsets other than 0.')
     const topic = text(form, 'otherTopic') || text(form, 'topic')
-    return (await mutate<OffsetChanges>('POST', api('groups', g.name, 'reset'), { topic, partitions: readPartitions(form), to, shiftBy, dryRun })).offsets
+    return (
+      await mutate<OffsetChanges>('POST', api('groups', g.name, 'reset'), {
+        topic,
+        partitions: readPartitions(form),
+        to,
+        shiftBy,
+        dryRun,
+      })
+    ).offsets
   }
-  return <Action primary wide label="Reset offsets" disabledReason={activeReason(g)} preview={async form =>
-    <DataTable label="New offsets" rows={await request(form, true)} rowKey={o => `${o.topic}:${o.partition}`} empty="No offsets would change." columns={[
-      { title: 'Topic', class: 'wrap', value: o => o.topic },
-      { title: 'Partition', value: o => o.partition },
-      { title: 'Current offset', optional: true, numeric: true, value: o => o.from },
-      { title: 'New offset', numeric: true, value: o => o.to },
-      { title: 'Effect', class: 'nowrap', value: o => o.to - o.from, render: o => o.from < 0 ? 'first commit' : o.to === o.from ? <span class="muted">none</span>
-        : o.to < o.from ? `replay ${formatCount(o.from - o.to)}` : <span class="warn">skip {formatCount(o.to - o.from)}</span> },
-    ]} />
-  } onSubmit={async form => `Reset the offsets of ${pluralize((await request(form, false)).length, 'partition')}.`}>
-    <ResetFields topics={topicsOf(g)} />
-    <LockWarning of={g} />
-  </Action>
+  return (
+    <Action
+      primary
+      wide
+      label="Reset offsets"
+      disabledReason={activeReason(g)}
+      preview={async form => (
+        <DataTable
+          label="New offsets"
+          rows={await request(form, true)}
+          rowKey={o => `${o.topic}:${o.partition}`}
+          empty="No offsets would change."
+          columns={[
+            { title: 'Topic', class: 'wrap', value: o => o.topic },
+            { title: 'Partition', value: o => o.partition },
+            { title: 'Current offset', optional: true, numeric: true, value: o => o.from },
+            { title: 'New offset', numeric: true, value: o => o.to },
+            {
+              title: 'Effect',
+              class: 'nowrap',
+              value: o => o.to - o.from,
+              render: o =>
+                o.from < 0 ? (
+                  'first commit'
+                ) : o.to === o.from ? (
+                  <span class="muted">none</span>
+                ) : o.to < o.from ? (
+                  `replay ${formatCount(o.from - o.to)}`
+                ) : (
+                  <span class="warn">skip {formatCount(o.to - o.from)}</span>
+                ),
+            },
+          ]}
+        />
+      )}
+      onSubmit={async form =>
+        `Reset the offsets of ${pluralize((await request(form, false)).length, 'partition')}.`
+      }
+    >
+      <ResetFields topics={topicsOf(g)} />
+      <LockWarning of={g} />
+    </Action>
+  )
 }
 
-export const DeleteGroup = ({ of: g }: { of: GroupDetail }) =>
-  <Action danger label="Delete group" disabledReason={activeReason(g)} confirmText={g.name || undefined} onSubmit={async () => {
-    await mutate('DELETE', api('groups', g.name))
-    location.hash = link('groups')
-    return `Deleted group ${g.name}.`
-  }}>
-    <p>{g.type === 'share' ? "The group's start offsets and acknowledgements are deleted. A consumer that joins later starts according to the group's share.auto.offset.reset."
-      : "The group's committed offsets are deleted. A consumer that joins later starts according to its auto.offset.reset."}</p>
+export const DeleteGroup = ({ of: g }: { of: GroupDetail }) => (
+  <Action
+    danger
+    label="Delete group"
+    disabledReason={activeReason(g)}
+    confirmText={g.name || undefined}
+    onSubmit={async () => {
+      await mutate('DELETE', api('groups', g.name))
+      location.hash = link('groups')
+      return `Deleted group ${g.name}.`
+    }}
+  >
+    <p>
+      {g.type === 'share'
+        ? "The group's start offsets and acknowledgements are deleted. A consumer that joins later starts according to the group's share.auto.offset.reset."
+        : "The group's committed offsets are deleted. A consumer that joins later starts according to its auto.offset.reset."}
+    </p>
     <LockWarning of={g} />
   </Action>
+)
 
-const StreamsTasks = ({ of: g }: { of: GroupDetail }) => <>
-  <h2>Tasks</h2>
-  <DataTable label="Tasks" rows={g.members} rowKey={m => m.id} empty="No tasks are assigned." columns={[
-    { title: 'Client ID', class: 'wrap', value: m => m.clientId },
-    { title: 'Instance', optional: true, class: 'wrap', value: m => m.streams?.endpoint || m.streams?.processId || '' },
-    { title: 'Active tasks', class: 'wrap', value: m => m.streams?.activeTasks.join(', ') || 'none' },
-    { title: 'Standby tasks', optional: true, class: 'wrap', value: m => m.streams?.standbyTasks.join(', ') || 'none' },
-  ]} />
-</>
+const StreamsTasks = ({ of: g }: { of: GroupDetail }) => (
+  <>
+    <h2>Tasks</h2>
+    <DataTable
+      label="Tasks"
+      rows={g.members}
+      rowKey={m => m.id}
+      empty="No tasks are assigned."
+      columns={[
+        { title: 'Client ID', class: 'wrap', value: m => m.clientId },
+        {
+          title: 'Instance',
+          optional: true,
+          class: 'wrap',
+          value: m => m.streams?.endpoint || m.streams?.processId || '',
+        },
+        {
+          title: 'Active tasks',
+          class: 'wrap',
+          value: m => m.streams?.activeTasks.join(', ') || 'none',
+        },
+        {
+          title: 'Standby tasks',
+          optional: true,
+          class: 'wrap',
+          value: m => m.streams?.standbyTasks.join(', ') || 'none',
+        },
+      ]}
+    />
+  </>
+)
 
 function ConsumerGroup({ of: g }: { of: GroupDetail }) {
-  const clients = new Map(g.members.map(m => [m.id, m.clientId])), memberLag = new Map<string, number>()
-  for (const o of g.offsets) if (o.lag >= 0) memberLag.set(o.member, (memberLag.get(o.member) ?? 0) + o.lag)
+  const clients = new Map(g.members.map(m => [m.id, m.clientId])),
+    memberLag = new Map<string, number>()
+  for (const o of g.offsets)
+    if (o.lag >= 0) memberLag.set(o.member, (memberLag.get(o.member) ?? 0) + o.lag)
   const uncommitted = g.offsets.filter(o => o.committed < 0 && o.lag > 0).length
-  return <>
-    <Diagnostics kind="groups" name={g.name} />
-    <div class="tiles">
-      <Tile name="Total lag" note={uncommitted > 0 && `${pluralize(uncommitted, 'partition')} without a commit`}>{formatCount(g.lag)}</Tile>
-      <Tile name="Members">{formatCount(g.memberCount)}</Tile>
-      <Tile name="Topics" note={pluralize(g.offsets.length, 'partition')}>{formatCount(topicsOf(g).length)}</Tile>
-      <Tile name="Type" note={g.assignor && `${g.assignor} assignor`}>{g.type}</Tile>
-      <Tile name="Coordinator"><a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a></Tile>
-    </div>
-    <History of={{ group: g.name }} />
-    <h2>Members</h2>
-    <DataTable label="Members" rows={g.members} rowKey={m => m.id} empty="No active members." columns={[
-      { title: 'Client ID', class: 'wrap', value: m => m.clientId, render: m => <>{m.clientId}<small>{m.groupInstanceId ? `Static member ${m.groupInstanceId}` : m.id}</small></> },
-      { title: 'Host', optional: true, value: m => m.host.replace(/^\//, '') },
-      { title: 'Assignment', optional: true, class: 'wrap', value: m => formatAssignment(m.partitions), render: m => <>{formatAssignment(m.partitions)}{m.target && <small>Target: {formatAssignment(m.target)}</small>}</> },
-      { title: 'Lag', numeric: true, value: m => memberLag.get(m.id) ?? -1 },
-    ]} />
-    {g.type === 'streams' && <StreamsTasks of={g} />}
-    <h2>Offsets</h2>
-    <DataTable label="Offsets" rows={g.offsets} rowKey={o => `${o.topic}:${o.partition}`} empty="No committed offsets or assigned partitions." columns={[
-      { title: 'Topic', class: 'wrap', value: o => o.topic, render: o => <a href={link('topics', o.topic)}>{o.topic}</a> },
-      { title: 'Partition', value: o => o.partition },
-      { title: 'Consumer', optional: true, value: o => clients.get(o.member) ?? '', render: o => clients.get(o.member) ?? <span class="muted">unassigned</span> },
-      { title: 'Committed offset', optional: true, numeric: true, value: o => o.committed, render: o => o.committed < 0 ? <span class="muted">none</span> : formatCount(o.committed) },
-      { title: 'High watermark', optional: true, numeric: true, value: o => o.highWatermark },
-      { title: 'Lag', numeric: true, value: o => o.lag },
-    ]} />
-    {uncommitted > 0 && <p class="muted">Without a committed offset, lag is counted from the start of the log.</p>}
-  </>
+  return (
+    <>
+      <Diagnostics kind="groups" name={g.name} />
+      <div class="tiles">
+        <Tile
+          name="Total lag"
+          note={uncommitted > 0 && `${pluralize(uncommitted, 'partition')} without a commit`}
+        >
+          {formatCount(g.lag)}
+        </Tile>
+        <Tile name="Members">{formatCount(g.memberCount)}</Tile>
+        <Tile name="Topics" note={pluralize(g.offsets.length, 'partition')}>
+          {formatCount(topicsOf(g).length)}
+        </Tile>
+        <Tile name="Type" note={g.assignor && `${g.assignor} assignor`}>
+          {g.type}
+        </Tile>
+        <Tile name="Coordinator">
+          <a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a>
+        </Tile>
+      </div>
+      <History of={{ group: g.name }} />
+      <h2>Members</h2>
+      <DataTable
+        label="Members"
+        rows={g.members}
+        rowKey={m => m.id}
+        empty="No active members."
+        columns={[
+          {
+            title: 'Client ID',
+            class: 'wrap',
+            value: m => m.clientId,
+            render: m => (
+              <>
+                {m.clientId}
+                <small>{m.groupInstanceId ? `Static member ${m.groupInstanceId}` : m.id}</small>
+              </>
+            ),
+          },
+          { title: 'Host', optional: true, value: m => m.host.replace(/^\//, '') },
+          {
+            title: 'Assignment',
+            optional: true,
+            class: 'wrap',
+            value: m => formatAssignment(m.partitions),
+            render: m => (
+              <>
+                {formatAssignment(m.partitions)}
+                {m.target && <small>Target: {formatAssignment(m.target)}</small>}
+              </>
+            ),
+          },
+          { title: 'Lag', numeric: true, value: m => memberLag.get(m.id) ?? -1 },
+        ]}
+      />
+      {g.type === 'streams' && <StreamsTasks of={g} />}
+      <h2>Offsets</h2>
+      <DataTable
+        label="Offsets"
+        rows={g.offsets}
+        rowKey={o => `${o.topic}:${o.partition}`}
+        empty="No committed offsets or assigned partitions."
+        columns={[
+          {
+            title: 'Topic',
+            class: 'wrap',
+            value: o => o.topic,
+            render: o => <a href={link('topics', o.topic)}>{o.topic}</a>,
+          },
+          { title: 'Partition', value: o => o.partition },
+          {
+            title: 'Consumer',
+            optional: true,
+            value: o => clients.get(o.member) ?? '',
+            render: o => clients.get(o.member) ?? <span class="muted">unassigned</span>,
+          },
+          {
+            title: 'Committed offset',
+            optional: true,
+            numeric: true,
+            value: o => o.committed,
+            render: o =>
+              o.committed < 0 ? <span class="muted">none</span> : formatCount(o.committed),
+          },
+          { title: 'High watermark', optional: true, numeric: true, value: o => o.highWatermark },
+          { title: 'Lag', numeric: true, value: o => o.lag },
+        ]}
+      />
+      {uncommitted > 0 && (
+        <p class="muted">Without a committed offset, lag is counted from the start of the log.</p>
+      )}
+    </>
+  )
 }
 
 export function GroupPage({ group }: { group: string }) {
-  const response = useApi<GroupDetail>(api('groups', group), 3), g = response.data
-  return <>
-    <PageHeader title={group} parent={['Groups', link('groups')]} badge={g && <GroupState of={g.state} />}>
-      {g && <>{g.type !== 'share' && <ResetOffsets of={g} />}<DeleteGroup of={g} /></>}
-    </PageHeader>
-    <Pending of={response} />
-    {g && (g.type === 'share' ? <ShareGroup of={g} /> : <ConsumerGroup of={g} />)}
-  </>
+  const response = useApi<GroupDetail>(api('groups', group), 3),
+    g = response.data
+  return (
+    <>
+      <PageHeader
+        title={group}
+        parent={['Groups', link('groups')]}
+        badge={g && <GroupState of={g.state} />}
+      >
+        {g && (
+          <>
+            {g.type !== 'share' && <ResetOffsets of={g} />}
+            <DeleteGroup of={g} />
+          </>
+        )}
+      </PageHeader>
+      <Pending of={response} />
+      {g && (g.type === 'share' ? <ShareGroup of={g} /> : <ConsumerGroup of={g} />)}
+    </>
+  )
 }

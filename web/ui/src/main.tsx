@@ -11,43 +11,77 @@ import { currentPath } from './router'
 function LoginForm({ onLogin }: { onLogin: () => void }) {
   const [error, setError] = useState<string>()
   const [busy, setBusy] = useState(false)
-  return <form class="login" onSubmit={async e => {
-    e.preventDefault()
-    const form = e.currentTarget
-    const credentials = new FormData(form)
-    setBusy(true)
-    setError(undefined)
-    try {
-      await mutate('POST', api('session'), { user: credentials.get('user'), password: credentials.get('password') })
-      form.reset()
-      if (location.hash === '#/login') location.hash = '#/'
-      onLogin()
-    } catch (e) { setError(errorMessage(e)) }
-    setBusy(false)
-  }}>
-    <h1>Log in</h1>
-    <p class="muted">Use your Kafka SASL credentials. Your ACLs determine what you can view and change.</p>
-    <Input label="User" name="user" required autocomplete="username" />
-    <Input label="Password" name="password" type="password" required autocomplete="current-password" />
-    <ErrorMessage of={error} />
-    <button class="primary" disabled={busy}>Log in</button>
-  </form>
+  return (
+    <form
+      class="login"
+      onSubmit={async e => {
+        e.preventDefault()
+        const form = e.currentTarget
+        const credentials = new FormData(form)
+        setBusy(true)
+        setError(undefined)
+        try {
+          await mutate('POST', api('session'), {
+            user: credentials.get('user'),
+            password: credentials.get('password'),
+          })
+          form.reset()
+          if (location.hash === '#/login') location.hash = '#/'
+          onLogin()
+        } catch (e) {
+          setError(errorMessage(e))
+        }
+        setBusy(false)
+      }}
+    >
+      <h1>Log in</h1>
+      <p class="muted">
+        Use your Kafka SASL credentials. Your ACLs determine what you can view and change.
+      </p>
+      <Input label="User" name="user" required autocomplete="username" />
+      <Input
+        label="Password"
+        name="password"
+        type="password"
+        required
+        autocomplete="current-password"
+      />
+      <ErrorMessage of={error} />
+      <button class="primary" disabled={busy}>
+        Log in
+      </button>
+    </form>
+  )
 }
 
-const Navigation = ({ current }: { current?: Page }) =>
+const Navigation = ({ current }: { current?: Page }) => (
   <nav id="navigation" aria-label="Main navigation">
-    {['Cluster', 'Data', 'Security'].map(section => <div role="group" aria-label={section}>
-      <span aria-hidden="true">{section}</span>
-      {pages.filter(p => p.section === section).map(p => <a href={'#/' + p.path} aria-current={p === current ? 'page' : undefined}>
-        <svg viewBox="0 0 16 16" aria-hidden="true"><path d={p.icon ?? 'M3 3h10v10H3z'} /></svg>{p.title}
-      </a>)}
-    </div>)}
+    {['Cluster', 'Data', 'Security'].map(section => (
+      <div role="group" aria-label={section}>
+        <span aria-hidden="true">{section}</span>
+        {pages
+          .filter(p => p.section === section)
+          .map(p => (
+            <a href={'#/' + p.path} aria-current={p === current ? 'page' : undefined}>
+              <svg viewBox="0 0 16 16" aria-hidden="true">
+                <path d={p.icon ?? 'M3 3h10v10H3z'} />
+              </svg>
+              {p.title}
+            </a>
+          ))}
+      </div>
+    ))}
   </nav>
+)
 
 // ErrorBoundary replaces a page that failed to render, which would otherwise look incomplete.
 function ErrorBoundary({ children }: { children: ComponentChildren }) {
   const [error] = useErrorBoundary(e => console.error(e))
-  return error ? <ErrorMessage of={`Failed to display this page: ${error}. Reload it to retry.`} /> : <>{children}</>
+  return error ? (
+    <ErrorMessage of={`Failed to display this page: ${error}. Reload it to retry.`} />
+  ) : (
+    <>{children}</>
+  )
 }
 
 function App() {
@@ -55,7 +89,11 @@ function App() {
   const [menuOpen, setMenuOpen] = useState(false) // Narrow screens collapse the navigation.
   const main = useRef<HTMLElement>(null)
   useEffect(() => {
-    const onHashChange = () => { navigate(currentPath()); setMenuOpen(false); scrollTo(0, 0) }
+    const onHashChange = () => {
+      navigate(currentPath())
+      setMenuOpen(false)
+      scrollTo(0, 0)
+    }
     addEventListener('hashchange', onHashChange)
     return () => removeEventListener('hashchange', onHashChange)
   }, [])
@@ -66,27 +104,74 @@ function App() {
   }, [])
   const page = pages.find(p => p.path === path[0]) ?? pages[0]!
   const resource = [session?.user, page.path, path[1]].join('/')
-  useEffect(() => { document.title = [path[1], page.title, 'Mini Kafka'].filter(Boolean).join(' · ') }, [path])
+  useEffect(() => {
+    document.title = [path[1], page.title, 'Mini Kafka'].filter(Boolean).join(' · ')
+  }, [path])
   // Move the focus to the new page, as a full page load would. Switching tabs keeps the focus.
-  useEffect(() => { if (!main.current!.contains(document.activeElement)) main.current!.focus({ preventScroll: true }) }, [resource])
+  useEffect(() => {
+    if (!main.current!.contains(document.activeElement))
+      main.current!.focus({ preventScroll: true })
+  }, [resource])
   const showLogin = session?.login && !session.user && (session.deniedReason || path[0] === 'login')
-  return <>
-    <button class="skip" onClick={() => main.current!.focus()}>Skip to content</button>
-    <header class={menuOpen ? 'open' : undefined}>
-      <a class="brand" href="#/"><img src="/icon.svg" alt="" width="24" height="24" />Mini Kafka</a>
-      <button class="menu" aria-expanded={menuOpen} aria-controls="navigation" onClick={() => setMenuOpen(!menuOpen)}>Menu</button>
-      <Navigation current={showLogin ? undefined : page} />
-      <div class="account">
-        {session?.readOnlyReason && !session.deniedReason && <span title={session.readOnlyReason}><Badge kind="plain">Read-only</Badge></span>}
-        {session?.user ? <><b>{session.user}</b><button class="quiet" onClick={async () => { await mutate('DELETE', api('session')); refresh() }}>Log out</button></>
-          : session?.login && <a href="#/login">Log in</a>}
-      </div>
-    </header>
-    <main ref={main} tabIndex={-1}><div key={resource}>{showLogin ? <LoginForm onLogin={refresh} />
-      : (session || error) && <SessionContext.Provider value={session}><ErrorBoundary>{page.render(path[1], path[2])}</ErrorBoundary></SessionContext.Provider>}</div>
-      <Notifications />
-    </main>
-  </>
+  return (
+    <>
+      <button class="skip" onClick={() => main.current!.focus()}>
+        Skip to content
+      </button>
+      <header class={menuOpen ? 'open' : undefined}>
+        <a class="brand" href="#/">
+          <img src="/icon.svg" alt="" width="24" height="24" />
+          Mini Kafka
+        </a>
+        <button
+          class="menu"
+          aria-expanded={menuOpen}
+          aria-controls="navigation"
+          onClick={() => setMenuOpen(!menuOpen)}
+        >
+          Menu
+        </button>
+        <Navigation current={showLogin ? undefined : page} />
+        <div class="account">
+          {session?.readOnlyReason && !session.deniedReason && (
+            <span title={session.readOnlyReason}>
+              <Badge kind="plain">Read-only</Badge>
+            </span>
+          )}
+          {session?.user ? (
+            <>
+              <b>{session.user}</b>
+              <button
+                class="quiet"
+                onClick={async () => {
+                  await mutate('DELETE', api('session'))
+                  refresh()
+                }}
+              >
+                Log out
+              </button>
+            </>
+          ) : (
+            session?.login && <a href="#/login">Log in</a>
+          )}
+        </div>
+      </header>
+      <main ref={main} tabIndex={-1}>
+        <div key={resource}>
+          {showLogin ? (
+            <LoginForm onLogin={refresh} />
+          ) : (
+            (session || error) && (
+              <SessionContext.Provider value={session}>
+                <ErrorBoundary>{page.render(path[1], path[2])}</ErrorBoundary>
+              </SessionContext.Provider>
+            )
+          )}
+        </div>
+        <Notifications />
+      </main>
+    </>
+  )
 }
 
 render(<App />, document.getElementById('app')!)

@@ -2,7 +2,13 @@ import { useEffect, useState } from 'preact/hooks'
 
 // Console URLs have the form #/path/segments?query.
 
-const decode = (part: string) => { try { return decodeURIComponent(part) } catch { return part } }
+const decode = (part: string) => {
+  try {
+    return decodeURIComponent(part)
+  } catch {
+    return part
+  }
+}
 const splitHash = () => location.hash.replace(/^#?\/?/, '').split(/\?(.*)/s, 2)
 
 export const currentPath = () => splitHash()[0]!.split('/').map(decode)
@@ -15,26 +21,35 @@ export const queryString = (params: { [name: string]: string }) =>
 
 // useQuery keeps page state in the URL's query, so that it survives a reload and can be shared.
 // Parameters that have their default value are omitted from the URL.
-export function useQuery<T extends { [name: string]: string }>(defaults: T): [T, (change: Partial<T>) => void] {
+export function useQuery<T extends { [name: string]: string }>(
+  defaults: T,
+): [T, (change: Partial<T>) => void] {
   const read = () => {
     const query = new URLSearchParams(splitHash()[1])
-    return Object.fromEntries(Object.entries(defaults).map(([name, value]) => [name, query.get(name) ?? value])) as T
+    return Object.fromEntries(
+      Object.entries(defaults).map(([name, value]) => [name, query.get(name) ?? value]),
+    ) as T
   }
   const [params, setParams] = useState(read)
   useEffect(() => {
     const path = splitHash()[0]
-    const onHashChange = () => { if (splitHash()[0] === path) setParams(read()) }
+    const onHashChange = () => {
+      if (splitHash()[0] === path) setParams(read())
+    }
     addEventListener('hashchange', onHashChange)
     return () => removeEventListener('hashchange', onHashChange)
   }, [])
-  return [params, change => {
-    const [path, current] = splitHash()
-    const query = new URLSearchParams(current)
-    for (const [name, value] of Object.entries(change)) {
-      if (value === defaults[name]) query.delete(name)
-      else query.set(name, value!)
-    }
-    history.replaceState(null, '', `#/${path}${query.size ? '?' + query : ''}`)
-    setParams(read())
-  }]
+  return [
+    params,
+    change => {
+      const [path, current] = splitHash()
+      const query = new URLSearchParams(current)
+      for (const [name, value] of Object.entries(change)) {
+        if (value === defaults[name]) query.delete(name)
+        else query.set(name, value!)
+      }
+      history.replaceState(null, '', `#/${path}${query.size ? '?' + query : ''}`)
+      setParams(read())
+    },
+  ]
 }

@@ -4,55 +4,155 @@ import { formatAssignment } from './groups'
 import { link } from './router'
 import { DataTable, type Column } from './table'
 
-type Counter = 'acquired' | 'awaitingRedelivery' | 'awaitingDeadLetter' | 'accepted' | 'rejected' | 'redelivered' | 'lockExpired' | 'limitReached' | 'deadLettered'
-type SharePartition = { topic: string; partition: number; startOffset: number } & Record<Counter, number>
-type ShareDelivery = { partitions: SharePartition[]; failedBrokers: number[]; configs: Record<string, string> }
+type Counter =
+  | 'acquired'
+  | 'awaitingRedelivery'
+  | 'awaitingDeadLetter'
+  | 'accepted'
+  | 'rejected'
+  | 'redelivered'
+  | 'lockExpired'
+  | 'limitReached'
+  | 'deadLettered'
+type SharePartition = { topic: string; partition: number; startOffset: number } & Record<
+  Counter,
+  number
+>
+type ShareDelivery = {
+  partitions: SharePartition[]
+  failedBrokers: number[]
+  configs: Record<string, string>
+}
 
 const partitionKey = (p: { topic: string; partition: number }) => `${p.topic}:${p.partition}`
 
 export function ShareGroup({ of: g }: { of: GroupDetail }) {
-  const response = useApi<ShareDelivery>(api('groups', g.name, 'delivery'), 3), delivery = response.data
-  const partitions = delivery?.partitions ?? [], loaded = new Map(partitions.map(p => [partitionKey(p), p]))
-  const configs = Object.entries(delivery?.configs ?? {}), deadLetterTopic = delivery?.configs['errors.deadletterqueue.topic.name']
+  const response = useApi<ShareDelivery>(api('groups', g.name, 'delivery'), 3),
+    delivery = response.data
+  const partitions = delivery?.partitions ?? [],
+    loaded = new Map(partitions.map(p => [partitionKey(p), p]))
+  const configs = Object.entries(delivery?.configs ?? {}),
+    deadLetterTopic = delivery?.configs['errors.deadletterqueue.topic.name']
   // Counts are -1, which is shown as unknown, while no leader has loaded the share partition.
-  const total = (counter: Counter) => partitions.length ? partitions.reduce((sum, p) => sum + p[counter], 0) : -1
-  const note = (counter: Counter, text: string) => total(counter) > 0 && `${formatCount(total(counter))} ${text}`
-  const column = (title: string, counter: Counter): Column<GroupOffset> => ({ title, numeric: true, value: o => loaded.get(partitionKey(o))?.[counter] ?? -1 })
-  return <>
-    <Diagnostics kind="groups" name={g.name} />
-    {response.error && <Pending of={response} />}
-    {!!delivery?.failedBrokers.length && <p class="notice">The counts are incomplete. No response from broker {delivery.failedBrokers.join(', ')}.</p>}
-    <div class="tiles">
-      <Tile name="Total lag" note={pluralize(g.offsets.length, 'partition')}>{formatCount(g.lag)}</Tile>
-      <Tile name="In flight" note={note('awaitingRedelivery', 'awaiting redelivery')}>{formatCount(total('acquired'))}</Tile>
-      <Tile name="Redelivered" note={note('lockExpired', 'with an expired lock')}>{formatCount(total('redelivered'))}</Tile>
-      <Tile name="Dead-lettered" note={deadLetterTopic ? <><a href={link('topics', deadLetterTopic)}>{deadLetterTopic}</a> {note('awaitingDeadLetter', 'pending')}</>
-        : configs.length > 0 && 'No dead-letter topic'}>{formatCount(total('deadLettered'))}</Tile>
-      <Tile name="Members" note="share group">{formatCount(g.memberCount)}</Tile>
-      <Tile name="Coordinator"><a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a></Tile>
-    </div>
-    <h2>Members</h2>
-    <DataTable label="Members" rows={g.members} rowKey={m => m.id} empty="No active members." columns={[
-      { title: 'Client ID', class: 'wrap', value: m => m.clientId, render: m => <>{m.clientId}<small>{m.id}</small></> },
-      { title: 'Host', value: m => m.host.replace(/^\//, '') },
-      { title: 'Assignment', class: 'wrap', value: m => formatAssignment(m.partitions) },
-    ]} />
-    <h2>Partitions</h2>
-    <DataTable label="Partitions" rows={g.offsets} rowKey={partitionKey} empty="The group has not consumed any partition." columns={[
-      { title: 'Topic', class: 'wrap', value: o => o.topic, render: o => <a href={link('topics', o.topic)}>{o.topic}</a> },
-      { title: 'Partition', value: o => o.partition },
-      { title: 'Start offset', numeric: true, value: o => loaded.get(partitionKey(o))?.startOffset ?? o.committed },
-      { title: 'Lag', numeric: true, value: o => o.lag },
-      column('In flight', 'acquired'), column('Accepted', 'accepted'), column('Redelivered', 'redelivered'),
-      column('Rejected', 'rejected'), column('Out of attempts', 'limitReached'), column('Dead-lettered', 'deadLettered'),
-    ]} />
-    <p class="muted">A partition's leader counts deliveries only while the group is connected to it. The counts restart after a leader change.</p>
-    {configs.length > 0 && <>
-      <h2>Configs</h2>
-      <DataTable label="Configs" rows={configs.sort()} rowKey={c => c[0]} empty="No configs." columns={[
-        { title: 'Name', class: 'wrap', value: c => c[0] },
-        { title: 'Value', class: 'wrap', value: c => c[1] },
-      ]} />
-    </>}
-  </>
+  const total = (counter: Counter) =>
+    partitions.length ? partitions.reduce((sum, p) => sum + p[counter], 0) : -1
+  const note = (counter: Counter, text: string) =>
+    total(counter) > 0 && `${formatCount(total(counter))} ${text}`
+  const column = (title: string, counter: Counter): Column<GroupOffset> => ({
+    title,
+    numeric: true,
+    value: o => loaded.get(partitionKey(o))?.[counter] ?? -1,
+  })
+  return (
+    <>
+      <Diagnostics kind="groups" name={g.name} />
+      {response.error && <Pending of={response} />}
+      {!!delivery?.failedBrokers.length && (
+        <p class="notice">
+          The counts are incomplete. No response from broker {delivery.failedBrokers.join(', ')}.
+        </p>
+      )}
+      <div class="tiles">
+        <Tile name="Total lag" note={pluralize(g.offsets.length, 'partition')}>
+          {formatCount(g.lag)}
+        </Tile>
+        <Tile name="In flight" note={note('awaitingRedelivery', 'awaiting redelivery')}>
+          {formatCount(total('acquired'))}
+        </Tile>
+        <Tile name="Redelivered" note={note('lockExpired', 'with an expired lock')}>
+          {formatCount(total('redelivered'))}
+        </Tile>
+        <Tile
+          name="Dead-lettered"
+          note={
+            deadLetterTopic ? (
+              <>
+                <a href={link('topics', deadLetterTopic)}>{deadLetterTopic}</a>{' '}
+                {note('awaitingDeadLetter', 'pending')}
+              </>
+            ) : (
+              configs.length > 0 && 'No dead-letter topic'
+            )
+          }
+        >
+          {formatCount(total('deadLettered'))}
+        </Tile>
+        <Tile name="Members" note="share group">
+          {formatCount(g.memberCount)}
+        </Tile>
+        <Tile name="Coordinator">
+          <a href={link('brokers', String(g.coordinator))}>{g.coordinator}</a>
+        </Tile>
+      </div>
+      <h2>Members</h2>
+      <DataTable
+        label="Members"
+        rows={g.members}
+        rowKey={m => m.id}
+        empty="No active members."
+        columns={[
+          {
+            title: 'Client ID',
+            class: 'wrap',
+            value: m => m.clientId,
+            render: m => (
+              <>
+                {m.clientId}
+                <small>{m.id}</small>
+              </>
+            ),
+          },
+          { title: 'Host', value: m => m.host.replace(/^\//, '') },
+          { title: 'Assignment', class: 'wrap', value: m => formatAssignment(m.partitions) },
+        ]}
+      />
+      <h2>Partitions</h2>
+      <DataTable
+        label="Partitions"
+        rows={g.offsets}
+        rowKey={partitionKey}
+        empty="The group has not consumed any partition."
+        columns={[
+          {
+            title: 'Topic',
+            class: 'wrap',
+            value: o => o.topic,
+            render: o => <a href={link('topics', o.topic)}>{o.topic}</a>,
+          },
+          { title: 'Partition', value: o => o.partition },
+          {
+            title: 'Start offset',
+            numeric: true,
+            value: o => loaded.get(partitionKey(o))?.startOffset ?? o.committed,
+          },
+          { title: 'Lag', numeric: true, value: o => o.lag },
+          column('In flight', 'acquired'),
+          column('Accepted', 'accepted'),
+          column('Redelivered', 'redelivered'),
+          column('Rejected', 'rejected'),
+          column('Out of attempts', 'limitReached'),
+          column('Dead-lettered', 'deadLettered'),
+        ]}
+      />
+      <p class="muted">
+        A partition's leader counts deliveries only while the group is connected to it. The counts
+        restart after a leader change.
+      </p>
+      {configs.length > 0 && (
+        <>
+          <h2>Configs</h2>
+          <DataTable
+            label="Configs"
+            rows={configs.sort()}
+            rowKey={c => c[0]}
+            empty="No configs."
+            columns={[
+              { title: 'Name', class: 'wrap', value: c => c[0] },
+              { title: 'Value', class: 'wrap', value: c => c[1] },
+            ]}
+          />
+        </>
+      )}
+    </>
+  )
 }

@@ -1,5 +1,15 @@
 import { api, useApi, type Group, type Partition, type Topic, type TopicDetail } from './api'
-import { Badge, bytes, Diagnostics, formatCount, PageHeader, Pending, pluralize, Tabs, Tile } from './components'
+import {
+  Badge,
+  bytes,
+  Diagnostics,
+  formatCount,
+  PageHeader,
+  Pending,
+  pluralize,
+  Tabs,
+  Tile,
+} from './components'
 import { ConfigTable } from './configs'
 import { Checkbox } from './forms'
 import { groupColumns } from './groups'
@@ -7,92 +17,257 @@ import { History } from './history'
 import { Messages, Produce } from './messages'
 import { link, useQuery } from './router'
 import { DataTable, Joined, PagedTable } from './table'
-import { AddPartitions, ChangeReplication, CreateTopic, DeleteRecords, DeleteTopic, ElectLeaders, replicationFactor } from './topicactions'
+import {
+  AddPartitions,
+  ChangeReplication,
+  CreateTopic,
+  DeleteRecords,
+  DeleteTopic,
+  ElectLeaders,
+  replicationFactor,
+} from './topicactions'
 
 export function Topics() {
   const [query, setQuery] = useQuery({ internal: '' })
-  return <>
-    <PageHeader title="Topics"><CreateTopic /></PageHeader>
-    <PagedTable<Topic> label="Topics" url={api('topics')} params={query} rowKey={t => t.name} empty="No topics yet." columns={[
-      { title: 'Topic', sort: 'name', class: 'wrap', render: t => <><a href={link('topics', t.name)}>{t.name}</a> {t.internal && <Badge kind="plain">internal</Badge>}</> },
-      { title: 'Partitions', optional: true, sort: 'partitions', numeric: true, value: t => t.partitions },
-      { title: 'Replication factor', optional: true, sort: 'replicationFactor', numeric: true, value: t => t.replicationFactor },
-      { title: 'Records (approx.)', optional: true, sort: 'records', numeric: true, value: t => t.approxRecordCount },
-      { title: 'Size', sort: 'bytes', numeric: true, render: t => bytes(t.bytes) },
-      { title: 'State', sort: 'problems', numeric: true, render: t => t.offline ? <Badge kind="bad">{t.offline} offline</Badge>
-        : t.underReplicated ? <Badge kind="warn">{t.underReplicated} under-replicated</Badge> : <Badge kind="good">in sync</Badge> },
-    ]}>
-      <Checkbox label="Show internal topics" checked={!!query.internal} onChange={e => setQuery({ internal: e.currentTarget.checked ? 'true' : '' })} />
-    </PagedTable>
-  </>
+  return (
+    <>
+      <PageHeader title="Topics">
+        <CreateTopic />
+      </PageHeader>
+      <PagedTable<Topic>
+        label="Topics"
+        url={api('topics')}
+        params={query}
+        rowKey={t => t.name}
+        empty="No topics yet."
+        columns={[
+          {
+            title: 'Topic',
+            sort: 'name',
+            class: 'wrap',
+            render: t => (
+              <>
+                <a href={link('topics', t.name)}>{t.name}</a>{' '}
+                {t.internal && <Badge kind="plain">internal</Badge>}
+              </>
+            ),
+          },
+          {
+            title: 'Partitions',
+            optional: true,
+            sort: 'partitions',
+            numeric: true,
+            value: t => t.partitions,
+          },
+          {
+            title: 'Replication factor',
+            optional: true,
+            sort: 'replicationFactor',
+            numeric: true,
+            value: t => t.replicationFactor,
+          },
+          {
+            title: 'Records (approx.)',
+            optional: true,
+            sort: 'records',
+            numeric: true,
+            value: t => t.approxRecordCount,
+          },
+          { title: 'Size', sort: 'bytes', numeric: true, render: t => bytes(t.bytes) },
+          {
+            title: 'State',
+            sort: 'problems',
+            numeric: true,
+            render: t =>
+              t.offline ? (
+                <Badge kind="bad">{t.offline} offline</Badge>
+              ) : t.underReplicated ? (
+                <Badge kind="warn">{t.underReplicated} under-replicated</Badge>
+              ) : (
+                <Badge kind="good">in sync</Badge>
+              ),
+          },
+        ]}
+      >
+        <Checkbox
+          label="Show internal topics"
+          checked={!!query.internal}
+          onChange={e => setQuery({ internal: e.currentTarget.checked ? 'true' : '' })}
+        />
+      </PagedTable>
+    </>
+  )
 }
 
-const recordCount = (p: Partition) => p.highWatermark < 0 || p.logStartOffset < 0 ? -1 : p.highWatermark - p.logStartOffset
+const recordCount = (p: Partition) =>
+  p.highWatermark < 0 || p.logStartOffset < 0 ? -1 : p.highWatermark - p.logStartOffset
 const outOfSync = (p: Partition) => p.replicas.filter(r => !p.isr.includes(r))
 
 // sumKnown adds the values that are not -1. It returns -1 if none is known.
-const sumKnown = (values: number[]) => values.reduce((sum, n) => n < 0 ? sum : Math.max(sum, 0) + n, -1)
+const sumKnown = (values: number[]) =>
+  values.reduce((sum, n) => (n < 0 ? sum : Math.max(sum, 0) + n), -1)
 
-const PartitionState = ({ of: p }: { of: Partition }) => <>
-  {p.leader < 0 ? <Badge kind="bad">offline</Badge>
-    : outOfSync(p).length ? <Badge kind="warn">broker {outOfSync(p).join(', ')} out of sync</Badge> : <Badge kind="good">in sync</Badge>}
-  {p.leader >= 0 && p.leader !== p.replicas[0] && <> <Badge kind="plain">leader not preferred</Badge></>}
-  {p.lastStableOffset >= 0 && p.lastStableOffset < p.highWatermark && <> <Badge kind="warn">transaction open since offset {formatCount(p.lastStableOffset)}</Badge></>}
-</>
+const PartitionState = ({ of: p }: { of: Partition }) => (
+  <>
+    {p.leader < 0 ? (
+      <Badge kind="bad">offline</Badge>
+    ) : outOfSync(p).length ? (
+      <Badge kind="warn">broker {outOfSync(p).join(', ')} out of sync</Badge>
+    ) : (
+      <Badge kind="good">in sync</Badge>
+    )}
+    {p.leader >= 0 && p.leader !== p.replicas[0] && (
+      <>
+        {' '}
+        <Badge kind="plain">leader not preferred</Badge>
+      </>
+    )}
+    {p.lastStableOffset >= 0 && p.lastStableOffset < p.highWatermark && (
+      <>
+        {' '}
+        <Badge kind="warn">transaction open since offset {formatCount(p.lastStableOffset)}</Badge>
+      </>
+    )}
+  </>
+)
 
 function TopicOverview({ of: t }: { of: TopicDetail }) {
   const underReplicated = t.partitions.filter(p => p.leader >= 0 && outOfSync(p).length).length
-  return <>
-    <Diagnostics kind="topics" name={t.name} />
-    <div class="tiles">
-      <Tile name="Partitions">{formatCount(t.partitions.length)}</Tile>
-      <Tile name="Replication factor">{replicationFactor(t)}</Tile>
-      <Tile name="Under-replicated" bad={underReplicated > 0}>{formatCount(underReplicated)}</Tile>
-      <Tile name="Records (approx.)">{formatCount(sumKnown(t.partitions.map(recordCount)))}</Tile>
-      <Tile name="Size">{bytes(sumKnown(t.partitions.map(p => p.bytes)))}</Tile>
-      <Tile name="Cleanup policy">{t.configs.find(c => c.name === 'cleanup.policy')?.value || '–'}</Tile>
-    </div>
-    <History of={{ topic: t.name }} />
-    <h2>Partitions</h2>
-    <DataTable label="Partitions" rows={t.partitions} rowKey={p => p.partition} columns={[
-      { title: 'Partition', value: p => p.partition, render: p => <a href={`${link('topics', t.name, 'messages')}?partition=${p.partition}`}>{p.partition}</a> },
-      { title: 'Leader', value: p => p.leader, render: p => p.leader < 0 ? 'none' : p.leader },
-      { title: 'Replicas', optional: true, class: 'nowrap', value: p => p.replicas.join(), render: p => <Joined of={p.replicas.map(r => <span class={p.isr.includes(r) ? '' : 'error-text'}>{r}</span>)} /> },
-      { title: 'Log start offset', optional: true, numeric: true, value: p => p.logStartOffset },
-      { title: 'High watermark', optional: true, numeric: true, value: p => p.highWatermark },
-      { title: 'Size', optional: true, numeric: true, value: p => p.bytes, render: p => bytes(p.bytes) },
-      { title: 'State', value: p => p.leader < 0 ? -Infinity : -outOfSync(p).length, render: p => <PartitionState of={p} /> },
-    ]} />
-  </>
+  return (
+    <>
+      <Diagnostics kind="topics" name={t.name} />
+      <div class="tiles">
+        <Tile name="Partitions">{formatCount(t.partitions.length)}</Tile>
+        <Tile name="Replication factor">{replicationFactor(t)}</Tile>
+        <Tile name="Under-replicated" bad={underReplicated > 0}>
+          {formatCount(underReplicated)}
+        </Tile>
+        <Tile name="Records (approx.)">{formatCount(sumKnown(t.partitions.map(recordCount)))}</Tile>
+        <Tile name="Size">{bytes(sumKnown(t.partitions.map(p => p.bytes)))}</Tile>
+        <Tile name="Cleanup policy">
+          {t.configs.find(c => c.name === 'cleanup.policy')?.value || '–'}
+        </Tile>
+      </div>
+      <History of={{ topic: t.name }} />
+      <h2>Partitions</h2>
+      <DataTable
+        label="Partitions"
+        rows={t.partitions}
+        rowKey={p => p.partition}
+        columns={[
+          {
+            title: 'Partition',
+            value: p => p.partition,
+            render: p => (
+              <a href={`${link('topics', t.name, 'messages')}?partition=${p.partition}`}>
+                {p.partition}
+              </a>
+            ),
+          },
+          {
+            title: 'Leader',
+            value: p => p.leader,
+            render: p => (p.leader < 0 ? 'none' : p.leader),
+          },
+          {
+            title: 'Replicas',
+            optional: true,
+            class: 'nowrap',
+            value: p => p.replicas.join(),
+            render: p => (
+              <Joined
+                of={p.replicas.map(r => (
+                  <span class={p.isr.includes(r) ? '' : 'error-text'}>{r}</span>
+                ))}
+              />
+            ),
+          },
+          {
+            title: 'Log start offset',
+            optional: true,
+            numeric: true,
+            value: p => p.logStartOffset,
+          },
+          { title: 'High watermark', optional: true, numeric: true, value: p => p.highWatermark },
+          {
+            title: 'Size',
+            optional: true,
+            numeric: true,
+            value: p => p.bytes,
+            render: p => bytes(p.bytes),
+          },
+          {
+            title: 'State',
+            value: p => (p.leader < 0 ? -Infinity : -outOfSync(p).length),
+            render: p => <PartitionState of={p} />,
+          },
+        ]}
+      />
+    </>
+  )
 }
 
 // UnavailableOffsets explains missing data: a leader that has lost contact with the controller, or
 // has stopped while there is no controller to replace it, remains in the metadata.
 function UnavailableOffsets({ of: t }: { of: TopicDetail }) {
   const count = t.partitions.filter(p => p.leader >= 0 && p.highWatermark < 0).length
-  return count > 0 ? <p class="notice">
-    Failed to get the offsets of {pluralize(count, 'partition')}, whose records cannot be shown. See the <a href={link()}>cluster's health</a>.
-  </p> : null
+  return count > 0 ? (
+    <p class="notice">
+      Failed to get the offsets of {pluralize(count, 'partition')}, whose records cannot be shown.
+      See the <a href={link()}>cluster's health</a>.
+    </p>
+  ) : null
 }
 
 export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) {
-  const response = useApi<TopicDetail>(api('topics', topic)), t = response.data
-  const tabLink = (tab: string) => tab ? link('topics', topic, tab) : link('topics', topic)
-  return <>
-    <PageHeader title={topic} parent={['Topics', link('topics')]} badge={t?.internal && <Badge kind="plain">internal</Badge>}>
-      {t && <>
-        <Produce of={t} /><AddPartitions of={t} /><ChangeReplication of={t} />
-        <ElectLeaders topic={topic} offline={t.partitions.filter(p => p.leader < 0).length} />
-        <DeleteRecords of={t} /><DeleteTopic of={t} />
-      </>}
-    </PageHeader>
-    <Tabs current={tabLink(tab)} of={[['Overview', tabLink('')], ['Messages', tabLink('messages')], ['Consumers', tabLink('consumers')], ['Configs', tabLink('configs')]]} />
-    <Pending of={response} />
-    {t && <UnavailableOffsets of={t} />}
-    {t && (tab === 'messages' ? <Messages of={t} />
-      : tab === 'configs' ? <ConfigTable kind="topics" name={topic} />
-      : tab === 'consumers' ? <PagedTable<Group> label="Groups" url={api('topics', topic, 'consumers')} rowKey={g => g.name} columns={groupColumns}
-        empty="No group has committed offsets or assigned partitions in this topic." />
-      : <TopicOverview of={t} />)}
-  </>
+  const response = useApi<TopicDetail>(api('topics', topic)),
+    t = response.data
+  const tabLink = (tab: string) => (tab ? link('topics', topic, tab) : link('topics', topic))
+  return (
+    <>
+      <PageHeader
+        title={topic}
+        parent={['Topics', link('topics')]}
+        badge={t?.internal && <Badge kind="plain">internal</Badge>}
+      >
+        {t && (
+          <>
+            <Produce of={t} />
+            <AddPartitions of={t} />
+            <ChangeReplication of={t} />
+            <ElectLeaders topic={topic} offline={t.partitions.filter(p => p.leader < 0).length} />
+            <DeleteRecords of={t} />
+            <DeleteTopic of={t} />
+          </>
+        )}
+      </PageHeader>
+      <Tabs
+        current={tabLink(tab)}
+        of={[
+          ['Overview', tabLink('')],
+          ['Messages', tabLink('messages')],
+          ['Consumers', tabLink('consumers')],
+          ['Configs', tabLink('configs')],
+        ]}
+      />
+      <Pending of={response} />
+      {t && <UnavailableOffsets of={t} />}
+      {t &&
+        (tab === 'messages' ? (
+          <Messages of={t} />
+        ) : tab === 'configs' ? (
+          <ConfigTable kind="topics" name={topic} />
+        ) : tab === 'consumers' ? (
+          <PagedTable<Group>
+            label="Groups"
+            url={api('topics', topic, 'consumers')}
+            rowKey={g => g.name}
+            columns={groupColumns}
+            empty="No group has committed offsets or assigned partitions in this topic."
+          />
+        ) : (
+          <TopicOverview of={t} />
+        ))}
+    </>
+  )
 }

@@ -12,13 +12,19 @@ export default async function (t) {
     await t.eventually(async () => assert.equal(pattern.test(await read()), exists))
   }
   const openBoth = path => Promise.all([t.open(page, path), t.open(viewer, path)])
-  const reloadViewer = async path => { await t.open(viewer, 'connections'); await t.open(viewer, path) }
+  const reloadViewer = async path => {
+    await t.open(viewer, 'connections')
+    await t.open(viewer, path)
+  }
   const users = () => t.tool('kafka-configs', ['--describe', '--entity-type', 'users'])
   const acls = () => t.tool('kafka-acls', ['--list'])
   const quotas = () => t.tool('kafka-configs', ['--describe', '--entity-type', 'clients'])
 
   await openBoth('users')
-  await both(users, /'alice' are SCRAM/, true, 'Create user', { Name: 'alice', Password: 'initial' })
+  await both(users, /'alice' are SCRAM/, true, 'Create user', {
+    Name: 'alice',
+    Password: 'initial',
+  })
   await t.act(page, 'Create user', { Name: xss, Password: 'tea' })
   await page.getByRole('cell', { name: xss, exact: true }).waitFor()
   await t.check(page, 'users')
@@ -37,9 +43,17 @@ export default async function (t) {
   await t.fill(alice, { Password: 'changed' })
   await alice.keyboard.press('Enter')
   await alice.getByRole('button', { name: 'Log out' }).waitFor()
-  assert.doesNotMatch(await alice.evaluate(() => document.cookie + JSON.stringify(localStorage) + document.documentElement.outerHTML), /changed|minikafka\d/,
-    'the password or session cookie is exposed to scripts')
-  await alice.getByRole('region', { name: 'History' }).getByText('requires the DESCRIBE permission').waitFor()
+  assert.doesNotMatch(
+    await alice.evaluate(
+      () => document.cookie + JSON.stringify(localStorage) + document.documentElement.outerHTML,
+    ),
+    /changed|minikafka\d/,
+    'the password or session cookie is exposed to scripts',
+  )
+  await alice
+    .getByRole('region', { name: 'History' })
+    .getByText('requires the DESCRIBE permission')
+    .waitFor()
   await t.press(alice.locator('header'), 'Topics', 'link')
   await alice.getByText('No topics yet').waitFor()
   await t.press(alice, 'Users', 'link')
@@ -49,13 +63,20 @@ export default async function (t) {
   await alice.close()
 
   await openBoth('acls')
-  await both(acls, /User:alice/, true, 'Create ACL', { Principal: 'User:alice', 'Resource type': 'group', 'Resource name': 'billing' })
+  await both(acls, /User:alice/, true, 'Create ACL', {
+    Principal: 'User:alice',
+    'Resource type': 'group',
+    'Resource name': 'billing',
+  })
   await t.check(page, 'acls')
   await reloadViewer('acls')
   await both(acls, /User:alice/, false, 'Delete ACL: allow User:alice to read group billing')
 
   await openBoth('quotas')
-  await both(quotas, /producer_byte_rate=1000000/, true, 'Set quota', { 'Client ID': 'importer', Value: '1000000' })
+  await both(quotas, /producer_byte_rate=1000000/, true, 'Set quota', {
+    'Client ID': 'importer',
+    Value: '1000000',
+  })
   await t.check(page, 'quotas')
   await reloadViewer('quotas')
   await both(quotas, /producer_byte_rate/, false, 'Delete the quota of client ID importer')

@@ -2,27 +2,52 @@ import assert from 'node:assert/strict'
 
 // The balancer creates topics and moves replicas, so it gets a cluster of its own.
 export default async function (t) {
-  const cluster = await t.startCluster({ nodes: 2, secure: false, properties: { 'minikafka.balance.max.disk.percent': 100, 'replica.fetch.max.bytes': 20000 } })
+  const cluster = await t.startCluster({
+    nodes: 2,
+    secure: false,
+    properties: { 'minikafka.balance.max.disk.percent': 100, 'replica.fetch.max.bytes': 20000 },
+  })
   const page = await t.newPage(cluster)
   const status = async () => (await fetch(cluster.url() + '/api/v1/balance')).json()
-  await cluster.tool('kafka-topics', ['--create', '--topic', 'skewed', '--replica-assignment', '1,1,1,1'])
+  await cluster.tool('kafka-topics', [
+    '--create',
+    '--topic',
+    'skewed',
+    '--replica-assignment',
+    '1,1,1,1',
+  ])
   await cluster.cli('perf', 'produce', 'skewed', '-n', '12000', '--batch-size', '20kB')
   // At this rate, no move completes.
-  await cluster.cli('config', 'set', 'minikafka.balance.mode=full', 'minikafka.balance.rate=1000', 'minikafka.balance.min.bytes=1000000')
+  await cluster.cli(
+    'config',
+    'set',
+    'minikafka.balance.mode=full',
+    'minikafka.balance.rate=1000',
+    'minikafka.balance.min.bytes=1000000',
+  )
   await Promise.all([
     t.eventually(async () => assert.ok((await status()).runningMoves)),
     t.open(t.viewer, 'balancing').then(() => t.denied(t.viewer, 'Pause')),
   ])
 
   await t.open(page, 'balancing')
-  await t.eventually(async () => assert.match((await t.column(page, 'Running moves', 0))[0], /^skewed-\d$/))
+  await t.eventually(async () =>
+    assert.match((await t.column(page, 'Running moves', 0))[0], /^skewed-\d$/),
+  )
   assert.equal((await t.column(page, 'Running moves', 1))[0], '1 → 2')
-  await t.eventually(async () => assert.deepEqual(await t.column(page, 'Load per broker', 0), ['1', '2']))
+  await t.eventually(async () =>
+    assert.deepEqual(await t.column(page, 'Load per broker', 0), ['1', '2']),
+  )
   await t.check(page, 'balancing')
 
   await t.act(page, 'Revert moves')
   await t.eventually(async () => assert.equal((await status()).throttled, false))
-  await t.eventually(async () => assert.deepEqual((await cluster.json('topic', 'show', 'skewed')).partitions.map(p => p.replicas), [[1], [1], [1], [1]]))
+  await t.eventually(async () =>
+    assert.deepEqual(
+      (await cluster.json('topic', 'show', 'skewed')).partitions.map(p => p.replicas),
+      [[1], [1], [1], [1]],
+    ),
+  )
 
   await t.fill(page, { Plan: '1' })
   await page.getByText('Broker 1 cannot be decommissioned').waitFor()

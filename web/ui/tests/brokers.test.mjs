@@ -13,8 +13,18 @@ export default async function (t) {
   await page.getByRole('heading', { name: 'Log directories' }).waitFor()
   await t.check(page, 'broker')
 
-  const expectLimits = want => t.eventually(async () => assert.deepEqual(
-    await Promise.all(['1', '2'].map(async id => (await t.json('config', 'show', 'message.max.bytes', '--broker', id))[0].value)), want))
+  const expectLimits = want =>
+    t.eventually(async () =>
+      assert.deepEqual(
+        await Promise.all(
+          ['1', '2'].map(
+            async id =>
+              (await t.json('config', 'show', 'message.max.bytes', '--broker', id))[0].value,
+          ),
+        ),
+        want,
+      ),
+    )
   await openBoth('brokers/2/configs?filter=message.max.bytes')
   await t.denied(viewer, 'Edit message.max.bytes', { Value: '1' })
   await t.denied(viewer, 'Edit message.max.bytes', { Value: '1', 'Apply to': 'default' })
@@ -24,21 +34,37 @@ export default async function (t) {
   await expectLimits(['2097152', '3145728'])
   await viewer.reload()
   await t.denied(viewer, 'Reset message.max.bytes')
-  for (const [source, want] of [['broker', '2097152'], ['all brokers', '1048588']]) {
+  for (const [source, want] of [
+    ['broker', '2097152'],
+    ['all brokers', '1048588'],
+  ]) {
     await page.getByRole('cell', { name: source, exact: true }).waitFor()
     await t.act(page, 'Reset message.max.bytes')
     await expectLimits([want, want])
   }
 
   // Reordering the replicas changes the preferred leader but not the leader.
-  const leaders = async () => (await t.json('topic', 'show', 'elections')).partitions.map(p => p.leader)
+  const leaders = async () =>
+    (await t.json('topic', 'show', 'elections')).partitions.map(p => p.leader)
   const prefer = async (...replicas) => {
     const file = join(t.cluster.dir, 'reassignment.json')
-    writeFileSync(file, JSON.stringify({ version: 1, partitions: [{ topic: 'elections', partition: 0, replicas }] }))
+    writeFileSync(
+      file,
+      JSON.stringify({ version: 1, partitions: [{ topic: 'elections', partition: 0, replicas }] }),
+    )
     await t.tool('kafka-reassign-partitions', ['--execute', '--reassignment-json-file', file])
   }
-  await t.tool('kafka-topics', ['--create', '--topic', 'elections', '--replica-assignment', '1:2:3'])
-  for (const [path, before, replicas] of [['topics/elections', 1, [2, 1, 3]], ['brokers', 2, [3, 2, 1]]]) {
+  await t.tool('kafka-topics', [
+    '--create',
+    '--topic',
+    'elections',
+    '--replica-assignment',
+    '1:2:3',
+  ])
+  for (const [path, before, replicas] of [
+    ['topics/elections', 1, [2, 1, 3]],
+    ['brokers', 2, [3, 2, 1]],
+  ]) {
     await prefer(...replicas)
     await openBoth(path)
     await t.denied(viewer, 'Elect leaders')
@@ -46,13 +72,26 @@ export default async function (t) {
     assert.match(await t.act(page, 'Elect leaders'), /^Elected \d+ leader/)
     await t.eventually(async () => assert.deepEqual(await leaders(), [replicas[0]]))
   }
-  await t.eventually(async () => assert.deepEqual(await t.column(page, 'Controller quorum', 1), ['leader', 'follower', 'follower']))
-  assert.equal((await t.column(page, 'Controller quorum', 0))[0], /LeaderId:\s+(\d)/.exec(await t.tool('kafka-metadata-quorum', ['describe', '--status']))[1])
+  await t.eventually(async () =>
+    assert.deepEqual(await t.column(page, 'Controller quorum', 1), [
+      'leader',
+      'follower',
+      'follower',
+    ]),
+  )
+  assert.equal(
+    (await t.column(page, 'Controller quorum', 0))[0],
+    /LeaderId:\s+(\d)/.exec(await t.tool('kafka-metadata-quorum', ['describe', '--status']))[1],
+  )
   await t.check(page, 'brokers')
 
   await page.emulateMedia({ colorScheme: 'dark' })
   await page.setViewportSize(narrow)
-  for (const [name, path] of [['overview', ''], ['topic', 'topics/elections'], ['messages', 'topics/elections/messages?key=k']]) {
+  for (const [name, path] of [
+    ['overview', ''],
+    ['topic', 'topics/elections'],
+    ['messages', 'topics/elections/messages?key=k'],
+  ]) {
     await t.open(page, path)
     await t.check(page, name + '-dark-narrow')
   }

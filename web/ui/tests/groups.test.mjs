@@ -2,11 +2,31 @@ import assert from 'node:assert/strict'
 
 export default async function (t) {
   const { page, viewer } = t
-  const committed = async () => /^billing +payments +0 +(\S+)/m.exec(await t.tool('kafka-consumer-groups', ['--describe', '--group', 'billing']))[1]
+  const committed = async () =>
+    /^billing +payments +0 +(\S+)/m.exec(
+      await t.tool('kafka-consumer-groups', ['--describe', '--group', 'billing']),
+    )[1]
   await t.cli('topic', 'create', 'payments', '--partitions', '1')
   await t.tool('kafka-console-producer', ['--topic', 'payments'], 'payment\n'.repeat(100))
-  await t.tool('kafka-consumer-groups', ['--reset-offsets', '--group', 'billing', '--topic', 'payments', '--to-offset', '80', '--execute'])
-  const uncommitted = t.cluster.spawnTool('kafka-console-consumer', ['--topic', 'payments', '--group', 'fraud', '--from-beginning', '--command-property', 'enable.auto.commit=false'])
+  await t.tool('kafka-consumer-groups', [
+    '--reset-offsets',
+    '--group',
+    'billing',
+    '--topic',
+    'payments',
+    '--to-offset',
+    '80',
+    '--execute',
+  ])
+  const uncommitted = t.cluster.spawnTool('kafka-console-consumer', [
+    '--topic',
+    'payments',
+    '--group',
+    'fraud',
+    '--from-beginning',
+    '--command-property',
+    'enable.auto.commit=false',
+  ])
   await t.eventually(async () => assert.equal((await t.json('group', 'show', 'fraud')).lag, 100))
 
   await t.open(page, 'groups?sort=lag&order=desc')
@@ -37,7 +57,10 @@ export default async function (t) {
   assert.equal(await committed(), '75')
   for (const [fields, want] of [
     [{ 'Reset to': 'time', 'Local time': '2020-01-01T00:00' }, '0'],
-    [{ Topic: '*', 'Topic name': 'payments', Partitions: '0', 'Reset to': 'offset', Offset: '42' }, '42'],
+    [
+      { Topic: '*', 'Topic name': 'payments', Partitions: '0', 'Reset to': 'offset', Offset: '42' },
+      '42',
+    ],
     [{ Topic: '', 'Reset to': 'newest' }, '100'],
   ]) {
     await t.act(page, 'Reset offsets', fields)
@@ -47,10 +70,32 @@ export default async function (t) {
   assert.doesNotMatch(await t.tool('kafka-consumer-groups', ['--list']), /billing/)
 
   await t.cli('lock', 'run', 'nightly', '--', 'true')
-  const contenders = ['a', 'b'].map(host => t.cluster.spawnCli('lock', 'run', 'scheduler', '--ttl', '2m', '--value', `host-${host}:8080`, '--', 'sleep', '600'))
-  await t.eventually(async () => assert.equal((await t.json('lock', 'list')).find(l => l.name === 'scheduler')?.waiters.length, 1))
+  const contenders = ['a', 'b'].map(host =>
+    t.cluster.spawnCli(
+      'lock',
+      'run',
+      'scheduler',
+      '--ttl',
+      '2m',
+      '--value',
+      `host-${host}:8080`,
+      '--',
+      'sleep',
+      '600',
+    ),
+  )
+  await t.eventually(async () =>
+    assert.equal(
+      (await t.json('lock', 'list')).find(l => l.name === 'scheduler')?.waiters.length,
+      1,
+    ),
+  )
   await t.open(page, 'locks')
-  await page.getByRole('row', { name: /^scheduler Held \d+ minikafka-\S+ on \S+ host-.:8080 minikafka-\S+ on/ }).waitFor()
+  await page
+    .getByRole('row', {
+      name: /^scheduler Held \d+ minikafka-\S+ on \S+ host-.:8080 minikafka-\S+ on/,
+    })
+    .waitFor()
   await page.getByRole('row', { name: /^nightly Free/ }).waitFor()
   await t.check(page, 'locks')
   for (const contender of contenders) contender.kill()

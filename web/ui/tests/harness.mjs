@@ -6,17 +6,24 @@ import axe from 'axe-core'
 import { chromium } from 'playwright-core'
 import { eventually, startCluster, timeoutMs } from './cluster.mjs'
 
-export const wide = { width: 1360, height: 850 }, narrow = { width: 380, height: 800 }
+export const wide = { width: 1360, height: 850 },
+  narrow = { width: 380, height: 800 }
 
 // xss runs a script if the console renders it as HTML.
-export const xss = '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
+export const xss =
+  '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
 
 // tabTo presses Tab or Shift+Tab until target has the focus, and fails if it is not reachable.
 async function tabTo(target) {
   const element = await target.elementHandle()
   for (let presses = 0; presses < 200; presses++) {
-    const key = await element.evaluate(e => e === document.activeElement ? ''
-      : e.compareDocumentPosition(document.activeElement) & Node.DOCUMENT_POSITION_FOLLOWING ? 'Shift+Tab' : 'Tab')
+    const key = await element.evaluate(e =>
+      e === document.activeElement
+        ? ''
+        : e.compareDocumentPosition(document.activeElement) & Node.DOCUMENT_POSITION_FOLLOWING
+          ? 'Shift+Tab'
+          : 'Tab',
+    )
     if (!key) return
     await target.page().keyboard.press(key)
   }
@@ -34,13 +41,23 @@ async function press(scope, name, role = 'button') {
 // a checkbox a boolean.
 async function fill(scope, fields) {
   for (const [label, value] of Object.entries(fields)) {
-    const field = scope.getByLabel(label, { exact: true }).and(scope.locator('input, select, textarea')), { keyboard } = field.page()
+    const field = scope
+        .getByLabel(label, { exact: true })
+        .and(scope.locator('input, select, textarea')),
+      { keyboard } = field.page()
     await tabTo(field)
-    const { type, steps } = await field.evaluate((f, value) => ({ type: f.type, steps: f.options && [...f.options].findIndex(o => o.value === value) - f.selectedIndex }), value)
+    const { type, steps } = await field.evaluate(
+      (f, value) => ({
+        type: f.type,
+        steps: f.options && [...f.options].findIndex(o => o.value === value) - f.selectedIndex,
+      }),
+      value,
+    )
     if (type === 'checkbox') {
-      if (await field.isChecked() !== value) await keyboard.press('Space')
+      if ((await field.isChecked()) !== value) await keyboard.press('Space')
     } else if (type === 'select-one') {
-      for (let i = 0; i < Math.abs(steps); i++) await keyboard.press(steps > 0 ? 'ArrowDown' : 'ArrowUp')
+      for (let i = 0; i < Math.abs(steps); i++)
+        await keyboard.press(steps > 0 ? 'ArrowDown' : 'ArrowUp')
       assert.equal(await field.inputValue(), value, `${label} has no such option`)
     } else if (type === 'datetime-local') {
       await field.fill(value) // The order of its parts depends on the browser's locale.
@@ -63,7 +80,8 @@ async function openDialog(page, button, fields = {}) {
 // submit presses the dialog's main button until the dialog closes or shows an error, passing through
 // a preview and a typed confirmation. It returns the error, or "" on success.
 async function submit(page, label) {
-  const dialog = page.getByRole('dialog'), main = dialog.locator('.buttons .primary')
+  const dialog = page.getByRole('dialog'),
+    main = dialog.locator('.buttons .primary')
   for (;;) {
     const confirmation = dialog.locator('[name=confirmation]')
     if (await confirmation.count()) {
@@ -73,13 +91,15 @@ async function submit(page, label) {
     const name = await main.textContent()
     if (label && name !== 'Preview') assert.equal(name, label)
     await press(dialog, name)
-    const outcome = await (await page.waitForFunction(name => {
-      const button = document.querySelector('dialog .buttons .primary')
-      if (!button) return { error: '' }
-      if (button.ariaBusy === 'true') return false
-      const error = document.querySelector('dialog [role=alert]')?.textContent
-      return error ? { error } : button.textContent !== name && {}
-    }, name)).jsonValue()
+    const outcome = await (
+      await page.waitForFunction(name => {
+        const button = document.querySelector('dialog .buttons .primary')
+        if (!button) return { error: '' }
+        if (button.ariaBusy === 'true') return false
+        const error = document.querySelector('dialog [role=alert]')?.textContent
+        return error ? { error } : button.textContent !== name && {}
+      }, name)
+    ).jsonValue()
     if ('error' in outcome) return outcome.error
   }
 }
@@ -101,19 +121,41 @@ async function rejected(page, pattern, button, fields, submitLabel) {
   await openDialog(page, button, fields)
   assert.match(await submit(page, submitLabel), pattern, button)
   await closeDialog(page)
-  assert.ok(await page.getByRole('button', { name: button, exact: true }).evaluate(b => b === document.activeElement), `the focus did not return to ${button}`)
+  assert.ok(
+    await page
+      .getByRole('button', { name: button, exact: true })
+      .evaluate(b => b === document.activeElement),
+    `the focus did not return to ${button}`,
+  )
 }
 
 // column returns the text of a table's column.
-const column = (scope, label, index) => scope.getByRole('region', { name: label, exact: true }).locator(`tbody td:nth-child(${index + 1})`).allInnerTexts()
+const column = (scope, label, index) =>
+  scope
+    .getByRole('region', { name: label, exact: true })
+    .locator(`tbody td:nth-child(${index + 1})`)
+    .allInnerTexts()
 
 // withHarness starts a browser and a three-node cluster, and calls run with the helpers.
 export async function withHarness({ screenshotDir, cluster: options }, run) {
   if (screenshotDir) mkdirSync(screenshotDir, { recursive: true })
-  const clusters = [], problems = [], baseUrls = new WeakMap()
-  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox'] })
+  const clusters = [],
+    problems = [],
+    baseUrls = new WeakMap()
+  const browser = await chromium.launch({
+    executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
+    args: ['--no-sandbox'],
+  })
   const t = {
-    eventually, press, fill, openDialog, submit, closeDialog, act, rejected, column,
+    eventually,
+    press,
+    fill,
+    openDialog,
+    submit,
+    closeDialog,
+    act,
+    rejected,
+    column,
     denied: (page, ...action) => rejected(page, /AUTHORIZATION_FAILED/, ...action),
     // run runs a test and reports whether it passed. After a failure, it prints the pages' text and
     // resets them for the next test.
@@ -125,7 +167,9 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
         problems.push(`${name} failed`)
         console.error(e.stack)
         for (const page of [t.page, t.viewer]) {
-          console.error(`--- ${page.url()}\n${await page.evaluate(() => document.querySelector('main')?.innerText ?? '').then(text => text.replace(/\s+/g, ' ').slice(0, 1500), String)}`)
+          console.error(
+            `--- ${page.url()}\n${await page.evaluate(() => document.querySelector('main')?.innerText ?? '').then(text => text.replace(/\s+/g, ' ').slice(0, 1500), String)}`,
+          )
           await page.goto('about:blank')
           await page.setViewportSize(wide)
         }
@@ -138,14 +182,36 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
     },
     // newPage opens a cluster's console in a new browser profile, logged in as user if that is set.
     async newPage(cluster, user, contextOptions) {
-      const page = await browser.newPage({ viewport: wide, timezoneId: 'Asia/Tokyo', ...contextOptions })
+      const page = await browser.newPage({
+        viewport: wide,
+        timezoneId: 'Asia/Tokyo',
+        ...contextOptions,
+      })
       page.setDefaultTimeout(timeoutMs)
       baseUrls.set(page, cluster.url())
       // Chromium logs every error response. The tests check those where they matter.
-      page.on('console', m => { if (['error', 'warning'].includes(m.type()) && !m.text().startsWith('Failed to load resource')) problems.push(m.text()) })
+      page.on('console', m => {
+        if (
+          ['error', 'warning'].includes(m.type()) &&
+          !m.text().startsWith('Failed to load resource')
+        )
+          problems.push(m.text())
+      })
       page.on('pageerror', e => problems.push(e.stack))
-      page.on('request', r => { if (!r.url().startsWith(cluster.url()) && !r.url().startsWith('data:')) problems.push('cross-origin request: ' + r.url()) })
-      if (user) await eventually(async () => assert.ok((await page.request.post(cluster.url() + '/api/v1/session', { data: { user, password: 'secret' } })).ok()))
+      page.on('request', r => {
+        if (!r.url().startsWith(cluster.url()) && !r.url().startsWith('data:'))
+          problems.push('cross-origin request: ' + r.url())
+      })
+      if (user)
+        await eventually(async () =>
+          assert.ok(
+            (
+              await page.request.post(cluster.url() + '/api/v1/session', {
+                data: { user, password: 'secret' },
+              })
+            ).ok(),
+          ),
+        )
       return page
     },
     // open loads a console page, such as "topics/orders", and waits for its data.
@@ -153,31 +219,67 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
       await page.goto(`${baseUrls.get(page)}/#/${path}`)
       await page.evaluate(() => new Promise(requestAnimationFrame))
       const crashed = page.getByText('Failed to display this page')
-      await page.waitForFunction(() => document.querySelector('h1, main [role=alert]') && !document.querySelector('.loading'))
+      await page.waitForFunction(
+        () =>
+          document.querySelector('h1, main [role=alert]') && !document.querySelector('.loading'),
+      )
       assert.deepEqual(await crashed.allInnerTexts(), [], path)
     },
     // check requires that the page has no serious accessibility violation and does not overflow,
     // and saves a screenshot. rules limits the axe-core rules.
     async check(page, name, screenshotOptions, rules) {
-      if (screenshotDir) await page.screenshot({ path: join(screenshotDir, name + '.png'), ...screenshotOptions })
-      if (!await page.evaluate(() => 'axe' in window)) await page.evaluate(axe.source)
-      const { violations, overflow } = await page.evaluate(async runOnly => ({
-        violations: (await window.axe.run({ resultTypes: ['violations'], runOnly })).violations, overflow: document.documentElement.scrollWidth - innerWidth,
-      }), rules)
-      for (const v of violations.filter(v => ['serious', 'critical'].includes(v.impact))) problems.push(`${name}: ${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`)
-      if (overflow > 0) problems.push(`${name}: the page is ${overflow} pixels wider than the window`)
+      if (screenshotDir)
+        await page.screenshot({ path: join(screenshotDir, name + '.png'), ...screenshotOptions })
+      if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source)
+      const { violations, overflow } = await page.evaluate(
+        async runOnly => ({
+          violations: (await window.axe.run({ resultTypes: ['violations'], runOnly })).violations,
+          overflow: document.documentElement.scrollWidth - innerWidth,
+        }),
+        rules,
+      )
+      for (const v of violations.filter(v => ['serious', 'critical'].includes(v.impact)))
+        problems.push(`${name}: ${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`)
+      if (overflow > 0)
+        problems.push(`${name}: the page is ${overflow} pixels wider than the window`)
       assert.ok(!(await page.title()).includes('owned'), 'data was executed as a script')
     },
   }
   try {
-    const cluster = await t.startCluster(options), { cli, json, tool } = cluster
-    const allowViewer = (operations, ...resource) => tool('kafka-acls', ['--add', '--allow-principal', 'User:viewer', ...operations.flatMap(o => ['--operation', o]), ...resource])
+    const cluster = await t.startCluster(options),
+      { cli, json, tool } = cluster
+    const allowViewer = (operations, ...resource) =>
+      tool('kafka-acls', [
+        '--add',
+        '--allow-principal',
+        'User:viewer',
+        ...operations.flatMap(o => ['--operation', o]),
+        ...resource,
+      ])
     await Promise.all([
-      ...['admin', 'viewer'].map(user => tool('kafka-configs', ['--alter', '--entity-type', 'users', '--entity-name', user, '--add-config', 'SCRAM-SHA-256=[password=secret]'])),
-      allowViewer(['Read', 'DescribeConfigs'], '--topic', '*'), allowViewer(['Describe', 'DescribeConfigs'], '--cluster'),
+      ...['admin', 'viewer'].map(user =>
+        tool('kafka-configs', [
+          '--alter',
+          '--entity-type',
+          'users',
+          '--entity-name',
+          user,
+          '--add-config',
+          'SCRAM-SHA-256=[password=secret]',
+        ]),
+      ),
+      allowViewer(['Read', 'DescribeConfigs'], '--topic', '*'),
+      allowViewer(['Describe', 'DescribeConfigs'], '--cluster'),
       allowViewer(['Describe'], '--group', '*', '--transactional-id', '*'),
     ])
-    Object.assign(t, { cluster, cli, json, tool, page: await t.newPage(cluster, 'admin'), viewer: await t.newPage(cluster, 'viewer') })
+    Object.assign(t, {
+      cluster,
+      cli,
+      json,
+      tool,
+      page: await t.newPage(cluster, 'admin'),
+      viewer: await t.newPage(cluster, 'viewer'),
+    })
     await run(t)
     assert.ok(!problems.length, [...new Set(problems)].join('\n'))
   } finally {

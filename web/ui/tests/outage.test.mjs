@@ -4,7 +4,15 @@ import assert from 'node:assert/strict'
 export default async function (t) {
   const { page, viewer, cluster } = t
   const partition = async () => (await t.json('topic', 'show', 'fragile')).partitions[0]
-  await t.tool('kafka-topics', ['--create', '--topic', 'fragile', '--replica-assignment', '2:3', '--config', 'min.insync.replicas=1'])
+  await t.tool('kafka-topics', [
+    '--create',
+    '--topic',
+    'fragile',
+    '--replica-assignment',
+    '2:3',
+    '--config',
+    'min.insync.replicas=1',
+  ])
   await cluster.stopNode(3)
   await t.eventually(async () => assert.deepEqual((await partition()).isr, [2]))
   await t.open(page, 'brokers')

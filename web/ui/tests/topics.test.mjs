@@ -10,7 +10,11 @@ export default async function (t) {
   await openBoth('topics')
   await t.denied(viewer, 'Create topic', { Name: 'invoices' })
   assert.doesNotMatch(await listTopics(), /invoices/)
-  const dialog = await t.openDialog(page, 'Create topic', { Name: 'invoices', Partitions: '2', 'Replication factor': '2' })
+  const dialog = await t.openDialog(page, 'Create topic', {
+    Name: 'invoices',
+    Partitions: '2',
+    'Replication factor': '2',
+  })
   await t.press(dialog, 'Add config')
   await t.fill(dialog, { 'Config 1': 'retention.ms', 'Value 1': '2d' })
   await dialog.getByText('Built-in default: 604800000 (7 d)').waitFor()
@@ -22,10 +26,20 @@ export default async function (t) {
   await t.tool('kafka-console-producer', ['--topic', 'invoices'], 'record\n'.repeat(10))
   await t.fill(page, { 'Filter topics': 'INVOICES' })
   const byName = ['invoices', 'invoices-archive']
-  const expectRows = names => t.eventually(async () => assert.deepEqual((await t.column(page, 'Topics', 0)).map(name => name.trim()), names))
+  const expectRows = names =>
+    t.eventually(async () =>
+      assert.deepEqual(
+        (await t.column(page, 'Topics', 0)).map(name => name.trim()),
+        names,
+      ),
+    )
   await t.eventually(() => assert.match(page.url(), /filter=INVOICES/))
   await expectRows(byName)
-  for (const [title, names] of [['Partitions', byName.toReversed()], ['Size', byName], ['Size', byName.toReversed()]]) {
+  for (const [title, names] of [
+    ['Partitions', byName.toReversed()],
+    ['Size', byName],
+    ['Size', byName.toReversed()],
+  ]) {
     await t.press(page, title)
     await expectRows(names)
   }
@@ -39,7 +53,9 @@ export default async function (t) {
   await t.rejected(page, /soon/, 'Edit retention.ms', { Value: 'soon' })
   await t.act(page, 'Edit retention.ms', { Value: '1h' }, 'Save')
   await expectTopic(/retention.ms=3600000/)
-  await page.getByRole('row', { name: /^retention.ms .+ 3600000 1 h 604800000 7 d this topic/ }).waitFor()
+  await page
+    .getByRole('row', { name: /^retention.ms .+ 3600000 1 h 604800000 7 d this topic/ })
+    .waitFor()
   await t.check(page, 'topic-configs')
   await t.act(page, 'Reset retention.ms')
   await t.eventually(async () => assert.doesNotMatch(await describe(), /retention.ms/))
@@ -56,10 +72,20 @@ export default async function (t) {
   await expectTopic(/(Replicas: \d,\d,\d\tIsr: \d,\d,\d[^]*){3}/)
   await t.check(page, 'topic')
 
-  const remainingRecords = async () => (await t.json('topic', 'show', 'invoices')).partitions.reduce((sum, p) => sum + p.highWatermark - p.logStartOffset, 0)
+  const remainingRecords = async () =>
+    (await t.json('topic', 'show', 'invoices')).partitions.reduce(
+      (sum, p) => sum + p.highWatermark - p.logStartOffset,
+      0,
+    )
   assert.equal(await remainingRecords(), 10)
-  const fullest = (await t.json('topic', 'show', 'invoices')).partitions.sort((a, b) => b.highWatermark - a.highWatermark)[0].partition
-  await t.act(page, 'Delete records', { Delete: 'offset', Offset: '3', Partitions: String(fullest) })
+  const fullest = (await t.json('topic', 'show', 'invoices')).partitions.sort(
+    (a, b) => b.highWatermark - a.highWatermark,
+  )[0].partition
+  await t.act(page, 'Delete records', {
+    Delete: 'offset',
+    Offset: '3',
+    Partitions: String(fullest),
+  })
   assert.equal(await remainingRecords(), 7)
   await t.openDialog(page, 'Delete records')
   await t.press(dialog, 'Preview')
