@@ -63,8 +63,9 @@ gen: ## Regenerate code, reference pages and golden files
 # web/dist is checked in, so only changes to the console need Node.js. A test uses
 # web/built.sha256 to detect a stale build.
 web: ## Rebuild the console, web/dist, from web/ui; needs Node.js 20
-	cd web/ui && npm ci --no-audit --no-fund && npm run build
-	cd web && find dist ui -type f ! -path 'ui/node_modules/*' ! -name '*.mjs' | LC_ALL=C sort | xargs sha256sum >built.sha256
+	cd web/ui && npm ci --no-audit --no-fund && npm run check && npm run build
+	cd web && find dist ui -type f ! -path 'ui/node_modules/*' ! -name '*.mjs' ! -name api_gen.ts | \
+	  LC_ALL=C sort | xargs sha256sum >built.sha256
 
 # Without arguments: 20 virtual hours, then every mutant. See docs/internals/simulation.md.
 sim: ## Run the deterministic cluster simulation [SEED=n HOURS=n MUTANT=regexp]

@@ -22,11 +22,11 @@ type Overview struct {
 	Controller int32    `json:"controller"` // Active controller, or -1 if unknown.
 	Brokers    []Broker `json:"brokers"`
 	// Topics and Partitions exclude internal topics, which are counted separately.
-	Topics             int            `json:"topics"`
-	Partitions         int            `json:"partitions"`
-	InternalTopics     int            `json:"internalTopics"`
-	InternalPartitions int            `json:"internalPartitions"`
-	Health             *health.Report `json:"health"`
+	Topics             int           `json:"topics"`
+	Partitions         int           `json:"partitions"`
+	InternalTopics     int           `json:"internalTopics"`
+	InternalPartitions int           `json:"internalPartitions"`
+	Health             health.Report `json:"health"`
 }
 
 // Broker describes a broker's endpoint, partition counts and log directories.
@@ -75,7 +75,7 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: report.Controller, Brokers: []Broker{}, Health: report}
+	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: report.Controller, Brokers: []Broker{}, Health: *report}
 	leaderCounts, replicas := map[int32]int{}, map[int32]int{}
 	for i := range m.Topics {
 		t := &m.Topics[i]

@@ -178,7 +178,9 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 		v.Partitions = append(v.Partitions, Partition{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, isr, e.logStartOffset, e.highWatermark, e.lastStableOffset, e.bytes})
 	}
 	v.Configs, err = c.topicConfigs(ctx, t.Topic)
-	if err != nil && !IsAuthorizationError(err) {
+	if IsAuthorizationError(err) {
+		v.Configs = []Config{} // The console expects an array, not null.
+	} else if err != nil {
 		return nil, err
 	}
 	return v, nil

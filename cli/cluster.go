@@ -86,7 +86,7 @@ If the brokers are in several racks, show what stops if each rack fails.`,
 		if err != nil {
 			return err
 		}
-		results := checkHealth(o.Health)
+		results := checkHealth(&o.Health)
 		for _, b := range o.Brokers {
 			results = append(results, s.checkAdvertisedAddress(b))
 			for _, d := range b.LogDirs {

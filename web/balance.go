@@ -17,6 +17,16 @@ func handleBalanceStatus(ctx context.Context, c *clusterClient, _ *http.Request)
 	return balance.New(c.raw).Status(ctx)
 }
 
+// balancePlanResponse is a plan whose Moves and Blocked are limited to maxPlanItems.
+type balancePlanResponse struct {
+	planner.Plan
+	MoveCount        int     `json:"moveCount"`
+	BlockedCount     int     `json:"blockedCount"`
+	Rate             int64   `json:"rate"`
+	EstimatedSeconds float64 `json:"estimatedSeconds"`
+	Rejection        string  `json:"rejection,omitempty"` // Why the decommission is impossible.
+}
+
 // handleBalancePlan returns each broker's load and the moves that would balance the cluster with the
 // brokers' minikafka.balance configs. With the query parameter decommission, a broker ID, it returns
 // the moves that would empty that broker instead.
@@ -25,14 +35,7 @@ func handleBalancePlan(ctx context.Context, c *clusterClient, r *http.Request) (
 	if err != nil {
 		return nil, err
 	}
-	var result struct {
-		planner.Plan
-		MoveCount        int     `json:"moveCount"`
-		BlockedCount     int     `json:"blockedCount"`
-		Rate             int64   `json:"rate"`
-		EstimatedSeconds float64 `json:"estimatedSeconds"`
-		Rejection        string  `json:"rejection,omitempty"` // Why the decommission is impossible.
-	}
+	var result balancePlanResponse
 	var snapshot planner.Snapshot
 	b := balance.New(c.raw)
 	settings := b.ConfiguredSettings(ctx)

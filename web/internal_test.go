@@ -240,7 +240,7 @@ func TestBuiltAssetsMatchSourceChecksums(t *testing.T) {
 				return err
 			case d.Name() == "node_modules":
 				return filepath.SkipDir
-			case d.IsDir() || filepath.Ext(path) == ".mjs":
+			case d.IsDir() || filepath.Ext(path) == ".mjs" || d.Name() == filepath.Base(apiTypesPath): // They do not affect dist.
 				return nil
 			}
 			file, err := os.ReadFile(path)

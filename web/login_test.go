@@ -117,6 +117,7 @@ func TestLoggedInUserIsSubjectToACLs(t *testing.T) {
 	for _, c := range [][3]string{
 		{"session", "", `200 {"user":"alice","login":true,"deniedReason":"","readOnlyReason":""}`},
 		{"topics", "", `200 {"total":1,"items":[{"name":"orders"`},
+		{"topics/orders", "", `"configs":[]`}, // Alice lacks DescribeConfigs.
 		{"topics/orders/messages", "", `"text":"tea"`},
 		{"topics/salaries/messages", "", `403 {"error":"TOPIC_AUTHORIZATION_FAILED`},
 		{"topics/orders/messages", `{"value":"more"}`, `403 {"error":"`},

@@ -6,11 +6,11 @@ import { withHarness } from './tests/harness.mjs'
 const topics = Number(process.argv[2] ?? 10_000),
   nodes = Number(process.argv[3] ?? 1),
   rounds = 9
-const names = Array.from({ length: topics }, (_, i) => 't-' + i)
+const names = Array.from({ length: topics }, (_, i) => `t-${i}`)
 
 // Each entry is a selector, the label to click, and text that appears only on the resulting page.
 const clicks = [
-  ['nav a', 'Topics', ' of ' + topics.toLocaleString('en')],
+  ['nav a', 'Topics', ` of ${topics.toLocaleString('en')}`],
   ['button', 'Next', names.toSorted()[75]],
   ['button', 'Size', 'KiB'],
   ['button', 'Topic', names.toSorted()[45]],
@@ -36,7 +36,7 @@ const measureClick = ([selector, name, text]) =>
       main = document.querySelector('main')
     const target =
       all.find(e => e.textContent === name) ?? all.find(e => e.textContent.startsWith(name))
-    if (!target) return fail(new Error('element not found: ' + name))
+    if (!target) return fail(new Error(`element not found: ${name}`))
     const start = performance.now()
     const poll = () => {
       if (main.textContent.includes(text) && !main.querySelector('.loading'))

@@ -1,4 +1,15 @@
-import { api, mutate, useApi } from './api'
+import {
+  api,
+  mutate,
+  useApi,
+  type BalanceBlocked,
+  type BalanceMove,
+  type BalancePlan,
+  type BalanceStatus,
+  type BrokerLoad,
+  type Load,
+  type Move,
+} from './api'
 import {
   Badge,
   bytes,
@@ -14,69 +25,12 @@ import { Action, Select } from './forms'
 import { link, useQuery } from './router'
 import { DataTable } from './table'
 
-// API response types. See the Go packages admin/balance and admin/balance/planner for the fields.
-type Load = {
-  replicas: number
-  leaders: number
-  bytes: number
-  writeRate: number
-  diskPercent: number
-}
-type BrokerLoad = {
-  id: number
-  rack: string
-  state: string
-  capacityBytes: number
-  before: Load
-  after: Load
-}
-type Move = {
-  topic: string
-  partition: number
-  from: number[]
-  to: number[]
-  bytes: number
-  reason: string
-}
-type RunningMove = Move & { copiedBytes: number }
-type Blocked = { topic: string; partition: number; broker: number; reason: string }
-type Plan = {
-  brokers: BrokerLoad[]
-  moves: Move[]
-  moveCount: number
-  blocked: Blocked[]
-  blockedCount: number
-  bytes: number
-  rate: number
-  estimatedSeconds: number
-  waiting?: string
-  rejection?: string
-}
-type Status = {
-  executor: string
-  paused: boolean
-  throttled: boolean
-  mode: string
-  updatedAt?: string
-  waiting?: string
-  moves: RunningMove[]
-  runningMoves: number
-  pendingMoves: number
-  completedMoves: number
-  copiedBytes: number
-  remainingBytes: number
-  bytesPerSecond: number
-  rateLimit: number
-  blocked: Blocked[]
-  drains: { broker: number; replicas: number; drained: boolean; blocked: boolean }[]
-}
-
 const partitionName = (p: { topic: string; partition: number }) =>
   p.topic ? `${p.topic}-${p.partition}` : '–'
 
 const Change = ({ before, after }: { before: string; after: string }) =>
   before === after ? (
-    <>{before}</>
+    before
   ) : (
     <>
       {before} → <b>{after}</b>
@@ -88,27 +42,29 @@ const moveColumns = [
     title: 'Partition',
     class: 'wrap' as const,
     value: partitionName,
-    render: (m: Move) => <a href={link('topics', m.topic)}>{partitionName(m)}</a>,
+    render: (m: Move | BalanceMove) => <a href={link('topics', m.topic)}>{partitionName(m)}</a>,
   },
   {
     title: 'Replicas',
     class: 'nowrap' as const,
-    render: (m: Move) => <Change before={m.from.join(', ')} after={m.to.join(', ')} />,
+    render: (m: Move | BalanceMove) => (
+      <Change before={m.from.join(', ')} after={m.to.join(', ')} />
+    ),
   },
-  { title: 'Reason', class: 'wrap' as const, value: (m: Move) => m.reason },
+  { title: 'Reason', class: 'wrap' as const, value: (m: Move | BalanceMove) => m.reason },
   {
     title: 'Size',
     numeric: true,
-    value: (m: Move) => m.bytes,
-    render: (m: Move) => bytes(m.bytes),
+    value: (m: Move | BalanceMove) => m.bytes,
+    render: (m: Move | BalanceMove) => bytes(m.bytes),
   },
 ]
 
-const BlockedTable = ({ label, rows }: { label: string; rows: Blocked[] }) =>
+const BlockedTable = ({ label, rows }: { label: string; rows: BalanceBlocked[] }) =>
   rows.length ? (
     <>
       <h2>{label}</h2>
-      <DataTable<Blocked>
+      <DataTable<BalanceBlocked>
         label={label}
         rows={rows}
         rowKey={b => `${partitionName(b)} ${b.broker} ${b.reason}`}
@@ -127,7 +83,7 @@ const control = (action: string, message: string) => async () => {
 }
 
 export function Balancing() {
-  const status = useApi<Status>(api('balance'), 2),
+  const status = useApi<BalanceStatus>(api('balance'), 2),
     s = status.data
   const badge =
     s &&
@@ -172,7 +128,7 @@ export function Balancing() {
   )
 }
 
-function Progress({ status: s }: { status: Status }) {
+function Progress({ status: s }: { status: BalanceStatus }) {
   const drains = s.drains.map(d => (
     <p key={d.broker} class="notice">
       Broker {d.broker}{' '}
@@ -228,7 +184,7 @@ function Progress({ status: s }: { status: Status }) {
         </Tile>
       </div>
       <h2>Running moves</h2>
-      <DataTable<RunningMove>
+      <DataTable<BalanceMove>
         label="Running moves"
         rows={s.moves}
         rowKey={partitionName}
@@ -260,9 +216,9 @@ function Progress({ status: s }: { status: Status }) {
 function PlanView() {
   const [query, setQuery] = useQuery({ decommission: '' })
   // Planning reads the size of every replica, so it is repeated rarely.
-  const plan = useApi<Plan>(
+  const plan = useApi<BalancePlan>(
       api('balance', 'plan') +
-        (query.decommission && '?decommission=' + encodeURIComponent(query.decommission)),
+        (query.decommission && `?decommission=${encodeURIComponent(query.decommission)}`),
       15,
     ),
     p = plan.data

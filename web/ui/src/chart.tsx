@@ -1,4 +1,4 @@
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import uPlot from 'uplot'
 
 // Series holds one value per sample time. A null value is a gap.
@@ -47,7 +47,11 @@ export function Chart({
   const container = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot | undefined>(undefined)
   const [hovered, setHovered] = useState<number | null>(null)
-  const data = [times, ...series.map(s => s.values)] as uPlot.AlignedData
+  const data = useMemo(
+    () => [times, ...series.map(s => s.values)] as uPlot.AlignedData,
+    [times, series],
+  )
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the next effect updates the plot in place
   useEffect(() => {
     const box = container.current!
     const color =
@@ -60,7 +64,7 @@ export function Chart({
       ticks: { show: false },
       font: '11px system-ui',
     }
-    const chart = (plot.current = new uPlot(
+    const chart = new uPlot(
       {
         width: box.clientWidth,
         height,
@@ -113,7 +117,8 @@ export function Chart({
       },
       data,
       box,
-    ))
+    )
+    plot.current = chart
     const resized = new ResizeObserver(() => chart.setSize({ width: box.clientWidth, height }))
     resized.observe(box)
     const scheme = matchMedia('(prefers-color-scheme: dark)'),
@@ -125,7 +130,7 @@ export function Chart({
       chart.destroy()
     }
   }, [series.length])
-  useEffect(() => plot.current?.setData(data), [times, series])
+  useEffect(() => plot.current?.setData(data), [data])
   const index = hovered !== null && hovered < times.length ? hovered : times.length - 1
   return (
     <figure class="chart" data-samples={times.length}>

@@ -6,6 +6,7 @@ import {
   type Cluster,
   type List,
   type LogDir,
+  type QuorumReplica,
 } from './api'
 import {
   Badge,
@@ -207,14 +208,6 @@ function BrokerTable({ of: c }: { of: Cluster }) {
       ]}
     />
   )
-}
-
-type QuorumReplica = {
-  id: number
-  role: string
-  logEndOffset: number
-  lag: number
-  caughtUpMs: number
 }
 
 // staleQuorumMs is how long a node may be behind the active controller before it is highlighted.

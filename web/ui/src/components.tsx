@@ -36,7 +36,7 @@ const timeFormat = new Intl.DateTimeFormat('sv', { dateStyle: 'short', timeStyle
 // It returns a dash for an invalid time, such as an out-of-range timestamp from a producer.
 export function formatTime(time: string | number): string {
   const date = new Date(time)
-  return isNaN(date.getTime()) ? '–' : timeFormat.format(date)
+  return Number.isNaN(date.getTime()) ? '–' : timeFormat.format(date)
 }
 
 // SessionContext holds the caller's session. It is undefined until the session has loaded.
@@ -69,7 +69,7 @@ export const Badge = ({
 }: {
   kind: 'good' | 'bad' | 'warn' | 'plain'
   children: ComponentChildren
-}) => <span class={'badge ' + kind}>{children}</span>
+}) => <span class={`badge ${kind}`}>{children}</span>
 
 // Tile shows one headline number. Place tiles in <div class="tiles">.
 export const Tile = ({

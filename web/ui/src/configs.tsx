@@ -1,17 +1,10 @@
 import { useRef, useState } from 'preact/hooks'
-import { api, mutate, useApi, type Config } from './api'
+import { api, mutate, useApi, type Config, type Configs, type DocumentedConfig } from './api'
 import { Badge, bytes, formatDuration, Pending } from './components'
 import { Action, Checkbox, Input, Select, text } from './forms'
 import { useQuery } from './router'
 import { DataTable, Filter } from './table'
 
-type DocumentedConfig = Config & {
-  default: string | null
-  readOnly: boolean
-  documentation: string
-  choices?: string[]
-}
-type Configs = { configs: DocumentedConfig[] }
 type Resource = { kind: 'topics' | 'brokers'; name: string }
 
 const sourceNames: { [source: string]: string } = {
@@ -173,7 +166,7 @@ export function ConfigTable(resource: Resource) {
   const rows = response.data?.configs
     .filter(
       c =>
-        (c.name + ' ' + c.documentation).toLowerCase().includes(filter) &&
+        `${c.name} ${c.documentation}`.toLowerCase().includes(filter) &&
         !(query.changed && isDefault(c)),
     )
     .sort(

@@ -147,6 +147,7 @@ function JsonTree({
   return (
     <div>
       <button
+        type="button"
         class="toggle"
         aria-expanded={open}
         aria-label={path}
@@ -193,7 +194,7 @@ export function ContentView({
   )
   const tree = useMemo(
     () => (hex || format === 'text' ? undefined : parseJson(text)),
-    [text, format],
+    [text, hex, format],
   )
   const ranges = hex ? [] : findMatches(text, search)
   return (

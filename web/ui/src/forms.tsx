@@ -14,8 +14,8 @@ function Field({
   return (
     <div class="field">
       <label for={id}>{label}</label>
-      {control({ id, 'aria-describedby': hint ? id + '-hint' : undefined })}
-      {hint && <small id={id + '-hint'}>{hint}</small>}
+      {control({ id, 'aria-describedby': hint ? `${id}-hint` : undefined })}
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
     </div>
   )
 }
@@ -96,7 +96,12 @@ export function Notifications() {
       {message && (
         <p>
           <span>{message}</span>
-          <button class="quiet" aria-label="Dismiss" onClick={() => setMessage(undefined)}>
+          <button
+            type="button"
+            class="quiet"
+            aria-label="Dismiss"
+            onClick={() => setMessage(undefined)}
+          >
             ×
           </button>
         </p>
@@ -248,7 +253,11 @@ function ActionForm({
       <ErrorMessage of={error} />
       <div class="buttons">
         <CancelButton />
-        <button class={danger && !needsPreview ? 'primary danger' : 'primary'} aria-busy={busy}>
+        <button
+          type="submit"
+          class={danger && !needsPreview ? 'primary danger' : 'primary'}
+          aria-busy={busy}
+        >
           {needsPreview ? 'Preview' : submitLabel}
         </button>
       </div>

@@ -1,4 +1,4 @@
-import { api, useApi } from './api'
+import { api, useApi, type ClusterEvent, type EventsResponse, type HistoryResponse } from './api'
 import { Chart, formatCompact } from './chart'
 import {
   Badge,
@@ -14,24 +14,9 @@ import { Checkbox } from './forms'
 import { link, useQuery } from './router'
 import { DataTable, Filter, Joined } from './table'
 
-type HistoryResponse = {
-  intervalMs: number
-  times: number[]
-  series: { [name: string]: (number | null)[] }
-  warnings?: string[]
-}
-type ClusterEvent = {
-  time: string
-  level: 'info' | 'warning'
-  message: string
-  subjects?: string[]
-  count: number
-  detail?: string
-}
 // since is absent if no broker returned its events.
-type EventsResponse = { since?: string; events: ClusterEvent[]; warnings?: string[] }
 
-const perSecond = (format: (n: number) => string) => (n: number) => format(n) + '/s'
+const perSecond = (format: (n: number) => string) => (n: number) => `${format(n)}/s`
 
 // charts maps the API's series names to labels. A chart is shown if the response has any of its series.
 const charts: {
@@ -86,7 +71,7 @@ export function History({
   of?: { broker: string } | { topic: string } | { group: string }
 }) {
   const response = useApi<HistoryResponse>(
-      api('history') + (of ? '?' + new URLSearchParams(of) : ''),
+      api('history') + (of ? `?${new URLSearchParams(of)}` : ''),
     ),
     h = response.data
   return (

@@ -47,7 +47,7 @@ function LoginForm({ onLogin }: { onLogin: () => void }) {
         autocomplete="current-password"
       />
       <ErrorMessage of={error} />
-      <button class="primary" disabled={busy}>
+      <button type="submit" class="primary" disabled={busy}>
         Log in
       </button>
     </form>
@@ -62,7 +62,7 @@ const Navigation = ({ current }: { current?: Page }) => (
         {pages
           .filter(p => p.section === section)
           .map(p => (
-            <a href={'#/' + p.path} aria-current={p === current ? 'page' : undefined}>
+            <a href={`#/${p.path}`} aria-current={p === current ? 'page' : undefined}>
               <svg viewBox="0 0 16 16" aria-hidden="true">
                 <path d={p.icon ?? 'M3 3h10v10H3z'} />
               </svg>
@@ -80,7 +80,7 @@ function ErrorBoundary({ children }: { children: ComponentChildren }) {
   return error ? (
     <ErrorMessage of={`Failed to display this page: ${error}. Reload it to retry.`} />
   ) : (
-    <>{children}</>
+    children
   )
 }
 
@@ -101,12 +101,12 @@ function App() {
   useEffect(() => {
     addEventListener('sessionexpired', refresh)
     return () => removeEventListener('sessionexpired', refresh)
-  }, [])
+  }, [refresh])
   const page = pages.find(p => p.path === path[0]) ?? pages[0]!
   const resource = [session?.user, page.path, path[1]].join('/')
   useEffect(() => {
     document.title = [path[1], page.title, 'Mini Kafka'].filter(Boolean).join(' · ')
-  }, [path])
+  }, [path, page.title])
   // Move the focus to the new page, as a full page load would. Switching tabs keeps the focus.
   useEffect(() => {
     if (!main.current!.contains(document.activeElement))
@@ -115,7 +115,7 @@ function App() {
   const showLogin = session?.login && !session.user && (session.deniedReason || path[0] === 'login')
   return (
     <>
-      <button class="skip" onClick={() => main.current!.focus()}>
+      <button type="button" class="skip" onClick={() => main.current!.focus()}>
         Skip to content
       </button>
       <header class={menuOpen ? 'open' : undefined}>
@@ -124,6 +124,7 @@ function App() {
           Mini Kafka
         </a>
         <button
+          type="button"
           class="menu"
           aria-expanded={menuOpen}
           aria-controls="navigation"
@@ -142,6 +143,7 @@ function App() {
             <>
               <b>{session.user}</b>
               <button
+                type="button"
                 class="quiet"
                 onClick={async () => {
                   await mutate('DELETE', api('session'))

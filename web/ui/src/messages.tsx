@@ -1,4 +1,4 @@
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import {
   api,
   errorMessage,
@@ -10,6 +10,7 @@ import {
   type Messages as Page,
   type Progress,
   type TopicDetail,
+  type Produced,
 } from './api'
 import { Badge, bytes, Empty, ErrorMessage, formatCount, formatTime } from './components'
 import { contentBytes, ContentView, Highlight, Preview, type Format } from './content'
@@ -59,16 +60,12 @@ export const Produce = ({ of: t }: { of: TopicDetail }) => (
     title={`Produce to ${t.name}`}
     disabledReason={internalReason(t)}
     onSubmit={async form => {
-      const created = await mutate<{ partition: number; offset: number }>(
-        'POST',
-        api('topics', t.name, 'messages'),
-        {
-          partition: text(form, 'partition') ? Number(form.get('partition')) : null,
-          key: form.get('key') || null,
-          value: form.has('tombstone') ? null : form.get('value'),
-          headers: parseHeaders(text(form, 'headers')),
-        },
-      )
+      const created = await mutate<Produced>('POST', api('topics', t.name, 'messages'), {
+        partition: text(form, 'partition') ? Number(form.get('partition')) : null,
+        key: form.get('key') || null,
+        value: form.has('tombstone') ? null : form.get('value'),
+        headers: parseHeaders(text(form, 'headers')),
+      })
       return `Produced to partition ${created.partition} at offset ${created.offset}.`
     }}
   >
@@ -151,7 +148,7 @@ function RecordDetail({ of: shown, view: { topic, format, search } }: { of: Mess
                 partition: String(m.partition),
                 from: String(m.offset),
                 to: String(m.offset + 1),
-                format: name.toLowerCase() + 's',
+                format: `${name.toLowerCase()}s`,
                 uncommitted: 'true',
               })}
             >
@@ -169,7 +166,9 @@ function RecordDetail({ of: shown, view: { topic, format, search } }: { of: Mess
     <div class="detail">
       {truncated && (
         <div>
-          <button onClick={loadFullRecord}>Show up to 1 MiB</button>
+          <button type="button" onClick={loadFullRecord}>
+            Show up to 1 MiB
+          </button>
         </div>
       )}
       <ErrorMessage of={error} />
@@ -224,6 +223,7 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
         <td class="n">
           {expandable && (
             <button
+              type="button"
               class="toggle"
               aria-expanded={open}
               aria-label={`Partition ${m.partition}, offset ${m.offset}`}
@@ -279,39 +279,43 @@ type Results = {
 function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', query: string) {
   const [results, set] = useState<Results>({ rows: [], next: '', busy: true, skipped: 0 })
   const active = useRef<AbortController | undefined>(undefined)
-  const load = async (cursor?: string) => {
-    active.current?.abort()
-    const { signal } = (active.current = new AbortController())
-    const update = (change: (r: Results) => Partial<Results>) => {
-      if (!signal.aborted) set(r => ({ ...r, ...change(r) }))
-    }
-    const append = (found: Message[]) =>
-      update(r => ({ rows: [...r.rows, ...found].slice(-maxRows) }))
-    const url = `${api('topics', topic, endpoint)}?${query}${cursor ? '&' + queryString({ cursor }) : ''}`
-    set(r => ({ rows: cursor ? r.rows : [], next: cursor ?? '', busy: true, skipped: 0 }))
-    try {
-      if (endpoint === 'search') {
-        await stream(url, signal, {
-          records: append,
-          progress: (progress: Progress) => update(() => ({ progress, next: progress.next })),
-        })
-      } else if (endpoint === 'tail') {
-        await stream(url + '&limit=200', signal, {
-          records: (found: Message[]) =>
-            update(r => ({ rows: [...[...found].reverse(), ...r.rows].slice(0, maxRows) })),
-          skipped: (s: { offsets: number }) => update(r => ({ skipped: r.skipped + s.offsets })),
-        })
-        throw new Error('The broker closed the live tail.')
-      } else {
-        const page = await get<Page>(url, signal)
-        append(page.records)
-        update(() => ({ next: page.next }))
+  const load = useCallback(
+    async (cursor?: string) => {
+      active.current?.abort()
+      active.current = new AbortController()
+      const { signal } = active.current
+      const update = (change: (r: Results) => Partial<Results>) => {
+        if (!signal.aborted) set(r => ({ ...r, ...change(r) }))
       }
-    } catch (e) {
-      update(() => ({ error: errorMessage(e) }))
-    }
-    update(() => ({ busy: false }))
-  }
+      const append = (found: Message[]) =>
+        update(r => ({ rows: [...r.rows, ...found].slice(-maxRows) }))
+      const url = `${api('topics', topic, endpoint)}?${query}${cursor ? `&${queryString({ cursor })}` : ''}`
+      set(r => ({ rows: cursor ? r.rows : [], next: cursor ?? '', busy: true, skipped: 0 }))
+      try {
+        if (endpoint === 'search') {
+          await stream(url, signal, {
+            records: append,
+            progress: progress => update(() => ({ progress, next: progress.next })),
+          })
+        } else if (endpoint === 'tail') {
+          await stream(`${url}&limit=200`, signal, {
+            records: found =>
+              update(r => ({ rows: [...[...found].reverse(), ...r.rows].slice(0, maxRows) })),
+            skipped: s => update(r => ({ skipped: r.skipped + s.offsets })),
+          })
+          throw new Error('The broker closed the live tail.')
+        } else {
+          const page = await get<Page>(url, signal)
+          append(page.records)
+          update(() => ({ next: page.next }))
+        }
+      } catch (e) {
+        update(() => ({ error: errorMessage(e) }))
+      }
+      update(() => ({ busy: false }))
+    },
+    [topic, endpoint, query],
+  )
   useLayoutEffect(() => {
     const reload = () => {
       if (endpoint !== 'tail') void load()
@@ -322,7 +326,7 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
       removeEventListener('changed', reload)
       active.current?.abort()
     }
-  }, [topic, endpoint, query])
+  }, [endpoint, load])
   return {
     ...results,
     load,
@@ -338,7 +342,7 @@ type Filters = typeof noFilters
 
 // The URL holds times in UTC, so that a link means the same in every time zone.
 const toLocalInput = (time: string) =>
-  isNaN(Date.parse(time)) ? '' : formatTime(time).replace(' ', 'T')
+  Number.isNaN(Date.parse(time)) ? '' : formatTime(time).replace(' ', 'T')
 const fromLocalInput = (value: string) => value && new Date(value).toISOString()
 const isTime = (name: string) => name === 'since' || name === 'until'
 
@@ -352,6 +356,7 @@ function FilterForm({
   const form = useRef<HTMLFormElement>(null)
   const count = Object.entries(filters).filter(([name, value]) => value && name !== 'q').length
   const [open, setOpen] = useState(count > 0)
+  // biome-ignore lint/correctness/useExhaustiveDependencies: an equal object must not discard typed text
   useEffect(() => {
     for (const [name, value] of Object.entries(filters))
       (form.current!.elements.namedItem(name) as HTMLInputElement).value = isTime(name)
@@ -386,7 +391,7 @@ function FilterForm({
             if (!e.currentTarget.value) onChange({ ...filters, q: '' })
           }}
         />
-        <button>Search</button>
+        <button type="submit">Search</button>
         <button type="button" aria-expanded={open} onClick={() => setOpen(!open)}>
           Filters{count > 0 && ` (${count})`}
         </button>
@@ -477,9 +482,13 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           />
           <div class="actions">
             {live && r.busy ? (
-              <button onClick={r.stop}>Stop</button>
+              <button type="button" onClick={r.stop}>
+                Stop
+              </button>
             ) : (
-              <button onClick={() => r.load()}>{live ? 'Restart' : 'Refresh'}</button>
+              <button type="button" onClick={() => r.load()}>
+                {live ? 'Restart' : 'Refresh'}
+              </button>
             )}
             <Export
               topic={t.name}
@@ -512,7 +521,9 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           {!r.progress.done && r.busy && (
             <>
               {' '}
-              <button onClick={r.stop}>Stop</button>
+              <button type="button" onClick={r.stop}>
+                Stop
+              </button>
             </>
           )}
         </p>
@@ -548,7 +559,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
       <div class="pager">
         {r.rows.length > 0 && <span>{formatCount(r.rows.length)} shown</span>}
         {r.next && (
-          <button aria-busy={r.busy} onClick={() => r.busy || r.load(r.next)}>
+          <button type="button" aria-busy={r.busy} onClick={() => r.busy || r.load(r.next)}>
             {r.next.startsWith('older') ? 'Load older' : 'Load more'}
           </button>
         )}

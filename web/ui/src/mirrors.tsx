@@ -1,4 +1,12 @@
-import { api, mutate, useApi } from './api'
+import {
+  api,
+  mutate,
+  useApi,
+  type Mirror,
+  type MirrorDetail,
+  type MirrorPartition,
+  type MirrorTopic,
+} from './api'
 import { Chart } from './chart'
 import {
   Badge,
@@ -13,47 +21,6 @@ import {
 import { Action } from './forms'
 import { link } from './router'
 import { DataTable, PagedTable } from './table'
-
-type MirrorPartition = {
-  partition: number
-  logEndOffset: number
-  sourceHighWatermark: number
-  lag: number
-  cutOffset: number
-  errorCode?: string
-  error?: string
-  unverified?: boolean
-  skippedOffsets?: number
-}
-type MirrorTopic = {
-  topic: string
-  sourceTopic: string
-  state: string
-  initialCopy: boolean
-  progress: number
-  lag: number
-  error?: string
-  remedy?: string
-  partitions: MirrorPartition[]
-}
-type Sample = { time: string; rpoSeconds: number | null; lag: number }
-type Mirror = {
-  name: string
-  bootstrapServers: string[]
-  sourceClusterId: string
-  state: string
-  rpoSeconds: number | null
-  maxRpoSeconds: number
-  checkpointTime?: string
-  blockedBy?: string
-  activeGroups?: string[]
-  errors: string[]
-  topicCount: number
-  lag: number
-  failedPartitions: number
-  initialCopyTopics: string[]
-}
-type MirrorDetail = Mirror & { topics?: MirrorTopic[]; history: Sample[] }
 
 const maxErrorsShown = 5
 

@@ -13,7 +13,7 @@ const splitHash = () => location.hash.replace(/^#?\/?/, '').split(/\?(.*)/s, 2)
 
 export const currentPath = () => splitHash()[0]!.split('/').map(decode)
 
-export const link = (...path: string[]) => '#/' + path.map(encodeURIComponent).join('/')
+export const link = (...path: string[]) => `#/${path.map(encodeURIComponent).join('/')}`
 
 // queryString encodes params, omitting empty values.
 export const queryString = (params: { [name: string]: string }) =>
@@ -31,6 +31,7 @@ export function useQuery<T extends { [name: string]: string }>(
     ) as T
   }
   const [params, setParams] = useState(read)
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the listener belongs to the path at mount
   useEffect(() => {
     const path = splitHash()[0]
     const onHashChange = () => {
@@ -48,7 +49,7 @@ export function useQuery<T extends { [name: string]: string }>(
         if (value === defaults[name]) query.delete(name)
         else query.set(name, value!)
       }
-      history.replaceState(null, '', `#/${path}${query.size ? '?' + query : ''}`)
+      history.replaceState(null, '', `#/${path}${query.size ? `?${query}` : ''}`)
       setParams(read())
     },
   ]

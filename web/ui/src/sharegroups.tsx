@@ -1,28 +1,17 @@
-import { api, useApi, type GroupDetail, type GroupOffset } from './api'
+import {
+  api,
+  useApi,
+  type GroupDetail,
+  type GroupOffset,
+  type ShareDelivery,
+  type SharePartition,
+} from './api'
 import { Diagnostics, formatCount, Pending, pluralize, Tile } from './components'
 import { formatAssignment } from './groups'
 import { link } from './router'
 import { DataTable, type Column } from './table'
 
-type Counter =
-  | 'acquired'
-  | 'awaitingRedelivery'
-  | 'awaitingDeadLetter'
-  | 'accepted'
-  | 'rejected'
-  | 'redelivered'
-  | 'lockExpired'
-  | 'limitReached'
-  | 'deadLettered'
-type SharePartition = { topic: string; partition: number; startOffset: number } & Record<
-  Counter,
-  number
->
-type ShareDelivery = {
-  partitions: SharePartition[]
-  failedBrokers: number[]
-  configs: Record<string, string>
-}
+type Counter = Exclude<keyof SharePartition, 'topic' | 'partition' | 'startOffset' | 'faults'>
 
 const partitionKey = (p: { topic: string; partition: number }) => `${p.topic}:${p.partition}`
 

@@ -1,6 +1,6 @@
-import { Fragment, type ComponentChildren } from 'preact'
+import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { useApi, type List } from './api'
+import { useApi, type List, type AclList } from './api'
 import { Empty, formatCount, Pending } from './components'
 import { link, queryString, useQuery } from './router'
 
@@ -136,6 +136,9 @@ export function DataTable<T>({
   )
 }
 
+// PagedList is the response of any list endpoint. Only the list of ACLs can be disabled.
+type PagedList<T> = List<T> & Pick<AclList, 'disabledReason'>
+
 // PagedTable renders a list endpoint that filters, sorts and paginates on the server, and keeps
 // that state in the URL. The first column is the default order. params are further query
 // parameters, and children are their controls.
@@ -157,17 +160,18 @@ export function PagedTable<T>({
     order: 'asc',
     offset: '0',
   })
-  const response = useApi<List<T>>(
+  const response = useApi<PagedList<T>>(
     `${url}?${queryString({ ...params, ...query, limit: String(pageSize) })}`,
   )
   // Keep the current rows while the next page loads.
-  const last = useRef<List<T> | undefined>(undefined)
+  const last = useRef<PagedList<T> | undefined>(undefined)
   if (response.data || response.error) last.current = response.data
   const list = last.current
+  // The list has become shorter than the offset.
+  const isPastEnd = response.data?.items.length === 0 && query.offset !== '0'
   useEffect(() => {
-    // The list has become shorter than the offset.
-    if (response.data?.items.length === 0 && query.offset !== '0') setQuery({ offset: '0' })
-  }, [response.data])
+    if (isPastEnd) setQuery({ offset: '0' })
+  }, [isPastEnd, setQuery])
   return (
     <>
       <div class="controls">
@@ -283,10 +287,10 @@ const Pager = ({
 export const Joined = ({ of }: { of: ComponentChildren[] }) => (
   <>
     {of.map((item, i) => (
-      <Fragment key={i}>
+      <>
         {i > 0 && ', '}
         {item}
-      </Fragment>
+      </>
     ))}
   </>
 )

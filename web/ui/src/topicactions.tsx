@@ -1,5 +1,13 @@
 import { useRef } from 'preact/hooks'
-import { api, mutate, type OffsetChange, type OffsetChanges, type TopicDetail } from './api'
+import {
+  api,
+  mutate,
+  type OffsetChange,
+  type OffsetChanges,
+  type TopicDetail,
+  type Election,
+  type ReplicaChanges,
+} from './api'
 import { formatCount, pluralize } from './components'
 import { NewTopicConfigs, readTopicConfigs } from './configs'
 import { Action, Input, text } from './forms'
@@ -87,8 +95,6 @@ export const AddPartitions = ({ of: t }: Props) => (
   </Action>
 )
 
-type ReplicaChanges = { partitions: { partition: number; from: number[]; to: number[] }[] }
-
 export function ChangeReplication({ of: t }: Props) {
   const request = (form: FormData, dryRun: boolean) =>
     mutate<ReplicaChanges>('POST', api('topics', t.name, 'replication'), {
@@ -141,11 +147,7 @@ export function ChangeReplication({ of: t }: Props) {
 // for a topic with offline partitions.
 export function ElectLeaders({ topic, offline = 0 }: { topic?: string; offline?: number }) {
   const elect = async (unclean: boolean) => {
-    const e = await mutate<{ elected: number; failed: number; firstError: string }>(
-      'POST',
-      api('elections'),
-      { topic, unclean },
-    )
+    const e = await mutate<Election>('POST', api('elections'), { topic, unclean })
     if (e.failed)
       throw new Error(
         `Elected ${pluralize(e.elected, 'leader')}; ${formatCount(e.failed)} failed. ${e.firstError}`,

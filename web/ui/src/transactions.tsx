@@ -1,25 +1,8 @@
-import { api, mutate, useApi, type List } from './api'
+import { api, mutate, useApi, type List, type HangingTransaction, type Transaction } from './api'
 import { Badge, formatCount, formatDuration, formatTime, PageHeader, Pending } from './components'
 import { Action, Checkbox, Select } from './forms'
 import { link, useQuery } from './router'
 import { DataTable, PagedTable } from './table'
-
-type Transaction = {
-  transactionalId: string
-  state: string
-  coordinator: number
-  producerId: string
-  timeoutMs: number
-  startTimestamp: number
-  partitions: { [topic: string]: number[] }
-}
-type HangingTransaction = {
-  topic: string
-  partition: number
-  startOffset: number
-  producerId: string
-  lastTimestamp: number
-}
 
 const maxHangingShown = 500
 

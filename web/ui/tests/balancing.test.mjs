@@ -8,7 +8,7 @@ export default async function (t) {
     properties: { 'minikafka.balance.max.disk.percent': 100, 'replica.fetch.max.bytes': 20000 },
   })
   const page = await t.newPage(cluster)
-  const status = async () => (await fetch(cluster.url() + '/api/v1/balance')).json()
+  const status = async () => (await fetch(`${cluster.url()}/api/v1/balance`)).json()
   await cluster.tool('kafka-topics', [
     '--create',
     '--topic',

@@ -93,7 +93,7 @@ export default async function (t) {
     ['messages', 'topics/elections/messages?key=k'],
   ]) {
     await t.open(page, path)
-    await t.check(page, name + '-dark-narrow')
+    await t.check(page, `${name}-dark-narrow`)
   }
   await t.press(page, 'Menu')
   await t.press(page.locator('header'), 'Topics', 'link')

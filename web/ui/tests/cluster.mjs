@@ -141,7 +141,7 @@ export async function startCluster({
       await eventually(
         async () =>
           hasExited(broker) ||
-          assert.ok((await fetch(cluster.url(id) + '/readyz')).ok, `node ${id} is not ready`),
+          assert.ok((await fetch(`${cluster.url(id)}/readyz`)).ok, `node ${id} is not ready`),
       )
       assert.ok(!hasExited(broker), `node ${id} exited`)
     },

@@ -168,6 +168,7 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
         console.error(e.stack)
         for (const page of [t.page, t.viewer]) {
           console.error(
+            // biome-ignore lint/performance/useDomNodeTextContent: only the visible text is wanted
             `--- ${page.url()}\n${await page.evaluate(() => document.querySelector('main')?.innerText ?? '').then(text => text.replace(/\s+/g, ' ').slice(0, 1500), String)}`,
           )
           await page.goto('about:blank')
@@ -200,13 +201,13 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
       page.on('pageerror', e => problems.push(e.stack))
       page.on('request', r => {
         if (!r.url().startsWith(cluster.url()) && !r.url().startsWith('data:'))
-          problems.push('cross-origin request: ' + r.url())
+          problems.push(`cross-origin request: ${r.url()}`)
       })
       if (user)
         await eventually(async () =>
           assert.ok(
             (
-              await page.request.post(cluster.url() + '/api/v1/session', {
+              await page.request.post(`${cluster.url()}/api/v1/session`, {
                 data: { user, password: 'secret' },
               })
             ).ok(),
@@ -229,7 +230,7 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
     // and saves a screenshot. rules limits the axe-core rules.
     async check(page, name, screenshotOptions, rules) {
       if (screenshotDir)
-        await page.screenshot({ path: join(screenshotDir, name + '.png'), ...screenshotOptions })
+        await page.screenshot({ path: join(screenshotDir, `${name}.png`), ...screenshotOptions })
       if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source)
       const { violations, overflow } = await page.evaluate(
         async runOnly => ({

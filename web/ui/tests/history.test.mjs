@@ -36,7 +36,7 @@ export default async function (t) {
     '--execute',
   ])
   await t.eventually(async () => {
-    const { series } = await (await fetch(t.cluster.url() + '/api/v1/history?group=reports')).json()
+    const { series } = await (await fetch(`${t.cluster.url()}/api/v1/history?group=reports`)).json()
     assert.deepEqual(series.lag.slice(-2), [37, 37])
   })
 

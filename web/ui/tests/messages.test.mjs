@@ -17,7 +17,7 @@ export default async function (t) {
         '--reader-property',
         'parse.headers=true',
       ],
-      lines.join('\n') + '\n',
+      `${lines.join('\n')}\n`,
     )
   const orders = (from, to) =>
     Array.from(

@@ -15,7 +15,7 @@ async function openReadOnly(t) {
     })
     assert.equal(
       (
-        await page.request.post(cluster.url() + '/api/v1/topics', { data: { name: 'denied' } })
+        await page.request.post(`${cluster.url()}/api/v1/topics`, { data: { name: 'denied' } })
       ).status(),
       403,
     )

@@ -69,7 +69,7 @@ export default async function (t) {
   await t.act(page, 'Add partitions', { 'New total': '3' })
   await expectTopic(/PartitionCount: 3\t/)
   await t.act(page, 'Change replication', { 'Replication factor': '3' }, 'Start reassignment')
-  await expectTopic(/(Replicas: \d,\d,\d\tIsr: \d,\d,\d[^]*){3}/)
+  await expectTopic(/(Replicas: \d,\d,\d\tIsr: \d,\d,\d.*){3}/s)
   await t.check(page, 'topic')
 
   const remainingRecords = async () =>

@@ -19,7 +19,7 @@ export default async function (t) {
       '--throughput',
       '50',
       '--transactional-id',
-      topic + '-writer',
+      `${topic}-writer`,
       '--transaction-duration-ms',
       '600000',
       '--command-property',
@@ -33,7 +33,7 @@ export default async function (t) {
       await t.open(p, 'locks')
       await t.open(p, 'transactions?minAgeMs=0')
     }
-    await t.check(page, 'transactions-' + topic)
+    await t.check(page, `transactions-${topic}`)
     await t.denied(viewer, button)
     assert.ok(await isBlocked(topic))
     await t.act(page, button)
