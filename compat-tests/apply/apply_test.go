@@ -91,7 +91,7 @@ groups: {shop.billing: {consumer.session.timeout.ms: 50s}}
 
 func TestApplyConverges(t *testing.T) {
 	t.Parallel()
-	testApplyConverges(t, brokerproc.StartCluster(t, 2, clusterProperties...)[0].Addr)
+	testApplyConverges(t, brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 2, clusterProperties...)).Seeds[0])
 }
 
 // testApplyConverges needs a cluster of two brokers.
@@ -177,7 +177,7 @@ func TestEveryBrokerAppliesSameSource(t *testing.T) {
 	t.Parallel()
 	source := filepath.Join(t.TempDir(), "state.yaml")
 	require.NoError(t, os.WriteFile(source, []byte("version: 1\ntopics: {a: {partitions: 3, replicationFactor: 3}, b: {}}"), 0o600))
-	nodes := brokerproc.StartQuorum(t, 3, "minikafka.apply.source="+source, "offsets.topic.num.partitions=1")
+	nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.MiniKafka, 3, "minikafka.apply.source="+source, "offsets.topic.num.partitions=1")).Nodes
 	var logs string
 	for _, b := range nodes {
 		cli{t, nil}.run(0, "", "health --wait 2m --config "+filepath.Join(b.Dir, "server.properties"))

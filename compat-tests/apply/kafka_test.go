@@ -9,5 +9,5 @@ import (
 )
 
 func TestApplyConvergesOnApacheKafka(t *testing.T) {
-	testApplyConverges(t, brokerproc.StartKafkaCluster(t, 2, clusterProperties...)[0].Addr)
+	testApplyConverges(t, brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 2, clusterProperties...)).Seeds[0])
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
+	"flag"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -28,10 +29,11 @@ import (
 
 const (
 	containerLimit = 256 << 20
-	// floodTimeout bounds each flood, and probeTimeout each step of the well-behaved client.
-	floodTimeout = 10 * time.Second
+	// probeTimeout bounds each step of the well-behaved client.
 	probeTimeout = time.Minute
 )
+
+var floodTimeout = flag.Duration("flood-time", 10*time.Second, "maximum duration of each flood")
 
 // flooder opens connections that stay open until the end of a subtest.
 type flooder struct {
@@ -232,7 +234,7 @@ func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 	for _, c := range append(stateFloods(), connectionFloods()...) {
 		t.Run(c.name, func(t *testing.T) {
 			stop := produceInBackground(t, steady)
-			c.run(&flooder{t, b, httpAddr, time.Now().Add(floodTimeout)})
+			c.run(&flooder{t, b, httpAddr, time.Now().Add(*floodTimeout)})
 			requireNewClientServed(t, b, c.name)
 			require.NoError(t, stop())
 			current, peak, err := b.RSS()

@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/compat-tests/brokerproc"
 )
 
 // The tests share a disk with other data, and their partitions are small.
@@ -22,8 +24,7 @@ func balanceArgs(args ...string) []string {
 
 func TestGrowMovesMinimumAtRate(t *testing.T) {
 	const partitions, size, rate = 24, 2_000_000, 2_000_000
-	c := newCluster(t)
-	c.add(1, 2, 3)
+	c := startCluster(t, 3)
 	l := c.startLoad(partitions, size)
 
 	before := c.placement()
@@ -32,7 +33,7 @@ func TestGrowMovesMinimumAtRate(t *testing.T) {
 	require.NotContains(t, c.run(0, balanceArgs("--dry-run")...), "cordoned")
 	c.awaitThrottles()
 
-	c.add(4)
+	c.Add(c.nodeSpec(4))
 	time.Sleep(5 * time.Second) // Warms up a JVM.
 	l.p99()
 	time.Sleep(10 * time.Second)
@@ -97,8 +98,7 @@ func (c *cluster) measureCopyRate(id int32) (finish func() float64) {
 }
 
 func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
-	c := newCluster(t)
-	c.add(1, 2, 3, 4, 5)
+	c := startCluster(t, 5)
 	l := c.startLoad(15, 1_000_000)
 	_, err := c.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "leader.replication.throttled.replicas", Value: new("99:1")}}, topic)
 	require.NoError(t, err)
@@ -125,14 +125,14 @@ func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
 	require.Len(t, c.counts(t, ""), 3)
 	c.awaitThrottles(throttles...)
 
-	require.NoError(t, c.nodes[5].Stop())
+	require.NoError(t, c.Node(5).Stop())
 	c.eventually(func(t *assert.CollectT) {
-		out, _ := c.command("broker", "decommission", "5").CombinedOutput()
+		out, _ := c.CLI("broker", "decommission", "5").CombinedOutput()
 		require.Contains(t, string(out), "is unregistered")
 	})
 	c.run(0, "broker", "recommission", "4")
 	c.eventually(func(t *assert.CollectT) {
-		out, _ := c.command(balanceArgs("--dry-run")...).CombinedOutput()
+		out, _ := c.CLI(balanceArgs("--dry-run")...).CombinedOutput()
 		require.Regexp(t, `\n4 +- +active +0 -> `, string(out))
 		require.NotRegexp(t, `\n5 `, string(out))
 	})
@@ -149,17 +149,16 @@ func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
 }
 
 func TestWatchIgnoresRollingRestartAndRepairsDeadBroker(t *testing.T) {
-	c := newCluster(t)
-	c.add(1, 2, 3, 4)
+	c := startCluster(t, 4)
 	l := c.startLoad(12, 200_000)
 	kill := c.spawn(balanceArgs("--watch")...)
 	c.awaitStatus(func(s status) bool { return s.Executor != "" })
 	c.run(0, balanceArgs()...)
 	before := c.placement()
-	for id := 2; id <= 4; id++ {
-		require.NoError(t, c.nodes[id].Stop())
+	for id := int32(2); id <= 4; id++ {
+		require.NoError(t, c.Node(id).Stop())
 		c.awaitStatus(func(s status) bool { return s.Waiting == fmt.Sprintf("broker %d is fenced", id) })
-		require.NoError(t, c.nodes[id].Run())
+		require.NoError(t, c.Node(id).Run())
 		require.Equal(t, before, c.placement())
 	}
 	c.run(0, balanceArgs()...)
@@ -168,7 +167,7 @@ func TestWatchIgnoresRollingRestartAndRepairsDeadBroker(t *testing.T) {
 
 	const repairAfter = 5 * time.Second
 	c.spawn(balanceArgs("--watch", "--repair-after", repairAfter.String())...)
-	require.NoError(t, c.nodes[4].Kill())
+	require.NoError(t, c.Node(4).Kill())
 	start := time.Now()
 	c.eventually(func(t *assert.CollectT) { require.Zero(t, c.counts(t, "")[4]) })
 	c.placement()
@@ -180,15 +179,14 @@ func TestWatchIgnoresRollingRestartAndRepairsDeadBroker(t *testing.T) {
 
 // Stopped processes are unreachable for the other nodes and for clients, like an isolated rack.
 func TestIsolatedRackRegainsReplicasAndLeaders(t *testing.T) {
-	c := newCluster(t)
-	c.properties = func(id int) []string { return []string{"broker.rack=" + strconv.Itoa(id%3)} }
-	c.add(1, 2, 3, 4, 5, 6)
+	c := &cluster{t: t, customize: func(node *brokerproc.NodeSpec) { node.Rack = fmt.Sprint(node.ID % 3) }}
+	c.start(6, brokerproc.ClusterSpec{})
 	l := c.startLoad(18, 100_000)
 	c.spawn(balanceArgs("--watch", "--repair-after", "3s")...)
 	c.awaitStatus(func(s status) bool { return s.Executor != "" })
 	signal := func(sig syscall.Signal) {
-		for _, id := range []int{3, 6} {
-			require.NoError(t, syscall.Kill(c.nodes[id].PID(), sig))
+		for _, id := range []int32{3, 6} {
+			require.NoError(t, c.Node(id).Signal(sig))
 		}
 	}
 	signal(syscall.SIGSTOP)

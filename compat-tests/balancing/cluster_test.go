@@ -9,10 +9,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -33,92 +30,49 @@ const topic = "orders"
 
 // cluster is a set of broker processes. Node 1 is the only controller and never stops.
 type cluster struct {
-	t          *testing.T
-	dir        string
-	controller string
-	nodes      map[int]*brokerproc.Broker
-	// properties returns a node's additional properties. prepare, if set, is called before its start.
-	properties func(id int) []string
-	prepare    func(*brokerproc.Broker)
-	flags      []string // Connection flags of the commands.
-	options    []kgo.Opt
-	client     *kgo.Client
-	admin      *kadm.Client
+	*brokerproc.Cluster
+	t *testing.T
+	// customize, if set, modifies the specification of each node.
+	customize func(*brokerproc.NodeSpec)
+	admin     *kadm.Client
 }
 
-func newCluster(t *testing.T) *cluster {
-	return &cluster{t: t, dir: t.TempDir(), controller: freeAddr(t), nodes: map[int]*brokerproc.Broker{}, properties: func(int) []string { return nil }}
+// startCluster starts the nodes 1 to n.
+func startCluster(t *testing.T, n int32) *cluster {
+	c := &cluster{t: t}
+	c.start(n, brokerproc.ClusterSpec{})
+	return c
 }
 
-func freeAddr(t *testing.T) string {
-	addr, err := brokerproc.FreeAddr()
-	require.NoError(t, err)
-	return addr
-}
-
-// add creates and starts nodes, and waits until they are unfenced.
-func (c *cluster) add(ids ...int) {
-	var nodes []*brokerproc.Broker
-	for _, id := range ids {
-		nodes = append(nodes, c.create(id))
+// start adds the nodes 1 to n and the settings of all tests to spec, and starts the cluster.
+func (c *cluster) start(n int32, spec brokerproc.ClusterSpec) {
+	for id := int32(1); id <= n; id++ {
+		spec.InitialNodes = append(spec.InitialNodes, c.nodeSpec(id))
 	}
-	require.NoError(c.t, brokerproc.ForEachConcurrently(nodes, (*brokerproc.Broker).Run))
-	if c.client == nil {
-		c.client = c.newClient()
-		c.admin = kadm.NewClient(c.client)
-	}
-	c.eventually(func(t *assert.CollectT) {
-		m, err := c.admin.Metadata(c.t.Context())
-		require.NoError(t, err)
-		for _, id := range ids {
-			require.Contains(t, m.Brokers.NodeIDs(), int32(id))
-		}
-	})
+	spec.NodeTimeout = 3 * time.Minute
+	spec.Properties = append(spec.Properties,
+		"offsets.topic.num.partitions=2", "min.insync.replicas=2", "replica.fetch.max.bytes=200000")
+	spec.ClientOptions = append(spec.ClientOptions, kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchMaxBytes(100_000), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	c.Cluster = brokerproc.StartCluster(c.t, spec)
+	c.Seeds = c.Seeds[:1] // The other brokers are stopped and paused.
+	c.admin = kadm.NewClient(c.Client())
 }
 
-func (c *cluster) create(id int) *brokerproc.Broker {
-	addr := freeAddr(c.t)
-	roles, listeners := "broker", "PLAINTEXT://"+addr
+func (c *cluster) nodeSpec(id int32) brokerproc.NodeSpec {
+	spec := brokerproc.NodeSpec{ID: id, Roles: brokerproc.BrokerOnly}
 	if id == 1 {
-		roles, listeners = "broker,controller", listeners+",CONTROLLER://"+c.controller
+		spec.Roles = brokerproc.Combined
 	}
-	properties := append([]string{
-		"node.id=" + strconv.Itoa(id), "process.roles=" + roles, "listeners=" + listeners, "advertised.listeners=PLAINTEXT://" + addr,
-		"controller.listener.names=CONTROLLER", "controller.quorum.voters=1@" + c.controller,
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-		"offsets.topic.replication.factor=3", "offsets.topic.num.partitions=2", "min.insync.replicas=2", "replica.fetch.max.bytes=200000",
-	}, c.properties(id)...)
-	dir := filepath.Join(c.dir, "node"+strconv.Itoa(id))
-	var b *brokerproc.Broker
-	var err error
 	if *brokers == "kafka" || *brokers == "mixed" && id <= 2 {
+		spec.Implementation = brokerproc.ApacheKafka
 		// With its default of 11 windows, Kafka lets the first ten seconds' worth of bytes pass at once.
-		b, err = brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", append(properties, "replication.quota.window.num=2")...)
-	} else {
-		b, err = brokerproc.New(dir, properties...)
+		spec.Properties = []string{"replication.quota.window.num=2"}
 	}
-	require.NoError(c.t, err)
-	b.Addr, b.Timeout, c.nodes[id] = addr, 3*time.Minute, b
-	if c.prepare != nil {
-		c.prepare(b)
+	if c.customize != nil {
+		c.customize(&spec)
 	}
-	c.t.Cleanup(func() {
-		if _ = b.Kill(); c.t.Failed() {
-			log := b.Log()
-			c.t.Logf("node %d:\n%s", id, log[max(0, len(log)-2000):])
-		}
-	})
-	return b
-}
-
-func (c *cluster) newClient(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(slices.Concat(c.options, opts, []kgo.Opt{
-		kgo.SeedBrokers(c.nodes[1].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(50 * time.Millisecond),
-		kgo.ProducerBatchMaxBytes(100_000), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
-	})...)
-	require.NoError(c.t, err)
-	c.t.Cleanup(client.Close)
-	return client
+	return spec
 }
 
 func (c *cluster) eventually(check func(*assert.CollectT)) {
@@ -126,24 +80,17 @@ func (c *cluster) eventually(check func(*assert.CollectT)) {
 	require.EventuallyWithT(c.t, check, 2*time.Minute, 200*time.Millisecond)
 }
 
-func (c *cluster) command(args ...string) *exec.Cmd {
-	binary, err := brokerproc.Binary()
-	require.NoError(c.t, err)
-	return exec.CommandContext(c.t.Context(), binary, slices.Concat(args, []string{"-b", c.nodes[1].Addr}, c.flags)...)
-}
-
 // run runs a command, requires its exit code and returns its output.
 func (c *cluster) run(exitCode int, args ...string) string {
 	c.t.Helper()
-	cmd := c.command(args...)
-	out, _ := cmd.CombinedOutput()
-	require.Equal(c.t, exitCode, cmd.ProcessState.ExitCode(), "%v:\n%s", args, out)
-	return string(out)
+	out, status := c.RunCLI(args...)
+	require.Equal(c.t, exitCode, status, "%v:\n%s", args, out)
+	return out
 }
 
 // spawn starts a command. kill ends it with SIGKILL and returns its output.
 func (c *cluster) spawn(args ...string) (kill func() string) {
-	cmd, out := c.command(args...), new(bytes.Buffer)
+	cmd, out := c.CLI(args...), new(bytes.Buffer)
 	cmd.Stdout, cmd.Stderr = out, out
 	require.NoError(c.t, brokerproc.StartChild(cmd))
 	kill = sync.OnceValue(func() string {
@@ -160,7 +107,7 @@ func (c *cluster) spawn(args ...string) (kill func() string) {
 }
 
 func (c *cluster) runJSON(t require.TestingT, result any, args ...string) {
-	out, err := c.command(append(args, "-o", "json")...).Output()
+	out, err := c.CLI(append(args, "-o", "json")...).Output()
 	require.NoError(t, err, "%v: %s", args, out)
 	require.NoError(t, json.Unmarshal(out, result))
 }
@@ -260,7 +207,7 @@ func (c *cluster) startLoad(partitions int32, size int) *load {
 	_, err := c.admin.CreateTopic(c.t.Context(), partitions, 3, nil, topic)
 	require.NoError(c.t, err)
 	l := &load{cluster: c, partitions: partitions, acked: map[string]bool{}}
-	producer, n := c.newClient(), 0
+	producer, n := c.Client(), 0
 	produce := func(size int) {
 		value, start := make([]byte, size), time.Now()
 		_, _ = rand.Read(value)
@@ -307,7 +254,7 @@ func (l *load) p99() time.Duration {
 // verify stops the load and requires that the topic has each acknowledged record exactly once.
 func (l *load) verify() {
 	l.stop()
-	consumer := l.newClient(kgo.ConsumeTopics(topic))
+	consumer := l.Client(kgo.ConsumeTopics(topic))
 	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
 	defer cancel()
 	total := len(l.acked)

@@ -28,45 +28,48 @@ import (
 type secureCluster struct {
 	*cluster
 	ca   string
-	http map[int]string
+	http map[int32]string
 }
 
 func startSecureCluster(t *testing.T) *secureCluster {
 	if *brokers != "minikafka" {
 		t.Skip("only Mini Kafka brokers run the balancer")
 	}
-	c := &secureCluster{cluster: newCluster(t), http: map[int]string{}}
-	ca, keystore, err := brokerproc.WriteCertificates(c.dir)
+	c := &secureCluster{cluster: &cluster{t: t}, http: map[int32]string{}}
+	ca, keystore, err := brokerproc.WriteCertificates(t.TempDir())
 	require.NoError(t, err)
 	pem, err := os.ReadFile(ca)
 	require.NoError(t, err)
 	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
 	config.RootCAs.AppendCertsFromPEM(pem)
 	const jaas = `PlainLoginModule required username="node" password="secret" user_node="secret" user_operator="secret";`
-	c.properties = func(id int) []string {
-		c.http[id] = freeAddr(t)
-		return []string{
+	c.ca = ca
+	c.customize = func(node *brokerproc.NodeSpec) {
+		c.http[node.ID] = brokerproc.MustFreeAddr(t)
+		node.Properties = append(node.Properties, "minikafka.http.listeners="+c.http[node.ID])
+	}
+	c.start(3, brokerproc.ClusterSpec{
+		TLS:           config,
+		ClientOptions: []kgo.Opt{kgo.SASL(plain.Auth{User: "node", Pass: "secret"}.AsMechanism())},
+		Properties: []string{
 			"listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
 			"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "ssl.truststore.type=PEM", "ssl.truststore.location=" + ca,
 			"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
 			"listener.name.plaintext.plain.sasl.jaas.config=" + jaas, "listener.name.controller.plain.sasl.jaas.config=" + jaas,
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:node",
-			"minikafka.http.listeners=" + c.http[id], "minikafka.http.metrics.anonymous.enable=true",
-		}
-	}
-	c.ca, c.prepare = ca, func(b *brokerproc.Broker) { b.TLS = config }
-	c.options = []kgo.Opt{kgo.DialTLSConfig(config), kgo.SASL(plain.Auth{User: "node", Pass: "secret"}.AsMechanism())}
+			"minikafka.http.metrics.anonymous.enable=true",
+		},
+	})
 	c.logIn("node")
-	c.add(1, 2, 3)
 	return c
 }
 
 // logIn makes the next commands run as user.
 func (c *secureCluster) logIn(user string) {
-	file := filepath.Join(c.dir, user+".properties")
+	file := filepath.Join(c.Dir, user+".properties")
 	require.NoError(c.t, os.WriteFile(file, []byte("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location="+c.ca+
 		"\nsasl.jaas.config=PlainLoginModule required username=\""+user+"\" password=\"secret\";\n"), 0o600))
-	c.flags = []string{"--command-config", file}
+	c.CLIFlags = []string{"--command-config", file}
 }
 
 // awaitMetric waits until one of the brokers 1 to 3 exports line.
@@ -74,7 +77,7 @@ func (c *secureCluster) awaitMetric(line string) {
 	c.t.Helper()
 	c.eventually(func(t *assert.CollectT) {
 		var all []byte
-		for id := 1; id <= 3; id++ {
+		for id := int32(1); id <= 3; id++ {
 			req, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://"+c.http[id]+"/metrics", nil)
 			require.NoError(t, err)
 			resp, err := http.DefaultClient.Do(req)
@@ -89,7 +92,7 @@ func (c *secureCluster) awaitMetric(line string) {
 
 func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
 	c := startSecureCluster(t)
-	c.add(4)
+	c.Add(c.nodeSpec(4))
 	l := c.startLoad(8, 100_000)
 	before := c.placement()
 	decommission := []string{"broker", "decommission", "4", "--max-disk", "100"}
@@ -134,7 +137,7 @@ func TestBrokersBalanceRepairAndRemoveLeftoverThrottles(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, results[0].Err)
 	}
-	c.add(4)
+	c.Add(c.nodeSpec(4))
 
 	// The mode is off, so the brokers only remove the throttles of the killed command.
 	kill := c.spawn(balanceArgs("--rate", "200kB")...)
@@ -146,29 +149,29 @@ func TestBrokersBalanceRepairAndRemoveLeftoverThrottles(t *testing.T) {
 
 	setConfigs("mode=full", "max.disk.percent=100", "min.bytes=100000", "interval.ms=500", "repair.after.ms=3000")
 	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[4], 8) })
-	c.add(5)
+	c.Add(c.nodeSpec(5))
 	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[5], 6) })
 	require.Contains(t, c.awaitStatus(func(s status) bool { return !s.Throttled && s.PendingMoves == 0 }).Executor, "broker ")
 
-	require.NoError(t, c.nodes[4].Kill())
+	require.NoError(t, c.Node(4).Kill())
 	c.eventually(func(t *assert.CollectT) { require.Zero(t, c.counts(t, "")[4]) })
 	c.placement()
 
 	// The command only follows the broker that holds the lock.
 	require.Contains(t, c.run(0, "broker", "decommission", "4", "5", "--max-disk", "100"), "Broker 5 has no replicas and is safe to stop")
-	require.NoError(t, c.nodes[5].Stop())
+	require.NoError(t, c.Node(5).Stop())
 	c.awaitMetric("minikafka_balance_draining_brokers 0")
 
 	// A partition that cannot be repaired degrades the cluster's health.
-	c.add(6)
+	c.Add(c.nodeSpec(6))
 	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[6], 8) })
 	_, err := c.admin.CreateTopic(t.Context(), 1, 4, nil, "wide")
 	require.NoError(t, err)
-	require.NoError(t, c.nodes[6].Kill())
+	require.NoError(t, c.Node(6).Kill())
 	c.awaitMetric("minikafka_balance_blocked_partitions 1")
 	c.awaitMetric("minikafka_balance_dead_brokers 1")
 	c.eventually(func(t *assert.CollectT) {
-		out, _ := c.command("cluster", "health").CombinedOutput()
+		out, _ := c.CLI("cluster", "health").CombinedOutput()
 		require.Contains(t, string(out), "cannot move wide-0: broker 6 is dead")
 	})
 	setConfigs("mode=off")

@@ -5,8 +5,6 @@ package benchgroups
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -34,21 +32,10 @@ func startMiniKafka(t *testing.T, properties ...string) *broker {
 
 // startKafka starts Apache Kafka with the C2 JIT compiler and a 1 GB heap, as in production.
 func startKafka(t *testing.T) *broker {
-	script, dir := filepath.Join(brokerproc.CompatTestsDir(), "apache-kafka"), t.TempDir()
-	port := os.Getenv("BENCH_KAFKA_PORT")
-	if port == "" {
-		port = "21096"
-	}
-	start := exec.Command(script, "start", port, dir, noRebalanceDelay)
-	start.Env = append(os.Environ(), "KAFKA_TIER=4", "KAFKA_HEAP=1g")
-	out, err := start.CombinedOutput()
-	require.NoError(t, err, string(out))
-	t.Cleanup(func() { _ = exec.Command(script, "kill", dir).Run() })
-	text, err := os.ReadFile(filepath.Join(dir, "pid"))
-	require.NoError(t, err)
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	require.NoError(t, err)
-	return &broker{"Apache Kafka", "127.0.0.1:" + port, pid}
+	t.Setenv("KAFKA_TIER", "4")
+	t.Setenv("KAFKA_HEAP", "1g")
+	b := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, noRebalanceDelay)).Nodes[0]
+	return &broker{"Apache Kafka", b.Addr, b.Pid()}
 }
 
 // cpuTime returns the user and system CPU time of the process.

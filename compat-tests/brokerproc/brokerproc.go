@@ -1,6 +1,9 @@
 // Package brokerproc runs the minikafka binary or Apache Kafka as a child process. Tests can kill
 // and restart the broker and inspect its log, CPU time and memory.
 //
+// Start runs a single Mini Kafka node without a controller listener. Every other topology, and every
+// Apache Kafka node, is a Cluster built from node specifications.
+//
 // Tests that only need a broker address call Bootstrap. It starts a new minikafka unless
 // MINIKAFKA_TEST_BOOTSTRAP points to an external broker, which is how the tests themselves are
 // validated against Apache Kafka.
@@ -35,26 +38,55 @@ const BootstrapEnv = "MINIKAFKA_TEST_BOOTSTRAP"
 // unset, the tests build the binary.
 const BinaryEnv = "MINIKAFKA_TEST_BINARY"
 
-// defaultStartTimeout is long because the host may be busy and log recovery after a kill may be
-// slow.
-const defaultStartTimeout = time.Minute
+// The default timeouts are long because the host may be busy and log recovery after a kill may be
+// slow. Several JVMs that start together on two CPUs take minutes.
+const (
+	defaultStartTimeout = time.Minute
+	defaultStopTimeout  = 30 * time.Second
+	defaultKafkaTimeout = 6 * time.Minute
+)
 
-// Broker manages the data directory and the process of one broker.
+// Process describes how a node's server is executed. A change takes effect at the next start.
+type Process struct {
+	// Binary is the path of the minikafka executable. It defaults to the binary under test.
+	Binary string
+	// KafkaVersion selects the cached Apache Kafka jars. It defaults to the reference version.
+	KafkaVersion string
+	// Wrapper prefixes the command line, for example with nsenter, prlimit or `strace -D`. It must
+	// exec the server, so that signals reach the server.
+	Wrapper []string
+	// Args holds additional arguments of the server.
+	Args []string
+	// Env holds additional "KEY=value" environment variables.
+	Env []string
+	// BeforeStart, if set, may modify the command, for example its output or working directory.
+	BeforeStart func(*exec.Cmd)
+}
+
+// Broker manages the data directory and the process of one node.
 type Broker struct {
+	ID int32 // The node.id.
+	// Implementation may be changed while the node is stopped. The next start uses the same
+	// properties and directories.
+	Implementation Implementation
+	Process
 	// StartTime is the time at which the process was last started.
 	StartTime time.Time
-	Addr      string // Client listener address, as host:port.
-	Dir       string // Directory containing server.properties, data/ and broker.log.
+	// Addr is the host:port of the client listener, or of a dedicated controller's listener.
+	Addr string
+	// ControllerAddr is the host:port of the controller listener, or "" if there is none.
+	ControllerAddr string
+	Dir            string // Directory containing server.properties, broker.log and, by default, data/.
 	// Timeout limits each startup and shutdown. Zero means 1 minute to start and 30 seconds to
-	// stop.
+	// stop Mini Kafka, and 6 minutes for Apache Kafka.
 	Timeout time.Duration
 	// TLS is the client TLS configuration for Addr, or nil for plaintext.
 	TLS *tls.Config
 
-	command []string // Server command line.
-	cmd     *exec.Cmd
+	cluster *Cluster // Nil for a broker that New created.
+	spec    NodeSpec
+	cmd     *exec.Cmd     // The most recently started process.
 	exited  chan struct{} // Closed when the process exits.
-	log     *os.File
 }
 
 var buildBinary = sync.OnceValues(func() (string, error) {
@@ -94,7 +126,8 @@ func Bootstrap(t testing.TB) string {
 func BootstrapNew(t testing.TB, properties ...string) string {
 	t.Helper()
 	if n := NodeCount(t); n > 1 {
-		return StartCluster(t, n, append([]string{"default.replication.factor=" + strconv.Itoa(n)}, properties...)...)[rand.IntN(n)].Addr
+		properties = append([]string{"default.replication.factor=" + strconv.Itoa(n)}, properties...)
+		return StartCluster(t, SingleController(MiniKafka, n, properties...)).Seeds[rand.IntN(n)]
 	}
 	return Start(t, properties...).Addr
 }
@@ -137,18 +170,11 @@ func runWithCleanup(t testing.TB, b *Broker) {
 
 // New writes the configuration of a single-node broker to dir without starting the broker.
 func New(dir string, properties ...string) (*Broker, error) {
-	binary, err := buildBinary()
-	if err != nil {
-		return nil, err
-	}
 	addr, err := FreeAddr()
 	if err != nil {
 		return nil, err
 	}
-	b := &Broker{
-		Addr: addr, Dir: dir,
-		command: []string{binary, "server", "--config", filepath.Join(dir, "server.properties")},
-	}
+	b := &Broker{ID: 1, Implementation: MiniKafka, Addr: addr, Dir: dir}
 	lines := append([]string{
 		"process.roles=broker,controller",
 		"node.id=1",
@@ -165,7 +191,7 @@ func New(dir string, properties ...string) (*Broker, error) {
 
 // Configure appends "key=value" lines to server.properties. They take effect at the next start.
 func (b *Broker) Configure(lines ...string) error {
-	f, err := os.OpenFile(filepath.Join(b.Dir, "server.properties"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(b.PropertiesPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -173,8 +199,8 @@ func (b *Broker) Configure(lines ...string) error {
 	return errors.Join(err, f.Close())
 }
 
-// SetBinary replaces the minikafka executable. It takes effect at the next start.
-func (b *Broker) SetBinary(path string) { b.command[0] = path }
+// PropertiesPath returns the path of server.properties.
+func (b *Broker) PropertiesPath() string { return filepath.Join(b.Dir, "server.properties") }
 
 // Test brokers listen on ports below the kernel's ephemeral port range.
 const firstPort, portCount = 24300, 200
@@ -209,36 +235,94 @@ func FreeAddr() (string, error) {
 	return "", fmt.Errorf("no free port among the %d ports starting at %d", portCount, firstPort)
 }
 
+// MustFreeAddr is like FreeAddr but fails the test on error.
+func MustFreeAddr(t testing.TB) string {
+	t.Helper()
+	addr, err := FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addr
+}
+
 // Pid returns the process ID of the running broker.
 func (b *Broker) Pid() int { return b.cmd.Process.Pid }
 
-// Run starts the process and waits until it responds to an ApiVersions request.
-func (b *Broker) Run() error { return b.RunUnder() }
+// commandLine returns the server's command line. It downloads Apache Kafka or builds Mini Kafka if
+// necessary.
+func (b *Broker) commandLine() ([]string, error) {
+	if b.Implementation == ApacheKafka {
+		// As in the apache-kafka script, KAFKA_HEAP sets the heap size.
+		heap := cmp.Or(os.Getenv("KAFKA_HEAP"), "512m")
+		server := KafkaJava(b.kafkaJars(), heap, "kafka.Kafka", b.PropertiesPath())
+		return slices.Concat(b.Wrapper, server.Args, b.Args), FetchKafka()
+	}
+	binary := b.Binary
+	var err error
+	if binary == "" {
+		binary, err = buildBinary()
+	}
+	return slices.Concat(b.Wrapper, []string{binary, "server", "--config", b.PropertiesPath()}, b.Args), err
+}
 
-// RunUnder is like Run but prefixes the command line with a wrapper, such as "nice", "-n", "5". The
-// wrapper must exec the broker.
-func (b *Broker) RunUnder(wrapper ...string) error {
+// Launch starts the process without waiting for it to respond.
+func (b *Broker) Launch() error {
+	if b.Running() {
+		return fmt.Errorf("node %d is already running", b.ID)
+	}
+	if b.Implementation == ApacheKafka && b.cluster != nil {
+		if _, err := os.Stat(b.metaPropertiesPath()); errors.Is(err, os.ErrNotExist) {
+			if err := b.Format(); err != nil {
+				return err
+			}
+		}
+	}
+	args, err := b.commandLine()
+	if err != nil {
+		return err
+	}
 	log, err := os.OpenFile(filepath.Join(b.Dir, "broker.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	b.log, b.StartTime = log, time.Now()
-	args := append(slices.Clone(wrapper), b.command...)
-	b.cmd = exec.Command(args[0], args[1:]...)
-	b.cmd.Stdout, b.cmd.Stderr = log, log
+	defer log.Close() // The child process has its own descriptor.
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Stdout, cmd.Stderr = log, log
 	// KAFKA_* variables in the developer's shell must not override this broker's configuration.
-	b.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
-	b.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := startOnLockedThread(b.cmd); err != nil {
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
+	cmd.Env = append(cmd.Env, b.Env...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if b.BeforeStart != nil {
+		b.BeforeStart(cmd)
+	}
+	b.StartTime = time.Now()
+	if err := startOnLockedThread(cmd); err != nil {
 		return err
 	}
 	exited := make(chan struct{})
+	b.cmd = cmd
 	b.exited = exited
-	go func(cmd *exec.Cmd) {
+	go func() {
 		_ = cmd.Wait()
 		close(exited)
-	}(b.cmd)
-	timeout := cmp.Or(b.Timeout, defaultStartTimeout)
+	}()
+	return nil
+}
+
+// timeout returns the limit of a startup or shutdown, given Mini Kafka's default.
+func (b *Broker) timeout(miniKafkaDefault time.Duration) time.Duration {
+	if b.Implementation == ApacheKafka {
+		return cmp.Or(b.Timeout, defaultKafkaTimeout)
+	}
+	return cmp.Or(b.Timeout, miniKafkaDefault)
+}
+
+// Run starts the process and waits until it responds to an ApiVersions request.
+func (b *Broker) Run() error {
+	if err := b.Launch(); err != nil {
+		return err
+	}
+	timeout := b.timeout(defaultStartTimeout)
 	deadline := time.Now().Add(timeout)
 	for {
 		err := ping(b.Addr, time.Second, b.TLS)
@@ -246,8 +330,8 @@ func (b *Broker) RunUnder(wrapper ...string) error {
 			return nil
 		}
 		select {
-		case <-exited:
-			return fmt.Errorf("broker exited during startup:\n%s", tail(b.Log(), 4000))
+		case <-b.exited:
+			return fmt.Errorf("broker exited during startup (%s):\n%s", b.cmd.ProcessState, tail(b.Log(), 4000))
 		case <-time.After(3 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
@@ -284,20 +368,31 @@ func (b *Broker) Kill() error { return b.signalAndWait(syscall.SIGKILL) }
 func (b *Broker) Stop() error { return b.signalAndWait(syscall.SIGTERM) }
 
 func (b *Broker) signalAndWait(signal syscall.Signal) error {
-	if b.cmd == nil {
+	if !b.Running() {
 		return nil
 	}
-	_ = b.cmd.Process.Signal(signal)
-	timeout := cmp.Or(b.Timeout, 30*time.Second)
+	_ = b.Signal(signal) // The process may have just exited.
+	if _, err := b.Wait(); err != nil {
+		return fmt.Errorf("after signal %q: %w", signal, err)
+	}
+	return nil
+}
+
+// Signal sends a signal to the process.
+func (b *Broker) Signal(signal syscall.Signal) error { return b.cmd.Process.Signal(signal) }
+
+// Wait waits for the most recently started process to exit and returns its exit status, which is -1
+// if a signal terminated it. On timeout it kills the process and returns an error.
+func (b *Broker) Wait() (status int, err error) {
+	timeout := b.timeout(defaultStopTimeout)
 	select {
 	case <-b.exited:
 	case <-time.After(timeout):
 		_ = b.cmd.Process.Kill()
 		<-b.exited
-		return fmt.Errorf("broker did not exit within %s of signal %q", timeout, signal)
+		err = fmt.Errorf("broker did not exit within %s", timeout)
 	}
-	b.cmd = nil
-	return b.log.Close()
+	return b.cmd.ProcessState.ExitCode(), err
 }
 
 // Running reports whether the process is running.
@@ -361,9 +456,7 @@ func (b *Broker) RSS() (current, peak int64, err error) {
 	return current, peak, nil
 }
 
-// Ping sends ApiVersions v0 to addr and checks that the response reports no error.
-func Ping(addr string, timeout time.Duration) error { return ping(addr, timeout, nil) }
-
+// ping sends ApiVersions v0 to addr and checks that the response reports no error.
 func ping(addr string, timeout time.Duration, tlsConfig *tls.Config) error {
 	conn, err := net.DialTimeout("tcp", addr, timeout)
 	if err != nil {
@@ -396,6 +489,3 @@ func tail(s string, n int) string {
 	}
 	return s
 }
-
-// PID returns the process ID of the running broker.
-func (b *Broker) PID() int { return b.cmd.Process.Pid }

@@ -91,7 +91,7 @@ func StartSecured(t testing.TB, properties ...string) *SecuredBroker {
 	}
 	g.Addr = plaintextAddr
 	for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512"} {
-		g.command = append(g.command, "--add-scram", mechanism+"=[name="+User+",password="+Password+"]")
+		g.Args = append(g.Args, "--add-scram", mechanism+"=[name="+User+",password="+Password+"]")
 	}
 	runWithCleanup(t, g.Broker)
 	return g

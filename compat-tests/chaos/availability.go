@@ -47,7 +47,7 @@ func (m *availabilityMonitor) run(ctx context.Context, c *cluster, tasks *sync.W
 	for partition := range int32(canaryPartitions) {
 		m.recordWrite(partition, time.Now())
 		// Each partition has its own client, so that an unresponsive leader delays no other partition.
-		client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.Seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 			kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(3*time.Second), kgo.RequestTimeoutOverhead(2*time.Second),
 			kgo.RecordDeliveryTimeout(5*time.Second), kgo.DialTimeout(2*time.Second), kgo.MetadataMinAge(250*time.Millisecond),
 			kgo.MetadataMaxAge(5*time.Second))

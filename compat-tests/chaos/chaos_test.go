@@ -78,7 +78,7 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	injectFaults := n.run
 	if *upgradeFrom != "" {
 		for _, x := range c.nodes {
-			x.SetBinary(*upgradeFrom)
+			x.Binary = *upgradeFrom
 		}
 		injectFaults = n.upgradeAndRun
 	}
@@ -185,7 +185,7 @@ type extraWorkloads struct {
 
 func (c *cluster) newExtraWorkloads(t *testing.T) *extraWorkloads {
 	client := func(options ...kgo.Opt) *kgo.Client {
-		cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.seeds...))...)
+		cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.Seeds...))...)
 		require.NoError(t, err)
 		t.Cleanup(cl.Close)
 		return cl
@@ -244,7 +244,7 @@ func (s *extraWorkloads) verify(t *testing.T) {
 		require.NoError(t, err)
 		assert.Empty(t, s.adminWorkload.mismatches(actual), "topics described through node %d", x.id)
 	}
-	actual, err := readLatestValues(ctx, s.seeds)
+	actual, err := readLatestValues(ctx, s.Seeds)
 	require.NoError(t, err)
 	assert.Empty(t, s.compactionWorkload.mismatches(actual))
 	t.Logf("%d topic changes (%d topics exist, %d deleted); %d values written to %d keys", s.changes, len(s.topics), len(s.deleted), s.ackedCount, len(s.lastAcked))

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -35,12 +34,12 @@ type node struct {
 
 // cluster is a set of nodes on one network bridge. It implements txncheck.Broker.
 type cluster struct {
-	nodes []*node
+	*brokerproc.Cluster
+	nodes []*node // nodes adds a network and a disk to each element of Cluster.Nodes.
 	// replicas is the replication factor. min.insync.replicas is one less.
 	replicas int
 	client   *kgo.Client
 	admin    *kadm.Client
-	seeds    []string // bootstrap addresses
 	// spare is a host without a broker or a disk.
 	spare      *node
 	binary     string // path of the minikafka executable
@@ -68,80 +67,75 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 		t.Fatal(err)
 	}
 	c := &cluster{replicas: replicas, log: t.Logf, recoveryTimeout: 90 * time.Second, binary: binary, scratchDir: t.TempDir()}
-	var startTimeout time.Duration
+	spec := brokerproc.ClusterSpec{}
+	impl := brokerproc.MiniKafka
 	// Three JVMs on two CPUs are slow, and fail to start with a shortened broker session timeout.
 	if apacheKafka {
-		c.recoveryTimeout, startTimeout = 6*time.Minute, 6*time.Minute
-		properties = append(properties, "broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000", "initial.broker.registration.timeout.ms=300000",
+		impl = brokerproc.ApacheKafka
+		c.recoveryTimeout = 6 * time.Minute
+		properties = append(properties, "broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000",
 			"controller.quorum.fetch.timeout.ms=2000", "controller.quorum.election.timeout.ms=1000")
 	}
 	mustRunCommand(t, "ip link add nodes type bridge")
 	mustRunCommand(t, "ip addr add 10.99.0.254/24 dev nodes")
 	mustRunCommand(t, "ip link set nodes up")
-	var voters []string
-	for id := 1; id <= n; id++ {
-		if id <= controllers {
-			voters = append(voters, fmt.Sprintf("%d@%s:9093", id, nodeIP(id)))
-		}
-		c.seeds = append(c.seeds, nodeIP(id)+":9092")
-	}
+	spec.Properties = append([]string{
+		"inter.broker.listener.name=INTERNAL", "minikafka.http.test.api.enable=true",
+		"replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
+		fmt.Sprint("offsets.topic.replication.factor=", replicas),
+		fmt.Sprint("transaction.state.log.replication.factor=", replicas),
+		fmt.Sprint("transaction.state.log.min.isr=", replicas-1),
+	}, properties...)
 	for id := 1; id <= n; id++ {
 		x := &node{id: id, ip: nodeIP(id), disk: loopdisk.New(t, diskMegabytes)}
 		x.setUpNetwork(t)
-		listeners := "listeners=PLAINTEXT://" + x.ip + ":9092,INTERNAL://" + x.ip + ":9094"
-		nodeProperties := append([]string{
-			"node.id=" + strconv.Itoa(id), "controller.listener.names=CONTROLLER", "controller.quorum.voters=" + strings.Join(voters, ","),
-			listeners + ",CONTROLLER://" + x.ip + ":9093", "inter.broker.listener.name=INTERNAL",
-			"advertised.listeners=PLAINTEXT://" + x.ip + ":9092,INTERNAL://" + nodeHostName(id) + ":9094",
-			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT", "log.dirs=" + x.dataDir(),
-			"broker.rack=" + nodeRack(id), "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
-			"minikafka.http.listeners=" + x.ip + ":8080", "minikafka.http.test.api.enable=true",
-			fmt.Sprint("offsets.topic.replication.factor=", replicas), fmt.Sprint("transaction.state.log.replication.factor=", replicas),
-			fmt.Sprint("transaction.state.log.min.isr=", replicas-1),
-		}, properties...)
-		create := brokerproc.New
-		if id <= controllers {
-			nodeProperties = append(nodeProperties, "controller.quorum.auto.join.enable="+strconv.FormatBool(!apacheKafka))
-		} else {
-			nodeProperties = append(nodeProperties, "process.roles=broker", listeners)
-		}
-		if apacheKafka {
-			create = func(dir string, properties ...string) (*brokerproc.Broker, error) {
-				return brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
-			}
-		}
-		b, err := create(filepath.Join(t.TempDir(), fmt.Sprint("node", id)), nodeProperties...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Addr, b.Timeout, x.Broker = x.ip+":9092", startTimeout, b
 		c.nodes = append(c.nodes, x)
+		spec.InitialNodes = append(spec.InitialNodes, x.spec(impl, id <= controllers))
+	}
+	c.Cluster = brokerproc.NewCluster(t, spec)
+	for i, x := range c.nodes {
+		x.Broker = c.Nodes[i]
 		t.Cleanup(func() { x.cleanup(t) })
 	}
 	c.spare = &node{id: n + 1, ip: nodeIP(n + 1)}
 	c.spare.setUpNetwork(t)
 	c.setUpNameResolution(t)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds...), kgo.RequestTimeoutOverhead(2*time.Second), kgo.MetadataMinAge(50*time.Millisecond))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(client.Close)
-	c.client, c.admin = client, kadm.NewClient(client)
+	c.client = c.Client(kgo.RequestTimeoutOverhead(2 * time.Second))
+	c.admin = kadm.NewClient(c.client)
 	return c
 }
 
-// cleanup kills the node. If the test failed, it saves the broker log and the transactional and
-// internal partitions, because a long run is not reproducible.
+// spec returns the specification of a node whose network and disk are set up.
+func (x *node) spec(impl brokerproc.Implementation, isController bool) brokerproc.NodeSpec {
+	spec := brokerproc.NodeSpec{
+		Roles:          brokerproc.BrokerOnly,
+		Implementation: impl,
+		Process:        brokerproc.Process{Wrapper: []string{"nsenter", x.nsenterFlag()}},
+		Addr:           x.ip + ":9092",
+		Listeners: []brokerproc.Listener{
+			{Name: "INTERNAL", Protocol: "PLAINTEXT", Addr: x.ip + ":9094", Advertised: nodeHostName(x.id) + ":9094"},
+		},
+		Rack:       nodeRack(x.id),
+		LogDirs:    []string{x.dataDir()},
+		Properties: []string{"minikafka.http.listeners=" + x.ip + ":8080"},
+	}
+	if isController {
+		spec.Roles = brokerproc.Combined
+		spec.ControllerAddr = x.ip + ":9093"
+		autoJoin := strconv.FormatBool(impl == brokerproc.MiniKafka)
+		spec.Properties = append(spec.Properties, "controller.quorum.auto.join.enable="+autoJoin)
+	}
+	return spec
+}
+
+// cleanup kills the node. If the test failed, it saves the transactional and internal partitions
+// before the disk is unmounted, because a long run is not reproducible.
 func (x *node) cleanup(t *testing.T) {
 	_ = x.Kill()
 	if !t.Failed() {
 		return
 	}
-	savedPath := filepath.Join(os.TempDir(), fmt.Sprintf("chaos-%d-node%d.log", os.Getpid(), x.id))
-	if err := os.Rename(filepath.Join(x.Dir, "broker.log"), savedPath); err == nil {
-		t.Logf("saved the log of node %d to %s", x.id, savedPath)
-	}
-	savedPath = strings.TrimSuffix(savedPath, ".log")
+	savedPath := filepath.Join(x.Dir, "data")
 	partitions, _ := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*")) //nolint:errcheck // the pattern is well-formed
 	for _, dir := range partitions {
 		if name := filepath.Base(dir); strings.HasPrefix(name, "tx-") || strings.HasPrefix(name, "copies-") || strings.HasPrefix(name, "__") {
@@ -248,9 +242,6 @@ func (x *node) runInNamespace(command string) error {
 	return runCommand("nsenter " + x.nsenterFlag() + " " + command)
 }
 
-// Run starts the process and waits until it responds to requests.
-func (x *node) Run() error { return x.RunUnder("nsenter", x.nsenterFlag()) }
-
 // setLinkUp brings the node's network link up or down.
 func (x *node) setLinkUp(up bool) error {
 	state := " down"
@@ -279,9 +270,6 @@ func (x *node) dropInboundOnPort(port string, peers ...*node) error {
 
 func (x *node) clearDropRules() error { return x.runInNamespace("nft flush chain inet chaos in") }
 
-// Addr returns the comma-separated bootstrap addresses.
-func (c *cluster) Addr() string { return strings.Join(c.seeds, ",") }
-
 // countOpenFiles returns the number of sockets and deleted data files that the node has open.
 func (x *node) countOpenFiles() (sockets, deleted int) {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", x.Pid()))
@@ -295,59 +283,18 @@ func (x *node) countOpenFiles() (sockets, deleted int) {
 	return sockets, deleted
 }
 
-func (c *cluster) forEachNode(do func(*node) error) error {
-	errs := make([]error, len(c.nodes))
-	var running sync.WaitGroup
-	for i, x := range c.nodes {
-		running.Go(func() { errs[i] = do(x) })
-	}
-	running.Wait()
-	return errors.Join(errs...)
-}
-
-func (c *cluster) Run() error  { return c.forEachNode((*node).Run) }
-func (c *cluster) Kill() error { return c.forEachNode(func(x *node) error { return x.Kill() }) }
-func (c *cluster) Stop() error { return c.forEachNode(func(x *node) error { return x.Stop() }) }
-
-// Running reports whether all nodes are running.
-func (c *cluster) Running() bool {
-	for _, x := range c.nodes {
-		if !x.Running() {
-			return false
-		}
-	}
-	return true
-}
-
 // awaitFullISR waits until every replica of every partition is in sync.
-func (c *cluster) awaitFullISR(ctx context.Context) error {
-	deadline, problem := time.Now().Add(c.recoveryTimeout), ""
-	for ; time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		if problem = c.describeUnhealthyPartition(ctx); problem == "" {
+func (c *cluster) awaitFullISR(ctx context.Context) (err error) {
+	for deadline := time.Now().Add(c.recoveryTimeout); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+		if err = c.checkFullISR(ctx); err == nil {
 			return nil
 		}
 	}
-	return fmt.Errorf("cluster not recovered %v after the last fault: %s", c.recoveryTimeout, problem)
+	return fmt.Errorf("cluster not recovered %v after the last fault: %w", c.recoveryTimeout, err)
 }
 
-// describeUnhealthyPartition describes the first metadata error or under-replicated partition. It
-// returns "" if there is none.
-func (c *cluster) describeUnhealthyPartition(ctx context.Context) string {
+func (c *cluster) checkFullISR(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	topics, err := c.admin.ListTopicsWithInternal(ctx)
-	if err != nil {
-		return err.Error()
-	}
-	for name, topic := range topics {
-		if topic.Err != nil {
-			return fmt.Sprintf("%s: %v", name, topic.Err)
-		}
-		for _, p := range topic.Partitions {
-			if len(p.ISR) != len(p.Replicas) || p.Err != nil {
-				return fmt.Sprintf("%s-%d has replicas %v, ISR %v, leader %d: %v", name, p.Partition, p.Replicas, p.ISR, p.Leader, p.Err)
-			}
-		}
-	}
-	return ""
+	return brokerproc.CheckFullISR(ctx, c.admin)
 }

@@ -224,15 +224,14 @@ var errFaultSkipped = errors.New("fault skipped")
 
 // cutPower simulates simultaneous power loss on nodes and restarts them after at most maxDuration.
 func (n *faultInjector) cutPower(maxDuration time.Duration, nodes []*node) error {
-	affected := &cluster{nodes: nodes}
-	if err := affected.forEachNode(func(x *node) error { return errors.Join(x.setLinkUp(false), x.disk.CutPower(), x.Kill()) }); err != nil {
+	if err := brokerproc.ForEachConcurrently(nodes, func(x *node) error { return errors.Join(x.setLinkUp(false), x.disk.CutPower(), x.Kill()) }); err != nil {
 		return err
 	}
 	for _, x := range nodes {
 		x.disk.Remount()
 	}
 	n.sleepUpTo(maxDuration)
-	return affected.forEachNode(func(x *node) error { return errors.Join(x.setLinkUp(true), x.Run()) })
+	return brokerproc.ForEachConcurrently(nodes, func(x *node) error { return errors.Join(x.setLinkUp(true), x.Run()) })
 }
 
 func (n *faultInjector) otherNodes(x *node) []*node {
@@ -250,7 +249,7 @@ func (n *faultInjector) partitionNetwork(addDropRules func() error) error {
 		return err
 	}
 	n.sleepUpTo(15 * time.Second)
-	return n.forEachNode((*node).clearDropRules)
+	return brokerproc.ForEachConcurrently(n.nodes, (*node).clearDropRules)
 }
 
 // describeQuorum returns the state of the metadata quorum, or nil if DescribeQuorum fails.

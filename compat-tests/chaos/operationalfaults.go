@@ -187,7 +187,7 @@ func (n *faultInjector) reassignAndCheckHealth(x *node) error {
 			}
 		}
 		for done := false; !done; {
-			done = n.describeUnhealthyPartition(context.Background()) == ""
+			done = n.checkFullISR(context.Background()) == nil
 			if sample := n.monitor.nextHealth(); sample.status == statusUnhealthy {
 				return fmt.Errorf("cluster is reported unhealthy during a reassignment: %s", sample.output)
 			}
@@ -211,7 +211,7 @@ func (n *faultInjector) upgradeAndRun(ctx context.Context) error {
 	for _, x := range n.nodes {
 		time.Sleep(minFaultDuration)
 		n.log("upgrading node %d", x.id)
-		x.SetBinary(n.binary)
+		x.Binary = n.binary
 		if err := errors.Join(x.Stop(), x.Run(), n.awaitFullISR(ctx), n.monitor.awaitWritable(time.Now())); err != nil {
 			return fmt.Errorf("upgrading node %d: %w", x.id, err)
 		}

@@ -244,11 +244,11 @@ func newSeededRand(t *testing.T, stream uint64) *rand.Rand {
 
 func TestNoAcknowledgedRecordIsLostWhileBrokersFail(t *testing.T) {
 	rng := newSeededRand(t, 0)
-	start, from := brokerproc.StartCluster, 1
+	layout, from := brokerproc.SingleController, 1
 	if *allControllers {
-		start, from = brokerproc.StartQuorum, 0
+		layout, from = brokerproc.CombinedNodes, 0
 	}
-	nodes := start(t, 3)
+	nodes := brokerproc.StartCluster(t, layout(brokerproc.MiniKafka, 3)).Nodes
 	l := startWorkload(t, nodes)
 	l.injectFaults(nodes, from, *faultCount, rng).log(t)
 	l.stopAndVerify()

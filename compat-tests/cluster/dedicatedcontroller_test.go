@@ -58,7 +58,11 @@ func (f *groupConsumer) resetMaxPause(t *testing.T) time.Duration {
 // Killing a dedicated active controller must cause no partition leader change or rebalance. The
 // test logs client pauses along with a fault-free baseline.
 func TestDedicatedControllerFailoverDoesNotDisruptClients(t *testing.T) {
-	controllers, brokers := brokerproc.StartWithDedicatedControllers(t, *quorumSize)
+	nodes := brokerproc.StartCluster(t, brokerproc.ClusterSpec{InitialNodes: slices.Concat(
+		slices.Repeat([]brokerproc.NodeSpec{{Roles: brokerproc.ControllerOnly}}, *quorumSize),
+		slices.Repeat([]brokerproc.NodeSpec{{Roles: brokerproc.BrokerOnly}}, 3),
+	)}).Nodes
+	controllers, brokers := nodes[:*quorumSize], nodes[*quorumSize:]
 	l := startWorkload(t, brokers)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

@@ -23,7 +23,7 @@ var (
 // and until every partition has accepted a record with acks=all.
 func TestPartitionsOfAKilledBrokerGetNewLeaders(t *testing.T) {
 	// Failover must not depend on session expiry.
-	nodes := brokerproc.StartCluster(t, 3, "broker.session.timeout.ms=600000")
+	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 3, "broker.session.timeout.ms=600000")).Nodes
 	addrs := []string{nodes[0].Addr, nodes[2].Addr}
 	client := newClient(t, addrs, kgo.RequestRetries(0))
 	topics := createTopicsLedBy(t, client, 2, *ledPartitions)

@@ -19,15 +19,13 @@ var kafkaFaults = flag.Int("kafka-faults", 9, "number of faults to inject into A
 
 // The test measures producer pauses under the same faults on minikafka and on Apache Kafka.
 func TestProducerPausesVsKafka(t *testing.T) {
-	require.NoError(t, brokerproc.FetchKafka())
 	for _, c := range []struct {
-		name   string
-		start  func(testing.TB, int, ...string) []*brokerproc.Broker
+		impl   brokerproc.Implementation
 		faults int
-	}{{"minikafka", brokerproc.StartCluster, *faultCount}, {"Apache Kafka", brokerproc.StartKafkaCluster, *kafkaFaults}} {
-		t.Run(c.name, func(t *testing.T) {
+	}{{brokerproc.MiniKafka, *faultCount}, {brokerproc.ApacheKafka, *kafkaFaults}} {
+		t.Run(string(c.impl), func(t *testing.T) {
 			rng := newSeededRand(t, 0)
-			nodes := c.start(t, 3)
+			nodes := brokerproc.StartCluster(t, brokerproc.SingleController(c.impl, 3)).Nodes
 			l := startWorkload(t, nodes)
 			l.injectFaults(nodes, 1, c.faults, rng).log(t)
 			l.stopAndVerify()
@@ -37,18 +35,22 @@ func TestProducerPausesVsKafka(t *testing.T) {
 
 // Running the follower fetching test against Apache Kafka validates its expectations.
 func TestRackAwareFetchOnApacheKafka(t *testing.T) {
-	require.NoError(t, brokerproc.FetchKafka())
-	testRackAwareFetch(t, brokerproc.StartKafkaCluster)
+	testRackAwareFetch(t, brokerproc.ApacheKafka)
 }
 
 // The test measures the time from starting three combined nodes to the first fully replicated
 // record. Formatting Apache Kafka's directories is not included.
 func TestTimeToFirstRecordVsKafka(t *testing.T) {
-	t.Run("minikafka", func(t *testing.T) { measureTimeToFirstRecord(t, brokerproc.StartQuorum(t, 3)) })
-	t.Run("Apache Kafka", func(t *testing.T) {
-		require.NoError(t, brokerproc.FetchKafka())
-		measureTimeToFirstRecord(t, brokerproc.StartKafkaQuorum(t, 3))
-	})
+	for _, impl := range []brokerproc.Implementation{brokerproc.MiniKafka, brokerproc.ApacheKafka} {
+		t.Run(string(impl), func(t *testing.T) {
+			c := brokerproc.NewCluster(t, brokerproc.CombinedNodes(impl, 3))
+			if impl == brokerproc.ApacheKafka {
+				require.NoError(t, brokerproc.ForEachConcurrently(c.Nodes, (*brokerproc.Broker).Format))
+			}
+			require.NoError(t, c.Run())
+			measureTimeToFirstRecord(t, c.Nodes)
+		})
+	}
 }
 
 func measureTimeToFirstRecord(t *testing.T, nodes []*brokerproc.Broker) {

@@ -228,7 +228,7 @@ func TestMetadataStaysConsistentWhileControllersFail(t *testing.T) {
 	rng := newSeededRand(t, 1)
 	start := time.Now()
 	// With the default timeouts, a SIGSTOP fault would end before it causes an election.
-	nodes := brokerproc.StartQuorum(t, 3, "controller.quorum.fetch.timeout.ms=500", "controller.quorum.election.timeout.ms=500")
+	nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.MiniKafka, 3, "controller.quorum.fetch.timeout.ms=500", "controller.quorum.election.timeout.ms=500")).Nodes
 	t.Logf("time from exec until three nodes respond: %v", time.Since(start).Round(time.Millisecond))
 	l := startWorkload(t, nodes)
 	t.Logf("time from exec until records are replicated: %v", time.Since(start).Round(time.Millisecond))

@@ -18,16 +18,16 @@ import (
 
 // A consumer with a rack ID fetches from the replica in its rack (KIP-392), and falls back to the
 // leader when that replica fails.
-func TestRackAwareFetchUsesLocalReplica(t *testing.T) { testRackAwareFetch(t, brokerproc.StartCluster) }
+func TestRackAwareFetchUsesLocalReplica(t *testing.T) { testRackAwareFetch(t, brokerproc.MiniKafka) }
 
-func testRackAwareFetch(t *testing.T, start func(testing.TB, int, ...string) []*brokerproc.Broker) {
-	nodes := start(t, 3, "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector", "min.insync.replicas=2")
-	for i, b := range nodes {
-		require.NoError(t, b.Stop())
-		require.NoError(t, b.Configure(fmt.Sprint("broker.rack=rack-", i+1)))
-		require.NoError(t, b.Run())
+func testRackAwareFetch(t *testing.T, impl brokerproc.Implementation) {
+	spec := brokerproc.SingleController(impl, 3,
+		"replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector", "min.insync.replicas=2")
+	for i := range spec.InitialNodes {
+		spec.InitialNodes[i].Rack = fmt.Sprint("rack-", i+1)
 	}
-	addrs := []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}
+	c := brokerproc.StartCluster(t, spec)
+	nodes, addrs := c.Nodes, c.Seeds
 	client := newClient(t, addrs)
 	topic := createTopicsLedBy(t, client, 1, 1)[0]
 	produceNumbers(t, client, topic, 0, 10)

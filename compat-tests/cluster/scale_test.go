@@ -50,14 +50,15 @@ func TestPartitionScaling(t *testing.T) {
 	}
 	var table strings.Builder
 	for _, c := range []struct {
-		name, sizes string
-		start       func(testing.TB, int, ...string) []*brokerproc.Broker
-	}{{"minikafka", *sizes, brokerproc.StartQuorum}, {"Apache Kafka", *kafkaSizes, brokerproc.StartKafkaQuorum}} {
+		name  brokerproc.Implementation
+		sizes string
+	}{{brokerproc.MiniKafka, *sizes}, {brokerproc.ApacheKafka, *kafkaSizes}} {
 		if c.sizes == "" {
 			continue
 		}
-		t.Run(c.name, func(t *testing.T) {
-			g := newScaleBench(t, &table, c.start(t, 3, "min.insync.replicas=2"))
+		t.Run(string(c.name), func(t *testing.T) {
+			nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(c.name, 3, "min.insync.replicas=2")).Nodes
+			g := newScaleBench(t, &table, nodes)
 			for text := range strings.SplitSeq(c.sizes, ",") {
 				size, err := strconv.Atoi(text)
 				require.NoError(t, err)

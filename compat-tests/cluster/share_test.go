@@ -82,13 +82,14 @@ func startShareWorkload(t *testing.T) *shareWorkload {
 		"share.coordinator.snapshot.update.records.per.snapshot=50", "group.share.min.record.lock.duration.ms=1000",
 		fmt.Sprint("group.share.record.lock.duration.ms=", shareLockDuration.Milliseconds()), "group.share.delivery.count.limit=3",
 	}
-	w.nodes = brokerproc.StartCustomQuorum(t, 3, configs, func(dir string, properties ...string) (*brokerproc.Broker, error) {
-		addr, err := brokerproc.FreeAddr()
-		require.NoError(t, err)
-		w.http = append(w.http, addr)
-		return brokerproc.New(dir, append(properties, "minikafka.http.listeners="+addr)...)
-	})
-	w.addrs = []string{w.nodes[0].Addr, w.nodes[1].Addr, w.nodes[2].Addr}
+	spec := brokerproc.CombinedNodes(brokerproc.MiniKafka, 3, configs...)
+	for i := range spec.InitialNodes {
+		w.http = append(w.http, brokerproc.MustFreeAddr(t))
+		spec.InitialNodes[i].Properties = []string{"minikafka.http.listeners=" + w.http[i]}
+	}
+	c := brokerproc.StartCluster(t, spec)
+	w.nodes = c.Nodes
+	w.addrs = c.Seeds
 	w.client = newClient(t, w.addrs)
 	admin := kadm.NewClient(w.client)
 	created, err := admin.CreateTopic(t.Context(), partitions, 3, nil, "t")

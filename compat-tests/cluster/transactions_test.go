@@ -76,7 +76,7 @@ func (p *txnProducer) runTransaction(ctx context.Context, name string, commit bo
 
 func TestTransactionsAreAtomicWhileBrokersFail(t *testing.T) {
 	rng := newSeededRand(t, 1)
-	nodes := brokerproc.StartCluster(t, 3, "transaction.state.log.num.partitions=6")
+	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 3, "transaction.state.log.num.partitions=6")).Nodes
 	addrs := []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}
 	admin := kadm.NewClient(newClient(t, addrs))
 	minISR := "2"

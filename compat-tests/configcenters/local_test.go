@@ -35,7 +35,7 @@ func TestLocalProvidersMatchKafka(t *testing.T) {
 	}
 	properties := append(localProviders(dir), settings...)
 	var described [2]map[string]string
-	for i, b := range []*brokerproc.Broker{brokerproc.Start(t, properties...), brokerproc.StartKafkaQuorum(t, 1, properties...)[0]} {
+	for i, b := range []*brokerproc.Broker{brokerproc.Start(t, properties...), brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.ApacheKafka, 1, properties...)).Nodes[0]} {
 		client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 		check(t, err)
 		t.Cleanup(client.Close)

@@ -58,25 +58,16 @@ type node struct {
 // newNode configures a broker without starting it or writing the document.
 func newNode(t *testing.T, s *store) *node {
 	n := &node{t: t, store: s, old: newIdentity(t), next: newIdentity(t)}
-	var err error
-	n.Broker, err = brokerproc.New(t.TempDir())
-	check(t, err)
-	t.Cleanup(func() {
-		_ = n.Kill()
-		if t.Failed() {
-			t.Logf("broker log:\n%s", n.Log())
-		}
-	})
+	n.Broker = brokerproc.NewCluster(t, brokerproc.CombinedNodes(brokerproc.MiniKafka, 1)).Nodes[0]
 	writeFile(t, filepath.Join(n.Dir, "broker.log"), "") // awaitLog reads it before the first start.
 	n.TLS = trusting(n.old.ca + n.next.ca)
 	n.httpAddress, _ = freeAddr(t)
-	controller, _ := freeAddr(t)
 	n.document = map[string]string{"limit": "100000", "rack": "a", "password": adminPassword, "key": n.old.key, "chain": n.old.chain, "ca": n.old.ca}
 	ref := func(key string) string { return s.reference("broker", key) }
 	check(t, n.Configure(append(s.declaration(),
-		"listeners=SASL_SSL://"+n.Addr+",CONTROLLER://"+controller, "advertised.listeners=SASL_SSL://"+n.Addr,
-		"listener.security.protocol.map=SASL_SSL:SASL_SSL,CONTROLLER:SSL", "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@"+controller,
-		"listener.name.controller.ssl.client.auth=required", "offsets.topic.replication.factor=1",
+		"listeners=SASL_SSL://"+n.Addr+",CONTROLLER://"+n.ControllerAddr, "advertised.listeners=SASL_SSL://"+n.Addr,
+		"listener.security.protocol.map=SASL_SSL:SASL_SSL,CONTROLLER:SSL",
+		"listener.name.controller.ssl.client.auth=required",
 		"inter.broker.listener.name=SASL_SSL", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		fmt.Sprintf(`listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required username="admin" password="%s" user_admin="%[1]s";`, ref("password")),
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin;User:CN=node",

@@ -24,8 +24,6 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-const kafkaPort = "21410"
-
 // knownDifferences lists the lines that DumpLogSegments prints and dump-log does not.
 var knownDifferences = []struct {
 	line   *regexp.Regexp
@@ -396,15 +394,10 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 }
 
 func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
-	dir := t.TempDir()
-	start := append([]string{"start", kafkaPort, dir}, cleanerProperties...)
-	_, errOut, code := runCommand(t, "../apache-kafka", start...)
-	require.Zero(t, code, errOut)
-	stop := func() { _, _, _ = runCommand(t, "../apache-kafka", "stop", dir) }
-	t.Cleanup(stop)
-	data := filepath.Join(dir, "data")
-	runWorkload(t, "127.0.0.1:"+kafkaPort, data)
-	stop()
+	b := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, cleanerProperties...)).Nodes[0]
+	data := filepath.Join(b.Dir, "data")
+	runWorkload(t, b.Addr, data)
+	require.NoError(t, b.Stop())
 	compareAll(t, data, originKafka)
 }
 

@@ -47,19 +47,7 @@ func startBroker(t *testing.T) *brokerproc.Broker {
 	if !*onKafka {
 		return brokerproc.Start(t)
 	}
-	addr, err := brokerproc.FreeAddr()
-	require.NoError(t, err)
-	quorum, err := brokerproc.FreeAddr()
-	require.NoError(t, err)
-	b, err := brokerproc.NewKafka(t.TempDir(), "AAAAAAAAQACEAAAAAAAAAA",
-		"listeners=PLAINTEXT://"+addr+",CONTROLLER://"+quorum, "advertised.listeners=PLAINTEXT://"+addr, "controller.quorum.bootstrap.servers="+quorum,
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "offsets.topic.replication.factor=1",
-		"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
-	require.NoError(t, err)
-	b.Addr = addr
-	t.Cleanup(func() { _ = b.Kill() })
-	require.NoError(t, b.Run())
-	return b
+	return brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1)).Nodes[0]
 }
 
 func (s *scenario) logf(format string, args ...any) {

@@ -10,12 +10,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/compat-tests/brokerproc"
 )
 
 // Each server must serve, append to and further compact a log with transactions and tombstones that
 // the other server compacted. The latest value of every key must survive.
 func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
-	for _, servers := range [][]serverKind{{miniKafka, apacheKafka, miniKafka}, {apacheKafka, miniKafka, apacheKafka}} {
+	for _, servers := range [][]brokerproc.Implementation{{miniKafka, apacheKafka, miniKafka}, {apacheKafka, miniKafka, apacheKafka}} {
 		t.Run("first "+string(servers[0]), func(t *testing.T) {
 			t.Parallel()
 			n := newNode(t, dynamicQuorum, 1, "log.cleaner.backoff.ms=300")
@@ -57,7 +59,7 @@ func (n *node) compactOnce(round int) *clusterView {
 	require.Eventually(n.t, func() bool {
 		now := n.checkpointOffsets("cleaner-offset-checkpoint", "compacted")
 		return len(now) == 2 && (len(cleanedTo) < 2 || now[0] > cleanedTo[0] && now[1] > cleanedTo[1])
-	}, time.Minute, 100*time.Millisecond, "%s did not compact both partitions beyond offsets %v", n.running, cleanedTo)
+	}, time.Minute, 100*time.Millisecond, "%s did not compact both partitions beyond offsets %v", n.Implementation, cleanedTo)
 	n.alterTopicConfig("compacted", "min.cleanable.dirty.ratio", "1.0")
 	var after *clusterView
 	require.Eventually(n.t, func() bool { // A cleaner pass may still be in progress.
@@ -74,7 +76,7 @@ func (n *node) compactOnce(round int) *clusterView {
 		removed += len(old.records) - len(p.records)
 	}
 	require.Greater(n.t, removed, 100)
-	n.t.Logf("%s, round %d: compaction removed %d of %d records", n.running, round, removed, countRecords(before))
+	n.t.Logf("%s, round %d: compaction removed %d of %d records", n.Implementation, round, removed, countRecords(before))
 	return after
 }
 

@@ -141,7 +141,7 @@ func (n *node) joinGroup(group, topic string) {
 		if !kerr.IsRetriable(err) && !slices.ContainsFunc(rejoinErrors, func(e *kerr.Error) bool { return errors.Is(err, e) }) {
 			require.NoError(n.t, err)
 		}
-		n.t.Logf("%s: commit in group %s: %v", n.running, group, err)
+		n.t.Logf("%s: commit in group %s: %v", n.Implementation, group, err)
 		// Rewind to consume and commit again.
 		cl.SetOffsets(map[string]map[int32]kgo.EpochOffset{topic: {0: {}, 1: {}, 2: {}}})
 	}

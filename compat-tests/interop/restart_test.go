@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/compat-tests/brokerproc"
 )
 
 var (
@@ -46,7 +48,7 @@ func TestRestartTimeVsKafka(t *testing.T) {
 	rows := []string{fmt.Sprintf("%d partitions, %d MiB, load average %s", topics.count(), *restartMiB, loadAverage())}
 	rows = append(rows, "server, shutdown: exec → first response, Metadata, fetch from 5 partitions (CPU), fetch from 100 per topic (CPU)")
 	for _, shutdown := range []string{"clean stop", "kill -9"} {
-		for _, s := range []serverKind{miniKafka, apacheKafka} {
+		for _, s := range []brokerproc.Implementation{miniKafka, apacheKafka} {
 			var times []startupTimes
 			for range *restartRepeats {
 				times = append(times, n.measureRestart(s, shutdown, topics))
@@ -121,7 +123,7 @@ func (n *node) produceEvenly(topics restartTopics, records int) {
 
 // measureRestart writes to every partition, stops or kills the server and times its next startup.
 // It leaves the server cleanly stopped.
-func (n *node) measureRestart(s serverKind, shutdown string, topics restartTopics) (times startupTimes) {
+func (n *node) measureRestart(s brokerproc.Implementation, shutdown string, topics restartTopics) (times startupTimes) {
 	n.t.Helper()
 	n.start(s)
 	n.awaitLeaders(n.t.Context(), kadm.NewClient(n.newClient()))
@@ -187,7 +189,7 @@ func (n *node) fetchFirstRecords(from map[string]map[int32]kgo.Offset) {
 
 // cpuTime returns the user and system CPU time of the running server.
 func (n *node) cpuTime() time.Duration {
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Pid()))
 	require.NoError(n.t, err)
 	f := strings.Fields(string(data[strings.LastIndexByte(string(data), ')')+1:]))
 	ticks := int64(0)

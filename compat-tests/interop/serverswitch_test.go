@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/compat-tests/brokerproc"
 )
 
 // switchTest tracks the expected state of a data directory across server switches.
@@ -49,7 +51,7 @@ func TestDataSurvivesSwitchingBetweenMiniKafkaAndKafka(t *testing.T) {
 				h.formatStorage()
 			} // Otherwise minikafka formats the empty directory.
 			for round := range 3 {
-				for i, s := range []serverKind{miniKafka, apacheKafka} {
+				for i, s := range []brokerproc.Implementation{miniKafka, apacheKafka} {
 					// Each server is both stopped and killed, in a different order per quorum mode.
 					killed := (round+i+map[quorumMode]int{staticQuorum: 0, dynamicQuorum: 1}[f])%2 == 1
 					h.runServerRound(s, round, killed)
@@ -68,7 +70,7 @@ func TestDataSurvivesSwitchingBetweenMiniKafkaAndKafka(t *testing.T) {
 
 // runServerRound starts a server, verifies the inherited state, runs a workload, and stops or kills
 // the server.
-func (h *switchTest) runServerRound(s serverKind, round int, killed bool) {
+func (h *switchTest) runServerRound(s brokerproc.Implementation, round int, killed bool) {
 	h.t.Helper()
 	start := time.Now()
 	h.start(s)
@@ -120,7 +122,7 @@ func (h *switchTest) requireFreshProducerIDs() {
 	h.maxProducerID = id
 }
 
-func (h *switchTest) requireMetadataPreserved(s serverKind) {
+func (h *switchTest) requireMetadataPreserved(s brokerproc.Implementation) {
 	h.t.Helper()
 	if h.brokerConfigs != nil {
 		require.Equal(h.t, h.brokerConfigs, h.dynamicConfigs(kmsg.ConfigResourceTypeBroker, "1"), "dynamic broker configs")
@@ -141,7 +143,7 @@ func (h *switchTest) recreateTopic() {
 	h.recreatedTopicExists = true
 }
 
-func (h *switchTest) runWorkload(s serverKind, round int) {
+func (h *switchTest) runWorkload(s brokerproc.Implementation, round int) {
 	h.t.Helper()
 	if round == 0 && s == miniKafka {
 		h.createTopic("rolled", 2, "segment.bytes", "1048576", "index.interval.bytes", "512")

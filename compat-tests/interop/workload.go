@@ -48,7 +48,7 @@ func (n *node) createTopic(name string, partitions int32, configs ...string) {
 func (n *node) waitFor(description string, cond func() bool) {
 	n.t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !cond(); time.Sleep(50 * time.Millisecond) {
-		require.True(n.t, time.Now().Before(deadline), "%s: timed out waiting for %s", n.running, description)
+		require.True(n.t, time.Now().Before(deadline), "%s: timed out waiting for %s", n.Implementation, description)
 	}
 }
 
@@ -145,7 +145,7 @@ func (n *node) generateRecords(topic string, partitions int32, randomBytes int) 
 	for p := range partitions {
 		for i := range 12 {
 			r := &kgo.Record{
-				Topic: topic, Partition: p, Key: fmt.Appendf(nil, "k%d", i%5), Value: fmt.Appendf(nil, "%s %d %s", n.running, i, strings.Repeat("x", i*9)),
+				Topic: topic, Partition: p, Key: fmt.Appendf(nil, "k%d", i%5), Value: fmt.Appendf(nil, "%s %d %s", n.Implementation, i, strings.Repeat("x", i*9)),
 				Timestamp: now.Add(time.Duration(i*7%5) * time.Second),
 			}
 			switch i % 6 {

@@ -20,22 +20,17 @@ func TestDocumentedACLsOnSecuredCluster(t *testing.T) {
 	ca, keystore, err := brokerproc.WriteCertificates(dir)
 	require.NoError(t, err)
 	var secured []string
-	nodes := brokerproc.StartCustomQuorum(t, 3, []string{
+	spec := brokerproc.CombinedNodes(brokerproc.MiniKafka, 3,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL", "offsets.topic.num.partitions=3",
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "sasl.enabled.mechanisms=PLAIN",
+		"offsets.topic.num.partitions=3",
+		"ssl.keystore.type=PEM", "ssl.keystore.location="+keystore, "sasl.enabled.mechanisms=PLAIN",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_alice="secret";`,
-	}, func(dir string, properties ...string) (*brokerproc.Broker, error) {
-		addr, err := brokerproc.FreeAddr()
-		require.NoError(t, err)
-		secured = append(secured, addr)
-		for i, property := range properties {
-			if strings.HasPrefix(property, "listeners=") || strings.HasPrefix(property, "advertised.listeners=") {
-				properties[i] += ",SASL_SSL://" + addr
-			}
-		}
-		return brokerproc.New(dir, properties...)
-	})
+	)
+	for i := range spec.InitialNodes {
+		secured = append(secured, brokerproc.MustFreeAddr(t))
+		spec.InitialNodes[i].Listeners = []brokerproc.Listener{{Name: "SASL_SSL", Protocol: "SASL_SSL", Addr: secured[i]}}
+	}
+	nodes := brokerproc.StartCluster(t, spec).Nodes
 	config := filepath.Join(dir, "alice.properties")
 	require.NoError(t, os.WriteFile(config, []byte("security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location="+ca+
 		"\nsasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"alice\" password=\"secret\";\n"), 0o600))

@@ -27,11 +27,14 @@ import (
 
 var (
 	onKafka    = flag.Bool("kafka", false, "run against Apache Kafka")
-	faultCount = flag.Int("faults", 200, "number of kills, pauses and partitions")
+	faultCount = flag.Int("faults", defaultFaultCount, "number of kills, pauses and partitions")
 	faultTTL   = flag.Duration("ttl", 1500*time.Millisecond, "TTL of the lock under faults")
 )
 
-const lockGroup = "minikafka.lock.job"
+const (
+	lockGroup         = "minikafka.lock.job"
+	defaultFaultCount = 200
+)
 
 // scenario is a cluster, a counter and the contenders for the lock "job".
 type scenario struct {
@@ -43,9 +46,6 @@ type scenario struct {
 }
 
 func startScenario(t *testing.T) *scenario {
-	if *onKafka {
-		require.NoError(t, brokerproc.FetchKafka())
-	}
 	s := &scenario{cluster: startCluster(t), counter: startCounter(t)}
 	s.cli = newCLI(t, s.addrs...)
 	var err error
@@ -169,10 +169,10 @@ func (s *scenario) injectBrokerFault(kind int) string {
 		assert.NoError(s.t, b.Kill())
 		time.Sleep(duration)
 		assert.NoError(s.t, b.Run())
-		s.brokerHosts[i].pid.Store(int64(b.PID()))
+		s.brokerHosts[i].pid.Store(int64(b.Pid()))
 		return "kill broker"
 	case 1:
-		defer pause(b.PID())()
+		defer pause(b.Pid())()
 		time.Sleep(duration)
 		return "pause broker"
 	}
@@ -249,7 +249,17 @@ func TestTokensIncreaseUnderFaults(t *testing.T) {
 			}
 		}
 	})
-	for round := 1; injected.Load() < int64(*faultCount); round++ {
+	// Only some faults produce a stale holder, so a short run continues until one has written.
+	needsMoreFaults := func() bool {
+		limit := *faultCount
+		s.counter.locked(func() {
+			if s.counter.rejected == 0 {
+				limit = max(limit, defaultFaultCount)
+			}
+		})
+		return injected.Load() < int64(limit)
+	}
+	for round := 1; needsMoreFaults(); round++ {
 		holder := s.counter.awaitWriter(t, nil)
 		switch {
 		case round%20 == 0:

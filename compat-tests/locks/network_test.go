@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -149,26 +148,29 @@ type cluster struct {
 
 func startCluster(t *testing.T) *cluster {
 	c := &cluster{network: &network{t: t}}
-	listeners := regexp.MustCompile(`(?m)^listeners=PLAINTEXT://(\S+),CONTROLLER://(\S+)$`)
-	c.brokers = brokerproc.StartCustomQuorum(t, 3, []string{
-		"group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1", "min.insync.replicas=2",
-		"broker.session.timeout.ms=4000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
-	}, func(dir string, properties ...string) (*brokerproc.Broker, error) {
-		h, public := c.addHost(), listeners.FindStringSubmatch(strings.Join(properties, "\n"))
-		c.brokerHosts, c.addrs = append(c.brokerHosts, h), append(c.addrs, public[1])
-		properties = append(properties, "advertised."+public[0],
-			"listeners=PLAINTEXT://"+c.proxy(public[1], h)+",CONTROLLER://"+c.proxy(public[2], h))
-		if *onKafka {
-			b, err := brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
-			if err == nil {
-				b.Timeout = 5 * time.Minute // Three JVMs start slowly on a loaded host.
-			}
-			return b, err
+	impl := brokerproc.MiniKafka
+	if *onKafka {
+		impl = brokerproc.ApacheKafka
+	}
+	spec := brokerproc.CombinedNodes(impl, 3,
+		"group.min.session.timeout.ms=1000", "offsets.topic.num.partitions=1", "min.insync.replicas=2",
+		"broker.session.timeout.ms=4000", "broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000")
+	for i := range spec.InitialNodes {
+		h := c.addHost()
+		c.brokerHosts = append(c.brokerHosts, h)
+		node := &spec.InitialNodes[i]
+		node.Addr = brokerproc.MustFreeAddr(t)
+		node.ControllerAddr = brokerproc.MustFreeAddr(t)
+		node.Properties = []string{
+			"advertised.listeners=PLAINTEXT://" + node.Addr + ",CONTROLLER://" + node.ControllerAddr,
+			"listeners=PLAINTEXT://" + c.proxy(node.Addr, h) + ",CONTROLLER://" + c.proxy(node.ControllerAddr, h),
 		}
-		return brokerproc.New(dir, properties...)
-	})
+	}
+	started := brokerproc.StartCluster(t, spec)
+	c.brokers = started.Nodes
+	c.addrs = started.Seeds
 	for i, b := range c.brokers {
-		c.brokerHosts[i].pid.Store(int64(b.PID()))
+		c.brokerHosts[i].pid.Store(int64(b.Pid()))
 	}
 	return c
 }

@@ -71,13 +71,13 @@ func checkSourceChangesFollow(source, destination *site) {
 	added, err := source.admin.CreatePartitions(t.Context(), 1, "codecs")
 	require.NoError(t, err)
 	require.NoError(t, added.Error())
-	require.NoError(t, tryProduce(t.Context(), source.newClient(), "codecs", 3, "in a new partition"))
+	require.NoError(t, tryProduce(t.Context(), source.Client(), "codecs", 3, "in a new partition"))
 	require.NoError(t, source.deleteRecords("codecs", 7))
 	source.setTopicConfig("codecs", "retention.ms", "987654321")
 	awaitCopy(source, destination, "later")
 	awaitCopy(source, destination, "codecs")
 	eventually(t, func(context.Context) error {
-		if out, _ := destination.run("topic", "describe", "codecs"); !strings.Contains(out, "987654321") {
+		if out, _ := destination.RunCLI("topic", "describe", "codecs"); !strings.Contains(out, "987654321") {
 			return fmt.Errorf("retention.ms was not copied:\n%s", out)
 		}
 		return nil
@@ -88,7 +88,7 @@ func produceWithAllCodecs(s *site, topic string) {
 	for i, codec := range []kgo.CompressionCodec{
 		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
 	} {
-		client := s.newClient(kgo.ProducerBatchCompression(codec))
+		client := s.Client(kgo.ProducerBatchCompression(codec))
 		for partition := range int32(3) {
 			values := numbered(strings.Repeat(fmt.Sprint("codec ", i), 100), 50)
 			require.NoError(s.t, tryProduce(s.t.Context(), client, topic, partition, values...))
@@ -138,7 +138,7 @@ func produceInterleavedTransactions(s *site, topic string) (open *kgo.Client) {
 func createEmptyLogAt(s *site, topic string, offset int64) {
 	s.createTopic(topic, 1)
 	s.produce(topic, "creates the directory")
-	require.NoError(s.t, s.nodes[0].Stop())
+	require.NoError(s.t, s.Nodes[0].Stop())
 	entries, err := os.ReadDir(s.partitionDir(topic))
 	require.NoError(s.t, err)
 	for _, e := range entries {

@@ -31,13 +31,13 @@ func TestWANSiteLossUnderTransactionalLoad(t *testing.T) {
 		return
 	}
 	d := &disaster{t: t, link: newWAN(t), load: &transactionalLoad{topic: "orders", partitions: 6}, groups: newConsumerGroups(t, "orders")}
-	d.east = startSiteOn(t, d.link.east, 3, sourceFactory())
-	d.west = startSiteOn(t, d.link.west, 3, brokerproc.New)
+	d.east = startSiteOn(t, d.link.east, 3, sourceImplementation())
+	d.west = startSiteOn(t, d.link.west, 3, brokerproc.MiniKafka)
 	d.link.requireDelay(t)
 	d.east.createTopic("orders", d.load.partitions)
 	stopLoad := d.load.start(d.east)
 	d.groups.start(d.east)
-	d.west.mirror("create", mirrorName, "--from", d.east.addr())
+	d.west.mirror("create", mirrorName, "--from", d.east.Addr())
 	d.awaitMirroredOffsets()
 	for _, outage := range []time.Duration{3 * time.Second, 20 * time.Second} {
 		d.interruptLink(outage)
@@ -172,7 +172,7 @@ func (d *disaster) failBack(lost []string) {
 	d.east.awaitFullISR()
 	stopLoad := d.load.start(d.west)
 	saveDir, start := t.TempDir(), time.Now()
-	out := d.east.mirror("failback", mirrorName, "--from", d.west.addr(), "--save", saveDir)
+	out := d.east.mirror("failback", mirrorName, "--from", d.west.Addr(), "--save", saveDir)
 	t.Logf("failback took %v:\n%s", time.Since(start).Round(time.Millisecond), out)
 	require.NoError(t, checkContains(savedValues(t, saveDir), lost), "committed records were neither mirrored nor saved")
 	d.east.awaitRPO(10 * time.Second)

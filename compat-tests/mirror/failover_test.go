@@ -28,7 +28,7 @@ func TestFailbackSavesExactlyTheUncopiedTail(t *testing.T) {
 	east.produce("orders", copied...)
 	east.commitOffset("billing", "orders", 7)
 
-	west.mirror("create", mirrorName, "--from", east.addr())
+	west.mirror("create", mirrorName, "--from", east.Addr())
 	west.awaitCommittedOffset("billing", "orders", 7)
 	west.requireReadOnly("orders")
 	east.beginTransaction("open", "orders", "uncommitted")
@@ -44,7 +44,7 @@ func TestFailbackSavesExactlyTheUncopiedTail(t *testing.T) {
 
 	east.start()
 	saveDir := t.TempDir()
-	east.mirror("failback", mirrorName, "--from", west.addr(), "--save", saveDir)
+	east.mirror("failback", mirrorName, "--from", west.Addr(), "--save", saveDir)
 	require.Equal(t, tail, savedValues(t, saveDir))
 	awaitCopy(west, east, "orders")
 	east.awaitMetric("minikafka_mirror_bytes_total", 1, 1000) // Only the difference is transferred.
@@ -62,14 +62,14 @@ func TestFailoverWithOpenTransactionAndCollidingIDs(t *testing.T) {
 	source.produce("orders", "first")
 	requireProducerID(source, "orders", 0, 0)
 	for range 3 {
-		require.NoError(t, source.nodes[0].Stop())
+		require.NoError(t, source.Nodes[0].Stop())
 		source.start()
 	}
 	source.produce("orders", numbered("consumed", 20)...)
 	groups := newConsumerGroups(t, "orders")
 	groups.start(source)
 	groups.awaitValues(valuesOf(source.read("orders", readCommitted)))
-	destination.mirror("create", mirrorName, "--from", source.addr())
+	destination.mirror("create", mirrorName, "--from", source.Addr())
 	for _, g := range groups {
 		destination.awaitCommittedOffset(g.name, "orders", 21)
 	}
@@ -100,9 +100,8 @@ func TestFailoverWithOpenTransactionAndCollidingIDs(t *testing.T) {
 	}
 
 	t.Log("Apache Kafka opens the data directory")
-	require.NoError(t, brokerproc.FetchKafka())
-	require.NoError(t, destination.nodes[0].Stop())
-	destination.nodes[0].SwitchToKafka()
+	require.NoError(t, destination.Nodes[0].Stop())
+	destination.Nodes[0].Implementation = brokerproc.ApacheKafka
 	destination.start()
 	require.NoError(t, compareRecords(records, destination.read("orders", readCommitted)))
 }
@@ -116,7 +115,7 @@ func leaderEpoch(s *site, topic string) int32 {
 // requireProducerID checks the producer ID of a record in partition 0.
 func requireProducerID(s *site, topic string, offset, want int64) {
 	s.t.Helper()
-	client := s.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(offset)}}))
+	client := s.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(offset)}}))
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(s.t.Context(), testTimeout)
 	defer cancel()
@@ -160,7 +159,7 @@ func TestPromoteAndReverseUnderLoadLosesNothing(t *testing.T) {
 	skipWithKafkaSource(t)
 	sites := []*site{startSite(t, 3), startSite(t, 3)}
 	sites[0].createTopic("orders", 3)
-	sites[1].mirror("create", mirrorName, "--from", sites[0].addr())
+	sites[1].mirror("create", mirrorName, "--from", sites[0].Addr())
 	sites[1].awaitRPO(time.Minute)
 
 	var acked valueSet
@@ -192,7 +191,7 @@ func TestPromoteAndReverseUnderLoadLosesNothing(t *testing.T) {
 func produceToWritableSite(ctx context.Context, sites []*site, partition int32, acked *valueSet) {
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		s := sites[attempt%2]
-		client := s.newClient()
+		client := s.Client()
 		for i := 0; ctx.Err() == nil; i++ {
 			values := numbered(fmt.Sprint(partition, "-", attempt, "-", i), 5)
 			if err := tryProduce(ctx, client, "orders", partition, values...); err != nil {
@@ -235,7 +234,7 @@ func TestInterruptedSwitchoverCanBeRerun(t *testing.T) {
 	west := startMirror(east, "orders")
 	runWithKills := func(s *site, args ...string) {
 		for delay := 10 * time.Millisecond; ; delay += delay / 5 {
-			cmd := s.command(append([]string{"mirror"}, args...)...)
+			cmd := s.CLI(append([]string{"mirror"}, args...)...)
 			var out syncBuffer
 			cmd.Stdout, cmd.Stderr = &out, &out
 			require.NoError(t, cmd.Start())
@@ -254,7 +253,7 @@ func TestInterruptedSwitchoverCanBeRerun(t *testing.T) {
 	east.produce("orders", tail...)
 	west.produce("orders", "west")
 	saveDir := t.TempDir()
-	runWithKills(east, "failback", mirrorName, "--from", west.addr(), "--save", saveDir)
+	runWithKills(east, "failback", mirrorName, "--from", west.Addr(), "--save", saveDir)
 	require.NoError(t, checkContains(savedValues(t, saveDir), tail))
 	runWithKills(east, "promote", mirrorName, "--reverse")
 	east.produce("orders", "east")

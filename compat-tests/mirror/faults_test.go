@@ -27,7 +27,7 @@ func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
 	destination := startSite(t, 3)
 	load := &transactionalLoad{topic: "orders", partitions: 3}
 	source.createTopic(load.topic, load.partitions)
-	destination.mirror("create", mirrorName, "--from", source.addr())
+	destination.mirror("create", mirrorName, "--from", source.Addr())
 	destination.awaitRPO(time.Minute)
 	stop := load.start(source)
 	for i := range *kills {
@@ -45,9 +45,9 @@ func TestLeaderKillsCauseNoGapOrDuplicate(t *testing.T) {
 			}
 			return nil
 		})
-		require.NoError(t, s.nodes[leader-1].Kill())
+		require.NoError(t, s.Nodes[leader-1].Kill())
 		load.committed.awaitMore(t, 30)
-		require.NoError(t, s.nodes[leader-1].Run())
+		require.NoError(t, s.Nodes[leader-1].Run())
 	}
 	stop(true)
 	awaitCopy(source, destination, load.topic)
@@ -97,8 +97,8 @@ func TestSourceRestoredFromBackupIsReportedAndResynced(t *testing.T) {
 	kept, lost := numbered("kept", 5), numbered("lost", 3)
 	source.createTopic("orders", 1)
 	source.produce("orders", kept...)
-	data, backup := filepath.Join(source.nodes[0].Dir, "data"), filepath.Join(t.TempDir(), "data")
-	require.NoError(t, source.nodes[0].Stop())
+	data, backup := filepath.Join(source.Nodes[0].Dir, "data"), filepath.Join(t.TempDir(), "data")
+	require.NoError(t, source.Nodes[0].Stop())
 	require.NoError(t, exec.Command("cp", "-a", data, backup).Run())
 	source.start()
 	source.produce("orders", lost...)
@@ -122,7 +122,7 @@ func checkDivergence(source, destination *site, topic string, kept, lost []strin
 	t.Helper()
 	destination.awaitDescription("diverged")
 	destination.awaitMetric("minikafka_mirror_failed_partitions", 1, 1)
-	_, status := destination.run("mirror", "resync", mirrorName, "--topic", topic)
+	_, status := destination.RunCLI("mirror", "resync", mirrorName, "--topic", topic)
 	require.NotZero(t, status, "resync requires --save or --discard")
 	destination.mirror("resync", mirrorName, "--topic", topic, "--dry-run")
 	require.Equal(t, slices.Concat(kept, lost), valuesOf(destination.read(topic, readCommitted)))
@@ -245,7 +245,7 @@ func TestRPOGrowsWhileSourceIsUnreachable(t *testing.T) {
 	time.Sleep(time.Until(killedAt.Add(outage)))
 	require.GreaterOrEqual(t, *destination.describe().RPOSeconds, outage.Seconds())
 	destination.awaitMetric("minikafka_mirror_rpo_seconds", outage.Seconds(), (outage + testTimeout).Seconds())
-	out, status := destination.run("mirror", "describe", mirrorName, "--max-rpo", "20s")
+	out, status := destination.RunCLI("mirror", "describe", mirrorName, "--max-rpo", "20s")
 	require.Equal(t, 5, status, out)
 	require.Equal(t, []string{"before"}, valuesOf(destination.read("orders", readCommitted)))
 
@@ -265,11 +265,11 @@ func TestLocalTopicIsNeverAdopted(t *testing.T) {
 		destination.createTopic(topic, 1)
 		destination.produce(topic, "local")
 	}
-	out, status := destination.run("mirror", "create", mirrorName, "--from", source.addr())
+	out, status := destination.RunCLI("mirror", "create", mirrorName, "--from", source.Addr())
 	require.NotZero(t, status, out)
 	require.Contains(t, out, "orders")
 
-	destination.mirror("create", mirrorName, "--from", source.addr(), "--exclude", "orders")
+	destination.mirror("create", mirrorName, "--from", source.Addr(), "--exclude", "orders")
 	awaitCopy(source, destination, "payments")
 	source.createTopic("later", 1)
 	source.produce("later", "remote")

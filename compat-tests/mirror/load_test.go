@@ -86,7 +86,7 @@ func (l *transactionalLoad) start(s *site) (stop func(graceful bool)) {
 		prefix := fmt.Sprintf("run%d-producer%d", l.runs, producer)
 		producers.Go(func() {
 			for incarnation := 0; running.Err() == nil; incarnation++ {
-				client := s.newClient(kgo.WithContext(ctx), kgo.TransactionalID(fmt.Sprint("load", producer)))
+				client := s.Client(kgo.WithContext(ctx), kgo.TransactionalID(fmt.Sprint("load", producer)))
 				// Only Close fails the records that were in flight when all brokers died.
 				keepOpen := context.AfterFunc(ctx, client.Close)
 				for n := 0; running.Err() == nil; n++ {

@@ -36,7 +36,7 @@ func fillTopic(s *site, topic string, partitions int32, codec kgo.CompressionCod
 	for len(text) < 16*mib {
 		text = fmt.Appendf(text, `{"order":%d,"customer":"%x","status":"paid"}`, rand.Int32(), rand.Uint32())
 	}
-	client := s.newClient(kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(50*time.Millisecond), kgo.ProducerBatchMaxBytes(256<<10))
+	client := s.Client(kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(50*time.Millisecond), kgo.ProducerBatchMaxBytes(256<<10))
 	defer client.Close()
 	records = int64(*backlogMB) * 1e6 / recordBytes
 	promise := kgo.AbortingFirstErrPromise(client)
@@ -82,7 +82,7 @@ func prefaultMemory(t *testing.T) (release func(copiedBytes int64)) {
 func measureCopy(destination *site, topic string, records int64, start func() (pids []int)) copyResult {
 	t := destination.t
 	release := prefaultMemory(t)
-	pids := append(start(), destination.nodes[0].Pid())
+	pids := append(start(), destination.Nodes[0].Pid())
 	sample := func(atLeast int64) (copied int64, at time.Time, cpu time.Duration) {
 		for deadline := time.Now().Add(10 * time.Minute); copied < atLeast; time.Sleep(20 * time.Millisecond) {
 			ends, err := destination.endOffsets(t.Context(), topic)
@@ -111,14 +111,14 @@ func measureCopy(destination *site, topic string, records int64, start func() (p
 // measureMirror creates a mirror, and measures and logs its copy of the topic "backlog".
 func measureMirror(source, destination *site, records int64) copyResult {
 	t := destination.t
-	idle, _ := memoryMiB(t, destination.nodes[0])
-	create := destination.command("mirror", "create", mirrorName, "--from", source.addr())
+	idle, _ := memoryMiB(t, destination.Nodes[0])
+	create := destination.CLI("mirror", "create", mirrorName, "--from", source.Addr())
 	result := measureCopy(destination, "backlog", records, func() []int {
 		require.NoError(t, create.Start())
 		return nil
 	})
 	require.NoError(t, create.Wait())
-	_, peak := memoryMiB(t, destination.nodes[0])
+	_, peak := memoryMiB(t, destination.Nodes[0])
 	t.Logf("%v, peak memory %d MiB above idle, load average %s", result, peak-idle, loadAverage())
 	return result
 }
@@ -164,7 +164,7 @@ func TestMirrorMakerComparisonPerformance(t *testing.T) {
 // startMirrorMaker starts MirrorMaker 2, tuned for throughput, and returns its process ID.
 func startMirrorMaker(t *testing.T, source, destination *site, compression string) int {
 	properties := []string{
-		"clusters=east,west", "east.bootstrap.servers=" + source.addr(), "west.bootstrap.servers=" + destination.addr(),
+		"clusters=east,west", "east.bootstrap.servers=" + source.Addr(), "west.bootstrap.servers=" + destination.Addr(),
 		"east->west.enabled=true", "east->west.topics=backlog", "tasks.max=2", "emit.heartbeats.enabled=false", "sync.topic.acls.enabled=false",
 		"east->west.offset-syncs.topic.location=target", "replication.factor=1",
 		"west.producer.batch.size=524288", "west.producer.linger.ms=20", "west.producer.send.buffer.bytes=-1",
@@ -195,8 +195,8 @@ func TestWANSinglePartitionPerformance(t *testing.T) {
 		return
 	}
 	link := newWAN(t)
-	source := startSiteOn(t, link.east, 1, sourceFactory(), "socket.send.buffer.bytes=-1")
-	destination := startSiteOn(t, link.west, 1, brokerproc.New)
+	source := startSiteOn(t, link.east, 1, sourceImplementation(), "socket.send.buffer.bytes=-1")
+	destination := startSiteOn(t, link.west, 1, brokerproc.MiniKafka)
 	link.requireDelay(t)
 	records := fillTopic(source, "backlog", 1, kgo.NoCompression())
 	measureMirror(source, destination, records)
@@ -207,14 +207,14 @@ func TestWANRecoveryPointPerformance(t *testing.T) {
 		return
 	}
 	link := newWAN(t)
-	source, destination := startSiteOn(t, link.east, 3, sourceFactory()), startSiteOn(t, link.west, 3, brokerproc.New)
+	source, destination := startSiteOn(t, link.east, 3, sourceImplementation()), startSiteOn(t, link.west, 3, brokerproc.MiniKafka)
 	load := &transactionalLoad{topic: "orders", partitions: 6}
 	source.createTopic(load.topic, load.partitions)
 	source.createTopic("bulk", 6)
 	source.commitOffset("billing", load.topic, 0)
-	destination.mirror("create", mirrorName, "--from", source.addr())
+	destination.mirror("create", mirrorName, "--from", source.Addr())
 	load.start(source)
-	bulk := source.command("perf", "produce", "bulk", "--rate", "5000", "--linger", "10ms", "--duration", "10m")
+	bulk := source.CLI("perf", "produce", "bulk", "--rate", "5000", "--linger", "10ms", "--duration", "10m")
 	require.NoError(t, bulk.Start())
 	defer func() { _, _ = bulk.Process.Kill(), bulk.Wait() }()
 	destination.awaitRPO(10 * time.Second)
@@ -237,7 +237,7 @@ func TestThousandPartitionFailoverPerformance(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
-		client := s.newClient(opts...)
+		client := s.Client(opts...)
 		if len(opts) > 0 {
 			require.NoError(t, client.BeginTransaction())
 		}
@@ -247,14 +247,14 @@ func TestThousandPartitionFailoverPerformance(t *testing.T) {
 		source.createTopic(fmt.Sprint("topic", i), partitions)
 	}
 	produceToAll(source)
-	idle, _ := memoryMiB(t, destination.nodes[0])
-	destination.mirror("create", mirrorName, "--from", source.addr())
+	idle, _ := memoryMiB(t, destination.Nodes[0])
+	destination.mirror("create", mirrorName, "--from", source.Addr())
 	destination.awaitRPO(time.Minute)
 	produceToAll(source, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
 	for i := range topics {
 		awaitCopy(source, destination, fmt.Sprint("topic", i))
 	}
-	for _, node := range destination.nodes {
+	for _, node := range destination.Nodes {
 		_, peak := memoryMiB(t, node)
 		t.Logf("peak memory with 1,000 mirrored replicas: %d MiB above an empty node", peak-idle)
 	}

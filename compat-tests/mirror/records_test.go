@@ -165,7 +165,7 @@ func awaitCopyAs(source, destination *site, topic, localTopic string) {
 				err = compareRecords(want, got)
 			}
 			if err != nil {
-				out, _ := destination.run("mirror", "describe", mirrorName)
+				out, _ := destination.RunCLI("mirror", "describe", mirrorName)
 				return fmt.Errorf("topic %s at isolation level %d: %w\n%s", localTopic, level, err, out)
 			}
 		}
@@ -196,7 +196,7 @@ func tryProduce(ctx context.Context, client *kgo.Client, topic string, partition
 // produce writes values to partition 0 with a new idempotent producer.
 func (s *site) produce(topic string, values ...string) {
 	s.t.Helper()
-	client := s.newClient()
+	client := s.Client()
 	defer client.Close()
 	require.NoError(s.t, tryProduce(s.t.Context(), client, topic, 0, values...))
 }
@@ -204,7 +204,7 @@ func (s *site) produce(topic string, values ...string) {
 // requireReadOnly checks that a topic rejects Produce requests.
 func (s *site) requireReadOnly(topic string) {
 	s.t.Helper()
-	client := s.newClient()
+	client := s.Client()
 	defer client.Close()
 	require.ErrorIs(s.t, tryProduce(s.t.Context(), client, topic, 0, "rejected"), kerr.PolicyViolation)
 }
@@ -212,7 +212,7 @@ func (s *site) requireReadOnly(topic string) {
 // beginTransaction writes values to partition 0 in a transaction and leaves it open.
 func (s *site) beginTransaction(id, topic string, values ...string) *kgo.Client {
 	s.t.Helper()
-	client := s.newClient(kgo.TransactionalID(id), kgo.TransactionTimeout(5*testTimeout))
+	client := s.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(5*testTimeout))
 	require.NoError(s.t, client.BeginTransaction())
 	require.NoError(s.t, tryProduce(s.t.Context(), client, topic, 0, values...))
 	return client

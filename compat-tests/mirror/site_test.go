@@ -11,10 +11,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"os/exec"
-	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -53,8 +50,8 @@ func (n network) host(nodeID int) string { return n.prefix + strconv.Itoa(10+nod
 
 // site is one cluster.
 type site struct {
-	t     *testing.T
-	nodes []*brokerproc.Broker
+	*brokerproc.Cluster
+	t *testing.T
 	network
 	client *kgo.Client
 	admin  *kadm.Client
@@ -64,148 +61,90 @@ type site struct {
 func siteProperties(n int) []string {
 	return []string{
 		fmt.Sprint("default.replication.factor=", n), fmt.Sprint("min.insync.replicas=", (n+1)/2),
-		fmt.Sprint("offsets.topic.replication.factor=", n), "offsets.topic.num.partitions=3",
-		fmt.Sprint("transaction.state.log.replication.factor=", n), fmt.Sprint("transaction.state.log.min.isr=", (n+1)/2),
+		"offsets.topic.num.partitions=3",
 		"transaction.state.log.num.partitions=3", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=200",
 		"group.min.session.timeout.ms=1000",
 	}
 }
 
-// nodeFactory prepares a node in dir without starting it.
-type nodeFactory func(dir string, properties ...string) (*brokerproc.Broker, error)
-
 // startSite starts a Mini Kafka cluster of n combined nodes.
 func startSite(t *testing.T, n int, properties ...string) *site {
 	t.Helper()
-	return startSiteOn(t, loopbackNetwork(), n, brokerproc.New, properties...)
+	return startSiteOn(t, loopbackNetwork(), n, brokerproc.MiniKafka, properties...)
 }
 
 // startSource starts a cluster of the implementation that -kafka selects.
 func startSource(t *testing.T, n int, properties ...string) *site {
 	t.Helper()
-	return startSiteOn(t, loopbackNetwork(), n, sourceFactory(), properties...)
+	return startSiteOn(t, loopbackNetwork(), n, sourceImplementation(), properties...)
 }
 
-func sourceFactory() nodeFactory {
-	if !*kafkaSource {
-		return brokerproc.New
+func sourceImplementation() brokerproc.Implementation {
+	if *kafkaSource {
+		return brokerproc.ApacheKafka
 	}
-	return func(dir string, properties ...string) (*brokerproc.Broker, error) {
-		return brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA",
-			append(properties, "log.initial.task.delay.ms=0", "initial.broker.registration.timeout.ms=300000")...)
-	}
+	return brokerproc.MiniKafka
 }
 
-// startSiteOn starts a cluster of n combined nodes on a network. Test cleanup kills the nodes.
-func startSiteOn(t *testing.T, network network, n int, newNode nodeFactory, properties ...string) *site {
+// startSiteOn starts a cluster of n combined nodes on a network.
+func startSiteOn(t *testing.T, network network, n int, impl brokerproc.Implementation, properties ...string) *site {
 	t.Helper()
-	s, dir := &site{t: t, network: network}, t.TempDir()
-	var voters []string
-	for id := 1; id <= n; id++ {
-		voters = append(voters, fmt.Sprintf("%d@%s:9093", id, network.host(id)))
+	spec := brokerproc.CombinedNodes(impl, n, append(siteProperties(n), properties...)...)
+	spec.NodeTimeout = 2 * testTimeout
+	spec.CLIWrapper = network.wrapper
+	if impl == brokerproc.ApacheKafka {
+		spec.Properties = append(spec.Properties, "log.initial.task.delay.ms=0")
 	}
-	for id := 1; id <= n; id++ {
-		host := network.host(id)
-		node, err := newNode(filepath.Join(dir, fmt.Sprint("node", id)), slices.Concat([]string{
-			fmt.Sprint("node.id=", id), "controller.listener.names=CONTROLLER", "controller.quorum.voters=" + strings.Join(voters, ","),
-			"listeners=PLAINTEXT://" + host + ":9092,CONTROLLER://" + host + ":9093", "advertised.listeners=PLAINTEXT://" + host + ":9092",
-			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "minikafka.http.listeners=" + host + ":8080",
-		}, siteProperties(n), properties)...)
-		require.NoError(t, err)
-		node.Addr, node.Timeout = host+":9092", 2*testTimeout
-		s.nodes = append(s.nodes, node)
-		t.Cleanup(func() {
-			_ = node.Kill()
-			if t.Failed() {
-				log := strings.Join(regexp.MustCompile(`.*(WARN|ERROR|panic).*\n`).FindAllString(node.Log(), -1), "")
-				t.Logf("last warnings of %s:\n%s", host, log[max(0, len(log)-2500):])
-			}
-		})
+	for i := range spec.InitialNodes {
+		host := network.host(i + 1)
+		node := &spec.InitialNodes[i]
+		node.Addr = host + ":9092"
+		node.ControllerAddr = host + ":9093"
+		node.Properties = []string{"minikafka.http.listeners=" + host + ":8080"}
+		node.Wrapper = network.wrapper
 	}
-	s.start()
-	return s.connect()
+	return newSite(t, brokerproc.NewCluster(t, spec), network)
 }
 
-// connect creates the site's admin client and waits until all brokers are unfenced.
-func (s *site) connect() *site {
-	s.t.Helper()
-	s.client = s.newClient()
-	s.admin = kadm.NewClient(s.client)
-	eventually(s.t, func(ctx context.Context) error {
-		brokers, err := s.admin.ListBrokers(ctx)
-		if err == nil && len(brokers) < len(s.nodes) {
-			err = fmt.Errorf("%d of %d brokers are unfenced", len(brokers), len(s.nodes))
-		}
-		return err
-	})
+// newSite starts the stopped nodes of cluster and connects to it. The site's clients produce to
+// Record.Partition.
+func newSite(t *testing.T, cluster *brokerproc.Cluster, network network) *site {
+	t.Helper()
+	cluster.ClientOptions = []kgo.Opt{
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10 * time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
+	}
+	s := &site{Cluster: cluster, t: t, network: network}
+	s.start()
+	s.connect()
 	return s
 }
 
-// addr returns the comma-separated bootstrap addresses.
-func (s *site) addr() string {
-	var addrs []string
-	for _, n := range s.nodes {
-		addrs = append(addrs, n.Addr)
-	}
-	return strings.Join(addrs, ",")
-}
-
-// newClient returns a client that produces to Record.Partition. Test cleanup closes it.
-func (s *site) newClient(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(strings.Split(s.addr(), ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.MetadataMinAge(10 * time.Millisecond), kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
-	}, opts...)...)
-	require.NoError(s.t, err)
-	s.t.Cleanup(client.Close)
-	return client
+// connect creates the site's admin client and waits until all brokers are unfenced.
+func (s *site) connect() {
+	s.t.Helper()
+	s.client = s.Client()
+	s.admin = kadm.NewClient(s.client)
+	s.AwaitUnfenced(s.Nodes...)
 }
 
 // kill sends SIGKILL to all nodes.
-func (s *site) kill() {
-	require.NoError(s.t, brokerproc.ForEachConcurrently(s.nodes, (*brokerproc.Broker).Kill))
-}
+func (s *site) kill() { require.NoError(s.t, s.Kill()) }
 
-// start starts all nodes.
-func (s *site) start() {
-	require.NoError(s.t, brokerproc.ForEachConcurrently(s.nodes, func(b *brokerproc.Broker) error { return b.RunUnder(s.wrapper...) }))
-}
+// start starts all stopped nodes.
+func (s *site) start() { require.NoError(s.t, s.Run()) }
 
 // eventually retries check until it returns nil, and fails the test after testTimeout.
 func eventually(t *testing.T, check func(context.Context) error) {
 	t.Helper()
-	for deadline := time.Now().Add(testTimeout); ; time.Sleep(pollInterval) {
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-		err := check(ctx)
-		cancel()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %v: %v", testTimeout, err)
-		}
-	}
-}
-
-// run runs a minikafka command against the site and returns its output and exit status.
-func (s *site) run(args ...string) (output string, status int) {
-	cmd := s.command(args...)
-	out, _ := cmd.CombinedOutput() // The exit status reports the error.
-	return string(out), cmd.ProcessState.ExitCode()
-}
-
-func (s *site) command(args ...string) *exec.Cmd {
-	binary, err := brokerproc.Binary()
-	require.NoError(s.t, err)
-	args = slices.Concat(s.wrapper, []string{binary}, args, []string{"--bootstrap-server", s.addr()})
-	return exec.CommandContext(s.t.Context(), args[0], args[1:]...)
+	brokerproc.Await(t, testTimeout, "the check to pass", check)
 }
 
 // mirror runs a `minikafka mirror` command, requires it to succeed and returns its output.
 func (s *site) mirror(args ...string) string {
 	s.t.Helper()
-	out, status := s.run(append([]string{"mirror"}, args...)...)
+	out, status := s.RunCLI(append([]string{"mirror"}, args...)...)
 	require.Zero(s.t, status, "minikafka mirror %s:\n%s", strings.Join(args, " "), out)
 	return out
 }
@@ -219,7 +158,7 @@ type description struct {
 func (s *site) describe() (d description) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
-		out, _ := s.run("mirror", "describe", mirrorName, "-o", "json")
+		out, _ := s.RunCLI("mirror", "describe", mirrorName, "-o", "json")
 		if err := json.NewDecoder(strings.NewReader(out)).Decode(&d); err != nil {
 			return fmt.Errorf("%w:\n%s", err, out)
 		}
@@ -232,7 +171,7 @@ func (s *site) describe() (d description) {
 func (s *site) awaitRPO(maxRPO time.Duration) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
-		if out, status := s.run("mirror", "describe", mirrorName, "--max-rpo", maxRPO.String()); status != 0 {
+		if out, status := s.RunCLI("mirror", "describe", mirrorName, "--max-rpo", maxRPO.String()); status != 0 {
 			return fmt.Errorf("exit status %d:\n%.3000s", status, out)
 		}
 		return nil
@@ -243,7 +182,7 @@ func (s *site) awaitRPO(maxRPO time.Duration) {
 func (s *site) awaitDescription(pattern string) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
-		if out, _ := s.run("mirror", "describe", mirrorName); !regexp.MustCompile(pattern).MatchString(out) {
+		if out, _ := s.RunCLI("mirror", "describe", mirrorName); !regexp.MustCompile(pattern).MatchString(out) {
 			return fmt.Errorf("mirror describe does not print %q:\n%s", pattern, out)
 		}
 		return nil
@@ -253,7 +192,7 @@ func (s *site) awaitDescription(pattern string) {
 // metric returns the sum of a metric's samples on all running nodes.
 func (s *site) metric(name string) (sum float64) {
 	s.t.Helper()
-	for i, node := range s.nodes {
+	for i, node := range s.Nodes {
 		if !node.Running() {
 			continue
 		}
@@ -355,7 +294,7 @@ func (s *site) awaitCommittedOffset(group, topic string, want int64) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
 		if got := s.committedOffsets(group, topic)[0]; got < want {
-			out, _ := s.run("mirror", "describe", mirrorName)
+			out, _ := s.RunCLI("mirror", "describe", mirrorName)
 			return fmt.Errorf("group %s is at offset %d of %s, want %d\n%s", group, got, topic, want, out)
 		}
 		return nil

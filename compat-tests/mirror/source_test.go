@@ -4,7 +4,6 @@ package mirror
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -28,7 +27,7 @@ func skipWithKafkaSource(t *testing.T) {
 func startMirror(source *site, topics ...string) (destination *site) {
 	source.t.Helper()
 	destination = startSite(source.t, 1)
-	destination.mirror("create", mirrorName, "--from", source.addr())
+	destination.mirror("create", mirrorName, "--from", source.Addr())
 	for _, topic := range topics {
 		awaitCopy(source, destination, topic)
 	}
@@ -37,7 +36,7 @@ func startMirror(source *site, topics ...string) (destination *site) {
 
 // partitionDir returns the directory of partition 0 on the first node.
 func (s *site) partitionDir(topic string) string {
-	return filepath.Join(s.nodes[0].Dir, "data", topic+"-0")
+	return filepath.Join(s.Nodes[0].Dir, "data", topic+"-0")
 }
 
 // setTopicConfig sets one config of a topic.
@@ -61,11 +60,9 @@ func (s *site) deleteRecords(topic string, before int64) error {
 func (s *site) replaceCluster() {
 	s.t.Helper()
 	s.kill()
-	require.NoError(s.t, os.RemoveAll(filepath.Join(s.nodes[0].Dir, "data")))
+	require.NoError(s.t, os.RemoveAll(filepath.Join(s.Nodes[0].Dir, "data")))
 	if *kafkaSource {
-		out, err := brokerproc.KafkaJava("broker-4.4.0", "256m", "kafka.tools.StorageTool", "format", "-t", "BBBBBBBBQACEAAAAAAAAAA",
-			"-c", filepath.Join(s.nodes[0].Dir, "server.properties")).CombinedOutput()
-		require.NoError(s.t, err, "%s", out)
+		s.ID = "BBBBBBBBQACEAAAAAAAAAA"
 	}
 	s.start()
 	s.connect()
@@ -74,15 +71,7 @@ func (s *site) replaceCluster() {
 // awaitFullISR waits until all replicas of all topics are in sync.
 func (s *site) awaitFullISR() {
 	s.t.Helper()
-	eventually(s.t, func(ctx context.Context) error {
-		topics, err := s.admin.ListTopicsWithInternal(ctx)
-		topics.EachPartition(func(p kadm.PartitionDetail) {
-			if len(p.ISR) < len(p.Replicas) || p.Leader < 0 {
-				err = fmt.Errorf("%s-%d has leader %d and ISR %v", p.Topic, p.Partition, p.Leader, p.ISR)
-			}
-		})
-		return err
-	})
+	eventually(s.t, func(ctx context.Context) error { return brokerproc.CheckFullISR(ctx, s.admin) })
 }
 
 // firstSegment returns the first segment file of partition 0 on the first node.
@@ -92,6 +81,6 @@ func (s *site) firstSegment(topic string) string {
 
 // suspend sends SIGSTOP to a single-node site and returns a function that sends SIGCONT.
 func (s *site) suspend() (resume func()) {
-	require.NoError(s.t, syscall.Kill(s.nodes[0].Pid(), syscall.SIGSTOP))
-	return func() { require.NoError(s.t, syscall.Kill(s.nodes[0].Pid(), syscall.SIGCONT)) }
+	require.NoError(s.t, s.Nodes[0].Signal(syscall.SIGSTOP))
+	return func() { require.NoError(s.t, s.Nodes[0].Signal(syscall.SIGCONT)) }
 }

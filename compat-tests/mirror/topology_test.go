@@ -32,8 +32,9 @@ type securedSite struct {
 
 func startSecuredSite(t *testing.T) securedSite {
 	b := brokerproc.StartSecured(t, append(siteProperties(1),
+		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")...)
-	return securedSite{(&site{t: t, nodes: []*brokerproc.Broker{b.Broker}}).connect(), b}
+	return securedSite{newSite(t, brokerproc.ClusterOf(t, b.Broker), network{}), b}
 }
 
 // allowMirroring grants the permissions that a mirror needs on its source.
@@ -44,7 +45,7 @@ func (s securedSite) allowMirroring() {
 
 func (s *site) mustRun(args ...string) string {
 	s.t.Helper()
-	out, status := s.run(args...)
+	out, status := s.RunCLI(args...)
 	require.Zero(s.t, status, "minikafka %s:\n%s", strings.Join(args, " "), out)
 	return out
 }
@@ -129,7 +130,7 @@ func TestSourceCredentialErrorsAreReported(t *testing.T) {
 	source.produce("orders", "before")
 	requireRejected := func(password, want string) {
 		t.Helper()
-		out, status := destination.run(source.createArgs(password)...)
+		out, status := destination.RunCLI(source.createArgs(password)...)
 		require.NotZero(t, status, out)
 		require.Regexp(t, want, out)
 		require.NotContains(t, out, password)
@@ -163,17 +164,14 @@ func TestKafkaBrokerCannotJoinDestination(t *testing.T) {
 	source := startSite(t, 1)
 	source.createTopic("orders", 1)
 	destination := startMirror(source, "orders")
-	metadata, err := destination.admin.BrokerMetadata(t.Context())
-	require.NoError(t, err)
-	addr := destination.host(2) + ":9092"
-	kafka, err := brokerproc.NewKafka(t.TempDir(), metadata.Cluster, "process.roles=broker", "node.id=2", "listeners=PLAINTEXT://"+addr,
-		"advertised.listeners=PLAINTEXT://"+addr, "controller.quorum.voters=1@"+destination.host(1)+":9093",
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "initial.broker.registration.timeout.ms=10000")
-	require.NoError(t, err)
-	kafka.Addr, kafka.Timeout = addr, testTimeout
-	t.Cleanup(func() { _ = kafka.Kill() })
+	kafka := destination.Create(brokerproc.NodeSpec{
+		Roles:          brokerproc.BrokerOnly,
+		Implementation: brokerproc.ApacheKafka,
+		Addr:           destination.host(2) + ":9092",
+		Properties:     []string{"initial.broker.registration.timeout.ms=10000"},
+	})
 	require.ErrorContains(t, kafka.Run(), "exited during startup")
-	require.Regexp(t, `(?i)regist.*mirror`, destination.nodes[0].Log())
+	require.Regexp(t, `(?i)regist.*mirror`, destination.Nodes[0].Log())
 
 	destination.mirror("failover", mirrorName)
 	destination.mirror("delete", mirrorName)

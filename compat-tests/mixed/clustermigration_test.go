@@ -4,11 +4,10 @@ package mixed
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -22,8 +21,6 @@ import (
 	"minikafka/compat-tests/txncheck/history"
 )
 
-var runFullMigration = flag.Bool("migration", false, "run the full cluster migration tests, which take minutes")
-
 // Number of txncheck clients of each type.
 const producers, processors, idempotentProducers = 3, 2, 1
 
@@ -32,8 +29,6 @@ type clusterMigration struct {
 	*migration
 	preserved    *preservedState
 	initialNodes []*brokerproc.Broker // nodes 1 to 3
-	// Addresses of initialNodes, which the workload bootstraps from.
-	seeds []string
 
 	mu         sync.Mutex
 	lastCommit map[string]time.Time // keyed by client ID
@@ -44,10 +39,7 @@ type clusterMigration struct {
 // a static quorum. It replaces all of them with minikafka nodes and then migrates back.
 func TestClusterMigrationRoundTrip(t *testing.T) {
 	migrateUnderLoad(t, apacheKafka, func(r *clusterMigration) {
-		r.runMigrationStep("upgrade to a dynamic quorum", func() {
-			r.requireMigrationBlocked(`STOP .* static quorum.*STOP .* are brokers, too.*\n2 of these must change`)
-			r.mustRunCLI("kafka-features", "--bootstrap-server", r.bootstrap, "upgrade", "--feature", "kraft.version=1")
-		})
+		r.upgradeToDynamicQuorum()
 		brokers, controllers := r.migrateAllNodes(miniKafka, 4, 200, r.initialNodes, r.dropBrokerRole)
 		r.migrateAllNodes(apacheKafka, 7, 300, controllers, func() {
 			for i, b := range brokers {
@@ -56,6 +48,23 @@ func TestClusterMigrationRoundTrip(t *testing.T) {
 			}
 		})
 		r.requireStopped(brokers)
+	})
+}
+
+// The test is the first half of the round trip, for continuous integration.
+func TestClusterMigrationFromApacheKafka(t *testing.T) {
+	migrateUnderLoad(t, apacheKafka, func(r *clusterMigration) {
+		r.upgradeToDynamicQuorum()
+		r.migrateAllNodes(miniKafka, 4, 200, r.initialNodes, r.dropBrokerRole)
+		// Verification creates new clients, which know only the initial addresses.
+		r.addBrokers(miniKafka, 7)
+	})
+}
+
+func (r *clusterMigration) upgradeToDynamicQuorum() {
+	r.runMigrationStep("upgrade to a dynamic quorum", func() {
+		r.requireMigrationBlocked(`STOP .* static quorum.*STOP .* are brokers, too.*\n2 of these must change`)
+		r.mustRunCLI("kafka-features", "--bootstrap-server", r.bootstrap, "upgrade", "--feature", "kraft.version=1")
 	})
 }
 
@@ -71,16 +80,13 @@ func TestClusterMigrationToApacheKafka(t *testing.T) {
 
 // migrateUnderLoad starts three nodes of the given implementation and runs client workloads during
 // migrate.
-func migrateUnderLoad(t *testing.T, first serverKind, migrate func(*clusterMigration)) {
-	if !*runFullMigration {
-		t.Skip("run with `make compat NAME=migration`")
-	}
+func migrateUnderLoad(t *testing.T, first brokerproc.Implementation, migrate func(*clusterMigration)) {
 	r := startClusterMigration(t, first)
 	_, err := r.admin.CreateTopic(t.Context(), int32(len(codecs)), 3, nil, "t")
 	require.NoError(t, err)
 	load := startPacedWorkload(r.cluster, "t", []string{"readers", "others"}, time.Second)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: externalCluster{addrs: r.seeds}, Replicas: 3, ExtraPartitions: 82, Producers: producers, Processors: processors, IdempotentProducers: idempotentProducers,
+		Broker: externalCluster{r.Cluster}, Replicas: 3, ExtraPartitions: 82, Producers: producers, Processors: processors, IdempotentProducers: idempotentProducers,
 		Steady: true, OnCommit: r.recordCommit, Duration: time.Hour, TxnTimeout: time.Minute, TxnTimeoutGrace: 20 * time.Second, Log: t.Logf,
 		TLS: r.tls, SASL: applicationSASL,
 		InjectFaults: func(context.Context) error {
@@ -100,44 +106,25 @@ func migrateUnderLoad(t *testing.T, first serverKind, migrate func(*clusterMigra
 	require.Equal(t, 100, len(result.History.Logs)+len(codecs), "partitions with records")
 }
 
-// externalCluster is a txncheck.Broker that txncheck neither starts nor stops.
-type externalCluster struct {
-	txncheck.Broker
-	addrs []string
-}
+// externalCluster is a txncheck.Broker that txncheck does not start.
+type externalCluster struct{ txncheck.Broker }
 
-func (s externalCluster) Addr() string { return strings.Join(s.addrs, ",") }
-func (s externalCluster) Run() error   { return nil }
+func (externalCluster) Run() error { return nil }
 
-func startClusterMigration(t *testing.T, impl serverKind) *clusterMigration {
+func startClusterMigration(t *testing.T, impl brokerproc.Implementation) *clusterMigration {
 	t.Helper()
-	r := &clusterMigration{migration: newMigration(t), lastCommit: map[string]time.Time{}}
-	r.common = append(r.common, "offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6", "min.insync.replicas=2", "log.cleaner.backoff.ms=1000")
-	r.initialNodes = brokerproc.StartCustomQuorum(t, 3, r.common, func(dir string, properties ...string) (b *brokerproc.Broker, err error) {
-		if impl == miniKafka {
-			b, err = brokerproc.New(dir, properties...)
-		} else {
-			b, err = brokerproc.NewKafka(dir, "AAAAAAAAQACEAAAAAAAAAA", properties...)
-		}
-		if err == nil {
-			b.TLS, b.Timeout = r.tls, 3*waitTimeout
-		}
-		return b, err
-	})
-	for _, b := range r.initialNodes {
-		r.seeds = append(r.seeds, b.Addr)
-	}
-	for i := range r.nodes { // Only the addresses are used.
-		r.nodes[i] = &node{Broker: &brokerproc.Broker{Addr: r.seeds[i]}}
-	}
-	r.bootstrap = r.seeds[0]
+	spec := brokerproc.CombinedNodes(impl, 3, "offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6",
+		"min.insync.replicas=2", "log.cleaner.backoff.ms=1000")
+	r := &clusterMigration{migration: newMigration(t, spec), lastCommit: map[string]time.Time{}}
+	r.initialNodes = slices.Clone(r.Nodes)
+	r.bootstrap = r.Seeds[0]
 	r.createApplicationUser(r.initialNodes...)
 	return r
 }
 
 // migrateAllNodes migrates to three new brokers and three new controllers, whose IDs start at
 // broker and controller. The old brokers have the three preceding IDs, and retire must remove them.
-func (r *clusterMigration) migrateAllNodes(to serverKind, broker, controller int, old []*brokerproc.Broker, retire func()) (brokers, controllers []*brokerproc.Broker) {
+func (r *clusterMigration) migrateAllNodes(to brokerproc.Implementation, broker, controller int, old []*brokerproc.Broker, retire func()) (brokers, controllers []*brokerproc.Broker) {
 	r.runMigrationStep("add "+string(to)+" brokers", func() { brokers = r.addBrokers(to, broker) })
 	r.runMigrationStep("reassign replicas", func() {
 		r.reassignReplicas(fmt.Sprintf("%d:%d,%d:%d,%d:%d", broker-3, broker, broker-2, broker+1, broker-1, broker+2))
@@ -188,28 +175,28 @@ func (r *clusterMigration) countCommittedSince(then time.Time) (clients int) {
 	return clients
 }
 
-// requireMigrationBlocked requires `migrate check` to fail with output that matches wantPattern. It
-// saves the cluster ID and controller addresses from that output.
+// requireMigrationBlocked requires `migrate check` to fail with output that matches wantPattern. The
+// output must include the cluster ID and controller addresses with which new nodes are configured.
 func (r *clusterMigration) requireMigrationBlocked(wantPattern string) {
 	out, err := r.runCLI("migrate", "check", "--bootstrap-server", r.bootstrap)
 	require.Error(r.t, err, out)
 	require.Regexp(r.t, "(?s)"+wantPattern, out)
-	r.clusterID = regexp.MustCompile(`cluster (\S+) with`).FindStringSubmatch(out)[1]
-	addresses := regexp.MustCompile(`look for controllers at (\S+):`).FindStringSubmatch(out)[1]
-	r.controllerAddrs = strings.Split(addresses, ",")
-	r.common = append(r.common, "controller.quorum.bootstrap.servers="+addresses)
+	id, err := r.ClusterID()
+	require.NoError(r.t, err)
+	require.Contains(r.t, out, "cluster "+id+" with")
+	require.Contains(r.t, out, "look for controllers at "+strings.Join(r.controllerAddrs, ",")+":")
+	r.Quorum = brokerproc.DynamicQuorum
 }
 
 // addBrokers starts three brokers and points the CLI tools at them. Brokers 7 to 9 reuse the
 // addresses of nodes 1 to 3.
-func (r *clusterMigration) addBrokers(impl serverKind, firstID int) (brokers []*brokerproc.Broker) {
-	for i, seed := range r.seeds {
-		b := r.newBrokerOnlyNode(impl, firstID+i)
+func (r *clusterMigration) addBrokers(impl brokerproc.Implementation, firstID int) (brokers []*brokerproc.Broker) {
+	for i, seed := range r.Seeds {
+		spec := brokerproc.NodeSpec{ID: int32(firstID + i), Roles: brokerproc.BrokerOnly, Implementation: impl}
 		if firstID > 6 {
-			b.Addr = seed
-			require.NoError(r.t, b.Configure("listeners=PLAINTEXT://"+seed, "advertised.listeners=PLAINTEXT://"+seed))
+			spec.Addr = seed
 		}
-		brokers = append(brokers, b)
+		brokers = append(brokers, r.Create(spec))
 	}
 	require.NoError(r.t, brokerproc.ForEachConcurrently(brokers, (*brokerproc.Broker).Run))
 	r.bootstrap = brokers[0].Addr
@@ -251,8 +238,7 @@ func (r *clusterMigration) awaitCLIOutput(text string, args ...string) string {
 func (r *clusterMigration) dropBrokerRole() {
 	for i, b := range r.initialNodes {
 		require.NoError(r.t, b.Stop())
-		require.NoError(r.t, b.Configure(append(r.controllerProperties(i+1, i), "controller.quorum.voters=")...))
-		b.Addr = r.controllerAddrs[i]
+		r.DropBrokerRole(b)
 		require.NoError(r.t, b.Run())
 		r.unregisterBroker(i + 1)
 	}

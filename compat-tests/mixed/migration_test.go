@@ -3,7 +3,6 @@
 package mixed
 
 import (
-	"encoding/base64"
 	"fmt"
 	"os"
 	"os/exec"
@@ -26,17 +25,22 @@ import (
 type migration struct {
 	*cluster
 	securityConfig
-	clusterID       string
 	controllerAddrs []string // controller addresses, reused by the replacements
-	common          []string // properties of all nodes
 	bootstrap       string   // bootstrap server for CLI tools
 }
 
 // The test replaces three Apache Kafka controllers with minikafka controllers and migrates back,
 // under load. One broker of each implementation runs throughout.
 func TestControllerMigrationRoundTrip(t *testing.T) {
-	m := newMigration(t)
-	old := m.startKafkaQuorum()
+	m := newMigration(t, brokerproc.ClusterSpec{
+		InitialNodes: dedicatedControllers(apacheKafka, 3),
+		Quorum:       brokerproc.DynamicQuorum,
+		Properties:   twoBrokerProperties(),
+	})
+	old := slices.Clone(m.Nodes)
+	m.addMixedBrokers()
+	m.bootstrap = m.nodes[0].Addr
+	m.createApplicationUser(m.nodes[:]...)
 	c := m.cluster
 	c.createTopic(c.nodes[0], "t", "1", []int32{1, 2}, []int32{2, 1}, []int32{1, 2}, []int32{2, 1})
 	load := startWorkload(c, "t", []string{"readers"})
@@ -54,30 +58,34 @@ func TestControllerMigrationRoundTrip(t *testing.T) {
 	c.requireSameLogs()
 }
 
-func newMigration(t *testing.T) *migration {
-	m := &migration{cluster: &cluster{t: t}, securityConfig: newSecurityConfig(t)}
-	m.authOpts = []kgo.Opt{kgo.DialTLSConfig(m.tls), kgo.SASL(applicationSASL)}
+// newMigration secures the cluster of spec and starts its initial nodes, which must be controllers.
+func newMigration(t *testing.T, spec brokerproc.ClusterSpec) *migration {
+	m := &migration{securityConfig: newSecurityConfig(t)}
+	spec.TLS = m.tls
+	spec.ClientOptions = []kgo.Opt{kgo.SASL(applicationSASL)}
 	// Frequent snapshots make each implementation load the other's snapshots.
-	m.common = append(m.serverProperties(), "metadata.log.max.record.bytes.between.snapshots=5000")
+	spec.Properties = slices.Concat(spec.Properties, m.serverProperties(),
+		[]string{"metadata.log.max.record.bytes.between.snapshots=5000"})
+	m.cluster = newCluster(t, spec)
+	for _, b := range m.Nodes {
+		m.controllerAddrs = append(m.controllerAddrs, b.ControllerAddr)
+	}
+	require.NoError(t, m.Run())
 	return m
 }
 
 // replaceControllers performs step 3 of docs/operations/migration.md: it replaces old with n
 // controllers of implementation impl. create creates a topic to prove that a controller is active.
-func (m *migration) replaceControllers(old []*brokerproc.Broker, impl serverKind, firstID, n int, create func(topic string)) []*brokerproc.Broker {
+func (m *migration) replaceControllers(old []*brokerproc.Broker, impl brokerproc.Implementation, firstID, n int, create func(topic string)) []*brokerproc.Broker {
 	t := m.t
-	// Setting up an Apache Kafka node would format the directory.
-	first := m.newController(miniKafka, firstID, 0)
-	prepare := []string{"migrate", "controller", "--config", filepath.Join(first.Dir, "server.properties")}
+	first := m.newController(impl, firstID, 0)
+	prepare := []string{"migrate", "controller", "--config", first.PropertiesPath()}
 	for _, b := range old {
 		require.NoError(t, b.Stop())
 		prepare = append(prepare, "--from", filepath.Join(b.Dir, "data"))
 	}
 	stopped := time.Now()
 	m.mustRunCLI(prepare...)
-	if impl == apacheKafka {
-		first.SwitchToKafka()
-	}
 	require.NoError(t, first.Run())
 	create(fmt.Sprint("after", firstID))
 	t.Logf("created a topic %v after the last old controller stopped", time.Since(stopped).Round(time.Millisecond))
@@ -90,80 +98,16 @@ func (m *migration) replaceControllers(old []*brokerproc.Broker, impl serverKind
 	return next
 }
 
-// startKafkaQuorum starts three Apache Kafka controllers (IDs 100 to 102) and one broker of each
-// implementation.
-func (m *migration) startKafkaQuorum() (controllers []*brokerproc.Broker) {
-	t := m.t
-	m.clusterID = "AAAAAAAAQACEAAAAAAAAAA"
-	var initial []string
-	for i := range 3 {
-		address, err := brokerproc.FreeAddr()
-		require.NoError(t, err)
-		directory := [16]byte{15: byte(i + 1), 0: 1}
-		m.controllerAddrs = append(m.controllerAddrs, address)
-		initial = append(initial, fmt.Sprintf("%d@%s:%s", 100+i, address, base64.RawURLEncoding.EncodeToString(directory[:])))
-	}
-	m.common = append(m.common,
-		"controller.quorum.bootstrap.servers="+strings.Join(m.controllerAddrs, ","), "group.initial.rebalance.delay.ms=0",
-		"offsets.topic.num.partitions=2", "offsets.topic.replication.factor=2", "broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500")
-	for i := range 3 {
-		b, err := brokerproc.NewKafkaController(filepath.Join(t.TempDir(), "controller"), m.clusterID, strings.Join(initial, ","), m.controllerProperties(100+i, i)...)
-		require.NoError(t, err)
-		controllers = append(controllers, m.setUpController(b, i))
-	}
-	for _, b := range controllers { // Two controllers form a majority.
-		require.NoError(t, b.Run())
-	}
-	for i, impl := range []serverKind{apacheKafka, miniKafka} {
-		n := &node{id: int32(i + 1), kind: impl}
-		n.Broker = m.newBrokerOnlyNode(impl, i+1)
-		m.nodes[i] = n
-		require.NoError(t, n.Run())
-	}
-	m.bootstrap = m.nodes[0].Addr
-	m.createApplicationUser(m.nodes[0].Broker, m.nodes[1].Broker)
-	return controllers
-}
-
-func (m *migration) controllerProperties(id, addrIndex int) []string {
-	return append(m.common[:len(m.common):len(m.common)], "process.roles=controller", "node.id="+strconv.Itoa(id),
-		"listeners=CONTROLLER://"+m.controllerAddrs[addrIndex], "advertised.listeners=CONTROLLER://"+m.controllerAddrs[addrIndex])
-}
-
-// newBrokerOnlyNode configures a node without the controller role.
-func (m *migration) newBrokerOnlyNode(impl serverKind, id int) *brokerproc.Broker {
-	b := m.newBroker(&node{id: int32(id), kind: impl}, m.clusterID, append(slices.Clone(m.common), "process.roles=broker", "node.id="+strconv.Itoa(id)))
-	b.TLS, b.Timeout = m.tls, waitTimeout
-	return b
-}
-
 // newController configures a controller that reuses the address at addrIndex and auto-joins the
 // quorum.
-func (m *migration) newController(impl serverKind, id, addrIndex int) *brokerproc.Broker {
+func (m *migration) newController(impl brokerproc.Implementation, id, addrIndex int) *brokerproc.Broker {
 	m.t.Helper()
-	dir, properties := filepath.Join(m.t.TempDir(), fmt.Sprint("controller", id)), append(m.controllerProperties(id, addrIndex), "controller.quorum.auto.join.enable=true")
-	create := brokerproc.New
-	if impl == apacheKafka {
-		create = func(dir string, properties ...string) (*brokerproc.Broker, error) {
-			return brokerproc.NewJoiningKafka(dir, m.clusterID, properties...)
-		}
-	}
-	b, err := create(dir, properties...)
-	require.NoError(m.t, err)
-	return m.setUpController(b, addrIndex)
-}
-
-func (m *migration) setUpController(b *brokerproc.Broker, addrIndex int) *brokerproc.Broker {
-	// The JVM starts slowly while brokers keep reconnecting to it.
-	b.Addr, b.TLS, b.Timeout = m.controllerAddrs[addrIndex], m.tls, 3*waitTimeout
-	m.t.Cleanup(func() {
-		_ = b.Kill()
-		if m.t.Failed() {
-			log := b.Log()
-			m.t.Logf("log tail of %s:\n%s", b.Dir, log[max(0, len(log)-3000):])
-		}
+	return m.Create(brokerproc.NodeSpec{
+		ID:             int32(id),
+		Roles:          brokerproc.ControllerOnly,
+		Implementation: impl,
+		ControllerAddr: m.controllerAddrs[addrIndex],
 	})
-	return b
 }
 
 // mustRunCLI is like runCLI, but fails the test on error.

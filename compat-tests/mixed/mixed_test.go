@@ -14,11 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/compat-tests/brokerproc"
 )
 
 func TestMixedClusterReplicatesThroughFailures(t *testing.T) {
-	for _, controller := range []serverKind{miniKafka, apacheKafka} {
-		t.Run(map[serverKind]string{miniKafka: "minikafka", apacheKafka: "apache"}[controller]+" controller", func(t *testing.T) {
+	for _, controller := range []brokerproc.Implementation{miniKafka, apacheKafka} {
+		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[controller]+" controller", func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, controller)
 			c.createTopic(c.nodes[0], "load", "2", []int32{1, 2}, []int32{2, 1}, []int32{1, 2}, []int32{2, 1})
@@ -49,7 +51,7 @@ func (c *cluster) runStep(name string, n *node, f func(*node)) {
 	start := time.Now()
 	f(n)
 	c.awaitInSync()
-	c.t.Logf("%s %s: %v", name, n.kind, time.Since(start).Round(time.Millisecond))
+	c.t.Logf("%s %s: %v", name, n.Implementation, time.Since(start).Round(time.Millisecond))
 }
 
 // sendRequest sends req to broker n, which forwards it to the controller if needed.
@@ -57,7 +59,7 @@ func (c *cluster) sendRequest(n *node, req kmsg.Request) kmsg.Response {
 	c.t.Helper()
 	ctx, cancel := c.timeoutContext()
 	defer cancel()
-	resp, err := c.sharedClient.Broker(int(n.id)).RetriableRequest(ctx, req)
+	resp, err := c.sharedClient.Broker(int(n.ID)).RetriableRequest(ctx, req)
 	require.NoError(c.t, err)
 	return resp
 }
@@ -77,7 +79,7 @@ func (c *cluster) createTopic(n *node, topic, minInSync string, replicas ...[]in
 	}
 	req.Topics = append(req.Topics, rt)
 	resp := c.sendRequest(n, req).(*kmsg.CreateTopicsResponse).Topics[0]
-	require.Zero(c.t, resp.ErrorCode, "creating %s through %s: %v", topic, n.kind, resp.ErrorMessage)
+	require.Zero(c.t, resp.ErrorCode, "creating %s through %s: %v", topic, n.Implementation, resp.ErrorMessage)
 	for _, b := range c.nodes {
 		if !b.Running() {
 			continue
@@ -88,7 +90,7 @@ func (c *cluster) createTopic(n *node, topic, minInSync string, replicas ...[]in
 			return c.sendRequest(b, metadataReq).(*kmsg.MetadataResponse).Topics[0].TopicID == resp.TopicID
 		},
 			// Apache Kafka brokers apply the change after the response.
-			waitTimeout, 10*time.Millisecond, "%s did not learn of new topic %s", b.kind, topic)
+			waitTimeout, 10*time.Millisecond, "%s did not learn of new topic %s", b.Implementation, topic)
 	}
 }
 
@@ -100,7 +102,7 @@ func (c *cluster) deleteTopic(n *node, topic string) {
 	rt.Topic = &topic
 	req.Topics = append(req.Topics, rt)
 	resp := c.sendRequest(n, req).(*kmsg.DeleteTopicsResponse).Topics[0]
-	require.Zero(c.t, resp.ErrorCode, "deleting %s through %s: %v", topic, n.kind, resp.ErrorMessage)
+	require.Zero(c.t, resp.ErrorCode, "deleting %s through %s: %v", topic, n.Implementation, resp.ErrorMessage)
 }
 
 // electPreferredLeaders returns leadership to restarted brokers.
@@ -123,7 +125,7 @@ func (c *cluster) produce(topic string, acks kgo.Acks, values ...string) {
 	c.t.Helper()
 	ctx, cancel := c.timeoutContext()
 	defer cancel()
-	cl := c.newClient(kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
+	cl := c.Client(kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
 	defer cl.Close()
 	for _, v := range values {
 		require.NoError(c.t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr(), "producing to %s", topic)
@@ -140,20 +142,20 @@ func (c *cluster) findGroupCoordinatedBy(n *node, prefix string) string {
 			group := fmt.Sprint(prefix, "-", i)
 			coordinators := c.admin.FindGroupCoordinators(ctx, group)
 			cancel()
-			if coordinators[group].Err == nil && coordinators[group].NodeID == n.id {
+			if coordinators[group].Err == nil && coordinators[group].NodeID == n.ID {
 				found = group
 				return true
 			}
 		}
 		return false
-	}, waitTimeout, 50*time.Millisecond, "no group is coordinated by %s", n.kind)
+	}, waitTimeout, 50*time.Millisecond, "no group is coordinated by %s", n.Implementation)
 	return found
 }
 
 // checkTopicRecreation creates, deletes and recreates a replicated topic through broker n.
 func (c *cluster) checkTopicRecreation(n *node) {
 	c.t.Helper()
-	topic := fmt.Sprintf("again.%d", n.id)
+	topic := fmt.Sprintf("again.%d", n.ID)
 	for _, value := range []string{"first", "second"} {
 		c.createTopic(n, topic, "2", []int32{1, 2})
 		c.produce(topic, kgo.AllISRAcks(), value)
@@ -168,7 +170,7 @@ func (c *cluster) checkTopicRecreation(n *node) {
 // enforce it.
 func (c *cluster) checkConfigPropagation(n *node) {
 	c.t.Helper()
-	topic := fmt.Sprintf("small.%d", n.id)
+	topic := fmt.Sprintf("small.%d", n.ID)
 	c.createTopic(n, topic, "2", []int32{1, 2}, []int32{2, 1})
 	limit := "1000"
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -177,7 +179,7 @@ func (c *cluster) checkConfigPropagation(n *node) {
 	rr.Configs = append(rr.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "max.message.bytes", Value: &limit})
 	req.Resources = append(req.Resources, rr)
 	require.Zero(c.t, c.sendRequest(n, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
-	cl := c.newClient(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	cl := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	defer cl.Close()
 	for p := range int32(2) {
 		require.Eventually(c.t, func() bool {
@@ -192,9 +194,9 @@ func (c *cluster) checkConfigPropagation(n *node) {
 // broker becomes leader, and n must truncate those records.
 func (c *cluster) checkDivergentLogTruncation(n *node) {
 	c.t.Helper()
-	topic, other := fmt.Sprintf("diverge.%d", n.id), c.otherNode(n)
-	c.createTopic(n, topic, "1", []int32{n.id, other.id})
-	cl := c.newClient(kgo.SeedBrokers(n.Addr), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+	topic, other := fmt.Sprintf("diverge.%d", n.ID), c.otherNode(n)
+	c.createTopic(n, topic, "1", []int32{n.ID, other.ID})
+	cl := c.Client(kgo.SeedBrokers(n.Addr), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	ctx, cancel := c.timeoutContext()
 	defer cancel()
 	write := func(value string) {
@@ -223,13 +225,13 @@ func (c *cluster) checkDivergentLogTruncation(n *node) {
 
 func (c *cluster) awaitLeader(topic string, n *node) {
 	c.t.Helper()
-	admin := kadm.NewClient(c.newClient(kgo.SeedBrokers(n.Addr)))
+	admin := kadm.NewClient(c.Client(kgo.SeedBrokers(n.Addr)))
 	require.Eventually(c.t, func() bool {
 		ctx, cancel := c.timeoutContext()
 		defer cancel()
 		topics, err := admin.ListTopics(ctx, topic)
-		return err == nil && topics[topic].Partitions[0].Leader == n.id
-	}, waitTimeout, 100*time.Millisecond, "%s did not become leader of %s", n.kind, topic)
+		return err == nil && topics[topic].Partitions[0].Leader == n.ID
+	}, waitTimeout, 100*time.Millisecond, "%s did not become leader of %s", n.Implementation, topic)
 }
 
 // restartWithLag stops n, writes more data than one fetch returns, and restarts n. If the
@@ -237,9 +239,9 @@ func (c *cluster) awaitLeader(topic string, n *node) {
 // topic.
 func (c *cluster) restartWithLag(n *node) {
 	c.t.Helper()
-	topic, recreated, other := fmt.Sprintf("behind.%d", n.id), fmt.Sprintf("gone.%d", n.id), c.otherNode(n)
-	c.createTopic(n, topic, "1", []int32{other.id, n.id}, []int32{other.id, n.id})
-	c.createTopic(n, recreated, "1", []int32{other.id, n.id})
+	topic, recreated, other := fmt.Sprintf("behind.%d", n.ID), fmt.Sprintf("gone.%d", n.ID), c.otherNode(n)
+	c.createTopic(n, topic, "1", []int32{other.ID, n.ID}, []int32{other.ID, n.ID})
+	c.createTopic(n, recreated, "1", []int32{other.ID, n.ID})
 	c.produce(topic, kgo.AllISRAcks(), "before")
 	c.produce(recreated, kgo.AllISRAcks(), "before", "before")
 	require.NoError(c.t, n.Stop())
@@ -253,7 +255,7 @@ func (c *cluster) restartWithLag(n *node) {
 		resp := c.sendRequest(other, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
 		require.Zero(c.t, resp.ErrorCode)
 		c.deleteTopic(other, recreated)
-		c.createTopic(other, recreated, "1", []int32{other.id, n.id})
+		c.createTopic(other, recreated, "1", []int32{other.ID, n.ID})
 		c.produce(recreated, kgo.LeaderAck(), "after")
 	}
 	require.NoError(c.t, n.Run())

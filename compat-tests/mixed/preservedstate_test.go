@@ -67,7 +67,7 @@ func (b *preservedState) writeCompactedTopic() {
 		}
 		records = append(records, r)
 	}
-	client := b.newClient(kgo.SeedBrokers(b.bootstrap), kgo.DefaultProduceTopic(compactedTopic))
+	client := b.Client(kgo.SeedBrokers(b.bootstrap), kgo.DefaultProduceTopic(compactedTopic))
 	defer client.Close()
 	require.NoError(b.t, client.ProduceSync(b.t.Context(), records...).FirstErr())
 }
@@ -90,7 +90,7 @@ func (b *preservedState) verify() {
 }
 
 func (b *preservedState) readCompactedTopic() (last map[string]string, records int) {
-	client := b.newClient(kgo.SeedBrokers(b.bootstrap), kgo.ConsumeTopics(compactedTopic))
+	client := b.Client(kgo.SeedBrokers(b.bootstrap), kgo.ConsumeTopics(compactedTopic))
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(b.t.Context(), waitTimeout)
 	defer cancel()

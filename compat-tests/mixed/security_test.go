@@ -58,7 +58,7 @@ func newSecurityConfig(t *testing.T) (g securityConfig) {
 // PLAINTEXT by brokerproc but uses SASL_SSL.
 func (g securityConfig) serverProperties() []string {
 	return []string{
-		"controller.listener.names=CONTROLLER", "inter.broker.listener.name=PLAINTEXT", "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SSL",
+		"inter.broker.listener.name=PLAINTEXT", "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SSL",
 		"ssl.keystore.type=PEM", "ssl.keystore.location=" + g.keystore, "ssl.truststore.type=PEM", "ssl.truststore.location=" + g.ca,
 		"listener.name.controller.ssl.client.auth=required", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config=" + plainModule + `username="broker" password="secret" user_broker="secret" user_admin="admin-secret";`,
@@ -75,10 +75,10 @@ func (m *migration) createApplicationUser(brokers ...*brokerproc.Broker) {
 	allow := []string{"kafka-acls", "--bootstrap-server", m.bootstrap, "--add", "--allow-principal", "User:application", "--operation", "All"}
 	m.mustRunCLI(append(allow, "--topic", "*", "--group", "*", "--transactional-id", "*")...)
 	m.mustRunCLI(append(allow, "--cluster")...)
-	m.sharedClient = m.newClient()
+	m.sharedClient = m.Client()
 	m.admin = kadm.NewClient(m.sharedClient)
 	for _, b := range brokers {
-		client := m.newClient(kgo.SeedBrokers(b.Addr))
+		client := m.Client(kgo.SeedBrokers(b.Addr))
 		// DescribeLogDirs needs the ACL that was created last.
 		require.Eventually(m.t, func() bool {
 			resp, err := kmsg.NewPtrDescribeLogDirsRequest().RequestWith(m.t.Context(), client.SeedBrokers()[0])

@@ -4,7 +4,6 @@ package mixed
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -15,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-)
 
-var runShareGroups = flag.Bool("share-groups", false, "run the share group tests")
+	"minikafka/compat-tests/brokerproc"
+)
 
 const (
 	queueTopic      = "queue"
@@ -29,10 +28,7 @@ const (
 // implementations under load, through all eight combinations. Then the broker with all three roles
 // is killed.
 func TestShareGroupRolesMoveBetweenImplementations(t *testing.T) {
-	if !*runShareGroups {
-		t.Skip("run with `make compat NAME=mixed-share-groups`")
-	}
-	for name, controller := range map[string]serverKind{"minikafka": miniKafka, "apache": apacheKafka} {
+	for name, controller := range map[string]brokerproc.Implementation{"minikafka": miniKafka, "apache": apacheKafka} {
 		t.Run(name+" controller", func(t *testing.T) {
 			c := startCluster(t, controller)
 			c.createTopic(c.nodes[0], queueTopic, "1", []int32{1, 2})
@@ -47,7 +43,7 @@ func TestShareGroupRolesMoveBetweenImplementations(t *testing.T) {
 				c.moveLeaders(offsetsTopic, groupCoordinator)
 				worker.awaitProgress()
 				c.checkShareOffsetAdministration(fmt.Sprint("admin-", step))
-				t.Logf("partition leader %s, share coordinator %s, group coordinator %s: %s", leader.kind, shareCoordinator.kind, groupCoordinator.kind, worker)
+				t.Logf("partition leader %s, share coordinator %s, group coordinator %s: %s", leader.Implementation, shareCoordinator.Implementation, groupCoordinator.Implementation, worker)
 			}
 			for _, topic := range []string{queueTopic, shareStateTopic} {
 				c.moveLeaders(topic, c.nodes[1])
@@ -59,7 +55,7 @@ func TestShareGroupRolesMoveBetweenImplementations(t *testing.T) {
 			require.NoError(t, c.nodes[1].Run())
 			c.awaitInSync()
 			worker.stopAndVerify(stopProducer())
-			t.Logf("after kill -9 of %s: %s", c.nodes[1].kind, worker)
+			t.Logf("after kill -9 of %s: %s", c.nodes[1].Implementation, worker)
 		})
 	}
 }
@@ -77,8 +73,8 @@ func (c *cluster) moveLeaders(topic string, n *node) {
 		var assignments kadm.AlterPartitionAssignmentsReq
 		var misplaced kadm.TopicsSet
 		for _, p := range topics[topic].Partitions {
-			if p.Leader != n.id {
-				assignments.Assign(topic, p.Partition, []int32{n.id, c.otherNode(n).id})
+			if p.Leader != n.ID {
+				assignments.Assign(topic, p.Partition, []int32{n.ID, c.otherNode(n).ID})
 				misplaced.Add(topic, p.Partition)
 			}
 		}
@@ -87,7 +83,7 @@ func (c *cluster) moveLeaders(topic string, n *node) {
 			_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, misplaced)
 		}
 		return len(misplaced) == 0
-	}, waitTimeout, 100*time.Millisecond, "%s did not become leader of %s", n.kind, topic)
+	}, waitTimeout, 100*time.Millisecond, "%s did not become leader of %s", n.Implementation, topic)
 }
 
 // checkShareOffsetAdministration has the group coordinator initialize, read and delete state on the
@@ -119,7 +115,7 @@ func (c *cluster) checkShareOffsetAdministration(group string) {
 
 // startQueueProducer produces until stop is called. stop returns the number of records.
 func (c *cluster) startQueueProducer() (stop func() int) {
-	cl, records := c.newClient(kgo.DefaultProduceTopic(queueTopic)), 0
+	cl, records := c.Client(kgo.DefaultProduceTopic(queueTopic)), 0
 	var stopping atomic.Bool
 	done := make(chan error, 1)
 	go func() {
@@ -168,7 +164,7 @@ func (c *cluster) startShareWorker(group string) *shareWorker {
 		require.Zero(c.t, c.sendRequest(n, req).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
 	}
 	w := &shareWorker{c: c, group: group, accepted: map[int64]bool{}}
-	cl := c.newClient(kgo.ShareGroup(group), kgo.ConsumeTopics(queueTopic), kgo.FetchMaxWait(200*time.Millisecond),
+	cl := c.Client(kgo.ShareGroup(group), kgo.ConsumeTopics(queueTopic), kgo.FetchMaxWait(200*time.Millisecond),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			for _, r := range results {
 				if r.Err != nil {

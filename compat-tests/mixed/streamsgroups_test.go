@@ -3,7 +3,6 @@
 package mixed
 
 import (
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,16 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var runStreamsGroups = flag.Bool("streams-groups", false, "run the streams group test")
-
 const streamsGroup = "app"
 
 // The coordinator moves to the other implementation after every heartbeat, including those in the
 // middle of a revocation. Both must describe the same group, and neither may fence a member.
 func TestStreamsGroupMovesBetweenImplementations(t *testing.T) {
-	if !*runStreamsGroups {
-		t.Skip("run with `make compat NAME=streams-groups`")
-	}
 	c := startCluster(t, miniKafka)
 	c.createTopic(c.nodes[0], "in", "1", []int32{1, 2}, []int32{1, 2}, []int32{1, 2}, []int32{1, 2})
 	c.configureStreamsGroup()
@@ -46,7 +40,7 @@ func TestStreamsGroupMovesBetweenImplementations(t *testing.T) {
 				offsets.AddOffset("in", 0, 0, -1)
 				assert.NoError(t, c.admin.CommitAllOffsets(c.t.Context(), "a", offsets))
 				assert.Equal(t, before, c.describeStreamsGroup(c.nodes[turn%2]))
-			}, waitTimeout, 20*time.Millisecond, "after the move to %s", c.nodes[turn%2].kind)
+			}, waitTimeout, 20*time.Millisecond, "after the move to %s", c.nodes[turn%2].Implementation)
 			return before
 		}
 		var members []*kmsg.StreamsGroupHeartbeatRequest
@@ -70,7 +64,7 @@ func TestStreamsGroupMovesBetweenImplementations(t *testing.T) {
 		deleted, err := c.admin.DeleteGroup(t.Context(), streamsGroup)
 		require.NoError(t, err)
 		require.NoError(t, deleted.Err)
-		t.Logf("created by %s: %d coordinator moves", c.nodes[first].kind, turn-first)
+		t.Logf("created by %s: %d coordinator moves", c.nodes[first].Implementation, turn-first)
 	}
 }
 
@@ -129,7 +123,7 @@ func (c *cluster) sendStreamsHeartbeat(n *node, req *kmsg.StreamsGroupHeartbeatR
 		resp = c.sendRequest(n, req).(*kmsg.StreamsGroupHeartbeatResponse)
 		return !kerr.IsRetriable(kerr.ErrorForCode(resp.ErrorCode))
 	}, waitTimeout, 20*time.Millisecond)
-	require.NoError(c.t, kerr.ErrorForCode(resp.ErrorCode), "heartbeat of %s to %s", req.MemberID, n.kind)
+	require.NoError(c.t, kerr.ErrorForCode(resp.ErrorCode), "heartbeat of %s to %s", req.MemberID, n.Implementation)
 	if req.MemberEpoch, req.Topology = resp.MemberEpoch, nil; resp.ActiveTasks != nil {
 		req.ActiveTasks, req.StandbyTasks = resp.ActiveTasks, resp.StandbyTasks
 	}

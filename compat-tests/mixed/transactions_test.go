@@ -28,7 +28,7 @@ func (c *cluster) checkTransactions() {
 			c.writeTransactions(id, version.opts)
 			c.consumeTransformProduce(id, groups[i], version.opts)
 			c.consumeTransformProduce(id, groups[1-i], version.opts)
-			c.t.Logf("transactions of %s client coordinated by %s: %v", version.name, n.kind, time.Since(start).Round(time.Millisecond))
+			c.t.Logf("transactions of %s client coordinated by %s: %v", version.name, n.Implementation, time.Since(start).Round(time.Millisecond))
 		}
 	}
 }
@@ -41,12 +41,12 @@ func (c *cluster) findTxnIDCoordinatedBy(n *node, prefix string) (id string) {
 			id = fmt.Sprint(prefix, "-", i)
 			coordinators := c.admin.FindTxnCoordinators(ctx, id)
 			cancel()
-			if coordinators[id].Err == nil && coordinators[id].NodeID == n.id {
+			if coordinators[id].Err == nil && coordinators[id].NodeID == n.ID {
 				return true
 			}
 		}
 		return false
-	}, waitTimeout, 50*time.Millisecond, "no transactional ID is coordinated by %s", n.kind)
+	}, waitTimeout, 50*time.Millisecond, "no transactional ID is coordinated by %s", n.Implementation)
 	return id
 }
 
@@ -66,7 +66,7 @@ func (c *cluster) beginOpenTransactions() (finish func()) {
 	for _, n := range c.nodes {
 		for _, commit := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
 			id := c.findTxnIDCoordinatedBy(n, fmt.Sprint("open-", commit))
-			cl := c.newClient(kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute))
+			cl := c.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute))
 			require.NoError(c.t, cl.BeginTransaction())
 			require.NoError(c.t, cl.ProduceSync(ctx, recordsForBothPartitions("open", id)...).FirstErr(), id)
 			if commits[cl] = commit; commit {
@@ -91,7 +91,7 @@ func (c *cluster) writeTransactions(id string, opts []kgo.Opt) {
 	c.t.Helper()
 	ctx, cancel := c.timeoutContext()
 	defer cancel()
-	cl := c.newClient(append(slices.Clone(opts), kgo.TransactionalID(id))...)
+	cl := c.Client(append(slices.Clone(opts), kgo.TransactionalID(id))...)
 	defer cl.Close()
 	var want []string
 	for i := range 6 {
@@ -116,7 +116,7 @@ func (c *cluster) readCommitted(ctx context.Context, topic string, partition int
 		return c.listOffset(ctx, c.admin.ListCommittedOffsets, topic, partition) == c.listOffset(ctx, c.admin.ListEndOffsets, topic, partition)
 	}, waitTimeout, 10*time.Millisecond, "a transaction is open on %s-%d", topic, partition)
 	end := c.listOffset(ctx, c.admin.ListEndOffsets, topic, partition)
-	cl := c.newClient(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+	cl := c.Client(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().AtStart()}}))
 	defer cl.Close()
 	for next := int64(0); next < end; {

@@ -43,12 +43,12 @@ func startPacedWorkload(c *cluster, topic string, groups []string, pause time.Du
 	consuming, drain := context.WithCancel(c.t.Context())
 	l := &workload{c: c, stop: stop, drain: drain, acked: make([]int, len(codecs)), groups: map[string][]int{}}
 	for p, codec := range codecs {
-		cl := c.newClient(kgo.ProducerBatchCompression(codec), kgo.StopProducerOnDataLossDetected(), kgo.RecordRetries(1<<30))
+		cl := c.Client(kgo.ProducerBatchCompression(codec), kgo.StopProducerOnDataLossDetected(), kgo.RecordRetries(1<<30))
 		l.producers.Go(func() { l.produce(producing, cl, topic, int32(p), pause) })
 	}
 	for _, group := range groups {
 		l.groups[group] = make([]int, len(codecs))
-		cl := c.newClient(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(), kgo.SessionTimeout(10*time.Second),
+		cl := c.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(), kgo.SessionTimeout(10*time.Second),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		l.consumers.Go(func() { l.consume(consuming, cl, group) })
 	}
@@ -170,7 +170,7 @@ func (c *cluster) readPartition(topic string, partition int32) (values []string)
 	if start == end {
 		return nil
 	}
-	cl := c.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().AtStart()}}))
+	cl := c.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().AtStart()}}))
 	defer cl.Close()
 	for next := start; next < end; {
 		fetches := cl.PollFetches(ctx)

@@ -76,8 +76,8 @@ func TestByteRateQuotasVsKafka(t *testing.T) {
 		name string
 		addr string
 	}{
-		{"Apache Kafka", brokerproc.StartKafkaCluster(t, 1, singleReplica)[0].Addr},
-		{"minikafka", brokerproc.StartCluster(t, 1, singleReplica)[0].Addr},
+		{"Apache Kafka", brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, singleReplica)).Seeds[0]},
+		{"minikafka", brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 1, singleReplica)).Seeds[0]},
 	}
 	clients := []string{"slow producer", "slow consumer", "other producer", "other consumer"}
 	flows := make([][4]clientTraffic, len(brokers))

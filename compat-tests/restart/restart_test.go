@@ -81,7 +81,8 @@ func TestPartitionCountCanExceedOpenFileLimit(t *testing.T) {
 	b, err := brokerproc.New(t.TempDir())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
-	require.NoError(t, b.RunUnder("sh", "-c", `ulimit -n 256 && exec "$@"`, "sh"))
+	b.Wrapper = []string{"sh", "-c", `ulimit -n 256 && exec "$@"`, "sh"}
+	require.NoError(t, b.Run())
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	defer cl.Close()
@@ -98,7 +99,7 @@ func TestPartitionCountCanExceedOpenFileLimit(t *testing.T) {
 	require.LessOrEqual(t, n, 256)
 	for _, stop := range []func() error{b.Kill, b.Stop} {
 		require.NoError(t, stop())
-		require.NoError(t, b.RunUnder("sh", "-c", `ulimit -n 256 && exec "$@"`, "sh"))
+		require.NoError(t, b.Run())
 		require.Equal(t, int64(20_000), sumEndOffsets(t, b, "many"))
 		require.Equal(t, 20_000, consume(t, b, "many", 20_000))
 	}

@@ -35,7 +35,7 @@ func (c *cluster) scaleUpAndDown(provision func(), firstID int32, args ...string
 			return done()
 		})
 	}
-	await("3 brokers", func() bool { return len(c.nodes) == 3 && c.hasBrokers(3) })
+	await("3 brokers", func() bool { return len(c.Nodes) == 3 && c.hasBrokers(3) })
 
 	c.fillTopic("peak", 135, func(int32) int { return 0 })
 	await("5 balanced brokers", func() bool {
@@ -48,12 +48,12 @@ func (c *cluster) scaleUpAndDown(provision func(), firstID int32, args ...string
 	autoscaler.kill()
 	c.t.Logf("killed the autoscaler:\n%s", statusLines(autoscaler))
 	autoscaler = c.startCommand(args...)
-	await("3 brokers", func() bool { return len(c.nodes) == 3 && c.hasBrokers(3) })
+	await("3 brokers", func() bool { return len(c.Nodes) == 3 && c.hasBrokers(3) })
 
 	c.fillTopic("second-peak", 100, func(int32) int { return 0 })
 	await("replicas on a reused ID", func() bool { return c.replicaCounts()[firstID] > 70 && c.runningMove() == nil })
 	c.t.Logf("second autoscaler:\n%s", statusLines(autoscaler))
-	require.Len(c.t, c.nodes, 4)
+	require.Len(c.t, c.Nodes, 4)
 	c.requireFilled("data", 12, records)
 	c.requireNoThrottles()
 }
@@ -76,10 +76,10 @@ func TestAutoscaleWithProgram(t *testing.T) {
 			verb, argument, _ := strings.Cut(calls[len(calls)-1], " ")
 			n, err := strconv.Atoi(argument)
 			require.NoError(t, err)
-			for verb == "up" && len(c.nodes) < n {
-				c.addBroker(int32(len(c.nodes) + 1))
+			for verb == "up" && len(c.Nodes) < n {
+				c.addBroker(int32(len(c.Nodes) + 1))
 			}
-			if verb == "down" && c.nodes[int32(n)] != nil {
+			if verb == "down" && c.Node(int32(n)) != nil {
 				c.removeBroker(int32(n))
 			}
 		}
@@ -95,8 +95,10 @@ func TestAutoscaleWithKubernetes(t *testing.T) {
 	k := c.startKubernetes()
 	k.run(nil, "create", "namespace", "kafka")
 	k.run(nil, "label", "namespace", "kafka", "pod-security.kubernetes.io/enforce=restricted", "pod-security.kubernetes.io/warn=restricted")
+	binary, err := brokerproc.Binary()
+	require.NoError(t, err)
 	for _, flags := range []string{"--tls --sasl", ""} {
-		manifest, err := exec.Command(c.binary, strings.Fields("generate k8s --nodes 3 --autoscale 3:5 "+flags)...).Output()
+		manifest, err := exec.Command(binary, strings.Fields("generate k8s --nodes 3 --autoscale 3:5 "+flags)...).Output()
 		require.NoError(t, err)
 		k.run(manifest, "apply", "--validate=strict", "--warnings-as-errors", "-f", "-")
 	}
@@ -115,9 +117,9 @@ func TestAutoscaleWithKubernetes(t *testing.T) {
 	runPods := func() {
 		pods := strings.Fields(k.run(nil, "get", "pods", "-l", "role=broker", "-o", `jsonpath={.items[*].metadata.labels.apps\.kubernetes\.io/pod-index}`))
 		for id := int32(100); id < 110; id++ {
-			if exists := slices.Contains(pods, fmt.Sprint(id)); exists && c.nodes[id] == nil {
+			if exists := slices.Contains(pods, fmt.Sprint(id)); exists && c.Node(id) == nil {
 				c.addBroker(id)
-			} else if !exists && c.nodes[id] != nil {
+			} else if !exists && c.Node(id) != nil {
 				c.removeBroker(id)
 			}
 		}

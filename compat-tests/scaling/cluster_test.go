@@ -6,12 +6,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -34,91 +33,55 @@ const (
 
 // cluster has the voters 1 to 3, and any number of further brokers. It implements txncheck.Broker.
 type cluster struct {
+	*brokerproc.Cluster
 	t      *testing.T
-	nodes  map[int32]*brokerproc.Broker
 	rack   func(id int32) string
-	voters string // The controller.quorum.voters line.
-	seeds  string
-	binary string
 	client *kgo.Client
 	admin  *kadm.Client
-}
-
-func commonProperties() []string {
-	return []string{
-		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "auto.create.topics.enable=false",
-		"default.replication.factor=3", "min.insync.replicas=2", "log.segment.delete.delay.ms=1000",
-	}
 }
 
 func threeRacks(id int32) string { return fmt.Sprint("rack-", id%3) }
 func oneRack(int32) string       { return "rack" }
 
 func startCluster(t *testing.T, rack func(int32) string) *cluster {
-	c := &cluster{t: t, nodes: map[int32]*brokerproc.Broker{}, rack: rack}
-	var seeds []string
-	brokerproc.StartCustomQuorum(t, 3, commonProperties(), func(dir string, properties ...string) (*brokerproc.Broker, error) {
-		id := int32(len(c.nodes) + 1)
-		c.voters = regexp.MustCompile(`controller.quorum.voters=\S+`).FindString(strings.Join(properties, " "))
-		b, err := brokerproc.New(dir, append(properties, "broker.rack="+rack(id))...)
-		c.nodes[id] = b
-		return b, err
+	c := &cluster{t: t, rack: rack}
+	c.Cluster = brokerproc.StartCluster(t, brokerproc.ClusterSpec{
+		InitialNodes: []brokerproc.NodeSpec{{Rack: rack(1)}, {Rack: rack(2)}, {Rack: rack(3)}},
+		Properties: []string{
+			"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "auto.create.topics.enable=false",
+			"default.replication.factor=3", "min.insync.replicas=2", "log.segment.delete.delay.ms=1000",
+		},
+		ClientOptions: []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner())},
+		// All nodes share one disk, whose usage is unrelated to the test.
+		CLIFlags:     []string{"--max-disk", "100"},
+		AwaitTimeout: waitTimeout,
 	})
-	for _, b := range c.nodes {
-		seeds = append(seeds, b.Addr)
-	}
-	var err error
-	c.binary, err = brokerproc.Binary()
-	require.NoError(t, err)
-	c.seeds = strings.Join(seeds, ",")
-	c.client = c.newClient()
+	c.client = c.Client()
 	c.admin = kadm.NewClient(c.client)
-	c.awaitBrokers(3)
 	return c
-}
-
-func (c *cluster) newClient(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(c.seeds, ",")...), kgo.MetadataMinAge(pollInterval/2),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-	require.NoError(c.t, err)
-	c.t.Cleanup(client.Close)
-	return client
-}
-
-func (c *cluster) Addr() string  { return c.seeds }
-func (c *cluster) Run() error    { return nil } // startCluster has started the nodes.
-func (c *cluster) Kill() error   { return c.forEachNode((*brokerproc.Broker).Kill) }
-func (c *cluster) Stop() error   { return c.forEachNode((*brokerproc.Broker).Stop) }
-func (c *cluster) Running() bool { return true }
-
-func (c *cluster) forEachNode(do func(*brokerproc.Broker) error) error {
-	return brokerproc.ForEachConcurrently(slices.Collect(maps.Values(c.nodes)), do)
 }
 
 // addBroker starts a broker with an empty disk.
 func (c *cluster) addBroker(id int32) {
-	b, err := brokerproc.New(c.t.TempDir(), append(commonProperties(), fmt.Sprint("node.id=", id), "process.roles=broker", c.voters,
-		"controller.listener.names=CONTROLLER", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "broker.rack="+c.rack(id))...)
-	require.NoError(c.t, err)
-	c.t.Cleanup(func() { _ = b.Kill() })
-	require.NoError(c.t, b.Run())
-	c.nodes[id] = b
+	c.Add(brokerproc.NodeSpec{ID: id, Roles: brokerproc.BrokerOnly, Rack: c.rack(id)})
 }
 
 // removeBroker stops a broker, which must be empty.
 func (c *cluster) removeBroker(id int32) {
 	require.Zero(c.t, c.replicaCounts()[id], "replicas on broker %d when it is stopped", id)
-	require.NoError(c.t, c.nodes[id].Stop())
-	delete(c.nodes, id)
+	c.Remove(c.Node(id))
 }
 
-// await polls done on the test's goroutine.
+// await waits until done returns true, and logs the time that this took.
 func (c *cluster) await(description string, done func() bool) {
 	c.t.Helper()
 	start := time.Now()
-	for ; !done(); time.Sleep(pollInterval) {
-		require.Less(c.t, time.Since(start), waitTimeout, "waiting for: %s", description)
-	}
+	c.Await(description, func(context.Context) error {
+		if !done() {
+			return errors.New("condition not met")
+		}
+		return nil
+	})
 	if elapsed := time.Since(start); elapsed > time.Second {
 		c.t.Logf("%s after %.0f s", description, elapsed.Seconds())
 	}
@@ -177,7 +140,7 @@ const recordSize = 64 << 10
 func (c *cluster) fillTopic(topic string, partitions int32, records func(partition int32) int) {
 	_, err := c.admin.CreateTopic(c.t.Context(), partitions, 3, nil, topic)
 	require.NoError(c.t, err)
-	client := c.newClient(kgo.ProducerBatchMaxBytes(2*recordSize), kgo.UnknownTopicRetries(-1))
+	client := c.Client(kgo.ProducerBatchMaxBytes(2*recordSize), kgo.UnknownTopicRetries(-1))
 	value := make([]byte, recordSize)
 	_, _ = rand.Read(value)
 	for p := range partitions {
@@ -193,7 +156,7 @@ func (c *cluster) fillTopic(topic string, partitions int32, records func(partiti
 func (c *cluster) requireFilled(topic string, partitions int32, records func(partition int32) int) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
-	client, next := c.newClient(kgo.ConsumeTopics(topic)), map[int32]int{}
+	client, next := c.Client(kgo.ConsumeTopics(topic)), map[int32]int{}
 	for p := range partitions {
 		for next[p] < records(p) {
 			require.NoError(c.t, ctx.Err(), "%s-%d has %d of %d records", topic, p, next[p], records(p))
@@ -212,7 +175,11 @@ func (c *cluster) requireNoThrottles() {
 		require.NoError(t, err)
 		configs, err := c.admin.DescribeTopicConfigs(c.t.Context(), topics.Names()...)
 		require.NoError(t, err)
-		for _, ids := range [][]int32{nil, slices.Collect(maps.Keys(c.nodes))} {
+		var brokers []int32
+		for _, b := range c.Nodes {
+			brokers = append(brokers, b.ID)
+		}
+		for _, ids := range [][]int32{nil, brokers} {
 			described, err := c.admin.DescribeBrokerConfigs(c.t.Context(), ids...)
 			require.NoError(t, err)
 			configs = append(configs, described...)
@@ -230,7 +197,7 @@ func (c *cluster) requireNoThrottles() {
 // watchPlacement calls check with the metadata every pollInterval until stop is called.
 func (c *cluster) watchPlacement(check func(kadm.PartitionDetail)) (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
-	admin := kadm.NewClient(c.newClient())
+	admin := kadm.NewClient(c.Client())
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(pollInterval) {
@@ -288,11 +255,8 @@ func (p *process) running() bool {
 	}
 }
 
-// startCommand starts a minikafka command that moves replicas. All nodes share one disk, whose usage
-// is unrelated to the test.
-func (c *cluster) startCommand(args ...string) *process {
-	return startProcess(c.t, exec.Command(c.binary, append(args, "--bootstrap-server", c.seeds, "--max-disk", "100")...))
-}
+// startCommand starts a minikafka command that moves replicas.
+func (c *cluster) startCommand(args ...string) *process { return startProcess(c.t, c.CLI(args...)) }
 
 func (c *cluster) awaitSuccess(p *process) {
 	c.t.Helper()

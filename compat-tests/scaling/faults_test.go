@@ -101,9 +101,9 @@ func (c *cluster) runWithKills(args ...string) {
 		}
 		id := map[string]int32{"source": move.RemovingReplicas[0], "target": move.AddingReplicas[0], "controller": controller}[victim]
 		c.t.Logf("killing the %s, broker %d, while %v replaces %v", victim, id, move.AddingReplicas, move.RemovingReplicas)
-		require.NoError(c.t, c.nodes[id].Kill())
+		require.NoError(c.t, c.Node(id).Kill())
 		time.Sleep(time.Second)
-		require.NoError(c.t, c.nodes[id].Run())
+		require.NoError(c.t, c.Node(id).Run())
 		c.awaitBrokers(5)
 	}
 	c.awaitSuccess(executor)

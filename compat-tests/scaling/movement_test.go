@@ -46,7 +46,7 @@ func TestGrowthMovesLittleDataAndKeepsLatency(t *testing.T) {
 		}
 	}
 
-	producer := c.newClient(kgo.ProducerLinger(0))
+	producer := c.Client(kgo.ProducerLinger(0))
 	deadline := time.Now().Add(20 * time.Second)
 	idle := c.measureLatency(producer, func() bool { return time.Now().Before(deadline) })
 	copies := map[[2]int32]bool{} // By partition and broker, including copies that are removed again.
@@ -106,7 +106,7 @@ func (c *cluster) kafkaProposal(topic, brokers string) map[int32][]int32 {
 	file := filepath.Join(c.t.TempDir(), "topics.json")
 	require.NoError(c.t, os.WriteFile(file, fmt.Appendf(nil, `{"version":1,"topics":[{"topic":%q}]}`, topic), 0o600))
 	out, err := exec.Command(filepath.Join(brokerproc.CompatTestsDir(), "apache-kafka"), "tool", "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
-		"--bootstrap-server", c.seeds, "--generate", "--topics-to-move-json-file", file, "--broker-list", brokers).Output()
+		"--bootstrap-server", c.Addr(), "--generate", "--topics-to-move-json-file", file, "--broker-list", brokers).Output()
 	require.NoError(c.t, err, "%s", out)
 	_, text, _ := strings.Cut(string(out), "Proposed partition reassignment configuration")
 	var proposal struct {

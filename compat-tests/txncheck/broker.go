@@ -1,13 +1,6 @@
 package txncheck
 
 import (
-	"fmt"
-	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strconv"
-
 	"minikafka/compat-tests/brokerproc"
 )
 
@@ -44,44 +37,4 @@ func brokerProperties() []string {
 		"log.cleaner.backoff.ms=1000", "log.cleaner.min.cleanable.ratio=0.1",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
 	}
-}
-
-// apacheKafkaBroker controls Apache Kafka through the compat-tests/apache-kafka script.
-type apacheKafkaBroker struct {
-	port            int
-	dir, advertised string
-}
-
-// NewApacheKafka configures, but does not start, an Apache Kafka node in dir. The broker listens on
-// port and the controller on port+1.
-func NewApacheKafka(dir string, port int, advertised string) Broker {
-	return apacheKafkaBroker{port, dir, advertised}
-}
-
-func (k apacheKafkaBroker) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(k.port)) }
-
-func (k apacheKafkaBroker) runScript(args ...string) error {
-	cmd := exec.Command(filepath.Join(brokerproc.CompatTestsDir(), "apache-kafka"), args...)
-	cmd.Stderr = os.Stderr
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("apache-kafka %v: %w", args, err)
-	}
-	return nil
-}
-
-func (k apacheKafkaBroker) Run() error {
-	args := append([]string{"start", strconv.Itoa(k.port), k.dir}, brokerProperties()...)
-	return k.runScript(append(args, fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,CONTROLLER://127.0.0.1:%d", k.advertised, k.port+1))...)
-}
-
-func (k apacheKafkaBroker) Kill() error { return k.runScript("kill", k.dir) }
-func (k apacheKafkaBroker) Stop() error { return k.runScript("stop", k.dir) }
-
-func (k apacheKafkaBroker) Running() bool {
-	pid, err := os.ReadFile(filepath.Join(k.dir, "pid"))
-	if err != nil {
-		return false
-	}
-	_, err = os.Stat("/proc/" + string(pid[:len(pid)-1]))
-	return err == nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/compat-tests/brokerproc"
 	"minikafka/compat-tests/txncheck/faultproxy"
 	"minikafka/compat-tests/txncheck/history"
 )
@@ -24,7 +25,7 @@ var (
 	duration  = flag.Duration("duration", 8*time.Second, "how long to run the workload")
 	seed      = flag.Uint64("seed", 0, "random seed for clients, faults and kills; 0 uses the clock")
 	killEvery = flag.Duration("kill-every", 2*time.Second, "mean interval between broker kills")
-	kafkaPort = flag.Int("kafka", 0, "test Apache Kafka instead of minikafka, on this port and the next")
+	onKafka   = flag.Bool("kafka", false, "test Apache Kafka instead of minikafka")
 	keepDir   = flag.String("keep", "", "directory in which to keep broker data and logs; by default they are deleted on success")
 )
 
@@ -70,8 +71,11 @@ func newTestConfig(t *testing.T) Config {
 	if c.Seed == 0 {
 		c.Seed = uint64(time.Now().UnixNano())
 	}
-	if *kafkaPort != 0 {
-		c.Broker = NewApacheKafka(dir, *kafkaPort, proxy.Addr)
+	if *onKafka {
+		properties := append(brokerProperties(), "advertised.listeners=PLAINTEXT://"+proxy.Addr)
+		spec := brokerproc.SingleController(brokerproc.ApacheKafka, 1, properties...)
+		spec.Dir = dir
+		c.Broker = brokerproc.NewCluster(t, spec)
 		// Kafka checks transaction timeouts every ten seconds and starts slowly.
 		c.TxnTimeoutGrace += 12 * time.Second
 	} else {

@@ -26,7 +26,7 @@ func TestOffsetCommitThroughput(t *testing.T) {
 	addr, pid := os.Getenv(brokerproc.BootstrapEnv), os.Getenv("MINIKAFKA_TEST_PID")
 	if addr == "" {
 		b := brokerproc.Start(t)
-		addr, pid = b.Addr, strconv.Itoa(b.PID())
+		addr, pid = b.Addr, strconv.Itoa(b.Pid())
 	}
 	topic, cl := createTopic(t, addr)
 	produce(t, cl, topic, partitions)

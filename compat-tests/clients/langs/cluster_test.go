@@ -56,13 +56,9 @@ func startCluster(t *testing.T, properties ...string) *testCluster {
 		b := brokerproc.Start(t, properties...)
 		return &testCluster{addr: b.Addr, brokers: []*brokerproc.Broker{b}}
 	}
-	s := &testCluster{brokers: brokerproc.StartCluster(t, n, append([]string{"default.replication.factor=3", "min.insync.replicas=2"}, properties...)...)}
-	addrs := make([]string, n)
-	for i, b := range s.brokers {
-		addrs[i] = b.Addr
-	}
-	s.addr = strings.Join(addrs, ",")
-	return s
+	properties = append([]string{"default.replication.factor=3", "min.insync.replicas=2"}, properties...)
+	c := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, n, properties...))
+	return &testCluster{addr: c.Addr(), brokers: c.Nodes}
 }
 
 // killAndRestartCoordinator crashes and restarts the group's coordinator. It does nothing for an

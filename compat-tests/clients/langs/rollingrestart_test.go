@@ -52,7 +52,7 @@ func (o partitionOffsets) next() partitionOffsets {
 // A rolling restart must not cause application errors or lose committed offsets.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
-	nodes := brokerproc.StartCluster(t, 3)
+	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 3)).Nodes
 	addrs := []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}
 	cl := newFranzClient(t, strings.Join(addrs, ","))
 	admin := kadm.NewClient(cl)

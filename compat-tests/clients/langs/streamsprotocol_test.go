@@ -3,7 +3,6 @@
 package langs
 
 import (
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -19,14 +18,9 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-var runStreamsGroups = flag.Bool("streams-groups", false, "run the test of group.protocol=streams")
-
 // This test repeats TestStreamsExactlyOnceUnderFailures with group.protocol=streams (KIP-1071) and
 // client telemetry (KIP-714).
 func TestStreamsProtocolExactlyOnceUnderFailures(t *testing.T) {
-	if !*runStreamsGroups {
-		t.Skip("run with `make compat NAME=streams-groups`")
-	}
 	require.Empty(t, os.Getenv(brokerproc.NodesEnv)+os.Getenv(brokerproc.BootstrapEnv), "the test starts its own single broker")
 	httpAddr, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
