@@ -13,11 +13,15 @@ export CGO_ENABLED ?= 0
 # Cluster tests mostly wait, so more of them run at once than a small machine has CPUs.
 TEST     := $(GO) test -p 4 -parallel 4 -timeout 20m
 WITH_BIN  = MINIKAFKA_TEST_BINARY=$(abspath $(BIN))
+# Every build tag in compat-tests, so that the linter sees all files.
+TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build ' compat-tests | cut -d ' ' -f 2 | sort -u | paste -sd , -)
+# The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
+SUITES    = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help all build run test test-full race lint fuzz gen web sim mutate exercise compat chaos bench image dist
+.PHONY: help all build run test test-full race lint fuzz gen web sim mutate exercise compat chaos release-check bench image dist
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
 
 all: build lint test ## Build, lint and run the quick tests
 
@@ -47,7 +51,7 @@ race: ## Run the unit tests with the race detector; needs a C compiler [ALL=1]
 
 lint: ## Run golangci-lint
 	$(GOLANGCI) run --build-tags prometheus ./...
-	cd compat-tests && $(GOLANGCI) run --build-tags configcenters,ecosystem,etcd,floods,kafka,kcat,langs,lockfaults,mirrorsuite,powerloss,scaling,sharefaults ./...
+	cd compat-tests && $(GOLANGCI) run --build-tags $(TEST_TAGS) ./...
 	cd bench && $(GOLANGCI) run ./...
 	cd examples && $(GOLANGCI) run --config ../compat-tests/.golangci.yml ./...
 
@@ -78,11 +82,14 @@ mutate: ## Check that the unit tests detect every mutant [ARGS=package or test]
 exercise: ## Start or check an exercise of the learning guide [N=name]
 	@$(GO) run ./devtools/exercise $(N)
 
-compat: build ## Test with third-party clients and Apache Kafka; needs Java and podman [NAME=list]
-	$(WITH_BIN) compat-tests/run $(NAME)
+compat: ## Test with third-party clients and Apache Kafka; needs Java and podman [NAME=list SHORT=1]
+	@$(SUITES) compat $(NAME)
 
-chaos: build ## Inject faults into real broker processes; needs root [NAME=list]
-	$(WITH_BIN) compat-tests/chaos/run $(or $(NAME),hosts) $(ARGS)
+chaos: ## Inject faults into real broker processes; needs root [NAME=list SHORT=1]
+	@$(SUITES) chaos $(or $(NAME),hosts)
+
+release-check: ## Run every suite in full; takes hours and resumes after an interruption [NAME=list]
+	@$(SUITES) release $(NAME)
 
 bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NAME=list]
 	$(WITH_BIN) bench/run $(or $(NAME),single-node) $(ARGS)

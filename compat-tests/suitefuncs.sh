@@ -1,0 +1,153 @@
+# shellcheck shell=bash
+# Functions for the commands of the suite table, devtools/testsuites/table.go. Each command runs in
+# its own shell, which has sourced this file and whose working directory is the repository root.
+set -uo pipefail
+export MINIKAFKA_TEST_BINARY=${MINIKAFKA_TEST_BINARY:-$PWD/bin/minikafka}
+export CGO_ENABLED=0
+export LC_ALL=C.UTF-8 # Java defaults to ASCII without a locale
+cache=$PWD/compat-tests/.cache
+. compat-tests/install.sh
+
+# Suites that run concurrently have different slots.
+kafka_port=$((21092 + 100 * ${SUITE_SLOT:-0}))
+broker_port=$((24299 - ${SUITE_SLOT:-0}))
+kafka=127.0.0.1:$kafka_port
+broker=127.0.0.1:$broker_port
+
+# args holds the words of ARGS, which may contain quotes.
+mapfile -t args < <(xargs -r printf '%s\n' <<<"${ARGS:-}")
+
+work=$(mktemp -d)
+cleanup() {
+  compat-tests/apache-kafka stop "$work/kafka"
+  [ ! -e "$work/broker.pid" ] || kill "$(<"$work/broker.pid")" 2>/dev/null
+  rm -rf "$work"
+}
+trap cleanup EXIT
+
+# Prerequisites. Each need_NAME function installs something, or fails. They run before the first
+# suite, because apt-get cannot run concurrently.
+
+need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || make build; }
+need_cc() { need cc --version -- gcc; }
+need_kcat() { need command -v kcat -- kcat; }
+need_promtool() { need command -v promtool -- prometheus; }
+need_browser() { need command -v npm -- npm && need command -v chromium -- chromium; }
+need_langs() { compat-tests/clients/langs/setup; }
+need_configcenters() { compat-tests/configcenters/install; }
+
+need_kafka() {
+  need command -v javac -- openjdk-17-jdk-headless &&
+    compat-tests/apache-kafka fetch && TOOLS_VERSION=4.4.0 compat-tests/apache-kafka fetch
+}
+
+need_root() {
+  [ "$(id -u)" = 0 ] || { echo "network namespaces, mounts and containers need root" >&2; return 1; }
+  need command -v ip -- iproute2 && need command -v nft -- nftables && need command -v strace -- strace &&
+    need command -v mkfs.ext4 -- e2fsprogs && need command -v losetup -- mount
+}
+
+need_kubernetes() {
+  need command -v jq -- jq && need command -v openssl -- openssl || return
+  [ -x "$cache/kubernetes/bin/kubectl" ] ||
+    micromamba create -y -q -p "$cache/kubernetes" -c conda-forge etcd kubernetes-server kubernetes-client
+}
+
+# The linter may run at idle priority, where downloads time out, so they happen here.
+need_linter() {
+  GOBIN=$PWD/bin go install "$(sed -n 's/^LINTER *:= //p' Makefile)" || return
+  local dir
+  for dir in . compat-tests bench examples; do go mod download -C $dir || return; done
+}
+
+# compat_test ARGUMENT...: runs go test in the compat-tests module. The runner limits its duration.
+compat_test() { go test -C compat-tests -count=1 -v -timeout 0 "$@" "${args[@]}"; }
+
+# check_generated TARGET: fails if a make target changes a tracked file.
+check_generated() {
+  local before
+  before=$(git diff) && make "$1" && { [ "$(git diff)" = "$before" ] || git diff --exit-code; }
+}
+
+# with_kubernetes COMMAND...: runs a command with etcd and the Kubernetes control plane in PATH.
+with_kubernetes() { PATH=$PATH:$cache/kubernetes/bin "$@"; }
+
+# in_namespaces is the -exec program for tests that create bridges and mounts.
+in_namespaces="unshare --net --mount --propagation private sh -c 'ip link set lo up && exec \"\$@\"' sh"
+
+# use_mutant: makes the suite test a broker with the simulation's mutant MUTANT, if that is set.
+use_mutant() {
+  [ -n "${MUTANT:-}" ] || return 0
+  export MINIKAFKA_TEST_BINARY=$work/minikafka SIM_MUTANT=$MUTANT
+  go run ./devtools/sim/run -broker "$MINIKAFKA_TEST_BINARY"
+}
+
+# fresh_kafka [key=value...]: restarts Apache Kafka at $kafka on an empty data directory.
+fresh_kafka() {
+  compat-tests/apache-kafka stop "$work/kafka" && rm -rf "$work/kafka" &&
+    compat-tests/apache-kafka start $kafka_port "$work/kafka" group.initial.rebalance.delay.ms=0 "$@"
+}
+
+# verify_recordings VARIANT [key=value...]: verifies wirediff recordings against a live Apache Kafka.
+# The configs must match wirediff/configvariants.go.
+verify_recordings() {
+  fresh_kafka group.consumer.assignment.interval.ms=0 group.consumer.heartbeat.interval.ms=5000 \
+    log.initial.task.delay.ms=3600000 log.retention.check.interval.ms=3600000 "${@:2}" &&
+    compat_test ./wirediff -run TestRecordingsAreCurrent -verify $kafka -variant "$1"
+}
+
+recordings() { verify_recordings '' transaction.abort.timed.out.transaction.cleanup.interval.ms=100; }
+
+# Each variant needs a restart of Apache Kafka, so only one of the group variants is verified here.
+variants() {
+  verify_recordings policy-upgrade group.consumer.migration.policy=upgrade group.consumer.max.size=2 &&
+    verify_recordings rights authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
+      allow.everyone.if.no.acl.found=true &&
+    KAFKA_FORMAT="--feature transaction.version=1" verify_recordings txn-version-1 \
+      transaction.abort.timed.out.transaction.cleanup.interval.ms=100
+}
+
+# start_broker [key=value...]: starts Mini Kafka at $broker.
+start_broker() {
+  mkdir -p "$work/broker"
+  printf '%s\n' process.roles=broker,controller node.id=1 "listeners=PLAINTEXT://$broker" \
+    "advertised.listeners=PLAINTEXT://$broker" "log.dirs=$work/broker/data" group.initial.rebalance.delay.ms=0 \
+    "$@" >"$work/broker/server.properties"
+  "$MINIKAFKA_TEST_BINARY" server --config "$work/broker/server.properties" >"$work/broker/log" 2>&1 &
+  echo $! >"$work/broker.pid"
+  for _ in $(seq 600); do
+    (: <>"/dev/tcp/127.0.0.1/$broker_port") 2>/dev/null && return
+    sleep 0.1
+  done
+  return 1
+}
+
+# stop_broker: stops the broker. It fails if the preceding command failed or the broker does not exit
+# cleanly.
+stop_broker() {
+  local result=$?
+  kill "$(<"$work/broker.pid")" && wait "$(<"$work/broker.pid")" || result=1
+  rm -f "$work/broker.pid"
+  [ $result = 0 ] || tail -n 40 "$work/broker/log"
+  return $result
+}
+
+alerts() {
+  promtool test rules docs/alerts_test.yml &&
+    go test -count=1 -tags prometheus -run TestEachPrometheusAlertRuleFires ./broker
+}
+
+dashboards() {
+  # shellcheck disable=SC2086 # FILES is a list
+  go test -count=1 -v -tags prometheus -run TestDashboardPanelsHaveData ./broker \
+    -dashboards "$([ -n "${FILES:-}" ] && realpath $FILES | xargs)"
+}
+
+client_suites() {
+  local name failed=0
+  for name in sarama races librdkafka share logins; do compat-tests/suites/run $name || failed=1; done
+  return $failed
+}
+
+# in_console COMMAND...: runs a command in web/ui after installing its packages.
+in_console() { (cd web/ui && npm ci --no-audit --no-fund && "$@"); }

@@ -1,0 +1,182 @@
+// Command testsuites runs the suites of table.go. It must be started in the repository root.
+//
+//	testsuites [FLAG...] ci [NAME...]       short forms, two at a time (.ci/run)
+//	testsuites [FLAG...] release [NAME...]  full forms, resumable (make release-check)
+//	testsuites [FLAG...] compat [NAME...]   the named full forms, or the group's short forms (make compat)
+//	testsuites [FLAG...] chaos [NAME...]    likewise (make chaos)
+//
+// The name "list" prints the suites instead. The exit status is 1 unless every selected suite passed.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+)
+
+const (
+	ciMode      = "ci"
+	releaseMode = "release"
+)
+
+// The timeouts only catch hangs. They allow for a slow machine with empty caches.
+const (
+	shortTimeout = 45 * time.Minute
+	fullTimeout  = 24 * time.Hour
+)
+
+// parameter matches "${NAME:-default}" in a command.
+var parameter = regexp.MustCompile(`\$\{([A-Z_]+):-([^}]*)\}`)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	err := run(ctx, os.Args[1:], os.Stdout)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "testsuites:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, args []string, out io.Writer) error {
+	flags := flag.NewFlagSet("testsuites", flag.ContinueOnError)
+	short := flags.Bool("short", false, "compat and chaos: run the short forms of the named suites")
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	mode := flags.Arg(0)
+	if !slices.Contains([]string{ciMode, releaseMode, compatGroup, chaosGroup}, mode) {
+		return fmt.Errorf("unknown mode %q; choose ci, release, compat or chaos", mode)
+	}
+	names := flags.Args()[1:]
+	listing := slices.Equal(names, []string{"list"})
+	r := &runner{out: out, dir: filepath.Join("bin", "suite-logs"), jobs: 1, timeout: fullTimeout}
+	r.short = mode == ciMode || mode != releaseMode && (*short || len(names) == 0)
+	if r.short {
+		r.jobs = 2
+		r.timeout = shortTimeout
+	}
+	if mode == releaseMode {
+		if err := r.enableResume(func() (string, error) { return treeID(ctx, ".") }, "bin/release-check"); err != nil {
+			return err
+		}
+	}
+	if listing {
+		return r.list(slices.DeleteFunc(allSuites(), func(s suite) bool { return !s.belongsTo(mode) }))
+	}
+	suites, err := selectSuites(allSuites(), mode, names, r.short)
+	if err != nil {
+		return err
+	}
+	r.echo = len(suites) == 1 && mode != releaseMode
+	r.execute = shell{prelude: ". compat-tests/suitefuncs.sh", env: environment(os.Environ(), mode)}.execute
+	return r.run(ctx, suites)
+}
+
+// belongsTo reports whether a mode lists the suite.
+func (s suite) belongsTo(mode string) bool {
+	switch mode {
+	case ciMode:
+		return s.short != ""
+	case releaseMode:
+		return s.notInCI != developmentTool
+	}
+	return s.group == mode
+}
+
+// selectSuites returns the named suites, or without names those that the mode runs by default.
+func selectSuites(all []suite, mode string, names []string, short bool) ([]suite, error) {
+	if len(names) == 0 {
+		return slices.DeleteFunc(all, func(s suite) bool { return !s.belongsTo(mode) || short && s.short == "" }), nil
+	}
+	for _, name := range names {
+		i := slices.IndexFunc(all, func(s suite) bool { return s.name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("unknown suite %q; the name \"list\" prints the suites", name)
+		}
+		if short && all[i].short == "" {
+			return nil, fmt.Errorf("suite %s has no short form, because it %s", name, all[i].notInCI)
+		}
+	}
+	return slices.DeleteFunc(all, func(s suite) bool { return !slices.Contains(names, s.name) }), nil
+}
+
+// environment returns the environment of the suites. A result of CI or of a release check stands for
+// the commands of the table, so those modes remove the variables that would change what is tested.
+func environment(env []string, mode string) []string {
+	// A nested make must not inherit the command line variables of the make that started this program.
+	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL="}
+	if mode == ciMode || mode == releaseMode {
+		removed = append(removed, "ARGS=", "MINIKAFKA_")
+		for _, s := range allSuites() {
+			for _, match := range parameter.FindAllStringSubmatch(s.full, -1) {
+				removed = append(removed, match[1]+"=")
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(env), func(variable string) bool {
+		return slices.ContainsFunc(removed, func(prefix string) bool { return strings.HasPrefix(variable, prefix) })
+	})
+}
+
+// list prints each suite with its parameters and, for a release check, its recorded result.
+func (r *runner) list(suites []suite) error {
+	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	for _, s := range suites {
+		state := ""
+		if r.treeID != nil {
+			state = string(r.recordedResult(s).Status)
+		} else if s.short != "" {
+			state = "in CI"
+		}
+		var parameters []string
+		for _, match := range parameter.FindAllStringSubmatch(s.full, -1) {
+			parameters = append(parameters, " ["+match[1]+"="+match[2]+"]")
+		}
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%s%s\n", s.name, state, s.doc, strings.Join(slices.Compact(parameters), ""))
+	}
+	return table.Flush()
+}
+
+// shell executes commands with Bash.
+type shell struct {
+	prelude string // Runs before each command.
+	env     []string
+}
+
+// execute runs a job and returns the CPU time of its processes.
+func (s shell) execute(ctx context.Context, j job) (time.Duration, error) {
+	// timeout(1) runs the command in a new process group and forwards SIGTERM to the whole group, so
+	// an interrupted suite leaves no brokers behind.
+	args := []string{"--kill-after=60", fmt.Sprint(j.timeout.Seconds())}
+	if j.idle {
+		args = append(args, "chrt", "--idle", "0")
+	}
+	args = append(args, "bash", "-c", s.prelude+"\n"+j.command)
+	cmd := exec.CommandContext(ctx, "timeout", args...) //nolint:gosec // The commands come from the table.
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.Env = append(slices.Clone(s.env), fmt.Sprint("SUITE_SLOT=", j.slot))
+	cmd.Stdout = j.log
+	cmd.Stderr = j.log
+	err := cmd.Run()
+	if cmd.ProcessState == nil {
+		return 0, err
+	}
+	const timedOutStatus = 124
+	if cmd.ProcessState.ExitCode() == timedOutStatus {
+		err = errors.Join(err, fmt.Errorf("timed out; the limit is %v", j.timeout))
+	}
+	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), err
+}

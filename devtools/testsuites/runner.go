@@ -1,0 +1,290 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+)
+
+// status is the outcome of a suite.
+type status string
+
+const (
+	passed status = "ok"
+	failed status = "FAILED"
+	// notRun includes suites that were interrupted.
+	notRun status = "not run"
+)
+
+// result is the outcome of a suite. A release check stores it as JSON.
+type result struct {
+	Status   status
+	Duration time.Duration
+	CPU      time.Duration
+	note     string
+}
+
+// job is one shell command.
+type job struct {
+	command string
+	log     io.Writer
+	timeout time.Duration
+	slot    int  // Concurrent suites have different slots, from which they derive ports.
+	idle    bool // Run at idle priority.
+}
+
+// runner runs suites and reports their results. It never retries a suite within one run.
+type runner struct {
+	out     io.Writer
+	execute func(context.Context, job) (cpu time.Duration, err error)
+	dir     string // Directory of the logs.
+	short   bool   // Run the short forms.
+	jobs    int    // Maximum number of concurrent suites, not counting background suites.
+	echo    bool   // Copy the suites' output to out.
+	timeout time.Duration
+	// treeID identifies the current source tree. It is nil unless results are recorded for resuming.
+	treeID func() (string, error)
+
+	start   time.Time
+	results map[string]result // By suite name.
+}
+
+// progressInterval is the longest time without output.
+const progressInterval = 2 * time.Minute
+
+func (r *runner) printf(format string, args ...any) { _, _ = fmt.Fprintf(r.out, format, args...) }
+
+func (r *runner) logPath(name string) string { return filepath.Join(r.dir, name+".log") }
+
+// run runs the suites that have no recorded pass and prints a table of all suites. It returns an
+// error unless all have passed.
+func (r *runner) run(ctx context.Context, suites []suite) error {
+	if err := os.MkdirAll(r.dir, 0o750); err != nil {
+		return err
+	}
+	r.start = time.Now()
+	r.results = map[string]result{}
+	var pending []suite
+	for _, s := range suites {
+		res := r.recordedResult(s)
+		if res.Status == passed {
+			res.note = "earlier run"
+		} else {
+			res = result{Status: notRun}
+			pending = append(pending, s)
+		}
+		r.results[s.name] = res
+	}
+	r.printf("running %d of %d suites; logs are in %s\n", len(pending), len(suites), r.dir)
+	err := r.schedule(ctx, r.installPrerequisites(ctx, pending))
+	return errors.Join(err, r.report(suites))
+}
+
+// installPrerequisites runs each prerequisite of the suites once. It fails the suites that lack a
+// prerequisite and returns the others.
+func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []suite {
+	var needs []string
+	for _, s := range suites {
+		needs = append(needs, strings.Fields(s.needs)...)
+	}
+	needs = slices.Compact(slices.Sorted(slices.Values(needs)))
+	r.printf("prerequisites: %s\n", strings.Join(needs, " "))
+	installed := make([]result, len(needs))
+	var building sync.WaitGroup
+	for i, need := range needs {
+		install := func() { installed[i] = r.runJob(ctx, "need-"+need, job{command: "need_" + need}, false) }
+		// The build overlaps with the downloads, which are sequential because they may run apt-get.
+		if need == "binary" {
+			building.Go(install)
+		} else {
+			install()
+		}
+	}
+	building.Wait()
+	for i, need := range needs {
+		if installed[i].Status != failed {
+			continue
+		}
+		r.printf("prerequisite %s failed:\n%s", need, lastLines(r.readLog("need-"+need), 40))
+		suites = slices.DeleteFunc(suites, func(s suite) bool {
+			lacks := slices.Contains(strings.Fields(s.needs), need)
+			if lacks {
+				r.results[s.name] = result{Status: failed, note: r.logPath("need-" + need)}
+			}
+			return lacks
+		})
+	}
+	return suites
+}
+
+// canStart reports whether s may start while the given suites are running.
+func (r *runner) canStart(s suite, running map[int]suite) bool {
+	foreground := 0
+	for _, other := range running {
+		if r.jobs == 1 || s.load == exclusive || other.load == exclusive || s.load == cpuBound && other.load == cpuBound {
+			return false
+		}
+		if other.load != background {
+			foreground++
+		}
+	}
+	return s.load == background || foreground < r.jobs
+}
+
+// schedule starts each pending suite as soon as canStart allows it. After an interruption, or an
+// error in recording a result, it starts no further suite.
+func (r *runner) schedule(ctx context.Context, pending []suite) (err error) {
+	type completion struct {
+		slot int
+		result
+	}
+	completions := make(chan completion)
+	running := map[int]suite{} // By slot.
+	progress := time.NewTicker(progressInterval)
+	defer progress.Stop()
+	total := len(pending)
+	for {
+		next := slices.IndexFunc(pending, func(s suite) bool { return r.canStart(s, running) })
+		if next >= 0 && err == nil && ctx.Err() == nil {
+			s := pending[next]
+			pending = slices.Delete(pending, next, next+1)
+			slot := freeSlot(running)
+			running[slot] = s
+			r.printProgress("starting %s (%d of %d)", s.name, total-len(pending), total)
+			go func() { completions <- completion{slot, r.runSuite(ctx, s, slot)} }()
+			continue
+		}
+		if len(running) == 0 {
+			return err
+		}
+		select {
+		case c := <-completions:
+			err = errors.Join(err, r.completeSuite(running[c.slot], c.result))
+			delete(running, c.slot)
+		case <-progress.C:
+			for s := range maps.Values(running) {
+				r.printProgress("%s is running: %.100s", s.name, strings.TrimSpace(lastLines(r.readLog(s.name), 1)))
+			}
+		}
+	}
+}
+
+func freeSlot(running map[int]suite) int {
+	for slot := 0; ; slot++ {
+		if _, used := running[slot]; !used {
+			return slot
+		}
+	}
+}
+
+func (r *runner) printProgress(format string, args ...any) {
+	r.printf("[%8v] %s\n", time.Since(r.start).Round(time.Second), fmt.Sprintf(format, args...))
+}
+
+func (r *runner) runSuite(ctx context.Context, s suite, slot int) result {
+	if err := os.RemoveAll(r.resultPath(s)); err != nil {
+		return result{Status: failed, note: err.Error()}
+	}
+	j := job{command: s.full, slot: slot, idle: s.load == background && r.jobs > 1}
+	if r.short {
+		j.command = s.short
+	}
+	return r.runJob(ctx, s.name, j, r.echo)
+}
+
+// runJob executes j with its output in the log of the given name.
+func (r *runner) runJob(ctx context.Context, name string, j job, echo bool) result {
+	log, err := os.Create(r.logPath(name))
+	if err != nil {
+		return result{Status: failed, note: err.Error()}
+	}
+	defer func() { _ = log.Close() }()
+	j.timeout = r.timeout
+	j.log = log
+	if echo {
+		j.log = io.MultiWriter(log, r.out)
+	}
+	_, _ = fmt.Fprintln(j.log, "$", j.command)
+	start := time.Now()
+	cpu, err := r.execute(ctx, j)
+	res := result{Status: passed, Duration: time.Since(start), CPU: cpu}
+	if err != nil {
+		_, _ = fmt.Fprintln(j.log, err)
+		res.Status = failed
+		res.note = r.logPath(name)
+		if ctx.Err() != nil {
+			res.Status = notRun
+			res.note = "interrupted"
+		}
+	}
+	return res
+}
+
+func (r *runner) completeSuite(s suite, res result) error {
+	r.printProgress("%s: %s after %v", s.name, res.Status, res.Duration.Round(time.Second))
+	if res.Status == failed && !r.echo {
+		r.printf("%s", lastLines(r.readLog(s.name), 300))
+	}
+	err := r.recordResult(s, res)
+	if err != nil && res.Status == passed {
+		res = result{Status: notRun, note: "result discarded"}
+	}
+	r.results[s.name] = res
+	return err
+}
+
+// failureLines matches the lines with which go test and testify report a failure.
+var failureLines = regexp.MustCompile(`(?m)^\s*(--- FAIL|FAIL|panic:).*\n|^.*Error Trace:.*\n(.*\n){0,4}`)
+
+// report prints the table of results. Some CI systems keep only the end of the output, so the first
+// failure messages are repeated directly above it.
+func (r *runner) report(suites []suite) error {
+	counts := map[status]int{}
+	for _, s := range suites {
+		counts[r.results[s.name].Status]++
+		if r.results[s.name].note == r.logPath(s.name) {
+			excerpt := strings.Join(failureLines.FindAllString(r.readLog(s.name), 6), "")
+			r.printf("\n---- %s\n%.2000s", s.name, excerpt)
+		}
+	}
+	r.printf("\n")
+	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(table, "SUITE\tRESULT\tTIME\tCPU\tNOTE")
+	for _, s := range suites {
+		res := r.results[s.name]
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%v\t%v\t%s\n",
+			s.name, res.Status, res.Duration.Round(time.Second), res.CPU.Round(time.Second), res.note)
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	r.printf("%d passed, %d failed, %d not run, in %v\n",
+		counts[passed], counts[failed], counts[notRun], time.Since(r.start).Round(time.Second))
+	if counts[passed] < len(suites) {
+		return fmt.Errorf("%d of %d suites did not pass", len(suites)-counts[passed], len(suites))
+	}
+	return nil
+}
+
+func (r *runner) readLog(name string) string {
+	text, err := os.ReadFile(r.logPath(name))
+	if err != nil {
+		return err.Error() + "\n"
+	}
+	return string(text)
+}
+
+func lastLines(text string, n int) string {
+	lines := slices.Collect(strings.Lines(text))
+	return strings.Join(lines[max(0, len(lines)-n):], "")
+}

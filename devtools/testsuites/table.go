@@ -1,0 +1,414 @@
+package main
+
+import "slices"
+
+// suite is one entry of the table from which CI, `make compat`, `make chaos` and
+// `make release-check` select. Its commands are Bash, and may use compat-tests/suitefuncs.sh.
+type suite struct {
+	name  string
+	group string
+	doc   string
+	// full is the complete form. "${NAME:-default}" is a parameter that the environment can set,
+	// except in CI and in a release check.
+	full string
+	// short is the form that CI runs. It must not assert rates or latencies, because CI runs suites
+	// concurrently. It is sameAsFull, a command, or empty if notInCI is set.
+	short   string
+	notInCI exemption
+	// needs lists prerequisites, separated by spaces. Each has a need_NAME shell function.
+	needs string
+	load  load
+}
+
+// The groups of suites.
+const (
+	tierGroup   = "tier"
+	chaosGroup  = "chaos"
+	compatGroup = "compat"
+)
+
+const sameAsFull = "(full)"
+
+// exemption is the reason why a suite has no short form. The acceptance suite of a feature has none.
+type exemption string
+
+const (
+	validatesTests  exemption = "checks the tests, not Mini Kafka"
+	variantOfSuite  exemption = "repeats a CI suite for longer or in another configuration"
+	measuresRates   exemption = "asserts rates, so it needs an idle machine"
+	largeDownloads  exemption = "downloads or builds large third-party software"
+	developmentTool exemption = "is a tool or a subset of another suite; a release check omits it too"
+)
+
+// load determines which suites may run concurrently.
+type load int
+
+const (
+	// mostlyWaiting suites run concurrently with any suite that is not exclusive.
+	mostlyWaiting load = iota
+	// cpuBound suites use all CPUs, so only one of them runs at a time.
+	cpuBound
+	// background suites are CPU-bound but have no timeouts. They run at idle priority and use the
+	// CPU time that the other suites leave.
+	background
+	// exclusive suites rewrite source files, so they run alone.
+	exclusive
+)
+
+// allSuites returns the table. Suites start in this order. CI runs the fault suites, which mostly
+// wait, during the CPU-bound tiers, and the suites with JVMs afterwards.
+func allSuites() []suite {
+	suites := slices.Concat(
+		inGroup(tierGroup, tierSuites()),
+		inGroup(chaosGroup, chaosSuites()),
+		inGroup(compatGroup, slices.Concat(featureSuites(), kafkaSuites(), clientSuites(), productSuites())),
+	)
+	for i, s := range suites {
+		if s.short == sameAsFull {
+			suites[i].short = s.full
+		}
+		if s.group != tierGroup {
+			suites[i].needs = "binary " + s.needs
+		}
+	}
+	return suites
+}
+
+func inGroup(group string, suites []suite) []suite {
+	for i := range suites {
+		suites[i].group = group
+	}
+	return suites
+}
+
+func tierSuites() []suite {
+	return []suite{{
+		name: "gen", doc: "Generated files are current", load: exclusive,
+		full:  `check_generated gen`,
+		short: sameAsFull,
+	}, {
+		name: "test", doc: "The quick tier, a subset of test-full", load: cpuBound,
+		full:    `make test`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "test-full", doc: "go vet and every test that needs only Go", needs: "binary", load: cpuBound,
+		full:  `make test-full`,
+		short: sameAsFull,
+	}, {
+		name: "race", doc: "The unit tests with the race detector", needs: "cc", load: cpuBound,
+		full:  `make race ALL=1`,
+		short: `make race`,
+	}, {
+		name: "lint", doc: "golangci-lint", needs: "linter", load: background,
+		full:  `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
+		short: sameAsFull,
+	}, {
+		name: "sim", doc: "Deterministic simulation of one cluster and of two sites", load: background,
+		full:  `make sim SEED=1 HOURS=20 && make sim SEED=1000000 HOURS=5`,
+		short: `make sim SEED=1 HOURS=1 && make sim SEED=1000000 HOURS=0.5`,
+	}, {
+		name: "sim-mutants", doc: "The simulation detects every mutant", load: cpuBound,
+		full:    `make sim SEED=1 HOURS=0 MUTANT=all`,
+		notInCI: validatesTests,
+	}, {
+		name: "mutate", doc: "The unit tests detect every mutant", load: cpuBound,
+		full:    `make mutate`,
+		notInCI: validatesTests,
+	}, {
+		name: "fuzz", doc: "Every fuzz target; test-full runs their seed corpora", load: cpuBound,
+		full:    `make fuzz FUZZTIME="${FUZZTIME:-20s}"`,
+		notInCI: variantOfSuite,
+	}}
+}
+
+func chaosSuites() []suite {
+	const (
+		hosts     = `compat_test -tags powerloss -exec "$in_namespaces" ./chaos `
+		floods    = `compat_test -tags floods ./badinput -run TestFloodsStayWithinMemoryLimit`
+		powerLoss = `compat_test -tags powerloss ./killtest -run 'PowerLoss|Disk|Fsync|Dir' `
+		share     = `compat_test -tags sharefaults ./cluster -run TestShareGroup `
+		txnCheck  = `compat_test ./txncheck -run TestTransactionGuaranteesUnderFaults `
+		txnKill   = `compat_test ./killtest -run TestTransactionsAreAtomicUnderKill `
+		txnV1     = `MINIKAFKA_FEATURES=transaction.version=1 `
+		seed      = ` -seed "${SEED:-0}"`
+	)
+	return []suite{{
+		name: "hosts", doc: "Power, network, disk and process faults on three hosts", needs: "root",
+		full:  `MUTANT=${MUTANT:-} use_mutant && ` + hosts + `-duration "${MINUTES:-10}m"`,
+		short: hosts + `-duration 2m`,
+	}, {
+		name: "faults", doc: "Kill, pause or restart one of three brokers under load",
+		full:    `compat_test ./cluster -run TestNoAcknowledgedRecord -faults "${FAULTS:-200}"` + seed,
+		notInCI: variantOfSuite,
+	}, {
+		name: "controller-failover", doc: "Kill the active controller, on combined and on dedicated nodes",
+		full: `compat_test ./cluster -run 'TestMetadataStaysConsistent|TestDedicatedControllerFailover' ` +
+			`-faults "${FAULTS:-100}" -kills "${FAULTS:-100}" -only 'kill -9' -active`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "floods", doc: "Connection and state floods against a broker with a 256 MiB memory limit",
+		full:  floods,
+		short: floods + ` -flood-time 2s`,
+	}, {
+		name: "powerloss", doc: "Power loss, full disks and failing fsyncs on loop-mounted ext4", needs: "root",
+		full:  powerLoss + `-cycles "${CYCLES:-50}"`,
+		short: powerLoss + `-cycles 5`,
+	}, {
+		name: "share-groups", doc: "Random acknowledgements, lock timeouts, failed writes and leader changes",
+		full:  share + `-faults "${FAULTS:-100}"` + seed,
+		short: share + `-faults 12`,
+	}, {
+		name: "txncheck", doc: "Transactions with delayed, duplicated and dropped requests",
+		full:  txnCheck + `-duration "${DURATION:-30m}"` + seed,
+		short: txnCheck + `-duration 45s`,
+	}, {
+		name: "txncheck-v1", doc: "txncheck with transaction.version 1",
+		full:  txnV1 + txnCheck + `-duration "${DURATION:-5m}"` + seed,
+		short: txnV1 + txnCheck + `-duration 30s`,
+	}, {
+		name: "txnkill", doc: "Transactions while the broker is killed repeatedly",
+		full:    txnKill + `-txnkills "${KILLS:-1000}"` + seed,
+		notInCI: variantOfSuite,
+	}, {
+		name: "killtest-v1", doc: "txnkill with transaction.version 1",
+		full:  txnV1 + txnKill + `-txnkills "${KILLS:-200}"` + seed,
+		short: txnV1 + txnKill,
+	}}
+}
+
+// featureSuites returns the acceptance suites whose short forms run few or no JVMs.
+func featureSuites() []suite {
+	const (
+		mirror    = `compat_test -tags mirrorsuite ./mirror `
+		balancing = `compat_test -tags kafka ./balancing `
+		scaling   = `compat_test -tags scaling ./scaling `
+		locks     = `compat_test -tags lockfaults ./locks `
+		stores    = `compat_test -tags configcenters ./configcenters `
+	)
+	return []suite{{
+		name: "mirror", doc: "Mirroring under faults, switchovers and the loss of a site", needs: "kafka langs root",
+		full:  mirror + `-skip Performance`,
+		short: mirror + `-skip 'Performance|TestWAN|TestKafkaBrokerCannotJoin' -kills 4`,
+	}, {
+		name: "mirror-from-kafka", doc: "mirror with Apache Kafka as the source", needs: "kafka langs root",
+		full:    mirror + `-skip Performance -kafka`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "balancing", doc: "Balancing, decommissioning and repair under load",
+		full:  balancing,
+		short: balancing + `-run 'TestDecommission|TestCommandsNeed|TestBrokersBalance'`,
+	}, {
+		name: "balancing-on-kafka", doc: "balancing on Apache Kafka", needs: "kafka",
+		full:    balancing + `-brokers kafka`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "balancing-mixed", doc: "balancing on a mixed cluster", needs: "kafka",
+		full:    balancing + `-brokers mixed`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "scaling", doc: "Growing and shrinking a cluster under load and kills; the autoscaler", needs: "kafka",
+		full:  scaling + `-skip Kubernetes`,
+		short: scaling + `-run TestAutoscaleWithProgram`,
+	}, {
+		name: "scaling-kubernetes", doc: "The autoscaler with a real Kubernetes control plane", needs: "kubernetes",
+		full:    `with_kubernetes ` + scaling + `-run Kubernetes`,
+		notInCI: largeDownloads,
+	}, {
+		name: "locks", doc: "Lock tokens increase under faults of holders and brokers",
+		full:  locks,
+		short: locks + `-run 'TestTokens|TestCommandEnds' -faults 15`,
+	}, {
+		name: "locks-on-kafka", doc: "locks on Apache Kafka", needs: "kafka",
+		full:    locks + `-run 'TestTokens|TestCommandEnds|TestHolderKeeps' -kafka`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "configcenters", doc: "Config providers and reload with etcd, Consul and Vault", needs: "configcenters",
+		full:  stores + `-parallel 4 -skip TestLocalProvidersMatchKafka`,
+		short: sameAsFull,
+	}, {
+		name: "configcenters-vs-kafka", doc: "File and environment providers match Apache Kafka's", needs: "kafka",
+		full:    stores + `-run TestLocalProvidersMatchKafka`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "alerts", doc: "Each alert rule fires on recorded series and on real faults", needs: "promtool",
+		full:  `alerts`,
+		short: sameAsFull,
+	}, {
+		name: "clients-cluster", doc: "The Go clients on three brokers",
+		full:  `MINIKAFKA_TEST_NODES=3 compat_test -p 1 ./clients/franzgo ./clients/saramago ./clients/segmentio`,
+		short: sameAsFull,
+	}, {
+		name: "transactions-v1", doc: "The Go clients' transactions with transaction.version 1",
+		full: `MINIKAFKA_FEATURES=transaction.version=1 ` +
+			`compat_test -p 1 -run 'Transact|Fences' ./clients/franzgo ./clients/saramago`,
+		short: sameAsFull,
+	}}
+}
+
+// kafkaSuites returns the suites that run Apache Kafka's broker or tools.
+func kafkaSuites() []suite {
+	const (
+		mixed       = `compat_test -tags kafka ./mixed `
+		interop     = `compat_test -tags kafka ./interop `
+		tools       = `compat_test -tags kafka ./tools `
+		streamsApp  = `compat_test -tags langs ./clients/langs -run TestStreamsProtocol`
+		authorizing = `authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer ` +
+			`super.users=User:ANONYMOUS`
+	)
+	return []suite{{
+		name: "migration", doc: "Migration from and to Apache Kafka under load", needs: "kafka",
+		full:  mixed + `-run Migration`,
+		short: mixed + `-run 'TestClusterMigrationFromApacheKafka|TestControllerMigration'`,
+	}, {
+		name: "mixed", doc: "Clusters with nodes of both brokers", needs: "kafka",
+		full:  mixed + `-skip 'Migration|TestShareGroup|TestStreamsGroup'`,
+		short: sameAsFull,
+	}, {
+		name: "mixed-share-groups", doc: "A share group's roles move between both brokers", needs: "kafka",
+		full:  mixed + `-run TestShareGroup`,
+		short: mixed + `-run TestShareGroup/minikafka`,
+	}, {
+		name: "streams-groups", doc: "Kafka Streams with group.protocol=streams", needs: "kafka langs",
+		full:  streamsApp + ` && ` + mixed + `-run TestStreamsGroup && ` + tools + `-scenarios streamsgroups`,
+		short: streamsApp,
+	}, {
+		name: "interop", doc: "Each broker opens the other's data directory", needs: "kafka",
+		full:  interop,
+		short: interop + `-skip TestRestartTime`,
+	}, {
+		name: "dumplog", doc: "Log dumps match Apache Kafka's", needs: "kafka",
+		full:  `compat_test -tags kafka ./dumplog`,
+		short: sameAsFull,
+	}, {
+		name: "apply-on-kafka", doc: "export, diff and apply against Apache Kafka", needs: "kafka",
+		full:  `compat_test -tags kafka ./apply -run OnApacheKafka`,
+		short: sameAsFull,
+	}, {
+		name: "tools", doc: "Apache Kafka's tools against one broker", needs: "kafka",
+		full:  `start_broker && compat-tests/tools/run.sh $broker; stop_broker`,
+		short: sameAsFull,
+	}, {
+		name: "tools-acls", doc: "kafka-acls prints what it prints against Apache Kafka", needs: "kafka",
+		full: `start_broker ` + authorizing +
+			` && compat-tests/tools/acls.sh $broker | diff compat-tests/tools/acls.txt -; stop_broker`,
+		short: sameAsFull,
+	}, {
+		name: "tools-cluster", doc: "Apache Kafka's tools against three brokers", needs: "kafka",
+		full:  `compat-tests/tools/cluster.sh`,
+		short: sameAsFull,
+	}, {
+		name: "tools-security", doc: "Apache Kafka's tools and kcat over SASL_SSL", needs: "kafka kcat",
+		full:  `compat-tests/tools/security.sh "$MINIKAFKA_TEST_BINARY" $broker_port`,
+		short: sameAsFull,
+	}, {
+		name: "tools-vs-kafka", doc: "The kafka-* commands print the same output as Apache Kafka's", needs: "kafka",
+		full:  tools + `-scenarios "${SCENARIOS:-*}"`,
+		short: tools + `-scenarios topics`,
+	}, {
+		name: "quotas", doc: "Throughput under a quota, compared with Apache Kafka", needs: "kafka",
+		full:    `compat_test -tags kafka ./quotas`,
+		notInCI: measuresRates,
+	}, {
+		name: "recordings", doc: "The wirediff recordings match a live Apache Kafka", needs: "kafka",
+		full:    `recordings`,
+		notInCI: validatesTests,
+	}, {
+		name: "variants", doc: "The recordings with other broker configs match too", needs: "kafka",
+		full:    `variants`,
+		notInCI: validatesTests,
+	}, {
+		name: "assignors", doc: "The recorded assignments match Apache Kafka's assignors", needs: "kafka",
+		full:    `compat-tests/assignors/run.sh`,
+		notInCI: validatesTests,
+	}, {
+		name: "cluster-on-kafka", doc: "Follower fetching and cluster startup on Apache Kafka", needs: "kafka",
+		full:    `compat_test -tags kafka ./cluster -run 'TestRackAwareFetchOnApacheKafka|TestTimeToFirstRecord'`,
+		notInCI: validatesTests,
+	}}
+}
+
+func clientSuites() []suite {
+	const langs = `compat_test -tags langs -parallel 3 ./clients/langs `
+	return []suite{{
+		name: "langs", doc: "Python, Node.js and Java clients, and Kafka Streams", needs: "langs",
+		full:  langs + `-skip TestStreamsProtocol`,
+		short: sameAsFull,
+	}, {
+		name: "langs-cluster", doc: "langs on three brokers with a coordinator crash", needs: "langs",
+		full:    `MINIKAFKA_TEST_NODES=3 ` + langs + `-skip 'TestAdmin|TestStreamsProtocol'`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "langs-on-kafka", doc: "langs on Apache Kafka", needs: "kafka langs",
+		full: `fresh_kafka group.min.session.timeout.ms=1000 group.consumer.min.session.timeout.ms=1000 ` +
+			`group.consumer.session.timeout.ms=5000 group.consumer.min.heartbeat.interval.ms=100 ` +
+			`group.consumer.heartbeat.interval.ms=500 && MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
+			langs + `-skip 'TestStreams|TestClientsFollow|TestAdmin|TestFaultInjectionExamples'`,
+		notInCI: validatesTests,
+	}, {
+		name: "clients-on-kafka", doc: "The Go client tests on Apache Kafka", needs: "kafka",
+		full: `fresh_kafka && MINIKAFKA_TEST_PID=$(<"$work/kafka/pid") MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
+			`compat_test -p 1 ./clients/...`,
+		notInCI: validatesTests,
+	}, {
+		name: "kcat", doc: "kcat commands", needs: "kcat",
+		full:  `start_broker && compat-tests/kcat/run.sh $broker; stop_broker`,
+		short: sameAsFull,
+	}, {
+		name: "kcat-groups", doc: "Consumer group rebalances with kcat", needs: "kcat",
+		full:  `compat_test -tags kcat ./clients/groups -run TestKcat`,
+		short: sameAsFull,
+	}, {
+		name: "kcat-on-kafka", doc: "kcat on Apache Kafka", needs: "kafka kcat",
+		full:    `fresh_kafka && compat-tests/kcat/run.sh $kafka`,
+		notInCI: validatesTests,
+	}, {
+		name: "client-suites", doc: "The upstream tests of sarama, librdkafka and others; takes an hour",
+		full:    `client_suites`,
+		notInCI: largeDownloads,
+	}, {
+		name: "share-suite", doc: "franz-go's share group tests, a part of client-suites",
+		full:    `compat-tests/suites/run share`,
+		notInCI: developmentTool,
+	}, {
+		name: "ecosystem", doc: "Flink, Debezium, Spring and other products across a broker crash",
+		full:    `compat-tests/ecosystem/run "${args[@]}"`,
+		notInCI: largeDownloads,
+	}}
+}
+
+// productSuites returns the suites of the console, the image and the packages.
+func productSuites() []suite {
+	return []suite{{
+		name: "console", doc: "The console works in a browser", needs: "browser",
+		full:  `in_console node browser.mjs`,
+		short: sameAsFull,
+	}, {
+		name: "web-check", doc: "web/dist matches its sources, and console", needs: "browser", load: exclusive,
+		full:    `check_generated web && SHOTS=${SHOTS:-} && in_console node browser.mjs ${SHOTS:+--screenshots "$SHOTS"}`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "console-screenshots", doc: "Save every console page in three views and states", needs: "browser",
+		full:    `in_console node screenshots.mjs "${SHOTS:-/tmp/console-screenshots}"`,
+		notInCI: developmentTool,
+	}, {
+		name: "dashboards", doc: "Report which panels of exported Grafana dashboards have data", needs: "promtool",
+		full:    `FILES=${FILES:-} dashboards`,
+		notInCI: developmentTool,
+	}, {
+		name: "image", doc: "The container image",
+		full:  `docker/test.sh`,
+		short: sameAsFull,
+	}, {
+		name: "kubernetes", doc: "A real API server accepts the generated manifests", needs: "kubernetes",
+		full:    `with_kubernetes docker/kubernetes.sh "$MINIKAFKA_TEST_BINARY"`,
+		notInCI: largeDownloads,
+	}, {
+		name: "testcontainers", doc: "The image with Testcontainers and Compose",
+		full:    `compat-tests/testcontainers/run "${args[@]}"`,
+		notInCI: largeDownloads,
+	}, {
+		name: "dist-test", doc: "Build the archives and packages, and install them in containers", needs: "root",
+		full:    `make dist && packaging/test.sh "${args[@]}"`,
+		notInCI: largeDownloads,
+	}}
+}

@@ -1,0 +1,193 @@
+package main
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// goTest is a test function in compat-tests.
+type goTest struct{ pkg, tag, name string }
+
+// unit returns the test's package and build tag.
+func (g goTest) unit() string { return strings.TrimSpace(g.pkg + " " + g.tag) }
+
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(path.Join("../..", name))
+	require.NoError(t, err)
+	return string(text)
+}
+
+// compatTests returns the test functions of compat-tests, and the build tags of all its Go files.
+func compatTests(t *testing.T) (tests []goTest, tags []string) {
+	constraint := regexp.MustCompile(`(?m)^//go:build (.*)$`)
+	function := regexp.MustCompile(`(?m)^func (Test\w+)\(\w+ \*testing\.T\)`)
+	walk := func(name string, d fs.DirEntry, err error) error {
+		if err == nil && (d.Name() == ".cache" || d.Name() == "node_modules") {
+			return fs.SkipDir
+		}
+		if err != nil || path.Ext(name) != ".go" {
+			return err
+		}
+		text := readFile(t, "compat-tests/"+name)
+		tag := ""
+		if match := constraint.FindStringSubmatch(text); match != nil {
+			tag = match[1]
+			// The Makefile collects the linter's tags with the same assumption.
+			require.Regexp(t, `^[a-z]+$`, tag, "%s: use a single build tag", name)
+			tags = append(tags, tag)
+		}
+		for _, match := range function.FindAllStringSubmatch(text, -1) {
+			tests = append(tests, goTest{pkg: path.Dir(name), tag: tag, name: match[1]})
+		}
+		return nil
+	}
+	require.NoError(t, fs.WalkDir(os.DirFS("../../compat-tests"), ".", walk))
+	require.NotEmpty(t, tests)
+	return tests, tags
+}
+
+// invocation holds the arguments of one compat_test call that select tests.
+type invocation struct {
+	packages []string
+	flags    map[string]string
+}
+
+// parseInvocations returns the compat_test calls in shell commands.
+func parseInvocations(commands string) (all []invocation) {
+	commands = strings.NewReplacer(
+		"\\\n", " ",
+		// These commands call go test themselves.
+		"make test-full", "compat_test ./...",
+		"compat-tests/ecosystem/run", "compat_test -tags ecosystem ./ecosystem",
+	).Replace(commands)
+	word := regexp.MustCompile(`'[^']*'|"[^"]*"|\S+`)
+	for _, call := range regexp.MustCompile(`compat_test ([^&;\n]*)`).FindAllStringSubmatch(commands, -1) {
+		in := invocation{flags: map[string]string{}}
+		previous := ""
+		for _, w := range word.FindAllString(call[1], -1) {
+			if pkg, ok := strings.CutPrefix(w, "./"); ok {
+				in.packages = append(in.packages, pkg)
+			}
+			in.flags[previous] = strings.Trim(w, `'"`)
+			previous = w
+		}
+		all = append(all, in)
+	}
+	return all
+}
+
+// compiles reports whether the invocation's test binaries contain the test.
+func (in invocation) compiles(test goTest) bool {
+	inPackage := slices.ContainsFunc(in.packages, func(pkg string) bool {
+		prefix, recursive := strings.CutSuffix(pkg, "...")
+		return pkg == test.pkg || recursive && strings.HasPrefix(test.pkg, prefix)
+	})
+	return inPackage && (test.tag == "" || test.tag == in.flags["-tags"])
+}
+
+func matches(pattern string, test goTest) bool {
+	topLevel, _, _ := strings.Cut(pattern, "/")
+	return regexp.MustCompile(topLevel).MatchString(test.name)
+}
+
+func (in invocation) runs(test goTest) bool {
+	skipped := in.flags["-skip"] != "" && matches(in.flags["-skip"], test)
+	return in.compiles(test) && matches(in.flags["-run"], test) && !skipped
+}
+
+func anyRuns(invocations []invocation, test goTest) bool {
+	return slices.ContainsFunc(invocations, func(in invocation) bool { return in.runs(test) })
+}
+
+// invocationsOf returns the compat_test calls of CI or of a release check.
+func invocationsOf(t *testing.T, mode string) (all []invocation) {
+	suites, err := selectSuites(allSuites(), mode, nil, mode == ciMode)
+	require.NoError(t, err)
+	for _, s := range suites {
+		command := s.full
+		if mode == ciMode {
+			command = s.short
+		}
+		all = append(all, parseInvocations(command)...)
+	}
+	return all
+}
+
+func TestEveryCompatTestIsInReleaseCheckOrBenchmark(t *testing.T) {
+	invocations := append(invocationsOf(t, releaseMode), parseInvocations(readFile(t, "bench/run"))...)
+	tests, tags := compatTests(t)
+	for _, test := range tests {
+		assert.True(t, anyRuns(invocations, test), "no suite runs %s of %s; add it to table.go", test.name, test.unit())
+	}
+	for _, tag := range tags {
+		used := slices.ContainsFunc(invocations, func(in invocation) bool { return in.flags["-tags"] == tag })
+		assert.True(t, used, "no suite uses the build tag %s", tag)
+	}
+}
+
+func TestEveryPackageAndTagHasTestInCI(t *testing.T) {
+	// These test no feature of their own.
+	want := []string{
+		"benchgroups kafka",   // Benchmarks.
+		"cluster kafka",       // Benchmarks, and validation of tests against Apache Kafka.
+		"ecosystem ecosystem", // Third-party products.
+		"locks etcd",          // A benchmark.
+		"quotas kafka",        // A comparison of rates.
+	}
+	invocations := invocationsOf(t, ciMode)
+	tests, _ := compatTests(t)
+	inCI := map[string]bool{}
+	for _, test := range tests {
+		inCI[test.unit()] = inCI[test.unit()] || anyRuns(invocations, test)
+	}
+	var missing []string
+	for unit, found := range inCI {
+		if !found {
+			missing = append(missing, unit)
+		}
+	}
+	require.ElementsMatch(t, want, missing, "a feature's suite needs a short form in table.go")
+}
+
+// A stale -run pattern selects no test and passes silently.
+func TestEveryPatternMatchesTest(t *testing.T) {
+	tests, _ := compatTests(t)
+	for _, in := range append(invocationsOf(t, ciMode), invocationsOf(t, releaseMode)...) {
+		assert.True(t, slices.ContainsFunc(tests, in.runs), "%v runs no test", in)
+		for _, alternative := range strings.Split(in.flags["-run"]+"|"+in.flags["-skip"], "|") {
+			found := slices.ContainsFunc(tests, func(test goTest) bool { return in.compiles(test) && matches(alternative, test) })
+			assert.True(t, found, "no test in %v matches %s", in.packages, alternative)
+		}
+	}
+}
+
+func TestSuitesAreWellFormed(t *testing.T) {
+	functions := readFile(t, "compat-tests/suitefuncs.sh")
+	names := map[string]bool{"list": true}
+	for _, s := range allSuites() {
+		assert.False(t, names[s.name], "duplicate name %s", s.name)
+		names[s.name] = true
+		assert.NotEmpty(t, s.doc, s.name)
+		assert.NotEmpty(t, s.full, s.name)
+		assert.NotEqual(t, s.short == "", s.notInCI == "", "%s needs either a short form or an exemption", s.name)
+		for _, need := range strings.Fields(s.needs) {
+			assert.True(t, strings.Contains(functions, "\nneed_"+need+"()"), "%s: unknown prerequisite %s", s.name, need)
+		}
+	}
+}
+
+func TestSelectionRejectsUnknownNameAndMissingShortForm(t *testing.T) {
+	_, err := selectSuites(allSuites(), compatGroup, []string{"mirror", "mirrror"}, false)
+	require.ErrorContains(t, err, `unknown suite "mirrror"`)
+	_, err = selectSuites(allSuites(), ciMode, []string{"mutate"}, true)
+	require.ErrorContains(t, err, "no short form")
+}
