@@ -12,12 +12,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"minikafka/compat-tests/brokerproc"
@@ -90,12 +90,36 @@ func (c *secureCluster) awaitMetric(line string) {
 	})
 }
 
+// awaitACLCount waits until every broker has applied count ACLs.
+func (c *secureCluster) awaitACLCount(count int) {
+	c.t.Helper()
+	client := c.Client()
+	defer client.Close()
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType = kmsg.ACLResourceTypeAny
+	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+	req.Operation = kmsg.ACLOperationAny
+	req.PermissionType = kmsg.ACLPermissionTypeAny
+	for _, b := range c.Nodes {
+		c.eventually(func(t *assert.CollectT) {
+			resp, err := req.RequestWith(c.t.Context(), client.Broker(int(b.ID)))
+			require.NoError(t, err)
+			applied := 0
+			for _, resource := range resp.Resources {
+				applied += len(resource.ACLs)
+			}
+			require.Equal(t, count, applied, "ACLs on broker %d", b.ID)
+		})
+	}
+}
+
 func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
 	c := startSecureCluster(t)
 	c.Add(c.nodeSpec(4))
 	l := c.startLoad(8, 100_000)
 	before := c.placement()
 	decommission := []string{"broker", "decommission", "4", "--max-disk", "100"}
+	acls := 0
 	for _, step := range []struct {
 		denial string
 		acl    *kadm.ACLBuilder
@@ -114,9 +138,10 @@ func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
 			require.Equal(t, before[name], after[name])
 		}
 		c.awaitThrottles()
-		_, err := c.admin.CreateACLs(t.Context(), step.acl.Allow("User:operator").AllowHosts().ResourcePatternType(kadm.ACLPatternLiteral))
+		created, err := c.admin.CreateACLs(t.Context(), step.acl.Allow("User:operator").AllowHosts().ResourcePatternType(kadm.ACLPatternLiteral))
 		require.NoError(t, err)
-		time.Sleep(time.Second) // No request shows that every broker has the ACL.
+		acls += len(created)
+		c.awaitACLCount(acls)
 	}
 	require.Contains(t, c.run(0, decommission...), "safe to stop")
 	require.Zero(t, c.counts(t, "")[4])

@@ -187,8 +187,9 @@ func featureSuites() []suite {
 	)
 	return []suite{{
 		name: "mirror", doc: "Mirroring under faults, switchovers and the loss of a site", needs: "kafka langs root",
-		full:  mirror + `-skip Performance`,
-		short: mirror + `-skip 'Performance|TestWAN|TestKafkaBrokerCannotJoin' -kills 4`,
+		full: mirror + `-skip Performance`,
+		short: mirror + `-kills 4 -skip 'Performance|TestWAN|TestKafkaBrokerCannotJoin|TestRPOGrows|` +
+			`TestSourceTruncation|TestPromoteAndReverse|TestActiveActive'`,
 	}, {
 		name: "mirror-from-kafka", doc: "mirror with Apache Kafka as the source", needs: "kafka langs root",
 		full:    mirror + `-skip Performance -kafka`,
@@ -196,7 +197,7 @@ func featureSuites() []suite {
 	}, {
 		name: "balancing", doc: "Balancing, decommissioning and repair under load",
 		full:  balancing,
-		short: balancing + `-run 'TestDecommission|TestCommandsNeed|TestBrokersBalance'`,
+		short: balancing + `-run 'TestCommandsNeed|TestBrokersBalance'`,
 	}, {
 		name: "balancing-on-kafka", doc: "balancing on Apache Kafka", needs: "kafka",
 		full:    balancing + `-brokers kafka`,
@@ -383,7 +384,7 @@ func productSuites() []suite {
 		full:  `in_console node browser.mjs`,
 		short: sameAsFull,
 	}, {
-		name: "web-check", doc: "web/dist matches its sources, and console", needs: "browser", load: exclusive,
+		name: "web-check", doc: "web/dist matches its sources and works", needs: "browser", load: exclusive,
 		full:    `check_generated web && SHOTS=${SHOTS:-} && in_console node browser.mjs ${SHOTS:+--screenshots "$SHOTS"}`,
 		notInCI: variantOfSuite,
 	}, {
