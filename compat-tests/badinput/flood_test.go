@@ -240,6 +240,14 @@ func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 			current, peak, err := b.RSS()
 			require.NoError(t, err)
 			t.Logf("RSS %d MiB, peak %d MiB", current>>20, peak>>20)
+			if testing.Short() {
+				// A broker that is short of CPU runs at its GOMEMLIMIT, and the remaining tenth of the limit
+				// hardly covers the executable's pages. A cgroup reclaims those instead of killing the broker.
+				mapped, err := b.FileBackedRSS()
+				require.NoError(t, err)
+				t.Logf("%d MiB are file-backed", mapped>>20)
+				peak -= mapped
+			}
 			require.Less(t, peak, int64(containerLimit))
 		})
 	}

@@ -436,24 +436,27 @@ func ProcessCPUTime(pid string) (time.Duration, error) {
 
 // RSS returns the resident memory of the process and its peak, in bytes, from /proc.
 func (b *Broker) RSS() (current, peak int64, err error) {
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.cmd.Process.Pid))
-	if err != nil {
-		return 0, 0, err
-	}
+	sizes, err := b.memoryStatus()
+	return sizes["VmRSS:"], sizes["VmHWM:"], err
+}
+
+// FileBackedRSS returns the part of the resident memory that maps files, in bytes.
+func (b *Broker) FileBackedRSS() (int64, error) {
+	sizes, err := b.memoryStatus()
+	return sizes["RssFile:"], err
+}
+
+// memoryStatus returns the sizes in /proc/PID/status by label, in bytes.
+func (b *Broker) memoryStatus() (map[string]int64, error) {
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.Pid()))
+	sizes := map[string]int64{}
 	for line := range strings.Lines(string(data)) {
-		f := strings.Fields(line)
-		if len(f) < 2 {
-			continue
-		}
-		n, _ := strconv.ParseInt(f[1], 10, 64)
-		switch f[0] {
-		case "VmRSS:":
-			current = n << 10
-		case "VmHWM:":
-			peak = n << 10
+		if f := strings.Fields(line); len(f) == 3 && f[2] == "kB" {
+			n, _ := strconv.ParseInt(f[1], 10, 64)
+			sizes[f[0]] = n << 10
 		}
 	}
-	return current, peak, nil
+	return sizes, err
 }
 
 // ping sends ApiVersions v0 to addr and checks that the response reports no error.

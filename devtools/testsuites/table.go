@@ -148,7 +148,7 @@ func chaosSuites() []suite {
 	}, {
 		name: "floods", doc: "Connection and state floods against a broker with a 256 MiB memory limit",
 		full:  floods,
-		short: floods + ` -flood-time 2s`,
+		short: floods + ` -short -flood-time 2s`,
 	}, {
 		name: "powerloss", doc: "Power loss, full disks and failing fsyncs on loop-mounted ext4", needs: "root",
 		full:  powerLoss + `-cycles "${CYCLES:-50}"`,
