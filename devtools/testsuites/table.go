@@ -380,8 +380,8 @@ func clientSuites() []suite {
 // productSuites returns the suites of the console, the image and the packages.
 func productSuites() []suite {
 	return []suite{{
-		name: "console", doc: "The console works in a browser", needs: "browser",
-		full:  `in_console node browser.mjs`,
+		name: "console", doc: "The console passes its linter and works in a browser", needs: "browser",
+		full:  `in_console sh -c 'npm run check && node browser.mjs'`,
 		short: sameAsFull,
 	}, {
 		name: "web-check", doc: "web/dist matches its sources and works", needs: "browser", load: exclusive,
