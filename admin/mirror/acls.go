@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 	"minikafka/lock"
 )
@@ -105,12 +106,12 @@ func isCopyable(acl admin.ACL) bool {
 // readACLs returns all ACLs of the source and all local ACLs.
 func (l *link) readACLs(ctx context.Context) (source, local []admin.ACL, err error) {
 	read := func(c *cluster, role string) ([]admin.ACL, error) {
-		acls, err := withTimeout(ctx, requestTimeout, admin.NewCluster(c.client).ACLs)
+		acls, err := kclient.Call(ctx, requestTimeout, admin.NewCluster(c.client).ACLs)
 		switch {
 		case errors.Is(err, kerr.SecurityDisabled):
-			return nil, errorf(admin.ErrRejected, "cannot copy ACLs: the %s has no authorizer; configure one or set --acls=false", role)
+			return nil, admin.Errorf(admin.ErrRejected, "cannot copy ACLs: the %s has no authorizer; configure one or set --acls=false", role)
 		case admin.IsAuthorizationError(err):
-			return nil, errorf(admin.ErrRejected, "cannot copy ACLs: the %s principal needs the Describe ACL on the cluster", role)
+			return nil, admin.Errorf(admin.ErrRejected, "cannot copy ACLs: the %s principal needs the Describe ACL on the cluster", role)
 		case err != nil:
 			return nil, fmt.Errorf("failed to read the ACLs of the %s: %w", role, err)
 		}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -45,7 +46,7 @@ func (g groupOffsets) set(group string, tp topicPartition, o committedOffset) {
 
 // listGroups returns the selected groups that can have committed offsets.
 func (c *cluster) listGroups(ctx context.Context, selects func(string) bool) (groups []string, err error) {
-	resp, err := send[*kmsg.ListGroupsResponse](ctx, c.client, kmsg.NewPtrListGroupsRequest())
+	resp, err := kclient.Send(ctx, c.client, kmsg.NewPtrListGroupsRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -55,14 +56,14 @@ func (c *cluster) listGroups(ctx context.Context, selects func(string) bool) (gr
 		}
 	}
 	slices.Sort(groups)
-	return slices.Compact(groups), apiError(resp.ErrorCode, nil)
+	return slices.Compact(groups), kclient.ResponseError(resp.ErrorCode, nil)
 }
 
 // fetchOffsets returns the offsets of the groups, and the groups that the principal may not describe.
 func (c *cluster) fetchOffsets(ctx context.Context, groups []string) (offsets groupOffsets, denied []string, err error) {
 	offsets = groupOffsets{}
 	for chunk := range slices.Chunk(groups, 5*maxResourcesPerRequest) {
-		results, err := withTimeout(ctx, requestTimeout, func(ctx context.Context) (kadm.FetchOffsetsResponses, error) {
+		results, err := kclient.Call(ctx, requestTimeout, func(ctx context.Context) (kadm.FetchOffsetsResponses, error) {
 			return kadm.NewClient(c.client).FetchManyOffsets(ctx, chunk...), nil
 		})
 		if err != nil {
@@ -101,7 +102,7 @@ func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (acti
 			commit.Add(kadm.Offset{Topic: tp.topic, Partition: tp.partition, At: o.offset, LeaderEpoch: -1, Metadata: o.metadata})
 		}
 		workers.Go(func() error {
-			results, err := withTimeout(ctx, requestTimeout, func(ctx context.Context) (kadm.OffsetResponses, error) {
+			results, err := kclient.Call(ctx, requestTimeout, func(ctx context.Context) (kadm.OffsetResponses, error) {
 				return kadm.NewClient(c.client).CommitOffsets(ctx, group, commit)
 			})
 			mu.Lock()
@@ -134,7 +135,7 @@ func (c *cluster) listOffsets(ctx context.Context, topics []*topic, timestamp in
 		entry := kmsg.ListOffsetsRequestTopic{Topic: t.name}
 		for p, leader := range t.leaders {
 			if leader < 0 {
-				return nil, errorf(kerr.LeaderNotAvailable, "partition %s-%d has no leader", t.name, p)
+				return nil, admin.Errorf(kerr.LeaderNotAvailable, "partition %s-%d has no leader", t.name, p)
 			}
 			partition := kmsg.NewListOffsetsRequestTopicPartition()
 			partition.Partition, partition.Timestamp = int32(p), timestamp
@@ -146,13 +147,13 @@ func (c *cluster) listOffsets(ctx context.Context, topics []*topic, timestamp in
 	if len(topics) == 0 {
 		return offsets, nil
 	}
-	resp, err := send[*kmsg.ListOffsetsResponse](ctx, c.client, req)
+	resp, err := kclient.Send(ctx, c.client, req)
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if err := apiError(p.ErrorCode, nil); err != nil {
+			if err := kclient.ResponseError(p.ErrorCode, nil); err != nil {
 				return nil, fmt.Errorf("failed to list the offsets of partition %s-%d: %w", t.Topic, p.Partition, err)
 			}
 			offsets[topicPartition{t.Topic, p.Partition}] = p.Offset
@@ -161,7 +162,7 @@ func (c *cluster) listOffsets(ctx context.Context, topics []*topic, timestamp in
 	for _, t := range topics {
 		for _, tp := range t.partitions() {
 			if offset, ok := offsets[tp]; !ok || offset < 0 {
-				return nil, errorf(kerr.OffsetNotAvailable, "the ListOffsets response has no offset for partition %s", tp)
+				return nil, admin.Errorf(kerr.OffsetNotAvailable, "the ListOffsets response has no offset for partition %s", tp)
 			}
 		}
 	}
@@ -228,7 +229,7 @@ func (c *checkpoint) deniedError() error {
 	if len(c.denied) == 0 {
 		return nil
 	}
-	return errorf(admin.ErrRejected, "the source principal needs the Describe ACL on these groups to copy their offsets: %s", listNames(c.denied))
+	return admin.Errorf(admin.ErrRejected, "the source principal needs the Describe ACL on these groups to copy their offsets: %s", listNames(c.denied))
 }
 
 func sourceNames(topics []*topic) []string {
@@ -330,7 +331,7 @@ func (oc *offsetCopier) copy(ctx context.Context, c *checkpoint, included []*top
 		return nil, err
 	}
 	if len(denied) > 0 {
-		return nil, errorf(kerr.GroupAuthorizationFailed, "the destination principal needs the Read ACL on these groups: %s", listNames(denied))
+		return nil, admin.Errorf(kerr.GroupAuthorizationFailed, "the destination principal needs the Read ACL on these groups: %s", listNames(denied))
 	}
 	active, failed := oc.local.commitOffsets(ctx, offsetChanges(oc.copied, next, local, recommit))
 	for group := range next {

@@ -9,7 +9,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -32,37 +32,6 @@ const (
 type cluster struct{ client *kgo.Client }
 
 func (c *cluster) close() { c.client.Close() }
-
-// withTimeout returns the result of call, or an error after timeout. The Kafka client ignores the
-// context while it negotiates API versions, which takes 10 s with an unresponsive broker.
-func withTimeout[T any](ctx context.Context, timeout time.Duration, call func(context.Context) (T, error)) (value T, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	type result struct {
-		value T
-		err   error
-	}
-	done := make(chan result, 1)
-	go func() {
-		value, err := call(ctx)
-		done <- result{value, err}
-	}()
-	select {
-	case r := <-done:
-		return r.value, r.err
-	case <-ctx.Done():
-		return value, fmt.Errorf("no response: %w", ctx.Err())
-	}
-}
-
-func send[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req kmsg.Request) (R, error) {
-	resp, err := withTimeout(ctx, requestTimeout, func(ctx context.Context) (kmsg.Response, error) { return to.Request(ctx, req) })
-	if err != nil {
-		var zero R
-		return zero, fmt.Errorf("%s request failed: %w", kmsg.NameForKey(req.Key()), err)
-	}
-	return resp.(R), nil
-}
 
 // topic is the metadata and the mirror state of a topic.
 type topic struct {
@@ -139,7 +108,7 @@ func (s *snapshot) selectTopics(mirror string, names []string) ([]*topic, error)
 	topics := s.mirrorTopics(mirror)
 	for _, name := range names {
 		if t := s.topics[name]; t == nil || t.spec.Mirror != mirror {
-			return nil, errorf(admin.ErrNotFound, "mirror %s has no topic %q; see minikafka mirror describe %[1]s", mirror, name)
+			return nil, admin.Errorf(admin.ErrNotFound, "mirror %s has no topic %q; see minikafka mirror describe %[1]s", mirror, name)
 		}
 	}
 	return slices.DeleteFunc(topics, func(t *topic) bool { return len(names) > 0 && !slices.Contains(names, t.name) }), nil
@@ -156,7 +125,7 @@ func (c *cluster) readMetadata(ctx context.Context, names []string, withOperatio
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := send[*kmsg.MetadataResponse](ctx, c.client, req)
+	resp, err := kclient.Send(ctx, c.client, req)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +136,7 @@ func (c *cluster) readMetadata(ctx context.Context, names []string, withOperatio
 	for i := range resp.Topics {
 		entry := &resp.Topics[i]
 		if entry.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return nil, errorf(kerr.TopicAuthorizationFailed, "the principal lacks the Describe ACL on topic %s", deref(entry.Topic))
+			return nil, admin.Errorf(kerr.TopicAuthorizationFailed, "the principal lacks the Describe ACL on topic %s", deref(entry.Topic))
 		}
 		if entry.ErrorCode == 0 && len(entry.Partitions) > 0 {
 			s.topics[deref(entry.Topic)] = newTopic(entry)
@@ -215,7 +184,7 @@ func (c *cluster) readSnapshot(ctx context.Context, names []string) (*snapshot, 
 			return nil, fmt.Errorf("failed to describe topic %s: %w", name, r.err)
 		default:
 			if t.spec, err = mirrorspec.ParseTopic(r.values); err != nil {
-				return nil, errorf(admin.ErrRejected, "topic %s: %v; upgrade minikafka", name, err)
+				return nil, admin.Errorf(admin.ErrRejected, "topic %s: %v; upgrade minikafka", name, err)
 			}
 		}
 	}
@@ -224,12 +193,13 @@ func (c *cluster) readSnapshot(ctx context.Context, names []string) (*snapshot, 
 
 // snapshot retries readSnapshot for up to requestTimeout.
 func (a *Admin) snapshot(ctx context.Context, c *cluster, names []string) (s *snapshot, err error) {
-	for deadline := time.Now().Add(requestTimeout); ; {
+	policy := retryPolicy()
+	policy.MaxElapsed = requestTimeout
+	err = kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
 		s, err = c.readSnapshot(ctx, names)
-		if err == nil || isPermanent(err) || time.Now().After(deadline) || !sleep(ctx, maxPollInterval/5) {
-			return s, err
-		}
-	}
+		return err
+	})
+	return s, err
 }
 
 func stateKeys(t *topic) []string { return mirrorspec.TopicKeys(len(t.leaders)) }
@@ -238,53 +208,36 @@ func allKeys(*topic) []string { return nil }
 
 // resourceConfigs is the DescribeConfigs result of one resource.
 type resourceConfigs struct {
-	values    map[string]string // A sensitive config has the empty value.
-	overrides map[string]bool   // The keys that are set on the topic.
+	values    map[string]string  // A sensitive config has the empty value.
+	overrides map[string]*string // The configs that are set on the topic.
 	err       error
-}
-
-func describeConfigs(ctx context.Context, from kmsg.Requestor, resources ...kmsg.DescribeConfigsRequestResource) (map[string]resourceConfigs, error) {
-	results := map[string]resourceConfigs{}
-	for _, r := range resources {
-		results[r.ResourceName] = resourceConfigs{err: errors.New("the DescribeConfigs response omits the resource")}
-	}
-	for chunk := range slices.Chunk(resources, 5*maxResourcesPerRequest) {
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		req.Resources = chunk
-		resp, err := send[*kmsg.DescribeConfigsResponse](ctx, from, req)
-		if err != nil {
-			return nil, err
-		}
-		for _, entry := range resp.Resources {
-			r := resourceConfigs{map[string]string{}, map[string]bool{}, apiError(entry.ErrorCode, entry.ErrorMessage)}
-			for i := range entry.Configs {
-				if c := &entry.Configs[i]; c.Value != nil || c.IsSensitive {
-					r.values[c.Name], r.overrides[c.Name] = deref(c.Value), c.Source == kmsg.ConfigSourceDynamicTopicConfig
-				}
-			}
-			results[entry.ResourceName] = r
-		}
-	}
-	return results, nil
 }
 
 // describeTopics returns the configs that keys selects, by topic.
 func describeTopics(ctx context.Context, from kmsg.Requestor, topics []*topic, keys func(*topic) []string) (map[string]resourceConfigs, error) {
-	resources := make([]kmsg.DescribeConfigsRequestResource, len(topics))
+	queries := make([]kclient.ConfigQuery, len(topics))
 	for i, t := range topics {
-		resources[i] = kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name, ConfigNames: keys(t)}
+		queries[i] = kclient.ConfigQuery{Resource: kclient.TopicResource(t.name), Keys: keys(t)}
 	}
-	return describeConfigs(ctx, from, resources...)
+	results, err := kclient.DescribeConfigs(ctx, from, queries...)
+	if err != nil {
+		return nil, err
+	}
+	byTopic := make(map[string]resourceConfigs, len(results))
+	for _, r := range results {
+		byTopic[r.Name] = resourceConfigs{values: r.Values(), overrides: r.Overrides(), err: r.Err}
+	}
+	return byTopic, nil
 }
 
 // describeBroker returns configs of a broker, or the cluster's defaults if id is empty.
 func describeBroker(ctx context.Context, from kmsg.Requestor, id, key string) (map[string]string, error) {
-	resource := kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: id, ConfigNames: []string{key}}
-	results, err := describeConfigs(ctx, from, resource)
-	if err == nil && errors.Is(results[id].err, kerr.ClusterAuthorizationFailed) {
-		return nil, errorf(kerr.ClusterAuthorizationFailed, "the principal lacks the DescribeConfigs ACL on the cluster")
+	resource := kclient.Resource{Type: kmsg.ConfigResourceTypeBroker, Name: id}
+	configs, err := kclient.DescribeResource(ctx, from, kclient.ConfigQuery{Resource: resource, Keys: []string{key}})
+	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return nil, admin.Errorf(kerr.ClusterAuthorizationFailed, "the principal lacks the DescribeConfigs ACL on the cluster")
 	}
-	return results[id].values, cmp.Or(err, results[id].err)
+	return configs.Values(), err
 }
 
 // readDefinitions returns the mirrors by name.
@@ -298,7 +251,7 @@ func readDefinitions(ctx context.Context, from kmsg.Requestor) (map[string]mirro
 		// Apache Kafka stores unknown keys and hides their values.
 		if name, isSecret, ok := mirrorspec.ParseBrokerKey(key); ok && !isSecret && value != "" {
 			if definitions[name], err = mirrorspec.ParseMirror(value); err != nil {
-				return nil, errorf(admin.ErrRejected, "mirror %s: %v", name, err)
+				return nil, admin.Errorf(admin.ErrRejected, "mirror %s: %v", name, err)
 			}
 		}
 	}
@@ -310,7 +263,7 @@ func (a *Admin) Definition(ctx context.Context, name string) (mirrorspec.Mirror,
 	definitions, err := readDefinitions(ctx, a.local.client)
 	def, ok := definitions[name]
 	if err == nil && !ok {
-		err = errorf(admin.ErrNotFound, "mirror %q does not exist; see minikafka mirror list, and check that --bootstrap-server is the destination", name)
+		err = admin.Errorf(admin.ErrNotFound, "mirror %q does not exist; see minikafka mirror list, and check that --bootstrap-server is the destination", name)
 	}
 	return def, err
 }
@@ -321,20 +274,14 @@ func (c *cluster) forEachBroker(ctx context.Context, visit func(context.Context,
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	errs := map[int32]error{}
-	for id := range s.brokers {
-		wg.Go(func() {
-			err := visit(ctx, id, c.client.Broker(int(id)))
-			mu.Lock()
-			defer mu.Unlock()
-			errs[id] = err
+	ids := slices.Collect(maps.Keys(s.brokers))
+	succeeded, errs := kclient.EachBroker(ctx, c.client, ids, brokerTimeout,
+		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
+			return struct{}{}, visit(ctx, id, broker)
 		})
+	for id := range succeeded {
+		errs[id] = nil
 	}
-	wg.Wait()
 	return errs, nil
 }
 
@@ -343,7 +290,7 @@ func (c *cluster) forEachBroker(ctx context.Context, visit func(context.Context,
 func (c *cluster) awaitVisible(ctx context.Context, isVisible func(context.Context, kmsg.Requestor) (bool, error)) {
 	_, _ = c.forEachBroker(ctx, func(ctx context.Context, _ int32, broker kmsg.Requestor) error {
 		for {
-			if visible, err := isVisible(ctx, broker); visible || err != nil || !sleep(ctx, minPollInterval) {
+			if visible, err := isVisible(ctx, broker); visible || err != nil || !kclient.Sleep(ctx, minPollInterval) {
 				return err
 			}
 		}
@@ -353,32 +300,25 @@ func (c *cluster) awaitVisible(ctx context.Context, isVisible func(context.Conte
 // alterConfigs applies the changes, in which a nil value deletes the key. It returns the errors by
 // resource name.
 func (c *cluster) alterConfigs(ctx context.Context, kind kmsg.ConfigResourceType, changes map[string]map[string]*string, validateOnly bool) (map[string]error, error) {
+	var list []kclient.ConfigChange
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		change := kclient.ConfigChange{Resource: kclient.Resource{Type: kind, Name: name}}
+		for key, value := range changes[name] {
+			change.Ops = append(change.Ops, kclient.SetConfig(key, value))
+		}
+		list = append(list, change)
+	}
+	results, err := kclient.AlterConfigs(ctx, c.client, validateOnly, list...)
+	if err != nil {
+		return nil, err
+	}
 	errs := map[string]error{}
-	for names := range slices.Chunk(slices.Sorted(maps.Keys(changes)), maxResourcesPerRequest) {
-		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-		req.ValidateOnly = validateOnly
-		for _, name := range names {
-			r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
-			for key, value := range changes[name] {
-				change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: value}
-				if value == nil {
-					change.Op = kmsg.IncrementalAlterConfigOpDelete
-				}
-				r.Configs = append(r.Configs, change)
-			}
-			req.Resources = append(req.Resources, r)
+	for i, err := range results {
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			return nil, admin.Errorf(kerr.ClusterAuthorizationFailed, "the principal lacks the AlterConfigs ACL on the cluster")
 		}
-		resp, err := send[*kmsg.IncrementalAlterConfigsResponse](ctx, c.client, req)
 		if err != nil {
-			return nil, err
-		}
-		for _, r := range resp.Resources {
-			if r.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
-				return nil, errorf(kerr.ClusterAuthorizationFailed, "the principal lacks the AlterConfigs ACL on the cluster")
-			}
-			if err := apiError(r.ErrorCode, r.ErrorMessage); err != nil {
-				errs[r.ResourceName] = err
-			}
+			errs[list[i].Name] = err
 		}
 	}
 	return errs, nil

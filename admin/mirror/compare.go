@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -40,7 +41,7 @@ func splitBatches(data []byte) (batches []*batch, err error) {
 		}
 		b := &batch{raw: data[:size]}
 		if data[magicAt] != 2 || b.ReadFrom(b.raw) != nil {
-			return nil, errorf(admin.ErrRejected, "the batch at offset %d is corrupt or older than message format v2", binary.BigEndian.Uint64(data))
+			return nil, admin.Errorf(admin.ErrRejected, "the batch at offset %d is corrupt or older than message format v2", binary.BigEndian.Uint64(data))
 		}
 		batches, data = append(batches, b), data[size:]
 	}
@@ -78,13 +79,13 @@ func (r *logReader) fetch(ctx context.Context, offset int64, maxBytes int32, rea
 		if readCommitted {
 			req.IsolationLevel = 1
 		}
-		resp, err := send[*kmsg.FetchResponse](ctx, r.cluster.client.Broker(int(r.leader)), req)
+		resp, err := kclient.Send(ctx, kclient.Broker(r.cluster.client, r.leader), req)
 		if err == nil && (len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1) { // The fetch was throttled.
-			err = cmp.Or(apiError(resp.ErrorCode, nil), error(kerr.RequestTimedOut))
+			err = cmp.Or(kclient.ResponseError(resp.ErrorCode, nil), error(kerr.RequestTimedOut))
 		}
 		if err == nil {
 			result = &resp.Topics[0].Partitions[0]
-			err = apiError(result.ErrorCode, nil)
+			err = kclient.ResponseError(result.ErrorCode, nil)
 		}
 		if err == nil && result.HighWatermark < r.end { // A new leader's high watermark can be behind.
 			err = kerr.OffsetNotAvailable
@@ -168,7 +169,7 @@ func (l *link) readBounds(ctx context.Context, pairs []rejoinPair) (*pairBounds,
 	}
 	for _, p := range pairs {
 		if t := current[p.local.name]; t.id != p.local.id || len(t.leaders) != len(p.local.leaders) {
-			return nil, errorf(admin.ErrRejected, "topic %s was changed concurrently", t.name)
+			return nil, admin.Errorf(admin.ErrRejected, "topic %s was changed concurrently", t.name)
 		}
 	}
 	return b, nil

@@ -42,10 +42,10 @@ type ChangeResult struct {
 func validateDefinition(name string, def mirrorspec.Mirror) error {
 	def.SourceClusterID = "unknown"
 	if err := cmp.Or(mirrorspec.ValidateName(name), def.Validate()); err != nil {
-		return errorf(admin.ErrInvalidArgument, "%v", err)
+		return admin.Errorf(admin.ErrInvalidArgument, "%v", err)
 	}
 	if topics.HasReservedPrefix(def.Prefix) || mirrorspec.ValidateName("a"+strings.ReplaceAll(def.Prefix, ".", "-")) != nil {
-		return errorf(admin.ErrInvalidArgument, "invalid prefix %q: use letters, digits, '.', '-' and '_', and do not start with \"__\"", def.Prefix)
+		return admin.Errorf(admin.ErrInvalidArgument, "invalid prefix %q: use letters, digits, '.', '-' and '_', and do not start with \"__\"", def.Prefix)
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func (a *Admin) Create(ctx context.Context, name string, def mirrorspec.Mirror, 
 		return nil, err
 	}
 	if def.SourceClusterID, def.Paused = existing.SourceClusterID, existing.Paused; !isNew && def.Encode() != existing.Encode() {
-		return nil, errorf(admin.ErrRejected, "mirror %s already exists with other settings; change them with minikafka mirror alter %[1]s", name)
+		return nil, admin.Errorf(admin.ErrRejected, "mirror %s already exists with other settings; change them with minikafka mirror alter %[1]s", name)
 	}
 	source, id, err := connectSource(ctx, &def, secret)
 	if err != nil {
@@ -111,7 +111,7 @@ func (a *Admin) Alter(ctx context.Context, name string, change func(*mirrorspec.
 	isSameSource := slices.Equal(def.BootstrapServers, old.BootstrapServers)
 	isSameSelection := def.Topics == old.Topics && def.Exclude == old.Exclude && def.Groups == old.Groups && (old.ACLs || !def.ACLs)
 	if secret == nil && hasSecret && !isSameSource {
-		return nil, errorf(admin.ErrInvalidArgument, "mirror %s has stored credentials: a new address needs --source-config", name)
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "mirror %s has stored credentials: a new address needs --source-config", name)
 	}
 	if secret == nil && (hasSecret || isSameSource && isSameSelection) {
 		result := &DefineResult{Name: name, DryRun: dryRun, SourceClusterID: def.SourceClusterID, Topics: []DefinedTopic{}, Warnings: []string{}}
@@ -147,7 +147,7 @@ func (a *Admin) connectStoredSource(ctx context.Context, name string, def *mirro
 		return nil, err
 	}
 	if hasSecret && secret == nil {
-		return nil, errorf(admin.ErrInvalidArgument, "this command connects to the source of mirror %s and cannot read the stored credentials: set --source-config", name)
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "this command connects to the source of mirror %s and cannot read the stored credentials: set --source-config", name)
 	}
 	source, _, err := connectSource(ctx, def, secret)
 	return source, err
@@ -160,7 +160,7 @@ func (l *link) preflight(ctx context.Context, secret *mirrorspec.Secret, dryRun 
 		return nil, nil, err
 	}
 	if local.clusterID == l.def.SourceClusterID {
-		return nil, nil, errorf(admin.ErrRejected, "the source and the destination have the same cluster ID %s: --from must be another cluster, with its own ID", local.clusterID)
+		return nil, nil, admin.Errorf(admin.ErrRejected, "the source and the destination have the same cluster ID %s: --from must be another cluster, with its own ID", local.clusterID)
 	}
 	if err := l.local.checkSupportsMirrors(ctx, l.name); err != nil {
 		return nil, nil, err
@@ -295,7 +295,7 @@ func (a *Admin) switchActive(ctx context.Context, name string, names []string, s
 	}
 	active := withState(topics, mirrorspec.Mirroring, mirrorspec.Paused)
 	if i := slices.IndexFunc(topics, func(t *topic) bool { return !t.isActive() }); i >= 0 && (len(names) > 0 || len(active) == 0) {
-		return nil, errorf(admin.ErrRejected, "topic %s is %s and no longer follows its source; to mirror it again, run minikafka mirror resync %s --topic %[1]s",
+		return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s and no longer follows its source; to mirror it again, run minikafka mirror resync %s --topic %[1]s",
 			topics[i].name, topics[i].spec.State, name)
 	}
 	return &ChangeResult{Name: name, Topics: topicNames(active)}, a.changeState(ctx, active, state)
@@ -309,7 +309,7 @@ func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeRe
 		return nil, err
 	}
 	if copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() }); len(copies) > 0 {
-		return nil, errorf(admin.ErrRejected, "mirror %s still has read-only topics: %s; stop them with minikafka mirror promote or failover, or pause the mirror and delete them",
+		return nil, admin.Errorf(admin.ErrRejected, "mirror %s still has read-only topics: %s; stop them with minikafka mirror promote or failover, or pause the mirror and delete them",
 			name, listNames(topicNames(copies)))
 	}
 	result := &ChangeResult{Name: name, DryRun: dryRun, Topics: topicNames(topics)}
@@ -342,9 +342,9 @@ func (a *Admin) Unfreeze(ctx context.Context, names []string, dryRun bool) (*Cha
 	}
 	for _, name := range names {
 		if t := local.topics[name]; t == nil {
-			return nil, errorf(admin.ErrNotFound, "topic %q does not exist; see minikafka topic list", name)
+			return nil, admin.Errorf(admin.ErrNotFound, "topic %q does not exist; see minikafka topic list", name)
 		} else if t.spec.State.IsCopy() {
-			return nil, errorf(admin.ErrRejected, "topic %s is not frozen but %s in mirror %s; use minikafka mirror promote or failover", name, t.spec.State, t.spec.Mirror)
+			return nil, admin.Errorf(admin.ErrRejected, "topic %s is not frozen but %s in mirror %s; use minikafka mirror promote or failover", name, t.spec.State, t.spec.Mirror)
 		}
 	}
 	frozen := withState(local.sortedTopics(), mirrorspec.Frozen)

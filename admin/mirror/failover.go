@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -55,7 +56,7 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 		return nil, err
 	}
 	if len(topics) > 0 && len(withState(topics, mirrorspec.Frozen)) == len(topics) {
-		return nil, errorf(admin.ErrRejected, "these topics are frozen and do not follow a source: %s; make them writable with minikafka mirror unfreeze", listNames(topicNames(topics)))
+		return nil, admin.Errorf(admin.ErrRejected, "these topics are frozen and do not follow a source: %s; make them writable with minikafka mirror unfreeze", listNames(topicNames(topics)))
 	}
 	before, err := a.local.readReports(ctx)
 	if err != nil {
@@ -165,7 +166,7 @@ func (a *Admin) previewStop(ctx context.Context, topics []*topic, reports leader
 	open := map[topicPartition]int{}
 	if len(unstable) > 0 {
 		// On error the counts are reported as unknown.
-		described, _ := withTimeout(ctx, brokerTimeout, func(ctx context.Context) (kadm.DescribedProducersTopics, error) {
+		described, _ := kclient.Call(ctx, brokerTimeout, func(ctx context.Context) (kadm.DescribedProducersTopics, error) {
 			return kadm.NewClient(a.local.client).DescribeProducers(ctx, unstable)
 		})
 		described.EachProducer(func(p kadm.DescribedProducer) {
@@ -212,7 +213,7 @@ func (rs leaderReports) checkVisible(mirror string, local *snapshot) error {
 	for tp, r := range rs {
 		// A topic that was created after the snapshot is not hidden.
 		if r.mirror == mirror && local.topics[tp.topic] == nil && r.sinceMs < local.time.Add(-time.Minute).UnixMilli() {
-			return errorf(admin.ErrRejected, "the principal lacks the Describe or DescribeConfigs ACL on some topics of mirror %s", mirror)
+			return admin.Errorf(admin.ErrRejected, "the principal lacks the Describe or DescribeConfigs ACL on some topics of mirror %s", mirror)
 		}
 	}
 	return nil

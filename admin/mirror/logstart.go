@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -73,7 +74,7 @@ func (r *logReader) offsetForTimestamp(ctx context.Context, timestamp int64) (in
 		Topic:      r.topic.name,
 		Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition},
 	}}
-	resp, err := send[*kmsg.ListOffsetsResponse](ctx, r.cluster.client, req)
+	resp, err := kclient.Send(ctx, r.cluster.client, req)
 	if err != nil {
 		return 0, err
 	}
@@ -82,9 +83,9 @@ func (r *logReader) offsetForTimestamp(ctx context.Context, timestamp int64) (in
 	}
 	result := &resp.Topics[0].Partitions[0]
 	if result.Offset < 0 {
-		return r.end, apiError(result.ErrorCode, nil)
+		return r.end, kclient.ResponseError(result.ErrorCode, nil)
 	}
-	return result.Offset, apiError(result.ErrorCode, nil)
+	return result.Offset, kclient.ResponseError(result.ErrorCode, nil)
 }
 
 // hasRecords reports whether a data batch overlaps the offsets [from, to). Offsets alone do not show
@@ -177,7 +178,7 @@ func (p *promotion) checkPartition(ctx context.Context, t *topic, c *comparison)
 		if missing, err := c.lacksPrefix(ctx, c.local.end); err != nil || !missing {
 			return err
 		}
-		return errorf(admin.ErrRejected,
+		return admin.Errorf(admin.ErrRejected,
 			"partition %s starts at offset %d, but its source has records from offset %d; to copy them, run %s",
 			tp, c.local.start, c.source.start, resync)
 	}
@@ -191,7 +192,7 @@ func (p *promotion) checkPartition(ctx context.Context, t *topic, c *comparison)
 	if missing, err := c.source.hasRecords(ctx, cut, c.source.end); err != nil || !missing {
 		return err
 	}
-	return errorf(admin.ErrRejected,
+	return admin.Errorf(admin.ErrRejected,
 		"partition %s stopped following its source at offset %d, but the source has records up to offset %d; "+
 			"to copy them, run %s; to promote only the other topics, select them with --topic",
 		tp, cut, c.source.end, resync)

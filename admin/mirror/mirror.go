@@ -15,17 +15,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 	"minikafka/admin/state"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
 const (
 	// requestTimeout bounds a request to either cluster.
-	requestTimeout = 15 * time.Second
+	requestTimeout = kclient.DefaultTimeout
 	// minPollInterval and maxPollInterval bound the backoff while an operation waits for the brokers.
 	minPollInterval = 20 * time.Millisecond
 	maxPollInterval = 500 * time.Millisecond
@@ -40,6 +40,9 @@ const (
 // ErrWaitExpired reports that the context's deadline passed while an operation waited for the
 // brokers. Operations also return the error categories of package admin.
 var ErrWaitExpired = errors.New("wait expired")
+
+// errPending makes kclient.Retry repeat the check of await.
+var errPending = errors.New("condition is not met yet")
 
 // Admin manages the mirrors whose destination is one cluster. It is safe for concurrent use.
 type Admin struct {
@@ -84,14 +87,13 @@ func (a *Admin) progressf(format string, args ...any) {
 // unless they are permanent. At ctx's deadline it returns ErrWaitExpired with the last description.
 func (a *Admin) await(ctx context.Context, check func() (pending string, err error)) error {
 	last, reportedAt := "a response", time.Now()
-	for backoff := minPollInterval; ; backoff = min(backoff*3/2, maxPollInterval) {
-		switch pending, err := check(); {
-		case err == nil && pending == "":
-			return nil
+	err := kclient.Retry(ctx, retryPolicy(), func(ctx context.Context) error {
+		pending, err := check()
+		switch {
+		case err == nil && pending == "", isPermanent(err):
+			return err
 		case err == nil:
 			last = pending
-		case isPermanent(err):
-			return err
 		case ctx.Err() == nil:
 			last = "a successful request: " + err.Error()
 		}
@@ -99,14 +101,15 @@ func (a *Admin) await(ctx context.Context, check func() (pending string, err err
 			a.progressf("waiting for %s", last)
 			reportedAt = time.Now()
 		}
-		if sleep(ctx, backoff) {
-			continue
-		}
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return errorf(ErrWaitExpired, "timed out waiting for %s", last)
-		}
-		return ctx.Err()
+		return errPending
+	})
+	switch {
+	case !errors.Is(err, errPending):
+		return err
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return admin.Errorf(ErrWaitExpired, "timed out waiting for %s", last)
 	}
+	return ctx.Err()
 }
 
 // retry calls attempt until it succeeds or fails permanently.
@@ -114,46 +117,16 @@ func (a *Admin) retry(ctx context.Context, attempt func() error) error {
 	return a.await(ctx, func() (string, error) { return "", attempt() })
 }
 
-func isPermanent(err error) bool {
-	if apiErr := new(kerr.Error); errors.As(err, &apiErr) {
-		return !apiErr.Retriable && !errors.Is(err, kerr.BrokerNotAvailable)
+// retryPolicy classifies the errors of this package's operations and bounds their backoff.
+func retryPolicy() kclient.Policy {
+	return kclient.Policy{
+		Permanent:  []error{admin.ErrRejected, admin.ErrNotFound, admin.ErrInvalidArgument},
+		MinBackoff: minPollInterval,
+		MaxBackoff: maxPollInterval,
 	}
-	return errors.Is(err, admin.ErrRejected) || errors.Is(err, admin.ErrNotFound) || errors.Is(err, admin.ErrInvalidArgument)
 }
 
-// sleep waits for d and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}
-
-// categorizedError is a user-facing message that unwraps to an error category or a Kafka error.
-type categorizedError struct {
-	category error
-	message  string
-}
-
-func (e *categorizedError) Error() string { return e.message }
-func (e *categorizedError) Unwrap() error { return e.category }
-
-func errorf(category error, format string, args ...any) error {
-	return &categorizedError{category, fmt.Sprintf(format, args...)}
-}
-
-// apiError returns the error of a response entry with the broker's message, or nil if code is 0.
-func apiError(code int16, message *string) error {
-	err := kerr.TypedErrorForCode(code)
-	switch {
-	case err == nil:
-		return nil
-	case message == nil || *message == "":
-		return err
-	}
-	return errorf(err, "%s: %s", err.Message, *message)
-}
+func isPermanent(err error) bool { return retryPolicy().IsPermanent(err) }
 
 // listNames joins the first few names and counts the rest.
 func listNames(names []string) string {

@@ -126,11 +126,11 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	for _, t := range topics {
 		if t.hasState(mirrorspec.Paused, mirrorspec.Truncating) {
-			return nil, errorf(admin.ErrRejected, "topic %s is %s and cannot catch up; resume the mirror or complete its failback or resync first", t.name, t.spec.State)
+			return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s and cannot catch up; resume the mirror or complete its failback or resync first", t.name, t.spec.State)
 		}
 		for _, tp := range t.partitions() {
 			if r := reports.current(t, tp.partition); r != nil && r.Failure != "" {
-				return nil, errorf(admin.ErrRejected, "partition %s cannot catch up: %s: %s\n%s", tp, r.Failure, r.Error, remedy(r.Failure, p.name, t.name))
+				return nil, admin.Errorf(admin.ErrRejected, "partition %s cannot catch up: %s: %s\n%s", tp, r.Failure, r.Error, remedy(r.Failure, p.name, t.name))
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	switch _, err := p.source.readReports(ctx); {
 	case errors.Is(err, errUnsupported) && p.opts.Reverse:
-		return nil, errorf(admin.ErrRejected, "--reverse needs a source whose brokers all run Mini Kafka")
+		return nil, admin.Errorf(admin.ErrRejected, "--reverse needs a source whose brokers all run Mini Kafka")
 	case errors.Is(err, errUnsupported):
 		p.warnings = append(p.warnings, "the source cannot be frozen, because it is not Mini Kafka: its producers must be stopped and stay stopped")
 		return reports, nil
@@ -159,7 +159,7 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	back, _, err := connectSource(ctx, &mirrorspec.Mirror{BootstrapServers: local.addresses()}, p.opts.ReverseSecret)
 	if err != nil {
-		return nil, errorf(err, "--reverse would make this cluster the source, but %s", strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
+		return nil, admin.Errorf(err, "--reverse would make this cluster the source, but %s", strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
 	}
 	back.close()
 	return reports, nil
@@ -180,10 +180,10 @@ func (p *promotion) checkReverse(ctx context.Context, local *snapshot, stopped [
 		switch s := remote.topics[t.spec.SourceTopic]; {
 		case s == nil, s.isActive() && s.isCopyOf(t):
 		case !t.isCopyOf(s):
-			return errorf(admin.ErrRejected, "topic %s was recreated in cluster %s and cannot follow this cluster; delete one of the two topics, or select the others with --topic",
+			return admin.Errorf(admin.ErrRejected, "topic %s was recreated in cluster %s and cannot follow this cluster; delete one of the two topics, or select the others with --topic",
 				t.name, servers)
 		case s.tookOverFrom(t):
-			return errorf(admin.ErrRejected, "cluster %s has taken over topic %s since it was promoted here; to follow that cluster, run minikafka mirror failback %s --from %[1]s",
+			return admin.Errorf(admin.ErrRejected, "cluster %s has taken over topic %s since it was promoted here; to follow that cluster, run minikafka mirror failback %s --from %[1]s",
 				servers, t.name, p.name)
 		}
 	}
@@ -216,10 +216,10 @@ func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources 
 	for _, t := range copies {
 		s := remote.topics[t.spec.SourceTopic]
 		if !t.isCopyOf(s) {
-			return nil, errorf(admin.ErrRejected, "source topic %s was deleted or recreated, or the source principal lacks the DescribeConfigs ACL on it", t.spec.SourceTopic)
+			return nil, admin.Errorf(admin.ErrRejected, "source topic %s was deleted or recreated, or the source principal lacks the DescribeConfigs ACL on it", t.spec.SourceTopic)
 		}
 		if s.spec.State.IsCopy() {
-			return nil, errorf(admin.ErrRejected, "source topic %s is itself a copy in mirror %s and cannot be frozen; promote it first", s.name, s.spec.Mirror)
+			return nil, admin.Errorf(admin.ErrRejected, "source topic %s is itself a copy in mirror %s and cannot be frozen; promote it first", s.name, s.spec.Mirror)
 		}
 		sources = append(sources, s)
 	}
@@ -253,7 +253,7 @@ func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced
 		return err
 	}
 	if isSynced && len(plan.missing) > 0 {
-		plan.problems = append(plan.problems, errorf(admin.ErrRejected, "source topic %s has no copy yet; see minikafka mirror describe %s", plan.missing[0].source.name, p.name))
+		plan.problems = append(plan.problems, admin.Errorf(admin.ErrRejected, "source topic %s has no copy yet; see minikafka mirror describe %s", plan.missing[0].source.name, p.name))
 	}
 	return errors.Join(plan.problems...)
 }
@@ -429,7 +429,7 @@ func (p *promotion) checkStillQuiet(ctx context.Context, copies []*topic, final 
 	}
 	for _, t := range copies {
 		if !slices.Equal(c.watermarks[t.name], final.watermarks[t.name]) {
-			return errorf(admin.ErrRejected, "the topics are promoted, but source topic %s has received records that were not copied; minikafka mirror describe %s shows the cut offsets",
+			return admin.Errorf(admin.ErrRejected, "the topics are promoted, but source topic %s has received records that were not copied; minikafka mirror describe %s shows the cut offsets",
 				t.spec.SourceTopic, p.name)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"minikafka/internal/mirrorspec"
 )
 
-var errPrefixedFailback = errorf(admin.ErrRejected, "a mirror with a prefix cannot be reversed, because each site keeps writing to its own topics")
+var errPrefixedFailback = admin.Errorf(admin.ErrRejected, "a mirror with a prefix cannot be reversed, because each site keeps writing to its own topics")
 
 // RejoinOptions configures Failback and Resync. If the local topics have records that their source
 // lacks, they fail unless SaveDir, Discard or DryRun is set.
@@ -96,7 +96,7 @@ func (a *Admin) Failback(ctx context.Context, name string, servers []string, opt
 	defer source.close()
 	forward, remote, stopped, err := newAdmin(source).load(ctx, name, opts.Topics)
 	if errors.Is(err, admin.ErrNotFound) {
-		return nil, errorf(admin.ErrNotFound, "the cluster at --from has no mirror %q with these topics: --from must be the cluster that took over, and --bootstrap-server the old source", name)
+		return nil, admin.Errorf(admin.ErrNotFound, "the cluster at --from has no mirror %q with these topics: --from must be the cluster that took over, and --bootstrap-server the old source", name)
 	} else if err != nil {
 		return nil, explainSourceError(&def, err)
 	}
@@ -162,7 +162,7 @@ func (a *Admin) checkReversible(ctx context.Context, name string, forward *mirro
 		return errPrefixedFailback
 	}
 	if forward.SourceClusterID != local.clusterID {
-		return errorf(admin.ErrRejected, "mirror %s copied cluster %s, but --bootstrap-server is cluster %s; to fill a new cluster, use minikafka mirror create",
+		return admin.Errorf(admin.ErrRejected, "mirror %s copied cluster %s, but --bootstrap-server is cluster %s; to fill a new cluster, use minikafka mirror create",
 			name, forward.SourceClusterID, local.clusterID)
 	}
 	if _, err := a.local.readReports(ctx); err != nil {
@@ -173,7 +173,7 @@ func (a *Admin) checkReversible(ctx context.Context, name string, forward *mirro
 		return nil
 	}
 	if err == nil && (existing.SourceClusterID != sourceID || existing.Prefix != "") {
-		return errorf(admin.ErrRejected, "this cluster has an unrelated mirror named %s, whose source is cluster %s", name, existing.SourceClusterID)
+		return admin.Errorf(admin.ErrRejected, "this cluster has an unrelated mirror named %s, whose source is cluster %s", name, existing.SourceClusterID)
 	}
 	return err
 }
@@ -185,15 +185,15 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 		case t != nil && t.isActive() && t.isCopyOf(s): // An earlier run has completed this topic.
 		case !s.hasState(mirrorspec.Stopped):
 			if named || s.hasState(mirrorspec.Stopping) || len(withState(remote, mirrorspec.Stopped)) == 0 {
-				return nil, errorf(admin.ErrRejected, "topic %s is %s in the cluster at --from; complete minikafka mirror failover or promote there first", s.name, s.spec.State)
+				return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s in the cluster at --from; complete minikafka mirror failover or promote there first", s.name, s.spec.State)
 			}
 		case t == nil: // The sync task creates the topic.
 		case !s.isCopyOf(t):
-			return nil, errorf(admin.ErrRejected, "topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic", t.name)
+			return nil, admin.Errorf(admin.ErrRejected, "topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic", t.name)
 		case t.spec.State.IsCopy() && (!t.hasState(mirrorspec.Truncating) || !t.isCopyOf(s)):
-			return nil, errorf(admin.ErrRejected, "topic %s is %s in mirror %s of this cluster; fail it over first", t.name, t.spec.State, t.spec.Mirror)
+			return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s in mirror %s of this cluster; fail it over first", t.name, t.spec.State, t.spec.Mirror)
 		case t.tookOverFrom(s):
-			return nil, errorf(admin.ErrRejected, "this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
+			return nil, admin.Errorf(admin.ErrRejected, "this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
 				"to give up the local records instead, run minikafka mirror resync %s --topic %[1]s", t.name, mirror)
 		default:
 			// A partition without a cut was added after the failover, so the two logs are unrelated.
@@ -228,12 +228,12 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 		s := remote.topics[t.spec.SourceTopic]
 		switch {
 		case s == nil:
-			return nil, errorf(admin.ErrRejected, "source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
+			return nil, admin.Errorf(admin.ErrRejected, "source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
 				t.spec.SourceTopic, remedy(mirrorspec.SourceDeleted, name, t.name))
 		case s.spec.State.IsCopy() && s.isCopyOf(t):
-			return nil, errorf(admin.ErrRejected, "source topic %s is now a copy of this cluster's topic; promote it to switch back", s.name)
+			return nil, admin.Errorf(admin.ErrRejected, "source topic %s is now a copy of this cluster's topic; promote it to switch back", s.name)
 		case t.hasState(mirrorspec.Stopping):
-			return nil, errorf(admin.ErrRejected, "topic %s is stopping; complete minikafka mirror failover first", t.name)
+			return nil, admin.Errorf(admin.ErrRejected, "topic %s is stopping; complete minikafka mirror failover first", t.name)
 		}
 		isStale := slices.ContainsFunc(t.partitions(), func(tp topicPartition) bool {
 			r := reports.current(t, tp.partition)
@@ -255,7 +255,7 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 	var all, unsaved []*topic
 	for _, p := range pairs {
 		if len(p.local.leaders) > len(p.source.leaders) {
-			return nil, errorf(admin.ErrRejected, "topic %s has %d partitions, but its source has %d; add partitions to the source, or delete the local topic",
+			return nil, admin.Errorf(admin.ErrRejected, "topic %s has %d partitions, but its source has %d; add partitions to the source, or delete the local topic",
 				p.local.name, len(p.local.leaders), len(p.source.leaders))
 		}
 		all = append(all, p.local)
@@ -305,7 +305,7 @@ func (a *Admin) checkUnchanged(ctx context.Context, topics []*topic) error {
 	}
 	for _, t := range topics {
 		if now := local.topics[t.name]; now == nil || now.id != t.id || !now.spec.Equal(t.spec) {
-			return errorf(admin.ErrRejected, "topic %s was changed concurrently", t.name)
+			return admin.Errorf(admin.ErrRejected, "topic %s was changed concurrently", t.name)
 		}
 	}
 	return nil
@@ -316,7 +316,7 @@ func (l *link) checkNothingToSave(result *RejoinResult) error {
 	for _, t := range result.Topics {
 		for _, p := range t.Partitions {
 			if n := p.DivergedRecords + p.UncommittedRecords + p.DeletedRecords; n > 0 {
-				return errorf(admin.ErrRejected, "partition %s has %d records that its source lacks; "+
+				return admin.Errorf(admin.ErrRejected, "partition %s has %d records that its source lacks; "+
 					"run minikafka mirror failback %s --from %s with --save or --discard",
 					topicPartition{t.Topic, p.Partition}, n, l.name, strings.Join(l.def.BootstrapServers, ","))
 			}
@@ -433,7 +433,7 @@ func (a *Admin) clampOffsets(ctx context.Context, topics []*topic) (pending stri
 		return "", err
 	}
 	if len(denied) > 0 {
-		return "", errorf(admin.ErrRejected, "the principal needs the Read ACL on these groups to reset their offsets: %s", listNames(denied))
+		return "", admin.Errorf(admin.ErrRejected, "the principal needs the Read ACL on these groups to reset their offsets: %s", listNames(denied))
 	}
 	specs := map[string]mirrorspec.Topic{}
 	for _, t := range topics {

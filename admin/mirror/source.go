@@ -38,7 +38,7 @@ func newSource(servers []string, secret *mirrorspec.Secret) (*cluster, error) {
 		secret = new(mirrorspec.Secret)
 	}
 	if err := secret.Validate(); err != nil {
-		return nil, errorf(admin.ErrInvalidArgument, "%v", err)
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "%v", err)
 	}
 	if config, _ := secret.TLSConfig(); config != nil { // Validate has reported any error.
 		opts = append(opts, kgo.DialTLSConfig(config))
@@ -54,7 +54,7 @@ func newSource(servers []string, secret *mirrorspec.Secret) (*cluster, error) {
 	}
 	client, err := kgo.NewClient(opts...)
 	if err != nil {
-		return nil, errorf(admin.ErrInvalidArgument, "invalid source address: %v", err)
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid source address: %v", err)
 	}
 	return &cluster{client}, nil
 }
@@ -83,7 +83,7 @@ func checkSourceID(def *mirrorspec.Mirror, s *snapshot) error {
 	if def.SourceClusterID == "" || def.SourceClusterID == s.clusterID {
 		return nil
 	}
-	return errorf(admin.ErrRejected, "%s belongs to cluster %s, but the mirror's source is cluster %s; correct the address, or fail over and delete the mirror",
+	return admin.Errorf(admin.ErrRejected, "%s belongs to cluster %s, but the mirror's source is cluster %s; correct the address, or fail over and delete the mirror",
 		strings.Join(def.BootstrapServers, ","), s.clusterID, def.SourceClusterID)
 }
 
@@ -95,17 +95,17 @@ func explainSourceError(def *mirrorspec.Mirror, err error) error {
 		return nil
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism), errors.Is(err, kerr.IllegalSaslState):
 		errors.As(err, &apiErr)
-		return errorf(admin.ErrRejected, "authentication to the source %s failed with %s; check security.protocol, sasl.mechanism and sasl.jaas.config in --source-config "+
+		return admin.Errorf(admin.ErrRejected, "authentication to the source %s failed with %s; check security.protocol, sasl.mechanism and sasl.jaas.config in --source-config "+
 			"(minikafka mirror alter replaces stored credentials)",
 			servers, apiErr.Message)
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(x509.UnknownAuthorityError)):
-		return errorf(admin.ErrRejected, "failed to verify the TLS certificate of the source %s: %v; check the truststore in --source-config", servers, err)
+		return admin.Errorf(admin.ErrRejected, "failed to verify the TLS certificate of the source %s: %v; check the truststore in --source-config", servers, err)
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
-		return errorf(admin.ErrUnavailable, "the source %s closed the connection; if it requires TLS or SASL, pass matching settings in --source-config", servers)
+		return admin.Errorf(admin.ErrUnavailable, "the source %s closed the connection; if it requires TLS or SASL, pass matching settings in --source-config", servers)
 	case errors.As(err, &apiErr), isPermanent(err):
 		return fmt.Errorf("source %s: %w", servers, err)
 	}
-	return errorf(admin.ErrUnavailable, "the source %s is unreachable: %v", servers, err)
+	return admin.Errorf(admin.ErrUnavailable, "the source %s is unreachable: %v", servers, err)
 }
 
 // selector decides which topics and groups of the source a mirror copies.

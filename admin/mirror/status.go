@@ -18,7 +18,7 @@ import (
 )
 
 // errUnsupported reports a broker without mirroring, such as Apache Kafka.
-var errUnsupported = errorf(admin.ErrRejected, "the cluster does not support mirror topics: all of its brokers must run Mini Kafka")
+var errUnsupported = admin.Errorf(admin.ErrRejected, "the cluster does not support mirror topics: all of its brokers must run Mini Kafka")
 
 // leaderReport is a leader's status of a partition, with the topic state that it has applied.
 type leaderReport struct {
@@ -72,7 +72,7 @@ func (c *cluster) checkSupportsMirrors(ctx context.Context, name string) error {
 	err := c.writeDefinition(ctx, name, new(mirrorspec.Mirror), nil, true)
 	switch {
 	case err == nil:
-		return errorf(admin.ErrRejected, "the cluster does not support mirror topics: its controllers must run Mini Kafka")
+		return admin.Errorf(admin.ErrRejected, "the cluster does not support mirror topics: its controllers must run Mini Kafka")
 	case errors.Is(err, kerr.InvalidConfig):
 		return nil
 	}

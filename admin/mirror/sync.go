@@ -13,6 +13,7 @@ import (
 
 	"minikafka/admin/task"
 	"minikafka/health"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -132,7 +133,7 @@ func (l *link) syncTopics(ctx context.Context) []error {
 }
 
 func (s *syncer) followTopics(ctx context.Context) {
-	for delay := time.Duration(0); sleep(ctx, delay); {
+	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
 		errs := s.syncTopics(ctx)
 		s.mu.Lock()
 		s.topicErrors = errs
@@ -145,7 +146,7 @@ func (s *syncer) followTopics(ctx context.Context) {
 
 // takeCheckpoints sends a checkpoint of the active topics every checkpointInterval.
 func (s *syncer) takeCheckpoints(ctx context.Context, out chan<- *checkpoint) {
-	for next := time.Now(); sleep(ctx, time.Until(next)); {
+	for next := time.Now(); kclient.Sleep(ctx, time.Until(next)); {
 		s.mu.Lock()
 		topics := s.topics
 		if len(topics) == 0 {
@@ -380,7 +381,7 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 // publish updates the metrics and the health report until ctx is done.
 func (s *syncer) publish(ctx context.Context) {
 	healthyAt := time.Now()
-	for sleep(ctx, checkpointPollInterval) {
+	for kclient.Sleep(ctx, checkpointPollInterval) {
 		s.mu.Lock()
 		sum := s.summary
 		s.mu.Unlock()

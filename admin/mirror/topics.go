@@ -16,6 +16,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -113,11 +114,11 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 
 func (p *topicPlan) addProblems(denied, clashes []string) {
 	if len(denied) > 0 {
-		p.problems = append(p.problems, errorf(admin.ErrRejected,
+		p.problems = append(p.problems, admin.Errorf(admin.ErrRejected,
 			"the source principal needs the Read and DescribeConfigs ACLs on these source topics: %s; grant them or use --exclude", listNames(denied)))
 	}
 	if len(clashes) > 0 {
-		p.problems = append(p.problems, errorf(admin.ErrRejected,
+		p.problems = append(p.problems, admin.Errorf(admin.ErrRejected,
 			"these topics already exist in the destination and cannot be mirrored: %s; delete them, or use --exclude or --prefix", listNames(clashes)))
 	}
 }
@@ -157,7 +158,7 @@ func configChanges(source, local resourceConfigs) map[string]*string {
 	changes := map[string]*string{}
 	for key, value := range source.values {
 		current, known := local.values[key]
-		if known && isCopiedConfig(key) && (current != value || source.overrides[key] && !local.overrides[key]) {
+		if known && isCopiedConfig(key) && (current != value || source.overrides[key] != nil && local.overrides[key] == nil) {
 			changes[key] = &value
 		}
 	}
@@ -169,7 +170,7 @@ func configChanges(source, local resourceConfigs) map[string]*string {
 func (l *link) topicDefaults(ctx context.Context) (configs resourceConfigs, replicationFactor, brokers int16, err error) {
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeFencedBrokers = true
-	described, err := send[*kmsg.DescribeClusterResponse](ctx, l.local.client, describe)
+	described, err := kclient.Send(ctx, l.local.client, describe)
 	if err != nil {
 		return configs, 0, 0, err
 	}
@@ -179,7 +180,7 @@ func (l *link) topicDefaults(ctx context.Context) (configs resourceConfigs, repl
 		return configs, 0, 0, err
 	}
 	r := &results[0]
-	if err := cmp.Or(apiError(r.ErrorCode, r.ErrorMessage), apiError(r.ConfigErrorCode, nil)); err != nil {
+	if err := cmp.Or(kclient.ResponseError(r.ErrorCode, r.ErrorMessage), kclient.ResponseError(r.ConfigErrorCode, nil)); err != nil {
 		return configs, 0, 0, fmt.Errorf("failed to read the defaults of new topics, which needs the Create and DescribeConfigs ACLs on all topics: %w", err)
 	}
 	configs.values = map[string]string{}
@@ -200,7 +201,7 @@ func (l *link) sendCreateTopics(ctx context.Context, topics []kmsg.CreateTopicsR
 		}
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics, req.ValidateOnly, req.TimeoutMillis = topics[:n], validateOnly, int32(requestTimeout.Milliseconds())
-		resp, err := send[*kmsg.CreateTopicsResponse](ctx, l.local.client, req)
+		resp, err := kclient.Send(ctx, l.local.client, req)
 		if err != nil {
 			return nil, err
 		}
@@ -253,7 +254,7 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 		case r.ErrorCode == 0 && !validateOnly && topics[r.Topic] != nil:
 			created = append(created, topics[r.Topic])
 		case r.ErrorCode != 0 && r.ErrorCode != kerr.TopicAlreadyExists.Code:
-			errs = append(errs, fmt.Errorf("failed to create topic %s: %w", r.Topic, apiError(r.ErrorCode, r.ErrorMessage)))
+			errs = append(errs, fmt.Errorf("failed to create topic %s: %w", r.Topic, kclient.ResponseError(r.ErrorCode, r.ErrorMessage)))
 		}
 	}
 	if len(created) > 0 {
@@ -290,7 +291,7 @@ func (l *link) addPartitions(ctx context.Context, pairs []topicPair) (errs []err
 	if len(req.Topics) == 0 {
 		return nil
 	}
-	resp, err := send[*kmsg.CreatePartitionsResponse](ctx, l.local.client, req)
+	resp, err := kclient.Send(ctx, l.local.client, req)
 	if err != nil {
 		return []error{err}
 	}
@@ -300,7 +301,7 @@ func (l *link) addPartitions(ctx context.Context, pairs []topicPair) (errs []err
 			l.progressf("added partitions to the mirror topic %s", r.Topic)
 		case kerr.InvalidPartitions.Code: // The partitions were added concurrently.
 		default:
-			errs = append(errs, fmt.Errorf("failed to add partitions to topic %s: %w", r.Topic, apiError(r.ErrorCode, r.ErrorMessage)))
+			errs = append(errs, fmt.Errorf("failed to add partitions to topic %s: %w", r.Topic, kclient.ResponseError(r.ErrorCode, r.ErrorMessage)))
 		}
 	}
 	return errs
