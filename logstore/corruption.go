@@ -26,7 +26,7 @@ type corruptionKind int8
 const (
 	corruptBatches corruptionKind = iota // Batches have an invalid checksum, length or offset.
 	corruptEpoch                         // Batches are valid except for their leader epoch.
-	missingRecords                       // A segment ends before the next one starts.
+	missingRecords                       // An index refers to records that no segment has.
 	suspectedGap                         // Records are missing, unless compaction removed them.
 	staleState                           // Producer state or epochs were built from corrupt batches.
 )
@@ -257,6 +257,11 @@ func (l *Log) AcceptSuspectedGaps() error {
 	}
 	l.logger.Warn("accepting an offset gap because the partition has no other replica; records may have been lost",
 		"offset", ranges[i].Offset, "endOffset", ranges[i].EndOffset)
+	return l.acceptGaps(isGap)
+}
+
+// acceptGaps durably marks the log as compacted and forgets the ranges that isGap selects.
+func (l *Log) acceptGaps(isGap func(Corruption) bool) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.allowOffsetGaps(); err != nil {

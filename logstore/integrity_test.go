@@ -194,6 +194,70 @@ func TestScrubberFindsMissingRecords(t *testing.T) {
 	require.Len(t, copied, 5*w.batchSize)
 }
 
+// removeFiles deletes the files of the segment at base that have one of the suffixes.
+func (w *integrityLog) removeFiles(base int64, suffixes ...string) {
+	for _, suffix := range suffixes {
+		require.NoError(w.t, w.fs.Remove("/d/crash-0/"+segmentFileName(base, suffix)))
+	}
+}
+
+func TestOrphanedIndexProvesMissingSegment(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	require.NoError(t, w.s.Close(1))
+	w.removeFiles(8, logSuffix)
+	w.open()
+	copied, err := w.replicate()
+	require.ErrorIs(t, err, ErrCorruptRecords)
+	require.Len(t, copied, 4*w.batchSize)
+}
+
+func TestUnexplainedGapIsReadableAndDecidedByPeer(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	require.NoError(t, w.s.Close(1))
+	w.removeFiles(8, logSuffix, indexSuffix, timeIndexSuffix)
+	w.open()
+	w.scrub()
+	require.Equal(t, suspectedGap, w.l.Corruption().kind)
+	require.Len(t, readAll(t, w.l), 8)
+
+	repairable, err := w.l.Repair(w.all[7*w.batchSize:])
+	require.NoError(t, err)
+	require.False(t, repairable, "the peer has records in the gap")
+	repairable, err = w.l.Repair(w.all[8*w.batchSize:])
+	require.NoError(t, err)
+	require.True(t, repairable, "the peer has the same gap")
+	w.restart()
+	w.scrub()
+	require.Nil(t, w.l.Corruption())
+}
+
+func TestCompactedLogSurvivesLostCleanerCheckpoint(t *testing.T) {
+	for name, damage := range map[string]func(w *integrityLog){
+		"deleted":   func(w *integrityLog) { require.NoError(t, w.fs.Remove("/d/"+cleanerFile)) },
+		"emptied":   func(w *integrityLog) { writeTestFile(t, w.fs, "/d/"+cleanerFile, nil) },
+		"no entry":  func(w *integrityLog) { writeTestFile(t, w.fs, "/d/"+cleanerFile, []byte("0\n0\n")) },
+		"old entry": func(w *integrityLog) { writeTestFile(t, w.fs, "/d/"+cleanerFile, []byte("0\n1\ncrash 0 0\n")) },
+		"deleted with the indexes": func(w *integrityLog) {
+			require.NoError(t, w.fs.Remove("/d/"+cleanerFile))
+			w.removeFiles(0, indexSuffix, timeIndexSuffix)
+		},
+	} {
+		for _, compact := range []bool{false, true} {
+			w := newIntegrityLog(t, Config{CleanupCompact: true})
+			w.s.cleaner.cleanAll()
+			want := readAll(t, w.l)
+			require.Less(t, len(want), 12)
+			require.NoError(t, w.s.Close(1))
+			damage(w)
+			w.config.CleanupCompact = compact
+			w.open()
+			w.scrub()
+			require.Nil(t, w.l.Corruption(), "%s, compact=%v", name, compact)
+			require.Equal(t, want, readAll(t, w.l), name)
+		}
+	}
+}
+
 func TestScrubberRebuildsTimeIndexWithLowMaxTimestamp(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	require.NoError(t, w.s.Close(1))

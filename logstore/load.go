@@ -19,7 +19,7 @@ type checkpointState struct {
 	// runningMarkerFile).
 	writesIntact bool
 	compacted    bool // compacted is set if compaction may have left offset gaps in the log.
-	// cleanedTo is the first uncompacted offset, or -1 if the log was never compacted.
+	// cleanedTo is the first uncompacted offset, or -1 if the checkpoint has no entry.
 	cleanedTo int64
 }
 
@@ -184,21 +184,26 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 			return files, err
 		}
 	}
-	return files, l.removeOrphanedIndexes(indexFiles, files)
+	orphans, err := l.removeOrphanedIndexes(indexFiles, files)
+	if !swapped { // An interrupted swap can leave the indexes of the segments that it replaced.
+		l.orphanedIndexBases = orphans
+	}
+	return files, err
 }
 
-// removeOrphanedIndexes removes index files that have no .log file.
-func (l *Log) removeOrphanedIndexes(indexFiles []string, files segmentFiles) error {
+// removeOrphanedIndexes removes index files that have no .log file and returns their base offsets.
+func (l *Log) removeOrphanedIndexes(indexFiles []string, files segmentFiles) (bases []int64, err error) {
 	for _, name := range indexFiles {
 		base, _, _ := parseSegmentFileName(name)
 		if _, ok := files.logs[base]; ok {
 			continue
 		}
 		if err := l.fs.Remove(filepath.Join(l.path().get(), name)); err != nil {
-			return err
+			return nil, err
 		}
+		bases = append(bases, base)
 	}
-	return nil
+	return bases, nil
 }
 
 // parseSegmentFileName splits a name such as "00000000000000000042.log" into base offset and

@@ -36,12 +36,15 @@ type Log struct {
 	unstable      atomic.Pointer[unstableTxns]
 	offline       atomic.Pointer[offlineError]
 	recoveryPoint atomic.Int64 // recoveryPoint is the offset below which all records are flushed.
-	// cleanedTo is the first uncompacted offset, or -1 if the log was never compacted.
+	// cleanedTo is the first uncompacted offset, or -1 if the log is not known to be compacted.
 	cleanedTo atomic.Int64
 	lastFlush atomic.Int64 // Time of the last flush in Unix ms.
 	// uncleanable is set after a failed compaction, which is not retried until restart.
 	uncleanable atomic.Bool
 	corruption  corruptRanges
+	// orphanedIndexBases holds the base offsets of the segments that had indexes but no .log file
+	// when the log was loaded. It is immutable afterwards.
+	orphanedIndexBases []int64
 
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and

@@ -9,6 +9,46 @@ import (
 	"minikafka/protocol"
 )
 
+// This file implements log recovery (Kafka's LogLoader). append.go describes the writes that a
+// crash can interrupt.
+//
+// The batches in the .log files are the source of truth. Indexes, the leader epoch cache and
+// producer state are derived from them. Recovery must:
+//
+//   - keep every record below the recovery point, or else fail with a *CorruptError;
+//   - leave only complete batches, in offset order, and derived state that matches them;
+//   - truncate only what an interrupted write can explain. Anything else may be the last copy of
+//     committed records, so it stays on disk for an operator or until a peer replaces the log.
+//
+// How much must be verified depends on how the previous process ended:
+//
+//   - After a clean shutdown everything is synced. Only the active segment's last batch headers
+//     are read, to find the log end offset.
+//   - After a process kill the page cache is intact, so only the last write can be torn. Only the
+//     batches after the newest producer snapshot are verified (fastrecovery.go).
+//   - After a power failure any unsynced page may be missing, in any order. Every segment from the
+//     one that contains the recovery point is verified, and its indexes are rebuilt.
+//
+// A segment whose offset index is missing is always verified. Corruption in the segments that
+// recovery skips is left to the scrubber.
+//
+// logLoader.load and its caller order the steps as follows:
+//
+//  1. Complete or roll back an interrupted compaction (recoverSwapFiles), because that determines
+//     which segments exist.
+//  2. Load the leader epoch checkpoint, so that recovered batches extend it.
+//  3. Recover the segments in offset order. A segment's transaction index depends on the
+//     transactions that are open at its base offset, so producer state is rebuilt up to there first.
+//  4. At the first invalid batch, decide before modifying the segment (recovertail.go). The tail is
+//     torn only if it is at or above the recovery point and no valid batch follows it, in this
+//     segment or a later one. A torn tail is truncated and the later segments are deleted. An offset
+//     gap between segments is treated likewise, unless the log was compacted (checkGap).
+//  5. Publish the log end offset, and only then trim the leader epochs and producer snapshots to
+//     it. Entries beyond it describe lost records, whose offsets new records will reuse.
+//
+// Recovery after a crash does not advance the recovery point, because it does not sync the records
+// that it has verified. If it is interrupted, the next start verifies them again.
+
 // recoverSegments recovers l.loaded, removes truncated segments from it, and returns the log end
 // offset. It verifies segments with a missing or corrupt index and, after an unclean shutdown, all
 // segments from the recovery point onward.
@@ -22,7 +62,7 @@ func (l *logLoader) recoverSegments() (end int64, err error) {
 		last := i == len(l.loaded)-1
 		var opened, truncated bool
 		switch {
-		case !l.onDisk.indexed[s.base]:
+		case !l.onDisk.indexed[s.base]: // Rebuilding the indexes needs a full scan.
 		case i < from:
 			end, opened, err = l.openFlushedSegment(s, last, end)
 		case l.checkpoint.writesIntact:
@@ -42,6 +82,8 @@ func (l *logLoader) recoverSegments() (end int64, err error) {
 			break
 		}
 	}
+	// A log can lose its last segments or batches without leaving an invalid byte. Only the recovery
+	// point reveals that, unless all the lost records were deleted anyway.
 	if end < l.checkpoint.recoveryPoint && l.checkpoint.recoveryPoint > l.checkpoint.logStart {
 		s := l.loaded.active()
 		return 0, &CorruptError{
@@ -81,24 +123,47 @@ func (l *logLoader) recoverAndCheckGap(i int) (end int64, truncated bool, err er
 	if err != nil || truncated || i == len(l.loaded)-1 {
 		return end, truncated, err
 	}
-	if next := l.loaded[i+1].base; end < next && !l.checkpoint.compacted {
-		// A power failure preserved a new segment but lost the unflushed tail of the previous one.
-		gap := segmentTail{offset: end, position: s.size.Load(), size: s.size.Load(), epoch: l.epochs.entries().epochForOffset(end - 1), cause: errOffsetGap}
-		if err := l.checkSafeToTruncate(i, gap); err != nil {
-			return 0, false, err
+	if end < l.loaded[i+1].base {
+		if truncated, err = l.checkGap(i, end); err != nil || truncated {
+			return end, truncated, err
 		}
-		l.logger.Warn("deleting segments after an offset gap", "logEndOffset", end, "next", next)
-		return end, true, nil
-	}
-	// The cleaner checkpoints the recovery point before it creates offset gaps.
-	if next := l.loaded[i+1].base; end < next && end >= l.checkpoint.recoveryPoint && s.base >= l.cleanedTo.Load() {
-		l.recordCorruption(0, newOffsetGap(s, end, next))
 	}
 	if err := s.finalize(false); err != nil {
 		return 0, false, err
 	}
 	s.unloadIndexes()
 	return end, false, nil
+}
+
+// checkGap handles an offset gap between end, where recovered segment i ends, and the next segment.
+// If truncated is set, the later segments have no valid batches and must be deleted.
+func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
+	s, next := l.loaded[i], l.loaded[i+1].base
+	// The cleaner flushes the log and checkpoints the recovery point before it creates offset gaps,
+	// so it did not create a gap above a known recovery point. Elsewhere, a missing cleaner
+	// checkpoint entry does not rule out compaction; see offsetgap.go.
+	flushed := l.checkpoint.cleanShutdown || end < l.checkpoint.recoveryPoint
+	mayBeCleaned := flushed || l.checkpoint.recoveryPoint == 0
+	if !l.checkpoint.compacted && mayBeCleaned && l.loaded.hasCompactionTraces(i) {
+		l.checkpoint.compacted = true
+		l.noteCompacted()
+	}
+	if l.checkpoint.compacted {
+		// A gap above both checkpoints may be due to a power failure.
+		if !flushed && s.base >= l.checkpoint.cleanedTo {
+			l.recordCorruption(0, newOffsetGap(s, end, next))
+		}
+		return false, nil
+	}
+	// A power failure preserved a new segment but lost the unflushed tail of the previous one.
+	size := s.size.Load()
+	epoch := l.epochs.entries().epochForOffset(end - 1)
+	gap := segmentTail{offset: end, position: size, size: size, epoch: epoch, cause: errOffsetGap}
+	if err := l.checkSafeToTruncate(i, gap); err != nil {
+		return false, err
+	}
+	l.logger.Warn("deleting segments after an offset gap", "logEndOffset", end, "next", next)
+	return true, nil
 }
 
 // needsIndexRebuild reports whether err indicates a corrupt index or segment tail.

@@ -12,7 +12,8 @@ import (
 
 // Repair overwrites the first corrupt range with the same batches from another replica. batches
 // must have been fetched at the range's offset. All other bytes stay in place, so a repair that is
-// interrupted, or that depends on a replica which is corrupt elsewhere, loses nothing.
+// interrupted, or that depends on a replica which is corrupt elsewhere, loses nothing. A suspected
+// offset gap is accepted if the other replica has no records in it either.
 //
 // repairable is false if the log must be replaced instead: records are missing, or the other
 // replica's batches differ because of compaction or divergence. After an error, or if batches is
@@ -28,6 +29,9 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 		return true, nil
 	}
 	c := ranges[0]
+	if c.kind == suspectedGap {
+		return l.compareGap(c, batches)
+	}
 	i := slices.Index(segments, c.segment)
 	if i < 0 || c.truncationSeq != l.truncationSeq.Load() || slices.ContainsFunc(ranges, func(c Corruption) bool { return !c.isRepairable() }) {
 		return false, nil
@@ -55,6 +59,22 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	l.scheduler.store.integrity.repairs.Add(1)
 	l.replaceRange(c, r.corrupt)
 	return true, nil
+}
+
+// compareGap accepts a suspected gap if batches, which another replica returned for its first
+// offset, start after it. Otherwise that replica has records that this log lacks.
+func (l *Log) compareGap(gap Corruption, batches []byte) (repairable bool, err error) {
+	b, _, err := protocol.NextBatch(batches)
+	switch {
+	case errors.Is(err, protocol.ErrShortBatch):
+		return true, nil
+	case err != nil:
+		return true, err
+	case b.Magic() != 2 || b.BaseOffset() < gap.EndOffset:
+		return false, nil
+	}
+	l.logger.Info("accepting an offset gap that the leader has too", "offset", gap.Offset, "endOffset", gap.EndOffset)
+	return true, l.acceptGaps(func(c Corruption) bool { return isSameRange(c, gap) })
 }
 
 // replaceRange replaces a repaired range by the corruption that remains in or next to it.

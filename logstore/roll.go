@@ -32,10 +32,10 @@ func (l *Log) maybeRoll(p *preparedAppend, c *Config) error {
 // allowOffsetGaps writes a cleaner checkpoint entry so that recovery accepts offset gaps between
 // segments.
 func (l *Log) allowOffsetGaps() error {
-	if l.scheduler == nil || l.cleanedTo.Load() >= 0 {
+	if l.scheduler == nil {
 		return nil
 	}
-	l.cleanedTo.Store(l.logStart.Load())
+	l.noteCompacted()
 	return l.scheduler.store.checkpoint(l.logDir(), cleanerFile)
 }
 

@@ -195,6 +195,9 @@ func (l *Log) repairTxnIndex(offset int64) {
 	if s == segments.active() || s.base < l.logStart.Load() || l.Corruption() != nil || l.cleanedTo.Load() >= 0 || l.config.Load().CleanupCompact {
 		return
 	}
+	if segments.hasCompactionTraces(segments.floor(offset)) { // The cleaner checkpoint was lost.
+		return
+	}
 	want, err := l.rebuildTxnIndex(s)
 	if err != nil {
 		return

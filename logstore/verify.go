@@ -247,6 +247,13 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 	}
 	v.epochs = l.epochs.entries()
 	r, err := v.verify(from, maxBytes)
+	hasGap := err == nil && r.atEnd && !active && r.next < v.endOffset && r.next >= l.logStart.Load() &&
+		l.cleanedTo.Load() < 0
+	var gap Corruption
+	var isValidGap bool
+	if hasGap {
+		gap, isValidGap = l.classifyGap(segments, i, r.next)
+	}
 	current := l.segments()
 	// A segment that was inactive is active again after a truncation.
 	if truncationSeq%2 == 1 || l.truncationSeq.Load() != truncationSeq || current[current.floor(s.base)] != s ||
@@ -256,11 +263,10 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 	if err != nil {
 		return r, l.handleReadError(err)
 	}
-	if r.atEnd && !active && r.next < v.endOffset && r.next >= l.logStart.Load() && l.cleanedTo.Load() < 0 {
-		gap := newOffsetGap(s, r.next, v.endOffset)
-		if !l.config.Load().CleanupCompact {
-			gap.kind = missingRecords
-		}
+	switch {
+	case hasGap && isValidGap:
+		l.noteCompacted()
+	case hasGap:
 		r.corrupt = append(r.corrupt, gap)
 	}
 	l.recordCorruption(truncationSeq, r.corrupt...)

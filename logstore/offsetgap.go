@@ -1,0 +1,89 @@
+package logstore
+
+import (
+	"slices"
+
+	"minikafka/protocol"
+)
+
+// An offset gap between two segments is either lost data or the result of compaction. A cleaner
+// checkpoint entry shows that the log was compacted, but the absence of one shows nothing: operators
+// delete the file, it can be stale, and Apache Kafka's followers copy compacted logs without writing
+// it. The current cleanup.policy says nothing about the past either. So a gap in a log without an
+// entry is classified by the evidence in the log's own files:
+//
+//   - An index that refers to the missing offsets proves loss, because compaction replaces a
+//     segment's indexes together with its batches. The gap is missingRecords, and reads of it fail.
+//   - Traces of compaction in nearby batches explain the gap. It is not reported.
+//   - Otherwise the cause is unknown. The gap is a suspectedGap, which stays readable. The replica
+//     asks its leader, and is rebuilt only if the leader has records in the gap (Log.Repair).
+
+// classifyGap classifies the gap from offset from to the segment that follows segment i. isValid is
+// true if compaction explains it. The caller must discard the result if either segment was replaced
+// concurrently.
+func (l *Log) classifyGap(segments segmentList, i int, from int64) (gap Corruption, isValid bool) {
+	s := segments[i]
+	gap = newOffsetGap(s, from, segments[i+1].base)
+	for _, known := range l.corruption.list() {
+		if known.segment == s && known.Offset == from && (known.kind == missingRecords || known.kind == suspectedGap) {
+			return known, false
+		}
+	}
+	inGap := func(offset int64) bool { return gap.Offset <= offset && offset < gap.EndOffset }
+	// An unreadable index is no evidence.
+	indexed, found, err := s.upperBound(s.size.Load())
+	if err == nil && found && inGap(indexed) || slices.ContainsFunc(l.orphanedIndexBases, inGap) {
+		gap.kind = missingRecords
+		return gap, false
+	}
+	return gap, segments.hasCompactionTraces(i)
+}
+
+// noteCompacted records that the log has valid offset gaps, as if compaction had not advanced past
+// the log start offset. The next cleaner checkpoint persists it.
+func (l *Log) noteCompacted() { l.cleanedTo.CompareAndSwap(-1, l.logStart.Load()) }
+
+// maxTraceSegments limits the non-empty segments that hasCompactionTraces reads.
+const maxTraceSegments = 3
+
+// hasCompactionTraces reports whether the batch headers in or next to segment i show compaction.
+func (s segmentList) hasCompactionTraces(i int) bool {
+	scanned := 0
+	for _, candidate := range s[max(i-1, 0):] {
+		if candidate.size.Load() == 0 {
+			continue // Both compaction and a power failure can empty a segment.
+		}
+		if candidate.hasCompactionTraces() {
+			return true
+		}
+		if scanned++; scanned == maxTraceSegments {
+			break
+		}
+	}
+	return false
+}
+
+// hasCompactionTraces reports whether the segment has an offset gap before a batch, a batch that
+// lacks records, or a delete horizon. It considers only the headers that it can read.
+func (s *segment) hasCompactionTraces() bool {
+	f, err := s.log.acquire(false)
+	if err != nil {
+		return false
+	}
+	defer s.log.release()
+	scan := scanHeaders(f, 0, s.size.Load())
+	defer scan.release()
+	for next := s.base; ; {
+		h, err := scan.next()
+		if err != nil {
+			return false
+		}
+		if h.magic == 2 { // A compressed legacy message set does not have its base offset.
+			b := protocol.Batch(scan.header())
+			if _, hasHorizon := b.DeleteHorizonMs(); hasHorizon || h.baseOffset > next || b.Count() <= b.LastOffsetDelta() {
+				return true
+			}
+		}
+		next = h.lastOffset + 1
+	}
+}
