@@ -9,6 +9,38 @@ import (
 	"minikafka/protocol"
 )
 
+// This file implements the append path. recover.go describes how a log is reopened after a crash,
+// and relies on the order of the writes described here.
+//
+// An append normally ends in the page cache, and only the records below the recovery point are
+// known to be synced. Durability comes from replication, unless flush.messages or flush.ms asks for
+// more.
+//
+// Appends are serialized by appendMu. Readers do not take it: they load the immutable segment list,
+// a segment's size and the log end offset atomically, and ignore the bytes beyond that size. An
+// append therefore works on state that no reader uses and makes it visible last:
+//
+//  1. Prepare. A leader assigns offsets and its epoch (assignOffsets). A follower keeps the
+//     leader's, and checks their order and the checksums (prepareReplicated).
+//  2. Check the producer state and the disk reserve. Nothing has been modified yet, so a rejected
+//     or duplicate batch needs no undo. Holding appendMu from the check through step 5 keeps two
+//     retries of one batch from both passing it.
+//  3. Roll the segment if needed. The producer snapshot that a roll writes must describe exactly
+//     the offsets below the new segment, so this precedes the batch's effect on producer state.
+//  4. Write the batches. This is the last step that can fail without taking the log offline: on a
+//     full disk, the partial write is trimmed and nothing else refers to it.
+//  5. Update the leader epoch cache, the indexes and the producer state. All can be derived from
+//     the batches, so they follow the write, and recovery rebuilds what a crash leaves out. They
+//     precede step 6, so that a reader that sees a record also sees its epoch and its transaction.
+//  6. Publish the log end offset and then the segment size (publish).
+//  7. Release appendMu, and flush if flush.messages is reached. Appends continue during the
+//     fdatasync and share the next one (groupcommit.go).
+//
+// A flush syncs the segments, the directory and the leader epoch checkpoint, and only then advances
+// the recovery point. The recovery point reaches its checkpoint file later still. A stale checkpoint
+// thus only makes recovery verify more. The opposite error would make it trust torn data, so a
+// truncation lowers the checkpoint before it removes anything (lowerCheckpoints).
+
 // Origin identifies the source of an append (Kafka's AppendOrigin).
 type Origin int8
 
@@ -96,9 +128,13 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 		return info, false, err
 	}
 	if duplicate {
+		// The original append may still be waiting for its flush. The retry must not be acknowledged
+		// any earlier.
 		info = AppendInfo{FirstOffset: dup.FirstOffset(), LastOffset: dup.LastOffset, LogAppendTime: dup.Timestamp, Duplicate: true}
 		return info, dup.LastOffset >= l.recoveryPoint.Load() && config.FlushMessages == 1, nil
 	}
+	// Coordinator and metadata records may use the disk reserve, so that groups, transactions and
+	// elections continue while producers are rejected.
 	if err := l.logDir().accountWrite(int64(len(p.bytes)), opts.Origin == OriginClient || opts.Origin == OriginReplication); err != nil {
 		return info, false, err
 	}
@@ -106,7 +142,7 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 		return info, false, err
 	}
 	info.FirstOffset, info.LastOffset = p.firstOffset, p.nextOffset-1
-	p.bytes = nil
+	p.bytes = nil // The buffer belongs to the caller.
 	return info, p.nextOffset-l.recoveryPoint.Load() >= config.FlushMessages, nil
 }
 
@@ -154,6 +190,8 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 			return nil, fmt.Errorf("%w: invalid replicated batch at byte %d: %w", protocol.ErrCorrupt, pos, err)
 		}
 		if h.epoch > leaderEpoch {
+			// The leader has moved to an epoch that this follower has not learned of (KAFKA-18723). The
+			// batch is fetched again in that epoch, after the check for divergence.
 			break
 		}
 		b := batches[pos:h.endPosition()]
@@ -248,6 +286,8 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 	if err := s.write(p.bytes, !l.logDir().space.low.Load()); err != nil {
 		return l.handleAppendError(s, err)
 	}
+	// The batches are now in the file, so a later failure leaves the derived state behind them. Only
+	// recovery can reconcile the two, and handleIOError takes the log offline until then.
 	if err := l.assignEpochs(p.bytes); err != nil {
 		return l.handleIOError("writing the leader epochs of", err)
 	}

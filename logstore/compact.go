@@ -12,8 +12,45 @@ import (
 	"minikafka/protocol"
 )
 
-// A cleaned segment has the suffix .cleaned while it is written and .swap once it is complete and
-// durable. Startup deletes .cleaned files and installs .swap files.
+// This file implements one compaction pass over a log (Kafka's Cleaner). cleaner.go selects the log,
+// compactfilter.go decides which records stay, and compactswap.go installs the result.
+//
+//	log start       firstDirty         end       firstUncleanable       log end
+//	    |---- clean ----|---- mapped ----|-- unmapped --|---- uncleanable ----|
+//
+// A pass maps each key in the dirty range to its latest offset, until the map is full at end. It
+// then rewrites every segment that starts below end, without the records that the map supersedes.
+//
+// Invariants:
+//
+//   - Retained records keep their offsets and order. The latest committed record of a key stays,
+//     unless it is an expired tombstone.
+//   - Only decided records supersede others. firstUncleanable is at most the last stable offset and
+//     the active segment's base offset, and aborted records never enter the map.
+//   - A tombstone outlives the records that it deletes, and a marker the records of its
+//     transaction. Removal takes two passes: one sets the batch's delete horizon (KIP-534), and one
+//     after the horizon removes it, provided that every replica is in the ISR (ADR 0014).
+//   - The header of each active producer's last batch stays, so that its sequence number survives a
+//     rebuild of producer state. So does that of the batch that ends at firstUncleanable, so that a
+//     reader of the cleaned range advances to its end.
+//
+// The steps of run are ordered so that a crash or an abort after any of them is harmless:
+//
+//  1. Flush the inactive segments and the leader epochs. Otherwise a power failure could keep the
+//     removal of a record and lose the newer record that superseded it.
+//  2. Build the offset map.
+//  3. Checkpoint the recovery point, and the fact that the log is compacted. Recovery and the
+//     scrubber need both to accept the offset gaps of step 4 without further evidence.
+//  4. Clean and swap in one group of segments at a time, in offset order. Older records thus
+//     disappear before the tombstones and markers that cover them, and transaction state carries
+//     over from group to group. A cleaned segment has the suffix .cleaned while it is written and
+//     .swap once it is complete and durable. Startup deletes the former and installs the latter.
+//  5. Advance the cleaner checkpoint to end. Keys below it are never mapped again, so advancing it
+//     earlier could leave superseded records forever. Repeating a pass is merely wasted work.
+//
+// A pass holds no lock while it reads and writes, so the log can change under it. Appends do not
+// touch its range. Truncation, retention and newly found corruption do, so each swap checks for them
+// under flushMu and aborts the pass.
 
 // errCompactionAborted means that compaction was interrupted by truncation, retention, deletion,
 // shutdown or lack of resources. The current group of segments is unchanged and is retried later.
@@ -49,7 +86,7 @@ type compaction struct {
 func (c *compaction) run() error {
 	start := c.log.clock.Now()
 	c.result.From = c.target.firstDirty
-	if c.target.truncationSeq%2 == 1 {
+	if c.target.truncationSeq%2 == 1 { // The range was computed during a truncation.
 		return errCompactionAborted
 	}
 	// Flush segments and leader epochs first: the epochs of removed records cannot be rebuilt.
@@ -78,6 +115,8 @@ func (c *compaction) run() error {
 	if err := c.checkpoint(); err != nil {
 		return err
 	}
+	// Building the map consumed its own transaction state. This one starts at the first segment and
+	// is shared by all groups, because a transaction can span them.
 	txns := newCleanedTxnMetadata()
 	segments := c.log.segments().below(end)
 	for _, group := range c.groupSegments(segments) {
@@ -153,6 +192,8 @@ func (c *compaction) addBatchToOffsetMap(b protocol.Batch, txns *cleanedTxnMetad
 				continue
 			}
 			if !c.keys.put(r.KeyHash, offset) {
+				// The mapped range may end inside a batch, so that even a batch with more keys than the
+				// map can hold makes progress.
 				return false, nil
 			}
 			c.lastMappedOffset = max(c.lastMappedOffset, offset)
@@ -332,6 +373,7 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 	if w.skippedHorizons > 0 {
 		c.log.cleanerLogger().Warn("retaining tombstones because recompression would inflate their batches", "batches", w.skippedHorizons)
 	}
+	// Retention falls back to the modification time, which compaction must not renew.
 	last := group[len(group)-1]
 	if info, err := c.log.fs.Stat(last.filePath(logSuffix)); err == nil {
 		if err := c.log.fs.SetModTime(dest.segment.filePath(logSuffix+cleanedSuffix), info.ModTime()); err != nil {

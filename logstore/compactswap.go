@@ -129,6 +129,8 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if err := l.fs.SyncDir(l.path().get()); err != nil {
 		return failed(err)
 	}
+	// This is the commit point: from here on, startup completes the swap. Publish the new segment
+	// before closing the old ones, so that a reader that loses its segment finds the new one on retry.
 	l.swapIn(c.segment, group)
 	if err := l.removeSegments(slices.Clone(group), l.config.Load().FileDeleteDelay); err != nil {
 		return err

@@ -29,9 +29,8 @@
 //
 // # Invariants
 //
-// Each of these was found by a crash test:
-//   - An append publishes the log end offset before the segment size, and readers load them in the
-//     opposite order, so visible bytes never extend past the log end offset.
+// append.go, recover.go and compact.go each begin with the invariants of their algorithm and the
+// reasons for the order of its steps. In addition:
 //   - Recovery trusts the indexes of segments that end at or below the recovery point, so rolling a
 //     fully flushed segment syncs its indexes immediately.
 //   - Before truncating a segment, the log checkpoints a lower recovery point, durably removes

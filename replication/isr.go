@@ -7,6 +7,49 @@ import (
 	"time"
 )
 
+// This file and isr_shrink_expand.go implement the leader's side of replication (Kafka's Partition).
+// controller/fsm/alterpartition.go is the controller's side.
+//
+// A record is committed once the high watermark has passed it. Only then do consumers see it and
+// acks=all producers get their response. The controller elects leaders from the ISR without looking
+// at any log, so safety rests on one property:
+//
+//	Every replica that the controller could elect cleanly has all records below the high watermark.
+//
+// The leader owns the high watermark and the controller owns the ISR. The leader can only propose a
+// change (KIP-497), and learns the outcome late or, if a response is lost, only from the metadata
+// log. These rules preserve the property in the meantime:
+//
+//   - The high watermark is at most the lowest log end offset in the maximal ISR, the union of the
+//     committed and the proposed ISR. An added replica counts before the request is sent, because
+//     the controller may elect it as soon as it commits. A removed replica counts until the leader
+//     knows of the commit, because the controller may elect it until then.
+//   - At most one proposal is pending, so there are only two possible ISRs. It is withdrawn only on
+//     an error that proves that it was not applied. A timeout is retried. Otherwise the proposal
+//     stays pending until a newer partition epoch arrives, after which the controller rejects it.
+//   - A follower is proposed only at or above both the high watermark and the leader epoch start
+//     offset. A new leader's high watermark can lag its predecessor's, but its epoch start offset
+//     cannot, because it was electable itself.
+//   - A fetch offset counts as progress only if the follower's log is a prefix of the leader's
+//     (isFollowerLogPrefix). A diverged follower has other records at the same offsets.
+//   - A proposal names the broker epoch in which each follower had caught up, so that the controller
+//     rejects a follower that has since restarted, possibly with an empty disk (KIP-903).
+//   - The high watermark does not advance while the committed ISR is below min.insync.replicas. The
+//     replicas that leave it then keep all committed records, and stay electable as the ELR (KIP-966).
+//
+// The same rules fence a leader that was replaced in a clean election without knowing it. Its
+// successor no longer fetches from it, and the controller rejects its proposals. Either the successor
+// is in its maximal ISR, or the successor came from the ELR and the old leader knows that it is below
+// min.insync.replicas. In both cases it cannot commit anything that the successor lacks.
+//
+// The remaining rules provide progress. A member that has not caught up for replica.lag.time.max.ms
+// is proposed for removal. A follower outside the ISR that has caught up within that time holds back
+// the high watermark, or under steady writes it might never reach it and join.
+//
+// Partition calls the tracker with mu held, and publishes the high watermark before it releases mu.
+// A fetch that proposes a follower and an append that advances the high watermark past that follower
+// therefore cannot interleave.
+
 // isrState records whether an ISR change is pending at the controller.
 type isrState int8
 
@@ -179,6 +222,8 @@ func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
 	if f == nil || f.brokerEpoch > r.brokerEpoch {
 		return nil, false
 	}
+	// Under steady writes a follower is never at the log end offset. Reaching the log end offset of
+	// its previous fetch shows that it was caught up as of that fetch.
 	switch {
 	case r.offset >= s.logEnd:
 		f.lastCaughtUp = maxTime(f.lastCaughtUp, r.now)
@@ -190,6 +235,7 @@ func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
 	}
 	f.logEndOffset, f.logStart, f.brokerEpoch, f.eligible = r.offset, r.logStart, r.brokerEpoch, r.eligible
 	f.lastFetchLeaderEnd, f.lastFetch = max(s.logEnd, f.lastFetchLeaderEnd), r.now
+	// Propose first, so that the follower is in the maximal ISR before the high watermark moves.
 	proposal = s.maybeExpand(f)
 	s.advanceHighWatermark(r.now)
 	return proposal, true

@@ -9,6 +9,25 @@ import (
 	"minikafka/metadata"
 )
 
+// This file is the controller's side of ISR changes. replication/isr.go explains the protocol.
+//
+// The controller sees no logs, so it trusts the leader that the proposed members have all committed
+// records. It checks only that the leader's knowledge is still current:
+//
+//   - The leader epoch and the sender prove that the request comes from the current leader.
+//   - The partition epoch makes the change a compare-and-swap. Every change of the partition
+//     increments it, so a delayed or repeated request cannot undo a removal by the controller.
+//   - Each member must be on an active broker, in the incarnation that the leader saw (KIP-903), and
+//     an added member must be available. The partition epoch does not cover this, because fencing a
+//     broker outside the ISR does not change the partition.
+//
+// The order of the checks matters. INELIGIBLE_REPLICA tells the leader that its proposal was not
+// applied, and the leader then stops waiting for the added replica. So the epochs are checked first:
+// the retry of a request that was applied must fail with INVALID_UPDATE_VERSION instead.
+//
+// An accepted ISR goes through partitionChange like any other change. One record thus also updates
+// the ELR, completes a reassignment that waited for the added replica, and moves leadership if needed.
+
 // alterPartition handles the ISR changes that partition leaders propose (KIP-497). The response has
 // each partition's new state or an error code.
 func (m *Machine) alterPartition(v View, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
