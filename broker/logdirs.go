@@ -46,6 +46,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		OnDirFailure:           b.onLogDirFailure,
 		OpenFiles:              files,
 		ProducerMemory:         membudget.Current().Share(membudget.Producers),
+		ProducerRetryWindow:    config.Get(v, config.ProducerRetryWindowMs),
 		RequireAllDirs:         b.opts.formatOnly,
 		Lazy:                   true,
 		Metadata:               formatter,

@@ -136,6 +136,9 @@ var (
 		"Number of logs per log directory that are loaded concurrently at startup.", clusterWide, atLeast(1))
 	ProducerIDExpirationMs = durationKey("producer.id.expiration.ms", 86400000,
 		"Idle time after which a partition expires a producer ID and its sequence numbers.", withIntType, clusterWide, atLeast(1))
+	ProducerRetryWindowMs = durationKey("minikafka.producer.retry.window.ms", 900000,
+		"Idle time before which memory pressure does not expire a producer ID. Keep it above the clients' delivery.timeout.ms.",
+		atLeast(1000), hiddenUnlessSet)
 	ReplicaSelectorClass = stringKey("replica.selector.class", null, "Selects the preferred read replica for consumers that set client.rack. "+
 		RackAwareReplicaSelector+" selects a replica in the same rack. By default, consumers fetch from the leader.",
 		builtInClasses("custom classes are not supported. Use "+RackAwareReplicaSelector, RackAwareReplicaSelector))

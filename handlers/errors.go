@@ -44,6 +44,8 @@ var errorTable = []struct {
 	{logstore.ErrOutOfOrderSeq, kerr.OutOfOrderSequenceNumber},
 	{logstore.ErrProducerEpoch, kerr.InvalidProducerEpoch},
 	{logstore.ErrTxnState, kerr.InvalidTxnState},
+	// Kafka has no such limit. Every client retries this code and knows that nothing was appended.
+	{logstore.ErrProducerLimit, kerr.NotEnoughReplicas},
 	{logstore.ErrLookupLimit, kerr.OffsetNotAvailable},
 	{logstore.ErrCoordinatorEpoch, kerr.TransactionCoordinatorFenced},
 

@@ -243,7 +243,8 @@ func (c *produceCall) failPartition(to *kmsg.ProduceResponseTopicPartition, err 
 		c.firstErr = err
 	}
 	to.ErrorCode = c.h.errorCodeFor(err, kmsg.Produce, c.version)
-	if errors.Is(err, replication.ErrReadOnly) || errors.Is(err, logstore.ErrUnusableName) {
+	if errors.Is(err, replication.ErrReadOnly) || errors.Is(err, logstore.ErrUnusableName) ||
+		errors.Is(err, logstore.ErrProducerLimit) {
 		to.ErrorMessage = kmsg.StringPtr(err.Error())
 	}
 	var records *protocol.RecordErrors

@@ -85,6 +85,8 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Degraded, "mirror dr is degraded: the RPO exceeds 1m0s", []Code{MirrorDegraded}},
 		"unapplied config": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnappliedConfigs = 1 },
 			Degraded, "node 3 cannot apply 1 of its dynamic configs", []Code{ConfigNotApplied}},
+		"producer limit": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ProducerLimit = "rejects new producers of t-0" },
+			Degraded, "broker 3 has no memory for more producer state and rejects", []Code{ProducerLimit}},
 		"failing reload": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ReloadFailingSince = s.Time },
 			Degraded, "node 3 has failed to reload its config providers since", []Code{ConfigReloadFailing}},
 		"failing fetcher": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },

@@ -43,6 +43,7 @@ const (
 	LogUnavailable      Code = "log_unavailable"
 	ConfigNotApplied    Code = "config_not_applied"
 	ConfigReloadFailing Code = "config_reload_failing"
+	ProducerLimit       Code = "producer_limit"
 	ReplicationFailing  Code = "replication_failing"
 	TaskFailing         Code = "task_failing"
 	MirrorDegraded      Code = "mirror_degraded"
@@ -78,6 +79,7 @@ func codeTable() []codeInfo {
 			"Otherwise correct the cause and restart the node."},
 		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
 		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
+		{ProducerLimit, "Find the application that keeps creating producers for that partition, or raise the memory limit."},
 		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
 		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
 		{MirrorDegraded, "Run minikafka mirror describe NAME, which shows the cause and the next step."},
@@ -264,6 +266,10 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	}
 	if n.UnappliedConfigs > 0 {
 		r.add(Problem{Code: ConfigNotApplied, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs)})
+	}
+	if n.ProducerLimit != "" {
+		message := fmt.Sprintf("broker %d has no memory for more producer state and %s", n.ID, n.ProducerLimit)
+		r.add(Problem{Code: ProducerLimit, Severity: Degraded, Node: &n.ID, Message: message})
 	}
 	for _, t := range n.FailingTasks {
 		if mirror, ok := strings.CutPrefix(t.Name, MirrorTaskPrefix); ok {

@@ -95,6 +95,9 @@ type Node struct {
 	LogError           string       `json:"logError,omitempty"`
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int `json:"unappliedConfigs,omitempty"`
+	// ProducerLimit describes what the node has recently done because its memory for producer state
+	// is exhausted, or is empty.
+	ProducerLimit string `json:"producerLimit,omitempty"`
 	// ReloadFailingSince is the time since which the config providers cannot be reloaded, or zero.
 	ReloadFailingSince time.Time `json:"reloadFailingSince,omitzero"`
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.

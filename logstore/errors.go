@@ -22,6 +22,9 @@ var (
 	ErrOutOfOrderSeq    = errors.New("out of order sequence number")
 	ErrProducerEpoch    = errors.New("stale producer epoch")
 	ErrTxnState         = errors.New("invalid transaction state")
+	// ErrProducerLimit means that the log has no memory for another producer. Nothing was appended,
+	// and the client can retry.
+	ErrProducerLimit = errors.New("memory budget for producer state exceeded")
 	// ErrLookupLimit means that a request's timestamp lookups decompressed too much data. The
 	// client can retry.
 	ErrLookupLimit      = errors.New("decompression limit of the request exceeded")

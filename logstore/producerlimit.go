@@ -2,34 +2,119 @@ package logstore
 
 import (
 	"cmp"
+	"fmt"
+	"hash/maphash"
 	"log/slog"
+	"maps"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
+
+	"minikafka/internal/clock"
+	"minikafka/protocol"
 )
+
+// This file bounds the producer state of all logs of a store (ADR 0019). A client can use a new
+// producer ID for every batch, and each is otherwise kept for producer.id.expiration.ms.
+//
+// Removing an entry makes the log append that producer's retries a second time. The limit therefore
+// keeps an entry for the retry window after its last write, and controls memory by admission. As
+// usage grows, relative to Options.ProducerMemory:
+//
+//   - Above 1/4, a periodic sweep expires the entries that have been idle for the retry window.
+//   - Up to 3/4, a leader admits a producer that is new to a log only while that log has fewer
+//     entries than remain free. The largest logs are thus rejected first, and one flooded log stops
+//     at 3/8. Followers cannot reject a batch, so the rest is headroom for their logs.
+//   - Above 2, appends that cannot be rejected shed entries; see shedEntries. Admission keeps
+//     ordinary replication below this, but not a replica that copies or replays days of a log.
+//
+// Idle time is measured on the broker's clock, because clients choose record timestamps. It is not
+// stored, so a restart or a truncation restarts the window of every entry and never shortens it.
 
 const (
-	producerEntryBytes = 320 // Estimated memory of a producerEntry and its map slot.
-	// minRetainedProducers is the number of producers per partition that are never evicted.
+	// producerEntryBytes is the memory of a producerEntry and of its slot in a map that has just grown.
+	producerEntryBytes = 216
+	// minRetainedProducers is the number of producers that a log can always have, so that a flood of
+	// other partitions does not close it. This memory is not bounded by the limit.
 	minRetainedProducers = 32
+	// defaultProducerRetryWindow exceeds the delivery timeouts of the Java client and librdkafka,
+	// which are 2 and 5 minutes by default.
+	defaultProducerRetryWindow = 15 * time.Minute
+	producerSweepInterval      = 10 * time.Second
+	// producerReportInterval limits each log message, and is the time for which a rejection or an
+	// eviction counts as recent.
+	producerReportInterval = time.Minute
+	// rejectedBatchSlots is the number of rejected batches that are remembered; see admitProducer.
+	rejectedBatchSlots = 4096
 )
 
-// producerLimit bounds the producer entries of all logs of a store. A client can use a new
-// producer ID for every batch, and each is otherwise kept for producer.id.expiration.ms.
+// producerLimit holds the usage that the producer states of a store share.
 type producerLimit struct {
-	maxEntries int64
-	log        *slog.Logger
-	entries    atomic.Int64
-	largeLogs  atomic.Int64 // Logs with more than minRetainedProducers entries.
-	evictions  atomic.Int64
+	maxEntries  int64
+	retryWindow time.Duration
+	clock       clock.Clock
+	start       time.Time // The origin of producerEntry.idleSince.
+	log         *slog.Logger
+	seed        maphash.Seed
+
+	entries   atomic.Int64
+	largeLogs atomic.Int64 // Logs with more than minRetainedProducers entries.
+
+	// mu guards the remaining fields. It is acquired after Log.appendMu, and never for an append of
+	// a producer that the log knows.
+	mu                         sync.Mutex
+	rejected, expired, evicted limitEvents
+	rejectedBatches            [rejectedBatchSlots]rejectedBatch
 }
 
-// newProducerLimit returns nil if bytes is 0 or math.MaxInt, which mean no limit.
-func newProducerLimit(bytes int, log *slog.Logger) *producerLimit {
-	if bytes == 0 || bytes == math.MaxInt {
+// limitEvents counts the events of one kind.
+type limitEvents struct {
+	count        int64
+	partition    TopicPartition // Of the last event.
+	at, loggedAt time.Time
+}
+
+// rejectedBatch is the earliest rejected batch of a producer in one epoch and partition.
+type rejectedBatch struct {
+	key      uint64 // Hash of the partition, producer ID and epoch.
+	sequence int32
+	at       time.Time
+}
+
+// newProducerLimit returns nil if o.ProducerMemory is 0 or math.MaxInt, which mean no limit.
+func newProducerLimit(o *Options) *producerLimit {
+	if o.ProducerMemory == 0 || o.ProducerMemory == math.MaxInt {
 		return nil
 	}
-	return &producerLimit{maxEntries: int64(bytes / producerEntryBytes), log: log}
+	return &producerLimit{
+		maxEntries:  int64(o.ProducerMemory / producerEntryBytes),
+		retryWindow: cmp.Or(o.ProducerRetryWindow, defaultProducerRetryWindow),
+		clock:       o.Clock,
+		start:       o.Clock.Now(),
+		log:         o.Logger,
+		seed:        maphash.MakeSeed(),
+	}
+}
+
+// record counts n events in the log of s, and logs message at most once per producerReportInterval.
+func (l *producerLimit) record(events *limitEvents, s *producerState, n int, message string) {
+	now := l.clock.Now()
+	l.mu.Lock()
+	events.count += int64(n)
+	events.partition = s.partition
+	events.at = now
+	total := events.count
+	isDue := now.Sub(events.loggedAt) >= producerReportInterval
+	if isDue {
+		events.loggedAt = now
+	}
+	l.mu.Unlock()
+	if isDue {
+		l.log.Warn(message, "topic", s.partition.Topic, "partition", s.partition.Partition, "producers", len(s.byID),
+			"nodeProducers", l.entries.Load(), "limit", l.maxEntries, "retryWindow", l.retryWindow, "total", total)
+	}
 }
 
 // setAccounted records that the state has n entries. It is safe for concurrent use.
@@ -47,41 +132,176 @@ func (s *producerState) setAccounted(n int) {
 	}
 }
 
-// evictToFitNewEntry expires a quarter of the producers early if the store is over its limit and
-// this log holds more than an equal share. As after normal expiration, an evicted producer can
-// continue with any sequence number, but a retry of its last batches is no longer detected.
-// Producers that wrote a single batch are evicted first, and open transactions never.
-func (s *producerState) evictToFitNewEntry() {
-	if s.limit == nil {
-		return
+// admitProducer returns ErrProducerLimit unless the log has capacity for the producer of the client
+// batch b, for which it has no entry.
+//
+// A producer without an entry may start at any sequence number. If capacity became free between two
+// pipelined batches, the second would be appended and the retry of the first would be out of order.
+// The batches that follow a recently rejected one are therefore rejected too. Hash collisions can
+// make the limit forget a rejection, but a pipelined batch follows within milliseconds.
+func (s *producerState) admitProducer(b protocol.Batch) error {
+	l, n := s.limit, int64(len(s.byID))
+	if l == nil {
+		return nil
 	}
-	defer func() { s.setAccounted(len(s.byID) + 1) }()
-	n := len(s.byID)
-	if n <= max(minRetainedProducers, 2*len(s.open)) || s.limit.entries.Load() < s.limit.maxEntries || int64(n)*s.limit.largeLogs.Load() < s.limit.maxEntries {
-		return
+	fits := n < minRetainedProducers || n < l.maxEntries*3/4-l.entries.Load()
+	if fits && b.BaseSequence() == 0 {
+		return nil
 	}
-	candidates := make([]*producerEntry, 0, n)
-	for _, p := range s.byID {
-		if p.TxnFirstOffset < 0 {
-			candidates = append(candidates, p)
+	type producerKey struct {
+		partition TopicPartition
+		id        int64
+		epoch     int16
+	}
+	key := maphash.Comparable(l.seed, producerKey{s.partition, b.ProducerID(), b.ProducerEpoch()})
+	now := l.clock.Now()
+	l.mu.Lock()
+	slot := &l.rejectedBatches[key%rejectedBatchSlots]
+	followsRejected := slot.key == key && slot.sequence < b.BaseSequence() && now.Sub(slot.at) < producerReportInterval
+	if !fits && !followsRejected {
+		*slot = rejectedBatch{key: key, sequence: b.BaseSequence(), at: now}
+	}
+	l.mu.Unlock()
+	if fits && !followsRejected {
+		return nil
+	}
+	l.record(&l.rejected, s, 1, "memory budget for producer state exceeded; rejecting new producers of the largest "+
+		"partitions (reuse producers or raise the memory limit)")
+	return fmt.Errorf("%w: the partition has %d producers; retry later, reuse producers, or raise the broker's memory limit",
+		ErrProducerLimit, n)
+}
+
+// sweepIdle starts the idle time of the entries that were written since the last sweep. If the store
+// is under pressure, it expires those that have been idle for the retry window. Taking the time here
+// keeps the clock off the produce path, and can only underestimate the idle time.
+func (s *producerState) sweepIdle() {
+	l := s.limit
+	now := max(l.clock.Now().Sub(l.start), 1) // Zero means that the entry was written since.
+	isUnderPressure := len(s.byID) > minRetainedProducers && l.entries.Load() > l.maxEntries/4
+	expired := s.removeEntries(func(p *producerEntry) bool {
+		if p.idleSince == 0 {
+			p.idleSince = now
 		}
-	}
-	slices.SortFunc(candidates, func(a, b *producerEntry) int {
-		return cmp.Or(cmp.Compare(a.evictionRank(), b.evictionRank()), cmp.Compare(a.lastMarkerSeq, b.lastMarkerSeq),
-			cmp.Compare(a.lastBatch().LastOffset, b.lastBatch().LastOffset))
+		return isUnderPressure && p.TxnFirstOffset < 0 && now-p.idleSince >= l.retryWindow
 	})
-	for _, p := range candidates[:n/4] {
-		delete(s.byID, p.ProducerID)
-	}
-	if count := s.limit.evictions.Add(1); count&(count-1) == 0 { // Log at powers of two.
-		s.limit.log.Warn("memory budget exceeded; expiring idle producer IDs early, so their retries may write duplicates (reuse producers or raise the memory limit)",
-			"topic", s.partition.Topic, "partition", s.partition.Partition, "producers", n, "limit", s.limit.maxEntries, "evictions", count)
+	if expired > 0 {
+		l.record(&l.expired, s, expired, "expiring producer IDs that have been idle for the retry window, to stay "+
+			"within the memory budget; a later retry would be appended again")
 	}
 }
 
-func (p *producerEntry) evictionRank() int {
-	if p.count == 1 && p.lastMarkerSeq < 0 {
+// shedEntries is the last resort before the process runs out of memory. It runs before a log gets a
+// new entry. Client appends do not reach its thresholds, but replication, replay and markers can.
+//
+// Above twice the limit, it evicts the entries whose record timestamp is outside the retry window,
+// which is the only evidence of age for a batch that was not appended live, and the entries that
+// hold only a marker. Above three times the limit, the logs with at least an equal share also evict
+// their least recently written quarter. An open transaction is never evicted.
+func (s *producerState) shedEntries() {
+	l, n := s.limit, len(s.byID)
+	if l == nil || n <= max(minRetainedProducers, s.shedAbove) || l.entries.Load() < 2*l.maxEntries {
+		return
+	}
+	nowMs := l.clock.Now().UnixMilli()
+	evicted := s.removeEntries(func(p *producerEntry) bool {
+		// The latest markers may be needed to reject an append that was verified before them.
+		onlyOldMarker := p.count == 0 && s.markerCount-p.lastMarkerSeq > minRetainedProducers
+		return p.TxnFirstOffset < 0 && (onlyOldMarker || s.lastWriteMs(p) < nowMs-l.retryWindow.Milliseconds())
+	})
+	if total := l.entries.Load(); total >= 3*l.maxEntries && int64(len(s.byID))*l.largeLogs.Load() >= 3*l.maxEntries {
+		evicted += s.evictOldestQuarter()
+	}
+	s.shedAbove = len(s.byID) + len(s.byID)/8 // Amortizes the scan if it has freed little.
+	if evicted > 0 {
+		l.record(&l.evicted, s, evicted, "producer state is far above the memory budget; evicting producer IDs, so "+
+			"their retries may write duplicates (give all brokers the same, higher memory limit)")
+	}
+}
+
+func (s *producerState) evictOldestQuarter() int {
+	offsets := make([]int64, 0, len(s.byID))
+	for _, p := range s.byID {
+		offsets = append(offsets, p.lastBatch().LastOffset)
+	}
+	if len(offsets) == 0 {
 		return 0
 	}
-	return 1
+	slices.Sort(offsets)
+	threshold := offsets[len(offsets)/4]
+	return s.removeEntries(func(p *producerEntry) bool {
+		return p.TxnFirstOffset < 0 && p.count > 0 && p.lastBatch().LastOffset <= threshold
+	})
+}
+
+// removeEntries removes the entries that match and returns their number.
+func (s *producerState) removeEntries(match func(*producerEntry) bool) int {
+	before := len(s.byID)
+	s.peakEntries = max(s.peakEntries, before)
+	maps.DeleteFunc(s.byID, func(_ int64, p *producerEntry) bool { return match(p) })
+	n := len(s.byID)
+	if n < s.peakEntries/2 { // A map never returns the memory of its deleted slots.
+		smaller := make(map[int64]*producerEntry, n)
+		maps.Copy(smaller, s.byID)
+		s.byID = smaller
+		s.peakEntries = n
+	}
+	s.shedAbove = min(s.shedAbove, n+n/8)
+	s.setAccounted(n)
+	return before - n
+}
+
+// sweepIdleProducers runs sweepIdle on every log that has producers.
+func (s *Store) sweepIdleProducers(time.Time) {
+	if s.producerLimit == nil {
+		return
+	}
+	for _, l := range s.Logs() {
+		if l.producers.accounted.Load() == 0 || l.checkOnline() != nil {
+			continue
+		}
+		l.appendMu.Lock()
+		if l.checkOnline() == nil { // A log that was closed meanwhile must not be accounted again.
+			l.producers.sweepIdle()
+		}
+		l.appendMu.Unlock()
+	}
+}
+
+// ProducerMemoryStatus describes the limit on producer state (Options.ProducerMemory).
+type ProducerMemoryStatus struct {
+	UsedBytes, LimitBytes int64
+	// Rejected counts the batches that failed with ErrProducerLimit.
+	Rejected int64
+	// Expired counts the entries that were removed after the retry window, but before
+	// producer.id.expiration.ms. Evicted counts those that may have been within the window.
+	Expired, Evicted int64
+	// Problem describes a rejection or an eviction in the last minute. It is empty if there was none.
+	Problem string
+}
+
+// ProducerMemory returns the status of the limit on producer state, or nil if there is no limit.
+func (s *Store) ProducerMemory() *ProducerMemoryStatus {
+	l := s.producerLimit
+	if l == nil {
+		return nil
+	}
+	now := l.clock.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	status := &ProducerMemoryStatus{
+		UsedBytes:  l.entries.Load() * producerEntryBytes,
+		LimitBytes: l.maxEntries * producerEntryBytes,
+		Rejected:   l.rejected.count,
+		Expired:    l.expired.count,
+		Evicted:    l.evicted.count,
+	}
+	switch {
+	case now.Sub(l.evicted.at) < producerReportInterval:
+		tp := l.evicted.partition
+		status.Problem = fmt.Sprintf("evicts producers of %s-%d, whose retries may write duplicates", tp.Topic, tp.Partition)
+	case now.Sub(l.rejected.at) < producerReportInterval:
+		tp := l.rejected.partition
+		status.Problem = fmt.Sprintf("rejects new producers of %s-%d", tp.Topic, tp.Partition)
+	}
+	return status
 }

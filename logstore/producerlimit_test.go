@@ -1,30 +1,231 @@
 package logstore
 
 import (
-	"log/slog"
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/clock"
+	"minikafka/internal/vfs"
+	"minikafka/protocol"
 )
 
-func TestProducerLimitEvictsOneOffProducersOfFloodedLog(t *testing.T) {
-	const maxEntries, steady, inTransaction = 1000, 1, 2
-	limit := newProducerLimit(maxEntries*producerEntryBytes, slog.New(slog.DiscardHandler))
-	flooded, other := newProducerState(time.Hour), newProducerState(time.Hour)
-	flooded.limit, other.limit = limit, limit
-	flooded.getOrCreateEntry(steady).count = 2
-	flooded.getOrCreateEntry(inTransaction).TxnFirstOffset = 0
-	for id := range int64(10 * maxEntries) {
-		flooded.getOrCreateEntry(10 + id).addBatch(batchMetadata{LastOffset: 10 + id})
-		require.LessOrEqual(t, len(flooded.byID), maxEntries)
+const testMaxProducers = 800
+
+// limitedStore is a store with capacity for testMaxProducers producers.
+type limitedStore struct {
+	*Store
+	t     *testing.T
+	fs    vfs.FS
+	clock *clock.Manual
+}
+
+func newLimitedStore(t *testing.T) *limitedStore {
+	t.Helper()
+	s := &limitedStore{t: t, fs: vfs.NewMem(), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000))}
+	s.reopen()
+	t.Cleanup(func() { require.NoError(t, s.Close(-1)) })
+	return s
+}
+
+func limitedConfig() Config { return Config{RetentionBytes: -1, RetentionMs: -1} }
+
+func (s *limitedStore) reopen() {
+	if s.Store != nil {
+		require.NoError(s.t, s.Close(-1))
 	}
-	require.Contains(t, flooded.byID, int64(steady))
-	require.Contains(t, flooded.byID, int64(inTransaction))
-	for id := range int64(maxEntries / 2) {
-		other.getOrCreateEntry(id)
+	var err error
+	s.Store, err = testStore(s.t, s.fs, Options{
+		Clock:            s.clock,
+		DefaultConfig:    limitedConfig(),
+		ManualScheduling: true,
+		ProducerMemory:   testMaxProducers * producerEntryBytes,
+	})
+	require.NoError(s.t, err)
+}
+
+func (s *limitedStore) partition(p int32) *Log {
+	l := s.Log(TopicPartition{"t", p})
+	if l == nil {
+		var err error
+		l, err = s.Create(TopicPartition{"t", p}, UUID{1}, limitedConfig())
+		require.NoError(s.t, err)
 	}
-	require.Len(t, other.byID, maxEntries/2, "a log within its share must keep its producers")
-	flooded.reset()
-	require.EqualValues(t, maxEntries/2, limit.entries.Load())
+	return l
+}
+
+// advance moves the clock, and runs the background tasks before and after.
+func (s *limitedStore) advance(d time.Duration) {
+	for _, step := range []time.Duration{producerSweepInterval, d - producerSweepInterval} {
+		s.clock.Advance(step)
+		s.RunDueTasks()
+	}
+}
+
+// write appends a batch whose timestamp is age in the past.
+func (s *limitedStore) write(p int32, o protocol.BuilderOptions, origin Origin, age time.Duration) (AppendInfo, error) {
+	var b protocol.Builder
+	b.Reset(o)
+	b.Append(s.clock.Now().Add(-age).UnixMilli(), nil, nil, nil)
+	batch, err := b.AppendTo(nil)
+	require.NoError(s.t, err)
+	protocol.Batch(batch).SetBaseOffset(s.partition(p).LogEndOffset())
+	protocol.Batch(batch).SetLeaderEpoch(0)
+	return s.partition(p).Append(batch, 0, origin, -1)
+}
+
+// produce appends a client's batch. Its timestamp is outside the retry window, which must not matter.
+func (s *limitedStore) produce(p int32, id int64, sequence int32) (AppendInfo, error) {
+	return s.write(p, protocol.BuilderOptions{ProducerID: id, BaseSequence: sequence}, OriginClient, time.Hour)
+}
+
+// flood uses the producer IDs from 0 until one is rejected, and returns that ID.
+func (s *limitedStore) flood(p int32) int64 {
+	for id := range int64(testMaxProducers) {
+		if _, err := s.produce(p, id, 0); err != nil {
+			require.ErrorIs(s.t, err, ErrProducerLimit)
+			return id
+		}
+	}
+	require.FailNow(s.t, "no producer was rejected")
+	return 0
+}
+
+func (s *limitedStore) requireDeduplicated(p int32, from, to int64) {
+	s.t.Helper()
+	for id := from; id < to; id++ {
+		info, err := s.produce(p, id, 0)
+		require.NoError(s.t, err)
+		require.True(s.t, info.Duplicate, "producer %d", id)
+	}
+}
+
+func TestProducerLimitRejectsNewProducersOfLargestLog(t *testing.T) {
+	s := newLimitedStore(t)
+	admitted := s.flood(0)
+	require.EqualValues(t, testMaxProducers*3/8, admitted)
+	require.EqualValues(t, 1, s.ProducerMemory().Rejected)
+	require.Equal(t, "rejects new producers of t-0", s.ProducerMemory().Problem)
+	s.requireDeduplicated(0, 0, admitted)
+	_, err := s.produce(0, 0, 1)
+	require.NoError(t, err, "a known producer")
+	_, err = s.produce(0, -1, -1)
+	require.NoError(t, err, "a producer without idempotence")
+	require.Equal(t, admitted/2, s.flood(1))
+	for p := int32(2); p < 10; p++ {
+		require.GreaterOrEqual(t, s.flood(p), int64(minRetainedProducers))
+	}
+	s.advance(producerReportInterval)
+	require.Empty(t, s.ProducerMemory().Problem)
+}
+
+func TestProducerLimitExpiresOnlyEntriesOutsideRetryWindow(t *testing.T) {
+	const active, inTransaction = 0, 1
+	s := newLimitedStore(t)
+	admitted := s.flood(0)
+	_, err := s.write(0, protocol.BuilderOptions{ProducerID: inTransaction, BaseSequence: 1, Transactional: true}, OriginClient, 0)
+	require.NoError(t, err)
+	s.advance(defaultProducerRetryWindow)
+	s.requireDeduplicated(0, 0, admitted)
+	_, err = s.produce(0, active, 1)
+	require.NoError(t, err)
+	s.advance(time.Minute)
+	require.Equal(t, admitted-2, s.ProducerMemory().Expired)
+	s.requireDeduplicated(0, active, inTransaction+1)
+	_, err = s.produce(0, admitted, 0)
+	require.NoError(t, err)
+}
+
+func TestProducerLimitKeepsIdleEntriesWithoutPressure(t *testing.T) {
+	s := newLimitedStore(t)
+	for id := range int64(testMaxProducers / 4) {
+		_, err := s.produce(0, id, 0)
+		require.NoError(t, err)
+	}
+	s.advance(time.Hour)
+	s.requireDeduplicated(0, 0, testMaxProducers/4)
+}
+
+func TestProducerLimitKeepsEntriesAcrossRestartAndTruncation(t *testing.T) {
+	s := newLimitedStore(t)
+	admitted := s.flood(0)
+	s.reopen()
+	s.advance(time.Minute)
+	s.requireDeduplicated(0, 0, admitted)
+	require.NoError(t, s.partition(0).TruncateTo(admitted-1))
+	s.advance(time.Minute)
+	s.requireDeduplicated(0, 0, admitted-1)
+	require.Equal(t, (admitted-1)*producerEntryBytes, s.ProducerMemory().UsedBytes)
+}
+
+func TestProducerLimitRejectsBatchesPipelinedAfterRejectedOne(t *testing.T) {
+	s := newLimitedStore(t)
+	s.flood(0)
+	id := s.flood(1)
+	require.NoError(t, s.Delete(TopicPartition{"t", 0}))
+	_, err := s.produce(1, id, 1)
+	require.ErrorIs(t, err, ErrProducerLimit)
+	for sequence := range int32(2) {
+		_, err = s.produce(1, id, sequence)
+		require.NoError(t, err)
+	}
+}
+
+func TestProducerLimitBoundsFollowerWithoutRejecting(t *testing.T) {
+	for name, c := range map[string]struct {
+		producers, maxEntries int64
+		age                   time.Duration
+		kept                  int64 // The number of latest producers that must be deduplicated.
+	}{
+		"in headroom":       {2 * testMaxProducers, 2 * testMaxProducers, time.Hour, 2 * testMaxProducers},
+		"recent timestamps": {3 * testMaxProducers, 3 * testMaxProducers, 0, 3 * testMaxProducers},
+		"catching up":       {10*testMaxProducers + 1, 2 * testMaxProducers, time.Hour, 1},
+		"unlimited leader":  {10 * testMaxProducers, 4 * testMaxProducers, 0, 2 * testMaxProducers},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLimitedStore(t)
+			for id := range c.producers {
+				_, err := s.write(0, protocol.BuilderOptions{ProducerID: id}, OriginReplication, c.age)
+				require.NoError(t, err)
+				require.LessOrEqual(t, s.ProducerMemory().UsedBytes, c.maxEntries*producerEntryBytes)
+			}
+			s.requireDeduplicated(0, c.producers-c.kept, c.producers)
+			require.Equal(t, c.kept < c.producers, s.ProducerMemory().Problem != "", "an eviction must be reported")
+		})
+	}
+}
+
+func TestProducerLimitFitsOrdinaryWorkloadInMeasuredMemory(t *testing.T) {
+	const producers, partitions = 200, 400
+	heap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	const share = (460 << 20) * 5 / 100 // The memory budget's share in a 512 MiB container.
+	options := Options{ProducerMemory: share}.withDefaults()
+	limit := newProducerLimit(&options)
+	states := make([]*producerState, partitions)
+	before := heap()
+	for i := range states {
+		states[i] = newProducerState(time.Hour)
+		states[i].limit = limit
+	}
+	for id := range int64(producers) {
+		b := producerBatch(t, id, 0, 0, false)
+		for _, s := range states {
+			require.NoError(t, s.validateBatch(b, AppendOptions{}))
+			s.apply(b)
+		}
+	}
+	accounted := limit.entries.Load() * producerEntryBytes
+	require.InEpsilon(t, accounted, heap()-before, 0.15)
+	for _, s := range states {
+		s.removeExpired(time.Now().UnixMilli())
+	}
+	require.Less(t, heap()-before, accounted/20)
+	runtime.KeepAlive(states)
 }

@@ -123,7 +123,7 @@ func parseSnapshotEntry(b []byte) producerEntry {
 		ProducerID: u64(0), Epoch: int16(binary.BigEndian.Uint16(b[8:])),
 		LastTimestamp: u64(26), CoordinatorEpoch: u32(34), TxnFirstOffset: max(u64(38), -1), lastMarkerSeq: -1,
 	}
-	if last := (batchMetadata{u32(10), u64(14), u32(22), u64(26)}); last.LastOffset >= 0 {
+	if last := (batchMetadata{u32(10), u32(22), u64(14), u64(26)}); last.LastOffset >= 0 {
 		p.addBatch(last)
 	}
 	return p
@@ -170,7 +170,7 @@ func (s *producerState) restore(data []byte, nowMs int64) error {
 		if s.isExpired(p, nowMs) {
 			continue
 		}
-		s.byID[p.ProducerID] = p
+		s.byID[p.ProducerID] = new(*p) // A pointer into entries would keep all of them in memory.
 		if p.TxnFirstOffset >= 0 {
 			s.open = append(s.open, txnMetadata{p.ProducerID, p.TxnFirstOffset, -1, false})
 		}

@@ -19,8 +19,8 @@ const maxRetainedBatches = 5
 // BatchMetadata).
 type batchMetadata struct {
 	LastSequence int32
+	OffsetDelta  int32 // Last offset minus first offset. It follows LastSequence to avoid padding.
 	LastOffset   int64
-	OffsetDelta  int32 // Last offset minus first offset.
 	Timestamp    int64 // Max timestamp of the batch in Unix ms.
 }
 
@@ -49,6 +49,9 @@ type producerEntry struct {
 	// lastMarkerSeq is the value of producerState.markerCount at this producer's last transaction
 	// marker, or -1 if it has had no marker since the state was restored.
 	lastMarkerSeq int64
+	// idleSince is the time of the first sweep after the last write, relative to producerLimit.start,
+	// or 0 if there has been none.
+	idleSince time.Duration
 
 	batches [maxRetainedBatches]batchMetadata
 	// count is the number of valid entries in batches. They are ordered oldest first and belong to
@@ -102,9 +105,11 @@ type producerState struct {
 	// truncation reuses offsets.
 	markerCount int64
 
-	limit     *producerLimit // Nil if the number of producers is not limited.
-	accounted atomic.Int64   // Entries counted in limit.
-	partition TopicPartition // Used in log messages about limit.
+	limit       *producerLimit // Nil if the number of producers is not limited.
+	accounted   atomic.Int64   // Entries counted in limit.
+	partition   TopicPartition // Identifies the log to limit.
+	peakEntries int            // The largest size of byID before a removal, since the map was allocated.
+	shedAbove   int            // The size of byID up to which shedEntries does not scan it again.
 }
 
 func newProducerState(expiration time.Duration) *producerState {
@@ -153,7 +158,7 @@ func (s *producerState) findDuplicate(b protocol.Batch) (batchMetadata, bool) {
 }
 
 // validateBatch checks whether b may be appended. Call findDuplicate first. It returns a wrapped
-// ErrProducerEpoch, ErrOutOfOrderSeq, ErrTxnState or ErrCoordinatorEpoch, or
+// ErrProducerEpoch, ErrOutOfOrderSeq, ErrTxnState, ErrCoordinatorEpoch or ErrProducerLimit, or
 // protocol.ErrInvalidRecord for a malformed marker. The base offset is used only in error messages.
 // Replication and raft appends always pass.
 func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
@@ -172,6 +177,9 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 		return staleProducerEpochError(b, currentEpoch)
 	}
 	if r.Origin == OriginClient {
+		if p == nil {
+			return s.validateFirstBatch(b, r)
+		}
 		if err := checkSequence(b, p, r); err != nil {
 			return err
 		}
@@ -183,6 +191,15 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 		return checkTxnVerified(b, p, r.Verification)
 	}
 	return nil
+}
+
+// validateFirstBatch validates a client's batch whose producer has no entry. Admission comes first,
+// so that the batches that follow a rejected one get the same retriable error.
+func (s *producerState) validateFirstBatch(b protocol.Batch, r AppendOptions) error {
+	if err := s.admitProducer(b); err != nil {
+		return err
+	}
+	return checkSequence(b, nil, r)
 }
 
 // checkTxnVerified requires transactional records to belong to an open transaction of the same
@@ -259,7 +276,7 @@ func (s *producerState) apply(b protocol.Batch) *txnMetadata {
 	}
 	p := s.getOrCreateEntry(b.ProducerID())
 	p.setEpoch(b.ProducerEpoch())
-	p.addBatch(batchMetadata{b.LastSequence(), b.LastOffset(), b.LastOffsetDelta(), b.MaxTimestamp()})
+	p.addBatch(batchMetadata{b.LastSequence(), b.LastOffsetDelta(), b.LastOffset(), b.MaxTimestamp()})
 	p.LastTimestamp = b.MaxTimestamp()
 	if b.IsTransactional() && p.TxnFirstOffset < 0 {
 		p.TxnFirstOffset = b.BaseOffset()
@@ -279,13 +296,16 @@ func (s *producerState) applyForTxnIndex(b protocol.Batch) (entry txnIndexEntry,
 	return txnIndexEntry{completed.ProducerID, completed.FirstOffset, completed.MarkerOffset, s.lastStableOffset(*completed)}, true
 }
 
+// getOrCreateEntry returns the entry of a producer that has just written a batch or marker.
 func (s *producerState) getOrCreateEntry(id int64) *producerEntry {
 	p := s.byID[id]
 	if p == nil {
-		s.evictToFitNewEntry()
+		s.shedEntries()
 		p = &producerEntry{ProducerID: id, Epoch: protocol.NoProducerEpoch, CoordinatorEpoch: -1, LastTimestamp: protocol.NoTimestamp, TxnFirstOffset: -1, lastMarkerSeq: -1}
 		s.byID[id] = p
+		s.setAccounted(len(s.byID))
 	}
+	p.idleSince = 0
 	return p
 }
 
@@ -392,25 +412,26 @@ func (s *producerState) onHighWatermark(offset int64) {
 // removeExpired removes producers that have been idle for producer.id.expiration.ms and have no
 // open transaction.
 func (s *producerState) removeExpired(nowMs int64) {
-	for id, p := range s.byID {
-		if s.isExpired(p, nowMs) {
-			delete(s.byID, id)
-		}
-	}
-	s.setAccounted(len(s.byID))
+	s.removeEntries(func(p *producerEntry) bool { return s.isExpired(p, nowMs) })
 }
 
 func (s *producerState) isExpired(p *producerEntry, nowMs int64) bool {
-	last := p.LastTimestamp
-	if s.toClockTime != nil {
-		last = s.toClockTime(last)
+	return p.TxnFirstOffset < 0 && nowMs-s.lastWriteMs(p) >= s.expiration.Milliseconds()
+}
+
+// lastWriteMs returns p.LastTimestamp on the log's clock.
+func (s *producerState) lastWriteMs(p *producerEntry) int64 {
+	if s.toClockTime == nil {
+		return p.LastTimestamp
 	}
-	return p.TxnFirstOffset < 0 && nowMs-last >= s.expiration.Milliseconds()
+	return s.toClockTime(p.LastTimestamp)
 }
 
 // reset removes all producers and transactions.
 func (s *producerState) reset() {
-	clear(s.byID)
+	s.byID = map[int64]*producerEntry{}
+	s.peakEntries = 0
+	s.shedAbove = 0
 	s.setAccounted(0)
 	s.open, s.unreplicated = nil, nil
 }

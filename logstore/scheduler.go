@@ -92,6 +92,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: flushCheckInterval, fn: b.store.flushByTime},
 		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
 		{interval: flushCheckInterval, fn: b.store.forgetDeletedCorruption},
+		{interval: producerSweepInterval, fn: b.store.sweepIdleProducers},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
 		{interval: o.RecoveryPointInterval, fn: checkpoint(recoveryPointFile)},
 		{interval: o.LogStartInterval, fn: checkpoint(logStartFile)},

@@ -41,6 +41,9 @@ type Options struct {
 	HighWatermarkInterval, RecoveryPointInterval, LogStartInterval time.Duration
 	// ProducerMemory limits the bytes of producer state in all logs. Zero means no limit.
 	ProducerMemory int
+	// ProducerRetryWindow is the idle time before which ProducerMemory does not expire a producer.
+	// Zero means 15 minutes.
+	ProducerRetryWindow time.Duration
 	// OpenFiles limits the number of open segment files. Zero derives the limit from the process
 	// limit.
 	OpenFiles int
@@ -169,7 +172,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	o.FS = retry
 	s := &Store{
 		retry: retry, opts: o, files: newFileCache(o.FS, o.OpenFiles),
-		syncFSThreshold: syncFSThreshold, producerLimit: newProducerLimit(o.ProducerMemory, o.Logger),
+		syncFSThreshold: syncFSThreshold, producerLimit: newProducerLimit(&o),
 		logs: map[TopicPartition]*Log{}, unloaded: map[TopicPartition]*unloadedLog{}, futures: map[TopicPartition]*futureLog{}, creating: map[TopicPartition]*logDir{}, preferredDirs: map[TopicPartition]*logDir{},
 		strays: map[TopicPartition][]strayLog{}, missing: map[TopicPartition]*logDir{},
 	}

@@ -34,7 +34,7 @@ const (
 //nolint:gochecknoglobals // read-only table
 var percent = [useCount]int64{
 	Handshakes: 6, Connections: 14, Frames: 12, Requests: 12, Responses: 5, Decompression: 7, FetchSessions: 2,
-	Groups: 8, Transactions: 2, Producers: 4, Partitions: 20, Quotas: 1, Cleaner: 4, HTTP: 3,
+	Groups: 8, Transactions: 2, Producers: 5, Partitions: 20, Quotas: 1, Cleaner: 3, HTTP: 3,
 }
 
 // String returns the use's name in logs and metrics.

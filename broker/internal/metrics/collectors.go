@@ -193,9 +193,28 @@ func configReload(field func(*ConfigReload) int64) func(*scrape) {
 // memoryUsage returns a collector for one field of each use of the memory budget.
 func memoryUsage(field func(membudget.Usage) int64) func(*scrape) {
 	return func(s *scrape) {
+		write := func(u membudget.Usage) { s.writeInt("{"+formatLabel("use", u.Use.String())+"} ", field(u)) }
 		for _, u := range s.Memory {
-			s.writeInt("{"+formatLabel("use", u.Use.String())+"} ", field(u))
+			write(u)
 		}
+		if p := s.producerMemory(); p != nil {
+			write(membudget.Usage{Use: membudget.Producers, Used: p.UsedBytes, Limit: p.LimitBytes, Rejected: p.Rejected})
+		}
+	}
+}
+
+// producerMemory returns nil until the store is open, and if it has no memory limit.
+func (s *scrape) producerMemory() *logstore.ProducerMemoryStatus {
+	if s.Store == nil {
+		return nil
+	}
+	return s.Store.ProducerMemory()
+}
+
+func (s *scrape) collectProducersRemoved() {
+	if p := s.producerMemory(); p != nil {
+		s.writeInt("{"+formatLabel("reason", "idle")+"} ", p.Expired)
+		s.writeInt("{"+formatLabel("reason", "evicted")+"} ", p.Evicted)
 	}
 }
 

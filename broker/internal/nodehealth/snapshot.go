@@ -198,6 +198,9 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	for _, check := range m.currentChecks() {
 		check(&n)
 	}
+	if producers := m.node.Store.ProducerMemory(); producers != nil {
+		n.ProducerLimit = producers.Problem
+	}
 	dirs := m.node.Store.DirStatuses()
 	for _, d := range dirs {
 		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
