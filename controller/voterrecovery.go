@@ -144,7 +144,29 @@ func (r *replica) handleReadIndexResponse(m *raftpb.Message) error {
 const phantomRaftID = 1 << 63
 
 // resetProgressIfRolledBack makes the leader forget what a restarted peer has acknowledged if the
-// peer's startup ReadIndex request shows a log without those entries. Raft would never resend them.
+// peer's startup ReadIndex request shows a log without those entries.
+//
+// Raft assumes that a follower keeps what it has acknowledged, so within one term a leader never
+// lowers Progress.Match. After the peer's disk was wiped or restored, that has three effects. The
+// leader never resends the lost entries. It counts the peer toward their majority. And its
+// heartbeats carry a commit index beyond the peer's log, so isValidMessage drops them.
+//
+// etcd raft has no call that lowers Match, but a new member starts at 0. The function therefore
+// removes the peer from the configuration and adds it again. These changes are applied only to the
+// leader's memory and are never proposed. They are safe because of two invariants:
+//
+//   - The configuration is the same before and after, and no message or tick is processed between
+//     the changes. No election or other node can observe the intermediate configurations.
+//   - Raft recomputes the commit index after every change, so no intermediate configuration may
+//     commit an entry that the real one would not. Removing a voter could: of two voters, the
+//     leader alone would be a majority. A phantom voter with Match 0 is therefore added first and
+//     removed last. The number of voters never falls, and no Match rises.
+//
+// It must run before raft steps m. A recovering peer accepts entries only after the response to m,
+// so the leader then probes its log from a progress that is already reset.
+//
+// A needless reset, for example by a delayed request, costs only a probe: the commit index never
+// decreases, and the peer's next acknowledgment restores Match.
 func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgReadIndex || !q.isLeader() {
 		return
@@ -161,17 +183,18 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 			progress = p
 		}
 	})
+	// By Raft's Log Matching property, a log that ends with one of the leader's entries has all
+	// earlier ones. Any other position, including a compacted one, does not prove Match.
 	local, err := q.store.Term(index)
 	if peer == q.id || progress.Match == 0 || progress.Match <= index && err == nil && local == term {
 		return
 	}
-	if progress.IsLearner {
+	if progress.IsLearner { // A learner is not part of any majority, so it needs no phantom.
 		q.applyConfChange(raftpb.ConfChangeRemoveNode, peer)
 		q.applyConfChange(raftpb.ConfChangeAddLearnerNode, peer)
 		return
 	}
-	// Raft resets progress only for a new member. The phantom keeps the majority from shrinking
-	// while the peer is out of the configuration.
+	// Raft may queue messages for the phantom. The transport drops them, because it has no such peer.
 	q.applyConfChange(raftpb.ConfChangeAddNode, phantomRaftID)
 	q.applyConfChange(raftpb.ConfChangeRemoveNode, peer)
 	q.applyConfChange(raftpb.ConfChangeAddNode, peer)
