@@ -40,6 +40,51 @@ type promotion struct {
 	warnings []string
 }
 
+// Switching a topic between clusters
+//
+// No transaction spans the two clusters, and a command can be killed after any request. Each step
+// is therefore a durable change of one topic's state in one cluster (mirrorspec.State), and the
+// steps are ordered so that stopping after any of them loses no record. A rerun reads the states
+// and continues. A planned switch-over from east to west, followed by its reversal, is:
+//
+//	step      east (source)   west (copy)   the step ends when
+//	catch up  writable        Mirroring     west has reached a recent checkpoint
+//	freeze    Frozen          Mirroring     east has no open transaction and its ISR has the same log
+//	drain     Frozen          Mirroring     west has the final checkpoint's records and group offsets
+//	stop      Frozen          Stopping      west's ISR has the same log; its end offsets are the cuts
+//	          Frozen          Stopped       (west is writable)
+//	save      Frozen          Stopped       the records that only east has are in synced files
+//	truncate  Truncating      Stopped       east's ISR has truncated, and its group offsets are clamped
+//	          Mirroring       Stopped       (east follows west)
+//
+// Promote runs the first four steps, and Failback the last two, after freezing east if necessary.
+// Failover runs only the stop step, so east can then have records beyond the cuts.
+//
+// The invariants are:
+//
+//  1. Promote never makes both clusters writable. East is frozen before west stops, and rollBack
+//     unfreezes east only for topics that west still mirrors. Failover and a source that cannot be
+//     frozen give this up, which is why a failback must expect diverged records.
+//  2. An RPO of 0 means that west has every record of east, except expired ones (see logstart.go).
+//     Draining proves that only for the end of a log that is being copied. checkNoRecordsMissing
+//     covers the start of the log and the topics that are already stopped. copyRetention keeps
+//     west's retention, which starts in Stopped, from deleting what east would keep.
+//  3. A log is read as final only after it has settled (mirrorspec.PartitionStatus.Settled). Each
+//     state change starts a new leader epoch, and a report counts only if it names the current
+//     state and its SinceMs. So neither an append in flight nor a clean election can move the end
+//     of the log afterwards.
+//  4. No group skips a record. A checkpoint reads the group offsets before the high watermarks, and
+//     the offsets are committed only once the copies have reached those, so an offset never covers
+//     input whose output is missing. A truncation reuses offsets, so clampOffsets lowers the group
+//     offsets before the topic follows its source again.
+//  5. A record that only one cluster has is not removed unless it is saved or the operator discards
+//     it. Truncating is written only after the files are synced, so that state is the evidence by
+//     which a rerun skips the comparison. It could not repeat it, because the records may be gone.
+//     The exception is a record that the new source deletes after it had it; see rejoinPair.drained.
+//
+// Commands take no lock. The controller rejects a state change that is not a valid transition or
+// that has an older SinceMs, and checkUnchanged detects a command that ran between two steps.
+
 // Promote makes mirror topics writable without losing a record. It freezes the source topics, waits
 // until their records and group offsets are copied, and stops the copies. If it fails before the
 // last step, it unfreezes the source.
@@ -76,7 +121,8 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if err != nil {
 		return nil, p.rollBack(ctx, err)
 	}
-	// From here on a topic may be writable, so the source must stay frozen.
+	// The sync task is paused first, or it could create a copy of a new source topic that this
+	// promotion would leave read-only.
 	if len(opts.Topics) == 0 {
 		if err := a.setSyncPaused(ctx, name, true); err != nil {
 			return nil, p.rollBack(ctx, err)
@@ -86,6 +132,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if reports, err = a.local.readReports(ctx); err != nil {
 		reports = leaderReports{} // The lags are reported as unknown.
 	}
+	// From here on a topic may be writable, so an error must leave the source frozen.
 	if result.Topics, err = a.stop(ctx, topics, reports); err != nil {
 		return nil, err
 	}
@@ -283,6 +330,7 @@ func (p *promotion) drain(ctx context.Context) ([]*topic, *checkpoint, error) {
 		if err != nil {
 			return nil, nil, err
 		}
+		// A topic that has appeared meanwhile is not frozen yet, so it needs another round.
 		if topics, err = p.refresh(ctx); err != nil || !slices.Equal(topicNames(withState(topics, mirrorspec.Mirroring)), topicNames(copies)) {
 			continue
 		}
@@ -291,6 +339,7 @@ func (p *promotion) drain(ctx context.Context) ([]*topic, *checkpoint, error) {
 		if err != nil {
 			return nil, nil, err
 		}
+		// A source that cannot be frozen may have been written to since it was quiet.
 		if quiet == nil || final.hasWatermarksOf(quiet) {
 			if err := p.copyFinalOffsets(ctx, copies, final); err != nil {
 				return nil, nil, err
@@ -407,6 +456,7 @@ func (p *promotion) rollBack(ctx context.Context, cause error) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
+	// The states are read again, because the source of a topic that has stopped must stay frozen.
 	_, _, topics, err := p.load(ctx, p.name, p.opts.Topics)
 	var remote *snapshot
 	if err == nil {

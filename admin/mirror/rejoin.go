@@ -250,7 +250,7 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 }
 
 // rejoin makes the local topics follow their sources. It calls define once the diverged records are
-// saved and before it truncates any.
+// saved and before it truncates any. The comment above Promote explains the order of the steps.
 func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOptions, define func() error) (*RejoinResult, error) {
 	var all, unsaved []*topic
 	for _, p := range pairs {
@@ -260,6 +260,7 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 		}
 		all = append(all, p.local)
 	}
+	// An interrupted run has already saved the records of the topics in Truncating.
 	pairs = slices.DeleteFunc(pairs, func(p rejoinPair) bool { return p.local.hasState(mirrorspec.Truncating) })
 	for _, p := range pairs {
 		unsaved = append(unsaved, p.local)
@@ -278,6 +279,7 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 	if err == nil && opts.SaveDir == "" && !opts.Discard {
 		err = l.checkNothingToSave(result)
 	}
+	// Truncating can be left only for Mirroring, so everything that can still be rejected comes first.
 	if err == nil {
 		err = define()
 	}
