@@ -92,6 +92,7 @@ type txnMetadata struct {
 // append, and apply records a written or replayed batch. It is guarded by Log.appendMu.
 //
 // Invariant: open has one element per producer with TxnFirstOffset >= 0, sorted by FirstOffset.
+// The documentation of package txncoord explains how this state and the coordinator's fit together.
 type producerState struct {
 	expiration time.Duration // expiration is producer.id.expiration.ms.
 	// toClockTime converts a record timestamp to the log's clock. Nil means no conversion.

@@ -242,13 +242,14 @@ func (m *Machine) OnMarkersWritten(now time.Time, from coordinator.Token, action
 		} else {
 			next.state = next.state.transitionTo(CompleteAbort)
 		}
-		if t.nextProducerID != noProducerID {
+		if t.nextProducerID != noProducerID { // The markers needed the old ID until now.
 			next.producerID, next.epoch, next.nextProducerID = t.nextProducerID, 0, noProducerID
 		}
 		next.partitions = nil
 		t = m.persist(next)
 		waiting := t.waiting
 		t.waiting = nil
+		// Retries of this transaction's EndTxn run before any request can start the next one.
 		for _, isEndRetry := range []bool{true, false} {
 			for _, w := range waiting {
 				if w.isEndRetry == isEndRetry {

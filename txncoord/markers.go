@@ -70,6 +70,8 @@ func (s *markerSenders) send(m writeMarkersAction) {
 	s.wg.Go(func() {
 		defer s.removeSender(m.id, sender)
 		if previous != nil {
+			// A marker of the previous sender that is still in flight could otherwise be written
+			// after this sender has completed the transaction, and end the next one.
 			previous.cancel()
 			<-previous.done
 		}
@@ -133,6 +135,7 @@ func (s *markerSenders) writeMarkers(ctx context.Context, m writeMarkersAction) 
 		case <-retry:
 			pending, failed = failed, nil
 		case <-ctx.Done():
+			// The next sender relies on no write being in flight once this one has exited.
 			for ; inflight > 0; inflight-- {
 				<-results
 			}
