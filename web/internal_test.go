@@ -30,6 +30,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/mirror"
 	"minikafka/brokertest"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 	"minikafka/lock"
 	"minikafka/protocol"
@@ -153,7 +154,9 @@ func jsonShape(v any) any {
 func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	doc, err := os.ReadFile("../docs/guides/console.md")
 	require.NoError(t, err)
-	b := brokertest.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	// Without the sync task, the unreachable source of the mirror below adds no error to the responses.
+	b := testcluster.WithoutTasks().Start(t,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100")
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"))
 	require.NoError(t, err)
