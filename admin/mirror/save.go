@@ -4,11 +4,13 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -69,7 +71,7 @@ func (f *recordFile) add(b *batch, topic string, partition int32) error {
 		return nil
 	}
 	if f.file == nil {
-		if f.file, err = os.CreateTemp(filepath.Dir(f.path), ".tmp"); err != nil {
+		if f.file, err = createTempFile(f.path); err != nil {
 			return err
 		}
 		f.writer = bufio.NewWriter(f.file)
@@ -88,6 +90,23 @@ func (f *recordFile) add(b *batch, topic string, partition int32) error {
 		}
 	}
 	return nil
+}
+
+// createTempFile creates the temporary file for path. It first removes those of killed runs, which
+// end in a partial record. The names are unique, so that concurrent runs cannot mix their writes.
+func createTempFile(path string) (*os.File, error) {
+	dir := filepath.Dir(path)
+	prefix := fmt.Sprintf(".tmp-%x-", sha256.Sum256([]byte(filepath.Base(path))))
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range entries {
+		if strings.HasPrefix(entry.Name(), prefix) {
+			_ = os.Remove(filepath.Join(dir, entry.Name())) // A leftover does not affect this run.
+		}
+	}
+	return os.CreateTemp(dir, prefix)
 }
 
 // commit makes the file durable, and appends its path to paths if it has records.
