@@ -30,8 +30,17 @@ type ACL struct {
 }
 
 // NewACL builds an ACL from its wire protocol fields.
-func NewACL(principal, host string, resourceType kmsg.ACLResourceType, name string, pattern kmsg.ACLResourcePatternType, operation kmsg.ACLOperation, permission kmsg.ACLPermissionType) ACL {
-	return ACL{principal, enumName(permission), enumName(operation), enumName(resourceType), name, enumName(pattern), host}
+func NewACL(
+	principal, host string,
+	resourceType kmsg.ACLResourceType,
+	name string,
+	pattern kmsg.ACLResourcePatternType,
+	operation kmsg.ACLOperation,
+	permission kmsg.ACLPermissionType,
+) ACL {
+	return ACL{
+		principal, enumName(permission), enumName(operation), enumName(resourceType), name, enumName(pattern), host,
+	}
 }
 
 // enumName converts a Kafka enum such as DESCRIBE_CONFIGS to "describe-configs".
@@ -43,8 +52,10 @@ func enumName(constant fmt.Stringer) string {
 // has no authorizer.
 func (c *Cluster) ACLs(ctx context.Context) ([]ACL, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	req.ResourceType = kmsg.ACLResourceTypeAny
+	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+	req.Operation = kmsg.ACLOperationAny
+	req.PermissionType = kmsg.ACLPermissionTypeAny
 	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return nil, err
@@ -55,7 +66,10 @@ func (c *Cluster) ACLs(ctx context.Context) ([]ACL, error) {
 	acls := []ACL{}
 	for _, resource := range resp.Resources {
 		for _, e := range resource.ACLs {
-			acls = append(acls, NewACL(e.Principal, e.Host, resource.ResourceType, resource.ResourceName, resource.ResourcePatternType, e.Operation, e.PermissionType))
+			acls = append(acls, NewACL(
+				e.Principal, e.Host, resource.ResourceType, resource.ResourceName, resource.ResourcePatternType,
+				e.Operation, e.PermissionType,
+			))
 		}
 	}
 	slices.SortFunc(acls, func(a, b ACL) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
@@ -72,9 +86,13 @@ func (r *ACL) ToCreation() (kmsg.CreateACLsRequestCreation, error) {
 	e.Operation, operationErr = kmsg.ParseACLOperation(r.Operation)
 	switch {
 	case typeErr != nil || e.ResourceType == kmsg.ACLResourceTypeAny:
-		return e, Errorf(ErrInvalidArgument, "invalid resourceType %q: must be topic, group, cluster, transactional-id, delegation-token or user", r.ResourceType)
+		return e, Errorf(ErrInvalidArgument,
+			"invalid resourceType %q: must be topic, group, cluster, transactional-id, delegation-token or user",
+			r.ResourceType)
 	case operationErr != nil || e.Operation == kmsg.ACLOperationAny:
-		return e, Errorf(ErrInvalidArgument, "invalid operation %q: expected an ACL operation such as read, write, create, delete, alter, describe, describe-configs, alter-configs or all", r.Operation)
+		return e, Errorf(ErrInvalidArgument,
+			"invalid operation %q: expected an ACL operation such as read, write, create, delete, alter, describe, describe-configs, alter-configs or all",
+			r.Operation)
 	case !strings.Contains(r.Principal, ":"):
 		return e, Errorf(ErrInvalidArgument, "principal is required in the form User:alice; User:* matches all users")
 	case r.PermissionType != "allow" && r.PermissionType != "deny":
@@ -84,10 +102,13 @@ func (r *ACL) ToCreation() (kmsg.CreateACLsRequestCreation, error) {
 	case e.ResourceType == kmsg.ACLResourceTypeCluster:
 		r.ResourceName = cmp.Or(r.ResourceName, "kafka-cluster")
 	case r.ResourceName == "":
-		return e, Errorf(ErrInvalidArgument, "resourceName is required for resource type %s; * matches all names", r.ResourceType)
+		return e, Errorf(ErrInvalidArgument, "resourceName is required for resource type %s; * matches all names",
+			r.ResourceType)
 	}
 	r.Host = cmp.Or(r.Host, "*")
-	e.ResourceName, e.Principal, e.Host = r.ResourceName, r.Principal, r.Host
+	e.ResourceName = r.ResourceName
+	e.Principal = r.Principal
+	e.Host = r.Host
 	if r.PatternType == "prefixed" {
 		e.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 	}

@@ -75,8 +75,14 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	overview := &Overview{ID: stringOrEmpty(m.ClusterID), Controller: report.Controller, Brokers: []Broker{}, Health: *report}
-	leaderCounts, replicas := map[int32]int{}, map[int32]int{}
+	overview := &Overview{
+		ID:         stringOrEmpty(m.ClusterID),
+		Controller: report.Controller,
+		Brokers:    []Broker{},
+		Health:     *report,
+	}
+	leaderCounts := map[int32]int{}
+	replicas := map[int32]int{}
 	for i := range m.Topics {
 		t := &m.Topics[i]
 		if isInternal(t) {
@@ -97,7 +103,8 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	slices.SortFunc(m.Brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range m.Brokers {
 		v := newBroker(kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
-		v.LeaderCount, v.ReplicaCount = leaderCounts[b.NodeID], replicas[b.NodeID]
+		v.LeaderCount = leaderCounts[b.NodeID]
+		v.ReplicaCount = replicas[b.NodeID]
 		v.setLogDirs(dirs[b.NodeID], dirErrs[b.NodeID])
 		overview.Brokers = append(overview.Brokers, v)
 	}
@@ -110,7 +117,14 @@ func subtractIDs(ids, excluded []int32) []int32 {
 }
 
 func newBroker(b kadm.BrokerDetail) Broker {
-	return Broker{ID: b.NodeID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, LeaderCount: -1, ReplicaCount: -1, LogDirs: []LogDir{}}
+	return Broker{
+		ID:           b.NodeID,
+		Address:      net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))),
+		Rack:         b.Rack,
+		LeaderCount:  -1,
+		ReplicaCount: -1,
+		LogDirs:      []LogDir{},
+	}
 }
 
 // setLogDirs sets LogDirs or Error from a DescribeLogDirs response. It reads the raw response
@@ -124,7 +138,12 @@ func (b *Broker) setLogDirs(resp *kmsg.DescribeLogDirsResponse, err error) {
 	}
 	for i := range resp.Dirs {
 		d := &resp.Dirs[i]
-		v := LogDir{Path: d.Dir, Total: d.TotalBytes, Usable: d.UsableBytes, Error: ErrorMessage(kclient.ResponseError(d.ErrorCode, nil))}
+		v := LogDir{
+			Path:   d.Dir,
+			Total:  d.TotalBytes,
+			Usable: d.UsableBytes,
+			Error:  ErrorMessage(kclient.ResponseError(d.ErrorCode, nil)),
+		}
 		for j := range d.Topics {
 			for k := range d.Topics[j].Partitions {
 				v.Bytes += d.Topics[j].Partitions[k].Size

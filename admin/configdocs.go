@@ -27,7 +27,9 @@ type DocumentedConfig struct {
 
 // TopicConfigs returns a topic's configs, sorted by name. It needs DESCRIBE_CONFIGS on the topic.
 func (c *Cluster) TopicConfigs(ctx context.Context, topic string) ([]DocumentedConfig, error) {
-	return c.documentedConfigs(ctx, kclient.TopicResource(topic), config.TopicScope, kmsg.ConfigSourceDynamicTopicConfig)
+	return c.documentedConfigs(
+		ctx, kclient.TopicResource(topic), config.TopicScope, kmsg.ConfigSourceDynamicTopicConfig,
+	)
 }
 
 // BrokerConfigs returns a broker's configs, sorted by name. It needs DESCRIBE_CONFIGS on the cluster.
@@ -36,7 +38,9 @@ func (c *Cluster) BrokerConfigs(ctx context.Context, broker int32) ([]Documented
 		kmsg.ConfigSourceDynamicBrokerConfig, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 }
 
-func (c *Cluster) documentedConfigs(ctx context.Context, resource kclient.Resource, scope config.Scope, overrides ...kmsg.ConfigSource) ([]DocumentedConfig, error) {
+func (c *Cluster) documentedConfigs(
+	ctx context.Context, resource kclient.Resource, scope config.Scope, overrides ...kmsg.ConfigSource,
+) ([]DocumentedConfig, error) {
 	described, err := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{Resource: resource, Documented: true})
 	if err != nil {
 		return nil, err
@@ -58,7 +62,12 @@ func (c *Cluster) documentedConfigs(ctx context.Context, resource kclient.Resour
 
 // inheritedValue returns the value that e would have without its overrides, or nil if there is none
 // or it cannot be determined.
-func (c *Cluster) inheritedValue(ctx context.Context, e *kmsg.DescribeConfigsResponseResourceConfig, scope config.Scope, overrides []kmsg.ConfigSource) *string {
+func (c *Cluster) inheritedValue(
+	ctx context.Context,
+	e *kmsg.DescribeConfigsResponseResourceConfig,
+	scope config.Scope,
+	overrides []kmsg.ConfigSource,
+) *string {
 	if !slices.Contains(overrides, e.Source) || e.IsSensitive {
 		return e.Value
 	}
@@ -85,7 +94,8 @@ func (c *Cluster) inheritedValue(ctx context.Context, e *kmsg.DescribeConfigsRes
 // the unit of the config name.
 func convertToUnitOf(name, synonym string, value *string) *string {
 	ms := map[string]int64{".hours": 3_600_000, ".minutes": 60_000}[path.Ext(synonym)]
-	if n, err := strconv.ParseInt(stringOrEmpty(value), 10, 32); err == nil && n > 0 && ms > 0 && path.Ext(name) == ".ms" {
+	n, err := strconv.ParseInt(stringOrEmpty(value), 10, 32)
+	if err == nil && n > 0 && ms > 0 && path.Ext(name) == ".ms" {
 		return new(strconv.FormatInt(n*ms, 10))
 	}
 	return value
@@ -99,7 +109,10 @@ func TopicConfigDefinitions() []DocumentedConfig {
 		if d.Support == config.Applied {
 			value := builtInDefault(d)
 			list = append(list, DocumentedConfig{
-				Config: Config{Name: d.Name, Value: value, Source: kmsg.ConfigSourceDefaultConfig.String()}, Default: value, Documentation: d.Doc, Choices: configChoices(d),
+				Config:        Config{Name: d.Name, Value: value, Source: kmsg.ConfigSourceDefaultConfig.String()},
+				Default:       value,
+				Documentation: d.Doc,
+				Choices:       configChoices(d),
 			})
 		}
 	}

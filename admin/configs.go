@@ -30,7 +30,11 @@ func (c ConfigChange) Names() []string {
 func (c ConfigChange) apply(ctx context.Context, to kmsg.Requestor, resource kclient.Resource) error {
 	change := kclient.ConfigChange{Resource: resource}
 	for name, value := range c.Set {
-		change.Ops = append(change.Ops, kclient.ConfigOp{Op: kmsg.IncrementalAlterConfigOpSet, Name: name, Value: value})
+		change.Ops = append(change.Ops, kclient.ConfigOp{
+			Op:    kmsg.IncrementalAlterConfigOpSet,
+			Name:  name,
+			Value: value,
+		})
 	}
 	for _, name := range c.Unset {
 		change.Ops = append(change.Ops, kclient.SetConfig(name, nil))
@@ -49,7 +53,9 @@ func (c ConfigChange) checkNames(scope config.Scope, describe func() ([]Config, 
 		}
 		described, _ := describe() // Without the permission, only Kafka's names are accepted.
 		// A broker describes a stored config that it does not define as sensitive. It can be removed.
-		if slices.ContainsFunc(described, func(d Config) bool { return d.Name == name && (!d.Sensitive || c.Set[name] == nil) }) {
+		if slices.ContainsFunc(described, func(d Config) bool {
+			return d.Name == name && (!d.Sensitive || c.Set[name] == nil)
+		}) {
 			continue
 		}
 		return Errorf(ErrInvalidArgument, "unknown config %s: %s", name, finding.Reason)
@@ -94,8 +100,10 @@ func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, 
 
 // ChangeTopicConfigs changes a topic's configs. It returns ErrInvalidArgument for a misspelled name.
 func (c *Cluster) ChangeTopicConfigs(ctx context.Context, topic string, change ConfigChange) error {
-	removal := ConfigChange{Unset: change.Unset, AllowUnknown: change.AllowUnknown} // Brokers check the names that are set.
-	if err := removal.checkNames(config.TopicScope, func() ([]Config, error) { return c.topicConfigs(ctx, topic) }); err != nil {
+	// Brokers check the names that are set.
+	removal := ConfigChange{Unset: change.Unset, AllowUnknown: change.AllowUnknown}
+	err := removal.checkNames(config.TopicScope, func() ([]Config, error) { return c.topicConfigs(ctx, topic) })
+	if err != nil {
 		return err
 	}
 	return change.apply(ctx, c.raw, kclient.TopicResource(topic))
@@ -209,7 +217,9 @@ func (c *Cluster) SCRAMListeners(ctx context.Context) ([]SCRAMListener, error) {
 		}
 		i := slices.IndexFunc(mechanisms, func(m string) bool { return strings.HasPrefix(m, "SCRAM-") })
 		if i >= 0 && strings.HasPrefix(protocol, "SASL_") && !slices.Contains(list("controller.listener.names"), name) {
-			found = append(found, SCRAMListener{name, lookup("advertised.listeners", name, "://"), protocol, mechanisms[i]})
+			found = append(found, SCRAMListener{
+				name, lookup("advertised.listeners", name, "://"), protocol, mechanisms[i],
+			})
 		}
 	}
 	return found, err

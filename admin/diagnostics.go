@@ -29,7 +29,9 @@ func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, er
 }
 
 // diagnosePartitions diagnoses the partitions for which include returns true.
-func (c *Cluster) diagnosePartitions(ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool) ([]Finding, error) {
+func (c *Cluster) diagnosePartitions(
+	ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool,
+) ([]Finding, error) {
 	m, err := c.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, err
@@ -68,19 +70,22 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 	case p.Leader < 0 && len(offline) > 0:
 		return &Finding{
 			name + " has no leader: produce and fetch requests fail",
-			fmt.Sprintf("Replicas: %s. Offline brokers: %s.", humanize.IDs(p.Replicas, ", "), humanize.IDs(offline, ", ")),
+			fmt.Sprintf("Replicas: %s. Offline brokers: %s.",
+				humanize.IDs(p.Replicas, ", "), humanize.IDs(offline, ", ")),
 			"Restart broker " + humanize.IDs(offline, " or ") + ": a replica from the last ISR can become the leader.",
 		}
 	case p.Leader < 0:
 		return &Finding{
 			name + " has no leader: produce and fetch requests fail",
 			"All replica brokers are online, but none can open the partition's log.",
-			"Check the log directories of brokers " + humanize.IDs(p.Replicas, ", ") + " for a full or failed disk. See the broker logs for details.",
+			"Check the log directories of brokers " + humanize.IDs(p.Replicas, ", ") +
+				" for a full or failed disk. See the broker logs for details.",
 		}
 	case len(p.ISR) < minISR:
 		return &Finding{
 			name + " rejects produce requests with acks=all",
-			fmt.Sprintf("The ISR size is %d, but min.insync.replicas is %d. Out-of-sync replicas: %s.", len(p.ISR), minISR, humanize.IDs(subtractIDs(p.Replicas, p.ISR), ", ")),
+			fmt.Sprintf("The ISR size is %d, but min.insync.replicas is %d. Out-of-sync replicas: %s.",
+				len(p.ISR), minISR, humanize.IDs(subtractIDs(p.Replicas, p.ISR), ", ")),
 			"Restart the out-of-sync brokers if they are offline, or investigate their replication lag.",
 		}
 	}
@@ -89,7 +94,9 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 
 // diagnoseOpenTransactions returns a finding for each open transaction that keeps the last stable
 // offset of a blocked partition from advancing.
-func (c *Cluster) diagnoseOpenTransactions(ctx context.Context, blocked kadm.TopicsSet, stats statsByPartition) ([]Finding, error) {
+func (c *Cluster) diagnoseOpenTransactions(
+	ctx context.Context, blocked kadm.TopicsSet, stats statsByPartition,
+) ([]Finding, error) {
 	if len(blocked) == 0 {
 		return nil, nil
 	}
@@ -122,17 +129,23 @@ func (c *Cluster) diagnoseOpenTransactions(ctx context.Context, blocked kadm.Top
 	for _, t := range blocked.Sorted() {
 		for _, p := range t.Partitions {
 			if producer, ok := blockers[partitionKey{t.Topic, p}]; ok {
-				findings = append(findings, describeBlockingTransaction(producer, transactions, stats[t.Topic][p].highWatermark))
+				findings = append(findings,
+					describeBlockingTransaction(producer, transactions, stats[t.Topic][p].highWatermark))
 			}
 		}
 	}
 	return findings, nil
 }
 
-func describeBlockingTransaction(p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64) Finding {
-	f := Finding{Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed are blocked at offset %d, %d behind the high watermark",
-		p.Topic, p.Partition, p.CurrentTxnStartOffset, highWatermark-p.CurrentTxnStartOffset)}
-	abort := fmt.Sprintf("kafka-transactions abort --topic %s --partition %d --start-offset %d", p.Topic, p.Partition, p.CurrentTxnStartOffset)
+func describeBlockingTransaction(
+	p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64,
+) Finding {
+	f := Finding{
+		Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed are blocked at offset %d, %d behind the high watermark",
+			p.Topic, p.Partition, p.CurrentTxnStartOffset, highWatermark-p.CurrentTxnStartOffset),
+	}
+	abort := fmt.Sprintf("kafka-transactions abort --topic %s --partition %d --start-offset %d",
+		p.Topic, p.Partition, p.CurrentTxnStartOffset)
 	for _, t := range transactions.Sorted() {
 		if t.ProducerID != p.ProducerID {
 			continue
@@ -140,17 +153,25 @@ func describeBlockingTransaction(p kadm.DescribedProducer, transactions kadm.Des
 		switch t.State {
 		case "Ongoing":
 			start := time.UnixMilli(t.StartTimestamp).UTC()
-			f.Cause = fmt.Sprintf("The producer with transactional.id %q (producer ID %d) has had a transaction open since %s.", t.TxnID, p.ProducerID, start.Format(time.RFC3339))
+			f.Cause = fmt.Sprintf(
+				"The producer with transactional.id %q (producer ID %d) has had a transaction open since %s.",
+				t.TxnID, p.ProducerID, start.Format(time.RFC3339))
 			f.Remedy = fmt.Sprintf("The producer must commit or abort. If it crashed, restarting it aborts the transaction; otherwise broker %d aborts it at %s (transaction.timeout.ms).",
 				t.Coordinator, start.Add(time.Duration(t.TimeoutMillis)*time.Millisecond).Format(time.RFC3339))
 			return f
 		case "PrepareCommit", "PrepareAbort":
-			f.Cause = fmt.Sprintf("The transaction of %q is completing, but its marker has not been written to this partition yet.", t.TxnID)
-			f.Remedy = fmt.Sprintf("Check that the transaction coordinator (broker %d) can reach the partition leader (broker %d).", t.Coordinator, p.Leader)
+			f.Cause = fmt.Sprintf(
+				"The transaction of %q is completing, but its marker has not been written to this partition yet.",
+				t.TxnID)
+			f.Remedy = fmt.Sprintf(
+				"Check that the transaction coordinator (broker %d) can reach the partition leader (broker %d).",
+				t.Coordinator, p.Leader)
 			return f
 		}
 	}
-	f.Cause = fmt.Sprintf("Producer %d has an open transaction that no coordinator lists. It is hanging, or you are not authorized to describe its transactional.id.", p.ProducerID)
+	f.Cause = fmt.Sprintf(
+		"Producer %d has an open transaction that no coordinator lists. It is hanging, or you are not authorized to describe its transactional.id.",
+		p.ProducerID)
 	f.Remedy = "If the transaction is hanging, abort it: " + abort
 	return f
 }

@@ -49,7 +49,8 @@ func diagnoseRebalance(g *GroupDetail) (all []Finding) {
 	case "PreparingRebalance":
 		all = append(all, Finding{
 			"Rebalance in progress: the group is waiting for all members to rejoin",
-			"A member has not rejoined, usually because it is still processing its last poll. Members: " + formatMembers(g.Members) + ".",
+			"A member has not rejoined, usually because it is still processing its last poll. Members: " +
+				formatMembers(g.Members) + ".",
 			"The member rejoins on its next poll or is removed after max.poll.interval.ms (default 5 minutes). Find the slow consumer and lower its max.poll.records.",
 		})
 	case "CompletingRebalance":
@@ -113,7 +114,8 @@ func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 		}
 		all = append(all, Finding{
 			fmt.Sprintf("No active consumers: lag is %d", g.Lag),
-			"The group has no members. Its consumers have stopped, cannot reach broker " + fmt.Sprint(g.Coordinator) + ", or missed heartbeats for longer than session.timeout.ms.",
+			"The group has no members. Its consumers have stopped, cannot reach broker " + fmt.Sprint(g.Coordinator) +
+				", or missed heartbeats for longer than session.timeout.ms.",
 			"Start " + client + g.Name + ". If one is running, check its log for connection errors.",
 		})
 	}
@@ -125,7 +127,9 @@ func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
 		if o.Committed >= 0 && o.Committed < o.LogStartOffset && !topics.IsLockToken(g.Name, o.Topic) {
 			all = append(all, Finding{
 				fmt.Sprintf("%s-%d: committed offset %d is out of range", o.Topic, o.Partition, o.Committed),
-				fmt.Sprintf("The log start offset is %d: records were deleted before the group consumed them (retention.ms, retention.bytes).", o.LogStartOffset),
+				fmt.Sprintf(
+					"The log start offset is %d: records were deleted before the group consumed them (retention.ms, retention.bytes).",
+					o.LogStartOffset),
 				"Consumers resume according to auto.offset.reset. Increase retention or consume faster.",
 			})
 		}

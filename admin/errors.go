@@ -46,14 +46,16 @@ func IsNotFound(err error) bool {
 // IsAuthorizationError reports whether the broker denied access to a topic, a group, a
 // transactional ID or the cluster.
 func IsAuthorizationError(err error) bool {
-	return hasErrorCode(err, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+	return hasErrorCode(err, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed,
+		kerr.ClusterAuthorizationFailed,
 		kerr.TransactionalIDAuthorizationFailed)
 }
 
 // hasErrorCode reports whether the first Kafka error in err's chain has one of the given codes.
 func hasErrorCode(err error, codes ...*kerr.Error) bool {
 	kafkaErr := new(kerr.Error)
-	return errors.As(err, &kafkaErr) && slices.ContainsFunc(codes, func(c *kerr.Error) bool { return c.Code == kafkaErr.Code })
+	return errors.As(err, &kafkaErr) &&
+		slices.ContainsFunc(codes, func(c *kerr.Error) bool { return c.Code == kafkaErr.Code })
 }
 
 // MutationError converts the Kafka error of a mutating request to ErrRejected, using brokerMessage

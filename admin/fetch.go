@@ -17,13 +17,20 @@ const FetchMaxBytes = 1 << 20
 // Fetch reads about FetchMaxBytes of record batches from the leader of partition p, starting at
 // offset. With readCommitted, the response stops at the last stable offset. Throttled fetches are
 // retried.
-func (c *Cluster) Fetch(ctx context.Context, topic kadm.TopicDetail, p int32, offset int64, readCommitted bool) (*kmsg.FetchResponseTopicPartition, error) {
+func (c *Cluster) Fetch(
+	ctx context.Context, topic kadm.TopicDetail, p int32, offset int64, readCommitted bool,
+) (*kmsg.FetchResponseTopicPartition, error) {
 	part := kmsg.NewFetchRequestTopicPartition()
-	part.Partition, part.FetchOffset, part.PartitionMaxBytes = p, offset, FetchMaxBytes
+	part.Partition = p
+	part.FetchOffset = offset
+	part.PartitionMaxBytes = FetchMaxBytes
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{part}
+	t.Topic = topic.Topic
+	t.TopicID = topic.ID
+	t.Partitions = []kmsg.FetchRequestTopicPartition{part}
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes, req.Topics = FetchMaxBytes, []kmsg.FetchRequestTopic{t}
+	req.MaxBytes = FetchMaxBytes
+	req.Topics = []kmsg.FetchRequestTopic{t}
 	if readCommitted {
 		req.IsolationLevel = 1
 	}

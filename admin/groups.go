@@ -49,12 +49,14 @@ func (c *Cluster) GroupSummaries(ctx context.Context) (all []Group, warning stri
 	anySucceeded := false
 	for _, shard := range c.raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
 		if shard.Err != nil {
-			failed, lastErr = append(failed, shard.Meta.NodeID), shard.Err
+			failed = append(failed, shard.Meta.NodeID)
+			lastErr = shard.Err
 			continue
 		}
 		resp := shard.Resp.(*kmsg.ListGroupsResponse)
 		if err := kclient.ResponseError(resp.ErrorCode, nil); err != nil {
-			failed, lastErr = append(failed, shard.Meta.NodeID), err
+			failed = append(failed, shard.Meta.NodeID)
+			lastErr = err
 			continue
 		}
 		anySucceeded = true
@@ -66,7 +68,8 @@ func (c *Cluster) GroupSummaries(ctx context.Context) (all []Group, warning stri
 		return nil, "", lastErr
 	}
 	if slices.Sort(failed); len(failed) > 0 {
-		warning = fmt.Sprintf("failed to list the groups on broker %s: %s", humanize.IDs(failed, ", "), ErrorMessage(lastErr))
+		warning = fmt.Sprintf("failed to list the groups on broker %s: %s",
+			humanize.IDs(failed, ", "), ErrorMessage(lastErr))
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
 	return all, warning, nil
@@ -169,7 +172,9 @@ func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) error {
 // fillMembers sets the state, assignor and members of classic, consumer and streams groups,
 // batching requests per coordinator. MemberCount remains -1 for other groups and those that fail.
 func (c *Cluster) fillMembers(ctx context.Context, groups []*GroupDetail) error {
-	classic, consumer, streams := map[string]*GroupDetail{}, map[string]*GroupDetail{}, map[string]*GroupDetail{}
+	classic := map[string]*GroupDetail{}
+	consumer := map[string]*GroupDetail{}
+	streams := map[string]*GroupDetail{}
 	for _, g := range groups {
 		switch g.Type {
 		case "consumer":
@@ -180,7 +185,9 @@ func (c *Cluster) fillMembers(ctx context.Context, groups []*GroupDetail) error 
 			classic[g.Name] = g
 		}
 	}
-	return cmp.Or(c.fillClassicMembers(ctx, classic), c.fillConsumerMembers(ctx, consumer), c.fillStreamsMembers(ctx, streams))
+	return cmp.Or(
+		c.fillClassicMembers(ctx, classic), c.fillConsumerMembers(ctx, consumer), c.fillStreamsMembers(ctx, streams),
+	)
 }
 
 // fillConsumerMembers describes KIP-848 consumer groups.
@@ -194,9 +201,14 @@ func (c *Cluster) fillConsumerMembers(ctx context.Context, groups map[string]*Gr
 		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
 			continue
 		}
-		v.State, v.Assignor, v.MemberCount = g.State, g.AssignorName, len(g.Members)
+		v.State = g.State
+		v.Assignor = g.AssignorName
+		v.MemberCount = len(g.Members)
 		for _, m := range g.Members {
-			member := Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), sortedTopicPartitions(m.TargetAssignment), nil}
+			member := Member{
+				m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment),
+				sortedTopicPartitions(m.TargetAssignment), nil,
+			}
 			if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
 				member.Target = nil
 			}
@@ -228,7 +240,9 @@ func (c *Cluster) fillClassicMembers(ctx context.Context, groups map[string]*Gro
 		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
 			continue
 		}
-		v.State, v.Assignor, v.MemberCount = g.State, g.Protocol, len(g.Members)
+		v.State = g.State
+		v.Assignor = g.Protocol
+		v.MemberCount = len(g.Members)
 		for _, m := range g.Members {
 			assigned := kadm.TopicsSet{}
 			if consumer, ok := m.Assigned.AsConsumer(); ok {
@@ -236,7 +250,9 @@ func (c *Cluster) fillClassicMembers(ctx context.Context, groups map[string]*Gro
 					assigned.Add(t.Topic, t.Partitions...)
 				}
 			}
-			v.Members = append(v.Members, Member{m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil})
+			v.Members = append(v.Members, Member{
+				m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil,
+			})
 		}
 	}
 	return err

@@ -53,7 +53,8 @@ func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable
 	if s.Quorum.HasLeader() && !s.HasNode(node) {
 		return nil, Errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
 	}
-	check, delay := health.CheckRestart(s, node, allowUnavoidable), health.RecheckDelay(s, node)
+	check := health.CheckRestart(s, node, allowUnavoidable)
+	delay := health.RecheckDelay(s, node)
 	if !check.Safe || delay == 0 {
 		return check, nil
 	}
@@ -99,7 +100,9 @@ func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) 
 	s := health.Merge(snapshots)
 	s.Time = time.Now()
 	for _, a := range sharedAddresses(m.Brokers) {
-		if !slices.ContainsFunc(s.SharedAddresses, func(known health.SharedAddress) bool { return known.Address == a.Address }) {
+		if !slices.ContainsFunc(s.SharedAddresses, func(known health.SharedAddress) bool {
+			return known.Address == a.Address
+		}) {
 			s.SharedAddresses = append(s.SharedAddresses, a)
 		}
 	}
@@ -150,7 +153,8 @@ func (c *Cluster) addFencedNodes(ctx context.Context, s *health.Snapshot, views 
 				return
 			}
 			defer client.Close()
-			if v := requestView(ctx, id, client.SeedBrokers()[0], health.LocalSnapshot); v.snapshot != nil && len(v.snapshot.Nodes[0].Dirs) > 0 {
+			if v := requestView(ctx, id, client.SeedBrokers()[0], health.LocalSnapshot); v.snapshot != nil &&
+				len(v.snapshot.Nodes[0].Dirs) > 0 {
 				mu.Lock()
 				defer mu.Unlock()
 				s.Nodes = append(s.Nodes, health.Node{ID: id, Dirs: v.snapshot.Nodes[0].Dirs})
@@ -180,7 +184,8 @@ func (c *Cluster) DiagnoseSeeds(ctx context.Context, addresses []string) error {
 		if v := requestView(ctx, -1, seeds[i], health.LocalSnapshot); v.snapshot != nil {
 			n := &v.snapshot.Nodes[0]
 			if j := slices.IndexFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskStalled }); j >= 0 {
-				return fmt.Errorf("%s serves no metadata: disk of node %d (%s) is stalled", address, n.ID, n.Dirs[j].Path)
+				return fmt.Errorf("%s serves no metadata: disk of node %d (%s) is stalled",
+					address, n.ID, n.Dirs[j].Path)
 			}
 		}
 	}
@@ -208,7 +213,9 @@ func (c *Cluster) PreferResponsiveSeed(ctx context.Context, addresses []string) 
 
 // requestFirstSeed returns the first response of any bootstrap server, so that one unresponsive
 // server does not block the caller.
-func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataRequest) (*kgo.Broker, *kmsg.MetadataResponse, error) {
+func (c *Cluster) requestFirstSeed(
+	ctx context.Context, req *kmsg.MetadataRequest,
+) (*kgo.Broker, *kmsg.MetadataResponse, error) {
 	type result struct {
 		seed *kgo.Broker
 		resp *kmsg.MetadataResponse
@@ -244,7 +251,9 @@ func (c *Cluster) requestFirstSeed(ctx context.Context, req *kmsg.MetadataReques
 
 // requestViews requests the snapshot of each broker at its advertised address, and that of seed,
 // which may be fenced or have an unreachable advertised address.
-func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []kmsg.MetadataResponseBroker) []brokerView {
+func (c *Cluster) requestViews(
+	ctx context.Context, seed *kgo.Broker, brokers []kmsg.MetadataResponseBroker,
+) []brokerView {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	views := make([]brokerView, len(brokers)+1)
@@ -264,7 +273,9 @@ func (c *Cluster) requestViews(ctx context.Context, seed *kgo.Broker, brokers []
 		return views[:len(brokers)]
 	}
 	id := fromSeed.snapshot.Nodes[0].ID
-	if i := slices.IndexFunc(brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }); i >= 0 && views[i].snapshot != nil {
+	if i := slices.IndexFunc(brokers, func(b kmsg.MetadataResponseBroker) bool {
+		return b.NodeID == id
+	}); i >= 0 && views[i].snapshot != nil {
 		return views[:len(brokers)]
 	}
 	fromSeed.id = id

@@ -42,14 +42,18 @@ func TestHealthFromStandardAPIsMatchesNodeSnapshots(t *testing.T) {
 	require.NoError(t, err)
 	standard := health.Evaluate(c.standardSnapshot(t.Context(), c.raw.SeedBrokers()[1]))
 	for _, r := range []*health.Report{native, standard} {
-		require.Equal(t, []any{health.Unhealthy, int32(1), []int32{2}, 1}, []any{r.Status, r.Controller, r.DownBrokers, r.UnderMinISR})
+		require.Equal(t, []any{health.Unhealthy, int32(1), []int32{2}, 1}, []any{
+			r.Status, r.Controller, r.DownBrokers, r.UnderMinISR,
+		})
 		require.Equal(t, health.BrokerDown, r.Problems[0].Code)
 	}
 }
 
 func TestHealthIsUnknownWithoutDescribeOnCluster(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	b := testcluster.WithoutTasks().Start(
+		t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+	)
 	r, err := newHealthClient(t, b.Addr).Health(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, health.Unknown, r.Status)
@@ -123,14 +127,17 @@ func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300")
+	nodes := testcluster.WithoutTasks().StartWithSingleController(
+		t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300",
+	)
 	c := newHealthClient(t, nodes.Node(2).Addr)
 	createTopicOn(t, c, "2", 2, 3)
 	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	nodes.KillNode(1) // The only controller.
 	require.Contains(t, awaitHealth(t, c, health.Unhealthy, health.NoQuorum).Summary, "controller 1 is unavailable")
 	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
-	require.Eventually(t, func() bool { return nodes.Node(2).Health().Ready && nodes.Node(3).Health().Ready }, time.Minute, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return nodes.Node(2).Health().Ready && nodes.Node(3).Health().Ready },
+		time.Minute, 50*time.Millisecond)
 	nodes.KillNode(3)
 	require.Eventually(t, func() bool { return !nodes.Node(2).Health().Ready }, time.Minute, 50*time.Millisecond)
 }
@@ -152,7 +159,8 @@ func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
 		s := requestView(t.Context(), 4, c.raw.SeedBrokers()[0], "").snapshot
 		require.NotNil(collect, s)
 		require.EqualValues(collect, -1, s.Quorum.Leader)
-		require.Contains(collect, health.Evaluate(s).Summary, fmt.Sprintf("controllers %d and %d are unavailable", missing...))
+		require.Contains(collect, health.Evaluate(s).Summary,
+			fmt.Sprintf("controllers %d and %d are unavailable", missing...))
 	}, time.Minute, 200*time.Millisecond)
 }
 
@@ -205,7 +213,12 @@ func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
 func TestHealthNamesBrokersThatAdvertiseSameAddress(t *testing.T) {
 	t.Parallel()
 	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
-	r := awaitHealth(t, newHealthClient(t, nodes.Node(1).BoundAddress("PLAINTEXT").String()), health.Unhealthy, health.AddressConflict)
+	r := awaitHealth(
+		t,
+		newHealthClient(t, nodes.Node(1).BoundAddress("PLAINTEXT").String()),
+		health.Unhealthy,
+		health.AddressConflict,
+	)
 	require.Equal(t, "brokers 1 and 2 advertise the same address 127.0.0.1:1", r.Summary)
 	for _, p := range r.Problems[1:] {
 		require.NotContains(t, []health.Code{health.AddressConflict, health.NodeUnreachable}, p.Code)

@@ -76,14 +76,18 @@ func (c *Cluster) Events(ctx context.Context) (*Events, error) {
 
 // queryHistory sends q to one broker, or to all if only is nil. It returns a warning for each broker
 // without a result.
-func (c *Cluster) queryHistory(ctx context.Context, only *int32, q history.Query) (results []*history.Result, warnings []string, err error) {
+func (c *Cluster) queryHistory(
+	ctx context.Context, only *int32, q history.Query,
+) (results []*history.Result, warnings []string, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
 		return nil, nil, err
 	}
-	brokers := slices.DeleteFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return only != nil && b.NodeID != *only })
+	brokers := slices.DeleteFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool {
+		return only != nil && b.NodeID != *only
+	})
 	if only != nil && len(brokers) == 0 {
 		return nil, nil, Errorf(ErrNotFound, "broker %d is not registered", *only)
 	}
@@ -114,8 +118,9 @@ func (c *Cluster) queryHistory(ctx context.Context, only *int32, q history.Query
 		default:
 			results = append(results, all[b.NodeID])
 			if startsLate(all[b.NodeID], slices.Collect(maps.Values(all))) {
-				warnings = append(warnings, fmt.Sprintf("The history of broker %d starts at %s, so earlier values omit that broker.",
-					b.NodeID, time.UnixMilli(all[b.NodeID].Times[0]).UTC().Format("15:04:05 MST")))
+				warnings = append(warnings,
+					fmt.Sprintf("The history of broker %d starts at %s, so earlier values omit that broker.",
+						b.NodeID, time.UnixMilli(all[b.NodeID].Times[0]).UTC().Format("15:04:05 MST")))
 			}
 			continue
 		}

@@ -32,7 +32,8 @@ func (c *Cluster) TopicConsumers(ctx context.Context, topic string) (_ []Group, 
 	}
 	var details []*GroupDetail
 	for _, d := range c.describeGroups(ctx, all) {
-		if d.Offsets = slices.DeleteFunc(d.Offsets, func(o GroupOffset) bool { return o.Topic != topic }); len(d.Offsets) > 0 {
+		d.Offsets = slices.DeleteFunc(d.Offsets, func(o GroupOffset) bool { return o.Topic != topic })
+		if len(d.Offsets) > 0 {
 			details = append(details, d)
 		}
 	}
@@ -61,7 +62,8 @@ func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDe
 		if details[i] = (&GroupDetail{Group: g}); g.Type == ShareGroupType {
 			shared = append(shared, details[i])
 		} else {
-			readable, names = append(readable, details[i]), append(names, g.Name)
+			readable = append(readable, details[i])
+			names = append(names, g.Name)
 		}
 	}
 	if IsAuthorizationError(c.fillShareGroups(ctx, shared...)) {
@@ -86,7 +88,8 @@ func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDe
 
 // setOffsets lists every partition that has a committed offset or is assigned to a member.
 func (v *GroupDetail) setOffsets(committed kadm.OffsetResponses) {
-	owners, set := map[partitionKey]string{}, committed.Partitions()
+	owners := map[partitionKey]string{}
+	set := committed.Partitions()
 	for _, m := range v.Members {
 		for _, t := range m.Partitions {
 			for _, p := range t.Partitions {
@@ -97,7 +100,16 @@ func (v *GroupDetail) setOffsets(committed kadm.OffsetResponses) {
 	}
 	for _, t := range set.Sorted() {
 		for _, p := range t.Partitions {
-			o := GroupOffset{Topic: t.Topic, Partition: p, Committed: -1, LogStartOffset: -1, HighWatermark: -1, LastStableOffset: -1, Lag: -1, Member: owners[partitionKey{t.Topic, p}]}
+			o := GroupOffset{
+				Topic:            t.Topic,
+				Partition:        p,
+				Committed:        -1,
+				LogStartOffset:   -1,
+				HighWatermark:    -1,
+				LastStableOffset: -1,
+				Lag:              -1,
+				Member:           owners[partitionKey{t.Topic, p}],
+			}
 			if commit, ok := committed.Lookup(t.Topic, p); ok && commit.Err == nil {
 				o.Committed = commit.At
 			}
@@ -129,12 +141,15 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 			if e == nil { // The topic was deleted.
 				continue
 			}
-			o.LogStartOffset, o.HighWatermark, o.LastStableOffset = e.logStartOffset, e.highWatermark, e.lastStableOffset
+			o.LogStartOffset = e.logStartOffset
+			o.HighWatermark = e.highWatermark
+			o.LastStableOffset = e.lastStableOffset
 			position := o.Committed
 			if position < 0 && o.Member != "" {
 				position = o.LogStartOffset
 			}
-			if position >= 0 && o.HighWatermark >= 0 && !topics.IsLockToken(g.Name, o.Topic) && g.Type != ShareGroupType {
+			if position >= 0 && o.HighWatermark >= 0 && !topics.IsLockToken(g.Name, o.Topic) &&
+				g.Type != ShareGroupType {
 				o.Lag = max(o.HighWatermark-position, 0)
 			}
 			if o.Lag >= 0 {

@@ -26,7 +26,9 @@ type partitionKey struct {
 // -1 if all records are older. With readCommitted, the lookup stops at the last stable offset.
 // Partitions whose request fails are omitted. Leaderless partitions are skipped, because the client
 // would wait for a leader.
-func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, timestamp int64, readCommitted bool) map[partitionKey]int64 {
+func (c *Cluster) listOffsets(
+	ctx context.Context, topics kadm.TopicDetails, timestamp int64, readCommitted bool,
+) map[partitionKey]int64 {
 	req := kmsg.NewPtrListOffsetsRequest()
 	if readCommitted {
 		req.IsolationLevel = 1
@@ -37,7 +39,8 @@ func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, tim
 		for _, p := range t.Partitions {
 			if p.Leader >= 0 {
 				partition := kmsg.NewListOffsetsRequestTopicPartition()
-				partition.Partition, partition.Timestamp = p.Partition, timestamp
+				partition.Partition = p.Partition
+				partition.Timestamp = timestamp
 				topic.Partitions = append(topic.Partitions, partition)
 			}
 		}
@@ -65,7 +68,9 @@ func (c *Cluster) listOffsets(ctx context.Context, topics kadm.TopicDetails, tim
 }
 
 // listTopicOffsets calls listOffsets for one topic and returns the offsets by partition.
-func (c *Cluster) listTopicOffsets(ctx context.Context, topic kadm.TopicDetail, timestamp int64, readCommitted bool) map[int32]int64 {
+func (c *Cluster) listTopicOffsets(
+	ctx context.Context, topic kadm.TopicDetail, timestamp int64, readCommitted bool,
+) map[int32]int64 {
 	offsets := map[int32]int64{}
 	for key, offset := range c.listOffsets(ctx, kadm.TopicDetails{topic.Topic: topic}, timestamp, readCommitted) {
 		offsets[key.partition] = offset
@@ -90,7 +95,9 @@ type OffsetRange struct {
 
 // ResolveOffsets returns the offset of position in each partition of topic, clamped to the readable
 // range. Partitions whose leader is unavailable are omitted. See SeekOffsets for position's syntax.
-func (c *Cluster) ResolveOffsets(ctx context.Context, topic kadm.TopicDetail, position string) (map[int32]int64, error) {
+func (c *Cluster) ResolveOffsets(
+	ctx context.Context, topic kadm.TopicDetail, position string,
+) (map[int32]int64, error) {
 	offsets := map[int32]int64{}
 	for p := range topic.Partitions {
 		offsets[p] = 0
@@ -107,7 +114,9 @@ func (c *Cluster) ResolveOffsets(ctx context.Context, topic kadm.TopicDetail, po
 // "newest", an offset, a negative distance from the high watermark, or an RFC 3339 timestamp. Other
 // values return ErrInvalidArgument. Partitions whose timestamp lookup fails are removed from the
 // map. The resulting offsets can be out of range; pass them to ClampOffsets before fetching.
-func (c *Cluster) SeekOffsets(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string) error {
+func (c *Cluster) SeekOffsets(
+	ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string,
+) error {
 	target, parseErr := strconv.ParseInt(position, 10, 64)
 	switch {
 	case position == "newest":
@@ -123,7 +132,9 @@ func (c *Cluster) SeekOffsets(ctx context.Context, topic kadm.TopicDetail, offse
 	return nil
 }
 
-func (c *Cluster) seekToTimestamp(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string) error {
+func (c *Cluster) seekToTimestamp(
+	ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64, position string,
+) error {
 	timestamp, err := time.Parse(time.RFC3339, position)
 	if err != nil {
 		return Errorf(ErrInvalidArgument, "invalid position %q: must be newest, oldest, an offset, -N for the last N offsets, or a timestamp such as 2026-01-31T12:00:00Z", position)
@@ -145,8 +156,11 @@ func (c *Cluster) seekToTimestamp(ctx context.Context, topic kadm.TopicDetail, o
 // ClampOffsets clamps every entry of offsets to its partition's readable range and returns the
 // ranges. A negative offset is relative to the high watermark. Partitions whose leader is
 // unavailable keep their offset and are omitted from the result.
-func (c *Cluster) ClampOffsets(ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64) (map[int32]OffsetRange, error) {
-	starts, highWatermarks := c.LogStartOffsets(ctx, topic), c.listTopicOffsets(ctx, topic, latestTimestamp, false)
+func (c *Cluster) ClampOffsets(
+	ctx context.Context, topic kadm.TopicDetail, offsets map[int32]int64,
+) (map[int32]OffsetRange, error) {
+	starts := c.LogStartOffsets(ctx, topic)
+	highWatermarks := c.listTopicOffsets(ctx, topic, latestTimestamp, false)
 	ranges := map[int32]OffsetRange{}
 	for p := range offsets {
 		start, hasStart := starts[p]

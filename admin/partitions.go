@@ -24,7 +24,9 @@ func (c *Cluster) GrowTopic(ctx context.Context, topic string, count int) error 
 // PlanRecordDeletion returns the log start offsets before and after deleting the records that
 // precede position; see SeekOffsets. With no partitions, it covers all of them. It returns
 // ErrUnavailable if a partition has no leader.
-func (c *Cluster) PlanRecordDeletion(ctx context.Context, topic string, partitions []int32, position string) ([]OffsetChange, error) {
+func (c *Cluster) PlanRecordDeletion(
+	ctx context.Context, topic string, partitions []int32, position string,
+) ([]OffsetChange, error) {
 	t, err := c.findPartitions(ctx, topic, partitions)
 	if err != nil {
 		return nil, err
@@ -42,13 +44,15 @@ func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) 
 	offsets := kadm.Offsets{}
 	for _, change := range plan {
 		if change.To < 0 { // DeleteRecords would read -1 as the high watermark.
-			return Errorf(ErrInvalidArgument, "invalid offset %d for %s-%d: must not be negative", change.To, change.Topic, change.Partition)
+			return Errorf(ErrInvalidArgument, "invalid offset %d for %s-%d: must not be negative",
+				change.To, change.Topic, change.Partition)
 		}
 		offsets.AddOffset(change.Topic, change.Partition, change.To, -1)
 	}
 	results, err := c.DeleteRecords(ctx, offsets)
 	if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.PolicyViolation) {
-		return Errorf(err, "records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror topic")
+		return Errorf(err,
+			"records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror topic")
 	}
 	return err
 }
@@ -96,7 +100,9 @@ func (c *Cluster) RunElection(ctx context.Context, topic string, unclean bool) (
 
 // electLeaders returns each partition's result. It sends the request itself because kadm ignores
 // most top-level errors. A nil set selects all partitions.
-func (c *Cluster) electLeaders(ctx context.Context, how kadm.ElectLeadersHow, set kadm.TopicsSet) (map[string]map[int32]error, error) {
+func (c *Cluster) electLeaders(
+	ctx context.Context, how kadm.ElectLeadersHow, set kadm.TopicsSet,
+) (map[string]map[int32]error, error) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType = int8(how)
 	for _, t := range set.Sorted() {

@@ -40,7 +40,9 @@ func (c *Cluster) Quorum(ctx context.Context) ([]QuorumReplica, error) {
 	if IsAuthorizationError(err) {
 		return nil, err
 	}
-	return nil, Errorf(ErrUnavailable, "the active controller did not respond; check that a majority of the controllers is running (%s)", ErrorMessage(err))
+	return nil, Errorf(ErrUnavailable,
+		"the active controller did not respond; check that a majority of the controllers is running (%s)",
+		ErrorMessage(err))
 }
 
 // DescribeQuorum returns the leader, voters and observers of the metadata log (KIP-595). It needs

@@ -9,6 +9,7 @@ import (
 
 func TestQuorumReportsNonLeaderVoterAsFollower(t *testing.T) {
 	q := kmsg.NewDescribeQuorumResponseTopicPartition()
-	q.LeaderID, q.CurrentVoters = 1, []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{{ReplicaID: 1}, {ReplicaID: 2}}
+	q.LeaderID = 1
+	q.CurrentVoters = []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{{ReplicaID: 1}, {ReplicaID: 2}}
 	require.Equal(t, "follower", quorumReplicas(q)[1].Role)
 }

@@ -40,7 +40,8 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 		return nil, err
 	}
 	if len(g.Members) > 0 {
-		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets", g.Name, len(g.Members))
+		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets",
+			g.Name, len(g.Members))
 	}
 	committed := map[string]map[int32]int64{}
 	for _, o := range g.Offsets {
@@ -54,7 +55,8 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 	if len(reset.Topics) == 0 {
 		reset.Topics = slices.Sorted(maps.Keys(committed))
 	}
-	changes, offsets := []OffsetChange{}, kadm.Offsets{}
+	changes := []OffsetChange{}
+	offsets := kadm.Offsets{}
 	for _, topic := range reset.Topics {
 		planned, err := c.planOffsetReset(ctx, topic, committed[topic], reset)
 		if err != nil {
@@ -75,7 +77,9 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 }
 
 // planOffsetReset computes the new offsets of one topic. It never returns a partial plan.
-func (c *Cluster) planOffsetReset(ctx context.Context, topic string, committed map[int32]int64, reset OffsetReset) ([]OffsetChange, error) {
+func (c *Cluster) planOffsetReset(
+	ctx context.Context, topic string, committed map[int32]int64, reset OffsetReset,
+) ([]OffsetChange, error) {
 	t, err := c.findPartitions(ctx, topic, reset.Partitions)
 	if err != nil {
 		return nil, err
@@ -108,7 +112,8 @@ func offsetChanges(t kadm.TopicDetail, from, to map[int32]int64) ([]OffsetChange
 	for _, p := range t.Partitions.Sorted() {
 		target, ok := to[p.Partition]
 		if !ok {
-			return nil, Errorf(ErrUnavailable, "the leader of %s-%d is unavailable; no offsets were changed", t.Topic, p.Partition)
+			return nil, Errorf(ErrUnavailable, "the leader of %s-%d is unavailable; no offsets were changed",
+				t.Topic, p.Partition)
 		}
 		change := OffsetChange{t.Topic, p.Partition, -1, target}
 		if offset, ok := from[p.Partition]; ok {

@@ -56,17 +56,31 @@ func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelive
 	}
 	// During a leader change two brokers can report a partition. Keep the more advanced report.
 	slices.SortFunc(d.Partitions, func(a, b sharestats.Partition) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.StartOffset, a.StartOffset))
+		return cmp.Or(
+			cmp.Compare(a.Topic, b.Topic),
+			cmp.Compare(a.Partition, b.Partition),
+			cmp.Compare(b.StartOffset, a.StartOffset),
+		)
 	})
-	d.Partitions = slices.CompactFunc(d.Partitions, func(a, b sharestats.Partition) bool { return a.Topic == b.Topic && a.Partition == b.Partition })
+	d.Partitions = slices.CompactFunc(d.Partitions, func(a, b sharestats.Partition) bool {
+		return a.Topic == b.Topic && a.Partition == b.Partition
+	})
 	return d, nil
 }
 
-func requestShareStats(ctx context.Context, broker kmsg.Requestor, group string) (partitions []sharestats.Partition, err error) {
+func requestShareStats(
+	ctx context.Context, broker kmsg.Requestor, group string,
+) (partitions []sharestats.Partition, err error) {
 	// With an empty list of topics, the broker need not be the group's coordinator.
-	entry := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{}}
+	entry := kmsg.DescribeShareGroupOffsetsRequestGroup{
+		GroupID: group,
+		Topics:  []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{},
+	}
 	entry.UnknownTags.Set(privatetag.ShareStats, nil)
-	resp, err := kclient.Send(ctx, broker, &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{entry}})
+	resp, err := kclient.Send(ctx, broker,
+		&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{
+			entry,
+		}})
 	if err != nil {
 		return nil, err
 	}
@@ -102,8 +116,11 @@ func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Fin
 		}
 		return []Finding{{
 			fmt.Sprintf("No active consumers: lag is %d", g.Lag),
-			fmt.Sprintf("The share group has no members. Its consumers have stopped, cannot reach broker %d, or missed heartbeats for longer than share.session.timeout.ms.", g.Coordinator),
-			"Start a share consumer with group.id=" + g.Name + ". If one is running, check its log for connection errors.",
+			fmt.Sprintf(
+				"The share group has no members. Its consumers have stopped, cannot reach broker %d, or missed heartbeats for longer than share.session.timeout.ms.",
+				g.Coordinator),
+			"Start a share consumer with group.id=" + g.Name +
+				". If one is running, check its log for connection errors.",
 		}}, nil
 	}
 	d, err := c.ShareDelivery(ctx, g.Name)

@@ -25,7 +25,8 @@ import (
 func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	t.Parallel()
 	b := testcluster.WithoutTasks().Start(t, "minikafka.http.listeners=127.0.0.1:0",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true")
 	b.CreateTopic("queue", 1)
 	b.Seed("queue", "good", "bad", "slow")
 	cluster := newHealthClient(t, b.Addr)
@@ -33,12 +34,20 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "share.auto.offset.reset", Value: new("earliest")}, {Name: "errors.deadletterqueue.topic.name", Value: new("dlq.missing")},
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: "workers",
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.auto.offset.reset", Value: new("earliest")},
+			{Name: "errors.deadletterqueue.topic.name", Value: new("dlq.missing")},
 		},
 	}}}).RequestWith(ctx, client)
 	require.NoError(t, err)
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ShareGroup("workers"), kgo.ConsumeTopics("queue"), kgo.FetchMaxWait(50*time.Millisecond))
+	consumer, err := kgo.NewClient(
+		kgo.SeedBrokers(b.Addr),
+		kgo.ShareGroup("workers"),
+		kgo.ConsumeTopics("queue"),
+		kgo.FetchMaxWait(50*time.Millisecond),
+	)
 	require.NoError(t, err)
 	defer consumer.Close()
 	records := consumer.PollFetches(ctx).Records()
@@ -49,8 +58,16 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	b.Clock().Advance(31 * time.Second)
 
 	want := []sharestats.Partition{{
-		Topic: "queue", StartOffset: 2, EndOffset: 3, MaxRecordLocks: 2000, Acquired: 1, Accepted: 1, Rejected: 1, Redelivered: 1, LockExpired: 1,
-		Faults: []sharestats.Fault{sharestats.DeadLetterFailed, sharestats.LockExpired},
+		Topic:          "queue",
+		StartOffset:    2,
+		EndOffset:      3,
+		MaxRecordLocks: 2000,
+		Acquired:       1,
+		Accepted:       1,
+		Rejected:       1,
+		Redelivered:    1,
+		LockExpired:    1,
+		Faults:         []sharestats.Fault{sharestats.DeadLetterFailed, sharestats.LockExpired},
 	}}
 	requireDelivery := func() {
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
@@ -66,18 +83,32 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 		`kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType="Reject"} 1`,
 		`kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total{group="workers",topic="queue",partition="0"} 1`,
 		`minikafka_share_acquired_records{group="workers",topic="queue",partition="0"} 1`,
-		"minikafka_share_delivered_records_total 4", "minikafka_share_redelivered_records_total 1", "minikafka_share_dead_letter_dropped_records_total 1",
+		"minikafka_share_delivered_records_total 4", "minikafka_share_redelivered_records_total 1",
+		"minikafka_share_dead_letter_dropped_records_total 1",
 	})
-	findings, err := cluster.DiagnoseGroup(ctx, &GroupDetail{Group: Group{Name: "workers", Type: "share"}, Members: []Member{{}}})
+	findings, err := cluster.DiagnoseGroup(ctx, &GroupDetail{
+		Group:   Group{Name: "workers", Type: "share"},
+		Members: []Member{{}},
+	})
 	require.NoError(t, err)
 	require.Len(t, findings, 2)
-	require.Equal(t, []string{"Writes to the dead-letter topic failed in queue-0", "Acquisition locks expired in queue-0"}, []string{findings[0].Problem, findings[1].Problem})
+	require.Equal(t, []string{
+		"Writes to the dead-letter topic failed in queue-0", "Acquisition locks expired in queue-0",
+	}, []string{findings[0].Problem, findings[1].Problem})
 	report, err := cluster.Health(ctx)
 	require.NoError(t, err)
-	require.True(t, slices.ContainsFunc(report.Problems, func(p health.Problem) bool { return strings.Contains(p.Message, "dlq.missing does not exist") }), report.Problems)
+	require.True(t,
+		slices.ContainsFunc(report.Problems, func(p health.Problem) bool {
+			return strings.Contains(p.Message, "dlq.missing does not exist")
+		}),
+		report.Problems)
 
 	// The statistics omit topics that the client may not describe.
-	_, err = kadm.NewClient(client).CreateACLs(ctx, kadm.NewACLs().Topics("queue").Allow("User:other").Operations(kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
+	_, err = kadm.NewClient(client).CreateACLs(
+		ctx,
+		kadm.NewACLs().Topics("queue").Allow("User:other").Operations(kadm.OpDescribe).
+			ResourcePatternType(kadm.ACLPatternLiteral),
+	)
 	require.NoError(t, err)
 	want = []sharestats.Partition{}
 	requireDelivery()
@@ -85,7 +116,9 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 
 func TestDiagnoseShareGroupReportsMissingStateTopic(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t, "share.coordinator.state.topic.replication.factor=3", "offsets.topic.num.partitions=1")
+	b := testcluster.WithoutTasks().Start(
+		t, "share.coordinator.state.topic.replication.factor=3", "offsets.topic.num.partitions=1",
+	)
 	b.CreateTopic("queue", 1)
 	cluster := newHealthClient(t, b.Addr)
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ShareGroup("workers"), kgo.ConsumeTopics("queue"))

@@ -34,9 +34,13 @@ func (c *Cluster) fillShareGroups(ctx context.Context, groups ...*GroupDetail) e
 		if err = cmp.Or(err, g.Err, o.Err); !hasMembers || !hasOffsets || g.Err != nil || o.Err != nil {
 			continue
 		}
-		v.State, v.Assignor, v.MemberCount = g.GroupState, g.Assignor, len(g.Members)
+		v.State = g.GroupState
+		v.Assignor = g.Assignor
+		v.MemberCount = len(g.Members)
 		for _, m := range g.Members {
-			v.Members = append(v.Members, Member{m.MemberID, nil, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), nil, nil})
+			v.Members = append(v.Members, Member{
+				m.MemberID, nil, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), nil, nil,
+			})
 		}
 		v.setShareOffsets(o.Offsets)
 	}
@@ -68,7 +72,9 @@ func (c *Cluster) alterShareOffsets(ctx context.Context, group string, offsets k
 		return Errorf(ErrRejected, "group %s has active members; stop them before resetting offsets", group)
 	}
 	results.EachError(func(topic string, partition int32, cause error) {
-		err = Errorf(ErrUnavailable, "failed to reset %s-%d: %v; other partitions may have been reset, so repeat the command", topic, partition, cause)
+		err = Errorf(ErrUnavailable,
+			"failed to reset %s-%d: %v; other partitions may have been reset, so repeat the command",
+			topic, partition, cause)
 	})
 	return MutationError(err, "")
 }

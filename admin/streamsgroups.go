@@ -82,7 +82,9 @@ func (c *Cluster) fillStreamsMembers(ctx context.Context, groups map[string]*Gro
 
 // describeStreamsGroups returns the groups that could be described, each with a non-nil topology,
 // and the first error. franz-go does not route StreamsGroupDescribe to coordinators.
-func (c *Cluster) describeStreamsGroups(ctx context.Context, groups map[string]*GroupDetail) (all []*kmsg.StreamsGroupDescribeResponseGroup, err error) {
+func (c *Cluster) describeStreamsGroups(
+	ctx context.Context, groups map[string]*GroupDetail,
+) (all []*kmsg.StreamsGroupDescribeResponseGroup, err error) {
 	byCoordinator := map[int32][]string{}
 	for name, g := range groups {
 		byCoordinator[g.Coordinator] = append(byCoordinator[g.Coordinator], name)
@@ -107,8 +109,12 @@ func (c *Cluster) describeStreamsGroups(ctx context.Context, groups map[string]*
 
 func (t *streamsTopology) newMember(m *kmsg.StreamsGroupDescribeResponseGroupMember) Member {
 	member := Member{
-		ID: m.MemberID, GroupInstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost,
-		Partitions: t.inputPartitions(m.Assignment.ActiveTasks), Target: t.inputPartitions(m.TargetAssignment.ActiveTasks),
+		ID:              m.MemberID,
+		GroupInstanceID: m.InstanceID,
+		ClientID:        m.ClientID,
+		Host:            m.ClientHost,
+		Partitions:      t.inputPartitions(m.Assignment.ActiveTasks),
+		Target:          t.inputPartitions(m.TargetAssignment.ActiveTasks),
 		Streams: &StreamsMember{
 			ProcessID: m.ProcessID, ActiveTasks: taskNames(m.Assignment.ActiveTasks),
 			StandbyTasks: taskNames(slices.Concat(m.Assignment.StandbyTasks, m.Assignment.WarmupTasks)),
@@ -160,10 +166,13 @@ func (t *streamsTopology) diagnoseNotReady() Finding {
 	var replicationFactor int16
 	for i := range t.subtopologies {
 		s := &t.subtopologies[i]
-		sources = append(sources, slices.DeleteFunc(slices.Clone(s.SourceTopics), func(name string) bool { return t.partitions[name] > 0 })...)
+		sources = append(sources, slices.DeleteFunc(slices.Clone(s.SourceTopics), func(name string) bool {
+			return t.partitions[name] > 0
+		})...)
 		for _, topic := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
 			if t.partitions[topic.Topic] == 0 {
-				internal, replicationFactor = append(internal, topic.Topic), max(replicationFactor, topic.ReplicationFactor)
+				internal = append(internal, topic.Topic)
+				replicationFactor = max(replicationFactor, topic.ReplicationFactor)
 			}
 		}
 		if counts := t.unevenPartitionCounts(s); counts != nil {
@@ -172,19 +181,29 @@ func (t *streamsTopology) diagnoseNotReady() Finding {
 	}
 	const partitionRemedy = "Give joined topics equal partition counts. After adding partitions to a source topic, stop the application and reset it."
 	const createRemedy = "Grant the application CREATE on these topics. Its log has the broker's error."
-	missing, counts := "Missing internal topics: "+joinFirstTen(internal)+".", "Partition counts differ: "+joinFirstTen(uneven)+"."
+	missing := "Missing internal topics: " + joinFirstTen(internal) + "."
+	counts := "Partition counts differ: " + joinFirstTen(uneven) + "."
 	switch {
 	case len(sources) > 0:
 		return Finding{problem + "source topics are missing", "Missing source topics: " + joinFirstTen(sources) + ".",
 			"Create the topics. Kafka Streams stops if they are still missing after two heartbeat intervals."}
 	case int(replicationFactor) > t.brokerCount:
 		return Finding{problem + "internal topics cannot be created",
-			fmt.Sprintf("%s Their replication factor is %d, but the number of live brokers is %d.", missing, replicationFactor, t.brokerCount),
+			fmt.Sprintf("%s Their replication factor is %d, but the number of live brokers is %d.",
+				missing, replicationFactor, t.brokerCount),
 			"Start more brokers, or stop the application, delete the group and lower the application's replication.factor."}
 	case len(internal) > 0 && len(uneven) > 0: // Merged topics may differ, and joined topics may not.
-		return Finding{problem + "topics are incorrectly partitioned or missing", counts + " " + missing, partitionRemedy + " Otherwise: " + createRemedy}
+		return Finding{
+			problem + "topics are incorrectly partitioned or missing",
+			counts + " " + missing,
+			partitionRemedy + " Otherwise: " + createRemedy,
+		}
 	case len(internal) > 0:
-		return Finding{problem + "internal topics are missing", missing, "The broker creates them within seconds. If this persists: " + createRemedy}
+		return Finding{
+			problem + "internal topics are missing",
+			missing,
+			"The broker creates them within seconds. If this persists: " + createRemedy,
+		}
 	case len(uneven) > 0:
 		return Finding{problem + "topics are incorrectly partitioned", counts, partitionRemedy}
 	}
@@ -206,7 +225,8 @@ func (t *streamsTopology) unevenPartitionCounts(s *subtopology) (list []string) 
 	distinct := map[int32]bool{}
 	for name, n := range counts {
 		if n > 0 {
-			list, distinct[n] = append(list, fmt.Sprintf("%s (%d)", name, n)), true
+			list = append(list, fmt.Sprintf("%s (%d)", name, n))
+			distinct[n] = true
 		}
 	}
 	if len(distinct) < 2 {

@@ -21,7 +21,9 @@ func TestDiagnoseNotReadyNamesCause(t *testing.T) {
 		{map[string]int32{"a": 3, "b": 3, "log": 3}, 3, "All topics exist."},
 	} {
 		topology := &streamsTopology{[]subtopology{{
-			SubtopologyID: "0", SourceTopics: []string{"a", "b"}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: "log", ReplicationFactor: 3}},
+			SubtopologyID:        "0",
+			SourceTopics:         []string{"a", "b"},
+			StateChangelogTopics: []kmsg.TopicInfo{{Topic: "log", ReplicationFactor: 3}},
 		}}, test.partitions, test.brokerCount}
 		require.Contains(t, topology.diagnoseNotReady().Cause, test.want)
 	}

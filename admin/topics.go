@@ -70,7 +70,14 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 }
 
 func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
-	v := &Topic{Name: stringOrEmpty(t.Topic), Internal: isInternal(t), Partitions: len(t.Partitions), ApproxRecordCount: -1, Bytes: -1, partitions: t.Partitions}
+	v := &Topic{
+		Name:              stringOrEmpty(t.Topic),
+		Internal:          isInternal(t),
+		Partitions:        len(t.Partitions),
+		ApproxRecordCount: -1,
+		Bytes:             -1,
+		partitions:        t.Partitions,
+	}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		v.ReplicationFactor = max(v.ReplicationFactor, len(p.Replicas))
@@ -171,11 +178,19 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	if err != nil {
 		return nil, err
 	}
-	v := &TopicDetail{Name: t.Topic, ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Internal: t.IsInternal || topics.IsInternal(t.Topic), Partitions: []Partition{}}
+	v := &TopicDetail{
+		Name:       t.Topic,
+		ID:         base64.RawURLEncoding.EncodeToString(t.ID[:]),
+		Internal:   t.IsInternal || topics.IsInternal(t.Topic),
+		Partitions: []Partition{},
+	}
 	for _, p := range t.Partitions.Sorted() {
 		e := stats[t.Topic][p.Partition]
 		isr := append([]int32{}, p.ISR...) // An empty ISR must not be encoded as null.
-		v.Partitions = append(v.Partitions, Partition{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, isr, e.logStartOffset, e.highWatermark, e.lastStableOffset, e.bytes})
+		v.Partitions = append(v.Partitions, Partition{
+			p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, isr, e.logStartOffset, e.highWatermark,
+			e.lastStableOffset, e.bytes,
+		})
 	}
 	v.Configs, err = c.topicConfigs(ctx, t.Topic)
 	if IsAuthorizationError(err) {

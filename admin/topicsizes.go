@@ -32,7 +32,8 @@ func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = make([]kmsg.DescribeLogDirsRequestTopic, len(led))
 		for i, t := range led {
-			req.Topics[i].Topic, req.Topics[i].Partitions = t.topic, t.partitions
+			req.Topics[i].Topic = t.topic
+			req.Topics[i].Partitions = t.partitions
 		}
 		resp, err := kclient.Send(ctx, c.node(leader), req)
 		if err != nil {
@@ -62,7 +63,9 @@ func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 	responses := make(map[*Topic]int, len(topics))
 	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
 		starts := make(map[partitionKey]int64, len(led))
-		c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(p partitionKey, offset int64) { starts[p] = offset })
+		c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(p partitionKey, offset int64) {
+			starts[p] = offset
+		})
 		c.listLeaderOffsets(ctx, leader, led, latestTimestamp, func(p partitionKey, offset int64) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -88,7 +91,8 @@ type ledPartitions struct {
 
 // forEachLeader calls f concurrently for each broker that leads a partition of topics.
 func forEachLeader(topics []*Topic, f func(leader int32, led []ledPartitions, byName map[string]*Topic)) {
-	byLeader, byName := map[int32][]ledPartitions{}, make(map[string]*Topic, len(topics))
+	byLeader := map[int32][]ledPartitions{}
+	byName := make(map[string]*Topic, len(topics))
 	for _, t := range topics {
 		byName[t.Name] = t
 		for i := range t.partitions {
@@ -111,14 +115,17 @@ func forEachLeader(topics []*Topic, f func(leader int32, led []ledPartitions, by
 }
 
 // listLeaderOffsets calls visit with the offset of each partition whose lookup succeeds.
-func (c *Cluster) listLeaderOffsets(ctx context.Context, leader int32, led []ledPartitions, timestamp int64, visit func(partitionKey, int64)) {
+func (c *Cluster) listLeaderOffsets(
+	ctx context.Context, leader int32, led []ledPartitions, timestamp int64, visit func(partitionKey, int64),
+) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = make([]kmsg.ListOffsetsRequestTopic, len(led))
 	for i, t := range led {
 		req.Topics[i].Topic = t.topic
 		for _, p := range t.partitions {
 			partition := kmsg.NewListOffsetsRequestTopicPartition()
-			partition.Partition, partition.Timestamp = p, timestamp
+			partition.Partition = p
+			partition.Timestamp = timestamp
 			req.Topics[i].Partitions = append(req.Topics[i].Partitions, partition)
 		}
 	}

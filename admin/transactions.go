@@ -55,7 +55,10 @@ func (c *Cluster) describeTransactions(ctx context.Context, ids ...string) ([]Tr
 			}
 			continue
 		}
-		t := Transaction{d.TxnID, d.State, d.Coordinator, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, d.StartTimestamp, map[string][]int32{}}
+		t := Transaction{
+			d.TxnID, d.State, d.Coordinator, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, d.StartTimestamp,
+			map[string][]int32{},
+		}
 		for _, topic := range d.Topics.Sorted() {
 			t.Partitions[topic.Topic] = topic.Partitions
 		}
@@ -84,7 +87,10 @@ func (c *Cluster) AbortTransaction(ctx context.Context, id string) error {
 		return Errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s", id, t.State)
 	}
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = &id, t.TimeoutMs, -1, -1
+	req.TransactionalID = &id
+	req.TransactionTimeoutMillis = t.TimeoutMs
+	req.ProducerID = -1
+	req.ProducerEpoch = -1
 	for {
 		resp, err := kclient.Send(ctx, c.raw, req)
 		if err != nil {
@@ -119,13 +125,17 @@ type HangingTransaction struct {
 // HangingTransactions returns the hanging transactions of the given topics, or of all topics, whose
 // last write is older than minAge. Partitions without a leader are skipped. A transaction whose ID
 // the principal may not describe looks untracked, so minAge should be DefaultHangingAge.
-func (c *Cluster) HangingTransactions(ctx context.Context, minAge time.Duration, topics ...string) ([]HangingTransaction, error) {
+func (c *Cluster) HangingTransactions(
+	ctx context.Context, minAge time.Duration, topics ...string,
+) ([]HangingTransaction, error) {
 	set, err := c.transactionCandidates(ctx, topics)
 	if err != nil {
 		return nil, err
 	}
 	open, err := c.openTransactions(ctx, set)
-	open = slices.DeleteFunc(open, func(t HangingTransaction) bool { return time.Since(time.UnixMilli(t.LastTimestamp)) < minAge })
+	open = slices.DeleteFunc(open, func(t HangingTransaction) bool {
+		return time.Since(time.UnixMilli(t.LastTimestamp)) < minAge
+	})
 	if err != nil || len(open) == 0 {
 		return open, err
 	}
@@ -152,7 +162,8 @@ func (c *Cluster) transactionCandidates(ctx context.Context, topics []string) (k
 		req := kmsg.NewPtrDescribeProducersRequest()
 		req.Topics = make([]kmsg.DescribeProducersRequestTopic, len(led))
 		for i, t := range led {
-			req.Topics[i].Topic, req.Topics[i].Partitions = t.topic, t.partitions
+			req.Topics[i].Topic = t.topic
+			req.Topics[i].Partitions = t.partitions
 		}
 		resp, requestErr := kclient.Send(ctx, c.node(leader), req)
 		mu.Lock()
@@ -189,7 +200,10 @@ func (c *Cluster) openTransactions(ctx context.Context, set kadm.TopicsSet) ([]H
 		err = cmp.Or(err, kclient.WithMessage(partition.Err, partition.ErrMessage))
 		for _, p := range partition.ActiveProducers.Sorted() {
 			if p.CurrentTxnStartOffset >= 0 {
-				open = append(open, HangingTransaction{p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.LastTimestamp, p.CoordinatorEpoch})
+				open = append(open, HangingTransaction{
+					p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.LastTimestamp,
+					p.CoordinatorEpoch,
+				})
 			}
 		}
 	}
@@ -231,7 +245,9 @@ func (c *Cluster) checkCoordinatorsOnline(ctx context.Context) error {
 	}
 	for _, p := range t.Partitions.Sorted() {
 		if p.Leader < 0 {
-			return Errorf(ErrUnavailable, "cannot determine which transactions hang: %s-%d has no leader; restart its brokers first", t.Topic, p.Partition)
+			return Errorf(ErrUnavailable,
+				"cannot determine which transactions hang: %s-%d has no leader; restart its brokers first",
+				t.Topic, p.Partition)
 		}
 	}
 	return err
@@ -250,7 +266,8 @@ func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, par
 	}
 	open, err := find()
 	if err != nil || len(open) == 0 {
-		return cmp.Or(err, Errorf(ErrNotFound, "no open transaction starts at offset %d of %s-%d", startOffset, topic, partition))
+		return cmp.Or(err, Errorf(ErrNotFound, "no open transaction starts at offset %d of %s-%d",
+			startOffset, topic, partition))
 	}
 	t := open[0]
 	if open, err = c.untrackedTransactions(ctx, open); err != nil || len(open) == 0 {
@@ -258,13 +275,20 @@ func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, par
 			startOffset, topic, partition))
 	}
 	// The coordinator epoch is -1 before the first marker. Epoch 0 cannot fence a coordinator.
-	written, err := c.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch, CoordinatorEpoch: max(t.coordinatorEpoch, 0), Topics: set})
+	written, err := c.WriteTxnMarkers(ctx, kadm.TxnMarkers{
+		ProducerID:       t.ProducerID,
+		ProducerEpoch:    t.ProducerEpoch,
+		CoordinatorEpoch: max(t.coordinatorEpoch, 0),
+		Topics:           set,
+	})
 	written.EachPartition(func(r kadm.TxnMarkersPartitionResponse) { err = cmp.Or(err, r.Err) })
 	if err != nil {
 		return err
 	}
 	if open, err = find(); len(open) > 0 {
-		return Errorf(ErrRejected, "the transaction at offset %d of %s-%d is still open; in a mirror topic, abort it in the source cluster", startOffset, topic, partition)
+		return Errorf(ErrRejected,
+			"the transaction at offset %d of %s-%d is still open; in a mirror topic, abort it in the source cluster",
+			startOffset, topic, partition)
 	}
 	return err
 }

@@ -27,7 +27,8 @@ func TestTransactionOfOfflineCoordinatorIsNotAbortedAsHanging(t *testing.T) {
 	resp, err := req.RequestWith(t.Context(), c.raw)
 	require.NoError(t, err)
 	require.Zero(t, resp.Topics[0].ErrorCode)
-	producer, err := kgo.NewClient(kgo.SeedBrokers(nodes.Node(1).Addr), kgo.TransactionalID("payments"), kgo.TransactionTimeout(10*time.Minute),
+	producer, err := kgo.NewClient(kgo.SeedBrokers(nodes.Node(1).Addr), kgo.TransactionalID("payments"),
+		kgo.TransactionTimeout(10*time.Minute),
 		kgo.MetadataMinAge(10*time.Millisecond))
 	require.NoError(t, err)
 	t.Cleanup(producer.Close)

@@ -33,7 +33,15 @@ func ParseDuration(text string) (time.Duration, bool) {
 func ExpandSizeUnit(text string) string {
 	digits := strings.TrimRight(text, "kKMGTiB")
 	unit := map[string]int64{
-		"kB": 1e3, "KB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40,
+		"kB":  1e3,
+		"KB":  1e3,
+		"MB":  1e6,
+		"GB":  1e9,
+		"TB":  1e12,
+		"KiB": 1 << 10,
+		"MiB": 1 << 20,
+		"GiB": 1 << 30,
+		"TiB": 1 << 40,
 	}[text[len(digits):]]
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil || unit == 0 || n > math.MaxInt64/unit {

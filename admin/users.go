@@ -39,7 +39,12 @@ func (c *Cluster) SetPassword(ctx context.Context, name, password string) (User,
 	u := User{name, []string{}}
 	// Kafka allows only one credential change per user in a request.
 	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
-		results, err := c.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: name, Mechanism: mechanism, Iterations: 4096, Password: password}})
+		results, err := c.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{
+			User:       name,
+			Mechanism:  mechanism,
+			Iterations: 4096,
+			Password:   password,
+		}})
 		if err := cmp.Or(err, MutationError(results[name].Err, results[name].ErrMessage)); err != nil {
 			return u, err
 		}

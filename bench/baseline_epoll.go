@@ -90,7 +90,10 @@ func (l *epollServer) addToEpoll(fd int) error {
 func (l *epollServer) run() error {
 	events := make([]unix.EpollEvent, maxEpollEvents)
 	for {
-		n, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(l.epoll), uintptr(unsafe.Pointer(&events[0])), maxEpollEvents, ^uintptr(0), 0, 0)
+		n, _, errno := syscall.RawSyscall6(
+			unix.SYS_EPOLL_PWAIT, uintptr(l.epoll), uintptr(unsafe.Pointer(&events[0])), maxEpollEvents, ^uintptr(0), 0,
+			0,
+		)
 		if errno == unix.EINTR {
 			continue
 		}
@@ -130,7 +133,9 @@ func (l *epollServer) accept() error {
 // serve reads from fd once and responds to every complete request.
 func (l *epollServer) serve(fd int32) error {
 	c := l.conns[fd]
-	n, _, errno := syscall.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&c.buf[c.end])), uintptr(len(c.buf)-c.end))
+	n, _, errno := syscall.RawSyscall(
+		unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&c.buf[c.end])), uintptr(len(c.buf)-c.end),
+	)
 	if errno == unix.EAGAIN {
 		return nil
 	}
@@ -160,7 +165,9 @@ func (l *epollServer) serve(fd int32) error {
 	if len(l.out) == 0 {
 		return nil
 	}
-	n, _, errno = syscall.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(&l.out[0])), uintptr(len(l.out)), unix.MSG_NOSIGNAL, 0, 0)
+	n, _, errno = syscall.RawSyscall6(
+		unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(&l.out[0])), uintptr(len(l.out)), unix.MSG_NOSIGNAL, 0, 0,
+	)
 	if errno != 0 {
 		return errno
 	}
@@ -178,7 +185,10 @@ func (l *epollServer) handleRequest(request []byte) error {
 	case produce:
 		size = produceResponseSize
 		sum = crc32.Checksum(request, castagnoli)
-		n, _, errno := syscall.RawSyscall6(unix.SYS_PWRITE64, uintptr(l.file), uintptr(unsafe.Pointer(&request[0])), uintptr(len(request)), uintptr(l.size), 0, 0)
+		n, _, errno := syscall.RawSyscall6(
+			unix.SYS_PWRITE64, uintptr(l.file), uintptr(unsafe.Pointer(&request[0])), uintptr(len(request)),
+			uintptr(l.size), 0, 0,
+		)
 		if errno != 0 {
 			return errno
 		}

@@ -75,7 +75,8 @@ func partitionProduceFrame(topic string, partition int32, batch []byte) []byte {
 	p := kmsg.NewProduceRequestTopicPartition()
 	p.Partition, p.Records = partition, batch
 	t := kmsg.NewProduceRequestTopic()
-	t.Topic, t.Partitions = topic, []kmsg.ProduceRequestTopicPartition{p}
+	t.Topic = topic
+	t.Partitions = []kmsg.ProduceRequestTopicPartition{p}
 	req.Topics = []kmsg.ProduceRequestTopic{t}
 	return encodeRequest(req, 8)
 }
@@ -83,11 +84,18 @@ func partitionProduceFrame(topic string, partition int32, batch []byte) []byte {
 // fetchFrame encodes a sessionless Fetch request for up to size bytes starting at offset.
 func fetchFrame(topic string, offset int64, size int32) []byte {
 	req := kmsg.NewPtrFetchRequest()
-	req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = -1, 1000, 1, size, -1
+	req.ReplicaID = -1
+	req.MaxWaitMillis = 1000
+	req.MinBytes = 1
+	req.MaxBytes = size
+	req.SessionEpoch = -1
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch = offset, size, -1
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = size
+	p.CurrentLeaderEpoch = -1
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.Partitions = topic, []kmsg.FetchRequestTopicPartition{p}
+	t.Topic = topic
+	t.Partitions = []kmsg.FetchRequestTopicPartition{p}
 	req.Topics = []kmsg.FetchRequestTopic{t}
 	return encodeRequest(req, 11)
 }

@@ -39,7 +39,9 @@ func franzProduce(size, count int, opts ...kgo.Opt) runFunc {
 }
 
 func withClient(c *target, f func(*kgo.Client) error, opts ...kgo.Opt) error {
-	opts = append([]kgo.Opt{kgo.SeedBrokers(c.addr), kgo.DialTLSConfig(clientTLSConfig), kgo.ProducerBatchCompression(kgo.NoCompression())}, opts...)
+	opts = append([]kgo.Opt{
+		kgo.SeedBrokers(c.addr), kgo.DialTLSConfig(clientTLSConfig), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}, opts...)
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
 		return err
@@ -143,8 +145,15 @@ func endToEndLatency(rate int, duration time.Duration) runFunc {
 // record.
 func latencyValues(latenciesMs []float64, u resourceUsage) metricValues {
 	slices.Sort(latenciesMs)
-	quantile := func(q float64) float64 { return latenciesMs[min(len(latenciesMs)-1, int(q*float64(len(latenciesMs))))] }
-	return metricValues{p50: quantile(0.5), p99: quantile(0.99), p999: quantile(0.999), cpuPerRecord: u.brokerCPU / float64(len(latenciesMs)) * 1e6}
+	quantile := func(q float64) float64 {
+		return latenciesMs[min(len(latenciesMs)-1, int(q*float64(len(latenciesMs))))]
+	}
+	return metricValues{
+		p50:          quantile(0.5),
+		p99:          quantile(0.99),
+		p999:         quantile(0.999),
+		cpuPerRecord: u.brokerCPU / float64(len(latenciesMs)) * 1e6,
+	}
 }
 
 // sendAtRate sends records first through count-1 at their scheduled times. It calls nanosleep on a
@@ -193,7 +202,8 @@ func javaProducerPerfTest(size, count int) runFunc {
 			return nil, resourceUsage{}, err
 		}
 		u, err := measureUsage(c, func() error {
-			return e.runKafkaTool("org.apache.kafka.tools.ProducerPerformance", "--topic", topic, "--num-records", strconv.Itoa(count),
+			return e.runKafkaTool("org.apache.kafka.tools.ProducerPerformance", "--topic", topic, "--num-records",
+				strconv.Itoa(count),
 				"--record-size", strconv.Itoa(size), "--throughput", "-1", "--bootstrap-server", c.addr)
 		})
 		if err != nil {
@@ -213,7 +223,8 @@ func javaConsumerPerfTest(size, count int) runFunc {
 			return nil, resourceUsage{}, err
 		}
 		u, err := measureUsage(c, func() error {
-			return e.runKafkaTool("org.apache.kafka.tools.ConsumerPerformance", "--topic", topic, "--num-records", strconv.Itoa(count),
+			return e.runKafkaTool("org.apache.kafka.tools.ConsumerPerformance", "--topic", topic, "--num-records",
+				strconv.Itoa(count),
 				"--group", topic, "--bootstrap-server", c.addr)
 		})
 		if err != nil {
@@ -227,8 +238,11 @@ func javaConsumerPerfTest(size, count int) runFunc {
 
 // runKafkaTool runs an Apache Kafka tool and waits for it to exit.
 func (e *environment) runKafkaTool(class string, args ...string) error {
-	java := []string{"-Xmx512m", "-XX:+UseG1GC", "-Dlog4j2.configurationFile=" + filepath.Join(e.root, "compat-tests", "kafka", "log4j2.properties"),
-		"-cp", filepath.Join(e.cache, "tools-4.3.1", "*"), class}
+	java := []string{
+		"-Xmx512m", "-XX:+UseG1GC",
+		"-Dlog4j2.configurationFile=" + filepath.Join(e.root, "compat-tests", "kafka", "log4j2.properties"),
+		"-cp", filepath.Join(e.cache, "tools-4.3.1", "*"), class,
+	}
 	cmd := exec.Command("java", append(java, args...)...)
 	out, err := combinedOutput(cmd)
 	if err != nil {

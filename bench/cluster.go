@@ -26,19 +26,60 @@ func clusterWorkloads() []workload {
 		{name: "three replicas: raw produce, 1 MB batches", bytes: gb, run: rawProduce(1000, 1024, 3*gb/10, 5),
 			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
 		{name: "three replicas: raw produce, 16 KB batches", bytes: gb / 2, run: rawProduce(16, 1000, gb/10, 5)},
-		{name: "three replicas: franz-go produce 1 KB, acks=all, idempotent", bytes: gb, run: franzProduce(1024, 300_000),
-			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
-		{name: "three replicas: raw produce, 1 MB batches, 1 GB a run", fullOnly: true, bytes: 3 * gb, run: rawProduce(1000, 1024, gb, 5),
-			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
-		{name: "three replicas: franz-go produce 1 KB, 1 GB a run", fullOnly: true, bytes: 3 * gb, run: franzProduce(1024, 1_000_000),
-			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}}},
-		{name: "three replicas: one-record produce, 1 connection", bytes: 50_000_000, run: singleRecordProduce(1, 5_000, nil)},
-		{name: "three replicas: one-record produce, 64 connections", bytes: 50_000_000, run: singleRecordProduce(64, 32_000, nil)},
-		{name: "three replicas: acknowledged at 1,000 records/s", bytes: 50_000_000, run: produceLatency(1000, 5*time.Second),
-			goals: []performanceGoal{{p50, 0.5, 0, 0}}},
-		{name: "three nodes: catch-up of a new replica", bytes: 2 * gb, run: replicaCatchUp(gb), goals: []performanceGoal{{throughput, 0, 200, 0}}},
-		{name: "three nodes: exec to a whole cluster", fresh: true, run: measureStartup, goals: []performanceGoal{{startupMs, 0, 1000, 0}}},
-		{name: "three nodes: idle", fresh: true, run: measureIdleCluster, goals: []performanceGoal{{memoryPSS, 0, 60, 0}, {idleCPU, 0, 5, 0}}},
+		{
+			name:  "three replicas: franz-go produce 1 KB, acks=all, idempotent",
+			bytes: gb,
+			run:   franzProduce(1024, 300_000),
+			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}},
+		},
+		{
+			name:     "three replicas: raw produce, 1 MB batches, 1 GB a run",
+			fullOnly: true,
+			bytes:    3 * gb,
+			run:      rawProduce(1000, 1024, gb, 5),
+			goals:    []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}},
+		},
+		{
+			name:     "three replicas: franz-go produce 1 KB, 1 GB a run",
+			fullOnly: true,
+			bytes:    3 * gb,
+			run:      franzProduce(1024, 1_000_000),
+			goals:    []performanceGoal{{cpuPerGB, 1 / 2.5, 0, 0}},
+		},
+		{
+			name:  "three replicas: one-record produce, 1 connection",
+			bytes: 50_000_000,
+			run:   singleRecordProduce(1, 5_000, nil),
+		},
+		{
+			name:  "three replicas: one-record produce, 64 connections",
+			bytes: 50_000_000,
+			run:   singleRecordProduce(64, 32_000, nil),
+		},
+		{
+			name:  "three replicas: acknowledged at 1,000 records/s",
+			bytes: 50_000_000,
+			run:   produceLatency(1000, 5*time.Second),
+			goals: []performanceGoal{{p50, 0.5, 0, 0}},
+		},
+		{
+			name:  "three nodes: catch-up of a new replica",
+			bytes: 2 * gb,
+			run:   replicaCatchUp(gb),
+			goals: []performanceGoal{{throughput, 0, 200, 0}},
+		},
+		{
+			name:  "three nodes: exec to a whole cluster",
+			fresh: true,
+			run:   measureStartup,
+			goals: []performanceGoal{{startupMs, 0, 1000, 0}},
+		},
+		{
+			name:  "three nodes: idle",
+			fresh: true,
+			run:   measureIdleCluster,
+			goals: []performanceGoal{{memoryPSS, 0, 60, 0}, {idleCPU, 0, 5, 0}},
+		},
 	}
 	for i := range list {
 		list[i].cluster = true
@@ -49,7 +90,8 @@ func clusterWorkloads() []workload {
 // clusterWarmup returns shortened cluster workloads to run before measuring.
 func clusterWarmup() []runFunc {
 	return []runFunc{
-		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000), singleRecordProduce(64, 3_200, nil),
+		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000),
+		singleRecordProduce(64, 3_200, nil),
 		singleRecordProduce(1, 500, nil), produceLatency(1000, time.Second),
 	}
 }
@@ -79,12 +121,14 @@ func (c *target) clusterProperties(port int) string {
 	if c.node == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("node.id=%d\noffsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=3\n", c.node)
+	text := fmt.Sprintf("node.id=%d\noffsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=3\n",
+		c.node)
 	if c.node == 1 {
 		return text
 	}
 	return text + fmt.Sprintf("process.roles=broker\ncontroller.quorum.bootstrap.servers=127.0.0.1:%d\n"+
-		"listeners=PLAINTEXT://127.0.0.1:%[2]d\nadvertised.listeners=PLAINTEXT://127.0.0.1:%[2]d\n", ports[c.name]+1, port)
+		"listeners=PLAINTEXT://127.0.0.1:%[2]d\nadvertised.listeners=PLAINTEXT://127.0.0.1:%[2]d\n", ports[c.name]+1,
+		port)
 }
 
 func (c *target) eachPeer(f func(*target) error) error {
@@ -98,7 +142,8 @@ func (c *target) eachPeer(f func(*target) error) error {
 // launchCluster starts all nodes concurrently and waits until each lists every broker in its
 // metadata.
 func (c *target) launchCluster(parent string, port int) (time.Duration, error) {
-	nodes, nodePorts := append([]*target{c}, c.peers...), []int{port}
+	nodes := append([]*target{c}, c.peers...)
+	nodePorts := []int{port}
 	for _, p := range c.peers {
 		peerPort, err := p.createDataDir(parent)
 		if err != nil {
@@ -106,7 +151,8 @@ func (c *target) launchCluster(parent string, port int) (time.Duration, error) {
 		}
 		nodePorts = append(nodePorts, peerPort)
 	}
-	errs, startTime := make([]error, len(nodes)), time.Now()
+	errs := make([]error, len(nodes))
+	startTime := time.Now()
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
@@ -144,7 +190,8 @@ func (c *target) replicaAssignment(partitions int32) []kmsg.CreateTopicsRequestT
 	}
 	list := make([]kmsg.CreateTopicsRequestTopicReplicaAssignment, partitions)
 	for i := range list {
-		list[i].Partition, list[i].Replicas = int32(i), replicas
+		list[i].Partition = int32(i)
+		list[i].Replicas = replicas
 	}
 	return list
 }
@@ -184,7 +231,11 @@ func measureIdleCluster(c *target, e *environment) (metricValues, resourceUsage,
 		}
 		m, err := c.residentMiB()
 		totalPSS, pssErr := c.sumOverNodes(processPSSMiB)
-		return metricValues{memoryRSS: m, memoryPSS: totalPSS, idleCPU: u.brokerCPU / window * 1e3}, errors.Join(err, pssErr)
+		return metricValues{
+			memoryRSS: m,
+			memoryPSS: totalPSS,
+			idleCPU:   u.brokerCPU / window * 1e3,
+		}, errors.Join(err, pssErr)
 	})
 }
 
@@ -196,7 +247,8 @@ func produceLatency(rate int, duration time.Duration) runFunc {
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
-		warmupCount, count := rate, rate+int(float64(rate)*duration.Seconds())
+		warmupCount := rate
+		count := rate + int(float64(rate)*duration.Seconds())
 		latenciesMs := make([]float64, 0, count)
 		var u resourceUsage
 		err := withClient(c, func(cl *kgo.Client) error {
@@ -205,7 +257,8 @@ func produceLatency(rate int, duration time.Duration) runFunc {
 			// No lock is needed, because kgo runs produce callbacks serially.
 			acked := func(r *kgo.Record, err error) {
 				failed = cmp.Or(failed, err)
-				latenciesMs = append(latenciesMs, float64(time.Since(startTime)-time.Duration(binary.BigEndian.Uint64(r.Value)))/1e6)
+				latenciesMs = append(latenciesMs,
+					float64(time.Since(startTime)-time.Duration(binary.BigEndian.Uint64(r.Value)))/1e6)
 			}
 			sendAtRate(cl, startTime, rate, warmupCount, 0, acked)
 			var err error

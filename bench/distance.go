@@ -30,8 +30,9 @@ func (c *target) replicationProperties(port int) string {
 	if c.node == 1 {
 		common += fmt.Sprintf(",CONTROLLER://127.0.0.1:%d", port+1)
 	}
-	return fmt.Sprintf("listeners=%[1]s,REPLICATION://127.0.0.1:%[2]d\nadvertised.listeners=%[1]s,REPLICATION://127.0.0.1:%[3]d\n"+
-		"inter.broker.listener.name=REPLICATION\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT\n",
+	return fmt.Sprintf(
+		"listeners=%[1]s,REPLICATION://127.0.0.1:%[2]d\nadvertised.listeners=%[1]s,REPLICATION://127.0.0.1:%[3]d\n"+
+			"inter.broker.listener.name=REPLICATION\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT\n",
 		common, port+replicationPortOffset, port+proxyPortOffset)
 }
 
@@ -97,16 +98,19 @@ func replicaCatchUp(total int64) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		topic := e.newTopicName()
 		assignment := []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(c.node)}}}
-		_, err := c.sendRequest(&kmsg.CreateTopicsRequest{TimeoutMillis: 120_000, Topics: []kmsg.CreateTopicsRequestTopic{
-			{Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: assignment},
-		}})
+		_, err := c.sendRequest(
+			&kmsg.CreateTopicsRequest{TimeoutMillis: 120_000, Topics: []kmsg.CreateTopicsRequestTopic{
+				{Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: assignment},
+			}})
 		if err == nil {
 			err = c.awaitTopic(topic)
 		}
 		batch := recordBatch(64, 1024)
 		n := int(total / int64(len(batch)))
 		if err == nil {
-			err = sendRequests(c.addr, 1, n, 5, produceFrame(topic, batch), func(a []byte) error { return produceError(a, topic) })
+			err = sendRequests(c.addr, 1, n, 5, produceFrame(topic, batch), func(a []byte) error {
+				return produceError(a, topic)
+			})
 		}
 		if err != nil {
 			return nil, resourceUsage{}, err
@@ -123,7 +127,10 @@ func replicaCatchUp(total int64) runFunc {
 func (c *target) addReplica(topic string, follower *target) error {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
-		Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{int32(c.node), int32(follower.node)}}},
+		Topic: topic,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{
+			int32(c.node), int32(follower.node),
+		}}},
 	}}
 	if _, err := c.sendRequest(req); err != nil {
 		return fmt.Errorf("reassigning %s: %w", topic, err)
@@ -133,7 +140,8 @@ func (c *target) addReplica(topic string, follower *target) error {
 		if err != nil {
 			return err
 		}
-		for _, t := range resp.(*kmsg.MetadataResponse).Topics { //nolint:errcheck,forcetypeassert // the request determines the response type
+		//nolint:errcheck,forcetypeassert // the request determines the response type
+		for _, t := range resp.(*kmsg.MetadataResponse).Topics {
 			if len(t.Partitions) == 1 && len(t.Partitions[0].ISR) == 2 {
 				return nil
 			}

@@ -46,10 +46,14 @@ func combinedOutput(cmd *exec.Cmd) ([]byte, error) {
 
 // withFreshBroker starts a broker on an empty directory, calls f with its startup time, and removes
 // the broker.
-func withFreshBroker(c *target, e *environment, f func(ready time.Duration) (metricValues, error)) (metricValues, resourceUsage, error) {
+func withFreshBroker(
+	c *target, e *environment, f func(ready time.Duration) (metricValues, error),
+) (metricValues, resourceUsage, error) {
 	instance := *c
 	instance.cmd = nil
-	busy, cpu, startTime := hostCPUSeconds(), harnessCPUSeconds(), time.Now()
+	busy := hostCPUSeconds()
+	cpu := harnessCPUSeconds()
+	startTime := time.Now()
 	ready, err := instance.start(e.dir)
 	if err != nil {
 		return nil, resourceUsage{}, err
@@ -84,7 +88,8 @@ func measureIdleMemory(c *target, e *environment) (metricValues, resourceUsage, 
 func measureIdleConnections(count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
-			request, check := metadataFrame("none"), func([]byte) error { return nil }
+			request := metadataFrame("none")
+			check := func([]byte) error { return nil }
 			// Warm up, so that one-time allocations are not attributed to the connections.
 			if err := sendRequests(c.addr, 64, 6400, 1, request, check); err != nil {
 				return nil, err
@@ -111,7 +116,10 @@ func measureIdleConnections(count int) runFunc {
 			}
 			const window = 10
 			u, err := measureUsage(c, func() error { time.Sleep(window * time.Second); return nil })
-			return metricValues{memoryPerConn: (after - before) * 1024 / float64(count), idleCPU: u.brokerCPU / window * 1e3}, err
+			return metricValues{
+				memoryPerConn: (after - before) * 1024 / float64(count),
+				idleCPU:       u.brokerCPU / window * 1e3,
+			}, err
 		})
 	}
 }
@@ -151,7 +159,11 @@ func measureMemoryWithPartitions(count int) runFunc {
 				return nil, err
 			}
 			m, err := c.residentMiB()
-			return metricValues{memoryRSS: m, topicCreationSeconds: created.Seconds(), firstProduceSeconds: time.Since(startTime).Seconds() - created.Seconds()}, err
+			return metricValues{
+				memoryRSS:            m,
+				topicCreationSeconds: created.Seconds(),
+				firstProduceSeconds:  time.Since(startTime).Seconds() - created.Seconds(),
+			}, err
 		})
 	}
 }

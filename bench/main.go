@@ -87,17 +87,22 @@ func parseFlags(args []string) (options, error) {
 	workloads := f.String("workloads", ".", "`regexp` that selects the workloads")
 	f.BoolVar(&o.full, "full", false, "include the scaling and long-running workloads")
 	f.BoolVar(&o.cluster, "cluster", false, "run the three-node workloads")
-	f.DurationVar(&o.roundTrip, "round-trip", 0, "with -cluster, round-trip time that a proxy adds to replication connections")
+	f.DurationVar(&o.roundTrip, "round-trip", 0,
+		"with -cluster, round-trip time that a proxy adds to replication connections")
 	f.BoolVar(&o.tls, "tls", false, "run the TLS workloads")
-	targets := f.String("targets", "minikafka,kafka", "comma-separated brokers to measure: minikafka, kafka, kfake (-full adds kfake by default)")
+	targets := f.String("targets", "minikafka,kafka",
+		"comma-separated brokers to measure: minikafka, kafka, kfake (-full adds kfake by default)")
 	f.StringVar(&o.root, "root", "..", "repository root")
 	f.StringVar(&o.binary, "binary", "", "path of the minikafka executable (default ROOT/bin/minikafka)")
-	f.StringVar(&o.cache, "cache", "", "directory of Apache Kafka's jars (default $KAFKA_CACHE or ROOT/compat-tests/.cache)")
+	f.StringVar(&o.cache, "cache", "",
+		"directory of Apache Kafka's jars (default $KAFKA_CACHE or ROOT/compat-tests/.cache)")
 	f.StringVar(&o.dir, "dir", "", "directory for broker data, on the disk to measure (default ROOT/bench/.data)")
 	f.StringVar(&o.out, "out", "", "result path without extension (default ROOT/bench/results/DATE-COMMIT)")
-	f.DurationVar(&o.warmup, "warmup", 30*time.Second, "duration of Apache Kafka's JIT warm-up; other brokers get a tenth")
+	f.DurationVar(&o.warmup, "warmup", 30*time.Second,
+		"duration of Apache Kafka's JIT warm-up; other brokers get a tenth")
 	f.DurationVar(&o.quietWait, "quiet-wait", 20*time.Second, "maximum wait for an idle host before each run")
-	f.StringVar(&o.profile, "profile", "", "write CPU, heap, mutex and block profiles of minikafka to `directory` instead of comparing targets")
+	f.StringVar(&o.profile, "profile", "",
+		"write CPU, heap, mutex and block profiles of minikafka to `directory` instead of comparing targets")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}

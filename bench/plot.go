@@ -37,7 +37,9 @@ func (r *report) ratioPlot() string {
 	)
 	one := float64(left) + decades*unit
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", left+width+right, height*(len(bars)+2))
+	fmt.Fprintf(&b,
+		`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n",
+		left+width+right, height*(len(bars)+2))
 	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
 	title := "Cost relative to Apache Kafka (1 = equal; left is cheaper)"
 	fmt.Fprintf(&b, `<text x="%d" y="14" font-weight="bold">%s</text>`+"\n", left, title)
@@ -49,12 +51,14 @@ func (r *report) ratioPlot() string {
 			color = "#b03a2e"
 		}
 		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, left-8, y+11, escapeXML(bar.label))
-		fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="%.1f" height="%d" fill="%s"/>`, min(one, to), y, math.Abs(to-one), height-5, color)
+		fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="%.1f" height="%d" fill="%s"/>`,
+			min(one, to), y, math.Abs(to-one), height-5, color)
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d">%s</text>`+"\n", max(one, to)+6, y+11, formatNumber(bar.x))
 	}
 	for _, tick := range []float64{0.01, 0.1, 0.5, 1} {
 		x := one + math.Log10(tick)*unit
-		fmt.Fprintf(&b, `<line x1="%.1f" x2="%.1f" y1="20" y2="%d" stroke="#999" stroke-dasharray="2 3"/>`+"\n", x, x, height*(len(bars)+1)+6)
+		fmt.Fprintf(&b, `<line x1="%.1f" x2="%.1f" y1="20" y2="%d" stroke="#999" stroke-dasharray="2 3"/>`+"\n",
+			x, x, height*(len(bars)+1)+6)
 	}
 	b.WriteString("</svg>\n")
 	return b.String()

@@ -109,7 +109,9 @@ func readProcMiB(pid int, file, field string) (float64, error) {
 func awaitIdleHost(timeout time.Duration) {
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
 		const window = 200 * time.Millisecond
-		busy, selfCPU, startTime := hostCPUSeconds(), harnessCPUSeconds(), time.Now()
+		busy := hostCPUSeconds()
+		selfCPU := harnessCPUSeconds()
+		startTime := time.Now()
 		time.Sleep(window)
 		used := hostCPUSeconds() - busy - (harnessCPUSeconds() - selfCPU)
 		if used < 0.1*time.Since(startTime).Seconds()*float64(runtime.NumCPU()) {
@@ -132,7 +134,9 @@ func measureUsage(c *target, f func() error) (resourceUsage, error) {
 	if err != nil {
 		return resourceUsage{}, err
 	}
-	selfCPU, busy, startTime := harnessCPUSeconds(), hostCPUSeconds(), time.Now()
+	selfCPU := harnessCPUSeconds()
+	busy := hostCPUSeconds()
+	startTime := time.Now()
 	if err := f(); err != nil {
 		return resourceUsage{}, err
 	}
@@ -141,7 +145,8 @@ func measureUsage(c *target, f func() error) (resourceUsage, error) {
 	if err != nil {
 		return resourceUsage{}, err
 	}
-	u.brokerCPU, u.clientCPU = after-broker, harnessCPUSeconds()-selfCPU
+	u.brokerCPU = after - broker
+	u.clientCPU = harnessCPUSeconds() - selfCPU
 	otherCPU := hostCPUSeconds() - busy - u.brokerCPU - u.clientCPU
 	u.backgroundLoad = max(0, otherCPU/u.seconds/float64(runtime.NumCPU()))
 	return u, nil

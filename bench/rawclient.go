@@ -144,7 +144,9 @@ func sendRequests(addr string, connections, count, window int, request []byte, c
 
 // fetchAll fetches at least total bytes from partition 0 of topic. All batches must have the same
 // size.
-func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, total int64) (requests int, read int64, err error) {
+func fetchAll(
+	addr, topic string, batchBytes, batchRecords int, size int32, total int64,
+) (requests int, read int64, err error) {
 	c, err := dialRaw(addr, 256<<10)
 	if err != nil {
 		return 0, 0, err
@@ -164,7 +166,9 @@ func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, tota
 			return requests, read, err
 		}
 		if n < recordsAt+4 {
-			return requests, read, fmt.Errorf("truncated Fetch response: %d bytes are too few to contain the partition header", n)
+			return requests, read, fmt.Errorf(
+				"truncated Fetch response: %d bytes are too few to contain the partition header",
+				n)
 		}
 		if code := int16(binary.BigEndian.Uint16(head[recordsAt-34:])); code != 0 {
 			return requests, read, fmt.Errorf("fetch request failed with Kafka error code %d", code)
@@ -172,7 +176,8 @@ func fetchAll(addr, topic string, batchBytes, batchRecords int, size int32, tota
 		records := int(binary.BigEndian.Uint32(head[recordsAt:]))
 		completeBatches := records / batchBytes
 		if completeBatches == 0 {
-			return requests, read, fmt.Errorf("fetch at offset %d returned no complete batch (%d bytes)", offset, records)
+			return requests, read, fmt.Errorf("fetch at offset %d returned no complete batch (%d bytes)",
+				offset, records)
 		}
 		offset += int64(completeBatches * batchRecords)
 		read += int64(records)

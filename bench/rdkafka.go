@@ -43,7 +43,9 @@ func (e *environment) hasRdkafka() bool {
 }
 
 func (e *environment) runRdkafka(c *target, mode, topic string, count, size int) error {
-	out, err := combinedOutput(exec.Command(rdkafkaClientPath(e.options), mode, c.addr, topic, strconv.Itoa(count), strconv.Itoa(size)))
+	out, err := combinedOutput(exec.Command(
+		rdkafkaClientPath(e.options), mode, c.addr, topic, strconv.Itoa(count), strconv.Itoa(size),
+	))
 	if err != nil {
 		return fmt.Errorf("librdkafka client failed to %s: %w\n%s", mode, err, out)
 	}

@@ -52,7 +52,8 @@ func newReport(e *environment) *report {
 	_ = unix.Uname(&u)
 	r := &report{
 		Date: time.Now().UTC().Format(time.RFC3339), Commit: gitRevision(e.root), Targets: e.targets,
-		Machine: fmt.Sprintf("%s %s, %d CPUs, %s, %s", unix.ByteSliceToString(u.Sysname[:]), unix.ByteSliceToString(u.Release[:]),
+		Machine: fmt.Sprintf("%s %s, %d CPUs, %s, %s", unix.ByteSliceToString(u.Sysname[:]),
+			unix.ByteSliceToString(u.Release[:]),
 			runtime.NumCPU(), congestionControl, runtime.Version()),
 	}
 	if slices.Contains(e.targets, "kafka") {
@@ -108,7 +109,11 @@ func medianRatio(ours, theirs []float64) float64 {
 
 // orderedMetrics returns the metric names of v in report order, primary metrics first.
 func orderedMetrics(v metricValues) []string {
-	order := []string{cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord, startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, topicCreationSeconds, firstProduceSeconds, cleanRestartMs, uncleanRestartMs, clientCPU}
+	order := []string{
+		cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord,
+		startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, topicCreationSeconds, firstProduceSeconds,
+		cleanRestartMs, uncleanRestartMs, clientCPU,
+	}
 	var list []string
 	for _, m := range order {
 		if _, ok := v[m]; ok {
@@ -139,7 +144,8 @@ func formatMedianAndRange(list []float64) string {
 	if len(list) == 1 {
 		return formatNumber(list[0])
 	}
-	return fmt.Sprintf("%s (%s–%s)", formatNumber(median(list)), formatNumber(slices.Min(list)), formatNumber(slices.Max(list)))
+	return fmt.Sprintf("%s (%s–%s)", formatNumber(median(list)), formatNumber(slices.Min(list)),
+		formatNumber(slices.Max(list)))
 }
 
 // workloadErrors returns the joined errors of all failed workloads.
@@ -206,7 +212,8 @@ func regenerateReport(args []string) error {
 func (r *report) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s, commit %s\n\n%s. %s. Total time: %d s.\n\n", r.Date, r.Commit, r.Machine, r.Java, r.Seconds)
-	b.WriteString("Values are median (min–max). The ratio is the median over paired runs of the first target to the second. ")
+	b.WriteString(
+		"Values are median (min–max). The ratio is the median over paired runs of the first target to the second. ")
 	fmt.Fprintf(&b, "✗n: other processes used more than %.0f %% of the host's CPU in n runs.\n\n", noiseThreshold*100)
 	names, versus := slices.Clone(r.Targets), ""
 	if len(names) > 1 {
@@ -217,7 +224,8 @@ func (r *report) markdown() string {
 	}) {
 		names = append(names, "bound")
 	}
-	fmt.Fprintf(&b, "| workload | metric | %s | ratio | goal | |\n|---|---|%s---|---|---|\n", strings.Join(names, " | "), strings.Repeat("---|", len(names)))
+	fmt.Fprintf(&b, "| workload | metric | %s | ratio | goal | |\n|---|---|%s---|---|---|\n",
+		strings.Join(names, " | "), strings.Repeat("---|", len(names)))
 	for _, w := range r.Results {
 		w.writeTableRows(&b, names, versus)
 	}
@@ -266,7 +274,8 @@ func (w *workloadResult) checkGoal(name, metric string) (limits, verdict string)
 		if g.metric != metric {
 			continue
 		}
-		ours, kafka := w.samples(name, metric), w.samples("kafka", metric)
+		ours := w.samples(name, metric)
+		kafka := w.samples("kafka", metric)
 		sign, met := "≤ ", true
 		checkLimit := func(x, limit float64) {
 			if higherIsBetter[metric] {

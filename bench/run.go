@@ -76,14 +76,16 @@ func (e *environment) runAll(r *report, list []*target) error {
 	var shared, fresh []workload
 	for _, c := range allWorkloads() {
 		switch {
-		case c.cluster != e.cluster || c.tls != e.tls || !e.workloads.MatchString(c.name) || c.fullOnly && !e.full || c.rdkafka && !e.hasRdkafka():
+		case c.cluster != e.cluster || c.tls != e.tls || !e.workloads.MatchString(c.name) || c.fullOnly && !e.full ||
+			c.rdkafka && !e.hasRdkafka():
 		case c.fresh:
 			fresh = append(fresh, c)
 		default:
 			shared = append(shared, c)
 		}
 	}
-	e.total, e.startTime = len(shared)+len(fresh), time.Now()
+	e.total = len(shared) + len(fresh)
+	e.startTime = time.Now()
 	if len(shared) > 0 {
 		for _, c := range slices.Concat(list, e.baselines) {
 			if _, err := c.start(e.dir); err != nil {
@@ -123,8 +125,10 @@ func (e *environment) warmUp(c *target) error {
 	}
 	fmt.Fprintf(os.Stderr, "warming up %s for %s\n", c.name, duration)
 	load := []runFunc{
-		rawProduce(1000, 1024, 3*gb/10, 5), rawProduce(16, 1000, gb/10, 5), singleRecordProduce(64, 12_800, nil), singleRecordProduce(1, 2_000, nil),
-		rawFetch(4*mib, gb), measureMetadataRequests(64, 12_800), franzProduce(1024, 200_000), franzConsume(1024, 200_000),
+		rawProduce(1000, 1024, 3*gb/10, 5), rawProduce(16, 1000, gb/10, 5), singleRecordProduce(64, 12_800, nil),
+		singleRecordProduce(1, 2_000, nil),
+		rawFetch(4*mib, gb), measureMetadataRequests(64, 12_800), franzProduce(1024, 200_000),
+		franzConsume(1024, 200_000),
 		singleRecordProduce(64, 3_200, []string{"flush.messages=1"}),
 	}
 	if e.cluster {
@@ -162,7 +166,8 @@ func (e *environment) printProgress(n int, name string) {
 	remaining := ""
 	if done := n - 1; done > 0 {
 		spent := time.Since(e.startTime)
-		remaining = fmt.Sprintf(", about %s left", (spent / time.Duration(done) * time.Duration(e.total-done)).Round(10*time.Second))
+		remaining = fmt.Sprintf(", about %s left",
+			(spent / time.Duration(done) * time.Duration(e.total-done)).Round(10*time.Second))
 	}
 	fmt.Fprintf(os.Stderr, "workload %d of %d%s: %s\n", n, e.total, remaining, name)
 }
@@ -216,7 +221,11 @@ func produceToAllPartitions(c *target, topics []string, partitions int) error {
 		defer cancel()
 		records := make([]*kgo.Record, partitions)
 		for i := range records {
-			records[i] = &kgo.Record{Topic: topics[i/maxPartitionsPerTopic], Partition: int32(i % maxPartitionsPerTopic), Value: []byte("x")}
+			records[i] = &kgo.Record{
+				Topic:     topics[i/maxPartitionsPerTopic],
+				Partition: int32(i % maxPartitionsPerTopic),
+				Value:     []byte("x"),
+			}
 		}
 		return cl.ProduceSync(ctx, records...).FirstErr()
 	}, kgo.RecordPartitioner(kgo.ManualPartitioner()))

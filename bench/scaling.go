@@ -19,33 +19,81 @@ import (
 func scalingWorkloads() []workload {
 	var list []workload
 	for _, n := range []int{1, 100, 1000, 10_000} {
-		list = append(list, workload{name: fmt.Sprintf("partitions: %d", n), fullOnly: true, fresh: true, maxRuns: 2, run: measurePartitionScaling(n)})
+		list = append(list, workload{
+			name:     fmt.Sprintf("partitions: %d", n),
+			fullOnly: true,
+			fresh:    true,
+			maxRuns:  2,
+			run:      measurePartitionScaling(n),
+		})
 	}
 	for _, n := range []int{1, 100, 1000, 5000} {
-		list = append(list, workload{name: fmt.Sprintf("connections: %d, Metadata", n), fullOnly: true, maxRuns: 3, kfake: true, run: measureMetadataRequests(n, max(30_000, 20*n))})
+		list = append(list, workload{
+			name:     fmt.Sprintf("connections: %d, Metadata", n),
+			fullOnly: true,
+			maxRuns:  3,
+			kfake:    true,
+			run:      measureMetadataRequests(n, max(30_000, 20*n)),
+		})
 	}
 	for _, n := range []int{1, 10, 50} {
-		list = append(list, workload{name: fmt.Sprintf("consumers of one partition: %d", n), fullOnly: true, maxRuns: 3, kfake: true, bytes: gb / 2, run: measureConsumerFanOut(n)})
+		list = append(list, workload{
+			name:     fmt.Sprintf("consumers of one partition: %d", n),
+			fullOnly: true,
+			maxRuns:  3,
+			kfake:    true,
+			bytes:    gb / 2,
+			run:      measureConsumerFanOut(n),
+		})
 	}
 	for _, n := range []int{10, 100, 1024, 10_000, 100_000} {
 		count := min(3_000_000, gb/n)
-		list = append(list, workload{name: fmt.Sprintf("record size: %d B", n), fullOnly: true, maxRuns: 3, kfake: true, bytes: int64(n * count), run: franzProduce(n, count)})
+		list = append(list, workload{
+			name:     fmt.Sprintf("record size: %d B", n),
+			fullOnly: true,
+			maxRuns:  3,
+			kfake:    true,
+			bytes:    int64(n * count),
+			run:      franzProduce(n, count),
+		})
 	}
 	for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
-		list = append(list, workload{name: "compression: " + codec + ", 1 KB", fullOnly: true, maxRuns: 3, kfake: true, bytes: gb / 2, run: franzProduce(1024, 400_000, producerCompressionOption(codec))})
+		list = append(list, workload{
+			name:     "compression: " + codec + ", 1 KB",
+			fullOnly: true,
+			maxRuns:  3,
+			kfake:    true,
+			bytes:    gb / 2,
+			run:      franzProduce(1024, 400_000, producerCompressionOption(codec)),
+		})
 	}
 	for _, n := range []int{1, 100, 1000} {
-		list = append(list, workload{name: fmt.Sprintf("groups: %d, commits of 4 partitions on 32 connections", n), fullOnly: true, maxRuns: 3, run: measureOffsetCommits(n, 20_000)})
+		list = append(list, workload{
+			name:     fmt.Sprintf("groups: %d, commits of 4 partitions on 32 connections", n),
+			fullOnly: true,
+			maxRuns:  3,
+			run:      measureOffsetCommits(n, 20_000),
+		})
 	}
 	for _, n := range []int64{1, 10} {
-		list = append(list, workload{name: fmt.Sprintf("restart with GB: %d", n), fullOnly: n > 1, fresh: true, maxRuns: 2, bytes: gb, run: measureRecoveryTime(n * gb)})
+		list = append(list, workload{
+			name:     fmt.Sprintf("restart with GB: %d", n),
+			fullOnly: n > 1,
+			fresh:    true,
+			maxRuns:  2,
+			bytes:    gb,
+			run:      measureRecoveryTime(n * gb),
+		})
 	}
 	return list
 }
 
 func producerCompressionOption(name string) kgo.Opt {
 	codecs := map[string]kgo.CompressionCodec{
-		"gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
 	}
 	return kgo.ProducerBatchCompression(codecs[name])
 }
@@ -95,7 +143,9 @@ func measureRecoveryTime(total int64) runFunc {
 			batch := recordBatch(1000, 1024)
 			count := int(total/partitions/int64(len(batch))) + 1
 			for p := range int32(partitions) {
-				err := sendRequests(c.addr, 1, count, 5, partitionProduceFrame(topic, p, batch), func(a []byte) error { return produceError(a, topic) })
+				err := sendRequests(c.addr, 1, count, 5, partitionProduceFrame(topic, p, batch), func(a []byte) error {
+					return produceError(a, topic)
+				})
 				if err != nil {
 					return nil, err
 				}
@@ -206,7 +256,10 @@ func measureOffsetCommits(groups, count int) runFunc {
 			return nil, u, err
 		}
 		done := float64(count / connections * connections)
-		return metricValues{cpuPerRequest: u.brokerCPU / done * 1e6, requestRate: done / u.seconds / 1e3}, u, c.deleteTopic(topic)
+		return metricValues{
+			cpuPerRequest: u.brokerCPU / done * 1e6,
+			requestRate:   done / u.seconds / 1e3,
+		}, u, c.deleteTopic(topic)
 	}
 }
 
@@ -240,7 +293,9 @@ func encodeOffsetCommitRequest(group, topic string) []byte {
 	t.Topic = topic
 	for i := range int32(4) {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset, p.Metadata = i, 7, new(string)
+		p.Partition = i
+		p.Offset = 7
+		p.Metadata = new(string)
 		t.Partitions = append(t.Partitions, p)
 	}
 	req.Topics = append(req.Topics, t)

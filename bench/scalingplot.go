@@ -35,7 +35,8 @@ func (r *report) scalingSeries() []*series {
 		}
 		i := slices.IndexFunc(list, func(f *series) bool { return f.name == name })
 		if i < 0 {
-			i, list = len(list), append(list, &series{name: name})
+			i = len(list)
+			list = append(list, &series{name: name})
 		}
 		label, _, _ := strings.Cut(rest, ",")
 		x := math.NaN()
@@ -83,7 +84,10 @@ func scalingExponent(x, y []float64) float64 {
 	var sx, sy, sxx, sxy float64
 	for i := range x {
 		lx, ly := math.Log(x[i]), math.Log(y[i])
-		sx, sy, sxx, sxy = sx+lx, sy+ly, sxx+lx*lx, sxy+lx*ly
+		sx = sx + lx
+		sy = sy + ly
+		sxx = sxx + lx*lx
+		sxy = sxy + lx*ly
 	}
 	return (n*sxy - sx*sy) / (n*sxx - sx*sx)
 }
@@ -111,7 +115,8 @@ func (r *report) scalingTable() string {
 				}
 				cells = append(cells, text)
 			}
-			fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", f.name, m, strings.Join(labels, ", "), strings.Join(cells, " | "))
+			fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", f.name, m, strings.Join(labels, ", "),
+				strings.Join(cells, " | "))
 		}
 	}
 	return b.String()
@@ -141,14 +146,17 @@ func (r *report) scalingPlot() string {
 	}
 	var b strings.Builder
 	rows := (len(panels) + panelsPerRow - 1) / panelsPerRow
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="11">`+"\n",
+	fmt.Fprintf(&b,
+		`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="11">`+"\n",
 		panelsPerRow*panelWidth, legendHeight+rows*panelHeight)
 	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
 	for i, c := range r.Targets {
-		fmt.Fprintf(&b, `<text x="%d" y="20" font-weight="bold" fill="%s">%s</text>`+"\n", panelLeft+120*i, lineColors[i%len(lineColors)], escapeXML(c))
+		fmt.Fprintf(&b, `<text x="%d" y="20" font-weight="bold" fill="%s">%s</text>`+"\n",
+			panelLeft+120*i, lineColors[i%len(lineColors)], escapeXML(c))
 	}
 	for i, p := range panels {
-		fmt.Fprintf(&b, `<g transform="translate(%d,%d)">%s</g>`+"\n", i%panelsPerRow*panelWidth, legendHeight+i/panelsPerRow*panelHeight, p)
+		fmt.Fprintf(&b, `<g transform="translate(%d,%d)">%s</g>`+"\n",
+			i%panelsPerRow*panelWidth, legendHeight+i/panelsPerRow*panelHeight, p)
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
@@ -169,12 +177,14 @@ func (r *report) renderPanel(f *series, metric string) string {
 		for _, c := range r.Targets {
 			for _, y := range p.result.samples(c, metric) {
 				if y > 0 {
-					low, high = min(low, math.Log10(y)), max(high, math.Log10(y))
+					low = min(low, math.Log10(y))
+					high = max(high, math.Log10(y))
 				}
 			}
 		}
 	}
-	low, high = math.Floor(low*2)/2, math.Ceil(high*2)/2
+	low = math.Floor(low*2) / 2
+	high = math.Ceil(high*2) / 2
 	if high <= low {
 		high = low + 0.5
 	}
@@ -186,16 +196,21 @@ func (r *report) renderPanel(f *series, metric string) string {
 		return panelHeight - panelBottom - (math.Log10(y)-low)/(high-low)*(panelHeight-panelTop-panelBottom)
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, `<text x="%d" y="%d" font-weight="bold">%s: %s</text>`, panelLeft, panelTop-12, escapeXML(f.name), escapeXML(metric))
-	fmt.Fprintf(&b, `<path d="M%d %dV%dH%d" fill="none" stroke="#999"/>`, panelLeft, panelTop, panelHeight-panelBottom, panelWidth-panelRight)
+	fmt.Fprintf(&b, `<text x="%d" y="%d" font-weight="bold">%s: %s</text>`,
+		panelLeft, panelTop-12, escapeXML(f.name), escapeXML(metric))
+	fmt.Fprintf(&b, `<path d="M%d %dV%dH%d" fill="none" stroke="#999"/>`,
+		panelLeft, panelTop, panelHeight-panelBottom, panelWidth-panelRight)
 	for _, y := range []float64{low, high} {
-		fmt.Fprintf(&b, `<text x="%d" y="%.1f" text-anchor="end">%s</text>`, panelLeft-6, atY(math.Pow(10, y))+4, formatNumber(math.Pow(10, y)))
+		fmt.Fprintf(&b, `<text x="%d" y="%.1f" text-anchor="end">%s</text>`,
+			panelLeft-6, atY(math.Pow(10, y))+4, formatNumber(math.Pow(10, y)))
 	}
 	for i, p := range f.points {
-		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`, atX(xs[i]), panelHeight-panelBottom+lineHeight, escapeXML(p.label))
+		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`,
+			atX(xs[i]), panelHeight-panelBottom+lineHeight, escapeXML(p.label))
 	}
 	for i, c := range r.Targets {
-		color, path := lineColors[i%len(lineColors)], "M"
+		color := lineColors[i%len(lineColors)]
+		path := "M"
 		for j, p := range f.points {
 			list := p.result.samples(c, metric)
 			if median(list) <= 0 {
@@ -207,7 +222,8 @@ func (r *report) renderPanel(f *series, metric string) string {
 			path += fmt.Sprintf("%.1f %.1f", atX(xs[j]), atY(median(list)))
 			fmt.Fprintf(&b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"/>`, atX(xs[j]), atY(median(list)), color)
 			if slices.Min(list) > 0 {
-				fmt.Fprintf(&b, `<path d="M%.1f %.1fV%.1f" stroke="%s"/>`, atX(xs[j]), atY(slices.Min(list)), atY(slices.Max(list)), color)
+				fmt.Fprintf(&b, `<path d="M%.1f %.1fV%.1f" stroke="%s"/>`,
+					atX(xs[j]), atY(slices.Min(list)), atY(slices.Max(list)), color)
 			}
 		}
 		if path != "M" {

@@ -7,7 +7,12 @@ import (
 )
 
 func TestScalingExponentFitsPowerLaw(t *testing.T) {
-	for b, y := range map[float64][]float64{0: {5, 5, 5}, 1: {2, 20, 200}, 0.5: {3, 3 * math.Sqrt(10), 30}, -1: {1, 0.1, 0.01}} {
+	for b, y := range map[float64][]float64{
+		0:   {5, 5, 5},
+		1:   {2, 20, 200},
+		0.5: {3, 3 * math.Sqrt(10), 30},
+		-1:  {1, 0.1, 0.01},
+	} {
 		if got := scalingExponent([]float64{1, 10, 100}, y); math.Abs(got-b) > 1e-9 {
 			t.Errorf("scalingExponent(%v) = %v, want %v", y, got, b)
 		}

@@ -104,7 +104,8 @@ func newTarget(name string, o options) (*target, error) {
 // heap of kafka-server-start.sh.
 func kafkaJavaCommand(o options, class string, args ...string) *exec.Cmd {
 	java := []string{
-		"-Xms1g", "-Xmx1g", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+		"-Xms1g", "-Xmx1g", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
+		"-XX:InitiatingHeapOccupancyPercent=35",
 		"-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15", "-Djava.awt.headless=true",
 		"-Dlog4j2.configurationFile=" + filepath.Join(o.root, "compat-tests", "kafka", "log4j2.properties"),
 		"-cp", filepath.Join(o.cache, "broker-4.4.0", "*"), class,
@@ -135,7 +136,8 @@ func (c *target) createDataDir(parent string) (port int, err error) {
 	}
 	port = ports[c.name] + portsPerNode*max(0, c.node-1)
 	c.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port) + c.replicationProperties(port)
+	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port) +
+		c.replicationProperties(port)
 	if clientTLSConfig != nil {
 		tlsProperties, err := c.configureTLS(port)
 		if err != nil {
@@ -202,7 +204,9 @@ func (c *target) launch(port int) (time.Duration, error) {
 		case <-time.After(time.Millisecond):
 		}
 	}
-	return 0, errors.Join(fmt.Errorf("%s did not respond within %s; see %s", c.name, startTimeout, c.log.Name()), c.stop())
+	return 0, errors.Join(
+		fmt.Errorf("%s did not respond within %s; see %s", c.name, startTimeout, c.log.Name()), c.stop(),
+	)
 }
 
 // stop sends SIGTERM to each node, followed by SIGKILL if it has not exited after a minute.
@@ -254,7 +258,9 @@ func (c *target) createTopic(name string, partitions int32, configs ...string) e
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 120_000
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, 1
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = 1
 	if len(c.peers) > 0 {
 		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = -1, -1, c.replicaAssignment(partitions)
 		configs = append([]string{"min.insync.replicas=2"}, configs...)
@@ -271,7 +277,8 @@ func (c *target) createTopic(name string, partitions int32, configs ...string) e
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w", name, err)
 	}
-	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics { //nolint:errcheck,forcetypeassert // the request determines the response type
+	//nolint:errcheck,forcetypeassert // the request determines the response type
+	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
 		if t.ErrorCode != 0 {
 			return fmt.Errorf("creating topic %s: error code %d", name, t.ErrorCode)
 		}

@@ -34,10 +34,23 @@ func tlsWorkloads() []workload {
 	list := []workload{
 		{name: "TLS: raw produce, 1 MB batches", bytes: gb, run: rawProduce(1000, 1024, gb, 5), goals: half},
 		{name: "TLS: raw fetch, 4 MB", bytes: gb, run: rawFetch(4*mib, 2*gb), goals: half},
-		{name: "TLS: franz-go produce 1 KB, acks=all, idempotent", bytes: gb, run: franzProduce(1024, 600_000), goals: half},
+		{
+			name:  "TLS: franz-go produce 1 KB, acks=all, idempotent",
+			bytes: gb,
+			run:   franzProduce(1024, 600_000),
+			goals: half,
+		},
 		{name: "TLS: franz-go consume 1 KB", bytes: gb, run: franzConsume(1024, 600_000), goals: half},
-		{name: "TLS: new connections, ECDSA P-256", run: measureTLSHandshakes(0, 4000), goals: []performanceGoal{{connectionRate, 1, 0, 0}}},
-		{name: "TLS: new connections, RSA 2048", run: measureTLSHandshakes(rsaPortOffset, 4000), goals: []performanceGoal{{connectionRate, 1, 0, 0}}},
+		{
+			name:  "TLS: new connections, ECDSA P-256",
+			run:   measureTLSHandshakes(0, 4000),
+			goals: []performanceGoal{{connectionRate, 1, 0, 0}},
+		},
+		{
+			name:  "TLS: new connections, RSA 2048",
+			run:   measureTLSHandshakes(rsaPortOffset, 4000),
+			goals: []performanceGoal{{connectionRate, 1, 0, 0}},
+		},
 	}
 	for i := range list {
 		list[i].tls = true
@@ -47,7 +60,8 @@ func tlsWorkloads() []workload {
 
 func tlsWarmup() []runFunc {
 	return []runFunc{
-		rawProduce(1000, 1024, 3*gb/10, 5), rawFetch(4*mib, gb), franzProduce(1024, 200_000), franzConsume(1024, 200_000),
+		rawProduce(1000, 1024, 3*gb/10, 5), rawFetch(4*mib, gb), franzProduce(1024, 200_000),
+		franzConsume(1024, 200_000),
 		measureTLSHandshakes(0, 1000), measureTLSHandshakes(rsaPortOffset, 1000),
 	}
 }
@@ -95,7 +109,8 @@ func (c *target) configureTLS(port int) (string, error) {
 	if clientTLSConfig.RootCAs == nil {
 		clientTLSConfig.RootCAs = x509.NewCertPool()
 	}
-	ec, rsa := filepath.Join(c.dir, "ecdsa.pem"), filepath.Join(c.dir, "rsa.pem")
+	ec := filepath.Join(c.dir, "ecdsa.pem")
+	rsa := filepath.Join(c.dir, "rsa.pem")
 	if err := errors.Join(writeCertificate(ec, ecdsaKey), writeCertificate(rsa, rsaKey)); err != nil {
 		return "", err
 	}
@@ -116,9 +131,14 @@ listener.name.rsa.ssl.truststore.location=%[5]s.trusted
 // certificate to store+".trusted", and adds it to clientTLSConfig's root CAs.
 func writeCertificate(store string, key crypto.Signer) error {
 	node := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: filepath.Base(store)}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
+		SerialNumber:          big.NewInt(time.Now().UnixNano()),
+		Subject:               pkix.Name{CommonName: filepath.Base(store)},
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(24 * time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 	}
 	signed, err := x509.CreateCertificate(rand.Reader, node, node, key.Public(), key)
 	if err != nil {

@@ -93,50 +93,152 @@ func singleNodeWorkloads() []workload {
 
 func throughputWorkloads() []workload {
 	return []workload{
-		{name: "raw produce, 1 MB batches", bytes: 2 * gb, baseline: streamBaseline, kfake: true, run: rawProduce(1000, 1024, 2*gb, 5),
-			goals: []performanceGoal{{cpuPerGB, 0.5, 0.55, 1.8}, {throughput, 1.5, 1400, 0}}},
-		{name: "raw produce, 16 KB batches", bytes: 6 * gb / 10, baseline: requestBaseline, kfake: true, run: rawProduce(16, 1000, 6*gb/10, 5),
-			goals: []performanceGoal{{cpuPerRequest, 0.25, 25, 0}}},
+		{
+			name:     "raw produce, 1 MB batches",
+			bytes:    2 * gb,
+			baseline: streamBaseline,
+			kfake:    true,
+			run:      rawProduce(1000, 1024, 2*gb, 5),
+			goals:    []performanceGoal{{cpuPerGB, 0.5, 0.55, 1.8}, {throughput, 1.5, 1400, 0}},
+		},
+		{
+			name:     "raw produce, 16 KB batches",
+			bytes:    6 * gb / 10,
+			baseline: requestBaseline,
+			kfake:    true,
+			run:      rawProduce(16, 1000, 6*gb/10, 5),
+			goals:    []performanceGoal{{cpuPerRequest, 0.25, 25, 0}},
+		},
 		{name: "raw fetch, 4 MB", bytes: gb, baseline: streamBaseline, kfake: true, run: rawFetch(4*mib, 4*gb),
 			goals: []performanceGoal{{cpuPerGB, 0.5, 0.13, 1.5}, {throughput, 2, 4500, 0}}},
-		{name: "franz-go produce 1 KB, acks=all, idempotent", bytes: 12 * gb / 10, kfake: true, run: franzProduce(1024, 1_200_000),
-			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0.6, 0}, {throughput, 1.8, 0, 0}}},
-		{name: "franz-go produce 100 B, acks=all, idempotent", maxRuns: secondaryRuns, bytes: gb / 2, run: franzProduce(100, 4_000_000)},
+		{
+			name:  "franz-go produce 1 KB, acks=all, idempotent",
+			bytes: 12 * gb / 10,
+			kfake: true,
+			run:   franzProduce(1024, 1_200_000),
+			goals: []performanceGoal{{cpuPerGB, 1 / 2.5, 0.6, 0}, {throughput, 1.8, 0, 0}},
+		},
+		{
+			name:    "franz-go produce 100 B, acks=all, idempotent",
+			maxRuns: secondaryRuns,
+			bytes:   gb / 2,
+			run:     franzProduce(100, 4_000_000),
+		},
 		{name: "franz-go consume 1 KB", bytes: gb, kfake: true, run: franzConsume(1024, 1_000_000),
 			goals: []performanceGoal{{cpuPerGB, 0.5, 0, 0}}},
-		{name: "librdkafka produce 1 KB, acks=all, idempotent", maxRuns: secondaryRuns, bytes: gb, rdkafka: true, run: rdkafkaProduce(1024, 1_000_000)},
-		{name: "librdkafka consume 1 KB", maxRuns: secondaryRuns, bytes: gb, rdkafka: true, run: rdkafkaConsume(1024, 1_000_000)},
-		{name: "kafka-producer-perf-test 1 KB", maxRuns: secondaryRuns, bytes: gb, run: javaProducerPerfTest(1024, 700_000)},
-		{name: "kafka-consumer-perf-test 1 KB", maxRuns: secondaryRuns, bytes: gb, run: javaConsumerPerfTest(1024, 1_000_000)},
+		{
+			name:    "librdkafka produce 1 KB, acks=all, idempotent",
+			maxRuns: secondaryRuns,
+			bytes:   gb,
+			rdkafka: true,
+			run:     rdkafkaProduce(1024, 1_000_000),
+		},
+		{
+			name:    "librdkafka consume 1 KB",
+			maxRuns: secondaryRuns,
+			bytes:   gb,
+			rdkafka: true,
+			run:     rdkafkaConsume(1024, 1_000_000),
+		},
+		{
+			name:    "kafka-producer-perf-test 1 KB",
+			maxRuns: secondaryRuns,
+			bytes:   gb,
+			run:     javaProducerPerfTest(1024, 700_000),
+		},
+		{
+			name:    "kafka-consumer-perf-test 1 KB",
+			maxRuns: secondaryRuns,
+			bytes:   gb,
+			run:     javaConsumerPerfTest(1024, 1_000_000),
+		},
 	}
 }
 
 func requestWorkloads() []workload {
 	durable := []string{"flush.messages=1"}
 	return []workload{
-		{name: "one-record produce, 1 connection", bytes: 50_000_000, baseline: requestBaseline, run: singleRecordProduce(1, 30_000, nil),
-			goals: []performanceGoal{{cpuPerRequest, 1.0 / 3, 25, 0}}},
-		{name: "one-record produce, 64 connections", bytes: 50_000_000, baseline: requestBaseline, kfake: true, run: singleRecordProduce(64, 128_000, nil),
-			goals: []performanceGoal{{cpuPerRequest, 0.5, 12, 0}}},
-		{name: "Metadata, 1 connection", maxRuns: secondaryRuns, baseline: requestBaseline, run: measureMetadataRequests(1, 30_000)},
-		{name: "Metadata, 64 connections", maxRuns: secondaryRuns, baseline: requestBaseline, run: measureMetadataRequests(64, 128_000)},
-		{name: "durable one-record produce, 1 connection", maxRuns: secondaryRuns, bytes: 50_000_000, run: singleRecordProduce(1, 4_000, durable)},
-		{name: "durable one-record produce, 64 connections", bytes: 50_000_000, run: singleRecordProduce(64, 25_600, durable),
-			goals: []performanceGoal{{requestRate, 15, 45, 0}}},
+		{
+			name:     "one-record produce, 1 connection",
+			bytes:    50_000_000,
+			baseline: requestBaseline,
+			run:      singleRecordProduce(1, 30_000, nil),
+			goals:    []performanceGoal{{cpuPerRequest, 1.0 / 3, 25, 0}},
+		},
+		{
+			name:     "one-record produce, 64 connections",
+			bytes:    50_000_000,
+			baseline: requestBaseline,
+			kfake:    true,
+			run:      singleRecordProduce(64, 128_000, nil),
+			goals:    []performanceGoal{{cpuPerRequest, 0.5, 12, 0}},
+		},
+		{
+			name:     "Metadata, 1 connection",
+			maxRuns:  secondaryRuns,
+			baseline: requestBaseline,
+			run:      measureMetadataRequests(1, 30_000),
+		},
+		{
+			name:     "Metadata, 64 connections",
+			maxRuns:  secondaryRuns,
+			baseline: requestBaseline,
+			run:      measureMetadataRequests(64, 128_000),
+		},
+		{
+			name:    "durable one-record produce, 1 connection",
+			maxRuns: secondaryRuns,
+			bytes:   50_000_000,
+			run:     singleRecordProduce(1, 4_000, durable),
+		},
+		{
+			name:  "durable one-record produce, 64 connections",
+			bytes: 50_000_000,
+			run:   singleRecordProduce(64, 25_600, durable),
+			goals: []performanceGoal{{requestRate, 15, 45, 0}},
+		},
 		{name: "end to end at 1,000 records/s", bytes: 50_000_000, run: endToEndLatency(1000, 10*time.Second),
 			goals: []performanceGoal{{p50, 0.7, 0.35, 0}, {p99, 1.0 / 3, 0.8, 0}, {p999, 0.5, 4, 0}}},
 		{name: "end to end at 100 records/s", fullOnly: true, maxRuns: 3, run: endToEndLatency(100, 10*time.Second)},
-		{name: "end to end at 10,000 records/s", fullOnly: true, maxRuns: 3, bytes: 200_000_000, run: endToEndLatency(10_000, 10*time.Second)},
+		{
+			name:     "end to end at 10,000 records/s",
+			fullOnly: true,
+			maxRuns:  3,
+			bytes:    200_000_000,
+			run:      endToEndLatency(10_000, 10*time.Second),
+		},
 	}
 }
 
 func footprintWorkloads() []workload {
 	return []workload{
-		{name: "exec to first Metadata", fresh: true, run: measureStartup, goals: []performanceGoal{{startupMs, 1.0 / 40, 50, 0}}},
-		{name: "resident when idle", fresh: true, run: measureIdleMemory, goals: []performanceGoal{{memoryRSS, 1.0 / 15, 25, 0}}},
-		{name: "5,000 idle connections", fresh: true, maxRuns: 1, run: measureIdleConnections(5000), goals: []performanceGoal{{memoryPerConn, 0, 12, 0}}},
-		{name: "resident after 10 GB written and read", fresh: true, maxRuns: 1, bytes: gb, run: measureMemoryAfterTransfer(10 * gb),
-			goals: []performanceGoal{{memoryRSS, 1.0 / 18, 64, 0}}},
+		{
+			name:  "exec to first Metadata",
+			fresh: true,
+			run:   measureStartup,
+			goals: []performanceGoal{{startupMs, 1.0 / 40, 50, 0}},
+		},
+		{
+			name:  "resident when idle",
+			fresh: true,
+			run:   measureIdleMemory,
+			goals: []performanceGoal{{memoryRSS, 1.0 / 15, 25, 0}},
+		},
+		{
+			name:    "5,000 idle connections",
+			fresh:   true,
+			maxRuns: 1,
+			run:     measureIdleConnections(5000),
+			goals:   []performanceGoal{{memoryPerConn, 0, 12, 0}},
+		},
+		{
+			name:    "resident after 10 GB written and read",
+			fresh:   true,
+			maxRuns: 1,
+			bytes:   gb,
+			run:     measureMemoryAfterTransfer(10 * gb),
+			goals:   []performanceGoal{{memoryRSS, 1.0 / 18, 64, 0}},
+		},
 		{name: "resident with 10,000 partitions", fresh: true, maxRuns: 1, run: measureMemoryWithPartitions(10_000),
 			goals: []performanceGoal{{memoryRSS, 1.0 / 5, 150, 0}}},
 	}
@@ -160,7 +262,8 @@ func rawProduce(count, size int, total int64, window int) runFunc {
 			return nil, u, err
 		}
 		v := transferMetrics(u, int64(n)*int64(len(batch)))
-		v[cpuPerRequest], v[requestRate] = u.brokerCPU/float64(n)*1e6, float64(n)/u.seconds/1e3
+		v[cpuPerRequest] = u.brokerCPU / float64(n) * 1e6
+		v[requestRate] = float64(n) / u.seconds / 1e3
 		return v, u, c.tearDownTopic(topic)
 	}
 }
@@ -168,7 +271,11 @@ func rawProduce(count, size int, total int64, window int) runFunc {
 // transferMetrics returns the CPU cost and throughput of transferring the given number of bytes.
 func transferMetrics(u resourceUsage, bytes int64) metricValues {
 	size := float64(bytes) / gb
-	return metricValues{cpuPerGB: u.brokerCPU / size, throughput: size * 1000 / u.seconds, clientCPU: u.clientCPU / size}
+	return metricValues{
+		cpuPerGB:   u.brokerCPU / size,
+		throughput: size * 1000 / u.seconds,
+		clientCPU:  u.clientCPU / size,
+	}
 }
 
 // fillTopic creates a topic and produces total bytes in batches of about 64 KiB. It returns the
@@ -180,7 +287,9 @@ func fillTopic(c *target, topic string, size int, total int64) (batchBytes, reco
 	records = max(1, 64*kib/(size+10))
 	batch := recordBatch(records, size)
 	n := int(total/int64(len(batch))) + 1
-	err = sendRequests(c.addr, 1, n, 5, produceFrame(topic, batch), func(a []byte) error { return produceError(a, topic) })
+	err = sendRequests(c.addr, 1, n, 5, produceFrame(topic, batch), func(a []byte) error {
+		return produceError(a, topic)
+	})
 	return len(batch), records, err
 }
 
@@ -254,11 +363,16 @@ func measureMetadataRequests(connections, count int) runFunc {
 	}
 }
 
-func measureRequests(c *target, connections, count int, request []byte, check func([]byte) error) (metricValues, resourceUsage, error) {
+func measureRequests(
+	c *target, connections, count int, request []byte, check func([]byte) error,
+) (metricValues, resourceUsage, error) {
 	u, err := measureUsage(c, func() error { return sendRequests(c.addr, connections, count, 1, request, check) })
 	if err != nil {
 		return nil, u, err
 	}
 	count = count / connections * connections
-	return metricValues{cpuPerRequest: u.brokerCPU / float64(count) * 1e6, requestRate: float64(count) / u.seconds / 1e3}, u, nil
+	return metricValues{
+		cpuPerRequest: u.brokerCPU / float64(count) * 1e6,
+		requestRate:   float64(count) / u.seconds / 1e3,
+	}, u, nil
 }

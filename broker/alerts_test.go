@@ -49,17 +49,27 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 		mirror = env
 		return nil
 	}}}
-	disks, err := tryStartWithOptions(t, broker.Options{Tasks: fixedTasks(tasks...), FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
-		if broken.Load() && strings.HasPrefix(path, "/b/") {
-			return syscall.EIO
-		}
-		if strings.Contains(path, "aux.events") {
-			return syscall.EINVAL
-		}
-		return nil
-	})}, append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"), settings.properties("log.dirs=/a,/b", "max.connections=${dir:DIR:limit}", "broker.rack=${dir:DIR:rack}")...)...)
+	disks, err := tryStartWithOptions(t,
+		broker.Options{
+			Tasks: fixedTasks(tasks...),
+			FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
+				if broken.Load() && strings.HasPrefix(path, "/b/") {
+					return syscall.EIO
+				}
+				if strings.Contains(path, "aux.events") {
+					return syscall.EINVAL
+				}
+				return nil
+			}),
+		},
+		append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"),
+			settings.properties("log.dirs=/a,/b", "max.connections=${dir:DIR:limit}",
+				"broker.rack=${dir:DIR:rack}")...)...)
 	require.NoError(t, err)
-	p := startPrometheus(t, map[string][]*broker.Broker{"cluster": {nodes.Node(1).Broker, nodes.Node(2).Broker, nodes.Node(3).Broker}, "disks": {disks}})
+	p := startPrometheus(t, map[string][]*broker.Broker{
+		"cluster": {nodes.Node(1).Broker, nodes.Node(2).Broker, nodes.Node(3).Broker},
+		"disks":   {disks},
+	})
 
 	c := newClient(t, nodes.Node(1).Addr)
 	createTopicWithMinISR(t, c, "written", "1", 1, 2, 3)
@@ -79,7 +89,10 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	task.Report(syscall.ENOENT)
 	p.awaitFiring("KafkaBackgroundTaskFailing")
 	provokeMirrorAlerts(p, mirror)
-	task.SetMetrics([]health.Metric{{Name: "minikafka_balance_blocked_partitions", Value: 1}, {Name: "minikafka_balance_paused", Value: 1}})
+	task.SetMetrics([]health.Metric{
+		{Name: "minikafka_balance_blocked_partitions", Value: 1},
+		{Name: "minikafka_balance_paused", Value: 1},
+	})
 	p.awaitFiring("KafkaBalancerBlocked", "KafkaBalancerPaused")
 
 	a.validity = 13 * 24 * time.Hour
@@ -121,8 +134,17 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 func provokeMirrorAlerts(p *prometheus, env *broker.TaskEnv) {
 	set := func(skipped float64) {
 		var series []health.Metric
-		for name, value := range map[string]float64{"rpo_seconds": 90, "max_rpo_seconds": 60, "failed_partitions": 1, "skipped_offsets_total": skipped} {
-			series = append(series, health.Metric{Name: "minikafka_mirror_" + name, Labels: map[string]string{"mirror": "dr"}, Value: value})
+		for name, value := range map[string]float64{
+			"rpo_seconds":           90,
+			"max_rpo_seconds":       60,
+			"failed_partitions":     1,
+			"skipped_offsets_total": skipped,
+		} {
+			series = append(series, health.Metric{
+				Name:   "minikafka_mirror_" + name,
+				Labels: map[string]string{"mirror": "dr"},
+				Value:  value,
+			})
 		}
 		env.SetMetrics(series)
 	}
@@ -195,7 +217,8 @@ func startPrometheus(t *testing.T, jobs map[string][]*broker.Broker) *prometheus
 		for _, b := range nodes {
 			targets = append(targets, b.HTTPAddress())
 		}
-		settings += fmt.Sprintf("  - {job_name: %s, static_configs: [{targets: [%q]}]}\n", job, strings.Join(targets, `","`))
+		settings += fmt.Sprintf("  - {job_name: %s, static_configs: [{targets: [%q]}]}\n",
+			job, strings.Join(targets, `","`))
 	}
 	p := runPrometheus(t, strings.ReplaceAll(settings, `\"`, `"`))
 	p.rules = names
@@ -213,7 +236,8 @@ func runPrometheus(t *testing.T, settings string) *prometheus {
 	address := free.Addr().String()
 	require.NoError(t, free.Close())
 
-	cmd := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address="+address, "--log.level=warn")
+	cmd := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data",
+		"--web.listen-address="+address, "--log.level=warn")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, os.Stderr, os.Stderr
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() {

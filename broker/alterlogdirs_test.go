@@ -65,14 +65,17 @@ func TestAlterReplicaLogDirsIsTransparentToClients(t *testing.T) {
 	defer stop()
 	topics := []string{"single", "transactions"}
 	var clients sync.WaitGroup
-	for i, write := range []func(context.Context, *testing.T, string, string) int{produceNonTransactional, produceTransactional} {
+	for i, write := range []func(context.Context, *testing.T, string, string) int{
+		produceNonTransactional, produceTransactional,
+	} {
 		sent := new(atomic.Int64)
 		sent.Store(math.MaxInt64)
 		clients.Go(func() { sent.Store(int64(write(running, t, addr, topics[i]))) })
 		clients.Go(func() { consumeInOrder(t, addr, topics[i], sent) })
 	}
 	for _, topic := range topics {
-		require.Eventually(t, func() bool { current, _ := replicaLogDirs(t, admin, topic); return current != "" }, 10*time.Second, 10*time.Millisecond)
+		require.Eventually(t, func() bool { current, _ := replicaLogDirs(t, admin, topic); return current != "" },
+			10*time.Second, 10*time.Millisecond)
 	}
 	for i := range 8 {
 		dir := []string{"/a", "/b"}[i%2]
@@ -91,7 +94,8 @@ func TestAlterReplicaLogDirsIsTransparentToClients(t *testing.T) {
 func produceNonTransactional(running context.Context, t *testing.T, addr, topic string) (sent int) {
 	c := newClient(t, addr)
 	for ; running.Err() == nil; sent++ {
-		if err := c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: fmt.Append(nil, sent)}).FirstErr(); err != nil {
+		err := c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: fmt.Append(nil, sent)}).FirstErr()
+		if err != nil {
 			t.Errorf("record %d: %v", sent, err)
 			return sent
 		}
@@ -114,7 +118,9 @@ func produceTransactional(running context.Context, t *testing.T, addr, topic str
 		}
 		err := c.BeginTransaction()
 		for i := range 3 {
-			err = errors.Join(err, c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: fmt.Append(nil, value+i)}).FirstErr())
+			err = errors.Join(
+				err, c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: fmt.Append(nil, value+i)}).FirstErr(),
+			)
 		}
 		if err = errors.Join(err, c.EndTransaction(t.Context(), end)); err != nil {
 			t.Errorf("transaction %d: %v", n, err)
@@ -130,7 +136,12 @@ func produceTransactional(running context.Context, t *testing.T, addr, topic str
 // consumeInOrder consumes until it has read count records, and checks their order. count is set
 // when the producer finishes.
 func consumeInOrder(t *testing.T, addr, topic string, count *atomic.Int64) {
-	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	c, err := kgo.NewClient(
+		kgo.SeedBrokers(addr),
+		kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+	)
 	if err != nil {
 		t.Error(err)
 		return
@@ -167,7 +178,11 @@ func TestDescribeLogDirsIncludesUnopenedLogs(t *testing.T) {
 	c := newClient(t, b.Endpoints()[0].Address())
 	createTopic(t, c, "new", 1)
 	req := kmsg.NewPtrDescribeLogDirsRequest()
-	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: "old", Partitions: []int32{1, 77}}, {Topic: "new", Partitions: []int32{0}}, {Topic: "none", Partitions: []int32{0}}}
+	req.Topics = []kmsg.DescribeLogDirsRequestTopic{
+		{Topic: "old", Partitions: []int32{1, 77}},
+		{Topic: "new", Partitions: []int32{0}},
+		{Topic: "none", Partitions: []int32{0}},
+	}
 	resp, err := c.Broker(1).Request(t.Context(), req)
 	require.NoError(t, err)
 	sizes := map[string]int64{}

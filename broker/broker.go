@@ -133,7 +133,8 @@ func New(o Options) (*Broker, error) {
 	b.events = eventlog.New(o.Logger, o.Clock, b.history.Timeline())
 	b.quotas = security.NewQuotas(o.Config)
 	budget := membudget.Current()
-	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger), budget.NewAccount(membudget.Transactions, o.Logger)
+	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger),
+		budget.NewAccount(membudget.Transactions, o.Logger)
 	b.currentConfig = dynamicconfig.NewManager(dynamicconfig.Options{
 		NodeID: b.nodeID, Config: o.Config, OnChange: b.reconfigure, Logger: o.Logger,
 		RejectTaskConfigs: o.Tasks == nil && config.IsBroker(o.Config),
@@ -153,14 +154,23 @@ func New(o Options) (*Broker, error) {
 		Progress:          &b.progress,
 	}
 	b.network = network.New(network.Options{
-		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Quotas: b.quotas, Audit: b.audit, Budget: budget,
+		NodeID:         b.nodeID,
+		StaticConfig:   o.Config,
+		Config:         b.currentConfig.Load,
+		Quotas:         b.quotas,
+		Audit:          b.audit,
+		Budget:         budget,
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
 		DelayListening: !b.isSoleController(),
-		Listen:         o.Listen, Dial: o.Dial, Clock: o.Clock, Logger: b.logger(loggers.Network),
+		Listen:         o.Listen,
+		Dial:           o.Dial,
+		Clock:          o.Clock,
+		Logger:         b.logger(loggers.Network),
 	})
 	b.currentConfig.SetNetwork(b.network)
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {
-		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics", "config", config.HTTPTestAPIEnable.Name())
+		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics",
+			"config", config.HTTPTestAPIEnable.Name())
 		b.testAPI = b.newTestAPI()
 	}
 	return b, nil
@@ -262,11 +272,23 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	}
 	current := incarnation.Start(b.store, lastRegistration, b.standalone, b.opts.Logger)
 	b.dirAssignments = logdirs.NewAssignmentsManager(logdirs.AssignmentOptions{
-		NodeID: b.nodeID, Request: b.cluster.Request, BrokerEpoch: b.brokerEpoch, Clock: b.opts.Clock, Logger: b.opts.Logger,
+		NodeID:      b.nodeID,
+		Request:     b.cluster.Request,
+		BrokerEpoch: b.brokerEpoch,
+		Clock:       b.opts.Clock,
+		Logger:      b.opts.Logger,
 	})
 	b.partitions = replication.NewManager(replication.Options{
-		Store: b.store, NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.ReplicaManager), Config: b.currentConfig.Load,
-		AssignDirs: b.dirAssignments.OnDirsAssigned, Controller: b.cluster, BrokerEpoch: b.brokerEpoch, Listener: b.interBrokerListener, Dial: b.dialBroker,
+		Store:       b.store,
+		NodeID:      b.nodeID,
+		Clock:       b.opts.Clock,
+		Logger:      b.logger(loggers.ReplicaManager),
+		Config:      b.currentConfig.Load,
+		AssignDirs:  b.dirAssignments.OnDirsAssigned,
+		Controller:  b.cluster,
+		BrokerEpoch: b.brokerEpoch,
+		Listener:    b.interBrokerListener,
+		Dial:        b.dialBroker,
 		MayBeFenced: b.mayBeFenced,
 	})
 	b.stops.components.Push(b.partitions.Close)
@@ -274,12 +296,21 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.progress.SetPhase(nodehealth.PhaseLoadingPartitions)
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
 	b.mirrors = mirror.NewManager(mirror.Options{
-		NodeID: b.nodeID, Partitions: b.partitions, Clock: b.opts.Clock, Logger: b.logger(loggers.ReplicaFetcher), Dial: b.network.DialMirrorSource,
+		NodeID:     b.nodeID,
+		Partitions: b.partitions,
+		Clock:      b.opts.Clock,
+		Logger:     b.logger(loggers.ReplicaFetcher),
+		Dial:       b.network.DialMirrorSource,
 	})
 	b.stops.components.Push(b.mirrors.Close)
 	ids := txncoord.NewProducerIDManager(b.allocateProducerIDs)
 	peers := interbroker.Options{
-		NodeID: b.nodeID, Config: b.opts.Config, Clock: b.opts.Clock, Image: b.cluster.Image, Listener: b.interBrokerListener, Dial: b.dialBroker,
+		NodeID:   b.nodeID,
+		Config:   b.opts.Config,
+		Clock:    b.opts.Clock,
+		Image:    b.cluster.Image,
+		Listener: b.interBrokerListener,
+		Dial:     b.dialBroker,
 	}
 	b.initShareCoordinator(peers)
 	b.groups = b.newGroupCoordinator()
@@ -306,17 +337,38 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.cluster.Subscribe("transactions", b.transactions.Apply)
 	b.cluster.Subscribe("mirrors", b.mirrors.Apply)
 	h := &handlers.Handlers{
-		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.Table,
-		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock,
-		Config: b.currentConfig.Load, ValidateConfig: b.currentConfig.Validate, Image: b.cluster.Image,
-		MayBeFenced: b.mayBeFenced, MetadataStalled: b.lifecycle.Load().MetadataStalled, MirrorStatus: b.mirrors.Status,
-		Partitions: b.partitions, Store: b.store, Controller: b.network.Broker.WrapController(b.cluster), Groups: b.groups,
-		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Transactions: b.transactions, TxnPartitionAdder: partitionAdder, Markers: localMarkers, ProducerIDs: ids,
-		ShareCoordinator: b.shareCoordinator, ShareState: b.sharePersister, LatestOffsets: b.offsetLister,
+		NodeID:            b.nodeID,
+		ClusterID:         b.store.ClusterID(),
+		APIs:              handlers.Table,
+		Logger:            b.logger(loggers.Handlers),
+		Loggers:           b.opts.loggers,
+		Clock:             b.opts.Clock,
+		Config:            b.currentConfig.Load,
+		ValidateConfig:    b.currentConfig.Validate,
+		Image:             b.cluster.Image,
+		MayBeFenced:       b.mayBeFenced,
+		MetadataStalled:   b.lifecycle.Load().MetadataStalled,
+		MirrorStatus:      b.mirrors.Status,
+		Partitions:        b.partitions,
+		Store:             b.store,
+		Controller:        b.network.Broker.WrapController(b.cluster),
+		Groups:            b.groups,
+		Authorizer:        b.authorizer,
+		Audit:             b.audit,
+		Quotas:            b.quotas,
+		Transactions:      b.transactions,
+		TxnPartitionAdder: partitionAdder,
+		Markers:           localMarkers,
+		ProducerIDs:       ids,
+		ShareCoordinator:  b.shareCoordinator,
+		ShareState:        b.sharePersister,
+		LatestOffsets:     b.offsetLister,
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.health.TrackInitialCatchUp)
-	h.HealthSnapshot, h.History, h.ShareFetch = b.health.Snapshot, b.history.Query, b.shareFetch
+	h.HealthSnapshot = b.health.Snapshot
+	h.History = b.history.Query
+	h.ShareFetch = b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
 	b.handlers, h.Telemetry = h, b.telemetry
 	b.network.Broker.Serve(network.Dispatch{
@@ -359,12 +411,24 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 		reloaded = b.currentConfig.Load
 	}
 	return controller.Options{
-		FS: vfs.Private(b.opts.FS), Clock: b.opts.Clock, Logger: b.logger(loggers.Controller), Dir: dir, Config: b.opts.Config,
-		NodeID: b.nodeID, NoBroker: !config.IsBroker(b.opts.Config), ReloadedConfig: reloaded,
-		Standalone: b.opts.Standalone, InitialVoters: b.opts.initialVoters, Predecessors: b.opts.Predecessors,
+		FS:              vfs.Private(b.opts.FS),
+		Clock:           b.opts.Clock,
+		Logger:          b.logger(loggers.Controller),
+		Dir:             dir,
+		Config:          b.opts.Config,
+		NodeID:          b.nodeID,
+		NoBroker:        !config.IsBroker(b.opts.Config),
+		ReloadedConfig:  reloaded,
+		Standalone:      b.opts.Standalone,
+		InitialVoters:   b.opts.initialVoters,
+		Predecessors:    b.opts.Predecessors,
 		PartitionMemory: membudget.Current().Share(membudget.Partitions),
-		Features:        b.opts.Features, Credentials: b.opts.credentials, Fatal: b.handleFatalError,
-		Endpoints: b.network.Controller.Endpoints(), Dial: b.opts.Dial, DialController: b.dialController,
+		Features:        b.opts.Features,
+		Credentials:     b.opts.credentials,
+		Fatal:           b.handleFatalError,
+		Endpoints:       b.network.Controller.Endpoints(),
+		Dial:            b.opts.Dial,
+		DialController:  b.dialController,
 	}
 }
 
@@ -449,7 +513,8 @@ func (b *Broker) AwaitBrokers(ctx context.Context, n int) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("node %d sees only %d of %d brokers unfenced: %w", b.nodeID, unfenced, n, context.Cause(ctx))
+			return fmt.Errorf("node %d sees only %d of %d brokers unfenced: %w",
+				b.nodeID, unfenced, n, context.Cause(ctx))
 		case <-time.After(time.Millisecond):
 		}
 	}

@@ -125,7 +125,9 @@ func TestDynamicLimitsCannotLockOutAdminClients(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, resp.Resources[0].ErrorCode)
 	}
-	for _, name := range []string{"max.connections", "max.connections.per.ip", "max.connection.creation.rate", "message.max.bytes"} {
+	for _, name := range []string{
+		"max.connections", "max.connections.per.ip", "max.connection.creation.rate", "message.max.bytes",
+	} {
 		set(name, "0")
 		set(name, "1000000")
 	}
@@ -180,7 +182,10 @@ func TestStartFailsIfLogDirIsLocked(t *testing.T) {
 
 func startInDir(t *testing.T, dir, listeners string, out *bytes.Buffer) (*broker.Broker, error) {
 	t.Helper()
-	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(dir), Overrides: []string{"listeners=" + listeners}})
+	values, _, err := config.Load(config.Sources{
+		Defaults:  config.DevDefaults(dir),
+		Overrides: []string{"listeners=" + listeners},
+	})
 	require.NoError(t, err)
 	o := broker.Options{Config: values}
 	if out != nil {
@@ -214,7 +219,8 @@ func TestEachListenerAdvertisesItsOwnEndpoint(t *testing.T) {
 	require.ErrorContains(t, err, "TLS requires a certificate", "an SSL listener without a keystore must fail startup")
 	require.Nil(t, b)
 
-	two := brokertest.Start(t, "listeners=ONE://127.0.0.1:0,TWO://127.0.0.1:0", "advertised.listeners=ONE://127.0.0.1:0,TWO://localhost:0",
+	two := brokertest.Start(t, "listeners=ONE://127.0.0.1:0,TWO://127.0.0.1:0",
+		"advertised.listeners=ONE://127.0.0.1:0,TWO://localhost:0",
 		"listener.security.protocol.map=ONE:PLAINTEXT,TWO:PLAINTEXT", "inter.broker.listener.name=ONE")
 	for _, e := range two.Endpoints() {
 		resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), newClient(t, e.Address()))
@@ -225,6 +231,7 @@ func TestEachListenerAdvertisesItsOwnEndpoint(t *testing.T) {
 	}
 }
 
+//nolint:lll // multi-line string literal
 func TestKafkaStartupLinesArePrintedOnce(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer

@@ -33,7 +33,10 @@ func TestClientListenerRejectsExpiredCertificate(t *testing.T) {
 	b := brokertest.Start(t, a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0")...)
 	addr := b.BoundAddress("SSL").String()
 	before := serverCertSerial(t, a, addr)
-	require.Contains(t, setBrokerConfigs(t, newClient(t, b.Addr), "listener.name.ssl.ssl.keystore.location", a.issueExpiredCert("expired.pem")),
+	require.Contains(t,
+		setBrokerConfigs(
+			t, newClient(t, b.Addr), "listener.name.ssl.ssl.keystore.location", a.issueExpiredCert("expired.pem"),
+		),
 		"the certificate expired at")
 	a.issueExpiredCert("node.pem")
 	awaitFileCheck()
@@ -43,7 +46,9 @@ func TestClientListenerRejectsExpiredCertificate(t *testing.T) {
 func TestReloadAcceptsCertificateOnceItIsValid(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	b := brokertest.Start(t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")...)
+	b := brokertest.Start(
+		t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")...,
+	)
 	a.notBefore = time.Now().Add(3 * time.Second)
 	_, next := a.issueCert("node.pem", "node", "localhost")
 	// serverCertSerial fails if the certificate is served before it is valid.
@@ -58,13 +63,17 @@ func TestOutgoingConnectionsKeepLastAcceptedStores(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	a, other := newTestCA(t), newTestCA(t)
-	c := brokertest.StartWithDedicatedController(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL",
-		"inter.broker.listener.name=PLAINTEXT", "ssl.client.auth=required")...)
+	c := brokertest.StartWithDedicatedController(t, 3,
+		a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL",
+			"inter.broker.listener.name=PLAINTEXT", "ssl.client.auth=required")...)
 	keystore, truststore := filepath.Join(a.dir, "node.pem"), filepath.Join(a.dir, "ca.pem")
 	// outgoingSerials connects to both listeners as broker 1 does, and returns the serial numbers of
 	// its client certificates.
 	outgoingSerials := func() (serials []string) {
-		for _, to := range [][2]string{{"PLAINTEXT", c.Node(2).Addr}, {"CONTROLLER", c.Node(brokertest.ControllerID).Addr}} {
+		for _, to := range [][2]string{
+			{"PLAINTEXT", c.Node(2).Addr},
+			{"CONTROLLER", c.Node(brokertest.ControllerID).Addr},
+		} {
 			client, err := c.Node(1).ClientTLSConfig(to[0], "localhost")
 			require.NoError(t, err)
 			nc, err := tls.Dial("tcp", to[1], client)
@@ -96,9 +105,11 @@ func TestOutgoingConnectionsKeepLastAcceptedStores(t *testing.T) {
 	defer client.Close()
 	createReplicatedTopic(t, client, "replicated", 3)
 	produceRange(t, client, "replicated", 0, 10)
-	require.Eventually(t, func() bool { return smallestISR(t, client, "replicated") == 3 }, time.Minute, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return smallestISR(t, client, "replicated") == 3 }, time.Minute,
+		50*time.Millisecond)
 
 	require.NoError(t, os.Rename(renewed, keystore))
 	want := next.Leaf.SerialNumber.String()
-	require.Eventually(t, func() bool { return slices.Equal([]string{want, want}, outgoingSerials()) }, time.Minute, 200*time.Millisecond)
+	require.Eventually(t, func() bool { return slices.Equal([]string{want, want}, outgoingSerials()) }, time.Minute,
+		200*time.Millisecond)
 }

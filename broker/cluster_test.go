@@ -26,7 +26,9 @@ import (
 
 func clusterClient(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50 * time.Millisecond)}, opts...)...)
+	client, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50 * time.Millisecond),
+	}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	return client
@@ -77,7 +79,11 @@ func produceRange(t *testing.T, c *kgo.Client, topic string, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		err := c.ProduceSync(ctx, &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: fmt.Append(nil, "value ", i)}).FirstErr()
+		err := c.ProduceSync(ctx, &kgo.Record{
+			Topic: topic,
+			Key:   fmt.Append(nil, i),
+			Value: fmt.Append(nil, "value ", i),
+		}).FirstErr()
 		cancel()
 		require.NoError(t, err, "record %d", i)
 	}
@@ -100,7 +106,8 @@ func TestRollingRestartLosesNoRecords(t *testing.T) {
 		produce()
 		nodes.StartNode(id)
 		produce()
-		require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond, "node %d must rejoin the ISR", id)
+		require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond,
+			"node %d must rejoin the ISR", id)
 	}
 	consumer := clusterClient(t, nodes, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	seen := map[string]int{}
@@ -129,7 +136,8 @@ func TestBrokerReplicatesLostLogsAgain(t *testing.T) {
 		nodes.StopNode(3)
 		require.NoError(t, os.RemoveAll(dir))
 		nodes.StartNode(3)
-		require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond, "replicas must rejoin the ISR after deleting %q", lost)
+		require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 3 }, 20*time.Second, 20*time.Millisecond,
+			"replicas must rejoin the ISR after deleting %q", lost)
 	}
 	nodes.StopNode(2) // Node 3 now leads every partition that node 1 does not.
 	produceRange(t, c, "t", 20, 40)
@@ -199,7 +207,8 @@ func TestLeaderWithCorruptLogResignsAndRejoinsISR(t *testing.T) {
 	corruptFirstBatch(t, dir, "t-0")
 	nodes.StartNode(2) // Node 2 becomes the leader.
 	nodes.StartNode(3)
-	require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 2 }, 30*time.Second, 20*time.Millisecond, "node 2 must rejoin the ISR")
+	require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 2 }, 30*time.Second, 20*time.Millisecond,
+		"node 2 must rejoin the ISR")
 	stray, err := filepath.Glob(filepath.Join(dir, "t-0.*-stray"))
 	require.NoError(t, err)
 	require.Len(t, stray, 1, "the corrupt log must be kept as a stray directory")
@@ -220,7 +229,10 @@ func TestDeleteRecordsAppliesToAllReplicas(t *testing.T) {
 	for offset := int64(5); offset <= 15; offset += 5 {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 20_000
-		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}}}}
+		req.Topics = []kmsg.DeleteRecordsRequestTopic{{
+			Topic:      "t",
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}},
+		}}
 		resp, err := req.RequestWith(t.Context(), c)
 		require.NoError(t, err)
 		entry := resp.Topics[0].Partitions[0]
@@ -252,23 +264,34 @@ func TestLogDirFailureMovesLeadership(t *testing.T) {
 	dir := t.TempDir()
 	properties := config.DevDefaults(dir)
 	delete(properties, "advertised.listeners")
-	properties["node.id"], properties["process.roles"], properties["listeners"] = "2", "broker", "PLAINTEXT://127.0.0.1:0"
+	properties["node.id"] = "2"
+	properties["process.roles"] = "broker"
+	properties["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	properties["controller.listener.names"] = "CONTROLLER"
 	properties["controller.quorum.bootstrap.servers"] = first.ControllerEndpoints()[0].Address()
 	properties["log.dirs"], properties["metadata.log.dir"] = dir+"/a,"+dir+"/b", dir+"/a"
 	values, err := config.FromProperties(properties)
 	require.NoError(t, err)
-	second, err := broker.New(broker.Options{Config: values, Logger: slog.New(slog.DiscardHandler), FS: vfs.Faulty(vfs.OS(), func(op vfs.Op, path string, _ int) error {
-		if broken.Load() && op != vfs.OpRead && strings.HasPrefix(path, dir+"/b") {
-			return syscall.EIO
-		}
-		return nil
-	})})
+	second, err := broker.New(
+		broker.Options{
+			Config: values,
+			Logger: slog.New(slog.DiscardHandler),
+			FS: vfs.Faulty(vfs.OS(), func(op vfs.Op, path string, _ int) error {
+				if broken.Load() && op != vfs.OpRead && strings.HasPrefix(path, dir+"/b") {
+					return syscall.EIO
+				}
+				return nil
+			}),
+		})
 	require.NoError(t, err)
 	require.NoError(t, second.Start(t.Context()))
 	defer func() { _ = second.Stop(context.WithoutCancel(t.Context())) }()
 
-	c, err := kgo.NewClient(kgo.SeedBrokers(first.Addr), kgo.MetadataMinAge(50*time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c, err := kgo.NewClient(
+		kgo.SeedBrokers(first.Addr),
+		kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	require.NoError(t, err)
 	defer c.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
@@ -276,7 +299,10 @@ func TestLogDirFailureMovesLeadership(t *testing.T) {
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "t", -1, -1
 	for i := range int32(4) {
-		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: i, Replicas: []int32{2, 1}})
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			Partition: i,
+			Replicas:  []int32{2, 1},
+		})
 	}
 	req.Topics = append(req.Topics, topic)
 	resp, err := req.RequestWith(t.Context(), c)
@@ -302,7 +328,10 @@ func TestPerBrokerDynamicConfigWorksOnEveryBroker(t *testing.T) {
 		alter := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		alter.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name,
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "background.threads", Value: kmsg.StringPtr("7")}},
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+				Name:  "background.threads",
+				Value: kmsg.StringPtr("7"),
+			}},
 		}}
 		altered, err := client.Broker(id).Request(t.Context(), alter)
 		require.NoError(t, err)
@@ -310,7 +339,9 @@ func TestPerBrokerDynamicConfigWorksOnEveryBroker(t *testing.T) {
 		require.Zero(t, entry.ErrorCode, "broker %d: %v", id, entry.ErrorMessage)
 		describe := kmsg.NewPtrDescribeConfigsRequest()
 		describe.Resources = []kmsg.DescribeConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name, ConfigNames: []string{"background.threads"},
+			ResourceType: kmsg.ConfigResourceTypeBroker,
+			ResourceName: name,
+			ConfigNames:  []string{"background.threads"},
 		}}
 		described, err := client.Broker(id).Request(t.Context(), describe)
 		require.NoError(t, err)

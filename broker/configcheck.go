@@ -15,7 +15,11 @@ func CheckConfig(v *config.Values) error {
 	if err := b.network.CheckListenerSecurity(); err != nil {
 		return err
 	}
-	if err := httpserver.Check(httpserver.Options{Config: v, Secured: b.IsSecured, TLS: b.network.HTTPSConfig}); err != nil {
+	if err := httpserver.Check(httpserver.Options{
+		Config:  v,
+		Secured: b.IsSecured,
+		TLS:     b.network.HTTPSConfig,
+	}); err != nil {
 		return err
 	}
 	return b.initDialers()

@@ -53,12 +53,14 @@ func (m configMap) properties(extra ...string) []string {
 
 func awaitLogCount(t *testing.T, log *lockedBuffer, text string, n int) {
 	t.Helper()
-	require.Eventually(t, func() bool { return strings.Count(log.String(), text) >= n }, time.Minute, 10*time.Millisecond, "%s\n%s", text, log)
+	require.Eventually(t, func() bool { return strings.Count(log.String(), text) >= n }, time.Minute,
+		10*time.Millisecond, "%s\n%s", text, log)
 }
 
 func awaitMetricAtLeast(t *testing.T, b *broker.Broker, name string, minimum float64) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); scrapeMetrics(t, b)[name] < minimum; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); scrapeMetrics(t, b)[name] <
+		minimum; time.Sleep(20 * time.Millisecond) {
 		require.True(t, time.Now().Before(deadline), "%s stays below %v", name, minimum)
 	}
 }
@@ -74,7 +76,9 @@ func TestReloadReachesPartitionsAndControllerButNotReadOnlyConfigs(t *testing.T)
 	c := newClient(t, b.Endpoints()[0].Address())
 	createTopic(t, c, "t", 1)
 	produce := func() error {
-		p, err := kgo.NewClient(kgo.SeedBrokers(b.Endpoints()[0].Address()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		p, err := kgo.NewClient(
+			kgo.SeedBrokers(b.Endpoints()[0].Address()), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		)
 		require.NoError(t, err)
 		defer p.Close()
 		return p.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 5000)}).FirstErr()
@@ -86,16 +90,23 @@ func TestReloadReachesPartitionsAndControllerButNotReadOnlyConfigs(t *testing.T)
 	require.ErrorIs(t, produce(), kerr.MessageTooLarge)
 	created, err := kadm.NewClient(c).CreateTopic(t.Context(), 1, 1, nil, "u")
 	require.NoError(t, err)
-	require.Equal(t, "1000", *created.Configs["max.message.bytes"].Value, "the controller describes a new topic's configs")
+	require.Equal(t, "1000", *created.Configs["max.message.bytes"].Value,
+		"the controller describes a new topic's configs")
 	described, err := kadm.NewClient(c).DescribeBrokerConfigs(t.Context(), 1)
 	require.NoError(t, err)
-	require.Contains(t, described[0].Configs, kadm.Config{Key: "broker.rack", Value: new("a"), Source: kmsg.ConfigSourceStaticBrokerConfig,
-		Synonyms: []kadm.ConfigSynonym{{Key: "broker.rack", Value: new("a"), Source: kmsg.ConfigSourceStaticBrokerConfig}}})
+	require.Contains(t, described[0].Configs,
+		kadm.Config{Key: "broker.rack", Value: new("a"), Source: kmsg.ConfigSourceStaticBrokerConfig,
+			Synonyms: []kadm.ConfigSynonym{{
+				Key:    "broker.rack",
+				Value:  new("a"),
+				Source: kmsg.ConfigSourceStaticBrokerConfig,
+			}}})
 
 	require.Empty(t, setBrokerConfigs(t, c, "message.max.bytes", "50000"))
 	m.update("p", "size=2000\nrack=b")
 	awaitLogCount(t, log, reloadApplied, 2)
-	require.Eventually(t, func() bool { return produce() == nil }, time.Minute, 20*time.Millisecond, "a dynamic config takes precedence")
+	require.Eventually(t, func() bool { return produce() == nil }, time.Minute, 20*time.Millisecond,
+		"a dynamic config takes precedence")
 	require.Equal(t, 1, strings.Count(log.String(), "restart the node to apply them"))
 	require.Regexp(t, `WARN msg="dynamic configs override .* names=\[message.max.bytes\]`, log.String())
 }
@@ -104,7 +115,11 @@ func TestReloadLogsDataLossAndEachNewError(t *testing.T) {
 	t.Parallel()
 	m, log := configMap{t, t.TempDir()}, &lockedBuffer{}
 	m.update("p", "ms=259200000")
-	b := startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))}, m.properties("log.retention.ms=${file:DIR/p:ms}")...)
+	b := startHTTPBroker(
+		t,
+		broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))},
+		m.properties("log.retention.ms=${file:DIR/p:ms}")...,
+	)
 	m.update("p", "ms=2592")
 	awaitLogCount(t, log, `can delete records" name=retention.ms from=259200000 to=2592`, 1)
 
@@ -140,12 +155,17 @@ func TestReloadRotatesCertificatesAndKeepsLastGoodConfiguration(t *testing.T) {
 	expiredKey, expiredChain, _ := issue("node")
 	ca.validity = time.Hour
 	for i, invalid := range [][]string{
-		{"key", otherKey, "chain", chain}, {"key", otherKey, "chain", renamedChain}, {"key", expiredKey, "chain", expiredChain},
-		{"key", "", "chain", chain}, {"chain", chain},
+		{"key", otherKey, "chain", chain},
+		{"key", otherKey, "chain", renamedChain},
+		{"key", expiredKey, "chain", expiredChain},
+		{"key", "", "chain", chain},
+		{"chain", chain},
 	} {
 		m.update(invalid...)
 		awaitMetricAtLeast(t, b, failing, 1)
-		awaitMetricAtLeast(t, b, "minikafka_config_reload_errors_total", scrapeMetrics(t, b)["minikafka_config_reload_errors_total"]+2)
+		awaitMetricAtLeast(
+			t, b, "minikafka_config_reload_errors_total", scrapeMetrics(t, b)["minikafka_config_reload_errors_total"]+2,
+		)
 		require.Equal(t, serial, serverCertSerial(t, ca, address), "case %d", i)
 		require.Equal(t, i+1, strings.Count(log.String(), reloadFailed), "repeated failures are rate-limited")
 
@@ -153,7 +173,8 @@ func TestReloadRotatesCertificatesAndKeepsLastGoodConfiguration(t *testing.T) {
 		m.update("key", key, "chain", chain)
 		awaitLogCount(t, log, "config providers recovered", i+1)
 		require.Equal(t, serial, serverCertSerial(t, ca, address))
-		require.Eventually(t, func() bool { return scrapeMetrics(t, b)[failing] == 0 }, time.Minute, 20*time.Millisecond)
+		require.Eventually(t, func() bool { return scrapeMetrics(t, b)[failing] == 0 }, time.Minute,
+			20*time.Millisecond)
 	}
 	require.NotContains(t, log.String(), strings.Split(otherKey, "\n")[1])
 }
@@ -193,12 +214,14 @@ func TestReloadGoroutineRunsOnlyIfAValueCanChange(t *testing.T) {
 	for properties, want := range map[string]bool{
 		"num.partitions=3":            false,
 		"num.partitions=${dir:DIR:n}": true,
-		"num.partitions=${dir:DIR:n} minikafka.config.reload.ms=0":                                                           false,
-		"num.partitions=${env:RELOAD_TEST} config.providers=file,dir,env config.providers.env.class=" + provider.EnvVarClass: false,
+		"num.partitions=${dir:DIR:n} minikafka.config.reload.ms=0": false,
+		"num.partitions=${env:RELOAD_TEST} config.providers=file,dir,env config.providers.env.class=" +
+			provider.EnvVarClass: false,
 	} {
 		b := startHTTPBroker(t, broker.Options{}, m.properties(strings.Fields(properties)...)...)
 		require.Equal(t, want, isRunning(), properties)
-		require.Equal(t, want, strings.Contains(fmt.Sprint(scrapeMetrics(t, b)), "minikafka_config_last_success_seconds"))
+		require.Equal(t, want,
+			strings.Contains(fmt.Sprint(scrapeMetrics(t, b)), "minikafka_config_last_success_seconds"))
 		require.NoError(t, b.Stop(t.Context()))
 		require.Eventually(t, func() bool { return !isRunning() }, time.Minute, 10*time.Millisecond)
 	}

@@ -38,7 +38,11 @@ func disconnectCases(topicID [16]byte) map[string]struct {
 		return frame(req)
 	}
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 3, "g", "consumer", 30_000, 1<<30
+	join.Version = 3
+	join.Group = "g"
+	join.ProtocolType = "consumer"
+	join.SessionTimeoutMillis = 30_000
+	join.RebalanceTimeoutMillis = 1 << 30
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
 	produce := binary.BigEndian.AppendUint32(nil, 1<<20)
 	produce = append(produce, make([]byte, 300<<10)...)
@@ -115,7 +119,8 @@ func TestDisconnectsLeakNoGoroutinesOrFileDescriptors(t *testing.T) {
 	}
 	var stacks bytes.Buffer
 	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1)
-	t.Fatalf("leak: %d goroutines and %d file descriptors, up from %d and %d\n%s", g, d, goroutines, descriptors, stacks.String())
+	t.Fatalf("leak: %d goroutines and %d file descriptors, up from %d and %d\n%s",
+		g, d, goroutines, descriptors, stacks.String())
 }
 
 func sendAndDisconnect(addr string, sent []byte, read, linger int) error {

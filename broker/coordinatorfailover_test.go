@@ -30,17 +30,30 @@ func (p coordinatorRequests) initProducerID() *kmsg.InitProducerIDRequest {
 }
 
 func (p coordinatorRequests) addOffsets() *kmsg.AddOffsetsToTxnRequest {
-	return &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Group: p.group}
+	return &kmsg.AddOffsetsToTxnRequest{
+		TransactionalID: p.transactionalID,
+		ProducerID:      p.id,
+		ProducerEpoch:   p.epoch,
+		Group:           p.group,
+	}
 }
 
 func (p coordinatorRequests) endTxn() *kmsg.EndTxnRequest {
-	return &kmsg.EndTxnRequest{TransactionalID: p.transactionalID, ProducerID: p.id, ProducerEpoch: p.epoch, Commit: true}
+	return &kmsg.EndTxnRequest{
+		TransactionalID: p.transactionalID,
+		ProducerID:      p.id,
+		ProducerEpoch:   p.epoch,
+		Commit:          true,
+	}
 }
 
 func (p coordinatorRequests) txnOffsetCommit() *kmsg.TxnOffsetCommitRequest {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = p.transactionalID, p.id, p.epoch, p.group
-	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: txnCommittedOffset}}}}
+	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: txnCommittedOffset}},
+	}}
 	return req
 }
 
@@ -125,17 +138,24 @@ func requireCoordinatorAccepts(t *testing.T, c *kgo.Client, kind int8, key strin
 // respond with NOT_COORDINATOR.
 func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
+	nodes := brokertest.StartWithSingleController(
+		t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3",
+	)
 	c := clusterClient(t, nodes, kgo.MaxVersions(kversion.V3_8_0()))
 	createReplicatedTopic(t, c, "t", 1)
 	const groupKeyType, txnKeyType = 0, 1
-	p := coordinatorRequests{transactionalID: keyCoordinatedBy(t, c, txnKeyType, 2), group: keyCoordinatedBy(t, c, groupKeyType, 3)}
+	p := coordinatorRequests{
+		transactionalID: keyCoordinatedBy(t, c, txnKeyType, 2),
+		group:           keyCoordinatedBy(t, c, groupKeyType, 3),
+	}
 	for node := 1; node <= 3; node++ {
 		require.Equal(t, 2, findCoordinator(t, c, node, txnKeyType, p.transactionalID))
 		for _, req := range []kmsg.Request{p.initProducerID(), p.addOffsets(), p.endTxn()} {
-			require.Equal(t, node != 2, errorCodeFromNode(t, c, node, req) == kerr.NotCoordinator.Code, "%T at node %d", req, node)
+			require.Equal(t, node != 2, errorCodeFromNode(t, c, node, req) == kerr.NotCoordinator.Code, "%T at node %d",
+				req, node)
 		}
-		require.Equal(t, node != 3, errorCodeFromNode(t, c, node, p.txnOffsetCommit()) == kerr.NotCoordinator.Code, "node %d", node)
+		require.Equal(t, node != 3, errorCodeFromNode(t, c, node, p.txnOffsetCommit()) == kerr.NotCoordinator.Code,
+			"node %d", node)
 	}
 	resp, err := c.Broker(2).Request(t.Context(), p.initProducerID())
 	require.NoError(t, err)
@@ -146,7 +166,8 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	nodes.StopNode(2)
 	requireCoordinatorAccepts(t, c, txnKeyType, p.transactionalID, p.endTxn())
 	nodes.StartNode(2)
-	require.Eventually(t, func() bool { return smallestISR(t, c, "__consumer_offsets") == 3 }, 20*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return smallestISR(t, c, "__consumer_offsets") == 3 }, 20*time.Second,
+		10*time.Millisecond)
 	nodes.StopNode(3)
 	requireCoordinatorAccepts(t, c, groupKeyType, p.group, p.offsetFetch())
 }

@@ -54,7 +54,8 @@ func TestRestartLoadsCoordinatorPartitionsOnce(t *testing.T) {
 			require.EqualValues(t, 7, committedOffset(t, restarted))
 			commitOneTransaction(t, restarted)
 			for _, topic := range []string{"__consumer_offsets", "__transaction_state"} {
-				require.Equal(t, 1, log.count(`"coordinator shard loaded" topic=`+topic), "%s:\n%s", topic, log.b.String())
+				require.Equal(t, 1, log.count(`"coordinator shard loaded" topic=`+topic), "%s:\n%s", topic,
+					log.b.String())
 			}
 		})
 	}
@@ -64,7 +65,12 @@ func TestRestartLoadsCoordinatorPartitionsOnce(t *testing.T) {
 // requests use topic names instead of IDs.
 func newKafka38Client(t *testing.T, addr string) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.MaxVersions(kversion.V3_8_0()), kgo.TransactionalID("id"), kgo.DefaultProduceTopic("new"))
+	c, err := kgo.NewClient(
+		kgo.SeedBrokers(addr),
+		kgo.MaxVersions(kversion.V3_8_0()),
+		kgo.TransactionalID("id"),
+		kgo.DefaultProduceTopic("new"),
+	)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	return c
@@ -81,7 +87,10 @@ func commitOffset(t *testing.T, c *kgo.Client, offset int64) {
 	t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = "g", -1
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "new", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      "new",
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}},
+	}}
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)
 	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)

@@ -21,11 +21,17 @@ import (
 // broker leads.
 func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 	return groupcoord.NewService(groupcoord.ServiceOptions{
-		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.GroupCoordinator), Config: b.opts.Config, Values: b.currentConfig.Load,
+		NodeID: b.nodeID,
+		Clock:  b.opts.Clock,
+		Logger: b.logger(loggers.GroupCoordinator),
+		Config: b.opts.Config,
+		Values: b.currentConfig.Load,
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
-		NewMemberID: randomUUID, Budget: b.groupBudget, ShareState: b.sharePersister,
+		NewMemberID: randomUUID,
+		Budget:      b.groupBudget,
+		ShareState:  b.sharePersister,
 	})
 }
 
@@ -43,7 +49,9 @@ func CoordinatorLog(partitions *replication.Manager, topic string, partition, le
 
 // newTxnCoordinator returns the transaction coordinator for the __transaction_state partitions that
 // this broker leads.
-func (b *Broker) newTxnCoordinator(ids *txncoord.ProducerIDManager, markers *interbroker.MarkerSender) *txncoord.Service {
+func (b *Broker) newTxnCoordinator(
+	ids *txncoord.ProducerIDManager, markers *interbroker.MarkerSender,
+) *txncoord.Service {
 	return txncoord.NewService(txncoord.ServiceOptions{
 		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.TxnCoordinator), Config: b.opts.Config,
 		TransactionVersion: func() int16 { return b.cluster.Image().Features()["transaction.version"] },

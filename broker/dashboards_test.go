@@ -59,7 +59,8 @@ func TestDashboardPanelsHaveData(t *testing.T) {
 		close(stop)
 		<-written
 	}()
-	reader, err := kgo.NewClient(kgo.SeedBrokers(nodes.Node(1).Addr), kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("orders"),
+	reader, err := kgo.NewClient(kgo.SeedBrokers(nodes.Node(1).Addr), kgo.ConsumerGroup("readers"),
+		kgo.ConsumeTopics("orders"),
 		kgo.AutoCommitInterval(100*time.Millisecond))
 	require.NoError(t, err)
 	defer reader.Close()
@@ -132,7 +133,10 @@ func (p *prometheus) resolveVariables(list []dashboardVariable) *strings.Replace
 		}
 		value := v.AllValue
 		if !v.IncludeAll {
-			value = p.firstVariableValue(strings.NewReplacer(vars...).Replace(text), strings.NewReplacer(vars...).Replace(strings.Trim(v.Regex, "/")))
+			value = p.firstVariableValue(
+				strings.NewReplacer(vars...).Replace(text),
+				strings.NewReplacer(vars...).Replace(strings.Trim(v.Regex, "/")),
+			)
 			require.NotEmpty(p.t, value, "dashboard variable %s has no values", v.Name)
 		} else if value == "" {
 			value = ".*"
@@ -168,7 +172,8 @@ func (p *prometheus) checkPanel(pnl panel, vars *strings.Replacer) {
 		}
 		result := "fills"
 		if len(p.query(vars.Replace(target.Expr))) == 0 {
-			result = "EMPTY " + strings.Join(regexp.MustCompile(`\b[a-z]+(_[a-z]+)+\b`).FindAllString(target.Expr, 1), "")
+			result = "EMPTY " +
+				strings.Join(regexp.MustCompile(`\b[a-z]+(_[a-z]+)+\b`).FindAllString(target.Expr, 1), "")
 			require.NotContains(p.t, result, " kafka_", "%s: %s", pnl.Title, vars.Replace(target.Expr))
 		}
 		fmt.Printf("  %-40s %s\n", pnl.Title, result)

@@ -16,7 +16,9 @@ import (
 
 const tokenSecret = "delegation.token.secret.key=cluster secret"
 
-func createDelegationToken(t *testing.T, client *kgo.Client, lifetime time.Duration, owner ...string) (login scram.Auth, secret []byte) {
+func createDelegationToken(
+	t *testing.T, client *kgo.Client, lifetime time.Duration, owner ...string,
+) (login scram.Auth, secret []byte) {
 	t.Helper()
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
 	if len(owner) > 0 {
@@ -31,10 +33,14 @@ func createDelegationToken(t *testing.T, client *kgo.Client, lifetime time.Durat
 
 func TestDelegationTokenAuthenticatesAsOwner(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartWithSingleController(t, 3, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+	c := brokertest.StartWithSingleController(t, 3,
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "connection.failed.authentication.delay.ms=10", tokenSecret,
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:node;User:alice;User:ANONYMOUS")
+		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "connection.failed.authentication.delay.ms=10",
+		tokenSecret,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:node;User:alice;User:ANONYMOUS")
 	// Use a node that must forward to the controller.
 	alice := newSASLClient(t, c.Addrs()[1], plainMechanism("alice", "alice-secret"))
 	token, secret := createDelegationToken(t, alice, -1)
@@ -52,7 +58,8 @@ func TestDelegationTokenAuthenticatesAsOwner(t *testing.T) {
 	require.Zero(t, created.Topics[0].ErrorCode, "the token must have its owner's permissions")
 	another, err := kmsg.NewPtrCreateDelegationTokenRequest().RequestWith(t.Context(), client)
 	require.NoError(t, err)
-	require.Equal(t, kerr.DelegationTokenRequestNotAllowed.Code, another.ErrorCode, "a token-authenticated client must not create tokens")
+	require.Equal(t, kerr.DelegationTokenRequestNotAllowed.Code, another.ErrorCode,
+		"a token-authenticated client must not create tokens")
 
 	for name, wrong := range map[string]scram.Auth{
 		"wrong HMAC":                        {User: token.User, Pass: "wrong", IsToken: true},
@@ -64,28 +71,34 @@ func TestDelegationTokenAuthenticatesAsOwner(t *testing.T) {
 		require.Error(t, newSASLClient(t, c.Addrs()[0], wrong.AsSha256Mechanism()).Ping(t.Context()), name)
 	}
 	group, _ := createDelegationToken(t, alice, -1, "Group", "node")
-	require.ErrorIs(t, newSASLClient(t, c.Addrs()[0], group.AsSha256Mechanism()).Ping(t.Context()), kerr.SaslAuthenticationFailed, "a Group principal must not authenticate as the User with the same name")
+	require.ErrorIs(t, newSASLClient(t, c.Addrs()[0], group.AsSha256Mechanism()).Ping(t.Context()),
+		kerr.SaslAuthenticationFailed, "a Group principal must not authenticate as the User with the same name")
 	expire := kmsg.NewPtrExpireDelegationTokenRequest()
 	expire.HMAC, expire.ExpiryPeriodMillis = secret, -1
 	expired, err := expire.RequestWith(t.Context(), alice)
 	require.NoError(t, err)
 	require.Zero(t, expired.ErrorCode)
 	for _, addr := range c.Addrs() {
-		require.ErrorIs(t, newSASLClient(t, addr, token.AsSha256Mechanism()).Ping(t.Context()), kerr.SaslAuthenticationFailed)
+		require.ErrorIs(t, newSASLClient(t, addr, token.AsSha256Mechanism()).Ping(t.Context()),
+			kerr.SaslAuthenticationFailed)
 	}
 }
 
 func TestSASLSessionExpiresWithDelegationToken(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, saslProperties(tokenSecret)...)
-	token, _ := createDelegationToken(t, newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret")), 10*time.Minute)
+	token, _ := createDelegationToken(
+		t, newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret")), 10*time.Minute,
+	)
 	client := newSASLClient(t, b.Addr, token.AsSha256Mechanism())
 	require.NoError(t, client.Ping(t.Context()))
 	b.Clock().Advance(11 * time.Minute)
 	require.Error(t, client.Ping(t.Context()))
 	b.Clock().Advance(time.Hour)        // Advance past delegation.token.expiry.check.interval.ms.
 	require.Eventually(t, func() bool { // The controller removes the expired token.
-		described, err := kmsg.NewPtrDescribeDelegationTokenRequest().RequestWith(t.Context(), newSASLClient(t, b.Addr, plainMechanism("node", "node-secret")))
+		described, err := kmsg.NewPtrDescribeDelegationTokenRequest().RequestWith(
+			t.Context(), newSASLClient(t, b.Addr, plainMechanism("node", "node-secret")),
+		)
 		require.NoError(t, err)
 		return len(described.TokenDetails) == 0
 	}, 10*time.Second, 50*time.Millisecond)
@@ -95,7 +108,8 @@ func TestDelegationTokensOfOtherUsersRequireACLs(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, saslProperties(tokenSecret, "super.users=User:node;User:ANONYMOUS",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")...)
-	node, alice := newSASLClient(t, b.Addr, plainMechanism("node", "node-secret")), newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret"))
+	node := newSASLClient(t, b.Addr, plainMechanism("node", "node-secret"))
+	alice := newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret"))
 	create := func(owner string) *kmsg.CreateDelegationTokenResponse {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
 		kind := "User"
@@ -115,8 +129,13 @@ func TestDelegationTokensOfOtherUsersRequireACLs(t *testing.T) {
 	allow := func(op kmsg.ACLOperation, on kmsg.ACLResourceType, name string) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations = []kmsg.CreateACLsRequestCreation{{
-			ResourceType: on, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, Principal: "User:alice", Host: "*",
-			Operation: op, PermissionType: kmsg.ACLPermissionTypeAllow,
+			ResourceType:        on,
+			ResourceName:        name,
+			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal:           "User:alice",
+			Host:                "*",
+			Operation:           op,
+			PermissionType:      kmsg.ACLPermissionTypeAllow,
 		}}
 		resp, err := req.RequestWith(t.Context(), node)
 		require.NoError(t, err)
@@ -132,7 +151,8 @@ func TestDelegationTokensOfOtherUsersRequireACLs(t *testing.T) {
 	allow(kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, "User:carol")
 	require.Zero(t, create("carol").ErrorCode)
 	createDelegationToken(t, node, -1)
-	require.ElementsMatch(t, []string{"alice", "node", "carol"}, visibleOwners(), "the requester of a token can describe it")
+	require.ElementsMatch(t, []string{"alice", "node", "carol"}, visibleOwners(),
+		"the requester of a token can describe it")
 	allow(kmsg.ACLOperationDescribeTokens, kmsg.ACLResourceTypeUser, "User:node")
 	require.ElementsMatch(t, []string{"alice", "node", "carol", "node"}, visibleOwners())
 }

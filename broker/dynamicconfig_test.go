@@ -24,7 +24,10 @@ func setBrokerConfigs(t *testing.T, client kmsg.Requestor, pairs ...string) stri
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, "1"
 	for i := 0; i < len(pairs); i += 2 {
-		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: pairs[i], Value: &pairs[i+1]})
+		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			Name:  pairs[i],
+			Value: &pairs[i+1],
+		})
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, r)
@@ -67,7 +70,8 @@ func TestDynamicListenersOpenAndClosePorts(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = taken.Close() }()
 	require.Contains(t, setBrokerConfigs(t, client, "listeners", kept+",NEW://"+taken.Addr().String()), "listener NEW")
-	require.Contains(t, setBrokerConfigs(t, client, "listeners", kept+",TLS://127.0.0.1:0"), "TLS requires a certificate")
+	require.Contains(t, setBrokerConfigs(t, client, "listeners", kept+",TLS://127.0.0.1:0"),
+		"TLS requires a certificate")
 	require.Contains(t, setBrokerConfigs(t, client, "cordoned.log.dirs", "/elsewhere"), "not in log.dirs")
 
 	require.Empty(t, setBrokerConfigs(t, client, "listeners", kept+",NEW://127.0.0.1:0"))
@@ -107,7 +111,8 @@ func TestDynamicKeystoresAreValidatedAndCannotPreventRestart(t *testing.T) {
 	}
 	path, renewed := a.issueCert("renewed.pem", "node", "localhost")
 	require.Empty(t, setBrokerConfigs(t, client, keystore, path))
-	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == renewed.Leaf.SerialNumber.String() }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == renewed.Leaf.SerialNumber.String() },
+		time.Minute, 10*time.Millisecond)
 
 	require.NoError(t, b.Stop(t.Context()))
 	require.NoError(t, os.Remove(path))
@@ -131,7 +136,9 @@ func TestDynamicCARotationSurvivesRestart(t *testing.T) {
 	trustBoth.RootCAs.AddCert(next.cert)
 	client := newTLSClient(t, b.Addr, trustBoth)
 	for _, step := range [][]string{
-		{truststore, next.writeFile("both.pem", append(oldPEM, nextPEM...))}, {keystore, path}, {truststore, filepath.Join(next.dir, "ca.pem")},
+		{truststore, next.writeFile("both.pem", append(oldPEM, nextPEM...))},
+		{keystore, path},
+		{truststore, filepath.Join(next.dir, "ca.pem")},
 	} {
 		require.Empty(t, setBrokerConfigs(t, client, step...))
 	}
@@ -145,23 +152,33 @@ func TestBrokerValidatesControllerTruststoreAgainstControllers(t *testing.T) {
 	t.Parallel()
 	const truststore = "listener.name.controller.ssl.truststore.location"
 	a := newTestCA(t)
-	c := brokertest.StartWithDedicatedController(t, 1, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
+	c := brokertest.StartWithDedicatedController(
+		t, 1, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...,
+	)
 	client := newClient(t, c.Node(1).Addr)
 	other := newTestCA(t)
 	otherCA := filepath.Join(other.dir, "ca.pem")
 	foreign, _ := other.issueCert("node.pem", "node", "localhost")
 	require.Contains(t, setBrokerConfigs(t, client, truststore, otherCA), "must trust the keystore's certificate")
-	require.Contains(t, setBrokerConfigs(t, client, truststore, otherCA, "listener.name.controller.ssl.keystore.location", foreign), "connections to the node at")
+	require.Contains(t,
+		setBrokerConfigs(t, client, truststore, otherCA, "listener.name.controller.ssl.keystore.location", foreign),
+		"connections to the node at")
 	require.Empty(t, setBrokerConfigs(t, client, truststore, filepath.Join(a.dir, "ca.pem")))
-	require.Empty(t, setBrokerConfigs(t, client, "listeners", "PLAINTEXT://"+c.Node(1).Addr), "the controller must not apply its own listener rules")
+	require.Empty(t, setBrokerConfigs(t, client, "listeners", "PLAINTEXT://"+c.Node(1).Addr),
+		"the controller must not apply its own listener rules")
 
-	direct := newTLSClient(t, c.Node(brokertest.ControllerID).Addr, &tls.Config{RootCAs: a.clientTLSConfig().RootCAs, MinVersion: tls.VersionTLS12})
-	require.Contains(t, setBrokerConfigs(t, direct.SeedBrokers()[0], truststore, os.DevNull), "only broker 1 can validate")
+	direct := newTLSClient(t, c.Node(brokertest.ControllerID).Addr, &tls.Config{
+		RootCAs:    a.clientTLSConfig().RootCAs,
+		MinVersion: tls.VersionTLS12,
+	})
+	require.Contains(t, setBrokerConfigs(t, direct.SeedBrokers()[0], truststore, os.DevNull),
+		"only broker 1 can validate")
 }
 
 func TestListenerConnectionLimitDelaysOnlyThatListener(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,EXT://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT",
+	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,EXT://127.0.0.1:0",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT",
 		"listener.name.ext.max.connections=1")
 	first := dialAndSendAPIVersions(t, b.BoundAddress("EXT").String())
 	require.NoError(t, awaitResponseBytes(first, time.Minute))
@@ -242,7 +259,8 @@ func TestDynamicIPOverrideBlocksAddressOrFails(t *testing.T) {
 		}
 		ln, err := net.Listen(network, "127.0.0.1:0")
 		return remoteListener{ln}, err
-	}}, "listeners=PLAINTEXT://127.0.0.1:0,EXT://localhost:0", "advertised.listeners=PLAINTEXT://127.0.0.1:0,EXT://192.0.2.7:9092",
+	}}, "listeners=PLAINTEXT://127.0.0.1:0,EXT://localhost:0",
+		"advertised.listeners=PLAINTEXT://127.0.0.1:0,EXT://192.0.2.7:9092",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT")
 	client := newClient(t, b.BoundAddress("PLAINTEXT").String())
 	for value, want := range map[string]string{

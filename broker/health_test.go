@@ -25,7 +25,8 @@ func getHealth(t *testing.T, b *broker.Broker, path string) (int, broker.Health)
 
 func TestBrokerWithoutControllerIsLiveButNotReady(t *testing.T) {
 	unreachable := "127.0.0.1:1"
-	b := newHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "process.roles=broker", "controller.listener.names=CONTROLLER",
+	b := newHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "process.roles=broker",
+		"controller.listener.names=CONTROLLER",
 		"controller.quorum.bootstrap.servers="+unreachable)
 	starting, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -34,7 +35,8 @@ func TestBrokerWithoutControllerIsLiveButNotReady(t *testing.T) {
 		_ = b.Start(starting)
 	}()
 	defer func() { cancel(); <-done }()
-	require.Eventually(t, func() bool { return b.Health().Phase == "waiting_for_metadata" }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return b.Health().Phase == "waiting_for_metadata" }, 10*time.Second,
+		time.Millisecond)
 	status, _ := httpRequest(t, b, http.MethodGet, "/livez")
 	require.Equal(t, http.StatusOK, status, "liveness must not depend on the controllers")
 	status, h := getHealth(t, b, "/startupz")
@@ -61,7 +63,9 @@ func createTopicWithMinISR(t *testing.T, c *kgo.Client, name, minISR string, rep
 }
 
 func TestReadinessWaitsForCatchUpOnlyAfterStartup(t *testing.T) {
-	nodes := brokertest.StartWithSingleController(t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500")
+	nodes := brokertest.StartWithSingleController(
+		t, 3, "minikafka.http.listeners=127.0.0.1:0", "replica.lag.time.max.ms=500",
+	)
 	c := clusterClient(t, nodes, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	createTopicWithMinISR(t, c, "t", "1", 2, 3)
 	restartz := func(id, want int) func() bool {
@@ -79,7 +83,8 @@ func TestReadinessWaitsForCatchUpOnlyAfterStartup(t *testing.T) {
 
 	nodes.PartitionNetwork(2, 3)
 	produceRange(t, c, "t", 1, 2)
-	require.Eventually(t, restartz(2, http.StatusServiceUnavailable), 20*time.Second, 20*time.Millisecond, "node 2 is the last in-sync replica")
+	require.Eventually(t, restartz(2, http.StatusServiceUnavailable), 20*time.Second, 20*time.Millisecond,
+		"node 2 is the last in-sync replica")
 	require.Eventually(t, restartz(3, http.StatusOK), 20*time.Second, 20*time.Millisecond)
 	require.True(t, nodes.Node(3).Health().Ready, "a lagging follower still serves clients")
 

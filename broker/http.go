@@ -59,15 +59,23 @@ func IsLocalRequest(r *http.Request) bool { return httpserver.IsLocalRequest(r) 
 func (b *Broker) metricSources() metrics.Sources {
 	current := b.progress.Phase()
 	s := metrics.Sources{
-		NodeID: b.nodeID, Running: current == nodehealth.PhaseRunning, Lifecycle: b.lifecycle.Load(), UnappliedConfigs: b.currentConfig.Unapplied(),
-		Network: b.network.Stats(), QuorumTraffic: &b.quorumTraffic, Health: b.health.Report, ConfigReload: b.reloader.Status(),
+		NodeID:           b.nodeID,
+		Running:          current == nodehealth.PhaseRunning,
+		Lifecycle:        b.lifecycle.Load(),
+		UnappliedConfigs: b.currentConfig.Unapplied(),
+		Network:          b.network.Stats(),
+		QuorumTraffic:    &b.quorumTraffic,
+		Health:           b.health.Report,
+		ConfigReload:     b.reloader.Status(),
 	}
 	if b.telemetry.Enabled() {
 		s.ClientTelemetry = func() ([]telemetry.Series, int64) { return b.telemetry.Series(b.opts.Clock.Now()) }
 	}
 	s.Memory = b.txnBudget.AppendUsage(b.groupBudget.AppendUsage(s.Network.Memory))
 	if current == nodehealth.PhaseLoadingPartitions || current == nodehealth.PhaseRunning {
-		s.Image, s.Store, s.Partitions = b.cluster.Image(), b.store, b.partitions
+		s.Image = b.cluster.Image()
+		s.Store = b.store
+		s.Partitions = b.partitions
 		s.Controller, _ = b.cluster.(*controller.Controller)
 	}
 	if s.Running {
@@ -94,7 +102,12 @@ func (b *Broker) newTestAPI() *testapi.API {
 			if current := b.progress.Phase(); current != nodehealth.PhaseRunning {
 				return testapi.Node{}, errors.New("node is in phase " + current.String())
 			}
-			return testapi.Node{Cluster: b.cluster, Partitions: b.partitions, Groups: b.groups, Handlers: b.handlers}, nil
+			return testapi.Node{
+				Cluster:    b.cluster,
+				Partitions: b.partitions,
+				Groups:     b.groups,
+				Handlers:   b.handlers,
+			}, nil
 		},
 	})
 }

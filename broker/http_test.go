@@ -25,13 +25,16 @@ import (
 func newHTTPBroker(t *testing.T, o broker.Options, properties ...string) *broker.Broker {
 	t.Helper()
 	values, _, err := config.Load(config.Sources{
-		Defaults: config.DevDefaults("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
+		Defaults:  config.DevDefaults("/unused"),
+		Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
 	})
 	require.NoError(t, err)
 	o.Config, o.FS = values, vfs.NewMem()
 	if o.HTTP == nil {
 		o.HTTP = func(*broker.Broker) http.Handler {
-			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "mounted") })
+			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = io.WriteString(w, "mounted")
+			})
 		}
 	}
 	b, err := broker.New(o)
@@ -100,7 +103,9 @@ func TestStopCancelsStreamingHTTPRequests(t *testing.T) {
 
 // The only cross-origin request allowed is top-level navigation.
 func TestHTTPRejectsCrossOriginAndUnknownHostRequests(t *testing.T) {
-	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.allowed.hosts=kafka.example.org")
+	b := startHTTPBroker(
+		t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.allowed.hosts=kafka.example.org",
+	)
 	const get, post = http.MethodGet, http.MethodPost
 	for _, c := range []struct {
 		method  string
@@ -131,7 +136,9 @@ func TestHTTPRejectsCrossOriginAndUnknownHostRequests(t *testing.T) {
 		{get, "Origin: null", 403},
 		{post, "Host: localhost:8080\nOrigin: http://localhost:8080", 200},
 	} {
-		status, body := httpRequest(t, b, c.method, "/", strings.FieldsFunc(c.headers, func(r rune) bool { return r == '\n' })...)
+		status, body := httpRequest(t, b, c.method, "/", strings.FieldsFunc(c.headers, func(r rune) bool {
+			return r == '\n'
+		})...)
 		require.Equal(t, c.status, status, "%s %q: %s", c.method, c.headers, body)
 	}
 }
@@ -145,13 +152,34 @@ func TestIsLocalRequest(t *testing.T) {
 		{desc: "curl", from: "127.0.0.1:5000", host: "localhost:8080", want: true},
 		{desc: "IPv6", from: "[::1]:5000", host: "[::1]:8080", want: true},
 		{desc: "mapped IPv4", from: "[::ffff:127.0.0.1]:5000", host: "127.0.0.1:8080", want: true},
-		{desc: "local browser", from: "127.0.0.1:5000", host: "localhost:8080", header: "Origin: http://localhost:8080", want: true},
+		{
+			desc:   "local browser",
+			from:   "127.0.0.1:5000",
+			host:   "localhost:8080",
+			header: "Origin: http://localhost:8080",
+			want:   true,
+		},
 		{desc: "remote host", from: "192.0.2.7:5000", host: "localhost:8080"},
 		{desc: "DNS rebinding with an internal name", from: "127.0.0.1:5000", host: "login.internal:8080"},
-		{desc: "browser behind a proxy without forwarding headers", from: "127.0.0.1:5000", host: "127.0.0.1:8080", header: "Origin: https://kafka.example.org"},
+		{
+			desc:   "browser behind a proxy without forwarding headers",
+			from:   "127.0.0.1:5000",
+			host:   "127.0.0.1:8080",
+			header: "Origin: https://kafka.example.org",
+		},
 		{desc: "nginx with only proxy_pass", from: "127.0.0.1:5000", host: "127.0.0.1:8080", http10: true},
-		{desc: "proxy with X-Forwarded-For", from: "127.0.0.1:5000", host: "localhost", header: "X-Forwarded-For: 192.0.2.7"},
-		{desc: "HAProxy, which keeps the client's empty header first", from: "127.0.0.1:5000", host: "localhost", header: "X-Forwarded-For: "},
+		{
+			desc:   "proxy with X-Forwarded-For",
+			from:   "127.0.0.1:5000",
+			host:   "localhost",
+			header: "X-Forwarded-For: 192.0.2.7",
+		},
+		{
+			desc:   "HAProxy, which keeps the client's empty header first",
+			from:   "127.0.0.1:5000",
+			host:   "localhost",
+			header: "X-Forwarded-For: ",
+		},
 		{desc: "proxy with only Via", from: "127.0.0.1:5000", host: "localhost", header: "Via: 1.1 proxy"},
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
@@ -254,7 +282,12 @@ func (u *stalledReaderListener) Accept() (net.Conn, error) {
 		return nc, err
 	}
 	end, cancel := context.WithCancel(context.Background())
-	return &stalledReaderConn{fakeAddrConn{nc, &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1}}, u.writeStarted, end, cancel}, nil
+	return &stalledReaderConn{
+		fakeAddrConn{nc, &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1}},
+		u.writeStarted,
+		end,
+		cancel,
+	}, nil
 }
 
 func (c *stalledReaderConn) Write([]byte) (int, error) {
@@ -314,7 +347,10 @@ func TestHTTPPortConflictIsFatalOnlyIfConfiguredExplicitly(t *testing.T) {
 	address := taken.Addr().String()
 
 	var log strings.Builder
-	b := startHTTPBroker(t, broker.Options{HTTPDefault: address, Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	b := startHTTPBroker(t, broker.Options{
+		HTTPDefault: address,
+		Logger:      slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	})
 	require.Empty(t, b.HTTPAddress())
 	require.NoError(t, b.Stop(t.Context())) // Stop first, so that reading the log does not race.
 	require.Contains(t, log.String(), "--http")
@@ -325,7 +361,8 @@ func TestHTTPPortConflictIsFatalOnlyIfConfiguredExplicitly(t *testing.T) {
 
 func TestEmbeddedBrokerHasNoHTTPServerByDefault(t *testing.T) {
 	require.Empty(t, startHTTPBroker(t, broker.Options{}).HTTPAddress())
-	require.Empty(t, startHTTPBroker(t, broker.Options{HTTPDefault: "127.0.0.1:0"}, "minikafka.http.listeners=").HTTPAddress())
+	require.Empty(t,
+		startHTTPBroker(t, broker.Options{HTTPDefault: "127.0.0.1:0"}, "minikafka.http.listeners=").HTTPAddress())
 }
 
 // A cross-site link may open a console page, but not the API or pprof endpoints, which do work on
@@ -335,7 +372,10 @@ func TestCrossSiteNavigationCannotReachAPIOrPprof(t *testing.T) {
 	for path, want := range map[string]int{"/": 200, "/api/v1/topics/t/export": 403, "/debug/pprof/": 403} {
 		// "none" means that the user typed the URL.
 		for site, status := range map[string]int{"cross-site": want, "same-origin": 200, "none": 200} {
-			got, body := httpRequest(t, b, http.MethodGet, path, "Sec-Fetch-Site: "+site, "Sec-Fetch-Mode: navigate", "Sec-Fetch-Dest: document")
+			got, body := httpRequest(
+				t, b, http.MethodGet, path, "Sec-Fetch-Site: "+site, "Sec-Fetch-Mode: navigate",
+				"Sec-Fetch-Dest: document",
+			)
 			require.Equal(t, status, got, "%s %s: %s", path, site, body)
 		}
 	}
@@ -343,7 +383,10 @@ func TestCrossSiteNavigationCannotReachAPIOrPprof(t *testing.T) {
 
 func TestCheckConfigValidatesHTTPSettings(t *testing.T) {
 	check := func(property string) error {
-		values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: []string{property}})
+		values, _, err := config.Load(config.Sources{
+			Defaults:  config.DevDefaults("/unused"),
+			Overrides: []string{property},
+		})
 		require.NoError(t, err)
 		return broker.CheckConfig(values)
 	}

@@ -16,7 +16,9 @@ import (
 // past the old leader's log end must not get OFFSET_OUT_OF_RANGE from it, or it would reset its
 // position and reread everything.
 func TestPartitionedLeaderDoesNotReturnOffsetOutOfRange(t *testing.T) {
-	nodes := brokertest.StartWithDedicatedController(t, 3, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100")
+	nodes := brokertest.StartWithDedicatedController(
+		t, 3, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100",
+	)
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 1, 2, 3)
 	produceRange(t, c, "t", 0, 1)
@@ -32,17 +34,25 @@ func TestPartitionedLeaderDoesNotReturnOffsetOutOfRange(t *testing.T) {
 		return resp.(*kmsg.MetadataResponse)
 	}
 	describeTopic := func(topic string) kmsg.MetadataResponseTopic { return fetchMetadata(topic).Topics[0] }
-	require.Eventually(t, func() bool { return describeTopic("t").Partitions[0].Leader > 1 }, 20*time.Second, 20*time.Millisecond)
+	require.Eventually(t, func() bool { return describeTopic("t").Partitions[0].Leader > 1 }, 20*time.Second,
+		20*time.Millisecond)
 
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.MaxBytes, fetch.SessionEpoch = 1000, -1
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.FetchOffset, partition.PartitionMaxBytes = 100, 1000
-	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: describeTopic("t").TopicID, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	fetch.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      "t",
+		TopicID:    describeTopic("t").TopicID,
+		Partitions: []kmsg.FetchRequestTopicPartition{partition},
+	}}
 	epochReq := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	newer := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	newer.LeaderEpoch = 7
-	epochReq.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{newer}}}
+	epochReq.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{newer},
+	}}
 	sendRequest := func() (fetchCode, epochCode int16) {
 		resp, err := c.Broker(1).Request(t.Context(), fetch)
 		require.NoError(t, err)
@@ -56,7 +66,8 @@ func TestPartitionedLeaderDoesNotReturnOffsetOutOfRange(t *testing.T) {
 	require.Equal(t, kerr.NotLeaderForPartition.Code, epochCode)
 
 	nodes.HealNetwork()
-	require.Eventually(t, func() bool { return len(fetchMetadata("t").Brokers) == 3 }, 20*time.Second, 20*time.Millisecond)
+	require.Eventually(t, func() bool { return len(fetchMetadata("t").Brokers) == 3 }, 20*time.Second,
+		20*time.Millisecond)
 	createTopicOnReplicas(t, c, "t2", 1)
 	fetch.Topics[0].Topic, fetch.Topics[0].TopicID, epochReq.Topics[0].Topic = "t2", describeTopic("t2").TopicID, "t2"
 	require.Eventually(t, func() bool {
@@ -69,7 +80,9 @@ func TestPartitionedLeaderDoesNotReturnOffsetOutOfRange(t *testing.T) {
 // not notified of it, but it must still count toward the broker's applied offset.
 func TestLeaseIsRenewedWhileMetadataLogIsIdle(t *testing.T) {
 	const session = time.Second
-	nodes := brokertest.StartWithDedicatedController(t, 1, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100")
+	nodes := brokertest.StartWithDedicatedController(
+		t, 1, "broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100",
+	)
 	c := clusterClient(t, nodes)
 	createTopicOnReplicas(t, c, "t", 1)
 	nodes.StopNode(brokertest.ControllerID)
@@ -78,7 +91,10 @@ func TestLeaseIsRenewedWhileMetadataLogIsIdle(t *testing.T) {
 	epochReq := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	newer := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	newer.LeaderEpoch = 7
-	epochReq.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{newer}}}
+	epochReq.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{newer},
+	}}
 	require.Eventually(t, func() bool {
 		resp, err := epochReq.RequestWith(t.Context(), c.Broker(1))
 		return err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0

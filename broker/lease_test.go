@@ -19,11 +19,16 @@ import (
 func TestLeaderWithStaleMetadataDoesNotReturnOffsetOutOfRange(t *testing.T) {
 	const session = "broker.session.timeout.ms=1000"
 	first := startCombinedNode(t, session)
-	second := startBrokerOnlyNode(t, first, session, "broker.heartbeat.interval.ms=50", "listeners=PLAINTEXT://127.0.0.1:0")
+	second := startBrokerOnlyNode(
+		t, first, session, "broker.heartbeat.interval.ms=50", "listeners=PLAINTEXT://127.0.0.1:0",
+	)
 	create := func(topic string, brokerID int32) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{
-			Topic: topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{brokerID}}},
+			Topic:             topic,
+			NumPartitions:     -1,
+			ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{brokerID}}},
 		}}
 		resp, err := first.cluster.Request(t.Context(), req)
 		require.NoError(t, err)

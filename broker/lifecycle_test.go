@@ -32,15 +32,18 @@ func startNode(t *testing.T, properties ...string) *Broker {
 // startCombinedNode starts node 1 with the broker and controller roles.
 func startCombinedNode(t *testing.T, properties ...string) *Broker {
 	t.Helper()
-	return startNode(t, append(properties, "process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=127.0.0.1:0")...)
+	return startNode(t,
+		append(properties, "process.roles=broker,controller",
+			"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+			"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=127.0.0.1:0")...)
 }
 
 // startBrokerOnlyNode starts node 2 as a broker that registers with the given controller.
 func startBrokerOnlyNode(t *testing.T, controller *Broker, properties ...string) *Broker {
 	t.Helper()
 	return startNode(t, append(properties, "node.id=2", "process.roles=broker",
-		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers="+controller.ControllerEndpoints()[0].Address())...)
+		"controller.listener.names=CONTROLLER",
+		"controller.quorum.bootstrap.servers="+controller.ControllerEndpoints()[0].Address())...)
 }
 
 // Other brokers direct clients to a broker as soon as it is unfenced, so it must be listening by

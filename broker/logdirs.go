@@ -19,7 +19,8 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 	v := b.opts.Config
 	defer close(b.storeOpened)
 	files, _ := network.FileDescriptorLimits()
-	clusterID, formatter := b.opts.ClusterID, logstore.MetadataLog(&b.metadataLog)
+	clusterID := b.opts.ClusterID
+	formatter := logstore.MetadataLog(&b.metadataLog)
 	if !config.IsController(v) {
 		// A broker-only node just replicates the metadata log and does not format it.
 		formatter = nil
@@ -145,7 +146,10 @@ func cleanerConfig(v *config.Values) logstore.CleanerConfig {
 }
 
 func scrubConfig(v *config.Values) logstore.ScrubConfig {
-	return logstore.ScrubConfig{BytesPerSecond: config.Get(v, config.LogScrubBytesPerSecond), Interval: config.Get(v, config.LogScrubIntervalMs)}
+	return logstore.ScrubConfig{
+		BytesPerSecond: config.Get(v, config.LogScrubBytesPerSecond),
+		Interval:       config.Get(v, config.LogScrubIntervalMs),
+	}
 }
 
 // checkpointInterval returns the interval configured by k. Zero or less means a single checkpoint

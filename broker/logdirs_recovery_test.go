@@ -34,7 +34,8 @@ func tryStartOnFS(t *testing.T, fsys vfs.FS, properties ...string) (*broker.Brok
 func tryStartWithOptions(t *testing.T, o broker.Options, properties ...string) (*broker.Broker, error) {
 	t.Helper()
 	values, _, err := config.Load(config.Sources{
-		Defaults: config.DevDefaults("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
+		Defaults:  config.DevDefaults("/unused"),
+		Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
 	})
 	require.NoError(t, err)
 	o.Config = values
@@ -54,7 +55,8 @@ func produceToAllPartitions(t *testing.T, b *broker.Broker, topic, value string)
 	require.NoError(t, err)
 	defer c.Close()
 	for p := range int32(testPartitions) {
-		require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: p, Value: []byte(value)}).FirstErr())
+		require.NoError(t,
+			c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: p, Value: []byte(value)}).FirstErr())
 	}
 }
 
@@ -145,17 +147,45 @@ func TestChangingLogDirsLosesNoRecords(t *testing.T) {
 		{name: "new directory first", first: ab, then: "log.dirs=/c,/a,/b"},
 		{name: "new directory last", first: ab, then: "log.dirs=/a,/b,/c"},
 		{name: "metadata.log.dir set", first: ab, then: abm, wantErr: []string{"/m", "/a/__cluster_metadata-0"}},
-		{name: "metadata.log.dir set to the second directory", first: ab, then: ab + " metadata.log.dir=/b", wantErr: []string{"is /b", "/a/__cluster_metadata-0"}},
+		{
+			name:    "metadata.log.dir set to the second directory",
+			first:   ab,
+			then:    ab + " metadata.log.dir=/b",
+			wantErr: []string{"is /b", "/a/__cluster_metadata-0"},
+		},
 		{name: "metadata.log.dir set to its current location", first: ab, then: "log.dirs=/b,/a metadata.log.dir=/a"},
 		{name: "metadata.log.dir removed", first: abm, then: ab, wantErr: []string{"metadata.log.dir"}},
 		{name: "metadata directory moved into log.dirs", first: abm, then: "log.dirs=/b,/m,/a"},
-		{name: "metadata.log.dir not mounted", first: abm, then: abm, unmounted: "/m", wantErr: []string{"/m", "metadata"}},
-		{name: "metadata directory removed from log.dirs", first: ab, then: "log.dirs=/b", wantErr: []string{"/b", "metadata"}},
+		{
+			name:      "metadata.log.dir not mounted",
+			first:     abm,
+			then:      abm,
+			unmounted: "/m",
+			wantErr:   []string{"/m", "metadata"},
+		},
+		{
+			name:    "metadata directory removed from log.dirs",
+			first:   ab,
+			then:    "log.dirs=/b",
+			wantErr: []string{"/b", "metadata"},
+		},
 		{name: "second directory removed", first: ab, then: "log.dirs=/a", offline: true},
-		{name: "first directory not mounted", first: ab, then: ab, unmounted: "/a", wantErr: []string{"/b", "metadata"}},
+		{
+			name:      "first directory not mounted",
+			first:     ab,
+			then:      ab,
+			unmounted: "/a",
+			wantErr:   []string{"/b", "metadata"},
+		},
 		{name: "second directory not mounted", first: ab, then: ab, unmounted: "/b", wantErr: []string{"/b"}},
 		{name: "second directory misspelled", first: ab, then: "log.dirs=/a,/bb", wantErr: []string{"/bb"}},
-		{name: "only data directory not mounted", first: "log.dirs=/a metadata.log.dir=/m", then: "log.dirs=/a metadata.log.dir=/m", unmounted: "/a", wantErr: []string{"/a"}},
+		{
+			name:      "only data directory not mounted",
+			first:     "log.dirs=/a metadata.log.dir=/m",
+			then:      "log.dirs=/a metadata.log.dir=/m",
+			unmounted: "/a",
+			wantErr:   []string{"/a"},
+		},
 	} {
 		for _, killed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, killed %v", c.name, killed), func(t *testing.T) {
@@ -271,10 +301,17 @@ func TestCrashDuringControllerTakeoverLosesNoMetadata(t *testing.T) {
 	testtier.NoRace(t)
 	old := diskAfterShutdown(t, true, "log.dirs=/old")
 	properties := []string{"log.dirs=/new", "node.id=2"}
-	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...)})
+	values, _, err := config.Load(config.Sources{
+		Defaults:  config.DevDefaults("/unused"),
+		Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
+	})
 	require.NoError(t, err)
 	clones, before := crashPoints(t, old, func(fsys vfs.FS) {
-		require.NoError(t, broker.Format(t.Context(), broker.Options{Config: values, FS: fsys, Predecessors: []string{"/old"}}))
+		require.NoError(t, broker.Format(t.Context(), broker.Options{
+			Config:       values,
+			FS:           fsys,
+			Predecessors: []string{"/old"},
+		}))
 	})
 	complete := 0
 	for i, disk := range append(clones, old) {

@@ -23,7 +23,8 @@ func TestLogNamesChangesAndTheirPrincipal(t *testing.T) {
 	deleteTopic(t, c, "orders")
 	require.NoError(t, b.Stop(t.Context()))
 	for _, want := range []string{
-		`msg="topic created" logger=state.change.logger topic=orders`, "retention.ms: (unset) -> 1234", `msg="topic deleted"`,
+		`msg="topic created" logger=state.change.logger topic=orders`, "retention.ms: (unset) -> 1234",
+		`msg="topic deleted"`,
 		"api=DeleteTopics principal=User:ANONYMOUS host=127.0.0.1 resources=topic:orders",
 	} {
 		require.Equal(t, 1, strings.Count(log.String(), want), "%s\n%s", want, log.String())
@@ -53,7 +54,9 @@ func TestRequestLogIsEnabledAtRunTime(t *testing.T) {
 	require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("payload")}).FirstErr())
 	c.AddConsumeTopics("t")
 	require.Len(t, c.PollFetches(t.Context()).Records(), 1)
-	require.Regexp(t, `logger=kafka.request.logger api=Produce .* principal=User:ANONYMOUS .*Records:\(\d+ bytes\).* response=.*ErrorCode:0`, log.String())
+	require.Regexp(t,
+		`logger=kafka.request.logger api=Produce .* principal=User:ANONYMOUS .*Records:\(\d+ bytes\).* response=.*ErrorCode:0`,
+		log.String())
 	require.Contains(t, log.String(), "api=Fetch")
 	require.NotContains(t, log.String(), "payload")
 }

@@ -31,7 +31,8 @@ type metadataQuorum interface {
 func (b *Broker) joinQuorum(ctx context.Context) error {
 	o := b.controllerOptions(b.store.MetadataDir())
 	o.FS = vfs.Private(b.store.FS())
-	o.ClusterID, o.Inspected = b.store.ClusterID(), b.metadataLog.inspected
+	o.ClusterID = b.store.ClusterID()
+	o.Inspected = b.metadataLog.inspected
 	o.DirectoryID = metadata.UUID(b.store.MetadataDirID())
 	for _, c := range b.store.Dirs() {
 		o.LogDirectoryIDs = append(o.LogDirectoryIDs, c.ID)
@@ -61,8 +62,9 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 	}
 	b.setCredentialSource(c.Image)
 	if credential != nil && c.Image().ScramCredential(credential.Mechanism, credential.Name) == nil {
-		b.opts.Logger.Warn("inter-controller SCRAM user has no credential in the metadata, so controllers cannot reconnect; "+
-			"create it with kafka-configs or minikafka user create", "user", credential.Name)
+		b.opts.Logger.Warn(
+			"inter-controller SCRAM user has no credential in the metadata, so controllers cannot reconnect; "+
+				"create it with kafka-configs or minikafka user create", "user", credential.Name)
 	}
 	b.cluster, b.standalone = c, c.IsStandalone()
 	if !b.standalone {
@@ -114,12 +116,26 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 		b.loadACLs(c)
 	}
 	h := &handlers.Handlers{
-		NodeID: b.nodeID, ClusterID: b.store.ClusterID(), APIs: handlers.ControllerTable,
-		Logger: b.logger(loggers.Handlers), Loggers: b.opts.loggers, Clock: b.opts.Clock, Config: b.currentConfig.Load, Image: c.Image,
-		Authorizer: b.authorizer, Audit: b.audit, Quotas: b.quotas, Controller: localController{c}, Quorum: c,
+		NodeID:         b.nodeID,
+		ClusterID:      b.store.ClusterID(),
+		APIs:           handlers.ControllerTable,
+		Logger:         b.logger(loggers.Handlers),
+		Loggers:        b.opts.loggers,
+		Clock:          b.opts.Clock,
+		Config:         b.currentConfig.Load,
+		Image:          c.Image,
+		Authorizer:     b.authorizer,
+		Audit:          b.audit,
+		Quotas:         b.quotas,
+		Controller:     localController{c},
+		Quorum:         c,
 		ValidateConfig: b.currentConfig.Validate,
 	}
-	b.network.Controller.Serve(network.Dispatch{Lookup: handlers.LookupController, Serve: h.Serve, ResponseMemory: h.EstimateResponseBytes})
+	b.network.Controller.Serve(network.Dispatch{
+		Lookup:         handlers.LookupController,
+		Serve:          h.Serve,
+		ResponseMemory: h.EstimateResponseBytes,
+	})
 }
 
 // initDialers creates the dialers for the inter-broker and controller listeners of other nodes.
@@ -152,7 +168,9 @@ func (b *Broker) initControllerDialer() (err error) {
 
 // isSoleController reports whether the static config makes this node the only controller.
 func (b *Broker) isSoleController() bool {
-	return config.IsController(b.opts.Config) && len(config.QuorumServers(b.opts.Config)) <= 1 && !config.ExpectsDynamicQuorum(b.opts.Config)
+	return config.IsController(b.opts.Config) &&
+		len(config.QuorumServers(b.opts.Config)) <= 1 &&
+		!config.ExpectsDynamicQuorum(b.opts.Config)
 }
 
 // interControllerCredential returns the SCRAM credential with which controllers authenticate to

@@ -93,7 +93,8 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 	require.Error(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: large}).FirstErr())
 
 	group := "a \"group\"\n\\"
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit(),
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"),
+		kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	require.NoError(t, err)
 	defer consumer.Close()
@@ -109,7 +110,8 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 		})
 	}
 	m := scrapeMetrics(t, b.Broker)
-	require.EqualValues(t, 3, m["kafka_consumergroup_lag_sum{consumergroup="+group+",topic=t}"], "the whole log counts before the first commit")
+	require.EqualValues(t, 3, m["kafka_consumergroup_lag_sum{consumergroup="+group+",topic=t}"],
+		"the whole log counts before the first commit")
 	require.NotContains(t, m, "kafka_consumergroup_current_offset{consumergroup="+group+",partition=0,topic=t}")
 	require.NoError(t, consumer.CommitRecords(ctx, first))
 
@@ -132,11 +134,14 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 	require.EqualValues(t, 1, m["kafka_coordinator_group_groupmetadatamanager_numgroupsstable"])
 	require.EqualValues(t, 3, m["kafka_server_kafkaserver_brokerstate"])
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activecontrollercount"])
-	require.Equal(t, m["kafka_network_requestmetrics_requests_total{request=CreateTopics,version=7}"], m["minikafka_request_duration_seconds{request=CreateTopics}"])
+	require.Equal(t, m["kafka_network_requestmetrics_requests_total{request=CreateTopics,version=7}"],
+		m["minikafka_request_duration_seconds{request=CreateTopics}"])
 	require.EqualValues(t, 2, m["minikafka_request_duration_seconds{request=CreateTopics}"])
-	require.Positive(t, m["minikafka_request_duration_seconds{request=InitProducerId}"], "the API name must use Apache Kafka's spelling")
+	require.Positive(t, m["minikafka_request_duration_seconds{request=InitProducerId}"],
+		"the API name must use Apache Kafka's spelling")
 	require.Positive(t, m["process_resident_memory_bytes"])
-	require.InDelta(t, time.Now().Add(time.Hour).Unix(), m["minikafka_certificate_expiry_timestamp_seconds{listener=SSL}"], 60)
+	require.InDelta(t, time.Now().Add(time.Hour).Unix(),
+		m["minikafka_certificate_expiry_timestamp_seconds{listener=SSL}"], 60)
 
 	require.Positive(t, m["kafka_network_requestmetrics_errors_total{error=NONE,request=Produce}"])
 	require.EqualValues(t, 1, m["kafka_network_requestmetrics_errors_total{error=MESSAGE_TOO_LARGE,request=Produce}"])
@@ -170,11 +175,18 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
 	values := configMap{t, t.TempDir()}
 	values.update("n", "3")
-	b := brokertest.Start(t, values.properties("num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0")...)
-	held, err := lock.Acquire(t.Context(), lock.Options{Name: "job", TTL: time.Minute, ClientOptions: []kgo.Opt{kgo.SeedBrokers(b.Addr)}})
+	b := brokertest.Start(
+		t, values.properties("num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0")...,
+	)
+	held, err := lock.Acquire(t.Context(), lock.Options{
+		Name:          "job",
+		TTL:           time.Minute,
+		ClientOptions: []kgo.Opt{kgo.SeedBrokers(b.Addr)},
+	})
 	require.NoError(t, err)
 	// A scrape omits the groups if their coordinator is slow.
-	for deadline := time.Now().Add(time.Minute); m["minikafka_lock_contenders{lock=job}"] != 1; m = scrapeMetrics(t, b.Broker) {
+	for deadline := time.Now().Add(time.Minute); m["minikafka_lock_contenders{lock=job}"] !=
+		1; m = scrapeMetrics(t, b.Broker) {
 		require.True(t, time.Now().Before(deadline), "the lock has no series")
 	}
 	require.NoError(t, held.Release())
@@ -218,7 +230,8 @@ func TestDedicatedControllerExportsOnlyControllerMetrics(t *testing.T) {
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activecontrollercount"])
 	require.EqualValues(t, 1, m["kafka_controller_kafkacontroller_activebrokercount"])
 	require.NotContains(t, m, "kafka_server_replicamanager_partitioncount")
-	require.NotContains(t, scrapeMetrics(t, nodes.Node(1).Broker), "kafka_controller_kafkacontroller_activecontrollercount")
+	require.NotContains(t, scrapeMetrics(t, nodes.Node(1).Broker),
+		"kafka_controller_kafkacontroller_activecontrollercount")
 }
 
 func TestRaftMetricsAreConsistentAcrossControllers(t *testing.T) {
@@ -239,8 +252,10 @@ func TestRaftMetricsAreConsistentAcrossControllers(t *testing.T) {
 		require.GreaterOrEqual(t, m[raft+"log_end_offset"], m[raft+"high_watermark"])
 		require.Positive(t, m["kafka_server_raft_channel_metrics_request_total"])
 		require.Positive(t, m["kafka_server_raft_channel_metrics_response_total"])
-		require.Greater(t, m["kafka_server_raft_channel_metrics_incoming_byte_total"], m["kafka_server_raft_channel_metrics_response_total"])
-		require.Greater(t, m["kafka_server_raft_channel_metrics_outgoing_byte_total"], m["kafka_server_raft_channel_metrics_request_total"])
+		require.Greater(t, m["kafka_server_raft_channel_metrics_incoming_byte_total"],
+			m["kafka_server_raft_channel_metrics_response_total"])
+		require.Greater(t, m["kafka_server_raft_channel_metrics_outgoing_byte_total"],
+			m["kafka_server_raft_channel_metrics_request_total"])
 		leads := m["kafka_controller_kafkacontroller_activecontrollercount"] == 1
 		if leads {
 			leaders++

@@ -20,7 +20,8 @@ func TestMirrorAuthenticatesToSourceOverSASLSSL(t *testing.T) {
 	t.Parallel()
 	ca := newTestCA(t)
 	source := brokertest.Start(t, ca.brokerTLSProperties(
-		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN",
+		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+		"sasl.enabled.mechanisms=PLAIN",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_mirror="hunter2";`,
 	)...)
@@ -32,17 +33,28 @@ func TestMirrorAuthenticatesToSourceOverSASLSSL(t *testing.T) {
 	configure := func(trusted *testCA, password string) {
 		pem, err := os.ReadFile(filepath.Join(trusted.dir, "ca.pem"))
 		require.NoError(t, err)
-		definition := mirrorspec.Mirror{BootstrapServers: []string{source.Endpoints()[1].Address()}, SourceClusterID: source.ClusterID()}
-		secret := mirrorspec.Secret{TLS: &mirrorspec.TLS{CA: string(pem)}, SASL: &mirrorspec.SASL{Mechanism: "PLAIN", Username: "mirror", Password: password}}
+		definition := mirrorspec.Mirror{
+			BootstrapServers: []string{source.Endpoints()[1].Address()},
+			SourceClusterID:  source.ClusterID(),
+		}
+		secret := mirrorspec.Secret{
+			TLS:  &mirrorspec.TLS{CA: string(pem)},
+			SASL: &mirrorspec.SASL{Mechanism: "PLAIN", Username: "mirror", Password: password},
+		}
 		resp, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
-			{Name: mirrorspec.MirrorKey("dr"), Value: new(definition.Encode())}, {Name: mirrorspec.SecretKey("dr"), Value: new(secret.Encode())},
+			{Name: mirrorspec.MirrorKey("dr"), Value: new(definition.Encode())},
+			{Name: mirrorspec.SecretKey("dr"), Value: new(secret.Encode())},
 		})
 		require.NoError(t, err)
 		require.NoError(t, resp[0].Err)
 	}
 	awaitStatus := func(want string) {
 		req := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-			{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1", ConfigNames: []string{mirrorspec.StatusKey}},
+			{
+				ResourceType: kmsg.ConfigResourceTypeBroker,
+				ResourceName: "1",
+				ConfigNames:  []string{mirrorspec.StatusKey},
+			},
 		}}
 		var status string
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
@@ -56,7 +68,9 @@ func TestMirrorAuthenticatesToSourceOverSASLSSL(t *testing.T) {
 
 	configure(newTestCA(t), "hunter2")
 	state := mirrorspec.Topic{Mirror: "dr", SourceTopic: "orders"}.WithState(mirrorspec.Mirroring, time.Now())
-	_, err = admin.CreateTopic(t.Context(), 1, 1, map[string]*string{mirrorspec.TopicKey: new(state.Encode()[mirrorspec.TopicKey])}, "orders")
+	_, err = admin.CreateTopic(t.Context(), 1, 1, map[string]*string{
+		mirrorspec.TopicKey: new(state.Encode()[mirrorspec.TopicKey]),
+	}, "orders")
 	require.NoError(t, err)
 	awaitStatus("certificate signed by unknown authority")
 	configure(ca, "hunter3")

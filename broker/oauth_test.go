@@ -52,11 +52,18 @@ func newOAuthProvider(t *testing.T, a *testCA) *oauthProvider {
 
 func (p *oauthProvider) issueToken(user string, lifetime time.Duration) string {
 	p.t.Helper()
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: p.key, KeyID: "k1"}}, nil)
+	signer, err := jose.NewSigner(jose.SigningKey{
+		Algorithm: jose.ES256,
+		Key:       jose.JSONWebKey{Key: p.key, KeyID: "k1"},
+	}, nil)
 	require.NoError(p.t, err)
 	now := time.Now()
 	text, err := jwt.Signed(signer).Claims(jwt.Claims{
-		Subject: user, Issuer: "test", Audience: jwt.Audience{"kafka"}, IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(lifetime)),
+		Subject:  user,
+		Issuer:   "test",
+		Audience: jwt.Audience{"kafka"},
+		IssuedAt: jwt.NewNumericDate(now),
+		Expiry:   jwt.NewNumericDate(now.Add(lifetime)),
 	}).Serialize()
 	require.NoError(p.t, err)
 	return text
@@ -68,13 +75,17 @@ func TestOAuthBearerAuthenticationWithJWKS(t *testing.T) {
 	b := brokertest.Start(t, saslProperties("listener.name.sasl_plaintext.sasl.enabled.mechanisms=PLAIN,OAUTHBEARER",
 		"listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required ssl.truststore.type=PEM ssl.truststore.location=\""+
 			filepath.Join(a.dir, "ca.pem")+"\";",
-		"sasl.oauthbearer.jwks.endpoint.url="+p.URL, "sasl.oauthbearer.expected.issuer=test", "sasl.oauthbearer.expected.audience=kafka")...)
+		"sasl.oauthbearer.jwks.endpoint.url="+p.URL, "sasl.oauthbearer.expected.issuer=test",
+		"sasl.oauthbearer.expected.audience=kafka")...)
 	// Token expiry must follow the provider's clock, not the broker's test clock.
 	b.Clock().Advance(time.Hour)
 	var logins atomic.Int32
 	client := newSASLClient(t, b.Addr, oauth.Oauth(func(context.Context) (oauth.Auth, error) {
 		logins.Add(1)
-		return oauth.Auth{Token: p.issueToken("alice", 3*time.Second), Extensions: map[string]string{"team": "a b"}}, nil
+		return oauth.Auth{
+			Token:      p.issueToken("alice", 3*time.Second),
+			Extensions: map[string]string{"team": "a b"},
+		}, nil
 	}), kgo.RequestRetries(10))
 	produceRange(t, client, "t", 0, 1)
 	first := logins.Load()
@@ -84,7 +95,10 @@ func TestOAuthBearerAuthenticationWithJWKS(t *testing.T) {
 	}, 30*time.Second, 50*time.Millisecond)
 	require.EqualValues(t, 1, p.jwksRequests.Load())
 
-	require.ErrorContains(t, newSASLClient(t, b.Addr, oauth.Auth{Token: p.issueToken("alice", -time.Minute)}.AsMechanism()).Ping(t.Context()), "oauth response")
+	require.ErrorContains(t,
+		newSASLClient(t, b.Addr, oauth.Auth{Token: p.issueToken("alice", -time.Minute)}.AsMechanism()).
+			Ping(t.Context()),
+		"oauth response")
 	s := dialRawClient(t, b.Addr)
 	s.send(saslHandshakeRequest(1, "OAUTHBEARER"))
 	require.Equal(t, []byte{0, 0}, s.readFrame()[4:6])

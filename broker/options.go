@@ -121,8 +121,9 @@ func (o Options) validate() (Options, error) {
 	// Combining these options with static voters would make each voter bootstrap a separate
 	// cluster.
 	if (o.Standalone || o.InitialControllers != "") && config.HasStaticVoters(o.Config) {
-		return o, errors.New("broker: controller.quorum.voters conflicts with --standalone and --initial-controllers: " +
-			"remove controller.quorum.voters and list the controllers in controller.quorum.bootstrap.servers")
+		return o, errors.New(
+			"broker: controller.quorum.voters conflicts with --standalone and --initial-controllers: " +
+				"remove controller.quorum.voters and list the controllers in controller.quorum.bootstrap.servers")
 	}
 	var err error
 	if o.initialVoters, err = controller.InitialVoters(o.InitialControllers, o.Config); err != nil {

@@ -94,7 +94,8 @@ func TestPipelinedTransactionRequestsApplyInOrder(t *testing.T) {
 	const transactions = 100
 	var requests []kmsg.Request
 	for epoch := range int16(transactions) {
-		requests = append(requests, addPartitionsRequest("p", producer, epoch), endTxnRequest("p", producer, epoch, epoch%3 != 0))
+		requests = append(requests, addPartitionsRequest("p", producer, epoch),
+			endTxnRequest("p", producer, epoch, epoch%3 != 0))
 	}
 	requests = append(requests,
 		// Still open when the next InitProducerId arrives.
@@ -125,7 +126,10 @@ func TestPipelinedOffsetsAreCommittedInOrder(t *testing.T) {
 	for i := range 100 {
 		commit := kmsg.NewPtrOffsetCommitRequest()
 		commit.Version, commit.Group, commit.Generation = 8, "g", -1
-		commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: int64(i)}}}}
+		commit.Topics = []kmsg.OffsetCommitRequestTopic{{
+			Topic:      "t",
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: int64(i)}},
+		}}
 		fetch := kmsg.NewPtrOffsetFetchRequest()
 		fetch.Version, fetch.Group = 7, "g"
 		requests = append(requests, commit, fetch)

@@ -49,7 +49,10 @@ func produceRequestOfSize(t *testing.T, size int, acks int16) *kmsg.ProduceReque
 	require.NoError(t, err)
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis = 9, acks, 5000
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+	}}
 	return req
 }
 
@@ -125,7 +128,9 @@ func TestControllerMutationRateQuota(t *testing.T) {
 	require.Positive(t, wait)
 	for version, expected := range map[int16]int16{4: 0, 5: kerr.ThrottlingQuotaExceeded.Code} {
 		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.Version, req.TimeoutMillis, req.TopicNames = version, 5000, []string{map[int16]string{4: "third", 5: "first"}[version]}
+		req.Version = version
+		req.TimeoutMillis = 5000
+		req.TopicNames = []string{map[int16]string{4: "third", 5: "first"}[version]}
 		resp := requesterWithClientID(t, addr, "slow")(req).(*kmsg.DeleteTopicsResponse)
 		require.Equal(t, expected, resp.Topics[0].ErrorCode)
 		require.Positive(t, resp.ThrottleMillis)

@@ -34,7 +34,8 @@ func TestPartitionReassignmentUnderProduceLoad(t *testing.T) {
 	go func() {
 		sent := 0
 		for ; ctx.Err() == nil; sent++ {
-			if err := c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Append(nil, sent)}).FirstErr(); err != nil {
+			if err := c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Append(nil, sent)}).
+				FirstErr(); err != nil {
 				t.Errorf("record %d: %v", sent, err)
 				break
 			}
@@ -48,10 +49,13 @@ func TestPartitionReassignmentUnderProduceLoad(t *testing.T) {
 		}}
 		reassigned, err := reassign.RequestWith(t.Context(), c)
 		require.NoError(t, err)
-		require.Zero(t, reassigned.Topics[0].Partitions[0].ErrorCode, "%v", reassigned.Topics[0].Partitions[0].ErrorMessage)
+		require.Zero(t, reassigned.Topics[0].Partitions[0].ErrorCode, "%v",
+			reassigned.Topics[0].Partitions[0].ErrorMessage)
 		require.Eventually(t, func() bool {
 			p := firstPartitionMetadata(t, c, "t")
-			return slices.Equal(p.Replicas, replicas) && len(p.ISR) == len(replicas) && slices.Contains(replicas, p.Leader)
+			return slices.Equal(p.Replicas, replicas) &&
+				len(p.ISR) == len(replicas) &&
+				slices.Contains(replicas, p.Leader)
 		}, 30*time.Second, 20*time.Millisecond, "reassignment to %v must complete", replicas)
 		running, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(t.Context(), c)
 		require.NoError(t, err)
@@ -85,7 +89,10 @@ func TestDescribeQuorumWorksOnEveryNode(t *testing.T) {
 	nodes := brokertest.StartWithSingleController(t, 3)
 	c := clusterClient(t, nodes)
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	for id := range 3 {
 		// A node is listed as an observer after its first fetch following registration.
 		require.Eventually(t, func() bool {

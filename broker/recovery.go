@@ -20,7 +20,8 @@ func RecoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 		return nil, err
 	}
 	if !config.IsController(o.Config) {
-		return nil, errors.New("process.roles does not include controller: only a controller's metadata log can restore the quorum")
+		return nil, errors.New(
+			"process.roles does not include controller: only a controller's metadata log can restore the quorum")
 	}
 	if err := b.initControllerDialer(); err != nil {
 		return nil, err

@@ -15,7 +15,9 @@ import (
 func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Incarnation) error {
 	// Report directory assignments first: registering overwrites the previous list of directories.
 	if last := b.cluster.Image().Broker(b.nodeID); last != nil {
-		if err := b.dirAssignments.Send(ctx, last.Epoch, b.partitions.MismatchedDirAssignments(last, b.cluster.Image())); err != nil {
+		if err := b.dirAssignments.Send(
+			ctx, last.Epoch, b.partitions.MismatchedDirAssignments(last, b.cluster.Image()),
+		); err != nil {
 			return fmt.Errorf("failed to report log directory assignments: %w", err)
 		}
 	}
@@ -27,7 +29,9 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 		CordonDirs:        b.cordonLogDirs, OnRegistered: b.store.SetBrokerEpoch, Fatal: b.handleFatalError,
 	})
 	b.lifecycle.Store(l)
-	if err := l.AwaitRegistration(ctx, config.Get(b.opts.Config, config.InitialBrokerRegistrationTimeoutMs)); err != nil {
+	if err := l.AwaitRegistration(
+		ctx, config.Get(b.opts.Config, config.InitialBrokerRegistrationTimeoutMs),
+	); err != nil {
 		return err
 	}
 	b.cluster.Subscribe("lifecycle", l.Apply)

@@ -16,7 +16,9 @@ func setConfig(t *testing.T, c *kgo.Client, kind kmsg.ConfigResourceType, name, 
 	t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kind, ResourceName: name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
+		ResourceType: kind,
+		ResourceName: name,
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
 	}}
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)
@@ -35,19 +37,22 @@ func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
 			c := clusterClient(t, nodes, kgo.ProducerBatchCompression(kgo.NoCompression()))
 			createTopicOnReplicas(t, c, "t", 1)
 			for range megabytes {
-				require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 900_000)}).FirstErr())
+				require.NoError(t,
+					c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 900_000)}).FirstErr())
 			}
 			setConfig(t, c, kmsg.ConfigResourceTypeBroker, "", side+".replication.throttled.rate", "1000000")
 			setConfig(t, c, kmsg.ConfigResourceTypeTopic, "t", side+".replication.throttled.replicas", replica)
 			startedAt := time.Now()
 			reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 			reassign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
-				Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1, 2}}},
+				Topic:      "t",
+				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1, 2}}},
 			}}
 			reassigned, err := reassign.RequestWith(t.Context(), c)
 			require.NoError(t, err)
 			require.Zero(t, reassigned.Topics[0].Partitions[0].ErrorCode)
-			require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 2 }, 60*time.Second, 20*time.Millisecond)
+			require.Eventually(t, func() bool { return smallestISR(t, c, "t") == 2 }, 60*time.Second,
+				20*time.Millisecond)
 			require.Greater(t, time.Since(startedAt), (megabytes-1)*900*time.Millisecond-100*time.Millisecond)
 			t.Logf("%d MB after %v", megabytes, time.Since(startedAt))
 		})

@@ -62,7 +62,9 @@ func scramLogin(user, password string) sasl.Mechanism {
 
 func TestRevocationClosesIdleConnectionsOnEveryBroker(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartWithSingleController(t, 2, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+	c := brokertest.StartWithSingleController(t, 2,
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, tokenSecret)
 	admin := newSASLClient(t, c.Addrs()[0], plainMechanism("alice", "alice-secret"))
@@ -77,7 +79,9 @@ func TestRevocationClosesIdleConnectionsOnEveryBroker(t *testing.T) {
 			require.ErrorIs(t, newSASLClient(t, c.Addrs()[i], m).Ping(t.Context()), kerr.SaslAuthenticationFailed, name)
 		}
 	}
-	requireRevoked("password changed", scramLogin("bob", "first"), func() { setSCRAMPassword(t, admin, 1, "bob", "second") })
+	requireRevoked("password changed", scramLogin("bob", "first"), func() {
+		setSCRAMPassword(t, admin, 1, "bob", "second")
+	})
 	token, secret := createDelegationToken(t, admin, -1)
 	requireRevoked("token expired", token.AsSha256Mechanism(), func() {
 		expire := kmsg.NewPtrExpireDelegationTokenRequest()
@@ -109,14 +113,19 @@ func TestUserCanChangeBothOwnMechanismsOnOneConnection(t *testing.T) {
 	for _, mechanism := range []int8{1, 2} {
 		req, salt := kmsg.NewPtrAlterUserSCRAMCredentialsRequest(), []byte("salt")
 		req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
-			Name: "bob", Mechanism: mechanism, Iterations: 4096, Salt: salt, SaltedPassword: saltedPassword(t, mechanism, "second", salt),
+			Name:           "bob",
+			Mechanism:      mechanism,
+			Iterations:     4096,
+			Salt:           salt,
+			SaltedPassword: saltedPassword(t, mechanism, "second", salt),
 		}}
 		conn.send(req)
 		conn.readFrame()
 	}
 	conn.send(kmsg.NewPtrMetadataRequest())
 	conn.requireClosed("other requests must not be served")
-	require.NoError(t, newSASLClient(t, b.Addr, scram.Auth{User: "bob", Pass: "second"}.AsSha512Mechanism()).Ping(t.Context()))
+	require.NoError(t,
+		newSASLClient(t, b.Addr, scram.Auth{User: "bob", Pass: "second"}.AsSha512Mechanism()).Ping(t.Context()))
 }
 
 // auditBuffer collects log lines.
@@ -143,11 +152,19 @@ func (a *auditBuffer) await(t *testing.T, want string) {
 func TestAuditLogCoversLoginsAndCredentialChanges(t *testing.T) {
 	t.Parallel()
 	log := new(auditBuffer)
-	b := startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))}, saslProperties(tokenSecret)...)
+	b := startHTTPBroker(
+		t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))}, saslProperties(tokenSecret)...,
+	)
 	addr := b.BoundAddress("SASL_PLAINTEXT").String()
 	admin := dialAuthenticated(t, addr, plainMechanism("alice", "alice-secret"))
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "bob", Mechanism: 1, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")}}
+	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+		Name:           "bob",
+		Mechanism:      1,
+		Iterations:     4096,
+		Salt:           []byte("s"),
+		SaltedPassword: []byte("p"),
+	}}
 	admin.send(req)
 	require.Error(t, newSASLClient(t, addr, scramLogin("mallory", "guess")).Ping(t.Context()))
 	const audit = " logger=kafka.authorizer.logger "

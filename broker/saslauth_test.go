@@ -29,16 +29,19 @@ const plainJAAS = `org.apache.kafka.common.security.plain.PlainLoginModule requi
 // brokers.
 func saslProperties(extra ...string) []string {
 	return append([]string{
-		"listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
 		"listener.name.sasl_plaintext.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
-		"listener.name.sasl_plaintext.plain.sasl.jaas.config=" + plainJAAS, "connection.failed.authentication.delay.ms=10",
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config=" + plainJAAS,
+		"connection.failed.authentication.delay.ms=10",
 	}, extra...)
 }
 
 func newSASLClient(t *testing.T, addr string, m sasl.Mechanism, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	c, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(addr), kgo.SASL(m), kgo.AllowAutoTopicCreation(), kgo.RetryTimeout(5 * time.Second), kgo.RequestRetries(0),
+		kgo.SeedBrokers(addr), kgo.SASL(m), kgo.AllowAutoTopicCreation(), kgo.RetryTimeout(5 * time.Second),
+		kgo.RequestRetries(0),
 	}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
@@ -55,7 +58,11 @@ func setSCRAMPassword(t *testing.T, admin *kgo.Client, mechanism int8, user, pas
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	salt := []byte("some salt")
 	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
-		Name: user, Mechanism: mechanism, Iterations: 4096, Salt: salt, SaltedPassword: saltedPassword(t, mechanism, password, salt),
+		Name:           user,
+		Mechanism:      mechanism,
+		Iterations:     4096,
+		Salt:           salt,
+		SaltedPassword: saltedPassword(t, mechanism, password, salt),
 	}}
 	resp, err := req.RequestWith(t.Context(), admin)
 	require.NoError(t, err)
@@ -70,21 +77,43 @@ func TestSASLPlainAndSCRAMAuthentication(t *testing.T) {
 	setSCRAMPassword(t, admin, 1, "bob,=x", "bob-secret")
 	setSCRAMPassword(t, admin, 2, "carol", "carol-secret")
 	for name, m := range map[string]sasl.Mechanism{
-		"SCRAM-SHA-256":                          scram.Auth{User: "bob,=x", Pass: "bob-secret"}.AsSha256Mechanism(),
-		"SCRAM-SHA-512":                          scram.Auth{User: "carol", Pass: "carol-secret"}.AsSha512Mechanism(),
-		"SCRAM-SHA-512 with an authorization id": scram.Auth{User: "carol", Pass: "carol-secret", Zid: "carol"}.AsSha512Mechanism(),
-		"PLAIN with an authorization id":         plain.Auth{User: "alice", Pass: "alice-secret", Zid: "alice"}.AsMechanism(),
+		"SCRAM-SHA-256": scram.Auth{User: "bob,=x", Pass: "bob-secret"}.AsSha256Mechanism(),
+		"SCRAM-SHA-512": scram.Auth{User: "carol", Pass: "carol-secret"}.AsSha512Mechanism(),
+		"SCRAM-SHA-512 with an authorization id": scram.Auth{
+			User: "carol",
+			Pass: "carol-secret",
+			Zid:  "carol",
+		}.AsSha512Mechanism(),
+		"PLAIN with an authorization id": plain.Auth{
+			User: "alice",
+			Pass: "alice-secret",
+			Zid:  "alice",
+		}.AsMechanism(),
 	} {
 		require.NoError(t, newSASLClient(t, b.Addr, m).Ping(t.Context()), name)
 	}
 	for name, m := range map[string]sasl.Mechanism{
 		"wrong password": plainMechanism("alice", "alice"),
 		"unknown user":   plainMechanism("mallory", "alice-secret"),
-		"PLAIN with another user's authorization ID":   plain.Auth{User: "alice", Pass: "alice-secret", Zid: "node"}.AsMechanism(),
-		"wrong SCRAM password":                         scram.Auth{User: "carol", Pass: "alice-secret"}.AsSha512Mechanism(),
-		"unknown SCRAM user":                           scram.Auth{User: "mallory", Pass: "x"}.AsSha256Mechanism(),
-		"credential exists only for another mechanism": scram.Auth{User: "carol", Pass: "carol-secret"}.AsSha256Mechanism(),
-		"SCRAM with another user's authorization ID":   scram.Auth{User: "carol", Pass: "carol-secret", Zid: "alice"}.AsSha512Mechanism(),
+		"PLAIN with another user's authorization ID": plain.Auth{
+			User: "alice",
+			Pass: "alice-secret",
+			Zid:  "node",
+		}.AsMechanism(),
+		"wrong SCRAM password": scram.Auth{
+			User: "carol",
+			Pass: "alice-secret",
+		}.AsSha512Mechanism(),
+		"unknown SCRAM user": scram.Auth{User: "mallory", Pass: "x"}.AsSha256Mechanism(),
+		"credential exists only for another mechanism": scram.Auth{
+			User: "carol",
+			Pass: "carol-secret",
+		}.AsSha256Mechanism(),
+		"SCRAM with another user's authorization ID": scram.Auth{
+			User: "carol",
+			Pass: "carol-secret",
+			Zid:  "alice",
+		}.AsSha512Mechanism(),
 	} {
 		require.ErrorIs(t, newSASLClient(t, b.Addr, m).Ping(t.Context()), kerr.SaslAuthenticationFailed, name)
 	}
@@ -93,11 +122,19 @@ func TestSASLPlainAndSCRAMAuthentication(t *testing.T) {
 func TestInterBrokerSASLSurvivesSessionExpiry(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	c := brokertest.StartWithSingleController(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
-		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
-		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "listener.name.controller.plain.sasl.jaas.config="+plainJAAS,
-		"connections.max.reauth.ms=2000")...)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DialTLSConfig(a.clientTLSConfig()), kgo.SASL(plainMechanism("alice", "alice-secret")))
+	c := brokertest.StartWithSingleController(t, 3,
+		a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_PLAINTEXT",
+			"inter.broker.listener.name=PLAINTEXT",
+			"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+			"sasl.mechanism.controller.protocol=PLAIN",
+			"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS,
+			"listener.name.controller.plain.sasl.jaas.config="+plainJAAS,
+			"connections.max.reauth.ms=2000")...)
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(c.Addrs()...),
+		kgo.DialTLSConfig(a.clientTLSConfig()),
+		kgo.SASL(plainMechanism("alice", "alice-secret")),
+	)
 	require.NoError(t, err)
 	defer client.Close()
 	createReplicatedTopic(t, client, "replicated", 3)
@@ -105,7 +142,8 @@ func TestInterBrokerSASLSurvivesSessionExpiry(t *testing.T) {
 		produceRange(t, client, "replicated", 100*i, 100*i+100)
 		time.Sleep(700 * time.Millisecond)
 	}
-	require.Eventually(t, func() bool { return smallestISR(t, client, "replicated") == 3 }, 20*time.Second, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return smallestISR(t, client, "replicated") == 3 }, 20*time.Second,
+		50*time.Millisecond)
 }
 
 // rawClient speaks the Kafka protocol directly over TCP, without a client library.
@@ -281,7 +319,10 @@ func TestDescribeConfigsRedactsJAASConfig(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, saslProperties()...)
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker,
+		ResourceName: "1",
+	}}
 	resp, err := req.RequestWith(t.Context(), newSASLClient(t, b.Addr, plainMechanism("alice", "alice-secret")))
 	require.NoError(t, err)
 	found := false
@@ -308,7 +349,8 @@ func saltedPassword(t *testing.T, mechanism int8, password string, salt []byte) 
 func TestSASLServerMaxReceiveSizeLimitsTokens(t *testing.T) {
 	t.Parallel()
 	password := strings.Repeat("p", 18<<10)
-	jaas := "listener.name.sasl_plaintext.plain.sasl.jaas.config=" + strings.TrimSuffix(plainJAAS, ";") + ` user_long="` + password + `";`
+	jaas := "listener.name.sasl_plaintext.plain.sasl.jaas.config=" + strings.TrimSuffix(plainJAAS, ";") +
+		` user_long="` + password + `";`
 	b := brokertest.Start(t, saslProperties(jaas)...)
 	require.NoError(t, newSASLClient(t, b.Addr, plainMechanism("long", password)).Ping(t.Context()))
 	b = brokertest.Start(t, saslProperties(jaas, "sasl.server.max.receive.size=1000")...)

@@ -18,24 +18,39 @@ import (
 func TestSASLAndACLsAreEnforcedAcrossControllerFailover(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	c := brokertest.StartStaticQuorum(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
-		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
-		"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS, "listener.name.controller.plain.sasl.jaas.config="+plainJAAS,
-		"authorizer.class.name="+security.StandardAuthorizer, "super.users=User:node")...)
+	c := brokertest.StartStaticQuorum(t, 3,
+		a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL",
+			"inter.broker.listener.name=PLAINTEXT",
+			"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+			"sasl.mechanism.controller.protocol=PLAIN",
+			"listener.name.plaintext.plain.sasl.jaas.config="+plainJAAS,
+			"listener.name.controller.plain.sasl.jaas.config="+plainJAAS,
+			"authorizer.class.name="+security.StandardAuthorizer, "super.users=User:node")...)
 	clientFor := func(user string, addrs ...string) *kgo.Client {
-		client, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DialTLSConfig(a.clientTLSConfig()), kgo.SASL(plainMechanism(user, user+"-secret")), kgo.MetadataMinAge(10*time.Millisecond))
+		client, err := kgo.NewClient(
+			kgo.SeedBrokers(addrs...),
+			kgo.DialTLSConfig(a.clientTLSConfig()),
+			kgo.SASL(plainMechanism(user, user+"-secret")),
+			kgo.MetadataMinAge(10*time.Millisecond),
+		)
 		require.NoError(t, err)
 		t.Cleanup(client.Close)
 		return client
 	}
 	admin, alice := clientFor("node", c.Addrs()...), clientFor("alice", c.Addrs()...)
 	createReplicatedTopic(t, admin, "orders", 3)
-	require.ErrorIs(t, alice.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(), kerr.TopicAuthorizationFailed)
+	require.ErrorIs(t, alice.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(),
+		kerr.TopicAuthorizationFailed)
 	grantWrite := func(topic string, live ...int) *kgo.Client {
 		req := kmsg.NewPtrCreateACLsRequest()
 		req.Creations = []kmsg.CreateACLsRequestCreation{{
-			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-			Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow,
+			ResourceType:        kmsg.ACLResourceTypeTopic,
+			ResourceName:        topic,
+			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal:           "User:alice",
+			Host:                "*",
+			Operation:           kmsg.ACLOperationWrite,
+			PermissionType:      kmsg.ACLPermissionTypeAllow,
 		}}
 		resp, err := req.RequestWith(t.Context(), admin)
 		require.NoError(t, err)
@@ -56,7 +71,10 @@ func TestSASLAndACLsAreEnforcedAcrossControllerFailover(t *testing.T) {
 	produceRange(t, grantWrite("orders", 1, 2, 3), "orders", 0, 50)
 
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
-	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	described, err := quorum.RequestWith(t.Context(), admin)
 	require.NoError(t, err)
 	active := int(described.Topics[0].Partitions[0].LeaderID)
@@ -87,7 +105,8 @@ func TestSASLAndACLsAreEnforcedAcrossControllerFailover(t *testing.T) {
 	produceRange(t, alice, "later", 0, 10)
 	produceRange(t, alice, "orders", 50, 100)
 	requireDenied(active)
-	require.Eventually(t, func() bool { return smallestISR(t, admin, "orders") == 3 }, 20*time.Second, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return smallestISR(t, admin, "orders") == 3 }, 20*time.Second,
+		50*time.Millisecond)
 }
 
 // A controller loads SCRAM credentials from its local metadata log before it joins the quorum. Node
@@ -95,7 +114,8 @@ func TestSASLAndACLsAreEnforcedAcrossControllerFailover(t *testing.T) {
 func TestControllersAuthenticateToEachOtherWithSCRAM(t *testing.T) {
 	t.Parallel()
 	properties := []string{
-		"sasl.mechanism.controller.protocol=PLAIN", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"sasl.mechanism.controller.protocol=PLAIN",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "listener.name.controller.plain.sasl.jaas.config=" + plainJAAS,
 		"listener.name.controller.scram-sha-256.sasl.jaas.config=" + plainJAAS,
 	}

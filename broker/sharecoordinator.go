@@ -14,7 +14,10 @@ import (
 // this broker leads, and the clients through which share groups reach other brokers.
 func (b *Broker) initShareCoordinator(peers interbroker.Options) {
 	b.shareCoordinator = sharecoord.NewService(sharecoord.ServiceOptions{
-		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.logger(loggers.ShareCoordinator), Config: b.opts.Config.ShareCoordinator(),
+		NodeID: b.nodeID,
+		Clock:  b.opts.Clock,
+		Logger: b.logger(loggers.ShareCoordinator),
+		Config: b.opts.Config.ShareCoordinator(),
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, sharecoord.Topic, partition, leaderEpoch)
 		},

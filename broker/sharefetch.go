@@ -13,8 +13,13 @@ import (
 func (b *Broker) startShareFetch(peers interbroker.Options) {
 	deadLetters := interbroker.NewDeadLetterProducer(peers, b.partitions, b.cluster.Request)
 	b.shareFetch = sharefetch.NewManager(sharefetch.Options{
-		Clock: b.opts.Clock, Logger: b.logger(loggers.ShareCoordinator), Config: b.currentConfig.Load, Image: b.cluster.Image,
-		Persister: b.sharePersister, DeadLetters: deadLetters, Budget: b.groupBudget,
+		Clock:       b.opts.Clock,
+		Logger:      b.logger(loggers.ShareCoordinator),
+		Config:      b.currentConfig.Load,
+		Image:       b.cluster.Image,
+		Persister:   b.sharePersister,
+		DeadLetters: deadLetters,
+		Budget:      b.groupBudget,
 	})
 	b.cluster.Subscribe("dead letters", deadLetters.Apply)
 	b.cluster.Subscribe("share sessions", b.shareFetch.Apply)

@@ -22,7 +22,8 @@ import (
 func TestStartingBrokerRefusesConnectionsUntilRegistered(t *testing.T) {
 	// The address is unique to this test and process.
 	address := fmt.Sprintf("127.19.%d.%d:19093", os.Getpid()>>8&255, os.Getpid()&255)
-	first, err := tryStartOnFS(t, vfs.NewMem(), "process.roles=broker,controller", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+	first, err := tryStartOnFS(t, vfs.NewMem(), "process.roles=broker,controller",
+		"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"controller.listener.names=CONTROLLER", "controller.quorum.bootstrap.servers=127.0.0.1:0")
 	require.NoError(t, err)
 	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: []string{
@@ -31,11 +32,16 @@ func TestStartingBrokerRefusesConnectionsUntilRegistered(t *testing.T) {
 	}})
 	require.NoError(t, err)
 	dials, resume := make(chan struct{}, 1000), make(chan struct{})
-	b, err := broker.New(broker.Options{Config: values, FS: vfs.NewMem(), Dial: func(ctx context.Context, network, to string) (net.Conn, error) {
-		dials <- struct{}{}
-		<-resume
-		return (&net.Dialer{}).DialContext(ctx, network, to)
-	}})
+	b, err := broker.New(
+		broker.Options{
+			Config: values,
+			FS:     vfs.NewMem(),
+			Dial: func(ctx context.Context, network, to string) (net.Conn, error) {
+				dials <- struct{}{}
+				<-resume
+				return (&net.Dialer{}).DialContext(ctx, network, to)
+			},
+		})
 	require.NoError(t, err)
 	started := make(chan error)
 	go func() { started <- b.Start(t.Context()) }()

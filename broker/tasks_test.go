@@ -27,14 +27,22 @@ func TestDynamicTasksFollowConfig(t *testing.T) {
 		if limit >= 1000 {
 			return nil
 		}
-		return []broker.Task{{Name: "job", Revision: fmt.Sprint(limit), Run: func(ctx context.Context, env *broker.TaskEnv) error {
-			env.SetMetrics([]health.Metric{{Name: "minikafka_task_active", Labels: map[string]string{"lock": "job"}, Value: float64(limit)}})
-			env.Report(errors.New("failure"))
-			events <- fmt.Sprint("start ", limit)
-			<-ctx.Done()
-			events <- fmt.Sprint("stop ", limit)
-			return nil
-		}}}
+		return []broker.Task{{
+			Name:     "job",
+			Revision: fmt.Sprint(limit),
+			Run: func(ctx context.Context, env *broker.TaskEnv) error {
+				env.SetMetrics([]health.Metric{{
+					Name:   "minikafka_task_active",
+					Labels: map[string]string{"lock": "job"},
+					Value:  float64(limit),
+				}})
+				env.Report(errors.New("failure"))
+				events <- fmt.Sprint("start ", limit)
+				<-ctx.Done()
+				events <- fmt.Sprint("stop ", limit)
+				return nil
+			},
+		}}
 	}}, "minikafka.http.listeners=127.0.0.1:0")
 	client := newClient(t, b.Endpoints()[0].Address())
 	require.NotContains(t, scrapeMetrics(t, b), active)
@@ -44,7 +52,8 @@ func TestDynamicTasksFollowConfig(t *testing.T) {
 	require.EqualValues(t, 100, scrapeMetrics(t, b)[active])
 	require.Eventually(t, func() bool { return scrapeMetrics(t, b)[failing] == 1 }, time.Minute, 20*time.Millisecond)
 
-	require.Empty(t, setBrokerConfigs(t, client, "log.cleaner.threads", "2"), "another config does not restart the task")
+	require.Empty(t, setBrokerConfigs(t, client, "log.cleaner.threads", "2"),
+		"another config does not restart the task")
 	require.Empty(t, setBrokerConfigs(t, client, "max.connections", "200"))
 	require.Equal(t, []string{"stop 100", "start 200"}, []string{<-events, <-events})
 
@@ -126,7 +135,9 @@ func scrapeTaskMetrics(t *testing.T) map[string]float64 {
 		env.SetMetrics(all)
 		return nil
 	}
-	return scrapeMetrics(t, startHTTPBroker(t, broker.Options{Tasks: fixedTasks(broker.Task{Name: "all", BlocksStartup: true, Run: run})}, "minikafka.http.listeners=127.0.0.1:0"))
+	return scrapeMetrics(t, startHTTPBroker(t, broker.Options{
+		Tasks: fixedTasks(broker.Task{Name: "all", BlocksStartup: true, Run: run}),
+	}, "minikafka.http.listeners=127.0.0.1:0"))
 }
 
 // fixedTasks returns a hook that enables tasks regardless of the configuration.

@@ -47,7 +47,9 @@ func TestFaultInjectionGuideCurlExamples(t *testing.T) {
 	createTopic(t, producer, "orders", 1)
 	doc, err := os.ReadFile("../docs/guides/fault-injection.md")
 	require.NoError(t, err)
-	examples := regexp.MustCompile(`(?m)^\$ curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8080(/[\w/]+)\n(\W.*\n)`).FindAllStringSubmatch(string(doc), -1)
+	examples := regexp.MustCompile(
+		`(?m)^\$ curl -s (?:-X (\w+) )?(?:-d '(.*)' )?http://127.0.0.1:8080(/[\w/]+)\n(\W.*\n)`).
+		FindAllStringSubmatch(string(doc), -1)
 	require.Len(t, examples, 10)
 	clock := regexp.MustCompile(`"now":"[-\dT:.]+Z"`)
 	for _, e := range examples {
@@ -61,7 +63,8 @@ func TestFaultInjectionGuideCurlExamples(t *testing.T) {
 		case e[2] != "":
 			method = http.MethodPost
 		case method == http.MethodGet:
-			require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("first")}).FirstErr())
+			require.NoError(t,
+				producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("first")}).FirstErr())
 		}
 		_, response := callTestAPI(t, b.Broker, method, e[3], e[2])
 		require.Equal(t, clock.ReplaceAllString(want, "now"), clock.ReplaceAllString(response, "now"), e[0])
@@ -77,7 +80,11 @@ func TestFaultInjectionGuideMatchesCompatTests(t *testing.T) {
 	doc, err := os.ReadFile("../docs/guides/fault-injection.md")
 	require.NoError(t, err)
 	indent := regexp.MustCompile(`(?m)^ +`)
-	for language, name := range map[string]string{"python": "orders_test.py", "js": "orders.test.js", "java": "OrdersTest.java"} {
+	for language, name := range map[string]string{
+		"python": "orders_test.py",
+		"js":     "orders.test.js",
+		"java":   "OrdersTest.java",
+	} {
 		program, err := os.ReadFile("../compat-tests/clients/langs/faults/" + name)
 		require.NoError(t, err)
 		examples := regexp.MustCompile("(?s)```"+language+"\n(.*?)\n```").FindAllStringSubmatch(string(doc), -1)
@@ -94,8 +101,10 @@ func TestFaultInjectionGuideMatchesCompatTests(t *testing.T) {
 // duplicated.
 func requireClientsSurviveFaults(t *testing.T, b *brokertest.Broker, producer *kgo.Client) {
 	t.Helper()
-	require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("second")}).FirstErr())
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ClientID("billing-1"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
+	require.NoError(t,
+		producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("second")}).FirstErr())
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ClientID("billing-1"), kgo.ConsumerGroup("billing"),
+		kgo.ConsumeTopics("orders"),
 		kgo.MetadataMinAge(10*time.Millisecond))
 	require.NoError(t, err)
 	defer consumer.Close()
@@ -107,7 +116,9 @@ func requireClientsSurviveFaults(t *testing.T, b *brokertest.Broker, producer *k
 	}
 	require.Equal(t, []string{"first", "second"}, values)
 	_, response := callFaultsAPI(t, b.Broker, http.MethodGet, "")
-	for _, fired := range []string{`"disconnect":"after","times":1,"fired":1`, `"leader":2,"times":1,"fired":1`, `"times":2,"fired":2`} {
+	for _, fired := range []string{
+		`"disconnect":"after","times":1,"fired":1`, `"leader":2,"times":1,"fired":1`, `"times":2,"fired":2`,
+	} {
 		require.Contains(t, response, fired)
 	}
 }
@@ -128,7 +139,8 @@ func TestFaultMatchingAndValidation(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(started), 300*time.Millisecond)
 
 	for _, bad := range []string{
-		`{"api":"Prodoose","error":"NOT_COORDINATOR"}`, `{"error":"NONE"}`, `{"error":"OH_DEAR"}`, `{"disconnect":"never"}`, `{"api":"Fetch","leader":1}`,
+		`{"api":"Prodoose","error":"NOT_COORDINATOR"}`, `{"error":"NONE"}`, `{"error":"OH_DEAR"}`,
+		`{"disconnect":"never"}`, `{"api":"Fetch","leader":1}`,
 		`{"api":"Fetch"}`, `{"delayMs":1,"probability":2}`, `{"delayMs":1,"often":2}`, `{`,
 	} {
 		status, response := callFaultsAPI(t, b.Broker, http.MethodPost, bad)

@@ -21,7 +21,9 @@ import (
 
 func startWithTestAPI(t *testing.T, properties ...string) *broker.Broker {
 	t.Helper()
-	return startHTTPBroker(t, broker.Options{}, append(properties, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)...)
+	return startHTTPBroker(
+		t, broker.Options{}, append(properties, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)...,
+	)
 }
 
 func mustPost(t *testing.T, b *broker.Broker, path, body string) string {
@@ -62,7 +64,8 @@ func dumpBrokerState(t *testing.T, addr string) (all []string) {
 		offsets, err := admin.FetchOffsets(ctx, g.Group)
 		require.NoError(t, err)
 		for _, o := range offsets.Sorted() {
-			all = append(all, fmt.Sprint(g.Group, " ", g.State, " ", o.Topic, " ", o.Partition, " ", o.At, " ", o.LeaderEpoch, " ", o.Metadata))
+			all = append(all, fmt.Sprint(g.Group, " ", g.State, " ", o.Topic, " ", o.Partition, " ", o.At, " ",
+				o.LeaderEpoch, " ", o.Metadata))
 		}
 	}
 	return all
@@ -73,7 +76,9 @@ func dumpBrokerState(t *testing.T, addr string) (all []string) {
 func dumpRecords(t *testing.T, addr string, isolation kgo.IsolationLevel, from kadm.Offset, end int64) (list []string) {
 	t.Helper()
 	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.FetchIsolationLevel(isolation), kgo.KeepControlRecords(),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{from.Topic: {from.Partition: kgo.NewOffset().At(from.At)}}))
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{from.Topic: {
+			from.Partition: kgo.NewOffset().At(from.At),
+		}}))
 	require.NoError(t, err)
 	defer c.Close()
 	for next := from.At; next < end; {
@@ -81,7 +86,8 @@ func dumpRecords(t *testing.T, addr string, isolation kgo.IsolationLevel, from k
 		require.NoError(t, fetches.Err())
 		fetches.EachRecord(func(r *kgo.Record) {
 			next = r.Offset + 1
-			list = append(list, fmt.Sprint(r.Offset, " ", r.Timestamp.UnixMilli(), " ", string(r.Key), " ", string(r.Value), " ", r.Headers, " ", r.ProducerID, " ", r.Attrs))
+			list = append(list, fmt.Sprint(r.Offset, " ", r.Timestamp.UnixMilli(), " ", string(r.Key), " ",
+				string(r.Value), " ", r.Headers, " ", r.ProducerID, " ", r.Attrs))
 		})
 	}
 	return list
@@ -94,15 +100,25 @@ func TestRestoreRecreatesTopicsRecordsAndOffsets(t *testing.T) {
 	c := newClient(t, addr)
 	admin := kadm.NewClient(c)
 	value := func(s string) *string { return &s }
-	_, err := admin.CreateTopic(t.Context(), 3, 1, map[string]*string{"retention.ms": value("-1"), "segment.bytes": value("1048576")}, "orders")
+	_, err := admin.CreateTopic(t.Context(), 3, 1, map[string]*string{
+		"retention.ms":  value("-1"),
+		"segment.bytes": value("1048576"),
+	}, "orders")
 	require.NoError(t, err)
 	createTopic(t, c, "empty", 2)
 	produceRange(t, c, "orders", 0, 50)
 	batch := make([]*kgo.Record, 10)
 	for i := range batch {
-		batch[i] = &kgo.Record{Topic: "orders", Partition: 0, Value: fmt.Append(nil, "together ", i), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("x")}}}
+		batch[i] = &kgo.Record{
+			Topic:     "orders",
+			Partition: 0,
+			Value:     fmt.Append(nil, "together ", i),
+			Headers:   []kgo.RecordHeader{{Key: "h", Value: []byte("x")}},
+		}
 	}
-	manual, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(10*time.Millisecond))
+	manual, err := kgo.NewClient(
+		kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(10*time.Millisecond),
+	)
 	require.NoError(t, err)
 	t.Cleanup(manual.Close)
 	require.NoError(t, manual.ProduceSync(t.Context(), batch...).FirstErr())
@@ -120,7 +136,8 @@ func TestRestoreRecreatesTopicsRecordsAndOffsets(t *testing.T) {
 	t.Cleanup(shop.Close)
 	for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 		require.NoError(t, shop.BeginTransaction())
-		require.NoError(t, shop.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint("a transaction: ", commit))).FirstErr())
+		require.NoError(t,
+			shop.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint("a transaction: ", commit))).FirstErr())
 		require.NoError(t, shop.EndTransaction(t.Context(), commit))
 	}
 	offsets := kadm.Offsets{}
@@ -159,12 +176,16 @@ func TestClientsResumeAfterRestore(t *testing.T) {
 	for i := range 3 {
 		producing.Go(func() {
 			for ctx.Err() == nil {
-				c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond))
+				c, err := kgo.NewClient(
+					kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond),
+				)
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				for ctx.Err() == nil && c.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: fmt.Append(nil, "of ", i)}).FirstErr() == nil {
+				for ctx.Err() == nil &&
+					c.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: fmt.Append(nil, "of ", i)}).
+						FirstErr() == nil {
 				}
 				c.Close()
 			}
@@ -203,7 +224,8 @@ func TestRestorePreservesRecordAgeForRetention(t *testing.T) {
 	}
 	// Once the second record is deleted, the first retention pass has covered all topics.
 	for round := range int64(2) {
-		require.NoError(t, newClient(t, b.Endpoints()[0].Address()).ProduceSync(t.Context(), &kgo.Record{Topic: "short"}).FirstErr())
+		require.NoError(t,
+			newClient(t, b.Endpoints()[0].Address()).ProduceSync(t.Context(), &kgo.Record{Topic: "short"}).FirstErr())
 		mustPost(t, b, "/clock", `{"advanceMs":3600000}`)
 		require.Eventually(t, func() bool { return start("short") == round+1 }, 30*time.Second, 10*time.Millisecond)
 	}

@@ -26,14 +26,17 @@ func TestClockEndpointAdvancesBrokerTime(t *testing.T) {
 	require.Contains(t, response, `{"aheadMs":0,"now":"`+time.Now().UTC().Format("2006-01-02T"))
 	status, response = callTestAPI(t, b, http.MethodPost, "/clock", `{"advanceMs":691200000}`)
 	require.Equal(t, http.StatusOK, status)
-	require.Contains(t, response, `{"aheadMs":691200000,"now":"`+time.Now().Add(8*24*time.Hour).UTC().Format("2006-01-02T"))
+	require.Contains(t, response,
+		`{"aheadMs":691200000,"now":"`+time.Now().Add(8*24*time.Hour).UTC().Format("2006-01-02T"))
 	require.Eventually(t, func() bool {
 		starts, err := kadm.NewClient(c).ListStartOffsets(t.Context(), "t")
 		require.NoError(t, err)
 		at, _ := starts.Lookup("t", 0)
 		return at.Offset == 1
 	}, 30*time.Second, 10*time.Millisecond, "retention must delete the eight-day-old record")
-	for _, bad := range []string{`{"advanceMs":0}`, `{"advanceMs":-1}`, `{"advanceMs":99999999999999}`, `{"advance":"8d"}`, ``} {
+	for _, bad := range []string{
+		`{"advanceMs":0}`, `{"advanceMs":-1}`, `{"advanceMs":99999999999999}`, `{"advance":"8d"}`, ``,
+	} {
 		status, response = callTestAPI(t, b, http.MethodPost, "/clock", bad)
 		require.Equal(t, http.StatusBadRequest, status, "%s: %s", bad, response)
 	}
@@ -43,7 +46,11 @@ func TestClockEndpointAdvancesBrokerTime(t *testing.T) {
 
 func TestResetEndpointRestoresInitialState(t *testing.T) {
 	t.Parallel()
-	b := startHTTPBroker(t, broker.Options{Topics: []broker.Topic{{Name: "initial", Partitions: 2, Replicas: 1}}}, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	b := startHTTPBroker(t, broker.Options{Topics: []broker.Topic{{
+		Name:       "initial",
+		Partitions: 2,
+		Replicas:   1,
+	}}}, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
 	addr := b.Endpoints()[0].Address()
 	for round := range 3 { // Every round must start from the same state.
 		// Check before the consumer group creates __consumer_offsets.

@@ -36,8 +36,12 @@ func newTestCA(t *testing.T) *testCA {
 	t.Helper()
 	a := &testCA{t: t, dir: t.TempDir(), validity: time.Hour}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"}, NotAfter: time.Now().Add(time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "test authority"},
+		NotAfter:              time.Now().Add(time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
 	}
 	a.cert, a.key = a.sign(template)
 	a.writeFile("ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw}))
@@ -72,13 +76,18 @@ func (a *testCA) issueCert(file, name string, hosts ...string) (string, tls.Cert
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<60))
 	require.NoError(a.t, err)
 	c, key := a.sign(&x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: name, Organization: []string{"Test"}}, NotAfter: time.Now().Add(a.validity),
-		NotBefore: a.notBefore, DNSNames: hosts, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		SerialNumber: serial,
+		Subject:      pkix.Name{CommonName: name, Organization: []string{"Test"}},
+		NotAfter:     time.Now().Add(a.validity),
+		NotBefore:    a.notBefore,
+		DNSNames:     hosts,
+		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	require.NoError(a.t, err)
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
 	return a.writeFile(file, text), tls.Certificate{Certificate: [][]byte{c.Raw}, PrivateKey: key, Leaf: c}
 }
 
@@ -86,7 +95,8 @@ func (a *testCA) issueCert(file, name string, hosts ...string) (string, tls.Cert
 func (a *testCA) brokerTLSProperties(extra ...string) []string {
 	store, _ := a.issueCert("node.pem", "node", "localhost")
 	return append([]string{
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "ssl.truststore.type=PEM", "ssl.truststore.location=" + filepath.Join(a.dir, "ca.pem"),
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "ssl.truststore.type=PEM",
+		"ssl.truststore.location=" + filepath.Join(a.dir, "ca.pem"),
 	}, extra...)
 }
 
@@ -111,12 +121,15 @@ func newTLSClient(t *testing.T, addr string, c *tls.Config, opts ...kgo.Opt) *kg
 func TestProduceAndFetchOverTLS(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	b := brokertest.Start(t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")...)
+	b := brokertest.Start(
+		t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")...,
+	)
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		c := a.clientTLSConfig()
 		c.MinVersion, c.MaxVersion = version, version
 		topic := tls.VersionName(version)[len("TLS "):]
-		client := newTLSClient(t, b.Addr, c, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		client := newTLSClient(t, b.Addr, c, kgo.ConsumeTopics(topic),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.ProducerBatchCompression(kgo.NoCompression()))
 		value := make([]byte, 900_000)
 		_, _ = rand.Read(value)
@@ -137,7 +150,8 @@ func TestProduceAndFetchOverTLS(t *testing.T) {
 func TestMutualTLSRejectsMissingOrUntrustedCertificate(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	b := brokertest.Start(t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL", "ssl.client.auth=required")...)
+	b := brokertest.Start(t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL",
+		"ssl.client.auth=required")...)
 	_, alice := a.issueCert("alice.pem", "alice")
 	_, mallory := newTestCA(t).issueCert("mallory.pem", "alice")
 	sendRequest := func(certs ...tls.Certificate) error {
@@ -163,7 +177,9 @@ func serverCertSerial(t *testing.T, a *testCA, addr string) string {
 func TestCertificateIsReloadedWithoutRestart(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	b := brokertest.Start(t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")...)
+	b := brokertest.Start(
+		t, a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")...,
+	)
 	client := newTLSClient(t, b.Addr, a.clientTLSConfig())
 	require.NoError(t, client.Ping(t.Context()))
 	first := serverCertSerial(t, a, b.Addr)
@@ -175,7 +191,8 @@ func TestCertificateIsReloadedWithoutRestart(t *testing.T) {
 	time.Sleep(1100 * time.Millisecond)
 	require.Equal(t, first, serverCertSerial(t, a, b.Addr))
 	_, next := a.issueCert("node.pem", "node", "localhost", "another")
-	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == next.Leaf.SerialNumber.String() }, 10*time.Second, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == next.Leaf.SerialNumber.String() },
+		10*time.Second, 100*time.Millisecond)
 	require.NoError(t, client.Ping(t.Context()), "existing connections must survive the reload")
 }
 
@@ -183,13 +200,16 @@ func TestCertificateIsReloadedWithoutRestart(t *testing.T) {
 func TestClusterReplicatesOverMutualTLS(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
-	c := brokertest.StartWithSingleController(t, 3, a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL", "inter.broker.listener.name=PLAINTEXT",
-		"ssl.client.auth=required")...)
+	c := brokertest.StartWithSingleController(t, 3,
+		a.brokerTLSProperties("listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL",
+			"inter.broker.listener.name=PLAINTEXT",
+			"ssl.client.auth=required")...)
 	_, alice := a.issueCert("alice.pem", "alice")
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DialTLSConfig(a.clientTLSConfig(alice)))
 	require.NoError(t, err)
 	defer client.Close()
 	createReplicatedTopic(t, client, "replicated", 3)
 	produceRange(t, client, "replicated", 0, 100)
-	require.Eventually(t, func() bool { return smallestISR(t, client, "replicated") == 3 }, 20*time.Second, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return smallestISR(t, client, "replicated") == 3 }, 20*time.Second,
+		50*time.Millisecond)
 }

@@ -42,8 +42,10 @@ func TestNewTopicSurvivesCrashDuringLogCreation(t *testing.T) {
 	testtier.NoRace(t)
 	const partitions = 3
 	for name, options := range map[string]vfs.CrashOptions{
-		"kill": {Unsynced: vfs.KeepAll}, "power": {Unsynced: vfs.KeepNone},
-		"power loss, seed 5": {Unsynced: vfs.KeepRandom, Seed: 5}, "power loss, seed 6": {Unsynced: vfs.KeepRandom, Seed: 6},
+		"kill":               {Unsynced: vfs.KeepAll},
+		"power":              {Unsynced: vfs.KeepNone},
+		"power loss, seed 5": {Unsynced: vfs.KeepRandom, Seed: 5},
+		"power loss, seed 6": {Unsynced: vfs.KeepRandom, Seed: 6},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := vfs.NewMem()
@@ -88,7 +90,8 @@ func produceAndConsume(t *testing.T, addr string, partitions int) {
 	defer c.Close()
 	value := []byte(t.Name())
 	for p := range partitions {
-		require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "new", Partition: int32(p), Value: value}).FirstErr())
+		require.NoError(t,
+			c.ProduceSync(t.Context(), &kgo.Record{Topic: "new", Partition: int32(p), Value: value}).FirstErr())
 	}
 	for received := 0; received < partitions; {
 		fetches := c.PollFetches(t.Context())

@@ -21,7 +21,9 @@ import (
 // produceInTransactions produces numbered records in transactions until stop is closed, and returns
 // the number committed. Every third transaction is aborted; failed records are retried in the next
 // transaction.
-func produceInTransactions(ctx context.Context, c *kgo.Client, topic, prefix string, stop <-chan struct{}) (n int, err error) {
+func produceInTransactions(
+	ctx context.Context, c *kgo.Client, topic, prefix string, stop <-chan struct{},
+) (n int, err error) {
 	const batchSize = 5
 	for round := 0; ; round++ {
 		select {
@@ -103,7 +105,9 @@ func dialWithRetry(ctx context.Context, network, address string) (net.Conn, erro
 // nodes and move with each restart.
 func TestExactlyOnceDuringRollingRestart(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3")
+	nodes := brokertest.StartWithSingleController(
+		t, 3, "transaction.state.log.num.partitions=3", "offsets.topic.num.partitions=3",
+	)
 	admin := clusterClient(t, nodes)
 	createReplicatedTopic(t, admin, "in", 3)
 	createReplicatedTopic(t, admin, "out", 3)
@@ -126,7 +130,8 @@ func TestExactlyOnceDuringRollingRestart(t *testing.T) {
 	transformed, stopTransform := context.WithCancel(ctx)
 	defer stopTransform()
 	for i := range 2 {
-		s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(nodes.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.Dialer(dialWithRetry),
+		s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(nodes.Addrs()...),
+			kgo.MetadataMinAge(50*time.Millisecond), kgo.Dialer(dialWithRetry),
 			kgo.TransactionalID(fmt.Sprint("transform-", i)), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("in"),
 			kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		require.NoError(t, err)
@@ -141,7 +146,8 @@ func TestExactlyOnceDuringRollingRestart(t *testing.T) {
 	for _, id := range []int{2, 3, 2, 3} {
 		nodes.StopNode(id)
 		nodes.StartNode(id)
-		require.Eventually(t, func() bool { return smallestISR(t, admin, "out") == 3 }, 20*time.Second, 20*time.Millisecond, "node %d must rejoin the ISR", id)
+		require.Eventually(t, func() bool { return smallestISR(t, admin, "out") == 3 }, 20*time.Second,
+			20*time.Millisecond, "node %d must rejoin the ISR", id)
 	}
 	close(stop)
 	producing.Wait()
@@ -189,7 +195,10 @@ func TestTxnMarkerIsRetriedOnNewLeader(t *testing.T) {
 
 	reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	reassign.TimeoutMillis = 10_000
-	reassign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{3}}}}}
+	reassign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{3}}},
+	}}
 	reassigned, err := reassign.RequestWith(t.Context(), c)
 	require.NoError(t, err)
 	require.Zero(t, reassigned.Topics[0].Partitions[0].ErrorCode)
@@ -200,7 +209,8 @@ func TestTxnMarkerIsRetriedOnNewLeader(t *testing.T) {
 // code leaves the transaction hanging.
 func TestOffsetsTopicMarkerTimeoutReturnsRetriableError(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithDedicatedController(t, 2, "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "offsets.commit.timeout.ms=50",
+	nodes := brokertest.StartWithDedicatedController(t, 2, "offsets.topic.replication.factor=2",
+		"offsets.topic.num.partitions=1", "offsets.commit.timeout.ms=50",
 		"replica.lag.time.max.ms=86400000")
 	c := clusterClient(t, nodes)
 	leader := -1

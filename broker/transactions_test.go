@@ -28,13 +28,21 @@ func TestConsecutiveTransactionsCommitOffsets(t *testing.T) {
 			id, epoch, err := c.ProducerID(t.Context())
 			require.NoError(t, err)
 			for offset := range int64(3) {
-				add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: "id", ProducerID: id, ProducerEpoch: epoch, Group: "g"}
+				add := &kmsg.AddOffsetsToTxnRequest{
+					TransactionalID: "id",
+					ProducerID:      id,
+					ProducerEpoch:   epoch,
+					Group:           "g",
+				}
 				added, err := add.RequestWith(t.Context(), c)
 				require.NoError(t, err)
 				require.Zero(t, added.ErrorCode)
 				commit := kmsg.NewPtrTxnOffsetCommitRequest()
 				commit.TransactionalID, commit.ProducerID, commit.ProducerEpoch, commit.Group = "id", id, epoch, "g"
-				commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "new", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}
+				commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
+					Topic:      "new",
+					Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}},
+				}}
 				committed, err := commit.RequestWith(t.Context(), c)
 				require.NoError(t, err)
 				require.Zero(t, committed.Topics[0].Partitions[0].ErrorCode, "transaction %d", offset)
@@ -42,7 +50,8 @@ func TestConsecutiveTransactionsCommitOffsets(t *testing.T) {
 				ended, err := end.RequestWith(t.Context(), c)
 				require.NoError(t, err)
 				require.Zero(t, ended.ErrorCode)
-				require.Eventually(t, func() bool { return committedOffset(t, c) == offset }, 10*time.Second, time.Millisecond)
+				require.Eventually(t, func() bool { return committedOffset(t, c) == offset }, 10*time.Second,
+					time.Millisecond)
 			}
 		})
 	}
@@ -62,12 +71,15 @@ func TestTransactionCommitsOnHealthyPartitionsAfterDiskFailure(t *testing.T) {
 		return nil
 	}), "log.dirs=/d1,/d2", "metadata.log.dir=/m", "transaction.state.log.num.partitions=1")
 	createTopic(t, newClient(t, addr), "t", partitions)
-	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.TransactionalID("id"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c, err := kgo.NewClient(
+		kgo.SeedBrokers(addr), kgo.TransactionalID("id"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	require.NoError(t, c.BeginTransaction())
 	for p := range int32(partitions) {
-		require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}).FirstErr())
+		require.NoError(t,
+			c.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}).FirstErr())
 	}
 	healthy, bad := "/d1", "/d2"
 	if _, err := mem.Stat("/d1/__transaction_state-0"); err != nil {
@@ -85,7 +97,8 @@ func TestTransactionCommitsOnHealthyPartitionsAfterDiskFailure(t *testing.T) {
 	broken.Store(&bad)
 	require.NoError(t, c.EndTransaction(t.Context(), kgo.TryCommit))
 	for _, p := range online {
-		require.Eventually(t, func() bool { return lastStableOffset(t, c, "t", p) == 2 }, 10*time.Second, time.Millisecond, "partition %d", p)
+		require.Eventually(t, func() bool { return lastStableOffset(t, c, "t", p) == 2 }, 10*time.Second,
+			time.Millisecond, "partition %d", p)
 	}
 }
 
@@ -95,7 +108,10 @@ func lastStableOffset(t *testing.T, c *kgo.Client, topic string, partition int32
 	req.ReplicaID, req.IsolationLevel = -1, 1
 	entry := kmsg.NewListOffsetsRequestTopicPartition()
 	entry.Partition, entry.Timestamp = partition, -1
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}}}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry},
+	}}
 	resp, err := req.RequestWith(t.Context(), c)
 	require.NoError(t, err)
 	return resp.Topics[0].Partitions[0].Offset

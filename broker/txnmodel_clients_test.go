@@ -48,7 +48,14 @@ type txnProducer struct {
 }
 
 func newTxnProducer(w *txnHarness, r *rand.Rand, i int) *txnProducer {
-	return &txnProducer{w: w, r: r, id: fmt.Sprintf("p%d", i), txnV2: w.txnVersion == 2 && r.IntN(3) > 0, pid: -1, epoch: -1}
+	return &txnProducer{
+		w:     w,
+		r:     r,
+		id:    fmt.Sprintf("p%d", i),
+		txnV2: w.txnVersion == 2 && r.IntN(3) > 0,
+		pid:   -1,
+		epoch: -1,
+	}
 }
 
 func (p *txnProducer) group() string { return "group-" + p.id }
@@ -82,7 +89,9 @@ func (p *txnProducer) backoffIfRetriable(code int16) bool {
 
 // requestWithRetry sends a request until it succeeds or fails with a non-retriable error. After a
 // broker crash it may give up at random. lost means that the request's outcome is unknown.
-func (p *txnProducer) requestWithRetry(version int16, newRequest func() kmsg.Request, code func(kmsg.Response) int16) (resp kmsg.Response, lost bool) {
+func (p *txnProducer) requestWithRetry(
+	version int16, newRequest func() kmsg.Request, code func(kmsg.Response) int16,
+) (resp kmsg.Response, lost bool) {
 	responseLost := false
 	for {
 		resp, crashed := p.w.callHandler(newRequest(), version)
@@ -173,7 +182,12 @@ func (p *txnProducer) produceRecord(x *modelTxn, value string) bool {
 	pid, epoch, sequence, sent := p.pid, p.epoch, p.nextSequence[tp], time.Now().UnixMilli()
 	produce := func() kmsg.Request {
 		var b protocol.Builder
-		b.Reset(protocol.BuilderOptions{ProducerID: pid, ProducerEpoch: epoch, BaseSequence: sequence, Transactional: true})
+		b.Reset(protocol.BuilderOptions{
+			ProducerID:    pid,
+			ProducerEpoch: epoch,
+			BaseSequence:  sequence,
+			Transactional: true,
+		})
 		b.Append(sent, nil, []byte(value), nil)
 		batch, err := b.AppendTo(nil)
 		require.NoError(p.w.t, err)
@@ -232,7 +246,8 @@ func (p *txnProducer) commitOffset(x *modelTxn) bool {
 	}
 	resp, _ := p.requestWithRetry(version, func() kmsg.Request {
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group, req.Generation = p.id, p.pid, p.epoch, p.group(), -1
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group, req.Generation = p.id, p.pid, p.epoch,
+			p.group(), -1
 		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
 			Topic: "t0", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}},
 		}}
@@ -252,7 +267,9 @@ func (p *txnProducer) endTransaction(x *modelTxn, commit bool) bool {
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.id, pid, epoch, commit
 		return req
 	}
-	resp, lost := p.requestWithRetry(version, request, func(r kmsg.Response) int16 { return r.(*kmsg.EndTxnResponse).ErrorCode })
+	resp, lost := p.requestWithRetry(version, request, func(r kmsg.Response) int16 {
+		return r.(*kmsg.EndTxnResponse).ErrorCode
+	})
 	p.delayed = append(p.delayed, func() { _, _ = p.w.callHandler(request(), version) })
 	r := resp.(*kmsg.EndTxnResponse)
 	switch {

@@ -274,7 +274,8 @@ func TestTransactionsMatchModelUnderCrashes(t *testing.T) {
 			t.Fatalf("reproduce with: go test ./broker -run Model -txnmodel.runs 1 -txnmodel.seed %d", s)
 		}
 	}
-	t.Logf("%d transactions, %d broker starts, seeds %d to %d: %v", transactions, crashes, seed, seed+uint64(*modelRuns)-1, kinds)
+	t.Logf("%d transactions, %d broker starts, seeds %d to %d: %v",
+		transactions, crashes, seed, seed+uint64(*modelRuns)-1, kinds)
 }
 
 // run executes one simulation and returns the number of transactions per outcome.

@@ -122,7 +122,8 @@ func (t *applyTask) run(ctx context.Context, env *broker.TaskEnv, cluster *task.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// startup receives the outcome of each round until the broker has started.
-	startup, started := make(chan error), make(chan struct{})
+	startup := make(chan error)
+	started := make(chan struct{})
 	watching := make(chan struct{})
 	go func() {
 		defer close(watching)
@@ -182,7 +183,8 @@ func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err e
 	if len(result.Deferred) > 0 {
 		first := result.Deferred[0]
 		if deferred = first.String(); deferred != t.lastDeferred {
-			env.Logger.Warn("deferred changes of the state file", "count", len(result.Deferred), "change", deferred, "reason", first.Deferred)
+			env.Logger.Warn("deferred changes of the state file",
+				"count", len(result.Deferred), "change", deferred, "reason", first.Deferred)
 		}
 	}
 	t.lastDeferred = deferred
@@ -190,7 +192,8 @@ func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err e
 	if err == nil && CheckApplied(t.config) != nil {
 		// One directory suffices, because the others may have failed.
 		for _, path := range applyStatusPaths(t.config) {
-			if err = os.WriteFile(path, []byte(applyDone), 0o644); err == nil { //nolint:gosec // the health check may run as another user
+			//nolint:gosec // the health check may run as another user
+			if err = os.WriteFile(path, []byte(applyDone), 0o644); err == nil {
 				env.Logger.Info("applied the state file", "source", t.sources.Names)
 				break
 			}
@@ -217,7 +220,8 @@ func interBrokerCaller(v *config.Values) (c apply.Caller) {
 	for user := range strings.SplitSeq(superUsers, ";") {
 		c.SuperUsers = append(c.SuperUsers, strings.TrimSpace(user))
 	}
-	c.IsBroker, c.SuperUser = true, c.Principal != "" && slices.Contains(c.SuperUsers, c.Principal)
+	c.IsBroker = true
+	c.SuperUser = c.Principal != "" && slices.Contains(c.SuperUsers, c.Principal)
 	allowEveryone, _ := v.Static(config.AllowEveryoneIfNoACLFound)
 	c.DenyByDefault = !strings.EqualFold(strings.TrimSpace(allowEveryone), "true")
 	return c

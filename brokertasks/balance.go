@@ -19,18 +19,24 @@ func balanceTasks(v *config.Values) []broker.Task {
 		RepairAfter: config.Get(v, config.BalanceRepairAfterMs),
 		Interval:    config.Get(v, config.BalanceIntervalMs),
 		Settings: balance.Settings{
-			Rate: config.Get(v, config.BalanceRate), Moves: int(config.Get(v, config.BalanceMoves)),
+			Rate:             config.Get(v, config.BalanceRate),
+			Moves:            int(config.Get(v, config.BalanceMoves)),
 			TolerancePercent: float64(config.Get(v, config.BalanceTolerancePercent)),
 			MaxDiskPercent:   float64(config.Get(v, config.BalanceMaxDiskPercent)),
-			MinBytes:         config.Get(v, config.BalanceMinBytes), LeaderRacks: config.Get(v, config.BalanceLeaderRacks),
+			MinBytes:         config.Get(v, config.BalanceMinBytes),
+			LeaderRacks:      config.Get(v, config.BalanceLeaderRacks),
 		},
 	}
 	if opts.Mode != balance.ModeOff {
-		return []broker.Task{lockedTask("balance", fmt.Sprintf("%+v", opts), func(ctx context.Context, env *task.Env) error {
-			return balance.New(env.Client).Watch(ctx, env, opts)
-		})}
+		return []broker.Task{
+			lockedTask("balance", fmt.Sprintf("%+v", opts), func(ctx context.Context, env *task.Env) error {
+				return balance.New(env.Client).Watch(ctx, env, opts)
+			}),
+		}
 	}
-	if min(config.Get(v, config.LeaderReplicationThrottledRate), config.Get(v, config.FollowerReplicationThrottledRate)) == math.MaxInt64 {
+	if min(
+		config.Get(v, config.LeaderReplicationThrottledRate), config.Get(v, config.FollowerReplicationThrottledRate),
+	) == math.MaxInt64 {
 		return nil
 	}
 	cleanup := func(ctx context.Context, _ *broker.TaskEnv, env *task.Env) error {

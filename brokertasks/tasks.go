@@ -50,7 +50,12 @@ func clientTask(name, revision string, work func(context.Context, *broker.TaskEn
 			return err
 		}
 		defer client.Close()
-		return work(ctx, env, &task.Env{Client: client, Logger: env.Logger, Report: env.Report, SetMetrics: env.SetMetrics})
+		return work(ctx, env, &task.Env{
+			Client:     client,
+			Logger:     env.Logger,
+			Report:     env.Report,
+			SetMetrics: env.SetMetrics,
+		})
 	}}
 }
 

@@ -25,7 +25,8 @@ func moveLog(t *testing.T, c *kgo.Client, node int32, topic string) {
 	}}
 	resp, err := c.Broker(int(node)).Request(t.Context(), req)
 	require.NoError(t, err)
-	require.Zero(t, resp.(*kmsg.AlterReplicaLogDirsResponse).Topics[0].Partitions[0].ErrorCode, "node %d, to %s", node, to)
+	require.Zero(t, resp.(*kmsg.AlterReplicaLogDirsResponse).Topics[0].Partitions[0].ErrorCode, "node %d, to %s", node,
+		to)
 }
 
 // logDirs returns the directories of the current and the future replica of partition 0 on a node.
@@ -79,7 +80,9 @@ func TestAlterReplicaLogDirsSurvivesLeaderKillUnderLoad(t *testing.T) {
 			return current != "" && current != dir && future == ""
 		}, testTimeout, 20*time.Millisecond, "node %d moves its log out of %s", node, dir)
 	}
-	awaitPartition(t, nodes, 2, "t", "all replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
+	awaitPartition(t, nodes, 2, "t", "all replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return len(p.ISR) == 3
+	})
 	nodes.StopNode(2) // Make the consumer read the replica that node 3 moved.
 	for i, v := range consumeValues(t, nodes, "t", produced) {
 		require.Equal(t, fmt.Sprint(i, filler), v)

@@ -19,7 +19,8 @@ var anonymousBrokers = []string{"authorizer.class.name=" + security.StandardAuth
 func TestClusterWorksWithAuthorizer(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartStaticQuorum(t, 3, anonymousBrokers...)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.ConsumeTopics("t"), kgo.ConsumerGroup("g"), kgo.AllowAutoTopicCreation(),
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.ConsumeTopics("t"), kgo.ConsumerGroup("g"),
+		kgo.AllowAutoTopicCreation(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DefaultProduceTopic("t"))
 	require.NoError(t, err)
 	defer client.Close()
@@ -38,7 +39,8 @@ func TestControllerAuthorizesForwardedRequestAsOriginalClient(t *testing.T) {
 	defer controller.Close()
 	create := func(host byte) error {
 		envelope := kmsg.NewPtrEnvelopeRequest()
-		envelope.RequestPrincipal, envelope.ClientHostAddress = []byte("\x00\x00\x05User\x06alice\x00\x00"), []byte{10, 0, 0, host}
+		envelope.RequestPrincipal = []byte("\x00\x00\x05User\x06alice\x00\x00")
+		envelope.ClientHostAddress = []byte{10, 0, 0, host}
 		envelope.RequestData = kmsg.NewRequestFormatter().AppendRequest(nil, createTopic("orders", true), 0)[4:]
 		wrapped := mustRequest(t, controller, envelope).(*kmsg.EnvelopeResponse)
 		require.Zero(t, wrapped.ErrorCode)
@@ -51,8 +53,13 @@ func TestControllerAuthorizesForwardedRequestAsOriginalClient(t *testing.T) {
 	broker := &protocol.Client{ID: "admin", Address: c.Node(1).Addr}
 	defer broker.Close()
 	acl := &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{
-		ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "orders", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		Principal: "User:alice", Host: "10.0.0.1", Operation: kmsg.ACLOperationCreate, PermissionType: kmsg.ACLPermissionTypeAllow,
+		ResourceType:        kmsg.ACLResourceTypeTopic,
+		ResourceName:        "orders",
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal:           "User:alice",
+		Host:                "10.0.0.1",
+		Operation:           kmsg.ACLOperationCreate,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
 	}}}
 	require.Zero(t, mustRequest(t, broker, acl).(*kmsg.CreateACLsResponse).Results[0].ErrorCode)
 	require.NoError(t, create(1))

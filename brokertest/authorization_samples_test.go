@@ -45,12 +45,20 @@ func aclOn(kind kmsg.ACLResourceType) func(kmsg.ACLOperation) handlers.RequiredA
 func createTopic(name string, validateOnly bool) *kmsg.CreateTopicsRequest {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, 1, 1
-	return &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 10_000, ValidateOnly: validateOnly, Topics: []kmsg.CreateTopicsRequestTopic{t}}
+	return &kmsg.CreateTopicsRequest{
+		Version:       7,
+		TimeoutMillis: 10_000,
+		ValidateOnly:  validateOnly,
+		Topics:        []kmsg.CreateTopicsRequestTopic{t},
+	}
 }
 
 func commitOffset(group string, partition int32) *kmsg.OffsetCommitRequest {
 	return &kmsg.OffsetCommitRequest{Version: 8, Group: group, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
-		{Topic: sampleTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, LeaderEpoch: -1}}},
+		{
+			Topic:      sampleTopic,
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, LeaderEpoch: -1}},
+		},
 	}}
 }
 
@@ -60,7 +68,10 @@ func produce(transactional bool) kmsg.Request {
 	b.Append(1, nil, nil, nil)
 	records, _ := b.AppendTo(nil)
 	req := &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{
-		{Topic: sampleTopic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: noPartition, Records: records}}},
+		{
+			Topic:      sampleTopic,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: noPartition, Records: records}},
+		},
 	}}
 	if id := sampleTxnID; transactional {
 		req.TransactionID = &id
@@ -78,84 +89,201 @@ func fetch(replica int32) kmsg.Request {
 }
 
 func metadataRequest(version int16, name string) *kmsg.MetadataRequest {
-	return &kmsg.MetadataRequest{Version: version, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
+	return &kmsg.MetadataRequest{
+		Version:                version,
+		AllowAutoTopicCreation: true,
+		Topics:                 []kmsg.MetadataRequestTopic{{Topic: &name}},
+	}
 }
 
 func samples() []sample {
-	return slices.Concat(topicSamples(), groupSamples(), shareGroupSamples(), shareFetchSamples(), streamsGroupSamples(), transactionSamples(), clusterSamples())
+	return slices.Concat(
+		topicSamples(), groupSamples(), shareGroupSamples(), shareFetchSamples(), streamsGroupSamples(),
+		transactionSamples(), clusterSamples(),
+	)
 }
 
 func topicSamples() []sample {
 	topic, cluster := aclOn(kmsg.ACLResourceTypeTopic), aclOn(kmsg.ACLResourceTypeCluster)
-	const read, write, create, remove, alter, describe, act = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate,
+	const read, write, create, remove, alter, describe, act = kmsg.ACLOperationRead, kmsg.ACLOperationWrite,
+		kmsg.ACLOperationCreate,
 		kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe, kmsg.ACLOperationClusterAction
 	noOperations := func(resp kmsg.Response) bool { return resp.(*kmsg.MetadataResponse).AuthorizedOperations == 0 }
 	doomed, none := "topic.doomed", "topic.none"
 	deleteTopic := func(name string) func() kmsg.Request {
 		return func() kmsg.Request {
-			return &kmsg.DeleteTopicsRequest{Version: 6, TimeoutMillis: 10_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}}
+			return &kmsg.DeleteTopicsRequest{
+				Version:       6,
+				TimeoutMillis: 10_000,
+				Topics:        []kmsg.DeleteTopicsRequestTopic{{Topic: &name}},
+			}
 		}
 	}
 	epochs := func() kmsg.Request {
-		return &kmsg.OffsetForLeaderEpochRequest{Version: 4, ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
-			{Topic: sampleTopic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: noPartition}}},
-		}}
+		return &kmsg.OffsetForLeaderEpochRequest{
+			Version:   4,
+			ReplicaID: -1,
+			Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+				{
+					Topic:      sampleTopic,
+					Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: noPartition}},
+				},
+			},
+		}
 	}
 	return []sample{
 		{key: kmsg.Produce, need: topic(write), request: func() kmsg.Request { return produce(false) }},
-		{key: kmsg.Produce, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{topic(write)}, request: func() kmsg.Request {
-			req := produce(false).(*kmsg.ProduceRequest)
-			req.Topics[0].Topic = "__minikafka_state"
-			return req
-		}},
+		{
+			key:  kmsg.Produce,
+			need: cluster(kmsg.ACLOperationAlterConfigs),
+			with: []handlers.RequiredACL{topic(write)},
+			request: func() kmsg.Request {
+				req := produce(false).(*kmsg.ProduceRequest)
+				req.Topics[0].Topic = "__minikafka_state"
+				return req
+			},
+		},
 		{key: kmsg.Fetch, need: topic(read), request: func() kmsg.Request { return fetch(-1) }},
 		{key: kmsg.Fetch, need: cluster(act), request: func() kmsg.Request { return fetch(5) }},
 		{key: kmsg.ListOffsets, need: topic(describe), request: func() kmsg.Request {
-			return &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: noPartition}}}}}
+			return &kmsg.ListOffsetsRequest{
+				Version:   7,
+				ReplicaID: -1,
+				Topics: []kmsg.ListOffsetsRequestTopic{{
+					Topic:      sampleTopic,
+					Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: noPartition}},
+				}},
+			}
 		}},
-		{key: kmsg.Metadata, need: topic(describe), request: func() kmsg.Request { return metadataRequest(9, sampleTopic) }},
-		{key: kmsg.Metadata, need: topic(create), with: []handlers.RequiredACL{topic(describe)}, name: invalidTopic, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
-		{key: kmsg.Metadata, need: cluster(create), with: []handlers.RequiredACL{topic(describe)}, request: func() kmsg.Request { return metadataRequest(9, invalidTopic) }},
+		{
+			key:     kmsg.Metadata,
+			need:    topic(describe),
+			request: func() kmsg.Request { return metadataRequest(9, sampleTopic) },
+		},
+		{
+			key:     kmsg.Metadata,
+			need:    topic(create),
+			with:    []handlers.RequiredACL{topic(describe)},
+			name:    invalidTopic,
+			request: func() kmsg.Request { return metadataRequest(9, invalidTopic) },
+		},
+		{
+			key:     kmsg.Metadata,
+			need:    cluster(create),
+			with:    []handlers.RequiredACL{topic(describe)},
+			request: func() kmsg.Request { return metadataRequest(9, invalidTopic) },
+		},
 		{key: kmsg.Metadata, need: cluster(describe), hidden: noOperations, request: func() kmsg.Request {
-			return &kmsg.MetadataRequest{Version: 8, Topics: []kmsg.MetadataRequestTopic{}, IncludeClusterAuthorizedOperations: true}
+			return &kmsg.MetadataRequest{
+				Version:                            8,
+				Topics:                             []kmsg.MetadataRequestTopic{},
+				IncludeClusterAuthorizedOperations: true,
+			}
 		}},
-		{key: kmsg.CreateTopics, need: topic(create), with: []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
-		{key: kmsg.CreateTopics, need: cluster(create), with: []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)}, request: func() kmsg.Request { return createTopic(sampleTopic, true) }},
-		{key: kmsg.CreateTopics, need: topic(kmsg.ACLOperationDescribeConfigs), with: []handlers.RequiredACL{cluster(create)}, name: none, request: func() kmsg.Request { return createTopic(none, true) }},
-		{key: kmsg.CreateTopics, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{cluster(create)}, request: createMirrorTopic},
+		{
+			key:     kmsg.CreateTopics,
+			need:    topic(create),
+			with:    []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)},
+			request: func() kmsg.Request { return createTopic(sampleTopic, true) },
+		},
+		{
+			key:     kmsg.CreateTopics,
+			need:    cluster(create),
+			with:    []handlers.RequiredACL{topic(kmsg.ACLOperationDescribeConfigs)},
+			request: func() kmsg.Request { return createTopic(sampleTopic, true) },
+		},
+		{
+			key:     kmsg.CreateTopics,
+			need:    topic(kmsg.ACLOperationDescribeConfigs),
+			with:    []handlers.RequiredACL{cluster(create)},
+			name:    none,
+			request: func() kmsg.Request { return createTopic(none, true) },
+		},
+		{
+			key:     kmsg.CreateTopics,
+			need:    cluster(kmsg.ACLOperationAlterConfigs),
+			with:    []handlers.RequiredACL{cluster(create)},
+			request: createMirrorTopic,
+		},
 		{key: kmsg.DeleteTopics, need: topic(describe), name: none, request: deleteTopic(none)},
-		{key: kmsg.DeleteTopics, need: topic(remove), name: doomed, before: createTopic(doomed, false), request: deleteTopic(doomed)},
+		{
+			key:     kmsg.DeleteTopics,
+			need:    topic(remove),
+			name:    doomed,
+			before:  createTopic(doomed, false),
+			request: deleteTopic(doomed),
+		},
 		{key: kmsg.DeleteTopics, need: cluster(remove), request: deleteTopic(none)},
 		{key: kmsg.DeleteRecords, need: topic(remove), request: func() kmsg.Request {
-			return &kmsg.DeleteRecordsRequest{Version: 2, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: noPartition}}}}}
+			return &kmsg.DeleteRecordsRequest{
+				Version: 2,
+				Topics: []kmsg.DeleteRecordsRequestTopic{{
+					Topic:      sampleTopic,
+					Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: noPartition}},
+				}},
+			}
 		}},
 		{key: kmsg.OffsetForLeaderEpoch, need: topic(describe), request: epochs},
 		{key: kmsg.OffsetForLeaderEpoch, need: cluster(act), request: epochs},
 		{key: kmsg.CreatePartitions, need: topic(alter), request: func() kmsg.Request {
-			return &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: sampleTopic, Count: 2}}}
+			return &kmsg.CreatePartitionsRequest{
+				Version:       3,
+				TimeoutMillis: 1000,
+				ValidateOnly:  true,
+				Topics:        []kmsg.CreatePartitionsRequestTopic{{Topic: sampleTopic, Count: 2}},
+			}
 		}},
-		{key: kmsg.CreatePartitions, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{topic(alter)}, request: addPartitionToFrozenTopic, hidden: isPolicyViolation},
-		{key: kmsg.IncrementalAlterConfigs, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{topic(kmsg.ACLOperationAlterConfigs)}, request: freezeTopic},
+		{
+			key:     kmsg.CreatePartitions,
+			need:    cluster(kmsg.ACLOperationAlterConfigs),
+			with:    []handlers.RequiredACL{topic(alter)},
+			request: addPartitionToFrozenTopic,
+			hidden:  isPolicyViolation,
+		},
+		{
+			key:     kmsg.IncrementalAlterConfigs,
+			need:    cluster(kmsg.ACLOperationAlterConfigs),
+			with:    []handlers.RequiredACL{topic(kmsg.ACLOperationAlterConfigs)},
+			request: freezeTopic,
+		},
 		{key: kmsg.DescribeProducers, need: topic(read), request: func() kmsg.Request {
-			return &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: sampleTopic, Partitions: []int32{noPartition}}}}
+			return &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{
+				Topic:      sampleTopic,
+				Partitions: []int32{noPartition},
+			}}}
 		}},
 		{key: kmsg.DescribeTopicPartitions, need: topic(describe), request: func() kmsg.Request {
-			return &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 1, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: sampleTopic}}}
+			return &kmsg.DescribeTopicPartitionsRequest{
+				ResponsePartitionLimit: 1,
+				Topics:                 []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: sampleTopic}},
+			}
 		}},
 	}
 }
 
 func groupSamples() []sample {
-	topic, group, cluster := aclOn(kmsg.ACLResourceTypeTopic), aclOn(kmsg.ACLResourceTypeGroup), aclOn(kmsg.ACLResourceTypeCluster)
+	topic := aclOn(kmsg.ACLResourceTypeTopic)
+	group := aclOn(kmsg.ACLResourceTypeGroup)
+	cluster := aclOn(kmsg.ACLResourceTypeCluster)
 	const read, remove, describe = kmsg.ACLOperationRead, kmsg.ACLOperationDelete, kmsg.ACLOperationDescribe
 	commit := func() kmsg.Request { return commitOffset(sampleGroup, noPartition) }
 	committed := func() kmsg.Request {
-		return &kmsg.OffsetFetchRequest{Version: 7, Group: sampleGroup, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}}}
+		return &kmsg.OffsetFetchRequest{
+			Version: 7,
+			Group:   sampleGroup,
+			Topics:  []kmsg.OffsetFetchRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}},
+		}
 	}
 	list := func() kmsg.Request { return &kmsg.ListGroupsRequest{Version: 4} }
 	none := func(resp kmsg.Response) bool { return len(resp.(*kmsg.ListGroupsResponse).Groups) == 0 }
 	offsets := func() kmsg.Request {
-		return &kmsg.OffsetDeleteRequest{Group: sampleGroup, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: sampleTopic, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: noPartition}}}}}
+		return &kmsg.OffsetDeleteRequest{
+			Group: sampleGroup,
+			Topics: []kmsg.OffsetDeleteRequestTopic{{
+				Topic:      sampleTopic,
+				Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: noPartition}},
+			}},
+		}
 	}
 	heartbeat := func() kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -166,15 +294,41 @@ func groupSamples() []sample {
 	return []sample{
 		{key: kmsg.OffsetCommit, need: group(read), with: []handlers.RequiredACL{topic(read)}, request: commit},
 		{key: kmsg.OffsetCommit, need: topic(read), with: []handlers.RequiredACL{group(read)}, request: commit},
-		{key: kmsg.OffsetFetch, need: group(describe), with: []handlers.RequiredACL{topic(describe)}, request: committed},
-		{key: kmsg.OffsetFetch, need: topic(describe), with: []handlers.RequiredACL{group(describe)}, request: committed},
+		{
+			key:     kmsg.OffsetFetch,
+			need:    group(describe),
+			with:    []handlers.RequiredACL{topic(describe)},
+			request: committed,
+		},
+		{
+			key:     kmsg.OffsetFetch,
+			need:    topic(describe),
+			with:    []handlers.RequiredACL{group(describe)},
+			request: committed,
+		},
 		{key: kmsg.FindCoordinator, need: group(describe), request: func() kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{sampleGroup}}
 		}},
-		{key: kmsg.JoinGroup, need: group(read), request: func() kmsg.Request { return &kmsg.JoinGroupRequest{Version: 5, Group: sampleGroup} }},
-		{key: kmsg.Heartbeat, need: group(read), request: func() kmsg.Request { return &kmsg.HeartbeatRequest{Version: 4, Group: sampleGroup} }},
-		{key: kmsg.LeaveGroup, need: group(read), request: func() kmsg.Request { return &kmsg.LeaveGroupRequest{Version: 4, Group: sampleGroup} }},
-		{key: kmsg.SyncGroup, need: group(read), request: func() kmsg.Request { return &kmsg.SyncGroupRequest{Version: 4, Group: sampleGroup} }},
+		{
+			key:     kmsg.JoinGroup,
+			need:    group(read),
+			request: func() kmsg.Request { return &kmsg.JoinGroupRequest{Version: 5, Group: sampleGroup} },
+		},
+		{
+			key:     kmsg.Heartbeat,
+			need:    group(read),
+			request: func() kmsg.Request { return &kmsg.HeartbeatRequest{Version: 4, Group: sampleGroup} },
+		},
+		{
+			key:     kmsg.LeaveGroup,
+			need:    group(read),
+			request: func() kmsg.Request { return &kmsg.LeaveGroupRequest{Version: 4, Group: sampleGroup} },
+		},
+		{
+			key:     kmsg.SyncGroup,
+			need:    group(read),
+			request: func() kmsg.Request { return &kmsg.SyncGroupRequest{Version: 4, Group: sampleGroup} },
+		},
 		{key: kmsg.DescribeGroups, need: group(describe), request: func() kmsg.Request {
 			return &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{sampleGroup}}
 		}},
@@ -185,47 +339,111 @@ func groupSamples() []sample {
 		}},
 		{key: kmsg.OffsetDelete, need: group(remove), with: []handlers.RequiredACL{topic(read)}, request: offsets},
 		{key: kmsg.OffsetDelete, need: topic(read), with: []handlers.RequiredACL{group(remove)}, request: offsets},
-		{key: kmsg.ConsumerGroupHeartbeat, need: group(read), with: []handlers.RequiredACL{topic(describe)}, request: heartbeat},
-		{key: kmsg.ConsumerGroupHeartbeat, need: topic(describe), with: []handlers.RequiredACL{group(read)}, request: heartbeat},
-		{key: kmsg.ConsumerGroupDescribe, need: group(describe), name: consumers, with: []handlers.RequiredACL{topic(describe)}, request: describeConsumers},
-		{key: kmsg.ConsumerGroupDescribe, need: topic(describe), with: []handlers.RequiredACL{group(describe)}, request: describeConsumers},
+		{
+			key:     kmsg.ConsumerGroupHeartbeat,
+			need:    group(read),
+			with:    []handlers.RequiredACL{topic(describe)},
+			request: heartbeat,
+		},
+		{
+			key:     kmsg.ConsumerGroupHeartbeat,
+			need:    topic(describe),
+			with:    []handlers.RequiredACL{group(read)},
+			request: heartbeat,
+		},
+		{
+			key:     kmsg.ConsumerGroupDescribe,
+			need:    group(describe),
+			name:    consumers,
+			with:    []handlers.RequiredACL{topic(describe)},
+			request: describeConsumers,
+		},
+		{
+			key:     kmsg.ConsumerGroupDescribe,
+			need:    topic(describe),
+			with:    []handlers.RequiredACL{group(describe)},
+			request: describeConsumers,
+		},
 	}
 }
 
 func transactionSamples() []sample {
-	topic, group, id, cluster := aclOn(kmsg.ACLResourceTypeTopic), aclOn(kmsg.ACLResourceTypeGroup), aclOn(kmsg.ACLResourceTypeTransactionalId), aclOn(kmsg.ACLResourceTypeCluster)
-	const read, write, describe, act = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe, kmsg.ACLOperationClusterAction
+	topic := aclOn(kmsg.ACLResourceTypeTopic)
+	group := aclOn(kmsg.ACLResourceTypeGroup)
+	id := aclOn(kmsg.ACLResourceTypeTransactionalId)
+	cluster := aclOn(kmsg.ACLResourceTypeCluster)
+	const read, write, describe, act = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe,
+		kmsg.ACLOperationClusterAction
 	transaction := sampleTxnID
 	newID := func() kmsg.Request { return &kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1} }
 	add := func() kmsg.Request {
-		return &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: transaction, ProducerID: 1 << 40, Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}}}
+		return &kmsg.AddPartitionsToTxnRequest{
+			Version:         3,
+			TransactionalID: transaction,
+			ProducerID:      1 << 40,
+			Topics:          []kmsg.AddPartitionsToTxnRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}},
+		}
 	}
 	addOffsets := func() kmsg.Request {
-		return &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: transaction, ProducerID: 1 << 40, Group: sampleGroup}
+		return &kmsg.AddOffsetsToTxnRequest{
+			Version:         3,
+			TransactionalID: transaction,
+			ProducerID:      1 << 40,
+			Group:           sampleGroup,
+		}
 	}
 	markers := func() kmsg.Request {
-		return &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: sampleTopic, Partitions: []int32{noPartition}}}}}}
+		return &kmsg.WriteTxnMarkersRequest{
+			Version: 1,
+			Markers: []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{
+				Topic:      sampleTopic,
+				Partitions: []int32{noPartition},
+			}}}},
+		}
 	}
 	commit := func() kmsg.Request {
-		return &kmsg.TxnOffsetCommitRequest{Version: 3, TransactionalID: transaction, Group: sampleGroup, ProducerID: 1 << 40, Topics: []kmsg.TxnOffsetCommitRequestTopic{
-			{Topic: sampleTopic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: noPartition}}},
-		}}
+		return &kmsg.TxnOffsetCommitRequest{
+			Version:         3,
+			TransactionalID: transaction,
+			Group:           sampleGroup,
+			ProducerID:      1 << 40,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{
+				{Topic: sampleTopic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: noPartition}}},
+			},
+		}
 	}
-	describeIt := func() kmsg.Request { return &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{transaction}} }
+	describeIt := func() kmsg.Request {
+		return &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{transaction}}
+	}
 	return []sample{
-		{key: kmsg.Produce, need: id(write), with: []handlers.RequiredACL{topic(write)}, request: func() kmsg.Request { return produce(true) }},
+		{
+			key:     kmsg.Produce,
+			need:    id(write),
+			with:    []handlers.RequiredACL{topic(write)},
+			request: func() kmsg.Request { return produce(true) },
+		},
 		{key: kmsg.FindCoordinator, need: id(describe), request: func() kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: 1, CoordinatorKeys: []string{transaction}}
 		}},
 		// The transaction timeout is invalid on purpose.
 		{key: kmsg.InitProducerID, need: id(write), request: func() kmsg.Request {
-			return &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &transaction, TransactionTimeoutMillis: 1 << 30, ProducerID: -1, ProducerEpoch: -1}
+			return &kmsg.InitProducerIDRequest{
+				Version:                  4,
+				TransactionalID:          &transaction,
+				TransactionTimeoutMillis: 1 << 30,
+				ProducerID:               -1,
+				ProducerEpoch:            -1,
+			}
 		}},
 		{key: kmsg.InitProducerID, need: topic(write), request: newID},
 		{key: kmsg.InitProducerID, need: cluster(kmsg.ACLOperationIdempotentWrite), request: newID},
 		{key: kmsg.AddPartitionsToTxn, need: id(write), with: []handlers.RequiredACL{topic(write)}, request: add},
 		{key: kmsg.AddPartitionsToTxn, need: topic(write), with: []handlers.RequiredACL{id(write)}, request: add},
-		{key: kmsg.AddPartitionsToTxn, need: cluster(act), request: func() kmsg.Request { return &kmsg.AddPartitionsToTxnRequest{Version: 4} }},
+		{
+			key:     kmsg.AddPartitionsToTxn,
+			need:    cluster(act),
+			request: func() kmsg.Request { return &kmsg.AddPartitionsToTxnRequest{Version: 4} },
+		},
 		{key: kmsg.AddOffsetsToTxn, need: id(write), with: []handlers.RequiredACL{group(read)}, request: addOffsets},
 		{key: kmsg.AddOffsetsToTxn, need: group(read), with: []handlers.RequiredACL{id(write)}, request: addOffsets},
 		{key: kmsg.EndTxn, need: id(write), request: func() kmsg.Request {
@@ -233,16 +451,42 @@ func transactionSamples() []sample {
 		}},
 		{key: kmsg.WriteTxnMarkers, need: cluster(act), request: markers},
 		{key: kmsg.WriteTxnMarkers, need: cluster(kmsg.ACLOperationAlter), request: markers},
-		{key: kmsg.TxnOffsetCommit, need: id(write), with: []handlers.RequiredACL{group(read), topic(read)}, request: commit},
-		{key: kmsg.TxnOffsetCommit, need: group(read), with: []handlers.RequiredACL{id(write), topic(read)}, request: commit},
-		{key: kmsg.TxnOffsetCommit, need: topic(read), with: []handlers.RequiredACL{id(write), group(read)}, request: commit},
+		{
+			key:     kmsg.TxnOffsetCommit,
+			need:    id(write),
+			with:    []handlers.RequiredACL{group(read), topic(read)},
+			request: commit,
+		},
+		{
+			key:     kmsg.TxnOffsetCommit,
+			need:    group(read),
+			with:    []handlers.RequiredACL{id(write), topic(read)},
+			request: commit,
+		},
+		{
+			key:     kmsg.TxnOffsetCommit,
+			need:    topic(read),
+			with:    []handlers.RequiredACL{id(write), group(read)},
+			request: commit,
+		},
 		{key: kmsg.DescribeTransactions, need: id(describe), request: describeIt},
-		{key: kmsg.DescribeTransactions, need: topic(describe), with: []handlers.RequiredACL{id(describe)}, request: describeIt, hidden: func(resp kmsg.Response) bool {
-			return len(resp.(*kmsg.DescribeTransactionsResponse).TransactionStates[0].Topics) == 0
-		}},
-		{key: kmsg.ListTransactions, need: id(describe), request: func() kmsg.Request { return kmsg.NewPtrListTransactionsRequest() }, hidden: func(resp kmsg.Response) bool {
-			return len(resp.(*kmsg.ListTransactionsResponse).TransactionStates) == 0
-		}},
+		{
+			key:     kmsg.DescribeTransactions,
+			need:    topic(describe),
+			with:    []handlers.RequiredACL{id(describe)},
+			request: describeIt,
+			hidden: func(resp kmsg.Response) bool {
+				return len(resp.(*kmsg.DescribeTransactionsResponse).TransactionStates[0].Topics) == 0
+			},
+		},
+		{
+			key:     kmsg.ListTransactions,
+			need:    id(describe),
+			request: func() kmsg.Request { return kmsg.NewPtrListTransactionsRequest() },
+			hidden: func(resp kmsg.Response) bool {
+				return len(resp.(*kmsg.ListTransactionsResponse).TransactionStates) == 0
+			},
+		},
 	}
 }
 
@@ -251,7 +495,11 @@ func clusterSamples() []sample {
 	const alter, describe = kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe
 	all := []sample{
 		{key: kmsg.FindCoordinator, need: cluster(kmsg.ACLOperationClusterAction), request: func() kmsg.Request {
-			return &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAQ:0"}}
+			return &kmsg.FindCoordinatorRequest{
+				Version:         6,
+				CoordinatorType: 2,
+				CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAQ:0"},
+			}
 		}},
 		{key: kmsg.DescribeCluster, need: cluster(describe), request: func() kmsg.Request {
 			return &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 1, IncludeClusterAuthorizedOperations: true}
@@ -259,28 +507,74 @@ func clusterSamples() []sample {
 			return resp.(*kmsg.DescribeClusterResponse).ClusterAuthorizedOperations == 0
 		}},
 	}
-	filter := kmsg.DeleteACLsRequestFilter{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1, Principal: new(string)}
+	filter := kmsg.DeleteACLsRequestFilter{
+		ResourceType:        1,
+		ResourcePatternType: 1,
+		Operation:           1,
+		PermissionType:      1,
+		Principal:           new(string),
+	}
 	for op, requests := range map[kmsg.ACLOperation][]kmsg.Request{
 		describe: {
-			&kmsg.DescribeACLsRequest{Version: 3, ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1, Principal: new(string)},
-			&kmsg.DescribeLogDirsRequest{Version: 4, Topics: []kmsg.DescribeLogDirsRequestTopic{}}, kmsg.NewPtrListPartitionReassignmentsRequest(),
-			&kmsg.DescribeQuorumRequest{Version: 2}, &kmsg.DescribeUserSCRAMCredentialsRequest{},
+			&kmsg.DescribeACLsRequest{
+				Version:             3,
+				ResourceType:        1,
+				ResourcePatternType: 1,
+				Operation:           1,
+				PermissionType:      1,
+				Principal:           new(string),
+			},
+			&kmsg.DescribeLogDirsRequest{Version: 4, Topics: []kmsg.DescribeLogDirsRequestTopic{}},
+			kmsg.NewPtrListPartitionReassignmentsRequest(),
+			&kmsg.DescribeQuorumRequest{Version: 2},
+			&kmsg.DescribeUserSCRAMCredentialsRequest{},
 		},
 		alter: {
-			&kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{ResourceType: 2, ResourcePatternType: 3, Operation: 3, PermissionType: 3}}},
-			&kmsg.AlterReplicaLogDirsRequest{Version: 2, Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{Dir: "/none", Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: sampleTopic, Partitions: []int32{0}}}}}},
-			&kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{filter}}, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 1000},
-			&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 1000}, &kmsg.UpdateFeaturesRequest{Version: 1, ValidateOnly: true}, &kmsg.UnregisterBrokerRequest{BrokerID: 99},
-			&kmsg.AddRaftVoterRequest{VoterID: 99, TimeoutMillis: 1000}, &kmsg.RemoveRaftVoterRequest{VoterID: 99}, &kmsg.UnregisterControllerRequest{ControllerID: 99},
-			&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "unknown", Mechanism: 1}}},
+			&kmsg.CreateACLsRequest{
+				Version: 3,
+				Creations: []kmsg.CreateACLsRequestCreation{{
+					ResourceType:        2,
+					ResourcePatternType: 3,
+					Operation:           3,
+					PermissionType:      3,
+				}},
+			},
+			&kmsg.AlterReplicaLogDirsRequest{
+				Version: 2,
+				Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{
+					Dir:    "/none",
+					Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: sampleTopic, Partitions: []int32{0}}},
+				}},
+			},
+			&kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{filter}},
+			&kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 1000},
+			&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 1000},
+			&kmsg.UpdateFeaturesRequest{Version: 1, ValidateOnly: true},
+			&kmsg.UnregisterBrokerRequest{BrokerID: 99},
+			&kmsg.AddRaftVoterRequest{VoterID: 99, TimeoutMillis: 1000}, &kmsg.RemoveRaftVoterRequest{VoterID: 99},
+			&kmsg.UnregisterControllerRequest{ControllerID: 99},
+			&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{
+				Name:      "unknown",
+				Mechanism: 1,
+			}}},
 		},
-		kmsg.ACLOperationDescribeConfigs: {&kmsg.ListConfigResourcesRequest{Version: 1}, &kmsg.DescribeClientQuotasRequest{Version: 1}},
-		kmsg.ACLOperationAlterConfigs: {&kmsg.AlterClientQuotasRequest{Version: 1, Entries: []kmsg.AlterClientQuotasRequestEntry{{
-			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new(string)}},
-		}}}},
+		kmsg.ACLOperationDescribeConfigs: {
+			&kmsg.ListConfigResourcesRequest{Version: 1},
+			&kmsg.DescribeClientQuotasRequest{Version: 1},
+		},
+		kmsg.ACLOperationAlterConfigs: {&kmsg.AlterClientQuotasRequest{
+			Version: 1,
+			Entries: []kmsg.AlterClientQuotasRequestEntry{{
+				Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new(string)}},
+			}},
+		}},
 	} {
 		for _, req := range requests {
-			all = append(all, sample{key: kmsg.Key(req.Key()), need: cluster(op), request: func() kmsg.Request { return req }})
+			all = append(all, sample{
+				key:     kmsg.Key(req.Key()),
+				need:    cluster(op),
+				request: func() kmsg.Request { return req },
+			})
 		}
 	}
 	return append(all, configSamples()...)
@@ -288,8 +582,9 @@ func clusterSamples() []sample {
 
 func configSamples() (all []sample) {
 	for kind, on := range map[kmsg.ConfigResourceType]func(kmsg.ACLOperation) handlers.RequiredACL{
-		kmsg.ConfigResourceTypeTopic: aclOn(kmsg.ACLResourceTypeTopic), kmsg.ConfigResourceTypeGroupConfig: aclOn(kmsg.ACLResourceTypeGroup),
-		kmsg.ConfigResourceTypeBroker: aclOn(kmsg.ACLResourceTypeCluster),
+		kmsg.ConfigResourceTypeTopic:       aclOn(kmsg.ACLResourceTypeTopic),
+		kmsg.ConfigResourceTypeGroupConfig: aclOn(kmsg.ACLResourceTypeGroup),
+		kmsg.ConfigResourceTypeBroker:      aclOn(kmsg.ACLResourceTypeCluster),
 	} {
 		name := resourceName(on(0).ResourceType)
 		if kind == kmsg.ConfigResourceTypeBroker {
@@ -298,13 +593,27 @@ func configSamples() (all []sample) {
 		const alter = kmsg.ACLOperationAlterConfigs
 		all = append(all,
 			sample{key: kmsg.DescribeConfigs, need: on(kmsg.ACLOperationDescribeConfigs), request: func() kmsg.Request {
-				return &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}}
+				return &kmsg.DescribeConfigsRequest{
+					Version:   4,
+					Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}},
+				}
 			}},
 			sample{key: kmsg.AlterConfigs, need: on(alter), request: func() kmsg.Request {
-				return &kmsg.AlterConfigsRequest{Version: 2, ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kind, ResourceName: name}}}
+				return &kmsg.AlterConfigsRequest{
+					Version:      2,
+					ValidateOnly: true,
+					Resources:    []kmsg.AlterConfigsRequestResource{{ResourceType: kind, ResourceName: name}},
+				}
 			}},
 			sample{key: kmsg.IncrementalAlterConfigs, need: on(alter), request: func() kmsg.Request {
-				return &kmsg.IncrementalAlterConfigsRequest{Version: 1, ValidateOnly: true, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kind, ResourceName: name}}}
+				return &kmsg.IncrementalAlterConfigsRequest{
+					Version:      1,
+					ValidateOnly: true,
+					Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+						ResourceType: kind,
+						ResourceName: name,
+					}},
+				}
 			}})
 	}
 	return all

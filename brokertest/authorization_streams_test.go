@@ -17,16 +17,26 @@ const sampleStreamsGroup = "group.streams"
 func streamsJoinRequest(group string) *kmsg.StreamsGroupHeartbeatRequest {
 	none := []kmsg.TaskIDs{}
 	return &kmsg.StreamsGroupHeartbeatRequest{
-		Version: 1, Group: group, MemberID: "member", RebalanceTimeoutMillis: 60_000, ActiveTasks: none, StandbyTasks: none, WarmupTasks: none,
+		Version:                1,
+		Group:                  group,
+		MemberID:               "member",
+		RebalanceTimeoutMillis: 60_000,
+		ActiveTasks:            none,
+		StandbyTasks:           none,
+		WarmupTasks:            none,
 		Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{
-			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{sampleTopic}}},
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{
+				SubtopologyID: "0",
+				SourceTopics:  []string{sampleTopic},
+			}},
 		},
 	}
 }
 
 func joinSampleStreamsGroup(t *testing.T, admin *protocol.Client) {
 	t.Helper()
-	require.Zero(t, mustRequest(t, admin, streamsJoinRequest(sampleStreamsGroup)).(*kmsg.StreamsGroupHeartbeatResponse).ErrorCode)
+	require.Zero(t,
+		mustRequest(t, admin, streamsJoinRequest(sampleStreamsGroup)).(*kmsg.StreamsGroupHeartbeatResponse).ErrorCode)
 }
 
 func streamsGroupSamples() (all []sample) {
@@ -35,7 +45,13 @@ func streamsGroupSamples() (all []sample) {
 	add := func(onGroup kmsg.ACLOperation, req kmsg.Request) {
 		key, request := kmsg.Key(req.Key()), func() kmsg.Request { return req }
 		all = append(all,
-			sample{key: key, need: group(onGroup), name: sampleStreamsGroup, with: []handlers.RequiredACL{topic(describe)}, request: request},
+			sample{
+				key:     key,
+				need:    group(onGroup),
+				name:    sampleStreamsGroup,
+				with:    []handlers.RequiredACL{topic(describe)},
+				request: request,
+			},
 			sample{key: key, need: topic(describe), with: []handlers.RequiredACL{group(onGroup)}, request: request})
 	}
 	add(read, streamsJoinRequest(sampleStreamsGroup))
@@ -43,17 +59,30 @@ func streamsGroupSamples() (all []sample) {
 	// The invalid config makes each creation fail, so that every heartbeat attempts it.
 	const changelog = "topic.changelog"
 	stateful := streamsJoinRequest("group.stateful")
-	stateful.Topology.Subtopologies[0].StateChangelogTopics = []kmsg.TopicInfo{{Topic: changelog, Configs: []kmsg.TopicInfoConfig{{Key: "invalid"}}}}
+	stateful.Topology.Subtopologies[0].StateChangelogTopics = []kmsg.TopicInfo{{
+		Topic:   changelog,
+		Configs: []kmsg.TopicInfoConfig{{Key: "invalid"}},
+	}}
 	creation := sample{
-		key: kmsg.StreamsGroupHeartbeat, need: aclOn(kmsg.ACLResourceTypeCluster)(kmsg.ACLOperationCreate), with: []handlers.RequiredACL{group(read), topic(describe)},
+		key:     kmsg.StreamsGroupHeartbeat,
+		need:    aclOn(kmsg.ACLResourceTypeCluster)(kmsg.ACLOperationCreate),
+		with:    []handlers.RequiredACL{group(read), topic(describe)},
 		request: func() kmsg.Request { return stateful },
 		hidden: func(resp kmsg.Response) bool {
-			return !strings.Contains(fmt.Sprint(resp.(*kmsg.StreamsGroupHeartbeatResponse).Status), "Creation failed: "+changelog)
+			return !strings.Contains(
+				fmt.Sprint(resp.(*kmsg.StreamsGroupHeartbeatResponse).Status), "Creation failed: "+changelog,
+			)
 		},
 	}
 	all = append(all, creation)
 	creation.need, creation.name = topic(kmsg.ACLOperationCreate), changelog
-	return append(all, creation, sample{key: kmsg.StreamsGroupTopologyDescriptionUpdate, need: group(read), name: sampleStreamsGroup, request: func() kmsg.Request {
-		return &kmsg.StreamsGroupTopologyDescriptionUpdateRequest{Group: sampleStreamsGroup}
-	}})
+	return append(all, creation,
+		sample{
+			key:  kmsg.StreamsGroupTopologyDescriptionUpdate,
+			need: group(read),
+			name: sampleStreamsGroup,
+			request: func() kmsg.Request {
+				return &kmsg.StreamsGroupTopologyDescriptionUpdateRequest{Group: sampleStreamsGroup}
+			},
+		})
 }

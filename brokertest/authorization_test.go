@@ -56,10 +56,17 @@ type aclVariant struct {
 	allowed bool
 }
 
-func allowACL(n handlers.RequiredACL, host string, change ...func(*kmsg.CreateACLsRequestCreation)) kmsg.CreateACLsRequestCreation {
+func allowACL(
+	n handlers.RequiredACL, host string, change ...func(*kmsg.CreateACLsRequestCreation),
+) kmsg.CreateACLsRequestCreation {
 	c := kmsg.CreateACLsRequestCreation{
-		ResourceType: n.ResourceType, ResourceName: resourceName(n.ResourceType), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		Principal: "User:ANONYMOUS", Host: host, Operation: n.Operation, PermissionType: kmsg.ACLPermissionTypeAllow,
+		ResourceType:        n.ResourceType,
+		ResourceName:        resourceName(n.ResourceType),
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal:           "User:ANONYMOUS",
+		Host:                host,
+		Operation:           n.Operation,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
 	}
 	for _, f := range change {
 		f(&c)
@@ -134,15 +141,19 @@ func (m *pipeListener) Close() error {
 
 // client returns a client whose connections appear to come from host.
 func (m *pipeListener) client(host string) *protocol.Client {
-	return &protocol.Client{ID: mirrorspec.ClientIDPrefix, Address: "memory", Dial: func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
-		select {
-		case m.conns <- connWithAddr{server, &net.TCPAddr{IP: net.ParseIP(host), Port: 1}}:
-			return client, nil
-		case <-m.closed:
-			return nil, net.ErrClosed
-		}
-	}}
+	return &protocol.Client{
+		ID:      mirrorspec.ClientIDPrefix,
+		Address: "memory",
+		Dial: func(context.Context, string, string) (net.Conn, error) {
+			client, server := net.Pipe()
+			select {
+			case m.conns <- connWithAddr{server, &net.TCPAddr{IP: net.ParseIP(host), Port: 1}}:
+				return client, nil
+			case <-m.closed:
+				return nil, net.ErrClosed
+			}
+		},
+	}
 }
 
 func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
@@ -153,7 +164,12 @@ func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
 	values, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: append(properties,
 		"authorizer.class.name="+security.StandardAuthorizer, "share.coordinator.state.topic.num.partitions=1")})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: values, Tasks: func(broker.TaskConfig) []broker.Task { return nil }, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})), Listen: func(string, string) (net.Listener, error) { return m, nil }})
+	b, err := broker.New(broker.Options{
+		Config: values,
+		Tasks:  func(broker.TaskConfig) []broker.Task { return nil },
+		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Listen: func(string, string) (net.Listener, error) { return m, nil },
+	})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, b.Stop(context.Background())) })
@@ -175,24 +191,43 @@ func createSampleResources(t *testing.T, admin *protocol.Client) {
 	mustRequest(t, admin, freezeTopic())
 	// FindCoordinator creates the internal topics.
 	for kind, key := range []string{sampleGroup, sampleTxnID} {
-		mustRequest(t, admin, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: int8(kind), CoordinatorKeys: []string{key}})
+		mustRequest(t, admin, &kmsg.FindCoordinatorRequest{
+			Version:         4,
+			CoordinatorType: int8(kind),
+			CoordinatorKeys: []string{key},
+		})
 	}
 	require.Eventually(t, func() bool {
-		return mustRequest(t, admin, commitOffset(sampleGroup, 0)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode == 0
+		return mustRequest(
+			t, admin, commitOffset(sampleGroup, 0),
+		).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode == 0
 	}, 10*time.Second, time.Millisecond)
 	heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis = consumers, "member", 60_000
-	heartbeat.SubscribedTopicNames, heartbeat.Topics = []string{sampleTopic}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	heartbeat.SubscribedTopicNames = []string{sampleTopic}
+	heartbeat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	require.Zero(t, mustRequest(t, admin, heartbeat).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode)
 	joinSampleShareGroup(t, admin)
 	joinSampleStreamsGroup(t, admin)
 	id := sampleTxnID
 	var producer *kmsg.InitProducerIDResponse
 	require.Eventually(t, func() bool {
-		producer = mustRequest(t, admin, &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}).(*kmsg.InitProducerIDResponse)
+		producer = mustRequest(t, admin, &kmsg.InitProducerIDRequest{
+			Version:                  4,
+			TransactionalID:          &id,
+			TransactionTimeoutMillis: 60_000,
+			ProducerID:               -1,
+			ProducerEpoch:            -1,
+		}).(*kmsg.InitProducerIDResponse)
 		return producer.ErrorCode == 0
 	}, 10*time.Second, time.Millisecond)
-	add := &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: id, ProducerID: producer.ProducerID, ProducerEpoch: producer.ProducerEpoch, Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}}}
+	add := &kmsg.AddPartitionsToTxnRequest{
+		Version:         3,
+		TransactionalID: id,
+		ProducerID:      producer.ProducerID,
+		ProducerEpoch:   producer.ProducerEpoch,
+		Topics:          []kmsg.AddPartitionsToTxnRequestTopic{{Topic: sampleTopic, Partitions: []int32{0}}},
+	}
 	require.Zero(t, mustRequest(t, admin, add).(*kmsg.AddPartitionsToTxnResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
@@ -211,7 +246,8 @@ func hasAuthorizationError(v reflect.Value) bool {
 		for i := range v.NumField() {
 			if name := v.Type().Field(i).Name; name == "ErrorCode" || name == "ConfigErrorCode" {
 				switch int16(v.Field(i).Int()) {
-				case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code:
+				case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code,
+					kerr.ClusterAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code:
 					return true
 				}
 			} else if v.Type().Field(i).IsExported() && name != "UnknownTags" && hasAuthorizationError(v.Field(i)) {
@@ -230,7 +266,9 @@ func (s *sample) isDenied(t *testing.T, admin, client *protocol.Client) bool {
 	}
 	var req kmsg.Request
 	if s.requestByID != nil {
-		req = s.requestByID(mustRequest(t, admin, metadataRequest(12, sampleTopic)).(*kmsg.MetadataResponse).Topics[0].TopicID)
+		req = s.requestByID(
+			mustRequest(t, admin, metadataRequest(12, sampleTopic)).(*kmsg.MetadataResponse).Topics[0].TopicID,
+		)
 	} else {
 		req = s.request()
 	}
@@ -247,7 +285,12 @@ const administrator = "127.0.0.1"
 // startPrepared starts a broker with an authorizer and the sample resources.
 func startPrepared(t *testing.T) (*pipeListener, *protocol.Client) {
 	t.Helper()
-	m := startWithAuthorizer(t, "allow.everyone.if.no.acl.found=true", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+	m := startWithAuthorizer(
+		t,
+		"allow.everyone.if.no.acl.found=true",
+		"offsets.topic.num.partitions=1",
+		"transaction.state.log.num.partitions=1",
+	)
 	admin := m.client(administrator)
 	t.Cleanup(admin.Close)
 	createSampleResources(t, admin)
@@ -264,8 +307,16 @@ func TestAPIsEnforceExactlyTheirRequiredACLs(t *testing.T) {
 	}
 	var attempts []attempt
 	create := &kmsg.CreateACLsRequest{Version: 3}
-	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
-		create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, administrator, wildcardResource))
+	for _, resourceType := range []kmsg.ACLResourceType{
+		kmsg.ACLResourceTypeTopic,
+		kmsg.ACLResourceTypeGroup,
+		kmsg.ACLResourceTypeTransactionalId,
+		kmsg.ACLResourceTypeCluster,
+	} {
+		create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{
+			Operation:    kmsg.ACLOperationAll,
+			ResourceType: resourceType,
+		}, administrator, wildcardResource))
 	}
 	all := samples()
 	for i := range all {
@@ -285,7 +336,8 @@ func TestAPIsEnforceExactlyTheirRequiredACLs(t *testing.T) {
 	}
 	for _, a := range attempts {
 		client := m.client(a.host)
-		require.Equal(t, !a.variant.allowed, a.sample.isDenied(t, admin, client), "%s needs %v on %v; the client has: %s",
+		require.Equal(t, !a.variant.allowed, a.sample.isDenied(t, admin, client),
+			"%s needs %v on %v; the client has: %s",
 			a.sample.key.Name(), a.sample.need.Operation, a.sample.need.ResourceType, a.variant.name)
 		client.Close()
 	}
@@ -294,27 +346,40 @@ func TestAPIsEnforceExactlyTheirRequiredACLs(t *testing.T) {
 			if n.ResourceType == kmsg.ACLResourceTypeUser || n.ResourceType == kmsg.ACLResourceTypeDelegationToken {
 				continue // These need an authenticated client and are tested in package broker.
 			}
-			require.True(t, n.ResourceType == 0 || slices.ContainsFunc(all, func(s sample) bool { return s.key.Int16() == api.Key && s.need == n }),
-				"%s requires %v on %v, but no sample request covers it", kmsg.NameForKey(api.Key), n.Operation, n.ResourceType)
+			require.True(t,
+				n.ResourceType == 0 ||
+					slices.ContainsFunc(all, func(s sample) bool { return s.key.Int16() == api.Key && s.need == n }),
+				"%s requires %v on %v, but no sample request covers it", kmsg.NameForKey(api.Key), n.Operation,
+				n.ResourceType)
 		}
 	}
 }
 
 func TestSuperUsersBypassDenyACLs(t *testing.T) {
 	t.Parallel()
-	m := startWithAuthorizer(t, "super.users=User:ANONYMOUS", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+	m := startWithAuthorizer(
+		t, "super.users=User:ANONYMOUS", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+	)
 	client := m.client("10.0.0.1")
 	defer client.Close()
 	createSampleResources(t, client)
 	deny := &kmsg.CreateACLsRequest{Version: 3}
-	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
-		deny.Creations = append(deny.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, "*", wildcardResource, func(c *kmsg.CreateACLsRequestCreation) {
-			c.PermissionType, c.Principal = kmsg.ACLPermissionTypeDeny, "User:*"
-		}))
+	for _, resourceType := range []kmsg.ACLResourceType{
+		kmsg.ACLResourceTypeTopic,
+		kmsg.ACLResourceTypeGroup,
+		kmsg.ACLResourceTypeTransactionalId,
+		kmsg.ACLResourceTypeCluster,
+	} {
+		deny.Creations = append(deny.Creations,
+			allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, "*",
+				wildcardResource, func(c *kmsg.CreateACLsRequestCreation) {
+					c.PermissionType, c.Principal = kmsg.ACLPermissionTypeDeny, "User:*"
+				}))
 	}
 	mustRequest(t, client, deny)
 	for _, s := range samples() {
-		require.False(t, s.isDenied(t, client, client), "%s, %v on %v", s.key.Name(), s.need.Operation, s.need.ResourceType)
+		require.False(t, s.isDenied(t, client, client), "%s, %v on %v", s.key.Name(), s.need.Operation,
+			s.need.ResourceType)
 	}
 }
 
@@ -332,23 +397,36 @@ func TestRegexSubscriptionMatchesOnlyAuthorizedTopics(t *testing.T) {
 			topics[created.TopicID] = name
 		}
 	}
-	onlyAdmin := allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: kmsg.ACLResourceTypeTopic}, "127.0.0.1", func(c *kmsg.CreateACLsRequestCreation) {
-		c.ResourcePatternType, c.ResourceName = kmsg.ACLResourcePatternTypePrefixed, "secret"
-	})
-	require.Zero(t, mustRequest(t, admin, &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{onlyAdmin}}).(*kmsg.CreateACLsResponse).Results[0].ErrorCode)
+	onlyAdmin := allowACL(
+		handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: kmsg.ACLResourceTypeTopic}, "127.0.0.1",
+		func(c *kmsg.CreateACLsRequestCreation) {
+			c.ResourcePatternType, c.ResourceName = kmsg.ACLResourcePatternTypePrefixed, "secret"
+		})
+	require.Zero(t,
+		mustRequest(
+			t, admin, &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{onlyAdmin}},
+		).(*kmsg.CreateACLsResponse).Results[0].ErrorCode)
 	add("one", "secret-one")
 
 	heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	heartbeat.Version, heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis = 1, "patterns", "member", 60_000
-	heartbeat.SubscribedTopicRegex, heartbeat.Topics = kmsg.StringPtr("(secret-)?(one|two)"), []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	heartbeat.Version = 1
+	heartbeat.Group = "patterns"
+	heartbeat.MemberID = "member"
+	heartbeat.RebalanceTimeoutMillis = 60_000
+	heartbeat.SubscribedTopicRegex = kmsg.StringPtr("(secret-)?(one|two)")
+	heartbeat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	var assigned []string
 	sendHeartbeat := func() bool { // reports whether an assignment was received
 		resp := mustRequest(t, client, heartbeat).(*kmsg.ConsumerGroupHeartbeatResponse)
-		if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code || resp.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
+		if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code ||
+			resp.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
 			return false
 		}
 		require.Zero(t, resp.ErrorCode, "%v", resp.ErrorMessage)
-		heartbeat.MemberEpoch, heartbeat.SubscribedTopicRegex, heartbeat.Topics, heartbeat.RebalanceTimeoutMillis = resp.MemberEpoch, nil, nil, -1
+		heartbeat.MemberEpoch = resp.MemberEpoch
+		heartbeat.SubscribedTopicRegex = nil
+		heartbeat.Topics = nil
+		heartbeat.RebalanceTimeoutMillis = -1
 		if resp.Assignment == nil {
 			return false
 		}
@@ -363,7 +441,8 @@ func TestRegexSubscriptionMatchesOnlyAuthorizedTopics(t *testing.T) {
 	require.Eventually(t, sendHeartbeat, 10*time.Second, 10*time.Millisecond)
 	require.Equal(t, []string{"one"}, assigned)
 	add("secret-two", "two")
-	require.Eventually(t, sendHeartbeat, 10*time.Second, 10*time.Millisecond, "the regex is resolved again for new topics")
+	require.Eventually(t, sendHeartbeat, 10*time.Second, 10*time.Millisecond,
+		"the regex is resolved again for new topics")
 	require.Equal(t, []string{"one", "two"}, assigned)
 }
 
@@ -387,7 +466,10 @@ func replaceString(v reflect.Value, from, to string) (found bool) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			found = v.Type().Field(i).IsExported() && v.Type().Field(i).Name != "UnknownTags" && replaceString(v.Field(i), from, to) || found
+			found = v.Type().Field(i).IsExported() &&
+				v.Type().Field(i).Name != "UnknownTags" &&
+				replaceString(v.Field(i), from, to) ||
+				found
 		}
 	}
 	return found
@@ -396,17 +478,30 @@ func replaceString(v reflect.Value, from, to string) (found bool) {
 func TestResourceExistenceIsHiddenFromUnauthorizedClients(t *testing.T) {
 	t.Parallel()
 	m, admin := startPrepared(t)
-	secrets := map[kmsg.ACLResourceType]string{kmsg.ACLResourceTypeTopic: "10.0.0.1", kmsg.ACLResourceTypeGroup: "10.0.0.2", kmsg.ACLResourceTypeTransactionalId: "10.0.0.3"}
+	secrets := map[kmsg.ACLResourceType]string{
+		kmsg.ACLResourceTypeTopic:           "10.0.0.1",
+		kmsg.ACLResourceTypeGroup:           "10.0.0.2",
+		kmsg.ACLResourceTypeTransactionalId: "10.0.0.3",
+	}
 	create := &kmsg.CreateACLsRequest{Version: 3}
 	for resourceType := range secrets { // Each client lacks permissions on one resource type.
-		create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, administrator, wildcardResource))
+		create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{
+			Operation:    kmsg.ACLOperationAll,
+			ResourceType: resourceType,
+		}, administrator, wildcardResource))
 		for other, host := range secrets {
 			if other != resourceType {
-				create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: resourceType}, host, wildcardResource))
+				create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{
+					Operation:    kmsg.ACLOperationAll,
+					ResourceType: resourceType,
+				}, host, wildcardResource))
 			}
 		}
 	}
-	create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{Operation: kmsg.ACLOperationAll, ResourceType: kmsg.ACLResourceTypeCluster}, administrator))
+	create.Creations = append(create.Creations, allowACL(handlers.RequiredACL{
+		Operation:    kmsg.ACLOperationAll,
+		ResourceType: kmsg.ACLResourceTypeCluster,
+	}, administrator))
 	for _, result := range mustRequest(t, admin, create).(*kmsg.CreateACLsResponse).Results {
 		require.Zero(t, result.ErrorCode, "%v", result.ErrorMessage)
 	}
@@ -427,7 +522,8 @@ func TestResourceExistenceIsHiddenFromUnauthorizedClients(t *testing.T) {
 			replaceString(reflect.ValueOf(req), missing, existing)
 			compared++
 			replaceString(reflect.ValueOf(missingResp), missing, existing)
-			require.Equal(t, missingResp.AppendTo(nil), existingResp.AppendTo(nil), "%s reveals whether a %v exists:\n%+v\n%+v", s.key.Name(), resourceType, existingResp, missingResp)
+			require.Equal(t, missingResp.AppendTo(nil), existingResp.AppendTo(nil),
+				"%s reveals whether a %v exists:\n%+v\n%+v", s.key.Name(), resourceType, existingResp, missingResp)
 		}
 		require.Greater(t, compared, 5)
 		client.Close()

@@ -23,7 +23,8 @@ const testTimeout = time.Minute
 func newClient(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 	}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
@@ -39,7 +40,10 @@ func createAssignedTopic(t *testing.T, c *kgo.Client, topic string, configs map[
 	entry := kmsg.NewCreateTopicsRequestTopic()
 	entry.Topic, entry.NumPartitions, entry.ReplicationFactor = topic, -1, -1
 	for i, r := range replicas {
-		entry.ReplicaAssignment = append(entry.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: r})
+		entry.ReplicaAssignment = append(entry.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			Partition: int32(i),
+			Replicas:  r,
+		})
 	}
 	for name, value := range configs {
 		entry.Configs = append(entry.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
@@ -62,7 +66,9 @@ func produceValues(t *testing.T, c *kgo.Client, topic string, values ...string) 
 // consumeValues returns the values of at least the first n records of partition 0.
 func consumeValues(t *testing.T, c *brokertest.Cluster, topic string, n int) (values []string) {
 	t.Helper()
-	client := newClient(t, c, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	client := newClient(t, c, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {
+		0: kgo.NewOffset().AtStart(),
+	}}))
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for len(values) < n {
@@ -74,7 +80,13 @@ func consumeValues(t *testing.T, c *brokertest.Cluster, topic string, n int) (va
 }
 
 // awaitPartition waits until a broker's metadata for partition 0 satisfies wanted.
-func awaitPartition(t *testing.T, c *brokertest.Cluster, nodeID int, topic, description string, wanted func(kmsg.MetadataResponseTopicPartition) bool) {
+func awaitPartition(
+	t *testing.T,
+	c *brokertest.Cluster,
+	nodeID int,
+	topic, description string,
+	wanted func(kmsg.MetadataResponseTopicPartition) bool,
+) {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(nodeID).Addr))
 	require.NoError(t, err)
@@ -108,7 +120,10 @@ func TestNewClusterListsAllBrokersOnEveryNode(t *testing.T) {
 
 func TestAcknowledgedRecordsSurviveNodeKill(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(testing.TB, int, ...string) *brokertest.Cluster{"combined": brokertest.StartCluster, "dedicated controller": brokertest.StartWithDedicatedController} {
+	for name, start := range map[string]func(testing.TB, int, ...string) *brokertest.Cluster{
+		"combined":             brokertest.StartCluster,
+		"dedicated controller": brokertest.StartWithDedicatedController,
+	} {
 		t.Run(name, func(t *testing.T) {
 			nodes := start(t, 3)
 			c := newClient(t, nodes)
@@ -117,7 +132,11 @@ func TestAcknowledgedRecordsSurviveNodeKill(t *testing.T) {
 			nodes.KillNode(3)
 			produceValues(t, c, "t", "after failover")
 			nodes.StartNode(3)
-			awaitPartition(t, nodes, 2, "t", "node 3 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
+			awaitPartition(
+				t, nodes, 2, "t", "node 3 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool {
+					return len(p.ISR) == 3
+				},
+			)
 			nodes.KillNode(2)
 			produceValues(t, c, "t", "after")
 			require.Equal(t, []string{"before", "after failover", "after"}, consumeValues(t, nodes, "t", 3))
@@ -144,7 +163,9 @@ func TestBrokersServeWhileControllerIsDown(t *testing.T) {
 
 func TestIsolatedBrokerLosesLeadershipAndRejoinsISR(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 3, "broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300")
+	nodes := brokertest.StartWithSingleController(
+		t, 3, "broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300",
+	)
 	c := newClient(t, nodes)
 	createAssignedTopic(t, c, "t", map[string]string{"min.insync.replicas": "2"}, []int32{3, 2, 1})
 	produceValues(t, c, "t", "before")
@@ -153,13 +174,17 @@ func TestIsolatedBrokerLosesLeadershipAndRejoinsISR(t *testing.T) {
 	awaitPartition(t, nodes, 2, "t", "leadership moves off node 3", func(p kmsg.MetadataResponseTopicPartition) bool {
 		return p.Leader != 3 && p.Leader >= 0 && !slices.Contains(p.ISR, 3)
 	})
-	awaitPartition(t, nodes, 3, "t", "node 3 has stale metadata", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })
+	awaitPartition(t, nodes, 3, "t", "node 3 has stale metadata", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader == 3
+	})
 	others, err := kgo.NewClient(kgo.SeedBrokers(nodes.Node(2).Addr), kgo.MetadataMinAge(50*time.Millisecond))
 	require.NoError(t, err)
 	defer others.Close()
 	produceValues(t, others, "t", "meanwhile")
 	nodes.HealNetwork()
-	awaitPartition(t, nodes, 3, "t", "node 3 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
+	awaitPartition(t, nodes, 3, "t", "node 3 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return len(p.ISR) == 3
+	})
 	require.Equal(t, []string{"before", "meanwhile"}, consumeValues(t, nodes, "t", 2))
 }
 
@@ -177,11 +202,15 @@ func TestClockAdvanceExpiresTransactionsAndRecords(t *testing.T) {
 	stable.ReplicaID, stable.IsolationLevel = -1, 1
 	entry := kmsg.NewListOffsetsRequestTopicPartition()
 	entry.Timestamp = -1
-	stable.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}}}
+	stable.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry},
+	}}
 	offset := func(timestamp int64) int64 {
 		stable.Topics[0].Partitions[0].Timestamp = timestamp
 		for _, shard := range c.RequestSharded(t.Context(), stable) {
-			if resp, ok := shard.Resp.(*kmsg.ListOffsetsResponse); ok && shard.Err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+			resp, ok := shard.Resp.(*kmsg.ListOffsetsResponse)
+			if ok && shard.Err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
 				return resp.Topics[0].Partitions[0].Offset
 			}
 		}
@@ -190,10 +219,12 @@ func TestClockAdvanceExpiresTransactionsAndRecords(t *testing.T) {
 	const latest, earliest = -1, -2
 	require.EqualValues(t, 1, offset(latest), "the transaction is open")
 	nodes.Clock().Advance(time.Hour)
-	require.Eventually(t, func() bool { return offset(latest) == 3 }, testTimeout, 10*time.Millisecond, "the transaction times out and is aborted")
+	require.Eventually(t, func() bool { return offset(latest) == 3 }, testTimeout, 10*time.Millisecond,
+		"the transaction times out and is aborted")
 
 	nodes.Clock().Advance(48 * time.Hour)
-	require.Eventually(t, func() bool { return offset(earliest) == 3 }, testTimeout, 10*time.Millisecond, "retention deletes all records")
+	require.Eventually(t, func() bool { return offset(earliest) == 3 }, testTimeout, 10*time.Millisecond,
+		"retention deletes all records")
 	require.WithinDuration(t, time.Now().Add(49*time.Hour), nodes.Clock().Now(), testTimeout)
 }
 
@@ -238,7 +269,10 @@ func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			nodes := brokertest.StartWithSingleController(t, 3)
 			c := newClient(t, nodes)
-			createAssignedTopic(t, c, "t", map[string]string{"unclean.leader.election.enable": "true", "index.interval.bytes": "1"}, []int32{2, 3})
+			createAssignedTopic(t, c, "t", map[string]string{
+				"unclean.leader.election.enable": "true",
+				"index.interval.bytes":           "1",
+			}, []int32{2, 3})
 			produceValues(t, c, "t", "a", "b", "c")
 			nodes.StopNode(3)
 			produceValues(t, c, "t", "lost")
@@ -253,7 +287,11 @@ func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
 				require.NoError(t, os.WriteFile(file, data, 0o600))
 			}
 			nodes.StartNode(2)
-			awaitPartition(t, nodes, 1, "t", "node 2 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 2 })
+			awaitPartition(
+				t, nodes, 1, "t", "node 2 rejoins the ISR", func(p kmsg.MetadataResponseTopicPartition) bool {
+					return len(p.ISR) == 2
+				},
+			)
 			nodes.StopNode(3)
 			require.Equal(t, []string{"a", "b", "c", "instead"}, consumeValues(t, nodes, "t", 4))
 		})
@@ -265,7 +303,13 @@ func TestAutoLeaderRebalanceRestoresPreferredLeader(t *testing.T) {
 	nodes := brokertest.StartWithSingleController(t, 3, "leader.imbalance.check.interval.seconds=1")
 	createAssignedTopic(t, newClient(t, nodes), "t", nil, []int32{2, 3})
 	nodes.StopNode(2)
-	awaitPartition(t, nodes, 1, "t", "node 3 becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 3 })
+	awaitPartition(t, nodes, 1, "t", "node 3 becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader == 3
+	})
 	nodes.StartNode(2)
-	awaitPartition(t, nodes, 1, "t", "the preferred replica becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 2 })
+	awaitPartition(
+		t, nodes, 1, "t", "the preferred replica becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader == 2
+		},
+	)
 }

@@ -56,7 +56,8 @@ func TestDelayedRequestsShareMemoryLimit(t *testing.T) {
 			for _, p := range peers {
 				_ = p.Close()
 			}
-			assert.Eventually(t, func() bool { return b.descriptors(t) <= files }, time.Minute, time.Millisecond, "descriptors")
+			assert.Eventually(t, func() bool { return b.descriptors(t) <= files }, time.Minute, time.Millisecond,
+				"descriptors")
 		})
 	}
 }

@@ -38,7 +38,9 @@ func fullyReplicated(p kmsg.MetadataResponseTopicPartition) bool {
 func electPreferredLeader(t *testing.T, client *kgo.Client, topic string) error {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
-	return kerr.ErrorForCode(requestNode(t, client, 1, req).(*kmsg.ElectLeadersResponse).Topics[0].Partitions[0].ErrorCode)
+	return kerr.ErrorForCode(
+		requestNode(t, client, 1, req).(*kmsg.ElectLeadersResponse).Topics[0].Partitions[0].ErrorCode,
+	)
 }
 
 func TestBrokerWithFullDiskResignsAndReturns(t *testing.T) {
@@ -57,7 +59,10 @@ func TestBrokerWithFullDiskResignsAndReturns(t *testing.T) {
 	}
 	require.ErrorIs(t, electPreferredLeader(t, client, "led"), kerr.PreferredLeaderNotAvailable)
 	require.Equal(t, []string{"0"}, consumeValues(t, c, "sole", 1))
-	require.Zero(t, requestNode(t, client, 2, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs[0].UsableBytes)
+	require.Zero(t,
+		requestNode(
+			t, client, 2, kmsg.NewPtrDescribeLogDirsRequest(),
+		).(*kmsg.DescribeLogDirsResponse).Dirs[0].UsableBytes)
 
 	free()
 	awaitPartition(t, c, 1, "led", "the replica returns", fullyReplicated)
@@ -100,13 +105,18 @@ func TestBrokerWithStalledDiskIsFencedAndReturns(t *testing.T) {
 func TestIsolatedLeaderAndCoordinatorRejectOffsetReads(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := brokertest.StartWithSingleController(t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1")
+	c := brokertest.StartWithSingleController(
+		t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200", "offsets.topic.num.partitions=1",
+	)
 	client := newClient(t, c)
 	createAssignedTopic(t, client, "a", nil, []int32{2, 1, 3})
 	createAssignedTopic(t, client, "__consumer_offsets", nil, []int32{2, 1, 3})
 	produceValues(t, client, "a", "0")
 	list := kmsg.NewPtrListOffsetsRequest()
-	list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "a", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}}}}
+	list.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic:      "a",
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: -1}},
+	}}
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g", MemberEpoch: -1}}
 	awaitCodes := func(want ...int16) {

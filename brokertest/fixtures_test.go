@@ -32,7 +32,10 @@ func TestDefaultClusterSurvivesLossOfAnyNode(t *testing.T) {
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {
 			resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client)
-			return err == nil && !slices.ContainsFunc(resp.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) < 3 })
+			return err == nil &&
+				!slices.ContainsFunc(resp.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
+					return len(p.ISR) < 3
+				})
 		}, time.Minute, 20*time.Millisecond)
 		client.Close()
 	}
@@ -43,7 +46,9 @@ func TestSeededRecordsAreConsumedAndFaultsReachOpenFetchSessions(t *testing.T) {
 	b := brokertest.Start(t)
 	b.CreateTopic("orders", 1, "retention.ms=60000")
 	b.Seed("orders", "tea", "milk")
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumeTopics("orders"), kgo.FetchMaxWait(10*time.Millisecond))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(b.Addr), kgo.ConsumeTopics("orders"), kgo.FetchMaxWait(10*time.Millisecond),
+	)
 	require.NoError(t, err)
 	defer client.Close()
 	require.Equal(t, "tea", string(client.PollFetches(t.Context()).Records()[0].Value))

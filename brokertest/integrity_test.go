@@ -39,10 +39,15 @@ func TestCoordinatorDoesNotLoadCorruptOffsets(t *testing.T) {
 	createAssignedTopic(t, client, "t", nil, []int32{1, 2, 3})
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group = "g"
-	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: kmsg.StringPtr("intact")}}}}
+	commit.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: kmsg.StringPtr("intact")}},
+	}}
 	awaitPartition(t, c, 1, "t", "the topic exists", func(kmsg.MetadataResponseTopicPartition) bool { return true })
 	require.Eventually(t, func() bool {
-		topics, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("t")}}}).RequestWith(t.Context(), client)
+		topics, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{
+			Topic: kmsg.StringPtr("t"),
+		}}}).RequestWith(t.Context(), client)
 		if err != nil {
 			return false
 		}
@@ -51,10 +56,11 @@ func TestCoordinatorDoesNotLoadCorruptOffsets(t *testing.T) {
 		return err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0
 	}, testTimeout, 20*time.Millisecond)
 	var replicas []int32
-	awaitPartition(t, c, 1, "__consumer_offsets", "all replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool {
-		replicas = p.Replicas
-		return len(p.ISR) == 3 && p.Leader == replicas[0]
-	})
+	awaitPartition(t, c, 1, "__consumer_offsets", "all replicas are in sync",
+		func(p kmsg.MetadataResponseTopicPartition) bool {
+			replicas = p.Replicas
+			return len(p.ISR) == 3 && p.Leader == replicas[0]
+		})
 	corruptText(t, firstSegment(c, int(replicas[1]), "__consumer_offsets-0"), "intact")
 	c.StopNode(int(replicas[0]))
 
@@ -97,6 +103,8 @@ func TestReplicasCorruptInDifferentPlacesRepairEachOther(t *testing.T) {
 			return err == nil && bytes.Equal(data, intact)
 		}, testTimeout, 20*time.Millisecond, path)
 	}
-	awaitPartition(t, c, 1, "t", "both replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 2 })
+	awaitPartition(t, c, 1, "t", "both replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return len(p.ISR) == 2
+	})
 	require.Equal(t, values, consumeValues(t, c, "t", len(values)))
 }

@@ -11,7 +11,8 @@ import (
 )
 
 // Latency depends on machine load, so it is checked only by `make bench NAME=request-limits`.
-var waitBound = flag.Duration("wait-bound", 0, "maximum latency of other clients during expensive requests; 0 disables the check")
+var waitBound = flag.Duration("wait-bound", 0,
+	"maximum latency of other clients during expensive requests; 0 disables the check")
 
 // startLatencyProbes sends ordinary requests in a loop until stop is called, and fails the test if
 // a response takes longer than -wait-bound.
@@ -32,7 +33,8 @@ func (c *child) startLatencyProbes(t *testing.T, description string) (stop func(
 				select {
 				case <-time.After(20 * time.Millisecond):
 				case <-done:
-					assert.LessOrEqual(t, maxLatency, *waitBound, "latency of another client's %s during: %s", kmsg.NameForKey(req.Key()), description)
+					assert.LessOrEqual(t, maxLatency, *waitBound, "latency of another client's %s during: %s",
+						kmsg.NameForKey(req.Key()), description)
 					return
 				}
 			}
@@ -51,7 +53,11 @@ func ordinaryRequests(t *testing.T) []kmsg.Request {
 	topic.Version, topic.Topics = 9, []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(largeTopic)}}
 	fetch := kmsg.NewPtrFetchRequest()
 	partition := kmsg.NewFetchRequestTopicPartition()
-	fetch.Version, fetch.Topics = 12, []kmsg.FetchRequestTopic{{Topic: largeTopic, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	fetch.Version = 12
+	fetch.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      largeTopic,
+		Partitions: []kmsg.FetchRequestTopicPartition{partition},
+	}}
 	heartbeat := kmsg.NewPtrHeartbeatRequest()
 	heartbeat.Group, heartbeat.MemberID = largeTopic, "bystander"
 	return []kmsg.Request{topic, fetch, heartbeat, produceZeros(t, largeTopic, 1000, 2<<20)}

@@ -30,29 +30,42 @@ func TestLimitsBoundCostOfShareRequests(t *testing.T) {
 			for _, h.same = range []bool{true, false} {
 				_, count := h.frame(t, id)
 				req, _ := h.request(id, count)
-				b.checkShareRequestCost(t, fmt.Sprintf("%s, %d %s, repeated: %v", key.Name(), count, h.name, h.same), idle, 1, req)
+				b.checkShareRequestCost(t, fmt.Sprintf("%s, %d %s, repeated: %v", key.Name(), count, h.name, h.same),
+					idle, 1, req)
 			}
 		}
 	}
 
 	// These fetches wait, because the first partition exists and has no records.
 	newFetch := func(partitions ...kmsg.ShareFetchRequestTopicPartition) *kmsg.ShareFetchRequest {
-		return &kmsg.ShareFetchRequest{Version: 2, MaxWaitMillis: 2000, Topics: []kmsg.ShareFetchRequestTopic{{TopicID: id, Partitions: partitions}}}
+		return &kmsg.ShareFetchRequest{
+			Version:       2,
+			MaxWaitMillis: 2000,
+			Topics:        []kmsg.ShareFetchRequestTopic{{TopicID: id, Partitions: partitions}},
+		}
 	}
 	types := slices.Repeat([]int8{shareAccept, shareRelease}, 49_000)
-	acked := kmsg.ShareFetchRequestTopicPartition{AcknowledgementBatches: []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
-		{LastOffset: int64(len(types) - 1), AcknowledgeTypes: types},
-	}}
+	acked := kmsg.ShareFetchRequestTopicPartition{
+		AcknowledgementBatches: []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+			{LastOffset: int64(len(types) - 1), AcknowledgeTypes: types},
+		},
+	}
 	b.checkShareRequestCost(t, "waiting fetches with 98,000 acknowledgements", idle, 24, newFetch(acked))
 
-	acked.AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{{AcknowledgeTypes: []int8{shareAccept}}}
+	acked.AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{{AcknowledgeTypes: []int8{
+		shareAccept,
+	}}}
 	fetch := newFetch(acked)
 	ack := &kmsg.ShareAcknowledgeRequest{Version: 2, Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: id}}}
 	var unknown []int32
 	for p := int32(largePartitions); len(unknown) < 49_000; p++ {
 		unknown = append(unknown, p)
-		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p})
-		ack.Topics[0].Partitions = append(ack.Topics[0].Partitions, kmsg.ShareAcknowledgeRequestTopicPartition{Partition: p})
+		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{
+			Partition: p,
+		})
+		ack.Topics[0].Partitions = append(ack.Topics[0].Partitions, kmsg.ShareAcknowledgeRequestTopicPartition{
+			Partition: p,
+		})
 	}
 	b.checkShareRequestCost(t, "acknowledgements of 49,000 unknown partitions", idle, 8, ack)
 	b.checkShareRequestCost(t, "sessions of 49,000 unknown partitions", idle, 8, fetch)

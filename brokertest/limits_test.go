@@ -55,11 +55,14 @@ func TestLimitsBoundCostOfMaxSizeArrays(t *testing.T) {
 			for _, h := range maxArrayRequests(api) {
 				for _, h.same = range []bool{true, false} {
 					frame, count := h.frame(t, id)
-					b.checkRequestCost(t, fmt.Sprintf("v%d, %d %s, repeated: %v, %d bytes", h.version, count, h.name, h.same, len(frame)), idle, frame)
+					b.checkRequestCost(t,
+						fmt.Sprintf("v%d, %d %s, repeated: %v, %d bytes", h.version, count, h.name, h.same, len(frame)),
+						idle, frame)
 				}
 				h.long = true
 				frame, count := h.frame(t, id)
-				b.checkRequestCost(t, fmt.Sprintf("v%d, %d %s, long names, %d bytes", h.version, count, h.name, len(frame)), idle, frame)
+				b.checkRequestCost(t,
+					fmt.Sprintf("v%d, %d %s, long names, %d bytes", h.version, count, h.name, len(frame)), idle, frame)
 			}
 		})
 	}
@@ -72,10 +75,12 @@ func TestLimitsBoundMemoryAmplification(t *testing.T) {
 	recompressed := encode(produceZeros(t, gzipTopic, 32<<20, 8<<20))
 	b.checkRequestCost(t, "batches that decompress to 32 MiB", idle, slices.Repeat([][]byte{recompressed}, 16)...)
 	usual := encode(produceZeros(t, largeTopic, 64<<20, 2<<20))
-	b.checkRequestCost(t, "batches with a Java producer's window that decompress to 64 MiB", idle, slices.Repeat([][]byte{usual}, 100)...)
+	b.checkRequestCost(t, "batches with a Java producer's window that decompress to 64 MiB", idle,
+		slices.Repeat([][]byte{usual}, 100)...)
 	for _, codec := range []protocol.Codec{protocol.CodecGzip, protocol.CodecLz4} {
 		other := encode(newProduceRequest(largeTopic, batchOfZeros(t, codec, 32<<20)))
-		b.checkRequestCost(t, fmt.Sprint("batches of ", codec, " that decompress to 32 MiB"), idle, slices.Repeat([][]byte{other}, 50)...)
+		b.checkRequestCost(t, fmt.Sprint("batches of ", codec, " that decompress to 32 MiB"), idle,
+			slices.Repeat([][]byte{other}, 50)...)
 	}
 
 	create := kmsg.NewPtrCreateTopicsRequest()
@@ -106,10 +111,14 @@ func TestLimitsBoundMemoryAmplification(t *testing.T) {
 
 	describe.Resources = describe.Resources[:700]
 	describe.Resources[0].ResourceName = strings.Repeat("n", 32_000)
-	b.checkRequestCost(t, "configurations of 700 resources, the first with a long name", idle, slices.Repeat([][]byte{encode(describe)}, 16)...)
+	b.checkRequestCost(t, "configurations of 700 resources, the first with a long name", idle,
+		slices.Repeat([][]byte{encode(describe)}, 16)...)
 	describe.Resources = describe.Resources[:300]
 	for i := range describe.Resources {
-		describe.Resources[i] = kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprintf("%0*d", i, 1)}
+		describe.Resources[i] = kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeBroker,
+			ResourceName: fmt.Sprintf("%0*d", i, 1),
+		}
 	}
 	const largest = "broker configs under 300 names: maximum-size responses"
 	b.checkRequestCost(t, largest, idle, encode(describe))
@@ -119,7 +128,9 @@ func TestLimitsBoundMemoryAmplification(t *testing.T) {
 		b.sendConcurrently(t, largest, slices.Repeat([][]byte{encode(describe)}, 8))
 	})
 
-	for _, pattern := range []string{"(?i)[" + strings.Repeat("B-\U0001E942", 5400) + "]", strings.Repeat(`\pL`, 10_900)} {
+	for _, pattern := range []string{
+		"(?i)[" + strings.Repeat("B-\U0001E942", 5400) + "]", strings.Repeat(`\pL`, 10_900),
+	} {
 		list := kmsg.NewPtrListTransactionsRequest()
 		list.Version, list.TransactionalIDPattern = 2, &pattern
 		heartbeat := newConsumer("m")
@@ -129,13 +140,17 @@ func TestLimitsBoundMemoryAmplification(t *testing.T) {
 
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version, fetch.SessionEpoch = 12, 0
-	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "unknown", Partitions: make([]kmsg.FetchRequestTopicPartition, 59_000)}}
+	fetch.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      "unknown",
+		Partitions: make([]kmsg.FetchRequestTopicPartition, 59_000),
+	}}
 	for i := range fetch.Topics[0].Partitions {
 		fetch.Topics[0].Partitions[i].Default()
 		fetch.Topics[0].Partitions[i].Partition = int32(i)
 	}
 	b.checkRequestCost(t, "sessions of 59,000 unknown partitions", idle, slices.Repeat([][]byte{encode(fetch)}, 20)...)
-	b.checkRequestCost(t, "59,000 unknown partitions added to each session", idle, b.incrementalFetches(t, fetch, 20)...)
+	b.checkRequestCost(t, "59,000 unknown partitions added to each session", idle,
+		b.incrementalFetches(t, fetch, 20)...)
 }
 
 // produceZeros returns a request with one record of zero bytes, compressed by zstd with the given
@@ -168,7 +183,10 @@ func batchOfZeros(t *testing.T, codec protocol.Codec, zeros int) []byte {
 func newProduceRequest(topic string, records []byte) *kmsg.ProduceRequest {
 	produce := kmsg.NewPtrProduceRequest()
 	produce.Acks, produce.TimeoutMillis, produce.Version = 1, 10_000, 9
-	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}
+	produce.Topics = []kmsg.ProduceRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}},
+	}}
 	return produce
 }
 
@@ -185,20 +203,24 @@ func TestLimitsBoundMemoryOfCoordinatorRequests(t *testing.T) {
 				offsets.Groups[i].Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 			}
 		}
-		b.checkRequestCost(t, fmt.Sprintf("offsets of 49,000 groups, all topics: %v", all), idle, slices.Repeat([][]byte{encode(offsets)}, 4)...)
+		b.checkRequestCost(t, fmt.Sprintf("offsets of 49,000 groups, all topics: %v", all), idle,
+			slices.Repeat([][]byte{encode(offsets)}, 4)...)
 	}
 
 	names := make([]string, 49_000)
 	for i := range names {
 		names[i] = fmt.Sprintf("group-%024d", i)
 	}
-	describe, consumers, transactions := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrConsumerGroupDescribeRequest(), kmsg.NewPtrDescribeTransactionsRequest()
+	describe := kmsg.NewPtrDescribeGroupsRequest()
+	consumers := kmsg.NewPtrConsumerGroupDescribeRequest()
+	transactions := kmsg.NewPtrDescribeTransactionsRequest()
 	drop := kmsg.NewPtrDeleteGroupsRequest()
 	describe.Version, describe.Groups, consumers.Groups, transactions.TransactionalIDs = 5, names, names, names
 	drop.Version, drop.Groups = 2, names
 	shares := &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: names}
 	for _, req := range []kmsg.Request{describe, consumers, shares, transactions, drop} {
-		b.checkRequestCost(t, "49,000 names in "+kmsg.NameForKey(req.Key()), idle, slices.Repeat([][]byte{encode(req)}, 4)...)
+		b.checkRequestCost(t, "49,000 names in "+kmsg.NameForKey(req.Key()), idle,
+			slices.Repeat([][]byte{encode(req)}, 4)...)
 	}
 
 	var joins [][]byte
@@ -207,7 +229,9 @@ func TestLimitsBoundMemoryOfCoordinatorRequests(t *testing.T) {
 		join.Version, join.Group, join.ProtocolType = 3, fmt.Sprint("group-", i), "consumer"
 		join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 10_000, 10_000
 		for p := range 60 {
-			join.Protocols = append(join.Protocols, kmsg.JoinGroupRequestProtocol{Name: fmt.Sprint(p, strings.Repeat("n", 32_000))})
+			join.Protocols = append(join.Protocols, kmsg.JoinGroupRequestProtocol{
+				Name: fmt.Sprint(p, strings.Repeat("n", 32_000)),
+			})
 		}
 		joins = append(joins, encode(join))
 	}
@@ -248,7 +272,10 @@ func TestLimitsBoundCostOfTimestampLookups(t *testing.T) {
 	list.Version, list.Topics = 7, []kmsg.ListOffsetsRequestTopic{{Topic: largeTopic}}
 	var batch protocol.Builder
 	batch.Reset(protocol.BuilderOptions{
-		Codec: protocol.CodecZstd, ProducerID: protocol.NoProducerID, ProducerEpoch: protocol.NoProducerEpoch, BaseSequence: protocol.NoSequence,
+		Codec:         protocol.CodecZstd,
+		ProducerID:    protocol.NoProducerID,
+		ProducerEpoch: protocol.NoProducerEpoch,
+		BaseSequence:  protocol.NoSequence,
 	})
 	batch.Append(now-1, nil, make([]byte, 128<<20), nil)
 	batch.Append(now, nil, nil, nil)
@@ -257,7 +284,10 @@ func TestLimitsBoundCostOfTimestampLookups(t *testing.T) {
 	for i := range int32(batches) {
 		produce := kmsg.NewPtrProduceRequest()
 		produce.Acks, produce.TimeoutMillis, produce.Version = 1, 10_000, 9
-		produce.Topics = []kmsg.ProduceRequestTopic{{TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: i, Records: records}}}}
+		produce.Topics = []kmsg.ProduceRequestTopic{{
+			TopicID:    id,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: i, Records: records}},
+		}}
 		resp, err := client.Broker(1).Request(t.Context(), produce)
 		require.NoError(t, err)
 		require.Zero(t, resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
@@ -318,7 +348,9 @@ func createTopics(t *testing.T, client *kgo.Client, n int) {
 		create.TimeoutMillis = 60_000
 		for i := first; i < min(n, first+batchSize); i++ {
 			topic := kmsg.NewCreateTopicsRequestTopic()
-			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("one-of-the-topics-of-a-team-%d", i), 1, 1
+			topic.Topic = fmt.Sprintf("one-of-the-topics-of-a-team-%d", i)
+			topic.NumPartitions = 1
+			topic.ReplicationFactor = 1
 			create.Topics = append(create.Topics, topic)
 		}
 		resp, err := create.RequestWith(t.Context(), client)
@@ -401,7 +433,8 @@ func (c *child) measureCosts(t *testing.T, description string, idle int, withPro
 	clients()
 	stop()
 	used := costs{c.cpu(t) - before, c.memory(t, "VmHWM") - idle}
-	assert.Eventually(t, func() bool { return c.descriptors(t) <= files }, time.Minute, time.Millisecond, "descriptors: %s", description)
+	assert.Eventually(t, func() bool { return c.descriptors(t) <= files }, time.Minute, time.Millisecond,
+		"descriptors: %s", description)
 	return used
 }
 

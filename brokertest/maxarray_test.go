@@ -71,7 +71,8 @@ func (h maxArrayRequest) frame(t *testing.T, id [16]byte) ([]byte, int) {
 		frame := encode(req)
 		_, body, err := protocol.ParseHeader(frame[4:])
 		require.NoError(t, err)
-		if _, err := protocol.CheckRequest(h.api.Key, h.version, body, h.api.MaxElements); err == nil && len(frame) <= limit {
+		if _, err := protocol.CheckRequest(h.api.Key, h.version, body, h.api.MaxElements); err == nil &&
+			len(frame) <= limit {
 			return frame, array.Len()
 		}
 	}

@@ -30,7 +30,10 @@ func describeQuorum(t *testing.T, c *brokertest.Cluster, nodeID int) *kmsg.Descr
 	require.NoError(t, err)
 	defer client.Close()
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	resp, err := req.RequestWith(t.Context(), client)
 	if err != nil || resp.ErrorCode != 0 {
 		return nil
@@ -108,7 +111,9 @@ func TestIsolatedControllerCannotCommit(t *testing.T) {
 	createAssignedTopic(t, majority, "majority", nil, []int32{int32(other)})
 	require.NotZero(t, <-outcome, "a minority must not create a topic")
 	c.HealNetwork()
-	awaitPartition(t, c, old, "majority", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.ErrorCode == 0 })
+	awaitPartition(t, c, old, "majority", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.ErrorCode == 0
+	})
 }
 
 // A write that can no longer commit must not delay shutdown, because supervisors kill the process
@@ -155,7 +160,9 @@ func TestLaggingControllerCatchesUpFromSnapshot(t *testing.T) {
 		require.NoError(t, err)
 		return len(snapshots) > 0 && !strings.HasPrefix(filepath.Base(snapshots[0]), "00000000000000000000-")
 	}, testTimeout, time.Millisecond)
-	awaitPartition(t, c, 3, "t29", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.ErrorCode == 0 })
+	awaitPartition(t, c, 3, "t29", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.ErrorCode == 0
+	})
 	c.KillNode(1)
 	createAssignedTopic(t, newClient(t, c), "after", nil, []int32{3, 2})
 }
@@ -169,7 +176,9 @@ func TestBrokerFollowsControllerFailover(t *testing.T) {
 		c.KillNode(leader)
 		topic := fmt.Sprint("t", i)
 		createAssignedTopic(t, newClient(t, c), topic, nil, []int32{4, int32(other)})
-		awaitPartition(t, c, 4, topic, "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 4 })
+		awaitPartition(t, c, 4, topic, "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader == 4
+		})
 		produceValues(t, newClient(t, c), topic, "x")
 		c.StartNode(leader)
 	}
@@ -188,11 +197,16 @@ func TestBrokerFailsOverFromControllerWithStalledDisk(t *testing.T) {
 	defer direct.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{
-		Topic: "t", NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{4}}},
+		Topic:             "t",
+		NumPartitions:     -1,
+		ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{4}}},
 	}}
 	_, err = direct.SeedBrokers()[0].Request(t.Context(), req)
 	require.NoError(t, err)
-	awaitPartition(t, c, 4, "t", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 4 })
+	awaitPartition(t, c, 4, "t", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader == 4
+	})
 }
 
 func TestFiveVoterQuorumSurvivesTwoFailures(t *testing.T) {
@@ -208,6 +222,8 @@ func TestFiveVoterQuorumSurvivesTwoFailures(t *testing.T) {
 	}
 	c.StartNodes(killed...)
 	for _, id := range killed {
-		awaitPartition(t, c, id, "t1", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 6 })
+		awaitPartition(t, c, id, "t1", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader == 6
+		})
 	}
 }

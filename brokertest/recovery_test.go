@@ -104,7 +104,9 @@ func TestRolledBackLastLeaderIsNotElected(t *testing.T) {
 	c.StopNode(1)
 	require.NoError(t, os.CopyFS(backup, os.DirFS(dir)))
 	c.StartNode(1)
-	awaitPartition(t, c, 1, "a", "both replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 2 })
+	awaitPartition(t, c, 1, "a", "both replicas are in sync", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return len(p.ISR) == 2
+	})
 	produceValues(t, newClient(t, c), "a", "y")
 	c.StopNode(2)
 	c.StopNode(1)
@@ -112,5 +114,7 @@ func TestRolledBackLastLeaderIsNotElected(t *testing.T) {
 	require.NoError(t, os.CopyFS(dir, os.DirFS(backup)))
 	c.StartNode(1)
 	c.StartNode(2)
-	awaitPartition(t, c, 2, "a", "partition has no leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == -1 })
+	awaitPartition(t, c, 2, "a", "partition has no leader", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader == -1
+	})
 }

@@ -39,14 +39,20 @@ func testReformattedController(t *testing.T, removed bool) {
 	require.NoError(t, err)
 	require.NoError(t, os.RemoveAll(dir))
 	cluster := regexp.MustCompile(`cluster.id=(\S+)`).FindStringSubmatch(string(meta))[1]
-	require.NoError(t, broker.Format(t.Context(), broker.Options{Config: config.New(config.DevDefaults(dir)), ClusterID: cluster, Standalone: true}))
+	require.NoError(t, broker.Format(t.Context(), broker.Options{
+		Config:     config.New(config.DevDefaults(dir)),
+		ClusterID:  cluster,
+		Standalone: true,
+	}))
 	c.StartNode(1)
 
 	c.PartitionNetwork(2, 3) // Make nodes 2 and 3 reach node 1 before they reach each other.
 	defer time.AfterFunc(3*time.Second, c.HealNetwork).Stop()
 	c.StartNodes(2, 3)
 	for id := 2; id <= 3; id++ {
-		awaitPartition(t, c, id, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
+		awaitPartition(t, c, id, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+			return len(p.Replicas) == 2
+		})
 	}
 	// Node 1 exits with an error once its periodic check finds the other quorum, so a clean stop
 	// could fail.
@@ -66,7 +72,9 @@ func TestControllerWithPartialLogDoesNotBecomeSoleVoter(t *testing.T) {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		require.NoError(t, err)
 		require.Regexp(t, pattern, string(text))
-		require.NoError(t, os.WriteFile(filepath.Join(fetched, name), regexp.MustCompile(pattern).ReplaceAll(text, []byte(with)), 0o600))
+		require.NoError(t, os.WriteFile(
+			filepath.Join(fetched, name), regexp.MustCompile(pattern).ReplaceAll(text, []byte(with)), 0o600,
+		))
 	}
 	replace("meta.properties", `directory.id=\S+`, "directory.id=vhM0yFdtRl2T34Oie8FhQw")
 	replace(log+"/quorum-state", `"leaderId":1`, `"leaderId":2`)
@@ -82,5 +90,7 @@ func TestControllerWithPartialLogDoesNotBecomeSoleVoter(t *testing.T) {
 	c.StartNode(1)
 	voters, _ := quorumMembers(t, c, 1)
 	require.Equal(t, []int32{1, 2, 3}, voters)
-	awaitPartition(t, c, 1, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.Replicas) == 2 })
+	awaitPartition(t, c, 1, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return len(p.Replicas) == 2
+	})
 }

@@ -23,7 +23,8 @@ func TestShareConcurrentMembersFinishEveryRecordOnce(t *testing.T) {
 	t.Parallel()
 	const records, members = 600, 6
 	b := brokertest.Start(t, append(smallShareTopics, "errors.deadletterqueue.auto.create.topics.enable=true")...)
-	q := newShareQueue(t, []string{b.Addr}, "errors.deadletterqueue.topic.name=dlq.queue", "errors.deadletterqueue.copy.record.enable=true",
+	q := newShareQueue(t, []string{b.Addr}, "errors.deadletterqueue.topic.name=dlq.queue",
+		"errors.deadletterqueue.copy.record.enable=true",
 		"share.partition.max.record.locks=100", "share.delivery.count.limit=10")
 	q.resetOffset(0)
 	ctx, cancel := context.WithTimeout(t.Context(), shareTestTimeout)
@@ -46,7 +47,9 @@ func TestShareConcurrentMembersFinishEveryRecordOnce(t *testing.T) {
 		})
 	}
 	for range records / 3 {
-		assert.NoError(t, q.client.ProduceSync(t.Context(), kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c")).FirstErr())
+		assert.NoError(t,
+			q.client.ProduceSync(t.Context(), kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c")).
+				FirstErr())
 	}
 	wg.Wait()
 	require.Zero(t, remaining.Load(), "unfinished records")
@@ -84,7 +87,8 @@ func (m *shareMember) runRandomSession(ctx context.Context, confirmed []atomic.B
 				types, mayDisconnect = types[:3], false
 			}
 			for offset := a.FirstOffset; offset <= a.LastOffset; offset++ {
-				assert.False(m.t, confirmed[offset].Load(), "offset %d was delivered after a confirmed acknowledgement", offset)
+				assert.False(m.t, confirmed[offset].Load(), "offset %d was delivered after a confirmed acknowledgement",
+					offset)
 				acks = append(acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
 					FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{types[rand.IntN(len(types))]},
 				})

@@ -22,10 +22,15 @@ import (
 func TestShareOffsetsSurviveCoordinatorFailover(t *testing.T) {
 	t.Parallel()
 	const partitions = 6
-	c := brokertest.StartWithSingleController(t, 3, "default.replication.factor=3", "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=3",
+	c := brokertest.StartWithSingleController(t, 3, "default.replication.factor=3", "offsets.topic.num.partitions=1",
+		"offsets.topic.replication.factor=3",
 		"share.coordinator.state.topic.num.partitions=3", "share.coordinator.state.topic.replication.factor=3")
 	c.CreateTopic("queue", partitions)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(10*time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(c.Addrs()...),
+		kgo.MetadataMinAge(10*time.Millisecond),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	require.NoError(t, err)
 	defer client.Close()
 	admin, offsets := kadm.NewClient(client), kadm.Offsets{}
@@ -65,7 +70,8 @@ func TestShareOffsetsSurviveCoordinatorFailover(t *testing.T) {
 	for _, config := range topics[0].Configs {
 		configs[config.Key] = config.MaybeValue()
 	}
-	require.Subset(t, configs, map[string]string{"cleanup.policy": "delete", "retention.ms": "-1"}, "compaction or retention would lose state")
+	require.Subset(t, configs, map[string]string{"cleanup.policy": "delete", "retention.ms": "-1"},
+		"compaction or retention would lose state")
 }
 
 func TestShareCoordinatorExportsOffsetsAndLag(t *testing.T) {

@@ -39,18 +39,31 @@ var smallShareTopics = []string{"offsets.topic.num.partitions=1", "share.coordin
 
 // newShareQueue creates the topic and sets the group's configs, given as key=value.
 func newShareQueue(t testing.TB, addrs []string, configs ...string) *shareQueue {
-	client, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic("queue"), kgo.ProducerLinger(0), kgo.MetadataMinAge(10*time.Millisecond))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(addrs...),
+		kgo.DefaultProduceTopic("queue"),
+		kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(10*time.Millisecond),
+	)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	created, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, int16(len(addrs)), nil, "queue")
 	require.NoError(t, err)
 	q := &shareQueue{t, client, created.ID}
-	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers"}
+	resource := kmsg.IncrementalAlterConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: "workers",
+	}
 	for _, c := range configs {
 		key, value, _ := strings.Cut(c, "=")
-		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			Name:  key,
+			Value: &value,
+		})
 	}
-	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}).RequestWith(t.Context(), client)
+	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
+		resource,
+	}}).RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	require.Zero(t, resp.Resources[0].ErrorCode)
 	return q
@@ -67,9 +80,12 @@ func (q *shareQueue) eventually(condition func() bool, event string) {
 func (q *shareQueue) resetOffset(offset int64) {
 	q.t.Helper()
 	q.eventually(func() bool {
-		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
-			{Topic: "queue", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}}},
-		}}).RequestWith(q.t.Context(), q.client)
+		resp, err := (&kmsg.AlterShareGroupOffsetsRequest{
+			GroupID: "workers",
+			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+				{Topic: "queue", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}}},
+			},
+		}).RequestWith(q.t.Context(), q.client)
 		return err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0
 	}, "the offset reset")
 }
@@ -99,12 +115,25 @@ func (q *shareQueue) member(addr, id string) *shareMember {
 func (m *shareMember) fetchRequest(wait time.Duration) *kmsg.ShareFetchRequest {
 	m.epoch++
 	return &kmsg.ShareFetchRequest{
-		Version: 2, GroupID: new("workers"), MemberID: &m.id, ShareSessionEpoch: m.epoch - 1, MaxWaitMillis: int32(wait.Milliseconds()), MinBytes: 1, MaxBytes: 1 << 20,
-		MaxRecords: 500, BatchSize: 500, Topics: []kmsg.ShareFetchRequestTopic{{TopicID: m.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
+		Version:           2,
+		GroupID:           new("workers"),
+		MemberID:          &m.id,
+		ShareSessionEpoch: m.epoch - 1,
+		MaxWaitMillis:     int32(wait.Milliseconds()),
+		MinBytes:          1,
+		MaxBytes:          1 << 20,
+		MaxRecords:        500,
+		BatchSize:         500,
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    m.topicID,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{{}},
+		}},
 	}
 }
 
-func (m *shareMember) send(req *kmsg.ShareFetchRequest) (p kmsg.ShareFetchResponseTopicPartition, resp *kmsg.ShareFetchResponse) {
+func (m *shareMember) send(
+	req *kmsg.ShareFetchRequest,
+) (p kmsg.ShareFetchResponseTopicPartition, resp *kmsg.ShareFetchResponse) {
 	m.t.Helper()
 	resp = mustRequest(m.t, m.conn, req).(*kmsg.ShareFetchResponse)
 	if len(resp.Topics) > 0 {
@@ -137,7 +166,11 @@ func (m *shareMember) ack(first, last int64, types ...int8) int16 {
 	m.t.Helper()
 	req := m.fetchRequest(0)
 	req.MaxRecords = 0
-	req.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{{FirstOffset: first, LastOffset: last, AcknowledgeTypes: types}}
+	req.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{{
+		FirstOffset:      first,
+		LastOffset:       last,
+		AcknowledgeTypes: types,
+	}}
 	p, resp := m.send(req)
 	require.Zero(m.t, resp.ErrorCode)
 	return p.AcknowledgeErrorCode
@@ -205,7 +238,9 @@ func TestShareStartOffsetIsPersistedBeforeTheFirstDelivery(t *testing.T) {
 		p, _ := m.send(m.fetchRequest(50 * time.Millisecond))
 		return len(p.AcquiredRecords) > 0
 	}, "records")
-	state, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "workers"}}}).RequestWith(t.Context(), q.client)
+	state, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+		GroupID: "workers",
+	}}}).RequestWith(t.Context(), q.client)
 	require.NoError(t, err)
 	start := state.Groups[0].Topics[0].Partitions[0].StartOffset
 	require.Positive(t, start)
@@ -218,7 +253,8 @@ func TestShareOffsetResetByDuration(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, smallShareTopics...)
 	q := newShareQueue(t, []string{b.Addr}, "share.auto.offset.reset=by_duration:PT1H")
-	require.NoError(t, q.client.ProduceSync(t.Context(), &kgo.Record{Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr())
+	require.NoError(t,
+		q.client.ProduceSync(t.Context(), &kgo.Record{Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr())
 	q.produce("recent")
 	q.resetOffset(-1)
 	require.Equal(t, "1-1x1", q.member(b.Addr, "first").fetch())
@@ -262,7 +298,9 @@ func TestShareSessionLimitsUnknownPartitions(t *testing.T) {
 	for round, want := range []int16{0, kerr.ShareSessionLimitReached.Code, kerr.ShareSessionNotFound.Code} {
 		req := m.fetchRequest(0)
 		for i := range 600 {
-			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: int32(1 + 600*round + i)})
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{
+				Partition: int32(1 + 600*round + i),
+			})
 		}
 		_, resp := m.send(req)
 		require.Equal(t, want, resp.ErrorCode)
@@ -279,38 +317,54 @@ func (silentTB) Log(...any) {}
 // reset at the start of each run also checks that the share partition remains usable.
 func FuzzShareFetch(f *testing.F) {
 	f.Add(int32(500), int32(500), int32(1), int32(1<<20), int32(1), int8(0), false, int64(0), int64(2), []byte{1, 2, 3})
-	f.Add(int32(math.MaxInt32), int32(math.MinInt32), int32(math.MaxInt32), int32(1), int32(1), int8(1), false, int64(math.MinInt64), int64(math.MaxInt64), []byte{1})
-	f.Add(int32(-1), int32(0), int32(-1), int32(-1), int32(-1), int8(0), false, int64(math.MaxInt64-1), int64(math.MaxInt64), []byte{0, 1})
+	f.Add(int32(math.MaxInt32), int32(math.MinInt32), int32(math.MaxInt32), int32(1), int32(1), int8(1), false,
+		int64(math.MinInt64), int64(math.MaxInt64), []byte{1})
+	f.Add(int32(-1), int32(0), int32(-1), int32(-1), int32(-1), int8(0), false, int64(math.MaxInt64-1),
+		int64(math.MaxInt64), []byte{0, 1})
 	f.Add(int32(0), int32(0), int32(0), int32(0), int32(1), int8(0), true, int64(-1), int64(1), []byte{4, 2, 4})
 	f.Add(int32(1), int32(1), int32(0), int32(math.MaxInt32), int32(1), int8(1), false, int64(0), int64(0), []byte{2})
 	b := brokertest.Start(silentTB{f}, smallShareTopics...)
 	q := newShareQueue(f, []string{b.Addr})
 	q.produce("a", "b", "c")
-	f.Fuzz(func(t *testing.T, maxRecords, batchSize, minBytes, maxBytes, epoch int32, mode int8, renew bool, first, last int64, types []byte) {
-		q := &shareQueue{t, q.client, q.topicID}
-		q.resetOffset(0)
-		m := q.member(b.Addr, "fuzzer")
-		require.Equal(t, "0-2x1", m.fetch())
-		req := m.fetchRequest(0)
-		req.MaxRecords, req.BatchSize, req.MinBytes, req.MaxBytes = maxRecords, batchSize, minBytes, maxBytes
-		req.ShareSessionEpoch, req.ShareAcquireMode, req.IsRenewAck = epoch, mode, renew
-		batch := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: first, LastOffset: last}
-		for _, kind := range types {
-			batch.AcknowledgeTypes = append(batch.AcknowledgeTypes, int8(kind))
-		}
-		req.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{batch}
-		p, _ := m.send(req)
-		for _, a := range p.AcquiredRecords {
-			require.True(t, 0 <= a.FirstOffset && a.FirstOffset <= a.LastOffset && a.LastOffset <= 2 && a.DeliveryCount == 2, formatAcquired(p))
-		}
-	})
+	f.Fuzz(
+		func(
+			t *testing.T,
+			maxRecords, batchSize, minBytes, maxBytes, epoch int32,
+			mode int8,
+			renew bool,
+			first, last int64,
+			types []byte,
+		) {
+			q := &shareQueue{t, q.client, q.topicID}
+			q.resetOffset(0)
+			m := q.member(b.Addr, "fuzzer")
+			require.Equal(t, "0-2x1", m.fetch())
+			req := m.fetchRequest(0)
+			req.MaxRecords, req.BatchSize, req.MinBytes, req.MaxBytes = maxRecords, batchSize, minBytes, maxBytes
+			req.ShareSessionEpoch, req.ShareAcquireMode, req.IsRenewAck = epoch, mode, renew
+			batch := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: first, LastOffset: last}
+			for _, kind := range types {
+				batch.AcknowledgeTypes = append(batch.AcknowledgeTypes, int8(kind))
+			}
+			partition := &req.Topics[0].Partitions[0]
+			partition.AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+				batch,
+			}
+			p, _ := m.send(req)
+			for _, a := range p.AcquiredRecords {
+				require.True(t,
+					0 <= a.FirstOffset && a.FirstOffset <= a.LastOffset && a.LastOffset <= 2 && a.DeliveryCount == 2,
+					formatAcquired(p))
+			}
+		})
 }
 
 func TestShareFetchOverQuotaAcquiresNothing(t *testing.T) {
 	t.Parallel()
 	b, q := startShareQueue(t)
 	_, err := kadm.NewClient(q.client).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("limited")}}, Ops: []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1}},
+		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("limited")}},
+		Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1}},
 	}})
 	require.NoError(t, err)
 	q.produce("a", "b")
@@ -326,7 +380,12 @@ func TestShareFetchOverQuotaAcquiresNothing(t *testing.T) {
 
 // readDeadLetters returns the first n records of a topic as "value offset count cause".
 func readDeadLetters(t *testing.T, addr, topic string, n int) (letters []string) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic), kgo.MetadataMinAge(10*time.Millisecond), kgo.MetadataMaxAge(50*time.Millisecond))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(addr),
+		kgo.ConsumeTopics(topic),
+		kgo.MetadataMinAge(10*time.Millisecond),
+		kgo.MetadataMaxAge(50*time.Millisecond),
+	)
 	require.NoError(t, err)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), shareTestTimeout)
@@ -338,7 +397,8 @@ func readDeadLetters(t *testing.T, addr, topic string, n int) (letters []string)
 				h[strings.TrimPrefix(header.Key, "__dlq.errors.")] = string(header.Value)
 			}
 			require.Equal(t, []string{"queue", "0", "workers"}, []string{h["topic"], h["partition"], h["group"]})
-			letters = append(letters, fmt.Sprintf("%s %s %s %s", r.Value, h["offset"], h["delivery.count"], h["message"]))
+			letters = append(letters,
+				fmt.Sprintf("%s %s %s %s", r.Value, h["offset"], h["delivery.count"], h["message"]))
 		})
 		require.NoError(t, ctx.Err())
 	}
@@ -348,7 +408,13 @@ func readDeadLetters(t *testing.T, addr, topic string, n int) (letters []string)
 func TestShareDeadLetterTopicReceivesRejectedAndExhaustedRecords(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, append(smallShareTopics, "errors.deadletterqueue.auto.create.topics.enable=true")...)
-	q := newShareQueue(t, []string{b.Addr}, "errors.deadletterqueue.topic.name=dlq.queue", "errors.deadletterqueue.copy.record.enable=true", "share.delivery.count.limit=2")
+	q := newShareQueue(
+		t,
+		[]string{b.Addr},
+		"errors.deadletterqueue.topic.name=dlq.queue",
+		"errors.deadletterqueue.copy.record.enable=true",
+		"share.delivery.count.limit=2",
+	)
 	q.resetOffset(0)
 	q.produce("good", "bad", "slow")
 	m := q.member(b.Addr, "first")
@@ -356,7 +422,9 @@ func TestShareDeadLetterTopicReceivesRejectedAndExhaustedRecords(t *testing.T) {
 	require.Zero(t, m.ack(0, 2, shareAccept, shareReject, shareRelease))
 	require.Equal(t, "2-2x2", m.fetch())
 	b.Clock().Advance(31 * time.Second)
-	require.Equal(t, []string{"bad 1 1 Offset rejected by client.", "slow 2 2 Offset delivery count exceeded the threshold."}, readDeadLetters(t, b.Addr, "dlq.queue", 2))
+	require.Equal(t, []string{
+		"bad 1 1 Offset rejected by client.", "slow 2 2 Offset delivery count exceeded the threshold.",
+	}, readDeadLetters(t, b.Addr, "dlq.queue", 2))
 }
 
 func TestShareDeadLetterTopicMustOptIn(t *testing.T) {
@@ -370,7 +438,9 @@ func TestShareDeadLetterTopicMustOptIn(t *testing.T) {
 	m.fetch()
 	require.Zero(t, m.ack(0, 0, shareReject))
 	q.eventually(func() bool {
-		state, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "workers"}}}).RequestWith(t.Context(), q.client)
+		state, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+			GroupID: "workers",
+		}}}).RequestWith(t.Context(), q.client)
 		return err == nil && state.Groups[0].Topics[0].Partitions[0].Lag == 0
 	}, "the record to be archived")
 	ends, err := adm.ListEndOffsets(t.Context(), "dlq.other")
@@ -383,8 +453,11 @@ func TestShareDeadLetterTopicMustOptIn(t *testing.T) {
 func TestShareStateAndDeadLettersSurviveLeaderChange(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := brokertest.StartStaticQuorum(t, 3, append(smallShareTopics, "share.coordinator.state.topic.replication.factor=3", "offsets.topic.replication.factor=3")...)
-	q := newShareQueue(t, c.Addrs(), "errors.deadletterqueue.topic.name=dlq.queue", "errors.deadletterqueue.copy.record.enable=true")
+	c := brokertest.StartStaticQuorum(t, 3, append(smallShareTopics,
+		"share.coordinator.state.topic.replication.factor=3", "offsets.topic.replication.factor=3")...)
+	q := newShareQueue(
+		t, c.Addrs(), "errors.deadletterqueue.topic.name=dlq.queue", "errors.deadletterqueue.copy.record.enable=true",
+	)
 	q.resetOffset(0)
 	q.produce("accepted", "rejected", "held")
 	leader := func() int {
@@ -397,11 +470,21 @@ func TestShareStateAndDeadLettersSurviveLeaderChange(t *testing.T) {
 	old := leader()
 	other := old%3 + 1
 	dlq := kmsg.CreateTopicsRequestTopic{
-		Topic: "dlq.queue", NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(other)}}},
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "errors.deadletterqueue.group.enable", Value: new("true")}},
+		Topic:             "dlq.queue",
+		NumPartitions:     -1,
+		ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(other)}}},
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{{
+			Name:  "errors.deadletterqueue.group.enable",
+			Value: new("true"),
+		}},
 	}
 	direct := q.member(c.Node(old).Addr, "first")
-	created := mustRequest(t, direct.conn, &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{dlq}})
+	created := mustRequest(t, direct.conn, &kmsg.CreateTopicsRequest{
+		Version:       7,
+		TimeoutMillis: 60_000,
+		Topics:        []kmsg.CreateTopicsRequestTopic{dlq},
+	})
 	require.Zero(t, created.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	c.StopNode(other)
 	require.Equal(t, "0-2x1", direct.fetch())
@@ -412,7 +495,8 @@ func TestShareStateAndDeadLettersSurviveLeaderChange(t *testing.T) {
 	var next int
 	q.eventually(func() bool { next = leader(); return next > 0 && next != old }, "a new leader")
 	require.Regexp(t, "^2-2x", q.member(c.Node(next).Addr, "second").fetch())
-	require.Equal(t, []string{"rejected 1 1 Offset rejected by client."}, readDeadLetters(t, c.Node(other).Addr, "dlq.queue", 1)[:1])
+	require.Equal(t, []string{"rejected 1 1 Offset rejected by client."},
+		readDeadLetters(t, c.Node(other).Addr, "dlq.queue", 1)[:1])
 
 	follower := q.member(c.Node(6-old-next).Addr, "third")
 	q.eventually(func() bool {

@@ -27,19 +27,20 @@ func TestLimitsReleaseResourcesOnDisconnect(t *testing.T) {
 	// More than the latency probes produce.
 	fetch.Topics, fetch.MinBytes, fetch.MaxBytes = fetch.Topics[:1], 1<<20, 1<<20
 	frames := append(encode(fetch), encode(kmsg.NewPtrApiVersionsRequest())...)
-	b.checkWorkloadCost(t, "500 Fetches with a 24-day wait, a pipelined request and a disconnect", idle, costs{cpuPerMegabyte, memoryOverIdle}, func() {
-		files := b.descriptors(t)
-		for range 500 {
-			nc, err := net.Dial("tcp", b.addr)
-			require.NoError(t, err)
-			_, err = nc.Write(frames)
-			require.NoError(t, err)
-			require.NoError(t, nc.Close())
-		}
-		// A response implies that the earlier connections were accepted.
-		require.NoError(t, roundTrip(b.addr, encode(kmsg.NewPtrApiVersionsRequest())))
-		assert.Eventually(t, func() bool { return b.descriptors(t) <= files }, time.Minute, time.Millisecond)
-	})
+	b.checkWorkloadCost(t, "500 Fetches with a 24-day wait, a pipelined request and a disconnect", idle,
+		costs{cpuPerMegabyte, memoryOverIdle}, func() {
+			files := b.descriptors(t)
+			for range 500 {
+				nc, err := net.Dial("tcp", b.addr)
+				require.NoError(t, err)
+				_, err = nc.Write(frames)
+				require.NoError(t, err)
+				require.NoError(t, nc.Close())
+			}
+			// A response implies that the earlier connections were accepted.
+			require.NoError(t, roundTrip(b.addr, encode(kmsg.NewPtrApiVersionsRequest())))
+			assert.Eventually(t, func() bool { return b.descriptors(t) <= files }, time.Minute, time.Millisecond)
+		})
 }
 
 // newConsumer returns a member's first heartbeat for the group that the latency probes use.
@@ -75,15 +76,23 @@ func TestLimitsBoundCostOfLargeSubscriptions(t *testing.T) {
 	b.checkRequestCost(t, "a heartbeat with 1.2 MB of topics", idle, encode(names))
 
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 3, largeTopic, "consumer", 10_000, 10_000
+	join.Version = 3
+	join.Group = largeTopic
+	join.ProtocolType = "consumer"
+	join.SessionTimeoutMillis = 10_000
+	join.RebalanceTimeoutMillis = 10_000
 	for _, size := range []int{900 << 10, 7 << 20} { // Only the first size fits in a record.
 		empty := kmsg.ConsumerMemberMetadata{Version: 1, Topics: make([]string, size/2)}
-		owned := kmsg.ConsumerMemberMetadata{Version: 1, OwnedPartitions: make([]kmsg.ConsumerMemberMetadataOwnedPartition, size/6)}
+		owned := kmsg.ConsumerMemberMetadata{
+			Version:         1,
+			OwnedPartitions: make([]kmsg.ConsumerMemberMetadataOwnedPartition, size/6),
+		}
 		counted := owned.AppendTo(nil)
 		copy(counted[10:], []byte{0, byte(size >> 16), 0, 0}) // Claim one owned partition per byte.
 		for i, subscription := range [][]byte{empty.AppendTo(nil), owned.AppendTo(nil), counted} {
 			join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription}}
-			b.checkRequestCost(t, fmt.Sprintf("a JoinGroup with hostile subscription %d of %d bytes", i, size), idle, encode(join))
+			b.checkRequestCost(t, fmt.Sprintf("a JoinGroup with hostile subscription %d of %d bytes", i, size), idle,
+				encode(join))
 		}
 	}
 
@@ -116,5 +125,7 @@ func TestLimitsBoundCostOfLargeProduceRequests(t *testing.T) {
 	frames := slices.Repeat([][]byte{encode(produce)}, 15)
 	require.Greater(t, len(frames[0]), 16<<20)
 	const description = "15 Produces above 16 MiB"
-	b.checkWorkloadCost(t, description, idle, costs{15 * cpuPerMegabyte, allowed}, func() { b.sendConcurrently(t, description, frames) })
+	b.checkWorkloadCost(t, description, idle, costs{15 * cpuPerMegabyte, allowed}, func() {
+		b.sendConcurrently(t, description, frames)
+	})
 }

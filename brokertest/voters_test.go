@@ -39,9 +39,14 @@ func directoryID(t *testing.T, dir string) (id [16]byte) {
 func addVoter(t *testing.T, c *brokertest.Cluster, via, id int, opts ...kgo.Opt) {
 	t.Helper()
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = int32(id), directoryID(t, c.Node(id).Dir), int32(testTimeout.Milliseconds())
+	req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = int32(id), directoryID(t, c.Node(id).Dir),
+		int32(testTimeout.Milliseconds())
 	for _, e := range c.Node(id).ControllerEndpoints() {
-		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{Name: "CONTROLLER", Host: e.Host, Port: e.Port})
+		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{
+			Name: "CONTROLLER",
+			Host: e.Host,
+			Port: e.Port,
+		})
 	}
 	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Node(via).Addr))...)
 	require.NoError(t, err)
@@ -106,7 +111,9 @@ func TestQuorumGrowsToThreeVotersAndShrinks(t *testing.T) {
 
 	c.KillNode(1) // The remaining voters have the metadata and stay available.
 	createAssignedTopic(t, newClient(t, c), "b", nil, []int32{2, 3})
-	awaitPartition(t, c, 3, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == 0 })
+	awaitPartition(t, c, 3, "a", "topic exists", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Partition == 0
+	})
 	c.StartNode(1)
 	require.Equal(t, []string{"0"}, consumeValues(t, c, "a", 1))
 
@@ -186,13 +193,19 @@ func TestControllerTakeoverRejectedWhilePredecessorRuns(t *testing.T) {
 	meta, err := os.ReadFile(filepath.Join(c.Node(1).Dir, "meta.properties"))
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(copied, "meta.properties"), meta, 0o600))
-	require.NoError(t, os.CopyFS(filepath.Join(copied, "__cluster_metadata-0"), os.DirFS(filepath.Join(c.Node(1).Dir, "__cluster_metadata-0"))))
+	require.NoError(t, os.CopyFS(
+		filepath.Join(copied, "__cluster_metadata-0"), os.DirFS(filepath.Join(c.Node(1).Dir, "__cluster_metadata-0")),
+	))
 	next := config.New(map[string]string{
 		"process.roles": "controller", "node.id": "2", "log.dirs": t.TempDir(), "controller.listener.names": "CONTROLLER",
 		"listeners": "CONTROLLER://127.0.0.1:0", "controller.quorum.bootstrap.servers": "127.0.0.1:1",
 	})
 	format := func() error {
-		return broker.Format(t.Context(), broker.Options{Config: next, Predecessors: []string{copied}, Logger: slog.New(slog.DiscardHandler)})
+		return broker.Format(t.Context(), broker.Options{
+			Config:       next,
+			Predecessors: []string{copied},
+			Logger:       slog.New(slog.DiscardHandler),
+		})
 	}
 	require.ErrorContains(t, format(), "a process is listening at "+c.Node(1).ControllerEndpoints()[0].Address())
 	c.KillNode(1)
@@ -228,15 +241,20 @@ func TestAutoJoinAddsAndUpdatesVoters(t *testing.T) {
 	c.StopNode(2)
 	c.ChangeControllerAddress(2)
 	port := c.StartNode(2).ControllerEndpoints()[0].Port
-	await("the voter's address is updated", func(resp *kmsg.DescribeQuorumResponse) bool { return resp.Nodes[1].Listeners[0].Port == port })
+	await("the voter's address is updated", func(resp *kmsg.DescribeQuorumResponse) bool {
+		return resp.Nodes[1].Listeners[0].Port == port
+	})
 }
 
 func TestUnregisterControllerRemovesKafkaRegistration(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	require.NoError(t, os.CopyFS(filepath.Join(dir, "__cluster_metadata-0"), os.DirFS("../controller/testdata/kafka-4.4.0/standalone")))
+	require.NoError(t, os.CopyFS(
+		filepath.Join(dir, "__cluster_metadata-0"), os.DirFS("../controller/testdata/kafka-4.4.0/standalone"),
+	))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "meta.properties"),
-		[]byte("version=1\ncluster.id=AAAAAAAAQACEAAAAAAAAAA\nnode.id=1\ndirectory.id=vhM0yFdtRl2T34Oie8FhQw\n"), 0o600))
+		[]byte("version=1\ncluster.id=AAAAAAAAQACEAAAAAAAAAA\nnode.id=1\ndirectory.id=vhM0yFdtRl2T34Oie8FhQw\n"),
+		0o600))
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokertest.StartIn(t, dir).Addr))
 	require.NoError(t, err)
 	defer client.Close()

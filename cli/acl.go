@@ -14,14 +14,19 @@ import (
 )
 
 func aclCommand() *cobra.Command {
-	return parentCommand("acl", "List, create and delete ACLs", aclListCommand(), aclCreateCommand(true), aclCreateCommand(false), aclDeleteCommand())
+	return parentCommand("acl", "List, create and delete ACLs", aclListCommand(), aclCreateCommand(true),
+		aclCreateCommand(false), aclDeleteCommand())
 }
 
 func (s *session) printACLs(acls []admin.ACL) error {
 	return s.printResult(acls, func() {
-		rows := [][]string{{"PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE-TYPE", "RESOURCE-NAME", "PATTERN-TYPE", "HOST"}}
+		rows := [][]string{{
+			"PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE-TYPE", "RESOURCE-NAME", "PATTERN-TYPE", "HOST",
+		}}
 		for _, r := range acls {
-			rows = append(rows, []string{r.Principal, r.PermissionType, r.Operation, r.ResourceType, r.ResourceName, r.PatternType, r.Host})
+			rows = append(rows, []string{
+				r.Principal, r.PermissionType, r.Operation, r.ResourceType, r.ResourceName, r.PatternType, r.Host,
+			})
 		}
 		s.printTable(rows...)
 	})
@@ -29,7 +34,10 @@ func (s *session) printACLs(acls []admin.ACL) error {
 
 func aclListCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
-		Use: "list [USER]", Short: "List all ACLs, or those that apply to a user", Args: requireArgs("user", 0, 1), Example: "minikafka acl list alice",
+		Use:     "list [USER]",
+		Short:   "List all ACLs, or those that apply to a user",
+		Args:    requireArgs("user", 0, 1),
+		Example: "minikafka acl list alice",
 	}, func(s *session, args []string) error {
 		acls, err := s.ACLs(s.ctx)
 		if err != nil {
@@ -74,7 +82,8 @@ func (r *aclResourceFlags) newBuilder(args []string) (*kadm.ACLBuilder, error) {
 	if r.prefix {
 		pattern = kadm.ACLPatternPrefixed
 	}
-	return kadm.NewACLs().MaybeTopics(r.topics...).MaybeGroups(r.groups...).MaybeTransactionalIDs(r.transactions...).MaybeClusters(r.cluster).
+	return kadm.NewACLs().MaybeTopics(r.topics...).MaybeGroups(r.groups...).MaybeTransactionalIDs(r.transactions...).
+		MaybeClusters(r.cluster).
 		ResourcePatternType(pattern).Operations(operations...), nil
 }
 
@@ -82,11 +91,14 @@ func (r *aclResourceFlags) newBuilder(args []string) (*kadm.ACLBuilder, error) {
 func aclCreateCommand(allow bool) *cobra.Command {
 	var resource aclResourceFlags
 	cmd := &cobra.Command{
-		Use: "allow USER OPERATION…", Short: "Allow a user to perform operations on resources; '*' matches all users", Args: requireArgs("user or operation", 2, -1),
+		Use:     "allow USER OPERATION…",
+		Short:   "Allow a user to perform operations on resources; '*' matches all users",
+		Args:    requireArgs("user or operation", 2, -1),
 		Example: "minikafka acl allow alice read --topic orders --group billing\nminikafka acl allow bob write create --topic logs- --prefix",
 	}
 	if !allow {
-		cmd.Use, cmd.Short = "deny USER OPERATION…", "Deny a user operations on resources; deny takes precedence over allow"
+		cmd.Use = "deny USER OPERATION…"
+		cmd.Short = "Deny a user operations on resources; deny takes precedence over allow"
 		cmd.Example = "minikafka acl deny alice delete --topic '*'"
 	}
 	resource.register(cmd.Flags())
@@ -107,7 +119,8 @@ func aclCreateCommand(allow bool) *cobra.Command {
 		for _, a := range results {
 			r := admin.NewACL(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
 			if a.Err != nil {
-				errs = append(errs, fmt.Errorf("failed to create ACL for %s on %s %s: %w", r.Operation, r.ResourceType, r.ResourceName, rejection(a.Err, a.ErrMessage)))
+				errs = append(errs, fmt.Errorf("failed to create ACL for %s on %s %s: %w",
+					r.Operation, r.ResourceType, r.ResourceName, rejection(a.Err, a.ErrMessage)))
 			} else {
 				acls = append(acls, r)
 			}
@@ -119,7 +132,9 @@ func aclCreateCommand(allow bool) *cobra.Command {
 func aclDeleteCommand() *cobra.Command {
 	var resource aclResourceFlags
 	cmd := &cobra.Command{
-		Use: "delete USER [OPERATION…]", Short: "Delete a user's ACLs on resources, for all operations unless some are given", Args: requireArgs("user", 1, -1),
+		Use:     "delete USER [OPERATION…]",
+		Short:   "Delete a user's ACLs on resources, for all operations unless some are given",
+		Args:    requireArgs("user", 1, -1),
 		Example: "minikafka acl delete alice read --topic orders",
 	}
 	resource.register(cmd.Flags())
@@ -142,7 +157,9 @@ func aclDeleteCommand() *cobra.Command {
 				return rejection(a.Err, a.ErrMessage)
 			}
 			for _, d := range a.Deleted {
-				acls = append(acls, admin.NewACL(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
+				acls = append(acls, admin.NewACL(
+					d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission,
+				))
 			}
 		}
 		if len(acls) == 0 {

@@ -29,11 +29,15 @@ func exportCommand() *cobra.Command {
 	var names []string
 	var prefix string
 	cmd := &cobra.Command{
-		Use: "export", Short: "Print the cluster's topics, configs, ACLs, quotas and users as a state file, without passwords", Args: requireArgs("", 0, 0),
+		Use:     "export",
+		Short:   "Print the cluster's topics, configs, ACLs, quotas and users as a state file, without passwords",
+		Args:    requireArgs("", 0, 0),
 		Example: "minikafka export > cluster.yaml\nminikafka export --kinds topics --prefix shop. | minikafka apply -f - -b other:9092",
 	}
-	cmd.Flags().StringSliceVar(&names, "kinds", nil, "kinds to export: topics, acls, quotas, users, brokers, groups; default all, or topics, acls and groups with --prefix")
-	cmd.Flags().StringVar(&prefix, "prefix", "", "export only the topics, groups and ACLs whose resource name starts with this prefix")
+	cmd.Flags().StringSliceVar(&names, "kinds", nil,
+		"kinds to export: topics, acls, quotas, users, brokers, groups; default all, or topics, acls and groups with --prefix")
+	cmd.Flags().StringVar(&prefix, "prefix", "",
+		"export only the topics, groups and ACLs whose resource name starts with this prefix")
 	return withSession(cmd, new(commonFlags), func(s *session, _ []string) error {
 		var kinds []apply.Kind
 		for _, name := range names {
@@ -68,7 +72,8 @@ type stateFlags struct {
 func (f *stateFlags) register(flags *pflag.FlagSet) {
 	flags.StringArrayVarP(&f.files, "file", "f", nil,
 		"state file, directory, - for standard input, or ALIAS:PATH of a config provider in --command-config (repeatable)")
-	flags.BoolVar(&f.opts.Prune, "prune", false, "also delete the resources and configs that are in the file's scope but not in the file")
+	flags.BoolVar(&f.opts.Prune, "prune", false,
+		"also delete the resources and configs that are in the file's scope but not in the file")
 }
 
 // sources returns the sources that --file and args name. Arguments allow -f *.yaml.
@@ -108,7 +113,8 @@ func diffCommand() *cobra.Command {
 		})
 		_ = s.out.Flush() // Write errors are reported by the final flush.
 		for _, name := range rewritten {
-			_, _ = fmt.Fprintf(s.stderr, "apply would set the password of user %s; passwords cannot be compared\n", logguard.Escape(name, ""))
+			_, _ = fmt.Fprintf(s.stderr, "apply would set the password of user %s; passwords cannot be compared\n",
+				logguard.Escape(name, ""))
 		}
 		if err == nil && len(changes) > 0 {
 			return exitErrorf(exitMismatch, "found %s", pluralize(len(changes), "difference"))
@@ -151,10 +157,14 @@ func applyCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	f.register(flags)
-	flags.BoolVar(&f.opts.AllowDataLoss, "allow-data-loss", false, "allow changes that can delete records, such as deleting a topic or lowering its retention")
-	flags.BoolVar(&f.opts.AllowLockout, "allow-lockout", false, "allow ACL and user changes that can revoke the access of the caller or the brokers")
-	flags.StringVar(&principal, "principal", "", "the caller's principal for the lockout check, if it authenticates with a certificate or a token")
-	flags.StringVar(&throttle, "throttle", "", "bytes per second and broker for copying new replicas; default minikafka.balance.rate")
+	flags.BoolVar(&f.opts.AllowDataLoss, "allow-data-loss", false,
+		"allow changes that can delete records, such as deleting a topic or lowering its retention")
+	flags.BoolVar(&f.opts.AllowLockout, "allow-lockout", false,
+		"allow ACL and user changes that can revoke the access of the caller or the brokers")
+	flags.StringVar(&principal, "principal", "",
+		"the caller's principal for the lockout check, if it authenticates with a certificate or a token")
+	flags.StringVar(&throttle, "throttle", "",
+		"bytes per second and broker for copying new replicas; default minikafka.balance.rate")
 	flags.BoolVar(&watch, "watch", false, "keep running, read the sources again and correct drift")
 	flags.DurationVar(&interval, "interval", 10*time.Second, "time between the rounds of --watch; default 10s")
 	flags.Lookup("interval").DefValue = "0"
@@ -218,8 +228,10 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 			}
 			_ = s.out.Flush() // Write errors are reported by the final flush.
 		}
-		total.Applied, total.Deferred = append(total.Applied, round.Applied...), round.Deferred
-		total.PasswordsWritten, total.Reassigning = total.PasswordsWritten+round.PasswordsWritten, round.Reassigning
+		total.Applied = append(total.Applied, round.Applied...)
+		total.Deferred = round.Deferred
+		total.PasswordsWritten = total.PasswordsWritten + round.PasswordsWritten
+		total.Reassigning = round.Reassigning
 	})
 	printErr := s.printResult(total, func() {
 		s.printChanges(total.Deferred)
@@ -230,7 +242,8 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 			s.printf("No changes.\n")
 		}
 		if total.PasswordsWritten > 0 {
-			s.printf("Wrote the password of %s, because passwords cannot be compared.\n", pluralize(total.PasswordsWritten, "existing user"))
+			s.printf("Wrote the password of %s, because passwords cannot be compared.\n",
+				pluralize(total.PasswordsWritten, "existing user"))
 		}
 	})
 	switch {
@@ -239,14 +252,17 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 	case errors.As(err, new(*balance.BlockedError)):
 		return &exitError{exitMismatch, err}
 	case err == nil && len(total.Deferred) > 0:
-		return exitErrorf(exitMismatch, "deferred %s; run the command again later", pluralize(len(total.Deferred), "change"))
+		return exitErrorf(exitMismatch, "deferred %s; run the command again later",
+			pluralize(len(total.Deferred), "change"))
 	}
 	return errors.Join(err, printErr)
 }
 
 // watchState runs rounds until ctx is done. It fails only if the sources are invalid at the start.
 // It prints each change, and each error or set of deferred changes once.
-func (s *session) watchState(ctx context.Context, reconciler *apply.Reconciler, sources *apply.Sources, interval time.Duration) error {
+func (s *session) watchState(
+	ctx context.Context, reconciler *apply.Reconciler, sources *apply.Sources, interval time.Duration,
+) error {
 	if _, err := sources.Load(ctx); errors.Is(err, apply.ErrInvalid) {
 		return annotateApplyError(err)
 	}
@@ -261,7 +277,8 @@ func (s *session) watchState(ctx context.Context, reconciler *apply.Reconciler, 
 		} else if round.Reassigning {
 			status = "waiting for the reassignment"
 		} else if len(round.Deferred) > 0 {
-			status = fmt.Sprintf("deferred %s, such as %s: %s", pluralize(len(round.Deferred), "change"), round.Deferred[0], round.Deferred[0].Deferred)
+			status = fmt.Sprintf("deferred %s, such as %s: %s", pluralize(len(round.Deferred), "change"),
+				round.Deferred[0], round.Deferred[0].Deferred)
 		}
 		if s.output == "table" {
 			s.printChanges(round.Applied)

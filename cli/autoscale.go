@@ -30,7 +30,9 @@ type autoscaleCmd struct {
 func clusterAutoscaleCommand() *cobra.Command {
 	var c autoscaleCmd
 	cmd := &cobra.Command{
-		Use: "autoscale --min N --max N", Short: "Add and remove brokers as the load changes", Args: requireArgs("", 0, 0),
+		Use:   "autoscale --min N --max N",
+		Short: "Add and remove brokers as the load changes",
+		Args:  requireArgs("", 0, 0),
 		Long: `Add and remove brokers through a Kubernetes StatefulSet or a program, and balance the cluster, until
 interrupted. A broker is always drained before it is removed. See docs/operations/autoscaling.md.`,
 		Example: "minikafka cluster autoscale --min 3 --max 9 --dry-run",
@@ -40,20 +42,30 @@ interrupted. A broker is always drained before it is removed. See docs/operation
 	flags.IntVar(&c.opts.Min, "min", 0, "minimum number of brokers, including brokers that are also controllers")
 	flags.IntVar(&c.opts.Max, "max", 0, "maximum number of brokers")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show the number of brokers that the current load needs, and exit")
-	flags.StringVar(&c.program, "exec", "", `program that is run with the arguments "up COUNT" or "down ID"; both must be idempotent`)
+	flags.StringVar(&c.program, "exec", "",
+		`program that is run with the arguments "up COUNT" or "down ID"; both must be idempotent`)
 	flags.StringVar(&c.statefulSet, "statefulset", "", "Kubernetes StatefulSet to scale, as NAMESPACE/NAME")
 	flags.Int32Var(&c.firstID, "first-id", 0, "with --statefulset, the broker ID of its first pod")
-	flags.StringVar(&c.kubernetes.Server, "kube-server", "", "with --statefulset, the URL of the API server; default that of the pod's cluster")
-	flags.StringVar(&c.kubernetes.TokenFile, "kube-token-file", "", "with --statefulset, a file with a bearer token for the API server")
+	flags.StringVar(&c.kubernetes.Server, "kube-server", "",
+		"with --statefulset, the URL of the API server; default that of the pod's cluster")
+	flags.StringVar(&c.kubernetes.TokenFile, "kube-token-file", "",
+		"with --statefulset, a file with a bearer token for the API server")
 	flags.StringVar(&c.kubernetes.CAFile, "kube-ca-file", "", "with --statefulset, a PEM file with the API server's CA")
-	flags.Float64Var(&c.opts.TargetDiskPercent, "target-disk", 60, "percentage of a broker's disks that its replicas should fill at most")
-	flags.StringVar(&c.targetWrite, "target-write", "50MB", "bytes per second that a broker should write at most, including replication")
-	flags.IntVar(&c.opts.TargetReplicas, "target-replicas", 2000, "number of replicas that a broker should hold at most")
-	flags.DurationVar(&c.opts.UpAfter, "up-after", 5*time.Minute, "how long the load must be high before brokers are added")
-	flags.DurationVar(&c.opts.DownAfter, "down-after", 30*time.Minute, "how long the load must be low before each removal")
-	flags.DurationVar(&c.opts.ProvisionTimeout, "provision-timeout", 10*time.Minute, "time after which a broker that has not started or stopped is reported")
+	flags.Float64Var(&c.opts.TargetDiskPercent, "target-disk", 60,
+		"percentage of a broker's disks that its replicas should fill at most")
+	flags.StringVar(&c.targetWrite, "target-write", "50MB",
+		"bytes per second that a broker should write at most, including replication")
+	flags.IntVar(&c.opts.TargetReplicas, "target-replicas", 2000,
+		"number of replicas that a broker should hold at most")
+	flags.DurationVar(&c.opts.UpAfter, "up-after", 5*time.Minute,
+		"how long the load must be high before brokers are added")
+	flags.DurationVar(&c.opts.DownAfter, "down-after", 30*time.Minute,
+		"how long the load must be low before each removal")
+	flags.DurationVar(&c.opts.ProvisionTimeout, "provision-timeout", 10*time.Minute,
+		"time after which a broker that has not started or stopped is reported")
 	flags.DurationVar(&c.opts.Interval, "interval", balance.DefaultInterval, "time between measurements")
-	flags.DurationVar(&c.opts.RepairAfter, "repair-after", balance.DefaultRepairAfter, "time after which a fenced broker's replicas are rebuilt elsewhere")
+	flags.DurationVar(&c.opts.RepairAfter, "repair-after", balance.DefaultRepairAfter,
+		"time after which a fenced broker's replicas are rebuilt elsewhere")
 	flags.StringSliceVar(&c.leaderRacks, "leader-racks", nil, "racks that should hold the leaders; default all")
 	flags.StringVar(&c.httpAddr, "http", "", "host:port at which to serve /metrics and /healthz")
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
@@ -84,9 +96,12 @@ func (c *autoscaleCmd) validate() (err error) {
 	case c.program != "" && c.statefulSet != "" || c.program+c.statefulSet == "" && !c.dryRun:
 		return usageError("specify one of --statefulset and --exec, or --dry-run")
 	case err != nil || rate < 1:
-		return usageError("invalid --target-write %s: must be a positive whole number of bytes per second, such as 50MB", c.targetWrite)
+		return usageError(
+			"invalid --target-write %s: must be a positive whole number of bytes per second, such as 50MB",
+			c.targetWrite)
 	case !(o.TargetDiskPercent > 0 && o.TargetDiskPercent < o.Balance.MaxDiskPercent):
-		return usageError("invalid --target-disk %g: must be a percentage above 0 and below --max-disk (%d)", o.TargetDiskPercent, c.maxDisk)
+		return usageError("invalid --target-disk %g: must be a percentage above 0 and below --max-disk (%d)",
+			o.TargetDiskPercent, c.maxDisk)
 	case o.TargetReplicas < 1:
 		return usageError("invalid --target-replicas %d: must be at least 1", o.TargetReplicas)
 	case c.firstID < 0:
@@ -96,7 +111,8 @@ func (c *autoscaleCmd) validate() (err error) {
 	case o.RepairAfter < time.Second:
 		return usageError("invalid --repair-after %v: must be at least 1s", o.RepairAfter)
 	case o.Interval <= 0 || o.ProvisionTimeout <= 0:
-		return usageError("invalid --interval %v or --provision-timeout %v: must be positive", o.Interval, o.ProvisionTimeout)
+		return usageError("invalid --interval %v or --provision-timeout %v: must be positive", o.Interval,
+			o.ProvisionTimeout)
 	}
 	return nil
 }
@@ -112,12 +128,23 @@ func (c *autoscaleCmd) printDemand(s *session) error {
 	return s.printResult(d, func() {
 		s.printTable(
 			[]string{"LOAD", "TOTAL", "TARGET PER BROKER", "BROKERS NEEDED"},
-			[]string{"size", humanize.Bytes(d.Bytes), fmt.Sprintf("%g%% of its disks", c.opts.TargetDiskPercent), fmt.Sprint(d.ForBytes)},
-			[]string{"writes", humanize.Bytes(int64(d.WriteRate)) + "/s", humanize.Bytes(int64(c.opts.TargetWriteRate)) + "/s", fmt.Sprint(d.ForWriteRate)},
+			[]string{
+				"size",
+				humanize.Bytes(d.Bytes),
+				fmt.Sprintf("%g%% of its disks", c.opts.TargetDiskPercent),
+				fmt.Sprint(d.ForBytes),
+			},
+			[]string{
+				"writes",
+				humanize.Bytes(int64(d.WriteRate)) + "/s",
+				humanize.Bytes(int64(c.opts.TargetWriteRate)) + "/s",
+				fmt.Sprint(d.ForWriteRate),
+			},
 			[]string{"replicas", fmt.Sprint(d.Replicas), fmt.Sprint(c.opts.TargetReplicas), fmt.Sprint(d.ForReplicas)},
 			[]string{"replication factor", fmt.Sprint(d.ReplicationFactor), "-", fmt.Sprint(d.ReplicationFactor)},
 		)
-		s.printf("\nThe cluster has %s and needs %d (limits %d to %d).\n", pluralize(d.Brokers, "broker"), d.Desired, c.opts.Min, c.opts.Max)
+		s.printf("\nThe cluster has %s and needs %d (limits %d to %d).\n",
+			pluralize(d.Brokers, "broker"), d.Desired, c.opts.Min, c.opts.Max)
 	})
 }
 
@@ -125,7 +152,8 @@ func (c *autoscaleCmd) printDemand(s *session) error {
 func (c *autoscaleCmd) newProvisioner(ctx context.Context, s *session) (autoscale.Provisioner, error) {
 	if c.program != "" {
 		if _, err := exec.LookPath(c.program); err != nil {
-			return nil, usageError("invalid --exec %s: must be an executable file, without arguments: %v", c.program, err)
+			return nil, usageError("invalid --exec %s: must be an executable file, without arguments: %v", c.program,
+				err)
 		}
 		return &autoscale.Program{Path: c.program, Output: s.stderr}, nil
 	}

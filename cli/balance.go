@@ -33,23 +33,29 @@ type balanceFlags struct {
 
 // registerExecution adds the flags that every move depends on.
 func (f *balanceFlags) registerExecution(flags *pflag.FlagSet) {
-	f.tolerance, f.minBytes = planner.DefaultTolerancePercent, "1GB"
+	f.tolerance = planner.DefaultTolerancePercent
+	f.minBytes = "1GB"
 	flags.StringVar(&f.rate, "rate", "50MB", "bytes per second that each broker may send, and receive, for moves")
 	flags.IntVar(&f.moves, "moves", balance.DefaultMoves, "concurrent moves from or to each broker")
-	flags.IntVar(&f.maxDisk, "max-disk", planner.DefaultMaxDiskPercent, "disk usage in percent that no log directory may exceed")
+	flags.IntVar(&f.maxDisk, "max-disk", planner.DefaultMaxDiskPercent,
+		"disk usage in percent that no log directory may exceed")
 }
 
 // register also adds the flags of load balancing.
 func (f *balanceFlags) register(flags *pflag.FlagSet) {
 	f.registerExecution(flags)
-	flags.IntVar(&f.tolerance, "tolerance", f.tolerance, "deviation from a broker's share, in percent, at which balancing starts")
-	flags.StringVar(&f.minBytes, "min-bytes", f.minBytes, "deviation from a broker's share of the bytes that is always tolerated")
+	flags.IntVar(&f.tolerance, "tolerance", f.tolerance,
+		"deviation from a broker's share, in percent, at which balancing starts")
+	flags.StringVar(&f.minBytes, "min-bytes", f.minBytes,
+		"deviation from a broker's share of the bytes that is always tolerated")
 }
 
 func (f *balanceFlags) settings() (s balance.Settings, err error) {
 	s = balance.Settings{Moves: f.moves, TolerancePercent: float64(f.tolerance), MaxDiskPercent: float64(f.maxDisk)}
-	if s.Rate, err = strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(f.rate, "/s")), 10, 64); err != nil || s.Rate < 1 {
-		return s, usageError("invalid --rate %s: must be a positive whole number of bytes per second, such as 50MB", f.rate)
+	s.Rate, err = strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(f.rate, "/s")), 10, 64)
+	if err != nil || s.Rate < 1 {
+		return s, usageError("invalid --rate %s: must be a positive whole number of bytes per second, such as 50MB",
+			f.rate)
 	}
 	if s.MinBytes, err = strconv.ParseInt(admin.ExpandSizeUnit(f.minBytes), 10, 64); err != nil || s.MinBytes < 1 {
 		return s, usageError("invalid --min-bytes %s: must be a positive size, such as 1GB", f.minBytes)
@@ -77,7 +83,9 @@ type balanceCmd struct {
 func clusterBalanceCommand() *cobra.Command {
 	var c balanceCmd
 	cmd := &cobra.Command{
-		Use: "balance", Short: "Move replicas and leaders to even out the load of the brokers", Args: rejectUnknownSubcommand,
+		Use:   "balance",
+		Short: "Move replicas and leaders to even out the load of the brokers",
+		Args:  rejectUnknownSubcommand,
 		Long: `Move replicas and leaders until racks, disk usage, replica counts, write rates and leaders are even,
 copying as little as possible. Moves are throttled. If the command is interrupted, run it again: it adopts
 the running moves. It exits with status 5 if a goal cannot be reached. See docs/operations/balancing.md.`,
@@ -86,18 +94,23 @@ the running moves. It exits with status 5 if a goal cannot be reached. See docs/
 	flags := cmd.Flags()
 	c.register(flags)
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show the plan and change nothing")
-	flags.StringVar(&c.planFile, "plan", "", "write the plan to this file, as input for kafka-reassign-partitions, and change nothing")
+	flags.StringVar(&c.planFile, "plan", "",
+		"write the plan to this file, as input for kafka-reassign-partitions, and change nothing")
 	flags.StringVar(&c.topics, "topics", "", "move only the topics whose whole name matches this regular expression")
 	flags.BoolVar(&c.leadersOnly, "leaders-only", false, "move only leaders, which copies no data")
 	flags.StringSliceVar(&c.leaderRacks, "leader-racks", nil, "racks that should hold the leaders; default all")
-	flags.BoolVar(&c.watch, "watch", false, "keep balancing, and rebuild the replicas of dead brokers, until interrupted")
-	flags.DurationVar(&c.repairAfter, "repair-after", balance.DefaultRepairAfter, "with --watch, the time after which a fenced broker is dead")
+	flags.BoolVar(&c.watch, "watch", false,
+		"keep balancing, and rebuild the replicas of dead brokers, until interrupted")
+	flags.DurationVar(&c.repairAfter, "repair-after", balance.DefaultRepairAfter,
+		"with --watch, the time after which a fenced broker is dead")
 	flags.StringVar(&c.httpAddr, "http", "", "with --watch, the host:port at which to serve /metrics and /healthz")
 	cmd.AddCommand(balanceStatusCommand(),
 		balanceControlCommand("pause", "Start no new moves; running moves complete", (*balance.Balancer).Pause,
 			"Paused balancing. Running moves complete, and dead brokers are not repaired until: minikafka cluster balance resume"),
-		balanceControlCommand("resume", "Allow new moves after pause or cancel", (*balance.Balancer).Resume, "Resumed balancing."),
-		balanceControlCommand("cancel", "Revert the balancer's running moves, remove its throttles, and pause", (*balance.Balancer).Cancel,
+		balanceControlCommand("resume", "Allow new moves after pause or cancel", (*balance.Balancer).Resume,
+			"Resumed balancing."),
+		balanceControlCommand("cancel", "Revert the balancer's running moves, remove its throttles, and pause",
+			(*balance.Balancer).Cancel,
 			"No move or throttle of the balancer is left. Balancing is paused until: minikafka cluster balance resume"))
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
 		switch {
@@ -120,7 +133,9 @@ func (c *balanceCmd) run(s *session) error {
 	if _, err := regexp.Compile(c.topics); err != nil {
 		return usageError("invalid --topics %s: %v", c.topics, err)
 	}
-	settings.Topics, settings.LeadersOnly, settings.LeaderRacks = c.topics, c.leadersOnly, c.leaderRacks
+	settings.Topics = c.topics
+	settings.LeadersOnly = c.leadersOnly
+	settings.LeaderRacks = c.leaderRacks
 	ctx, stop := s.interruptible()
 	defer stop()
 	b := balance.New(s.client)
@@ -141,7 +156,8 @@ func (c *balanceCmd) run(s *session) error {
 		}
 		return s.printResult(result, func() {
 			if s.printPlan(result, true); c.planFile != "" {
-				s.printf("Wrote %s. Run it with: kafka-reassign-partitions --execute --reassignment-json-file %[1]s\n", c.planFile)
+				s.printf("Wrote %s. Run it with: kafka-reassign-partitions --execute --reassignment-json-file %[1]s\n",
+					c.planFile)
 			}
 		})
 	}
@@ -218,8 +234,15 @@ func writeReassignmentFile(path string, moves []planner.Move) error {
 	return os.WriteFile(path, append(data, '\n'), 0o600)
 }
 
-func balanceControlCommand(name, short string, action func(*balance.Balancer, context.Context) error, message string) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Args: requireArgs("", 0, 0), Example: "minikafka cluster balance " + name}
+func balanceControlCommand(
+	name, short string, action func(*balance.Balancer, context.Context) error, message string,
+) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     name,
+		Short:   short,
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka cluster balance " + name,
+	}
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
 		return s.withBalancer(func(ctx context.Context, b *balance.Balancer) error {
 			if err := action(b, ctx); err != nil {
@@ -251,7 +274,9 @@ func (s *session) withBalancer(fn func(context.Context, *balance.Balancer) error
 
 func balanceStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show the running moves, draining brokers and blocked partitions", Args: requireArgs("", 0, 0),
+		Use:     "status",
+		Short:   "Show the running moves, draining brokers and blocked partitions",
+		Args:    requireArgs("", 0, 0),
 		Example: "minikafka cluster balance status",
 	}
 	return adminCommand(cmd, func(s *session, _ []string) error {

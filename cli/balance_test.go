@@ -45,9 +45,15 @@ func TestCordonedBrokerReceivesNoPartitions(t *testing.T) {
 
 func TestProgressShowsBytesRateAndTimeLeft(t *testing.T) {
 	status := &balance.Status{Progress: balance.Progress{
-		CompletedMoves: 1, RunningMoves: 2, PendingMoves: 3, CopiedBytes: 250e6, RemainingBytes: 750e6, BytesPerSecond: 10e6,
+		CompletedMoves: 1,
+		RunningMoves:   2,
+		PendingMoves:   3,
+		CopiedBytes:    250e6,
+		RemainingBytes: 750e6,
+		BytesPerSecond: 10e6,
 	}}
-	require.Equal(t, "[=====               ] 25%  250.0 MB of 1.0 GB  1 of 6 moves  10.0 MB/s  1m16s left", formatProgress(status, true))
+	require.Equal(t, "[=====               ] 25%  250.0 MB of 1.0 GB  1 of 6 moves  10.0 MB/s  1m16s left",
+		formatProgress(status, true))
 }
 
 func TestPlanFileHasKafkasFormat(t *testing.T) {
@@ -58,7 +64,9 @@ func TestPlanFileHasKafkasFormat(t *testing.T) {
 	}))
 	data, err := os.ReadFile(file)
 	require.NoError(t, err)
-	require.JSONEq(t, `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,3],"log_dirs":["any","/b"]}]}`, string(data))
+	require.JSONEq(t,
+		`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,3],"log_dirs":["any","/b"]}]}`,
+		string(data))
 }
 
 func TestRackFailureEffects(t *testing.T) {
@@ -66,9 +74,12 @@ func TestRackFailureEffects(t *testing.T) {
 	for i, replicas := range [][]int32{{1, 2}, {1, 2, 3}, {1, 3, 4}} {
 		partitions[int32(i)] = kadm.PartitionDetail{Partition: int32(i), Replicas: replicas, ISR: replicas}
 	}
-	topics, minISR, voters := kadm.TopicDetails{"t": {Topic: "t", Partitions: partitions}}, map[string]int{"t": 2}, []int32{1, 2, 3}
+	topics := kadm.TopicDetails{"t": {Topic: "t", Partitions: partitions}}
+	minISR := map[string]int{"t": 2}
+	voters := []int32{1, 2, 3}
 	require.Equal(t, []string{
-		"the controller quorum loses its majority", "1 partition would be offline (such as t-0)", "1 partition would reject acks=all (such as t-1)",
+		"the controller quorum loses its majority", "1 partition would be offline (such as t-0)",
+		"1 partition would reject acks=all (such as t-1)",
 	}, rackFailureEffects([]int32{1, 2}, topics, minISR, voters))
 	require.Empty(t, rackFailureEffects([]int32{3}, topics, minISR, voters))
 }

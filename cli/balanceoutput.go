@@ -25,7 +25,8 @@ type planResult struct {
 }
 
 func newPlanResult(snapshot planner.Snapshot, plan planner.Plan, settings balance.Settings) planResult {
-	plan.Moves, plan.Blocked = append([]planner.Move{}, plan.Moves...), append([]planner.Blocked{}, plan.Blocked...)
+	plan.Moves = append([]planner.Move{}, plan.Moves...)
+	plan.Blocked = append([]planner.Blocked{}, plan.Blocked...)
 	return planResult{plan, settings.Rate, balance.EstimateDuration(snapshot, plan.Moves, settings).Seconds()}
 }
 
@@ -45,7 +46,9 @@ func formatSeconds(seconds float64) string {
 func (s *session) printPlan(plan planResult, details bool) {
 	rows := [][]string{{"BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "SIZE", "DISK", "WRITES/S"}}
 	for _, b := range plan.Brokers {
-		column := func(format func(planner.Load) string) string { return formatChange(format(b.Before), format(b.After)) }
+		column := func(format func(planner.Load) string) string {
+			return formatChange(format(b.Before), format(b.After))
+		}
 		disk := "?"
 		if b.CapacityBytes > 0 {
 			disk = column(func(l planner.Load) string { return fmt.Sprintf("%.0f%%", l.DiskPercent) })
@@ -67,7 +70,9 @@ func (s *session) printPlan(plan planResult, details bool) {
 				duration = formatSeconds(float64(m.Bytes) / float64(plan.Rate))
 			}
 			rows = append(rows, []string{
-				fmt.Sprintf("%s-%d", m.Topic, m.Partition), formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.Bytes), duration, m.Goal.String(), m.Reason,
+				fmt.Sprintf("%s-%d", m.Topic, m.Partition),
+				formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.Bytes), duration,
+				m.Goal.String(), m.Reason,
 			})
 		}
 		s.printf("\n")
@@ -87,7 +92,8 @@ func (s *session) printPlan(plan planResult, details bool) {
 		return
 	}
 	s.printf("Plan: %s, %s to copy, about %s at %s/s per broker.\n",
-		pluralize(len(plan.Moves), "move"), humanize.Bytes(plan.Bytes), formatSeconds(plan.EstimatedSeconds), humanize.Bytes(plan.Rate))
+		pluralize(len(plan.Moves), "move"), humanize.Bytes(plan.Bytes), formatSeconds(plan.EstimatedSeconds),
+		humanize.Bytes(plan.Rate))
 }
 
 // moveProgress shows the progress of moves on standard error: a bar on a terminal, and otherwise
@@ -119,8 +125,10 @@ func (s *session) newMoveProgress(plan planResult) *moveProgress {
 }
 
 func (p *moveProgress) update(status *balance.Status) {
-	if p.active = p.active || status.RunningMoves+status.PendingMoves > 0 || status.UpdatedAt.After(p.started); p.active && !status.UpdatedAt.IsZero() {
-		p.totals.Moves, p.totals.Bytes = status.CompletedMoves, status.CopiedBytes
+	p.active = p.active || status.RunningMoves+status.PendingMoves > 0 || status.UpdatedAt.After(p.started)
+	if p.active && !status.UpdatedAt.IsZero() {
+		p.totals.Moves = status.CompletedMoves
+		p.totals.Bytes = status.CopiedBytes
 	}
 	line := logguard.Escape(formatProgress(status, p.terminal), "")
 	switch {
@@ -156,14 +164,16 @@ func (p *moveProgress) summary() string {
 	if t.Moves == 0 {
 		return ""
 	}
-	return fmt.Sprintf("Completed %s and copied %s in %s. ", pluralize(t.Moves, "move"), humanize.Bytes(t.Bytes), formatSeconds(t.Seconds))
+	return fmt.Sprintf("Completed %s and copied %s in %s. ",
+		pluralize(t.Moves, "move"), humanize.Bytes(t.Bytes), formatSeconds(t.Seconds))
 }
 
 // formatProgress returns one line about the moves, or "" if there is nothing to report.
 func formatProgress(status *balance.Status, withBar bool) string {
 	var parts []string
 	if left := status.RunningMoves + status.PendingMoves; left > 0 {
-		total, moves := status.CopiedBytes+status.RemainingBytes, status.CompletedMoves+left
+		total := status.CopiedBytes + status.RemainingBytes
+		moves := status.CompletedMoves + left
 		done := float64(status.CompletedMoves) / float64(moves)
 		if total > 0 {
 			done = float64(status.CopiedBytes) / float64(total)
@@ -173,7 +183,8 @@ func formatProgress(status *balance.Status, withBar bool) string {
 			const width = 20
 			head = fmt.Sprintf("[%-*s] %s", width, strings.Repeat("=", int(width*done)), head)
 		}
-		parts = append(parts, head, humanize.Bytes(status.CopiedBytes)+" of "+humanize.Bytes(total), fmt.Sprintf("%d of %d moves", status.CompletedMoves, moves))
+		parts = append(parts, head, humanize.Bytes(status.CopiedBytes)+" of "+humanize.Bytes(total),
+			fmt.Sprintf("%d of %d moves", status.CompletedMoves, moves))
 		if d, ok := status.TimeLeft(); ok {
 			parts = append(parts, humanize.Bytes(status.BytesPerSecond)+"/s", d.String()+" left")
 		}
@@ -195,7 +206,8 @@ func (s *session) printBalanceStatus(status *balance.Status) {
 		s.printf("The balancer is running (%s).\n", status.Executor)
 	case status.Throttled:
 		s.printf("The balancer stopped at %s and its throttles are still set.\n"+
-			"Run its command again, or revert its moves with: minikafka cluster balance cancel\n", status.UpdatedAt.Local().Format(time.DateTime))
+			"Run its command again, or revert its moves with: minikafka cluster balance cancel\n",
+			status.UpdatedAt.Local().Format(time.DateTime))
 	default:
 		s.printf("The balancer is not running.\n")
 		status.Progress = balance.Progress{Drains: status.Drains} // The rest describes an earlier run.
@@ -234,7 +246,9 @@ func (s *session) printBalanceStatus(status *balance.Status) {
 	rows := [][]string{{"PARTITION", "REPLICAS", "COPIED", "SIZE", "REASON"}}
 	for _, m := range status.Moves {
 		rows = append(rows, []string{
-			fmt.Sprintf("%s-%d", m.Topic, m.Partition), formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.CopiedBytes), humanize.Bytes(m.Bytes), m.Reason,
+			fmt.Sprintf("%s-%d", m.Topic, m.Partition),
+			formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.CopiedBytes),
+			humanize.Bytes(m.Bytes), m.Reason,
 		})
 	}
 	s.printf("\n")

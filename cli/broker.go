@@ -20,8 +20,10 @@ import (
 
 func brokerCommand() *cobra.Command {
 	return parentCommand("broker", "Decommission and cordon brokers", brokerDecommissionCommand(),
-		brokerChangeCommand("recommission", "Stop decommissioning brokers; replicas that have moved stay where they are",
-			(*balance.Balancer).Recommission, "Recommissioned broker %d. Give it replicas again with: minikafka cluster balance\n"),
+		brokerChangeCommand("recommission",
+			"Stop decommissioning brokers; replicas that have moved stay where they are",
+			(*balance.Balancer).Recommission,
+			"Recommissioned broker %d. Give it replicas again with: minikafka cluster balance\n"),
 		brokerChangeCommand("cordon", "Stop placing new replicas on brokers; their replicas stay",
 			(*balance.Balancer).Cordon, "Cordoned broker %d.\n"),
 		brokerChangeCommand("uncordon", "Allow new replicas on cordoned brokers",
@@ -41,14 +43,23 @@ func parseBrokerIDs(args []string) (ids []int32, err error) {
 	return slices.Compact(ids), nil
 }
 
-func brokerChangeCommand(name, short string, change func(*balance.Balancer, context.Context, ...int32) error, message string) *cobra.Command {
-	cmd := &cobra.Command{Use: name + " ID…", Short: short, Args: requireArgs("broker ID", 1, -1), Example: "minikafka broker " + name + " 3"}
+func brokerChangeCommand(
+	name, short string, change func(*balance.Balancer, context.Context, ...int32) error, message string,
+) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     name + " ID…",
+		Short:   short,
+		Args:    requireArgs("broker ID", 1, -1),
+		Example: "minikafka broker " + name + " 3",
+	}
 	return withOutputFlag(cmd, func(s *session, args []string) error {
 		ids, err := parseBrokerIDs(args)
 		if err != nil {
 			return err
 		}
-		if err := s.withBalancer(func(ctx context.Context, b *balance.Balancer) error { return change(b, ctx, ids...) }); err != nil {
+		if err := s.withBalancer(func(ctx context.Context, b *balance.Balancer) error {
+			return change(b, ctx, ids...)
+		}); err != nil {
 			return err
 		}
 		return s.printResult(map[string][]int32{"brokers": ids}, func() {
@@ -69,7 +80,9 @@ type decommissionCmd struct {
 func brokerDecommissionCommand() *cobra.Command {
 	var c decommissionCmd
 	cmd := &cobra.Command{
-		Use: "decommission ID…", Short: "Move all replicas off brokers so that they can be removed", Args: requireArgs("broker ID", 1, -1),
+		Use:   "decommission ID…",
+		Short: "Move all replicas off brokers so that they can be removed",
+		Args:  requireArgs("broker ID", 1, -1),
 		Long: `Cordon the brokers and move their replicas, including those of internal topics, to the other brokers.
 If that is impossible, the command changes nothing and exits with status 5 and the reasons. When it prints
 "safe to stop", stop the broker and run the command again to unregister it. It also works for a broker that is
@@ -78,8 +91,10 @@ down. See docs/operations/balancing.md.`,
 	}
 	c.registerExecution(cmd.Flags())
 	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the plan and change nothing")
-	cmd.Flags().BoolVar(&c.allowRackViolation, "allow-rack-violation", false, "proceed even if partitions then span fewer racks")
-	cmd.Flags().DurationVar(&c.wait, "wait", 0, "exit with status 5 if the brokers are not drained after this time; default no limit")
+	cmd.Flags().BoolVar(&c.allowRackViolation, "allow-rack-violation", false,
+		"proceed even if partitions then span fewer racks")
+	cmd.Flags().DurationVar(&c.wait, "wait", 0,
+		"exit with status 5 if the brokers are not drained after this time; default no limit")
 	return withOutputFlag(cmd, func(s *session, args []string) error {
 		ids, err := parseBrokerIDs(args)
 		if err != nil {
@@ -142,8 +157,10 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 	case ctx.Err() != nil:
 		return errInterrupted
 	case waitCtx.Err() != nil:
-		return exitErrorf(exitMismatch, "the brokers are not drained after %v; running moves continue with their throttle\n"+
-			"Run the command again to continue, or stop it with: minikafka broker recommission %s", c.wait, humanize.IDs(ids, ","))
+		return exitErrorf(exitMismatch,
+			"the brokers are not drained after %v; running moves continue with their throttle\n"+
+				"Run the command again to continue, or stop it with: minikafka broker recommission %s", c.wait,
+			humanize.IDs(ids, ","))
 	}
 	return err
 }
@@ -151,7 +168,10 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 // drainRemedy returns lines that suggest how to unblock a drain.
 func drainRemedy(blocked []planner.Blocked) (text string) {
 	for _, r := range []struct{ cause, remedy string }{
-		{"replication factor", "Add a broker, or lower the replication factor with: minikafka topic alter TOPIC --replication-factor N"},
+		{
+			"replication factor",
+			"Add a broker, or lower the replication factor with: minikafka topic alter TOPIC --replication-factor N",
+		},
 		{"racks", "Add a broker to the rack, or accept fewer racks with --allow-rack-violation"},
 		{"disk limit", "Add a broker or disks, or raise --max-disk"},
 		{"no leader", "Start a broker that has the partition, or delete the topic"},
@@ -177,12 +197,19 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 		return err
 	})
 	if err != nil {
-		return exitErrorf(exitUnavailable, "the brokers are drained, but checking whether they are voters failed: %w\nRun the command again", err)
+		return exitErrorf(exitUnavailable,
+			"the brokers are drained, but checking whether they are voters failed: %w\nRun the command again",
+			err)
 	}
 	s.unreachable.Store(nil)
 	result := decommissionResult{moveTotals: bar.result()}
 	for _, id := range ids {
-		broker := drainedBroker{ID: id, Unregistered: !slices.ContainsFunc(status.Drains, func(d balance.DrainStatus) bool { return d.Broker == id })}
+		broker := drainedBroker{
+			ID: id,
+			Unregistered: !slices.ContainsFunc(status.Drains, func(d balance.DrainStatus) bool {
+				return d.Broker == id
+			}),
+		}
 		for _, v := range quorum.CurrentVoters {
 			broker.Voter = broker.Voter || v.ReplicaID == id
 		}
@@ -210,7 +237,9 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 
 // printVoterHint explains how to retire a voter. The voters of a static quorum have no directory ID.
 func (s *session) printVoterHint(voters []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, id int32) {
-	i := slices.IndexFunc(voters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return v.ReplicaID == id })
+	i := slices.IndexFunc(voters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+		return v.ReplicaID == id
+	})
 	if directory := voters[i].ReplicaDirectoryID; directory != [16]byte{} && len(voters) > 1 {
 		s.printf("Node %d is still a voter of the controller quorum. Before you retire it, run:\n"+
 			"  kafka-metadata-quorum --bootstrap-server %s remove-controller --controller-id %[1]d --controller-directory-id %[3]s\n",

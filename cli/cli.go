@@ -23,13 +23,20 @@ import (
 // AddCommands adds the client commands to root. Commands that root already has are grouped as
 // server commands in the help.
 func AddCommands(root *cobra.Command) {
-	root.AddGroup(&cobra.Group{ID: "use", Title: "Client commands:"}, &cobra.Group{ID: "run", Title: "Server commands:"})
+	root.AddGroup(&cobra.Group{ID: "use", Title: "Client commands:"}, &cobra.Group{
+		ID:    "run",
+		Title: "Server commands:",
+	})
 	for _, c := range root.Commands() {
 		c.GroupID = "run"
 	}
-	for _, c := range []*cobra.Command{topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), brokerCommand(), configCommand(),
+	for _, c := range []*cobra.Command{
+		topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), brokerCommand(),
+		configCommand(),
 		userCommand(), aclCommand(), quotaCommand(), transactionCommand(), logLevelCommand(), profileCommand(),
-		exportCommand(), diffCommand(), applyCommand(), lockCommand(), mirrorCommand(), doctorCommand(), perfCommand()} {
+		exportCommand(), diffCommand(), applyCommand(), lockCommand(), mirrorCommand(), doctorCommand(),
+		perfCommand(),
+	} {
 		c.GroupID = "use"
 		root.AddCommand(c)
 	}
@@ -62,9 +69,11 @@ func (o *commonFlags) register(f *pflag.FlagSet) {
 	f.SetNormalizeFunc(resolveFlagAlias)
 	f.StringVarP(&o.brokers, "bootstrap-server", "b", "",
 		"comma-separated host:port list of bootstrap brokers; env "+brokersEnvVar+" (default \""+defaultBroker+"\")")
-	f.StringVar(&o.config, "command-config", "", "client properties file with TLS and SASL configs, as for Kafka's tools; env "+commandConfigEnvVar)
+	f.StringVar(&o.config, "command-config", "",
+		"client properties file with TLS and SASL configs, as for Kafka's tools; env "+commandConfigEnvVar)
 	f.StringVar(&o.profile, "profile", "", "saved connection settings (see minikafka profile); env "+profileEnvVar)
-	f.StringArrayVarP(&o.properties, "command-property", "X", nil, "client property as name=value, such as security.protocol=SSL (repeatable)")
+	f.StringArrayVarP(&o.properties, "command-property", "X", nil,
+		"client property as name=value, such as security.protocol=SSL (repeatable)")
 }
 
 // resolveFlagAlias maps alternative flag names to the names that Apache Kafka's tools use.
@@ -124,7 +133,12 @@ func withSession(cmd *cobra.Command, o *commonFlags, run func(*session, []string
 
 // parentCommand returns a command that only groups subcommands.
 func parentCommand(name, short string, commands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Args: rejectUnknownSubcommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd := &cobra.Command{
+		Use:   name,
+		Short: short,
+		Args:  rejectUnknownSubcommand,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
 	cmd.AddCommand(commands...)
 	return cmd
 }
@@ -137,7 +151,8 @@ func rejectUnknownSubcommand(cmd *cobra.Command, args []string) error {
 	}
 	cmd.SuggestionsMinimumDistance = maxSuggestionDistance
 	if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
-		return usageError("%s: unknown command %q; did you mean %s?", cmd.CommandPath(), args[0], strings.Join(suggestions, " or "))
+		return usageError("%s: unknown command %q; did you mean %s?", cmd.CommandPath(), args[0],
+			strings.Join(suggestions, " or "))
 	}
 	return usageError("%s: unknown command %q; see %[1]s --help", cmd.CommandPath(), args[0])
 }
@@ -166,7 +181,8 @@ func requireArgs(argName string, minArgs, maxArgs int) cobra.PositionalArgs {
 		case maxArgs == 0 && len(args) > 0:
 			return usageError("%s: unexpected argument %q. Example: %s", cmd.CommandPath(), args[0], example)
 		case maxArgs > 0 && len(args) > maxArgs:
-			return usageError("%s takes one %s: unexpected argument %q. Example: %s", cmd.CommandPath(), argName, args[maxArgs], example)
+			return usageError("%s takes one %s: unexpected argument %q. Example: %s", cmd.CommandPath(), argName,
+				args[maxArgs], example)
 		}
 		return nil
 	}
@@ -174,9 +190,14 @@ func requireArgs(argName string, minArgs, maxArgs int) cobra.PositionalArgs {
 
 // withCompletion adds shell completion of cmd's arguments, using names fetched from the cluster.
 func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Command {
-	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (list []string, _ cobra.ShellCompDirective) {
-		o := commonFlags{brokers: cmd.Flag("bootstrap-server").Value.String(), config: cmd.Flag("command-config").Value.String(),
-			profile: cmd.Flag("profile").Value.String()}
+	cmd.ValidArgsFunction = func(
+		cmd *cobra.Command, args []string, _ string,
+	) (list []string, _ cobra.ShellCompDirective) {
+		o := commonFlags{
+			brokers: cmd.Flag("bootstrap-server").Value.String(),
+			config:  cmd.Flag("command-config").Value.String(),
+			profile: cmd.Flag("profile").Value.String(),
+		}
 		o.properties, _ = cmd.Flags().GetStringArray("command-property")
 		s, err := o.openSession(cmd)
 		if err != nil {
@@ -184,7 +205,9 @@ func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Co
 		}
 		defer s.close()
 		_ = s.withTimeout(requestTimeout, func() error { list = names(s); return nil })
-		return slices.DeleteFunc(list, func(name string) bool { return slices.Contains(args, name) }), cobra.ShellCompDirectiveNoFileComp
+		return slices.DeleteFunc(list, func(name string) bool {
+			return slices.Contains(args, name)
+		}), cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmd
 }

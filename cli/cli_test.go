@@ -43,7 +43,12 @@ func newTestCLI(t *testing.T, broker string) testCLI {
 }
 
 func newRootCommand() *cobra.Command {
-	root := &cobra.Command{Use: "minikafka", SilenceErrors: true, SilenceUsage: true, RunE: func(*cobra.Command, []string) error { return nil }}
+	root := &cobra.Command{
+		Use:           "minikafka",
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		RunE:          func(*cobra.Command, []string) error { return nil },
+	}
 	AddCommands(root)
 	return root
 }
@@ -121,7 +126,8 @@ func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
 	require.Equal(t, 1, strings.Count(text, "waiting for broker 1 at 127.0.0.1:1: connect: connection refused\n"), text)
 	require.Contains(t, text, "advertised.listeners")
 	require.Contains(t, text, "status 3\n")
-	require.Contains(t, s.run("", "doctor"), "FAIL broker 1 is unreachable at its advertised address 127.0.0.1:1: connect: connection refused\n")
+	require.Contains(t, s.run("", "doctor"),
+		"FAIL broker 1 is unreachable at its advertised address 127.0.0.1:1: connect: connection refused\n")
 }
 
 func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
@@ -136,7 +142,9 @@ func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
 	nodes.KillNode(3)
 	// Under load, the other replicas may be out of the ISR when node 3 is killed, which leaves the
 	// partition offline.
-	unhealthy, last := regexp.MustCompile(`(?s)Cluster is (degraded|unhealthy):\n- broker 3 is down since .*\(orders-0\).*Brokers down: 3\n.*status 1\n$`), ""
+	unhealthy := regexp.MustCompile(
+		`(?s)Cluster is (degraded|unhealthy):\n- broker 3 is down since .*\(orders-0\).*Brokers down: 3\n.*status 1\n$`)
+	last := ""
 	for end := time.Now().Add(20 * time.Second); !unhealthy.MatchString(last); time.Sleep(50 * time.Millisecond) {
 		require.True(t, time.Now().Before(end), last)
 		last = s.run("", "cluster", "health")
@@ -145,8 +153,10 @@ func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
 }
 
 func TestCommandConfigFromFlagOrEnvironment(t *testing.T) {
-	s := startBrokerAndCLI(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"sasl.enabled.mechanisms=PLAIN", `listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;`)
+	s := startBrokerAndCLI(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
+		"sasl.enabled.mechanisms=PLAIN",
+		`listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;`)
 	file := filepath.Join(t.TempDir(), "client.properties")
 	write := func(password string) {
 		require.NoError(t, os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
@@ -159,20 +169,25 @@ func TestCommandConfigFromFlagOrEnvironment(t *testing.T) {
 	write("wrong")
 	require.Regexp(t, `(?s)authentication to \S+ failed.*sasl.jaas.config.*status 1`, s.run("", "topic", "list"))
 	t.Setenv(commandConfigEnvVar, "")
-	require.Regexp(t, `(?s)TLS or SASL configuration may not match.*--command-config.*status 3`, s.run("", "topic", "list"))
+	require.Regexp(t, `(?s)TLS or SASL configuration may not match.*--command-config.*status 3`,
+		s.run("", "topic", "list"))
 }
 
 func TestUserAndACLCommandsControlAccess(t *testing.T) {
-	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256",
+	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+		"sasl.enabled.mechanisms=SCRAM-SHA-256",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 	s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
-	require.Regexp(t, `(?s)Set the password of user alice.*username="alice"`, s.run("secret\n", "user", "create", "alice"))
+	require.Regexp(t, `(?s)Set the password of user alice.*username="alice"`,
+		s.run("secret\n", "user", "create", "alice"))
 	require.Equal(t, "USER   MECHANISMS\nalice  SCRAM-SHA-256, SCRAM-SHA-512\n", s.run("", "user", "list"))
 	s.run("", "topic", "create", "orders")
 	file := filepath.Join(t.TempDir(), "alice.properties")
 	require.NoError(t, os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"+
 		"sasl.jaas.config=ScramLoginModule required username=alice password=secret;\n"), 0o600))
-	asAlice := []string{"produce", "orders", "hi", "-b", b.BoundAddress("SASL_PLAINTEXT").String(), "--command-config", file}
+	asAlice := []string{
+		"produce", "orders", "hi", "-b", b.BoundAddress("SASL_PLAINTEXT").String(), "--command-config", file,
+	}
 	require.Regexp(t, `(?s)TOPIC_AUTHORIZATION_FAILED.*minikafka acl allow.*status 1`, s.run("", asAlice...))
 	require.Regexp(t, `(?s)topic orders: TOPIC_AUTHORIZATION_FAILED.*minikafka acl allow`,
 		s.run("", append([]string{"consume", "orders"}, asAlice[3:]...)...))
@@ -182,11 +197,14 @@ func TestUserAndACLCommandsControlAccess(t *testing.T) {
 		s.run("", "acl", "allow", "alice", "write", "--topic", "ord", "--prefix"))
 	require.Eventually(t, func() bool { return s.run("", asAlice...) == "" }, 20*time.Second, 20*time.Millisecond)
 	s.run("", "acl", "deny", "*", "delete", "--group", "g")
-	require.Equal(t, header+"User:*      deny        delete     group          g              literal       *\n"+aliceACL,
+	require.Equal(t,
+		header+"User:*      deny        delete     group          g              literal       *\n"+aliceACL,
 		s.run("", "acl", "list", "alice"))
-	require.Contains(t, s.run("", "acl", "delete", "alice", "--topic", "ord", "--prefix"), "User:alice  allow       write")
+	require.Contains(t, s.run("", "acl", "delete", "alice", "--topic", "ord", "--prefix"),
+		"User:alice  allow       write")
 	require.Contains(t, s.run("", "acl", "delete", "alice", "--topic", "ord", "--prefix"), "no matching ACL found")
-	require.Equal(t, "Deleted user alice.\nuser \"bob\" does not exist; see minikafka user list\nstatus 4\n", s.run("", "user", "delete", "alice", "bob"))
+	require.Equal(t, "Deleted user alice.\nuser \"bob\" does not exist; see minikafka user list\nstatus 4\n",
+		s.run("", "user", "delete", "alice", "bob"))
 }
 
 // backgroundConsumer is a "consume --follow" command running in a goroutine.
@@ -257,19 +275,23 @@ func TestConsumeAndProduceJSONRoundTrip(t *testing.T) {
 func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 	s := newTestCLI(t, brokertest.StartWithSingleController(t, 3, "offsets.topic.num.partitions=1").Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "3", "-r", "1"), "Created")
-	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "4"), "failed to alter topic orders to 4 replicas: replication factor must be between 1 and the broker count (3)")
+	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "4"),
+		"failed to alter topic orders to 4 replicas: replication factor must be between 1 and the broker count (3)")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "2", "--dry-run"), "Would change 3 partitions")
 	require.Contains(t, s.run("", "topic", "list", "orders", "-o", "json"), `"replicationFactor": 1,`)
 	for _, replicas := range []string{"3", "2"} {
 		require.Contains(t, s.run("", "topic", "alter", "orders", "-r", replicas), "Changed topic orders.\n")
 		require.Eventually(t, func() bool {
 			text := s.run("", "topic", "list", "orders", "-o", "json")
-			return strings.Contains(text, `"replicationFactor": `+replicas+`,`) && strings.Contains(text, `"underReplicated": 0,`)
+			return strings.Contains(text, `"replicationFactor": `+replicas+`,`) &&
+				strings.Contains(text, `"underReplicated": 0,`)
 		}, 20*time.Second, 20*time.Millisecond)
 	}
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-c", "min.insync.replicas=2"), "Changed")
 	require.Eventually(t, func() bool {
-		return strings.Contains(s.run("", "topic", "alter", "orders", "-r", "1", "--dry-run"), "acks=all then succeeds with 1 replica.")
+		return strings.Contains(
+			s.run("", "topic", "alter", "orders", "-r", "1", "--dry-run"), "acks=all then succeeds with 1 replica.",
+		)
 	}, time.Minute, 20*time.Millisecond)
 }
 
@@ -288,10 +310,13 @@ func TestTopicAlterResumesInterruptedReplicationFactorChange(t *testing.T) {
 	defer interrupt()
 	done := make(chan error, 1)
 	go func() {
-		done <- s.execute(ctx, "", new(bytes.Buffer), new(bytes.Buffer), "topic", "alter", "orders", "-r", "2", "--throttle", "1000")
+		done <- s.execute(
+			ctx, "", new(bytes.Buffer), new(bytes.Buffer), "topic", "alter", "orders", "-r", "2", "--throttle", "1000",
+		)
 	}()
 	status := func() string { return s.run("", "cluster", "balance", "status") }
-	require.Eventually(t, func() bool { return strings.Contains(status(), "orders-0") }, time.Minute, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(status(), "orders-0") }, time.Minute,
+		100*time.Millisecond)
 	interrupt()
 	require.ErrorIs(t, <-done, errInterrupted)
 	require.Regexp(t, `(?s)throttles are still set.*The replication factor of topic orders is to become 2`, status())
@@ -308,7 +333,8 @@ func TestConsumeIsolationLevel(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(producer.Close)
 	require.NoError(t, producer.BeginTransaction())
-	require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("open")}).FirstErr())
+	require.NoError(t,
+		producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("open")}).FirstErr())
 	for flag, want := range map[string]string{
 		"--from-beginning":                   "plain\nopen\n",
 		"--isolation-level=read_uncommitted": "plain\nopen\n",
@@ -348,9 +374,12 @@ func TestTimeoutNamesMissingController(t *testing.T) {
 
 func TestMinISRAboveReplicationFactorWarns(t *testing.T) {
 	s := startBrokerAndCLI(t)
-	require.Contains(t, s.run("", "topic", "create", "a", "-c", "min.insync.replicas=2"), "exceeds the replication factor of topic a (1)")
-	require.Contains(t, s.run("", "topic", "alter", "a", "-c", "min.insync.replicas=3"), "warning: min.insync.replicas=3 exceeds")
-	require.Contains(t, s.run("", "config", "set", "min.insync.replicas=5"), "exceeds the number of running brokers (1)")
+	require.Contains(t, s.run("", "topic", "create", "a", "-c", "min.insync.replicas=2"),
+		"exceeds the replication factor of topic a (1)")
+	require.Contains(t, s.run("", "topic", "alter", "a", "-c", "min.insync.replicas=3"),
+		"warning: min.insync.replicas=3 exceeds")
+	require.Contains(t, s.run("", "config", "set", "min.insync.replicas=5"),
+		"exceeds the number of running brokers (1)")
 	require.NotContains(t, s.run("", "config", "set", "min.insync.replicas=1"), "warning")
 }
 

@@ -17,17 +17,35 @@ import (
 //
 //nolint:gochecknoglobals // Read-only table.
 var clientProperties = map[string][]string{
-	"bootstrap.servers": nil, "client.id": nil, "retry.backoff.ms": nil,
-	"security.protocol": {"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"},
-	"sasl.mechanism":    {"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"},
-	"sasl.jaas.config":  nil, "sasl.username": nil, "sasl.password": nil,
-	"ssl.truststore.location": nil, "ssl.truststore.password": nil, "ssl.truststore.type": nil, "ssl.truststore.certificates": nil,
-	"ssl.keystore.location": nil, "ssl.keystore.password": nil, "ssl.keystore.type": nil, "ssl.key.password": nil,
-	"ssl.keystore.key": nil, "ssl.keystore.certificate.chain": nil,
-	"ssl.endpoint.identification.algorithm": nil, "ssl.enabled.protocols": nil, "ssl.cipher.suites": nil,
-	"acks": {"all", "-1", "0", "1"}, "compression.type": {"none", "gzip", "snappy", "lz4", "zstd"},
-	"linger.ms": nil, "request.timeout.ms": nil, "delivery.timeout.ms": nil, "max.request.size": nil,
-	"isolation.level": {"read_committed", "read_uncommitted"}, "session.timeout.ms": nil,
+	"bootstrap.servers":                     nil,
+	"client.id":                             nil,
+	"retry.backoff.ms":                      nil,
+	"security.protocol":                     {"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"},
+	"sasl.mechanism":                        {"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"},
+	"sasl.jaas.config":                      nil,
+	"sasl.username":                         nil,
+	"sasl.password":                         nil,
+	"ssl.truststore.location":               nil,
+	"ssl.truststore.password":               nil,
+	"ssl.truststore.type":                   nil,
+	"ssl.truststore.certificates":           nil,
+	"ssl.keystore.location":                 nil,
+	"ssl.keystore.password":                 nil,
+	"ssl.keystore.type":                     nil,
+	"ssl.key.password":                      nil,
+	"ssl.keystore.key":                      nil,
+	"ssl.keystore.certificate.chain":        nil,
+	"ssl.endpoint.identification.algorithm": nil,
+	"ssl.enabled.protocols":                 nil,
+	"ssl.cipher.suites":                     nil,
+	"acks":                                  {"all", "-1", "0", "1"},
+	"compression.type":                      {"none", "gzip", "snappy", "lz4", "zstd"},
+	"linger.ms":                             nil,
+	"request.timeout.ms":                    nil,
+	"delivery.timeout.ms":                   nil,
+	"max.request.size":                      nil,
+	"isolation.level":                       {"read_committed", "read_uncommitted"},
+	"session.timeout.ms":                    nil,
 }
 
 // setProperty applies a -X flag. It also accepts the librdkafka names that kcat users know.
@@ -37,7 +55,8 @@ func setProperty(props properties.Properties, pair string) error {
 	case "sasl.mechanisms":
 		name = "sasl.mechanism"
 	case "ssl.ca.location":
-		name, props["ssl.truststore.type"] = "ssl.truststore.location", "PEM"
+		name = "ssl.truststore.location"
+		props["ssl.truststore.type"] = "PEM"
 	}
 	valid, known := clientProperties[name]
 	if !known {
@@ -55,7 +74,8 @@ func setProperty(props properties.Properties, pair string) error {
 	} else if valid != nil {
 		return usageError("invalid -X %s: must be one of %s", pair, strings.Join(valid, ", "))
 	}
-	if _, err := strconv.ParseUint(value, 10, 31); err != nil && (strings.HasSuffix(name, ".ms") || strings.HasSuffix(name, ".size")) {
+	_, err := strconv.ParseUint(value, 10, 31)
+	if err != nil && (strings.HasSuffix(name, ".ms") || strings.HasSuffix(name, ".size")) {
 		return usageError("invalid -X %s: must be a non-negative integer", pair)
 	}
 	props[name] = value
@@ -65,10 +85,13 @@ func setProperty(props properties.Properties, pair string) error {
 // clientConfig merges the profile, the properties file, the -X flags and --bootstrap-server, in
 // increasing order of precedence. Config provider references are not resolved.
 func (o *commonFlags) clientConfig() (properties.Properties, error) {
-	brokers, file, profile := o.brokers, o.config, o.profile
+	brokers := o.brokers
+	file := o.config
+	profile := o.profile
 	// A profile that the command line names overrides the environment.
 	if profile == "" {
-		brokers, file = cmp.Or(brokers, os.Getenv(brokersEnvVar)), cmp.Or(file, os.Getenv(commandConfigEnvVar))
+		brokers = cmp.Or(brokers, os.Getenv(brokersEnvVar))
+		file = cmp.Or(file, os.Getenv(commandConfigEnvVar))
 	}
 	overrides := properties.Properties{}
 	for _, pair := range o.properties {
@@ -102,8 +125,11 @@ func applySASLCredentials(props properties.Properties) error {
 	if props["sasl.username"] == "" && props["sasl.password"] == "" {
 		return nil
 	}
-	if !strings.HasPrefix(strings.ToUpper(props["security.protocol"]), "SASL_") || props["sasl.username"] == "" || props["sasl.password"] == "" {
-		return usageError("sasl.username and sasl.password must both be set, with security.protocol=SASL_SSL or SASL_PLAINTEXT")
+	if !strings.HasPrefix(strings.ToUpper(props["security.protocol"]), "SASL_") ||
+		props["sasl.username"] == "" ||
+		props["sasl.password"] == "" {
+		return usageError(
+			"sasl.username and sasl.password must both be set, with security.protocol=SASL_SSL or SASL_PLAINTEXT")
 	}
 	module := "scram.ScramLoginModule"
 	if props["sasl.mechanism"] == "PLAIN" {

@@ -16,27 +16,39 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	return parentCommand("cluster", "Show brokers, health and the controller quorum, and balance partitions", clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand(),
+	return parentCommand("cluster", "Show brokers, health and the controller quorum, and balance partitions",
+		clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand(),
 		clusterBalanceCommand(), clusterAutoscaleCommand())
 }
 
 func clusterInfoCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "info", Short: "Show the brokers with their partition counts and log directories", Args: requireArgs("", 0, 0), Example: "minikafka cluster info",
+		Use:     "info",
+		Short:   "Show the brokers with their partition counts and log directories",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka cluster info",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
 		if err != nil {
 			return err
 		}
 		return s.printResult(o, func() {
-			s.printf("Cluster %s has %s, %s and %s.\n\n", o.ID, pluralize(len(o.Brokers), "broker"), pluralize(o.Topics, "topic"), pluralize(o.Partitions, "partition"))
+			s.printf("Cluster %s has %s, %s and %s.\n\n",
+				o.ID, pluralize(len(o.Brokers), "broker"), pluralize(o.Topics, "topic"),
+				pluralize(o.Partitions, "partition"))
 			rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
 			for _, b := range o.Brokers {
 				for _, d := range b.LogDirs {
-					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), humanize.Bytes(d.Bytes), humanize.Bytes(d.Usable), d.Path})
+					rows = append(rows, []string{
+						fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount),
+						humanize.Bytes(d.Bytes), humanize.Bytes(d.Usable), d.Path,
+					})
 				}
 				if len(b.LogDirs) == 0 {
-					rows = append(rows, []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), "?", "?", b.Error})
+					rows = append(rows, []string{
+						fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), "?", "?",
+						b.Error,
+					})
 				}
 			}
 			s.printTable(rows...)
@@ -46,7 +58,10 @@ func clusterInfoCommand() *cobra.Command {
 
 func clusterQuorumCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "quorum", Short: "Show the controller quorum and each node's metadata log lag", Args: requireArgs("", 0, 0), Example: "minikafka cluster quorum",
+		Use:     "quorum",
+		Short:   "Show the controller quorum and each node's metadata log lag",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka cluster quorum",
 	}, func(s *session, _ []string) error {
 		nodes, err := s.Quorum(s.ctx)
 		if err != nil {
@@ -59,7 +74,9 @@ func clusterQuorumCommand() *cobra.Command {
 				if n.CaughtUpMs >= 0 {
 					ago = fmt.Sprint(time.Duration(n.CaughtUpMs)*time.Millisecond, " ago")
 				}
-				rows = append(rows, []string{fmt.Sprint(n.ID), n.Role, fmt.Sprint(n.LogEndOffset), fmt.Sprint(n.Lag), ago})
+				rows = append(rows, []string{
+					fmt.Sprint(n.ID), n.Role, fmt.Sprint(n.LogEndOffset), fmt.Sprint(n.Lag), ago,
+				})
 			}
 			s.printTable(rows...)
 		})
@@ -76,7 +93,9 @@ type checkResult struct {
 
 func doctorCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "doctor", Short: "Diagnose cluster health, connectivity, disk space, clock skew and open file limits", Args: requireArgs("", 0, 0),
+		Use:   "doctor",
+		Short: "Diagnose cluster health, connectivity, disk space, clock skew and open file limits",
+		Args:  requireArgs("", 0, 0),
 		Long: `Check that every broker is reachable at its advertised address, report the problems that
 "cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
 If the brokers are in several racks, show what stops if each rack fails.`,
@@ -127,10 +146,19 @@ func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
 	defer cancel()
 	start := time.Now()
 	if _, err := kclient.Send(ctx, kclient.Broker(s.client, b.ID), kmsg.NewPtrApiVersionsRequest()); err != nil {
-		return checkResult{false, fmt.Sprintf("broker %d is unreachable at its advertised address %s: %v", b.ID, b.Address, connectErrorCause(err)),
-			"Check that the broker is running and that its advertised.listeners is reachable from this host."}
+		return checkResult{
+			false,
+			fmt.Sprintf("broker %d is unreachable at its advertised address %s: %v",
+				b.ID, b.Address, connectErrorCause(err)),
+			"Check that the broker is running and that its advertised.listeners is reachable from this host.",
+		}
 	}
-	return checkResult{true, fmt.Sprintf("broker %d is reachable at %s (%.1f ms)", b.ID, b.Address, float64(time.Since(start).Microseconds())/1000), ""}
+	return checkResult{
+		true,
+		fmt.Sprintf("broker %d is reachable at %s (%.1f ms)",
+			b.ID, b.Address, float64(time.Since(start).Microseconds())/1000),
+		"",
+	}
 }
 
 // minFreeDiskRatio is the fraction of a disk that must be free. Below it, one more segment per
@@ -138,10 +166,13 @@ func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
 const minFreeDiskRatio = 0.1
 
 func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
-	usage := fmt.Sprintf("%s on broker %d has %s free of %s", d.Path, b.ID, humanize.Bytes(d.Usable), humanize.Bytes(d.Total))
+	usage := fmt.Sprintf("%s on broker %d has %s free of %s",
+		d.Path, b.ID, humanize.Bytes(d.Usable), humanize.Bytes(d.Total))
 	switch {
 	case d.Error != "":
-		return checkResult{false, fmt.Sprintf("%s on broker %d: %s", d.Path, b.ID, d.Error), "Check the disk and the broker log."}
+		return checkResult{
+			false, fmt.Sprintf("%s on broker %d: %s", d.Path, b.ID, d.Error), "Check the disk and the broker log.",
+		}
 	case float64(d.Usable) < minFreeDiskRatio*float64(d.Total):
 		return checkResult{false, usage, "Add disk space or reduce retention: minikafka topic list shows topic sizes, and topic alter -c retention.ms=… changes retention."}
 	}
@@ -168,14 +199,23 @@ func (s *session) checkClockSkew() checkResult {
 	defer cancel()
 	q, err := s.DescribeQuorum(ctx)
 	if err != nil {
-		return checkResult{false, "failed to read the controller's clock: " + err.Error(), "The principal needs Describe on the cluster, and the brokers must be able to reach the controller."}
+		return checkResult{
+			false,
+			"failed to read the controller's clock: " + err.Error(),
+			"The principal needs Describe on the cluster, and the brokers must be able to reach the controller.",
+		}
 	}
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaID != q.LeaderID || v.LastCaughtUpTimestamp < 0 {
 			continue
 		}
 		if skew := time.Since(time.UnixMilli(v.LastCaughtUpTimestamp)); skew.Abs() > maxClockSkew {
-			return checkResult{false, fmt.Sprintf("clock skew between this host and controller %d is %v", v.ReplicaID, skew.Abs().Round(time.Second)), "Synchronize both clocks with NTP: records carry the producer's timestamp but expire by the broker's clock."}
+			return checkResult{
+				false,
+				fmt.Sprintf("clock skew between this host and controller %d is %v",
+					v.ReplicaID, skew.Abs().Round(time.Second)),
+				"Synchronize both clocks with NTP: records carry the producer's timestamp but expire by the broker's clock.",
+			}
 		}
 		return checkResult{true, "clocks are synchronized", ""}
 	}

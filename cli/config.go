@@ -14,7 +14,8 @@ import (
 )
 
 func configCommand() *cobra.Command {
-	return parentCommand("config", "Show, check and alter broker configs (for topic configs, see minikafka topic)", configShowCommand(), configSetCommand(), configUnsetCommand())
+	return parentCommand("config", "Show, check and alter broker configs (for topic configs, see minikafka topic)",
+		configShowCommand(), configSetCommand(), configUnsetCommand())
 }
 
 func configShowCommand() *cobra.Command {
@@ -39,7 +40,8 @@ func configShowCommand() *cobra.Command {
 			return err
 		}
 		b.Configs = slices.DeleteFunc(b.Configs, func(c admin.Config) bool {
-			return len(args) == 0 && !all && c.Source == "DEFAULT_CONFIG" || !strings.Contains(c.Name, strings.Join(args, ""))
+			return len(args) == 0 && !all && c.Source == "DEFAULT_CONFIG" ||
+				!strings.Contains(c.Name, strings.Join(args, ""))
 		})
 		return s.printResult(b.Configs, func() {
 			rows := [][]string{{"NAME", "VALUE", "SOURCE"}}
@@ -50,7 +52,11 @@ func configShowCommand() *cobra.Command {
 				} else if c.Value != nil {
 					value = *c.Value
 				}
-				rows = append(rows, []string{c.Name, value, strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(c.Source, "_CONFIG"), "_", " "))})
+				rows = append(rows, []string{
+					c.Name,
+					value,
+					strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(c.Source, "_CONFIG"), "_", " ")),
+				})
 			}
 			s.printTable(rows...)
 		})
@@ -60,7 +66,9 @@ func configShowCommand() *cobra.Command {
 func configSetCommand() *cobra.Command {
 	var brokers []int32
 	cmd := &cobra.Command{
-		Use: "set NAME=VALUE…", Short: "Set dynamic broker configs, cluster-wide or per broker", Args: requireArgs("config", 1, -1),
+		Use:     "set NAME=VALUE…",
+		Short:   "Set dynamic broker configs, cluster-wide or per broker",
+		Args:    requireArgs("config", 1, -1),
 		Example: "minikafka config set log.retention.ms=7d",
 	}
 	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
@@ -69,7 +77,9 @@ func configSetCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := s.alterBrokerConfigs(admin.ConfigChange{Set: configValues, AllowUnknown: *force}, brokers); err != nil {
+		if err := s.alterBrokerConfigs(
+			admin.ConfigChange{Set: configValues, AllowUnknown: *force}, brokers,
+		); err != nil {
 			return err
 		}
 		s.warnIfMinISRExceedsReplicas(configValues)
@@ -99,15 +109,19 @@ func (s *session) warnIfMinISRExceedsReplicas(configValues map[string]*string, t
 		}
 	}
 	if limit != "" {
-		_, _ = fmt.Fprintf(s.stderr, "warning: min.insync.replicas=%d exceeds %s. It is capped at each topic's replication factor, "+
-			"so acks=all then needs every replica.\n", minISR, limit)
+		_, _ = fmt.Fprintf(s.stderr,
+			"warning: min.insync.replicas=%d exceeds %s. It is capped at each topic's replication factor, "+
+				"so acks=all then needs every replica.\n", minISR, limit)
 	}
 }
 
 func configUnsetCommand() *cobra.Command {
 	var brokers []int32
 	cmd := &cobra.Command{
-		Use: "unset NAME…", Short: "Remove dynamic broker configs", Args: requireArgs("config", 1, -1), Example: "minikafka config unset log.retention.ms",
+		Use:     "unset NAME…",
+		Short:   "Remove dynamic broker configs",
+		Args:    requireArgs("config", 1, -1),
+		Example: "minikafka config unset log.retention.ms",
 	}
 	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
 	return adminCommand(cmd, func(s *session, args []string) error {

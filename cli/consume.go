@@ -72,21 +72,29 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&c.follow, "follow", false, "keep waiting for new records")
-	f.StringVar(&c.from, "offset", "earliest", "start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
+	f.StringVar(&c.from, "offset", "earliest",
+		"start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
 	f.StringVar(&c.until, "until", "latest", "end position, exclusive, in the same form as --offset")
-	f.StringVarP(&c.output, "output", "o", "json", "output format: json (one line per record) or value (only the values)")
-	f.StringVarP(&c.format, "format", "f", "", `kcat-style format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %s value, %h headers, %K and %S lengths; \n newline`)
+	f.StringVarP(&c.output, "output", "o", "json",
+		"output format: json (one line per record) or value (only the values)")
+	f.StringVarP(&c.format, "format", "f", "",
+		`kcat-style format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %s value, %h headers, %K and %S lengths; \n newline`)
 	f.IntVarP(&c.remaining, "count", "n", -1, "exit after this many records")
-	f.StringVarP(&c.group, "group", "g", "", "resume from and commit this group's offsets; with --follow, join the group")
+	f.StringVarP(&c.group, "group", "g", "",
+		"resume from and commit this group's offsets; with --follow, join the group")
 	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "consume only these partitions, such as 0,3")
-	f.BoolVarP(&c.regex, "regex", "r", false, "treat each TOPIC as a regular expression for the whole name; with --follow, new topics match too")
+	f.BoolVarP(&c.regex, "regex", "r", false,
+		"treat each TOPIC as a regular expression for the whole name; with --follow, new topics match too")
 	f.BoolVar(&c.fromBeginning, "from-beginning", false, "same as --offset earliest, which is the default")
-	f.StringVar(&c.isolationLevel, "isolation-level", "", "read_committed or read_uncommitted (default: the isolation.level property, else read_uncommitted)")
+	f.StringVar(&c.isolationLevel, "isolation-level", "",
+		"read_committed or read_uncommitted (default: the isolation.level property, else read_uncommitted)")
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
 	c.share.register(f)
 	return withCompletion(withSession(cmd, &c.commonFlags, func(s *session, args []string) (err error) {
 		c.session, c.names = s, args
-		if err := cmp.Or(c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from)); err != nil {
+		if err := cmp.Or(
+			c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from),
+		); err != nil {
 			return err
 		}
 		if err = c.run(); errors.Is(err, kerr.TopicAuthorizationFailed) {
@@ -134,7 +142,8 @@ func (c *consumeCmd) parseSelection() (err error) {
 // parseOutput selects the record printer from --output and --format.
 func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
 	if _, err := parsePosition(c.output); err == nil {
-		return usageError("invalid --output %s: must be json or value; for a start position, use --offset %[1]s", c.output)
+		return usageError("invalid --output %s: must be json or value; for a start position, use --offset %[1]s",
+			c.output)
 	}
 	switch {
 	case c.output != "json" && c.output != "value":
@@ -161,7 +170,12 @@ func (c *consumeCmd) resolveIsolationLevel() error {
 func parsePosition(text string) (string, error) {
 	since, isTime := strings.CutPrefix(text, "@")
 	if !isTime {
-		if known, ok := map[string]string{"earliest": "oldest", "latest": "newest", "start": "oldest", "end": "newest"}[text]; ok {
+		if known, ok := map[string]string{
+			"earliest": "oldest",
+			"latest":   "newest",
+			"start":    "oldest",
+			"end":      "newest",
+		}[text]; ok {
 			return known, nil
 		}
 		if _, err := strconv.ParseInt(text, 10, 64); err == nil {
@@ -178,7 +192,9 @@ func parsePosition(text string) (string, error) {
 			}
 		}
 	}
-	return "", fmt.Errorf("%q: must be earliest, latest, an offset, -N for the last N offsets, or a time such as @15m or @2026-01-31T12:00:00Z", text)
+	return "", fmt.Errorf(
+		"%q: must be earliest, latest, an offset, -N for the last N offsets, or a time such as @15m or @2026-01-31T12:00:00Z",
+		text)
 }
 
 func (c *consumeCmd) run() error {
@@ -258,7 +274,8 @@ func (c *consumeCmd) awaitTopic(name string) (kadm.TopicDetail, error) {
 
 // initOffsets sets the starting offset of each selected partition and returns the end offsets.
 func (c *consumeCmd) initOffsets() (endOffsets map[string]map[int32]int64, err error) {
-	c.offsets, endOffsets = map[string]map[int32]int64{}, map[string]map[int32]int64{}
+	c.offsets = map[string]map[int32]int64{}
+	endOffsets = map[string]map[int32]int64{}
 	for _, t := range c.topics.Sorted() {
 		err := c.withTimeout(requestTimeout, func() (err error) {
 			c.offsets[t.Topic], endOffsets[t.Topic], err = c.resolveRange(t)
@@ -294,14 +311,17 @@ func (c *consumeCmd) resolveRange(t kadm.TopicDetail) (start, end map[int32]int6
 		if !exists {
 			return nil, nil, errNoPartition(t, p)
 		} else if !hasStart || !hasEnd {
-			return nil, nil, exitErrorf(exitUnavailable, "partition %d of %s has no leader; run minikafka topic show %[2]s for diagnostics, or select another with --partition", p, t.Topic)
+			return nil, nil, exitErrorf(exitUnavailable,
+				"partition %d of %s has no leader; run minikafka topic show %[2]s for diagnostics, or select another with --partition",
+				p, t.Topic)
 		}
 	}
 	return start, end, nil
 }
 
 func errNoPartition(t kadm.TopicDetail, p int32) error {
-	return exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0", t.Topic, p, pluralize(len(t.Partitions), "partition"))
+	return exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0",
+		t.Topic, p, pluralize(len(t.Partitions), "partition"))
 }
 
 // seekToCommitted moves the starting offsets to the group's committed offsets. It fails if the
@@ -318,7 +338,8 @@ func (c *consumeCmd) seekToCommitted() error {
 		return fmt.Errorf("%s is a share group; use --share-group or another name", c.group)
 	}
 	if len(g.Members) > 0 {
-		return fmt.Errorf("group %s already has %s; join it with --follow or stop the other consumers", c.group, pluralize(len(g.Members), "member"))
+		return fmt.Errorf("group %s already has %s; join it with --follow or stop the other consumers",
+			c.group, pluralize(len(g.Members), "member"))
 	}
 	for _, o := range g.Offsets {
 		if _, ok := c.offsets[o.Topic][o.Partition]; ok && o.Committed >= 0 {
@@ -433,7 +454,9 @@ func (c *consumeCmd) discoverPartitions(ctx context.Context, client *kgo.Client,
 		topics.EachPartition(func(p kadm.PartitionDetail) {
 			if !known.Lookup(p.Topic, p.Partition) && (!c.regex || c.matchesPattern(p.Topic)) {
 				known.Add(p.Topic, p.Partition)
-				client.AddConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}})
+				client.AddConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {
+					p.Partition: kgo.NewOffset().AtStart(),
+				}})
 			}
 		})
 	}
@@ -453,8 +476,12 @@ func (c *consumeCmd) consumeAsGroupMember() error {
 	default:
 		return usageError("--offset must be earliest or latest with --group and --follow; use minikafka group reset for other positions")
 	}
-	opts := []kgo.Opt{kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.names...), kgo.ConsumeResetOffset(resetOffset), kgo.AutoCommitMarks(),
-		kgo.SessionTimeout(c.props.Millis("session.timeout.ms", 45*time.Second)), kgo.MetadataMaxAge(topicDiscoveryInterval)}
+	opts := []kgo.Opt{
+		kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.names...), kgo.ConsumeResetOffset(resetOffset),
+		kgo.AutoCommitMarks(),
+		kgo.SessionTimeout(c.props.Millis("session.timeout.ms", 45*time.Second)),
+		kgo.MetadataMaxAge(topicDiscoveryInterval),
+	}
 	if c.regex {
 		opts = append(opts, kgo.ConsumeRegex())
 	}

@@ -26,11 +26,12 @@ func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "orders", "first")
 	var responses atomic.Int32
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.RequestRetries(0), kgo.WithHooks(listOffsetsHook(func() {
-		if responses.Add(1) == 2 { // Resolving the start offsets takes two requests.
-			s.run("", "topic", "delete", "orders")
-		}
-	})))
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.RequestRetries(0),
+		kgo.WithHooks(listOffsetsHook(func() {
+			if responses.Add(1) == 2 { // Resolving the start offsets takes two requests.
+				s.run("", "topic", "delete", "orders")
+			}
+		})))
 	require.NoError(t, err)
 	defer client.Close()
 	c := &consumeCmd{from: "oldest", until: "newest", names: []string{"orders"}, remaining: -1}

@@ -28,8 +28,10 @@ type shareFlags struct {
 }
 
 func (s *shareFlags) register(f *pflag.FlagSet) {
-	f.StringVar(&s.group, "share-group", "", "join this share group and print records until --count is reached or the command is interrupted")
-	f.StringVar(&s.ack, "ack", "accept", "with --share-group, the acknowledgement for printed records: accept, release or reject")
+	f.StringVar(&s.group, "share-group", "",
+		"join this share group and print records until --count is reached or the command is interrupted")
+	f.StringVar(&s.ack, "ack", "accept",
+		"with --share-group, the acknowledgement for printed records: accept, release or reject")
 }
 
 // parse validates the flags. from is the parsed --offset.
@@ -52,12 +54,18 @@ func (s *shareFlags) parse(f *pflag.FlagSet, from string) error {
 		return usageError("a share group's isolation level is its config share.isolation.level, not a flag")
 	}
 	var ok bool
-	if s.status, ok = map[string]kgo.AckStatus{"accept": kgo.AckAccept, "release": kgo.AckRelease, "reject": kgo.AckReject}[s.ack]; !ok {
+	s.status, ok = map[string]kgo.AckStatus{
+		"accept":  kgo.AckAccept,
+		"release": kgo.AckRelease,
+		"reject":  kgo.AckReject,
+	}[s.ack]
+	if !ok {
 		return usageError("invalid --ack %s: must be accept, release or reject", s.ack)
 	}
 	if f.Changed("offset") || f.Changed("from-beginning") {
 		if s.offsetReset, ok = map[string]string{"oldest": "earliest", "newest": "latest"}[from]; !ok {
-			return usageError("--offset must be earliest or latest with --share-group; use minikafka group reset for other positions")
+			return usageError(
+				"--offset must be earliest or latest with --share-group; use minikafka group reset for other positions")
 		}
 	}
 	return nil
@@ -77,7 +85,8 @@ func (c *consumeCmd) consumeAsShareMember() error {
 	}
 	// A strict limit avoids acquiring records that are not printed, which would use up one of their
 	// delivery attempts.
-	client, err := c.newClient(kgo.ShareGroup(c.share.group), kgo.ConsumeTopics(c.names...), kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(),
+	client, err := c.newClient(kgo.ShareGroup(c.share.group), kgo.ConsumeTopics(c.names...),
+		kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
 				select {
@@ -122,7 +131,8 @@ func (c *consumeCmd) flushShareAcks(client *kgo.Client, ackErrs <-chan error) er
 	if err == nil {
 		return nil
 	}
-	if err = fmt.Errorf("failed to acknowledge printed records, which will be delivered again: %w", err); c.remaining == 0 {
+	err = fmt.Errorf("failed to acknowledge printed records, which will be delivered again: %w", err)
+	if c.remaining == 0 {
 		return err
 	}
 	_, _ = fmt.Fprintln(c.stderr, "warning:", err)
@@ -141,14 +151,17 @@ func (c *consumeCmd) prepareShareGroup() error {
 	i := slices.IndexFunc(groups, func(g admin.Group) bool { return g.Name == c.share.group })
 	switch {
 	case i >= 0 && groups[i].Type != "share":
-		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name", c.share.group, groups[i].Type)
+		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name",
+			c.share.group, groups[i].Type)
 	case c.share.offsetReset != "":
 		return c.setGroupConfig(key, c.share.offsetReset)
 	case i >= 0:
 		return nil
 	}
 	if value, err := c.groupConfig(key); err == nil && value == "latest" {
-		_, _ = fmt.Fprintf(c.stderr, "new share group %s receives only records produced from now on; a new group started with --from-beginning also receives older ones\n", c.share.group)
+		_, _ = fmt.Fprintf(c.stderr,
+			"new share group %s receives only records produced from now on; a new group started with --from-beginning also receives older ones\n",
+			c.share.group)
 	}
 	return nil
 }
@@ -169,7 +182,8 @@ func (c *consumeCmd) setGroupConfig(key, value string) error {
 		Ops:      []kclient.ConfigOp{kclient.SetConfig(key, &value)},
 	}
 	if err := kclient.AlterResource(c.ctx, c.client, change); err != nil {
-		return fmt.Errorf("failed to set %s=%s for group %s: %w", key, value, c.share.group, admin.WithoutErrorCode(err))
+		return fmt.Errorf("failed to set %s=%s for group %s: %w",
+			key, value, c.share.group, admin.WithoutErrorCode(err))
 	}
 	return nil
 }

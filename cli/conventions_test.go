@@ -28,7 +28,10 @@ func TestProduceJSONTimesOutWithoutAcknowledgement(t *testing.T) {
 	testtier.Slow(t)
 	b := brokertest.Start(t, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
 	s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
-	require.Contains(t, s.run(`{"timestamp":"2999-01-01T00:00:00Z","value":"a"}`, "produce", "orders", "--json", "-X", "delivery.timeout.ms=1000"), "status 3\n")
+	require.Contains(t,
+		s.run(`{"timestamp":"2999-01-01T00:00:00Z","value":"a"}`, "produce", "orders", "--json", "-X",
+			"delivery.timeout.ms=1000"),
+		"status 3\n")
 }
 
 func TestConsumeFollowsNewMatchingTopics(t *testing.T) {
@@ -38,7 +41,9 @@ func TestConsumeFollowsNewMatchingTopics(t *testing.T) {
 	var out, stderr bytes.Buffer
 	done := make(chan error)
 	go func() {
-		done <- s.execute(t.Context(), "", &out, &stderr, "consume", "-r", "log-.*", "--follow", "-n", "2", "-o", "value")
+		done <- s.execute(
+			t.Context(), "", &out, &stderr, "consume", "-r", "log-.*", "--follow", "-n", "2", "-o", "value",
+		)
 	}()
 	time.Sleep(200 * time.Millisecond) // Usually lets the command start first; the result is the same otherwise.
 	s.run("", "produce", "other", "ignored")
@@ -51,12 +56,17 @@ func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("HOME", t.TempDir())
 	const password = ` pä"ss\word`
-	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512")
+	b := brokertest.Start(
+		t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+	)
 	s := newTestCLI(t, "")
 	plain, secured := b.BoundAddress("PLAINTEXT").String(), b.BoundAddress("SASL_PLAINTEXT").String()
-	require.Contains(t, s.run(password, "user", "create", "alice", "-b", plain), "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n")
-	require.Contains(t, s.run("", "profile", "create", "prod", "-b", secured, "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanisms=SCRAM-SHA-512",
-		"-X", "sasl.username=alice", "-X", "sasl.password="+password), "Saved profile prod.")
+	require.Contains(t, s.run(password, "user", "create", "alice", "-b", plain),
+		"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n")
+	require.Contains(t,
+		s.run("", "profile", "create", "prod", "-b", secured, "-X", "security.protocol=sasl_plaintext", "-X",
+			"sasl.mechanisms=SCRAM-SHA-512",
+			"-X", "sasl.username=alice", "-X", "sasl.password="+password), "Saved profile prod.")
 	path, err := profileFile("prod")
 	require.NoError(t, err)
 	info, err := os.Stat(path)
@@ -70,7 +80,8 @@ func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
 	s.run("", "profile", "use", "prod")
 	require.Contains(t, s.run("", "topic", "list"), "orders")
 	require.Contains(t, s.run("", "topic", "list", "-X", "sasl.password=wrong"), "authentication to "+secured+" failed")
-	require.Contains(t, s.run("", "topic", "list", "-b", plain), "orders", "SASL must not be attempted on another address")
+	require.Contains(t, s.run("", "topic", "list", "-b", plain), "orders",
+		"SASL must not be attempted on another address")
 	require.Regexp(t, `prod +\* +`+secured, s.run("", "profile", "list"))
 	s.run("", "profile", "delete", "prod")
 	require.Empty(t, currentProfile())
@@ -86,7 +97,12 @@ func TestFormatPropertiesRoundTrips(t *testing.T) {
 
 // beginTransaction leaves a transaction with one record open on the topic.
 func beginTransaction(t testCLI, id, topic string) *kgo.Client {
-	client, err := kgo.NewClient(kgo.SeedBrokers(t.broker), kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic), kgo.TransactionTimeout(10*time.Minute))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(t.broker),
+		kgo.TransactionalID(id),
+		kgo.DefaultProduceTopic(topic),
+		kgo.TransactionTimeout(10*time.Minute),
+	)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	require.NoError(t, client.BeginTransaction())
@@ -100,7 +116,8 @@ func TestTransactionAbortFencesProducer(t *testing.T) {
 	producer := beginTransaction(s, "payments", "orders")
 	require.Regexp(t, `payments +Ongoing`, s.run("", "transaction", "list", "--open"))
 	require.NotContains(t, s.run("", "transaction", "find-hanging", "--min-age", "0s"), "orders")
-	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"), "is not hanging")
+	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"),
+		"is not hanging")
 	require.Regexp(t, `orders +0\n\nDry run`, s.run("", "transaction", "abort", "payments", "--dry-run"))
 	require.Equal(t, "Aborted the transaction of payments.\n", s.run("", "transaction", "abort", "payments"))
 	require.Error(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
@@ -118,8 +135,10 @@ func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
 	}, time.Minute, 20*time.Millisecond)
 	require.NotContains(t, s.run("", "transaction", "find-hanging"), "orders")
 	require.Empty(t, s.run("", "consume", "orders", "--committed"))
-	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "1"), "status 4")
-	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"), "Aborted")
+	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "1"),
+		"status 4")
+	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"),
+		"Aborted")
 	require.Equal(t, "blocked\n", s.run("", "consume", "orders", "--committed", "-o", "value"))
 }
 

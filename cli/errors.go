@@ -72,24 +72,30 @@ func isCertificateError(err error) bool {
 
 // bootstrapError explains why the initial request failed on every bootstrap server.
 func (s *session) bootstrapError(err error) error {
-	code, closed := new(kerr.Error), new(kgo.ErrFirstReadEOF)
+	code := new(kerr.Error)
+	closed := new(kgo.ErrFirstReadEOF)
 	switch {
 	case errors.As(err, &code):
-		return fmt.Errorf("authentication to %s failed: %w\nCheck security.protocol, sasl.mechanism and sasl.jaas.config in the --command-config file", s.servers, err)
+		return fmt.Errorf(
+			"authentication to %s failed: %w\nCheck security.protocol, sasl.mechanism and sasl.jaas.config in the --command-config file",
+			s.servers, err)
 	case isCertificateError(err):
 		return exitErrorf(exitUnavailable, "failed to verify the TLS certificate of %s: %w\n"+
-			"Check ssl.truststore.location in the --command-config file, and the certificate's hostnames and expiry", s.servers, err)
+			"Check ssl.truststore.location in the --command-config file, and the certificate's hostnames and expiry",
+			s.servers, err)
 	case errors.As(err, &closed):
 		ctx, cancel := context.WithTimeout(s.ctx, bootstrapTimeout)
 		defer cancel()
 		if cause := s.DiagnoseSeeds(ctx, s.seeds()); cause != nil {
 			return exitErrorf(exitUnavailable, "%w\nSet --bootstrap-server to the address of a working broker", cause)
 		}
-		return exitErrorf(exitUnavailable, "%s closed the connection: the client's TLS or SASL configuration may not match the listener\n"+
-			"Check security.protocol in the --command-config file (see docs/reference/cli.md)", s.servers)
+		return exitErrorf(exitUnavailable,
+			"%s closed the connection: the client's TLS or SASL configuration may not match the listener\n"+
+				"Check security.protocol in the --command-config file (see docs/reference/cli.md)", s.servers)
 	}
 	return exitErrorf(exitUnavailable, "failed to connect to %s: %w\n"+
-		"Start a broker with: minikafka\nOr set its address with --bootstrap-server host:port or %s", s.servers, connectErrorCause(err), brokersEnvVar)
+		"Start a broker with: minikafka\nOr set its address with --bootstrap-server host:port or %s", s.servers,
+		connectErrorCause(err), brokersEnvVar)
 }
 
 // annotateError adds an exit code and, for well-known failures, a suggested fix to a command's
@@ -107,14 +113,17 @@ func (s *session) annotateError(err error) error {
 		ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
 		defer cancel()
 		if shared, _ := s.SharedAddresses(ctx); len(shared) > 0 { // On error, report the original failure.
-			return exitErrorf(exitUnavailable, "%v\nGive each broker its own address in advertised.listeners", shared[0])
+			return exitErrorf(exitUnavailable, "%v\nGive each broker its own address in advertised.listeners",
+				shared[0])
 		}
 		return exitErrorf(exitUnavailable, "broker %d is unreachable at its advertised address %s: %w\n"+
-			"Check that the broker is running and that its advertised.listeners is reachable from this host", a.id, a.address, a.cause)
+			"Check that the broker is running and that its advertised.listeners is reachable from this host", a.id,
+			a.address, a.cause)
 	case errors.Is(err, kclient.ErrTimeout):
 		return exitErrorf(exitUnavailable, "%w\nPossible cause: %s", err, s.timeoutCause())
 	case errors.Is(err, context.DeadlineExceeded):
-		return exitErrorf(exitUnavailable, "request to %s timed out after %v: %s", s.servers, requestTimeout, s.timeoutCause())
+		return exitErrorf(exitUnavailable, "request to %s timed out after %v: %s",
+			s.servers, requestTimeout, s.timeoutCause())
 	}
 	return err
 }
@@ -136,10 +145,12 @@ func (s *session) timeoutCause() string {
 // addKafkaErrorHint appends a suggested fix to authorization and message size errors.
 func addKafkaErrorHint(err error, code *kerr.Error) error {
 	switch code.Code {
-	case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code:
+	case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code,
+		kerr.TransactionalIDAuthorizationFailed.Code:
 		return fmt.Errorf("%w\nGrant access with an ACL (minikafka acl allow)", err)
 	case kerr.MessageTooLarge.Code:
-		return fmt.Errorf("%w\nCheck the topic's max.message.bytes, and max.request.size in the --command-config file", err)
+		return fmt.Errorf("%w\nCheck the topic's max.message.bytes, and max.request.size in the --command-config file",
+			err)
 	}
 	return err
 }

@@ -19,7 +19,10 @@ func groupCommand() *cobra.Command {
 
 func groupListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "list [FILTER]", Short: "List groups with their lag", Args: requireArgs("filter", 0, 1), Example: "minikafka group list",
+		Use:     "list [FILTER]",
+		Short:   "List groups with their lag",
+		Args:    requireArgs("filter", 0, 1),
+		Example: "minikafka group list",
 	}, func(s *session, args []string) error {
 		groups, warning, err := s.Groups(s.ctx)
 		if err != nil {
@@ -28,10 +31,13 @@ func groupListCommand() *cobra.Command {
 		if warning != "" {
 			_, _ = fmt.Fprintf(s.stderr, "Warning: %s\n", warning)
 		}
-		groups = slices.DeleteFunc(groups, func(g admin.Group) bool { return !strings.Contains(g.Name, strings.Join(args, "")) })
+		groups = slices.DeleteFunc(groups, func(g admin.Group) bool {
+			return !strings.Contains(g.Name, strings.Join(args, ""))
+		})
 		return s.printResult(groups, func() {
 			if len(groups) == 0 {
-				s.printHint("No groups found. A group is created by its first consumer: minikafka consume TOPIC --group NAME")
+				s.printHint(
+					"No groups found. A group is created by its first consumer: minikafka consume TOPIC --group NAME")
 			}
 			rows := [][]string{{"GROUP", "STATE", "LAG", "PROTOCOL"}}
 			for _, g := range groups {
@@ -50,7 +56,10 @@ type groupDescription struct {
 
 func groupShowCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
-		Use: "show GROUP", Aliases: []string{"describe"}, Short: "Show a group's members, lag and diagnostics", Args: requireArgs("group", 1, 1),
+		Use:     "show GROUP",
+		Aliases: []string{"describe"},
+		Short:   "Show a group's members, lag and diagnostics",
+		Args:    requireArgs("group", 1, 1),
 		Example: "minikafka group show billing",
 	}, func(s *session, args []string) error {
 		g, err := s.Group(s.ctx, args[0])
@@ -62,7 +71,8 @@ func groupShowCommand() *cobra.Command {
 			return err
 		}
 		return s.printResult(groupDescription{g, findings}, func() {
-			s.printf("Group %s is %s: %s, lag %s, coordinator %d.\n\n", g.Name, g.State, pluralize(len(g.Members), "member"), formatCount(g.Lag), g.Coordinator)
+			s.printf("Group %s is %s: %s, lag %s, coordinator %d.\n\n",
+				g.Name, g.State, pluralize(len(g.Members), "member"), formatCount(g.Lag), g.Coordinator)
 			s.printTable(offsetRows(g)...)
 			if g.Type == admin.StreamsGroupType && len(g.Members) > 0 {
 				s.printf("\n")
@@ -83,7 +93,8 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "HIGH-WATERMARK", "LAG", "CONSUMER"}}
 	if g.Type == admin.ShareGroupType {
-		rows[0][2], rows[0][5] = "START-OFFSET", "CONSUMERS"
+		rows[0][2] = "START-OFFSET"
+		rows[0][5] = "CONSUMERS"
 	}
 	for _, o := range g.Offsets {
 		consumer := consumers[o.Member]
@@ -94,7 +105,9 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 		if o.Committed >= 0 {
 			committed = formatCount(o.Committed)
 		}
-		rows = append(rows, []string{o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumer})
+		rows = append(rows, []string{
+			o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumer,
+		})
 	}
 	return rows
 }
@@ -103,7 +116,9 @@ func taskRows(g *admin.GroupDetail) [][]string {
 	format := func(tasks []string) string { return cmp.Or(strings.Join(tasks, ","), "none") }
 	rows := [][]string{{"MEMBER", "PROCESS", "ACTIVE-TASKS", "STANDBY-TASKS"}}
 	for _, m := range g.Members {
-		rows = append(rows, []string{m.ClientID, m.Streams.ProcessID, format(m.Streams.ActiveTasks), format(m.Streams.StandbyTasks)})
+		rows = append(rows, []string{
+			m.ClientID, m.Streams.ProcessID, format(m.Streams.ActiveTasks), format(m.Streams.StandbyTasks),
+		})
 	}
 	return rows
 }
@@ -124,11 +139,14 @@ func groupResetCommand() *cobra.Command {
 	var to string
 	var dryRun bool
 	cmd := &cobra.Command{
-		Use: "reset GROUP --to POSITION", Short: "Reset the offsets of an inactive consumer group or share group", Args: requireArgs("group", 1, 1),
+		Use:     "reset GROUP --to POSITION",
+		Short:   "Reset the offsets of an inactive consumer group or share group",
+		Args:    requireArgs("group", 1, 1),
 		Example: "minikafka group reset billing --to earliest --dry-run\nminikafka group reset billing --to @2h --topic orders",
 	}
 	f := cmd.Flags()
-	f.StringVar(&to, "to", "", "target position: earliest, latest, an offset, -10 (last ten of each partition), @2h (two hours ago) or @2026-01-31T12:00:00Z")
+	f.StringVar(&to, "to", "",
+		"target position: earliest, latest, an offset, -10 (last ten of each partition), @2h (two hours ago) or @2026-01-31T12:00:00Z")
 	f.StringSliceVar(&topics, "topic", nil, "topics to reset (default: all topics with committed offsets)")
 	f.BoolVar(&dryRun, "dry-run", false, "print the new offsets without committing them")
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
@@ -172,7 +190,10 @@ func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.O
 
 func groupDeleteCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
-		Use: "delete GROUP…", Short: "Delete inactive groups and their committed offsets", Args: requireArgs("group", 1, -1), Example: "minikafka group delete billing",
+		Use:     "delete GROUP…",
+		Short:   "Delete inactive groups and their committed offsets",
+		Args:    requireArgs("group", 1, -1),
+		Example: "minikafka group delete billing",
 	}, func(s *session, args []string) error {
 		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
 			err := s.DeleteInactiveGroup(s.ctx, name)

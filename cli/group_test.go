@@ -10,6 +10,7 @@ func TestGroupResetCommitsNothingIfAnyTopicIsMissing(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "orders", "first")
 	require.Contains(t, s.run("", "consume", "orders", "--group", "billing"), "first")
-	require.Contains(t, s.run("", "group", "reset", "billing", "--to", "earliest", "--topic", "orders,missing"), "does not exist")
+	require.Contains(t, s.run("", "group", "reset", "billing", "--to", "earliest", "--topic", "orders,missing"),
+		"does not exist")
 	require.Empty(t, s.run("", "consume", "orders", "--group", "billing"))
 }

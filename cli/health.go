@@ -17,7 +17,9 @@ const healthPollInterval = 200 * time.Millisecond
 
 func clusterHealthCommand() *cobra.Command {
 	return waitingCommand(&cobra.Command{
-		Use: "health", Short: "Report the cluster's problems, causes first; exit nonzero unless it is healthy", Args: requireArgs("", 0, 0),
+		Use:   "health",
+		Short: "Report the cluster's problems, causes first; exit nonzero unless it is healthy",
+		Args:  requireArgs("", 0, 0),
 		Long: `Query every broker and the controller quorum. The status is healthy, degraded (clients are served
 with reduced redundancy), unhealthy (some writes or all metadata changes fail) or unknown (data
 is stale or a broker does not respond). The principal needs Describe on the cluster.`,
@@ -27,7 +29,12 @@ is stale or a broker does not respond). The principal needs Describe on the clus
 		if err != nil {
 			return verdict{}, err
 		}
-		return verdict{r, r.Status == health.Healthy, fmt.Sprintf("cluster is %s: %s", describeStatus(r.Status), r.Summary), func() { s.printHealth(r) }}, nil
+		return verdict{
+			r,
+			r.Status == health.Healthy,
+			fmt.Sprintf("cluster is %s: %s", describeStatus(r.Status), r.Summary),
+			func() { s.printHealth(r) },
+		}, nil
 	})
 }
 
@@ -62,7 +69,9 @@ func describeStatus(status health.Status) string {
 func clusterCheckRestartCommand() *cobra.Command {
 	var allowUnavoidable bool
 	cmd := waitingCommand(&cobra.Command{
-		Use: "check-restart NODE", Short: "Check that a node can be stopped without an outage; exit nonzero if not", Args: requireArgs("node ID", 1, 1),
+		Use:   "check-restart NODE",
+		Short: "Check that a node can be stopped without an outage; exit nonzero if not",
+		Args:  requireArgs("node ID", 1, 1),
 		Long: `Check that the controller quorum and every partition remain available while the node is stopped.
 The check fails if another broker does not respond or the metadata is stale. It takes no lock, so
 restart one node at a time.`,
@@ -82,7 +91,8 @@ restart one node at a time.`,
 		}
 		return v, nil
 	})
-	cmd.Flags().BoolVar(&allowUnavoidable, "allow-unavoidable", false, "accept an outage that waiting cannot prevent, such as that of a topic with one replica")
+	cmd.Flags().BoolVar(&allowUnavoidable, "allow-unavoidable", false,
+		"accept an outage that waiting cannot prevent, such as that of a topic with one replica")
 	return cmd
 }
 
@@ -134,7 +144,8 @@ func waitingCommand(cmd *cobra.Command, check func(*session, []string) (verdict,
 		}
 		return exitErrorf(exitFailure, "%s", v.failure)
 	})
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the cluster to become reachable and the check to pass")
+	cmd.Flags().DurationVar(&wait, "wait", 0,
+		"how long to wait for the cluster to become reachable and the check to pass")
 	attempt := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for deadline, printed = time.Now().Add(wait), false; ; time.Sleep(healthPollInterval) {

@@ -22,7 +22,10 @@ func lockCommand() *cobra.Command {
 
 func lockListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "list", Short: "List locks with their holders and tokens", Args: requireArgs("", 0, 0), Example: "minikafka lock list",
+		Use:     "list",
+		Short:   "List locks with their holders and tokens",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka lock list",
 	}, func(s *session, _ []string) error {
 		locks, err := lock.List(s.ctx, s.client)
 		if err != nil {
@@ -34,7 +37,9 @@ func lockListCommand() *cobra.Command {
 			}
 			rows := [][]string{{"LOCK", "HOLDER", "TOKEN", "WAITERS", "VALUE"}}
 			for _, l := range locks {
-				rows = append(rows, []string{l.Name, formatLockMember(l.Holder), formatCount(l.Token), strconv.Itoa(len(l.Waiters)), l.Value})
+				rows = append(rows, []string{
+					l.Name, formatLockMember(l.Holder), formatCount(l.Token), strconv.Itoa(len(l.Waiters)), l.Value,
+				})
 			}
 			s.printTable(rows...)
 		})
@@ -58,13 +63,17 @@ func formatLockStatus(l lock.Status) string {
 	case l.Value == "":
 		return fmt.Sprintf("Lock %s is held by %s with token %d.", l.Name, formatLockMember(l.Holder), l.Token)
 	}
-	return fmt.Sprintf("Lock %s is held by %s with token %d and value %q.", l.Name, formatLockMember(l.Holder), l.Token, l.Value)
+	return fmt.Sprintf("Lock %s is held by %s with token %d and value %q.",
+		l.Name, formatLockMember(l.Holder), l.Token, l.Value)
 }
 
 func lockDescribeCommand() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "describe NAME", Aliases: []string{"show"}, Short: "Show a lock's holder, token and waiters", Args: requireArgs("lock name", 1, 1),
+		Use:     "describe NAME",
+		Aliases: []string{"show"},
+		Short:   "Show a lock's holder, token and waiters",
+		Args:    requireArgs("lock name", 1, 1),
 		Example: "minikafka lock describe nightly\nminikafka lock describe scheduler --follow -o json",
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep running and print each change of holder")
@@ -108,7 +117,9 @@ func (s *session) followLock(name string) error {
 		if s.output == "yaml" {
 			s.printf("---\n")
 		}
-		if err := cmp.Or(s.printResult(status, func() { s.printf("%s\n", formatLockStatus(status)) }), s.out.Flush()); err != nil {
+		if err := cmp.Or(
+			s.printResult(status, func() { s.printf("%s\n", formatLockStatus(status)) }), s.out.Flush(),
+		); err != nil {
 			return err
 		}
 	}
@@ -120,7 +131,9 @@ func (s *session) followLock(name string) error {
 
 func lockCheckCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
-		Use: "check NAME TOKEN", Short: "Exit with status 5 unless the lock is held with the token", Args: requireArgs("lock name and token", 2, 2),
+		Use:   "check NAME TOKEN",
+		Short: "Exit with status 5 unless the lock is held with the token",
+		Args:  requireArgs("lock name and token", 2, 2),
 		Long: "Exit with status 5 unless the lock is held with the token. The result is advisory: the lock can be lost\n" +
 			"immediately afterwards, so the protected resource must compare tokens itself.",
 		Example: "minikafka lock check nightly \"$" + lockTokenEnvVar + "\"",
@@ -132,7 +145,9 @@ func lockCheckCommand() *cobra.Command {
 		if err := s.lockResult(lock.Check(s.ctx, s.client, args[0], token)); err != nil {
 			return err
 		}
-		return s.printResult(map[string]any{"name": args[0], "token": token}, func() { s.printf("Lock %s is held with token %d.\n", args[0], token) })
+		return s.printResult(map[string]any{"name": args[0], "token": token}, func() {
+			s.printf("Lock %s is held with token %d.\n", args[0], token)
+		})
 	}), (*session).lockNames)
 }
 
@@ -146,7 +161,8 @@ func lockBreakCommand() *cobra.Command {
 		Example: "minikafka lock break nightly --dry-run\nminikafka lock break nightly --token 41",
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the holder without revoking the lock")
-	cmd.Flags().Int64Var(&token, "token", 0, "revoke the lock only if it is held with this token (default: the current token)")
+	cmd.Flags().Int64Var(&token, "token", 0,
+		"revoke the lock only if it is held with this token (default: the current token)")
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
 		status, err := s.lookupLock(args[0])
 		if err != nil {
@@ -155,9 +171,11 @@ func lockBreakCommand() *cobra.Command {
 		if !cmd.Flags().Changed("token") {
 			token = status.Token
 		}
-		action, outcome := lock.Break, "Revoked the lock."
+		action := lock.Break
+		outcome := "Revoked the lock."
 		if dryRun {
-			action, outcome = lock.Check, "Dry run: the lock was not revoked."
+			action = lock.Check
+			outcome = "Dry run: the lock was not revoked."
 		}
 		if err := s.lockResult(action(s.ctx, s.client, status.Name, token)); err != nil {
 			return err

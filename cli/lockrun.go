@@ -43,21 +43,25 @@ func lockRunCommand() *cobra.Command {
 	c := new(lockRunCmd)
 	cmd := &cobra.Command{
 		Use: "run NAME -- COMMAND…", Short: "Run a command while holding a lock", Args: c.validateArgs,
-		Long: "Run a command while holding a lock, with the fencing token in " + lockTokenEnvVar + ". If the lock is lost, the\n" +
+		Long: "Run a command while holding a lock, with the fencing token in " + lockTokenEnvVar +
+			". If the lock is lost, the\n" +
 			"command's process group gets SIGTERM and, a sixth of the TTL later, SIGKILL. The exit status is the\n" +
 			"command's, 75 if another contender holds the lock, or 76 if the lock was lost.",
 		Example: "minikafka lock run nightly -- ./job\nminikafka lock run nightly --wait 0 -- ./job\nminikafka lock run scheduler --value host-a:8080 -- ./scheduler",
 	}
 	f := cmd.Flags()
-	f.DurationVar(&c.options.TTL, "ttl", lock.DefaultTTL, "time until a failed holder is replaced; at least the broker's group.min.session.timeout.ms")
+	f.DurationVar(&c.options.TTL, "ttl", lock.DefaultTTL,
+		"time until a failed holder is replaced; at least the broker's group.min.session.timeout.ms")
 	f.DurationVar(&c.wait, "wait", 0, "how long to wait for another holder; 0 makes one attempt (default: forever)")
 	f.StringVar(&c.options.Value, "value", "", "text to publish while holding the lock, such as the leader's address")
 	return withSession(cmd, new(commonFlags), func(s *session, args []string) error {
-		c.session, c.options.Name, c.options.ClientOptions = s, args[0], append(slices.Clone(s.client.Opts()), kgo.ClientID(s.lockClientID()))
+		c.session, c.options.Name, c.options.ClientOptions = s, args[0], append(slices.Clone(s.client.Opts()),
+			kgo.ClientID(s.lockClientID()))
 		if !f.Changed("wait") {
 			c.wait = -1
 		}
-		child := exec.Command(args[1], args[2:]...) //nolint:gosec,noctx // the user names the command; supervise stops it
+		//nolint:gosec,noctx // the user names the command; supervise stops it
+		child := exec.Command(args[1], args[2:]...)
 		child.Stdin, child.Stdout, child.Stderr = s.in, cmd.OutOrStdout(), s.stderr
 		if isTerminal(os.Stdout) {
 			child.Stdout = os.Stdout // bypass the escaping writer, so that the command sees the terminal
@@ -79,7 +83,8 @@ func (s *session) lockClientID() string {
 func (c *lockRunCmd) validateArgs(cmd *cobra.Command, args []string) error {
 	switch {
 	case cmd.ArgsLenAtDash() != 1 || len(args) < 2:
-		return usageError("%s takes a lock name, then -- and a command. Example: minikafka lock run nightly -- ./job", cmd.CommandPath())
+		return usageError("%s takes a lock name, then -- and a command. Example: minikafka lock run nightly -- ./job",
+			cmd.CommandPath())
 	case c.options.TTL <= 0:
 		return usageError("invalid --ttl %v: must be positive", c.options.TTL)
 	case c.wait < 0:
@@ -198,7 +203,8 @@ func (c *lockRunCmd) supervise(child *exec.Cmd, held *lock.Lock) error {
 	exited := make(chan error, 1)
 	go func() { exited <- child.Wait() }()
 
-	lost, grace := held.Context().Done(), c.options.TTL/6
+	lost := held.Context().Done()
+	grace := c.options.TTL / 6
 	var kill <-chan time.Time
 	for {
 		select {
@@ -213,7 +219,8 @@ func (c *lockRunCmd) supervise(child *exec.Cmd, held *lock.Lock) error {
 		case err := <-exited:
 			// After a pause, the command's exit can be noticed before the expiry.
 			if cause := context.Cause(held.Context()); cause != nil || time.Until(held.Expiry()) <= 0 {
-				return exitErrorf(exitLockLost, "stopped the command under lock %q (token %d): %w", c.options.Name, held.Token(), cmp.Or(cause, lock.ErrLost))
+				return exitErrorf(exitLockLost, "stopped the command under lock %q (token %d): %w",
+					c.options.Name, held.Token(), cmp.Or(cause, lock.ErrLost))
 			}
 			return commandResult(err)
 		}

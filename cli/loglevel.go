@@ -13,11 +13,17 @@ import (
 )
 
 func logLevelCommand() *cobra.Command {
-	return parentCommand("log-level", "List and change the log levels of running brokers", logLevelListCommand(), logLevelSetCommand(), logLevelUnsetCommand())
+	return parentCommand("log-level", "List and change the log levels of running brokers", logLevelListCommand(),
+		logLevelSetCommand(), logLevelUnsetCommand())
 }
 
 func logLevelListCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list [FILTER]", Short: "List loggers and their levels", Args: requireArgs("filter", 0, 1), Example: "minikafka log-level list"}
+	cmd := &cobra.Command{
+		Use:     "list [FILTER]",
+		Short:   "List loggers and their levels",
+		Args:    requireArgs("filter", 0, 1),
+		Example: "minikafka log-level list",
+	}
 	return withBrokerSelection(cmd, func(s *session, brokers []int32, args []string) error {
 		all := []admin.LogLevel{}
 		for _, id := range brokers {
@@ -25,7 +31,9 @@ func logLevelListCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("failed to list the loggers of broker %d: %w", id, err)
 			}
-			all = append(all, slices.DeleteFunc(levels, func(l admin.LogLevel) bool { return !strings.Contains(l.Logger, strings.Join(args, "")) })...)
+			all = append(all, slices.DeleteFunc(levels, func(l admin.LogLevel) bool {
+				return !strings.Contains(l.Logger, strings.Join(args, ""))
+			})...)
 		}
 		return s.printResult(all, func() {
 			rows := [][]string{{"BROKER", "LOGGER", "LEVEL"}}
@@ -39,7 +47,9 @@ func logLevelListCommand() *cobra.Command {
 
 func logLevelSetCommand() *cobra.Command {
 	return withBrokerSelection(&cobra.Command{
-		Use: "set [LOGGER=]LEVEL…", Short: "Set log levels until the broker restarts; the default logger is root", Args: requireArgs("level", 1, -1),
+		Use:     "set [LOGGER=]LEVEL…",
+		Short:   "Set log levels until the broker restarts; the default logger is root",
+		Args:    requireArgs("level", 1, -1),
 		Example: "minikafka log-level set warn\nminikafka log-level set kafka.request.logger=debug --broker 1",
 	}, func(s *session, brokers []int32, args []string) error {
 		change := admin.ConfigChange{Set: map[string]*string{}}
@@ -80,7 +90,9 @@ func (s *session) changeLogLevels(brokers []int32, change admin.ConfigChange) er
 }
 
 // withBrokerSelection adds the --broker flag to cmd and calls run with the selected brokers.
-func withBrokerSelection(cmd *cobra.Command, run func(s *session, brokers []int32, args []string) error) *cobra.Command {
+func withBrokerSelection(
+	cmd *cobra.Command, run func(s *session, brokers []int32, args []string) error,
+) *cobra.Command {
 	selected := cmd.Flags().Int32Slice("broker", nil, "broker IDs (default: all running brokers)")
 	return adminCommand(cmd, func(s *session, args []string) error {
 		m, err := s.BrokerMetadata(s.ctx)
@@ -90,7 +102,8 @@ func withBrokerSelection(cmd *cobra.Command, run func(s *session, brokers []int3
 		running := m.Brokers.NodeIDs()
 		for _, id := range *selected {
 			if !slices.Contains(running, id) {
-				return exitErrorf(exitNotFound, "broker %d does not exist or is offline; running brokers: %s", id, humanize.IDs(running, ","))
+				return exitErrorf(exitNotFound, "broker %d does not exist or is offline; running brokers: %s",
+					id, humanize.IDs(running, ","))
 			}
 		}
 		if len(*selected) > 0 {

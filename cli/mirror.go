@@ -26,8 +26,10 @@ const defaultMirrorWait = 5 * time.Minute
 
 func mirrorCommand() *cobra.Command {
 	cmd := parentCommand("mirror", "Mirror another cluster's topics, and fail over to them",
-		mirrorCreateCommand(), mirrorAlterCommand(), mirrorListCommand(), mirrorDescribeCommand(), mirrorPauseCommand(), mirrorResumeCommand(),
-		mirrorDeleteCommand(), promoteCommand(), failoverCommand(), failbackCommand(), resyncCommand(), unfreezeCommand())
+		mirrorCreateCommand(), mirrorAlterCommand(), mirrorListCommand(), mirrorDescribeCommand(), mirrorPauseCommand(),
+		mirrorResumeCommand(),
+		mirrorDeleteCommand(), promoteCommand(), failoverCommand(), failbackCommand(), resyncCommand(),
+		unfreezeCommand())
 	cmd.Long = "A mirror keeps read-only copies of another cluster's topics, with the same offsets, and copies its\n" +
 		"group offsets. --bootstrap-server is the cluster that holds the copies. An interrupted command\n" +
 		"continues when you run it again."
@@ -85,7 +87,12 @@ func mirrorExitError(err error, waitExpired bool) error {
 
 // mirrorNameCommand returns a command whose only argument is the name of an existing mirror.
 func mirrorNameCommand(name, short, example string) *cobra.Command {
-	return withCompletion(&cobra.Command{Use: name + " NAME", Short: short, Args: requireArgs("mirror name", 1, 1), Example: example}, (*session).mirrorNames)
+	return withCompletion(&cobra.Command{
+		Use:     name + " NAME",
+		Short:   short,
+		Args:    requireArgs("mirror name", 1, 1),
+		Example: example,
+	}, (*session).mirrorNames)
 }
 
 func (s *session) mirrorNames() []string {
@@ -94,7 +101,8 @@ func (s *session) mirrorNames() []string {
 }
 
 func addSourceConfigFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().String("source-config", "", "client properties file with the TLS and SASL configs for the source")
+	return cmd.Flags().String("source-config", "",
+		"client properties file with the TLS and SASL configs for the source")
 }
 
 func addTopicsFlag(cmd *cobra.Command) *[]string {
@@ -147,9 +155,11 @@ func addDefinitionFlags(cmd *cobra.Command) *definitionFlags {
 	f := cmd.Flags()
 	o := &definitionFlags{flags: f, sourceConfig: addSourceConfigFlag(cmd)}
 	f.StringVar(&o.from, "from", "", "comma-separated host:port list of brokers in the source cluster")
-	f.StringVar(&o.topics, "topics", "", "regular expression for the whole names of the source topics (default all except __*)")
+	f.StringVar(&o.topics, "topics", "",
+		"regular expression for the whole names of the source topics (default all except __*)")
 	f.StringVar(&o.exclude, "exclude", "", "regular expression for the source topics to skip")
-	f.StringVar(&o.groups, "groups", "", "regular expression for the groups whose offsets are copied (default all, or none with a prefix)")
+	f.StringVar(&o.groups, "groups", "",
+		"regular expression for the groups whose offsets are copied (default all, or none with a prefix)")
 	f.BoolVar(&o.acls, "acls", false, "copy the ACLs of topics, groups and transactional IDs")
 	f.StringVar(&o.rate, "rate", "", "maximum bytes per second that each broker copies, such as 50MB; 0 is unlimited")
 	f.DurationVar(&o.maxRPO, "max-rpo", mirror.DefaultMaxRPO, "RPO above which the cluster's health is degraded")
@@ -192,7 +202,9 @@ func (o *definitionFlags) parse() (apply func(*mirrorspec.Mirror), secret *mirro
 
 func mirrorCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create NAME", Short: "Start mirroring the topics and group offsets of another cluster", Args: requireArgs("mirror name", 1, 1),
+		Use:   "create NAME",
+		Short: "Start mirroring the topics and group offsets of another cluster",
+		Args:  requireArgs("mirror name", 1, 1),
 		Example: "minikafka mirror create dr --from east:9092\n" +
 			"minikafka mirror create east --from east:9093 --source-config east.properties --prefix east.",
 	}
@@ -212,7 +224,9 @@ func mirrorCreateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printDefineResult(result, "Created mirror %s of cluster %s. Follow its progress with: minikafka mirror describe %[1]s\n")
+		return s.printDefineResult(
+			result, "Created mirror %s of cluster %s. Follow its progress with: minikafka mirror describe %[1]s\n",
+		)
 	})
 }
 
@@ -222,7 +236,9 @@ func mirrorAlterCommand() *cobra.Command {
 	o := addDefinitionFlags(cmd)
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		changed := false
-		for _, name := range []string{"from", "source-config", "topics", "exclude", "groups", "acls", "rate", "max-rpo"} {
+		for _, name := range []string{
+			"from", "source-config", "topics", "exclude", "groups", "acls", "rate", "max-rpo",
+		} {
 			changed = changed || cmd.Flags().Changed(name)
 		}
 		if !changed {
@@ -242,7 +258,10 @@ func mirrorAlterCommand() *cobra.Command {
 
 func mirrorListCommand() *cobra.Command {
 	return withMirrorAdmin(&cobra.Command{
-		Use: "list", Short: "List mirrors with their RPO and lag", Args: requireArgs("", 0, 0), Example: "minikafka mirror list",
+		Use:     "list",
+		Short:   "List mirrors with their RPO and lag",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka mirror list",
 	}, func(s *session, a *mirror.Admin, _ []string) error {
 		list, err := a.List(s.ctx)
 		if err != nil {
@@ -253,7 +272,8 @@ func mirrorListCommand() *cobra.Command {
 			return err
 		}
 		if len(frozen) > 0 {
-			a.Progress("Warning: these topics are frozen for a switch-over and reject records; see minikafka mirror unfreeze --help: " + strings.Join(frozen, ", "))
+			a.Progress("Warning: these topics are frozen for a switch-over and reject records; see minikafka mirror unfreeze --help: " +
+				strings.Join(frozen, ", "))
 		}
 		return s.printResult(list, func() { s.printMirrors(list) })
 	})
@@ -263,14 +283,16 @@ func mirrorDescribeCommand() *cobra.Command {
 	cmd := mirrorNameCommand("describe", "Show a mirror's RPO, lag, progress and errors",
 		"minikafka mirror describe dr\nminikafka mirror describe dr --max-rpo 30s")
 	cmd.Aliases = []string{"show"}
-	maxRPO := cmd.Flags().Duration("max-rpo", 0, "exit with status 5 if the RPO is higher or unknown, or a topic is in its initial copy")
+	maxRPO := cmd.Flags().Duration("max-rpo", 0,
+		"exit with status 5 if the RPO is higher or unknown, or a topic is in its initial copy")
 	partitions := cmd.Flags().Bool("partitions", false, "list every partition")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		d, err := a.Describe(s.ctx, args[0])
 		if err != nil {
 			return err
 		}
-		if err := s.printResult(d, func() { s.printMirror(d, *partitions) }); err != nil || !cmd.Flags().Changed("max-rpo") {
+		if err := s.printResult(d, func() { s.printMirror(d, *partitions) }); err != nil ||
+			!cmd.Flags().Changed("max-rpo") {
 			return err
 		}
 		if err := d.CheckRPO(*maxRPO); err != nil {
@@ -289,7 +311,8 @@ func mirrorPauseCommand() *cobra.Command {
 			return err
 		}
 		return s.printResult(result, func() {
-			s.printf("Paused %s of mirror %s. Its RPO grows until you resume it.\n", pluralize(len(result.Topics), "topic"), result.Name)
+			s.printf("Paused %s of mirror %s. Its RPO grows until you resume it.\n",
+				pluralize(len(result.Topics), "topic"), result.Name)
 		})
 	})
 }
@@ -302,7 +325,9 @@ func mirrorResumeCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printResult(result, func() { s.printf("Resumed %s of mirror %s.\n", pluralize(len(result.Topics), "topic"), result.Name) })
+		return s.printResult(result, func() {
+			s.printf("Resumed %s of mirror %s.\n", pluralize(len(result.Topics), "topic"), result.Name)
+		})
 	})
 }
 
@@ -317,7 +342,8 @@ func mirrorDeleteCommand() *cobra.Command {
 		}
 		return s.printResult(result, func() {
 			if kept := pluralize(len(result.Topics), "topic"); *dryRun {
-				s.printf("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.\n", result.Name, kept)
+				s.printf("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.\n",
+					result.Name, kept)
 			} else {
 				s.printf("Deleted mirror %s and kept %s.\n", result.Name, kept)
 			}

@@ -26,7 +26,10 @@ func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
 		{[]string{"describe", "dr"}, `mirror "dr" does not exist.*\nstatus 4`},
 		{[]string{"create", "dr", "--from", source.Addr}, `orders +orders +1\n(.*\n)+Created mirror dr`},
 		{[]string{"alter", "dr", "--rate", "50MB"}, `^Changed mirror dr`},
-		{[]string{"describe", "dr", "--max-rpo", "1m"}, `Rate limit: +50.0 MB/s(.*\n)+.*initial copy: orders\nstatus 5`},
+		{
+			[]string{"describe", "dr", "--max-rpo", "1m"},
+			`Rate limit: +50.0 MB/s(.*\n)+.*initial copy: orders\nstatus 5`,
+		},
 		{[]string{"failover", "dr", "--topic", "order"}, `mirror dr has no topic "order".*\nstatus 4`},
 		{[]string{"resync", "dr", "--topic", "orders"}, `set either --save DIR or --discard.*\nstatus 2`},
 		{[]string{"delete", "dr"}, `still has read-only topics: orders.*\nstatus 1`},
@@ -42,17 +45,25 @@ func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
 }
 
 func TestMirrorNeedsSourceCredentialsAndNeverPrintsThem(t *testing.T) {
-	source := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN",
+	source := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
+		"sasl.enabled.mechanisms=PLAIN",
 		`listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_mirror="hunter2";`)
 	c := startBrokerAndCLI(t)
 	create := func(password string) string {
 		file := filepath.Join(t.TempDir(), "source.properties")
-		require.NoError(t, os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=mirror\nsasl.password="+password), 0o600))
+		require.NoError(t, os.WriteFile(
+			file,
+			[]byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=mirror\nsasl.password="+
+				password),
+			0o600,
+		))
 		return c.run("", "mirror", "create", "dr", "--from", source.Addr, "--source-config", file)
 	}
-	require.Regexp(t, `authentication to the source .* failed with SASL_AUTHENTICATION_FAILED.*\nstatus 1`, create("wrong"))
+	require.Regexp(t, `authentication to the source .* failed with SASL_AUTHENTICATION_FAILED.*\nstatus 1`,
+		create("wrong"))
 	require.Contains(t, create("hunter2"), "Created mirror dr")
 	require.NotContains(t, c.run("", "mirror", "describe", "dr", "-o", "json"), "hunter2")
-	require.Contains(t, c.run("", "mirror", "alter", "dr", "--from", "attacker:9092"), "a new address needs --source-config")
+	require.Contains(t, c.run("", "mirror", "alter", "dr", "--from", "attacker:9092"),
+		"a new address needs --source-config")
 	require.Contains(t, c.run("", "mirror", "promote", "dr"), "set --source-config")
 }

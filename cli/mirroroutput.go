@@ -62,8 +62,10 @@ func mirrorSummary(d *mirror.Description) [][]string {
 		rpo = "none until the initial copy of a topic is complete"
 	}
 	rows := [][]string{
-		{"Mirror:", d.Name}, {"Source:", fmt.Sprintf("%s (cluster %s)", strings.Join(d.BootstrapServers, ","), d.SourceClusterID)},
-		{"State:", d.State}, {"RPO:", rpo},
+		{"Mirror:", d.Name},
+		{"Source:", fmt.Sprintf("%s (cluster %s)", strings.Join(d.BootstrapServers, ","), d.SourceClusterID)},
+		{"State:", d.State},
+		{"RPO:", rpo},
 	}
 	add := func(label, value string, show bool) {
 		if show {
@@ -77,7 +79,8 @@ func mirrorSummary(d *mirror.Description) [][]string {
 	add("Prefix:", d.Prefix, d.Prefix != "")
 	add("Groups:", "none", d.GroupPattern == mirror.NoGroups)
 	add("Groups:", d.GroupPattern, d.GroupPattern != "" && d.GroupPattern != mirror.NoGroups)
-	add("Skipped groups:", strings.Join(d.ActiveGroups, ", ")+" (they have members in this cluster)", len(d.ActiveGroups) > 0)
+	add("Skipped groups:", strings.Join(d.ActiveGroups, ", ")+" (they have members in this cluster)",
+		len(d.ActiveGroups) > 0)
 	add("ACLs:", "copied", d.ACLs)
 	add("Rate limit:", humanize.Bytes(d.BytesPerSecond)+"/s per broker", d.BytesPerSecond > 0)
 	return rows
@@ -86,18 +89,26 @@ func mirrorSummary(d *mirror.Description) [][]string {
 func (s *session) printMirror(d *mirror.Description, withPartitions bool) {
 	s.printTable(mirrorSummary(d)...)
 	topics := [][]string{{"TOPIC", "SOURCE-TOPIC", "STATE", "PARTITIONS", "LAG", "INITIAL-COPY"}}
-	partitions := [][]string{{"TOPIC", "PARTITION", "LEADER", "LOG-END-OFFSET", "SOURCE-HIGH-WATERMARK", "LAG", "CUT-OFFSET", "STATUS"}}
+	partitions := [][]string{{
+		"TOPIC", "PARTITION", "LEADER", "LOG-END-OFFSET", "SOURCE-HIGH-WATERMARK", "LAG", "CUT-OFFSET", "STATUS",
+	}}
 	for i := range d.Topics {
 		t := &d.Topics[i]
 		progress := "complete"
 		if t.InitialCopy {
 			progress = fmt.Sprintf("%d%%", int(100*t.Progress))
 		}
-		topics = append(topics, []string{t.Topic, t.SourceTopic, t.State, fmt.Sprint(len(t.Partitions)), formatCount(t.Lag), progress})
+		topics = append(topics, []string{
+			t.Topic, t.SourceTopic, t.State, fmt.Sprint(len(t.Partitions)), formatCount(t.Lag), progress,
+		})
 		for _, p := range t.Partitions {
 			if status := partitionStatus(p); withPartitions || status != "" || p.CutOffset >= 0 {
-				partitions = append(partitions, []string{t.Topic, fmt.Sprint(p.Partition), formatCount(int64(p.Leader)), formatCount(p.LogEndOffset),
-					formatCount(p.SourceHighWatermark), formatCount(p.Lag), strings.Replace(formatCount(p.CutOffset), "?", "-", 1), status})
+				partitions = append(partitions,
+					[]string{
+						t.Topic, fmt.Sprint(p.Partition), formatCount(int64(p.Leader)), formatCount(p.LogEndOffset),
+						formatCount(p.SourceHighWatermark), formatCount(p.Lag),
+						strings.Replace(formatCount(p.CutOffset), "?", "-", 1), status,
+					})
 			}
 		}
 	}
@@ -137,19 +148,24 @@ func (s *session) printSwitchResult(r *mirror.SwitchResult, verb string) error {
 		rows := [][]string{{"TOPIC", "PARTITION", "CUT-OFFSET", "LAG", "ABORTED-TRANSACTIONS"}}
 		for _, t := range r.Topics {
 			for _, p := range t.Partitions {
-				rows = append(rows, []string{t.Topic, fmt.Sprint(p.Partition), formatCount(p.CutOffset), formatCount(p.Lag), formatCount(int64(p.AbortedTransactions))})
+				rows = append(rows, []string{
+					t.Topic, fmt.Sprint(p.Partition), formatCount(p.CutOffset), formatCount(p.Lag),
+					formatCount(int64(p.AbortedTransactions)),
+				})
 			}
 		}
 		s.printTable(rows...)
 		s.printf("\n")
 		if r.RPOSeconds != nil {
-			s.printf("RPO: %s. The records and group offsets committed before %s are copied.\n", formatRPO(r.RPOSeconds), r.CheckpointTime.UTC().Format(time.RFC3339))
+			s.printf("RPO: %s. The records and group offsets committed before %s are copied.\n",
+				formatRPO(r.RPOSeconds), r.CheckpointTime.UTC().Format(time.RFC3339))
 		}
 		s.printWarnings(r.Warnings)
 		if n := pluralize(len(r.Topics), "topic"); r.DryRun {
 			s.printf("Dry run: %s would become writable. Nothing was changed.\n", n)
 		} else {
-			s.printf("%s %s of mirror %s. Restart the producers and consumers with this cluster's address.\n", verb, n, r.Name)
+			s.printf("%s %s of mirror %s. Restart the producers and consumers with this cluster's address.\n",
+				verb, n, r.Name)
 		}
 		if r.Reverse != nil {
 			s.printWarnings(r.Reverse.Warnings)
@@ -159,14 +175,20 @@ func (s *session) printSwitchResult(r *mirror.SwitchResult, verb string) error {
 }
 
 func (s *session) printRejoinResult(r *mirror.RejoinResult, discard bool) {
-	rows := [][]string{{"TOPIC", "PARTITION", "CUT-OFFSET", "LOG-END-OFFSET", "RECOPY", "DIVERGED", "UNCOMMITTED", "FILES"}}
+	rows := [][]string{{
+		"TOPIC", "PARTITION", "CUT-OFFSET", "LOG-END-OFFSET", "RECOPY", "DIVERGED", "UNCOMMITTED", "FILES",
+	}}
 	var uncommitted, deleted int64
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
 			uncommitted += p.UncommittedRecords
 			deleted += p.DeletedRecords
-			rows = append(rows, []string{t.Topic, fmt.Sprint(p.Partition), fmt.Sprint(p.CutOffset), fmt.Sprint(p.LogEndOffset), fmt.Sprint(p.Recopy),
-				fmt.Sprint(p.DivergedRecords), fmt.Sprint(p.UncommittedRecords), strings.Join(p.Files, " ")})
+			rows = append(rows,
+				[]string{
+					t.Topic, fmt.Sprint(p.Partition), fmt.Sprint(p.CutOffset), fmt.Sprint(p.LogEndOffset),
+					fmt.Sprint(p.Recopy),
+					fmt.Sprint(p.DivergedRecords), fmt.Sprint(p.UncommittedRecords), strings.Join(p.Files, " "),
+				})
 		}
 	}
 	if len(rows) > 1 {
@@ -191,5 +213,7 @@ func (s *session) printRejoinResult(r *mirror.RejoinResult, discard bool) {
 	default:
 		s.printf("Saved %s.\n", records)
 	}
-	s.printf("The topics are read-only and follow their source. See their progress with: minikafka mirror describe %s\n", r.Name)
+	s.printf(
+		"The topics are read-only and follow their source. See their progress with: minikafka mirror describe %s\n",
+		r.Name)
 }

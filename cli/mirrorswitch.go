@@ -19,9 +19,12 @@ func promoteCommand() *cobra.Command {
 		"copies writable. If the wait expires, the source topics become writable again.\n\n" +
 		"Apache Kafka cannot be frozen: stop its producers first. The command then waits until the source's\n" +
 		"end offsets are unchanged for 10 seconds."
-	topics, sourceConfig, dryRun := addTopicsFlag(cmd), addSourceConfigFlag(cmd), addSwitchFlags(cmd)
+	topics := addTopicsFlag(cmd)
+	sourceConfig := addSourceConfigFlag(cmd)
+	dryRun := addSwitchFlags(cmd)
 	reverse := cmd.Flags().Bool("reverse", false, "make the old source mirror this cluster afterwards")
-	reverseConfig := cmd.Flags().String("reverse-config", "", "client properties file with which the old source connects to this cluster")
+	reverseConfig := cmd.Flags().String("reverse-config", "",
+		"client properties file with which the old source connects to this cluster")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) (err error) {
 		if *reverseConfig != "" && !*reverse {
 			return usageError("--reverse-config needs --reverse")
@@ -47,7 +50,8 @@ func failoverCommand() *cobra.Command {
 	cmd.Long = "Stops copying, aborts the open transactions, makes the copies writable and prints the offset at\n" +
 		"which each partition was cut. Records that were not copied remain only in the source, where\n" +
 		"minikafka mirror failback can save them. The source is neither contacted nor fenced."
-	topics, dryRun := addTopicsFlag(cmd), addSwitchFlags(cmd)
+	topics := addTopicsFlag(cmd)
+	dryRun := addSwitchFlags(cmd)
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		result, err := a.Failover(s.ctx, args[0], *topics, *dryRun)
 		if err != nil {
@@ -59,12 +63,17 @@ func failoverCommand() *cobra.Command {
 
 // addRejoinFlags adds the flags that failback and resync share, and returns their parser.
 func addRejoinFlags(cmd *cobra.Command) func() (mirror.RejoinOptions, error) {
-	topics, sourceConfig, dryRun := addTopicsFlag(cmd), addSourceConfigFlag(cmd), addSwitchFlags(cmd)
-	save := cmd.Flags().String("save", "", "directory for the diverged records, in the format of minikafka produce --json")
+	topics := addTopicsFlag(cmd)
+	sourceConfig := addSourceConfigFlag(cmd)
+	dryRun := addSwitchFlags(cmd)
+	save := cmd.Flags().String("save", "",
+		"directory for the diverged records, in the format of minikafka produce --json")
 	discard := cmd.Flags().Bool("discard", false, "delete the diverged records without saving them")
 	return func() (opts mirror.RejoinOptions, err error) {
 		if *save != "" && *discard || *save == "" && !*discard && !*dryRun {
-			return opts, usageError("%s removes the records that the source lacks: set either --save DIR or --discard, or count them with --dry-run", cmd.CommandPath())
+			return opts, usageError(
+				"%s removes the records that the source lacks: set either --save DIR or --discard, or count them with --dry-run",
+				cmd.CommandPath())
 		}
 		opts = mirror.RejoinOptions{Topics: *topics, SaveDir: *save, Discard: *discard, DryRun: *dryRun}
 		opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig)
@@ -78,7 +87,8 @@ func failbackCommand() *cobra.Command {
 	cmd.Long = "Run this command with --bootstrap-server set to the old source. It freezes the topics, saves the\n" +
 		"records that were not copied before the failover, truncates them, and mirrors the rest from --from.\n" +
 		"To move the clients back afterwards, run minikafka mirror promote on the old source."
-	from, parse := cmd.Flags().String("from", "", "comma-separated host:port list of brokers in the cluster that took over"), addRejoinFlags(cmd)
+	from := cmd.Flags().String("from", "", "comma-separated host:port list of brokers in the cluster that took over")
+	parse := addRejoinFlags(cmd)
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		servers, err := parseFromFlag(*from)
 		if err != nil {
@@ -121,7 +131,9 @@ func resyncCommand() *cobra.Command {
 
 func unfreezeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "unfreeze --topic TOPIC", Short: "Make a topic writable that promote or failback has frozen", Args: requireArgs("", 0, 0),
+		Use:   "unfreeze --topic TOPIC",
+		Short: "Make a topic writable that promote or failback has frozen",
+		Args:  requireArgs("", 0, 0),
 		Long: "Run this command with --bootstrap-server set to the cluster of the frozen topic. If the topic's copy\n" +
 			"was promoted, both clusters then accept writes and their records diverge.",
 		Example: "minikafka mirror unfreeze --topic orders",

@@ -21,7 +21,11 @@ func killOnParentExit(group int) (closePipe func(), err error) {
 	}
 	closePipe = func() { _, _ = unix.Close(ends[0]), unix.Close(ends[1]) }
 	for _, fd := range ends {
-		for _, call := range [][2]int{{unix.F_SETOWN, -group}, {unix.F_SETSIG, int(unix.SIGKILL)}, {unix.F_SETFL, unix.O_ASYNC}} {
+		for _, call := range [][2]int{
+			{unix.F_SETOWN, -group},
+			{unix.F_SETSIG, int(unix.SIGKILL)},
+			{unix.F_SETFL, unix.O_ASYNC},
+		} {
 			if _, err := unix.FcntlInt(uintptr(fd), call[0], call[1]); err != nil {
 				closePipe()
 				return nil, fmt.Errorf("failed to tie the command's lifetime to this process: %w", err)

@@ -52,13 +52,19 @@ type perfRun struct {
 
 func (l *perfRun) registerFlags(flags *pflag.FlagSet) {
 	l.flags = flags
-	flags.DurationVar(&l.duration, "duration", 10*time.Second, "maximum run time; with --count, applies only if set explicitly")
+	flags.DurationVar(&l.duration, "duration", 10*time.Second,
+		"maximum run time; with --count, applies only if set explicitly")
 	flags.StringVar(&l.recordSizeFlag, "record-size", "1000", "size of each produced record, such as 100, 16kB or 1MB")
-	flags.Int32VarP(&l.partitions, "partitions", "p", -1, "partition count of the temporary topic; -1 uses the broker's num.partitions")
+	flags.Int32VarP(&l.partitions, "partitions", "p", -1,
+		"partition count of the temporary topic; -1 uses the broker's num.partitions")
 }
 
 func (l *perfRun) validateFlags() (err error) {
-	for name, valid := range map[string]bool{"count": l.count >= 0, "duration": l.duration > 0, "clients": l.clients > 0} {
+	for name, valid := range map[string]bool{
+		"count":    l.count >= 0,
+		"duration": l.duration > 0,
+		"clients":  l.clients > 0,
+	} {
 		if !valid {
 			return usageError("invalid --%s %s: must be positive", name, l.flags.Lookup(name).Value)
 		}
@@ -144,7 +150,8 @@ func (l *perfRun) limitCountToFreeSpace() error {
 	maxRecords := free / 2 / int64(l.recordSize)
 	if l.count > maxRecords {
 		return fmt.Errorf("--count %d: records of %s would use more than half of a broker's free disk space (%s)\n"+
-			"Write to a topic with size-based retention: minikafka topic create load -c retention.bytes=1GB", l.count, humanize.Bytes(int64(l.recordSize)), humanize.Bytes(free))
+			"Write to a topic with size-based retention: minikafka topic create load -c retention.bytes=1GB", l.count,
+			humanize.Bytes(int64(l.recordSize)), humanize.Bytes(free))
 	}
 	l.count = cmp.Or(l.count, maxRecords)
 	return nil
@@ -162,10 +169,14 @@ func (l *perfRun) deleteTempTopic() error {
 
 // runClients runs fn on each client concurrently, for at most the configured duration, and prints
 // progress every second.
-func (l *perfRun) runClients(ctx context.Context, connect func() (*kgo.Client, error), fn func(context.Context, *kgo.Client) error) error {
+func (l *perfRun) runClients(
+	ctx context.Context, connect func() (*kgo.Client, error), fn func(context.Context, *kgo.Client) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, l.duration)
 	defer cancel()
-	l.total, l.interval, l.lastSample = kafkatools.NewMeter(), kafkatools.NewMeter(), time.Now()
+	l.total = kafkatools.NewMeter()
+	l.interval = kafkatools.NewMeter()
+	l.lastSample = time.Now()
 	done := make(chan error, l.clients)
 	for range l.clients {
 		client, err := connect()
@@ -234,7 +245,9 @@ func percentileNames() []string { return []string{"p50", "p95", "p99", "p999", "
 func newPerfResult(m *kafkatools.Meter, until time.Time) *perfResult {
 	round := func(x float64) float64 { return math.Round(x*1000) / 1000 }
 	records, bytes := m.Rates(until)
-	v := &perfResult{m.Records, m.Bytes, round(until.Sub(m.Start).Seconds()), round(records), round(bytes), map[string]float64{}, 0}
+	v := &perfResult{
+		m.Records, m.Bytes, round(until.Sub(m.Start).Seconds()), round(records), round(bytes), map[string]float64{}, 0,
+	}
 	for i, percent := range []float64{50, 95, 99, 99.9, 100} {
 		if latency := m.LatencyPercentile(percent); latency > 0 {
 			v.Latency[percentileNames()[i]] = round(latency.Seconds() * 1000)
@@ -248,14 +261,17 @@ func (l *perfRun) printSummary() error {
 	m.Errors = l.failures
 	return l.printResult(m, func() {
 		l.printf("%s (%s) in %.2f s\n\n", pluralize(m.Records, "record"), humanize.Bytes(m.Bytes), m.Seconds)
-		head, row := []string{"RECORDS/S", "BYTES/S"}, []string{fmt.Sprintf("%.0f", m.RecordsPerSecond), humanize.Bytes(int64(m.BytesPerSecond))}
+		head := []string{"RECORDS/S", "BYTES/S"}
+		row := []string{fmt.Sprintf("%.0f", m.RecordsPerSecond), humanize.Bytes(int64(m.BytesPerSecond))}
 		for _, name := range percentileNames() {
 			if latency, ok := m.Latency[name]; ok {
-				head, row = append(head, strings.ToUpper(name)), append(row, fmt.Sprintf("%.2f ms", latency))
+				head = append(head, strings.ToUpper(name))
+				row = append(row, fmt.Sprintf("%.2f ms", latency))
 			}
 		}
 		if m.Errors > 0 {
-			head, row = append(head, "ERRORS"), append(row, fmt.Sprint(m.Errors))
+			head = append(head, "ERRORS")
+			row = append(row, fmt.Sprint(m.Errors))
 		}
 		l.printTable(head, row)
 	})

@@ -20,7 +20,8 @@ func (t testCLI) runPerf(args ...string) (m perfResult) {
 
 func TestPerfReportsResultsAndDeletesTemporaryTopic(t *testing.T) {
 	s := startBrokerAndCLI(t)
-	m := s.runPerf("perf", "produce", "-n", "1000", "--record-size", "2kB", "--clients", "3", "-p", "2", "-z", "zstd", "--linger", "1ms")
+	m := s.runPerf("perf", "produce", "-n", "1000", "--record-size", "2kB", "--clients", "3", "-p", "2", "-z", "zstd",
+		"--linger", "1ms")
 	require.Equal(t, []int64{1000, 2_000_000, 0}, []int64{m.Records, m.Bytes, m.Errors})
 	require.Positive(t, m.RecordsPerSecond)
 	last := 0.0
@@ -38,7 +39,8 @@ func TestPerfReportsResultsAndDeletesTemporaryTopic(t *testing.T) {
 func TestPerfProducesAndConsumesExistingTopic(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "load", "-p", "3")
-	require.Regexp(t, `^20 records \(200 B\) in \d+\.\d\d s\n\nRECORDS/S +BYTES/S +P50 +P95 +P99 +P999 +MAX\n`, s.run("", "perf", "produce", "load", "-n", "20", "--record-size", "10", "--rate", "1000"))
+	require.Regexp(t, `^20 records \(200 B\) in \d+\.\d\d s\n\nRECORDS/S +BYTES/S +P50 +P95 +P99 +P999 +MAX\n`,
+		s.run("", "perf", "produce", "load", "-n", "20", "--record-size", "10", "--rate", "1000"))
 	require.Regexp(t, `^([a-z]{10}\n){20}$`, s.run("", "consume", "load", "-f", `%s\n`))
 	require.EqualValues(t, 20, s.runPerf("perf", "consume", "load").Records)
 }

@@ -43,13 +43,15 @@ minikafka perf consume orders --follow --duration 1m`,
 	}
 	f := cmd.Flags()
 	r.registerFlags(f)
-	f.Int64VarP(&r.count, "count", "n", 0, "stop after this many records; also the number produced to the temporary topic")
+	f.Int64VarP(&r.count, "count", "n", 0,
+		"stop after this many records; also the number produced to the temporary topic")
 	f.IntVar(&r.clients, "clients", 1, "number of consumers, each of which reads all records")
 	f.BoolVar(&r.follow, "follow", false, "consume new records until --duration elapses")
 	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
 		switch {
 		case len(args) > 0 && f.Changed("record-size"):
-			return usageError("--record-size %s applies only to a temporary topic, not to %s", r.recordSizeFlag, args[0])
+			return usageError("--record-size %s applies only to a temporary topic, not to %s", r.recordSizeFlag,
+				args[0])
 		case len(args) == 0 && r.follow:
 			return usageError("perf consume --follow: missing topic. Example: minikafka perf consume orders --follow")
 		}
@@ -90,14 +92,21 @@ func (r *perfConsumer) consumeAll(ctx context.Context) (err error) {
 		return fmt.Errorf("topic %s is empty; produce records with minikafka perf produce %[1]s", r.topic)
 	}
 	return r.runClients(ctx, func() (*kgo.Client, error) {
-		return r.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.topic: from}), kgo.KeepControlRecords())
+		return r.newClient(
+			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.topic: from}), kgo.KeepControlRecords(),
+		)
 	}, r.runConsumer)
 }
 
 func (r *perfConsumer) prefillTopic(ctx context.Context) error {
 	r.printHint("producing test records:")
 	w := perfProducer{acks: "all", compression: "none", batchSize: "1MB"}
-	w.session, w.topic, w.count, w.recordSize, w.clients, w.duration = r.session, r.topic, r.count, r.recordSize, 1, prefillDuration
+	w.session = r.session
+	w.topic = r.topic
+	w.count = r.count
+	w.recordSize = r.recordSize
+	w.clients = 1
+	w.duration = prefillDuration
 	if r.flags.Changed("count") {
 		w.duration = math.MaxInt64
 	}
@@ -106,7 +115,8 @@ func (r *perfConsumer) prefillTopic(ctx context.Context) error {
 
 // runConsumer reads all partitions with one client, up to their end offsets or the record limit.
 func (r *perfConsumer) runConsumer(ctx context.Context, client *kgo.Client) error {
-	endOffsets, remaining := maps.Clone(r.endOffsets), cmp.Or(r.count, math.MaxInt64)
+	endOffsets := maps.Clone(r.endOffsets)
+	remaining := cmp.Or(r.count, math.MaxInt64)
 	for len(endOffsets) > 0 && remaining > 0 {
 		fetches, err := r.poll(ctx, client)
 		if err != nil || fetches.Empty() {

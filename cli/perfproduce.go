@@ -53,7 +53,10 @@ minikafka perf produce orders -n 1000000 --record-size 200 -z zstd --clients 4`,
 	f.StringVarP(&w.compression, "compression", "z", "none", "compression codec: none, gzip, snappy, lz4 or zstd")
 	f.StringVar(&w.batchSize, "batch-size", "1MB", "maximum batch size")
 	f.DurationVar(&w.linger, "linger", 0, "how long a batch waits for more records")
-	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error { return w.run(s, args, w.produceAll) }), (*session).topicNames)
+	return withCompletion(
+		withOutputFlag(cmd, func(s *session, args []string) error { return w.run(s, args, w.produceAll) }),
+		(*session).topicNames,
+	)
 }
 
 // produceAll generates the payload and runs the producers.
@@ -75,7 +78,12 @@ func (w *perfProducer) produceAll(ctx context.Context) error {
 	w.props["acks"] = w.acks
 	p := produceCmd{compression: w.compression, partition: -1}
 	err = w.runClients(ctx, func() (*kgo.Client, error) {
-		return p.newProducer(w.session, kgo.ProducerBatchMaxBytes(int32(max(batch, w.recordSize+maxBatchOverhead))), kgo.ProducerLinger(w.linger), kgo.AllowIdempotentProduceCancellation())
+		return p.newProducer(
+			w.session,
+			kgo.ProducerBatchMaxBytes(int32(max(batch, w.recordSize+maxBatchOverhead))),
+			kgo.ProducerLinger(w.linger),
+			kgo.AllowIdempotentProduceCancellation(),
+		)
 	}, w.runProducer)
 	if w.tempTopic && !w.flags.Changed("count") && w.remaining.Load() < 0 {
 		_, _ = fmt.Fprintln(w.stderr, "Stopped early after using half of a broker's free disk space. For longer runs, use a topic with retention.bytes: perf produce TOPIC")

@@ -15,7 +15,9 @@ func terminationSignals() []os.Signal {
 
 // runningSignals returns the additional signals to catch while the command runs.
 func runningSignals() []os.Signal {
-	return []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU}
+	return []os.Signal{
+		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU,
+	}
 }
 
 // processGroup is a command and its descendants, except those that start their own group.
@@ -46,7 +48,8 @@ func startProcessGroup(cmd *exec.Cmd) (*processGroup, error) {
 // they cannot suspend the renewal of the lock while the command continues. The terminal sends SIGTTIN
 // and SIGTTOU to a whole background pipeline if one of its processes uses the terminal.
 func (g *processGroup) signal(sig os.Signal) {
-	if number, ok := sig.(syscall.Signal); ok && number != syscall.SIGTSTP && number != syscall.SIGTTIN && number != syscall.SIGTTOU {
+	number, ok := sig.(syscall.Signal)
+	if ok && number != syscall.SIGTSTP && number != syscall.SIGTTIN && number != syscall.SIGTTOU {
 		_ = syscall.Kill(-g.id, number) // The group may be empty.
 	}
 }

@@ -60,8 +60,10 @@ minikafka consume orders | minikafka produce copy --json`,
 	f.StringArrayVarP(&p.headers, "header", "H", nil, "header for every record, as name=value (repeatable)")
 	f.Int32VarP(&p.partition, "partition", "p", -1, "target partition; -1 partitions by key")
 	f.StringVarP(&p.compression, "compression", "z", "", "compression codec: none, gzip, snappy, lz4 or zstd")
-	f.BoolVar(&p.json, "json", false, "parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
-	f.BoolVarP(&p.tombstone, "tombstone", "Z", false, "produce a null value for --key, or with --key-separator for each empty value")
+	f.BoolVar(&p.json, "json", false,
+		"parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
+	f.BoolVarP(&p.tombstone, "tombstone", "Z", false,
+		"produce a null value for --key, or with --key-separator for each empty value")
 	return withCompletion(withSession(cmd, &p.commonFlags, func(s *session, args []string) error {
 		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
 			return usageError("--json cannot be combined with --key, --key-separator or --header")
@@ -109,7 +111,8 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		r.Topic = topic
 		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
 			if err != nil {
-				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w", number, humanize.Bytes(int64(len(line))), topic, admin.ProduceError(err))
+				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w",
+					number, humanize.Bytes(int64(len(line))), topic, admin.ProduceError(err))
 				firstErr.CompareAndSwap(nil, &err)
 			} else if delivered.Add(1) == 1 && missing {
 				_, _ = fmt.Fprintf(s.stderr, "created topic %s with the broker's default settings\n", topic)
@@ -126,7 +129,9 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	}
 	// Flush even after an input error, so that earlier records are delivered. Each record has its
 	// own delivery timeout.
-	flushErr := s.withTimeout(2*s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout), func() error { return client.Flush(s.ctx) })
+	flushErr := s.withTimeout(2*s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout), func() error {
+		return client.Flush(s.ctx)
+	})
 	if failed := firstErr.Load(); failed != nil {
 		return *failed
 	}
@@ -164,8 +169,11 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 
 // failOnStall sets firstErr and cancels s.ctx if records are buffered and none is delivered for
 // delivery.timeout.ms. The caller must call stop.
-func (s *session) failOnStall(client *kgo.Client, delivered *atomic.Int64, firstErr *atomic.Pointer[error]) (stop func()) {
-	parent, timeout := s.ctx, s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
+func (s *session) failOnStall(
+	client *kgo.Client, delivered *atomic.Int64, firstErr *atomic.Pointer[error],
+) (stop func()) {
+	parent := s.ctx
+	timeout := s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
 	ctx, cancel := context.WithCancel(parent)
 	s.ctx = ctx
 	go func() {
@@ -174,7 +182,11 @@ func (s *session) failOnStall(client *kgo.Client, delivered *atomic.Int64, first
 			if n := delivered.Load(); n != count || client.BufferedProduceRecords() == 0 {
 				count, since = n, time.Now()
 			} else if time.Since(since) > timeout {
-				firstErr.CompareAndSwap(nil, new(fmt.Errorf("failed to produce after %s: no acknowledgement for %v", pluralize(n, "record"), timeout)))
+				firstErr.CompareAndSwap(
+					nil,
+					new(fmt.Errorf("failed to produce after %s: no acknowledgement for %v",
+						pluralize(n, "record"), timeout)),
+				)
 				return
 			}
 		}
@@ -206,7 +218,9 @@ func forEachInputLine(s *session, fn func([]byte) error) error {
 // newProducer creates a producer client from the client properties and the flags.
 func (p *produceCmd) newProducer(s *session, extraOpts ...kgo.Opt) (*kgo.Client, error) {
 	s.props["compression.type"] = cmp.Or(p.compression, s.props["compression.type"], "none")
-	s.props["delivery.timeout.ms"] = cmp.Or(s.props["delivery.timeout.ms"], fmt.Sprint(defaultDeliveryTimeout.Milliseconds()))
+	s.props["delivery.timeout.ms"] = cmp.Or(
+		s.props["delivery.timeout.ms"], fmt.Sprint(defaultDeliveryTimeout.Milliseconds()),
+	)
 	opts, err := s.props.ProducerOpts()
 	if err != nil {
 		return nil, usageError("%w", err)

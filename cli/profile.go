@@ -144,7 +144,9 @@ func localCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra
 
 func profileCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create PROFILE", Short: "Save --bootstrap-server, --command-config and -X as a profile", Args: requireArgs("profile", 1, 1),
+		Use:   "create PROFILE",
+		Short: "Save --bootstrap-server, --command-config and -X as a profile",
+		Args:  requireArgs("profile", 1, 1),
 		Example: "minikafka profile create local -b localhost:9092\n" +
 			"minikafka profile create prod -b kafka.example.com:9093 -X security.protocol=SSL",
 	}
@@ -160,7 +162,8 @@ func profileCreateCommand() *cobra.Command {
 			return fmt.Errorf("profile %s already exists; overwrite it with --replace, or edit %s", args[0], path)
 		}
 		if o.brokers == "" && o.config == "" && o.profile == "" {
-			return usageError("profile create %s: specify --bootstrap-server, --command-config or a --profile to copy", args[0])
+			return usageError("profile create %s: specify --bootstrap-server, --command-config or a --profile to copy",
+				args[0])
 		}
 		props, err := o.clientConfig()
 		if err != nil {
@@ -192,16 +195,21 @@ func profileListCommand() *cobra.Command {
 		BootstrapServers string `json:"bootstrapServers"`
 	}
 	return localCommand(&cobra.Command{
-		Use: "list", Short: "List profiles; * marks the current one", Args: requireArgs("", 0, 0), Example: "minikafka profile list",
+		Use:     "list",
+		Short:   "List profiles; * marks the current one",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka profile list",
 	}, func(s *session, _ []string) error {
-		all, rows := []listedProfile{}, [][]string{{"PROFILE", "CURRENT", "BOOTSTRAP-SERVERS"}}
+		all := []listedProfile{}
+		rows := [][]string{{"PROFILE", "CURRENT", "BOOTSTRAP-SERVERS"}}
 		for _, name := range profileNames() {
 			props, err := readProfile(name)
 			if err != nil {
 				return err
 			}
 			p := listedProfile{name, name == currentProfile(), props["bootstrap.servers"]}
-			all, rows = append(all, p), append(rows, []string{name, map[bool]string{true: "*"}[p.Current], p.BootstrapServers})
+			all = append(all, p)
+			rows = append(rows, []string{name, map[bool]string{true: "*"}[p.Current], p.BootstrapServers})
 		}
 		return s.printResult(all, func() { s.printTable(rows...) })
 	})
@@ -209,7 +217,10 @@ func profileListCommand() *cobra.Command {
 
 func profileShowCommand() *cobra.Command {
 	return localCommand(&cobra.Command{
-		Use: "show PROFILE", Aliases: []string{"describe"}, Short: "Show a profile's properties, without secrets", Args: requireArgs("profile", 1, 1),
+		Use:     "show PROFILE",
+		Aliases: []string{"describe"},
+		Short:   "Show a profile's properties, without secrets",
+		Args:    requireArgs("profile", 1, 1),
 		Example: "minikafka profile show local",
 	}, func(s *session, args []string) error {
 		props, err := readProfile(args[0])
@@ -228,7 +239,9 @@ func profileShowCommand() *cobra.Command {
 
 func profileUseCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "use PROFILE", Short: "Select the profile for commands that have no connection flags", Args: requireArgs("profile", 0, 1),
+		Use:     "use PROFILE",
+		Short:   "Select the profile for commands that have no connection flags",
+		Args:    requireArgs("profile", 0, 1),
 		Example: "minikafka profile use local\nminikafka profile use --none",
 	}
 	none := cmd.Flags().Bool("none", false, "select no profile")
@@ -248,13 +261,18 @@ func profileUseCommand() *cobra.Command {
 				_, _ = fmt.Fprintf(s.stderr, "warning: %s is set and overrides the current profile\n", variable)
 			}
 		}
-		return s.printResult(map[string]string{"name": name}, func() { s.printf("Current profile: %s.\n", cmp.Or(name, "none")) })
+		return s.printResult(map[string]string{"name": name}, func() {
+			s.printf("Current profile: %s.\n", cmp.Or(name, "none"))
+		})
 	})
 }
 
 func profileDeleteCommand() *cobra.Command {
 	return localCommand(&cobra.Command{
-		Use: "delete PROFILE…", Short: "Delete profiles", Args: requireArgs("profile", 1, -1), Example: "minikafka profile delete prod",
+		Use:     "delete PROFILE…",
+		Short:   "Delete profiles",
+		Args:    requireArgs("profile", 1, -1),
+		Example: "minikafka profile delete prod",
 	}, func(s *session, args []string) error {
 		return s.applyToEach("Deleted profile %s.\n", args, func(name string) error {
 			path, err := profileFile(name)

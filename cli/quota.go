@@ -16,21 +16,30 @@ import (
 // quotaKeys lists the client quotas of Kafka 4.4.
 //
 //nolint:gochecknoglobals // Read-only table.
-var quotaKeys = []string{"connection_creation_rate", "consumer_byte_rate", "controller_mutation_rate", "producer_byte_rate", "request_percentage"}
+var quotaKeys = []string{
+	"connection_creation_rate", "consumer_byte_rate", "controller_mutation_rate", "producer_byte_rate",
+	"request_percentage",
+}
 
 func quotaCommand() *cobra.Command {
-	return parentCommand("quota", "List, set and remove client quotas", quotaListCommand(), quotaSetCommand(), quotaUnsetCommand())
+	return parentCommand("quota", "List, set and remove client quotas", quotaListCommand(), quotaSetCommand(),
+		quotaUnsetCommand())
 }
 
 func quotaListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "list [FILTER]", Short: "List client quotas", Args: requireArgs("filter", 0, 1), Example: "minikafka quota list",
+		Use:     "list [FILTER]",
+		Short:   "List client quotas",
+		Args:    requireArgs("filter", 0, 1),
+		Example: "minikafka quota list",
 	}, func(s *session, args []string) error {
 		quotas, err := s.Quotas(s.ctx)
 		if err != nil {
 			return err
 		}
-		quotas = slices.DeleteFunc(quotas, func(q admin.Quota) bool { return !strings.Contains(q.EntityString(), strings.Join(args, "")) })
+		quotas = slices.DeleteFunc(quotas, func(q admin.Quota) bool {
+			return !strings.Contains(q.EntityString(), strings.Join(args, ""))
+		})
 		return s.printResult(quotas, func() {
 			rows := [][]string{{"ENTITY", "QUOTA", "LIMIT"}}
 			for _, q := range quotas {
@@ -49,8 +58,11 @@ func quotaListCommand() *cobra.Command {
 
 func quotaSetCommand() *cobra.Command {
 	return quotaChangeCommand(&cobra.Command{
-		Use: "set QUOTA=LIMIT…", Short: "Set the quotas of a user, client ID or IP address", Args: requireArgs("quota", 1, -1),
-		Long:    "Set the quotas of a user, client ID or IP address. Limits apply per broker.\n\nQuotas: " + strings.Join(quotaKeys, ", ") + ".",
+		Use:   "set QUOTA=LIMIT…",
+		Short: "Set the quotas of a user, client ID or IP address",
+		Args:  requireArgs("quota", 1, -1),
+		Long: "Set the quotas of a user, client ID or IP address. Limits apply per broker.\n\nQuotas: " +
+			strings.Join(quotaKeys, ", ") + ".",
 		Example: "minikafka quota set producer_byte_rate=10MB --user alice\nminikafka quota set consumer_byte_rate=50MB request_percentage=200 --default client-id",
 	}, func(arg string) (string, *float64, error) {
 		key, text, _ := strings.Cut(arg, "=")
@@ -64,13 +76,17 @@ func quotaSetCommand() *cobra.Command {
 
 func quotaUnsetCommand() *cobra.Command {
 	return quotaChangeCommand(&cobra.Command{
-		Use: "unset QUOTA…", Short: "Remove quotas of a user, client ID or IP address", Args: requireArgs("quota", 1, -1),
+		Use:     "unset QUOTA…",
+		Short:   "Remove quotas of a user, client ID or IP address",
+		Args:    requireArgs("quota", 1, -1),
 		Example: "minikafka quota unset producer_byte_rate --user alice",
 	}, func(arg string) (string, *float64, error) { return arg, nil, nil })
 }
 
 // quotaChangeCommand adds the entity flags to cmd and makes it apply the limits that parse returns.
-func quotaChangeCommand(cmd *cobra.Command, parse func(arg string) (key string, limit *float64, err error)) *cobra.Command {
+func quotaChangeCommand(
+	cmd *cobra.Command, parse func(arg string) (key string, limit *float64, err error),
+) *cobra.Command {
 	f := cmd.Flags()
 	names := map[string]*string{
 		"user":      f.String("user", "", "user name, without the User: prefix"),
@@ -93,7 +109,8 @@ func quotaChangeCommand(cmd *cobra.Command, parse func(arg string) (key string, 
 				return usageError("unknown quota %s: must be one of %s", key, strings.Join(quotaKeys, ", "))
 			}
 			if user, ok := strings.CutPrefix(*names["user"], "User:"); ok && limit != nil {
-				return usageError("invalid --user User:%s: quotas use the name without the prefix; use --user %[1]s", user)
+				return usageError("invalid --user User:%s: quotas use the name without the prefix; use --user %[1]s",
+					user)
 			}
 			q.Limits[key] = limit
 		}
@@ -115,7 +132,8 @@ func quotaEntity(cmd *cobra.Command, names map[string]*string, defaults []string
 	}
 	for _, entityType := range defaults {
 		if names[entityType] == nil || cmd.Flags().Changed(entityType) {
-			return nil, usageError("invalid --default %s: must be user, client-id or ip, and not also be selected by name", entityType)
+			return nil, usageError(
+				"invalid --default %s: must be user, client-id or ip, and not also be selected by name", entityType)
 		}
 		entity[entityType] = nil
 	}
@@ -134,7 +152,8 @@ func (s *session) warnIfQuotaIsNotSet(change admin.Quota) {
 		isSet := func(q admin.Quota) bool { return q.EntityString() == change.EntityString() && q.Limits[key] != nil }
 		// The principal may be allowed to alter quotas but not to describe them.
 		if all, err := s.Quotas(s.ctx); err == nil && !slices.ContainsFunc(all, isSet) {
-			_, _ = fmt.Fprintf(s.stderr, "warning: %s has no %s quota; see minikafka quota list\n", change.EntityString(), key)
+			_, _ = fmt.Fprintf(s.stderr, "warning: %s has no %s quota; see minikafka quota list\n",
+				change.EntityString(), key)
 		}
 	}
 }

@@ -30,10 +30,13 @@ func (s *session) checkRackFailures(brokers []admin.Broker) (results []checkResu
 	}
 	for _, rack := range slices.Sorted(maps.Keys(racks)) {
 		if effects := rackFailureEffects(racks[rack], topics, minISR, voters); len(effects) > 0 {
-			results = append(results, checkResult{true, fmt.Sprintf("if rack %s fails, %s", rack, strings.Join(effects, "; ")),
-				"Use three racks with a voter in each and replication factor 3. minikafka cluster balance spreads the replicas."})
+			results = append(results,
+				checkResult{true, fmt.Sprintf("if rack %s fails, %s", rack, strings.Join(effects, "; ")),
+					"Use three racks with a voter in each and replication factor 3. minikafka cluster balance spreads the replicas."})
 		} else {
-			results = append(results, checkResult{true, fmt.Sprintf("all partitions remain writable if rack %s fails", rack), ""})
+			results = append(results, checkResult{
+				true, fmt.Sprintf("all partitions remain writable if rack %s fails", rack), "",
+			})
 		}
 	}
 	return results
@@ -57,7 +60,9 @@ func (s *session) describeRedundancy() (topics kadm.TopicDetails, minISR map[str
 
 // rackFailureEffects describes what stops without the given brokers. Dedicated controllers report no
 // rack, so they count as survivors.
-func rackFailureEffects(failed []int32, topics kadm.TopicDetails, minISR map[string]int, voters []int32) (effects []string) {
+func rackFailureEffects(
+	failed []int32, topics kadm.TopicDetails, minISR map[string]int, voters []int32,
+) (effects []string) {
 	survivors := func(ids []int32) int {
 		return len(slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(failed, id) }))
 	}
@@ -77,10 +82,12 @@ func rackFailureEffects(failed []int32, topics kadm.TopicDetails, minISR map[str
 		}
 	}
 	if len(offline) > 0 {
-		effects = append(effects, fmt.Sprintf("%s would be offline (such as %s)", pluralize(len(offline), "partition"), offline[0]))
+		effects = append(effects, fmt.Sprintf("%s would be offline (such as %s)",
+			pluralize(len(offline), "partition"), offline[0]))
 	}
 	if len(readOnly) > 0 {
-		effects = append(effects, fmt.Sprintf("%s would reject acks=all (such as %s)", pluralize(len(readOnly), "partition"), readOnly[0]))
+		effects = append(effects, fmt.Sprintf("%s would reject acks=all (such as %s)",
+			pluralize(len(readOnly), "partition"), readOnly[0]))
 	}
 	return effects
 }

@@ -89,14 +89,21 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 type recordPrinter func(*bufio.Writer, *kgo.Record) error
 
 func printJSON(out *bufio.Writer, r *kgo.Record) error {
-	record := admin.Record{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value,
+	record := admin.Record{
+		Topic:     r.Topic,
+		Partition: r.Partition,
+		Offset:    r.Offset,
+		Timestamp: r.Timestamp,
+		Key:       r.Key,
+		Value:     r.Value,
 		Headers: func(yield func(name, value []byte) bool) {
 			for _, h := range r.Headers {
 				if !yield([]byte(h.Key), h.Value) {
 					return
 				}
 			}
-		}}
+		},
+	}
 	return record.WriteJSON(out)
 }
 

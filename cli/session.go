@@ -78,7 +78,14 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	if err := applySASLCredentials(props); err != nil {
 		return nil, err
 	}
-	s := &session{ctx: cmd.Context(), props: props, in: cmd.InOrStdin(), out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(), servers: props["bootstrap.servers"]}
+	s := &session{
+		ctx:     cmd.Context(),
+		props:   props,
+		in:      cmd.InOrStdin(),
+		out:     bufio.NewWriter(cmd.OutOrStdout()),
+		stderr:  cmd.ErrOrStderr(),
+		servers: props["bootstrap.servers"],
+	}
 	props["client.id"] = cmp.Or(props["client.id"], defaultClientID)
 	if s.client, err = s.newClient(); err != nil {
 		return nil, usageError("invalid client properties: %v", err)
@@ -105,7 +112,8 @@ func (s *session) seeds() []string { return strings.Split(strings.ReplaceAll(s.s
 func withDefaultPort(servers string) string {
 	list := strings.Split(servers, ",")
 	for i, server := range list {
-		if _, _, err := net.SplitHostPort(strings.TrimSpace(server)); err != nil && !strings.Contains(server, "${") && !strings.Contains(server, "://") {
+		_, _, err := net.SplitHostPort(strings.TrimSpace(server))
+		if err != nil && !strings.Contains(server, "${") && !strings.Contains(server, "://") {
 			list[i] = net.JoinHostPort(strings.Trim(strings.TrimSpace(server), "[]"), "9092")
 		}
 	}
@@ -115,7 +123,8 @@ func withDefaultPort(servers string) string {
 // newClient creates a Kafka client from the session's properties and extraOpts.
 func (s *session) newClient(extraOpts ...kgo.Opt) (*kgo.Client, error) {
 	return s.props.NewClient(append([]kgo.Opt{
-		kgo.WithHooks(s), kgo.DisableClientMetrics(), kgo.RetryTimeout(retryTimeout), kgo.DialTimeout(retryTimeout), kgo.MetadataMinAge(10 * time.Millisecond),
+		kgo.WithHooks(s), kgo.DisableClientMetrics(), kgo.RetryTimeout(retryTimeout), kgo.DialTimeout(retryTimeout),
+		kgo.MetadataMinAge(10 * time.Millisecond),
 	}, extraOpts...)...)
 }
 
@@ -198,7 +207,8 @@ func (s *session) suggestIfNotFound(err error, kind, name string, names func() [
 		return err
 	}
 	if similar := suggestNames(name, names()); len(similar) > 0 {
-		return exitErrorf(exitNotFound, "%s %q does not exist; did you mean %s?", kind, name, strings.Join(similar, " or "))
+		return exitErrorf(exitNotFound, "%s %q does not exist; did you mean %s?",
+			kind, name, strings.Join(similar, " or "))
 	}
 	return exitErrorf(exitNotFound, "%s %q does not exist; see minikafka %[1]s list", kind, name)
 }

@@ -16,7 +16,12 @@ func TestGroupCommandsManageShareGroups(t *testing.T) {
 	require.NoError(t, err)
 	defer client.Close()
 	heartbeat := func(member string, epoch int32) bool {
-		req := &kmsg.ShareGroupHeartbeatRequest{GroupID: "workers", MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: []string{"orders"}}
+		req := &kmsg.ShareGroupHeartbeatRequest{
+			GroupID:              "workers",
+			MemberID:             member,
+			MemberEpoch:          epoch,
+			SubscribedTopicNames: []string{"orders"},
+		}
 		resp, err := req.RequestWith(t.Context(), client)
 		return err == nil && resp.ErrorCode == 0 && (epoch < 0 || len(resp.Assignment.TopicPartitions) > 0)
 	}

@@ -19,7 +19,8 @@ import (
 
 func topicCommand() *cobra.Command {
 	return parentCommand("topic", "List, create, describe, alter, purge and delete topics",
-		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicPurgeCommand(), topicDeleteCommand())
+		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicPurgeCommand(),
+		topicDeleteCommand())
 }
 
 func topicListCommand() *cobra.Command {
@@ -40,7 +41,10 @@ func topicListCommand() *cobra.Command {
 			}
 			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "APPROX-RECORDS", "SIZE", "HEALTH"}}
 			for _, t := range topics {
-				rows = append(rows, []string{t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.ReplicationFactor), formatCount(t.ApproxRecordCount), humanize.Bytes(t.Bytes), formatTopicHealth(t)})
+				rows = append(rows, []string{
+					t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.ReplicationFactor), formatCount(t.ApproxRecordCount),
+					humanize.Bytes(t.Bytes), formatTopicHealth(t),
+				})
 			}
 			s.printTable(rows...)
 		})
@@ -75,8 +79,10 @@ func topicCreateCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.Int32VarP(&partitions, "partitions", "p", -1, "partition count; -1 uses the broker's num.partitions")
-	f.Int16VarP(&replicas, "replication-factor", "r", -1, "replication factor; -1 uses the broker's default.replication.factor")
-	f.StringArrayVarP(&configs, "config", "c", nil, "topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
+	f.Int16VarP(&replicas, "replication-factor", "r", -1,
+		"replication factor; -1 uses the broker's default.replication.factor")
+	f.StringArrayVarP(&configs, "config", "c", nil,
+		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic already exists")
 	return adminCommand(cmd, func(s *session, args []string) error {
 		configValues, err := parseConfigs(configs)
@@ -92,7 +98,9 @@ func topicCreateCommand() *cobra.Command {
 			switch t := results[name]; {
 			case errors.Is(t.Err, kerr.TopicAlreadyExists) && ifNotExists:
 			case errors.Is(t.Err, kerr.TopicAlreadyExists):
-				errs = append(errs, fmt.Errorf("topic %s already exists; see minikafka topic show %[1]s, or use --if-not-exists", name))
+				errs = append(errs, fmt.Errorf(
+					"topic %s already exists; see minikafka topic show %[1]s, or use --if-not-exists",
+					name))
 			case t.Err != nil:
 				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, rejection(t.Err, t.ErrMessage)))
 			default:
@@ -102,7 +110,8 @@ func topicCreateCommand() *cobra.Command {
 		}
 		return cmp.Or(s.printResult(done, func() {
 			for _, t := range done {
-				s.printf("Created topic %s with %s and %s.\n", t.Name, pluralize(t.Partitions, "partition"), pluralize(t.ReplicationFactor, "replica"))
+				s.printf("Created topic %s with %s and %s.\n",
+					t.Name, pluralize(t.Partitions, "partition"), pluralize(t.ReplicationFactor, "replica"))
 			}
 		}), errors.Join(errs...))
 	})
@@ -116,7 +125,10 @@ type topicDescription struct {
 
 func topicShowCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
-		Use: "show TOPIC", Aliases: []string{"describe"}, Short: "Show a topic's partitions, configs and diagnostics", Args: requireArgs("topic", 1, 1),
+		Use:     "show TOPIC",
+		Aliases: []string{"describe"},
+		Short:   "Show a topic's partitions, configs and diagnostics",
+		Args:    requireArgs("topic", 1, 1),
 		Example: "minikafka topic show orders",
 	}, func(s *session, args []string) error {
 		t, err := s.Topic(s.ctx, args[0])
@@ -140,7 +152,10 @@ func topicShowCommand() *cobra.Command {
 				if p.Leader >= 0 {
 					leader = fmt.Sprint(p.Leader)
 				}
-				rows = append(rows, []string{fmt.Sprint(p.Partition), leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","), formatCount(p.LogStartOffset), formatCount(p.HighWatermark), humanize.Bytes(p.Bytes)})
+				rows = append(rows, []string{
+					fmt.Sprint(p.Partition), leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","),
+					formatCount(p.LogStartOffset), formatCount(p.HighWatermark), humanize.Bytes(p.Bytes),
+				})
 			}
 			s.printf("\n")
 			s.printTable(rows...)
@@ -159,19 +174,25 @@ func topicAlterCommand() *cobra.Command {
 	var partitions, replicas int
 	var configs, unset []string
 	cmd := &cobra.Command{
-		Use: "alter TOPIC", Short: "Change a topic's configs, partition count or replication factor", Args: requireArgs("topic", 1, 1),
+		Use:     "alter TOPIC",
+		Short:   "Change a topic's configs, partition count or replication factor",
+		Args:    requireArgs("topic", 1, 1),
 		Example: "minikafka topic alter orders -c retention.ms=7d\nminikafka topic alter orders -p 12 --unset cleanup.policy",
 	}
 	f := cmd.Flags()
 	f.IntVarP(&partitions, "partitions", "p", 0, "new partition count; can only be increased")
-	f.IntVarP(&replicas, "replication-factor", "r", 0, "new replication factor; waits until the new replicas are copied")
-	throttle := f.String("throttle", "", "bytes per second and broker for copying new replicas; default minikafka.balance.rate")
-	f.StringArrayVarP(&configs, "config", "c", nil, "topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
+	f.IntVarP(&replicas, "replication-factor", "r", 0,
+		"new replication factor; waits until the new replicas are copied")
+	throttle := f.String("throttle", "",
+		"bytes per second and broker for copying new replicas; default minikafka.balance.rate")
+	f.StringArrayVarP(&configs, "config", "c", nil,
+		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
 	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
 	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
 		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
-			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset", args[0])
+			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset",
+				args[0])
 		}
 		if *dryRun && (partitions != 0 || len(configs)+len(unset) > 0) {
 			return usageError("topic alter %s: --dry-run applies only to --replication-factor", args[0])
@@ -268,8 +289,10 @@ func (s *session) setReplicationFactor(topic string, replicas, partitions int, r
 // topic's min.insync.replicas suggest.
 func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan planner.Plan) {
 	if plan.RackViolations > 0 {
-		_, _ = fmt.Fprintf(s.stderr, "warning: %s of topic %s will span fewer racks than possible. When a broker in each rack is "+
-			"running, uncordoned and has space, run: minikafka cluster balance\n", pluralize(plan.RackViolations, "partition"), topic)
+		_, _ = fmt.Fprintf(s.stderr,
+			"warning: %s of topic %s will span fewer racks than possible. When a broker in each rack is "+
+				"running, uncordoned and has space, run: minikafka cluster balance\n",
+			pluralize(plan.RackViolations, "partition"), topic)
 	}
 	configs, _ := s.TopicConfigs(s.ctx, topic) // The warning is only advice.
 	for _, c := range configs {
@@ -277,8 +300,9 @@ func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan pl
 			continue
 		}
 		if minISR, _ := strconv.Atoi(*c.Value); minISR > replicas {
-			_, _ = fmt.Fprintf(s.stderr, "warning: min.insync.replicas=%d exceeds the new replication factor of topic %s. It is capped, "+
-				"so acks=all then succeeds with %s.\n", minISR, topic, pluralize(replicas, "replica"))
+			_, _ = fmt.Fprintf(s.stderr,
+				"warning: min.insync.replicas=%d exceeds the new replication factor of topic %s. It is capped, "+
+					"so acks=all then succeeds with %s.\n", minISR, topic, pluralize(replicas, "replica"))
 		}
 	}
 }
@@ -295,17 +319,25 @@ func (s *session) previewReplicationFactor(topic string, replicas int) error {
 	return s.printResult(append([]planner.Move{}, plan.Moves...), func() {
 		rows := [][]string{{"PARTITION", "REPLICAS", "COPY"}}
 		for _, m := range plan.Moves {
-			rows = append(rows, []string{fmt.Sprint(m.Partition), formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")), humanize.Bytes(m.Bytes)})
+			rows = append(rows, []string{
+				fmt.Sprint(m.Partition),
+				formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")),
+				humanize.Bytes(m.Bytes),
+			})
 		}
 		s.printTable(rows...)
-		s.printf("\nWould change %s and copy %s.\n", pluralize(len(plan.Moves), "partition"), humanize.Bytes(plan.Bytes))
+		s.printf("\nWould change %s and copy %s.\n",
+			pluralize(len(plan.Moves), "partition"), humanize.Bytes(plan.Bytes))
 	})
 }
 
 func topicDeleteCommand() *cobra.Command {
 	var ifExists bool
 	cmd := &cobra.Command{
-		Use: "delete TOPIC…", Short: "Delete topics with all their records", Args: requireArgs("topic", 1, -1), Example: "minikafka topic delete orders",
+		Use:     "delete TOPIC…",
+		Short:   "Delete topics with all their records",
+		Args:    requireArgs("topic", 1, -1),
+		Example: "minikafka topic delete orders",
 	}
 	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
 	checkInternal := addInternalTopicGuard(cmd)
@@ -319,7 +351,8 @@ func topicDeleteCommand() *cobra.Command {
 		}
 		return s.applyToEach("Deleted topic %s.\n", args, func(name string) error {
 			t := results[name]
-			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil || ExitCode(err) != exitNotFound {
+			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil ||
+				ExitCode(err) != exitNotFound {
 				return rejection(err, t.ErrMessage)
 			} else if !ifExists {
 				return err
@@ -366,7 +399,10 @@ func (s *session) applyToEach(successFormat string, names []string, fn func(name
 
 func topicPurgeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "purge TOPIC…", Short: "Delete all records of topics but keep the topics", Args: requireArgs("topic", 1, -1), Example: "minikafka topic purge orders",
+		Use:     "purge TOPIC…",
+		Short:   "Delete all records of topics but keep the topics",
+		Args:    requireArgs("topic", 1, -1),
+		Example: "minikafka topic purge orders",
 	}
 	checkInternal := addInternalTopicGuard(cmd)
 	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {

@@ -15,7 +15,8 @@ import (
 
 func transactionCommand() *cobra.Command {
 	return parentCommand("transaction", "List, describe and abort transactions",
-		transactionListCommand(), transactionShowCommand(), transactionAbortCommand(), findHangingCommand(), abortHangingCommand())
+		transactionListCommand(), transactionShowCommand(), transactionAbortCommand(), findHangingCommand(),
+		abortHangingCommand())
 }
 
 func transactionListCommand() *cobra.Command {
@@ -33,11 +34,16 @@ func transactionListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		all = slices.DeleteFunc(all, func(t admin.Transaction) bool { return !strings.Contains(t.ID, strings.Join(args, "")) })
+		all = slices.DeleteFunc(all, func(t admin.Transaction) bool {
+			return !strings.Contains(t.ID, strings.Join(args, ""))
+		})
 		return s.printResult(all, func() {
 			rows := [][]string{{"TRANSACTIONAL-ID", "STATE", "PRODUCER-ID", "COORDINATOR", "STARTED"}}
 			for _, t := range all {
-				rows = append(rows, []string{t.ID, t.State, fmt.Sprint(t.ProducerID), fmt.Sprint(t.Coordinator), formatUnixMillis(t.StartTimestamp)})
+				rows = append(rows, []string{
+					t.ID, t.State, fmt.Sprint(t.ProducerID), fmt.Sprint(t.Coordinator),
+					formatUnixMillis(t.StartTimestamp),
+				})
 			}
 			s.printTable(rows...)
 		})
@@ -66,8 +72,10 @@ func transactionShowCommand() *cobra.Command {
 }
 
 func (s *session) printTransaction(t admin.Transaction) {
-	s.printf("Transactional ID %s is in state %s on coordinator %d.\nProducer ID %d, epoch %d, timeout %v, started %s.\n",
-		t.ID, t.State, t.Coordinator, t.ProducerID, t.ProducerEpoch, time.Duration(t.TimeoutMs)*time.Millisecond, formatUnixMillis(t.StartTimestamp))
+	s.printf(
+		"Transactional ID %s is in state %s on coordinator %d.\nProducer ID %d, epoch %d, timeout %v, started %s.\n",
+		t.ID, t.State, t.Coordinator, t.ProducerID, t.ProducerEpoch, time.Duration(t.TimeoutMs)*time.Millisecond,
+		formatUnixMillis(t.StartTimestamp))
 	rows := [][]string{{"TOPIC", "PARTITIONS"}}
 	for _, topic := range slices.Sorted(maps.Keys(t.Partitions)) {
 		rows = append(rows, []string{topic, humanize.IDs(t.Partitions[topic], ",")})
@@ -80,7 +88,9 @@ func (s *session) printTransaction(t admin.Transaction) {
 
 func transactionAbortCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "abort TRANSACTIONAL-ID", Short: "Abort an ongoing transaction and fence its producer", Args: requireArgs("transactional ID", 1, 1),
+		Use:     "abort TRANSACTIONAL-ID",
+		Short:   "Abort an ongoing transaction and fence its producer",
+		Args:    requireArgs("transactional ID", 1, 1),
 		Example: "minikafka transaction abort payments-1 --dry-run\nminikafka transaction abort payments-1",
 	}
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the transaction without aborting it")
@@ -101,9 +111,12 @@ func transactionAbortCommand() *cobra.Command {
 
 func findHangingCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "find-hanging [TOPIC…]", Short: "Find open transactions that no coordinator will complete", Example: "minikafka transaction find-hanging",
+		Use:     "find-hanging [TOPIC…]",
+		Short:   "Find open transactions that no coordinator will complete",
+		Example: "minikafka transaction find-hanging",
 	}
-	minAge := cmd.Flags().Duration("min-age", admin.DefaultHangingAge, "ignore transactions with a more recent write; the default, 15m, is Kafka's maximum transaction timeout")
+	minAge := cmd.Flags().Duration("min-age", admin.DefaultHangingAge,
+		"ignore transactions with a more recent write; the default, 15m, is Kafka's maximum transaction timeout")
 	return adminCommand(cmd, func(s *session, args []string) error {
 		for _, topic := range args {
 			if _, err := s.lookupTopic(topic); err != nil {
@@ -117,7 +130,10 @@ func findHangingCommand() *cobra.Command {
 		return s.printResult(hanging, func() {
 			rows := [][]string{{"TOPIC", "PARTITION", "START-OFFSET", "PRODUCER-ID", "LAST-WRITE"}}
 			for _, t := range hanging {
-				rows = append(rows, []string{t.Topic, fmt.Sprint(t.Partition), fmt.Sprint(t.StartOffset), fmt.Sprint(t.ProducerID), formatUnixMillis(t.LastTimestamp)})
+				rows = append(rows, []string{
+					t.Topic, fmt.Sprint(t.Partition), fmt.Sprint(t.StartOffset), fmt.Sprint(t.ProducerID),
+					formatUnixMillis(t.LastTimestamp),
+				})
 			}
 			s.printTable(rows...)
 		})
@@ -126,14 +142,17 @@ func findHangingCommand() *cobra.Command {
 
 func abortHangingCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "abort-hanging TOPIC", Short: "Abort a transaction that find-hanging lists", Args: requireArgs("topic", 1, 1),
+		Use:     "abort-hanging TOPIC",
+		Short:   "Abort a transaction that find-hanging lists",
+		Args:    requireArgs("topic", 1, 1),
 		Example: "minikafka transaction abort-hanging orders --partition 0 --start-offset 42",
 	}
 	partition := cmd.Flags().Int32P("partition", "p", -1, "partition of the transaction")
 	offset := cmd.Flags().Int64("start-offset", -1, "first offset of the transaction")
 	return adminCommand(cmd, func(s *session, args []string) error {
 		if *partition < 0 || *offset < 0 {
-			return usageError("%s: --partition and --start-offset are required; see minikafka transaction find-hanging", cmd.CommandPath())
+			return usageError("%s: --partition and --start-offset are required; see minikafka transaction find-hanging",
+				cmd.CommandPath())
 		}
 		if err := s.AbortHangingTransaction(s.ctx, args[0], *partition, *offset); err != nil {
 			return err

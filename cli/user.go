@@ -15,12 +15,16 @@ import (
 )
 
 func userCommand() *cobra.Command {
-	return parentCommand("user", "List, create and delete SCRAM users", userListCommand(), userCreateCommand(), userDeleteCommand())
+	return parentCommand("user", "List, create and delete SCRAM users", userListCommand(), userCreateCommand(),
+		userDeleteCommand())
 }
 
 func userListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "list", Short: "List SCRAM users and their mechanisms", Args: requireArgs("", 0, 0), Example: "minikafka user list",
+		Use:     "list",
+		Short:   "List SCRAM users and their mechanisms",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka user list",
 	}, func(s *session, _ []string) error {
 		users, err := s.Users(s.ctx)
 		if err != nil {
@@ -38,7 +42,9 @@ func userListCommand() *cobra.Command {
 
 func userCreateCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "create USER", Short: "Create a SCRAM user or change its password, read from standard input", Args: requireArgs("user", 1, 1),
+		Use:     "create USER",
+		Short:   "Create a SCRAM user or change its password, read from standard input",
+		Args:    requireArgs("user", 1, 1),
 		Example: "minikafka user create alice < password.txt",
 	}, func(s *session, args []string) error {
 		if isTerminal(s.in) {
@@ -78,13 +84,17 @@ func (s *session) printSCRAMProperties(user string) {
 			s.printf("bootstrap.servers=%s\n", l.Address)
 		}
 		s.printf("security.protocol=%s\nsasl.mechanism=%s\n"+
-			"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=\"…\";\n", l.SecurityProtocol, l.Mechanism, user)
+			"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=\"…\";\n",
+			l.SecurityProtocol, l.Mechanism, user)
 	}
 }
 
 func userDeleteCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
-		Use: "delete USER…", Short: "Delete the SCRAM credentials of users", Args: requireArgs("user", 1, -1), Example: "minikafka user delete alice",
+		Use:     "delete USER…",
+		Short:   "Delete the SCRAM credentials of users",
+		Args:    requireArgs("user", 1, -1),
+		Example: "minikafka user delete alice",
 	}, func(s *session, args []string) error {
 		return s.applyToEach("Deleted user %s.\n", args, func(name string) error {
 			err := s.DeleteUser(s.ctx, name)

@@ -12,12 +12,15 @@ var (
 	brokerID     = intKey("broker.id", -1, "Deprecated alias of node.id.")
 	processRoles = listKey("process.roles", "", "Roles of this node: broker, controller, or both.",
 		mustBeSet, withValidator(ListOf{Values: []string{"broker", "controller"}, NonEmpty: true}))
-	BrokerRack = stringKey("broker.rack", null, "Rack of this broker, used for replica placement and rack-aware fetching.")
+	BrokerRack = stringKey("broker.rack", null,
+		"Rack of this broker, used for replica placement and rack-aware fetching.")
 
-	quorumVoters = listKey("controller.quorum.voters", "", "Voters of a static controller quorum, as id@host:port entries.",
+	quorumVoters = listKey("controller.quorum.voters", "",
+		"Voters of a static controller quorum, as id@host:port entries.",
 		withValidator(ListOf{Description: "non-empty list"}))
 	quorumBootstrapServers = listKey("controller.quorum.bootstrap.servers", "",
-		"Endpoints (host:port) used to discover a dynamic controller quorum.", withValidator(ListOf{Description: "non-empty list"}))
+		"Endpoints (host:port) used to discover a dynamic controller quorum.",
+		withValidator(ListOf{Description: "non-empty list"}))
 	QuorumAutoJoin = boolKey("controller.quorum.auto.join.enable", false,
 		"Whether a non-voting controller automatically adds itself to the voter set.")
 
@@ -25,7 +28,8 @@ var (
 	// followers.
 	QuorumFetchTimeoutMs = durationKey("controller.quorum.fetch.timeout.ms", 2000,
 		"Time without contact after which a voter starts an election or the active controller resigns, and the "+
-			"longest tolerated fsync of the metadata log. Values below 500 are treated as 500.", withIntType, atLeast(0))
+			"longest tolerated fsync of the metadata log. Values below 500 are treated as 500.", withIntType,
+		atLeast(0))
 	// QuorumElectionTimeoutMs is the initial timeout of a controller election.
 	QuorumElectionTimeoutMs = durationKey("controller.quorum.election.timeout.ms", 1000,
 		"Time after which an undecided controller election is retried. It doubles with each failed election, up "+
@@ -36,7 +40,8 @@ var (
 			"are treated as 500.", withIntType, atLeast(0))
 	// InitialBrokerRegistrationTimeoutMs limits the wait for the controllers at startup.
 	InitialBrokerRegistrationTimeoutMs = durationKey("initial.broker.registration.timeout.ms", 60000,
-		"Time after which a starting broker exits if it cannot get the cluster ID or register with the controller.", withIntType)
+		"Time after which a starting broker exits if it cannot get the cluster ID or register with the controller.",
+		withIntType)
 	// QuorumRetryBackoffMs is the delay before a failed raft request or metadata fetch is retried.
 	QuorumRetryBackoffMs = durationKey("controller.quorum.retry.backoff.ms", 20,
 		"Delay before a failed raft request or metadata fetch is retried.", withIntType, atLeast(0))
@@ -44,16 +49,20 @@ var (
 
 // Listener, connection and request limit configs.
 var (
-	listeners           = listKey("listeners", "PLAINTEXT://:9092", "Listeners to bind, as NAME://host:port entries.", perBroker, nonEmptyList)
-	advertisedListeners = listKey("advertised.listeners", null, "Listener addresses advertised to clients and other nodes. Defaults to listeners.", nonEmptyList)
-	listenerProtocols   = stringKey("listener.security.protocol.map",
+	listeners = listKey("listeners", "PLAINTEXT://:9092", "Listeners to bind, as NAME://host:port entries.",
+		perBroker, nonEmptyList)
+	advertisedListeners = listKey("advertised.listeners", null,
+		"Listener addresses advertised to clients and other nodes. Defaults to listeners.", nonEmptyList)
+	listenerProtocols = stringKey("listener.security.protocol.map",
 		"SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
 		"Map from listener name to security protocol.", perBroker)
-	interBrokerListener = stringKey("inter.broker.listener.name", null, "Name of the listener used for inter-broker communication.")
+	interBrokerListener = stringKey("inter.broker.listener.name", null,
+		"Name of the listener used for inter-broker communication.")
 	interBrokerProtocol = stringKey("security.inter.broker.protocol", "PLAINTEXT",
 		"Security protocol for inter-broker communication if inter.broker.listener.name is not set.",
 		oneOf("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"))
-	controllerListeners = listKey("controller.listener.names", "", "Names of the controller listeners.", mustBeSet, nonEmptyList)
+	controllerListeners = listKey("controller.listener.names", "", "Names of the controller listeners.", mustBeSet,
+		nonEmptyList)
 
 	SocketRequestMaxBytes = bytesKey("socket.request.max.bytes", 104857600,
 		"Maximum request size in bytes. A larger request closes the connection.", atLeast(1))
@@ -61,23 +70,31 @@ var (
 		"Send buffer size (SO_SNDBUF) of accepted connections. If it is unset or -1, the OS sizes the buffer automatically.")
 	SocketReceiveBufferBytes = bytesKey("socket.receive.buffer.bytes", 102400,
 		"Receive buffer size (SO_RCVBUF) of accepted connections. If it is unset or -1, the OS sizes the buffer automatically.")
-	ConnectionsMaxIdleMs = durationKey("connections.max.idle.ms", 600000, "Idle time after which a connection is closed.")
-	MaxConnections       = intKey("max.connections", 2147483647, "Maximum number of open connections of the node or, with a listener prefix, of that listener.", clusterWide, atLeast(0))
-	MaxConnectionsPerIP  = intKey("max.connections.per.ip", 2147483647,
+	ConnectionsMaxIdleMs = durationKey("connections.max.idle.ms", 600000,
+		"Idle time after which a connection is closed.")
+	MaxConnections = intKey("max.connections", 2147483647,
+		"Maximum number of open connections of the node or, with a listener prefix, of that listener.", clusterWide,
+		atLeast(0))
+	MaxConnectionsPerIP = intKey("max.connections.per.ip", 2147483647,
 		"Maximum number of open connections per IP address.", clusterWide, atLeast(0))
 	MaxConnectionsPerIPOverrides = stringKey("max.connections.per.ip.overrides", "",
-		"Comma-separated host:count overrides of max.connections.per.ip, by IP address or hostname.", clusterWide, withValidator(hostLimitsValidator{}))
+		"Comma-separated host:count overrides of max.connections.per.ip, by IP address or hostname.", clusterWide,
+		withValidator(hostLimitsValidator{}))
 	MaxConnectionCreationRate = intKey("max.connection.creation.rate", 2147483647,
-		"Maximum rate of new connections per second. Excess connections are delayed by up to one quota window.", clusterWide, atLeast(0))
+		"Maximum rate of new connections per second. Excess connections are delayed by up to one quota window.",
+		clusterWide, atLeast(0))
 	QuotaWindowNum = intKey("quota.window.num", 11,
 		"Number of sample windows for client quotas.", atLeast(1))
-	QuotaWindowSizeSeconds   = durationKey("quota.window.size.seconds", 1, "Length of each client quota sample window.", withIntType, withUnit(time.Second), atLeast(1))
+	QuotaWindowSizeSeconds = durationKey("quota.window.size.seconds", 1, "Length of each client quota sample window.",
+		withIntType, withUnit(time.Second), atLeast(1))
 	ControllerQuotaWindowNum = intKey("controller.quota.window.num", 11,
 		"Number of windows of controller_mutation_rate quota that a client can accumulate for a burst.", atLeast(1))
-	ControllerQuotaWindowSizeSeconds = durationKey("controller.quota.window.size.seconds", 1, "Length of each controller mutation quota window.", withIntType, withUnit(time.Second), atLeast(1))
-	QueuedMaxRequestBytes            = longKey("queued.max.request.bytes", -1,
+	ControllerQuotaWindowSizeSeconds = durationKey("controller.quota.window.size.seconds", 1,
+		"Length of each controller mutation quota window.", withIntType, withUnit(time.Second), atLeast(1))
+	QueuedMaxRequestBytes = longKey("queued.max.request.bytes", -1,
 		"Total size of in-flight requests at which the broker stops reading new requests; -1 means no limit.")
-	FetchMaxBytes                = bytesKey("fetch.max.bytes", 57671680, "Maximum number of bytes returned for a Fetch request.", atLeast(1024))
+	FetchMaxBytes = bytesKey("fetch.max.bytes", 57671680,
+		"Maximum number of bytes returned for a Fetch request.", atLeast(1024))
 	MaxRequestPartitionSizeLimit = intKey("max.request.partition.size.limit", 2000,
 		"Maximum number of partitions in a DescribeTopicPartitions response.", atLeast(1))
 	MaxIncrementalFetchSessionCacheSlots = intKey("max.incremental.fetch.session.cache.slots", 1000,
@@ -91,20 +108,34 @@ const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthori
 
 // Log, replication and metadata configs.
 var (
-	LogDirs                  = listKey("log.dirs", null, "Log directories. Defaults to log.dir.", nonEmptyList, pathList, withFallbacks(logDir.def))
-	CordonedLogDirs          = listKey("cordoned.log.dirs", "", "Log directories that receive no new partitions; * cordons all of them.", perBroker, pathList)
-	logDir                   = listKey("log.dir", "/tmp/kafka-logs", "Log directory used if log.dirs is not set.", nonEmptyList, pathList)
-	MetadataLogDir           = stringKey("metadata.log.dir", null, "Directory of the metadata log. Defaults to the log directory that already contains it, or else the first log directory.")
-	NumPartitions            = intKey("num.partitions", 1, "Default number of partitions for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.", atLeast(1))
-	DefaultReplicationFactor = intKey("default.replication.factor", 1, "Default replication factor for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.")
-	AutoCreateTopicsEnable   = boolKey("auto.create.topics.enable", true, "Whether a Metadata request for an unknown topic creates the topic.")
-	AuthorizerClassName      = stringKey("authorizer.class.name", "", "Set to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs; empty disables authorization. "+
-		"The authorizer also reads super.users and allow.everyone.if.no.acl.found.", withValidator(nonNullValidator{}),
-		builtInClasses("custom classes are not supported. Use "+standardAuthorizer+", or remove the config to disable authorization", standardAuthorizer))
-	DeleteTopicEnable = boolKey("delete.topic.enable", true, "Whether topics can be deleted. It must be true on both the broker that receives the request and the active controller.")
+	LogDirs = listKey("log.dirs", null, "Log directories. Defaults to log.dir.", nonEmptyList,
+		pathList, withFallbacks(logDir.def))
+	CordonedLogDirs = listKey("cordoned.log.dirs", "",
+		"Log directories that receive no new partitions; * cordons all of them.", perBroker, pathList)
+	logDir = listKey("log.dir", "/tmp/kafka-logs", "Log directory used if log.dirs is not set.",
+		nonEmptyList, pathList)
+	MetadataLogDir = stringKey("metadata.log.dir", null,
+		"Directory of the metadata log. Defaults to the log directory that already contains it, or else the first log directory.")
+	NumPartitions = intKey("num.partitions", 1,
+		"Default number of partitions for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.",
+		atLeast(1))
+	DefaultReplicationFactor = intKey("default.replication.factor", 1,
+		"Default replication factor for new topics. The controller's value applies, except to topics auto-created by a broker that sets it.")
+	AutoCreateTopicsEnable = boolKey("auto.create.topics.enable", true,
+		"Whether a Metadata request for an unknown topic creates the topic.")
+	AuthorizerClassName = stringKey("authorizer.class.name", "",
+		"Set to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs; empty disables authorization. "+
+			"The authorizer also reads super.users and allow.everyone.if.no.acl.found.",
+		withValidator(nonNullValidator{}),
+		builtInClasses("custom classes are not supported. Use "+standardAuthorizer+
+			", or remove the config to disable authorization", standardAuthorizer))
+	DeleteTopicEnable = boolKey("delete.topic.enable", true,
+		"Whether topics can be deleted. It must be true on both the broker that receives the request and the active controller.")
 
-	LogCleanerEnable    = boolKey("log.cleaner.enable", true, "Whether the log cleaner runs, which log compaction requires.")
-	LogCleanerThreads   = intKey("log.cleaner.threads", 1, "Number of logs that are compacted concurrently.", clusterWide, atLeast(0))
+	LogCleanerEnable = boolKey("log.cleaner.enable", true,
+		"Whether the log cleaner runs, which log compaction requires.")
+	LogCleanerThreads = intKey("log.cleaner.threads", 1, "Number of logs that are compacted concurrently.",
+		clusterWide, atLeast(0))
 	LogCleanerBackoffMs = durationKey("log.cleaner.backoff.ms", 15000,
 		"Time the log cleaner sleeps when no log needs compaction.", clusterWide, atLeast(0))
 	LogScrubBytesPerSecond = longKey("minikafka.log.scrub.bytes.per.second", 8388608,
@@ -123,9 +154,11 @@ var (
 	LogRetentionCheckIntervalMs = durationKey("log.retention.check.interval.ms", 300000,
 		"Interval between log retention checks.", atLeast(1))
 	LogDirFailureTimeoutMs = durationKey("log.dir.failure.timeout.ms", 30000,
-		"Time after which a log directory with an unfinished write counts as stalled and its replicas resign. The broker stops if it cannot report a failed directory to the controller within this time.", atLeast(1))
+		"Time after which a log directory with an unfinished write counts as stalled and its replicas resign. The broker stops if it cannot report a failed directory to the controller within this time.",
+		atLeast(1))
 	LogInitialTaskDelayMs = durationKey("log.initial.task.delay.ms", 30000,
-		"Delay between startup and the first log retention check. Internal in Apache Kafka.", atLeast(0), hiddenUnlessSet)
+		"Delay between startup and the first log retention check. Internal in Apache Kafka.", atLeast(0),
+		hiddenUnlessSet)
 	LogFlushOffsetCheckpointIntervalMs = durationKey("log.flush.offset.checkpoint.interval.ms", 60000,
 		"Interval between recovery point checkpoints; 0 checkpoints only once.", withIntType, atLeast(0))
 	LogFlushStartOffsetCheckpointIntervalMs = durationKey("log.flush.start.offset.checkpoint.interval.ms", 60000,
@@ -135,18 +168,22 @@ var (
 	NumRecoveryThreadsPerDataDir = intKey("num.recovery.threads.per.data.dir", 2,
 		"Number of logs per log directory that are loaded concurrently at startup.", clusterWide, atLeast(1))
 	ProducerIDExpirationMs = durationKey("producer.id.expiration.ms", 86400000,
-		"Idle time after which a partition expires a producer ID and its sequence numbers.", withIntType, clusterWide, atLeast(1))
+		"Idle time after which a partition expires a producer ID and its sequence numbers.", withIntType, clusterWide,
+		atLeast(1))
 	ProducerRetryWindowMs = durationKey("minikafka.producer.retry.window.ms", 900000,
 		"Idle time before which memory pressure does not expire a producer ID. Keep it above the clients' delivery.timeout.ms.",
 		atLeast(1000), hiddenUnlessSet)
-	ReplicaSelectorClass = stringKey("replica.selector.class", null, "Selects the preferred read replica for consumers that set client.rack. "+
-		RackAwareReplicaSelector+" selects a replica in the same rack. By default, consumers fetch from the leader.",
+	ReplicaSelectorClass = stringKey("replica.selector.class", null,
+		"Selects the preferred read replica for consumers that set client.rack. "+
+			RackAwareReplicaSelector+
+			" selects a replica in the same rack. By default, consumers fetch from the leader.",
 		builtInClasses("custom classes are not supported. Use "+RackAwareReplicaSelector, RackAwareReplicaSelector))
 	ReplicaLagTimeMaxMs = durationKey("replica.lag.time.max.ms", 30000,
 		"Maximum time a follower may lag before it is removed from the ISR.")
 
 	ReplicaAlterLogDirsIOMaxBytesPerSecond = longKey("replica.alter.log.dirs.io.max.bytes.per.second", math.MaxInt64,
-		"Limit on the total rate of replica moves between log directories, in bytes per second.", clusterWide, atLeast(0), hiddenUnlessSet)
+		"Limit on the total rate of replica moves between log directories, in bytes per second.", clusterWide,
+		atLeast(0), hiddenUnlessSet)
 	LeaderReplicationThrottledRate = longKey("leader.replication.throttled.rate", math.MaxInt64,
 		"Limit in bytes per second on leader-side traffic to out-of-sync followers, for replicas in leader.replication.throttled.replicas.",
 		clusterWide, atLeast(0), hiddenUnlessSet)
@@ -157,7 +194,8 @@ var (
 	AutoLeaderRebalanceEnable = boolKey("auto.leader.rebalance.enable", true,
 		"Whether the controller automatically moves leadership back to preferred leaders.")
 	LeaderImbalanceCheckIntervalSeconds = durationKey("leader.imbalance.check.interval.seconds", 300,
-		"Interval at which the controller checks for partitions with no leader or a non-preferred leader.", withUnit(time.Second), atLeast(1))
+		"Interval at which the controller checks for partitions with no leader or a non-preferred leader.",
+		withUnit(time.Second), atLeast(1))
 	BrokerSessionTimeoutMs = durationKey("broker.session.timeout.ms", 9000,
 		"Time without a heartbeat after which the controller fences a broker.", withIntType)
 	ControlledShutdownEnable = boolKey("controlled.shutdown.enable", true,
@@ -167,7 +205,8 @@ var (
 
 	MetadataLogMaxRecordBytesBetweenSnapshots = longKey("metadata.log.max.record.bytes.between.snapshots", 20971520,
 		"Number of bytes appended to the metadata log that triggers a snapshot.", atLeast(1))
-	MetadataLogSegmentBytes = bytesKey("metadata.log.segment.bytes", 1<<30, "Size at which a metadata log segment is rolled.",
+	MetadataLogSegmentBytes = bytesKey("metadata.log.segment.bytes", 1<<30,
+		"Size at which a metadata log segment is rolled.",
 		atLeast(8<<20))
 	MetadataLogSegmentMs = durationKey("metadata.log.segment.ms", 604800000,
 		"Age at which a metadata log segment is rolled.")

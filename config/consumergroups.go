@@ -32,7 +32,8 @@ var (
 	GroupConsumerMaxSize = intKey("group.consumer.max.size", 2147483647,
 		"Maximum number of members in a consumer group.", atLeast(1))
 	GroupConsumerAssignors = listKey("group.consumer.assignors", "uniform,range",
-		"Server-side assignors that members may request. The first is the default.", withValidator(assignorListValidator{}))
+		"Server-side assignors that members may request. The first is the default.",
+		withValidator(assignorListValidator{}))
 	GroupConsumerMigrationPolicy = stringKey("group.consumer.migration.policy", "bidirectional",
 		"Allowed protocol migrations for non-empty groups: upgrade (classic to consumer), downgrade, bidirectional or disabled.",
 		withValidator(OneOf{Values: []string{"DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"}, IgnoreCase: true}))
@@ -77,8 +78,9 @@ func (assignorListValidator) check(name string, value any) error {
 		case assignor == "":
 			return invalidValueError(name, e, "Class cannot be found")
 		case slices.Contains(seen, assignor):
-			return invalidValueError(name, e, fmt.Sprintf("Assignor name '%s' is already registered by another configured assignor. "+
-				"Assignor names, whether built-in or custom, must be unique", assignor))
+			return invalidValueError(name, e,
+				fmt.Sprintf("Assignor name '%s' is already registered by another configured assignor. "+
+					"Assignor names, whether built-in or custom, must be unique", assignor))
 		}
 		seen = append(seen, assignor)
 	}
@@ -103,10 +105,18 @@ func (v *Values) validateGroups() error {
 	}{
 		{"group.consumer.", []string{heartbeat, session, assignment}},
 		{"group.streams.", []string{heartbeat, session, assignment}},
-		{"group.share.", []string{heartbeat, session, assignment, "record.lock.duration.ms", "delivery.count.limit", "partition.max.record.locks"}},
+		{
+			"group.share.",
+			[]string{
+				heartbeat, session, assignment, "record.lock.duration.ms", "delivery.count.limit",
+				"partition.max.record.locks",
+			},
+		},
 	} {
 		for _, suffix := range family.suffixes {
-			name, low, high := family.prefix+suffix, family.prefix+"min."+suffix, family.prefix+"max."+suffix
+			name := family.prefix + suffix
+			low := family.prefix + "min." + suffix
+			high := family.prefix + "max." + suffix
 			checks = append(checks, requireAtLeast(high, low), requireAtLeast(name, low), requireAtMost(name, high))
 			if suffix == session {
 				h := family.prefix + heartbeat

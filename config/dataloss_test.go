@@ -14,7 +14,12 @@ func TestDataLossChangesCompareEffectiveTopicDefaults(t *testing.T) {
 		{"log.retention.hours", "2", "1", []DataLossChange{{"retention.ms", "7200000", "3600000"}}},
 		{"log.retention.ms", "-1", "5", []DataLossChange{{"retention.ms", "-1", "5"}}},
 		{"log.retention.bytes", "-1", "5", []DataLossChange{{"retention.bytes", "-1", "5"}}},
-		{"log.cleanup.policy", "compact", "compact,delete", []DataLossChange{{"cleanup.policy", "compact", "compact,delete"}}},
+		{
+			"log.cleanup.policy",
+			"compact",
+			"compact,delete",
+			[]DataLossChange{{"cleanup.policy", "compact", "compact,delete"}},
+		},
 		{"log.retention.ms", "5", "-1", nil},
 		{"log.retention.ms", "5", "6", nil},
 	} {

@@ -26,7 +26,9 @@ const (
 	typeUndefined Type = 0
 )
 
-var typeNames = [...]string{"UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"}
+var typeNames = [...]string{
+	"UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD",
+}
 
 // String returns Kafka's name for the type.
 func (t Type) String() string { return typeNames[t] }
@@ -137,13 +139,16 @@ var declaredConfigs []*Definition
 type definitionOption func(*Definition)
 
 func declareConfig(r *Definition, opts []definitionOption) *Definition {
-	r.slot, r.Support = len(declaredConfigs), Applied
+	r.slot = len(declaredConfigs)
+	r.Support = Applied
 	for _, o := range opts {
 		o(r)
 	}
 	if r.topic != nil {
 		r.topic.synonyms = append([]*Definition{r}, r.fallbacks...)
-		r.topic.slot, r.topic.unit, r.topic.Support = r.slot, r.unit, r.Support
+		r.topic.slot = r.slot
+		r.topic.unit = r.unit
+		r.topic.Support = r.Support
 		if r.topic.Doc == "" {
 			r.topic.Doc = r.Doc
 		}
@@ -153,11 +158,15 @@ func declareConfig(r *Definition, opts []definitionOption) *Definition {
 }
 
 func boolKey(name string, def bool, doc string, opts ...definitionOption) Key[bool] {
-	return Key[bool]{declareConfig(&Definition{Name: name, Type: Boolean, defaultValue: strconv.FormatBool(def), Doc: doc}, opts)}
+	return Key[bool]{
+		declareConfig(&Definition{Name: name, Type: Boolean, defaultValue: strconv.FormatBool(def), Doc: doc}, opts),
+	}
 }
 
 func intKey(name string, def int32, doc string, opts ...definitionOption) Key[int32] {
-	return Key[int32]{declareConfig(&Definition{Name: name, Type: Int, defaultValue: strconv.Itoa(int(def)), Doc: doc}, opts)}
+	return Key[int32]{
+		declareConfig(&Definition{Name: name, Type: Int, defaultValue: strconv.Itoa(int(def)), Doc: doc}, opts),
+	}
 }
 
 // bytesKey declares an INT config that holds a size in bytes.
@@ -166,7 +175,9 @@ func bytesKey(name string, def int32, doc string, opts ...definitionOption) Key[
 }
 
 func longKey(name string, def int64, doc string, opts ...definitionOption) Key[int64] {
-	return Key[int64]{declareConfig(&Definition{Name: name, Type: Long, defaultValue: strconv.FormatInt(def, 10), Doc: doc}, opts)}
+	return Key[int64]{
+		declareConfig(&Definition{Name: name, Type: Long, defaultValue: strconv.FormatInt(def, 10), Doc: doc}, opts),
+	}
 }
 
 // durationKey declares a duration config. It is a LONG in milliseconds unless withIntType or
@@ -178,7 +189,9 @@ func durationKey(name string, def int64, doc string, opts ...definitionOption) K
 }
 
 func doubleKey(name string, def float64, doc string, opts ...definitionOption) Key[float64] {
-	return Key[float64]{declareConfig(&Definition{Name: name, Type: Double, defaultValue: formatJavaDouble(def), Doc: doc}, opts)}
+	return Key[float64]{
+		declareConfig(&Definition{Name: name, Type: Double, defaultValue: formatJavaDouble(def), Doc: doc}, opts),
+	}
 }
 
 func stringKey(name string, def string, doc string, opts ...definitionOption) Key[string] {
@@ -187,7 +200,9 @@ func stringKey(name string, def string, doc string, opts ...definitionOption) Ke
 
 // listKey declares a LIST config. def is comma-separated, "" for an empty list, or null.
 func listKey(name string, def string, doc string, opts ...definitionOption) Key[[]string] {
-	return Key[[]string]{declareConfig(&Definition{Name: name, Type: List, defaultValue: def, Doc: doc, Validator: ListOf{}}, opts)}
+	return Key[[]string]{
+		declareConfig(&Definition{Name: name, Type: List, defaultValue: def, Doc: doc, Validator: ListOf{}}, opts),
+	}
 }
 
 // Options for config declarations.
@@ -230,7 +245,13 @@ func nonEmptyList(r *Definition) { r.Validator = ListOf{NonEmpty: true} }
 // validator and default unless opts change them.
 func topicConfig(name string, opts ...definitionOption) definitionOption {
 	return func(r *Definition) {
-		t := &Definition{Name: name, Scope: TopicScope, Type: r.Type, Validator: r.Validator, defaultValue: r.defaultValue}
+		t := &Definition{
+			Name:         name,
+			Scope:        TopicScope,
+			Type:         r.Type,
+			Validator:    r.Validator,
+			defaultValue: r.defaultValue,
+		}
 		for _, o := range opts {
 			o(t)
 		}

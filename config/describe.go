@@ -62,7 +62,9 @@ func (v *Values) cachedTopicDefaults() *topicDefaultsCache {
 				e.Synonyms = v.synonyms(r.synonyms[0].Name)
 			}
 			text, source := v.topicDefault(r)
-			e.Value, e.Source, t.createTopicsSources[r.Name] = &text, highestPrecedenceSource(e.Synonyms), source
+			e.Value = &text
+			e.Source = highestPrecedenceSource(e.Synonyms)
+			t.createTopicsSources[r.Name] = source
 			t.entries = append(t.entries, e)
 		}
 		sortEntries(t.entries)
@@ -86,9 +88,13 @@ func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
 			continue
 		}
 		text = r.Canonical(text)
-		i, _ := slices.BinarySearchFunc(entries[:known], name, func(e Entry, name string) int { return strings.Compare(e.Name, name) })
+		i, _ := slices.BinarySearchFunc(entries[:known], name, func(e Entry, name string) int {
+			return strings.Compare(e.Name, name)
+		})
 		e := &entries[i]
-		e.Value, e.Source, e.Synonyms = &text, TopicSource, append([]Synonym{{name, &text, TopicSource}}, e.Synonyms...)
+		e.Value = &text
+		e.Source = TopicSource
+		e.Synonyms = append([]Synonym{{name, &text, TopicSource}}, e.Synonyms...)
 	}
 	if len(entries) > known {
 		sortEntries(entries)
@@ -99,7 +105,8 @@ func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
 // DescribeCreatedTopic is like DescribeTopic, but for a CreateTopics response. Overrides are not
 // canonicalized, and the source also reflects synonyms such as log.retention.hours.
 func (v *Values) DescribeCreatedTopic(overrides map[string]string) []Entry {
-	entries, created := v.DescribeTopic(overrides), v.cachedTopicDefaults().createTopicsSources
+	entries := v.DescribeTopic(overrides)
+	created := v.cachedTopicDefaults().createTopicsSources
 	for i, e := range entries {
 		text, given := overrides[e.Name]
 		switch {
@@ -136,7 +143,9 @@ func (v *Values) DescribeDefaultBroker() []Entry {
 	entries := make([]Entry, 0, len(v.cluster))
 	for name, text := range v.cluster {
 		e := v.describeBrokerConfig(name)
-		e.Synonyms = slices.DeleteFunc(e.Synonyms, func(s Synonym) bool { return s.Source != DynamicDefaultBrokerSource })
+		e.Synonyms = slices.DeleteFunc(e.Synonyms, func(s Synonym) bool {
+			return s.Source != DynamicDefaultBrokerSource
+		})
 		e.Source = highestPrecedenceSource(e.Synonyms)
 		if !e.Sensitive {
 			e.Value = &text

@@ -43,7 +43,8 @@ func TestDescribeConfigsMatchesKafka(t *testing.T) {
 	write := func(kind int, name string, entries []Entry) {
 		fmt.Fprintf(&got, "R %d %q err=0 msg= n=%d\n", kind, name, len(entries))
 		for _, e := range entries {
-			fmt.Fprintf(&got, "%s=%s src=%d type=%d ro=%v sens=%v", e.Name, quoteOrNull(e.Value), e.Source, e.Type, e.ReadOnly, e.Sensitive)
+			fmt.Fprintf(&got, "%s=%s src=%d type=%d ro=%v sens=%v",
+				e.Name, quoteOrNull(e.Value), e.Source, e.Type, e.ReadOnly, e.Sensitive)
 			for _, s := range e.Synonyms {
 				fmt.Fprintf(&got, " {%d:%s=%s}", s.Source, s.Name, quoteOrNull(s.Value))
 			}
@@ -84,7 +85,11 @@ func TestDescribeTopicReportsInheritedRetentionHoursAsDefault(t *testing.T) {
 }
 
 func TestDescribeBrokerHidesSensitiveValues(t *testing.T) {
-	v := New(map[string]string{"sasl.jaas.config": "secret", "plugin.password": "secret", "listener.name.x.plain.sasl.jaas.config": "secret"})
+	v := New(map[string]string{
+		"sasl.jaas.config":                       "secret",
+		"plugin.password":                        "secret",
+		"listener.name.x.plain.sasl.jaas.config": "secret",
+	})
 	for _, e := range v.DescribeBroker() {
 		require.False(t, e.Value != nil && strings.Contains(*e.Value, "secret"), e.Name)
 		for _, s := range e.Synonyms {

@@ -22,7 +22,8 @@ var clusterWideListenerConfigs = []string{"max.connections", "max.connection.cre
 
 // threadPoolConfigs can at most be halved or doubled by one dynamic update.
 var threadPoolConfigs = []string{
-	"num.io.threads", "num.network.threads", "num.replica.fetchers", "background.threads", "num.recovery.threads.per.data.dir",
+	"num.io.threads", "num.network.threads", "num.replica.fetchers", "background.threads",
+	"num.recovery.threads.per.data.dir",
 }
 
 // ValidateBroker validates the complete proposed set of dynamic configs for this broker, or for the
@@ -77,8 +78,10 @@ func (v *Values) WithoutIgnored(props map[string]string, isDefault bool, touched
 // other configs of the node that it applies to.
 func (v *Values) ValidateBrokerEntries(props map[string]string, isDefault bool) error {
 	if uses := dynamicConfigsUsingProviders(props, providerAliases(v.static)); len(uses) > 0 {
-		return &Error{Text: "Config providers and ${...} placeholders are supported only in the static configuration; " +
-			"delete these dynamic configs or use literal values: [" + strings.Join(uses, ", ") + "]"}
+		return &Error{
+			Text: "Config providers and ${...} placeholders are supported only in the static configuration; " +
+				"delete these dynamic configs or use literal values: [" + strings.Join(uses, ", ") + "]",
+		}
 	}
 	names := slices.Sorted(maps.Keys(props))
 	if err := rejectMatchingConfigs(names, "Cannot update these configs dynamically", func(name string) bool {
@@ -87,7 +90,8 @@ func (v *Values) ValidateBrokerEntries(props map[string]string, isDefault bool) 
 	}); err != nil {
 		return err
 	}
-	if err := rejectMatchingConfigs(names, "These security configs can be dynamically updated only per-listener using the listener prefix",
+	if err := rejectMatchingConfigs(names,
+		"These security configs can be dynamically updated only per-listener using the listener prefix",
 		func(name string) bool { return slices.Contains(perListenerOnlyConfigs, name) }); err != nil {
 		return err
 	}
@@ -98,7 +102,8 @@ func (v *Values) ValidateBrokerEntries(props map[string]string, isDefault bool) 
 			}
 		}
 	}
-	return rejectMatchingConfigs(names, "Cannot update these configs at default cluster level, broker id must be specified",
+	return rejectMatchingConfigs(names,
+		"Cannot update these configs at default cluster level, broker id must be specified",
 		func(name string) bool { return isDefault && isPerBroker(name) })
 }
 
@@ -152,7 +157,8 @@ func (v *Values) validateThreadPoolResize(next *Values) error {
 			fmt.Sprintf(format, args...) + " for configuration Invalid dynamic configuration"}
 	}
 	for _, name := range threadPoolConfigs {
-		oldCount, newCount := v.int64Value(name), next.int64Value(name)
+		oldCount := v.int64Value(name)
+		newCount := next.int64Value(name)
 		const failed = "Dynamic thread count update validation failed for %s=%d, value should "
 		switch {
 		case newCount < oldCount/2:
@@ -161,7 +167,8 @@ func (v *Values) validateThreadPoolResize(next *Values) error {
 			return resizeError(failed+"not be greater than double the current value %d", name, newCount, oldCount)
 		}
 	}
-	oldCount, newCount := v.int64Value("log.cleaner.threads"), next.int64Value("log.cleaner.threads")
+	oldCount := v.int64Value("log.cleaner.threads")
+	newCount := next.int64Value("log.cleaner.threads")
 	switch {
 	case newCount == oldCount:
 		return nil
@@ -211,7 +218,10 @@ func (v *Values) checkGroupBounds(name string, n int64) error {
 	case low == nil && n > v.int64Value(high.Name):
 		return &Error{Text: fmt.Sprintf("%s must be less than or equal to %d", name, v.int64Value(high.Name))}
 	case low != nil && (n < v.int64Value(low.Name) || n > v.int64Value(high.Name)):
-		return &Error{Text: fmt.Sprintf("%s must be in the range %d to %d inclusive.", name, v.int64Value(low.Name), v.int64Value(high.Name))}
+		return &Error{
+			Text: fmt.Sprintf("%s must be in the range %d to %d inclusive.",
+				name, v.int64Value(low.Name), v.int64Value(high.Name)),
+		}
 	}
 	return nil
 }
@@ -233,8 +243,9 @@ func (offsetResetValidator) check(name string, value any) error {
 	if _, ok := parseOffsetReset(s); ok {
 		return nil
 	}
-	return invalidValueError(name, value, fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', "+
-		"'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.", s, name))
+	return invalidValueError(name, value,
+		fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', "+
+			"'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.", s, name))
 }
 
 func (offsetResetValidator) String() string { return "[latest, earliest, by_duration:PnDTnHnMn.nS]" }
@@ -258,7 +269,12 @@ func ValidateClientMetrics(configs map[string]string) error {
 		switch p := parsed.(type) {
 		case int64:
 			if p < 100 || p > 3600000 {
-				return &Error{Text: fmt.Sprintf("Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)", p), InvalidRequest: true}
+				return &Error{
+					Text: fmt.Sprintf(
+						"Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)",
+						p),
+					InvalidRequest: true,
+				}
 			}
 		case []string:
 			if err := validateClientMatchPatterns(name, p); err != nil {

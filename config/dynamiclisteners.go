@@ -14,7 +14,8 @@ import (
 // IsListenerSetting reports whether a broker config defines a listener, or its security or limits.
 func IsListenerSetting(name string) bool {
 	base := stripListenerPrefix(name)
-	return Lookup(BrokerScope, base) != nil && (base != name || matchesAny("listeners listener.security.protocol.map ssl.* sasl.*", name))
+	return Lookup(BrokerScope, base) != nil &&
+		(base != name || matchesAny("listeners listener.security.protocol.map ssl.* sasl.*", name))
 }
 
 // ListenerSettingsDiffer reports whether any listener setting differs between a and b.
@@ -72,9 +73,11 @@ func (v *Values) ChangedSecurityConfigs(next *Values, l Listener) (names []strin
 		mechanisms = append(mechanisms, Get(v.Listener(l.Name, ""), SaslEnabledMechanisms)...)
 	}
 	for _, mechanism := range mechanisms {
-		a, b := v.Listener(l.Name, mechanism), next.Listener(l.Name, mechanism)
+		a := v.Listener(l.Name, mechanism)
+		b := next.Listener(l.Name, mechanism)
 		for _, r := range declaredConfigs {
-			used := l.Protocol.UsesTLS() && matchesAny("ssl.*", r.Name) || l.Protocol.UsesSASL() && matchesAny("sasl.* connections.max.reauth.ms", r.Name)
+			used := l.Protocol.UsesTLS() && matchesAny("ssl.*", r.Name) ||
+				l.Protocol.UsesSASL() && matchesAny("sasl.* connections.max.reauth.ms", r.Name)
 			if used && !reflect.DeepEqual(a.effective[r.slot], b.effective[r.slot]) {
 				names = append(names, r.Name)
 			}
@@ -115,7 +118,9 @@ func (v *Values) checkEndpointsUnchanged(next *Values) error {
 		}
 	}
 	if !slices.Equal(InterNodeListeners(v), InterNodeListeners(next)) {
-		return &Error{Text: "The security protocol of an inter-broker or controller listener cannot be updated dynamically."}
+		return &Error{
+			Text: "The security protocol of an inter-broker or controller listener cannot be updated dynamically.",
+		}
 	}
 	return nil
 }
@@ -196,14 +201,17 @@ func (v *Values) ApplyStored(broker, cluster map[string]string, check func(next 
 		return check(next)
 	}
 	for _, level := range []map[string]string{stored.broker, stored.cluster} {
-		unsupported := slices.DeleteFunc(stored.classifyAll(BrokerScope, level), func(f Finding) bool { return f.Support != Rejected })
+		unsupported := slices.DeleteFunc(stored.classifyAll(BrokerScope, level), func(f Finding) bool {
+			return f.Support != Rejected
+		})
 		stored.ignoredDynamic = append(stored.ignoredDynamic, unsupported...)
 	}
 	if len(differing) == 0 || validate(stored) == nil {
 		return stored
 	}
 	// Start from the current listener settings and add the stored ones group by group.
-	accepted, ignored := stored.withDynamicFrom(v, differing), stored.ignoredDynamic
+	accepted := stored.withDynamicFrom(v, differing)
+	ignored := stored.ignoredDynamic
 	for _, group := range groupListenerSettings(differing) {
 		next := accepted.withDynamicFrom(stored, group)
 		err := validate(next)
@@ -243,7 +251,9 @@ func groupListenerSettings(names []string) (groups [][]string) {
 
 // withDynamicFrom returns a copy of v in which the named dynamic configs are as in source.
 func (v *Values) withDynamicFrom(source *Values, names []string) *Values {
-	return v.WithDynamic(withEntriesFrom(v.broker, source.broker, names), withEntriesFrom(v.cluster, source.cluster, names))
+	return v.WithDynamic(
+		withEntriesFrom(v.broker, source.broker, names), withEntriesFrom(v.cluster, source.cluster, names),
+	)
 }
 
 // withEntriesFrom returns a copy of props in which the named entries are as in source.

@@ -12,9 +12,15 @@ const advertisedPair = "INT://h:1,EXT://h:2"
 func newSecuredBroker(t *testing.T) *Values {
 	t.Helper()
 	v, err := FromProperties(map[string]string{
-		"process.roles": "broker", "node.id": "1", "controller.listener.names": "CTL", "controller.quorum.voters": "9@c:9",
-		"listeners": advertisedPair + ",OLD://h:3", "advertised.listeners": advertisedPair, "inter.broker.listener.name": "INT",
-		"listener.security.protocol.map": "INT:SASL_SSL,EXT:SASL_SSL,CTL:SSL,OLD:PLAINTEXT,NEW:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN",
+		"process.roles":                  "broker",
+		"node.id":                        "1",
+		"controller.listener.names":      "CTL",
+		"controller.quorum.voters":       "9@c:9",
+		"listeners":                      advertisedPair + ",OLD://h:3",
+		"advertised.listeners":           advertisedPair,
+		"inter.broker.listener.name":     "INT",
+		"listener.security.protocol.map": "INT:SASL_SSL,EXT:SASL_SSL,CTL:SSL,OLD:PLAINTEXT,NEW:SASL_PLAINTEXT",
+		"sasl.enabled.mechanisms":        "PLAIN",
 	})
 	require.NoError(t, err)
 	return v
@@ -26,8 +32,16 @@ func TestDynamicChangeTakesEffectOrFails(t *testing.T) {
 		{"listeners", advertisedPair + ",NEW://h:4", ""},
 		{"listeners", "INT://h:5,EXT://h:2", "Listener INT cannot be added, removed or changed"},
 		{"listeners", "INT://h:1", "must be equal to or a subset"},
-		{"listener.security.protocol.map", "INT:SASL_SSL,EXT:SASL_SSL,CTL:PLAINTEXT,OLD:PLAINTEXT", "controller listener cannot be updated"},
-		{"listener.security.protocol.map", "INT:SASL_SSL,EXT:SASL_SSL,CTL:SSL,OLD:SSL", "Security protocol cannot be updated for existing listener OLD"},
+		{
+			"listener.security.protocol.map",
+			"INT:SASL_SSL,EXT:SASL_SSL,CTL:PLAINTEXT,OLD:PLAINTEXT",
+			"controller listener cannot be updated",
+		},
+		{
+			"listener.security.protocol.map",
+			"INT:SASL_SSL,EXT:SASL_SSL,CTL:SSL,OLD:SSL",
+			"Security protocol cannot be updated for existing listener OLD",
+		},
 		{"listener.name.ext.plain.sasl.jaas.config", "x", "existing listener EXT"},
 		{"listener.name.new.plain.sasl.jaas.config", "x", ""},
 		{"sasl.mechanism.inter.broker.protocol", "PLAIN", "existing listener INT"},
@@ -72,15 +86,19 @@ func TestApplyStoredIgnoresOnlyUnusableSettings(t *testing.T) {
 	require.Len(t, v.IgnoredDynamic(), 2)
 
 	require.Error(t, v.ValidateBroker(v.WithoutIgnored(stored, false, []string{"listeners"}), false))
-	require.NoError(t, v.ValidateBroker(v.WithoutIgnored(stored, false, []string{"log.retention.ms"}), false), "ignored configs must not block other changes")
+	require.NoError(t, v.ValidateBroker(v.WithoutIgnored(stored, false, []string{"log.retention.ms"}), false),
+		"ignored configs must not block other changes")
 }
 
 func TestDescribeBrokerHidesFreeFormProviderValues(t *testing.T) {
 	const url = "sasl.oauthbearer.jwks.endpoint.url"
-	v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: []string{"SECRET=hunter2", "N=3"}, Overrides: []string{
-		"config.providers=env", "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
-		url + "=https://u:${env:SECRET}@idp", "listener.name.plaintext." + url + "=https://idp", "num.partitions=${env:N}",
-	}})
+	v, _, err := Load(
+		Sources{Defaults: DevDefaults("/d"), Environ: []string{"SECRET=hunter2", "N=3"}, Overrides: []string{
+			"config.providers=env",
+			"config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+			url + "=https://u:${env:SECRET}@idp", "listener.name.plaintext." + url + "=https://idp",
+			"num.partitions=${env:N}",
+		}})
 	require.NoError(t, err)
 	for _, e := range v.DescribeBroker() {
 		for _, s := range append(e.Synonyms, Synonym{Value: e.Value}) {

@@ -5,5 +5,6 @@ var (
 	HistoryEnable = boolKey(extensionPrefix+"history.enable", true,
 		"Whether the broker keeps recent metrics and cluster events in memory for the console.", hiddenUnlessSet)
 	HistoryIntervalMs = durationKey(extensionPrefix+"history.interval.ms", 10000,
-		"Interval between the samples of the console's charts. The broker keeps 360 samples.", hiddenUnlessSet, between(100, 3_600_000))
+		"Interval between the samples of the console's charts. The broker keeps 360 samples.", hiddenUnlessSet,
+		between(100, 3_600_000))
 )

@@ -14,21 +14,28 @@ var (
 	HTTPListeners = listKey(extensionPrefix+"http.listeners", "",
 		"HTTP addresses (host:port or https://host:port) for the console, health checks, metrics and profiling; empty disables HTTP. "+
 			"HTTPS uses the ssl.* configs, which the prefix listener.name.https. overrides. "+
-			"If not set, `minikafka` without a configuration file uses localhost:8080 and the container image uses :8080, if the port is free.", hiddenUnlessSet)
+			"If not set, `minikafka` without a configuration file uses localhost:8080 and the container image uses :8080, if the port is free.",
+		hiddenUnlessSet)
 	HTTPAllowedHosts = listKey(extensionPrefix+"http.allowed.hosts", "",
-		"Additional hostnames that the HTTP server accepts in the Host header, such as a reverse proxy's.", hiddenUnlessSet)
+		"Additional hostnames that the HTTP server accepts in the Host header, such as a reverse proxy's.",
+		hiddenUnlessSet)
 	HTTPTrustedProxies = listKey(extensionPrefix+"http.trusted.proxies", "",
-		"IP addresses or CIDR ranges of the reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted.", hiddenUnlessSet)
+		"IP addresses or CIDR ranges of the reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted.",
+		hiddenUnlessSet)
 	HTTPRemoteConsoleEnable = boolKey(extensionPrefix+"http.remote.console.enable", false,
-		"Whether other hosts can use the console of a node that has TLS, SASL or an authorizer. They must log in over HTTPS.", hiddenUnlessSet)
+		"Whether other hosts can use the console of a node that has TLS, SASL or an authorizer. They must log in over HTTPS.",
+		hiddenUnlessSet)
 	HTTPMetricsToken = passwordKey(extensionPrefix+"http.metrics.token",
 		"Token that /metrics requires, as a bearer token or as the password of basic authentication.", hiddenUnlessSet)
 	HTTPMetricsAnonymousEnable = boolKey(extensionPrefix+"http.metrics.anonymous.enable", false,
-		"Whether other hosts can read /metrics, including topic and group names, without a token on a node that has TLS, SASL or an authorizer.", hiddenUnlessSet)
+		"Whether other hosts can read /metrics, including topic and group names, without a token on a node that has TLS, SASL or an authorizer.",
+		hiddenUnlessSet)
 	HTTPLoginEnable = boolKey(extensionPrefix+"http.login.enable", true,
-		"Whether users can log in to the console with their SASL passwords, if a listener uses password authentication (docs/guides/console.md).", hiddenUnlessSet)
+		"Whether users can log in to the console with their SASL passwords, if a listener uses password authentication (docs/guides/console.md).",
+		hiddenUnlessSet)
 	HTTPTestAPIEnable = boolKey(extensionPrefix+"http.test.api.enable", false,
-		"Enables the test API, which lets any HTTP client (only local clients on a node with TLS, SASL or an authorizer) inject faults, move the broker's clock and delete all topics (docs/guides/fault-injection.md). For tests only.", hiddenUnlessSet)
+		"Enables the test API, which lets any HTTP client (only local clients on a node with TLS, SASL or an authorizer) inject faults, move the broker's clock and delete all topics (docs/guides/fault-injection.md). For tests only.",
+		hiddenUnlessSet)
 )
 
 // HTTPSListener is the name in the listener prefix of the HTTP server's TLS configs.
@@ -57,5 +64,7 @@ func IsSecured(v *Values) bool {
 	if err == nil && len(listeners) == 0 {
 		listeners, err = ControllerListeners(v)
 	}
-	return err != nil || Get(v, AuthorizerClassName) != "" || slices.ContainsFunc(listeners, func(l Listener) bool { return l.Protocol != Plaintext })
+	return err != nil ||
+		Get(v, AuthorizerClassName) != "" ||
+		slices.ContainsFunc(listeners, func(l Listener) bool { return l.Protocol != Plaintext })
 }

@@ -82,7 +82,9 @@ func InterBrokerListener(v *Values) (string, error) {
 		return Get(v, interBrokerProtocol), nil
 	}
 	if v.IsSet(interBrokerProtocol.Name()) {
-		return "", &Error{Text: "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set."}
+		return "", &Error{
+			Text: "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set.",
+		}
 	}
 	if _, ok := protocols[name]; !ok {
 		return "", &Error{Text: "Listener with name " + name +
@@ -128,9 +130,12 @@ func BoundListeners(v *Values) ([]Listener, error) {
 	for _, e := range bound {
 		l := Listener{Name: e.name, Host: e.host, Port: e.port, Protocol: e.protocol}
 		if i := slices.IndexFunc(advertised, func(a endpoint) bool { return a.name == e.name }); i >= 0 {
-			l.Advertised, l.AdvertisedHost, l.AdvertisedPort = true, advertised[i].host, advertised[i].port
+			l.Advertised = true
+			l.AdvertisedHost = advertised[i].host
+			l.AdvertisedPort = advertised[i].port
 			if l.AdvertisedHost == "" {
-				l.AutoAdvertise = Get(v, advertisedListeners) == nil && (l.Protocol == Plaintext || l.Protocol == SASLPlaintext)
+				l.AutoAdvertise = Get(v, advertisedListeners) == nil &&
+					(l.Protocol == Plaintext || l.Protocol == SASLPlaintext)
 				l.AdvertisedHost = CanonicalHostName()
 			}
 		}
@@ -197,7 +202,9 @@ func parseListenerList(v *Values, entries []string, requireDistinctPorts bool) (
 		err = checkDistinctListeners(parsed, "["+strings.Join(entries, ", ")+"]", requireDistinctPorts)
 	}
 	if err != nil {
-		return nil, &Error{Text: fmt.Sprintf("Error creating broker listeners from '[%s]': %s", strings.Join(entries, ", "), err)}
+		return nil, &Error{
+			Text: fmt.Sprintf("Error creating broker listeners from '[%s]': %s", strings.Join(entries, ", "), err),
+		}
 	}
 	return parsed, nil
 }
@@ -224,7 +231,8 @@ func parseEndpoints(entries []string, protocols map[string]SecurityProtocol) ([]
 }
 
 func checkDistinctListeners(parsed []endpoint, formatted string, requireDistinctPorts bool) error {
-	byPort, names := map[int32][]endpoint{}, map[string]bool{}
+	byPort := map[int32][]endpoint{}
+	names := map[string]bool{}
 	for _, e := range parsed {
 		names[e.name] = true
 		if e.port != 0 {
@@ -240,8 +248,10 @@ func checkDistinctListeners(parsed []endpoint, formatted string, requireDistinct
 	for port, sharing := range byPort {
 		if len(sharing) > 1 && !isDualStackPair(sharing) {
 			if len(sharing) == 2 && allIPAddresses(sharing) {
-				return &Error{Text: fmt.Sprintf("If you have two listeners on the same port then one needs to be IPv4 and "+
-					"the other IPv6, listeners: %s, port: %d", formatted, port)}
+				return &Error{
+					Text: fmt.Sprintf("If you have two listeners on the same port then one needs to be IPv4 and "+
+						"the other IPv6, listeners: %s, port: %d", formatted, port),
+				}
 			}
 			return &Error{Text: "Each listener must have a different port, listeners: " + formatted}
 		}
@@ -255,7 +265,8 @@ func isDualStackPair(sharing []endpoint) bool {
 	if len(sharing) != 2 || !allIPAddresses(sharing) {
 		return false
 	}
-	a, b := netip.MustParseAddr(sharing[0].host), netip.MustParseAddr(sharing[1].host)
+	a := netip.MustParseAddr(sharing[0].host)
+	b := netip.MustParseAddr(sharing[1].host)
 	return a.Is4() != b.Is4()
 }
 
@@ -277,15 +288,25 @@ func securityProtocolMap(v *Values) (map[string]SecurityProtocol, error) {
 		}
 		i := strings.LastIndexByte(entry, ':')
 		if i < 0 {
-			return nil, &Error{Text: fmt.Sprintf("Error parsing configuration property 'listener.security.protocol.map': begin 0, end -1, length %d", len(entry))}
+			return nil, &Error{
+				Text: fmt.Sprintf(
+					"Error parsing configuration property 'listener.security.protocol.map': begin 0, end -1, length %d",
+					len(entry)),
+			}
 		}
-		name, protocol := strings.ToUpper(strings.TrimSpace(entry[:i])), strings.TrimSpace(entry[i+1:])
+		name := strings.ToUpper(strings.TrimSpace(entry[:i]))
+		protocol := strings.TrimSpace(entry[i+1:])
 		p := slices.Index(protocolNames[:], strings.ToUpper(protocol))
 		if p < 0 {
-			return nil, &Error{Text: "Invalid security protocol `" + protocol + "` defined in listener.security.protocol.map"}
+			return nil, &Error{
+				Text: "Invalid security protocol `" + protocol + "` defined in listener.security.protocol.map",
+			}
 		}
 		if old, ok := protocols[name]; ok {
-			return nil, &Error{Text: fmt.Sprintf("Duplicate key ListenerName(%s) (attempted merging values %s and %s)", name, old, SecurityProtocol(p))}
+			return nil, &Error{
+				Text: fmt.Sprintf("Duplicate key ListenerName(%s) (attempted merging values %s and %s)",
+					name, old, SecurityProtocol(p)),
+			}
 		}
 		protocols[name] = SecurityProtocol(p)
 	}

@@ -66,7 +66,8 @@ func DevDefaults(dataDir string) map[string]string {
 // DevReplication returns the properties that give all topics of a development cluster up to three
 // replicas, so that a cluster of three or more brokers survives the loss of one.
 func DevReplication(brokers int) map[string]string {
-	replicas, minISR := strconv.Itoa(min(brokers, 3)), strconv.Itoa(max(min(brokers, 3)-1, 1))
+	replicas := strconv.Itoa(min(brokers, 3))
+	minISR := strconv.Itoa(max(min(brokers, 3)-1, 1))
 	return map[string]string{
 		"default.replication.factor": replicas, "offsets.topic.replication.factor": replicas,
 		"transaction.state.log.replication.factor": replicas, "transaction.state.log.min.isr": minISR,
@@ -100,7 +101,8 @@ func Load(s Sources) (*Values, Warnings, error) {
 	if err != nil {
 		return nil, Warnings{}, err
 	}
-	env, overrides := PropertiesFromEnv(s.Environ), map[string]string{}
+	env := PropertiesFromEnv(s.Environ)
+	overrides := map[string]string{}
 	for _, o := range s.Overrides {
 		name, value, ok := strings.Cut(o, "=")
 		if !ok {
@@ -147,7 +149,8 @@ func Load(s Sources) (*Values, Warnings, error) {
 	v, err := resolver.loadStatic(ctx, mergeProperties(props, explicit))
 	undeclared := providers.undeclaredAliasWarnings(explicit)
 	if err != nil && undeclared != nil {
-		err, undeclared = fmt.Errorf("%w\n%s", err, strings.Join(undeclared, "\n")), nil
+		err = fmt.Errorf("%w\n%s", err, strings.Join(undeclared, "\n"))
+		undeclared = nil
 	}
 	if v == nil {
 		return nil, Warnings{}, err
@@ -176,7 +179,9 @@ func withoutNames(props map[string]string, names []string) map[string]string {
 }
 
 // awaitRemoteProviders returns a Resolver that has read the remote documents that props refers to.
-func (s Sources) awaitRemoteProviders(ctx context.Context, providers *Providers, props map[string]string) (*Resolver, error) {
+func (s Sources) awaitRemoteProviders(
+	ctx context.Context, providers *Providers, props map[string]string,
+) (*Resolver, error) {
 	if s.OnRetry == nil || len(providers.byAlias) == 0 {
 		return providers.NewResolver(), nil
 	}
@@ -208,7 +213,9 @@ func (s Sources) dropDevelopmentDefaults(defaults, explicit, env map[string]stri
 		delete(defaults, GroupInitialRebalanceDelayMs.Name())
 	}
 	if s.File != nil && hasQuorum(explicit) {
-		for _, name := range []string{NodeID.Name(), processRoles.Name(), listeners.Name(), advertisedListeners.Name()} {
+		for _, name := range []string{
+			NodeID.Name(), processRoles.Name(), listeners.Name(), advertisedListeners.Name(),
+		} {
 			delete(defaults, name)
 		}
 	}
@@ -227,13 +234,18 @@ func mergeProperties(layers ...map[string]string) map[string]string {
 // the only voter. That image defaults to single-replica internal topics and its users rely on that,
 // even though the cluster may have other brokers.
 func (s Sources) isBitnamiSingleVoter(explicit map[string]string) bool {
-	if !slices.ContainsFunc(s.Environ, func(v string) bool { return strings.HasPrefix(v, "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=") }) {
+	if !slices.ContainsFunc(s.Environ, func(v string) bool {
+		return strings.HasPrefix(v, "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=")
+	}) {
 		return false
 	}
 	voters, err := QuorumVoters(New(explicit))
 	id := cmp.Or(explicit[NodeID.Name()], explicit[brokerID.Name()], s.Defaults[NodeID.Name()])
 	roles := cmp.Or(explicit[processRoles.Name()], s.Defaults[processRoles.Name()])
-	return err == nil && len(voters) == 1 && strconv.Itoa(int(voters[0].ID)) == strings.TrimSpace(id) && strings.Contains(roles, RoleBroker)
+	return err == nil &&
+		len(voters) == 1 &&
+		strconv.Itoa(int(voters[0].ID)) == strings.TrimSpace(id) &&
+		strings.Contains(roles, RoleBroker)
 }
 
 // FromProperties resolves config provider references in static properties, validates them and
@@ -319,7 +331,8 @@ func deriveListeners(ctx context.Context, props map[string]string, resolver *Res
 		return !slices.Contains(names, strings.ToUpper(name))
 	}
 	// Allow advertising the controller listener, as Kafka's dynamic quorum example does.
-	if props[processRoles.Name()] == "controller" && slices.ContainsFunc(strings.Split(advertised, ","), isBrokerListener) {
+	if props[processRoles.Name()] == "controller" &&
+		slices.ContainsFunc(strings.Split(advertised, ","), isBrokerListener) {
 		return &Error{Text: "KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."}
 	}
 	if props[listeners.Name()] == "" {

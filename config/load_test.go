@@ -96,9 +96,15 @@ func TestLoadRejectsInvalidValueWithKafkaMessage(t *testing.T) {
 
 // A misspelled "required" must not silently disable client certificate authentication.
 func TestLoadRejectsInvalidListenerPrefixedValues(t *testing.T) {
-	_, _, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"listener.name.x.ssl.client.auth=REQUIRED"}})
+	_, _, err := Load(Sources{
+		Defaults:  DevDefaults("data"),
+		Overrides: []string{"listener.name.x.ssl.client.auth=REQUIRED"},
+	})
 	require.EqualError(t, err, "Invalid value REQUIRED for configuration listener.name.x.ssl.client.auth: String must be one of: required, requested, none")
-	_, _, err = Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{"listener.name.x.plain.connections.max.reauth.ms=1h"}})
+	_, _, err = Load(Sources{
+		Defaults:  DevDefaults("data"),
+		Overrides: []string{"listener.name.x.plain.connections.max.reauth.ms=1h"},
+	})
 	require.ErrorContains(t, err, "listener.name.x.plain.connections.max.reauth.ms")
 }
 
@@ -109,9 +115,17 @@ func TestDevDefaultsAreSingleNodeOnLoopback(t *testing.T) {
 	ls, err := Listeners(v)
 	require.NoError(t, err)
 	require.Equal(t, []Listener{{
-		Name: "PLAINTEXT", Host: "localhost", Port: 9092, Advertised: true, AdvertisedHost: "localhost", AdvertisedPort: 9092,
+		Name:           "PLAINTEXT",
+		Host:           "localhost",
+		Port:           9092,
+		Advertised:     true,
+		AdvertisedHost: "localhost",
+		AdvertisedPort: 9092,
 	}}, ls)
-	for name, value := range map[string]string{"offsets.topic.replication.factor": "1", "group.initial.rebalance.delay.ms": "0"} {
+	for name, value := range map[string]string{
+		"offsets.topic.replication.factor": "1",
+		"group.initial.rebalance.delay.ms": "0",
+	} {
 		set, ok := v.Static(name)
 		require.True(t, ok, name)
 		require.Equal(t, value, set)
@@ -133,7 +147,10 @@ func TestLoadDropsSupersededDevDefaults(t *testing.T) {
 // With a replication factor of 1, a single disk failure would lose committed offsets.
 func TestQuorumConfigRestoresKafkaDefaultReplicationFactors(t *testing.T) {
 	for _, quorum := range []string{"controller.quorum.voters=1@h:9093", "controller.quorum.bootstrap.servers=h:9093"} {
-		v, _, err := Load(Sources{Defaults: DevDefaults("/d"), File: []byte("process.roles=broker\nnode.id=2\ncontroller.listener.names=CONTROLLER\n" + quorum)})
+		v, _, err := Load(Sources{
+			Defaults: DevDefaults("/d"),
+			File:     []byte("process.roles=broker\nnode.id=2\ncontroller.listener.names=CONTROLLER\n" + quorum),
+		})
 		require.NoError(t, err)
 		require.EqualValues(t, 3, Get(v, OffsetsTopicReplicationFactor))
 		require.EqualValues(t, 3, Get(v, TransactionStateLogReplicationFactor))
@@ -144,9 +161,12 @@ func TestQuorumConfigRestoresKafkaDefaultReplicationFactors(t *testing.T) {
 // Bitnami's single-node Compose file sets no replication factors. With Kafka's default of 3, the
 // group coordinator would never become available.
 func TestBitnamiSingleVoterKeepsSingleNodeDefaults(t *testing.T) {
-	environ := []string{"KAFKA_CFG_NODE_ID=0", "KAFKA_CFG_PROCESS_ROLES=controller,broker", "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093",
+	environ := []string{
+		"KAFKA_CFG_NODE_ID=0", "KAFKA_CFG_PROCESS_ROLES=controller,broker",
+		"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093",
 		"KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
-		"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"}
+		"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+	}
 	replicas := func(extraEnv ...string) int {
 		v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: append(environ, extraEnv...)})
 		require.NoError(t, err)
@@ -162,16 +182,22 @@ func TestBitnamiSingleVoterKeepsSingleNodeDefaults(t *testing.T) {
 }
 
 func TestLoadDerivesListenersFromAdvertisedListenersEnv(t *testing.T) {
-	v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:9092"}})
+	v, _, err := Load(Sources{
+		Defaults: DevDefaults("/d"),
+		Environ:  []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:9092"},
+	})
 	require.NoError(t, err)
 	ls, err := Listeners(v)
 	require.NoError(t, err)
 	require.Equal(t, "0.0.0.0", ls[0].Host)
 	require.Equal(t, "broker", ls[0].AdvertisedHost)
-	_, _, err = Load(Sources{Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:1", "KAFKA_PROCESS_ROLES=controller"}})
+	_, _, err = Load(Sources{Environ: []string{
+		"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:1", "KAFKA_PROCESS_ROLES=controller",
+	}})
 	require.EqualError(t, err, "KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller.")
 	v, _, err = Load(Sources{Environ: []string{
-		"KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=controller", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER", "KAFKA_LISTENERS=CONTROLLER://:9093",
+		"KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=controller", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+		"KAFKA_LISTENERS=CONTROLLER://:9093",
 		"KAFKA_ADVERTISED_LISTENERS=CONTROLLER://c1:9093", "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=c1:9093,c2:9093",
 	}})
 	require.NoError(t, err)

@@ -29,7 +29,8 @@ func WithoutMirrorConfigs(scope Scope, configs map[string]string) map[string]str
 // Secrets have no value.
 func DescribeMirrorConfigs(scope Scope, stored map[string]string, requested []string) (entries []Entry) {
 	for name, value := range stored {
-		if !IsMirrorConfig(scope, name) || !slices.Contains(requested, name) && !slices.Contains(requested, mirrorspec.TopicKey) {
+		if !IsMirrorConfig(scope, name) ||
+			!slices.Contains(requested, name) && !slices.Contains(requested, mirrorspec.TopicKey) {
 			continue
 		}
 		e := Entry{Name: name, Value: &value, Type: String, Source: TopicSource}
@@ -37,7 +38,9 @@ func DescribeMirrorConfigs(scope Scope, stored map[string]string, requested []st
 			e.Source = DynamicDefaultBrokerSource
 		}
 		if _, isSecret, _ := mirrorspec.ParseBrokerKey(name); isSecret {
-			e.Value, e.Type, e.Sensitive = nil, PasswordText, true
+			e.Value = nil
+			e.Type = PasswordText
+			e.Sensitive = true
 		}
 		e.Synonyms = []Synonym{{name, e.Value, e.Source}}
 		entries = append(entries, e)

@@ -201,7 +201,8 @@ func formatJavaDouble(f float64) string {
 
 // withoutDuplicates returns l with repeated elements removed (KIP-1161).
 func withoutDuplicates(l []string) []string {
-	seen, unique := make(map[string]bool, len(l)), make([]string, 0, len(l))
+	seen := make(map[string]bool, len(l))
+	unique := make([]string, 0, len(l))
 	for _, e := range l {
 		if !seen[e] {
 			seen[e] = true

@@ -68,7 +68,11 @@ func newProviders(props map[string]string, environ []string) (*Providers, error)
 	if environ == nil {
 		environ = os.Environ()
 	}
-	r := &Providers{byAlias: map[string]provider.Provider{}, classes: map[string]string{}, missingRestrictions: map[string]string{}}
+	r := &Providers{
+		byAlias:             map[string]provider.Provider{},
+		classes:             map[string]string{},
+		missingRestrictions: map[string]string{},
+	}
 	for _, alias := range providerAliases(props) {
 		prefix := configProviders.Name() + "." + alias
 		params := map[string]string{}
@@ -78,7 +82,11 @@ func newProviders(props map[string]string, environ []string) (*Providers, error)
 			}
 		}
 		class := javaTrim(props[prefix+".class"])
-		p, err := provider.New(class, provider.Options{Params: params, Environ: environ, ParseProperties: ParseProperties})
+		p, err := provider.New(class, provider.Options{
+			Params:          params,
+			Environ:         environ,
+			ParseProperties: ParseProperties,
+		})
 		if err != nil {
 			return nil, fmt.Errorf("%s.class=%q: %w", prefix, class, err)
 		}
@@ -105,7 +113,9 @@ func (p *Providers) lookup(alias string) provider.Provider {
 
 // hasReference reports whether value refers to a declared provider.
 func (p *Providers) hasReference(value string) bool {
-	return slices.ContainsFunc(referencePattern.FindAllStringSubmatch(value, -1), func(match []string) bool { return p.lookup(match[1]) != nil })
+	return slices.ContainsFunc(referencePattern.FindAllStringSubmatch(value, -1), func(match []string) bool {
+		return p.lookup(match[1]) != nil
+	})
 }
 
 // undeclaredAliasWarnings returns a message for each config that refers to an undeclared alias. The
@@ -114,7 +124,9 @@ func (p *Providers) undeclaredAliasWarnings(props map[string]string) (warnings [
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		for _, match := range referencePattern.FindAllStringSubmatch(props[name], -1) {
 			if p.lookup(match[1]) == nil {
-				warnings = append(warnings, fmt.Sprintf("%s: alias %q is not declared in config.providers, so the reference stays literal", name, match[1]))
+				warnings = append(warnings, fmt.Sprintf(
+					"%s: alias %q is not declared in config.providers, so the reference stays literal",
+					name, match[1]))
 				break
 			}
 		}
@@ -132,7 +144,8 @@ func (p *Providers) IsSource(source string) bool {
 // blank document is an error. References in the document are not resolved.
 func (p *Providers) Document(ctx context.Context, source string) ([]byte, error) {
 	if !p.IsSource(source) {
-		return nil, fmt.Errorf("invalid source %q: expected ALIAS:PATH with an alias declared in config.providers", source)
+		return nil, fmt.Errorf("invalid source %q: expected ALIAS:PATH with an alias declared in config.providers",
+			source)
 	}
 	alias, path, _ := strings.Cut(source, ":")
 	data, err := p.lookup(alias).Document(ctx, path)
@@ -151,7 +164,8 @@ func (p *Providers) CheckReferences(source, text string) error {
 	}
 	for _, match := range referencePattern.FindAllStringSubmatch(text, -1) {
 		if param := p.missingRestrictions[match[1]]; param != "" {
-			return fmt.Errorf("a remote document may use provider %[1]s only if %[2]s.%[1]s.param.%[3]s is set", match[1], configProviders.Name(), param)
+			return fmt.Errorf("a remote document may use provider %[1]s only if %[2]s.%[1]s.param.%[3]s is set",
+				match[1], configProviders.Name(), param)
 		}
 	}
 	return nil
@@ -232,8 +246,11 @@ func (r *Resolver) resolveValue(ctx context.Context, name, value string) (string
 	}
 	// Without a truststore, a listener accepts client certificates from every public CA.
 	base := stripListenerPrefix(name)
-	if resolved != value && strings.TrimSpace(resolved) == "" && (base == "ssl.truststore.location" || base == "ssl.truststore.certificates") {
-		return "", fmt.Errorf("%s: cannot resolve %s: content is empty; remove the config to trust the system's CAs", name, redactPlaceholder(strings.TrimSpace(value)))
+	if resolved != value &&
+		strings.TrimSpace(resolved) == "" &&
+		(base == "ssl.truststore.location" || base == "ssl.truststore.certificates") {
+		return "", fmt.Errorf("%s: cannot resolve %s: content is empty; remove the config to trust the system's CAs",
+			name, redactPlaceholder(strings.TrimSpace(value)))
 	}
 	return resolved, nil
 }
@@ -285,7 +302,9 @@ func redactPlaceholder(text string) string {
 
 // isSensitiveName reports whether name is a password config, with or without a prefix.
 func isSensitiveName(name string) bool {
-	return slices.ContainsFunc(declaredConfigs, func(r *Definition) bool { return r.Sensitive() && strings.HasSuffix(name, r.Name) })
+	return slices.ContainsFunc(declaredConfigs, func(r *Definition) bool {
+		return r.Sensitive() && strings.HasSuffix(name, r.Name)
+	})
 }
 
 // loadStatic resolves and validates static broker properties.
@@ -309,7 +328,8 @@ func (p *Providers) validateResolved(props, resolved map[string]string) (*Values
 		if def := Lookup(BrokerScope, stripListenerPrefix(name)); def != nil {
 			// The parse error is discarded because it quotes the resolved value.
 			if _, err := def.Parse(resolved[name]); err != nil {
-				return nil, fmt.Errorf("%s: %s does not resolve to a valid %s; see docs/reference/configs.md for the allowed values",
+				return nil, fmt.Errorf(
+					"%s: %s does not resolve to a valid %s; see docs/reference/configs.md for the allowed values",
 					name, strings.Join(referencePattern.FindAllString(props[name], -1), " "), def.Type)
 			}
 		}
@@ -369,9 +389,13 @@ func dynamicConfigsUsingProviders(props map[string]string, declaredAliases []str
 // ValidateBroker rejects them, but a metadata log written by Apache Kafka may contain them.
 func (v *Values) dropDynamicConfigsUsingProviders() {
 	for _, level := range []map[string]string{v.broker, v.cluster} {
-		for _, name := range dynamicConfigsUsingProviders(level, append(providerAliases(v.static), providerAliases(level)...)) {
+		for _, name := range dynamicConfigsUsingProviders(
+			level, append(providerAliases(v.static), providerAliases(level)...),
+		) {
 			delete(level, name)
-			v.ignoredDynamic = append(v.ignoredDynamic, Finding{name, Ignored, "config providers are supported only in the static configuration"})
+			v.ignoredDynamic = append(v.ignoredDynamic, Finding{
+				name, Ignored, "config providers are supported only in the static configuration",
+			})
 		}
 	}
 }
@@ -389,7 +413,8 @@ const publicConfigs = "listeners advertised.listeners listener.security.protocol
 // provider supplied it and it is free-form text, which may embed a secret.
 func (v *Values) hidesProviderValue(name string) bool {
 	r := Lookup(BrokerScope, stripListenerPrefix(name))
-	if !v.fromProvider[name] || r == nil || r.Type != String && r.Type != List || r.accepted != nil || matchesAny(publicConfigs, r.Name) {
+	if !v.fromProvider[name] || r == nil || r.Type != String && r.Type != List || r.accepted != nil ||
+		matchesAny(publicConfigs, r.Name) {
 		return false
 	}
 	switch validator := r.Validator.(type) {

@@ -102,7 +102,9 @@ func TestStoredDynamicPlaceholderIsNotUsedAsPassword(t *testing.T) {
 }
 
 func TestLoadRejectsUnknownProviderKeys(t *testing.T) {
-	for _, name := range []string{"config.providers.env.params.allowlist.pattern", "config.providers.other.param.allowlist.pattern"} {
+	for _, name := range []string{
+		"config.providers.env.params.allowlist.pattern", "config.providers.other.param.allowlist.pattern",
+	} {
 		_, _, err := loadWithEnvProvider(name + "=P")
 		require.ErrorContains(t, err, name+": unknown config provider key")
 	}
@@ -117,7 +119,8 @@ func serveDocuments(t *testing.T, document func(n int32) string) string {
 		_, _ = io.WriteString(w, document(requests.Add(1)))
 	}))
 	t.Cleanup(s.Close)
-	return "config.providers=web\nconfig.providers.web.class=http\nconfig.providers.web.param.timeout.ms=60000\nconfig.providers.web.param.url=" + s.URL + "\n"
+	return "config.providers=web\nconfig.providers.web.class=http\nconfig.providers.web.param.timeout.ms=60000\nconfig.providers.web.param.url=" +
+		s.URL + "\n"
 }
 
 func TestLoadRetriesRemoteProviderAndUsesOneDocumentVersion(t *testing.T) {
@@ -128,7 +131,11 @@ func TestLoadRetriesRemoteProviderAndUsesOneDocumentVersion(t *testing.T) {
 		return fmt.Sprintf("a=%d\nb=%[1]d", n)
 	}) + "max.connections=${web:/doc:a}\nnum.partitions=${web:/doc:b}"
 	var retried []error
-	v, _, err := Load(Sources{Defaults: DevDefaults("data"), File: []byte(file), OnRetry: func(err error, _ time.Duration) { retried = append(retried, err) }})
+	v, _, err := Load(Sources{
+		Defaults: DevDefaults("data"),
+		File:     []byte(file),
+		OnRetry:  func(err error, _ time.Duration) { retried = append(retried, err) },
+	})
 	require.NoError(t, err)
 	require.Len(t, retried, 1)
 	require.ErrorContains(t, retried[0], "num.partitions: cannot resolve ${web:/doc:b}: key not found")
@@ -136,9 +143,15 @@ func TestLoadRetriesRemoteProviderAndUsesOneDocumentVersion(t *testing.T) {
 }
 
 func TestLoadNamesReferenceAfterRetryTimeout(t *testing.T) {
-	file := serveDocuments(t, func(int32) string { return "" }) + "minikafka.config.retry.timeout.ms=20\nnum.partitions=${web:/doc?id=1:b}"
-	_, _, err := Load(Sources{Defaults: DevDefaults("data"), File: []byte(file), OnRetry: func(error, time.Duration) {}})
-	require.ErrorContains(t, err, "num.partitions: cannot resolve ${web:/doc?id=1:b}: content is empty (retried for 20ms")
+	file := serveDocuments(t, func(int32) string { return "" }) +
+		"minikafka.config.retry.timeout.ms=20\nnum.partitions=${web:/doc?id=1:b}"
+	_, _, err := Load(Sources{
+		Defaults: DevDefaults("data"),
+		File:     []byte(file),
+		OnRetry:  func(error, time.Duration) {},
+	})
+	require.ErrorContains(t, err,
+		"num.partitions: cannot resolve ${web:/doc?id=1:b}: content is empty (retried for 20ms")
 }
 
 func TestProvidersReadDocumentsAndResolveStrings(t *testing.T) {

@@ -21,7 +21,8 @@ import (
 
 var (
 	// currentConfigExpr matches the expressions that yield the configuration with dynamic changes.
-	currentConfigExpr = regexp.MustCompile(`^values\(\)$|\.[cC]onfig\(\)$|currentConfig\.Load\(\)$|\.(WithDynamic|ApplyStored)\(.*\)$`)
+	currentConfigExpr = regexp.MustCompile(
+		`^values\(\)$|\.[cC]onfig\(\)$|currentConfig\.Load\(\)$|\.(WithDynamic|ApplyStored)\(.*\)$`)
 	// staticConfigExpr matches the fields that hold the configuration that the node started with.
 	staticConfigExpr = regexp.MustCompile(`(^|\.)(o|opts)\.(Static)?Config$`)
 	// startupFunc matches the functions that run once, apart from the closures that they create.
@@ -79,7 +80,11 @@ func summarizeFunc(fn *ast.FuncDecl, inConfig bool, reads map[string]bool) []*fu
 	}
 	isStartup := startupFunc.MatchString(fn.Name.Name)
 	// The controller's View holds the configuration of the current metadata image.
-	outer := &funcSummary{name: fn.Name.Name, takesValue: strings.Contains(signature, "Values"), seesUpdate: strings.Contains(signature, "v View")}
+	outer := &funcSummary{
+		name:       fn.Name.Name,
+		takesValue: strings.Contains(signature, "Values"),
+		seesUpdate: strings.Contains(signature, "v View"),
+	}
 	// The broker calls this function through broker.Options after each change.
 	outer.seesUpdate = outer.seesUpdate || fn.Name.Name == "dynamicTasks"
 	all := []*funcSummary{outer}
@@ -96,7 +101,8 @@ func summarizeFunc(fn *ast.FuncDecl, inConfig bool, reads map[string]bool) []*fu
 			if call, ok := n.(*ast.CallExpr); ok && n != root {
 				passesStatic := f.addCall(call, isStartup && f == outer)
 				reader := f
-				if i := slices.IndexFunc(all, func(s *funcSummary) bool { return s.takesKey }); i >= 0 && isIdent(call.Fun) {
+				i := slices.IndexFunc(all, func(s *funcSummary) bool { return s.takesKey })
+				if i >= 0 && isIdent(call.Fun) {
 					reader = all[i]
 				}
 				visit(reader, call, passesStatic)
@@ -118,7 +124,9 @@ func summarizeFunc(fn *ast.FuncDecl, inConfig bool, reads map[string]bool) []*fu
 // addCall records a call and reports whether it passes the static configuration.
 func (f *funcSummary) addCall(call *ast.CallExpr, atStartup bool) bool {
 	f.seesUpdate = f.seesUpdate || !atStartup && currentConfigExpr.MatchString(types.ExprString(call))
-	if slices.ContainsFunc(call.Args, func(e ast.Expr) bool { return staticConfigExpr.MatchString(types.ExprString(e)) }) {
+	if slices.ContainsFunc(call.Args, func(e ast.Expr) bool {
+		return staticConfigExpr.MatchString(types.ExprString(e))
+	}) {
 		return true
 	}
 	name := types.ExprString(call.Fun)
@@ -147,14 +155,16 @@ func parseNodeSources(t *testing.T) (files []*ast.File) {
 	t.Helper()
 	skipped := []string{"validate.go", "dynamic.go", "dynamiclisteners.go", "describe.go", "reconfigure.go"}
 	for _, dir := range strings.Fields("config broker brokertasks cli/server controller coordinator groupcoord handlers replication security sharecoord internal/telemetry txncoord") {
-		require.NoError(t, filepath.WalkDir(filepath.Join("..", dir), func(path string, d fs.DirEntry, err error) error {
-			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || slices.Contains(skipped, d.Name()) {
+		require.NoError(t,
+			filepath.WalkDir(filepath.Join("..", dir), func(path string, d fs.DirEntry, err error) error {
+				if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") ||
+					slices.Contains(skipped, d.Name()) {
+					return err
+				}
+				file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+				files = append(files, file)
 				return err
-			}
-			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-			files = append(files, file)
-			return err
-		}))
+			}))
 	}
 	return files
 }
@@ -169,7 +179,8 @@ func keyVariables(files []*ast.File) map[string]string {
 				return file.Name.Name == "config"
 			}
 			if call, ok := spec.Values[0].(*ast.CallExpr); ok && strings.HasSuffix(types.ExprString(call.Fun), "Key") {
-				text := strings.NewReplacer(`extensionPrefix + "`, `"`+extensionPrefix, "saslJaasConfig", strconv.Quote(saslJaasConfig)).Replace(types.ExprString(call.Args[0]))
+				text := strings.NewReplacer(`extensionPrefix + "`, `"`+extensionPrefix, "saslJaasConfig",
+					strconv.Quote(saslJaasConfig)).Replace(types.ExprString(call.Args[0]))
 				variables[strings.Trim(text, `"`)] = spec.Names[0].Name
 			}
 			return false
@@ -180,7 +191,9 @@ func keyVariables(files []*ast.File) map[string]string {
 
 // readIndirectly reports whether a config is read by name instead of through its key.
 func readIndirectly(r *Definition) bool {
-	isFallback := slices.ContainsFunc(declaredConfigs, func(other *Definition) bool { return slices.Contains(other.fallbacks, r) })
+	isFallback := slices.ContainsFunc(declaredConfigs, func(other *Definition) bool {
+		return slices.Contains(other.fallbacks, r)
+	})
 	isBound := slices.ContainsFunc(Definitions(GroupScope), func(group *Definition) bool {
 		low, high := groupConfigBounds(group.Name)
 		return group.Support == Applied && (r == low || r == high)
@@ -218,7 +231,9 @@ func rejectsDynamicChange(r *Definition) bool {
 		return false
 	}
 	_, err := r.Parse("OTHER")
-	return err == nil && (r.Name == configProviders.Name() || strings.HasPrefix(r.Name, "sasl.")) && v.ValidateBroker(map[string]string{r.Name: "OTHER"}, false) != nil
+	return err == nil &&
+		(r.Name == configProviders.Name() || strings.HasPrefix(r.Name, "sasl.")) &&
+		v.ValidateBroker(map[string]string{r.Name: "OTHER"}, false) != nil
 }
 
 func TestConfigReadAnalysisFindsStartupOnlyReads(t *testing.T) {
@@ -237,7 +252,13 @@ func TestConfigReadAnalysisFindsStartupOnlyReads(t *testing.T) {
 		func each(v *config.Values) { _ = config.Get(v, config.PassedPerRequest) }`, 0)
 	require.NoError(t, err)
 	reads := configReads([]*ast.File{file})
-	for key, want := range map[string]bool{"InConstructor": false, "InClosure": true, "FromStatic": false, "PassedAtStartup": false, "PassedPerRequest": true} {
+	for key, want := range map[string]bool{
+		"InConstructor":    false,
+		"InClosure":        true,
+		"FromStatic":       false,
+		"PassedAtStartup":  false,
+		"PassedPerRequest": true,
+	} {
 		require.Contains(t, reads, key)
 		require.Equal(t, want, reads[key], key)
 	}

@@ -61,7 +61,9 @@ func charClassCost(text string) (cost int) {
 // subexpression for each bracket and for each common prefix of alternatives. A long list of topic
 // names stays cheap, because each alternative is short.
 func nestingCost(text string) int {
-	parts, branchParts, maxBranchParts := 0, 0, 0
+	parts := 0
+	branchParts := 0
+	maxBranchParts := 0
 	for i := range len(text) {
 		switch {
 		case text[i] == '|' && (i == 0 || text[i-1] != '\\'):

@@ -24,7 +24,8 @@ func TestParseRegexRejectsCostlyExpressions(t *testing.T) {
 		require.ErrorIs(t, err, ErrRegexTooCostly, costly)
 		require.Error(t, validateClientMatchPatterns("match", []string{"client_id=" + costly}))
 	}
-	require.Error(t, validateClientMatchPatterns("match", slices.Repeat([]string{"client_id=(?i)[B-\U0001E942]"}, 5)), "the cost limit must apply to all patterns combined")
+	require.Error(t, validateClientMatchPatterns("match", slices.Repeat([]string{"client_id=(?i)[B-\U0001E942]"}, 5)),
+		"the cost limit must apply to all patterns combined")
 	for _, typical := range []string{
 		`(?i)[\p{L}\p{N}]+-[а-я]*-[\x{4e00}-\x{9fa5}]+`,
 		"(?i)" + strings.Repeat("orders-[a-z]|", 500),

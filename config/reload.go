@@ -68,7 +68,9 @@ func (r *Resolver) resolveStable(ctx context.Context, props map[string]string) (
 			return resolved, err
 		}
 		previous = resolved
-		maps.DeleteFunc(r.documents, func(id [2]string, _ provider.Lookup) bool { return r.providers.classes[id[0]] == provider.FileClass })
+		maps.DeleteFunc(r.documents, func(id [2]string, _ provider.Lookup) bool {
+			return r.providers.classes[id[0]] == provider.FileClass
+		})
 	}
 	return nil, errors.New("the files of a config provider changed during each read")
 }
@@ -149,7 +151,8 @@ func (v *Values) StaticOnly() *Values { return v.WithDynamic(nil, nil) }
 // withStaticFrom returns a copy of v in which the named static configs are as in source.
 func (v *Values) withStaticFrom(source *Values, names []string) *Values {
 	next := *v
-	next.static, next.topicDefaults = withEntriesFrom(v.static, source.static, names), &topicDefaultsCache{}
+	next.static = withEntriesFrom(v.static, source.static, names)
+	next.topicDefaults = &topicDefaultsCache{}
 	next.computeEffective()
 	return &next
 }

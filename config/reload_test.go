@@ -19,7 +19,8 @@ func reloadChange(t *testing.T, name, before, after string) (StaticChange, error
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "value"), []byte(before), 0o600))
 	v, _, err := Load(Sources{Defaults: DevDefaults("data"), Overrides: []string{
 		"listeners=SSL://localhost:1,SASL_SSL://localhost:2", "security.inter.broker.protocol=SSL",
-		"config.providers=dir", "config.providers.dir.class=" + provider.DirectoryClass, name + "=${dir:" + dir + ":value}",
+		"config.providers=dir", "config.providers.dir.class=" + provider.DirectoryClass,
+		name + "=${dir:" + dir + ":value}",
 	}})
 	require.NoError(t, err)
 	require.True(t, v.IsReloadable())
@@ -108,5 +109,6 @@ func TestEmptyTruststoreFromProviderStopsStart(t *testing.T) {
 func TestRedactErrorHidesFreeFormProviderValues(t *testing.T) {
 	change, err := reloadChange(t, "ssl.keystore.location", "/a", "/s3cret\n")
 	require.NoError(t, err)
-	require.EqualError(t, change.Next.RedactError(errors.New("open /s3cret: denied")), "open [value of ssl.keystore.location]: denied")
+	require.EqualError(t, change.Next.RedactError(errors.New("open /s3cret: denied")),
+		"open [value of ssl.keystore.location]: denied")
 }

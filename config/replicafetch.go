@@ -15,7 +15,8 @@ var (
 	ReplicaFetchWaitMaxMs = durationKey("replica.fetch.wait.max.ms", 500,
 		"Maximum time that the leader delays the response to a follower's fetch.", withIntType)
 	ReplicaFetchBackoffMs = durationKey("replica.fetch.backoff.ms", 1000,
-		"Maximum delay before a follower retries a failed fetch. The delay starts at 5 ms and doubles.", withIntType, atLeast(0))
+		"Maximum delay before a follower retries a failed fetch. The delay starts at 5 ms and doubles.", withIntType,
+		atLeast(0))
 	ReplicaSocketTimeoutMs = durationKey("replica.socket.timeout.ms", 30000,
 		"Timeout of a follower's request to the leader.", withIntType)
 	ReplicaSocketReceiveBufferBytes = bytesKey("replica.socket.receive.buffer.bytes", 65536,

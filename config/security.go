@@ -10,29 +10,37 @@ import (
 var (
 	SSLKeystoreType = stringKey("ssl.keystore.type", "JKS",
 		"Keystore format. For any value other than PEM, JKS or PKCS12 is detected from the file.", perBroker)
-	SSLKeystoreLocation = stringKey("ssl.keystore.location", null, "Path of the keystore that holds the broker's certificate and private key.", perBroker)
+	SSLKeystoreLocation = stringKey("ssl.keystore.location", null,
+		"Path of the keystore that holds the broker's certificate and private key.", perBroker)
 	SSLKeystorePassword = passwordKey("ssl.keystore.password", "Password of a JKS or PKCS12 keystore.", perBroker)
-	SSLKeyPassword      = passwordKey("ssl.key.password", "Password of the private key. Defaults to the keystore password.", perBroker)
+	SSLKeyPassword      = passwordKey("ssl.key.password",
+		"Password of the private key. Defaults to the keystore password.", perBroker)
 	SSLKeystoreKey      = passwordKey("ssl.keystore.key", "Inline private key in PEM format (PKCS#8).", perBroker)
-	SSLCertificateChain = passwordKey("ssl.keystore.certificate.chain", "Inline certificate chain in PEM format.", perBroker)
-	SSLTruststoreType   = stringKey("ssl.truststore.type", "JKS",
+	SSLCertificateChain = passwordKey("ssl.keystore.certificate.chain", "Inline certificate chain in PEM format.",
+		perBroker)
+	SSLTruststoreType = stringKey("ssl.truststore.type", "JKS",
 		"Truststore format. For any value other than PEM, JKS or PKCS12 is detected from the file.", perBroker)
 	SSLTruststoreLocation = stringKey("ssl.truststore.location", null,
 		"Path of the truststore. Defaults to the system's root certificates.", perBroker)
-	SSLTruststorePassword     = passwordKey("ssl.truststore.password", "Password of a JKS or PKCS12 truststore.", perBroker)
-	SSLTruststoreCertificates = passwordKey("ssl.truststore.certificates", "Inline trusted certificates in PEM format.", perBroker)
+	SSLTruststorePassword = passwordKey("ssl.truststore.password", "Password of a JKS or PKCS12 truststore.",
+		perBroker)
+	SSLTruststoreCertificates = passwordKey("ssl.truststore.certificates", "Inline trusted certificates in PEM format.",
+		perBroker)
 
 	sslClientAuth = stringKey("ssl.client.auth", "none",
 		"Whether clients must present a certificate. SASL_SSL listeners use only the listener-prefixed config.",
 		perBroker, oneOf("required", "requested", "none"))
 	SSLEnabledProtocols = listKey("ssl.enabled.protocols", "TLSv1.2,TLSv1.3", "Enabled TLS versions.", perBroker)
-	SSLCipherSuites     = listKey("ssl.cipher.suites", "", "Enabled cipher suites, by IANA name. Empty uses Go's defaults.", perBroker)
+	SSLCipherSuites     = listKey("ssl.cipher.suites", "",
+		"Enabled cipher suites, by IANA name. Empty uses Go's defaults.", perBroker)
 
 	SSLEndpointIdentificationAlgorithm = stringKey("ssl.endpoint.identification.algorithm", "https",
 		"https verifies the hostname in other nodes' certificates; empty disables hostname verification.", perBroker)
-	SSLPrincipalMappingRules = stringKey("ssl.principal.mapping.rules", "DEFAULT", "Rules that map a certificate's distinguished name to a principal name.")
-	SSLAllowDNChanges        = boolKey("ssl.allow.dn.changes", false, "Whether a certificate reload may change the distinguished name.")
-	SSLAllowSANChanges       = boolKey("ssl.allow.san.changes", false,
+	SSLPrincipalMappingRules = stringKey("ssl.principal.mapping.rules", "DEFAULT",
+		"Rules that map a certificate's distinguished name to a principal name.")
+	SSLAllowDNChanges = boolKey("ssl.allow.dn.changes", false,
+		"Whether a certificate reload may change the distinguished name.")
+	SSLAllowSANChanges = boolKey("ssl.allow.san.changes", false,
 		"Whether a certificate reload may remove subject alternative names.")
 )
 
@@ -41,7 +49,11 @@ var (
 var (
 	SaslEnabledMechanisms = listKey("sasl.enabled.mechanisms", "GSSAPI",
 		"Enabled SASL mechanisms. PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are supported.", perBroker)
-	_ = passwordKey(saslJaasConfig, "JAAS configuration of a SASL mechanism. Requires the listener.name.{listener}.{mechanism} prefix.", perBroker)
+	_ = passwordKey(
+		saslJaasConfig,
+		"JAAS configuration of a SASL mechanism. Requires the listener.name.{listener}.{mechanism} prefix.",
+		perBroker,
+	)
 
 	SaslMechanismInterBrokerProtocol = stringKey("sasl.mechanism.inter.broker.protocol", "GSSAPI",
 		"SASL mechanism used to authenticate to other brokers.", perBroker)

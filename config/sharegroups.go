@@ -41,8 +41,10 @@ var (
 		"Maximum record lock duration for share groups.", withIntType, between(30000, 3600000))
 	shareDeliveryCountLimit = intKey("group.share.delivery.count.limit", 5,
 		"Maximum number of delivery attempts for a record in a share group.", between(2, 10))
-	_ = intKey("group.share.min.delivery.count.limit", 2, "Minimum delivery count limit for share groups.", between(2, 5))
-	_ = intKey("group.share.max.delivery.count.limit", 10, "Maximum delivery count limit for share groups.", between(5, 25))
+	_ = intKey("group.share.min.delivery.count.limit", 2, "Minimum delivery count limit for share groups.",
+		between(2, 5))
+	_ = intKey("group.share.max.delivery.count.limit", 10, "Maximum delivery count limit for share groups.",
+		between(5, 25))
 
 	sharePartitionMaxRecordLocks = intKey("group.share.partition.max.record.locks", 2000,
 		"Maximum number of in-flight records of a share group in one partition.", between(100, 10000))
@@ -51,8 +53,10 @@ var (
 	_ = intKey("group.share.max.partition.max.record.locks", 4000,
 		"Maximum in-flight record limit for share groups.", between(2000, 10000))
 
-	shareMaxSize     = intKey("group.share.max.size", 200, "Maximum number of members in a share group.", between(1, 1000))
-	shareMaxSessions = intKey("group.share.max.share.sessions", 2000, "Maximum number of share sessions on a broker.", atLeast(1))
+	shareMaxSize = intKey("group.share.max.size", 200, "Maximum number of members in a share group.",
+		between(1, 1000))
+	shareMaxSessions = intKey("group.share.max.share.sessions", 2000, "Maximum number of share sessions on a broker.",
+		atLeast(1))
 )
 
 // Share coordinator configs. Read them with Values.ShareCoordinator.

@@ -11,13 +11,22 @@ import (
 func TestShareGroupAppliesAndClampsOverrides(t *testing.T) {
 	v := New(map[string]string{"group.share.delivery.count.limit": "7"})
 	want := ShareGroupConfig{
-		SessionTimeout: 45 * time.Second, HeartbeatInterval: 5 * time.Second, AssignmentInterval: time.Second, MaxSize: 200,
-		RecordLockDuration: 30 * time.Second, DeliveryCountLimit: 7, MaxRecordLocks: 2000, RenewEnabled: true,
+		SessionTimeout:     45 * time.Second,
+		HeartbeatInterval:  5 * time.Second,
+		AssignmentInterval: time.Second,
+		MaxSize:            200,
+		RecordLockDuration: 30 * time.Second,
+		DeliveryCountLimit: 7,
+		MaxRecordLocks:     2000,
+		RenewEnabled:       true,
 	}
 	require.Equal(t, want, v.ShareGroup(nil))
 	require.Zero(t, testing.AllocsPerRun(10, func() { v.ShareGroup(nil) }))
 
-	want.RecordLockDuration, want.DeliveryCountLimit, want.RenewEnabled, want.ReadCommitted = 15*time.Second, 10, false, true
+	want.RecordLockDuration = 15 * time.Second
+	want.DeliveryCountLimit = 10
+	want.RenewEnabled = false
+	want.ReadCommitted = true
 	want.OffsetReset, want.DeadLetterTopic = OffsetReset{Strategy: ResetEarliest}, "dlq.jobs"
 	require.Equal(t, want, v.ShareGroup(map[string]string{
 		"share.record.lock.duration.ms": "1000", "share.delivery.count.limit": "20", "share.partition.max.record.locks": "x",
@@ -50,5 +59,6 @@ func TestShareGroupConfigsMustBeWithinBounds(t *testing.T) {
 		_, _, err := loadFile(line)
 		require.ErrorContains(t, err, want)
 	}
-	require.ErrorContains(t, New(nil).ValidateGroup(map[string]string{"errors.deadletterqueue.topic.name": "__x"}), "must not start with '__'")
+	require.ErrorContains(t, New(nil).ValidateGroup(map[string]string{"errors.deadletterqueue.topic.name": "__x"}),
+		"must not start with '__'")
 }

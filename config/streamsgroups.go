@@ -28,12 +28,14 @@ var (
 	_ = durationKey("group.streams.max.assignment.interval.ms", 15000,
 		"Maximum assignment interval for streams groups.", withIntType, atLeast(0))
 	streamsInitialRebalanceDelayMs = durationKey("group.streams.initial.rebalance.delay.ms", 3000,
-		"Time for which an empty streams group waits for more members before its first assignment.", withIntType, atLeast(0))
+		"Time for which an empty streams group waits for more members before its first assignment.", withIntType,
+		atLeast(0))
 	streamsStandbyReplicas = intKey("group.streams.num.standby.replicas", 0,
 		"Number of standby tasks for each stateful task of a streams group.", atLeast(0))
 	streamsMaxStandbyReplicas = intKey("group.streams.max.standby.replicas", 2,
 		"Maximum number of standby tasks for each stateful task.", atLeast(0))
-	streamsMaxSize  = intKey("group.streams.max.size", 2147483647, "Maximum number of members in a streams group.", atLeast(1))
+	streamsMaxSize = intKey("group.streams.max.size", 2147483647, "Maximum number of members in a streams group.",
+		atLeast(1))
 	streamsRackTags = listKey("group.streams.rack.aware.assignment.tags", "",
 		"Client tags that members of a streams group are warned to set. As in Kafka 4.4, the sticky assignor ignores them.",
 		withValidator(ListOf{}))

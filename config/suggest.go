@@ -40,7 +40,9 @@ func closestBrokerConfig(name string) (closest string) {
 	name = strings.ReplaceAll(strings.ToLower(name), "_", ".")
 	// Short names are within a few edits of too many unrelated ones.
 	best := min(maxTypoDistance, len(name)/6) + 1
-	for _, known := range append(slices.Sorted(maps.Keys(definitionIndex()[BrokerScope])), SuperUsers, AllowEveryoneIfNoACLFound) {
+	for _, known := range append(
+		slices.Sorted(maps.Keys(definitionIndex()[BrokerScope])), SuperUsers, AllowEveryoneIfNoACLFound,
+	) {
 		if known == name+".name" || known == name+".enable" {
 			return known
 		}
@@ -68,7 +70,8 @@ func editDistance(a, b string) int {
 			if a[i] != b[j] {
 				substitution++
 			}
-			diagonal, row[j+1] = row[j+1], min(substitution, row[j]+1, row[j+1]+1)
+			diagonal = row[j+1]
+			row[j+1] = min(substitution, row[j]+1, row[j+1]+1)
 		}
 	}
 	return row[len(b)]

@@ -205,8 +205,10 @@ func (v *Values) bindsProtocol(p SecurityProtocol) bool {
 func (v *Values) clientAuthProblem() string {
 	all, _ := BoundListeners(v) // Validation reports invalid listeners.
 	for _, l := range all {
-		if name := listenerConfigPrefix(l.Name) + sslClientAuth.Name(); l.Protocol == SASLSSL && !v.IsSet(name) && Get(v, sslClientAuth) != "none" {
-			return "it applies only to SSL listeners, so the SASL_SSL listener " + l.Name + " requests no client certificate; set " + name
+		name := listenerConfigPrefix(l.Name) + sslClientAuth.Name()
+		if l.Protocol == SASLSSL && !v.IsSet(name) && Get(v, sslClientAuth) != "none" {
+			return "it applies only to SSL listeners, so the SASL_SSL listener " + l.Name +
+				" requests no client certificate; set " + name
 		}
 	}
 	return ""
@@ -251,8 +253,9 @@ func (e *UnsupportedError) Error() string {
 		}
 	}
 	if ignorable != nil {
-		lines = append(lines, fmt.Sprintf("Remove the setting or, to run without its effect, add %s=%s to the static configuration.",
-			ignoredConfigs.Name(), strings.Join(ignorable, ",")))
+		lines = append(lines,
+			fmt.Sprintf("Remove the setting or, to run without its effect, add %s=%s to the static configuration.",
+				ignoredConfigs.Name(), strings.Join(ignorable, ",")))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -33,7 +33,9 @@ func TestLoadRejectsEveryUnsupportedValueUnlessIgnored(t *testing.T) {
 		if r.Type == Boolean {
 			value = "TRUE"
 		}
-		for _, name := range []string{r.Name, "listener.name.ssl." + r.Name, "listener.name.sasl_ssl.oauthbearer." + r.Name} {
+		for _, name := range []string{
+			r.Name, "listener.name.ssl." + r.Name, "listener.name.sasl_ssl.oauthbearer." + r.Name,
+		} {
 			_, _, err := loadFile(name + "=" + value)
 			require.ErrorContains(t, err, r.Reason, name)
 			require.ErrorContains(t, err, "minikafka.ignored.configs="+name)
@@ -41,7 +43,11 @@ func TestLoadRejectsEveryUnsupportedValueUnlessIgnored(t *testing.T) {
 				v, w, err := loadFile(name+"="+value, "minikafka.ignored.configs=other,"+listed)
 				require.NoError(t, err)
 				require.NoError(t, v.CheckSupported())
-				require.True(t, slices.ContainsFunc(w.Findings, func(f Finding) bool { return f.Name == name && f.Support == Ignored }), name)
+				require.True(t,
+					slices.ContainsFunc(w.Findings, func(f Finding) bool {
+						return f.Name == name && f.Support == Ignored
+					}),
+					name)
 			}
 		}
 	}
@@ -54,7 +60,10 @@ func TestCustomAuthorizerCannotBeIgnored(t *testing.T) {
 }
 
 func TestLoadRejectsRevocationChecking(t *testing.T) {
-	s := Sources{Defaults: DevDefaults("/d"), Environ: []string{"KAFKA_OPTS=-Xmx1g -Dcom.sun.net.ssl.checkRevocation=true"}}
+	s := Sources{
+		Defaults: DevDefaults("/d"),
+		Environ:  []string{"KAFKA_OPTS=-Xmx1g -Dcom.sun.net.ssl.checkRevocation=true"},
+	}
 	_, _, err := Load(s)
 	require.ErrorContains(t, err, "revocation")
 	s.Overrides = []string{"minikafka.ignored.configs=com.sun.net.ssl.checkRevocation"}
@@ -66,10 +75,13 @@ func TestLoadAcceptsCommonSettings(t *testing.T) {
 	_, w, err := loadFile(
 		"num.network.threads=3", "num.io.threads=8", "share.coordinator.state.topic.replication.factor=1",
 		"zookeeper.connection.timeout.ms=18000", "inter.broker.protocol.version=3.5", "early.start.listeners=PLAINTEXT",
-		"metric.reporters=io.confluent.metrics.reporter.ConfluentMetricsReporter", "confluent.license.topic.replication.factor=1",
-		"ssl.secure.random.implementation=SHA1PRNG", "ssl.protocol=TLS", "ssl.trustmanager.algorithm=SunX509", "ssl.provider=",
+		"metric.reporters=io.confluent.metrics.reporter.ConfluentMetricsReporter",
+		"confluent.license.topic.replication.factor=1",
+		"ssl.secure.random.implementation=SHA1PRNG", "ssl.protocol=TLS", "ssl.trustmanager.algorithm=SunX509",
+		"ssl.provider=",
 		"principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
-		"remote.log.storage.system.enable=False", "sasl.kerberos.service.name=kafka", "controlled.shutdown.enable=false")
+		"remote.log.storage.system.enable=False", "sasl.kerberos.service.name=kafka",
+		"controlled.shutdown.enable=false")
 	require.NoError(t, err)
 	require.Equal(t, []string{"confluent.license.topic.replication.factor"}, w.Unknown)
 	require.Len(t, w.NoEffect, 13)
@@ -86,7 +98,11 @@ func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
 		{"authorizer.class", Rejected, "security setting authorizer.class.name"},
 		{"super.user", Rejected, "security setting super.users"},
 		{"listener.name.ssl.ssl.client.auht", Rejected, "security setting listener.name.ssl.ssl.client.auth"},
-		{"listener.name.ssl.plain.sasl.jass.config", Rejected, "security setting listener.name.ssl.plain.sasl.jaas.config"},
+		{
+			"listener.name.ssl.plain.sasl.jass.config",
+			Rejected,
+			"security setting listener.name.ssl.plain.sasl.jaas.config",
+		},
 		{"jmx.port", Unknown, "not a config"},
 		{"listener.name.", Unknown, "not a config"},
 		{"listener.name.SSL.ssl.client.auth", Ignored, "lowercase"},
@@ -132,7 +148,8 @@ func TestConfigFileDropsDevelopmentDefaults(t *testing.T) {
 func TestMisspelledSecurityConfigStopsStartUnlessHarmless(t *testing.T) {
 	const typo = "ssl.client.auht=required"
 	_, _, err := loadFile(typo)
-	require.ErrorContains(t, err, "Invalid config ssl.client.auht: unknown name that resembles the security setting ssl.client.auth")
+	require.ErrorContains(t, err,
+		"Invalid config ssl.client.auht: unknown name that resembles the security setting ssl.client.auth")
 	for _, lines := range [][]string{
 		{typo, "ssl.client.auth=none"}, {typo, "minikafka.ignored.configs=ssl.client.auht"},
 		{"ssl.client.auht="}, {"sasl.kerberos.service.nam=kafka"}, {"log.retention.hour=1"},
@@ -154,18 +171,25 @@ func TestLoadWarnsThatClientAuthSkipsSASLListeners(t *testing.T) {
 		_, w, err := loadFile(strings.Fields("ssl.client.auth=required security.inter.broker.protocol=SASL_SSL " +
 			"sasl.enabled.mechanisms=PLAIN sasl.mechanism.inter.broker.protocol=PLAIN " + lines)...)
 		require.NoError(t, err, lines)
-		require.Equal(t, warns, len(w.Findings) == 1 && strings.Contains(w.Findings[0].Reason, "set listener.name.sasl_ssl.ssl.client.auth"), lines)
+		require.Equal(t, warns,
+			len(w.Findings) == 1 &&
+				strings.Contains(w.Findings[0].Reason, "set listener.name.sasl_ssl.ssl.client.auth"),
+			lines)
 	}
 }
 
 func TestDedicatedControllerIgnoresBrokerOnlyConfigs(t *testing.T) {
-	controller, combined := New(map[string]string{"process.roles": "controller"}), New(map[string]string{"process.roles": "broker,controller"})
+	controller := New(map[string]string{"process.roles": "controller"})
+	combined := New(map[string]string{"process.roles": "broker,controller"})
 	for _, name := range []string{"log.retention.hours", "offsets.topic.replication.factor", "num.replica.fetchers"} {
-		require.Equal(t, Finding{name, Ignored, "only brokers read it; set it on the brokers"}, controller.classify(BrokerScope, name, "7"))
+		require.Equal(t, Finding{name, Ignored, "only brokers read it; set it on the brokers"},
+			controller.classify(BrokerScope, name, "7"))
 		require.Equal(t, Applied, combined.classify(BrokerScope, name, "7").Support)
 		require.Error(t, controller.CheckTakesEffect(map[string]string{name: "7"}, false))
-		require.NoError(t, controller.CheckTakesEffect(map[string]string{name: "7"}, true), "a cluster-wide default applies to brokers")
+		require.NoError(t, controller.CheckTakesEffect(map[string]string{name: "7"}, true),
+			"a cluster-wide default applies to brokers")
 	}
-	require.Equal(t, Applied, controller.classify(BrokerScope, "log.retention.hours", "168").Support, "the default value is not reported")
+	require.Equal(t, Applied, controller.classify(BrokerScope, "log.retention.hours", "168").Support,
+		"the default value is not reported")
 	require.Equal(t, Applied, controller.classify(BrokerScope, "num.partitions", "7").Support)
 }

@@ -38,56 +38,78 @@ const (
 
 // supportRules is searched in order; the first match applies.
 var supportRules = []supportRule{
-	rejected("principal.builder.class", "custom principal builders cannot be loaded, so ACLs would match other principals; see ssl.principal.mapping.rules"),
-	rejected("create.topic.policy.class.name alter.config.policy.class.name", "policy classes cannot be loaded, so the policy would not be enforced"),
+	rejected("principal.builder.class",
+		"custom principal builders cannot be loaded, so ACLs would match other principals; see ssl.principal.mapping.rules"),
+	rejected("create.topic.policy.class.name alter.config.policy.class.name",
+		"policy classes cannot be loaded, so the policy would not be enforced"),
 	rejected("client.quota.callback.class", "quota callbacks cannot be loaded, so their quotas would not be enforced"),
-	rejected("sasl.oauthbearer.jwt.validator.class", "custom JWT validators cannot be loaded, so their checks would be skipped",
+	rejected("sasl.oauthbearer.jwt.validator.class",
+		"custom JWT validators cannot be loaded, so their checks would be skipped",
 		oauthPackage+"BrokerJwtValidator"),
 	rejected("sasl.login.class sasl.login.callback.handler.class sasl.client.callback.handler.class",
 		"custom login classes cannot be loaded; nodes authenticate with the username and password in sasl.jaas.config",
 		securityPackage+"authenticator.DefaultLogin", securityPackage+"authenticator.SaslClientCallbackHandler",
 		oauthPackage+"OAuthBearerLoginCallbackHandler", oauthPackage+"secured.OAuthBearerLoginCallbackHandler",
 		oauthPackage+"internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler"),
-	rejected("ssl.engine.factory.class", "custom TLS engines cannot be loaded, so their certificate checks would be skipped",
+	rejected("ssl.engine.factory.class",
+		"custom TLS engines cannot be loaded, so their certificate checks would be skipped",
 		securityPackage+"ssl.DefaultSslEngineFactory"),
-	rejected("security.providers ssl.provider", "Java security providers cannot be loaded; TLS uses Go's implementation", "SunJSSE"),
-	rejected("ssl.keymanager.algorithm ssl.trustmanager.algorithm", "only standard X.509 key selection and path validation are implemented",
+	rejected("security.providers ssl.provider",
+		"Java security providers cannot be loaded; TLS uses Go's implementation", "SunJSSE"),
+	rejected("ssl.keymanager.algorithm ssl.trustmanager.algorithm",
+		"only standard X.509 key selection and path validation are implemented",
 		"PKIX", "SunPKIX", "SunX509", "NewSunX509", "X509", "X.509"),
-	rejected("remote.log.storage.system.enable", "tiered storage is not implemented, so records in remote storage would be unreadable"),
+	rejected("remote.log.storage.system.enable",
+		"tiered storage is not implemented, so records in remote storage would be unreadable"),
 	rejected("transaction.two.phase.commit.enable", "two-phase commit (KIP-939) is not implemented"),
 	rejected("remote.storage.enable", "tiered storage is not implemented").in(TopicScope),
-	rejected("group.share.assignors", "custom assignors cannot be loaded", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"),
+	rejected("group.share.assignors", "custom assignors cannot be loaded",
+		"org.apache.kafka.coordinator.group.assignor.SimpleAssignor"),
 	rejected("group.streams.assignors", "custom assignors cannot be loaded", "sticky"),
 	rejected("streams.assignor.name", "custom assignors cannot be loaded", "sticky").in(GroupScope),
-	rejected("group.streams.topology.description.plugin.class", "topology description plugins (KIP-1331) cannot be loaded"),
+	rejected("group.streams.topology.description.plugin.class",
+		"topology description plugins (KIP-1331) cannot be loaded"),
 
-	irrelevant("num.io.threads num.network.threads background.threads queued.max.requests num.replica.alter.log.dirs.threads "+
-		"group.coordinator.threads group.coordinator.background.threads share.coordinator.threads", "there are no thread pools or request queues to size"),
+	irrelevant(
+		"num.io.threads num.network.threads background.threads queued.max.requests num.replica.alter.log.dirs.threads "+
+			"group.coordinator.threads group.coordinator.background.threads share.coordinator.threads",
+		"there are no thread pools or request queues to size"),
 	irrelevant("fetch.purgatory.* producer.purgatory.* delete.records.purgatory.* share.fetch.purgatory.*",
 		"completed delayed operations are removed immediately"),
-	irrelevant("group.coordinator.append.linger.ms share.coordinator.append.linger.ms controller.quorum.append.linger.ms",
+	irrelevant(
+		"group.coordinator.append.linger.ms share.coordinator.append.linger.ms controller.quorum.append.linger.ms",
 		"writes are batched without a linger time"),
-	irrelevant("group.coordinator.cached.buffer.max.bytes log.cleaner.io.buffer.size controller.quorum.fetch.max.bytes "+
-		"controller.quorum.fetch.snapshot.max.bytes share.coordinator.cached.buffer.max.bytes", "internal buffers have built-in sizes"),
-	irrelevant("offsets.topic.compression.codec", "group records are written uncompressed, which affects only their size"),
+	irrelevant(
+		"group.coordinator.cached.buffer.max.bytes log.cleaner.io.buffer.size controller.quorum.fetch.max.bytes "+
+			"controller.quorum.fetch.snapshot.max.bytes share.coordinator.cached.buffer.max.bytes",
+		"internal buffers have built-in sizes"),
+	irrelevant("offsets.topic.compression.codec",
+		"group records are written uncompressed, which affects only their size"),
 	irrelevant("request.timeout.ms controller.socket.timeout.ms socket.connection.setup.*",
 		"requests between nodes use controller.quorum.request.timeout.ms or built-in timeouts, and are retried"),
-	irrelevant("controller.quorum.election.backoff.max.ms", "the election backoff derives from controller.quorum.election.timeout.ms"),
+	irrelevant("controller.quorum.election.backoff.max.ms",
+		"the election backoff derives from controller.quorum.election.timeout.ms"),
 	irrelevant("socket.listen.backlog.size", "listeners use the operating system's maximum backlog"),
-	irrelevant("early.start.listeners", "controller listeners always start first, and broker listeners only after the ACLs are loaded"),
+	irrelevant("early.start.listeners",
+		"controller listeners always start first, and broker listeners only after the ACLs are loaded"),
 	irrelevant("metadata.max.idle.interval.ms", "an idle controller writes no records"),
 	irrelevant("metadata.max.retention.*", "metadata log segments are deleted only when a snapshot covers them"),
-	irrelevant("transaction.abort.timed.out.transaction.cleanup.interval.ms", "transactions are aborted when they time out, without a periodic scan"),
-	irrelevant("replication.quota.window.* alter.log.dirs.replication.quota.window.*", "replication throttles do not use sample windows"),
-	irrelevant("metric.reporters kafka.metrics.* metrics.*", "there is no JMX and there are no reporter plugins; metrics are served at /metrics"),
+	irrelevant("transaction.abort.timed.out.transaction.cleanup.interval.ms",
+		"transactions are aborted when they time out, without a periodic scan"),
+	irrelevant("replication.quota.window.* alter.log.dirs.replication.quota.window.*",
+		"replication throttles do not use sample windows"),
+	irrelevant("metric.reporters kafka.metrics.* metrics.*",
+		"there is no JMX and there are no reporter plugins; metrics are served at /metrics"),
 	irrelevant("ssl.protocol", "ssl.enabled.protocols selects the TLS versions"),
 	irrelevant("ssl.secure.random.implementation", "TLS uses the operating system's random number generator"),
 	irrelevant("sasl.kerberos.*", "it applies only to GSSAPI, which is rejected in sasl.enabled.mechanisms"),
 	irrelevant("sasl.login.* sasl.oauthbearer.assertion.* sasl.oauthbearer.client.credentials.* sasl.oauthbearer.jwt.retriever.class "+
-		"sasl.oauthbearer.scope sasl.oauthbearer.token.endpoint.url", "it applies only to OAUTHBEARER between nodes, which is rejected"),
+		"sasl.oauthbearer.scope sasl.oauthbearer.token.endpoint.url",
+		"it applies only to OAUTHBEARER between nodes, which is rejected"),
 	irrelevant("remote.* log.local.retention.* log.remote.* follower.fetch.last.tiered.offset.enable", noTieredStorage),
 	irrelevant("remote.* local.retention.*", noTieredStorage).in(TopicScope),
-	irrelevant("share.coordinator.state.topic.compression.codec", "share state records are written uncompressed, which affects only their size"),
+	irrelevant("share.coordinator.state.topic.compression.codec",
+		"share state records are written uncompressed, which affects only their size"),
 }
 
 // Reasons that several rules share.
@@ -108,7 +130,8 @@ const (
 	// listenerLimitConfigs limit one listener if they have its prefix, and the node otherwise.
 	listenerLimitConfigs = "max.connections max.connection.creation.rate"
 	// listenerConfigs accept the prefix listener.name.{listener}.
-	listenerConfigs = mechanismConfigs + " " + listenerLimitConfigs + " ssl.* sasl.enabled.mechanisms sasl.server.max.receive.size"
+	listenerConfigs = mechanismConfigs + " " + listenerLimitConfigs +
+		" ssl.* sasl.enabled.mechanisms sasl.server.max.receive.size"
 	// controllerOnlyConfigs have no effect on a node without the controller role.
 	controllerOnlyConfigs = "auto.leader.rebalance.enable leader.imbalance.check.interval.seconds unclean.leader.election.enable " +
 		"delegation.token.max.lifetime.ms delegation.token.expiry.time.ms delegation.token.expiry.check.interval.ms"
@@ -139,10 +162,14 @@ func matchesAny(names, name string) bool {
 
 // applySupportRule classifies an unimplemented config. One that no rule matches is rejected.
 func (r *Definition) applySupportRule() {
-	i := slices.IndexFunc(supportRules, func(s supportRule) bool { return s.scope == r.Scope && matchesAny(s.names, r.Name) })
+	i := slices.IndexFunc(supportRules, func(s supportRule) bool {
+		return s.scope == r.Scope && matchesAny(s.names, r.Name)
+	})
 	if i < 0 {
 		r.Support = Rejected
 		return
 	}
-	r.Support, r.Reason, r.accepted = supportRules[i].support, supportRules[i].reason, supportRules[i].equivalent
+	r.Support = supportRules[i].support
+	r.Reason = supportRules[i].reason
+	r.accepted = supportRules[i].equivalent
 }

@@ -52,7 +52,8 @@ func ParseClientMetrics(configs map[string]string) (s ClientMetricsSubscription,
 	conditions, _ := parse("match").([]string)
 	for _, c := range conditions {
 		attribute, expr, _ := strings.Cut(c, "=")
-		if s.patterns[strings.TrimSpace(attribute)], err = regexp.Compile(`^(?:` + strings.TrimSpace(expr) + `)$`); err != nil {
+		s.patterns[strings.TrimSpace(attribute)], err = regexp.Compile(`^(?:` + strings.TrimSpace(expr) + `)$`)
+		if err != nil {
 			return s, err
 		}
 	}

@@ -9,13 +9,17 @@ const unlimited = math.MaxInt64 // Kafka's value for "no limit" on milliseconds 
 
 // Fallback configs, which apply only if the corresponding millisecond config is not set.
 var (
-	retentionMinutes = durationKey("log.retention.minutes", 0, "Log retention time in minutes. Used if log.retention.ms is not set.",
+	retentionMinutes = durationKey("log.retention.minutes", 0,
+		"Log retention time in minutes. Used if log.retention.ms is not set.",
 		withIntType, withUnit(time.Minute), withNullDefault)
-	retentionHours = durationKey("log.retention.hours", 168, "Log retention time in hours. Used if neither log.retention.ms nor log.retention.minutes is set.",
+	retentionHours = durationKey("log.retention.hours", 168,
+		"Log retention time in hours. Used if neither log.retention.ms nor log.retention.minutes is set.",
 		withIntType, withUnit(time.Hour))
-	rollHours = durationKey("log.roll.hours", 168, "Age in hours at which a segment is rolled. Used if log.roll.ms is not set.",
+	rollHours = durationKey("log.roll.hours", 168,
+		"Age in hours at which a segment is rolled. Used if log.roll.ms is not set.",
 		withIntType, withUnit(time.Hour), atLeast(1))
-	rollJitterHours = durationKey("log.roll.jitter.hours", 0, "Maximum segment roll jitter in hours. Used if log.roll.jitter.ms is not set.",
+	rollJitterHours = durationKey("log.roll.jitter.hours", 0,
+		"Maximum segment roll jitter in hours. Used if log.roll.jitter.ms is not set.",
 		withIntType, withUnit(time.Hour), atLeast(0))
 	flushSchedulerMs = durationKey("log.flush.scheduler.interval.ms", unlimited,
 		"Maximum time before records are flushed to disk. Used if log.flush.interval.ms is not set.")
@@ -28,7 +32,8 @@ var (
 		clusterWide, listOf("compact", "delete"), topicConfig("cleanup.policy"))
 	CompressionType = stringKey("compression.type", "producer",
 		"Compression codec for stored batches; producer retains the producer's codec.",
-		clusterWide, oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"), topicConfig("compression.type"))
+		clusterWide, oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
+		topicConfig("compression.type"))
 	CompressionGzipLevel = intKey("compression.gzip.level", -1, "Compression level for broker-side gzip compression.",
 		clusterWide, withValidator(gzipLevelValidator{}), topicConfig("compression.gzip.level"))
 	CompressionLz4Level = intKey("compression.lz4.level", 9, "Compression level for broker-side lz4 compression.",
@@ -41,7 +46,8 @@ var (
 	FileDeleteDelayMs = durationKey("log.segment.delete.delay.ms", 60000,
 		"Delay before the files of a deleted segment are removed from disk.",
 		clusterWide, atLeast(0), topicConfig("file.delete.delay.ms"))
-	FlushMessages = longKey("log.flush.interval.messages", unlimited, "Number of appended records that triggers a flush to disk.",
+	FlushMessages = longKey("log.flush.interval.messages", unlimited,
+		"Number of appended records that triggers a flush to disk.",
 		clusterWide, atLeast(1), topicConfig("flush.messages"))
 	FlushMs = durationKey("log.flush.interval.ms", unlimited, "Time after which unflushed records are flushed to disk.",
 		clusterWide, withNullDefault, withFallbacks(flushSchedulerMs.def),
@@ -68,9 +74,11 @@ var (
 	MinCleanableDirtyRatio = doubleKey("log.cleaner.min.cleanable.ratio", 0.5,
 		"Minimum ratio of uncompacted to total bytes that makes a log eligible for compaction.",
 		clusterWide, between(0, 1), topicConfig("min.cleanable.dirty.ratio"))
-	MinCompactionLagMs = durationKey("log.cleaner.min.compaction.lag.ms", 0, "Minimum time a record remains uncompacted.",
+	MinCompactionLagMs = durationKey("log.cleaner.min.compaction.lag.ms", 0,
+		"Minimum time a record remains uncompacted.",
 		clusterWide, atLeast(0), topicConfig("min.compaction.lag.ms"))
-	MinInsyncReplicas = intKey("min.insync.replicas", 1, "Minimum number of in-sync replicas required for a write with acks=all.",
+	MinInsyncReplicas = intKey("min.insync.replicas", 1,
+		"Minimum number of in-sync replicas required for a write with acks=all.",
 		clusterWide, atLeast(1), topicConfig("min.insync.replicas"))
 	Preallocate = boolKey("log.preallocate", false, "Whether new segment files are preallocated.",
 		clusterWide, topicConfig("preallocate"))
@@ -84,8 +92,10 @@ var (
 		clusterWide, atLeast(1<<20), topicConfig("segment.bytes"))
 	SegmentIndexBytes = bytesKey("log.index.size.max.bytes", 10<<20, "Maximum size of a segment's index file.",
 		clusterWide, atLeast(4), topicConfig("segment.index.bytes"))
-	SegmentJitterMs = durationKey("log.roll.jitter.ms", 0, "Maximum random jitter subtracted from the segment roll time.",
-		clusterWide, withNullDefault, withFallbacks(rollJitterHours.def), topicConfig("segment.jitter.ms", withDefault("0"), atLeast(0)))
+	SegmentJitterMs = durationKey("log.roll.jitter.ms", 0,
+		"Maximum random jitter subtracted from the segment roll time.",
+		clusterWide, withNullDefault, withFallbacks(rollJitterHours.def),
+		topicConfig("segment.jitter.ms", withDefault("0"), atLeast(0)))
 	SegmentMs = durationKey("log.roll.ms", 604800000, "Age at which a segment is rolled even if it is not full.",
 		clusterWide, withNullDefault, withFallbacks(rollHours.def),
 		topicConfig("segment.ms", withDefault("604800000"), atLeast(1)))
@@ -98,15 +108,19 @@ var (
 // pairs.
 var (
 	LeaderReplicationThrottledReplicas = listKey("leader.replication.throttled.replicas", "",
-		"Replicas that leader.replication.throttled.rate applies to.", topicOnly, withValidator(throttledReplicasValidator{}))
+		"Replicas that leader.replication.throttled.rate applies to.", topicOnly,
+		withValidator(throttledReplicasValidator{}))
 	FollowerReplicationThrottledReplicas = listKey("follower.replication.throttled.replicas", "",
-		"Replicas that follower.replication.throttled.rate applies to.", topicOnly, withValidator(throttledReplicasValidator{}))
+		"Replicas that follower.replication.throttled.rate applies to.", topicOnly,
+		withValidator(throttledReplicasValidator{}))
 )
 
 // Topic configs that are validated, stored and described but not implemented.
 var (
-	_ = boolKey("remote.storage.enable", false, "Whether tiered storage is enabled for the topic.", topicOnly, unimplemented)
-	_ = boolKey("remote.log.copy.disable", false, "Whether uploads to tiered storage are disabled.", topicOnly, unimplemented)
+	_ = boolKey("remote.storage.enable", false, "Whether tiered storage is enabled for the topic.", topicOnly,
+		unimplemented)
+	_ = boolKey("remote.log.copy.disable", false, "Whether uploads to tiered storage are disabled.", topicOnly,
+		unimplemented)
 	_ = boolKey("remote.log.delete.on.disable", false,
 		"Whether remote segments are deleted when tiered storage is disabled.", topicOnly, unimplemented)
 	_ = durationKey("log.local.retention.ms", -2, "Local retention time with tiered storage; -2 uses retention.ms.",
@@ -114,8 +128,10 @@ var (
 	_ = longKey("log.local.retention.bytes", -2,
 		"Local retention size with tiered storage; -2 uses retention.bytes.",
 		clusterWide, unimplemented, atLeast(-2), topicConfig("local.retention.bytes"))
-	_ = durationKey("log.remote.copy.lag.ms", 0, "Minimum age of a rolled segment before upload to tiered storage; -1 derives it from retention.",
+	_ = durationKey("log.remote.copy.lag.ms", 0,
+		"Minimum age of a rolled segment before upload to tiered storage; -1 derives it from retention.",
 		clusterWide, unimplemented, atLeast(-1), topicConfig("remote.copy.lag.ms"))
-	_ = longKey("log.remote.copy.lag.bytes", -1, "Minimum distance in bytes from the log end before a segment is uploaded to tiered storage.",
+	_ = longKey("log.remote.copy.lag.bytes", -1,
+		"Minimum distance in bytes from the log end before a segment is uploaded to tiered storage.",
 		clusterWide, unimplemented, atLeast(-1), topicConfig("remote.copy.lag.bytes"))
 )

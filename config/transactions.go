@@ -6,14 +6,18 @@ var (
 		"Maximum transaction timeout that a producer may request.", withIntType, atLeast(1))
 	TransactionalIDExpirationMs = durationKey("transactional.id.expiration.ms", 604800000,
 		"Idle time after which a transactional ID expires.", withIntType, atLeast(1))
-	TransactionRemoveExpiredIntervalMs = durationKey("transaction.remove.expired.transaction.cleanup.interval.ms", 3600000,
+	TransactionRemoveExpiredIntervalMs = durationKey("transaction.remove.expired.transaction.cleanup.interval.ms",
+		3600000,
 		"Interval between checks for expired transactional IDs.", withIntType, atLeast(1))
 	TransactionPartitionVerificationEnable = boolKey("transaction.partition.verification.enable", true,
-		"Whether to verify that a partition was added to the transaction before appending, for producers that use the older transaction protocol.", clusterWide)
+		"Whether to verify that a partition was added to the transaction before appending, for producers that use the older transaction protocol.",
+		clusterWide)
 	AddPartitionsRetryBackoffMs = durationKey("add.partitions.to.txn.retry.backoff.ms", 20,
-		"Maximum backoff between AddPartitionsToTxn retries while the previous transaction is completing.", withIntType, atLeast(1))
+		"Maximum backoff between AddPartitionsToTxn retries while the previous transaction is completing.", withIntType,
+		atLeast(1))
 	AddPartitionsRetryBackoffMaxMs = durationKey("add.partitions.to.txn.retry.backoff.max.ms", 100,
-		"Total time the broker retries AddPartitionsToTxn before it returns a retriable error to the producer.", withIntType, atLeast(0))
+		"Total time the broker retries AddPartitionsToTxn before it returns a retriable error to the producer.",
+		withIntType, atLeast(0))
 	TransactionStateLogLoadBufferSize = bytesKey("transaction.state.log.load.buffer.size", 5242880,
 		"Read size in bytes for loading a __transaction_state partition.", atLeast(1))
 	TransactionStateLogMinISR = intKey("transaction.state.log.min.isr", 2,

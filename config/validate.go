@@ -37,7 +37,10 @@ func firstError(checks ...func() error) error {
 
 // validateStatic runs the cross-config checks that Kafka performs at startup.
 func (v *Values) validateStatic() error {
-	return firstError(v.validateRequired, v.validateLogs, v.validateReplication, v.validateQuorum, v.validateListeners, v.validateNetwork, v.validateGroups)
+	return firstError(
+		v.validateRequired, v.validateLogs, v.validateReplication, v.validateQuorum, v.validateListeners,
+		v.validateNetwork, v.validateGroups,
+	)
 }
 
 func (v *Values) validateRequired() error {
@@ -64,13 +67,19 @@ func (v *Values) isStandalone() bool {
 func (v *Values) validateLogs() error {
 	return firstError(
 		func() error {
-			return checkRequirement(Get(v, SegmentMs) >= time.Millisecond, "log.roll.ms must be greater than or equal to 1")
+			return checkRequirement(
+				Get(v, SegmentMs) >= time.Millisecond, "log.roll.ms must be greater than or equal to 1",
+			)
 		},
 		func() error {
-			return checkRequirement(Get(v, SegmentJitterMs) >= 0, "log.roll.jitter.ms must be greater than or equal to 0")
+			return checkRequirement(
+				Get(v, SegmentJitterMs) >= 0, "log.roll.jitter.ms must be greater than or equal to 0",
+			)
 		},
 		func() error {
-			return checkRequirement(Get(v, RetentionMs) != 0, "log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
+			return checkRequirement(
+				Get(v, RetentionMs) != 0, "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
+			)
 		},
 		func() error {
 			threads := v.int64Value("log.cleaner.threads")
@@ -83,16 +92,20 @@ func (v *Values) validateLogs() error {
 func (v *Values) validateReplication() error {
 	return firstError(
 		func() error {
-			class, isBroker := Get(v, ReplicaSelectorClass), slices.Contains(Get(v, processRoles), RoleBroker)
+			class := Get(v, ReplicaSelectorClass)
+			isBroker := slices.Contains(Get(v, processRoles), RoleBroker)
 			return checkRequirement(!isBroker || class == "" || class == RackAwareReplicaSelector, fmt.Sprintf(
-				"replica.selector.class=%s: custom classes are not supported. Use %s, or remove the config so that consumers fetch from leaders", class, RackAwareReplicaSelector))
+				"replica.selector.class=%s: custom classes are not supported. Use %s, or remove the config so that consumers fetch from leaders",
+				class, RackAwareReplicaSelector))
 		},
 		func() error {
-			return checkRequirement(v.int64Value("replica.fetch.wait.max.ms") <= v.int64Value("replica.socket.timeout.ms"),
+			return checkRequirement(v.int64Value(
+				"replica.fetch.wait.max.ms") <= v.int64Value("replica.socket.timeout.ms"),
 				"replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to prevent unnecessary socket timeouts")
 		},
 		func() error {
-			return checkRequirement(v.int64Value("replica.fetch.wait.max.ms") <= v.int64Value("replica.lag.time.max.ms"),
+			return checkRequirement(
+				v.int64Value("replica.fetch.wait.max.ms") <= v.int64Value("replica.lag.time.max.ms"),
 				"replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms to prevent frequent changes in ISR")
 		},
 	)
@@ -154,18 +167,23 @@ func (v *Values) validateQuorum() error {
 		if v.isStandalone() {
 			return nil
 		}
-		return &Error{Text: "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of " +
-			"bootstrap controllers or controller.quorum.voters must contain a parseable set of controllers."}
+		return &Error{
+			Text: "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of " +
+				"bootstrap controllers or controller.quorum.voters must contain a parseable set of controllers.",
+		}
 	}
-	node, roles := Get(v, NodeID), Get(v, processRoles)
+	node := Get(v, NodeID)
+	roles := Get(v, processRoles)
 	isVoter := slices.Contains(voters, node)
 	formatted := humanize.IDs(voters, ", ")
 	if !slices.Contains(roles, RoleController) {
-		return checkRequirement(!isVoter, fmt.Sprintf("If process.roles contains just the 'broker' role, the node id %d must not be "+
-			"included in the set of voters controller.quorum.voters=Set(%s)", node, formatted))
+		return checkRequirement(!isVoter,
+			fmt.Sprintf("If process.roles contains just the 'broker' role, the node id %d must not be "+
+				"included in the set of voters controller.quorum.voters=Set(%s)", node, formatted))
 	}
-	return checkRequirement(len(voters) == 0 || isVoter, fmt.Sprintf("If process.roles contains the 'controller' role, the node id %d "+
-		"must be included in the set of voters controller.quorum.voters=Set(%s)", node, formatted))
+	return checkRequirement(len(voters) == 0 || isVoter,
+		fmt.Sprintf("If process.roles contains the 'controller' role, the node id %d "+
+			"must be included in the set of voters controller.quorum.voters=Set(%s)", node, formatted))
 }
 
 // IsController reports whether process.roles includes controller.
@@ -259,7 +277,8 @@ func (v *Values) validateListeners() error {
 			return validateAdvertised(interBroker, bound, advertised)
 		},
 		func() error {
-			return checkRequirement(!slices.ContainsFunc(advertised, func(e endpoint) bool { return e.host == "0.0.0.0" }),
+			return checkRequirement(
+				!slices.ContainsFunc(advertised, func(e endpoint) bool { return e.host == "0.0.0.0" }),
 				"advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address.")
 		},
 	)
@@ -272,30 +291,36 @@ func (v *Values) validateRoles(roles []string, bound []endpoint, isControllerLis
 	case v.isStandalone():
 		return nil
 	case !slices.Contains(roles, RoleController):
-		return checkRequirement(!hasControllerListener, "controller.listener.names must not contain a value appearing in the 'listeners' "+
-			"configuration when running KRaft with just the broker role")
-	case !slices.Contains(roles, RoleBroker) && slices.ContainsFunc(bound, func(e endpoint) bool { return !isControllerListener(e) }):
+		return checkRequirement(!hasControllerListener,
+			"controller.listener.names must not contain a value appearing in the 'listeners' "+
+				"configuration when running KRaft with just the broker role")
+	case !slices.Contains(roles, RoleBroker) &&
+		slices.ContainsFunc(bound, func(e endpoint) bool { return !isControllerListener(e) }):
 		return checkRequirement(false, "The listeners config must only contain KRaft controller listeners from "+
 			"controller.listener.names when process.roles=controller")
 	}
-	return checkRequirement(hasControllerListener, "controller.listener.names must contain at least one value appearing in the "+
-		"'listeners' configuration when running the KRaft controller role")
+	return checkRequirement(hasControllerListener,
+		"controller.listener.names must contain at least one value appearing in the "+
+			"'listeners' configuration when running the KRaft controller role")
 }
 
 func validateAdvertised(interBroker string, bound, advertised []endpoint) error {
-	boundNames, names := endpointNames(bound), endpointNames(advertised)
+	boundNames := endpointNames(bound)
+	names := endpointNames(advertised)
 	return firstError(
 		func() error {
 			return checkRequirement(len(advertised) > 0, "There must be at least one broker advertised listener. "+
 				"Perhaps all listeners appear in controller.listener.names?")
 		},
 		func() error {
-			return checkRequirement(slices.Contains(names, interBroker), "inter.broker.listener.name must be a listener name "+
-				"defined in advertised.listeners. The valid options based on currently configured listeners are "+
-				strings.Join(names, ","))
+			return checkRequirement(slices.Contains(names, interBroker),
+				"inter.broker.listener.name must be a listener name "+
+					"defined in advertised.listeners. The valid options based on currently configured listeners are "+
+					strings.Join(names, ","))
 		},
 		func() error {
-			return checkRequirement(!slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(boundNames, n) }),
+			return checkRequirement(
+				!slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(boundNames, n) }),
 				"advertised.listeners listener names must be equal to or a subset of the ones defined in listeners. Found "+
 					strings.Join(names, ",")+". The valid options based on the current configuration are "+
 					strings.Join(boundNames, ","))
@@ -325,12 +350,17 @@ func (v *Values) ValidateTopic(overrides map[string]string) error {
 		}
 	}
 	t := v.Topic(overrides)
-	lo, hi := Get(t, MinCompactionLagMs), Get(t, MaxCompactionLagMs)
+	lo := Get(t, MinCompactionLagMs)
+	hi := Get(t, MaxCompactionLagMs)
 	if lo > hi {
-		return &Error{Text: fmt.Sprintf("conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)",
-			lo.Milliseconds(), hi.Milliseconds())}
+		return &Error{
+			Text: fmt.Sprintf("conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)",
+				lo.Milliseconds(), hi.Milliseconds()),
+		}
 	}
-	if on, err := Lookup(TopicScope, "remote.storage.enable").Parse(overrides["remote.storage.enable"]); err == nil && on == true {
+	if on, err := Lookup(TopicScope, "remote.storage.enable").Parse(
+		overrides["remote.storage.enable"],
+	); err == nil && on == true {
 		return &Error{Text: "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."}
 	}
 	return nil

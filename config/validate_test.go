@@ -73,6 +73,8 @@ func validateTestCase(kind, input string) error {
 
 func TestCustomReplicaSelectorIsRejectedOnlyOnBrokers(t *testing.T) {
 	require.NoError(t, validateTestCase("broker", "replica.selector.class="+RackAwareReplicaSelector))
-	require.ErrorContains(t, validateTestCase("broker", "replica.selector.class=com.example.Near"), "replica.selector.class=com.example.Near: custom classes are not supported")
-	require.NoError(t, validateTestCase("broker", "replica.selector.class=com.example.Near;;process.roles=controller;;listeners=CONTROLLER://:9093"))
+	require.ErrorContains(t, validateTestCase("broker", "replica.selector.class=com.example.Near"),
+		"replica.selector.class=com.example.Near: custom classes are not supported")
+	require.NoError(t, validateTestCase("broker",
+		"replica.selector.class=com.example.Near;;process.roles=controller;;listeners=CONTROLLER://:9093"))
 }

@@ -68,7 +68,9 @@ func (o OneOf) check(name string, value any) error {
 	s, _ := value.(string)
 	if o.IgnoreCase {
 		if !slices.ContainsFunc(o.Values, func(v string) bool { return strings.EqualFold(v, s) }) {
-			return invalidValueError(name, value, "String must be one of (case insensitive): "+strings.Join(o.Values, ", "))
+			return invalidValueError(
+				name, value, "String must be one of (case insensitive): "+strings.Join(o.Values, ", "),
+			)
 		}
 		return nil
 	}

@@ -58,9 +58,12 @@ func (v *Values) Topic(overrides map[string]string) *Values {
 // WithDynamic returns a copy of v with its per-broker and cluster-wide dynamic configs replaced.
 // Configs that need a config provider are dropped (see IgnoredDynamic), as are mirror configs.
 func (v *Values) WithDynamic(broker, cluster map[string]string) *Values {
-	broker, cluster = WithoutMirrorConfigs(BrokerScope, broker), WithoutMirrorConfigs(BrokerScope, cluster)
+	broker = WithoutMirrorConfigs(BrokerScope, broker)
+	cluster = WithoutMirrorConfigs(BrokerScope, cluster)
 	n := &Values{static: v.static, broker: broker, cluster: cluster, topicDefaults: &topicDefaultsCache{}}
-	n.fromProvider, n.providers, n.unresolved = v.fromProvider, v.providers, v.unresolved
+	n.fromProvider = v.fromProvider
+	n.providers = v.providers
+	n.unresolved = v.unresolved
 	n.dropDynamicConfigsUsingProviders()
 	// Fast path for startup, when there are usually no dynamic configs.
 	if len(broker)+len(cluster)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 {

@@ -12,7 +12,9 @@ func TestTopicOverrideWinsOverDynamicAndStatic(t *testing.T) {
 	require.EqualValues(t, 2000000, Get(v, SegmentBytes))
 	v = v.WithDynamic(nil, map[string]string{"log.segment.bytes": "3000000"})
 	require.EqualValues(t, 3000000, Get(v, SegmentBytes))
-	v = v.WithDynamic(map[string]string{"log.segment.bytes": "4000000"}, map[string]string{"log.segment.bytes": "3000000"})
+	v = v.WithDynamic(map[string]string{"log.segment.bytes": "4000000"}, map[string]string{
+		"log.segment.bytes": "3000000",
+	})
 	require.EqualValues(t, 4000000, Get(v, SegmentBytes))
 	topic := v.Topic(map[string]string{"segment.bytes": "5000000"})
 	require.EqualValues(t, 5000000, Get(topic, SegmentBytes))
@@ -23,7 +25,9 @@ func TestTopicOverrideWinsOverDynamicAndStatic(t *testing.T) {
 func TestRetentionPrefersMillisThenMinutesThenHours(t *testing.T) {
 	require.Equal(t, 7*24*time.Hour, Get(New(nil), RetentionMs))
 	require.Equal(t, 3*time.Hour, Get(New(map[string]string{"log.retention.hours": "3"}), RetentionMs))
-	require.Equal(t, 2*time.Minute, Get(New(map[string]string{"log.retention.hours": "3", "log.retention.minutes": "2"}), RetentionMs))
+	require.Equal(t, 2*time.Minute, Get(
+		New(map[string]string{"log.retention.hours": "3", "log.retention.minutes": "2"}), RetentionMs,
+	))
 	v := New(map[string]string{"log.retention.hours": "3", "log.retention.minutes": "2", "log.retention.ms": "9"})
 	require.Equal(t, 9*time.Millisecond, Get(v, RetentionMs))
 	require.Negative(t, Get(v.Topic(map[string]string{"retention.ms": "-1"}), RetentionMs))

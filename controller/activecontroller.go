@@ -187,8 +187,14 @@ func (a *activeController) stateMachineView() fsm.View {
 		}
 	}
 	return fsm.View{
-		Image: a.proposed.Image(), NextOffset: a.nextOffset, Config: a.config, Heartbeats: a.heartbeats, Now: a.monotonic.Now(), WallTime: a.o.Clock.Now(), ControlRecords: &a.controls,
-		Memory: &fsm.PartitionMemory{Limit: a.o.PartitionMemory, NodeID: a.o.NodeID},
+		Image:          a.proposed.Image(),
+		NextOffset:     a.nextOffset,
+		Config:         a.config,
+		Heartbeats:     a.heartbeats,
+		Now:            a.monotonic.Now(),
+		WallTime:       a.o.Clock.Now(),
+		ControlRecords: &a.controls,
+		Memory:         &fsm.PartitionMemory{Limit: a.o.PartitionMemory, NodeID: a.o.NodeID},
 	}
 }
 
@@ -216,14 +222,19 @@ func (a *activeController) fenceExpiredBrokers() {
 		return
 	}
 	for _, b := range a.heartbeats.ExpiredBrokers(a.proposed.Image(), now) {
-		a.o.Logger.Info("proposing to fence broker: heartbeat session expired or process exited", "broker", b.ID, "brokerEpoch", b.Epoch)
+		a.o.Logger.Info("proposing to fence broker: heartbeat session expired or process exited",
+			"broker", b.ID, "brokerEpoch", b.Epoch)
 		a.processInternalEvent(func(v fsm.View) []metadata.Record { return fsm.FenceBroker(v, b) })
 	}
 }
 
 // processInternalEvent processes an event that the controller itself initiates.
 func (a *activeController) processInternalEvent(generate func(fsm.View) []metadata.Record) {
-	a.processEvent(&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) { return generate(v), nil }})
+	a.processEvent(&writeEvent{
+		splittable: true,
+		done:       make(chan error, 1),
+		generate:   func(v fsm.View) ([]metadata.Record, error) { return generate(v), nil },
+	})
 }
 
 func (a *activeController) leaderBalanceInterval() time.Duration {
@@ -242,7 +253,8 @@ func (a *activeController) appendRecords(records []metadata.Record) error {
 	}
 	values, size := encodeRecordValues(records, a.proposed.Image().MetadataVersion())
 	if size > maxBatchBytes {
-		return fmt.Errorf("%w: %d records of %d bytes in total exceed the batch size limit", errBatchTooLarge, len(records), size)
+		return fmt.Errorf("%w: %d records of %d bytes in total exceed the batch size limit",
+			errBatchTooLarge, len(records), size)
 	}
 	pending := &a.pending
 	if pending.events > 0 && pending.batch.Size()+size > maxBatchBytes && !a.flush() {
@@ -252,7 +264,11 @@ func (a *activeController) appendRecords(records []metadata.Record) error {
 		pending.batch.Reset(protocol.NoProducer())
 		pending.timestamp = a.o.Clock.Now().UnixMilli()
 	}
-	position := metadata.Position{Offset: a.nextOffset + int64(len(records)) - 1, Epoch: a.epoch, Timestamp: pending.timestamp}
+	position := metadata.Position{
+		Offset:    a.nextOffset + int64(len(records)) - 1,
+		Epoch:     a.epoch,
+		Timestamp: pending.timestamp,
+	}
 	_, delta, err := a.proposed.ApplyBatch(records, position)
 	if err != nil {
 		return fmt.Errorf("records conflict with the metadata image: %w", err)

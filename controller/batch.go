@@ -29,7 +29,10 @@ func encodeRecords(records []metadata.Record, metadataVersion int16, timestamp i
 func encodeControlBatch(timestamp int64, records ...metadata.ControlRecord) []byte {
 	encoded := make([]protocol.ControlRecord, len(records))
 	for i, r := range records {
-		encoded[i] = protocol.ControlRecord{Type: protocol.ControlType(r.ControlType()), Value: metadata.AppendControl(nil, r, 0)}
+		encoded[i] = protocol.ControlRecord{
+			Type:  protocol.ControlType(r.ControlType()),
+			Value: metadata.AppendControl(nil, r, 0),
+		}
 	}
 	return protocol.AppendControl(nil, 0, 0, timestamp, encoded...)
 }
@@ -45,7 +48,8 @@ func checkBatch(b []byte) (protocol.Batch, error) {
 	case !batch.CheckCRC():
 		return nil, fmt.Errorf("%w: CRC mismatch", protocol.ErrCorrupt)
 	case batch.BaseOffset() < 0 || batch.LastOffset() < batch.BaseOffset() || batch.LeaderEpoch() < 0:
-		return nil, fmt.Errorf("%w: invalid offsets %d to %d or epoch %d", protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), batch.LeaderEpoch())
+		return nil, fmt.Errorf("%w: invalid offsets %d to %d or epoch %d",
+			protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), batch.LeaderEpoch())
 	}
 	return batch, nil
 }

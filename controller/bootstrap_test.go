@@ -43,7 +43,9 @@ func TestIncompleteBootstrapTransactionIsRewritten(t *testing.T) {
 	inspection, err := Inspect(o)
 	require.NoError(t, err)
 	require.NoError(t, inspection.Format(o))
-	partial, err := encodeRecords(append([]metadata.Record{&metadata.BeginTransactionRecord{}}, fsm.DefaultFeatures()[:2]...), 33, 0)
+	partial, err := encodeRecords(
+		append([]metadata.Record{&metadata.BeginTransactionRecord{}}, fsm.DefaultFeatures()[:2]...), 33, 0,
+	)
 	require.NoError(t, err)
 	writeFile(t, fsys, filepath.Join(logDir, "00000000000000000000.log"), withOffsetAndEpoch(partial, 0, 1))
 	for range 2 {
@@ -60,7 +62,8 @@ func TestInitialImageWaitsForBootstrapRecords(t *testing.T) {
 		a, first, done := newMetadataLoader(nil, metadata.Empty(""), 0), make(chan int64, 1), make(chan error, 1)
 		first <- 1
 		go func() { done <- a.awaitInitialImage(t.Context(), testOptions(t, nil), first) }()
-		require.NoError(t, a.applyBatch(withOffsetAndEpoch(encodeControlBatch(0, &metadata.LeaderChangeMessage{LeaderID: 1}), 0, 1)))
+		require.NoError(t,
+			a.applyBatch(withOffsetAndEpoch(encodeControlBatch(0, &metadata.LeaderChangeMessage{LeaderID: 1}), 0, 1)))
 		synctest.Wait()
 		require.Empty(t, done)
 		records, err := encodeRecords(fsm.DefaultFeatures(), 33, 0)

@@ -24,7 +24,9 @@ type clientChange struct {
 }
 
 // submitRequest submits the event for req and, if a client sent req, logs the principal.
-func (c *Controller) submitRequest(ctx context.Context, event *writeEvent, req kmsg.Request, client ForwardedPrincipal) error {
+func (c *Controller) submitRequest(
+	ctx context.Context, event *writeEvent, req kmsg.Request, client ForwardedPrincipal,
+) error {
 	if client.Principal == "" {
 		return c.submit(ctx, event, clientTimeout(req))
 	}
@@ -101,6 +103,7 @@ func (c *Controller) logClientChange(req kmsg.Request, client ForwardedPrincipal
 	if err != nil {
 		message = "admin request did not complete; its change may still be committed"
 	}
-	c.clientChanges.Log(slog.LevelInfo, message, client.Principal, "api", kmsg.NameForKey(req.Key()), "principal", client.Principal,
+	c.clientChanges.Log(slog.LevelInfo, message, client.Principal, "api", kmsg.NameForKey(req.Key()), "principal",
+		client.Principal,
 		"host", client.Host, "resources", change.resources, "records", change.records)
 }

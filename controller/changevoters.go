@@ -41,14 +41,21 @@ func (o Options) joinsExistingQuorum(inspection *Inspection) bool {
 // awaitNewVoterCatchUp waits until the controller to be added has applied the committed log,
 // because the next commit may need its acknowledgment. It returns an error response on timeout and
 // nil otherwise.
-func (c *Controller) awaitNewVoterCatchUp(ctx context.Context, image *metadata.Image, req *kmsg.AddRaftVoterRequest) kmsg.Response {
+func (c *Controller) awaitNewVoterCatchUp(
+	ctx context.Context, image *metadata.Image, req *kmsg.AddRaftVoterRequest,
+) kmsg.Response {
 	if c.stateMachine.ValidateAddVoter(image, req) != nil {
 		return nil // The state machine reports the validation error.
 	}
-	id, end := raftID(req.VoterID, req.VoterDirectoryID), c.loader.applied.endOffset()
+	id := raftID(req.VoterID, req.VoterDirectoryID)
+	end := c.loader.applied.endOffset()
 	caughtUp := func() bool {
 		contacts := c.replica.knownPeers.Load()
-		return contacts != nil && contacts.byRaftID(id) != nil && c.fetchServer.replicas.isCaughtUp(req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-c.o.fetchTimeout()))
+		return contacts != nil &&
+			contacts.byRaftID(id) != nil &&
+			c.fetchServer.replicas.isCaughtUp(
+				req.VoterID, req.VoterDirectoryID, end, c.o.Clock.Now().Add(-c.o.fetchTimeout()),
+			)
 	}
 	if !caughtUp() {
 		c.pollUntil(ctx, c.o.requestTimeout(), caughtUp)
@@ -61,7 +68,12 @@ func (c *Controller) awaitNewVoterCatchUp(ctx context.Context, image *metadata.I
 		reason = "the active controller runs in single-controller mode. List all controllers in its controller.quorum.bootstrap.servers and restart it"
 	}
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	r := protocol.NewAPIError(kerr.RequestTimedOut, "New voter %s is not ready to receive requests: %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), reason)
+	r := protocol.NewAPIError(
+		kerr.RequestTimedOut,
+		"New voter %s is not ready to receive requests: %s",
+		metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID),
+		reason,
+	)
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return resp
 }
@@ -69,7 +81,9 @@ func (c *Controller) awaitNewVoterCatchUp(ctx context.Context, image *metadata.I
 // changeVoters handles AddRaftVoter and RemoveRaftVoter. precheck returns an error response if a
 // required controller is unavailable. If the voter set changes concurrently, precheck runs again
 // after that change is committed.
-func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, precheck func(*metadata.Image) kmsg.Response) (kmsg.Response, error) {
+func (c *Controller) changeVoters(
+	ctx context.Context, req kmsg.Request, precheck func(*metadata.Image) kmsg.Response,
+) (kmsg.Response, error) {
 	var resp kmsg.Response
 	for resp == nil {
 		if c.replica.leader.Load().id != c.o.NodeID {
@@ -82,7 +96,8 @@ func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, prechec
 		event := c.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, &resp)
 		generate := event.generate
 		event.generate = func(v fsm.View) ([]metadata.Record, error) {
-			if v.Image.KRaftVersion != checked.KRaftVersion || !slices.Equal(voterSet(v.Image.Voters).raftIDs(), voterSet(checked.Voters).raftIDs()) {
+			if v.Image.KRaftVersion != checked.KRaftVersion ||
+				!slices.Equal(voterSet(v.Image.Voters).raftIDs(), voterSet(checked.Voters).raftIDs()) {
 				return nil, nil
 			}
 			return generate(v)
@@ -101,18 +116,23 @@ func (c *Controller) changeVoters(ctx context.Context, req kmsg.Request, prechec
 // awaitRemainingMajority waits for a majority of the voters that remain after a removal to be
 // reachable, and returns an error response on timeout. A voter set takes effect when appended, so
 // without that majority the quorum could not even undo the removal.
-func (c *Controller) awaitRemainingMajority(ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
+func (c *Controller) awaitRemainingMajority(
+	ctx context.Context, image *metadata.Image, req *kmsg.RemoveRaftVoterRequest,
+) kmsg.Response {
 	if c.stateMachine.ValidateRemoveVoter(image, req) != nil {
 		return nil // The state machine reports the validation error.
 	}
-	remaining, requestTime, start := voterSet(image.Voters).without(req.VoterID), c.o.Clock.Now(), time.Now()
+	remaining := voterSet(image.Voters).without(req.VoterID)
+	requestTime := c.o.Clock.Now()
+	start := time.Now()
 	// Require traffic in both directions. An inbound message alone may come from a voter that has
 	// since exited or whose firewall blocks incoming connections.
 	var unreachable voterSet
 	hasMajority := func() bool {
 		unreachable = slices.DeleteFunc(slices.Clone(remaining), func(v metadata.KRaftVoter) bool {
 			return v.VoterID == c.o.NodeID ||
-				c.fetchServer.replicas.isCaughtUp(v.VoterID, v.VoterDirectoryID, 0, requestTime) && c.replica.peers.ackedSince(raftID(v.VoterID, v.VoterDirectoryID), start)
+				c.fetchServer.replicas.isCaughtUp(v.VoterID, v.VoterDirectoryID, 0, requestTime) &&
+					c.replica.peers.ackedSince(raftID(v.VoterID, v.VoterDirectoryID), start)
 		})
 		return len(unreachable) <= (len(remaining)-1)/2
 	}
@@ -120,7 +140,8 @@ func (c *Controller) awaitRemainingMajority(ctx context.Context, image *metadata
 		return nil
 	}
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	r := protocol.NewAPIError(kerr.InvalidRequest, "Cannot remove controller %d: no majority of the remaining voters %v is reachable. Start or remove %v first",
+	r := protocol.NewAPIError(kerr.InvalidRequest,
+		"Cannot remove controller %d: no majority of the remaining voters %v is reachable. Start or remove %v first",
 		req.VoterID, remaining.nodeIDs(), unreachable.nodeIDs())
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return resp
@@ -147,7 +168,9 @@ func (c *Controller) validateUpdateVoter(req *kmsg.UpdateRaftVoterRequest) *kmsg
 		return nil
 	}
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
-	resp.ErrorCode, resp.CurrentLeader.LeaderID, resp.CurrentLeader.LeaderEpoch = code.Code, leader.id, leader.epoch
+	resp.ErrorCode = code.Code
+	resp.CurrentLeader.LeaderID = leader.id
+	resp.CurrentLeader.LeaderEpoch = leader.epoch
 	return resp
 }
 
@@ -204,7 +227,10 @@ func (c *Controller) maintainMembership() {
 // it does not undo a later removal by an operator.
 func (c *Controller) finishRejoin() error {
 	r := c.replica
-	if !r.caughtUp.Load() || !r.rejoining.isSet() || r.members.Load().byRaftID(r.peers.self) == nil || voterSet(c.Image().Voters).byRaftID(r.peers.self) == nil {
+	if !r.caughtUp.Load() ||
+		!r.rejoining.isSet() ||
+		r.members.Load().byRaftID(r.peers.self) == nil ||
+		voterSet(c.Image().Voters).byRaftID(r.peers.self) == nil {
 		return nil
 	}
 	c.o.Logger.Info("this controller has joined the quorum as a voter", "directory.id", c.o.DirectoryID.String())
@@ -214,14 +240,20 @@ func (c *Controller) finishRejoin() error {
 // nextMembershipRequest returns the UpdateRaftVoter, RemoveRaftVoter or AddRaftVoter request that
 // this controller needs, or nil if it needs none.
 func (c *Controller) nextMembershipRequest() kmsg.Request {
-	members, self := *c.replica.members.Load(), c.handshake.get().Node
+	members := *c.replica.members.Load()
+	self := c.handshake.get().Node
 	known := members.byRaftID(raftID(self.VoterID, self.VoterDirectoryID))
 	switch autoJoin := config.Get(c.o.Config, config.QuorumAutoJoin); {
 	case known != nil && !slices.Equal(known.Endpoints, self.Endpoints) && len(self.Endpoints) > 0:
 		req := kmsg.NewPtrUpdateRaftVoterRequest()
-		req.ClusterID, req.CurrentLeaderEpoch, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, c.replica.leader.Load().epoch, self.VoterID, self.VoterDirectoryID
+		req.ClusterID, req.CurrentLeaderEpoch, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID,
+			c.replica.leader.Load().epoch, self.VoterID, self.VoterDirectoryID
 		for _, e := range self.Endpoints {
-			req.Listeners = append(req.Listeners, kmsg.UpdateRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
+			req.Listeners = append(req.Listeners, kmsg.UpdateRaftVoterRequestListener{
+				Name: e.Name,
+				Host: e.Host,
+				Port: e.Port,
+			})
 		}
 		req.KRaftVersionFeature.MaxSupportedVersion = self.KRaftVersionFeature.MaxSupportedVersion
 		return req
@@ -232,20 +264,28 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 		if !autoJoin && !c.replica.hasVoterAddress(members) {
 			return nil
 		}
-		if _, live := probeVoter(c.replica.peers.ctx, c.o, members.withStaticAddresses(c.o.Config).byNodeID(self.VoterID)); live {
+		_, live := probeVoter(c.replica.peers.ctx, c.o, members.withStaticAddresses(c.o.Config).byNodeID(self.VoterID))
+		if live {
 			if c.handshake.allowWarning(c.o.Clock.Now()) {
-				c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id", "controller", self.VoterID)
+				c.o.Logger.Warn("not joining the quorum: a running voter has the same node.id",
+					"controller", self.VoterID)
 			}
 			return nil
 		}
 		req := kmsg.NewPtrRemoveRaftVoterRequest()
-		req.ClusterID, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, self.VoterID, members.byNodeID(self.VoterID).VoterDirectoryID
+		req.ClusterID, req.VoterID, req.VoterDirectoryID = &c.o.ClusterID, self.VoterID,
+			members.byNodeID(self.VoterID).VoterDirectoryID
 		return req
 	}
 	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &c.o.ClusterID, self.VoterID, self.VoterDirectoryID, int32(c.o.commitTimeout().Milliseconds())
+	req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &c.o.ClusterID, self.VoterID,
+		self.VoterDirectoryID, int32(c.o.commitTimeout().Milliseconds())
 	for _, e := range self.Endpoints {
-		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
+		req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{
+			Name: e.Name,
+			Host: e.Host,
+			Port: e.Port,
+		})
 	}
 	return req
 }
@@ -260,7 +300,12 @@ func (c *Controller) sendToLeader(ctx context.Context, req kmsg.Request) (kmsg.R
 	case localLeaderAddress:
 		return c.HandleLocally(ctx, req)
 	}
-	client := protocol.Client{ID: strconv.Itoa(int(c.o.NodeID)), Address: address, Dial: c.o.dialController(), NegotiateVersions: true}
+	client := protocol.Client{
+		ID:                strconv.Itoa(int(c.o.NodeID)),
+		Address:           address,
+		Dial:              c.o.dialController(),
+		NegotiateVersions: true,
+	}
 	defer client.Close()
 	return client.Do(ctx, req)
 }

@@ -20,10 +20,16 @@ import (
 
 func testOptions(t testing.TB, fsys vfs.FS) Options {
 	return Options{
-		FS: fsys, Clock: clock.Real(), Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
-		Dir: "/data", NodeID: 1, ClusterID: "AAAAAAAAQACEAAAAAAAAAA", DirectoryID: metadata.UUID{7}, LogDirectoryIDs: []metadata.UUID{{7}},
-		Config: config.New(nil),
-		Fatal:  func(err error) { t.Errorf("fatal: %v", err) },
+		FS:              fsys,
+		Clock:           clock.Real(),
+		Logger:          slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Dir:             "/data",
+		NodeID:          1,
+		ClusterID:       "AAAAAAAAQACEAAAAAAAAAA",
+		DirectoryID:     metadata.UUID{7},
+		LogDirectoryIDs: []metadata.UUID{{7}},
+		Config:          config.New(nil),
+		Fatal:           func(err error) { t.Errorf("fatal: %v", err) },
 	}
 }
 
@@ -46,7 +52,11 @@ func startBroker1(t testing.TB, c *Controller) (epoch int64) {
 // registerAndUnfence registers and unfences a broker and returns its epoch.
 func registerAndUnfence(c *Controller, id int32) (epoch int64, err error) {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.Version, req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = 4, id, c.o.ClusterID, protocol.NewUUID(), -1
+	req.Version = 4
+	req.BrokerID = id
+	req.ClusterID = c.o.ClusterID
+	req.IncarnationID = protocol.NewUUID()
+	req.PreviousBrokerEpoch = -1
 	req.LogDirs = [][16]byte{{7, byte(id)}}
 	if b := c.Image().Broker(id); b != nil {
 		req.PreviousBrokerEpoch, req.LogDirs = b.Epoch, nil
@@ -56,7 +66,11 @@ func registerAndUnfence(c *Controller, id int32) (epoch int64, err error) {
 	}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}}
 	for _, f := range metadata.SupportedFeatures() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	registered, err := sendRequest[*kmsg.BrokerRegistrationResponse](c, req)
 	if err == nil {
@@ -66,7 +80,8 @@ func registerAndUnfence(c *Controller, id int32) (epoch int64, err error) {
 		return 0, err
 	}
 	heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
-	heartbeat.Version, heartbeat.BrokerID, heartbeat.BrokerEpoch, heartbeat.CurrentMetadataOffset = 2, id, registered.BrokerEpoch, c.Image().Offset
+	heartbeat.Version, heartbeat.BrokerID, heartbeat.BrokerEpoch, heartbeat.CurrentMetadataOffset = 2, id,
+		registered.BrokerEpoch, c.Image().Offset
 	heartbeatResp, err := sendRequest[*kmsg.BrokerHeartbeatResponse](c, heartbeat)
 	if err == nil && heartbeatResp.IsFenced {
 		err = errors.New("the broker is still fenced")
@@ -104,13 +119,24 @@ func TestFeatureOverridesApplyOnlyToNewCluster(t *testing.T) {
 	o.Features = map[string]int16{"transaction.version": 1, "share.version": 0}
 	c := openController(t, o)
 	want := map[string]int16{
-		"metadata.version": 33, "eligible.leader.replicas.version": 1, "group.version": 1, "streams.version": 1, "transaction.version": 1,
+		"metadata.version":                 33,
+		"eligible.leader.replicas.version": 1,
+		"group.version":                    1,
+		"streams.version":                  1,
+		"transaction.version":              1,
 	}
 	require.Equal(t, want, c.Image().Features())
 	require.NoError(t, c.Close())
 	o.Features = map[string]int16{"transaction.version": 2}
-	require.Equal(t, want, openController(t, o).Image().Features(), "feature overrides must not affect an existing cluster")
-	for name, featureLevel := range map[string]int16{"transaction.version": 3, "metadata.version": 30, "kraft.version": 1, "no.version": 1, "group.version": -1} {
+	require.Equal(t, want, openController(t, o).Image().Features(),
+		"feature overrides must not affect an existing cluster")
+	for name, featureLevel := range map[string]int16{
+		"transaction.version": 3,
+		"metadata.version":    30,
+		"kraft.version":       1,
+		"no.version":          1,
+		"group.version":       -1,
+	} {
 		o := testOptions(t, newDataDir(t))
 		o.Features = map[string]int16{name: featureLevel}
 		_, err := Open(t.Context(), o)
@@ -128,12 +154,15 @@ func TestEmptyDirectoryIsFormattedLikeKafka44(t *testing.T) {
 		"share.version": 2, "streams.version": 1, "transaction.version": 2,
 	}, c.Image().Features())
 	require.Equal(t, "1", c.Image().Configs(metadata.Resource{Type: metadata.ResourceBroker})["min.insync.replicas"])
-	require.Equal(t, int64(11), c.Image().Offset, "expected Kafka's layout: LeaderChange, KRaftVersion, Voters, then a transaction of nine records")
+	require.Equal(t, int64(11), c.Image().Offset,
+		"expected Kafka's layout: LeaderChange, KRaftVersion, Voters, then a transaction of nine records")
 	require.NoError(t, c.Close())
 
 	state, err := fsys.ReadFile("/data/__cluster_metadata-0/quorum-state")
 	require.NoError(t, err)
-	require.Equal(t, `{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`, string(state))
+	require.Equal(t,
+		`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`,
+		string(state))
 	s, err := readSnapshot(fsys, "/data/__cluster_metadata-0", snapshotID{})
 	require.NoError(t, err)
 	require.Len(t, s.records, 6)

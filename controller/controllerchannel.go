@@ -32,7 +32,11 @@ type controllerChannel struct {
 }
 
 func newControllerChannel(o Options, connections int) *controllerChannel {
-	return &controllerChannel{clientID: strconv.Itoa(int(o.NodeID)), dial: o.dialController(), busy: make(chan struct{}, connections)}
+	return &controllerChannel{
+		clientID: strconv.Itoa(int(o.NodeID)),
+		dial:     o.dialController(),
+		busy:     make(chan struct{}, connections),
+	}
 }
 
 // acquire returns a connection for the caller's exclusive use.
@@ -82,7 +86,11 @@ const maxInflightForwardedRequests = 8
 type controllerChannels struct{ heartbeat, isr, forwarding *controllerChannel }
 
 func newControllerChannels(o Options) controllerChannels {
-	return controllerChannels{heartbeat: newControllerChannel(o, 1), isr: newControllerChannel(o, 1), forwarding: newControllerChannel(o, maxInflightForwardedRequests)}
+	return controllerChannels{
+		heartbeat:  newControllerChannel(o, 1),
+		isr:        newControllerChannel(o, 1),
+		forwarding: newControllerChannel(o, maxInflightForwardedRequests),
+	}
 }
 
 func (l controllerChannels) close() {
@@ -201,7 +209,9 @@ func (f *forwarder) cancelOnLeaderChange(attemptCtx context.Context, cancel func
 
 // sendOnce sends req to the controller at address without retrying. Any error other than
 // errNonRetriable means that no active controller responded.
-func (f *forwarder) sendOnce(ctx context.Context, channel *controllerChannel, address string, req kmsg.Request, inEnvelope bool) (kmsg.Response, error) {
+func (f *forwarder) sendOnce(
+	ctx context.Context, channel *controllerChannel, address string, req kmsg.Request, inEnvelope bool,
+) (kmsg.Response, error) {
 	switch address {
 	case "":
 		return nil, fmt.Errorf("%w: the active controller is unknown", kerr.NotController)
@@ -233,7 +243,8 @@ func (f *forwarder) awaitTopics(ctx context.Context, req kmsg.Request, resp kmsg
 	if creates && creation.ValidateOnly || !creates && req.Key() != kmsg.DeleteTopics.Int16() {
 		return -1
 	}
-	for deadline := f.o.Clock.Now().Add(metadataPropagationTimeout); ctx.Err() == nil && f.o.Clock.Now().Before(deadline); {
+	for deadline := f.o.Clock.Now().Add(metadataPropagationTimeout); ctx.Err() == nil &&
+		f.o.Clock.Now().Before(deadline); {
 		// Read the applied offset before the image, so that the wait below cannot miss an update.
 		end := f.applied.endOffset()
 		image := f.image()
@@ -255,7 +266,9 @@ func imageReflectsTopics(image *metadata.Image, resp kmsg.Response) bool {
 		return image.TopicByID(id) != nil
 	}
 	if created, ok := resp.(*kmsg.CreateTopicsResponse); ok {
-		return !slices.ContainsFunc(created.Topics, func(t kmsg.CreateTopicsResponseTopic) bool { return t.ErrorCode == 0 && !has(&t.Topic, t.TopicID) })
+		return !slices.ContainsFunc(created.Topics, func(t kmsg.CreateTopicsResponseTopic) bool {
+			return t.ErrorCode == 0 && !has(&t.Topic, t.TopicID)
+		})
 	}
 	return !slices.ContainsFunc(resp.(*kmsg.DeleteTopicsResponse).Topics, func(t kmsg.DeleteTopicsResponseTopic) bool {
 		return t.ErrorCode == 0 && has(t.Topic, t.TopicID)
@@ -267,7 +280,9 @@ const localLeaderAddress = "here"
 
 // send performs one request on a pooled connection. applied is the metadata offset that includes
 // the change, or -1 if unknown.
-func (l *controllerChannel) send(ctx context.Context, address string, req kmsg.Request, inEnvelope bool) (resp kmsg.Response, applied int64, err error) {
+func (l *controllerChannel) send(
+	ctx context.Context, address string, req kmsg.Request, inEnvelope bool,
+) (resp kmsg.Response, applied int64, err error) {
 	client, err := l.acquire(ctx)
 	if err != nil {
 		return nil, -1, err
@@ -333,11 +348,16 @@ func parseAppliedOffset(tags *kmsg.Tags) int64 {
 	return applied
 }
 
-func sendInEnvelope(ctx context.Context, client *protocol.Client, principal ForwardedPrincipal, req kmsg.Request) (resp kmsg.Response, applied int64, err error) {
+func sendInEnvelope(
+	ctx context.Context, client *protocol.Client, principal ForwardedPrincipal, req kmsg.Request,
+) (resp kmsg.Response, applied int64, err error) {
 	const size = 4
 	envelope := kmsg.NewPtrEnvelopeRequest()
-	envelope.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(principal.ClientID)).AppendRequest(nil, req, 0)[size:]
-	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal(principal.Principal, principal.TokenAuthenticated), principal.address()
+	envelope.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(principal.ClientID)).
+		AppendRequest(nil, req, 0)[size:]
+	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal(
+		principal.Principal, principal.TokenAuthenticated,
+	), principal.address()
 	rawResp, err := client.Do(ctx, envelope)
 	if err != nil {
 		return nil, -1, err

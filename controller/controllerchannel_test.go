@@ -40,7 +40,9 @@ func TestForwarderWaitsForTopicChangesFromApacheKafkaController(t *testing.T) {
 	topicAfter := func(req kmsg.Request, change func()) *metadata.Topic {
 		topic := make(chan *metadata.Topic)
 		go func() {
-			if _, err := fwd.request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), req); err != nil {
+			if _, err := fwd.request(
+				OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), req,
+			); err != nil {
 				t.Error(err)
 			}
 			topic <- ob.Image().TopicByName(name)

@@ -93,7 +93,10 @@ func (n *controllerSimNode) start() {
 func (n *controllerSimNode) openController() error {
 	o := testOptions(n.w.t, nil)
 	o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
-	o.NodeID, o.DirectoryID, o.NoBroker, o.Standalone = n.id, metadata.UUID{byte(n.id), n.directory}, true, n.id == 1 && n.directory == 1
+	o.NodeID = n.id
+	o.DirectoryID = metadata.UUID{byte(n.id), n.directory}
+	o.NoBroker = true
+	o.Standalone = n.id == 1 && n.directory == 1
 	o.Endpoints = []metadata.Endpoint{{Name: "CONTROLLER", Host: fmt.Sprintf("n%d", n.id), Port: 1}}
 	o.Config = config.New(map[string]string{
 		"process.roles": "controller", "controller.quorum.bootstrap.servers": "n1:1,n2:1", "metadata.log.max.record.bytes.between.snapshots": "600",
@@ -167,7 +170,8 @@ func (w *controllerSim) runAndCheck(n *controllerSimNode, action func() error) {
 		_, err := n.driver.Batches(n.checkedOffset, end, func(b protocol.Batch) error {
 			sum := crc32.ChecksumIEEE(b)
 			if known, exists := w.committed[b.BaseOffset()]; exists && known != sum {
-				return fmt.Errorf("batch at offset %d on node %d differs from the committed batch", b.BaseOffset(), n.id)
+				return fmt.Errorf("batch at offset %d on node %d differs from the committed batch",
+					b.BaseOffset(), n.id)
 			}
 			w.committed[b.BaseOffset()] = sum
 			return nil
@@ -178,7 +182,8 @@ func (w *controllerSim) runAndCheck(n *controllerSimNode, action func() error) {
 	if n.driver.active != n.lastActive {
 		if n.lastActive = n.driver.active; n.lastActive != nil {
 			for _, name := range w.acked {
-				require.NotNil(w.t, n.driver.Image().TopicByName(name), "node %d is active in epoch %d but lacks acknowledged topic %s", n.id, n.lastActive.epoch, name)
+				require.NotNil(w.t, n.driver.Image().TopicByName(name),
+					"node %d is active in epoch %d but lacks acknowledged topic %s", n.id, n.lastActive.epoch, name)
 			}
 		}
 	}
@@ -214,7 +219,10 @@ func (n *controllerSimNode) createTopic() error {
 	n.w.topicCount++
 	name := fmt.Sprint("t", n.w.topicCount)
 	return n.submit(name, &writeEvent{done: make(chan error, 1), generate: func(fsm.View) ([]metadata.Record, error) {
-		return []metadata.Record{&metadata.TopicRecord{Name: name, TopicID: metadata.UUID{1, byte(n.w.topicCount >> 8), byte(n.w.topicCount)}}}, nil
+		return []metadata.Record{&metadata.TopicRecord{
+			Name:    name,
+			TopicID: metadata.UUID{1, byte(n.w.topicCount >> 8), byte(n.w.topicCount)},
+		}}, nil
 	}})
 }
 
@@ -238,14 +246,25 @@ func (n *controllerSimNode) changeVoters() error {
 	} else {
 		add := kmsg.NewPtrAddRaftVoterRequest()
 		add.VoterID, add.VoterDirectoryID = other.id, other.o.DirectoryID
-		add.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: fmt.Sprintf("n%d", other.id), Port: 1}}
-		if !n.driver.fetchServer.replicas.isCaughtUp(other.id, other.o.DirectoryID, n.driver.loader.applied.endOffset(), n.o.Clock.Now().Add(-n.o.fetchTimeout())) {
+		add.Listeners = []kmsg.AddRaftVoterRequestListener{{
+			Name: "CONTROLLER",
+			Host: fmt.Sprintf("n%d", other.id),
+			Port: 1,
+		}}
+		if !n.driver.fetchServer.replicas.isCaughtUp(
+			other.id,
+			other.o.DirectoryID,
+			n.driver.loader.applied.endOffset(),
+			n.o.Clock.Now().Add(-n.o.fetchTimeout()),
+		) {
 			return nil
 		}
 		req = add
 	}
 	var resp kmsg.Response
-	return n.submit(voterChangeKey, n.driver.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, &resp))
+	return n.submit(
+		voterChangeKey, n.driver.newWriteEvent(fsm.RuleFor(kmsg.Key(req.Key())), req, ForwardedPrincipal{}, &resp),
+	)
 }
 
 func (n *controllerSimNode) tick() error {
@@ -307,7 +326,9 @@ func (w *controllerSim) step() {
 
 // hasLostDisk reports whether a voter's directory no longer exists.
 func (w *controllerSim) hasLostDisk(v metadata.KRaftVoter) bool {
-	return !slices.ContainsFunc(w.nodes, func(node *controllerSimNode) bool { return node.o.DirectoryID == v.VoterDirectoryID })
+	return !slices.ContainsFunc(w.nodes, func(node *controllerSimNode) bool {
+		return node.o.DirectoryID == v.VoterDirectoryID
+	})
 }
 
 // toleratesDiskLoss reports whether n may lose its disk: it is not a voter, or there are at least
@@ -315,7 +336,8 @@ func (w *controllerSim) hasLostDisk(v metadata.KRaftVoter) bool {
 func (w *controllerSim) toleratesDiskLoss(n *controllerSimNode) bool {
 	return !slices.ContainsFunc(w.nodes, func(other *controllerSimNode) bool {
 		members := other.driver.replica.quorum.members
-		return members.byRaftID(n.driver.replica.quorum.id) != nil && (len(members) < 3 || slices.ContainsFunc(members, w.hasLostDisk))
+		return members.byRaftID(n.driver.replica.quorum.id) != nil &&
+			(len(members) < 3 || slices.ContainsFunc(members, w.hasLostDisk))
 	})
 }
 
@@ -346,7 +368,8 @@ func TestSnapshotsAndVoterChangesSurvivePowerFailures(t *testing.T) {
 				require.Less(t, i, 200_000, "no change was acknowledged after the faults stopped")
 				w.step()
 			}
-			t.Logf("%d topics, %d voter changes, %d power failures, %d snapshot chunks", len(w.acked), w.changes, w.crashes, w.fetched)
+			t.Logf("%d topics, %d voter changes, %d power failures, %d snapshot chunks",
+				len(w.acked), w.changes, w.crashes, w.fetched)
 		})
 	}
 }

@@ -130,7 +130,8 @@ func TestAcknowledgedChangesSurviveCrashAtEveryDiskOperation(t *testing.T) {
 					require.NotNil(t, c.Image().TopicByName(topic), "crash before %s lost topic %s", crash.op, topic)
 				}
 				for _, topic := range crash.deleted {
-					require.Nil(t, c.Image().TopicByName(topic), "crash before %s resurrected topic %s", crash.op, topic)
+					require.Nil(t, c.Image().TopicByName(topic), "crash before %s resurrected topic %s", crash.op,
+						topic)
 				}
 				require.Equal(t, int16(33), c.Image().Features()["metadata.version"])
 				if c.replica.snapshots.latest.Load().EndOffset > 0 {

@@ -18,8 +18,12 @@ const observerSessionTimeout = 5 * time.Minute
 // exactly the metadata partition; otherwise every partition gets an error.
 func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
-	resp.ErrorMessage, resp.Topics = new(string), []kmsg.DescribeQuorumResponseTopic{}
-	known := len(req.Topics) == 1 && req.Topics[0].Topic == metadataTopicName && len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
+	resp.ErrorMessage = new(string)
+	resp.Topics = []kmsg.DescribeQuorumResponseTopic{}
+	known := len(req.Topics) == 1 &&
+		req.Topics[0].Topic == metadataTopicName &&
+		len(req.Topics[0].Partitions) == 1 &&
+		req.Topics[0].Partitions[0].Partition == 0
 	for _, t := range req.Topics {
 		topicResp := kmsg.NewDescribeQuorumResponseTopic()
 		topicResp.Topic = t.Topic
@@ -30,7 +34,8 @@ func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *k
 				f.describeReplicas(&partitionResp)
 			} else {
 				message := "This server does not host this topic-partition."
-				partitionResp.ErrorCode, partitionResp.ErrorMessage = kerr.UnknownTopicOrPartition.Code, &message
+				partitionResp.ErrorCode = kerr.UnknownTopicOrPartition.Code
+				partitionResp.ErrorMessage = &message
 			}
 			topicResp.Partitions = append(topicResp.Partitions, partitionResp)
 		}
@@ -41,7 +46,11 @@ func (f *metadataFetchServer) describeQuorum(req *kmsg.DescribeQuorumRequest) *k
 			node := kmsg.NewDescribeQuorumResponseNode()
 			node.NodeID = v.VoterID
 			for _, e := range v.Endpoints {
-				node.Listeners = append(node.Listeners, kmsg.DescribeQuorumResponseNodeListener{Name: e.Name, Host: e.Host, Port: e.Port})
+				node.Listeners = append(node.Listeners, kmsg.DescribeQuorumResponseNodeListener{
+					Name: e.Name,
+					Host: e.Host,
+					Port: e.Port,
+				})
 			}
 			resp.Nodes = append(resp.Nodes, node)
 		}
@@ -65,11 +74,14 @@ func (o replicaProgress) hasDifferentDirectory(v *metadata.KRaftVoter) bool {
 
 func (f *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuorumResponseTopicPartition) {
 	now := f.clock.Now()
-	partitionResp.ErrorMessage, partitionResp.LeaderID, partitionResp.LeaderEpoch = new(string), f.nodeID, f.leader.Load().epoch
+	partitionResp.ErrorMessage, partitionResp.LeaderID, partitionResp.LeaderEpoch = new(string), f.nodeID,
+		f.leader.Load().epoch
 	partitionResp.HighWatermark, _ = f.committed.get()
 	state := func(id int32, o replicaProgress) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 		s := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-		s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = id, o.directory, o.endOffset
+		s.ReplicaID = id
+		s.ReplicaDirectoryID = o.directory
+		s.LogEndOffset = o.endOffset
 		if !o.lastFetch.IsZero() {
 			s.LastFetchTimestamp = o.lastFetch.UnixMilli()
 		}
@@ -92,7 +104,8 @@ func (f *metadataFetchServer) describeReplicas(partitionResp *kmsg.DescribeQuoru
 		partitionResp.CurrentVoters = append(partitionResp.CurrentVoters, state(v.VoterID, o))
 	}
 	for id, o := range f.replicas.nodes {
-		if v := members.byNodeID(id); (v == nil || id != f.nodeID && o.hasDifferentDirectory(v)) && now.Sub(o.lastFetch) < observerSessionTimeout {
+		if v := members.byNodeID(id); (v == nil || id != f.nodeID && o.hasDifferentDirectory(v)) &&
+			now.Sub(o.lastFetch) < observerSessionTimeout {
 			partitionResp.Observers = append(partitionResp.Observers, state(id, o))
 		}
 	}

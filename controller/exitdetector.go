@@ -76,9 +76,10 @@ func (c *Controller) onBrokerDisconnect(conn context.Context, id int32, epoch in
 }
 
 func (c *Controller) submitBrokerDisconnect(id int32, epoch int64, exited bool) {
-	err := c.submit(context.Background(), &writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
-		return c.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
-	}}, 0)
+	err := c.submit(context.Background(),
+		&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
+			return c.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
+		}}, 0)
 	// NOT_CONTROLLER is not logged, because the next active controller will fence the broker if it
 	// has exited.
 	if err != nil && !errors.Is(err, kerr.NotController) {

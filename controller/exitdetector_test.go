@@ -72,11 +72,22 @@ func TestBrokerExitIsDetectedBeforeFirstHeartbeat(t *testing.T) {
 func registerBroker2(t *testing.T, c *Controller, incarnation byte) (epoch int64, code int16) {
 	t.Helper()
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.Version, req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = 4, 2, c.o.ClusterID, [16]byte{incarnation}, -1
+	req.Version = 4
+	req.BrokerID = 2
+	req.ClusterID = c.o.ClusterID
+	req.IncarnationID = [16]byte{incarnation}
+	req.PreviousBrokerEpoch = -1
 	req.LogDirs = [][16]byte{{8}}
-	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "OUTSIDE", Host: "localhost", Port: 1}, {Name: "INSIDE", Host: "second", Port: 1}}
+	req.Listeners = []kmsg.BrokerRegistrationRequestListener{
+		{Name: "OUTSIDE", Host: "localhost", Port: 1},
+		{Name: "INSIDE", Host: "second", Port: 1},
+	}
 	for _, f := range metadata.SupportedFeatures() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	resp, err := sendRequest[*kmsg.BrokerRegistrationResponse](c, req)
 	require.NoError(t, err)
@@ -88,7 +99,8 @@ func sendBroker2Heartbeat(conn context.Context, t *testing.T, c *Controller, epo
 	t.Helper()
 	c.WatchHeartbeatConn(conn, 2, epoch)
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
-	req.Version, req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantFence = 2, 2, epoch, c.Image().Offset, !ready
+	req.Version, req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantFence = 2, 2, epoch,
+		c.Image().Offset, !ready
 	resp, err := sendRequest[*kmsg.BrokerHeartbeatResponse](c, req)
 	require.NoError(t, err)
 	require.Zero(t, resp.ErrorCode)
@@ -132,7 +144,10 @@ func TestPortProbeDetectsClosingListener(t *testing.T) {
 		}
 	}()
 	port := l.Addr().(*net.TCPAddr).Port
-	require.True(t, (&Controller{}).brokerExited(&metadata.Broker{Endpoints: []metadata.Endpoint{{Host: "127.0.0.1", Port: uint16(port)}}}))
+	require.True(t, (&Controller{}).brokerExited(&metadata.Broker{Endpoints: []metadata.Endpoint{{
+		Host: "127.0.0.1",
+		Port: uint16(port),
+	}}}))
 }
 
 // A listener that closes just after the TCP handshake resets the connection before the dial
@@ -150,7 +165,13 @@ func TestPortProbeRetriesAfterConnectionReset(t *testing.T) {
 // A broker is fenced immediately only if its process has certainly exited.
 func TestExitDetectionRequiresAllPortsClosed(t *testing.T) {
 	t.Parallel()
-	second := &metadata.Broker{ID: 2, Endpoints: []metadata.Endpoint{{Name: "OUTSIDE", Host: "localhost", Port: 1}, {Name: "INSIDE", Host: "second", Port: 1}}}
+	second := &metadata.Broker{
+		ID: 2,
+		Endpoints: []metadata.Endpoint{
+			{Name: "OUTSIDE", Host: "localhost", Port: 1},
+			{Name: "INSIDE", Host: "second", Port: 1},
+		},
+	}
 	for _, c := range []struct {
 		name   string
 		inside error // result of dialing the inter-broker listener
@@ -180,18 +201,24 @@ func TestExitDetectionRequiresAllPortsClosed(t *testing.T) {
 func TestExitDetectionIsDisabledWhenNoBrokerIsReachable(t *testing.T) {
 	brokers := []metadata.Record{}
 	for id := range int32(3) {
-		brokers = append(brokers, &metadata.RegisterBrokerRecord{BrokerID: id, EndPoints: []metadata.BrokerEndpoint{{Host: "b", Port: uint16(id + 1)}}})
+		brokers = append(brokers, &metadata.RegisterBrokerRecord{
+			BrokerID:  id,
+			EndPoints: []metadata.BrokerEndpoint{{Host: "b", Port: uint16(id + 1)}},
+		})
 	}
 	image, _, err := metadata.Apply(metadata.Empty(""), brokers, metadata.Position{})
 	require.NoError(t, err)
 	open := map[string]bool{}
-	c := &Controller{loader: newMetadataLoader(nil, image, 0), o: Options{NodeID: 9, NoBroker: true, Dial: func(_ context.Context, _, address string) (net.Conn, error) {
-		if !open[address] {
-			return nil, syscall.ECONNREFUSED
-		}
-		client, _ := net.Pipe()
-		return client, nil
-	}}}
+	c := &Controller{
+		loader: newMetadataLoader(nil, image, 0),
+		o: Options{NodeID: 9, NoBroker: true, Dial: func(_ context.Context, _, address string) (net.Conn, error) {
+			if !open[address] {
+				return nil, syscall.ECONNREFUSED
+			}
+			client, _ := net.Pipe()
+			return client, nil
+		}},
+	}
 	require.True(t, c.cannotReachOtherBrokers(image.Broker(0)))
 	open["b:3"] = true
 	require.False(t, c.cannotReachOtherBrokers(image.Broker(0)), "another broker is reachable")

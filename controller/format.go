@@ -20,7 +20,8 @@ func bootstrapFeatures(levels map[string]int16) ([]metadata.Record, error) {
 	records := slices.DeleteFunc(fsm.DefaultFeatures(), func(r metadata.Record) bool {
 		f := r.(*metadata.FeatureLevelRecord)
 		if featureLevel, ok := levels[f.Name]; ok && f.Name != metadata.MetadataVersion {
-			known[f.Name], f.FeatureLevel = true, featureLevel
+			known[f.Name] = true
+			f.FeatureLevel = featureLevel
 		}
 		return f.FeatureLevel == 0
 	})
@@ -29,7 +30,8 @@ func bootstrapFeatures(levels map[string]int16) ([]metadata.Record, error) {
 			return nil, fmt.Errorf("feature %s cannot be set for a new cluster", name)
 		}
 		if featureLevel < 0 {
-			return nil, fmt.Errorf("feature %s cannot have level %d: the level must not be negative", name, featureLevel)
+			return nil, fmt.Errorf("feature %s cannot have level %d: the level must not be negative",
+				name, featureLevel)
 		}
 		if err := metadata.CheckFeature(name, featureLevel); err != nil {
 			return nil, err

@@ -24,7 +24,9 @@ func FuzzOpen(f *testing.F) {
 		require.NoError(f, err)
 		return data
 	}
-	log, snapshot, state := read("00000000000000000000.log"), read("00000000000000000000-0000000000.checkpoint"), read("quorum-state")
+	log := read("00000000000000000000.log")
+	snapshot := read("00000000000000000000-0000000000.checkpoint")
+	state := read("quorum-state")
 	f.Add(log, snapshot, state, false)
 	f.Add(log, []byte{}, []byte("{}"), true)
 	f.Add([]byte{}, snapshot, []byte{}, true)

@@ -72,7 +72,8 @@ const maxHandshakeBytes = 64 << 10
 // handleHandshake processes a peer's handshake and returns this node's encoded handshake.
 func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 	if len(content) > maxHandshakeBytes {
-		return nil, fmt.Errorf("%w: handshake of %d bytes exceeds the limit of %d", kerr.InvalidRequest, len(content), maxHandshakeBytes)
+		return nil, fmt.Errorf("%w: handshake of %d bytes exceeds the limit of %d",
+			kerr.InvalidRequest, len(content), maxHandshakeBytes)
 	}
 	var other peerHandshake
 	if err := json.Unmarshal(content, &other); err != nil {
@@ -84,14 +85,16 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 	case other.ClusterID == self.ClusterID && self.isSeparateQuorum(other):
 		if c.handshake.allowWarning(c.o.Clock.Now()) {
 			c.o.Logger.Error("ignoring a separate quorum with the same cluster ID. If a standalone voter lost its disk, restart it with an empty directory and "+
-				"without --standalone; if it has the correct metadata, restart the other controllers with empty directories", "voters", self.Voters.replicaKeys(), "otherVoters", other.Voters.replicaKeys())
+				"without --standalone; if it has the correct metadata, restart the other controllers with empty directories",
+				"voters", self.Voters.replicaKeys(), "otherVoters", other.Voters.replicaKeys())
 		}
 	case r.knownPeers.Load() != nil && other.ClusterID == self.ClusterID:
 		r.warnIfNodeIDInUse(other)
 		r.admitPeer(other)
 	case c.IsStandalone() && c.handshake.allowWarning(c.o.Clock.Now()):
-		c.o.Logger.Warn("another controller cannot join because this node runs in single-controller mode; list all controllers in "+
-			"controller.quorum.bootstrap.servers and restart this node", "controller", other.Node.VoterID)
+		c.o.Logger.Warn(
+			"another controller cannot join because this node runs in single-controller mode; list all controllers in "+
+				"controller.quorum.bootstrap.servers and restart this node", "controller", other.Node.VoterID)
 	}
 	resp, err := json.Marshal(self)
 	if err != nil {
@@ -103,7 +106,9 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 // probeControllers concurrently queries the controllers at the given addresses and returns the
 // handshakes of those that respond. It stops at the first one for which sufficient, if not nil,
 // returns true.
-func probeControllers(ctx context.Context, o Options, addresses []string, sufficient func(peerHandshake) bool) (responses []peerHandshake) {
+func probeControllers(
+	ctx context.Context, o Options, addresses []string, sufficient func(peerHandshake) bool,
+) (responses []peerHandshake) {
 	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
 	defer cancel()
 	var mu sync.Mutex
@@ -112,9 +117,15 @@ func probeControllers(ctx context.Context, o Options, addresses []string, suffic
 		wg.Add(1)
 		o.runAsync(func() {
 			defer wg.Done()
-			client := protocol.Client{ID: fmt.Sprintf("controller-%d", o.NodeID), Address: address, Dial: o.dialController()}
+			client := protocol.Client{
+				ID:      fmt.Sprintf("controller-%d", o.NodeID),
+				Address: address,
+				Dial:    o.dialController(),
+			}
 			defer client.Close()
-			other, err := o.exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
+			other, err := o.exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{
+				VoterID: probeNodeID,
+			}})
 			if err != nil {
 				return
 			}

@@ -54,7 +54,8 @@ func (v voterSet) withStaticAddresses(values *config.Values) voterSet {
 		}
 		v[i].Endpoints = slices.Clone(v[i].Endpoints)
 		for k := range v[i].Endpoints {
-			v[i].Endpoints[k].Host, v[i].Endpoints[k].Port = configured[j].Host, configured[j].Port
+			v[i].Endpoints[k].Host = configured[j].Host
+			v[i].Endpoints[k].Port = configured[j].Port
 		}
 	}
 	return v
@@ -76,7 +77,10 @@ func (o Options) staticAddress(nodeID int32) string {
 // incarnation, which is empty for versions that do not send one.
 func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarnation string, live bool) {
 	client := protocol.Client{
-		ID: fmt.Sprintf("controller-%d", o.NodeID), Address: voterAddress(v), Dial: o.dialController(), Timeout: o.requestTimeout(),
+		ID:      fmt.Sprintf("controller-%d", o.NodeID),
+		Address: voterAddress(v),
+		Dial:    o.dialController(),
+		Timeout: o.requestTimeout(),
 	}
 	defer client.Close()
 	resp, err := o.exchangeHandshake(ctx, &client, peerHandshake{Node: metadata.KRaftVoter{VoterID: probeNodeID}})
@@ -99,9 +103,12 @@ func (c *Controller) failIfDuplicate(ctx context.Context, incarnation string, fa
 			return
 		}
 		for _, other := range probeControllers(ctx, c.o, []string{address}, nil) {
-			if other.ClusterID == c.o.ClusterID && other.Node.VoterID == c.o.NodeID && other.Incarnation != incarnation {
-				fail(fmt.Errorf("another controller with node.id %d is already running at %s: stop it first, or give this node "+
-					"an unused node.id and an empty directory", c.o.NodeID, address))
+			if other.ClusterID == c.o.ClusterID &&
+				other.Node.VoterID == c.o.NodeID &&
+				other.Incarnation != incarnation {
+				fail(
+					fmt.Errorf("another controller with node.id %d is already running at %s: stop it first, or give this node "+
+						"an unused node.id and an empty directory", c.o.NodeID, address))
 				return
 			}
 		}
@@ -115,13 +122,16 @@ func (r *replica) warnIfNodeIDInUse(other peerHandshake) {
 	if voter == nil || voter.VoterDirectoryID == other.Node.VoterDirectoryID {
 		return
 	}
-	if checked, _ := r.identities.checkedNewcomers.Swap(raftID(voter.VoterID, voter.VoterDirectoryID), other.Incarnation); checked == other.Incarnation {
+	checked, _ := r.identities.checkedNewcomers.Swap(raftID(voter.VoterID, voter.VoterDirectoryID), other.Incarnation)
+	if checked == other.Incarnation {
 		return
 	}
 	r.o.runAsync(func() {
 		if _, live := probeVoter(r.peers.ctx, r.o, voter); live {
-			r.o.Logger.Warn("a second controller uses the node.id of a running voter and cannot vote; correct its node.id",
-				"controller", voter.VoterID, "voterAddress", voterAddress(voter), "directory.id", other.Node.VoterDirectoryID.String())
+			r.o.Logger.Warn(
+				"a second controller uses the node.id of a running voter and cannot vote; correct its node.id",
+				"controller", voter.VoterID, "voterAddress", voterAddress(voter),
+				"directory.id", other.Node.VoterDirectoryID.String())
 		}
 	})
 }
@@ -132,7 +142,8 @@ func (r *replica) admitPeer(other peerHandshake) {
 	id := raftID(other.Node.VoterID, other.Node.VoterDirectoryID)
 	known := r.knownPeers.Load().byRaftID(id)
 	if known != nil && voterAddress(known) != voterAddress(&other.Node) && r.o.staticAddress(known.VoterID) == "" {
-		if duplicate, _ := r.identities.duplicatePeers.Load(id); duplicate == other.Incarnation && other.Incarnation != "" {
+		duplicate, _ := r.identities.duplicatePeers.Load(id)
+		if duplicate == other.Incarnation && other.Incarnation != "" {
 			return
 		}
 		if incarnation, live := probeVoter(r.peers.ctx, r.o, known); live && incarnation != other.Incarnation {
@@ -166,7 +177,8 @@ func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) 
 func (r *replica) recordDuplicatePeer(original *metadata.KRaftVoter, incarnation string) {
 	id := raftID(original.VoterID, original.VoterDirectoryID)
 	if previous, _ := r.identities.duplicatePeers.Swap(id, incarnation); previous != incarnation {
-		r.o.Logger.Warn("ignoring a duplicate of a running controller; check for a node started from a copy of its disk",
+		r.o.Logger.Warn(
+			"ignoring a duplicate of a running controller; check for a node started from a copy of its disk",
 			"controller", original.VoterID, "address", voterAddress(original))
 	}
 }
@@ -189,7 +201,10 @@ func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistr
 				return nil, nil
 			}
 			if r := fsm.CheckBrokerFeatures(v.Image, req); r != nil {
-				c.clientChanges.Log(slog.LevelWarn, "rejecting broker registration", strconv.Itoa(int(req.BrokerID)), "broker", req.BrokerID, "reason", r.Text)
+				c.clientChanges.Log(
+					slog.LevelWarn, "rejecting broker registration", strconv.Itoa(int(req.BrokerID)), "broker",
+					req.BrokerID, "reason", r.Text,
+				)
 			}
 			return register(v)
 		}

@@ -56,13 +56,18 @@ func TestObserverDialsStaticVoterAtConfiguredAddress(t *testing.T) {
 
 // The clone's own config names the original quorum, so only the receivers can reject it.
 func TestCloneDoesNotDisplaceLiveVoter(t *testing.T) {
-	for name, overrides := range map[string]map[string]string{"static": staticQuorumConfig("prod"), "dynamic": dynamicQuorumConfig("prod")} {
+	for name, overrides := range map[string]map[string]string{
+		"static":  staticQuorumConfig("prod"),
+		"dynamic": dynamicQuorumConfig("prod"),
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newTestNetwork(t, time.Millisecond)
 				hosts := n.startQuorum(overrides)
 				_, epoch := hosts[0].controller.Load().Leader()
-				clone := n.startClone(hosts[2], map[string]string{"controller.quorum.voters": "1@prod1:1,2@prod2:1,3@clone3:1"})
+				clone := n.startClone(hosts[2], map[string]string{
+					"controller.quorum.voters": "1@prod1:1,2@prod2:1,3@clone3:1",
+				})
 				time.Sleep(5 * time.Second)
 				synctest.Wait() // Synchronizes with the clone's startup, which sets peers.
 				clone.controller.Load().replica.peers.send([]*raftpb.Message{{
@@ -99,12 +104,14 @@ func TestDuplicateOfStaticVoterFailsToStartAndIsLogged(t *testing.T) {
 		var hosts []*testHost
 		for id := int32(1); id <= 3; id++ {
 			h := n.newHost("prod", id, newDataDir(t), overrides)
-			h.options.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-				if id == 1 && strings.Contains(a.Value.String(), "uses the node.id of a running voter") {
-					warnings.Add(1)
-				}
-				return a
-			}}))
+			h.options.Logger = slog.New(
+				slog.NewTextHandler(io.Discard,
+					&slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+						if id == 1 && strings.Contains(a.Value.String(), "uses the node.id of a running voter") {
+							warnings.Add(1)
+						}
+						return a
+					}}))
 			hosts = append(hosts, n.start(h))
 		}
 		for _, h := range hosts {
@@ -112,7 +119,8 @@ func TestDuplicateOfStaticVoterFailsToStartAndIsLogged(t *testing.T) {
 		}
 		duplicate := n.newHost("new", 3, newDataDir(t), overrides)
 		duplicate.options.DirectoryID = metadata.UUID{99}
-		require.ErrorContains(t, n.start(duplicate).waitOpen(), "another controller with node.id 3 is already running at prod3:1")
+		require.ErrorContains(t, n.start(duplicate).waitOpen(),
+			"another controller with node.id 3 is already running at prod3:1")
 		require.EqualValues(t, 1, warnings.Load())
 		require.ErrorContains(t, n.startClone(hosts[2], overrides).waitOpen(), "already running")
 

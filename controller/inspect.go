@@ -72,22 +72,30 @@ func inspect(o Options, dir string) (*Inspection, error) {
 	if err != nil {
 		return nil, fmt.Errorf("applying snapshot %s: %w", id.name(), err)
 	}
-	f.image, f.history = f.image.WithQuorum(f.snapshot.controls), newVoterSetHistory(f.snapshot.index, f.snapshot.controls)
+	f.image = f.image.WithQuorum(f.snapshot.controls)
+	f.history = newVoterSetHistory(f.snapshot.index, f.snapshot.controls)
 	f.visitRecords(f.snapshot.records)
 	f.snapshot.records = nil
-	start, end, torn, err := int64(0), int64(0), false, errStaleLog
+	start := int64(0)
+	end := int64(0)
+	torn := false
+	err = errStaleLog
 	if !f.snapshot.replacesLog {
 		start, end, torn, err = scanLog(o.FS, dir, id.EndOffset, f.visitBatch)
 	}
 	if errors.Is(err, errStaleLog) {
 		f.staleLog = true
-		start, end, err = id.EndOffset, id.EndOffset, nil
+		start = id.EndOffset
+		end = id.EndOffset
+		err = nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	if start > id.EndOffset {
-		return nil, fmt.Errorf("%w: records are missing: the log starts at offset %d, but the latest snapshot ends at %d", protocol.ErrCorrupt, start, id.EndOffset)
+		return nil, fmt.Errorf(
+			"%w: records are missing: the log starts at offset %d, but the latest snapshot ends at %d",
+			protocol.ErrCorrupt, start, id.EndOffset)
 	}
 	f.endOffset, f.torn = end, torn
 	if f.state, err = readQuorumState(o.FS, dir); err != nil {
@@ -136,7 +144,8 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 		term = f.entries[n-1].term
 	}
 	if uint64(b.LeaderEpoch()) < term {
-		return fmt.Errorf("batch at offset %d has leader epoch %d, lower than the previous epoch %d", b.BaseOffset(), b.LeaderEpoch(), term)
+		return fmt.Errorf("batch at offset %d has leader epoch %d, lower than the previous epoch %d",
+			b.BaseOffset(), b.LeaderEpoch(), term)
 	}
 	f.bytes += int64(len(b))
 	f.entries = append(f.entries, entryMeta{
@@ -165,7 +174,8 @@ func (f *Inspection) Credentials(local *metadata.UserScramCredentialRecord) (*me
 func (f *Inspection) visitRecords(records []metadata.Record) {
 	for _, r := range records {
 		switch r := r.(type) {
-		case *metadata.UserScramCredentialRecord, *metadata.RemoveUserScramCredentialRecord, *metadata.DelegationTokenRecord, *metadata.RemoveDelegationTokenRecord:
+		case *metadata.UserScramCredentialRecord, *metadata.RemoveUserScramCredentialRecord,
+			*metadata.DelegationTokenRecord, *metadata.RemoveDelegationTokenRecord:
 			f.credentials = append(f.credentials, r)
 		case *metadata.FeatureLevelRecord:
 			f.features[r.Name] = r.FeatureLevel
@@ -227,8 +237,10 @@ func (f *Inspection) checkQuorumState(o Options) error {
 		epoch = int32(f.entries[n-1].term)
 	}
 	if f.state.leaderEpoch < epoch {
-		return fmt.Errorf("%s is missing or older than the log (epoch %d, log epoch %d), so this voter could vote twice "+
-			"in the same epoch. Restore the directory to the state in which this node left it", filepath.Join(o.Dir, metadataLogName, quorumStateFileName), f.state.leaderEpoch, epoch)
+		return fmt.Errorf(
+			"%s is missing or older than the log (epoch %d, log epoch %d), so this voter could vote twice "+
+				"in the same epoch. Restore the directory to the state in which this node left it",
+			filepath.Join(o.Dir, metadataLogName, quorumStateFileName), f.state.leaderEpoch, epoch)
 	}
 	return nil
 }
@@ -245,11 +257,17 @@ func (f *Inspection) writeInitialVoters(o Options, members voterSet) error {
 		return err
 	}
 	now := o.Clock.Now().UnixMilli()
-	s := &snapshot{lastTimestamp: now, controls: members.controlRecords(), records: records, metadataVersion: f.image.MetadataVersion()}
+	s := &snapshot{
+		lastTimestamp:   now,
+		controls:        members.controlRecords(),
+		records:         records,
+		metadataVersion: f.image.MetadataVersion(),
+	}
 	content, err := s.encode(now)
 	if err != nil {
 		return err
 	}
-	f.image, f.history = f.image.WithQuorum(s.controls), newVoterSetHistory(0, s.controls)
+	f.image = f.image.WithQuorum(s.controls)
+	f.history = newVoterSetHistory(0, s.controls)
 	return logstore.WriteAtomic(o.FS, filepath.Join(o.Dir, metadataLogName, s.id.name()+checkpointSuffix), content)
 }

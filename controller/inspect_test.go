@@ -13,7 +13,9 @@ import (
 // empty.
 func TestInspectionIncludesBootstrapCredentials(t *testing.T) {
 	o := testOptions(t, vfs.NewMem())
-	o.Credentials = []*metadata.UserScramCredentialRecord{metadata.NewScramCredential("node", metadata.ScramSHA256, []byte("salt"), []byte("salted"), 4096)}
+	o.Credentials = []*metadata.UserScramCredentialRecord{
+		metadata.NewScramCredential("node", metadata.ScramSHA256, []byte("salt"), []byte("salted"), 4096),
+	}
 	f, err := Inspect(o)
 	require.NoError(t, err)
 	require.NoError(t, f.Format(o))

@@ -51,8 +51,14 @@ func TestOpenLoadsApacheKafkaDirectory(t *testing.T) {
 		state string
 		end   int64
 	}{
-		"static":     {`{"clusterId":"","leaderId":1,"leaderEpoch":4,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}`, 81},
-		"standalone": {`{"leaderId":1,"leaderEpoch":4,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`, 82},
+		"static": {
+			`{"clusterId":"","leaderId":1,"leaderEpoch":4,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}`,
+			81,
+		},
+		"standalone": {
+			`{"leaderId":1,"leaderEpoch":4,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`,
+			82,
+		},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -62,11 +68,16 @@ func TestOpenLoadsApacheKafkaDirectory(t *testing.T) {
 				c := openController(t, o)
 				topic := c.Image().TopicByName("t1")
 				require.Len(t, topic.Partitions, 2)
-				require.Equal(t, metadata.NoLeader, topic.Partitions[0].Leader, "Kafka shut down cleanly, so the partition has no leader")
+				require.Equal(t, metadata.NoLeader, topic.Partitions[0].Leader,
+					"Kafka shut down cleanly, so the partition has no leader")
 				require.Equal(t, []int32{1}, topic.Partitions[0].ELR)
 				require.Nil(t, c.Image().TopicByName("t2"))
-				require.Equal(t, map[string]string{"retention.ms": "1000000"}, c.Image().Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: "t1"}))
-				require.Equal(t, "2000000", c.Image().Configs(metadata.Resource{Type: metadata.ResourceBroker})["message.max.bytes"])
+				require.Equal(t, map[string]string{"retention.ms": "1000000"}, c.Image().Configs(metadata.Resource{
+					Type: metadata.ResourceTopic,
+					Name: "t1",
+				}))
+				require.Equal(t, "2000000",
+					c.Image().Configs(metadata.Resource{Type: metadata.ResourceBroker})["message.max.bytes"])
 				require.True(t, c.Image().Broker(1).Fenced)
 				require.Equal(t, want.end, c.Image().Offset, "expected one LeaderChange record and no second bootstrap")
 
@@ -84,7 +95,8 @@ func TestOpenLoadsApacheKafkaDirectory(t *testing.T) {
 				require.Len(t, ids, 1)
 				s, err := readSnapshot(fsys, logDir, ids[0])
 				require.NoError(t, err)
-				require.Len(t, s.controls, map[string]int{"static": 0, "standalone": 2}[kind], "the snapshot must keep the KRaftVersion and Voters records")
+				require.Len(t, s.controls, map[string]int{"static": 0, "standalone": 2}[kind],
+					"the snapshot must keep the KRaftVersion and Voters records")
 				c = openController(t, o)
 				require.Equal(t, before, imageRecords(c.Image()))
 				require.NoError(t, c.Close())
@@ -106,7 +118,14 @@ func TestOpenReadsLegacyBootstrapCheckpoint(t *testing.T) {
 	fsys := newDataDir(t)
 	records := []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 30},
-		&metadata.UserScramCredentialRecord{Name: "alice", Mechanism: 1, Salt: []byte{1}, StoredKey: []byte{2}, ServerKey: []byte{3}, Iterations: 4096},
+		&metadata.UserScramCredentialRecord{
+			Name:       "alice",
+			Mechanism:  1,
+			Salt:       []byte{1},
+			StoredKey:  []byte{2},
+			ServerKey:  []byte{3},
+			Iterations: 4096,
+		},
 	}
 	data, err := encodeRecords(records, 30, 0)
 	require.NoError(t, err)
@@ -246,19 +265,37 @@ func TestOpenAbortsIncompleteMetadataTransaction(t *testing.T) {
 
 func TestOpenRejectsUnsupportedFeatureLevel(t *testing.T) {
 	for message, r := range map[string]*metadata.FeatureLevelRecord{
-		"feature metadata.version has level 34, but this server supports 7 to 33":          {Name: "metadata.version", FeatureLevel: 34},
-		"feature metadata.version has level 6, but this server supports 7 to 33":           {Name: "metadata.version", FeatureLevel: 6},
-		"metadata.version is 16, but the controller requires at least 17":                  {Name: "metadata.version", FeatureLevel: 16},
-		"feature share.version has level 3, but this server supports 0 to 2":               {Name: "share.version", FeatureLevel: 3},
-		"feature mirror.version has level 1, but this server does not support the feature": {Name: "mirror.version", FeatureLevel: 1},
+		"feature metadata.version has level 34, but this server supports 7 to 33": {
+			Name:         "metadata.version",
+			FeatureLevel: 34,
+		},
+		"feature metadata.version has level 6, but this server supports 7 to 33": {
+			Name:         "metadata.version",
+			FeatureLevel: 6,
+		},
+		"metadata.version is 16, but the controller requires at least 17": {
+			Name:         "metadata.version",
+			FeatureLevel: 16,
+		},
+		"feature share.version has level 3, but this server supports 0 to 2": {
+			Name:         "share.version",
+			FeatureLevel: 3,
+		},
+		"feature mirror.version has level 1, but this server does not support the feature": {
+			Name:         "mirror.version",
+			FeatureLevel: 1,
+		},
 	} {
 		fsys := kafkaDir(t, "static")
 		appendBatch(t, fsys, nil, metadata.AppendRecord(nil, r, 0), false)
 		requireOpenFails(t, fsys, message)
 	}
 	fsys := kafkaDir(t, "static")
-	appendBatch(t, fsys, nil, metadata.AppendRecord(nil, &metadata.FeatureLevelRecord{Name: "mirror.version"}, 0), false)
-	require.NoError(t, openController(t, testOptions(t, fsys)).Close(), "an unknown feature at level 0 is disabled and must be accepted")
+	appendBatch(
+		t, fsys, nil, metadata.AppendRecord(nil, &metadata.FeatureLevelRecord{Name: "mirror.version"}, 0), false,
+	)
+	require.NoError(t, openController(t, testOptions(t, fsys)).Close(),
+		"an unknown feature at level 0 is disabled and must be accepted")
 }
 
 func TestOpenRejectsMismatchedVoterSet(t *testing.T) {

@@ -87,7 +87,8 @@ func (r *replica) hasMajorityContact() bool {
 	if members == nil || len(*members) < 2 {
 		return true
 	}
-	contacted, since := 0, time.Now().Add(-r.o.fetchTimeout())
+	contacted := 0
+	since := time.Now().Add(-r.o.fetchTimeout())
 	for _, id := range members.raftIDs() {
 		if id == r.peers.self || r.peers.ackedSince(id, since) {
 			contacted++
@@ -106,7 +107,8 @@ func (r *replica) startTicker() (stop func()) {
 	}
 	r.disk.recordProgress()
 	keepaliveTicks := int(min(r.o.fetchTimeout(), r.o.electionTimeout()) / 3 / tickInterval)
-	quit, timer := make(chan struct{}), r.o.Clock.NewTimer(tickInterval)
+	quit := make(chan struct{})
+	timer := r.o.Clock.NewTimer(tickInterval)
 	go func() {
 		defer timer.Stop()
 		for missed := 0; ; {
@@ -143,11 +145,17 @@ func (r *replica) sendKeepalive() {
 	if status == nil || status.Lead == raft.None || r.stalled() {
 		return
 	}
-	kind, recipients := raftpb.MsgHeartbeatResp, []uint64{status.Lead}
+	kind := raftpb.MsgHeartbeatResp
+	recipients := []uint64{status.Lead}
 	if status.RaftState == raft.StateLeader {
 		kind, recipients = raftpb.MsgHeartbeat, r.members.Load().raftIDs()
 	}
 	for _, to := range recipients {
-		r.peers.send([]*raftpb.Message{{Type: kind.Enum(), From: new(status.ID), To: new(to), Term: new(status.GetTerm())}})
+		r.peers.send([]*raftpb.Message{{
+			Type: kind.Enum(),
+			From: new(status.ID),
+			To:   new(to),
+			Term: new(status.GetTerm()),
+		}})
 	}
 }

@@ -45,7 +45,8 @@ func (l *leaderContact) recordFetch(o Options, now time.Time, served bool) {
 // isServedByLeader reports whether resp is a metadata fetch response without an error.
 func isServedByLeader(resp kmsg.Response) bool {
 	r, _ := resp.(*kmsg.FetchResponse)
-	return r != nil && r.ErrorCode == 0 && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 && r.Topics[0].Partitions[0].ErrorCode == 0
+	return r != nil && r.ErrorCode == 0 && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 &&
+		r.Topics[0].Partitions[0].ErrorCode == 0
 }
 
 // IsLeaderless reports whether this node has been without an active controller for several seconds.
@@ -78,7 +79,11 @@ func unresponsiveVoters(ctx context.Context, o Options, voters voterSet) (ids []
 	var wg sync.WaitGroup
 	for i := range voters {
 		wg.Go(func() {
-			client := protocol.Client{ID: strconv.Itoa(int(o.NodeID)), Address: voterAddress(&voters[i]), Dial: o.dialController()}
+			client := protocol.Client{
+				ID:      strconv.Itoa(int(o.NodeID)),
+				Address: voterAddress(&voters[i]),
+				Dial:    o.dialController(),
+			}
 			defer client.Close()
 			if _, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
 				mu.Lock()

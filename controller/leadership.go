@@ -168,7 +168,9 @@ func (c *Controller) Resign(ctx context.Context) {
 	// Pending writes succeed or fail when the next leader's first batch is applied. Wait for that
 	// batch now, because closing the listeners would stop replication and then block on those
 	// writes.
-	c.pollUntil(ctx, c.o.electionTimeout(), func() bool { return c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites() })
+	c.pollUntil(ctx, c.o.electionTimeout(), func() bool {
+		return c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites()
+	})
 	c.loader.applied.expireWrites(math.MaxInt64)
 }
 
@@ -188,7 +190,8 @@ func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
 		wasActive := r.activeEpoch != nil
 		err := r.transferLeadership()
 		if wasActive && r.activeEpoch == nil {
-			c.o.Logger.Error("metadata disk does not respond; resigning as the active controller", "dir", c.o.Dir, "duration", outstanding)
+			c.o.Logger.Error("metadata disk does not respond; resigning as the active controller",
+				"dir", c.o.Dir, "duration", outstanding)
 		}
 		return err
 	})
@@ -244,7 +247,9 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 	if err != nil {
 		return err
 	}
-	v, applied, messages := known.byRaftID(batch.GetFrom()), int64(batch.GetIndex()), batch.GetResponses()
+	v := known.byRaftID(batch.GetFrom())
+	applied := int64(batch.GetIndex())
+	messages := batch.GetResponses()
 	if !c.replica.verifySender(v, string(batch.GetContext())) {
 		return errUnverifiedSender
 	}
@@ -295,7 +300,14 @@ func (c *Controller) fenceColocatedBroker(id int32) {
 
 // newForwarder returns the forwarder for the broker colocated with c.
 func newForwarder(c *Controller) *forwarder {
-	return &forwarder{o: c.o, leader: &leaderTracker{}, channels: newControllerChannels(c.o), applied: &c.loader.applied, image: c.Image, handleLocally: c.HandleLocally}
+	return &forwarder{
+		o:             c.o,
+		leader:        &leaderTracker{},
+		channels:      newControllerChannels(c.o),
+		applied:       &c.loader.applied,
+		image:         c.Image,
+		handleLocally: c.HandleLocally,
+	}
 }
 
 // setLeader directs the broker's requests to the given leader.

@@ -36,7 +36,12 @@ func TestVoterChangeDoesNotBlockOnFailedReplica(t *testing.T) {
 		batches := make(chan proposal, 1)
 		batches <- proposal{epoch: 5}
 		a := &activeController{
-			o: testOptions(t, nil), epoch: 6, proposals: batches, proposalPermit: permit, failed: failed, proposed: metadata.NewReplayer(metadata.Empty("")),
+			o:              testOptions(t, nil),
+			epoch:          6,
+			proposals:      batches,
+			proposalPermit: permit,
+			failed:         failed,
+			proposed:       metadata.NewReplayer(metadata.Empty("")),
 		}
 		go func() {
 			done <- a.proposeControlRecords([]metadata.ControlRecord{&metadata.KRaftVersionRecord{KRaftVersion: 1}})
@@ -113,7 +118,11 @@ func TestFollowerRediscoversLeaderAfterAddressChange(t *testing.T) {
 		id := raftID(2, metadata.UUID{2})
 		r := &replica{
 			o: o, quorum: &quorum{members: voterSet{voterOnPort(1)}},
-			raftMember: &raftMember{peers: newPeerTransport(o, func() int64 { return 0 }), forwarder: &forwarder{o: o, leader: &leaderTracker{}}, discovery: discoveryState{idleTicks: map[uint64]int{}}},
+			raftMember: &raftMember{
+				peers:     newPeerTransport(o, func() int64 { return 0 }),
+				forwarder: &forwarder{o: o, leader: &leaderTracker{}},
+				discovery: discoveryState{idleTicks: map[uint64]int{}},
+			},
 		}
 		r.leader.Store(&leaderAndEpoch{id: 2, raftID: id, epoch: 1})
 		r.syncPeers()
@@ -150,12 +159,21 @@ func TestRemoveVoterRequiresTwoWayContactWithMajority(t *testing.T) {
 			o, messages, wantRejected := testOptions(t, nil), voter.messages, voter.wantRejected
 			other := &peer{}
 			other.lastAcked.Store(new(time.Now())) // The voter was reachable before the request.
-			c := &Controller{o: o, fetchServer: &metadataFetchServer{replicas: newReplicaTracker(newWatermark(0))}, stateMachine: newStateMachine(o), replica: &replica{raftMember: &raftMember{
-				peers: &peerTransport{byID: map[uint64]*peer{raftID(2, metadata.UUID{2}): other}},
-			}}}
+			c := &Controller{
+				o:            o,
+				fetchServer:  &metadataFetchServer{replicas: newReplicaTracker(newWatermark(0))},
+				stateMachine: newStateMachine(o),
+				replica: &replica{raftMember: &raftMember{
+					peers: &peerTransport{byID: map[uint64]*peer{raftID(2, metadata.UUID{2}): other}},
+				}},
+			}
 			image := metadata.Empty("")
 			image.KRaftVersion = 1
-			image.Voters = voterSet{newVoter(o.NodeID, o.DirectoryID, nil), newVoter(2, metadata.UUID{2}, nil), newVoter(3, metadata.UUID{3}, nil)}
+			image.Voters = voterSet{
+				newVoter(o.NodeID, o.DirectoryID, nil),
+				newVoter(2, metadata.UUID{2}, nil),
+				newVoter(3, metadata.UUID{3}, nil),
+			}
 			go func() {
 				if time.Sleep(tickInterval); voter.acks {
 					other.lastAcked.Store(new(time.Now()))
@@ -165,7 +183,10 @@ func TestRemoveVoterRequiresTwoWayContactWithMajority(t *testing.T) {
 					c.fetchServer.replicas.recordFetch(2, metadata.UUID{2}, 0, o.Clock.Now())
 				}
 			}()
-			resp := c.awaitRemainingMajority(t.Context(), image, &kmsg.RemoveRaftVoterRequest{VoterID: 3, VoterDirectoryID: metadata.UUID{3}})
+			resp := c.awaitRemainingMajority(t.Context(), image, &kmsg.RemoveRaftVoterRequest{
+				VoterID:          3,
+				VoterDirectoryID: metadata.UUID{3},
+			})
 			require.Equal(t, wantRejected, resp != nil, "%+v", voter)
 		})
 	}

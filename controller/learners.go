@@ -55,7 +55,8 @@ func (r *replica) registerPeer(v metadata.KRaftVoter) error {
 	id := raftID(v.VoterID, v.VoterDirectoryID)
 	q := r.quorum
 	known := q.learners.byRaftID(id)
-	if member := q.members.byRaftID(id); id == q.id || known == nil && member != nil && voterAddress(member) == voterAddress(&v) {
+	member := q.members.byRaftID(id)
+	if id == q.id || known == nil && member != nil && voterAddress(member) == voterAddress(&v) {
 		return nil
 	}
 	if known == nil && len(q.learners) >= maxLearners {
@@ -118,7 +119,9 @@ func (r *replica) onVoterSetChange() {
 	previous := r.members.Swap(&members)
 	r.syncPeers()
 	sameVoter := func(a, b metadata.KRaftVoter) bool {
-		return a.VoterID == b.VoterID && a.VoterDirectoryID == b.VoterDirectoryID && voterAddress(&a) == voterAddress(&b)
+		return a.VoterID == b.VoterID &&
+			a.VoterDirectoryID == b.VoterDirectoryID &&
+			voterAddress(&a) == voterAddress(&b)
 	}
 	if !slices.EqualFunc(*previous, members, sameVoter) {
 		r.o.Logger.Info("quorum voter set updated", "controllers", members.nodeIDs())
@@ -167,7 +170,9 @@ func (r *replica) maybeDiscoverLeader() {
 		return
 	}
 	discovery.leaderlessTicks++
-	if discovery.leaderlessTicks < discoveryDelayTicks || discovery.leaderlessTicks%discoveryIntervalTicks != 0 || discovery.inProgress {
+	if discovery.leaderlessTicks < discoveryDelayTicks ||
+		discovery.leaderlessTicks%discoveryIntervalTicks != 0 ||
+		discovery.inProgress {
 		return
 	}
 	discovery.inProgress = true
@@ -198,7 +203,11 @@ func (r *replica) discoverPeers(self peerHandshake, addresses []string) {
 			continue
 		}
 		visited[address] = true
-		client := protocol.Client{ID: fmt.Sprintf("controller-%d", r.o.NodeID), Address: address, Dial: r.o.dialController()}
+		client := protocol.Client{
+			ID:      fmt.Sprintf("controller-%d", r.o.NodeID),
+			Address: address,
+			Dial:    r.o.dialController(),
+		}
 		ctx, cancel := context.WithTimeout(r.peers.ctx, r.o.requestTimeout())
 		other, err := r.o.exchangeHandshake(ctx, &client, self)
 		cancel()

@@ -74,7 +74,8 @@ func TestConcurrentWritesShareOneFsync(t *testing.T) {
 	require.Equal(t, topics, c.Image().TopicCount())
 	require.Less(t, syncs-before, topics/4)
 	after, _ := c.replica.quorum.store.LastIndex()
-	require.Equal(t, flushes, int(after-entries), "each flush must cover exactly one batch, so that a crash can tear only the last")
+	require.Equal(t, flushes, int(after-entries),
+		"each flush must cover exactly one batch, so that a crash can tear only the last")
 	t.Logf("%d topics, %d flushes", topics, syncs-before)
 }
 
@@ -110,7 +111,8 @@ func TestRequestCanceledWhileQueuedWritesNothing(t *testing.T) {
 	c := openController(t, testOptions(t, newDataDir(t)))
 	startBroker1(t, c)
 	blocked, release := make(chan struct{}), make(chan struct{})
-	go c.commit(context.Background(), func(fsm.View) ([]metadata.Record, error) { //nolint:errcheck // only blocks the active controller
+	//nolint:errcheck // only blocks the active controller
+	go c.commit(context.Background(), func(fsm.View) ([]metadata.Record, error) {
 		close(blocked)
 		<-release
 		return nil, nil
@@ -139,9 +141,13 @@ func TestMultiBatchWriteFailsOnLeadershipLoss(t *testing.T) {
 	deposed := make(chan struct{})
 	close(deposed)
 	a.deposed = deposed
-	large := &writeEvent{splittable: true, done: make(chan error, 1), generate: func(fsm.View) (records []metadata.Record, _ error) {
-		return slices.Repeat([]metadata.Record{&metadata.NoOpRecord{}}, maxRecordsPerBatch+1), nil
-	}}
+	large := &writeEvent{
+		splittable: true,
+		done:       make(chan error, 1),
+		generate: func(fsm.View) (records []metadata.Record, _ error) {
+			return slices.Repeat([]metadata.Record{&metadata.NoOpRecord{}}, maxRecordsPerBatch+1), nil
+		},
+	}
 	a.processEvent(large)
 	require.Len(t, large.done, 1)
 	require.ErrorIs(t, <-large.done, kerr.NotController)
@@ -155,9 +161,15 @@ func TestActivationCompletesPartiallyWrittenUnfence(t *testing.T) {
 	require.NoError(t, err)
 	_, err = createTopic(c, "a", 1)
 	require.NoError(t, err)
-	require.NoError(t, c.commit(t.Context(), func(v fsm.View) ([]metadata.Record, error) { return fsm.FenceBroker(v, v.Image.Broker(2)), nil }))
 	require.NoError(t, c.commit(t.Context(), func(v fsm.View) ([]metadata.Record, error) {
-		return []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: v.Image.Broker(2).Epoch, Fenced: metadata.ChangeUnfence}}, nil
+		return fsm.FenceBroker(v, v.Image.Broker(2)), nil
+	}))
+	require.NoError(t, c.commit(t.Context(), func(v fsm.View) ([]metadata.Record, error) {
+		return []metadata.Record{&metadata.BrokerRegistrationChangeRecord{
+			BrokerID:    2,
+			BrokerEpoch: v.Image.Broker(2).Epoch,
+			Fenced:      metadata.ChangeUnfence,
+		}}, nil
 	}))
 	require.EqualValues(t, metadata.NoLeader, c.Image().TopicByName("a").Partitions[0].Leader)
 	require.NoError(t, c.Close())
@@ -258,7 +270,10 @@ func TestSegmentsBelowASnapshotAreRemoved(t *testing.T) {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeBroker,
-			Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: fmt.Sprint("custom.", i%5), Value: &value}},
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+				Name:  fmt.Sprint("custom.", i%5),
+				Value: &value,
+			}},
 		}}
 		resp, err := sendRequest[*kmsg.IncrementalAlterConfigsResponse](c, req)
 		require.NoError(t, err)

@@ -26,7 +26,10 @@ func TestSlowFsyncWarningIsRateLimited(t *testing.T) {
 func TestQuorumTimeoutBelowMinimumIsLogged(t *testing.T) {
 	var logged strings.Builder
 	o := testOptions(t, nil)
-	o.Config = config.New(map[string]string{"controller.quorum.fetch.timeout.ms": "100", "controller.quorum.election.timeout.ms": "500"})
+	o.Config = config.New(map[string]string{
+		"controller.quorum.fetch.timeout.ms":    "100",
+		"controller.quorum.election.timeout.ms": "500",
+	})
 	o.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 	o.warnIfTimeoutsRaised()
 	require.Contains(t, logged.String(), "config=controller.quorum.fetch.timeout.ms value=100ms minimum=500ms")
@@ -53,6 +56,7 @@ func TestObserverLogsLossAndReturnOfActiveController(t *testing.T) {
 func TestRaftLogNamesControllersByNodeID(t *testing.T) {
 	var logged strings.Builder
 	q := &quorum{nodeID: 7, id: 0xabc}
-	raftLogger{slog.New(slog.NewTextHandler(&logged, nil)), q.lookupController}.Warningf("%x lost %x at index %d", q.id, uint64(0xdef), q.id)
+	raftLogger{slog.New(slog.NewTextHandler(&logged, nil)), q.lookupController}.Warningf("%x lost %x at index %d", q.id,
+		uint64(0xdef), q.id)
 	require.Contains(t, logged.String(), "controller 7 lost def at index 2748")
 }

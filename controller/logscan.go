@@ -16,7 +16,9 @@ import (
 // offset from. Invalid data at the very end is a torn write: it is reported as torn and left for
 // log recovery to truncate. Invalid data followed by a valid batch is an error, because truncation
 // would lose committed records.
-func scanLog(fsys vfs.FS, dir string, from int64, visit func(protocol.Batch) error) (start, end int64, torn bool, err error) {
+func scanLog(
+	fsys vfs.FS, dir string, from int64, visit func(protocol.Batch) error,
+) (start, end int64, torn bool, err error) {
 	s := segmentScan{fsys: fsys, dir: dir, from: from, visit: visit}
 	start, err = s.run()
 	return start, s.end, s.corruption != nil, err
@@ -132,7 +134,8 @@ func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 				return err
 			}
 		}
-		s.end, position = b.LastOffset+1, b.Position+b.Size
+		s.end = b.LastOffset + 1
+		position = b.Position + b.Size
 		return nil
 	})
 	switch {

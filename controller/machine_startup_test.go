@@ -33,10 +33,16 @@ type modelNode struct {
 }
 
 func (s modelHandshake) toHandshake(id int) peerHandshake {
-	i := peerHandshake{ClusterID: "c", Node: metadata.KRaftVoter{VoterID: int32(id), VoterDirectoryID: metadata.UUID{s.disk}}}
+	i := peerHandshake{
+		ClusterID: "c",
+		Node:      metadata.KRaftVoter{VoterID: int32(id), VoterDirectoryID: metadata.UUID{s.disk}},
+	}
 	for other, disk := range s.voters {
 		if disk != 0 {
-			i.Voters = append(i.Voters, metadata.KRaftVoter{VoterID: int32(other), VoterDirectoryID: metadata.UUID{disk}})
+			i.Voters = append(i.Voters, metadata.KRaftVoter{
+				VoterID:          int32(other),
+				VoterDirectoryID: metadata.UUID{disk},
+			})
 		}
 	}
 	return i
@@ -144,7 +150,11 @@ func TestBootstrapFormsSingleQuorumInEveryInterleaving(t *testing.T) {
 		bootstrapModel
 		previous modelVoterSet
 	}
-	first := searchState{bootstrapModel: bootstrapModel{nodes: [3]modelNode{{modelHandshake: modelHandshake{disk: 'a'}}, {modelHandshake: modelHandshake{disk: 'b'}}, {modelHandshake: modelHandshake{disk: 'c'}}}}}
+	first := searchState{bootstrapModel: bootstrapModel{nodes: [3]modelNode{
+		{modelHandshake: modelHandshake{disk: 'a'}},
+		{modelHandshake: modelHandshake{disk: 'b'}},
+		{modelHandshake: modelHandshake{disk: 'c'}},
+	}}}
 	d := transitionCache{{}, {}, {}}
 	seen, todo, formed := map[searchState]bool{}, []searchState{first}, map[modelVoterSet]bool{}
 	for len(todo) > 0 {
@@ -181,14 +191,23 @@ func TestHandshakeDetectsReformattedVoter(t *testing.T) {
 	}
 	original, current, second := node(1, 1), node(1, 9), node(2, 2)
 	standalone := peerHandshake{Node: current, Voters: voterSet{current}}
-	require.True(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original, second}}), "peer is a voter")
-	require.True(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original}}), "peer is a learner with the last copy of the metadata")
+	require.True(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original, second}}),
+		"peer is a voter")
+	require.True(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original}}),
+		"peer is a learner with the last copy of the metadata")
 	require.False(t, standalone.wasReformatted(peerHandshake{Node: second}), "peer has no voter set")
-	require.False(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{current, second}}), "peer is a removed voter")
-	require.False(t, peerHandshake{Node: current}.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original, second}}), "node restarted without a voter set")
-	require.True(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{second}}), "peer has removed the old directory from its voter set")
-	require.False(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{current, second}}), "peer is a removed voter")
-	require.False(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{newVoter(9, metadata.UUID{9}, nil)}}), "peer is a learner that is catching up")
+	require.False(t, standalone.wasReformatted(peerHandshake{Node: second, Voters: voterSet{current, second}}),
+		"peer is a removed voter")
+	require.False(t,
+		peerHandshake{Node: current}.wasReformatted(peerHandshake{Node: second, Voters: voterSet{original, second}}),
+		"node restarted without a voter set")
+	require.True(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{second}}),
+		"peer has removed the old directory from its voter set")
+	require.False(t, standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{current, second}}),
+		"peer is a removed voter")
+	require.False(t,
+		standalone.isSeparateQuorum(peerHandshake{Node: second, Voters: voterSet{newVoter(9, metadata.UUID{9}, nil)}}),
+		"peer is a learner that is catching up")
 }
 
 // An initial voter remembers the peers that have reported an empty log, so they need not all be

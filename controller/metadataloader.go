@@ -41,8 +41,15 @@ type metadataLoader struct {
 
 func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *metadataLoader {
 	return &metadataLoader{
-		log: log, publisher: metadata.NewPublisher(image), replay: metadata.NewReplayer(image), nextOffset: from, sawRecords: from > 0,
-		committed: newWatermark(0), finished: make(chan struct{}), calls: make(chan func()), stopped: make(chan struct{}),
+		log:        log,
+		publisher:  metadata.NewPublisher(image),
+		replay:     metadata.NewReplayer(image),
+		nextOffset: from,
+		sawRecords: from > 0,
+		committed:  newWatermark(0),
+		finished:   make(chan struct{}),
+		calls:      make(chan func()),
+		stopped:    make(chan struct{}),
 	}
 }
 
@@ -122,13 +129,15 @@ func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 // watermark at first contact with the leader. In a new cluster it also waits for the bootstrap
 // records.
 func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catchUpOffset <-chan int64) error {
-	done, logTicker := make(chan error, 1), time.NewTicker(5*time.Second)
+	done := make(chan error, 1)
+	logTicker := time.NewTicker(5 * time.Second)
 	defer logTicker.Stop()
 	for {
 		select {
 		case <-logTicker.C:
-			o.Logger.Info("waiting for an active controller; a majority of the voters must be running. If they are, check " +
-				"the network and that no other process uses this node.id. For lost disks, see docs/operations/recovery.md")
+			o.Logger.Info(
+				"waiting for an active controller; a majority of the voters must be running. If they are, check " +
+					"the network and that no other process uses this node.id. For lost disks, see docs/operations/recovery.md")
 		case end := <-catchUpOffset:
 			a.applied.add(end, anyEpoch, done)
 		case err := <-done:
@@ -174,7 +183,9 @@ func (a *metadataLoader) loadSnapshot(image *metadata.Image, id snapshotID, trun
 			return
 		}
 		delta := metadata.Diff(a.replay.Image(), image)
-		a.replay, a.nextOffset, a.sawRecords = metadata.NewReplayer(image), id.EndOffset, true
+		a.replay = metadata.NewReplayer(image)
+		a.nextOffset = id.EndOffset
+		a.sawRecords = true
 		a.publisher.Publish(image, delta)
 		a.applied.advanceToSnapshot(a.nextOffset, id.Epoch)
 	})

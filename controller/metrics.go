@@ -39,7 +39,9 @@ const (
 
 // String returns Apache Kafka's name for the role.
 func (r raftRole) String() string {
-	return [...]string{"unattached", "unattached-voted", "follower", "observer", "prospective", "candidate", "leader"}[r]
+	return [...]string{
+		"unattached", "unattached-voted", "follower", "observer", "prospective", "candidate", "leader",
+	}[r]
 }
 
 // Metrics is a snapshot of a controller's gauges and of its counters since startup.
@@ -68,10 +70,17 @@ func (c *Controller) Metrics() Metrics {
 	n := &c.replica.metrics
 	hw, _ := c.loader.committed.get()
 	return Metrics{
-		HighWatermark: hw, LogEndOffset: c.replica.log.LogEndOffset(), Role: raftRole(n.role.Load()).String(), Vote: n.vote.Load(),
-		Appended: n.appended.Load(), Fetched: n.fetched.Load(),
-		Commits: n.commits.Load(), TotalCommitLatency: time.Duration(n.commitNanos.Load()), ElectionLatency: time.Duration(n.electionNanos.Load()),
-		UncleanElections: n.uncleanElections.Load(), Errors: n.errors.Load(),
+		HighWatermark:      hw,
+		LogEndOffset:       c.replica.log.LogEndOffset(),
+		Role:               raftRole(n.role.Load()).String(),
+		Vote:               n.vote.Load(),
+		Appended:           n.appended.Load(),
+		Fetched:            n.fetched.Load(),
+		Commits:            n.commits.Load(),
+		TotalCommitLatency: time.Duration(n.commitNanos.Load()),
+		ElectionLatency:    time.Duration(n.electionNanos.Load()),
+		UncleanElections:   n.uncleanElections.Load(),
+		Errors:             n.errors.Load(),
 	}
 }
 
@@ -137,7 +146,8 @@ func (r *replica) recordElectionMetrics(s raft.BasicStatus) {
 // countUncleanElections counts the unclean leader elections among records.
 func (n *quorumMetrics) countUncleanElections(records []metadata.Record) {
 	for _, r := range records {
-		if p, ok := r.(*metadata.PartitionChangeRecord); ok && p.LeaderRecoveryState != nil && *p.LeaderRecoveryState == fsm.LeaderRecovering {
+		p, ok := r.(*metadata.PartitionChangeRecord)
+		if ok && p.LeaderRecoveryState != nil && *p.LeaderRecoveryState == fsm.LeaderRecovering {
 			n.uncleanElections.Add(1)
 		}
 	}

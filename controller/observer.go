@@ -96,14 +96,37 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 		}
 	}
 	ob := &Observer{
-		o: o, servers: servers, log: log, dir: dir, state: inspection.state, loader: newMetadataLoader(log, inspection.image, inspection.snapshot.id.EndOffset),
-		client: protocol.Client{ID: "raft-client-" + strconv.Itoa(int(o.NodeID)), NegotiateVersions: true, Dial: o.dialController()}, stopped: make(chan struct{}),
+		o:       o,
+		servers: servers,
+		log:     log,
+		dir:     dir,
+		state:   inspection.state,
+		loader:  newMetadataLoader(log, inspection.image, inspection.snapshot.id.EndOffset),
+		client: protocol.Client{
+			ID:                "raft-client-" + strconv.Itoa(int(o.NodeID)),
+			NegotiateVersions: true,
+			Dial:              o.dialController(),
+		},
+		stopped: make(chan struct{}),
 	}
-	ob.forwarder = &forwarder{o: o, leader: &ob.leader, channels: newControllerChannels(o), applied: &ob.loader.applied, image: ob.Image}
-	ob.state.version, ob.catchUpOffset = 1, make(chan int64, 1)
+	ob.forwarder = &forwarder{
+		o:        o,
+		leader:   &ob.leader,
+		channels: newControllerChannels(o),
+		applied:  &ob.loader.applied,
+		image:    ob.Image,
+	}
+	ob.state.version = 1
+	ob.catchUpOffset = make(chan int64, 1)
 	ob.snapshots = &snapshotGenerator{
-		o: o, dir: dir, log: log, publisher: ob.loader.publisher, written: make(chan snapshotResult, 1), bytesSinceSnapshot: inspection.bytes,
-		index: func(int64) (uint64, bool) { return 0, true }, compact: func(uint64) {},
+		o:                  o,
+		dir:                dir,
+		log:                log,
+		publisher:          ob.loader.publisher,
+		written:            make(chan snapshotResult, 1),
+		bytesSinceSnapshot: inspection.bytes,
+		index:              func(int64) (uint64, bool) { return 0, true },
+		compact:            func(uint64) {},
 	}
 	ob.snapshots.latest.Store(&inspection.snapshot.id)
 	ob.knownCommitted = min(ob.loadHighWatermark(), log.LogEndOffset())
@@ -120,7 +143,8 @@ func inspectOrQuarantine(o Options, dir string) (*Inspection, error) {
 		return inspection, err
 	}
 	quarantineDir := dir + "." + strconv.FormatInt(o.Clock.Now().UnixMilli(), 10) + ".damaged"
-	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again", "quarantineDir", quarantineDir, "error", err)
+	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
+		"quarantineDir", quarantineDir, "error", err)
 	if err := errors.Join(o.FS.Rename(dir, quarantineDir), o.FS.SyncDir(o.Dir)); err != nil {
 		return nil, err
 	}
@@ -238,7 +262,9 @@ func (ob *Observer) fetch(ctx context.Context) (backoff time.Duration, err error
 
 // handleFetchResponse processes a fetch response or transport error and returns the backoff before
 // the next fetch.
-func (ob *Observer) handleFetchResponse(ctx context.Context, rawResp kmsg.Response, err error) (backoff time.Duration, _ error) {
+func (ob *Observer) handleFetchResponse(
+	ctx context.Context, rawResp kmsg.Response, err error,
+) (backoff time.Duration, _ error) {
 	if err != nil {
 		if ctx.Err() == nil {
 			ob.o.Logger.Debug("metadata fetch failed", "error", err)
@@ -248,7 +274,8 @@ func (ob *Observer) handleFetchResponse(ctx context.Context, rawResp kmsg.Respon
 	}
 	resp := rawResp.(*kmsg.FetchResponse)
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		ob.o.Logger.Warn("controller rejected the metadata fetch", "controller", ob.client.Address, "error", kerr.ErrorForCode(resp.ErrorCode))
+		ob.o.Logger.Warn("controller rejected the metadata fetch",
+			"controller", ob.client.Address, "error", kerr.ErrorForCode(resp.ErrorCode))
 		ob.client.Address = ""
 		return time.Second, nil
 	}
@@ -259,10 +286,14 @@ func (ob *Observer) buildFetchRequest() *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ClusterID = 18, &ob.o.ClusterID
 	req.ReplicaState.ID = ob.o.NodeID
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(observerFetchMaxWait.Milliseconds()), 0, observerFetchMaxBytes
+	req.MaxWaitMillis = int32(observerFetchMaxWait.Milliseconds())
+	req.MinBytes = 0
+	req.MaxBytes = observerFetchMaxBytes
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = ob.state.leaderEpoch, ob.log.LogEndOffset(), ob.lastEpoch()
-	p.ReplicaDirectoryID, p.HighWatermark = ob.o.DirectoryID, -1
+	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = ob.state.leaderEpoch, ob.log.LogEndOffset(),
+		ob.lastEpoch()
+	p.ReplicaDirectoryID = ob.o.DirectoryID
+	p.HighWatermark = -1
 	if hw, _ := ob.loader.committed.get(); hw > 0 {
 		p.HighWatermark = hw
 	}
@@ -280,7 +311,9 @@ func (ob *Observer) lastEpoch() int32 {
 
 // handlePartitionResponse switches leader, installs a snapshot, truncates or appends, as the
 // response requires.
-func (ob *Observer) handlePartitionResponse(ctx context.Context, resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition) (backoff time.Duration, err error) {
+func (ob *Observer) handlePartitionResponse(
+	ctx context.Context, resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition,
+) (backoff time.Duration, err error) {
 	redirected, err := ob.updateLeader(resp, p)
 	switch {
 	case err != nil || redirected:
@@ -341,13 +374,16 @@ func (ob *Observer) saveHighWatermark(offset int64) {
 
 // updateLeader records the leader reported in a response. redirected is true if the fetch must be
 // repeated with a new address or epoch.
-func (ob *Observer) updateLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition) (redirected bool, err error) {
+func (ob *Observer) updateLeader(
+	resp *kmsg.FetchResponse, p *kmsg.FetchResponseTopicPartition,
+) (redirected bool, err error) {
 	l := p.CurrentLeader
 	if l.LeaderID < 0 || l.LeaderEpoch < ob.state.leaderEpoch {
 		return false, nil
 	}
 	address := ob.client.Address
-	if i := slices.IndexFunc(resp.Brokers, func(b kmsg.FetchResponseBroker) bool { return b.NodeID == l.LeaderID }); i >= 0 {
+	i := slices.IndexFunc(resp.Brokers, func(b kmsg.FetchResponseBroker) bool { return b.NodeID == l.LeaderID })
+	if i >= 0 {
 		address = net.JoinHostPort(resp.Brokers[i].Host, strconv.Itoa(int(resp.Brokers[i].Port)))
 	}
 	address = cmp.Or(ob.o.staticAddress(l.LeaderID), address)
@@ -357,8 +393,11 @@ func (ob *Observer) updateLeader(resp *kmsg.FetchResponse, p *kmsg.FetchResponse
 		return false, nil
 	}
 	if !known {
-		ob.state.leaderID, ob.state.leaderEpoch, ob.state.votedID = l.LeaderID, l.LeaderEpoch, -1
-		ob.o.Logger.Info("following the active controller", "controller", l.LeaderID, "address", address, "leaderEpoch", l.LeaderEpoch)
+		ob.state.leaderID = l.LeaderID
+		ob.state.leaderEpoch = l.LeaderEpoch
+		ob.state.votedID = -1
+		ob.o.Logger.Info("following the active controller",
+			"controller", l.LeaderID, "address", address, "leaderEpoch", l.LeaderEpoch)
 		if err := ob.state.write(ob.o.FS, ob.dir); err != nil {
 			return false, err
 		}
@@ -380,7 +419,9 @@ func (ob *Observer) truncate(epoch int32, end int64) error {
 		end = localEnd
 	}
 	if committed, _ := ob.loader.committed.get(); end < max(committed, ob.knownCommitted) {
-		return historyConflictError(ob.dir, fmt.Sprintf("the leader's log diverges at offset %d, below the high watermark %d", end, max(committed, ob.knownCommitted)))
+		return historyConflictError(ob.dir, fmt.Sprintf(
+			"the leader's log diverges at offset %d, below the high watermark %d",
+			end, max(committed, ob.knownCommitted)))
 	}
 	ob.o.Logger.Info("truncating the local metadata log", "offset", end)
 	if err := ob.log.TruncateTo(end); err != nil {

@@ -85,7 +85,13 @@ func (w *pipeServer) serve(c *Controller, conn net.Conn) {
 		switch r := req.(type) {
 		case *kmsg.ApiVersionsRequest:
 			versions := kmsg.NewPtrApiVersionsResponse()
-			versions.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: 1, MaxVersion: 18}, {ApiKey: 59, MaxVersion: 1}, {ApiKey: 58}, {ApiKey: 80}, {ApiKey: 81}}
+			versions.ApiKeys = []kmsg.ApiVersionsResponseApiKey{
+				{ApiKey: 1, MaxVersion: 18},
+				{ApiKey: 59, MaxVersion: 1},
+				{ApiKey: 58},
+				{ApiKey: 80},
+				{ApiKey: 81},
+			}
 			resp = versions
 		case *kmsg.FetchRequest:
 			resp = c.Fetch(context.Background(), r, "CONTROLLER")
@@ -123,7 +129,8 @@ func startObserver(t *testing.T, w *pipeServer, fsys vfs.FS, overrides map[strin
 // requireObserverCatchesUp waits until the observer's image equals the controller's.
 func requireObserverCatchesUp(t *testing.T, c *Controller, ob *Observer) {
 	t.Helper()
-	require.Eventually(t, func() bool { return ob.Image().Offset >= c.Image().Offset }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return ob.Image().Offset >= c.Image().Offset }, 10*time.Second,
+		time.Millisecond)
 	require.Equal(t, imageRecords(c.Image()), imageRecords(ob.Image()))
 	require.Equal(t, c.Image().QuorumRecords(), ob.Image().QuorumRecords())
 }
@@ -187,19 +194,27 @@ func TestCreateTopicsWaitsForUnfencedBrokers(t *testing.T) {
 	startBroker1(t, c)
 	fetch := func() {
 		req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-		p.FetchOffset, p.CurrentLeaderEpoch, p.LastFetchedEpoch = c.Image().Offset+1, c.fetchServer.leader.Load().epoch, c.fetchServer.leader.Load().epoch
+		p.FetchOffset, p.CurrentLeaderEpoch, p.LastFetchedEpoch = c.Image().Offset+1, c.fetchServer.leader.Load().epoch,
+			c.fetchServer.leader.Load().epoch
 		req.ReplicaState.ID, req.MaxWaitMillis = 1, 0
-		req.Topics = []kmsg.FetchRequestTopic{{TopicID: metadataTopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+		req.Topics = []kmsg.FetchRequestTopic{{
+			TopicID:    metadataTopicID,
+			Partitions: []kmsg.FetchRequestTopicPartition{p},
+		}}
 		require.Zero(t, c.Fetch(t.Context(), req, "CONTROLLER").Topics[0].Partitions[0].ErrorCode)
 	}
 	fetch()
-	for name, unblock := range map[string]func(){"fetched": fetch, "silent": func() { manualClock.Advance(metadataPropagationTimeout) }} {
+	for name, unblock := range map[string]func(){
+		"fetched": fetch,
+		"silent":  func() { manualClock.Advance(metadataPropagationTimeout) },
+	} {
 		created := make(chan error)
 		go func() {
 			_, err := createTopic(c, name, 1)
 			created <- err
 		}()
-		require.Eventually(t, func() bool { return c.Image().TopicByName(name) != nil }, 10*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return c.Image().TopicByName(name) != nil }, 10*time.Second,
+			time.Millisecond)
 		select {
 		case err := <-created:
 			t.Fatalf("%s: responded before the broker fetched the topic (%v)", name, err)
@@ -228,13 +243,15 @@ func TestLaggingObserverInstallsSnapshot(t *testing.T) {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.Image().Offset+1 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.Image().Offset+1 },
+		10*time.Second, time.Millisecond)
 	topics := 1
 	ob.Subscribe("test", func(_ *metadata.Image, d *metadata.Delta) { topics += len(d.Topics) - len(d.DeletedTopics) })
 	w.setController(c)
 	requireObserverCatchesUp(t, c, ob)
 	require.NoError(t, ob.Close())
-	require.Equal(t, 61, topics, "subscribers must receive the delta: 1 existing topic counted twice, 60 created, 1 deleted")
+	require.Equal(t, 61, topics,
+		"subscribers must receive the delta: 1 existing topic counted twice, 60 created, 1 deleted")
 
 	fresh := startObserver(t, w, newDataDir(t), nil)
 	requireObserverCatchesUp(t, c, fresh)
@@ -352,7 +369,9 @@ func TestForwarderDoesNotRetryRejectedRequest(t *testing.T) {
 	ob := startObserver(t, w, newDataDir(t), nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	_, err := ob.Request(OnBehalfOf(ctx, ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+	_, err := ob.Request(
+		OnBehalfOf(ctx, ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest(),
+	)
 	require.ErrorIs(t, err, kerr.UnsupportedVersion)
 	require.NotErrorIs(t, err, ErrTimedOut)
 	require.NoError(t, ob.Close())
@@ -385,13 +404,19 @@ func TestSlowForwardedRequestDoesNotBlockOthers(t *testing.T) {
 	const creations = maxInflightForwardedRequests - 1
 	for range creations {
 		go func() {
-			_, err := ob.Request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+			_, err := ob.Request(
+				OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}),
+				kmsg.NewPtrCreateTopicsRequest(),
+			)
 			created <- err
 		}()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	_, err := ob.Request(OnBehalfOf(ctx, ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrIncrementalAlterConfigsRequest())
+	_, err := ob.Request(
+		OnBehalfOf(ctx, ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}),
+		kmsg.NewPtrIncrementalAlterConfigsRequest(),
+	)
 	require.NoError(t, err)
 	close(slow)
 	for range creations {
@@ -417,10 +442,16 @@ func TestForwarderRetriesOnNotController(t *testing.T) {
 	startBroker1(t, c)
 	w.setController(c)
 	ob := startObserver(t, w, newDataDir(t), nil)
-	_, err := ob.Request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+	_, err := ob.Request(
+		OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}),
+		kmsg.NewPtrCreateTopicsRequest(),
+	)
 	require.NoError(t, err)
 	require.Equal(t, int32(2), attempts.Load())
-	_, err = ob.Request(OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}), kmsg.NewPtrCreateTopicsRequest())
+	_, err = ob.Request(
+		OnBehalfOf(t.Context(), ForwardedPrincipal{Principal: "User:a", Host: "10.0.0.1"}),
+		kmsg.NewPtrCreateTopicsRequest(),
+	)
 	require.ErrorIs(t, err, kerr.UnknownServerError, "clients must see inter-node errors as UNKNOWN_SERVER_ERROR")
 	require.Equal(t, int32(3), attempts.Load())
 	require.NoError(t, ob.Close())
@@ -449,17 +480,22 @@ func TestSnapshotInstallWaitsForMetadataLoader(t *testing.T) {
 		_, err := createTopic(c, name, 1)
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return ob.log.LogEndOffset() > c.Image().Offset }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return ob.log.LogEndOffset() > c.Image().Offset }, 10*time.Second,
+		time.Millisecond)
 	w.setController(nil)
 	for i := range 60 {
 		_, err := createTopic(c, fmt.Sprint("t", i), 1)
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.log.LogEndOffset() }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.log.LogEndOffset() },
+		10*time.Second, time.Millisecond)
 	w.setController(c)
 	require.Eventually(t, func() bool {
 		entries, err := observerDisk.ReadDir(ob.dir)
-		return err == nil && slices.ContainsFunc(entries, func(f fs.DirEntry) bool { return strings.HasSuffix(f.Name(), checkpointSuffix) })
+		return err == nil &&
+			slices.ContainsFunc(entries, func(f fs.DirEntry) bool {
+				return strings.HasSuffix(f.Name(), checkpointSuffix)
+			})
 	}, 10*time.Second, time.Millisecond, "the snapshot was not downloaded")
 	time.Sleep(50 * time.Millisecond) // Allow time for a premature truncation to happen.
 	close(slow)

@@ -72,13 +72,19 @@ func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest,
 	}
 	p := &req.Topics[0].Partitions[0]
 	partitionResp := kmsg.NewFetchResponseTopicPartition()
-	partitionResp.HighWatermark, partitionResp.LastStableOffset, partitionResp.RecordBatches = -1, -1, []byte{}
+	partitionResp.HighWatermark = -1
+	partitionResp.LastStableOffset = -1
+	partitionResp.RecordBatches = []byte{}
 	partitionResp.LogStartOffset = f.log.LogStartOffset()
-	partitionResp.CurrentLeader.LeaderID, partitionResp.CurrentLeader.LeaderEpoch = leader.id, leader.epoch
+	partitionResp.CurrentLeader.LeaderID = leader.id
+	partitionResp.CurrentLeader.LeaderEpoch = leader.epoch
 	if code := f.fetchPartition(ctx, leader, req, p, &partitionResp); code != nil {
 		partitionResp.ErrorCode = code.Code
 	}
-	resp.Topics = []kmsg.FetchResponseTopic{{TopicID: metadataTopicID, Partitions: []kmsg.FetchResponseTopicPartition{partitionResp}}}
+	resp.Topics = []kmsg.FetchResponseTopic{{
+		TopicID:    metadataTopicID,
+		Partitions: []kmsg.FetchResponseTopicPartition{partitionResp},
+	}}
 	return resp
 }
 
@@ -87,7 +93,8 @@ func (f *metadataFetchServer) fetch(ctx context.Context, req *kmsg.FetchRequest,
 // A stalled controller also reports no leader, so that brokers try another controller.
 func (f *metadataFetchServer) advertisedLeader() leaderAndEpoch {
 	leader := *f.leader.Load()
-	if members := f.members.Load(); f.stalled() || leader.id != f.nodeID && (members == nil || members.byNodeID(leader.id) == nil) {
+	members := f.members.Load()
+	if f.stalled() || leader.id != f.nodeID && (members == nil || members.byNodeID(leader.id) == nil) {
 		leader.id = -1
 	}
 	return leader
@@ -124,8 +131,15 @@ func (f *metadataFetchServer) validateLeaderEpoch(leader leaderAndEpoch, epoch i
 	return nil
 }
 
-func (f *metadataFetchServer) fetchPartition(ctx context.Context, leader leaderAndEpoch, req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition, partitionResp *kmsg.FetchResponseTopicPartition) *kerr.Error {
-	if req.MaxWaitMillis < 0 || p.FetchOffset < 0 || p.LastFetchedEpoch < 0 || p.LastFetchedEpoch > p.CurrentLeaderEpoch {
+func (f *metadataFetchServer) fetchPartition(
+	ctx context.Context,
+	leader leaderAndEpoch,
+	req *kmsg.FetchRequest,
+	p *kmsg.FetchRequestTopicPartition,
+	partitionResp *kmsg.FetchResponseTopicPartition,
+) *kerr.Error {
+	if req.MaxWaitMillis < 0 || p.FetchOffset < 0 || p.LastFetchedEpoch < 0 ||
+		p.LastFetchedEpoch > p.CurrentLeaderEpoch {
 		return kerr.InvalidRequest
 	}
 	if code := f.validateLeaderEpoch(leader, p.CurrentLeaderEpoch); code != nil {
@@ -140,8 +154,10 @@ func (f *metadataFetchServer) fetchPartition(ctx context.Context, leader leaderA
 	if f.image().Broker(req.ReplicaState.ID) != nil {
 		f.replicas.recordFetch(req.ReplicaState.ID, p.ReplicaDirectoryID, p.FetchOffset, f.clock.Now())
 	}
-	if s := f.snapshot.Load(); s != nil && s.EndOffset > 0 && (p.FetchOffset == 0 || p.FetchOffset < partitionResp.LogStartOffset) {
-		partitionResp.SnapshotID.EndOffset, partitionResp.SnapshotID.Epoch = s.EndOffset, s.Epoch
+	s := f.snapshot.Load()
+	if s != nil && s.EndOffset > 0 && (p.FetchOffset == 0 || p.FetchOffset < partitionResp.LogStartOffset) {
+		partitionResp.SnapshotID.EndOffset = s.EndOffset
+		partitionResp.SnapshotID.Epoch = s.Epoch
 		partitionResp.HighWatermark, _ = f.committed.get()
 		return nil
 	}
@@ -173,19 +189,24 @@ func (f *metadataFetchServer) sleep(ctx context.Context, d time.Duration) {
 
 // checkDivergence reports whether the broker must truncate its log, and sets the diverging epoch in
 // the response if so.
-func (f *metadataFetchServer) checkDivergence(p *kmsg.FetchRequestTopicPartition, partitionResp *kmsg.FetchResponseTopicPartition) bool {
+func (f *metadataFetchServer) checkDivergence(
+	p *kmsg.FetchRequestTopicPartition, partitionResp *kmsg.FetchResponseTopicPartition,
+) bool {
 	epoch, end := f.log.EndOffsetForEpoch(p.LastFetchedEpoch)
 	if epoch == p.LastFetchedEpoch && end >= p.FetchOffset || p.FetchOffset == f.log.LogStartOffset() {
 		return false
 	}
-	partitionResp.DivergingEpoch.Epoch, partitionResp.DivergingEpoch.EndOffset = epoch, end
+	partitionResp.DivergingEpoch.Epoch = epoch
+	partitionResp.DivergingEpoch.EndOffset = end
 	partitionResp.HighWatermark, _ = f.committed.get()
 	return true
 }
 
 // awaitHighWatermark returns the high watermark. If the broker is up to date, it first waits until
 // the high watermark advances or maxWait elapses.
-func (f *metadataFetchServer) awaitHighWatermark(ctx context.Context, maxWait time.Duration, p *kmsg.FetchRequestTopicPartition) int64 {
+func (f *metadataFetchServer) awaitHighWatermark(
+	ctx context.Context, maxWait time.Duration, p *kmsg.FetchRequestTopicPartition,
+) int64 {
 	end, advanced := f.committed.get()
 	if end > p.FetchOffset || end > p.HighWatermark || maxWait == 0 {
 		return end
@@ -239,18 +260,30 @@ func (c *Controller) FetchSnapshot(req *kmsg.FetchSnapshotRequest, listener stri
 	if e := f.endpoint(leader.id, listener); e != nil {
 		resp.NodeEndpoints = []kmsg.FetchSnapshotResponseNodeEndpoint{{NodeID: leader.id, Host: e.Host, Port: e.Port}}
 	}
-	topic, p := req.Topics[0].Topic, &req.Topics[0].Partitions[0]
+	topic := req.Topics[0].Topic
+	p := &req.Topics[0].Partitions[0]
 	partitionResp := kmsg.NewFetchSnapshotResponseTopicPartition()
-	partitionResp.Partition, partitionResp.Bytes = p.Partition, []byte{}
-	partitionResp.CurrentLeader.LeaderID, partitionResp.CurrentLeader.LeaderEpoch = leader.id, leader.epoch
+	partitionResp.Partition = p.Partition
+	partitionResp.Bytes = []byte{}
+	partitionResp.CurrentLeader.LeaderID = leader.id
+	partitionResp.CurrentLeader.LeaderEpoch = leader.epoch
 	if code := f.readSnapshot(leader, topic, p, int64(req.MaxBytes), &partitionResp); code != nil {
 		partitionResp.ErrorCode = code.Code
 	}
-	resp.Topics = []kmsg.FetchSnapshotResponseTopic{{Topic: topic, Partitions: []kmsg.FetchSnapshotResponseTopicPartition{partitionResp}}}
+	resp.Topics = []kmsg.FetchSnapshotResponseTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.FetchSnapshotResponseTopicPartition{partitionResp},
+	}}
 	return resp
 }
 
-func (f *metadataFetchServer) readSnapshot(leader leaderAndEpoch, topic string, p *kmsg.FetchSnapshotRequestTopicPartition, maxBytes int64, partitionResp *kmsg.FetchSnapshotResponseTopicPartition) *kerr.Error {
+func (f *metadataFetchServer) readSnapshot(
+	leader leaderAndEpoch,
+	topic string,
+	p *kmsg.FetchSnapshotRequestTopicPartition,
+	maxBytes int64,
+	partitionResp *kmsg.FetchSnapshotResponseTopicPartition,
+) *kerr.Error {
 	if topic != metadataTopicName || p.Partition != 0 {
 		return kerr.UnknownTopicOrPartition
 	}
@@ -258,7 +291,8 @@ func (f *metadataFetchServer) readSnapshot(leader leaderAndEpoch, topic string, 
 		return code
 	}
 	id := snapshotID{EndOffset: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
-	content, size, err := f.readSnapshotChunk(filepath.Join(f.dir, id.name()+checkpointSuffix), p.Position, min(max(maxBytes, 1), maxBatchBytes))
+	content, size, err := f.readSnapshotChunk(filepath.Join(f.dir, id.name()+checkpointSuffix), p.Position,
+		min(max(maxBytes, 1), maxBatchBytes))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return kerr.SnapshotNotFound
@@ -267,8 +301,11 @@ func (f *metadataFetchServer) readSnapshot(leader leaderAndEpoch, topic string, 
 	case err != nil:
 		return kerr.UnknownServerError
 	}
-	partitionResp.SnapshotID.EndOffset, partitionResp.SnapshotID.Epoch = id.EndOffset, id.Epoch
-	partitionResp.Size, partitionResp.Position, partitionResp.Bytes = size, p.Position, content
+	partitionResp.SnapshotID.EndOffset = id.EndOffset
+	partitionResp.SnapshotID.Epoch = id.Epoch
+	partitionResp.Size = size
+	partitionResp.Position = p.Position
+	partitionResp.Bytes = content
 	return nil
 }
 
@@ -276,7 +313,9 @@ var errPositionOutOfRange = errors.New("snapshot position out of range")
 
 // readSnapshotChunk reads up to maxBytes of an immutable snapshot file and also returns the file's
 // size.
-func (f *metadataFetchServer) readSnapshotChunk(path string, position, maxBytes int64) (chunk []byte, size int64, err error) {
+func (f *metadataFetchServer) readSnapshotChunk(
+	path string, position, maxBytes int64,
+) (chunk []byte, size int64, err error) {
 	file, err := f.fs.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return nil, 0, fmt.Errorf("reading a snapshot: %w", err)
@@ -335,7 +374,11 @@ type replicaTracker struct {
 }
 
 func newReplicaTracker(highWatermark *watermark) replicaTracker {
-	return replicaTracker{nodes: map[int32]replicaProgress{}, displaced: map[int32]replicaProgress{}, highWatermark: highWatermark}
+	return replicaTracker{
+		nodes:         map[int32]replicaProgress{},
+		displaced:     map[int32]replicaProgress{},
+		highWatermark: highWatermark,
+	}
 }
 
 type replicaProgress struct {
@@ -414,8 +457,21 @@ func (o *replicaTracker) endOffset(id int32) int64 {
 
 func newMetadataFetchServer(o Options, r *replica) *metadataFetchServer {
 	return &metadataFetchServer{
-		config: o.Config, clusterID: o.ClusterID, nodeID: o.NodeID, leader: &r.leader, members: &r.members, stalled: r.stalled, fs: o.FS, dir: r.dir, log: r.log,
-		clock: o.Clock, committed: r.loader.committed, image: r.loader.publisher.Image, snapshot: &r.snapshots.latest, endpoints: o.Endpoints, directory: o.DirectoryID,
-		replicas: newReplicaTracker(r.loader.committed),
+		config:    o.Config,
+		clusterID: o.ClusterID,
+		nodeID:    o.NodeID,
+		leader:    &r.leader,
+		members:   &r.members,
+		stalled:   r.stalled,
+		fs:        o.FS,
+		dir:       r.dir,
+		log:       r.log,
+		clock:     o.Clock,
+		committed: r.loader.committed,
+		image:     r.loader.publisher.Image,
+		snapshot:  &r.snapshots.latest,
+		endpoints: o.Endpoints,
+		directory: o.DirectoryID,
+		replicas:  newReplicaTracker(r.loader.committed),
 	}
 }

@@ -21,7 +21,9 @@ type ObserverSimDriver struct {
 
 // OpenObserverSimDriver opens a broker's metadata log. The image is stale until CaughtUp returns
 // true. syncRequest performs FetchSnapshot requests.
-func OpenObserverSimDriver(o Options, servers []string, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error)) (*ObserverSimDriver, error) {
+func OpenObserverSimDriver(
+	o Options, servers []string, syncRequest func(address string, req kmsg.Request) (kmsg.Response, error),
+) (*ObserverSimDriver, error) {
 	o.syncRequest = syncRequest
 	ob, err := newObserver(context.Background(), o, servers)
 	if err != nil {

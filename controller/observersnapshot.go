@@ -18,7 +18,9 @@ import (
 // fetchAndInstallSnapshot replaces the local log with a snapshot when the leader no longer has the
 // requested offset. If the download fails, the next Fetch response names a current snapshot. It
 // returns the backoff before that fetch.
-func (ob *Observer) fetchAndInstallSnapshot(ctx context.Context, wanted kmsg.FetchResponseTopicPartitionSnapshotID) (backoff time.Duration, _ error) {
+func (ob *Observer) fetchAndInstallSnapshot(
+	ctx context.Context, wanted kmsg.FetchResponseTopicPartitionSnapshotID,
+) (backoff time.Duration, _ error) {
 	id := snapshotID{EndOffset: wanted.EndOffset, Epoch: wanted.Epoch}
 	content, err := fetchSnapshot(ctx, &ob.client, ob.o, ob.state.leaderEpoch, id)
 	if err != nil {
@@ -49,7 +51,9 @@ func (s *snapshotGenerator) install(loader *metadataLoader, id snapshotID) error
 	if err != nil {
 		return fmt.Errorf("applying snapshot %s: %w", id.name(), err)
 	}
-	if err := loader.loadSnapshot(image.WithQuorum(content.controls), id, func() error { return s.log.TruncateFullyAndStartAt(id.EndOffset) }); err != nil {
+	if err := loader.loadSnapshot(image.WithQuorum(content.controls), id, func() error {
+		return s.log.TruncateFullyAndStartAt(id.EndOffset)
+	}); err != nil {
 		return fmt.Errorf("resetting the metadata log to the snapshot's end offset: %w", err)
 	}
 	s.latest.Store(&id)
@@ -58,7 +62,9 @@ func (s *snapshotGenerator) install(loader *metadataLoader, id snapshotID) error
 
 // fetchSnapshot downloads a snapshot from the leader of epoch and validates it, so that a corrupt
 // snapshot never replaces intact local data.
-func fetchSnapshot(ctx context.Context, client *protocol.Client, o Options, epoch int32, id snapshotID) (content []byte, err error) {
+func fetchSnapshot(
+	ctx context.Context, client *protocol.Client, o Options, epoch int32, id snapshotID,
+) (content []byte, err error) {
 	for {
 		chunk, size, err := fetchSnapshotChunk(ctx, client, o, epoch, id, int64(len(content)))
 		if err != nil {
@@ -70,22 +76,35 @@ func fetchSnapshot(ctx context.Context, client *protocol.Client, o Options, epoc
 		}
 		complete, err := new(snapshot).decode("the snapshot at "+client.Address, content)
 		if errors.Is(err, protocol.ErrCorrupt) || err == nil && !complete {
-			return nil, errors.Join(err, fmt.Errorf("%w: the active controller's snapshot is corrupt", protocol.ErrCorrupt))
+			return nil, errors.Join(
+				err, fmt.Errorf("%w: the active controller's snapshot is corrupt", protocol.ErrCorrupt),
+			)
 		}
 		// Unsupported records cause a fatal error later, when the snapshot is loaded.
 		return content, nil
 	}
 }
 
-func fetchSnapshotChunk(ctx context.Context, client *protocol.Client, o Options, epoch int32, id snapshotID, position int64) (chunk []byte, size int64, err error) {
+func fetchSnapshotChunk(
+	ctx context.Context, client *protocol.Client, o Options, epoch int32, id snapshotID, position int64,
+) (chunk []byte, size int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
 	defer cancel()
 	req := kmsg.NewPtrFetchSnapshotRequest()
-	req.Version, req.ClusterID, req.ReplicaID, req.MaxBytes = 1, &o.ClusterID, o.NodeID, observerFetchMaxBytes
+	req.Version = 1
+	req.ClusterID = &o.ClusterID
+	req.ReplicaID = o.NodeID
+	req.MaxBytes = observerFetchMaxBytes
 	p := kmsg.NewFetchSnapshotRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.Position, p.ReplicaDirectoryID = epoch, position, o.DirectoryID
-	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = id.EndOffset, id.Epoch
-	req.Topics = []kmsg.FetchSnapshotRequestTopic{{Topic: metadataTopicName, Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p}}}
+	p.CurrentLeaderEpoch = epoch
+	p.Position = position
+	p.ReplicaDirectoryID = o.DirectoryID
+	p.SnapshotID.EndOffset = id.EndOffset
+	p.SnapshotID.Epoch = id.Epoch
+	req.Topics = []kmsg.FetchSnapshotRequestTopic{{
+		Topic:      metadataTopicName,
+		Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p},
+	}}
 	rawResp, err := o.sendRequest(ctx, client, req)
 	if err != nil {
 		return nil, 0, err
@@ -99,7 +118,8 @@ func fetchSnapshotChunk(ctx context.Context, client *protocol.Client, o Options,
 	case partitionResp.ErrorCode != 0:
 		return nil, 0, kerr.ErrorForCode(partitionResp.ErrorCode)
 	case partitionResp.Position != position || len(partitionResp.Bytes) == 0:
-		return nil, 0, fmt.Errorf("requested snapshot position %d, got %d bytes at position %d", position, len(partitionResp.Bytes), partitionResp.Position)
+		return nil, 0, fmt.Errorf("requested snapshot position %d, got %d bytes at position %d",
+			position, len(partitionResp.Bytes), partitionResp.Position)
 	}
 	return partitionResp.Bytes, partitionResp.Size, nil
 }

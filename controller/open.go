@@ -36,7 +36,11 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 		c.multiVoter = true
 		return c, c.joinQuorum(ctx, inspection)
 	}
-	c.handshake.set(peerHandshake{ClusterID: o.ClusterID, Node: newVoter(o.NodeID, o.DirectoryID, o.Endpoints), Voters: inspection.image.Voters})
+	c.handshake.set(peerHandshake{
+		ClusterID: o.ClusterID,
+		Node:      newVoter(o.NodeID, o.DirectoryID, o.Endpoints),
+		Voters:    inspection.image.Voters,
+	})
 	if err := c.becomeSoleLeader(inspection); err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the metadata quorum: %w", err), c.replica.log.Close())
 	}
@@ -103,8 +107,11 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 		inspection.image.KRaftVersion = 1
 	}
 	c = newController(o, dir, inspection, log)
-	c.staticVoters, c.replica.disk = configured, disk
-	if err := errors.Join(c.replica.recovering.load(disk, dir, recoveringMarker), c.replica.rejoining.load(disk, dir, rejoiningMarker)); err != nil {
+	c.staticVoters = configured
+	c.replica.disk = disk
+	if err := errors.Join(
+		c.replica.recovering.load(disk, dir, recoveringMarker), c.replica.rejoining.load(disk, dir, rejoiningMarker),
+	); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
 	}
 	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
@@ -132,12 +139,15 @@ func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) er
 		// Clear ReplacesLog in the raft index file, or the next startup would discard newly
 		// appended records.
 		if err == nil && inspection.snapshot.replacesLog {
-			err = raftIndexFile{Index: inspection.snapshot.index}.write(o.FS, filepath.Join(o.Dir, metadataLogName), inspection.snapshot.id)
+			err = raftIndexFile{Index: inspection.snapshot.index}.write(
+				o.FS, filepath.Join(o.Dir, metadataLogName), inspection.snapshot.id,
+			)
 		}
 		return err
 	}
 	if end := log.LogEndOffset(); end != inspection.endOffset {
-		return fmt.Errorf("the log ends at %d after recovery, but its valid batches end at %d", end, inspection.endOffset)
+		return fmt.Errorf("the log ends at %d after recovery, but its valid batches end at %d",
+			end, inspection.endOffset)
 	}
 	if inspection.endOffset < inspection.snapshot.id.EndOffset {
 		return log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset)
@@ -159,11 +169,22 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 		loader: newMetadataLoader(log, image, inspection.snapshot.id.EndOffset),
 	}
 	r := &replica{
-		o: o, dir: dir, log: log, loader: c.loader, proposals: make(chan proposal, 1), proposalPermit: make(chan struct{}, 1), countedOffset: log.LogEndOffset(),
+		o:              o,
+		dir:            dir,
+		log:            log,
+		loader:         c.loader,
+		proposals:      make(chan proposal, 1),
+		proposalPermit: make(chan struct{}, 1),
+		countedOffset:  log.LogEndOffset(),
 	}
 	store := &raftStore{
-		fs: o.FS, dir: dir, log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch),
-		entries: inspection.entries, history: inspection.history,
+		fs:        o.FS,
+		dir:       dir,
+		log:       log,
+		snapIndex: inspection.snapshot.index,
+		snapTerm:  uint64(inspection.snapshot.id.Epoch),
+		entries:   inspection.entries,
+		history:   inspection.history,
 	}
 	r.snapshots = &snapshotGenerator{
 		o: o, dir: dir, log: log, publisher: c.loader.publisher, index: store.indexForEndOffset, compact: store.compact,
@@ -173,7 +194,8 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 	store.latestSnapshot = func() snapshotID { return *r.snapshots.latest.Load() }
 	r.store = store
 	r.leader.Store(&leaderAndEpoch{id: -1, epoch: inspection.state.leaderEpoch})
-	c.replica, c.fetchServer = r, newMetadataFetchServer(o, r)
+	c.replica = r
+	c.fetchServer = newMetadataFetchServer(o, r)
 	return c
 }
 
@@ -211,7 +233,9 @@ func (c *Controller) becomeSoleLeader(inspection *Inspection) (err error) {
 func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct{}) *activeController {
 	proposed := *c.loader.replay
 	monotonic := clock.WithoutOffset(c.o.Clock)
-	heartbeats := fsm.NewHeartbeatManager(proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), monotonic.Now())
+	heartbeats := fsm.NewHeartbeatManager(
+		proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), monotonic.Now(),
+	)
 	heartbeats.FetchOffset = func(id int32) int64 {
 		if id == c.o.NodeID {
 			return c.loader.applied.endOffset()
@@ -219,17 +243,30 @@ func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct
 		return c.fetchServer.replicas.endOffset(id)
 	}
 	return &activeController{
-		o: c.o, queue: c.queue, applied: &c.loader.applied, failed: c.failed,
-		epoch: epoch, proposed: &proposed, config: fsm.BrokerConfig(c.o.Config, proposed.Image(), c.o.NodeID), nextOffset: c.loader.nextOffset,
-		proposals: c.replica.proposals, proposalPermit: permit,
-		heartbeats: heartbeats, monotonic: monotonic, stalled: c.replica.stalled, metrics: &c.replica.metrics,
+		o:              c.o,
+		queue:          c.queue,
+		applied:        &c.loader.applied,
+		failed:         c.failed,
+		epoch:          epoch,
+		proposed:       &proposed,
+		config:         fsm.BrokerConfig(c.o.Config, proposed.Image(), c.o.NodeID),
+		nextOffset:     c.loader.nextOffset,
+		proposals:      c.replica.proposals,
+		proposalPermit: permit,
+		heartbeats:     heartbeats,
+		monotonic:      monotonic,
+		stalled:        c.replica.stalled,
+		metrics:        &c.replica.metrics,
 	}
 }
 
 // processActivationEvent processes the first event of an activeController that is not yet running.
 // The loader must not run concurrently.
 func (c *Controller) processActivationEvent(a *activeController) <-chan error {
-	activation := &writeEvent{done: make(chan error, 1), generate: func(fsm.View) ([]metadata.Record, error) { return c.activationRecords(), nil }}
+	activation := &writeEvent{
+		done:     make(chan error, 1),
+		generate: func(fsm.View) ([]metadata.Record, error) { return c.activationRecords(), nil },
+	}
 	a.processEvent(activation)
 	return activation.done
 }
@@ -258,9 +295,15 @@ func openMetadataLog(ctx context.Context, o Options, dir string) (*logstore.Log,
 		FS: o.FS, Clock: o.Clock, Logger: o.Logger, Dir: dir, Recover: true,
 		TopicPartition: logstore.TopicPartition{Topic: metadataTopicName}, TopicID: metadataTopicID,
 		Config: logstore.Config{
-			SegmentBytes: config.Get(o.Config, config.MetadataLogSegmentBytes), SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
-			SegmentMs: config.Get(o.Config, config.MetadataLogSegmentMs), RetentionBytes: -1, RetentionMs: -1,
-			FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, CleanupDelete: true,
+			SegmentBytes:       config.Get(o.Config, config.MetadataLogSegmentBytes),
+			SegmentIndexBytes:  10 << 20,
+			IndexIntervalBytes: 4096,
+			SegmentMs:          config.Get(o.Config, config.MetadataLogSegmentMs),
+			RetentionBytes:     -1,
+			RetentionMs:        -1,
+			FlushMessages:      math.MaxInt64,
+			FlushMs:            math.MaxInt64,
+			CleanupDelete:      true,
 		},
 	})
 	if err == nil && interrupted {

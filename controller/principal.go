@@ -60,7 +60,8 @@ func ParsePrincipal(b []byte) (principal string, byToken, ok bool) {
 		return "", false, false
 	}
 	r := protocol.NewFieldReader(b[2:])
-	kind, name := r.CompactString(), r.CompactString()
+	kind := r.CompactString()
+	name := r.CompactString()
 	byToken = r.Int8() != 0
 	r.SkipTags()
 	return kind + ":" + name, byToken, r.CheckFullyRead() == nil && kind != ""

@@ -14,7 +14,10 @@ func TestPrincipalEncodingMatchesKafka(t *testing.T) {
 		require.Equal(t, principal, got)
 		require.Equal(t, principal == "Group:", byToken)
 	}
-	for _, bad := range []string{"", "\x00", "\x00\x00", "\x00\x01\x05User\x02a\x00\x00", "\x00\x00\x05User\x02a\x00", "\x00\x00\x05User\x02a\x00\x00x", "\x00\x00\x01\x02a\x00\x00"} {
+	for _, bad := range []string{
+		"", "\x00", "\x00\x00", "\x00\x01\x05User\x02a\x00\x00", "\x00\x00\x05User\x02a\x00",
+		"\x00\x00\x05User\x02a\x00\x00x", "\x00\x00\x01\x02a\x00\x00",
+	} {
 		_, _, ok := ParsePrincipal([]byte(bad))
 		require.False(t, ok, "%q", bad)
 	}

@@ -73,10 +73,20 @@ type quorumListener interface {
 
 // newQuorum starts raft with the given voter set. If members is nil, this node is the only voter,
 // regardless of the log.
-func newQuorum(o Options, dir string, store *raftStore, state quorumState, members voterSet, listener quorumListener) (*quorum, error) {
+func newQuorum(
+	o Options, dir string, store *raftStore, state quorumState, members voterSet, listener quorumListener,
+) (*quorum, error) {
 	q := &quorum{
-		fs: o.FS, clock: o.Clock, dir: dir, nodeID: o.NodeID, id: raftID(o.NodeID, o.DirectoryID), directoryID: o.DirectoryID,
-		members: members, store: store, state: state, listener: listener,
+		fs:          o.FS,
+		clock:       o.Clock,
+		dir:         dir,
+		nodeID:      o.NodeID,
+		id:          raftID(o.NodeID, o.DirectoryID),
+		directoryID: o.DirectoryID,
+		members:     members,
+		store:       store,
+		state:       state,
+		listener:    listener,
 	}
 	if members == nil {
 		q.members = soleVoterSet(o, store.history.last().voters)
@@ -91,10 +101,19 @@ func newQuorum(o Options, dir string, store *raftStore, state quorumState, membe
 	store.leaderChange = q.leaderChangeBatch
 	store.unapplied = map[uint64][]byte{}
 	node, err := raft.NewRawNode(&raft.Config{
-		ID: q.id, ElectionTick: int(o.fetchTimeout() / tickInterval), HeartbeatTick: heartbeatTicks, Storage: store, Applied: store.hardState.GetCommit(),
-		MaxSizePerMsg: 1 << 20, MaxCommittedSizePerReady: maxApplyBytes, MaxUncommittedEntriesSize: maxUncommittedBytes,
-		MaxInflightMsgs: 256, CheckQuorum: true, PreVote: true, DisableProposalForwarding: true,
-		Logger: raftLogger{o.Logger, q.lookupController},
+		ID:                        q.id,
+		ElectionTick:              int(o.fetchTimeout() / tickInterval),
+		HeartbeatTick:             heartbeatTicks,
+		Storage:                   store,
+		Applied:                   store.hardState.GetCommit(),
+		MaxSizePerMsg:             1 << 20,
+		MaxCommittedSizePerReady:  maxApplyBytes,
+		MaxUncommittedEntriesSize: maxUncommittedBytes,
+		MaxInflightMsgs:           256,
+		CheckQuorum:               true,
+		PreVote:                   true,
+		DisableProposalForwarding: true,
+		Logger:                    raftLogger{o.Logger, q.lookupController},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("starting raft: %w", err)
@@ -107,7 +126,9 @@ func newQuorum(o Options, dir string, store *raftStore, state quorumState, membe
 // the leader is known, so no further vote is granted in such a term. A sole voter's entire log is
 // committed; multiple voters determine the commit index again.
 func (q *quorum) hardState() *raftpb.HardState {
-	term, vote, commit := uint64(q.state.leaderEpoch), raft.None, q.store.snapIndex
+	term := uint64(q.state.leaderEpoch)
+	vote := raft.None
+	commit := q.store.snapIndex
 	if q.isSoleVoter() {
 		commit = q.lastIndex()
 	}
@@ -160,7 +181,8 @@ func (q *quorum) applyVoterSet() (removed []uint64) {
 	}
 	q.store.votersChanged = false
 	q.members = latest.voters
-	before, after := q.node.Status().Config, q.members.raftIDs()
+	before := q.node.Status().Config
+	after := q.members.raftIDs()
 	for _, id := range after {
 		if _, exists := before.Voters[0][id]; !exists {
 			q.applyConfChange(raftpb.ConfChangeAddNode, id)
@@ -196,7 +218,10 @@ func (q *quorum) snapshotConfState(from uint64) *raftpb.ConfState {
 }
 
 func (q *quorum) applyConfChange(changeType raftpb.ConfChangeType, id uint64) {
-	q.node.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: changeType.Enum(), NodeId: &id}}})
+	q.node.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{
+		Type:   changeType.Enum(),
+		NodeId: &id,
+	}}})
 }
 
 // campaign elects the sole voter and commits its initial empty entry.
@@ -288,7 +313,10 @@ func (q *quorum) saveState(rd raft.Ready) error {
 		}
 		// Within an epoch the vote is kept, even if the candidate has since been removed.
 		if int32(epoch) != next.leaderEpoch {
-			next.leaderEpoch, next.leaderID, next.votedID, next.votedDir = int32(epoch), -1, -1, metadata.UUID{}
+			next.leaderEpoch = int32(epoch)
+			next.leaderID = -1
+			next.votedID = -1
+			next.votedDir = metadata.UUID{}
 		}
 		if v := q.lookupController(rd.GetVote()); v != nil && next.leaderID < 0 {
 			next.votedID = v.VoterID
@@ -305,7 +333,9 @@ func (q *quorum) saveState(rd raft.Ready) error {
 			lead = q.id
 		}
 		if leader := q.lookupController(lead); leader != nil {
-			next.leaderID, next.votedID, next.votedDir = leader.VoterID, -1, metadata.UUID{}
+			next.leaderID = leader.VoterID
+			next.votedID = -1
+			next.votedDir = metadata.UUID{}
 		}
 	}
 	if next.equal(q.state) {
@@ -326,8 +356,14 @@ func (q *quorum) leaderChangeBatch() []byte {
 	for i, v := range q.members {
 		all[i].VoterID = v.VoterID
 	}
-	change := &metadata.LeaderChangeMessage{LeaderID: q.nodeID, Voters: all, GrantingVoters: []metadata.LeaderChangeVoter{{VoterID: q.nodeID}}}
-	return encodeControlBatch(q.clock.Now().UnixMilli(), append([]metadata.ControlRecord{change}, q.voterRecordsToAppend()...)...)
+	change := &metadata.LeaderChangeMessage{
+		LeaderID:       q.nodeID,
+		Voters:         all,
+		GrantingVoters: []metadata.LeaderChangeVoter{{VoterID: q.nodeID}},
+	}
+	return encodeControlBatch(
+		q.clock.Now().UnixMilli(), append([]metadata.ControlRecord{change}, q.voterRecordsToAppend()...)...,
+	)
 }
 
 // voterRecordsToAppend returns the control records that follow LeaderChange if the log's voter set

@@ -75,7 +75,12 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	if decoded.LeaderEpoch < 0 || decoded.LeaderEpoch == math.MaxInt32 {
 		return s, fmt.Errorf("%s has invalid leaderEpoch %d", path, decoded.LeaderEpoch)
 	}
-	s = quorumState{version: decoded.DataVersion, leaderID: decoded.LeaderID, leaderEpoch: decoded.LeaderEpoch, votedID: decoded.VotedID}
+	s = quorumState{
+		version:     decoded.DataVersion,
+		leaderID:    decoded.LeaderID,
+		leaderEpoch: decoded.LeaderEpoch,
+		votedID:     decoded.VotedID,
+	}
 	for _, v := range decoded.CurrentVoters {
 		s.voters = append(s.voters, v.VoterID)
 	}

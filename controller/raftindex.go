@@ -27,7 +27,8 @@ func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string)
 	case members.byRaftID(raftID(o.NodeID, o.DirectoryID)) != nil:
 		return fmt.Errorf("%s has a snapshot without a raft index, written by a broker or by Apache Kafka, so controller %d cannot safely vote in quorum %v. "+
 			"If the other voters run Mini Kafka, remove this voter with `kafka-metadata-quorum remove-controller` and restart it. "+
-			"If all directories come from Apache Kafka, use `minikafka migrate controller`", dir, o.NodeID, members.nodeIDs())
+			"If all directories come from Apache Kafka, use `minikafka migrate controller`", dir, o.NodeID,
+			members.nodeIDs())
 	}
 	return f.discardMetadata(ctx, o, dir)
 }
@@ -38,14 +39,20 @@ func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string)
 func (f *Inspection) discardMetadata(ctx context.Context, o Options, dir string) error {
 	o.Logger.Info("broker-only node became a controller; fetching the metadata log again")
 	now := o.Clock.Now().UnixMilli()
-	content, err := (&snapshot{lastTimestamp: now, controls: f.image.QuorumRecords(), metadataVersion: f.image.MetadataVersion()}).encode(now)
+	content, err := (&snapshot{
+		lastTimestamp:   now,
+		controls:        f.image.QuorumRecords(),
+		metadataVersion: f.image.MetadataVersion(),
+	}).encode(now)
 	if err != nil {
 		return err
 	}
 	if err := removeSnapshotsBelow(o.FS, dir, f.snapshot.id); err != nil {
 		return err
 	}
-	if err := logstore.WriteAtomic(o.FS, filepath.Join(dir, snapshotID{}.name()+checkpointSuffix), content); err != nil {
+	if err := logstore.WriteAtomic(
+		o.FS, filepath.Join(dir, snapshotID{}.name()+checkpointSuffix), content,
+	); err != nil {
 		return err
 	}
 	log, err := openMetadataLog(ctx, o, dir)
@@ -55,14 +62,17 @@ func (f *Inspection) discardMetadata(ctx context.Context, o Options, dir string)
 	if err := errors.Join(log.TruncateFullyAndStartAt(0), log.Close()); err != nil {
 		return err
 	}
-	if err := errors.Join(o.FS.Remove(filepath.Join(dir, f.snapshot.id.name()+checkpointSuffix)), o.FS.SyncDir(dir)); err != nil {
+	if err := errors.Join(
+		o.FS.Remove(filepath.Join(dir, f.snapshot.id.name()+checkpointSuffix)), o.FS.SyncDir(dir),
+	); err != nil {
 		return err
 	}
 	next, err := inspect(o, dir)
 	if err != nil {
 		return err
 	}
-	next.LogDirectories, next.credentials = f.LogDirectories, f.credentials
+	next.LogDirectories = f.LogDirectories
+	next.credentials = f.credentials
 	*f = *next
 	return nil
 }

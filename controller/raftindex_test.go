@@ -16,7 +16,12 @@ import (
 func newObserverDir(t *testing.T, members voterSet) *vfs.Mem {
 	fsys := newDataDir(t)
 	_, inspection := newPopulatedStore(t, fsys)
-	s := &snapshot{id: snapshotID{EndOffset: inspection.endOffset, Epoch: 1}, metadataVersion: 33, controls: members.controlRecords(), records: []metadata.Record{&metadata.TopicRecord{Name: "a", TopicID: metadata.UUID{1}}}}
+	s := &snapshot{
+		id:              snapshotID{EndOffset: inspection.endOffset, Epoch: 1},
+		metadataVersion: 33,
+		controls:        members.controlRecords(),
+		records:         []metadata.Record{&metadata.TopicRecord{Name: "a", TopicID: metadata.UUID{1}}},
+	}
 	require.NoError(t, s.write(fsys, logDir, 0))
 	return fsys
 }
@@ -24,7 +29,10 @@ func newObserverDir(t *testing.T, members voterSet) *vfs.Mem {
 func secondControllerOptions(t *testing.T, fsys vfs.FS) Options {
 	o := testOptions(t, fsys)
 	o.NodeID, o.DirectoryID = 2, metadata.UUID{8}
-	o.Config = config.New(map[string]string{"process.roles": "broker,controller", "controller.quorum.bootstrap.servers": "a:1,b:1"})
+	o.Config = config.New(map[string]string{
+		"process.roles":                       "broker,controller",
+		"controller.quorum.bootstrap.servers": "a:1,b:1",
+	})
 	return o
 }
 

@@ -139,7 +139,8 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 		return err
 	}
 	if !r.isValidMessage(m) {
-		r.o.Logger.Warn("dropping an invalid raft message", "type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
+		r.o.Logger.Warn("dropping an invalid raft message",
+			"type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
 		return nil
 	}
 	if r.recovering.isSet() && !r.admitDuringRecovery(m) {
@@ -202,7 +203,8 @@ func (r *replica) isValidMessage(m *raftpb.Message) bool {
 		return m.GetReject() || m.GetIndex() <= r.quorum.lastIndex()
 	case raftpb.MsgHeartbeatResp: // Raft decodes the context as a uint64.
 		return len(m.GetContext()) == 0 || len(m.GetContext()) == 8
-	case raftpb.MsgApp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
+	case raftpb.MsgApp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgSnap,
+		raftpb.MsgTimeoutNow:
 		return true
 	}
 	return false
@@ -233,7 +235,9 @@ func (r *replica) campaignStaggered() {
 	// A pre-vote is ignored by voters that have not yet detected the exit, so it is repeated. Once
 	// the epoch has changed, an election is in progress and another campaign would abort it.
 	const rounds = 3
-	if r.quorum.epoch() == r.exitEpoch && r.ticksSinceExit < rounds*len(survivors) && survivors[r.ticksSinceExit%len(survivors)] == r.quorum.id {
+	if r.quorum.epoch() == r.exitEpoch &&
+		r.ticksSinceExit < rounds*len(survivors) &&
+		survivors[r.ticksSinceExit%len(survivors)] == r.quorum.id {
 		_ = r.quorum.node.Campaign() // has no effect if this node is already the leader
 	}
 }
@@ -259,8 +263,10 @@ func (r *replica) processReady() error {
 	current := leaderAndEpoch{id: -1, epoch: int32(s.GetTerm())}
 	// Ignore a leader with this node's ID but another directory ID. Code that compares only node IDs
 	// would take this node for the leader.
-	if leader := r.quorum.lookupController(s.Lead); leader != nil && (s.Lead == r.quorum.id || leader.VoterID != r.o.NodeID) {
-		current.id, current.raftID = leader.VoterID, s.Lead
+	if leader := r.quorum.lookupController(s.Lead); leader != nil &&
+		(s.Lead == r.quorum.id || leader.VoterID != r.o.NodeID) {
+		current.id = leader.VoterID
+		current.raftID = s.Lead
 	}
 	current.established = s.RaftState == raft.StateLeader && r.quorum.committedTerm == s.GetTerm()
 	previous := *r.leader.Load()
@@ -292,7 +298,12 @@ func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 		// Create a new proposal semaphore for this epoch. The previous activeController may still
 		// hold the old semaphore's token or have a proposal in flight.
 		r.proposalPermit = make(chan struct{}, 1)
-		r.activeEpoch = &activeEpoch{epoch: current.epoch, startOffset: end, deposed: make(chan struct{}), proposalPermit: r.proposalPermit}
+		r.activeEpoch = &activeEpoch{
+			epoch:          current.epoch,
+			startOffset:    end,
+			deposed:        make(chan struct{}),
+			proposalPermit: r.proposalPermit,
+		}
 		r.releaseProposalPermit()
 		select {
 		case <-r.activations: // Discard an epoch that ended before it was activated.
@@ -359,7 +370,12 @@ func (r *replica) startSnapshotFetch(m *raftpb.Message) {
 	}
 	r.fetchingSnapshot = true
 	r.o.runAsync(func() {
-		client := protocol.Client{ID: "raft-client", Address: voterAddress(leader), Dial: r.o.dialController(), NegotiateVersions: true}
+		client := protocol.Client{
+			ID:                "raft-client",
+			Address:           voterAddress(leader),
+			Dial:              r.o.dialController(),
+			NegotiateVersions: true,
+		}
 		defer client.Close()
 		// Each chunk has its own timeout, so a large snapshot may take as long as it needs.
 		content, err := fetchSnapshot(r.peers.ctx, &client, r.o, int32(m.GetTerm()), id)
@@ -400,8 +416,11 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 // restoreSnapshot implements quorumListener.
 func (r *replica) restoreSnapshot(s *raftpb.Snapshot) error {
 	id, _ := parseSnapshotName(string(s.GetData()), "")
-	index, term := s.GetMetadata().GetIndex(), s.GetMetadata().GetTerm()
-	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(r.o.FS, r.dir, id, raftIndexFile{Index: index, ReplacesLog: true}, r.fetchedSnapshot))
+	index := s.GetMetadata().GetIndex()
+	term := s.GetMetadata().GetTerm()
+	err := errors.Join(r.snapshots.waitForWrite(), writeSnapshot(
+		r.o.FS, r.dir, id, raftIndexFile{Index: index, ReplacesLog: true}, r.fetchedSnapshot,
+	))
 	if err == nil {
 		err = r.snapshots.install(r.loader, id)
 	}

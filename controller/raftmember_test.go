@@ -35,7 +35,16 @@ func newPopulatedStore(t *testing.T, fsys vfs.FS) (*raftStore, *Inspection) {
 	log, err := openMetadataLog(t.Context(), o, filepath.Join(o.Dir, metadataLogName))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = log.Close() })
-	return &raftStore{fs: fsys, dir: logDir, log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch), entries: inspection.entries, history: inspection.history, unapplied: map[uint64][]byte{}}, inspection
+	return &raftStore{
+		fs:        fsys,
+		dir:       logDir,
+		log:       log,
+		snapIndex: inspection.snapshot.index,
+		snapTerm:  uint64(inspection.snapshot.id.Epoch),
+		entries:   inspection.entries,
+		history:   inspection.history,
+		unapplied: map[uint64][]byte{},
+	}, inspection
 }
 
 // nextEntries returns n entries of the given epoch that continue the store's log.
@@ -43,7 +52,11 @@ func nextEntries(t *testing.T, s *raftStore, n int, epoch int32) (out []*raftpb.
 	next, index := s.log.LogEndOffset(), s.snapIndex+uint64(len(s.entries))
 	for range n {
 		index++
-		data, err := encodeRecords([]metadata.Record{&metadata.NoOpRecord{}, &metadata.NoOpRecord{}, &metadata.NoOpRecord{}}, 33, 0)
+		data, err := encodeRecords([]metadata.Record{
+			&metadata.NoOpRecord{},
+			&metadata.NoOpRecord{},
+			&metadata.NoOpRecord{},
+		}, 33, 0)
 		require.NoError(t, err)
 		b := protocol.Batch(data)
 		b.SetBaseOffset(next)
@@ -100,8 +113,16 @@ func TestVoterSyncsUnflushedEntriesAtStartup(t *testing.T) {
 	require.Greater(t, recovered.endOffset, inspection.endOffset)
 	log, err := openMetadataLog(t.Context(), o, logDir)
 	require.NoError(t, err)
-	next := &raftStore{log: log, snapIndex: recovered.snapshot.index, snapTerm: uint64(recovered.snapshot.id.Epoch), entries: recovered.entries, history: recovered.history}
-	_, err = newQuorum(o, logDir, next, recovered.state, voterSet{newVoter(1, metadata.UUID{7}, nil), newVoter(2, metadata.UUID{8}, nil)}, &stubVoter{})
+	next := &raftStore{
+		log:       log,
+		snapIndex: recovered.snapshot.index,
+		snapTerm:  uint64(recovered.snapshot.id.Epoch),
+		entries:   recovered.entries,
+		history:   recovered.history,
+	}
+	_, err = newQuorum(o, logDir, next, recovered.state, voterSet{
+		newVoter(1, metadata.UUID{7}, nil), newVoter(2, metadata.UUID{8}, nil),
+	}, &stubVoter{})
 	require.NoError(t, err)
 	after, err := Inspect(testOptions(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})))
 	require.NoError(t, err)
@@ -232,7 +253,11 @@ func (*stubVoter) onVoterSetChange()                      {}
 func TestElectionAfterLeaderExitConvergesOnSlowNetwork(t *testing.T) {
 	for _, delay := range []int{1, 5, 10, 20} { // in units of 10 ms
 		t.Run(fmt.Sprint(delay*10, " ms"), func(t *testing.T) {
-			members := voterSet{newVoter(1, metadata.UUID{7}, nil), newVoter(2, metadata.UUID{8}, nil), newVoter(3, metadata.UUID{9}, nil)}
+			members := voterSet{
+				newVoter(1, metadata.UUID{7}, nil),
+				newVoter(2, metadata.UUID{8}, nil),
+				newVoter(3, metadata.UUID{9}, nil),
+			}
 			ids := members.raftIDs()
 			survivors := map[uint64]*stubVoter{}
 			for i := 1; i < 3; i++ {
@@ -244,7 +269,13 @@ func TestElectionAfterLeaderExitConvergesOnSlowNetwork(t *testing.T) {
 				q, err := newQuorum(o, logDir, store, inspection.state, members, h)
 				require.NoError(t, err)
 				h.replica = &replica{quorum: q, raftMember: &raftMember{}}
-				require.NoError(t, q.node.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(5)), From: new(ids[0]), To: new(ids[i]), Commit: new(uint64(0))}))
+				require.NoError(t, q.node.Step(&raftpb.Message{
+					Type:   raftpb.MsgHeartbeat.Enum(),
+					Term:   new(uint64(5)),
+					From:   new(ids[0]),
+					To:     new(ids[i]),
+					Commit: new(uint64(0)),
+				}))
 				require.NoError(t, q.processReady())
 				require.NoError(t, q.node.ForgetLeader()) // as in onVoterExit
 				h.exitedLeader, h.exitEpoch = ids[0], q.epoch()
@@ -281,7 +312,8 @@ func TestElectionAfterLeaderExitConvergesOnSlowNetwork(t *testing.T) {
 					h.out = nil
 				}
 			}
-			t.Fatalf("no leader after one minute; epochs %d and %d", survivors[ids[1]].quorum.epoch(), survivors[ids[2]].quorum.epoch())
+			t.Fatalf("no leader after one minute; epochs %d and %d",
+				survivors[ids[1]].quorum.epoch(), survivors[ids[2]].quorum.epoch())
 		})
 	}
 }
@@ -294,7 +326,13 @@ func TestMissingQuorumStateFileIsDetected(t *testing.T) {
 	inspected := func() *Inspection {
 		inspection, err := Inspect(o)
 		require.NoError(t, err)
-		inspection.image = inspection.image.WithQuorum(voterSet{newVoter(o.NodeID, o.DirectoryID, nil), newVoter(2, metadata.UUID{8}, nil), newVoter(3, metadata.UUID{9}, nil)}.controlRecords())
+		inspection.image = inspection.image.WithQuorum(
+			voterSet{
+				newVoter(o.NodeID, o.DirectoryID, nil),
+				newVoter(2, metadata.UUID{8}, nil),
+				newVoter(3, metadata.UUID{9}, nil),
+			}.controlRecords(),
+		)
 		return inspection
 	}
 	require.NoError(t, inspected().checkQuorumState(o))
@@ -308,7 +346,9 @@ func TestInvalidRaftMessagesAreDropped(t *testing.T) {
 	o := testOptions(t, newDataDir(t))
 	require.NoError(t, o.FS.MkdirAll(logDir, 0o755))
 	h := &stubVoter{}
-	members := voterSet{newVoter(o.NodeID, o.DirectoryID, nil), newVoter(2, metadata.UUID{8}, nil), newVoter(3, metadata.UUID{9}, nil)}
+	members := voterSet{
+		newVoter(o.NodeID, o.DirectoryID, nil), newVoter(2, metadata.UUID{8}, nil), newVoter(3, metadata.UUID{9}, nil),
+	}
 	q, err := newQuorum(o, logDir, store, inspection.state, members, h)
 	require.NoError(t, err)
 	r := &replica{quorum: q, raftMember: &raftMember{}}
@@ -334,13 +374,18 @@ func TestOversizedPeerMessagesAreRejectedBeforeDecoding(t *testing.T) {
 	from := raftID(other.VoterID, other.VoterDirectoryID)
 	decode := func(msg *raftpb.Message, times int) error {
 		msg.Type, msg.From, msg.To = raftpb.MsgApp.Enum(), &from, new(uint64(1))
-		content, err := proto.Marshal(&raftpb.Message{From: &from, To: msg.To, Responses: slices.Repeat([]*raftpb.Message{msg}, times)})
+		content, err := proto.Marshal(&raftpb.Message{
+			From:      &from,
+			To:        msg.To,
+			Responses: slices.Repeat([]*raftpb.Message{msg}, times),
+		})
 		require.NoError(t, err)
 		_, err = decodeRaftMessages(content, 1, voterSet{other})
 		return err
 	}
 	entries := func(n int) []*raftpb.Entry { return slices.Repeat([]*raftpb.Entry{{}}, n) }
-	require.NoError(t, decode(&raftpb.Message{Entries: entries(maxSendQueueBytes / 61)}, 1), "a full queue of empty batches must be accepted")
+	require.NoError(t, decode(&raftpb.Message{Entries: entries(maxSendQueueBytes / 61)}, 1),
+		"a full queue of empty batches must be accepted")
 	require.ErrorIs(t, decode(&raftpb.Message{}, maxRaftElements+1), kerr.InvalidRequest)
 	require.ErrorIs(t, decode(&raftpb.Message{Entries: entries(maxRaftElements / 2)}, 2), kerr.InvalidRequest)
 	require.ErrorIs(t, decode(&raftpb.Message{Responses: []*raftpb.Message{{}}}, 1), kerr.InvalidRequest)
@@ -368,17 +413,23 @@ func TestInitialVoterWithEmptyLogVotesOnlyInNewCluster(t *testing.T) {
 		require.NoError(t, inspection.Format(o))
 		o.InitialVoters = nil // Only `storage format` receives the initial voters.
 		// Both peers run an older version, whose handshake does not show its log.
-		s, err := JoinSimDriver(o, rand.New(rand.NewPCG(1, 1)), func(address string, req kmsg.Request) (kmsg.Response, error) {
-			other := peerHandshake{ClusterID: o.ClusterID, Node: peers[address]}
-			return respondToHandshake(t, other, req.(*kmsg.EnvelopeRequest)), nil
-		})
+		s, err := JoinSimDriver(o, rand.New(rand.NewPCG(1, 1)),
+			func(address string, req kmsg.Request) (kmsg.Response, error) {
+				other := peerHandshake{ClusterID: o.ClusterID, Node: peers[address]}
+				return respondToHandshake(t, other, req.(*kmsg.EnvelopeRequest)), nil
+			})
 		require.NoError(t, err)
 		started, err := s.Start()
 		require.NoError(t, err)
 		require.True(t, started)
 		candidate := raftID(2, metadata.UUID{8})
 		require.NoError(t, s.replica.stepMessages([]*raftpb.Message{{
-			Type: raftpb.MsgVote.Enum(), From: &candidate, To: &s.replica.quorum.id, Term: new(uint64(5)), Index: &c.index, LogTerm: &c.epoch,
+			Type:    raftpb.MsgVote.Enum(),
+			From:    &candidate,
+			To:      &s.replica.quorum.id,
+			Term:    new(uint64(5)),
+			Index:   &c.index,
+			LogTerm: &c.epoch,
 		}}))
 		require.Equal(t, c.votes, s.replica.quorum.state.votedID == 2, name)
 		require.NoError(t, s.replica.log.Close())

@@ -96,7 +96,13 @@ func (w *raftSim) start(id int32) {
 	require.NoError(w.t, err)
 	require.NoError(w.t, alignLogWithSnapshot(o, log, inspection))
 	store := &raftStore{
-		fs: o.FS, dir: logDir, log: log, snapIndex: inspection.snapshot.index, snapTerm: uint64(inspection.snapshot.id.Epoch), entries: inspection.entries, history: inspection.history,
+		fs:             o.FS,
+		dir:            logDir,
+		log:            log,
+		snapIndex:      inspection.snapshot.index,
+		snapTerm:       uint64(inspection.snapshot.id.Epoch),
+		entries:        inspection.entries,
+		history:        inspection.history,
 		latestSnapshot: func() snapshotID { return snapshotID{} },
 	}
 	members := voterSet{}
@@ -165,7 +171,8 @@ func (w *raftSim) checkCommitted(n *raftSimNode, commit uint64) {
 	for _, e := range entries {
 		sum := crc32.ChecksumIEEE(e.GetData())
 		known, exists := w.committed[e.GetIndex()]
-		require.True(w.t, !exists || known == sum, "entry %d on node %d differs from the committed entry", e.GetIndex(), n.o.NodeID)
+		require.True(w.t, !exists || known == sum, "entry %d on node %d differs from the committed entry", e.GetIndex(),
+			n.o.NodeID)
 		if w.committed[e.GetIndex()] = sum; !exists && protocol.Batch(e.GetData()).IsControl() {
 			w.changes++
 		}
@@ -190,7 +197,10 @@ func (n *raftSimNode) addLearners() {
 // canPropose reports whether the node is the leader and its last entry is committed.
 func (n *raftSimNode) canPropose() bool {
 	s := n.q.node.BasicStatus()
-	return s.RaftState == raft.StateLeader && n.q.committedTerm == s.GetTerm() && s.GetCommit() == n.q.lastIndex() && n.q.members.byRaftID(n.q.id) != nil
+	return s.RaftState == raft.StateLeader &&
+		n.q.committedTerm == s.GetTerm() &&
+		s.GetCommit() == n.q.lastIndex() &&
+		n.q.members.byRaftID(n.q.id) != nil
 }
 
 // changeVoters makes the leader add or remove one voter, as the metadata state machine would.
@@ -231,7 +241,8 @@ func (w *raftSim) step(faultFree bool) {
 			return // Drop the message.
 		}
 		for _, to := range w.nodes {
-			if to.q != nil && to.q.id == m.GetTo() && to.q.lookupController(m.GetFrom()) != nil && m.GetType() != raftpb.MsgSnap {
+			if to.q != nil && to.q.id == m.GetTo() && to.q.lookupController(m.GetFrom()) != nil &&
+				m.GetType() != raftpb.MsgSnap {
 				w.runAndCheck(to, func() { _ = to.q.node.Step(proto.Clone(m).(*raftpb.Message)) })
 			}
 		}
@@ -274,7 +285,12 @@ func seedRange(t *testing.T, variable string, defaultSeeds int) (from, to, steps
 func newRaftSim(t *testing.T, seed int) *raftSim {
 	// Etcd raft randomizes election timeouts with crypto/rand.
 	cryptotest.SetGlobalRandom(t, uint64(seed))
-	w := &raftSim{t: t, rand: rand.New(rand.NewPCG(uint64(seed), 0)), leaders: map[uint64]uint64{}, committed: map[uint64]uint32{}}
+	w := &raftSim{
+		t:         t,
+		rand:      rand.New(rand.NewPCG(uint64(seed), 0)),
+		leaders:   map[uint64]uint64{},
+		committed: map[uint64]uint32{},
+	}
 	for range 5 {
 		w.nodes = append(w.nodes, &raftSimNode{w: w, disk: newDataDir(t), directory: 1})
 	}
@@ -309,7 +325,9 @@ func TestQuorumSurvivesLeaderCrashDuringVoterRemoval(t *testing.T) {
 	members := leader.q.members
 	removed := w.nodes[members.without(leader.o.NodeID)[0].VoterID-1]
 	w.runAndCheck(leader, func() {
-		require.NoError(t, leader.q.propose(encodeControlBatch(0, &metadata.VotersRecord{Voters: members.without(removed.o.NodeID)})))
+		require.NoError(t, leader.q.propose(encodeControlBatch(0, &metadata.VotersRecord{
+			Voters: members.without(removed.o.NodeID),
+		})))
 	})
 	w.inflight = slices.DeleteFunc(w.inflight, func(m *raftpb.Message) bool { return m.GetTo() != removed.q.id })
 	w.nodes = slices.DeleteFunc(w.nodes, func(n *raftSimNode) bool { return n == leader })

@@ -143,7 +143,8 @@ func (s *raftStore) readEntries(lo, hi, maxSize uint64) (out []*raftpb.Entry, er
 			return err
 		}
 		if m := s.entryMeta(i); batch.BaseOffset() != m.baseOffset || batch.LastOffset() != m.lastOffset {
-			return fmt.Errorf("%w: batch has offsets %d to %d, expected %d to %d", protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), m.baseOffset, m.lastOffset)
+			return fmt.Errorf("%w: batch has offsets %d to %d, expected %d to %d",
+				protocol.ErrCorrupt, batch.BaseOffset(), batch.LastOffset(), m.baseOffset, m.lastOffset)
 		}
 		data := slices.Clone(batch)
 		if size += uint64(len(data)) + entryOverheadBytes; size > maxSize && len(out) > 0 {
@@ -176,7 +177,8 @@ func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 			return fmt.Errorf("truncating the metadata log to %d: %w", truncateOffset, err)
 		}
 		s.entries = s.entries[:first-s.snapIndex-1]
-		s.history, s.votersChanged = s.history.truncateFrom(first), true
+		s.history = s.history.truncateFrom(first)
+		s.votersChanged = true
 	}
 	bulk := len(entries) >= minBulkEntries
 	if bulk {
@@ -196,21 +198,28 @@ func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 }
 
 func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32, sync bool) error {
-	next, data := s.log.LogEndOffset(), protocol.Batch(e.GetData())
+	next := s.log.LogEndOffset()
+	data := protocol.Batch(e.GetData())
 	if data == nil {
 		data = s.leaderChange()
 		data.SetBaseOffset(next)
 		data.SetLeaderEpoch(epoch)
 	}
 	if _, err := checkBatch(data); err != nil || data.BaseOffset() != next {
-		return fmt.Errorf("entry %d of the metadata log has base offset %d, but the log end offset is %d: %w", e.GetIndex(), data.BaseOffset(), next,
+		return fmt.Errorf("entry %d of the metadata log has base offset %d, but the log end offset is %d: %w",
+			e.GetIndex(), data.BaseOffset(), next,
 			errors.Join(err, protocol.ErrCorrupt))
 	}
 	info, err := s.log.Append(slices.Clone(data), int32(e.GetTerm()), logstore.OriginRaft, -1)
 	if err != nil {
 		return fmt.Errorf("appending to the metadata log: %w", err)
 	}
-	invariant.Check(info.LastOffset == data.LastOffset(), "last offset after append is %d, expected %d", info.LastOffset, data.LastOffset())
+	invariant.Check(
+		info.LastOffset == data.LastOffset(),
+		"last offset after append is %d, expected %d",
+		info.LastOffset,
+		data.LastOffset(),
+	)
 	if sync {
 		if err := s.log.Flush(); err != nil {
 			return fmt.Errorf("flushing the metadata log: %w", err)
@@ -221,7 +230,8 @@ func (s *raftStore) appendEntry(e *raftpb.Entry, epoch int32, sync bool) error {
 		if err != nil {
 			return fmt.Errorf("decoding entry %d of the metadata log: %w", e.GetIndex(), err)
 		}
-		s.history, s.votersChanged = s.history.add(e.GetIndex(), controls), true
+		s.history = s.history.add(e.GetIndex(), controls)
+		s.votersChanged = true
 	}
 	s.unapplied[e.GetIndex()] = data
 	s.entries = append(s.entries, entryMeta{term: e.GetTerm(), baseOffset: next, lastOffset: data.LastOffset()})
@@ -245,8 +255,11 @@ func (s *raftStore) fillEmptyEntries(messages []*raftpb.Message) []*raftpb.Messa
 // resetToSnapshot discards all entries and continues after a snapshot with the given index, term
 // and control records.
 func (s *raftStore) resetToSnapshot(index, term uint64, controls []metadata.ControlRecord) {
-	s.snapIndex, s.snapTerm, s.entries = index, term, nil
-	s.history, s.votersChanged = newVoterSetHistory(index, controls), true
+	s.snapIndex = index
+	s.snapTerm = term
+	s.entries = nil
+	s.history = newVoterSetHistory(index, controls)
+	s.votersChanged = true
 	clear(s.unapplied)
 }
 

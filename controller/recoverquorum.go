@@ -44,7 +44,8 @@ func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*
 		return err == nil
 	})
 	if i < 0 {
-		return nil, fmt.Errorf("no metadata log (%s) in %v: run this command on a controller that still has its disk", metadataLogName, dirs)
+		return nil, fmt.Errorf("no metadata log (%s) in %v: run this command on a controller that still has its disk",
+			metadataLogName, dirs)
 	}
 	o.Dir = dirs[i]
 	lock, err := lockPredecessorDir(o.FS, o.Dir)
@@ -59,7 +60,8 @@ func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*
 	if nodeID != o.NodeID {
 		return nil, fmt.Errorf("%s belongs to node %d, but node.id is %d", o.Dir, nodeID, o.NodeID)
 	}
-	o.ClusterID, o.DirectoryID = clusterID, metadata.UUID(directory)
+	o.ClusterID = clusterID
+	o.DirectoryID = metadata.UUID(directory)
 	if len(o.Endpoints) == 0 {
 		if o.Endpoints, err = configuredEndpoints(o.Config); err != nil {
 			return nil, err
@@ -74,17 +76,25 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log: %w", err)
 	}
-	image, voters := replay.Image(), voterSet(inspection.image.Voters)
+	image := replay.Image()
+	voters := voterSet(inspection.image.Voters)
 	if len(image.Features()) == 0 {
-		return nil, fmt.Errorf("%s holds no cluster metadata: run this command on a controller that still has its disk", dir)
+		return nil, fmt.Errorf("%s holds no cluster metadata: run this command on a controller that still has its disk",
+			dir)
 	}
 	var recovering markerFile
 	if err := recovering.load(o.FS, dir, recoveringMarker); err != nil {
 		return nil, err
 	}
 	plan := &RecoveryPlan{
-		Dir: o.Dir, ClusterID: o.ClusterID, NodeID: o.NodeID, EndOffset: image.Offset + 1, Epoch: image.Epoch, LastChange: time.UnixMilli(image.Timestamp),
-		RemovedVoters: voters.without(o.NodeID).nodeIDs(), Needed: voters != nil && !inspection.isSoleVoter(o) || recovering.isSet(),
+		Dir:           o.Dir,
+		ClusterID:     o.ClusterID,
+		NodeID:        o.NodeID,
+		EndOffset:     image.Offset + 1,
+		Epoch:         image.Epoch,
+		LastChange:    time.UnixMilli(image.Timestamp),
+		RemovedVoters: voters.without(o.NodeID).nodeIDs(),
+		Needed:        voters != nil && !inspection.isSoleVoter(o) || recovering.isSet(),
 	}
 	plan.classifyPartitions(image)
 	if !plan.Needed {
@@ -95,7 +105,9 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 	}
 	batches, err := fenceRemovedVoters(o, replay, plan.RemovedVoters)
 	if err == nil {
-		err = appendSoleVoterSet(o, dir, inspection, max(inspection.state.leaderEpoch, plan.Epoch)+takeoverEpochGap, batches...)
+		err = appendSoleVoterSet(
+			o, dir, inspection, max(inspection.state.leaderEpoch, plan.Epoch)+takeoverEpochGap, batches...,
+		)
 	}
 	if err != nil {
 		return plan, fmt.Errorf("writing the new voter set: %w", err)
@@ -141,8 +153,10 @@ func (p *RecoveryPlan) checkPeers(peers []peerHandshake) error {
 			return fmt.Errorf("controller %d reports an active controller, so the quorum is not lost and a recovery would split the cluster: "+
 				"start this node normally", other.Node.VoterID)
 		case other.compareLogs(peerHandshake{LastEpoch: p.Epoch, EndOffset: p.EndOffset}) > 0:
-			return fmt.Errorf("controller %d has a more recent metadata log (epoch %d and end offset %d, compared with %d and %d): "+
-				"stop it and run this command there", other.Node.VoterID, other.LastEpoch, other.EndOffset, p.Epoch, p.EndOffset)
+			return fmt.Errorf(
+				"controller %d has a more recent metadata log (epoch %d and end offset %d, compared with %d and %d): "+
+					"stop it and run this command there", other.Node.VoterID, other.LastEpoch, other.EndOffset, p.Epoch,
+				p.EndOffset)
 		}
 	}
 	return nil
@@ -155,7 +169,10 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 	var all []metadata.Record
 	add := func(records []metadata.Record) error {
 		all = append(all, records...)
-		_, _, err := replay.ApplyBatch(records, metadata.Position{Offset: replay.Image().Offset + int64(len(records)), Epoch: replay.Image().Epoch})
+		_, _, err := replay.ApplyBatch(records, metadata.Position{
+			Offset: replay.Image().Offset + int64(len(records)),
+			Epoch:  replay.Image().Epoch,
+		})
 		return err
 	}
 	if replay.InTransaction() {
@@ -169,7 +186,8 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 	}
 	for records := range slices.Chunk(all, maxRecordsPerBatch) {
 		batch, encodeErr := encodeRecords(records, replay.Image().MetadataVersion(), o.Clock.Now().UnixMilli())
-		batches, err = append(batches, batch), errors.Join(err, encodeErr)
+		batches = append(batches, batch)
+		err = errors.Join(err, encodeErr)
 	}
 	return batches, err
 }

@@ -46,9 +46,13 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 	case *kmsg.BrokerHeartbeatRequest:
 		c.confirmBroker(q)
 	case *kmsg.AddRaftVoterRequest:
-		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitNewVoterCatchUp(ctx, image, q) })
+		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response {
+			return c.awaitNewVoterCatchUp(ctx, image, q)
+		})
 	case *kmsg.RemoveRaftVoterRequest:
-		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response { return c.awaitRemainingMajority(ctx, image, q) })
+		return c.changeVoters(ctx, q, func(image *metadata.Image) kmsg.Response {
+			return c.awaitRemainingMajority(ctx, image, q)
+		})
 	case *kmsg.UpdateRaftVoterRequest:
 		if rejected := c.validateUpdateVoter(q); rejected != nil {
 			return rejected, nil
@@ -85,12 +89,24 @@ func clientTimeout(req kmsg.Request) time.Duration {
 }
 
 // newWriteEvent wraps a request in a writeEvent that sets *resp when it is processed.
-func (c *Controller) newWriteEvent(r *fsm.Rule, req kmsg.Request, principal ForwardedPrincipal, resp *kmsg.Response) *writeEvent {
-	return &writeEvent{splittable: r.Splittable, skipCommitWait: r.SkipCommitWait, done: make(chan error, 1), generate: func(v fsm.View) (records []metadata.Record, _ error) {
-		v.Caller = fsm.Caller{Principal: principal.Principal, TokenAuthenticated: principal.TokenAuthenticated, ChargeMutations: principal.ChargeMutations, TokenID: principal.tokenID}
-		records, *resp = r.Handle(c.stateMachine, v, req)
-		return records, nil
-	}}
+func (c *Controller) newWriteEvent(
+	r *fsm.Rule, req kmsg.Request, principal ForwardedPrincipal, resp *kmsg.Response,
+) *writeEvent {
+	return &writeEvent{
+		splittable:     r.Splittable,
+		skipCommitWait: r.SkipCommitWait,
+		done:           make(chan error, 1),
+		generate: func(v fsm.View) (records []metadata.Record, _ error) {
+			v.Caller = fsm.Caller{
+				Principal:          principal.Principal,
+				TokenAuthenticated: principal.TokenAuthenticated,
+				ChargeMutations:    principal.ChargeMutations,
+				TokenID:            principal.tokenID,
+			}
+			records, *resp = r.Handle(c.stateMachine, v, req)
+			return records, nil
+		},
+	}
 }
 
 // findTokenID returns the ID of the delegation token that req renews or expires, or "". It scans
@@ -105,7 +121,8 @@ func (c *Controller) findTokenID(req kmsg.Request) string {
 	default:
 		return ""
 	}
-	if token := c.Image().TokenByHMAC(string(config.Get(c.o.Config, config.DelegationTokenSecretKey)), mac); token != nil {
+	token := c.Image().TokenByHMAC(string(config.Get(c.o.Config, config.DelegationTokenSecretKey)), mac)
+	if token != nil {
 		return token.TokenID
 	}
 	return ""

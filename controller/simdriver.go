@@ -345,12 +345,17 @@ func (s *SimDriver) FenceExpiredBrokers() (next time.Time) {
 
 // BalanceLeaders moves partition leadership back to the preferred replicas.
 func (s *SimDriver) BalanceLeaders() {
-	s.processEvent(&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) { return fsm.BalanceLeaders(v), nil }})
+	s.processEvent(&writeEvent{
+		splittable: true,
+		done:       make(chan error, 1),
+		generate:   func(v fsm.View) ([]metadata.Record, error) { return fsm.BalanceLeaders(v), nil },
+	})
 }
 
 // NotifyBrokerDisconnect reports that a broker's connection closed and whether its process exited.
 func (s *SimDriver) NotifyBrokerDisconnect(id int32, epoch int64, exited bool) {
-	s.processEvent(&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
-		return s.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
-	}})
+	s.processEvent(
+		&writeEvent{splittable: true, done: make(chan error, 1), generate: func(v fsm.View) ([]metadata.Record, error) {
+			return s.stateMachine.HandleBrokerDisconnect(v, id, epoch, exited), nil
+		}})
 }

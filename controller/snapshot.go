@@ -87,10 +87,13 @@ func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 		return nil, err
 	}
 	if !complete {
-		return nil, fmt.Errorf("%w: snapshot %s is incomplete: missing header or footer", protocol.ErrCorrupt, id.name())
+		return nil, fmt.Errorf("%w: snapshot %s is incomplete: missing header or footer",
+			protocol.ErrCorrupt, id.name())
 	}
 	indexFile, err := readRaftIndex(fsys, dir, id)
-	s.index, s.replacesLog, s.hasRaftIndex = indexFile.Index, indexFile.ReplacesLog, err == nil
+	s.index = indexFile.Index
+	s.replacesLog = indexFile.ReplacesLog
+	s.hasRaftIndex = err == nil
 	// Without a raft index file, use the end offset. It is an upper bound for the index, because
 	// every entry has at least one record.
 	if errors.Is(err, fs.ErrNotExist) {
@@ -133,7 +136,8 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 		for _, c := range controls {
 			switch r := c.(type) {
 			case *metadata.SnapshotHeaderRecord:
-				header, s.lastTimestamp = true, r.LastContainedLogTimestamp
+				header = true
+				s.lastTimestamp = r.LastContainedLogTimestamp
 			case *metadata.SnapshotFooterRecord:
 				footer = true
 			default:
@@ -146,7 +150,9 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 
 // encode returns the contents of the snapshot file.
 func (s *snapshot) encode(now int64) ([]byte, error) {
-	head := append([]metadata.ControlRecord{&metadata.SnapshotHeaderRecord{LastContainedLogTimestamp: s.lastTimestamp}}, s.controls...)
+	head := append([]metadata.ControlRecord{&metadata.SnapshotHeaderRecord{
+		LastContainedLogTimestamp: s.lastTimestamp,
+	}}, s.controls...)
 	var out []byte
 	next := int64(0)
 	add := func(batch protocol.Batch) {

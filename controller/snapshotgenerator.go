@@ -70,7 +70,10 @@ func (s *snapshotGenerator) startSnapshot() {
 		return
 	}
 	next := &snapshot{
-		id: snapshotID{EndOffset: end, Epoch: image.Epoch}, index: index, lastTimestamp: image.Timestamp, controls: image.QuorumRecords(),
+		id:              snapshotID{EndOffset: end, Epoch: image.Epoch},
+		index:           index,
+		lastTimestamp:   image.Timestamp,
+		controls:        image.QuorumRecords(),
 		metadataVersion: image.MetadataVersion(),
 	}
 	s.writing, s.bytesSinceSnapshot = true, 0

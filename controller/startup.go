@@ -24,7 +24,9 @@ const (
 // isMultiVoter reports whether the quorum has other voters or is configured to accept them.
 func (c *Controller) isMultiVoter(inspection *Inspection) bool {
 	members := voterSet(inspection.image.Voters)
-	return members.isMultiVoter() || len(members) == 1 && members.byNodeID(c.o.NodeID) == nil || c.staticVoters.isMultiVoter() ||
+	return members.isMultiVoter() ||
+		len(members) == 1 && members.byNodeID(c.o.NodeID) == nil ||
+		c.staticVoters.isMultiVoter() ||
 		inspection.image.KRaftVersion > 0 && config.ExpectsDynamicQuorum(c.o.Config)
 }
 
@@ -55,7 +57,8 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 	// next node too early.
 	c.pollUntil(ctx, 2*c.o.commitTimeout(), func() bool { return !c.replica.rejoining.isSet() })
 	if members := *c.replica.members.Load(); members.byRaftID(c.replica.peers.self) == nil {
-		c.o.Logger.Warn("this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
+		c.o.Logger.Warn(
+			"this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
 			"controller", c.o.NodeID, "directory.id", c.o.DirectoryID.String(), "voters", members.nodeIDs())
 	}
 	return nil
@@ -287,5 +290,7 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 
 // mayBeSuperseded reports whether this node leads alone although other controllers are configured.
 func (c *Controller) mayBeSuperseded() bool {
-	return len(*c.replica.members.Load()) == 1 && c.replica.leader.Load().id == c.o.NodeID && len(config.QuorumServers(c.o.Config)) > 1
+	return len(*c.replica.members.Load()) == 1 &&
+		c.replica.leader.Load().id == c.o.NodeID &&
+		len(config.QuorumServers(c.o.Config)) > 1
 }

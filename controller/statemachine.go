@@ -16,6 +16,9 @@ func newStateMachine(o Options) *fsm.Machine {
 	var seed [16]byte
 	// crypto/rand.Read never fails.
 	_, _ = rand.Read(seed[:])
-	rng := mathrand.New(mathrand.NewPCG(binary.BigEndian.Uint64(seed[:]), binary.BigEndian.Uint64(seed[8:]))) //nolint:gosec // replica placement is not security-sensitive
-	return fsm.New(o.NodeID, metadata.VoterSet(soleVoterSet(o, nil)), func() metadata.UUID { return protocol.NewUUID() }, rng)
+	//nolint:gosec // replica placement is not security-sensitive
+	rng := mathrand.New(mathrand.NewPCG(binary.BigEndian.Uint64(seed[:]), binary.BigEndian.Uint64(seed[8:])))
+	return fsm.New(
+		o.NodeID, metadata.VoterSet(soleVoterSet(o, nil)), func() metadata.UUID { return protocol.NewUUID() }, rng,
+	)
 }

@@ -40,7 +40,8 @@ func (p *predecessorDir) lastEpoch() int32 {
 // directories are not modified.
 func (f *Inspection) takeOverMetadataLog(o Options) error {
 	if !f.empty {
-		return fmt.Errorf("%s already contains metadata: the new controller needs an empty directory", filepath.Join(o.Dir, metadataLogName))
+		return fmt.Errorf("%s already contains metadata: the new controller needs an empty directory",
+			filepath.Join(o.Dir, metadataLogName))
 	}
 	for _, path := range o.Predecessors {
 		lock, err := lockPredecessorDir(o.FS, path)
@@ -59,7 +60,9 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 			return err
 		}
 	}
-	if err := errors.Join(checkBrokerCompatibility(o, from.inspection), checkPredecessorsStopped(o, from.inspection.image.Voters)); err != nil {
+	if err := errors.Join(
+		checkBrokerCompatibility(o, from.inspection), checkPredecessorsStopped(o, from.inspection.image.Voters),
+	); err != nil {
 		return err
 	}
 	dir, err := makeLogDir(o)
@@ -77,7 +80,8 @@ func (f *Inspection) takeOverMetadataLog(o Options) error {
 		return fmt.Errorf("reading the copy of the metadata log: %w", err)
 	}
 	*f = *next
-	o.Logger.Info("took over the metadata log", "from", from.path, "offset", from.inspection.endOffset, "leaderEpoch", epoch)
+	o.Logger.Info("took over the metadata log",
+		"from", from.path, "offset", from.inspection.endOffset, "leaderEpoch", epoch)
 	return nil
 }
 
@@ -108,7 +112,9 @@ func lockPredecessorDir(fsys vfs.FS, path string) (io.Closer, error) {
 // fenced. A broker with the same node.id would exit.
 func checkBrokerCompatibility(o Options, old *Inspection) error {
 	if len(old.LogDirectories) > 0 {
-		return fmt.Errorf("node.id %d is or was used by a broker, which would exit: give the new controller an unused node.id", o.NodeID)
+		return fmt.Errorf(
+			"node.id %d is or was used by a broker, which would exit: give the new controller an unused node.id",
+			o.NodeID)
 	}
 	for _, e := range voterSet(old.image.Voters).commonListeners() {
 		if !slices.ContainsFunc(o.Endpoints, func(local metadata.Endpoint) bool { return local.Name == e }) {
@@ -130,7 +136,8 @@ func checkPredecessorsStopped(o Options, old voterSet) error {
 		if err == nil {
 			_ = conn.Close()
 			return fmt.Errorf("a process is listening at %s, the address of controller %d. If it is an old controller, stop all old controllers first, because two quorums would "+
-				"split the cluster. If it is the new controller, start additional controllers with empty directories so that they join it", voterAddress(&old[i]), old[i].VoterID)
+				"split the cluster. If it is the new controller, start additional controllers with empty directories so that they join it",
+				voterAddress(&old[i]), old[i].VoterID)
 		}
 	}
 	return nil
@@ -151,7 +158,9 @@ func selectLatestLog(o Options) (newest *predecessorDir, epoch int32, err error)
 		}
 		all = append(all, p.voter)
 		epoch = max(epoch, p.lastEpoch(), p.inspection.state.leaderEpoch)
-		if newest == nil || p.lastEpoch() > newest.lastEpoch() || p.lastEpoch() == newest.lastEpoch() && p.inspection.endOffset > newest.inspection.endOffset {
+		if newest == nil ||
+			p.lastEpoch() > newest.lastEpoch() ||
+			p.lastEpoch() == newest.lastEpoch() && p.inspection.endOffset > newest.inspection.endOffset {
 			newest = p
 		}
 	}
@@ -183,7 +192,8 @@ func inspectPredecessor(o Options, path string) (*predecessorDir, error) {
 		return nil, fmt.Errorf("%s is not the log directory of a controller: %w", path, err)
 	}
 	if first, _, _, err := logstore.ReadDirIdentity(o.FS, o.Predecessors[0]); err != nil || first != clusterID {
-		return nil, errors.Join(err, fmt.Errorf("cluster ID mismatch: %s belongs to cluster %s, and %s to cluster %s", o.Predecessors[0], first, path, clusterID))
+		return nil, errors.Join(err, fmt.Errorf("cluster ID mismatch: %s belongs to cluster %s, and %s to cluster %s",
+			o.Predecessors[0], first, path, clusterID))
 	}
 	inspection, err := inspect(o, filepath.Join(path, metadataLogName))
 	if err != nil {
@@ -193,8 +203,9 @@ func inspectPredecessor(o Options, path string) (*predecessorDir, error) {
 	case inspection.empty:
 		return nil, fmt.Errorf("no metadata log in %s: copy %s recursively", path, metadataLogName)
 	case inspection.torn:
-		return nil, fmt.Errorf("the metadata log in %s ends with an incomplete batch: copy it again. If the original is also incomplete, "+
-			"start and stop the old controller so that it recovers its log", path)
+		return nil, fmt.Errorf(
+			"the metadata log in %s ends with an incomplete batch: copy it again. If the original is also incomplete, "+
+				"start and stop the old controller so that it recovers its log", path)
 	}
 	o.Dir = path
 	if err := inspection.checkQuorumState(o); err != nil {
@@ -213,7 +224,8 @@ func copyMetadataLog(fsys vfs.FS, from, to string) error {
 	for _, segments := range []bool{true, false} {
 		for _, e := range entries {
 			ext := filepath.Ext(e.Name())
-			if (ext == ".log") != segments || e.IsDir() || e.Name() == quorumStateFileName || ext == ".part" || ext == ".tmp" {
+			if (ext == ".log") != segments || e.IsDir() || e.Name() == quorumStateFileName || ext == ".part" ||
+				ext == ".tmp" {
 				continue
 			}
 			if err := copyFile(fsys, filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
@@ -259,7 +271,9 @@ func appendSoleVoterSet(o Options, dir string, inspection *Inspection, epoch int
 		return err
 	}
 	err = alignLogWithSnapshot(o, log, inspection)
-	for _, batch := range append(batches, encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...)) {
+	for _, batch := range append(
+		batches, encodeControlBatch(o.Clock.Now().UnixMilli(), soleVoterSet(o, nil).controlRecords()...),
+	) {
 		if err == nil {
 			err = appendSyncedBatch(log, batch, epoch)
 		}
@@ -274,7 +288,9 @@ func configuredEndpoints(v *config.Values) ([]metadata.Endpoint, error) {
 	endpoints := make([]metadata.Endpoint, len(listeners))
 	for i, l := range listeners {
 		endpoints[i] = metadata.Endpoint{
-			Name: l.Name, Host: cmp.Or(l.AdvertisedHost, config.UnadvertisedControllerHost(v, l)), Port: uint16(cmp.Or(l.AdvertisedPort, l.Port)),
+			Name: l.Name,
+			Host: cmp.Or(l.AdvertisedHost, config.UnadvertisedControllerHost(v, l)),
+			Port: uint16(cmp.Or(l.AdvertisedPort, l.Port)),
 		}
 	}
 	return endpoints, err

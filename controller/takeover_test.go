@@ -24,7 +24,11 @@ func stoppedKafkaQuorum(t *testing.T) *vfs.Mem {
 	fixtureID := kafkaDirectoryID(t)
 	var members voterSet
 	for id := range int32(3) {
-		members = append(members, newVoter(100+id, metadata.UUID{byte(id + 1)}, []metadata.Endpoint{{Name: "CONTROLLER", Host: "k", Port: 1}}))
+		members = append(members, newVoter(100+id, metadata.UUID{byte(id + 1)}, []metadata.Endpoint{{
+			Name: "CONTROLLER",
+			Host: "k",
+			Port: 1,
+		}}))
 	}
 	require.NotEqual(t, fixtureID, members[0].VoterDirectoryID)
 	entries, err := fsys.ReadDir(logDir)
@@ -41,15 +45,19 @@ func stoppedKafkaQuorum(t *testing.T) *vfs.Mem {
 		}
 		all := append(slices.Clone(log), votersBatch...)
 		if i == 1 {
-			more, err := encodeRecords([]metadata.Record{&metadata.TopicRecord{Name: "last", TopicID: metadata.UUID{9}}}, 33, 0)
+			more, err := encodeRecords([]metadata.Record{&metadata.TopicRecord{
+				Name:    "last",
+				TopicID: metadata.UUID{9},
+			}}, 33, 0)
 			require.NoError(t, err)
 			all = append(all, withOffsetAndEpoch(more, 84, 3)...)
 		}
 		writeFile(t, fsys, filepath.Join(dir, metadataLogName, "00000000000000000000.log"), all)
 		state := quorumState{version: 1, leaderID: 100, leaderEpoch: 3 + int32(i/2)*4, votedID: -1}
 		require.NoError(t, state.write(fsys, filepath.Join(dir, metadataLogName)))
-		writeFile(t, fsys, filepath.Join(dir, "meta.properties"), []byte("version=1\ncluster.id="+kafkaClusterID+"\nnode.id="+
-			string([]byte{'1', '0', byte('0' + i)})+"\ndirectory.id="+v.VoterDirectoryID.String()+"\n"))
+		writeFile(t, fsys, filepath.Join(dir, "meta.properties"),
+			[]byte("version=1\ncluster.id="+kafkaClusterID+"\nnode.id="+
+				string([]byte{'1', '0', byte('0' + i)})+"\ndirectory.id="+v.VoterDirectoryID.String()+"\n"))
 	}
 	require.NoError(t, fsys.RemoveAll(logDir))
 	return fsys
@@ -58,7 +66,10 @@ func stoppedKafkaQuorum(t *testing.T) *vfs.Mem {
 func runTakeover(t *testing.T, fsys *vfs.Mem, from ...string) (Options, *Inspection, error) {
 	t.Helper()
 	o := testOptions(t, fsys)
-	o.NodeID, o.DirectoryID, o.Predecessors, o.Endpoints = 200, metadata.UUID{200}, from, []metadata.Endpoint{{Name: "CONTROLLER", Host: "k", Port: 1}}
+	o.NodeID = 200
+	o.DirectoryID = metadata.UUID{200}
+	o.Predecessors = from
+	o.Endpoints = []metadata.Endpoint{{Name: "CONTROLLER", Host: "k", Port: 1}}
 	o.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
 	f, err := Inspect(o)
 	require.NoError(t, err)
@@ -69,7 +80,8 @@ func TestTakeoverUsesLatestLogOfStoppedQuorum(t *testing.T) {
 	fsys := stoppedKafkaQuorum(t)
 	o, f, err := runTakeover(t, fsys, "/old/a", "/old/b", "/old/c")
 	require.NoError(t, err)
-	require.EqualValues(t, 1007, f.state.leaderEpoch, "the epoch must exceed the highest persisted epoch by takeoverEpochGap")
+	require.EqualValues(t, 1007, f.state.leaderEpoch,
+		"the epoch must exceed the highest persisted epoch by takeoverEpochGap")
 	o.Inspected, o.Predecessors = f, nil
 	for range 2 {
 		c := openController(t, o)
@@ -105,7 +117,10 @@ func TestTakeoverRequiresEmptyDirectory(t *testing.T) {
 func TestTakeoverFailsWhileOldControllerIsListening(t *testing.T) {
 	fsys := stoppedKafkaQuorum(t)
 	o := testOptions(t, fsys)
-	o.NodeID, o.DirectoryID, o.Predecessors, o.Endpoints = 200, metadata.UUID{200}, []string{"/old/a", "/old/b"}, []metadata.Endpoint{{Name: "CONTROLLER", Host: "k", Port: 1}}
+	o.NodeID = 200
+	o.DirectoryID = metadata.UUID{200}
+	o.Predecessors = []string{"/old/a", "/old/b"}
+	o.Endpoints = []metadata.Endpoint{{Name: "CONTROLLER", Host: "k", Port: 1}}
 	o.Dial = func(context.Context, string, string) (net.Conn, error) {
 		client, server := net.Pipe()
 		return client, server.Close()
@@ -119,12 +134,21 @@ func TestTakeoverFailsWhileOldControllerIsListening(t *testing.T) {
 // be restarted.
 func TestTakeoverRejectsBrokerNodeIDAndWrongListener(t *testing.T) {
 	for message, o := range map[string]Options{
-		"node.id 1 is or was used by a broker":      {NodeID: 1, Endpoints: []metadata.Endpoint{{Name: "CONTROLLER", Host: "k", Port: 1}}},
-		"expect the controller listener CONTROLLER": {NodeID: 200, Endpoints: []metadata.Endpoint{{Name: "QUORUM", Host: "k", Port: 1}}},
+		"node.id 1 is or was used by a broker": {
+			NodeID:    1,
+			Endpoints: []metadata.Endpoint{{Name: "CONTROLLER", Host: "k", Port: 1}},
+		},
+		"expect the controller listener CONTROLLER": {
+			NodeID:    200,
+			Endpoints: []metadata.Endpoint{{Name: "QUORUM", Host: "k", Port: 1}},
+		},
 	} {
 		fsys := stoppedKafkaQuorum(t)
 		all := testOptions(t, fsys)
-		all.NodeID, all.Endpoints, all.Predecessors, all.DirectoryID = o.NodeID, o.Endpoints, []string{"/old/a", "/old/b"}, metadata.UUID{200}
+		all.NodeID = o.NodeID
+		all.Endpoints = o.Endpoints
+		all.Predecessors = []string{"/old/a", "/old/b"}
+		all.DirectoryID = metadata.UUID{200}
 		all.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
 		f, err := Inspect(all)
 		require.NoError(t, err)
@@ -140,24 +164,35 @@ func TestTakeoverFailsIfCommittedRecordsCouldBeLost(t *testing.T) {
 		do   func(fsys *vfs.Mem)
 	}{
 		"no majority of voters [100 101 102]: the directories of [101 102] are missing": {from: []string{"/old/a"}},
-		"/old/a is another copy of controller 100":                                      {from: []string{"/old/a", "/old/a"}},
-		"/old/d is not the log directory of a controller":                               {from: []string{"/old/a", "/old/d"}},
-		"/old/a belongs to cluster " + kafkaClusterID + ", and /old/b to cluster x": {from: []string{"/old/a", "/old/b"}, do: func(fsys *vfs.Mem) {
+		"/old/a is another copy of controller 100": {from: []string{
+			"/old/a", "/old/a",
+		}},
+		"/old/d is not the log directory of a controller": {from: []string{
+			"/old/a", "/old/d",
+		}},
+		"/old/a belongs to cluster " + kafkaClusterID +
+			", and /old/b to cluster x": {from: []string{"/old/a", "/old/b"}, do: func(fsys *vfs.Mem) {
 			writeFile(t, fsys, "/old/b/meta.properties", []byte("version=1\ncluster.id=x\nnode.id=101\n"))
 		}},
-		"/old/b/__cluster_metadata-0/quorum-state is missing": {from: []string{"/old/a", "/old/b"}, do: func(fsys *vfs.Mem) {
-			require.NoError(t, fsys.Remove("/old/b/__cluster_metadata-0/quorum-state"))
-		}},
+		"/old/b/__cluster_metadata-0/quorum-state is missing": {
+			from: []string{"/old/a", "/old/b"},
+			do: func(fsys *vfs.Mem) {
+				require.NoError(t, fsys.Remove("/old/b/__cluster_metadata-0/quorum-state"))
+			},
+		},
 		"no metadata log in /old/b": {from: []string{"/old/a", "/old/b"}, do: func(fsys *vfs.Mem) {
 			// As after a non-recursive copy.
 			require.NoError(t, fsys.RemoveAll("/old/b/__cluster_metadata-0"))
 		}},
-		"the metadata log in /old/b ends with an incomplete batch": {from: []string{"/old/a", "/old/b"}, do: func(fsys *vfs.Mem) {
-			path := "/old/b/__cluster_metadata-0/00000000000000000000.log"
-			data, err := fsys.ReadFile(path)
-			require.NoError(t, err)
-			writeFile(t, fsys, path, data[:len(data)-1])
-		}},
+		"the metadata log in /old/b ends with an incomplete batch": {
+			from: []string{"/old/a", "/old/b"},
+			do: func(fsys *vfs.Mem) {
+				path := "/old/b/__cluster_metadata-0/00000000000000000000.log"
+				data, err := fsys.ReadFile(path)
+				require.NoError(t, err)
+				writeFile(t, fsys, path, data[:len(data)-1])
+			},
+		},
 		"the controller using /old/b is still running": {from: []string{"/old/a", "/old/b"}, do: func(fsys *vfs.Mem) {
 			lock, err := fsys.Lock("/old/b/.lock")
 			require.NoError(t, err)

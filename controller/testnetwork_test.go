@@ -183,7 +183,9 @@ func (n *testNetwork) dial(from *testHost, address string) (net.Conn, error) {
 }
 
 // waitForLeader returns the host that has committed an entry as leader, and the remaining hosts.
-func (n *testNetwork) waitForLeader(hosts []*testHost, timeout time.Duration) (leader *testHost, followers []*testHost) {
+func (n *testNetwork) waitForLeader(
+	hosts []*testHost, timeout time.Duration,
+) (leader *testHost, followers []*testHost) {
 	n.t.Helper()
 	for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		for i, h := range hosts {

@@ -15,9 +15,12 @@ const (
 
 // warnIfTimeoutsRaised logs each quorum timeout that is configured below minQuorumTimeout.
 func (o Options) warnIfTimeoutsRaised() {
-	for _, key := range []config.Key[time.Duration]{config.QuorumFetchTimeoutMs, config.QuorumElectionTimeoutMs, config.QuorumRequestTimeoutMs} {
+	for _, key := range []config.Key[time.Duration]{
+		config.QuorumFetchTimeoutMs, config.QuorumElectionTimeoutMs, config.QuorumRequestTimeoutMs,
+	} {
 		if value := config.Get(o.Config, key); value < minQuorumTimeout {
-			o.Logger.Warn("quorum timeout is too low; using the minimum", "config", key.Name(), "value", value, "minimum", minQuorumTimeout)
+			o.Logger.Warn("quorum timeout is too low; using the minimum",
+				"config", key.Name(), "value", value, "minimum", minQuorumTimeout)
 		}
 	}
 }

@@ -16,7 +16,12 @@ import (
 func TestElectionConvergesAndLeaderIsStableOnSlowDisks(t *testing.T) {
 	const ms = time.Millisecond
 	for _, roundTrip := range []time.Duration{ms, 200 * ms} {
-		for _, fsync := range [][2]time.Duration{{100 * ms, 100 * ms}, {1000 * ms, 1000 * ms}, {0, 1000 * ms}, {1000 * ms, 0}} {
+		for _, fsync := range [][2]time.Duration{
+			{100 * ms, 100 * ms},
+			{1000 * ms, 1000 * ms},
+			{0, 1000 * ms},
+			{1000 * ms, 0},
+		} {
 			t.Run(fmt.Sprint("round trip ", roundTrip, " fsync ", fsync), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					n := newTestNetwork(t, roundTrip)
@@ -70,8 +75,10 @@ func TestFailoverWaitsForFetchTimeoutUnlessLeaderExits(t *testing.T) {
 		fail             func(*testHost)
 		minTime, maxTime time.Duration
 	}{
-		"process exit":      {func(h *testHost) { h.kill() }, 0, 300 * time.Millisecond},
-		"network partition": {func(h *testHost) { h.isolated.Store(true) }, fetchTimeout - 2*tickInterval, 4 * fetchTimeout},
+		"process exit": {func(h *testHost) { h.kill() }, 0, 300 * time.Millisecond},
+		"network partition": {
+			func(h *testHost) { h.isolated.Store(true) }, fetchTimeout - 2*tickInterval, 4 * fetchTimeout,
+		},
 		"hung disk": {func(h *testHost) {
 			h.fsyncLatency.Store(int64(6 * fetchTimeout))
 			c := h.controller.Load()

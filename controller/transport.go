@@ -55,15 +55,20 @@ func (o Options) sendPeerMessage(
 	ctx context.Context, client *protocol.Client, kind byte, content []byte,
 ) ([]byte, error) {
 	envelope := kmsg.NewPtrEnvelopeRequest()
-	envelope.RequestData = append(append(binary.BigEndian.AppendUint16(make([]byte, 0, peerHeaderSize+len(content)), peerAPIKey), kind), content...)
-	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal("User:ANONYMOUS", false), []byte{127, 0, 0, 1}
+	envelope.RequestData = append(
+		append(binary.BigEndian.AppendUint16(make([]byte, 0, peerHeaderSize+len(content)), peerAPIKey), kind),
+		content...)
+	envelope.RequestPrincipal = encodePrincipal("User:ANONYMOUS", false)
+	envelope.ClientHostAddress = []byte{127, 0, 0, 1}
 	rawResp, err := o.sendRequest(ctx, client, envelope)
 	if err != nil {
 		return nil, err
 	}
 	resp := rawResp.(*kmsg.EnvelopeResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, fmt.Errorf("the controller at %s rejected the quorum message (it may be an Apache Kafka controller): %w", client.Address, err)
+		return nil, fmt.Errorf(
+			"the controller at %s rejected the quorum message (it may be an Apache Kafka controller): %w",
+			client.Address, err)
 	}
 	return resp.ResponseData, nil
 }
@@ -120,7 +125,14 @@ type peer struct {
 // newPeerTransport returns a transport without peers.
 func newPeerTransport(o Options, applied func() int64) *peerTransport {
 	ctx, stop := context.WithCancel(context.Background())
-	return &peerTransport{o: o, self: raftID(o.NodeID, o.DirectoryID), byID: map[uint64]*peer{}, applied: applied, ctx: ctx, stop: stop}
+	return &peerTransport{
+		o:       o,
+		self:    raftID(o.NodeID, o.DirectoryID),
+		byID:    map[uint64]*peer{},
+		applied: applied,
+		ctx:     ctx,
+		stop:    stop,
+	}
 }
 
 // setPeers replaces the set of peers and reconnects to those whose address changed.
@@ -139,7 +151,10 @@ func (p *peerTransport) setPeers(all voterSet) {
 			continue
 		}
 		remote := &peer{id: id, wakeup: make(chan struct{}, 1), client: protocol.Client{
-			ID: fmt.Sprintf("controller-%d", p.o.NodeID), Address: voterAddress(&all[i]), Dial: p.o.dialController(), Timeout: p.o.requestTimeout(),
+			ID:      fmt.Sprintf("controller-%d", p.o.NodeID),
+			Address: voterAddress(&all[i]),
+			Dial:    p.o.dialController(),
+			Timeout: p.o.requestTimeout(),
 		}}
 		ctx, stop := context.WithCancel(p.ctx)
 		remote.stop, p.byID[id] = stop, remote
@@ -244,7 +259,11 @@ func (p *peerTransport) encodeQueuedMessages(to *peer) ([]byte, error) {
 	to.queue, to.queuedBytes = nil, 0
 	to.mu.Unlock()
 	return proto.Marshal(&raftpb.Message{
-		From: new(p.self), To: new(to.id), Index: new(uint64(p.applied())), Context: []byte(p.incarnation), Responses: messages,
+		From:      new(p.self),
+		To:        new(to.id),
+		Index:     new(uint64(p.applied())),
+		Context:   []byte(p.incarnation),
+		Responses: messages,
 	})
 }
 
@@ -299,7 +318,8 @@ func countRaftElements(content []byte, depth int) (count int) {
 // decodeRaftMessages decodes a peerMsgRaft payload and validates its sender and recipient.
 func decodeRaftMessages(content []byte, self uint64, known voterSet) (*raftpb.Message, error) {
 	if countRaftElements(content, 0) > maxRaftElements {
-		return nil, fmt.Errorf("decoding raft messages: %w: more than %d messages and entries", kerr.InvalidRequest, maxRaftElements)
+		return nil, fmt.Errorf("decoding raft messages: %w: more than %d messages and entries",
+			kerr.InvalidRequest, maxRaftElements)
 	}
 	var m raftpb.Message
 	if err := proto.Unmarshal(content, &m); err != nil {

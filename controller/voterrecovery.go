@@ -171,12 +171,14 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgReadIndex || !q.isLeader() {
 		return
 	}
-	request, peer := m.GetEntries()[0].GetData(), m.GetFrom()
+	request := m.GetEntries()[0].GetData()
+	peer := m.GetFrom()
 	if len(request) < logPositionBytes {
 		return // Older versions report no position.
 	}
 	position := request[len(request)-logPositionBytes:]
-	index, term := binary.BigEndian.Uint64(position), binary.BigEndian.Uint64(position[8:])
+	index := binary.BigEndian.Uint64(position)
+	term := binary.BigEndian.Uint64(position[8:])
 	var progress tracker.Progress
 	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id == peer {
@@ -205,7 +207,8 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 // decides whether a non-voter has lost its vote involuntarily and should rejoin.
 func (r *replica) finishCatchUp() error {
 	q := r.quorum
-	if q.members.byRaftID(q.id) == nil && (r.recovering.isSet() || r.hasVoterAddress(q.members) || r.store.history.wasForcedOut(q.id)) {
+	if q.members.byRaftID(q.id) == nil &&
+		(r.recovering.isSet() || r.hasVoterAddress(q.members) || r.store.history.wasForcedOut(q.id)) {
 		if err := r.rejoining.store(true); err != nil {
 			return err
 		}
@@ -221,7 +224,8 @@ func (r *replica) finishCatchUp() error {
 // hasVoterAddress reports whether the voter with this node's ID has this node's address. If the
 // leader replicates to this process at that address, the voter's former disk is no longer there.
 func (r *replica) hasVoterAddress(members voterSet) bool {
-	voter, self := members.withStaticAddresses(r.o.Config).byNodeID(r.o.NodeID), r.localHandshake().Node
+	voter := members.withStaticAddresses(r.o.Config).byNodeID(r.o.NodeID)
+	self := r.localHandshake().Node
 	return voter != nil && voterAddress(voter) == voterAddress(&self)
 }
 
@@ -279,7 +283,9 @@ func (r *replica) checkHistory(m *raftpb.Message) error {
 	if !conflict || m.GetTerm() < status.GetTerm() {
 		return nil
 	}
-	return historyConflictError(r.dir, fmt.Sprintf("the active controller of epoch %d lacks committed records", m.GetTerm()))
+	return historyConflictError(
+		r.dir, fmt.Sprintf("the active controller of epoch %d lacks committed records", m.GetTerm()),
+	)
 }
 
 // historyConflictError returns the fatal error of a node whose metadata log in dir cannot be

@@ -39,7 +39,11 @@ func (h *testHost) commitMarker(name string) error {
 	ctx, cancel := context.WithTimeout(h.process, 30*time.Second)
 	defer cancel()
 	return h.controller.Load().commit(ctx, func(fsm.View) ([]metadata.Record, error) {
-		return []metadata.Record{&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: name, Value: &name}}, nil
+		return []metadata.Record{&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceBroker,
+			Name:         name,
+			Value:        &name,
+		}}, nil
 	})
 }
 
@@ -74,7 +78,10 @@ func TestVoterRegainsVoteAfterDiskLoss(t *testing.T) {
 		"dynamic, old copy":          {config: dynamicQuorumConfig, edit: func(*Options) {}, oldCopy: true},
 		"dynamic, metadata log lost": {config: dynamicQuorumConfig, edit: func(o *Options) { o.InitialVoters = nil }},
 		"initial controllers, empty": {config: dynamicQuorumConfig, edit: func(*Options) {}},
-		"standalone, empty":          {config: dynamicQuorumConfig, edit: func(o *Options) { newDirectory(o); o.Standalone = true }},
+		"standalone, empty": {
+			config: dynamicQuorumConfig,
+			edit:   func(o *Options) { newDirectory(o); o.Standalone = true },
+		},
 	} {
 		for _, wasLeader := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, leader %t", name, wasLeader), func(t *testing.T) {
@@ -168,7 +175,9 @@ func TestReformattedStandaloneVoterStopsWhenQuorumReturns(t *testing.T) {
 		hosts[1].kill()
 		hosts[2].kill()
 		fatal := make(chan error, 1)
-		wiped := n.restart(hosts[0], newDataDir(t), func(o *Options) { o.DirectoryID, o.Fatal = metadata.UUID{99}, func(err error) { fatal <- err } })
+		wiped := n.restart(hosts[0], newDataDir(t), func(o *Options) {
+			o.DirectoryID, o.Fatal = metadata.UUID{99}, func(err error) { fatal <- err }
+		})
 		require.NoError(t, wiped.waitOpen())
 		second, third := n.restart(hosts[1], hosts[1].copyDisk()), n.restart(hosts[2], hosts[2].copyDisk())
 		time.Sleep(30 * time.Second)
@@ -178,7 +187,9 @@ func TestReformattedStandaloneVoterStopsWhenQuorumReturns(t *testing.T) {
 	})
 }
 
-func (h *testHost) recoverQuorum(ctx context.Context, disk *vfs.Mem, n *testNetwork, apply bool) (*RecoveryPlan, error) {
+func (h *testHost) recoverQuorum(
+	ctx context.Context, disk *vfs.Mem, n *testNetwork, apply bool,
+) (*RecoveryPlan, error) {
 	o := h.options
 	o.FS, o.Dial = disk, n.newHost("tool", o.NodeID, disk, nil).options.Dial
 	return recoverQuorum(ctx, o, apply)
@@ -206,7 +217,8 @@ func TestWipedMajorityWaitsForRecoverQuorum(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 			for _, h := range others {
-				require.Zero(t, h.controller.Load().localHandshake().EndOffset, "wiped voters must not form a new cluster")
+				require.Zero(t, h.controller.Load().localHandshake().EndOffset,
+					"wiped voters must not form a new cluster")
 			}
 			for _, apply := range []bool{false, true} {
 				plan, err := survivor.recoverQuorum(t.Context(), disk, n, apply)

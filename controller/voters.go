@@ -58,7 +58,11 @@ func InitialVoters(value string, v *config.Values) ([]metadata.KRaftVoter, error
 		if errors.Join(err1, err2, err3, err4) != nil || all.byNodeID(int32(node)) != nil {
 			return nil, fmt.Errorf("invalid initial controller %q: expected comma-separated id@host:port:directory.id entries with unique IDs", entry)
 		}
-		all = append(all, newVoter(int32(node), directory, []metadata.Endpoint{{Name: listeners[0].Name, Host: host, Port: uint16(n)}}))
+		all = append(all, newVoter(int32(node), directory, []metadata.Endpoint{{
+			Name: listeners[0].Name,
+			Host: host,
+			Port: uint16(n),
+		}}))
 	}
 	slices.SortFunc(all, func(a, b metadata.KRaftVoter) int { return cmp.Compare(a.VoterID, b.VoterID) })
 	return all, nil
@@ -108,7 +112,9 @@ func (v voterSet) raftIDs() []uint64 {
 func (v voterSet) commonListeners() (names []string) {
 	for _, e := range v[0].Endpoints {
 		if !slices.ContainsFunc(v, func(m metadata.KRaftVoter) bool {
-			return !slices.ContainsFunc(m.Endpoints, func(other metadata.KRaftVoterEndpoint) bool { return other.Name == e.Name })
+			return !slices.ContainsFunc(m.Endpoints, func(other metadata.KRaftVoterEndpoint) bool {
+				return other.Name == e.Name
+			})
 		}) {
 			names = append(names, e.Name)
 		}

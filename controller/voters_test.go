@@ -47,17 +47,21 @@ func TestSoleVoterWritesVotersRecordOnlyOnChange(t *testing.T) {
 	o := testOptions(t, newDataDir(t))
 	o.Endpoints = []metadata.Endpoint{{Name: "CONTROLLER", Host: "a", Port: 1}}
 	voter := metadata.KRaftVoter{
-		VoterID: 1, VoterDirectoryID: o.DirectoryID, Endpoints: []metadata.KRaftVoterEndpoint{{Name: "CONTROLLER", Host: "a", Port: 1}},
+		VoterID:             1,
+		VoterDirectoryID:    o.DirectoryID,
+		Endpoints:           []metadata.KRaftVoterEndpoint{{Name: "CONTROLLER", Host: "a", Port: 1}},
 		KRaftVersionFeature: metadata.KRaftVersionRange{MaxSupportedVersion: 1},
 	}
 	image := openAndClose(t, o)
 	require.Equal(t, []metadata.KRaftVoter{voter}, image.Voters)
 	require.Equal(t, int16(1), image.KRaftVersion)
 	openAndClose(t, o)
-	require.Equal(t, [][]metadata.KRaftVoter{{voter}}, votersInLog(t, o), "a restart must not append an unchanged voter set")
+	require.Equal(t, [][]metadata.KRaftVoter{{voter}}, votersInLog(t, o),
+		"a restart must not append an unchanged voter set")
 
 	o.Endpoints[0].Port = 2
-	require.Equal(t, uint16(2), openAndClose(t, o).Voters[0].Endpoints[0].Port, "the voter set must have the new address")
+	require.Equal(t, uint16(2), openAndClose(t, o).Voters[0].Endpoints[0].Port,
+		"the voter set must have the new address")
 	require.Len(t, votersInLog(t, o), 2)
 	o.Endpoints = nil
 	require.Equal(t, uint16(2), openAndClose(t, o).Voters[0].Endpoints[0].Port)
@@ -74,7 +78,11 @@ func TestQuorumStaysStaticUntilKRaftVersionUpgrade(t *testing.T) {
 
 	update := kmsg.NewPtrUpdateFeaturesRequest()
 	update.Version = 2
-	update.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: metadata.KRaftVersion, MaxVersionLevel: 1, UpgradeType: 1}}
+	update.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{
+		Feature:         metadata.KRaftVersion,
+		MaxVersionLevel: 1,
+		UpgradeType:     1,
+	}}
 	for range 2 { // The second upgrade is a no-op.
 		resp, err := c.Request(t.Context(), update)
 		require.NoError(t, err)
@@ -89,7 +97,8 @@ func TestQuorumStaysStaticUntilKRaftVersionUpgrade(t *testing.T) {
 	image := openAndClose(t, o)
 	require.Equal(t, o.DirectoryID, image.Voters[0].VoterDirectoryID)
 	require.NotNil(t, image.TopicByName("after"))
-	require.NotContains(t, image.Features(), metadata.KRaftVersion, "kraft.version must not be stored as a FeatureLevelRecord")
+	require.NotContains(t, image.Features(), metadata.KRaftVersion,
+		"kraft.version must not be stored as a FeatureLevelRecord")
 }
 
 // endOffsetStub is a metadataLog that implements only LogEndOffset.
@@ -101,9 +110,15 @@ type endOffsetStub struct {
 func (l endOffsetStub) LogEndOffset() int64 { return l.end }
 
 func TestFirstLeaderAppendsVoterSet(t *testing.T) {
-	members := voterSet{newVoter(1, metadata.UUID{1}, nil), newVoter(2, metadata.UUID{2}, nil), newVoter(3, metadata.UUID{3}, nil)}
-	q := &quorum{members: members, store: &raftStore{log: endOffsetStub{end: 0}, history: newVoterSetHistory(0, members.controlRecords())}}
-	require.Equal(t, members.controlRecords(), q.voterRecordsToAppend(), "the voter set must be appended because brokers do not fetch the bootstrap snapshot")
+	members := voterSet{
+		newVoter(1, metadata.UUID{1}, nil), newVoter(2, metadata.UUID{2}, nil), newVoter(3, metadata.UUID{3}, nil),
+	}
+	q := &quorum{
+		members: members,
+		store:   &raftStore{log: endOffsetStub{end: 0}, history: newVoterSetHistory(0, members.controlRecords())},
+	}
+	require.Equal(t, members.controlRecords(), q.voterRecordsToAppend(),
+		"the voter set must be appended because brokers do not fetch the bootstrap snapshot")
 	q.store.log = endOffsetStub{end: 12}
 	require.Empty(t, q.voterRecordsToAppend(), "the log already contains the voter set")
 }

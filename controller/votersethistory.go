@@ -72,5 +72,8 @@ func (h voterSetHistory) compact(index uint64) voterSetHistory {
 
 // controlRecords returns the KRaftVersion and Voters records for this entry.
 func (n voterSetEntry) controlRecords() []metadata.ControlRecord {
-	return []metadata.ControlRecord{&metadata.KRaftVersionRecord{KRaftVersion: n.version}, &metadata.VotersRecord{Voters: n.voters}}
+	return []metadata.ControlRecord{
+		&metadata.KRaftVersionRecord{KRaftVersion: n.version},
+		&metadata.VotersRecord{Voters: n.voters},
+	}
 }

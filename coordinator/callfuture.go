@@ -22,7 +22,9 @@ var (
 // IsRetriable reports whether err is a coordinator runtime error, after which the same request may
 // succeed on this or the next coordinator.
 func IsRetriable(err error) bool {
-	for _, retriable := range []error{ErrNotCoordinator, ErrUnconfirmed, ErrLoading, ErrUnavailable, ErrTimedOut, ErrBusy, ErrFailed} {
+	for _, retriable := range []error{
+		ErrNotCoordinator, ErrUnconfirmed, ErrLoading, ErrUnavailable, ErrTimedOut, ErrBusy, ErrFailed,
+	} {
 		if errors.Is(err, retriable) {
 			return true
 		}

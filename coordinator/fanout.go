@@ -30,8 +30,11 @@ type FanOutSpec[S Stopper, T, A any] struct {
 
 // FanOut groups items by shard and calls each shard once. Items of partitions that this broker does
 // not lead fail with ErrNotCoordinator.
-func FanOut[S Handle[M], M Machine, T, A any](shards *Shards[S, M], items []T, spec FanOutSpec[S, T, A]) *FanOutCalls[T, A] {
-	calls, partIndex := &FanOutCalls[T, A]{failed: spec.Failed}, map[int32]int{}
+func FanOut[S Handle[M], M Machine, T, A any](
+	shards *Shards[S, M], items []T, spec FanOutSpec[S, T, A],
+) *FanOutCalls[T, A] {
+	calls := &FanOutCalls[T, A]{failed: spec.Failed}
+	partIndex := map[int32]int{}
 	for i, item := range items {
 		partition := shards.PartitionFor(spec.Key(item))
 		index, known := partIndex[partition]
@@ -41,7 +44,8 @@ func FanOut[S Handle[M], M Machine, T, A any](shards *Shards[S, M], items []T, s
 			calls.parts = append(calls.parts, shardCall[T]{})
 		}
 		part := &calls.parts[index]
-		part.items, part.indexes = append(part.items, item), append(part.indexes, i)
+		part.items = append(part.items, item)
+		part.indexes = append(part.indexes, i)
 	}
 	for partition, index := range partIndex {
 		part := &calls.parts[index]

@@ -18,7 +18,10 @@ func (*countingShard) Stop() {}
 
 func TestFanOutCallsEachShardOnceAndPreservesOrder(t *testing.T) {
 	const partitions, items = 5, 1000
-	shards := NewShards(ShardsOptions[*countingShard]{Partitions: partitions, Start: func(int32, int32) (*countingShard, bool) { return &countingShard{}, true }})
+	shards := NewShards(ShardsOptions[*countingShard]{
+		Partitions: partitions,
+		Start:      func(int32, int32) (*countingShard, bool) { return &countingShard{}, true },
+	})
 	shards.UpdateLeadership([]int32{0, 0, NotLeaderEpoch, 0, 0})
 	names := make([]string, items)
 	for i := range names {

@@ -17,7 +17,8 @@ func (s *Shard[M]) load() error {
 	}
 	s.machine, s.waiting, s.deferred, s.actions, s.producer = s.o.NewMachine(), map[Token]*Call{}, nil, nil, nil
 	s.builder.Reset(protocol.NoProducer())
-	start, end := s.o.Log.LogStartOffset(), s.o.Log.LogEndOffset()
+	start := s.o.Log.LogStartOffset()
+	end := s.o.Log.LogEndOffset()
 	startTime, skipped := s.o.Clock.Now(), 0
 	for offset := start; offset < end; {
 		if s.stopped() {
@@ -35,14 +36,16 @@ func (s *Shard[M]) load() error {
 			next = end
 		}
 		if next == offset {
-			return fmt.Errorf("coordinator log has no complete batch at offset %d, below the log end offset %d", offset, end)
+			return fmt.Errorf("coordinator log has no complete batch at offset %d, below the log end offset %d",
+				offset, end)
 		}
 		offset, skipped = next, skipped+bad
 	}
 	s.endOffset = end
 	now := s.o.Clock.Now()
 	if end > start {
-		s.o.Logger.Info("coordinator shard loaded", "logStartOffset", start, "logEndOffset", end, "took", now.Sub(startTime))
+		s.o.Logger.Info("coordinator shard loaded",
+			"logStartOffset", start, "logEndOffset", end, "took", now.Sub(startTime))
 	}
 	if skipped > 0 {
 		s.o.Logger.Warn("skipped unrecognized records while loading coordinator state", "count", skipped)
@@ -75,7 +78,8 @@ func (s *Shard[M]) replayBatches(b []byte, offset, end int64) (next int64, skipp
 			return offset, skipped, err
 		}
 		skipped += bad
-		offset, b = max(offset, batch.NextOffset()), rest
+		offset = max(offset, batch.NextOffset())
+		b = rest
 	}
 	return offset, skipped, nil
 }

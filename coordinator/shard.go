@@ -204,14 +204,17 @@ func (s *Shard[M]) enqueue(o queuedRequest[M]) error {
 	if o.mustDeliver && errors.Is(err, ErrLoading) {
 		err = nil
 	}
-	if err == nil && !o.mustDeliver && (len(s.queue) >= maxQueued || o.items > maxSmallRequestItems && s.queuedItems >= maxQueued) {
+	if err == nil &&
+		!o.mustDeliver &&
+		(len(s.queue) >= maxQueued || o.items > maxSmallRequestItems && s.queuedItems >= maxQueued) {
 		err = ErrBusy
 	}
 	if err != nil {
 		s.mu.Unlock()
 		return err
 	}
-	s.queue, s.queuedItems = append(s.queue, o), s.queuedItems+o.items
+	s.queue = append(s.queue, o)
+	s.queuedItems = s.queuedItems + o.items
 	first := len(s.queue) == 1
 	s.mu.Unlock()
 	if first {
@@ -279,7 +282,9 @@ func (s *Shard[M]) loadAndServe(loaded bool) (err error) {
 func (s *Shard[M]) processQueue() (retry bool, err error) {
 	s.mu.Lock()
 	ops := s.queue
-	s.queue, s.queuedItems, s.spare = s.spare[:0], 0, nil
+	s.queue = s.spare[:0]
+	s.queuedItems = 0
+	s.spare = nil
 	s.mu.Unlock()
 	startTime := clock.WithoutOffset(s.o.Clock).Now()
 	if retry, err = s.runRound(ops); err != nil {
@@ -431,7 +436,8 @@ func (s *Shard[M]) flush() error {
 	case err != nil:
 		return err
 	case first != s.endOffset-count:
-		return fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition", ErrFailed, first, s.endOffset-count)
+		return fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition",
+			ErrFailed, first, s.endOffset-count)
 	}
 	if cap(s.batch) > maxBatchBytes {
 		s.batch = nil

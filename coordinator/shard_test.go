@@ -252,7 +252,8 @@ func TestQueueLimitsRequestsAndItems(t *testing.T) {
 		require.Equal(t, 0, mustWait(t, large))
 		require.Equal(t, 0, mustWait(t, small), "small requests must be exempt from the item limit")
 		require.Equal(t, 0, mustWait(t, notified), "Notify must bypass the queue limit")
-		require.Equal(t, 0, mustWait(t, s.ReadMany(maxSmallRequestItems+1, readTotal)), "the drained queue must accept large requests")
+		require.Equal(t, 0, mustWait(t, s.ReadMany(maxSmallRequestItems+1, readTotal)),
+			"the drained queue must accept large requests")
 		_, _, ready := busy.Poll()
 		require.False(t, ready)
 	})

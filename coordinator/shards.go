@@ -113,7 +113,8 @@ func (s *Shards[S, M]) UpdateLeadership(epochs []int32) {
 	if epochs != nil {
 		s.partitions.Store(int32(len(epochs)))
 	}
-	current, next := *s.active.Load(), map[int32]activeShard[S]{}
+	current := *s.active.Load()
+	next := map[int32]activeShard[S]{}
 	for p, l := range current {
 		if int(p) < len(epochs) && epochs[p] == l.epoch {
 			next[p] = l

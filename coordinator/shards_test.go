@@ -47,7 +47,8 @@ func newFakeShards(t *testing.T) (s *Shards[*fakeShard, Machine], running func()
 
 func TestShardsFollowPartitionLeadership(t *testing.T) {
 	s, running := newFakeShards(t)
-	require.Equal(t, PartitionFor("key", 7), s.PartitionFor("key"), "the configured partition count applies until the topic exists")
+	require.Equal(t, PartitionFor("key", 7), s.PartitionFor("key"),
+		"the configured partition count applies until the topic exists")
 	s.UpdateLeadership([]int32{5, NotLeaderEpoch, 5, 5})
 	require.Equal(t, running(), s.All())
 	require.Len(t, running(), 2)

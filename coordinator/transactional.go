@@ -100,7 +100,8 @@ func (s *Shard[M]) appendMarker(o queuedRequest[M], now time.Time) (rejected, er
 	case err != nil:
 		return nil, err
 	case first != s.endOffset:
-		return nil, fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition", ErrFailed, first, s.endOffset)
+		return nil, fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition",
+			ErrFailed, first, s.endOffset)
 	}
 	s.endOffset++
 	s.machine.ReplayMarker(m.ProducerID, m.Commit)

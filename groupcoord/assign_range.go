@@ -82,7 +82,8 @@ func rangeMemberOrder(members []AssignMember) []int {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(a, b int) int {
-		x, y := members[a].InstanceID, members[b].InstanceID
+		x := members[a].InstanceID
+		y := members[b].InstanceID
 		if (x == "") != (y == "") {
 			return -cmp.Compare(x, y) // dynamic members (empty instance ID) sort last
 		}

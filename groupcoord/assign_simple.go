@@ -19,7 +19,8 @@ type assignablePartition struct {
 // If the members' subscriptions differ, each topic is balanced separately among its subscribers.
 func assignShared(members []AssignMember, assignable Assignment) []Assignment {
 	result := make([]Assignment, len(members))
-	subscribers, homogeneous := map[UUID][]int{}, true
+	subscribers := map[UUID][]int{}
+	homogeneous := true
 	for i := range members {
 		result[i] = Assignment{}
 		homogeneous = homogeneous && sameTopics(members[i].Subscribed, members[0].Subscribed)
@@ -73,7 +74,9 @@ func newShareBalancer(topics []UUID, assignable Assignment, members int) *shareB
 	}
 	if n := len(b.partitions); n > 0 {
 		sharing := (members + n - 1) / n
-		b.free, b.quota, b.surplus = slices.Repeat([]int{sharing}, n), sharing*n/members, sharing*n%members
+		b.free = slices.Repeat([]int{sharing}, n)
+		b.quota = sharing * n / members
+		b.surplus = sharing * n % members
 	}
 	return b
 }

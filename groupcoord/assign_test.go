@@ -19,7 +19,8 @@ import (
 	"minikafka/metadata"
 )
 
-var casesFile = flag.String("cases", "", "write the cases of TestAssignorsAgainstKafka to this file instead of running them")
+var casesFile = flag.String("cases", "",
+	"write the cases of TestAssignorsAgainstKafka to this file instead of running them")
 
 // fixedTopics implements Topics with a slice; each topic ID encodes its index.
 type fixedTopics []TopicInfo
@@ -128,7 +129,9 @@ func requireValidAssignment(t *testing.T, spec *AssignSpec, assignments []Assign
 	}
 	for i, a := range assignments {
 		for id, partitions := range a {
-			if !slices.Contains(spec.Members[i].Subscribed, id) || len(partitions) == 0 || !slices.IsSorted(partitions) {
+			if !slices.Contains(spec.Members[i].Subscribed, id) ||
+				len(partitions) == 0 ||
+				!slices.IsSorted(partitions) {
 				t.Fatalf("member %s has invalid partitions %v of topic %x", spec.Members[i].ID, partitions, id)
 			}
 			for _, p := range partitions {
@@ -161,7 +164,10 @@ func TestUniformAssignorBalancesWithMinimalMoves(t *testing.T) {
 			}
 		} else {
 			for range r.IntN(5) {
-				spec.Members = append(spec.Members, AssignMember{ID: fmt.Sprintf("m%06d", r.IntN(1e6)), Subscribed: shared})
+				spec.Members = append(spec.Members, AssignMember{
+					ID:         fmt.Sprintf("m%06d", r.IntN(1e6)),
+					Subscribed: shared,
+				})
 			}
 		}
 		assignments = UniformAssignor{}.Assign(spec)
@@ -229,7 +235,10 @@ func TestUniformAssignorScalesToThousandsOfTopics(t *testing.T) {
 		partitions[fmt.Sprint(i)] = 1
 		target[topicIDFromName(fmt.Sprint(i))] = []int32{0}
 	}
-	spec := &AssignSpec{Topics: newFakeTopics(1, partitions), Members: []AssignMember{{ID: "first", Subscribed: sortedTopics(target), Target: target}}}
+	spec := &AssignSpec{
+		Topics:  newFakeTopics(1, partitions),
+		Members: []AssignMember{{ID: "first", Subscribed: sortedTopics(target), Target: target}},
+	}
 	for i := 1; i < members; i++ {
 		spec.Members = append(spec.Members, AssignMember{ID: fmt.Sprint(i), Subscribed: spec.Members[0].Subscribed[i:]})
 	}
@@ -395,7 +404,8 @@ func writeCases(t *testing.T) {
 	forEachAssignCase(func(n int, spec *AssignSpec) {
 		_, _ = fmt.Fprintf(out, "case %d %t\n", n, spec.Homogeneous)
 		for i, topic := range spec.Topics.(fixedTopics) {
-			_, _ = fmt.Fprintf(out, "topic %d %d %d\n", i, int64(binary.BigEndian.Uint64(topic.ID[:8])), topic.Partitions)
+			_, _ = fmt.Fprintf(out, "topic %d %d %d\n", i, int64(binary.BigEndian.Uint64(topic.ID[:8])),
+				topic.Partitions)
 		}
 		for _, m := range spec.Members {
 			_, _ = fmt.Fprintf(out, "member %s %q subscribed", m.ID, m.InstanceID)

@@ -78,7 +78,8 @@ func newUniformBuilder(spec *AssignSpec) *uniformBuilder {
 	u.hasOwner = make([][]bool, len(u.topicIDs))
 	for t, id := range u.topicIDs {
 		info, _ := spec.Topics.ByID(id)
-		u.topicIndex[id], u.hasOwner[t] = t, make([]bool, info.Partitions)
+		u.topicIndex[id] = t
+		u.hasOwner[t] = make([]bool, info.Partitions)
 	}
 	return u
 }
@@ -106,7 +107,9 @@ func (u *uniformBuilder) retainablePartitions(m *AssignMember) (owned []packedPa
 }
 
 func subscribesTo(m *AssignMember, id metadata.UUID) bool {
-	_, found := slices.BinarySearchFunc(m.Subscribed, id, func(a, b metadata.UUID) int { return slices.Compare(a[:], b[:]) })
+	_, found := slices.BinarySearchFunc(m.Subscribed, id, func(a, b metadata.UUID) int {
+		return slices.Compare(a[:], b[:])
+	})
 	return found
 }
 
@@ -129,7 +132,8 @@ func (u *uniformBuilder) retainPreviousTargets() {
 
 // revokeAboveQuota unassigns the partitions that exceed each member's quota and returns the quotas.
 func (u *uniformBuilder) revokeAboveQuota() []int {
-	total, previous := 0, make([]int, len(u.assigned))
+	total := 0
+	previous := make([]int, len(u.assigned))
 	for _, partitions := range u.hasOwner {
 		total += len(partitions)
 	}
@@ -145,7 +149,8 @@ func (u *uniformBuilder) revokeAboveQuota() []int {
 		for _, s := range packed[quota:] {
 			u.hasOwner[s.topic()][s.partition()] = false
 		}
-		u.assigned[i], u.unchanged[i] = packed[:quota], false
+		u.assigned[i] = packed[:quota]
+		u.unchanged[i] = false
 	}
 	return quotas
 }
@@ -154,7 +159,8 @@ func (u *uniformBuilder) revokeAboveQuota() []int {
 // counts. The remainder of the division goes first to members already above the minimum quota,
 // which avoids moves.
 func uniformQuotas(previous []int, partitions int) []int {
-	quotas, remainder := make([]int, len(previous)), partitions%len(previous)
+	quotas := make([]int, len(previous))
+	remainder := partitions % len(previous)
 	for i := range quotas {
 		quotas[i] = partitions / len(previous)
 		if remainder > 0 && previous[i] > quotas[i] {
@@ -191,7 +197,9 @@ func interleaveTopics(packed []packedPartition) []packedPartition {
 		}
 		from = to
 	}
-	slices.SortStableFunc(ranked, func(a, b rankedPartition) int { return cmp.Compare((2*a.rank+1)*b.total, (2*b.rank+1)*a.total) })
+	slices.SortStableFunc(ranked, func(a, b rankedPartition) int {
+		return cmp.Compare((2*a.rank+1)*b.total, (2*b.rank+1)*a.total)
+	})
 	for i := range ranked {
 		packed[i] = ranked[i].partition
 	}
@@ -238,7 +246,8 @@ func (u *uniformBuilder) assignments() []Assignment {
 		}
 		packed := u.assigned[i]
 		slices.Sort(packed)
-		a, partitions := Assignment{}, make([]int32, len(packed))
+		a := Assignment{}
+		partitions := make([]int32, len(packed))
 		for from := 0; from < len(packed); {
 			to := from
 			for ; to < len(packed) && packed[to].topic() == packed[from].topic(); to++ {

@@ -75,7 +75,8 @@ func (u *uniformBuilder) assignPartition(member int, s packedPartition) {
 // imbalance is too large for moveChainSearch to fix quickly. It does nothing for small groups.
 func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 	const steps = 10_000_000 // search budget; each step takes a few nanoseconds
-	search, load := 1+len(u.topicIDs), make([]int, len(u.members))
+	search := 1 + len(u.topicIDs)
+	load := make([]int, len(u.members))
 	for i := range u.assigned {
 		load[i] = len(u.assigned[i])
 		search += load[i]
@@ -87,7 +88,9 @@ func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 	if slices.Max(load)-slices.Min(load) < minGap {
 		return
 	}
-	for _, donor := range slices.SortedFunc(slices.Values(u.memberIndexes()), func(a, b int) int { return load[b] - load[a] }) {
+	for _, donor := range slices.SortedFunc(slices.Values(u.memberIndexes()), func(a, b int) int {
+		return load[b] - load[a]
+	}) {
 		packed := interleaveTopics(slices.Clone(u.assigned[donor]))
 		// Move newly assigned partitions first.
 		slices.SortStableFunc(packed, func(a, b packedPartition) int { return int(b&1) - int(a&1) })
@@ -101,7 +104,8 @@ func (u *uniformBuilder) balanceGreedily(subscribers [][]int) {
 			load[donor]--
 			load[to]++
 			u.assigned[to] = append(u.assigned[to], u.markNewUnlessPreviouslyOwned(to, s))
-			u.unchanged[donor], u.unchanged[to] = false, false
+			u.unchanged[donor] = false
+			u.unchanged[to] = false
 		}
 		u.assigned[donor] = retained
 	}
@@ -176,7 +180,9 @@ type moveChainSearch struct {
 
 func (c *moveChainSearch) reset() {
 	n := len(c.u.members) + len(c.u.topicIDs)
-	c.cost, c.from, c.seen = make([]int, n), make([]int, n), make([]bool, n)
+	c.cost = make([]int, n)
+	c.from = make([]int, n)
+	c.seen = make([]bool, n)
 }
 
 // search returns the last member of a chain from a member with maxLoad partitions to one with at
@@ -246,7 +252,8 @@ func (c *moveChainSearch) visitMember(member int, current, next []int) (_, _ []i
 func (c *moveChainSearch) visitTopic(node int, current []int) []int {
 	for _, member := range c.subscribers[node-len(c.u.members)] {
 		if !c.done[member] && (c.cost[member] < 0 || c.cost[node] < c.cost[member]) {
-			c.cost[member], c.from[member] = c.cost[node], node
+			c.cost[member] = c.cost[node]
+			c.from[member] = node
 			current = append(current, member)
 		}
 	}

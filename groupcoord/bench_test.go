@@ -19,8 +19,17 @@ func newStableGroups(b *testing.B, groups int) (*machineHarness, [][]string) {
 	for i := range groups {
 		id := fmt.Sprintf("group-%d", i)
 		join := func(member string) *kmsg.JoinGroupRequest {
-			return &kmsg.JoinGroupRequest{Group: id, MemberID: member, ProtocolType: "consumer", SessionTimeoutMillis: 45000, RebalanceTimeoutMillis: 60000,
-				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: encodeSubscription("topic", "")}}}
+			return &kmsg.JoinGroupRequest{
+				Group:                  id,
+				MemberID:               member,
+				ProtocolType:           "consumer",
+				SessionTimeoutMillis:   45000,
+				RebalanceTimeoutMillis: 60000,
+				Protocols: []kmsg.JoinGroupRequestProtocol{{
+					Name:     "range",
+					Metadata: encodeSubscription("topic", ""),
+				}},
+			}
 		}
 		send := func(req *kmsg.JoinGroupRequest) coordinator.Result {
 			s.token++
@@ -42,7 +51,10 @@ func newStableGroups(b *testing.B, groups int) (*machineHarness, [][]string) {
 		}
 		req := &kmsg.SyncGroupRequest{Group: id, MemberID: leader.MemberID, Generation: leader.Generation}
 		for _, m := range members[i] {
-			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: m, MemberAssignment: []byte("assignment")})
+			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
+				MemberID:         m,
+				MemberAssignment: []byte("assignment"),
+			})
 		}
 		s.token++
 		s.appendRecords(s.m.SyncGroup(s.now, s.token, req))
@@ -71,7 +83,11 @@ func fourPartitionCommit(group string) *kmsg.OffsetCommitRequest {
 	req.Group, req.Generation = group, -1
 	t := kmsg.OffsetCommitRequestTopic{Topic: "topic", TopicID: [16]byte{1}}
 	for p := range int32(4) {
-		t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p, Offset: 5, LeaderEpoch: 1})
+		t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{
+			Partition:   p,
+			Offset:      5,
+			LeaderEpoch: 1,
+		})
 	}
 	req.Topics = append(req.Topics, t)
 	return req

@@ -55,9 +55,16 @@ type classicModel struct {
 
 func newClassicModel(t *testing.T, seed uint64) *classicModel {
 	m := &classicModel{
-		t: t, rand: rand.New(rand.NewPCG(seed, 1)), now: time.UnixMilli(1_000_000), waiting: map[coordinator.Token]*modelClient{},
-		log: map[string]coordinator.Record{}, completed: map[string]map[int32]int{}, accepted: map[string]map[int32]int{},
-		highest: map[string]int32{}, committed: map[string]map[string]int64{}, counts: map[string]int{},
+		t:         t,
+		rand:      rand.New(rand.NewPCG(seed, 1)),
+		now:       time.UnixMilli(1_000_000),
+		waiting:   map[coordinator.Token]*modelClient{},
+		log:       map[string]coordinator.Record{},
+		completed: map[string]map[int32]int{},
+		accepted:  map[string]map[int32]int{},
+		highest:   map[string]int32{},
+		committed: map[string]map[string]int64{},
+		counts:    map[string]int{},
 	}
 	m.settings = Settings{
 		MaxSize: 4, OffsetMetadataMaxBytes: 10, OffsetsRetention: 1000 * time.Hour, ExpiryInterval: time.Hour,
@@ -133,7 +140,8 @@ func (m *classicModel) apply(o coordinator.Result) {
 }
 
 func formatGroupState(g *classicGroup) string {
-	return fmt.Sprintf("%s generation %d leader %q members %d by id %d joined %d", g.state, g.generation, g.leader, len(g.members), len(g.byID), g.joined)
+	return fmt.Sprintf("%s generation %d leader %q members %d by id %d joined %d",
+		g.state, g.generation, g.leader, len(g.members), len(g.byID), g.joined)
 }
 
 // handleResponse updates the client's state from a response.
@@ -185,7 +193,10 @@ func (m *classicModel) randomOperation() {
 	case n < 850:
 		m.commit(c)
 	case n < 870:
-		req := &kmsg.LeaveGroupRequest{Group: c.group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id, InstanceID: c.instance}}}
+		req := &kmsg.LeaveGroupRequest{
+			Group:   c.group,
+			Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id, InstanceID: c.instance}},
+		}
 		m.apply(m.m.LeaveGroup(m.now, m.nextToken(c, false), req))
 		c.id, c.gen = "", -1
 	case n < 880:
@@ -232,7 +243,10 @@ func (m *classicModel) sync(c *modelClient) {
 	req := &kmsg.SyncGroupRequest{Version: 3, Group: c.group, MemberID: c.id, InstanceID: c.instance, Generation: c.gen}
 	if c.leader {
 		for _, id := range c.members {
-			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: []byte(id)})
+			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
+				MemberID:         id,
+				MemberAssignment: []byte(id),
+			})
 		}
 	}
 	m.apply(m.m.SyncGroup(m.now, m.nextToken(c, true), req))
@@ -248,7 +262,10 @@ func (m *classicModel) commit(c *modelClient) {
 	value := int64(m.rand.IntN(1 << 30))
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version, req.Group, req.MemberID, req.InstanceID, req.Generation = 9, c.group, c.id, c.instance, c.gen
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: value}}}}
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: value}},
+	}}
 	from := m.nextToken(c, false)
 	o := m.m.OffsetCommit(m.now, from, NewCommit(req))
 	m.apply(o)
@@ -313,8 +330,10 @@ func TestClassicGroupInvariantsUnderRandomOperations(t *testing.T) {
 	}
 	t.Log(counts)
 	for _, name := range []string{
-		"join ok", "join MEMBER_ID_REQUIRED", "join FENCED_INSTANCE_ID", "join UNKNOWN_MEMBER_ID", "join GROUP_MAX_SIZE_REACHED",
-		"sync ok", "sync REBALANCE_IN_PROGRESS", "heartbeat ok", "commit ok", "commit ILLEGAL_GENERATION", "commit REBALANCE_IN_PROGRESS",
+		"join ok", "join MEMBER_ID_REQUIRED", "join FENCED_INSTANCE_ID", "join UNKNOWN_MEMBER_ID",
+		"join GROUP_MAX_SIZE_REACHED",
+		"sync ok", "sync REBALANCE_IN_PROGRESS", "heartbeat ok", "commit ok", "commit ILLEGAL_GENERATION",
+		"commit REBALANCE_IN_PROGRESS",
 	} {
 		require.NotZero(t, counts[name], "the random operations never produced %q", name)
 	}

@@ -142,7 +142,9 @@ func (g *classicGroup) transitionTo(to State, nowMs int64) {
 	if !slices.Contains(validPreviousStates[to], g.state) {
 		panic("group " + g.id + " in state " + g.state.String() + " cannot transition to " + to.String())
 	}
-	g.previous, g.state, g.stateTimestamp = g.state, to, nowMs
+	g.previous = g.state
+	g.state = to
+	g.stateTimestamp = nowMs
 }
 
 func (g *classicGroup) addMember(m *classicMember) {
@@ -363,7 +365,9 @@ func newClassicGroupRecord(g *classicGroup) coordinator.Record {
 // loadClassicGroup rebuilds a group from its GroupMetadata record.
 func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 	g := newClassicGroup(id, v.CurrentStateTimestamp)
-	g.generation, g.protocolType, g.protocol = v.Generation, v.ProtocolType, v.Protocol
+	g.generation = v.Generation
+	g.protocolType = v.ProtocolType
+	g.protocol = v.Protocol
 	for i := range v.Members {
 		r := &v.Members[i]
 		rebalance := r.RebalanceTimeoutMillis
@@ -371,8 +375,13 @@ func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 			rebalance = r.SessionTimeoutMillis
 		}
 		m := &classicMember{
-			id: r.MemberID, instanceID: r.InstanceID, clientID: r.ClientID, clientHost: r.ClientHost,
-			rebalanceTimeout: millisToDuration(rebalance), sessionTimeout: millisToDuration(r.SessionTimeoutMillis), assignment: r.Assignment,
+			id:               r.MemberID,
+			instanceID:       r.InstanceID,
+			clientID:         r.ClientID,
+			clientHost:       r.ClientHost,
+			rebalanceTimeout: millisToDuration(rebalance),
+			sessionTimeout:   millisToDuration(r.SessionTimeoutMillis),
+			assignment:       r.Assignment,
 		}
 		if v.Protocol != nil {
 			m.protocols = []supportedProtocol{{*v.Protocol, r.Subscription}}

@@ -59,8 +59,13 @@ type consumerModel struct {
 
 func newConsumerModel(t *testing.T, seed uint64) *consumerModel {
 	m := &consumerModel{
-		t: t, rand: rand.New(rand.NewPCG(seed, 2)), now: time.UnixMilli(1_000_000), topics: map[string]int32{"t1": 4, "t2": 3},
-		log: map[string]coordinator.Record{}, epochs: map[string]int32{}, counts: map[string]int{},
+		t:       t,
+		rand:    rand.New(rand.NewPCG(seed, 2)),
+		now:     time.UnixMilli(1_000_000),
+		topics:  map[string]int32{"t1": 4, "t2": 3},
+		log:     map[string]coordinator.Record{},
+		epochs:  map[string]int32{},
+		counts:  map[string]int{},
 		waiting: map[coordinator.Token]*classicClient{},
 	}
 	m.view = newFakeTopics(1, m.topics)
@@ -179,7 +184,8 @@ func (m *consumerModel) checkOwners(g *consumerGroup) {
 				for _, p := range list {
 					tp := topicPartition{topic, p.partition}
 					if other := owners[tp]; other != "" {
-						m.t.Fatalf("%s-%d is owned by both %s and %s:\n%s", topicName(topic), p.partition, other, c.id, dumpConsumerGroup(g))
+						m.t.Fatalf("%s-%d is owned by both %s and %s:\n%s",
+							topicName(topic), p.partition, other, c.id, dumpConsumerGroup(g))
 					}
 					owners[tp] = c.id
 				}
@@ -192,7 +198,8 @@ func (m *consumerModel) checkOwners(g *consumerGroup) {
 		}
 		for tp := range uses {
 			if other := inUse[tp]; other != "" && other != id {
-				m.t.Fatalf("%s-%d is consumed by both %s and %s:\n%s", topicName(tp.topic), tp.partition, other, id, dumpConsumerGroup(g))
+				m.t.Fatalf("%s-%d is consumed by both %s and %s:\n%s",
+					topicName(tp.topic), tp.partition, other, id, dumpConsumerGroup(g))
 			}
 			inUse[tp] = id
 		}
@@ -292,7 +299,10 @@ func (m *consumerModel) sendHeartbeat(c *consumerClient, reconciled bool) {
 	if req.RebalanceTimeoutMillis != -1 || reconciled || m.rand.IntN(2) == 0 {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for tp := range c.consuming {
-			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: tp.topic, Partitions: []int32{tp.partition}})
+			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{
+				TopicID:    tp.topic,
+				Partitions: []int32{tp.partition},
+			})
 		}
 	}
 	resp := m.send(req)
@@ -412,7 +422,8 @@ func (m *consumerModel) requireConvergence() {
 		}
 		for name := range g.subscribedTopics() {
 			for p := range m.topics[name] {
-				require.True(m.t, held[topicPartition{topicIDFromName(name), p}], "%s-%d is unassigned:\n%s", name, p, dumpConsumerGroup(g))
+				require.True(m.t, held[topicPartition{topicIDFromName(name), p}], "%s-%d is unassigned:\n%s", name, p,
+					dumpConsumerGroup(g))
 			}
 		}
 	}
@@ -454,8 +465,10 @@ func TestConsumerGroupInvariantsUnderRandomOperations(t *testing.T) {
 	}
 	t.Log(counts)
 	for _, name := range []string{
-		"classic to consumer", "consumer to classic", "classic assigned by the coordinator", "classic assigned by its leader",
-		"ok", "UNKNOWN_MEMBER_ID", "FENCED_MEMBER_EPOCH", "UNRELEASED_INSTANCE_ID", "GROUP_MAX_SIZE_REACHED", "FENCED_INSTANCE_ID",
+		"classic to consumer", "consumer to classic", "classic assigned by the coordinator",
+		"classic assigned by its leader",
+		"ok", "UNKNOWN_MEMBER_ID", "FENCED_MEMBER_EPOCH", "UNRELEASED_INSTANCE_ID", "GROUP_MAX_SIZE_REACHED",
+		"FENCED_INSTANCE_ID",
 	} {
 		require.NotZero(t, counts[name], "the random operations never produced %q", name)
 	}

@@ -166,10 +166,19 @@ type consumerGroup struct {
 
 func newConsumerGroup(id string) *consumerGroup {
 	return &consumerGroup{
-		id: id, epoch: 1, members: map[string]*consumerMember{}, target: map[string]Assignment{}, regexes: map[string]resolvedRegex{},
-		staticMembers: map[string]string{}, owners: map[UUID]map[int32]string{}, byName: map[string]int{},
-		byRegex: map[string]int{}, byAssignor: map[string]int{}, supported: map[string]int{},
-		hashVersion: -1, regexVersion: -1,
+		id:            id,
+		epoch:         1,
+		members:       map[string]*consumerMember{},
+		target:        map[string]Assignment{},
+		regexes:       map[string]resolvedRegex{},
+		staticMembers: map[string]string{},
+		owners:        map[UUID]map[int32]string{},
+		byName:        map[string]int{},
+		byRegex:       map[string]int{},
+		byAssignor:    map[string]int{},
+		supported:     map[string]int{},
+		hashVersion:   -1,
+		regexVersion:  -1,
 	}
 }
 

@@ -11,7 +11,10 @@ import (
 // assignorsByName lists the valid values of group.consumer.assignors.
 //
 //nolint:gochecknoglobals // read-only lookup table
-var assignorsByName = map[string]Assignor{UniformAssignor{}.Name(): UniformAssignor{}, RangeAssignor{}.Name(): RangeAssignor{}}
+var assignorsByName = map[string]Assignor{
+	UniformAssignor{}.Name(): UniformAssignor{},
+	RangeAssignor{}.Name():   RangeAssignor{},
+}
 
 // regexRefreshInterval is the default of Kafka's internal config
 // group.consumer.regex.refresh.interval.ms.
@@ -19,7 +22,9 @@ const regexRefreshInterval = 10 * time.Minute
 
 // NewConsumerSettings reads the consumer group configuration. values returns the broker's current
 // config. overrides returns a group's dynamic configs, or nil if it has none.
-func NewConsumerSettings(values func() *config.Values, overrides func(group string) map[string]string) ConsumerSettings {
+func NewConsumerSettings(
+	values func() *config.Values, overrides func(group string) map[string]string,
+) ConsumerSettings {
 	initial := values()
 	s := ConsumerSettings{
 		MaxSize:      int(config.Get(initial, config.GroupConsumerMaxSize)),
@@ -28,7 +33,9 @@ func NewConsumerSettings(values func() *config.Values, overrides func(group stri
 		Config: func(group string) (c ConsumerConfig) {
 			v, groupConfigs := values(), overrides(group)
 			c.SessionTimeout, _ = v.GroupDuration(config.GroupConsumerSessionTimeoutMs, groupConfigs)
-			c.HeartbeatInterval, c.HeartbeatIntervalSet = v.GroupDuration(config.GroupConsumerHeartbeatIntervalMs, groupConfigs)
+			c.HeartbeatInterval, c.HeartbeatIntervalSet = v.GroupDuration(
+				config.GroupConsumerHeartbeatIntervalMs, groupConfigs,
+			)
 			c.AssignmentInterval, _ = v.GroupDuration(config.GroupConsumerAssignmentIntervalMs, groupConfigs)
 			return c
 		},

@@ -12,7 +12,9 @@ import (
 func TestGroupConfigOverridesBrokerConfig(t *testing.T) {
 	broker := config.New(nil)
 	overrides := map[string]string{}
-	s := NewConsumerSettings(func() *config.Values { return broker }, func(string) map[string]string { return overrides })
+	s := NewConsumerSettings(func() *config.Values { return broker }, func(string) map[string]string {
+		return overrides
+	})
 	require.Equal(t, ConsumerConfig{45 * time.Second, 5 * time.Second, false, time.Second}, s.Config("g"))
 	broker = config.New(map[string]string{"group.consumer.heartbeat.interval.ms": "5000"})
 	require.True(t, s.Config("g").HeartbeatIntervalSet, "an explicit value counts as set even if it equals the default")
@@ -22,7 +24,10 @@ func TestGroupConfigOverridesBrokerConfig(t *testing.T) {
 		"consumer.session.timeout.ms": "50000", "consumer.heartbeat.interval.ms": "7000", "consumer.assignment.interval.ms": "20",
 	}
 	require.Equal(t, ConsumerConfig{50 * time.Second, 7 * time.Second, true, 20 * time.Millisecond}, s.Config("g"))
-	broker = config.New(map[string]string{"group.consumer.max.session.timeout.ms": "47000", "group.consumer.min.heartbeat.interval.ms": "9000"})
+	broker = config.New(map[string]string{
+		"group.consumer.max.session.timeout.ms":    "47000",
+		"group.consumer.min.heartbeat.interval.ms": "9000",
+	})
 	require.Equal(t, ConsumerConfig{47 * time.Second, 9 * time.Second, true, 20 * time.Millisecond}, s.Config("g"),
 		"group overrides must be clamped to the broker's current bounds")
 }

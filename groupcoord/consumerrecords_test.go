@@ -14,7 +14,9 @@ import (
 func roundTripRecord(t *testing.T, k recordKey, r coordinator.Record) coordinator.Record {
 	t.Helper()
 	if r.Value == nil {
-		if slices.Contains([]int16{keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupTargetAssignmentMetadata}, k.recordType) {
+		if slices.Contains([]int16{
+			keyConsumerGroupMetadata, keyConsumerGroupPartitionMetadata, keyConsumerGroupTargetAssignmentMetadata,
+		}, k.recordType) {
 			return consumerTombstone(k.recordType, k.group)
 		}
 		return consumerTombstone(k.recordType, k.group, k.member)
@@ -53,8 +55,11 @@ func TestKafkaConsumerGroupRecordsRoundTrip(t *testing.T) {
 			require.Error(t, err)
 		}
 		for n := range len(r.Value) {
-			require.Error(t, newConsumerGroup(k.group).replay(k, r.Value[:n]), "%s truncated to %d bytes", formatRecord(r), n)
+			require.Error(t, newConsumerGroup(k.group).replay(k, r.Value[:n]), "%s truncated to %d bytes",
+				formatRecord(r), n)
 		}
 	}
-	require.Len(t, kinds, 13, "got %v; want record types 3, 5, 6, 7, 8 and 16 with their tombstones, and a type 4 tombstone", slices.Collect(maps.Keys(kinds)))
+	require.Len(t, kinds, 13,
+		"got %v; want record types 3, 5, 6, 7, 8 and 16 with their tombstones, and a type 4 tombstone",
+		slices.Collect(maps.Keys(kinds)))
 }

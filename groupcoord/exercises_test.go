@@ -32,13 +32,17 @@ func explainRangeMistake(partitions int32, ranges [][]int32) string {
 			case p < 0 || p >= partitions:
 				return fmt.Sprintf("partition %d does not exist.\nEvery fetch for it would fail.", p)
 			case owned[p]:
-				return fmt.Sprintf("partition %d is assigned to two members.\nEach of its records would be processed twice.", p)
+				return fmt.Sprintf(
+					"partition %d is assigned to two members.\nEach of its records would be processed twice.",
+					p)
 			}
 			owned[p] = true
 		}
 	}
 	if p := slices.Index(owned, false); p >= 0 {
-		return fmt.Sprintf("partition %d is unassigned.\nIts records would never be consumed, and no error would be reported.", p)
+		return fmt.Sprintf(
+			"partition %d is unassigned.\nIts records would never be consumed, and no error would be reported.",
+			p)
 	}
 	next, share, extra := int32(0), int(partitions)/len(ranges), int(partitions)%len(ranges)
 	for member, run := range ranges {
@@ -47,7 +51,9 @@ func explainRangeMistake(partitions int32, ranges [][]int32) string {
 			want++
 		}
 		if len(run) != want {
-			return fmt.Sprintf("member %d should have %d partitions.\nThe most loaded member determines the group's lag.", member+1, want)
+			return fmt.Sprintf(
+				"member %d should have %d partitions.\nThe most loaded member determines the group's lag.",
+				member+1, want)
 		}
 		for _, p := range run {
 			if p != next {
@@ -86,7 +92,9 @@ func explainUniformMistake(previous, quotas []int, partitions int) string {
 	}
 	switch {
 	case len(quotas) != len(previous):
-		return fmt.Sprintf("the result must have %d entries.\nA member without a quota would never be assigned partitions.", len(previous))
+		return fmt.Sprintf(
+			"the result must have %d entries.\nA member without a quota would never be assigned partitions.",
+			len(previous))
 	case total < partitions:
 		return fmt.Sprintf("the quotas cover only %d partitions.\nThe other partitions would never be consumed, and no error would be reported.", total)
 	case total > partitions:

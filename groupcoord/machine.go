@@ -73,7 +73,13 @@ type Machine struct {
 
 // NewMachine returns an empty state machine, ready to replay the log.
 func NewMachine(s Settings) *Machine {
-	return &Machine{settings: s, groups: map[string]group{}, offsets: newOffsetStore(), largeGroups: map[string]bool{}, meter: coordinator.MemoryMeter{Part: s.budget}}
+	return &Machine{
+		settings:    s,
+		groups:      map[string]group{},
+		offsets:     newOffsetStore(),
+		largeGroups: map[string]bool{},
+		meter:       coordinator.MemoryMeter{Part: s.budget},
+	}
 }
 
 // runEvent runs handle at time now and returns the records, replies and actions that it generated.

@@ -60,24 +60,30 @@ func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string, 
 
 func (m *Machine) describeClassicGroup(id string, version int16) kmsg.DescribeGroupsResponseGroup {
 	resp := kmsg.NewDescribeGroupsResponseGroup()
-	resp.Group, resp.Members = id, []kmsg.DescribeGroupsResponseGroupMember{}
+	resp.Group = id
+	resp.Members = []kmsg.DescribeGroupsResponseGroupMember{}
 	g := m.findClassicGroup(id)
 	if g == nil {
 		resp.State = Dead.String()
 		if version >= describeGroupNotFoundVersion {
 			text := m.groupNotFoundMessage("classic", id)
-			resp.ErrorCode, resp.ErrorMessage = kerr.GroupIDNotFound.Code, &text
+			resp.ErrorCode = kerr.GroupIDNotFound.Code
+			resp.ErrorMessage = &text
 		}
 		return resp
 	}
-	resp.State, resp.ProtocolType = g.state.String(), g.protocolType
+	resp.State = g.state.String()
+	resp.ProtocolType = g.protocolType
 	stable := g.state == Stable && g.protocol != nil
 	if stable {
 		resp.Protocol = *g.protocol
 	}
 	for _, member := range g.members {
 		r := kmsg.NewDescribeGroupsResponseGroupMember()
-		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = member.id, member.instanceID, member.clientID, member.clientHost
+		r.MemberID = member.id
+		r.InstanceID = member.instanceID
+		r.ClientID = member.clientID
+		r.ClientHost = member.clientHost
 		r.MemberAssignment = member.assignment
 		if stable {
 			r.ProtocolMetadata = member.metadata(*g.protocol)
@@ -101,7 +107,8 @@ func (m *Machine) groupNotFoundMessage(kind, id string) string {
 // the reply waits until the share coordinator has deleted their state.
 func (m *Machine) Delete(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
 	return m.runEvent(now, func() {
-		list, pending := make([]kmsg.DeleteGroupsResponseGroup, len(ids)), len(ids)+1
+		list := make([]kmsg.DeleteGroupsResponseGroup, len(ids))
+		pending := len(ids) + 1
 		finish := func() {
 			if pending--; pending == 0 {
 				m.reply(from, list)

@@ -30,7 +30,12 @@ func (m *Machine) reserveJoin(j joinContext) bool {
 	if m.meter.Part == nil {
 		return true
 	}
-	joining := classicMember{id: j.req.MemberID, instanceID: j.req.InstanceID, clientID: j.client.ID, protocols: j.protocols}
+	joining := classicMember{
+		id:         j.req.MemberID,
+		instanceID: j.req.InstanceID,
+		clientID:   j.client.ID,
+		protocols:  j.protocols,
+	}
 	bytes := joining.memoryBytes() + len(j.req.ProtocolType)
 	if g := m.findClassicGroup(j.req.Group); g != nil && g.byID[joining.id] != nil {
 		bytes -= g.byID[joining.id].memoryBytes() + len(g.protocolType)
@@ -111,7 +116,8 @@ func (g *classicGroup) memoryBytes() int {
 
 func (m *classicMember) memoryBytes() int {
 	const protocolBytes = 96
-	return memberBytes + len(m.id) + len(m.clientID) + optionalLen(m.instanceID) + protocolMetadataBytes(m.protocols) + len(m.protocols)*protocolBytes
+	return memberBytes + len(m.id) + len(m.clientID) + optionalLen(m.instanceID) + protocolMetadataBytes(m.protocols) +
+		len(m.protocols)*protocolBytes
 }
 
 func (g *consumerGroup) memoryBytes() (n int) {
@@ -128,7 +134,8 @@ func (g *consumerGroup) memoryBytes() (n int) {
 }
 
 func (c *consumerMember) memoryBytes() int {
-	return 2*memberBytes + len(c.id) + len(c.clientID) + optionalLen(c.instanceID) + optionalLen(c.rack) + c.subscriptionBytes()
+	return 2*memberBytes + len(c.id) + len(c.clientID) + optionalLen(c.instanceID) + optionalLen(c.rack) +
+		c.subscriptionBytes()
 }
 
 func optionalLen(s *string) int {

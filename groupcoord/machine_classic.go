@@ -122,7 +122,8 @@ func (m *Machine) SyncGroup(now time.Time, from coordinator.Token, req *kmsg.Syn
 // SyncError returns a SyncGroup response with the given error.
 func SyncError(e *kerr.Error) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.ErrorCode, resp.MemberAssignment = errorCode(e), []byte{}
+	resp.ErrorCode = errorCode(e)
+	resp.MemberAssignment = []byte{}
 	return resp
 }
 
@@ -190,7 +191,8 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 	}
 	before := make([][]byte, len(g.members))
 	for i, member := range g.members {
-		before[i], member.assignment = member.assignment, assignments[member.id]
+		before[i] = member.assignment
+		member.assignment = assignments[member.id]
 	}
 	r := g.metadataRecord()
 	if coordinator.RecordSize(r) > m.settings.MaxBatchBytes() || !m.reserveAssignment(g, before) {
@@ -217,7 +219,8 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 
 func (g *classicGroup) syncResponse(member *classicMember) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.Protocol, resp.MemberAssignment = g.protocol, member.assignment
+	resp.Protocol = g.protocol
+	resp.MemberAssignment = member.assignment
 	if g.protocolType != "" {
 		resp.ProtocolType = &g.protocolType
 	}
@@ -350,11 +353,13 @@ func (m *Machine) LeaveGroup(now time.Time, from coordinator.Token, req *kmsg.Le
 			m.reply(from, resp)
 			return
 		}
-		g, anyRemoved := m.findClassicGroup(req.Group), false
+		g := m.findClassicGroup(req.Group)
+		anyRemoved := false
 		for i := range req.Members {
 			requested := &req.Members[i]
 			r := kmsg.NewLeaveGroupResponseMember()
-			r.MemberID, r.InstanceID = requested.MemberID, requested.InstanceID
+			r.MemberID = requested.MemberID
+			r.InstanceID = requested.InstanceID
 			e := kerr.UnknownMemberID
 			if g != nil {
 				e = m.removeLeavingMember(g, requested)

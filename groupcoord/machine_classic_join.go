@@ -26,7 +26,9 @@ type joinContext struct {
 
 // JoinGroup replies with a *kmsg.JoinGroupResponse, deferring the reply until the join phase
 // completes. It retains the request's byte slices.
-func (m *Machine) JoinGroup(now time.Time, from coordinator.Token, c Client, req *kmsg.JoinGroupRequest) coordinator.Result {
+func (m *Machine) JoinGroup(
+	now time.Time, from coordinator.Token, c Client, req *kmsg.JoinGroupRequest,
+) coordinator.Result {
 	return m.runEvent(now, func() { m.joinGroup(joinContext{from, c, req, uniqueProtocols(req)}) })
 }
 
@@ -45,12 +47,15 @@ func (s *Settings) CheckJoin(req *kmsg.JoinGroupRequest) *kerr.Error {
 // JoinError returns a JoinGroup response with the given error.
 func JoinError(memberID string, e *kerr.Error) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
-	resp.ErrorCode, resp.MemberID, resp.Generation = errorCode(e), memberID, -1
+	resp.ErrorCode = errorCode(e)
+	resp.MemberID = memberID
+	resp.Generation = -1
 	return resp
 }
 
 func uniqueProtocols(req *kmsg.JoinGroupRequest) []supportedProtocol {
-	list, seen := make([]supportedProtocol, 0, len(req.Protocols)), make(map[string]bool, len(req.Protocols))
+	list := make([]supportedProtocol, 0, len(req.Protocols))
+	seen := make(map[string]bool, len(req.Protocols))
 	for _, p := range req.Protocols {
 		if !seen[p.Name] {
 			seen[p.Name] = true
@@ -74,7 +79,10 @@ func (m *Machine) joinGroup(j joinContext) {
 		m.reply(j.from, JoinError(id, kerr.UnknownServerError))
 		return
 	}
-	if e := m.reserveMemberMemory(j.req.Group, classicMemberBytes(j.req.ProtocolType, j.protocols), m.chargedMemberBytes(j.req.Group, id)); e != nil {
+	e := m.reserveMemberMemory(
+		j.req.Group, classicMemberBytes(j.req.ProtocolType, j.protocols), m.chargedMemberBytes(j.req.Group, id),
+	)
+	if e != nil {
 		m.reply(j.from, JoinError(id, e))
 		return
 	}
@@ -207,7 +215,9 @@ func (g *classicGroup) validateMember(id string, instance *string) *kerr.Error {
 // response lists the members.
 func (g *classicGroup) joinResponse(member *classicMember, withMembers bool) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
-	resp.MemberID, resp.Generation, resp.LeaderID = member.id, g.generation, g.leader
+	resp.MemberID = member.id
+	resp.Generation = g.generation
+	resp.LeaderID = g.leader
 	resp.Protocol = g.protocol
 	if g.protocolType != "" {
 		resp.ProtocolType = &g.protocolType
@@ -261,7 +271,8 @@ func (m *Machine) updateClassicMember(g *classicGroup, member *classicMember, j 
 	g.updateProtocolCounts(member, -1)
 	member.protocols = j.protocols
 	g.updateProtocolCounts(member, 1)
-	member.rebalanceTimeout, member.sessionTimeout = j.rebalanceTimeout(), millisToDuration(j.req.SessionTimeoutMillis)
+	member.rebalanceTimeout = j.rebalanceTimeout()
+	member.sessionTimeout = millisToDuration(j.req.SessionTimeoutMillis)
 	if member.joinToken != 0 {
 		m.reply(member.joinToken, JoinError(member.id, kerr.RebalanceInProgress))
 	}

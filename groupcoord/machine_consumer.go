@@ -48,9 +48,19 @@ func (m *Machine) ConsumerGroupHeartbeat(
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		hb := &heartbeatRequest{
-			group: req.Group, member: req.MemberID, epoch: req.MemberEpoch, joining: req.MemberEpoch == joinGroupEpoch, instanceID: req.InstanceID, rack: req.RackID,
-			client: c, topics: req.SubscribedTopicNames, regex: req.SubscribedTopicRegex, assignor: req.ServerAssignor,
-			rebalanceMs: req.RebalanceTimeoutMillis, owned: req.Topics, match: match,
+			group:       req.Group,
+			member:      req.MemberID,
+			epoch:       req.MemberEpoch,
+			joining:     req.MemberEpoch == joinGroupEpoch,
+			instanceID:  req.InstanceID,
+			rack:        req.RackID,
+			client:      c,
+			topics:      req.SubscribedTopicNames,
+			regex:       req.SubscribedTopicRegex,
+			assignor:    req.ServerAssignor,
+			rebalanceMs: req.RebalanceTimeoutMillis,
+			owned:       req.Topics,
+			match:       match,
 		}
 		var resp *kmsg.ConsumerGroupHeartbeatResponse
 		var apiErr *apiError
@@ -79,7 +89,9 @@ func ConsumerHeartbeatError(e *kerr.Error, text string) *kmsg.ConsumerGroupHeart
 
 // CheckConsumerHeartbeat validates the fields that do not depend on group state. It returns an
 // error response, or nil if the request is valid.
-func (s *Settings) CheckConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
+func (s *Settings) CheckConsumerHeartbeat(
+	req *kmsg.ConsumerGroupHeartbeatRequest,
+) *kmsg.ConsumerGroupHeartbeatResponse {
 	e, text := s.checkConsumerHeartbeat(req)
 	if e == nil {
 		return nil
@@ -168,12 +180,18 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch = &c.id, c.epoch
 	resp.HeartbeatIntervalMillis = int32(m.heartbeatInterval(g, &config).Milliseconds())
-	full := hb.epoch == joinGroupEpoch || hb.rebalanceMs != -1 && (hb.topics != nil || hb.regex != nil) && hb.owned != nil
+	full := hb.epoch == joinGroupEpoch ||
+		hb.rebalanceMs != -1 && (hb.topics != nil || hb.regex != nil) && hb.owned != nil
 	if full || !c.assigned.samePartitions(update.old.assigned) {
-		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}}
+		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{
+			Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{},
+		}
 		for _, topic := range sortedTopics(c.assigned) {
 			resp.Assignment.Topics = append(resp.Assignment.Topics,
-				kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topic, Partitions: c.assigned.partitions(topic)})
+				kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{
+					TopicID:    topic,
+					Partitions: c.assigned.partitions(topic),
+				})
 		}
 	}
 	return resp, nil
@@ -183,7 +201,8 @@ func (m *Machine) handleConsumerHeartbeat(hb *heartbeatRequest) (*kmsg.ConsumerG
 // group if needed. It changes nothing if it returns an error.
 func (m *Machine) getOrCreateConsumerGroup(hb *heartbeatRequest) (*consumerGroup, *apiError) {
 	g := m.findConsumerGroup(hb.group)
-	existing, classic := m.groups[hb.group], m.findClassicGroup(hb.group)
+	existing := m.groups[hb.group]
+	classic := m.findClassicGroup(hb.group)
 	var upgrade *consumerGroup
 	switch {
 	case g != nil:
@@ -244,10 +263,13 @@ func unknownMemberError(group, member string) *apiError {
 }
 
 func (m *Machine) checkGroupMaxSize(g *consumerGroup, member string, instance *string) *apiError {
-	if instance != nil && g.staticMembers[*instance] != "" || g.members[member] != nil || len(g.members) < m.settings.Consumer.MaxSize {
+	if instance != nil && g.staticMembers[*instance] != "" ||
+		g.members[member] != nil ||
+		len(g.members) < m.settings.Consumer.MaxSize {
 		return nil
 	}
-	return protocol.NewAPIError(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.",
+	return protocol.NewAPIError(kerr.GroupMaxSizeReached,
+		"The consumer group has reached its maximum capacity of %d members.",
 		m.settings.Consumer.MaxSize)
 }
 
@@ -271,7 +293,9 @@ func (g *consumerGroup) validateStaticMember(hb *heartbeatRequest) (*consumerMem
 }
 
 func fencedInstanceError(member, instance, by string) *apiError {
-	return protocol.NewAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", member, instance, by)
+	return protocol.NewAPIError(
+		kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", member, instance, by,
+	)
 }
 
 // validateEpoch checks a heartbeat's member epoch. The previous epoch is accepted, since a response
@@ -286,8 +310,10 @@ func (c *consumerMember) validateEpoch(epoch int32, owned []kmsg.ConsumerGroupHe
 	default:
 		return nil
 	}
-	return protocol.NewAPIError(kerr.FencedMemberEpoch, "The consumer group member has a %s member epoch (%d) than the one known by the "+
-		"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison, epoch, c.epoch)
+	return protocol.NewAPIError(kerr.FencedMemberEpoch,
+		"The consumer group member has a %s member epoch (%d) than the one known by the "+
+			"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison, epoch,
+		c.epoch)
 }
 
 // isAssignedAllPartitions reports whether every partition in owned is assigned to the member. It
@@ -318,10 +344,12 @@ func (m *Machine) handleConsumerLeave(hb *heartbeatRequest) (*kmsg.ConsumerGroup
 		return nil, apiErr
 	}
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	resp.MemberID, resp.MemberEpoch = &hb.member, hb.epoch
+	resp.MemberID = &hb.member
+	resp.MemberEpoch = hb.epoch
 	if hb.instanceID != nil && hb.epoch == staticLeaveEpoch {
 		next := *c
-		next.epoch, next.state, next.revoking, next.assigned = staticLeaveEpoch, memberStable, nil, c.assigned.withEpoch(0)
+		next.epoch, next.state, next.revoking, next.assigned = staticLeaveEpoch, memberStable, nil,
+			c.assigned.withEpoch(0)
 		m.saveCurrentAssignment(g, &next)
 		m.logEvent(g, "static member left the group temporarily", "member", c.id)
 		return resp, nil

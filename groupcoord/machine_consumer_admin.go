@@ -29,21 +29,31 @@ func (m *Machine) ConsumerDescribe(now time.Time, from coordinator.Token, ids []
 
 func (m *Machine) describeConsumerGroup(id string) kmsg.ConsumerGroupDescribeResponseGroup {
 	resp := kmsg.NewConsumerGroupDescribeResponseGroup()
-	resp.Group, resp.Members = id, []kmsg.ConsumerGroupDescribeResponseGroupMember{}
+	resp.Group = id
+	resp.Members = []kmsg.ConsumerGroupDescribeResponseGroupMember{}
 	g := m.findConsumerGroup(id)
 	if g == nil {
 		text := m.groupNotFoundMessage("consumer", id)
-		resp.ErrorCode, resp.ErrorMessage = kerr.GroupIDNotFound.Code, &text
+		resp.ErrorCode = kerr.GroupIDNotFound.Code
+		resp.ErrorMessage = &text
 		return resp
 	}
-	resp.State, resp.Epoch, resp.AssignmentEpoch = g.state().String(), g.epoch, g.assignmentEpoch
+	resp.State = g.state().String()
+	resp.Epoch = g.epoch
+	resp.AssignmentEpoch = g.assignmentEpoch
 	resp.AssignorName = m.preferredAssignor(g).Name()
 	for _, memberID := range g.memberIDs() {
 		c := g.members[memberID]
 		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-		r.MemberID, r.InstanceID, r.RackID, r.MemberEpoch = c.id, c.instanceID, c.rack, c.epoch
-		r.ClientID, r.ClientHost, r.SubscribedTopics = c.clientID, c.clientHost, c.topics
-		r.SubscribedTopicRegex, r.MemberType = c.regex, memberTypeConsumer
+		r.MemberID = c.id
+		r.InstanceID = c.instanceID
+		r.RackID = c.rack
+		r.MemberEpoch = c.epoch
+		r.ClientID = c.clientID
+		r.ClientHost = c.clientHost
+		r.SubscribedTopics = c.topics
+		r.SubscribedTopicRegex = c.regex
+		r.MemberType = memberTypeConsumer
 		if r.SubscribedTopics == nil {
 			r.SubscribedTopics = []string{}
 		}

@@ -53,7 +53,10 @@ func (m *Machine) getOrCreateMember(g *consumerGroup, hb *heartbeatRequest) *con
 		return g.cloneMember(hb.member)
 	}
 	next := *old
-	next.id, next.epoch, next.previousEpoch, next.timers = hb.member, joinGroupEpoch, joinGroupEpoch, &memberTimers{}
+	next.id = hb.member
+	next.epoch = joinGroupEpoch
+	next.previousEpoch = joinGroupEpoch
+	next.timers = &memberTimers{}
 	target := g.target[old.id]
 	m.dropMember(g, old.id)
 	m.saveMember(g, &next)
@@ -83,7 +86,9 @@ func (c *consumerMember) applyHeartbeat(hb *heartbeatRequest) {
 	if hb.regex != nil {
 		c.regex = hb.regex
 	}
-	c.clientID, c.clientHost, c.classic = hb.client.ID, hb.client.Host, hb.classic
+	c.clientID = hb.client.ID
+	c.clientHost = hb.client.Host
+	c.classic = hb.classic
 }
 
 // preferredAssignor returns the assignor that the most members requested. Ties are broken by the
@@ -146,7 +151,10 @@ func (m *Machine) maybeUpdateTargetAssignment(g *consumerGroup) bool {
 	for i, a := range assignments {
 		if !m.assignmentFitsInBatch(g, spec.Members[i].ID, a) {
 			g.oversizedEpoch = g.epoch
-			m.logEvent(g, "target assignment exceeds max.message.bytes; keeping the previous assignment", "member", spec.Members[i].ID, "topics", len(a))
+			m.logEvent(
+				g, "target assignment exceeds max.message.bytes; keeping the previous assignment", "member",
+				spec.Members[i].ID, "topics", len(a),
+			)
 			return false
 		}
 	}
@@ -177,7 +185,8 @@ func (g *consumerGroup) buildAssignSpec(topics Topics) *AssignSpec {
 		topics []UUID
 	}
 	// Members with equal subscriptions share one topic ID slice.
-	known, seed := map[uint64]subscription{}, maphash.MakeSeed()
+	known := map[uint64]subscription{}
+	seed := maphash.MakeSeed()
 	var s subscription
 	for _, id := range g.memberIDs() {
 		c := g.members[id]
@@ -239,7 +248,9 @@ func (g *consumerGroup) subscribedTopicIDs(c *consumerMember, topics Topics) []U
 }
 
 // reconcile advances a member toward its target assignment and persists any change.
-func (m *Machine) reconcile(g *consumerGroup, c *consumerMember, subscriptionChanged bool, hb *heartbeatRequest) *consumerMember {
+func (m *Machine) reconcile(
+	g *consumerGroup, c *consumerMember, subscriptionChanged bool, hb *heartbeatRequest,
+) *consumerMember {
 	if !subscriptionChanged && c.isReconciledTo(g.assignmentEpoch) {
 		return c
 	}
@@ -266,7 +277,8 @@ func (m *Machine) reconcile(g *consumerGroup, c *consumerMember, subscriptionCha
 func (g *consumerGroup) nextMemberState(
 	c *consumerMember, subscriptionChanged bool, subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
-	cannotAdvance := c.state == memberStable && c.epoch == g.assignmentEpoch || c.state == memberUnrevoked && ownsAnyPartition(owned, c.revoking)
+	cannotAdvance := c.state == memberStable && c.epoch == g.assignmentEpoch ||
+		c.state == memberUnrevoked && ownsAnyPartition(owned, c.revoking)
 	switch {
 	case !cannotAdvance:
 		return g.computeNextAssignment(c, subscribed, owned)
@@ -299,9 +311,12 @@ func isSubscribed(subscribed []UUID, topic UUID) bool {
 
 // revokeUnsubscribed revokes the partitions of topics that the member no longer subscribes to,
 // without waiting for a new target assignment.
-func (c *consumerMember) revokeUnsubscribed(subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic) *consumerMember {
+func (c *consumerMember) revokeUnsubscribed(
+	subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
+) *consumerMember {
 	next := *c
-	next.assigned, next.revoking = assignedPartitions{}, maps.Clone(c.revoking)
+	next.assigned = assignedPartitions{}
+	next.revoking = maps.Clone(c.revoking)
 	if next.revoking == nil {
 		next.revoking = assignedPartitions{}
 	}
@@ -336,7 +351,9 @@ func (g *consumerGroup) computeNextAssignment(
 	c *consumerMember, subscribed []UUID, owned []kmsg.ConsumerGroupHeartbeatRequestTopic,
 ) *consumerMember {
 	target := g.target[c.id]
-	keep, revoke, unreleased := assignedPartitions{}, assignedPartitions{}, false
+	keep := assignedPartitions{}
+	revoke := assignedPartitions{}
+	unreleased := false
 	for topic, list := range c.assigned {
 		for _, p := range list {
 			if _, wanted := slices.BinarySearch(target[topic], p.partition); wanted && isSubscribed(subscribed, topic) {
@@ -349,7 +366,9 @@ func (g *consumerGroup) computeNextAssignment(
 	next := *c
 	next.previousEpoch = c.epoch
 	if len(revoke) > 0 && ownsAnyPartition(owned, revoke) {
-		next.state, next.assigned, next.revoking = memberUnrevoked, keep, revoke
+		next.state = memberUnrevoked
+		next.assigned = keep
+		next.revoking = revoke
 		return &next
 	}
 	for topic, list := range target {
@@ -371,7 +390,10 @@ func (g *consumerGroup) computeNextAssignment(
 			keep[topic] = mergePartitions(keep[topic], free)
 		}
 	}
-	next.state, next.epoch, next.assigned, next.revoking = memberStable, g.assignmentEpoch, keep, nil
+	next.state = memberStable
+	next.epoch = g.assignmentEpoch
+	next.assigned = keep
+	next.revoking = nil
 	if unreleased {
 		next.state = memberUnreleased
 	}

@@ -45,7 +45,10 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 	}
 	resp := kmsg.NewPtrJoinGroupResponse()
 	protocolType := consumerProtocolType
-	resp.MemberID, resp.Generation, resp.ProtocolType, resp.Protocol = c.id, c.epoch, &protocolType, protocol
+	resp.MemberID = c.id
+	resp.Generation = c.epoch
+	resp.ProtocolType = &protocolType
+	resp.Protocol = protocol
 	m.reply(j.from, resp)
 }
 
@@ -63,9 +66,14 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 	}
 	empty := ""
 	hb := &heartbeatRequest{
-		group: g.id, member: j.req.MemberID, joining: j.req.InstanceID == nil || j.req.MemberID == "", instanceID: j.req.InstanceID,
-		client: j.client, regex: &empty, rebalanceMs: int32(j.rebalanceTimeout().Milliseconds()),
-		classic: &classicMemberValue{SessionTimeoutMs: j.req.SessionTimeoutMillis},
+		group:       g.id,
+		member:      j.req.MemberID,
+		joining:     j.req.InstanceID == nil || j.req.MemberID == "",
+		instanceID:  j.req.InstanceID,
+		client:      j.client,
+		regex:       &empty,
+		rebalanceMs: int32(j.rebalanceTimeout().Milliseconds()),
+		classic:     &classicMemberValue{SessionTimeoutMs: j.req.SessionTimeoutMillis},
 	}
 	known := g.members[hb.member]
 	if hb.instanceID != nil {
@@ -82,14 +90,22 @@ func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatR
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol
 	}
-	hb.topics, hb.rack, hb.owned = s.topics, s.rack, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	hb.topics = s.topics
+	hb.rack = s.rack
+	hb.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for _, t := range s.owned {
 		if info, known := m.topics.ByName(t.topic); known {
-			hb.owned = append(hb.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: info.ID, Partitions: t.partitions})
+			hb.owned = append(hb.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{
+				TopicID:    info.ID,
+				Partitions: t.partitions,
+			})
 		}
 	}
 	for _, p := range j.protocols {
-		hb.classic.SupportedProtocols = append(hb.classic.SupportedProtocols, classicProtocolValue{Name: p.name, Metadata: p.metadata})
+		hb.classic.SupportedProtocols = append(hb.classic.SupportedProtocols, classicProtocolValue{
+			Name:     p.name,
+			Metadata: p.metadata,
+		})
 	}
 	if hb.member == "" {
 		hb.member = m.settings.NewMemberID()
@@ -110,7 +126,9 @@ func (g *consumerGroup) supportsClassicProtocols(protocolType string, protocols 
 
 // validateClassicMember returns the sender of a classic protocol request after checking its
 // generation.
-func (g *consumerGroup) validateClassicMember(member string, instance *string, generation int32) (*consumerMember, *kerr.Error) {
+func (g *consumerGroup) validateClassicMember(
+	member string, instance *string, generation int32,
+) (*consumerMember, *kerr.Error) {
 	c, apiErr := g.findMember(member, instance)
 	switch {
 	case apiErr != nil:
@@ -130,7 +148,8 @@ func (m *Machine) syncConsumerGroup(g *consumerGroup, from coordinator.Token, re
 	protocolType := consumerProtocolType
 	switch {
 	case e != nil:
-	case protocolMismatch(req.ProtocolType, &protocolType) || protocolMismatch(req.Protocol, &c.classic.SupportedProtocols[0].Name):
+	case protocolMismatch(req.ProtocolType, &protocolType) ||
+		protocolMismatch(req.Protocol, &c.classic.SupportedProtocols[0].Name):
 		e = kerr.InconsistentGroupProtocol
 	case g.assignmentEpoch > c.epoch && c.state != memberUnrevoked:
 		m.scheduleRejoinTimeout(g, c)
@@ -143,8 +162,11 @@ func (m *Machine) syncConsumerGroup(g *consumerGroup, from coordinator.Token, re
 	c.timers.sync.Clear()
 	m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
-	resp.MemberAssignment = encodeClassicAssignment(c.classic.SupportedProtocols[0].Metadata, c.assigned.toAssignment(), m.topics)
+	resp.ProtocolType = req.ProtocolType
+	resp.Protocol = req.Protocol
+	resp.MemberAssignment = encodeClassicAssignment(
+		c.classic.SupportedProtocols[0].Metadata, c.assigned.toAssignment(), m.topics,
+	)
 	m.reply(from, resp)
 }
 
@@ -164,7 +186,10 @@ func (m *Machine) heartbeatConsumerGroup(g *consumerGroup, req *kmsg.HeartbeatRe
 		return e
 	}
 	m.scheduleConsumerSessionTimeout(g, c, m.sessionTimeout(g, c))
-	if c.epoch < g.assignmentEpoch || m.assignmentIsDue(g) || c.state == memberUnrevoked || c.state == memberUnreleased && !g.hasUnreleasedPartitions(c) {
+	if c.epoch < g.assignmentEpoch ||
+		m.assignmentIsDue(g) ||
+		c.state == memberUnrevoked ||
+		c.state == memberUnreleased && !g.hasUnreleasedPartitions(c) {
 		m.scheduleRejoinTimeout(g, c)
 		return kerr.RebalanceInProgress
 	}
@@ -192,7 +217,8 @@ func (m *Machine) leaveConsumerGroup(g *consumerGroup, req *kmsg.LeaveGroupReque
 	for i := range req.Members {
 		requested := &req.Members[i]
 		r := kmsg.NewLeaveGroupResponseMember()
-		r.MemberID, r.InstanceID = requested.MemberID, requested.InstanceID
+		r.MemberID = requested.MemberID
+		r.InstanceID = requested.InstanceID
 		id := requested.MemberID
 		if requested.InstanceID != nil && id == "" {
 			id = g.staticMembers[*requested.InstanceID]

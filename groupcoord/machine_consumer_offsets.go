@@ -18,7 +18,8 @@ func (g *consumerGroup) validateOffsetCommit(m *Machine, c *Commit) *kerr.Error 
 		return kerr.UnknownMemberID
 	case !c.Transactional && member.classic == nil && !c.SupportsMemberEpoch:
 		return kerr.UnsupportedVersion
-	case c.Generation == member.epoch || c.Generation < member.epoch && m.ownedSinceEpoch(member, c.Generation, c.Topics):
+	case c.Generation == member.epoch ||
+		c.Generation < member.epoch && m.ownedSinceEpoch(member, c.Generation, c.Topics):
 		return nil
 	case !c.SupportsMemberEpoch:
 		return kerr.IllegalGeneration

@@ -35,8 +35,12 @@ func (m *Machine) saveCurrentAssignment(g *consumerGroup, c *consumerMember) {
 }
 
 func (m *Machine) saveGroupEpoch(g *consumerGroup, epoch int32, hash int64) {
-	g.epoch, g.hash, g.lastProgress = epoch, hash, m.now
-	m.appendRecord(consumerGroupRecord(&consumerGroupValue{Epoch: epoch, MetadataHash: hash}, keyConsumerGroupMetadata, g.id))
+	g.epoch = epoch
+	g.hash = hash
+	g.lastProgress = m.now
+	m.appendRecord(consumerGroupRecord(
+		&consumerGroupValue{Epoch: epoch, MetadataHash: hash}, keyConsumerGroupMetadata, g.id,
+	))
 }
 
 func (m *Machine) saveTargetAssignment(g *consumerGroup, id string, a Assignment) {
@@ -136,7 +140,9 @@ func (m *Machine) replayTombstone(g *consumerGroup, p recordKey) {
 	case keyConsumerGroupCurrentMemberAssignment:
 		if c := g.members[p.member]; c != nil {
 			next := *c
-			next.epoch, next.previousEpoch, next.state = leaveGroupEpoch, leaveGroupEpoch, memberStable
+			next.epoch = leaveGroupEpoch
+			next.previousEpoch = leaveGroupEpoch
+			next.state = memberStable
 			next.assigned, next.revoking = nil, nil
 			g.putMember(&next)
 		}
@@ -196,9 +202,15 @@ func (g *consumerGroup) replayMember(id string, value []byte) error {
 		return err
 	}
 	c := g.cloneMember(id)
-	c.instanceID, c.rack, c.clientID, c.clientHost = v.InstanceID, v.RackID, v.ClientID, v.ClientHost
-	c.topics, c.regex = slices.Sorted(slices.Values(v.SubscribedTopicNames)), v.SubscribedTopicRegex
-	c.rebalanceTimeoutMs, c.assignor, c.classic = v.RebalanceTimeoutMs, v.ServerAssignor, v.ClassicMemberMetadata
+	c.instanceID = v.InstanceID
+	c.rack = v.RackID
+	c.clientID = v.ClientID
+	c.clientHost = v.ClientHost
+	c.topics = slices.Sorted(slices.Values(v.SubscribedTopicNames))
+	c.regex = v.SubscribedTopicRegex
+	c.rebalanceTimeoutMs = v.RebalanceTimeoutMs
+	c.assignor = v.ServerAssignor
+	c.classic = v.ClassicMemberMetadata
 	g.putMember(c)
 	return nil
 }
@@ -212,8 +224,11 @@ func (g *consumerGroup) replayCurrentAssignment(id string, value []byte) error {
 		return fmt.Errorf("%w: unknown member state %d", protocol.ErrMalformedRecord, v.State)
 	}
 	c := g.cloneMember(id)
-	c.epoch, c.previousEpoch, c.state = v.MemberEpoch, v.PreviousMemberEpoch, memberState(v.State)
-	c.assigned, c.revoking = loadAssignedPartitions(v.AssignedPartitions, v.MemberEpoch), loadAssignedPartitions(v.PartitionsPendingRevocation, v.MemberEpoch)
+	c.epoch = v.MemberEpoch
+	c.previousEpoch = v.PreviousMemberEpoch
+	c.state = memberState(v.State)
+	c.assigned = loadAssignedPartitions(v.AssignedPartitions, v.MemberEpoch)
+	c.revoking = loadAssignedPartitions(v.PartitionsPendingRevocation, v.MemberEpoch)
 	g.putMember(c)
 	return nil
 }

@@ -54,7 +54,8 @@ func (m *Machine) validateRegex(g *consumerGroup, existing *consumerMember, hb *
 // updateMemberRegex persists the topics of a new regex and drops an unused one. It reports whether
 // the member's regex changed. next must already be stored in the group.
 func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember, match RegexMatch) (changed bool) {
-	oldRegex, newRegex := old.subscribedRegex(), next.subscribedRegex()
+	oldRegex := old.subscribedRegex()
+	newRegex := next.subscribedRegex()
 	if oldRegex == newRegex {
 		return false
 	}
@@ -83,7 +84,9 @@ func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember,
 // date.
 func (m *Machine) maybeRefreshRegexes(g *consumerGroup, c Client) {
 	age := m.now.Sub(time.UnixMilli(g.regexRefreshedAt))
-	if len(g.byRegex) == 0 || age < minRegexRefreshInterval || g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh {
+	if len(g.byRegex) == 0 ||
+		age < minRegexRefreshInterval ||
+		g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh {
 		return
 	}
 	g.regexVersion, g.regexRefreshedAt = m.topics.Version(), m.nowMs()
@@ -93,7 +96,9 @@ func (m *Machine) maybeRefreshRegexes(g *consumerGroup, c Client) {
 // UpdateResolvedRegexes applies the result of a RefreshRegexAction and replies with nil. If the
 // topics changed, it bumps the group epoch so that the next heartbeat recomputes the target
 // assignment.
-func (m *Machine) UpdateResolvedRegexes(now time.Time, from coordinator.Token, group string, matches map[string]RegexMatch) coordinator.Result {
+func (m *Machine) UpdateResolvedRegexes(
+	now time.Time, from coordinator.Token, group string, matches map[string]RegexMatch,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, nil)
 		g, changed := m.findConsumerGroup(group), false
@@ -110,7 +115,10 @@ func (m *Machine) UpdateResolvedRegexes(now time.Time, from coordinator.Token, g
 			}
 			next := resolvedRegex{match.Topics, match.Version, m.nowMs()}
 			if !m.fitsInBatch(regexRecord(g.id, pattern, next)) {
-				m.logEvent(g, "topics matching a subscription regex exceed max.message.bytes; keeping the previous topics", "pattern", pattern, "topics", len(next.topics))
+				m.logEvent(
+					g, "topics matching a subscription regex exceed max.message.bytes; keeping the previous topics",
+					"pattern", pattern, "topics", len(next.topics),
+				)
 				continue
 			}
 			m.saveRegex(g, pattern, next)

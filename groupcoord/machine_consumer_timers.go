@@ -33,7 +33,9 @@ func (g *consumerGroup) restartTimers(m *Machine) {
 
 func (m *Machine) scheduleRebalanceTimeout(g *consumerGroup, c *consumerMember) {
 	c.timers.rebalanceEpoch = c.epoch
-	m.timers.Set(&c.timers.rebalance, m.now.Add(millisToDuration(c.rebalanceTimeoutMs)), timerKey{rebalanceTimer, g.id, c.id})
+	m.timers.Set(
+		&c.timers.rebalance, m.now.Add(millisToDuration(c.rebalanceTimeoutMs)), timerKey{rebalanceTimer, g.id, c.id},
+	)
 }
 
 func (g *consumerGroup) lookupTimer(m *Machine, e timerKey) (*coordinator.Deadline, func()) {

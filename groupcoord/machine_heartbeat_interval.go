@@ -26,7 +26,11 @@ func (m *Machine) heartbeatInterval(g *consumerGroup, c *ConsumerConfig) time.Du
 	members := m.shardMemberCount(g)
 	interval := max(minStableInterval, scaleDuration(stableIntervalPerMember, members))
 	if g.state() != ConsumerStable {
-		rebalancing := max(minRebalanceInterval, scaleDuration(rebalanceIntervalPerMember, members), m.now.Sub(g.lastProgress)/rebalanceBackoffDivisor)
+		rebalancing := max(
+			minRebalanceInterval,
+			scaleDuration(rebalanceIntervalPerMember, members),
+			m.now.Sub(g.lastProgress)/rebalanceBackoffDivisor,
+		)
 		interval = min(interval, rebalancing)
 	}
 	return min(interval, c.HeartbeatInterval)
@@ -39,7 +43,8 @@ func scaleDuration(d time.Duration, n int) time.Duration { return time.Duration(
 func (m *Machine) shardMemberCount(g *consumerGroup) int {
 	const cacheTTL = 200 * time.Millisecond
 	if since := m.now.Sub(m.memberCountTime); since < 0 || since >= cacheTTL {
-		m.memberCountTime, m.cachedMemberCount = m.now, 0
+		m.memberCountTime = m.now
+		m.cachedMemberCount = 0
 		for _, other := range m.groups {
 			if c, ok := other.(*consumerGroup); ok {
 				m.cachedMemberCount += len(c.members)

@@ -54,12 +54,15 @@ func (m *Machine) planUpgrade(classic *classicGroup) (*consumerGroup, *apiError)
 		}
 		// A cooperative member may not have received its latest assignment.
 		g.claimUnownedPartitions(g.members[member.id], owned[i], m.topics)
-		if !m.fitsInBatch(memberRecord(g.id, g.members[member.id])) || !m.assignmentFitsInBatch(g, member.id, g.target[member.id]) {
+		if !m.fitsInBatch(memberRecord(g.id, g.members[member.id])) ||
+			!m.assignmentFitsInBatch(g, member.id, g.target[member.id]) {
 			reason = reasonMemberTooLarge
 		}
 	}
 	if reason != "" {
-		return nil, protocol.NewAPIError(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s", classic.id, reason)
+		return nil, protocol.NewAPIError(
+			kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s", classic.id, reason,
+		)
 	}
 	g.setAssignmentEpoch(classic.generation, 0)
 	if g.allPartitionsAssigned(m.topics) {
@@ -85,7 +88,9 @@ func (g *consumerGroup) allPartitionsAssigned(snapshot Topics) bool {
 
 // convertClassicMember adds a classic group's member to g. It returns the owned partitions from the
 // member's subscription, or the reason why the member cannot be converted.
-func (g *consumerGroup) convertClassicMember(classic *classicGroup, member *classicMember, topics Topics) ([]namedPartitions, string) {
+func (g *consumerGroup) convertClassicMember(
+	classic *classicGroup, member *classicMember, topics Topics,
+) ([]namedPartitions, string) {
 	const malformed = "the embedded consumer protocol is malformed."
 	protocol := member.protocols[0]
 	if classic.protocol != nil && member.metadata(*classic.protocol) != nil {
@@ -96,21 +101,29 @@ func (g *consumerGroup) convertClassicMember(classic *classicGroup, member *clas
 	case !ok:
 		return nil, malformed
 	case custom:
-		return nil, "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default " +
-			"assignor before re-attempting the upgrade."
+		return nil,
+			"an unsupported custom assignor is in use. Please refer to the documentation or switch to a default " +
+				"assignor before re-attempting the upgrade."
 	}
 	s, ok := parseSubscription(protocol.metadata)
 	if !ok {
 		return nil, malformed
 	}
 	c := newConsumerMember(member.id)
-	c.instanceID, c.rack, c.clientID, c.clientHost = member.instanceID, s.rack, member.clientID, member.clientHost
+	c.instanceID = member.instanceID
+	c.rack = s.rack
+	c.clientID = member.clientID
+	c.clientHost = member.clientHost
 	c.topics = sortedUnique(s.topics)
 	c.rebalanceTimeoutMs = int32(member.rebalanceTimeout.Milliseconds())
-	c.epoch, c.previousEpoch = classic.generation, classic.generation
+	c.epoch = classic.generation
+	c.previousEpoch = classic.generation
 	c.classic = &classicMemberValue{SessionTimeoutMs: int32(member.sessionTimeout.Milliseconds())}
 	for _, p := range member.protocols {
-		c.classic.SupportedProtocols = append(c.classic.SupportedProtocols, classicProtocolValue{Name: p.name, Metadata: p.metadata})
+		c.classic.SupportedProtocols = append(c.classic.SupportedProtocols, classicProtocolValue{
+			Name:     p.name,
+			Metadata: p.metadata,
+		})
 	}
 	c.assigned = assignedPartitions{}
 	g.claimUnownedPartitions(c, assigned, topics)
@@ -166,7 +179,8 @@ func (m *Machine) upgradeGroup(classic *classicGroup, g *consumerGroup) {
 // maybeDowngradeGroup converts g to a classic group if only classic members would remain and the
 // policy and limits allow it. It reports whether it did.
 func (m *Machine) maybeDowngradeGroup(g *consumerGroup, removed []*consumerMember) bool {
-	classic, remaining := g.classicCount, len(g.members)-len(removed)
+	classic := g.classicCount
+	remaining := len(g.members) - len(removed)
 	for _, c := range removed {
 		if c.classic != nil {
 			classic--
@@ -200,7 +214,9 @@ func (m *Machine) replacesLastConsumerProtocolMember(g *consumerGroup, hb *heart
 	}
 	next := *old
 	next.applyHeartbeat(hb)
-	return m.canDowngrade(len(g.members), m.estimateClassicRecordSize(g, nil)+coordinator.RecordSize(memberRecord(g.id, &next)))
+	return m.canDowngrade(
+		len(g.members), m.estimateClassicRecordSize(g, nil)+coordinator.RecordSize(memberRecord(g.id, &next)),
+	)
 }
 
 // downgradeGroup replaces a consumer group with a classic group of the members that are not
@@ -210,15 +226,20 @@ func (m *Machine) replacesLastConsumerProtocolMember(g *consumerGroup, hb *heart
 func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, rebalance bool) *classicGroup {
 	classic := newClassicGroup(g.id, m.nowMs())
 	classic.state, classic.synced = Stable, true
-	classic.generation, classic.protocolType = g.epoch, consumerProtocolType
+	classic.generation = g.epoch
+	classic.protocolType = consumerProtocolType
 	for _, id := range g.memberIDs() {
 		c := g.members[id]
 		if leaving[id] {
 			continue
 		}
 		member := &classicMember{
-			id: c.id, instanceID: c.instanceID, clientID: c.clientID, clientHost: c.clientHost,
-			rebalanceTimeout: millisToDuration(c.rebalanceTimeoutMs), sessionTimeout: millisToDuration(c.classic.SessionTimeoutMs),
+			id:               c.id,
+			instanceID:       c.instanceID,
+			clientID:         c.clientID,
+			clientHost:       c.clientHost,
+			rebalanceTimeout: millisToDuration(c.rebalanceTimeoutMs),
+			sessionTimeout:   millisToDuration(c.classic.SessionTimeoutMs),
 		}
 		for _, p := range c.classic.SupportedProtocols {
 			member.protocols = append(member.protocols, supportedProtocol{p.Name, p.Metadata})

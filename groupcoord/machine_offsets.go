@@ -36,8 +36,13 @@ const commitMemberEpochVersion = 9
 // NewCommit converts an OffsetCommit request. The result aliases req.Topics.
 func NewCommit(req *kmsg.OffsetCommitRequest) *Commit {
 	return &Commit{
-		Group: req.Group, Generation: req.Generation, MemberID: req.MemberID, InstanceID: req.InstanceID,
-		RetentionMs: req.RetentionTimeMillis, Topics: req.Topics, SupportsMemberEpoch: req.Version >= commitMemberEpochVersion,
+		Group:               req.Group,
+		Generation:          req.Generation,
+		MemberID:            req.MemberID,
+		InstanceID:          req.InstanceID,
+		RetentionMs:         req.RetentionTimeMillis,
+		Topics:              req.Topics,
+		SupportsMemberEpoch: req.Version >= commitMemberEpochVersion,
 	}
 }
 
@@ -48,7 +53,10 @@ func (c *Commit) ErrorResponse(e *kerr.Error) *kmsg.OffsetCommitResponse {
 		t := &c.Topics[i]
 		rt := kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
-			rt.Partitions = append(rt.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: errorCode(e)})
+			rt.Partitions = append(rt.Partitions, kmsg.OffsetCommitResponseTopicPartition{
+				Partition: p.Partition,
+				ErrorCode: errorCode(e),
+			})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
@@ -125,7 +133,10 @@ func (m *Machine) commitOffsets(from coordinator.Token, c *Commit) {
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			rp := kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition}
-			o.offset, o.leaderEpoch, o.metadata, o.topicID = p.Offset, p.LeaderEpoch, "", t.TopicID
+			o.offset = p.Offset
+			o.leaderEpoch = p.LeaderEpoch
+			o.metadata = ""
+			o.topicID = t.TopicID
 			if p.Metadata != nil {
 				o.metadata = *p.Metadata
 			}
@@ -237,9 +248,16 @@ func (m *Machine) fetchOffsets(f *Fetch) []kmsg.OffsetFetchResponseGroupTopic {
 
 // fetchOffset returns a partition's committed offset, or -1. It ignores an offset committed for a
 // deleted topic of the same name.
-func (m *Machine) fetchOffset(f *Fetch, topic string, partition int32, id [16]byte) kmsg.OffsetFetchResponseGroupTopicPartition {
+func (m *Machine) fetchOffset(
+	f *Fetch, topic string, partition int32, id [16]byte,
+) kmsg.OffsetFetchResponseGroupTopicPartition {
 	empty := ""
-	r := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: partition, Offset: -1, LeaderEpoch: -1, Metadata: &empty}
+	r := kmsg.OffsetFetchResponseGroupTopicPartition{
+		Partition:   partition,
+		Offset:      -1,
+		LeaderEpoch: -1,
+		Metadata:    &empty,
+	}
 	if f.RequireStable && m.offsets.isPending(f.Group, topic, partition) {
 		r.ErrorCode = kerr.UnstableOffsetCommit.Code
 		return r
@@ -248,13 +266,17 @@ func (m *Machine) fetchOffset(f *Fetch, topic string, partition int32, id [16]by
 	if !ok || o.topicID != [16]byte{} && id != [16]byte{} && o.topicID != id {
 		return r
 	}
-	r.Offset, r.LeaderEpoch, r.Metadata = o.offset, o.leaderEpoch, &o.metadata
+	r.Offset = o.offset
+	r.LeaderEpoch = o.leaderEpoch
+	r.Metadata = &o.metadata
 	return r
 }
 
 // OffsetDelete replies with a *kmsg.OffsetDeleteResponse. The caller must ensure that the requested
 // partitions exist.
-func (m *Machine) OffsetDelete(now time.Time, from coordinator.Token, req *kmsg.OffsetDeleteRequest) coordinator.Result {
+func (m *Machine) OffsetDelete(
+	now time.Time, from coordinator.Token, req *kmsg.OffsetDeleteRequest,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
 		switch g := m.groups[req.Group]; {

@@ -16,7 +16,10 @@ func (m *Machine) fitsInBatch(r coordinator.Record) bool {
 }
 
 func recordTooLargeError(subject, group string) *apiError {
-	return protocol.NewAPIError(kerr.UnknownServerError, "The record for %s in group %s would exceed max.message.bytes of %s.", subject, group, Topic)
+	return protocol.NewAPIError(
+		kerr.UnknownServerError, "The record for %s in group %s would exceed max.message.bytes of %s.", subject, group,
+		Topic,
+	)
 }
 
 // checkMemberSize rejects a heartbeat that would make the member's records too large or exceed the
@@ -31,7 +34,9 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 	}
 	next := *existing
 	next.id = hb.member
-	if next.id != existing.id && (!m.fitsInBatch(memberRecord(g.id, &next)) || !m.assignmentFitsInBatch(g, next.id, existing.ownedPartitions())) {
+	if next.id != existing.id &&
+		(!m.fitsInBatch(memberRecord(g.id, &next)) ||
+			!m.assignmentFitsInBatch(g, next.id, existing.ownedPartitions())) {
 		return recordTooLargeError("the subscription", g.id)
 	}
 	next.applyHeartbeat(hb)
@@ -42,7 +47,8 @@ func (m *Machine) checkMemberSize(g *consumerGroup, existing *consumerMember, hb
 		return recordTooLargeError("the subscription", g.id)
 	}
 	if hb.classic == nil { // joinGroup has already reserved memory for a classic member
-		if e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), m.chargedMemberBytes(g.id, existing.id)); e != nil {
+		e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), m.chargedMemberBytes(g.id, existing.id))
+		if e != nil {
 			return protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
 		}
 		if !m.reserve(hb.client, g.id, next.memoryBytes()-heldBytes) {

@@ -46,7 +46,9 @@ func CheckShareHeartbeat(req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupH
 }
 
 // ShareGroupHeartbeat replies with a *kmsg.ShareGroupHeartbeatResponse.
-func (m *Machine) ShareGroupHeartbeat(now time.Time, from coordinator.Token, c Client, req *kmsg.ShareGroupHeartbeatRequest) coordinator.Result {
+func (m *Machine) ShareGroupHeartbeat(
+	now time.Time, from coordinator.Token, c Client, req *kmsg.ShareGroupHeartbeatRequest,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		handle := m.handleShareHeartbeat
 		if req.MemberEpoch == leaveGroupEpoch {
@@ -64,7 +66,9 @@ func (m *Machine) shareGroupNotFoundError(id string) *apiError {
 	return &apiError{Code: kerr.GroupIDNotFound, Text: m.groupNotFoundMessage(shareGroupType, id)}
 }
 
-func (m *Machine) handleShareLeave(_ Client, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, *apiError) {
+func (m *Machine) handleShareLeave(
+	_ Client, req *kmsg.ShareGroupHeartbeatRequest,
+) (*kmsg.ShareGroupHeartbeatResponse, *apiError) {
 	g := m.findShareGroup(req.GroupID)
 	switch {
 	case g == nil:
@@ -75,14 +79,18 @@ func (m *Machine) handleShareLeave(_ Client, req *kmsg.ShareGroupHeartbeatReques
 	m.removeShareMember(g, req.MemberID)
 	m.logEvent(g, "member left the group", "member", req.MemberID)
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
-	resp.MemberID, resp.MemberEpoch = &req.MemberID, leaveGroupEpoch
+	resp.MemberID = &req.MemberID
+	resp.MemberEpoch = leaveGroupEpoch
 	return resp, nil
 }
 
 // handleShareHeartbeat handles a joining or existing member. It updates the subscription and the
 // target assignment, moves the member to its target, and starts initializing new partitions.
-func (m *Machine) handleShareHeartbeat(c Client, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, *apiError) {
-	g, cfg := m.findShareGroup(req.GroupID), m.settings.ShareConfig(req.GroupID)
+func (m *Machine) handleShareHeartbeat(
+	c Client, req *kmsg.ShareGroupHeartbeatRequest,
+) (*kmsg.ShareGroupHeartbeatResponse, *apiError) {
+	g := m.findShareGroup(req.GroupID)
+	cfg := m.settings.ShareConfig(req.GroupID)
 	switch {
 	case g != nil:
 	case m.groups[req.GroupID] != nil:
@@ -107,7 +115,8 @@ func (m *Machine) handleShareHeartbeat(c Client, req *kmsg.ShareGroupHeartbeatRe
 		m.updateShareTarget(g)
 	}
 	// A member that sends its previous epoch has missed a response, and possibly an assignment.
-	previous, missedResponse := member.assigned, req.MemberEpoch != member.epoch
+	previous := member.assigned
+	missedResponse := req.MemberEpoch != member.epoch
 	if subscriptionChanged || member.epoch != g.assignmentEpoch {
 		m.reconcileShareMember(g, member)
 	}
@@ -117,13 +126,17 @@ func (m *Machine) handleShareHeartbeat(c Client, req *kmsg.ShareGroupHeartbeatRe
 	m.timers.Set(&member.session, m.now.Add(cfg.SessionTimeout), timerKey{sessionTimer, g.id, member.id})
 
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
-	resp.MemberID, resp.MemberEpoch = &req.MemberID, member.epoch
+	resp.MemberID = &req.MemberID
+	resp.MemberEpoch = member.epoch
 	resp.HeartbeatIntervalMillis = int32(m.shareHeartbeatInterval(g, &cfg).Milliseconds())
 	if req.SubscribedTopicNames != nil || missedResponse || !member.assigned.equal(previous) {
 		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
 		for _, topic := range sortedTopics(member.assigned) {
 			resp.Assignment.TopicPartitions = append(resp.Assignment.TopicPartitions,
-				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: topic, Partitions: member.assigned[topic]})
+				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{
+					TopicID:    topic,
+					Partitions: member.assigned[topic],
+				})
 		}
 	}
 	return resp, nil
@@ -135,16 +148,22 @@ func (g *shareGroup) validateMemberEpoch(req *kmsg.ShareGroupHeartbeatRequest, m
 	const rejoin = "The member must abandon all its partitions and rejoin."
 	switch member, epoch := g.members[req.MemberID], req.MemberEpoch; {
 	case member == nil && len(g.members) >= maxSize:
-		return protocol.NewAPIError(kerr.GroupMaxSizeReached, "The share group has reached its maximum capacity of %d members.", maxSize)
+		return protocol.NewAPIError(
+			kerr.GroupMaxSizeReached, "The share group has reached its maximum capacity of %d members.", maxSize,
+		)
 	case epoch == joinGroupEpoch:
 	case member == nil:
 		return unknownMemberError(g.id, req.MemberID)
 	case epoch > member.epoch:
-		return protocol.NewAPIError(kerr.FencedMemberEpoch, "The share group member has a greater member epoch (%d) than the one known by "+
-			"the group coordinator (%d). %s", epoch, member.epoch, rejoin)
+		return protocol.NewAPIError(kerr.FencedMemberEpoch,
+			"The share group member has a greater member epoch (%d) than the one known by "+
+				"the group coordinator (%d). %s", epoch, member.epoch, rejoin)
 	case epoch < member.epoch && epoch != member.previousEpoch:
-		return protocol.NewAPIError(kerr.FencedMemberEpoch, "The share group member has a smaller member epoch (%d) than the one known by "+
-			"the group coordinator (%d), and it does not match the previous member epoch (%d). %s", epoch, member.epoch, member.previousEpoch, rejoin)
+		return protocol.NewAPIError(kerr.FencedMemberEpoch,
+			"The share group member has a smaller member epoch (%d) than the one known by "+
+				"the group coordinator (%d), and it does not match the previous member epoch (%d). %s", epoch,
+			member.epoch,
+			member.previousEpoch, rejoin)
 	}
 	return nil
 }
@@ -168,7 +187,8 @@ func (m *Machine) updateShareMember(
 		subscriptionChanged = !slices.Equal(old.topics, next.topics)
 	}
 	if member != nil {
-		if !subscriptionChanged && equalStringPtr(old.rack, next.rack) && old.clientID == c.ID && old.clientHost == c.Host {
+		if !subscriptionChanged && equalStringPtr(old.rack, next.rack) && old.clientID == c.ID &&
+			old.clientHost == c.Host {
 			return member, false, nil
 		}
 		heldBytes = member.memoryBytes()
@@ -178,16 +198,22 @@ func (m *Machine) updateShareMember(
 		return nil, false, recordTooLargeError("the subscription", g.id)
 	}
 	if e := m.reserveMemberMemory(g.id, next.subscriptionBytes(), chargeableBytes(old.subscriptionBytes())); e != nil {
-		return nil, false, protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
+		return nil, false, protocol.NewAPIError(
+			e, "The broker's memory limit for group member metadata has been reached.",
+		)
 	}
 	if !m.reserve(c, g.id, next.memoryBytes()-heldBytes) {
 		return nil, false, groupBudgetError()
 	}
 	if member == nil {
-		member, m.groups[g.id], g.assignNow = g.getOrCreateMember(next.id), g, true
+		member = g.getOrCreateMember(next.id)
+		m.groups[g.id] = g
+		g.assignNow = true
 		m.logEvent(g, "member joined the group", "member", member.id)
 	}
-	member.rack, member.clientID, member.clientHost = next.rack, c.ID, c.Host
+	member.rack = next.rack
+	member.clientID = c.ID
+	member.clientHost = c.Host
 	g.setSubscription(member, next.topics)
 	m.appendRecord(record)
 	return member, subscriptionChanged, nil
@@ -248,7 +274,8 @@ func (m *Machine) updateShareTarget(g *shareGroup) {
 	var subscribed []UUID
 	for _, id := range g.memberIDs() {
 		if topics := g.members[id].topics; !slices.Equal(topics, names) {
-			names, subscribed = topics, topicIDs(topics, m.topics)
+			names = topics
+			subscribed = topicIDs(topics, m.topics)
 		}
 		members = append(members, AssignMember{ID: id, Subscribed: subscribed, Target: g.target[id]})
 	}
@@ -256,7 +283,8 @@ func (m *Machine) updateShareTarget(g *shareGroup) {
 		id := members[i].ID
 		// The record can be too large only if max.message.bytes was lowered; see
 		// shareRecordSlackBytes.
-		if old, known := g.target[id]; (!known || !old.equal(a)) && m.fitsInBatch(shareAssignmentRecord(g.id, &shareMember{id: id, assigned: a})) {
+		old, known := g.target[id]
+		if (!known || !old.equal(a)) && m.fitsInBatch(shareAssignmentRecord(g.id, &shareMember{id: id, assigned: a})) {
 			m.saveShareTarget(g, id, a)
 		}
 	}
@@ -279,7 +307,12 @@ func topicIDs(names []string, topics Topics) []UUID {
 
 // reconcileShareMember gives a member the assignment epoch and the subscribed part of its target.
 func (m *Machine) reconcileShareMember(g *shareGroup, member *shareMember) {
-	next := shareMember{id: member.id, epoch: g.assignmentEpoch, previousEpoch: member.previousEpoch, assigned: Assignment{}}
+	next := shareMember{
+		id:            member.id,
+		epoch:         g.assignmentEpoch,
+		previousEpoch: member.previousEpoch,
+		assigned:      Assignment{},
+	}
 	if next.epoch != member.epoch {
 		next.previousEpoch = member.epoch
 	}
@@ -290,7 +323,9 @@ func (m *Machine) reconcileShareMember(g *shareGroup, member *shareMember) {
 	}
 	record := shareAssignmentRecord(g.id, &next)
 	if (next.epoch != member.epoch || !next.assigned.equal(member.assigned)) && m.fitsInBatch(record) {
-		member.epoch, member.previousEpoch, member.assigned = next.epoch, next.previousEpoch, next.assigned
+		member.epoch = next.epoch
+		member.previousEpoch = next.previousEpoch
+		member.assigned = next.assigned
 		m.appendRecord(record)
 	}
 }

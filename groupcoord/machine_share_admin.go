@@ -32,15 +32,25 @@ func (m *Machine) describeShareGroup(id string) kmsg.ShareGroupDescribeResponseG
 	}
 	resp := kmsg.NewShareGroupDescribeResponseGroup()
 	resp.GroupID, resp.GroupState, resp.Assignor = id, g.stateName(), simpleAssignorName
-	resp.GroupEpoch, resp.AssignmentEpoch = g.epoch, g.assignmentEpoch
+	resp.GroupEpoch = g.epoch
+	resp.AssignmentEpoch = g.assignmentEpoch
 	for _, memberID := range g.memberIDs() {
 		s := g.members[memberID]
 		r := kmsg.ShareGroupDescribeResponseGroupMember{
-			MemberID: s.id, RackID: s.rack, MemberEpoch: s.epoch, ClientID: s.clientID, ClientHost: s.clientHost, SubscribedTopicNames: s.topics,
+			MemberID:             s.id,
+			RackID:               s.rack,
+			MemberEpoch:          s.epoch,
+			ClientID:             s.clientID,
+			ClientHost:           s.clientHost,
+			SubscribedTopicNames: s.topics,
 		}
 		for _, t := range describeAssignment(s.assigned, m.topics).TopicPartitions {
 			r.Assignment.TopicPartitions = append(r.Assignment.TopicPartitions,
-				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{TopicID: t.TopicID, Topic: t.Topic, Partitions: t.Partitions})
+				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{
+					TopicID:    t.TopicID,
+					Topic:      t.Topic,
+					Partitions: t.Partitions,
+				})
 		}
 		resp.Members = append(resp.Members, r)
 	}
@@ -69,7 +79,9 @@ func (g *shareGroup) checkIdle() *apiError {
 	case !g.isEmpty():
 		return &apiError{Code: kerr.NonEmptyGroup, Text: kerr.NonEmptyGroup.Description}
 	case g.operation != nil:
-		return protocol.NewAPIError(kerr.CoordinatorLoadInProgress, "Another change to the state of share group %s is in progress.", g.id)
+		return protocol.NewAPIError(
+			kerr.CoordinatorLoadInProgress, "Another change to the state of share group %s is in progress.", g.id,
+		)
 	}
 	return nil
 }
@@ -88,7 +100,9 @@ type AlterShareOffsetsResult struct {
 //
 // Unlike Kafka 4.4, it starts a new group epoch. That becomes the state epoch, which fences a
 // partition leader that still holds the old state (KAFKA-20910).
-func (m *Machine) AlterShareOffsets(now time.Time, from coordinator.Token, c Client, id string, offsets StartOffsets) coordinator.Result {
+func (m *Machine) AlterShareOffsets(
+	now time.Time, from coordinator.Token, c Client, id string, offsets StartOffsets,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		if apiErr := m.alterShareOffsets(from, c, id, offsets); apiErr != nil {
 			m.reply(from, AlterShareOffsetsResult{Err: apiErr})
@@ -106,12 +120,19 @@ func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string,
 	if apiErr := g.checkIdle(); apiErr != nil {
 		return apiErr
 	}
-	result, partitions := AlterShareOffsetsResult{Failed: map[sharecoord.Key]*apiError{}}, Assignment{}
+	result := AlterShareOffsetsResult{Failed: map[sharecoord.Key]*apiError{}}
+	partitions := Assignment{}
 	for topic, starts := range offsets {
 		t, _ := m.topics.ByID(topic)
 		for partition := range starts {
 			if partition < 0 || partition >= t.Partitions {
-				result.Failed[sharecoord.Key{Group: id, TopicID: topic, Partition: partition}] = sharecoord.ErrorResponse(kerr.UnknownTopicOrPartition).Err
+				result.Failed[sharecoord.Key{
+					Group:     id,
+					TopicID:   topic,
+					Partition: partition,
+				}] = sharecoord.ErrorResponse(
+					kerr.UnknownTopicOrPartition,
+				).Err
 			} else {
 				partitions[topic] = append(partitions[topic], partition)
 			}
@@ -151,10 +172,15 @@ func (m *Machine) alterShareOffsets(from coordinator.Token, c Client, id string,
 
 // DeleteShareOffsets deletes an empty group's state in the named topics, which must be distinct. It
 // replies with a *kmsg.DeleteShareGroupOffsetsResponse once the share coordinator has responded.
-func (m *Machine) DeleteShareOffsets(now time.Time, from coordinator.Token, id string, names []string) coordinator.Result {
+func (m *Machine) DeleteShareOffsets(
+	now time.Time, from coordinator.Token, id string, names []string,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		if apiErr := m.deleteShareOffsets(from, id, names); apiErr != nil {
-			m.reply(from, &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: apiErr.Code.Code, ErrorMessage: apiErr.Message()})
+			m.reply(from, &kmsg.DeleteShareGroupOffsetsResponse{
+				ErrorCode:    apiErr.Code.Code,
+				ErrorMessage: apiErr.Message(),
+			})
 		}
 	})
 }
@@ -178,7 +204,9 @@ func (m *Machine) deleteShareOffsets(from coordinator.Token, id string, names []
 		case !hasState:
 			entry.ErrorMessage = kmsg.StringPtr("There is no offset information to delete.")
 		default:
-			entry.TopicID, entry.ErrorCode, topics = t.ID, 0, append(topics, t.ID)
+			entry.TopicID = t.ID
+			entry.ErrorCode = 0
+			topics = append(topics, t.ID)
 		}
 		resp.Topics = append(resp.Topics, entry)
 	}

@@ -28,7 +28,9 @@ func shareAssignmentRecord(group string, s *shareMember) coordinator.Record {
 // (KAFKA-20442).
 func (m *Machine) bumpShareGroupEpoch(g *shareGroup) {
 	g.epoch, g.hash = g.epoch+1, g.metadataHash(m.topics)
-	m.appendRecord(consumerGroupRecord(&shareGroupValue{Epoch: g.epoch, MetadataHash: g.hash}, keyShareGroupMetadata, g.id))
+	m.appendRecord(consumerGroupRecord(
+		&shareGroupValue{Epoch: g.epoch, MetadataHash: g.hash}, keyShareGroupMetadata, g.id,
+	))
 	if g.isEmpty() {
 		m.saveShareAssignmentEpoch(g, 0)
 	}
@@ -114,7 +116,9 @@ func (m *Machine) replayShareTombstone(g *shareGroup, p recordKey) {
 		delete(g.target, p.member)
 	case keyShareGroupCurrentMemberAssignment:
 		if s := g.members[p.member]; s != nil {
-			s.epoch, s.previousEpoch, s.assigned = leaveGroupEpoch, leaveGroupEpoch, nil
+			s.epoch = leaveGroupEpoch
+			s.previousEpoch = leaveGroupEpoch
+			s.assigned = nil
 		}
 	case keyShareGroupStatePartitionMetadata:
 		g.partitions = nil
@@ -142,17 +146,25 @@ func (g *shareGroup) replay(p recordKey, value []byte) error {
 	case keyShareGroupMemberMetadata:
 		return replayValue(value, func(v *shareMemberValue) {
 			s := g.getOrCreateMember(p.member)
-			s.rack, s.clientID, s.clientHost = v.RackID, v.ClientID, v.ClientHost
+			s.rack = v.RackID
+			s.clientID = v.ClientID
+			s.clientHost = v.ClientHost
 			g.setSubscription(s, sortedUnique(v.SubscribedTopicNames))
 		})
 	case keyShareGroupTargetAssignmentMetadata:
-		return replayValue(value, func(v *shareTargetValue) { g.assignmentEpoch, g.assignedAt = v.AssignmentEpoch, v.AssignmentTimestamp })
+		return replayValue(value, func(v *shareTargetValue) {
+			g.assignmentEpoch, g.assignedAt = v.AssignmentEpoch, v.AssignmentTimestamp
+		})
 	case keyShareGroupTargetAssignmentMember:
-		return replayValue(value, func(v *shareTargetMemberValue) { g.target[p.member] = loadAssignment(v.TopicPartitions) })
+		return replayValue(value, func(v *shareTargetMemberValue) {
+			g.target[p.member] = loadAssignment(v.TopicPartitions)
+		})
 	case keyShareGroupCurrentMemberAssignment:
 		return replayValue(value, func(v *shareCurrentValue) {
 			s := g.getOrCreateMember(p.member)
-			s.epoch, s.previousEpoch, s.assigned = v.MemberEpoch, v.PreviousMemberEpoch, loadAssignment(v.AssignedPartitions)
+			s.epoch = v.MemberEpoch
+			s.previousEpoch = v.PreviousMemberEpoch
+			s.assigned = loadAssignment(v.AssignedPartitions)
 		})
 	}
 	return replayValue(value, func(v *sharePartitionsValue) { g.partitions = loadSharePartitions(v) })

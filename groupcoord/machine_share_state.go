@@ -24,14 +24,18 @@ type ShareStateAction struct {
 }
 
 // startShareOperation emits the group's only operation in flight.
-func (m *Machine) startShareOperation(g *shareGroup, requests []sharecoord.Request, complete func([]sharecoord.Response)) {
+func (m *Machine) startShareOperation(
+	g *shareGroup, requests []sharecoord.Request, complete func([]sharecoord.Response),
+) {
 	g.operation = &ShareStateAction{Group: g.id, Requests: requests, complete: complete}
 	m.out.Actions = append(m.out.Actions, g.operation)
 }
 
 // CompleteShareState continues an operation with the share coordinator's responses and replies with
 // nil. It ignores an action that was already completed or that another Machine emitted.
-func (m *Machine) CompleteShareState(now time.Time, from coordinator.Token, a *ShareStateAction, responses []sharecoord.Response) coordinator.Result {
+func (m *Machine) CompleteShareState(
+	now time.Time, from coordinator.Token, a *ShareStateAction, responses []sharecoord.Response,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		if g := m.findShareGroup(a.Group); g != nil && g.operation == a {
 			g.operation, g.checkedVersion = nil, unchecked
@@ -60,7 +64,9 @@ func (m *Machine) AwaitShareInitialization(now time.Time, from coordinator.Token
 }
 
 func groupBudgetError() *apiError {
-	return protocol.NewAPIError(kerr.CoordinatorLoadInProgress, "The broker's memory budget for groups has been reached.")
+	return protocol.NewAPIError(
+		kerr.CoordinatorLoadInProgress, "The broker's memory budget for groups has been reached.",
+	)
 }
 
 // Bounds of the backoff after a failed initialization, which grows with the time waited.
@@ -194,14 +200,19 @@ func (m *Machine) deleteShareState(g *shareGroup, topics []UUID, done func(faile
 	for _, id := range topics {
 		t, _ := m.topics.ByID(id)
 		for partition := range t.Partitions {
-			requests = append(requests, sharecoord.Request{Operation: sharecoord.Delete, Key: sharecoord.Key{Group: g.id, TopicID: id, Partition: partition}})
+			requests = append(requests, sharecoord.Request{
+				Operation: sharecoord.Delete,
+				Key:       sharecoord.Key{Group: g.id, TopicID: id, Partition: partition},
+			})
 		}
 	}
 	if len(requests) == 0 {
 		done(nil)
 		return nil
 	}
-	if !m.saveSharePartitions(g, g.partitions.with(topics, func(_ UUID, t *shareTopic) { *t = shareTopic{name: t.name, deleting: true} })) {
+	if !m.saveSharePartitions(g, g.partitions.with(topics, func(_ UUID, t *shareTopic) {
+		*t = shareTopic{name: t.name, deleting: true}
+	})) {
 		return recordTooLargeError("the share partitions", g.id)
 	}
 	m.startShareOperation(g, requests, func(responses []sharecoord.Response) {

@@ -50,13 +50,16 @@ func TruncateStreamsMessage(text string) string {
 
 // StreamsGroupHeartbeat replies with a StreamsHeartbeatResult. The request must have passed
 // CheckStreamsHeartbeat.
-func (m *Machine) StreamsGroupHeartbeat(now time.Time, from coordinator.Token, c Client, req *kmsg.StreamsGroupHeartbeatRequest) coordinator.Result {
+func (m *Machine) StreamsGroupHeartbeat(
+	now time.Time, from coordinator.Token, c Client, req *kmsg.StreamsGroupHeartbeatRequest,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		result := StreamsHeartbeatResult{Response: StreamsHeartbeatError(nil, "")}
 		var apiErr *apiError
 		var hb *streamsHeartbeat
 		if req.MemberEpoch < joinGroupEpoch {
-			result.Response.MemberID, result.Response.MemberEpoch = req.MemberID, req.MemberEpoch
+			result.Response.MemberID = req.MemberID
+			result.Response.MemberEpoch = req.MemberEpoch
 			apiErr = m.handleStreamsLeave(req)
 		} else if hb, apiErr = m.validateStreamsHeartbeat(c, req); apiErr == nil {
 			m.handleStreamsHeartbeat(hb, result.Response)
@@ -83,7 +86,10 @@ func (m *Machine) handleStreamsLeave(req *kmsg.StreamsGroupHeartbeatRequest) *ap
 	m.maybeRequestShutdown(g, req)
 	if req.MemberEpoch == staticLeaveEpoch {
 		m.saveStreamsCurrent(g, member, streams.Current{
-			Epoch: staticLeaveEpoch, PreviousEpoch: member.current.PreviousEpoch, State: streams.Stable, Assigned: member.current.Assigned,
+			Epoch:         staticLeaveEpoch,
+			PreviousEpoch: member.current.PreviousEpoch,
+			State:         streams.Stable,
+			Assigned:      member.current.Assigned,
 		})
 		member.rebalance.Clear()
 		m.logEvent(g, "static member left the group temporarily", "member", member.id)
@@ -120,9 +126,10 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 		m.updateStreamsTarget(g, &hb.config)
 	}
 	previous := member.current
-	next := streams.Reconcile(previous, g.target[member.id], g.assignmentEpoch, hb.owned, func(role streams.Role, task streams.Task) bool {
-		return g.isTaskFree(member, role, task)
-	})
+	next := streams.Reconcile(previous, g.target[member.id], g.assignmentEpoch, hb.owned,
+		func(role streams.Role, task streams.Task) bool {
+			return g.isTaskFree(member, role, task)
+		})
 	if !next.Equal(&previous) {
 		m.saveStreamsCurrent(g, member, next)
 		m.updateStreamsRebalanceTimer(g, member)
@@ -132,17 +139,21 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 
 	resp.MemberID, resp.MemberEpoch, resp.Status = member.id, next.Epoch, hb.statuses(delayed)
 	resp.HeartbeatIntervalMillis = int32(m.streamsHeartbeatInterval(g, &hb.config).Milliseconds())
-	resp.TaskOffsetIntervalMillis, resp.AcceptableRecoveryLag = taskOffsetIntervalMs, acceptableRecoveryLag
+	resp.TaskOffsetIntervalMillis = taskOffsetIntervalMs
+	resp.AcceptableRecoveryLag = acceptableRecoveryLag
 	changed := hb.MemberEpoch == joinGroupEpoch || !next.Assigned.Equal(previous.Assigned)
 	// Unlike Kafka, repeat the tasks if the member reports others, since a response may have been lost.
 	if changed || hb.owned != nil && !hb.owned.Equal(next.Assigned) {
-		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = next.Assigned[streams.Active].IDs(), next.Assigned[streams.Standby].IDs(), next.Assigned[streams.Warmup].IDs()
+		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = next.Assigned[streams.Active].IDs(),
+			next.Assigned[streams.Standby].IDs(), next.Assigned[streams.Warmup].IDs()
 	}
 	if changed && !isNew && member.metadata.UserEndpoint != nil {
 		g.endpointEpoch++
 	}
-	if resp.EndpointInformationEpoch = g.endpointEpoch; hb.EndpointInformationEpoch != g.endpointEpoch || member.needsEndpoints {
-		resp.PartitionsByUserEndpoint, member.needsEndpoints = g.partitionsByEndpoint(m.topics), false
+	resp.EndpointInformationEpoch = g.endpointEpoch
+	if hb.EndpointInformationEpoch != g.endpointEpoch || member.needsEndpoints {
+		resp.PartitionsByUserEndpoint = g.partitionsByEndpoint(m.topics)
+		member.needsEndpoints = false
 	}
 }
 
@@ -151,7 +162,9 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 func (m *Machine) applyStreamsMember(hb *streamsHeartbeat) (member *streamsMember, affectsAssignment bool) {
 	g, next := hb.group, &hb.next.metadata
 	if old := hb.existing; old != nil && old.id != hb.MemberID {
-		metadata, target, current := old.metadata, g.target[old.id], old.current
+		metadata := old.metadata
+		target := g.target[old.id]
+		current := old.current
 		m.dropStreamsMember(g, old.id)
 		member = g.getOrCreateMember(hb.MemberID)
 		g.setMetadata(member, metadata)
@@ -160,13 +173,17 @@ func (m *Machine) applyStreamsMember(hb *streamsHeartbeat) (member *streamsMembe
 		m.logEvent(g, "static member rejoined the group", "member", member.id, "previousMember", old.id)
 	}
 	member = g.getOrCreateMember(hb.MemberID)
-	member.offsets, member.endOffsets = hb.next.offsets, hb.next.endOffsets
+	member.offsets = hb.next.offsets
+	member.endOffsets = hb.next.endOffsets
 	old := member.metadata
-	sameEndpoint := old.UserEndpoint == next.UserEndpoint || old.UserEndpoint != nil && next.UserEndpoint != nil && *old.UserEndpoint == *next.UserEndpoint
+	sameEndpoint := old.UserEndpoint == next.UserEndpoint ||
+		old.UserEndpoint != nil && next.UserEndpoint != nil && *old.UserEndpoint == *next.UserEndpoint
 	samePlacement := old.TopologyEpoch == next.TopologyEpoch && old.ProcessID == next.ProcessID &&
 		equalStringPtr(old.RackID, next.RackID) && slices.Equal(old.ClientTags, next.ClientTags)
 	same := samePlacement && sameEndpoint && equalStringPtr(old.InstanceID, next.InstanceID) &&
-		old.ClientID == next.ClientID && old.ClientHost == next.ClientHost && old.RebalanceTimeoutMs == next.RebalanceTimeoutMs
+		old.ClientID == next.ClientID &&
+		old.ClientHost == next.ClientHost &&
+		old.RebalanceTimeoutMs == next.RebalanceTimeoutMs
 	if member != hb.existing || !same {
 		m.saveStreamsMember(g, member, *next)
 	}
@@ -188,15 +205,18 @@ func (m *Machine) updateStreamsGroup(hb *streamsHeartbeat, membersChanged bool) 
 		g.topology = hb.topology
 		m.appendRecord(g.topology.record(g.id))
 	}
-	if status := hb.resolved.Status; status != nil && (g.resolved == nil || g.resolved.Configured != hb.resolved.Configured) {
+	status := hb.resolved.Status
+	if status != nil && (g.resolved == nil || g.resolved.Configured != hb.resolved.Configured) {
 		m.logEvent(g, "topology is not ready", "reason", TruncateStreamsMessage(status.StatusDetail))
 	}
-	g.resolved, g.reservedTasks = hb.resolved, hb.reservedTasks
+	g.resolved = hb.resolved
+	g.reservedTasks = hb.reservedTasks
 	next, validated := g.metadata, int32(-1)
 	if g.resolved.Ready() {
 		validated = g.topology.Epoch
 	}
-	next.MetadataHash, next.ValidatedTopologyEpoch = g.resolved.hash, &validated
+	next.MetadataHash = g.resolved.hash
+	next.ValidatedTopologyEpoch = &validated
 	next.LastAssignmentConfigs = []keyValue{{"num.standby.replicas", strconv.Itoa(hb.config.StandbyReplicas)}}
 	if membersChanged || next.MetadataHash != g.metadata.MetadataHash || validated != g.validatedTopologyEpoch() ||
 		!slices.Contains(g.metadata.LastAssignmentConfigs, next.LastAssignmentConfigs[0]) {
@@ -242,7 +262,11 @@ func (m *Machine) updateStreamsRebalanceTimer(g *streamsGroup, member *streamsMe
 		member.rebalance.Clear()
 		return
 	}
-	m.timers.Set(&member.rebalance, m.now.Add(millisToDuration(member.metadata.RebalanceTimeoutMs)), timerKey{rebalanceTimer, g.id, member.id})
+	m.timers.Set(
+		&member.rebalance,
+		m.now.Add(millisToDuration(member.metadata.RebalanceTimeoutMs)),
+		timerKey{rebalanceTimer, g.id, member.id},
+	)
 }
 
 // streamsHeartbeatInterval shortens the interval during a rebalance, unless it is configured. It is
@@ -250,11 +274,17 @@ func (m *Machine) updateStreamsRebalanceTimer(g *streamsGroup, member *streamsMe
 // for them.
 func (m *Machine) streamsHeartbeatInterval(g *streamsGroup, c *config.StreamsGroupConfig) time.Duration {
 	status := g.resolved.Status
-	if c.HeartbeatIntervalSet || status != nil && status.StatusCode != streams.MissingInternalTopics || g.stateName() == ConsumerStable.String() {
+	if c.HeartbeatIntervalSet ||
+		status != nil && status.StatusCode != streams.MissingInternalTopics ||
+		g.stateName() == ConsumerStable.String() {
 		return c.HeartbeatInterval
 	}
 	return min(c.HeartbeatInterval,
-		max(minRebalanceInterval, scaleDuration(rebalanceIntervalPerMember, len(g.members)), m.now.Sub(g.lastProgress)/rebalanceBackoffDivisor))
+		max(
+			minRebalanceInterval,
+			scaleDuration(rebalanceIntervalPerMember, len(g.members)),
+			m.now.Sub(g.lastProgress)/rebalanceBackoffDivisor,
+		))
 }
 
 // statuses returns the response's status list in Kafka's order.
@@ -264,7 +294,12 @@ func (hb *streamsHeartbeat) statuses(delayed string) []streams.Status {
 		list = append(list, streams.Status{StatusCode: code, StatusDetail: fmt.Sprintf(format, args...)})
 	}
 	if epoch := hb.next.metadata.TopologyEpoch; epoch < g.topology.Epoch {
-		add(streams.StaleTopology, "The member's topology epoch %d is behind the group's topology epoch %d.", epoch, g.topology.Epoch)
+		add(
+			streams.StaleTopology,
+			"The member's topology epoch %d is behind the group's topology epoch %d.",
+			epoch,
+			g.topology.Epoch,
+		)
 	}
 	if delayed != "" {
 		add(streams.AssignmentDelayed, "Assignment delayed due to the configured %s.", delayed)
@@ -273,7 +308,11 @@ func (hb *streamsHeartbeat) statuses(delayed string) []streams.Status {
 		list = append(list, *status)
 	}
 	if g.shutdownRequester != "" {
-		add(streams.ShutdownApplication, "Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", g.shutdownRequester)
+		add(
+			streams.ShutdownApplication,
+			"Streams group member %s encountered a fatal error and requested a shutdown for the entire application.",
+			g.shutdownRequester,
+		)
 	}
 	missing := slices.DeleteFunc(slices.Clone(hb.config.RackTags), func(key string) bool {
 		return slices.ContainsFunc(hb.next.metadata.ClientTags, func(tag keyValue) bool { return tag.Key == key })

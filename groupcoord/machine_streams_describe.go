@@ -39,21 +39,32 @@ func (g *streamsGroup) inputPartitions(topics Topics, tasks ...streams.Tasks) (l
 
 // partitionsByEndpoint returns the routing table for interactive queries. Unlike in Kafka, missing
 // topics are not an error.
-func (g *streamsGroup) partitionsByEndpoint(topics Topics) []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint {
+func (g *streamsGroup) partitionsByEndpoint(
+	topics Topics) []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint {
 	list := []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{}
 	for _, id := range g.memberIDs() {
-		endpoint, a := g.members[id].metadata.UserEndpoint, g.members[id].current.Assigned
+		endpoint := g.members[id].metadata.UserEndpoint
+		a := g.members[id].current.Assigned
 		if endpoint == nil {
 			continue
 		}
-		entry := kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{UserEndpoint: kmsg.Endpoint{Host: endpoint.Host, Port: endpoint.Port}}
+		entry := kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint{UserEndpoint: kmsg.Endpoint{
+			Host: endpoint.Host,
+			Port: endpoint.Port,
+		}}
 		for _, t := range g.inputPartitions(topics, a[streams.Active]) {
 			entry.ActivePartitions = append(entry.ActivePartitions,
-				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition{Topic: t.topic, Partitions: t.partitions})
+				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition{
+					Topic:      t.topic,
+					Partitions: t.partitions,
+				})
 		}
 		for _, t := range g.inputPartitions(topics, a[streams.Standby], a[streams.Warmup]) {
 			entry.StandbyPartitions = append(entry.StandbyPartitions,
-				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition{Topic: t.topic, Partitions: t.partitions})
+				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition{
+					Topic:      t.topic,
+					Partitions: t.partitions,
+				})
 		}
 		list = append(list, entry)
 	}
@@ -81,7 +92,10 @@ func (m *Machine) describeStreamsGroup(id string) kmsg.StreamsGroupDescribeRespo
 		return resp
 	}
 	resp := StreamsDescribeError(id, nil)
-	resp.State, resp.Epoch, resp.AssignmentEpoch, resp.AssignorName = g.stateName(), g.metadata.Epoch, g.assignmentEpoch, new(streams.AssignorName)
+	resp.State = g.stateName()
+	resp.Epoch = g.metadata.Epoch
+	resp.AssignmentEpoch = g.assignmentEpoch
+	resp.AssignorName = new(streams.AssignorName)
 	resp.Members = convertAll(g.memberIDs(), g.describeMember)
 	if g.topology != nil {
 		var counts map[string]int32
@@ -104,30 +118,52 @@ func describeTopology(t *streams.Topology, counts map[string]int32) *kmsg.Stream
 		return topics
 	}
 	type subtopology = kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology
-	return &kmsg.StreamsGroupDescribeResponseGroupTopology{Epoch: t.Epoch, Subtopologies: convertAll(t.Subtopologies, func(s streams.Subtopology) subtopology {
-		return subtopology{
-			SubtopologyID: s.SubtopologyID, SourceTopics: sortedUnique(s.SourceTopics), RepartitionSinkTopics: sortedUnique(s.RepartitionSinkTopics),
-			StateChangelogTopics: internal(s.StateChangelogTopics), RepartitionSourceTopics: internal(s.RepartitionSourceTopics),
-		}
-	})}
+	return &kmsg.StreamsGroupDescribeResponseGroupTopology{
+		Epoch: t.Epoch,
+		Subtopologies: convertAll(t.Subtopologies, func(s streams.Subtopology) subtopology {
+			return subtopology{
+				SubtopologyID:           s.SubtopologyID,
+				SourceTopics:            sortedUnique(s.SourceTopics),
+				RepartitionSinkTopics:   sortedUnique(s.RepartitionSinkTopics),
+				StateChangelogTopics:    internal(s.StateChangelogTopics),
+				RepartitionSourceTopics: internal(s.RepartitionSourceTopics),
+			}
+		}),
+	}
 }
 
 func (g *streamsGroup) describeMember(id string) kmsg.StreamsGroupDescribeResponseGroupMember {
 	describe := func(a streams.Assignment) kmsg.StreamsAssignment {
-		return kmsg.StreamsAssignment{ActiveTasks: a[streams.Active].IDs(), StandbyTasks: a[streams.Standby].IDs(), WarmupTasks: a[streams.Warmup].IDs()}
+		return kmsg.StreamsAssignment{
+			ActiveTasks:  a[streams.Active].IDs(),
+			StandbyTasks: a[streams.Standby].IDs(),
+			WarmupTasks:  a[streams.Warmup].IDs(),
+		}
 	}
 	member := g.members[id]
 	v := &member.metadata
 	r := kmsg.StreamsGroupDescribeResponseGroupMember{
-		MemberID: id, MemberEpoch: member.current.Epoch, InstanceID: v.InstanceID, RackID: v.RackID, ClientID: v.ClientID, ClientHost: v.ClientHost,
-		TopologyEpoch: v.TopologyEpoch, ProcessID: v.ProcessID, TaskOffsets: member.offsets, TaskEndOffsets: member.endOffsets,
-		Assignment: describe(member.current.Assigned), TargetAssignment: describe(g.target[id]),
+		MemberID:         id,
+		MemberEpoch:      member.current.Epoch,
+		InstanceID:       v.InstanceID,
+		RackID:           v.RackID,
+		ClientID:         v.ClientID,
+		ClientHost:       v.ClientHost,
+		TopologyEpoch:    v.TopologyEpoch,
+		ProcessID:        v.ProcessID,
+		TaskOffsets:      member.offsets,
+		TaskEndOffsets:   member.endOffsets,
+		Assignment:       describe(member.current.Assigned),
+		TargetAssignment: describe(g.target[id]),
 	}
 	if e := v.UserEndpoint; e != nil {
 		r.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
 	}
 	for _, tag := range v.ClientTags {
-		r.ClientTags = append(r.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{Key: tag.Key, Value: tag.Value})
+		r.ClientTags = append(r.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{
+			Key:   tag.Key,
+			Value: tag.Value,
+		})
 	}
 	return r
 }

@@ -27,20 +27,29 @@ func (m *Machine) saveStreamsCurrent(g *streamsGroup, member *streamsMember, c s
 	g.setCurrent(member, c)
 	g.lastProgress = m.now
 	m.appendRecord(consumerGroupRecord(&streamsCurrentValue{
-		MemberEpoch: c.Epoch, PreviousMemberEpoch: c.PreviousEpoch, State: int8(c.State),
-		ActiveTasks: currentTaskValues(c.Assigned, streams.Active), ActiveTasksPendingRevocation: currentTaskValues(c.Revoking, streams.Active),
-		StandbyTasks: currentTaskValues(c.Assigned, streams.Standby), StandbyTasksPendingRevocation: currentTaskValues(c.Revoking, streams.Standby),
-		WarmupTasks: currentTaskValues(c.Assigned, streams.Warmup), WarmupTasksPendingRevocation: currentTaskValues(c.Revoking, streams.Warmup),
+		MemberEpoch:                   c.Epoch,
+		PreviousMemberEpoch:           c.PreviousEpoch,
+		State:                         int8(c.State),
+		ActiveTasks:                   currentTaskValues(c.Assigned, streams.Active),
+		ActiveTasksPendingRevocation:  currentTaskValues(c.Revoking, streams.Active),
+		StandbyTasks:                  currentTaskValues(c.Assigned, streams.Standby),
+		StandbyTasksPendingRevocation: currentTaskValues(c.Revoking, streams.Standby),
+		WarmupTasks:                   currentTaskValues(c.Assigned, streams.Warmup),
+		WarmupTasksPendingRevocation:  currentTaskValues(c.Revoking, streams.Warmup),
 	}, keyStreamsGroupCurrentMemberAssignment, g.id, member.id))
 }
 
 func (m *Machine) saveStreamsTarget(g *streamsGroup, member string, a streams.Assignment) {
 	g.target[member] = a
 	values := func(role streams.Role) []targetTasks {
-		return convertAll(a[role].IDs(), func(t kmsg.TaskIDs) targetTasks { return targetTasks{t.SubtopologyID, t.Partitions} })
+		return convertAll(a[role].IDs(), func(t kmsg.TaskIDs) targetTasks {
+			return targetTasks{t.SubtopologyID, t.Partitions}
+		})
 	}
-	m.appendRecord(consumerGroupRecord(&streamsTargetMemberValue{values(streams.Active), values(streams.Standby), values(streams.Warmup)},
-		keyStreamsGroupTargetAssignmentMember, g.id, member))
+	m.appendRecord(
+		consumerGroupRecord(
+			&streamsTargetMemberValue{values(streams.Active), values(streams.Standby), values(streams.Warmup)},
+			keyStreamsGroupTargetAssignmentMember, g.id, member))
 }
 
 // bumpStreamsGroupEpoch starts a new group epoch with the other fields of metadata.
@@ -52,8 +61,9 @@ func (m *Machine) bumpStreamsGroupEpoch(g *streamsGroup, metadata streamsGroupVa
 
 func (m *Machine) saveStreamsAssignmentEpoch(g *streamsGroup) {
 	g.assignmentEpoch, g.assignedAt, g.lastProgress = g.metadata.Epoch, m.nowMs(), m.now
-	m.appendRecord(consumerGroupRecord(&streamsTargetValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt},
-		keyStreamsGroupTargetAssignmentMetadata, g.id))
+	m.appendRecord(
+		consumerGroupRecord(&streamsTargetValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt},
+			keyStreamsGroupTargetAssignmentMetadata, g.id))
 }
 
 func (m *Machine) dropStreamsMember(g *streamsGroup, id string) {
@@ -122,7 +132,11 @@ func (m *Machine) replayStreamsTombstone(g *streamsGroup, p recordKey) {
 		delete(g.target, p.member)
 	case keyStreamsGroupCurrentMemberAssignment:
 		if member := g.members[p.member]; member != nil {
-			g.setCurrent(member, streams.Current{Epoch: leaveGroupEpoch, PreviousEpoch: leaveGroupEpoch, State: streams.Stable})
+			g.setCurrent(member, streams.Current{
+				Epoch:         leaveGroupEpoch,
+				PreviousEpoch: leaveGroupEpoch,
+				State:         streams.Stable,
+			})
 		}
 	case keyStreamsGroupTopology:
 		g.topology = nil
@@ -141,7 +155,8 @@ func (g *streamsGroup) replay(p recordKey, value []byte) error {
 		})
 	case keyStreamsGroupTargetAssignmentMetadata:
 		return replayValue(value, func(v *streamsTargetValue) {
-			g.assignmentEpoch, g.assignedAt = v.AssignmentEpoch, v.AssignmentTimestamp
+			g.assignmentEpoch = v.AssignmentEpoch
+			g.assignedAt = v.AssignmentTimestamp
 		})
 	case keyStreamsGroupTargetAssignmentMember:
 		load := func(values []targetTasks) streams.Tasks {
@@ -157,7 +172,12 @@ func (g *streamsGroup) replay(p recordKey, value []byte) error {
 			g.setCurrent(g.getOrCreateMember(p.member), streams.Current{
 				Epoch: v.MemberEpoch, PreviousEpoch: v.PreviousMemberEpoch, State: streams.MemberState(v.State),
 				Assigned: loadCurrentTasks(v.MemberEpoch, v.ActiveTasks, v.StandbyTasks, v.WarmupTasks),
-				Revoking: loadCurrentTasks(v.MemberEpoch, v.ActiveTasksPendingRevocation, v.StandbyTasksPendingRevocation, v.WarmupTasksPendingRevocation),
+				Revoking: loadCurrentTasks(
+					v.MemberEpoch,
+					v.ActiveTasksPendingRevocation,
+					v.StandbyTasksPendingRevocation,
+					v.WarmupTasksPendingRevocation,
+				),
 			})
 		})
 	}
@@ -181,7 +201,9 @@ func currentTaskValues(a streams.Assignment, role streams.Role) []currentTasks {
 	return convertAll(a[role].IDs(), func(t kmsg.TaskIDs) currentTasks {
 		v := currentTasks{SubtopologyID: t.SubtopologyID, Partitions: t.Partitions}
 		if role == streams.Active {
-			v.AssignmentEpochs = convertAll(t.Partitions, func(p int32) int32 { return a[role][streams.Task{Subtopology: t.SubtopologyID, Partition: p}] })
+			v.AssignmentEpochs = convertAll(t.Partitions, func(p int32) int32 {
+				return a[role][streams.Task{Subtopology: t.SubtopologyID, Partition: p}]
+			})
 		}
 		return v
 	})
@@ -212,34 +234,62 @@ func newStreamsTopologyValue(t *streams.Topology) *streamsTopologyValue {
 		return internalTopicValue{t.Topic, t.NumPartitions, t.ReplicationFactor,
 			convertAll(t.Configs, func(c kmsg.TopicInfoConfig) keyValue { return keyValue{c.Key, c.Value} })}
 	}
-	return &streamsTopologyValue{Epoch: t.Epoch, Subtopologies: convertAll(t.Subtopologies, func(s streams.Subtopology) subtopologyValue {
-		return subtopologyValue{
-			SubtopologyID: s.SubtopologyID, SourceTopics: s.SourceTopics, SourceTopicRegex: s.SourceTopicRegex, RepartitionSinkTopics: s.RepartitionSinkTopics,
-			StateChangelogTopics: convertAll(s.StateChangelogTopics, topic), RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
-			CopartitionGroups: convertAll(s.CopartitionGroups, func(g streams.CopartitionGroup) copartitionGroupValue {
-				return copartitionGroupValue{g.SourceTopics, g.SourceTopicRegex, g.RepartitionSourceTopics}
-			}),
-		}
-	})}
+	return &streamsTopologyValue{
+		Epoch: t.Epoch,
+		Subtopologies: convertAll(t.Subtopologies, func(s streams.Subtopology) subtopologyValue {
+			return subtopologyValue{
+				SubtopologyID:           s.SubtopologyID,
+				SourceTopics:            s.SourceTopics,
+				SourceTopicRegex:        s.SourceTopicRegex,
+				RepartitionSinkTopics:   s.RepartitionSinkTopics,
+				StateChangelogTopics:    convertAll(s.StateChangelogTopics, topic),
+				RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
+				CopartitionGroups: convertAll(s.CopartitionGroups,
+					func(g streams.CopartitionGroup) copartitionGroupValue {
+						return copartitionGroupValue{g.SourceTopics, g.SourceTopicRegex, g.RepartitionSourceTopics}
+					}),
+			}
+		}),
+	}
 }
 
 // loadStreamsTopology builds the in-memory form of a topology. It sorts v's subtopologies.
 func loadStreamsTopology(v *streamsTopologyValue) *streamsTopology {
 	topic := func(t internalTopicValue) kmsg.TopicInfo {
 		return kmsg.TopicInfo{Topic: t.Name, NumPartitions: t.Partitions, ReplicationFactor: t.ReplicationFactor,
-			Configs: convertAll(t.TopicConfigs, func(c keyValue) kmsg.TopicInfoConfig { return kmsg.TopicInfoConfig{Key: c.Key, Value: c.Value} })}
+			Configs: convertAll(t.TopicConfigs, func(c keyValue) kmsg.TopicInfoConfig {
+				return kmsg.TopicInfoConfig{Key: c.Key, Value: c.Value}
+			})}
 	}
-	slices.SortFunc(v.Subtopologies, func(a, b subtopologyValue) int { return cmp.Compare(a.SubtopologyID, b.SubtopologyID) })
-	t := &streamsTopology{encoded: v.encode([]byte{0, 0}, 0), byID: map[string]*streams.Subtopology{}, readers: map[string][]string{}}
-	t.Topology = &streams.Topology{Epoch: v.Epoch, Subtopologies: convertAll(v.Subtopologies, func(s subtopologyValue) streams.Subtopology {
-		return streams.Subtopology{
-			SubtopologyID: s.SubtopologyID, SourceTopics: s.SourceTopics, SourceTopicRegex: s.SourceTopicRegex, RepartitionSinkTopics: s.RepartitionSinkTopics,
-			StateChangelogTopics: convertAll(s.StateChangelogTopics, topic), RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
-			CopartitionGroups: convertAll(s.CopartitionGroups, func(g copartitionGroupValue) streams.CopartitionGroup {
-				return streams.CopartitionGroup{SourceTopics: g.SourceTopics, SourceTopicRegex: g.SourceTopicRegex, RepartitionSourceTopics: g.RepartitionSourceTopics}
-			}),
-		}
-	})}
+	slices.SortFunc(v.Subtopologies, func(a, b subtopologyValue) int {
+		return cmp.Compare(a.SubtopologyID, b.SubtopologyID)
+	})
+	t := &streamsTopology{
+		encoded: v.encode([]byte{0, 0}, 0),
+		byID:    map[string]*streams.Subtopology{},
+		readers: map[string][]string{},
+	}
+	t.Topology = &streams.Topology{
+		Epoch: v.Epoch,
+		Subtopologies: convertAll(v.Subtopologies, func(s subtopologyValue) streams.Subtopology {
+			return streams.Subtopology{
+				SubtopologyID:           s.SubtopologyID,
+				SourceTopics:            s.SourceTopics,
+				SourceTopicRegex:        s.SourceTopicRegex,
+				RepartitionSinkTopics:   s.RepartitionSinkTopics,
+				StateChangelogTopics:    convertAll(s.StateChangelogTopics, topic),
+				RepartitionSourceTopics: convertAll(s.RepartitionSourceTopics, topic),
+				CopartitionGroups: convertAll(s.CopartitionGroups,
+					func(g copartitionGroupValue) streams.CopartitionGroup {
+						return streams.CopartitionGroup{
+							SourceTopics:            g.SourceTopics,
+							SourceTopicRegex:        g.SourceTopicRegex,
+							RepartitionSourceTopics: g.RepartitionSourceTopics,
+						}
+					}),
+			}
+		}),
+	}
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		t.byID[s.SubtopologyID] = s

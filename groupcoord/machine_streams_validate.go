@@ -37,7 +37,10 @@ func streamsRequestProblem(req *kmsg.StreamsGroupHeartbeatRequest) string {
 	hasLongID := func(t kmsg.TaskIDs) bool { return len(t.SubtopologyID) > streams.MaxIDBytes }
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	switch {
-	case req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, func(s streams.Subtopology) bool { return len(s.SourceTopicRegex) > 0 }):
+	case req.Topology != nil &&
+		slices.ContainsFunc(req.Topology.Subtopologies, func(s streams.Subtopology) bool {
+			return len(s.SourceTopicRegex) > 0
+		}):
 		return "Regular expressions for source topics are not supported yet."
 	case blank(&req.MemberID):
 		return "MemberId can't be empty."
@@ -99,8 +102,14 @@ type streamsHeartbeat struct {
 	reservedTasks int
 }
 
-func (m *Machine) validateStreamsHeartbeat(c Client, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsHeartbeat, *apiError) {
-	hb := &streamsHeartbeat{StreamsGroupHeartbeatRequest: req, group: m.findStreamsGroup(req.Group), config: m.settings.StreamsConfig(req.Group)}
+func (m *Machine) validateStreamsHeartbeat(
+	c Client, req *kmsg.StreamsGroupHeartbeatRequest,
+) (*streamsHeartbeat, *apiError) {
+	hb := &streamsHeartbeat{
+		StreamsGroupHeartbeatRequest: req,
+		group:                        m.findStreamsGroup(req.Group),
+		config:                       m.settings.StreamsConfig(req.Group),
+	}
 	if hb.group == nil {
 		// Migration from the classic protocol is offline: an empty group is replaced.
 		classic := m.findClassicGroup(req.Group)
@@ -110,7 +119,9 @@ func (m *Machine) validateStreamsHeartbeat(c Client, req *kmsg.StreamsGroupHeart
 		hb.group = newStreamsGroup(req.Group)
 	}
 	if req.ActiveTasks != nil {
-		hb.owned = &streams.Assignment{streams.NewTasks(req.ActiveTasks), streams.NewTasks(req.StandbyTasks), streams.NewTasks(req.WarmupTasks)}
+		hb.owned = &streams.Assignment{
+			streams.NewTasks(req.ActiveTasks), streams.NewTasks(req.StandbyTasks), streams.NewTasks(req.WarmupTasks),
+		}
 	}
 	apiErr := hb.findMember()
 	if apiErr == nil {
@@ -169,7 +180,11 @@ func (hb *streamsHeartbeat) findMember() (apiErr *apiError) {
 		}
 	}
 	if hb.existing == nil && len(g.members) >= hb.config.MaxSize {
-		return protocol.NewAPIError(kerr.GroupMaxSizeReached, "The streams group has reached its maximum capacity of %d members.", hb.config.MaxSize)
+		return protocol.NewAPIError(
+			kerr.GroupMaxSizeReached,
+			"The streams group has reached its maximum capacity of %d members.",
+			hb.config.MaxSize,
+		)
 	}
 	return nil
 }
@@ -182,13 +197,17 @@ func (hb *streamsHeartbeat) validateEpoch() *apiError {
 	switch epoch := hb.MemberEpoch; {
 	case epoch > current.Epoch:
 		comparison = "greater"
-	case epoch < current.Epoch && (epoch != current.PreviousEpoch || hb.owned == nil || !ownsOnlyAssignedTasks(*hb.owned, current)):
+	case epoch < current.Epoch &&
+		(epoch != current.PreviousEpoch || hb.owned == nil || !ownsOnlyAssignedTasks(*hb.owned, current)):
 		comparison = "smaller"
 	default:
 		return nil
 	}
-	return protocol.NewAPIError(kerr.FencedMemberEpoch, "The streams group member has a %s member epoch (%d) than the one known by the "+
-		"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison, hb.MemberEpoch, current.Epoch)
+	return protocol.NewAPIError(kerr.FencedMemberEpoch,
+		"The streams group member has a %s member epoch (%d) than the one known by the "+
+			"group coordinator (%d). The member must abandon all its partitions and rejoin.", comparison,
+		hb.MemberEpoch,
+		current.Epoch)
 }
 
 // ownsOnlyAssignedTasks allows for a standby task whose promotion was in the lost response.
@@ -206,7 +225,8 @@ func ownsOnlyAssignedTasks(owned streams.Assignment, current *streams.Current) b
 // validateStreamsTopology sets hb.topology and hb.resolved, and checks the owned tasks against them.
 func (m *Machine) validateStreamsTopology(hb *streamsHeartbeat) (apiErr *apiError) {
 	g := hb.group
-	hb.topology, hb.resolved = g.topology, g.resolved
+	hb.topology = g.topology
+	hb.resolved = g.resolved
 	if hb.Topology != nil {
 		switch sent := loadStreamsTopology(newStreamsTopologyValue(hb.Topology)); {
 		case g.topology == nil && !m.fitsInBatch(sent.record(g.id)):
@@ -239,13 +259,16 @@ func (m *Machine) validateStreamsTopology(hb *streamsHeartbeat) (apiErr *apiErro
 func (hb *streamsHeartbeat) validateOwnedTasks(tasks kmsg.TaskIDs) *apiError {
 	count, exists := hb.resolved.Tasks[tasks.SubtopologyID]
 	if !exists {
-		return protocol.NewAPIError(kerr.InvalidRequest, "Subtopology %s does not exist in the topology.", tasks.SubtopologyID)
+		return protocol.NewAPIError(
+			kerr.InvalidRequest, "Subtopology %s does not exist in the topology.", tasks.SubtopologyID,
+		)
 	}
 	for _, p := range tasks.Partitions {
 		// The member has yet to revoke the tasks of a topic that was recreated with fewer partitions.
 		task := streams.Task{Subtopology: tasks.SubtopologyID, Partition: p}
 		if !hb.resolved.HasTask(task) && !slices.Contains(hb.group.holders[task], hb.existing) {
-			return protocol.NewAPIError(kerr.InvalidRequest, "Task %d for subtopology %s is invalid. Number of tasks for this subtopology: %d",
+			return protocol.NewAPIError(kerr.InvalidRequest,
+				"Task %d for subtopology %s is invalid. Number of tasks for this subtopology: %d",
 				p, tasks.SubtopologyID, count)
 		}
 	}
@@ -261,7 +284,8 @@ func (m *Machine) resolveTopology(g *streamsGroup, t *streamsTopology) (*resolve
 	}
 	r := &resolvedTopology{version: m.topics.Version(), hash: metadataHash(names, m.topics)}
 	if g.resolved != nil && g.resolved.hash == r.hash {
-		r.Configured, r.taskCount = g.resolved.Configured, g.resolved.taskCount
+		r.Configured = g.resolved.Configured
+		r.taskCount = g.resolved.taskCount
 		return r, nil
 	}
 	err := streams.Validate(t.Topology) // Apache Kafka stores topologies that Validate rejects.
@@ -297,7 +321,8 @@ func (hb *streamsHeartbeat) updateMember(c Client) {
 		v.RebalanceTimeoutMs = hb.RebalanceTimeoutMillis
 	}
 	if hb.Topology != nil { // The member is joining, so a missing endpoint means that it has none.
-		v.TopologyEpoch, v.UserEndpoint = hb.Topology.Epoch, nil
+		v.TopologyEpoch = hb.Topology.Epoch
+		v.UserEndpoint = nil
 	}
 	if hb.ProcessID != nil {
 		v.ProcessID = *hb.ProcessID
@@ -306,7 +331,11 @@ func (hb *streamsHeartbeat) updateMember(c Client) {
 		v.UserEndpoint = &endpointValue{e.Host, e.Port}
 	}
 	if hb.ClientTags != nil {
-		v.ClientTags = sortedTags(convertAll(hb.ClientTags, func(t kmsg.StreamsGroupHeartbeatRequestClientTag) keyValue { return keyValue{t.Key, t.Value} }))
+		v.ClientTags = sortedTags(convertAll(
+			hb.ClientTags, func(t kmsg.StreamsGroupHeartbeatRequestClientTag) keyValue {
+				return keyValue{t.Key, t.Value}
+			},
+		))
 	}
 	withoutTags := func(o kmsg.TaskOffset) kmsg.TaskOffset { // Unknown tags alias the request buffer.
 		return kmsg.TaskOffset{SubtopologyID: o.SubtopologyID, Partition: o.Partition, Offset: o.Offset}
@@ -331,17 +360,21 @@ func (hb *streamsHeartbeat) maxTasks() int {
 // reserveStreamsMemory rejects a heartbeat that would lead to a record above the batch limit or
 // exceed a memory limit.
 func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError {
-	g, held, growth := hb.group, 0, memberBytes
+	g := hb.group
+	held := 0
+	growth := memberBytes
 	if hb.existing != nil {
 		held, growth = hb.existing.metadataBytes(), 0
 	}
 	if !m.fitsInBatch(consumerGroupRecord(&hb.next.metadata, keyStreamsGroupMemberMetadata, g.id, hb.MemberID)) {
 		return recordTooLargeError("the member", g.id)
 	}
-	if reconfigured := g.resolved == nil || g.resolved.Configured != hb.resolved.Configured; reconfigured || hb.MemberEpoch == joinGroupEpoch {
+	reconfigured := g.resolved == nil || g.resolved.Configured != hb.resolved.Configured
+	if reconfigured || hb.MemberEpoch == joinGroupEpoch {
 		// One member may get all tasks. A subtopology can appear in each of its six task lists, and
 		// a task can be both active with an epoch and standby.
-		size := coordinator.RecordSize(consumerTombstone(keyStreamsGroupCurrentMemberAssignment, g.id, hb.MemberID)) + 32
+		size := coordinator.RecordSize(consumerTombstone(keyStreamsGroupCurrentMemberAssignment, g.id, hb.MemberID)) +
+			32
 		for id, count := range hb.resolved.Tasks {
 			size += 6*(len(id)+20) + 12*int(count)
 		}

@@ -141,7 +141,12 @@ func (s *Summary) LimitExceeded() bool { return s.remaining < 0 }
 // maxEntries limits the total number of groups and offsets listed.
 func (m *Machine) Summarize(now time.Time, from coordinator.Token, maxEntries int) coordinator.Result {
 	return m.runEvent(now, func() {
-		s := &Summary{States: map[string]int{}, Types: map[string]int{}, StreamsStates: map[string]int{}, remaining: maxEntries}
+		s := &Summary{
+			States:        map[string]int{},
+			Types:         map[string]int{},
+			StreamsStates: map[string]int{},
+			remaining:     maxEntries,
+		}
 		for id, g := range m.groups {
 			s.Types[g.typeName()]++
 			state := g.stateName()

@@ -20,8 +20,13 @@ const mebibyte = 1 << 20
 // largeJoinRequest returns a dynamic member's JoinGroup with the given total protocol size.
 func largeJoinRequest(group, member string, bytes int) *kmsg.JoinGroupRequest {
 	return &kmsg.JoinGroupRequest{
-		Version: 3, Group: group, MemberID: member, ProtocolType: "other", SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 60_000,
-		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: make([]byte, bytes-1)}},
+		Version:                3,
+		Group:                  group,
+		MemberID:               member,
+		ProtocolType:           "other",
+		SessionTimeoutMillis:   10_000,
+		RebalanceTimeoutMillis: 60_000,
+		Protocols:              []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: make([]byte, bytes-1)}},
 	}
 }
 
@@ -32,7 +37,9 @@ func TestMemberMemoryLimitIsSharedAcrossShards(t *testing.T) {
 	}
 	fx.leadPartitions(0, 1, 2, 3)
 	join := func(group, member string, bytes int) (string, *kerr.Error) {
-		resp, e := Wait[*kmsg.JoinGroupResponse](t.Context(), fx.s.JoinGroup(Client{}, largeJoinRequest(group, member, bytes)))
+		resp, e := Wait[*kmsg.JoinGroupResponse](
+			t.Context(), fx.s.JoinGroup(Client{}, largeJoinRequest(group, member, bytes)),
+		)
 		require.Nil(t, e)
 		return resp.MemberID, kerr.TypedErrorForCode(resp.ErrorCode)
 	}
@@ -51,7 +58,8 @@ func TestMemberMemoryLimitIsSharedAcrossShards(t *testing.T) {
 	require.Nil(t, e)
 	require.EqualValues(t, 31*mebibyte, fx.s.memory.used.Load())
 	fx.leadPartitions()
-	require.Eventually(t, func() bool { return fx.s.memory.used.Load() == 0 }, time.Minute, time.Millisecond, "losing leadership must release the memory")
+	require.Eventually(t, func() bool { return fx.s.memory.used.Load() == 0 }, time.Minute, time.Millisecond,
+		"losing leadership must release the memory")
 }
 
 // A member that is too large to persist must be rejected without reserving memory.
@@ -59,7 +67,9 @@ func TestJoinGroupRejectsOversizedMetadata(t *testing.T) {
 	fx := newServiceFixture(t, nil)
 	fx.leadPartitions(0)
 	for bytes, want := range map[int]*kerr.Error{3 * mebibyte: nil, 5 * mebibyte: kerr.UnknownServerError} {
-		resp, e := Wait[*kmsg.JoinGroupResponse](t.Context(), fx.s.JoinGroup(Client{}, largeJoinRequest(fx.groupForPartition(0), "", bytes)))
+		resp, e := Wait[*kmsg.JoinGroupResponse](
+			t.Context(), fx.s.JoinGroup(Client{}, largeJoinRequest(fx.groupForPartition(0), "", bytes)),
+		)
 		require.Nil(t, e)
 		require.Equal(t, want, kerr.TypedErrorForCode(resp.ErrorCode))
 	}
@@ -90,7 +100,8 @@ func TestMemberMemoryIncludesProtocolNamesAndTopics(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		require.NotNil(t, s.m.findClassicGroup("g").protocol, "the join phase must have completed")
-		actualBytes := int64(after.HeapAlloc-before.HeapAlloc) + int64(protocolMetadataBytes(s.m.findClassicGroup("g").members[0].protocols))
+		actualBytes := int64(after.HeapAlloc-before.HeapAlloc) +
+			int64(protocolMetadataBytes(s.m.findClassicGroup("g").members[0].protocols))
 		require.GreaterOrEqual(t, all.used.Load(), max(actualBytes*3/4, mebibyte))
 	}
 }
@@ -118,7 +129,8 @@ func TestMemberMemoryTracksMembershipChanges(t *testing.T) {
 	s.m = nil
 	s.settings.memory.setUsed(0)
 	s.restart()
-	require.Equal(t, consumer, all.used.Load(), "the classic member was never persisted and must not be charged after a reload")
+	require.Equal(t, consumer, all.used.Load(),
+		"the classic member was never persisted and must not be charged after a reload")
 	s.advanceClock(time.Hour, func(coordinator.Result) {})
 	require.Zero(t, all.used.Load(), "expired members must release their memory")
 }

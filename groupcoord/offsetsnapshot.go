@@ -29,9 +29,10 @@ func (c *CommittedOffset) Size() int {
 func (s *Service) CommittedOffsets(ctx context.Context) ([]CommittedOffset, *kerr.Error) {
 	var all []CommittedOffset
 	for _, sh := range s.shards.All() {
-		part, apiErr := Wait[[]CommittedOffset](ctx, sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-			return m.CommittedOffsets(now, t)
-		}))
+		part, apiErr := Wait[[]CommittedOffset](ctx,
+			sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+				return m.CommittedOffsets(now, t)
+			}))
 		if apiErr != nil {
 			return nil, apiErr
 		}
@@ -68,7 +69,9 @@ func OffsetBatches(all []CommittedOffset, partitions int32, now time.Time) (map[
 		if o.expiresAt >= 0 {
 			o.expiresAt += now.UnixMilli() - o.committedAt
 		}
-		o.committedAt, o.topicID, o.leaderEpoch = now.UnixMilli(), [16]byte{}, min(o.leaderEpoch, 0)
+		o.committedAt = now.UnixMilli()
+		o.topicID = [16]byte{}
+		o.leaderEpoch = min(o.leaderEpoch, 0)
 		p := coordinator.PartitionFor(c.group, partitions)
 		records[p] = append(records[p], offsetRecord(c.group, c.topic, c.partition, &o))
 	}

@@ -36,7 +36,8 @@ type offsetStore struct {
 
 func newOffsetStore() offsetStore {
 	return offsetStore{
-		byGroup: map[string]partitionMap[offsetAndMetadata]{}, pending: map[int64]map[string]partitionMap[offsetAndMetadata]{},
+		byGroup:  map[string]partitionMap[offsetAndMetadata]{},
+		pending:  map[int64]map[string]partitionMap[offsetAndMetadata]{},
 		openTxns: map[string]partitionMap[[]int64]{},
 	}
 }
@@ -90,13 +91,16 @@ func (s *offsetStore) endTransaction(producer int64, commit bool) {
 	for group, topics := range s.pending[producer] {
 		for topic, partitions := range topics {
 			for partition, o := range partitions {
-				others := slices.DeleteFunc(s.openTxns[group][topic][partition], func(p int64) bool { return p == producer })
+				others := slices.DeleteFunc(s.openTxns[group][topic][partition], func(p int64) bool {
+					return p == producer
+				})
 				if len(others) > 0 {
 					putGroupPartition(s.openTxns, group, topic, partition, others)
 				} else {
 					removeGroupPartition(s.openTxns, group, topic, partition)
 				}
-				if existing, ok := s.get(group, topic, partition); commit && (!ok || o.recordOffset > existing.recordOffset) {
+				existing, ok := s.get(group, topic, partition)
+				if commit && (!ok || o.recordOffset > existing.recordOffset) {
 					s.put(group, topic, partition, o)
 				}
 			}

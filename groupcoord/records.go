@@ -95,7 +95,9 @@ func parseKey(key []byte) (recordKey, error) {
 		if err := k.ReadFrom(key); err != nil {
 			return p, fmt.Errorf("%w: failed to decode offset commit key: %w", protocol.ErrMalformedRecord, err)
 		}
-		p.group, p.topic, p.partition = k.Group, k.Topic, k.Partition
+		p.group = k.Group
+		p.topic = k.Topic
+		p.partition = k.Partition
 		return p, nil
 	case keyGroupMetadata:
 		var k kmsg.GroupMetadataKey
@@ -105,7 +107,9 @@ func parseKey(key []byte) (recordKey, error) {
 		p.group = k.Group
 		return p, nil
 	}
-	if isConsumerGroupRecordType(p.recordType) || isShareGroupRecordType(p.recordType) || isStreamsGroupRecordType(p.recordType) {
+	if isConsumerGroupRecordType(p.recordType) ||
+		isShareGroupRecordType(p.recordType) ||
+		isStreamsGroupRecordType(p.recordType) {
 		var err error
 		p.group, p.member, err = parseConsumerGroupKey(p.recordType, key[2:])
 		return p, err
@@ -125,7 +129,8 @@ func parseOffsetCommitValue(value []byte) (offsetAndMetadata, error) {
 	}
 	v := kmsg.NewOffsetCommitValue()
 	if err := v.ReadFrom(value); err != nil {
-		return offsetAndMetadata{}, fmt.Errorf("%w: failed to decode offset commit value v%d: %w", protocol.ErrMalformedRecord, version, err)
+		return offsetAndMetadata{}, fmt.Errorf("%w: failed to decode offset commit value v%d: %w",
+			protocol.ErrMalformedRecord, version, err)
 	}
 	o := offsetAndMetadata{
 		offset: v.Offset, leaderEpoch: -1, metadata: v.Metadata, committedAt: v.CommitTimestamp,
@@ -153,7 +158,8 @@ func parseGroupMetadataValue(value []byte) (*kmsg.GroupMetadataValue, error) {
 	v := kmsg.NewGroupMetadataValue()
 	// Copy, because the decoded byte fields alias the input.
 	if err := v.ReadFrom(append([]byte(nil), value...)); err != nil {
-		return nil, fmt.Errorf("%w: failed to decode group metadata value v%d: %w", protocol.ErrMalformedRecord, version, err)
+		return nil, fmt.Errorf("%w: failed to decode group metadata value v%d: %w",
+			protocol.ErrMalformedRecord, version, err)
 	}
 	return &v, nil
 }

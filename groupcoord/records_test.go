@@ -74,7 +74,15 @@ func TestKafkaOffsetAndGroupRecordsRoundTrip(t *testing.T) {
 
 func TestParseAllRecordValueVersions(t *testing.T) {
 	for v := range offsetCommitVersion + 1 {
-		value := (&kmsg.OffsetCommitValue{Version: v, Offset: 7, LeaderEpoch: 3, Metadata: "m", CommitTimestamp: 5, ExpireTimestamp: 9, TopicID: [16]byte{1}}).AppendTo(nil)
+		value := (&kmsg.OffsetCommitValue{
+			Version:         v,
+			Offset:          7,
+			LeaderEpoch:     3,
+			Metadata:        "m",
+			CommitTimestamp: 5,
+			ExpireTimestamp: 9,
+			TopicID:         [16]byte{1},
+		}).AppendTo(nil)
 		o, err := parseOffsetCommitValue(value)
 		require.NoError(t, err)
 		want := offsetAndMetadata{offset: 7, leaderEpoch: -1, metadata: "m", committedAt: 5, expiresAt: -1}
@@ -90,8 +98,21 @@ func TestParseAllRecordValueVersions(t *testing.T) {
 		require.Equal(t, want, o, "version %d", v)
 	}
 	for v := range groupMetadataFlexibleVersion + 1 {
-		value := kmsg.GroupMetadataValue{Version: v, ProtocolType: "consumer", Generation: 4, Protocol: kmsg.StringPtr("range"), Leader: kmsg.StringPtr("a"), CurrentStateTimestamp: 8}
-		value.Members = []kmsg.GroupMetadataValueMember{{MemberID: "a", SessionTimeoutMillis: 6000, RebalanceTimeoutMillis: 7000, Subscription: []byte{1}, Assignment: []byte{2}}}
+		value := kmsg.GroupMetadataValue{
+			Version:               v,
+			ProtocolType:          "consumer",
+			Generation:            4,
+			Protocol:              kmsg.StringPtr("range"),
+			Leader:                kmsg.StringPtr("a"),
+			CurrentStateTimestamp: 8,
+		}
+		value.Members = []kmsg.GroupMetadataValueMember{{
+			MemberID:               "a",
+			SessionTimeoutMillis:   6000,
+			RebalanceTimeoutMillis: 7000,
+			Subscription:           []byte{1},
+			Assignment:             []byte{2},
+		}}
 		got, err := parseGroupMetadataValue(value.AppendTo(nil))
 		require.NoError(t, err)
 		g := loadClassicGroup("g", got)
@@ -135,7 +156,11 @@ func TestParseRejectsTruncatedAndUnknownRecords(t *testing.T) {
 
 // FuzzReplay checks that replaying an arbitrary record neither panics nor hangs.
 func FuzzReplay(f *testing.F) {
-	for _, r := range slices.Concat(kafkaRecords(f), readRecordFixture(f, "consumer-records-4.4.0.txt"), readRecordFixture(f, "share-records-4.4.0.txt")) {
+	for _, r := range slices.Concat(
+		kafkaRecords(f),
+		readRecordFixture(f, "consumer-records-4.4.0.txt"),
+		readRecordFixture(f, "share-records-4.4.0.txt"),
+	) {
 		f.Add(r.Key, r.Value)
 	}
 	f.Fuzz(func(_ *testing.T, key, value []byte) {

@@ -194,7 +194,9 @@ func (p *regexCache) put(pattern string, match RegexMatch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.entries == nil || p.version != match.Version || p.size > maxRegexCacheBytes {
-		p.entries, p.version, p.size = map[string]RegexMatch{}, match.Version, 0
+		p.entries = map[string]RegexMatch{}
+		p.version = match.Version
+		p.size = 0
 	}
 	p.entries[pattern] = match
 	p.size += 100 + len(pattern) + 16*len(match.Topics)

@@ -22,7 +22,13 @@ import (
 )
 
 func TestRegexMatchesEntireTopicName(t *testing.T) {
-	topics := fixedTopics{{Name: "orders"}, {Name: "orders.eu"}, {Name: "old-orders"}, {Name: "Orders"}, {Name: "__consumer_offsets"}}
+	topics := fixedTopics{
+		{Name: "orders"},
+		{Name: "orders.eu"},
+		{Name: "old-orders"},
+		{Name: "Orders"},
+		{Name: "__consumer_offsets"},
+	}
 	for pattern, want := range map[string][]string{
 		"orders":             {"orders"},
 		"orders.*":           {"orders", "orders.eu"},
@@ -101,7 +107,9 @@ func TestQueuedRegexMatchHonorsTimeoutAndCancellation(t *testing.T) {
 	heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis = "g", "m", 1000
 	heartbeat.SubscribedTopicRegex = kmsg.StringPtr("(x?){999}")
 	send := func(ctx context.Context) *kerr.Error {
-		_, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), fx.s.ConsumerGroupHeartbeat(ctx, Client{Host: "b"}, heartbeat))
+		_, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](
+			t.Context(), fx.s.ConsumerGroupHeartbeat(ctx, Client{Host: "b"}, heartbeat),
+		)
 		return e
 	}
 	release := holdRegexPermit(t, "a")
@@ -110,7 +118,8 @@ func TestQueuedRegexMatchHonorsTimeoutAndCancellation(t *testing.T) {
 	start := time.Now()
 	require.Equal(t, kerr.CoordinatorLoadInProgress, send(canceled))
 	require.Less(t, time.Since(start), RegexPermitTimeout, "a canceled request must not wait for the permit timeout")
-	require.Equal(t, kerr.CoordinatorLoadInProgress, send(t.Context()), "a permit timeout must return a retriable error")
+	require.Equal(t, kerr.CoordinatorLoadInProgress, send(t.Context()),
+		"a permit timeout must return a retriable error")
 	release()
 	require.Nil(t, send(t.Context()))
 	defer holdRegexPermit(t, "a")()
@@ -190,5 +199,6 @@ func TestStaleRegexResolutionTriggersRefresh(t *testing.T) {
 	heartbeat("x", "x.*", joinGroupEpoch, after)
 	heartbeat("a", "a.*", joinGroupEpoch, before)
 	s.now = s.now.Add(2 * time.Second)
-	require.Equal(t, []any{RefreshRegexAction{"g", []string{"a.*", "x.*"}, Client{}}}, heartbeat("x", "", 2, after).Actions)
+	require.Equal(t, []any{RefreshRegexAction{"g", []string{"a.*", "x.*"}, Client{}}},
+		heartbeat("x", "", 2, after).Actions)
 }

@@ -32,7 +32,12 @@ func allocatedBytes(fn func()) uint64 {
 // Quadratic deduplication of the protocols would make this test take minutes.
 func TestJoinGroupDeduplicatesManyProtocols(t *testing.T) {
 	const protocols = 400_000
-	req := &kmsg.JoinGroupRequest{Group: "g", ProtocolType: "consumer", SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000}
+	req := &kmsg.JoinGroupRequest{
+		Group:                  "g",
+		ProtocolType:           "consumer",
+		SessionTimeoutMillis:   10_000,
+		RebalanceTimeoutMillis: 10_000,
+	}
 	for i := range protocols {
 		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: fmt.Sprint(i % (protocols - 1))})
 	}
@@ -65,7 +70,10 @@ func TestOversizedOffsetCommitIsRejectedEarly(t *testing.T) {
 	const partitions = 50_000
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = strings.Repeat("g", 32_000), -1
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, partitions)}}
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      "t",
+		Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, partitions),
+	}}
 	s := newMachineHarness()
 	require.Less(t, allocatedBytes(func() {
 		o := s.m.OffsetCommit(s.now, 1, NewCommit(req))
@@ -90,7 +98,9 @@ func TestMemberRecordsStayWithinBatchLimit(t *testing.T) {
 		topic := strings.Repeat("t", size)
 		s.appendRecords(s.m.JoinGroup(s.now, 2, Client{}, &kmsg.JoinGroupRequest{
 			Version: 3, Group: "g", ProtocolType: consumerProtocolType,
-			Protocols: []kmsg.JoinGroupRequestProtocol{{Metadata: append([]byte{0, 0, 0, 0, 0, 1, byte(size >> 8), byte(size)}, topic+"\x00\x00\x00\x00"...)}},
+			Protocols: []kmsg.JoinGroupRequestProtocol{{
+				Metadata: append([]byte{0, 0, 0, 0, 0, 1, byte(size >> 8), byte(size)}, topic+"\x00\x00\x00\x00"...),
+			}},
 		}))
 		heartbeat.SubscribedTopicNames = []string{topic}
 		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 3, Client{}, heartbeat, RegexMatch{}))
@@ -107,7 +117,10 @@ func TestOffsetDeleteDeduplicatesPartitions(t *testing.T) {
 	req.Group = "g"
 	req.Topics = make([]kmsg.OffsetDeleteRequestTopic, 3)
 	for i := range req.Topics {
-		req.Topics[i] = kmsg.OffsetDeleteRequestTopic{Topic: "topic", Partitions: make([]kmsg.OffsetDeleteRequestTopicPartition, 1000)}
+		req.Topics[i] = kmsg.OffsetDeleteRequestTopic{
+			Topic:      "topic",
+			Partitions: make([]kmsg.OffsetDeleteRequestTopicPartition, 1000),
+		}
 	}
 	require.Len(t, s.m.OffsetDelete(s.now, 1, req).Records, 1)
 }
@@ -125,7 +138,10 @@ func TestMassSessionExpiryBoundsTopicLookups(t *testing.T) {
 	for i := range members {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		pattern := ".*"
-		req.Group, req.MemberID, req.SubscribedTopicRegex, req.RebalanceTimeoutMillis = "g", fmt.Sprint("m", i), &pattern, 1000
+		req.Group = "g"
+		req.MemberID = fmt.Sprint("m", i)
+		req.SubscribedTopicRegex = &pattern
+		req.RebalanceTimeoutMillis = 1000
 		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 1, Client{}, req, resolveRequestRegex(req, s.topics)))
 	}
 	require.Len(t, s.m.findConsumerGroup("g").members, members)
@@ -145,12 +161,16 @@ func TestReconciliationDoesNotInvalidateMetadataHash(t *testing.T) {
 	}
 	s.topics = newFakeTopics(1, partitions)
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.SubscribedTopicNames, req.RebalanceTimeoutMillis = "g", "m", slices.Collect(maps.Keys(partitions)), 1000
+	req.Group = "g"
+	req.MemberID = "m"
+	req.SubscribedTopicNames = slices.Collect(maps.Keys(partitions))
+	req.RebalanceTimeoutMillis = 1000
 	o := s.m.ConsumerGroupHeartbeat(s.now, 1, Client{}, req, RegexMatch{})
 	s.appendRecords(o)
 	require.Len(t, s.m.findConsumerGroup("g").members["m"].assigned, topics)
 	s.topics.lookups = 0
-	req.MemberEpoch, req.SubscribedTopicNames = o.Replies[0].Response.(*kmsg.ConsumerGroupHeartbeatResponse).MemberEpoch, nil
+	req.MemberEpoch = o.Replies[0].Response.(*kmsg.ConsumerGroupHeartbeatResponse).MemberEpoch
+	req.SubscribedTopicNames = nil
 	s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 2, Client{}, req, RegexMatch{}))
 	require.Zero(t, s.topics.lookups)
 }
@@ -203,12 +223,17 @@ func TestGroupMigrationRecordsStayWithinBatchLimit(t *testing.T) {
 		s.restart()
 		join := largeJoinRequest("g", "", 1)
 		join.ProtocolType = consumerProtocolType
-		join.Protocols[0].Metadata = binary.BigEndian.AppendUint32(append([]byte{0, 0, 0, 0, 0, 1, 0, 1}, 't'), uint32(userData))
+		join.Protocols[0].Metadata = binary.BigEndian.AppendUint32(
+			append([]byte{0, 0, 0, 0, 0, 1, 0, 1}, 't'), uint32(userData),
+		)
 		join.Protocols[0].Metadata = append(join.Protocols[0].Metadata, make([]byte, userData)...)
 		s.appendRecords(s.m.JoinGroup(s.now, 1, Client{ID: strings.Repeat("i", 100)}, join))
 
 		heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis, heartbeat.SubscribedTopicNames = "g", "m", 1000, []string{"t"}
+		heartbeat.Group = "g"
+		heartbeat.MemberID = "m"
+		heartbeat.RebalanceTimeoutMillis = 1000
+		heartbeat.SubscribedTopicNames = []string{"t"}
 		s.appendRecords(s.m.ConsumerGroupHeartbeat(s.now, 2, Client{}, heartbeat, RegexMatch{}))
 		if s.m.findConsumerGroup("g") == nil {
 			rejected++

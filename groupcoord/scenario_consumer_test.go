@@ -81,7 +81,10 @@ func (s *machineHarness) runConsumerCommand(d *datadriven.TestData, a scriptArgs
 		if apiErr := s.settings.CheckConsumerHeartbeat(req); apiErr != nil {
 			return coordinator.Result{Replies: []coordinator.Reply{{Token: s.token, Response: apiErr}}}, true
 		}
-		return s.m.ConsumerGroupHeartbeat(s.now, s.token, Client{ID: a.stringArg("client", "c"), Host: "/1.2.3.4"}, req, resolveRequestRegex(req, s.topics)), true
+		return s.m.ConsumerGroupHeartbeat(
+			s.now, s.token, Client{ID: a.stringArg("client", "c"), Host: "/1.2.3.4"}, req,
+			resolveRequestRegex(req, s.topics),
+		), true
 	case "consumer-describe":
 		return s.m.ConsumerDescribe(s.now, s.token, []string{a.stringArg("group", "g")}), true
 	}
@@ -106,7 +109,9 @@ func resolveUncached(pattern string, topics Topics) RegexMatch {
 
 // runRegexRefreshes executes the regex refresh actions in a result and returns the follow-up
 // results.
-func runRegexRefreshes(m *Machine, now time.Time, topics Topics, result coordinator.Result) (results []coordinator.Result) {
+func runRegexRefreshes(
+	m *Machine, now time.Time, topics Topics, result coordinator.Result,
+) (results []coordinator.Result) {
 	for _, action := range result.Actions {
 		refresh, matches := action.(RefreshRegexAction), map[string]RegexMatch{}
 		for _, pattern := range refresh.Patterns {
@@ -120,8 +125,10 @@ func runRegexRefreshes(m *Machine, now time.Time, topics Topics, result coordina
 func consumerHeartbeatFromArgs(a scriptArgs) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version = int16(a.intArg("version", 1))
-	req.Group, req.MemberID, req.MemberEpoch = a.stringArg("group", "g"), a.stringArg("member", ""), int32(a.intArg("epoch", 0))
-	req.InstanceID, req.RackID, req.ServerAssignor = a.optionalArg("instance"), a.optionalArg("rack"), a.optionalArg("assignor")
+	req.Group, req.MemberID, req.MemberEpoch = a.stringArg("group", "g"), a.stringArg("member", ""),
+		int32(a.intArg("epoch", 0))
+	req.InstanceID, req.RackID, req.ServerAssignor = a.optionalArg("instance"), a.optionalArg("rack"),
+		a.optionalArg("assignor")
 	if regex := a.stringArg("regex", ""); regex != "" {
 		regex = strings.TrimSuffix(regex, "-")
 		req.SubscribedTopicRegex = &regex
@@ -144,7 +151,10 @@ func consumerHeartbeatFromArgs(a scriptArgs) *kmsg.ConsumerGroupHeartbeatRequest
 				continue
 			}
 			p, _ := strconv.Atoi(partition)
-			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topicIDFromName(name), Partitions: []int32{int32(p)}})
+			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{
+				TopicID:    topicIDFromName(name),
+				Partitions: []int32{int32(p)},
+			})
 		}
 	}
 	return req
@@ -173,9 +183,13 @@ func formatAssignment(a Assignment) string {
 func formatConsumerRecord(k recordKey, r coordinator.Record) string {
 	g := newConsumerGroup(k.group)
 	label := map[int16]string{
-		keyConsumerGroupMetadata: "epoch", keyConsumerGroupMemberMetadata: "member", keyConsumerGroupPartitionMetadata: "topics",
-		keyConsumerGroupTargetAssignmentMetadata: "assignment", keyConsumerGroupTargetAssignmentMember: "target",
-		keyConsumerGroupCurrentMemberAssignment: "current", keyConsumerGroupRegularExpression: "regex",
+		keyConsumerGroupMetadata:                 "epoch",
+		keyConsumerGroupMemberMetadata:           "member",
+		keyConsumerGroupPartitionMetadata:        "topics",
+		keyConsumerGroupTargetAssignmentMetadata: "assignment",
+		keyConsumerGroupTargetAssignmentMember:   "target",
+		keyConsumerGroupCurrentMemberAssignment:  "current",
+		keyConsumerGroupRegularExpression:        "regex",
 	}[k.recordType]
 	name := strings.TrimSpace(label + " " + k.member)
 	if r.Value == nil {
@@ -195,7 +209,8 @@ func formatConsumerRecord(k recordKey, r coordinator.Record) string {
 	case keyConsumerGroupRegularExpression:
 		return fmt.Sprintf("%s %v", name, g.regexes[k.member].topics)
 	case keyConsumerGroupCurrentMemberAssignment:
-		return fmt.Sprintf("%s epoch %d (previous %d) %s assigned %s revoking %s", name, c.epoch, c.previousEpoch, c.state,
+		return fmt.Sprintf("%s epoch %d (previous %d) %s assigned %s revoking %s",
+			name, c.epoch, c.previousEpoch, c.state,
 			formatAssignedPartitions(c.assigned), formatAssignedPartitions(c.revoking))
 	}
 	text := fmt.Sprintf("%s subscribes %v", name, c.topics)
@@ -238,8 +253,10 @@ func formatConsumerResponse(a any) (string, bool) {
 			}
 			fmt.Fprintf(&b, "%s epoch %d assignment %d %s", g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName)
 			for _, m := range g.Members {
-				fmt.Fprintf(&b, "\n  %s epoch %d type %d subscribes %v assigned %v target %v", m.MemberID, m.MemberEpoch, m.MemberType,
-					m.SubscribedTopics, formatDescribedAssignment(m.Assignment), formatDescribedAssignment(m.TargetAssignment))
+				fmt.Fprintf(&b, "\n  %s epoch %d type %d subscribes %v assigned %v target %v",
+					m.MemberID, m.MemberEpoch, m.MemberType,
+					m.SubscribedTopics, formatDescribedAssignment(m.Assignment),
+					formatDescribedAssignment(m.TargetAssignment))
 			}
 		}
 		return b.String(), true
@@ -258,12 +275,16 @@ func formatDescribedAssignment(a kmsg.Assignment) string {
 // dumpConsumerGroup formats a consumer group's persistent state and indexes for comparison.
 func dumpConsumerGroup(g *consumerGroup) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s epoch %d hash %d assignment %d at %d %s settled %d classic %d %v %v %v %v %v\n", g.id, g.epoch, g.hash,
-		g.assignmentEpoch, g.assignedAt, g.state(), g.reconciled, g.classicCount, g.staticMembers, g.byName, g.byRegex, g.byAssignor, g.supported)
+	fmt.Fprintf(&b, "%s epoch %d hash %d assignment %d at %d %s settled %d classic %d %v %v %v %v %v\n",
+		g.id, g.epoch, g.hash,
+		g.assignmentEpoch, g.assignedAt, g.state(), g.reconciled, g.classicCount, g.staticMembers, g.byName, g.byRegex,
+		g.byAssignor, g.supported)
 	for _, id := range g.memberIDs() {
 		c := g.members[id]
-		fmt.Fprintf(&b, "%s %s %s %s %v %q %d %s %v | %d %d %s %s %s | %s\n", c.id, stringOrNull(c.instanceID), stringOrNull(c.rack), c.clientID, c.topics,
-			c.subscribedRegex(), c.rebalanceTimeoutMs, stringOrNull(c.assignor), c.classic, c.epoch, c.previousEpoch, c.state,
+		fmt.Fprintf(&b, "%s %s %s %s %v %q %d %s %v | %d %d %s %s %s | %s\n",
+			c.id, stringOrNull(c.instanceID), stringOrNull(c.rack), c.clientID, c.topics,
+			c.subscribedRegex(), c.rebalanceTimeoutMs, stringOrNull(c.assignor), c.classic, c.epoch, c.previousEpoch,
+			c.state,
 			formatAssignedPartitions(c.assigned), formatAssignedPartitions(c.revoking), formatAssignment(g.target[id]))
 	}
 	for _, pattern := range slices.Sorted(maps.Keys(g.regexes)) {

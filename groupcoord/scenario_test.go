@@ -32,7 +32,11 @@ type machineHarness struct {
 }
 
 func newMachineHarness() *machineHarness {
-	s := &machineHarness{topics: newFakeTopics(1, nil), now: time.UnixMilli(1_000_000).UTC(), senders: map[coordinator.Token]string{}}
+	s := &machineHarness{
+		topics:  newFakeTopics(1, nil),
+		now:     time.UnixMilli(1_000_000).UTC(),
+		senders: map[coordinator.Token]string{},
+	}
 	s.settings = Settings{
 		MinSessionTimeout: 6 * time.Second, MaxSessionTimeout: 30 * time.Minute, MaxSize: 1000,
 		OffsetMetadataMaxBytes: 10, OffsetsRetention: time.Hour, ExpiryInterval: 10 * time.Minute,
@@ -169,7 +173,8 @@ func formatResponse(a any) string {
 		if r.SkipAssignment {
 			skip = " skip assignment"
 		}
-		return fmt.Sprintf("joined as %s generation %d leader %s protocol %s %v%s", r.MemberID, r.Generation, r.LeaderID, stringOrNull(r.Protocol), members, skip)
+		return fmt.Sprintf("joined as %s generation %d leader %s protocol %s %v%s",
+			r.MemberID, r.Generation, r.LeaderID, stringOrNull(r.Protocol), members, skip)
 	case *kmsg.SyncGroupResponse:
 		if r.ErrorCode != 0 {
 			return errorCodeName(r.ErrorCode)
@@ -198,7 +203,8 @@ func formatResponse(a any) string {
 		var parts []string
 		for _, t := range r[0].Topics {
 			for _, p := range t.Partitions {
-				parts = append(parts, fmt.Sprintf("%s-%d %d %q %s", t.Topic, p.Partition, p.Offset, *p.Metadata, errorCodeName(p.ErrorCode)))
+				parts = append(parts, fmt.Sprintf("%s-%d %d %q %s", t.Topic, p.Partition, p.Offset, *p.Metadata,
+					errorCodeName(p.ErrorCode)))
 			}
 		}
 		slices.Sort(parts)
@@ -232,9 +238,11 @@ func formatAdminResponse(a any) string {
 		for _, g := range r {
 			var members []string
 			for _, m := range g.Members {
-				members = append(members, fmt.Sprintf("%s %s@%s %q %q", m.MemberID, m.ClientID, m.ClientHost, m.ProtocolMetadata, m.MemberAssignment))
+				members = append(members, fmt.Sprintf("%s %s@%s %q %q", m.MemberID, m.ClientID, m.ClientHost,
+					m.ProtocolMetadata, m.MemberAssignment))
 			}
-			parts = append(parts, fmt.Sprintf("%s %s %s %q %q [%s]", errorCodeName(g.ErrorCode), g.Group, g.State, g.ProtocolType, g.Protocol, strings.Join(members, "; ")))
+			parts = append(parts, fmt.Sprintf("%s %s %s %q %q [%s]", errorCodeName(g.ErrorCode), g.Group, g.State,
+				g.ProtocolType, g.Protocol, strings.Join(members, "; ")))
 		}
 		return strings.Join(parts, ", ")
 	case []kmsg.DeleteGroupsResponseGroup:
@@ -314,21 +322,29 @@ func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 	case "sync":
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.Generation = 5, a.stringArg("group", "g"), int32(a.intArg("generation", 1))
-		req.MemberID, req.InstanceID, req.Protocol = a.stringArg("member", ""), a.optionalArg("instance"), a.optionalArg("protocol")
+		req.MemberID, req.InstanceID, req.Protocol = a.stringArg("member", ""), a.optionalArg("instance"),
+			a.optionalArg("protocol")
 		for _, part := range strings.Fields(strings.ReplaceAll(a.stringArg("assign", ""), ",", " ")) {
 			id, value, _ := strings.Cut(part, ":")
-			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: []byte(value)})
+			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
+				MemberID:         id,
+				MemberAssignment: []byte(value),
+			})
 		}
 		o = s.m.SyncGroup(s.now, s.token, req)
 	case "heartbeat":
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.Generation, req.MemberID, req.InstanceID = a.stringArg("group", "g"), int32(a.intArg("generation", 1)), a.stringArg("member", ""), a.optionalArg("instance")
+		req.Group, req.Generation, req.MemberID, req.InstanceID = a.stringArg("group", "g"),
+			int32(a.intArg("generation", 1)), a.stringArg("member", ""), a.optionalArg("instance")
 		o = s.m.Heartbeat(s.now, s.token, req)
 	case "leave":
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Group = a.stringArg("group", "g")
 		for _, id := range strings.Split(a.stringArg("member", ""), ",") {
-			req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{MemberID: id, InstanceID: a.optionalArg("instance")})
+			req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{
+				MemberID:   id,
+				InstanceID: a.optionalArg("instance"),
+			})
 		}
 		o = s.m.LeaveGroup(s.now, s.token, req)
 	default:
@@ -349,13 +365,17 @@ func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 func joinRequest(a scriptArgs) *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = int16(a.intArg("version", 9))
-	req.Group, req.MemberID, req.InstanceID = a.stringArg("group", "g"), a.stringArg("member", ""), a.optionalArg("instance")
+	req.Group, req.MemberID, req.InstanceID = a.stringArg("group", "g"), a.stringArg("member", ""),
+		a.optionalArg("instance")
 	req.SessionTimeoutMillis = int32(a.duration("session", "10s").Milliseconds())
 	req.RebalanceTimeoutMillis = int32(a.duration("rebalance", "60s").Milliseconds())
 	req.ProtocolType = a.stringArg("type", "consumer")
 	if names := a.stringArg("protocols", "range"); names != "-" {
 		for _, name := range strings.Split(names, ",") {
-			req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: name, Metadata: encodeSubscription(a.stringArg("topics", "t"), a.stringArg("owned", ""))})
+			req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{
+				Name:     name,
+				Metadata: encodeSubscription(a.stringArg("topics", "t"), a.stringArg("owned", "")),
+			})
 		}
 	}
 	return req
@@ -385,15 +405,27 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 	case "commit":
 		return s.m.OffsetCommit(s.now, s.token, NewCommit(commitRequest(a)))
 	case "fetch":
-		f := &Fetch{Group: group, All: a.stringArg("topic", "") == "", MemberID: a.optionalArg("member"), MemberEpoch: int32(a.intArg("epoch", -1))}
+		f := &Fetch{
+			Group:       group,
+			All:         a.stringArg("topic", "") == "",
+			MemberID:    a.optionalArg("member"),
+			MemberEpoch: int32(a.intArg("epoch", -1)),
+		}
 		if !f.All {
-			f.Topics = []FetchTopic{{Topic: a.stringArg("topic", ""), TopicID: [16]byte{byte(a.intArg("id", 0))}, Partitions: []int32{int32(a.intArg("partition", 0))}}}
+			f.Topics = []FetchTopic{{
+				Topic:      a.stringArg("topic", ""),
+				TopicID:    [16]byte{byte(a.intArg("id", 0))},
+				Partitions: []int32{int32(a.intArg("partition", 0))},
+			}}
 		}
 		return s.m.OffsetFetch(s.now, s.token, f)
 	case "delete-offset":
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = group
-		req.Topics = []kmsg.OffsetDeleteRequestTopic{{Topic: a.stringArg("topic", "t"), Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: int32(a.intArg("partition", 0))}}}}
+		req.Topics = []kmsg.OffsetDeleteRequestTopic{{
+			Topic:      a.stringArg("topic", "t"),
+			Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: int32(a.intArg("partition", 0))}},
+		}}
 		return s.m.OffsetDelete(s.now, s.token, req)
 	case "delete-topic":
 		return s.m.TopicsDeleted(s.now, s.token, map[string]UUID{a.stringArg("topic", "t"): {byte(a.intArg("id", 9))}})
@@ -416,13 +448,17 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 func commitRequest(a scriptArgs) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version = int16(a.intArg("version", 9))
-	req.Group, req.Generation, req.MemberID, req.InstanceID = a.stringArg("group", "g"), int32(a.intArg("generation", -1)), a.stringArg("member", ""), a.optionalArg("instance")
+	req.Group, req.Generation, req.MemberID, req.InstanceID = a.stringArg("group", "g"),
+		int32(a.intArg("generation", -1)), a.stringArg("member", ""), a.optionalArg("instance")
 	req.RetentionTimeMillis = int64(a.intArg("retention", -1))
 	metadata := a.stringArg("metadata", "")
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{
 		Topic: a.stringArg("topic", "t"), TopicID: [16]byte{byte(a.intArg("id", 0))},
 		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{
-			Partition: int32(a.intArg("partition", 0)), Offset: int64(a.intArg("offset", 1)), LeaderEpoch: -1, Metadata: &metadata,
+			Partition:   int32(a.intArg("partition", 0)),
+			Offset:      int64(a.intArg("offset", 1)),
+			LeaderEpoch: -1,
+			Metadata:    &metadata,
 		}},
 	}}
 	return req
@@ -479,9 +515,11 @@ func groupsOfType[G group](m *Machine) map[string]G {
 // dumpClassicGroup formats a classic group's persistent state for comparison.
 func dumpClassicGroup(g *classicGroup) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s %d %q %s %q %v\n", g.id, g.state, g.generation, g.protocolType, stringOrNull(g.protocol), g.leader, g.subscribed)
+	fmt.Fprintf(&b, "%s %s %d %q %s %q %v\n", g.id, g.state, g.generation, g.protocolType, stringOrNull(g.protocol),
+		g.leader, g.subscribed)
 	for _, m := range g.members {
-		fmt.Fprintf(&b, "%s %s %v %v %q %q\n", m.id, stringOrNull(m.instanceID), m.rebalanceTimeout, m.sessionTimeout, m.metadata(*g.protocol), m.assignment)
+		fmt.Fprintf(&b, "%s %s %v %v %q %q\n", m.id, stringOrNull(m.instanceID), m.rebalanceTimeout, m.sessionTimeout,
+			m.metadata(*g.protocol), m.assignment)
 	}
 	return b.String()
 }

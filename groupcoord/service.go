@@ -89,7 +89,8 @@ func NewService(o ServiceOptions) *Service {
 	}}
 	empty := metadata.Empty("")
 	s.topics.Store(&imageTopics{empty, empty.Offset})
-	s.settings.Consumer, s.settings.ShareConfig = NewConsumerSettings(s.config, s.groupConfigOverrides), s.shareConfig
+	s.settings.Consumer = NewConsumerSettings(s.config, s.groupConfigOverrides)
+	s.settings.ShareConfig = s.shareConfig
 	s.settings.StreamsConfig = s.streamsConfig
 	s.settings.Topics = func() Topics { return s.topics.Load() }
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
@@ -138,25 +139,30 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	reservation := &shardMemory{total: &s.memory}
 	settings.memory, settings.budget = reservation, s.opts.Budget.NewPart()
 	actions := &actionScope{}
-	return &shard{memory: reservation, budget: settings.budget, actions: actions, Shard: coordinator.Start(coordinator.Options[*Machine]{
-		Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
-		NewMachine: func() *Machine {
-			reservation.setUsed(0)
-			actions.reset()
-			return NewMachine(settings)
-		},
-		Logger:          s.opts.Logger.With("topic", Topic, "partition", partition),
-		CommitTimeout:   config.Get(s.opts.Config, config.OffsetsCommitTimeoutMs),
-		LoadBufferBytes: config.Get(s.opts.Config, config.OffsetsLoadBufferSize),
-		RunAction: func(action any) {
-			switch a := action.(type) {
-			case RefreshRegexAction:
-				go s.refreshRegexes(a)
-			case *ShareStateAction:
-				go s.runShareStateAction(actions.context(), a)
-			}
-		},
-	})}, true
+	return &shard{
+		memory:  reservation,
+		budget:  settings.budget,
+		actions: actions,
+		Shard: coordinator.Start(coordinator.Options[*Machine]{
+			Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
+			NewMachine: func() *Machine {
+				reservation.setUsed(0)
+				actions.reset()
+				return NewMachine(settings)
+			},
+			Logger:          s.opts.Logger.With("topic", Topic, "partition", partition),
+			CommitTimeout:   config.Get(s.opts.Config, config.OffsetsCommitTimeoutMs),
+			LoadBufferBytes: config.Get(s.opts.Config, config.OffsetsLoadBufferSize),
+			RunAction: func(action any) {
+				switch a := action.(type) {
+				case RefreshRegexAction:
+					go s.refreshRegexes(a)
+				case *ShareStateAction:
+					go s.runShareStateAction(actions.context(), a)
+				}
+			},
+		}),
+	}, true
 }
 
 // Close stops all shards. Pending requests fail with NOT_COORDINATOR.
@@ -222,7 +228,8 @@ func (s *Service) OffsetDelete(req *kmsg.OffsetDeleteRequest) *Call {
 
 // List submits [Machine.List] to every shard on this broker and returns one Call per shard.
 func (s *Service) List(states, types []string) []*Call {
-	byState, byType := NewFilter(states), NewFilter(types)
+	byState := NewFilter(states)
+	byType := NewFilter(types)
 	shards := s.shards.All()
 	calls := make([]*Call, 0, len(shards))
 	for _, p := range slices.Sorted(maps.Keys(shards)) {

@@ -70,7 +70,8 @@ func (s *Service) refreshRegexes(action RefreshRegexAction) {
 func (s *Service) resolveAndSubmitRegexes(action RefreshRegexAction) *Call {
 	s.refreshMu.Lock()
 	defer s.refreshMu.Unlock()
-	topics, matches := s.settings.Topics(), map[string]RegexMatch{}
+	topics := s.settings.Topics()
+	matches := map[string]RegexMatch{}
 	for _, pattern := range action.Patterns {
 		if match, err := s.regexes.resolve(context.Background(), "", pattern, topics); err == nil {
 			matches[pattern] = match.filterAuthorized(action.Client)

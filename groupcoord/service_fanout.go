@@ -50,7 +50,8 @@ func (s *Service) Delete(groups []string) *GroupCalls[kmsg.DeleteGroupsResponseG
 
 func fanOutByGroup[A any](
 	s *Service, groups []string, submit func(*shard, int, shardOperation) *Call,
-	handle func(*Machine, time.Time, coordinator.Token, []string) coordinator.Result, failed func(string, *kerr.Error) A,
+	handle func(*Machine, time.Time, coordinator.Token, []string) coordinator.Result,
+	failed func(string, *kerr.Error) A,
 ) *GroupCalls[A] {
 	return coordinator.FanOut(s.shards, groups, coordinator.FanOutSpec[*shard, string, A]{
 		Key: func(group string) string { return group },
@@ -73,7 +74,9 @@ func DescribeError(group string, e *kerr.Error) kmsg.DescribeGroupsResponseGroup
 // ConsumerDescribeError returns a ConsumerGroupDescribe response entry with the given error.
 func ConsumerDescribeError(group string, e *kerr.Error) kmsg.ConsumerGroupDescribeResponseGroup {
 	g := kmsg.NewConsumerGroupDescribeResponseGroup()
-	g.Group, g.ErrorCode, g.Members = group, e.Code, []kmsg.ConsumerGroupDescribeResponseGroupMember{}
+	g.Group = group
+	g.ErrorCode = e.Code
+	g.Members = []kmsg.ConsumerGroupDescribeResponseGroupMember{}
 	return g
 }
 

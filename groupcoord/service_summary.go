@@ -14,12 +14,18 @@ import (
 // Shards are queried sequentially so that maxEntries bounds the total. Shards that are loading or
 // do not respond before ctx is done are skipped.
 func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
-	all := &Summary{States: map[string]int{}, Types: map[string]int{}, StreamsStates: map[string]int{}, remaining: maxEntries}
+	all := &Summary{
+		States:        map[string]int{},
+		Types:         map[string]int{},
+		StreamsStates: map[string]int{},
+		remaining:     maxEntries,
+	}
 	shards := s.shards.All()
 	for _, p := range slices.Sorted(maps.Keys(shards)) {
-		part, apiErr := Wait[*Summary](ctx, shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-			return m.Summarize(now, t, all.remaining)
-		}))
+		part, apiErr := Wait[*Summary](ctx,
+			shards[p].Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+				return m.Summarize(now, t, all.remaining)
+			}))
 		if apiErr != nil {
 			continue
 		}
@@ -32,7 +38,8 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 		for name, n := range part.Types {
 			all.Types[name] += n
 		}
-		all.remaining, all.Groups = part.remaining, append(all.Groups, part.Groups...)
+		all.remaining = part.remaining
+		all.Groups = append(all.Groups, part.Groups...)
 	}
 	if all.LimitExceeded() {
 		all.Groups = nil

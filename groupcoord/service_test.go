@@ -57,7 +57,10 @@ func (fx *serviceFixture) commit(t *testing.T, group, topic string, committed in
 	t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}}}}
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}},
+	}}
 	resp, e := Wait[*kmsg.OffsetCommitResponse](t.Context(), fx.s.OffsetCommit(NewCommit(req)))
 	if e == nil {
 		require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
@@ -143,7 +146,8 @@ func TestOversizedSubscriptionDoesNotAffectOtherGroups(t *testing.T) {
 		fx.leadPartitions(0)
 		fx.logs[0].SetMaxBatchBytes(1000)
 		join := kmsg.NewPtrJoinGroupRequest()
-		join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 4, fx.groupForPartition(0), "consumer", 6000, 60000
+		join.Version, join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 4,
+			fx.groupForPartition(0), "consumer", 6000, 60000
 		join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
 		resp, e := Wait[*kmsg.JoinGroupResponse](t.Context(), fx.s.JoinGroup(Client{}, join))
 		require.Nil(t, e)
@@ -158,7 +162,9 @@ func TestOversizedSubscriptionDoesNotAffectOtherGroups(t *testing.T) {
 		for i := range heartbeat.SubscribedTopicNames {
 			heartbeat.SubscribedTopicNames[i] = strconv.Itoa(i)
 		}
-		rejected, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, heartbeat))
+		rejected, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](
+			t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, heartbeat),
+		)
 		require.Nil(t, e)
 		require.Equal(t, kerr.UnknownServerError.Code, rejected.ErrorCode)
 
@@ -177,7 +183,11 @@ func TestPendingJoinFailsOnLeadershipLoss(t *testing.T) {
 		group := fx.groupForPartition(0)
 		join := func(id string) *Call {
 			req := kmsg.NewPtrJoinGroupRequest()
-			req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = group, id, "consumer", 6000, 60000
+			req.Group = group
+			req.MemberID = id
+			req.ProtocolType = "consumer"
+			req.SessionTimeoutMillis = 6000
+			req.RebalanceTimeoutMillis = 60000
 			req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
 			return fx.s.JoinGroup(Client{}, req)
 		}
@@ -203,7 +213,9 @@ func TestTopicDeletionRemovesOffsets(t *testing.T) {
 			require.Nil(t, fx.commit(t, fx.groupForPartition(p), "u", 6))
 		}
 		deleted := &metadata.Topic{ID: metadata.UUID{9}, Name: "t"}
-		fx.s.Apply(metadata.Empty(""), &metadata.Delta{DeletedTopics: map[metadata.UUID]*metadata.Topic{deleted.ID: deleted}})
+		fx.s.Apply(metadata.Empty(""), &metadata.Delta{DeletedTopics: map[metadata.UUID]*metadata.Topic{
+			deleted.ID: deleted,
+		}})
 		synctest.Wait()
 		for p := range int32(4) {
 			committed, e := fx.fetch(t, fx.groupForPartition(p), "t")
@@ -263,11 +275,16 @@ func TestRegexRefreshRetriesWhileUnderMinISR(t *testing.T) {
 		synctest.Wait()
 		pattern := "a.*"
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = fx.groupForPartition(0), "m", 1000, &pattern
+		req.Group = fx.groupForPartition(0)
+		req.MemberID = "m"
+		req.RebalanceTimeoutMillis = 1000
+		req.SubscribedTopicRegex = &pattern
 		assignedTopics := 0
 		heartbeat := func() {
 			time.Sleep(2 * time.Second)
-			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req))
+			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](
+				t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req),
+			)
 			require.Nil(t, e)
 			require.Zero(t, resp.ErrorCode)
 			req.MemberEpoch, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = resp.MemberEpoch, -1, nil
@@ -310,9 +327,14 @@ func TestSessionsDoNotExpireWhileUnderMinISR(t *testing.T) {
 		fx := newServiceFixture(t, nil)
 		fx.leadPartitions(0)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = fx.groupForPartition(0), "m", 1000, []string{"t"}
+		req.Group = fx.groupForPartition(0)
+		req.MemberID = "m"
+		req.RebalanceTimeoutMillis = 1000
+		req.SubscribedTopicNames = []string{"t"}
 		heartbeat := func() *kerr.Error {
-			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req))
+			resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](
+				t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), Client{}, req),
+			)
 			if e == nil {
 				require.Zero(t, resp.ErrorCode)
 				req.MemberEpoch, req.RebalanceTimeoutMillis, req.SubscribedTopicNames = resp.MemberEpoch, -1, nil

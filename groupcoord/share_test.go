@@ -50,7 +50,12 @@ func (h *shareHarness) run(step func(coordinator.Token) coordinator.Result) coor
 }
 
 func (h *shareHarness) heartbeat(member string, epoch int32, topics ...string) *kmsg.ShareGroupHeartbeatResponse {
-	req := &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics}
+	req := &kmsg.ShareGroupHeartbeatRequest{
+		GroupID:              "g",
+		MemberID:             member,
+		MemberEpoch:          epoch,
+		SubscribedTopicNames: topics,
+	}
 	return h.replies[h.run(func(t coordinator.Token) coordinator.Result {
 		return h.m.ShareGroupHeartbeat(h.now, t, Client{}, req)
 	})].(*kmsg.ShareGroupHeartbeatResponse)
@@ -136,7 +141,8 @@ func TestShareGroupIsDeletedOnlyAfterItsState(t *testing.T) {
 	}
 	h.heartbeat("a", 0, "t")
 	h.heartbeat("a", -1)
-	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, code(h.deleteGroup()), "a deletion must not overtake the initialization")
+	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, code(h.deleteGroup()),
+		"a deletion must not overtake the initialization")
 	h.complete()
 	failed := h.deleteGroup()
 	h.complete(kerr.CoordinatorNotAvailable)
@@ -198,14 +204,19 @@ func TestShareAssignorIsCompleteBalancedAndSticky(t *testing.T) {
 			require.Equal(t, assignable, covered, "seed %d", seed)
 			require.Positive(t, lowest, "seed %d", seed)
 			require.LessOrEqual(t, highest-lowest, 1, "seed %d", seed)
-			require.Equal(t, result, assignShared(members, assignable), "seed %d: an unchanged group must keep its assignment", seed)
+			require.Equal(t, result, assignShared(members, assignable),
+				"seed %d: an unchanged group must keep its assignment", seed)
 		}
 	}
 }
 
 func TestShareAssignorRespectsDifferentSubscriptions(t *testing.T) {
 	a, b := topicID(0), topicID(1)
-	got := assignShared([]AssignMember{{Subscribed: []UUID{a}}, {Subscribed: []UUID{a, b}}, {}}, Assignment{a: {0, 1}, b: {0, 1}})
+	got := assignShared([]AssignMember{
+		{Subscribed: []UUID{a}},
+		{Subscribed: []UUID{a, b}},
+		{},
+	}, Assignment{a: {0, 1}, b: {0, 1}})
 	require.Equal(t, []Assignment{{a: {0}}, {a: {1}, b: {0, 1}}, {}}, got)
 }
 
@@ -220,9 +231,12 @@ func TestKafkaShareGroupRecordsRoundTripAndReplay(t *testing.T) {
 			continue
 		}
 		v := map[int16]consumerRecordValue{
-			keyShareGroupMemberMetadata: &shareMemberValue{}, keyShareGroupMetadata: &shareGroupValue{},
-			keyShareGroupTargetAssignmentMetadata: &shareTargetValue{}, keyShareGroupTargetAssignmentMember: &shareTargetMemberValue{},
-			keyShareGroupCurrentMemberAssignment: &shareCurrentValue{}, keyShareGroupStatePartitionMetadata: &sharePartitionsValue{},
+			keyShareGroupMemberMetadata:           &shareMemberValue{},
+			keyShareGroupMetadata:                 &shareGroupValue{},
+			keyShareGroupTargetAssignmentMetadata: &shareTargetValue{},
+			keyShareGroupTargetAssignmentMember:   &shareTargetMemberValue{},
+			keyShareGroupCurrentMemberAssignment:  &shareCurrentValue{},
+			keyShareGroupStatePartitionMetadata:   &sharePartitionsValue{},
 		}[key.recordType]
 		require.NoError(t, parseConsumerGroupValue(r.Value, v))
 		fields := []string{key.group}

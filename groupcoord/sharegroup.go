@@ -84,7 +84,8 @@ func (g *shareGroup) setSubscription(member *shareMember, topics []string) {
 	for _, name := range topics {
 		g.subscribers[name]++
 	}
-	member.topics, g.checkedVersion = topics, unchecked
+	member.topics = topics
+	g.checkedVersion = unchecked
 }
 
 func (g *shareGroup) removeMember(id string) {

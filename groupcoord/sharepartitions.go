@@ -45,7 +45,9 @@ func (p sharePartitions) without(topics []UUID) sharePartitions {
 func (p sharePartitions) withInitializing(partitions Assignment, topics Topics) sharePartitions {
 	return p.with(sortedTopics(partitions), func(id UUID, t *shareTopic) {
 		info, _ := topics.ByID(id)
-		t.name, t.initializing, t.deleting = info.Name, unionPartitions(t.initializing, partitions[id]), false
+		t.name = info.Name
+		t.initializing = unionPartitions(t.initializing, partitions[id])
+		t.deleting = false
 	})
 }
 
@@ -54,7 +56,8 @@ func (p sharePartitions) withInitializing(partitions Assignment, topics Topics) 
 func (p sharePartitions) withInitialized(partitions Assignment) sharePartitions {
 	return p.with(sortedTopics(partitions), func(id UUID, t *shareTopic) {
 		if len(t.initializing) > 0 {
-			t.initializing, t.initialized = subtractPartitions(t.initializing, partitions[id]), unionPartitions(t.initialized, partitions[id])
+			t.initializing = subtractPartitions(t.initializing, partitions[id])
+			t.initialized = unionPartitions(t.initialized, partitions[id])
 		}
 	})
 }
@@ -124,12 +127,14 @@ func loadSharePartitions(v *sharePartitionsValue) sharePartitions {
 	}
 	for _, r := range v.InitializingTopics {
 		t := p[r.TopicID]
-		t.name, t.initializing = r.TopicName, unionPartitions(r.Partitions, nil)
+		t.name = r.TopicName
+		t.initializing = unionPartitions(r.Partitions, nil)
 		p[r.TopicID] = t
 	}
 	for _, r := range v.InitializedTopics {
 		t := p[r.TopicID]
-		t.name, t.initialized = r.TopicName, unionPartitions(r.Partitions, nil)
+		t.name = r.TopicName
+		t.initialized = unionPartitions(r.Partitions, nil)
 		p[r.TopicID] = t
 	}
 	return p

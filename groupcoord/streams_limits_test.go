@@ -17,8 +17,16 @@ import (
 func newStreamsJoin(member string) *kmsg.StreamsGroupHeartbeatRequest {
 	none := []kmsg.TaskIDs{}
 	return &kmsg.StreamsGroupHeartbeatRequest{
-		Version: 1, Group: "g", MemberID: member, RebalanceTimeoutMillis: 30_000, Topology: modelTopology(), ProcessID: &member,
-		ActiveTasks: none, StandbyTasks: none, WarmupTasks: none, UserEndpoint: &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: member},
+		Version:                1,
+		Group:                  "g",
+		MemberID:               member,
+		RebalanceTimeoutMillis: 30_000,
+		Topology:               modelTopology(),
+		ProcessID:              &member,
+		ActiveTasks:            none,
+		StandbyTasks:           none,
+		WarmupTasks:            none,
+		UserEndpoint:           &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: member},
 	}
 }
 
@@ -29,7 +37,8 @@ func TestStreamsTasksAreMeasuredBeforeAssignment(t *testing.T) {
 	clients := []*streamsClient{{id: "a", process: "a"}, {id: "b", process: "b"}}
 	for i, c := range clients {
 		require.Empty(t, s.send(c, joinGroupEpoch).ActiveTasks)
-		require.InEpsilon(t, (i+1)*10_000*taskBytes, s.machine.measure(), 0.01, "the second member allows standby tasks")
+		require.InEpsilon(t, (i+1)*10_000*taskBytes, s.machine.measure(), 0.01,
+			"the second member allows standby tasks")
 	}
 	for _, c := range clients {
 		s.send(c, leaveGroupEpoch)
@@ -68,7 +77,8 @@ func FuzzStreamsHeartbeat(f *testing.F) {
 	f.Add(other.AppendTo(nil))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		req := &kmsg.StreamsGroupHeartbeatRequest{Version: 1}
-		if _, err := protocol.CheckRequest(req.Key(), req.Version, body, 1000); err != nil || req.ReadFrom(body) != nil || CheckStreamsHeartbeat(req) != nil {
+		_, err := protocol.CheckRequest(req.Key(), req.Version, body, 1000)
+		if err != nil || req.ReadFrom(body) != nil || CheckStreamsHeartbeat(req) != nil {
 			return
 		}
 		s := newStreamsModel(t, 1)

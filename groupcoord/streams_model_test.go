@@ -40,7 +40,11 @@ type streamsModel struct {
 func modelTopology() *streams.Topology {
 	return &streams.Topology{Subtopologies: []streams.Subtopology{
 		{SubtopologyID: "0", SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"rep"}},
-		{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "rep", NumPartitions: 3}}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: "log"}}},
+		{
+			SubtopologyID:           "1",
+			RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "rep", NumPartitions: 3}},
+			StateChangelogTopics:    []kmsg.TopicInfo{{Topic: "log"}},
+		},
 	}}
 }
 
@@ -99,7 +103,8 @@ func (s *streamsModel) send(c *streamsClient, epoch int32) *kmsg.StreamsGroupHea
 		req.RebalanceTimeoutMillis, req.Topology, req.ProcessID = 30_000, modelTopology(), &c.process
 		req.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: c.process, Port: 1}
 	}
-	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = c.running[streams.Active].IDs(), c.running[streams.Standby].IDs(), []kmsg.TaskIDs{}
+	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = c.running[streams.Active].IDs(),
+		c.running[streams.Standby].IDs(), []kmsg.TaskIDs{}
 	require.Nil(s, CheckStreamsHeartbeat(req))
 	return s.apply(s.machine.StreamsGroupHeartbeat(s.now, 1, Client{ID: c.id}, req)).(StreamsHeartbeatResult).Response
 }
@@ -237,12 +242,16 @@ func TestStreamsCommitIsFencedAfterTaskMoves(t *testing.T) {
 	s.converge()
 	for p := range int32(4) {
 		c := &Commit{Group: "g", MemberID: "a", Generation: oldEpoch, RetentionMs: -1, SupportsMemberEpoch: true,
-			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "in", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: p}}}}}
+			Topics: []kmsg.OffsetCommitRequestTopic{{
+				Topic:      "in",
+				Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: p}},
+			}}}
 		want := kerr.StaleMemberEpoch.Code
 		if a.running[streams.Active].Has(streams.Task{Subtopology: "0", Partition: p}) {
 			want = 0
 		}
-		require.Equal(t, want, s.apply(s.machine.OffsetCommit(s.now, 1, c)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+		require.Equal(t, want,
+			s.apply(s.machine.OffsetCommit(s.now, 1, c)).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 	}
 }
 

@@ -114,7 +114,8 @@ func (g *streamsGroup) setCurrent(member *streamsMember, current streams.Current
 		}
 	}
 	forEachTask(func(task streams.Task) {
-		if g.holders[task] = slices.DeleteFunc(g.holders[task], func(h *streamsMember) bool { return h == member }); len(g.holders[task]) == 0 {
+		g.holders[task] = slices.DeleteFunc(g.holders[task], func(h *streamsMember) bool { return h == member })
+		if len(g.holders[task]) == 0 {
 			delete(g.holders, task)
 		}
 	})
@@ -274,9 +275,11 @@ func (g *streamsGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadlin
 	if member == nil || t.kind != sessionTimer && t.kind != rebalanceTimer {
 		return nil, nil
 	}
-	deadline, reason := &member.session, "session expired"
+	deadline := &member.session
+	reason := "session expired"
 	if t.kind == rebalanceTimer {
-		deadline, reason = &member.rebalance, "tasks not revoked within the rebalance timeout"
+		deadline = &member.rebalance
+		reason = "tasks not revoked within the rebalance timeout"
 	}
 	return deadline, func() {
 		m.logEvent(g, "fencing group member", "member", member.id, "reason", reason)

@@ -30,7 +30,10 @@ func (fx *txnFixture) commitInTxn(producer, committed int64, member string, gene
 	fx.t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.MemberID, req.Generation = fx.group, member, generation
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}}}}
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}},
+	}}
 	c := NewCommit(req)
 	c.Transactional = true
 	resp, e := Wait[*kmsg.OffsetCommitResponse](fx.t.Context(), fx.s.TxnOffsetCommit(Producer{ID: producer}, c))
@@ -72,7 +75,11 @@ func TestTxnOffsetCommitRejectsStaleGeneration(t *testing.T) {
 	fx := newTxnFixture(t)
 	join := func(id string) *kmsg.JoinGroupResponse {
 		req := kmsg.NewPtrJoinGroupRequest()
-		req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = fx.group, id, "consumer", 6000, 60000
+		req.Group = fx.group
+		req.MemberID = id
+		req.ProtocolType = "consumer"
+		req.SessionTimeoutMillis = 6000
+		req.RebalanceTimeoutMillis = 60000
 		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
 		resp, e := Wait[*kmsg.JoinGroupResponse](t.Context(), fx.s.JoinGroup(Client{}, req))
 		require.Nil(t, e)

@@ -22,15 +22,22 @@ var errUnknownACLField = errors.New("ACL has an UNKNOWN resource type, pattern t
 
 func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.DescribeACLsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
-	resp.ErrorMessage, resp.Resources = new(string), []kmsg.DescribeACLsResponseResource{}
+	resp.ErrorMessage = new(string)
+	resp.Resources = []kmsg.DescribeACLsResponseResource{}
 	if h.Authorizer == nil {
 		text := "No Authorizer is configured on the broker"
-		resp.ErrorCode, resp.ErrorMessage = kerr.SecurityDisabled.Code, &text
+		resp.ErrorCode = kerr.SecurityDisabled.Code
+		resp.ErrorMessage = &text
 		return Result{Response: resp}
 	}
 	filter := metadata.ACLFilter{
-		ResourceType: int8(req.ResourceType), PatternType: int8(req.ResourcePatternType), ResourceName: req.ResourceName,
-		Principal: req.Principal, Host: req.Host, Operation: int8(req.Operation), PermissionType: int8(req.PermissionType),
+		ResourceType:   int8(req.ResourceType),
+		PatternType:    int8(req.ResourcePatternType),
+		ResourceName:   req.ResourceName,
+		Principal:      req.Principal,
+		Host:           req.Host,
+		Operation:      int8(req.Operation),
+		PermissionType: int8(req.PermissionType),
 	}
 	if hasUnknownACLCode(filter.ResourceType, filter.PatternType, filter.Operation, filter.PermissionType) {
 		return Result{CloseErr: errUnknownACLField}
@@ -50,11 +57,16 @@ func (h *Handlers) handleDescribeACLs(_ context.Context, _ *Request, req *kmsg.D
 			i = len(resp.Resources)
 			index[p] = i
 			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{
-				ResourceType: kmsg.ACLResourceType(p.kind), ResourceName: p.name, ResourcePatternType: kmsg.ACLResourcePatternType(p.match),
+				ResourceType:        kmsg.ACLResourceType(p.kind),
+				ResourceName:        p.name,
+				ResourcePatternType: kmsg.ACLResourcePatternType(p.match),
 			})
 		}
 		resp.Resources[i].ACLs = append(resp.Resources[i].ACLs, kmsg.DescribeACLsResponseResourceACL{
-			Principal: e.Principal, Host: e.Host, Operation: kmsg.ACLOperation(e.Operation), PermissionType: kmsg.ACLPermissionType(e.PermissionType),
+			Principal:      e.Principal,
+			Host:           e.Host,
+			Operation:      kmsg.ACLOperation(e.Operation),
+			PermissionType: kmsg.ACLPermissionType(e.PermissionType),
 		})
 	}
 	slices.SortFunc(resp.Resources, func(a, b kmsg.DescribeACLsResponseResource) int {
@@ -79,11 +91,17 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 	filters := false
 	for i := range req.Creations {
 		c := &req.Creations[i]
-		if hasUnknownACLCode(int8(c.ResourceType), int8(c.ResourcePatternType), int8(c.Operation), int8(c.PermissionType)) {
+		if hasUnknownACLCode(
+			int8(c.ResourceType), int8(c.ResourcePatternType), int8(c.Operation), int8(c.PermissionType),
+		) {
 			return Result{CloseErr: errUnknownACLField}
 		}
-		filters = filters || c.ResourceType == kmsg.ACLResourceTypeAny || c.Operation == kmsg.ACLOperationAny || c.PermissionType == kmsg.ACLPermissionTypeAny ||
-			c.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || c.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch
+		filters = filters ||
+			c.ResourceType == kmsg.ACLResourceTypeAny ||
+			c.Operation == kmsg.ACLOperationAny ||
+			c.PermissionType == kmsg.ACLPermissionTypeAny ||
+			c.ResourcePatternType == kmsg.ACLResourcePatternTypeAny ||
+			c.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch
 	}
 	switch {
 	case !r.authorizeCluster(opAlter):
@@ -100,8 +118,13 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 	for i := range controllerResp.Results {
 		if c := &req.Creations[i]; controllerResp.Results[i].ErrorCode == 0 {
 			r.auth.audit.LogACLChange(&r.auth.client, "ACL created", &metadata.AccessControlEntryRecord{
-				ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
-				Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
+				ResourceType:   int8(c.ResourceType),
+				ResourceName:   c.ResourceName,
+				PatternType:    int8(c.ResourcePatternType),
+				Principal:      c.Principal,
+				Host:           c.Host,
+				Operation:      int8(c.Operation),
+				PermissionType: int8(c.PermissionType),
 			})
 		}
 	}
@@ -119,7 +142,9 @@ func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.D
 	}
 	for i := range req.Filters {
 		f := &req.Filters[i]
-		if hasUnknownACLCode(int8(f.ResourceType), int8(f.ResourcePatternType), int8(f.Operation), int8(f.PermissionType)) {
+		if hasUnknownACLCode(
+			int8(f.ResourceType), int8(f.ResourcePatternType), int8(f.Operation), int8(f.PermissionType),
+		) {
 			return Result{CloseErr: errUnknownACLField}
 		}
 	}
@@ -136,8 +161,13 @@ func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.D
 	for i := range controllerResp.Results {
 		for _, m := range controllerResp.Results[i].MatchingACLs {
 			r.auth.audit.LogACLChange(&r.auth.client, "ACL deleted", &metadata.AccessControlEntryRecord{
-				ResourceType: int8(m.ResourceType), ResourceName: m.ResourceName, PatternType: int8(m.ResourcePatternType),
-				Principal: m.Principal, Host: m.Host, Operation: int8(m.Operation), PermissionType: int8(m.PermissionType),
+				ResourceType:   int8(m.ResourceType),
+				ResourceName:   m.ResourceName,
+				PatternType:    int8(m.ResourcePatternType),
+				Principal:      m.Principal,
+				Host:           m.Host,
+				Operation:      int8(m.Operation),
+				PermissionType: int8(m.PermissionType),
 			})
 		}
 	}

@@ -30,7 +30,10 @@ func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *
 			TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch,
 		}
 		for _, t := range req.Topics {
-			txn.Topics = append(txn.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: t.Topic, Partitions: t.Partitions})
+			txn.Topics = append(txn.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{
+				Topic:      t.Topic,
+				Partitions: t.Partitions,
+			})
 		}
 		transactions = []kmsg.AddPartitionsToTxnRequestTransaction{txn}
 	}
@@ -68,7 +71,9 @@ func (h *Handlers) handleAddPartitionsToTxn(_ context.Context, r *Request, req *
 
 // submitAddPartitions submits one transaction and returns a function that awaits the result. Its
 // strings are copies, because an async response outlives the request buffer.
-func (h *Handlers) submitAddPartitions(r *Request, t *kmsg.AddPartitionsToTxnRequestTransaction, version int16, image *metadata.Image) func(context.Context) addPartitionsResults {
+func (h *Handlers) submitAddPartitions(
+	r *Request, t *kmsg.AddPartitionsToTxnRequestTransaction, version int16, image *metadata.Image,
+) func(context.Context) addPartitionsResults {
 	add := txncoord.AddPartitionsRequest{
 		TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, VerifyOnly: t.VerifyOnly,
 	}
@@ -125,8 +130,11 @@ func (h *Handlers) submitAddPartitions(r *Request, t *kmsg.AddPartitionsToTxnReq
 }
 
 // buildAddPartitionsResults returns each partition's error code, grouped by topic.
-func buildAddPartitionsResults(partitions []txncoord.TopicPartition, code func(txncoord.TopicPartition) *kerr.Error) addPartitionsResults {
-	topics, index := addPartitionsResults{}, map[string]int{}
+func buildAddPartitionsResults(
+	partitions []txncoord.TopicPartition, code func(txncoord.TopicPartition) *kerr.Error,
+) addPartitionsResults {
+	topics := addPartitionsResults{}
+	index := map[string]int{}
 	for _, tp := range partitions {
 		i, ok := index[tp.Topic]
 		if !ok {

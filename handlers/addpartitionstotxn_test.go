@@ -18,6 +18,8 @@ func TestAddPartitionsToTxnRejectsInternalTopics(t *testing.T) {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version, req.TransactionalID = addPartitionsBatchVersion-1, "t"
 	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topics.TransactionState, Partitions: []int32{0}}}
-	resp := h.handleAddPartitionsToTxn(t.Context(), &Request{}, req).Async(t.Context()).(*kmsg.AddPartitionsToTxnResponse)
+	resp := h.handleAddPartitionsToTxn(t.Context(), &Request{}, req).Async(
+		t.Context(),
+	).(*kmsg.AddPartitionsToTxnResponse)
 	require.Equal(t, kerr.TopicAuthorizationFailed.Code, resp.Topics[0].Partitions[0].ErrorCode)
 }

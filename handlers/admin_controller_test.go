@@ -28,7 +28,9 @@ func newHandlersWithController(t *testing.T) *Handlers {
 	fsys := vfs.NewMem()
 	require.NoError(t, fsys.MkdirAll("/data", 0o755))
 	level := &slog.LevelVar{}
-	registry, logger := loggers.New(slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})), level)
+	registry, logger := loggers.New(
+		slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})), level,
+	)
 	h := &Handlers{
 		NodeID: 1, Loggers: registry,
 		Logger: logger,
@@ -44,8 +46,15 @@ func newHandlersWithController(t *testing.T) *Handlers {
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	h.Controller = c
 	registration := kmsg.NewPtrBrokerRegistrationRequest()
-	registration.Version, registration.BrokerID, registration.ClusterID, registration.LogDirs = 4, 1, "AAAAAAAAQACEAAAAAAAAAA", [][16]byte{{7: 7}}
-	registration.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}}
+	registration.Version = 4
+	registration.BrokerID = 1
+	registration.ClusterID = "AAAAAAAAQACEAAAAAAAAAA"
+	registration.LogDirs = [][16]byte{{7: 7}}
+	registration.Listeners = []kmsg.BrokerRegistrationRequestListener{{
+		Name: "PLAINTEXT",
+		Host: "localhost",
+		Port: 9092,
+	}}
 	for _, f := range metadata.SupportedFeatures() {
 		registration.Features = append(registration.Features,
 			kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
@@ -53,7 +62,8 @@ func newHandlersWithController(t *testing.T) *Handlers {
 	registered, err := callController[*kmsg.BrokerRegistrationResponse](ctx, c, registration)
 	require.NoError(t, err)
 	heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
-	heartbeat.BrokerID, heartbeat.BrokerEpoch, heartbeat.CurrentMetadataOffset = 1, registered.BrokerEpoch, c.Image().Offset
+	heartbeat.BrokerID, heartbeat.BrokerEpoch, heartbeat.CurrentMetadataOffset = 1, registered.BrokerEpoch,
+		c.Image().Offset
 	alive, err := callController[*kmsg.BrokerHeartbeatResponse](ctx, c, heartbeat)
 	require.NoError(t, err)
 	require.False(t, alive.IsFenced)
@@ -66,7 +76,9 @@ func newHandlersWithController(t *testing.T) *Handlers {
 	return h
 }
 
-func (h *Handlers) createTestTopics(t *testing.T, version int16, validate bool, topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsResponse {
+func (h *Handlers) createTestTopics(
+	t *testing.T, version int16, validate bool, topics ...kmsg.CreateTopicsRequestTopic,
+) *kmsg.CreateTopicsResponse {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis, req.ValidateOnly, req.Topics = version, 5000, validate, topics
@@ -83,7 +95,9 @@ func newTestTopic(name string, partitions int32, configs ...string) kmsg.CreateT
 	return t
 }
 
-func (h *Handlers) describeTestConfigs(t *testing.T, kind kmsg.ConfigResourceType, name string, keys ...string) map[string]string {
+func (h *Handlers) describeTestConfigs(
+	t *testing.T, kind kmsg.ConfigResourceType, name string, keys ...string,
+) map[string]string {
 	t.Helper()
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Version = 4
@@ -110,17 +124,23 @@ func (h *Handlers) alterTestConfigs(t *testing.T, validate bool, resource string
 
 func TestCreateTopicsReturnsConfigsWithSources(t *testing.T) {
 	h := newHandlersWithController(t)
-	resp := h.createTestTopics(t, 7, false, newTestTopic("t1", 3, "segment.bytes", "2000000"), newTestTopic("bad", 1, "x", "1"), newTestTopic("t1x", 0))
+	resp := h.createTestTopics(
+		t, 7, false, newTestTopic("t1", 3, "segment.bytes", "2000000"), newTestTopic("bad", 1, "x", "1"),
+		newTestTopic("t1x", 0),
+	)
 	created := resp.Topics[0]
 	require.Zero(t, created.ErrorCode)
 	require.NotZero(t, created.TopicID)
 	require.EqualValues(t, 3, created.NumPartitions)
 	require.EqualValues(t, 1, created.ReplicationFactor)
 	require.Len(t, created.Configs, len(config.Definitions(config.TopicScope)))
-	index := slices.IndexFunc(created.Configs, func(c kmsg.CreateTopicsResponseTopicConfig) bool { return c.Name == "segment.bytes" })
+	index := slices.IndexFunc(created.Configs, func(c kmsg.CreateTopicsResponseTopicConfig) bool {
+		return c.Name == "segment.bytes"
+	})
 	require.Equal(t, "2000000", *created.Configs[index].Value)
 	require.EqualValues(t, config.TopicSource, created.Configs[index].Source)
-	require.Equal(t, "INVALID_CONFIG Unknown topic config name: x", errorName(resp.Topics[1].ErrorCode)+" "+stringOrNull(resp.Topics[1].ErrorMessage))
+	require.Equal(t, "INVALID_CONFIG Unknown topic config name: x",
+		errorName(resp.Topics[1].ErrorCode)+" "+stringOrNull(resp.Topics[1].ErrorMessage))
 	require.Equal(t, "INVALID_PARTITIONS", errorName(resp.Topics[2].ErrorCode))
 	require.Len(t, h.Image().TopicByName("t1").Partitions, 3)
 	require.Nil(t, h.Image().TopicByName("bad"))
@@ -136,40 +156,56 @@ func TestIncrementalAlterConfigsPrecedenceAndErrors(t *testing.T) {
 	h.createTestTopics(t, 7, false, newTestTopic("t1", 1))
 	const topic, broker, whole = "2:t1", "4:1", "4:"
 	require.Equal(t, "NONE null", h.alterTestConfigs(t, false, whole, "0 log.segment.bytes 4000000"))
-	require.Equal(t, map[string]string{"segment.bytes": "4000000 3"}, h.describeTestConfigs(t, 2, "t1", "segment.bytes"))
+	require.Equal(t, map[string]string{"segment.bytes": "4000000 3"},
+		h.describeTestConfigs(t, 2, "t1", "segment.bytes"))
 	require.Equal(t, "NONE null", h.alterTestConfigs(t, false, broker, "0 log.segment.bytes 3000000"))
-	require.Equal(t, map[string]string{"segment.bytes": "3000000 2"}, h.describeTestConfigs(t, 2, "t1", "segment.bytes"))
+	require.Equal(t, map[string]string{"segment.bytes": "3000000 2"},
+		h.describeTestConfigs(t, 2, "t1", "segment.bytes"))
 	require.Equal(t, "NONE null", h.alterTestConfigs(t, true, topic, "0 segment.bytes 2000000"))
-	require.Equal(t, map[string]string{"segment.bytes": "3000000 2"}, h.describeTestConfigs(t, 2, "t1", "segment.bytes"), "validate-only must not change the config")
+	require.Equal(t, map[string]string{"segment.bytes": "3000000 2"},
+		h.describeTestConfigs(t, 2, "t1", "segment.bytes"), "validate-only must not change the config")
 	require.Equal(t, "NONE null", h.alterTestConfigs(t, false, topic, "0 segment.bytes 2000000"))
-	require.Equal(t, map[string]string{"segment.bytes": "2000000 1"}, h.describeTestConfigs(t, 2, "t1", "segment.bytes"))
-	require.Equal(t, map[string]string{"log.segment.bytes": "3000000 2"}, h.describeTestConfigs(t, 4, "1", "log.segment.bytes"))
+	require.Equal(t, map[string]string{"segment.bytes": "2000000 1"},
+		h.describeTestConfigs(t, 2, "t1", "segment.bytes"))
+	require.Equal(t, map[string]string{"log.segment.bytes": "3000000 2"},
+		h.describeTestConfigs(t, 4, "1", "log.segment.bytes"))
 	require.Equal(t, "4000000 3", h.describeTestConfigs(t, 4, "")["log.segment.bytes"])
 
 	require.Equal(t, "NONE null", h.alterTestConfigs(t, false, topic, "2 cleanup.policy compact"))
-	require.Equal(t, map[string]string{"cleanup.policy": "delete,compact 1"}, h.describeTestConfigs(t, 2, "t1", "cleanup.policy"))
+	require.Equal(t, map[string]string{"cleanup.policy": "delete,compact 1"},
+		h.describeTestConfigs(t, 2, "t1", "cleanup.policy"))
 	require.Equal(t, "NONE null", h.alterTestConfigs(t, false, topic, "1 segment.bytes", "3 cleanup.policy delete"))
 	require.Equal(t, map[string]string{"cleanup.policy": "compact 1", "segment.bytes": "3000000 2"},
 		h.describeTestConfigs(t, 2, "t1", "cleanup.policy", "segment.bytes"))
 
 	require.Equal(t, "INVALID_CONFIG Invalid value abc for configuration retention.ms: Not a number of type LONG",
 		h.alterTestConfigs(t, false, topic, "0 retention.ms abc"))
-	require.Equal(t, "INVALID_CONFIG Can't APPEND to key retention.ms because its type is not LIST.", h.alterTestConfigs(t, false, topic, "2 retention.ms 5"))
-	require.Equal(t, "UNKNOWN_TOPIC_OR_PARTITION The topic 'nope' does not exist.", h.alterTestConfigs(t, false, "2:nope", "0 retention.ms 5"))
-	require.Equal(t, "INVALID_CONFIG Unknown topic config name: x", h.alterTestConfigs(t, false, "2:nope", "0 x 5"), "configs are validated before the topic lookup")
-	require.Equal(t, "INVALID_REQUEST Default topic resources are not allowed.", h.alterTestConfigs(t, false, "2:", "0 retention.ms 5"))
+	require.Equal(t, "INVALID_CONFIG Can't APPEND to key retention.ms because its type is not LIST.",
+		h.alterTestConfigs(t, false, topic, "2 retention.ms 5"))
+	require.Equal(t, "UNKNOWN_TOPIC_OR_PARTITION The topic 'nope' does not exist.",
+		h.alterTestConfigs(t, false, "2:nope", "0 retention.ms 5"))
+	require.Equal(t, "INVALID_CONFIG Unknown topic config name: x", h.alterTestConfigs(t, false, "2:nope", "0 x 5"),
+		"configs are validated before the topic lookup")
+	require.Equal(t, "INVALID_REQUEST Default topic resources are not allowed.",
+		h.alterTestConfigs(t, false, "2:", "0 retention.ms 5"))
 	require.Equal(t, "INVALID_CONFIG Unknown group config name: zz", h.alterTestConfigs(t, false, "32:g", "0 zz 5"))
 	require.Equal(t, "NONE null", h.alterTestConfigs(t, false, "32:g", "0 consumer.session.timeout.ms 50000"))
-	require.Equal(t, map[string]string{"consumer.session.timeout.ms": "50000 8"}, h.describeTestConfigs(t, 32, "g", "consumer.session.timeout.ms"))
-	require.Equal(t, "INVALID_REQUEST Unknown client metrics configuration: x", h.alterTestConfigs(t, false, "16:m", "0 x 5"))
+	require.Equal(t, map[string]string{"consumer.session.timeout.ms": "50000 8"},
+		h.describeTestConfigs(t, 32, "g", "consumer.session.timeout.ms"))
+	require.Equal(t, "INVALID_REQUEST Unknown client metrics configuration: x",
+		h.alterTestConfigs(t, false, "16:m", "0 x 5"))
 }
 
 func TestAlterConfigsReplacesAllOverrides(t *testing.T) {
 	h := newHandlersWithController(t)
 	h.createTestTopics(t, 7, false, newTestTopic("t1", 1, "segment.bytes", "2000000", "retention.ms", "5"))
 	req := kmsg.NewPtrAlterConfigsRequest()
-	req.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: 2, ResourceName: "t1", Configs: []kmsg.AlterConfigsRequestResourceConfig{
-		{Name: "retention.ms", Value: ptrTo("7")}}}}
+	req.Resources = []kmsg.AlterConfigsRequestResource{{
+		ResourceType: 2,
+		ResourceName: "t1",
+		Configs: []kmsg.AlterConfigsRequestResourceConfig{
+			{Name: "retention.ms", Value: ptrTo("7")}},
+	}}
 	result := h.handleAlterConfigs(context.Background(), &Request{}, req).Response
 	require.Zero(t, result.(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode)
 	require.Equal(t, map[string]string{"retention.ms": "7"}, h.Image().Configs(metadata.Resource{Type: 2, Name: "t1"}))
@@ -180,7 +216,12 @@ func TestCreatePartitionsAndDeleteTopics(t *testing.T) {
 	created := h.createTestTopics(t, 7, false, newTestTopic("aa", 1), newTestTopic("bb", 1), newTestTopic("cc", 1))
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.TimeoutMillis = 5000
-	grow.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "cc", Count: 3}, {Topic: "aa", Count: 1}, {Topic: "bb", Count: 0}, {Topic: "nope", Count: 3}}
+	grow.Topics = []kmsg.CreatePartitionsRequestTopic{
+		{Topic: "cc", Count: 3},
+		{Topic: "aa", Count: 1},
+		{Topic: "bb", Count: 0},
+		{Topic: "nope", Count: 3},
+	}
 	result := h.handleCreatePartitions(context.Background(), &Request{}, grow).Response
 	var got []string
 	for _, r := range result.(*kmsg.CreatePartitionsResponse).Topics {
@@ -242,7 +283,8 @@ func TestAdminRequestsSucceedInEveryVersion(t *testing.T) {
 		}},
 		{kmsg.DescribeConfigs, func(int16) kmsg.Request {
 			r := kmsg.NewPtrDescribeConfigsRequest()
-			r.IncludeSynonyms, r.Resources = true, []kmsg.DescribeConfigsRequestResource{{ResourceType: 2, ResourceName: "v1"}}
+			r.IncludeSynonyms = true
+			r.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: 2, ResourceName: "v1"}}
 			return r
 		}, func(r kmsg.Response) (int16, *string) {
 			resource := decodeDescribeConfigs(t, r).Resources[0]
@@ -259,7 +301,9 @@ func TestAdminRequestsSucceedInEveryVersion(t *testing.T) {
 		}},
 		{kmsg.IncrementalAlterConfigs, func(int16) kmsg.Request {
 			r := kmsg.NewPtrIncrementalAlterConfigsRequest()
-			r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, "2:v1", []string{"0 retention.ms 5"})}
+			r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
+				parseAlterConfigsResource(t, "2:v1", []string{"0 retention.ms 5"}),
+			}
 			return r
 		}, func(r kmsg.Response) (int16, *string) {
 			resource := r.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
@@ -267,7 +311,8 @@ func TestAdminRequestsSucceedInEveryVersion(t *testing.T) {
 		}},
 		{kmsg.CreatePartitions, func(version int16) kmsg.Request {
 			r := kmsg.NewPtrCreatePartitionsRequest()
-			r.TimeoutMillis, r.Topics = 5000, []kmsg.CreatePartitionsRequestTopic{{Topic: "v1", Count: int32(version) + 2}}
+			r.TimeoutMillis = 5000
+			r.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "v1", Count: int32(version) + 2}}
 			return r
 		}, func(r kmsg.Response) (int16, *string) {
 			topic := r.(*kmsg.CreatePartitionsResponse).Topics[0]

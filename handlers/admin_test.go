@@ -30,9 +30,25 @@ func newAdminHandlers(t *testing.T, props map[string]string) *Handlers {
 	t.Helper()
 	image, _, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{
 		&metadata.TopicRecord{Name: "t1", TopicID: adminTopicID},
-		&metadata.PartitionRecord{TopicID: adminTopicID, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory}},
-		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t1", Name: "segment.bytes", Value: ptrTo("2000000")},
-		&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: "1", Name: "log.cleanup.policy", Value: ptrTo("delete")},
+		&metadata.PartitionRecord{
+			TopicID:     adminTopicID,
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory},
+		},
+		&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic,
+			ResourceName: "t1",
+			Name:         "segment.bytes",
+			Value:        ptrTo("2000000"),
+		},
+		&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceBroker,
+			ResourceName: "1",
+			Name:         "log.cleanup.policy",
+			Value:        ptrTo("delete"),
+		},
 	}, metadata.Position{Offset: 3, Epoch: 1})
 	require.NoError(t, err)
 	static := config.DevDefaults("/data")
@@ -41,9 +57,13 @@ func newAdminHandlers(t *testing.T, props map[string]string) *Handlers {
 	}
 	values, err := config.FromProperties(static)
 	require.NoError(t, err)
-	values = values.WithDynamic(map[string]string{"log.cleanup.policy": "delete"}, map[string]string{"message.max.bytes": "999999"})
+	values = values.WithDynamic(map[string]string{"log.cleanup.policy": "delete"}, map[string]string{
+		"message.max.bytes": "999999",
+	})
 	level := &slog.LevelVar{}
-	registry, logger := loggers.New(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: level})), level)
+	registry, logger := loggers.New(
+		slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: level})), level,
+	)
 	return &Handlers{
 		NodeID: 1, Loggers: registry,
 		Logger: logger,
@@ -71,7 +91,11 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Version, req.IncludeSynonyms, req.IncludeDocumentation = 4, true, true
 	req.Resources = []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t1", ConfigNames: []string{"segment.bytes", "max.message.bytes", "nope"}},
+		{
+			ResourceType: kmsg.ConfigResourceTypeTopic,
+			ResourceName: "t1",
+			ConfigNames:  []string{"segment.bytes", "max.message.bytes", "nope"},
+		},
 		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"},
 		{ResourceType: kmsg.ConfigResourceTypeBroker},
 		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g"},
@@ -94,7 +118,9 @@ func TestDescribeConfigsOfTopicAndBroker(t *testing.T) {
 	require.EqualValues(t, config.TopicSource, segment.Source)
 	require.EqualValues(t, config.Int, segment.ConfigType)
 	require.NotEmpty(t, *segment.Documentation)
-	require.Equal(t, []string{"segment.bytes", "log.segment.bytes"}, []string{segment.ConfigSynonyms[0].Name, segment.ConfigSynonyms[1].Name})
+	require.Equal(t, []string{"segment.bytes", "log.segment.bytes"}, []string{
+		segment.ConfigSynonyms[0].Name, segment.ConfigSynonyms[1].Name,
+	})
 	require.EqualValues(t, config.DynamicDefaultBrokerSource, resp.Resources[0].Configs[0].Source)
 	require.Equal(t, "INFO", *resp.Resources[5].Configs[0].Value)
 
@@ -123,7 +149,8 @@ func TestDescribeConfigsErrors(t *testing.T) {
 		result := h.handleDescribeConfigs(context.Background(), &Request{}, req).Response
 		for _, r := range decodeDescribeConfigs(t, result).Resources {
 			require.Empty(t, r.Configs)
-			lines = append(lines, fmt.Sprintf("%d %q %s %s", r.ResourceType, r.ResourceName, errorName(r.ErrorCode), stringOrNull(r.ErrorMessage)))
+			lines = append(lines, fmt.Sprintf("%d %q %s %s", r.ResourceType, r.ResourceName, errorName(r.ErrorCode),
+				stringOrNull(r.ErrorMessage)))
 		}
 		return lines
 	}
@@ -138,11 +165,20 @@ func TestDescribeConfigsErrors(t *testing.T) {
 		`8 "" INVALID_REQUEST Broker id must not be empty`,
 	}, describe(
 		kmsg.DescribeConfigsRequestResource{ResourceType: 16}, kmsg.DescribeConfigsRequestResource{ResourceType: 32},
-		kmsg.DescribeConfigsRequestResource{ResourceType: 4, ResourceName: "2"}, kmsg.DescribeConfigsRequestResource{ResourceType: 4, ResourceName: "x"},
-		kmsg.DescribeConfigsRequestResource{ResourceType: 2, ResourceName: "nope"}, kmsg.DescribeConfigsRequestResource{ResourceType: 2, ResourceName: ".."},
-		kmsg.DescribeConfigsRequestResource{ResourceType: 8, ResourceName: "2"}, kmsg.DescribeConfigsRequestResource{ResourceType: 8},
+		kmsg.DescribeConfigsRequestResource{ResourceType: 4, ResourceName: "2"},
+		kmsg.DescribeConfigsRequestResource{ResourceType: 4, ResourceName: "x"},
+		kmsg.DescribeConfigsRequestResource{ResourceType: 2, ResourceName: "nope"},
+		kmsg.DescribeConfigsRequestResource{ResourceType: 2, ResourceName: ".."},
+		kmsg.DescribeConfigsRequestResource{ResourceType: 8, ResourceName: "2"}, kmsg.DescribeConfigsRequestResource{
+			ResourceType: 8,
+		},
 	))
-	whole := describe(kmsg.DescribeConfigsRequestResource{ResourceType: 77, ResourceName: "x"}, kmsg.DescribeConfigsRequestResource{ResourceType: 2, ResourceName: "t1"})
+	whole := describe(
+		kmsg.DescribeConfigsRequestResource{ResourceType: 77, ResourceName: "x"}, kmsg.DescribeConfigsRequestResource{
+			ResourceType: 2,
+			ResourceName: "t1",
+		},
+	)
 	require.Len(t, whole, 2)
 	for _, line := range whole {
 		require.Contains(t, line, "INVALID_REQUEST This most likely occurs because of a request being malformed")
@@ -156,35 +192,74 @@ func TestInvalidConfigChangesAreRejectedBeforeForwarding(t *testing.T) {
 		changes  []string // Each change has the form "op key value".
 		want     string
 	}{
-		{"4:2", []string{"0 log.segment.bytes 5000000"}, "INVALID_REQUEST Unexpected broker id, expected 1, but received 2"},
+		{
+			"4:2",
+			[]string{"0 log.segment.bytes 5000000"},
+			"INVALID_REQUEST Unexpected broker id, expected 1, but received 2",
+		},
 		{"4:x", []string{"0 log.segment.bytes 5000000"}, "INVALID_REQUEST Node id must be an integer, but it is: x"},
 		{"4:1", []string{"0 node.id 5"}, "INVALID_REQUEST Cannot update these configs dynamically: [node.id]"},
-		{"4:1", []string{"0 log.segment.bytes abc"}, "INVALID_REQUEST Invalid value abc for configuration log.segment.bytes: Not a number of type INT"},
-		{"4:1", []string{"2 log.segment.bytes 5"}, "INVALID_CONFIG Config value append is not allowed for config key: log.segment.bytes"},
+		{
+			"4:1",
+			[]string{"0 log.segment.bytes abc"},
+			"INVALID_REQUEST Invalid value abc for configuration log.segment.bytes: Not a number of type INT",
+		},
+		{
+			"4:1",
+			[]string{"2 log.segment.bytes 5"},
+			"INVALID_CONFIG Config value append is not allowed for config key: log.segment.bytes",
+		},
 		{"4:1", []string{"3 node.id x"}, "INVALID_CONFIG Config value subtract is not allowed for config key: node.id"},
 		{"4:1", []string{"9 log.segment.bytes 5"}, "INVALID_REQUEST Unknown operations type 9"},
-		{"4:1", []string{"2 log.cleanup.policy xx"}, "INVALID_REQUEST Invalid value xx for configuration log.cleanup.policy: String must be one of: compact, delete"},
-		{"4:1", []string{"0 compression.type", "0 log.segment.bytes"}, "INVALID_REQUEST Null value not supported for : compression.type, log.segment.bytes"},
-		{"2:t1", []string{"0 retention.ms 5", "0 retention.ms 6"}, "INVALID_REQUEST Error due to duplicate config keys"},
+		{
+			"4:1",
+			[]string{"2 log.cleanup.policy xx"},
+			"INVALID_REQUEST Invalid value xx for configuration log.cleanup.policy: String must be one of: compact, delete",
+		},
+		{
+			"4:1",
+			[]string{"0 compression.type", "0 log.segment.bytes"},
+			"INVALID_REQUEST Null value not supported for : compression.type, log.segment.bytes",
+		},
+		{
+			"2:t1",
+			[]string{"0 retention.ms 5", "0 retention.ms 6"},
+			"INVALID_REQUEST Error due to duplicate config keys",
+		},
 		{"2:t1", []string{"0 retention.ms"}, "INVALID_REQUEST Null value not supported for : retention.ms"},
 		{"2:..", []string{"0 retention.ms 5"}, "INVALID_TOPIC_EXCEPTION Topic name is invalid: '..' is not allowed"},
 		{"77:t1", []string{"0 a b"}, "INVALID_REQUEST Unknown resource type 77"},
 		{"0:t1", []string{"0 a b"}, "INVALID_REQUEST Unknown resource type 0"},
 		{"8:1", []string{"0 nologger DEBUG"}, "INVALID_CONFIG Logger nologger does not exist!"},
-		{"8:1", []string{"0 root FOO"}, "INVALID_CONFIG Cannot set the log level of root to FOO as it is not a supported log level. Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"},
+		{
+			"8:1",
+			[]string{"0 root FOO"},
+			"INVALID_CONFIG Cannot set the log level of root to FOO as it is not a supported log level. Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN",
+		},
 		{"8:1", []string{"1 root"}, "INVALID_REQUEST Removing the log level of the root logger is not allowed"},
 		{"8:1", []string{"2 root X"}, "INVALID_REQUEST APPEND operation is not allowed for the BROKER_LOGGER resource"},
 		{"8:2", []string{"0 root INFO"}, "INVALID_REQUEST Unexpected node id. Expected 1, but received 2"},
 		{"8:1", []string{"0 root DEBUG"}, "NONE null"},
-		{"8:1", []string{"0 kafka.request.logger TRACE", "0 state.change.logger ERROR", "0 kafka.log.LogCleaner WARN"}, "NONE null"},
+		{
+			"8:1",
+			[]string{"0 kafka.request.logger TRACE", "0 state.change.logger ERROR", "0 kafka.log.LogCleaner WARN"},
+			"NONE null",
+		},
 		{"8:1", []string{"1 state.change.logger"}, "NONE null"},
-		{"8:1", []string{"0 kafka.request.logger ERROR", "1 nologger"}, "INVALID_CONFIG Logger nologger does not exist!"},
+		{
+			"8:1",
+			[]string{"0 kafka.request.logger ERROR", "1 nologger"},
+			"INVALID_CONFIG Logger nologger does not exist!",
+		},
 	} {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, c.resource, c.changes)}
+		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
+			parseAlterConfigsResource(t, c.resource, c.changes),
+		}
 		result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Response
 		r := result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
-		require.Equal(t, c.want, errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage), "%s %v", c.resource, c.changes)
+		require.Equal(t, c.want, errorName(r.ErrorCode)+" "+stringOrNull(r.ErrorMessage), "%s %v", c.resource,
+			c.changes)
 		require.Equal(t, req.Resources[0].ResourceName, r.ResourceName)
 	}
 	entries, err := h.describeLoggers("1")
@@ -193,10 +268,17 @@ func TestInvalidConfigChangesAreRejectedBeforeForwarding(t *testing.T) {
 	for _, e := range entries {
 		levels[e.Name] = *e.Value
 	}
-	require.Subset(t, levels, map[string]string{"root": "DEBUG", loggers.Request: "TRACE", loggers.StateChange: "DEBUG", loggers.LogCleaner: "WARN"})
+	require.Subset(t, levels, map[string]string{
+		"root":              "DEBUG",
+		loggers.Request:     "TRACE",
+		loggers.StateChange: "DEBUG",
+		loggers.LogCleaner:  "WARN",
+	})
 }
 
-func parseAlterConfigsResource(t *testing.T, resource string, changes []string) (r kmsg.IncrementalAlterConfigsRequestResource) {
+func parseAlterConfigsResource(
+	t *testing.T, resource string, changes []string,
+) (r kmsg.IncrementalAlterConfigsRequestResource) {
 	t.Helper()
 	kind, name, _ := strings.Cut(resource, ":")
 	var n int8
@@ -222,7 +304,9 @@ func TestValidateOnlyDoesNotChangeLogLevel(t *testing.T) {
 	h := newAdminHandlers(t, nil)
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = true
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{parseAlterConfigsResource(t, "8:1", []string{"0 root ERROR"})}
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
+		parseAlterConfigsResource(t, "8:1", []string{"0 root ERROR"}),
+	}
 	result := h.handleIncrementalAlterConfigs(context.Background(), &Request{}, req).Response
 	require.Zero(t, result.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 	require.Equal(t, slog.LevelInfo, h.Loggers.Level(loggers.Root))
@@ -266,7 +350,8 @@ func TestCreateTopicsRejectsDuplicatesReservedNameAndZeroTimeout(t *testing.T) {
 		require.NotNil(t, resp.Topics)
 		for _, r := range resp.Topics {
 			require.NotNil(t, r.Configs, "TopicCommand fails on null")
-			lines = append(lines, fmt.Sprintf("%s %s %s %d %d", r.Topic, errorName(r.ErrorCode), stringOrNull(r.ErrorMessage), r.NumPartitions, r.ReplicationFactor))
+			lines = append(lines, fmt.Sprintf("%s %s %s %d %d", r.Topic, errorName(r.ErrorCode),
+				stringOrNull(r.ErrorMessage), r.NumPartitions, r.ReplicationFactor))
 		}
 		return lines
 	}
@@ -296,7 +381,8 @@ func TestDeleteTopicsRejectsDuplicates(t *testing.T) {
 	require.Equal(t, "nope", *wanted[1].Topic)
 	var got []string
 	for _, r := range rejected {
-		got = append(got, fmt.Sprintf("%s %d %s %s", stringOrNull(r.Topic), r.TopicID[0], errorName(r.ErrorCode), stringOrNull(r.ErrorMessage)))
+		got = append(got, fmt.Sprintf("%s %d %s %s", stringOrNull(r.Topic), r.TopicID[0], errorName(r.ErrorCode),
+			stringOrNull(r.ErrorMessage)))
 	}
 	slices.Sort(got)
 	require.Equal(t, []string{
@@ -332,7 +418,11 @@ func TestCreatePartitionsRejectsDuplicatesFirst(t *testing.T) {
 	h := newAdminHandlers(t, nil)
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.TimeoutMillis = 0
-	req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "gg", Count: 2}, {Topic: "t1", Count: 3}, {Topic: "t1", Count: 4}}
+	req.Topics = []kmsg.CreatePartitionsRequestTopic{
+		{Topic: "gg", Count: 2},
+		{Topic: "t1", Count: 3},
+		{Topic: "t1", Count: 4},
+	}
 	result := h.handleCreatePartitions(context.Background(), &Request{}, req).Response
 	var got []string
 	for _, r := range result.(*kmsg.CreatePartitionsResponse).Topics {

@@ -57,15 +57,18 @@ func (h *Handlers) handleIncrementalAlterConfigs(
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = h.alterConfigResources(r, "IncrementalAlterConfigs", all, req.ValidateOnly, func(preprocessed []alterationValidationResult) ([]alterConfigResult, error) {
-		forwarded := *req
-		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
-		controllerResp, err := callController[*kmsg.IncrementalAlterConfigsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
-		if err != nil {
-			return nil, err
-		}
-		return controllerResp.Resources, nil
-	})
+	resp.Resources = h.alterConfigResources(r, "IncrementalAlterConfigs", all, req.ValidateOnly,
+		func(preprocessed []alterationValidationResult) ([]alterConfigResult, error) {
+			forwarded := *req
+			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
+			controllerResp, err := callController[*kmsg.IncrementalAlterConfigsResponse](
+				r.controllerContext(ctx), h.Controller, &forwarded,
+			)
+			if err != nil {
+				return nil, err
+			}
+			return controllerResp.Resources, nil
+		})
 	return Result{Response: resp}
 }
 
@@ -79,18 +82,21 @@ func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	entries := h.alterConfigResources(r, "AlterConfigs", all, req.ValidateOnly, func(preprocessed []alterationValidationResult) (entries []alterConfigResult, err error) {
-		forwarded := *req
-		forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
-		controllerResp, err := callController[*kmsg.AlterConfigsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
-		if err != nil {
-			return nil, err
-		}
-		for _, entry := range controllerResp.Resources {
-			entries = append(entries, alterConfigResult(entry))
-		}
-		return entries, nil
-	})
+	entries := h.alterConfigResources(r, "AlterConfigs", all, req.ValidateOnly,
+		func(preprocessed []alterationValidationResult) (entries []alterConfigResult, err error) {
+			forwarded := *req
+			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
+			controllerResp, err := callController[*kmsg.AlterConfigsResponse](
+				r.controllerContext(ctx), h.Controller, &forwarded,
+			)
+			if err != nil {
+				return nil, err
+			}
+			for _, entry := range controllerResp.Resources {
+				entries = append(entries, alterConfigResult(entry))
+			}
+			return entries, nil
+		})
 	for _, entry := range entries {
 		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(entry))
 	}
@@ -103,7 +109,13 @@ type alterConfigResult = kmsg.IncrementalAlterConfigsResponseResource
 
 // alterConfigResources validates the alterations, forwards the remaining ones to the controller
 // with send, and merges the results in request order.
-func (h *Handlers) alterConfigResources(caller *Request, api string, all []configAlteration, validateOnly bool, send func([]alterationValidationResult) ([]alterConfigResult, error)) []alterConfigResult {
+func (h *Handlers) alterConfigResources(
+	caller *Request,
+	api string,
+	all []configAlteration,
+	validateOnly bool,
+	send func([]alterationValidationResult) ([]alterConfigResult, error),
+) []alterConfigResult {
 	preprocessed := h.preprocessAlterations(caller, all, validateOnly)
 	results := map[metadata.Resource]alterConfigResult{}
 	var failed *apiError
@@ -161,7 +173,9 @@ func resourcesToForward[R any](resources []R, preprocessed []alterationValidatio
 
 // preprocessAlterations validates each resource independently, so one error does not affect the
 // others.
-func (h *Handlers) preprocessAlterations(caller *Request, all []configAlteration, validateOnly bool) []alterationValidationResult {
+func (h *Handlers) preprocessAlterations(
+	caller *Request, all []configAlteration, validateOnly bool,
+) []alterationValidationResult {
 	count := map[metadata.Resource]int{}
 	for _, a := range all {
 		count[a.resource()]++
@@ -181,7 +195,9 @@ func (h *Handlers) preprocessAlterations(caller *Request, all []configAlteration
 
 // validateAlteration validates one resource and applies logger changes. It returns an *apiError or
 // nil.
-func (h *Handlers) validateAlteration(caller *Request, a configAlteration, validateOnly bool, v *alterationValidationResult) error {
+func (h *Handlers) validateAlteration(
+	caller *Request, a configAlteration, validateOnly bool, v *alterationValidationResult,
+) error {
 	seen := map[string]bool{}
 	var nulls []string
 	for _, c := range a.changes {
@@ -256,7 +272,8 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 		return invalidRequest("Cannot update these configs dynamically: [" + mirrorspec.StatusKey + "]")
 	}
 	// The controller validates mirror configs.
-	props, set = config.WithoutMirrorConfigs(config.BrokerScope, props), config.WithoutMirrorConfigs(config.BrokerScope, set)
+	props = config.WithoutMirrorConfigs(config.BrokerScope, props)
+	set = config.WithoutMirrorConfigs(config.BrokerScope, set)
 	var err error
 	switch {
 	case caller.forwarded:
@@ -293,8 +310,12 @@ func (h *Handlers) validateOwnConfigs(props, set map[string]string, touched []st
 // so that an operator can repair a broker that does not respond.
 func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		if config.IsListenerSetting(name) || name == config.CordonedLogDirs.Name() || name == config.MaxConnectionsPerIPOverrides.Name() {
-			return fmt.Errorf("only broker %s can validate %s; send the request to a broker listener (--bootstrap-server)", node, name)
+		if config.IsListenerSetting(name) ||
+			name == config.CordonedLogDirs.Name() ||
+			name == config.MaxConnectionsPerIPOverrides.Name() {
+			return fmt.Errorf(
+				"only broker %s can validate %s; send the request to a broker listener (--bootstrap-server)",
+				node, name)
 		}
 	}
 	if err := h.Config().ValidateBroker(set, false); err != nil {
@@ -326,12 +347,18 @@ func applyBrokerChange(props map[string]string, c configChange) error {
 		delete(props, c.key)
 	case kmsg.IncrementalAlterConfigOpAppend:
 		if !isList {
-			return &apiError{Code: kerr.InvalidConfig, Text: "Config value append is not allowed for config key: " + c.key}
+			return &apiError{
+				Code: kerr.InvalidConfig,
+				Text: "Config value append is not allowed for config key: " + c.key,
+			}
 		}
 		props[c.key] = config.AppendToList(current(), value)
 	case kmsg.IncrementalAlterConfigOpSubtract:
 		if !isList {
-			return &apiError{Code: kerr.InvalidConfig, Text: "Config value subtract is not allowed for config key: " + c.key}
+			return &apiError{
+				Code: kerr.InvalidConfig,
+				Text: "Config value subtract is not allowed for config key: " + c.key,
+			}
 		}
 		props[c.key] = config.SubtractFromList(current(), value)
 	default:

@@ -15,19 +15,23 @@ import (
 // handleAlterReplicaLogDirs serves AlterReplicaLogDirs v1-v2. It starts moving local replicas
 // between log directories without waiting for completion. For a replica that does not exist yet, it
 // records the preferred directory.
-func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest) Result {
+func (h *Handlers) handleAlterReplicaLogDirs(
+	_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest,
+) Result {
 	// The map key holds a topic index instead of the name, so that a long name is not hashed again
 	// for each partition.
 	type replicaKey struct{ topic, partition int32 }
 	// For duplicate partitions, the last entry wins.
-	numbers, dirs := map[string]int32{}, map[replicaKey]string{}
+	numbers := map[string]int32{}
+	dirs := map[replicaKey]string{}
 	var partitionsByTopic [][]int32
 	for _, d := range req.Dirs {
 		for _, t := range d.Topics {
 			n, known := numbers[t.Topic]
 			if !known && len(t.Partitions) > 0 {
 				n = int32(len(partitionsByTopic))
-				numbers[t.Topic], partitionsByTopic = n, append(partitionsByTopic, nil)
+				numbers[t.Topic] = n
+				partitionsByTopic = append(partitionsByTopic, nil)
 			}
 			for _, p := range t.Partitions {
 				if _, duplicate := dirs[replicaKey{n, p}]; !duplicate {
@@ -37,7 +41,9 @@ func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req 
 			}
 		}
 	}
-	allowed, disks, cordoned := r.authorizeCluster(opAlter), h.Store.Dirs(), h.cordonedDirs()
+	allowed := r.authorizeCluster(opAlter)
+	disks := h.Store.Dirs()
+	cordoned := h.cordonedDirs()
 	resp := &kmsg.AlterReplicaLogDirsResponse{Version: req.Version, Topics: []kmsg.AlterReplicaLogDirsResponseTopic{}}
 	for name, n := range numbers {
 		t := kmsg.AlterReplicaLogDirsResponseTopic{Topic: strings.Clone(name)}
@@ -47,7 +53,10 @@ func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req 
 			if allowed {
 				code = h.alterLogDir(tp, dirs[replicaKey{n, p}], disks, cordoned, req.Version)
 			}
-			t.Partitions = append(t.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: p, ErrorCode: code})
+			t.Partitions = append(t.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{
+				Partition: p,
+				ErrorCode: code,
+			})
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
@@ -57,7 +66,9 @@ func (h *Handlers) handleAlterReplicaLogDirs(_ context.Context, r *Request, req 
 // maxMovablePartitionNameLen leaves space for the future log suffix in a 255-byte file name.
 const maxMovablePartitionNameLen = 255 - len(".00000000000000000000000000000000-future")
 
-func (h *Handlers) alterLogDir(tp logstore.TopicPartition, path string, dirs []logstore.DirInfo, cordoned map[logstore.UUID]bool, version int16) int16 {
+func (h *Handlers) alterLogDir(
+	tp logstore.TopicPartition, path string, dirs []logstore.DirInfo, cordoned map[logstore.UUID]bool, version int16,
+) int16 {
 	index := slices.IndexFunc(dirs, func(d logstore.DirInfo) bool { return d.Path == path })
 	switch {
 	case len(tp.Topic)+1+len(strconv.Itoa(int(tp.Partition))) > maxMovablePartitionNameLen:

@@ -29,7 +29,9 @@ func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.Ap
 			continue
 		}
 		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MinVersion, k.MaxVersion = a.Key, a.AdvertisedMin, a.Max
+		k.ApiKey = a.Key
+		k.MinVersion = a.AdvertisedMin
+		k.MaxVersion = a.Max
 		resp.ApiKeys = append(resp.ApiKeys, k)
 	}
 	if req.Version >= 3 {
@@ -41,7 +43,8 @@ func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.Ap
 // validateAPIVersionsRequest returns the error code for an invalid software name or a mismatched
 // cluster or node ID, or 0.
 func (h *Handlers) validateAPIVersionsRequest(req *kmsg.ApiVersionsRequest) int16 {
-	validSoftware := clientSoftwarePattern.MatchString(req.ClientSoftwareName) && clientSoftwarePattern.MatchString(req.ClientSoftwareVersion)
+	validSoftware := clientSoftwarePattern.MatchString(req.ClientSoftwareName) &&
+		clientSoftwarePattern.MatchString(req.ClientSoftwareVersion)
 	if req.Version >= 3 && !validSoftware {
 		return kerr.InvalidRequest.Code
 	}
@@ -65,7 +68,9 @@ func addFeatures(resp *kmsg.ApiVersionsResponse, image *metadata.Image) {
 			continue
 		}
 		s := kmsg.NewApiVersionsResponseSupportedFeature()
-		s.Name, s.MinVersion, s.MaxVersion = f.Name, f.Min, f.Max
+		s.Name = f.Name
+		s.MinVersion = f.Min
+		s.MaxVersion = f.Max
 		resp.SupportedFeatures = append(resp.SupportedFeatures, s)
 	}
 	resp.FinalizedFeaturesEpoch = image.Offset
@@ -74,7 +79,9 @@ func addFeatures(resp *kmsg.ApiVersionsResponse, image *metadata.Image) {
 			return
 		}
 		f := kmsg.NewApiVersionsResponseFinalizedFeature()
-		f.Name, f.MinVersionLevel, f.MaxVersionLevel = name, level, level
+		f.Name = name
+		f.MinVersionLevel = level
+		f.MaxVersionLevel = level
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, f)
 	}
 	for name, level := range image.Features() {

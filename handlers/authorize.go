@@ -61,7 +61,9 @@ func requireACLs(resourceType kmsg.ACLResourceType, operations ...kmsg.ACLOperat
 // requireConfigACLs declares op on topics, groups and the cluster, which covers all other config
 // resources.
 func requireConfigACLs(op kmsg.ACLOperation) []RequiredACL {
-	return slices.Concat(requireACLs(resourceTopic, op), requireACLs(resourceGroup, op), requireACLs(resourceCluster, op))
+	return slices.Concat(
+		requireACLs(resourceTopic, op), requireACLs(resourceGroup, op), requireACLs(resourceCluster, op),
+	)
 }
 
 // noACLRequired marks APIs that need no authorization.
@@ -165,16 +167,24 @@ func (r *Request) authorizeUnaudited(op kmsg.ACLOperation, resourceType kmsg.ACL
 	return d.Allowed && declared
 }
 
-func (g *authContext) authorize(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) (d security.Decision, declared bool) {
-	return g.authorizer.Authorize(&g.client, op, resourceType, name), slices.Contains(g.api.RequiredACLs, RequiredACL{op, resourceType})
+func (g *authContext) authorize(
+	op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string,
+) (d security.Decision, declared bool) {
+	return g.authorizer.Authorize(&g.client, op, resourceType, name), slices.Contains(
+		g.api.RequiredACLs, RequiredACL{op, resourceType},
+	)
 }
 
-func (g *authContext) auditAction(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) security.Action {
+func (g *authContext) auditAction(
+	op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string,
+) security.Action {
 	return security.Action{Operation: op, ResourceType: resourceType, Name: name, API: kmsg.NameForKey(g.api.Key)}
 }
 
 // splitByAuthorization splits resource names into allowed and denied, preserving their order.
-func (r *Request) splitByAuthorization(op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, names []string) (allowed, denied []string) {
+func (r *Request) splitByAuthorization(
+	op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, names []string,
+) (allowed, denied []string) {
 	if r.auth == nil {
 		return names, nil
 	}
@@ -219,7 +229,10 @@ func (r *Request) authorizedClusterOperations() int32 {
 func (r *Request) controllerContext(ctx context.Context) context.Context {
 	r.mutations = r.quotas.NewMutationQuota(r.Principal, r.ClientID, r.hasStrictMutationQuota(), r.now)
 	return controller.OnBehalfOf(ctx, controller.ForwardedPrincipal{
-		Principal: r.Principal, Host: strings.TrimPrefix(r.ClientHost, "/"), ClientID: r.ClientID, ChargeMutations: r.mutations.Spend,
+		Principal:          r.Principal,
+		Host:               strings.TrimPrefix(r.ClientHost, "/"),
+		ClientID:           r.ClientID,
+		ChargeMutations:    r.mutations.Spend,
 		TokenAuthenticated: r.AuthMethod == security.AuthDelegationToken,
 	})
 }
@@ -232,7 +245,8 @@ func (r *Request) authorizedOperations(resourceType kmsg.ACLResourceType, name s
 	}
 	allowed := int32(0)
 	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationDescribeTokens; op++ {
-		if bit := int32(1) << op; all&bit != 0 && r.auth.authorizer.Authorize(&r.auth.client, op, resourceType, name).Allowed {
+		bit := int32(1) << op
+		if all&bit != 0 && r.auth.authorizer.Authorize(&r.auth.client, op, resourceType, name).Allowed {
 			allowed |= bit
 		}
 	}

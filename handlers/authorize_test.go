@@ -33,7 +33,10 @@ func TestServeRejectsAPIWithoutDeclaredACLs(t *testing.T) {
 // A client with an invalid topic name retries indefinitely and could flood the audit log.
 func TestAutoCreateOfInvalidTopicIsNotAudited(t *testing.T) {
 	h := newAdminHandlers(t, nil)
-	authorizer, err := security.NewAuthorizer(config.New(map[string]string{"authorizer.class.name": security.StandardAuthorizer, "super.users": "User:a"}))
+	authorizer, err := security.NewAuthorizer(config.New(map[string]string{
+		"authorizer.class.name": security.StandardAuthorizer,
+		"super.users":           "User:a",
+	}))
 	require.NoError(t, err)
 	var log strings.Builder
 	h.Authorizer, h.Audit = authorizer, security.NewAuditLogger(slog.New(slog.NewTextHandler(&log, nil)), time.Now)
@@ -42,7 +45,10 @@ func TestAutoCreateOfInvalidTopicIsNotAudited(t *testing.T) {
 	name := "no topic"
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 	entry, _ := Lookup(kmsg.Metadata.Int16())
-	for user, code := range map[string]*kerr.Error{"User:a": kerr.InvalidTopicException, "User:b": kerr.TopicAuthorizationFailed} {
+	for user, code := range map[string]*kerr.Error{
+		"User:a": kerr.InvalidTopicException,
+		"User:b": kerr.TopicAuthorizationFailed,
+	} {
 		result := h.Serve(t.Context(), entry, &Request{Principal: user}, req).Response.(*kmsg.MetadataResponse)
 		require.Equal(t, code.Code, result.Topics[0].ErrorCode, user)
 	}

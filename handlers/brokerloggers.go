@@ -23,12 +23,19 @@ func (h *Handlers) describeLoggers(name string) ([]config.Entry, error) {
 		return nil, err
 	}
 	if id != h.NodeID {
-		return nil, invalidRequest("Unexpected broker id, expected " + strconv.Itoa(int(h.NodeID)) + " but received " + name)
+		return nil, invalidRequest("Unexpected broker id, expected " + strconv.Itoa(int(h.NodeID)) + " but received " +
+			name)
 	}
 	var entries []config.Entry
 	for _, logger := range h.Loggers.Names() {
-		level, none := loggers.LevelName(h.Loggers.Level(logger)), ""
-		entries = append(entries, config.Entry{Name: logger, Value: &level, Source: config.BrokerLoggerSource, Doc: &none})
+		level := loggers.LevelName(h.Loggers.Level(logger))
+		none := ""
+		entries = append(entries, config.Entry{
+			Name:   logger,
+			Value:  &level,
+			Source: config.BrokerLoggerSource,
+			Doc:    &none,
+		})
 	}
 	return entries, nil
 }
@@ -74,7 +81,8 @@ func (h *Handlers) validateLoggerChange(c configChange) error {
 	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
 		return invalidRequest(c.op.String() + " operation is not allowed for the BROKER_LOGGER resource")
 	default:
-		return invalidRequest("Unknown operation type " + strconv.Itoa(int(c.op)) + " is not allowed for the BROKER_LOGGER resource")
+		return invalidRequest("Unknown operation type " + strconv.Itoa(int(c.op)) +
+			" is not allowed for the BROKER_LOGGER resource")
 	}
 	if !h.Loggers.Exists(c.key) {
 		return &apiError{Code: kerr.InvalidConfig, Text: "Logger " + c.key + " does not exist!"}

@@ -17,14 +17,17 @@ import (
 )
 
 // handleDescribeClientQuotas serves DescribeClientQuotas v0-v1.
-func (h *Handlers) handleDescribeClientQuotas(_ context.Context, _ *Request, req *kmsg.DescribeClientQuotasRequest) Result {
+func (h *Handlers) handleDescribeClientQuotas(
+	_ context.Context, _ *Request, req *kmsg.DescribeClientQuotasRequest,
+) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	if apiErr := checkQuotaFilter(req.Components); apiErr != nil {
 		resp.ErrorCode, resp.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		return Result{Response: resp}
 	}
 	none := "" // Kafka returns an empty message on success.
-	resp.ErrorMessage, resp.Entries = &none, []kmsg.DescribeClientQuotasResponseEntry{}
+	resp.ErrorMessage = &none
+	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	if req.Strict && len(req.Components) == 0 {
 		return Result{Response: resp}
 	}
@@ -37,19 +40,28 @@ func (h *Handlers) handleDescribeClientQuotas(_ context.Context, _ *Request, req
 		index, ok := indexes[id]
 		if !ok {
 			index = len(resp.Entries)
-			indexes[id], resp.Entries = index, append(resp.Entries, newQuotaResponseEntry(quota.Entity))
+			indexes[id] = index
+			resp.Entries = append(resp.Entries, newQuotaResponseEntry(quota.Entity))
 		}
-		resp.Entries[index].Values = append(resp.Entries[index].Values, kmsg.DescribeClientQuotasResponseEntryValue{Key: quota.QuotaKey, Value: quota.Value})
+		resp.Entries[index].Values = append(resp.Entries[index].Values, kmsg.DescribeClientQuotasResponseEntryValue{
+			Key:   quota.QuotaKey,
+			Value: quota.Value,
+		})
 	}
 	for i := range resp.Entries {
-		slices.SortFunc(resp.Entries[i].Values, func(a, b kmsg.DescribeClientQuotasResponseEntryValue) int { return cmp.Compare(a.Key, b.Key) })
+		slices.SortFunc(resp.Entries[i].Values, func(a, b kmsg.DescribeClientQuotasResponseEntryValue) int {
+			return cmp.Compare(a.Key, b.Key)
+		})
 	}
 	return Result{Response: resp}
 }
 
 func newQuotaResponseEntry(entity []metadata.QuotaEntity) (entry kmsg.DescribeClientQuotasResponseEntry) {
 	for _, e := range entity {
-		entry.Entity = append(entry.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: e.EntityType, Name: e.EntityName})
+		entry.Entity = append(entry.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{
+			Type: e.EntityType,
+			Name: e.EntityName,
+		})
 	}
 	return entry
 }
@@ -62,7 +74,9 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) *a
 			return invalidRequest("Invalid empty entity type.")
 		case seen[c.EntityType]:
 			return invalidRequest("Entity type " + c.EntityType + " cannot appear more than once in the filter.")
-		case c.EntityType != metadata.QuotaUser && c.EntityType != metadata.QuotaClientID && c.EntityType != metadata.QuotaIP:
+		case c.EntityType != metadata.QuotaUser &&
+			c.EntityType != metadata.QuotaClientID &&
+			c.EntityType != metadata.QuotaIP:
 			return &apiError{Code: kerr.UnsupportedVersion, Text: "Unsupported entity type " + c.EntityType}
 		case c.MatchType == kmsg.QuotasMatchTypeExact && c.Match == nil:
 			return invalidRequest("Request specified MATCH_TYPE_EXACT, but set match string to null.")
@@ -133,7 +147,9 @@ func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req 
 	if len(forwarded.Entries) == 0 {
 		return Result{Response: resp}
 	}
-	controllerResp, err := callController[*kmsg.AlterClientQuotasResponse](r.controllerContext(ctx), h.Controller, &forwarded)
+	controllerResp, err := callController[*kmsg.AlterClientQuotasResponse](
+		r.controllerContext(ctx), h.Controller, &forwarded,
+	)
 	if err != nil {
 		apiErr := h.controllerError("AlterClientQuotas", err)
 		for i := range forwarded.Entries {

@@ -35,7 +35,9 @@ func (h *Handlers) handleUnregisterBroker(ctx context.Context, r *Request, req *
 
 // handleQuorumChange serves the requests that change controller membership. An inactive controller
 // returns NOT_LEADER_OR_FOLLOWER.
-func handleQuorumChange[Req kmsg.Request](h *Handlers, ctx context.Context, r *Request, req Req) Result { //nolint:revive // h comes first because methods cannot be generic
+//
+//nolint:revive // h comes first because methods cannot be generic
+func handleQuorumChange[Req kmsg.Request](h *Handlers, ctx context.Context, r *Request, req Req) Result {
 	resp, err := h.Controller.Request(r.controllerContext(ctx), req)
 	if errors.Is(err, kerr.NotController) {
 		resp = topLevelErrorResponse(req, kerr.NotLeaderForPartition, "")

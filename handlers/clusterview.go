@@ -51,13 +51,18 @@ func (v clusterView) visibleBrokers() []kmsg.MetadataResponseBroker {
 }
 
 // appendBroker appends b to list if it has an endpoint for this listener.
-func (v clusterView) appendBroker(b *metadata.Broker, list []kmsg.MetadataResponseBroker) []kmsg.MetadataResponseBroker {
+func (v clusterView) appendBroker(
+	b *metadata.Broker, list []kmsg.MetadataResponseBroker,
+) []kmsg.MetadataResponseBroker {
 	e, reachable := v.request.endpointResolver().resolve(v.image, b)
 	if !reachable {
 		return list
 	}
 	m := kmsg.NewMetadataResponseBroker()
-	m.NodeID, m.Host, m.Port, m.Rack = b.ID, e.Host, int32(e.Port), b.Rack
+	m.NodeID = b.ID
+	m.Host = e.Host
+	m.Port = int32(e.Port)
+	m.Rack = b.Rack
 	return append(list, m)
 }
 
@@ -108,12 +113,15 @@ func (v clusterView) partitionLeader(p *metadata.Partition, listenerNotFound boo
 // topicMetadata returns the Metadata response entry for t.
 func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
-	m.Topic, m.TopicID, m.IsInternal = &t.Name, t.ID, topics.Lookup(t.Name).KafkaInternal
+	m.Topic = &t.Name
+	m.TopicID = t.ID
+	m.IsInternal = topics.Lookup(t.Name).KafkaInternal
 	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
 		r := kmsg.NewMetadataResponseTopicPartition()
-		r.Partition, r.LeaderEpoch = int32(i), p.LeaderEpoch
+		r.Partition = int32(i)
+		r.LeaderEpoch = p.LeaderEpoch
 		r.Leader, r.ErrorCode = v.partitionLeader(p, version >= 6)
 		r.Replicas, r.ISR, r.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
 		if version == 0 && r.ErrorCode == 0 && slices.ContainsFunc(p.Replicas, v.isUnreachable) {
@@ -126,10 +134,13 @@ func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.Metada
 
 // requestedTopicMetadata returns one entry per distinct requested topic. As in Kafka, names are
 // ignored if any topic ID is given. denied holds the missing topics that the client may not create.
-func (v clusterView) requestedTopicMetadata(req *kmsg.MetadataRequest, denied map[string]bool) []kmsg.MetadataResponseTopic {
+func (v clusterView) requestedTopicMetadata(
+	req *kmsg.MetadataRequest, denied map[string]bool,
+) []kmsg.MetadataResponseTopic {
 	byID := hasTopicIDs(req)
 	result := make([]kmsg.MetadataResponseTopic, 0, len(req.Topics))
-	names, ids := map[string]bool{}, map[[16]byte]bool{}
+	names := map[string]bool{}
+	ids := map[[16]byte]bool{}
 	for _, requested := range req.Topics {
 		if requested.TopicID != [16]byte{} {
 			if !ids[requested.TopicID] {
@@ -160,7 +171,9 @@ func (v clusterView) topicMetadataByID(id [16]byte, version int16) kmsg.Metadata
 		return v.topicMetadata(t, version)
 	}
 	m := kmsg.NewMetadataResponseTopic()
-	m.TopicID, m.ErrorCode, m.Partitions = id, kerr.UnknownTopicID.Code, []kmsg.MetadataResponseTopicPartition{}
+	m.TopicID = id
+	m.ErrorCode = kerr.UnknownTopicID.Code
+	m.Partitions = []kmsg.MetadataResponseTopicPartition{}
 	if errors.Is(err, ErrTopicAuthorization) {
 		m.ErrorCode = kerr.TopicAuthorizationFailed.Code
 	}
@@ -183,7 +196,10 @@ func (v clusterView) topicMetadataByName(name string, version int16) kmsg.Metada
 // topicMetadataError returns a Metadata entry with only a name and an error code.
 func topicMetadataError(name string, code int16) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
-	m.Topic, m.IsInternal, m.Partitions, m.ErrorCode = &name, topics.Lookup(name).KafkaInternal, []kmsg.MetadataResponseTopicPartition{}, code
+	m.Topic = &name
+	m.IsInternal = topics.Lookup(name).KafkaInternal
+	m.Partitions = []kmsg.MetadataResponseTopicPartition{}
+	m.ErrorCode = code
 	return m
 }
 

@@ -42,7 +42,12 @@ func newClusterHandlers(t *testing.T) *Handlers {
 	}
 	for i, leader := range []int32{1, 2, 3, 4, -1} {
 		records = append(records, &metadata.PartitionRecord{
-			TopicID: userTopicID, PartitionID: int32(i), Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}, Leader: leader, LeaderEpoch: int32(10 + i),
+			TopicID:     userTopicID,
+			PartitionID: int32(i),
+			Replicas:    []int32{1, 2, 3},
+			ISR:         []int32{1, 2},
+			Leader:      leader,
+			LeaderEpoch: int32(10 + i),
 		})
 	}
 	image, _, err := metadata.Apply(metadata.Empty("c"), records, metadata.Position{Offset: 77, Epoch: 1})
@@ -58,7 +63,9 @@ func newClusterHandlers(t *testing.T) *Handlers {
 	}
 }
 
-func requestMetadata(t *testing.T, version int16, listener string, change func(*kmsg.MetadataRequest)) *kmsg.MetadataResponse {
+func requestMetadata(
+	t *testing.T, version int16, listener string, change func(*kmsg.MetadataRequest),
+) *kmsg.MetadataResponse {
 	t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = version
@@ -100,7 +107,8 @@ func TestMetadataShowsThisBrokerWhenAllAreFenced(t *testing.T) {
 	}, metadata.Position{Offset: 79, Epoch: 1})
 	require.NoError(t, err)
 	h.Image = func() *metadata.Image { return image }
-	resp := h.handleMetadata(t.Context(), &Request{Listener: "CLIENT"}, kmsg.NewPtrMetadataRequest()).Response.(*kmsg.MetadataResponse)
+	resp := h.handleMetadata(t.Context(), &Request{Listener: "CLIENT"}, kmsg.NewPtrMetadataRequest()).
+		Response.(*kmsg.MetadataResponse)
 	require.Len(t, resp.Brokers, 1)
 	require.EqualValues(t, 1, resp.Brokers[0].NodeID)
 }
@@ -149,8 +157,13 @@ func TestMetadataMarksInternalTopics(t *testing.T) {
 	require.Len(t, resp.Topics, 2)
 	require.True(t, resp.Topics[0].IsInternal)
 	require.False(t, resp.Topics[1].IsInternal)
-	require.Empty(t, requestMetadata(t, 1, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).Topics)
-	require.Len(t, requestMetadata(t, 0, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).Topics, 2)
+	require.Empty(t,
+		requestMetadata(t, 1, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).
+			Topics)
+	require.Len(t,
+		requestMetadata(t, 0, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{} }).
+			Topics,
+		2)
 }
 
 func TestMetadataDeduplicatesTopicNames(t *testing.T) {
@@ -178,7 +191,9 @@ func TestMetadataByTopicIDRequiresV12(t *testing.T) {
 	require.Len(t, resp.Topics, 3)
 	require.Empty(t, resp.Brokers)
 	require.EqualValues(t, 42, resp.Topics[0].ErrorCode)
-	resp = requestMetadata(t, 13, "CLIENT", func(r *kmsg.MetadataRequest) { r.Topics = []kmsg.MetadataRequestTopic{{}} })
+	resp = requestMetadata(t, 13, "CLIENT", func(r *kmsg.MetadataRequest) {
+		r.Topics = []kmsg.MetadataRequestTopic{{}}
+	})
 	require.EqualValues(t, -1, resp.ErrorCode)
 }
 
@@ -264,7 +279,12 @@ func TestDescribeTopicPartitionsPagination(t *testing.T) {
 		if resp.NextCursor == nil {
 			break
 		}
-		next = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: resp.NextCursor.Topic, Partition: resp.NextCursor.Partition}
+		next = &kmsg.DescribeTopicPartitionsRequestCursor{
+			Topic:     resp.NextCursor.Topic,
+			Partition: resp.NextCursor.Partition,
+		}
 	}
-	require.Equal(t, []string{"0 __consumer_offsets 0", "0 three 0", "1 three 1", "1 three 2", "2 three 3", "2 three 4"}, seen)
+	require.Equal(t, []string{
+		"0 __consumer_offsets 0", "0 three 0", "1 three 1", "1 three 2", "2 three 3", "2 three 4",
+	}, seen)
 }

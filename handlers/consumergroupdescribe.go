@@ -12,17 +12,25 @@ import (
 
 // handleConsumerGroupDescribe serves ConsumerGroupDescribe v0-v1 for consumer protocol groups
 // (KIP-848). v1 adds each member's protocol type.
-func (h *Handlers) handleConsumerGroupDescribe(_ context.Context, r *Request, req *kmsg.ConsumerGroupDescribeRequest) Result {
+func (h *Handlers) handleConsumerGroupDescribe(
+	_ context.Context, r *Request, req *kmsg.ConsumerGroupDescribeRequest,
+) Result {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	req.Groups = limitDuplicates(req.Groups, identityKey)
 	if !h.Groups.ConsumerProtocolEnabled() {
-		resp.Groups = appendGroupErrors(resp.Groups, req.Groups, groupcoord.ConsumerDescribeError, kerr.UnsupportedVersion)
+		resp.Groups = appendGroupErrors(
+			resp.Groups, req.Groups, groupcoord.ConsumerDescribeError, kerr.UnsupportedVersion,
+		)
 		return Result{Response: resp}
 	}
 	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.Groups)
-	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.ConsumerDescribeError, kerr.GroupAuthorizationFailed)
+	resp.Groups = appendGroupErrors(
+		resp.Groups, denied, groupcoord.ConsumerDescribeError, kerr.GroupAuthorizationFailed,
+	)
 	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	resp.Groups = appendGroupErrors(resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ConsumerDescribeError, kerr.InvalidGroupID)
+	resp.Groups = appendGroupErrors(
+		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ConsumerDescribeError, kerr.InvalidGroupID,
+	)
 	calls := h.Groups.ConsumerDescribe(named)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
@@ -50,7 +58,9 @@ func (r *Request) canDescribeAssignedTopics(g *kmsg.ConsumerGroupDescribeRespons
 	seen := map[string]bool{}
 	for i := range g.Members {
 		m := &g.Members[i]
-		for _, topics := range [][]kmsg.AssignmentTopicPartition{m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions} {
+		for _, topics := range [][]kmsg.AssignmentTopicPartition{
+			m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions,
+		} {
 			for _, t := range topics {
 				if !seen[t.Topic] && !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic) {
 					return false

@@ -11,7 +11,9 @@ import (
 
 // handleConsumerGroupHeartbeat serves ConsumerGroupHeartbeat v0-v1. In v1, clients generate their
 // member IDs and may subscribe by regex.
-func (h *Handlers) handleConsumerGroupHeartbeat(ctx context.Context, r *Request, req *kmsg.ConsumerGroupHeartbeatRequest) Result {
+func (h *Handlers) handleConsumerGroupHeartbeat(
+	ctx context.Context, r *Request, req *kmsg.ConsumerGroupHeartbeatRequest,
+) Result {
 	reject := func(e *kerr.Error) *kmsg.ConsumerGroupHeartbeatResponse {
 		return groupcoord.ConsumerHeartbeatError(e, "")
 	}
@@ -30,7 +32,9 @@ func (h *Handlers) handleConsumerGroupHeartbeat(ctx context.Context, r *Request,
 	client := groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
 	// Copy only the authorization context, because the callback outlives the request.
 	if caller := (Request{auth: r.auth}); caller.auth != nil {
-		client.CanDescribe = func(topic string) bool { return caller.authorizeUnaudited(opDescribe, resourceTopic, topic) }
+		client.CanDescribe = func(topic string) bool {
+			return caller.authorizeUnaudited(opDescribe, resourceTopic, topic)
+		}
 	}
 	return groupCallResult(h.Groups.ConsumerGroupHeartbeat(ctx, client, req), reject)
 }

@@ -22,43 +22,127 @@ import (
 
 // ControllerTable lists the APIs of a controller listener, sorted by key.
 var ControllerTable = []API{
-	withClusterACL(newAPI(kmsg.Fetch, 17, 18, maxShortListElements, (*Handlers).handleMetadataLogFetch), opClusterAction),
+	withClusterACL(
+		newAPI(kmsg.Fetch, 17, 18, maxShortListElements, (*Handlers).handleMetadataLogFetch), opClusterAction,
+	),
 	newAPI(kmsg.SASLHandshake, 0, 1, maxShortListElements, (*Handlers).handleSASLHandshake, noACLRequired),
 	newAPI(kmsg.ApiVersions, 0, 5, maxShortListElements, (*Handlers).handleAPIVersions, noACLRequired),
 	newAPI(kmsg.CreateTopics, 2, 7, maxTopics, (*Handlers).handleControllerCreateTopics,
-		requireACLs(resourceCluster, opCreate, opAlterConfigs), requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
-	newAPI(kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete), requireACLs(resourceTopic, opDescribe, opDelete)),
+		requireACLs(resourceCluster, opCreate, opAlterConfigs),
+		requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
+	newAPI(
+		kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete),
+		requireACLs(resourceTopic, opDescribe, opDelete),
+	),
 	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxShortListElements, (*Handlers).handleDescribeACLs), opDescribe),
 	newAPI(kmsg.CreateACLs, 1, 3, maxACLs, (*Handlers).handleCreateACLs, requireACLs(resourceCluster, opAlter)),
-	newAPI(kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
-	withMemoryPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
+	newAPI(
+		kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs,
+		requireACLs(resourceCluster, opAlter),
+	),
+	withMemoryPool(PoolConfigs, newAPI(
+		kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs),
+	)),
 	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
 	newAPI(kmsg.SASLAuthenticate, 0, 2, maxShortListElements, (*Handlers).handleSASLAuthenticate, noACLRequired),
-	newAPI(kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter), requireACLs(resourceCluster, opAlterConfigs)),
-	newAPI(kmsg.CreateDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
-	newAPI(kmsg.RenewDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleRenewDelegationToken, noACLRequired),
-	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleExpireDelegationToken, noACLRequired),
-	newAPI(kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter)),
-	newAPI(kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs, requireConfigACLs(opAlterConfigs)),
-	newAPI(kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments, requireACLs(resourceCluster, opAlter)),
-	withClusterACL(newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments), opDescribe),
-	newAPI(kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas, requireACLs(resourceCluster, opAlterConfigs)),
-	newAPI(kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials, requireACLs(resourceCluster, opAlter)),
-	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe),
-	withClusterACL(newAPI(kmsg.AlterPartition, 2, 3, maxPartitions, handleControllerRequest[*kmsg.AlterPartitionRequest]), opClusterAction),
+	newAPI(
+		kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter),
+		requireACLs(resourceCluster, opAlterConfigs),
+	),
+	newAPI(
+		kmsg.CreateDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleCreateDelegationToken,
+		requireACLs(resourceUser, opCreateTokens),
+	),
+	newAPI(
+		kmsg.RenewDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleRenewDelegationToken, noACLRequired,
+	),
+	newAPI(
+		kmsg.ExpireDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleExpireDelegationToken, noACLRequired,
+	),
+	newAPI(
+		kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter),
+	),
+	newAPI(
+		kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs,
+		requireConfigACLs(opAlterConfigs),
+	),
+	newAPI(
+		kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments,
+		requireACLs(resourceCluster, opAlter),
+	),
+	withClusterACL(
+		newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments),
+		opDescribe,
+	),
+	newAPI(
+		kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas,
+		requireACLs(resourceCluster, opAlterConfigs),
+	),
+	newAPI(
+		kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials,
+		requireACLs(resourceCluster, opAlter),
+	),
+	withClusterACL(
+		newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe,
+	),
+	withClusterACL(
+		newAPI(kmsg.AlterPartition, 2, 3, maxPartitions, handleControllerRequest[*kmsg.AlterPartitionRequest]),
+		opClusterAction,
+	),
 	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleUpdateFeatures), opAlter),
 	withClusterACL(newAPI(kmsg.Envelope, 0, 0, maxShortListElements, (*Handlers).handleEnvelope), opClusterAction),
-	withClusterACL(newAPI(kmsg.FetchSnapshot, 0, 1, maxShortListElements, (*Handlers).handleFetchSnapshot), opClusterAction),
-	withClusterACL(newAPI(kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeControllers), opAlter, opClusterAction),
-	withClusterACL(newAPI(kmsg.BrokerRegistration, 0, 4, maxShortListElements, handleControllerRequest[*kmsg.BrokerRegistrationRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.BrokerHeartbeat, 0, 2, maxShortListElements, (*Handlers).handleBrokerHeartbeat), opClusterAction),
-	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter),
-	withClusterACL(newAPI(kmsg.AllocateProducerIDs, 0, 0, maxShortListElements, handleControllerRequest[*kmsg.AllocateProducerIDsRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.AssignReplicasToDirs, 0, 0, maxPartitions, handleControllerRequest[*kmsg.AssignReplicasToDirsRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
-	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
-	withClusterACL(newAPI(kmsg.UpdateRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UpdateRaftVoterRequest]), opClusterAction),
-	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
+	withClusterACL(
+		newAPI(kmsg.FetchSnapshot, 0, 1, maxShortListElements, (*Handlers).handleFetchSnapshot), opClusterAction,
+	),
+	withClusterACL(
+		newAPI(kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeControllers),
+		opAlter,
+		opClusterAction,
+	),
+	withClusterACL(
+		newAPI(
+			kmsg.BrokerRegistration, 0, 4, maxShortListElements,
+			handleControllerRequest[*kmsg.BrokerRegistrationRequest],
+		),
+		opClusterAction,
+	),
+	withClusterACL(
+		newAPI(kmsg.BrokerHeartbeat, 0, 2, maxShortListElements, (*Handlers).handleBrokerHeartbeat), opClusterAction,
+	),
+	withClusterACL(
+		newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter,
+	),
+	withClusterACL(
+		newAPI(
+			kmsg.AllocateProducerIDs, 0, 0, maxShortListElements,
+			handleControllerRequest[*kmsg.AllocateProducerIDsRequest],
+		),
+		opClusterAction,
+	),
+	withClusterACL(
+		newAPI(
+			kmsg.AssignReplicasToDirs, 0, 0, maxPartitions, handleControllerRequest[*kmsg.AssignReplicasToDirsRequest],
+		),
+		opClusterAction,
+	),
+	withClusterACL(
+		newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter,
+	),
+	withClusterACL(
+		newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]),
+		opAlter,
+	),
+	withClusterACL(
+		newAPI(kmsg.UpdateRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UpdateRaftVoterRequest]),
+		opClusterAction,
+	),
+	withClusterACL(
+		newAPI(
+			kmsg.UnregisterController, 0, 0, maxShortListElements,
+			handleQuorumChange[*kmsg.UnregisterControllerRequest],
+		),
+		opAlter,
+	),
 }
 
 // LookupController returns the ControllerTable entry for key, or false if the API is not served.
@@ -76,8 +160,10 @@ func (h *Handlers) lookupForwardableAPI(key int16) (API, bool) {
 func isForwardable(key int16) bool {
 	switch kmsg.Key(key) { //nolint:exhaustive // all other APIs are not forwardable
 	case kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.AlterConfigs, kmsg.CreatePartitions, kmsg.IncrementalAlterConfigs,
-		kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.ElectLeaders, kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments,
-		kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.DescribeQuorum, kmsg.UpdateFeatures, kmsg.UnregisterBroker,
+		kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.ElectLeaders, kmsg.AlterPartitionAssignments,
+		kmsg.ListPartitionReassignments,
+		kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials, kmsg.DescribeQuorum, kmsg.UpdateFeatures,
+		kmsg.UnregisterBroker,
 		kmsg.CreateDelegationToken, kmsg.RenewDelegationToken, kmsg.ExpireDelegationToken,
 		kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.UnregisterController:
 		return true
@@ -126,18 +212,27 @@ func containsErrorCode(v reflect.Value, code int16) bool {
 // handleDescribeControllers serves DescribeCluster with endpoint type 2 on a controller (KIP-919).
 func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, authorizedOperationsOmitted, -1
+	resp.Brokers = []kmsg.DescribeClusterResponseBroker{}
+	resp.ClusterAuthorizedOperations = authorizedOperationsOmitted
+	resp.ControllerID = -1
 	if req.EndpointType != 2 {
 		text := "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER"
-		resp.ErrorCode, resp.ErrorMessage = kerr.MismatchedEndpointType.Code, &text
+		resp.ErrorCode = kerr.MismatchedEndpointType.Code
+		resp.ErrorMessage = &text
 		return Result{Response: resp}
 	}
 	active, all := h.Quorum.Controllers()
-	resp.ClusterID, resp.ControllerID, resp.EndpointType = h.ClusterID, active, 2
+	resp.ClusterID = h.ClusterID
+	resp.ControllerID = active
+	resp.EndpointType = 2
 	for _, v := range all {
 		for _, e := range v.Endpoints {
 			if e.Name == r.Listener {
-				resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: v.VoterID, Host: e.Host, Port: int32(e.Port)})
+				resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{
+					NodeID: v.VoterID,
+					Host:   e.Host,
+					Port:   int32(e.Port),
+				})
 			}
 		}
 	}
@@ -149,7 +244,9 @@ func (h *Handlers) handleFetchSnapshot(_ context.Context, r *Request, req *kmsg.
 }
 
 // handleControllerRequest passes a broker's request to the active controller unchanged.
-func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req Req) Result { //nolint:revive // h comes first because methods cannot be generic
+//
+//nolint:revive // h comes first because methods cannot be generic
+func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req Req) Result {
 	resp, err := h.Controller.Request(ctx, req)
 	if errors.Is(err, kerr.NotController) { // The broker retries at another controller.
 		return Result{Response: topLevelErrorResponse(req, kerr.NotController, "")}
@@ -211,7 +308,8 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	if !ok {
 		return reject(kerr.InvalidRequest)
 	}
-	if _, err := protocol.CheckRequest(header.Key, header.Version, body, api.MaxElements); err != nil || header.Version < api.Min || header.Version > api.Max {
+	if _, err := protocol.CheckRequest(header.Key, header.Version, body, api.MaxElements); err != nil ||
+		header.Version < api.Min || header.Version > api.Max {
 		return reject(kerr.UnsupportedVersion)
 	}
 	inner := kmsg.RequestForKey(header.Key)
@@ -222,7 +320,9 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	forwarded := *r
 	forwarded.forwarded = true
 	// The forwarding broker has checked the authentication method.
-	forwarded.Header, forwarded.Principal, forwarded.AuthMethod = header, principal, security.AuthCredential
+	forwarded.Header = header
+	forwarded.Principal = principal
+	forwarded.AuthMethod = security.AuthCredential
 	if byToken {
 		forwarded.AuthMethod = security.AuthDelegationToken
 	}
@@ -238,7 +338,8 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	if innerResp == nil {
 		return reject(kerr.UnknownServerError)
 	}
-	if v := reflect.ValueOf(innerResp); containsErrorCode(v, kerr.NotController.Code) || containsErrorCode(v, kerr.NotLeaderForPartition.Code) {
+	v := reflect.ValueOf(innerResp)
+	if containsErrorCode(v, kerr.NotController.Code) || containsErrorCode(v, kerr.NotLeaderForPartition.Code) {
 		// The broker retries at the new controller while its client waits.
 		return reject(kerr.NotController)
 	}

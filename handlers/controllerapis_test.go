@@ -38,13 +38,16 @@ func TestEnvelopeReturnsNotControllerWhenInactive(t *testing.T) {
 // Client quotas must not throttle heartbeats, ISR changes or raft votes.
 func TestControllerListenerIsExemptFromRequestQuota(t *testing.T) {
 	h := newHandlersWithController(t)
-	h.APIs, h.Quorum, h.Quotas = ControllerTable, h.Controller.(*controller.Controller), security.NewQuotas(config.New(nil))
+	h.APIs, h.Quorum, h.Quotas = ControllerTable, h.Controller.(*controller.Controller),
+		security.NewQuotas(config.New(nil))
 	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{&metadata.ClientQuotaRecord{
 		Entity: []metadata.QuotaEntity{{EntityType: metadata.QuotaUser}}, QuotaKey: "request_percentage", Value: 1e-9,
 	}}, metadata.Position{})
 	require.NoError(t, err)
 	h.Quotas.OnMetadataUpdate(image, delta)
-	for _, req := range []kmsg.Request{kmsg.NewPtrEnvelopeRequest(), kmsg.NewPtrBrokerHeartbeatRequest(), kmsg.NewPtrAlterPartitionRequest()} {
+	for _, req := range []kmsg.Request{
+		kmsg.NewPtrEnvelopeRequest(), kmsg.NewPtrBrokerHeartbeatRequest(), kmsg.NewPtrAlterPartitionRequest(),
+	} {
 		api, _ := LookupController(req.Key())
 		require.Zero(t, h.Serve(t.Context(), api, &Request{Principal: security.Anonymous}, req).Throttle, "%T", req)
 	}

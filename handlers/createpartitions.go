@@ -33,11 +33,14 @@ func (h *Handlers) handleCreatePartitions(
 	var controllerResp *kmsg.CreatePartitionsResponse
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil {
-		controllerResp, err = callController[*kmsg.CreatePartitionsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
+		controllerResp, err = callController[*kmsg.CreatePartitionsResponse](
+			r.controllerContext(ctx), h.Controller, &forwarded,
+		)
 	}
 	if err != nil {
 		for _, t := range wanted {
-			resp.Topics = append(resp.Topics, createPartitionsErrorEntry(t.Topic, h.controllerError("CreatePartitions", err)))
+			resp.Topics = append(resp.Topics,
+				createPartitionsErrorEntry(t.Topic, h.controllerError("CreatePartitions", err)))
 		}
 		return Result{Response: resp}
 	}
@@ -47,7 +50,9 @@ func (h *Handlers) handleCreatePartitions(
 }
 
 // splitDuplicateTopics separates the topics that appear once from the duplicated names.
-func splitDuplicateTopics(topics []kmsg.CreatePartitionsRequestTopic) (wanted []kmsg.CreatePartitionsRequestTopic, duplicates []string) {
+func splitDuplicateTopics(
+	topics []kmsg.CreatePartitionsRequestTopic,
+) (wanted []kmsg.CreatePartitionsRequestTopic, duplicates []string) {
 	count := map[string]int{}
 	for _, t := range topics {
 		count[t.Topic]++

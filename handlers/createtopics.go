@@ -32,22 +32,30 @@ func (h *Handlers) handleCreateTopics(
 		var controllerResp *kmsg.CreateTopicsResponse
 		err := checkTimeout(req.TimeoutMillis)
 		if err == nil {
-			controllerResp, err = callController[*kmsg.CreateTopicsResponse](r.controllerContext(ctx), h.Controller, &forwarded)
+			controllerResp, err = callController[*kmsg.CreateTopicsResponse](
+				r.controllerContext(ctx), h.Controller, &forwarded,
+			)
 		}
 		if err == nil {
 			resp.Topics = append(resp.Topics, controllerResp.Topics...)
 			resp.ThrottleMillis = controllerResp.ThrottleMillis
 		} else {
 			for _, t := range wanted {
-				resp.Topics = append(resp.Topics, createTopicsErrorEntry(t.Topic, h.controllerError("CreateTopics", err)))
+				resp.Topics = append(resp.Topics,
+					createTopicsErrorEntry(t.Topic, h.controllerError("CreateTopics", err)))
 			}
 		}
 	}
 	resp.Topics = append(resp.Topics, rejected...)
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
-		if t.ErrorCode == 0 && t.ConfigErrorCode == 0 && !r.authorizeUnaudited(opDescribeConfigs, resourceTopic, t.Topic) {
-			t.ConfigErrorCode, t.NumPartitions, t.ReplicationFactor, t.Configs = kerr.TopicAuthorizationFailed.Code, -1, -1, nil
+		if t.ErrorCode == 0 &&
+			t.ConfigErrorCode == 0 &&
+			!r.authorizeUnaudited(opDescribeConfigs, resourceTopic, t.Topic) {
+			t.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
+			t.NumPartitions = -1
+			t.ReplicationFactor = -1
+			t.Configs = nil
 		}
 		if t.Configs == nil { // Kafka's TopicCommand fails on a null array.
 			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
@@ -57,7 +65,9 @@ func (h *Handlers) handleCreateTopics(
 }
 
 // authorizeTopicCreations moves the topics that the client may not create to the rejected list.
-func (r *Request) authorizeTopicCreations(topics []kmsg.CreateTopicsRequestTopic, rejected []kmsg.CreateTopicsResponseTopic) (
+func (r *Request) authorizeTopicCreations(
+	topics []kmsg.CreateTopicsRequestTopic, rejected []kmsg.CreateTopicsResponseTopic,
+) (
 	[]kmsg.CreateTopicsRequestTopic, []kmsg.CreateTopicsResponseTopic,
 ) {
 	if r.auth == nil {
@@ -84,7 +94,9 @@ const authorizationFailedMessage = "Authorization failed."
 
 // validateTopicCreations splits topics into those to forward and those rejected locally. A
 // duplicated name gets one error and is not created.
-func validateTopicCreations(topics []kmsg.CreateTopicsRequestTopic) (wanted []kmsg.CreateTopicsRequestTopic, rejected []kmsg.CreateTopicsResponseTopic) {
+func validateTopicCreations(
+	topics []kmsg.CreateTopicsRequestTopic,
+) (wanted []kmsg.CreateTopicsRequestTopic, rejected []kmsg.CreateTopicsResponseTopic) {
 	count := map[string]int{}
 	for _, t := range topics {
 		count[t.Topic]++

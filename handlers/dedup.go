@@ -36,7 +36,8 @@ func mergeBy[T any, K comparable](all []T, key func(*T) K, merge func(into, from
 	if len(all) < 2 {
 		return all
 	}
-	index, merged := make(map[K]int, len(all)), all[:0]
+	index := make(map[K]int, len(all))
+	merged := all[:0]
 	for i := range all {
 		k := key(&all[i])
 		if first, duplicate := index[k]; duplicate {

@@ -57,7 +57,9 @@ type delayedOperation struct {
 // prepare initializes d for the given number of partitions. Call it before registering watchers: it
 // blocks completion checks until startWaiting.
 func (d *delayedOperation) prepare(run func(tryComplete func() kmsg.Response), partitions int) {
-	d.run, d.checkFunc, d.watches = run, d.checkCompletion, replication.NewWatchSet(partitions)
+	d.run = run
+	d.checkFunc = d.checkCompletion
+	d.watches = replication.NewWatchSet(partitions)
 	d.pendingChecks.Store(1)
 }
 
@@ -133,7 +135,14 @@ type delayedProduce struct {
 }
 
 func (c *produceCall) newDelayedProduce(wait time.Duration) *delayedProduce {
-	d := &delayedProduce{delayedOperation: delayedOperation{clock: clock.WithoutOffset(c.h.Clock), runAsync: c.h.RunAsync, timeout: wait}, call: *c}
+	d := &delayedProduce{
+		delayedOperation: delayedOperation{
+			clock:    clock.WithoutOffset(c.h.Clock),
+			runAsync: c.h.RunAsync,
+			timeout:  wait,
+		},
+		call: *c,
+	}
 	d.completer = d
 	return d
 }

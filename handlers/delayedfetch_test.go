@@ -19,7 +19,12 @@ func TestLargeDelayedFetchRereadsOnlyChangedPartitions(t *testing.T) {
 	records := []metadata.Record{&metadata.TopicRecord{Name: "many", TopicID: metadata.UUID{9}}}
 	for i := range int32(partitions) {
 		records = append(records, &metadata.PartitionRecord{
-			TopicID: metadata.UUID{9}, PartitionID: i, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: make([]metadata.UUID, 1),
+			TopicID:     metadata.UUID{9},
+			PartitionID: i,
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: make([]metadata.UUID, 1),
 		})
 	}
 	n.apply(records...)
@@ -40,7 +45,8 @@ func TestLargeDelayedFetchRereadsOnlyChangedPartitions(t *testing.T) {
 	}
 	d, respCh := n.startDelayedFetch(req)
 	awaitChecks := func() {
-		require.Eventually(t, func() bool { return d.(*delayedFetch).pendingChecks.Load() == 0 }, time.Minute, time.Millisecond)
+		require.Eventually(t, func() bool { return d.(*delayedFetch).pendingChecks.Load() == 0 }, time.Minute,
+			time.Millisecond)
 	}
 	awaitChecks()
 	before := reads()

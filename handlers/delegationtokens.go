@@ -20,17 +20,23 @@ import (
 // one.
 
 // handleCreateDelegationToken serves CreateDelegationToken v1-v3. The controller creates the token.
-func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, req *kmsg.CreateDelegationTokenRequest) Result {
+func (h *Handlers) handleCreateDelegationToken(
+	ctx context.Context, r *Request, req *kmsg.CreateDelegationTokenRequest,
+) Result {
 	owner := fsm.TokenOwner(req, r.Principal)
 	code := kerr.DelegationTokenRequestNotAllowed
 	switch {
 	case r.AuthMethod != security.AuthCredential:
 	case owner != r.Principal && !r.Authorize(opCreateTokens, resourceUser, owner):
 		code = kerr.DelegationTokenAuthorizationFailed
-	case slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }):
+	case slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool {
+		return r.PrincipalType != "User"
+	}):
 		code = kerr.InvalidPrincipalType
 	default:
-		controllerResp, err := callController[*kmsg.CreateDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
+		controllerResp, err := callController[*kmsg.CreateDelegationTokenResponse](
+			r.controllerContext(ctx), h.Controller, req,
+		)
 		if err == nil {
 			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", controllerResp.TokenID, "owner", owner)
 			return Result{Response: controllerResp}
@@ -39,49 +45,69 @@ func (h *Handlers) handleCreateDelegationToken(ctx context.Context, r *Request, 
 	}
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.ErrorCode, resp.HMAC = code.Code, []byte{}
-	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = -1, -1, -1
+	resp.IssueTimestamp = -1
+	resp.ExpiryTimestamp = -1
+	resp.MaxTimestamp = -1
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(owner, ":")
 	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(r.Principal, ":")
 	return Result{Response: resp}
 }
 
 // handleRenewDelegationToken serves RenewDelegationToken v1-v2.
-func (h *Handlers) handleRenewDelegationToken(ctx context.Context, r *Request, req *kmsg.RenewDelegationTokenRequest) Result {
+func (h *Handlers) handleRenewDelegationToken(
+	ctx context.Context, r *Request, req *kmsg.RenewDelegationTokenRequest,
+) Result {
 	code := kerr.DelegationTokenRequestNotAllowed
 	if r.AuthMethod == security.AuthCredential {
 		id := h.tokenID(req.HMAC)
-		controllerResp, err := callController[*kmsg.RenewDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
+		controllerResp, err := callController[*kmsg.RenewDelegationTokenResponse](
+			r.controllerContext(ctx), h.Controller, req,
+		)
 		if err == nil {
-			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", id, "expiry", time.UnixMilli(controllerResp.ExpiryTimestamp).UTC())
+			h.auditTokenChange(
+				r, controllerResp.ErrorCode, "tokenId", id, "expiry",
+				time.UnixMilli(controllerResp.ExpiryTimestamp).UTC(),
+			)
 			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("RenewDelegationToken", err).Code
 	}
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
-	resp.ErrorCode, resp.ExpiryTimestamp = code.Code, -1
+	resp.ErrorCode = code.Code
+	resp.ExpiryTimestamp = -1
 	return Result{Response: resp}
 }
 
 // handleExpireDelegationToken serves ExpireDelegationToken v1-v2.
-func (h *Handlers) handleExpireDelegationToken(ctx context.Context, r *Request, req *kmsg.ExpireDelegationTokenRequest) Result {
+func (h *Handlers) handleExpireDelegationToken(
+	ctx context.Context, r *Request, req *kmsg.ExpireDelegationTokenRequest,
+) Result {
 	code := kerr.DelegationTokenRequestNotAllowed
 	if r.AuthMethod == security.AuthCredential {
 		id := h.tokenID(req.HMAC)
-		controllerResp, err := callController[*kmsg.ExpireDelegationTokenResponse](r.controllerContext(ctx), h.Controller, req)
+		controllerResp, err := callController[*kmsg.ExpireDelegationTokenResponse](
+			r.controllerContext(ctx), h.Controller, req,
+		)
 		if err == nil {
-			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", id, "expiry", time.UnixMilli(controllerResp.ExpiryTimestamp).UTC())
+			h.auditTokenChange(
+				r, controllerResp.ErrorCode, "tokenId", id, "expiry",
+				time.UnixMilli(controllerResp.ExpiryTimestamp).UTC(),
+			)
 			return Result{Response: controllerResp}
 		}
 		code = h.controllerError("ExpireDelegationToken", err).Code
 	}
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
-	resp.ErrorCode, resp.ExpiryTimestamp = code.Code, -1
+	resp.ErrorCode = code.Code
+	resp.ExpiryTimestamp = -1
 	return Result{Response: resp}
 }
 
 // handleDescribeDelegationToken serves DescribeDelegationToken v1-v3. It returns the tokens that
 // the client may describe, including their HMACs.
-func (h *Handlers) handleDescribeDelegationToken(_ context.Context, r *Request, req *kmsg.DescribeDelegationTokenRequest) Result {
+func (h *Handlers) handleDescribeDelegationToken(
+	_ context.Context, r *Request, req *kmsg.DescribeDelegationTokenRequest,
+) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeDelegationTokenResponse)
 	resp.TokenDetails = []kmsg.DescribeDelegationTokenResponseTokenDetail{}
 	secret := config.Get(h.Config(), config.DelegationTokenSecretKey)
@@ -98,8 +124,10 @@ func (h *Handlers) handleDescribeDelegationToken(_ context.Context, r *Request, 
 		owners[o.PrincipalType+":"+o.PrincipalName] = true
 	}
 	for token := range h.Image().DelegationTokens() {
-		if (req.Owners == nil || tokenHasPrincipal(token, func(principal string) bool { return owners[principal] })) && r.canDescribeToken(token) {
-			resp.TokenDetails = append(resp.TokenDetails, toTokenDetail(token, metadata.TokenHMAC(string(secret), token.TokenID)))
+		if (req.Owners == nil || tokenHasPrincipal(token, func(principal string) bool { return owners[principal] })) &&
+			r.canDescribeToken(token) {
+			resp.TokenDetails = append(resp.TokenDetails,
+				toTokenDetail(token, metadata.TokenHMAC(string(secret), token.TokenID)))
 		}
 	}
 	return Result{Response: resp}
@@ -111,13 +139,20 @@ func tokenHasPrincipal(token *metadata.DelegationTokenRecord, match func(princip
 
 func (r *Request) canDescribeToken(token *metadata.DelegationTokenRecord) bool {
 	return tokenHasPrincipal(token, func(principal string) bool { return principal == r.Principal }) ||
-		r.authorizeUnaudited(opDescribe, resourceToken, token.TokenID) || r.authorizeUnaudited(opDescribeTokens, resourceUser, token.Owner)
+		r.authorizeUnaudited(opDescribe, resourceToken, token.TokenID) ||
+		r.authorizeUnaudited(opDescribeTokens, resourceUser, token.Owner)
 }
 
-func toTokenDetail(token *metadata.DelegationTokenRecord, secret []byte) kmsg.DescribeDelegationTokenResponseTokenDetail {
+func toTokenDetail(
+	token *metadata.DelegationTokenRecord, secret []byte,
+) kmsg.DescribeDelegationTokenResponseTokenDetail {
 	entry := kmsg.DescribeDelegationTokenResponseTokenDetail{
-		IssueTimestamp: token.IssueTimestamp, ExpiryTimestamp: token.ExpirationTimestamp, MaxTimestamp: token.MaxTimestamp,
-		TokenID: token.TokenID, HMAC: secret, Renewers: []kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{},
+		IssueTimestamp:  token.IssueTimestamp,
+		ExpiryTimestamp: token.ExpirationTimestamp,
+		MaxTimestamp:    token.MaxTimestamp,
+		TokenID:         token.TokenID,
+		HMAC:            secret,
+		Renewers:        []kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{},
 	}
 	entry.PrincipalType, entry.PrincipalName, _ = strings.Cut(token.Owner, ":")
 	entry.TokenRequesterPrincipalType, entry.TokenRequesterPrincipalName, _ = strings.Cut(token.Requester, ":")
@@ -131,7 +166,8 @@ func toTokenDetail(token *metadata.DelegationTokenRecord, secret []byte) kmsg.De
 
 // tokenID returns the ID of the token with the given HMAC, or "" if there is none.
 func (h *Handlers) tokenID(hmac []byte) string {
-	if token := h.Image().TokenByHMAC(string(config.Get(h.Config(), config.DelegationTokenSecretKey)), hmac); token != nil {
+	token := h.Image().TokenByHMAC(string(config.Get(h.Config(), config.DelegationTokenSecretKey)), hmac)
+	if token != nil {
 		return token.TokenID
 	}
 	return ""

@@ -19,7 +19,10 @@ import (
 func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.DeleteRecordsRequest) Result {
 	image := h.Image()
 	req.Topics = mergeDeleteRecordsTopics(req.Topics)
-	resp := &kmsg.DeleteRecordsResponse{Version: req.Version, Topics: make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))}
+	resp := &kmsg.DeleteRecordsResponse{
+		Version: req.Version,
+		Topics:  make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics)),
+	}
 	var pending []pendingDeleteRecords
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
@@ -27,16 +30,21 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 		to.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(from.Partitions))
 		topic, topicErr := r.authorizedTopic(opDelete, image, from.Topic)
 		for p := range from.Partitions {
-			requested, entry := &from.Partitions[p], &to.Partitions[p]
+			requested := &from.Partitions[p]
+			entry := &to.Partitions[p]
 			entry.Default()
-			entry.Partition, entry.LowWatermark = requested.Partition, -1
+			entry.Partition = requested.Partition
+			entry.LowWatermark = -1
 			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			switch {
 			case err != nil:
 			case topics.Lookup(from.Topic).KafkaInternal:
 				err = ErrInternalTopic
 			default:
-				d := pendingDeleteRecords{partition: h.Partitions.Partition(from.Topic, requested.Partition), resp: entry}
+				d := pendingDeleteRecords{
+					partition: h.Partitions.Partition(from.Topic, requested.Partition),
+					resp:      entry,
+				}
 				if err = d.deleteOnLeader(requested.Offset); err == nil && !d.tryComplete(h, req.Version) {
 					pending = append(pending, d)
 				}
@@ -78,7 +86,9 @@ func (d *pendingDeleteRecords) tryComplete(h *Handlers, version int16) bool {
 	return err != nil || low >= d.logStart
 }
 
-func (h *Handlers) awaitLowWatermarks(ctx context.Context, pending []pendingDeleteRecords, version int16, timeout time.Duration) {
+func (h *Handlers) awaitLowWatermarks(
+	ctx context.Context, pending []pendingDeleteRecords, version int16, timeout time.Duration,
+) {
 	timer := clock.WithoutOffset(h.Clock).NewTimer(timeout)
 	defer timer.Stop()
 	changed := make(chan struct{}, 1)
@@ -112,7 +122,8 @@ func mergeDeleteRecordsTopics(topics []kmsg.DeleteRecordsRequestTopic) []kmsg.De
 			into.Partitions = append(into.Partitions, from.Partitions...)
 		})
 	for i := range merged {
-		merged[i].Partitions = mergeBy(merged[i].Partitions, func(p *kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition },
+		merged[i].Partitions = mergeBy(merged[i].Partitions,
+			func(p *kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition },
 			func(into, from *kmsg.DeleteRecordsRequestTopicPartition) { *into = *from })
 	}
 	return merged

@@ -33,7 +33,9 @@ func (h *Handlers) handleDeleteTopics(
 	controllerResp := kmsg.NewPtrDeleteTopicsResponse()
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil && len(wanted) > 0 {
-		controllerResp, err = callController[*kmsg.DeleteTopicsResponse](r.controllerContext(ctx), h.Controller, forwarded)
+		controllerResp, err = callController[*kmsg.DeleteTopicsResponse](
+			r.controllerContext(ctx), h.Controller, forwarded,
+		)
 	}
 	if err != nil {
 		return Result{Response: deleteTopicsErrorResponse(req, topics, h.controllerError("DeleteTopics", err))}
@@ -73,7 +75,9 @@ func topicsToDelete(req *kmsg.DeleteTopicsRequest) []kmsg.DeleteTopicsRequestTop
 	return topics
 }
 
-func deleteTopicsErrorResponse(req *kmsg.DeleteTopicsRequest, topics []kmsg.DeleteTopicsRequestTopic, r *apiError) *kmsg.DeleteTopicsResponse {
+func deleteTopicsErrorResponse(
+	req *kmsg.DeleteTopicsRequest, topics []kmsg.DeleteTopicsRequestTopic, r *apiError,
+) *kmsg.DeleteTopicsResponse {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(topics))
 	for _, t := range topics {
@@ -113,7 +117,9 @@ func validateTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, image *metad
 
 // authorizeTopicDeletions rejects the topics that the client may not delete. It reveals whether a
 // name exists only to clients that may describe it.
-func (r *Request) authorizeTopicDeletions(topics []kmsg.DeleteTopicsRequestTopic, rejected []kmsg.DeleteTopicsResponseTopic, image *metadata.Image) (
+func (r *Request) authorizeTopicDeletions(
+	topics []kmsg.DeleteTopicsRequestTopic, rejected []kmsg.DeleteTopicsResponseTopic, image *metadata.Image,
+) (
 	wanted []kmsg.DeleteTopicsRequestTopic, _ []kmsg.DeleteTopicsResponseTopic,
 ) {
 	if r.auth == nil {
@@ -168,7 +174,8 @@ func hasOnlyTopicID(t kmsg.DeleteTopicsRequestTopic) bool {
 func countTopicReferences(topics []kmsg.DeleteTopicsRequestTopic) (
 	names map[string]int, ids map[metadata.UUID]int, rejected []kmsg.DeleteTopicsResponseTopic,
 ) {
-	names, ids = map[string]int{}, map[metadata.UUID]int{}
+	names = map[string]int{}
+	ids = map[metadata.UUID]int{}
 	for _, t := range topics {
 		text := ""
 		switch {

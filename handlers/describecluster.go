@@ -22,7 +22,9 @@ const maxHistoryQueryBytes = 64 << 10
 // brokers and 2 means controllers.
 func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	resp.Brokers, resp.ClusterAuthorizedOperations, resp.ControllerID = []kmsg.DescribeClusterResponseBroker{}, authorizedOperationsOmitted, -1
+	resp.Brokers = []kmsg.DescribeClusterResponseBroker{}
+	resp.ClusterAuthorizedOperations = authorizedOperationsOmitted
+	resp.ControllerID = -1
 	if req.Version >= 1 && req.EndpointType != 1 {
 		text := fmt.Sprintf("Unsupported endpoint type %d", req.EndpointType)
 		resp.ErrorCode = kerr.UnsupportedEndpointType.Code
@@ -44,10 +46,16 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 			continue
 		}
 		m := kmsg.NewDescribeClusterResponseBroker()
-		m.NodeID, m.Host, m.Port, m.Rack, m.IsFenced = b.ID, e.Host, int32(e.Port), b.Rack, b.Fenced
+		m.NodeID = b.ID
+		m.Host = e.Host
+		m.Port = int32(e.Port)
+		m.Rack = b.Rack
+		m.IsFenced = b.Fenced
 		resp.Brokers = append(resp.Brokers, m)
 	}
-	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int {
+		return cmp.Compare(a.NodeID, b.NodeID)
+	})
 	h.addHistory(r, req, resp)
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
 	requested, local := requestsHealthSnapshot(req)
@@ -70,7 +78,8 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 func requestsHealthSnapshot(req *kmsg.DescribeClusterRequest) (requested, local bool) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == privatetag.HealthSnapshot {
-			requested, local = true, string(value) == health.LocalSnapshot
+			requested = true
+			local = string(value) == health.LocalSnapshot
 		}
 	})
 	return requested, local

@@ -61,7 +61,10 @@ func (d *lazyDescribeConfigsResponse) ErrorCodes() map[int16]int { return d.code
 // AppendTo implements kmsg.Response. It encodes a single-entry response for each resource and
 // copies out the entry's bytes.
 func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
-	single := kmsg.DescribeConfigsResponse{Version: d.Version, Resources: make([]kmsg.DescribeConfigsResponseResource, 1)}
+	single := kmsg.DescribeConfigsResponse{
+		Version:   d.Version,
+		Resources: make([]kmsg.DescribeConfigsResponseResource, 1),
+	}
 	const throttle = 4
 	dst = append(dst, make([]byte, throttle)...)
 	before, after := throttle+4, 0
@@ -77,7 +80,9 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 		if len(dst)-start < maxDescribeConfigsBytes {
 			single.Resources[0] = d.describe(&d.requested[i])
 		} else {
-			single.Resources[0] = newDescribeConfigsResult(&d.requested[i], invalidRequest("The response is too large. Request fewer resources at a time."))
+			single.Resources[0] = newDescribeConfigsResult(
+				&d.requested[i], invalidRequest("The response is too large. Request fewer resources at a time."),
+			)
 		}
 		d.codes[single.Resources[0].ErrorCode]++
 		// Preallocate only at the second successful entry, to keep small and failed responses
@@ -108,9 +113,13 @@ func (h *Handlers) handleDescribeConfigs(
 		sizeHint:                estimateDescribeConfigsBytes(req),
 		describe: func(requested *kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource {
 			if !known {
-				return newDescribeConfigsResult(requested, &apiError{Code: kerr.InvalidRequest, Text: kerr.InvalidRequest.Description})
+				return newDescribeConfigsResult(requested, &apiError{
+					Code: kerr.InvalidRequest,
+					Text: kerr.InvalidRequest.Description,
+				})
 			}
-			if denied := r.authorizeConfigResource(opDescribeConfigs, requested.ResourceType, requested.ResourceName); denied != nil {
+			denied := r.authorizeConfigResource(opDescribeConfigs, requested.ResourceType, requested.ResourceName)
+			if denied != nil {
 				return newDescribeConfigsResult(requested, denied)
 			}
 			entries, err := h.describeResource(requested.ResourceType, requested.ResourceName)
@@ -129,12 +138,15 @@ func toConfigResource(r kmsg.DescribeConfigsRequestResource) metadata.Resource {
 // newDescribeConfigsResult returns a resource's entry without configs. err is an *apiError or nil.
 func newDescribeConfigsResult(r *kmsg.DescribeConfigsRequestResource, err error) kmsg.DescribeConfigsResponseResource {
 	out := kmsg.NewDescribeConfigsResponseResource()
-	out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
+	out.ResourceType = r.ResourceType
+	out.ResourceName = r.ResourceName
 	text := ""
 	if rejected := (*apiError)(nil); errors.As(err, &rejected) {
-		out.ErrorCode, text = rejected.Code.Code, rejected.Text
+		out.ErrorCode = rejected.Code.Code
+		text = rejected.Text
 	}
-	out.ErrorMessage, out.Configs = &text, []kmsg.DescribeConfigsResponseResourceConfig{}
+	out.ErrorMessage = &text
+	out.Configs = []kmsg.DescribeConfigsResponseResourceConfig{}
 	return out
 }
 
@@ -237,8 +249,10 @@ func toResponseConfigs(
 		}
 		c := kmsg.NewDescribeConfigsResponseResourceConfig()
 		c.Name, c.Value = e.Name, e.Value
-		c.ReadOnly, c.IsSensitive = e.ReadOnly, e.Sensitive
-		c.Source, c.ConfigType = kmsg.ConfigSource(e.Source), kmsg.ConfigType(e.Type)
+		c.ReadOnly = e.ReadOnly
+		c.IsSensitive = e.Sensitive
+		c.Source = kmsg.ConfigSource(e.Source)
+		c.ConfigType = kmsg.ConfigType(e.Type)
 		if req.IncludeDocumentation {
 			c.Documentation = e.Doc
 		}

@@ -20,7 +20,10 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 	cordoned := h.cordonedDirs()
 	for _, d := range h.Store.Dirs() {
 		dir := kmsg.NewDescribeLogDirsResponseDir()
-		dir.Dir, dir.TotalBytes, dir.UsableBytes, dir.IsCordoned = d.Path, d.TotalBytes, d.UsableBytes, cordoned[d.ID]
+		dir.Dir = d.Path
+		dir.TotalBytes = d.TotalBytes
+		dir.UsableBytes = d.UsableBytes
+		dir.IsCordoned = cordoned[d.ID]
 		dir.Topics = []kmsg.DescribeLogDirsResponseDirTopic{}
 		switch d.State {
 		case logstore.DirFailed:
@@ -70,14 +73,17 @@ func (h *Handlers) requestedLogs(ctx context.Context, req *kmsg.DescribeLogDirsR
 	}
 	// List future logs last. Otherwise a future log promoted in between would appear twice in one
 	// directory.
-	futureLogs := slices.DeleteFunc(h.Store.FutureLogs(), func(l *logstore.Log) bool { return !wanted[l.TopicPartition()] })
+	futureLogs := slices.DeleteFunc(h.Store.FutureLogs(), func(l *logstore.Log) bool {
+		return !wanted[l.TopicPartition()]
+	})
 	return append(logs, futureLogs...)
 }
 
 // describeLogsByTopic groups logs by topic, in order of first appearance.
 func (h *Handlers) describeLogsByTopic(logs []*logstore.Log) []kmsg.DescribeLogDirsResponseDirTopic {
 	limit := min(len(logs), h.Image().TopicCount())
-	topics, index := make([]kmsg.DescribeLogDirsResponseDirTopic, 0, limit), make(map[string]int, limit)
+	topics := make([]kmsg.DescribeLogDirsResponseDirTopic, 0, limit)
+	index := make(map[string]int, limit)
 	for _, l := range logs {
 		tp := l.TopicPartition()
 		i, known := index[tp.Topic]

@@ -50,7 +50,9 @@ func (h *Handlers) handleDescribeTopicPartitions(
 	}
 	for _, name := range denied {
 		d := describeUnknownTopic(name)
-		d.ErrorCode, d.IsInternal, d.AuthorizedOperations = kerr.TopicAuthorizationFailed.Code, false, authorizedOperationsOmitted
+		d.ErrorCode = kerr.TopicAuthorizationFailed.Code
+		d.IsInternal = false
+		d.AuthorizedOperations = authorizedOperationsOmitted
 		resp.Topics = append(resp.Topics, d)
 	}
 	for i := range resp.Topics {
@@ -67,11 +69,15 @@ func (r *Request) filterDescribableTopics(names []string, requested bool) (allow
 	if requested {
 		return r.splitByAuthorization(opDescribe, resourceTopic, names)
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return !r.authorizeUnaudited(opDescribe, resourceTopic, name) }), nil
+	return slices.DeleteFunc(names, func(name string) bool {
+		return !r.authorizeUnaudited(opDescribe, resourceTopic, name)
+	}), nil
 }
 
 // topicNamesFromCursor returns the requested topic names in order, starting at the cursor.
-func topicNamesFromCursor(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) (names []string, code int16) {
+func topicNamesFromCursor(
+	image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest,
+) (names []string, code int16) {
 	from := ""
 	if req.Cursor != nil {
 		from = req.Cursor.Topic
@@ -105,7 +111,9 @@ func describeTopicPartitionsError(req *kmsg.DescribeTopicPartitionsRequest, code
 	resp.Topics = []kmsg.DescribeTopicPartitionsResponseTopic{}
 	for _, t := range req.Topics {
 		d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-		d.ErrorCode, d.Topic, d.AuthorizedOperations = code, &t.Topic, authorizedOperationsOmitted
+		d.ErrorCode = code
+		d.Topic = &t.Topic
+		d.AuthorizedOperations = authorizedOperationsOmitted
 		d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 		resp.Topics = append(resp.Topics, d)
 	}
@@ -120,15 +128,23 @@ func newPageCursor(topic string, partition int32) *kmsg.DescribeTopicPartitionsR
 
 func describeUnknownTopic(name string) kmsg.DescribeTopicPartitionsResponseTopic {
 	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	d.ErrorCode, d.Topic, d.IsInternal = missingTopicErrorCode(name), &name, topics.Lookup(name).KafkaInternal
-	d.AuthorizedOperations, d.Partitions = allTopicOperations, []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
+	d.ErrorCode = missingTopicErrorCode(name)
+	d.Topic = &name
+	d.IsInternal = topics.Lookup(name).KafkaInternal
+	d.AuthorizedOperations = allTopicOperations
+	d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	return d
 }
 
 // describePartitionRange returns the response entry for t's partitions in [first, end).
-func (v clusterView) describePartitionRange(t *metadata.Topic, first, end int32) kmsg.DescribeTopicPartitionsResponseTopic {
+func (v clusterView) describePartitionRange(
+	t *metadata.Topic, first, end int32,
+) kmsg.DescribeTopicPartitionsResponseTopic {
 	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	d.Topic, d.TopicID, d.IsInternal, d.AuthorizedOperations = &t.Name, t.ID, topics.Lookup(t.Name).KafkaInternal, allTopicOperations
+	d.Topic = &t.Name
+	d.TopicID = t.ID
+	d.IsInternal = topics.Lookup(t.Name).KafkaInternal
+	d.AuthorizedOperations = allTopicOperations
 	d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	for i := first; i < end; i++ {
 		p := &t.Partitions[i]
@@ -136,7 +152,8 @@ func (v clusterView) describePartitionRange(t *metadata.Topic, first, end int32)
 		m.Partition, m.LeaderEpoch = i, p.LeaderEpoch
 		m.LeaderID, m.ErrorCode = v.partitionLeader(p, true)
 		m.Replicas, m.ISR, m.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
-		m.EligibleLeaderReplicas, m.LastKnownELR = emptyIfNil(p.ELR), emptyIfNil(p.LastKnownELR)
+		m.EligibleLeaderReplicas = emptyIfNil(p.ELR)
+		m.LastKnownELR = emptyIfNil(p.LastKnownELR)
 		d.Partitions = append(d.Partitions, m)
 	}
 	return d

@@ -14,7 +14,9 @@ import (
 )
 
 // handleDescribeTransactions serves DescribeTransactions v0.
-func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req *kmsg.DescribeTransactionsRequest) Result {
+func (h *Handlers) handleDescribeTransactions(
+	_ context.Context, r *Request, req *kmsg.DescribeTransactionsRequest,
+) Result {
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	ids := limitDuplicates(req.TransactionalIDs, identityKey)
 	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, len(ids))
@@ -27,16 +29,18 @@ func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req
 		case id == "":
 			resp.TransactionStates[i] = txncoord.DescribeError(id, kerr.InvalidRequest)
 		default:
-			wanted, indexes = append(wanted, id), append(indexes, i)
+			wanted = append(wanted, id)
+			indexes = append(indexes, i)
 		}
 	}
 	calls := h.Transactions.Describe(wanted)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		calls.ForEach(ctx, func(index int, found kmsg.DescribeTransactionsResponseTransactionState) {
 			if r.auth != nil {
-				found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
-					return !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic)
-				})
+				found.Topics = slices.DeleteFunc(found.Topics,
+					func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
+						return !r.authorizeUnaudited(opDescribe, resourceTopic, t.Topic)
+					})
 			}
 			resp.TransactionStates[indexes[index]] = found
 		})
@@ -48,7 +52,8 @@ func (h *Handlers) handleDescribeTransactions(_ context.Context, r *Request, req
 // coordinates. A loading shard fails the whole request.
 func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *kmsg.ListTransactionsRequest) Result {
 	resp := kmsg.NewPtrListTransactionsResponse()
-	resp.UnknownStateFilters, resp.TransactionStates = []string{}, []kmsg.ListTransactionsResponseTransactionState{}
+	resp.UnknownStateFilters = []string{}
+	resp.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{}
 	filter := txncoord.ListFilter{ProducerIDs: req.ProducerIDFilters, Duration: -1}
 	states, unknown := txncoord.ParseStates(req.StateFilters)
 	resp.UnknownStateFilters = append(resp.UnknownStateFilters, unknown...)
@@ -74,16 +79,18 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 			switch {
 			case e == kerr.NotCoordinator: // The shard has moved to another broker.
 			case e != nil:
-				resp.ErrorCode, resp.TransactionStates = e.Code, []kmsg.ListTransactionsResponseTransactionState{}
+				resp.ErrorCode = e.Code
+				resp.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{}
 				return resp
 			default:
 				resp.TransactionStates = append(resp.TransactionStates, entries...)
 			}
 		}
 		if r.auth != nil {
-			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-				return !r.authorizeUnaudited(opDescribe, resourceTransactionalID, t.TransactionalID)
-			})
+			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates,
+				func(t kmsg.ListTransactionsResponseTransactionState) bool {
+					return !r.authorizeUnaudited(opDescribe, resourceTransactionalID, t.TransactionalID)
+				})
 		}
 		if pattern != nil {
 			filterTransactionsByRegex(ctx, r.ClientHost, resp, pattern)
@@ -99,9 +106,12 @@ const maxRegexMatchSteps = 200_000_000
 // filterTransactionsByRegex removes the transactional IDs that do not match pattern from resp. It
 // runs outside the coordinator's event loop, so it delays no transaction. Expensive regexes are
 // subject to a concurrency limit; if the wait times out, resp gets a retriable error.
-func filterTransactionsByRegex(ctx context.Context, host string, resp *kmsg.ListTransactionsResponse, pattern *groupcoord.Pattern) {
+func filterTransactionsByRegex(
+	ctx context.Context, host string, resp *kmsg.ListTransactionsResponse, pattern *groupcoord.Pattern,
+) {
 	reject := func(e *kerr.Error) {
-		resp.ErrorCode, resp.TransactionStates = e.Code, []kmsg.ListTransactionsResponseTransactionState{}
+		resp.ErrorCode = e.Code
+		resp.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{}
 	}
 	steps := 0
 	for i := range resp.TransactionStates {
@@ -119,9 +129,10 @@ func filterTransactionsByRegex(ctx context.Context, host string, resp *kmsg.List
 		return
 	}
 	defer release()
-	resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-		return !pattern.Matches(t.TransactionalID)
-	})
+	resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates,
+		func(t kmsg.ListTransactionsResponseTransactionState) bool {
+			return !pattern.Matches(t.TransactionalID)
+		})
 }
 
 // unknownTopicMessage is Kafka's message for an unknown topic. An unknown partition has no message.
@@ -147,7 +158,8 @@ func (h *Handlers) handleDescribeProducers(_ context.Context, r *Request, req *k
 			if err == nil {
 				err = h.describePartitionProducers(t.Topic, &entry)
 			}
-			if entry.ErrorCode = h.errorCodeFor(err, kmsg.DescribeProducers, req.Version); errors.Is(topicErr, ErrUnknownTopic) {
+			entry.ErrorCode = h.errorCodeFor(err, kmsg.DescribeProducers, req.Version)
+			if errors.Is(topicErr, ErrUnknownTopic) {
 				entry.ErrorMessage = kmsg.StringPtr(unknownTopicMessage)
 			} else if errors.Is(topicErr, ErrTopicAuthorization) {
 				entry.ErrorMessage = authorizationError(resourceTopic).Message()
@@ -171,10 +183,15 @@ func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.Describe
 		return err
 	}
 	for _, a := range p.Log().ActiveProducers() {
-		entry.ActiveProducers = append(entry.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
-			ProducerID: a.ProducerID, ProducerEpoch: int32(a.Epoch), LastSequence: a.LastSequence, LastTimestamp: a.LastTimestamp,
-			CoordinatorEpoch: a.CoordinatorEpoch, CurrentTxnStartOffset: a.CurrentTxnStartOffset,
-		})
+		entry.ActiveProducers = append(entry.ActiveProducers,
+			kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+				ProducerID:            a.ProducerID,
+				ProducerEpoch:         int32(a.Epoch),
+				LastSequence:          a.LastSequence,
+				LastTimestamp:         a.LastTimestamp,
+				CoordinatorEpoch:      a.CoordinatorEpoch,
+				CurrentTxnStartOffset: a.CurrentTxnStartOffset,
+			})
 	}
 	return nil
 }

@@ -17,7 +17,9 @@ func TestListTransactionsLimitsRegexCost(t *testing.T) {
 	match := func(pattern string, ids ...string) *kmsg.ListTransactionsResponse {
 		resp := kmsg.NewPtrListTransactionsResponse()
 		for _, id := range ids {
-			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{TransactionalID: id})
+			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+				TransactionalID: id,
+			})
 		}
 		p, err := groupcoord.ParsePattern(pattern)
 		require.NoError(t, err)
@@ -39,5 +41,6 @@ func TestListTransactionsLimitsRegexCost(t *testing.T) {
 	end, err := other.AcquirePermit(t.Context(), "")
 	require.NoError(t, err)
 	defer end()
-	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, match("(a?){999}", "aa").ErrorCode, "a permit timeout must be retriable")
+	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, match("(a?){999}", "aa").ErrorCode,
+		"a permit timeout must be retriable")
 }

@@ -13,12 +13,17 @@ func (h *Handlers) handleElectLeaders(ctx context.Context, r *Request, req *kmsg
 		return Result{Response: electLeadersErrorResponse(req, authorizationError(resourceCluster))}
 	}
 	if req.ElectionType != 0 && req.ElectionType != 1 {
-		return Result{Response: electLeadersErrorResponse(req, invalidRequest(fmt.Sprintf("Unknown election type %d", req.ElectionType)))}
+		return Result{
+			Response: electLeadersErrorResponse(
+				req, invalidRequest(fmt.Sprintf("Unknown election type %d", req.ElectionType)),
+			),
+		}
 	}
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil {
 		var controllerResp *kmsg.ElectLeadersResponse
-		if controllerResp, err = callController[*kmsg.ElectLeadersResponse](r.controllerContext(ctx), h.Controller, req); err == nil {
+		controllerResp, err = callController[*kmsg.ElectLeadersResponse](r.controllerContext(ctx), h.Controller, req)
+		if err == nil {
 			return Result{Response: controllerResp}
 		}
 	}
@@ -29,11 +34,19 @@ func (h *Handlers) handleElectLeaders(ctx context.Context, r *Request, req *kmsg
 // no top-level code.
 func electLeadersErrorResponse(req *kmsg.ElectLeadersRequest, r *apiError) *kmsg.ElectLeadersResponse {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
-	resp.ErrorCode, resp.Topics = r.Code.Code, []kmsg.ElectLeadersResponseTopic{}
+	resp.ErrorCode = r.Code.Code
+	resp.Topics = []kmsg.ElectLeadersResponseTopic{}
 	for _, t := range req.Topics {
-		results := kmsg.ElectLeadersResponseTopic{Topic: t.Topic, Partitions: []kmsg.ElectLeadersResponseTopicPartition{}}
+		results := kmsg.ElectLeadersResponseTopic{
+			Topic:      t.Topic,
+			Partitions: []kmsg.ElectLeadersResponseTopicPartition{},
+		}
 		for _, p := range t.Partitions {
-			results.Partitions = append(results.Partitions, kmsg.ElectLeadersResponseTopicPartition{Partition: p, ErrorCode: r.Code.Code, ErrorMessage: r.Message()})
+			results.Partitions = append(results.Partitions, kmsg.ElectLeadersResponseTopicPartition{
+				Partition:    p,
+				ErrorCode:    r.Code.Code,
+				ErrorMessage: r.Message(),
+			})
 		}
 		resp.Topics = append(resp.Topics, results)
 	}

@@ -25,7 +25,8 @@ func (r *Request) endpointResolver() endpointResolver {
 func (p endpointResolver) resolve(image *metadata.Image, b *metadata.Broker) (metadata.Endpoint, bool) {
 	e, ok := b.Endpoint(p.listener)
 	if ok && p.autoAddress != nil && p.autoAddress.NodeID == b.ID && image.BrokerCount() == 1 {
-		e.Host, e.Port = p.autoAddress.Host, p.autoAddress.Port
+		e.Host = p.autoAddress.Host
+		e.Port = p.autoAddress.Port
 	}
 	return e, ok
 }

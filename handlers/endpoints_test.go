@@ -16,7 +16,10 @@ func brokersImage(t *testing.T, records ...metadata.Record) *metadata.Image {
 
 func TestAutoAdvertisedAddressAppliesOnlyToSingleBroker(t *testing.T) {
 	register := func(id int32) metadata.Record {
-		return &metadata.RegisterBrokerRecord{BrokerID: id, EndPoints: []metadata.BrokerEndpoint{{Name: "L", Host: "registered", Port: 1}}}
+		return &metadata.RegisterBrokerRecord{
+			BrokerID:  id,
+			EndPoints: []metadata.BrokerEndpoint{{Name: "L", Host: "registered", Port: 1}},
+		}
 	}
 	p := endpointResolver{"L", &AutoAdvertisedAddress{NodeID: 1, Host: "localhost", Port: 9092}}
 	image := brokersImage(t, register(1))

@@ -30,7 +30,8 @@ func (h *Handlers) handleEndTxn(_ context.Context, r *Request, req *kmsg.EndTxnR
 		resp := kmsg.NewPtrEndTxnResponse()
 		resp.ErrorCode = errorCode(downgradeProducerFenced(next.Code, version, 2))
 		if version >= endTxnEpochBumpVersion {
-			resp.ProducerID, resp.ProducerEpoch = next.ProducerID, next.Epoch
+			resp.ProducerID = next.ProducerID
+			resp.ProducerEpoch = next.Epoch
 		}
 		return resp
 	}}

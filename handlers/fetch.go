@@ -116,13 +116,19 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 		superseded.ForceComplete() // The superseded fetch fails with INVALID_FETCH_SESSION_EPOCH.
 	}
 	c := &fetchCall{
-		h: h, request: r, context: fetchContext, image: h.Image(), endpoints: r.endpointResolver(), version: req.Version,
+		h:            h,
+		request:      r,
+		context:      fetchContext,
+		image:        h.Image(),
+		endpoints:    r.endpointResolver(),
+		version:      req.Version,
 		fetchOptions: h.parseFetchOptions(req),
 	}
 	c.denied = c.replica >= 0 && !r.authorizeCluster(opClusterAction)
 	c.limitByQuota()
 	c.collectTargets(req)
-	if s := c.context.session; s != nil && !s.privileged && (len(c.rejected) > maxRejectedPerSession || c.isRegisteredFollower()) {
+	s := c.context.session
+	if s != nil && !s.privileged && (len(c.rejected) > maxRejectedPerSession || c.isRegisteredFollower()) {
 		// Close the session. A consumer with too many rejected partitions falls back to full
 		// fetches. A follower whose broker registration became known only after it created the
 		// session creates a new one, which is exempt from the consumer limits.
@@ -144,14 +150,21 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 // fetchErrorResult returns a Fetch response with only a top-level error.
 func fetchErrorResult(req *kmsg.FetchRequest, code *kerr.Error) Result {
 	resp := kmsg.NewPtrFetchResponse()
-	resp.Version, resp.ErrorCode, resp.Topics = req.Version, code.Code, []kmsg.FetchResponseTopic{}
+	resp.Version = req.Version
+	resp.ErrorCode = code.Code
+	resp.Topics = []kmsg.FetchResponseTopic{}
 	return Result{Response: &protocol.FetchResponse{FetchResponse: resp}}
 }
 
 func (h *Handlers) parseFetchOptions(req *kmsg.FetchRequest) fetchOptions {
-	l := fetchOptions{replica: req.ReplicaID, brokerEpoch: -1, invalidIsolation: req.IsolationLevel != 0 && req.IsolationLevel != 1}
+	l := fetchOptions{
+		replica:          req.ReplicaID,
+		brokerEpoch:      -1,
+		invalidIsolation: req.IsolationLevel != 0 && req.IsolationLevel != 1,
+	}
 	if req.Version >= 15 {
-		l.replica, l.brokerEpoch = req.ReplicaState.ID, req.ReplicaState.Epoch
+		l.replica = req.ReplicaState.ID
+		l.brokerEpoch = req.ReplicaState.Epoch
 	}
 	switch {
 	case l.replica >= 0:
@@ -160,7 +173,8 @@ func (h *Handlers) parseFetchOptions(req *kmsg.FetchRequest) fetchOptions {
 		l.isolation = replication.ReadCommitted
 	}
 	if l.replica < 0 {
-		l.rack, l.anyReplica = req.Rack, req.Version >= 11
+		l.rack = req.Rack
+		l.anyReplica = req.Version >= 11
 	}
 	l.hasSelector = config.Get(h.Config(), config.ReplicaSelectorClass) != ""
 	l.maxBytes = int(min(req.MaxBytes, config.Get(h.Config(), config.FetchMaxBytes)))
@@ -181,7 +195,8 @@ func (c *fetchCall) collectTargets(req *kmsg.FetchRequest) {
 	}
 	// For duplicate partitions, the last entry wins and keeps the first position. The map is keyed
 	// by hash because full keys take five times the memory.
-	seed, indexes := maphash.MakeSeed(), make(map[uint64]int32, n)
+	seed := maphash.MakeSeed()
+	indexes := make(map[uint64]int32, n)
 	forEachFetchPartition(req, func(k fetchKey, p fetchParams) {
 		hash := maphash.Comparable(seed, k)
 		index, duplicate := indexes[hash]
@@ -278,7 +293,14 @@ func (c *fetchCall) checkFetchable(name string, partition int32) error {
 }
 
 func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *cachedPartition) fetchTarget {
-	t := fetchTarget{key: k, name: name, cached: cached, maxBytes: p.maxBytes, followerLogStart: p.followerLogStart, preferred: -1}
+	t := fetchTarget{
+		key:              k,
+		name:             name,
+		cached:           cached,
+		maxBytes:         p.maxBytes,
+		followerLogStart: p.followerLogStart,
+		preferred:        -1,
+	}
 	t.read = replication.ReadRequest{
 		Offset: p.offset, Isolation: c.isolation,
 		// Fetch skips leader epoch validation for any negative epoch, whereas ListOffsets and
@@ -301,7 +323,9 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 // readAllPartitions reads the partitions in c.targets and reports whether the fetch can complete.
 // The caller must send or release the records.
 func (c *fetchCall) readAllPartitions() (done bool) {
-	remaining, minOne, size := c.maxBytes, true, 0
+	remaining := c.maxBytes
+	minOne := true
+	size := 0
 	for i := range c.targets {
 		n, mustRespond := c.readPartitionUpTo(&c.targets[i], remaining, minOne)
 		done = done || mustRespond
@@ -315,12 +339,16 @@ func (c *fetchCall) readAllPartitions() (done bool) {
 // readPartitionUpTo reads up to limit bytes into t.result. mustRespond is true if the result must
 // be sent regardless of minBytes.
 func (c *fetchCall) readPartitionUpTo(t *fetchTarget, limit int, minOne bool) (size int, mustRespond bool) {
-	t.read.MaxBytes, t.read.MinOneBatch = min(t.maxBytes, int32(limit)), minOne
+	t.read.MaxBytes = min(t.maxBytes, int32(limit))
+	t.read.MinOneBatch = minOne
 	t.result, t.err = c.readTarget(t)
 	if t.result.Records != nil {
 		size = t.result.Records.Size()
 	}
-	return size, t.err != nil || t.preferred >= 0 || t.result.DivergingEpoch >= 0 || t.read.HasOffsetUpdate(t.result.LogStartOffset, t.result.HighWatermark)
+	return size, t.err != nil ||
+		t.preferred >= 0 ||
+		t.result.DivergingEpoch >= 0 ||
+		t.read.HasOffsetUpdate(t.result.LogStartOffset, t.result.HighWatermark)
 }
 
 func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
@@ -342,7 +370,8 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		}
 		return none, kerr.UnknownServerError // Kafka fails a negative partition limit the same way.
 	}
-	if t.preferred = c.preferredReplica(t); t.preferred >= 0 || c.replica >= 0 && t.partition.ShouldThrottleFollower(c.replica) {
+	t.preferred = c.preferredReplica(t)
+	if t.preferred >= 0 || c.replica >= 0 && t.partition.ShouldThrottleFollower(c.replica) {
 		read := t.read
 		read.OffsetsOnly = true
 		return t.partition.Read(read)
@@ -409,9 +438,13 @@ func (c *fetchCall) reportFollowerProgress(t *fetchTarget) error {
 	eligible := t.partition.IsReplicaAvailable(c.image, c.replica) &&
 		(c.brokerEpoch == -1 || c.brokerEpoch == c.image.Broker(c.replica).Epoch)
 	return t.partition.UpdateFollowerState(replication.FollowerFetch{
-		Replica: c.replica, BrokerEpoch: c.brokerEpoch, Offset: t.read.Offset, LastEpoch: t.read.LastFetchedEpoch, LogStart: t.followerLogStart,
-		Eligible: eligible,
-		Actions:  c.request.Actions,
+		Replica:     c.replica,
+		BrokerEpoch: c.brokerEpoch,
+		Offset:      t.read.Offset,
+		LastEpoch:   t.read.LastFetchedEpoch,
+		LogStart:    t.followerLogStart,
+		Eligible:    eligible,
+		Actions:     c.request.Actions,
 	}, t.read.CurrentLeaderEpoch)
 }
 

@@ -28,7 +28,8 @@ func (c *fetchCall) buildResponse() kmsg.Response {
 	a.body.Default()
 	resp := &a.FetchResponse
 	resp.FetchResponse = &a.body
-	resp.Version, resp.Topics = c.version, a.topic[:0]
+	resp.Version = c.version
+	resp.Topics = a.topic[:0]
 	if s := c.context.session; s != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -66,8 +67,11 @@ func (c *fetchCall) buildResponse() kmsg.Response {
 func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 	resp, t := &a.FetchResponse, &c.targets[index]
 	entry := kmsg.NewFetchResponseTopicPartition()
-	entry.Partition, entry.HighWatermark = t.key.partition, -1
-	entry.LastStableOffset, entry.LogStartOffset, entry.PreferredReadReplica = -1, -1, -1
+	entry.Partition = t.key.partition
+	entry.HighWatermark = -1
+	entry.LastStableOffset = -1
+	entry.LogStartOffset = -1
+	entry.PreferredReadReplica = -1
 	c.fillPartitionResponse(&entry, t)
 	size := 0
 	if t.result.Records != nil {
@@ -126,7 +130,11 @@ func (c *fetchCall) addRejectedPartitions(resp *protocol.FetchResponse) {
 	for i := range c.rejected {
 		r := &c.rejected[i]
 		ensureResponseTopic(resp, r.key)
-		resp.Rejected[i] = protocol.RejectedPartition{Topic: int32(len(resp.Topics) - 1), Partition: r.key.partition, ErrorCode: r.code}
+		resp.Rejected[i] = protocol.RejectedPartition{
+			Topic:     int32(len(resp.Topics) - 1),
+			Partition: r.key.partition,
+			ErrorCode: r.code,
+		}
 	}
 }
 
@@ -134,7 +142,10 @@ func (c *fetchCall) addRejectedPartitions(resp *protocol.FetchResponse) {
 // It is 1 in a session, where most partitions are unchanged.
 func (c *fetchCall) expectedPartitionCount(index int) int {
 	end := index + 1
-	for c.context.session == nil && end < len(c.targets) && c.targets[end].key.name == c.targets[index].key.name && c.targets[end].key.id == c.targets[index].key.id {
+	for c.context.session == nil &&
+		end < len(c.targets) &&
+		c.targets[end].key.name == c.targets[index].key.name &&
+		c.targets[end].key.id == c.targets[index].key.id {
 		end++
 	}
 	return end - index
@@ -154,22 +165,28 @@ func (c *fetchCall) fillPartitionResponse(entry *kmsg.FetchResponseTopicPartitio
 		entry.ErrorCode = c.h.errorCodeFor(t.err, kmsg.Fetch, c.version)
 		moved := entry.ErrorCode == kerr.NotLeaderForPartition.Code || entry.ErrorCode == kerr.FencedLeaderEpoch.Code
 		if moved && c.version >= 16 {
-			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, _ = currentLeader(c.h.Image(), t.name, t.key.partition)
+			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, _ = currentLeader(
+				c.h.Image(), t.name, t.key.partition,
+			)
 		}
 		return
 	}
 	r := &t.result
-	entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset = r.HighWatermark, r.LastStableOffset, r.LogStartOffset
+	entry.HighWatermark = r.HighWatermark
+	entry.LastStableOffset = r.LastStableOffset
+	entry.LogStartOffset = r.LogStartOffset
 	entry.PreferredReadReplica = t.preferred
 	if r.DivergingEpoch >= 0 {
-		entry.DivergingEpoch.Epoch, entry.DivergingEpoch.EndOffset = r.DivergingEpoch, r.DivergingEndOffset
+		entry.DivergingEpoch.Epoch = r.DivergingEpoch
+		entry.DivergingEpoch.EndOffset = r.DivergingEndOffset
 	}
 	if r.Aborted == nil || t.preferred >= 0 {
 		return
 	}
 	entry.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(r.Aborted))
 	for i, a := range r.Aborted {
-		entry.AbortedTransactions[i].ProducerID, entry.AbortedTransactions[i].FirstOffset = a.ProducerID, a.FirstOffset
+		entry.AbortedTransactions[i].ProducerID = a.ProducerID
+		entry.AbortedTransactions[i].FirstOffset = a.FirstOffset
 	}
 }
 
@@ -186,7 +203,10 @@ func (c *fetchCall) addLeaderEndpoint(resp *kmsg.FetchResponse, leader int32) {
 	}
 	if e, ok := c.endpoints.resolve(c.image, b); ok {
 		node := kmsg.NewFetchResponseBroker()
-		node.NodeID, node.Host, node.Port, node.Rack = b.ID, e.Host, int32(e.Port), b.Rack
+		node.NodeID = b.ID
+		node.Host = e.Host
+		node.Port = int32(e.Port)
+		node.Rack = b.Rack
 		resp.Brokers = append(resp.Brokers, node)
 	}
 }
@@ -208,10 +228,15 @@ func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 	next := 0
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
-			entry, t := &resp.Topics[i].Partitions[j], &c.targets[next]
+			entry := &resp.Topics[i].Partitions[j]
+			t := &c.targets[next]
 			next++
-			p := s.setPartition(t.key, fetchParams{t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch, t.followerLogStart})
-			p.name, p.highWatermark, p.logStart = t.name, entry.HighWatermark, entry.LogStartOffset
+			p := s.setPartition(t.key, fetchParams{
+				t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch, t.followerLogStart,
+			})
+			p.name = t.name
+			p.highWatermark = entry.HighWatermark
+			p.logStart = entry.LogStartOffset
 		}
 	}
 	for i := range c.rejected {

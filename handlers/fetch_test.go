@@ -71,20 +71,35 @@ func TestFetchWaitsForRecordsButReturnsErrorsImmediately(t *testing.T) {
 		change func(*kmsg.FetchRequest)
 		want   *kerr.Error
 	}{
-		"offset past log end":               {func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].FetchOffset = 9 }, kerr.OffsetOutOfRange},
-		"newer epoch":                       {func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].CurrentLeaderEpoch = 3 }, kerr.UnknownLeaderEpoch},
-		"not a follower":                    {func(r *kmsg.FetchRequest) { r.ReplicaID = 5 }, kerr.NotLeaderForPartition},
-		"not a follower, with leader epoch": {func(r *kmsg.FetchRequest) { r.ReplicaID, r.Topics[0].Partitions[0].CurrentLeaderEpoch = 5, 0 }, kerr.UnknownLeaderEpoch},
-		"unknown topic":                     {func(r *kmsg.FetchRequest) { r.Topics[0].Topic = "u" }, kerr.UnknownTopicOrPartition},
-		"unknown id":                        {func(r *kmsg.FetchRequest) { r.Version = 13 }, kerr.UnknownTopicID},
-		"unknown last fetched epoch":        {func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].LastFetchedEpoch = 4 }, kerr.OffsetOutOfRange},
+		"offset past log end": {
+			func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].FetchOffset = 9 }, kerr.OffsetOutOfRange,
+		},
+		"newer epoch": {
+			func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].CurrentLeaderEpoch = 3 }, kerr.UnknownLeaderEpoch,
+		},
+		"not a follower": {
+			func(r *kmsg.FetchRequest) { r.ReplicaID = 5 }, kerr.NotLeaderForPartition,
+		},
+		"not a follower, with leader epoch": {
+			func(r *kmsg.FetchRequest) { r.ReplicaID, r.Topics[0].Partitions[0].CurrentLeaderEpoch = 5, 0 },
+			kerr.UnknownLeaderEpoch,
+		},
+		"unknown topic": {
+			func(r *kmsg.FetchRequest) { r.Topics[0].Topic = "u" }, kerr.UnknownTopicOrPartition,
+		},
+		"unknown id": {func(r *kmsg.FetchRequest) { r.Version = 13 }, kerr.UnknownTopicID},
+		"unknown last fetched epoch": {
+			func(r *kmsg.FetchRequest) { r.Topics[0].Partitions[0].LastFetchedEpoch = 4 }, kerr.OffsetOutOfRange,
+		},
 	} {
 		req := fetchRequest(1, 60000)
 		c.change(req)
 		resp := n.handleFetch(context.Background(), &Request{}, req).Response
 		entry := decodeFetchResponse(t, resp).Topics[0].Partitions[0]
 		require.Equal(t, c.want.Code, entry.ErrorCode, name)
-		require.Equal(t, []int64{-1, -1, -1}, []int64{entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset}, name)
+		require.Equal(t, []int64{-1, -1, -1}, []int64{
+			entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset,
+		}, name)
 	}
 }
 
@@ -114,7 +129,8 @@ func TestDelayedFetchFailsOnTopicDeletion(t *testing.T) {
 	n := newTestBroker(t)
 	_, respCh := n.startDelayedFetch(fetchRequest(0, 60000))
 	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})
-	require.Equal(t, kerr.UnknownTopicOrPartition.Code, (<-respCh).(*protocol.FetchResponse).Topics[0].Partitions[0].ErrorCode)
+	require.Equal(t, kerr.UnknownTopicOrPartition.Code,
+		(<-respCh).(*protocol.FetchResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
 // A new request must complete the session's previous fetch. Otherwise each tiny request would hold
@@ -155,7 +171,10 @@ func TestActionQueueCompletesDelayedFetch(t *testing.T) {
 	n := newTestBroker(t)
 	_, respCh := n.startDelayedFetch(fetchRequest(0, 60000))
 	var actions replication.ActionQueue
-	require.NotNil(t, n.handleProduce(context.Background(), &Request{Actions: &actions}, produceRequest(9, -1, "t", 0, newTestBatch(t, false))).Response)
+	require.NotNil(t,
+		n.handleProduce(
+			context.Background(), &Request{Actions: &actions}, produceRequest(9, -1, "t", 0, newTestBatch(t, false)),
+		).Response)
 	require.True(t, actions.HasPending())
 	require.Empty(t, respCh)
 	actions.TryCompleteAll()
@@ -180,7 +199,11 @@ func TestDelayedFetchCompletesOnceUnderConcurrentWakeups(t *testing.T) {
 					return
 				}
 				var actions replication.ActionQueue
-				n.handleProduce(context.Background(), &Request{Actions: &actions}, produceRequest(9, 1, "t", 0, newTestBatch(t, false)))
+				n.handleProduce(
+					context.Background(),
+					&Request{Actions: &actions},
+					produceRequest(9, 1, "t", 0, newTestBatch(t, false)),
+				)
 				actions.TryCompleteAll()
 			})
 		}
@@ -234,7 +257,13 @@ func TestFetchSessionLimitsUnknownPartitions(t *testing.T) {
 	require.Len(t, first.Topics, 1+maxRejectedPerSession)
 	require.NotZero(t, first.SessionID)
 	n.apply(&metadata.TopicRecord{Name: "u5", TopicID: metadata.UUID{9}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: make([]metadata.UUID, 1)})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{9},
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: make([]metadata.UUID, 1),
+		})
 	n.produceOne(produceRequest(9, 1, "u5", 0, newTestBatch(t, false)))
 	next := send(first.SessionID, 1, 0)
 	require.Equal(t, "u5", next.Topics[0].Topic, "the newly created topic must be served")
@@ -268,11 +297,20 @@ func TestListOffsetsEnforcesDecompressionBudget(t *testing.T) {
 	for i, topic := range []string{"x", "y", "z"} {
 		id := metadata.UUID{byte(20 + i)}
 		n.apply(&metadata.TopicRecord{Name: topic, TopicID: id},
-			&metadata.PartitionRecord{TopicID: id, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: make([]metadata.UUID, 1)})
+			&metadata.PartitionRecord{
+				TopicID:     id,
+				Replicas:    []int32{1},
+				ISR:         []int32{1},
+				Leader:      1,
+				Directories: make([]metadata.UUID, 1),
+			})
 		require.Zero(t, n.produceOne(produceRequest(9, 1, topic, 0, slices.Clone(batch))).ErrorCode)
 		entry := kmsg.NewListOffsetsRequestTopicPartition()
 		entry.Timestamp = now
-		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}})
+		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{
+			Topic:      topic,
+			Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry},
+		})
 	}
 	for _, last := range [][]int64{{int64(kerr.LeaderNotAvailable.Code), -1}, {0, 1}} {
 		resp := n.handleListOffsets(context.Background(), &Request{}, req).Response.(*kmsg.ListOffsetsResponse)
@@ -293,7 +331,10 @@ func TestListOffsetsAndDeleteRecords(t *testing.T) {
 		req.Version = version
 		entry := kmsg.NewListOffsetsRequestTopicPartition()
 		entry.Timestamp = timestamp
-		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry}}}
+		req.Topics = []kmsg.ListOffsetsRequestTopic{{
+			Topic:      "t",
+			Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry},
+		}}
 		resp := n.handleListOffsets(context.Background(), &Request{}, req).Response
 		got := resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 		return got.ErrorCode, got.Offset
@@ -328,13 +369,22 @@ func TestDeleteRecordsWaitsForTheLiveReplicas(t *testing.T) {
 	n := newTestBroker(t)
 	n.apply(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 5})
 	n.apply(&metadata.TopicRecord{Name: "r", TopicID: metadata.UUID{9}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory}})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{9},
+			Replicas:    []int32{1, 2},
+			ISR:         []int32{1, 2},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory},
+		})
 	n.produceOne(produceRequest(9, 1, "r", 0, newTestBatch(t, false)))
 	p := n.Partitions.Partition("r", 0)
 	send := func(timeout int32) Result {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = timeout
-		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "r", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}}}
+		req.Topics = []kmsg.DeleteRecordsRequestTopic{{
+			Topic:      "r",
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}},
+		}}
 		return n.handleDeleteRecords(context.Background(), &Request{}, req)
 	}
 	outcome := func(resp kmsg.Response) []int64 {
@@ -342,7 +392,14 @@ func TestDeleteRecordsWaitsForTheLiveReplicas(t *testing.T) {
 		return []int64{int64(entry.ErrorCode), entry.LowWatermark}
 	}
 	fetched := func(logStart int64) {
-		f := replication.FollowerFetch{Replica: 2, BrokerEpoch: 5, Offset: 1, LastEpoch: 0, LogStart: logStart, Eligible: true}
+		f := replication.FollowerFetch{
+			Replica:     2,
+			BrokerEpoch: 5,
+			Offset:      1,
+			LastEpoch:   0,
+			LogStart:    logStart,
+			Eligible:    true,
+		}
 		require.NoError(t, p.UpdateFollowerState(f, 0))
 	}
 	fetched(0)
@@ -364,7 +421,8 @@ func BenchmarkProduceHandler(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		protocol.Batch(batch).SetBaseOffset(0)
-		if resp := n.handleProduce(ctx, r, req).Response; resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
+		resp := n.handleProduce(ctx, r, req).Response
+		if resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 {
 			b.Fatal("produce failed")
 		}
 	}

@@ -53,9 +53,11 @@ type cachedPartition struct {
 // updateFromResponse caches entry's offsets and reports whether it must be sent: it has records, an
 // error, a diverging epoch, a preferred replica or new offsets.
 func (c *cachedPartition) updateFromResponse(entry *kmsg.FetchResponseTopicPartition, size int) bool {
-	mustRespond := size > 0 || entry.ErrorCode != 0 || entry.DivergingEpoch.EndOffset >= 0 || entry.PreferredReadReplica >= 0
+	mustRespond := size > 0 || entry.ErrorCode != 0 || entry.DivergingEpoch.EndOffset >= 0 ||
+		entry.PreferredReadReplica >= 0
 	if c.highWatermark != entry.HighWatermark || c.logStart != entry.LogStartOffset {
-		c.highWatermark, c.logStart = entry.HighWatermark, entry.LogStartOffset
+		c.highWatermark = entry.HighWatermark
+		c.logStart = entry.LogStartOffset
 		mustRespond = true
 	}
 	if entry.ErrorCode != 0 {
@@ -90,7 +92,12 @@ type fetchSession struct {
 }
 
 func newFetchSession(byID, privileged bool) *fetchSession {
-	s := &fetchSession{epoch: 1, usesTopicIDs: byID, privileged: privileged, partitions: map[fetchKey]*cachedPartition{}}
+	s := &fetchSession{
+		epoch:        1,
+		usesTopicIDs: byID,
+		privileged:   privileged,
+		partitions:   map[fetchKey]*cachedPartition{},
+	}
 	s.ring.next, s.ring.prev = &s.ring, &s.ring
 	return s
 }
@@ -158,7 +165,9 @@ func forEachFetchPartition(req *kmsg.FetchRequest, f func(fetchKey, fetchParams)
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			f(fetchKey{t.Topic, t.TopicID, p.Partition},
-				fetchParams{p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset})
+				fetchParams{
+					p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset,
+				})
 		}
 	}
 }
@@ -187,7 +196,9 @@ const maxCachedPartitions = 100_000
 func (f *fetchSessionCache) partitionLimit() int {
 	const partitionBytes = 300 // Including a topic name.
 	if f.maxPartitions == 0 {
-		f.maxPartitions = membudget.Current().Cap(membudget.FetchSessions, maxCachedPartitions*partitionBytes) / partitionBytes
+		f.maxPartitions = membudget.Current().Cap(
+			membudget.FetchSessions, maxCachedPartitions*partitionBytes,
+		) / partitionBytes
 	}
 	return f.maxPartitions
 }
@@ -366,7 +377,8 @@ func (f *fetchSessionCache) evictToFit(s *fetchSession, slots int, now time.Time
 		victim := f.evictionCandidate(s, now)
 		if victim == nil {
 			if !s.privileged {
-				f.full.until, f.full.size = now.Add(time.Second), s.size
+				f.full.until = now.Add(time.Second)
+				f.full.size = s.size
 			}
 			return false
 		}
@@ -385,7 +397,8 @@ func (f *fetchSessionCache) evictionCandidate(candidate *fetchSession, now time.
 		if idle == nil || s.lastUsed.Before(idle.lastUsed) {
 			idle = s
 		}
-		evictable := candidate.privileged && !s.privileged || now.Sub(s.created) > fetchEvictionAge && candidate.privileged == s.privileged
+		evictable := candidate.privileged && !s.privileged ||
+			now.Sub(s.created) > fetchEvictionAge && candidate.privileged == s.privileged
 		if evictable && (cheapest == nil || s.comparePriority(cheapest) < 0) {
 			cheapest = s
 		}

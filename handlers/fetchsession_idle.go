@@ -114,7 +114,8 @@ func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 		s.stopWatching()
 		return
 	}
-	q, now := s.idle, clock.WithoutOffset(c.h.Clock).Now()
+	q := s.idle
+	now := clock.WithoutOffset(c.h.Clock).Now()
 	if q == nil {
 		q = &idlePartitions{}
 		q.ring.next, q.ring.prev = &q.ring, &q.ring
@@ -124,7 +125,9 @@ func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 	c.idle = q
 	s.activateChanged(nil)
 	lagTime := config.Get(c.h.Config(), config.ReplicaLagTimeMaxMs)
-	interval := min(baseSweepInterval+time.Duration(len(s.partitions))*sweepIntervalPerPartition, lagTime/minSweepsPerLagTime)
+	interval := min(
+		baseSweepInterval+time.Duration(len(s.partitions))*sweepIntervalPerPartition, lagTime/minSweepsPerLagTime,
+	)
 	if inputs := (sweepInputs{c.image, c.replica}); inputs != q.inputs || now.Sub(q.lastSweep) >= interval {
 		q.inputs, q.lastSweep = inputs, now
 		c.h.fetchSessions.extendWatch(s, q.expiry)
@@ -169,7 +172,9 @@ func (s *fetchSession) activatePartition(c *cachedPartition) bool {
 func (s *fetchSession) activateChanged(onActivate func(*cachedPartition)) (changed bool) {
 	for next := s.idle.changed.Swap(nil); next != nil; {
 		w := next
-		next, w.next, changed = w.next, nil, true
+		next = w.next
+		w.next = nil
+		changed = true
 		w.onStack.Store(false)
 		if w.cached.watch == w && s.activatePartition(w.cached) && onActivate != nil {
 			onActivate(w.cached)
@@ -202,7 +207,8 @@ func (c *cachedPartition) unwatch() {
 // The caller holds the session's lock.
 func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
 	c, r := t.cached, &t.result
-	if c.watch == nil || t.wasIdle || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark || r.LogStartOffset != c.logStart ||
+	if c.watch == nil || t.wasIdle || t.err != nil || r.DivergingEpoch >= 0 || r.HighWatermark != c.highWatermark ||
+		r.LogStartOffset != c.logStart ||
 		t.partition.ReadyToRead(&t.read) {
 		return false
 	}
@@ -280,7 +286,9 @@ func (c *fetchCall) addChangedTargets() (changed, watched bool) {
 	}
 	changed = s.activateChanged(func(p *cachedPartition) {
 		t := c.newTarget(p.key, p.name, p.fetchParams, p)
-		t.partition, t.progressReported, t.wasIdle = p.watch.partition, true, true
+		t.partition = p.watch.partition
+		t.progressReported = true
+		t.wasIdle = true
 		c.targets = append(c.targets, t)
 	})
 	return changed, true

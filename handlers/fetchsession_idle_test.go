@@ -38,7 +38,12 @@ func newSessionFollower(t *testing.T) *sessionFollower {
 	for i := range int32(followedPartitions) {
 		f.dirty = append(f.dirty, i)
 		records = append(records, &metadata.PartitionRecord{
-			TopicID: metadata.UUID{9}, PartitionID: i, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: make([]metadata.UUID, 2),
+			TopicID:     metadata.UUID{9},
+			PartitionID: i,
+			Replicas:    []int32{1, 2},
+			ISR:         []int32{1, 2},
+			Leader:      1,
+			Directories: make([]metadata.UUID, 2),
 		})
 	}
 	f.apply(records...)

@@ -56,14 +56,18 @@ func TestIncrementalFetchesMatchFullFetch(t *testing.T) {
 			for p := range int32(6) {
 				switch r.IntN(6) {
 				case 0:
-					req.Topics[0].Partitions = append(req.Topics[0].Partitions, sessionRequest(12, 0, 0, p).Topics[0].Partitions...)
+					req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+						sessionRequest(12, 0, 0, p).Topics[0].Partitions...)
 					if !wanted[p] {
 						delete(clientView, p)
 					}
 					wanted[p] = true
 				case 1:
 					if len(wanted) > 1 && !requestHasPartition(req, p) {
-						req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: "t", Partitions: []int32{p}})
+						req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{
+							Topic:      "t",
+							Partitions: []int32{p},
+						})
 						delete(wanted, p)
 					}
 				case 2:
@@ -95,7 +99,8 @@ func TestIncrementalFetchesMatchFullFetch(t *testing.T) {
 					clientView[id] = partitionOffsets{entry.HighWatermark, entry.LogStartOffset}
 				} else {
 					require.Zero(t, entry.ErrorCode, "errors must always be sent")
-					require.Equal(t, broker[id], clientView[id], "seed %d: partition %d changed but was omitted", seed, id)
+					require.Equal(t, broker[id], clientView[id], "seed %d: partition %d changed but was omitted", seed,
+						id)
 				}
 				if r.IntN(3) == 0 {
 					s.moveToBack(p)
@@ -174,14 +179,16 @@ func TestFetchSessionEvictionPriority(t *testing.T) {
 	require.Zero(t, cache.add(session(9, false), 2, atSecond(60), ids), "no session is old enough to evict")
 	cache.touch(cache.byID[first], atSecond(100))
 	cache.touch(cache.byID[follower], atSecond(100))
-	require.Zero(t, cache.add(session(1, false), 2, atSecond(130), ids), "a smaller session must not evict a larger one")
+	require.Zero(t, cache.add(session(1, false), 2, atSecond(130), ids),
+		"a smaller session must not evict a larger one")
 	third := cache.add(session(3, false), 2, atSecond(130), ids)
 	require.NotZero(t, third)
 	require.Nil(t, cache.byID[first])
 	require.NotNil(t, cache.byID[follower])
 	require.NotZero(t, cache.add(session(1, false), 2, atSecond(300), ids), "unused for more than 120 s")
 	require.NotZero(t, cache.add(session(9, false), 2, atSecond(300), ids))
-	require.NotZero(t, cache.add(session(1, true), 2, atSecond(301), ids), "a follower may evict a recent consumer session")
+	require.NotZero(t, cache.add(session(1, true), 2, atSecond(301), ids),
+		"a follower may evict a recent consumer session")
 }
 
 // A session that outgrows the limit is closed, and an oversized new session is not created.
@@ -197,7 +204,8 @@ func TestFetchSessionCacheLimitsTotalPartitions(t *testing.T) {
 	}
 	first := cache.add(session(maxCachedPartitions-10), 1000, now, ids)
 	require.Zero(t, cache.add(session(11), 1000, now, ids))
-	require.False(t, cache.tryAdmit(session(0), 11, 1000, now), "an oversized session must be rejected before it is built")
+	require.False(t, cache.tryAdmit(session(0), 11, 1000, now),
+		"an oversized session must be rejected before it is built")
 	require.True(t, cache.tryAdmit(session(0), 10, 1000, now))
 	second := cache.add(session(8), 1000, now, ids)
 	require.NotZero(t, second)
@@ -274,7 +282,10 @@ func TestPrivilegedFetchSessionRequiresClusterAction(t *testing.T) {
 	n := newTestBroker(t)
 	second := metadata.Broker{ID: 2, Epoch: 5, Directories: []metadata.UUID{{8}}}
 	n.apply(second.Registration())
-	authorizer, err := security.NewAuthorizer(config.New(map[string]string{"authorizer.class.name": security.StandardAuthorizer, "super.users": "User:broker"}))
+	authorizer, err := security.NewAuthorizer(config.New(map[string]string{
+		"authorizer.class.name": security.StandardAuthorizer,
+		"super.users":           "User:broker",
+	}))
 	require.NoError(t, err)
 	n.Authorizer, n.Audit = authorizer, security.NewAuditLogger(n.Logger, time.Now)
 	req := fetchRequest(0, 0)
@@ -285,7 +296,10 @@ func TestPrivilegedFetchSessionRequiresClusterAction(t *testing.T) {
 		req.Topics = append(req.Topics, topic)
 	}
 	entry, _ := Lookup(kmsg.Fetch.Int16())
-	for user, code := range map[string]*kerr.Error{"User:broker": kerr.UnknownTopicID, "User:client": kerr.TopicAuthorizationFailed} {
+	for user, code := range map[string]*kerr.Error{
+		"User:broker": kerr.UnknownTopicID,
+		"User:client": kerr.TopicAuthorizationFailed,
+	} {
 		resp := decodeFetchResponse(t, n.Serve(t.Context(), entry, &Request{Principal: user}, req).Response)
 		require.Equal(t, user == "User:broker", resp.SessionID != 0, user)
 		require.Equal(t, code.Code, resp.Topics[1].Partitions[0].ErrorCode, user)

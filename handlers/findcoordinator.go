@@ -52,7 +52,13 @@ func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *k
 	tried := false
 	for _, key := range req.CoordinatorKeys {
 		f := h.lookupCoordinator(ctx, r, req, key, &tried)
-		c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: f.node, Host: f.host, Port: f.port, ErrorMessage: &f.message}
+		c := kmsg.FindCoordinatorResponseCoordinator{
+			Key:          key,
+			NodeID:       f.node,
+			Host:         f.host,
+			Port:         f.port,
+			ErrorMessage: &f.message,
+		}
 		if f.code != nil {
 			c.ErrorCode = f.code.Code
 		}
@@ -63,24 +69,33 @@ func (h *Handlers) handleFindCoordinator(ctx context.Context, r *Request, req *k
 
 // findSingleCoordinator serves v0-v3. As in Kafka, the error message is "NONE" rather than null on
 // success.
-func (h *Handlers) findSingleCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
+func (h *Handlers) findSingleCoordinator(
+	ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse,
+) {
 	f := h.lookupCoordinator(ctx, r, req, req.CoordinatorKey, new(bool))
 	text := "NONE"
 	if f.code != nil {
-		resp.ErrorCode, text = f.code.Code, f.code.Description
+		resp.ErrorCode = f.code.Code
+		text = f.code.Description
 		for _, resourceType := range []kmsg.ACLResourceType{resourceGroup, resourceTransactionalID} {
 			if denied := authorizationError(resourceType); denied.Code == f.code {
 				text = denied.Text
 			}
 		}
 	}
-	resp.NodeID, resp.Host, resp.Port, resp.ErrorMessage = f.node, f.host, f.port, &text
+	resp.NodeID = f.node
+	resp.Host = f.host
+	resp.Port = f.port
+	resp.ErrorMessage = &text
 }
 
 // lookupCoordinator returns the coordinator for key. It creates a missing internal topic at most
 // once per request, as tracked by tried.
-func (h *Handlers) lookupCoordinator(ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, key string, tried *bool) coordinatorResult {
-	name, partitionFor := groupcoord.Topic, h.Groups.PartitionFor
+func (h *Handlers) lookupCoordinator(
+	ctx context.Context, r *Request, req *kmsg.FindCoordinatorRequest, key string, tried *bool,
+) coordinatorResult {
+	name := groupcoord.Topic
+	partitionFor := h.Groups.PartitionFor
 	switch req.CoordinatorType {
 	case keyTypeGroup:
 		if !r.Authorize(opDescribe, resourceGroup, key) {
@@ -90,7 +105,8 @@ func (h *Handlers) lookupCoordinator(ctx context.Context, r *Request, req *kmsg.
 		if !r.Authorize(opDescribe, resourceTransactionalID, key) {
 			return coordinatorError(kerr.TransactionalIDAuthorizationFailed)
 		}
-		name, partitionFor = txncoord.Topic, h.Transactions.PartitionFor
+		name = txncoord.Topic
+		partitionFor = h.Transactions.PartitionFor
 	case keyTypeShare:
 		return h.lookupShareCoordinator(ctx, r, req.Version, key, tried)
 	default:
@@ -157,18 +173,23 @@ func (h *Handlers) createTransactionTopic(ctx context.Context) {
 
 // createInternalTopic creates a coordinator's topic, and logs and returns any error. Concurrent
 // creation is not an error.
-func (h *Handlers) createInternalTopic(ctx context.Context, t kmsg.CreateTopicsRequestTopic, configs [][2]string) error {
+func (h *Handlers) createInternalTopic(
+	ctx context.Context, t kmsg.CreateTopicsRequestTopic, configs [][2]string,
+) error {
 	for _, c := range configs {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c[0], Value: &c[1]})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Version, req.TimeoutMillis, req.Topics = 7, autoCreateTimeoutMs, []kmsg.CreateTopicsRequestTopic{t}
+	req.Version = 7
+	req.TimeoutMillis = autoCreateTimeoutMs
+	req.Topics = []kmsg.CreateTopicsRequestTopic{t}
 	resp, err := callController[*kmsg.CreateTopicsResponse](ctx, h.Controller, req)
 	if err == nil && len(resp.Topics) > 0 && resp.Topics[0].ErrorCode != kerr.TopicAlreadyExists.Code {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}
 	if err != nil {
-		h.Logger.Error("failed to create internal topic", "topic", t.Topic, "replicationFactor", t.ReplicationFactor, "error", err)
+		h.Logger.Error("failed to create internal topic",
+			"topic", t.Topic, "replicationFactor", t.ReplicationFactor, "error", err)
 	}
 	return err
 }

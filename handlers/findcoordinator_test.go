@@ -27,8 +27,10 @@ func (s *timeoutController) Request(context.Context, kmsg.Request) (kmsg.Respons
 func TestFindCoordinatorCreatesInternalTopicOncePerRequest(t *testing.T) {
 	unavailable := &timeoutController{}
 	h := &Handlers{
-		Logger: slog.New(slog.DiscardHandler), Controller: unavailable,
-		Config: func() *config.Values { return config.New(nil) }, Image: func() *metadata.Image { return &metadata.Image{} },
+		Logger:     slog.New(slog.DiscardHandler),
+		Controller: unavailable,
+		Config:     func() *config.Values { return config.New(nil) },
+		Image:      func() *metadata.Image { return &metadata.Image{} },
 	}
 	for i, kind := range []int8{keyTypeGroup, keyTypeTransaction} {
 		req := kmsg.NewPtrFindCoordinatorRequest()

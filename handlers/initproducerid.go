@@ -26,7 +26,9 @@ func (h *Handlers) handleInitProducerID(
 	switch {
 	case req.TransactionalID != nil && !r.Authorize(opWrite, resourceTransactionalID, *req.TransactionalID):
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
-	case req.TransactionalID == nil && !r.authorizeUnaudited(opIdempotentWrite, resourceCluster, clusterResourceName) && !r.authorizeWriteAnyTopic():
+	case req.TransactionalID == nil &&
+		!r.authorizeUnaudited(opIdempotentWrite, resourceCluster, clusterResourceName) &&
+		!r.authorizeWriteAnyTopic():
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 	case req.TransactionalID != nil && *req.TransactionalID == "":
 		resp.ErrorCode = kerr.InvalidRequest.Code
@@ -38,13 +40,17 @@ func (h *Handlers) handleInitProducerID(
 			return Result{Response: resp}
 		}
 		init := txncoord.InitProducerIDRequest{
-			TransactionalID: *req.TransactionalID, TimeoutMs: req.TransactionTimeoutMillis,
-			ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Client: membudget.Client{Host: r.ClientHost, ID: r.ClientID},
+			TransactionalID: *req.TransactionalID,
+			TimeoutMs:       req.TransactionTimeoutMillis,
+			ProducerID:      req.ProducerID,
+			Epoch:           req.ProducerEpoch,
+			Client:          membudget.Client{Host: r.ClientHost, ID: r.ClientID},
 		}
 		return Result{Async: func(ctx context.Context) kmsg.Response {
 			identity := h.Transactions.InitProducerID(ctx, init)
 			resp.ErrorCode = errorCode(downgradeProducerFenced(identity.Code, version, 4))
-			resp.ProducerID, resp.ProducerEpoch = identity.ProducerID, identity.Epoch
+			resp.ProducerID = identity.ProducerID
+			resp.ProducerEpoch = identity.Epoch
 			return resp
 		}}
 	default:

@@ -13,7 +13,9 @@ import (
 
 // handleListConfigResources serves ListConfigResources v0-v1, which lists the resources for
 // DescribeConfigs. v0 lists only client metrics.
-func (h *Handlers) handleListConfigResources(_ context.Context, _ *Request, req *kmsg.ListConfigResourcesRequest) Result {
+func (h *Handlers) handleListConfigResources(
+	_ context.Context, _ *Request, req *kmsg.ListConfigResourcesRequest,
+) Result {
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
 	resp.ConfigResources = []kmsg.ListConfigResourcesResponseConfigResource{}
 	all := []kmsg.ConfigResourceType{
@@ -36,7 +38,10 @@ func (h *Handlers) handleListConfigResources(_ context.Context, _ *Request, req 
 			continue
 		}
 		for _, name := range configResourceNames(image, kind) {
-			resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
+			resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{
+				Name: name,
+				Type: int8(kind),
+			})
 		}
 	}
 	return Result{Response: resp}

@@ -22,7 +22,8 @@ func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.Lis
 			switch {
 			case e == kerr.NotCoordinator: // The shard has moved to another broker.
 			case e != nil:
-				resp.ErrorCode, resp.Groups = e.Code, []kmsg.ListGroupsResponseGroup{}
+				resp.ErrorCode = e.Code
+				resp.Groups = []kmsg.ListGroupsResponseGroup{}
 				return resp
 			default:
 				for _, g := range groups {

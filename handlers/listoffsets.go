@@ -17,20 +17,30 @@ import (
 
 // sentinelTimestampMinVersion maps each sentinel timestamp to the first version that supports it.
 var sentinelTimestampMinVersion = map[int64]int16{ //nolint:gochecknoglobals // immutable lookup table
-	replication.TimestampLatest: 0, replication.TimestampEarliest: 0, replication.TimestampMax: 7,
-	replication.TimestampEarliestLocal: 8, replication.TimestampLatestTiered: 9, replication.TimestampEarliestToUpload: 11,
+	replication.TimestampLatest:           0,
+	replication.TimestampEarliest:         0,
+	replication.TimestampMax:              7,
+	replication.TimestampEarliestLocal:    8,
+	replication.TimestampLatestTiered:     9,
+	replication.TimestampEarliestToUpload: 11,
 }
 
 func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.ListOffsetsRequest) Result {
-	image, count, decompression := h.Image(), countPartitions(req), protocol.NewDecompressionBudget(0)
-	resp := &kmsg.ListOffsetsResponse{Version: req.Version, Topics: make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))}
+	image := h.Image()
+	count := countPartitions(req)
+	decompression := protocol.NewDecompressionBudget(0)
+	resp := &kmsg.ListOffsetsResponse{
+		Version: req.Version,
+		Topics:  make([]kmsg.ListOffsetsResponseTopic, len(req.Topics)),
+	}
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic = from.Topic
 		to.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, 0, len(from.Partitions))
 		topic, topicErr := r.authorizedTopic(opDescribe, image, from.Topic)
 		for p := range from.Partitions {
-			requested, entry := &from.Partitions[p], kmsg.NewListOffsetsResponseTopicPartition()
+			requested := &from.Partitions[p]
+			entry := kmsg.NewListOffsetsResponseTopicPartition()
 			entry.Partition = requested.Partition
 			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			tp := logstore.TopicPartition{Topic: from.Topic, Partition: requested.Partition}
@@ -53,7 +63,8 @@ func countPartitions(req *kmsg.ListOffsetsRequest) map[logstore.TopicPartition]i
 	count := map[logstore.TopicPartition]int{}
 	for i := range req.Topics {
 		for j := range req.Topics[i].Partitions {
-			count[logstore.TopicPartition{Topic: req.Topics[i].Topic, Partition: req.Topics[i].Partitions[j].Partition}]++
+			partition := req.Topics[i].Partitions[j].Partition
+			count[logstore.TopicPartition{Topic: req.Topics[i].Topic, Partition: partition}]++
 		}
 	}
 	return count
@@ -61,12 +72,14 @@ func countPartitions(req *kmsg.ListOffsetsRequest) map[logstore.TopicPartition]i
 
 func (h *Handlers) listOffset(
 	req *kmsg.ListOffsetsRequest, topic string,
-	requested *kmsg.ListOffsetsRequestTopicPartition, decompression *protocol.DecompressionBudget, entry *kmsg.ListOffsetsResponseTopicPartition,
+	requested *kmsg.ListOffsetsRequestTopicPartition, decompression *protocol.DecompressionBudget,
+	entry *kmsg.ListOffsetsResponseTopicPartition,
 ) error {
 	if req.IsolationLevel != 0 && req.IsolationLevel != 1 {
 		return kerr.UnknownServerError // Kafka fails an invalid isolation level the same way.
 	}
-	if since, special := sentinelTimestampMinVersion[requested.Timestamp]; requested.Timestamp < 0 && (!special || req.Version < since) {
+	since, special := sentinelTimestampMinVersion[requested.Timestamp]
+	if requested.Timestamp < 0 && (!special || req.Version < since) {
 		return replication.ErrUnsupportedTimestamp
 	}
 	partition := h.Partitions.Partition(topic, requested.Partition)
@@ -86,11 +99,16 @@ func (h *Handlers) listOffset(
 		isolation = replication.ReadCommitted
 	}
 	found, err := partition.ListOffset(replication.ListOffsetsRequest{
-		Timestamp: requested.Timestamp, Isolation: isolation, CurrentLeaderEpoch: requested.CurrentLeaderEpoch, Decompression: decompression,
+		Timestamp:          requested.Timestamp,
+		Isolation:          isolation,
+		CurrentLeaderEpoch: requested.CurrentLeaderEpoch,
+		Decompression:      decompression,
 	})
 	if err != nil {
 		return err
 	}
-	entry.Offset, entry.Timestamp, entry.LeaderEpoch = found.Offset, found.Timestamp, found.LeaderEpoch
+	entry.Offset = found.Offset
+	entry.Timestamp = found.Timestamp
+	entry.LeaderEpoch = found.LeaderEpoch
 	return nil
 }

@@ -16,11 +16,24 @@ import (
 // other partitions share the connection.
 func TestFetchFromLostLogReturnsStorageError(t *testing.T) {
 	n := newTestBroker(t)
-	n.Partitions = replication.NewManager(replication.Options{Store: n.Store, NodeID: 1, Clock: clock.Real(), Logger: n.Logger, Config: n.Config})
+	n.Partitions = replication.NewManager(replication.Options{
+		Store:  n.Store,
+		NodeID: 1,
+		Clock:  clock.Real(),
+		Logger: n.Logger,
+		Config: n.Config,
+	})
 	n.apply(&metadata.TopicRecord{Name: "u", TopicID: metadata.UUID{8}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{8}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{{9}}})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{8},
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: []metadata.UUID{{9}},
+		})
 	req := fetchRequest(0, 60000)
 	req.Topics[0].Topic = "u"
-	entry := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Response).Topics[0].Partitions[0]
+	entry := decodeFetchResponse(t, n.handleFetch(context.Background(), &Request{}, req).Response).
+		Topics[0].Partitions[0]
 	require.Equal(t, kerr.KafkaStorageError.Code, entry.ErrorCode)
 }

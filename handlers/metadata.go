@@ -61,7 +61,9 @@ func (h *Handlers) handleMetadata(ctx context.Context, r *Request, req *kmsg.Met
 	}
 	for i := range resp.Topics {
 		resp.Topics[i].AuthorizedOperations = authorizedOperationsOmitted
-		if t := &resp.Topics[i]; req.IncludeTopicAuthorizedOperations && t.Topic != nil && t.ErrorCode != kerr.TopicAuthorizationFailed.Code {
+		if t := &resp.Topics[i]; req.IncludeTopicAuthorizedOperations &&
+			t.Topic != nil &&
+			t.ErrorCode != kerr.TopicAuthorizationFailed.Code {
 			t.AuthorizedOperations = r.authorizedOperations(resourceTopic, *t.Topic, allTopicOperations)
 		}
 	}
@@ -91,8 +93,10 @@ func validateMetadataRequest(req *kmsg.MetadataRequest) int16 {
 // metadataErrorResponse returns Kafka's response for a request-level error.
 func metadataErrorResponse(req *kmsg.MetadataRequest, code int16) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
-	resp.ControllerID, resp.AuthorizedOperations = -1, authorizedOperationsOmitted
-	resp.Brokers, resp.Topics = []kmsg.MetadataResponseBroker{}, []kmsg.MetadataResponseTopic{}
+	resp.ControllerID = -1
+	resp.AuthorizedOperations = authorizedOperationsOmitted
+	resp.Brokers = []kmsg.MetadataResponseBroker{}
+	resp.Topics = []kmsg.MetadataResponseTopic{}
 	if req.Version >= 13 {
 		resp.ErrorCode = code
 	}
@@ -102,7 +106,10 @@ func metadataErrorResponse(req *kmsg.MetadataRequest, code int16) kmsg.Response 
 			name = *t.Topic
 		}
 		m := kmsg.NewMetadataResponseTopic()
-		m.ErrorCode, m.Topic, m.TopicID, m.AuthorizedOperations = code, &name, t.TopicID, authorizedOperationsOmitted
+		m.ErrorCode = code
+		m.Topic = &name
+		m.TopicID = t.TopicID
+		m.AuthorizedOperations = authorizedOperationsOmitted
 		m.Partitions = []kmsg.MetadataResponseTopicPartition{}
 		resp.Topics = append(resp.Topics, m)
 	}
@@ -113,21 +120,30 @@ func metadataErrorResponse(req *kmsg.MetadataRequest, code int16) kmsg.Response 
 // reports whether the response should include them. Topics that cannot be created stay unknown.
 // Internal topics are skipped, because they need their coordinators' configs. denied holds the
 // topics that the client may describe but not create.
-func (h *Handlers) autoCreateTopics(ctx context.Context, r *Request, req *kmsg.MetadataRequest, image *metadata.Image) (created bool, denied map[string]bool) {
-	if hasTopicIDs(req) || (req.Version >= 4 && !req.AllowAutoTopicCreation) || !config.Get(h.Config(), config.AutoCreateTopicsEnable) {
+func (h *Handlers) autoCreateTopics(
+	ctx context.Context, r *Request, req *kmsg.MetadataRequest, image *metadata.Image,
+) (created bool, denied map[string]bool) {
+	if hasTopicIDs(req) ||
+		(req.Version >= 4 && !req.AllowAutoTopicCreation) ||
+		!config.Get(h.Config(), config.AutoCreateTopicsEnable) {
 		return false, nil
 	}
 	denied = map[string]bool{}
 	create := kmsg.NewPtrCreateTopicsRequest()
-	create.Version, create.TimeoutMillis = 7, autoCreateTimeoutMs
+	create.Version = 7
+	create.TimeoutMillis = autoCreateTimeoutMs
 	seen, deleted := map[string]bool{}, false
 	for _, t := range req.Topics {
-		if t.Topic == nil || image.TopicByName(*t.Topic) != nil || seen[*t.Topic] || !r.authorizeUnaudited(opDescribe, resourceTopic, *t.Topic) {
+		if t.Topic == nil ||
+			image.TopicByName(*t.Topic) != nil ||
+			seen[*t.Topic] ||
+			!r.authorizeUnaudited(opDescribe, resourceTopic, *t.Topic) {
 			continue
 		}
 		seen[*t.Topic] = true
 		if topics.Lookup(*t.Topic).KafkaInternal || metadata.CheckTopicName(*t.Topic) != nil {
-			denied[*t.Topic] = !r.authorizeUnaudited(opCreate, resourceCluster, clusterResourceName) && !r.authorizeUnaudited(opCreate, resourceTopic, *t.Topic)
+			denied[*t.Topic] = !r.authorizeUnaudited(opCreate, resourceCluster, clusterResourceName) &&
+				!r.authorizeUnaudited(opCreate, resourceTopic, *t.Topic)
 			continue
 		}
 		if !r.authorizeTopicOrCluster(opCreate, *t.Topic) {
@@ -143,7 +159,8 @@ func (h *Handlers) autoCreateTopics(ctx context.Context, r *Request, req *kmsg.M
 	if len(create.Topics) == 0 {
 		return false, denied
 	}
-	if _, err := callController[*kmsg.CreateTopicsResponse](r.controllerContext(ctx), h.Controller, create); err != nil {
+	_, err := callController[*kmsg.CreateTopicsResponse](r.controllerContext(ctx), h.Controller, create)
+	if err != nil {
 		h.Logger.Warn("failed to auto-create topics", "error", err)
 		return false, denied
 	}

@@ -25,16 +25,21 @@ func (r *Request) authorizeMirrorState() *apiError {
 	if r.authorizeCluster(opAlterConfigs) {
 		return nil
 	}
-	return protocol.NewAPIError(kerr.ClusterAuthorizationFailed, "Changing %s needs the AlterConfigs ACL on the cluster.", mirrorspec.TopicKey)
+	return protocol.NewAPIError(
+		kerr.ClusterAuthorizationFailed, "Changing %s needs the AlterConfigs ACL on the cluster.", mirrorspec.TopicKey,
+	)
 }
 
 // changesMirrorState reports whether a is an operation on the mirror state of a topic.
 func (a *configAlteration) changesMirrorState() bool {
-	return a.kind == kmsg.ConfigResourceTypeTopic && slices.ContainsFunc(a.changes, func(c configChange) bool { return mirrorspec.IsTopicKey(c.key) })
+	return a.kind == kmsg.ConfigResourceTypeTopic &&
+		slices.ContainsFunc(a.changes, func(c configChange) bool { return mirrorspec.IsTopicKey(c.key) })
 }
 
 func hasMirrorState(t *kmsg.CreateTopicsRequestTopic) bool {
-	return slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return mirrorspec.IsTopicKey(c.Name) })
+	return slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool {
+		return mirrorspec.IsTopicKey(c.Name)
+	})
 }
 
 // authorizePartitionCreation returns an error unless the client may add partitions to topic. Only a
@@ -43,10 +48,15 @@ func (h *Handlers) authorizePartitionCreation(r *Request, topic string) *apiErro
 	switch {
 	case !r.Authorize(opAlter, resourceTopic, topic):
 		return &apiError{Code: kerr.TopicAuthorizationFailed}
-	case !fsm.IsTopicReadOnly(h.Image(), topic), strings.HasPrefix(r.ClientID, mirrorspec.ClientIDPrefix) && r.authorizeCluster(opAlterConfigs):
+	case !fsm.IsTopicReadOnly(h.Image(), topic),
+		strings.HasPrefix(r.ClientID, mirrorspec.ClientIDPrefix) && r.authorizeCluster(opAlterConfigs):
 		return nil
 	}
-	return protocol.NewAPIError(kerr.PolicyViolation, "Topic %s is read-only because of mirroring; add partitions to its source topic instead.", topic)
+	return protocol.NewAPIError(
+		kerr.PolicyViolation,
+		"Topic %s is read-only because of mirroring; add partitions to its source topic instead.",
+		topic,
+	)
 }
 
 // describeMirrorConfigs returns the mirror configs that a DescribeConfigs resource requests by name.
@@ -60,7 +70,13 @@ func (h *Handlers) describeMirrorConfigs(r *kmsg.DescribeConfigsRequestResource)
 	case resource == metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(h.NodeID))}:
 		if h.MirrorStatus != nil && slices.Contains(r.ConfigNames, mirrorspec.StatusKey) {
 			status := h.MirrorStatus().Encode()
-			return []config.Entry{{Name: mirrorspec.StatusKey, Value: &status, Type: config.String, Source: config.DefaultSource, ReadOnly: true}}
+			return []config.Entry{{
+				Name:     mirrorspec.StatusKey,
+				Value:    &status,
+				Type:     config.String,
+				Source:   config.DefaultSource,
+				ReadOnly: true,
+			}}
 		}
 	}
 	return nil

@@ -25,7 +25,8 @@ func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.O
 		return Result{Response: rejected}
 	}
 	commit := groupcoord.NewCommit(req)
-	commit.Topics, commit.Client = known, groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
+	commit.Topics = known
+	commit.Client = groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
 	return groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse).
 		mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeCommitResponses(rejected, resp) })
 }
@@ -54,7 +55,8 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 			if p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
 				valid.Partitions = append(valid.Partitions, p)
 			} else {
-				invalid.Partitions = append(invalid.Partitions, offsetCommitErrorEntry(p.Partition, kerr.UnknownTopicOrPartition))
+				invalid.Partitions = append(invalid.Partitions,
+					offsetCommitErrorEntry(p.Partition, kerr.UnknownTopicOrPartition))
 			}
 		}
 		if len(invalid.Partitions) > 0 {
@@ -69,7 +71,9 @@ func validateCommitTopics(r *Request, topics []kmsg.OffsetCommitRequestTopic, by
 
 // authorizeAndResolveTopic authorizes op on a topic and looks it up by name or ID, returning a
 // Kafka error on failure.
-func authorizeAndResolveTopic(r *Request, op kmsg.ACLOperation, image *metadata.Image, name string, id metadata.UUID, byID bool) (t *metadata.Topic, e *kerr.Error) {
+func authorizeAndResolveTopic(
+	r *Request, op kmsg.ACLOperation, image *metadata.Image, name string, id metadata.UUID, byID bool,
+) (t *metadata.Topic, e *kerr.Error) {
 	var err error
 	if byID {
 		t, err = r.authorizedTopicByID(op, image, id)
@@ -93,7 +97,9 @@ func offsetCommitErrorEntry(partition int32, e *kerr.Error) kmsg.OffsetCommitRes
 
 // mergeCommitResponses merges the coordinator's response with the locally rejected partitions, by
 // topic.
-func mergeCommitResponses(rejected *kmsg.OffsetCommitResponse, coordinatorResp kmsg.Response) *kmsg.OffsetCommitResponse {
+func mergeCommitResponses(
+	rejected *kmsg.OffsetCommitResponse, coordinatorResp kmsg.Response,
+) *kmsg.OffsetCommitResponse {
 	resp := coordinatorResp.(*kmsg.OffsetCommitResponse)
 	if len(rejected.Topics) == 0 {
 		return resp

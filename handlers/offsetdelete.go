@@ -14,7 +14,8 @@ import (
 func (h *Handlers) handleOffsetDelete(_ context.Context, r *Request, req *kmsg.OffsetDeleteRequest) Result {
 	reject := func(e *kerr.Error) *kmsg.OffsetDeleteResponse {
 		resp := kmsg.NewPtrOffsetDeleteResponse()
-		resp.ErrorCode, resp.Topics = e.Code, []kmsg.OffsetDeleteResponseTopic{}
+		resp.ErrorCode = e.Code
+		resp.Topics = []kmsg.OffsetDeleteResponseTopic{}
 		return resp
 	}
 	if !r.Authorize(opDelete, resourceGroup, req.Group) {
@@ -36,7 +37,8 @@ func validateOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *met
 ) {
 	for _, requested := range req.Topics {
 		t, missing := authorizeAndResolveTopic(r, opRead, image, requested.Topic, metadata.UUID{}, false)
-		invalid, valid := kmsg.OffsetDeleteResponseTopic{Topic: requested.Topic}, kmsg.OffsetDeleteRequestTopic{Topic: requested.Topic}
+		invalid := kmsg.OffsetDeleteResponseTopic{Topic: requested.Topic}
+		valid := kmsg.OffsetDeleteRequestTopic{Topic: requested.Topic}
 		for _, p := range requested.Partitions {
 			if t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
 				valid.Partitions = append(valid.Partitions, p)
@@ -46,7 +48,10 @@ func validateOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *met
 			if missing != nil {
 				code = missing.Code
 			}
-			invalid.Partitions = append(invalid.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+			invalid.Partitions = append(invalid.Partitions, kmsg.OffsetDeleteResponseTopicPartition{
+				Partition: p.Partition,
+				ErrorCode: code,
+			})
 		}
 		if len(invalid.Partitions) > 0 {
 			rejected = append(rejected, invalid)
@@ -60,7 +65,9 @@ func validateOffsetDeletes(r *Request, req *kmsg.OffsetDeleteRequest, image *met
 
 // mergeOffsetDeletes merges the coordinator's response with the locally rejected partitions, unless
 // it has a group-level error.
-func mergeOffsetDeletes(rejected []kmsg.OffsetDeleteResponseTopic, coordinatorResp kmsg.Response) *kmsg.OffsetDeleteResponse {
+func mergeOffsetDeletes(
+	rejected []kmsg.OffsetDeleteResponseTopic, coordinatorResp kmsg.Response,
+) *kmsg.OffsetDeleteResponse {
 	resp := coordinatorResp.(*kmsg.OffsetDeleteResponse)
 	if resp.ErrorCode != 0 || len(rejected) == 0 {
 		return resp

@@ -27,7 +27,9 @@ type groupOffsetFetch struct {
 // handleOffsetFetch serves OffsetFetch v1-v10. v8 adds multiple groups and v10 topic IDs. An
 // unknown topic name is not an error; it has no offsets.
 func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.OffsetFetchRequest) Result {
-	groups := mergeBy(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) string { return g.Group }, mergeOffsetFetchGroups)
+	groups := mergeBy(
+		req.Groups, func(g *kmsg.OffsetFetchRequestGroup) string { return g.Group }, mergeOffsetFetchGroups,
+	)
 	if req.Version < offsetFetchBatchVersion {
 		groups = []kmsg.OffsetFetchRequestGroup{fromLegacyOffsetFetch(req)}
 	}
@@ -38,13 +40,17 @@ func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.Of
 		f := &fetches[i]
 		f.req, f.denied = &groups[i], !r.Authorize(opDescribe, resourceGroup, groups[i].Group)
 		if !f.denied {
-			wanted, indexes = append(wanted, h.buildCoordinatorFetch(r, req, f)), append(indexes, i)
+			wanted = append(wanted, h.buildCoordinatorFetch(r, req, f))
+			indexes = append(indexes, i)
 		}
 	}
-	calls, version, image := h.Groups.OffsetFetch(wanted), req.Version, h.Image
+	calls := h.Groups.OffsetFetch(wanted)
+	version := req.Version
+	image := h.Image
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrOffsetFetchResponse()
-		resp.Topics, resp.Groups = []kmsg.OffsetFetchResponseTopic{}, make([]kmsg.OffsetFetchResponseGroup, len(fetches))
+		resp.Topics = []kmsg.OffsetFetchResponseTopic{}
+		resp.Groups = make([]kmsg.OffsetFetchResponseGroup, len(fetches))
 		calls.ForEach(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) { resp.Groups[indexes[index]] = found })
 		for i := range fetches {
 			fetches[i].finishResponse(r, &resp.Groups[i], version, image())
@@ -100,14 +106,24 @@ func fromLegacyOffsetFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequest
 
 // buildCoordinatorFetch returns the coordinator request for a group and records its rejected topics
 // in f.
-func (h *Handlers) buildCoordinatorFetch(r *Request, req *kmsg.OffsetFetchRequest, f *groupOffsetFetch) *groupcoord.Fetch {
+func (h *Handlers) buildCoordinatorFetch(
+	r *Request, req *kmsg.OffsetFetchRequest, f *groupOffsetFetch,
+) *groupcoord.Fetch {
 	g := f.req
 	g.Topics = mergeOffsetFetchTopics(g.Topics)
-	wanted := &groupcoord.Fetch{Group: g.Group, MemberID: g.MemberID, MemberEpoch: g.MemberEpoch, RequireStable: req.RequireStable, All: g.Topics == nil}
+	wanted := &groupcoord.Fetch{
+		Group:         g.Group,
+		MemberID:      g.MemberID,
+		MemberEpoch:   g.MemberEpoch,
+		RequireStable: req.RequireStable,
+		All:           g.Topics == nil,
+	}
 	image := h.Image()
 	for _, requested := range g.Topics {
 		t := groupcoord.FetchTopic{Topic: requested.Topic, TopicID: requested.TopicID, Partitions: requested.Partitions}
-		known, e := authorizeAndResolveTopic(r, opDescribe, image, requested.Topic, requested.TopicID, req.Version >= offsetTopicIDVersion)
+		known, e := authorizeAndResolveTopic(
+			r, opDescribe, image, requested.Topic, requested.TopicID, req.Version >= offsetTopicIDVersion,
+		)
 		switch {
 		case known != nil:
 			t.Topic, t.TopicID = known.Name, known.ID
@@ -132,9 +148,12 @@ func offsetFetchTopicError(requested kmsg.OffsetFetchRequestGroupTopic, code int
 }
 
 // finishResponse applies authorization, topic IDs and local errors to the coordinator's result.
-func (f *groupOffsetFetch) finishResponse(r *Request, g *kmsg.OffsetFetchResponseGroup, version int16, image *metadata.Image) {
+func (f *groupOffsetFetch) finishResponse(
+	r *Request, g *kmsg.OffsetFetchResponseGroup, version int16, image *metadata.Image,
+) {
 	if f.denied {
-		g.Group, g.ErrorCode = f.req.Group, kerr.GroupAuthorizationFailed.Code
+		g.Group = f.req.Group
+		g.ErrorCode = kerr.GroupAuthorizationFailed.Code
 	}
 	if g.ErrorCode != 0 {
 		if version < offsetFetchGroupErrorVersion {
@@ -156,7 +175,9 @@ func (f *groupOffsetFetch) finishResponse(r *Request, g *kmsg.OffsetFetchRespons
 }
 
 // withTopicIDs fills in topic IDs and drops deleted topics, which have none.
-func withTopicIDs(topics []kmsg.OffsetFetchResponseGroupTopic, image *metadata.Image) []kmsg.OffsetFetchResponseGroupTopic {
+func withTopicIDs(
+	topics []kmsg.OffsetFetchResponseGroupTopic, image *metadata.Image,
+) []kmsg.OffsetFetchResponseGroupTopic {
 	known := topics[:0]
 	for _, t := range topics {
 		if topic := image.TopicByName(t.Topic); topic != nil {

@@ -27,9 +27,12 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 			topic, topicErr = r.authorizedTopic(opDescribe, image, from.Topic)
 		}
 		for p := range from.Partitions {
-			requested, entry := &from.Partitions[p], &to.Partitions[p]
+			requested := &from.Partitions[p]
+			entry := &to.Partitions[p]
 			entry.Default()
-			entry.Partition, entry.LeaderEpoch, entry.EndOffset = requested.Partition, -1, -1
+			entry.Partition = requested.Partition
+			entry.LeaderEpoch = -1
+			entry.EndOffset = -1
 			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			if err == nil {
 				entry.LeaderEpoch, entry.EndOffset, err = h.endOffsetForEpoch(from.Topic, requested)
@@ -40,7 +43,9 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 	return Result{Response: resp}
 }
 
-func (h *Handlers) endOffsetForEpoch(topic string, requested *kmsg.OffsetForLeaderEpochRequestTopicPartition) (int32, int64, error) {
+func (h *Handlers) endOffsetForEpoch(
+	topic string, requested *kmsg.OffsetForLeaderEpochRequestTopicPartition,
+) (int32, int64, error) {
 	partition := h.Partitions.Partition(topic, requested.Partition)
 	if partition == nil {
 		return -1, -1, replication.ErrNotLeader

@@ -59,12 +59,22 @@ type produceCall struct {
 
 func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Result {
 	c := produceCall{
-		h: h, request: r, resp: newProduceResponse(req), version: req.Version, acks: req.Acks,
-		endpoints: r.endpointResolver(), actions: r.Actions, image: h.Image(), allowInternal: r.ClientID == adminClientID,
+		h:             h,
+		request:       r,
+		resp:          newProduceResponse(req),
+		version:       req.Version,
+		acks:          req.Acks,
+		endpoints:     r.endpointResolver(),
+		actions:       r.Actions,
+		image:         h.Image(),
+		allowInternal: r.ClientID == adminClientID,
 	}
 	switch {
 	case req.TransactionID == nil && hasTransactionalRecords(req),
-		req.TransactionID != nil && r.auth != nil && hasTransactionalRecords(req) && !r.Authorize(opWrite, resourceTransactionalID, *req.TransactionID):
+		req.TransactionID != nil &&
+			r.auth != nil &&
+			hasTransactionalRecords(req) &&
+			!r.Authorize(opWrite, resourceTransactionalID, *req.TransactionID):
 		c.requestErr = ErrTransactionalIDAuthorization
 	case req.TransactionID != nil:
 		c.verifyTransaction(ctx, req)
@@ -75,7 +85,8 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 			err = c.requestErr
 		}
 		for p := range req.Topics[t].Partitions {
-			entry, partitionErr := &c.resp.Topics[t].Partitions[p], err
+			entry := &c.resp.Topics[t].Partitions[p]
+			partitionErr := err
 			if err == nil {
 				partitionErr = c.appendToPartition(topic, req.Topics[t].Partitions[p].Records, entry)
 			}
@@ -85,7 +96,9 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 		}
 	}
 	c.addLeaderHints()
-	c.resp.Topics = slices.DeleteFunc(c.resp.Topics, func(t kmsg.ProduceResponseTopic) bool { return len(t.Partitions) == 0 })
+	c.resp.Topics = slices.DeleteFunc(c.resp.Topics, func(t kmsg.ProduceResponseTopic) bool {
+		return len(t.Partitions) == 0
+	})
 	wait := r.chargeProduceQuota()
 	switch {
 	case req.Acks == 0 && c.firstErr != nil:
@@ -107,7 +120,8 @@ func newProduceResponse(req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 		partition [1]kmsg.ProduceResponseTopicPartition
 	})
 	resp := &a.resp
-	resp.Version, resp.Topics = req.Version, sliceWithInlineStorage(len(req.Topics), &a.topic)[:len(req.Topics)]
+	resp.Version = req.Version
+	resp.Topics = sliceWithInlineStorage(len(req.Topics), &a.topic)[:len(req.Topics)]
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic, to.TopicID = from.Topic, from.TopicID
@@ -154,7 +168,9 @@ func (c *produceCall) resolveTopic(t *kmsg.ProduceResponseTopic) (topic *metadat
 
 // appendToPartition appends one partition's records and fills its response entry. An error affects
 // only that partition.
-func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, entry *kmsg.ProduceResponseTopicPartition) error {
+func (c *produceCall) appendToPartition(
+	topic *metadata.Topic, records []byte, entry *kmsg.ProduceResponseTopicPartition,
+) error {
 	if err := checkPartitionExists(topic, nil, entry.Partition); err != nil {
 		return err
 	}
@@ -179,7 +195,13 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 	if c.decompression == nil && batch.Codec() != protocol.CodecNone {
 		c.decompression = protocol.NewDecompressionBudget(c.request.Size)
 	}
-	r := replication.AppendRequest{Batch: records, Acks: c.acks, ProduceVersion: c.version, Actions: c.actions, Decompression: c.decompression}
+	r := replication.AppendRequest{
+		Batch:          records,
+		Acks:           c.acks,
+		ProduceVersion: c.version,
+		Actions:        c.actions,
+		Decompression:  c.decompression,
+	}
 	if batch.IsTransactional() {
 		verified := c.verificationResult(txncoord.TopicPartition{Topic: name, Partition: entry.Partition}, partition)
 		if errors.Is(verified.err, errPartitionNotInTxn) {
@@ -188,7 +210,8 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 		if verified.err != nil {
 			return verified.err
 		}
-		r.Verification, r.TransactionV2 = verified.verification, c.version >= produceImplicitAddVersion
+		r.Verification = verified.verification
+		r.TransactionV2 = c.version >= produceImplicitAddVersion
 	}
 	result, err := partition.Append(r)
 	if err != nil {
@@ -202,7 +225,9 @@ func (c *produceCall) appendToPartition(topic *metadata.Topic, records []byte, e
 		}
 		return err
 	}
-	entry.BaseOffset, entry.LogAppendTime, entry.LogStartOffset = result.FirstOffset, result.LogAppendTime, result.LogStartOffset
+	entry.BaseOffset = result.FirstOffset
+	entry.LogAppendTime = result.LogAppendTime
+	entry.LogStartOffset = result.LogStartOffset
 	if c.acks != -1 {
 		return nil
 	}
@@ -282,7 +307,9 @@ func (c *produceCall) addLeaderHints() {
 				continue
 			}
 			var leader *metadata.Broker
-			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, leader = currentLeader(image, name, entry.Partition)
+			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, leader = currentLeader(
+				image, name, entry.Partition,
+			)
 			c.addLeaderEndpoint(leader)
 		}
 	}
@@ -299,7 +326,10 @@ func (c *produceCall) addLeaderEndpoint(leader *metadata.Broker) {
 	}
 	if e, ok := c.endpoints.resolve(c.image, leader); ok {
 		b := kmsg.NewProduceResponseBroker()
-		b.NodeID, b.Host, b.Port, b.Rack = leader.ID, e.Host, int32(e.Port), leader.Rack
+		b.NodeID = leader.ID
+		b.Host = e.Host
+		b.Port = int32(e.Port)
+		b.Rack = leader.Rack
 		c.resp.Brokers = append(c.resp.Brokers, b)
 	}
 }

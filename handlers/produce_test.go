@@ -36,23 +36,49 @@ func newTestBroker(t testing.TB) *testBroker {
 	values, err := config.FromProperties(properties)
 	require.NoError(t, err)
 	log := slog.New(slog.DiscardHandler)
-	store, err := logstore.Open(context.Background(), logstore.Options{FS: vfs.NewMem(), Clock: clock.Real(), Logger: log, Dirs: []string{"/d"}, NodeID: 1})
+	store, err := logstore.Open(context.Background(), logstore.Options{
+		FS:     vfs.NewMem(),
+		Clock:  clock.Real(),
+		Logger: log,
+		Dirs:   []string{"/d"},
+		NodeID: 1,
+	})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = store.Close(-1) })
 	n := &testBroker{t: t, replay: metadata.NewReplayer(metadata.Empty("c"))}
 	get := func() *config.Values { return values }
 	n.Handlers = &Handlers{
-		NodeID: 1, Logger: log, Clock: clock.Real(), Config: get, Image: func() *metadata.Image { return n.replay.Image() }, Store: store,
-		Partitions: replication.NewManager(replication.Options{Store: store, NodeID: 1, Clock: clock.Real(), Logger: log, Config: get}),
+		NodeID: 1,
+		Logger: log,
+		Clock:  clock.Real(),
+		Config: get,
+		Image:  func() *metadata.Image { return n.replay.Image() },
+		Store:  store,
+		Partitions: replication.NewManager(replication.Options{
+			Store:  store,
+			NodeID: 1,
+			Clock:  clock.Real(),
+			Logger: log,
+			Config: get,
+		}),
 	}
 	n.apply(&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{7}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory}})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{7},
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory},
+		})
 	return n
 }
 
 func (n *testBroker) apply(records ...metadata.Record) {
 	n.t.Helper()
-	image, delta, err := n.replay.ApplyBatch(records, metadata.Position{Offset: n.replay.Image().Offset + int64(len(records)), Epoch: 1})
+	image, delta, err := n.replay.ApplyBatch(records, metadata.Position{
+		Offset: n.replay.Image().Offset + int64(len(records)),
+		Epoch:  1,
+	})
 	require.NoError(n.t, err)
 	n.Partitions.Apply(image, delta)
 }
@@ -92,7 +118,9 @@ func (n *testBroker) produceOne(req *kmsg.ProduceRequest) kmsg.ProduceResponseTo
 func TestProduceReturnsPerPartitionResults(t *testing.T) {
 	n := newTestBroker(t)
 	entry := n.produceOne(produceRequest(9, -1, "t", 0, newTestBatch(t, false)))
-	require.Equal(t, []int64{0, 0, -1, 0}, []int64{int64(entry.ErrorCode), entry.BaseOffset, entry.LogAppendTime, entry.LogStartOffset})
+	require.Equal(t, []int64{0, 0, -1, 0}, []int64{
+		int64(entry.ErrorCode), entry.BaseOffset, entry.LogAppendTime, entry.LogStartOffset,
+	})
 	entry = n.produceOne(produceRequest(13, 1, "\x07", 0, newTestBatch(t, false)))
 	require.Equal(t, []int64{0, 1}, []int64{int64(entry.ErrorCode), entry.BaseOffset})
 
@@ -122,8 +150,15 @@ func TestProduceReturnsPerPartitionResults(t *testing.T) {
 func TestProduceRejectsStaleTopicIDAfterRecreation(t *testing.T) {
 	n := newTestBroker(t)
 	before := n.replay.Image()
-	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}}, &metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{8}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{8}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory}})
+	n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}},
+		&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{8}},
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{8},
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory},
+		})
 	n.Image = func() *metadata.Image { return before }
 	entry := n.produceOne(produceRequest(13, 1, "\x07", 0, newTestBatch(t, false)))
 	require.Equal(t, kerr.UnknownTopicID.Code, entry.ErrorCode)
@@ -133,7 +168,9 @@ func TestProduceRejectsStaleTopicIDAfterRecreation(t *testing.T) {
 // rejectingTxnAdder fails every partition with a fixed error.
 type rejectingTxnAdder struct{ code *kerr.Error }
 
-func (r rejectingTxnAdder) AddPartitions(_ context.Context, add txncoord.AddPartitionsRequest) map[txncoord.TopicPartition]*kerr.Error {
+func (r rejectingTxnAdder) AddPartitions(
+	_ context.Context, add txncoord.AddPartitionsRequest,
+) map[txncoord.TopicPartition]*kerr.Error {
 	rejected := map[txncoord.TopicPartition]*kerr.Error{}
 	for _, tp := range add.Partitions {
 		rejected[tp] = r.code
@@ -151,13 +188,19 @@ func TestProduceMapsTxnCoordinatorErrorsByVersion(t *testing.T) {
 		{kerr.ConcurrentTransactions, kerr.NotEnoughReplicas, kerr.NotEnoughReplicas, kerr.ConcurrentTransactions},
 		{kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerEpoch, kerr.InvalidProducerEpoch},
 		{kerr.TransactionAbortable, kerr.InvalidTxnState, kerr.TransactionAbortable, kerr.TransactionAbortable},
-		{kerr.InvalidProducerIDMapping, kerr.InvalidProducerIDMapping, kerr.InvalidProducerIDMapping, kerr.InvalidProducerIDMapping},
+		{
+			kerr.InvalidProducerIDMapping,
+			kerr.InvalidProducerIDMapping,
+			kerr.InvalidProducerIDMapping,
+			kerr.InvalidProducerIDMapping,
+		},
 	} {
 		n.TxnPartitionAdder = rejectingTxnAdder{c.coordinatorErr}
 		for version, want := range map[int16]*kerr.Error{10: c.v10, 11: c.v11, 12: c.v12} {
 			req, id := produceRequest(version, 1, "t", 0, newTestBatch(t, true)), "x"
 			req.TransactionID = &id
-			require.Equal(t, want.Code, n.produceOne(req).ErrorCode, "%s in version %d", c.coordinatorErr.Message, version)
+			require.Equal(t, want.Code, n.produceOne(req).ErrorCode, "%s in version %d", c.coordinatorErr.Message,
+				version)
 		}
 	}
 }
@@ -165,7 +208,13 @@ func TestProduceMapsTxnCoordinatorErrorsByVersion(t *testing.T) {
 func TestOnlyTheAdminClientProducesToInternalTopics(t *testing.T) {
 	n := newTestBroker(t)
 	n.apply(&metadata.TopicRecord{Name: topics.ConsumerOffsets, TopicID: metadata.UUID{9}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{{1}}})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{9},
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: []metadata.UUID{{1}},
+		})
 	for client, want := range map[string]int16{"": kerr.InvalidTopicException.Code, adminClientID: 0} {
 		req := produceRequest(9, 1, topics.ConsumerOffsets, 0, newTestBatch(t, false))
 		resp := n.handleProduce(context.Background(), &Request{Header: protocol.Header{ClientID: client}}, req).Response
@@ -175,7 +224,9 @@ func TestOnlyTheAdminClientProducesToInternalTopics(t *testing.T) {
 
 func TestProduceWithAcksZeroHasNoResponse(t *testing.T) {
 	n := newTestBroker(t)
-	require.Zero(t, n.handleProduce(context.Background(), &Request{}, produceRequest(9, 0, "t", 0, newTestBatch(t, false))))
+	require.Zero(t, n.handleProduce(
+		context.Background(), &Request{}, produceRequest(9, 0, "t", 0, newTestBatch(t, false)),
+	))
 	result := n.handleProduce(context.Background(), &Request{}, produceRequest(9, 0, "u", 0, newTestBatch(t, false)))
 	require.ErrorIs(t, result.CloseErr, ErrUnknownTopic)
 }
@@ -183,10 +234,18 @@ func TestProduceWithAcksZeroHasNoResponse(t *testing.T) {
 func TestProduceTimesOutWhenFollowersDoNotFetch(t *testing.T) {
 	n := newTestBroker(t)
 	n.apply(&metadata.TopicRecord{Name: "r", TopicID: metadata.UUID{9}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory}})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{9},
+			Replicas:    []int32{1, 2},
+			ISR:         []int32{1, 2},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory},
+		})
 	req := produceRequest(9, -1, "r", 0, newTestBatch(t, false))
 	req.TimeoutMillis = 10
-	entry := (<-n.startDelayed(n.handleProduce(context.Background(), &Request{}, req))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	entry := (<-n.startDelayed(
+		n.handleProduce(context.Background(), &Request{}, req),
+	)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 	require.Equal(t, kerr.RequestTimedOut.Code, entry.ErrorCode)
 	require.Zero(t, entry.BaseOffset, "the records must remain appended")
 }
@@ -195,8 +254,16 @@ func TestProduceTimesOutWhenFollowersDoNotFetch(t *testing.T) {
 func TestDelayedProduceReturnsNewLeaderHint(t *testing.T) {
 	n := newTestBroker(t)
 	n.apply(&metadata.TopicRecord{Name: "r", TopicID: metadata.UUID{9}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: make([]metadata.UUID, 2)})
-	respCh := n.startDelayed(n.handleProduce(context.Background(), &Request{}, produceRequest(10, -1, "r", 0, newTestBatch(t, false))))
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{9},
+			Replicas:    []int32{1, 2},
+			ISR:         []int32{1, 2},
+			Leader:      1,
+			Directories: make([]metadata.UUID, 2),
+		})
+	respCh := n.startDelayed(n.handleProduce(
+		context.Background(), &Request{}, produceRequest(10, -1, "r", 0, newTestBatch(t, false)),
+	))
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{9}, Leader: new(int32(2))})
 	entry := (<-respCh).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 	require.Equal(t, kerr.NotLeaderForPartition.Code, entry.ErrorCode)
@@ -208,8 +275,16 @@ func TestDelayedProduceReturnsNewLeaderHint(t *testing.T) {
 func TestFollowerFetchCompletesDelayedProduce(t *testing.T) {
 	n := newTestBroker(t)
 	n.apply(&metadata.TopicRecord{Name: "r", TopicID: metadata.UUID{9}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Leader: 1, Directories: make([]metadata.UUID, 3)})
-	respCh := n.startDelayed(n.handleProduce(context.Background(), &Request{}, produceRequest(9, -1, "r", 0, newTestBatch(t, false))))
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{9},
+			Replicas:    []int32{1, 2, 3},
+			ISR:         []int32{1, 2, 3},
+			Leader:      1,
+			Directories: make([]metadata.UUID, 3),
+		})
+	respCh := n.startDelayed(n.handleProduce(
+		context.Background(), &Request{}, produceRequest(9, -1, "r", 0, newTestBatch(t, false)),
+	))
 	for _, replica := range []int32{2, 3} {
 		require.Empty(t, respCh, "before replica %d has the record", replica)
 		req := fetchRequest(1, 60000)
@@ -227,12 +302,19 @@ func TestUnknownBrokerEpochDoesNotAdvanceHighWatermark(t *testing.T) {
 	n := newTestBroker(t)
 	second := metadata.Broker{ID: 2, Epoch: 5, Directories: []metadata.UUID{{8}}}
 	n.apply(second.Registration(), &metadata.TopicRecord{Name: "r", TopicID: metadata.UUID{9}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{9}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory}})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{9},
+			Replicas:    []int32{1, 2},
+			ISR:         []int32{1, 2},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory},
+		})
 	n.produceOne(produceRequest(9, 1, "r", 0, newTestBatch(t, false)))
 	for _, c := range []struct{ epoch, highWatermark int64 }{{99, 0}, {5, 1}} {
 		req := fetchRequest(1, 0)
 		req.Version, req.ReplicaState.ID, req.ReplicaState.Epoch, req.Topics[0].TopicID = 17, 2, c.epoch, [16]byte{9}
-		entry := n.handleFetch(context.Background(), &Request{}, req).Response.(*protocol.FetchResponse).Topics[0].Partitions[0]
+		entry := n.handleFetch(context.Background(), &Request{}, req).
+			Response.(*protocol.FetchResponse).Topics[0].Partitions[0]
 		require.Zero(t, entry.ErrorCode, "epoch %d", c.epoch)
 		require.Equal(t, c.highWatermark, entry.HighWatermark, "epoch %d", c.epoch)
 	}

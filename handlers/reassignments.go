@@ -8,7 +8,9 @@ import (
 
 // handleAlterPartitionReassignments serves AlterPartitionReassignments v0-v1. The controller
 // validates the partitions.
-func (h *Handlers) handleAlterPartitionReassignments(ctx context.Context, r *Request, req *kmsg.AlterPartitionAssignmentsRequest) Result {
+func (h *Handlers) handleAlterPartitionReassignments(
+	ctx context.Context, r *Request, req *kmsg.AlterPartitionAssignmentsRequest,
+) Result {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{}
 	if !r.authorizeCluster(opAlter) {
@@ -23,7 +25,10 @@ func (h *Handlers) handleAlterPartitionReassignments(ctx context.Context, r *Req
 	err := checkTimeout(req.TimeoutMillis)
 	if err == nil {
 		var controllerResp *kmsg.AlterPartitionAssignmentsResponse
-		if controllerResp, err = callController[*kmsg.AlterPartitionAssignmentsResponse](r.controllerContext(ctx), h.Controller, req); err == nil {
+		controllerResp, err = callController[*kmsg.AlterPartitionAssignmentsResponse](
+			r.controllerContext(ctx), h.Controller, req,
+		)
+		if err == nil {
 			return Result{Response: controllerResp}
 		}
 	}
@@ -32,7 +37,9 @@ func (h *Handlers) handleAlterPartitionReassignments(ctx context.Context, r *Req
 }
 
 // rejectReassignments sets the error at the top level and on each partition.
-func rejectReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse, r *apiError) {
+func rejectReassignments(
+	req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse, r *apiError,
+) {
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	for _, t := range req.Topics {
 		results := kmsg.NewAlterPartitionAssignmentsResponseTopic()
@@ -47,8 +54,12 @@ func rejectReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.
 }
 
 // handleListPartitionReassignments serves ListPartitionReassignments v0.
-func (h *Handlers) handleListPartitionReassignments(ctx context.Context, r *Request, req *kmsg.ListPartitionReassignmentsRequest) Result {
-	controllerResp, err := callController[*kmsg.ListPartitionReassignmentsResponse](r.controllerContext(ctx), h.Controller, req)
+func (h *Handlers) handleListPartitionReassignments(
+	ctx context.Context, r *Request, req *kmsg.ListPartitionReassignmentsRequest,
+) Result {
+	controllerResp, err := callController[*kmsg.ListPartitionReassignmentsResponse](
+		r.controllerContext(ctx), h.Controller, req,
+	)
 	if err != nil {
 		rejected := h.controllerError("ListPartitionReassignments", err)
 		controllerResp = req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)

@@ -18,25 +18,34 @@ import (
 
 func (*Handlers) handleSASLHandshake(_ context.Context, _ *Request, req *kmsg.SASLHandshakeRequest) Result {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
-	resp.ErrorCode, resp.SupportedMechanisms = kerr.IllegalSaslState.Code, []string{}
+	resp.ErrorCode = kerr.IllegalSaslState.Code
+	resp.SupportedMechanisms = []string{}
 	return Result{Response: resp}
 }
 
 func (*Handlers) handleSASLAuthenticate(_ context.Context, _ *Request, req *kmsg.SASLAuthenticateRequest) Result {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	text := "SaslAuthenticate request received after successful authentication"
-	resp.ErrorCode, resp.ErrorMessage, resp.SASLAuthBytes = kerr.IllegalSaslState.Code, &text, []byte{}
+	resp.ErrorCode = kerr.IllegalSaslState.Code
+	resp.ErrorMessage = &text
+	resp.SASLAuthBytes = []byte{}
 	return Result{Response: resp}
 }
 
 // handleDescribeUserScramCredentials serves DescribeUserScramCredentials v0.
-func (h *Handlers) handleDescribeUserScramCredentials(_ context.Context, _ *Request, req *kmsg.DescribeUserSCRAMCredentialsRequest) Result {
+func (h *Handlers) handleDescribeUserScramCredentials(
+	_ context.Context, _ *Request, req *kmsg.DescribeUserSCRAMCredentialsRequest,
+) Result {
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
 	none := "" // Kafka returns an empty message on success.
-	resp.ErrorMessage, resp.Results = &none, []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
+	resp.ErrorMessage = &none
+	resp.Results = []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
 	found := map[string][]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{}
 	for c := range h.Image().ScramCredentials() {
-		found[c.Name] = append(found[c.Name], kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: c.Mechanism, Iterations: c.Iterations})
+		found[c.Name] = append(found[c.Name], kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{
+			Mechanism:  c.Mechanism,
+			Iterations: c.Iterations,
+		})
 	}
 	counts, names := map[string]int{}, []string{}
 	for _, u := range req.Users {
@@ -52,13 +61,15 @@ func (h *Handlers) handleDescribeUserScramCredentials(_ context.Context, _ *Requ
 	}
 	for _, name := range names {
 		result := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: name, CredentialInfos: found[name]}
-		slices.SortFunc(result.CredentialInfos, func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo) int {
-			return cmp.Compare(a.Mechanism, b.Mechanism)
-		})
+		slices.SortFunc(result.CredentialInfos,
+			func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo) int {
+				return cmp.Compare(a.Mechanism, b.Mechanism)
+			})
 		text := ""
 		switch {
 		case counts[name] > 1:
-			result.ErrorCode, result.CredentialInfos = kerr.DuplicateResource.Code, nil
+			result.ErrorCode = kerr.DuplicateResource.Code
+			result.CredentialInfos = nil
 			text = "Cannot describe SCRAM credentials for the same user twice in a single request: " + name
 		case found[name] == nil:
 			result.ErrorCode = kerr.ResourceNotFound.Code
@@ -72,10 +83,14 @@ func (h *Handlers) handleDescribeUserScramCredentials(_ context.Context, _ *Requ
 
 // handleAlterUserScramCredentials serves AlterUserScramCredentials v0 by forwarding it to the
 // controller.
-func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest) Result {
+func (h *Handlers) handleAlterUserScramCredentials(
+	ctx context.Context, r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest,
+) Result {
 	apiErr := authorizationError(resourceCluster)
 	if r.authorizeCluster(opAlter) {
-		controllerResp, err := callController[*kmsg.AlterUserSCRAMCredentialsResponse](r.controllerContext(ctx), h.Controller, req)
+		controllerResp, err := callController[*kmsg.AlterUserSCRAMCredentialsResponse](
+			r.controllerContext(ctx), h.Controller, req,
+		)
 		if err == nil {
 			h.auditScramChanges(r, req, controllerResp)
 			return Result{Response: controllerResp}
@@ -85,7 +100,11 @@ func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Reque
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
 	reject := func(name string) {
-		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: apiErr.Code.Code, ErrorMessage: apiErr.Message()})
+		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{
+			User:         name,
+			ErrorCode:    apiErr.Code.Code,
+			ErrorMessage: apiErr.Message(),
+		})
 	}
 	for _, d := range req.Deletions {
 		reject(d.Name)
@@ -97,7 +116,9 @@ func (h *Handlers) handleAlterUserScramCredentials(ctx context.Context, r *Reque
 }
 
 // auditScramChanges logs the credentials that the controller changed.
-func (h *Handlers) auditScramChanges(r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+func (h *Handlers) auditScramChanges(
+	r *Request, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse,
+) {
 	client, changed := r.client(), map[string]bool{}
 	for _, result := range resp.Results {
 		changed[result.User] = result.ErrorCode == 0

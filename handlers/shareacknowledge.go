@@ -41,7 +41,12 @@ func (h *Handlers) handleShareAcknowledge(_ context.Context, r *Request, req *km
 	}
 	resp.AcquisitionLockTimeoutMillis = int32(session.LockDuration().Milliseconds())
 	d := &delayedShareAcknowledge{resp: resp, hints: leaderHints{h: h, endpoints: r.endpointResolver()}}
-	d.delayedOperation = delayedOperation{completer: d, clock: clock.WithoutOffset(h.Clock), runAsync: h.RunAsync, timeout: shareAckTimeout}
+	d.delayedOperation = delayedOperation{
+		completer: d,
+		clock:     clock.WithoutOffset(h.Clock),
+		runAsync:  h.RunAsync,
+		timeout:   shareAckTimeout,
+	}
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		for j := range t.Partitions {
@@ -110,7 +115,9 @@ func (p *partitionAcks) addBatch(first, last int64, types []int8, renewAllowed b
 	}
 	for i := 0; i < len(types) && p.err == nil; i++ {
 		ack := sharefetch.Ack{First: first + int64(i), Last: last, Type: sharefetch.AckType(types[i])}
-		if ack.Type < sharefetch.AckGap || ack.Type > sharefetch.AckRenew || ack.Type == sharefetch.AckRenew && !renewAllowed {
+		if ack.Type < sharefetch.AckGap ||
+			ack.Type > sharefetch.AckRenew ||
+			ack.Type == sharefetch.AckRenew && !renewAllowed {
 			p.err = kerr.InvalidRequest
 		}
 		for i+1 < len(types) && types[i+1] == types[i] {
@@ -260,7 +267,12 @@ func (l *leaderHints) leaderFor(tp sharefetch.TopicPartition, code int16) (id, e
 		}
 	}
 	if e, ok := l.endpoints.resolve(image, broker); ok {
-		l.nodes = append(l.nodes, kmsg.ShareFetchResponseNodeEndpoint{NodeID: id, Host: e.Host, Port: int32(e.Port), Rack: broker.Rack})
+		l.nodes = append(l.nodes, kmsg.ShareFetchResponseNodeEndpoint{
+			NodeID: id,
+			Host:   e.Host,
+			Port:   int32(e.Port),
+			Rack:   broker.Rack,
+		})
 	}
 	return id, epoch
 }
@@ -293,7 +305,9 @@ func (d *delayedShareAcknowledge) tryRespond(bool) kmsg.Response {
 		}
 		entry := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: p.Partition}
 		entry.ErrorCode, entry.ErrorMessage = p.result(d.hints.h)
-		entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch = d.hints.leaderFor(p.TopicPartition, entry.ErrorCode)
+		entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch = d.hints.leaderFor(
+			p.TopicPartition, entry.ErrorCode,
+		)
 		topic := &resp.Topics[len(resp.Topics)-1]
 		topic.Partitions = append(topic.Partitions, entry)
 	}

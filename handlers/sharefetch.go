@@ -79,8 +79,18 @@ func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.S
 	if err != nil {
 		return h.shareFetchErrorResult(req, err)
 	}
-	d := &delayedShareFetch{h: h, conn: ctx, session: session, hints: leaderHints{h: h, endpoints: r.endpointResolver()}}
-	d.delayedOperation = delayedOperation{completer: d, clock: clock.WithoutOffset(h.Clock), runAsync: h.RunAsync, timeout: time.Duration(req.MaxWaitMillis) * time.Millisecond}
+	d := &delayedShareFetch{
+		h:       h,
+		conn:    ctx,
+		session: session,
+		hints:   leaderHints{h: h, endpoints: r.endpointResolver()},
+	}
+	d.delayedOperation = delayedOperation{
+		completer: d,
+		clock:     clock.WithoutOffset(h.Clock),
+		runAsync:  h.RunAsync,
+		timeout:   time.Duration(req.MaxWaitMillis) * time.Millisecond,
+	}
 	d.deadline = d.clock.Now().Add(d.timeout)
 	if hasAcknowledgements(req) {
 		d.applyAcks(r, req)
@@ -101,7 +111,8 @@ func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.S
 // cannot get a session waits for its maximum wait time, so that it does not retry in a tight loop.
 func (h *Handlers) shareFetchErrorResult(req *kmsg.ShareFetchRequest, err error) Result {
 	resp := req.ResponseKind().(*kmsg.ShareFetchResponse)
-	if resp.ErrorCode = h.errorCodeFor(err, kmsg.ShareFetch, req.Version); resp.ErrorCode != kerr.ShareSessionLimitReached.Code {
+	resp.ErrorCode = h.errorCodeFor(err, kmsg.ShareFetch, req.Version)
+	if resp.ErrorCode != kerr.ShareSessionLimitReached.Code {
 		return Result{Response: resp}
 	}
 	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
@@ -118,7 +129,9 @@ func (h *Handlers) shareFetchErrorResult(req *kmsg.ShareFetchRequest, err error)
 
 // updateShareSession validates the request and opens or updates its session. It returns the
 // partitions of the session, or none if the request closes it.
-func (h *Handlers) updateShareSession(conn context.Context, r *Request, req *kmsg.ShareFetchRequest) (*sharefetch.Session, []*sharefetch.SessionPartition, error) {
+func (h *Handlers) updateShareSession(
+	conn context.Context, r *Request, req *kmsg.ShareFetchRequest,
+) (*sharefetch.Session, []*sharefetch.SessionPartition, error) {
 	var session *sharefetch.Session
 	err := h.checkShareRequest(r, req.GroupID, req.MemberID)
 	switch {
@@ -132,16 +145,22 @@ func (h *Handlers) updateShareSession(conn context.Context, r *Request, req *kms
 	case hasAcknowledgements(req):
 		err = kerr.InvalidRequest
 	default:
-		session, err = h.ShareFetch.OpenSession(conn, membudget.Client{Host: r.ClientHost, ID: r.ClientID}, *req.GroupID, *req.MemberID)
+		session, err = h.ShareFetch.OpenSession(
+			conn, membudget.Client{Host: r.ClientHost, ID: r.ClientID}, *req.GroupID, *req.MemberID,
+		)
 	}
 	if err != nil || req.ShareSessionEpoch == sharefetch.CloseEpoch {
 		return session, nil, err
 	}
 	var inline [4]sharefetch.TopicPartition
-	add, forget := inline[:0], []sharefetch.TopicPartition(nil)
+	add := inline[:0]
+	forget := []sharefetch.TopicPartition(nil)
 	for i := range req.Topics {
 		for j := range req.Topics[i].Partitions {
-			add = append(add, sharefetch.TopicPartition{TopicID: req.Topics[i].TopicID, Partition: req.Topics[i].Partitions[j].Partition})
+			add = append(add, sharefetch.TopicPartition{
+				TopicID:   req.Topics[i].TopicID,
+				Partition: req.Topics[i].Partitions[j].Partition,
+			})
 		}
 	}
 	for _, t := range req.ForgottenTopicsData {
@@ -158,7 +177,10 @@ func (h *Handlers) updateShareSession(conn context.Context, r *Request, req *kms
 		return nil, nil, kerr.ShareSessionLimitReached
 	}
 	partitions, err := session.Update(add, forget)
-	if len(add) > 0 && h.hasTooManyUnknownPartitions(len(partitions), func(i int) sharefetch.TopicPartition { return partitions[i].TopicPartition }) {
+	if len(add) > 0 &&
+		h.hasTooManyUnknownPartitions(len(partitions), func(i int) sharefetch.TopicPartition {
+			return partitions[i].TopicPartition
+		}) {
 		session.Close()
 		return nil, nil, kerr.ShareSessionLimitReached
 	}
@@ -207,7 +229,9 @@ func (d *delayedShareFetch) applyAcks(r *Request, req *kmsg.ShareFetchRequest) {
 
 func (d *delayedShareFetch) setLimits(r *Request, req *kmsg.ShareFetchRequest) {
 	d.params = sharefetch.AcquireParams{
-		MaxRecords: int64(min(req.MaxRecords, maxShareFetchRecords)), BatchSize: int64(req.BatchSize), RecordLimit: req.ShareAcquireMode == acquireRecordLimit,
+		MaxRecords:  int64(min(req.MaxRecords, maxShareFetchRecords)),
+		BatchSize:   int64(req.BatchSize),
+		RecordLimit: req.ShareAcquireMode == acquireRecordLimit,
 	}
 	d.maxBytes = int(min(req.MaxBytes, config.Get(d.h.Config(), config.FetchMaxBytes)))
 	if r.quotas != nil {
@@ -216,7 +240,8 @@ func (d *delayedShareFetch) setLimits(r *Request, req *kmsg.ShareFetchRequest) {
 		}
 	}
 	d.minBytes = min(int(req.MinBytes), d.maxBytes)
-	d.rotation, d.opensSession = int(req.ShareSessionEpoch), req.ShareSessionEpoch == sharefetch.OpenEpoch
+	d.rotation = int(req.ShareSessionEpoch)
+	d.opensSession = req.ShareSessionEpoch == sharefetch.OpenEpoch
 }
 
 // collectTargets authorizes the session's partitions and, if the request asks for records, opens
@@ -335,7 +360,8 @@ func (d *delayedShareFetch) fetchReadyPartitions(ready int) (bytes int) {
 // Other errors do not end the wait, so that the client does not retry in a tight loop.
 func (d *delayedShareFetch) hasMovedLeader() bool {
 	for i := range d.targets {
-		if err := d.targets[i].err; err != nil && (errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrUnknownPartition)) {
+		err := d.targets[i].err
+		if err != nil && (errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrUnknownPartition)) {
 			return true
 		}
 	}
@@ -378,7 +404,9 @@ func (d *delayedShareFetch) buildResponse() kmsg.Response {
 	}
 	for _, acks := range d.acks.partitions {
 		if !acks.reported {
-			d.addPartitionResponse(resp, &shareFetchTarget{SessionPartition: &sharefetch.SessionPartition{TopicPartition: acks.TopicPartition}}, acks)
+			d.addPartitionResponse(resp, &shareFetchTarget{SessionPartition: &sharefetch.SessionPartition{
+				TopicPartition: acks.TopicPartition,
+			}}, acks)
 		}
 	}
 	resp.NodeEndpoints = d.hints.nodes
@@ -386,8 +414,13 @@ func (d *delayedShareFetch) buildResponse() kmsg.Response {
 }
 
 // addPartitionResponse appends the entry for t. acks is nil if the partition has none.
-func (d *delayedShareFetch) addPartitionResponse(resp *protocol.ShareFetchResponse, t *shareFetchTarget, acks *partitionAcks) {
-	entry := kmsg.ShareFetchResponseTopicPartition{Partition: t.Partition, ErrorCode: d.h.errorCodeFor(t.err, kmsg.ShareFetch, 0)}
+func (d *delayedShareFetch) addPartitionResponse(
+	resp *protocol.ShareFetchResponse, t *shareFetchTarget, acks *partitionAcks,
+) {
+	entry := kmsg.ShareFetchResponseTopicPartition{
+		Partition: t.Partition,
+		ErrorCode: d.h.errorCodeFor(t.err, kmsg.ShareFetch, 0),
+	}
 	leader := &entry.CurrentLeader
 	leader.LeaderID, leader.LeaderEpoch = d.hints.leaderFor(t.TopicPartition, entry.ErrorCode)
 	if acks != nil {
@@ -398,11 +431,16 @@ func (d *delayedShareFetch) addPartitionResponse(resp *protocol.ShareFetchRespon
 	}
 	entry.AcquiredRecords = make([]kmsg.ShareFetchResponseTopicPartitionAcquiredRecord, len(t.result.Acquired))
 	for i, a := range t.result.Acquired {
-		entry.AcquiredRecords[i] = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{FirstOffset: a.First, LastOffset: a.Last, DeliveryCount: a.DeliveryCount}
+		entry.AcquiredRecords[i] = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{
+			FirstOffset:   a.First,
+			LastOffset:    a.Last,
+			DeliveryCount: a.DeliveryCount,
+		}
 	}
 	if n := len(resp.Topics); n == 0 || resp.Topics[n-1].TopicID != t.TopicID {
 		resp.Topics = append(resp.Topics, kmsg.ShareFetchResponseTopic{TopicID: t.TopicID})
 	}
 	topic := &resp.Topics[len(resp.Topics)-1]
-	topic.Partitions, resp.Sources = append(topic.Partitions, entry), append(resp.Sources, t.result.Records)
+	topic.Partitions = append(topic.Partitions, entry)
+	resp.Sources = append(resp.Sources, t.result.Records)
 }

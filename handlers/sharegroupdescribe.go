@@ -15,13 +15,17 @@ func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *
 	resp := kmsg.NewPtrShareGroupDescribeResponse()
 	req.GroupIDs = limitDuplicates(req.GroupIDs, identityKey)
 	if !h.shareGroupsEnabled() {
-		resp.Groups = appendGroupErrors(resp.Groups, req.GroupIDs, groupcoord.ShareDescribeError, kerr.UnsupportedVersion)
+		resp.Groups = appendGroupErrors(
+			resp.Groups, req.GroupIDs, groupcoord.ShareDescribeError, kerr.UnsupportedVersion,
+		)
 		return Result{Response: resp}
 	}
 	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.GroupIDs)
 	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.ShareDescribeError, kerr.GroupAuthorizationFailed)
 	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	resp.Groups = appendGroupErrors(resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ShareDescribeError, kerr.InvalidGroupID)
+	resp.Groups = appendGroupErrors(
+		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ShareDescribeError, kerr.InvalidGroupID,
+	)
 	calls := h.Groups.ShareDescribe(named)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
@@ -30,7 +34,8 @@ func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *
 			case g.ErrorCode != 0:
 			case r.auth != nil && !r.canDescribeSharedTopics(g):
 				*g = groupcoord.ShareDescribeError(g.GroupID, kerr.TopicAuthorizationFailed)
-				g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
+				g.ErrorMessage = kmsg.StringPtr(
+					"The group has described topic(s) that the client is not authorized to describe.")
 			case req.IncludeAuthorizedOperations:
 				g.AuthorizedOperations = r.authorizedOperations(resourceGroup, g.GroupID, allGroupOperations)
 			}

@@ -17,7 +17,9 @@ func (h *Handlers) shareGroupsEnabled() bool { return h.Image().Features()["shar
 const maxShareGroupMemberIDLength = 36
 
 // handleShareGroupHeartbeat serves ShareGroupHeartbeat v1.
-func (h *Handlers) handleShareGroupHeartbeat(_ context.Context, r *Request, req *kmsg.ShareGroupHeartbeatRequest) Result {
+func (h *Handlers) handleShareGroupHeartbeat(
+	_ context.Context, r *Request, req *kmsg.ShareGroupHeartbeatRequest,
+) Result {
 	reject := func(e *kerr.Error) *kmsg.ShareGroupHeartbeatResponse { return groupcoord.ShareHeartbeatError(e, "") }
 	switch {
 	case !h.shareGroupsEnabled():

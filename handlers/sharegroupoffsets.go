@@ -35,7 +35,9 @@ func defaultAPIError(code *kerr.Error) *apiError { return sharecoord.ErrorRespon
 
 // handleAlterShareGroupOffsets serves AlterShareGroupOffsets v0. The group must have no members.
 // As in Kafka, the offsets are not compared with the log.
-func (h *Handlers) handleAlterShareGroupOffsets(_ context.Context, r *Request, req *kmsg.AlterShareGroupOffsetsRequest) Result {
+func (h *Handlers) handleAlterShareGroupOffsets(
+	_ context.Context, r *Request, req *kmsg.AlterShareGroupOffsetsRequest,
+) Result {
 	reject := func(e *apiError) kmsg.Response { return topLevelErrorResponse(req, e.Code, e.Text) }
 	if apiErr := h.checkShareOffsetsChange(r, opRead, req.GroupID); apiErr != nil {
 		return Result{Response: reject(apiErr)}
@@ -55,7 +57,11 @@ func (h *Handlers) handleAlterShareGroupOffsets(_ context.Context, r *Request, r
 		for _, t := range resp.Topics {
 			for i := range t.Partitions {
 				p := &t.Partitions[i]
-				if apiErr := result.Failed[sharecoord.Key{Group: req.GroupID, TopicID: t.TopicID, Partition: p.Partition}]; apiErr != nil {
+				if apiErr := result.Failed[sharecoord.Key{
+					Group:     req.GroupID,
+					TopicID:   t.TopicID,
+					Partition: p.Partition,
+				}]; apiErr != nil {
 					p.ErrorCode, p.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 				}
 			}
@@ -70,10 +76,13 @@ func (h *Handlers) resolveStartOffsets(
 	r *Request, req *kmsg.AlterShareGroupOffsetsRequest,
 ) (*kmsg.AlterShareGroupOffsetsResponse, groupcoord.StartOffsets) {
 	type topic = kmsg.AlterShareGroupOffsetsRequestTopic
-	resp, offsets, image := kmsg.NewPtrAlterShareGroupOffsetsResponse(), groupcoord.StartOffsets{}, h.Image()
+	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
+	offsets := groupcoord.StartOffsets{}
+	image := h.Image()
 	for _, t := range mergeBy(req.Topics, func(t *topic) string { return t.Topic },
 		func(into, from *topic) { into.Partitions = append(into.Partitions, from.Partitions...) }) {
-		entry, starts := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}, map[int32]int64{}
+		entry := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
+		starts := map[int32]int64{}
 		var topicErr *apiError
 		switch found := image.TopicByName(t.Topic); {
 		case !r.Authorize(opRead, resourceTopic, t.Topic):
@@ -81,7 +90,8 @@ func (h *Handlers) resolveStartOffsets(
 		case found == nil:
 			topicErr = defaultAPIError(kerr.UnknownTopicOrPartition)
 		default:
-			entry.TopicID, offsets[found.ID] = found.ID, starts
+			entry.TopicID = found.ID
+			offsets[found.ID] = starts
 		}
 		for _, p := range t.Partitions {
 			if _, duplicate := starts[p.Partition]; !duplicate {
@@ -100,7 +110,9 @@ func (h *Handlers) resolveStartOffsets(
 }
 
 // handleDeleteShareGroupOffsets serves DeleteShareGroupOffsets v0. The group must have no members.
-func (h *Handlers) handleDeleteShareGroupOffsets(_ context.Context, r *Request, req *kmsg.DeleteShareGroupOffsetsRequest) Result {
+func (h *Handlers) handleDeleteShareGroupOffsets(
+	_ context.Context, r *Request, req *kmsg.DeleteShareGroupOffsetsRequest,
+) Result {
 	if apiErr := h.checkShareOffsetsChange(r, opDelete, req.GroupID); apiErr != nil {
 		return Result{Response: topLevelErrorResponse(req, apiErr.Code, apiErr.Text)}
 	}

@@ -25,8 +25,12 @@ type (
 
 // handleDescribeShareGroupOffsets serves DescribeShareGroupOffsets v0-v1. v1 adds the lag
 // (KIP-1226). An unknown group, topic or partition has start offset -1 and no error.
-func (h *Handlers) handleDescribeShareGroupOffsets(_ context.Context, r *Request, req *kmsg.DescribeShareGroupOffsetsRequest) Result {
-	groups := limitDuplicates(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
+func (h *Handlers) handleDescribeShareGroupOffsets(
+	_ context.Context, r *Request, req *kmsg.DescribeShareGroupOffsetsRequest,
+) Result {
+	groups := limitDuplicates(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string {
+		return g.GroupID
+	})
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, shareAdminTimeout)
 		defer cancel()
@@ -43,7 +47,8 @@ func (h *Handlers) handleDescribeShareGroupOffsets(_ context.Context, r *Request
 				if g.Topics == nil {
 					var e *kerr.Error
 					if g.Topics, e = h.initializedShareTopics(ctx, r, g.GroupID); e != nil {
-						entry.ErrorCode, entry.ErrorMessage = e.Code, &e.Description
+						entry.ErrorCode = e.Code
+						entry.ErrorMessage = &e.Description
 					}
 				}
 				entry.Topics = h.addShareOffsetsTopics(r, &query, g)
@@ -64,7 +69,10 @@ func (h *Handlers) initializedShareTopics(
 	initialized, e := groupcoord.Wait[groupcoord.Assignment](ctx, h.Groups.InitializedSharePartitions(group))
 	for id, partitions := range initialized {
 		if t := h.Image().TopicByID(id); t != nil && r.authorizeUnaudited(opDescribe, resourceTopic, t.Name) {
-			topics = append(topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: t.Name, Partitions: slices.Clone(partitions)})
+			topics = append(topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{
+				Topic:      t.Name,
+				Partitions: slices.Clone(partitions),
+			})
 		}
 	}
 	slices.SortFunc(topics, func(a, b kmsg.DescribeShareGroupOffsetsRequestGroupTopic) int {
@@ -81,8 +89,11 @@ type shareOffsetsQuery struct {
 
 // addShareOffsetsTopics returns a group's response entries, and adds the existing partitions that
 // the client may describe to query.
-func (h *Handlers) addShareOffsetsTopics(r *Request, query *shareOffsetsQuery, g kmsg.DescribeShareGroupOffsetsRequestGroup) []shareOffsetsTopic {
-	topics, image := make([]shareOffsetsTopic, len(g.Topics)), h.Image()
+func (h *Handlers) addShareOffsetsTopics(
+	r *Request, query *shareOffsetsQuery, g kmsg.DescribeShareGroupOffsetsRequestGroup,
+) []shareOffsetsTopic {
+	topics := make([]shareOffsetsTopic, len(g.Topics))
+	image := h.Image()
 	for i, t := range g.Topics {
 		partitions := distinct(t.Partitions)
 		topics[i] = shareOffsetsTopic{Topic: t.Topic, Partitions: make([]shareOffsetsPartition, len(partitions))}
@@ -91,7 +102,8 @@ func (h *Handlers) addShareOffsetsTopics(r *Request, query *shareOffsetsQuery, g
 			topics[i].TopicID = found.ID
 		}
 		for j, partition := range partitions {
-			entry, key := &topics[i].Partitions[j], sharecoord.Key{Group: g.GroupID, TopicID: topics[i].TopicID, Partition: partition}
+			entry := &topics[i].Partitions[j]
+			key := sharecoord.Key{Group: g.GroupID, TopicID: topics[i].TopicID, Partition: partition}
 			*entry = shareOffsetsPartition{Partition: partition, StartOffset: sharecoord.Unset, Lag: sharecoord.Unset}
 			switch {
 			case !allowed:
@@ -126,9 +138,11 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 			setShareOffsetsError(query.entries[i], s.Err)
 			continue
 		}
-		query.entries[i].StartOffset, query.entries[i].LeaderEpoch = s.State.StartOffset, s.State.LeaderEpoch
+		query.entries[i].StartOffset = s.State.StartOffset
+		query.entries[i].LeaderEpoch = s.State.LeaderEpoch
 		if withLag && s.State.StartOffset != sharecoord.Unset && s.State.DeliveryCompleteCount != sharecoord.Unset {
-			keys, indexes = append(keys, query.requests[i].Key), append(indexes, i)
+			keys = append(keys, query.requests[i].Key)
+			indexes = append(indexes, i)
 		}
 	}
 	offsets, errs := h.LatestOffsets.LatestOffsets(ctx, keys)
@@ -137,6 +151,8 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 			setShareOffsetsError(query.entries[i], defaultAPIError(errs[j]))
 			continue
 		}
-		query.entries[i].Lag = offsets[j] - summaries[i].State.StartOffset - int64(summaries[i].State.DeliveryCompleteCount)
+		query.entries[i].Lag = offsets[j] - summaries[i].State.StartOffset - int64(
+			summaries[i].State.DeliveryCompleteCount,
+		)
 	}
 }

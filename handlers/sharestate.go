@@ -16,7 +16,9 @@ import (
 
 // handleShareState serves InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState,
 // DeleteShareGroupState and ReadShareGroupStateSummary, which brokers send to share coordinators.
-func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request, req R) Result { //nolint:revive // h comes first because methods cannot be generic
+//
+//nolint:revive // h comes first because methods cannot be generic
+func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request, req R) Result {
 	resp := req.ResponseKind()
 	requests, hasEmptyTopic := sharecoord.DecodeRequests(req)
 	apiErr := checkShareKeyBytes(requests)
@@ -28,7 +30,9 @@ func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request
 		return Result{Response: resp}
 	}
 	// Kafka returns an empty response to such requests.
-	if len(requests) == 0 || strings.TrimSpace(requests[0].Key.Group) == "" || hasEmptyTopic && requests[0].Operation != sharecoord.Initialize {
+	if len(requests) == 0 ||
+		strings.TrimSpace(requests[0].Key.Group) == "" ||
+		hasEmptyTopic && requests[0].Operation != sharecoord.Initialize {
 		return Result{Response: resp}
 	}
 	wait := h.ShareCoordinator.Handle(requests)
@@ -55,7 +59,9 @@ func checkShareKeyBytes(requests []sharecoord.Request) *apiError {
 func (h *Handlers) CreateShareStateTopic(ctx context.Context) error {
 	c := h.Config().ShareCoordinator()
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = sharecoord.Topic, c.Partitions, c.ReplicationFactor
+	t.Topic = sharecoord.Topic
+	t.NumPartitions = c.Partitions
+	t.ReplicationFactor = c.ReplicationFactor
 	// Updates are deltas, so compaction would lose state. The coordinator prunes the log instead.
 	err := h.createInternalTopic(ctx, t, [][2]string{
 		{"cleanup.policy", "delete"},
@@ -65,13 +71,17 @@ func (h *Handlers) CreateShareStateTopic(ctx context.Context) error {
 		{"segment.bytes", strconv.Itoa(int(c.SegmentBytes))},
 	})
 	if errors.Is(err, kerr.InvalidReplicationFactor) {
-		return fmt.Errorf("start %d brokers, or lower share.coordinator.state.topic.replication.factor and share.coordinator.state.topic.min.isr: %w", c.ReplicationFactor, err)
+		return fmt.Errorf(
+			"start %d brokers, or lower share.coordinator.state.topic.replication.factor and share.coordinator.state.topic.min.isr: %w",
+			c.ReplicationFactor, err)
 	}
 	return err
 }
 
 // lookupShareCoordinator serves a FindCoordinator key of type share; see lookupCoordinator.
-func (h *Handlers) lookupShareCoordinator(ctx context.Context, r *Request, version int16, text string, tried *bool) coordinatorResult {
+func (h *Handlers) lookupShareCoordinator(
+	ctx context.Context, r *Request, version int16, text string, tried *bool,
+) coordinatorResult {
 	if version < findCoordinatorShareVersion {
 		return coordinatorError(kerr.InvalidRequest)
 	}

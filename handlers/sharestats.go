@@ -11,7 +11,9 @@ import (
 
 // addShareStats sets privatetag.ShareStats in entry if g requests it. The client must be authorized to
 // describe the group.
-func (h *Handlers) addShareStats(r *Request, g *kmsg.DescribeShareGroupOffsetsRequestGroup, entry *kmsg.DescribeShareGroupOffsetsResponseGroup) {
+func (h *Handlers) addShareStats(
+	r *Request, g *kmsg.DescribeShareGroupOffsetsRequestGroup, entry *kmsg.DescribeShareGroupOffsetsResponseGroup,
+) {
 	requested := false
 	g.UnknownTags.Each(func(tag uint32, _ []byte) { requested = requested || tag == privatetag.ShareStats })
 	if !requested {

@@ -15,17 +15,23 @@ import (
 const topologyDescriptionNotStored = 1
 
 // handleStreamsGroupDescribe serves StreamsGroupDescribe v0-v1.
-func (h *Handlers) handleStreamsGroupDescribe(_ context.Context, r *Request, req *kmsg.StreamsGroupDescribeRequest) Result {
+func (h *Handlers) handleStreamsGroupDescribe(
+	_ context.Context, r *Request, req *kmsg.StreamsGroupDescribeRequest,
+) Result {
 	resp := kmsg.NewPtrStreamsGroupDescribeResponse()
 	req.Groups = limitDuplicates(req.Groups, identityKey)
 	if !h.Groups.StreamsProtocolEnabled() {
-		resp.Groups = appendGroupErrors(resp.Groups, req.Groups, groupcoord.StreamsDescribeError, kerr.UnsupportedVersion)
+		resp.Groups = appendGroupErrors(
+			resp.Groups, req.Groups, groupcoord.StreamsDescribeError, kerr.UnsupportedVersion,
+		)
 		return Result{Response: resp}
 	}
 	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.Groups)
 	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.StreamsDescribeError, kerr.GroupAuthorizationFailed)
 	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	resp.Groups = appendGroupErrors(resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.StreamsDescribeError, kerr.InvalidGroupID)
+	resp.Groups = appendGroupErrors(
+		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.StreamsDescribeError, kerr.InvalidGroupID,
+	)
 	calls := h.Groups.StreamsDescribe(named)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
@@ -56,7 +62,9 @@ func (r *Request) canDescribeTopology(t *kmsg.StreamsGroupDescribeResponseGroupT
 		for _, topic := range slices.Concat(s.StateChangelogTopics, s.RepartitionSourceTopics) {
 			names = append(names, topic.Topic)
 		}
-		if slices.ContainsFunc(names, func(name string) bool { return !r.authorizeUnaudited(opDescribe, resourceTopic, name) }) {
+		if slices.ContainsFunc(names, func(name string) bool {
+			return !r.authorizeUnaudited(opDescribe, resourceTopic, name)
+		}) {
 			return false
 		}
 	}
@@ -65,7 +73,9 @@ func (r *Request) canDescribeTopology(t *kmsg.StreamsGroupDescribeResponseGroupT
 
 // handleTopologyDescriptionUpdate serves StreamsGroupTopologyDescriptionUpdate v0 (KIP-1331) as
 // Apache Kafka does without a plugin. Clients send it only if a heartbeat response asks for it.
-func (h *Handlers) handleTopologyDescriptionUpdate(_ context.Context, r *Request, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) Result {
+func (h *Handlers) handleTopologyDescriptionUpdate(
+	_ context.Context, r *Request, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest,
+) Result {
 	resp := kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateResponse()
 	switch resp.ErrorCode = kerr.UnsupportedVersion.Code; {
 	case !h.Groups.StreamsProtocolEnabled():

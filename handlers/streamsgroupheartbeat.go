@@ -17,7 +17,9 @@ import (
 )
 
 // handleStreamsGroupHeartbeat serves StreamsGroupHeartbeat v0-v1 (KIP-1071).
-func (h *Handlers) handleStreamsGroupHeartbeat(_ context.Context, r *Request, req *kmsg.StreamsGroupHeartbeatRequest) Result {
+func (h *Handlers) handleStreamsGroupHeartbeat(
+	_ context.Context, r *Request, req *kmsg.StreamsGroupHeartbeatRequest,
+) Result {
 	if errResp := h.checkStreamsHeartbeat(r, req); errResp != nil {
 		return Result{Response: errResp}
 	}
@@ -39,7 +41,9 @@ func (h *Handlers) handleStreamsGroupHeartbeat(_ context.Context, r *Request, re
 }
 
 // checkStreamsHeartbeat returns an error response, or nil if the request may go to the coordinator.
-func (h *Handlers) checkStreamsHeartbeat(r *Request, req *kmsg.StreamsGroupHeartbeatRequest) *kmsg.StreamsGroupHeartbeatResponse {
+func (h *Handlers) checkStreamsHeartbeat(
+	r *Request, req *kmsg.StreamsGroupHeartbeatRequest,
+) *kmsg.StreamsGroupHeartbeatResponse {
 	switch {
 	case !h.Groups.StreamsProtocolEnabled():
 		return groupcoord.StreamsHeartbeatError(kerr.UnsupportedVersion, "")
@@ -62,7 +66,9 @@ func (h *Handlers) checkStreamsHeartbeat(r *Request, req *kmsg.StreamsGroupHeart
 		return groupcoord.StreamsHeartbeatError(kerr.StreamsInvalidTopology,
 			"Use of Kafka internal topics "+strings.Join(internal, ",")+" in a Kafka Streams topology is prohibited.")
 	case len(invalid) > 0:
-		return groupcoord.StreamsHeartbeatError(kerr.StreamsInvalidTopology, "Topic names "+strings.Join(invalid, ",")+" are not valid topic names.")
+		return groupcoord.StreamsHeartbeatError(
+			kerr.StreamsInvalidTopology, "Topic names "+strings.Join(invalid, ",")+" are not valid topic names.",
+		)
 	}
 	if _, denied := r.splitByAuthorization(opDescribe, resourceTopic, names); len(denied) > 0 {
 		return groupcoord.StreamsHeartbeatError(kerr.TopicAuthorizationFailed, "")
@@ -86,7 +92,11 @@ func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing 
 	create.Version, create.TimeoutMillis = 7, int32(streamsCreateTimeout.Milliseconds())
 	_, defaultReplicationFactor := autoCreateDefaults(h.Config())
 	for _, t := range missing[:min(len(missing), maxStreamsCreations)] {
-		c := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
+		c := kmsg.CreateTopicsRequestTopic{
+			Topic:             t.Topic,
+			NumPartitions:     t.NumPartitions,
+			ReplicationFactor: cmp.Or(t.ReplicationFactor, -1),
+		}
 		if c.ReplicationFactor == -1 {
 			c.ReplicationFactor = defaultReplicationFactor
 		}

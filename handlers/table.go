@@ -104,11 +104,24 @@ const (
 	maxPartitions = 100_000
 )
 
-func newAPI[R kmsg.Request](key kmsg.Key, lo, hi int16, limit int, fn func(*Handlers, context.Context, *Request, R) Result, acls ...[]RequiredACL) API {
-	return API{Key: int16(key), Min: lo, Max: hi, AdvertisedMin: lo, MaxElements: limit, RequiredACLs: slices.Concat(acls...),
+func newAPI[R kmsg.Request](
+	key kmsg.Key,
+	lo, hi int16,
+	limit int,
+	fn func(*Handlers, context.Context, *Request, R) Result,
+	acls ...[]RequiredACL,
+) API {
+	return API{
+		Key:           int16(key),
+		Min:           lo,
+		Max:           hi,
+		AdvertisedMin: lo,
+		MaxElements:   limit,
+		RequiredACLs:  slices.Concat(acls...),
 		handle: func(h *Handlers, ctx context.Context, r *Request, body kmsg.Request) Result {
 			return fn(h, ctx, r, body.(R))
-		}}
+		},
+	}
 }
 
 // withAdvertisedMin returns a copy of the API that advertises a lower minimum version than it
@@ -142,7 +155,8 @@ func withMemoryPool(class PoolClass, a API) API {
 // withClusterACL returns a copy of the API that is restricted to clients with one of the given
 // cluster permissions.
 func withClusterACL(a API, anyOf ...kmsg.ACLOperation) API {
-	a.RequiredACLs, a.preauthorize = requireACLs(resourceCluster, anyOf...), true
+	a.RequiredACLs = requireACLs(resourceCluster, anyOf...)
+	a.preauthorize = true
 	return a
 }
 
@@ -190,84 +204,277 @@ func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, bod
 // Table lists the APIs of a broker listener, sorted by key. It drives ApiVersions, dispatch,
 // docs/reference/apis.md and the version coverage test.
 var Table = []API{
-	withAdvertisedMin(0, newAPI(kmsg.Produce, 3, 13, maxPartitions, (*Handlers).handleProduce, requireACLs(resourceTopic, opWrite), requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opAlterConfigs))),
-	newAPI(kmsg.Fetch, 4, 18, maxFetchPartitions, (*Handlers).handleFetch, requireACLs(resourceTopic, opRead), requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.ListOffsets, 1, 11, maxPartitions, (*Handlers).handleListOffsets, requireACLs(resourceTopic, opDescribe)),
-	newAPI(kmsg.Metadata, 0, 13, maxTopics, (*Handlers).handleMetadata, requireACLs(resourceTopic, opDescribe, opCreate), requireACLs(resourceCluster, opDescribe, opCreate)),
-	newAPI(kmsg.OffsetCommit, 2, 10, maxOffsets, (*Handlers).handleOffsetCommit, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.OffsetFetch, 1, 10, maxPartitions, (*Handlers).handleOffsetFetch, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	newAPI(kmsg.FindCoordinator, 0, 6, maxGroups, (*Handlers).handleFindCoordinator, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceCluster, opClusterAction)),
+	withAdvertisedMin(0, newAPI(
+		kmsg.Produce, 3, 13, maxPartitions, (*Handlers).handleProduce, requireACLs(resourceTopic, opWrite),
+		requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opAlterConfigs),
+	)),
+	newAPI(
+		kmsg.Fetch, 4, 18, maxFetchPartitions, (*Handlers).handleFetch, requireACLs(resourceTopic, opRead),
+		requireACLs(resourceCluster, opClusterAction),
+	),
+	newAPI(
+		kmsg.ListOffsets, 1, 11, maxPartitions, (*Handlers).handleListOffsets, requireACLs(resourceTopic, opDescribe),
+	),
+	newAPI(
+		kmsg.Metadata, 0, 13, maxTopics, (*Handlers).handleMetadata, requireACLs(resourceTopic, opDescribe, opCreate),
+		requireACLs(resourceCluster, opDescribe, opCreate),
+	),
+	newAPI(
+		kmsg.OffsetCommit, 2, 10, maxOffsets, (*Handlers).handleOffsetCommit, requireACLs(resourceGroup, opRead),
+		requireACLs(resourceTopic, opRead),
+	),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.OffsetFetch, 1, 10, maxPartitions, (*Handlers).handleOffsetFetch, requireACLs(resourceGroup, opDescribe),
+		requireACLs(resourceTopic, opDescribe),
+	)),
+	newAPI(
+		kmsg.FindCoordinator, 0, 6, maxGroups, (*Handlers).handleFindCoordinator,
+		requireACLs(resourceGroup, opDescribe), requireACLs(resourceTransactionalID, opDescribe),
+		requireACLs(resourceCluster, opClusterAction),
+	),
 	newAPI(kmsg.JoinGroup, 0, 9, maxShortListElements, (*Handlers).handleJoinGroup, requireACLs(resourceGroup, opRead)),
 	newAPI(kmsg.Heartbeat, 0, 4, maxShortListElements, (*Handlers).handleHeartbeat, requireACLs(resourceGroup, opRead)),
 	newAPI(kmsg.LeaveGroup, 0, 5, maxGroups, (*Handlers).handleLeaveGroup, requireACLs(resourceGroup, opRead)),
 	newAPI(kmsg.SyncGroup, 0, 5, maxGroups, (*Handlers).handleSyncGroup, requireACLs(resourceGroup, opRead)),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.DescribeGroups, 0, 6, maxGroups, (*Handlers).handleDescribeGroups, requireACLs(resourceGroup, opDescribe))),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.ListGroups, 0, 5, maxShortListElements, (*Handlers).handleListGroups, requireACLs(resourceCluster, opDescribe), requireACLs(resourceGroup, opDescribe))),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.DescribeGroups, 0, 6, maxGroups, (*Handlers).handleDescribeGroups, requireACLs(resourceGroup, opDescribe),
+	)),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.ListGroups, 0, 5, maxShortListElements, (*Handlers).handleListGroups,
+		requireACLs(resourceCluster, opDescribe), requireACLs(resourceGroup, opDescribe),
+	)),
 	newAPI(kmsg.SASLHandshake, 0, 1, maxShortListElements, (*Handlers).handleSASLHandshake, noACLRequired),
 	newAPI(kmsg.ApiVersions, 0, 5, maxShortListElements, (*Handlers).handleAPIVersions, noACLRequired),
 	newAPI(kmsg.CreateTopics, 2, 7, maxTopics, (*Handlers).handleCreateTopics,
-		requireACLs(resourceCluster, opCreate, opAlterConfigs), requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
-	newAPI(kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete), requireACLs(resourceTopic, opDescribe, opDelete)),
-	newAPI(kmsg.DeleteRecords, 0, 2, maxPartitions, (*Handlers).handleDeleteRecords, requireACLs(resourceTopic, opDelete)),
-	newAPI(kmsg.InitProducerID, 0, 5, maxShortListElements, (*Handlers).handleInitProducerID, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opIdempotentWrite), requireACLs(resourceTopic, opWrite)),
-	newAPI(kmsg.OffsetForLeaderEpoch, 2, 4, maxPartitions, (*Handlers).handleOffsetForLeaderEpoch, requireACLs(resourceCluster, opClusterAction), requireACLs(resourceTopic, opDescribe)),
-	newAPI(kmsg.AddPartitionsToTxn, 0, 5, maxPartitions, (*Handlers).handleAddPartitionsToTxn, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceTopic, opWrite), requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.AddOffsetsToTxn, 0, 4, maxShortListElements, (*Handlers).handleAddOffsetsToTxn, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead)),
-	newAPI(kmsg.EndTxn, 0, 5, maxShortListElements, (*Handlers).handleEndTxn, requireACLs(resourceTransactionalID, opWrite)),
-	newAPI(kmsg.WriteTxnMarkers, 1, 2, maxPartitions, (*Handlers).handleWriteTxnMarkers, requireACLs(resourceCluster, opAlter, opClusterAction)),
-	newAPI(kmsg.TxnOffsetCommit, 0, 6, maxOffsets, (*Handlers).handleTxnOffsetCommit, requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
+		requireACLs(resourceCluster, opCreate, opAlterConfigs),
+		requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
+	newAPI(
+		kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete),
+		requireACLs(resourceTopic, opDescribe, opDelete),
+	),
+	newAPI(
+		kmsg.DeleteRecords, 0, 2, maxPartitions, (*Handlers).handleDeleteRecords, requireACLs(resourceTopic, opDelete),
+	),
+	newAPI(
+		kmsg.InitProducerID, 0, 5, maxShortListElements, (*Handlers).handleInitProducerID,
+		requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opIdempotentWrite),
+		requireACLs(resourceTopic, opWrite),
+	),
+	newAPI(
+		kmsg.OffsetForLeaderEpoch, 2, 4, maxPartitions, (*Handlers).handleOffsetForLeaderEpoch,
+		requireACLs(resourceCluster, opClusterAction), requireACLs(resourceTopic, opDescribe),
+	),
+	newAPI(
+		kmsg.AddPartitionsToTxn, 0, 5, maxPartitions, (*Handlers).handleAddPartitionsToTxn,
+		requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceTopic, opWrite),
+		requireACLs(resourceCluster, opClusterAction),
+	),
+	newAPI(
+		kmsg.AddOffsetsToTxn, 0, 4, maxShortListElements, (*Handlers).handleAddOffsetsToTxn,
+		requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead),
+	),
+	newAPI(
+		kmsg.EndTxn, 0, 5, maxShortListElements, (*Handlers).handleEndTxn,
+		requireACLs(resourceTransactionalID, opWrite),
+	),
+	newAPI(
+		kmsg.WriteTxnMarkers, 1, 2, maxPartitions, (*Handlers).handleWriteTxnMarkers,
+		requireACLs(resourceCluster, opAlter, opClusterAction),
+	),
+	newAPI(
+		kmsg.TxnOffsetCommit, 0, 6, maxOffsets, (*Handlers).handleTxnOffsetCommit,
+		requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceGroup, opRead),
+		requireACLs(resourceTopic, opRead),
+	),
 	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxShortListElements, (*Handlers).handleDescribeACLs), opDescribe),
 	newAPI(kmsg.CreateACLs, 1, 3, maxACLs, (*Handlers).handleCreateACLs, requireACLs(resourceCluster, opAlter)),
-	newAPI(kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs, requireACLs(resourceCluster, opAlter)),
-	withMemoryPool(PoolConfigs, newAPI(kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs))),
+	newAPI(
+		kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs,
+		requireACLs(resourceCluster, opAlter),
+	),
+	withMemoryPool(PoolConfigs, newAPI(
+		kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs),
+	)),
 	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
-	newAPI(kmsg.AlterReplicaLogDirs, 1, 2, maxPartitions, (*Handlers).handleAlterReplicaLogDirs, requireACLs(resourceCluster, opAlter)),
+	newAPI(
+		kmsg.AlterReplicaLogDirs, 1, 2, maxPartitions, (*Handlers).handleAlterReplicaLogDirs,
+		requireACLs(resourceCluster, opAlter),
+	),
 	withClusterACL(newAPI(kmsg.DescribeLogDirs, 1, 5, maxPartitions, (*Handlers).handleDescribeLogDirs), opDescribe),
 	newAPI(kmsg.SASLAuthenticate, 0, 2, maxShortListElements, (*Handlers).handleSASLAuthenticate, noACLRequired),
-	newAPI(kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter), requireACLs(resourceCluster, opAlterConfigs)),
-	newAPI(kmsg.CreateDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleCreateDelegationToken, requireACLs(resourceUser, opCreateTokens)),
-	newAPI(kmsg.RenewDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleRenewDelegationToken, noACLRequired),
-	newAPI(kmsg.ExpireDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleExpireDelegationToken, noACLRequired),
-	newAPI(kmsg.DescribeDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleDescribeDelegationToken, requireACLs(resourceToken, opDescribe), requireACLs(resourceUser, opDescribeTokens)),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.DeleteGroups, 0, 3, maxGroups, (*Handlers).handleDeleteGroups, requireACLs(resourceGroup, opDelete))),
-	newAPI(kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter)),
-	newAPI(kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs, requireConfigACLs(opAlterConfigs)),
-	newAPI(kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments, requireACLs(resourceCluster, opAlter)),
-	withClusterACL(newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments), opDescribe),
-	newAPI(kmsg.OffsetDelete, 0, 0, maxOffsets, (*Handlers).handleOffsetDelete, requireACLs(resourceGroup, opDelete), requireACLs(resourceTopic, opRead)),
-	withClusterACL(newAPI(kmsg.DescribeClientQuotas, 0, 1, maxShortListElements, (*Handlers).handleDescribeClientQuotas), opDescribeConfigs),
-	newAPI(kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas, requireACLs(resourceCluster, opAlterConfigs)),
-	withClusterACL(newAPI(kmsg.DescribeUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleDescribeUserScramCredentials), opDescribe),
-	newAPI(kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials, requireACLs(resourceCluster, opAlter)),
-	withClusterACL(newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe),
+	newAPI(
+		kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter),
+		requireACLs(resourceCluster, opAlterConfigs),
+	),
+	newAPI(
+		kmsg.CreateDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleCreateDelegationToken,
+		requireACLs(resourceUser, opCreateTokens),
+	),
+	newAPI(
+		kmsg.RenewDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleRenewDelegationToken, noACLRequired,
+	),
+	newAPI(
+		kmsg.ExpireDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleExpireDelegationToken, noACLRequired,
+	),
+	newAPI(
+		kmsg.DescribeDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleDescribeDelegationToken,
+		requireACLs(resourceToken, opDescribe), requireACLs(resourceUser, opDescribeTokens),
+	),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.DeleteGroups, 0, 3, maxGroups, (*Handlers).handleDeleteGroups, requireACLs(resourceGroup, opDelete),
+	)),
+	newAPI(
+		kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter),
+	),
+	newAPI(
+		kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs,
+		requireConfigACLs(opAlterConfigs),
+	),
+	newAPI(
+		kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments,
+		requireACLs(resourceCluster, opAlter),
+	),
+	withClusterACL(
+		newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments),
+		opDescribe,
+	),
+	newAPI(
+		kmsg.OffsetDelete, 0, 0, maxOffsets, (*Handlers).handleOffsetDelete, requireACLs(resourceGroup, opDelete),
+		requireACLs(resourceTopic, opRead),
+	),
+	withClusterACL(
+		newAPI(kmsg.DescribeClientQuotas, 0, 1, maxShortListElements, (*Handlers).handleDescribeClientQuotas),
+		opDescribeConfigs,
+	),
+	newAPI(
+		kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas,
+		requireACLs(resourceCluster, opAlterConfigs),
+	),
+	withClusterACL(
+		newAPI(kmsg.DescribeUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleDescribeUserScramCredentials),
+		opDescribe,
+	),
+	newAPI(
+		kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials,
+		requireACLs(resourceCluster, opAlter),
+	),
+	withClusterACL(
+		newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe,
+	),
 	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleUpdateFeatures), opAlter),
-	newAPI(kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeCluster, requireACLs(resourceCluster, opDescribe)),
-	newAPI(kmsg.DescribeProducers, 0, 0, maxPartitions, (*Handlers).handleDescribeProducers, requireACLs(resourceTopic, opRead)),
-	withClusterACL(newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.DescribeTransactions, 0, 0, maxGroups, (*Handlers).handleDescribeTransactions, requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.ListTransactions, 0, 2, maxShortListElements, (*Handlers).handleListTransactions, requireACLs(resourceTransactionalID, opDescribe))),
-	newAPI(kmsg.ConsumerGroupHeartbeat, 0, 1, maxPartitions, (*Handlers).handleConsumerGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.ConsumerGroupDescribe, 0, 1, maxGroups, (*Handlers).handleConsumerGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	newAPI(kmsg.GetTelemetrySubscriptions, 0, 0, maxShortListElements, (*Handlers).handleGetTelemetrySubscriptions, noACLRequired),
+	newAPI(
+		kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeCluster,
+		requireACLs(resourceCluster, opDescribe),
+	),
+	newAPI(
+		kmsg.DescribeProducers, 0, 0, maxPartitions, (*Handlers).handleDescribeProducers,
+		requireACLs(resourceTopic, opRead),
+	),
+	withClusterACL(
+		newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter,
+	),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.DescribeTransactions, 0, 0, maxGroups, (*Handlers).handleDescribeTransactions,
+		requireACLs(resourceTransactionalID, opDescribe), requireACLs(resourceTopic, opDescribe),
+	)),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.ListTransactions, 0, 2, maxShortListElements, (*Handlers).handleListTransactions,
+		requireACLs(resourceTransactionalID, opDescribe),
+	)),
+	newAPI(
+		kmsg.ConsumerGroupHeartbeat, 0, 1, maxPartitions, (*Handlers).handleConsumerGroupHeartbeat,
+		requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe),
+	),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.ConsumerGroupDescribe, 0, 1, maxGroups, (*Handlers).handleConsumerGroupDescribe,
+		requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe),
+	)),
+	newAPI(
+		kmsg.GetTelemetrySubscriptions, 0, 0, maxShortListElements, (*Handlers).handleGetTelemetrySubscriptions,
+		noACLRequired,
+	),
 	newAPI(kmsg.PushTelemetry, 0, 0, maxShortListElements, (*Handlers).handlePushTelemetry, noACLRequired),
-	withClusterACL(newAPI(kmsg.ListConfigResources, 0, 1, maxShortListElements, (*Handlers).handleListConfigResources), opDescribeConfigs),
-	newAPI(kmsg.DescribeTopicPartitions, 0, 0, maxTopics, (*Handlers).handleDescribeTopicPartitions, requireACLs(resourceTopic, opDescribe)),
-	newAPI(kmsg.ShareGroupHeartbeat, 1, 1, maxTopics, (*Handlers).handleShareGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe)),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.ShareGroupDescribe, 1, 1, maxGroups, (*Handlers).handleShareGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	newAPI(kmsg.ShareFetch, 1, 2, maxPartitions, (*Handlers).handleShareFetch, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
-	newAPI(kmsg.ShareAcknowledge, 1, 2, maxPartitions, (*Handlers).handleShareAcknowledge, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead)),
-	withClusterACL(newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter),
-	withClusterACL(newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]), opAlter),
-	newAPI(kmsg.InitializeShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.InitializeShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.ReadShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.ReadShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.WriteShareGroupState, 0, 1, maxSharePartitions, handleShareState[*kmsg.WriteShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.DeleteShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.DeleteShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.ReadShareGroupStateSummary, 0, 1, maxSharePartitions, handleShareState[*kmsg.ReadShareGroupStateSummaryRequest], requireACLs(resourceCluster, opClusterAction)),
-	newAPI(kmsg.StreamsGroupHeartbeat, 0, 1, maxOffsets, (*Handlers).handleStreamsGroupHeartbeat, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe, opCreate), requireACLs(resourceCluster, opCreate)),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.StreamsGroupDescribe, 0, 1, maxGroups, (*Handlers).handleStreamsGroupDescribe, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.DescribeShareGroupOffsets, 0, 1, maxOffsets, (*Handlers).handleDescribeShareGroupOffsets, requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe))),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.AlterShareGroupOffsets, 0, 0, maxOffsets, (*Handlers).handleAlterShareGroupOffsets, requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead))),
-	withMemoryPool(PoolCoordinator, newAPI(kmsg.DeleteShareGroupOffsets, 0, 0, maxTopics, (*Handlers).handleDeleteShareGroupOffsets, requireACLs(resourceGroup, opDelete), requireACLs(resourceTopic, opRead))),
-	newAPI(kmsg.StreamsGroupTopologyDescriptionUpdate, 0, 0, maxTopics, (*Handlers).handleTopologyDescriptionUpdate, requireACLs(resourceGroup, opRead)),
-	withClusterACL(newAPI(kmsg.UnregisterController, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UnregisterControllerRequest]), opAlter),
+	withClusterACL(
+		newAPI(kmsg.ListConfigResources, 0, 1, maxShortListElements, (*Handlers).handleListConfigResources),
+		opDescribeConfigs,
+	),
+	newAPI(
+		kmsg.DescribeTopicPartitions, 0, 0, maxTopics, (*Handlers).handleDescribeTopicPartitions,
+		requireACLs(resourceTopic, opDescribe),
+	),
+	newAPI(
+		kmsg.ShareGroupHeartbeat, 1, 1, maxTopics, (*Handlers).handleShareGroupHeartbeat,
+		requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe),
+	),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.ShareGroupDescribe, 1, 1, maxGroups, (*Handlers).handleShareGroupDescribe,
+		requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe),
+	)),
+	newAPI(
+		kmsg.ShareFetch, 1, 2, maxPartitions, (*Handlers).handleShareFetch, requireACLs(resourceGroup, opRead),
+		requireACLs(resourceTopic, opRead),
+	),
+	newAPI(
+		kmsg.ShareAcknowledge, 1, 2, maxPartitions, (*Handlers).handleShareAcknowledge,
+		requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead),
+	),
+	withClusterACL(
+		newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter,
+	),
+	withClusterACL(
+		newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]),
+		opAlter,
+	),
+	newAPI(
+		kmsg.InitializeShareGroupState, 0, 0, maxSharePartitions,
+		handleShareState[*kmsg.InitializeShareGroupStateRequest], requireACLs(resourceCluster, opClusterAction),
+	),
+	newAPI(
+		kmsg.ReadShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.ReadShareGroupStateRequest],
+		requireACLs(resourceCluster, opClusterAction),
+	),
+	newAPI(
+		kmsg.WriteShareGroupState, 0, 1, maxSharePartitions, handleShareState[*kmsg.WriteShareGroupStateRequest],
+		requireACLs(resourceCluster, opClusterAction),
+	),
+	newAPI(
+		kmsg.DeleteShareGroupState, 0, 0, maxSharePartitions, handleShareState[*kmsg.DeleteShareGroupStateRequest],
+		requireACLs(resourceCluster, opClusterAction),
+	),
+	newAPI(
+		kmsg.ReadShareGroupStateSummary, 0, 1, maxSharePartitions,
+		handleShareState[*kmsg.ReadShareGroupStateSummaryRequest], requireACLs(resourceCluster, opClusterAction),
+	),
+	newAPI(
+		kmsg.StreamsGroupHeartbeat, 0, 1, maxOffsets, (*Handlers).handleStreamsGroupHeartbeat,
+		requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opDescribe, opCreate),
+		requireACLs(resourceCluster, opCreate),
+	),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.StreamsGroupDescribe, 0, 1, maxGroups, (*Handlers).handleStreamsGroupDescribe,
+		requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe),
+	)),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.DescribeShareGroupOffsets, 0, 1, maxOffsets, (*Handlers).handleDescribeShareGroupOffsets,
+		requireACLs(resourceGroup, opDescribe), requireACLs(resourceTopic, opDescribe),
+	)),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.AlterShareGroupOffsets, 0, 0, maxOffsets, (*Handlers).handleAlterShareGroupOffsets,
+		requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead),
+	)),
+	withMemoryPool(PoolCoordinator, newAPI(
+		kmsg.DeleteShareGroupOffsets, 0, 0, maxTopics, (*Handlers).handleDeleteShareGroupOffsets,
+		requireACLs(resourceGroup, opDelete), requireACLs(resourceTopic, opRead),
+	)),
+	newAPI(
+		kmsg.StreamsGroupTopologyDescriptionUpdate, 0, 0, maxTopics, (*Handlers).handleTopologyDescriptionUpdate,
+		requireACLs(resourceGroup, opRead),
+	),
+	withClusterACL(
+		newAPI(
+			kmsg.UnregisterController, 0, 0, maxShortListElements,
+			handleQuorumChange[*kmsg.UnregisterControllerRequest],
+		),
+		opAlter,
+	),
 }

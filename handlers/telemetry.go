@@ -20,12 +20,15 @@ func (r *Request) telemetryClient() *telemetry.Client {
 	c := &telemetry.Client{ID: r.ClientID, Principal: r.Principal}
 	c.Address, c.Port, _ = net.SplitHostPort(r.RemoteAddress)
 	if r.Software != nil {
-		c.SoftwareName, c.SoftwareVersion = r.Software.Name, r.Software.Version
+		c.SoftwareName = r.Software.Name
+		c.SoftwareVersion = r.Software.Version
 	}
 	return c
 }
 
-func (h *Handlers) handleGetTelemetrySubscriptions(_ context.Context, r *Request, req *kmsg.GetTelemetrySubscriptionsRequest) Result {
+func (h *Handlers) handleGetTelemetrySubscriptions(
+	_ context.Context, r *Request, req *kmsg.GetTelemetrySubscriptionsRequest,
+) Result {
 	return Result{Response: h.Telemetry.GetSubscriptions(h.Clock.Now(), r.telemetryClient(), req)}
 }
 

@@ -12,7 +12,8 @@ import (
 func (h *Handlers) serveWithQuotas(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
 	r.now = h.Clock.Now
 	// Controller listeners carry inter-node traffic and are exempt from the request quota.
-	timed, start := h.Quorum == nil && r.quotas.HasRequestQuota() && countsTowardRequestQuota(body), time.Time{}
+	timed := h.Quorum == nil && r.quotas.HasRequestQuota() && countsTowardRequestQuota(body)
+	start := time.Time{}
 	if timed {
 		start = r.now()
 	}

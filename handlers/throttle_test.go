@@ -30,12 +30,21 @@ func TestRequestsAreTimedOnlyWithRequestQuota(t *testing.T) {
 		}}, metadata.Position{})
 		require.NoError(t, err)
 		clk := &countingClock{Clock: clock.Real()}
-		h := &Handlers{Clock: clk, Quotas: security.NewQuotas(config.New(nil)), Image: func() *metadata.Image { return image }}
+		h := &Handlers{
+			Clock:  clk,
+			Quotas: security.NewQuotas(config.New(nil)),
+			Image:  func() *metadata.Image { return image },
+		}
 		h.Quotas.OnMetadataUpdate(image, delta)
 		api, _ := Lookup(kmsg.ApiVersions.Int16())
 		h.Serve(t.Context(), api, &Request{Principal: security.Anonymous}, kmsg.NewPtrApiVersionsRequest())
 		require.Equal(t, reads, clk.reads, key)
-		h.Serve(t.Context(), api, &Request{Principal: security.Anonymous, Unauthenticated: true}, kmsg.NewPtrApiVersionsRequest())
+		h.Serve(
+			t.Context(),
+			api,
+			&Request{Principal: security.Anonymous, Unauthenticated: true},
+			kmsg.NewPtrApiVersionsRequest(),
+		)
 		require.Equal(t, reads, clk.reads, "unauthenticated requests must not be charged to a quota")
 	}
 }

@@ -29,7 +29,9 @@ func findTopic(image *metadata.Image, name string) (*metadata.Topic, error) {
 
 // authorizedTopicByID is like authorizedTopic for a topic ID. As in Kafka, ErrUnknownTopicID takes
 // precedence, because IDs are not secret.
-func (r *Request) authorizedTopicByID(op kmsg.ACLOperation, image *metadata.Image, id metadata.UUID) (*metadata.Topic, error) {
+func (r *Request) authorizedTopicByID(
+	op kmsg.ACLOperation, image *metadata.Image, id metadata.UUID,
+) (*metadata.Topic, error) {
 	t := image.TopicByID(id)
 	switch {
 	case t == nil:

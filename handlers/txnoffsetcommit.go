@@ -48,7 +48,9 @@ func (h *Handlers) handleTxnOffsetCommit(_ context.Context, r *Request, req *kms
 	}}
 }
 
-func (h *Handlers) commitInTxn(ctx context.Context, txn txnVerification, commit *groupcoord.Commit) (*kmsg.OffsetCommitResponse, error) {
+func (h *Handlers) commitInTxn(
+	ctx context.Context, txn txnVerification, commit *groupcoord.Commit,
+) (*kmsg.OffsetCommitResponse, error) {
 	tp := txncoord.TopicPartition{Topic: groupcoord.Topic, Partition: h.Groups.PartitionFor(commit.Group)}
 	p := h.Partitions.Partition(tp.Topic, tp.Partition)
 	if p == nil || p.Log() == nil {
@@ -65,7 +67,8 @@ func (h *Handlers) commitInTxn(ctx context.Context, txn txnVerification, commit 
 	if e == nil {
 		return resp, nil
 	}
-	if _, err, ready := call.Poll(); ready && (errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrTxnState)) {
+	if _, err, ready := call.Poll(); ready &&
+		(errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrTxnState)) {
 		return nil, err
 	}
 	return nil, e
@@ -122,7 +125,10 @@ func toTxnCommitResponse(c *kmsg.OffsetCommitResponse) *kmsg.TxnOffsetCommitResp
 	for _, t := range c.Topics {
 		topic := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
-			topic.Partitions = append(topic.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: p.ErrorCode})
+			topic.Partitions = append(topic.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{
+				Partition: p.Partition,
+				ErrorCode: p.ErrorCode,
+			})
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}

@@ -75,7 +75,9 @@ const alwaysValidVerificationPoint = math.MaxInt64
 
 // verifyTxnPartitions verifies or adds the partitions at the transaction coordinator. It returns a
 // result for each partition that has a local log.
-func (h *Handlers) verifyTxnPartitions(ctx context.Context, txn txnVerification, partitions map[txncoord.TopicPartition]*replication.Partition) map[txncoord.TopicPartition]txnVerificationResult {
+func (h *Handlers) verifyTxnPartitions(
+	ctx context.Context, txn txnVerification, partitions map[txncoord.TopicPartition]*replication.Partition,
+) map[txncoord.TopicPartition]txnVerificationResult {
 	results := make(map[txncoord.TopicPartition]txnVerificationResult, len(partitions))
 	unverified := make([]txncoord.TopicPartition, 0, len(partitions))
 	for tp, p := range partitions {
@@ -87,7 +89,9 @@ func (h *Handlers) verifyTxnPartitions(ctx context.Context, txn txnVerification,
 			continue
 		}
 		if !txn.implicitAdd && !config.Get(h.Config(), config.TransactionPartitionVerificationEnable) {
-			results[tp] = txnVerificationResult{verification: logstore.TxnVerification{Since: alwaysValidVerificationPoint}}
+			results[tp] = txnVerificationResult{verification: logstore.TxnVerification{
+				Since: alwaysValidVerificationPoint,
+			}}
 			continue
 		}
 		since, ongoing, err := p.Log().VerificationPoint(txn.producerID, txn.epoch)
@@ -128,7 +132,8 @@ func (txn txnVerification) toProduceError(err error) error {
 	case errors.Is(err, kerr.ConcurrentTransactions) && txn.implicitAdd:
 		return err
 	case errors.Is(err, kerr.ConcurrentTransactions), errors.Is(err, kerr.CoordinatorLoadInProgress),
-		errors.Is(err, kerr.CoordinatorNotAvailable), errors.Is(err, kerr.NotCoordinator), errors.Is(err, kerr.NetworkException):
+		errors.Is(err, kerr.CoordinatorNotAvailable), errors.Is(err, kerr.NotCoordinator),
+		errors.Is(err, kerr.NetworkException):
 		return kerr.NotEnoughReplicas
 	}
 	return err
@@ -137,7 +142,11 @@ func (txn txnVerification) toProduceError(err error) error {
 // verifyTransaction calls verifyTxnPartitions for the transactional batches of a Produce request.
 func (c *produceCall) verifyTransaction(ctx context.Context, req *kmsg.ProduceRequest) {
 	partitions := map[txncoord.TopicPartition]*replication.Partition{}
-	txn := txnVerification{transactionalID: *req.TransactionID, implicitAdd: c.version >= produceImplicitAddVersion, supportsAbortable: c.version >= produceAbortableVersion}
+	txn := txnVerification{
+		transactionalID:   *req.TransactionID,
+		implicitAdd:       c.version >= produceImplicitAddVersion,
+		supportsAbortable: c.version >= produceAbortableVersion,
+	}
 	for t := range req.Topics {
 		topic, err := c.resolveTopic(&c.resp.Topics[t])
 		if err != nil {
@@ -154,7 +163,13 @@ func (c *produceCall) verifyTransaction(ctx context.Context, req *kmsg.ProduceRe
 				return
 			}
 			txn.producerID, txn.epoch = b.ProducerID(), b.ProducerEpoch()
-			partitions[txncoord.TopicPartition{Topic: topic.Name, Partition: requested.Partition}] = c.h.Partitions.Partition(topic.Name, requested.Partition)
+			partitions[txncoord.TopicPartition{
+				Topic:     topic.Name,
+				Partition: requested.Partition,
+			}] = c.h.Partitions.Partition(
+				topic.Name,
+				requested.Partition,
+			)
 		}
 	}
 	if len(partitions) == 0 {

@@ -17,7 +17,9 @@ import (
 // callbackTxnAdder accepts all partitions after running a callback.
 type callbackTxnAdder func()
 
-func (m callbackTxnAdder) AddPartitions(context.Context, txncoord.AddPartitionsRequest) map[txncoord.TopicPartition]*kerr.Error {
+func (m callbackTxnAdder) AddPartitions(
+	context.Context, txncoord.AddPartitionsRequest,
+) map[txncoord.TopicPartition]*kerr.Error {
 	m()
 	return nil
 }
@@ -27,7 +29,12 @@ func (m callbackTxnAdder) AddPartitions(context.Context, txncoord.AddPartitionsR
 func TestTransactionalProduceRejectsUnverifiedPartition(t *testing.T) {
 	n := newTestBroker(t)
 	image, delta, err := n.replay.ApplyBatch([]metadata.Record{&metadata.PartitionRecord{
-		TopicID: metadata.UUID{7}, PartitionID: 1, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory},
+		TopicID:     metadata.UUID{7},
+		PartitionID: 1,
+		Replicas:    []int32{1},
+		ISR:         []int32{1},
+		Leader:      1,
+		Directories: []metadata.UUID{metadata.UnassignedDirectory},
 	}}, metadata.Position{Offset: 10, Epoch: 1})
 	require.NoError(t, err)
 	n.TxnPartitionAdder = callbackTxnAdder(func() { n.Partitions.Apply(image, delta) })
@@ -39,7 +46,10 @@ func TestTransactionalProduceRejectsUnverifiedPartition(t *testing.T) {
 	require.NoError(t, err)
 	req, id := produceRequest(12, 1, "t", 0, batch), "x"
 	req.TransactionID = &id
-	req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: 1, Records: batch})
+	req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{
+		Partition: 1,
+		Records:   batch,
+	})
 	entries := n.handleProduce(t.Context(), &Request{}, req).Response.(*kmsg.ProduceResponse).Topics[0].Partitions
 	require.Zero(t, entries[0].ErrorCode)
 	require.Equal(t, kerr.NotLeaderForPartition.Code, entries[1].ErrorCode, "the error must be retriable")

@@ -20,7 +20,8 @@ const markersTimeout = 30 * time.Second
 // operator aborting a hanging transaction. Partitions are written concurrently.
 func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kmsg.WriteTxnMarkersRequest) Result {
 	markers := req.Markers
-	allowed := r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) || r.authorizeCluster(opClusterAction)
+	allowed := r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) ||
+		r.authorizeCluster(opClusterAction)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, markersTimeout)
 		defer cancel()
@@ -29,7 +30,8 @@ func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kms
 		resp.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(markers))
 		for i := range markers {
 			m, entry := &markers[i], &resp.Markers[i]
-			entry.ProducerID, entry.Topics = m.ProducerID, make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))
+			entry.ProducerID = m.ProducerID
+			entry.Topics = make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))
 			for j, t := range m.Topics {
 				entry.Topics[j].Topic = t.Topic
 				partitions := distinct(t.Partitions)

@@ -17,7 +17,9 @@ type barrierMarkerWriter struct {
 	held     []func()
 }
 
-func (h *barrierMarkerWriter) WriteMarker(_ context.Context, tp txncoord.TopicPartition, _ txncoord.Marker, done func(error)) {
+func (h *barrierMarkerWriter) WriteMarker(
+	_ context.Context, tp txncoord.TopicPartition, _ txncoord.Marker, done func(error),
+) {
 	h.held = append(h.held, func() {
 		if tp.Partition == 0 {
 			done(context.DeadlineExceeded)
@@ -42,8 +44,14 @@ func TestWriteTxnMarkersWritesPartitionsConcurrently(t *testing.T) {
 	require.Len(t, resp.Markers, 2)
 	for i, m := range resp.Markers {
 		require.EqualValues(t, 5+i, m.ProducerID)
-		require.Equal(t, []kmsg.WriteTxnMarkersResponseMarkerTopic{{Topic: "three", Partitions: []kmsg.WriteTxnMarkersResponseMarkerTopicPartition{
-			{Partition: 0, ErrorCode: kerr.RequestTimedOut.Code}, {Partition: 1}, {Partition: 7, ErrorCode: kerr.UnknownTopicOrPartition.Code},
-		}}}, m.Topics)
+		require.Equal(t,
+			[]kmsg.WriteTxnMarkersResponseMarkerTopic{{
+				Topic: "three",
+				Partitions: []kmsg.WriteTxnMarkersResponseMarkerTopicPartition{
+					{Partition: 0, ErrorCode: kerr.RequestTimedOut.Code},
+					{Partition: 1},
+					{Partition: 7, ErrorCode: kerr.UnknownTopicOrPartition.Code},
+				},
+			}}, m.Topics)
 	}
 }

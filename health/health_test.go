@@ -49,17 +49,43 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 		summary   string
 		codes     []Code
 	}{
-		"healthy":      {withISR(1, 2, 3), nil, Healthy, "3 brokers, 1 partition", nil},
-		"one replica":  {Partition{Leader: 1, Replicas: ids(1), ISR: ids(1), MinISR: 2}, nil, Healthy, "3 brokers", nil},
-		"reassignment": {Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 2), Adding: ids(3), MinISR: 2}, nil, Healthy, "3 brokers", nil},
+		"healthy": {withISR(1, 2, 3), nil, Healthy, "3 brokers, 1 partition", nil},
+		"one replica": {
+			Partition{Leader: 1, Replicas: ids(1), ISR: ids(1), MinISR: 2},
+			nil,
+			Healthy,
+			"3 brokers",
+			nil,
+		},
+		"reassignment": {
+			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 2), Adding: ids(3), MinISR: 2},
+			nil,
+			Healthy,
+			"3 brokers",
+			nil,
+		},
 		"lagging replica during a reassignment": {
-			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 3), Adding: ids(3)}, nil, Degraded, "1 partition under-replicated", []Code{UnderReplicated}},
+			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 3), Adding: ids(3)},
+			nil,
+			Degraded,
+			"1 partition under-replicated",
+			[]Code{UnderReplicated},
+		},
 		"broker down": {withISR(1, 2), stopNode3, Degraded, "broker 3 is down since 12:04:00 UTC",
 			[]Code{BrokerDown, ControllerDown, QuorumAtRisk, UnderReplicated}},
-		"offline":       {Partition{Leader: -1, Replicas: ids(3)}, nil, Unhealthy, "1 partition without a leader", []Code{PartitionsOffline}},
+		"offline": {
+			Partition{Leader: -1, Replicas: ids(3)},
+			nil,
+			Unhealthy,
+			"1 partition without a leader",
+			[]Code{PartitionsOffline},
+		},
 		"under min ISR": {withISR(1), nil, Unhealthy, "below min.insync.replicas", []Code{UnderMinISR}},
-		"no leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Quorum, s.Nodes[0].Stale = NewQuorum(nil, context.DeadlineExceeded), "x" },
-			Unhealthy, "no controller quorum", []Code{NoQuorum}},
+		"no leader": {
+			withISR(1, 2, 3),
+			func(s *Snapshot) { s.Quorum, s.Nodes[0].Stale = NewQuorum(nil, context.DeadlineExceeded), "x" },
+			Unhealthy, "no controller quorum", []Code{NoQuorum},
+		},
 		"deposed leader": {withISR(1, 2, 3), func(s *Snapshot) {
 			s.Quorum.Voters[1], s.Quorum.Voters[2] = Replica{ID: 2}, Replica{ID: 3}
 		},
@@ -70,27 +96,54 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 		"voter with a new disk": {withISR(1, 2, 3), func(s *Snapshot) {
 			s.Quorum.Observers, s.Quorum.Voters[2] = []Replica{s.Quorum.Voters[2]}, Replica{ID: 3}
 		}, Degraded, "controller 3 is running but", []Code{ControllerNotVoting, QuorumAtRisk}},
-		"unreachable": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Unreachable = "timeout" }, Unknown, "broker 2 does not respond", []Code{NodeUnreachable}},
-		"stale":       {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Stale = "behind" }, Unknown, "metadata of node 2 is stale", []Code{StaleData}},
-		"gap":         {withISR(1, 2, 3), func(s *Snapshot) { s.Gaps = []string{"no configs"} }, Unknown, "no configs", []Code{StaleData}},
-		"full disk of a follower": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].Dirs = []Dir{{Path: "/d", Fault: DiskFull}} },
-			Degraded, "disk of node 3 (/d) is full", []Code{DiskFull, UnderReplicated}},
-		"stalled disk of a leader": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Dirs = []Dir{{Path: "/d", Fault: DiskStalled, Leaders: 1}} },
-			Unhealthy, "which leads 1 partition, is stalled", []Code{DiskStalled}},
-		"corrupt last copy": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLastCopies = one, 1 },
-			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica}},
-		"failing task": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"apply", "file is missing"}} },
-			Degraded, "task apply fails on node 3: file is missing", []Code{TaskFailing}},
-		"degraded mirror": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"mirror.dr", "the RPO exceeds 1m0s"}} },
-			Degraded, "mirror dr is degraded: the RPO exceeds 1m0s", []Code{MirrorDegraded}},
+		"unreachable": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Unreachable = "timeout" }, Unknown,
+			"broker 2 does not respond", []Code{NodeUnreachable},
+		},
+		"stale": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[1].Stale = "behind" }, Unknown, "metadata of node 2 is stale",
+			[]Code{StaleData},
+		},
+		"gap": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Gaps = []string{"no configs"} }, Unknown, "no configs",
+			[]Code{StaleData},
+		},
+		"full disk of a follower": {
+			withISR(1, 2), func(s *Snapshot) { s.Nodes[2].Dirs = []Dir{{Path: "/d", Fault: DiskFull}} },
+			Degraded, "disk of node 3 (/d) is full", []Code{DiskFull, UnderReplicated},
+		},
+		"stalled disk of a leader": {
+			withISR(1, 2, 3),
+			func(s *Snapshot) { s.Nodes[0].Dirs = []Dir{{Path: "/d", Fault: DiskStalled, Leaders: 1}} },
+			Unhealthy, "which leads 1 partition, is stalled", []Code{DiskStalled},
+		},
+		"corrupt last copy": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLastCopies = one, 1 },
+			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica},
+		},
+		"failing task": {
+			withISR(1, 2, 3),
+			func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"apply", "file is missing"}} },
+			Degraded, "task apply fails on node 3: file is missing", []Code{TaskFailing},
+		},
+		"degraded mirror": {
+			withISR(1, 2, 3),
+			func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"mirror.dr", "the RPO exceeds 1m0s"}} },
+			Degraded, "mirror dr is degraded: the RPO exceeds 1m0s", []Code{MirrorDegraded},
+		},
 		"unapplied config": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnappliedConfigs = 1 },
 			Degraded, "node 3 cannot apply 1 of its dynamic configs", []Code{ConfigNotApplied}},
-		"producer limit": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ProducerLimit = "rejects new producers of t-0" },
-			Degraded, "broker 3 has no memory for more producer state and rejects", []Code{ProducerLimit}},
+		"producer limit": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ProducerLimit = "rejects new producers of t-0" },
+			Degraded, "broker 3 has no memory for more producer state and rejects", []Code{ProducerLimit},
+		},
 		"failing reload": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ReloadFailingSince = s.Time },
 			Degraded, "node 3 has failed to reload its config providers since", []Code{ConfigReloadFailing}},
-		"failing fetcher": {withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },
-			Degraded, "broker 3 cannot replicate 1 partition: no such host", []Code{ReplicationFailing, UnderReplicated}},
+		"failing fetcher": {
+			withISR(1, 2), func(s *Snapshot) { s.Nodes[2].NotReplicating, s.Nodes[2].FetchError = one, "no such host" },
+			Degraded, "broker 3 cannot replicate 1 partition: no such host",
+			[]Code{ReplicationFailing, UnderReplicated},
+		},
 	} {
 		s := threeNodes(c.partition)
 		if c.change != nil {
@@ -115,18 +168,22 @@ func TestCheckRestartProtectsQuorumAndMinISR(t *testing.T) {
 		change        func(*Snapshot)
 		safe, allowed bool // The results for node 2 without and with allowUnavoidable.
 	}{
-		"healthy":                  {full, func(*Snapshot) {}, true, true},
-		"at min ISR":               {withISR(1, 2), func(*Snapshot) {}, false, false},
-		"not in the ISR":           {withISR(1, 3), func(*Snapshot) {}, true, true},
-		"only replica":             {single, func(*Snapshot) {}, false, true},
-		"only voter":               {full, func(s *Snapshot) { s.Quorum.Leader, s.Quorum.Voters = 2, s.Quorum.Voters[1:2] }, false, true},
+		"healthy":        {full, func(*Snapshot) {}, true, true},
+		"at min ISR":     {withISR(1, 2), func(*Snapshot) {}, false, false},
+		"not in the ISR": {withISR(1, 3), func(*Snapshot) {}, true, true},
+		"only replica":   {single, func(*Snapshot) {}, false, true},
+		"only voter": {
+			full, func(s *Snapshot) { s.Quorum.Leader, s.Quorum.Voters = 2, s.Quorum.Voters[1:2] }, false, true,
+		},
 		"other voter down":         {full, stopNode3, false, false},
 		"other voter just stopped": {full, func(s *Snapshot) { s.Brokers[2].Fenced = true }, false, false},
 		"other broker stopping":    {full, func(s *Snapshot) { s.Brokers[2].ShuttingDown = true }, false, false},
 		"other broker unreachable": {full, func(s *Snapshot) { s.Nodes[2].Unreachable = "timeout" }, false, false},
 		"itself unreachable":       {full, func(s *Snapshot) { s.Nodes[1].Unreachable = "timeout" }, true, true},
-		"only view is stale":       {full, func(s *Snapshot) { s.Nodes = []Node{{ID: 2, Stale: "behind"}} }, false, false},
-		"no quorum":                {full, func(s *Snapshot) { s.Quorum.Leader = -1 }, false, false},
+		"only view is stale": {
+			full, func(s *Snapshot) { s.Nodes = []Node{{ID: 2, Stale: "behind"}} }, false, false,
+		},
+		"no quorum": {full, func(s *Snapshot) { s.Quorum.Leader = -1 }, false, false},
 	} {
 		s := threeNodes(c.partition)
 		c.change(s)

@@ -43,10 +43,12 @@ type Replica struct {
 
 // NewDescribeQuorumRequest returns the request whose response NewQuorum interprets.
 func NewDescribeQuorumRequest() *kmsg.DescribeQuorumRequest {
-	req, topic := kmsg.NewPtrDescribeQuorumRequest(), kmsg.NewDescribeQuorumRequestTopic()
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	topic := kmsg.NewDescribeQuorumRequestTopic()
 	topic.Topic = topics.ClusterMetadata
 	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
-	req.Version, req.Topics = 2, append(req.Topics, topic)
+	req.Version = 2
+	req.Topics = append(req.Topics, topic)
 	return req
 }
 

@@ -70,20 +70,38 @@ func codeTable() []codeInfo {
 		{BrokerDown, "Start the broker. If it was removed permanently, run minikafka broker decommission with its ID."},
 		{DiskFailed, "Repair or replace the disk, then restart the node."},
 		{DiskFull, "Add disk space, reduce retention or delete a topic."},
-		{AddressConflict, "Give each broker its own address in advertised.listeners, and restart the brokers that you changed."},
-		{NodeUnreachable, "Check that the broker is running and that its advertised.listeners is reachable from this host."},
+		{
+			AddressConflict,
+			"Give each broker its own address in advertised.listeners, and restart the brokers that you changed.",
+		},
+		{
+			NodeUnreachable,
+			"Check that the broker is running and that its advertised.listeners is reachable from this host.",
+		},
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
-		{LogUnavailable, "If the file system cannot store the topic's name, delete the topic and choose another name. " +
-			"Otherwise correct the cause and restart the node."},
+		{
+			LogUnavailable,
+			"If the file system cannot store the topic's name, delete the topic and choose another name. " +
+				"Otherwise correct the cause and restart the node.",
+		},
 		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
 		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
-		{ProducerLimit, "Find the application that keeps creating producers for that partition, or raise the memory limit."},
-		{ReplicationFailing, "Check the follower's log, and its name resolution, network and credentials for the leader."},
+		{
+			ProducerLimit,
+			"Find the application that keeps creating producers for that partition, or raise the memory limit.",
+		},
+		{
+			ReplicationFailing,
+			"Check the follower's log, and its name resolution, network and credentials for the leader.",
+		},
 		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
 		{MirrorDegraded, "Run minikafka mirror describe NAME, which shows the cause and the next step."},
-		{StaleData, "Check the node's connection to the controllers, and that the principal has Describe on the cluster."},
+		{
+			StaleData,
+			"Check the node's connection to the controllers, and that the principal has Describe on the cluster.",
+		},
 		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
 		{UnderMinISR, "Bring the out-of-sync replicas back; minikafka topic show TOPIC lists them."},
@@ -151,11 +169,17 @@ func Evaluate(s *Snapshot) *Report {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
 	}
 	r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unhealthy}, p.Offline, "%s without a leader")
-	r.addPartitions(Problem{Code: UnderMinISR, Severity: Unhealthy}, p.UnderMinISR, "%s below min.insync.replicas, rejecting acks=all")
+	r.addPartitions(
+		Problem{Code: UnderMinISR, Severity: Unhealthy},
+		p.UnderMinISR,
+		"%s below min.insync.replicas, rejecting acks=all",
+	)
 	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
 
 	for i := range r.Problems {
-		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) && p.Node != nil && s.hasStalledDisk(*p.Node) {
+		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) &&
+			p.Node != nil &&
+			s.hasStalledDisk(*p.Node) {
 			p.Remedy = "Its process is running, and it returns when its stalled disk responds."
 		}
 	}
@@ -188,7 +212,8 @@ func (r *Report) add(p Problem) {
 // addPartitions adds p if set is not empty. format receives the partition count and then args.
 func (r *Report) addPartitions(p Problem, set PartitionSet, format string, args ...any) {
 	if set.Count > 0 {
-		p.Partitions, p.Examples = set.Count, set.Examples
+		p.Partitions = set.Count
+		p.Examples = set.Examples
 		p.Message = fmt.Sprintf(format, append([]any{pluralize(set.Count, "partition")}, args...)...)
 		r.add(p)
 	}
@@ -201,9 +226,15 @@ func (r *Report) checkBrokers(s *Snapshot) {
 			continue
 		}
 		r.DownBrokers = append(r.DownBrokers, b.ID)
-		p := Problem{Code: BrokerDown, Severity: Degraded, Node: &b.ID, Message: fmt.Sprintf("broker %d is shutting down", b.ID)}
+		p := Problem{
+			Code:     BrokerDown,
+			Severity: Degraded,
+			Node:     &b.ID,
+			Message:  fmt.Sprintf("broker %d is shutting down", b.ID),
+		}
 		if b.Fenced {
-			p.Message, p.Since = fmt.Sprintf("broker %d is down", b.ID), b.FencedAt
+			p.Message = fmt.Sprintf("broker %d is down", b.ID)
+			p.Since = b.FencedAt
 			if last := s.Quorum.lastContact(b.ID); p.Since.IsZero() && s.Quorum.Time.Sub(last) > voterTimeout {
 				p.Since = last
 			}
@@ -225,10 +256,15 @@ func (r *Report) checkQuorum(s *Snapshot) {
 	}
 	switch {
 	case !q.Known:
-		r.add(Problem{Code: StaleData, Severity: Unknown, Message: "state of the controller quorum is unknown: " + q.Error})
+		r.add(Problem{
+			Code:     StaleData,
+			Severity: Unknown,
+			Message:  "state of the controller quorum is unknown: " + q.Error,
+		})
 		return
 	case !q.HasLeader():
-		cause, missing := "no active controller responds", q.Unresponsive
+		cause := "no active controller responds"
+		missing := q.Unresponsive
 		if q.Leader >= 0 {
 			missing = q.downVoters(voterTimeout)
 		}
@@ -238,34 +274,59 @@ func (r *Report) checkQuorum(s *Snapshot) {
 			cause = "controllers " + humanize.IDSeries(missing) + " are unavailable"
 		}
 		r.add(Problem{Code: NoQuorum, Severity: Unhealthy,
-			Message: "no controller quorum: " + cause + ", so leaders cannot change and partition states may be out of date"})
+			Message: "no controller quorum: " + cause +
+				", so leaders cannot change and partition states may be out of date"})
 		return
 	}
 	r.Controller = q.Leader
 	down := q.downVoters(voterTimeout)
 	for _, id := range down {
-		p := Problem{Code: ControllerDown, Severity: Degraded, Node: &id, Since: q.lastContact(id), Message: fmt.Sprintf("controller %d is down", id)}
+		p := Problem{
+			Code:     ControllerDown,
+			Severity: Degraded,
+			Node:     &id,
+			Since:    q.lastContact(id),
+			Message:  fmt.Sprintf("controller %d is down", id),
+		}
 		if q.isInContact(id) {
-			p.Code, p.Since, p.Message = ControllerNotVoting, time.Time{}, fmt.Sprintf("controller %d is running but has not caught up or does not vote", id)
+			p.Code = ControllerNotVoting
+			p.Since = time.Time{}
+			p.Message = fmt.Sprintf("controller %d is running but has not caught up or does not vote", id)
 		}
 		r.add(p)
 	}
 	if live := len(q.Voters) - len(down); len(down) > 0 && live == q.majority() {
 		r.add(Problem{Code: QuorumAtRisk, Severity: Degraded,
-			Message: fmt.Sprintf("quorum cannot survive another failure: %d of %d voters are available", live, len(q.Voters))})
+			Message: fmt.Sprintf("quorum cannot survive another failure: %d of %d voters are available",
+				live, len(q.Voters))})
 	}
 }
 
 func (r *Report) checkNode(s *Snapshot, n *Node) {
 	// Fencing and shared addresses are already reported, and a lost quorum explains stale metadata.
 	if n.Unreachable != "" && !s.isFenced(n.ID) && !SharesAddress(s.SharedAddresses, n.ID) {
-		r.add(Problem{Code: NodeUnreachable, Severity: Unknown, Node: &n.ID, Message: fmt.Sprintf("broker %d does not respond: %s", n.ID, n.Unreachable)})
+		r.add(Problem{
+			Code:     NodeUnreachable,
+			Severity: Unknown,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("broker %d does not respond: %s", n.ID, n.Unreachable),
+		})
 	}
 	if n.Stale != "" && s.Quorum.HasLeader() {
-		r.add(Problem{Code: StaleData, Severity: Unknown, Node: &n.ID, Message: fmt.Sprintf("metadata of node %d is stale: %s", n.ID, n.Stale)})
+		r.add(Problem{
+			Code:     StaleData,
+			Severity: Unknown,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("metadata of node %d is stale: %s", n.ID, n.Stale),
+		})
 	}
 	if n.UnappliedConfigs > 0 {
-		r.add(Problem{Code: ConfigNotApplied, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs)})
+		r.add(Problem{
+			Code:     ConfigNotApplied,
+			Severity: Degraded,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs),
+		})
 	}
 	if n.ProducerLimit != "" {
 		message := fmt.Sprintf("broker %d has no memory for more producer state and %s", n.ID, n.ProducerLimit)
@@ -273,10 +334,20 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	}
 	for _, t := range n.FailingTasks {
 		if mirror, ok := strings.CutPrefix(t.Name, MirrorTaskPrefix); ok {
-			r.add(Problem{Code: MirrorDegraded, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("mirror %s is degraded: %s", mirror, t.Error)})
+			r.add(Problem{
+				Code:     MirrorDegraded,
+				Severity: Degraded,
+				Node:     &n.ID,
+				Message:  fmt.Sprintf("mirror %s is degraded: %s", mirror, t.Error),
+			})
 			continue
 		}
-		r.add(Problem{Code: TaskFailing, Severity: Degraded, Node: &n.ID, Message: fmt.Sprintf("task %s fails on node %d: %s", t.Name, n.ID, t.Error)})
+		r.add(Problem{
+			Code:     TaskFailing,
+			Severity: Degraded,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("task %s fails on node %d: %s", t.Name, n.ID, t.Error),
+		})
 	}
 	if !n.ReloadFailingSince.IsZero() {
 		r.add(Problem{Code: ConfigReloadFailing, Severity: Degraded, Node: &n.ID, Since: n.ReloadFailingSince,
@@ -289,7 +360,8 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		// A stale node may not know that its leaderships have moved.
 		if d.Leaders > 0 && !s.isFenced(n.ID) {
 			p.Severity = Unhealthy
-			p.Message = fmt.Sprintf("disk of node %d (%s), which leads %s, %s", n.ID, d.Path, pluralize(d.Leaders, "partition"), state)
+			p.Message = fmt.Sprintf("disk of node %d (%s), which leads %s, %s",
+				n.ID, d.Path, pluralize(d.Leaders, "partition"), state)
 		}
 		r.add(p)
 	}
@@ -302,7 +374,9 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	if n.UnavailableLeaders > 0 {
 		unavailable.Severity = Unhealthy
 	}
-	r.addPartitions(unavailable, n.UnavailableLogs, "broker %[2]d cannot open the log of %[1]s: %[3]s", n.ID, n.LogError)
+	r.addPartitions(
+		unavailable, n.UnavailableLogs, "broker %[2]d cannot open the log of %[1]s: %[3]s", n.ID, n.LogError,
+	)
 	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,
 		"broker %[2]d cannot replicate %[1]s: %[3]s", n.ID, n.FetchError)
 }

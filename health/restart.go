@@ -87,7 +87,8 @@ func (c *RestartCheck) checkQuorum(s *Snapshot) {
 		return
 	}
 	c.Reasons = append(c.Reasons, RestartReason{
-		Message:     fmt.Sprintf("the controller quorum would be lost: %d of %d voters would remain", remaining, len(q.Voters)),
+		Message: fmt.Sprintf("the controller quorum would be lost: %d of %d voters would remain",
+			remaining, len(q.Voters)),
 		Unavoidable: len(down) == 0,
 	})
 }

@@ -28,7 +28,8 @@ func acquire(ctx context.Context, options Options, wait bool) (*Lock, error) {
 		return nil, err
 	}
 	if options.TTL < time.Millisecond || options.TTL > maxTTL {
-		return nil, fmt.Errorf("%w: TTL %v must be between 1ms and %v", ErrInvalidOptions, options.TTL, maxTTL.Truncate(time.Hour))
+		return nil, fmt.Errorf("%w: TTL %v must be between 1ms and %v",
+			ErrInvalidOptions, options.TTL, maxTTL.Truncate(time.Hour))
 	}
 	m, err := newMember(options)
 	if err != nil {

@@ -23,7 +23,8 @@ type lease struct {
 
 // expiry returns the earliest time at which the coordinator can remove the holder.
 func (l lease) expiry() time.Time {
-	session, rebalance := l.committedAt.Add(l.ttl), l.stableAt.Add(rebalanceTimeoutFactor*l.ttl)
+	session := l.committedAt.Add(l.ttl)
+	rebalance := l.stableAt.Add(rebalanceTimeoutFactor * l.ttl)
 	if rebalance.Before(session) {
 		return rebalance
 	}

@@ -69,7 +69,8 @@ func ValidateName(name string) error {
 		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-/:", r)
 	}
 	if name == "" || len(name) > maxNameLength || strings.ContainsFunc(name, invalid) {
-		return fmt.Errorf("%w: name %q must be 1 to %d letters, digits or characters of \"._-/:\"", ErrInvalidOptions, name, maxNameLength)
+		return fmt.Errorf("%w: name %q must be 1 to %d letters, digits or characters of \"._-/:\"",
+			ErrInvalidOptions, name, maxNameLength)
 	}
 	return nil
 }
@@ -227,7 +228,8 @@ func (l *Lock) runRenewals() {
 		l.mu.Lock()
 		l.renewalErr, delay = err, retryBackoff
 		if err == nil {
-			l.lease.committedAt, delay = sent, interval-time.Since(sent)
+			l.lease.committedAt = sent
+			delay = interval - time.Since(sent)
 		}
 		l.mu.Unlock()
 	}
@@ -249,7 +251,8 @@ func (l *Lock) runMembership() {
 			l.markLost(errors.New("the group leader revoked the assignment"))
 		default:
 			l.mu.Lock()
-			l.generation, l.lease.stableAt = m.generation, m.stableAt
+			l.generation = m.generation
+			l.lease.stableAt = m.stableAt
 			l.mu.Unlock()
 		}
 	}

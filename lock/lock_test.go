@@ -228,7 +228,10 @@ func TestTopicIsConfiguredAgainstLossOfTokens(t *testing.T) {
 
 func TestRecreatedTopicFailsRenewal(t *testing.T) {
 	t.Parallel()
-	for name, versions := range map[string]*kversion.Versions{"commit by ID": kversion.Stable(), "commit by name": kversion.V3_9_0()} {
+	for name, versions := range map[string]*kversion.Versions{
+		"commit by ID":   kversion.Stable(),
+		"commit by name": kversion.V3_9_0(),
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := startFixture(t)
@@ -290,10 +293,11 @@ func TestProduceReturnsOnCancelWhileRecordsAreInFlight(t *testing.T) {
 	defer cancel()
 	var blocked atomic.Bool
 	f.options.Transactional = true
-	f.options.ClientOptions = append(f.options.ClientOptions, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return produceDroppingConn{conn, &blocked, cancel}, err
-	}))
+	f.options.ClientOptions = append(f.options.ClientOptions,
+		kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			return produceDroppingConn{conn, &blocked, cancel}, err
+		}))
 	held := f.acquire()
 	blocked.Store(true)
 	result := make(chan error, 1)
@@ -356,7 +360,12 @@ func TestAssignorKeepsPartitionWithLatestClaim(t *testing.T) {
 		if claimGeneration >= 0 {
 			owned[topic] = []int32{0}
 		}
-		return kmsg.JoinGroupResponseMember{MemberID: id, ProtocolMetadata: kgo.CooperativeStickyBalancer().JoinGroupMetadata([]string{topic}, owned, claimGeneration)}
+		return kmsg.JoinGroupResponseMember{
+			MemberID: id,
+			ProtocolMetadata: kgo.CooperativeStickyBalancer().JoinGroupMetadata(
+				[]string{topic}, owned, claimGeneration,
+			),
+		}
 	}
 	owners := func(members ...kmsg.JoinGroupResponseMember) (ids []string) {
 		for _, a := range assignPartition(members) {
@@ -368,8 +377,11 @@ func TestAssignorKeepsPartitionWithLatestClaim(t *testing.T) {
 		}
 		return ids
 	}
-	require.Equal(t, []string{"b"}, owners(subscribe("a", "other", 9), subscribe("b", Topic, -1), subscribe("c", Topic, -1)))
-	require.Equal(t, []string{"c"}, owners(subscribe("a", Topic, -1), subscribe("b", Topic, 1), subscribe("c", Topic, 3), subscribe("d", Topic, 2)))
+	require.Equal(t, []string{"b"},
+		owners(subscribe("a", "other", 9), subscribe("b", Topic, -1), subscribe("c", Topic, -1)))
+	require.Equal(t, []string{"c"}, owners(
+		subscribe("a", Topic, -1), subscribe("b", Topic, 1), subscribe("c", Topic, 3), subscribe("d", Topic, 2),
+	))
 	require.Empty(t, owners(kmsg.JoinGroupResponseMember{MemberID: "malformed"}))
 }
 
@@ -401,10 +413,11 @@ func TestHeartbeatsDoNotRenewLease(t *testing.T) {
 	f := startFixture(t, "group.min.session.timeout.ms=1000")
 	var blocked atomic.Bool
 	f.options.TTL = 3 * time.Second
-	f.options.ClientOptions = append(f.options.ClientOptions, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return commitBlockingConn{conn, &blocked}, err
-	}))
+	f.options.ClientOptions = append(f.options.ClientOptions,
+		kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			return commitBlockingConn{conn, &blocked}, err
+		}))
 	held := f.acquire()
 	blocked.Store(true)
 	latestExpiry := time.Now().Add(f.options.TTL)
@@ -417,7 +430,9 @@ func TestHeartbeatsDoNotRenewLease(t *testing.T) {
 func TestHolderKeepsLockWhenCoordinatorMoves(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartWithDedicatedController(t, 3, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=1")
+	cluster := testcluster.WithoutTasks().StartWithDedicatedController(
+		t, 3, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=1",
+	)
 	f := newFixture(t, cluster.Addrs()...)
 	f.options.TTL = time.Minute
 	held := f.acquire()
@@ -442,9 +457,14 @@ func TestHolderKeepsLockWhenCoordinatorMoves(t *testing.T) {
 
 func TestDeniedTransactionalIDIsNamed(t *testing.T) {
 	t.Parallel()
-	f := startFixture(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	f := startFixture(
+		t,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true",
+	)
 	_, err := kadm.NewClient(f.client).CreateACLs(f.ctx,
-		kadm.NewACLs().Allow("User:other").AllowHosts().TransactionalIDs(GroupPrefix+"job").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite))
+		kadm.NewACLs().Allow("User:other").AllowHosts().TransactionalIDs(GroupPrefix+"job").
+			ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite))
 	require.NoError(t, err)
 	f.options.Transactional = true
 	require.Eventually(t, func() bool {
@@ -460,12 +480,18 @@ func TestDeniedTransactionalIDIsNamed(t *testing.T) {
 // ListGroups returns all groups to a principal that may describe the cluster.
 func TestListOmitsLocksThatThePrincipalMayNotDescribe(t *testing.T) {
 	t.Parallel()
-	f := startFixture(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	f := startFixture(
+		t,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true",
+	)
 	for _, f.options.Name = range []string{"job", "private"} {
 		require.NoError(t, f.acquire().Release())
 	}
 	_, err := kadm.NewClient(f.client).CreateACLs(f.ctx,
-		kadm.NewACLs().Allow("User:other").AllowHosts().Groups(GroupPrefix+"private").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead))
+		kadm.NewACLs().Allow("User:other").AllowHosts().Groups(GroupPrefix+"private").ResourcePatternType(
+			kadm.ACLPatternLiteral,
+		).Operations(kadm.OpRead))
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
 		_, err := Describe(f.ctx, f.client, "private")

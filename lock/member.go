@@ -82,7 +82,9 @@ func (m *member) findCoordinator(ctx context.Context) (*kgo.Broker, error) {
 
 // callCoordinator runs send, which returns the error of the request or of its response. It discards
 // the cached coordinator unless the error is a decision of the group.
-func (m *member) callCoordinator(ctx context.Context, timeout time.Duration, send func(context.Context, kmsg.Requestor) error) error {
+func (m *member) callCoordinator(
+	ctx context.Context, timeout time.Duration, send func(context.Context, kmsg.Requestor) error,
+) error {
 	coordinator, err := m.findCoordinator(ctx)
 	if err == nil {
 		requestCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -90,7 +92,8 @@ func (m *member) callCoordinator(ctx context.Context, timeout time.Duration, sen
 		// A join can take longer than kclient.DefaultTimeout.
 		err = send(requestCtx, kclient.WithTimeout(coordinator, kclient.NoTimeout))
 	}
-	if err != nil && ctx.Err() == nil && !needsRejoin(err) && !isRemoved(err) && !errors.Is(err, kerr.MemberIDRequired) {
+	if err != nil && ctx.Err() == nil && !needsRejoin(err) && !isRemoved(err) &&
+		!errors.Is(err, kerr.MemberIDRequired) {
 		m.coordinator.CompareAndSwap(coordinator, nil)
 	}
 	return explainDenial(err, m.group, "Read")
@@ -106,8 +109,9 @@ func (m *member) rebalance(ctx context.Context) error {
 	}
 	switch {
 	case errors.Is(err, kerr.InvalidSessionTimeout):
-		return fmt.Errorf("%w: TTL %v is outside the broker's group.min.session.timeout.ms and group.max.session.timeout.ms "+
-			"(6s and 30m by default)", ErrInvalidOptions, m.ttl)
+		return fmt.Errorf(
+			"%w: TTL %v is outside the broker's group.min.session.timeout.ms and group.max.session.timeout.ms "+
+				"(6s and 30m by default)", ErrInvalidOptions, m.ttl)
 	case errors.Is(err, kerr.InconsistentGroupProtocol):
 		return fmt.Errorf("group %s has members that do not use the %s assignor: %w", m.group, assignorName, err)
 	case err != nil:
@@ -126,11 +130,14 @@ func (m *member) join(ctx context.Context) (resp *kmsg.JoinGroupResponse, err er
 		owned[Topic] = []int32{0}
 	}
 	req := kmsg.NewPtrJoinGroupRequest()
-	req.Group, req.MemberID, req.ProtocolType = m.group, m.id, protocolType
+	req.Group = m.group
+	req.MemberID = m.id
+	req.ProtocolType = protocolType
 	req.SessionTimeoutMillis = int32(m.ttl.Milliseconds())
 	req.RebalanceTimeoutMillis = rebalanceTimeoutFactor * req.SessionTimeoutMillis
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{
-		Name: assignorName, Metadata: kgo.CooperativeStickyBalancer().JoinGroupMetadata([]string{Topic}, owned, m.generation),
+		Name:     assignorName,
+		Metadata: kgo.CooperativeStickyBalancer().JoinGroupMetadata([]string{Topic}, owned, m.generation),
 	}}
 	// A join that times out is sent again, in case the coordinator has moved.
 	err = m.callCoordinator(ctx, m.ttl+m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) (err error) {
@@ -144,8 +151,11 @@ func (m *member) join(ctx context.Context) (resp *kmsg.JoinGroupResponse, err er
 
 func (m *member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) error {
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
-	req.ProtocolType, req.Protocol = new(protocolType), new(assignorName)
+	req.Group = m.group
+	req.MemberID = m.id
+	req.Generation = m.generation
+	req.ProtocolType = new(protocolType)
+	req.Protocol = new(assignorName)
 	if joined.LeaderID == m.id {
 		req.GroupAssignment = assignPartition(joined.Members)
 	}
@@ -174,17 +184,22 @@ func includesPartition(assignment *kmsg.ConsumerMemberAssignment) bool {
 // assignPartition is the cooperative-sticky assignor for a single partition. The member that claims
 // the partition in the highest generation keeps it; without a claim, the first subscriber gets it.
 func assignPartition(members []kmsg.JoinGroupResponseMember) []kmsg.SyncGroupRequestGroupAssignment {
-	owner, claimed, claimGeneration := -1, false, int32(0)
+	owner := -1
+	claimed := false
+	claimGeneration := int32(0)
 	for i, member := range members {
 		subscription := kmsg.NewConsumerMemberMetadata()
 		if subscription.ReadFrom(member.ProtocolMetadata) != nil || !slices.Contains(subscription.Topics, Topic) {
 			continue
 		}
-		claims := slices.ContainsFunc(subscription.OwnedPartitions, func(t kmsg.ConsumerMemberMetadataOwnedPartition) bool {
-			return t.Topic == Topic && slices.Contains(t.Partitions, 0)
-		})
+		claims := slices.ContainsFunc(subscription.OwnedPartitions,
+			func(t kmsg.ConsumerMemberMetadataOwnedPartition) bool {
+				return t.Topic == Topic && slices.Contains(t.Partitions, 0)
+			})
 		if owner < 0 || claims && (!claimed || subscription.Generation > claimGeneration) {
-			owner, claimed, claimGeneration = i, claims, subscription.Generation
+			owner = i
+			claimed = claims
+			claimGeneration = subscription.Generation
 		}
 	}
 	assignments := make([]kmsg.SyncGroupRequestGroupAssignment, len(members))
@@ -204,7 +219,9 @@ func (m *member) heartbeat(ctx context.Context) error {
 		return kerr.RebalanceInProgress
 	}
 	req := kmsg.NewPtrHeartbeatRequest()
-	req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
+	req.Group = m.group
+	req.MemberID = m.id
+	req.Generation = m.generation
 	return m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) error {
 		sent := time.Now()
 		resp, err := kclient.Send(ctx, b, req)
@@ -233,10 +250,17 @@ func (m *member) commit(ctx context.Context, g grant, generation int32) error {
 		return err
 	}
 	partition := kmsg.NewOffsetCommitRequestTopicPartition()
-	partition.Offset, partition.Metadata = g.token, new(string(metadata))
+	partition.Offset = g.token
+	partition.Metadata = new(string(metadata))
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.MemberID, req.Generation = m.group, m.id, generation
-	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: Topic, TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{partition}}}
+	req.Group = m.group
+	req.MemberID = m.id
+	req.Generation = generation
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      Topic,
+		TopicID:    g.topicID,
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{partition},
+	}}
 	err = m.callCoordinator(ctx, m.requestTimeout, func(ctx context.Context, b kmsg.Requestor) error {
 		resp, err := kclient.Send(ctx, b, req)
 		if err != nil {
@@ -245,7 +269,8 @@ func (m *member) commit(ctx context.Context, g grant, generation int32) error {
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return errors.New("invalid OffsetCommit response")
 		}
-		if err := kclient.ResponseError(resp.Topics[0].Partitions[0].ErrorCode, nil); err != nil || resp.Version >= commitTopicIDVersion {
+		if err := kclient.ResponseError(resp.Topics[0].Partitions[0].ErrorCode, nil); err != nil ||
+			resp.Version >= commitTopicIDVersion {
 			return err
 		}
 		topic, err := describeTopic(ctx, b)
@@ -258,7 +283,8 @@ func (m *member) commit(ctx context.Context, g grant, generation int32) error {
 	case isAny(err, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition):
 		return errTopicDeleted
 	case errors.Is(err, kerr.OffsetMetadataTooLarge):
-		return fmt.Errorf("%w: the value and member ID take %d bytes, more than the broker's offset.metadata.max.bytes", ErrInvalidOptions, len(metadata))
+		return fmt.Errorf("%w: the value and member ID take %d bytes, more than the broker's offset.metadata.max.bytes",
+			ErrInvalidOptions, len(metadata))
 	}
 	return err
 }

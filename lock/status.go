@@ -64,7 +64,9 @@ func List(ctx context.Context, client *kgo.Client) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	groups := slices.DeleteFunc(listed.Groups(), func(group string) bool { return !strings.HasPrefix(group, GroupPrefix) })
+	groups := slices.DeleteFunc(listed.Groups(), func(group string) bool {
+		return !strings.HasPrefix(group, GroupPrefix)
+	})
 	if len(groups) == 0 {
 		return []Status{}, nil
 	}
@@ -89,7 +91,8 @@ func describeGroups(ctx context.Context, client *kgo.Client, groups []string, sk
 		return []Status{}, nil // DescribeGroups would describe every group.
 	}
 	for _, group := range groups {
-		if err := cmp.Or(offsets[group].Err, offsets[group].Fetched.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		if err := cmp.Or(offsets[group].Err, offsets[group].Fetched.Error()); err != nil &&
+			!errors.Is(err, kerr.GroupIDNotFound) {
 			return nil, explainDenial(err, group, "Describe")
 		}
 	}
@@ -102,7 +105,8 @@ func describeGroups(ctx context.Context, client *kgo.Client, groups []string, sk
 		if err := described[group].Err; err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 			return nil, explainDenial(err, group, "Describe")
 		}
-		statuses = append(statuses, newStatus(strings.TrimPrefix(group, GroupPrefix), described[group], offsets[group].Fetched))
+		statuses = append(statuses,
+			newStatus(strings.TrimPrefix(group, GroupPrefix), described[group], offsets[group].Fetched))
 	}
 	return statuses, nil
 }
@@ -119,7 +123,8 @@ func newStatus(name string, group kadm.DescribedGroup, offsets kadm.OffsetRespon
 		assignment, ok := m.Assigned.AsConsumer()
 		// DescribeGroups returns assignments only for a stable group.
 		if m.MemberID == metadata.Member && (group.State != "Stable" || ok && includesPartition(assignment)) {
-			status.Holder, status.Value = &member, metadata.Value
+			status.Holder = &member
+			status.Value = metadata.Value
 		} else {
 			status.Waiters = append(status.Waiters, member)
 		}

@@ -84,7 +84,9 @@ func (l *Log) Append(batches []byte, leaderEpoch int32, origin Origin, logAppend
 }
 
 // AppendWithOptions is like Append but also takes options for transaction validation.
-func (l *Log) AppendWithOptions(opts AppendOptions, batches []byte, leaderEpoch int32, logAppendTime int64) (AppendInfo, error) {
+func (l *Log) AppendWithOptions(
+	opts AppendOptions, batches []byte, leaderEpoch int32, logAppendTime int64,
+) (AppendInfo, error) {
 	info, flush, err := l.append(batches, leaderEpoch, opts)
 	if errors.Is(err, errLogStartInsideBatch) {
 		if err = l.resetToBatchBase(batches); err == nil {
@@ -130,18 +132,26 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	if duplicate {
 		// The original append may still be waiting for its flush. The retry must not be acknowledged
 		// any earlier.
-		info = AppendInfo{FirstOffset: dup.FirstOffset(), LastOffset: dup.LastOffset, LogAppendTime: dup.Timestamp, Duplicate: true}
+		info = AppendInfo{
+			FirstOffset:   dup.FirstOffset(),
+			LastOffset:    dup.LastOffset,
+			LogAppendTime: dup.Timestamp,
+			Duplicate:     true,
+		}
 		return info, dup.LastOffset >= l.recoveryPoint.Load() && config.FlushMessages == 1, nil
 	}
 	// Coordinator and metadata records may use the disk reserve, so that groups, transactions and
 	// elections continue while producers are rejected.
-	if err := l.logDir().accountWrite(int64(len(p.bytes)), opts.Origin == OriginClient || opts.Origin == OriginReplication); err != nil {
+	if err := l.logDir().accountWrite(
+		int64(len(p.bytes)), opts.Origin == OriginClient || opts.Origin == OriginReplication,
+	); err != nil {
 		return info, false, err
 	}
 	if err := l.write(p, config); err != nil {
 		return info, false, err
 	}
-	info.FirstOffset, info.LastOffset = p.firstOffset, p.nextOffset-1
+	info.FirstOffset = p.firstOffset
+	info.LastOffset = p.nextOffset - 1
 	p.bytes = nil // The buffer belongs to the caller.
 	return info, p.nextOffset-l.recoveryPoint.Load() >= config.FlushMessages, nil
 }
@@ -154,7 +164,8 @@ func (l *Log) assignOffsets(batches []byte, leaderEpoch int32) error {
 	for pos := 0; pos < len(batches); {
 		h, err := parseHeader(batches[pos:], int64(pos))
 		if err != nil || h.magic != 2 || h.endPosition() > int64(len(batches)) {
-			return fmt.Errorf("%w: invalid batch at byte %d of %d: %w", protocol.ErrCorrupt, pos, len(batches), errorOrPartialBatch(err))
+			return fmt.Errorf("%w: invalid batch at byte %d of %d: %w",
+				protocol.ErrCorrupt, pos, len(batches), errorOrPartialBatch(err))
 		}
 		b := protocol.Batch(batches[pos:])
 		b.SetBaseOffset(next)
@@ -226,9 +237,12 @@ func (l *Log) checkContiguous(batches []byte) error {
 			return err
 		}
 		if h.magic == 2 && (h.baseOffset != next || h.epoch < epoch) {
-			return fmt.Errorf("%w: offset %d in leader epoch %d follows offset %d in leader epoch %d", protocol.ErrCorrupt, h.baseOffset, h.epoch, next-1, epoch)
+			return fmt.Errorf("%w: offset %d in leader epoch %d follows offset %d in leader epoch %d",
+				protocol.ErrCorrupt, h.baseOffset, h.epoch, next-1, epoch)
 		}
-		batches, next, epoch = batches[h.size:], h.lastOffset+1, h.epoch
+		batches = batches[h.size:]
+		next = h.lastOffset + 1
+		epoch = h.epoch
 	}
 	return nil
 }

@@ -18,7 +18,11 @@ func benchLog(b *testing.B) (*Store, *Log) {
 	s, err := Open(b.Context(), Options{FS: vfs.OS(), Dirs: []string{b.TempDir()}, NodeID: 1})
 	require.NoError(b, err)
 	l, err := s.Create(TopicPartition{"bench", 0}, UUID{1}, Config{
-		SegmentBytes: 256 << 20, IndexIntervalBytes: 4096, CleanupDelete: true, RetentionBytes: 512 << 20, RetentionMs: -1,
+		SegmentBytes:       256 << 20,
+		IndexIntervalBytes: 4096,
+		CleanupDelete:      true,
+		RetentionBytes:     512 << 20,
+		RetentionMs:        -1,
 	})
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, s.Close(1)) })
@@ -73,7 +77,12 @@ func BenchmarkAppendFlushed(b *testing.B) {
 		b.Run(fmt.Sprintf("preallocate=%t", preallocate), func(b *testing.B) {
 			s, _ := benchLog(b)
 			l, err := s.Create(TopicPartition{"flushed", 0}, UUID{1}, Config{
-				SegmentBytes: 256 << 20, IndexIntervalBytes: 4096, RetentionBytes: -1, RetentionMs: -1, FlushMessages: 1, Preallocate: preallocate,
+				SegmentBytes:       256 << 20,
+				IndexIntervalBytes: 4096,
+				RetentionBytes:     -1,
+				RetentionMs:        -1,
+				FlushMessages:      1,
+				Preallocate:        preallocate,
 			})
 			require.NoError(b, err)
 			batch := benchBatch(b, 4, 1000, -1)

@@ -32,7 +32,9 @@ func TestBrokerEpochSurvivesKillButNotPowerFailure(t *testing.T) {
 	same := func(*vfs.Mem) {}
 	require.EqualValues(t, 7, epochAfter(vfs.KeepAll, same), "after a process kill")
 	require.EqualValues(t, -1, epochAfter(vfs.KeepNone, same), "after a power failure")
-	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, func(m *vfs.Mem) { require.NoError(t, m.Remove("/b/"+runningMarkerFile)) }), "one directory has no running marker")
+	require.EqualValues(t, -1,
+		epochAfter(vfs.KeepAll, func(m *vfs.Mem) { require.NoError(t, m.Remove("/b/"+runningMarkerFile)) }),
+		"one directory has no running marker")
 	s.SetBrokerEpoch(9) // Register again without a restart.
 	s.refreshRunningMarkers()
 	require.EqualValues(t, 9, epochAfter(vfs.KeepAll, same))

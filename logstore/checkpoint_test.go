@@ -59,7 +59,8 @@ func TestWriteAtomicIsCrashSafe(t *testing.T) {
 	require.NoError(t, WriteAtomic(m, "/d/f", old))
 	var crashes []*vfs.Mem
 	hook := vfs.Faulty(m, func(vfs.Op, string, int) error {
-		crashes = append(crashes, m.CrashClone(vfs.CrashOptions{}), m.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+		crashes = append(crashes, m.CrashClone(vfs.CrashOptions{}),
+			m.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
 		for seed := range uint64(20) {
 			crashes = append(crashes, m.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepRandom, Seed: seed}))
 		}
@@ -82,13 +83,16 @@ func TestWriteAtomicFailureKeepsOldContent(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpWrite, vfs.OpSync, vfs.OpRename} {
 		m := vfs.NewMem()
 		require.NoError(t, WriteAtomic(m, "/f", []byte("old")))
-		require.ErrorIs(t, WriteAtomic(vfs.Faulty(m, vfs.FailNth(op, "", 1, false, errInjected)), "/f", []byte("new")), errInjected, op)
+		require.ErrorIs(t, WriteAtomic(vfs.Faulty(m, vfs.FailNth(op, "", 1, false, errInjected)), "/f", []byte("new")),
+			errInjected, op)
 		data, err := m.ReadFile("/f")
 		require.NoError(t, err)
 		require.Equal(t, "old", string(data))
 	}
 	m := vfs.NewMem()
-	require.ErrorIs(t, WriteAtomic(vfs.Faulty(m, vfs.FailNth(vfs.OpSyncDir, "", 1, false, errInjected)), "/f", []byte("new")), errInjected)
+	require.ErrorIs(t,
+		WriteAtomic(vfs.Faulty(m, vfs.FailNth(vfs.OpSyncDir, "", 1, false, errInjected)), "/f", []byte("new")),
+		errInjected)
 }
 
 func TestMetaPropertiesRoundTrip(t *testing.T) {
@@ -98,7 +102,10 @@ func TestMetaPropertiesRoundTrip(t *testing.T) {
 	require.NoError(t, want.write(m, "/", time.Unix(1_700_000_000, 0)))
 	data, err := m.ReadFile("/meta.properties")
 	require.NoError(t, err)
-	require.Equal(t, "#\n#Tue Nov 14 22:13:20 UTC 2023\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\ndirectory.id="+formatUUID(id)+"\nnode.id=3\nversion=1\n", string(data))
+	require.Equal(t,
+		"#\n#Tue Nov 14 22:13:20 UTC 2023\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\ndirectory.id="+formatUUID(id)+
+			"\nnode.id=3\nversion=1\n",
+		string(data))
 	got, err := readMetaProperties(m, "/")
 	require.NoError(t, err)
 	require.Equal(t, want, got)
@@ -108,7 +115,10 @@ func TestMetaPropertiesRoundTrip(t *testing.T) {
 	got, err = parseMetaProperties("! c\r\n  cluster.id : a\\u0042\\\n   c\nnode.id 7\nversion=1")
 	require.NoError(t, err)
 	require.Equal(t, metaProperties{ClusterID: "aBc", NodeID: 7}, got)
-	for _, text := range []string{"", "version=0\nbroker.id=1", "version=1\ncluster.id=x", "version=1\nnode.id=1", "version=1\ncluster.id=x\nnode.id=-1", "version=1\ncluster.id=x\nnode.id=1\ndirectory.id=short"} {
+	for _, text := range []string{
+		"", "version=0\nbroker.id=1", "version=1\ncluster.id=x", "version=1\nnode.id=1",
+		"version=1\ncluster.id=x\nnode.id=-1", "version=1\ncluster.id=x\nnode.id=1\ndirectory.id=short",
+	} {
 		_, err := parseMetaProperties(text)
 		require.ErrorIs(t, err, errMalformedFile, text)
 	}
@@ -123,7 +133,11 @@ func TestPartitionMetadataMatchesKafkaFormat(t *testing.T) {
 	id, err := readPartitionMetadata(m, "/")
 	require.NoError(t, err)
 	require.Equal(t, UUID{15: 1}, id)
-	for _, text := range []string{"", "version: 0", "version: -1\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ", "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAA", "version: 0\ntopic_id: x", "version:0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ"} {
+	for _, text := range []string{
+		"", "version: 0", "version: -1\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ",
+		"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAA", "version: 0\ntopic_id: x",
+		"version:0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ",
+	} {
 		_, err := parsePartitionMetadata(text)
 		require.ErrorIs(t, err, errMalformedFile, text)
 	}

@@ -177,7 +177,8 @@ func (k *cleaner) acquireDirtiestLog() (logToClean, bool) {
 	now := k.store.opts.Clock.Now()
 	var due []logToClean
 	for _, l := range k.store.Logs() {
-		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] || k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil {
+		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] ||
+			k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil {
 			continue
 		}
 		if l.Corruption() != nil { // Compaction would move or hide the corrupt range.
@@ -226,7 +227,8 @@ func (k *cleaner) recordFailure(l *Log, err error) {
 // the log online. Any other error takes the log directory offline.
 func (l *Log) handleCompactionError(err error) error {
 	switch {
-	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved), errors.Is(err, ErrStorage), isContentError(err):
+	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved), errors.Is(err, ErrStorage),
+		isContentError(err):
 		return err
 	case isExhaustion(err):
 		// Only temporary files were being written, so compaction can be retried.
@@ -243,14 +245,17 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 		keys: newOffsetMap(config.DedupeBufferSize/int64(config.Threads), config.LoadFactor),
 		checkpoint: func() error {
 			// Recovery suspects offset gaps above both checkpoints.
-			return errors.Join(k.store.checkpoint(l.logDir(), recoveryPointFile), k.store.checkpoint(l.logDir(), cleanerFile))
+			return errors.Join(
+				k.store.checkpoint(l.logDir(), recoveryPointFile), k.store.checkpoint(l.logDir(), cleanerFile),
+			)
 		},
 		throttle: k.throttle,
 
 		maxSegmentBytes: k.maxSegmentBytes,
 	}
 	if c.checkpointInvalid {
-		l.cleanerLogger().Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty", "logEndOffset", l.leo.Load())
+		l.cleanerLogger().Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty",
+			"logEndOffset", l.leo.Load())
 	}
 	if err := run.run(); err != nil {
 		if isContentError(err) && l.truncationSeq.Load() != c.truncationSeq {

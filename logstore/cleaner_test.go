@@ -22,7 +22,11 @@ import (
 func TestCompactionWithConcurrentReadsAndWrites(t *testing.T) {
 	c := compactConfig()
 	c.SegmentBytes, c.FileDeleteDelay = 3000, time.Millisecond
-	s, err := testStore(t, vfs.NewMem(), Options{DefaultConfig: c, OpenFiles: 4, Cleaner: CleanerConfig{Backoff: time.Millisecond, Threads: 2}})
+	s, err := testStore(t, vfs.NewMem(), Options{
+		DefaultConfig: c,
+		OpenFiles:     4,
+		Cleaner:       CleanerConfig{Backoff: time.Millisecond, Threads: 2},
+	})
 	require.NoError(t, err)
 	l, err := s.Create(compactTP, UUID{1}, c)
 	require.NoError(t, err)
@@ -62,7 +66,8 @@ func TestCompactionWithConcurrentReadsAndWrites(t *testing.T) {
 		}
 	}
 	l.SetHighWatermark(l.LogEndOffset())
-	require.Eventually(t, func() bool { return l.cleanedTo.Load() == l.segments().active().base }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return l.cleanedTo.Load() == l.segments().active().base }, 20*time.Second,
+		time.Millisecond)
 	close(stop)
 	wg.Wait()
 	require.NoError(t, l.checkOnline())

@@ -19,10 +19,12 @@ func TestPreviousBrokerEpochMustMatchInAllDirs(t *testing.T) {
 		change func(fs vfs.FS) error
 		want   int64
 	}{
-		"same epoch":        {func(vfs.FS) error { return nil }, 7},
-		"different epoch":   {func(fs vfs.FS) error { return writeCleanShutdown(fs, "/b", 5) }, -1},
-		"missing marker":    {func(fs vfs.FS) error { return fs.Remove("/b/" + cleanShutdownFile) }, -1},
-		"unreadable":        {func(fs vfs.FS) error { return WriteAtomic(fs, "/a/"+cleanShutdownFile, []byte("?")) }, -1},
+		"same epoch":      {func(vfs.FS) error { return nil }, 7},
+		"different epoch": {func(fs vfs.FS) error { return writeCleanShutdown(fs, "/b", 5) }, -1},
+		"missing marker":  {func(fs vfs.FS) error { return fs.Remove("/b/" + cleanShutdownFile) }, -1},
+		"unreadable": {
+			func(fs vfs.FS) error { return WriteAtomic(fs, "/a/"+cleanShutdownFile, []byte("?")) }, -1,
+		},
 		"missing directory": {func(fs vfs.FS) error { return fs.RemoveAll("/a") }, -1},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -148,7 +148,9 @@ func (l *Log) setCleanedTo(offset, truncationSeq int64) error {
 func (c *compaction) buildOffsetMap() error {
 	all := c.log.segments()
 	dirty := all.startingAt(c.target.firstDirty).below(c.target.firstUncleanable)
-	aborted, err := c.log.collectTxnIndexEntries(all, c.target.firstDirty, func() (int64, error) { return c.target.firstUncleanable, nil })
+	aborted, err := c.log.collectTxnIndexEntries(all, c.target.firstDirty, func() (int64, error) {
+		return c.target.firstUncleanable, nil
+	})
 	if err != nil {
 		return err
 	}
@@ -228,7 +230,8 @@ func (c *compaction) eachBatch(s *segment, from int64, fn func(b protocol.Batch)
 	r := batchReader{f: f, position: first.position, end: size, buf: c.buf[:0]}
 	defer func() { c.buf = r.buf }()
 	throttledPos := r.position
-	minOffset, endOffset := s.base, c.segmentEndOffset(s)
+	minOffset := s.base
+	endOffset := c.segmentEndOffset(s)
 	for {
 		h, b, err := r.next()
 		if errors.Is(err, io.EOF) {
@@ -242,10 +245,14 @@ func (c *compaction) eachBatch(s *segment, from int64, fn func(b protocol.Batch)
 		case h.baseOffset < minOffset || h.lastOffset >= endOffset:
 			// Offsets need their own corruption check, because the CRC does not cover the base
 			// offset.
-			err := fmt.Errorf("%w: offset %d is outside [%d, %d)", protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
+			err := fmt.Errorf("%w: offset %d is outside [%d, %d)",
+				protocol.ErrCorrupt, h.lastOffset, minOffset, endOffset)
 			return wrapWithPosition(err, f.Name(), h.position)
 		case h.magic != 2: // Retained legacy messages are rewritten as a v2 batch.
-			if c.converted, err = protocol.AppendUpconverted(c.converted[:0], b, c.log.config.Load().MaxDecompressedMessageBytes); err != nil {
+			c.converted, err = protocol.AppendUpconverted(
+				c.converted[:0], b, c.log.config.Load().MaxDecompressedMessageBytes,
+			)
+			if err != nil {
 				return wrapWithPosition(err, f.Name(), h.position)
 			}
 			b = c.converted
@@ -277,14 +284,16 @@ func (c *compaction) segmentEndOffset(s *segment) int64 {
 func (c *compaction) checkOutputSize(dest *cleanedSegment, n int64) error {
 	size := dest.segment.size.Load() + n
 	if size > c.maxSegmentBytes {
-		return fmt.Errorf("%w: segment of %d bytes would grow beyond %d", errCompactionOverflow, dest.inputBytes, c.maxSegmentBytes)
+		return fmt.Errorf("%w: segment of %d bytes would grow beyond %d",
+			errCompactionOverflow, dest.inputBytes, c.maxSegmentBytes)
 	}
 	// Free space is checked again because other logs write to the same disk.
 	err := c.log.logDir().checkCompactionSpace(n)
 	if err != nil && size > 2*dest.inputBytes {
 		// Fail permanently, because every retry would fill the disk again and block producers of
 		// other partitions.
-		return fmt.Errorf("%w: segment of %d bytes grew to %d and filled the disk", errCompactionOverflow, dest.inputBytes, size)
+		return fmt.Errorf("%w: segment of %d bytes grew to %d and filled the disk",
+			errCompactionOverflow, dest.inputBytes, size)
 	}
 	return err
 }
@@ -302,7 +311,9 @@ func (c *compaction) groupSegments(segments segmentList) []segmentList {
 	var groups []segmentList
 	for i := 0; i < len(segments); {
 		first := segments[i]
-		size, index, times := first.size.Load(), c.fileSize(first, indexSuffix), c.fileSize(first, timeIndexSuffix)
+		size := first.size.Load()
+		index := c.fileSize(first, indexSuffix)
+		times := c.fileSize(first, timeIndexSuffix)
 		n := i + 1
 		for ; n < len(segments); n++ {
 			s := segments[n]
@@ -357,10 +368,17 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 	c.log.appendMu.Lock()
 	producers := c.log.producers.lastDataOffsets()
 	c.log.appendMu.Unlock()
-	config, hooks := c.log.config.Load(), c.log.replicaHooks()
+	config := c.log.config.Load()
+	hooks := c.log.replicaHooks()
 	w := batchRewriter{maxRecordBytes: config.maxStoredRecordBytes(), filter: &compactionFilter{
-		keys: c.keys, lastMappedOffset: c.lastMappedOffset, nowMs: c.nowMs, deleteRetention: config.DeleteRetentionMs,
-		upperBound: c.target.firstUncleanable, txns: txns, producers: producers, holdExpired: hooks != nil && !hooks.IsFullyReplicated(c.log),
+		keys:             c.keys,
+		lastMappedOffset: c.lastMappedOffset,
+		nowMs:            c.nowMs,
+		deleteRetention:  config.DeleteRetentionMs,
+		upperBound:       c.target.firstUncleanable,
+		txns:             txns,
+		producers:        producers,
+		holdExpired:      hooks != nil && !hooks.IsFullyReplicated(c.log),
 	}}
 	for _, s := range group {
 		if err := c.cleanSegment(s, dest, txns, &w); err != nil {
@@ -371,7 +389,8 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 		return fmt.Errorf("writing cleaned segment: %w", err)
 	}
 	if w.skippedHorizons > 0 {
-		c.log.cleanerLogger().Warn("retaining tombstones because recompression would inflate their batches", "batches", w.skippedHorizons)
+		c.log.cleanerLogger().Warn("retaining tombstones because recompression would inflate their batches", "batches",
+			w.skippedHorizons)
 	}
 	// Retention falls back to the modification time, which compaction must not renew.
 	last := group[len(group)-1]
@@ -441,7 +460,8 @@ func (c *compaction) newCleanedSegment(first *segment) (*cleanedSegment, error) 
 	}
 	s.log.release()
 	size := l.config.Load().SegmentIndexBytes
-	s.offsetIndex, s.timeIndex = newOffsetIndex(s.base, size), newTimeIndex(s.base, size)
+	s.offsetIndex = newOffsetIndex(s.base, size)
+	s.timeIndex = newTimeIndex(s.base, size)
 	s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix + cleanedSuffix)}
 	return &cleanedSegment{segment: s}, nil
 }

@@ -44,17 +44,31 @@ var compactTP = TopicPartition{"compacted", 0}
 
 func compactConfig() Config {
 	return Config{
-		SegmentBytes: 1500, SegmentIndexBytes: 4096, IndexIntervalBytes: 200, RetentionMs: -1, RetentionBytes: -1, CleanupCompact: true,
-		DeleteRetentionMs: time.Hour, MinCleanableDirtyRatio: 0, MaxCompactionLagMs: 1<<63 - 1, SegmentMs: 1<<63 - 1,
-		ProducerIDExpiration: 240 * time.Hour,
+		SegmentBytes:           1500,
+		SegmentIndexBytes:      4096,
+		IndexIntervalBytes:     200,
+		RetentionMs:            -1,
+		RetentionBytes:         -1,
+		CleanupCompact:         true,
+		DeleteRetentionMs:      time.Hour,
+		MinCleanableDirtyRatio: 0,
+		MaxCompactionLagMs:     1<<63 - 1,
+		SegmentMs:              1<<63 - 1,
+		ProducerIDExpiration:   240 * time.Hour,
 	}
 }
 
 func newCompactionHarness(t testing.TB, seed uint64) *compactionHarness {
 	t.Helper()
 	w := &compactionHarness{
-		t: t, r: rand.New(rand.NewPCG(seed, 1)), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000)), fs: vfs.NewMem(),
-		records: map[int64]compactRecord{}, open: map[int64][]int64{}, seq: map[int64]int32{}, cleaned: map[int64]time.Time{},
+		t:       t,
+		r:       rand.New(rand.NewPCG(seed, 1)),
+		clock:   clock.NewManual(time.UnixMilli(1_700_000_000_000)),
+		fs:      vfs.NewMem(),
+		records: map[int64]compactRecord{},
+		open:    map[int64][]int64{},
+		seq:     map[int64]int32{},
+		cleaned: map[int64]time.Time{},
 	}
 	w.openStore(w.fs)
 	l, err := w.s.Create(compactTP, UUID{1}, compactConfig())
@@ -65,7 +79,11 @@ func newCompactionHarness(t testing.TB, seed uint64) *compactionHarness {
 
 func (w *compactionHarness) openStore(fs vfs.FS) {
 	w.t.Helper()
-	s, err := testStore(w.t, fs, Options{DefaultConfig: compactConfig(), Clock: w.clock, Cleaner: CleanerConfig{Disabled: true}})
+	s, err := testStore(w.t, fs, Options{
+		DefaultConfig: compactConfig(),
+		Clock:         w.clock,
+		Cleaner:       CleanerConfig{Disabled: true},
+	})
 	require.NoError(w.t, err)
 	w.s, w.l = s, s.Log(compactTP)
 }
@@ -104,14 +122,19 @@ func (w *compactionHarness) appendRandomBatch(producer int64) {
 	var batch []compactRecord
 	for range 1 + w.r.IntN(5) {
 		r := compactRecord{
-			timestamp: w.clock.Now().UnixMilli() - w.r.Int64N(500), key: fmt.Sprintf("key %d", w.r.IntN(12)), producer: producer,
+			timestamp: w.clock.Now().UnixMilli() - w.r.Int64N(500),
+			key:       fmt.Sprintf("key %d", w.r.IntN(12)),
+			producer:  producer,
 		}
 		var value []byte
 		if w.r.IntN(4) > 0 {
 			r.value = fmt.Sprintf("value %d %d", w.n, w.r.IntN(1000))
 			value = []byte(r.value)
 		}
-		b.Append(r.timestamp, []byte(r.key), value, []protocol.RecordHeader{{Key: "h", Value: []byte(r.key)}, {Key: "null"}})
+		b.Append(r.timestamp, []byte(r.key), value, []protocol.RecordHeader{
+			{Key: "h", Value: []byte(r.key)},
+			{Key: "null"},
+		})
 		if o.LogAppendTimeMs > 0 {
 			r.timestamp = o.LogAppendTimeMs
 		}
@@ -144,12 +167,23 @@ func (w *compactionHarness) appendKey(key string) {
 	require.NoError(w.t, err)
 	info, err := w.l.Append(bytes, max(w.l.LatestEpoch(), 0), OriginClient, -1)
 	require.NoError(w.t, err)
-	w.records[info.FirstOffset] = compactRecord{offset: info.FirstOffset, timestamp: ts, key: key, value: "v", producer: -1}
+	w.records[info.FirstOffset] = compactRecord{
+		offset:    info.FirstOffset,
+		timestamp: ts,
+		key:       key,
+		value:     "v",
+		producer:  -1,
+	}
 	w.l.SetHighWatermark(w.l.LogEndOffset())
 }
 
 func (w *compactionHarness) endTxn(producer int64, commit bool) {
-	_, err := w.l.Append(protocol.AppendMarker(nil, producer, 0, protocol.Marker{Commit: commit}, w.clock.Now().UnixMilli()), max(w.l.LatestEpoch(), 0), OriginCoordinator, -1)
+	_, err := w.l.Append(
+		protocol.AppendMarker(nil, producer, 0, protocol.Marker{Commit: commit}, w.clock.Now().UnixMilli()),
+		max(w.l.LatestEpoch(), 0),
+		OriginCoordinator,
+		-1,
+	)
 	require.NoError(w.t, err)
 	for _, offset := range w.open[producer] {
 		r := w.records[offset]
@@ -230,7 +264,11 @@ func decodeRecords(t testing.TB, b protocol.Batch) (found []compactRecord) {
 		}
 		require.True(t, r.Value == nil || len(r.Value) > 0)
 		found = append(found, compactRecord{
-			offset: b.BaseOffset() + int64(r.OffsetDelta), timestamp: ts, key: string(r.Key), value: string(r.Value), producer: b.ProducerID(),
+			offset:    b.BaseOffset() + int64(r.OffsetDelta),
+			timestamp: ts,
+			key:       string(r.Key),
+			value:     string(r.Value),
+			producer:  b.ProducerID(),
 		})
 	}
 	require.NoError(t, it.Err())
@@ -263,7 +301,8 @@ func (w *compactionHarness) checkModel(l *Log) {
 		got, ok := seen[key]
 		if want.value == "" && !ok {
 			at, cleaned := w.cleaned[want.offset]
-			require.True(t, cleaned && !w.clock.Now().Before(at.Add(time.Hour)), "tombstone for %s at %d was removed before its delete horizon", key, want.offset)
+			require.True(t, cleaned && !w.clock.Now().Before(at.Add(time.Hour)),
+				"tombstone for %s at %d was removed before its delete horizon", key, want.offset)
 			continue
 		}
 		require.True(t, ok, "%s is lost: %+v", key, want)
@@ -510,7 +549,11 @@ func TestCrashDuringCompactionLeavesAValidLog(t *testing.T) {
 }
 
 func (w *compactionHarness) reopenClone(clone *vfs.Mem, crashPoint string) {
-	s, err := testStore(w.t, clone, Options{DefaultConfig: compactConfig(), Clock: w.clock, Cleaner: CleanerConfig{Disabled: true}})
+	s, err := testStore(w.t, clone, Options{
+		DefaultConfig: compactConfig(),
+		Clock:         w.clock,
+		Cleaner:       CleanerConfig{Disabled: true},
+	})
 	require.NoError(w.t, err, crashPoint)
 	l := s.Log(compactTP)
 	require.NotNil(w.t, l, crashPoint)

@@ -144,11 +144,14 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	} else if retained == len(w.keep) {
 		return append(dst, b...), nil
 	}
-	horizonOnly, maxGrowth := retained == len(w.keep), maxBatchGrowth
+	horizonOnly := retained == len(w.keep)
+	maxGrowth := maxBatchGrowth
 	if horizonOnly {
 		maxGrowth = min(2*len(b)+maxHorizonGrowth, maxBatchGrowth)
 	}
-	dst, err = protocol.AppendRetained(dst, b, func(i int) bool { return w.keep[i] }, horizon, w.maxRecordBytes, maxGrowth)
+	dst, err = protocol.AppendRetained(
+		dst, b, func(i int) bool { return w.keep[i] }, horizon, w.maxRecordBytes, maxGrowth,
+	)
 	// filterRecords has read the entire batch, so ErrTooLarge can only refer to the output.
 	if !errors.Is(err, protocol.ErrTooLarge) {
 		return dst, err
@@ -163,7 +166,9 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 
 // filterRecords fills w.keep. It returns the number of retained records and whether they include a
 // tombstone.
-func (w *batchRewriter) filterRecords(b protocol.Batch, v batchFilterResult) (retained int, tombstones bool, err error) {
+func (w *batchRewriter) filterRecords(
+	b protocol.Batch, v batchFilterResult,
+) (retained int, tombstones bool, err error) {
 	w.keep = w.keep[:0]
 	if v.dropRecords {
 		return 0, false, nil

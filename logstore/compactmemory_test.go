@@ -44,7 +44,8 @@ func TestCompactionDoesNotBufferDecompressedRecords(t *testing.T) {
 				it := b.Iterate()
 				defer it.Close()
 				var r protocol.Record
-				require.True(t, it.Next(&r) && bytes.Equal(r.Key, large) && r.Value == nil, "tombstone must be retained")
+				require.True(t, it.Next(&r) && bytes.Equal(r.Key, large) && r.Value == nil,
+					"tombstone must be retained")
 				require.True(t, it.Next(&r) && bytes.Equal(r.Value, large), "value must be retained")
 				require.True(t, bytes.Equal(r.Headers(nil)[0].Value, large), "header must be retained")
 				return it.Err()

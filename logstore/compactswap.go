@@ -12,7 +12,9 @@ import (
 )
 
 // segmentSuffixes lists the suffixes of a segment's log and index files.
-var segmentSuffixes = [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} //nolint:gochecknoglobals // a constant list
+//
+//nolint:gochecknoglobals // a constant list
+var segmentSuffixes = [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix}
 
 // cleanedSegment is the output segment of a compaction. Until it is swapped in, its files have a
 // temporary suffix and its indexes stay in memory.
@@ -234,7 +236,8 @@ func (l *Log) completeSwap(dir, name string, entries []fs.DirEntry) error {
 		}
 		for _, e := range entries {
 			other, suffix, ok := parseSegmentFileName(e.Name())
-			replaced := suffix == logSuffix || suffix == indexSuffix || suffix == timeIndexSuffix || suffix == txnIndexSuffix
+			replaced := suffix == logSuffix || suffix == indexSuffix || suffix == timeIndexSuffix ||
+				suffix == txnIndexSuffix
 			if !ok || !replaced || other < base || other >= end {
 				continue
 			}

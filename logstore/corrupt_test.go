@@ -93,7 +93,8 @@ func TestRecoveryNeverSilentlyTruncatesCorruption(t *testing.T) {
 				require.Equal(t, "truncated", result)
 				require.EqualValues(t, 8, end)
 			case field < 8 && inLast && result == "truncated":
-				require.Greater(t, end, int64(8), "byte %d: a higher base offset is valid because the CRC does not cover it", pos)
+				require.Greater(t, end, int64(8),
+					"byte %d: a higher base offset is valid because the CRC does not cover it", pos)
 			case field < 8:
 				require.Equal(t, "offline", result, "byte %d: decreasing offsets are corruption", pos)
 			case inLast && flushed < 4:
@@ -206,7 +207,12 @@ func FuzzRecoverSegment(f *testing.F) {
 		fs := vfs.NewMem()
 		require.NoError(t, fs.MkdirAll("/d/t-0", 0o755))
 		writeTestFile(t, fs, "/d/t-0/00000000000000000000.log", b)
-		l, err := OpenLog(t.Context(), LogOptions{FS: fs, Dir: "/d/t-0", TopicPartition: TopicPartition{"t", 0}, Recover: true})
+		l, err := OpenLog(t.Context(), LogOptions{
+			FS:             fs,
+			Dir:            "/d/t-0",
+			TopicPartition: TopicPartition{"t", 0},
+			Recover:        true,
+		})
 		now, rerr := fs.ReadFile("/d/t-0/00000000000000000000.log")
 		require.NoError(t, rerr)
 		if err != nil {

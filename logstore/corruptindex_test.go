@@ -22,7 +22,9 @@ func newIndexedLog(t *testing.T, fs vfs.FS, segments int) (*Store, *Log) {
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1000, IndexIntervalBytes: 100})
 	require.NoError(t, err)
 	for i := int32(0); len(l.segments()) <= segments; i++ {
-		for _, b := range [][]byte{txnBatch(t, 7, i), protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: false}, 1000+int64(i))} {
+		for _, b := range [][]byte{
+			txnBatch(t, 7, i), protocol.AppendMarker(nil, 7, 0, protocol.Marker{Commit: false}, 1000+int64(i)),
+		} {
 			_, err := l.Append(b, 0, OriginCoordinator, -1)
 			require.NoError(t, err)
 		}

@@ -47,7 +47,8 @@ type Corruption struct {
 
 // Error describes the location and cause of the corruption.
 func (c *Corruption) Error() string {
-	return fmt.Sprintf("%s is corrupt at position %d (offsets %d to %d): %v", c.File, c.Position, c.Offset, c.EndOffset-1, c.Cause)
+	return fmt.Sprintf("%s is corrupt at position %d (offsets %d to %d): %v",
+		c.File, c.Position, c.Offset, c.EndOffset-1, c.Cause)
 }
 
 // isRepairable reports whether overwriting the range's bytes can repair it.
@@ -61,7 +62,16 @@ func newOffsetGap(s *segment, offset, end int64) Corruption {
 
 func newStaleState(s *segment, offset, end int64, cause error) Corruption {
 	size := s.size.Load()
-	return Corruption{File: s.filePath(logSuffix), Position: size, Offset: offset, EndOffset: end, Cause: cause, kind: staleState, segment: s, endPosition: size}
+	return Corruption{
+		File:        s.filePath(logSuffix),
+		Position:    size,
+		Offset:      offset,
+		EndOffset:   end,
+		Cause:       cause,
+		kind:        staleState,
+		segment:     s,
+		endPosition: size,
+	}
 }
 
 // corruptRanges holds a log's known corruption.
@@ -144,7 +154,8 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 			c.truncationSeq = truncationSeq
 			ranges = append(ranges, c)
 			l.scheduler.store.integrity.corruptions.Add(1)
-			l.logger.Error("found corrupt records; see docs/operations/data-integrity.md", "file", c.File, "position", c.Position,
+			l.logger.Error("found corrupt records; see docs/operations/data-integrity.md",
+				"file", c.File, "position", c.Position,
 				"offset", c.Offset, "endOffset", c.EndOffset, "error", c.Cause)
 		}
 		return ranges
@@ -237,7 +248,9 @@ func (l *Log) forgetDeletedCorruption() {
 	}
 	l.updateCorruption(func(ranges []Corruption) []Corruption {
 		return slices.DeleteFunc(ranges, func(c Corruption) bool {
-			deleted := c.EndOffset <= l.logStart.Load() || c.Offset >= l.leo.Load() || !slices.Contains(l.segments(), c.segment)
+			deleted := c.EndOffset <= l.logStart.Load() ||
+				c.Offset >= l.leo.Load() ||
+				!slices.Contains(l.segments(), c.segment)
 			if deleted {
 				l.logger.Info("corrupt records were deleted", "offset", c.Offset, "endOffset", c.EndOffset)
 			}

@@ -43,9 +43,11 @@ func (m *logModel) check(t *testing.T, l *Log, unsynced vfs.Unsynced) {
 	for _, b := range readAll(t, l) {
 		require.LessOrEqual(t, b.BaseOffset(), next)
 		next = b.NextOffset()
-		require.True(t, m.history[fmt.Sprintf("%d:%s", b.BaseOffset(), b[12:])], "the batch at %d was never written", b.BaseOffset())
+		require.True(t, m.history[fmt.Sprintf("%d:%s", b.BaseOffset(), b[12:])], "the batch at %d was never written",
+			b.BaseOffset())
 		if b.BaseOffset() < m.flushed {
-			require.Equal(t, m.content[b.BaseOffset()], string(b[12:]), "a flushed batch is not the one that was written")
+			require.Equal(t, m.content[b.BaseOffset()], string(b[12:]),
+				"a flushed batch is not the one that was written")
 		}
 	}
 	require.Equal(t, l.LogEndOffset(), next)
@@ -68,7 +70,14 @@ type opDriver struct {
 var crashTP = TopicPartition{"crash", 0}
 
 func crashConfig() Config {
-	return Config{SegmentBytes: 900, IndexIntervalBytes: 150, SegmentMs: time.Hour, RetentionMs: -1, RetentionBytes: -1, CleanupDelete: true}
+	return Config{
+		SegmentBytes:       900,
+		IndexIntervalBytes: 150,
+		SegmentMs:          time.Hour,
+		RetentionMs:        -1,
+		RetentionBytes:     -1,
+		CleanupDelete:      true,
+	}
 }
 
 func (d *opDriver) step() error {
@@ -231,7 +240,9 @@ func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 					continue
 				}
 				clone := mem.CrashClone(vfs.CrashOptions{Unsynced: unsynced, Seed: seed*1000 + uint64(crashes)})
-				d.reopen(t, clone, unsynced, fmt.Sprintf("seed %d step %d before %s %s, %v", seed, d.n, op, name, unsynced))
+				d.reopen(
+					t, clone, unsynced, fmt.Sprintf("seed %d step %d before %s %s, %v", seed, d.n, op, name, unsynced),
+				)
 			}
 			return nil
 		}
@@ -285,7 +296,9 @@ func (d *opDriver) checkPowerFailureAfterKill(t *testing.T, fs *vfs.Mem, s *Stor
 	require.NoError(t, err, crashPoint)
 	require.NoError(t, l.Flush(), crashPoint)
 	require.NoError(t, s.checkpointAll(recoveryPointFile))
-	again, err := testStore(t, fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{DefaultConfig: crashConfig()})
+	again, err := testStore(
+		t, fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{DefaultConfig: crashConfig()},
+	)
 	require.NoError(t, err, crashPoint)
 	after := again.Log(crashTP)
 	require.NotNil(t, after, crashPoint)

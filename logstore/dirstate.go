@@ -157,7 +157,8 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 		h.buffered.observe(retrying || probing && !syncing || h.probingBuffered.Load(), interval, timeout)
 		overdue := h.durable.observe(retrying || probing, interval, timeout)
 		if overdue >= OverdueWarning && (overdue-OverdueWarning)%overdueLogInterval < interval {
-			d.logger.Warn("a write to the log directory has not completed; check the disk", "dir", d.path, "duration", overdue)
+			d.logger.Warn("a write to the log directory has not completed; check the disk",
+				"dir", d.path, "duration", overdue)
 		}
 		if syncing && h.probingBuffered.CompareAndSwap(false, true) {
 			// A stalled fsync does not show whether appends still complete, so test that separately.
@@ -195,7 +196,8 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 	case DirFull:
 		d.logger.Error("log directory is full; its replicas resign until space is freed", "dir", d.path)
 	case DirStalled:
-		d.logger.Error("log directory is stalled; its replicas yield to healthy ones until it recovers", "dir", d.path, "timeout", timeout)
+		d.logger.Error("log directory is stalled; its replicas yield to healthy ones until it recovers",
+			"dir", d.path, "timeout", timeout)
 	case DirFailed: // markOffline has logged the cause.
 	}
 }

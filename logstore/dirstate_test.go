@@ -178,7 +178,13 @@ func TestResourceExhaustionNeverTakesDirOffline(t *testing.T) {
 	for _, fault := range []struct {
 		op    vfs.Op
 		cause error
-	}{{vfs.OpOpen, syscall.EMFILE}, {vfs.OpSyncDir, syscall.EMFILE}, {vfs.OpOpen, syscall.ENOSPC}, {vfs.OpWrite, syscall.ENOSPC}, {vfs.OpRename, syscall.ENOSPC}} {
+	}{
+		{vfs.OpOpen, syscall.EMFILE},
+		{vfs.OpSyncDir, syscall.EMFILE},
+		{vfs.OpOpen, syscall.ENOSPC},
+		{vfs.OpWrite, syscall.ENOSPC},
+		{vfs.OpRename, syscall.ENOSPC},
+	} {
 		if !isExhaustion(fault.cause) {
 			continue // Windows has no descriptor limit.
 		}

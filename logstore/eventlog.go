@@ -22,7 +22,8 @@ func (s *Store) logUncleanShutdown(d *logDir) {
 		return err == nil && e.IsDir() && e.Name() != metadataLogDir
 	}
 	if d.writesIntact {
-		s.opts.Logger.Warn("unclean shutdown detected: the process was killed or crashed; recovering logs", "dir", d.path)
+		s.opts.Logger.Warn("unclean shutdown detected: the process was killed or crashed; recovering logs",
+			"dir", d.path)
 	} else if slices.ContainsFunc(d.scan.entries, isPartitionDir) {
 		s.opts.Logger.Warn("unclean shutdown detected: unflushed writes may be lost; recovering logs", "dir", d.path)
 	}

@@ -52,7 +52,8 @@ func (l *logLoader) fastRecoverRolledSegment(f vfs.File, s *segment, next int64)
 
 // fastRecoverActiveSegment recovers the active segment from its newest producer snapshot.
 func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, opened bool, err error) {
-	s, size := l.loaded.active(), l.loaded.active().size.Load()
+	s := l.loaded.active()
+	size := l.loaded.active().size.Load()
 	snapshotOffset, err := l.loadNewestSnapshot(max(s.base, l.logStart.Load()))
 	if err != nil || snapshotOffset < 0 {
 		return 0, false, false, err
@@ -65,7 +66,8 @@ func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, 
 	}
 	from.size = size
 	entries := s.txnIndex.entries
-	s.txnIndex.entries, s.txnIndex.deferWrites = slices.Clone(txnEntriesBelow(entries, snapshotOffset)), true
+	s.txnIndex.entries = slices.Clone(txnEntriesBelow(entries, snapshotOffset))
+	s.txnIndex.deferWrites = true
 	if end, truncated, err = l.verifyFrom(from, len(l.loaded)-1); err != nil {
 		return 0, false, false, err
 	}
@@ -93,7 +95,8 @@ func (l *Log) loadNewestSnapshot(offset int64) (snapshotOffset int64, err error)
 			err = l.producers.restore(data, l.clock.Now().UnixMilli())
 		}
 		if err == nil {
-			l.lastSnapshot, l.recoverySnapshot = snapshotOffset, snapshotOffset
+			l.lastSnapshot = snapshotOffset
+			l.recoverySnapshot = snapshotOffset
 			return snapshotOffset, nil
 		}
 		if !errors.Is(err, errCorruptSnapshot) {
@@ -127,7 +130,12 @@ func (l *Log) restoreSegmentState(f vfs.File, s *segment, snapshotOffset int64) 
 	if s.txnIndex, err = loadTxnIndex(l.fs, s.filePath(txnIndexSuffix), s.base); err != nil {
 		return from, err
 	}
-	return segmentTail{f: f, position: last.endPosition(), offset: snapshotOffset, epoch: last.epoch}, l.recoverEpochs(f, s, last.epoch)
+	return segmentTail{
+		f:        f,
+		position: last.endPosition(),
+		offset:   snapshotOffset,
+		epoch:    last.epoch,
+	}, l.recoverEpochs(f, s, last.epoch)
 }
 
 // lastBatchBelow returns the last complete batch with a base offset below offset, scanning from the
@@ -143,7 +151,8 @@ func (s *segment) lastBatchBelow(f vfs.File, offset int64) (last batchHeader, er
 			return last, errIndexMismatch
 		}
 		switch {
-		case errors.Is(err, io.EOF), errors.Is(err, errPartialBatch), errors.Is(err, errInvalidBatch), err == nil && h.baseOffset >= offset:
+		case errors.Is(err, io.EOF), errors.Is(err, errPartialBatch), errors.Is(err, errInvalidBatch),
+			err == nil && h.baseOffset >= offset:
 			return last, nil
 		case err != nil:
 			return last, err

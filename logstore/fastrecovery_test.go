@@ -25,7 +25,8 @@ type logState struct {
 func captureLogState(t *testing.T, l *Log) (s logState) {
 	t.Helper()
 	var err error
-	s.end, s.unstable, s.epochs, s.producers = l.LogEndOffset(), l.unstable.Load().firstUnstableOffset(l.HighWatermark()), l.epochs.entries(), l.ActiveProducers()
+	s.end, s.unstable, s.epochs, s.producers = l.LogEndOffset(),
+		l.unstable.Load().firstUnstableOffset(l.HighWatermark()), l.epochs.entries(), l.ActiveProducers()
 	s.aborted, err = l.abortedTxns(0, fixedUpperBound(math.MaxInt64))
 	require.NoError(t, err)
 	s.newest, err = l.MaxTimestamp(nil)
@@ -128,7 +129,8 @@ func TestFastRecoveryReadsOnlyLogTail(t *testing.T) {
 		return bytes
 	}
 	killed := vfs.CrashOptions{Unsynced: vfs.KeepAll}
-	require.Less(t, read(mem.CrashClone(killed)), int64(3<<20), "only the tail and the headers near epoch changes should be read")
+	require.Less(t, read(mem.CrashClone(killed)), int64(3<<20),
+		"only the tail and the headers near epoch changes should be read")
 
 	restored := mem.CrashClone(killed)
 	marker, err := restored.ReadFile("/d/" + runningMarkerFile)

@@ -141,7 +141,9 @@ func TestFollowerLogResetWaitsForFlush(t *testing.T) {
 	l.flushMu.Lock()
 	before := l.segments()[0]
 	var info AppendInfo
-	done, early := runExpectingBlock(func() { info, err = l.Append(replicatedBatch(t, 5, 1, 10), 1, OriginReplication, -1) })
+	done, early := runExpectingBlock(func() {
+		info, err = l.Append(replicatedBatch(t, 5, 1, 10), 1, OriginReplication, -1)
+	})
 	require.False(t, early)
 	require.Same(t, before, l.segments()[0])
 	l.flushMu.Unlock()

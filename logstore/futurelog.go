@@ -296,7 +296,8 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 		return err
 	}
 	if l.leo.Load() != next.leo.Load() {
-		return fmt.Errorf("moving %s: %w: future log ends at %d, current log at %d", tp, errFutureNotCaughtUp, next.leo.Load(), l.leo.Load())
+		return fmt.Errorf("moving %s: %w: future log ends at %d, current log at %d",
+			tp, errFutureNotCaughtUp, next.leo.Load(), l.leo.Load())
 	}
 	if err := next.rename(tp.dirName()); err != nil {
 		return next.handleIOError("moving", err)
@@ -360,7 +361,8 @@ func (l *Log) adoptFutureLog(next *Log) {
 	l.recoveryPoint.Store(next.recoveryPoint.Load())
 	l.dirDirty.Store(next.dirDirty.Load())
 	l.cleanedTo.Store(next.cleanedTo.Load())
-	l.dirDurable, l.lastSnapshot = next.dirDurable, -1
+	l.dirDurable = next.dirDurable
+	l.lastSnapshot = -1
 	l.segmentList.Store(&segments)
 	for _, s := range old {
 		s.log.close()

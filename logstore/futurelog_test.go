@@ -21,7 +21,15 @@ import (
 var movedTP = TopicPartition{"moved", 0}
 
 func movedConfig() Config {
-	return Config{SegmentBytes: 600, IndexIntervalBytes: 150, SegmentMs: time.Hour, RetentionMs: -1, RetentionBytes: -1, CleanupDelete: true, FileDeleteDelay: time.Minute}
+	return Config{
+		SegmentBytes:       600,
+		IndexIntervalBytes: 150,
+		SegmentMs:          time.Hour,
+		RetentionMs:        -1,
+		RetentionBytes:     -1,
+		CleanupDelete:      true,
+		FileDeleteDelay:    time.Minute,
+	}
 }
 
 func openTwoDirStore(t testing.TB, fs vfs.FS) (*Store, error) {

@@ -30,7 +30,8 @@ func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost 
 		if d.checkOnline() != nil {
 			continue
 		}
-		path, content := filepath.Join(d.path, incarnationFile), formatUUID(next)+"\n"
+		path := filepath.Join(d.path, incarnationFile)
+		content := formatUUID(next) + "\n"
 		data, err := s.opts.FS.ReadFile(path)
 		stale := err == nil && !slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))
 		// Apache Kafka and older versions do not write the file.

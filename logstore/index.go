@@ -54,7 +54,8 @@ func newOffsetIndex(base int64, maxBytes int32) *offsetIndex {
 func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, error) {
 	x := newOffsetIndex(base, maxBytes)
 	if len(data)%offsetEntrySize != 0 {
-		return nil, fmt.Errorf("%w: size %d is not a multiple of the offset index entry size", errCorruptIndex, len(data))
+		return nil, fmt.Errorf("%w: size %d is not a multiple of the offset index entry size",
+			errCorruptIndex, len(data))
 	}
 	last := offsetEntry{-1, -1}
 	for ; len(data) > 0; data = data[offsetEntrySize:] {
@@ -101,11 +102,15 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 	relative := lastOffset - x.base
 	switch {
 	case x.isFull():
-		return fmt.Errorf("%w: offset index of segment %d is full (%d entries)", errInvalidIndexEntry, x.base, len(x.entries))
+		return fmt.Errorf("%w: offset index of segment %d is full (%d entries)",
+			errInvalidIndexEntry, x.base, len(x.entries))
 	case relative < 0 || relative > math.MaxInt32 || position < 0 || position > math.MaxInt32:
-		return fmt.Errorf("%w: offset index of segment %d: offset %d or position %d is outside the index's 32-bit range", errInvalidIndexEntry, x.base, lastOffset, position)
+		return fmt.Errorf(
+			"%w: offset index of segment %d: offset %d or position %d is outside the index's 32-bit range",
+			errInvalidIndexEntry, x.base, lastOffset, position)
 	case len(x.entries) > 0 && int32(relative) <= x.entries[len(x.entries)-1].relativeOffset:
-		return fmt.Errorf("%w: offset index of segment %d: offset %d is not after the last indexed offset %d", errInvalidIndexEntry, x.base, lastOffset, x.lastOffset())
+		return fmt.Errorf("%w: offset index of segment %d: offset %d is not after the last indexed offset %d",
+			errInvalidIndexEntry, x.base, lastOffset, x.lastOffset())
 	}
 	x.entries = append(x.entries, offsetEntry{int32(relative), int32(position)})
 	return nil
@@ -149,7 +154,10 @@ func (x *offsetIndex) upperBound(position int64) (offset int64, ok bool) {
 
 // truncateTo drops entries with offset >= offset.
 func (x *offsetIndex) truncateTo(offset int64) {
-	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset })]
+	x.entries = x.entries[:sort.Search(len(x.entries), func(
+		i int) bool {
+		return x.base+int64(x.entries[i].relativeOffset) >= offset
+	})]
 }
 
 // write writes the index file and optionally syncs it. The write need not be atomic, because a torn
@@ -241,11 +249,14 @@ func (x *timeIndex) maybeAppend(timestamp, offset int64, closing bool) error {
 	relative := offset - x.base
 	switch {
 	case !closing && x.isFull():
-		return fmt.Errorf("%w: time index of segment %d is full (%d entries)", errInvalidIndexEntry, x.base, len(x.entries))
+		return fmt.Errorf("%w: time index of segment %d is full (%d entries)",
+			errInvalidIndexEntry, x.base, len(x.entries))
 	case relative < 0 || relative > math.MaxInt32:
-		return fmt.Errorf("%w: time index of segment %d: offset %d is outside the index's 32-bit range", errInvalidIndexEntry, x.base, offset)
+		return fmt.Errorf("%w: time index of segment %d: offset %d is outside the index's 32-bit range",
+			errInvalidIndexEntry, x.base, offset)
 	case offset < lastOffset:
-		return fmt.Errorf("%w: time index of segment %d: offset %d is before the last indexed offset %d", errInvalidIndexEntry, x.base, offset, lastOffset)
+		return fmt.Errorf("%w: time index of segment %d: offset %d is before the last indexed offset %d",
+			errInvalidIndexEntry, x.base, offset, lastOffset)
 	}
 	x.entries = append(x.entries, timeEntry{timestamp, int32(relative)})
 	return nil
@@ -276,7 +287,10 @@ func (x *timeIndex) lookup(target int64) (timestamp, offset int64) {
 
 // truncateTo drops entries with offset >= offset.
 func (x *timeIndex) truncateTo(offset int64) {
-	x.entries = x.entries[:sort.Search(len(x.entries), func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset })]
+	x.entries = x.entries[:sort.Search(len(x.entries), func(
+		i int) bool {
+		return x.base+int64(x.entries[i].relativeOffset) >= offset
+	})]
 }
 
 // write writes the index file and optionally syncs it.
@@ -307,7 +321,9 @@ var noEntry = offsetEntry{-1, -1} //nolint:gochecknoglobals // never modified
 
 // searchOffsetFile calls searchIndexFile on an .index file and decodes the results.
 func searchOffsetFile(fsys vfs.FS, path string, above func(offsetEntry) bool) (last, first offsetEntry, err error) {
-	before, after, err := searchIndexFile(fsys, path, offsetEntrySize, func(e []byte) bool { return above(decodeOffsetEntry(e)) })
+	before, after, err := searchIndexFile(fsys, path, offsetEntrySize, func(e []byte) bool {
+		return above(decodeOffsetEntry(e))
+	})
 	last, first = noEntry, noEntry
 	if before != nil {
 		last = decodeOffsetEntry(before)
@@ -321,7 +337,9 @@ func searchOffsetFile(fsys vfs.FS, path string, above func(offsetEntry) bool) (l
 // searchIndexFile binary-searches an index file with pread, without loading it. It returns the last
 // entry for which above is false and the first for which it is true. Either is nil if there is
 // none. A missing file is treated as empty.
-func searchIndexFile(fsys vfs.FS, path string, entrySize int64, above func(entry []byte) bool) (last, first []byte, err error) {
+func searchIndexFile(
+	fsys vfs.FS, path string, entrySize int64, above func(entry []byte) bool,
+) (last, first []byte, err error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil, nil

@@ -18,7 +18,14 @@ func TestOffsetIndexLookupReturnsFloorEntry(t *testing.T) {
 	for _, e := range [][2]int64{{104, 4096}, {110, 9000}, {120, 15000}} {
 		require.NoError(t, x.append(e[0], e[1]))
 	}
-	for target, want := range map[int64][2]int64{100: {100, 0}, 103: {100, 0}, 104: {104, 4096}, 119: {110, 9000}, 120: {120, 15000}, 9999: {120, 15000}} {
+	for target, want := range map[int64][2]int64{
+		100:  {100, 0},
+		103:  {100, 0},
+		104:  {104, 4096},
+		119:  {110, 9000},
+		120:  {120, 15000},
+		9999: {120, 15000},
+	} {
 		offset, position = x.lookup(target)
 		require.Equal(t, want, [2]int64{offset, position}, target)
 	}
@@ -71,7 +78,9 @@ func TestIndexFilesMatchKafkaFormat(t *testing.T) {
 }
 
 func TestParseIndexIgnoresPreallocatedPadding(t *testing.T) {
-	x, err := parseOffsetIndex(0, 80, append([]byte{0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 4, 0, 0, 1, 0}, make([]byte, 32)...))
+	x, err := parseOffsetIndex(
+		0, 80, append([]byte{0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 4, 0, 0, 1, 0}, make([]byte, 32)...),
+	)
 	require.NoError(t, err)
 	require.Equal(t, []offsetEntry{{0, 9}, {4, 256}}, x.entries)
 	tx, err := parseTimeIndex(0, 80, make([]byte, 24))
@@ -108,7 +117,13 @@ func TestTimeIndexSkipsOlderTimestampsAndReservesLastSlot(t *testing.T) {
 	require.Error(t, x.maybeAppend(70, 105, false))
 	require.NoError(t, x.maybeAppend(70, 105, true))
 	require.NoError(t, x.maybeAppend(80, 106, true), "a segment that becomes active again needs another closing entry")
-	for target, want := range map[int64][2]int64{49: {-1, 100}, 50: {50, 101}, 69: {60, 104}, 79: {70, 105}, 99: {80, 106}} {
+	for target, want := range map[int64][2]int64{
+		49: {-1, 100},
+		50: {50, 101},
+		69: {60, 104},
+		79: {70, 105},
+		99: {80, 106},
+	} {
 		ts, offset = x.lookup(target)
 		require.Equal(t, want, [2]int64{ts, offset}, target)
 	}
@@ -165,7 +180,9 @@ func TestTxnIndexRoundTripAndCollectAborted(t *testing.T) {
 	data, err := m.ReadFile("/s.txnindex")
 	require.NoError(t, err)
 	require.Len(t, data, 3*34)
-	require.Equal(t, []byte{0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0, 0, 0, 0, 0, 21}, data[34:68])
+	require.Equal(t, []byte{
+		0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0, 0, 0, 0, 0, 21,
+	}, data[34:68])
 	x, err = loadTxnIndex(m, "/s.txnindex", 0)
 	require.NoError(t, err)
 	require.Equal(t, entries, x.entries)
@@ -190,7 +207,9 @@ func TestParseTxnIndexRejectsCorruptFiles(t *testing.T) {
 	good := txnIndexEntry{1, 5, 10, 11}.appendTo(nil)
 	newer := slices.Clone(good)
 	newer[1] = 1
-	for _, data := range [][]byte{good[:33], newer, append(slices.Clone(good), good...), txnIndexEntry{1, 11, 10, 11}.appendTo(nil)} {
+	for _, data := range [][]byte{
+		good[:33], newer, append(slices.Clone(good), good...), txnIndexEntry{1, 11, 10, 11}.appendTo(nil),
+	} {
 		_, err := parseTxnIndex(0, data)
 		require.ErrorIs(t, err, errCorruptIndex)
 	}
@@ -247,7 +266,9 @@ func FuzzParsers(f *testing.F) {
 
 // lookupInFile is like offsetIndex.lookup but searches an index file.
 func lookupInFile(fsys vfs.FS, path string, base, target int64) (offset, position int64, err error) {
-	last, _, err := searchOffsetFile(fsys, path, func(e offsetEntry) bool { return base+int64(e.relativeOffset) > target })
+	last, _, err := searchOffsetFile(fsys, path, func(e offsetEntry) bool {
+		return base+int64(e.relativeOffset) > target
+	})
 	if last == noEntry {
 		return base, 0, err
 	}

@@ -113,8 +113,12 @@ func InspectSnapshot(fsys vfs.FS, path string) ([]InspectedProducer, error) {
 				ProducerID: p.ProducerID, Epoch: p.Epoch, LastSequence: last.LastSequence,
 				CoordinatorEpoch: p.CoordinatorEpoch, CurrentTxnStartOffset: p.TxnFirstOffset,
 			},
-			HasBatch: p.count > 0, FirstSequence: last.firstSequence(), LastOffset: last.LastOffset, OffsetDelta: last.OffsetDelta,
-			LastTimestamp: p.LastTimestamp, Timestamp: last.Timestamp,
+			HasBatch:      p.count > 0,
+			FirstSequence: last.firstSequence(),
+			LastOffset:    last.LastOffset,
+			OffsetDelta:   last.OffsetDelta,
+			LastTimestamp: p.LastTimestamp,
+			Timestamp:     last.Timestamp,
 		})
 	}
 	return producers, nil
@@ -189,7 +193,13 @@ func InspectBatches(f vfs.File, from, maxBytes int64, fn func(b InspectedBatch) 
 			return pos, err
 		}
 		ib := InspectedBatch{
-			Position: pos, Size: h.size, BaseOffset: h.baseOffset, LastOffset: h.lastOffset, Magic: h.magic, Valid: valid, Bytes: b,
+			Position:   pos,
+			Size:       h.size,
+			BaseOffset: h.baseOffset,
+			LastOffset: h.lastOffset,
+			Magic:      h.magic,
+			Valid:      valid,
+			Bytes:      b,
 		}
 		if h.magic == 2 {
 			ib.Batch = protocol.Batch(b)

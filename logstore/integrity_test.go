@@ -44,7 +44,11 @@ func newIntegrityLog(t *testing.T, c Config) *integrityLog {
 }
 
 func (w *integrityLog) open() {
-	s, err := testStore(w.t, w.fs, Options{DefaultConfig: w.config, ManualScheduling: true, Cleaner: CleanerConfig{Disabled: true}})
+	s, err := testStore(w.t, w.fs, Options{
+		DefaultConfig:    w.config,
+		ManualScheduling: true,
+		Cleaner:          CleanerConfig{Disabled: true},
+	})
 	require.NoError(w.t, err)
 	w.t.Cleanup(func() { _ = s.Close(1) })
 	w.s, w.l = s, s.Log(crashTP)
@@ -378,7 +382,10 @@ func TestCompactionResumesAfterRepair(t *testing.T) {
 func TestCompactionRetainsTombstonesAndMarkersUntilFullyReplicated(t *testing.T) {
 	w := newIntegrityLog(t, Config{CleanupCompact: true})
 	replicated := false
-	w.s.SetReplicaHooks(ReplicaHooks{OnCorruptionChange: func(*Log) {}, IsFullyReplicated: func(*Log) bool { return replicated }})
+	w.s.SetReplicaHooks(ReplicaHooks{
+		OnCorruptionChange: func(*Log) {},
+		IsFullyReplicated:  func(*Log) bool { return replicated },
+	})
 	var builder protocol.Builder
 	builder.Reset(protocol.NoProducer())
 	builder.Append(1000, []byte("deleted"), nil, nil)
@@ -397,7 +404,9 @@ func TestCompactionRetainsTombstonesAndMarkersUntilFullyReplicated(t *testing.T)
 			w.s.cleaner.cleanAll()
 		}
 		batches := readAll(t, w.l)
-		return slices.ContainsFunc(batches, func(b protocol.Batch) bool { return bytes.Contains(b, []byte("deleted")) }),
+		return slices.ContainsFunc(batches, func(b protocol.Batch) bool {
+				return bytes.Contains(b, []byte("deleted"))
+			}),
 			slices.ContainsFunc(batches, func(b protocol.Batch) bool { return b.IsControl() && b.Count() > 0 })
 	}
 	for _, replicated = range []bool{false, true} {

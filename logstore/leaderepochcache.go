@@ -118,7 +118,8 @@ func parseEpochs(data []byte) (epochEntries, error) {
 			return nil, fmt.Errorf("%w: invalid entry %q", errMalformedCheckpoint, strings.Join(entry, " "))
 		}
 		if n := len(e); n > 0 && (int32(epoch) <= e[n-1].Epoch || start < e[n-1].StartOffset) {
-			return nil, fmt.Errorf("%w: out-of-order entry %q after %v", errMalformedCheckpoint, strings.Join(entry, " "), e[n-1])
+			return nil, fmt.Errorf("%w: out-of-order entry %q after %v",
+				errMalformedCheckpoint, strings.Join(entry, " "), e[n-1])
 		}
 		e = append(e, epochEntry{int32(epoch), start})
 	}
@@ -169,7 +170,9 @@ func loadEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 func (c *epochCache) adoptFile(path string, other *epochCache) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.path, c.saved, c.exists = path, other.saved, other.exists
+	c.path = path
+	c.saved = other.saved
+	c.exists = other.exists
 }
 
 // entries returns the current epoch entries. The caller must not modify them.

@@ -21,7 +21,10 @@ func TestLeaderEpochsRecoveredAfterCrashAtEveryOperation(t *testing.T) {
 		return Open(context.Background(), Options{FS: fs, Dirs: []string{"/d"}, NodeID: 1})
 	}
 	for _, options := range []vfs.CrashOptions{
-		{Unsynced: vfs.KeepNone}, {Unsynced: vfs.KeepAll}, {Unsynced: vfs.KeepRandom, Seed: 1}, {Unsynced: vfs.KeepRandom, Seed: 2},
+		{Unsynced: vfs.KeepNone},
+		{Unsynced: vfs.KeepAll},
+		{Unsynced: vfs.KeepRandom, Seed: 1},
+		{Unsynced: vfs.KeepRandom, Seed: 2},
 	} {
 		mem := vfs.NewMem()
 		crashes := map[string]*vfs.Mem{}

@@ -66,13 +66,21 @@ func TestCompactionConvertsLegacyMessageSets(t *testing.T) {
 		it := b.Iterate()
 		var r protocol.Record
 		for it.Next(&r) {
-			got = append(got, entry{b.BaseOffset() + int64(r.OffsetDelta), b.BaseTimestamp() + r.TimestampDelta, string(r.Key), string(r.Value)})
+			got = append(got, entry{
+				b.BaseOffset() + int64(r.OffsetDelta),
+				b.BaseTimestamp() + r.TimestampDelta,
+				string(r.Key),
+				string(r.Value),
+			})
 		}
 		require.NoError(t, it.Err())
 		it.Close()
 	}
 	require.Equal(t, []entry{
-		{1, 1_000_001, "d", "first d"}, {2, 1_000_000, "a", "set a"}, {4, 1_000_002, "c", "set c"}, {5, 2_000_000, "b", "new b"},
+		{1, 1_000_001, "d", "first d"},
+		{2, 1_000_000, "a", "set a"},
+		{4, 1_000_002, "c", "set c"},
+		{5, 2_000_000, "b", "new b"},
 	}, got)
 	require.NoError(t, w.s.Close(1))
 	verifyPartitionDir(t, w.fs, "/d/compacted-0")

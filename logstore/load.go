@@ -72,11 +72,13 @@ func (l *logLoader) load() error {
 		return err
 	}
 	if end < l.checkpoint.logStart {
-		l.logger.Warn("log end offset is below the checkpointed log start offset; resetting the log", "logEndOffset", end, "logStartOffset", l.checkpoint.logStart)
+		l.logger.Warn("log end offset is below the checkpointed log start offset; resetting the log",
+			"logEndOffset", end, "logStartOffset", l.checkpoint.logStart)
 		if l.loaded, err = l.replaceWithEmptySegment(l.loaded, l.checkpoint.logStart); err != nil {
 			return err
 		}
-		end, epochsRecovered = l.checkpoint.logStart, false
+		end = l.checkpoint.logStart
+		epochsRecovered = false
 	}
 	l.publishSegments(end)
 	if rebuildEpochs && !epochsRecovered {
@@ -292,7 +294,9 @@ func (l *Log) recoverEpoch(h *batchHeader) {
 // shutdown it also deletes torn snapshots in the recovered range. Older snapshots, possibly
 // thousands, are validated on use.
 func (l *logLoader) loadProducerState() error {
-	snapshots, end, newest := l.onDisk.snapshots, l.leo.Load(), int64(-1)
+	snapshots := l.onDisk.snapshots
+	end := l.leo.Load()
+	newest := int64(-1)
 	if !l.checkpoint.cleanShutdown { // Recovery may have written new snapshots.
 		var err error
 		if snapshots, err = l.listSnapshots(); err != nil {
@@ -304,9 +308,11 @@ func (l *logLoader) loadProducerState() error {
 			newest = offset
 		}
 	}
-	retained, recoveredFrom := snapshots[:0:0], l.loaded[l.loaded.floor(l.checkpoint.recoveryPoint)].base
+	retained := snapshots[:0:0]
+	recoveredFrom := l.loaded[l.loaded.floor(l.checkpoint.recoveryPoint)].base
 	err := l.deleteSnapshots(snapshots, func(offset int64) bool {
-		keep := offset <= end && (offset == newest && offset > l.loaded.active().base || l.loaded[l.loaded.floor(offset)].base == offset)
+		keep := offset <= end &&
+			(offset == newest && offset > l.loaded.active().base || l.loaded[l.loaded.floor(offset)].base == offset)
 		if keep && !l.checkpoint.cleanShutdown && offset >= recoveredFrom {
 			data, err := l.fs.ReadFile(l.snapshotPath(offset))
 			if err == nil {

@@ -46,7 +46,12 @@ func (l *Log) cleanableRange(now time.Time) (logToClean, error) {
 	config := l.config.Load()
 	segments := l.segments()
 	active := segments.active()
-	c := logToClean{log: l, truncationSeq: truncationSeq, firstDirty: l.cleanedTo.Load(), minDirtyRatio: config.MinCleanableDirtyRatio}
+	c := logToClean{
+		log:           l,
+		truncationSeq: truncationSeq,
+		firstDirty:    l.cleanedTo.Load(),
+		minDirtyRatio: config.MinCleanableDirtyRatio,
+	}
 	start, end := l.logStart.Load(), l.leo.Load()
 	if c.firstDirty < start || c.firstDirty > end {
 		// The log was never compacted, or the checkpoint is out of range. Treat the entire log as

@@ -21,7 +21,12 @@ func TestAdvancingClockDoesNotAgeLaterRecords(t *testing.T) {
 		s, err := testStore(t, vfs.NewMem(), Options{Clock: clk, Cleaner: CleanerConfig{Disabled: true}})
 		require.NoError(t, err)
 		l, err := s.Create(crashTP, UUID{1}, Config{
-			CleanupDelete: true, CleanupCompact: true, RetentionBytes: -1, RetentionMs: 7 * day, ProducerIDExpiration: day, MinCompactionLagMs: day,
+			CleanupDelete:        true,
+			CleanupCompact:       true,
+			RetentionBytes:       -1,
+			RetentionMs:          7 * day,
+			ProducerIDExpiration: day,
+			MinCompactionLagMs:   day,
 		})
 		require.NoError(t, err)
 		produce := func(sequence int32) {

@@ -80,7 +80,8 @@ func (s *segment) hasCompactionTraces() bool {
 		}
 		if h.magic == 2 { // A compressed legacy message set does not have its base offset.
 			b := protocol.Batch(scan.header())
-			if _, hasHorizon := b.DeleteHorizonMs(); hasHorizon || h.baseOffset > next || b.Count() <= b.LastOffsetDelta() {
+			_, hasHorizon := b.DeleteHorizonMs()
+			if hasHorizon || h.baseOffset > next || b.Count() <= b.LastOffsetDelta() {
 				return true
 			}
 		}

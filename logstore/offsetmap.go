@@ -36,7 +36,10 @@ type mapShard struct {
 
 // newOffsetMap returns an empty map that uses at most size bytes and fills up to loadFactor.
 func newOffsetMap(size int64, loadFactor float64) *offsetMap {
-	return &offsetMap{maxShardSlots: int(max(size/mapSlotSize/mapShards, minShardSlots)), loadFactor: min(max(loadFactor, 0.1), 0.95)}
+	return &offsetMap{
+		maxShardSlots: int(max(size/mapSlotSize/mapShards, minShardSlots)),
+		loadFactor:    min(max(loadFactor, 0.1), 0.95),
+	}
 }
 
 // put records the latest offset of a key. It returns false if the key is new and the map is full.

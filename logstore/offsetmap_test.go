@@ -29,7 +29,8 @@ func TestOffsetMapIsExactAndBounded(t *testing.T) {
 	require.LessOrEqual(t, slots*mapSlotSize, size)
 	for key, offset := range want {
 		require.Equal(t, offset, m.get(sha256.Sum256([]byte(key))))
-		require.True(t, m.put(sha256.Sum256([]byte(key)), offset+1), "updating an existing key must succeed in a full map")
+		require.True(t, m.put(sha256.Sum256([]byte(key)), offset+1),
+			"updating an existing key must succeed in a full map")
 	}
 	require.EqualValues(t, -1, m.get(sha256.Sum256([]byte("another"))))
 	require.EqualValues(t, -1, newOffsetMap(size, 0.9).get(sha256.Sum256([]byte("nothing"))))

@@ -34,7 +34,8 @@ func TestCompactionResumesWhenOffsetMapFillsMidBatch(t *testing.T) {
 	for cleaned := int64(0); cleaned < keys*batches; {
 		_, result := cleanNow(t, w.s, w.l, 0)
 		require.Less(t, result.Keys, keys)
-		require.Equal(t, cleaned+int64(result.Keys), result.To, "no offset may be skipped, since keys in a batch are distinct")
+		require.Equal(t, cleaned+int64(result.Keys), result.To,
+			"no offset may be skipped, since keys in a batch are distinct")
 		if cleaned = w.l.cleanedTo.Load(); cleaned%keys != 0 {
 			midBatchStops++
 		}

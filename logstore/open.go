@@ -49,7 +49,16 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	return l, nil
 }
 
-func newLog(tp TopicPartition, dir string, disk *logDir, fs vfs.FS, files *fileCache, c clock.Clock, logger *slog.Logger, config Config) *Log {
+func newLog(
+	tp TopicPartition,
+	dir string,
+	disk *logDir,
+	fs vfs.FS,
+	files *fileCache,
+	c clock.Clock,
+	logger *slog.Logger,
+	config Config,
+) *Log {
 	l := &Log{
 		tp: tp, fs: fs, files: files, clock: c,
 		logger: logger.With("topic", tp.Topic, "partition", tp.Partition),

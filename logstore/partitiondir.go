@@ -86,7 +86,8 @@ func checkExactName(fsys vfs.FS, path string) error {
 	if err != nil {
 		return err
 	}
-	name, other := filepath.Base(path), "another directory"
+	name := filepath.Base(path)
+	other := "another directory"
 	for _, e := range entries {
 		if e.Name() == name {
 			return nil

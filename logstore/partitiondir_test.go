@@ -92,7 +92,12 @@ func TestCreateChecksTheOwnerOfAnExistingDirectory(t *testing.T) {
 	require.NoError(t, writePartitionMetadata(mem, "/a/own-0", UUID{1}))
 	require.NoError(t, writePartitionMetadata(mem, "/a/foreign-0", UUID{2}))
 	writeTestFile(t, mem, "/a/file-0", nil)
-	for topic, want := range map[string]error{"empty": nil, "own": nil, "foreign": ErrUnusableName, "file": ErrUnusableName} {
+	for topic, want := range map[string]error{
+		"empty":   nil,
+		"own":     nil,
+		"foreign": ErrUnusableName,
+		"file":    ErrUnusableName,
+	} {
 		_, err := s.Create(TopicPartition{Topic: topic}, UUID{1}, Config{})
 		require.ErrorIs(t, err, want, topic)
 	}

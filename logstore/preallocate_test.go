@@ -17,7 +17,13 @@ func fileSize(t testing.TB, fs vfs.FS, path string) int64 {
 }
 
 func preallocateConfig(segmentBytes int32) Config {
-	return Config{SegmentBytes: segmentBytes, IndexIntervalBytes: 100, RetentionMs: -1, RetentionBytes: -1, Preallocate: true}
+	return Config{
+		SegmentBytes:       segmentBytes,
+		IndexIntervalBytes: 100,
+		RetentionMs:        -1,
+		RetentionBytes:     -1,
+		Preallocate:        true,
+	}
 }
 
 func TestPreallocatedSegmentTrimmedOnRollAndClose(t *testing.T) {

@@ -167,7 +167,8 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 	}
 	l.record(&l.rejected, s, 1, "memory budget for producer state exceeded; rejecting new producers of the largest "+
 		"partitions (reuse producers or raise the memory limit)")
-	return fmt.Errorf("%w: the partition has %d producers; retry later, reuse producers, or raise the broker's memory limit",
+	return fmt.Errorf(
+		"%w: the partition has %d producers; retry later, reuse producers, or raise the broker's memory limit",
 		ErrProducerLimit, n)
 }
 
@@ -298,7 +299,8 @@ func (s *Store) ProducerMemory() *ProducerMemoryStatus {
 	switch {
 	case now.Sub(l.evicted.at) < producerReportInterval:
 		tp := l.evicted.partition
-		status.Problem = fmt.Sprintf("evicts producers of %s-%d, whose retries may write duplicates", tp.Topic, tp.Partition)
+		status.Problem = fmt.Sprintf("evicts producers of %s-%d, whose retries may write duplicates",
+			tp.Topic, tp.Partition)
 	case now.Sub(l.rejected.at) < producerReportInterval:
 		tp := l.rejected.partition
 		status.Problem = fmt.Sprintf("rejects new producers of %s-%d", tp.Topic, tp.Partition)

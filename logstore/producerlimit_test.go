@@ -125,7 +125,11 @@ func TestProducerLimitExpiresOnlyEntriesOutsideRetryWindow(t *testing.T) {
 	const active, inTransaction = 0, 1
 	s := newLimitedStore(t)
 	admitted := s.flood(0)
-	_, err := s.write(0, protocol.BuilderOptions{ProducerID: inTransaction, BaseSequence: 1, Transactional: true}, OriginClient, 0)
+	_, err := s.write(0, protocol.BuilderOptions{
+		ProducerID:    inTransaction,
+		BaseSequence:  1,
+		Transactional: true,
+	}, OriginClient, 0)
 	require.NoError(t, err)
 	s.advance(defaultProducerRetryWindow)
 	s.requireDeduplicated(0, 0, admitted)

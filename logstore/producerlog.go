@@ -115,7 +115,10 @@ func (l *Log) applyBatch(s *segment, b protocol.Batch) error {
 func (l *Log) publishUnstableTxns() {
 	l.producers.onHighWatermark(l.highWatermark.Load())
 	old, p := l.unstable.Load(), l.producers
-	if old != nil && len(old.unreplicated)+len(p.unreplicated) == 0 && len(p.open) > 0 && old.firstOpenOffset == p.open[0].FirstOffset {
+	if old != nil &&
+		len(old.unreplicated)+len(p.unreplicated) == 0 &&
+		len(p.open) > 0 &&
+		old.firstOpenOffset == p.open[0].FirstOffset {
 		return // Common case: the first unstable offset is unchanged.
 	}
 	l.unstable.Store(p.unstableTxns())
@@ -221,7 +224,9 @@ func (l *Log) restoreProducers(segments segmentList, offsets []int64, offset int
 
 // rebuildProducerState rebuilds state as of offset by loading the newest valid snapshot at or below
 // it and replaying later batches. It returns the snapshot's offset, or -1 if none was used.
-func (l *Log) rebuildProducerState(state *producerState, segments segmentList, offsets []int64, offset int64) (snapshot int64, err error) {
+func (l *Log) rebuildProducerState(
+	state *producerState, segments segmentList, offsets []int64, offset int64,
+) (snapshot int64, err error) {
 	start := l.logStart.Load()
 	state.reset()
 	from := start
@@ -242,7 +247,8 @@ func (l *Log) rebuildProducerState(state *producerState, segments segmentList, o
 			return -1, err
 		}
 		if len(data) == 0 { // The process was killed between creating and writing the file.
-			l.logger.Info("deleting empty producer snapshot; rebuilding producer state from the log", "snapshot", snapshotOffset)
+			l.logger.Info("deleting empty producer snapshot; rebuilding producer state from the log",
+				"snapshot", snapshotOffset)
 		} else {
 			l.logger.Warn("deleting corrupt producer snapshot", "snapshot", snapshotOffset, "error", err)
 		}

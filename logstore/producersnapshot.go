@@ -92,13 +92,17 @@ func parseSnapshot(data []byte) ([]producerEntry, error) {
 		return nil, fmt.Errorf("%w: unknown file version %d", errCorruptSnapshot, v)
 	}
 	if stored, computed := binary.BigEndian.Uint32(data[2:]), crc32.Checksum(data[6:], castagnoli); stored != computed {
-		return nil, fmt.Errorf("%w: checksum mismatch: stored crc %d, computed %d", errCorruptSnapshot, stored, computed)
+		return nil, fmt.Errorf("%w: checksum mismatch: stored crc %d, computed %d",
+			errCorruptSnapshot, stored, computed)
 	}
-	count, rest := int64(int32(binary.BigEndian.Uint32(data[6:]))), data[snapshotHeaderSize:]
+	count := int64(int32(binary.BigEndian.Uint32(data[6:])))
+	rest := data[snapshotHeaderSize:]
 	if count < 0 || count*snapshotEntrySize > int64(len(rest)) {
-		return nil, fmt.Errorf("%w: entry count %d is invalid for the %d remaining bytes", errCorruptSnapshot, count, len(rest))
+		return nil, fmt.Errorf("%w: entry count %d is invalid for the %d remaining bytes",
+			errCorruptSnapshot, count, len(rest))
 	}
-	entries, older := make([]producerEntry, 0, count), rest[count*snapshotEntrySize:]
+	entries := make([]producerEntry, 0, count)
+	older := rest[count*snapshotEntrySize:]
 	for rest = rest[:count*snapshotEntrySize]; len(rest) > 0; rest = rest[snapshotEntrySize:] {
 		entries = append(entries, parseSnapshotEntry(rest))
 	}
@@ -107,7 +111,9 @@ func parseSnapshot(data []byte) ([]producerEntry, error) {
 			return nil, err
 		}
 	}
-	sorted := slices.SortedFunc(slices.Values(entries), func(a, b producerEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	sorted := slices.SortedFunc(slices.Values(entries), func(a, b producerEntry) int {
+		return cmp.Compare(a.ProducerID, b.ProducerID)
+	})
 	for i := 1; i < len(sorted); i++ {
 		if sorted[i].ProducerID == sorted[i-1].ProducerID {
 			return nil, fmt.Errorf("%w: duplicate producer ID %d", errCorruptSnapshot, sorted[i].ProducerID)
@@ -135,7 +141,10 @@ func parseOlderBatches(entries []producerEntry, data []byte) error {
 	hasOlder := false
 	for i := range entries {
 		p := &entries[i]
-		if len(data) == 0 || data[0] >= maxRetainedBatches || p.count == 0 && data[0] > 0 || len(data) < 1+int(data[0])*snapshotBatchSize {
+		if len(data) == 0 ||
+			data[0] >= maxRetainedBatches ||
+			p.count == 0 && data[0] > 0 ||
+			len(data) < 1+int(data[0])*snapshotBatchSize {
 			return fmt.Errorf("%w: invalid older batches for producer %d", errCorruptSnapshot, p.ProducerID)
 		}
 		last, n := p.lastBatch(), int(data[0])
@@ -143,8 +152,10 @@ func parseOlderBatches(entries []producerEntry, data []byte) error {
 		p.count = 0
 		for data = data[1:]; n > 0; n, data = n-1, data[snapshotBatchSize:] {
 			p.addBatch(batchMetadata{
-				LastSequence: int32(binary.BigEndian.Uint32(data)), LastOffset: int64(binary.BigEndian.Uint64(data[4:])),
-				OffsetDelta: int32(binary.BigEndian.Uint32(data[12:])), Timestamp: int64(binary.BigEndian.Uint64(data[16:])),
+				LastSequence: int32(binary.BigEndian.Uint32(data)),
+				LastOffset:   int64(binary.BigEndian.Uint64(data[4:])),
+				OffsetDelta:  int32(binary.BigEndian.Uint32(data[12:])),
+				Timestamp:    int64(binary.BigEndian.Uint64(data[16:])),
 			})
 		}
 		if last.LastOffset >= 0 {

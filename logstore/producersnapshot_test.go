@@ -67,8 +67,10 @@ func TestInvalidProducerSnapshotFallsBackToLogReplay(t *testing.T) {
 		data []byte
 		line string
 	}{
-		"unfinished": {nil, `level=INFO msg="deleting empty producer snapshot; rebuilding producer state from the log"`},
-		"torn":       {[]byte{0, 1, 2}, `level=WARN msg="deleting corrupt producer snapshot"`},
+		"unfinished": {
+			nil, `level=INFO msg="deleting empty producer snapshot; rebuilding producer state from the log"`,
+		},
+		"torn": {[]byte{0, 1, 2}, `level=WARN msg="deleting corrupt producer snapshot"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem, logged := vfs.NewMem(), &bytes.Buffer{}
@@ -115,12 +117,13 @@ func TestRecoveryReadsOnlyRecentProducerSnapshots(t *testing.T) {
 	writeTestFile(t, mem, corrupt, []byte{0, 1, 2})
 
 	read := 0
-	s, err = testStore(t, vfs.Faulty(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), func(op vfs.Op, path string, _ int) error {
-		if op == vfs.OpRead && strings.HasSuffix(path, snapshotSuffix) {
-			read++
-		}
-		return nil
-	}), Options{})
+	s, err = testStore(t,
+		vfs.Faulty(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), func(op vfs.Op, path string, _ int) error {
+			if op == vfs.OpRead && strings.HasSuffix(path, snapshotSuffix) {
+				read++
+			}
+			return nil
+		}), Options{})
 	require.NoError(t, err)
 	l = s.Log(crashTP)
 	require.EqualValues(t, 50, l.LogEndOffset())

@@ -149,7 +149,8 @@ func (s *producerState) findDuplicate(b protocol.Batch) (batchMetadata, bool) {
 	if p == nil || p.Epoch != b.ProducerEpoch() || b.BaseSequence() < 0 {
 		return batchMetadata{}, false
 	}
-	first, last := b.BaseSequence(), b.LastSequence()
+	first := b.BaseSequence()
+	last := b.LastSequence()
 	for _, old := range p.batches[:p.count] {
 		if old.LastSequence == last && old.firstSequence() == first {
 			return old, true
@@ -186,7 +187,8 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 		}
 	}
 	if p != nil && p.TxnFirstOffset >= 0 && !b.IsTransactional() {
-		return fmt.Errorf("%w: expected transactional write from producer %d at offset %d", ErrTxnState, b.ProducerID(), b.BaseOffset())
+		return fmt.Errorf("%w: expected transactional write from producer %d at offset %d",
+			ErrTxnState, b.ProducerID(), b.BaseOffset())
 	}
 	if b.IsTransactional() {
 		return checkTxnVerified(b, p, r.Verification)
@@ -225,7 +227,8 @@ func checkSequence(b protocol.Batch, p *producerEntry, r AppendOptions) error {
 	switch {
 	case p == nil || p.Epoch == protocol.NoProducerEpoch:
 		if r.TransactionV2 && first != 0 && p == nil {
-			return fmt.Errorf("%w: expected sequence 0 for transactions v2 idempotent producer with no existing state", ErrOutOfOrderSeq)
+			return fmt.Errorf("%w: expected sequence 0 for transactions v2 idempotent producer with no existing state",
+				ErrOutOfOrderSeq)
 		}
 		return nil // Retention or DeleteRecords may have removed the producer's earlier batches.
 	case b.ProducerEpoch() != p.Epoch:
@@ -256,7 +259,8 @@ func (s *producerState) checkMarker(b protocol.Batch, p *producerEntry, r Append
 		return staleProducerEpochError(b, p.Epoch)
 	}
 	if r.MarkerVersion >= 2 && epoch == p.Epoch && !retry {
-		return fmt.Errorf("%w: the marker of producer %d at offset %d has epoch %d, which is not larger than its transaction's",
+		return fmt.Errorf(
+			"%w: the marker of producer %d at offset %d has epoch %d, which is not larger than its transaction's",
 			ErrProducerEpoch, b.ProducerID(), b.BaseOffset(), epoch)
 	}
 	if m.CoordinatorEpoch < p.CoordinatorEpoch {
@@ -294,7 +298,9 @@ func (s *producerState) applyForTxnIndex(b protocol.Batch) (entry txnIndexEntry,
 	if completed == nil || !completed.Aborted {
 		return entry, false
 	}
-	return txnIndexEntry{completed.ProducerID, completed.FirstOffset, completed.MarkerOffset, s.lastStableOffset(*completed)}, true
+	return txnIndexEntry{
+		completed.ProducerID, completed.FirstOffset, completed.MarkerOffset, s.lastStableOffset(*completed),
+	}, true
 }
 
 // getOrCreateEntry returns the entry of a producer that has just written a batch or marker.
@@ -302,7 +308,14 @@ func (s *producerState) getOrCreateEntry(id int64) *producerEntry {
 	p := s.byID[id]
 	if p == nil {
 		s.shedEntries()
-		p = &producerEntry{ProducerID: id, Epoch: protocol.NoProducerEpoch, CoordinatorEpoch: -1, LastTimestamp: protocol.NoTimestamp, TxnFirstOffset: -1, lastMarkerSeq: -1}
+		p = &producerEntry{
+			ProducerID:       id,
+			Epoch:            protocol.NoProducerEpoch,
+			CoordinatorEpoch: -1,
+			LastTimestamp:    protocol.NoTimestamp,
+			TxnFirstOffset:   -1,
+			lastMarkerSeq:    -1,
+		}
 		s.byID[id] = p
 		s.setAccounted(len(s.byID))
 	}
@@ -334,7 +347,8 @@ func (s *producerState) applyMarker(b protocol.Batch) *txnMetadata {
 	p.setEpoch(b.ProducerEpoch())
 	p.CoordinatorEpoch = m.CoordinatorEpoch
 	p.LastTimestamp = b.MaxTimestamp()
-	p.TxnFirstOffset, p.lastMarkerSeq = -1, s.markerCount
+	p.TxnFirstOffset = -1
+	p.lastMarkerSeq = s.markerCount
 	s.markerCount++
 	return completed
 }
@@ -364,7 +378,9 @@ type completedTxn struct {
 
 // searchMarker returns the index of the first transaction whose marker is at or above offset.
 func searchMarker(ended []completedTxn, offset int64) int {
-	i, _ := slices.BinarySearchFunc(ended, offset, func(e completedTxn, offset int64) int { return cmp.Compare(e.markerOffset, offset) })
+	i, _ := slices.BinarySearchFunc(ended, offset, func(e completedTxn, offset int64) int {
+		return cmp.Compare(e.markerOffset, offset)
+	})
 	return i
 }
 
@@ -442,8 +458,12 @@ func (s *producerState) activeProducers() []ActiveProducer {
 	list := make([]ActiveProducer, 0, len(s.byID))
 	for _, p := range s.byID {
 		list = append(list, ActiveProducer{
-			ProducerID: p.ProducerID, Epoch: p.Epoch, LastSequence: p.lastBatch().LastSequence,
-			LastTimestamp: p.LastTimestamp, CoordinatorEpoch: p.CoordinatorEpoch, CurrentTxnStartOffset: p.TxnFirstOffset,
+			ProducerID:            p.ProducerID,
+			Epoch:                 p.Epoch,
+			LastSequence:          p.lastBatch().LastSequence,
+			LastTimestamp:         p.LastTimestamp,
+			CoordinatorEpoch:      p.CoordinatorEpoch,
+			CurrentTxnStartOffset: p.TxnFirstOffset,
 		})
 	}
 	slices.SortFunc(list, func(a, b ActiveProducer) int { return cmp.Compare(a.ProducerID, b.ProducerID) })

@@ -91,11 +91,20 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 		d.MaybeScanArgs(t, name, dest)
 	}
 	opts := AppendOptions{TransactionV2: d.HasArg("tv2"), MarkerVersion: int8(version)}
-	opts.Origin = map[string]Origin{"client": OriginClient, "coordinator": OriginCoordinator, "replication": OriginReplication}[origin]
+	opts.Origin = map[string]Origin{
+		"client":      OriginClient,
+		"coordinator": OriginCoordinator,
+		"replication": OriginReplication,
+	}[origin]
 	switch d.Cmd {
 	case "produce":
 		var b protocol.Builder
-		b.Reset(protocol.BuilderOptions{ProducerID: pid, ProducerEpoch: int16(epoch), BaseSequence: int32(seq), Transactional: d.HasArg("txn")})
+		b.Reset(protocol.BuilderOptions{
+			ProducerID:    pid,
+			ProducerEpoch: int16(epoch),
+			BaseSequence:  int32(seq),
+			Transactional: d.HasArg("txn"),
+		})
 		for range count {
 			b.Append(ts, nil, []byte("v"), nil)
 		}
@@ -104,7 +113,13 @@ func (p *producerScript) run(t *testing.T, d *datadriven.TestData) string {
 		return p.append(batch, opts)
 	case "commit", "abort":
 		opts.Origin = OriginCoordinator
-		return p.append(protocol.AppendMarker(nil, pid, int16(epoch), protocol.Marker{Commit: d.Cmd == "commit", CoordinatorEpoch: int32(coordinator)}, ts), opts)
+		return p.append(
+			protocol.AppendMarker(nil, pid, int16(epoch), protocol.Marker{
+				Commit:           d.Cmd == "commit",
+				CoordinatorEpoch: int32(coordinator),
+			}, ts),
+			opts,
+		)
 	case "high-watermark":
 		p.s.onHighWatermark(hw)
 		p.highWatermark = hw
@@ -186,7 +201,8 @@ func TestMarkerFindsOpenTransactionByOffset(t *testing.T) {
 func TestReplicatedBatchesSkipProducerValidation(t *testing.T) {
 	s := newProducerState(time.Hour)
 	for _, b := range []protocol.Batch{
-		producerBatch(t, 1, 5, 10, true), producerBatch(t, 1, 4, 3, false), protocol.AppendMarker(nil, 1, 0, protocol.Marker{CoordinatorEpoch: -5}, 0),
+		producerBatch(t, 1, 5, 10, true), producerBatch(t, 1, 4, 3, false),
+		protocol.AppendMarker(nil, 1, 0, protocol.Marker{CoordinatorEpoch: -5}, 0),
 	} {
 		require.NoError(t, s.validateBatch(b, AppendOptions{Origin: OriginReplication}))
 		s.apply(b)
@@ -205,7 +221,13 @@ func producerBatch(t testing.TB, pid int64, epoch int16, seq int32, txn bool) pr
 }
 
 func TestFirstSequenceHandlesWraparound(t *testing.T) {
-	for _, c := range []struct{ first, delta int32 }{{0, 0}, {5, 3}, {math.MaxInt32 - 1, 4}, {math.MaxInt32, 0}, {math.MaxInt32, 1}} {
+	for _, c := range []struct{ first, delta int32 }{
+		{0, 0},
+		{5, 3},
+		{math.MaxInt32 - 1, 4},
+		{math.MaxInt32, 0},
+		{math.MaxInt32, 1},
+	} {
 		span := batchMetadata{LastSequence: protocol.IncrementSequence(c.first, c.delta), OffsetDelta: c.delta}
 		require.Equal(t, c.first, span.firstSequence())
 	}

@@ -57,7 +57,8 @@ func parseMetaProperties(text string) (metaProperties, error) {
 	}
 	node, err := strconv.ParseInt(p["node.id"], 10, 32)
 	if err != nil || node < 0 || p["cluster.id"] == "" {
-		return metaProperties{}, fmt.Errorf("%w: missing or invalid cluster.id (%q) or node.id (%q)", errMalformedFile, p["cluster.id"], p["node.id"])
+		return metaProperties{}, fmt.Errorf("%w: missing or invalid cluster.id (%q) or node.id (%q)",
+			errMalformedFile, p["cluster.id"], p["node.id"])
 	}
 	m := metaProperties{ClusterID: p["cluster.id"], NodeID: int32(node)}
 	if id := p["directory.id"]; id != "" {
@@ -80,7 +81,8 @@ func ReadDirIdentity(fsys vfs.FS, dir string) (clusterID string, nodeID int32, d
 func (m metaProperties) write(fsys vfs.FS, dir string, now time.Time) error {
 	var b strings.Builder
 	b.WriteString("#\n#" + now.UTC().Format("Mon Jan 02 15:04:05 MST 2006") + "\n")
-	fmt.Fprintf(&b, "cluster.id=%s\ndirectory.id=%s\nnode.id=%d\nversion=1\n", escapeProperty(m.ClusterID), formatUUID(m.DirectoryID), m.NodeID)
+	fmt.Fprintf(&b, "cluster.id=%s\ndirectory.id=%s\nnode.id=%d\nversion=1\n",
+		escapeProperty(m.ClusterID), formatUUID(m.DirectoryID), m.NodeID)
 	return WriteAtomic(fsys, filepath.Join(dir, metaPropertiesFile), []byte(b.String()))
 }
 
@@ -156,7 +158,8 @@ func unescapeProperty(s string) string {
 }
 
 func escapeProperty(s string) string {
-	return strings.NewReplacer(`\`, `\\`, "=", `\=`, ":", `\:`, "#", `\#`, "!", `\!`, "\n", `\n`, "\r", `\r`, "\t", `\t`).Replace(s)
+	return strings.NewReplacer(`\`, `\\`, "=", `\=`, ":", `\:`, "#", `\#`, "!", `\!`, "\n", `\n`, "\r", `\r`, "\t",
+		`\t`).Replace(s)
 }
 
 // formatUUID returns Kafka's string form of a UUID: 22 characters of unpadded base64url.
@@ -211,7 +214,9 @@ func parsePartitionMetadata(text string) (UUID, error) {
 
 // writePartitionMetadata durably writes the topic ID. It must precede the log's first flush.
 func writePartitionMetadata(fsys vfs.FS, dir string, topicID UUID) error {
-	return WriteAtomic(fsys, filepath.Join(dir, partitionMetadataFile), []byte("version: 0\ntopic_id: "+formatUUID(topicID)))
+	return WriteAtomic(
+		fsys, filepath.Join(dir, partitionMetadataFile), []byte("version: 0\ntopic_id: "+formatUUID(topicID)),
+	)
 }
 
 // readCleanShutdown reports whether the clean shutdown marker exists, regardless of its content.
@@ -229,7 +234,8 @@ func readCleanShutdown(fsys vfs.FS, dir string) (present bool, brokerEpoch int64
 
 func parseCleanShutdownEpoch(data []byte) int64 {
 	var marker struct{ Version, BrokerEpoch *int64 }
-	if json.Unmarshal(data, &marker) != nil || marker.BrokerEpoch == nil || marker.Version == nil || *marker.Version != 0 {
+	if json.Unmarshal(data, &marker) != nil || marker.BrokerEpoch == nil || marker.Version == nil ||
+		*marker.Version != 0 {
 		return -1
 	}
 	return *marker.BrokerEpoch
@@ -237,7 +243,9 @@ func parseCleanShutdownEpoch(data []byte) int64 {
 
 // writeCleanShutdown writes the clean shutdown marker in dir.
 func writeCleanShutdown(fsys vfs.FS, dir string, brokerEpoch int64) error {
-	return WriteAtomic(fsys, filepath.Join(dir, cleanShutdownFile), fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch))
+	return WriteAtomic(
+		fsys, filepath.Join(dir, cleanShutdownFile), fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch),
+	)
 }
 
 // removeCleanShutdown durably removes the clean shutdown marker. Startup calls it before modifying

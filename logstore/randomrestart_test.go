@@ -101,7 +101,8 @@ func TestLogStateSurvivesRandomRestarts(t *testing.T) {
 				require.Equal(t, stable, w.l.LastStableOffset(), w.history)
 				require.Equal(t, withoutTimestamps(want.producers), withoutTimestamps(got.producers), w.history)
 			} // As in Kafka, state for deleted batches may be lost.
-			require.Equal(t, []any{want.end, want.newest, want.batches}, []any{got.end, got.newest, got.batches}, w.history)
+			require.Equal(t, []any{want.end, want.newest, want.batches}, []any{got.end, got.newest, got.batches},
+				w.history)
 			w.syncProducers()
 		}
 	}

@@ -223,7 +223,8 @@ func (l *Log) handleRacingReadError(truncationSeq int64, err error) error {
 		return nil
 	}
 	raced := truncationSeq%2 == 1 || l.truncationSeq.Load() != truncationSeq
-	if raced && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errPartialBatch) || errors.Is(err, errInvalidBatch)) {
+	if raced &&
+		(errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errPartialBatch) || errors.Is(err, errInvalidBatch)) {
 		return errSegmentRemoved
 	}
 	return l.handleReadError(err)

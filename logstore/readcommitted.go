@@ -72,7 +72,9 @@ func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn,
 // collectTxnIndexEntries returns the transaction index entries that overlap [from, upTo). It calls
 // upTo only if there are candidates. Entries with a marker below from are skipped: their last
 // stable offset is at most from, so they cannot end the search.
-func (l *Log) collectTxnIndexEntries(segments segmentList, from int64, upTo func() (int64, error)) (list []txnIndexEntry, err error) {
+func (l *Log) collectTxnIndexEntries(
+	segments segmentList, from int64, upTo func() (int64, error),
+) (list []txnIndexEntry, err error) {
 	end := int64(-1)
 	for _, s := range segments[segments.floor(from):] {
 		txns, err := l.segmentTxnEntries(s)

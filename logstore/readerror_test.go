@@ -60,7 +60,10 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 		t.Run(strings.ReplaceAll(name, " ", "_"), func(t *testing.T) {
 			fs := &readFaultFS{}
 			fs.FS = vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
-				if op == vfs.OpRead && fs.failReads.Load() && strings.HasPrefix(filepath.ToSlash(name), "/d/") && strings.HasSuffix(name, logSuffix) {
+				if op == vfs.OpRead &&
+					fs.failReads.Load() &&
+					strings.HasPrefix(filepath.ToSlash(name), "/d/") &&
+					strings.HasSuffix(name, logSuffix) {
 					return syscall.EIO
 				}
 				return nil

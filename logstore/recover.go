@@ -168,7 +168,10 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 
 // needsIndexRebuild reports whether err indicates a corrupt index or segment tail.
 func needsIndexRebuild(err error) bool {
-	return errors.Is(err, errCorruptIndex) || errors.Is(err, errPartialBatch) || errors.Is(err, errInvalidBatch) || errors.Is(err, errIndexMismatch)
+	return errors.Is(err, errCorruptIndex) ||
+		errors.Is(err, errPartialBatch) ||
+		errors.Is(err, errInvalidBatch) ||
+		errors.Is(err, errIndexMismatch)
 }
 
 var errIndexMismatch = errors.New("index does not match the log segment")
@@ -203,7 +206,8 @@ func (l *logLoader) recoverSegment(i int) (end int64, truncated bool, err error)
 	}
 	defer s.log.release()
 	config := l.config.Load()
-	s.offsetIndex, s.timeIndex = newOffsetIndex(s.base, config.SegmentIndexBytes), newTimeIndex(s.base, config.SegmentIndexBytes)
+	s.offsetIndex = newOffsetIndex(s.base, config.SegmentIndexBytes)
+	s.timeIndex = newTimeIndex(s.base, config.SegmentIndexBytes)
 	s.maxTimestamp.Store(-1)
 	s.bytesSinceIndex = 0
 	// Defer writes to the transaction index file, which must stay unchanged if the log turns out to
@@ -218,7 +222,10 @@ func (l *logLoader) recoverSegment(i int) (end int64, truncated bool, err error)
 
 // verifyFrom verifies and indexes segment i after a known-good prefix, and truncates a torn tail.
 func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bool, err error) {
-	s, f, fileSize, config := l.loaded[i], from.f, from.size, l.config.Load()
+	s := l.loaded[i]
+	f := from.f
+	fileSize := from.size
+	config := l.config.Load()
 	r := batchReader{f: f, position: from.position, end: fileSize}
 	end, epoch := from.offset, from.epoch
 	for {
@@ -228,7 +235,8 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 			// offsets.
 			return 0, false, &CorruptError{
 				File: f.Name(), Position: h.position, Offset: end, Cause: errInvalidBatch,
-				Reason: fmt.Sprintf("a batch with a valid checksum has unexpected offsets %d to %d", h.baseOffset, h.lastOffset),
+				Reason: fmt.Sprintf("a batch with a valid checksum has unexpected offsets %d to %d",
+					h.baseOffset, h.lastOffset),
 			}
 		}
 		if errors.Is(err, io.EOF) {
@@ -255,7 +263,8 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 	l.producerStateOffset = end
 	s.size.Store(r.position)
 	if truncated {
-		l.logger.Warn("truncating torn tail of segment", "file", f.Name(), "position", r.position, "bytes", fileSize-r.position, "logEndOffset", end)
+		l.logger.Warn("truncating torn tail of segment",
+			"file", f.Name(), "position", r.position, "bytes", fileSize-r.position, "logEndOffset", end)
 	}
 	// Truncate even if the size is unchanged. This frees space reserved by a killed broker and
 	// erases stale data beyond the end of the file, which could reappear if a later power failure

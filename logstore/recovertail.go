@@ -22,7 +22,8 @@ type CorruptError struct {
 
 // Error describes the location and cause of the corruption.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s is corrupt at position %d (offset %d): %v; %s", e.File, e.Position, e.Offset, e.Cause, e.Reason)
+	return fmt.Sprintf("%s is corrupt at position %d (offset %d): %v; %s",
+		e.File, e.Position, e.Offset, e.Cause, e.Reason)
 }
 
 // Unwrap returns the underlying cause.
@@ -31,8 +32,11 @@ func (e *CorruptError) Unwrap() error { return e.Cause }
 // Remedy returns manual repair steps for an operator who has no other replica. They discard
 // records, so the broker never applies them automatically.
 func (e *CorruptError) Remedy() string {
-	return fmt.Sprintf("to discard all records from offset %d onward: stop the broker, delete the files of later segments in %s, "+
-		"run truncate -s %d %s, delete %s in the log directory, and start", e.Offset, filepath.Dir(e.File), e.Position, e.File, recoveryPointFile)
+	return fmt.Sprintf(
+		"to discard all records from offset %d onward: stop the broker, delete the files of later segments in %s, "+
+			"run truncate -s %d %s, delete %s in the log directory, and start", e.Offset, filepath.Dir(e.File),
+		e.Position,
+		e.File, recoveryPointFile)
 }
 
 // segmentTail describes the end of a segment's valid prefix.
@@ -47,7 +51,9 @@ type segmentTail struct {
 // isTornTail classifies the bytes after the last valid batch of segment i. It returns true for a
 // torn write, false for unused preallocated space, and a *CorruptError otherwise.
 func (l *logLoader) isTornTail(i int, t segmentTail) (bool, error) {
-	if !errors.Is(t.cause, errPartialBatch) && !errors.Is(t.cause, errInvalidBatch) && !errors.Is(t.cause, errChecksum) {
+	if !errors.Is(t.cause, errPartialBatch) &&
+		!errors.Is(t.cause, errInvalidBatch) &&
+		!errors.Is(t.cause, errChecksum) {
 		return false, t.cause
 	}
 	// Zero padding is acceptable only if there is no offset gap before the next segment.
@@ -60,7 +66,11 @@ func (l *logLoader) isTornTail(i int, t segmentTail) (bool, error) {
 		// The broker keeps its place in the ISR after a kill, so it must not drop complete writes.
 		if interrupted, err := l.isInterruptedWrite(t); err != nil || !interrupted {
 			return false, cmp.Or[error](err, &CorruptError{
-				File: t.f.Name(), Position: t.position, Offset: t.offset, Cause: t.cause, Reason: "the batch was written completely",
+				File:     t.f.Name(),
+				Position: t.position,
+				Offset:   t.offset,
+				Cause:    t.cause,
+				Reason:   "the batch was written completely",
 			})
 		}
 	}
@@ -89,7 +99,12 @@ func (l *logLoader) isInterruptedWrite(t segmentTail) (bool, error) {
 // checkSafeToTruncate returns a *CorruptError if the invalid tail is below the recovery point or is
 // followed by a valid batch.
 func (l *logLoader) checkSafeToTruncate(i int, t segmentTail) error {
-	corrupt := &CorruptError{File: l.loaded[i].filePath(logSuffix), Position: t.position, Offset: t.offset, Cause: t.cause}
+	corrupt := &CorruptError{
+		File:     l.loaded[i].filePath(logSuffix),
+		Position: t.position,
+		Offset:   t.offset,
+		Cause:    t.cause,
+	}
 	if t.offset < l.checkpoint.recoveryPoint {
 		corrupt.Reason = fmt.Sprintf("the log was flushed up to offset %d", l.checkpoint.recoveryPoint)
 		return corrupt
@@ -133,7 +148,8 @@ var errOffsetGap = errors.New("offset gap before the next segment")
 // bounded, and the result is conservatively true if the bound is reached.
 func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bool, error) {
 	checksumBudget := 4*(end-position) + 64<<20
-	r, verifier := batchReader{f: f, end: end}, batchReader{f: f, end: end}
+	r := batchReader{f: f, end: end}
+	verifier := batchReader{f: f, end: end}
 	for pos := position + 1; pos+headerSize <= end; {
 		data, err := f.NextData(pos)
 		if err != nil {
@@ -155,7 +171,8 @@ func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bo
 				continue
 			}
 			h, err := parseHeader(window[i:i+headerSize], pos+int64(i))
-			if err != nil || h.endPosition() > end || h.baseOffset < expected || h.epoch < epoch || h.baseOffset-expected > 1<<31 {
+			if err != nil || h.endPosition() > end || h.baseOffset < expected || h.epoch < epoch ||
+				h.baseOffset-expected > 1<<31 {
 				continue
 			}
 			if checksumBudget -= h.size; checksumBudget < 0 {

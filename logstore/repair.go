@@ -24,7 +24,8 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	if err := l.checkOnline(); err != nil {
 		return true, err
 	}
-	ranges, segments := l.corruption.list(), l.segments()
+	ranges := l.corruption.list()
+	segments := l.segments()
 	if len(ranges) == 0 {
 		return true, nil
 	}
@@ -33,7 +34,8 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 		return l.compareGap(c, batches)
 	}
 	i := slices.Index(segments, c.segment)
-	if i < 0 || c.truncationSeq != l.truncationSeq.Load() || slices.ContainsFunc(ranges, func(c Corruption) bool { return !c.isRepairable() }) {
+	if i < 0 || c.truncationSeq != l.truncationSeq.Load() ||
+		slices.ContainsFunc(ranges, func(c Corruption) bool { return !c.isRepairable() }) {
 		return false, nil
 	}
 	if _, _, err := protocol.NextBatch(batches); errors.Is(err, protocol.ErrShortBatch) {
@@ -52,10 +54,13 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	if err != nil {
 		return true, l.handleReadError(err)
 	}
-	if slices.ContainsFunc(r.corrupt, func(left Corruption) bool { return left.Position < c.Position+written && left.endPosition > c.Position }) {
+	if slices.ContainsFunc(r.corrupt, func(left Corruption) bool {
+		return left.Position < c.Position+written && left.endPosition > c.Position
+	}) {
 		return false, nil
 	}
-	l.logger.Info("repaired corrupt records from another replica", "file", c.File, "position", c.Position, "offset", c.Offset, "bytes", written)
+	l.logger.Info("repaired corrupt records from another replica",
+		"file", c.File, "position", c.Position, "offset", c.Offset, "bytes", written)
 	l.scheduler.store.integrity.repairs.Add(1)
 	l.replaceRange(c, r.corrupt)
 	return true, nil
@@ -80,7 +85,9 @@ func (l *Log) compareGap(gap Corruption, batches []byte) (repairable bool, err e
 // replaceRange replaces a repaired range by the corruption that remains in or next to it.
 func (l *Log) replaceRange(repaired Corruption, remaining []Corruption) {
 	l.updateCorruption(func(ranges []Corruption) []Corruption {
-		ranges = slices.DeleteFunc(ranges, func(c Corruption) bool { return c.segment == repaired.segment && c.Position == repaired.Position })
+		ranges = slices.DeleteFunc(ranges, func(c Corruption) bool {
+			return c.segment == repaired.segment && c.Position == repaired.Position
+		})
 		for _, c := range remaining {
 			if c.truncationSeq = repaired.truncationSeq; !slices.ContainsFunc(ranges, c.isCoveredBy) {
 				ranges = append(ranges, c)
@@ -119,13 +126,15 @@ func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (pat
 			break
 		}
 		if err != nil || !checksumOK(batches[:h.size]) {
-			return nil, fmt.Errorf("%w: the other replica sent an invalid batch after offset %d", protocol.ErrCorrupt, next-1)
+			return nil, fmt.Errorf("%w: the other replica sent an invalid batch after offset %d",
+				protocol.ErrCorrupt, next-1)
 		}
 		b := batches[:h.size]
 		batches = batches[h.size:]
 		// Equal offsets and leader epochs imply equal records (KIP-101).
 		epoch := l.EpochAt(h.baseOffset)
-		matches := h.baseOffset >= next && h.lastOffset < c.EndOffset && h.endPosition() <= c.endPosition && (epoch < 0 || epoch == h.epoch)
+		matches := h.baseOffset >= next && h.lastOffset < c.EndOffset && h.endPosition() <= c.endPosition &&
+			(epoch < 0 || epoch == h.epoch)
 		switch {
 		case !compacted && (!matches || h.baseOffset != next):
 			return patch, nil
@@ -134,7 +143,8 @@ func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (pat
 			// could restore a key whose tombstone has expired.
 			continue
 		}
-		patch, next = append(patch, b...), h.lastOffset+1
+		patch = append(patch, b...)
+		next = h.lastOffset + 1
 	}
 	return patch, nil
 }
@@ -146,7 +156,8 @@ func isSameBatch(f vfs.File, position int64, b []byte) bool {
 	if readFull(f, local, position) != nil {
 		return false
 	}
-	return bytes.Equal(local[crcPosition:crcDataPosition], b[crcPosition:crcDataPosition]) || bytes.Equal(local[crcDataPosition:], b[crcDataPosition:])
+	return bytes.Equal(local[crcPosition:crcDataPosition], b[crcPosition:crcDataPosition]) ||
+		bytes.Equal(local[crcDataPosition:], b[crcDataPosition:])
 }
 
 // OlderThanDeleteRetention reports whether a compacted log's newest record is so old that another
@@ -162,7 +173,8 @@ func (l *Log) OlderThanDeleteRetention() (bool, error) {
 			continue
 		}
 		// Producers can set future timestamps, and restoring a backup can reset the file's.
-		if info, err := l.fs.Stat(s.filePath(logSuffix)); err == nil && l.toClockTime(info.ModTime().UnixMilli()) < limit.UnixMilli() {
+		info, err := l.fs.Stat(s.filePath(logSuffix))
+		if err == nil && l.toClockTime(info.ModTime().UnixMilli()) < limit.UnixMilli() {
 			return true, nil
 		}
 		return l.isSegmentOlderThan(s, limit)

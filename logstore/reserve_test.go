@@ -45,7 +45,12 @@ func TestLargeSegmentReservesAndReleasesDiskSpace(t *testing.T) {
 	disk := &reservingFS{FS: vfs.NewMem()}
 	s, err := testStore(t, disk, Options{})
 	require.NoError(t, err)
-	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 4 << 20, IndexIntervalBytes: 4096, RetentionMs: -1, RetentionBytes: -1})
+	l, err := s.Create(crashTP, UUID{1}, Config{
+		SegmentBytes:       4 << 20,
+		IndexIntervalBytes: 4096,
+		RetentionMs:        -1,
+		RetentionBytes:     -1,
+	})
 	require.NoError(t, err)
 	value := strings.Repeat("v", 100_000)
 	appendOne := func() {

@@ -94,13 +94,16 @@ func (l *Log) DeleteOldSegments() error {
 // countDeletableSegments returns the number of leading segments that retention can delete.
 func (l *Log) countDeletableSegments() (int, error) {
 	c := l.config.Load()
-	segments, hw, now := l.segments(), l.highWatermark.Load(), l.clock.Now()
+	segments := l.segments()
+	hw := l.highWatermark.Load()
+	now := l.clock.Now()
 	excess := int64(-1)
 	if c.CleanupDelete && c.RetentionBytes >= 0 {
 		excess = l.SizeBytes() - c.RetentionBytes
 	}
 	for i, s := range segments {
-		end, active := l.leo.Load(), i == len(segments)-1
+		end := l.leo.Load()
+		active := i == len(segments)-1
 		if !active {
 			end = segments[i+1].base
 		}

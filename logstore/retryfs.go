@@ -40,7 +40,8 @@ func isExhaustion(err error) bool {
 // dirContaining returns the innermost directory of the store that contains path, or nil.
 func (s *Store) dirContaining(path string) (found *logDir) {
 	for _, d := range s.dirs {
-		if (path == d.path || strings.HasPrefix(path, d.path+string(filepath.Separator))) && (found == nil || len(d.path) > len(found.path)) {
+		if (path == d.path || strings.HasPrefix(path, d.path+string(filepath.Separator))) &&
+			(found == nil || len(d.path) > len(found.path)) {
 			found = d
 		}
 	}
@@ -50,7 +51,8 @@ func (s *Store) dirContaining(path string) (found *logDir) {
 // do runs op on path until it succeeds or fails with an error that retryable rejects.
 func (r *retryFS) do(path string, retryable func(error) bool, op func() error) error {
 	err := op()
-	if err == nil || !retryable(err) || !r.enabled.Load() || strings.HasSuffix(path, cleanedSuffix) || filepath.Base(path) == runningMarkerFile {
+	if err == nil || !retryable(err) || !r.enabled.Load() || strings.HasSuffix(path, cleanedSuffix) ||
+		filepath.Base(path) == runningMarkerFile {
 		return err
 	}
 	d := r.store.dirContaining(path)
@@ -58,7 +60,8 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 		return err
 	}
 	if d.health.retrying.Add(1) == 1 {
-		d.logger.Warn("file operation failed for lack of disk space or file descriptors; retrying", "dir", d.path, "error", err)
+		d.logger.Warn("file operation failed for lack of disk space or file descriptors; retrying",
+			"dir", d.path, "error", err)
 	}
 	defer d.health.retrying.Add(-1)
 	for err != nil && retryable(err) && r.enabled.Load() && d.failed.Load() == nil {

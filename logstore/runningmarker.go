@@ -76,7 +76,8 @@ func (s *Store) writeRunningMarker(d *logDir) {
 	}
 	if err != nil {
 		d.markerDisabled = true
-		d.logger.Warn("failed to write running marker; an unclean shutdown will require full log recovery", "dir", d.path, "error", errors.Join(err, s.opts.FS.Remove(path)))
+		d.logger.Warn("failed to write running marker; an unclean shutdown will require full log recovery",
+			"dir", d.path, "error", errors.Join(err, s.opts.FS.Remove(path)))
 	}
 }
 
@@ -84,7 +85,8 @@ func (s *Store) writeRunningMarker(d *logDir) {
 // recovered. A directory with a corrupt log gets no marker, so every startup recovers it.
 func (s *Store) createRunningMarkers() {
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		if d.hasMarker.Load() || d.checkOnline() != nil || !d.hadCleanShutdown && s.hasUnloadedLogs(d) || s.dirsWithOfflineLogs()[d] {
+		if d.hasMarker.Load() || d.checkOnline() != nil || !d.hadCleanShutdown && s.hasUnloadedLogs(d) ||
+			s.dirsWithOfflineLogs()[d] {
 			continue
 		}
 		d.hasMarker.Store(true)

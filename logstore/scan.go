@@ -56,7 +56,8 @@ func parseHeader(b []byte, position int64) (batchHeader, error) {
 	h.size = int64(length) + logOverhead
 	switch {
 	case length < minLegacyLength, h.magic < 0, h.magic > 2, h.baseOffset < 0:
-		return h, fmt.Errorf("%w: length %d, magic %d or base offset %d is out of range", errInvalidBatch, length, h.magic, h.baseOffset)
+		return h, fmt.Errorf("%w: length %d, magic %d or base offset %d is out of range",
+			errInvalidBatch, length, h.magic, h.baseOffset)
 	case h.magic < 2:
 		// A compressed message set carries the offset of its last message.
 		h.lastOffset = h.baseOffset
@@ -98,7 +99,8 @@ type headerScanner struct {
 
 const scanBufferSize = 8 << 10
 
-var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBufferSize); return &b }} //nolint:gochecknoglobals // buffer pool
+//nolint:gochecknoglobals // buffer pool
+var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBufferSize); return &b }}
 
 // scanHeaders returns a scanner over [position, end). The caller must call release.
 func scanHeaders(f vfs.File, position, end int64) *headerScanner {

@@ -30,7 +30,9 @@ func TestEachCheckpointHasItsOwnInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{
-			HighWatermarkInterval: 10 * time.Second, RecoveryPointInterval: 70 * time.Second, LogStartInterval: 100 * time.Second,
+			HighWatermarkInterval: 10 * time.Second,
+			RecoveryPointInterval: 70 * time.Second,
+			LogStartInterval:      100 * time.Second,
 		})
 		require.NoError(t, err)
 		l, err := s.Create(crashTP, UUID{1}, Config{RetentionMs: -1, RetentionBytes: -1})
@@ -45,7 +47,8 @@ func TestEachCheckpointHasItsOwnInterval(t *testing.T) {
 			time.Sleep(after)
 			synctest.Wait()
 			require.Equal(t, []int64{highWatermark, recoveryPoint, logStart}, []int64{
-				checkpointedOffset(t, mem, highWatermarkFile), checkpointedOffset(t, mem, recoveryPointFile), checkpointedOffset(t, mem, logStartFile),
+				checkpointedOffset(t, mem, highWatermarkFile), checkpointedOffset(t, mem, recoveryPointFile),
+				checkpointedOffset(t, mem, logStartFile),
 			})
 		}
 		requireCheckpoints(9*time.Second, -1, -1, -1)
@@ -62,7 +65,11 @@ func TestEachCheckpointHasItsOwnInterval(t *testing.T) {
 func TestCheckpointWithIntervalZeroIsWrittenOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
-		s, err := testStore(t, mem, Options{HighWatermarkInterval: RunOnce, RecoveryPointInterval: RunOnce, LogStartInterval: RunOnce})
+		s, err := testStore(t, mem, Options{
+			HighWatermarkInterval: RunOnce,
+			RecoveryPointInterval: RunOnce,
+			LogStartInterval:      RunOnce,
+		})
 		require.NoError(t, err)
 		l, err := s.Create(crashTP, UUID{1}, Config{RetentionMs: -1, RetentionBytes: -1})
 		require.NoError(t, err)
@@ -79,7 +86,8 @@ func TestCheckpointWithIntervalZeroIsWrittenOnce(t *testing.T) {
 		synctest.Wait()
 		require.EqualValues(t, 4, checkpointedOffset(t, mem, recoveryPointFile))
 		require.NoError(t, s.Close(1))
-		require.EqualValues(t, 8, checkpointedOffset(t, mem, recoveryPointFile), "a clean shutdown must write the checkpoint regardless of the interval")
+		require.EqualValues(t, 8, checkpointedOffset(t, mem, recoveryPointFile),
+			"a clean shutdown must write the checkpoint regardless of the interval")
 	})
 }
 

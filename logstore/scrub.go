@@ -93,11 +93,14 @@ func (k *scrubber) runIfDue(now time.Time) time.Time {
 }
 
 func (k *scrubber) startPass(now time.Time) {
-	k.started, k.lastReport, k.passBytes = now, now, 0
+	k.started = now
+	k.lastReport = now
+	k.passBytes = 0
 	var total int64
 	for _, l := range k.store.Logs() {
 		if size := l.SizeBytes(); size > 0 && l.checkOnline() == nil {
-			k.queue, total = append(k.queue, scrubTarget{log: l, next: l.logStart.Load(), end: l.leo.Load()}), total+size
+			k.queue = append(k.queue, scrubTarget{log: l, next: l.logStart.Load(), end: l.leo.Load()})
+			total = total + size
 		}
 	}
 	k.store.integrity.remaining.Store(total)
@@ -143,7 +146,8 @@ func (k *scrubber) step() int64 {
 }
 
 func (k *scrubber) reportProgress(now time.Time) {
-	counters, logger := &k.store.integrity, k.store.opts.Logger
+	counters := &k.store.integrity
+	logger := k.store.opts.Logger
 	switch {
 	case len(k.queue) == 0:
 		k.queue = nil
@@ -154,7 +158,8 @@ func (k *scrubber) reportProgress(now time.Time) {
 		}
 	case now.Sub(k.lastReport) >= scrubReportInterval:
 		k.lastReport = now
-		logger.Info("log scrub in progress", "bytes", k.passBytes, "remainingBytes", max(counters.remaining.Load(), 0), "remainingLogs", len(k.queue))
+		logger.Info("log scrub in progress",
+			"bytes", k.passBytes, "remainingBytes", max(counters.remaining.Load(), 0), "remainingLogs", len(k.queue))
 	}
 }
 
@@ -190,9 +195,11 @@ func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 // differs from the segment's markers. The index has no checksum, and a wrong entry would expose
 // aborted records. Compacted logs are skipped, because their transactions cannot be replayed.
 func (l *Log) repairTxnIndex(offset int64) {
-	truncationSeq, segments := l.truncationSeq.Load(), l.segments()
+	truncationSeq := l.truncationSeq.Load()
+	segments := l.segments()
 	s := segments[segments.floor(offset)]
-	if s == segments.active() || s.base < l.logStart.Load() || l.Corruption() != nil || l.cleanedTo.Load() >= 0 || l.config.Load().CleanupCompact {
+	if s == segments.active() || s.base < l.logStart.Load() || l.Corruption() != nil || l.cleanedTo.Load() >= 0 ||
+		l.config.Load().CleanupCompact {
 		return
 	}
 	if segments.hasCompactionTraces(segments.floor(offset)) { // The cleaner checkpoint was lost.
@@ -211,13 +218,15 @@ func (l *Log) repairTxnIndex(offset int64) {
 	start := l.logStart.Load()
 	isDeleted := func(e txnIndexEntry) bool { return min(e.FirstOffset, e.LastStableOffset) < start }
 	stored, err := loadTxnIndex(l.fs, want.path, s.base)
-	if err == nil && (slices.Equal(stored.entries, want.entries) || start > 0 && slices.ContainsFunc(stored.entries, isDeleted)) {
+	if err == nil &&
+		(slices.Equal(stored.entries, want.entries) || start > 0 && slices.ContainsFunc(stored.entries, isDeleted)) {
 		return
 	}
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
 	s.txnIndex = want
-	l.logger.Warn("rebuilding transaction index that does not match the batches", "file", want.path, "error", want.rewrite())
+	l.logger.Warn("rebuilding transaction index that does not match the batches",
+		"file", want.path, "error", want.rewrite())
 }
 
 // forgetDeletedCorruption is a periodic task that drops the corrupt ranges of deleted records.

@@ -136,7 +136,8 @@ func (s *segment) create(c *Config) error {
 		}
 		s.preallocated = true
 	}
-	s.offsetIndex, s.timeIndex = newOffsetIndex(s.base, c.SegmentIndexBytes), newTimeIndex(s.base, c.SegmentIndexBytes)
+	s.offsetIndex = newOffsetIndex(s.base, c.SegmentIndexBytes)
+	s.timeIndex = newTimeIndex(s.base, c.SegmentIndexBytes)
 	return s.writeIndexes(false)
 }
 

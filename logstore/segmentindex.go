@@ -15,7 +15,10 @@ import (
 func (s *segment) writeIndexes(sync bool) error {
 	s.indexesDirty = true
 	fsys := s.log.cache.fs
-	return errors.Join(s.offsetIndex.write(fsys, s.filePath(indexSuffix), sync), s.timeIndex.write(fsys, s.filePath(timeIndexSuffix), sync))
+	return errors.Join(
+		s.offsetIndex.write(fsys, s.filePath(indexSuffix), sync),
+		s.timeIndex.write(fsys, s.filePath(timeIndexSuffix), sync),
+	)
 }
 
 // loadIndexes loads the offset and time indexes of a segment that is becoming active.
@@ -146,8 +149,11 @@ func upperBoundInFile(fsys vfs.FS, path string, base, position int64) (offset in
 // rebuildIndexes rebuilds an inactive segment's index files from its batches. It writes nothing if
 // the segment has become active and has in-memory indexes.
 func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
-	offsets, times := newOffsetIndex(s.base, math.MaxInt32), newTimeIndex(s.base, math.MaxInt32)
-	maxTimestamp, maxTimestampOffset, bytesSinceIndex := int64(-1), int64(0), int64(0)
+	offsets := newOffsetIndex(s.base, math.MaxInt32)
+	times := newTimeIndex(s.base, math.MaxInt32)
+	maxTimestamp := int64(-1)
+	maxTimestampOffset := int64(0)
+	bytesSinceIndex := int64(0)
 	scan := scanHeaders(f, 0, size)
 	defer scan.release()
 	for next := s.base; ; {
@@ -163,10 +169,13 @@ func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
 		}
 		next = h.lastOffset + 1
 		if h.maxTimestamp > maxTimestamp {
-			maxTimestamp, maxTimestampOffset = h.maxTimestamp, h.lastOffset
+			maxTimestamp = h.maxTimestamp
+			maxTimestampOffset = h.lastOffset
 		}
 		if bytesSinceIndex > rebuildIndexInterval {
-			if err := errors.Join(offsets.append(h.lastOffset, h.position), times.maybeAppend(maxTimestamp, maxTimestampOffset, false)); err != nil {
+			if err := errors.Join(
+				offsets.append(h.lastOffset, h.position), times.maybeAppend(maxTimestamp, maxTimestampOffset, false),
+			); err != nil {
 				return err
 			}
 			bytesSinceIndex = 0
@@ -185,7 +194,9 @@ func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
 		return errSegmentRemoved
 	}
 	fsys := s.log.cache.fs
-	return errors.Join(offsets.write(fsys, s.filePath(indexSuffix), true), times.write(fsys, s.filePath(timeIndexSuffix), true))
+	return errors.Join(
+		offsets.write(fsys, s.filePath(indexSuffix), true), times.write(fsys, s.filePath(timeIndexSuffix), true),
+	)
 }
 
 // rebuildIndexInterval is the entry spacing in rebuilt indexes, Kafka's default
@@ -202,7 +213,11 @@ func (s *segment) lookupTimeIndex(ts int64, indexBytes int32) (int64, error) {
 	}
 	s.indexMu.RUnlock()
 	if s.timeIndexVerified.Load() {
-		last, _, err := searchIndexFile(s.log.cache.fs, s.filePath(timeIndexSuffix), timeEntrySize, func(e []byte) bool { return decodeTimeEntry(e).timestamp >= ts })
+		last, _, err := searchIndexFile(
+			s.log.cache.fs, s.filePath(timeIndexSuffix), timeEntrySize, func(e []byte) bool {
+				return decodeTimeEntry(e).timestamp >= ts
+			},
+		)
 		if last == nil {
 			return s.base, err
 		}

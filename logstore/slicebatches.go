@@ -20,7 +20,13 @@ type BatchInfo struct {
 // the headers of large batches.
 func (s *Slice) ScanBatches(fn func(BatchInfo) bool) error {
 	truncationSeq := s.log.truncationSeq.Load()
-	scan := &headerScanner{position: s.position, end: s.position + int64(s.size), buf: s.data, bufPos: s.position, filled: len(s.data)}
+	scan := &headerScanner{
+		position: s.position,
+		end:      s.position + int64(s.size),
+		buf:      s.data,
+		bufPos:   s.position,
+		filled:   len(s.data),
+	}
 	if s.f != nil {
 		scan = scanHeaders(s.f, scan.position, scan.end)
 		defer scan.release()
@@ -36,7 +42,13 @@ func (s *Slice) ScanBatches(fn func(BatchInfo) bool) error {
 			}
 			return err
 		}
-		info := BatchInfo{BaseOffset: -1, LastOffset: h.lastOffset, Position: int(h.position - s.position), Size: int(h.size), ProducerID: protocol.NoProducerID}
+		info := BatchInfo{
+			BaseOffset: -1,
+			LastOffset: h.lastOffset,
+			Position:   int(h.position - s.position),
+			Size:       int(h.size),
+			ProducerID: protocol.NoProducerID,
+		}
 		if h.magic >= 2 {
 			b := protocol.Batch(scan.header())
 			if info.BaseOffset, info.Control = h.baseOffset, b.IsControl(); b.IsTransactional() {

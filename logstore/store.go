@@ -171,10 +171,18 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	retry := &retryFS{FS: o.FS}
 	o.FS = retry
 	s := &Store{
-		retry: retry, opts: o, files: newFileCache(o.FS, o.OpenFiles),
-		syncFSThreshold: syncFSThreshold, producerLimit: newProducerLimit(&o),
-		logs: map[TopicPartition]*Log{}, unloaded: map[TopicPartition]*unloadedLog{}, futures: map[TopicPartition]*futureLog{}, creating: map[TopicPartition]*logDir{}, preferredDirs: map[TopicPartition]*logDir{},
-		strays: map[TopicPartition][]strayLog{}, missing: map[TopicPartition]*logDir{},
+		retry:           retry,
+		opts:            o,
+		files:           newFileCache(o.FS, o.OpenFiles),
+		syncFSThreshold: syncFSThreshold,
+		producerLimit:   newProducerLimit(&o),
+		logs:            map[TopicPartition]*Log{},
+		unloaded:        map[TopicPartition]*unloadedLog{},
+		futures:         map[TopicPartition]*futureLog{},
+		creating:        map[TopicPartition]*logDir{},
+		preferredDirs:   map[TopicPartition]*logDir{},
+		strays:          map[TopicPartition][]strayLog{},
+		missing:         map[TopicPartition]*logDir{},
 	}
 	retry.store, s.scheduler = s, newScheduler(s)
 	if err := s.open(ctx); err != nil {
@@ -242,10 +250,18 @@ func (s *Store) MetadataDirID() UUID { return s.metadataDir().id }
 func (s *Store) Dirs() []DirInfo {
 	infos := make([]DirInfo, 0, len(s.opts.Dirs))
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		info := DirInfo{Path: d.path, ID: d.id, Offline: d.checkOnline() != nil, State: d.state(), TotalBytes: -1, UsableBytes: -1}
+		info := DirInfo{
+			Path:        d.path,
+			ID:          d.id,
+			Offline:     d.checkOnline() != nil,
+			State:       d.state(),
+			TotalBytes:  -1,
+			UsableBytes: -1,
+		}
 		if info.State < DirStalled { // The call could block on a stalled disk.
 			if total, usable, err := s.opts.FS.Space(d.path); err == nil {
-				info.TotalBytes, info.UsableBytes = total, usable
+				info.TotalBytes = total
+				info.UsableBytes = usable
 			}
 		}
 		infos = append(infos, info)

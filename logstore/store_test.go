@@ -18,7 +18,12 @@ func TestReadersSeeOnlyCompleteBatchesDuringAppends(t *testing.T) {
 	s, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}, NodeID: 1, OpenFiles: 2})
 	require.NoError(t, err)
 	l, err := s.Create(TopicPartition{"t", 0}, UUID{1}, Config{
-		SegmentBytes: 4000, IndexIntervalBytes: 100, CleanupDelete: true, RetentionBytes: 20000, RetentionMs: -1, FileDeleteDelay: time.Millisecond,
+		SegmentBytes:       4000,
+		IndexIntervalBytes: 100,
+		CleanupDelete:      true,
+		RetentionBytes:     20000,
+		RetentionMs:        -1,
+		FileDeleteDelay:    time.Millisecond,
 	})
 	require.NoError(t, err)
 	stop := make(chan struct{})
@@ -87,7 +92,8 @@ func checkRandomRead(t *testing.T, l *Log, r *rand.Rand) {
 		case err != nil:
 			t.Errorf("at %d: %v", offset, err)
 			return
-		case !batch.CheckCRC(), batch.BaseOffset() >= upTo, first && (offset < batch.BaseOffset() || offset > batch.LastOffset()):
+		case !batch.CheckCRC(), batch.BaseOffset() >= upTo,
+			first && (offset < batch.BaseOffset() || offset > batch.LastOffset()):
 			t.Errorf("reading %d up to %d: batch %d to %d", offset, upTo, batch.BaseOffset(), batch.LastOffset())
 			return
 		}
@@ -439,7 +445,9 @@ func TestDeletedRecordsStayDeletedAfterAPowerFailure(t *testing.T) {
 	require.NoError(t, l.DeleteOldSegments())
 	require.NoError(t, s.checkpointAll(logStartFile))
 
-	s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{DefaultConfig: crashConfig()})
+	s, err = testStore(
+		t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{DefaultConfig: crashConfig()},
+	)
 	require.NoError(t, err)
 	require.Equal(t, start, s.Log(crashTP).LogStartOffset())
 	require.NoError(t, s.Close(1))

@@ -123,7 +123,8 @@ func (s *Store) checkpointAll(names ...string) error {
 // flushByTime flushes the logs whose flush.ms has elapsed.
 func (s *Store) flushByTime(now time.Time) {
 	for _, l := range s.Logs() {
-		limit, since := l.config.Load().FlushMs, now.Sub(time.UnixMilli(l.lastFlush.Load()))
+		limit := l.config.Load().FlushMs
+		since := now.Sub(time.UnixMilli(l.lastFlush.Load()))
 		// The elapsed time is negative if the clock moved backward.
 		if l.recoveryPoint.Load() >= l.leo.Load() || since.Abs() < limit {
 			continue

@@ -25,7 +25,8 @@ func (s *Store) discoverLogs(d *logDir) error {
 		d.markOffline(err)
 		return nil
 	}
-	d.hadCleanShutdown, d.prevBrokerEpoch = clean, epoch
+	d.hadCleanShutdown = clean
+	d.prevBrokerEpoch = epoch
 	intact, markerEpoch, err := s.readRunningMarker(d)
 	if err != nil {
 		d.markOffline(err)
@@ -158,7 +159,8 @@ func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log
 	tp.Topic = strings.Clone(tp.Topic) // Clone the topic name, which may alias a request buffer.
 	l := newLog(tp, path, d, s.opts.FS, s.files, s.opts.Clock, s.opts.Logger, c)
 	l.scheduler = s.scheduler
-	l.producers.limit, l.producers.partition = s.producerLimit, tp
+	l.producers.limit = s.producerLimit
+	l.producers.partition = tp
 	return l
 }
 

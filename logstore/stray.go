@@ -39,26 +39,35 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 	var sizes [2]int64
 	for i, u := range []*unloadedLog{first, second} {
 		if ids[i], sizes[i], err = s.readTopicIDAndSize(filepath.Join(u.logDir.path, tp.dirName())); err != nil {
-			return nil, fmt.Errorf("%s is in two log directories, %s and %s, and one cannot be read: %w", tp, first.logDir.path, second.logDir.path, err)
+			return nil, fmt.Errorf("%s is in two log directories, %s and %s, and one cannot be read: %w",
+				tp, first.logDir.path, second.logDir.path, err)
 		}
 	}
 	idLost := [2]bool{ids[0] == UUID{}, ids[1] == UUID{}}
 	if sizes[0] > 0 && sizes[1] > 0 && (ids[0] == ids[1] || idLost[0] || idLost[1]) {
-		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy", tp, first.logDir.path, second.logDir.path)
+		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy",
+			tp, first.logDir.path, second.logDir.path)
 	}
-	current, duplicate, currentIDLost := first, second, idLost[0]
+	current = first
+	duplicate := second
+	currentIDLost := idLost[0]
 	// Keep the larger log or, if both logs are empty, the log that has a topic ID.
 	if sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0] {
-		current, duplicate, currentIDLost = second, first, idLost[1]
+		current = second
+		duplicate = first
+		currentIDLost = idLost[1]
 	}
 	// Reject a log with records but no topic ID: the records may belong to a deleted topic and
 	// would inherit the new topic's ID.
 	if currentIDLost && max(sizes[0], sizes[1]) > 0 {
-		return nil, fmt.Errorf("%s is in two log directories: with records but without a topic id in %s, and empty in %s. "+
-			"Remove the empty log unless the records belong to a deleted topic", tp, current.logDir.path, duplicate.logDir.path)
+		return nil, fmt.Errorf(
+			"%s is in two log directories: with records but without a topic id in %s, and empty in %s. "+
+				"Remove the empty log unless the records belong to a deleted topic", tp, current.logDir.path,
+			duplicate.logDir.path)
 	}
 	stray := filepath.Join(duplicate.logDir.path, tp.suffixedDirName(strayDirSuffix))
-	s.opts.Logger.Warn("partition exists in two log directories; marking one log as stray", "partition", tp.String(), "kept", current.logDir.path, "stray", stray)
+	s.opts.Logger.Warn("partition exists in two log directories; marking one log as stray",
+		"partition", tp.String(), "kept", current.logDir.path, "stray", stray)
 	s.strays[tp] = append(s.strays[tp], strayLog{duplicate.logDir, stray, false, duplicate.checkpointState})
 	defer duplicate.logDir.trackRename(tp)
 	return current, s.opts.FS.Rename(filepath.Join(duplicate.logDir.path, tp.dirName()), stray)
@@ -168,7 +177,9 @@ func (s *Store) largestStray(strays []strayLog, topicID UUID) (best *strayLog, e
 		// Operators can delete stray logs at any time.
 		removed := errors.Is(err, fs.ErrNotExist) && strays[i].logDir.checkOnline() == nil
 		if err != nil && !removed {
-			return nil, fmt.Errorf("%w: %s may have the partition's records but cannot be read; repair or remove it: %w", ErrStorage, strays[i].path, err)
+			return nil, fmt.Errorf(
+				"%w: %s may have the partition's records but cannot be read; repair or remove it: %w",
+				ErrStorage, strays[i].path, err)
 		}
 		if id == (UUID{}) && size > 0 {
 			s.opts.Logger.Warn("not restoring stray log because it has no topic ID", "stray", strays[i].path)

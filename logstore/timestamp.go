@@ -126,12 +126,16 @@ func (l *Log) lookupInSegment(s *segment, ts, start int64, limits lookupLimits) 
 }
 
 // findRecordInBatch returns the first record in a batch with timestamp >= ts and offset >= start.
-func (l *Log) findRecordInBatch(f vfs.File, h *batchHeader, ts, start int64, limits lookupLimits) (TimestampedOffset, error) {
+func (l *Log) findRecordInBatch(
+	f vfs.File, h *batchHeader, ts, start int64, limits lookupLimits,
+) (TimestampedOffset, error) {
 	if h.magic != 2 { // A legacy message set is represented by its last offset.
 		return TimestampedOffset{h.lastOffset, h.maxTimestamp, -1}, nil
 	}
 	found := &cachedLookup{*h, ts, start, l.truncationSeq.Load(), noOffset()}
-	if last := l.lastLookup.Load(); last != nil && last.batch == found.batch && last.ts == ts && last.start == start && last.truncationSeq == found.truncationSeq {
+	last := l.lastLookup.Load()
+	if last != nil && last.batch == found.batch && last.ts == ts && last.start == start &&
+		last.truncationSeq == found.truncationSeq {
 		return last.TimestampedOffset, nil
 	}
 	err := eachRecord(f, h, limits, func(r TimestampedOffset) bool {

@@ -265,7 +265,9 @@ func TestAbortedTxnLookupSkipsEarlierTransactions(t *testing.T) {
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
 	for producer := range int64(3) { // Each transaction uses two offsets.
-		for _, b := range [][]byte{txnBatch(t, producer, 0), protocol.AppendMarker(nil, producer, 0, protocol.Marker{}, 1000)} {
+		for _, b := range [][]byte{
+			txnBatch(t, producer, 0), protocol.AppendMarker(nil, producer, 0, protocol.Marker{}, 1000),
+		} {
 			_, err := l.Append(b, 0, OriginCoordinator, -1)
 			require.NoError(t, err)
 		}
@@ -315,7 +317,11 @@ func TestReadCommittedListsAbortedTxnsUpToNextIndexEntry(t *testing.T) {
 		default:
 			delete(open, producer)
 			if !marker.Commit {
-				aborted = append(aborted, txnIndexEntry{ProducerID: producer, FirstOffset: first, LastOffset: info.LastOffset})
+				aborted = append(aborted, txnIndexEntry{
+					ProducerID:  producer,
+					FirstOffset: first,
+					LastOffset:  info.LastOffset,
+				})
 			}
 		}
 	}
@@ -375,7 +381,11 @@ func (s *segment) writeIndexesIfLoaded() error {
 func TestReadCommittedDuringSegmentDeletion(t *testing.T) {
 	for name, removeSegment := range map[string]func(l *Log) error{
 		"retention": func(l *Log) error {
-			l.SetConfig(Config{CleanupDelete: true, RetentionMs: -1, RetentionBytes: l.SizeBytes() - l.segments()[0].size.Load()})
+			l.SetConfig(Config{
+				CleanupDelete:  true,
+				RetentionMs:    -1,
+				RetentionBytes: l.SizeBytes() - l.segments()[0].size.Load(),
+			})
 			return l.DeleteOldSegments()
 		},
 		"truncation": func(l *Log) error { return l.TruncateFullyAndStartAt(l.LogEndOffset()) },
@@ -410,7 +420,9 @@ func TestSetHighWatermarkDoesNotBlockOnAppend(t *testing.T) {
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{})
 	require.NoError(t, err)
-	for _, b := range [][]byte{txnBatch(t, 7, 0), protocol.AppendMarker(nil, 7, 0, protocol.Marker{}, 1000), txnBatch(t, 8, 0)} {
+	for _, b := range [][]byte{
+		txnBatch(t, 7, 0), protocol.AppendMarker(nil, 7, 0, protocol.Marker{}, 1000), txnBatch(t, 8, 0),
+	} {
 		_, err := l.Append(b, 0, OriginCoordinator, -1)
 		require.NoError(t, err)
 	}

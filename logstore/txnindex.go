@@ -52,7 +52,8 @@ func parseTxnIndex(base int64, data []byte) ([]txnIndexEntry, error) {
 		u64 := func(pos int) int64 { return int64(binary.BigEndian.Uint64(data[pos:])) }
 		e := txnIndexEntry{u64(2), u64(10), u64(18), u64(26)}
 		if e.LastOffset <= last || e.FirstOffset > e.LastOffset {
-			return nil, fmt.Errorf("%w: aborted transaction %+v ends before it starts or not after offset %d", errCorruptIndex, e, last)
+			return nil, fmt.Errorf("%w: aborted transaction %+v ends before it starts or not after offset %d",
+				errCorruptIndex, e, last)
 		}
 		entries = append(entries, e)
 		last = e.LastOffset
@@ -91,7 +92,8 @@ func loadTxnIndex(fsys vfs.FS, path string, base int64) (*txnIndex, error) {
 // recovery point passes the segment.
 func (x *txnIndex) append(e txnIndexEntry) error {
 	if n := len(x.entries); n > 0 && e.LastOffset <= x.entries[n-1].LastOffset {
-		return fmt.Errorf("%w: %s: marker offset %d is not after the last indexed marker offset %d", errInvalidIndexEntry, x.path, e.LastOffset, x.entries[n-1].LastOffset)
+		return fmt.Errorf("%w: %s: marker offset %d is not after the last indexed marker offset %d",
+			errInvalidIndexEntry, x.path, e.LastOffset, x.entries[n-1].LastOffset)
 	}
 	if x.deferWrites {
 		x.entries = append(x.entries, e)

@@ -72,7 +72,8 @@ func TestFirstUnstableOffsetMatchesModel(t *testing.T) {
 		}
 		for range 5 {
 			hw := passed + rng.Int64N(x.next-passed+1)
-			require.Equal(t, x.firstUnstable(hw), x.state.unstableTxns().firstUnstableOffset(hw), "high watermark %d", hw)
+			require.Equal(t, x.firstUnstable(hw), x.state.unstableTxns().firstUnstableOffset(hw), "high watermark %d",
+				hw)
 			require.Equal(t, x.firstUnstable(hw), before.firstUnstableOffset(hw), "high watermark %d", hw)
 		}
 	}

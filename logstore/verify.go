@@ -23,7 +23,8 @@ const crcPosition, crcDataPosition = 17, 21
 
 const verifyBufferSize = 128 << 10
 
-var verifyBuffers = sync.Pool{New: func() any { return new([verifyBufferSize]byte) }} //nolint:gochecknoglobals // buffer pool
+//nolint:gochecknoglobals // buffer pool
+var verifyBuffers = sync.Pool{New: func() any { return new([verifyBufferSize]byte) }}
 
 // segmentVerifier finds the corrupt ranges of one segment. It streams the batches through a
 // fixed-size buffer, because a corrupt length must not determine an allocation.
@@ -59,7 +60,8 @@ func (v *segmentVerifier) verify(from, maxBytes int64) (r verifyResult, err erro
 		return r, err
 	}
 	defer v.segment.log.release()
-	v.buf, v.window = verifyBuffers.Get().(*[verifyBufferSize]byte), nil
+	v.buf = verifyBuffers.Get().(*[verifyBufferSize]byte)
+	v.window = nil
 	defer verifyBuffers.Put(v.buf)
 	// Start below from: a batch whose offset was lowered would otherwise be skipped.
 	entry, position, _, err := v.segment.floorEntry(from - 1)
@@ -97,7 +99,8 @@ func (v *segmentVerifier) scan(position, next, from, maxBytes int64, checkAll bo
 		case err != nil:
 		case h.baseOffset < r.next:
 			if r.gapStart >= 0 { // The previous batch's offset was raised.
-				bad.Position, bad.Offset = r.last.position, r.gapStart
+				bad.Position = r.last.position
+				bad.Offset = r.gapStart
 			}
 			err = fmt.Errorf("%w: offset %d follows offset %d", errInvalidBatch, h.baseOffset, r.next-1)
 		case r.bytes >= maxBytes:
@@ -118,7 +121,9 @@ func (v *segmentVerifier) scan(position, next, from, maxBytes int64, checkAll bo
 			return r, err
 		}
 		r.corrupt = append(r.corrupt, bad)
-		position, r.next, r.gapStart = bad.endPosition, bad.EndOffset, -1
+		position = bad.endPosition
+		r.next = bad.EndOffset
+		r.gapStart = -1
 		if r.next > from {
 			r.bytes += bad.endPosition - bad.Position
 		}
@@ -134,7 +139,9 @@ func (r *verifyResult) addBatch(h *batchHeader, from int64) {
 	if h.lastOffset >= from {
 		r.bytes += h.size
 	}
-	r.last, r.next, r.maxTimestamp = *h, h.lastOffset+1, max(r.maxTimestamp, h.maxTimestamp)
+	r.last = *h
+	r.next = h.lastOffset + 1
+	r.maxTimestamp = max(r.maxTimestamp, h.maxTimestamp)
 }
 
 // read returns the file contents at position: at least n bytes, which must fit the buffer.
@@ -174,24 +181,29 @@ func (v *segmentVerifier) checkBatch(h *batchHeader) (corruptionKind, error) {
 		return corruptBatches, err
 	}
 	if h.lastOffset >= v.endOffset {
-		return corruptBatches, fmt.Errorf("%w: offset %d is not below the segment's end offset %d", errInvalidBatch, h.lastOffset, v.endOffset)
+		return corruptBatches, fmt.Errorf("%w: offset %d is not below the segment's end offset %d",
+			errInvalidBatch, h.lastOffset, v.endOffset)
 	}
 	if want := v.epochs.epochForOffset(h.baseOffset); h.magic == 2 && want >= 0 && h.epoch != want && h.epoch != -1 {
-		return corruptEpoch, fmt.Errorf("%w: leader epoch is %d, but %s has %d", errInvalidBatch, h.epoch, epochsFile, want)
+		return corruptEpoch, fmt.Errorf("%w: leader epoch is %d, but %s has %d",
+			errInvalidBatch, h.epoch, epochsFile, want)
 	}
 	return corruptBatches, nil
 }
 
 func (v *segmentVerifier) checkChecksum(h *batchHeader) error {
-	table, position := castagnoli, h.position+crcPosition
+	table := castagnoli
+	position := h.position + crcPosition
 	if h.magic < 2 {
-		table, position = crc32.IEEETable, h.position+logOverhead
+		table = crc32.IEEETable
+		position = h.position + logOverhead
 	}
 	b, err := v.read(position, crc32.Size)
 	if err != nil {
 		return err
 	}
-	stored, sum := binary.BigEndian.Uint32(b), uint32(0)
+	stored := binary.BigEndian.Uint32(b)
+	sum := uint32(0)
 	for position += crc32.Size; position < h.endPosition(); position += int64(len(b)) {
 		if b, err = v.read(position, 1); err != nil {
 			return err
@@ -219,7 +231,8 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 			_, err = v.checkBatch(&h)
 		}
 		if err == nil && h.baseOffset > c.Offset {
-			c.endPosition, c.EndOffset = candidate, h.baseOffset
+			c.endPosition = candidate
+			c.EndOffset = h.baseOffset
 			return nil
 		}
 		if err != nil && !isContentError(err) {
@@ -230,7 +243,8 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 			_, candidate, _, err = v.segment.floorEntry(offset)
 		}
 		if err != nil || !found || candidate <= searched {
-			c.endPosition, c.EndOffset = v.size, max(v.endOffset, c.Offset+1)
+			c.endPosition = v.size
+			c.EndOffset = max(v.endOffset, c.Offset+1)
 			return err
 		}
 		searched = candidate
@@ -240,7 +254,9 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 // verifySegment verifies up to maxBytes of segment i from offset from onward, and records the
 // corruption that it finds. It returns errSegmentRemoved if the log changed concurrently.
 func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (verifyResult, error) {
-	truncationSeq, s, active := l.truncationSeq.Load(), segments[i], i == len(segments)-1
+	truncationSeq := l.truncationSeq.Load()
+	s := segments[i]
+	active := i == len(segments)-1
 	v := segmentVerifier{segment: s}
 	if v.size, v.endOffset = l.visibleBounds(s); !active {
 		v.endOffset = segments[i+1].base
@@ -281,7 +297,13 @@ func (l *Log) ReadVerified(offset, upTo int64, maxBytes int32, minOne bool) (Rea
 
 // ReadForReplica is like ReadVerified, but also withholds batches with a corrupt leader epoch.
 func (l *Log) ReadForReplica(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	return l.readVerified(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne, forReplica: true})
+	return l.readVerified(readParams{
+		offset:     offset,
+		upTo:       upTo,
+		maxBytes:   int64(maxBytes),
+		minOne:     minOne,
+		forReplica: true,
+	})
 }
 
 func (l *Log) readVerified(w readParams) (ReadResult, error) {
@@ -290,7 +312,8 @@ func (l *Log) readVerified(w readParams) (ReadResult, error) {
 		r, readErr := l.read(w)
 		// An empty result may be due to corrupt offsets, unless the size limit explains it.
 		empty := readErr == nil && r.Records == nil
-		if readErr != nil && !errors.Is(readErr, protocol.ErrCorrupt) || empty && (!w.minOne || w.offset >= min(w.upTo, l.leo.Load())) {
+		if readErr != nil && !errors.Is(readErr, protocol.ErrCorrupt) ||
+			empty && (!w.minOne || w.offset >= min(w.upTo, l.leo.Load())) {
 			return r, readErr
 		}
 		err := l.verifyRead(w.offset, r)
@@ -309,11 +332,13 @@ func (l *Log) readVerified(w readParams) (ReadResult, error) {
 
 // verifyRead verifies the batches that a read from offset returned, and those that it skipped.
 func (l *Log) verifyRead(offset int64, r ReadResult) error {
-	segments, maxBytes := l.segments(), int64(ioChunkSize)
+	segments := l.segments()
+	maxBytes := int64(ioChunkSize)
 	first := segments.floor(offset)
 	last := first
 	if r.Records != nil {
-		last, maxBytes = segments.floor(r.segment.base), int64(r.Records.size)
+		last = segments.floor(r.segment.base)
+		maxBytes = int64(r.Records.size)
 		if segments[last] != r.segment {
 			return errSegmentRemoved
 		}
@@ -371,7 +396,9 @@ func (l *Log) verifyReplayed(segments segmentList, from, to int64) error {
 		}
 		if len(r.corrupt) > 0 {
 			first := r.corrupt[0]
-			l.recordCorruption(l.truncationSeq.Load(), append(r.corrupt, newStaleState(s, first.Offset, to, first.Cause))...)
+			l.recordCorruption(
+				l.truncationSeq.Load(), append(r.corrupt, newStaleState(s, first.Offset, to, first.Cause))...,
+			)
 		}
 	}
 	return nil

@@ -89,11 +89,14 @@ func (s *Store) partialFormatError() (err error) {
 		// The new metadata log must be removed too, because its voter set has a random directory ID
 		// that a retry would not reuse.
 		if s.opts.Metadata != nil && d == s.metadataDir() && !hadLog {
-			err = errors.Join(err, fmt.Errorf("before retrying, remove %s, which this attempt created", filepath.Join(d.path, metadataLogDir)))
+			err = errors.Join(err, fmt.Errorf("before retrying, remove %s, which this attempt created",
+				filepath.Join(d.path, metadataLogDir)))
 		}
 	}
 	if len(empty) > 0 {
-		err = errors.Join(fmt.Errorf("before retrying, empty %s (empty before this attempt)", strings.Join(empty, ", ")), err)
+		err = errors.Join(
+			fmt.Errorf("before retrying, empty %s (empty before this attempt)", strings.Join(empty, ", ")), err,
+		)
 	}
 	return err
 }
@@ -175,7 +178,8 @@ func (s *Store) scanMetadataLogDir(d *logDir) error {
 	for _, e := range entries {
 		switch filepath.Ext(e.Name()) {
 		case logSuffix:
-			d.scan.hasMetadataLog, d.scan.hasMetadataSegments = true, true
+			d.scan.hasMetadataLog = true
+			d.scan.hasMetadataSegments = true
 		case ".checkpoint":
 			d.scan.hasMetadataLog = true
 		}
@@ -258,7 +262,8 @@ func (s *Store) findMetadataLog() error {
 			filepath.Join(metadataDirs[0], metadataLogDir), filepath.Join(metadataDirs[1], metadataLogDir))
 	case len(metadataDirs) == 1 && configured != "" && configured != metadataDirs[0]:
 		return fmt.Errorf("metadata.log.dir is %s, but the metadata log is %s; nothing was changed. "+
-			"Set metadata.log.dir to %s, or move the log to %s", configured, filepath.Join(metadataDirs[0], metadataLogDir), metadataDirs[0], configured)
+			"Set metadata.log.dir to %s, or move the log to %s", configured,
+			filepath.Join(metadataDirs[0], metadataLogDir), metadataDirs[0], configured)
 	case len(metadataDirs) == 1:
 		s.opts.MetadataDir = metadataDirs[0]
 		return nil
@@ -335,7 +340,8 @@ func (s *Store) checkMissingDirs(known []UUID) error {
 	}
 	return fmt.Errorf("log directory %s is new, but a registered directory is missing (directory.id=%s in its %s); nothing was changed. "+
 		"Mount it or correct log.dirs. To continue without its records, copy %s to %s and remove the directory.id line from the copy",
-		newDir.path, formatUUID(missing[0]), metaPropertiesFile, filepath.Join(s.opts.MetadataDir, metaPropertiesFile), newDir.path)
+		newDir.path, formatUUID(missing[0]), metaPropertiesFile, filepath.Join(s.opts.MetadataDir, metaPropertiesFile),
+		newDir.path)
 }
 
 // CheckStaleDirs returns an error if a directory that contains logs is not in known, the
@@ -360,7 +366,8 @@ func (s *Store) CheckStaleDirs(known []UUID) error {
 	}
 	return fmt.Errorf("log directory %s has logs but was not used in this broker's previous run, and a directory from that run is missing "+
 		"(directory.id=%s in its %s) and may have newer records. Mount it or correct log.dirs. To continue without it, empty %s if other brokers "+
-		"have its records, or remove the directory.id line from %s", stale.path, formatUUID(missing[0]), metaPropertiesFile, stale.path,
+		"have its records, or remove the directory.id line from %s", stale.path, formatUUID(missing[0]),
+		metaPropertiesFile, stale.path,
 		filepath.Join(stale.path, metaPropertiesFile))
 }
 

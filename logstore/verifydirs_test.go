@@ -38,8 +38,16 @@ func TestPartialFormatErrorListsNewMetadataLog(t *testing.T) {
 		mem := vfs.NewMem()
 		require.NoError(t, mem.MkdirAll("/shared", 0o755))
 		require.NoError(t, WriteAtomic(mem, "/shared/notes", []byte("unrelated file")))
-		failing := vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, fails+"/"+metaPropertiesFile, 1, true, errors.New("broken")))
-		_, err := testStore(t, failing, Options{Dirs: []string{"/shared", "/b"}, MetadataDir: "/shared", Metadata: noopMetadataLog{}, RequireAllDirs: true})
-		require.ErrorContains(t, err, "before retrying, remove /shared/__cluster_metadata-0, which this attempt created", fails)
+		failing := vfs.Faulty(
+			mem, vfs.FailNth(vfs.OpWrite, fails+"/"+metaPropertiesFile, 1, true, errors.New("broken")),
+		)
+		_, err := testStore(t, failing, Options{
+			Dirs:           []string{"/shared", "/b"},
+			MetadataDir:    "/shared",
+			Metadata:       noopMetadataLog{},
+			RequireAllDirs: true,
+		})
+		require.ErrorContains(t, err,
+			"before retrying, remove /shared/__cluster_metadata-0, which this attempt created", fails)
 	}
 }

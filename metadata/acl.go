@@ -28,7 +28,9 @@ type ACLFilter struct {
 func (f *ACLFilter) Matches(e *AccessControlEntryRecord) bool {
 	matchCode := func(want, have int8) bool { return want == filterAny || want == have }
 	matchString := func(want *string, have string) bool { return want == nil || *want == have }
-	return matchCode(f.ResourceType, e.ResourceType) && matchCode(f.Operation, e.Operation) && matchCode(f.PermissionType, e.PermissionType) &&
+	return matchCode(f.ResourceType, e.ResourceType) &&
+		matchCode(f.Operation, e.Operation) &&
+		matchCode(f.PermissionType, e.PermissionType) &&
 		matchString(f.Principal, e.Principal) && matchString(f.Host, e.Host) && f.matchesPattern(e)
 }
 

@@ -11,7 +11,14 @@ import (
 
 func newTestACL(id byte, pattern int8, name string) *AccessControlEntryRecord {
 	return &AccessControlEntryRecord{
-		ID: UUID{id}, ResourceType: 2, ResourceName: name, PatternType: pattern, Principal: "User:a", Host: "*", Operation: 3, PermissionType: 3,
+		ID:             UUID{id},
+		ResourceType:   2,
+		ResourceName:   name,
+		PatternType:    pattern,
+		Principal:      "User:a",
+		Host:           "*",
+		Operation:      3,
+		PermissionType: 3,
 	}
 }
 
@@ -22,7 +29,9 @@ func TestDeltaTracksAddedAndDeletedACLs(t *testing.T) {
 	require.Equal(t, delta.ACLs, FullDelta(one).ACLs)
 
 	c := newTestACL(3, PatternLiteral, "c")
-	two, delta := mustApply(t, one, 4, &RemoveAccessControlEntryRecord{ID: a.ID}, c, &RemoveAccessControlEntryRecord{ID: c.ID})
+	two, delta := mustApply(
+		t, one, 4, &RemoveAccessControlEntryRecord{ID: a.ID}, c, &RemoveAccessControlEntryRecord{ID: c.ID},
+	)
 	require.Empty(t, delta.ACLs, "an ACL created and removed in one batch must not be in the delta")
 	require.Equal(t, map[UUID]*AccessControlEntryRecord{a.ID: a}, delta.DeletedACLs)
 	require.Equal(t, []*AccessControlEntryRecord{b}, slices.Collect(two.ACLs()))
@@ -34,7 +43,8 @@ func TestDeltaTracksAddedAndDeletedACLs(t *testing.T) {
 
 func TestACLFilterMatchesLikeKafka(t *testing.T) {
 	acls := []*AccessControlEntryRecord{
-		newTestACL(1, PatternLiteral, "foo"), newTestACL(2, PatternPrefixed, "foo"), newTestACL(3, PatternLiteral, "*"), newTestACL(4, PatternPrefixed, "f"),
+		newTestACL(1, PatternLiteral, "foo"), newTestACL(2, PatternPrefixed, "foo"), newTestACL(3, PatternLiteral, "*"),
+		newTestACL(4, PatternPrefixed, "f"),
 	}
 	for _, c := range []struct {
 		pattern int8

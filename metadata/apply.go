@@ -38,7 +38,8 @@ func (b *imageBuilder) apply(rec Record) error {
 		b.setFeature(r.Name, r.FeatureLevel)
 	case *ProducerIdsRecord:
 		if r.NextProducerID < b.next.NextProducerID {
-			return fmt.Errorf("next producer ID %d is below the current value %d", r.NextProducerID, b.next.NextProducerID)
+			return fmt.Errorf("next producer ID %d is below the current value %d",
+				r.NextProducerID, b.next.NextProducerID)
 		}
 		b.next.NextProducerID = r.NextProducerID
 	default:
@@ -170,7 +171,8 @@ func (b *imageBuilder) changePartition(r *PartitionChangeRecord) error {
 		return err
 	}
 	if r.PartitionID < 0 || int(r.PartitionID) >= len(t.Partitions) {
-		return fmt.Errorf("invalid partition %d of topic %s (partition count %d)", r.PartitionID, t.Name, len(t.Partitions))
+		return fmt.Errorf("invalid partition %d of topic %s (partition count %d)",
+			r.PartitionID, t.Name, len(t.Partitions))
 	}
 	t.Partitions[r.PartitionID] = t.Partitions[r.PartitionID].WithChange(r)
 	return nil
@@ -232,7 +234,8 @@ func (b *imageBuilder) clearTopicELR(t *Topic) error {
 	}
 	for i := range t.Partitions {
 		if hasELR(t.Partitions[i]) {
-			t.Partitions[i].ELR, t.Partitions[i].LastKnownELR = nil, nil
+			t.Partitions[i].ELR = nil
+			t.Partitions[i].LastKnownELR = nil
 			t.Partitions[i].PartitionEpoch++
 		}
 	}

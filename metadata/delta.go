@@ -111,11 +111,13 @@ func (r *Replayer) bufferRecords(records []Record) (Replayer, error) {
 		}
 		switch rec.(type) {
 		case *BeginTransactionRecord:
-			next.inTxn, next.txnStart = true, len(next.pending)
+			next.inTxn = true
+			next.txnStart = len(next.pending)
 		case *EndTransactionRecord:
 			next.inTxn = false
 		case *AbortTransactionRecord:
-			next.pending, next.inTxn = next.pending[:next.txnStart], false
+			next.pending = next.pending[:next.txnStart]
+			next.inTxn = false
 		default:
 			next.pending = append(next.pending, rec)
 		}
@@ -136,16 +138,23 @@ func isTransactionRecord(r Record) bool {
 func Apply(from *Image, records []Record, pos Position) (*Image, *Delta, error) {
 	next := *from
 	b := imageBuilder{
-		next: &next, delta: newDelta(),
-		byName: newMapBuilder(from.byName), byID: newMapBuilder(from.byID), byNormalizedName: newMapBuilder(from.byNormalizedName),
-		configs: newMapBuilder(from.configs), keyed: newMapBuilder(from.keyed),
+		next:             &next,
+		delta:            newDelta(),
+		byName:           newMapBuilder(from.byName),
+		byID:             newMapBuilder(from.byID),
+		byNormalizedName: newMapBuilder(from.byNormalizedName),
+		configs:          newMapBuilder(from.configs),
+		keyed:            newMapBuilder(from.keyed),
 	}
 	for i, rec := range records {
 		if err := b.apply(rec); err != nil {
-			return nil, nil, fmt.Errorf("applying record %d (%T) of the batch that ends at offset %d: %w", i, rec, pos.Offset, err)
+			return nil, nil, fmt.Errorf("applying record %d (%T) of the batch that ends at offset %d: %w",
+				i, rec, pos.Offset, err)
 		}
 	}
-	next.Offset, next.Epoch, next.Timestamp = pos.Offset, pos.Epoch, pos.Timestamp
+	next.Offset = pos.Offset
+	next.Epoch = pos.Epoch
+	next.Timestamp = pos.Timestamp
 	next.byName, next.byID, next.byNormalizedName = b.byName.build(), b.byID.build(), b.byNormalizedName.build()
 	next.configs, next.keyed = b.configs.build(), b.keyed.build()
 	return &next, b.delta, nil

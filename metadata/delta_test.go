@@ -31,7 +31,13 @@ func newTopic(n int, name string) []Record {
 	return []Record{
 		&TopicRecord{Name: name, TopicID: topicID(n)},
 		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: name, Name: "retention.ms", Value: ptr("1000")},
-		&PartitionRecord{TopicID: topicID(n), Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []UUID{{1}}},
+		&PartitionRecord{
+			TopicID:     topicID(n),
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: []UUID{{1}},
+		},
 	}
 }
 
@@ -107,7 +113,11 @@ func TestApplyRejectsRecordsInconsistentWithImage(t *testing.T) {
 
 func TestMetadataTransactionAppliesAtomically(t *testing.T) {
 	r := NewReplayer(Empty("c"))
-	image, delta, err := r.ApplyBatch([]Record{&NoOpRecord{}, &BeginTransactionRecord{}, newTopic(1, "a")[0]}, positionAt(2))
+	image, delta, err := r.ApplyBatch([]Record{
+		&NoOpRecord{},
+		&BeginTransactionRecord{},
+		newTopic(1, "a")[0],
+	}, positionAt(2))
 	require.NoError(t, err)
 	require.Nil(t, delta)
 	require.Equal(t, int64(-1), image.Offset, "the image must not advance during a transaction")
@@ -116,7 +126,9 @@ func TestMetadataTransactionAppliesAtomically(t *testing.T) {
 	_, _, err = r.ApplyBatch([]Record{&BeginTransactionRecord{}}, positionAt(3))
 	require.Error(t, err, "nested transactions must be rejected")
 
-	image, delta, err = r.ApplyBatch([]Record{newTopic(1, "a")[2], &EndTransactionRecord{}, newTopic(2, "b")[0]}, positionAt(5))
+	image, delta, err = r.ApplyBatch([]Record{
+		newTopic(1, "a")[2], &EndTransactionRecord{}, newTopic(2, "b")[0],
+	}, positionAt(5))
 	require.NoError(t, err)
 	require.Len(t, delta.Topics, 2)
 	require.Equal(t, int64(5), image.Offset)
@@ -125,7 +137,9 @@ func TestMetadataTransactionAppliesAtomically(t *testing.T) {
 
 func TestAbortedTransactionDropsOnlyItsRecords(t *testing.T) {
 	r := NewReplayer(Empty("c"))
-	_, _, err := r.ApplyBatch([]Record{newTopic(1, "kept")[0], &BeginTransactionRecord{}, newTopic(2, "dropped")[0]}, positionAt(2))
+	_, _, err := r.ApplyBatch([]Record{
+		newTopic(1, "kept")[0], &BeginTransactionRecord{}, newTopic(2, "dropped")[0],
+	}, positionAt(2))
 	require.NoError(t, err)
 	image, _, err := r.ApplyBatch([]Record{&AbortTransactionRecord{}, newTopic(3, "after")[0]}, positionAt(4))
 	require.NoError(t, err)
@@ -142,7 +156,10 @@ func allSnapshotRecordTypes() []Record {
 	records := []Record{
 		&FeatureLevelRecord{Name: "group.version", FeatureLevel: 1},
 		&FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
-		&RegisterControllerRecord{ControllerID: 1, EndPoints: []ControllerEndpoint{{Name: "CONTROLLER", Host: "h", Port: 9093}}},
+		&RegisterControllerRecord{
+			ControllerID: 1,
+			EndPoints:    []ControllerEndpoint{{Name: "CONTROLLER", Host: "h", Port: 9093}},
+		},
 		&RegisterBrokerRecord{
 			BrokerID: 1, BrokerEpoch: 4, IncarnationID: UUID{3}, Rack: ptr("r"), Fenced: true, LogDirs: []UUID{{1}},
 			EndPoints: []BrokerEndpoint{{Name: "PLAINTEXT", Host: "h", Port: 9092}},
@@ -150,10 +167,30 @@ func allSnapshotRecordTypes() []Record {
 		},
 		&BrokerRegistrationChangeRecord{BrokerID: 1, BrokerEpoch: 4, Fenced: ChangeUnfence, CordonedLogDirs: []UUID{}},
 		&ConfigRecord{ResourceType: ResourceBroker, Name: "min.insync.replicas", Value: ptr("1")},
-		&ClientQuotaRecord{Entity: []QuotaEntity{{EntityType: "user", EntityName: &user}, {EntityType: "client-id"}}, QuotaKey: "consumer_byte_rate", Value: 5},
+		&ClientQuotaRecord{
+			Entity:   []QuotaEntity{{EntityType: "user", EntityName: &user}, {EntityType: "client-id"}},
+			QuotaKey: "consumer_byte_rate",
+			Value:    5,
+		},
 		&ProducerIdsRecord{BrokerID: 1, BrokerEpoch: 4, NextProducerID: 2000},
-		&AccessControlEntryRecord{ID: UUID{9}, ResourceType: 2, ResourceName: "a", PatternType: 3, Principal: "User:x", Host: "*", Operation: 3, PermissionType: 3},
-		&UserScramCredentialRecord{Name: "x", Mechanism: 1, Salt: []byte{1}, StoredKey: []byte{2}, ServerKey: []byte{3}, Iterations: 4096},
+		&AccessControlEntryRecord{
+			ID:             UUID{9},
+			ResourceType:   2,
+			ResourceName:   "a",
+			PatternType:    3,
+			Principal:      "User:x",
+			Host:           "*",
+			Operation:      3,
+			PermissionType: 3,
+		},
+		&UserScramCredentialRecord{
+			Name:       "x",
+			Mechanism:  1,
+			Salt:       []byte{1},
+			StoredKey:  []byte{2},
+			ServerKey:  []byte{3},
+			Iterations: 4096,
+		},
 		&DelegationTokenRecord{Owner: "o", Requester: "q", Renewers: []string{"r"}, TokenID: "t"},
 		&ZkMigrationStateRecord{ZkMigrationState: 1},
 	}
@@ -161,7 +198,11 @@ func allSnapshotRecordTypes() []Record {
 		records = append(records, newTopic(n, fmt.Sprintf("t%d", n))...)
 	}
 	return append(records, &PartitionChangeRecord{
-		TopicID: topicID(1), ISR: []int32{}, Leader: ptr(NoLeader), EligibleLeaderReplicas: []int32{1}, LastKnownELR: []int32{1},
+		TopicID:                topicID(1),
+		ISR:                    []int32{},
+		Leader:                 ptr(NoLeader),
+		EligibleLeaderReplicas: []int32{1},
+		LastKnownELR:           []int32{1},
 	})
 }
 
@@ -184,7 +225,8 @@ func snapshotRecords(i *Image) (out []Record) {
 func TestImageSnapshotRoundTrip(t *testing.T) {
 	image, _ := mustApply(t, Empty("c"), 30, allSnapshotRecordTypes()...)
 	records := snapshotRecords(image)
-	require.Equal(t, "metadata.version", records[0].(*FeatureLevelRecord).Name, "metadata.version must be the first record")
+	require.Equal(t, "metadata.version", records[0].(*FeatureLevelRecord).Name,
+		"metadata.version must be the first record")
 
 	decoded := make([]Record, len(records))
 	for i, r := range records {
@@ -208,7 +250,11 @@ func TestRemovalRecordsDeleteImageEntries(t *testing.T) {
 		&RemoveUserScramCredentialRecord{Name: "x", Mechanism: 1},
 		&RemoveDelegationTokenRecord{TokenID: "t"},
 		&UnregisterControllerRecord{ControllerID: 1},
-		&ClientQuotaRecord{Entity: []QuotaEntity{{EntityType: "client-id"}, {EntityType: "user", EntityName: &user}}, QuotaKey: "consumer_byte_rate", Remove: true},
+		&ClientQuotaRecord{
+			Entity:   []QuotaEntity{{EntityType: "client-id"}, {EntityType: "user", EntityName: &user}},
+			QuotaKey: "consumer_byte_rate",
+			Remove:   true,
+		},
 		&UnregisterBrokerRecord{BrokerID: 1, BrokerEpoch: 4},
 		&FeatureLevelRecord{Name: "group.version"})
 	require.True(t, delta.Quotas)

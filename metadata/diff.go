@@ -64,5 +64,7 @@ func diffACLs(from, to *Image, d *Delta) {
 // samePartitionEpochs reports whether a topic is unchanged. Every partition change bumps the
 // partition epoch.
 func samePartitionEpochs(a, b *Topic) bool {
-	return slices.EqualFunc(a.Partitions, b.Partitions, func(p, q Partition) bool { return p.PartitionEpoch == q.PartitionEpoch })
+	return slices.EqualFunc(a.Partitions, b.Partitions, func(p, q Partition) bool {
+		return p.PartitionEpoch == q.PartitionEpoch
+	})
 }

@@ -14,7 +14,8 @@ func TestDiffMatchesDeltaFromApply(t *testing.T) {
 		&TopicRecord{Name: "recreated", TopicID: UUID{3}}, &PartitionRecord{TopicID: UUID{3}, Replicas: []int32{1}},
 		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "unchanged", Name: "a", Value: value("1")},
 		&ConfigRecord{ResourceType: ResourceTopic, ResourceName: "recreated", Name: "a", Value: value("1")},
-		&RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5, Fenced: true}, &RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 6},
+		&RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5, Fenced: true},
+		&RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 6},
 		&RegisterBrokerRecord{BrokerID: 3, BrokerEpoch: 7},
 		&ClientQuotaRecord{Entity: []QuotaEntity{{EntityType: QuotaUser}}, QuotaKey: "producer_byte_rate", Value: 1},
 	}

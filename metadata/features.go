@@ -59,7 +59,9 @@ func CheckControllerFeature(name string, level int16) error {
 	if err := CheckFeature(name, level); err != nil || name != MetadataVersion || level >= MinWriteLevel {
 		return err
 	}
-	return fmt.Errorf("metadata.version is %d, but the controller requires at least %d; raise it with Kafka's kafka-features.sh first", level, MinWriteLevel)
+	return fmt.Errorf(
+		"metadata.version is %d, but the controller requires at least %d; raise it with Kafka's kafka-features.sh first",
+		level, MinWriteLevel)
 }
 
 // CheckFeature returns an *UnsupportedFeatureError if the level is not supported. Level 0 means

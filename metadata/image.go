@@ -113,7 +113,9 @@ func (i *Image) ConfigResources() iter.Seq[Resource] {
 // ACLs iterates over all ACLs in unspecified order.
 func (i *Image) ACLs() iter.Seq[*AccessControlEntryRecord] {
 	return func(yield func(*AccessControlEntryRecord) bool) {
-		i.yieldRecordsOfType(func(rec Record) bool { return yield(rec.(*AccessControlEntryRecord)) }, KeyAccessControlEntry)
+		i.yieldRecordsOfType(
+			func(rec Record) bool { return yield(rec.(*AccessControlEntryRecord)) }, KeyAccessControlEntry,
+		)
 	}
 }
 

@@ -38,7 +38,8 @@ func (e *UnknownRecordError) Error() string {
 		return fmt.Sprintf("metadata record of unknown frame version %d", e.Frame)
 	}
 	if rec, max := newRecordForWireKey(e.Key); rec != nil {
-		return fmt.Sprintf("metadata record %T (key %d) of unknown version %d, the highest known is %d", rec, e.Key, e.Version, max)
+		return fmt.Sprintf("metadata record %T (key %d) of unknown version %d, the highest known is %d",
+			rec, e.Key, e.Version, max)
 	}
 	return fmt.Sprintf("metadata record of unknown key %d, version %d", e.Key, e.Version)
 }
@@ -64,7 +65,9 @@ func AppendRecord(dst []byte, rec Record, version int16) []byte {
 // *UnknownRecordError or wraps ErrMalformedRecord.
 func DecodeRecord(b []byte) (rec Record, version int16, err error) {
 	r := protocol.NewFieldReader(b)
-	frame, key, v := r.Uvarint(), r.Uvarint(), r.Uvarint()
+	frame := r.Uvarint()
+	key := r.Uvarint()
+	v := r.Uvarint()
 	if r.Err() != nil {
 		return nil, 0, fmt.Errorf("decoding the metadata record frame: %w", r.Err())
 	}

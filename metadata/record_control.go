@@ -49,7 +49,8 @@ func DecodeControl(key, value []byte) (rec ControlRecord, version int16, err err
 	r = protocol.NewFieldReader(value)
 	version = r.Int16()
 	if r.Err() == nil && (version < 0 || version > maxVersion) {
-		return nil, 0, fmt.Errorf("%w: %T version %d, the highest known is %d", ErrUnknownControl, rec, version, maxVersion)
+		return nil, 0, fmt.Errorf("%w: %T version %d, the highest known is %d",
+			ErrUnknownControl, rec, version, maxVersion)
 	}
 	if r.Err() == nil {
 		rec.decode(r, version)

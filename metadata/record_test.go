@@ -104,10 +104,12 @@ func TestRecordEncodingMatchesKafka(t *testing.T) {
 	two := int32(2)
 	for want, rec := range map[string]Record{
 		// metadata.version 33, from Kafka's bootstrap.checkpoint.
-		"010c00" + "11" + hex.EncodeToString([]byte("metadata.version")) + "0021" + "00": &FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
+		"010c00" + "11" + hex.EncodeToString([]byte("metadata.version")) + "0021" +
+			"00": &FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
 		"011400" + "00": &NoOpRecord{},
 		// ISR [2] and leader 2 are tagged fields 0 and 1.
-		"010502" + "00000003" + "00000000000000000000000000000007" + "02" + "0005" + "0200000002" + "0104" + "00000002": &PartitionChangeRecord{
+		"010502" + "00000003" + "00000000000000000000000000000007" + "02" + "0005" + "0200000002" + "0104" +
+			"00000002": &PartitionChangeRecord{
 			PartitionID: 3, TopicID: UUID{15: 7}, ISR: []int32{2}, Leader: &two},
 	} {
 		require.Equal(t, want, hex.EncodeToString(AppendRecord(nil, rec, WriteVersion(rec.Key()))))
@@ -142,11 +144,15 @@ func TestUnknownTagsAreSkipped(t *testing.T) {
 
 func TestUnknownRecordErrorIncludesTypeAndVersion(t *testing.T) {
 	for want, b := range map[string][]byte{
-		"metadata record of unknown frame version 2":                                                       {2, 0, 0},
-		"metadata record of unknown key 99, version 1":                                                     {1, 99, 1},
-		"metadata record of unknown key 65536, version 0":                                                  {1, 0x80, 0x80, 4, 0},
-		"metadata record *metadata.TopicRecord (key 2) of unknown version 5, the highest known is 0":       {1, 2, 5},
-		"metadata record *metadata.PartitionRecord (key 3) of unknown version 256, the highest known is 2": {1, 3, 0x80, 2},
+		"metadata record of unknown frame version 2":   {2, 0, 0},
+		"metadata record of unknown key 99, version 1": {1, 99, 1},
+		"metadata record of unknown key 65536, version 0": {
+			1, 0x80, 0x80, 4, 0,
+		},
+		"metadata record *metadata.TopicRecord (key 2) of unknown version 5, the highest known is 0": {1, 2, 5},
+		"metadata record *metadata.PartitionRecord (key 3) of unknown version 256, the highest known is 2": {
+			1, 3, 0x80, 2,
+		},
 	} {
 		_, _, err := DecodeRecord(b)
 		var unknown *UnknownRecordError
@@ -231,7 +237,14 @@ func TestVersionForSelectsCompatibleRecordVersion(t *testing.T) {
 	} {
 		require.EqualValues(t, want, VersionFor(rec, 33))
 	}
-	for level, want := range map[int16][2]int16{17: {1, 3}, 22: {1, 3}, 23: {2, 3}, 29: {2, 3}, 30: {2, 4}, 33: {2, 4}} {
+	for level, want := range map[int16][2]int16{
+		17: {1, 3},
+		22: {1, 3},
+		23: {2, 3},
+		29: {2, 3},
+		30: {2, 4},
+		33: {2, 4},
+	} {
 		require.EqualValues(t, want[0], VersionFor(&PartitionChangeRecord{}, level))
 		require.EqualValues(t, want[0], VersionFor(&PartitionRecord{}, level))
 		require.EqualValues(t, want[1], VersionFor(&RegisterBrokerRecord{}, level))
@@ -253,5 +266,11 @@ func TestKafkaGoldenControlRecordsRoundTrip(t *testing.T) {
 		require.Equal(t, value, AppendControl(nil, rec, version))
 		seen[rec.ControlType()]++
 	}
-	require.Equal(t, map[int16]int{ControlLeaderChange: 2, ControlSnapshotHeader: 1, ControlSnapshotFooter: 1, ControlKRaftVersion: 1, ControlKRaftVoters: 1}, seen)
+	require.Equal(t, map[int16]int{
+		ControlLeaderChange:   2,
+		ControlSnapshotHeader: 1,
+		ControlSnapshotFooter: 1,
+		ControlKRaftVersion:   1,
+		ControlKRaftVoters:    1,
+	}, seen)
 }

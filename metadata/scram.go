@@ -16,7 +16,9 @@ const (
 
 // NewScramCredential derives the StoredKey and ServerKey from a salted password (RFC 5802). The
 // password itself is not stored.
-func NewScramCredential(name string, mechanism int8, salt, saltedPassword []byte, iterations int32) *UserScramCredentialRecord {
+func NewScramCredential(
+	name string, mechanism int8, salt, saltedPassword []byte, iterations int32,
+) *UserScramCredentialRecord {
 	newHash := sha256.New
 	if mechanism == ScramSHA512 {
 		newHash = sha512.New

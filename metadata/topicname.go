@@ -20,7 +20,9 @@ func CheckTopicName(name string) error {
 	case name == "." || name == "..":
 		return &TopicNameError{"'" + name + "' is not allowed"}
 	case len(name) > MaxTopicNameLength:
-		return &TopicNameError{fmt.Sprintf("the length of '%s' is longer than the max allowed length %d", name, MaxTopicNameLength)}
+		return &TopicNameError{
+			fmt.Sprintf("the length of '%s' is longer than the max allowed length %d", name, MaxTopicNameLength),
+		}
 	}
 	for i := range len(name) {
 		if !isTopicNameByte(name[i]) {

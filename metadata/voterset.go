@@ -46,7 +46,8 @@ func (v VoterSet) ByNodeID(id int32) *KRaftVoter {
 
 // ByRaftID returns a pointer to the voter with the given [RaftID], or nil if there is none.
 func (v VoterSet) ByRaftID(id uint64) *KRaftVoter {
-	if i := slices.IndexFunc(v, func(m KRaftVoter) bool { return RaftID(m.VoterID, m.VoterDirectoryID) == id }); i >= 0 {
+	i := slices.IndexFunc(v, func(m KRaftVoter) bool { return RaftID(m.VoterID, m.VoterDirectoryID) == id })
+	if i >= 0 {
 		return &v[i]
 	}
 	return nil

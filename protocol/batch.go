@@ -99,11 +99,13 @@ func BatchSize(b []byte) (int, error) {
 	magic := int8(b[magicPos])
 	switch {
 	case length < minLegacySize:
-		return 0, fmt.Errorf("%w: record size %d is less than the minimum record overhead (%d)", ErrCorrupt, length, minLegacySize)
+		return 0, fmt.Errorf("%w: record size %d is less than the minimum record overhead (%d)",
+			ErrCorrupt, length, minLegacySize)
 	case magic != magicV2:
 		return 0, fmt.Errorf("%w: invalid magic found in record: %d", ErrCorrupt, magic)
 	case length < BatchHeaderSize-LogOverhead:
-		return 0, fmt.Errorf("%w: record batch is %d bytes, less than the minimum overhead (%d)", ErrCorrupt, int64(length)+LogOverhead, BatchHeaderSize)
+		return 0, fmt.Errorf("%w: record batch is %d bytes, less than the minimum overhead (%d)",
+			ErrCorrupt, int64(length)+LogOverhead, BatchHeaderSize)
 	case int64(length)+LogOverhead > math.MaxInt32:
 		return 0, fmt.Errorf("%w: batch length %d exceeds the 2 GiB limit", ErrCorrupt, length)
 	}

@@ -134,7 +134,9 @@ func decodeRecords(t testing.TB, b Batch) []decodedRecord {
 	var r Record
 	var out []decodedRecord
 	for it.Next(&r) {
-		out = append(out, decodedRecord{b.BaseTimestamp() + r.TimestampDelta, r.OffsetDelta, string(r.Key), string(r.Value), len(r.Headers(nil))})
+		out = append(out, decodedRecord{
+			b.BaseTimestamp() + r.TimestampDelta, r.OffsetDelta, string(r.Key), string(r.Value), len(r.Headers(nil)),
+		})
 	}
 	require.NoError(t, it.Err())
 	return out
@@ -158,7 +160,13 @@ func TestIteratingDoesNotAllocatePerRecord(t *testing.T) {
 	values := make([]string, 200)
 	// Decoders may allocate a little, especially because sync.Pool drops items under the race
 	// detector.
-	for codec, limit := range map[Codec]float64{CodecNone: 0, CodecGzip: 50, CodecSnappy: 50, CodecLz4: 50, CodecZstd: 50} {
+	for codec, limit := range map[Codec]float64{
+		CodecNone:   0,
+		CodecGzip:   50,
+		CodecSnappy: 50,
+		CodecLz4:    50,
+		CodecZstd:   50,
+	} {
 		o := NoProducer()
 		o.Codec = codec
 		b := buildBatch(t, o, values...)

@@ -101,7 +101,8 @@ func (b *Builder) writeHeader(h []byte) {
 	if b.opts.Control {
 		attributes |= attrControl
 	}
-	maxTimestamp, baseTimestamp := b.maxTimestamp, b.baseTimestamp
+	maxTimestamp := b.maxTimestamp
+	baseTimestamp := b.baseTimestamp
 	if b.opts.LogAppendTimeMs > 0 {
 		attributes |= attrLogAppendTime
 		maxTimestamp = b.opts.LogAppendTimeMs
@@ -125,8 +126,11 @@ func (b *Builder) writeHeader(h []byte) {
 }
 
 // appendRecord encodes one record in the format described in records.go.
-func appendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key, value []byte, headers []RecordHeader) []byte {
-	size := 1 + varintSize(timestampDelta) + varintSize(int64(offsetDelta)) + bytesSize(key) + bytesSize(value) + varintSize(int64(len(headers)))
+func appendRecord(
+	dst []byte, timestampDelta int64, offsetDelta int32, key, value []byte, headers []RecordHeader,
+) []byte {
+	size := 1 + varintSize(timestampDelta) + varintSize(int64(offsetDelta)) + bytesSize(key) + bytesSize(value) +
+		varintSize(int64(len(headers)))
 	for _, h := range headers {
 		size += varintSize(int64(len(h.Key))) + len(h.Key) + bytesSize(h.Value)
 	}

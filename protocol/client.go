@@ -90,7 +90,8 @@ func (c *Client) connectAndSend(ctx context.Context, req kmsg.Request) (kmsg.Res
 	if c.versions != nil {
 		supported, ok := c.versions[req.Key()]
 		if !ok || supported[0] > req.GetVersion() {
-			return nil, fmt.Errorf("%w: peer supports versions %d to %d", ErrNoCommonVersion, supported[0], supported[1])
+			return nil, fmt.Errorf("%w: peer supports versions %d to %d",
+				ErrNoCommonVersion, supported[0], supported[1])
 		}
 		req.SetVersion(min(req.GetVersion(), supported[1]))
 	}
@@ -136,7 +137,9 @@ func (c *Client) connect(ctx context.Context) error {
 // fetchAPIVersions sends an ApiVersions request and caches the peer's supported version ranges.
 func (c *Client) fetchAPIVersions(ctx context.Context) error {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = apiVersionsVersion, "minikafka", "4.4.0"
+	req.Version = apiVersionsVersion
+	req.ClientSoftwareName = "minikafka"
+	req.ClientSoftwareVersion = "4.4.0"
 	resp, err := c.roundTrip(ctx, req)
 	if err != nil {
 		return err

@@ -17,7 +17,9 @@ import (
 )
 
 // fakePeerDialer returns a dial function for an in-memory peer that calls handle for each request.
-func fakePeerDialer(t *testing.T, handle func(h Header, body []byte) kmsg.Response) func(context.Context, string, string) (net.Conn, error) {
+func fakePeerDialer(
+	t *testing.T, handle func(h Header, body []byte) kmsg.Response,
+) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, _, _ string) (net.Conn, error) {
 		if err := ctx.Err(); err != nil { // Real dialers also fail on a canceled context.
 			return nil, err

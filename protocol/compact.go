@@ -21,7 +21,9 @@ const NoDeleteHorizon int64 = -1
 // Records stream from the decoder to the compressor, because a small batch can decompress to a very
 // large size. maxRecordBytes is passed to Scan. AppendRetained returns scanner errors, compressor
 // errors, and ErrTooLarge as soon as the copy exceeds len(b) by more than maxGrowth bytes.
-func AppendRetained(dst []byte, b Batch, keep func(ordinal int) bool, deleteHorizonMs int64, maxRecordBytes int32, maxGrowth int) ([]byte, error) {
+func AppendRetained(
+	dst []byte, b Batch, keep func(ordinal int) bool, deleteHorizonMs int64, maxRecordBytes int32, maxGrowth int,
+) ([]byte, error) {
 	s := b.Scan(maxRecordBytes)
 	defer s.Close()
 	var (

@@ -56,7 +56,8 @@ func TestRecompressionUsesTopicCompressionLevel(t *testing.T) {
 		def.CompressionType = c.codec
 		out, err := Validate(append(Batch(nil), original...), def)
 		require.NoError(t, err)
-		require.Equal(t, size[map[string]int32{"gzip": -1, "lz4": 9, "zstd": 3}[c.codec]], len(out), "Kafka's default level")
+		require.Equal(t, size[map[string]int32{"gzip": -1, "lz4": 9, "zstd": 3}[c.codec]], len(out),
+			"Kafka's default level")
 	}
 }
 

@@ -35,7 +35,8 @@ type Marker struct {
 // returns ErrInvalidRecord if the key is too short or its version is negative.
 func ParseControlType(key []byte) (ControlType, error) {
 	if len(key) < controlKeySize || int16(binary.BigEndian.Uint16(key)) < 0 {
-		return 0, fmt.Errorf("%w: control record key [% x] is truncated or has a negative version", ErrInvalidRecord, key)
+		return 0, fmt.Errorf("%w: control record key [% x] is truncated or has a negative version",
+			ErrInvalidRecord, key)
 	}
 	return ControlType(binary.BigEndian.Uint16(key[2:])), nil
 }
@@ -60,7 +61,8 @@ func ParseMarker(b Batch) (m Marker, ok bool, err error) {
 		return Marker{}, false, nil
 	}
 	if len(r.Value) < markerSize || int16(binary.BigEndian.Uint16(r.Value)) < 0 {
-		return Marker{}, false, fmt.Errorf("%w: transaction marker [% x] is truncated or has a negative version", ErrInvalidRecord, r.Value)
+		return Marker{}, false, fmt.Errorf("%w: transaction marker [% x] is truncated or has a negative version",
+			ErrInvalidRecord, r.Value)
 	}
 	return Marker{kind == ControlCommit, int32(binary.BigEndian.Uint32(r.Value[2:]))}, true, nil
 }
@@ -75,7 +77,13 @@ func AppendMarker(dst []byte, producerID int64, producerEpoch int16, m Marker, t
 	var value [markerSize]byte
 	binary.BigEndian.PutUint32(value[2:], uint32(m.CoordinatorEpoch))
 	var b Builder
-	b.Reset(BuilderOptions{ProducerID: producerID, ProducerEpoch: producerEpoch, BaseSequence: NoSequence, Transactional: true, Control: true})
+	b.Reset(BuilderOptions{
+		ProducerID:    producerID,
+		ProducerEpoch: producerEpoch,
+		BaseSequence:  NoSequence,
+		Transactional: true,
+		Control:       true,
+	})
 	b.Append(timestampMs, controlKey(kind), value[:], nil)
 	return b.appendUncompressed(dst)
 }
@@ -88,9 +96,18 @@ type ControlRecord struct {
 
 // AppendControl appends a KRaft control batch, such as a leader change, a snapshot header or
 // footer, or a voter set.
-func AppendControl(dst []byte, baseOffset int64, leaderEpoch int32, timestampMs int64, records ...ControlRecord) []byte {
+func AppendControl(
+	dst []byte, baseOffset int64, leaderEpoch int32, timestampMs int64, records ...ControlRecord,
+) []byte {
 	var b Builder
-	b.Reset(BuilderOptions{BaseOffset: baseOffset, LeaderEpoch: leaderEpoch, ProducerID: NoProducerID, ProducerEpoch: NoProducerEpoch, BaseSequence: NoSequence, Control: true})
+	b.Reset(BuilderOptions{
+		BaseOffset:    baseOffset,
+		LeaderEpoch:   leaderEpoch,
+		ProducerID:    NoProducerID,
+		ProducerEpoch: NoProducerEpoch,
+		BaseSequence:  NoSequence,
+		Control:       true,
+	})
 	for _, r := range records {
 		b.Append(timestampMs, controlKey(r.Type), r.Value, nil)
 	}

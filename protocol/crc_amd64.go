@@ -8,7 +8,8 @@ const (
 	minFoldBytes = 4 * crcBlockSize
 )
 
-var cpuSupportsCRCFolding = cpu.X86.HasSSE42 && cpu.X86.HasAVX2 && hasVPCLMULQDQ() //nolint:gochecknoglobals // CPU features are constant
+//nolint:gochecknoglobals // CPU features are constant
+var cpuSupportsCRCFolding = cpu.X86.HasSSE42 && cpu.X86.HasAVX2 && hasVPCLMULQDQ()
 
 // checksumBlocks returns the CRC-32C of a prefix of b and the unprocessed remainder.
 func checksumBlocks(b []byte) (crc uint32, rest []byte) {

@@ -65,7 +65,13 @@ func openDecompressStream(codec Codec, body []byte, limit int64) (*decompressStr
 	if s == nil {
 		s = &decompressStream{codec: codec, dec: newDecoder(codec), buf: make([]byte, streamBufferSize)}
 	}
-	s.r, s.w, s.remaining, s.decompressed, s.items, s.maxItems, s.err = 0, 0, limit, 0, 0, 0, nil
+	s.r = 0
+	s.w = 0
+	s.remaining = limit
+	s.decompressed = 0
+	s.items = 0
+	s.maxItems = 0
+	s.err = nil
 	if err := s.dec.reset(body); err != nil {
 		s.close()
 		return nil, fmt.Errorf("%w: %s: %w", ErrUndecodable, codec, err)
@@ -440,7 +446,12 @@ func zstdWindow(h *zstd.Header) uint64 {
 // decodeOneShot decodes the entire body, using the output as the window. Large-window frames are
 // rare, so the decoder is not pooled.
 func (d *zstdDecoder) decodeOneShot(body []byte) error {
-	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(128<<20), zstd.WithDecoderMaxMemory(zstdMaxOneShotBytes))
+	dec, err := zstd.NewReader(
+		nil,
+		zstd.WithDecoderConcurrency(1),
+		zstd.WithDecoderMaxWindow(128<<20),
+		zstd.WithDecoderMaxMemory(zstdMaxOneShotBytes),
+	)
 	if err != nil {
 		return err
 	}

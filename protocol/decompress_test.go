@@ -16,7 +16,11 @@ import (
 // A producer's batches have similar sizes, so the output buffer must be reused unless it is
 // oversized.
 func TestSnappyDecoderReusesBuffer(t *testing.T) {
-	for size, wantReused := range map[int]bool{1 << 20: true, snappyMaxPooledBuffer: true, snappyMaxPooledBuffer + 1: false} {
+	for size, wantReused := range map[int]bool{
+		1 << 20:                   true,
+		snappyMaxPooledBuffer:     true,
+		snappyMaxPooledBuffer + 1: false,
+	} {
 		d := &snappyDecoder{}
 		body := snappy.Encode(nil, make([]byte, size))
 		require.NoError(t, d.reset(body))
@@ -60,7 +64,8 @@ func TestDecoderMemoryEstimateCoversLargeLZ4Blocks(t *testing.T) {
 	_, err := Validate(b, defaultValidateOptions())
 	require.NoError(t, err)
 	runtime.ReadMemStats(&after)
-	require.LessOrEqual(t, int(after.TotalAlloc-before.TotalAlloc), decoderMemoryBytes(CodecLz4, b.Body())+maxUnreservedDecoderBytes)
+	require.LessOrEqual(t, int(after.TotalAlloc-before.TotalAlloc),
+		decoderMemoryBytes(CodecLz4, b.Body())+maxUnreservedDecoderBytes)
 }
 
 // Readers allocate two blocks, so the broker must use small LZ4 blocks, as Apache Kafka does.

@@ -13,8 +13,13 @@ import (
 //
 //nolint:gochecknoglobals // process-wide limits
 var (
-	largeBatchSemaphores = [...]countingSemaphore{CodecGzip: newCountingSemaphore(1), CodecSnappy: newCountingSemaphore(1), CodecLz4: newCountingSemaphore(1), CodecZstd: newCountingSemaphore(1)}
-	smallBatchSemaphore  = newCountingSemaphore(4)
+	largeBatchSemaphores = [...]countingSemaphore{
+		CodecGzip:   newCountingSemaphore(1),
+		CodecSnappy: newCountingSemaphore(1),
+		CodecLz4:    newCountingSemaphore(1),
+		CodecZstd:   newCountingSemaphore(1),
+	}
+	smallBatchSemaphore = newCountingSemaphore(4)
 	// gzipSemaphore limits the open gzip decoders. It is unset unless LimitDecompression is called.
 	gzipSemaphore countingSemaphore
 )
@@ -28,7 +33,8 @@ func LimitDecompression(bytes int) {
 	for codec := CodecGzip; codec <= CodecZstd; codec++ {
 		largeBatchSemaphores[codec] = newSemaphoreOfSize(cpus)
 	}
-	smallBatchSemaphore, gzipSemaphore = newSemaphoreOfSize(4*cpus), newSemaphoreOfSize(gzipDecodersPerCPU*cpus)
+	smallBatchSemaphore = newSemaphoreOfSize(4 * cpus)
+	gzipSemaphore = newSemaphoreOfSize(gzipDecodersPerCPU * cpus)
 	decoderMemorySemaphore = semaphore.NewWeighted(int64(max(maxDecoderBytes, maxLZ4DecoderBytes*cpus)))
 }
 
@@ -111,7 +117,9 @@ func zstdHasSmallOutput(body []byte) bool {
 			return false
 		}
 		bits := int(body[pos]) | int(body[pos+1])<<8 | int(body[pos+2])<<16
-		last, kind, size := bits&1 == 1, bits>>1&3, bits>>3
+		last := bits&1 == 1
+		kind := bits >> 1 & 3
+		size := bits >> 3
 		if kind == zstdBlockTypeRLE {
 			size = 1
 		}

@@ -17,7 +17,8 @@ func TestZstdOutputSizeIsEstimatedFromBlockHeaders(t *testing.T) {
 	require.True(t, zstdHasSmallOutput(short))
 	require.False(t, zstdHasSmallOutput(long))
 	require.False(t, zstdHasSmallOutput(slices.Concat(short, long)), "large second frame")
-	require.False(t, zstdHasSmallOutput(slices.Concat([]byte("\x50\x2a\x4d\x18\x03\x00\x00\x00\xf9\xff\xff"), long)), "large frame after a skippable frame")
+	require.False(t, zstdHasSmallOutput(slices.Concat([]byte("\x50\x2a\x4d\x18\x03\x00\x00\x00\xf9\xff\xff"), long)),
+		"large frame after a skippable frame")
 	for length := range long {
 		require.False(t, zstdHasSmallOutput(long[:length]))
 	}
@@ -29,11 +30,14 @@ func TestLargeBatchDecompressionDoesNotBlockSmallBatches(t *testing.T) {
 	for codec := CodecGzip; codec <= CodecZstd; codec++ {
 		t.Run(codec.String(), func(t *testing.T) {
 			// Encode outside the synctest bubble, because pooled encoders hold channels.
-			small, large := singleValueBatch(t, codec, ordinary), singleValueBatch(t, codec, make([]byte, maxSmallOutputBytes+1<<20))
+			small := singleValueBatch(t, codec, ordinary)
+			large := singleValueBatch(t, codec, make([]byte, maxSmallOutputBytes+1<<20))
 			drainSyncPools()
 			defer drainSyncPools()
 			synctest.Test(t, func(t *testing.T) {
-				defer func(original countingSemaphore) { largeBatchSemaphores[codec] = original }(largeBatchSemaphores[codec])
+				defer func(original countingSemaphore) { largeBatchSemaphores[codec] = original }(
+					largeBatchSemaphores[codec],
+				)
 				largeBatchSemaphores[codec] = newCountingSemaphore(1)
 				for range cap(largeBatchSemaphores[codec].permits) {
 					largeBatchSemaphores[codec].acquire()

@@ -26,7 +26,9 @@ const (
 )
 
 //nolint:gochecknoglobals // process-wide limit
-var decoderMemorySemaphore = semaphore.NewWeighted(int64(max(maxDecoderBytes, maxLZ4DecoderBytes*runtime.GOMAXPROCS(0))))
+var decoderMemorySemaphore = semaphore.NewWeighted(
+	int64(max(maxDecoderBytes, maxLZ4DecoderBytes*runtime.GOMAXPROCS(0))),
+)
 
 // acquireDecompression blocks until the concurrency and memory limits allow b to be decompressed.
 // The caller must call release afterward.

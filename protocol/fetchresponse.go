@@ -203,12 +203,16 @@ func (e *fetchEncoder) writeRejectedPartitions(partitions []RejectedPartition) {
 		return
 	}
 	entry := kmsg.NewFetchResponseTopicPartition()
-	entry.HighWatermark, entry.LastStableOffset, entry.LogStartOffset, entry.PreferredReadReplica = -1, -1, -1, -1
+	entry.HighWatermark = -1
+	entry.LastStableOffset = -1
+	entry.LogStartOffset = -1
+	entry.PreferredReadReplica = -1
 	entry.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 	sources := e.sources
 	e.sources = nil
 	for _, p := range partitions {
-		entry.Partition, entry.ErrorCode = p.Partition, p.ErrorCode
+		entry.Partition = p.Partition
+		entry.ErrorCode = p.ErrorCode
 		e.writePartition(&entry)
 	}
 	e.sources = sources
@@ -286,7 +290,9 @@ func (e *fetchEncoder) writeRecords() {
 // writePartitionTags encodes DivergingEpoch, CurrentLeader and SnapshotID, omitting default values
 // as Kafka does.
 func (e *fetchEncoder) writePartitionTags(p *kmsg.FetchResponseTopicPartition) {
-	d, l, s := &p.DivergingEpoch, &p.CurrentLeader, &p.SnapshotID
+	d := &p.DivergingEpoch
+	l := &p.CurrentLeader
+	s := &p.SnapshotID
 	diverging := d.Epoch != -1 || d.EndOffset != -1 || d.UnknownTags.Len() > 0
 	leader := l.LeaderID != -1 || l.LeaderEpoch != -1 || l.UnknownTags.Len() > 0
 	snapshot := s.EndOffset != -1 || s.Epoch != -1 || s.UnknownTags.Len() > 0

@@ -116,9 +116,14 @@ func TestRejectedPartitionsEncodeAsErrorOnlyEntries(t *testing.T) {
 			for p := range int32(i % 3) {
 				entry := kmsg.NewFetchResponseTopicPartition()
 				entry.Partition, entry.ErrorCode, entry.HighWatermark, entry.LastStableOffset = 100+p, 3, -1, -1
-				entry.AbortedTransactions, entry.RecordBatches = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}, []byte{}
+				entry.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+				entry.RecordBatches = []byte{}
 				full.Topics[i].Partitions = append(slices.Clip(full.Topics[i].Partitions), entry)
-				compact.Rejected = append(compact.Rejected, RejectedPartition{Topic: int32(i), Partition: 100 + p, ErrorCode: 3})
+				compact.Rejected = append(compact.Rejected, RejectedPartition{
+					Topic:     int32(i),
+					Partition: 100 + p,
+					ErrorCode: 3,
+				})
 			}
 		}
 		parts, _ := compact.AppendParts(nil)
@@ -136,7 +141,10 @@ func errorCodes(r *FetchResponse) map[int16]int {
 func TestSmallFetchResponseReusesHeaderBuffer(t *testing.T) {
 	r := &FetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
 	r.Version = 12
-	r.Topics = []kmsg.FetchResponseTopic{{Topic: "t", Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()}}}
+	r.Topics = []kmsg.FetchResponseTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()},
+	}}
 	buffer := make([]byte, 9, 512)
 	in := make([]ResponsePart, 1, 4)
 	require.Zero(t, testing.AllocsPerRun(100, func() {
@@ -152,7 +160,9 @@ func TestPartitionWithoutSourceHasEmptyRecordsNotNull(t *testing.T) {
 	for _, version := range []int16{4, 11, 12, 18} {
 		r := &FetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
 		r.Version = version
-		r.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()}}}
+		r.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{
+			kmsg.NewFetchResponseTopicPartition(),
+		}}}
 		parts, _ := r.AppendParts(nil)
 		got := kmsg.NewPtrFetchResponse()
 		got.Version = version
@@ -178,9 +188,12 @@ func TestFetchResponseOmitsNodeEndpointsBeforeV16(t *testing.T) {
 func TestUnreadableRecordsReturnStorageError(t *testing.T) {
 	r := &FetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
 	r.Version = 18
-	partitions := []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition(), kmsg.NewFetchResponseTopicPartition()}
+	partitions := []kmsg.FetchResponseTopicPartition{
+		kmsg.NewFetchResponseTopicPartition(), kmsg.NewFetchResponseTopicPartition(),
+	}
 	r.Topics = []kmsg.FetchResponseTopic{{Partitions: partitions}}
-	broken, valid := &fakeSource{memoryRecordSource: memoryRecordSource("lost"), err: errors.New("disk")}, &fakeSource{memoryRecordSource: memoryRecordSource("kept")}
+	broken := &fakeSource{memoryRecordSource: memoryRecordSource("lost"), err: errors.New("disk")}
+	valid := &fakeSource{memoryRecordSource: memoryRecordSource("kept")}
 	r.Sources = []RecordSource{broken, valid}
 	got := kmsg.NewPtrFetchResponse()
 	got.Version = 18

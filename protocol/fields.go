@@ -216,7 +216,8 @@ func (r *FieldReader) Tags() iter.Seq2[uint64, *FieldReader] {
 			}
 			more := yield(tag, field)
 			if err := field.CheckFullyRead(); err != nil {
-				r.err, r.b = fmt.Errorf("tag %d: %w", tag, err), nil
+				r.err = fmt.Errorf("tag %d: %w", tag, err)
+				r.b = nil
 			}
 			if !more {
 				return

@@ -83,14 +83,23 @@ func TestValidateAcceptsFranzGoBatchesUnchanged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			addr, requests := captureProduce(t)
-			client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(20*time.Millisecond))
+			client, err := kgo.NewClient(
+				kgo.SeedBrokers(addr),
+				kgo.DefaultProduceTopic("t"),
+				kgo.ProducerBatchCompression(codec),
+				kgo.ProducerLinger(20*time.Millisecond),
+			)
 			require.NoError(t, err)
 			defer client.Close()
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			value := strings.Repeat("abcdefgh", 4000)
 			results := client.ProduceSync(ctx,
-				&kgo.Record{Key: []byte("k0"), Value: []byte(value), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("1")}}},
+				&kgo.Record{
+					Key:     []byte("k0"),
+					Value:   []byte(value),
+					Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("1")}},
+				},
 				&kgo.Record{Value: []byte(value)}, &kgo.Record{Key: []byte{}})
 			require.NoError(t, results.FirstErr())
 			records := (<-requests).Topics[0].Partitions[0].Records

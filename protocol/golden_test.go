@@ -38,7 +38,11 @@ func TestValidateAcceptsJavaClientBatchesUnchanged(t *testing.T) {
 		require.Equal(t, []byte(want), out)
 		require.Equal(t, codec, b.Codec())
 		require.Equal(t, int32(7), b.LastSequence())
-		require.Equal(t, []decodedRecord{{1000, 0, "key", value, 2}, {1500, 1, "", "", 0}, {900, 2, "", "", 0}}, decodeRecords(t, b))
+		require.Equal(t, []decodedRecord{
+			{1000, 0, "key", value, 2},
+			{1500, 1, "", "", 0},
+			{900, 2, "", "", 0},
+		}, decodeRecords(t, b))
 		it := b.Iterate()
 		var r Record
 		require.True(t, it.Next(&r))

@@ -96,7 +96,15 @@ func TestParseHeaderReusesClientIDWithoutAllocating(t *testing.T) {
 }
 
 func TestFrameSizeLimits(t *testing.T) {
-	for size, ok := range map[int32]bool{0: true, 10: true, 100: true, 101: false, -1: false, math.MaxInt32: false, math.MinInt32: false} {
+	for size, ok := range map[int32]bool{
+		0:             true,
+		10:            true,
+		100:           true,
+		101:           false,
+		-1:            false,
+		math.MaxInt32: false,
+		math.MinInt32: false,
+	} {
 		var b [4]byte
 		binary.BigEndian.PutUint32(b[:], uint32(size))
 		n, err := ParseFrameSize(b, 100)

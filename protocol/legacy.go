@@ -37,7 +37,8 @@ func AppendUpconverted(dst, set []byte, maxRecordBytes int32) ([]byte, error) {
 	}
 	attributes := set[legacyAttributesPos]
 	o := NoProducer()
-	o.Codec, o.LeaderEpoch = Codec(attributes&attrCodecMask), -1
+	o.Codec = Codec(attributes & attrCodecMask)
+	o.LeaderEpoch = -1
 	messages := []legacyMessage{wrapper}
 	if o.Codec != CodecNone {
 		if messages, err = decompressLegacyWrapper(wrapper, o.Codec, set[magicPos], maxRecordBytes); err != nil {
@@ -47,18 +48,23 @@ func AppendUpconverted(dst, set []byte, maxRecordBytes int32) ([]byte, error) {
 	if set[magicPos] == 1 && attributes&attrLogAppendTime != 0 {
 		o.LogAppendTimeMs = wrapper.timestamp
 	}
-	first, last := messages[0], messages[len(messages)-1]
+	first := messages[0]
+	last := messages[len(messages)-1]
 	if last.offset < first.offset || last.offset-first.offset > math.MaxInt32 {
-		return dst, fmt.Errorf("%w: invalid message set offset range %d to %d", ErrInvalidRecord, first.offset, last.offset)
+		return dst, fmt.Errorf("%w: invalid message set offset range %d to %d",
+			ErrInvalidRecord, first.offset, last.offset)
 	}
 	o.BaseOffset = first.offset
 	b := Builder{opts: o, maxTimestamp: NoTimestamp, baseTimestamp: first.timestamp}
 	for _, m := range messages {
 		if m.offset < o.BaseOffset || m.offset > last.offset {
-			return dst, fmt.Errorf("%w: message offset %d is outside the range %d to %d", ErrInvalidRecord, m.offset, first.offset, last.offset)
+			return dst, fmt.Errorf("%w: message offset %d is outside the range %d to %d",
+				ErrInvalidRecord, m.offset, first.offset, last.offset)
 		}
 		b.maxTimestamp = max(b.maxTimestamp, m.timestamp)
-		b.records = appendRecord(b.records, m.timestamp-b.baseTimestamp, int32(m.offset-o.BaseOffset), m.key, m.value, nil)
+		b.records = appendRecord(
+			b.records, m.timestamp-b.baseTimestamp, int32(m.offset-o.BaseOffset), m.key, m.value, nil,
+		)
 		b.count++
 	}
 	start := len(dst)
@@ -77,7 +83,8 @@ func parseLegacyMessage(b []byte) (m legacyMessage, err error) {
 	if len(b) < LogOverhead+minLegacySize || b[magicPos] > 1 {
 		return m, errMalformed
 	}
-	m.offset, m.timestamp = int64(binary.BigEndian.Uint64(b)), NoTimestamp
+	m.offset = int64(binary.BigEndian.Uint64(b))
+	m.timestamp = NoTimestamp
 	pos := legacyAttributesPos + 1
 	if b[magicPos] == 1 {
 		if len(b) < pos+8 {
@@ -107,7 +114,9 @@ func parseLegacyMessage(b []byte) (m legacyMessage, err error) {
 }
 
 // decompressLegacyWrapper returns a wrapper's inner messages with absolute offsets.
-func decompressLegacyWrapper(wrapper legacyMessage, codec Codec, magic byte, maxRecordBytes int32) (messages []legacyMessage, err error) {
+func decompressLegacyWrapper(
+	wrapper legacyMessage, codec Codec, magic byte, maxRecordBytes int32,
+) (messages []legacyMessage, err error) {
 	s, err := openDecompressStream(codec, wrapper.value, MaxDecompressedBytes)
 	if err != nil {
 		return nil, err
@@ -127,7 +136,8 @@ func decompressLegacyWrapper(wrapper legacyMessage, codec Codec, magic byte, max
 			return nil, errInvalidRecordStructure
 		}
 		if maxRecordBytes > 0 && size > maxRecordBytes {
-			return nil, fmt.Errorf("%w: %d exceeds the configured maximum record size of %d", ErrRecordSize, size, maxRecordBytes)
+			return nil, fmt.Errorf("%w: %d exceeds the configured maximum record size of %d",
+				ErrRecordSize, size, maxRecordBytes)
 		}
 		body, err := s.readBytes(int(size))
 		if err != nil {

@@ -41,7 +41,8 @@ func TestLegacyUpconversionPreservesRecords(t *testing.T) {
 			if b.IsLogAppendTime() {
 				ts = b.MaxTimestamp()
 			}
-			got = append(got, fmt.Sprintf("%d %d %q %q %t", b.BaseOffset()+int64(r.OffsetDelta), ts, r.Key, r.Value, r.Value == nil))
+			got = append(got, fmt.Sprintf("%d %d %q %q %t", b.BaseOffset()+int64(r.OffsetDelta), ts, r.Key, r.Value,
+				r.Value == nil))
 		}
 		require.NoError(t, it.Err())
 		return got
@@ -78,13 +79,16 @@ func TestLegacyUpconversionPreservesRecords(t *testing.T) {
 			require.Equal(t, codec, b.Codec())
 			require.EqualValues(t, []int64{100, 104}, []int64{b.BaseOffset(), b.LastOffset()})
 			require.Equal(t, []string{
-				fmt.Sprintf("100 %d %q %q false", ts(1000), "", "v0"), fmt.Sprintf("102 %d %q %q false", ts(1002), "", "v2"),
+				fmt.Sprintf("100 %d %q %q false", ts(1000), "", "v0"),
+				fmt.Sprintf("102 %d %q %q false", ts(1002), "", "v2"),
 				fmt.Sprintf("104 %d %q %q false", ts(1004), "", "v4"),
 			}, list(b))
 			_, err = AppendUpconverted(nil, set, 10)
 			require.ErrorIs(t, err, ErrRecordSize)
 			if magic == 1 {
-				out, err := AppendUpconverted(nil, encodeLegacyMessage(1, byte(codec)|attrLogAppendTime, 104, 5555, nil, value), 0)
+				out, err := AppendUpconverted(
+					nil, encodeLegacyMessage(1, byte(codec)|attrLogAppendTime, 104, 5555, nil, value), 0,
+				)
 				require.NoError(t, err)
 				require.Equal(t, "100 5555", list(out)[0][:8])
 			}
@@ -98,7 +102,9 @@ func TestLegacyUpconversionRejectsMalformedMessageSets(t *testing.T) {
 		_, err := AppendUpconverted(nil, valid[:n], 0)
 		require.ErrorIs(t, err, ErrInvalidRecord, "truncated to %d bytes", n)
 	}
-	for _, inner := range [][]byte{nil, valid[:20], valid[:len(valid)-1], append(append([]byte(nil), valid...), 0), make([]byte, 40)} {
+	for _, inner := range [][]byte{
+		nil, valid[:20], valid[:len(valid)-1], append(append([]byte(nil), valid...), 0), make([]byte, 40),
+	} {
 		value, err := AppendCompressed(nil, CodecGzip, 0, inner)
 		require.NoError(t, err)
 		_, err = AppendUpconverted(nil, encodeLegacyMessage(1, byte(CodecGzip), 1, 2, nil, value), 0)

@@ -9,7 +9,9 @@ import (
 // returns ErrTooLarge if the result exceeds max.message.bytes. Records stream through a fixed-size
 // buffer, because a small batch can decompress to a very large size.
 func recompress(b Batch, target Codec, o *ValidateOptions) (Batch, error) {
-	in, err := openDecompressStream(b.Codec(), b.Body(), max(MaxDecompressedBytes, int64(o.MaxDecompressedBytes)+binary.MaxVarintLen32))
+	in, err := openDecompressStream(
+		b.Codec(), b.Body(), max(MaxDecompressedBytes, int64(o.MaxDecompressedBytes)+binary.MaxVarintLen32),
+	)
 	if err != nil {
 		return nil, err
 	}

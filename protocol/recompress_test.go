@@ -35,7 +35,8 @@ func TestRecompressionUsesBoundedMemory(t *testing.T) {
 			case delta == 0 || codec == "lz4" || codec == "gzip":
 				require.NoError(t, err, codec)
 			default:
-				require.ErrorIs(t, err, ErrUndecodable, "%s: like Kafka, do not rebuild a batch with an unchanged codec", codec)
+				require.ErrorIs(t, err, ErrUndecodable,
+					"%s: like Kafka, do not rebuild a batch with an unchanged codec", codec)
 			}
 		}
 	}
@@ -46,9 +47,17 @@ func TestRecompressPreservesRecords(t *testing.T) {
 	var builder Builder
 	for from := CodecNone; from <= CodecZstd; from++ {
 		for target := CodecNone; target <= CodecZstd; target++ {
-			builder.Reset(BuilderOptions{Codec: from, ProducerID: NoProducerID, ProducerEpoch: NoProducerEpoch, BaseSequence: NoSequence})
+			builder.Reset(BuilderOptions{
+				Codec:         from,
+				ProducerID:    NoProducerID,
+				ProducerEpoch: NoProducerEpoch,
+				BaseSequence:  NoSequence,
+			})
 			for i := range 300 {
-				builder.Append(int64(1000+i), []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, i*i), []RecordHeader{{"h", nil}, {"i", []byte("v")}})
+				builder.Append(int64(1000+i), []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, i*i), []RecordHeader{
+					{"h", nil},
+					{"i", []byte("v")},
+				})
 			}
 			b, err := builder.AppendTo(nil)
 			require.NoError(t, err)

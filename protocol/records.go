@@ -184,7 +184,9 @@ func decompressBody(codec Codec, body []byte, maxBytes int) ([]byte, error) {
 func (b Batch) IterateSkippingPayloads(maxRecordBytes int32, budget *DecompressionBudget) RecordIterator {
 	release := acquireDecompression(b)
 	it := b.IterateWithLimit(maxRecordBytes)
-	it.skipPayloads, it.release, it.budget = true, release, budget
+	it.skipPayloads = true
+	it.release = release
+	it.budget = budget
 	return it
 }
 
@@ -227,7 +229,8 @@ func (it *RecordIterator) Next(r *Record) bool {
 
 var (
 	errPrematureEOF    = fmt.Errorf("%w: incorrect declared batch size, premature EOF reached", ErrInvalidRecord)
-	errTrailingRecords = fmt.Errorf("%w: incorrect declared batch size, records still remaining in file", ErrInvalidRecord)
+	errTrailingRecords = fmt.Errorf("%w: incorrect declared batch size, records still remaining in file",
+		ErrInvalidRecord)
 	// ErrRecordSize indicates that a record in a compressed batch exceeds
 	// max.decompressed.message.bytes.
 	ErrRecordSize             = fmt.Errorf("%w: invalid record size", ErrInvalidRecord)
@@ -255,7 +258,8 @@ func (it *RecordIterator) nextCompressed(r *Record) error {
 		return errInvalidRecordStructure
 	}
 	if size > it.maxRecordBytes {
-		return fmt.Errorf("%w: %d exceeds the configured maximum record size of %d", ErrRecordSize, size, it.maxRecordBytes)
+		return fmt.Errorf("%w: %d exceeds the configured maximum record size of %d",
+			ErrRecordSize, size, it.maxRecordBytes)
 	}
 	if it.skipPayloads && size > streamBufferSize {
 		return mapStreamError(skipRecordPayload(it.stream, size, r))

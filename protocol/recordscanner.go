@@ -78,7 +78,8 @@ func (s *RecordScanner) nextRecord() bool {
 	if size < 0 || size > math.MaxInt32 {
 		s.setError(errInvalidRecordStructure)
 	} else if size > it.maxRecordBytes {
-		s.setError(fmt.Errorf("%w: %d exceeds the configured maximum record size of %d", ErrRecordSize, size, it.maxRecordBytes))
+		s.setError(fmt.Errorf("%w: %d exceeds the configured maximum record size of %d",
+			ErrRecordSize, size, it.maxRecordBytes))
 	}
 	s.end = it.stream.consumedBytes() + size
 	s.skip(1) // Record attributes, unused.

@@ -159,7 +159,8 @@ func CheckRequest(key, version int16, body []byte, maxElements int) (elements in
 	}
 	w := schemaWalker{b: body, elements: maxElements, memory: decodeMemoryBase + decodeMemoryFactor*len(body)}
 	if layoutErr := w.walkLayout(api.layouts[version-api.min]); layoutErr != nil {
-		layoutErr.API, layoutErr.Version = api.name, version
+		layoutErr.API = api.name
+		layoutErr.Version = version
 		return 0, layoutErr
 	}
 	return maxElements - w.elements, nil

@@ -39,7 +39,10 @@ func BenchmarkCheckRequestProduce(b *testing.B) {
 			req.Version = 13
 			topic := kmsg.NewProduceRequestTopic()
 			for i := range partitions {
-				topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: make([]byte, 1024)})
+				topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{
+					Partition: int32(i),
+					Records:   make([]byte, 1024),
+				})
 			}
 			req.Topics = []kmsg.ProduceRequestTopic{topic}
 			benchmarkCheck(b, req)

@@ -160,7 +160,8 @@ func TestCheckRequestAcceptsKmsgEncodings(t *testing.T) {
 			_, rest, lerr := estimateDecodeMemory(api, req.GetVersion(), body)
 			require.Nil(t, lerr, "%s v%d\n%+v", api.name, req.GetVersion(), req)
 			require.Empty(t, rest, "%s v%d", api.name, req.GetVersion())
-			require.NoError(t, checkRequestBody(req.Key(), req.GetVersion(), append(body, 1, 2, 3)), "Kafka allows bytes after the body")
+			require.NoError(t, checkRequestBody(req.Key(), req.GetVersion(), append(body, 1, 2, 3)),
+				"Kafka allows bytes after the body")
 		}
 		require.Equal(t, req.IsFlexible(), req.GetVersion() >= api.flexible, "%s v%d", api.name, req.GetVersion())
 	})
@@ -175,7 +176,8 @@ func TestCheckRequestRejectsTruncatedBodies(t *testing.T) {
 			body := randomRequestBody(rng, req, 2)
 			for n := range body {
 				err := checkRequestBody(req.Key(), req.GetVersion(), body[:n])
-				require.ErrorIs(t, err, ErrBadRequest, "%s v%d truncated to %d of %d bytes", api.name, req.GetVersion(), n, len(body))
+				require.ErrorIs(t, err, ErrBadRequest, "%s v%d truncated to %d of %d bytes", api.name, req.GetVersion(),
+					n, len(body))
 			}
 		}
 	})
@@ -222,7 +224,8 @@ func TestDecodeMemoryEstimateIsUpperBound(t *testing.T) {
 			require.Nil(t, lerr)
 			got, err := measureDecodeMemory(req.Key(), req.GetVersion(), body)
 			require.NoError(t, err)
-			require.LessOrEqual(t, got, uint64(raceFactor*memory+requestStructBytes), "%s v%d, %d bytes", api.name, req.GetVersion(), len(body))
+			require.LessOrEqual(t, got, uint64(raceFactor*memory+requestStructBytes), "%s v%d, %d bytes", api.name,
+				req.GetVersion(), len(body))
 		}
 	})
 }
@@ -233,7 +236,8 @@ func TestCheckRequestRejectsHugeTagCountCheaply(t *testing.T) {
 	got := allocatedBytes(func() { require.ErrorIs(t, checkRequestBody(18, 3, bomb), ErrBadRequest) })
 	require.Less(t, time.Since(start), 5*time.Second)
 	require.Less(t, got, uint64(1<<20))
-	require.EqualError(t, checkRequestBody(18, 3, bomb), "ApiVersions version 3: tags: too many tags (4294967295, limit 64)")
+	require.EqualError(t, checkRequestBody(18, 3, bomb),
+		"ApiVersions version 3: tags: too many tags (4294967295, limit 64)")
 }
 
 // The test injects large lengths that would pass a naive "count <= remaining bytes" check.
@@ -243,14 +247,21 @@ func TestMaliciousLengthsStayWithinDecodeMemoryLimit(t *testing.T) {
 		body := randomRequestBody(rng, req, 2)
 		padding := make([]byte, 64<<10)
 		for n := 0; n < len(body); n += 1 + rng.IntN(48) {
-			for _, declared := range [][]byte{{0, 0, 0x7f, 0xff}, {0, 0, 0xff, 0xff}, {0xff, 0xff, 3}, {0x80, 0x80, 2}, {0xff, 0xff, 0xff, 0xff, 7}} {
+			for _, declared := range [][]byte{
+				{0, 0, 0x7f, 0xff},
+				{0, 0, 0xff, 0xff},
+				{0xff, 0xff, 3},
+				{0x80, 0x80, 2},
+				{0xff, 0xff, 0xff, 0xff, 7},
+			} {
 				hostile := append(append(append([]byte{}, body[:n]...), declared...), padding...)
 				if checkRequestBody(req.Key(), req.GetVersion(), hostile) != nil {
 					continue
 				}
 				got, err := measureDecodeMemory(req.Key(), req.GetVersion(), hostile)
 				require.NoError(t, err)
-				require.LessOrEqual(t, got, uint64(decodeMemoryBase+decodeMemoryFactor*len(hostile)+requestStructBytes), "%s v%d at %d", api.name, req.GetVersion(), n)
+				require.LessOrEqual(t, got, uint64(decodeMemoryBase+decodeMemoryFactor*len(hostile)+requestStructBytes),
+					"%s v%d at %d", api.name, req.GetVersion(), n)
 			}
 		}
 	})
@@ -263,18 +274,42 @@ func TestLayoutErrorIncludesFieldPath(t *testing.T) {
 		key, version int16
 		body         []byte
 	}{
-		"Fetch version 4: topics[0].partitions: array length exceeds remaining bytes (9, limit 0)":                 {1, 4, append(fetch, 0, 0, 0, 9, 1, 2, 3)},
-		"Fetch version 4: topics[0].partitions: null in non-nullable field (-1, limit 0)":                          {1, 4, append(fetch, 0xff, 0xff, 0xff, 0xff)},
-		"Fetch version 4: replica_id: truncated field (17, limit 3)":                                               {1, 4, make([]byte, 3)},
-		"ApiVersions version 3: client_software_name: null in non-nullable field (-1, limit 0)":                    {18, 3, []byte{0, 1, 0}},
-		"ApiVersions version 3: client_software_name: string too long (32768, limit 32767)":                        {18, 3, append([]byte{0x81, 0x80, 2}, make([]byte, 40000)...)},
-		"ApiVersions version 3: client_software_name: unterminated or oversized varint (5, limit 5)":               {18, 3, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f}},
-		"ApiVersions version 3: tags: length exceeds remaining bytes (9, limit 1)":                                 {18, 3, []byte{1, 1, 1, 5, 9, 0}},
-		"DescribeTopicPartitions version 0: cursor: invalid nullable struct marker (-2, limit -1)":                 {75, 0, []byte{1, 0, 0, 0, 0, 0xfe, 0}},
-		"Fetch version 12: cluster_id: tag longer than its content (2, limit 1)":                                   {1, 12, append(make([]byte, 25), 1, 1, 1, 1, 0, 2, 0, 0)},
-		"Fetch version 12: replica_state: tag is not valid in this version (1, limit 0)":                           {1, 12, append(make([]byte, 25), 1, 1, 1, 1, 1, 2, 0, 0)},
-		"AddOffsetsToTxn version 0: transactional_id: length exceeds remaining bytes (5, limit 1)":                 {25, 0, []byte{0, 5, 'x'}},
-		"ConsumerGroupHeartbeat version 0: subscribed_topic_names[1]: length exceeds remaining bytes (8, limit 7)": {68, 0, []byte{1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 3, 1, 9, 0, 0, 0, 0, 0, 0, 0}},
+		"Fetch version 4: topics[0].partitions: array length exceeds remaining bytes (9, limit 0)": {
+			1, 4, append(fetch, 0, 0, 0, 9, 1, 2, 3),
+		},
+		"Fetch version 4: topics[0].partitions: null in non-nullable field (-1, limit 0)": {
+			1, 4, append(fetch, 0xff, 0xff, 0xff, 0xff),
+		},
+		"Fetch version 4: replica_id: truncated field (17, limit 3)": {
+			1, 4, make([]byte, 3),
+		},
+		"ApiVersions version 3: client_software_name: null in non-nullable field (-1, limit 0)": {
+			18, 3, []byte{0, 1, 0},
+		},
+		"ApiVersions version 3: client_software_name: string too long (32768, limit 32767)": {
+			18, 3, append([]byte{0x81, 0x80, 2}, make([]byte, 40000)...),
+		},
+		"ApiVersions version 3: client_software_name: unterminated or oversized varint (5, limit 5)": {
+			18, 3, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f},
+		},
+		"ApiVersions version 3: tags: length exceeds remaining bytes (9, limit 1)": {
+			18, 3, []byte{1, 1, 1, 5, 9, 0},
+		},
+		"DescribeTopicPartitions version 0: cursor: invalid nullable struct marker (-2, limit -1)": {
+			75, 0, []byte{1, 0, 0, 0, 0, 0xfe, 0},
+		},
+		"Fetch version 12: cluster_id: tag longer than its content (2, limit 1)": {
+			1, 12, append(make([]byte, 25), 1, 1, 1, 1, 0, 2, 0, 0),
+		},
+		"Fetch version 12: replica_state: tag is not valid in this version (1, limit 0)": {
+			1, 12, append(make([]byte, 25), 1, 1, 1, 1, 1, 2, 0, 0),
+		},
+		"AddOffsetsToTxn version 0: transactional_id: length exceeds remaining bytes (5, limit 1)": {
+			25, 0, []byte{0, 5, 'x'},
+		},
+		"ConsumerGroupHeartbeat version 0: subscribed_topic_names[1]: length exceeds remaining bytes (8, limit 7)": {
+			68, 0, []byte{1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 3, 1, 9, 0, 0, 0, 0, 0, 0, 0},
+		},
 	} {
 		err := checkRequestBody(test.key, test.version, test.body)
 		var lerr *LayoutError
@@ -379,7 +414,8 @@ func TestLayoutsCoverAllKmsgTaggedFields(t *testing.T) {
 				if checkRequestBody(req.Key(), req.GetVersion(), hostile) == nil {
 					fresh := kmsg.RequestForKey(req.Key())
 					fresh.SetVersion(req.GetVersion())
-					require.NoError(t, fresh.ReadFrom(hostile), "%s v%d tag %d at %d", api.name, req.GetVersion(), tag, n)
+					require.NoError(t, fresh.ReadFrom(hostile), "%s v%d tag %d at %d", api.name, req.GetVersion(), tag,
+						n)
 				}
 			}
 		}
@@ -405,7 +441,9 @@ func TestCheckRequestMatchesKafkaParser(t *testing.T) {
 			continue
 		}
 		if err != nil { // CheckRequest documents the cases in which it is stricter than Kafka.
-			require.Regexp(t, "tag longer than its content|oversized varint|exceeds remaining|truncated field|struct marker", err.Error(), line)
+			require.Regexp(t,
+				"tag longer than its content|oversized varint|exceeds remaining|truncated field|struct marker",
+				err.Error(), line)
 			stricter++
 		}
 	}

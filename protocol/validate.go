@@ -107,29 +107,36 @@ func parseProduceBatch(records []byte, version int16) (Batch, error) {
 	if len(records) <= magicPos || size > int64(len(records)) {
 		return nil, errNoBatch(version)
 	}
-	b, rest := Batch(records[:size:size]), records[size:]
+	b := Batch(records[:size:size])
+	rest := records[size:]
 	if b.Magic() != magicV2 {
-		return nil, fmt.Errorf("%w: produce requests with version %d are only allowed to contain record batches with magic version 2", ErrInvalidRecord, version)
+		return nil, fmt.Errorf(
+			"%w: produce requests with version %d are only allowed to contain record batches with magic version 2",
+			ErrInvalidRecord, version)
 	}
 	if len(b) < BatchHeaderSize {
 		return nil, fmt.Errorf("%w: record batch of %d bytes has a truncated header", ErrCorrupt, len(b))
 	}
 	if version < 7 && b.Codec() == CodecZstd {
-		return nil, fmt.Errorf("%w: produce requests with version %d are not allowed to use ZStandard compression", ErrUnsupportedCodec, version)
+		return nil, fmt.Errorf("%w: produce requests with version %d are not allowed to use ZStandard compression",
+			ErrUnsupportedCodec, version)
 	}
 	if len(rest) >= LogOverhead {
 		if err := checkFrame(rest); err != nil {
 			return nil, err
 		}
 		if len(rest) > magicPos && frameSize(rest) <= int64(len(rest)) {
-			return nil, fmt.Errorf("%w: produce requests with version %d are only allowed to contain exactly one record batch per partition", ErrInvalidRecord, version)
+			return nil, fmt.Errorf(
+				"%w: produce requests with version %d are only allowed to contain exactly one record batch per partition",
+				ErrInvalidRecord, version)
 		}
 	}
 	return b, nil
 }
 
 func errNoBatch(version int16) error {
-	return fmt.Errorf("%w: produce requests with version %d must have at least one record batch per partition", ErrInvalidRecord, version)
+	return fmt.Errorf("%w: produce requests with version %d must have at least one record batch per partition",
+		ErrInvalidRecord, version)
 }
 
 // frameSize returns the total size declared by a batch or legacy message. b must hold at least
@@ -142,7 +149,8 @@ func frameSize(b []byte) int64 {
 // ByteBufferLogInputStream. b must hold at least LogOverhead bytes.
 func checkFrame(b []byte) error {
 	if size := frameSize(b) - LogOverhead; size < minLegacySize {
-		return fmt.Errorf("%w: record size %d is less than the minimum record overhead (%d)", ErrCorrupt, size, minLegacySize)
+		return fmt.Errorf("%w: record size %d is less than the minimum record overhead (%d)",
+			ErrCorrupt, size, minLegacySize)
 	}
 	if len(b) > magicPos && b[magicPos] > magicV2 {
 		return fmt.Errorf("%w: invalid magic found in record: %d", ErrCorrupt, int8(b[magicPos]))
@@ -154,13 +162,17 @@ func checkFrame(b []byte) error {
 // UnifiedLog.analyzeAndValidateRecords.
 func checkBatch(b Batch, o ValidateOptions) error {
 	if b.BaseOffset() != 0 {
-		return fmt.Errorf("%w: the baseOffset of the record batch in the append to %s should be 0, but it is %d", ErrInvalidRecord, o.topicPartition(), b.BaseOffset())
+		return fmt.Errorf("%w: the baseOffset of the record batch in the append to %s should be 0, but it is %d",
+			ErrInvalidRecord, o.topicPartition(), b.BaseOffset())
 	}
 	if len(b) > int(o.MaxMessageBytes) {
-		return fmt.Errorf("%w: the record batch size in the append to %s is %d bytes which exceeds the maximum configured value of %d", ErrTooLarge, o.topicPartition(), len(b), o.MaxMessageBytes)
+		return fmt.Errorf(
+			"%w: the record batch size in the append to %s is %d bytes which exceeds the maximum configured value of %d",
+			ErrTooLarge, o.topicPartition(), len(b), o.MaxMessageBytes)
 	}
 	if !b.CheckCRC() {
-		return fmt.Errorf("%w: record is corrupt (stored crc = %d) in topic partition %s", ErrCorrupt, b.CRC(), o.topicPartition())
+		return fmt.Errorf("%w: record is corrupt (stored crc = %d) in topic partition %s",
+			ErrCorrupt, b.CRC(), o.topicPartition())
 	}
 	if b.Codec() > CodecZstd {
 		return fmt.Errorf("%w id: %d", ErrUnknownCodec, int8(b.Codec()))
@@ -174,15 +186,20 @@ func checkHeader(b Batch, o ValidateOptions) error {
 	span := int64(b.LastOffsetDelta()) + 1
 	switch count := b.Count(); {
 	case span <= 0:
-		return fmt.Errorf("%w: batch has an invalid offset range: [%d, %d] in topic partition %s", ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), o.topicPartition())
+		return fmt.Errorf("%w: batch has an invalid offset range: [%d, %d] in topic partition %s",
+			ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), o.topicPartition())
 	case count <= 0:
-		return fmt.Errorf("%w: invalid reported count for record batch: %d in topic partition %s", ErrInvalidRecord, count, o.topicPartition())
+		return fmt.Errorf("%w: invalid reported count for record batch: %d in topic partition %s",
+			ErrInvalidRecord, count, o.topicPartition())
 	case span != int64(count):
-		return fmt.Errorf("%w: inconsistent batch offset range [%d, %d] and count of records %d in topic partition %s", ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), count, o.topicPartition())
+		return fmt.Errorf("%w: inconsistent batch offset range [%d, %d] and count of records %d in topic partition %s",
+			ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), count, o.topicPartition())
 	case b.IsControl():
-		return fmt.Errorf("%w: clients are not allowed to write control records in topic partition %s", ErrInvalidRecord, o.topicPartition())
+		return fmt.Errorf("%w: clients are not allowed to write control records in topic partition %s",
+			ErrInvalidRecord, o.topicPartition())
 	case b.HasProducerID() && b.BaseSequence() < 0:
-		return fmt.Errorf("%w: invalid sequence number %d in record batch with producerId %d in topic partition %s", ErrInvalidRecord, b.BaseSequence(), b.ProducerID(), o.topicPartition())
+		return fmt.Errorf("%w: invalid sequence number %d in record batch with producerId %d in topic partition %s",
+			ErrInvalidRecord, b.BaseSequence(), b.ProducerID(), o.topicPartition())
 	}
 	return nil
 }
@@ -200,7 +217,8 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 	res := recordsSummary{NoTimestamp, true}
 	it := b.IterateWithLimit(o.MaxDecompressedBytes)
 	defer it.Close()
-	it.skipPayloads, it.budget = true, o.Decompression
+	it.skipPayloads = true
+	it.budget = o.Decompression
 	if it.stream != nil {
 		it.stream.maxItems = MaxDecompressedBytes/itemCostBytes + int64(len(b))
 		if it.budget != nil {
@@ -212,7 +230,8 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 		recordErrs recordErrorCollector
 		index      int32
 	)
-	base, logAppendTime := b.BaseTimestamp(), b.IsLogAppendTime()
+	base := b.BaseTimestamp()
+	logAppendTime := b.IsLogAppendTime()
 	earliest, latest := o.timestampRange()
 	for ; it.Next(&r); index++ {
 		timestamp := base + r.TimestampDelta
@@ -222,16 +241,21 @@ func validateRecords(b Batch, o ValidateOptions) (recordsSummary, error) {
 		switch {
 		case o.Compacted && r.Key == nil:
 			if recordErrs.countError(false) {
-				recordErrs.add(index, "Compacted topic cannot accept message without key in topic partition "+o.topicPartition())
+				recordErrs.add(
+					index, "Compacted topic cannot accept message without key in topic partition "+o.topicPartition(),
+				)
 			}
 		case !o.LogAppendTime && timestamp != NoTimestamp:
 			if (timestamp < earliest || timestamp > latest) && recordErrs.countError(true) {
-				recordErrs.add(index, fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
-					timestamp, r.OffsetDelta, o.NowMs-o.BeforeMaxMs, o.NowMs+o.AfterMaxMs))
+				recordErrs.add(index,
+					fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
+						timestamp, r.OffsetDelta, o.NowMs-o.BeforeMaxMs, o.NowMs+o.AfterMaxMs))
 			}
 		case logAppendTime:
 			if recordErrs.countError(true) {
-				recordErrs.add(index, fmt.Sprintf("Invalid timestamp type in message with offset %d. Producer should not set timestamp type to LogAppendTime.", r.OffsetDelta))
+				recordErrs.add(index, fmt.Sprintf(
+					"Invalid timestamp type in message with offset %d. Producer should not set timestamp type to LogAppendTime.",
+					r.OffsetDelta))
 			}
 		}
 		res.maxTimestamp = max(res.maxTimestamp, timestamp)
@@ -280,14 +304,18 @@ func (f *recordErrorCollector) err() error {
 	case f.count == 0:
 		return nil
 	case f.hasTimestampError:
-		return &RecordErrors{ErrInvalidTimestamp, "One or more records have been rejected due to invalid timestamp", f.records}
+		return &RecordErrors{
+			ErrInvalidTimestamp, "One or more records have been rejected due to invalid timestamp", f.records,
+		}
 	}
 	shown := make([]string, 0, 3)
 	for _, r := range f.records[:min(3, len(f.records))] {
 		shown = append(shown, fmt.Sprintf("RecordError(batchIndex=%d, message='%s')", r.Index, r.Message))
 	}
-	return &RecordErrors{ErrInvalidRecord, fmt.Sprintf("One or more records have been rejected due to %d record errors in total, and only showing the first three errors at most: [%s]",
-		f.count, strings.Join(shown, ", ")), f.records}
+	return &RecordErrors{
+		ErrInvalidRecord, fmt.Sprintf("One or more records have been rejected due to %d record errors in total, and only showing the first three errors at most: [%s]",
+			f.count, strings.Join(shown, ", ")), f.records,
+	}
 }
 
 // validateInternal checks only the framing, size and checksum of one or more broker-generated
@@ -299,10 +327,12 @@ func validateInternal(records []byte, o ValidateOptions) ([]byte, error) {
 			return nil, err
 		}
 		if len(b) > int(o.MaxMessageBytes) {
-			return nil, fmt.Errorf("%w: %d bytes in append to %s exceed the limit of %d", ErrTooLarge, len(b), o.topicPartition(), o.MaxMessageBytes)
+			return nil, fmt.Errorf("%w: %d bytes in append to %s exceed the limit of %d",
+				ErrTooLarge, len(b), o.topicPartition(), o.MaxMessageBytes)
 		}
 		if !b.CheckCRC() {
-			return nil, fmt.Errorf("%w: checksum mismatch (stored crc = %d) in topic partition %s", ErrCorrupt, b.CRC(), o.topicPartition())
+			return nil, fmt.Errorf("%w: checksum mismatch (stored crc = %d) in topic partition %s",
+				ErrCorrupt, b.CRC(), o.topicPartition())
 		}
 		if o.LogAppendTime {
 			b.SetMaxTimestamp(true, o.NowMs)

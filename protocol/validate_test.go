@@ -53,7 +53,11 @@ func TestValidateChecksBatchHeaderInKafkaOrder(t *testing.T) {
 		{"count and delta differ", put32(recordCountPos, 3), ErrInvalidRecord},
 		{"record count too high", all(put32(lastOffsetDeltaPos, 2), put32(recordCountPos, 3)), ErrInvalidRecord},
 		{"record count too low", all(put32(lastOffsetDeltaPos, 0), put32(recordCountPos, 1)), ErrInvalidRecord},
-		{"producer without sequence", func(b Batch) { binary.BigEndian.PutUint64(b[producerIDPos:], 5); b.SetCRC() }, ErrInvalidRecord},
+		{
+			"producer without sequence",
+			func(b Batch) { binary.BigEndian.PutUint64(b[producerIDPos:], 5); b.SetCRC() },
+			ErrInvalidRecord,
+		},
 		{"unknown codec", func(b Batch) { b[attributesPos+1] |= 5; b.SetCRC() }, ErrUnknownCodec},
 		{"body that is not gzip", func(b Batch) { b[attributesPos+1] |= 1; b.SetCRC() }, ErrUndecodable},
 		{"body that is not snappy", func(b Batch) { b[attributesPos+1] |= 2; b.SetCRC() }, ErrUndecodable},
@@ -112,7 +116,9 @@ func TestValidateReportsNullKeysOnCompactedTopic(t *testing.T) {
 		var e *RecordErrors
 		require.ErrorAs(t, err, &e, codec.String())
 		require.ErrorIs(t, err, ErrInvalidRecord)
-		require.Equal(t, []RecordError{{1, "Compacted topic cannot accept message without key in topic partition T-0"}}, e.Records)
+		require.Equal(t, []RecordError{{
+			1, "Compacted topic cannot accept message without key in topic partition T-0",
+		}}, e.Records)
 		require.Equal(t, "One or more records have been rejected due to 1 record errors in total, and only showing the first three errors at most: "+
 			"[RecordError(batchIndex=1, message='Compacted topic cannot accept message without key in topic partition T-0')]", e.Message)
 	}
@@ -202,7 +208,8 @@ func TestValidateRecompressesToTopicCodec(t *testing.T) {
 			require.Equal(t, want, decodeRecords(t, out))
 			require.Equal(t, int64(4), Batch(out).ProducerID())
 			require.True(t, Batch(out).IsTransactional())
-			require.Equal(t, from == to, &b[0] == &out[0], "the batch must be reused in place only if the codec is unchanged")
+			require.Equal(t, from == to, &b[0] == &out[0],
+				"the batch must be reused in place only if the codec is unchanged")
 		}
 	}
 }
@@ -313,7 +320,9 @@ func TestValidateLimitsRecordAndHeaderCount(t *testing.T) {
 		return b
 	}
 	for name, b := range map[string]Batch{
-		"records": repeated(withHeaders(0)), "headers in a large record": zstdBatch(t, withHeaders(bodyBytes/2)), "headers in small records": repeated(withHeaders(1000)),
+		"records":                   repeated(withHeaders(0)),
+		"headers in a large record": zstdBatch(t, withHeaders(bodyBytes/2)),
+		"headers in small records":  repeated(withHeaders(1000)),
 	} {
 		_, err := Validate(b, defaultValidateOptions())
 		if name == "records" { // This record count is within the limit.

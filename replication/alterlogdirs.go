@@ -69,7 +69,8 @@ func (m *Manager) AlterLogDir(p *Partition, dir string) error {
 		if _, err := s.CreateFuture(p.log, dir); err != nil {
 			return err
 		}
-		m.o.Logger.Info("moving replica to another log directory", "topic", p.tp.Topic, "partition", p.tp.Partition, "from", p.log.Dir(), "to", dir)
+		m.o.Logger.Info("moving replica to another log directory",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "from", p.log.Dir(), "to", dir)
 	}
 	m.scheduleLogDirMove(p)
 	return nil
@@ -151,7 +152,8 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 	// The future log belongs to a same-named topic deleted while this broker was down.
 	if future.TopicID() != move.p.log.TopicID() {
 		if err := m.o.Store.DeleteFuture(move.p.tp); err != nil {
-			m.o.Logger.Warn("failed to delete future log of deleted topic", "topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "error", err)
+			m.o.Logger.Warn("failed to delete future log of deleted topic",
+				"topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "error", err)
 		}
 		return true
 	}
@@ -187,7 +189,8 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 	if future.CheckOnline() != nil {
 		return m.resetFutureLog(move.p, future)
 	}
-	m.o.Logger.Warn("failed to copy log to target log directory; retrying", "topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "to", future.Dir(), "error", err)
+	m.o.Logger.Warn("failed to copy log to target log directory; retrying",
+		"topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "to", future.Dir(), "error", err)
 	move.scheduleRetry(m.o.Clock.Now())
 	return false
 }
@@ -250,10 +253,15 @@ func (m *Manager) promoteFutureLog(move *logDirMove, future *logstore.Log) error
 
 // readChunkFromCurrentLog returns the next action for the future log: a truncation, or an append of
 // the records that it has read into logDirMover.buf.
-func (m *Manager) readChunkFromCurrentLog(move *logDirMove, future *logstore.Log) (action fetchAction, offset int64, err error) {
-	log, futureView, w := move.p.log, logView{future.LogEndOffset(), future.EndOffsetForEpoch}, &m.mover
+func (m *Manager) readChunkFromCurrentLog(
+	move *logDirMove, future *logstore.Log,
+) (action fetchAction, offset int64, err error) {
+	log := move.p.log
+	futureView := logView{future.LogEndOffset(), future.EndOffsetForEpoch}
+	w := &m.mover
 	w.buf = w.buf[:0]
-	if action, offset = move.resolveOutOfRange(futureView, log.LogStartOffset(), log.LogEndOffset()); action != actionAppend {
+	action, offset = move.resolveOutOfRange(futureView, log.LogStartOffset(), log.LogEndOffset())
+	if action != actionAppend {
 		return action, offset, nil
 	}
 	if latest := future.LatestEpoch(); latest >= 0 {
@@ -274,7 +282,9 @@ func (m *Manager) readChunkFromCurrentLog(move *logDirMove, future *logstore.Log
 	return actionAppend, 0, err
 }
 
-func (m *Manager) writeChunkToFutureLog(move *logDirMove, future *logstore.Log, action fetchAction, offset int64) error {
+func (m *Manager) writeChunkToFutureLog(
+	move *logDirMove, future *logstore.Log, action fetchAction, offset int64,
+) error {
 	switch action {
 	case actionTruncate:
 		return future.TruncateTo(offset)

@@ -18,7 +18,12 @@ import (
 // newTwoDirNode returns a node with log directories /a and /b, and its partition t-0.
 func newTwoDirNode(t *testing.T, records ...metadata.Record) (*testNode, *Partition) {
 	t.Helper()
-	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
+	n := &testNode{
+		t:      t,
+		fs:     vfs.NewMem(),
+		replay: metadata.NewReplayer(metadata.Empty("c")),
+		values: newTestNode(t).values,
+	}
 	n.startLazily(n.fs, "/a", "/b")
 	t.Cleanup(func() { _ = n.store.Close(1) })
 	n.applyStartupImage()
@@ -149,9 +154,13 @@ func TestLogDirMovesShareOneThrottle(t *testing.T) {
 	n.mover.debtBytes = 1000
 	require.Zero(t, n.logCopyThrottleDelay())
 	require.Zero(t, n.mover.debtBytes, "an unlimited rate must clear the throttle debt")
-	n.values.Store(n.values.Load().WithDynamic(map[string]string{config.ReplicaAlterLogDirsIOMaxBytesPerSecond.Name(): "400"}, nil))
+	n.values.Store(n.values.Load().WithDynamic(map[string]string{
+		config.ReplicaAlterLogDirsIOMaxBytesPerSecond.Name(): "400",
+	}, nil))
 	n.mover.debtBytes = 1000
-	require.Equal(t, []time.Duration{time.Second, time.Second, time.Second / 2, 0}, []time.Duration{n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay()})
+	require.Equal(t, []time.Duration{time.Second, time.Second, time.Second / 2, 0}, []time.Duration{
+		n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay(), n.logCopyThrottleDelay(),
+	})
 }
 
 // The topic is deleted and recreated with the same name while the broker is down.
@@ -194,7 +203,12 @@ func TestFutureLogTracksTopicConfigChanges(t *testing.T) {
 	require.False(t, n.advanceLogDirMove(move))
 	before := n.store.FutureLog(p.tp).Config()
 	hours := "1234567"
-	n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "retention.ms", Value: &hours})
+	n.apply(&metadata.ConfigRecord{
+		ResourceType: metadata.ResourceTopic,
+		ResourceName: "t",
+		Name:         "retention.ms",
+		Value:        &hours,
+	})
 	mustAppend(t, p, 1)
 	future := n.store.FutureLog(p.tp)
 	for !n.advanceLogDirMove(move) {

@@ -108,7 +108,9 @@ func (a *alterPartitionManager) dequeueBatch() (next []*Partition) {
 
 // buildRequest returns the next AlterPartition request and the proposals it contains, or nil if no
 // ISR change is pending.
-func (a *alterPartitionManager) buildRequest() (req *kmsg.AlterPartitionRequest, inflight map[partitionKey]inflightProposal) {
+func (a *alterPartitionManager) buildRequest() (
+	req *kmsg.AlterPartitionRequest, inflight map[partitionKey]inflightProposal,
+) {
 	req = kmsg.NewPtrAlterPartitionRequest()
 	req.Version, req.BrokerID, req.BrokerEpoch = 3, a.nodeID, a.brokerEpoch()
 	topics := map[metadata.UUID]int{}
@@ -135,7 +137,9 @@ func (a *alterPartitionManager) buildRequest() (req *kmsg.AlterPartitionRequest,
 
 // handleResponse processes an AlterPartition response or transport error. It requeues unresolved
 // proposals and returns false if there are any.
-func (a *alterPartitionManager) handleResponse(resp kmsg.Response, err error, inflight map[partitionKey]inflightProposal) (done bool) {
+func (a *alterPartitionManager) handleResponse(
+	resp kmsg.Response, err error, inflight map[partitionKey]inflightProposal,
+) (done bool) {
 	if err == nil {
 		err = a.applyResponse(resp.(*kmsg.AlterPartitionResponse), inflight)
 	}
@@ -149,7 +153,9 @@ func (a *alterPartitionManager) handleResponse(resp kmsg.Response, err error, in
 }
 
 // applyResponse passes each partition its result and removes resolved proposals from inflight.
-func (a *alterPartitionManager) applyResponse(resp *kmsg.AlterPartitionResponse, inflight map[partitionKey]inflightProposal) error {
+func (a *alterPartitionManager) applyResponse(
+	resp *kmsg.AlterPartitionResponse, inflight map[partitionKey]inflightProposal,
+) error {
 	if resp.ErrorCode != 0 {
 		return kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -175,7 +181,9 @@ func (p *Partition) pendingISRProposal() (q kmsg.AlterPartitionRequestTopicParti
 		return q, 0, false
 	}
 	q = kmsg.NewAlterPartitionRequestTopicPartition()
-	q.Partition, q.LeaderEpoch, q.PartitionEpoch = p.tp.Partition, p.isr.leaderEpoch, p.isr.partitionEpoch
+	q.Partition = p.tp.Partition
+	q.LeaderEpoch = p.isr.leaderEpoch
+	q.PartitionEpoch = p.isr.partitionEpoch
 	for _, id := range p.isr.proposed {
 		member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 		member.BrokerID, member.BrokerEpoch = id, -1
@@ -189,7 +197,9 @@ func (p *Partition) pendingISRProposal() (q kmsg.AlterPartitionRequestTopicParti
 
 // handleAlterPartitionResult applies the controller's result for an ISR proposal. It returns false
 // if the proposal must be retried.
-func (p *Partition) handleAlterPartitionResult(proposal int, partResp *kmsg.AlterPartitionResponseTopicPartition) (resolved bool) {
+func (p *Partition) handleAlterPartitionResult(
+	proposal int, partResp *kmsg.AlterPartitionResponseTopicPartition,
+) (resolved bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isr == nil || p.isr.proposalSeq != proposal || p.isr.state == isrCommitted {
@@ -204,8 +214,10 @@ func (p *Partition) handleAlterPartitionResult(proposal int, partResp *kmsg.Alte
 		p.isr.commitISR(partResp.ISR, partResp.PartitionEpoch, now)
 	case errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.IneligibleReplica):
 		p.isr.rejectProposal(now)
-	case errors.Is(err, kerr.FencedLeaderEpoch), errors.Is(err, kerr.InvalidUpdateVersion), errors.Is(err, kerr.InvalidRequest),
-		errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.NewLeaderElected):
+	case errors.Is(err, kerr.FencedLeaderEpoch), errors.Is(err, kerr.InvalidUpdateVersion),
+		errors.Is(err, kerr.InvalidRequest),
+		errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID),
+		errors.Is(err, kerr.NewLeaderElected):
 		return true // The proposal stays pending until a metadata update resolves it.
 	default:
 		return false

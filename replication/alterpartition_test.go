@@ -28,7 +28,9 @@ func TestISRProposalKeepsBrokerEpochWhenFollowerRestarts(t *testing.T) {
 	epoch, proposal := proposedAfter(FollowerFetch{BrokerEpoch: 8, Offset: 0, LastEpoch: -1})
 	require.EqualValues(t, 7, epoch, "an empty replica could join the ISR and be elected")
 
-	require.True(t, p.handleAlterPartitionResult(proposal, &kmsg.AlterPartitionResponseTopicPartition{ErrorCode: kerr.IneligibleReplica.Code}))
+	require.True(t, p.handleAlterPartitionResult(proposal, &kmsg.AlterPartitionResponseTopicPartition{
+		ErrorCode: kerr.IneligibleReplica.Code,
+	}))
 	epoch, _ = proposedAfter(FollowerFetch{BrokerEpoch: 8, Offset: 5})
 	require.EqualValues(t, 8, epoch, "the restarted follower has caught up")
 }

@@ -55,7 +55,9 @@ type validatedBatch struct {
 // may block on memory.
 func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	o := p.config.Load().validate
-	o.Partition, o.ProduceVersion, o.Internal = p.tp.Partition, r.ProduceVersion, r.Internal
+	o.Partition = p.tp.Partition
+	o.ProduceVersion = r.ProduceVersion
+	o.Internal = r.Internal
 	o.Decompression = r.Decompression
 	o.NowMs = p.clock.Now().UnixMilli()
 	// Widen the tolerance for old timestamps by the amount that a test has advanced the broker's
@@ -112,7 +114,10 @@ func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedB
 		return result, v.err
 	}
 	rules := logstore.AppendOptions{
-		Origin: logstore.OriginClient, TransactionV2: r.TransactionV2, MarkerVersion: r.MarkerVersion, Verification: r.Verification,
+		Origin:        logstore.OriginClient,
+		TransactionV2: r.TransactionV2,
+		MarkerVersion: r.MarkerVersion,
+		Verification:  r.Verification,
 	}
 	if r.Internal {
 		rules.Origin = logstore.OriginCoordinator

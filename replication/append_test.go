@@ -49,7 +49,12 @@ func TestHighWatermarkExcludesUnflushedConcurrentAppend(t *testing.T) {
 	t.Cleanup(func() { close(held.release) })
 	each := "1"
 	n.apply(append(topicRecords("t", 7, 1, 1),
-		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "flush.messages", Value: &each})...)
+		&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic,
+			ResourceName: "t",
+			Name:         "flush.messages",
+			Value:        &each,
+		})...)
 	p := n.Partition("t", 0)
 	appended := make(chan error, 2)
 	appendOne := func() {
@@ -118,7 +123,12 @@ func TestTimestampValidationAllowsForAdvancedBrokerClock(t *testing.T) {
 	n := newTestNode(t)
 	hour := "3600000"
 	n.apply(append(topicRecords("t", 7, 1, 1),
-		&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "message.timestamp.before.max.ms", Value: &hour})...)
+		&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic,
+			ResourceName: "t",
+			Name:         "message.timestamp.before.max.ms",
+			Value:        &hour,
+		})...)
 	p, moved := n.Partition("t", 0), clock.NewOffsetClock()
 	p.clock = moved
 	moved.Advance(24 * time.Hour)

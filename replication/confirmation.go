@@ -3,7 +3,9 @@ package replication
 import "fmt"
 
 // errUnconfirmed means that another broker may have become the leader without this one knowing.
-var errUnconfirmed = fmt.Errorf("%w: neither the controller nor the in-sync followers have confirmed the leadership recently", ErrNotLeader)
+var errUnconfirmed = fmt.Errorf(
+	"%w: neither the controller nor the in-sync followers have confirmed the leadership recently",
+	ErrNotLeader)
 
 // CheckConfirmed returns an ErrNotLeader if this broker leads p but may have been replaced, so that
 // its offsets may be stale. A leader is confirmed by the broker's lease with the controller or by

@@ -31,7 +31,9 @@ func isDirAssigned(directory metadata.UUID) bool {
 func (m *Manager) checkLogNotLost(p *Partition, state *metadata.Partition) error {
 	name := p.tp.String()
 	if path := m.o.Store.MissingLogPath(p.tp); path != "" {
-		return fmt.Errorf("%w: log is missing: restore %s, or create an empty directory there to continue without its records", logstore.ErrStorage, path)
+		return fmt.Errorf(
+			"%w: log is missing: restore %s, or create an empty directory there to continue without its records",
+			logstore.ErrStorage, path)
 	}
 	directory := state.ReplicaDirectory(m.o.NodeID)
 	if !isDirAssigned(directory) || slices.Contains(m.onlineDirIDs(), directory) {
@@ -84,9 +86,14 @@ func hasCompletePeer(state *metadata.Partition, self int32) bool {
 // reportLogLost assigns the replica to LostDirectory, so the controller removes it from leadership
 // and the ISR. planReplicaUpdate then recreates the log.
 func (m *Manager) reportLogLost(p *Partition) {
-	m.o.Logger.Warn("local log is lost; recovering from other replicas", "topic", p.tp.Topic, "partition", p.tp.Partition)
+	m.o.Logger.Warn("local log is lost; recovering from other replicas",
+		"topic", p.tp.Topic, "partition", p.tp.Partition)
 	if m.o.AssignDirs != nil {
-		m.o.AssignDirs(m.closing, []DirAssignment{{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.LostDirectory}})
+		m.o.AssignDirs(m.closing, []DirAssignment{{
+			Topic:     p.topicID,
+			Partition: p.tp.Partition,
+			Directory: metadata.LostDirectory,
+		}})
 	}
 }
 
@@ -128,7 +135,9 @@ func (m *Manager) onlineDirIDs() (ids []metadata.UUID) {
 // created.
 func (m *Manager) MismatchedDirAssignments(last *metadata.Broker, image *metadata.Image) (assignments []DirAssignment) {
 	online := m.onlineDirIDs()
-	dirMissing := slices.ContainsFunc(last.Directories, func(id metadata.UUID) bool { return !slices.Contains(online, id) })
+	dirMissing := slices.ContainsFunc(last.Directories, func(id metadata.UUID) bool {
+		return !slices.Contains(online, id)
+	})
 	for t := range image.Topics() {
 		for i := range t.Partitions {
 			if !m.hasReplica(t, int32(i)) {
@@ -156,7 +165,11 @@ func (m *Manager) reportDirAssignments(partitions []*Partition) {
 	var assignments []DirAssignment
 	for _, p := range partitions {
 		if !p.NeedsLogOpen() && p.log != nil {
-			assignments = append(assignments, DirAssignment{Topic: p.topicID, Partition: p.tp.Partition, Directory: metadata.UUID(p.log.DirID())})
+			assignments = append(assignments, DirAssignment{
+				Topic:     p.topicID,
+				Partition: p.tp.Partition,
+				Directory: metadata.UUID(p.log.DirID()),
+			})
 		}
 	}
 	if len(assignments) > 0 && m.o.AssignDirs != nil {

@@ -142,7 +142,12 @@ func TestStalledAppendDoesNotBlockMetadataUpdates(t *testing.T) {
 		mustAppend(t, n.Partition("u", 0), 1)
 	})
 	requireNotBlocked(t, "config change", func() {
-		n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "retention.ms", Value: ptr("1000000")})
+		n.apply(&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic,
+			ResourceName: "t",
+			Name:         "retention.ms",
+			Value:        ptr("1000000"),
+		})
 	})
 	requireNotBlocked(t, "leader epoch bump", func() { n.apply(leaderChangeRecord(0, 1)) })
 	_, epoch, leads := p.Leader()
@@ -220,7 +225,12 @@ func TestSlowLogOpenDoesNotBlockMetadataUpdates(t *testing.T) {
 	<-disk.blocked
 	requireNotBlocked(t, "leader epoch bump", func() { n.apply(leaderChangeRecord(0, 1)) })
 	requireNotBlocked(t, "config change", func() {
-		n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "max.message.bytes", Value: ptr("7777")})
+		n.apply(&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic,
+			ResourceName: "t",
+			Name:         "max.message.bytes",
+			Value:        ptr("7777"),
+		})
 	})
 	requireNotBlocked(t, "topic creation", func() { n.apply(topicRecords("u", 8, 1, 1)...) })
 	resume()
@@ -269,7 +279,12 @@ type recordingFetcher struct {
 
 func (n *testNode) newRecordingFetcher(partitions ...*Partition) *recordingFetcher {
 	f := &recordingFetcher{newFetcher(&fetcherOptions{
-		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, config: defaultFetchConfig(), brokerEpoch: func() int64 { return 1 }, openLogs: n.openFollowerLogs,
+		clock:       clock.Real(),
+		logger:      slog.New(slog.DiscardHandler),
+		nodeID:      1,
+		config:      defaultFetchConfig(),
+		brokerEpoch: func() int64 { return 1 },
+		openLogs:    n.openFollowerLogs,
 	}, fetcherID{leader: 2}, ""), map[string]bool{}}
 	for _, p := range partitions {
 		f.addPartition(p, 0)
@@ -307,7 +322,8 @@ func TestRecreatedTopicDoesNotBlockFetcher(t *testing.T) {
 	requireNotBlocked(t, "a fetch", f.recordNextFetch)
 	require.Equal(t, map[string]bool{"8-0": true}, f.requested)
 	resume()
-	require.Eventually(t, func() bool { f.recordNextFetch(); return f.requested["9-0"] }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { f.recordNextFetch(); return f.requested["9-0"] }, 20*time.Second,
+		time.Millisecond)
 }
 
 // Recovering one log must not keep the fetcher's other replicas out of the ISR.
@@ -326,7 +342,8 @@ func TestSlowLogOpenDoesNotBlockFetcher(t *testing.T) {
 	requireNotBlocked(t, "a fetch", f.recordNextFetch)
 	require.Equal(t, map[string]bool{"7-1": true, "7-2": true}, f.requested)
 	resume()
-	require.Eventually(t, func() bool { f.recordNextFetch(); return f.requested["7-0"] }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { f.recordNextFetch(); return f.requested["7-0"] }, 20*time.Second,
+		time.Millisecond)
 }
 
 // The fetcher polls at an interval and does not open a log twice.

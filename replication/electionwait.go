@@ -29,7 +29,8 @@ func (l *disconnectedLeaders) add(fetcherCtx context.Context, c clock.Clock) (re
 	timer := clock.WithoutOffset(c).AfterFunc(maxElectionWait, cancel)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waits = append(slices.DeleteFunc(slices.Clone(l.waits), func(old context.Context) bool { return old.Err() != nil }), waitCtx)
+	l.waits = append(
+		slices.DeleteFunc(slices.Clone(l.waits), func(old context.Context) bool { return old.Err() != nil }), waitCtx)
 	return func() { timer.Stop(); cancel() }
 }
 

@@ -50,7 +50,13 @@ func TestElectionWaitDurationAfterLeaderDisconnect(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			leaders, dead := make(chan net.Conn, 2), make(chan struct{})
-			o := &fetcherOptions{clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, config: defaultFetchConfig(), brokerEpoch: func() int64 { return 1 }}
+			o := &fetcherOptions{
+				clock:       clock.Real(),
+				logger:      slog.New(slog.DiscardHandler),
+				nodeID:      1,
+				config:      defaultFetchConfig(),
+				brokerEpoch: func() int64 { return 1 },
+			}
 			o.dial = func(context.Context, string, string) (net.Conn, error) {
 				select {
 				case <-dead:

@@ -14,11 +14,15 @@ type fetchBuilder struct {
 }
 
 func (b *fetchBuilder) addPartition(p *fetcherPartition) {
-	p.position, p.started = p.p.currentFetchPosition(p.leaderEpoch), true
+	p.position = p.p.currentFetchPosition(p.leaderEpoch)
+	p.started = true
 	p.maxBytes = b.f.sizer.partitionLimit(&b.f.o.config, p.caughtUp, p.p.hasThrottledReplicas())
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition, q.CurrentLeaderEpoch, q.FetchOffset = p.key.partition, p.leaderEpoch, p.position.logEndOffset
-	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.position.lastEpoch, p.p.log.LogStartOffset(), p.maxBytes
+	q.Partition = p.key.partition
+	q.CurrentLeaderEpoch = p.leaderEpoch
+	q.FetchOffset = p.position.logEndOffset
+	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.position.lastEpoch, p.p.log.LogStartOffset(),
+		p.maxBytes
 	i, ok := b.topics[p.key.topic]
 	if !ok {
 		i = len(b.req.Topics)

@@ -106,13 +106,24 @@ const throttledFetchBackoff = 100 * time.Millisecond
 
 func newFetcher(o *fetcherOptions, id fetcherID, address string) *fetcher {
 	f := &fetcher{
-		o: o, leader: id.leader, address: address, wake: make(chan struct{}, 1),
-		partitions: map[partitionKey]*fetcherPartition{}, inSession: map[partitionKey]*fetcherPartition{}, opening: map[*fetcherPartition]struct{}{},
+		o:           o,
+		leader:      id.leader,
+		address:     address,
+		wake:        make(chan struct{}, 1),
+		partitions:  map[partitionKey]*fetcherPartition{},
+		inSession:   map[partitionKey]*fetcherPartition{},
+		opening:     map[*fetcherPartition]struct{}{},
 		connector:   fetchConnector{dial: o.dial, address: address, receiveBufferBytes: o.config.receiveBufferBytes},
 		connBackoff: partitionFetchState{maxBackoff: o.config.maxBackoff},
-		sizer:       fetchSizer{memory: &o.memory}, failureLog: failureLog{lastLine: map[FetchFailureReason]time.Time{}},
+		sizer:       fetchSizer{memory: &o.memory},
+		failureLog:  failureLog{lastLine: map[FetchFailureReason]time.Time{}},
 	}
-	f.client = protocol.Client{ID: fmt.Sprintf("broker-%d-fetcher-%d", o.nodeID, id.index), Address: address, Dial: f.connector.connect, Timeout: o.config.timeout}
+	f.client = protocol.Client{
+		ID:      fmt.Sprintf("broker-%d-fetcher-%d", o.nodeID, id.index),
+		Address: address,
+		Dial:    f.connector.connect,
+		Timeout: o.config.timeout,
+	}
 	return f
 }
 
@@ -127,7 +138,11 @@ func (f *fetcher) addPartition(p *Partition, leaderEpoch int32) {
 		}
 		old.removed = true
 	}
-	next := &fetcherPartition{p: p, key: key, partitionFetchState: partitionFetchState{leaderEpoch: leaderEpoch, maxBackoff: f.o.config.maxBackoff}}
+	next := &fetcherPartition{
+		p:                   p,
+		key:                 key,
+		partitionFetchState: partitionFetchState{leaderEpoch: leaderEpoch, maxBackoff: f.o.config.maxBackoff},
+	}
 	f.partitions[key] = next
 	f.markDirty(next)
 	f.interruptFetch()
@@ -223,7 +238,9 @@ func (f *fetcher) close() {
 // handleResponse processes a Fetch response or transport error; interrupted is true if this broker
 // canceled the request. It returns the partitions whose fetch offset is out of range and the time
 // of the next fetch, which is zero for immediately.
-func (f *fetcher) handleResponse(resp kmsg.Response, err error, interrupted bool) (outOfRange []*fetcherPartition, next time.Time) {
+func (f *fetcher) handleResponse(
+	resp kmsg.Response, err error, interrupted bool,
+) (outOfRange []*fetcherPartition, next time.Time) {
 	f.interrupted = err != nil && interrupted
 	if !f.interrupted {
 		f.connected = err == nil
@@ -299,7 +316,12 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	case len(f.opening) > 0:
 		next = now.Add(maxLogOpenWait)
 	}
-	b := fetchBuilder{f: f, topics: map[metadata.UUID]int{}, forgotten: map[metadata.UUID]int{}, req: kmsg.NewPtrFetchRequest()}
+	b := fetchBuilder{
+		f:         f,
+		topics:    map[metadata.UUID]int{},
+		forgotten: map[metadata.UUID]int{},
+		req:       kmsg.NewPtrFetchRequest(),
+	}
 	for _, p := range dirty {
 		p.queued = false
 		if !p.p.NeedsLogOpen() {
@@ -322,11 +344,14 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	if len(f.inSession) == 0 && len(b.req.ForgottenTopics) == 0 {
 		return nil, next
 	}
-	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18, int32(min(f.o.config.maxWait, next.Sub(now)).Milliseconds()), f.o.config.minBytes
+	b.req.Version, b.req.MaxWaitMillis, b.req.MinBytes = 18,
+		int32(min(f.o.config.maxWait, next.Sub(now)).Milliseconds()), f.o.config.minBytes
 	if interrupt == nil || !f.connected {
 		b.req.MaxWaitMillis = 0
 	}
-	b.req.MaxBytes, b.req.SessionID, b.req.SessionEpoch = f.sizer.responseLimit(&f.o.config), f.session.id, f.session.epoch
+	b.req.MaxBytes = f.sizer.responseLimit(&f.o.config)
+	b.req.SessionID = f.session.id
+	b.req.SessionEpoch = f.session.epoch
 	b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = f.o.nodeID, f.o.brokerEpoch()
 	f.interrupt, f.sentAt = interrupt, now
 	return b.req, next
@@ -388,7 +413,8 @@ func (f *fetcher) dequeueDirty() (dirty []*fetcherPartition) {
 // failed with OFFSET_OUT_OF_RANGE.
 func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcherPartition) {
 	if resp.ErrorCode != 0 {
-		f.o.logger.Debug("leader rejected the fetch session; sending a full fetch", "leader", f.leader, "error", kerr.ErrorForCode(resp.ErrorCode))
+		f.o.logger.Debug("leader rejected the fetch session; sending a full fetch",
+			"leader", f.leader, "error", kerr.ErrorForCode(resp.ErrorCode))
 		f.resetSession()
 		return nil
 	}
@@ -419,7 +445,8 @@ func (f *fetcher) applyResponse(resp *kmsg.FetchResponse) (outOfRange []*fetcher
 	if !f.o.config.fixedResponseBytes {
 		f.sizer.recordFill(bytes, f.sizer.responseLimit(&f.o.config))
 	}
-	f.session.id, f.session.epoch = resp.SessionID, max(1, f.session.epoch+1)
+	f.session.id = resp.SessionID
+	f.session.epoch = max(1, f.session.epoch+1)
 	if resp.SessionID == 0 { // The leader did not create a fetch session.
 		f.resetSession()
 	}
@@ -436,12 +463,19 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 		f.requeuePartition(p, err)
 		return
 	}
-	action, offset := p.onFetchResponse(f.o.clock.Now(), p.p.localLogView(), partResp.ErrorCode, partResp.DivergingEpoch.Epoch, partResp.DivergingEpoch.EndOffset)
+	action, offset := p.onFetchResponse(
+		f.o.clock.Now(),
+		p.p.localLogView(),
+		partResp.ErrorCode,
+		partResp.DivergingEpoch.Epoch,
+		partResp.DivergingEpoch.EndOffset,
+	)
 	var err error
 	switch action {
 	case actionAppend:
 		start := p.p.log.LogStartOffset()
-		if err = p.p.appendAsFollower(p.position, partResp.RecordBatches, partResp.HighWatermark, partResp.LogStartOffset); err == nil {
+		err = p.p.appendAsFollower(p.position, partResp.RecordBatches, partResp.HighWatermark, partResp.LogStartOffset)
+		if err == nil {
 			p.resetBackoff()
 			f.clearFailure(&p.failure)
 			p.p.recordFetchedBytes(f.o.nodeID, len(partResp.RecordBatches))

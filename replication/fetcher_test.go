@@ -41,7 +41,12 @@ func topicLedByBroker2(partitions int) []metadata.Record {
 
 func (n *testNode) fetcherFrom(leader int32) *fetcher {
 	return newFetcher(&fetcherOptions{
-		clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, config: defaultFetchConfig(), brokerEpoch: func() int64 { return 1 }, openLogs: n.openFollowerLogs,
+		clock:       clock.Real(),
+		logger:      slog.New(slog.DiscardHandler),
+		nodeID:      1,
+		config:      defaultFetchConfig(),
+		brokerEpoch: func() int64 { return 1 },
+		openLogs:    n.openFollowerLogs,
 	}, fetcherID{leader: leader}, "")
 }
 
@@ -63,7 +68,10 @@ func fetchResponseFor(req *kmsg.FetchRequest, code int16) *kmsg.FetchResponse {
 	for _, t := range req.Topics {
 		partResp := kmsg.NewFetchResponseTopicPartition()
 		partResp.Partition, partResp.ErrorCode = t.Partitions[0].Partition, code
-		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{TopicID: t.TopicID, Partitions: []kmsg.FetchResponseTopicPartition{partResp}})
+		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{
+			TopicID:    t.TopicID,
+			Partitions: []kmsg.FetchResponseTopicPartition{partResp},
+		})
 	}
 	return resp
 }

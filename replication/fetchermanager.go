@@ -57,11 +57,21 @@ func newFetcherManager(ctx context.Context, m *Manager) *fetcherManager {
 	logger := o.Logger.With(loggers.Key, loggers.ReplicaFetcher)
 	return &fetcherManager{
 		o: fetcherOptions{
-			clock: o.Clock, logger: logger, events: loggers.NewLimiter(logger, o.Clock), nodeID: o.NodeID, config: newFetchConfig(o.Config()),
-			dial: o.Dial, brokerEpoch: o.BrokerEpoch, openLogs: m.openFollowerLogs,
+			clock:       o.Clock,
+			logger:      logger,
+			events:      loggers.NewLimiter(logger, o.Clock),
+			nodeID:      o.NodeID,
+			config:      newFetchConfig(o.Config()),
+			dial:        o.Dial,
+			brokerEpoch: o.BrokerEpoch,
+			openLogs:    m.openFollowerLogs,
 		},
-		listener: o.Listener, perLeader: uint32(config.Get(o.Config(), config.NumReplicaFetchers)), ctx: ctx,
-		running: map[fetcherID]*runningFetcher{}, assignments: map[*Partition]fetchAssignment{}, noEndpoint: map[int32]*failureState{},
+		listener:    o.Listener,
+		perLeader:   uint32(config.Get(o.Config(), config.NumReplicaFetchers)),
+		ctx:         ctx,
+		running:     map[fetcherID]*runningFetcher{},
+		assignments: map[*Partition]fetchAssignment{},
+		noEndpoint:  map[int32]*failureState{},
 	}
 }
 
@@ -131,7 +141,8 @@ func (s *fetcherManager) startFetcher(id fetcherID, leader *metadata.Broker) *ru
 	if address == "" && s.noEndpoint[leader.ID] == nil {
 		err := fmt.Errorf("broker %d does not advertise listener %s", leader.ID, s.listener)
 		s.noEndpoint[leader.ID] = &failureState{reason: FetchNoEndpoint, err: err, since: s.o.clock.Now()}
-		s.o.logger.Warn("failed to replicate from leader; "+FetchNoEndpoint.Advice(), "leader", leader.ID, "reason", string(FetchNoEndpoint), "error", err)
+		s.o.logger.Warn("failed to replicate from leader; "+FetchNoEndpoint.Advice(),
+			"leader", leader.ID, "reason", string(FetchNoEndpoint), "error", err)
 	}
 	if address == "" || s.ctx.Err() != nil {
 		return nil

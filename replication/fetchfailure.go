@@ -31,7 +31,8 @@ const (
 // FetchFailureReasons returns all reasons.
 func FetchFailureReasons() []FetchFailureReason {
 	return []FetchFailureReason{
-		FetchUnreachable, FetchDNS, FetchAuthentication, FetchAuthorization, FetchTieredStorage, FetchNoEndpoint, FetchLeaderError, FetchLocalLog,
+		FetchUnreachable, FetchDNS, FetchAuthentication, FetchAuthorization, FetchTieredStorage, FetchNoEndpoint,
+		FetchLeaderError, FetchLocalLog,
 	}
 }
 
@@ -100,7 +101,8 @@ func classifyFetchError(err error) FetchFailureReason {
 		return FetchTieredStorage
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return FetchAuthorization
-	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism), errors.As(err, &certErr),
+	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism),
+		errors.As(err, &certErr),
 		errors.As(err, &opErr) && opErr.Op == "remote error": // crypto/tls reports alerts this way.
 		return FetchAuthentication
 	case errors.As(err, &apiErr):
@@ -179,8 +181,10 @@ func (f *fetcher) logFailures() {
 			continue
 		}
 		l.lastLine[first.Reason], l.reported = now, true
-		f.o.logger.Warn("failed to replicate from leader; "+first.Reason.Advice(), "leader", f.leader, "address", f.address,
-			"reason", string(first.Reason), "partitions", counts[first.Reason], "topic", first.Topic, "partition", first.Partition,
+		f.o.logger.Warn("failed to replicate from leader; "+first.Reason.Advice(),
+			"leader", f.leader, "address", f.address,
+			"reason", string(first.Reason), "partitions", counts[first.Reason], "topic", first.Topic,
+			"partition", first.Partition,
 			"duration", now.Sub(first.Since).Round(time.Second), "error", first.Err)
 	}
 }

@@ -72,7 +72,8 @@ func TestFetcherClearsFailureAfterTruncation(t *testing.T) {
 		f.handleResponse(fetchResponseFor(requireNextFetch(t, f, 0), kerr.UnknownLeaderEpoch.Code), nil, false)
 		time.Sleep(maxFetchBackoff)
 		diverged := fetchResponseFor(requireNextFetch(t, f, 0), 0)
-		diverged.Topics[0].Partitions[0].DivergingEpoch.Epoch, diverged.Topics[0].Partitions[0].DivergingEpoch.EndOffset = 0, 0
+		diverged.Topics[0].Partitions[0].DivergingEpoch.Epoch = 0
+		diverged.Topics[0].Partitions[0].DivergingEpoch.EndOffset = 0
 		f.handleResponse(diverged, nil, false)
 		_, failing := f.failures(time.Now())
 		require.False(t, failing)
@@ -85,7 +86,13 @@ func TestFetcherKeepsConnectionUntilReplacementIsOpen(t *testing.T) {
 	first, second, third := n.Partition("t", 0), n.Partition("t", 1), n.Partition("t", 2)
 	synctest.Test(t, func(t *testing.T) {
 		var outage atomic.Bool
-		o := &fetcherOptions{clock: clock.Real(), logger: slog.New(slog.DiscardHandler), nodeID: 1, config: defaultFetchConfig(), brokerEpoch: func() int64 { return 1 }}
+		o := &fetcherOptions{
+			clock:       clock.Real(),
+			logger:      slog.New(slog.DiscardHandler),
+			nodeID:      1,
+			config:      defaultFetchConfig(),
+			brokerEpoch: func() int64 { return 1 },
+		}
 		o.dial = func(context.Context, string, string) (net.Conn, error) {
 			if outage.Load() {
 				return nil, &net.DNSError{Name: "b2"}
@@ -122,7 +129,10 @@ func TestFetcherManagerFollowsEndpointAndFetcherCount(t *testing.T) {
 	n := newTestNode(t)
 	n.fetchers.simulated, n.fetchers.listener = true, "INTERNAL"
 	register := func(listener, host string) metadata.Record {
-		return &metadata.RegisterBrokerRecord{BrokerID: 2, EndPoints: []metadata.BrokerEndpoint{{Name: listener, Host: host, Port: 1}}}
+		return &metadata.RegisterBrokerRecord{
+			BrokerID:  2,
+			EndPoints: []metadata.BrokerEndpoint{{Name: listener, Host: host, Port: 1}},
+		}
 	}
 	requireFetchers := func(count int, address string) {
 		t.Helper()
@@ -141,7 +151,9 @@ func TestFetcherManagerFollowsEndpointAndFetcherCount(t *testing.T) {
 	n.apply(register("INTERNAL", "a"))
 	requireFetchers(1, "a:1")
 	for _, count := range []int{2, 4, 3} {
-		n.values.Store(n.values.Load().WithDynamic(nil, map[string]string{config.NumReplicaFetchers.Name(): fmt.Sprint(count)}))
+		n.values.Store(n.values.Load().WithDynamic(nil, map[string]string{
+			config.NumReplicaFetchers.Name(): fmt.Sprint(count),
+		}))
 		n.apply()
 		requireFetchers(count, "a:1")
 	}

@@ -75,7 +75,9 @@ func TestFetcherHonorsReplicaFetchConfigs(t *testing.T) {
 	f.connected, f.sizer.growth = true, 31<<20
 	f.addPartition(n.Partition("t", 0), 0)
 	req := requireNextFetch(t, f, 0)
-	require.Equal(t, []int32{16777216, 20000000, 7, 50}, []int32{req.Topics[0].Partitions[0].PartitionMaxBytes, req.MaxBytes, req.MinBytes, req.MaxWaitMillis})
+	require.Equal(t, []int32{16777216, 20000000, 7, 50}, []int32{
+		req.Topics[0].Partitions[0].PartitionMaxBytes, req.MaxBytes, req.MinBytes, req.MaxWaitMillis,
+	})
 	require.Equal(t, 4*time.Second, f.client.Timeout)
 	require.Equal(t, "broker-1-fetcher-3", f.client.ID)
 	for range 10 {

@@ -43,7 +43,9 @@ const (
 
 // onFetchResponse returns the action for a partition response and, for a truncation, the offset. A
 // divergingEpoch of -1 means that the logs match up to the fetch offset.
-func (f *partitionFetchState) onFetchResponse(now time.Time, log logView, code int16, divergingEpoch int32, divergingEnd int64) (fetchAction, int64) {
+func (f *partitionFetchState) onFetchResponse(
+	now time.Time, log logView, code int16, divergingEpoch int32, divergingEnd int64,
+) (fetchAction, int64) {
 	f.outOfRange = false
 	switch err := kerr.ErrorForCode(code); {
 	case err == nil && divergingEpoch >= 0:

@@ -115,7 +115,12 @@ func TestOutOfRangeFollowerResetsToLeaderOffsets(t *testing.T) {
 		start, end int64
 		want       fetchAction
 		offset     int64
-	}{{0, 7, actionTruncate, 7}, {12, 20, actionTruncateFully, 12}, {3, 20, actionAppend, 0}, {10, 10, actionAppend, 0}} {
+	}{
+		{0, 7, actionTruncate, 7},
+		{12, 20, actionTruncateFully, 12},
+		{3, 20, actionAppend, 0},
+		{10, 10, actionAppend, 0},
+	} {
 		action, offset := f.resolveOutOfRange(log, c.start, c.end)
 		require.Equal(t, c.want, action)
 		require.Equal(t, c.offset, offset)

@@ -55,7 +55,8 @@ func (f *fetcher) truncate(p *fetcherPartition, offset int64, fully bool) error 
 		return err
 	}
 	if end := p.p.log.LogEndOffset(); end < highWatermark {
-		f.o.events.Log(slog.LevelWarn, "truncated committed records that the leader lacks, as after an unclean leader election", p.p.tp.String(),
+		f.o.events.Log(slog.LevelWarn,
+			"truncated committed records that the leader lacks, as after an unclean leader election", p.p.tp.String(),
 			"topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader, "leaderEpoch", p.leaderEpoch,
 			"to", end, "highWatermark", highWatermark, "lostOffsets", highWatermark-end)
 	}
@@ -67,7 +68,8 @@ func (f *fetcher) truncate(p *fetcherPartition, offset int64, fully bool) error 
 func (p *Partition) truncateAsFollower(requested fetchPosition, offset int64, fully bool) error {
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
-	if err := p.checkFollowing(requested.leaderEpoch); err != nil || requested != p.currentFetchPosition(requested.leaderEpoch) {
+	err := p.checkFollowing(requested.leaderEpoch)
+	if err != nil || requested != p.currentFetchPosition(requested.leaderEpoch) {
 		return err
 	}
 	return p.truncateLocked(offset, fully)

@@ -28,12 +28,18 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 		// A diverged follower's offset does not count as progress. Read reports the divergence.
 		return nil
 	}
-	if last := p.isr.findFollower(f.Replica); last != nil && last.logEndOffset == f.Offset && f.Offset < last.lastFetchLeaderEnd {
+	last := p.isr.findFollower(f.Replica)
+	if last != nil && last.logEndOffset == f.Offset && f.Offset < last.lastFetchLeaderEnd {
 		p.repeatedFetch.Store(f.Offset + 1) // The follower may have rejected the last response.
 	}
 	before := p.isr.lowWatermark(math.MaxInt64)
 	proposal, known := p.isr.onFetch(followerFetch{
-		replica: f.Replica, offset: f.Offset, logStart: f.LogStart, brokerEpoch: f.BrokerEpoch, eligible: f.Eligible, now: p.now(),
+		replica:     f.Replica,
+		offset:      f.Offset,
+		logStart:    f.LogStart,
+		brokerEpoch: f.BrokerEpoch,
+		eligible:    f.Eligible,
+		now:         p.now(),
 	})
 	switch {
 	case !known && currentLeaderEpoch >= 0:

@@ -19,11 +19,13 @@ func (m *Manager) recoverFutureLogs(image *metadata.Image) {
 		present[tp] = true
 	}
 	for tp, dir := range futures {
-		resolve, action := m.o.Store.MarkFutureStray, "marked stray"
+		resolve := m.o.Store.MarkFutureStray
+		action := "marked stray"
 		switch {
 		case !m.hasReplicaInImage(image, tp):
 		case !present[tp] && m.isAssignedToDir(image, tp, dir):
-			resolve, action = m.o.Store.PromoteFuture, "promoted to current log"
+			resolve = m.o.Store.PromoteFuture
+			action = "promoted to current log"
 		default:
 			continue
 		}
@@ -31,7 +33,8 @@ func (m *Manager) recoverFutureLogs(image *metadata.Image) {
 			m.o.Logger.Error("failed to recover future log", "topic", tp.Topic, "partition", tp.Partition, "error", err)
 			continue
 		}
-		m.o.Logger.Warn("resolved interrupted log directory move", "topic", tp.Topic, "partition", tp.Partition, "futureLog", action)
+		m.o.Logger.Warn("resolved interrupted log directory move",
+			"topic", tp.Topic, "partition", tp.Partition, "futureLog", action)
 	}
 }
 

@@ -16,7 +16,12 @@ const futureName = "t-0.0123456789abcdef0123456789abcdef-future"
 // /b, with three records in each log, and the ID of /b.
 func interruptedMoveFS(t *testing.T, current bool) (*vfs.Mem, metadata.UUID) {
 	t.Helper()
-	n := &testNode{t: t, fs: vfs.NewMem(), replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
+	n := &testNode{
+		t:      t,
+		fs:     vfs.NewMem(),
+		replay: metadata.NewReplayer(metadata.Empty("c")),
+		values: newTestNode(t).values,
+	}
 	n.startLazily(n.fs, "/a", "/b")
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, n.Partition("t", 0), 3)
@@ -83,7 +88,8 @@ func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 		n.applyStartupImage()
 		n.background.Wait()
 		if p := n.findPartition("t", 0); p != nil {
-			require.True(t, p.NeedsLogOpen(), "%s: the previous incarnation's leader epoch must not be restarted", c.name)
+			require.True(t, p.NeedsLogOpen(), "%s: the previous incarnation's leader epoch must not be restarted",
+				c.name)
 		}
 		n.OpenAll()
 		n.background.Wait()
@@ -95,7 +101,8 @@ func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 			mustAppend(t, n.Partition("t", 0), 1)
 			n.apply(&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}})
 			n.background.Wait()
-			require.NotContains(t, targetDirEntries(t, fs), "t-0-future", "the future log must be deleted with its topic")
+			require.NotContains(t, targetDirEntries(t, fs), "t-0-future",
+				"the future log must be deleted with its topic")
 		}
 		require.NoError(t, n.store.Close(1))
 	}

@@ -128,7 +128,8 @@ var errRepairPending = errors.New("waiting for the leader to send the records th
 func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchResponseTopicPartition) error {
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
-	if err := p.checkFollowing(requested.leaderEpoch); err != nil || requested != p.currentFetchPosition(requested.leaderEpoch) {
+	if err := p.checkFollowing(requested.leaderEpoch); err != nil ||
+		requested != p.currentFetchPosition(requested.leaderEpoch) {
 		return err
 	}
 	corruption := p.log.Corruption()
@@ -225,7 +226,10 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 	}
 	// The leader verifies a read from the high watermark or above only if the fetch is repeated. So
 	// reject an offset gap once, and accept it if the leader sends it again.
-	opts := logstore.AppendOptions{Origin: logstore.OriginReplication, Contiguous: end >= highWatermark && !p.lastAppendFailed}
+	opts := logstore.AppendOptions{
+		Origin:     logstore.OriginReplication,
+		Contiguous: end >= highWatermark && !p.lastAppendFailed,
+	}
 	if p.role.Load().isCopy() {
 		opts.Contiguous = false // The leader appends the gaps of a compacted source.
 	}

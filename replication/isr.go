@@ -133,8 +133,14 @@ const epochNotStarted = math.MaxInt64
 // because an append from the previous epoch may be in flight.
 func newISRTracker(opts isrTrackerOptions) *isrTracker {
 	s := &isrTracker{
-		self: opts.self, maxLag: opts.maxLag, minInsync: opts.minInsync, leaderEpoch: opts.leaderEpoch,
-		epochStart: epochNotStarted, partitionEpoch: opts.partitionEpoch, committed: slices.Clone(opts.isr), logEnd: opts.logEnd,
+		self:           opts.self,
+		maxLag:         opts.maxLag,
+		minInsync:      opts.minInsync,
+		leaderEpoch:    opts.leaderEpoch,
+		epochStart:     epochNotStarted,
+		partitionEpoch: opts.partitionEpoch,
+		committed:      slices.Clone(opts.isr),
+		logEnd:         opts.logEnd,
 	}
 	for _, id := range opts.replicas {
 		if id == opts.self {
@@ -233,8 +239,12 @@ func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
 	if r.now.Sub(f.lastFetch) > confirmationWindow {
 		f.fetchingSince = r.now
 	}
-	f.logEndOffset, f.logStart, f.brokerEpoch, f.eligible = r.offset, r.logStart, r.brokerEpoch, r.eligible
-	f.lastFetchLeaderEnd, f.lastFetch = max(s.logEnd, f.lastFetchLeaderEnd), r.now
+	f.logEndOffset = r.offset
+	f.logStart = r.logStart
+	f.brokerEpoch = r.brokerEpoch
+	f.eligible = r.eligible
+	f.lastFetchLeaderEnd = max(s.logEnd, f.lastFetchLeaderEnd)
+	f.lastFetch = r.now
 	// Propose first, so that the follower is in the maximal ISR before the high watermark moves.
 	proposal = s.maybeExpand(f)
 	s.advanceHighWatermark(r.now)
@@ -264,7 +274,8 @@ func (s *isrTracker) selectReadReplica(offset int64, filter func(id int32) bool)
 	best := &followerState{id: -1, logEndOffset: -1}
 	for i := range s.followers {
 		f := &s.followers[i]
-		if f.logStart <= offset && offset <= f.logEndOffset && f.compareProgress(best) > 0 && slices.Contains(s.committed, f.id) && filter(f.id) {
+		if f.logStart <= offset && offset <= f.logEndOffset && f.compareProgress(best) > 0 &&
+			slices.Contains(s.committed, f.id) && filter(f.id) {
 			best = f
 		}
 	}
@@ -273,7 +284,11 @@ func (s *isrTracker) selectReadReplica(offset int64, filter func(id int32) bool)
 
 // compareProgress orders followers by log end offset, then last caught-up time, then ID.
 func (f *followerState) compareProgress(other *followerState) int {
-	return cmp.Or(cmp.Compare(f.logEndOffset, other.logEndOffset), f.lastCaughtUp.Compare(other.lastCaughtUp), cmp.Compare(f.id, other.id))
+	return cmp.Or(
+		cmp.Compare(f.logEndOffset, other.logEndOffset),
+		f.lastCaughtUp.Compare(other.lastCaughtUp),
+		cmp.Compare(f.id, other.id),
+	)
 }
 
 // lowWatermark returns the minimum of the leader's logStart and the log start offsets of the live

@@ -19,6 +19,7 @@ const (
 // replica outside the ISR may have been elected.
 func (s *isrTracker) confirmedByFollowers(now time.Time) bool {
 	return len(s.committed) > 1 && !s.underMinISR() && !slices.ContainsFunc(s.followers, func(f followerState) bool {
-		return s.inMaximalISR(f.id) && (now.Sub(f.lastFetch) > confirmationWindow || f.lastFetch.Sub(f.fetchingSince) < confirmationDelay)
+		return s.inMaximalISR(f.id) &&
+			(now.Sub(f.lastFetch) > confirmationWindow || f.lastFetch.Sub(f.fetchingSince) < confirmationDelay)
 	})
 }

@@ -60,7 +60,8 @@ func (s *isrTracker) commitISR(members []int32, partitionEpoch int32, now time.T
 			f.resetCaughtUp()
 		}
 	}
-	s.committed, s.partitionEpoch = slices.Clone(members), partitionEpoch
+	s.committed = slices.Clone(members)
+	s.partitionEpoch = partitionEpoch
 	s.state, s.proposed = isrCommitted, nil
 	s.advanceHighWatermark(now)
 }

@@ -73,8 +73,12 @@ func runISRCommand(t *testing.T, sp **isrTracker, d *datadriven.TestData) string
 		s.onAppend(int64(number("end", 0)), now)
 	case "fetch":
 		proposal, known := s.onFetch(followerFetch{
-			replica: int32(number("replica", 0)), offset: int64(number("offset", 0)), logStart: int64(number("start", 0)),
-			brokerEpoch: int64(number("broker-epoch", 1)), eligible: !d.HasArg("fenced"), now: now,
+			replica:     int32(number("replica", 0)),
+			offset:      int64(number("offset", 0)),
+			logStart:    int64(number("start", 0)),
+			brokerEpoch: int64(number("broker-epoch", 1)),
+			eligible:    !d.HasArg("fenced"),
+			now:         now,
 		})
 		if !known {
 			return "unknown replica\n"
@@ -87,7 +91,9 @@ func runISRCommand(t *testing.T, sp **isrTracker, d *datadriven.TestData) string
 			fmt.Fprintf(&out, "propose %v\n", proposal)
 		}
 	case "preferred-replica":
-		return fmt.Sprintln(s.selectReadReplica(int64(number("offset", 0)), func(id int32) bool { return int(id) != number("exclude", -1) }))
+		return fmt.Sprintln(s.selectReadReplica(int64(number("offset", 0)), func(id int32) bool {
+			return int(id) != number("exclude", -1)
+		}))
 	case "commit":
 		s.commitISR(list("isr"), int32(number("epoch", 1)), now)
 	case "unfence":
@@ -99,7 +105,11 @@ func runISRCommand(t *testing.T, sp **isrTracker, d *datadriven.TestData) string
 	case "replicas":
 		s.setReplicas(list("ids"))
 	}
-	state := map[isrState]string{isrCommitted: "committed", isrPendingExpand: "pending expand", isrPendingShrink: "pending shrink"}
+	state := map[isrState]string{
+		isrCommitted:     "committed",
+		isrPendingExpand: "pending expand",
+		isrPendingShrink: "pending shrink",
+	}
 	fmt.Fprintf(&out, "hw %d of %d, isr %v, %s", s.highWatermark, s.logEnd, s.committed, state[s.state])
 	if s.underMinISR() {
 		out.WriteString(", under min")
@@ -172,7 +182,12 @@ func exploreISRStates(t *testing.T, w isrModel, depth int, seen map[string]bool)
 		for _, offset := range []int64{w.logEnds[id], w.isr.logEnd} {
 			step(fmt.Sprintf("fetch(%d,%d)", id, offset), func(w *isrModel) {
 				w.logEnds[id] = offset
-				proposal, known := w.isr.onFetch(followerFetch{replica: id, offset: offset, eligible: true, now: testTime(w.seconds)})
+				proposal, known := w.isr.onFetch(followerFetch{
+					replica:  id,
+					offset:   offset,
+					eligible: true,
+					now:      testTime(w.seconds),
+				})
 				require.True(t, known)
 				w.propose(proposal)
 			})
@@ -210,7 +225,8 @@ func checkISRInvariants(t *testing.T, w *isrModel, before int64, wasUnder bool) 
 	electable := slices.Concat(w.controller, w.proposed)
 	for _, id := range electable {
 		if id != 1 {
-			require.GreaterOrEqual(t, w.logEnds[id], s.highWatermark, "electable replica %d lacks committed records:%s", id, w.path)
+			require.GreaterOrEqual(t, w.logEnds[id], s.highWatermark, "electable replica %d lacks committed records:%s",
+				id, w.path)
 		}
 	}
 }

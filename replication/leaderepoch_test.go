@@ -37,7 +37,8 @@ func TestAppendFromLostLeadershipIsNotCommitted(t *testing.T) {
 	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(followerEpoch), 0, false))
 	others := testBatch(t, 7)
 	require.NoError(t, p.appendAsFollower(p.currentFetchPosition(followerEpoch), others, 7, 0))
-	require.EqualValues(t, -1, p.HighWatermarkInEpoch(epoch), "a coordinator would treat its truncated records as committed")
+	require.EqualValues(t, -1, p.HighWatermarkInEpoch(epoch),
+		"a coordinator would treat its truncated records as committed")
 	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(followerEpoch), 2, false))
 
 	n.apply(electionRecord(1, 1))

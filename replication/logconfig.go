@@ -25,7 +25,10 @@ type topicConfig struct {
 
 // topicConfigInImage returns a topic's configuration, given the broker's defaults.
 func topicConfigInImage(image *metadata.Image, topic string, defaults *config.Values) *topicConfig {
-	c := newTopicConfig(topic, defaults.Topic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})))
+	c := newTopicConfig(topic, defaults.Topic(image.Configs(metadata.Resource{
+		Type: metadata.ResourceTopic,
+		Name: topic,
+	})))
 	if mirror, _ := MirrorState(image, topic); mirror != nil && mirror.State.IsCopy() {
 		// A copy follows the source's log start offset, and keeps its records if the source is lost.
 		c.log.RetentionMs, c.log.RetentionBytes = -1, -1

@@ -72,7 +72,12 @@ func TestConfigChangeAppliesToUnopenedPartition(t *testing.T) {
 	defer n.Close()
 	n.apply(topicRecords("t", 7, 2, 1)...)
 	limit := "100"
-	n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "max.message.bytes", Value: &limit})
+	n.apply(&metadata.ConfigRecord{
+		ResourceType: metadata.ResourceTopic,
+		ResourceName: "t",
+		Name:         "max.message.bytes",
+		Value:        &limit,
+	})
 	require.Empty(t, n.dirsWithPrefix("t-"), "a config change must not create logs")
 	require.EqualValues(t, 100, n.Partition("t", 1).MaxMessageBytes())
 }

@@ -38,8 +38,21 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	}
 	p := w.partition
 	if p == nil {
-		p = &Partition{tp: w.tp, topicID: w.topic.id, config: &w.topic.config, clock: m.o.Clock, logger: m.o.Logger, alterPartition: m.alterPartition, throttles: m.throttles}
-		p.pendingOpen.Store(&pendingOpen{oldLogDeleted: m.deletions.doneChan(w.tp), expectLog: w.expectLog, state: w.state, roleOpts: c})
+		p = &Partition{
+			tp:             w.tp,
+			topicID:        w.topic.id,
+			config:         &w.topic.config,
+			clock:          m.o.Clock,
+			logger:         m.o.Logger,
+			alterPartition: m.alterPartition,
+			throttles:      m.throttles,
+		}
+		p.pendingOpen.Store(&pendingOpen{
+			oldLogDeleted: m.deletions.doneChan(w.tp),
+			expectLog:     w.expectLog,
+			state:         w.state,
+			roleOpts:      c,
+		})
 		*w.slot = p
 		return
 	}
@@ -67,7 +80,8 @@ func (m *Manager) startLeaderEpoch(p *Partition) {
 }
 
 func (m *Manager) handleEpochStartError(p *Partition, err error) {
-	m.o.Logger.Error("failed to start leader epoch; taking partition offline", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	m.o.Logger.Error("failed to start leader epoch; taking partition offline",
+		"topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 	p.markOffline(err)
 }
 
@@ -171,7 +185,8 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		}
 	}
 	if log != nil && log.IsCorrupt() && m.canRefetchLog(state) {
-		m.o.Logger.Warn("log is corrupt; marking it stray and replicating it again from the leader", "topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
+		m.o.Logger.Warn("log is corrupt; marking it stray and replicating it again from the leader",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
 		if err := m.o.Store.MarkStray(p.tp); err != nil {
 			return err
 		}
@@ -194,7 +209,8 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 			if !m.canRefetchLog(state) {
 				return err
 			}
-			m.o.Logger.Warn("log is missing; replicating it again from the leader", "topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
+			m.o.Logger.Warn("log is missing; replicating it again from the leader",
+				"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
 			m.o.Store.ClearMissing(p.tp)
 			u.refetch = true
 		}
@@ -241,7 +257,8 @@ func (m *Manager) resolveTopicIDMismatch(p *Partition, log *logstore.Log, state 
 // describe its previous incarnation, whose leader epochs must not be restarted.
 func (m *Manager) OpenAll() {
 	m.resumeLogDirMoves()
-	pending, next := m.unopenedPartitions(), new(atomic.Int64)
+	pending := m.unopenedPartitions()
+	next := new(atomic.Int64)
 	for range min(int(config.Get(m.o.Config(), config.NumRecoveryThreadsPerDataDir)), len(pending)) {
 		m.runInBackground(func() { m.runOpenWorker(m.closing, pending, next) })
 	}

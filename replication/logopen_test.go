@@ -120,7 +120,12 @@ func TestFollowerDoesNotRestoreStrayLog(t *testing.T) {
 		require.NoError(t, n.store.Close(1))
 		require.NoError(t, n.fs.Rename("/d/t-0", "/d/t-0.0123456789abcdef0123456789abcdef-stray"))
 		n.startLazily(n.fs, "/d")
-		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1, 2}, ISR: []int32{leader}, Leader: &leader})
+		n.apply(&metadata.PartitionChangeRecord{
+			TopicID:  metadata.UUID{7},
+			Replicas: []int32{1, 2},
+			ISR:      []int32{leader},
+			Leader:   &leader,
+		})
 		require.EqualValues(t, map[int32]int{1: 3, 2: 0}[leader], n.Partition("t", 0).Log().LogEndOffset())
 		n.Close()
 	}

@@ -103,7 +103,10 @@ func NewManager(o Options) *Manager {
 		pending: map[*Partition]struct{}{}, wake: make(chan struct{}, 1),
 	}
 	m.fetchers = newFetcherManager(m.closing, m)
-	o.Store.SetReplicaHooks(logstore.ReplicaHooks{OnCorruptionChange: m.onCorruptionChange, IsFullyReplicated: m.isFullyReplicated})
+	o.Store.SetReplicaHooks(logstore.ReplicaHooks{
+		OnCorruptionChange: m.onCorruptionChange,
+		IsFullyReplicated:  m.isFullyReplicated,
+	})
 	return m
 }
 
@@ -207,7 +210,8 @@ func (m *Manager) markStrayLogs(image *metadata.Image) {
 }
 
 func (m *Manager) markLogStray(tp logstore.TopicPartition) {
-	m.o.Logger.Warn("marking log as stray: no matching replica is assigned to this broker", "topic", tp.Topic, "partition", tp.Partition)
+	m.o.Logger.Warn("marking log as stray: no matching replica is assigned to this broker",
+		"topic", tp.Topic, "partition", tp.Partition)
 	if err := m.o.Store.MarkStray(tp); err != nil {
 		m.o.Logger.Error("failed to mark log as stray", "topic", tp.Topic, "partition", tp.Partition, "error", err)
 	}
@@ -271,7 +275,11 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 	for i := range updates {
 		updates[i].expectLog = updates[i].expectLog || first
 	}
-	c := leadershipChangeOptions{nodeID: m.o.NodeID, maxLag: config.Get(values, config.ReplicaLagTimeMaxMs), image: image}
+	c := leadershipChangeOptions{
+		nodeID: m.o.NodeID,
+		maxLag: config.Get(values, config.ReplicaLagTimeMaxMs),
+		image:  image,
+	}
 	for i := range updates {
 		c.mirror = updates[i].mirror
 		m.applyReplicaUpdate(&updates[i], c)
@@ -318,7 +326,9 @@ func (m *Manager) getOrCreateTopic(image *metadata.Image, t *metadata.Topic, val
 	if hosted != nil {
 		m.removeTopic(&metadata.Topic{ID: hosted.id, Name: t.Name})
 	}
-	if !slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool { return slices.Contains(p.Replicas, m.o.NodeID) }) {
+	if !slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool {
+		return slices.Contains(p.Replicas, m.o.NodeID)
+	}) {
 		return nil
 	}
 	hosted = &hostedTopic{id: t.ID}
@@ -328,8 +338,12 @@ func (m *Manager) getOrCreateTopic(image *metadata.Image, t *metadata.Topic, val
 }
 
 // planReplicaUpdate appends the update that one partition needs, if any, to updates.
-func (m *Manager) planReplicaUpdate(updates []replicaUpdate, hosted *hostedTopic, t *metadata.Topic, id int32, slot **Partition) []replicaUpdate {
-	state, existing, lost := &t.Partitions[id], *slot, false
+func (m *Manager) planReplicaUpdate(
+	updates []replicaUpdate, hosted *hostedTopic, t *metadata.Topic, id int32, slot **Partition,
+) []replicaUpdate {
+	state := &t.Partitions[id]
+	existing := *slot
+	lost := false
 	if !m.hasReplica(t, id) {
 		if existing != nil {
 			// The partition was reassigned to other brokers.
@@ -344,7 +358,8 @@ func (m *Manager) planReplicaUpdate(updates []replicaUpdate, hosted *hostedTopic
 			// In-flight requests may still reference the old Partition.
 			existing.markOffline(errLogLost)
 			existing = nil
-		} else if r := existing.role.Load(); r.partitionEpoch == state.PartitionEpoch && r.leaderEpoch == state.LeaderEpoch {
+		} else if r := existing.role.Load(); r.partitionEpoch == state.PartitionEpoch &&
+			r.leaderEpoch == state.LeaderEpoch {
 			return updates
 		}
 	}

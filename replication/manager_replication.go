@@ -32,7 +32,8 @@ func (p *Partition) isrEligibility(image *metadata.Image) func(id int32) bool {
 func (m *Manager) updateFetchers(image *metadata.Image, updates []replicaUpdate) {
 	for i := range updates {
 		w := &updates[i]
-		p, leader := *w.slot, image.Broker(w.state.Leader)
+		p := *w.slot
+		leader := image.Broker(w.state.Leader)
 		if len(w.state.Replicas) > 1 {
 			m.startISRTasks.Do(func() {
 				m.runInBackground(func() { m.alterPartition.run(m.closing) })

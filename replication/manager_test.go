@@ -197,7 +197,13 @@ func TestReassignmentFailsWaitersWithNotLeader(t *testing.T) {
 	p := n.Partition("t", 0)
 	result := make(chan error)
 	go func() { result <- awaitCommit(t.Context(), p, 99, 0) }()
-	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Leader: ptr(int32(2)), Replicas: []int32{2}, ISR: []int32{2}, Directories: make([]metadata.UUID, 1)})
+	n.apply(&metadata.PartitionChangeRecord{
+		TopicID:     metadata.UUID{7},
+		Leader:      ptr(int32(2)),
+		Replicas:    []int32{2},
+		ISR:         []int32{2},
+		Directories: make([]metadata.UUID, 1),
+	})
 	require.ErrorIs(t, <-result, ErrNotLeader)
 	require.Nil(t, n.Partition("t", 0))
 }
@@ -206,7 +212,9 @@ func TestTopicRecreatedInOneDeltaIsEmpty(t *testing.T) {
 	n := newTestNode(t)
 	n.apply(topicRecords("t", 7, 1, 1)...)
 	mustAppend(t, n.Partition("t", 0), 5)
-	n.apply(append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: metadata.UUID{7}}}, topicRecords("t", 8, 1, 1)...)...)
+	n.apply(append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: metadata.UUID{
+		7,
+	}}}, topicRecords("t", 8, 1, 1)...)...)
 	p := n.Partition("t", 0)
 	require.Equal(t, metadata.UUID{8}, p.TopicID())
 	require.Zero(t, p.Log().LogEndOffset())
@@ -264,7 +272,13 @@ func TestConfigChangesReachLogsAndValidation(t *testing.T) {
 func TestHighWatermarkWaitsForFollowers(t *testing.T) {
 	n := newTestNode(t)
 	n.apply(&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{7}},
-		&metadata.PartitionRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory}})
+		&metadata.PartitionRecord{
+			TopicID:     metadata.UUID{7},
+			Replicas:    []int32{1, 2},
+			ISR:         []int32{1, 2},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory, metadata.UnassignedDirectory},
+		})
 	p := n.Partition("t", 0)
 	r := mustAppend(t, p, 2)
 	done, _ := p.CheckCommitted(r.LastOffset, r.LeaderEpoch)
@@ -278,7 +292,12 @@ func TestHighWatermarkWaitsForFollowers(t *testing.T) {
 	require.NoError(t, <-committed)
 
 	set := "2"
-	n.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "min.insync.replicas", Value: &set})
+	n.apply(&metadata.ConfigRecord{
+		ResourceType: metadata.ResourceTopic,
+		ResourceName: "t",
+		Name:         "min.insync.replicas",
+		Value:        &set,
+	})
 	_, err = p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: -1, ProduceVersion: 9})
 	require.ErrorIs(t, err, ErrNotEnoughReplicas)
 	_, err = p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: 1, ProduceVersion: 9})
@@ -313,7 +332,12 @@ func TestReadReportsDivergingEpoch(t *testing.T) {
 	}
 	mustAppend(t, p, 4)
 	fetch := func(offset int64, epoch int32) (int32, int64, error) {
-		r, err := p.Read(ReadRequest{Offset: offset, MaxBytes: 1 << 20, CurrentLeaderEpoch: -1, LastFetchedEpoch: epoch})
+		r, err := p.Read(ReadRequest{
+			Offset:             offset,
+			MaxBytes:           1 << 20,
+			CurrentLeaderEpoch: -1,
+			LastFetchedEpoch:   epoch,
+		})
 		if r.Records != nil {
 			r.Records.Release()
 		}

@@ -53,8 +53,13 @@ func (l *outOfRangePartitions) buildRequest(timestamp int64) *kmsg.ListOffsetsRe
 	req.Version, req.ReplicaID, req.TimeoutMillis = 11, l.f.o.nodeID, int32(l.f.o.config.timeout.Milliseconds())
 	for _, p := range l.partitions {
 		q := kmsg.NewListOffsetsRequestTopicPartition()
-		q.Partition, q.CurrentLeaderEpoch, q.Timestamp = p.key.partition, p.leaderEpoch, timestamp
-		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.p.tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{q}})
+		q.Partition = p.key.partition
+		q.CurrentLeaderEpoch = p.leaderEpoch
+		q.Timestamp = timestamp
+		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{
+			Topic:      p.p.tp.Topic,
+			Partitions: []kmsg.ListOffsetsRequestTopicPartition{q},
+		})
 	}
 	return req
 }
@@ -85,7 +90,8 @@ func (l *outOfRangePartitions) handleResponse(timestamp int64, resp kmsg.Respons
 			err = l.f.truncate(p, offset, action == actionTruncateFully)
 		} else if p.position.lastEpoch > p.leaderEpoch && p.p.checkFollowing(p.leaderEpoch) == nil {
 			// Recovery accepted a last batch whose leader epoch is corrupt.
-			err = fmt.Errorf("log has leader epoch %d, but the current leader epoch is %d", p.position.lastEpoch, p.leaderEpoch)
+			err = fmt.Errorf("log has leader epoch %d, but the current leader epoch is %d",
+				p.position.lastEpoch, p.leaderEpoch)
 			p.p.log.MarkCorrupt(err)
 		}
 		l.f.requeuePartition(p, err)
@@ -112,7 +118,8 @@ func (l *outOfRangePartitions) recordOffsets(timestamp int64, resp *kmsg.ListOff
 		}
 	}
 	for _, p := range l.partitions {
-		partResp, e := offsets[p.p.tp.Topic][p.key.partition], l.offsets[p]
+		partResp := offsets[p.p.tp.Topic][p.key.partition]
+		e := l.offsets[p]
 		switch {
 		case partResp == nil:
 			e.code = kerr.UnknownServerError.Code

@@ -19,7 +19,12 @@ type fetchPosition struct {
 
 func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
 	if c := p.log.Corruption(); c != nil && !p.repairBlocked.Load() {
-		return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.EpochAt(c.Offset - 1), logEndOffset: c.Offset, repair: true}
+		return fetchPosition{
+			leaderEpoch:  leaderEpoch,
+			lastEpoch:    p.log.EpochAt(c.Offset - 1),
+			logEndOffset: c.Offset,
+			repair:       true,
+		}
 	}
 	return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.LatestEpoch(), logEndOffset: p.log.LogEndOffset()}
 }

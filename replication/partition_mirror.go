@@ -39,9 +39,12 @@ func (r *replicaRole) isTruncating() bool {
 // readOnlyError returns ErrReadOnly with the reason and the fix. r.mirror must not be nil.
 func (r *replicaRole) readOnlyError() error {
 	if !r.isCopy() {
-		return fmt.Errorf("%w: it is frozen for a switch-over; write to the other cluster, or run `minikafka mirror unfreeze`", ErrReadOnly)
+		return fmt.Errorf(
+			"%w: it is frozen for a switch-over; write to the other cluster, or run `minikafka mirror unfreeze`",
+			ErrReadOnly)
 	}
-	return fmt.Errorf("%w: it belongs to mirror %s (state %s); write to the source cluster, or promote or fail over the mirror",
+	return fmt.Errorf(
+		"%w: it belongs to mirror %s (state %s); write to the source cluster, or promote or fail over the mirror",
 		ErrReadOnly, r.mirror.Mirror, r.mirror.State)
 }
 
@@ -165,5 +168,6 @@ func (p *Partition) IsSettledAt(logEnd int64, leaderEpoch int32) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	role := p.role.Load()
-	return role.checkLeader(leaderEpoch) == nil && role.epochStarted && p.log.LogEndOffset() == logEnd && p.isr.isSettled(logEnd)
+	return role.checkLeader(leaderEpoch) == nil && role.epochStarted && p.log.LogEndOffset() == logEnd &&
+		p.isr.isSettled(logEnd)
 }

@@ -148,7 +148,8 @@ func (p *Partition) checkDivergence(r ReadRequest, result *ReadResult) (bool, er
 	if epoch >= r.LastFetchedEpoch && endOffset >= r.Offset {
 		return false, nil
 	}
-	result.DivergingEpoch, result.DivergingEndOffset = epoch, endOffset
+	result.DivergingEpoch = epoch
+	result.DivergingEndOffset = endOffset
 	return true, nil
 }
 

@@ -86,7 +86,10 @@ func TestReturnedReplicaRepeatsAssignmentUntilElected(t *testing.T) {
 	topic, directory := metadata.UUID{1}, metadata.UUID(n.Partition("t", 0).Log().DirID())
 	want := []DirAssignment{{Topic: topic, Directory: directory}}
 	n.apply(&metadata.PartitionChangeRecord{
-		TopicID: topic, Leader: new(metadata.NoLeader), ISR: []int32{1}, Directories: []metadata.UUID{metadata.ResignedDirectory, {2}},
+		TopicID:     topic,
+		Leader:      new(metadata.NoLeader),
+		ISR:         []int32{1},
+		Directories: []metadata.UUID{metadata.ResignedDirectory, {2}},
 	})
 	require.Equal(t, want, n.ReconcileResignations(n.replay.Image()))
 	n.apply(&metadata.PartitionChangeRecord{TopicID: topic, Directories: []metadata.UUID{directory, {2}}})
@@ -98,7 +101,14 @@ func TestReturnedReplicaRepeatsAssignmentUntilElected(t *testing.T) {
 }
 
 func TestLeaderIsConfirmedOnlyByOngoingFetchesOfAllInSyncFollowers(t *testing.T) {
-	s := newISRTracker(isrTrackerOptions{self: 1, replicas: []int32{1, 2, 3, 4}, isr: []int32{1, 2, 3}, minInsync: 1, eligible: anyReplica, now: testTime(0)})
+	s := newISRTracker(isrTrackerOptions{
+		self:      1,
+		replicas:  []int32{1, 2, 3, 4},
+		isr:       []int32{1, 2, 3},
+		minInsync: 1,
+		eligible:  anyReplica,
+		now:       testTime(0),
+	})
 	fetch := func(second int, ids ...int32) bool {
 		for _, id := range ids {
 			s.onFetch(followerFetch{replica: id, brokerEpoch: 1, eligible: true, now: testTime(second)})

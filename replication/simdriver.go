@@ -142,29 +142,41 @@ func (s *SimDriver) nextFetch(f *fetcher, now time.Time) (x *SimRequest, next ti
 	step.inflight = true
 	step.seq++
 	seq := step.seq
-	return &SimRequest{Leader: f.leader, Request: req, Timeout: f.o.config.timeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
-		if step.seq != seq || !step.inflight || step.interrupted {
-			return nil
-		}
-		step.inflight = false
-		var outOfRange []*fetcherPartition
-		if outOfRange, step.sleepUntil = f.handleResponse(resp, err, false); len(outOfRange) == 0 {
-			return nil
-		}
-		step.inflight = true
-		return s.nextListOffsets(f, step, f.newOutOfRangePartitions(outOfRange), earliestTimestamp)
-	}}, time.Time{}
+	return &SimRequest{
+		Leader:  f.leader,
+		Request: req,
+		Timeout: f.o.config.timeout,
+		OnResponse: func(resp kmsg.Response, err error) *SimRequest {
+			if step.seq != seq || !step.inflight || step.interrupted {
+				return nil
+			}
+			step.inflight = false
+			var outOfRange []*fetcherPartition
+			if outOfRange, step.sleepUntil = f.handleResponse(resp, err, false); len(outOfRange) == 0 {
+				return nil
+			}
+			step.inflight = true
+			return s.nextListOffsets(f, step, f.newOutOfRangePartitions(outOfRange), earliestTimestamp)
+		},
+	}, time.Time{}
 }
 
 // nextListOffsets returns the request for the leader's log start or end offsets.
-func (s *SimDriver) nextListOffsets(f *fetcher, step *simFetcherState, l *outOfRangePartitions, timestamp int64) *SimRequest {
-	return &SimRequest{Leader: f.leader, Request: l.buildRequest(timestamp), Timeout: f.o.config.timeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
-		if l.handleResponse(timestamp, resp, err) {
-			return s.nextListOffsets(f, step, l, latestTimestamp)
-		}
-		step.inflight = false
-		return nil
-	}}
+func (s *SimDriver) nextListOffsets(
+	f *fetcher, step *simFetcherState, l *outOfRangePartitions, timestamp int64,
+) *SimRequest {
+	return &SimRequest{
+		Leader:  f.leader,
+		Request: l.buildRequest(timestamp),
+		Timeout: f.o.config.timeout,
+		OnResponse: func(resp kmsg.Response, err error) *SimRequest {
+			if l.handleResponse(timestamp, resp, err) {
+				return s.nextListOffsets(f, step, l, latestTimestamp)
+			}
+			step.inflight = false
+			return nil
+		},
+	}
 }
 
 // nextAlterPartition returns the request for the pending ISR changes, or nil if there are none.
@@ -173,16 +185,25 @@ func (s *SimDriver) nextAlterPartition() *SimRequest {
 	if req == nil {
 		return nil
 	}
-	slices.SortFunc(req.Topics, func(a, b kmsg.AlterPartitionRequestTopic) int { return bytes.Compare(a.TopicID[:], b.TopicID[:]) })
+	slices.SortFunc(req.Topics, func(a, b kmsg.AlterPartitionRequestTopic) int {
+		return bytes.Compare(a.TopicID[:], b.TopicID[:])
+	})
 	for i := range req.Topics {
-		slices.SortFunc(req.Topics[i].Partitions, func(a, b kmsg.AlterPartitionRequestTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
+		slices.SortFunc(req.Topics[i].Partitions, func(a, b kmsg.AlterPartitionRequestTopicPartition) int {
+			return cmp.Compare(a.Partition, b.Partition)
+		})
 	}
 	s.alterInflight = true
-	return &SimRequest{Leader: ToController, Request: req, Timeout: alterPartitionTimeout, OnResponse: func(resp kmsg.Response, err error) *SimRequest {
-		s.alterInflight = false
-		if !s.alterPartition.handleResponse(resp, err, inflight) {
-			s.alterRetryAt = s.o.Clock.Now().Add(alterPartitionRetryBackoff)
-		}
-		return nil
-	}}
+	return &SimRequest{
+		Leader:  ToController,
+		Request: req,
+		Timeout: alterPartitionTimeout,
+		OnResponse: func(resp kmsg.Response, err error) *SimRequest {
+			s.alterInflight = false
+			if !s.alterPartition.handleResponse(resp, err, inflight) {
+				s.alterRetryAt = s.o.Clock.Now().Add(alterPartitionRetryBackoff)
+			}
+			return nil
+		},
+	}
 }

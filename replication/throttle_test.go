@@ -52,7 +52,10 @@ func TestThrottledReplicaLookupDoesNotAllocate(t *testing.T) {
 		list[i] = fmt.Sprintf("%d:1", 1000+i)
 	}
 	n.apply(append(topicRecords("t", 7, 101, 1), &metadata.ConfigRecord{
-		ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "leader.replication.throttled.replicas", Value: ptr(strings.Join(list, ",")),
+		ResourceType: metadata.ResourceTopic,
+		ResourceName: "t",
+		Name:         "leader.replication.throttled.replicas",
+		Value:        ptr(strings.Join(list, ",")),
 	})...)
 	// Strconv formats numbers below 100 without allocating, which would hide a regression.
 	p := n.Partition("t", 100)

@@ -92,7 +92,10 @@ func TestTornTopicIDIsRestoredFromMetadata(t *testing.T) {
 		name, content string
 		remove, stray bool
 	}{
-		{name: "empty"}, {name: "short", content: whole[:20]}, {name: "garbled", content: "\x00\x00\x00"}, {name: "whole", content: whole},
+		{name: "empty"},
+		{name: "short", content: whole[:20]},
+		{name: "garbled", content: "\x00\x00\x00"},
+		{name: "whole", content: whole},
 		{name: "missing", remove: true},
 		{name: "different topic ID", content: strings.Replace(whole, "Bw", "CA", 1), stray: true},
 	} {

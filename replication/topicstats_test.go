@@ -29,7 +29,12 @@ func TestTopicStatsAreMonotonic(t *testing.T) {
 		require.Equal(t, wantTopics, topics)
 	}
 	requireMessages(5, map[string]int64{"t": 5})
-	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Replicas: []int32{2}, ISR: []int32{2}, Leader: ptr(int32(2))})
+	n.apply(&metadata.PartitionChangeRecord{
+		TopicID:  metadata.UUID{7},
+		Replicas: []int32{2},
+		ISR:      []int32{2},
+		Leader:   ptr(int32(2)),
+	})
 	require.Nil(t, n.Partition("t", 0))
 	require.Len(t, n.Partitions(), 1)
 	requireMessages(5, map[string]int64{"t": 5})

@@ -60,7 +60,9 @@ func (a *ACLIndex) WithDelta(d *metadata.Delta) *ACLIndex {
 	for _, acl := range d.DeletedACLs {
 		if acl != nil && a.isKnownResourceType(acl.ResourceType) {
 			g := a.copyOnWrite(changes, newResourcePattern(acl))
-			g.set(acl.Principal, slices.DeleteFunc(slices.Clone(g[acl.Principal]), func(e aclEntry) bool { return e.ID == acl.ID }))
+			g.set(acl.Principal, slices.DeleteFunc(slices.Clone(g[acl.Principal]), func(e aclEntry) bool {
+				return e.ID == acl.ID
+			}))
 		}
 	}
 	for _, acl := range d.ACLs {
@@ -242,7 +244,8 @@ func (f *aclMatch) scanEntries(entries []aclEntry) {
 		case !f.matchesHost(e):
 		case e.PermissionType == int8(kmsg.ACLPermissionTypeDeny) && operationMatches(e.Operation, f.op):
 			f.deny = e.AccessControlEntryRecord
-		case e.PermissionType == int8(kmsg.ACLPermissionTypeAllow) && (operationMatches(e.Operation, f.op) || operationImplies(e.Operation, f.op)):
+		case e.PermissionType == int8(kmsg.ACLPermissionTypeAllow) &&
+			(operationMatches(e.Operation, f.op) || operationImplies(e.Operation, f.op)):
 			f.allow = e.AccessControlEntryRecord
 		}
 	}

@@ -34,8 +34,14 @@ func parseTestACL(t testing.TB, text string) *metadata.AccessControlEntryRecord 
 	require.NoError(t, err)
 	lastACLID++
 	r := &metadata.AccessControlEntryRecord{
-		ID: metadata.UUID{1, byte(lastACLID >> 16), byte(lastACLID >> 8), byte(lastACLID)}, ResourceType: int8(resourceTopic), ResourceName: f[3],
-		PatternType: int8(match), Principal: "User:a", Host: "*", Operation: int8(op), PermissionType: int8(permission),
+		ID:             metadata.UUID{1, byte(lastACLID >> 16), byte(lastACLID >> 8), byte(lastACLID)},
+		ResourceType:   int8(resourceTopic),
+		ResourceName:   f[3],
+		PatternType:    int8(match),
+		Principal:      "User:a",
+		Host:           "*",
+		Operation:      int8(op),
+		PermissionType: int8(permission),
 	}
 	if len(f) > 4 {
 		r.Principal = f[4]
@@ -46,7 +52,9 @@ func parseTestACL(t testing.TB, text string) *metadata.AccessControlEntryRecord 
 	return r
 }
 
-func newTestAuthorizer(t testing.TB, properties map[string]string, acls ...*metadata.AccessControlEntryRecord) *Authorizer {
+func newTestAuthorizer(
+	t testing.TB, properties map[string]string, acls ...*metadata.AccessControlEntryRecord,
+) *Authorizer {
 	t.Helper()
 	values := map[string]string{"authorizer.class.name": StandardAuthorizer}
 	for k, v := range properties {
@@ -85,7 +93,11 @@ func TestAuthorizeMatchesKafka(t *testing.T) {
 		{"ALLOW READ literal foo User:a 10.1.2.4; ALLOW READ literal foo User:a 10.1.2.*", "", "READ foo"},
 		{"ALLOW READ literal foo User:a 10.1.2.0/24", "READ foo", ""},
 		{"ALLOW READ literal foo User:a 10.1.3.0/24; ALLOW READ literal foo User:a ::/0", "", "READ foo"},
-		{"ALLOW READ prefixed a; ALLOW READ prefixed ab; ALLOW READ prefixed abc; DENY READ prefixed abd", "READ abx, READ ac, READ abcd", "READ abd, READ abdx"},
+		{
+			"ALLOW READ prefixed a; ALLOW READ prefixed ab; ALLOW READ prefixed abc; DENY READ prefixed abd",
+			"READ abx, READ ac, READ abcd",
+			"READ abd, READ abdx",
+		},
 	} {
 		var records []*metadata.AccessControlEntryRecord
 		for text := range strings.SplitSeq(c.acls, "; ") {
@@ -108,25 +120,42 @@ func TestAuthorizeMatchesKafka(t *testing.T) {
 }
 
 func TestACLHostMatchesIPv6ByJavaFormatAndCIDR(t *testing.T) {
-	for host, matches := range map[string]bool{"0:0:0:0:0:0:0:1": true, "::1": false, "::1/128": true, "::/0": true, "0.0.0.0/0": false} {
+	for host, matches := range map[string]bool{
+		"0:0:0:0:0:0:0:1": true,
+		"::1":             false,
+		"::1/128":         true,
+		"::/0":            true,
+		"0.0.0.0/0":       false,
+	} {
 		a := newTestAuthorizer(t, nil, parseTestACL(t, "ALLOW READ literal foo User:a "+host))
-		require.Equal(t, matches, a.Authorize(&Client{"User:a", FormatACLHost("::1")}, opRead, resourceTopic, "foo").Allowed, host)
+		require.Equal(t, matches,
+			a.Authorize(&Client{"User:a", FormatACLHost("::1")}, opRead, resourceTopic, "foo").Allowed, host)
 	}
 	require.Equal(t, "10.0.0.1", FormatACLHost("::ffff:10.0.0.1"))
 	require.Equal(t, "2001:db8:0:0:0:0:0:a", FormatACLHost("2001:db8::a"))
 }
 
 func TestSuperUsersBypassDenyACLs(t *testing.T) {
-	a := newTestAuthorizer(t, map[string]string{"super.users": "User:root; User:CN=x,O=y"}, parseTestACL(t, "DENY ALL literal * User:*"))
-	for principal, allowed := range map[string]bool{"User:root": true, "User:CN=x,O=y": true, "User:Root": false, "Group:root": false} {
-		require.Equal(t, allowed, a.Authorize(&Client{principal, "h"}, opWrite, resourceTopic, "foo").Allowed, principal)
+	a := newTestAuthorizer(
+		t, map[string]string{"super.users": "User:root; User:CN=x,O=y"}, parseTestACL(t, "DENY ALL literal * User:*"),
+	)
+	for principal, allowed := range map[string]bool{
+		"User:root":     true,
+		"User:CN=x,O=y": true,
+		"User:Root":     false,
+		"Group:root":    false,
+	} {
+		require.Equal(t, allowed, a.Authorize(&Client{principal, "h"}, opWrite, resourceTopic, "foo").Allowed,
+			principal)
 	}
 	require.Equal(t, "SuperUser", a.Authorize(&Client{"User:root", "h"}, opWrite, resourceTopic, "foo").Rule())
 }
 
 func TestAuthorizerAllowsOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 	a, err := NewAuthorizer(config.New(map[string]string{
-		"authorizer.class.name": StandardAuthorizer, "super.users": "User:root", "allow.everyone.if.no.acl.found": "true",
+		"authorizer.class.name":          StandardAuthorizer,
+		"super.users":                    "User:root",
+		"allow.everyone.if.no.acl.found": "true",
 	}))
 	require.NoError(t, err)
 	for range 2 {
@@ -170,14 +199,21 @@ func TestAuthorizeByResourceTypeMatchesKafka(t *testing.T) {
 		for text := range strings.SplitSeq(acls, "; ") {
 			records = append(records, parseTestACL(t, text))
 		}
-		require.Equal(t, want, newTestAuthorizer(t, nil, records...).AuthorizeByResourceType(&Client{"User:a", "h"}, opWrite, resourceTopic), acls)
+		require.Equal(t, want,
+			newTestAuthorizer(t, nil, records...).AuthorizeByResourceType(
+				&Client{"User:a", "h"}, opWrite, resourceTopic,
+			),
+			acls)
 	}
 }
 
 func TestNewAuthorizerRejectsCustomClassAndInvalidSuperUsers(t *testing.T) {
 	_, err := NewAuthorizer(config.New(map[string]string{"authorizer.class.name": "com.example.Mine"}))
 	require.ErrorContains(t, err, "Use "+StandardAuthorizer)
-	_, err = NewAuthorizer(config.New(map[string]string{"authorizer.class.name": StandardAuthorizer, "super.users": "admin"}))
+	_, err = NewAuthorizer(config.New(map[string]string{
+		"authorizer.class.name": StandardAuthorizer,
+		"super.users":           "admin",
+	}))
 	require.ErrorContains(t, err, "Write it as User:admin")
 	a, err := NewAuthorizer(config.New(nil))
 	require.NoError(t, err)
@@ -185,7 +221,9 @@ func TestNewAuthorizerRejectsCustomClassAndInvalidSuperUsers(t *testing.T) {
 }
 
 // authorizeByLinearScan is a reference implementation that checks every ACL.
-func authorizeByLinearScan(acls map[metadata.UUID]*metadata.AccessControlEntryRecord, c *Client, op kmsg.ACLOperation, name string) bool {
+func authorizeByLinearScan(
+	acls map[metadata.UUID]*metadata.AccessControlEntryRecord, c *Client, op kmsg.ACLOperation, name string,
+) bool {
 	allowed := false
 	for _, e := range acls {
 		onName := e.ResourceName == name || e.ResourceName == "*"
@@ -230,15 +268,19 @@ func TestACLIndexMatchesLinearScan(t *testing.T) {
 			}
 		}
 		for range r.IntN(4) {
-			e := parseTestACL(t, strings.Join([]string{pick("ALLOW", "ALLOW", "DENY"), pick("READ", "WRITE", "ALL", "DESCRIBE"),
-				pick("literal", "prefixed"), name(), pick("User:a", "User:b", "User:*"), pick("*", "h", "i")}, " "))
+			e := parseTestACL(t,
+				strings.Join([]string{pick("ALLOW", "ALLOW", "DENY"), pick("READ", "WRITE", "ALL", "DESCRIBE"),
+					pick("literal", "prefixed"), name(), pick("User:a", "User:b", "User:*"), pick("*", "h", "i")}, " "))
 			d.ACLs[e.ID], current[e.ID] = e, e
 		}
 		index = index.WithDelta(d)
 		for range 20 {
-			c, op, resource := &Client{pick("User:a", "User:b"), pick("h", "i")}, []kmsg.ACLOperation{opRead, opWrite, kmsg.ACLOperationDescribe}[r.IntN(3)], name()
+			c := &Client{pick("User:a", "User:b"), pick("h", "i")}
+			op := []kmsg.ACLOperation{opRead, opWrite, kmsg.ACLOperationDescribe}[r.IntN(3)]
+			resource := name()
 			f := index.match(c, op, resourceTopic, resource)
-			require.Equal(t, authorizeByLinearScan(current, c, op, resource), f.allow != nil && f.deny == nil, "%v %v %s", c, op, resource)
+			require.Equal(t, authorizeByLinearScan(current, c, op, resource), f.allow != nil && f.deny == nil,
+				"%v %v %s", c, op, resource)
 		}
 	}
 }
@@ -247,7 +289,8 @@ func TestACLIndexMatchesLinearScan(t *testing.T) {
 func BenchmarkAuthorize(b *testing.B) {
 	var all []*metadata.AccessControlEntryRecord
 	for i := range 9000 {
-		all = append(all, parseTestACL(b, fmt.Sprintf("ALLOW READ %s team%d.topic%d User:u%d", []string{"literal", "prefixed"}[i%2], i%100, i, i%500)))
+		all = append(all, parseTestACL(b, fmt.Sprintf("ALLOW READ %s team%d.topic%d User:u%d",
+			[]string{"literal", "prefixed"}[i%2], i%100, i, i%500)))
 	}
 	for i := range 1000 {
 		all = append(all, parseTestACL(b, fmt.Sprintf("ALLOW READ literal team1.topic User:u%d", i)))

@@ -137,7 +137,8 @@ func (a *AuditLogger) LogLogin(c *Client, listener, mechanism, tokenID string) {
 // or empty if it is unknown.
 func (a *AuditLogger) LogFailedLogin(host, listener, mechanism, user string) {
 	if a != nil && a.admit(Client{Host: host}, [...]string{listener, mechanism, user}, maxFailedLogins) {
-		a.log.Info("Authentication failed", "user", truncateName(user), "host", host, "listener", listener, "mechanism", mechanism)
+		a.log.Info("Authentication failed",
+			"user", truncateName(user), "host", host, "listener", listener, "mechanism", mechanism)
 	}
 }
 
@@ -154,7 +155,8 @@ func isMutation(op kmsg.ACLOperation) bool {
 func (a *AuditLogger) write(decision string, c *Client, action Action, d Decision) {
 	if a.log.Enabled(context.Background(), slog.LevelInfo) {
 		a.log.Info(decision, "principal", c.Principal, "host", c.Host, "operation", action.Operation.String(),
-			"resource", action.ResourceType.String()+":"+truncateName(action.Name), "request", action.API, "rule", d.Rule())
+			"resource", action.ResourceType.String()+":"+truncateName(action.Name), "request", action.API,
+			"rule", d.Rule())
 	}
 }
 
@@ -200,7 +202,8 @@ func (a *AuditLogger) flush() {
 	a.mu.Lock()
 	if now := a.now(); a.logged == nil || now.Sub(a.intervalStart) >= denialLogInterval {
 		ended = a.clients
-		a.logged, a.clients, a.intervalStart, a.flushScheduled = map[uint64]struct{}{}, map[Client]*auditCounts{}, now, false
+		a.logged, a.clients, a.intervalStart, a.flushScheduled = map[uint64]struct{}{}, map[Client]*auditCounts{}, now,
+			false
 	}
 	a.mu.Unlock()
 	for c, counts := range ended {

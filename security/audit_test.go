@@ -53,7 +53,9 @@ func TestAuditLoggerDoesNotRetainLongResourceNames(t *testing.T) {
 	a := NewAuditLogger(slog.New(slog.DiscardHandler), time.Now)
 	const names = 50
 	for i := range names {
-		a.LogDecision(&Client{"User:a", "h"}, Action{opRead, resourceTopic, fmt.Sprint(i) + strings.Repeat("x", 1<<20), "Fetch"}, Decision{})
+		a.LogDecision(&Client{"User:a", "h"}, Action{
+			opRead, resourceTopic, fmt.Sprint(i) + strings.Repeat("x", 1<<20), "Fetch",
+		}, Decision{})
 	}
 	var memory runtime.MemStats
 	runtime.GC()
@@ -66,10 +68,16 @@ func TestAuditLoggerLogsEveryMutation(t *testing.T) {
 	var log bytes.Buffer
 	a := NewAuditLogger(slog.New(slog.NewTextHandler(&log, nil)), time.Now)
 	for range 2 {
-		a.LogDecision(&Client{"User:a", "h"}, Action{kmsg.ACLOperationDelete, resourceTopic, "foo", "DeleteTopics"}, Decision{Allowed: true, SuperUser: true})
+		a.LogDecision(
+			&Client{"User:a", "h"},
+			Action{kmsg.ACLOperationDelete, resourceTopic, "foo", "DeleteTopics"},
+			Decision{Allowed: true, SuperUser: true},
+		)
 	}
 	a.LogACLChange(&Client{"User:a", "h"}, "ACL created", parseTestACL(t, "ALLOW READ literal foo"))
-	require.Equal(t, 2, strings.Count(log.String(), "msg=Allowed principal=User:a host=h operation=DELETE resource=TOPIC:foo request=DeleteTopics rule=SuperUser"))
+	require.Equal(t, 2, strings.Count(
+		log.String(), "msg=Allowed principal=User:a host=h operation=DELETE resource=TOPIC:foo request=DeleteTopics rule=SuperUser",
+	))
 	require.Contains(t, log.String(), `msg="ACL created" principal=User:a host=h acl="StandardAcl[`)
 }
 
@@ -84,7 +92,9 @@ func TestAuditFloodHidesNeitherChangesNorOtherClients(t *testing.T) {
 	require.Equal(t, maxFailedLogins, strings.Count(log.String(), "Authentication failed"))
 	require.Zero(t, a.ThrottleTime(mallory))
 	for i := range 2 * maxDistinctDenials {
-		a.LogDecision(mallory, Action{kmsg.ACLOperationDescribe, resourceTopic, fmt.Sprint(i), "DeleteTopics"}, Decision{})
+		a.LogDecision(mallory, Action{
+			kmsg.ACLOperationDescribe, resourceTopic, fmt.Sprint(i), "DeleteTopics",
+		}, Decision{})
 	}
 	require.Equal(t, 2*maxDistinctDenials, strings.Count(log.String(), "request=DeleteTopics"))
 	require.Positive(t, a.ThrottleTime(mallory))

@@ -47,7 +47,9 @@ func NewAuthorizer(v *config.Values) (*Authorizer, error) {
 			continue
 		}
 		if !strings.Contains(user, ":") {
-			return nil, fmt.Errorf("super.users=%s: invalid principal %q. Write it as User:%s and separate principals with ';'", users, user, user)
+			return nil, fmt.Errorf(
+				"super.users=%s: invalid principal %q. Write it as User:%s and separate principals with ';'",
+				users, user, user)
 		}
 		a.superUsers[user] = true
 	}
@@ -71,7 +73,9 @@ type Decision struct {
 }
 
 // Authorize checks whether a client may perform an operation on a resource.
-func (a *Authorizer) Authorize(c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string) Decision {
+func (a *Authorizer) Authorize(
+	c *Client, op kmsg.ACLOperation, resourceType kmsg.ACLResourceType, name string,
+) Decision {
 	if a.superUsers[c.Principal] {
 		return Decision{Allowed: true, SuperUser: true}
 	}
@@ -116,8 +120,10 @@ func (a *Authorizer) GainsByHost(image *metadata.Image, c *Client, otherHost str
 		if acl.Host == WildcardHost || acl.Principal != c.Principal && acl.Principal != WildcardPrincipal {
 			continue
 		}
-		own, other := matches(acl, c.Host), matches(acl, otherHost)
-		if deny := kmsg.ACLPermissionType(acl.PermissionType) == kmsg.ACLPermissionTypeDeny; own != other && own == deny {
+		own := matches(acl, c.Host)
+		other := matches(acl, otherHost)
+		deny := kmsg.ACLPermissionType(acl.PermissionType) == kmsg.ACLPermissionTypeDeny
+		if own != other && own == deny {
 			return true
 		}
 	}
@@ -140,7 +146,8 @@ func (d Decision) Rule() string {
 // FormatACL formats an ACL like Kafka's StandardAcl.toString.
 func FormatACL(e *metadata.AccessControlEntryRecord) string {
 	return fmt.Sprintf("StandardAcl[resourceType=%s, resourceName=%s, patternType=%s, principal=%s, host=%s, operation=%s, permissionType=%s]",
-		kmsg.ACLResourceType(e.ResourceType), e.ResourceName, kmsg.ACLResourcePatternType(e.PatternType), e.Principal, e.Host,
+		kmsg.ACLResourceType(e.ResourceType), e.ResourceName, kmsg.ACLResourcePatternType(e.PatternType), e.Principal,
+		e.Host,
 		kmsg.ACLOperation(e.Operation), kmsg.ACLPermissionType(e.PermissionType))
 }
 

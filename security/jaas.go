@@ -53,7 +53,8 @@ func (l JAASEntry) String() string {
 	return text + ";"
 }
 
-var jaasEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`) //nolint:gochecknoglobals // read-only table
+//nolint:gochecknoglobals // read-only table
+var jaasEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`)
 
 // quoteJAAS quotes and escapes text unless it consists only of word characters.
 func quoteJAAS(text string) string {
@@ -122,17 +123,20 @@ func ParseJAASFile(text string) (sections map[string][]JAASEntry, err error) {
 
 func parseLoginModule(tokens []jaasToken) (jaas JAASEntry, rest []jaasToken, err error) {
 	if len(tokens) < 2 || tokens[0].isSymbol(";") {
-		return jaas, nil, errors.New("Login module not specified in JAAS config") //nolint:staticcheck // Apache Kafka's message
+		//nolint:staticcheck // Apache Kafka's message
+		return jaas, nil, errors.New("Login module not specified in JAAS config")
 	}
 	jaas = JAASEntry{Module: tokens[0].text, Options: map[string]string{}}
 	switch strings.ToLower(tokens[1].text) {
 	case "required", "requisite", "sufficient", "optional":
 	default:
-		return jaas, nil, errors.New("Login module control flag not specified in JAAS config") //nolint:staticcheck // Apache Kafka's message
+		//nolint:staticcheck // Apache Kafka's message
+		return jaas, nil, errors.New("Login module control flag not specified in JAAS config")
 	}
 	for tokens = tokens[2:]; len(tokens) > 0 && !tokens[0].isSymbol(";"); tokens = tokens[3:] {
 		if len(tokens) < 3 || !tokens[1].isSymbol("=") || tokens[2].isSymbol(";") {
-			return jaas, nil, fmt.Errorf("Value not specified for key '%s' in JAAS config", tokens[0].text) //nolint:staticcheck // matches Kafka's message
+			//nolint:staticcheck // matches Kafka's message
+			return jaas, nil, fmt.Errorf("Value not specified for key '%s' in JAAS config", tokens[0].text)
 		}
 		jaas.Options[tokens[0].text] = tokens[2].text
 	}
@@ -159,7 +163,9 @@ func tokenizeJAAS(text, word string) (tokens []jaasToken, err error) {
 			}
 			tokens = append(tokens, jaasToken{value, true})
 		default:
-			end := len(text) - len(strings.TrimLeftFunc(text, func(r rune) bool { return r > 0x9f || strings.ContainsRune(word, r) }))
+			end := len(text) - len(strings.TrimLeftFunc(text, func(r rune) bool {
+				return r > 0x9f || strings.ContainsRune(word, r)
+			}))
 			end = max(end, 1)
 			tokens = append(tokens, jaasToken{text: text[:end]})
 			text = text[end:]

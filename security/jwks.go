@@ -46,8 +46,13 @@ type keySet struct {
 }
 
 func newJWKSCache(v *config.Values, read func() ([]byte, error)) *jwksCache {
-	return &jwksCache{fetch: read, refreshLock: make(chan struct{}, 1), refreshInterval: config.Get(v, config.OAuthJwksRefreshMs),
-		backoff: config.Get(v, config.OAuthJwksRetryBackoffMs), maxBackoff: config.Get(v, config.OAuthJwksRetryBackoffMaxMs)}
+	return &jwksCache{
+		fetch:           read,
+		refreshLock:     make(chan struct{}, 1),
+		refreshInterval: config.Get(v, config.OAuthJwksRefreshMs),
+		backoff:         config.Get(v, config.OAuthJwksRetryBackoffMs),
+		maxBackoff:      config.Get(v, config.OAuthJwksRetryBackoffMaxMs),
+	}
 }
 
 // matchingKeys returns the keys that match a token's key ID and algorithm. An empty ID matches any

@@ -35,9 +35,11 @@ func newTokenValidator(v *config.Values, class string, jaas JAASEntry, fetch JWK
 		return newUnsecuredJWTValidator(jaas)
 	case class == "":
 		return nil, fmt.Errorf("OAUTHBEARER: set sasl.oauthbearer.jwks.endpoint.url to verify token signatures, or, for development only, set "+
-			"listener.name.{listener}.oauthbearer.%s to %s to accept unsigned tokens", config.SaslServerCallbackHandlerClass.Name(), unsecuredValidatorClass)
+			"listener.name.{listener}.oauthbearer.%s to %s to accept unsigned tokens",
+			config.SaslServerCallbackHandlerClass.Name(), unsecuredValidatorClass)
 	}
-	return nil, fmt.Errorf("%s: %s is not supported; use %s or %s", config.SaslServerCallbackHandlerClass.Name(), class, signedValidatorClass, unsecuredValidatorClass)
+	return nil, fmt.Errorf("%s: %s is not supported; use %s or %s",
+		config.SaslServerCallbackHandlerClass.Name(), class, signedValidatorClass, unsecuredValidatorClass)
 }
 
 // signedJWTValidator validates signed JSON Web Tokens against a JWKS.
@@ -52,7 +54,8 @@ type signedJWTValidator struct {
 // signatureAlgorithms lists only asymmetric algorithms, so that the public key cannot be used to
 // forge a token.
 var signatureAlgorithms = []jose.SignatureAlgorithm{ //nolint:gochecknoglobals // read-only table
-	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512,
+	jose.EdDSA,
 }
 
 // maxJWTHeaderBytes limits the encoded JWT header, which holds a key ID, an algorithm and sometimes
@@ -62,19 +65,25 @@ const maxJWTHeaderBytes = 4 << 10
 
 func newSignedJWTValidator(v *config.Values, jaas JAASEntry, fetch JWKSFetcher) (tokenValidator, error) {
 	s := &signedJWTValidator{
-		issuer: config.Get(v, config.OAuthExpectedIssuer), audience: config.Get(v, config.OAuthExpectedAudience), skew: config.Get(v, config.OAuthClockSkew),
-		scopeClaim: config.Get(v, config.OAuthScopeClaimName), subjectClaim: config.Get(v, config.OAuthSubClaimName),
+		issuer:       config.Get(v, config.OAuthExpectedIssuer),
+		audience:     config.Get(v, config.OAuthExpectedAudience),
+		skew:         config.Get(v, config.OAuthClockSkew),
+		scopeClaim:   config.Get(v, config.OAuthScopeClaimName),
+		subjectClaim: config.Get(v, config.OAuthSubClaimName),
 	}
 	switch {
 	case s.issuer == "" && !config.Get(v, config.OAuthAllowUnverifiedIssuer):
-		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedIssuer.Name(), config.OAuthAllowUnverifiedIssuer.Name())
+		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedIssuer.Name(),
+			config.OAuthAllowUnverifiedIssuer.Name())
 	case len(s.audience) == 0 && !config.Get(v, config.OAuthAllowUnverifiedAudience):
-		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedAudience.Name(), config.OAuthAllowUnverifiedAudience.Name())
+		return nil, fmt.Errorf("%s must be set, or %s=true", config.OAuthExpectedAudience.Name(),
+			config.OAuthAllowUnverifiedAudience.Name())
 	}
 	text := config.Get(v, config.OAuthJwksEndpointURL)
 	address, err := url.Parse(text)
 	if err != nil || !slices.Contains([]string{"https", "http", "file"}, address.Scheme) {
-		return nil, fmt.Errorf("%s must be an https:, http: or file: URL, got %q", config.OAuthJwksEndpointURL.Name(), text)
+		return nil, fmt.Errorf("%s must be an https:, http: or file: URL, got %q",
+			config.OAuthJwksEndpointURL.Name(), text)
 	}
 	s.keys = newJWKSCache(v, func() ([]byte, error) { return fetch(address, config.New(jaas.Options)) })
 	if address.Scheme == "file" {
@@ -118,7 +127,8 @@ func (s *signedJWTValidator) validate(text string, now time.Time) (*Identity, er
 		return nil, newTokenError("token is not valid before %s", registered.NotBefore.Time().UTC())
 	case s.issuer != "" && registered.Issuer != s.issuer:
 		return nil, newTokenError("token issuer is %q, expected %q", registered.Issuer, s.issuer)
-	case len(s.audience) > 0 && !slices.ContainsFunc(registered.Audience, func(a string) bool { return slices.Contains(s.audience, a) }):
+	case len(s.audience) > 0 &&
+		!slices.ContainsFunc(registered.Audience, func(a string) bool { return slices.Contains(s.audience, a) }):
 		return nil, newTokenError("token audience is %q, expected one of %q", registered.Audience, s.audience)
 	}
 	if err := checkScopes(allClaims[s.scopeClaim]); err != nil {
@@ -219,7 +229,10 @@ func (u *unsecuredJWTValidator) validate(text string, now time.Time) (*Identity,
 	}
 	for _, scope := range u.requiredScopes {
 		if !slices.Contains(scopes, scope) {
-			return nil, &tokenError{reason: "missing required scope " + scope, scope: "[" + strings.Join(u.requiredScopes, ", ") + "]"}
+			return nil, &tokenError{
+				reason: "missing required scope " + scope,
+				scope:  "[" + strings.Join(u.requiredScopes, ", ") + "]",
+			}
 		}
 	}
 	return &Identity{Name: name, Expires: expires}, nil

@@ -26,14 +26,18 @@ type ReadFile func(name string) ([]byte, error)
 // loadKeyStore returns the configured certificates with their chains and private keys, or nil if no
 // keystore is configured.
 func loadKeyStore(v *config.Values, read ReadFile) ([]tls.Certificate, error) {
-	location, inline := config.Get(v, config.SSLKeystoreLocation), string(config.Get(v, config.SSLKeystoreKey))
-	password, keyPassword := string(config.Get(v, config.SSLKeystorePassword)), string(config.Get(v, config.SSLKeyPassword))
+	location := config.Get(v, config.SSLKeystoreLocation)
+	inline := string(config.Get(v, config.SSLKeystoreKey))
+	password := string(config.Get(v, config.SSLKeystorePassword))
+	keyPassword := string(config.Get(v, config.SSLKeyPassword))
 	isPEM := config.Get(v, config.SSLKeystoreType) == "PEM"
 	switch {
 	case inline != "" && !isPEM:
 		return nil, errors.New("ssl.keystore.key requires ssl.keystore.type=PEM")
 	case isPEM && password != "":
-		return nil, errors.New("SSL key store password cannot be specified with PEM format, only key password may be specified.") //nolint:staticcheck // matches Kafka's message
+		//nolint:staticcheck // matches Kafka's message
+		return nil, errors.New(
+			"SSL key store password cannot be specified with PEM format, only key password may be specified.")
 	case inline != "":
 		return withErrorPrefix("ssl.keystore.key and ssl.keystore.certificate.chain")(
 			pemKeyPair([]byte(inline+"\n"+string(config.Get(v, config.SSLCertificateChain))), keyPassword))
@@ -49,7 +53,8 @@ func loadKeyStore(v *config.Values, read ReadFile) ([]tls.Certificate, error) {
 	case isPEM:
 		return wrap(pemKeyPair(file, keyPassword))
 	case password == "":
-		return nil, errors.New("SSL key store is specified, but key store password is not specified.") //nolint:staticcheck // matches Kafka's message
+		//nolint:staticcheck // matches Kafka's message
+		return nil, errors.New("SSL key store is specified, but key store password is not specified.")
 	case isJKS(file):
 		if keyPassword == "" {
 			keyPassword = password
@@ -88,7 +93,9 @@ func jksKeyPairs(file []byte, password, keyPassword string) (pairs []tls.Certifi
 		}
 		entry, err := store.GetPrivateKeyEntry(alias, []byte(keyPassword))
 		if err != nil {
-			return nil, fmt.Errorf("failed to decrypt key %s: %w (set ssl.key.password if the key has its own password)", alias, err)
+			return nil, fmt.Errorf(
+				"failed to decrypt key %s: %w (set ssl.key.password if the key has its own password)",
+				alias, err)
 		}
 		key, err := x509.ParsePKCS8PrivateKey(entry.PrivateKey)
 		if err != nil {
@@ -217,12 +224,14 @@ func loadTrustStore(v *config.Values, read ReadFile) (*x509.CertPool, error) {
 }
 
 func loadTrustedCertificates(v *config.Values, read ReadFile) ([]*x509.Certificate, error) {
-	location, inline := config.Get(v, config.SSLTruststoreLocation), string(config.Get(v, config.SSLTruststoreCertificates))
+	location := config.Get(v, config.SSLTruststoreLocation)
+	inline := string(config.Get(v, config.SSLTruststoreCertificates))
 	password := string(config.Get(v, config.SSLTruststorePassword))
 	isPEM := config.Get(v, config.SSLTruststoreType) == "PEM"
 	switch {
 	case isPEM && password != "":
-		return nil, errors.New("SSL trust store password cannot be specified for PEM format.") //nolint:staticcheck // matches Kafka's message
+		//nolint:staticcheck // matches Kafka's message
+		return nil, errors.New("SSL trust store password cannot be specified for PEM format.")
 	case inline != "" && !isPEM:
 		return nil, errors.New("ssl.truststore.certificates requires ssl.truststore.type=PEM")
 	case inline != "":
@@ -270,7 +279,8 @@ func pkcs12Certificates(file []byte, password string) ([]*x509.Certificate, erro
 	for _, block := range blocks {
 		// A chain certificate has no alias, or its distinguished name as the alias.
 		alias := block.Headers["friendlyName"]
-		if block.Type != "CERTIFICATE" || block.Headers["localKeyId"] == "" && (alias == "" || strings.Contains(alias, "=")) {
+		if block.Type != "CERTIFICATE" ||
+			block.Headers["localKeyId"] == "" && (alias == "" || strings.Contains(alias, "=")) {
 			continue
 		}
 		c, err := x509.ParseCertificate(block.Bytes)

@@ -47,7 +47,11 @@ func TestLoadKeyStoreSupportsAllFormats(t *testing.T) {
 		client, err := ClientTLS(v, "", os.ReadFile)
 		require.NoError(t, err, kind)
 		require.NoError(t, VerifyOwnCertificate(server, client), kind)
-		other, err := ClientTLS(keystoreConfig(map[string]string{"JKS": "PEM", "PEM": "PKCS12", "PKCS12": "JKS"}[kind], nil), "", os.ReadFile)
+		other, err := ClientTLS(
+			keystoreConfig(map[string]string{"JKS": "PEM", "PEM": "PKCS12", "PKCS12": "JKS"}[kind], nil),
+			"",
+			os.ReadFile,
+		)
 		require.NoError(t, err)
 		require.ErrorContains(t, VerifyOwnCertificate(server, other), "not trusted by its own truststore")
 	}
@@ -152,7 +156,9 @@ func TestTLSListsAreIntersectedWithSupportedEntries(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, [2]uint16{tls.VersionTLS12, tls.VersionTLS12}, [2]uint16{c.MinVersion, c.MaxVersion})
 	require.Equal(t, []uint16{tls.TLS_RSA_WITH_AES_256_GCM_SHA384}, c.CipherSuites)
-	require.Equal(t, []string{"TLSv1.1", "TLSv1", "TLS_DHE_RSA_WITH_AES_256_GCM_SHA384", "TLS_RSA_WITH_RC4_128_SHA"}, UnsupportedTLSEntries(v))
+	require.Equal(t, []string{
+		"TLSv1.1", "TLSv1", "TLS_DHE_RSA_WITH_AES_256_GCM_SHA384", "TLS_RSA_WITH_RC4_128_SHA",
+	}, UnsupportedTLSEntries(v))
 }
 
 func TestPKCS12KeystoreServesAsTruststore(t *testing.T) {
@@ -175,11 +181,19 @@ func TestVerifyServerMatchesWildcardCNAndExplainsSHA1(t *testing.T) {
 		require.NoError(t, err)
 		return c
 	}
-	ca, roots := issue(&x509.Certificate{Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true}, nil), x509.NewCertPool()
+	ca := issue(&x509.Certificate{Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true}, nil)
+	roots := x509.NewCertPool()
 	roots.AddCert(ca)
 	verify := func(host string, algorithm x509.SignatureAlgorithm, sans ...string) error {
-		leaf := issue(&x509.Certificate{Subject: pkix.Name{CommonName: "*.example.com"}, SignatureAlgorithm: algorithm, DNSNames: sans}, ca)
-		return verifyServer(tls.ConnectionState{ServerName: host, PeerCertificates: []*x509.Certificate{leaf}}, roots, true)
+		leaf := issue(&x509.Certificate{
+			Subject:            pkix.Name{CommonName: "*.example.com"},
+			SignatureAlgorithm: algorithm,
+			DNSNames:           sans,
+		}, ca)
+		return verifyServer(tls.ConnectionState{
+			ServerName:       host,
+			PeerCertificates: []*x509.Certificate{leaf},
+		}, roots, true)
 	}
 	require.NoError(t, verify("a.example.com", x509.ECDSAWithSHA256))
 	require.Error(t, verify("a.example.org", x509.ECDSAWithSHA256))

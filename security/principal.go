@@ -117,7 +117,8 @@ func ParseMappingRules(text string) (rules MappingRules, err error) {
 				return nil, fmt.Errorf("ssl.principal.mapping.rules: Invalid rule: %s: %w (lookahead and backreferences are not supported)", m[0], err)
 			}
 			if rule.anchored, err = regexp.Compile(`^(?:` + m[2] + `)$`); err != nil {
-				return nil, fmt.Errorf(`ssl.principal.mapping.rules: Invalid rule: %s: %w (\Q must be closed by \E)`, m[0], err)
+				return nil, fmt.Errorf(`ssl.principal.mapping.rules: Invalid rule: %s: %w (\Q must be closed by \E)`,
+					m[0], err)
 			}
 		}
 		switch m[4] {

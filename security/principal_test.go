@@ -45,7 +45,9 @@ func TestPrincipalMappingRulesMatchKafka(t *testing.T) {
 }
 
 func TestParseMappingRulesRejectsInvalidRules(t *testing.T) {
-	for _, text := range []string{"RULE:^CN=(.*)$/$1", "rule:a/b/", "RULE:a/b/X", "DEFAULT DEFAULT", "RULE:(a/b/", `RULE:(?=a)/b/`, "/X"} {
+	for _, text := range []string{
+		"RULE:^CN=(.*)$/$1", "rule:a/b/", "RULE:a/b/X", "DEFAULT DEFAULT", "RULE:(a/b/", `RULE:(?=a)/b/`, "/X",
+	} {
 		_, err := ParseMappingRules(text)
 		require.ErrorContains(t, err, "ssl.principal.mapping.rules: Invalid rule", text)
 	}

@@ -31,13 +31,19 @@ type Quotas struct {
 
 // NewQuotas returns Quotas with no limits. OnMetadataUpdate loads the limits.
 func NewQuotas(v *config.Values) *Quotas {
-	num, window := int(config.Get(v, config.QuotaWindowNum)), config.Get(v, config.QuotaWindowSizeSeconds)
-	burstWindow := time.Duration(config.Get(v, config.ControllerQuotaWindowNum)) * config.Get(v, config.ControllerQuotaWindowSizeSeconds)
+	num := int(config.Get(v, config.QuotaWindowNum))
+	window := config.Get(v, config.QuotaWindowSizeSeconds)
+	burstWindow := time.Duration(
+		config.Get(v, config.ControllerQuotaWindowNum),
+	) * config.Get(v, config.ControllerQuotaWindowSizeSeconds)
 	return &Quotas{
-		Produce: NewQuotaManager("producer_byte_rate", num, window), Fetch: NewQuotaManager("consumer_byte_rate", num, window),
-		requestTime: NewQuotaManager("request_percentage", num, window), ipConnections: NewQuotaManager("connection_creation_rate", num, window),
+		Produce:           NewQuotaManager("producer_byte_rate", num, window),
+		Fetch:             NewQuotaManager("consumer_byte_rate", num, window),
+		requestTime:       NewQuotaManager("request_percentage", num, window),
+		ipConnections:     NewQuotaManager("connection_creation_rate", num, window),
 		brokerConnections: NewQuotaManager("", num, window),
-		mutations:         newMutationBuckets(burstWindow), window: window,
+		mutations:         newMutationBuckets(burstWindow),
+		window:            window,
 	}
 }
 
@@ -47,7 +53,10 @@ func (q *Quotas) OnMetadataUpdate(image *metadata.Image, delta *metadata.Delta) 
 		return
 	}
 	limited := false
-	for _, l := range []*quotaLimits{&q.Produce.quotaLimits, &q.Fetch.quotaLimits, &q.requestTime.quotaLimits, &q.mutations.quotaLimits, &q.ipConnections.quotaLimits} {
+	for _, l := range []*quotaLimits{
+		&q.Produce.quotaLimits, &q.Fetch.quotaLimits, &q.requestTime.quotaLimits, &q.mutations.quotaLimits,
+		&q.ipConnections.quotaLimits,
+	} {
 		l.reload(image)
 		limited = limited || l.byEntity.Load() != nil
 	}
@@ -68,7 +77,9 @@ func (q *Quotas) HasRequestQuota() bool { return q.requestTime.byEntity.Load() !
 
 // RecordRequestTime records a request's processing time and returns the throttle time, capped at
 // one quota window.
-func (q *Quotas) RecordRequestTime(principal, clientID string, elapsed time.Duration, now time.Time) (throttle time.Duration) {
+func (q *Quotas) RecordRequestTime(
+	principal, clientID string, elapsed time.Duration, now time.Time,
+) (throttle time.Duration) {
 	quota := q.requestTime.QuotaFor(principal, clientID)
 	if quota == nil {
 		return 0
@@ -161,7 +172,8 @@ func (s *ClientQuota) TryRecord(amount float64, now time.Time) (throttle time.Du
 			return
 		}
 		r.add(amount, now, s.manager.window)
-		throttle, granted = s.throttleTime(r, 0, now), true
+		throttle = s.throttleTime(r, 0, now)
+		granted = true
 	})
 	return throttle, granted
 }

@@ -63,8 +63,12 @@ func TestQuotaIsSharedByClientsOfSameEntity(t *testing.T) {
 		// Whether clients with the same user, or the same client ID, share the quota.
 		sameUser, sameClientID bool
 	}{
-		{"user=alice", true, false}, {"user=", true, false}, {"client-id=web", false, true}, {"client-id=", false, true},
-		{"user=alice,client-id=web", false, false}, {"user=,client-id=", false, false},
+		{"user=alice", true, false},
+		{"user=", true, false},
+		{"client-id=web", false, true},
+		{"client-id=", false, true},
+		{"user=alice,client-id=web", false, false},
+		{"user=,client-id=", false, false},
 	} {
 		m := newTestQuotaManager(t, map[string]float64{c.quota: 100})
 		require.Positive(t, m.QuotaFor("User:alice", "web").Record(2000, quotaStart))
@@ -82,7 +86,8 @@ func TestQuotaIsSharedByClientsOfSameEntity(t *testing.T) {
 func TestThrottleTimeMatchesKafka(t *testing.T) {
 	quota := newTestQuotaManager(t, map[string]float64{"user=": 5000}).QuotaFor("User:alice", "web")
 	require.Equal(t, 2025*time.Millisecond, quota.Record(60125, quotaStart))
-	require.Equal(t, 2025*time.Millisecond, quota.Record(0, quotaStart.Add(time.Second)), "missing windows must count as empty")
+	require.Equal(t, 2025*time.Millisecond, quota.Record(0, quotaStart.Add(time.Second)),
+		"missing windows must count as empty")
 	require.Equal(t, 1525*time.Millisecond, quota.Record(0, quotaStart.Add(1500*time.Millisecond)))
 	require.Zero(t, quota.Record(0, quotaStart.Add(11*time.Second)))
 }
@@ -94,7 +99,9 @@ func TestThroughputConvergesToQuota(t *testing.T) {
 	const rate, latency = 1e6, 500 * time.Microsecond
 	for _, size := range []float64{16e3, 100e3} {
 		for name, use := range map[string]func(*ClientQuota, time.Time) (time.Duration, float64){
-			"produce": func(s *ClientQuota, now time.Time) (time.Duration, float64) { return s.Record(size, now), size },
+			"produce": func(s *ClientQuota, now time.Time) (time.Duration, float64) {
+				return s.Record(size, now), size
+			},
 			"fetch": func(s *ClientQuota, now time.Time) (time.Duration, float64) {
 				throttle, granted := s.TryRecord(size, now)
 				if !granted {
@@ -158,13 +165,21 @@ func TestQuotaClientIDFloodDoesNotThrottleOtherUsers(t *testing.T) {
 // quotas.
 func newTestQuotas(t *testing.T, key string, value float64, entity ...metadata.QuotaEntity) *Quotas {
 	t.Helper()
-	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{&metadata.ClientQuotaRecord{Entity: entity, QuotaKey: key, Value: value}}, metadata.Position{})
+	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{&metadata.ClientQuotaRecord{
+		Entity:   entity,
+		QuotaKey: key,
+		Value:    value,
+	}}, metadata.Position{})
 	require.NoError(t, err)
 	q := NewQuotas(config.New(nil))
 	require.Nil(t, q.IfEnabled())
 	q.OnMetadataUpdate(image, delta)
 	require.NotNil(t, q.IfEnabled())
-	image, delta, err = metadata.Apply(image, []metadata.Record{&metadata.ClientQuotaRecord{Entity: entity, QuotaKey: key, Remove: true}}, metadata.Position{})
+	image, delta, err = metadata.Apply(image, []metadata.Record{&metadata.ClientQuotaRecord{
+		Entity:   entity,
+		QuotaKey: key,
+		Remove:   true,
+	}}, metadata.Position{})
 	require.NoError(t, err)
 	without := NewQuotas(config.New(nil))
 	without.enabled.Store(true)
@@ -199,20 +214,26 @@ func TestMutationQuotaStrictRejectsAndPermissiveThrottles(t *testing.T) {
 	require.True(t, full.Spend(11), "bucket capacity is 11 s of quota")
 	require.True(t, full.Spend(1))
 	require.False(t, full.Spend(1))
-	require.Nil(t, newTestQuotas(t, "request_percentage", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser}).NewMutationQuota("User:alice", "web", true, nil))
+	require.Nil(t,
+		newTestQuotas(t, "request_percentage", 1, metadata.QuotaEntity{EntityType: metadata.QuotaUser}).
+			NewMutationQuota("User:alice", "web", true, nil))
 }
 
 func TestRequestQuotaIsPercentageOfOneThread(t *testing.T) {
 	q := newTestQuotas(t, "request_percentage", 10, metadata.QuotaEntity{EntityType: metadata.QuotaClientID})
 	require.Zero(t, q.RecordRequestTime("User:alice", "web", time.Second, quotaStart), "10 % of ten seconds")
 	require.Equal(t, 100*time.Millisecond, q.RecordRequestTime("User:alice", "web", 10*time.Millisecond, quotaStart))
-	require.Equal(t, time.Second, q.RecordRequestTime("User:alice", "web", time.Minute, quotaStart), "throttle time must be capped at one window")
+	require.Equal(t, time.Second, q.RecordRequestTime("User:alice", "web", time.Minute, quotaStart),
+		"throttle time must be capped at one window")
 	require.Zero(t, q.RecordRequestTime("User:alice", "app", time.Second, quotaStart))
 }
 
 func TestConnectionRateQuotaThrottlesPerIP(t *testing.T) {
 	address := "10.0.0.1"
-	for _, entity := range []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}, {EntityType: metadata.QuotaIP, EntityName: &address}} {
+	for _, entity := range []metadata.QuotaEntity{
+		{EntityType: metadata.QuotaIP},
+		{EntityType: metadata.QuotaIP, EntityName: &address},
+	} {
 		q := newTestQuotas(t, "connection_creation_rate", 1, entity)
 		for range 10 {
 			require.Zero(t, q.RecordIPConnection(address, quotaStart))

@@ -40,8 +40,12 @@ func (o *entityUsageMap[T]) update(entity quotaEntity, now time.Time, f func(*T)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.entries == nil {
-		o.entries, o.seed = map[uint64]*T{}, maphash.MakeSeed()
-		o.maxEntries = max(minEntitiesForEviction, membudget.Current().Cap(membudget.Quotas, maxTrackedEntities*entityBytes)/entityBytes)
+		o.entries = map[uint64]*T{}
+		o.seed = maphash.MakeSeed()
+		o.maxEntries = max(
+			minEntitiesForEviction,
+			membudget.Current().Cap(membudget.Quotas, maxTrackedEntities*entityBytes)/entityBytes,
+		)
 	}
 	key := maphash.Comparable(o.seed, entity)
 	state := o.entries[key]

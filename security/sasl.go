@@ -67,7 +67,9 @@ func (e *AuthenticationError) Error() string { return cmp.Or(e.Reason, e.Message
 
 // errAuthzIDMismatch rejects an authorization ID that differs from the username; impersonation is
 // not supported.
-var errAuthzIDMismatch = &AuthenticationError{Message: "Authentication failed: Client requested an authorization id that is different from username"}
+var errAuthzIDMismatch = &AuthenticationError{
+	Message: "Authentication failed: Client requested an authorization id that is different from username",
+}
 
 // Supported SASL mechanisms.
 const (
@@ -120,7 +122,10 @@ type CredentialSources struct {
 // NewMechanisms returns the SASL mechanisms enabled on a listener. It fails if a mechanism is
 // unsupported or misconfigured.
 func NewMechanisms(v *config.Values, listener string, sources CredentialSources) (*Mechanisms, error) {
-	m := &Mechanisms{Names: config.Get(v.Listener(listener, ""), config.SaslEnabledMechanisms), factories: map[string]func() SASLServer{}}
+	m := &Mechanisms{
+		Names:     config.Get(v.Listener(listener, ""), config.SaslEnabledMechanisms),
+		factories: map[string]func() SASLServer{},
+	}
 	if len(m.Names) == 0 {
 		return nil, errors.New("sasl.enabled.mechanisms is empty")
 	}
@@ -135,12 +140,18 @@ func NewMechanisms(v *config.Values, listener string, sources CredentialSources)
 	return m, nil
 }
 
-func newSASLServerFactory(v *config.Values, listener, name string, sources CredentialSources) (func() SASLServer, error) {
+func newSASLServerFactory(
+	v *config.Values, listener, name string, sources CredentialSources,
+) (func() SASLServer, error) {
 	handler := mechanismConfigName(listener, name, config.SaslServerCallbackHandlerClass.Name())
 	class, _ := v.Raw(handler)
-	isDefault := class == "" || name == Plain && class == config.PlainCallbackHandler || name != Plain && class == config.ScramCallbackHandler
+	isDefault := class == "" ||
+		name == Plain && class == config.PlainCallbackHandler ||
+		name != Plain && class == config.ScramCallbackHandler
 	if !isDefault && name != OAuthBearer {
-		return nil, fmt.Errorf("%s: custom callback handler %s is not supported; remove the config to use the built-in authentication", handler, class)
+		return nil, fmt.Errorf(
+			"%s: custom callback handler %s is not supported; remove the config to use the built-in authentication",
+			handler, class)
 	}
 	switch name {
 	case Plain:
@@ -195,7 +206,8 @@ type SASLClient func(message []byte) (response []byte, err error)
 // NewSASLClient returns a PLAIN or SCRAM client that uses the username and password options of a
 // JAAS entry.
 func NewSASLClient(mechanism string, jaas JAASEntry) (SASLClient, error) {
-	user, password := jaas.Options["username"], jaas.Options["password"]
+	user := jaas.Options["username"]
+	password := jaas.Options["password"]
 	if cmp.Or(user, password) == "" {
 		return nil, fmt.Errorf("the JAAS configuration for %s has no username and password, which are required to authenticate to other nodes", mechanism)
 	}

@@ -72,7 +72,8 @@ func (o *oauthBearerServer) Next(message []byte) ([]byte, *Identity, error) {
 	}
 	if authzID != "" && authzID != identity.Name {
 		return nil, nil, &AuthenticationError{Message: fmt.Sprintf(
-			"Authentication failed: Client requested an authorization id (%s) that is different from the token's principal name (%s)", authzID, identity.Name)}
+			"Authentication failed: Client requested an authorization id (%s) that is different from the token's principal name (%s)",
+			authzID, identity.Name)}
 	}
 	return []byte{}, identity, nil
 }
@@ -82,8 +83,9 @@ func (o *oauthBearerServer) Next(message []byte) ([]byte, *Identity, error) {
 //
 //nolint:gochecknoglobals // read-only
 var (
-	bearerMessagePattern = lazyRegexp(`^n,(?:a=((?:[\x01-\x2b\x2d-\x3c\x3e-\x7f]|=2C|=3D)+))?,\x01((?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)*)\x01$`)
-	bearerTokenPattern   = lazyRegexp(`^(?i:bearer) +([-_.a-zA-Z0-9]+)$`)
+	bearerMessagePattern = lazyRegexp(
+		`^n,(?:a=((?:[\x01-\x2b\x2d-\x3c\x3e-\x7f]|=2C|=3D)+))?,\x01((?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)*)\x01$`)
+	bearerTokenPattern = lazyRegexp(`^(?i:bearer) +([-_.a-zA-Z0-9]+)$`)
 )
 
 func parseBearerMessage(message string) (authzID, token string, err error) {

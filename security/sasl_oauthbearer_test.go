@@ -37,13 +37,20 @@ func newSigner(t testing.TB) jwtSigner {
 }
 
 func (s jwtSigner) jwks(id string) []byte {
-	text, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: &s.key.PublicKey, KeyID: id, Use: "sig"}}})
+	text, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{
+		Key:   &s.key.PublicKey,
+		KeyID: id,
+		Use:   "sig",
+	}}})
 	require.NoError(s, err)
 	return text
 }
 
 func (s jwtSigner) sign(algorithm jose.SignatureAlgorithm, key any, id string, c jwtClaims) string {
-	joseSigner, err := jose.NewSigner(jose.SigningKey{Algorithm: algorithm, Key: jose.JSONWebKey{Key: key, KeyID: id}}, nil)
+	joseSigner, err := jose.NewSigner(jose.SigningKey{
+		Algorithm: algorithm,
+		Key:       jose.JSONWebKey{Key: key, KeyID: id},
+	}, nil)
 	require.NoError(s, err)
 	text, err := jwt.Signed(joseSigner).Claims(map[string]any(c)).Serialize()
 	require.NoError(s, err)
@@ -62,13 +69,15 @@ func validClaims(overrides jwtClaims) jwtClaims {
 
 func unsignedToken(c jwtClaims) string {
 	body, _ := json.Marshal(c)
-	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + base64.RawURLEncoding.EncodeToString(body) + "."
+	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." +
+		base64.RawURLEncoding.EncodeToString(body) + "."
 }
 
 // newOAuthMechanisms returns the SASL mechanisms of a listener with OAUTHBEARER enabled.
 func newOAuthMechanisms(jaas string, settings map[string]string, fetch JWKSFetcher) (*Mechanisms, error) {
 	props := map[string]string{
-		"sasl.enabled.mechanisms": OAuthBearer, "listener.name.ext.oauthbearer.sasl.jaas.config": "x.OAuthBearerLoginModule required " + jaas + ";",
+		"sasl.enabled.mechanisms":                        OAuthBearer,
+		"listener.name.ext.oauthbearer.sasl.jaas.config": "x.OAuthBearerLoginModule required " + jaas + ";",
 	}
 	maps.Copy(props, settings)
 	return NewMechanisms(config.New(props), "EXT", CredentialSources{FetchJWKS: fetch})
@@ -82,7 +91,8 @@ var signedJWTConfig = map[string]string{
 // signWithEmbeddedKey returns a forged token that embeds its own signing key but claims the trusted
 // key's ID.
 func (s jwtSigner) signWithEmbeddedKey(id string) string {
-	options := (&jose.SignerOptions{EmbedJWK: true}).WithHeader("kid", id).WithHeader("jku", "https://evil.example/keys")
+	options := (&jose.SignerOptions{EmbedJWK: true}).WithHeader("kid", id).WithHeader("jku",
+		"https://evil.example/keys")
 	joseSigner, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: s.key}, options)
 	require.NoError(s, err)
 	text, err := jwt.Signed(joseSigner).Claims(map[string]any(validClaims(nil))).Serialize()
@@ -112,15 +122,21 @@ func authenticateBearer(t testing.TB, m *Mechanisms, token string) (identity str
 // The expected results were recorded from Apache Kafka 4.4.0.
 func TestJWTValidationMatchesKafka(t *testing.T) {
 	s, other := newSigner(t), newSigner(t)
-	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) { return s.jwks("k1"), nil })
+	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) {
+		return s.jwks("k1"), nil
+	})
 	require.NoError(t, err)
 	now := time.Now().Unix()
 	for name, token := range map[string]string{
-		"RS256":                     s.sign(jose.RS256, s.key, "k1", validClaims(nil)),
-		"RS512 without a kid":       s.sign(jose.RS512, s.key, "", validClaims(nil)),
-		"one audience of two":       s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"aud": []string{"x", "kafka"}})),
-		"issued in the future":      s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now + 300})),
-		"expired within clock skew": s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now - 60, "exp": now - 5})),
+		"RS256":               s.sign(jose.RS256, s.key, "k1", validClaims(nil)),
+		"RS512 without a kid": s.sign(jose.RS512, s.key, "", validClaims(nil)),
+		"one audience of two": s.sign(
+			jose.RS256, s.key, "k1", validClaims(jwtClaims{"aud": []string{"x", "kafka"}}),
+		),
+		"issued in the future": s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now + 300})),
+		"expired within clock skew": s.sign(
+			jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now - 60, "exp": now - 5}),
+		),
 		"scopes as a single string": s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"scope": "a a"})),
 		"subject with whitespace":   s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"sub": " alice "})),
 	} {
@@ -128,40 +144,54 @@ func TestJWTValidationMatchesKafka(t *testing.T) {
 		require.Equal(t, "alice", identity, "%s: %s", name, errText)
 	}
 	for name, token := range map[string]string{
-		"unknown kid":              s.sign(jose.RS256, s.key, "k2", validClaims(nil)),
-		"wrong key":                s.sign(jose.RS256, other.key, "k1", validClaims(nil)),
-		"embedded untrusted key":   other.signWithEmbeddedKey("k1"),
-		"no signature":             unsignedToken(validClaims(nil)),
-		"signature stripped":       strings.TrimRight(s.sign(jose.RS256, s.key, "k1", validClaims(nil)), "-_abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"),
+		"unknown kid":            s.sign(jose.RS256, s.key, "k2", validClaims(nil)),
+		"wrong key":              s.sign(jose.RS256, other.key, "k1", validClaims(nil)),
+		"embedded untrusted key": other.signWithEmbeddedKey("k1"),
+		"no signature":           unsignedToken(validClaims(nil)),
+		"signature stripped": strings.TrimRight(
+			s.sign(jose.RS256, s.key, "k1", validClaims(nil)),
+			"-_abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789",
+		),
 		"HMAC with the public key": s.sign(jose.HS256, s.jwks("k1"), "k1", validClaims(nil)),
 		"wrong audience":           s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"aud": "kafka/"})),
 		"no audience":              s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"aud": nil})),
-		"wrong issuer":             s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iss": "https://id.example/"})),
-		"no issuer":                s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iss": nil})),
-		"missing exp":              s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"exp": nil})),
-		"missing iat":              s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": nil})),
-		"missing sub":              s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"sub": nil})),
-		"blank sub":                s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"sub": " "})),
-		"nbf in the future":        s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"nbf": now + 300})),
-		"expired":                  s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now - 300, "exp": now - 60})),
-		"exp before iat":           s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now + 900})),
-		"an empty scope":           s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"scope": []string{"a", ""}})),
-		"duplicate scope":          s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"scope": []string{"a", "a"}})),
-		"malformed token":          "x",
-		"exp underflows":           s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"exp": -1e300})),
-		"exp overflows":            s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"exp": 1e300})),
+		"wrong issuer": s.sign(
+			jose.RS256, s.key, "k1", validClaims(jwtClaims{"iss": "https://id.example/"}),
+		),
+		"no issuer":         s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iss": nil})),
+		"missing exp":       s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"exp": nil})),
+		"missing iat":       s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": nil})),
+		"missing sub":       s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"sub": nil})),
+		"blank sub":         s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"sub": " "})),
+		"nbf in the future": s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"nbf": now + 300})),
+		"expired": s.sign(
+			jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now - 300, "exp": now - 60}),
+		),
+		"exp before iat": s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"iat": now + 900})),
+		"an empty scope": s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"scope": []string{"a", ""}})),
+		"duplicate scope": s.sign(
+			jose.RS256, s.key, "k1", validClaims(jwtClaims{"scope": []string{"a", "a"}}),
+		),
+		"malformed token": "x",
+		"exp underflows":  s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"exp": -1e300})),
+		"exp overflows":   s.sign(jose.RS256, s.key, "k1", validClaims(jwtClaims{"exp": 1e300})),
 	} {
 		identity, errText := authenticateBearer(t, m, token)
 		require.Empty(t, identity, name)
 		require.JSONEq(t, `{"status":"invalid_token"}`, errText, name)
 	}
 	e := m.NewServer(OAuthBearer)
-	_, _, err = e.Next([]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, strings.Repeat("k", 2900), validClaims(nil)) + "\x01\x01"))
+	_, _, err = e.Next(
+		[]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, strings.Repeat("k", 2900), validClaims(nil)) +
+			"\x01\x01"),
+	)
 	require.NoError(t, err)
 	require.Less(t, len(TokenRejection(e).Error()), 400, "the logged reason must be truncated")
 	_, _, err = e.Next([]byte(`\x01`)) // Sarama sends this escape sequence literally.
 	require.EqualError(t, err, TokenRejection(e).Error())
-	_, _, err = m.NewServer(OAuthBearer).Next([]byte("n,a=bob,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k1", validClaims(nil)) + "\x01\x01"))
+	_, _, err = m.NewServer(OAuthBearer).Next(
+		[]byte("n,a=bob,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k1", validClaims(nil)) + "\x01\x01"),
+	)
 	require.EqualError(t, err, "Authentication failed: Client requested an authorization id (bob) that is different from the token's principal name (alice)")
 }
 
@@ -169,12 +199,16 @@ func TestJWTValidationMatchesKafka(t *testing.T) {
 // delay.
 func TestOAuthBearerRejectsSecondTokenInExchange(t *testing.T) {
 	s := newSigner(t)
-	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) { return s.jwks("k1"), nil })
+	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) {
+		return s.jwks("k1"), nil
+	})
 	require.NoError(t, err)
 	e := m.NewServer(OAuthBearer)
 	_, _, err = e.Next([]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k2", validClaims(nil)) + "\x01\x01"))
 	require.NoError(t, err)
-	_, identity, err := e.Next([]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k1", validClaims(nil)) + "\x01\x01"))
+	_, identity, err := e.Next(
+		[]byte("n,,\x01auth=Bearer " + s.sign(jose.RS256, s.key, "k1", validClaims(nil)) + "\x01\x01"),
+	)
 	require.Nil(t, identity)
 	require.EqualError(t, err, TokenRejection(e).Error())
 }
@@ -182,7 +216,9 @@ func TestOAuthBearerRejectsSecondTokenInExchange(t *testing.T) {
 // The JWT header is unauthenticated input that is parsed before signature verification.
 func TestOversizedJWTHeaderIsRejected(t *testing.T) {
 	s, id := newSigner(t), strings.Repeat("k", 3100)
-	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) { return s.jwks(id), nil })
+	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) {
+		return s.jwks(id), nil
+	})
 	require.NoError(t, err)
 	identity, _ := authenticateBearer(t, m, s.sign(jose.RS256, s.key, id, validClaims(nil)))
 	require.Empty(t, identity)
@@ -202,7 +238,8 @@ func TestUnknownKeyIDsTriggerSingleJWKSFetch(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.False(t, m.AcceptsUnsignedTokens())
-	unknown, known := s.sign(jose.RS256, s.key, "k2", validClaims(nil)), s.sign(jose.RS256, s.key, "k1", validClaims(nil))
+	unknown := s.sign(jose.RS256, s.key, "k2", validClaims(nil))
+	known := s.sign(jose.RS256, s.key, "k1", validClaims(nil))
 	var wg sync.WaitGroup
 	for range 10 {
 		wg.Go(func() {
@@ -277,7 +314,9 @@ func TestJWKSCacheRefreshesWhenStaleOrKeyMissing(t *testing.T) {
 func TestUnsignedTokensRequireOptIn(t *testing.T) {
 	_, err := newOAuthMechanisms("", nil, nil)
 	require.ErrorContains(t, err, "set sasl.oauthbearer.jwks.endpoint.url")
-	m, err := newOAuthMechanisms("", map[string]string{"listener.name.ext.oauthbearer.sasl.server.callback.handler.class": "x." + unsecuredValidatorClass}, nil)
+	m, err := newOAuthMechanisms("", map[string]string{
+		"listener.name.ext.oauthbearer.sasl.server.callback.handler.class": "x." + unsecuredValidatorClass,
+	}, nil)
 	require.NoError(t, err)
 	now := time.Now().Unix()
 	identity, _ := authenticateBearer(t, m, unsignedToken(jwtClaims{"sub": "bob", "exp": now + 60}))
@@ -285,17 +324,29 @@ func TestUnsignedTokensRequireOptIn(t *testing.T) {
 	require.True(t, m.AcceptsUnsignedTokens())
 	s := newSigner(t)
 	for name, token := range map[string]string{
-		"signed": s.sign(jose.RS256, s.key, "", validClaims(nil)), "missing exp": unsignedToken(jwtClaims{"sub": "bob"}), "expired": unsignedToken(jwtClaims{"sub": "bob", "exp": now - 1}),
-		"issued in the future": unsignedToken(jwtClaims{"sub": "bob", "exp": now + 60, "iat": now + 30}), "missing sub": unsignedToken(jwtClaims{"exp": now + 60}),
+		"signed":               s.sign(jose.RS256, s.key, "", validClaims(nil)),
+		"missing exp":          unsignedToken(jwtClaims{"sub": "bob"}),
+		"expired":              unsignedToken(jwtClaims{"sub": "bob", "exp": now - 1}),
+		"issued in the future": unsignedToken(jwtClaims{"sub": "bob", "exp": now + 60, "iat": now + 30}),
+		"missing sub":          unsignedToken(jwtClaims{"exp": now + 60}),
 	} {
 		identity, _ := authenticateBearer(t, m, token)
 		require.Empty(t, identity, name)
 	}
-	m, err = newOAuthMechanisms(`unsecuredValidatorRequiredScope="write read" unsecuredValidatorPrincipalClaimName=name`, nil, nil)
+	m, err = newOAuthMechanisms(
+		`unsecuredValidatorRequiredScope="write read" unsecuredValidatorPrincipalClaimName=name`, nil, nil)
 	require.NoError(t, err)
-	identity, _ = authenticateBearer(t, m, unsignedToken(jwtClaims{"name": "carol", "exp": now + 60, "scope": "read write x"}))
+	identity, _ = authenticateBearer(t, m, unsignedToken(jwtClaims{
+		"name":  "carol",
+		"exp":   now + 60,
+		"scope": "read write x",
+	}))
 	require.Equal(t, "carol", identity)
-	_, errText := authenticateBearer(t, m, unsignedToken(jwtClaims{"name": "carol", "exp": now + 60, "scope": []string{"read"}}))
+	_, errText := authenticateBearer(t, m, unsignedToken(jwtClaims{
+		"name":  "carol",
+		"exp":   now + 60,
+		"scope": []string{"read"},
+	}))
 	require.JSONEq(t, `{"status":"insufficient_scope", "scope":"[write, read]"}`, errText)
 }
 
@@ -311,7 +362,9 @@ func TestNewMechanismsRejectsInvalidOAuthConfig(t *testing.T) {
 		given, err := config.ParseProperties([]byte(setting))
 		require.NoError(t, err)
 		maps.Copy(settings, given)
-		_, err = newOAuthMechanisms("", settings, func(*url.URL, *config.Values) ([]byte, error) { return nil, errors.New("endpoint unreachable") })
+		_, err = newOAuthMechanisms("", settings, func(*url.URL, *config.Values) ([]byte, error) {
+			return nil, errors.New("endpoint unreachable")
+		})
 		require.ErrorContains(t, err, errText)
 	}
 	_, err := NewMechanisms(config.New(map[string]string{
@@ -326,14 +379,18 @@ func FuzzBearerMessages(f *testing.F) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	keys, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "k1"}}})
 	require.NoError(f, err)
-	signed, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) { return keys, nil })
+	signed, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) {
+		return keys, nil
+	})
 	require.NoError(f, err)
 	s := newSigner(f)
 	unsecured, err := newOAuthMechanisms(`unsecuredValidatorRequiredScope="a b"`, nil, nil)
 	require.NoError(f, err)
 	for _, token := range []string{
-		s.sign(jose.EdDSA, key, "k1", validClaims(nil)), s.signWithEmbeddedKey("k1"), unsignedToken(validClaims(jwtClaims{"sub": "bob"})),
-		unsignedToken(validClaims(jwtClaims{"scope": "a b"})), unsignedToken(validClaims(jwtClaims{"scope": []any{"a", "b", 1, nil}, "exp": 1e300})),
+		s.sign(jose.EdDSA, key, "k1", validClaims(nil)), s.signWithEmbeddedKey("k1"),
+		unsignedToken(validClaims(jwtClaims{"sub": "bob"})),
+		unsignedToken(validClaims(jwtClaims{"scope": "a b"})),
+		unsignedToken(validClaims(jwtClaims{"scope": []any{"a", "b", 1, nil}, "exp": 1e300})),
 	} {
 		f.Add("n,,\x01auth=Bearer "+token+"\x01\x01", "\x01")
 		f.Add("n,a=alice,\x01team=a b\x01auth=bearer  "+token+"\x01\x01", `\x01`)

@@ -17,14 +17,19 @@ type plainServer struct {
 func (p *plainServer) Next(message []byte) ([]byte, *Identity, error) {
 	parts := strings.SplitN(string(message), "\x00", 4)
 	if len(parts) != 3 {
-		return nil, nil, &AuthenticationError{Message: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))}
+		return nil, nil, &AuthenticationError{
+			Message: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts)),
+		}
 	}
-	authzID, user, password := parts[0], parts[1], parts[2]
+	authzID := parts[0]
+	user := parts[1]
+	password := parts[2]
 	p.user = user
 	expected, known := p.passwords[user]
 	// Compare fixed-length hashes, so that timing reveals neither the password nor whether the user
 	// exists.
-	gotHash, wantHash := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(expected))
+	gotHash := sha256.Sum256([]byte(password))
+	wantHash := sha256.Sum256([]byte(expected))
 	matches := subtle.ConstantTimeCompare(gotHash[:], wantHash[:]) == 1
 	switch {
 	case user == "":

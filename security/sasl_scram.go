@@ -26,7 +26,8 @@ const (
 	MaxScramIterations = 16384
 )
 
-var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, ScramSHA512: scram.SHA512} //nolint:gochecknoglobals // read-only table
+//nolint:gochecknoglobals // read-only table
+var scramHashes = map[string]scram.HashGeneratorFcn{ScramSHA256: scram.SHA256, ScramSHA512: scram.SHA512}
 
 // scramServer implements SCRAM (RFC 5802). franz-go sends an authorization ID in its first message
 // but omits it from the GS2 header repeated in its final message. Kafka does not compare the
@@ -55,7 +56,8 @@ var errInvalidCredentials = errors.New("unknown user, wrong password, or malform
 
 // errNonceMismatch reports a client-final message with the wrong nonce. Kafka's ScramSaslServer
 // also requires an exact match, which fails for clients that prepend their nonce a second time.
-var errNonceMismatch = errors.New("invalid nonce in the final SCRAM message; if the client uses librdkafka, upgrade it to 2.6.1 or later")
+var errNonceMismatch = errors.New(
+	"invalid nonce in the final SCRAM message; if the client uses librdkafka, upgrade it to 2.6.1 or later")
 
 func newScramServerFactory(mechanism string, sources CredentialSources) func() SASLServer {
 	// To hinder username enumeration, an unknown user gets a stable fake salt and fails at the same
@@ -88,7 +90,9 @@ func newScramServerFactory(mechanism string, sources CredentialSources) func() S
 
 func (c ScramCredential) toStoredCredentials() scram.StoredCredentials {
 	return scram.StoredCredentials{
-		KeyFactors: scram.KeyFactors{Salt: string(c.Salt), Iters: c.Iterations}, StoredKey: c.StoredKey, ServerKey: c.ServerKey,
+		KeyFactors: scram.KeyFactors{Salt: string(c.Salt), Iters: c.Iterations},
+		StoredKey:  c.StoredKey,
+		ServerKey:  c.ServerKey,
 	}
 }
 
@@ -150,7 +154,12 @@ func (s *scramServer) lookup(name string) (scram.StoredCredentials, error) {
 		} else if *s.credential, s.tokenOwner = s.tokens(name); s.tokenOwner == nil {
 			// Like an existing token, an unknown token gets a new salt in each exchange.
 			key := []byte(rand.Text())
-			*s.credential = ScramCredential{Salt: []byte(rand.Text()), StoredKey: key, ServerKey: key, Iterations: MinScramIterations}
+			*s.credential = ScramCredential{
+				Salt:       []byte(rand.Text()),
+				StoredKey:  key,
+				ServerKey:  key,
+				Iterations: MinScramIterations,
+			}
 		}
 	}
 	return s.credential.toStoredCredentials(), nil

@@ -17,7 +17,13 @@ func TestParseJAASConfigMatchesKafka(t *testing.T) {
 		username=node  /* one word */ password="se;c\"r=\145t" "user_*"='p"w' user_a.b="" é="\t";`)
 	require.NoError(t, err)
 	require.Equal(t, "org.apache.kafka.common.security.plain.PlainLoginModule", jaas.Module)
-	require.Equal(t, map[string]string{"username": "node", "password": `se;c"r=et`, "user_*": `p"w`, "user_a.b": "", "é": "\t"}, jaas.Options)
+	require.Equal(t, map[string]string{
+		"username": "node",
+		"password": `se;c"r=et`,
+		"user_*":   `p"w`,
+		"user_a.b": "",
+		"é":        "\t",
+	}, jaas.Options)
 	require.Equal(t, map[string]string{"*": `p"w`, "a.b": ""}, jaas.plainUsers())
 	for text, wantErr := range map[string]string{
 		"":                                   "Login module not specified",
@@ -36,7 +42,9 @@ func TestParseJAASConfigMatchesKafka(t *testing.T) {
 
 func scramUsers(t testing.TB) ScramCredentialLookup {
 	users := map[string]*metadata.UserScramCredentialRecord{}
-	for _, text := range []string{"SCRAM-SHA-256=[name=alice,password=alice-secret]", `SCRAM-SHA-512=[name="a,b",password="x,y",iterations=8192]`} {
+	for _, text := range []string{
+		"SCRAM-SHA-256=[name=alice,password=alice-secret]", `SCRAM-SHA-512=[name="a,b",password="x,y",iterations=8192]`,
+	} {
 		c, err := ParseScramUser(text)
 		require.NoError(t, err)
 		users[text[:13]+c.Name] = c
@@ -60,9 +68,14 @@ func newTestMechanisms(t testing.TB) *Mechanisms {
 }
 
 // runSASLExchange authenticates this package's SASL client against its server.
-func runSASLExchange(t *testing.T, m *Mechanisms, mechanism, user, password string) (identity *Identity, steps int, err error) {
+func runSASLExchange(
+	t *testing.T, m *Mechanisms, mechanism, user, password string,
+) (identity *Identity, steps int, err error) {
 	t.Helper()
-	client, err := NewSASLClient(mechanism, JAASEntry{Options: map[string]string{"username": user, "password": password}})
+	client, err := NewSASLClient(mechanism, JAASEntry{Options: map[string]string{
+		"username": user,
+		"password": password,
+	}})
 	require.NoError(t, err)
 	server := m.NewServer(mechanism)
 	var response []byte
@@ -84,7 +97,11 @@ func runSASLExchange(t *testing.T, m *Mechanisms, mechanism, user, password stri
 func TestSASLClientAuthenticatesWithPlainAndScram(t *testing.T) {
 	m := newTestMechanisms(t)
 	require.Equal(t, []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"}, m.Names)
-	for _, c := range [][3]string{{Plain, "alice", "alice-secret"}, {ScramSHA256, "alice", "alice-secret"}, {ScramSHA512, "a,b", "x,y"}} {
+	for _, c := range [][3]string{
+		{Plain, "alice", "alice-secret"},
+		{ScramSHA256, "alice", "alice-secret"},
+		{ScramSHA512, "a,b", "x,y"},
+	} {
 		identity, _, err := runSASLExchange(t, m, c[0], c[1], c[2])
 		require.NoError(t, err)
 		require.Equal(t, c[1], identity.Name)
@@ -118,11 +135,18 @@ func TestInvalidSASLMechanismsAndScramUsersAreRejected(t *testing.T) {
 	for settings, wantErr := range map[string]string{
 		"GSSAPI": "GSSAPI is not supported; use one of PLAIN", "PLAIN": "listener.name.ext.plain.sasl.jaas.config", "": "is empty",
 	} {
-		_, err := NewMechanisms(config.New(map[string]string{"sasl.enabled.mechanisms": settings}), "EXT", CredentialSources{Users: scramUsers(t)})
+		_, err := NewMechanisms(
+			config.New(map[string]string{"sasl.enabled.mechanisms": settings}),
+			"EXT",
+			CredentialSources{Users: scramUsers(t)},
+		)
 		require.ErrorContains(t, err, wantErr)
 	}
-	for _, text := range []string{"", "SCRAM-SHA-1=[name=a,password=s3cret]", "SCRAM-SHA-256=[password=s3cret]", "SCRAM-SHA-256=[name=a]",
-		"SCRAM-SHA-256=[name=a,password=s3cret,iterations=4095]", "SCRAM-SHA-256=[name=a,password=s3cret,saltedpassword=s3cret]"} {
+	for _, text := range []string{
+		"", "SCRAM-SHA-1=[name=a,password=s3cret]", "SCRAM-SHA-256=[password=s3cret]", "SCRAM-SHA-256=[name=a]",
+		"SCRAM-SHA-256=[name=a,password=s3cret,iterations=4095]",
+		"SCRAM-SHA-256=[name=a,password=s3cret,saltedpassword=s3cret]",
+	} {
 		_, err := ParseScramUser(text)
 		require.Error(t, err, text)
 		require.NotContains(t, err.Error(), "s3cret")

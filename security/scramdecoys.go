@@ -42,7 +42,8 @@ const (
 func NewScramDecoys(image *metadata.Image) *ScramDecoys {
 	d := &ScramDecoys{secret: decoySecret(image), formats: map[string][]saltFormat{}}
 	for c := range image.ScramCredentials() {
-		mechanism, format := ScramSHA256, detectSaltFormat(c.Salt, int(c.Iterations))
+		mechanism := ScramSHA256
+		format := detectSaltFormat(c.Salt, int(c.Iterations))
 		if c.Mechanism == metadata.ScramSHA512 {
 			mechanism = ScramSHA512
 		}
@@ -59,7 +60,8 @@ func NewScramDecoys(image *metadata.Image) *ScramDecoys {
 func decoySecret(image *metadata.Image) (secret []byte) {
 	for b := range image.Brokers() {
 		for _, dir := range b.Directories {
-			if candidate := fmt.Appendf(nil, "%010d %x", b.ID, dir[:]); secret == nil || bytes.Compare(candidate, secret) < 0 {
+			candidate := fmt.Appendf(nil, "%010d %x", b.ID, dir[:])
+			if secret == nil || bytes.Compare(candidate, secret) < 0 {
 				secret = candidate
 			}
 		}
@@ -73,7 +75,10 @@ func decoySecret(image *metadata.Image) (secret []byte) {
 func detectSaltFormat(salt []byte, iterations int) saltFormat {
 	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 	f := saltFormat{length: len(salt), iterations: iterations}
-	for _, alphabet := range []string{base36Alphabet[:16], letters + "234567", base36Alphabet, base36Alphabet + letters, base36Alphabet + letters + "+/"} {
+	for _, alphabet := range []string{
+		base36Alphabet[:16], letters + "234567", base36Alphabet, base36Alphabet + letters,
+		base36Alphabet + letters + "+/",
+	} {
 		if strings.Trim(string(salt), alphabet) == "" {
 			f.alphabet = alphabet
 			break
@@ -88,7 +93,8 @@ func detectSaltFormat(salt []byte, iterations int) saltFormat {
 // credential returns a credential for an unknown user. No password matches it.
 func (d *ScramDecoys) credential(mechanism, user string) ScramCredential {
 	// Rendezvous hashing keeps most users' formats unchanged when a format is added or removed.
-	format, best := saltFormat{base36Alphabet, kafkaSaltLength, MinScramIterations}, []byte(nil)
+	format := saltFormat{base36Alphabet, kafkaSaltLength, MinScramIterations}
+	best := []byte(nil)
 	userKey := hmacSHA256(d.secret, user)
 	for _, f := range d.formats[mechanism] {
 		if score := hmacSHA256(userKey, fmt.Sprint(f)); bytes.Compare(score, best) > 0 {
@@ -96,7 +102,12 @@ func (d *ScramDecoys) credential(mechanism, user string) ScramCredential {
 		}
 	}
 	key := []byte(rand.Text())
-	return ScramCredential{Salt: format.salt(hmacSHA256(userKey, mechanism)), StoredKey: key, ServerKey: key, Iterations: format.iterations}
+	return ScramCredential{
+		Salt:       format.salt(hmacSHA256(userKey, mechanism)),
+		StoredKey:  key,
+		ServerKey:  key,
+		Iterations: format.iterations,
+	}
 }
 
 // salt derives a salt in this format from 32 random bytes.

@@ -22,8 +22,10 @@ func TestScramDecoysResembleRealCredentials(t *testing.T) {
 		"0123456789abcdef":           `^[0-9a-f]{16}$`,
 	} {
 		decoy := func(dir byte, user string) ScramCredential {
-			return NewScramDecoys(imageWith(t, &metadata.RegisterBrokerRecord{BrokerID: 1, LogDirs: []metadata.UUID{{dir}}},
-				metadata.NewScramCredential("alice", metadata.ScramSHA256, []byte(salt), []byte("p"), 8192))).credential(ScramSHA256, user)
+			return NewScramDecoys(
+				imageWith(t, &metadata.RegisterBrokerRecord{BrokerID: 1, LogDirs: []metadata.UUID{{dir}}},
+					metadata.NewScramCredential("alice", metadata.ScramSHA256, []byte(salt), []byte("p"), 8192))).
+				credential(ScramSHA256, user)
 		}
 		c := decoy(1, "nobody")
 		require.Regexp(t, pattern, string(c.Salt))
@@ -40,6 +42,8 @@ func TestGainsByHostDetectsHostSpecificACLs(t *testing.T) {
 		"ALLOW READ literal t User:a 10.0.0.1": false, "DENY READ literal t User:a 10.0.0.0/8": false,
 		"DENY READ literal t User:b 10.0.0.1": false, "DENY READ literal t User:a *": false,
 	} {
-		require.Equal(t, want, new(Authorizer).GainsByHost(imageWith(t, parseTestACL(t, acl)), &Client{"User:a", "10.0.0.1"}, "10.1.1.1"), acl)
+		require.Equal(t, want,
+			new(Authorizer).GainsByHost(imageWith(t, parseTestACL(t, acl)), &Client{"User:a", "10.0.0.1"}, "10.1.1.1"),
+			acl)
 	}
 }

@@ -40,7 +40,8 @@ func ParseScramUser(text string) (*metadata.UserScramCredentialRecord, error) {
 	}
 	iterations, err := strconv.ParseInt(options["iterations"], 10, 32)
 	if err != nil || iterations < MinScramIterations || iterations > MaxScramIterations {
-		return nil, fmt.Errorf("user %s: iterations must be from %d to %d", name, MinScramIterations, MaxScramIterations)
+		return nil, fmt.Errorf("user %s: iterations must be from %d to %d",
+			name, MinScramIterations, MaxScramIterations)
 	}
 	salt, err := base64.StdEncoding.DecodeString(options["salt"])
 	if err != nil {
@@ -49,7 +50,8 @@ func ParseScramUser(text string) (*metadata.UserScramCredentialRecord, error) {
 	if len(salt) == 0 {
 		salt = []byte(rand.Text())
 	}
-	password, saltedBase64 := options["password"], options["saltedpassword"]
+	password := options["password"]
+	saltedBase64 := options["saltedpassword"]
 	if (password == "") == (saltedBase64 == "") {
 		return nil, fmt.Errorf("user %s: exactly one of password and saltedpassword must be given", name)
 	}

@@ -88,7 +88,11 @@ func VerifyClientCertificates(server, client *tls.Config) error {
 		if err != nil {
 			return err
 		}
-		opts := x509.VerifyOptions{Roots: server.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+		opts := x509.VerifyOptions{
+			Roots:         server.ClientCAs,
+			Intermediates: x509.NewCertPool(),
+			KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		}
 		for _, intermediate := range chain[1:] {
 			opts.Intermediates.AddCert(intermediate)
 		}
@@ -168,8 +172,12 @@ func cipherSuite(name string) *tls.CipherSuite {
 // are never negotiated.
 func UnsupportedTLSEntries(v *config.Values) []string {
 	return append(
-		slices.DeleteFunc(slices.Clone(config.Get(v, config.SSLEnabledProtocols)), func(name string) bool { return tlsVersion(name) != 0 }),
-		slices.DeleteFunc(slices.Clone(config.Get(v, config.SSLCipherSuites)), func(name string) bool { return cipherSuite(name) != nil })...)
+		slices.DeleteFunc(slices.Clone(config.Get(v, config.SSLEnabledProtocols)), func(name string) bool {
+			return tlsVersion(name) != 0
+		}),
+		slices.DeleteFunc(slices.Clone(config.Get(v, config.SSLCipherSuites)), func(name string) bool {
+			return cipherSuite(name) != nil
+		})...)
 }
 
 // ExplainCertificateError adds the reason and the fix to a verification error that a SHA-1 or MD5
@@ -191,9 +199,11 @@ func setTLSVersions(c *tls.Config, protocols []string) error {
 		}
 	}
 	if len(versions) > 0 {
-		c.MinVersion, c.MaxVersion = slices.Min(versions), slices.Max(versions)
+		c.MinVersion = slices.Min(versions)
+		c.MaxVersion = slices.Max(versions)
 	} else if len(protocols) > 0 {
-		return fmt.Errorf("ssl.enabled.protocols: none of %s is supported; add TLSv1.2 or TLSv1.3", strings.Join(protocols, ", "))
+		return fmt.Errorf("ssl.enabled.protocols: none of %s is supported; add TLSv1.2 or TLSv1.3",
+			strings.Join(protocols, ", "))
 	}
 	return nil
 }
@@ -215,7 +225,9 @@ func setCipherSuites(c *tls.Config, names []string) error {
 		}
 	}
 	if len(tls12Suites) == 0 && !has13 {
-		return fmt.Errorf("ssl.cipher.suites: none of %s is supported; add a TLS 1.3 or ECDHE suite, such as TLS_AES_256_GCM_SHA384", strings.Join(names, ", "))
+		return fmt.Errorf(
+			"ssl.cipher.suites: none of %s is supported; add a TLS 1.3 or ECDHE suite, such as TLS_AES_256_GCM_SHA384",
+			strings.Join(names, ", "))
 	}
 	c.CipherSuites = tls12Suites
 	if !has13 {
@@ -233,9 +245,11 @@ func setCipherSuites(c *tls.Config, names []string) error {
 // CertificateIdentityChange describes a disallowed DN or SAN change between two certificates, or
 // returns "" if there is none. As in Kafka, such a change must prevent the certificate reload.
 func CertificateIdentityChange(v *config.Values, old, updated *tls.Config) string {
-	oldLeaf, newLeaf := old.Certificates[0].Leaf, updated.Certificates[0].Leaf
+	oldLeaf := old.Certificates[0].Leaf
+	newLeaf := updated.Certificates[0].Leaf
 	if !config.Get(v, config.SSLAllowDNChanges) && DistinguishedName(oldLeaf) != DistinguishedName(newLeaf) {
-		return fmt.Sprintf("distinguished name changed to %s from %s (ssl.allow.dn.changes)", DistinguishedName(newLeaf), DistinguishedName(oldLeaf))
+		return fmt.Sprintf("distinguished name changed to %s from %s (ssl.allow.dn.changes)",
+			DistinguishedName(newLeaf), DistinguishedName(oldLeaf))
 	}
 	if config.Get(v, config.SSLAllowSANChanges) {
 		return ""

@@ -21,7 +21,8 @@ func mergeBatches(a, b []StateBatch, start int64) []StateBatch {
 	var merged []StateBatch
 	// next is the lowest offset that has not been merged.
 	for next := max(start, 0); ; {
-		a, b = skipBatchesBelow(a, next), skipBatchesBelow(b, next)
+		a = skipBatchesBelow(a, next)
+		b = skipBatchesBelow(b, next)
 		if len(a) == 0 || len(b) > 0 && takesPrecedence(b[0], a[0], next) {
 			a, b = b, a
 		}
@@ -62,7 +63,8 @@ func takesPrecedence(a, b StateBatch, from int64) bool {
 // appendBatch appends b, or extends the last batch if b continues it.
 func appendBatch(batches []StateBatch, b StateBatch) []StateBatch {
 	if n := len(batches); n > 0 {
-		if last := &batches[n-1]; last.LastOffset+1 == b.FirstOffset && last.State == b.State && last.DeliveryCount == b.DeliveryCount {
+		last := &batches[n-1]
+		if last.LastOffset+1 == b.FirstOffset && last.State == b.State && last.DeliveryCount == b.DeliveryCount {
 			last.LastOffset = b.LastOffset
 			return batches
 		}

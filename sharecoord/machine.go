@@ -90,7 +90,9 @@ func (m *Machine) Replay(offset, _ int64, r coordinator.Record) error {
 			p.initialOffset = v.StartOffset
 		}
 		v.Batches = combineBatches(v.Batches, v.StartOffset)
-		p.recordValue, p.snapshotOffset, p.updates = v, offset, 0
+		p.recordValue = v
+		p.snapshotOffset = offset
+		p.updates = 0
 	}
 	p.maxLeaderEpoch = max(p.maxLeaderEpoch, v.LeaderEpoch)
 	return nil
@@ -115,7 +117,8 @@ func (*Machine) ReplayMarker(int64, bool) {}
 // distinct, because a request does not see the records of the others.
 func (m *Machine) Handle(now time.Time, from coordinator.Token, requests ...Request) coordinator.Result {
 	var out coordinator.Result
-	responses, image := make([]Response, len(requests)), m.settings.Image()
+	responses := make([]Response, len(requests))
+	image := m.settings.Image()
 	for i := range requests {
 		r, resp := &requests[i], &responses[i]
 		p := m.partitions[r.Key]
@@ -129,9 +132,14 @@ func (m *Machine) Handle(now time.Time, from coordinator.Token, requests ...Requ
 		case Read:
 			resp.State = p.State
 			if r.State.LeaderEpoch > p.LeaderEpoch {
-				record, resp.Err = m.update(now, r.Key, p, State{LeaderEpoch: r.State.LeaderEpoch, StartOffset: p.StartOffset, DeliveryCompleteCount: p.DeliveryCompleteCount})
+				record, resp.Err = m.update(now, r.Key, p, State{
+					LeaderEpoch:           r.State.LeaderEpoch,
+					StartOffset:           p.StartOffset,
+					DeliveryCompleteCount: p.DeliveryCompleteCount,
+				})
 			}
-			resp.State.LeaderEpoch, resp.State.Batches = r.State.LeaderEpoch, slices.Clone(p.Batches)
+			resp.State.LeaderEpoch = r.State.LeaderEpoch
+			resp.State.Batches = slices.Clone(p.Batches)
 		case Write:
 			record, resp.Err = m.update(now, r.Key, p, p.resolveWrite(r.State))
 		case Delete:
@@ -160,7 +168,8 @@ func validateRequest(r *Request, p *sharePartition, image *metadata.Image) Respo
 	invalid := func(text string) Response {
 		return Response{Err: &protocol.APIError{Code: kerr.InvalidRequest, Text: text}}
 	}
-	hasLeaderEpoch, hasStateEpoch := r.Operation == Read || r.Operation == Write, r.Operation == Initialize || r.Operation == Write
+	hasLeaderEpoch := r.Operation == Read || r.Operation == Write
+	hasStateEpoch := r.Operation == Initialize || r.Operation == Write
 	switch {
 	case r.Key.Partition < 0:
 		return invalid("The partition id cannot be a negative number.")
@@ -187,7 +196,11 @@ func validateRequest(r *Request, p *sharePartition, image *metadata.Image) Respo
 // initialize returns the snapshot that resets a share partition. A repeated request has no effect;
 // in Kafka 4.4, a late duplicate discards the acknowledgements since the first one.
 func (m *Machine) initialize(now time.Time, r *Request, p *sharePartition) (coordinator.Record, *protocol.APIError) {
-	v := recordValue{State: State{StateEpoch: r.State.StateEpoch, StartOffset: r.State.StartOffset}, createdAt: now.UnixMilli(), writtenAt: now.UnixMilli()}
+	v := recordValue{
+		State:     State{StateEpoch: r.State.StateEpoch, StartOffset: r.State.StartOffset},
+		createdAt: now.UnixMilli(),
+		writtenAt: now.UnixMilli(),
+	}
 	if v.StartOffset == Unset {
 		v.DeliveryCompleteCount = Unset
 	}
@@ -196,12 +209,15 @@ func (m *Machine) initialize(now time.Time, r *Request, p *sharePartition) (coor
 		return coordinator.Record{}, stateTooLargeError()
 	case p == nil:
 		if !m.meter.Reserve(membudget.Client{Host: Topic, ID: r.Key.Group}, sharePartitionBytes+len(r.Key.Group)) {
-			return coordinator.Record{}, protocol.NewAPIError(kerr.CoordinatorLoadInProgress, "The broker's memory budget for groups has been reached.")
+			return coordinator.Record{}, protocol.NewAPIError(
+				kerr.CoordinatorLoadInProgress, "The broker's memory budget for groups has been reached.",
+			)
 		}
 	case p.StateEpoch == v.StateEpoch && p.initialOffset == v.StartOffset:
 		return coordinator.Record{}, nil
 	default:
-		v.snapshotEpoch, p.initialOffset = p.snapshotEpoch+1, v.StartOffset
+		v.snapshotEpoch = p.snapshotEpoch + 1
+		p.initialOffset = v.StartOffset
 	}
 	return encodeRecord(keySnapshot, r.Key, &v), nil
 }
@@ -211,11 +227,13 @@ func (m *Machine) initialize(now time.Time, r *Request, p *sharePartition) (coor
 func (p *sharePartition) resolveWrite(w State) State {
 	switch {
 	case w.StartOffset < p.StartOffset:
-		w.StartOffset, w.DeliveryCompleteCount = p.StartOffset, p.DeliveryCompleteCount
+		w.StartOffset = p.StartOffset
+		w.DeliveryCompleteCount = p.DeliveryCompleteCount
 	case w.StartOffset == p.StartOffset:
 		w.DeliveryCompleteCount = max(w.DeliveryCompleteCount, p.DeliveryCompleteCount)
 	}
-	w.LeaderEpoch, w.Batches = p.LeaderEpoch, combineBatches(w.Batches, w.StartOffset)
+	w.LeaderEpoch = p.LeaderEpoch
+	w.Batches = combineBatches(w.Batches, w.StartOffset)
 	return w
 }
 
@@ -226,7 +244,12 @@ func (m *Machine) update(now time.Time, key Key, p *sharePartition, u State) (co
 	if p.updates < m.settings.UpdatesPerSnapshot && m.fitsInBatch(key, 2*(len(p.Batches)+len(u.Batches))) {
 		return encodeRecord(keyUpdate, key, &recordValue{State: u, snapshotEpoch: p.snapshotEpoch}), nil
 	}
-	v := recordValue{State: p.State, snapshotEpoch: p.snapshotEpoch + 1, createdAt: now.UnixMilli(), writtenAt: now.UnixMilli()}
+	v := recordValue{
+		State:         p.State,
+		snapshotEpoch: p.snapshotEpoch + 1,
+		createdAt:     now.UnixMilli(),
+		writtenAt:     now.UnixMilli(),
+	}
 	if v.applyUpdate(&u); !m.fitsInBatch(key, len(v.Batches)) {
 		return coordinator.Record{}, stateTooLargeError()
 	}
@@ -236,11 +259,14 @@ func (m *Machine) update(now time.Time, key Key, p *sharePartition, u State) (co
 // fitsInBatch reports whether a record with the given number of state batches can be appended.
 func (m *Machine) fitsInBatch(key Key, batches int) bool {
 	const keyBytes = 24
-	return coordinator.RecordSize(coordinator.Record{})+keyBytes+len(key.Group)+maxValueHeaderBytes+batches*stateBatchBytes <= m.settings.MaxBatchBytes()
+	return coordinator.RecordSize(coordinator.Record{})+keyBytes+len(key.Group)+maxValueHeaderBytes+
+		batches*stateBatchBytes <= m.settings.MaxBatchBytes()
 }
 
 func stateTooLargeError() *protocol.APIError {
-	return protocol.NewAPIError(kerr.UnknownServerError, "The share partition state would exceed max.message.bytes of %s.", Topic)
+	return protocol.NewAPIError(
+		kerr.UnknownServerError, "The share partition state would exceed max.message.bytes of %s.", Topic,
+	)
 }
 
 // Estimated memory in bytes.

@@ -82,7 +82,8 @@ func (m *Machine) Tick(now time.Time) (out coordinator.Result) {
 func (m *Machine) prune(now time.Time) (out coordinator.Result) {
 	s := &m.pruning
 	if s.redundant > s.pruned {
-		s.pruned, out.Actions = s.redundant, []any{PruneAction{s.redundant}}
+		s.pruned = s.redundant
+		out.Actions = []any{PruneAction{s.redundant}}
 	}
 	mostlySuperseded := m.logEndOffset-s.redundant > 2*int64(len(m.partitions))
 	s.redundant = m.logEndOffset
@@ -96,13 +97,18 @@ func (m *Machine) prune(now time.Time) (out coordinator.Result) {
 		v.snapshotEpoch, v.writtenAt = v.snapshotEpoch+1, now.UnixMilli()
 		out.Records = append(out.Records, encodeRecord(keySnapshot, key, &v))
 	}
-	s.next, s.checkedEnd = now.Add(pruneInterval), m.logEndOffset
+	s.next = now.Add(pruneInterval)
+	s.checkedEnd = m.logEndOffset
 	return out
 }
 
 // sortedKeys returns the keys in a deterministic order.
 func (m *Machine) sortedKeys() []Key {
 	return slices.SortedFunc(maps.Keys(m.partitions), func(a, b Key) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), slices.Compare(a.TopicID[:], b.TopicID[:]), cmp.Compare(a.Partition, b.Partition))
+		return cmp.Or(
+			cmp.Compare(a.Group, b.Group),
+			slices.Compare(a.TopicID[:], b.TopicID[:]),
+			cmp.Compare(a.Partition, b.Partition),
+		)
 	})
 }

@@ -30,7 +30,13 @@ type machineHarness struct {
 func newMachineHarness(t testing.TB) *machineHarness {
 	records := []metadata.Record{&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{1}}}
 	for p := range int32(4) {
-		records = append(records, &metadata.PartitionRecord{TopicID: metadata.UUID{1}, PartitionID: p, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1})
+		records = append(records, &metadata.PartitionRecord{
+			TopicID:     metadata.UUID{1},
+			PartitionID: p,
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+		})
 	}
 	image, _, err := metadata.NewReplayer(metadata.Empty("")).ApplyBatch(records, metadata.Position{})
 	require.NoError(t, err)
@@ -45,7 +51,8 @@ func testKey(partition int32) Key { return Key{"g", metadata.UUID{1}, partition}
 func (h *machineHarness) restart() {
 	h.m = NewMachine(Settings{
 		UpdatesPerSnapshot: 5,
-		Image:              func() *metadata.Image { return h.image }, MaxBatchBytes: func() int { return h.maxBatchBytes },
+		Image:              func() *metadata.Image { return h.image },
+		MaxBatchBytes:      func() int { return h.maxBatchBytes },
 	})
 	for offset := h.logStartOffset; offset < int64(len(h.log)); offset++ {
 		require.NoError(h.t, h.m.Replay(offset, -1, h.log[offset]))
@@ -100,10 +107,18 @@ func TestStateMatchesPerOffsetModel(t *testing.T) {
 			model.start = max(model.start, write.StartOffset)
 			for range rng.IntN(4) {
 				first := rng.Int64N(70)
-				b := StateBatch{first, first + rng.Int64N(10), []DeliveryState{Available, Acknowledged, Archived}[rng.IntN(3)], int16(rng.IntN(step/20 + 1))}
+				b := StateBatch{
+					first,
+					first + rng.Int64N(10),
+					[]DeliveryState{Available, Acknowledged, Archived}[rng.IntN(3)],
+					int16(rng.IntN(step/20 + 1)),
+				}
 				write.Batches = append(write.Batches, b)
 				for o := b.FirstOffset; o <= b.LastOffset; o++ {
-					if old := model.offsets[o]; old == nil || b.DeliveryCount > old.DeliveryCount || b.DeliveryCount == old.DeliveryCount && b.State > old.State {
+					old := model.offsets[o]
+					if old == nil ||
+						b.DeliveryCount > old.DeliveryCount ||
+						b.DeliveryCount == old.DeliveryCount && b.State > old.State {
 						model.offsets[o] = &StateBatch{o, o, b.State, b.DeliveryCount}
 					}
 				}
@@ -194,7 +209,8 @@ func TestWriteIsRejectedIfSnapshotWouldExceedBatchLimit(t *testing.T) {
 
 func TestMergeHandlesExtremeOffsets(t *testing.T) {
 	all := StateBatch{math.MinInt64, math.MaxInt64, Archived, 1}
-	require.Equal(t, []StateBatch{{0, math.MaxInt64, Archived, 1}}, combineBatches([]StateBatch{all, {9, 3, Available, 5}, all}, Unset))
+	require.Equal(t, []StateBatch{{0, math.MaxInt64, Archived, 1}},
+		combineBatches([]StateBatch{all, {9, 3, Available, 5}, all}, Unset))
 }
 
 func TestParseKeyAcceptsColonsInGroupID(t *testing.T) {
@@ -202,7 +218,9 @@ func TestParseKeyAcceptsColonsInGroupID(t *testing.T) {
 	got, err := ParseKey(want.String())
 	require.NoError(t, err)
 	require.Equal(t, want, got)
-	for _, invalid := range []string{"", "g", "g:1", ":" + want.TopicID.String() + ":1", "g:id:1", "g:" + want.TopicID.String() + ":x"} {
+	for _, invalid := range []string{
+		"", "g", "g:1", ":" + want.TopicID.String() + ":1", "g:id:1", "g:" + want.TopicID.String() + ":x",
+	} {
 		_, err := ParseKey(invalid)
 		require.ErrorIs(t, err, errInvalidKey, invalid)
 	}

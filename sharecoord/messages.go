@@ -19,43 +19,62 @@ func EncodeRequests(requests []Request) kmsg.Request {
 	switch requests[0].Operation {
 	case Initialize:
 		type partition = kmsg.InitializeShareGroupStateRequestTopicPartition
-		req = &kmsg.InitializeShareGroupStateRequest{GroupID: group, Topics: groupByTopic(requests, func(_ int, r *Request) partition {
-			return partition{Partition: r.Key.Partition, StateEpoch: r.State.StateEpoch, StartOffset: r.State.StartOffset}
-		}, func(id metadata.UUID, partitions []partition) kmsg.InitializeShareGroupStateRequestTopic {
-			return kmsg.InitializeShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
-		})}
+		req = &kmsg.InitializeShareGroupStateRequest{
+			GroupID: group,
+			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+				return partition{
+					Partition:   r.Key.Partition,
+					StateEpoch:  r.State.StateEpoch,
+					StartOffset: r.State.StartOffset,
+				}
+			}, func(id metadata.UUID, partitions []partition) kmsg.InitializeShareGroupStateRequestTopic {
+				return kmsg.InitializeShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
+			}),
+		}
 	case Read:
 		type partition = kmsg.ReadShareGroupStateRequestTopicPartition
-		req = &kmsg.ReadShareGroupStateRequest{GroupID: group, Topics: groupByTopic(requests, func(_ int, r *Request) partition {
-			return partition{Partition: r.Key.Partition, LeaderEpoch: r.State.LeaderEpoch}
-		}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateRequestTopic {
-			return kmsg.ReadShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
-		})}
+		req = &kmsg.ReadShareGroupStateRequest{
+			GroupID: group,
+			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+				return partition{Partition: r.Key.Partition, LeaderEpoch: r.State.LeaderEpoch}
+			}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateRequestTopic {
+				return kmsg.ReadShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
+			}),
+		}
 	case Write:
 		type partition = kmsg.WriteShareGroupStateRequestTopicPartition
-		req = &kmsg.WriteShareGroupStateRequest{GroupID: group, Topics: groupByTopic(requests, func(_ int, r *Request) partition {
-			return partition{
-				Partition: r.Key.Partition, StateEpoch: r.State.StateEpoch, LeaderEpoch: r.State.LeaderEpoch,
-				StartOffset: r.State.StartOffset, DeliveryCompleteCount: r.State.DeliveryCompleteCount,
-				StateBatches: mapSlice(r.State.Batches, encodeWriteBatch),
-			}
-		}, func(id metadata.UUID, partitions []partition) kmsg.WriteShareGroupStateRequestTopic {
-			return kmsg.WriteShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
-		})}
+		req = &kmsg.WriteShareGroupStateRequest{
+			GroupID: group,
+			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+				return partition{
+					Partition: r.Key.Partition, StateEpoch: r.State.StateEpoch, LeaderEpoch: r.State.LeaderEpoch,
+					StartOffset: r.State.StartOffset, DeliveryCompleteCount: r.State.DeliveryCompleteCount,
+					StateBatches: mapSlice(r.State.Batches, encodeWriteBatch),
+				}
+			}, func(id metadata.UUID, partitions []partition) kmsg.WriteShareGroupStateRequestTopic {
+				return kmsg.WriteShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
+			}),
+		}
 	case Delete:
 		type partition = kmsg.DeleteShareGroupStateRequestTopicPartition
-		req = &kmsg.DeleteShareGroupStateRequest{GroupID: group, Topics: groupByTopic(requests, func(_ int, r *Request) partition {
-			return partition{Partition: r.Key.Partition}
-		}, func(id metadata.UUID, partitions []partition) kmsg.DeleteShareGroupStateRequestTopic {
-			return kmsg.DeleteShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
-		})}
+		req = &kmsg.DeleteShareGroupStateRequest{
+			GroupID: group,
+			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+				return partition{Partition: r.Key.Partition}
+			}, func(id metadata.UUID, partitions []partition) kmsg.DeleteShareGroupStateRequestTopic {
+				return kmsg.DeleteShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
+			}),
+		}
 	case ReadSummary:
 		type partition = kmsg.ReadShareGroupStateSummaryRequestTopicPartition
-		req = &kmsg.ReadShareGroupStateSummaryRequest{GroupID: group, Topics: groupByTopic(requests, func(_ int, r *Request) partition {
-			return partition{Partition: r.Key.Partition}
-		}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateSummaryRequestTopic {
-			return kmsg.ReadShareGroupStateSummaryRequestTopic{TopicID: id, Partitions: partitions}
-		})}
+		req = &kmsg.ReadShareGroupStateSummaryRequest{
+			GroupID: group,
+			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+				return partition{Partition: r.Key.Partition}
+			}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateSummaryRequestTopic {
+				return kmsg.ReadShareGroupStateSummaryRequestTopic{TopicID: id, Partitions: partitions}
+			}),
+		}
 	}
 	req.SetVersion(req.MaxVersion())
 	return req
@@ -71,21 +90,34 @@ func DecodeRequests(req kmsg.Request) (requests []Request, hasEmptyTopic bool) {
 		for _, t := range req.Topics {
 			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
 			for _, p := range t.Partitions {
-				requests = append(requests, Request{Initialize, Key{req.GroupID, t.TopicID, p.Partition}, State{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset}})
+				requests = append(requests, Request{
+					Initialize,
+					Key{req.GroupID, t.TopicID, p.Partition},
+					State{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset},
+				})
 			}
 		}
 	case *kmsg.ReadShareGroupStateRequest:
 		for _, t := range req.Topics {
 			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
 			for _, p := range t.Partitions {
-				requests = append(requests, Request{Read, Key{req.GroupID, t.TopicID, p.Partition}, State{LeaderEpoch: p.LeaderEpoch}})
+				requests = append(requests, Request{
+					Read, Key{req.GroupID, t.TopicID, p.Partition}, State{LeaderEpoch: p.LeaderEpoch},
+				})
 			}
 		}
 	case *kmsg.WriteShareGroupStateRequest:
 		for _, t := range req.Topics {
 			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
 			for _, p := range t.Partitions {
-				requests = append(requests, Request{Write, Key{req.GroupID, t.TopicID, p.Partition}, State{p.StateEpoch, p.LeaderEpoch, p.StartOffset, p.DeliveryCompleteCount, mapSlice(p.StateBatches, decodeWriteBatch)}})
+				requests = append(requests, Request{
+					Write,
+					Key{req.GroupID, t.TopicID, p.Partition},
+					State{
+						p.StateEpoch, p.LeaderEpoch, p.StartOffset, p.DeliveryCompleteCount,
+						mapSlice(p.StateBatches, decodeWriteBatch),
+					},
+				})
 			}
 		}
 	case *kmsg.DeleteShareGroupStateRequest:
@@ -122,8 +154,12 @@ func EncodeResponses(resp kmsg.Response, requests []Request, responses []Respons
 		resp.Topics = groupByTopic(requests, func(i int, req *Request) partition {
 			r := &responses[i]
 			return partition{
-				Partition: req.Key.Partition, ErrorCode: r.errorCode(), ErrorMessage: r.errorMessage(),
-				StateEpoch: r.State.StateEpoch, StartOffset: r.State.StartOffset, StateBatches: mapSlice(r.State.Batches, encodeReadBatch),
+				Partition:    req.Key.Partition,
+				ErrorCode:    r.errorCode(),
+				ErrorMessage: r.errorMessage(),
+				StateEpoch:   r.State.StateEpoch,
+				StartOffset:  r.State.StartOffset,
+				StateBatches: mapSlice(r.State.Batches, encodeReadBatch),
 			}
 		}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateResponseTopic {
 			return kmsg.ReadShareGroupStateResponseTopic{TopicID: id, Partitions: partitions}
@@ -257,7 +293,12 @@ type (
 )
 
 func encodeWriteBatch(b StateBatch) writeBatch {
-	return writeBatch{FirstOffset: b.FirstOffset, LastOffset: b.LastOffset, DeliveryState: int8(b.State), DeliveryCount: b.DeliveryCount}
+	return writeBatch{
+		FirstOffset:   b.FirstOffset,
+		LastOffset:    b.LastOffset,
+		DeliveryState: int8(b.State),
+		DeliveryCount: b.DeliveryCount,
+	}
 }
 
 func decodeWriteBatch(b writeBatch) StateBatch {

@@ -85,7 +85,8 @@ func decodeValue(recordType int16, b []byte) (v recordValue, err error) {
 	if version := r.Int16(); version != 0 {
 		return v, fmt.Errorf("%w: unsupported share state value version %d", protocol.ErrMalformedRecord, version)
 	}
-	v.snapshotEpoch, v.DeliveryCompleteCount = r.Int32(), Unset
+	v.snapshotEpoch = r.Int32()
+	v.DeliveryCompleteCount = Unset
 	if recordType == keySnapshot {
 		v.StateEpoch = r.Int32()
 	}

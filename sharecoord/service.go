@@ -53,7 +53,10 @@ func (sh *shard) Stop() {
 // NewService returns a Service without shards. Apply starts them.
 func NewService(o ServiceOptions) *Service {
 	s := &Service{opts: o}
-	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{Partitions: o.Config.Partitions, Start: s.startShard})
+	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
+		Partitions: o.Config.Partitions,
+		Start:      s.startShard,
+	})
 	return s
 }
 
@@ -91,7 +94,8 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	logger := s.opts.Logger.With("topic", Topic, "partition", partition)
 	prune := func(offset int64) {
 		if err := s.opts.DeleteRecords(partition, offset); err != nil {
-			logger.Warn("failed to prune share group state; the log keeps superseded records", "offset", offset, "error", err)
+			logger.Warn("failed to prune share group state; the log keeps superseded records",
+				"offset", offset, "error", err)
 		}
 	}
 	return &shard{budget: settings.Budget, Shard: coordinator.Start(coordinator.Options[*Machine]{

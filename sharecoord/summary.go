@@ -28,10 +28,12 @@ type Position struct {
 func (s *Service) Summary(ctx context.Context, maxPositions int) (all Summary) {
 	for _, sh := range s.shards.All() {
 		remaining := maxPositions - all.Partitions
-		part, _ := coordinator.Wait[Summary](ctx, sh.Read(func(m *Machine, _ time.Time, t coordinator.Token) coordinator.Result {
-			return coordinator.Result{Replies: []coordinator.Reply{{Token: t, Response: m.summarize(remaining)}}}
-		}))
-		all.Partitions, all.Positions = all.Partitions+part.Partitions, append(all.Positions, part.Positions...)
+		part, _ := coordinator.Wait[Summary](ctx,
+			sh.Read(func(m *Machine, _ time.Time, t coordinator.Token) coordinator.Result {
+				return coordinator.Result{Replies: []coordinator.Reply{{Token: t, Response: m.summarize(remaining)}}}
+			}))
+		all.Partitions = all.Partitions + part.Partitions
+		all.Positions = append(all.Positions, part.Positions...)
 	}
 	if all.Partitions > maxPositions {
 		all.Positions = nil

@@ -203,7 +203,9 @@ func (m *Machine) fenceAndAbort(t *transaction) bool {
 	next := *t
 	next.state = next.state.transitionTo(PrepareEpochFence)
 	if m.settings.TransactionVersion() < transactionV2 {
-		next.version, next.epoch, next.lastEpoch = 0, nextEpoch(t.epoch), noEpoch
+		next.version = 0
+		next.epoch = nextEpoch(t.epoch)
+		next.lastEpoch = noEpoch
 	} else if !m.bumpEpochV2(&next) {
 		return false
 	}
@@ -229,11 +231,14 @@ func nextEpoch(epoch int16) int16 { return min(epoch, math.MaxInt16-1) + 1 }
 
 // OnMarkersWritten completes a prepared transaction whose markers are all committed, and resumes
 // the waiting requests. The response is nil.
-func (m *Machine) OnMarkersWritten(now time.Time, from coordinator.Token, action writeMarkersAction) coordinator.Result {
+func (m *Machine) OnMarkersWritten(
+	now time.Time, from coordinator.Token, action writeMarkersAction,
+) coordinator.Result {
 	return m.runStep(now, func() {
 		m.reply(from, nil)
 		t := m.byID[action.id]
-		if t == nil || !t.state.isPreparing() || t.producerID != action.producerID || t.epoch != action.epoch || t.startedMs != action.startedMs {
+		if t == nil || !t.state.isPreparing() || t.producerID != action.producerID || t.epoch != action.epoch ||
+			t.startedMs != action.startedMs {
 			return // Ignore a stale or duplicate notification.
 		}
 		next := *t
@@ -243,7 +248,9 @@ func (m *Machine) OnMarkersWritten(now time.Time, from coordinator.Token, action
 			next.state = next.state.transitionTo(CompleteAbort)
 		}
 		if t.nextProducerID != noProducerID { // The markers needed the old ID until now.
-			next.producerID, next.epoch, next.nextProducerID = t.nextProducerID, 0, noProducerID
+			next.producerID = t.nextProducerID
+			next.epoch = 0
+			next.nextProducerID = noProducerID
 		}
 		next.partitions = nil
 		t = m.persist(next)

@@ -42,7 +42,8 @@ func (m *Machine) InitProducerID(now time.Time, from coordinator.Token, r InitPr
 
 func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest, deadline time.Time) {
 	t := m.byID[r.TransactionalID]
-	retry, onTimeout := func() { m.initProducerID(from, r, deadline) }, func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
+	retry := func() { m.initProducerID(from, r, deadline) }
+	onTimeout := func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	switch {
 	case t == nil && !m.meter.Reserve(r.Client, transactionBytes+len(r.TransactionalID)):
 		m.reply(from, errorResult(kerr.CoordinatorLoadInProgress))
@@ -87,9 +88,12 @@ func (m *Machine) assignEpoch(from coordinator.Token, r InitProducerIDRequest, n
 		if known {
 			last = next.epoch
 		}
-		next.producerID, next.epoch, next.lastEpoch = id, 0, last
+		next.producerID = id
+		next.epoch = 0
+		next.lastEpoch = last
 	case !known:
-		next.epoch, next.lastEpoch = next.epoch+1, noEpoch
+		next.epoch = next.epoch + 1
+		next.lastEpoch = noEpoch
 	case next.epoch == noEpoch || r.Epoch == next.epoch:
 		next.epoch, next.lastEpoch = next.epoch+1, next.epoch
 	case r.Epoch == next.lastEpoch:
@@ -98,7 +102,10 @@ func (m *Machine) assignEpoch(from coordinator.Token, r InitProducerIDRequest, n
 		m.reply(from, errorResult(kerr.ProducerFenced))
 		return
 	}
-	next.state, next.timeoutMs, next.startedMs, next.partitions = next.state.transitionTo(Empty), r.TimeoutMs, -1, nil
+	next.state = next.state.transitionTo(Empty)
+	next.timeoutMs = r.TimeoutMs
+	next.startedMs = -1
+	next.partitions = nil
 	t := m.persist(next)
 	m.reply(from, ProducerIDAndEpoch{ProducerID: t.producerID, Epoch: t.epoch})
 }
@@ -166,14 +173,16 @@ func (m *Machine) addPartitions(from coordinator.Token, r AddPartitionsRequest, 
 	if t.state != Ongoing {
 		next.startedMs = m.now.UnixMilli()
 	}
-	next.state, next.version = next.state.transitionTo(Ongoing), r.Version
+	next.state = next.state.transitionTo(Ongoing)
+	next.version = r.Version
 	if coordinator.RecordSize(next.toRecord(m.settings.TransactionVersion())) > m.settings.MaxBatchBytes() {
 		m.reply(from, AddPartitionsResult{Code: kerr.UnknownServerError})
 		return
 	}
 	// Small transactions always proceed; their number is limited by that of transactional IDs.
 	const freePartitions = 32
-	if added := len(next.partitions) - max(len(t.partitions), freePartitions); !m.meter.Reserve(membudget.Client{ID: t.id}, added*partitionBytes) {
+	added := len(next.partitions) - max(len(t.partitions), freePartitions)
+	if !m.meter.Reserve(membudget.Client{ID: t.id}, added*partitionBytes) {
 		m.reply(from, AddPartitionsResult{Code: kerr.CoordinatorLoadInProgress})
 		return
 	}
@@ -252,7 +261,8 @@ func (m *Machine) applyEndTxn(from coordinator.Token, r EndTxnRequest, t *transa
 		return
 	}
 	if t.state != Ongoing { // Version 2 allows aborting an empty transaction.
-		next.startedMs, next.partitions = m.now.UnixMilli(), nil
+		next.startedMs = m.now.UnixMilli()
+		next.partitions = nil
 	}
 	t = m.prepareCommitOrAbort(next, r.Commit)
 	if t.nextProducerID != noProducerID {
@@ -287,7 +297,9 @@ type endTxnTransitions struct{ commit, abort endTxnOutcome }
 // previous epoch. Version 2 bumps the epoch per transaction, so the previous epoch identifies a
 // retry, and it allows an empty abort. Kafka fences the producer in the endPremature case, which is
 // fatal; here the request waits.
-var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{ //nolint:gochecknoglobals // immutable lookup table
+//
+//nolint:gochecknoglobals // immutable lookup table
+var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{
 	Empty: {
 		v1:              endTxnTransitions{endInvalidState, endInvalidState},
 		v2:              endTxnTransitions{endInvalidState, endAccepted},
@@ -323,7 +335,8 @@ var endTxnTable = [Dead]struct{ v1, v2, v2PreviousEpoch endTxnTransitions }{ //n
 // validateEndTxn classifies r and returns the error to respond with, if any.
 func (m *Machine) validateEndTxn(r EndTxnRequest) (endTxnOutcome, *kerr.Error) {
 	t, e := m.lookupTransaction(r.TransactionalID, r.ProducerID)
-	newID := t != nil && r.TransactionV2 && t.previousProducerID == r.ProducerID && r.Epoch == exhaustedEpoch && t.epoch == 0
+	newID := t != nil && r.TransactionV2 && t.previousProducerID == r.ProducerID && r.Epoch == exhaustedEpoch &&
+		t.epoch == 0
 	if e != nil && !newID {
 		return endInvalidState, e
 	}

@@ -113,18 +113,50 @@ var (
 func TestAddPartitionsWaitsForPreviousMarkers(t *testing.T) {
 	b := newMachineHarness(t)
 	require.Equal(t, ProducerIDAndEpoch{}, b.initProducerID(newProducerRequest))
-	require.Equal(t, AddPartitionsResult{}, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 2, Partitions: testPartitions}))
-	require.Equal(t, ProducerIDAndEpoch{Epoch: 1}, b.endTxn(EndTxnRequest{TransactionalID: "t", Commit: true, TransactionV2: true}))
-	require.Equal(t, []writeMarkersAction{{id: "t", epoch: 1, commit: true, version: 2, startedMs: b.now.UnixMilli(), partitions: testPartitions}}, b.actions)
-	require.Nil(t, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: 1, Version: 2, Partitions: testPartitions[:1]}), "the request must wait for the markers")
+	require.Equal(t, AddPartitionsResult{}, b.addPartitions(AddPartitionsRequest{
+		TransactionalID: "t",
+		Version:         2,
+		Partitions:      testPartitions,
+	}))
+	require.Equal(t, ProducerIDAndEpoch{Epoch: 1}, b.endTxn(EndTxnRequest{
+		TransactionalID: "t",
+		Commit:          true,
+		TransactionV2:   true,
+	}))
+	require.Equal(t, []writeMarkersAction{{
+		id:         "t",
+		epoch:      1,
+		commit:     true,
+		version:    2,
+		startedMs:  b.now.UnixMilli(),
+		partitions: testPartitions,
+	}}, b.actions)
+	require.Nil(t,
+		b.addPartitions(AddPartitionsRequest{
+			TransactionalID: "t",
+			Epoch:           1,
+			Version:         2,
+			Partitions:      testPartitions[:1],
+		}),
+		"the request must wait for the markers")
 	waiting := b.token
 	b.completeMarkers()
 	require.Equal(t, AddPartitionsResult{}, b.responses[waiting])
 	require.Equal(t, Ongoing, b.m.byID["t"].state)
-	require.Equal(t, ProducerIDAndEpoch{Epoch: 2}, b.endTxn(EndTxnRequest{TransactionalID: "t", Epoch: 1, TransactionV2: true}))
-	require.Nil(t, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: 2, Version: 2, Partitions: testPartitions}))
+	require.Equal(t, ProducerIDAndEpoch{Epoch: 2}, b.endTxn(EndTxnRequest{
+		TransactionalID: "t",
+		Epoch:           1,
+		TransactionV2:   true,
+	}))
+	require.Nil(t, b.addPartitions(AddPartitionsRequest{
+		TransactionalID: "t",
+		Epoch:           2,
+		Version:         2,
+		Partitions:      testPartitions,
+	}))
 	b.advanceToNextDeadline()
-	require.Equal(t, AddPartitionsResult{Code: kerr.ConcurrentTransactions}, b.responses[b.token], "the wait must time out")
+	require.Equal(t, AddPartitionsResult{Code: kerr.ConcurrentTransactions}, b.responses[b.token],
+		"the wait must time out")
 }
 
 func TestStaleMarkerCompletionIsIgnored(t *testing.T) {
@@ -153,7 +185,11 @@ func TestTransactionAbortsOnTimeout(t *testing.T) {
 		require.False(t, b.actions[0].commit)
 		require.EqualValues(t, 1, b.actions[0].epoch)
 		code := map[int16]*kerr.Error{0: kerr.ProducerFenced, 2: kerr.InvalidTxnState}[version]
-		require.Equal(t, errorResult(code), b.endTxn(EndTxnRequest{TransactionalID: "t", Commit: true, TransactionV2: version == 2}))
+		require.Equal(t, errorResult(code), b.endTxn(EndTxnRequest{
+			TransactionalID: "t",
+			Commit:          true,
+			TransactionV2:   version == 2,
+		}))
 		b.completeMarkers()
 		require.Equal(t, CompleteAbort, b.m.byID["t"].state)
 	}
@@ -167,25 +203,45 @@ func TestInitProducerIDAbortsOngoingTransaction(t *testing.T) {
 	second := b.token
 	b.completeMarkers()
 	require.Equal(t, ProducerIDAndEpoch{Epoch: 2}, b.responses[second])
-	require.Equal(t, AddPartitionsResult{Code: kerr.ProducerFenced}, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 2, Partitions: testPartitions}))
+	require.Equal(t, AddPartitionsResult{Code: kerr.ProducerFenced}, b.addPartitions(AddPartitionsRequest{
+		TransactionalID: "t",
+		Version:         2,
+		Partitions:      testPartitions,
+	}))
 }
 
 func TestExhaustedEpochRotatesProducerID(t *testing.T) {
 	b := newMachineHarness(t)
 	b.initProducerID(newProducerRequest)
 	b.m.byID["t"].epoch = exhaustedEpoch
-	b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Epoch: exhaustedEpoch, Version: 2, Partitions: testPartitions})
+	b.addPartitions(AddPartitionsRequest{
+		TransactionalID: "t",
+		Epoch:           exhaustedEpoch,
+		Version:         2,
+		Partitions:      testPartitions,
+	})
 	request := EndTxnRequest{TransactionalID: "t", Epoch: exhaustedEpoch, Commit: true, TransactionV2: true}
 	b.nextID = 77
 	require.Equal(t, ProducerIDAndEpoch{ProducerID: 77}, b.endTxn(request))
 	require.Equal(t, int16(32767), b.actions[0].epoch)
-	require.Nil(t, b.addPartitions(AddPartitionsRequest{TransactionalID: "t", ProducerID: 77, Version: 2, Partitions: testPartitions}), "the next transaction waits")
+	require.Nil(t,
+		b.addPartitions(AddPartitionsRequest{
+			TransactionalID: "t",
+			ProducerID:      77,
+			Version:         2,
+			Partitions:      testPartitions,
+		}),
+		"the next transaction waits")
 	waiting := b.token
 	b.crash()
 	b.completeMarkers()
 	require.Nil(t, b.responses[waiting], "waiting requests must not survive a reload")
 	require.Equal(t, ProducerIDAndEpoch{ProducerID: 77}, b.endTxn(request), "a retry must return the same result")
-	require.Equal(t, errorResult(kerr.InvalidTxnState), b.endTxn(EndTxnRequest{TransactionalID: "t", Epoch: exhaustedEpoch, TransactionV2: true}))
+	require.Equal(t, errorResult(kerr.InvalidTxnState), b.endTxn(EndTxnRequest{
+		TransactionalID: "t",
+		Epoch:           exhaustedEpoch,
+		TransactionV2:   true,
+	}))
 }
 
 func TestIdleTransactionalIDExpires(t *testing.T) {
@@ -198,7 +254,10 @@ func TestIdleTransactionalIDExpires(t *testing.T) {
 	require.Empty(t, b.m.byID)
 	require.Nil(t, b.log[len(b.log)-1].Value)
 	b.crash()
-	require.Equal(t, errorResult(kerr.InvalidProducerIDMapping), b.endTxn(EndTxnRequest{TransactionalID: "t", TransactionV2: true}))
+	require.Equal(t, errorResult(kerr.InvalidProducerIDMapping), b.endTxn(EndTxnRequest{
+		TransactionalID: "t",
+		TransactionV2:   true,
+	}))
 }
 
 // Random producers run against a state machine that crashes at random. All markers for an epoch
@@ -230,10 +289,22 @@ func TestTransactionOutcomeSurvivesCrashes(t *testing.T) {
 					have = got
 				}
 			case 1, 2, 3:
-				b.addPartitions(AddPartitionsRequest{TransactionalID: "t", ProducerID: have.ProducerID, Epoch: have.Epoch, Version: 2, Partitions: testPartitions[:1+rng.IntN(2)]})
+				b.addPartitions(AddPartitionsRequest{
+					TransactionalID: "t",
+					ProducerID:      have.ProducerID,
+					Epoch:           have.Epoch,
+					Version:         2,
+					Partitions:      testPartitions[:1+rng.IntN(2)],
+				})
 			case 4:
 				commit := rng.IntN(2) == 0
-				got, ok := b.endTxn(EndTxnRequest{TransactionalID: "t", ProducerID: have.ProducerID, Epoch: have.Epoch, Commit: commit, TransactionV2: true}).(ProducerIDAndEpoch)
+				got, ok := b.endTxn(EndTxnRequest{
+					TransactionalID: "t",
+					ProducerID:      have.ProducerID,
+					Epoch:           have.Epoch,
+					Commit:          commit,
+					TransactionV2:   true,
+				}).(ProducerIDAndEpoch)
 				if ok && got.Code == nil {
 					checkMarkers()
 					have = got
@@ -267,7 +338,13 @@ func TestTransactionOutcomeSurvivesCrashes(t *testing.T) {
 
 func TestReplayRejectsMalformedRecords(t *testing.T) {
 	m := NewMachine(newMachineHarness(t).settings())
-	valid := (&transaction{id: "t", state: Ongoing, partitions: []TopicPartition{{"a", 1}}, nextProducerID: 5, version: 2}).toRecord(2)
+	valid := (&transaction{
+		id:             "t",
+		state:          Ongoing,
+		partitions:     []TopicPartition{{"a", 1}},
+		nextProducerID: 5,
+		version:        2,
+	}).toRecord(2)
 	require.NoError(t, m.Replay(0, -1, valid))
 	for i := range valid.Value {
 		require.Error(t, m.Replay(0, -1, coordinator.Record{Key: valid.Key, Value: valid.Value[:i]}), "%d bytes", i)
@@ -301,7 +378,12 @@ func BenchmarkPartitionsAddedOneByOne(b *testing.B) {
 		m := newMachineHarness(&testing.T{})
 		m.initProducerID(newProducerRequest)
 		for p := range int32(10_000) {
-			if got := m.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 1, Partitions: []TopicPartition{{"a", p}}}).(AddPartitionsResult); got.Code != nil {
+			got := m.addPartitions(AddPartitionsRequest{
+				TransactionalID: "t",
+				Version:         1,
+				Partitions:      []TopicPartition{{"a", p}},
+			}).(AddPartitionsResult)
+			if got.Code != nil {
 				b.Fatal(got)
 			}
 			m.log = m.log[:0]

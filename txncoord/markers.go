@@ -65,7 +65,8 @@ func (s *markerSenders) send(m writeMarkersAction) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	sender, previous := &markerSender{cancel, make(chan struct{})}, s.running[m.id]
+	sender := &markerSender{cancel, make(chan struct{})}
+	previous := s.running[m.id]
 	s.running[m.id] = sender
 	s.wg.Go(func() {
 		defer s.removeSender(m.id, sender)
@@ -115,12 +116,17 @@ func (s *markerSenders) writeMarkers(ctx context.Context, m writeMarkersAction) 
 		CoordinatorEpoch: s.shard.epoch, Version: int8(m.version),
 	}
 	results := make(chan result, len(m.partitions)) // Buffered so that the callback never blocks.
-	pending, failed, inflight := m.partitions, []TopicPartition(nil), 0
-	delay, retry := markerRetryDelay, (<-chan time.Time)(nil)
+	pending := m.partitions
+	failed := []TopicPartition(nil)
+	inflight := 0
+	delay := markerRetryDelay
+	retry := (<-chan time.Time)(nil)
 	for len(pending)+len(failed)+inflight > 0 {
 		if len(pending) > 0 {
 			inflight += len(pending)
-			s.writer.WriteMarkers(ctx, pending, marker, func(tp TopicPartition, err error) { results <- result{tp, err} })
+			s.writer.WriteMarkers(ctx, pending, marker, func(tp TopicPartition, err error) {
+				results <- result{tp, err}
+			})
 			pending = nil
 		}
 		select {
@@ -130,7 +136,8 @@ func (s *markerSenders) writeMarkers(ctx context.Context, m writeMarkersAction) 
 				continue
 			}
 			if failed = append(failed, r.tp); len(failed) == 1 {
-				retry, delay = s.clock.NewTimer(delay).C(), min(delay+markerRetryDelay, maxMarkerRetryDelay)
+				retry = s.clock.NewTimer(delay).C()
+				delay = min(delay+markerRetryDelay, maxMarkerRetryDelay)
 			}
 		case <-retry:
 			pending, failed = failed, nil
@@ -151,7 +158,10 @@ func (s *markerSenders) handleMarkerResult(m writeMarkersAction, tp TopicPartiti
 	if err == nil {
 		return true
 	}
-	args := []any{"transactionalId", m.id, "topic", tp.Topic, "partition", tp.Partition, "producerId", m.producerID, "epoch", m.epoch, "error", err}
+	args := []any{
+		"transactionalId", m.id, "topic", tp.Topic, "partition", tp.Partition, "producerId", m.producerID, "epoch",
+		m.epoch, "error", err,
+	}
 	switch {
 	case errors.Is(err, ErrMarkerFenced):
 		s.logger.Warn("partition rejected transaction marker with a stale epoch; not retrying", args...)

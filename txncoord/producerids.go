@@ -79,9 +79,11 @@ func (p *ProducerIDManager) tryAcquire(n int64) (int64, *blockAllocation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.block.remaining() == 0 && p.nextBlock.remaining() > 0 {
-		p.block, p.nextBlock = p.nextBlock, producerIDBlock{}
+		p.block = p.nextBlock
+		p.nextBlock = producerIDBlock{}
 	}
-	id, available := p.block.next, p.block.remaining() > 0
+	id := p.block.next
+	available := p.block.remaining() > 0
 	if available {
 		p.block.next += n
 	}
@@ -103,7 +105,8 @@ func (p *ProducerIDManager) fetchBlock(a *blockAllocation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil && (first < p.block.end || count <= 0) {
-		err = fmt.Errorf("invalid block of %d IDs starting at %d: previous block ended at %d", count, first, p.block.end)
+		err = fmt.Errorf("invalid block of %d IDs starting at %d: previous block ended at %d",
+			count, first, p.block.end)
 	}
 	if err == nil {
 		end := first + int64(count)

@@ -28,10 +28,14 @@ func transactionKey(id string) []byte {
 func (t *transaction) toRecord(level int16) coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.Version = min(level, 1)
-	v.ProducerID, v.ProducerEpoch = t.producerID, t.epoch
-	v.TimeoutMillis, v.State = t.timeoutMs, kmsg.TransactionState(t.state)
-	v.LastUpdateTimestamp, v.StartTimestamp = t.updatedMs, t.startedMs
-	v.PreviousProducerID, v.NextProducerID = t.previousProducerID, t.nextProducerID
+	v.ProducerID = t.producerID
+	v.ProducerEpoch = t.epoch
+	v.TimeoutMillis = t.timeoutMs
+	v.State = kmsg.TransactionState(t.state)
+	v.LastUpdateTimestamp = t.updatedMs
+	v.StartTimestamp = t.startedMs
+	v.PreviousProducerID = t.previousProducerID
+	v.NextProducerID = t.nextProducerID
 	v.ClientTransactionVersion = t.version
 	if t.state != Empty {
 		v.Topics = []kmsg.TxnMetadataValueTopic{}
@@ -72,18 +76,21 @@ func parseTransactionKey(key []byte) (id string, err error) {
 		return "", fmt.Errorf("%w: decoding transaction log key: %w", protocol.ErrMalformedRecord, err)
 	}
 	if k.Version != 0 {
-		return "", fmt.Errorf("%w: unknown transaction log key type %d, expected 0", protocol.ErrMalformedRecord, k.Version)
+		return "", fmt.Errorf("%w: unknown transaction log key type %d, expected 0",
+			protocol.ErrMalformedRecord, k.Version)
 	}
 	return k.TransactionalID, nil
 }
 
 func parseTransaction(id string, value []byte) (*transaction, error) {
 	if len(value) < minTransactionValueBytes {
-		return nil, fmt.Errorf("%w: transaction log value has %d bytes, expected at least %d", protocol.ErrMalformedRecord, len(value), minTransactionValueBytes)
+		return nil, fmt.Errorf("%w: transaction log value has %d bytes, expected at least %d",
+			protocol.ErrMalformedRecord, len(value), minTransactionValueBytes)
 	}
 	version := int16(binary.BigEndian.Uint16(value))
 	if version < 0 || version > 1 {
-		return nil, fmt.Errorf("%w: unsupported transaction log value version %d, expected 0 or 1", protocol.ErrMalformedRecord, version)
+		return nil, fmt.Errorf("%w: unsupported transaction log value version %d, expected 0 or 1",
+			protocol.ErrMalformedRecord, version)
 	}
 	if version == 1 {
 		if err := checkValueBounds(value); err != nil {
@@ -92,7 +99,8 @@ func parseTransaction(id string, value []byte) (*transaction, error) {
 	}
 	v := kmsg.NewTxnMetadataValue()
 	if err := v.ReadFrom(value); err != nil {
-		return nil, fmt.Errorf("%w: decoding transaction log value version %d: %w", protocol.ErrMalformedRecord, version, err)
+		return nil, fmt.Errorf("%w: decoding transaction log value version %d: %w",
+			protocol.ErrMalformedRecord, version, err)
 	}
 	if v.State < 0 || State(v.State) >= Dead {
 		return nil, fmt.Errorf("%w: invalid transaction state %d", protocol.ErrMalformedRecord, v.State)

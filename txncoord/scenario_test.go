@@ -36,7 +36,12 @@ type scenarioRunner struct {
 
 func newScenarioRunner() *scenarioRunner {
 	s := &scenarioRunner{
-		now: time.UnixMilli(1_000_000).UTC(), clients: map[coordinator.Token]string{}, level: 2, batch: 1 << 20, nextID: 100, expires: time.Hour,
+		now:     time.UnixMilli(1_000_000).UTC(),
+		clients: map[coordinator.Token]string{},
+		level:   2,
+		batch:   1 << 20,
+		nextID:  100,
+		expires: time.Hour,
 	}
 	s.load()
 	return s
@@ -116,7 +121,8 @@ func formatRecord(r coordinator.Record) string {
 	if err != nil {
 		return err.Error()
 	}
-	text := fmt.Sprintf("%s %v %d/%d v%d %v", id, t.state, t.producerID, t.epoch, t.version, formatPartitions(t.partitions))
+	text := fmt.Sprintf("%s %v %d/%d v%d %v", id, t.state, t.producerID, t.epoch, t.version,
+		formatPartitions(t.partitions))
 	if t.previousProducerID != noProducerID && t.previousProducerID != t.producerID {
 		text += fmt.Sprintf(" previous %d", t.previousProducerID)
 	}
@@ -154,7 +160,8 @@ func formatResponse(a any) string {
 		if d.ErrorCode != 0 {
 			return kerr.TypedErrorForCode(d.ErrorCode).Message
 		}
-		text := fmt.Sprintf("%s %s %d/%d timeout %d started %d", d.TransactionalID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, d.StartTimestamp)
+		text := fmt.Sprintf("%s %s %d/%d timeout %d started %d",
+			d.TransactionalID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, d.StartTimestamp)
 		for _, t := range d.Topics {
 			text += fmt.Sprintf(" %s%v", t.Topic, t.Partitions)
 		}
@@ -162,7 +169,8 @@ func formatResponse(a any) string {
 	case []kmsg.ListTransactionsResponseTransactionState:
 		var entries []string
 		for _, entry := range r {
-			entries = append(entries, fmt.Sprintf("%s %d %s", entry.TransactionalID, entry.ProducerID, entry.TransactionState))
+			entries = append(entries,
+				fmt.Sprintf("%s %d %s", entry.TransactionalID, entry.ProducerID, entry.TransactionState))
 		}
 		slices.Sort(entries)
 		return strings.Join(entries, ", ")
@@ -223,7 +231,12 @@ func (s *scenarioRunner) run(d *datadriven.TestData) string {
 	id, producer, epoch := strings.Trim(l.str("id", "t"), "'"), int64(l.num("producer", 100)), int16(l.num("epoch", 0))
 	switch d.Cmd {
 	case "init": // Without producer=, the request comes from a new producer.
-		r := InitProducerIDRequest{TransactionalID: id, TimeoutMs: int32(l.duration("timeout", "1m").Milliseconds()), ProducerID: -1, Epoch: -1}
+		r := InitProducerIDRequest{
+			TransactionalID: id,
+			TimeoutMs:       int32(l.duration("timeout", "1m").Milliseconds()),
+			ProducerID:      -1,
+			Epoch:           -1,
+		}
 		if l.str("producer", "") != "" {
 			r.ProducerID, r.Epoch = producer, epoch
 		}
@@ -235,7 +248,11 @@ func (s *scenarioRunner) run(d *datadriven.TestData) string {
 		}))
 	case "commit", "abort":
 		s.applyResult(s.m.EndTxn(s.now, s.token, EndTxnRequest{
-			TransactionalID: id, ProducerID: producer, Epoch: epoch, Commit: d.Cmd == "commit", TransactionV2: l.num("version", 2) == 2,
+			TransactionalID: id,
+			ProducerID:      producer,
+			Epoch:           epoch,
+			Commit:          d.Cmd == "commit",
+			TransactionV2:   l.num("version", 2) == 2,
 		}))
 	case "describe":
 		s.applyResult(s.m.Describe(s.now, s.token, []string{id}))

@@ -127,7 +127,8 @@ type step = coordinator.Step[*Machine]
 // ValidateTimeout returns INVALID_TRANSACTION_TIMEOUT unless timeoutMs is positive and at most
 // transaction.max.timeout.ms.
 func (s *Service) ValidateTimeout(timeoutMs int32) *kerr.Error {
-	if timeoutMs <= 0 || time.Duration(timeoutMs)*time.Millisecond > config.Get(s.o.Config, config.TransactionMaxTimeoutMs) {
+	if timeoutMs <= 0 ||
+		time.Duration(timeoutMs)*time.Millisecond > config.Get(s.o.Config, config.TransactionMaxTimeoutMs) {
 		return kerr.InvalidTransactionTimeout
 	}
 	return nil
@@ -135,16 +136,18 @@ func (s *Service) ValidateTimeout(timeoutMs int32) *kerr.Error {
 
 // InitProducerID runs Machine.InitProducerID on the owning shard and waits for the result.
 func (s *Service) InitProducerID(ctx context.Context, r InitProducerIDRequest) ProducerIDAndEpoch {
-	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-		return m.InitProducerID(now, t, r)
-	})
+	return s.writeWithProducerID(ctx, r.TransactionalID,
+		func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.InitProducerID(now, t, r)
+		})
 }
 
 // EndTxn runs Machine.EndTxn on the owning shard and waits for the result.
 func (s *Service) EndTxn(ctx context.Context, r EndTxnRequest) ProducerIDAndEpoch {
-	return s.writeWithProducerID(ctx, r.TransactionalID, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-		return m.EndTxn(now, t, r)
-	})
+	return s.writeWithProducerID(ctx, r.TransactionalID,
+		func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.EndTxn(now, t, r)
+		})
 }
 
 // writeWithProducerID runs a step and, if it needs a new producer ID, retries it once an ID is
@@ -179,16 +182,18 @@ func (s *Service) AddPartitions(r AddPartitionsRequest) *Call {
 }
 
 // Describe submits Machine.Describe to each shard that owns one of ids.
-func (s *Service) Describe(ids []string) *coordinator.FanOutCalls[string, kmsg.DescribeTransactionsResponseTransactionState] {
-	return coordinator.FanOut(s.shards, ids, coordinator.FanOutSpec[*shard, string, kmsg.DescribeTransactionsResponseTransactionState]{
-		Key: func(id string) string { return id },
-		Call: func(sh *shard, part []string) *Call {
-			return sh.ReadMany(len(part), func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-				return m.Describe(now, t, part)
-			})
-		},
-		Failed: DescribeError,
-	})
+func (s *Service) Describe(
+	ids []string) *coordinator.FanOutCalls[string, kmsg.DescribeTransactionsResponseTransactionState] {
+	return coordinator.FanOut(s.shards, ids,
+		coordinator.FanOutSpec[*shard, string, kmsg.DescribeTransactionsResponseTransactionState]{
+			Key: func(id string) string { return id },
+			Call: func(sh *shard, part []string) *Call {
+				return sh.ReadMany(len(part), func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+					return m.Describe(now, t, part)
+				})
+			},
+			Failed: DescribeError,
+		})
 }
 
 // List submits Machine.List to every shard on this broker.

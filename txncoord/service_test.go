@@ -27,7 +27,9 @@ type fakeMarkerWriter struct {
 	calls   int
 }
 
-func (w *fakeMarkerWriter) WriteMarkers(ctx context.Context, on []TopicPartition, m coordinator.Marker, done func(TopicPartition, error)) {
+func (w *fakeMarkerWriter) WriteMarkers(
+	ctx context.Context, on []TopicPartition, m coordinator.Marker, done func(TopicPartition, error),
+) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, tp := range on {
@@ -67,12 +69,18 @@ func newTestService(t *testing.T, w *fakeMarkerWriter) (s *Service, lead func(ep
 		NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler), Config: config.New(map[string]string{}),
 		TransactionVersion: func() int16 { return 2 },
 		OpenLog:            func(int32, int32) coordinator.Log { return log },
-		ProducerIDs:        NewProducerIDManager(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }),
-		Markers:            w,
+		ProducerIDs: NewProducerIDManager(func(context.Context) (int64, int32, error) {
+			return 1000, 1000, nil
+		}),
+		Markers: w,
 	})
 	t.Cleanup(s.Close)
 	lead = func(epoch int32) {
-		topic := &metadata.Topic{ID: metadata.UUID{1}, Name: Topic, Partitions: []metadata.Partition{{Leader: 1, LeaderEpoch: epoch}}}
+		topic := &metadata.Topic{
+			ID:         metadata.UUID{1},
+			Name:       Topic,
+			Partitions: []metadata.Partition{{Leader: 1, LeaderEpoch: epoch}},
+		}
 		s.Apply(metadata.Empty(""), &metadata.Delta{Topics: map[metadata.UUID]*metadata.Topic{topic.ID: topic}})
 	}
 	return s, lead
@@ -80,12 +88,22 @@ func newTestService(t *testing.T, w *fakeMarkerWriter) (s *Service, lead func(ep
 
 func beginTransaction(t *testing.T, s *Service, on ...TopicPartition) EndTxnRequest {
 	t.Helper()
-	got := s.InitProducerID(t.Context(), InitProducerIDRequest{TransactionalID: "t", TimeoutMs: 60000, ProducerID: -1, Epoch: -1})
+	got := s.InitProducerID(t.Context(), InitProducerIDRequest{
+		TransactionalID: "t",
+		TimeoutMs:       60000,
+		ProducerID:      -1,
+		Epoch:           -1,
+	})
 	require.Equal(t, ProducerIDAndEpoch{ProducerID: 1000}, got)
 	if len(on) == 0 {
 		on = testPartitions
 	}
-	added, e := Wait[AddPartitionsResult](t.Context(), s.AddPartitions(AddPartitionsRequest{TransactionalID: "t", ProducerID: 1000, Version: 2, Partitions: on}))
+	added, e := Wait[AddPartitionsResult](t.Context(), s.AddPartitions(AddPartitionsRequest{
+		TransactionalID: "t",
+		ProducerID:      1000,
+		Version:         2,
+		Partitions:      on,
+	}))
 	require.Nil(t, e)
 	require.Nil(t, added.Code)
 	return EndTxnRequest{TransactionalID: "t", ProducerID: 1000, Commit: true, TransactionV2: true}
@@ -101,7 +119,8 @@ func TestMarkerWritesAreRetried(t *testing.T) {
 	require.Equal(t, ProducerIDAndEpoch{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end))
 	time.Sleep(2 * markerRetryDelay)
 	w.setFaults(nil, nil)
-	require.Equal(t, ProducerIDAndEpoch{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end), "a retry waits for the markers")
+	require.Equal(t, ProducerIDAndEpoch{ProducerID: 1000, Epoch: 1}, s.EndTxn(t.Context(), end),
+		"a retry waits for the markers")
 	marker := coordinator.Marker{ProducerID: 1000, ProducerEpoch: 1, Commit: true, CoordinatorEpoch: 4, Version: 2}
 	require.Equal(t, []coordinator.Marker{marker, marker}, w.written)
 }
@@ -116,7 +135,8 @@ func TestNewCoordinatorEpochResendsPendingMarkers(t *testing.T) {
 	require.Eventually(t, func() bool { return w.callCount() == len(testPartitions) }, 5*time.Second, time.Millisecond)
 	w.setFaults(nil, nil)
 	lead(5) // This stops the blocked marker senders of epoch 4.
-	require.Eventually(t, func() bool { return s.EndTxn(t.Context(), end).Code == nil }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return s.EndTxn(t.Context(), end).Code == nil }, 5*time.Second,
+		time.Millisecond)
 	require.Len(t, w.written, len(testPartitions))
 	for _, m := range w.written {
 		require.EqualValues(t, 5, m.CoordinatorEpoch)
@@ -138,7 +158,8 @@ func TestUnavailablePartitionDoesNotBlockOtherMarkers(t *testing.T) {
 	require.Nil(t, s.EndTxn(t.Context(), end).Code)
 	require.Eventually(t, func() bool { return w.writtenCount() == partitions/2 }, 10*time.Second, time.Millisecond)
 	require.Less(t, runtime.NumGoroutine(), before+10)
-	require.Equal(t, kerr.ConcurrentTransactions, s.EndTxn(t.Context(), end).Code, "the transaction must still be completing")
+	require.Equal(t, kerr.ConcurrentTransactions, s.EndTxn(t.Context(), end).Code,
+		"the transaction must still be completing")
 }
 
 // Before transaction.version 2, producers add partitions explicitly and the leader verifies them on

@@ -21,12 +21,16 @@ type aclsResponse struct {
 func handleListACLs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	all, err := c.ACLs(ctx)
 	if errors.Is(err, kerr.SecurityDisabled) {
-		return aclsResponse{listResponse[admin.ACL]{Items: []admin.ACL{}}, "ACLs are disabled because authorizer.class.name is not set. All clients have full access."}, nil
+		return aclsResponse{
+			listResponse[admin.ACL]{Items: []admin.ACL{}},
+			"ACLs are disabled because authorizer.class.name is not set. All clients have full access.",
+		}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	found, err := filterAndPaginate(r, all, func(acl admin.ACL) string { return acl.Principal + "\n" + acl.ResourceName },
+	found, err := filterAndPaginate(r, all,
+		func(acl admin.ACL) string { return acl.Principal + "\n" + acl.ResourceName },
 		ascendingBy("principal", func(acl admin.ACL) string { return acl.Principal }),
 		ascendingBy("permissionType", func(acl admin.ACL) string { return acl.PermissionType }),
 		ascendingBy("operation", func(acl admin.ACL) string { return acl.Operation }),

@@ -75,7 +75,9 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 		defer cancel()
 		releasePermit, err := c.requestLimiter.Acquire(ctx, caller.limiterKey(r))
 		if err != nil {
-			writeError(w, httpErrorf(http.StatusServiceUnavailable, "too many concurrent console requests (limit %d per caller); retry later", maxRequestsPerCaller))
+			writeError(w, httpErrorf(http.StatusServiceUnavailable,
+				"too many concurrent console requests (limit %d per caller); retry later",
+				maxRequestsPerCaller))
 			return
 		}
 		defer releasePermit()
@@ -92,7 +94,10 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 		result, err := handle(ctx, client, r)
 		// Another broker may have handled the Kafka request, and audited it with this node's address.
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
-			c.audit(clientHost(r), caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error", admin.ErrorMessage(err))
+			c.audit(
+				clientHost(r), caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error",
+				admin.ErrorMessage(err),
+			)
 		}
 		// The Kafka client reconnected with an outdated password.
 		if caller.user != "" && errors.Is(err, kerr.SaslAuthenticationFailed) {

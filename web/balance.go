@@ -49,7 +49,9 @@ func handleBalancePlan(ctx context.Context, c *clusterClient, r *http.Request) (
 	} else if err != nil {
 		return nil, err
 	}
-	result.MoveCount, result.BlockedCount, result.Rate = len(result.Moves), len(result.Blocked), settings.Rate
+	result.MoveCount = len(result.Moves)
+	result.BlockedCount = len(result.Blocked)
+	result.Rate = settings.Rate
 	result.EstimatedSeconds = balance.EstimateDuration(snapshot, result.Moves, settings).Seconds()
 	result.Moves = append([]planner.Move{}, result.Moves[:min(result.MoveCount, maxPlanItems)]...)
 	result.Blocked = append([]planner.Blocked{}, result.Blocked[:min(result.BlockedCount, maxPlanItems)]...)
@@ -65,7 +67,11 @@ func handleBalanceControl(ctx context.Context, c *clusterClient, r *http.Request
 		return nil, err
 	}
 	b := balance.New(c.raw)
-	action := map[string]func(context.Context) error{"pause": b.Pause, "resume": b.Resume, "cancel": b.StartCancel}[req.Action]
+	action := map[string]func(context.Context) error{
+		"pause":  b.Pause,
+		"resume": b.Resume,
+		"cancel": b.StartCancel,
+	}[req.Action]
 	if action == nil {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid action %q: must be pause, resume or cancel", req.Action)
 	}

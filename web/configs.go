@@ -41,7 +41,8 @@ func decodeConfigChange(r *http.Request) (admin.ConfigChange, error) {
 		return change, err
 	}
 	if len(req.Configs) == 0 {
-		return change, httpErrorf(http.StatusBadRequest, `configs is required, for example {"configs":{"retention.ms":"7d"}}`)
+		return change, httpErrorf(http.StatusBadRequest,
+			`configs is required, for example {"configs":{"retention.ms":"7d"}}`)
 	}
 	for name, value := range expandUnits(req.Configs) {
 		if value == nil {
@@ -73,7 +74,9 @@ func handleChangeTopicConfigs(ctx context.Context, c *clusterClient, r *http.Req
 	if err != nil {
 		return nil, err
 	}
-	return changedConfigsResponse{change.Names()}, admin.MutationError(c.ChangeTopicConfigs(ctx, r.PathValue("topic"), change), "")
+	return changedConfigsResponse{change.Names()}, admin.MutationError(
+		c.ChangeTopicConfigs(ctx, r.PathValue("topic"), change), "",
+	)
 }
 
 // handleChangeBrokerConfigs changes one broker's configs, or the cluster-wide defaults if the
@@ -91,5 +94,7 @@ func handleChangeBrokerConfigs(ctx context.Context, c *clusterClient, r *http.Re
 		}
 		brokers = append(brokers, id)
 	}
-	return changedConfigsResponse{change.Names()}, admin.MutationError(c.ChangeBrokerConfigs(ctx, change, brokers...), "")
+	return changedConfigsResponse{change.Names()}, admin.MutationError(
+		c.ChangeBrokerConfigs(ctx, change, brokers...), "",
+	)
 }

@@ -43,7 +43,9 @@ func TestDiagnosticsReportProducerOfOpenTransaction(t *testing.T) {
 	p := s.newKafkaClient(kgo.TransactionalID("payments-3"))
 	require.NoError(t, p.BeginTransaction())
 	require.NoError(t, p.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
-	s.awaitDiagnostics("/api/v1/topics/t", "t-0: consumers with isolation.level=read_committed are blocked at offset 1, 1 behind the high watermark", "payments-3", "transaction.timeout.ms")
+	s.awaitDiagnostics("/api/v1/topics/t",
+		"t-0: consumers with isolation.level=read_committed are blocked at offset 1, 1 behind the high watermark",
+		"payments-3", "transaction.timeout.ms")
 	require.NoError(t, p.EndTransaction(t.Context(), kgo.TryCommit))
 	s.awaitDiagnostics("/api/v1/topics/t", "[]")
 }
@@ -51,12 +53,15 @@ func TestDiagnosticsReportProducerOfOpenTransaction(t *testing.T) {
 func TestDiagnosticsReportMemberBlockingRebalance(t *testing.T) {
 	for name, protocol := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
 		t.Run(name, func(t *testing.T) {
-			s := startConsole(t, "group.consumer.heartbeat.interval.ms=100", "group.consumer.min.heartbeat.interval.ms=100")
+			s := startConsole(
+				t, "group.consumer.heartbeat.interval.ms=100", "group.consumer.min.heartbeat.interval.ms=100",
+			)
 			s.createTopic("t", 2)
 			s.produce(&kgo.Record{Topic: "t"})
 			member := func(id string) *kgo.Client {
-				return s.newKafkaClient(append([]kgo.Opt{kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ClientID(id),
-					kgo.BlockRebalanceOnPoll(), kgo.HeartbeatInterval(100 * time.Millisecond)}, protocol...)...)
+				return s.newKafkaClient(
+					append([]kgo.Opt{kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ClientID(id),
+						kgo.BlockRebalanceOnPoll(), kgo.HeartbeatInterval(100 * time.Millisecond)}, protocol...)...)
 			}
 			slow := member("slow")
 			// The consumer now blocks rebalances, as if it were processing the record slowly.
@@ -74,11 +79,16 @@ func TestDiagnosticsReportEmptyGroupAndOutOfRangeOffset(t *testing.T) {
 	s.createTopic("t", 1)
 	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
 	admin := kadm.NewClient(s.client)
-	require.NoError(t, admin.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"t": {0: {Topic: "t", At: 1, LeaderEpoch: -1}}}))
+	require.NoError(t, admin.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"t": {0: {
+		Topic:       "t",
+		At:          1,
+		LeaderEpoch: -1,
+	}}}))
 	s.awaitDiagnostics("/api/v1/groups/g", "No active consumers: lag is 2", "group.id=g")
 	_, err := admin.DeleteRecords(t.Context(), kadm.Offsets{"t": {0: {Topic: "t", At: 2}}})
 	require.NoError(t, err)
-	s.awaitDiagnostics("/api/v1/groups/g", "t-0: committed offset 1 is out of range", "log start offset is 2", "auto.offset.reset")
+	s.awaitDiagnostics("/api/v1/groups/g", "t-0: committed offset 1 is out of range", "log start offset is 2",
+		"auto.offset.reset")
 }
 
 func TestDiagnosticsReportOfflineBroker(t *testing.T) {
@@ -87,7 +97,9 @@ func TestDiagnosticsReportOfflineBroker(t *testing.T) {
 	s := startConsoleForBroker(t, nodes.Node(1).Addr)
 	s.createTopic("unreplicated", 2) // Each broker hosts one partition.
 	two := "2"
-	_, err := kadm.NewClient(s.client).CreateTopic(t.Context(), 1, 2, map[string]*string{"min.insync.replicas": &two}, "replicated")
+	_, err := kadm.NewClient(s.client).CreateTopic(
+		t.Context(), 1, 2, map[string]*string{"min.insync.replicas": &two}, "replicated",
+	)
 	require.NoError(t, err)
 	s.awaitDiagnostics("/api/v1/topics/replicated", "[]")
 	nodes.KillNode(2)
@@ -98,5 +110,6 @@ func TestDiagnosticsReportOfflineBroker(t *testing.T) {
 		statuses = append(statuses, status)
 	}
 	require.Contains(t, statuses, http.StatusServiceUnavailable, "an offline partition must not look empty")
-	s.awaitDiagnostics("/api/v1/topics/replicated", "replicated-0 rejects produce requests with acks=all", "min.insync.replicas is 2. Out-of-sync replicas: 2")
+	s.awaitDiagnostics("/api/v1/topics/replicated", "replicated-0 rejects produce requests with acks=all",
+		"min.insync.replicas is 2. Out-of-sync replicas: 2")
 }

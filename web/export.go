@@ -48,13 +48,19 @@ type exporter struct {
 
 // startExport validates an export request and returns the function that streams it. The query
 // parameters are from, to, partition, limit, format, uncommitted and those of a recordFilter.
-func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+func startExport(
+	ctx context.Context, c *clusterClient, r *http.Request,
+) (func(context.Context, http.ResponseWriter), error) {
 	q := r.URL.Query()
 	limit, err := parseIntParam(q, "limit", math.MaxInt64, 1, math.MaxInt64)
 	if err != nil {
 		return nil, err
 	}
-	x := &exporter{remaining: limit, includeUncommitted: q.Get("uncommitted") == "true", format: cmp.Or(q.Get("format"), "json")}
+	x := &exporter{
+		remaining:          limit,
+		includeUncommitted: q.Get("uncommitted") == "true",
+		format:             cmp.Or(q.Get("format"), "json"),
+	}
 	if exportFileExtensions()[x.format] == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid format=%s: must be json, keys or values", x.format)
 	}
@@ -72,7 +78,8 @@ func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(c
 		return nil, err
 	}
 	if x.reverse {
-		return nil, httpErrorf(http.StatusBadRequest, "an export reads forward: from must be oldest, an offset or a timestamp")
+		return nil, httpErrorf(http.StatusBadRequest,
+			"an export reads forward: from must be oldest, an offset or a timestamp")
 	}
 	if x.endOffsets, err = c.ResolveOffsets(ctx, x.topic, cmp.Or(q.Get("to"), "newest")); err != nil {
 		return nil, err
@@ -83,7 +90,9 @@ func startExport(ctx context.Context, c *clusterClient, r *http.Request) (func(c
 	for p := range x.offsets {
 		_, ok := ranges[p]
 		if _, hasEnd := x.endOffsets[p]; !ok || !hasEnd {
-			return nil, httpErrorf(http.StatusServiceUnavailable, "cannot export: %s-%d has no leader; select another partition with partition=", x.topic.Topic, p)
+			return nil, httpErrorf(http.StatusServiceUnavailable,
+				"cannot export: %s-%d has no leader; select another partition with partition=",
+				x.topic.Topic, p)
 		}
 	}
 	x.setFilter(conditions)

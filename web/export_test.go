@@ -78,7 +78,13 @@ func TestExportPreservesRecordBytes(t *testing.T) {
 	sent := map[int32][]*kgo.Record{}
 	for i := range 300 {
 		p := int32(random.IntN(2))
-		r := &kgo.Record{Topic: "t", Partition: p, Timestamp: time.UnixMilli(int64(1e12) + int64(i)), Key: randomField(random), Value: randomField(random)}
+		r := &kgo.Record{
+			Topic:     "t",
+			Partition: p,
+			Timestamp: time.UnixMilli(int64(1e12) + int64(i)),
+			Key:       randomField(random),
+			Value:     randomField(random),
+		}
 		// Can exceed the message browser's header limit.
 		for range random.IntN(3) * random.IntN(60) {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: "h", Value: randomField(random)[:0:0]})
@@ -109,10 +115,12 @@ func TestExportPreservesRecordBytes(t *testing.T) {
 			require.Equal(t, text(h.Value), l.Headers[j].Value)
 		}
 		if i%20 == 0 {
-			path := fmt.Sprintf("/api/v1/topics/t/export?partition=%d&from=%d&to=%d&format=", r.Partition, r.Offset, r.Offset+1)
+			path := fmt.Sprintf("/api/v1/topics/t/export?partition=%d&from=%d&to=%d&format=",
+				r.Partition, r.Offset, r.Offset+1)
 			_, key := s.get(path + "keys")
 			_, value := s.get(path + "values")
-			require.Equal(t, string(r.Key)+"\n"+string(r.Value), key+"\n"+value, "a single-record export must be byte-exact")
+			require.Equal(t, string(r.Key)+"\n"+string(r.Value), key+"\n"+value,
+				"a single-record export must be byte-exact")
 		}
 	}
 }
@@ -121,12 +129,19 @@ func TestExportHonorsRangeAndFilterParameters(t *testing.T) {
 	s := startConsole(t)
 	s.createTopic("t", 2, infiniteRetention)
 	for i := range 10 {
-		s.produce(&kgo.Record{Topic: "t", Partition: int32(i % 2), Key: []byte("k"), Value: fmt.Appendf(nil, "v%d", i), Timestamp: time.UnixMilli(int64(1e12 + i*1000))})
+		s.produce(&kgo.Record{
+			Topic:     "t",
+			Partition: int32(i % 2),
+			Key:       []byte("k"),
+			Value:     fmt.Appendf(nil, "v%d", i),
+			Timestamp: time.UnixMilli(int64(1e12 + i*1000)),
+		})
 	}
 	for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 		p := s.newKafkaClient(kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		require.NoError(t, p.BeginTransaction())
-		require.NoError(t, p.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Appendf(nil, "%v", end)}).FirstErr())
+		require.NoError(t,
+			p.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Appendf(nil, "%v", end)}).FirstErr())
 		require.NoError(t, p.EndTransaction(t.Context(), end))
 	}
 	// The coordinator writes the commit marker after it has responded to EndTxn.
@@ -169,7 +184,8 @@ func TestExportAbortsConnectionOnMidStreamError(t *testing.T) {
 		body, err := io.ReadAll(resp.Body)
 		return resp.StatusCode, string(body), err
 	}
-	const reason = `{"error":"failed to read t-0 at offset 1: decompressed batch exceeds 16 MiB; read it with a Kafka consumer"}` + "\n"
+	const reason = `{"error":"failed to read t-0 at offset 1: decompressed batch exceeds 16 MiB; read it with a Kafka consumer"}` +
+		"\n"
 	_, body, err := get("")
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	require.Equal(t, reason, body[strings.IndexByte(body, '\n')+1:])
@@ -177,7 +193,8 @@ func TestExportAbortsConnectionOnMidStreamError(t *testing.T) {
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	status, body, err := get("from=1")
 	require.NoError(t, err)
-	require.Equal(t, fmt.Sprint(http.StatusBadGateway, reason), fmt.Sprint(status, body), "an error before the first byte must be a regular error response")
+	require.Equal(t, fmt.Sprint(http.StatusBadGateway, reason), fmt.Sprint(status, body),
+		"an error before the first byte must be a regular error response")
 	_, body, err = get("from=2&format=values")
 	require.NoError(t, err)
 	require.Equal(t, "behind", body)
@@ -188,7 +205,8 @@ func TestExportRetriesAfterLeaderChange(t *testing.T) {
 	s := startConsoleForBroker(t, b.Addr)
 	s.createTopic("t", 1)
 	s.produce(&kgo.Record{Topic: "t", Value: []byte("tea")})
-	resp, err := http.Post("http://"+b.HTTPAddress()+"/faults", "application/json", strings.NewReader(`{"api":"Fetch","error":"NOT_LEADER_OR_FOLLOWER","times":1}`))
+	resp, err := http.Post("http://"+b.HTTPAddress()+"/faults", "application/json",
+		strings.NewReader(`{"api":"Fetch","error":"NOT_LEADER_OR_FOLLOWER","times":1}`))
 	require.NoError(t, err)
 	require.NoError(t, resp.Body.Close())
 	require.Equal(t, http.StatusCreated, resp.StatusCode)
@@ -225,7 +243,8 @@ func TestSlowExportDoesNotBlockOtherCallers(t *testing.T) {
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 	require.Equal(t, "no", resp.Header.Get("X-Accel-Buffering"), "nginx buffering must be disabled")
 	const export, search = "/api/v1/topics/t/export?format=values&limit=1", "/api/v1/topics/t/search?q=tea&limit=1"
-	require.Contains(t, s.request(http.MethodGet, export, ""), "503 ", "a second export by the same caller must be rejected")
+	require.Contains(t, s.request(http.MethodGet, export, ""), "503 ",
+		"a second export by the same caller must be rejected")
 	require.Contains(t, s.request(http.MethodGet, search, ""), `"text":"tea"`)
 	require.Equal(t, "200 tea", s.request(http.MethodGet, export, "", "X-Forwarded-For", "192.0.2.1"))
 }

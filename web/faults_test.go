@@ -71,7 +71,9 @@ func TestProduceHandlerReturnsOnCancelWhenBrokerHangs(t *testing.T) {
 	returned := make(chan struct{})
 	go func() {
 		defer close(returned)
-		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/api/v1/topics/t/messages", strings.NewReader(`{"value":"v"}`))
+		r := httptest.NewRequestWithContext(
+			ctx, http.MethodPost, "/api/v1/topics/t/messages", strings.NewReader(`{"value":"v"}`),
+		)
 		r.Header.Set("Content-Type", "application/json")
 		c.ServeHTTP(httptest.NewRecorder(), r)
 	}()
@@ -217,7 +219,11 @@ func TestOffsetResetFailsWhenListOffsetsFails(t *testing.T) {
 		},
 	})
 	require.NoError(t, client.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
-	require.NoError(t, client.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"t": {0: {Topic: "t", At: 0, LeaderEpoch: -1}}}))
+	require.NoError(t, client.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"t": {0: {
+		Topic:       "t",
+		At:          0,
+		LeaderEpoch: -1,
+	}}}))
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/groups/g/reset",
 		strings.NewReader(`{"topic":"t","to":"`+when.UTC().Format(time.RFC3339)+`"}`))
 	r.Header.Set("Content-Type", "application/json")
@@ -230,7 +236,12 @@ func TestExportAndSearchSkipConcurrentlyDeletedRecords(t *testing.T) {
 	b := brokertest.Start(t)
 	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	for i, route := range []streamRoute{{start: startExport}, {start: startSearch}} {
-		require.NoError(t, client.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("old")}, &kgo.Record{Topic: "t", Value: []byte("tea")}).FirstErr())
+		require.NoError(t,
+			client.raw.ProduceSync(
+				t.Context(),
+				&kgo.Record{Topic: "t", Value: []byte("old")},
+				&kgo.Record{Topic: "t", Value: []byte("tea")},
+			).FirstErr())
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/?q=e", nil)
 		r.SetPathValue("topic", "t")
 		run, err := route.start(t.Context(), client, r)
@@ -260,7 +271,10 @@ func (c *deadlineRecorder) SetWriteDeadline(t time.Time) error {
 
 func TestExportFlushesPeriodically(t *testing.T) {
 	w := httptest.NewRecorder()
-	x := &exporter{response: &deadlineWriter{ResponseWriter: w, lastWrite: time.Now().Add(-time.Minute)}, topicReader: &topicReader{}}
+	x := &exporter{
+		response:    &deadlineWriter{ResponseWriter: w, lastWrite: time.Now().Add(-time.Minute)},
+		topicReader: &topicReader{},
+	}
 	x.out = bufio.NewWriter(x.response)
 	conditions, err := parseRecordFilter(url.Values{"q": {"tea"}})
 	require.NoError(t, err)
@@ -278,7 +292,8 @@ func TestExportWriteDeadlineAllowsSlowClients(t *testing.T) {
 	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
 	_, err := (&deadlineWriter{ResponseWriter: w}).Write([]byte("tea"))
 	require.NoError(t, err)
-	require.Greater(t, time.Until(w.deadline), time.Minute-time.Second, "the deadline must allow a slow link to drain the socket buffer")
+	require.Greater(t, time.Until(w.deadline), time.Minute-time.Second,
+		"the deadline must allow a slow link to drain the socket buffer")
 }
 
 func TestReadRangeReturnsOffsetNotAvailableWhenHighWatermarkLags(t *testing.T) {

@@ -17,7 +17,8 @@ func handleHistory(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	if params.Has("broker") {
 		id, err := strconv.ParseInt(params.Get("broker"), 10, 32)
 		if err != nil {
-			return nil, httpErrorf(http.StatusBadRequest, "invalid broker %q: expected a broker ID", params.Get("broker"))
+			return nil, httpErrorf(http.StatusBadRequest, "invalid broker %q: expected a broker ID",
+				params.Get("broker"))
 		}
 		q.Broker = new(int32(id))
 	}

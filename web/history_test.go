@@ -21,7 +21,8 @@ func (s *testConsole) awaitHistory(query string, accept func(h *admin.History, l
 	s.Helper()
 	require.Eventually(s, func() bool {
 		var h admin.History
-		if status, body := s.get("/api/v1/history" + query); status != http.StatusOK || json.Unmarshal([]byte(body), &h) != nil {
+		status, body := s.get("/api/v1/history" + query)
+		if status != http.StatusOK || json.Unmarshal([]byte(body), &h) != nil {
 			return false
 		}
 		latest := map[string]float32{}
@@ -63,9 +64,10 @@ func TestHistoryMergesBrokersAndNamesMissingOnes(t *testing.T) {
 	require.Eventually(t, func() bool {
 		var events admin.Events
 		_, body := s.get("/api/v1/events")
-		return json.Unmarshal([]byte(body), &events) == nil && slices.ContainsFunc(events.Events, func(e history.Event) bool {
-			return e.Message == "broker fenced" && slices.Equal(e.Subjects, []string{"broker 2"})
-		})
+		return json.Unmarshal([]byte(body), &events) == nil &&
+			slices.ContainsFunc(events.Events, func(e history.Event) bool {
+				return e.Message == "broker fenced" && slices.Equal(e.Subjects, []string{"broker 2"})
+			})
 	}, time.Minute, 20*time.Millisecond)
 }
 

@@ -39,7 +39,13 @@ import (
 // newTestBatch wraps encoded records in a batch header. It does not set the CRC.
 func newTestBatch(codec int16, count int32, records []byte) protocol.Batch {
 	length := int32(protocol.BatchHeaderSize - protocol.LogOverhead + len(records))
-	return (&kmsg.RecordBatch{Length: length, Magic: 2, Attributes: codec, NumRecords: count, Records: records}).AppendTo(nil)
+	return (&kmsg.RecordBatch{
+		Length:     length,
+		Magic:      2,
+		Attributes: codec,
+		NumRecords: count,
+		Records:    records,
+	}).AppendTo(nil)
 }
 
 // encodeRecordOfSize returns a record whose encoding is size bytes long, and the record's value.
@@ -67,7 +73,10 @@ func TestBatchDecompressionEnforcesSizeLimit(t *testing.T) {
 			require.Len(t, encoded, size)
 			compressed, _ := c.Compress(new(bytes.Buffer), encoded)
 			var got []byte
-			err := eachRecord(newTestBatch(codec, int32(min(size, 1)), compressed), func(r *protocol.Record) bool { got = bytes.Clone(r.Value); return true })
+			err := eachRecord(newTestBatch(codec, int32(min(size, 1)), compressed), func(r *protocol.Record) bool {
+				got = bytes.Clone(r.Value)
+				return true
+			})
 			if size > maxBatchBytes {
 				require.ErrorIs(t, err, errBatchTooLarge, "codec %d, %d bytes", codec, size)
 				continue
@@ -82,7 +91,9 @@ func FuzzDecodeUntrustedBatches(f *testing.F) {
 	f.Add(make([]byte, protocol.BatchHeaderSize))
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		_ = eachBatch(b, func(batch protocol.Batch) bool {
-			return eachRecord(batch, func(r *protocol.Record) bool { return newRecordView(0, batch, r, 10) != nil }) == nil
+			return eachRecord(batch, func(r *protocol.Record) bool {
+				return newRecordView(0, batch, r, 10) != nil
+			}) == nil
 		})
 	})
 }
@@ -158,13 +169,22 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	b := testcluster.WithoutTasks().Start(t,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100")
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"),
+	)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	retention := "3600000"
-	_, err = kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": &retention}, "orders")
+	_, err = kadm.NewClient(client).CreateTopic(
+		t.Context(), 1, 1, map[string]*string{"retention.ms": &retention}, "orders",
+	)
 	require.NoError(t, err)
-	record := &kgo.Record{Topic: "orders", Key: []byte("42"), Value: []byte(`{"item":"tea"}`), Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("7f")}}}
+	record := &kgo.Record{
+		Topic:   "orders",
+		Key:     []byte("42"),
+		Value:   []byte(`{"item":"tea"}`),
+		Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("7f")}},
+	}
 	require.NoError(t, client.ProduceSync(t.Context(), record).FirstErr())
 	require.NoError(t, client.PollFetches(t.Context()).Err())
 	require.NoError(t, client.CommitUncommittedOffsets(t.Context()))
@@ -173,7 +193,12 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	t.Cleanup(payments.Close)
 	require.NoError(t, payments.BeginTransaction())
 	require.NoError(t, payments.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
-	held, err := lock.Acquire(t.Context(), lock.Options{Name: "scheduler", TTL: time.Minute, Value: "host-a:8080", ClientOptions: []kgo.Opt{kgo.SeedBrokers(b.Addr)}})
+	held, err := lock.Acquire(t.Context(), lock.Options{
+		Name:          "scheduler",
+		TTL:           time.Minute,
+		Value:         "host-a:8080",
+		ClientOptions: []kgo.Opt{kgo.SeedBrokers(b.Addr)},
+	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, held.Release()) })
 	definition := `{"bootstrapServers":["127.0.0.1:1"],"sourceClusterId":"east"}`
@@ -183,11 +208,15 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 		names, _ := mirror.Names(t.Context(), client)
 		return len(names) == 1
 	}, time.Minute, time.Millisecond)
-	console := New(Options{Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
-		Connections: func() []Connection { return []Connection{{ClientID: "billing-1"}} }})
+	console := New(
+		Options{Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
+			Connections: func() []Connection { return []Connection{{ClientID: "billing-1"}} }})
 	t.Cleanup(console.Close)
-	for _, change := range regexp.MustCompile("(?m)^\\| `POST /api/v1/(users|acls|quotas)` \\| `([^`]*)`").FindAllStringSubmatch(string(doc), -1) {
-		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/"+change[1], strings.NewReader(change[2]))
+	for _, change := range regexp.MustCompile("(?m)^\\| `POST /api/v1/(users|acls|quotas)` \\| `([^`]*)`").
+		FindAllStringSubmatch(string(doc), -1) {
+		r := httptest.NewRequestWithContext(
+			t.Context(), http.MethodPost, "/api/v1/"+change[1], strings.NewReader(change[2]),
+		)
 		r.Header.Set("Content-Type", "application/json")
 		w := httptest.NewRecorder()
 		console.ServeHTTP(w, r)
@@ -200,7 +229,8 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 
 	covered := map[string]bool{}
-	for _, example := range regexp.MustCompile(`(?m)^\$ curl -s '?http://127.0.0.1:8080([^' \n]*)'?\n(.*)$`).FindAllStringSubmatch(string(doc), -1) {
+	for _, example := range regexp.MustCompile(`(?m)^\$ curl -s '?http://127.0.0.1:8080([^' \n]*)'?\n(.*)$`).
+		FindAllStringSubmatch(string(doc), -1) {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, example[1], nil)
 		_, pattern := console.mux.Handler(r)
@@ -212,17 +242,22 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 		var got, want any
 		require.NoError(t, json.Unmarshal(body, &got))
 		require.NoError(t, json.Unmarshal([]byte(example[2]), &want), example[1])
-		require.Equal(t, jsonShape(want), jsonShape(got), "%s returned\n%s", example[1], strings.TrimSpace(string(body)))
+		require.Equal(t, jsonShape(want), jsonShape(got), "%s returned\n%s", example[1],
+			strings.TrimSpace(string(body)))
 	}
 	w := httptest.NewRecorder()
-	console.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/topics/orders/search?q=tea", nil))
+	console.ServeHTTP(w, httptest.NewRequestWithContext(
+		t.Context(), http.MethodGet, "/api/v1/topics/orders/search?q=tea", nil,
+	))
 	require.Contains(t, string(doc), "/api/v1/topics/orders/search?q=tea")
 	events := regexp.MustCompile(`(?m)^event: .*$`)
 	require.Equal(t, []string{"event: records", "event: progress"}, events.FindAllString(w.Body.String(), -1))
 	require.Equal(t, events.FindAllString(string(doc), -1), events.FindAllString(w.Body.String(), -1))
 	w = httptest.NewRecorder()
 	require.Contains(t, string(doc), "/api/v1/topics/orders/export?q=tea'")
-	console.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/topics/orders/export?q=tea", nil))
+	console.ServeHTTP(w, httptest.NewRequestWithContext(
+		t.Context(), http.MethodGet, "/api/v1/topics/orders/export?q=tea", nil,
+	))
 	require.Equal(t, 1, strings.Count(w.Body.String(), "\n"), w.Body)
 	require.Equal(t, "attachment; filename=orders.jsonl", w.Result().Header.Get("Content-Disposition"))
 	for pattern := range console.queryRoutes() {
@@ -243,7 +278,8 @@ func TestBuiltAssetsMatchSourceChecksums(t *testing.T) {
 				return err
 			case d.Name() == "node_modules":
 				return filepath.SkipDir
-			case d.IsDir() || filepath.Ext(path) == ".mjs" || d.Name() == filepath.Base(apiTypesPath): // They do not affect dist.
+			case d.IsDir() || filepath.Ext(path) == ".mjs" || d.Name() == filepath.Base(apiTypesPath):
+				// They do not affect dist.
 				return nil
 			}
 			file, err := os.ReadFile(path)
@@ -266,7 +302,10 @@ func TestRecordWithMillionsOfHeadersUsesBoundedMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	var view *recordView
-	require.NoError(t, eachRecord(batch, func(r *protocol.Record) bool { view = newRecordView(0, batch, r, 100); return true }))
+	require.NoError(t, eachRecord(batch, func(r *protocol.Record) bool {
+		view = newRecordView(0, batch, r, 100)
+		return true
+	}))
 	runtime.ReadMemStats(&after)
 	require.Len(t, view.Headers, maxHeaders)
 	require.Greater(t, view.SkippedHeaders, 8<<20-100)
@@ -282,7 +321,11 @@ func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 		return r
 	}
 	newSession := func(user string) string {
-		return c.createSession(&session{user: user, host: "192.0.2.1", lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}})
+		return c.createSession(&session{
+			user:       user,
+			host:       "192.0.2.1",
+			lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }},
+		})
 	}
 	first, second := newSession("first"), newSession("second")
 	require.NotNil(t, c.touchSession(from(first)), "the first session must exist and become the most recently used")
@@ -305,7 +348,11 @@ func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
 	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
 	newSession := func(user string) string {
-		return c.createSession(&session{user: user, host: "192.0.2.1", lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}})
+		return c.createSession(&session{
+			user:       user,
+			host:       "192.0.2.1",
+			lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }},
+		})
 	}
 	alice, first := newSession("alice"), newSession("mallory")
 	for range 2 * maxSessions {
@@ -318,7 +365,9 @@ func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
 
 // logInFrom sends a login request from the given address and returns the status code.
 func logInFrom(ctx context.Context, c *Console, remote, forwarded string) int {
-	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/api/v1/session", strings.NewReader(`{"user":"alice","password":"x"}`))
+	r := httptest.NewRequestWithContext(
+		ctx, http.MethodPost, "/api/v1/session", strings.NewReader(`{"user":"alice","password":"x"}`),
+	)
 	r.Header.Set("Content-Type", "application/json")
 	if r.RemoteAddr = remote; forwarded != "" {
 		r.Header.Set("X-Forwarded-For", forwarded)
@@ -329,19 +378,26 @@ func logInFrom(ctx context.Context, c *Console, remote, forwarded string) int {
 }
 
 func TestLoginDisconnectDoesNotBypassFailedAuthDelay(t *testing.T) {
-	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "connection.failed.authentication.delay.ms=50", "listener.name.sasl_plaintext.plain.sasl.jaas.config="+
+	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "connection.failed.authentication.delay.ms=50",
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config="+
 			`org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="n" user_node="n";`)
 	ctx, disconnect := context.WithCancel(t.Context())
 	var tried atomic.Int32
-	c := New(Options{Login: &LoginOptions{Mechanisms: []string{"SCRAM-SHA-256", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-		nc, err := new(net.Dialer).DialContext(ctx, network, address)
-		if err == nil {
-			tried.Add(1)
-		}
-		disconnect()
-		return nc, err
-	}}})
+	c := New(
+		Options{Login: &LoginOptions{
+			Mechanisms: []string{"SCRAM-SHA-256", "PLAIN"},
+			Broker:     func() string { return b.Addr },
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				nc, err := new(net.Dialer).DialContext(ctx, network, address)
+				if err == nil {
+					tried.Add(1)
+				}
+				disconnect()
+				return nc, err
+			},
+		}})
 	t.Cleanup(c.Close)
 	require.Equal(t, http.StatusUnauthorized, logInFrom(ctx, c, "192.0.2.1:1", ""))
 	require.EqualValues(t, 2, tried.Load(), "every mechanism must be tried even after the client disconnects")
@@ -357,7 +413,12 @@ func TestLoginAttemptsAreLimitedPerAddress(t *testing.T) {
 	}{
 		{"single host", "192.0.2.1:%d", []string{"", "", ""}, []int{rejected, wait, wait}},
 		{"several hosts", "192.0.2.%d:1", []string{"", "", ""}, []int{wait, wait, wait}},
-		{"spoofed X-Forwarded-For", "127.0.0.1:%d", []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"}, []int{rejected, wait, wait}},
+		{
+			"spoofed X-Forwarded-For",
+			"127.0.0.1:%d",
+			[]string{"192.0.2.1", "192.0.2.2", "192.0.2.3"},
+			[]int{rejected, wait, wait},
+		},
 	} {
 		c := New(Options{Login: &LoginOptions{}})
 		for range maxConcurrentLogins {
@@ -382,7 +443,10 @@ func TestLoginAttemptsAreLimitedPerAddress(t *testing.T) {
 func TestSessionDoesNotExpireWithRequestInFlight(t *testing.T) {
 	c := New(Options{Login: &LoginOptions{}})
 	t.Cleanup(c.Close)
-	client := &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return kgo.NewClient() }}
+	client := &lazyClient{
+		idleTimeout: clientIdleTimeout,
+		newClient:   func() (*kgo.Client, error) { return kgo.NewClient() },
+	}
 	id := c.createSession(&session{user: "alice", lazyClient: client})
 	sessionExists := func() bool {
 		c.sessions.mu.Lock()
@@ -404,7 +468,9 @@ func TestEveryMutationRejectsReadOnlyCallers(t *testing.T) {
 	for pattern := range c.mutationRoutes() {
 		method, path, _ := strings.Cut(pattern, " ")
 		w := httptest.NewRecorder()
-		c.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, regexp.MustCompile(`{\w+}`).ReplaceAllString(path, "1"), strings.NewReader("{}")))
+		c.ServeHTTP(w, httptest.NewRequestWithContext(
+			t.Context(), method, regexp.MustCompile(`{\w+}`).ReplaceAllString(path, "1"), strings.NewReader("{}"),
+		))
 		require.Equal(t, http.StatusForbidden, w.Code, pattern)
 		require.Contains(t, w.Body.String(), errReadOnly.Error(), pattern)
 	}

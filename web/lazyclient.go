@@ -91,7 +91,8 @@ func newClient(broker string, dial dialFunc, extraOpts ...kgo.Opt) (*kgo.Client,
 		kgo.SeedBrokers(broker), kgo.ClientID("minikafka-console"), kgo.DisableClientMetrics(),
 		// Lower MetadataMinAge, because kgo's default would show metadata up to 5 seconds old.
 		kgo.RetryTimeout(retryTimeout), kgo.MetadataMinAge(10 * time.Millisecond),
-		kgo.BrokerMaxReadBytes(maxKafkaResponseBytes), kgo.FetchMaxBytes(admin.FetchMaxBytes), kgo.FetchMaxPartitionBytes(admin.FetchMaxBytes),
+		kgo.BrokerMaxReadBytes(maxKafkaResponseBytes), kgo.FetchMaxBytes(admin.FetchMaxBytes),
+		kgo.FetchMaxPartitionBytes(admin.FetchMaxBytes),
 		// Allow cancellation so that a produce request cannot outlive the HTTP request's deadline.
 		kgo.AllowIdempotentProduceCancellation(),
 		// The size of a record is limited by the request body and the topic.

@@ -15,7 +15,11 @@ func TestTopicsSortAcrossPages(t *testing.T) {
 	for name, partitions := range map[string]int32{"a": 1, "b": 3, "C": 2} {
 		s.createTopic(name, partitions)
 	}
-	s.produce(&kgo.Record{Topic: "b", Partition: 2, Value: []byte(strings.Repeat("0123456789", 3))}, &kgo.Record{Topic: "a"}, &kgo.Record{Topic: "a"})
+	s.produce(&kgo.Record{
+		Topic:     "b",
+		Partition: 2,
+		Value:     []byte(strings.Repeat("0123456789", 3)),
+	}, &kgo.Record{Topic: "a"}, &kgo.Record{Topic: "a"})
 	for query, want := range map[string]string{
 		"": "C a b", "order=desc": "b a C", "sort=partitions": "b C a", "sort=partitions&order=asc": "a C b", "filter=c": "C",
 		"sort=records&limit=1": "a", "sort=records&offset=1": "b C", "sort=bytes&limit=1": "b", "sort=bytes&order=asc": "C a b",
@@ -41,10 +45,14 @@ func TestLagCountsAssignedPartitionsWithoutCommittedOffset(t *testing.T) {
 	_, err := adm.DeleteRecords(t.Context(), kadm.Offsets{"t": {1: {Topic: "t", Partition: 1, At: 2}}})
 	require.NoError(t, err)
 	for _, group := range []string{"classic", "consumer", "inactive"} {
-		require.NoError(t, adm.CommitAllOffsets(t.Context(), group, kadm.Offsets{"t": {0: {Topic: "t", At: 4}}, "u": {0: {Topic: "u", At: 3}}}))
+		require.NoError(t, adm.CommitAllOffsets(t.Context(), group, kadm.Offsets{
+			"t": {0: {Topic: "t", At: 4}},
+			"u": {0: {Topic: "u", At: 3}},
+		}))
 	}
 	for group, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
-		member := s.newKafkaClient(append(options, kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())...)
+		member := s.newKafkaClient(append(options, kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"),
+			kgo.DisableAutoCommit())...)
 		require.NoError(t, member.PollFetches(t.Context()).Err())
 		var g struct{ Lag int64 }
 		s.getJSON("/api/v1/groups/"+group, &g)

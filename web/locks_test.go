@@ -13,7 +13,12 @@ import (
 func TestLocksAreListedAndTheirGroupsHaveNoLag(t *testing.T) {
 	s := startConsole(t)
 	acquire := func(name string) *lock.Lock {
-		held, err := lock.Acquire(t.Context(), lock.Options{Name: name, Value: "a:80", TTL: 5 * time.Minute, ClientOptions: s.newKafkaClient().Opts()})
+		held, err := lock.Acquire(t.Context(), lock.Options{
+			Name:          name,
+			Value:         "a:80",
+			TTL:           5 * time.Minute,
+			ClientOptions: s.newKafkaClient().Opts(),
+		})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = held.Release() })
 		return held

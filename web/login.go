@@ -187,7 +187,9 @@ func (c *Console) createSession(s *session) string {
 	id, now := rand.Text(), time.Now()
 	c.sessions.mu.Lock()
 	evicted := c.sessions.evictionCandidate(s.user)
-	s.createdAt, s.lastUsed, s.expiryTimer = now, now, time.AfterFunc(sessionIdleTimeout, func() { c.expireSession(id) })
+	s.createdAt, s.lastUsed, s.expiryTimer = now, now, time.AfterFunc(sessionIdleTimeout, func() {
+		c.expireSession(id)
+	})
 	s.closed = make(chan struct{})
 	c.sessions.byID[id] = s
 	c.sessions.mu.Unlock()
@@ -198,7 +200,9 @@ func (c *Console) createSession(s *session) string {
 // evictionCandidate returns the ID of the session to evict when user logs in, or "" if no limit is
 // reached. A user at the per-user limit loses one of their own sessions.
 func (s *sessionStore) evictionCandidate(user string) string {
-	ids := slices.SortedFunc(maps.Keys(s.byID), func(a, b string) int { return s.byID[a].lastUsed.Compare(s.byID[b].lastUsed) })
+	ids := slices.SortedFunc(maps.Keys(s.byID), func(a, b string) int {
+		return s.byID[a].lastUsed.Compare(s.byID[b].lastUsed)
+	})
 	userSessions := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return s.byID[id].user != user })
 	switch {
 	case len(userSessions) >= maxSessionsPerUser:
@@ -227,7 +231,8 @@ func (c *Console) handleGetSession(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		v.DeniedReason = err.Error()
 	} else {
-		v.User, v.ReadOnlyReason = caller.user, admin.ErrorMessage(caller.readOnlyErr)
+		v.User = caller.user
+		v.ReadOnlyReason = admin.ErrorMessage(caller.readOnlyErr)
 	}
 	writeJSON(w, http.StatusOK, v)
 }
@@ -269,7 +274,16 @@ func (c *Console) logOut(w http.ResponseWriter, r *http.Request, revoked error) 
 // newSessionCookie returns an HttpOnly, SameSite=Strict session cookie. Browsers still send it to
 // every port of this host.
 func newSessionCookie(r *http.Request, value string, age int) *http.Cookie {
-	return &http.Cookie{Name: cookieName(r), Value: value, Path: "/", MaxAge: age, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: OverTLS(r)} //nolint:gosec // browsers drop Secure cookies on plain HTTP
+	//nolint:gosec // browsers drop Secure cookies on plain HTTP
+	return &http.Cookie{
+		Name:     cookieName(r),
+		Value:    value,
+		Path:     "/",
+		MaxAge:   age,
+		HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
+		Secure:   OverTLS(r),
+	}
 }
 
 // OverTLS reports whether the client uses TLS. Behind a trusted proxy, the HTTP server must set
@@ -281,7 +295,8 @@ func OverTLS(r *http.Request) bool { return r.URL.Scheme == "https" }
 func (c *Console) authenticate(r *http.Request) (*session, error) {
 	l := c.opts.Login
 	if l == nil {
-		return nil, httpErrorf(http.StatusNotFound, "login is disabled: the broker has no listener with SCRAM or PLAIN, or minikafka.http.login.enable is false")
+		return nil, httpErrorf(http.StatusNotFound,
+			"login is disabled: the broker has no listener with SCRAM or PLAIN, or minikafka.http.login.enable is false")
 	}
 	if err := l.requireSecureTransport(r); err != nil {
 		return nil, err
@@ -328,7 +343,8 @@ func (c *Console) authenticate(r *http.Request) (*session, error) {
 
 // newSession returns a session whose credentials have not been verified yet.
 func (l *LoginOptions) newSession(mechanism, user, password, host string) *session {
-	s, dial := &session{user: user, host: host}, l.Dial
+	s := &session{user: user, host: host}
+	dial := l.Dial
 	if l.WatchUser != nil {
 		s.revoked = l.WatchUser(mechanism, user)
 	}
@@ -363,7 +379,8 @@ func (l *LoginOptions) requireSecureTransport(r *http.Request) error {
 func (c *Console) acquireLoginPermit(r *http.Request) (release func(), err error) {
 	dequeue, ok := c.loginsByClient.TryAcquire(clientHost(r))
 	if !ok {
-		return nil, httpErrorf(http.StatusTooManyRequests, "too many concurrent login attempts from this address; retry later")
+		return nil, httpErrorf(http.StatusTooManyRequests,
+			"too many concurrent login attempts from this address; retry later")
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()

@@ -29,26 +29,34 @@ import (
 // super user. disconnect closes the Kafka connections of all sessions.
 func startSecuredConsole(t *testing.T, adjust ...func(*web.Options)) (_ *testConsole, disconnect func()) {
 	t.Helper()
-	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "super.users=User:node;User:admin", "connection.failed.authentication.delay.ms=150",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "listener.name.sasl_plaintext.plain.sasl.jaas.config="+
+	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "super.users=User:node;User:admin",
+		"connection.failed.authentication.delay.ms=150",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"listener.name.sasl_plaintext.plain.sasl.jaas.config="+
 			`org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="n" user_node="n" user_admin="root";`)
 	var mu sync.Mutex
 	var connected []net.Conn
 	options := web.Options{
 		AuthorizeRead: func(*http.Request) error { return errors.New("log in") },
-		Login: &web.LoginOptions{Mechanisms: []string{"SCRAM-SHA-512", "PLAIN"}, Broker: func() string { return b.Addr }, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			nc, err := new(net.Dialer).DialContext(ctx, network, address)
-			mu.Lock()
-			defer mu.Unlock()
-			connected = append(connected, nc)
-			return nc, err
-		}, CheckTransport: func(r *http.Request) error {
-			if r.Header.Get("Referer") == "plaintext" {
-				return errors.New("insecure transport")
-			}
-			return nil
-		}},
+		Login: &web.LoginOptions{
+			Mechanisms: []string{"SCRAM-SHA-512", "PLAIN"},
+			Broker:     func() string { return b.Addr },
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				nc, err := new(net.Dialer).DialContext(ctx, network, address)
+				mu.Lock()
+				defer mu.Unlock()
+				connected = append(connected, nc)
+				return nc, err
+			},
+			CheckTransport: func(r *http.Request) error {
+				if r.Header.Get("Referer") == "plaintext" {
+					return errors.New("insecure transport")
+				}
+				return nil
+			},
+		},
 	}
 	for _, f := range adjust {
 		f(&options)
@@ -58,7 +66,9 @@ func startSecuredConsole(t *testing.T, adjust ...func(*web.Options)) (_ *testCon
 	server := httptest.NewServer(behindTrustedProxy(console))
 	t.Cleanup(server.Close)
 	s := &testConsole{T: t, url: server.URL, addr: b.Addr}
-	s.client = s.newKafkaClient(kgo.SASL(plain.Auth{User: "admin", Pass: "root"}.AsMechanism()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	s.client = s.newKafkaClient(
+		kgo.SASL(plain.Auth{User: "admin", Pass: "root"}.AsMechanism()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	return s, func() {
 		mu.Lock()
 		defer mu.Unlock()
@@ -74,7 +84,9 @@ func (s *testConsole) logIn(user, password string, headers ...string) (result, c
 	s.Helper()
 	credentials, err := json.Marshal(map[string]string{"user": user, "password": password})
 	require.NoError(s, err)
-	req, err := http.NewRequestWithContext(s.Context(), http.MethodPost, s.url+"/api/v1/session", bytes.NewReader(credentials))
+	req, err := http.NewRequestWithContext(
+		s.Context(), http.MethodPost, s.url+"/api/v1/session", bytes.NewReader(credentials),
+	)
 	require.NoError(s, err)
 	req.Header.Set("Content-Type", "application/json")
 	for i := 0; i < len(headers); i += 2 {
@@ -102,7 +114,8 @@ func TestLoggedInUserIsSubjectToACLs(t *testing.T) {
 	const get, post = http.MethodGet, http.MethodPost
 	require.Equal(t, `401 {"error":"log in"}`, s.request(get, "/api/v1/topics", ""))
 	require.Equal(t, `401 {"error":"log in"}`, s.request(get, "/api/v1/topics/orders/export", ""))
-	require.Equal(t, `200 {"user":"","login":true,"deniedReason":"log in","readOnlyReason":""}`, s.request(get, "/api/v1/session", ""))
+	require.Equal(t, `200 {"user":"","login":true,"deniedReason":"log in","readOnlyReason":""}`,
+		s.request(get, "/api/v1/session", ""))
 
 	result, admin := s.logIn("admin", "root")
 	require.Equal(t, `200 {"name":"admin"}`, result)
@@ -131,11 +144,14 @@ func TestLoggedInUserIsSubjectToACLs(t *testing.T) {
 		}
 		require.Contains(t, s.request(method, "/api/v1/"+c[0], c[1], "Cookie", alice), c[2], "%s %s", c[0], c[1])
 	}
-	require.Contains(t, s.request(get, "/api/v1/topics/salaries", "", "Cookie", admin), "200 ", "the admin session must remain valid")
+	require.Contains(t, s.request(get, "/api/v1/topics/salaries", "", "Cookie", admin), "200 ",
+		"the admin session must remain valid")
 
-	require.Contains(t, s.request(post, "/api/v1/users", `{"name":"alice","password":"another"}`, "Cookie", admin), "200 ")
+	require.Contains(t, s.request(post, "/api/v1/users", `{"name":"alice","password":"another"}`, "Cookie", admin),
+		"200 ")
 	disconnect()
-	require.Equal(t, `401 {"error":"credentials for alice were changed or deleted; log in again"}`, s.request(get, "/api/v1/topics", "", "Cookie", alice))
+	require.Equal(t, `401 {"error":"credentials for alice were changed or deleted; log in again"}`,
+		s.request(get, "/api/v1/topics", "", "Cookie", alice))
 	require.Equal(t, `401 {"error":"log in"}`, s.request(get, "/api/v1/topics", "", "Cookie", alice))
 	_, alice = s.logIn("alice", "another")
 	require.Contains(t, s.request(get, "/api/v1/topics", "", "Cookie", alice), "200 ")
@@ -150,7 +166,8 @@ func TestLoginRejectsBadCredentialsAndInsecureRequests(t *testing.T) {
 		start := time.Now()
 		result, cookie := s.logIn(user, "wrong")
 		require.Equal(t, `401 {"error":"invalid username or password"}`, result, "%q", user)
-		require.Greater(t, time.Since(start), 150*time.Millisecond, "the listener's failed-authentication delay must apply")
+		require.Greater(t, time.Since(start), 150*time.Millisecond,
+			"the listener's failed-authentication delay must apply")
 		require.Empty(t, cookie)
 	}
 	result, cookie := s.logIn("admin", "")
@@ -161,12 +178,21 @@ func TestLoginRejectsBadCredentialsAndInsecureRequests(t *testing.T) {
 	require.Empty(t, cookie)
 	_, admin := s.logIn("admin", "root")
 	const another = `{"name":"alice","password":"secret"}`
-	require.Equal(t, `403 {"error":"insecure transport"}`, s.request(http.MethodPost, "/api/v1/users", another, "Cookie", admin, "Referer", "plaintext"))
+	require.Equal(t, `403 {"error":"insecure transport"}`,
+		s.request(http.MethodPost, "/api/v1/users", another, "Cookie", admin, "Referer", "plaintext"))
 	result, cookie = s.logIn("admin", "root", "Content-Type", "text/plain")
 	require.Contains(t, result, "415 ", "a content type that cross-site forms can send must be rejected")
 	require.Empty(t, cookie)
 	for _, forged := range []string{"", "x", "admin"} {
-		require.Contains(t, s.request(http.MethodGet, "/api/v1/topics", "", "Cookie", "minikafka"+s.url[strings.LastIndexByte(s.url, ':')+1:]+"="+forged), "401 ")
+		require.Contains(t,
+			s.request(
+				http.MethodGet,
+				"/api/v1/topics",
+				"",
+				"Cookie",
+				"minikafka"+s.url[strings.LastIndexByte(s.url, ':')+1:]+"="+forged,
+			),
+			"401 ")
 	}
 }
 
@@ -175,7 +201,8 @@ func TestLoginFailsWhenDisabled(t *testing.T) {
 	result, cookie := s.logIn("admin", "root")
 	require.Contains(t, result, `404 {"error":"login is disabled`)
 	require.Empty(t, cookie)
-	require.Equal(t, `200 {"user":"","login":false,"deniedReason":"","readOnlyReason":""}`, s.request(http.MethodGet, "/api/v1/session", ""))
+	require.Equal(t, `200 {"user":"","login":false,"deniedReason":"","readOnlyReason":""}`,
+		s.request(http.MethodGet, "/api/v1/session", ""))
 }
 
 // lineWriter sends each write to a channel.
@@ -213,7 +240,11 @@ func TestLiveTailEndsWithSession(t *testing.T) {
 		end             func(cookie string)
 		problem, reason string
 	}{
-		{func(cookie string) { s.request(http.MethodDelete, "/api/v1/session", "", "Cookie", cookie) }, "session has ended", "logout"},
+		{
+			func(cookie string) { s.request(http.MethodDelete, "/api/v1/session", "", "Cookie", cookie) },
+			"session has ended",
+			"logout",
+		},
 		{func(string) { revoked.Store(true) }, "changed or deleted", "revoked"},
 	} {
 		_, cookie := s.logIn("admin", "root")

@@ -23,7 +23,9 @@ import (
 // request sends a JSON request and returns the response as "status body".
 func (s *testConsole) request(method, path, body string, header ...string) string {
 	s.Helper()
-	req, err := http.NewRequestWithContext(context.WithoutCancel(s.Context()), method, s.url+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(
+		context.WithoutCancel(s.Context()), method, s.url+path, strings.NewReader(body),
+	)
 	require.NoError(s, err)
 	req.Header.Set("Content-Type", "application/json")
 	for i := 0; i < len(header); i += 2 {
@@ -41,9 +43,13 @@ func TestCreateProduceAndDeleteTopic(t *testing.T) {
 	s := startConsole(t)
 	require.Equal(t, `200 {"name":"t","partitions":2,"replicationFactor":1,"configs":{"retention.ms":"5000"}}`,
 		s.request(http.MethodPost, "/api/v1/topics", `{"name":"t","partitions":2,"configs":{"retention.ms":"5000"}}`))
-	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"t"}`), "409 {\"error\":\"TOPIC_ALREADY_EXISTS")
-	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"u","replicationFactor":3}`), "409 {\"error\":\"INVALID_REPLICATION_FACTOR")
-	created := s.request(http.MethodPost, "/api/v1/topics/t/messages", `{"key":"k","value":"v","headers":{"b":"2","a":"1"}}`)
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"t"}`),
+		"409 {\"error\":\"TOPIC_ALREADY_EXISTS")
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"u","replicationFactor":3}`),
+		"409 {\"error\":\"INVALID_REPLICATION_FACTOR")
+	created := s.request(
+		http.MethodPost, "/api/v1/topics/t/messages", `{"key":"k","value":"v","headers":{"b":"2","a":"1"}}`,
+	)
 	require.Regexp(t, `200 {"partition":[01],"offset":0}`, created)
 	var page messagesPage
 	s.getJSON("/api/v1/topics/t/messages", &page)
@@ -51,7 +57,8 @@ func TestCreateProduceAndDeleteTopic(t *testing.T) {
 	require.Equal(t, "v", *page.Records[0].Value.Text)
 	require.Equal(t, "a", page.Records[0].Headers[0].Name)
 	require.Equal(t, `200 {"name":"t"}`, s.request(http.MethodDelete, "/api/v1/topics/t", ""))
-	require.Regexp(t, `^404 `, s.request(http.MethodPost, "/api/v1/topics/t/messages", `{}`), "producing must not auto-create the deleted topic")
+	require.Regexp(t, `^404 `, s.request(http.MethodPost, "/api/v1/topics/t/messages", `{}`),
+		"producing must not auto-create the deleted topic")
 }
 
 func TestResetGroupOffsets(t *testing.T) {
@@ -61,17 +68,30 @@ func TestResetGroupOffsets(t *testing.T) {
 	member := s.newKafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"))
 	require.NoError(t, member.PollFetches(t.Context()).Err())
 	require.NoError(t, member.CommitUncommittedOffsets(t.Context()))
-	require.Contains(t, s.request(http.MethodPost, "/api/v1/groups/g/reset", `{"topic":"t","to":"oldest"}`), "409 {\"error\":\"group g has 1 active member")
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/groups/g/reset", `{"topic":"t","to":"oldest"}`),
+		"409 {\"error\":\"group g has 1 active member")
 	member.LeaveGroup()
 	for _, c := range [][2]string{
-		{`{"topic":"t","to":"1","dryRun":true}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":1}],"done":false}`},
+		{
+			`{"topic":"t","to":"1","dryRun":true}`,
+			`200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":1}],"done":false}`,
+		},
 		{`{"topic":"t","to":"1"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":1}],"done":true}`},
 		{`{"topic":"t","to":"99"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":1,"to":3}],"done":true}`},
 		{`{"topic":"t","to":"oldest"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":0}],"done":true}`},
-		{`{"topic":"t","to":"2999-01-01T00:00:00Z"}`, `200 {"offsets":[{"topic":"t","partition":0,"from":0,"to":3}],"done":true}`},
+		{
+			`{"topic":"t","to":"2999-01-01T00:00:00Z"}`,
+			`200 {"offsets":[{"topic":"t","partition":0,"from":0,"to":3}],"done":true}`,
+		},
 		{`{"shiftBy":-2}`, `200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":1}],"done":true}`},
-		{`{"shiftBy":-2,"partitions":[0]}`, `200 {"offsets":[{"topic":"t","partition":0,"from":1,"to":0}],"done":true}`},
-		{`{"shiftBy":9223372036854775807}`, `200 {"offsets":[{"topic":"t","partition":0,"from":0,"to":3}],"done":true}`},
+		{
+			`{"shiftBy":-2,"partitions":[0]}`,
+			`200 {"offsets":[{"topic":"t","partition":0,"from":1,"to":0}],"done":true}`,
+		},
+		{
+			`{"shiftBy":9223372036854775807}`,
+			`200 {"offsets":[{"topic":"t","partition":0,"from":0,"to":3}],"done":true}`,
+		},
 		{`{"to":"oldest","partitions":[1]}`, `404 {"error":"topic t has no partition 1"}`},
 		{`{"to":"oldest","shiftBy":1}`, `400 {"error":"an offset reset takes either a position or a shift, not both"}`},
 	} {
@@ -90,10 +110,13 @@ func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
 		{http.MethodPost, "/api/v1/topics/t/messages", `{"value":"v"}`},
 		{http.MethodPost, "/api/v1/groups/g/reset", `{"topic":"t","to":"oldest"}`},
 	} {
-		require.Equal(t, `403 {"error":"write access denied"}`, s.request(c[0], c[1], c[2], "Referer", "read-only-caller"), c[1])
+		require.Equal(t, `403 {"error":"write access denied"}`,
+			s.request(c[0], c[1], c[2], "Referer", "read-only-caller"), c[1])
 	}
-	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"u"}`, "Content-Type", "text/plain"), "415 ")
-	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"nome":"u"}`), `400 {"error":"invalid request body: json: unknown field`)
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"name":"u"}`, "Content-Type", "text/plain"),
+		"415 ")
+	require.Contains(t, s.request(http.MethodPost, "/api/v1/topics", `{"nome":"u"}`),
+		`400 {"error":"invalid request body: json: unknown field`)
 	var topics struct{ Total int }
 	s.getJSON("/api/v1/topics", &topics)
 	require.Equal(t, 1, topics.Total)
@@ -102,7 +125,8 @@ func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
 // requireResponse polls, because a broker can apply a change after the controller's response.
 func (s *testConsole) requireResponse(want, method, path, body string) {
 	s.Helper()
-	require.EventuallyWithT(s, func(c *assert.CollectT) { assert.Contains(c, s.request(method, path, body), want) }, time.Minute, 10*time.Millisecond)
+	require.EventuallyWithT(s, func(c *assert.CollectT) { assert.Contains(c, s.request(method, path, body), want) },
+		time.Minute, 10*time.Millisecond)
 }
 
 func TestProduceAfterTopicGrowsOrIsCreatedAgain(t *testing.T) {
@@ -111,9 +135,12 @@ func TestProduceAfterTopicGrowsOrIsCreatedAgain(t *testing.T) {
 	s.createTopic("t", 1)
 	const messages = "/api/v1/topics/t/messages"
 	require.Equal(t, `200 {"partition":0,"offset":0}`, s.request(http.MethodPost, messages, `{"key":"k"}`))
-	require.Equal(t, `404 {"error":"topic t has no partition 2"}`, s.request(http.MethodPost, messages, `{"partition":2}`))
-	require.Equal(t, `200 {"partitions":3}`, s.request(http.MethodPost, "/api/v1/topics/t/partitions", `{"partitions":3}`))
-	require.Regexp(t, `^409 .*INVALID_PARTITIONS.*3`, s.request(http.MethodPost, "/api/v1/topics/t/partitions", `{"partitions":2}`))
+	require.Equal(t, `404 {"error":"topic t has no partition 2"}`,
+		s.request(http.MethodPost, messages, `{"partition":2}`))
+	require.Equal(t, `200 {"partitions":3}`,
+		s.request(http.MethodPost, "/api/v1/topics/t/partitions", `{"partitions":3}`))
+	require.Regexp(t, `^409 .*INVALID_PARTITIONS.*3`,
+		s.request(http.MethodPost, "/api/v1/topics/t/partitions", `{"partitions":2}`))
 	s.requireResponse(`"partition":2`, http.MethodGet, "/api/v1/topics/t", "")
 	require.Equal(t, `200 {"partition":2,"offset":0}`, s.request(http.MethodPost, messages, `{"partition":2}`))
 	require.Equal(t, `200 {"name":"t"}`, s.request(http.MethodDelete, "/api/v1/topics/t", ""))
@@ -128,9 +155,12 @@ func TestDeleteRecordsKeepsRecordsProducedAfterDryRun(t *testing.T) {
 	s.createTopic("t", 1)
 	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
 	const path, plan = "/api/v1/topics/t/delete-records", `"offsets":[{"topic":"t","partition":0,"from":0,"to":2}]`
-	require.Equal(t, `200 {`+plan+`,"done":false}`, s.request(http.MethodPost, path, `{"before":"newest","dryRun":true}`))
+	require.Equal(t, `200 {`+plan+`,"done":false}`,
+		s.request(http.MethodPost, path, `{"before":"newest","dryRun":true}`))
 	s.produce(&kgo.Record{Topic: "t"})
-	for _, body := range []string{`{}`, `{"before":"newest",` + plan + `}`, `{"offsets":[{"topic":"u"}]}`, `{"offsets":[{"topic":"t","to":-1}]}`} {
+	for _, body := range []string{
+		`{}`, `{"before":"newest",` + plan + `}`, `{"offsets":[{"topic":"u"}]}`, `{"offsets":[{"topic":"t","to":-1}]}`,
+	} {
 		require.Regexp(t, `^400 `, s.request(http.MethodPost, path, body), body)
 	}
 	require.Len(t, s.readAllPages("/api/v1/topics/t/messages?"), 3)
@@ -141,11 +171,14 @@ func TestDeleteRecordsKeepsRecordsProducedAfterDryRun(t *testing.T) {
 func TestInternalTopicsRejectDestructiveChanges(t *testing.T) {
 	s := startConsole(t)
 	s.createTopic("__minikafka_locks", 1)
-	require.Contains(t, s.request(http.MethodGet, "/api/v1/cluster", ""), `"topics":0,"partitions":0,"internalTopics":1,"internalPartitions":1`)
+	require.Contains(t, s.request(http.MethodGet, "/api/v1/cluster", ""),
+		`"topics":0,"partitions":0,"internalTopics":1,"internalPartitions":1`)
 	require.Contains(t, s.request(http.MethodGet, "/api/v1/topics", ""), `"total":0`)
 	for _, c := range [][3]string{
-		{http.MethodDelete, "", ""}, {http.MethodPost, "/messages", "{}"},
-		{http.MethodPost, "/partitions", `{"partitions":2}`}, {http.MethodPost, "/delete-records", `{"before":"newest"}`},
+		{http.MethodDelete, "", ""},
+		{http.MethodPost, "/messages", "{}"},
+		{http.MethodPost, "/partitions", `{"partitions":2}`},
+		{http.MethodPost, "/delete-records", `{"before":"newest"}`},
 	} {
 		require.Regexp(t, `^409 .*is internal`, s.request(c[0], "/api/v1/topics/__minikafka_locks"+c[1], c[2]), c[1])
 	}
@@ -155,14 +188,20 @@ func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {
 	s := startConsole(t, "log.retention.hours=2")
 	s.createTopic("t", 1)
 	const topic, broker = "/api/v1/topics/t/configs", "/api/v1/brokers/1/configs"
-	require.Equal(t, `200 {"changed":["retention.ms"]}`, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"1d"}}`))
-	s.requireResponse(`{"name":"retention.ms","value":"86400000","source":"DYNAMIC_TOPIC_CONFIG","default":"7200000",`, http.MethodGet, topic, "")
+	require.Equal(t, `200 {"changed":["retention.ms"]}`,
+		s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"1d"}}`))
+	s.requireResponse(`{"name":"retention.ms","value":"86400000","source":"DYNAMIC_TOPIC_CONFIG","default":"7200000",`,
+		http.MethodGet, topic, "")
 	require.Regexp(t, `^409 .*retention.ms`, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":"soon"}}`))
 	require.Regexp(t, `^200 `, s.request(http.MethodPatch, topic, `{"configs":{"retention.ms":null}}`))
 	s.requireResponse(`{"name":"retention.ms","value":"7200000",`, http.MethodGet, topic, "")
-	require.Regexp(t, `^400 .*unknown config log.retention.mss`, s.request(http.MethodPatch, broker, `{"configs":{"log.retention.mss":"1"}}`))
-	require.Regexp(t, `^200 `, s.request(http.MethodPatch, "/api/v1/brokers/default/configs", `{"configs":{"message.max.bytes":"2MiB"}}`))
-	s.requireResponse(`"value":"2097152","source":"DYNAMIC_DEFAULT_BROKER_CONFIG","default":"1048588",`, http.MethodGet, broker, "")
+	require.Regexp(t, `^400 .*unknown config log.retention.mss`,
+		s.request(http.MethodPatch, broker, `{"configs":{"log.retention.mss":"1"}}`))
+	require.Regexp(t, `^200 `, s.request(
+		http.MethodPatch, "/api/v1/brokers/default/configs", `{"configs":{"message.max.bytes":"2MiB"}}`,
+	))
+	s.requireResponse(`"value":"2097152","source":"DYNAMIC_DEFAULT_BROKER_CONFIG","default":"1048588",`, http.MethodGet,
+		broker, "")
 }
 
 func TestReplicationFactorChangeIsThrottledAndOutlastsRequest(t *testing.T) {
@@ -178,7 +217,8 @@ func TestReplicationFactorChangeIsThrottledAndOutlastsRequest(t *testing.T) {
 		s.produce(&kgo.Record{Topic: "t", Value: value})
 	}
 	change := func() {
-		require.Regexp(t, `^200 .*"done":true`, s.request(http.MethodPost, "/api/v1/topics/t/replication", `{"replicationFactor":2}`))
+		require.Regexp(t, `^200 .*"done":true`,
+			s.request(http.MethodPost, "/api/v1/topics/t/replication", `{"replicationFactor":2}`))
 	}
 	awaitStatus := func(check func(*balance.Status) bool) {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
@@ -191,7 +231,10 @@ func TestReplicationFactorChangeIsThrottledAndOutlastsRequest(t *testing.T) {
 	awaitStatus(func(s *balance.Status) bool { return s.Throttled && s.RunningMoves == 1 && s.RateLimit == 1 })
 
 	adm := kadm.NewClient(s.client)
-	_, err := adm.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "minikafka.balance.rate", Value: new("50000000")}})
+	_, err := adm.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{
+		Name:  "minikafka.balance.rate",
+		Value: new("50000000"),
+	}})
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
 		return balance.New(s.client).ConfiguredSettings(t.Context()).Rate > 1

@@ -53,14 +53,17 @@ func parseIntParam(q url.Values, name string, defaultValue, minValue, maxValue i
 	}
 	n, err := strconv.ParseInt(q.Get(name), 10, 64)
 	if err != nil || n < minValue || n > maxValue {
-		return 0, httpErrorf(http.StatusBadRequest, "invalid %s=%s: must be an integer from %d to %d", name, q.Get(name), minValue, maxValue)
+		return 0, httpErrorf(http.StatusBadRequest, "invalid %s=%s: must be an integer from %d to %d",
+			name, q.Get(name), minValue, maxValue)
 	}
 	return n, nil
 }
 
 // filterAndPaginate returns the requested page of the items whose searchText contains the filter
 // parameter, ignoring case. With keys, it also applies the sort and order parameters.
-func filterAndPaginate[T any](r *http.Request, items []T, searchText func(T) string, keys ...sortKey[T]) (listResponse[T], error) {
+func filterAndPaginate[T any](
+	r *http.Request, items []T, searchText func(T) string, keys ...sortKey[T],
+) (listResponse[T], error) {
 	q := r.URL.Query()
 	p, err := parsePageParams(q)
 	if err != nil {
@@ -79,7 +82,9 @@ func filterItems[T any](q url.Values, items []T, searchText func(T) string) []T 
 	if filter == "" {
 		return items
 	}
-	return slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(strings.ToLower(searchText(item)), filter) })
+	return slices.DeleteFunc(items, func(item T) bool {
+		return !strings.Contains(strings.ToLower(searchText(item)), filter)
+	})
 }
 
 // sortKey is one value of a list's sort parameter.
@@ -110,7 +115,8 @@ func sortItems[T any](q url.Values, items []T, keys []sortKey[T]) error {
 	}
 	i := slices.Index(names, cmp.Or(q.Get("sort"), names[0]))
 	if i < 0 {
-		return httpErrorf(http.StatusBadRequest, "invalid sort=%s: must be one of %s", q.Get("sort"), strings.Join(names, ", "))
+		return httpErrorf(http.StatusBadRequest, "invalid sort=%s: must be one of %s",
+			q.Get("sort"), strings.Join(names, ", "))
 	}
 	order := q.Get("order")
 	if order != "" && order != "asc" && order != "desc" {

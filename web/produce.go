@@ -48,7 +48,8 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	if p, ok := t.Partitions[record.Partition]; !ok {
 		return nil, httpErrorf(http.StatusNotFound, "topic %s has no partition %d", t.Topic, record.Partition)
 	} else if p.Leader < 0 {
-		return nil, httpErrorf(http.StatusServiceUnavailable, "cannot produce: %s-%d has no leader", t.Topic, record.Partition)
+		return nil, httpErrorf(http.StatusServiceUnavailable, "cannot produce: %s-%d has no leader",
+			t.Topic, record.Partition)
 	}
 	err = c.produce(ctx, &record)
 	return produceResponse{record.Partition, record.Offset}, admin.MutationError(err, "")
@@ -70,7 +71,9 @@ func choosePartition(t kadm.TopicDetail, record *kgo.Record) int32 {
 // produce sends a record to its Partition and sets its offset. It uses a new Kafka client, because
 // the caller's client may have cached the topic before it was grown or created again.
 func (c *clusterClient) produce(ctx context.Context, record *kgo.Record) error {
-	producer, err := kgo.NewClient(append(slices.Clone(c.raw.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	producer, err := kgo.NewClient(
+		append(slices.Clone(c.raw.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()))...,
+	)
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,9 @@ func handleListTopics(ctx context.Context, c *clusterClient, r *http.Request) (a
 	}
 	err = c.FillTopicSizes(ctx, list.Items)
 	resp := partialListResponse[*admin.Topic]{listResponse: list}
-	if slices.ContainsFunc(list.Items, func(t *admin.Topic) bool { return t.ApproxRecordCount < 0 && t.Offline < t.Partitions }) {
+	if slices.ContainsFunc(list.Items, func(t *admin.Topic) bool {
+		return t.ApproxRecordCount < 0 && t.Offline < t.Partitions
+	}) {
 		resp.Warning = "some partition leaders did not respond, so sizes and states may be inaccurate"
 	}
 	return resp, err

@@ -17,7 +17,9 @@ func handleListQuotas(ctx context.Context, c *clusterClient, r *http.Request) (a
 		return nil, err
 	}
 	return filterAndPaginate(r, all, admin.Quota.EntityString, ascendingBy("entity", admin.Quota.EntityString),
-		ascendingBy("limits", func(q admin.Quota) string { return strings.Join(slices.Sorted(maps.Keys(q.Limits)), ",") }))
+		ascendingBy("limits", func(q admin.Quota) string {
+			return strings.Join(slices.Sorted(maps.Keys(q.Limits)), ",")
+		}))
 }
 
 func handleAlterQuota(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -26,7 +28,8 @@ func handleAlterQuota(ctx context.Context, c *clusterClient, r *http.Request) (a
 		return nil, err
 	}
 	if len(q.Entity) == 0 || len(q.Limits) == 0 {
-		return nil, httpErrorf(http.StatusBadRequest, `entity and limits are required, for example {"entity":{"user":"alice"},"limits":{"producer_byte_rate":1000000}}`)
+		return nil, httpErrorf(http.StatusBadRequest,
+			`entity and limits are required, for example {"entity":{"user":"alice"},"limits":{"producer_byte_rate":1000000}}`)
 	}
 	return q, c.ChangeQuota(ctx, q)
 }

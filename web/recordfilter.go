@@ -35,12 +35,16 @@ func parseRecordFilter(q url.Values) (*recordFilter, error) {
 		}
 		t, err := time.Parse(time.RFC3339, q.Get(name))
 		if err != nil {
-			return nil, httpErrorf(http.StatusBadRequest, "invalid %s=%s: must be a timestamp such as 2026-01-31T12:00:00Z", name, q.Get(name))
+			return nil, httpErrorf(http.StatusBadRequest,
+				"invalid %s=%s: must be a timestamp such as 2026-01-31T12:00:00Z",
+				name, q.Get(name))
 		}
 		*bound = t.UnixMilli()
 	}
 	if max(len(q["header"]), len(q["field"])) > maxRepeatedConditions {
-		return nil, httpErrorf(http.StatusBadRequest, "too many conditions: header and field can each be given at most %d times", maxRepeatedConditions)
+		return nil, httpErrorf(http.StatusBadRequest,
+			"too many conditions: header and field can each be given at most %d times",
+			maxRepeatedConditions)
 	}
 	// The cheapest conditions come first.
 	if key := q.Get("key"); key != "" {
@@ -130,13 +134,17 @@ const maxFieldDepth = 16
 // fieldCondition matches records whose value is JSON with a field, given as a dotted path such as
 // items.0.sku, optionally followed by =, !=, <, <=, > or >= and an operand.
 func fieldCondition(field string) (func(*protocol.Record) bool, error) {
-	path, operator, operand := field, "", ""
+	path := field
+	operator := ""
+	operand := ""
 	if i := strings.IndexAny(field, "=!<>"); i >= 0 {
 		end := i + 1
 		if strings.HasPrefix(field[end:], "=") {
 			end++
 		}
-		path, operator, operand = field[:i], field[i:end], strings.TrimSpace(field[end:])
+		path = field[:i]
+		operator = field[i:end]
+		operand = strings.TrimSpace(field[end:])
 	}
 	// Each entry says whether the field may be less than, equal to and greater than the operand.
 	accepted, ok := map[string][3]bool{
@@ -145,7 +153,9 @@ func fieldCondition(field string) (func(*protocol.Record) bool, error) {
 	}[operator]
 	segments := strings.Split(strings.TrimSpace(path), ".")
 	if !ok || segments[0] == "" || len(segments) > maxFieldDepth {
-		return nil, httpErrorf(http.StatusBadRequest, "invalid field=%s: must be a path with an optional comparison, such as customer.id=42 or total>=100", field)
+		return nil, httpErrorf(http.StatusBadRequest,
+			"invalid field=%s: must be a path with an optional comparison, such as customer.id=42 or total>=100",
+			field)
 	}
 	number := parseJSONNumber(operand)
 	operand = jsonText([]byte(operand))

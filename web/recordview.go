@@ -83,8 +83,13 @@ func newBytesPreview(b []byte, limit int) *bytesPreview {
 // unreadableBatchView returns the placeholder entry for a batch that cannot be decoded.
 func unreadableBatchView(partition int32, batch protocol.Batch, err error) *recordView {
 	return &recordView{
-		Partition: partition, Offset: batch.BaseOffset(), Timestamp: timestampToTime(batch.MaxTimestamp()), sortKey: batch.MaxTimestamp(),
-		Headers: []headerView{}, ProducerID: batch.ProducerID(), Error: err.Error(),
+		Partition:  partition,
+		Offset:     batch.BaseOffset(),
+		Timestamp:  timestampToTime(batch.MaxTimestamp()),
+		sortKey:    batch.MaxTimestamp(),
+		Headers:    []headerView{},
+		ProducerID: batch.ProducerID(),
+		Error:      err.Error(),
 	}
 }
 
@@ -111,14 +116,20 @@ func recordTimestamp(batch protocol.Batch, r *protocol.Record) int64 {
 func newRecordView(partition int32, batch protocol.Batch, r *protocol.Record, limit int) *recordView {
 	ms := recordTimestamp(batch, r)
 	v := &recordView{
-		Partition: partition, Offset: batch.BaseOffset() + int64(r.OffsetDelta), Timestamp: timestampToTime(ms), sortKey: ms,
-		Headers: []headerView{}, ProducerID: batch.ProducerID(), source: r,
+		Partition:  partition,
+		Offset:     batch.BaseOffset() + int64(r.OffsetDelta),
+		Timestamp:  timestampToTime(ms),
+		sortKey:    ms,
+		Headers:    []headerView{},
+		ProducerID: batch.ProducerID(),
+		source:     r,
 	}
 	if batch.IsControl() {
 		v.Control = controlRecordType(r.Key)
 		return v
 	}
-	v.Key, v.Value = newBytesPreview(r.Key, limit), newBytesPreview(r.Value, limit)
+	v.Key = newBytesPreview(r.Key, limit)
+	v.Value = newBytesPreview(r.Value, limit)
 	remaining := limit
 	for key, value := range r.AllHeaders() {
 		if remaining <= 0 || len(v.Headers) == maxHeaders {

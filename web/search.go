@@ -60,13 +60,16 @@ type partitionScan struct {
 }
 
 // startSearch returns a stream of the records that pass the request's filter.
-func startSearch(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+func startSearch(
+	ctx context.Context, c *clusterClient, r *http.Request,
+) (func(context.Context, http.ResponseWriter), error) {
 	conditions, err := parseRecordFilter(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
 	if conditions.isEmpty() {
-		return nil, httpErrorf(http.StatusBadRequest, "missing query parameter q (the search text), key, header, field, since or until")
+		return nil, httpErrorf(http.StatusBadRequest,
+			"missing query parameter q (the search text), key, header, field, since or until")
 	}
 	defaultToOldest(r)
 	reader, ranges, err := newTopicReader(ctx, c, r)
@@ -80,9 +83,16 @@ func startSearch(ctx context.Context, c *clusterClient, r *http.Request) (func(c
 	s := &topicSearch{topicReader: reader, conditions: conditions, partitions: map[int32]*partitionScan{}}
 	for p, e := range ranges {
 		reader.offsets[p] = min(max(reader.offsets[p], e.LogStartOffset), e.HighWatermark)
-		scan := &partitionScan{partition: p, next: reader.offsets[p], end: e.HighWatermark, width: int64(reader.limit), frontier: math.MinInt64}
+		scan := &partitionScan{
+			partition: p,
+			next:      reader.offsets[p],
+			end:       e.HighWatermark,
+			width:     int64(reader.limit),
+			frontier:  math.MinInt64,
+		}
 		if reader.reverse {
-			scan.end, scan.frontier = e.LogStartOffset, math.MaxInt64
+			scan.end = e.LogStartOffset
+			scan.frontier = math.MaxInt64
 		}
 		s.partitions[p] = scan
 		s.progress.Total += scan.remaining()
@@ -92,7 +102,9 @@ func startSearch(ctx context.Context, c *clusterClient, r *http.Request) (func(c
 
 // narrowToTimeRange restricts ranges to the offsets from the first record at or after the since
 // parameter to the first record at or after the until parameter.
-func (r *topicReader) narrowToTimeRange(ctx context.Context, req *http.Request, ranges map[int32]admin.OffsetRange) error {
+func (r *topicReader) narrowToTimeRange(
+	ctx context.Context, req *http.Request, ranges map[int32]admin.OffsetRange,
+) error {
 	for _, name := range []string{"since", "until"} {
 		position := req.URL.Query().Get(name)
 		if position == "" {
@@ -165,7 +177,9 @@ func (s *topicSearch) run(ctx context.Context, e *sseWriter) error {
 // finished.
 func (s *topicSearch) furthestBehind() (best *partitionScan) {
 	for _, p := range s.partitions {
-		if p.remaining() > 0 && (best == nil || cmp.Or(s.compareKeys(p.frontier, best.frontier), cmp.Compare(p.partition, best.partition)) < 0) {
+		if p.remaining() > 0 &&
+			(best == nil ||
+				cmp.Or(s.compareKeys(p.frontier, best.frontier), cmp.Compare(p.partition, best.partition)) < 0) {
 			best = p
 		}
 	}
@@ -175,9 +189,12 @@ func (s *topicSearch) furthestBehind() (best *partitionScan) {
 // releaseCandidates queues the candidates that no match of next can precede, and moves the cursor
 // past them. next is nil if all partitions are finished.
 func (s *topicSearch) releaseCandidates(next *partitionScan) {
-	for len(s.candidates) > 0 && s.progress.Found < s.limit && (next == nil || s.compareKeys(s.candidates[0].sortKey, next.frontier) <= 0) {
+	for len(s.candidates) > 0 &&
+		s.progress.Found < s.limit &&
+		(next == nil || s.compareKeys(s.candidates[0].sortKey, next.frontier) <= 0) {
 		m := s.candidates[0]
-		s.candidates, s.pending = s.candidates[1:], append(s.pending, m)
+		s.candidates = s.candidates[1:]
+		s.pending = append(s.pending, m)
 		s.progress.Found++
 		p := s.partitions[m.Partition]
 		switch p.unsent--; {
@@ -223,14 +240,19 @@ func (s *topicSearch) scanWindow(ctx context.Context, p *partitionScan) (err err
 		advance(edge)
 	}
 	s.progress.Searched += max(reached-p.next, p.next-reached)
-	p.next, p.unsent = reached, p.unsent+len(matches)
+	p.next = reached
+	p.unsent = p.unsent + len(matches)
 	if p.unsent == 0 {
 		s.offsets[p.partition] = p.next
 	}
 	// A match that the merge drops follows limit others, so this search would not send it.
 	s.candidates = s.mergeByTimestamp(s.candidates, matches)
 	const maxGrowth = 8
-	p.width = max(1, min(p.remaining(), int64(float64(p.width)*min(maxGrowth, targetWindowBytes/float64(scannedBytes+1))), math.MaxInt64/2/maxGrowth))
+	p.width = max(1, min(
+		p.remaining(),
+		int64(float64(p.width)*min(maxGrowth, targetWindowBytes/float64(scannedBytes+1))),
+		math.MaxInt64/2/maxGrowth,
+	))
 	return nil
 }
 

@@ -38,7 +38,9 @@ func streamRoutes() map[string]streamRoute {
 type streamRoute struct {
 	// start validates the request and returns the function that streams the response. Its errors
 	// are sent as regular JSON error responses.
-	start    func(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error)
+	start func(
+		ctx context.Context, c *clusterClient, r *http.Request,
+	) (func(context.Context, http.ResponseWriter), error)
 	maxTotal int // Limit on open streams across all callers.
 	// maxPerCaller limits the open streams of one logged-in user or anonymous client address.
 	maxPerCaller int
@@ -92,7 +94,9 @@ func (c *Console) streamHandler(s streamRoute) http.Handler {
 		}
 		releasePermit, ok := limiter.TryAcquire(caller.limiterKey(r))
 		if !ok {
-			writeError(w, httpErrorf(http.StatusServiceUnavailable, "too many concurrent streams of this type (limit %d per broker, %d per caller); close one or retry later", s.maxTotal, s.maxPerCaller))
+			writeError(w, httpErrorf(http.StatusServiceUnavailable,
+				"too many concurrent streams of this type (limit %d per broker, %d per caller); close one or retry later",
+				s.maxTotal, s.maxPerCaller))
 			return
 		}
 		defer releasePermit()
@@ -122,9 +126,11 @@ func (c *Console) streamHandler(s streamRoute) http.Handler {
 // awaitAccessLoss returns the error that a new request like r would get, as soon as there is one,
 // or nil when r's context is done. s is nil for an anonymous caller.
 func (c *Console) awaitAccessLoss(r *http.Request, s *session) (err error) {
-	check, closed := c.authorizeAnonymous, (<-chan struct{})(nil)
+	check := c.authorizeAnonymous
+	closed := (<-chan struct{})(nil)
 	if s != nil {
-		check, closed = func(r *http.Request) error { return c.checkSession(s, r) }, s.closed
+		check = func(r *http.Request) error { return c.checkSession(s, r) }
+		closed = s.closed
 	}
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
@@ -153,7 +159,9 @@ type liveTail struct {
 
 // startTail returns a stream of the newly produced records that pass the request's filter. If more
 // than a page arrives between polls, it skips the older records and reports the count.
-func startTail(ctx context.Context, c *clusterClient, r *http.Request) (func(context.Context, http.ResponseWriter), error) {
+func startTail(
+	ctx context.Context, c *clusterClient, r *http.Request,
+) (func(context.Context, http.ResponseWriter), error) {
 	conditions, err := parseRecordFilter(r.URL.Query())
 	if err != nil {
 		return nil, err
@@ -164,7 +172,8 @@ func startTail(ctx context.Context, c *clusterClient, r *http.Request) (func(con
 	}
 	reader.reverse = false // Read forward from the high watermark.
 	if !conditions.isEmpty() {
-		reader.filter, reader.scanLock = conditions.matches, c.searchMu
+		reader.filter = conditions.matches
+		reader.scanLock = c.searchMu
 	}
 	return serveSSE((&liveTail{topicReader: reader}).streamNewRecords), nil
 }

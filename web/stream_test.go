@@ -53,7 +53,12 @@ func TestSearchMatchesKeysValuesAndHeaders(t *testing.T) {
 	var records []*kgo.Record
 	start := time.Now().Add(-time.Minute)
 	for i := range 5000 {
-		r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Timestamp: start.Add(time.Duration(i) * time.Millisecond), Value: fmt.Appendf(nil, "v%d.", i)}
+		r := &kgo.Record{
+			Topic:     "t",
+			Partition: int32(i % 2),
+			Timestamp: start.Add(time.Duration(i) * time.Millisecond),
+			Value:     fmt.Appendf(nil, "v%d.", i),
+		}
 		switch i {
 		case 2000:
 			r.Key = []byte("a needle")
@@ -74,7 +79,8 @@ func TestSearchMatchesKeysValuesAndHeaders(t *testing.T) {
 	require.Equal(t, []string{"0:1000"}, ids)
 	require.Empty(t, next)
 	status, body := s.get("/api/v1/topics/t/search")
-	require.Equal(t, `400 {"error":"missing query parameter q (the search text), key, header, field, since or until"}`, fmt.Sprintf("%d %s", status, strings.TrimSpace(body)))
+	require.Equal(t, `400 {"error":"missing query parameter q (the search text), key, header, field, since or until"}`,
+		fmt.Sprintf("%d %s", status, strings.TrimSpace(body)))
 }
 
 func TestLiveTailReportsSkippedOffsets(t *testing.T) {
@@ -142,7 +148,13 @@ func TestSearchCompletesWhenThrottledByQuota(t *testing.T) {
 		s.produce(&kgo.Record{Topic: "t", Value: large})
 	}
 	s.produce(&kgo.Record{Topic: "t", Value: []byte("a needle")})
-	require.Contains(t, s.request(http.MethodPost, "/api/v1/quotas", `{"entity":{"client-id":"minikafka-console"},"limits":{"consumer_byte_rate":2000000}}`), "200 ")
+	require.Contains(t,
+		s.request(
+			http.MethodPost,
+			"/api/v1/quotas",
+			`{"entity":{"client-id":"minikafka-console"},"limits":{"consumer_byte_rate":2000000}}`,
+		),
+		"200 ")
 	resp := s.request(http.MethodGet, "/api/v1/topics/t/search?q=a+needle", "")
 	require.Contains(t, resp, `"text":"a needle"`)
 	require.NotContains(t, resp, "event: problem")
@@ -190,11 +202,21 @@ func TestSearchPagesReturnEachMatchOnceInOrder(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var records, matches []*kgo.Record
 	for i := range 900 {
-		r := &kgo.Record{Topic: "t", Partition: int32(random.IntN(7) / 3), Timestamp: time.UnixMilli(int64(1e12 + i)), Value: []byte("miss")}
+		r := &kgo.Record{
+			Topic:     "t",
+			Partition: int32(random.IntN(7) / 3),
+			Timestamp: time.UnixMilli(int64(1e12 + i)),
+			Value:     []byte("miss"),
+		}
 		if i > 400 && i < 440 || random.IntN(20) == 0 {
 			r.Value, matches = []byte("hit"), append(matches, r)
 		}
-		records = append(records, r, &kgo.Record{Topic: "unordered", Partition: r.Partition, Timestamp: time.UnixMilli(1e12 + random.Int64N(30)), Value: r.Value})
+		records = append(records, r, &kgo.Record{
+			Topic:     "unordered",
+			Partition: r.Partition,
+			Timestamp: time.UnixMilli(1e12 + random.Int64N(30)),
+			Value:     r.Value,
+		})
 	}
 	s.produce(records...)
 	var want []string
@@ -222,9 +244,22 @@ func TestSearchFilters(t *testing.T) {
 	s := startConsole(t)
 	s.createTopic("t", 1)
 	s.produce(
-		&kgo.Record{Topic: "t", Key: []byte("k1"), Value: []byte(`{"id":12345678901234567890,"total":9.5,"items":[{"sku":"Tee"}],"city":"KÖLN"}`)},
-		&kgo.Record{Topic: "t", Key: []byte("k10"), Value: []byte(`{"id":12345678901234567891,"total":100,"paid":true}`), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("a=b")}}},
-		&kgo.Record{Topic: "t", Value: []byte(`{"total":"n/a","id":1e999999999999}`), Headers: []kgo.RecordHeader{{Key: "h"}}},
+		&kgo.Record{
+			Topic: "t",
+			Key:   []byte("k1"),
+			Value: []byte(`{"id":12345678901234567890,"total":9.5,"items":[{"sku":"Tee"}],"city":"KÖLN"}`),
+		},
+		&kgo.Record{
+			Topic:   "t",
+			Key:     []byte("k10"),
+			Value:   []byte(`{"id":12345678901234567891,"total":100,"paid":true}`),
+			Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("a=b")}},
+		},
+		&kgo.Record{
+			Topic:   "t",
+			Value:   []byte(`{"total":"n/a","id":1e999999999999}`),
+			Headers: []kgo.RecordHeader{{Key: "h"}},
+		},
 		&kgo.Record{Topic: "t", Key: []byte("k1"), Value: []byte(`{"total":100`)})
 	for filter, want := range map[string]string{
 		"key k1": "0:0 0:3", "header h": "0:1 0:2", "header h=a=b": "0:1", "q köln": "0:0", "field paid": "0:1", "field paid=true": "0:1",

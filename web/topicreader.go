@@ -74,7 +74,9 @@ func handleListMessages(ctx context.Context, c *clusterClient, r *http.Request) 
 	return reader.readPage(ctx, ranges)
 }
 
-func newTopicReader(ctx context.Context, c *clusterClient, r *http.Request) (*topicReader, map[int32]admin.OffsetRange, error) {
+func newTopicReader(
+	ctx context.Context, c *clusterClient, r *http.Request,
+) (*topicReader, map[int32]admin.OffsetRange, error) {
 	t, err := c.FindTopic(ctx, r.PathValue("topic"))
 	if err != nil {
 		return nil, nil, err
@@ -97,7 +99,9 @@ func newTopicReader(ctx context.Context, c *clusterClient, r *http.Request) (*to
 		return nil, nil, err
 	}
 	if len(ranges) == 0 { // An empty result would look like an empty topic.
-		return nil, nil, httpErrorf(http.StatusServiceUnavailable, "cannot read %s: the leaders of the selected partitions are unavailable", t.Topic)
+		return nil, nil, httpErrorf(http.StatusServiceUnavailable,
+			"cannot read %s: the leaders of the selected partitions are unavailable",
+			t.Topic)
 	}
 	reader.capPageSize(ctx, ranges)
 	return reader, ranges, nil
@@ -130,7 +134,9 @@ func (r *topicReader) initCursor(ctx context.Context, q url.Values) error {
 		partitions = kadm.PartitionDetails{p.Partition: p}
 	}
 	if len(partitions) > maxMergedPartitions {
-		return httpErrorf(http.StatusBadRequest, "topic %s has too many partitions to merge (%d); select one with partition=", r.topic.Topic, len(partitions))
+		return httpErrorf(http.StatusBadRequest,
+			"topic %s has too many partitions to merge (%d); select one with partition=",
+			r.topic.Topic, len(partitions))
 	}
 	r.offsets = map[int32]int64{}
 	for p := range partitions {
@@ -154,16 +160,19 @@ func (r *topicReader) formatCursor() string {
 }
 
 func (r *topicReader) parseCursor(cursor string) error {
-	errInvalid := httpErrorf(http.StatusBadRequest, "invalid cursor=%s: must be the next field of a previous response", cursor)
+	errInvalid := httpErrorf(http.StatusBadRequest, "invalid cursor=%s: must be the next field of a previous response",
+		cursor)
 	direction, offsets, ok := strings.Cut(cursor, "-")
 	if !ok || direction != "older" && direction != "newer" {
 		return errInvalid
 	}
-	r.reverse, r.offsets = direction == "older", map[int32]int64{}
+	r.reverse = direction == "older"
+	r.offsets = map[int32]int64{}
 	for part := range strings.SplitSeq(offsets, ",") {
 		var p int32
 		var offset int64
-		if n, err := fmt.Sscanf(part, "%d:%d", &p, &offset); n != 2 || err != nil || offset < 0 || len(r.offsets) == maxMergedPartitions {
+		n, err := fmt.Sscanf(part, "%d:%d", &p, &offset)
+		if n != 2 || err != nil || offset < 0 || len(r.offsets) == maxMergedPartitions {
 			return errInvalid
 		}
 		if _, ok := r.topic.Partitions[p]; !ok {
@@ -270,7 +279,9 @@ func (r *topicReader) advanceCursor(merged []*recordView, counts map[int32]int, 
 }
 
 // readFirst returns the first limit records of [from, to), and the offset where it stopped.
-func (r *topicReader) readFirst(ctx context.Context, p int32, from, to int64) (records []*recordView, reached int64, err error) {
+func (r *topicReader) readFirst(
+	ctx context.Context, p int32, from, to int64,
+) (records []*recordView, reached int64, err error) {
 	reached, err = r.readRange(ctx, p, from, to, func(m *recordView) bool {
 		records = append(records, m)
 		return len(records) < r.limit
@@ -280,22 +291,28 @@ func (r *topicReader) readFirst(ctx context.Context, p int32, from, to int64) (r
 
 // readBackward returns up to limit records before the cursor, newest first. In a sparse log it
 // scans growing offset windows, at most maxBackwardScans of them.
-func (r *topicReader) readBackward(ctx context.Context, p int32, start int64) (records []*recordView, reached int64, err error) {
+func (r *topicReader) readBackward(
+	ctx context.Context, p int32, start int64,
+) (records []*recordView, reached int64, err error) {
 	reached = r.offsets[p]
 	width := int64(r.limit)
 	for step := 0; step < maxBackwardScans && reached > start && len(records) < r.limit; step++ {
 		var last []*recordView
-		if last, reached, err = r.readLast(ctx, p, max(start, reached-width), reached, r.limit-len(records)); err != nil {
+		last, reached, err = r.readLast(ctx, p, max(start, reached-width), reached, r.limit-len(records))
+		if err != nil {
 			return nil, 0, err
 		}
-		records, width = append(records, last...), width*8
+		records = append(records, last...)
+		width = width * 8
 	}
 	return records, reached, nil
 }
 
 // readLast returns the last n records of [from, to), newest first, and the offset down to which
 // they cover the range.
-func (r *topicReader) readLast(ctx context.Context, p int32, from, to int64, n int) (last []*recordView, reached int64, err error) {
+func (r *topicReader) readLast(
+	ctx context.Context, p int32, from, to int64, n int,
+) (last []*recordView, reached int64, err error) {
 	reached = from
 	_, err = r.readRange(ctx, p, from, to, func(m *recordView) bool {
 		if last = append(last, m); len(last) > n {
@@ -319,7 +336,9 @@ type partitionRange struct {
 
 // readRange calls visit for each record in [from, to) until visit returns false. It returns the
 // next offset to read, even on error.
-func (r *topicReader) readRange(ctx context.Context, p int32, from, to int64, visit func(*recordView) bool) (int64, error) {
+func (r *topicReader) readRange(
+	ctx context.Context, p int32, from, to int64, visit func(*recordView) bool,
+) (int64, error) {
 	s := &partitionRange{p, from, to, visit, true}
 	// Start with read_committed, whose responses list aborted transactions. Records beyond the last
 	// stable offset then need read_uncommitted.
@@ -332,7 +351,8 @@ func (r *topicReader) readRange(ctx context.Context, p int32, from, to int64, vi
 		if err != nil {
 			return s.from, err
 		}
-		start, aborted := s.from, abortedTxns(resp.AbortedTransactions)
+		start := s.from
+		aborted := abortedTxns(resp.AbortedTransactions)
 		err = eachBatch(resp.RecordBatches, func(batch protocol.Batch) bool {
 			r.withScanLock(func() { r.visitBatch(batch, aborted.txnState(batch, readCommitted), s) })
 			// Check for cancellation after each batch: even a small one can be expensive to

@@ -85,7 +85,8 @@ func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.R
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
-	b, topic := balance.New(c.raw), r.PathValue("topic")
+	b := balance.New(c.raw)
+	topic := r.PathValue("topic")
 	if req.DryRun {
 		_, plan, err := b.CheckReplicationFactor(ctx, topic, req.ReplicationFactor)
 		return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), false}, admin.MutationError(err, "")
@@ -124,7 +125,8 @@ func handleDeleteRecords(ctx context.Context, c *clusterClient, r *http.Request)
 		return nil, err
 	}
 	if (req.Before == "") == (len(req.Offsets) == 0) || len(req.Offsets) > 0 && len(req.Partitions) > 0 {
-		return nil, httpErrorf(http.StatusBadRequest, "the request must have either before (with optional partitions) or offsets")
+		return nil, httpErrorf(http.StatusBadRequest,
+			"the request must have either before (with optional partitions) or offsets")
 	}
 	t, err := c.findUserTopic(ctx, r)
 	if err != nil {

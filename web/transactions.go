@@ -49,7 +49,9 @@ func handleListHangingTransactions(ctx context.Context, c *clusterClient, r *htt
 	if err != nil {
 		return nil, err
 	}
-	return filterAndPaginate(r, all, func(t admin.HangingTransaction) string { return t.Topic + "-" + strconv.Itoa(int(t.Partition)) })
+	return filterAndPaginate(r, all, func(t admin.HangingTransaction) string {
+		return t.Topic + "-" + strconv.Itoa(int(t.Partition))
+	})
 }
 
 func handleAbortHangingTransaction(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {

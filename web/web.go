@@ -81,11 +81,19 @@ type Console struct {
 
 // New returns a Console. It does not connect to the cluster until the first API request.
 func New(o Options) *Console {
-	c := &Console{opts: o, mux: http.NewServeMux(), requestLimiter: limit.NewKeyed(maxConcurrentRequests, maxRequestsPerCaller),
+	c := &Console{
+		opts:           o,
+		mux:            http.NewServeMux(),
+		requestLimiter: limit.NewKeyed(maxConcurrentRequests, maxRequestsPerCaller),
 		loginsByClient: limit.NewKeyed(limit.Unlimited, maxLoginsPerClient),
-		loginPermits:   make(chan struct{}, maxConcurrentLogins), sessions: sessionStore{byID: map[string]*session{}}}
+		loginPermits:   make(chan struct{}, maxConcurrentLogins),
+		sessions:       sessionStore{byID: map[string]*session{}},
+	}
 	c.background = newBackgroundJobs(o.Logger)
-	c.anonymous = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) }}
+	c.anonymous = &lazyClient{
+		idleTimeout: clientIdleTimeout,
+		newClient:   func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) },
+	}
 	for pattern, handle := range c.queryRoutes() {
 		c.mux.Handle(pattern, c.apiHandler(handle))
 	}
@@ -99,7 +107,8 @@ func New(o Options) *Console {
 	c.mux.HandleFunc("POST /api/v1/session", c.handleLogin)
 	c.mux.HandleFunc("DELETE /api/v1/session", func(w http.ResponseWriter, r *http.Request) { c.logOut(w, r, nil) })
 	c.mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		writeError(w, httpErrorf(http.StatusNotFound, "unknown API endpoint %s %s; see docs/guides/console.md", r.Method, r.URL.Path))
+		writeError(w, httpErrorf(http.StatusNotFound, "unknown API endpoint %s %s; see docs/guides/console.md",
+			r.Method, r.URL.Path))
 	})
 	c.mux.Handle("/", staticHandler())
 	return c

@@ -144,7 +144,12 @@ func TestPaginationReturnsEachRecordOnceInBothDirections(t *testing.T) {
 	want := map[string]bool{}
 	for i := range 100 { // The timestamps are deliberately out of order.
 		p := int32(i * i % 3)
-		r := &kgo.Record{Topic: "t", Partition: p, Timestamp: time.UnixMilli(int64(1e12 + i*i%17)), Value: fmt.Appendf(nil, "v%d", i)}
+		r := &kgo.Record{
+			Topic:     "t",
+			Partition: p,
+			Timestamp: time.UnixMilli(int64(1e12 + i*i%17)),
+			Value:     fmt.Appendf(nil, "v%d", i),
+		}
 		s.produce(r)
 		want[fmt.Sprintf("%d:%d", r.Partition, r.Offset)] = true
 	}
@@ -193,13 +198,22 @@ func TestDescribeClassicAndConsumerGroupsWithLag(t *testing.T) {
 	s := startConsole(t)
 	s.createTopic("t", 1)
 	s.produce(&kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"})
-	classic := s.newKafkaClient(kgo.ConsumerGroup("a/ b"), kgo.ConsumeTopics("t"), kgo.ClientID("reader"), kgo.DisableAutoCommit())
+	classic := s.newKafkaClient(
+		kgo.ConsumerGroup("a/ b"), kgo.ConsumeTopics("t"), kgo.ClientID("reader"), kgo.DisableAutoCommit(),
+	)
 	require.NoError(t, classic.PollFetches(t.Context()).Err())
 	offsets := map[string]map[int32]kgo.EpochOffset{"t": {0: {Epoch: -1, Offset: 1}}}
-	classic.CommitOffsetsSync(t.Context(), offsets, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
-		require.NoError(t, err)
-	})
-	next := s.newKafkaClient(kgo.ConsumerGroup("next"), kgo.ConsumeTopics("t"), kgo.ClientID("reader"), kgo.DisableAutoCommit(), kgo.ServerSideBalancer())
+	classic.CommitOffsetsSync(t.Context(), offsets,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
+			require.NoError(t, err)
+		})
+	next := s.newKafkaClient(
+		kgo.ConsumerGroup("next"),
+		kgo.ConsumeTopics("t"),
+		kgo.ClientID("reader"),
+		kgo.DisableAutoCommit(),
+		kgo.ServerSideBalancer(),
+	)
 	require.NoError(t, next.PollFetches(t.Context()).Err())
 	for group, lag := range map[string]int64{"a/ b": 2, "next": 3} {
 		var g struct {
@@ -235,14 +249,20 @@ func TestDescribeClassicAndConsumerGroupsWithLag(t *testing.T) {
 }
 
 func TestReadEndpointsEnforceACLs(t *testing.T) {
-	s := startConsole(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+	s := startConsole(
+		t,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS",
+	)
 	s.createTopic("t", 1)
 	status, _ := s.get("/api/v1/topics/t")
 	require.Equal(t, http.StatusOK, status, "a super user must have access")
 
 	s = startConsole(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
-	for _, path := range []string{"/api/v1/topics/t", "/api/v1/topics/t/messages", "/api/v1/topics/t/export", "/api/v1/brokers/1",
-		"/api/v1/connections", "/api/v1/users", "/api/v1/acls", "/api/v1/quotas"} {
+	for _, path := range []string{
+		"/api/v1/topics/t", "/api/v1/topics/t/messages", "/api/v1/topics/t/export", "/api/v1/brokers/1",
+		"/api/v1/connections", "/api/v1/users", "/api/v1/acls", "/api/v1/quotas",
+	} {
 		status, body := s.get(path)
 		require.Equal(t, http.StatusForbidden, status, "%s: %s", path, body)
 		require.Contains(t, body, "not authorized by any ACL")
@@ -267,7 +287,11 @@ func TestStaticFilesSetContentSecurityPolicyAndETag(t *testing.T) {
 		require.NoError(t, err)
 		return resp.StatusCode, resp.Header, string(text)
 	}
-	for path, kind := range map[string]string{"/": "text/html", "/console.js": "text/javascript", "/console.css": "text/css"} {
+	for path, kind := range map[string]string{
+		"/":            "text/html",
+		"/console.js":  "text/javascript",
+		"/console.css": "text/css",
+	} {
 		status, header, _ := get(path, "")
 		require.Equal(t, http.StatusOK, status, path)
 		require.Contains(t, header.Get("Content-Type"), kind)
@@ -276,7 +300,8 @@ func TestStaticFilesSetContentSecurityPolicyAndETag(t *testing.T) {
 		require.Equal(t, http.StatusNotModified, status, path)
 	}
 	_, _, page := get("/", "")
-	require.NotRegexp(t, `<script[^>]*>[^<]|<style| on\w+=`, page, "the Content-Security-Policy forbids inline scripts and styles")
+	require.NotRegexp(t, `<script[^>]*>[^<]|<style| on\w+=`, page,
+		"the Content-Security-Policy forbids inline scripts and styles")
 	status, _, _ := get("/../web.go", "")
 	require.Equal(t, http.StatusNotFound, status)
 	require.False(t, used, "static files must not create a Kafka client")
@@ -321,7 +346,12 @@ func TestSpecialCharactersInRecordsAndGroupIDsRoundTrip(t *testing.T) {
 	s := startConsole(t)
 	s.createTopic("t", 1)
 	const xssPayload = `</script><img src=x onerror=alert(1)>`
-	s.produce(&kgo.Record{Topic: "t", Key: []byte(xssPayload), Value: []byte(xssPayload), Headers: []kgo.RecordHeader{{Key: xssPayload, Value: []byte(xssPayload)}}})
+	s.produce(&kgo.Record{
+		Topic:   "t",
+		Key:     []byte(xssPayload),
+		Value:   []byte(xssPayload),
+		Headers: []kgo.RecordHeader{{Key: xssPayload, Value: []byte(xssPayload)}},
+	})
 	var page messagesPage
 	s.getJSON("/api/v1/topics/t/messages", &page)
 	require.Equal(t, xssPayload, *page.Records[0].Key.Text)

@@ -16,7 +16,8 @@ func (s *snapshot) dataLossReason(r resource, key string, value *string) string 
 	var current []string
 	switch {
 	case r.kind == Topics && s.topics[r.name] != nil:
-		check, current = config.DataLossCheck(key), []string{s.effective[r][key]}
+		check = config.DataLossCheck(key)
+		current = []string{s.effective[r][key]}
 	case r.kind == Brokers && s.hasUserTopics:
 		check, current = config.DataLossCheck(topicKeyForDefault(key)), s.brokerValues(r, key)
 	}

@@ -58,7 +58,9 @@ func (e *executor) run(ctx context.Context, changes []*Change) (done []*Change, 
 		if err := e.send(ctx, batch); err != nil {
 			return done, fmt.Errorf("failed to %s: %w", batch[0], err)
 		}
-		done = append(done, slices.DeleteFunc(slices.Clone(batch), func(c *Change) bool { return e.failed[c] != nil })...)
+		done = append(done, slices.DeleteFunc(slices.Clone(batch), func(c *Change) bool {
+			return e.failed[c] != nil
+		})...)
 	}
 	return done, e.failure()
 }
@@ -144,7 +146,9 @@ func (e *executor) createTopics(ctx context.Context, batch []*Change) error {
 	req.ValidateOnly = e.validateOnly
 	for _, c := range batch {
 		t := kmsg.CreateTopicsRequestTopic{
-			Topic: c.Name, NumPartitions: int32(cmp.Or(c.spec.partitions.value, -1)), ReplicationFactor: int16(cmp.Or(c.spec.replicationFactor.value, -1)),
+			Topic:             c.Name,
+			NumPartitions:     int32(cmp.Or(c.spec.partitions.value, -1)),
+			ReplicationFactor: int16(cmp.Or(c.spec.replicationFactor.value, -1)),
 		}
 		for key, value := range c.set {
 			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
@@ -167,7 +171,10 @@ func (e *executor) addPartitions(ctx context.Context, batch []*Change) error {
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.ValidateOnly = e.validateOnly
 	for _, c := range batch {
-		req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: c.Name, Count: int32(c.spec.partitions.value)})
+		req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{
+			Topic: c.Name,
+			Count: int32(c.spec.partitions.value),
+		})
 	}
 	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
@@ -211,7 +218,10 @@ func (e *executor) alterQuotas(ctx context.Context, batch []*Change) error {
 			case defaultEntity:
 				entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: part.entityType})
 			default:
-				entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: part.entityType, Name: part.name})
+				entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{
+					Type: part.entityType,
+					Name: part.name,
+				})
 			}
 		}
 		for key, text := range c.set {
@@ -261,9 +271,11 @@ func (e *executor) requestFactorChanges(ctx context.Context, batch []*Change) er
 
 // deleteTopics deletes by topic ID, so a topic that was created again after the snapshot survives.
 func (e *executor) deleteTopics(ctx context.Context, batch []*Change) error {
-	req, byID := kmsg.NewPtrDeleteTopicsRequest(), map[[16]byte]*Change{}
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	byID := map[[16]byte]*Change{}
 	for _, c := range batch {
-		req.Topics, byID[c.topicID] = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: c.topicID}), c
+		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: c.topicID})
+		byID[c.topicID] = c
 	}
 	resp, err := kclient.Send(ctx, e.cluster(), req)
 	if err != nil {
@@ -302,8 +314,13 @@ func (e *executor) deleteACLs(ctx context.Context, batch []*Change) error {
 			return err
 		}
 		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
-			ResourceType: acl.ResourceType, ResourceName: &acl.ResourceName, ResourcePatternType: acl.ResourcePatternType,
-			Principal: &acl.Principal, Host: &acl.Host, Operation: acl.Operation, PermissionType: acl.PermissionType,
+			ResourceType:        acl.ResourceType,
+			ResourceName:        &acl.ResourceName,
+			ResourcePatternType: acl.ResourcePatternType,
+			Principal:           &acl.Principal,
+			Host:                &acl.Host,
+			Operation:           acl.Operation,
+			PermissionType:      acl.PermissionType,
 		})
 	}
 	resp, err := kclient.Send(ctx, e.cluster(), req)
@@ -329,7 +346,10 @@ func (e *executor) alterUsers(ctx context.Context, batch []*Change) error {
 		for _, c := range batch {
 			if c.Action == Delete {
 				if slices.Contains(c.mechanisms, mechanism) {
-					req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: c.Name, Mechanism: mechanism})
+					req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{
+						Name:      c.Name,
+						Mechanism: mechanism,
+					})
 				}
 				continue
 			}

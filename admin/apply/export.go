@@ -137,7 +137,8 @@ func (s *snapshot) exportACLs(prefix string) *yaml.Node {
 			continue
 		}
 		if previous.Operation = acl.Operation; previous != acl {
-			previous, operations = acl, &yaml.Node{Kind: yaml.SequenceNode}
+			previous = acl
+			operations = &yaml.Node{Kind: yaml.SequenceNode}
 			section.Content = append(section.Content, exportACL(acl, operations))
 		}
 		operations.Content = append(operations.Content, stringNode(acl.Operation))

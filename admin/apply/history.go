@@ -35,7 +35,8 @@ func (h *changeHistory) addRound(applied []*Change) error {
 	}
 	for _, change := range slices.Sorted(maps.Keys(counts)) {
 		if counts[change] >= repeatThreshold {
-			return fmt.Errorf("change %q keeps being reverted; check that all brokers and tools use the same source", change)
+			return fmt.Errorf("change %q keeps being reverted; check that all brokers and tools use the same source",
+				change)
 		}
 	}
 	return nil

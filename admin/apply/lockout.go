@@ -31,8 +31,12 @@ const clusterResource = "kafka-cluster"
 // recoveryPermissions returns the permissions that a caller needs to undo an ACL change with apply.
 func recoveryPermissions() []permission {
 	return []permission{
-		{"alter", "cluster", clusterResource}, {"describe", "cluster", clusterResource}, {"describe-configs", "cluster", clusterResource},
-		{"read", "group", lockGroup}, {"read", "topic", lockTopic}, {"write", "topic", lockTopic},
+		{"alter", "cluster", clusterResource},
+		{"describe", "cluster", clusterResource},
+		{"describe-configs", "cluster", clusterResource},
+		{"read", "group", lockGroup},
+		{"read", "topic", lockTopic},
+		{"write", "topic", lockTopic},
 	}
 }
 
@@ -45,7 +49,8 @@ func (p permission) matchesResource(acl admin.ACL) bool {
 
 // matchesOperation follows Kafka's StandardAuthorizer, in which only allow ACLs imply operations.
 func (p permission) matchesOperation(acl admin.ACL) bool {
-	implied := p.operation == "describe" && slices.Contains([]string{"read", "write", "delete", "alter"}, acl.Operation) ||
+	implied := p.operation == "describe" &&
+		slices.Contains([]string{"read", "write", "delete", "alter"}, acl.Operation) ||
 		p.operation == "describe-configs" && acl.Operation == "alter-configs"
 	return acl.Operation == p.operation || acl.Operation == "all" || implied && acl.PermissionType == "allow"
 }
@@ -91,7 +96,8 @@ func (t *aclTransition) mayGrant(principal string, p permission) bool {
 
 // revokes reports whether the principal loses the permission on any host.
 func (t *aclTransition) revokes(principal string, p permission) bool {
-	before, after := matchACLs(t.before, principal, p), matchACLs(t.after, principal, p)
+	before := matchACLs(t.before, principal, p)
+	after := matchACLs(t.after, principal, p)
 	switch {
 	case !t.mayGrant(principal, p):
 		return false
@@ -129,7 +135,9 @@ func callerPermissions(spec *Spec, changes []*Change, mayAllowEveryone bool) []p
 		if c.Action == Create && c.acl.PermissionType == "allow" && !mayAllowEveryone {
 			continue
 		}
-		i := slices.IndexFunc(listed, func(r resource) bool { return permission{"", r.kind.singular(), r.name}.matchesResource(c.acl) })
+		i := slices.IndexFunc(listed, func(r resource) bool {
+			return permission{"", r.kind.singular(), r.name}.matchesResource(c.acl)
+		})
 		if i < 0 || checked[listed[i]] {
 			continue
 		}
@@ -155,7 +163,8 @@ func brokerUserEvidence(c *Change, state *snapshot, caller *Caller) string {
 	if !state.brokersMayUseSCRAM || caller.IsBroker && c.Action != Delete {
 		return ""
 	}
-	principal, acls := "User:"+c.Name, slices.Collect(maps.Keys(state.acls))
+	principal := "User:" + c.Name
+	acls := slices.Collect(maps.Keys(state.acls))
 	switch {
 	case len(matchACLs(acls, principal, permission{"cluster-action", "cluster", clusterResource}).allow) > 0:
 		return "it has ClusterAction"
@@ -176,16 +185,20 @@ func brokerUserEvidence(c *Change, state *snapshot, caller *Caller) string {
 func checkUserLockout(found *problems, c *Change, state *snapshot, caller *Caller) {
 	if "User:"+c.Name == caller.Principal && caller.SCRAMPassword != "" {
 		if c.password != caller.SCRAMPassword {
-			found.addf(c.pos, "%s is the caller, and its current password would stop working; %s", c.resource, lockoutRemedy)
+			found.addf(c.pos, "%s is the caller, and its current password would stop working; %s",
+				c.resource, lockoutRemedy)
 		}
 		return
 	}
 	switch evidence := brokerUserEvidence(c, state, caller); {
 	case evidence == "" || c.Action == Create:
 	case c.Action == Delete:
-		found.addf(c.pos, "%s would be deleted, and brokers may authenticate as it (%s); %s", c.resource, evidence, lockoutRemedy)
+		found.addf(c.pos, "%s would be deleted, and brokers may authenticate as it (%s); %s",
+			c.resource, evidence, lockoutRemedy)
 	default:
-		found.addf(c.pos, "the password of %s would be set, and brokers may authenticate as it (%s); omit the password or, %s", c.resource, evidence, lockoutRemedy)
+		found.addf(c.pos,
+			"the password of %s would be set, and brokers may authenticate as it (%s); omit the password or, %s",
+			c.resource, evidence, lockoutRemedy)
 	}
 }
 
@@ -215,12 +228,16 @@ func checkLockout(found *problems, spec *Spec, changes []*Change, state *snapsho
 		for _, principal := range principals {
 			if i := slices.IndexFunc(permissions, func(p permission) bool { return t.revokes(principal, p) }); i >= 0 {
 				p := permissions[i]
-				cause := changes[max(0, slices.IndexFunc(changes, func(c *Change) bool { return p.matchesResource(c.acl) }))]
-				found.addf(cause.pos, "the ACL changes would take %s on %s %s from %s, which %s; %s", p.operation, p.resourceType, p.name, principal, role, lockoutRemedy)
+				cause := changes[max(0, slices.IndexFunc(changes, func(c *Change) bool {
+					return p.matchesResource(c.acl)
+				}))]
+				found.addf(cause.pos, "the ACL changes would take %s on %s %s from %s, which %s; %s",
+					p.operation, p.resourceType, p.name, principal, role, lockoutRemedy)
 			}
 		}
 	}
-	replicate, alter := permission{"cluster-action", "cluster", clusterResource}, permission{"alter", "cluster", clusterResource}
+	replicate := permission{"cluster-action", "cluster", clusterResource}
+	alter := permission{"alter", "cluster", clusterResource}
 	check(t.candidates(replicate), []permission{replicate}, "brokers may use")
 	switch {
 	case caller.SuperUser:

@@ -20,14 +20,22 @@ func TestPruneAndExportIgnoreMirrorConfigs(t *testing.T) {
 	require.NoError(t, err)
 	before := export(t, client)
 
-	_, err = admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "minikafka.mirror", Value: new(`{"state":"frozen","sinceMs":1}`)}}, "orders")
+	_, err = admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{
+		Name:  "minikafka.mirror",
+		Value: new(`{"state":"frozen","sinceMs":1}`),
+	}}, "orders")
 	require.NoError(t, err)
 	_, err = admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
-		{Name: "minikafka.mirror.dr", Value: new(`{"bootstrapServers":["127.0.0.1:1"],"sourceClusterId":"east","paused":true}`)},
+		{
+			Name:  "minikafka.mirror.dr",
+			Value: new(`{"bootstrapServers":["127.0.0.1:1"],"sourceClusterId":"east","paused":true}`),
+		},
 	})
 	require.NoError(t, err)
 	require.NotContains(t, export(t, client), "mirror")
-	_, err = NewReconciler(client, Options{Prune: true}).Apply(t.Context(), mustLoad(t, before+"scope: {prefixes: [\"\"]}\n"))
+	_, err = NewReconciler(client, Options{Prune: true}).Apply(
+		t.Context(), mustLoad(t, before+"scope: {prefixes: [\"\"]}\n"),
+	)
 	require.NoError(t, err)
 
 	described, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{

@@ -54,7 +54,8 @@ func (p *parser) errorf(n *yaml.Node, format string, args ...any) {
 // parseSource parses all YAML documents in data.
 func (p *parser) parseSource(name string, data []byte) {
 	p.source, p.visited = name, 0
-	decoder, documents := yaml.NewDecoder(bytes.NewReader(data)), 0
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	documents := 0
 	for {
 		var document yaml.Node
 		err := decoder.Decode(&document)
@@ -79,7 +80,8 @@ func (p *parser) parseSource(name string, data []byte) {
 }
 
 func (p *parser) addSyntaxError(err error) {
-	pos, message := position{source: p.source}, strings.TrimPrefix(err.Error(), "yaml: ")
+	pos := position{source: p.source}
+	message := strings.TrimPrefix(err.Error(), "yaml: ")
 	if m := regexp.MustCompile(`^line (\d+): (.*)`).FindStringSubmatch(message); m != nil {
 		pos.line, _ = strconv.Atoi(m[1])
 		message = m[2]
@@ -102,7 +104,8 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!
 // children returns the content of n, which must be of the given kind or null.
 func (p *parser) children(n *yaml.Node, kind yaml.Kind, what string) []*yaml.Node {
 	if n = dereference(n); n.Kind != kind && !isNull(n) {
-		p.errorf(n, "%s must be a %s", what, map[yaml.Kind]string{yaml.MappingNode: "mapping", yaml.SequenceNode: "list"}[kind])
+		p.errorf(n, "%s must be a %s", what,
+			map[yaml.Kind]string{yaml.MappingNode: "mapping", yaml.SequenceNode: "list"}[kind])
 		return nil
 	}
 	for _, child := range n.Content {
@@ -182,7 +185,8 @@ func (p *parser) parseCount(n *yaml.Node, what string, limit int) located[int] {
 }
 
 func (p *parser) parseDocument(root *yaml.Node) {
-	hasVersion, d := false, &document{pos: p.position(root)}
+	hasVersion := false
+	d := &document{pos: p.position(root)}
 	p.forEachEntry(root, "the document", func(key, value *yaml.Node) {
 		switch key.Value {
 		case "version":
@@ -247,7 +251,9 @@ func (p *parser) parseSection(d *document, key, n *yaml.Node) {
 			}
 		})
 	default:
-		p.errorf(key, "unknown field %q; expected version, cluster, scope, topics, acls, quotas, users, brokers or groups", key.Value)
+		p.errorf(key,
+			"unknown field %q; expected version, cluster, scope, topics, acls, quotas, users, brokers or groups",
+			key.Value)
 	}
 	// A section without a value may be the end of a truncated file, so it must not enable pruning.
 	if !isNull(n) {
@@ -322,7 +328,8 @@ func (p *parser) parseConfigs(r resource, spec *resourceSpec, n *yaml.Node) {
 
 func (p *parser) parseQuota(n *yaml.Node) {
 	var entity quotaEntity
-	components, settings := entity.components(), map[string]located[string]{}
+	components := entity.components()
+	settings := map[string]located[string]{}
 	errorCount := len(p.list)
 	p.forEachEntry(n, "a quota", func(key, value *yaml.Node) {
 		text, ok := p.parseScalar(value, key.Value)
@@ -332,10 +339,14 @@ func (p *parser) parseQuota(n *yaml.Node) {
 			}
 			return
 		}
-		keys := []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}
+		keys := []string{
+			"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate",
+			"connection_creation_rate",
+		}
 		limit, err := strconv.ParseFloat(admin.ExpandUnit(key.Value, text), 64)
 		if !slices.Contains(keys, key.Value) {
-			p.errorf(key, "unknown field %q in a quota; expected user, clientId, ip, %s", key.Value, strings.Join(keys, ", "))
+			p.errorf(key, "unknown field %q in a quota; expected user, clientId, ip, %s",
+				key.Value, strings.Join(keys, ", "))
 		} else if ok && (err != nil || !(limit > 0) || math.IsInf(limit, 0)) {
 			p.errorf(value, "invalid %s %q: must be a positive number", key.Value, text)
 		}
@@ -366,7 +377,11 @@ func (p *parser) parseACL(n *yaml.Node) {
 	var resources, operations []admin.ACL
 	errorCount := len(p.list)
 	p.forEachEntry(n, "an ACL", func(key, value *yaml.Node) {
-		field := map[string]*string{"principal": &common.Principal, "host": &common.Host, "patternType": &common.PatternType}[key.Value]
+		field := map[string]*string{
+			"principal":   &common.Principal,
+			"host":        &common.Host,
+			"patternType": &common.PatternType,
+		}[key.Value]
 		switch resourceType := aclResourceFields()[key.Value]; {
 		case field != nil:
 			*field = p.parseNonEmpty(value, key.Value)
@@ -382,8 +397,9 @@ func (p *parser) parseACL(n *yaml.Node) {
 			name, _ := p.parseScalar(value, key.Value)
 			resources = append(resources, admin.ACL{ResourceType: resourceType, ResourceName: name})
 		default:
-			p.errorf(key, "unknown field %q in an ACL; expected principal, allow, deny, topic, group, cluster, transactionalId, "+
-				"delegationToken, user, patternType or host", key.Value)
+			p.errorf(key,
+				"unknown field %q in an ACL; expected principal, allow, deny, topic, group, cluster, transactionalId, "+
+					"delegationToken, user, patternType or host", key.Value)
 		}
 	})
 	switch {
@@ -396,7 +412,10 @@ func (p *parser) parseACL(n *yaml.Node) {
 		for _, r := range resources {
 			for _, o := range operations {
 				acl := common
-				acl.ResourceType, acl.ResourceName, acl.PermissionType, acl.Operation = r.ResourceType, r.ResourceName, o.PermissionType, o.Operation
+				acl.ResourceType = r.ResourceType
+				acl.ResourceName = r.ResourceName
+				acl.PermissionType = o.PermissionType
+				acl.Operation = o.Operation
 				p.addACL(n, acl)
 			}
 		}
@@ -416,7 +435,9 @@ func (p *parser) addACL(n *yaml.Node, acl admin.ACL) {
 		return
 	}
 	// Converting back normalizes the spelling of the operation.
-	acl = admin.NewACL(c.Principal, c.Host, c.ResourceType, c.ResourceName, c.ResourcePatternType, c.Operation, c.PermissionType)
+	acl = admin.NewACL(
+		c.Principal, c.Host, c.ResourceType, c.ResourceName, c.ResourcePatternType, c.Operation, c.PermissionType,
+	)
 	if other, ok := p.spec.acls[acl]; ok {
 		p.errorf(n, "ACL %s is already defined at %s", formatACL(acl), other)
 	}

@@ -148,7 +148,8 @@ func (p *planner) checkPrunable() {
 	default:
 		for _, d := range p.spec.documents {
 			if len(d.sections) == 0 {
-				p.addf(d.pos, "document has no resource section and may be truncated; to prune, complete it or remove it")
+				p.addf(d.pos,
+					"document has no resource section and may be truncated; to prune, complete it or remove it")
 			}
 		}
 	}
@@ -160,7 +161,15 @@ func (p *planner) prunes(r resource) bool {
 
 // newChange returns a change of r that is not yet part of the plan.
 func (p *planner) newChange(s step, action Action, r resource) *Change {
-	c := &Change{Action: action, Kind: r.kind, Name: r.name, step: s, resource: r, spec: p.spec.resources[r], pos: p.spec.scope.pos}
+	c := &Change{
+		Action:   action,
+		Kind:     r.kind,
+		Name:     r.name,
+		step:     s,
+		resource: r,
+		spec:     p.spec.resources[r],
+		pos:      p.spec.scope.pos,
+	}
 	if c.spec != nil {
 		c.pos = c.spec.pos
 	}
@@ -174,11 +183,13 @@ func (p *planner) addChange(s step, action Action, r resource) *Change {
 }
 
 func (p *planner) planTopic(r resource) {
-	spec, topic := p.spec.resources[r], p.state.topics[r.name]
+	spec := p.spec.resources[r]
+	topic := p.state.topics[r.name]
 	switch {
 	case spec == nil:
 		c := p.addChange(stepDeleteTopics, Delete, r)
-		c.topicID, c.DataLoss = topic.id, "deletes all records of the topic"
+		c.topicID = topic.id
+		c.DataLoss = "deletes all records of the topic"
 		if topic.reassigning {
 			c.Deferred = reassignmentRunning
 		}
@@ -202,10 +213,12 @@ func (p *planner) planPartitions(r resource, want located[int], topic *topicStat
 	switch current := len(topic.partitions); {
 	case want.value == 0 || want.value == current:
 	case want.value < current:
-		p.addf(want.pos, "%s has %d partitions and cannot be reduced to %d; Kafka can only add partitions", r, current, want.value)
+		p.addf(want.pos, "%s has %d partitions and cannot be reduced to %d; Kafka can only add partitions",
+			r, current, want.value)
 	default:
 		c := p.addChange(stepAddPartitions, Update, r)
-		c.pos, c.Details = want.pos, []string{fmt.Sprintf("partitions: %d -> %d", current, want.value)}
+		c.pos = want.pos
+		c.Details = []string{fmt.Sprintf("partitions: %d -> %d", current, want.value)}
 		// New partitions would get the temporary replica count of a moving partition.
 		if p.state.isMoving(r.name) {
 			c.Deferred = reassignmentRunning
@@ -215,7 +228,12 @@ func (p *planner) planPartitions(r resource, want located[int], topic *topicStat
 
 // planSettings plans the configs or quotas of an existing resource.
 func (p *planner) planSettings(r resource) {
-	s := map[Kind]step{Topics: stepSetTopicConfigs, Brokers: stepBrokerConfigs, Groups: stepGroupConfigs, Quotas: stepQuotas}[r.kind]
+	s := map[Kind]step{
+		Topics:  stepSetTopicConfigs,
+		Brokers: stepBrokerConfigs,
+		Groups:  stepGroupConfigs,
+		Quotas:  stepQuotas,
+	}[r.kind]
 	c := p.newChange(s, Update, r)
 	p.addSetOps(c)
 	// Brokers sort before topics, so their changes are already known.
@@ -280,13 +298,15 @@ func (p *planner) addUnsetOps(c *Change) {
 		if unmanagedReason(c.Kind, key) != "" || c.Kind == Brokers && key == config.MinInsyncReplicas.Name() {
 			continue
 		}
-		c.unset, c.Details = append(c.unset, key), append(c.Details, fmt.Sprintf("%s: %s -> unset", key, current[key]))
+		c.unset = append(c.unset, key)
+		c.Details = append(c.Details, fmt.Sprintf("%s: %s -> unset", key, current[key]))
 		c.DataLoss = cmp.Or(c.DataLoss, p.state.dataLossReason(c.resource, key, nil))
 	}
 }
 
 func formatACL(acl admin.ACL) string {
-	text := fmt.Sprintf("%s %s %s on %s %s", acl.Principal, acl.PermissionType, acl.Operation, acl.ResourceType, acl.ResourceName)
+	text := fmt.Sprintf("%s %s %s on %s %s", acl.Principal, acl.PermissionType, acl.Operation, acl.ResourceType,
+		acl.ResourceName)
 	if acl.PatternType != "literal" {
 		text += " [" + acl.PatternType + "]"
 	}
@@ -297,14 +317,17 @@ func formatACL(acl admin.ACL) string {
 }
 
 func compareACLs(a, b admin.ACL) int {
-	return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.ResourceType, b.ResourceType), cmp.Compare(a.ResourceName, b.ResourceName),
-		cmp.Compare(a.PatternType, b.PatternType), cmp.Compare(a.Host, b.Host), cmp.Compare(a.PermissionType, b.PermissionType), cmp.Compare(a.Operation, b.Operation))
+	return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.ResourceType, b.ResourceType),
+		cmp.Compare(a.ResourceName, b.ResourceName),
+		cmp.Compare(a.PatternType, b.PatternType), cmp.Compare(a.Host, b.Host),
+		cmp.Compare(a.PermissionType, b.PermissionType), cmp.Compare(a.Operation, b.Operation))
 }
 
 func (p *planner) planACLs() {
 	for _, acl := range slices.SortedFunc(maps.Keys(p.spec.acls), compareACLs) {
 		if p.state.acls == nil {
-			p.addf(p.spec.acls[acl], "the cluster has no authorizer, so it cannot store ACLs; set authorizer.class.name")
+			p.addf(p.spec.acls[acl],
+				"the cluster has no authorizer, so it cannot store ACLs; set authorizer.class.name")
 			return
 		}
 		if !p.state.acls[acl] {
@@ -321,7 +344,8 @@ func (p *planner) planACLs() {
 
 func (p *planner) planUsers() {
 	for _, name := range slices.Sorted(maps.Keys(p.spec.users)) {
-		user, mechanisms := p.spec.users[name], p.state.users[name]
+		user := p.spec.users[name]
+		mechanisms := p.state.users[name]
 		c := p.newChange(stepSetPasswords, Update, resource{kind: Users, name: name})
 		c.password, c.pos = user.value, user.pos
 		switch {
@@ -349,11 +373,13 @@ func checkPermitted(spec *Spec, p *plan, state *snapshot, opts *Options) error {
 	changes := slices.Concat(p.executable(), p.rewrites)
 	for _, c := range p.changes {
 		if c.DataLoss != "" && !opts.AllowDataLoss {
-			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.DataLoss, cmp.Or(opts.DataLossHint, "--allow-data-loss"))
+			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.DataLoss,
+				cmp.Or(opts.DataLossHint, "--allow-data-loss"))
 		}
 	}
 	// These requests have no ValidateOnly that would detect the missing permission.
-	if i := slices.IndexFunc(changes, func(c *Change) bool { return c.Kind == ACLs || c.Kind == Users }); i >= 0 && !state.mayAlterCluster {
+	i := slices.IndexFunc(changes, func(c *Change) bool { return c.Kind == ACLs || c.Kind == Users })
+	if i >= 0 && !state.mayAlterCluster {
 		found.addf(changes[i].pos, "not authorized to %s: the principal needs Alter on the cluster", changes[i])
 	}
 	if !opts.AllowLockout {

@@ -40,7 +40,11 @@ func snapshotOf(spec *Spec) *snapshot {
 		s.brokers = append(s.brokers, kadm.BrokerDetail{NodeID: id + 1})
 		s.placement.Brokers = append(s.placement.Brokers, placement.Broker{ID: id + 1})
 		s.settings[brokerResource(id+1)] = map[string]string{}
-		s.effective[brokerResource(id+1)] = map[string]string{"log.retention.hours": "168", "log.retention.bytes": "-1", "log.cleanup.policy": "delete"}
+		s.effective[brokerResource(id+1)] = map[string]string{
+			"log.retention.hours": "168",
+			"log.retention.bytes": "-1",
+			"log.cleanup.policy":  "delete",
+		}
 	}
 	for r, want := range spec.resources {
 		s.settings[r] = map[string]string{}
@@ -51,12 +55,23 @@ func snapshotOf(spec *Spec) *snapshot {
 			continue
 		}
 		s.hasUserTopics, s.topics[r.name] = true, &topicState{partitions: kadm.PartitionDetails{}}
-		s.effective[r] = map[string]string{"retention.ms": "604800000", "retention.bytes": "-1", "cleanup.policy": "delete", "unclean.leader.election.enable": "false"}
+		s.effective[r] = map[string]string{
+			"retention.ms":                   "604800000",
+			"retention.bytes":                "-1",
+			"cleanup.policy":                 "delete",
+			"unclean.leader.election.enable": "false",
+		}
 		maps.Copy(s.effective[r], s.settings[r])
 		for p := range int32(max(1, want.partitions.value)) {
 			replicas := []int32{1, 2, 3}[:max(1, want.replicationFactor.value)]
 			s.topics[r.name].partitions[p] = kadm.PartitionDetail{Partition: p, Replicas: replicas, ISR: replicas}
-			s.placement.Partitions = append(s.placement.Partitions, placement.Partition{Topic: r.name, Partition: p, Leader: 1, Replicas: replicas, ISR: replicas})
+			s.placement.Partitions = append(s.placement.Partitions, placement.Partition{
+				Topic:     r.name,
+				Partition: p,
+				Leader:    1,
+				Replicas:  replicas,
+				ISR:       replicas,
+			})
 		}
 	}
 	for acl := range spec.acls {
@@ -73,7 +88,8 @@ func snapshotOf(spec *Spec) *snapshot {
 //	cluster [reassigning=TOPIC] [allow-everyone] [no-authorizer] [read-only] [scram]: the input describes the cluster
 //	set: each input line, KIND NAME KEY VALUE, sets a config that a file cannot contain
 //	pending topic=TOPIC factor=N [paused]: the balancer has a request, at 5000 bytes/s
-//	plan [throttle=N] [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]: the input is the state file
+//	plan [throttle=N] [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]:
+//		the input is the state file
 //	export
 func TestPlanScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -158,9 +174,12 @@ func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) strin
 
 func TestErrorsNeverContainPasswords(t *testing.T) {
 	for _, users := range []string{
-		"hunter2", "[hunter2]", "{a: hunter2}", "{a:hunter2}", "{a: {password hunter2}}", "{a: {password: x,hunter2}}", "{a: {password: *hunter2}}",
-		"{a: {password: !hunter2 x}}", "{a: {password: &hunter2 x}}", "{a: {password: [hunter2]}}", "{a: {password: {hunter2: 1}}}", "{a: {password: 'hunter2}}",
-		"{a: {password: '${A:-hunter2}'}}", "{a: {password: 'hunter2${'}}", "{a: {password: hunter2, password: hunter2}}", "{a: {password: @hunter2}}",
+		"hunter2", "[hunter2]", "{a: hunter2}", "{a:hunter2}", "{a: {password hunter2}}", "{a: {password: x,hunter2}}",
+		"{a: {password: *hunter2}}",
+		"{a: {password: !hunter2 x}}", "{a: {password: &hunter2 x}}", "{a: {password: [hunter2]}}",
+		"{a: {password: {hunter2: 1}}}", "{a: {password: 'hunter2}}",
+		"{a: {password: '${A:-hunter2}'}}", "{a: {password: 'hunter2${'}}",
+		"{a: {password: hunter2, password: hunter2}}", "{a: {password: @hunter2}}",
 	} {
 		_, err := loadText(t, "version: 1\nusers: "+users)
 		require.ErrorIs(t, err, ErrInvalid, users)
@@ -205,7 +224,8 @@ func TestRemoteDocumentCannotUseUnrestrictedLocalProvider(t *testing.T) {
 		}
 		err := load()
 		require.ErrorIs(t, err, ErrInvalid, tc.class)
-		require.ErrorContains(t, err, ":2: a remote document may use provider local only if config.providers.local.param."+tc.param+" is set")
+		require.ErrorContains(t, err,
+			":2: a remote document may use provider local only if config.providers.local.param."+tc.param+" is set")
 		props["config.providers.local.param."+tc.param] = tc.value
 		require.NoError(t, load(), tc.class)
 	}
@@ -230,7 +250,8 @@ func TestLoadMergesDirectoryAndResolvesPasswords(t *testing.T) {
 	write("b.json", `{"version": 1, "topics": {"b": {}}}`)
 	spec, err := sources.Load(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, []resource{{kind: Topics, name: "a"}, {kind: Topics, name: "b"}}, slices.SortedFunc(maps.Keys(spec.resources), compareResources))
+	require.Equal(t, []resource{{kind: Topics, name: "a"}, {kind: Topics, name: "b"}},
+		slices.SortedFunc(maps.Keys(spec.resources), compareResources))
 	require.Equal(t, config.Password("hunter2"), spec.users["alice"].value)
 	_, err = (&Sources{Names: []string{"file:" + dir + "/b.json"}, Providers: providers}).Load(t.Context())
 	require.NoError(t, err)

@@ -49,7 +49,8 @@ func (s *snapshot) needsPlacement(spec *Spec) bool {
 func (p *planner) checkBrokerCount(r resource) bool {
 	want := p.spec.resources[r].replicationFactor
 	if want.value > len(p.state.brokers) {
-		p.addf(want.pos, "%s: replicationFactor %d exceeds the number of running brokers (%d)", r, want.value, len(p.state.brokers))
+		p.addf(want.pos, "%s: replicationFactor %d exceeds the number of running brokers (%d)",
+			r, want.value, len(p.state.brokers))
 		p.tooFewBrokers = true
 	}
 	return want.value <= len(p.state.brokers)
@@ -81,7 +82,8 @@ func (p *planner) planReplicationFactor(r resource, want located[int], topic *to
 	}
 	c := p.addChange(stepReassign, Update, r)
 	current := humanize.IDs(factors, "/")
-	c.pos, c.Details = want.pos, []string{fmt.Sprintf("replicationFactor: %s -> %d", current, want.value)}
+	c.pos = want.pos
+	c.Details = []string{fmt.Sprintf("replicationFactor: %s -> %d", current, want.value)}
 	c.factor = change
 	if factors[len(factors)-1] > want.value {
 		c.DataLoss = fmt.Sprintf("lowering replicationFactor from %s to %d deletes replicas", current, want.value)

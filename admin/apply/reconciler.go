@@ -195,7 +195,11 @@ func (r *Reconciler) acquireLock(ctx context.Context) (*lock.Lock, error) {
 		}()
 	}
 	var lastErr atomic.Pointer[error]
-	options := lock.Options{Name: LockName, ClientOptions: r.client.Opts(), OnRetry: func(err error) { lastErr.Store(&err) }}
+	options := lock.Options{
+		Name:          LockName,
+		ClientOptions: r.client.Opts(),
+		OnRetry:       func(err error) { lastErr.Store(&err) },
+	}
 	if r.opts.LockClientID != "" {
 		options.ClientOptions = append(slices.Clone(options.ClientOptions), kgo.ClientID(r.opts.LockClientID))
 	}
@@ -226,7 +230,9 @@ func (r *Reconciler) lockHolder(ctx context.Context) *lock.Member {
 func (c *Change) fingerprint() string { return fmt.Sprint(c.step, c.String()) }
 
 func sameChanges(a, b *plan) bool {
-	return slices.EqualFunc(a.executable(), b.executable(), func(x, y *Change) bool { return x.fingerprint() == y.fingerprint() })
+	return slices.EqualFunc(a.executable(), b.executable(), func(x, y *Change) bool {
+		return x.fingerprint() == y.fingerprint()
+	})
 }
 
 // validatedPlan returns a plan that the options permit and that the cluster accepts with
@@ -260,7 +266,9 @@ func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *p
 
 // execute makes the plan's changes, adds them to result and waits until they are visible.
 func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *snapshot, result *Result) error {
-	result.Deferred = slices.DeleteFunc(append([]*Change{}, p.changes...), func(c *Change) bool { return c.Deferred == "" })
+	result.Deferred = slices.DeleteFunc(append([]*Change{}, p.changes...), func(c *Change) bool {
+		return c.Deferred == ""
+	})
 	changes := slices.Concat(p.executable(), p.rewrites)
 	slices.SortStableFunc(changes, func(a, b *Change) int { return cmp.Compare(a.step, b.step) })
 	e := &executor{client: r.client, clusterID: state.clusterID, balancer: r.balancer, throttle: r.opts.Throttle}
@@ -304,7 +312,8 @@ func (r *Reconciler) awaitVisible(ctx context.Context, spec *Spec, executed *pla
 			return nil // The caller may have given up its own access.
 		}
 		if time.Now().After(deadline) || !kclient.Sleep(ctx, backoff) {
-			return fmt.Errorf("failed to confirm the changes: %v", err) //nolint:errorlint // the cause must not trigger a retry
+			//nolint:errorlint // the cause must not trigger a retry
+			return fmt.Errorf("failed to confirm the changes: %v", err)
 		}
 	}
 }

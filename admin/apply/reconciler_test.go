@@ -28,7 +28,9 @@ import (
 	"minikafka/lock"
 )
 
-var withAuthorizer = []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"}
+var withAuthorizer = []string{
+	"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+}
 
 func newClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(address), kgo.MetadataMinAge(10*time.Millisecond))...)
@@ -63,8 +65,9 @@ brokers: {1: {num.io.threads: 1000}}
 users: {alice: {password: secret}}
 acls: [{principal: "User:a", allow: read, topic: a}]`))
 	require.ErrorIs(t, err, ErrInvalid)
-	require.Regexp(t, `^<stdin>:[467]: cannot create topic invalid: INVALID_CONFIG: .*\n<stdin>:8: cannot create quota user=a: .*\n`+
-		`<stdin>:11: cannot update group g: .*\n<stdin>:12: cannot update broker 1: .*$`, err.Error())
+	require.Regexp(t,
+		`^<stdin>:[467]: cannot create topic invalid: INVALID_CONFIG: .*\n<stdin>:8: cannot create quota user=a: .*\n`+
+			`<stdin>:11: cannot update group g: .*\n<stdin>:12: cannot update broker 1: .*$`, err.Error())
 	require.Empty(t, result.Applied)
 	require.Equal(t, before, export(t, client))
 	require.False(t, NewReconciler(client, Options{}).lockTopicExists(t.Context()))
@@ -82,7 +85,9 @@ func TestRerunCompletesInterruptedRound(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartWithSingleController(t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...)
+	cluster := testcluster.WithoutTasks().StartWithSingleController(
+		t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...,
+	)
 	client := newClient(t, cluster.Node(1).Addr)
 	opts := Options{Prune: true, AllowDataLoss: true, Caller: Caller{SuperUser: true}}
 	const header = "version: 1\nscope: {prefixes: [s.], users: [old, new], brokers: [default]}\n"
@@ -187,10 +192,14 @@ func TestWatchChangesFactorWithAndWithoutContinuousBalancer(t *testing.T) {
 			defer cancel()
 			if continuous {
 				wg.Go(func() {
-					_ = task.Run(ctx, task.Options{Lock: balance.LockName}, task.NewEnv(client, nil), func(ctx context.Context, env *task.Env) error {
-						opts := balance.WatchOptions{Mode: balance.ModeRepair, Settings: balance.Settings{MaxDiskPercent: 100}}
-						return balance.New(client).Watch(ctx, env, opts)
-					})
+					_ = task.Run(ctx, task.Options{Lock: balance.LockName}, task.NewEnv(client, nil),
+						func(ctx context.Context, env *task.Env) error {
+							opts := balance.WatchOptions{
+								Mode:     balance.ModeRepair,
+								Settings: balance.Settings{MaxDiskPercent: 100},
+							}
+							return balance.New(client).Watch(ctx, env, opts)
+						})
 				})
 				awaitBalancer(t, client, func(s *balance.Status) bool { return s.Mode == balance.ModeRepair })
 			}
@@ -240,7 +249,10 @@ func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 			joined <- struct{}{}
 		}
 	})))
-	held, err := lock.Acquire(t.Context(), lock.Options{Name: LockName, ClientOptions: []kgo.Opt{kgo.SeedBrokers(address)}})
+	held, err := lock.Acquire(t.Context(), lock.Options{
+		Name:          LockName,
+		ClientOptions: []kgo.Opt{kgo.SeedBrokers(address)},
+	})
 	require.NoError(t, err)
 	defer func() { _ = held.Release() }()
 	_, err = NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, "version: 1\ntopics: {}"))
@@ -265,38 +277,60 @@ func TestLockTimeoutNamesHolder(t *testing.T) {
 	t.Parallel()
 	address := testcluster.WithoutTasks().Start(t).Addr
 	id := lock.ProcessClientID("stuck")
-	held, err := lock.Acquire(t.Context(), lock.Options{Name: LockName, TTL: 5 * time.Minute, ClientOptions: []kgo.Opt{kgo.SeedBrokers(address), kgo.ClientID(id)}})
+	held, err := lock.Acquire(t.Context(), lock.Options{
+		Name:          LockName,
+		TTL:           5 * time.Minute,
+		ClientOptions: []kgo.Opt{kgo.SeedBrokers(address), kgo.ClientID(id)},
+	})
 	require.NoError(t, err)
 	defer func() { _ = held.Release() }()
-	_, err = NewReconciler(newClient(t, address), Options{LockTimeout: time.Nanosecond}).Apply(t.Context(), mustLoad(t, "version: 1\ntopics: {a: {}}"))
+	_, err = NewReconciler(newClient(t, address), Options{LockTimeout: time.Nanosecond}).Apply(
+		t.Context(), mustLoad(t, "version: 1\ntopics: {a: {}}"),
+	)
 	require.ErrorContains(t, err, "timed out waiting for lock minikafka.apply, which "+id+" on 127.0.0.1 holds")
 }
 
 func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasks().Start(t, append(withAuthorizer, "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")...).Addr)
+	client := newClient(
+		t,
+		testcluster.WithoutTasks().Start(
+			t, append(withAuthorizer, "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")...,
+		).Addr,
+	)
 	apply := func(opts Options, users string) error {
-		_, err := NewReconciler(client, opts).Apply(t.Context(), mustLoad(t, "version: 1\nscope: {users: [node]}\nusers: "+users))
+		_, err := NewReconciler(client, opts).Apply(
+			t.Context(), mustLoad(t, "version: 1\nscope: {users: [node]}\nusers: "+users),
+		)
 		return err
 	}
 	require.NoError(t, apply(Options{}, "{node: {password: secret}, admin: {password: secret}}"))
-	require.ErrorContains(t, apply(Options{Prune: true}, "{admin: {}}"), "user node would be deleted, and brokers may authenticate as it (it has no ACLs")
+	require.ErrorContains(t, apply(Options{Prune: true}, "{admin: {}}"),
+		"user node would be deleted, and brokers may authenticate as it (it has no ACLs")
 	require.NoError(t, apply(Options{Prune: true, AllowLockout: true}, "{admin: {}}"))
 }
 
 func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512")
+	b := testcluster.WithoutTasks().Start(
+		t,
+		"listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
+	)
 	client := newClient(t, b.Addr)
 	apply := func(password string) *Result {
-		result, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, "version: 1\nusers: {alice: {password: "+password+"}}"))
+		result, err := NewReconciler(client, Options{}).Apply(
+			t.Context(), mustLoad(t, "version: 1\nusers: {alice: {password: "+password+"}}"),
+		)
 		require.NoError(t, err)
 		return result
 	}
 	require.Len(t, apply("first").Applied, 1)
 	auth := scram.Auth{User: "alice", Pass: "first"}
-	require.NoError(t, newClient(t, b.BoundAddress("SASL_PLAINTEXT").String(), kgo.SASL(auth.AsSha256Mechanism())).Ping(t.Context()))
-	require.NoError(t, newClient(t, b.BoundAddress("SASL_PLAINTEXT").String(), kgo.SASL(auth.AsSha512Mechanism())).Ping(t.Context()))
+	require.NoError(t,
+		newClient(t, b.BoundAddress("SASL_PLAINTEXT").String(), kgo.SASL(auth.AsSha256Mechanism())).Ping(t.Context()))
+	require.NoError(t,
+		newClient(t, b.BoundAddress("SASL_PLAINTEXT").String(), kgo.SASL(auth.AsSha512Mechanism())).Ping(t.Context()))
 
 	revoked := b.WatchUser("SCRAM-SHA-512", "alice")
 	require.Equal(t, &Result{Applied: []*Change{}, Deferred: []*Change{}, PasswordsWritten: 1}, apply("first"))
@@ -318,7 +352,11 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 		}
 	}))
 	defer center.Close()
-	providers, err := config.NewProviders(map[string]string{"config.providers": "c", "config.providers.c.class": "http", "config.providers.c.param.url": center.URL})
+	providers, err := config.NewProviders(map[string]string{
+		"config.providers":             "c",
+		"config.providers.c.class":     "http",
+		"config.providers.c.param.url": center.URL,
+	})
 	require.NoError(t, err)
 	client := newClient(t, testcluster.WithoutTasks().Start(t).Addr)
 	var want string
@@ -327,7 +365,9 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, result.Applied, 2)
 		want = export(t, client)
-		_, err = kadm.NewClient(client).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "segment.ms", Value: new("5")}}, "s.a")
+		_, err = kadm.NewClient(client).AlterTopicConfigs(
+			t.Context(), []kadm.AlterConfig{{Name: "segment.ms", Value: new("5")}}, "s.a",
+		)
 		require.NoError(t, err)
 		for export(t, client) == want {
 			time.Sleep(10 * time.Millisecond)
@@ -337,24 +377,30 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 		require.Equal(t, "update topic s.a (segment.ms: 5 -> 3600000)", result.Applied[0].String())
 		require.Zero(t, result.PasswordsWritten, "an unchanged password must be written only once")
 	}}
-	for _, text := range []string{"missing", "", "# comment", "topics: [", "version: 1\nscope: {prefixes: [s.]}\ntopics: {}"} {
-		rounds = append(rounds, func(*Result, error) { document.Store(text) }, func(_ *Result, err error) { require.Error(t, err, text) })
+	for _, text := range []string{
+		"missing", "", "# comment", "topics: [", "version: 1\nscope: {prefixes: [s.]}\ntopics: {}",
+	} {
+		rounds = append(rounds, func(*Result, error) { document.Store(text) }, func(_ *Result, err error) {
+			require.Error(t, err, text)
+		})
 	}
-	rounds = append(rounds, func(*Result, error) { document.Store(strings.Replace(valid, "secret", "rotated", 1)) }, func(result *Result, err error) {
-		require.NoError(t, err)
-		require.Empty(t, result.Applied)
-		require.Equal(t, 1, result.PasswordsWritten)
-	})
+	rounds = append(rounds, func(*Result, error) { document.Store(strings.Replace(valid, "secret", "rotated", 1)) },
+		func(result *Result, err error) {
+			require.NoError(t, err)
+			require.Empty(t, result.Applied)
+			require.Equal(t, 1, result.PasswordsWritten)
+		})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	sources := &Sources{Names: []string{"c:/state.yaml"}, Providers: providers}
-	NewReconciler(client, Options{Prune: true, AllowDataLoss: true}).Watch(ctx, sources, func(result *Result, err error) time.Duration {
-		if rounds[0](result, err); len(rounds) == 1 {
-			cancel()
-		}
-		rounds = rounds[1:]
-		return 0
-	})
+	NewReconciler(client, Options{Prune: true, AllowDataLoss: true}).Watch(ctx, sources,
+		func(result *Result, err error) time.Duration {
+			if rounds[0](result, err); len(rounds) == 1 {
+				cancel()
+			}
+			rounds = rounds[1:]
+			return 0
+		})
 	require.Equal(t, want, export(t, client))
 }
 
@@ -365,14 +411,17 @@ func TestWatchReportsRevertedChange(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var errs []error
-	NewReconciler(client, Options{}).Watch(ctx, &Sources{Names: []string{"-"}, Stdin: strings.NewReader(quota)}, func(_ *Result, err error) time.Duration {
-		if errs = append(errs, err); len(errs) == repeatThreshold+1 { // The first round creates the quota.
-			cancel()
-		}
-		_, err = NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, strings.Replace(quota, "1000", "2000", 1)))
-		require.NoError(t, err)
-		return 0
-	})
+	NewReconciler(client, Options{}).Watch(ctx, &Sources{Names: []string{"-"}, Stdin: strings.NewReader(quota)},
+		func(_ *Result, err error) time.Duration {
+			if errs = append(errs, err); len(errs) == repeatThreshold+1 { // The first round creates the quota.
+				cancel()
+			}
+			_, err = NewReconciler(client, Options{}).Apply(
+				t.Context(), mustLoad(t, strings.Replace(quota, "1000", "2000", 1)),
+			)
+			require.NoError(t, err)
+			return 0
+		})
 	require.Equal(t, make([]error, repeatThreshold), errs[:repeatThreshold])
 	require.ErrorContains(t, errs[repeatThreshold], "keeps being reverted")
 }

@@ -88,7 +88,8 @@ func (t *topicState) replicationFactors() (factors []int) {
 func brokerResource(id int32) resource { return resource{kind: Brokers, name: strconv.Itoa(int(id))} }
 
 func (s *snapshot) isBrokerRunning(r resource) bool {
-	return r.name == defaultBroker || slices.ContainsFunc(s.brokers, func(b kadm.BrokerDetail) bool { return brokerResource(b.NodeID) == r })
+	return r.name == defaultBroker ||
+		slices.ContainsFunc(s.brokers, func(b kadm.BrokerDetail) bool { return brokerResource(b.NodeID) == r })
 }
 
 // snapshotReader fills a snapshot.
@@ -121,7 +122,8 @@ func newSnapshotReader(ctx context.Context, client *kgo.Client) (*snapshotReader
 		return nil, wrapError("describe the cluster", err)
 	}
 	r := &snapshotReader{snapshot: newSnapshot(), client: client}
-	r.clusterID, r.mayAlterCluster = resp.ClusterID, resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationAlter) != 0
+	r.clusterID = resp.ClusterID
+	r.mayAlterCluster = resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationAlter) != 0
 	for _, b := range resp.Brokers {
 		r.brokers = append(r.brokers, kadm.BrokerDetail{NodeID: b.NodeID, Rack: b.Rack})
 	}
@@ -207,13 +209,16 @@ func (s *snapshot) readFactorChanges(ctx context.Context, balancer *balance.Bala
 // readBrokerAuthentication reads the state that brokerUserEvidence needs.
 func (r *snapshotReader) readBrokerAuthentication(ctx context.Context) error {
 	// A separate snapshot keeps these configs out of the plan.
-	configs, broker := &snapshotReader{snapshot: newSnapshot()}, brokerResource(r.brokers[0].NodeID)
+	configs := &snapshotReader{snapshot: newSnapshot()}
+	broker := brokerResource(r.brokers[0].NodeID)
 	err := configs.describeConfigs(ctx, r.broker, []resource{broker})
 	if err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return err
 	}
 	isSCRAM := func(name string) bool { return strings.HasPrefix(configs.effective[broker][name], "SCRAM-") }
-	r.brokersMayUseSCRAM = err != nil || isSCRAM("sasl.mechanism.inter.broker.protocol") || isSCRAM("sasl.mechanism.controller.protocol")
+	r.brokersMayUseSCRAM = err != nil ||
+		isSCRAM("sasl.mechanism.inter.broker.protocol") ||
+		isSCRAM("sasl.mechanism.controller.protocol")
 	if !r.brokersMayUseSCRAM || r.acls != nil {
 		return nil
 	}
@@ -232,7 +237,8 @@ func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(
 		return wrapError("describe users", r.readUsers(ctx))
 	case Brokers:
 		listed, err := r.listConfigResources(ctx, kmsg.ConfigResourceTypeTopic)
-		r.hasUserTopics = err != nil || slices.ContainsFunc(listed, func(name string) bool { return !topics.IsReserved(name) })
+		r.hasUserTopics = err != nil ||
+			slices.ContainsFunc(listed, func(name string) bool { return !topics.IsReserved(name) })
 		return r.readBrokerConfigs(ctx)
 	case Topics:
 		err = r.readTopics(ctx)
@@ -279,30 +285,42 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 		state := &topicState{id: t.TopicID, partitions: kadm.PartitionDetails{}}
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			state.partitions[p.Partition] = kadm.PartitionDetail{Partition: p.Partition, Replicas: p.Replicas, ISR: p.ISR}
+			state.partitions[p.Partition] = kadm.PartitionDetail{
+				Partition: p.Partition,
+				Replicas:  p.Replicas,
+				ISR:       p.ISR,
+			}
 		}
 		r.topics[*t.Topic] = state
 	}
 	for _, t := range slices.Concat(before, after) {
 		for _, p := range t.Partitions {
 			if state := r.topics[t.Topic]; state != nil {
-				target := slices.DeleteFunc(p.Replicas, func(id int32) bool { return slices.Contains(p.RemovingReplicas, id) })
-				state.reassigning, state.partitions[p.Partition] = true, kadm.PartitionDetail{Partition: p.Partition, Replicas: target}
+				target := slices.DeleteFunc(p.Replicas, func(id int32) bool {
+					return slices.Contains(p.RemovingReplicas, id)
+				})
+				state.reassigning = true
+				state.partitions[p.Partition] = kadm.PartitionDetail{Partition: p.Partition, Replicas: target}
 			}
 		}
 	}
 	return nil
 }
 
-func (r *snapshotReader) listReassignments(ctx context.Context) ([]kmsg.ListPartitionReassignmentsResponseTopic, error) {
+func (r *snapshotReader) listReassignments(
+	ctx context.Context,
+) ([]kmsg.ListPartitionReassignmentsResponseTopic, error) {
 	resp, err := kclient.Send(ctx, r.broker, kmsg.NewPtrListPartitionReassignmentsRequest())
 	if err != nil {
 		return nil, err
 	}
-	return resp.Topics, wrapError("list reassignments, which needs Describe on the cluster", kclient.ResponseError(resp.ErrorCode, nil))
+	return resp.Topics, wrapError("list reassignments, which needs Describe on the cluster",
+		kclient.ResponseError(resp.ErrorCode, nil))
 }
 
-func (r *snapshotReader) listConfigResources(ctx context.Context, resourceType kmsg.ConfigResourceType) (names []string, err error) {
+func (r *snapshotReader) listConfigResources(
+	ctx context.Context, resourceType kmsg.ConfigResourceType,
+) (names []string, err error) {
 	req := kmsg.NewPtrListConfigResourcesRequest()
 	req.ResourceTypes = []int8{int8(resourceType)}
 	resp, err := kclient.Send(ctx, r.broker, req)
@@ -373,7 +391,8 @@ func (r *snapshotReader) describeConfigs(ctx context.Context, broker kmsg.Reques
 
 func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponseResourceConfig) {
 	ownSource := r.configResource().OwnSource()
-	s.settings[r], s.effective[r] = map[string]string{}, map[string]string{}
+	s.settings[r] = map[string]string{}
+	s.effective[r] = map[string]string{}
 	for i := range configs {
 		c, value := &configs[i], ""
 		if c.Value != nil {
@@ -394,8 +413,10 @@ func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponse
 
 func (r *snapshotReader) readACLs(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	req.ResourceType = kmsg.ACLResourceTypeAny
+	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+	req.Operation = kmsg.ACLOperationAny
+	req.PermissionType = kmsg.ACLPermissionTypeAny
 	resp, err := kclient.Send(ctx, r.broker, req)
 	if err != nil || resp.ErrorCode == kerr.SecurityDisabled.Code {
 		return err
@@ -403,7 +424,10 @@ func (r *snapshotReader) readACLs(ctx context.Context) error {
 	r.acls = map[admin.ACL]bool{}
 	for _, res := range resp.Resources {
 		for _, e := range res.ACLs {
-			acl := admin.NewACL(e.Principal, e.Host, res.ResourceType, res.ResourceName, res.ResourcePatternType, e.Operation, e.PermissionType)
+			acl := admin.NewACL(
+				e.Principal, e.Host, res.ResourceType, res.ResourceName, res.ResourcePatternType, e.Operation,
+				e.PermissionType,
+			)
 			if _, err := acl.ToCreation(); err == nil { // A file cannot name an operation of a later release.
 				r.acls[acl] = true
 			}

@@ -80,7 +80,8 @@ func (s *Sources) expandDirectory(source string) (names []string, err error) {
 	entries, err := os.ReadDir(source)
 	for _, e := range entries {
 		// Kubernetes keeps the versions of a mounted ConfigMap in hidden directories.
-		if !strings.HasPrefix(e.Name(), ".") && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
+		if !strings.HasPrefix(e.Name(), ".") &&
+			slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
 			names = append(names, filepath.Join(source, e.Name()))
 		}
 	}
@@ -102,7 +103,8 @@ func (s *Sources) read(ctx context.Context, name string) ([]byte, error) {
 	}
 	file, err := os.Open(name)
 	// A single letter is a Windows drive.
-	if alias, _, ok := strings.Cut(name, ":"); errors.Is(err, os.ErrNotExist) && ok && len(alias) > 1 && !strings.ContainsAny(alias, `/\`) {
+	alias, _, ok := strings.Cut(name, ":")
+	if errors.Is(err, os.ErrNotExist) && ok && len(alias) > 1 && !strings.ContainsAny(alias, `/\`) {
 		return nil, fmt.Errorf("no such file, and config.providers does not declare a provider %q", alias)
 	}
 	if err != nil {

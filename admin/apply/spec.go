@@ -143,7 +143,9 @@ type document struct {
 // its own sections and those of documents without a scope. Otherwise one team's topics section would
 // prune the topics in the scope of another team's file that manages only ACLs.
 func (s *Spec) pruneScope(kind Kind) *scope {
-	shared := slices.ContainsFunc(s.documents, func(d *document) bool { return d.scope.isEmpty() && slices.Contains(d.sections, kind) })
+	shared := slices.ContainsFunc(s.documents, func(d *document) bool {
+		return d.scope.isEmpty() && slices.Contains(d.sections, kind)
+	})
 	result := new(scope)
 	for _, d := range s.documents {
 		if shared || slices.Contains(d.sections, kind) {
@@ -163,7 +165,9 @@ func (s *scope) isEmpty() bool { return len(s.prefixes)+len(s.users)+len(s.broke
 
 func (s *scope) add(other *scope) {
 	s.pos = cmp.Or(other.pos, s.pos)
-	s.prefixes, s.users, s.brokers = append(s.prefixes, other.prefixes...), append(s.users, other.users...), append(s.brokers, other.brokers...)
+	s.prefixes = append(s.prefixes, other.prefixes...)
+	s.users = append(s.users, other.users...)
+	s.brokers = append(s.brokers, other.brokers...)
 }
 
 func (s *scope) hasPrefixOf(name string) bool {
@@ -202,10 +206,14 @@ func unmanagedReason(kind Kind, key string) string {
 	}
 	def := config.Lookup(kind.configScope(), key)
 	switch {
-	case strings.Contains(key, ".throttled."), key == "replica.alter.log.dirs.io.max.bytes.per.second", key == config.CordonedLogDirs.Name():
+	case strings.Contains(key, ".throttled."), key == "replica.alter.log.dirs.io.max.bytes.per.second",
+		key == config.CordonedLogDirs.Name():
 		return "throttles and cordons belong to reassignments"
-	case kind == Brokers && (strings.Contains(key, "listener") || strings.HasPrefix(key, "ssl.") || strings.HasPrefix(key, "sasl.") ||
-		strings.HasPrefix(key, "config.providers") || key == "principal.builder.class" || def != nil && def.Sensitive()):
+	case kind == Brokers &&
+		(strings.Contains(key, "listener") || strings.HasPrefix(key, "ssl.") || strings.HasPrefix(key, "sasl.") ||
+			strings.HasPrefix(key, "config.providers") ||
+			key == "principal.builder.class" ||
+			def != nil && def.Sensitive()):
 		return "listener and security configs can hold secrets and disconnect clients; use minikafka config set"
 	case def == nil && kind == Brokers && config.Suggest(key) != "":
 		return "unknown config; did you mean " + config.Suggest(key) + "?"
@@ -244,7 +252,9 @@ func (p *problems) err() error {
 		return nil
 	}
 	slices.SortFunc(p.list, func(a, b located[string]) int {
-		return cmp.Or(cmp.Compare(a.pos.source, b.pos.source), cmp.Compare(a.pos.line, b.pos.line), cmp.Compare(a.value, b.value))
+		return cmp.Or(
+			cmp.Compare(a.pos.source, b.pos.source), cmp.Compare(a.pos.line, b.pos.line), cmp.Compare(a.value, b.value),
+		)
 	})
 	p.list = slices.Compact(p.list)
 	return p

@@ -81,7 +81,10 @@ func (s Settings) policy(scope planner.Scope) (policy planner.Policy, err error)
 
 // checkNames rejects a topic pattern or leader rack that matches nothing in the cluster.
 func checkNames(snapshot planner.Snapshot, policy planner.Policy, pattern string) error {
-	if policy.Topics != nil && !slices.ContainsFunc(snapshot.Partitions, func(p planner.Partition) bool { return policy.Topics.MatchString(p.Topic) }) {
+	if policy.Topics != nil &&
+		!slices.ContainsFunc(snapshot.Partitions, func(p planner.Partition) bool {
+			return policy.Topics.MatchString(p.Topic)
+		}) {
 		return newError(admin.ErrNotFound, "no topic matches %q; the pattern must match the whole name", pattern)
 	}
 	for _, rack := range policy.LeaderRacks {
@@ -202,7 +205,9 @@ func (b *Balancer) Snapshot(ctx context.Context) (planner.Snapshot, error) {
 // Plan returns the moves that Balance would make, and the snapshot they are based on. It measures
 // write rates for the duration of sample, or for a second if nothing is written. It works without
 // the state topic, but then treats draining brokers as merely cordoned.
-func (b *Balancer) Plan(ctx context.Context, settings Settings, sample time.Duration) (planner.Snapshot, planner.Plan, error) {
+func (b *Balancer) Plan(
+	ctx context.Context, settings Settings, sample time.Duration,
+) (planner.Snapshot, planner.Plan, error) {
 	policy, err := settings.policy(planner.ScopeAll)
 	if err != nil {
 		return planner.Snapshot{}, planner.Plan{}, err
@@ -229,7 +234,9 @@ func (b *Balancer) markFromJournal(ctx context.Context, o *observation) {
 	for i := range o.Brokers {
 		broker := &o.Brokers[i]
 		broker.Draining = j.drains[broker.ID] != nil
-		broker.Dead = o.fenced[broker.ID] && time.Since(j.report.UpdatedAt) < maxReportAge && slices.Contains(j.report.Dead, broker.ID)
+		broker.Dead = o.fenced[broker.ID] &&
+			time.Since(j.report.UpdatedAt) < maxReportAge &&
+			slices.Contains(j.report.Dead, broker.ID)
 	}
 }
 
@@ -241,9 +248,12 @@ func EstimateDuration(snapshot planner.Snapshot, moves []planner.Move, settings 
 		p := &snapshot.Partitions[i]
 		leaders[partitionKey{p.Topic, p.Partition}] = p.Leader
 	}
-	sent, received, busiest := map[int32]int64{}, map[int32]int64{}, int64(0)
+	sent := map[int32]int64{}
+	received := map[int32]int64{}
+	busiest := int64(0)
 	for _, m := range moves {
-		leader, targets := leaders[partitionKey{m.Topic, m.Partition}], newMoveRecord(m).targets()
+		leader := leaders[partitionKey{m.Topic, m.Partition}]
+		targets := newMoveRecord(m).targets()
 		for _, id := range targets {
 			sent[leader] += m.Bytes / int64(len(targets))
 			received[id] += m.Bytes / int64(len(targets))

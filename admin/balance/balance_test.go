@@ -28,7 +28,8 @@ func TestBalanceGivesNewBrokerItsShare(t *testing.T) {
 	var last *Status
 	require.NoError(t, b.Balance(t.Context(), settings, func(s *Status) {
 		last = s
-		assert.LessOrEqual(t, len(slices.DeleteFunc(s.Moves, func(m MoveStatus) bool { return m.Topic != "t" })), DefaultMoves)
+		assert.LessOrEqual(t, len(slices.DeleteFunc(s.Moves, func(m MoveStatus) bool { return m.Topic != "t" })),
+			DefaultMoves)
 	}))
 	require.False(t, last.Throttled)
 	c.awaitConfigs()
@@ -53,11 +54,16 @@ func TestBalanceGivesNewBrokerItsShare(t *testing.T) {
 // Each executor makes at most a few changes, so that one crashes after every kind of step.
 func TestDecommissionSurvivesCrashAfterEveryStep(t *testing.T) {
 	c := startCluster(t, 5)
-	c.createTopic("t", 5, []int32{4, 5, 1}, []int32{5, 2, 4}, []int32{3, 4, 2}, []int32{1, 2, 5}, []int32{5, 4, 3}, []int32{4, 1, 2})
+	c.createTopic("t", 5, []int32{4, 5, 1}, []int32{5, 2, 4}, []int32{3, 4, 2}, []int32{1, 2, 5}, []int32{5, 4, 3},
+		[]int32{4, 1, 2})
 	c.setConfig(kmsg.ConfigResourceTypeTopic, "t", leaderReplicasConfig, "0:1,7:7")
 	c.setConfig(kmsg.ConfigResourceTypeBroker, "2", followerRateConfig, "123456789")
 	c.setConfig(kmsg.ConfigResourceTypeBroker, defaultBroker, leaderRateConfig, "987654321")
-	before := []string{"t " + leaderReplicasConfig + "=0:1,7:7", "2 " + followerRateConfig + "=123456789", " " + leaderRateConfig + "=987654321"}
+	before := []string{
+		"t " + leaderReplicasConfig + "=0:1,7:7",
+		"2 " + followerRateConfig + "=123456789",
+		" " + leaderRateConfig + "=987654321",
+	}
 	c.awaitConfigs(before...)
 	settings := testSettings()
 	settings.Moves = 1
@@ -73,7 +79,9 @@ func TestDecommissionSurvivesCrashAfterEveryStep(t *testing.T) {
 			}
 			return nil
 		}
-		for e := b.newExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler)); steps > 0 && !drained; time.Sleep(b.timeouts.round) {
+		for e := b.newExecutor(
+			WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler),
+		); steps > 0 && !drained; time.Sleep(b.timeouts.round) {
 			require.True(t, time.Now().Before(deadline), "not drained after %d crashes: %+v", crashes, e.report)
 			r, err := e.runRound(t.Context())
 			drained = err == nil && r.report.Clean && r.report.Drains[0].Drained && r.report.Drains[1].Drained
@@ -117,7 +125,8 @@ func TestImpossibleRequestsChangeNothing(t *testing.T) {
 	require.NoError(t, err)
 	c.awaitReplicas("t")
 	c.eventually(func(t *assert.CollectT) {
-		require.ErrorContains(t, c.newBalancer().StartDrain(ctx, testSettings(), 2, 3), "offsets.topic.replication.factor is 2")
+		require.ErrorContains(t, c.newBalancer().StartDrain(ctx, testSettings(), 2, 3),
+			"offsets.topic.replication.factor is 2")
 	})
 	// The balancer's own topics have three replicas here, and must not block the drain.
 	require.NoError(t, c.newBalancer().Decommission(ctx, testSettings(), nil, 3))
@@ -136,7 +145,9 @@ func TestCancelRevertsOnlyOwnMoves(t *testing.T) {
 	_, err := reassign(ctx, c.client, map[partitionKey][]int32{{"theirs", 0}: {2}}, false)
 	require.NoError(t, err)
 
-	wait, _ := c.start(func(ctx context.Context) error { return c.newBalancer().Decommission(ctx, stalledSettings(), nil, 4) })
+	wait, _ := c.start(func(ctx context.Context) error {
+		return c.newBalancer().Decommission(ctx, stalledSettings(), nil, 4)
+	})
 	require.NotEmpty(t, c.awaitStatus(isMoving("ours")).Executor)
 	require.NoError(t, b.Cancel(ctx))
 	require.ErrorContains(t, wait(), "balancing was canceled")
@@ -148,7 +159,9 @@ func TestCancelRevertsOnlyOwnMoves(t *testing.T) {
 
 	// An interrupted command leaves its move running, and recommissioning reverts it.
 	require.NoError(t, b.Resume(ctx))
-	wait, interrupt := c.start(func(ctx context.Context) error { return c.newBalancer().Decommission(ctx, stalledSettings(), nil, 4) })
+	wait, interrupt := c.start(func(ctx context.Context) error {
+		return c.newBalancer().Decommission(ctx, stalledSettings(), nil, 4)
+	})
 	c.awaitStatus(isMoving("ours"))
 	interrupt()
 	require.ErrorIs(t, wait(), context.Canceled)
@@ -163,7 +176,9 @@ func TestRemoveLeftoversUnthrottlesAfterMovesComplete(t *testing.T) {
 	c.createSystemTopics()
 	c.StartNode(3)
 	c.createTopic("t", 200, []int32{3})
-	wait, interrupt := c.start(func(ctx context.Context) error { return c.newBalancer().Decommission(ctx, stalledSettings(), nil, 3) })
+	wait, interrupt := c.start(func(ctx context.Context) error {
+		return c.newBalancer().Decommission(ctx, stalledSettings(), nil, 3)
+	})
 	c.awaitStatus(isMoving("t"))
 	interrupt()
 	require.Error(t, wait())
@@ -173,7 +188,10 @@ func TestRemoveLeftoversUnthrottlesAfterMovesComplete(t *testing.T) {
 
 	// An operator raises one rate and removes the other.
 	c.setConfig(kmsg.ConfigResourceTypeBroker, defaultBroker, leaderRateConfig, "1000000000")
-	require.NoError(t, alterConfigs(t.Context(), c.client, kmsg.ConfigResourceTypeBroker, configOps{"": {{Name: followerRateConfig, Op: kmsg.IncrementalAlterConfigOpDelete}}}, false))
+	require.NoError(t, alterConfigs(t.Context(), c.client, kmsg.ConfigResourceTypeBroker, configOps{"": {{
+		Name: followerRateConfig,
+		Op:   kmsg.IncrementalAlterConfigOpDelete,
+	}}}, false))
 	c.awaitEmpty(3)
 	c.eventually(func(t *assert.CollectT) { require.NoError(t, b.removeLeftovers(c.t.Context(), env, "test")) })
 	c.awaitConfigs(" "+leaderRateConfig+"=1000000000", "3 cordoned.log.dirs=*")
@@ -187,7 +205,8 @@ func TestStalledMoveIsRevertedAndReported(t *testing.T) {
 	b := c.newBalancer()
 	b.timeouts.stall, b.timeouts.propagation = 3*time.Second, 500*time.Millisecond
 	c.eventually(func(t *assert.CollectT) { // The short timeout may also expire on a slow request.
-		require.ErrorContains(t, b.Decommission(c.t.Context(), stalledSettings(), nil, 3), "t-0: the move made no progress for 3s")
+		require.ErrorContains(t, b.Decommission(c.t.Context(), stalledSettings(), nil, 3),
+			"t-0: the move made no progress for 3s")
 	})
 	c.awaitReplicas("t", []int32{3})
 	c.awaitConfigs("3 cordoned.log.dirs=*")
@@ -263,8 +282,16 @@ func TestExecutorMovesReplicaBetweenLogDirs(t *testing.T) {
 	require.NoError(t, err)
 	// All directories share a volume here, so the planner would never ask for this move.
 	dirs, key := r.observation.broker(2).Dirs, partitionKey{"t", 0}
-	target := dirs[slices.IndexFunc(dirs, func(d planner.LogDir) bool { return d.Path != r.observation.partitions[key].Dirs[1] })].Path
-	r.plan.Moves = []planner.Move{{Topic: "t", From: []int32{1, 2}, To: []int32{1, 2}, Dirs: map[int32]string{2: target}, Bytes: 20000}}
+	target := dirs[slices.IndexFunc(dirs, func(d planner.LogDir) bool {
+		return d.Path != r.observation.partitions[key].Dirs[1]
+	})].Path
+	r.plan.Moves = []planner.Move{{
+		Topic: "t",
+		From:  []int32{1, 2},
+		To:    []int32{1, 2},
+		Dirs:  map[int32]string{2: target},
+		Bytes: 20000,
+	}}
 	require.NoError(t, r.startMoves(t.Context()))
 	require.Contains(t, r.journal.rates[defaultBroker], logDirRateConfig)
 	c.eventually(func(t *assert.CollectT) {
@@ -277,10 +304,14 @@ func TestExecutorMovesReplicaBetweenLogDirs(t *testing.T) {
 }
 
 func TestSnapshotFailsIfTopicIsHiddenByACL(t *testing.T) {
-	c := startCluster(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	c := startCluster(
+		t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true",
+	)
 	c.createTopic("secret", 1, []int32{1})
-	_, err := admin.NewCluster(c.client).CreateACL(t.Context(), admin.NewACL("User:other", "*", kmsg.ACLResourceTypeTopic, "secret",
-		kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow))
+	_, err := admin.NewCluster(c.client).CreateACL(t.Context(),
+		admin.NewACL("User:other", "*", kmsg.ACLResourceTypeTopic, "secret",
+			kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow))
 	require.NoError(t, err)
 	c.eventually(func(t *assert.CollectT) {
 		_, err := New(c.client).Snapshot(c.t.Context())

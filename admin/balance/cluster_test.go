@@ -41,7 +41,8 @@ func startCluster(t *testing.T, n int, properties ...string) *testCluster {
 	testtier.NoRace(t)
 	t.Parallel()
 	c := &testCluster{t: t, Cluster: testcluster.WithoutTasks().StartWithSingleController(t, n, append([]string{
-		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2", "group.initial.rebalance.delay.ms=0", "replica.fetch.max.bytes=2000",
+		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2", "group.initial.rebalance.delay.ms=0",
+		"replica.fetch.max.bytes=2000",
 	}, properties...)...)}
 	var err error
 	c.client, err = kgo.NewClient(kgo.SeedBrokers(c.Node(1).Addr), kgo.MetadataMinAge(10*time.Millisecond),
@@ -63,7 +64,10 @@ func (c *testCluster) createTopic(name string, kilobytes int, replicas ...[]int3
 	topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
 	var records []*kgo.Record
 	for i, list := range replicas {
-		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: list})
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			Partition: int32(i),
+			Replicas:  list,
+		})
 		for range kilobytes {
 			value := make([]byte, 1000)
 			_, _ = rand.Read(value)
@@ -137,7 +141,13 @@ func (c *testCluster) awaitConfigs(want ...string) {
 		for i := range s.Partitions {
 			topics[s.Partitions[i].Topic] = true
 		}
-		all, err := describeConfigs(ctx, c.client.Broker(1), kmsg.ConfigResourceTypeTopic, slices.Collect(maps.Keys(topics)), replicaConfigs()...)
+		all, err := describeConfigs(
+			ctx,
+			c.client.Broker(1),
+			kmsg.ConfigResourceTypeTopic,
+			slices.Collect(maps.Keys(topics)),
+			replicaConfigs()...,
+		)
 		require.NoError(t, err)
 		for _, b := range s.Brokers {
 			if !b.Fenced {
@@ -196,7 +206,9 @@ func (c *testCluster) watch(b *Balancer, opts WatchOptions) *watcher {
 	}
 	opts.Interval = 200 * time.Millisecond
 	wait, cancel := c.start(func(ctx context.Context) error {
-		return task.Run(ctx, task.Options{Lock: LockName}, env, func(ctx context.Context, env *task.Env) error { return b.Watch(ctx, env, opts) })
+		return task.Run(ctx, task.Options{Lock: LockName}, env, func(ctx context.Context, env *task.Env) error {
+			return b.Watch(ctx, env, opts)
+		})
 	})
 	w.stop = func() { cancel(); _ = wait() }
 	return w

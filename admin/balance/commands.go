@@ -42,7 +42,11 @@ func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func
 	if len(plan.Moves)+len(j.moves) == 0 && !j.hasThrottles() {
 		switch {
 		case plan.Waiting != "":
-			return &BlockedError{"cannot balance the cluster: " + plan.Waiting + "; start it, or remove it with minikafka broker decommission", plan.Blocked}
+			return &BlockedError{
+				"cannot balance the cluster: " + plan.Waiting +
+					"; start it, or remove it with minikafka broker decommission",
+				plan.Blocked,
+			}
 		case len(plan.Blocked) > 0:
 			return &BlockedError{"some moves are blocked", plan.Blocked}
 		}
@@ -88,7 +92,12 @@ func (j *journal) blockedError(summary string) error {
 func newBlockedError(summary string, blocked []Blocked) error {
 	err := &BlockedError{Summary: summary}
 	for _, b := range blocked {
-		err.Blocked = append(err.Blocked, planner.Blocked{Topic: b.Topic, Partition: b.Partition, Broker: b.Broker, Reason: b.Reason})
+		err.Blocked = append(err.Blocked, planner.Blocked{
+			Topic:     b.Topic,
+			Partition: b.Partition,
+			Broker:    b.Broker,
+			Reason:    b.Reason,
+		})
 	}
 	return err
 }
@@ -126,12 +135,16 @@ func (b *Balancer) Decommission(ctx context.Context, settings Settings, progress
 	}
 	summary := "failed to decommission " + describeBrokers(ids)
 	err := b.drive(ctx, false, progress, func(j *journal) (bool, error) {
-		drains := slices.DeleteFunc(j.status().Drains, func(d DrainStatus) bool { return d.Drained || !slices.Contains(ids, d.Broker) })
+		drains := slices.DeleteFunc(j.status().Drains, func(d DrainStatus) bool {
+			return d.Drained || !slices.Contains(ids, d.Broker)
+		})
 		switch {
 		case len(drains) == 0:
 			return true, nil
 		case j.control.Canceled && j.report.Clean:
-			return true, &BlockedError{Summary: summary + ": balancing was canceled; resume it, or run minikafka broker recommission"}
+			return true, &BlockedError{
+				Summary: summary + ": balancing was canceled; resume it, or run minikafka broker recommission",
+			}
 		case slices.ContainsFunc(drains, func(d DrainStatus) bool { return !d.Blocked }):
 			return false, nil
 		case j.report.Waiting != "":
@@ -195,7 +208,11 @@ func (b *Balancer) Recommission(ctx context.Context, ids ...int32) error {
 		case broker == nil:
 			return unknownBroker(o, id)
 		case isCordoned(broker):
-			return newError(admin.ErrRejected, "broker %d is cordoned, but not being decommissioned; use: minikafka broker uncordon %[1]d", id)
+			return newError(
+				admin.ErrRejected,
+				"broker %d is cordoned, but not being decommissioned; use: minikafka broker uncordon %[1]d",
+				id,
+			)
 		default:
 			return newError(admin.ErrRejected, "broker %d is not being decommissioned", id)
 		}
@@ -274,7 +291,9 @@ func (b *Balancer) newCommand(progress func(*Status), isDone func(*journal) (boo
 }
 
 // drive returns the result of isDone. With finishing, it starts no moves.
-func (b *Balancer) drive(ctx context.Context, finishing bool, progress func(*Status), isDone func(*journal) (bool, error)) error {
+func (b *Balancer) drive(
+	ctx context.Context, finishing bool, progress func(*Status), isDone func(*journal) (bool, error),
+) error {
 	c := b.newCommand(progress, isDone)
 	c.finishing = finishing
 	return c.run(ctx)
@@ -318,7 +337,11 @@ func (c *command) run(ctx context.Context) error {
 
 func (b *Balancer) lockOptions() task.Options {
 	host, _ := os.Hostname() // The value is only informational.
-	return task.Options{Lock: LockName, Value: fmt.Sprintf("process %d on %s", os.Getpid(), host), TTL: b.timeouts.lockTTL}
+	return task.Options{
+		Lock:  LockName,
+		Value: fmt.Sprintf("process %d on %s", os.Getpid(), host),
+		TTL:   b.timeouts.lockTTL,
+	}
 }
 
 func (c *command) update(j *journal) {
@@ -337,7 +360,9 @@ func (c *command) update(j *journal) {
 
 // isFatal reports whether retrying after err is pointless, and otherwise reports it as progress.
 func (c *command) isFatal(err error) bool {
-	if admin.IsAuthorizationError(err) || errors.Is(err, admin.ErrInvalidArgument) || time.Since(c.succeeded) > c.timeouts.stall {
+	if admin.IsAuthorizationError(err) ||
+		errors.Is(err, admin.ErrInvalidArgument) ||
+		time.Since(c.succeeded) > c.timeouts.stall {
 		return true
 	}
 	if c.progress != nil && time.Since(c.succeeded) > c.timeouts.propagation {

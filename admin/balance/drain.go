@@ -25,7 +25,9 @@ const cordonConfig = "cordoned.log.dirs"
 // CheckDrain returns the plan that empties the brokers, and the snapshot that it is based on, without
 // changing anything. It returns the plan and a *BlockedError if a replica cannot move, and
 // admin.ErrNotFound for an unknown broker.
-func (b *Balancer) CheckDrain(ctx context.Context, settings Settings, ids ...int32) (planner.Snapshot, planner.Plan, error) {
+func (b *Balancer) CheckDrain(
+	ctx context.Context, settings Settings, ids ...int32,
+) (planner.Snapshot, planner.Plan, error) {
 	o, err := b.collector.collect(ctx)
 	if err != nil {
 		return planner.Snapshot{}, planner.Plan{}, err
@@ -43,7 +45,9 @@ func (b *Balancer) CheckDrain(ctx context.Context, settings Settings, ids ...int
 	plan := planner.Balance(o.Snapshot, policy)
 	shrinkSystemTopics(o, &plan)
 	summary := "cannot decommission " + describeBrokers(ids)
-	blocked := slices.DeleteFunc(slices.Clone(plan.Blocked), func(v planner.Blocked) bool { return !slices.Contains(ids, v.Broker) })
+	blocked := slices.DeleteFunc(slices.Clone(plan.Blocked), func(v planner.Blocked) bool {
+		return !slices.Contains(ids, v.Broker)
+	})
 	// Partial means that the moves free the disk space that the blocked replicas may need.
 	if len(blocked) > 0 && !plan.Partial {
 		return o.Snapshot, plan, &BlockedError{summary + "; nothing was changed", blocked}
@@ -58,7 +62,10 @@ func (b *Balancer) CheckDrain(ctx context.Context, settings Settings, ids ...int
 	// Acquiring the lock creates this topic, whose replicas would then block the drain.
 	configs, err := b.brokerConfigs(ctx, o.source)
 	if factor, _ := strconv.Atoi(configs["offsets.topic.replication.factor"]); factor > remaining {
-		err = &BlockedError{Summary: fmt.Sprintf("%s: offsets.topic.replication.factor is %d, but only %d of the brokers would remain", summary, factor, remaining)}
+		err = &BlockedError{
+			Summary: fmt.Sprintf("%s: offsets.topic.replication.factor is %d, but only %d of the brokers would remain",
+				summary, factor, remaining),
+		}
 	}
 	return o.Snapshot, plan, err
 }
@@ -91,14 +98,24 @@ func shrinkSystemTopics(o *observation, plan *planner.Plan) {
 			continue
 		}
 		plan.Blocked = slices.DeleteFunc(plan.Blocked, isTopic)
-		plan.Moves = append(slices.DeleteFunc(plan.Moves, func(m planner.Move) bool { return m.Topic == topic }), planner.Move{
-			Topic: topic, From: p.Replicas, To: kept, Goal: planner.GoalEvacuate, Reason: "too few brokers remain for the topic's replication factor",
-		})
+		plan.Moves = append(slices.DeleteFunc(plan.Moves, func(m planner.Move) bool { return m.Topic == topic }),
+			planner.Move{
+				Topic:  topic,
+				From:   p.Replicas,
+				To:     kept,
+				Goal:   planner.GoalEvacuate,
+				Reason: "too few brokers remain for the topic's replication factor",
+			})
 	}
 }
 
 func unknownBroker(o *observation, id int32) error {
-	return newError(admin.ErrNotFound, "broker %d is not registered; the cluster has %s", id, describeBrokers(slices.Sorted(maps.Keys(o.fenced))))
+	return newError(
+		admin.ErrNotFound,
+		"broker %d is not registered; the cluster has %s",
+		id,
+		describeBrokers(slices.Sorted(maps.Keys(o.fenced))),
+	)
 }
 
 // describeBrokers returns text such as "broker 1" or "brokers 1, 2".
@@ -150,7 +167,11 @@ func (b *Balancer) Uncordon(ctx context.Context, ids ...int32) error {
 	}
 	for _, id := range ids {
 		if j.drains[id] != nil {
-			return newError(admin.ErrRejected, "broker %d is being decommissioned; stop that with: minikafka broker recommission %[1]d", id)
+			return newError(
+				admin.ErrRejected,
+				"broker %d is being decommissioned; stop that with: minikafka broker recommission %[1]d",
+				id,
+			)
 		}
 	}
 	return b.changeCordons(ctx, ids, nil)
@@ -166,7 +187,12 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 		if o.broker(id) == nil {
 			return unknownBroker(o, id)
 		} else if !o.isLive(id) {
-			return newError(admin.ErrRejected, "broker %d is not running, and only a running broker can change %s", id, cordonConfig)
+			return newError(
+				admin.ErrRejected,
+				"broker %d is not running, and only a running broker can change %s",
+				id,
+				cordonConfig,
+			)
 		}
 	}
 	for _, id := range ids {
@@ -178,12 +204,16 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 		if o, err = b.collector.collect(ctx); err != nil {
 			return err
 		}
-		i := slices.IndexFunc(ids, func(id int32) bool { return !o.isLive(id) || isCordoned(o.broker(id)) != (value != nil) })
+		i := slices.IndexFunc(ids, func(id int32) bool {
+			return !o.isLive(id) || isCordoned(o.broker(id)) != (value != nil)
+		})
 		if i < 0 {
 			return nil
 		}
 		if o.at.After(deadline) {
-			return fmt.Errorf("broker %d did not apply the change to %s; check that it supports cordoning (Kafka 4.3) and does not set that config in its properties file", ids[i], cordonConfig)
+			return fmt.Errorf(
+				"broker %d did not apply the change to %s; check that it supports cordoning (Kafka 4.3) and does not set that config in its properties file",
+				ids[i], cordonConfig)
 		}
 		if !kclient.Sleep(ctx, b.timeouts.round) {
 			return ctx.Err()
@@ -228,7 +258,9 @@ func (r *round) syncCordons(ctx context.Context) error {
 
 // cordonDraining records a broker's previous cordon and then cordons all its log directories.
 func (r *round) cordonDraining(ctx context.Context, id int32) error {
-	values, err := describeConfigs(ctx, toBroker(r.client, id), kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, cordonConfig)
+	values, err := describeConfigs(
+		ctx, toBroker(r.client, id), kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, cordonConfig,
+	)
 	if err != nil {
 		return err
 	}
@@ -246,7 +278,8 @@ func (r *round) cordonDraining(ctx context.Context, id int32) error {
 		return nil
 	}
 	// A cluster whose metadata version predates cordoning rejects the config, but can be drained.
-	if err := r.setCordon(ctx, id, new("*")); !errors.Is(err, kerr.InvalidConfig) && !errors.Is(err, kerr.InvalidRequest) {
+	if err := r.setCordon(ctx, id, new("*")); !errors.Is(err, kerr.InvalidConfig) &&
+		!errors.Is(err, kerr.InvalidRequest) {
 		return err
 	}
 	return nil
@@ -284,7 +317,9 @@ func (r *round) isEmpty(id int32) bool {
 }
 
 func (r *round) isEvacuating() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(r.journal.moves)), func(m *moveRecord) bool { return len(m.Draining) > 0 })
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.journal.moves)), func(m *moveRecord) bool {
+		return len(m.Draining) > 0
+	})
 }
 
 // unregisterDrained unregisters the drained brokers that have stopped, and ends their drains. Their

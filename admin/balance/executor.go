@@ -167,7 +167,9 @@ func (e *executor) runRound(ctx context.Context) (*round, error) {
 	}
 	r.markBrokers()
 	r.admitFactorRequests()
-	for _, step := range []func(context.Context) error{r.syncCordons, r.trackMoves, r.makePlan, r.startMoves, r.unregisterDrained, r.writeReport} {
+	for _, step := range []func(context.Context) error{
+		r.syncCordons, r.trackMoves, r.makePlan, r.startMoves, r.unregisterDrained, r.writeReport,
+	} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -183,10 +185,13 @@ func (r *round) adoptReport() {
 	r.report = report{Result: previous.Result}
 	// After a long gap, a fenced broker may have been running in between.
 	if r.now.Sub(previous.UpdatedAt) < maxReportAge {
-		r.report.FencedSince, r.report.Resume = maps.Clone(previous.FencedSince), previous.Resume
+		r.report.FencedSince = maps.Clone(previous.FencedSince)
+		r.report.Resume = previous.Resume
 	}
 	if len(r.journal.moves) > 0 {
-		r.report.CompletedMoves, r.report.CompletedBytes, r.report.RateLimit = previous.CompletedMoves, previous.CompletedBytes, previous.RateLimit
+		r.report.CompletedMoves = previous.CompletedMoves
+		r.report.CompletedBytes = previous.CompletedBytes
+		r.report.RateLimit = previous.RateLimit
 	}
 	// An abandoned request must not take effect much later, as a side effect of another command.
 	const expired = "the request expired without an executor"
@@ -207,7 +212,10 @@ func (r *round) hasPendingRequest() bool {
 
 // markBrokers decides which brokers are draining or dead.
 func (r *round) markBrokers() {
-	o, fencedSince, remaining, fenced := r.observation, map[int32]time.Time{}, 0, 0
+	o := r.observation
+	fencedSince := map[int32]time.Time{}
+	remaining := 0
+	fenced := 0
 	for i := range o.Brokers {
 		b := &o.Brokers[i]
 		if o.fenced[b.ID] {
@@ -226,18 +234,23 @@ func (r *round) markBrokers() {
 	// So many failures are more likely one outage, and rebuilding could fill the remaining brokers.
 	outage := fenced > 1 && 3*fenced > remaining
 	if outage && r.opts.Mode != ModeOff {
-		r.problem = fmt.Errorf("automatic repair is suspended because %d of %d brokers are fenced; restart them, or run minikafka broker decommission", fenced, remaining)
+		r.problem = fmt.Errorf(
+			"automatic repair is suspended because %d of %d brokers are fenced; restart them, or run minikafka broker decommission",
+			fenced, remaining)
 	}
 	var dead []int32
 	for i := range o.Brokers {
 		b := &o.Brokers[i]
-		if since, ok := fencedSince[b.ID]; ok && r.opts.Mode != ModeOff && !outage && r.now.Sub(since) >= r.opts.RepairAfter {
+		since, ok := fencedSince[b.ID]
+		if ok && r.opts.Mode != ModeOff && !outage && r.now.Sub(since) >= r.opts.RepairAfter {
 			if b.Dead, dead = true, append(dead, b.ID); !slices.Contains(r.report.Dead, b.ID) && r.replicas[b.ID] > 0 {
-				r.logger.Warn("broker is dead; rebuilding its replicas on other brokers", "broker", b.ID, "fencedSince", since, "replicas", r.replicas[b.ID])
+				r.logger.Warn("broker is dead; rebuilding its replicas on other brokers",
+					"broker", b.ID, "fencedSince", since, "replicas", r.replicas[b.ID])
 			}
 		}
 	}
-	r.report.FencedSince, r.report.Dead = fencedSince, dead
+	r.report.FencedSince = fencedSince
+	r.report.Dead = dead
 }
 
 // resetOnNewInputs forgets failures and cooldowns when a request or the set of usable brokers has
@@ -256,13 +269,16 @@ func (r *round) resetOnNewInputs() {
 		}
 	}
 	if text := fmt.Sprintln(inputs...); text != r.inputs {
-		r.inputs, r.passes, r.idleSince = text, 0, time.Time{}
+		r.inputs = text
+		r.passes = 0
+		r.idleSince = time.Time{}
 		clear(r.failures)
 		clear(r.movedAt)
 	}
 	maps.DeleteFunc(r.movedAt, func(_ partitionKey, at time.Time) bool { return r.now.Sub(at) > moveCooldown })
 	maps.DeleteFunc(r.failures, func(key partitionKey, f *failure) bool {
-		return r.now.Sub(f.retryAt) > r.timeouts.propagation && r.journal.moves[key] == nil || r.observation.partitions[key] == nil
+		return r.now.Sub(f.retryAt) > r.timeouts.propagation && r.journal.moves[key] == nil ||
+			r.observation.partitions[key] == nil
 	})
 }
 
@@ -288,7 +304,9 @@ func (r *round) makePlan(context.Context) error {
 		// The drains are blocked, which must not stop other work. Their settings determine the reasons.
 		blocked := r.plan.Blocked
 		defer func() {
-			others := slices.DeleteFunc(r.plan.Blocked, func(b planner.Blocked) bool { return b.Goal == planner.GoalEvacuate })
+			others := slices.DeleteFunc(r.plan.Blocked, func(b planner.Blocked) bool {
+				return b.Goal == planner.GoalEvacuate
+			})
 			r.plan.Blocked = append(blocked, others...)
 		}()
 	}
@@ -339,7 +357,8 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 	for key, p := range r.observation.partitions {
 		_, p.RecentlyMoved = r.movedAt[key]
 	}
-	r.settings, r.plan = settings, planner.Balance(r.observation.Snapshot, policy)
+	r.settings = settings
+	r.plan = planner.Balance(r.observation.Snapshot, policy)
 	shrinkSystemTopics(r.observation, &r.plan)
 	if scope != planner.ScopeAll {
 		r.plan.Waiting = ""
@@ -355,7 +374,8 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 func (r *round) waitingReason() string {
 	o := r.observation
 	for _, b := range o.Brokers {
-		if b.Fenced && !b.Dead && (r.replicas[b.ID] > 0 || r.plan.Waiting != "" && !b.Draining || b.Draining && o.isUnreachable(b.ID)) {
+		if b.Fenced && !b.Dead &&
+			(r.replicas[b.ID] > 0 || r.plan.Waiting != "" && !b.Draining || b.Draining && o.isUnreachable(b.ID)) {
 			if o.fenced[b.ID] {
 				return fmt.Sprintf("broker %d is fenced", b.ID)
 			}
@@ -373,7 +393,8 @@ func (r *round) waitingReason() string {
 		}) {
 			return fmt.Sprintf("partition %s is under-replicated", key)
 		}
-		if len(p.Adding)+len(p.Removing) > 0 && slices.ContainsFunc(p.Replicas, func(id int32) bool { return r.journal.drains[id] != nil }) {
+		if len(p.Adding)+len(p.Removing) > 0 &&
+			slices.ContainsFunc(p.Replicas, func(id int32) bool { return r.journal.drains[id] != nil }) {
 			return fmt.Sprintf("another client is reassigning partition %s", key)
 		}
 	}
@@ -445,16 +466,24 @@ func (r *round) isReportDue() bool {
 	stored, current := r.journal.report, r.report
 	age := r.now.Sub(stored.UpdatedAt).Abs()
 	essentials := func(p report) any {
-		return []any{p.Mode, p.Result, p.Clean, p.Waiting, p.BlockedCount, p.PendingMoves > 0, fmt.Sprint(p.Drains, p.Dead, p.FencedSince)}
+		return []any{
+			p.Mode, p.Result, p.Clean, p.Waiting, p.BlockedCount, p.PendingMoves > 0,
+			fmt.Sprint(p.Drains, p.Dead, p.FencedSince),
+		}
 	}
-	return age >= reportInterval || !current.Clean && age >= time.Second || !reflect.DeepEqual(essentials(stored), essentials(current))
+	return age >= reportInterval ||
+		!current.Clean && age >= time.Second ||
+		!reflect.DeepEqual(essentials(stored), essentials(current))
 }
 
 // reportMoves fills in the running moves and the totals.
 func (r *round) reportMoves() {
 	p := &r.report
-	p.Moves, p.RunningMoves, p.PendingMoves = nil, len(r.journal.moves), r.pending
-	p.CopiedBytes, p.RemainingBytes = p.CompletedBytes, 0
+	p.Moves = nil
+	p.RunningMoves = len(r.journal.moves)
+	p.PendingMoves = r.pending
+	p.CopiedBytes = p.CompletedBytes
+	p.RemainingBytes = 0
 	for _, m := range r.plan.Moves {
 		if r.journal.moves[partitionKey{m.Topic, m.Partition}] == nil {
 			p.RemainingBytes += m.Bytes
@@ -462,11 +491,16 @@ func (r *round) reportMoves() {
 	}
 	for _, m := range r.journal.moves {
 		total, remaining := r.measureMove(m)
-		p.CopiedBytes, p.RemainingBytes = p.CopiedBytes+total-remaining, p.RemainingBytes+remaining
-		p.Moves = append(p.Moves, MoveStatus{m.Topic, m.Partition, m.From, m.To, total, total - remaining, m.Reason, m.StartedAt})
+		p.CopiedBytes = p.CopiedBytes + total - remaining
+		p.RemainingBytes = p.RemainingBytes + remaining
+		p.Moves = append(p.Moves, MoveStatus{
+			m.Topic, m.Partition, m.From, m.To, total, total - remaining, m.Reason, m.StartedAt,
+		})
 	}
 	slices.SortFunc(p.Moves, func(a, b MoveStatus) int {
-		return cmp.Or(a.StartedAt.Compare(b.StartedAt), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+		return cmp.Or(
+			a.StartedAt.Compare(b.StartedAt), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition),
+		)
 	})
 	p.Moves = p.Moves[:min(len(p.Moves), maxReported)]
 	if p.BytesPerSecond = 0; p.RunningMoves == 0 {
@@ -486,7 +520,9 @@ func (r *round) reportMoves() {
 func (r *round) isBusy() bool {
 	return !r.report.Clean || r.journal.hasFactorWork() ||
 		!r.journal.control.Paused && (len(r.plan.Moves) > 0 || r.isRetrying() || r.hasPendingRequest()) ||
-		slices.ContainsFunc(r.report.Drains, func(d DrainStatus) bool { return !d.Drained && !d.Blocked && !r.journal.control.Paused })
+		slices.ContainsFunc(r.report.Drains, func(d DrainStatus) bool {
+			return !d.Drained && !d.Blocked && !r.journal.control.Paused
+		})
 }
 
 // delay returns the time until the next round of a busy executor. Rounds take at most about a third

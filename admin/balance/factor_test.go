@@ -142,7 +142,8 @@ func TestFactorChangeNamesAllMissingACLs(t *testing.T) {
 		"allow.everyone.if.no.acl.found=true")
 	c.createTopic("t", 1, []int32{1})
 	allowOnly := func(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) {
-		acl := admin.NewACL("User:ANONYMOUS", "*", kind, name, kmsg.ACLResourcePatternTypeLiteral, op, kmsg.ACLPermissionTypeAllow)
+		acl := admin.NewACL("User:ANONYMOUS", "*", kind, name, kmsg.ACLResourcePatternTypeLiteral, op,
+			kmsg.ACLPermissionTypeAllow)
 		_, err := admin.NewCluster(c.client).CreateACL(t.Context(), acl)
 		require.NoError(t, err)
 	}
@@ -191,7 +192,12 @@ func TestLoweringFactorKeepsLiveInSyncReplica(t *testing.T) {
 		"only in-sync replica is unreachable":       {unreachable: 3, isr: []int32{3}},
 		"preferred replica crashed, but is in sync": {unreachable: 1, isr: []int32{1, 3}},
 	} {
-		s := planner.Snapshot{Partitions: []planner.Partition{{Topic: "t", Leader: 3, Replicas: []int32{1, 2, 3}, ISR: test.isr}}}
+		s := planner.Snapshot{Partitions: []planner.Partition{{
+			Topic:    "t",
+			Leader:   3,
+			Replicas: []int32{1, 2, 3},
+			ISR:      test.isr,
+		}}}
 		for id := int32(1); id <= 3; id++ {
 			s.Brokers = append(s.Brokers, planner.Broker{ID: id, Fenced: id == test.unreachable})
 		}
@@ -203,7 +209,11 @@ func TestExecutorDropsExpiredAndConcurrentFactorRequests(t *testing.T) {
 	r, _ := newTestRound()
 	r.journal.factors = map[string]*factorRecord{}
 	add := func(id, topic string, age time.Duration) *factorRecord {
-		f := &factorRecord{FactorRequest: FactorRequest{FactorChange: FactorChange{Topic: topic}, ID: id, At: r.now.Add(-age)}}
+		f := &factorRecord{FactorRequest: FactorRequest{
+			FactorChange: FactorChange{Topic: topic},
+			ID:           id,
+			At:           r.now.Add(-age),
+		}}
 		r.journal.factors[id] = f
 		return f
 	}
@@ -219,7 +229,11 @@ func TestExecutorDropsExpiredAndConcurrentFactorRequests(t *testing.T) {
 
 func TestFactorRequestDoesNotApplyToRecreatedTopic(t *testing.T) {
 	r, _ := newTestRound()
-	f := &factorRecord{FactorRequest: FactorRequest{FactorChange: FactorChange{Topic: "t", TopicID: [16]byte{1}, Partitions: 1}}}
+	f := &factorRecord{FactorRequest: FactorRequest{FactorChange: FactorChange{
+		Topic:      "t",
+		TopicID:    [16]byte{1},
+		Partitions: 1,
+	}}}
 	r.observation.topicIDs = map[string][16]byte{"t": {1}}
 	require.Len(t, r.requestedPartitions(f), 1)
 	r.observation.topicIDs["t"] = [16]byte{2}

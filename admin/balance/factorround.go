@@ -38,7 +38,9 @@ func (j *journal) pendingFactors() (pending []*factorRecord) {
 			pending = append(pending, f)
 		}
 	}
-	slices.SortFunc(pending, func(a, b *factorRecord) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(pending, func(a, b *factorRecord) int {
+		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.ID, b.ID))
+	})
 	return pending
 }
 
@@ -71,7 +73,8 @@ func (r *round) admitFactorRequests() {
 	maps.DeleteFunc(r.journal.factors, func(_ string, f *factorRecord) bool {
 		return f.Outcome != nil && r.now.Sub(f.Outcome.At) > outcomeRetention
 	})
-	admitted, topics := map[string]time.Time{}, map[string]bool{}
+	admitted := map[string]time.Time{}
+	topics := map[string]bool{}
 	for _, f := range slices.Backward(r.journal.pendingFactors()) {
 		// Concurrent requesters do not see each other's entries. Serving both would undo each move.
 		if topics[f.Topic] {
@@ -159,7 +162,8 @@ func (r *round) planFactors() (active bool) {
 	}
 	if active {
 		// All moves share one rate. As with drains, repeating a command changes it.
-		r.settings, r.plan = pending[len(pending)-1].Settings, plan
+		r.settings = pending[len(pending)-1].Settings
+		r.plan = plan
 	}
 	return active
 }
@@ -168,7 +172,8 @@ func (r *round) planFactors() (active bool) {
 func (r *round) reportFactors() {
 	j := r.journal
 	for _, f := range j.pendingFactors() {
-		partitions, moving := r.requestedPartitions(f), j.hasMove(f.Topic, anyMove)
+		partitions := r.requestedPartitions(f)
+		moving := j.hasMove(f.Topic, anyMove)
 		// An outcome waits for the removal of the throttles that no other move needs, because the
 		// requester may be the only executor, and stops when it sees the outcome.
 		unthrottled := moving || j.topics[f.Topic] == nil && (r.report.Clean || len(j.moves) > 0)

@@ -66,7 +66,16 @@ type moveRecord struct {
 }
 
 func newMoveRecord(m planner.Move) *moveRecord {
-	return &moveRecord{Topic: m.Topic, Partition: m.Partition, From: m.From, To: m.To, Dirs: m.Dirs, Elect: m.Elect, Bytes: m.Bytes, Reason: m.Reason}
+	return &moveRecord{
+		Topic:     m.Topic,
+		Partition: m.Partition,
+		From:      m.From,
+		To:        m.To,
+		Dirs:      m.Dirs,
+		Elect:     m.Elect,
+		Bytes:     m.Bytes,
+		Reason:    m.Reason,
+	}
 }
 
 func (m *moveRecord) key() partitionKey { return partitionKey{m.Topic, m.Partition} }

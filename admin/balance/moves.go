@@ -49,18 +49,26 @@ func (r *round) recordFailure(m *moveRecord, attempts int, reason string) {
 	if removing := m.removing(); len(removing) > 0 {
 		f.broker = removing[0]
 	}
-	f.attempts, f.reason = f.attempts+attempts, reason
+	f.attempts = f.attempts + attempts
+	f.reason = reason
 	if f.retryAt = r.now.Add(r.timeouts.round << f.attempts); f.attempts >= maxAttempts {
 		f.retryAt = r.now.Add(moveCooldown)
 	}
-	r.logger.Warn("failed to move partition", "partition", m.key().String(), "from", m.From, "to", m.To, "error", reason)
+	r.logger.Warn("failed to move partition",
+		"partition", m.key().String(), "from", m.From, "to", m.To, "error", reason)
 }
 
 // failedMoves returns the partitions whose moves are no longer retried.
 func (r *round) failedMoves() (blocked []planner.Blocked) {
 	for key, f := range r.failures {
 		if f.attempts >= maxAttempts {
-			blocked = append(blocked, planner.Blocked{Topic: key.topic, Partition: key.partition, Broker: f.broker, Goal: planner.GoalEvacuate, Reason: f.reason})
+			blocked = append(blocked, planner.Blocked{
+				Topic:     key.topic,
+				Partition: key.partition,
+				Broker:    f.broker,
+				Goal:      planner.GoalEvacuate,
+				Reason:    f.reason,
+			})
 		}
 	}
 	slices.SortFunc(blocked, func(a, b planner.Blocked) int {
@@ -100,7 +108,8 @@ func (r *round) trackMoves(ctx context.Context) error {
 	var elections []partitionKey
 	var reverts []*moveRecord
 	for key, m := range r.journal.moves {
-		p, t := r.observation.partitions[key], r.trackers[key]
+		p := r.observation.partitions[key]
+		t := r.trackers[key]
 		if t == nil {
 			// The move is a predecessor's, or its submission failed. Its timeouts start now.
 			t = &moveTracker{progressAt: r.now, seenAt: r.now}
@@ -123,7 +132,8 @@ func (r *round) trackMoves(ctx context.Context) error {
 		case r.now.Sub(t.seenAt) < r.timeouts.propagation:
 			// The broker's metadata may lag, or a previous executor's request may still be in flight.
 			// The planner must see the move as running, or it would plan the partition again.
-			p.Replicas, p.Adding, p.Removing, p.Dirs, p.Pinned = slices.Concat(m.To, m.removing()), m.adding(), m.removing(), nil, true
+			p.Replicas, p.Adding, p.Removing, p.Dirs, p.Pinned = slices.Concat(m.To, m.removing()), m.adding(),
+				m.removing(), nil, true
 		default:
 			delete(r.journal.moves, key)
 			r.recordFailure(m, 1, "the move did not start, or another client canceled it")
@@ -148,19 +158,27 @@ func (r *round) completeMove(m *moveRecord) {
 }
 
 func (r *round) isRelocating(m *moveRecord) bool {
-	return slices.ContainsFunc(m.relocating(), func(id int32) bool { return r.observation.logs[replicaKey{m.key(), id}].futureDir != "" })
+	return slices.ContainsFunc(m.relocating(), func(id int32) bool {
+		return r.observation.logs[replicaKey{m.key(), id}].futureDir != ""
+	})
 }
 
 func (r *round) isInTargetDirs(m *moveRecord) bool {
-	return !slices.ContainsFunc(m.relocating(), func(id int32) bool { return r.observation.logs[replicaKey{m.key(), id}].dir != m.Dirs[id] })
+	return !slices.ContainsFunc(m.relocating(), func(id int32) bool {
+		return r.observation.logs[replicaKey{m.key(), id}].dir != m.Dirs[id]
+	})
 }
 
 // shouldRevert updates the timers of a running move and reports whether to revert it.
 func (r *round) shouldRevert(m *moveRecord, t *moveTracker) bool {
 	_, remaining := r.measureMove(m)
 	// A move cannot progress without a leader. Counting that time would postpone it after the outage.
-	if remaining > 0 && remaining < t.minRemaining || t.rate != r.report.RateLimit || r.observation.partitions[m.key()].Leader < 0 {
-		t.progressAt, t.rate, t.minRemaining = r.now, r.report.RateLimit, 0
+	if remaining > 0 && remaining < t.minRemaining ||
+		t.rate != r.report.RateLimit ||
+		r.observation.partitions[m.key()].Leader < 0 {
+		t.progressAt = r.now
+		t.rate = r.report.RateLimit
+		t.minRemaining = 0
 	}
 	if t.minRemaining == 0 {
 		t.minRemaining = remaining
@@ -169,8 +187,11 @@ func (r *round) shouldRevert(m *moveRecord, t *moveTracker) bool {
 	if reason == "" && r.now.Sub(t.progressAt) >= r.timeouts.stall {
 		reason = fmt.Sprintf("the move made no progress for %v", r.timeouts.stall)
 		// The leader's throttle also counts the traffic to the followers that are in sync.
-		if needed := int64(r.observation.partitions[m.key()].WriteRate) * int64(len(m.From)-1+len(m.adding())); needed > r.report.RateLimit/2 {
-			reason += fmt.Sprintf("; its writes need a rate above %d bytes/s for each concurrent move, but the limit is %d", needed, r.report.RateLimit)
+		needed := int64(r.observation.partitions[m.key()].WriteRate) * int64(len(m.From)-1+len(m.adding()))
+		if needed > r.report.RateLimit/2 {
+			reason += fmt.Sprintf(
+				"; its writes need a rate above %d bytes/s for each concurrent move, but the limit is %d",
+				needed, r.report.RateLimit)
 		}
 		r.recordFailure(m, maxAttempts, reason)
 	}
@@ -185,7 +206,8 @@ func (r *round) revertReason(m *moveRecord) string {
 	if r.journal.control.Canceled {
 		return "balancing was canceled"
 	}
-	if len(m.Draining) > 0 && !slices.ContainsFunc(m.Draining, func(id int32) bool { return r.journal.drains[id] != nil }) {
+	if len(m.Draining) > 0 &&
+		!slices.ContainsFunc(m.Draining, func(id int32) bool { return r.journal.drains[id] != nil }) {
 		return "the broker was recommissioned"
 	}
 	if m.changesFactor() {
@@ -218,14 +240,16 @@ func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
 	moves = slices.DeleteFunc(moves, func(m *moveRecord) bool {
 		unclean := len(m.adding()) > 0 && len(subtract(r.observation.partitions[m.key()].ISR, m.adding())) == 0
 		if unclean {
-			r.problem = fmt.Errorf("cannot revert the move of %s: none of its original replicas is in sync; start %s", m.key(), describeBrokers(m.From))
+			r.problem = fmt.Errorf("cannot revert the move of %s: none of its original replicas is in sync; start %s",
+				m.key(), describeBrokers(m.From))
 		}
 		return unclean
 	})
 	if len(moves) == 0 {
 		return nil
 	}
-	cancellations, original := map[partitionKey][]int32{}, map[partitionKey][]int32{}
+	cancellations := map[partitionKey][]int32{}
+	original := map[partitionKey][]int32{}
 	for _, m := range moves {
 		cancellations[m.key()] = nil
 		for _, id := range m.relocating() {
@@ -277,7 +301,8 @@ func (r *round) selectMoves() (copies, elections []*moveRecord) {
 	if r.finishing || r.journal.control.Paused {
 		return nil, nil
 	}
-	limit, used := emptyMovesPerSlot*max(r.settings.Moves, 0), map[int32]int{}
+	limit := emptyMovesPerSlot * max(r.settings.Moves, 0)
+	used := map[int32]int{}
 	if limit == 0 {
 		limit = emptyMovesPerSlot * DefaultMoves
 	}
@@ -317,7 +342,8 @@ func (r *round) startMoves(ctx context.Context) error {
 	copies, elections := r.selectMoves()
 	r.pending = len(r.plan.Moves) - len(copies) - len(elections)
 	if len(copies)+len(elections) > 0 && r.wasIdle {
-		r.report.CompletedMoves, r.report.CompletedBytes = 0, 0
+		r.report.CompletedMoves = 0
+		r.report.CompletedBytes = 0
 	}
 	for _, m := range copies {
 		r.journal.moves[m.key()] = m
@@ -350,7 +376,8 @@ func (r *round) startMoves(ctx context.Context) error {
 			r.report.CompletedMoves++
 		default:
 			r.trackers[m.key()] = &moveTracker{progressAt: r.now, seenAt: time.Now()}
-			r.logger.Info("started move", "partition", m.key().String(), "from", m.From, "to", m.To, "bytes", m.Bytes, "reason", m.Reason)
+			r.logger.Info("started move",
+				"partition", m.key().String(), "from", m.From, "to", m.To, "bytes", m.Bytes, "reason", m.Reason)
 		}
 	}
 	if len(elections) > 0 {

@@ -65,7 +65,8 @@ func listReassignments(ctx context.Context, to kmsg.Requestor) (map[partitionKey
 
 func describeCluster(ctx context.Context, to kmsg.Requestor) (*kmsg.DescribeClusterResponse, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeFencedBrokers, req.IncludeClusterAuthorizedOperations = true, true
+	req.IncludeFencedBrokers = true
+	req.IncludeClusterAuthorizedOperations = true
 	resp, err := kclient.Send(ctx, to, req)
 	if err != nil {
 		return nil, err
@@ -76,19 +77,27 @@ func describeCluster(ctx context.Context, to kmsg.Requestor) (*kmsg.DescribeClus
 // reassign sets the partitions' target replicas, or cancels their reassignment if the list is nil.
 // It returns the errors of the rejected partitions. Unless allowFactorChange is set, the controller
 // rejects a target that was planned from stale metadata with extra replicas (KIP-860).
-func reassign(ctx context.Context, to kmsg.Requestor, targets map[partitionKey][]int32, allowFactorChange bool) (map[partitionKey]error, error) {
+func reassign(
+	ctx context.Context, to kmsg.Requestor, targets map[partitionKey][]int32, allowFactorChange bool,
+) (map[partitionKey]error, error) {
 	rejected := map[partitionKey]error{}
 	if len(targets) == 0 {
 		return rejected, nil
 	}
 	byTopic := map[string][]kmsg.AlterPartitionAssignmentsRequestTopicPartition{}
 	for key, replicas := range targets {
-		byTopic[key.topic] = append(byTopic[key.topic], kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: key.partition, Replicas: replicas})
+		byTopic[key.topic] = append(byTopic[key.topic], kmsg.AlterPartitionAssignmentsRequestTopicPartition{
+			Partition: key.partition,
+			Replicas:  replicas,
+		})
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.AllowReplicationFactorChange = allowFactorChange
 	for topic, partitions := range byTopic {
-		req.Topics = append(req.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic, Partitions: partitions})
+		req.Topics = append(req.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{
+			Topic:      topic,
+			Partitions: partitions,
+		})
 	}
 	resp, err := kclient.Send(ctx, to, req)
 	if err != nil {
@@ -125,7 +134,8 @@ func electPreferred(ctx context.Context, to kmsg.Requestor, keys []partitionKey)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 && p.ErrorCode != kerr.ElectionNotNeeded.Code {
-				failed[partitionKey{t.Topic, p.Partition}] = actionError("elect the preferred leader", p.ErrorCode, p.ErrorMessage)
+				failed[partitionKey{t.Topic, p.Partition}] = actionError("elect the preferred leader", p.ErrorCode,
+					p.ErrorMessage)
 			}
 		}
 	}
@@ -136,7 +146,8 @@ func electPreferred(ctx context.Context, to kmsg.Requestor, keys []partitionKey)
 func alterLogDir(ctx context.Context, broker kmsg.Requestor, key partitionKey, dir string) error {
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{
-		Dir: dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: key.topic, Partitions: []int32{key.partition}}},
+		Dir:    dir,
+		Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: key.topic, Partitions: []int32{key.partition}}},
 	}}
 	resp, err := kclient.Send(ctx, broker, req)
 	if err != nil {
@@ -165,10 +176,15 @@ func (ops configOps) set(resource, name string, value *string) {
 }
 
 // alterConfigs applies or validates the changes. It ignores topics that no longer exist.
-func alterConfigs(ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps, validateOnly bool) error {
+func alterConfigs(
+	ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps, validateOnly bool,
+) error {
 	var changes []kclient.ConfigChange
 	for name, configs := range ops {
-		changes = append(changes, kclient.ConfigChange{Resource: kclient.Resource{Type: kind, Name: name}, Ops: configs})
+		changes = append(changes, kclient.ConfigChange{
+			Resource: kclient.Resource{Type: kind, Name: name},
+			Ops:      configs,
+		})
 	}
 	errs, err := kclient.AlterConfigs(ctx, to, validateOnly, changes...)
 	for i, err := range errs {
@@ -198,7 +214,9 @@ type configValues map[string]map[string]*string
 
 // describeConfigs omits inherited values, which must not be restored as the resource's own. The result
 // has no entry for a topic that does not exist.
-func describeConfigs(ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, resources []string, names ...string) (configValues, error) {
+func describeConfigs(
+	ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, resources []string, names ...string,
+) (configValues, error) {
 	queries := make([]kclient.ConfigQuery, len(resources))
 	for i, name := range resources {
 		queries[i] = kclient.ConfigQuery{Resource: kclient.Resource{Type: kind, Name: name}, Keys: names}

@@ -14,7 +14,15 @@ import (
 // newTestRound returns a round in which partition t-0 moves from broker 1 to broker 2.
 func newTestRound() (*round, *moveRecord) {
 	m := &moveRecord{Topic: "t", From: []int32{1}, To: []int32{2}, Bytes: 1000}
-	p := &planner.Partition{Topic: "t", Leader: 1, Replicas: []int32{2, 1}, ISR: []int32{1}, Adding: m.To, Removing: m.From, Bytes: 1000}
+	p := &planner.Partition{
+		Topic:    "t",
+		Leader:   1,
+		Replicas: []int32{2, 1},
+		ISR:      []int32{1},
+		Adding:   m.To,
+		Removing: m.From,
+		Bytes:    1000,
+	}
 	dirs := []planner.LogDir{{TotalBytes: 10000, UsableBytes: 5000}}
 	return &round{
 		executor: New(nil).newExecutor(WatchOptions{}, slog.New(slog.DiscardHandler)), now: time.Unix(1e9, 0),
@@ -55,7 +63,8 @@ func TestStalledMoveReportsRequiredRate(t *testing.T) {
 func TestNewExecutorDiscardsOldFencingTimesAndRequests(t *testing.T) {
 	for age, kept := range map[time.Duration]bool{time.Minute: true, time.Hour: false} {
 		r, _ := newTestRound()
-		r.journal.report.UpdatedAt, r.journal.report.FencedSince = r.now.Add(-age), map[int32]time.Time{2: r.now.Add(-age)}
+		r.journal.report.UpdatedAt, r.journal.report.FencedSince = r.now.Add(-age),
+			map[int32]time.Time{2: r.now.Add(-age)}
 		r.journal.request = &request{ID: "a", At: r.now.Add(-2 * time.Hour)}
 		r.adoptReport()
 		require.Equal(t, kept, len(r.report.FencedSince) == 1)
@@ -73,14 +82,20 @@ func TestWriteRateIgnoresRetentionAndLeaderChanges(t *testing.T) {
 		c.measureWriteRates(o)
 		return p.WriteRate
 	}
-	require.Equal(t, []float64{0, 100, 100, 100, 200}, []float64{rate(1, 5000), rate(1, 6000), rate(1, 10), rate(2, 90000), rate(2, 93000)})
+	require.Equal(t, []float64{0, 100, 100, 100, 200}, []float64{
+		rate(1, 5000), rate(1, 6000), rate(1, 10), rate(2, 90000), rate(2, 93000),
+	})
 }
 
 // A broker that lags shows neither the entry that was added nor, later, that it was removed.
 func TestThrottlesAreRemovedDespiteStaleReads(t *testing.T) {
 	removals, _, _ := planTopicThrottles(map[string]topicThrottle{"t": {leaderReplicasConfig: {"0:1"}}}, nil,
 		configValues{"t": {leaderReplicasConfig: new("5:5")}})
-	require.Equal(t, configOps{"t": {{Name: leaderReplicasConfig, Op: kmsg.IncrementalAlterConfigOpSubtract, Value: new("0:1")}}}, removals)
+	require.Equal(t, configOps{"t": {{
+		Name:  leaderReplicasConfig,
+		Op:    kmsg.IncrementalAlterConfigOpSubtract,
+		Value: new("0:1"),
+	}}}, removals)
 
 	owned := map[string]rateThrottle{defaultBroker: {leaderRateConfig: {Values: []string{"7"}}}}
 	ops, restored := planRates(owned, nil, map[int32]configValues{1: {}}, 1)

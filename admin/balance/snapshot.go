@@ -95,7 +95,8 @@ func (o *observation) replicaCounts() map[int32]int {
 }
 
 func isCordoned(b *planner.Broker) bool {
-	return len(b.Dirs) > 0 && !slices.ContainsFunc(b.Dirs, func(d planner.LogDir) bool { return !d.Cordoned && !d.Offline })
+	return len(b.Dirs) > 0 &&
+		!slices.ContainsFunc(b.Dirs, func(d planner.LogDir) bool { return !d.Cordoned && !d.Offline })
 }
 
 // writeSample is the size of a partition's leader replica at the last sample, and its write rate.
@@ -204,7 +205,8 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 		if b.Rack != nil {
 			broker.Rack = *b.Rack
 		}
-		o.Brokers, o.fenced[b.NodeID] = append(o.Brokers, broker), b.IsFenced
+		o.Brokers = append(o.Brokers, broker)
+		o.fenced[b.NodeID] = b.IsFenced
 	}
 	slices.SortFunc(o.Brokers, func(a, b planner.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	if err := c.describeLogDirs(ctx, o); err != nil {
@@ -240,7 +242,11 @@ func (c *collector) describeLogDirs(ctx context.Context, o *observation) error {
 		}
 		for _, d := range resp.Dirs {
 			b.Dirs = append(b.Dirs, planner.LogDir{
-				Path: d.Dir, TotalBytes: d.TotalBytes, UsableBytes: d.UsableBytes, Cordoned: d.IsCordoned, Offline: d.ErrorCode != 0,
+				Path:        d.Dir,
+				TotalBytes:  d.TotalBytes,
+				UsableBytes: d.UsableBytes,
+				Cordoned:    d.IsCordoned,
+				Offline:     d.ErrorCode != 0,
 			})
 			for _, t := range d.Topics {
 				for _, p := range t.Partitions {
@@ -259,7 +265,9 @@ func (c *collector) describeLogDirs(ctx context.Context, o *observation) error {
 	return errs[o.source]
 }
 
-func (c *collector) addPartitions(o *observation, metadata *kmsg.MetadataResponse, reassignments map[partitionKey]reassignment) error {
+func (c *collector) addPartitions(
+	o *observation, metadata *kmsg.MetadataResponse, reassignments map[partitionKey]reassignment,
+) error {
 	o.topicIDs = map[string][16]byte{}
 	for i := range metadata.Topics {
 		t := &metadata.Topics[i]
@@ -273,7 +281,14 @@ func (c *collector) addPartitions(o *observation, metadata *kmsg.MetadataRespons
 		for j := range t.Partitions {
 			m := &t.Partitions[j]
 			key := partitionKey{*t.Topic, m.Partition}
-			p := planner.Partition{Topic: key.topic, Partition: m.Partition, Leader: m.Leader, Replicas: m.Replicas, ISR: m.ISR, Offline: m.OfflineReplicas}
+			p := planner.Partition{
+				Topic:     key.topic,
+				Partition: m.Partition,
+				Leader:    m.Leader,
+				Replicas:  m.Replicas,
+				ISR:       m.ISR,
+				Offline:   m.OfflineReplicas,
+			}
 			r, running := reassignments[key]
 			if !running {
 				// The broker's metadata may still list the replicas of a reassignment that just ended:
@@ -283,14 +298,19 @@ func (c *collector) addPartitions(o *observation, metadata *kmsg.MetadataRespons
 					slices.Equal(r.Replicas, p.Replicas)
 			}
 			if running {
-				p.Replicas, p.Adding, p.Removing = r.Replicas, r.AddingReplicas, r.RemovingReplicas
+				p.Replicas = r.Replicas
+				p.Adding = r.AddingReplicas
+				p.Removing = r.RemovingReplicas
 			}
 			for _, id := range p.Replicas {
 				log := o.logs[replicaKey{key, id}]
-				p.Dirs, p.Bytes, p.Pinned = append(p.Dirs, log.dir), max(p.Bytes, log.size), p.Pinned || log.futureDir != ""
+				p.Dirs = append(p.Dirs, log.dir)
+				p.Bytes = max(p.Bytes, log.size)
+				p.Pinned = p.Pinned || log.futureDir != ""
 				// Before version 2, DescribeCluster omits fenced brokers, which would look unregistered.
 				if _, registered := o.fenced[id]; !registered && metadata.Version < firstMetadataVersionOfKafka4 {
-					o.Brokers, o.fenced[id] = append(o.Brokers, planner.Broker{ID: id, Fenced: true}), true
+					o.Brokers = append(o.Brokers, planner.Broker{ID: id, Fenced: true})
+					o.fenced[id] = true
 				}
 			}
 			o.Partitions = append(o.Partitions, p)
@@ -329,7 +349,11 @@ func checkHiddenTopics(ctx context.Context, source kmsg.Requestor, o *observatio
 	}
 	for i := range resp.Topics {
 		if t := &resp.Topics[i]; t.ErrorCode == kerr.TopicAuthorizationFailed.Code && t.Topic != nil {
-			return newError(kerr.TopicAuthorizationFailed, "the principal needs the Describe ACL on every topic, and lacks it on %s", *t.Topic)
+			return newError(
+				kerr.TopicAuthorizationFailed,
+				"the principal needs the Describe ACL on every topic, and lacks it on %s",
+				*t.Topic,
+			)
 		}
 	}
 	return nil
@@ -345,7 +369,9 @@ func (c *collector) measureWriteRates(o *observation) {
 			log, known := o.logs[replicaKey{key, p.Leader}]
 			if seen && known && s.leader == p.Leader && s.size >= 0 && log.size >= s.size {
 				s.measured = min(s.measured+elapsed, max(rateWindow, elapsed))
-				s.rate += (float64(log.size-s.size)/elapsed.Seconds() - s.rate) * elapsed.Seconds() / s.measured.Seconds()
+				s.rate += (float64(
+					log.size-s.size,
+				)/elapsed.Seconds() - s.rate) * elapsed.Seconds() / s.measured.Seconds()
 			}
 			if s.leader, s.size = p.Leader, log.size; !known {
 				s.size = -1

@@ -156,10 +156,15 @@ func (b *Balancer) Status(ctx context.Context) (*Status, error) {
 // status returns the report, corrected by the entries that have changed since it was written.
 func (j *journal) status() *Status {
 	s := &Status{Paused: j.control.Paused, Throttled: j.hasThrottles(), Progress: j.report.Progress}
-	s.Moves, s.Blocked, s.Drains = append([]MoveStatus{}, s.Moves...), append([]Blocked{}, s.Blocked...), []DrainStatus{}
+	s.Moves = append([]MoveStatus{}, s.Moves...)
+	s.Blocked = append([]Blocked{}, s.Blocked...)
+	s.Drains = []DrainStatus{}
 	for _, id := range slices.Sorted(maps.Keys(j.drains)) {
 		drain := DrainStatus{Broker: id, Replicas: -1, RequestID: j.drains[id].ID}
-		if i := slices.IndexFunc(j.report.Drains, func(d DrainStatus) bool { return d.Broker == id && d.RequestID == drain.RequestID }); i >= 0 {
+		i := slices.IndexFunc(j.report.Drains, func(d DrainStatus) bool {
+			return d.Broker == id && d.RequestID == drain.RequestID
+		})
+		if i >= 0 {
 			drain = j.report.Drains[i]
 		}
 		s.Drains = append(s.Drains, drain)
@@ -184,8 +189,16 @@ func (s *Status) metrics() []health.Metric {
 		}
 	}
 	return []health.Metric{
-		{Name: "minikafka_balance_moves", Labels: map[string]string{"state": "running"}, Value: float64(s.RunningMoves)},
-		{Name: "minikafka_balance_moves", Labels: map[string]string{"state": "pending"}, Value: float64(s.PendingMoves)},
+		{
+			Name:   "minikafka_balance_moves",
+			Labels: map[string]string{"state": "running"},
+			Value:  float64(s.RunningMoves),
+		},
+		{
+			Name:   "minikafka_balance_moves",
+			Labels: map[string]string{"state": "pending"},
+			Value:  float64(s.PendingMoves),
+		},
 		{Name: "minikafka_balance_remaining_bytes", Value: float64(s.RemainingBytes)},
 		{Name: "minikafka_balance_blocked_partitions", Value: float64(s.BlockedCount)},
 		{Name: "minikafka_balance_imbalance_ratio", Value: s.Imbalance},

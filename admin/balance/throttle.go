@@ -34,9 +34,12 @@ func rateConfigs() []string    { return []string{leaderRateConfig, followerRateC
 // requiredThrottles returns the throttled replicas by topic, and the rates by config name, that the
 // moves need.
 func requiredThrottles(moves map[partitionKey]*moveRecord, rate int64) (map[string]topicThrottle, map[string]string) {
-	topics, rates, value := map[string]topicThrottle{}, map[string]string{}, strconv.FormatInt(rate, 10)
+	topics := map[string]topicThrottle{}
+	rates := map[string]string{}
+	value := strconv.FormatInt(rate, 10)
 	for _, m := range moves {
-		rates[leaderRateConfig], rates[followerRateConfig] = value, value
+		rates[leaderRateConfig] = value
+		rates[followerRateConfig] = value
 		if len(m.relocating()) > 0 {
 			rates[logDirRateConfig] = value
 		}
@@ -46,7 +49,10 @@ func requiredThrottles(moves map[partitionKey]*moveRecord, rate int64) (map[stri
 		if topics[m.Topic] == nil {
 			topics[m.Topic] = topicThrottle{}
 		}
-		for name, brokers := range map[string][]int32{leaderReplicasConfig: m.From, followerReplicasConfig: m.adding()} {
+		for name, brokers := range map[string][]int32{
+			leaderReplicasConfig:   m.From,
+			followerReplicasConfig: m.adding(),
+		} {
 			for _, id := range brokers {
 				topics[m.Topic][name] = append(topics[m.Topic][name], fmt.Sprintf("%d:%d", m.Partition, id))
 			}
@@ -67,7 +73,9 @@ func (r *round) syncThrottles(ctx context.Context, rate int64) error {
 	topics, rates := requiredThrottles(j.moves, rate)
 	names := slices.Concat(slices.Collect(maps.Keys(topics)), slices.Collect(maps.Keys(j.topics)))
 	slices.Sort(names)
-	current, err := describeConfigs(ctx, r.source(), kmsg.ConfigResourceTypeTopic, slices.Compact(names), replicaConfigs()...)
+	current, err := describeConfigs(
+		ctx, r.source(), kmsg.ConfigResourceTypeTopic, slices.Compact(names), replicaConfigs()...,
+	)
 	if err != nil {
 		return err
 	}
@@ -107,7 +115,9 @@ func (r *round) syncThrottles(ctx context.Context, rate int64) error {
 	return nil
 }
 
-func (r *round) alterConfigs(ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps) error {
+func (r *round) alterConfigs(
+	ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps,
+) error {
 	if len(ops) == 0 {
 		return nil
 	}
@@ -117,8 +127,12 @@ func (r *round) alterConfigs(ctx context.Context, to kmsg.Requestor, kind kmsg.C
 // planTopicThrottles returns the changes that turn the owned entries into the required entries. It
 // adds the new entries to owned, which must be committed before the changes are made. remaining is
 // the value of owned after the changes.
-func planTopicThrottles(owned, required map[string]topicThrottle, current configValues) (removals, additions configOps, remaining map[string]topicThrottle) {
-	removals, additions, remaining = configOps{}, configOps{}, map[string]topicThrottle{}
+func planTopicThrottles(
+	owned, required map[string]topicThrottle, current configValues,
+) (removals, additions configOps, remaining map[string]topicThrottle) {
+	removals = configOps{}
+	additions = configOps{}
+	remaining = map[string]topicThrottle{}
 	for topic, configs := range current {
 		left := topicThrottle{}
 		for _, name := range replicaConfigs() {
@@ -128,7 +142,8 @@ func planTopicThrottles(owned, required map[string]topicThrottle, current config
 			}
 			ours, changed := owned[topic][name]
 			needed := required[topic][name]
-			obsolete, missing := subtract(ours, needed), subtract(needed, entries)
+			obsolete := subtract(ours, needed)
+			missing := subtract(needed, entries)
 			if slices.Contains(entries, "*") {
 				continue // Another tool throttles all replicas, and has replaced any entries of ours.
 			}
@@ -186,7 +201,9 @@ func equalValues(a, b *string) bool { return a == b || a != nil && b != nil && *
 // planRates returns the changes that set the required rates and restore the others. It updates
 // owned, which must be committed before the changes are made. The caller marks the restored entries
 // once the changes are acknowledged.
-func planRates(owned map[string]rateThrottle, required map[string]string, views map[int32]configValues, source int32) (ops configOps, restored []*rateChange) {
+func planRates(
+	owned map[string]rateThrottle, required map[string]string, views map[int32]configValues, source int32,
+) (ops configOps, restored []*rateChange) {
 	ops = configOps{}
 	resources := configValues{}
 	for id, view := range views {
@@ -211,7 +228,8 @@ func planRates(owned map[string]rateThrottle, required map[string]string, views 
 				if change == nil {
 					change = &rateChange{Previous: current}
 				}
-				change.Values, change.Restored = append(subtract(change.Values, []string{value}), value), false
+				change.Values = append(subtract(change.Values, []string{value}), value)
+				change.Restored = false
 				changes[name] = change
 				ops.set(resource, name, &value)
 			case change == nil:

@@ -52,12 +52,15 @@ type WatchOptions struct {
 // Watch balances the cluster continuously, and executes the requests of commands, until ctx is done.
 // The caller must hold lock LockName; see task.Run.
 func (b *Balancer) Watch(ctx context.Context, env *task.Env, opts WatchOptions) error {
-	opts.Mode, opts.RepairAfter, opts.Interval = cmp.Or(opts.Mode, ModeFull), cmp.Or(opts.RepairAfter, DefaultRepairAfter), cmp.Or(opts.Interval, DefaultInterval)
+	opts.Mode = cmp.Or(opts.Mode, ModeFull)
+	opts.RepairAfter = cmp.Or(opts.RepairAfter, DefaultRepairAfter)
+	opts.Interval = cmp.Or(opts.Interval, DefaultInterval)
 	policy, err := opts.Settings.policy(planner.ScopeAll)
 	if err != nil {
 		return err
 	}
-	e, succeeded := b.newExecutor(opts, env.Logger), time.Now()
+	e := b.newExecutor(opts, env.Logger)
+	succeeded := time.Now()
 	for ctx.Err() == nil {
 		start := time.Now()
 		r, err := e.runRound(ctx)

@@ -109,9 +109,13 @@ func (l *link) readACLs(ctx context.Context) (source, local []admin.ACL, err err
 		acls, err := kclient.Call(ctx, requestTimeout, admin.NewCluster(c.client).ACLs)
 		switch {
 		case errors.Is(err, kerr.SecurityDisabled):
-			return nil, admin.Errorf(admin.ErrRejected, "cannot copy ACLs: the %s has no authorizer; configure one or set --acls=false", role)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"cannot copy ACLs: the %s has no authorizer; configure one or set --acls=false",
+				role)
 		case admin.IsAuthorizationError(err):
-			return nil, admin.Errorf(admin.ErrRejected, "cannot copy ACLs: the %s principal needs the Describe ACL on the cluster", role)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"cannot copy ACLs: the %s principal needs the Describe ACL on the cluster",
+				role)
 		case err != nil:
 			return nil, fmt.Errorf("failed to read the ACLs of the %s: %w", role, err)
 		}
@@ -137,11 +141,14 @@ type aclChange struct {
 // the two sets allows. Allows are added before others are removed, because a resource without any
 // ACL is open to all under allow.everyone.if.no.acl.found.
 func planACLs(wanted, local, added []admin.ACL) []aclChange {
-	isWanted, isLocal := map[admin.ACL]bool{}, map[admin.ACL]bool{}
+	isWanted := map[admin.ACL]bool{}
+	isLocal := map[admin.ACL]bool{}
 	for _, acl := range local {
 		isLocal[acl] = true
 	}
-	additions, removals := map[bool][]aclChange{}, map[bool][]aclChange{} // By isDeny.
+	// By isDeny.
+	additions := map[bool][]aclChange{}
+	removals := map[bool][]aclChange{}
 	for _, acl := range wanted {
 		isWanted[acl] = true
 		if !isLocal[acl] {
@@ -224,7 +231,8 @@ func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
 			continue
 		}
 		if err := apply(c); err != nil {
-			err = fmt.Errorf("failed to copy an ACL of %s on %s %s: %w", c.Principal, c.ResourceType, c.ResourceName, err)
+			err = fmt.Errorf("failed to copy an ACL of %s on %s %s: %w",
+				c.Principal, c.ResourceType, c.ResourceName, err)
 			failed = errors.Join(failed, err)
 			if !addsAllow {
 				break
@@ -237,7 +245,8 @@ func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
 // applyACL makes a change. The state entry outlives the ACL on both sides, so that a crash cannot
 // leave an ACL that the mirror no longer removes.
 func (l *link) applyACL(ctx context.Context, c aclChange) error {
-	local, key := admin.NewCluster(l.local.client), aclKey(l.name, c.ACL)
+	local := admin.NewCluster(l.local.client)
+	key := aclKey(l.name, c.ACL)
 	if c.remove {
 		if _, err := local.DeleteACL(ctx, c.ACL); err != nil && !admin.IsNotFound(err) {
 			return err

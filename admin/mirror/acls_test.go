@@ -81,7 +81,9 @@ func allAccessRequests() (requests []accessRequest) {
 func applyAndCheckPlan(t *testing.T, seed uint64, old, wanted []admin.ACL) []admin.ACL {
 	t.Helper()
 	local := slices.Clone(old)
-	for _, c := range planACLs(wanted, old, slices.DeleteFunc(slices.Clone(old), func(acl admin.ACL) bool { return !isCopyable(acl) })) {
+	for _, c := range planACLs(wanted, old, slices.DeleteFunc(slices.Clone(old), func(acl admin.ACL) bool {
+		return !isCopyable(acl)
+	})) {
 		local = slices.DeleteFunc(local, func(acl admin.ACL) bool { return acl == c.ACL })
 		if !c.remove {
 			local = append(local, c.ACL)

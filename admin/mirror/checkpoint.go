@@ -60,12 +60,15 @@ func (c *cluster) listGroups(ctx context.Context, selects func(string) bool) (gr
 }
 
 // fetchOffsets returns the offsets of the groups, and the groups that the principal may not describe.
-func (c *cluster) fetchOffsets(ctx context.Context, groups []string) (offsets groupOffsets, denied []string, err error) {
+func (c *cluster) fetchOffsets(
+	ctx context.Context, groups []string,
+) (offsets groupOffsets, denied []string, err error) {
 	offsets = groupOffsets{}
 	for chunk := range slices.Chunk(groups, 5*maxResourcesPerRequest) {
-		results, err := kclient.Call(ctx, requestTimeout, func(ctx context.Context) (kadm.FetchOffsetsResponses, error) {
-			return kadm.NewClient(c.client).FetchManyOffsets(ctx, chunk...), nil
-		})
+		results, err := kclient.Call(ctx, requestTimeout,
+			func(ctx context.Context) (kadm.FetchOffsetsResponses, error) {
+				return kadm.NewClient(c.client).FetchManyOffsets(ctx, chunk...), nil
+			})
 		if err != nil {
 			return nil, nil, fmt.Errorf("OffsetFetch request failed: %w", err)
 		}
@@ -79,7 +82,9 @@ func (c *cluster) fetchOffsets(ctx context.Context, groups []string) (offsets gr
 			default:
 				r.Fetched.Each(func(o kadm.OffsetResponse) {
 					if o.Err == nil && o.At >= 0 {
-						offsets.set(group, topicPartition{o.Topic, o.Partition}, committedOffset{o.At, o.LeaderEpoch, o.Metadata})
+						offsets.set(group, topicPartition{o.Topic, o.Partition}, committedOffset{
+							o.At, o.LeaderEpoch, o.Metadata,
+						})
 					}
 				})
 			}
@@ -99,7 +104,13 @@ func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (acti
 	for group, partitions := range offsets {
 		var commit kadm.Offsets
 		for tp, o := range partitions {
-			commit.Add(kadm.Offset{Topic: tp.topic, Partition: tp.partition, At: o.offset, LeaderEpoch: -1, Metadata: o.metadata})
+			commit.Add(kadm.Offset{
+				Topic:       tp.topic,
+				Partition:   tp.partition,
+				At:          o.offset,
+				LeaderEpoch: -1,
+				Metadata:    o.metadata,
+			})
 		}
 		workers.Go(func() error {
 			results, err := kclient.Call(ctx, requestTimeout, func(ctx context.Context) (kadm.OffsetResponses, error) {
@@ -107,7 +118,8 @@ func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (acti
 			})
 			mu.Lock()
 			defer mu.Unlock()
-			if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.RebalanceInProgress) {
+			err = cmp.Or(err, results.Error())
+			if errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.RebalanceInProgress) {
 				active = append(active, group)
 			} else if err != nil {
 				failed[group] = fmt.Errorf("failed to commit the offsets of group %s: %w", group, err)
@@ -138,7 +150,8 @@ func (c *cluster) listOffsets(ctx context.Context, topics []*topic, timestamp in
 				return nil, admin.Errorf(kerr.LeaderNotAvailable, "partition %s-%d has no leader", t.name, p)
 			}
 			partition := kmsg.NewListOffsetsRequestTopicPartition()
-			partition.Partition, partition.Timestamp = int32(p), timestamp
+			partition.Partition = int32(p)
+			partition.Timestamp = timestamp
 			entry.Partitions = append(entry.Partitions, partition)
 		}
 		req.Topics = append(req.Topics, entry)
@@ -162,7 +175,9 @@ func (c *cluster) listOffsets(ctx context.Context, topics []*topic, timestamp in
 	for _, t := range topics {
 		for _, tp := range t.partitions() {
 			if offset, ok := offsets[tp]; !ok || offset < 0 {
-				return nil, admin.Errorf(kerr.OffsetNotAvailable, "the ListOffsets response has no offset for partition %s", tp)
+				return nil, admin.Errorf(kerr.OffsetNotAvailable,
+					"the ListOffsets response has no offset for partition %s",
+					tp)
 			}
 		}
 	}
@@ -201,7 +216,8 @@ func (l *link) takeCheckpoint(ctx context.Context, topics []*topic) (*checkpoint
 	localNames := map[string]string{}
 	for _, t := range topics {
 		if s := source.topics[t.spec.SourceTopic]; t.isCopyOf(s) {
-			sources, localNames[s.name] = append(sources, s), t.name
+			sources = append(sources, s)
+			localNames[s.name] = t.name
 		}
 	}
 	ends, err := l.source.listOffsets(ctx, sources, latestOffset)
@@ -217,7 +233,9 @@ func (l *link) takeCheckpoint(ctx context.Context, topics []*topic) (*checkpoint
 		for tp, o := range partitions {
 			// A consumer would reset its position if the offset were beyond the log end.
 			if end, ok := ends[tp]; ok {
-				c.offsets.set(group, topicPartition{localNames[tp.topic], tp.partition}, committedOffset{min(o.offset, end), -1, o.metadata})
+				c.offsets.set(group, topicPartition{localNames[tp.topic], tp.partition}, committedOffset{
+					min(o.offset, end), -1, o.metadata,
+				})
 			}
 		}
 	}
@@ -229,7 +247,9 @@ func (c *checkpoint) deniedError() error {
 	if len(c.denied) == 0 {
 		return nil
 	}
-	return admin.Errorf(admin.ErrRejected, "the source principal needs the Describe ACL on these groups to copy their offsets: %s", listNames(c.denied))
+	return admin.Errorf(admin.ErrRejected,
+		"the source principal needs the Describe ACL on these groups to copy their offsets: %s",
+		listNames(c.denied))
 }
 
 func sourceNames(topics []*topic) []string {
@@ -305,14 +325,18 @@ func (oc *offsetCopier) forgetChangedTopics(included []*topic) {
 		return
 	}
 	for _, partitions := range oc.copied {
-		maps.DeleteFunc(partitions, func(tp topicPartition, _ committedOffset) bool { return current[tp.topic] != oc.sinceMs[tp.topic] })
+		maps.DeleteFunc(partitions, func(tp topicPartition, _ committedOffset) bool {
+			return current[tp.topic] != oc.sinceMs[tp.topic]
+		})
 	}
 	oc.sinceMs = current
 }
 
 // copy commits the offsets of the included topics. Unless recommit is set, it skips the groups whose
 // source offsets are unchanged. It returns the groups that have local members.
-func (oc *offsetCopier) copy(ctx context.Context, c *checkpoint, included []*topic, recommit bool) (active []string, err error) {
+func (oc *offsetCopier) copy(
+	ctx context.Context, c *checkpoint, included []*topic, recommit bool,
+) (active []string, err error) {
 	oc.forgetChangedTopics(included)
 	isIncluded := map[string]bool{}
 	for _, t := range included {
@@ -322,7 +346,8 @@ func (oc *offsetCopier) copy(ctx context.Context, c *checkpoint, included []*top
 	for group, partitions := range c.offsets {
 		partitions = maps.Clone(partitions)
 		maps.DeleteFunc(partitions, func(tp topicPartition, _ committedOffset) bool { return !isIncluded[tp.topic] })
-		if copied[group] = oc.copied[group]; len(partitions) > 0 && (recommit || !maps.Equal(partitions, copied[group])) {
+		copied[group] = oc.copied[group]
+		if len(partitions) > 0 && (recommit || !maps.Equal(partitions, copied[group])) {
 			next[group] = partitions
 		}
 	}
@@ -331,7 +356,9 @@ func (oc *offsetCopier) copy(ctx context.Context, c *checkpoint, included []*top
 		return nil, err
 	}
 	if len(denied) > 0 {
-		return nil, admin.Errorf(kerr.GroupAuthorizationFailed, "the destination principal needs the Read ACL on these groups: %s", listNames(denied))
+		return nil, admin.Errorf(kerr.GroupAuthorizationFailed,
+			"the destination principal needs the Read ACL on these groups: %s",
+			listNames(denied))
 	}
 	active, failed := oc.local.commitOffsets(ctx, offsetChanges(oc.copied, next, local, recommit))
 	for group := range next {

@@ -108,10 +108,14 @@ func (s *snapshot) selectTopics(mirror string, names []string) ([]*topic, error)
 	topics := s.mirrorTopics(mirror)
 	for _, name := range names {
 		if t := s.topics[name]; t == nil || t.spec.Mirror != mirror {
-			return nil, admin.Errorf(admin.ErrNotFound, "mirror %s has no topic %q; see minikafka mirror describe %[1]s", mirror, name)
+			return nil, admin.Errorf(admin.ErrNotFound,
+				"mirror %s has no topic %q; see minikafka mirror describe %[1]s",
+				mirror, name)
 		}
 	}
-	return slices.DeleteFunc(topics, func(t *topic) bool { return len(names) > 0 && !slices.Contains(names, t.name) }), nil
+	return slices.DeleteFunc(topics, func(t *topic) bool {
+		return len(names) > 0 && !slices.Contains(names, t.name)
+	}), nil
 }
 
 // readMetadata returns the brokers and the named topics, or all topics if names is nil. It omits
@@ -129,14 +133,20 @@ func (c *cluster) readMetadata(ctx context.Context, names []string, withOperatio
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{time: time.Now(), clusterID: deref(resp.ClusterID), brokers: map[int32]string{}, topics: map[string]*topic{}}
+	s := &snapshot{
+		time:      time.Now(),
+		clusterID: deref(resp.ClusterID),
+		brokers:   map[int32]string{},
+		topics:    map[string]*topic{},
+	}
 	for _, b := range resp.Brokers {
 		s.brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 	}
 	for i := range resp.Topics {
 		entry := &resp.Topics[i]
 		if entry.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return nil, admin.Errorf(kerr.TopicAuthorizationFailed, "the principal lacks the Describe ACL on topic %s", deref(entry.Topic))
+			return nil, admin.Errorf(kerr.TopicAuthorizationFailed, "the principal lacks the Describe ACL on topic %s",
+				deref(entry.Topic))
 		}
 		if entry.ErrorCode == 0 && len(entry.Partitions) > 0 {
 			s.topics[deref(entry.Topic)] = newTopic(entry)
@@ -147,12 +157,17 @@ func (c *cluster) readMetadata(ctx context.Context, names []string, withOperatio
 
 func newTopic(entry *kmsg.MetadataResponseTopic) *topic {
 	t := &topic{
-		name: deref(entry.Topic), id: entry.TopicID, internal: entry.IsInternal, operations: entry.AuthorizedOperations,
-		leaders: slices.Repeat([]int32{-1}, len(entry.Partitions)), replicationFactor: int16(len(entry.Partitions[0].Replicas)),
+		name:              deref(entry.Topic),
+		id:                entry.TopicID,
+		internal:          entry.IsInternal,
+		operations:        entry.AuthorizedOperations,
+		leaders:           slices.Repeat([]int32{-1}, len(entry.Partitions)),
+		replicationFactor: int16(len(entry.Partitions[0].Replicas)),
 	}
 	for i := range entry.Partitions {
 		if p := &entry.Partitions[i]; p.Partition >= 0 && int(p.Partition) < len(t.leaders) {
-			t.leaders[p.Partition], t.replicationFactor = p.Leader, min(t.replicationFactor, int16(len(p.Replicas)))
+			t.leaders[p.Partition] = p.Leader
+			t.replicationFactor = min(t.replicationFactor, int16(len(p.Replicas)))
 		}
 	}
 	return t
@@ -214,7 +229,9 @@ type resourceConfigs struct {
 }
 
 // describeTopics returns the configs that keys selects, by topic.
-func describeTopics(ctx context.Context, from kmsg.Requestor, topics []*topic, keys func(*topic) []string) (map[string]resourceConfigs, error) {
+func describeTopics(
+	ctx context.Context, from kmsg.Requestor, topics []*topic, keys func(*topic) []string,
+) (map[string]resourceConfigs, error) {
 	queries := make([]kclient.ConfigQuery, len(topics))
 	for i, t := range topics {
 		queries[i] = kclient.ConfigQuery{Resource: kclient.TopicResource(t.name), Keys: keys(t)}
@@ -235,7 +252,8 @@ func describeBroker(ctx context.Context, from kmsg.Requestor, id, key string) (m
 	resource := kclient.Resource{Type: kmsg.ConfigResourceTypeBroker, Name: id}
 	configs, err := kclient.DescribeResource(ctx, from, kclient.ConfigQuery{Resource: resource, Keys: []string{key}})
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		return nil, admin.Errorf(kerr.ClusterAuthorizationFailed, "the principal lacks the DescribeConfigs ACL on the cluster")
+		return nil, admin.Errorf(kerr.ClusterAuthorizationFailed,
+			"the principal lacks the DescribeConfigs ACL on the cluster")
 	}
 	return configs.Values(), err
 }
@@ -263,13 +281,17 @@ func (a *Admin) Definition(ctx context.Context, name string) (mirrorspec.Mirror,
 	definitions, err := readDefinitions(ctx, a.local.client)
 	def, ok := definitions[name]
 	if err == nil && !ok {
-		err = admin.Errorf(admin.ErrNotFound, "mirror %q does not exist; see minikafka mirror list, and check that --bootstrap-server is the destination", name)
+		err = admin.Errorf(admin.ErrNotFound,
+			"mirror %q does not exist; see minikafka mirror list, and check that --bootstrap-server is the destination",
+			name)
 	}
 	return def, err
 }
 
 // forEachBroker calls visit concurrently for each broker and returns the errors by broker ID.
-func (c *cluster) forEachBroker(ctx context.Context, visit func(context.Context, int32, kmsg.Requestor) error) (map[int32]error, error) {
+func (c *cluster) forEachBroker(
+	ctx context.Context, visit func(context.Context, int32, kmsg.Requestor) error,
+) (map[int32]error, error) {
 	s, err := c.readMetadata(ctx, []string{}, false)
 	if err != nil {
 		return nil, err
@@ -299,7 +321,9 @@ func (c *cluster) awaitVisible(ctx context.Context, isVisible func(context.Conte
 
 // alterConfigs applies the changes, in which a nil value deletes the key. It returns the errors by
 // resource name.
-func (c *cluster) alterConfigs(ctx context.Context, kind kmsg.ConfigResourceType, changes map[string]map[string]*string, validateOnly bool) (map[string]error, error) {
+func (c *cluster) alterConfigs(
+	ctx context.Context, kind kmsg.ConfigResourceType, changes map[string]map[string]*string, validateOnly bool,
+) (map[string]error, error) {
 	var list []kclient.ConfigChange
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		change := kclient.ConfigChange{Resource: kclient.Resource{Type: kind, Name: name}}
@@ -315,7 +339,8 @@ func (c *cluster) alterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 	errs := map[string]error{}
 	for i, err := range results {
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-			return nil, admin.Errorf(kerr.ClusterAuthorizationFailed, "the principal lacks the AlterConfigs ACL on the cluster")
+			return nil, admin.Errorf(kerr.ClusterAuthorizationFailed,
+				"the principal lacks the AlterConfigs ACL on the cluster")
 		}
 		if err != nil {
 			errs[list[i].Name] = err
@@ -325,7 +350,9 @@ func (c *cluster) alterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 }
 
 // writeDefinition stores a mirror, or deletes it if def is nil. A nil secret keeps the stored one.
-func (c *cluster) writeDefinition(ctx context.Context, name string, def *mirrorspec.Mirror, secret *mirrorspec.Secret, validateOnly bool) error {
+func (c *cluster) writeDefinition(
+	ctx context.Context, name string, def *mirrorspec.Mirror, secret *mirrorspec.Secret, validateOnly bool,
+) error {
 	changes := map[string]*string{mirrorspec.MirrorKey(name): nil}
 	if def != nil {
 		changes[mirrorspec.MirrorKey(name)] = new(def.Encode())
@@ -335,7 +362,9 @@ func (c *cluster) writeDefinition(ctx context.Context, name string, def *mirrors
 	} else if secret != nil {
 		changes[mirrorspec.SecretKey(name)] = new(secret.Encode())
 	}
-	errs, err := c.alterConfigs(ctx, kmsg.ConfigResourceTypeBroker, map[string]map[string]*string{"": changes}, validateOnly)
+	errs, err := c.alterConfigs(
+		ctx, kmsg.ConfigResourceTypeBroker, map[string]map[string]*string{"": changes}, validateOnly,
+	)
 	if err = cmp.Or(err, errs[""]); err != nil {
 		return fmt.Errorf("failed to store mirror %s: %w", name, err)
 	}
@@ -351,7 +380,8 @@ func (c *cluster) writeDefinition(ctx context.Context, name string, def *mirrors
 // writeStates stores next(t) as the mirror state of each topic, and updates the topics that the
 // controller accepts. A request that is repeated after a lost response has no further effect.
 func (a *Admin) writeStates(ctx context.Context, topics []*topic, next func(*topic) mirrorspec.Topic) error {
-	specs, changes := map[string]mirrorspec.Topic{}, map[string]map[string]*string{}
+	specs := map[string]mirrorspec.Topic{}
+	changes := map[string]map[string]*string{}
 	for _, t := range topics {
 		if specs[t.name] = next(t); !specs[t.name].Equal(t.spec) {
 			changes[t.name] = stateChanges(t.spec, specs[t.name])
@@ -365,7 +395,8 @@ func (a *Admin) writeStates(ctx context.Context, topics []*topic, next func(*top
 		}
 		for _, t := range topics {
 			if errs[t.name] != nil {
-				err = cmp.Or(err, fmt.Errorf("failed to change topic %s from %s to %s: %w", t.name, t.spec.State, specs[t.name].State, errs[t.name]))
+				err = cmp.Or(err, fmt.Errorf("failed to change topic %s from %s to %s: %w",
+					t.name, t.spec.State, specs[t.name].State, errs[t.name]))
 			} else if changes[t.name] != nil {
 				t.spec, written = specs[t.name], append(written, t)
 				delete(changes, t.name)

@@ -41,7 +41,9 @@ func splitBatches(data []byte) (batches []*batch, err error) {
 		}
 		b := &batch{raw: data[:size]}
 		if data[magicAt] != 2 || b.ReadFrom(b.raw) != nil {
-			return nil, admin.Errorf(admin.ErrRejected, "the batch at offset %d is corrupt or older than message format v2", binary.BigEndian.Uint64(data))
+			return nil, admin.Errorf(admin.ErrRejected,
+				"the batch at offset %d is corrupt or older than message format v2",
+				binary.BigEndian.Uint64(data))
 		}
 		batches, data = append(batches, b), data[size:]
 	}
@@ -59,9 +61,13 @@ type logReader struct {
 }
 
 // fetch returns about maxBytes from offset. It retries until ctx is done, and follows leader changes.
-func (r *logReader) fetch(ctx context.Context, offset int64, maxBytes int32, readCommitted bool) (result *kmsg.FetchResponseTopicPartition, err error) {
+func (r *logReader) fetch(
+	ctx context.Context, offset int64, maxBytes int32, readCommitted bool,
+) (result *kmsg.FetchResponseTopicPartition, err error) {
 	partition := kmsg.NewFetchRequestTopicPartition()
-	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = r.partition, offset, maxBytes
+	partition.Partition = r.partition
+	partition.FetchOffset = offset
+	partition.PartitionMaxBytes = maxBytes
 	err = r.retrier.retry(ctx, func() error {
 		if r.leader < 0 {
 			s, err := r.cluster.readMetadata(ctx, []string{r.topic.name}, false)
@@ -75,7 +81,12 @@ func (r *logReader) fetch(ctx context.Context, offset int64, maxBytes int32, rea
 			r.leader = t.leaders[r.partition]
 		}
 		req := kmsg.NewPtrFetchRequest()
-		req.MaxBytes, req.Topics = maxBytes, []kmsg.FetchRequestTopic{{Topic: r.topic.name, TopicID: r.topic.id, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+		req.MaxBytes = maxBytes
+		req.Topics = []kmsg.FetchRequestTopic{{
+			Topic:      r.topic.name,
+			TopicID:    r.topic.id,
+			Partitions: []kmsg.FetchRequestTopicPartition{partition},
+		}}
 		if readCommitted {
 			req.IsolationLevel = 1
 		}
@@ -139,11 +150,15 @@ type pairBounds struct {
 }
 
 func (l *link) readBounds(ctx context.Context, pairs []rejoinPair) (*pairBounds, error) {
-	localNames, sourceNames := []string{}, []string{}
+	localNames := []string{}
+	sourceNames := []string{}
 	for _, p := range pairs {
-		localNames, sourceNames = append(localNames, p.local.name), append(sourceNames, p.source.name)
+		localNames = append(localNames, p.local.name)
+		sourceNames = append(sourceNames, p.source.name)
 	}
-	read := func(c *cluster, names []string) (starts, ends map[topicPartition]int64, topics map[string]*topic, err error) {
+	read := func(
+		c *cluster, names []string,
+	) (starts, ends map[topicPartition]int64, topics map[string]*topic, err error) {
 		s, err := c.readMetadata(ctx, names, false)
 		if err != nil {
 			return nil, nil, nil, err
@@ -185,16 +200,21 @@ type comparison struct {
 }
 
 func (l *link) newComparison(retrier *Admin, pair rejoinPair, p int32, b *pairBounds) *comparison {
-	local, source := topicPartition{pair.local.name, p}, topicPartition{pair.source.name, p}
+	local := topicPartition{pair.local.name, p}
+	source := topicPartition{pair.source.name, p}
 	localLeader := int32(-1)
 	if int(p) < len(pair.local.leaders) { // A partition that does not exist yet is an empty log.
 		localLeader = pair.local.leaders[p]
 	}
 	return &comparison{
-		local:  &logReader{retrier, l.local, pair.local, p, localLeader, b.localStarts[local], b.localEnds[local]},
-		source: &logReader{retrier, l.source, pair.source, p, pair.source.leaders[p], b.sourceStarts[source], b.sourceEnds[source]},
-		mask:   mirrorspec.NewProducerIDMask(pair.source.id, pair.local.id), knownCut: pair.knownCut(p), recopy: pair.recopy,
-		drained: pair.drained,
+		local: &logReader{retrier, l.local, pair.local, p, localLeader, b.localStarts[local], b.localEnds[local]},
+		source: &logReader{
+			retrier, l.source, pair.source, p, pair.source.leaders[p], b.sourceStarts[source], b.sourceEnds[source],
+		},
+		mask:     mirrorspec.NewProducerIDMask(pair.source.id, pair.local.id),
+		knownCut: pair.knownCut(p),
+		recopy:   pair.recopy,
+		drained:  pair.drained,
 	}
 }
 
@@ -259,7 +279,8 @@ func (c *comparison) probe(ctx context.Context, offset, limit int64) (verdict, i
 // findCut returns the end of the last batch that the two logs share, or 0 if there is none. It
 // verifies a known cut, because either cluster may have lost records since the failover.
 func (c *comparison) findCut(ctx context.Context) (int64, error) {
-	low, high := max(c.local.start, c.source.start), min(c.local.end, c.source.end)
+	low := max(c.local.start, c.source.start)
+	high := min(c.local.end, c.source.end)
 	isKnown := c.knownCut != mirrorspec.NoCut
 	if isKnown {
 		high = min(high, c.knownCut)

@@ -44,8 +44,11 @@ func validateDefinition(name string, def mirrorspec.Mirror) error {
 	if err := cmp.Or(mirrorspec.ValidateName(name), def.Validate()); err != nil {
 		return admin.Errorf(admin.ErrInvalidArgument, "%v", err)
 	}
-	if topics.HasReservedPrefix(def.Prefix) || mirrorspec.ValidateName("a"+strings.ReplaceAll(def.Prefix, ".", "-")) != nil {
-		return admin.Errorf(admin.ErrInvalidArgument, "invalid prefix %q: use letters, digits, '.', '-' and '_', and do not start with \"__\"", def.Prefix)
+	if topics.HasReservedPrefix(def.Prefix) ||
+		mirrorspec.ValidateName("a"+strings.ReplaceAll(def.Prefix, ".", "-")) != nil {
+		return admin.Errorf(admin.ErrInvalidArgument,
+			"invalid prefix %q: use letters, digits, '.', '-' and '_', and do not start with \"__\"",
+			def.Prefix)
 	}
 	return nil
 }
@@ -53,7 +56,9 @@ func validateDefinition(name string, def mirrorspec.Mirror) error {
 // Create defines a mirror and creates its topics. It changes nothing if the source is unreachable,
 // denies access or has a topic whose name is taken locally. It ignores def.SourceClusterID. A nil
 // secret means PLAINTEXT. Repeating the call with the same definition succeeds.
-func (a *Admin) Create(ctx context.Context, name string, def mirrorspec.Mirror, secret *mirrorspec.Secret, dryRun bool) (*DefineResult, error) {
+func (a *Admin) Create(
+	ctx context.Context, name string, def mirrorspec.Mirror, secret *mirrorspec.Secret, dryRun bool,
+) (*DefineResult, error) {
 	if err := validateDefinition(name, def); err != nil {
 		return nil, err
 	}
@@ -66,8 +71,11 @@ func (a *Admin) Create(ctx context.Context, name string, def mirrorspec.Mirror, 
 	if err != nil && !isNew {
 		return nil, err
 	}
-	if def.SourceClusterID, def.Paused = existing.SourceClusterID, existing.Paused; !isNew && def.Encode() != existing.Encode() {
-		return nil, admin.Errorf(admin.ErrRejected, "mirror %s already exists with other settings; change them with minikafka mirror alter %[1]s", name)
+	def.SourceClusterID, def.Paused = existing.SourceClusterID, existing.Paused
+	if !isNew && def.Encode() != existing.Encode() {
+		return nil, admin.Errorf(admin.ErrRejected,
+			"mirror %s already exists with other settings; change them with minikafka mirror alter %[1]s",
+			name)
 	}
 	source, id, err := connectSource(ctx, &def, secret)
 	if err != nil {
@@ -94,7 +102,9 @@ func (a *Admin) Create(ctx context.Context, name string, def mirrorspec.Mirror, 
 // The stored credentials cannot be read. Without a secret, a mirror that has credentials is
 // therefore changed without checking the source, and its address cannot be changed: the brokers
 // would send the credentials to the new address.
-func (a *Admin) Alter(ctx context.Context, name string, change func(*mirrorspec.Mirror), secret *mirrorspec.Secret, dryRun bool) (*DefineResult, error) {
+func (a *Admin) Alter(
+	ctx context.Context, name string, change func(*mirrorspec.Mirror), secret *mirrorspec.Secret, dryRun bool,
+) (*DefineResult, error) {
 	old, err := a.Definition(ctx, name)
 	if err != nil {
 		return nil, err
@@ -109,14 +119,24 @@ func (a *Admin) Alter(ctx context.Context, name string, change func(*mirrorspec.
 		return nil, err
 	}
 	isSameSource := slices.Equal(def.BootstrapServers, old.BootstrapServers)
-	isSameSelection := def.Topics == old.Topics && def.Exclude == old.Exclude && def.Groups == old.Groups && (old.ACLs || !def.ACLs)
+	isSameSelection := def.Topics == old.Topics && def.Exclude == old.Exclude && def.Groups == old.Groups &&
+		(old.ACLs || !def.ACLs)
 	if secret == nil && hasSecret && !isSameSource {
-		return nil, admin.Errorf(admin.ErrInvalidArgument, "mirror %s has stored credentials: a new address needs --source-config", name)
+		return nil, admin.Errorf(admin.ErrInvalidArgument,
+			"mirror %s has stored credentials: a new address needs --source-config",
+			name)
 	}
 	if secret == nil && (hasSecret || isSameSource && isSameSelection) {
-		result := &DefineResult{Name: name, DryRun: dryRun, SourceClusterID: def.SourceClusterID, Topics: []DefinedTopic{}, Warnings: []string{}}
+		result := &DefineResult{
+			Name:            name,
+			DryRun:          dryRun,
+			SourceClusterID: def.SourceClusterID,
+			Topics:          []DefinedTopic{},
+			Warnings:        []string{},
+		}
 		if !isSameSelection {
-			result.Warnings = append(result.Warnings, "the source was not checked, because --source-config is not set; see minikafka mirror describe "+name)
+			result.Warnings = append(result.Warnings,
+				"the source was not checked, because --source-config is not set; see minikafka mirror describe "+name)
 		}
 		return result, a.local.writeDefinition(ctx, name, &def, nil, dryRun)
 	}
@@ -141,26 +161,34 @@ func (a *Admin) hasSecret(ctx context.Context, name string) (bool, error) {
 }
 
 // connectStoredSource connects to the source of an existing mirror with the caller's credentials.
-func (a *Admin) connectStoredSource(ctx context.Context, name string, def *mirrorspec.Mirror, secret *mirrorspec.Secret) (*cluster, error) {
+func (a *Admin) connectStoredSource(
+	ctx context.Context, name string, def *mirrorspec.Mirror, secret *mirrorspec.Secret,
+) (*cluster, error) {
 	hasSecret, err := a.hasSecret(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	if hasSecret && secret == nil {
-		return nil, admin.Errorf(admin.ErrInvalidArgument, "this command connects to the source of mirror %s and cannot read the stored credentials: set --source-config", name)
+		return nil, admin.Errorf(admin.ErrInvalidArgument,
+			"this command connects to the source of mirror %s and cannot read the stored credentials: set --source-config",
+			name)
 	}
 	source, _, err := connectSource(ctx, def, secret)
 	return source, err
 }
 
 // preflight checks that both clusters allow the definition, without changing either.
-func (l *link) preflight(ctx context.Context, secret *mirrorspec.Secret, dryRun bool) (*topicPlan, *DefineResult, error) {
+func (l *link) preflight(
+	ctx context.Context, secret *mirrorspec.Secret, dryRun bool,
+) (*topicPlan, *DefineResult, error) {
 	local, err := l.snapshot(ctx, l.local, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	if local.clusterID == l.def.SourceClusterID {
-		return nil, nil, admin.Errorf(admin.ErrRejected, "the source and the destination have the same cluster ID %s: --from must be another cluster, with its own ID", local.clusterID)
+		return nil, nil, admin.Errorf(admin.ErrRejected,
+			"the source and the destination have the same cluster ID %s: --from must be another cluster, with its own ID",
+			local.clusterID)
 	}
 	if err := l.local.checkSupportsMirrors(ctx, l.name); err != nil {
 		return nil, nil, err
@@ -180,7 +208,12 @@ func (l *link) preflight(ctx context.Context, secret *mirrorspec.Secret, dryRun 
 	if err := errors.Join(problems...); err != nil && !l.tolerateProblems {
 		return nil, nil, err
 	}
-	result := &DefineResult{Name: l.name, DryRun: dryRun, SourceClusterID: l.def.SourceClusterID, Topics: []DefinedTopic{}}
+	result := &DefineResult{
+		Name:            l.name,
+		DryRun:          dryRun,
+		SourceClusterID: l.def.SourceClusterID,
+		Topics:          []DefinedTopic{},
+	}
 	for _, p := range slices.Concat(plan.existing, plan.missing) {
 		result.Topics = append(result.Topics, DefinedTopic{p.local.name, p.source.name, len(p.source.leaders)})
 	}
@@ -204,7 +237,9 @@ func (l *link) selectionWarnings(ctx context.Context, plan *topicPlan) []string 
 		}
 	}
 	if len(deselected) > 0 {
-		warnings = append(warnings, "these topics are no longer selected, but are mirrored until you delete them or fail them over: "+listNames(deselected))
+		warnings = append(warnings,
+			"these topics are no longer selected, but are mirrored until you delete them or fail them over: "+
+				listNames(deselected))
 	}
 	if l.def.Groups == NoGroups {
 		return warnings
@@ -225,7 +260,8 @@ func (l *link) selectionWarnings(ctx context.Context, plan *topicPlan) []string 
 
 // define stores the definition and creates the planned topics.
 func (l *link) define(ctx context.Context, plan *topicPlan, secret *mirrorspec.Secret) error {
-	if err := l.local.writeDefinition(ctx, l.name, l.def, secret, false); err != nil || l.def.Paused || l.tolerateProblems {
+	if err := l.local.writeDefinition(ctx, l.name, l.def, secret, false); err != nil || l.def.Paused ||
+		l.tolerateProblems {
 		return err
 	}
 	var err error
@@ -243,7 +279,9 @@ func (l *link) define(ctx context.Context, plan *topicPlan, secret *mirrorspec.S
 
 // load returns a mirror's definition, the local metadata, and the named topics of the mirror, or all
 // of its topics if names is empty.
-func (a *Admin) load(ctx context.Context, name string, names []string) (*mirrorspec.Mirror, *snapshot, []*topic, error) {
+func (a *Admin) load(
+	ctx context.Context, name string, names []string,
+) (*mirrorspec.Mirror, *snapshot, []*topic, error) {
 	def, err := a.Definition(ctx, name)
 	if err != nil {
 		return nil, nil, nil, err
@@ -288,14 +326,18 @@ func (a *Admin) Resume(ctx context.Context, name string, names []string) (*Chang
 	return result, a.setSyncPaused(ctx, name, false)
 }
 
-func (a *Admin) switchActive(ctx context.Context, name string, names []string, state mirrorspec.State) (*ChangeResult, error) {
+func (a *Admin) switchActive(
+	ctx context.Context, name string, names []string, state mirrorspec.State,
+) (*ChangeResult, error) {
 	_, _, topics, err := a.load(ctx, name, names)
 	if err != nil {
 		return nil, err
 	}
 	active := withState(topics, mirrorspec.Mirroring, mirrorspec.Paused)
-	if i := slices.IndexFunc(topics, func(t *topic) bool { return !t.isActive() }); i >= 0 && (len(names) > 0 || len(active) == 0) {
-		return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s and no longer follows its source; to mirror it again, run minikafka mirror resync %s --topic %[1]s",
+	i := slices.IndexFunc(topics, func(t *topic) bool { return !t.isActive() })
+	if i >= 0 && (len(names) > 0 || len(active) == 0) {
+		return nil, admin.Errorf(admin.ErrRejected,
+			"topic %s is %s and no longer follows its source; to mirror it again, run minikafka mirror resync %s --topic %[1]s",
 			topics[i].name, topics[i].spec.State, name)
 	}
 	return &ChangeResult{Name: name, Topics: topicNames(active)}, a.changeState(ctx, active, state)
@@ -308,8 +350,10 @@ func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeRe
 	if err != nil {
 		return nil, err
 	}
-	if copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() }); len(copies) > 0 {
-		return nil, admin.Errorf(admin.ErrRejected, "mirror %s still has read-only topics: %s; stop them with minikafka mirror promote or failover, or pause the mirror and delete them",
+	copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
+	if len(copies) > 0 {
+		return nil, admin.Errorf(admin.ErrRejected,
+			"mirror %s still has read-only topics: %s; stop them with minikafka mirror promote or failover, or pause the mirror and delete them",
 			name, listNames(topicNames(copies)))
 	}
 	result := &ChangeResult{Name: name, DryRun: dryRun, Topics: topicNames(topics)}
@@ -344,7 +388,9 @@ func (a *Admin) Unfreeze(ctx context.Context, names []string, dryRun bool) (*Cha
 		if t := local.topics[name]; t == nil {
 			return nil, admin.Errorf(admin.ErrNotFound, "topic %q does not exist; see minikafka topic list", name)
 		} else if t.spec.State.IsCopy() {
-			return nil, admin.Errorf(admin.ErrRejected, "topic %s is not frozen but %s in mirror %s; use minikafka mirror promote or failover", name, t.spec.State, t.spec.Mirror)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s is not frozen but %s in mirror %s; use minikafka mirror promote or failover",
+				name, t.spec.State, t.spec.Mirror)
 		}
 	}
 	frozen := withState(local.sortedTopics(), mirrorspec.Frozen)

@@ -124,7 +124,9 @@ func (a *Admin) Describe(ctx context.Context, name string) (*Description, error)
 	return list[0], nil
 }
 
-func (a *Admin) describe(ctx context.Context, definitions map[string]mirrorspec.Mirror) (list []*Description, err error) {
+func (a *Admin) describe(
+	ctx context.Context, definitions map[string]mirrorspec.Mirror,
+) (list []*Description, err error) {
 	local, err := a.snapshot(ctx, a.local, nil)
 	if err != nil {
 		return nil, err
@@ -142,25 +144,44 @@ func (a *Admin) describe(ctx context.Context, definitions map[string]mirrorspec.
 	return list, nil
 }
 
-func newDescription(name string, def *mirrorspec.Mirror, topics []*topic, reports leaderReports, state *syncState) *Description {
+func newDescription(
+	name string, def *mirrorspec.Mirror, topics []*topic, reports leaderReports, state *syncState,
+) *Description {
 	active := withState(topics, mirrorspec.Mirroring, mirrorspec.Paused)
 	d := &Description{
-		Name: name, BootstrapServers: def.BootstrapServers, SourceClusterID: def.SourceClusterID, TopicPattern: def.Topics,
-		ExcludePattern: def.Exclude, Prefix: def.Prefix, GroupPattern: def.Groups, ACLs: def.ACLs, BytesPerSecond: def.RateBytesPerSecond,
-		MaxRPOSeconds: maxRPO(def).Seconds(), State: "empty", RPOSeconds: state.rpo(active, time.Now()), TopicCount: len(topics),
-		Errors: []string{}, InitialCopyTopics: []string{}, History: state.history,
+		Name:              name,
+		BootstrapServers:  def.BootstrapServers,
+		SourceClusterID:   def.SourceClusterID,
+		TopicPattern:      def.Topics,
+		ExcludePattern:    def.Exclude,
+		Prefix:            def.Prefix,
+		GroupPattern:      def.Groups,
+		ACLs:              def.ACLs,
+		BytesPerSecond:    def.RateBytesPerSecond,
+		MaxRPOSeconds:     maxRPO(def).Seconds(),
+		State:             "empty",
+		RPOSeconds:        state.rpo(active, time.Now()),
+		TopicCount:        len(topics),
+		Errors:            []string{},
+		InitialCopyTopics: []string{},
+		History:           state.history,
 	}
 	status := &state.status
 	if d.RPOSeconds != nil {
-		d.CheckpointTime, d.BlockedBy, d.ActiveGroups = status.CheckpointTime, status.BlockedBy, status.ActiveGroups
+		d.CheckpointTime = status.CheckpointTime
+		d.BlockedBy = status.BlockedBy
+		d.ActiveGroups = status.ActiveGroups
 	}
 	if !def.Paused {
 		d.Errors = append(d.Errors, status.Errors...)
 		if !status.Time.IsZero() && time.Since(status.Time) > maxStatusAge {
-			d.Errors = append(d.Errors, "the sync task has not reported since "+status.Time.UTC().Format(time.RFC3339)+"; run minikafka cluster health")
+			d.Errors = append(d.Errors,
+				"the sync task has not reported since "+status.Time.UTC().Format(time.RFC3339)+
+					"; run minikafka cluster health")
 		}
 	} else if d.State = mirrorspec.Paused.String(); len(withState(topics, mirrorspec.Mirroring)) > 0 {
-		d.Errors = append(d.Errors, "the sync task is paused, so group offsets are not copied; run minikafka mirror resume "+name)
+		d.Errors = append(d.Errors,
+			"the sync task is paused, so group offsets are not copied; run minikafka mirror resume "+name)
 	}
 	for i, t := range topics {
 		td := describeTopic(t, reports, state)
@@ -196,16 +217,29 @@ func addLag(a, b int64) int64 {
 }
 
 func describeTopic(t *topic, reports leaderReports, state *syncState) TopicDescription {
-	d := TopicDescription{Topic: t.name, SourceTopic: t.spec.SourceTopic, State: t.spec.State.String(), InitialCopy: t.isActive() && !state.covers(t)}
+	d := TopicDescription{
+		Topic:       t.name,
+		SourceTopic: t.spec.SourceTopic,
+		State:       t.spec.State.String(),
+		InitialCopy: t.isActive() && !state.covers(t),
+	}
 	var total int64
 	var failure, retrying string
 	for _, tp := range t.partitions() {
 		p := PartitionDescription{
-			Partition: tp.partition, Leader: t.leaders[tp.partition], LogEndOffset: -1, SourceHighWatermark: -1, Lag: -1, CutOffset: t.spec.Cut(tp.partition),
+			Partition:           tp.partition,
+			Leader:              t.leaders[tp.partition],
+			LogEndOffset:        -1,
+			SourceHighWatermark: -1,
+			Lag:                 -1,
+			CutOffset:           t.spec.Cut(tp.partition),
 		}
 		if r := reports.current(t, tp.partition); r != nil {
 			p.LogEndOffset, p.SourceHighWatermark, p.Lag = r.LogEndOffset, r.SourceHighWatermark, r.Lag()
-			p.ErrorCode, p.Error, p.Unverified, p.SkippedOffsets = r.Failure, r.Error, r.Unverified, r.SkippedOffsets
+			p.ErrorCode = r.Failure
+			p.Error = r.Error
+			p.Unverified = r.Unverified
+			p.SkippedOffsets = r.SkippedOffsets
 			total += max(0, r.SourceHighWatermark-r.LogStartOffset)
 		} else if p.Leader < 0 {
 			p.Error = "the partition has no leader"
@@ -216,7 +250,8 @@ func describeTopic(t *topic, reports leaderReports, state *syncState) TopicDescr
 		} else if p.Error != "" {
 			retrying = cmp.Or(retrying, fmt.Sprintf("%s: %s", tp, p.Error))
 		}
-		d.Lag, d.Partitions = addLag(d.Lag, p.Lag), append(d.Partitions, p)
+		d.Lag = addLag(d.Lag, p.Lag)
+		d.Partitions = append(d.Partitions, p)
 	}
 	switch d.Error = cmp.Or(failure, retrying); {
 	case d.Lag > 0:
@@ -233,14 +268,16 @@ func remedy(failure mirrorspec.Failure, mirror, topic string) string {
 	failover := fmt.Sprintf("minikafka mirror failover %s --topic %s", mirror, topic)
 	switch failure {
 	case mirrorspec.Diverged, mirrorspec.Stale, mirrorspec.SourceRecreated:
-		return "The local records are intact. To follow the source again, run " + resync + ". To keep them and make the topic writable, run " + failover + "."
+		return "The local records are intact. To follow the source again, run " + resync +
+			". To keep them and make the topic writable, run " + failover + "."
 	case mirrorspec.SourceDeleted:
 		return "The local records are intact. Delete the topic, or make it writable with " + failover + "."
 	case mirrorspec.ClusterChanged, mirrorspec.InvalidConfig:
 		return "Correct the address or the credentials with minikafka mirror alter " + mirror + "."
 	case mirrorspec.UnsupportedFormat:
 	}
-	return "Delete these records in the source, or exclude the topic with minikafka mirror alter " + mirror + " --exclude and delete its copy."
+	return "Delete these records in the source, or exclude the topic with minikafka mirror alter " + mirror +
+		" --exclude and delete its copy."
 }
 
 // CheckRPO returns an error unless every topic that follows its source has a checkpoint that is at
@@ -248,7 +285,8 @@ func remedy(failure mirrorspec.Failure, mirror, topic string) string {
 func (d *Description) CheckRPO(limit time.Duration) error {
 	switch {
 	case len(d.InitialCopyTopics) > 0:
-		return fmt.Errorf("mirror %s has no recovery point for the topics in their initial copy: %s", d.Name, listNames(d.InitialCopyTopics))
+		return fmt.Errorf("mirror %s has no recovery point for the topics in their initial copy: %s",
+			d.Name, listNames(d.InitialCopyTopics))
 	case d.RPOSeconds == nil:
 		return fmt.Errorf("mirror %s has no recovery point: its state is %s", d.Name, d.State)
 	case *d.RPOSeconds > limit.Seconds():

@@ -56,7 +56,9 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 		return nil, err
 	}
 	if len(topics) > 0 && len(withState(topics, mirrorspec.Frozen)) == len(topics) {
-		return nil, admin.Errorf(admin.ErrRejected, "these topics are frozen and do not follow a source: %s; make them writable with minikafka mirror unfreeze", listNames(topicNames(topics)))
+		return nil, admin.Errorf(admin.ErrRejected,
+			"these topics are frozen and do not follow a source: %s; make them writable with minikafka mirror unfreeze",
+			listNames(topicNames(topics)))
 	}
 	before, err := a.local.readReports(ctx)
 	if err != nil {
@@ -67,7 +69,10 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 	}
 	state, stateErr := a.peekSyncState(ctx, name)
 	result := &SwitchResult{Name: name, DryRun: dryRun, Warnings: failoverWarnings(topics, before, state, stateErr)}
-	if result.RPOSeconds = state.rpo(withState(topics, mirrorspec.Mirroring, mirrorspec.Paused, mirrorspec.Stopping), time.Now()); result.RPOSeconds != nil {
+	result.RPOSeconds = state.rpo(
+		withState(topics, mirrorspec.Mirroring, mirrorspec.Paused, mirrorspec.Stopping), time.Now(),
+	)
+	if result.RPOSeconds != nil {
 		result.CheckpointTime = state.status.CheckpointTime
 	}
 	if dryRun {
@@ -92,22 +97,27 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 		if stateErr == nil && !state.covers(t) {
 			initial = append(initial, t.name)
 		}
-		if r := reports.current(t, 0); r != nil && r.Error == "" && r.LastFetchAgeMs >= 0 && r.LastFetchAgeMs < liveSourceAge.Milliseconds() {
+		r := reports.current(t, 0)
+		if r != nil && r.Error == "" && r.LastFetchAgeMs >= 0 && r.LastFetchAgeMs < liveSourceAge.Milliseconds() {
 			live = append(live, t.name)
 		}
 	}
 	warnings := append([]string{}, errorMessages([]error{stateErr})...)
 	if len(initial) > 0 {
-		warnings = append(warnings, "the RPO does not apply to these topics, whose initial copy is incomplete and whose group offsets were not copied: "+listNames(initial))
+		warnings = append(warnings,
+			"the RPO does not apply to these topics, whose initial copy is incomplete and whose group offsets were not copied: "+
+				listNames(initial))
 	}
 	if len(live) > 0 {
 		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
 	}
 	if frozen := withState(topics, mirrorspec.Frozen); len(frozen) > 0 {
-		warnings = append(warnings, "these topics stay frozen until you run minikafka mirror unfreeze: "+listNames(topicNames(frozen)))
+		warnings = append(warnings,
+			"these topics stay frozen until you run minikafka mirror unfreeze: "+listNames(topicNames(frozen)))
 	}
 	if groups := state.status.ActiveGroups; len(groups) > 0 {
-		warnings = append(warnings, "these groups had members in this cluster, so their offsets were not copied: "+listNames(groups))
+		warnings = append(warnings,
+			"these groups had members in this cluster, so their offsets were not copied: "+listNames(groups))
 	}
 	return warnings
 }
@@ -118,7 +128,9 @@ func (a *Admin) stop(ctx context.Context, topics []*topic, before leaderReports)
 	if err := a.finishTruncation(ctx, withState(topics, mirrorspec.Truncating)); err != nil {
 		return nil, err
 	}
-	if err := a.changeState(ctx, withState(topics, mirrorspec.Mirroring, mirrorspec.Paused), mirrorspec.Stopping); err != nil {
+	if err := a.changeState(
+		ctx, withState(topics, mirrorspec.Mirroring, mirrorspec.Paused), mirrorspec.Stopping,
+	); err != nil {
 		return nil, err
 	}
 	settled := leaderReports{}
@@ -131,19 +143,23 @@ func (a *Admin) stop(ctx context.Context, topics []*topic, before leaderReports)
 		if err != nil {
 			return "", err
 		}
-		ready := slices.DeleteFunc(stopping, func(t *topic) bool { return reports.firstPending([]*topic{t}, checkSettled) != "" })
+		ready := slices.DeleteFunc(stopping, func(t *topic) bool {
+			return reports.firstPending([]*topic{t}, checkSettled) != ""
+		})
 		err = a.writeStates(ctx, ready, func(t *topic) mirrorspec.Topic {
 			spec := t.spec.WithState(mirrorspec.Stopped, time.Now())
 			spec.Cuts = nil
 			for _, tp := range t.partitions() {
-				spec.Cuts, settled[tp] = append(spec.Cuts, reports[tp].Cut), reports[tp]
+				spec.Cuts = append(spec.Cuts, reports[tp].Cut)
+				settled[tp] = reports[tp]
 			}
 			return spec
 		})
 		return reports.firstPending(withState(topics, mirrorspec.Stopping), checkSettled), err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("%w\nThese topics are not writable yet: %s. Run the command again to continue", err, listNames(topicNames(withState(topics, mirrorspec.Stopping))))
+		return nil, fmt.Errorf("%w\nThese topics are not writable yet: %s. Run the command again to continue",
+			err, listNames(topicNames(withState(topics, mirrorspec.Stopping))))
 	}
 	return describeStops(withState(topics, mirrorspec.Stopped), before, func(t *topic, tp topicPartition) (int64, int) {
 		if r := settled[tp]; r != nil {
@@ -166,9 +182,10 @@ func (a *Admin) previewStop(ctx context.Context, topics []*topic, reports leader
 	open := map[topicPartition]int{}
 	if len(unstable) > 0 {
 		// On error the counts are reported as unknown.
-		described, _ := kclient.Call(ctx, brokerTimeout, func(ctx context.Context) (kadm.DescribedProducersTopics, error) {
-			return kadm.NewClient(a.local.client).DescribeProducers(ctx, unstable)
-		})
+		described, _ := kclient.Call(ctx, brokerTimeout,
+			func(ctx context.Context) (kadm.DescribedProducersTopics, error) {
+				return kadm.NewClient(a.local.client).DescribeProducers(ctx, unstable)
+			})
 		described.EachProducer(func(p kadm.DescribedProducer) {
 			if p.CurrentTxnStartOffset >= 0 {
 				open[topicPartition{p.Topic, p.Partition}]++
@@ -190,7 +207,9 @@ func (a *Admin) previewStop(ctx context.Context, topics []*topic, reports leader
 	})
 }
 
-func describeStops(topics []*topic, before leaderReports, outcome func(*topic, topicPartition) (cut int64, aborted int)) []StoppedTopic {
+func describeStops(
+	topics []*topic, before leaderReports, outcome func(*topic, topicPartition) (cut int64, aborted int),
+) []StoppedTopic {
 	list := []StoppedTopic{}
 	for _, t := range topics {
 		stopped := StoppedTopic{Topic: t.name}
@@ -213,7 +232,9 @@ func (rs leaderReports) checkVisible(mirror string, local *snapshot) error {
 	for tp, r := range rs {
 		// A topic that was created after the snapshot is not hidden.
 		if r.mirror == mirror && local.topics[tp.topic] == nil && r.sinceMs < local.time.Add(-time.Minute).UnixMilli() {
-			return admin.Errorf(admin.ErrRejected, "the principal lacks the Describe or DescribeConfigs ACL on some topics of mirror %s", mirror)
+			return admin.Errorf(admin.ErrRejected,
+				"the principal lacks the Describe or DescribeConfigs ACL on some topics of mirror %s",
+				mirror)
 		}
 	}
 	return nil

@@ -41,7 +41,8 @@ type site struct {
 
 func startSite(t *testing.T, properties ...string) *site {
 	t.Helper()
-	return newSite(t, testcluster.WithoutTasks().Start(t, append(properties, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...))
+	return newSite(t, testcluster.WithoutTasks().Start(t, append(properties, "offsets.topic.num.partitions=1",
+		"transaction.state.log.num.partitions=1")...))
 }
 
 func newSite(t *testing.T, b *testcluster.Broker) *site {
@@ -71,8 +72,10 @@ func startPair(t *testing.T, values ...string) (east, west *site) {
 }
 
 func (s *site) newClient(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(s.Addr), kgo.DefaultProduceTopic("orders"), kgo.MetadataMinAge(10*time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
+	client, err := kgo.NewClient(
+		append(opts, kgo.SeedBrokers(s.Addr), kgo.DefaultProduceTopic("orders"),
+			kgo.MetadataMinAge(10*time.Millisecond),
+			kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
 	require.NoError(s.t, err)
 	s.t.Cleanup(client.Close)
 	return client
@@ -91,7 +94,10 @@ func (s *site) restartSync() {
 	def, err := s.Definition(s.ctx, testMirror)
 	require.NoError(s.t, err)
 	def.MaxRPOMs = maxRPO(&def).Milliseconds() + 1
-	resp, err := s.adm.AlterBrokerConfigs(s.ctx, []kadm.AlterConfig{{Name: mirrorspec.MirrorKey(testMirror), Value: new(def.Encode())}})
+	resp, err := s.adm.AlterBrokerConfigs(s.ctx, []kadm.AlterConfig{{
+		Name:  mirrorspec.MirrorKey(testMirror),
+		Value: new(def.Encode()),
+	}})
 	require.NoError(s.t, err)
 	require.NoError(s.t, resp[0].Err)
 }
@@ -124,7 +130,8 @@ func (s *site) begin(id string, values ...string) *kgo.Client {
 
 func (s *site) requireReadOnly() {
 	s.t.Helper()
-	require.ErrorIs(s.t, s.newClient().ProduceSync(s.ctx, kgo.StringRecord("rejected")).FirstErr(), kerr.PolicyViolation)
+	require.ErrorIs(s.t, s.newClient().ProduceSync(s.ctx, kgo.StringRecord("rejected")).FirstErr(),
+		kerr.PolicyViolation)
 }
 
 func (s *site) eventually(check func(c *assert.CollectT)) {
@@ -155,7 +162,10 @@ func (s *site) requireValues(want ...string) {
 func (s *site) commit(offset int64) {
 	s.t.Helper()
 	s.eventually(func(c *assert.CollectT) {
-		require.NoError(c, s.adm.CommitAllOffsets(s.ctx, "billing", kadm.Offsets{"orders": {0: {Topic: "orders", At: offset}}}))
+		require.NoError(c, s.adm.CommitAllOffsets(s.ctx, "billing", kadm.Offsets{"orders": {0: {
+			Topic: "orders",
+			At:    offset,
+		}}}))
 	})
 }
 
@@ -219,11 +229,22 @@ func TestCreateRejectsNameClashAndChangesNothing(t *testing.T) {
 
 func TestSyncCopiesTopicsPartitionsConfigsAndACLs(t *testing.T) {
 	t.Parallel()
-	secured := []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"}
+	secured := []string{
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	}
 	// The dedicated controller authorizes each forwarded request again.
-	east, west := startSite(t, secured...), newSite(t, testcluster.WithoutTasks().StartWithDedicatedController(t, 1, secured...).Node(1))
+	east := startSite(t, secured...)
+	west := newSite(t, testcluster.WithoutTasks().StartWithDedicatedController(t, 1, secured...).Node(1))
 	acl := func(principal string) admin.ACL {
-		return admin.ACL{Principal: principal, Host: "*", ResourceType: "topic", ResourceName: "orders", PatternType: "literal", Operation: "read", PermissionType: "allow"}
+		return admin.ACL{
+			Principal:      principal,
+			Host:           "*",
+			ResourceType:   "topic",
+			ResourceName:   "orders",
+			PatternType:    "literal",
+			Operation:      "read",
+			PermissionType: "allow",
+		}
 	}
 	eastCluster, westCluster := admin.NewCluster(east.client), admin.NewCluster(west.client)
 	for cluster, principal := range map[*admin.Cluster]string{eastCluster: "User:copied", westCluster: "User:local"} {
@@ -235,7 +256,9 @@ func TestSyncCopiesTopicsPartitionsConfigsAndACLs(t *testing.T) {
 	east.CreateTopic("payments", 1, "cleanup.policy=compact")
 	_, err := east.adm.UpdatePartitions(east.ctx, 3, "orders")
 	require.NoError(t, err)
-	require.NoError(t, eastCluster.ChangeTopicConfigs(east.ctx, "orders", admin.ConfigChange{Set: map[string]*string{"retention.ms": new("12345678")}}))
+	require.NoError(t, eastCluster.ChangeTopicConfigs(east.ctx, "orders", admin.ConfigChange{Set: map[string]*string{
+		"retention.ms": new("12345678"),
+	}}))
 	west.eventually(func(c *assert.CollectT) {
 		require.NoError(c, west.syncOnce())
 		local, err := west.local.readSnapshot(west.ctx, []string{"orders", "payments"})
@@ -318,7 +341,8 @@ func TestFailbackSavesEveryCommittedRecordThatFailoverLost(t *testing.T) {
 		west.requireReadOnly()
 		result, err := west.Failover(west.ctx, testMirror, nil, dryRun)
 		require.NoError(t, err)
-		require.Equal(t, []StoppedPartition{{CutOffset: 2, AbortedTransactions: 1, Lag: -1}}, result.Topics[0].Partitions)
+		require.Equal(t, []StoppedPartition{{CutOffset: 2, AbortedTransactions: 1, Lag: -1}},
+			result.Topics[0].Partitions)
 	}
 	west.produce(west.newClient(), "west")
 	rerun, err := west.Failover(west.ctx, testMirror, nil, false)

@@ -96,7 +96,9 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if err != nil {
 		return nil, err
 	}
-	if len(topics) > 0 && len(withState(topics, mirrorspec.Stopping, mirrorspec.Stopped)) == len(topics) && !opts.Reverse {
+	if len(topics) > 0 &&
+		len(withState(topics, mirrorspec.Stopping, mirrorspec.Stopped)) == len(topics) &&
+		!opts.Reverse {
 		return a.Failover(ctx, name, opts.Topics, opts.DryRun) // The source is no longer needed.
 	}
 	source, err := a.connectStoredSource(ctx, name, def, opts.SourceSecret)
@@ -114,7 +116,8 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	}
 	result := &SwitchResult{Name: name, DryRun: opts.DryRun}
 	if opts.DryRun {
-		result.Topics, result.Warnings = a.previewStop(ctx, topics, reports), p.warnings
+		result.Topics = a.previewStop(ctx, topics, reports)
+		result.Warnings = p.warnings
 		return result, nil
 	}
 	topics, final, err := p.drain(ctx)
@@ -137,7 +140,8 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 		return nil, err
 	}
 	if result.Warnings = p.warnings; final != nil {
-		result.RPOSeconds, result.CheckpointTime = new(0.0), final.time
+		result.RPOSeconds = new(0.0)
+		result.CheckpointTime = final.time
 	}
 	switch {
 	case p.remote == nil && final != nil:
@@ -173,11 +177,14 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	for _, t := range topics {
 		if t.hasState(mirrorspec.Paused, mirrorspec.Truncating) {
-			return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s and cannot catch up; resume the mirror or complete its failback or resync first", t.name, t.spec.State)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s is %s and cannot catch up; resume the mirror or complete its failback or resync first",
+				t.name, t.spec.State)
 		}
 		for _, tp := range t.partitions() {
 			if r := reports.current(t, tp.partition); r != nil && r.Failure != "" {
-				return nil, admin.Errorf(admin.ErrRejected, "partition %s cannot catch up: %s: %s\n%s", tp, r.Failure, r.Error, remedy(r.Failure, p.name, t.name))
+				return nil, admin.Errorf(admin.ErrRejected, "partition %s cannot catch up: %s: %s\n%s",
+					tp, r.Failure, r.Error, remedy(r.Failure, p.name, t.name))
 			}
 		}
 	}
@@ -188,7 +195,8 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	case errors.Is(err, errUnsupported) && p.opts.Reverse:
 		return nil, admin.Errorf(admin.ErrRejected, "--reverse needs a source whose brokers all run Mini Kafka")
 	case errors.Is(err, errUnsupported):
-		p.warnings = append(p.warnings, "the source cannot be frozen, because it is not Mini Kafka: its producers must be stopped and stay stopped")
+		p.warnings = append(p.warnings,
+			"the source cannot be frozen, because it is not Mini Kafka: its producers must be stopped and stay stopped")
 		return reports, nil
 	case err != nil:
 		return nil, explainSourceError(p.def, err)
@@ -206,7 +214,8 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	}
 	back, _, err := connectSource(ctx, &mirrorspec.Mirror{BootstrapServers: local.addresses()}, p.opts.ReverseSecret)
 	if err != nil {
-		return nil, admin.Errorf(err, "--reverse would make this cluster the source, but %s", strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
+		return nil, admin.Errorf(err, "--reverse would make this cluster the source, but %s",
+			strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
 	}
 	back.close()
 	return reports, nil
@@ -249,7 +258,8 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 	}
 	errs, err := p.source.alterConfigs(ctx, kmsg.ConfigResourceTypeTopic, changes, true)
 	if err = cmp.Or(err, firstError(errs)); err != nil {
-		return fmt.Errorf("cannot freeze the source, which needs the AlterConfigs ACL on its cluster and topics: %w", err)
+		return fmt.Errorf("cannot freeze the source, which needs the AlterConfigs ACL on its cluster and topics: %w",
+			err)
 	}
 	return nil
 }
@@ -263,10 +273,14 @@ func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources 
 	for _, t := range copies {
 		s := remote.topics[t.spec.SourceTopic]
 		if !t.isCopyOf(s) {
-			return nil, admin.Errorf(admin.ErrRejected, "source topic %s was deleted or recreated, or the source principal lacks the DescribeConfigs ACL on it", t.spec.SourceTopic)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"source topic %s was deleted or recreated, or the source principal lacks the DescribeConfigs ACL on it",
+				t.spec.SourceTopic)
 		}
 		if s.spec.State.IsCopy() {
-			return nil, admin.Errorf(admin.ErrRejected, "source topic %s is itself a copy in mirror %s and cannot be frozen; promote it first", s.name, s.spec.Mirror)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"source topic %s is itself a copy in mirror %s and cannot be frozen; promote it first",
+				s.name, s.spec.Mirror)
 		}
 		sources = append(sources, s)
 	}
@@ -300,7 +314,9 @@ func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced
 		return err
 	}
 	if isSynced && len(plan.missing) > 0 {
-		plan.problems = append(plan.problems, admin.Errorf(admin.ErrRejected, "source topic %s has no copy yet; see minikafka mirror describe %s", plan.missing[0].source.name, p.name))
+		plan.problems = append(plan.problems, admin.Errorf(admin.ErrRejected,
+			"source topic %s has no copy yet; see minikafka mirror describe %s",
+			plan.missing[0].source.name, p.name))
 	}
 	return errors.Join(plan.problems...)
 }
@@ -331,7 +347,8 @@ func (p *promotion) drain(ctx context.Context) ([]*topic, *checkpoint, error) {
 			return nil, nil, err
 		}
 		// A topic that has appeared meanwhile is not frozen yet, so it needs another round.
-		if topics, err = p.refresh(ctx); err != nil || !slices.Equal(topicNames(withState(topics, mirrorspec.Mirroring)), topicNames(copies)) {
+		topics, err = p.refresh(ctx)
+		if err != nil || !slices.Equal(topicNames(withState(topics, mirrorspec.Mirroring)), topicNames(copies)) {
 			continue
 		}
 		copies = withState(topics, mirrorspec.Mirroring)
@@ -355,7 +372,9 @@ func (c *checkpoint) hasWatermarksOf(other *checkpoint) bool {
 }
 
 // catchUp takes a checkpoint and waits until the copies have reached it.
-func (p *promotion) catchUp(ctx context.Context, copies []*topic, check func(*leaderReport, int64) string) (c *checkpoint, err error) {
+func (p *promotion) catchUp(
+	ctx context.Context, copies []*topic, check func(*leaderReport, int64) string,
+) (c *checkpoint, err error) {
 	err = p.await(ctx, func() (pending string, err error) {
 		if c == nil {
 			if c, err = p.takeCheckpoint(ctx, copies); err != nil {
@@ -443,7 +462,8 @@ func (p *promotion) copyFinalOffsets(ctx context.Context, copies []*topic, final
 	return p.retry(ctx, func() error {
 		active, err := (&offsetCopier{local: p.local}).copy(ctx, final, copies, false)
 		if err == nil && len(active) > 0 {
-			p.warnings = append(p.warnings, "these groups have members in this cluster, so their offsets were not copied: "+listNames(active))
+			p.warnings = append(p.warnings,
+				"these groups have members in this cluster, so their offsets were not copied: "+listNames(active))
 		}
 		return err
 	})
@@ -466,7 +486,9 @@ func (p *promotion) rollBack(ctx context.Context, cause error) error {
 		err = p.remote.unfreeze(ctx, remote.sortedTopics())
 	}
 	if err != nil {
-		return fmt.Errorf("%w\nThe source topics may still be frozen (%s). Run the command again, or run minikafka mirror unfreeze on the source", cause, err.Error())
+		return fmt.Errorf(
+			"%w\nThe source topics may still be frozen (%s). Run the command again, or run minikafka mirror unfreeze on the source",
+			cause, err.Error())
 	}
 	return fmt.Errorf("%w\nNo topic was promoted, and the source topics are writable", cause)
 }
@@ -490,7 +512,8 @@ func (p *promotion) reverse(ctx context.Context, local *snapshot, drained []*top
 	opts := RejoinOptions{Topics: p.opts.Topics, SourceSecret: p.opts.ReverseSecret, drained: topicNames(drained)}
 	result, err := p.remote.Failback(ctx, p.name, local.addresses(), opts)
 	if err != nil {
-		return nil, fmt.Errorf("the topics are promoted, but the old source does not mirror them yet; the failback on %s failed there: %w",
+		return nil, fmt.Errorf(
+			"the topics are promoted, but the old source does not mirror them yet; the failback on %s failed there: %w",
 			strings.Join(p.def.BootstrapServers, ","), err)
 	}
 	return result, nil

@@ -16,7 +16,8 @@ import (
 	"minikafka/internal/mirrorspec"
 )
 
-var errPrefixedFailback = admin.Errorf(admin.ErrRejected, "a mirror with a prefix cannot be reversed, because each site keeps writing to its own topics")
+var errPrefixedFailback = admin.Errorf(admin.ErrRejected,
+	"a mirror with a prefix cannot be reversed, because each site keeps writing to its own topics")
 
 // RejoinOptions configures Failback and Resync. If the local topics have records that their source
 // lacks, they fail unless SaveDir, Discard or DryRun is set.
@@ -84,7 +85,9 @@ type rejoinPair struct {
 // Failback makes this cluster, the source before a failover, follow the stopped topics of the mirror
 // with the same name in the cluster at servers. It freezes the local topics, saves their diverged
 // records, truncates them, and defines the mirror in the opposite direction.
-func (a *Admin) Failback(ctx context.Context, name string, servers []string, opts RejoinOptions) (*RejoinResult, error) {
+func (a *Admin) Failback(
+	ctx context.Context, name string, servers []string, opts RejoinOptions,
+) (*RejoinResult, error) {
 	def := mirrorspec.Mirror{BootstrapServers: servers}
 	if err := validateDefinition(name, def); err != nil {
 		return nil, err
@@ -96,7 +99,9 @@ func (a *Admin) Failback(ctx context.Context, name string, servers []string, opt
 	defer source.close()
 	forward, remote, stopped, err := newAdmin(source).load(ctx, name, opts.Topics)
 	if errors.Is(err, admin.ErrNotFound) {
-		return nil, admin.Errorf(admin.ErrNotFound, "the cluster at --from has no mirror %q with these topics: --from must be the cluster that took over, and --bootstrap-server the old source", name)
+		return nil, admin.Errorf(admin.ErrNotFound,
+			"the cluster at --from has no mirror %q with these topics: --from must be the cluster that took over, and --bootstrap-server the old source",
+			name)
 	} else if err != nil {
 		return nil, explainSourceError(&def, err)
 	}
@@ -105,7 +110,9 @@ func (a *Admin) Failback(ctx context.Context, name string, servers []string, opt
 		return nil, err
 	}
 	def = *forward
-	def.BootstrapServers, def.SourceClusterID, def.Paused = servers, id, false
+	def.BootstrapServers = servers
+	def.SourceClusterID = id
+	def.Paused = false
 	if err := a.checkReversible(ctx, name, forward, id, local); err != nil {
 		return nil, err
 	}
@@ -125,7 +132,8 @@ func (a *Admin) Failback(ctx context.Context, name string, servers []string, opt
 		return a.local.writeDefinition(ctx, name, &def, cmp.Or(opts.SourceSecret, new(mirrorspec.Secret)), false)
 	})
 	if err == nil && adoptErr != nil {
-		result.Warnings = append(result.Warnings, "ACLs that are deleted in the new source will remain in this cluster: "+adoptErr.Error())
+		result.Warnings = append(result.Warnings,
+			"ACLs that are deleted in the new source will remain in this cluster: "+adoptErr.Error())
 	}
 	if err == nil && len(opts.Topics) == 0 {
 		result.Warnings = append(result.Warnings, l.skippedTopicWarnings(local, remote)...)
@@ -157,7 +165,9 @@ func (l *link) skippedTopicWarnings(local, remote *snapshot) (warnings []string)
 
 // checkReversible returns an error unless the local cluster may follow the cluster sourceID, whose
 // mirror is forward.
-func (a *Admin) checkReversible(ctx context.Context, name string, forward *mirrorspec.Mirror, sourceID string, local *snapshot) error {
+func (a *Admin) checkReversible(
+	ctx context.Context, name string, forward *mirrorspec.Mirror, sourceID string, local *snapshot,
+) error {
 	if forward.Prefix != "" {
 		return errPrefixedFailback
 	}
@@ -173,7 +183,9 @@ func (a *Admin) checkReversible(ctx context.Context, name string, forward *mirro
 		return nil
 	}
 	if err == nil && (existing.SourceClusterID != sourceID || existing.Prefix != "") {
-		return admin.Errorf(admin.ErrRejected, "this cluster has an unrelated mirror named %s, whose source is cluster %s", name, existing.SourceClusterID)
+		return admin.Errorf(admin.ErrRejected,
+			"this cluster has an unrelated mirror named %s, whose source is cluster %s",
+			name, existing.SourceClusterID)
 	}
 	return err
 }
@@ -185,19 +197,31 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 		case t != nil && t.isActive() && t.isCopyOf(s): // An earlier run has completed this topic.
 		case !s.hasState(mirrorspec.Stopped):
 			if named || s.hasState(mirrorspec.Stopping) || len(withState(remote, mirrorspec.Stopped)) == 0 {
-				return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s in the cluster at --from; complete minikafka mirror failover or promote there first", s.name, s.spec.State)
+				return nil, admin.Errorf(admin.ErrRejected,
+					"topic %s is %s in the cluster at --from; complete minikafka mirror failover or promote there first",
+					s.name, s.spec.State)
 			}
 		case t == nil: // The sync task creates the topic.
 		case !s.isCopyOf(t):
-			return nil, admin.Errorf(admin.ErrRejected, "topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic", t.name)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic",
+				t.name)
 		case t.spec.State.IsCopy() && (!t.hasState(mirrorspec.Truncating) || !t.isCopyOf(s)):
-			return nil, admin.Errorf(admin.ErrRejected, "topic %s is %s in mirror %s of this cluster; fail it over first", t.name, t.spec.State, t.spec.Mirror)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s is %s in mirror %s of this cluster; fail it over first",
+				t.name, t.spec.State, t.spec.Mirror)
 		case t.tookOverFrom(s):
-			return nil, admin.Errorf(admin.ErrRejected, "this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
-				"to give up the local records instead, run minikafka mirror resync %s --topic %[1]s", t.name, mirror)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
+					"to give up the local records instead, run minikafka mirror resync %s --topic %[1]s", t.name,
+				mirror)
 		default:
 			// A partition without a cut was added after the failover, so the two logs are unrelated.
-			pairs = append(pairs, rejoinPair{local: t, source: s, knownCut: func(p int32) int64 { return max(0, s.spec.Cut(p)) }})
+			pairs = append(pairs, rejoinPair{
+				local:    t,
+				source:   s,
+				knownCut: func(p int32) int64 { return max(0, s.spec.Cut(p)) },
+			})
 		}
 	}
 	return pairs, nil
@@ -228,12 +252,17 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 		s := remote.topics[t.spec.SourceTopic]
 		switch {
 		case s == nil:
-			return nil, admin.Errorf(admin.ErrRejected, "source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
+			return nil, admin.Errorf(admin.ErrRejected,
+				"source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
 				t.spec.SourceTopic, remedy(mirrorspec.SourceDeleted, name, t.name))
 		case s.spec.State.IsCopy() && s.isCopyOf(t):
-			return nil, admin.Errorf(admin.ErrRejected, "source topic %s is now a copy of this cluster's topic; promote it to switch back", s.name)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"source topic %s is now a copy of this cluster's topic; promote it to switch back",
+				s.name)
 		case t.hasState(mirrorspec.Stopping):
-			return nil, admin.Errorf(admin.ErrRejected, "topic %s is stopping; complete minikafka mirror failover first", t.name)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s is stopping; complete minikafka mirror failover first",
+				t.name)
 		}
 		isStale := slices.ContainsFunc(t.partitions(), func(tp topicPartition) bool {
 			r := reports.current(t, tp.partition)
@@ -246,16 +275,21 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 			recopy:   isStale || !t.isCopyOf(s),
 		})
 	}
-	return a.newLink(name, def, source).rejoin(ctx, pairs, opts, func() error { return a.setSyncPaused(ctx, name, false) })
+	return a.newLink(name, def, source).rejoin(ctx, pairs, opts, func() error {
+		return a.setSyncPaused(ctx, name, false)
+	})
 }
 
 // rejoin makes the local topics follow their sources. It calls define once the diverged records are
 // saved and before it truncates any. The comment above Promote explains the order of the steps.
-func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOptions, define func() error) (*RejoinResult, error) {
+func (l *link) rejoin(
+	ctx context.Context, pairs []rejoinPair, opts RejoinOptions, define func() error,
+) (*RejoinResult, error) {
 	var all, unsaved []*topic
 	for _, p := range pairs {
 		if len(p.local.leaders) > len(p.source.leaders) {
-			return nil, admin.Errorf(admin.ErrRejected, "topic %s has %d partitions, but its source has %d; add partitions to the source, or delete the local topic",
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s has %d partitions, but its source has %d; add partitions to the source, or delete the local topic",
 				p.local.name, len(p.local.leaders), len(p.source.leaders))
 		}
 		all = append(all, p.local)
@@ -287,13 +321,17 @@ func (l *link) rejoin(ctx context.Context, pairs []rejoinPair, opts RejoinOption
 		err = l.checkUnchanged(ctx, unsaved)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\nNo record was removed, and the topics may be frozen or paused. Run the command again to continue", err)
+		return nil, fmt.Errorf(
+			"%w\nNo record was removed, and the topics may be frozen or paused. Run the command again to continue",
+			err)
 	}
 	if err = l.startTruncation(ctx, pairs, result); err == nil {
 		err = l.finishTruncation(ctx, all)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\nThe topics are read-only and do not follow their source yet. Run the command again to continue", err)
+		return nil, fmt.Errorf(
+			"%w\nThe topics are read-only and do not follow their source yet. Run the command again to continue",
+			err)
 	}
 	return result, nil
 }
@@ -350,7 +388,12 @@ func (l *link) holdStill(ctx context.Context, topics []*topic) error {
 // compare finds the cut of each partition, and counts the diverged records. It saves them unless dir
 // is empty.
 func (l *link) compare(ctx context.Context, pairs []rejoinPair, dir string, dryRun bool) (*RejoinResult, error) {
-	result := &RejoinResult{Name: l.name, DryRun: dryRun, Topics: make([]RejoinedTopic, len(pairs)), Warnings: []string{}}
+	result := &RejoinResult{
+		Name:     l.name,
+		DryRun:   dryRun,
+		Topics:   make([]RejoinedTopic, len(pairs)),
+		Warnings: []string{},
+	}
 	var bounds *pairBounds
 	err := l.retry(ctx, func() (err error) {
 		bounds, err = l.readBounds(ctx, pairs)
@@ -392,7 +435,10 @@ func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *
 	specs := map[*topic]mirrorspec.Topic{}
 	for i, p := range pairs {
 		spec := p.local.spec.WithState(mirrorspec.Truncating, time.Now())
-		spec.Mirror, spec.SourceTopic, spec.SourceTopicID, spec.Cuts = l.name, p.source.name, p.source.id, nil
+		spec.Mirror = l.name
+		spec.SourceTopic = p.source.name
+		spec.SourceTopicID = p.source.id
+		spec.Cuts = nil
 		for _, partition := range result.Topics[i].Partitions {
 			spec.Cuts = append(spec.Cuts, partition.truncateTo)
 		}
@@ -403,7 +449,8 @@ func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *
 			// advance further, because the other partitions keep their records.
 			spec.CopyStartMs++
 		}
-		topics, specs[p.local] = append(topics, p.local), spec
+		topics = append(topics, p.local)
+		specs[p.local] = spec
 	}
 	return l.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic { return specs[t] })
 }
@@ -435,16 +482,20 @@ func (a *Admin) clampOffsets(ctx context.Context, topics []*topic) (pending stri
 		return "", err
 	}
 	if len(denied) > 0 {
-		return "", admin.Errorf(admin.ErrRejected, "the principal needs the Read ACL on these groups to reset their offsets: %s", listNames(denied))
+		return "", admin.Errorf(admin.ErrRejected,
+			"the principal needs the Read ACL on these groups to reset their offsets: %s",
+			listNames(denied))
 	}
 	specs := map[string]mirrorspec.Topic{}
 	for _, t := range topics {
 		specs[t.name] = t.spec
 	}
-	changes, beyondCut := groupOffsets{}, map[string]bool{}
+	changes := groupOffsets{}
+	beyondCut := map[string]bool{}
 	for group, partitions := range offsets {
 		for tp, o := range partitions {
-			if cut := specs[tp.topic].Cut(tp.partition); cut != mirrorspec.NoCut && (o.offset > cut || o.leaderEpoch >= 0) {
+			cut := specs[tp.topic].Cut(tp.partition)
+			if cut != mirrorspec.NoCut && (o.offset > cut || o.leaderEpoch >= 0) {
 				beyondCut[group] = beyondCut[group] || o.offset > cut
 				changes.set(group, tp, committedOffset{min(o.offset, cut), -1, o.metadata})
 			}
@@ -453,7 +504,8 @@ func (a *Admin) clampOffsets(ctx context.Context, topics []*topic) (pending stri
 	active, failed := a.local.commitOffsets(ctx, changes)
 	maps.DeleteFunc(failed, func(group string, _ error) bool { return !beyondCut[group] })
 	if active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] }); len(active) > 0 {
-		return "the consumers of these groups to stop, so that their offsets can be moved back to the cut: " + listNames(active), nil
+		return "the consumers of these groups to stop, so that their offsets can be moved back to the cut: " +
+			listNames(active), nil
 	}
 	return "", firstError(failed)
 }

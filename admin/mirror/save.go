@@ -77,14 +77,21 @@ func (f *recordFile) add(b *batch, topic string, partition int32) error {
 		f.writer = bufio.NewWriter(f.file)
 	}
 	for _, r := range records {
-		line := admin.Record{Topic: topic, Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value,
+		line := admin.Record{
+			Topic:     topic,
+			Partition: partition,
+			Offset:    r.Offset,
+			Timestamp: r.Timestamp,
+			Key:       r.Key,
+			Value:     r.Value,
 			Headers: func(yield func([]byte, []byte) bool) {
 				for _, h := range r.Headers {
 					if !yield([]byte(h.Key), h.Value) {
 						return
 					}
 				}
-			}}
+			},
+		}
 		if err := line.WriteJSON(f.writer); err != nil {
 			return err
 		}
@@ -133,7 +140,9 @@ func (f *recordFile) discard() {
 
 func decodeBatch(b *batch) ([]*kgo.Record, error) {
 	opts := kgo.ProcessFetchPartitionOpts{Offset: b.FirstOffset, KeepControlRecords: true}
-	decoded, _ := kgo.ProcessFetchPartition(opts, &kmsg.FetchResponseTopicPartition{RecordBatches: b.raw}, kgo.DefaultDecompressor(), nil)
+	decoded, _ := kgo.ProcessFetchPartition(
+		opts, &kmsg.FetchResponseTopicPartition{RecordBatches: b.raw}, kgo.DefaultDecompressor(), nil,
+	)
 	if decoded.Err == nil && len(decoded.Records) != int(b.NumRecords) {
 		decoded.Err = fmt.Errorf("found %d of %d records", len(decoded.Records), b.NumRecords)
 	}

@@ -93,15 +93,20 @@ func explainSourceError(def *mirrorspec.Mirror, err error) error {
 	switch apiErr := new(kerr.Error); {
 	case err == nil:
 		return nil
-	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism), errors.Is(err, kerr.IllegalSaslState):
+	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism),
+		errors.Is(err, kerr.IllegalSaslState):
 		errors.As(err, &apiErr)
 		return admin.Errorf(admin.ErrRejected, "authentication to the source %s failed with %s; check security.protocol, sasl.mechanism and sasl.jaas.config in --source-config "+
 			"(minikafka mirror alter replaces stored credentials)",
 			servers, apiErr.Message)
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(x509.UnknownAuthorityError)):
-		return admin.Errorf(admin.ErrRejected, "failed to verify the TLS certificate of the source %s: %v; check the truststore in --source-config", servers, err)
+		return admin.Errorf(admin.ErrRejected,
+			"failed to verify the TLS certificate of the source %s: %v; check the truststore in --source-config",
+			servers, err)
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
-		return admin.Errorf(admin.ErrUnavailable, "the source %s closed the connection; if it requires TLS or SASL, pass matching settings in --source-config", servers)
+		return admin.Errorf(admin.ErrUnavailable,
+			"the source %s closed the connection; if it requires TLS or SASL, pass matching settings in --source-config",
+			servers)
 	case errors.As(err, &apiErr), isPermanent(err):
 		return fmt.Errorf("source %s: %w", servers, err)
 	}
@@ -140,5 +145,7 @@ func (s *selector) selectsTopic(name string) bool {
 }
 
 func (s *selector) selectsGroup(name string) bool {
-	return name != "" && !strings.HasPrefix(name, lock.GroupPrefix) && (s.groups == nil || matchesEntirely(s.groups, name))
+	return name != "" &&
+		!strings.HasPrefix(name, lock.GroupPrefix) &&
+		(s.groups == nil || matchesEntirely(s.groups, name))
 }

@@ -18,7 +18,8 @@ import (
 )
 
 // errUnsupported reports a broker without mirroring, such as Apache Kafka.
-var errUnsupported = admin.Errorf(admin.ErrRejected, "the cluster does not support mirror topics: all of its brokers must run Mini Kafka")
+var errUnsupported = admin.Errorf(admin.ErrRejected,
+	"the cluster does not support mirror topics: all of its brokers must run Mini Kafka")
 
 // leaderReport is a leader's status of a partition, with the topic state that it has applied.
 type leaderReport struct {
@@ -54,7 +55,8 @@ func (c *cluster) readReports(ctx context.Context) (leaderReports, error) {
 		if errors.Is(errs[id], errUnsupported) {
 			return nil, errUnsupported
 		}
-		err, responded = cmp.Or(err, errs[id]), responded || errs[id] == nil
+		err = cmp.Or(err, errs[id])
+		responded = responded || errs[id] == nil
 	}
 	if !responded {
 		return nil, cmp.Or(err, errors.New("no broker is running"))
@@ -72,7 +74,8 @@ func (c *cluster) checkSupportsMirrors(ctx context.Context, name string) error {
 	err := c.writeDefinition(ctx, name, new(mirrorspec.Mirror), nil, true)
 	switch {
 	case err == nil:
-		return admin.Errorf(admin.ErrRejected, "the cluster does not support mirror topics: its controllers must run Mini Kafka")
+		return admin.Errorf(admin.ErrRejected,
+			"the cluster does not support mirror topics: its controllers must run Mini Kafka")
 	case errors.Is(err, kerr.InvalidConfig):
 		return nil
 	}

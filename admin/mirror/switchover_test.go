@@ -80,8 +80,15 @@ func TestLastingDivergenceIsStoredUntilCopyingResumes(t *testing.T) {
 	} {
 		_, _, topics, err := west.load(west.ctx, testMirror, nil)
 		require.NoError(t, err)
-		report := &leaderReport{mirrorspec.PartitionStatus{Failure: step.failure, LogEndOffset: 1}, testMirror, mirrorspec.Mirroring, topics[0].spec.SinceMs}
-		require.NoError(t, s.recordDivergence(west.ctx, topics, leaderReports{{"orders", 0}: report}, start.Add(step.elapsed)))
+		report := &leaderReport{
+			mirrorspec.PartitionStatus{Failure: step.failure, LogEndOffset: 1},
+			testMirror,
+			mirrorspec.Mirroring,
+			topics[0].spec.SinceMs,
+		}
+		require.NoError(t, s.recordDivergence(
+			west.ctx, topics, leaderReports{{"orders", 0}: report}, start.Add(step.elapsed),
+		))
 		_, _, topics, err = west.load(west.ctx, testMirror, nil)
 		require.NoError(t, err)
 		require.Equal(t, step.want, topics[0].spec.DivergedEnds, step.elapsed)
@@ -90,9 +97,19 @@ func TestLastingDivergenceIsStoredUntilCopyingResumes(t *testing.T) {
 
 func TestACLDeletedAfterSwitchOverIsDeletedInOldSource(t *testing.T) {
 	t.Parallel()
-	secured := []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"}
+	secured := []string{
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	}
 	east, west := startSite(t, secured...), startSite(t, secured...)
-	revoked := admin.ACL{Principal: "User:a", Host: "*", ResourceType: "topic", ResourceName: "orders", PatternType: "literal", Operation: "read", PermissionType: "allow"}
+	revoked := admin.ACL{
+		Principal:      "User:a",
+		Host:           "*",
+		ResourceType:   "topic",
+		ResourceName:   "orders",
+		PatternType:    "literal",
+		Operation:      "read",
+		PermissionType: "allow",
+	}
 	kept := revoked
 	kept.ResourceType, kept.ResourceName, kept.Operation = "cluster", "kafka-cluster", "alter"
 	for _, acl := range []admin.ACL{revoked, kept} {

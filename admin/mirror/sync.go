@@ -207,7 +207,9 @@ func (s *syncer) runRound(ctx context.Context) error {
 		return err
 	}
 	// A failover reports the RPO of the topics in Stopping.
-	if err := s.uncoverOthers(ctx, slices.Concat(topics, withState(local.mirrorTopics(s.name), mirrorspec.Stopping))); err != nil {
+	if err := s.uncoverOthers(
+		ctx, slices.Concat(topics, withState(local.mirrorTopics(s.name), mirrorspec.Stopping)),
+	); err != nil {
 		return err
 	}
 	s.sample.RPOSeconds = maxOf(s.sample.RPOSeconds, s.state.rpo(topics, time.Now()))
@@ -217,7 +219,9 @@ func (s *syncer) runRound(ctx context.Context) error {
 	} else if len(topics) == 0 {
 		s.copyError = nil
 	}
-	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.recordDivergence(ctx, topics, reports, time.Now())))
+	s.state.status.Errors = errorMessages(
+		append(errs, s.copyError, s.recordDivergence(ctx, topics, reports, time.Now())),
+	)
 	sum := s.summarize(topics, reports)
 	s.mu.Lock()
 	s.summary = sum
@@ -299,7 +303,8 @@ func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included [
 	if recommit {
 		s.recommitAt = time.Now().Add(recommitInterval)
 	}
-	s.state.status.CheckpointTime, s.state.status.ActiveGroups = c.time, active[:min(len(active), maxReportedErrors)]
+	s.state.status.CheckpointTime = c.time
+	s.state.status.ActiveGroups = active[:min(len(active), maxReportedErrors)]
 	joined := slices.DeleteFunc(slices.Clone(included), s.state.covers)
 	for chunk := range slices.Chunk(joined, maxResourcesPerRequest) {
 		// The status is in the same batch, so that no reader combines a new topic with an old RPO.
@@ -335,7 +340,8 @@ func (s *syncer) summarize(topics []*topic, reports leaderReports) summary {
 		for _, p := range d.Partitions {
 			if p.ErrorCode != "" {
 				sum.failedPartitions++
-				sum.firstFailure = cmp.Or(sum.firstFailure, fmt.Sprintf("partition %s-%d has stopped copying (%s)", t.name, p.Partition, p.ErrorCode))
+				sum.firstFailure = cmp.Or(sum.firstFailure, fmt.Sprintf("partition %s-%d has stopped copying (%s)",
+					t.name, p.Partition, p.ErrorCode))
 			} else if p.Error != "" && len(sum.errors) == 0 {
 				sum.errors = []string{fmt.Sprintf("partition %s-%d: %s", t.name, p.Partition, p.Error)}
 			}
@@ -346,7 +352,9 @@ func (s *syncer) summarize(topics []*topic, reports leaderReports) summary {
 
 // writeStatus stores the status if it has changed, and a sample every sampleInterval.
 func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) error {
-	now, status, last := time.Now(), &s.state.status, &s.lastWritten
+	now := time.Now()
+	status := &s.state.status
+	last := &s.lastWritten
 	lag := int64(0)
 	for _, n := range sum.lagByTopic {
 		lag += n
@@ -365,7 +373,9 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 		}
 		s.sample = Sample{Time: now.Truncate(sampleInterval), Lag: -1}
 	}
-	if !isDue && !last.Time.IsZero() && status.CheckpointTime.Equal(last.CheckpointTime) && slices.Equal(status.Errors, last.Errors) &&
+	if !isDue && !last.Time.IsZero() &&
+		status.CheckpointTime.Equal(last.CheckpointTime) &&
+		slices.Equal(status.Errors, last.Errors) &&
 		(status.BlockedBy == last.BlockedBy || now.Sub(last.Time) < checkpointInterval) {
 		return nil
 	}
@@ -421,11 +431,17 @@ func (sum *summary) metrics(mirror string, limit time.Duration, now time.Time) [
 		{Name: "minikafka_mirror_initial_copy_topics", Labels: labels, Value: float64(sum.initialCopies)},
 	}
 	if !sum.checkpointTime.IsZero() {
-		metrics = append(metrics, health.Metric{Name: "minikafka_mirror_rpo_seconds", Labels: labels, Value: max(0, now.Sub(sum.checkpointTime).Seconds())})
+		metrics = append(metrics, health.Metric{
+			Name:   "minikafka_mirror_rpo_seconds",
+			Labels: labels,
+			Value:  max(0, now.Sub(sum.checkpointTime).Seconds()),
+		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(sum.lagByTopic)) {
 		metrics = append(metrics, health.Metric{
-			Name: "minikafka_mirror_lag_offsets", Labels: map[string]string{"mirror": mirror, "topic": name}, Value: float64(sum.lagByTopic[name]),
+			Name:   "minikafka_mirror_lag_offsets",
+			Labels: map[string]string{"mirror": mirror, "topic": name},
+			Value:  float64(sum.lagByTopic[name]),
 		})
 	}
 	return metrics

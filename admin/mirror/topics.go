@@ -88,7 +88,8 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 	plan := new(topicPlan)
 	var denied, clashes []string
 	for _, t := range selected {
-		pair, err := topicPair{t, copies[t.name], configs[t.name]}, cmp.Or(configs[t.name].err, states[t.name].err)
+		pair := topicPair{t, copies[t.name], configs[t.name]}
+		err := cmp.Or(configs[t.name].err, states[t.name].err)
 		t.spec, _ = mirrorspec.ParseTopic(states[t.name].values) // An invalid state is the source's problem.
 		switch name := l.def.Prefix + t.name; {
 		case admin.IsAuthorizationError(err) || !t.allows(kmsg.ACLOperationRead):
@@ -115,11 +116,13 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 func (p *topicPlan) addProblems(denied, clashes []string) {
 	if len(denied) > 0 {
 		p.problems = append(p.problems, admin.Errorf(admin.ErrRejected,
-			"the source principal needs the Read and DescribeConfigs ACLs on these source topics: %s; grant them or use --exclude", listNames(denied)))
+			"the source principal needs the Read and DescribeConfigs ACLs on these source topics: %s; grant them or use --exclude",
+			listNames(denied)))
 	}
 	if len(clashes) > 0 {
 		p.problems = append(p.problems, admin.Errorf(admin.ErrRejected,
-			"these topics already exist in the destination and cannot be mirrored: %s; delete them, or use --exclude or --prefix", listNames(clashes)))
+			"these topics already exist in the destination and cannot be mirrored: %s; delete them, or use --exclude or --prefix",
+			listNames(clashes)))
 	}
 }
 
@@ -148,8 +151,12 @@ func (l *link) applyTopics(ctx context.Context, plan *topicPlan) (errs []error) 
 // isCopiedConfig reports whether a topic config follows the source. The others depend on the size,
 // the broker IDs or the storage of a cluster.
 func isCopiedConfig(key string) bool {
-	return key != "min.insync.replicas" && key != "unclean.leader.election.enable" && !strings.HasSuffix(key, ".throttled.replicas") &&
-		!strings.HasPrefix(key, "remote.") && !strings.HasPrefix(key, "local.retention.") && !strings.HasPrefix(key, "minikafka.")
+	return key != "min.insync.replicas" &&
+		key != "unclean.leader.election.enable" &&
+		!strings.HasSuffix(key, ".throttled.replicas") &&
+		!strings.HasPrefix(key, "remote.") &&
+		!strings.HasPrefix(key, "local.retention.") &&
+		!strings.HasPrefix(key, "minikafka.")
 }
 
 // configChanges returns the overrides that give a topic the effective configs of source. Keys that
@@ -158,7 +165,8 @@ func configChanges(source, local resourceConfigs) map[string]*string {
 	changes := map[string]*string{}
 	for key, value := range source.values {
 		current, known := local.values[key]
-		if known && isCopiedConfig(key) && (current != value || source.overrides[key] != nil && local.overrides[key] == nil) {
+		if known && isCopiedConfig(key) &&
+			(current != value || source.overrides[key] != nil && local.overrides[key] == nil) {
 			changes[key] = &value
 		}
 	}
@@ -167,20 +175,28 @@ func configChanges(source, local resourceConfigs) map[string]*string {
 
 // topicDefaults returns the configs and the replication factor of a new local topic, and the number
 // of registered brokers.
-func (l *link) topicDefaults(ctx context.Context) (configs resourceConfigs, replicationFactor, brokers int16, err error) {
+func (l *link) topicDefaults(
+	ctx context.Context,
+) (configs resourceConfigs, replicationFactor, brokers int16, err error) {
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeFencedBrokers = true
 	described, err := kclient.Send(ctx, l.local.client, describe)
 	if err != nil {
 		return configs, 0, 0, err
 	}
-	probe := kmsg.CreateTopicsRequestTopic{Topic: "minikafka-mirror-defaults-" + l.name, NumPartitions: 1, ReplicationFactor: -1}
+	probe := kmsg.CreateTopicsRequestTopic{
+		Topic:             "minikafka-mirror-defaults-" + l.name,
+		NumPartitions:     1,
+		ReplicationFactor: -1,
+	}
 	results, err := l.sendCreateTopics(ctx, []kmsg.CreateTopicsRequestTopic{probe}, true)
 	if err != nil {
 		return configs, 0, 0, err
 	}
 	r := &results[0]
-	if err := cmp.Or(kclient.ResponseError(r.ErrorCode, r.ErrorMessage), kclient.ResponseError(r.ConfigErrorCode, nil)); err != nil {
+	if err := cmp.Or(
+		kclient.ResponseError(r.ErrorCode, r.ErrorMessage), kclient.ResponseError(r.ConfigErrorCode, nil),
+	); err != nil {
 		return configs, 0, 0, fmt.Errorf("failed to read the defaults of new topics, which needs the Create and DescribeConfigs ACLs on all topics: %w", err)
 	}
 	configs.values = map[string]string{}
@@ -191,7 +207,9 @@ func (l *link) topicDefaults(ctx context.Context) (configs resourceConfigs, repl
 }
 
 // sendCreateTopics returns one result for each topic.
-func (l *link) sendCreateTopics(ctx context.Context, topics []kmsg.CreateTopicsRequestTopic, validateOnly bool) (results []kmsg.CreateTopicsResponseTopic, err error) {
+func (l *link) sendCreateTopics(
+	ctx context.Context, topics []kmsg.CreateTopicsRequestTopic, validateOnly bool,
+) (results []kmsg.CreateTopicsResponseTopic, err error) {
 	for len(topics) > 0 {
 		n := 1
 		for size := topics[0].NumPartitions; n < min(len(topics), maxResourcesPerRequest); n++ {
@@ -208,7 +226,8 @@ func (l *link) sendCreateTopics(ctx context.Context, topics []kmsg.CreateTopicsR
 		if len(resp.Topics) != n {
 			return nil, errors.New("invalid CreateTopics response")
 		}
-		results, topics = append(results, resp.Topics...), topics[n:]
+		results = append(results, resp.Topics...)
+		topics = topics[n:]
 	}
 	return results, nil
 }
@@ -224,7 +243,8 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 	if err != nil {
 		return []error{err}
 	}
-	requests, topics := make([]kmsg.CreateTopicsRequestTopic, len(pairs)), map[string]*topic{}
+	requests := make([]kmsg.CreateTopicsRequestTopic, len(pairs))
+	topics := map[string]*topic{}
 	for i, p := range pairs {
 		now := time.Now()
 		p.local.spec = mirrorspec.Topic{
@@ -240,7 +260,10 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 			ReplicationFactor: max(defaultReplicas, min(p.source.replicationFactor, brokers)),
 		}
 		for key, value := range configs {
-			requests[i].Configs = append(requests[i].Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: value})
+			requests[i].Configs = append(requests[i].Configs, kmsg.CreateTopicsRequestTopicConfig{
+				Name:  key,
+				Value: value,
+			})
 		}
 	}
 	results, err := l.sendCreateTopics(ctx, requests, validateOnly)
@@ -254,7 +277,8 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 		case r.ErrorCode == 0 && !validateOnly && topics[r.Topic] != nil:
 			created = append(created, topics[r.Topic])
 		case r.ErrorCode != 0 && r.ErrorCode != kerr.TopicAlreadyExists.Code:
-			errs = append(errs, fmt.Errorf("failed to create topic %s: %w", r.Topic, kclient.ResponseError(r.ErrorCode, r.ErrorMessage)))
+			errs = append(errs, fmt.Errorf("failed to create topic %s: %w",
+				r.Topic, kclient.ResponseError(r.ErrorCode, r.ErrorMessage)))
 		}
 	}
 	if len(created) > 0 {
@@ -285,7 +309,10 @@ func (l *link) addPartitions(ctx context.Context, pairs []topicPair) (errs []err
 	req.TimeoutMillis = int32(requestTimeout.Milliseconds())
 	for _, p := range pairs {
 		if len(p.source.leaders) > len(p.local.leaders) {
-			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: p.local.name, Count: int32(len(p.source.leaders))})
+			req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{
+				Topic: p.local.name,
+				Count: int32(len(p.source.leaders)),
+			})
 		}
 	}
 	if len(req.Topics) == 0 {
@@ -301,7 +328,8 @@ func (l *link) addPartitions(ctx context.Context, pairs []topicPair) (errs []err
 			l.progressf("added partitions to the mirror topic %s", r.Topic)
 		case kerr.InvalidPartitions.Code: // The partitions were added concurrently.
 		default:
-			errs = append(errs, fmt.Errorf("failed to add partitions to topic %s: %w", r.Topic, kclient.ResponseError(r.ErrorCode, r.ErrorMessage)))
+			errs = append(errs, fmt.Errorf("failed to add partitions to topic %s: %w",
+				r.Topic, kclient.ResponseError(r.ErrorCode, r.ErrorMessage)))
 		}
 	}
 	return errs

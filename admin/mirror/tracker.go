@@ -48,11 +48,14 @@ func (ct *checkpointTracker) shouldPoll(now time.Time) bool {
 
 // advance returns the latest checkpoint that all included topics have reached, and forgets it. If
 // there is none, it returns the condition that blocks the oldest one, if any.
-func (ct *checkpointTracker) advance(topics []*topic, reports leaderReports, isCovered func(*topic) bool, now time.Time) (c *checkpoint, included []*topic, blockedBy string) {
+func (ct *checkpointTracker) advance(
+	topics []*topic, reports leaderReports, isCovered func(*topic) bool, now time.Time,
+) (c *checkpoint, included []*topic, blockedBy string) {
 	if ct.newest == nil {
 		return nil, nil, ""
 	}
-	targets, joined := map[copyID]*checkpoint{}, map[copyID]bool{}
+	targets := map[copyID]*checkpoint{}
+	joined := map[copyID]bool{}
 	for _, t := range topics {
 		id := t.copyID()
 		target := ct.targets[id]
@@ -62,7 +65,9 @@ func (ct *checkpointTracker) advance(topics []*topic, reports leaderReports, isC
 		switch {
 		case isCovered(t):
 			included = append(included, t)
-		case !ct.joined[id] && (target.watermarks[t.name] == nil || target.pending([]*topic{t}, reports, (*leaderReport).checkCopied) != ""):
+		case !ct.joined[id] &&
+			(target.watermarks[t.name] == nil ||
+				target.pending([]*topic{t}, reports, (*leaderReport).checkCopied) != ""):
 			targets[id] = target
 		case ct.joined[id] || now.Sub(target.time) < maxJoinLag:
 			included, joined[id] = append(included, t), true

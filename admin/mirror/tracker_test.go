@@ -12,7 +12,12 @@ import (
 
 func TestCheckpointTracker(t *testing.T) {
 	newTopic := func(name string) *topic {
-		return &topic{name: name, id: mirrorspec.TopicID{name[0]}, leaders: []int32{1}, spec: mirrorspec.Topic{State: mirrorspec.Mirroring}}
+		return &topic{
+			name:    name,
+			id:      mirrorspec.TopicID{name[0]},
+			leaders: []int32{1},
+			spec:    mirrorspec.Topic{State: mirrorspec.Mirroring},
+		}
 	}
 	topics, start := []*topic{newTopic("covered"), newTopic("new")}, time.Unix(0, 0)
 	var ct checkpointTracker
@@ -41,11 +46,20 @@ func TestCheckpointTracker(t *testing.T) {
 		included       []string
 	}{
 		{"behind", 0, [2]int64{10, 100}, [2]int64{5, 0}, -1, nil},
-		{"a lagging mirror completes the oldest checkpoint", 1, [2]int64{20, 110}, [2]int64{15, 50}, 0, []string{"covered"}},
-		{"a topic that reaches an old target stays in its initial copy", 30, [2]int64{20, 200}, [2]int64{20, 100}, 30, []string{"covered"}},
+		{
+			"a lagging mirror completes the oldest checkpoint", 1, [2]int64{20, 110}, [2]int64{15, 50}, 0,
+			[]string{"covered"},
+		},
+		{
+			"a topic that reaches an old target stays in its initial copy", 30, [2]int64{20, 200}, [2]int64{20, 100},
+			30, []string{"covered"},
+		},
 		{"behind again", 31, [2]int64{40, 210}, [2]int64{20, 150}, -1, nil},
 		{"a truncation replaces the oldest checkpoint", 32, [2]int64{30, 220}, [2]int64{20, 150}, -1, nil},
-		{"a topic that reaches a recent target joins", 33, [2]int64{35, 230}, [2]int64{30, 220}, 32, []string{"covered", "new"}},
+		{
+			"a topic that reaches a recent target joins", 33, [2]int64{35, 230}, [2]int64{30, 220}, 32,
+			[]string{"covered", "new"},
+		},
 		{"a joined topic blocks the checkpoint", 34, [2]int64{35, 240}, [2]int64{35, 220}, -1, nil},
 	} {
 		completed, included := step(c.seconds, c.source, c.copied)
@@ -68,7 +82,8 @@ func TestOffsetIsLoweredOnlyIfSourceLoweredIt(t *testing.T) {
 func TestACLChangesRestrictAccessFirst(t *testing.T) {
 	allow, deny := admin.ACL{Principal: "a", PermissionType: "allow"}, admin.ACL{Principal: "b", PermissionType: "deny"}
 	require.Equal(t, []aclChange{{deny, false}, {allow, false}}, planACLs([]admin.ACL{allow, deny}, nil, nil))
-	require.Equal(t, []aclChange{{allow, true}, {deny, true}}, planACLs(nil, []admin.ACL{allow, deny}, []admin.ACL{deny, allow}))
+	require.Equal(t, []aclChange{{allow, true}, {deny, true}},
+		planACLs(nil, []admin.ACL{allow, deny}, []admin.ACL{deny, allow}))
 }
 
 func TestHealthReportsRPOAndLastingErrors(t *testing.T) {

@@ -182,7 +182,8 @@ func (s *Store) read(ctx context.Context, matches func(key string) bool) (map[st
 			return nil, fmt.Errorf("invalid entry %q in topic %s: %w", key, Topic, err)
 		}
 		if e.Version != formatVersion {
-			return nil, fmt.Errorf("entry %q in topic %s has unsupported version %d; upgrade minikafka", key, Topic, e.Version)
+			return nil, fmt.Errorf("entry %q in topic %s has unsupported version %d; upgrade minikafka",
+				key, Topic, e.Version)
 		}
 		values[key] = e.Value
 	}
@@ -262,7 +263,11 @@ func (s *Store) describeTopic(ctx context.Context) (topic kadm.TopicDetail, err 
 	}
 	s.topicExists.Store(true)
 	t := resp.Topics[0]
-	return kadm.TopicDetail{Topic: Topic, ID: t.TopicID, Partitions: kadm.PartitionDetails{0: {Leader: t.Partitions[0].Leader}}}, nil
+	return kadm.TopicDetail{
+		Topic:      Topic,
+		ID:         t.TopicID,
+		Partitions: kadm.PartitionDetails{0: {Leader: t.Partitions[0].Leader}},
+	}, nil
 }
 
 // listOffset returns the high watermark if timestamp is -1, and the log start offset if it is -2.
@@ -270,7 +275,10 @@ func (s *Store) listOffset(ctx context.Context, topic kadm.TopicDetail, timestam
 	partition := kmsg.NewListOffsetsRequestTopicPartition()
 	partition.Timestamp = timestamp
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}}}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic:      Topic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition},
+	}}
 	resp, err := kclient.Send(ctx, s.leader(topic), req)
 	if err != nil {
 		return 0, err

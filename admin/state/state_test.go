@@ -48,7 +48,9 @@ func TestStoreReadsWritesOfOtherClients(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[string]json.RawMessage{"a/10": []byte(`"x"`), "a/2": []byte("[2]")}, entries)
 
-	require.NoError(t, client.ProduceSync(ctx, &kgo.Record{Topic: state.Topic, Key: []byte("c"), Value: []byte(`{"version":2}`)}).FirstErr())
+	require.NoError(t,
+		client.ProduceSync(ctx, &kgo.Record{Topic: state.Topic, Key: []byte("c"), Value: []byte(`{"version":2}`)}).
+			FirstErr())
 	_, err = reader.List(ctx, "c")
 	require.ErrorContains(t, err, "unsupported version 2")
 	_, err = reader.List(ctx, "a/")
@@ -59,7 +61,8 @@ func TestStoreReadsWritesOfOtherClients(t *testing.T) {
 	require.NoError(t, writer.Put(ctx, "a/3", 3))
 	entries, err = reader.List(ctx, "")
 	require.NoError(t, err)
-	require.Equal(t, map[string]json.RawMessage{"a/3": []byte("3")}, entries, "the cache of a deleted topic is discarded")
+	require.Equal(t, map[string]json.RawMessage{"a/3": []byte("3")}, entries,
+		"the cache of a deleted topic is discarded")
 }
 
 func TestStoreSurvivesLeaderFailure(t *testing.T) {

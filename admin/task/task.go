@@ -54,7 +54,9 @@ func NewEnv(client *kgo.Client, logger *slog.Logger) *Env {
 
 // Dial returns a client for a task that runs inside a broker. dial must return connections that need
 // no further TLS or SASL handshake.
-func Dial(name, address string, dial func(ctx context.Context, network, address string) (net.Conn, error)) (*kgo.Client, error) {
+func Dial(
+	name, address string, dial func(ctx context.Context, network, address string) (net.Conn, error),
+) (*kgo.Client, error) {
 	return kgo.NewClient(kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.ClientID("minikafka-"+name),
 		kgo.DisableClientMetrics(), kgo.MetadataMinAge(100*time.Millisecond))
 }
@@ -118,7 +120,8 @@ func TryAcquire(ctx context.Context, client *kgo.Client, opts Options) (*lock.Lo
 			return nil, err
 		}
 		if n := len(metadata.Brokers); n < opts.MinBrokers && !metadata.Topics.Has(lock.Topic) {
-			return nil, fmt.Errorf("cannot create topic %s yet: %d of %d brokers are running", lock.Topic, n, opts.MinBrokers)
+			return nil, fmt.Errorf("cannot create topic %s yet: %d of %d brokers are running",
+				lock.Topic, n, opts.MinBrokers)
 		}
 	}
 	// The attempt below reports any error that persists.
@@ -132,7 +135,9 @@ func TryAcquire(ctx context.Context, client *kgo.Client, opts Options) (*lock.Lo
 }
 
 // runLocked calls work and releases the lock. It returns nil only if work completed.
-func runLocked(ctx context.Context, held *lock.Lock, name string, env *Env, work func(context.Context, *Env) error) error {
+func runLocked(
+	ctx context.Context, held *lock.Lock, name string, env *Env, work func(context.Context, *Env) error,
+) error {
 	// The lock expires by itself if it cannot be released.
 	defer func() { _ = held.Release() }()
 	ctx, cancel := context.WithCancel(ctx)
@@ -147,7 +152,8 @@ func runLocked(ctx context.Context, held *lock.Lock, name string, env *Env, work
 	err := work(ctx, &active)
 	switch {
 	case held.Context().Err() != nil:
-		env.Logger.Warn("lost the task's lock; returning to standby", "lock", name, "error", context.Cause(held.Context()))
+		env.Logger.Warn("lost the task's lock; returning to standby",
+			"lock", name, "error", context.Cause(held.Context()))
 		return lock.ErrLost
 	case ctx.Err() != nil:
 		return ctx.Err()

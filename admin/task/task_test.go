@@ -73,8 +73,12 @@ func TestRunReportsFailureAndReleasesLock(t *testing.T) {
 			cancel()
 		}
 	}
-	require.ErrorIs(t, task.Run(ctx, task.Options{Lock: "job"}, env, func(context.Context, *task.Env) error { return failure }), context.Canceled)
-	require.NoError(t, task.Run(t.Context(), task.Options{Lock: "job"}, env, func(context.Context, *task.Env) error { return nil }))
+	require.ErrorIs(t,
+		task.Run(ctx, task.Options{Lock: "job"}, env, func(context.Context, *task.Env) error { return failure }),
+		context.Canceled)
+	require.NoError(t, task.Run(t.Context(), task.Options{Lock: "job"}, env, func(context.Context, *task.Env) error {
+		return nil
+	}))
 	require.ErrorIs(t, task.Run(t.Context(), task.Options{Lock: "a b"}, env, nil), lock.ErrInvalidOptions)
 }
 

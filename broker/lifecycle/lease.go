@@ -52,5 +52,6 @@ func (l *lease) applyPendingRenewal(appliedOffset int64) {
 	if !l.until.IsZero() && l.pending.sentAt.After(l.until) {
 		l.from = l.pending.sentAt.Add(l.session)
 	}
-	l.until, l.pending = l.pending.sentAt.Add(l.session), nil
+	l.until = l.pending.sentAt.Add(l.session)
+	l.pending = nil
 }

@@ -150,7 +150,9 @@ func (m *Machine) ApplyImage(image *metadata.Image) {
 			m.state = BrokerShuttingDown
 		}
 	case len(b.Directories) == 0:
-		m.epoch, m.caughtUp, m.state = -1, false, min(m.state, BrokerStarting)
+		m.epoch = -1
+		m.caughtUp = false
+		m.state = min(m.state, BrokerStarting)
 	}
 	m.dirty = m.dirty || !m.caughtUp
 }
@@ -164,8 +166,11 @@ func (m *Machine) NextRequest() kmsg.Request {
 	}
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 2
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = m.registration.BrokerID, m.epoch, m.offset
-	req.WantFence, req.WantShutdown = !m.ready && !m.stopping || m.metadataStalled, m.stopping
+	req.BrokerID = m.registration.BrokerID
+	req.BrokerEpoch = m.epoch
+	req.CurrentMetadataOffset = m.offset
+	req.WantFence = !m.ready && !m.stopping || m.metadataStalled
+	req.WantShutdown = m.stopping
 	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}
@@ -207,7 +212,8 @@ func (m *Machine) maybeAbortControlledShutdown(now time.Time) {
 		m.unreachableSince = now
 	}
 	if now.Sub(m.unreachableSince) >= shutdownControllerTimeout {
-		m.state, m.shutdownAborted = BrokerShuttingDown, true
+		m.state = BrokerShuttingDown
+		m.shutdownAborted = true
 	}
 }
 
@@ -215,7 +221,9 @@ func (m *Machine) handleRegistrationResponse(now time.Time, r *kmsg.BrokerRegist
 	if r.ErrorCode != 0 {
 		return kerr.ErrorForCode(r.ErrorCode)
 	}
-	m.epoch, m.due, m.state = r.BrokerEpoch, now, max(m.state, BrokerRecovery)
+	m.epoch = r.BrokerEpoch
+	m.due = now
+	m.state = max(m.state, BrokerRecovery)
 	return nil
 }
 

@@ -14,8 +14,15 @@ import (
 // imageWithRegistration returns an image in which broker 2 has the given epoch and incarnation.
 func imageWithRegistration(t *testing.T, epoch int64, incarnation byte) *metadata.Image {
 	t.Helper()
-	b := metadata.Broker{ID: 2, Epoch: epoch, IncarnationID: metadata.UUID{incarnation}, Directories: []metadata.UUID{{9}}}
-	image, _, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{b.Registration()}, metadata.Position{Offset: epoch, Epoch: 1})
+	b := metadata.Broker{
+		ID:            2,
+		Epoch:         epoch,
+		IncarnationID: metadata.UUID{incarnation},
+		Directories:   []metadata.UUID{{9}},
+	}
+	image, _, err := metadata.Apply(
+		metadata.Empty("c"), []metadata.Record{b.Registration()}, metadata.Position{Offset: epoch, Epoch: 1},
+	)
 	require.NoError(t, err)
 	return image
 }
@@ -91,7 +98,11 @@ func TestBrokerShutsDownWhenAnotherIncarnationRegisters(t *testing.T) {
 // As in Apache Kafka, an operator who unregisters a broker must not have to race its
 // re-registration.
 func TestUnregisteredBrokerDoesNotReregister(t *testing.T) {
-	unregistered, _, err := metadata.Apply(imageWithRegistration(t, 5, 1), []metadata.Record{&metadata.UnregisterBrokerRecord{BrokerID: 2, BrokerEpoch: 5}}, metadata.Position{Offset: 9, Epoch: 1})
+	unregistered, _, err := metadata.Apply(imageWithRegistration(t, 5, 1),
+		[]metadata.Record{&metadata.UnregisterBrokerRecord{
+			BrokerID:    2,
+			BrokerEpoch: 5,
+		}}, metadata.Position{Offset: 9, Epoch: 1})
 	require.NoError(t, err)
 	m := newRunningMachine(t)
 	m.ApplyImage(unregistered)
@@ -109,7 +120,12 @@ func TestUnregisteredBrokerDoesNotReregister(t *testing.T) {
 func TestIsUnfencedWaitsForLocalMetadataImage(t *testing.T) {
 	m := newRunningMachine(t)
 	for offset, fenced := range map[int64]int8{6: 1, 7: -1} {
-		image, _, err := metadata.Apply(imageWithRegistration(t, 5, 1), []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 5, Fenced: fenced}}, metadata.Position{Offset: offset, Epoch: 1})
+		image, _, err := metadata.Apply(imageWithRegistration(t, 5, 1),
+			[]metadata.Record{&metadata.BrokerRegistrationChangeRecord{
+				BrokerID:    2,
+				BrokerEpoch: 5,
+				Fenced:      fenced,
+			}}, metadata.Position{Offset: offset, Epoch: 1})
 		require.NoError(t, err)
 		m.ApplyImage(image)
 		require.Equal(t, fenced < 0, m.IsUnfenced())

@@ -108,7 +108,9 @@ func (mgr *Manager) run(ctx context.Context) {
 	defer timer.Stop()
 	for {
 		mgr.mu.Lock()
-		state, due, changed := mgr.machine.State(), mgr.machine.NextRequestTime(), mgr.changed
+		state := mgr.machine.State()
+		due := mgr.machine.NextRequestTime()
+		changed := mgr.changed
 		mgr.mu.Unlock()
 		if state == BrokerShuttingDown {
 			return
@@ -133,7 +135,9 @@ func (mgr *Manager) run(ctx context.Context) {
 		}
 		mgr.updateMachine(func(m *Machine) {
 			if mgr.err = m.HandleResponse(mgr.clock.Now(), resp, err); mgr.err == nil {
-				mgr.lease.addRenewal(leaseRenewal{sentAt, controller.AppliedOffset(resp)}, mgr.opts.Controller.Image().Offset)
+				mgr.lease.addRenewal(
+					leaseRenewal{sentAt, controller.AppliedOffset(resp)}, mgr.opts.Controller.Image().Offset,
+				)
 			}
 		})
 		if ctx.Err() != nil {
@@ -155,7 +159,9 @@ func (mgr *Manager) updateMachine(f func(*Machine)) {
 func (mgr *Manager) awaitCondition(ctx context.Context, reached func(*Machine) bool) error {
 	for {
 		mgr.mu.Lock()
-		done, err, changed := reached(mgr.machine), mgr.err, mgr.changed
+		done := reached(mgr.machine)
+		err := mgr.err
+		changed := mgr.changed
 		mgr.mu.Unlock()
 		switch {
 		case done:
@@ -210,7 +216,8 @@ func (mgr *Manager) AwaitRegistration(ctx context.Context, timeout time.Duration
 	defer cancel()
 	logTimer := time.AfterFunc(registrationLogDelay, func() {
 		mgr.opts.Logger.Info("waiting for the controller to register this broker; "+
-			"after an address change or a crash this can take broker.session.timeout.ms, and it fails while another process uses this node.id", "timeout", timeout)
+			"after an address change or a crash this can take broker.session.timeout.ms, and it fails while another process uses this node.id",
+			"timeout", timeout)
 	})
 	defer logTimer.Stop()
 	if err := mgr.awaitCondition(ctx, func(m *Machine) bool { return m.Epoch() >= 0 }); err != nil {

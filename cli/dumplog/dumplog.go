@@ -71,8 +71,10 @@ All data that is read is verified. The exit status is 1 if verification fails.`,
 	f.BoolVar(&d.transactions, "transaction-log-decoder", false, "decode records as __transaction_state data")
 	f.BoolVar(&d.share, "share-group-state-decoder", false, "decode records as __share_group_state data")
 	f.BoolVar(&d.skipMeta, "skip-record-metadata", false, "print only record contents, and skip control records")
-	f.BoolVar(&d.showSecrets, "show-secrets", false, "print SCRAM keys and sensitive configs in metadata records instead of "+redactedText)
-	f.BoolVar(&d.sanityCheckOnly, "index-sanity-check", false, "run only the index checks that the broker runs at startup")
+	f.BoolVar(&d.showSecrets, "show-secrets", false,
+		"print SCRAM keys and sensitive configs in metadata records instead of "+redactedText)
+	f.BoolVar(&d.sanityCheckOnly, "index-sanity-check", false,
+		"run only the index checks that the broker runs at startup")
 	f.BoolVar(&d.verifyOnly, "verify-index-only", false, "verify indexes without printing them")
 	f.Int64Var(&d.maxBytes, "max-bytes", math.MaxInt32, "maximum bytes to read from each .log file")
 	f.Int64Var(&d.maxBatch, "max-message-size", 5<<20, "maximum batch size in bytes")

@@ -41,8 +41,16 @@ func writeTestLog(t *testing.T) string {
 	require.NoError(t, err)
 	for i := range 20 {
 		var b protocol.Builder
-		b.Reset(protocol.BuilderOptions{ProducerID: 7, ProducerEpoch: 1, BaseSequence: int32(i * 2), Codec: protocol.Codec(i % 5)})
-		b.Append(int64(1000+i), []byte("key"), bytes.Repeat([]byte("value"), 20), []protocol.RecordHeader{{Key: "h1"}, {Key: "h2"}})
+		b.Reset(protocol.BuilderOptions{
+			ProducerID:    7,
+			ProducerEpoch: 1,
+			BaseSequence:  int32(i * 2),
+			Codec:         protocol.Codec(i % 5),
+		})
+		b.Append(int64(1000+i), []byte("key"), bytes.Repeat([]byte("value"), 20), []protocol.RecordHeader{
+			{Key: "h1"},
+			{Key: "h2"},
+		})
 		b.Append(int64(1000+i), nil, nil, nil)
 		batch, err := b.AppendTo(nil)
 		require.NoError(t, err)
@@ -91,16 +99,46 @@ func TestDumpLogDetectsCorruptFiles(t *testing.T) {
 		corrupt    func(b []byte) []byte
 		wantOutput string
 	}{
-		"checksum":            {"00000000000000000000.log", func(b []byte) []byte { b[100] ^= 1; return b }, "wrong checksum"},
-		"torn tail":           {"00000000000000000000.log", func(b []byte) []byte { return b[:len(b)-3] }, "invalid bytes at the end of 00000000000000000000.log"},
-		"zero tail":           {"00000000000000000000.log", func(b []byte) []byte { return append(b, make([]byte, 100)...) }, "Found 100 invalid bytes"},
-		"index position":      {"00000000000000000000.index", func(b []byte) []byte { b[7]++; return b }, "Mismatches in :"},
-		"index order":         {"00000000000000000000.index", func(b []byte) []byte { b[3] = 255; return b }, "corrupt index file"},
-		"time index":          {"00000000000000000000.timeindex", func(b []byte) []byte { b[7]--; return b }, "Found timestamp mismatch in :"},
-		"time index's offset": {"00000000000000000000.timeindex", func(b []byte) []byte { b[11]--; return b }, "The following indexed offsets are not found in the log"},
-		"snapshot":            {"00000000000000000040.snapshot", func(b []byte) []byte { b[20] ^= 1; return b }, "corrupt producer snapshot"},
-		"epochs":              {"leader-epoch-checkpoint", func(b []byte) []byte { return append(b, "x\n"...) }, "malformed checkpoint"},
-		"topic id":            {"partition.metadata", func([]byte) []byte { return []byte("version: 0\n") }, "partition.metadata"},
+		"checksum": {
+			"00000000000000000000.log", func(b []byte) []byte { b[100] ^= 1; return b }, "wrong checksum",
+		},
+		"torn tail": {
+			"00000000000000000000.log",
+			func(b []byte) []byte { return b[:len(b)-3] },
+			"invalid bytes at the end of 00000000000000000000.log",
+		},
+		"zero tail": {
+			"00000000000000000000.log",
+			func(b []byte) []byte { return append(b, make([]byte, 100)...) },
+			"Found 100 invalid bytes",
+		},
+		"index position": {
+			"00000000000000000000.index", func(b []byte) []byte { b[7]++; return b }, "Mismatches in :",
+		},
+		"index order": {
+			"00000000000000000000.index", func(b []byte) []byte { b[3] = 255; return b }, "corrupt index file",
+		},
+		"time index": {
+			"00000000000000000000.timeindex",
+			func(b []byte) []byte { b[7]--; return b },
+			"Found timestamp mismatch in :",
+		},
+		"time index's offset": {
+			"00000000000000000000.timeindex",
+			func(b []byte) []byte { b[11]--; return b },
+			"The following indexed offsets are not found in the log",
+		},
+		"snapshot": {
+			"00000000000000000040.snapshot",
+			func(b []byte) []byte { b[20] ^= 1; return b },
+			"corrupt producer snapshot",
+		},
+		"epochs": {
+			"leader-epoch-checkpoint", func(b []byte) []byte { return append(b, "x\n"...) }, "malformed checkpoint",
+		},
+		"topic id": {
+			"partition.metadata", func([]byte) []byte { return []byte("version: 0\n") }, "partition.metadata",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := writeTestLog(t)
@@ -148,18 +186,24 @@ func TestMetadataJSONSupportsAllRecordVersions(t *testing.T) {
 			bare = append(bare, make([]byte, 200)...)
 			_, _, err := metadata.DecodeRecord(bare)
 			var unknown *metadata.UnknownRecordError
-			require.False(t, err != nil && errors.As(err, &unknown), "%s v%d is unknown to the codecs", schema.Name, version)
+			require.False(t, err != nil && errors.As(err, &unknown), "%s v%d is unknown to the codecs", schema.Name,
+				version)
 			layout, err := schema.layout(version)
 			require.NoError(t, err)
 			require.True(t, layout.Flexible)
 		}
 	}
 	rack := "r1 \"quoted\" é"
-	value := metadata.AppendRecord(nil, &metadata.RegisterBrokerRecord{BrokerID: 3, Rack: &rack, EndPoints: []metadata.BrokerEndpoint{{Name: "N", Host: "h", Port: 65535}}}, 1)
+	value := metadata.AppendRecord(nil, &metadata.RegisterBrokerRecord{
+		BrokerID:  3,
+		Rack:      &rack,
+		EndPoints: []metadata.BrokerEndpoint{{Name: "N", Host: "h", Port: 65535}},
+	}, 1)
 	text, err := schemas.metadataJSON(&recordReader{b: value})
 	require.NoError(t, err)
 	require.True(t, json.Valid([]byte(text)), text)
-	require.Contains(t, text, `{"type":"REGISTER_BROKER_RECORD","version":1,"data":{"brokerId":3,"incarnationId":"AAAAAAAAAAAAAAAAAAAAAA"`)
+	require.Contains(t, text,
+		`{"type":"REGISTER_BROKER_RECORD","version":1,"data":{"brokerId":3,"incarnationId":"AAAAAAAAAAAAAAAAAAAAAA"`)
 	require.Contains(t, text, `"endPoints":[{"name":"N","host":"h","port":65535,"securityProtocol":0}]`)
 	require.Contains(t, text, `"rack":"r1 \"quoted\" é"`)
 	for n := range value {
@@ -174,7 +218,15 @@ func TestMetadataJSONSupportsAllRecordVersions(t *testing.T) {
 
 func TestFormatJavaDouble(t *testing.T) {
 	for v, want := range map[float64]string{
-		0: "0.0", 1: "1.0", -2.5: "-2.5", 1024: "1024.0", 1e7: "1.0E7", 12345678: "1.2345678E7", 0.001: "0.001", 0.0001: "1.0E-4", 9999999: "9999999.0",
+		0:        "0.0",
+		1:        "1.0",
+		-2.5:     "-2.5",
+		1024:     "1024.0",
+		1e7:      "1.0E7",
+		12345678: "1.2345678E7",
+		0.001:    "0.001",
+		0.0001:   "1.0E-4",
+		9999999:  "9999999.0",
 	} {
 		require.Equal(t, want, formatJavaDouble(v))
 	}

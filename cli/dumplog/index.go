@@ -107,8 +107,12 @@ func (d *dumper) dumpTimeIndex(path string) error {
 	return nil
 }
 
-func (d *dumper) verifyTimeIndexEntry(f vfs.File, path string, position int64, e logstore.InspectedTimeEntry, previous int64) error {
-	last, timestamp, emptied := int64(-1), int64(-1), false
+func (d *dumper) verifyTimeIndexEntry(
+	f vfs.File, path string, position int64, e logstore.InspectedTimeEntry, previous int64,
+) error {
+	last := int64(-1)
+	timestamp := int64(-1)
+	emptied := false
 	_, err := logstore.InspectBatches(f, position, math.MaxInt64, func(b logstore.InspectedBatch) error {
 		if b.LastOffset < e.Offset {
 			return nil
@@ -136,11 +140,17 @@ func (d *dumper) verifyTimeIndexEntry(f vfs.File, path string, position int64, e
 		if !emptied {
 			d.errorCount++
 		}
-		d.mismatches.add(timeMismatchTitle, path, fmt.Sprintf("Index timestamp: %d, log timestamp: %d", e.Timestamp, timestamp))
+		d.mismatches.add(
+			timeMismatchTitle, path, fmt.Sprintf("Index timestamp: %d, log timestamp: %d", e.Timestamp, timestamp),
+		)
 	}
 	if previous >= e.Timestamp {
 		d.errorCount++
-		d.mismatches.add(timeOrderTitle, path, fmt.Sprintf("Index timestamp: %d, Previously indexed timestamp: %d", e.Timestamp, previous))
+		d.mismatches.add(
+			timeOrderTitle,
+			path,
+			fmt.Sprintf("Index timestamp: %d, Previously indexed timestamp: %d", e.Timestamp, previous),
+		)
 	}
 	return nil
 }

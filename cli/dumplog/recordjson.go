@@ -32,7 +32,9 @@ func (d *dumper) formatMetadataRecord(value []byte, offset int64) string {
 }
 
 func (s *recordSchemas) metadataJSON(r *recordReader) (string, error) {
-	frame, key, version := r.readUvarint(), r.readUvarint(), r.readUvarint()
+	frame := r.readUvarint()
+	key := r.readUvarint()
+	version := r.readUvarint()
 	if r.err != nil {
 		return "", r.err
 	}
@@ -73,7 +75,8 @@ var errUnknownType = errors.New("Unknown record type") //nolint:staticcheck // m
 func (s *recordSchemas) coordinatorJSON(coordinator string, key, value []byte) (keyJSON, valueJSON string, err error) {
 	r := recordReader{b: key}
 	recordType := uint16(r.readUint(2))
-	keySchema, valueSchema := s.keys[coordinatorRecordType{coordinator, recordType}], s.values[coordinatorRecordType{coordinator, recordType}]
+	keySchema := s.keys[coordinatorRecordType{coordinator, recordType}]
+	valueSchema := s.values[coordinatorRecordType{coordinator, recordType}]
 	if r.err == nil && (keySchema == nil || valueSchema == nil) {
 		return "", "", fmt.Errorf("%w %d", errUnknownType, recordType)
 	}
@@ -104,7 +107,10 @@ func (s *recordSchemas) coordinatorJSON(coordinator string, key, value []byte) (
 // consumerProtocolJSON decodes a classic group member's subscription or assignment. It returns
 // false for other fields and for malformed data.
 func (s *recordSchemas) consumerProtocolJSON(field string, b []byte) (string, bool) {
-	name := map[string]string{"subscription": "ConsumerProtocolSubscription", "assignment": "ConsumerProtocolAssignment"}[field]
+	name := map[string]string{
+		"subscription": "ConsumerProtocolSubscription",
+		"assignment":   "ConsumerProtocolAssignment",
+	}[field]
 	schema := s.byName[name]
 	if schema == nil || len(b) < 2 {
 		return "", false
@@ -132,7 +138,9 @@ func upperSnakeCase(name string) string {
 
 // controlRecordSchemas maps each KRaft control record type to its label in Kafka's output and its
 // schema name.
-var controlRecordSchemas = map[protocol.ControlType]struct{ title, schema string }{ //nolint:gochecknoglobals // read-only lookup table
+//
+//nolint:gochecknoglobals // read-only lookup table
+var controlRecordSchemas = map[protocol.ControlType]struct{ title, schema string }{
 	protocol.ControlLeaderChange:   {"LeaderChange:", "LeaderChangeMessage"},
 	protocol.ControlSnapshotHeader: {"SnapshotHeader", "SnapshotHeaderRecord"},
 	protocol.ControlSnapshotFooter: {"SnapshotFooter", "SnapshotFooterRecord"},

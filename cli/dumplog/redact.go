@@ -29,7 +29,8 @@ func (r *redactor) filter(field, value string) string {
 		name, _ := strconv.Unquote(value)
 		definition := config.Lookup(config.BrokerScope, name)
 		r.sensitive = definition == nil || definition.Sensitive()
-	case field == "salt", field == "stored_key", field == "server_key", field == "value" && r.sensitive && value != "null":
+	case field == "salt", field == "stored_key", field == "server_key",
+		field == "value" && r.sensitive && value != "null":
 		r.redacted = true
 		return strconv.Quote(redactedText)
 	}

@@ -18,8 +18,10 @@ func TestMetadataSecretsAreRedactedByDefault(t *testing.T) {
 	zeros := make([]byte, 3) // "AAAA" in base64.
 	for record, secret := range map[metadata.Record]bool{
 		&metadata.UserScramCredentialRecord{Name: "a", Salt: zeros, StoredKey: zeros, ServerKey: zeros}: true,
-		setting(4, "listener.name.ext.ssl.keystore.password"):                                           true, setting(4, "ssl.key.password"): true,
-		setting(4, "log.retention.ms"): false, setting(2, "retention.ms"): false,
+		setting(4, "listener.name.ext.ssl.keystore.password"):                                           true,
+		setting(4, "ssl.key.password"):                                                                  true,
+		setting(4, "log.retention.ms"):                                                                  false,
+		setting(2, "retention.ms"):                                                                      false,
 	} {
 		value := metadata.AppendRecord(nil, record, 0)
 		require.Equal(t, secret, schemas.hasSecrets(value))

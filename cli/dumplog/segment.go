@@ -27,17 +27,20 @@ func (d *dumper) dumpSegment(path string) error {
 	end, err := logstore.InspectBatches(f, 0, d.maxBytes, func(b logstore.InspectedBatch) error {
 		d.printBatch(b)
 		if !b.Valid {
-			d.reportError("%s: the batch at position %d (offset %d) has a wrong checksum\n", path, b.Position, b.BaseOffset)
+			d.reportError("%s: the batch at position %d (offset %d) has a wrong checksum\n", path, b.Position,
+				b.BaseOffset)
 		}
 		if b.BaseOffset <= lastBatch {
-			d.reportError("%s: the batch at position %d has offset %d after %d\n", path, b.Position, b.BaseOffset, lastBatch)
+			d.reportError("%s: the batch at position %d has offset %d after %d\n", path, b.Position, b.BaseOffset,
+				lastBatch)
 		}
 		lastBatch = b.LastOffset
 		if !d.deep {
 			return nil
 		}
 		if b.Batch == nil {
-			d.reportError("%s: the message set at position %d uses a legacy format; skipping its records\n", path, b.Position)
+			d.reportError("%s: the message set at position %d uses a legacy format; skipping its records\n", path,
+				b.Position)
 			return nil
 		}
 		if err := d.dumpRecords(path, b.Batch, &lastRecord); err != nil {
@@ -82,7 +85,9 @@ func (d *dumper) printSegmentHeader(path string) {
 }
 
 func (d *dumper) printBatch(b logstore.InspectedBatch) {
-	timestampType, crc, largest := "NO_TIMESTAMP_TYPE", binary.BigEndian.Uint32(b.Bytes[12:]), int64(-1)
+	timestampType := "NO_TIMESTAMP_TYPE"
+	crc := binary.BigEndian.Uint32(b.Bytes[12:])
+	largest := int64(-1)
 	var codec protocol.Codec
 	if p := b.Batch; p != nil {
 		horizon := "OptionalLong.empty"
@@ -91,7 +96,8 @@ func (d *dumper) printBatch(b logstore.InspectedBatch) {
 		}
 		d.printf("baseOffset: %d lastOffset: %d count: %d baseSequence: %d lastSequence: %d producerId: %d producerEpoch: %d "+
 			"partitionLeaderEpoch: %d isTransactional: %t isControl: %t deleteHorizonMs: %s",
-			p.BaseOffset(), p.LastOffset(), p.Count(), p.BaseSequence(), p.LastSequence(), p.ProducerID(), p.ProducerEpoch(),
+			p.BaseOffset(), p.LastOffset(), p.Count(), p.BaseSequence(), p.LastSequence(), p.ProducerID(),
+			p.ProducerEpoch(),
 			p.LeaderEpoch(), p.IsTransactional(), p.IsControl(), horizon)
 		timestampType, codec, crc, largest = timestampTypeName(p), p.Codec(), p.CRC(), p.MaxTimestamp()
 	} else {
@@ -154,7 +160,8 @@ func (d *dumper) printRecord(b protocol.Batch, r *protocol.Record, offset int64)
 			keys[i] = h.Key
 		}
 		d.printf("| offset: %d %s: %d keySize: %d valueSize: %d sequence: %d headerKeys: [%s]",
-			offset, timestampTypeName(b), timestamp, nullableSize(r.Key), nullableSize(r.Value), sequence, strings.Join(keys, ","))
+			offset, timestampTypeName(b), timestamp, nullableSize(r.Key), nullableSize(r.Value), sequence,
+			strings.Join(keys, ","))
 		if b.IsControl() {
 			d.printControlRecord(r)
 		}

@@ -28,9 +28,11 @@ func ACLs() *cobra.Command {
 		f.StringArray("delegation-token", nil, "a delegation token, or * for all")
 		f.StringArray("user-principal", nil, "user principal resource, for delegation token operations")
 		f.Bool("cluster", false, "the cluster resource")
-		f.String("resource-pattern-type", "literal", "literal or prefixed; --list and --remove also accept any (both types) and match (all patterns that match the name)")
-		f.StringArray("operation", []string{"All"}, "Read, Write, Create, Delete, Alter, Describe, ClusterAction, AlterConfigs, DescribeConfigs, "+
-			"IdempotentWrite, CreateTokens, DescribeTokens, TwoPhaseCommit or All")
+		f.String("resource-pattern-type", "literal",
+			"literal or prefixed; --list and --remove also accept any (both types) and match (all patterns that match the name)")
+		f.StringArray("operation", []string{"All"},
+			"Read, Write, Create, Delete, Alter, Describe, ClusterAction, AlterConfigs, DescribeConfigs, "+
+				"IdempotentWrite, CreateTokens, DescribeTokens, TwoPhaseCommit or All")
 		f.StringArray("allow-principal", nil, "principal to allow, such as User:alice; User:* matches all users")
 		f.StringArray("deny-principal", nil, "principal to deny; deny takes precedence over allow")
 		f.StringArray("allow-host", nil, "host from which --allow-principal is allowed (default: all hosts)")
@@ -55,9 +57,12 @@ func runACLs(l *commandLine) error {
 	case l.hasFlag("remove"):
 		handler = removeACLs
 	}
-	if !slices.Contains([]string{"any", "match", "literal", "prefixed"}, strings.ToLower(l.stringFlag("resource-pattern-type"))) {
+	if !slices.Contains(
+		[]string{"any", "match", "literal", "prefixed"}, strings.ToLower(l.stringFlag("resource-pattern-type")),
+	) {
 		handler = func(*commandLine) error {
-			return fmt.Errorf("Cannot parse argument '%s' of option resource-pattern-type", l.stringFlag("resource-pattern-type"))
+			return fmt.Errorf("Cannot parse argument '%s' of option resource-pattern-type",
+				l.stringFlag("resource-pattern-type"))
 		}
 	}
 	err := handler(l)
@@ -79,7 +84,9 @@ func validateACLsFlags(l *commandLine) error {
 		return l.usageErrorf("Command must include exactly one action: --list, --add, --remove. ")
 	}
 	if err := errors.Join(
-		l.rejectConflicts("list", "producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"),
+		l.rejectConflicts(
+			"list", "producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal",
+		),
 		l.rejectConflicts("producer", "operation", "deny-principal", "deny-host"),
 		l.rejectConflicts("consumer", "operation", "deny-principal", "deny-host")); err != nil {
 		return err
@@ -91,7 +98,9 @@ func validateACLsFlags(l *commandLine) error {
 		return l.usageErrorf("With --producer you must specify a --topic")
 	case l.hasFlag("idempotent") && !l.hasFlag("producer"):
 		return l.usageErrorf("The --idempotent option is only available if --producer is set")
-	case l.hasFlag("consumer") && (l.countFlags("topic", "group") < 2 || !l.hasFlag("producer") && l.countFlags("cluster", "transactional-id") > 0):
+	case l.hasFlag("consumer") &&
+		(l.countFlags("topic", "group") < 2 ||
+			!l.hasFlag("producer") && l.countFlags("cluster", "transactional-id") > 0):
 		return l.usageErrorf("With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
 	}
 	return nil
@@ -116,7 +125,8 @@ type aclEntry struct {
 }
 
 func (r aclEntry) String() string {
-	return fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%v)", r.principal, r.host, operationName(r.operation), r.permission)
+	return fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%v)",
+		r.principal, r.host, operationName(r.operation), r.permission)
 }
 
 // aclOperationTwoPhaseCommit is the TWO_PHASE_COMMIT operation (KIP-939), which kmsg does not
@@ -174,7 +184,9 @@ func (l *commandLine) resourcePatterns() []resourcePattern {
 		}
 	}
 	if l.hasFlag("idempotent") || l.hasFlag("cluster") && pattern == kmsg.ACLResourcePatternTypeLiteral {
-		list = append(list, resourcePattern{kmsg.ACLResourceTypeCluster, clusterResourceName, kmsg.ACLResourcePatternTypeLiteral})
+		list = append(list, resourcePattern{
+			kmsg.ACLResourceTypeCluster, clusterResourceName, kmsg.ACLResourcePatternTypeLiteral,
+		})
 	}
 	return list
 }
@@ -237,7 +249,8 @@ func (l *commandLine) requestedACLs() ([]resourceACLs, error) {
 			for i, o := range allowed {
 				names[i] = operationName(o)
 			}
-			return nil, l.usageErrorf("ResourceType %v only supports operations [%s]", r.kind, strings.Join(names, ", "))
+			return nil, l.usageErrorf("ResourceType %v only supports operations [%s]",
+				r.kind, strings.Join(names, ", "))
 		}
 		list = append(list, resourceACLs{r, entries})
 	}
@@ -249,7 +262,9 @@ func (l *commandLine) roleOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperat
 	var list []kmsg.ACLOperation
 	if l.hasFlag("producer") {
 		list = append(list, map[kmsg.ACLResourceType][]kmsg.ACLOperation{
-			kmsg.ACLResourceTypeTopic:           {kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe, kmsg.ACLOperationCreate},
+			kmsg.ACLResourceTypeTopic: {
+				kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe, kmsg.ACLOperationCreate,
+			},
 			kmsg.ACLResourceTypeTransactionalId: {kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe},
 		}[kind]...)
 		if l.hasFlag("idempotent") && kind == kmsg.ACLResourceTypeCluster {
@@ -269,16 +284,21 @@ func (l *commandLine) roleOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperat
 // supportedOperations returns the ACL operations that are valid for a resource type.
 func supportedOperations(kind kmsg.ACLResourceType) []kmsg.ACLOperation {
 	const (
-		read, write, create, remove    = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete
+		read, write, create, remove = kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate,
+			kmsg.ACLOperationDelete
 		alter, describe                = kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe
 		describeConfigs, alterConfigs  = kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs
 		clusterAction, idempotentWrite = kmsg.ACLOperationClusterAction, kmsg.ACLOperationIdempotentWrite
 		createTokens, describeTokens   = kmsg.ACLOperationCreateTokens, kmsg.ACLOperationDescribeTokens
 	)
 	return append(map[kmsg.ACLResourceType][]kmsg.ACLOperation{
-		kmsg.ACLResourceTypeTopic:           {read, write, create, remove, alter, describe, describeConfigs, alterConfigs},
-		kmsg.ACLResourceTypeGroup:           {read, remove, describe, describeConfigs, alterConfigs},
-		kmsg.ACLResourceTypeCluster:         {create, alter, describe, clusterAction, describeConfigs, alterConfigs, idempotentWrite},
+		kmsg.ACLResourceTypeTopic: {
+			read, write, create, remove, alter, describe, describeConfigs, alterConfigs,
+		},
+		kmsg.ACLResourceTypeGroup: {read, remove, describe, describeConfigs, alterConfigs},
+		kmsg.ACLResourceTypeCluster: {
+			create, alter, describe, clusterAction, describeConfigs, alterConfigs, idempotentWrite,
+		},
 		kmsg.ACLResourceTypeTransactionalId: {write, describe, aclOperationTwoPhaseCommit},
 		kmsg.ACLResourceTypeDelegationToken: {describe},
 		kmsg.ACLResourceTypeUser:            {createTokens, describeTokens},
@@ -308,7 +328,9 @@ func addACLs(l *commandLine) error {
 			return err
 		}
 		r.entries = slices.DeleteFunc(r.entries, func(new aclEntry) bool {
-			exists := slices.ContainsFunc(existing, func(t resourceACLs) bool { return slices.Contains(t.entries, new) })
+			exists := slices.ContainsFunc(existing, func(t resourceACLs) bool {
+				return slices.Contains(t.entries, new)
+			})
 			if exists {
 				l.printf("Acl (pattern=%v, entry=%v) already exists.\n", r.resourcePattern, new)
 			}
@@ -329,25 +351,34 @@ func (a *adminClient) createACLs(r resourceACLs) error {
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, entry := range r.entries {
 		c := kmsg.NewCreateACLsRequestCreation()
-		c.ResourceType, c.ResourceName, c.ResourcePatternType = r.kind, r.name, r.pattern
-		c.Principal, c.Host, c.Operation, c.PermissionType = entry.principal, entry.host, entry.operation, entry.permission
+		c.ResourceType = r.kind
+		c.ResourceName = r.name
+		c.ResourcePatternType = r.pattern
+		c.Principal = entry.principal
+		c.Host = entry.host
+		c.Operation = entry.operation
+		c.PermissionType = entry.permission
 		req.Creations = append(req.Creations, c)
 	}
 	resp, err := sendRequest[*kmsg.CreateACLsResponse](a, req)
 	if err != nil {
 		return err
 	}
-	return firstAPIError(resp.Results, func(r kmsg.CreateACLsResponseResult) (int16, *string) { return r.ErrorCode, r.ErrorMessage })
+	return firstAPIError(resp.Results, func(r kmsg.CreateACLsResponseResult) (int16, *string) {
+		return r.ErrorCode, r.ErrorMessage
+	})
 }
 
 // describeACLs returns the ACLs that match filter, grouped and sorted by resource.
 func (a *adminClient) describeACLs(filter resourcePattern) ([]resourceACLs, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType, req.ResourcePatternType = filter.kind, filter.pattern
+	req.ResourceType = filter.kind
+	req.ResourcePatternType = filter.pattern
 	if filter.name != "" {
 		req.ResourceName = &filter.name
 	}
-	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	req.Operation = kmsg.ACLOperationAny
+	req.PermissionType = kmsg.ACLPermissionTypeAny
 	resp, err := sendRequest[*kmsg.DescribeACLsResponse](a, req)
 	if err != nil {
 		return nil, err
@@ -402,7 +433,9 @@ func listACLs(l *commandLine) error {
 // printACLs prints the ACLs of a principal, or all ACLs if principal is empty.
 func printACLs(l *commandLine, list []resourceACLs, principal string) {
 	for _, r := range list {
-		entries := slices.DeleteFunc(slices.Clone(r.entries), func(r aclEntry) bool { return principal != "" && r.principal != principal })
+		entries := slices.DeleteFunc(slices.Clone(r.entries), func(r aclEntry) bool {
+			return principal != "" && r.principal != principal
+		})
 		if len(entries) > 0 {
 			l.printf("Current ACLs for resource `%v`:\n%s\n\n", r.resourcePattern, formatACLEntries(entries))
 		}
@@ -421,9 +454,11 @@ func removeACLs(l *commandLine) error {
 	defer a.close()
 	stdin := bufio.NewReader(l.in)
 	for _, r := range list {
-		prompt := fmt.Sprintf("Are you sure you want to delete all ACLs for resource filter `%v`? (y/n)", r.resourcePattern)
+		prompt := fmt.Sprintf("Are you sure you want to delete all ACLs for resource filter `%v`? (y/n)",
+			r.resourcePattern)
 		if len(r.entries) > 0 {
-			prompt = fmt.Sprintf("Are you sure you want to remove ACLs: \n %s\n from resource filter `%v`? (y/n)", formatACLEntries(r.entries), r.resourcePattern)
+			prompt = fmt.Sprintf("Are you sure you want to remove ACLs: \n %s\n from resource filter `%v`? (y/n)",
+				formatACLEntries(r.entries), r.resourcePattern)
 		}
 		if !l.hasFlag("force") {
 			l.printf("%s\n", prompt)
@@ -451,14 +486,20 @@ func (a *adminClient) deleteACLs(r resourceACLs) error {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	add := func(change func(*kmsg.DeleteACLsRequestFilter)) {
 		f := kmsg.NewDeleteACLsRequestFilter()
-		f.ResourceType, f.ResourceName, f.ResourcePatternType = r.kind, &r.name, r.pattern
-		f.Operation, f.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+		f.ResourceType = r.kind
+		f.ResourceName = &r.name
+		f.ResourcePatternType = r.pattern
+		f.Operation = kmsg.ACLOperationAny
+		f.PermissionType = kmsg.ACLPermissionTypeAny
 		change(&f)
 		req.Filters = append(req.Filters, f)
 	}
 	for _, entry := range r.entries {
 		add(func(f *kmsg.DeleteACLsRequestFilter) {
-			f.Principal, f.Host, f.Operation, f.PermissionType = &entry.principal, &entry.host, entry.operation, entry.permission
+			f.Principal = &entry.principal
+			f.Host = &entry.host
+			f.Operation = entry.operation
+			f.PermissionType = entry.permission
 		})
 	}
 	if len(r.entries) == 0 {
@@ -468,5 +509,7 @@ func (a *adminClient) deleteACLs(r resourceACLs) error {
 	if err != nil {
 		return err
 	}
-	return firstAPIError(resp.Results, func(r kmsg.DeleteACLsResponseResult) (int16, *string) { return r.ErrorCode, r.ErrorMessage })
+	return firstAPIError(resp.Results, func(r kmsg.DeleteACLsResponseResult) (int16, *string) {
+		return r.ErrorCode, r.ErrorMessage
+	})
 }

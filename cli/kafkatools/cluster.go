@@ -46,7 +46,9 @@ func (a *adminClient) describeCluster(fenced bool) (*kmsg.DescribeClusterRespons
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int {
+		return cmp.Compare(a.NodeID, b.NodeID)
+	})
 	return resp, errorForCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
@@ -122,7 +124,8 @@ func listEndpoints(l *commandLine, a *adminClient) error {
 
 // BrokerAPIVersions returns the kafka-broker-api-versions command.
 func BrokerAPIVersions() *cobra.Command {
-	return newToolCommand("broker-api-versions", "This tool helps to retrieve broker version information.", addConnectionFlags, withAdminClient(printAPIVersions, "bootstrap-server"))
+	return newToolCommand("broker-api-versions", "This tool helps to retrieve broker version information.",
+		addConnectionFlags, withAdminClient(printAPIVersions, "bootstrap-server"))
 }
 
 func printAPIVersions(l *commandLine, a *adminClient) error {
@@ -135,9 +138,11 @@ func printAPIVersions(l *commandLine, a *adminClient) error {
 		if a.controller != nil && node.NodeID == cluster.ControllerID {
 			target = a.controller
 		}
-		l.printf("%s:%d (id: %d rack: %s isFenced: %t) -> ", node.Host, node.Port, node.NodeID, stringOrNull(node.Rack), node.IsFenced)
+		l.printf("%s:%d (id: %d rack: %s isFenced: %t) -> ",
+			node.Host, node.Port, node.NodeID, stringOrNull(node.Rack), node.IsFenced)
 		req := kmsg.NewPtrApiVersionsRequest()
-		req.ClientSoftwareName, req.ClientSoftwareVersion = "minikafka-tools", KafkaVersion
+		req.ClientSoftwareName = "minikafka-tools"
+		req.ClientSoftwareVersion = KafkaVersion
 		resp, err := target.Request(a.ctx, req)
 		if err != nil {
 			l.printf("ERROR: %v\n", err)
@@ -161,7 +166,8 @@ func formatAPIVersions(supported []kmsg.ApiVersionsResponseApiKey) []string {
 	for _, k := range supported {
 		versions[k.ApiKey] = k
 	}
-	renamed := strings.NewReplacer("SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ProducerID", "ProducerId", "PartitionAssignments", "PartitionReassignments")
+	renamed := strings.NewReplacer("SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ProducerID", "ProducerId",
+		"PartitionAssignments", "PartitionReassignments")
 	var list []string
 	for key := range int16(kmsg.MaxKey + 1) {
 		name := renamed.Replace(kmsg.NameForKey(key))
@@ -184,7 +190,8 @@ func formatAPIVersions(supported []kmsg.ApiVersionsResponseApiKey) []string {
 		delete(versions, key)
 	}
 	for _, key := range slices.Sorted(maps.Keys(versions)) {
-		list = append(list, fmt.Sprintf("UNKNOWN(%d): %d to %d", key, versions[key].MinVersion, versions[key].MaxVersion))
+		list = append(list, fmt.Sprintf("UNKNOWN(%d): %d to %d", key, versions[key].MinVersion,
+			versions[key].MaxVersion))
 	}
 	return list
 }

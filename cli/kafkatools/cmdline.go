@@ -32,7 +32,9 @@ type commandLine struct {
 }
 
 func newCommandLine(cmd *cobra.Command, args []string) *commandLine {
-	l := &commandLine{cmd.Context(), cmd.Flags(), args, cmd.InOrStdin(), bufio.NewWriter(cmd.OutOrStdout()), cmd.ErrOrStderr()}
+	l := &commandLine{
+		cmd.Context(), cmd.Flags(), args, cmd.InOrStdin(), bufio.NewWriter(cmd.OutOrStdout()), cmd.ErrOrStderr(),
+	}
 	if l.ctx == nil {
 		l.ctx = context.Background()
 	}
@@ -45,7 +47,9 @@ var errAlreadyReported = errors.New("")
 // newToolCommand returns a command that parses options like JOpt Simple, which most Kafka tools
 // use: -topic equals --topic, and an option with an optional argument consumes the next argument
 // unless that is an option. run must validate the options.
-func newToolCommand(name, description string, define func(*pflag.FlagSet), run func(*commandLine) error) *cobra.Command {
+func newToolCommand(
+	name, description string, define func(*pflag.FlagSet), run func(*commandLine) error,
+) *cobra.Command {
 	cmd := &cobra.Command{Use: name + " --bootstrap-server HOST:PORT", Short: description, DisableFlagParsing: true}
 	define(cmd.Flags())
 	cmd.Flags().SortFlags = true

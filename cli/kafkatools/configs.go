@@ -54,34 +54,44 @@ func (n entityNameFlag) Set(value string) error {
 // such as "topics".
 func entityShorthandFlags() [][2]string {
 	return [][2]string{
-		{"topic", "topics"}, {"client", "clients"}, {"user", "users"}, {"broker", "brokers"}, {"broker-logger", "broker-loggers"},
-		{"ip", "ips"}, {"client-metrics", "client-metrics"}, {"group", "groups"},
+		{"topic", "topics"},
+		{"client", "clients"},
+		{"user", "users"},
+		{"broker", "brokers"},
+		{"broker-logger", "broker-loggers"},
+		{"ip", "ips"},
+		{"client-metrics", "client-metrics"},
+		{"group", "groups"},
 	}
 }
 
 // Configs returns the kafka-configs command.
 func Configs() *cobra.Command {
 	var names []string
-	return newToolCommand("configs", "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("bootstrap-controller", "", "controllers to connect to instead of brokers")
-		f.Bool("describe", false, "describe configs")
-		f.Bool("alter", false, "alter configs")
-		f.Bool("all", false, "include static and default configs")
-		f.StringArray("entity-type", nil, "topics, brokers, groups, clients, users, ips, client-metrics, broker-loggers")
-		f.Var(entityNameFlag{&names, false}, "entity-name", "entity name (default: all entities of the type)")
-		f.Var(entityNameFlag{&names, true}, "entity-default", "select the default entity, whose configs apply unless overridden")
-		f.Lookup("entity-default").NoOptDefVal = "true"
-		for _, kind := range entityShorthandFlags() {
-			f.String(kind[0], "", "short for --entity-type "+kind[1]+" --entity-name")
-			if slices.Contains([]string{"client", "user", "broker", "ip"}, kind[0]) {
-				f.Bool(kind[0]+"-defaults", false, "short for --entity-type "+kind[1]+" --entity-default")
+	return newToolCommand("configs",
+		"This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("bootstrap-controller", "", "controllers to connect to instead of brokers")
+			f.Bool("describe", false, "describe configs")
+			f.Bool("alter", false, "alter configs")
+			f.Bool("all", false, "include static and default configs")
+			f.StringArray("entity-type", nil,
+				"topics, brokers, groups, clients, users, ips, client-metrics, broker-loggers")
+			f.Var(entityNameFlag{&names, false}, "entity-name", "entity name (default: all entities of the type)")
+			f.Var(entityNameFlag{&names, true}, "entity-default",
+				"select the default entity, whose configs apply unless overridden")
+			f.Lookup("entity-default").NoOptDefVal = "true"
+			for _, kind := range entityShorthandFlags() {
+				f.String(kind[0], "", "short for --entity-type "+kind[1]+" --entity-name")
+				if slices.Contains([]string{"client", "user", "broker", "ip"}, kind[0]) {
+					f.Bool(kind[0]+"-defaults", false, "short for --entity-type "+kind[1]+" --entity-default")
+				}
 			}
-		}
-		f.String("add-config", "", "k1=v1,k2=[v1,v2],k3=v3")
-		f.String("add-config-file", "", "a file with properties to set")
-		f.String("delete-config", "", "k1,k2")
-	}, func(l *commandLine) error { return runConfigs(l, names) })
+			f.String("add-config", "", "k1=v1,k2=[v1,v2],k3=v3")
+			f.String("add-config-file", "", "a file with properties to set")
+			f.String("delete-config", "", "k1,k2")
+		}, func(l *commandLine) error { return runConfigs(l, names) })
 }
 
 func runConfigs(l *commandLine, names []string) error {
@@ -116,7 +126,8 @@ func runConfigs(l *commandLine, names []string) error {
 		err = describeConfigs(l, a, entities[0])
 	}
 	if r := new(apiError); errors.As(err, &r) {
-		return fmt.Errorf("Error while executing config command with args '%s'\n%w", strings.Join(l.args, " "), asJavaException(err))
+		return fmt.Errorf("Error while executing config command with args '%s'\n%w",
+			strings.Join(l.args, " "), asJavaException(err))
 	}
 	return err
 }
@@ -133,7 +144,9 @@ func (l *commandLine) configEntities(names []string) ([]configEntity, error) {
 	}
 	for _, kind := range entityShorthandFlags() {
 		if l.hasFlag(kind[0] + "-defaults") {
-			kinds, names, short = append(kinds, kind[1]), append(names, ""), true
+			kinds = append(kinds, kind[1])
+			names = append(names, "")
+			short = true
 		}
 	}
 	if l.countFlags("bootstrap-server", "bootstrap-controller") == 0 {
@@ -152,7 +165,8 @@ func (l *commandLine) configEntities(names []string) ([]configEntity, error) {
 	case len(kinds) > 1 && !slices.Equal(slices.Sorted(slices.Values(kinds)), []string{"clients", "users"}):
 		return nil, errors.New("Only 'users' and 'clients' entity types may be specified together")
 	case short && l.countFlags("entity-type", "entity-name", "entity-default") > 0:
-		return nil, errors.New("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
+		return nil, errors.New(
+			"--entity-{type,name,default} should not be used in conjunction with specific entity flags")
 	case l.countFlags("bootstrap-server", "bootstrap-controller") == 2:
 		return nil, errors.New("Only one of --bootstrap-server or --bootstrap-controller can be specified")
 	case len(names) > len(kinds):
@@ -172,7 +186,8 @@ func (l *commandLine) validateEntities(list []configEntity) error {
 	first := list[0]
 	withDefault := slices.Contains([]string{"users", "clients", "brokers", "ips"}, first.kind)
 	if _, err := strconv.Atoi(first.name); err != nil && first.name != "" && strings.HasPrefix(first.kind, "broker") {
-		return fmt.Errorf("The entity name for %s must be a valid integer broker id, but it is: %s", first.kind, first.name)
+		return fmt.Errorf("The entity name for %s must be a valid integer broker id, but it is: %s",
+			first.kind, first.name)
 	}
 	if l.hasFlag("describe") {
 		if !withDefault && l.hasFlag("entity-default") {
@@ -185,13 +200,15 @@ func (l *commandLine) validateEntities(list []configEntity) error {
 	}
 	switch {
 	case withDefault && first.all:
-		return errors.New("An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
+		return errors.New(
+			"An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
 	case !withDefault && first.name == "":
 		return fmt.Errorf("An entity name must be specified with --alter of %s", first.kind)
 	case l.countFlags("add-config", "add-config-file") == 2:
 		return errors.New("Only one of --add-config or --add-config-file must be specified")
 	case l.countFlags("add-config", "add-config-file", "delete-config") == 0:
-		return errors.New("At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
+		return errors.New(
+			"At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
 	case list[len(list)-1].all:
 		return errors.New("An entity name must be specified for every entity type")
 	}
@@ -254,12 +271,15 @@ func alterConfigs(l *commandLine, a *adminClient, e configEntity, set properties
 	resource.ResourceName = e.name
 	for _, name := range l.configsToDelete() {
 		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		c.Name, c.Op = name, kmsg.IncrementalAlterConfigOpDelete
+		c.Name = name
+		c.Op = kmsg.IncrementalAlterConfigOpDelete
 		resource.Configs = append(resource.Configs, c)
 	}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		c.Name, c.Op, c.Value = name, kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr(set[name])
+		c.Name = name
+		c.Op = kmsg.IncrementalAlterConfigOpSet
+		c.Value = kmsg.StringPtr(set[name])
 		resource.Configs = append(resource.Configs, c)
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -356,9 +376,11 @@ func describeConfigs(l *commandLine, a *adminClient, e configEntity) error {
 func describeEntity(l *commandLine, a *adminClient, e configEntity) error {
 	kind, source := e.resourceType()
 	resource := kmsg.NewDescribeConfigsRequestResource()
-	resource.ResourceType, resource.ResourceName = kind, e.name
+	resource.ResourceType = kind
+	resource.ResourceName = e.name
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources, req.IncludeSynonyms = append(req.Resources, resource), true
+	req.Resources = append(req.Resources, resource)
+	req.IncludeSynonyms = true
 	resp, err := sendRequest[*kmsg.DescribeConfigsResponse](a, req)
 	if err != nil {
 		return err
@@ -376,7 +398,9 @@ func describeEntity(l *commandLine, a *adminClient, e configEntity) error {
 		if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
-		slices.SortFunc(r.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
+		slices.SortFunc(r.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
+			return strings.Compare(a.Name, b.Name)
+		})
 		for _, c := range r.Configs {
 			if !l.hasFlag("all") && c.Source != source {
 				continue
@@ -385,7 +409,8 @@ func describeEntity(l *commandLine, a *adminClient, e configEntity) error {
 			for i, s := range c.ConfigSynonyms {
 				synonyms[i] = fmt.Sprintf("%s:%s=%s", configSourceName(s.Source), s.Name, stringOrNull(s.Value))
 			}
-			l.printf("  %s=%s sensitive=%t synonyms={%s}\n", c.Name, stringOrNull(c.Value), c.IsSensitive, strings.Join(synonyms, ", "))
+			l.printf("  %s=%s sensitive=%t synonyms={%s}\n",
+				c.Name, stringOrNull(c.Value), c.IsSensitive, strings.Join(synonyms, ", "))
 		}
 	}
 	return nil

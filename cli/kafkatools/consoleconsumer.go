@@ -21,31 +21,34 @@ import (
 
 // ConsoleConsumer returns the kafka-console-consumer command.
 func ConsoleConsumer() *cobra.Command {
-	return newToolCommand("console-consumer", "This tool helps to read data from Kafka topics and outputs it to standard output.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("topic", "", "topic name")
-		f.String("include", "", "regular expression that selects topics")
-		f.Int("partition", 0, "consume only this partition, from the latest offset unless --offset is set")
-		f.String("offset", "latest", "start offset in the partition: a number, earliest or latest")
-		f.Bool("from-beginning", false, "start at the earliest offset if the group has no committed offset")
-		f.Int("max-messages", -1, "exit after this many records")
-		f.Int("timeout-ms", -1, "exit if no record arrives within this many milliseconds")
-		f.String("group", "", "the consumer group")
-		f.String("isolation-level", "read_uncommitted", "read_committed skips records of open and aborted transactions")
-		f.Bool("skip-message-on-error", false, "ignored; accepted for compatibility")
-		f.Bool("enable-systest-events", false, "print shutdown_complete on shutdown")
-		f.String("formatter", defaultFormatter, "formatter class: the default, or "+noOpFormatter)
-		f.StringArray("formatter-property", nil, "how records are printed: print.key, print.value, print.timestamp, print.partition, print.offset, "+
-			"print.epoch, print.headers =true|false; key.separator, line.separator, headers.separator, null.literal; "+
-			"key.deserializer, value.deserializer, headers.deserializer")
-		f.StringArray("property", nil, "deprecated alias of --formatter-property")
-		f.String("formatter-config", "", "a file with formatter properties")
-		f.String("key-deserializer", "", "the same as the property key.deserializer")
-		f.String("value-deserializer", "", "the same as the property value.deserializer")
-		f.StringArray("command-property", nil, "consumer config, as name=value")
-		f.StringArray("consumer-property", nil, "deprecated alias of --command-property")
-		f.String("consumer.config", "", "deprecated alias of --command-config")
-	}, runConsoleConsumer)
+	return newToolCommand("console-consumer",
+		"This tool helps to read data from Kafka topics and outputs it to standard output.", func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("topic", "", "topic name")
+			f.String("include", "", "regular expression that selects topics")
+			f.Int("partition", 0, "consume only this partition, from the latest offset unless --offset is set")
+			f.String("offset", "latest", "start offset in the partition: a number, earliest or latest")
+			f.Bool("from-beginning", false, "start at the earliest offset if the group has no committed offset")
+			f.Int("max-messages", -1, "exit after this many records")
+			f.Int("timeout-ms", -1, "exit if no record arrives within this many milliseconds")
+			f.String("group", "", "the consumer group")
+			f.String("isolation-level", "read_uncommitted",
+				"read_committed skips records of open and aborted transactions")
+			f.Bool("skip-message-on-error", false, "ignored; accepted for compatibility")
+			f.Bool("enable-systest-events", false, "print shutdown_complete on shutdown")
+			f.String("formatter", defaultFormatter, "formatter class: the default, or "+noOpFormatter)
+			f.StringArray("formatter-property", nil,
+				"how records are printed: print.key, print.value, print.timestamp, print.partition, print.offset, "+
+					"print.epoch, print.headers =true|false; key.separator, line.separator, headers.separator, null.literal; "+
+					"key.deserializer, value.deserializer, headers.deserializer")
+			f.StringArray("property", nil, "deprecated alias of --formatter-property")
+			f.String("formatter-config", "", "a file with formatter properties")
+			f.String("key-deserializer", "", "the same as the property key.deserializer")
+			f.String("value-deserializer", "", "the same as the property value.deserializer")
+			f.StringArray("command-property", nil, "consumer config, as name=value")
+			f.StringArray("consumer-property", nil, "deprecated alias of --command-property")
+			f.String("consumer.config", "", "deprecated alias of --command-config")
+		}, runConsoleConsumer)
 }
 
 func runConsoleConsumer(l *commandLine) error {
@@ -98,12 +101,17 @@ func validateConsumerFlags(l *commandLine) error {
 	if err := l.requireFlags("bootstrap-server"); err != nil {
 		return err
 	}
-	for _, names := range [][2]string{{"consumer-property", "command-property"}, {"consumer.config", "command-config"}, {"property", "formatter-property"}} {
+	for _, names := range [][2]string{
+		{"consumer-property", "command-property"},
+		{"consumer.config", "command-config"},
+		{"property", "formatter-property"},
+	} {
 		if l.countFlags(names[:]...) == 2 {
 			return l.usageErrorf("Options --%s and --%s cannot be specified together.", names[0], names[1])
 		}
 		if l.hasFlag(names[0]) {
-			l.printf("Option --%s is deprecated and will be removed in a future version. Use --%s instead.\n", names[0], names[1])
+			l.printf("Option --%s is deprecated and will be removed in a future version. Use --%s instead.\n",
+				names[0], names[1])
 		}
 	}
 	return nil
@@ -132,7 +140,9 @@ func (l *commandLine) consumerProperties() (properties.Properties, error) {
 	reset, set := props["auto.offset.reset"]
 	switch {
 	case l.hasFlag("from-beginning") && set && reset != "earliest":
-		return nil, fmt.Errorf("Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', please remove one option", reset)
+		return nil, fmt.Errorf(
+			"Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', please remove one option",
+			reset)
 	case l.hasFlag("from-beginning"):
 		props["auto.offset.reset"] = "earliest"
 	}
@@ -160,7 +170,9 @@ func (l *commandLine) startOffset() (kgo.Offset, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 {
-		return kgo.Offset{}, l.usageErrorf("The provided offset value '%s' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long.", l.stringFlag("offset"))
+		return kgo.Offset{}, l.usageErrorf(
+			"The provided offset value '%s' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long.",
+			l.stringFlag("offset"))
 	}
 	return kgo.NewOffset().At(n), nil
 }
@@ -175,7 +187,9 @@ func (l *commandLine) consumerOpts(props properties.Properties, start kgo.Offset
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if l.hasFlag("partition") {
-		return append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{l.stringFlag("topic"): {int32(l.intFlag("partition")): start}})), nil
+		return append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{l.stringFlag("topic"): {
+			int32(l.intFlag("partition")): start,
+		}})), nil
 	}
 	reset := kgo.NewOffset().AtEnd()
 	switch text := props["auto.offset.reset"]; text {
@@ -185,7 +199,8 @@ func (l *commandLine) consumerOpts(props properties.Properties, start kgo.Offset
 	case "none":
 		reset = kgo.NoResetOffset()
 	default:
-		return nil, fmt.Errorf("Invalid value %s for configuration auto.offset.reset: must be earliest, latest or none", text)
+		return nil, fmt.Errorf("Invalid value %s for configuration auto.offset.reset: must be earliest, latest or none",
+			text)
 	}
 	opts = append(opts, kgo.ConsumeResetOffset(reset))
 	if l.hasFlag("include") {
@@ -198,12 +213,14 @@ func (l *commandLine) consumerOpts(props properties.Properties, start kgo.Offset
 	if props["group.id"] == "" {
 		return opts, nil
 	}
-	opts = append(opts, kgo.ConsumerGroup(props["group.id"]), kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()),
+	opts = append(opts, kgo.ConsumerGroup(props["group.id"]),
+		kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()),
 		kgo.SessionTimeout(props.Millis("session.timeout.ms", 45*time.Second)))
 	if props["enable.auto.commit"] == "false" {
 		opts = append(opts, kgo.DisableAutoCommit())
 	} else {
-		opts = append(opts, kgo.AutoCommitMarks(), kgo.AutoCommitInterval(props.Millis("auto.commit.interval.ms", 5*time.Second)))
+		opts = append(opts, kgo.AutoCommitMarks(),
+			kgo.AutoCommitInterval(props.Millis("auto.commit.interval.ms", 5*time.Second)))
 	}
 	return opts, nil
 }
@@ -213,7 +230,8 @@ func (l *commandLine) consumerOpts(props properties.Properties, start kgo.Offset
 func printRecords(ctx context.Context, l *commandLine, client *kgo.Client, format *messageFormatter) (count int) {
 	maxMessages := l.intFlag("max-messages")
 	for maxMessages < 0 || count < maxMessages {
-		pollCtx, cancel := ctx, context.CancelFunc(func() {})
+		pollCtx := ctx
+		cancel := context.CancelFunc(func() {})
 		if timeout := l.intFlag("timeout-ms"); timeout >= 0 {
 			pollCtx, cancel = context.WithTimeout(ctx, time.Duration(timeout)*time.Millisecond)
 		}
@@ -238,7 +256,8 @@ func printRecords(ctx context.Context, l *commandLine, client *kgo.Client, forma
 			return count
 		}
 		if timedOut && len(records) == 0 {
-			l.printErrf("Error processing message, terminating consumer process: no record for %d ms (--timeout-ms)\n", l.intFlag("timeout-ms"))
+			l.printErrf("Error processing message, terminating consumer process: no record for %d ms (--timeout-ms)\n",
+				l.intFlag("timeout-ms"))
 			return count
 		}
 		if ctx.Err() != nil {

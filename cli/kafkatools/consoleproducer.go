@@ -20,31 +20,33 @@ import (
 
 // ConsoleProducer returns the kafka-console-producer command.
 func ConsoleProducer() *cobra.Command {
-	return newToolCommand("console-producer", "This tool helps to read data from standard input and publish it to Kafka.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("topic", "", "topic name")
-		f.Bool("sync", false, "wait for each record to be acknowledged before sending the next")
-		addOptionalArgFlag(f, "compression-codec", "none, gzip, snappy, lz4 or zstd; gzip if given without a value")
-		f.Int("batch-size", 16384, "batch size in bytes (batch.size)")
-		f.Int("max-partition-memory-bytes", 16384, "deprecated alias of --batch-size")
-		f.Int("message-send-max-retries", 3, "maximum retries per batch (retries)")
-		f.Int("retry-backoff-ms", 100, "backoff between retries (retry.backoff.ms)")
-		f.Int("timeout", 1000, "milliseconds to wait for a batch to fill (linger.ms)")
-		f.String("request-required-acks", "-1", "-1 or all, 1, 0 (acks)")
-		f.Int("request-timeout-ms", 1500, "produce request timeout (request.timeout.ms)")
-		f.Int("metadata-expiry-ms", 300000, "metadata refresh interval (metadata.max.age.ms)")
-		f.Int("max-block-ms", 60000, "how long to wait for metadata (max.block.ms)")
-		f.Int("max-memory-bytes", 32<<20, "maximum bytes of buffered records (buffer.memory)")
-		f.Int("socket-buffer-size", 102400, "ignored; accepted for compatibility")
-		f.String("line-reader", lineReaderClass, "reader class; only the default is supported")
-		f.StringArray("reader-property", nil, "how lines are read: parse.key=true, key.separator=:, parse.headers=true, headers.delimiter, "+
-			"headers.separator, headers.key.separator, ignore.error=true, null.marker")
-		f.StringArray("property", nil, "deprecated alias of --reader-property")
-		f.String("reader-config", "", "a file with reader properties")
-		f.StringArray("command-property", nil, "producer config, as name=value")
-		f.StringArray("producer-property", nil, "deprecated alias of --command-property")
-		f.String("producer.config", "", "deprecated alias of --command-config")
-	}, runConsoleProducer)
+	return newToolCommand("console-producer",
+		"This tool helps to read data from standard input and publish it to Kafka.", func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("topic", "", "topic name")
+			f.Bool("sync", false, "wait for each record to be acknowledged before sending the next")
+			addOptionalArgFlag(f, "compression-codec", "none, gzip, snappy, lz4 or zstd; gzip if given without a value")
+			f.Int("batch-size", 16384, "batch size in bytes (batch.size)")
+			f.Int("max-partition-memory-bytes", 16384, "deprecated alias of --batch-size")
+			f.Int("message-send-max-retries", 3, "maximum retries per batch (retries)")
+			f.Int("retry-backoff-ms", 100, "backoff between retries (retry.backoff.ms)")
+			f.Int("timeout", 1000, "milliseconds to wait for a batch to fill (linger.ms)")
+			f.String("request-required-acks", "-1", "-1 or all, 1, 0 (acks)")
+			f.Int("request-timeout-ms", 1500, "produce request timeout (request.timeout.ms)")
+			f.Int("metadata-expiry-ms", 300000, "metadata refresh interval (metadata.max.age.ms)")
+			f.Int("max-block-ms", 60000, "how long to wait for metadata (max.block.ms)")
+			f.Int("max-memory-bytes", 32<<20, "maximum bytes of buffered records (buffer.memory)")
+			f.Int("socket-buffer-size", 102400, "ignored; accepted for compatibility")
+			f.String("line-reader", lineReaderClass, "reader class; only the default is supported")
+			f.StringArray("reader-property", nil,
+				"how lines are read: parse.key=true, key.separator=:, parse.headers=true, headers.delimiter, "+
+					"headers.separator, headers.key.separator, ignore.error=true, null.marker")
+			f.StringArray("property", nil, "deprecated alias of --reader-property")
+			f.String("reader-config", "", "a file with reader properties")
+			f.StringArray("command-property", nil, "producer config, as name=value")
+			f.StringArray("producer-property", nil, "deprecated alias of --command-property")
+			f.String("producer.config", "", "deprecated alias of --command-config")
+		}, runConsoleProducer)
 }
 
 const lineReaderClass = "org.apache.kafka.tools.LineMessageReader"
@@ -53,14 +55,23 @@ func runConsoleProducer(l *commandLine) error {
 	if err := l.requireFlags("topic"); err != nil {
 		return err
 	}
-	for _, names := range [][2]string{{"command-config", "producer.config"}, {"command-property", "producer-property"}, {"reader-property", "property"}} {
+	for _, names := range [][2]string{
+		{"command-config", "producer.config"},
+		{"command-property", "producer-property"},
+		{"reader-property", "property"},
+	} {
 		if l.countFlags(names[:]...) == 2 {
 			return l.usageErrorf("Options --%s and --%s cannot be specified together.", names[0], names[1])
 		}
 	}
-	for _, names := range [][2]string{{"producer-property", "command-property"}, {"producer.config", "command-config"}, {"property", "reader-property"}} {
+	for _, names := range [][2]string{
+		{"producer-property", "command-property"},
+		{"producer.config", "command-config"},
+		{"property", "reader-property"},
+	} {
 		if l.hasFlag(names[0]) {
-			l.printf("Warning: --%s is deprecated and will be removed in a future version. Use --%s instead.\n", names[0], names[1])
+			l.printf("Warning: --%s is deprecated and will be removed in a future version. Use --%s instead.\n",
+				names[0], names[1])
 		}
 	}
 	if l.hasFlag("max-partition-memory-bytes") {
@@ -70,7 +81,9 @@ func runConsoleProducer(l *commandLine) error {
 		return err
 	}
 	if class := l.stringFlag("line-reader"); class != lineReaderClass {
-		return fmt.Errorf("java.lang.ClassNotFoundException: %s\n--line-reader: Java classes cannot be loaded; only %s is built in", class, lineReaderClass)
+		return fmt.Errorf(
+			"java.lang.ClassNotFoundException: %s\n--line-reader: Java classes cannot be loaded; only %s is built in",
+			class, lineReaderClass)
 	}
 	reader, err := newLineReader(l)
 	if err != nil {
@@ -144,9 +157,14 @@ func newLineReader(l *commandLine) (*lineMessageReader, error) {
 		return fallback
 	}
 	r := &lineMessageReader{
-		topic: l.stringFlag("topic"), key: isTrue("parse.key"), headers: isTrue("parse.headers"), ignoreErrors: isTrue("ignore.error"),
-		keySeparator: text("key.separator", "\t"), delimiter: text("headers.delimiter", "\t"),
-		separator: text("headers.separator", ","), headerSeparator: text("headers.key.separator", ":"),
+		topic:           l.stringFlag("topic"),
+		key:             isTrue("parse.key"),
+		headers:         isTrue("parse.headers"),
+		ignoreErrors:    isTrue("ignore.error"),
+		keySeparator:    text("key.separator", "\t"),
+		delimiter:       text("headers.delimiter", "\t"),
+		separator:       text("headers.separator", ","),
+		headerSeparator: text("headers.key.separator", ":"),
 	}
 	if null, ok := props["null.marker"]; ok {
 		r.nullMarker = &null
@@ -227,7 +245,8 @@ func (r *lineMessageReader) parseRecord(text []byte) (*kgo.Record, error) {
 	key, value, err := r.splitField(r.key, rest, r.keySeparator, "key separator")
 	if err != nil {
 		// Kafka's message quotes the entire line, including headers.
-		return nil, fmt.Errorf("org.apache.kafka.common.KafkaException: No key separator found on line number %d: '%s'", r.lineNumber, text)
+		return nil, fmt.Errorf("org.apache.kafka.common.KafkaException: No key separator found on line number %d: '%s'",
+			r.lineNumber, text)
 	}
 	if key != nil {
 		record.Key = r.nilIfNullMarker(key)
@@ -238,7 +257,9 @@ func (r *lineMessageReader) parseRecord(text []byte) (*kgo.Record, error) {
 
 // splitField splits text at the first separator. before is nil if parsing is disabled, or if the
 // separator is missing and ignore.error is set.
-func (r *lineMessageReader) splitField(enabled bool, text []byte, separator, name string) (before, after []byte, err error) {
+func (r *lineMessageReader) splitField(
+	enabled bool, text []byte, separator, name string,
+) (before, after []byte, err error) {
 	if !enabled {
 		return nil, text, nil
 	}
@@ -249,7 +270,8 @@ func (r *lineMessageReader) splitField(enabled bool, text []byte, separator, nam
 	if r.ignoreErrors {
 		return nil, text, nil
 	}
-	return nil, nil, fmt.Errorf("org.apache.kafka.common.KafkaException: No %s found on line number %d: '%s'", name, r.lineNumber, text)
+	return nil, nil, fmt.Errorf("org.apache.kafka.common.KafkaException: No %s found on line number %d: '%s'",
+		name, r.lineNumber, text)
 }
 
 func (r *lineMessageReader) nilIfNullMarker(field []byte) []byte {
@@ -269,7 +291,9 @@ func (r *lineMessageReader) parseHeaders(text string) ([]kgo.RecordHeader, error
 		case r.ignoreErrors:
 			list = append(list, kgo.RecordHeader{Key: pair})
 		default:
-			return nil, fmt.Errorf("org.apache.kafka.common.KafkaException: No header key separator found in pair '%s' on line number %d", pair, r.lineNumber)
+			return nil, fmt.Errorf(
+				"org.apache.kafka.common.KafkaException: No header key separator found in pair '%s' on line number %d",
+				pair, r.lineNumber)
 		}
 	}
 	return list, nil

@@ -15,29 +15,35 @@ import (
 
 // ConsumerGroups returns the kafka-consumer-groups command.
 func ConsumerGroups() *cobra.Command {
-	return newToolCommand("consumer-groups", "This tool helps to list, describe, delete and manage the offsets of consumer groups.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.Bool("list", false, "list groups")
-		f.Bool("describe", false, "show offsets and lag, or --members, or --state")
-		f.Bool("delete", false, "delete groups without members")
-		f.Bool("reset-offsets", false, "reset committed offsets (a dry run without --execute); choose the target with --to-earliest or a similar option")
-		f.Bool("delete-offsets", false, "delete a group's committed offsets for the given topics")
-		f.String("validate-regex", "", "check that a regular expression is valid")
-		f.StringArray("group", nil, "consumer group (repeatable)")
-		f.Bool("all-groups", false, "all groups")
-		f.StringArray("topic", nil, "topic, or topic:0,1,2 for specific partitions (repeatable)")
-		f.Bool("all-topics", false, "all topics for which the group has committed offsets")
-		f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
-		f.Bool("members", false, "describe the members")
-		f.Bool("offsets", false, "describe the offsets (default)")
-		f.Bool("verbose", false, "show additional columns")
-		addOptionalArgFlag(f, "state", "show the group state; with --list, optionally filter by comma-separated states")
-		addOptionalArgFlag(f, "type", "with --list, show the group type and optionally filter by it: classic, consumer")
-		f.Bool("dry-run", false, "show the new offsets without committing them")
-		f.Bool("execute", false, "commit the new offsets")
-		f.Bool("export", false, "print as CSV")
-		addResetTargetFlags(f)
-	}, runConsumerGroups)
+	return newToolCommand("consumer-groups",
+		"This tool helps to list, describe, delete and manage the offsets of consumer groups.", func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.Bool("list", false, "list groups")
+			f.Bool("describe", false, "show offsets and lag, or --members, or --state")
+			f.Bool("delete", false, "delete groups without members")
+			f.Bool("reset-offsets", false,
+				"reset committed offsets (a dry run without --execute); choose the target with --to-earliest or a similar option")
+			f.Bool("delete-offsets", false, "delete a group's committed offsets for the given topics")
+			f.String("validate-regex", "", "check that a regular expression is valid")
+			f.StringArray("group", nil, "consumer group (repeatable)")
+			f.Bool("all-groups", false, "all groups")
+			f.StringArray("topic", nil, "topic, or topic:0,1,2 for specific partitions (repeatable)")
+			f.Bool("all-topics", false, "all topics for which the group has committed offsets")
+			f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
+			f.Bool("members", false, "describe the members")
+			f.Bool("offsets", false, "describe the offsets (default)")
+			f.Bool("verbose", false, "show additional columns")
+			addOptionalArgFlag(
+				f, "state", "show the group state; with --list, optionally filter by comma-separated states",
+			)
+			addOptionalArgFlag(
+				f, "type", "with --list, show the group type and optionally filter by it: classic, consumer",
+			)
+			f.Bool("dry-run", false, "show the new offsets without committing them")
+			f.Bool("execute", false, "commit the new offsets")
+			f.Bool("export", false, "print as CSV")
+			addResetTargetFlags(f)
+		}, runConsumerGroups)
 }
 
 func addResetTargetFlags(f *pflag.FlagSet) {
@@ -53,7 +59,9 @@ func addResetTargetFlags(f *pflag.FlagSet) {
 
 // resetTargetFlags returns the mutually exclusive flags that select the target of --reset-offsets.
 func resetTargetFlags() []string {
-	return []string{"to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"}
+	return []string{
+		"to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file",
+	}
 }
 
 func runConsumerGroups(l *commandLine) error {
@@ -74,7 +82,11 @@ func runConsumerGroups(l *commandLine) error {
 	}
 	defer a.close()
 	run := map[string]func(*commandLine, *adminClient) error{
-		"list": listGroups, "describe": describeGroups, "delete": deleteGroups, "reset-offsets": resetOffsets, "delete-offsets": deleteOffsets,
+		"list":           listGroups,
+		"describe":       describeGroups,
+		"delete":         deleteGroups,
+		"reset-offsets":  resetOffsets,
+		"delete-offsets": deleteOffsets,
 	}
 	for action, handler := range run {
 		if l.hasFlag(action) {
@@ -115,10 +127,13 @@ func validateConsumerGroupsFlags(l *commandLine) error {
 			return l.usageErrorf("Option [reset-offsets] only accepts one of [execute] and [dry-run]")
 		}
 		if l.countFlags("dry-run", "execute") == 0 {
-			l.printErrf("WARN: No action will be performed as the --execute option is missing. Give --dry-run or --execute.\n")
+			l.printErrf(
+				"WARN: No action will be performed as the --execute option is missing. Give --dry-run or --execute.\n")
 		}
 		for _, p := range resetTargetFlags() {
-			if err := l.rejectConflicts(p, slices.DeleteFunc(resetTargetFlags(), func(other string) bool { return other == p })...); err != nil {
+			if err := l.rejectConflicts(p, slices.DeleteFunc(resetTargetFlags(), func(other string) bool {
+				return other == p
+			})...); err != nil {
 				return err
 			}
 		}
@@ -136,7 +151,8 @@ func validateConsumerGroupsFlags(l *commandLine) error {
 // ID.
 func (a *adminClient) listConsumerGroups(states, types []string) ([]kmsg.ListGroupsResponseGroup, error) {
 	req := kmsg.NewPtrListGroupsRequest()
-	req.StatesFilter, req.TypesFilter = states, types
+	req.StatesFilter = states
+	req.TypesFilter = types
 	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, req)
 	if err != nil {
 		return nil, err
@@ -144,7 +160,9 @@ func (a *adminClient) listConsumerGroups(states, types []string) ([]kmsg.ListGro
 	if err := errorForCode(resp.ErrorCode, nil); err != nil {
 		return nil, asJavaException(err)
 	}
-	groups := slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.ProtocolType != "consumer" && g.ProtocolType != "" })
+	groups := slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool {
+		return g.ProtocolType != "consumer" && g.ProtocolType != ""
+	})
 	slices.SortFunc(groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 	return groups, nil
 }
@@ -156,7 +174,8 @@ func parseEnumList(text, label string, known []string) ([]string, error) {
 	for name := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' }) {
 		i := slices.IndexFunc(known, func(k string) bool { return strings.EqualFold(k, strings.TrimSpace(name)) })
 		if i < 0 {
-			return nil, fmt.Errorf("Invalid %s list '%s'. Valid %ss are: %s", label, text, label, strings.Join(known, ", "))
+			return nil, fmt.Errorf("Invalid %s list '%s'. Valid %ss are: %s",
+				label, text, label, strings.Join(known, ", "))
 		}
 		list = append(list, known[i])
 	}
@@ -164,7 +183,9 @@ func parseEnumList(text, label string, known []string) ([]string, error) {
 }
 
 func listGroups(l *commandLine, a *adminClient) error {
-	states, err := parseEnumList(l.stringFlag("state"), "state", []string{"PreparingRebalance", "Stable", "Assigning", "Empty", "Reconciling", "CompletingRebalance", "Dead"})
+	states, err := parseEnumList(l.stringFlag("state"), "state", []string{
+		"PreparingRebalance", "Stable", "Assigning", "Empty", "Reconciling", "CompletingRebalance", "Dead",
+	})
 	if err != nil {
 		return l.usageErrorf("%v", err)
 	}
@@ -237,7 +258,8 @@ func deleteGroups(l *commandLine, a *adminClient) error {
 	var deleted, failed []string
 	for _, g := range resp.Groups {
 		if err := errorForCode(g.ErrorCode, nil); err != nil {
-			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n", g.Group, asJavaException(err)))
+			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n",
+				g.Group, asJavaException(err)))
 		} else {
 			deleted = append(deleted, "'"+g.Group+"'")
 		}
@@ -264,14 +286,17 @@ func deleteOffsets(l *commandLine, a *adminClient) error {
 
 // deletePartitionOffsets deletes committed offsets and prints the results, which include the topics
 // that do not exist.
-func deletePartitionOffsets(l *commandLine, a *adminClient, group string, found []topicPartition, missing []string) error {
+func deletePartitionOffsets(
+	l *commandLine, a *adminClient, group string, found []topicPartition, missing []string,
+) error {
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
 	for _, p := range found {
 		rp := kmsg.NewOffsetDeleteRequestTopicPartition()
 		rp.Partition = p.id
 		rt := kmsg.NewOffsetDeleteRequestTopic()
-		rt.Topic, rt.Partitions = p.topic, append(rt.Partitions, rp)
+		rt.Topic = p.topic
+		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 	}
 	resp, err := sendRequest[*kmsg.OffsetDeleteResponse](a, req)
@@ -309,7 +334,8 @@ func printOffsetDeleteResults(l *commandLine, results map[topicPartition]error, 
 	width := 15
 	all := make([]topicPartition, 0, len(results))
 	for p := range results {
-		all, width = append(all, p), max(width, len(p.topic))
+		all = append(all, p)
+		width = max(width, len(p.topic))
 	}
 	slices.SortFunc(all, func(a, b topicPartition) int {
 		return cmp.Compare(fmt.Sprint(a.topic, a.id), fmt.Sprint(b.topic, b.id))

@@ -18,25 +18,27 @@ import (
 
 // ConsumerPerf returns the kafka-consumer-perf-test command.
 func ConsumerPerf() *cobra.Command {
-	return newToolCommand("consumer-perf-test", "This tool is used to verify the consumer performance.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("topic", "", "topic name")
-		f.String("include", "", "regular expression that selects topics")
-		f.Int64("num-records", 0, "number of records to consume")
-		f.Int64("messages", 0, "deprecated alias of --num-records")
-		f.String("group", fmt.Sprintf("perf-consumer-%d", rand.IntN(100_000)), "the consumer group") //nolint:gosec // not security-sensitive
-		f.Int("fetch-size", 1<<20, "maximum bytes to fetch per partition")
-		f.Bool("from-latest", false, "start at the latest offset if the group has no committed offset")
-		f.Int("socket-buffer-size", 2<<20, "ignored; accepted for compatibility")
-		f.StringArray("command-property", nil, "consumer config, as name=value")
-		f.String("consumer.config", "", "deprecated alias of --command-config")
-		f.Bool("print-metrics", false, "ignored; accepted for compatibility")
-		f.Bool("show-detailed-stats", false, "print a line for each reporting interval")
-		f.Int64("timeout", 10000, "exit if no record arrives within this many milliseconds")
-		f.Int64("reporting-interval", 5000, "reporting interval in milliseconds")
-		f.String("date-format", "yyyy-MM-dd HH:mm:ss:SSS", "time format; supports yyyy, MM, dd, HH, mm, ss and SSS")
-		f.Bool("hide-header", false, "do not print the column header")
-	}, runConsumerPerf)
+	return newToolCommand("consumer-perf-test", "This tool is used to verify the consumer performance.",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("topic", "", "topic name")
+			f.String("include", "", "regular expression that selects topics")
+			f.Int64("num-records", 0, "number of records to consume")
+			f.Int64("messages", 0, "deprecated alias of --num-records")
+			//nolint:gosec // not security-sensitive
+			f.String("group", fmt.Sprintf("perf-consumer-%d", rand.IntN(100_000)), "the consumer group")
+			f.Int("fetch-size", 1<<20, "maximum bytes to fetch per partition")
+			f.Bool("from-latest", false, "start at the latest offset if the group has no committed offset")
+			f.Int("socket-buffer-size", 2<<20, "ignored; accepted for compatibility")
+			f.StringArray("command-property", nil, "consumer config, as name=value")
+			f.String("consumer.config", "", "deprecated alias of --command-config")
+			f.Bool("print-metrics", false, "ignored; accepted for compatibility")
+			f.Bool("show-detailed-stats", false, "print a line for each reporting interval")
+			f.Int64("timeout", 10000, "exit if no record arrives within this many milliseconds")
+			f.Int64("reporting-interval", 5000, "reporting interval in milliseconds")
+			f.String("date-format", "yyyy-MM-dd HH:mm:ss:SSS", "time format; supports yyyy, MM, dd, HH, mm, ss and SSS")
+			f.Bool("hide-header", false, "do not print the column header")
+		}, runConsumerPerf)
 }
 
 func validateConsumerPerfFlags(l *commandLine) error {
@@ -66,16 +68,19 @@ type consumerPerfSample struct {
 
 // formatSince returns a report line with r's cumulative totals and the rates since the sample from.
 func (r consumerPerfSample) formatSince(from consumerPerfSample) string {
-	megabytes, records := float64(r.bytes-from.bytes)/(1<<20), float64(r.records-from.records)
+	megabytes := float64(r.bytes-from.bytes) / (1 << 20)
+	records := float64(r.records - from.records)
 	joining := r.joinTime - from.joinTime
-	elapsed, fetching := r.timestamp.Sub(from.timestamp), r.timestamp.Sub(from.timestamp)-joining
+	elapsed := r.timestamp.Sub(from.timestamp)
+	fetching := r.timestamp.Sub(from.timestamp) - joining
 	rate := func(amount float64, in time.Duration) float64 {
 		if in <= 0 {
 			return 0
 		}
 		return amount / in.Seconds()
 	}
-	return fmt.Sprintf("%.4f, %.4f, %d, %.4f, %d, %d, %.4f, %.4f\n", float64(r.bytes)/(1<<20), rate(megabytes, elapsed), r.records, rate(records, elapsed),
+	return fmt.Sprintf("%.4f, %.4f, %d, %.4f, %d, %d, %.4f, %.4f\n",
+		float64(r.bytes)/(1<<20), rate(megabytes, elapsed), r.records, rate(records, elapsed),
 		joining.Milliseconds(), fetching.Milliseconds(), rate(megabytes, fetching), rate(records, fetching))
 }
 
@@ -102,8 +107,12 @@ func runConsumerPerf(l *commandLine) error {
 		return err
 	}
 	defer closeConsumer(client, props)
-	now, last, report := start, start.timestamp, start
-	numRecords, idleTimeout, interval := int64Flag("num-records")+int64Flag("messages"), time.Duration(int64Flag("timeout"))*time.Millisecond, time.Duration(int64Flag("reporting-interval"))*time.Millisecond
+	now := start
+	last := start.timestamp
+	report := start
+	numRecords := int64Flag("num-records") + int64Flag("messages")
+	idleTimeout := time.Duration(int64Flag("timeout")) * time.Millisecond
+	interval := time.Duration(int64Flag("reporting-interval")) * time.Millisecond
 	for now.records < numRecords && now.timestamp.Sub(last) <= idleTimeout && l.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(l.ctx, 100*time.Millisecond)
 		fetches := client.PollRecords(ctx, 500) // the Java consumer's default max.poll.records
@@ -126,7 +135,8 @@ func runConsumerPerf(l *commandLine) error {
 			"You can use the --timeout option to increase the timeout.\n", idleTimeout.Milliseconds())
 	}
 	if !detailed {
-		l.printf("%s, %s, %s", formatJavaTime(start.timestamp, l.stringFlag("date-format")), formatJavaTime(now.timestamp, l.stringFlag("date-format")), now.formatSince(start))
+		l.printf("%s, %s, %s", formatJavaTime(start.timestamp, l.stringFlag("date-format")),
+			formatJavaTime(now.timestamp, l.stringFlag("date-format")), now.formatSince(start))
 	}
 	return nil
 }
@@ -159,6 +169,7 @@ func newPerfConsumer(l *commandLine, onAssigned func()) (*kgo.Client, properties
 
 // formatJavaTime formats t with a Java SimpleDateFormat pattern. Only numeric fields are supported.
 func formatJavaTime(t time.Time, format string) string {
-	layout := strings.NewReplacer("yyyy", "2006", "yy", "06", "MM", "01", "dd", "02", "HH", "15", "mm", "04", "ss", "05", "SSS", "\x00", "'", "").Replace(format)
+	layout := strings.NewReplacer("yyyy", "2006", "yy", "06", "MM", "01", "dd", "02", "HH", "15", "mm", "04", "ss",
+		"05", "SSS", "\x00", "'", "").Replace(format)
 	return strings.ReplaceAll(t.Format(layout), "\x00", fmt.Sprintf("%03d", t.Nanosecond()/1e6))
 }

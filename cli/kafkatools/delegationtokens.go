@@ -13,19 +13,24 @@ import (
 
 // DelegationTokens returns the kafka-delegation-tokens command.
 func DelegationTokens() *cobra.Command {
-	return newToolCommand("delegation-tokens", "This tool helps to create, renew, expire, or describe delegation tokens.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.Bool("create", false, "create a token for the current user or for --owner-principal")
-		f.Bool("renew", false, "renew the token identified by --hmac")
-		f.Bool("expire", false, "expire the token identified by --hmac")
-		f.Bool("describe", false, "describe the tokens of --owner-principal, or all tokens visible to the current user")
-		f.StringArray("owner-principal", nil, "token owner, such as User:alice")
-		f.StringArray("renewer-principal", nil, "principal allowed to renew the token, such as User:bob")
-		f.Int64("max-life-time-period", -1, "maximum token lifetime in milliseconds; -1 uses delegation.token.max.lifetime.ms")
-		f.Int64("renew-time-period", -1, "milliseconds from now until the token expires; -1 uses delegation.token.expiry.time.ms")
-		f.Int64("expiry-time-period", -1, "milliseconds from now until the token expires; -1 expires it immediately")
-		f.String("hmac", "", "Base64-encoded HMAC of the token")
-	}, runDelegationTokens)
+	return newToolCommand("delegation-tokens",
+		"This tool helps to create, renew, expire, or describe delegation tokens.", func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.Bool("create", false, "create a token for the current user or for --owner-principal")
+			f.Bool("renew", false, "renew the token identified by --hmac")
+			f.Bool("expire", false, "expire the token identified by --hmac")
+			f.Bool("describe", false,
+				"describe the tokens of --owner-principal, or all tokens visible to the current user")
+			f.StringArray("owner-principal", nil, "token owner, such as User:alice")
+			f.StringArray("renewer-principal", nil, "principal allowed to renew the token, such as User:bob")
+			f.Int64("max-life-time-period", -1,
+				"maximum token lifetime in milliseconds; -1 uses delegation.token.max.lifetime.ms")
+			f.Int64("renew-time-period", -1,
+				"milliseconds from now until the token expires; -1 uses delegation.token.expiry.time.ms")
+			f.Int64("expiry-time-period", -1,
+				"milliseconds from now until the token expires; -1 expires it immediately")
+			f.String("hmac", "", "Base64-encoded HMAC of the token")
+		}, runDelegationTokens)
 }
 
 func runDelegationTokens(l *commandLine) error {
@@ -34,10 +39,30 @@ func runDelegationTokens(l *commandLine) error {
 		do             func(*commandLine, *adminClient) error
 		needs, forbids []string
 	}{
-		{"create", createToken, []string{"max-life-time-period"}, []string{"hmac", "renew-time-period", "expiry-time-period"}},
-		{"renew", renewToken, []string{"hmac", "renew-time-period"}, []string{"renewer-principal", "max-life-time-period", "expiry-time-period", "owner-principal"}},
-		{"expire", expireToken, []string{"hmac", "expiry-time-period"}, []string{"renewer-principal", "max-life-time-period", "renew-time-period", "owner-principal"}},
-		{"describe", describeTokens, nil, []string{"renewer-principal", "max-life-time-period", "hmac", "renew-time-period", "expiry-time-period"}},
+		{
+			"create",
+			createToken,
+			[]string{"max-life-time-period"},
+			[]string{"hmac", "renew-time-period", "expiry-time-period"},
+		},
+		{
+			"renew",
+			renewToken,
+			[]string{"hmac", "renew-time-period"},
+			[]string{"renewer-principal", "max-life-time-period", "expiry-time-period", "owner-principal"},
+		},
+		{
+			"expire",
+			expireToken,
+			[]string{"hmac", "expiry-time-period"},
+			[]string{"renewer-principal", "max-life-time-period", "renew-time-period", "owner-principal"},
+		},
+		{
+			"describe",
+			describeTokens,
+			nil,
+			[]string{"renewer-principal", "max-life-time-period", "hmac", "renew-time-period", "expiry-time-period"},
+		},
 	}
 	if l.countFlags("create", "renew", "expire", "describe") != 1 {
 		return l.usageErrorf("Command must include exactly one action: --create, --renew, --expire or --describe")
@@ -46,7 +71,9 @@ func runDelegationTokens(l *commandLine) error {
 		if !l.hasFlag(action.name) {
 			continue
 		}
-		if err := l.requireFlags(append([]string{"bootstrap-server", "command-config"}, action.needs...)...); err != nil {
+		if err := l.requireFlags(
+			append([]string{"bootstrap-server", "command-config"}, action.needs...)...,
+		); err != nil {
 			return err
 		}
 		if err := l.rejectConflicts(action.name, action.forbids...); err != nil {
@@ -106,24 +133,38 @@ func createToken(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
 	req.MaxLifetimeMillis = l.int64Flag("max-life-time-period")
 	for _, r := range renewers {
-		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: r.kind, PrincipalName: r.name})
+		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{
+			PrincipalType: r.kind,
+			PrincipalName: r.name,
+		})
 	}
 	if len(owners) > 0 {
-		req.OwnerPrincipalType, req.OwnerPrincipalName = &owners[0].kind, &owners[0].name
+		req.OwnerPrincipalType = &owners[0].kind
+		req.OwnerPrincipalName = &owners[0].name
 	}
-	l.printf("Calling create token operation with renewers :%s , max-life-time-period :%d\n", formatPrincipals(renewers), req.MaxLifetimeMillis)
+	l.printf("Calling create token operation with renewers :%s , max-life-time-period :%d\n",
+		formatPrincipals(renewers), req.MaxLifetimeMillis)
 	resp, err := sendTokenRequest(a, req, func(r *kmsg.CreateDelegationTokenResponse) int16 { return r.ErrorCode })
 	if err != nil {
 		return err
 	}
 	l.printf("Created delegation token with tokenId : %s\n", resp.TokenID)
 	token := kmsg.DescribeDelegationTokenResponseTokenDetail{
-		PrincipalType: resp.PrincipalType, PrincipalName: resp.PrincipalName,
-		TokenRequesterPrincipalType: resp.TokenRequesterPrincipalType, TokenRequesterPrincipalName: resp.TokenRequesterPrincipalName,
-		IssueTimestamp: resp.IssueTimestamp, ExpiryTimestamp: resp.ExpiryTimestamp, MaxTimestamp: resp.MaxTimestamp, TokenID: resp.TokenID, HMAC: resp.HMAC,
+		PrincipalType:               resp.PrincipalType,
+		PrincipalName:               resp.PrincipalName,
+		TokenRequesterPrincipalType: resp.TokenRequesterPrincipalType,
+		TokenRequesterPrincipalName: resp.TokenRequesterPrincipalName,
+		IssueTimestamp:              resp.IssueTimestamp,
+		ExpiryTimestamp:             resp.ExpiryTimestamp,
+		MaxTimestamp:                resp.MaxTimestamp,
+		TokenID:                     resp.TokenID,
+		HMAC:                        resp.HMAC,
 	}
 	for _, r := range renewers {
-		token.Renewers = append(token.Renewers, kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: r.kind, PrincipalName: r.name})
+		token.Renewers = append(token.Renewers, kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{
+			PrincipalType: r.kind,
+			PrincipalName: r.name,
+		})
 	}
 	l.printTokens([]kmsg.DescribeDelegationTokenResponseTokenDetail{token})
 	return nil
@@ -139,7 +180,8 @@ func (l *commandLine) printTokens(list []kmsg.DescribeDelegationTokenResponseTok
 			renewers = append(renewers, principal{r.PrincipalType, r.PrincipalName})
 		}
 		l.printf(row, t.TokenID, base64.StdEncoding.EncodeToString(t.HMAC), principal{t.PrincipalType, t.PrincipalName},
-			principal{t.TokenRequesterPrincipalType, t.TokenRequesterPrincipalName}, formatPrincipals(renewers), formatTokenTime(t.IssueTimestamp), formatTokenTime(t.ExpiryTimestamp), formatTokenTime(t.MaxTimestamp))
+			principal{t.TokenRequesterPrincipalType, t.TokenRequesterPrincipalName}, formatPrincipals(renewers),
+			formatTokenTime(t.IssueTimestamp), formatTokenTime(t.ExpiryTimestamp), formatTokenTime(t.MaxTimestamp))
 	}
 }
 
@@ -157,7 +199,8 @@ func (l *commandLine) tokenHMAC() ([]byte, error) {
 func renewToken(l *commandLine, a *adminClient) (err error) {
 	req := kmsg.NewPtrRenewDelegationTokenRequest()
 	req.RenewTimeMillis = l.int64Flag("renew-time-period")
-	l.printf("Calling renew token operation with hmac :%s , renew-time-period :%d\n", l.stringFlag("hmac"), req.RenewTimeMillis)
+	l.printf("Calling renew token operation with hmac :%s , renew-time-period :%d\n",
+		l.stringFlag("hmac"), req.RenewTimeMillis)
 	if req.HMAC, err = l.tokenHMAC(); err != nil {
 		return err
 	}
@@ -172,7 +215,8 @@ func renewToken(l *commandLine, a *adminClient) (err error) {
 func expireToken(l *commandLine, a *adminClient) (err error) {
 	req := kmsg.NewPtrExpireDelegationTokenRequest()
 	req.ExpiryPeriodMillis = l.int64Flag("expiry-time-period")
-	l.printf("Calling expire token operation with hmac :%s , expire-time-period :%d\n", l.stringFlag("hmac"), req.ExpiryPeriodMillis)
+	l.printf("Calling expire token operation with hmac :%s , expire-time-period :%d\n",
+		l.stringFlag("hmac"), req.ExpiryPeriodMillis)
 	if req.HMAC, err = l.tokenHMAC(); err != nil {
 		return err
 	}
@@ -193,7 +237,10 @@ func describeTokens(l *commandLine, a *adminClient) error {
 	}
 	req := kmsg.NewPtrDescribeDelegationTokenRequest()
 	for _, o := range owners {
-		req.Owners = append(req.Owners, kmsg.DescribeDelegationTokenRequestOwner{PrincipalType: o.kind, PrincipalName: o.name})
+		req.Owners = append(req.Owners, kmsg.DescribeDelegationTokenRequestOwner{
+			PrincipalType: o.kind,
+			PrincipalName: o.name,
+		})
 	}
 	if len(owners) == 0 {
 		l.printf("Calling describe token operation for current user.\n")

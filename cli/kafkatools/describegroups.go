@@ -35,18 +35,31 @@ func (a *adminClient) describeGroup(name string) (*consumerGroup, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(resp.Groups) == 0 || resp.Groups[0].ErrorCode == kerr.GroupIDNotFound.Code || resp.Groups[0].ErrorCode == kerr.UnsupportedVersion.Code {
+	if len(resp.Groups) == 0 ||
+		resp.Groups[0].ErrorCode == kerr.GroupIDNotFound.Code ||
+		resp.Groups[0].ErrorCode == kerr.UnsupportedVersion.Code {
 		return a.describeClassicGroup(name)
 	}
 	r := resp.Groups[0]
 	if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
 		return nil, asJavaException(err)
 	}
-	g := &consumerGroup{name: name, state: r.State, assignor: r.AssignorName, epoch: fmt.Sprint(r.Epoch), targetEpoch: fmt.Sprint(r.AssignmentEpoch)}
+	g := &consumerGroup{
+		name:        name,
+		state:       r.State,
+		assignor:    r.AssignorName,
+		epoch:       fmt.Sprint(r.Epoch),
+		targetEpoch: fmt.Sprint(r.AssignmentEpoch),
+	}
 	for _, m := range r.Members {
 		g.members = append(g.members, groupMember{
-			id: m.MemberID, instance: stringOrEmpty(m.InstanceID), host: m.ClientHost, client: m.ClientID, epoch: fmt.Sprint(m.MemberEpoch),
-			assigned: assignedPartitions(m.Assignment), target: assignedPartitions(m.TargetAssignment),
+			id:       m.MemberID,
+			instance: stringOrEmpty(m.InstanceID),
+			host:     m.ClientHost,
+			client:   m.ClientID,
+			epoch:    fmt.Sprint(m.MemberEpoch),
+			assigned: assignedPartitions(m.Assignment),
+			target:   assignedPartitions(m.TargetAssignment),
 		})
 	}
 	return g, nil
@@ -80,9 +93,21 @@ func (a *adminClient) describeClassicGroup(name string) (*consumerGroup, error) 
 	if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
 		return nil, asJavaException(err)
 	}
-	g := &consumerGroup{name: name, state: r.State, assignor: r.Protocol, epoch: missingColumnValue, targetEpoch: missingColumnValue}
+	g := &consumerGroup{
+		name:        name,
+		state:       r.State,
+		assignor:    r.Protocol,
+		epoch:       missingColumnValue,
+		targetEpoch: missingColumnValue,
+	}
 	for _, m := range r.Members {
-		member := groupMember{id: m.MemberID, instance: stringOrEmpty(m.InstanceID), host: m.ClientHost, client: m.ClientID, epoch: missingColumnValue}
+		member := groupMember{
+			id:       m.MemberID,
+			instance: stringOrEmpty(m.InstanceID),
+			host:     m.ClientHost,
+			client:   m.ClientID,
+			epoch:    missingColumnValue,
+		}
 		var assigned kmsg.ConsumerMemberAssignment
 		if len(m.MemberAssignment) > 0 {
 			if err := assigned.ReadFrom(m.MemberAssignment); err != nil {
@@ -165,14 +190,19 @@ func (g *consumerGroup) printState(l *commandLine, a *adminClient) error {
 		return asJavaException(err)
 	}
 	row := func(group, coordinator, assignor, state, epoch, target, members string) {
-		l.printf("\n%-*s %-*s %-20s %-20s ", max(15, len(g.name)), group, max(25, len(coordinator)), coordinator, assignor, state)
+		l.printf("\n%-*s %-*s %-20s %-20s ", max(15, len(g.name)), group, max(25, len(coordinator)), coordinator,
+			assignor, state)
 		if l.hasFlag("verbose") {
 			l.printf("%-15s %-25s ", epoch, target)
 		}
 		l.printf("%s", members)
 	}
-	row("GROUP", fmt.Sprintf("%-*s", len(coordinator), "COORDINATOR (ID)"), "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS")
-	row(g.name, coordinator, cmp.Or(g.assignor, missingColumnValue), g.state, g.epoch, g.targetEpoch, fmt.Sprint(len(g.members)))
+	row("GROUP", fmt.Sprintf("%-*s", len(coordinator), "COORDINATOR (ID)"), "ASSIGNMENT-STRATEGY", "STATE",
+		"GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS")
+	row(
+		g.name, coordinator, cmp.Or(g.assignor, missingColumnValue), g.state, g.epoch, g.targetEpoch,
+		fmt.Sprint(len(g.members)),
+	)
 	l.printf("\n")
 	return nil
 }
@@ -205,7 +235,10 @@ func (g *consumerGroup) printMembers(l *commandLine) {
 	if !g.warnIfNotStable(l) {
 		return
 	}
-	rows := [][]string{{"GROUP", "CONSUMER-ID", "GROUP-INSTANCE-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT"}}
+	rows := [][]string{{
+		"GROUP", "CONSUMER-ID", "GROUP-INSTANCE-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "CURRENT-EPOCH",
+		"CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT",
+	}}
 	static := false
 	for _, m := range g.members {
 		static = static || m.instance != ""
@@ -213,7 +246,10 @@ func (g *consumerGroup) printMembers(l *commandLine) {
 		if g.targetEpoch != missingColumnValue {
 			target = formatAssignment(m.target)
 		}
-		rows = append(rows, []string{g.name, m.id, m.instance, m.host, m.client, fmt.Sprint(len(m.assigned)), m.epoch, formatAssignment(m.assigned), g.targetEpoch, target})
+		rows = append(rows, []string{
+			g.name, m.id, m.instance, m.host, m.client, fmt.Sprint(len(m.assigned)), m.epoch,
+			formatAssignment(m.assigned), g.targetEpoch, target,
+		})
 	}
 	widths := []int{15, 15, 17, 15, 15, 15, 15, 20, 15, 20}
 	for _, row := range rows[1:] {
@@ -251,7 +287,8 @@ func (g *consumerGroup) printOffsets(l *commandLine, a *adminClient) error {
 	slices.SortStableFunc(g.members, func(a, b groupMember) int { return len(b.assigned) - len(a.assigned) })
 	for _, m := range g.members {
 		for _, p := range slices.SortedFunc(slices.Values(m.assigned), comparePartitions) {
-			rows, partitions = append(rows, offsetRow{p, m.id, m.host, m.client}), append(partitions, p)
+			rows = append(rows, offsetRow{p, m.id, m.host, m.client})
+			partitions = append(partitions, p)
 		}
 	}
 	var unassigned []topicPartition
@@ -262,7 +299,8 @@ func (g *consumerGroup) printOffsets(l *commandLine, a *adminClient) error {
 	}
 	slices.SortFunc(unassigned, comparePartitions)
 	for _, p := range unassigned {
-		rows, partitions = append(rows, offsetRow{p, missingColumnValue, missingColumnValue, missingColumnValue}), append(partitions, p)
+		rows = append(rows, offsetRow{p, missingColumnValue, missingColumnValue, missingColumnValue})
+		partitions = append(partitions, p)
 	}
 	if !g.warnIfNotStable(l) || len(rows) == 0 {
 		return nil
@@ -271,9 +309,15 @@ func (g *consumerGroup) printOffsets(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	table := [][]string{{"GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID"}}
+	table := [][]string{{
+		"GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST",
+		"CLIENT-ID",
+	}}
 	for _, r := range rows {
-		epoch, current, end, lag := missingColumnValue, missingColumnValue, missingColumnValue, missingColumnValue
+		epoch := missingColumnValue
+		current := missingColumnValue
+		end := missingColumnValue
+		lag := missingColumnValue
 		offset, known := committed[r.topicPartition]
 		if known {
 			current = fmt.Sprint(offset.At)
@@ -287,7 +331,9 @@ func (g *consumerGroup) printOffsets(l *commandLine, a *adminClient) error {
 				lag = fmt.Sprint(endOffset - offset.At)
 			}
 		}
-		table = append(table, []string{g.name, r.topic, fmt.Sprint(r.id), epoch, current, end, lag, r.consumer, r.host, r.client})
+		table = append(table, []string{
+			g.name, r.topic, fmt.Sprint(r.id), epoch, current, end, lag, r.consumer, r.host, r.client,
+		})
 	}
 	printOffsetTable(l, table)
 	return nil

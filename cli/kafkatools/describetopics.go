@@ -95,9 +95,12 @@ func (a *adminClient) describeTopics(names []string, limit int32) ([]kmsg.Descri
 			return all, nil
 		}
 		next := kmsg.NewDescribeTopicPartitionsRequestCursor()
-		next.Topic, next.Partition = resp.NextCursor.Topic, resp.NextCursor.Partition
+		next.Topic = resp.NextCursor.Topic
+		next.Partition = resp.NextCursor.Partition
 		req.Cursor = &next
-		req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.DescribeTopicPartitionsRequestTopic) bool { return t.Topic < next.Topic })
+		req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.DescribeTopicPartitionsRequestTopic) bool {
+			return t.Topic < next.Topic
+		})
 	}
 }
 
@@ -118,7 +121,8 @@ func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
 		resource := kmsg.NewDescribeConfigsRequestResource()
-		resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeTopic, name
+		resource.ResourceType = kmsg.ConfigResourceTypeTopic
+		resource.ResourceName = name
 		req.Resources = append(req.Resources, resource)
 	}
 	configs, err := sendRequest[*kmsg.DescribeConfigsResponse](a, req)
@@ -133,7 +137,9 @@ func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
 	}
 	// The response's error code is ignored: as in Kafka, a user who may not list reassignments
 	// still sees the rest.
-	reassignments, err := sendRequest[*kmsg.ListPartitionReassignmentsResponse](a, kmsg.NewPtrListPartitionReassignmentsRequest())
+	reassignments, err := sendRequest[*kmsg.ListPartitionReassignmentsResponse](
+		a, kmsg.NewPtrListPartitionReassignmentsRequest(),
+	)
 	if err != nil {
 		return d, err
 	}
@@ -165,10 +171,12 @@ func (d topicDetails) printTopic(l *commandLine, t kmsg.DescribeTopicPartitionsR
 			overrides = append(overrides, c.Name+"="+value)
 		}
 	}
-	filtered := l.countFlags("under-replicated-partitions", "unavailable-partitions", "under-min-isr-partitions", "at-min-isr-partitions") > 0
+	filtered := l.countFlags("under-replicated-partitions", "unavailable-partitions", "under-min-isr-partitions",
+		"at-min-isr-partitions") > 0
 	if !filtered && (!l.hasFlag("topics-with-overrides") || len(overrides) > 0) {
 		l.printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n",
-			*t.Topic, formatUUID(t.TopicID), len(t.Partitions), d.replicationFactor(*t.Topic, t.Partitions[0]), strings.Join(overrides, ","))
+			*t.Topic, formatUUID(t.TopicID), len(t.Partitions), d.replicationFactor(*t.Topic, t.Partitions[0]),
+			strings.Join(overrides, ","))
 	}
 	if l.hasFlag("topics-with-overrides") {
 		return
@@ -190,14 +198,18 @@ func (d topicDetails) replicationFactor(topic string, p kmsg.DescribeTopicPartit
 	return len(p.Replicas) - len(d.reassignments[topic][p.Partition].AddingReplicas)
 }
 
-func (d topicDetails) printPartition(l *commandLine, topic string, p kmsg.DescribeTopicPartitionsResponseTopicPartition) {
+func (d topicDetails) printPartition(
+	l *commandLine, topic string, p kmsg.DescribeTopicPartitionsResponseTopicPartition,
+) {
 	leader := strconv.Itoa(int(p.LeaderID))
 	if p.LeaderID < 0 {
 		leader = "none"
 	}
-	l.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.Partition, leader, joinIDs(p.Replicas, ","), joinIDs(p.ISR, ","))
+	l.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s",
+		topic, p.Partition, leader, joinIDs(p.Replicas, ","), joinIDs(p.ISR, ","))
 	if move, ok := d.reassignments[topic][p.Partition]; ok {
-		l.printf("\tAdding Replicas: %s\tRemoving Replicas: %s", joinIDs(move.AddingReplicas, ","), joinIDs(move.RemovingReplicas, ","))
+		l.printf("\tAdding Replicas: %s\tRemoving Replicas: %s",
+			joinIDs(move.AddingReplicas, ","), joinIDs(move.RemovingReplicas, ","))
 	}
 	l.printf("\tElr: %s\tLastKnownElr: %s\n", joinIDs(p.EligibleLeaderReplicas, ","), joinIDs(p.LastKnownELR, ","))
 }

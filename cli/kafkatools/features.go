@@ -19,8 +19,10 @@ const metadataVersion = "metadata.version"
 // one is not yet production-ready.
 func metadataVersions() []string {
 	return []string{
-		"3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1", "3.7-IV2", "3.7-IV3",
-		"3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0", "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0",
+		"3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
+		"3.7-IV2", "3.7-IV3",
+		"3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0", "4.1-IV1", "4.2-IV0",
+		"4.2-IV1", "4.3-IV0",
 		"4.4-IV0", "4.4-IV1", "4.4-IV2", "4.5-IV0",
 	}
 }
@@ -102,11 +104,13 @@ func Features() *cobra.Command {
 		}, describeFeatures),
 		newSubcommand("upgrade", "Upgrade one or more feature flags.", change, updateFeatures("upgrade")),
 		newSubcommand("downgrade", "Downgrade one or more feature flags.", lower, updateFeatures("downgrade")),
-		newSubcommand("disable", "Disable one or more feature flags. This is the same as downgrading the version to zero.", func(f *pflag.FlagSet) {
-			f.StringArray("feature", nil, "feature name")
-			f.Bool("unsafe", false, "allow a downgrade that may lose metadata")
-			f.Bool("dry-run", false, "validate the change without applying it")
-		}, updateFeatures("disable")),
+		newSubcommand("disable",
+			"Disable one or more feature flags. This is the same as downgrading the version to zero.",
+			func(f *pflag.FlagSet) {
+				f.StringArray("feature", nil, "feature name")
+				f.Bool("unsafe", false, "allow a downgrade that may lose metadata")
+				f.Bool("dry-run", false, "validate the change without applying it")
+			}, updateFeatures("disable")),
 		newSubcommand("version-mapping", "Print the default feature levels of a release", release, printVersionMapping),
 		newSubcommand("feature-dependencies", "Print the dependencies of a feature level", func(f *pflag.FlagSet) {
 			f.StringArray("feature", nil, "feature=level")
@@ -119,15 +123,21 @@ func Features() *cobra.Command {
 // kafka-storage. They print the same output as those of kafka-features but need no broker.
 func StorageFeatureCommands() []*cobra.Command {
 	offline := func(name, description string, run func(*commandLine, *adminClient) error) *cobra.Command {
-		return &cobra.Command{Use: name, Short: description, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, args []string) error {
-			l := newCommandLine(cmd, args)
-			err := run(l, nil)
-			return errors.Join(err, l.out.Flush())
-		}}
+		return &cobra.Command{
+			Use:   name,
+			Short: description,
+			Args:  cobra.NoArgs,
+			RunE: func(cmd *cobra.Command, args []string) error {
+				l := newCommandLine(cmd, args)
+				err := run(l, nil)
+				return errors.Join(err, l.out.Flush())
+			},
+		}
 	}
 	mapping := offline("version-mapping", "Print the default feature levels of a release", printVersionMapping)
 	mapping.Flags().StringP("release-version", "r", latestMetadataVersion, "Kafka release or metadata version")
-	dependencies := offline("feature-dependencies", "Print the dependencies of a feature level", printFeatureDependencies)
+	dependencies := offline("feature-dependencies", "Print the dependencies of a feature level",
+		printFeatureDependencies)
 	dependencies.Flags().StringArrayP("feature", "f", nil, "feature=level")
 	_ = dependencies.MarkFlagRequired("feature")
 	return []*cobra.Command{mapping, dependencies}
@@ -159,7 +169,8 @@ func describeFeatures(l *commandLine, a *adminClient) error {
 		target = a.Broker(l.intFlag("node-id"))
 	}
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "minikafka-tools", KafkaVersion
+	req.ClientSoftwareName = "minikafka-tools"
+	req.ClientSoftwareVersion = KafkaVersion
 	rawResp, err := target.Request(a.ctx, req)
 	if err != nil {
 		return requestError(err, req)
@@ -172,14 +183,17 @@ func describeFeatures(l *commandLine, a *adminClient) error {
 	for _, f := range resp.FinalizedFeatures {
 		final[f.Name] = f.MaxVersionLevel
 	}
-	slices.SortFunc(resp.SupportedFeatures, func(a, b kmsg.ApiVersionsResponseSupportedFeature) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(resp.SupportedFeatures, func(a, b kmsg.ApiVersionsResponseSupportedFeature) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
 	epoch := "-"
 	if resp.FinalizedFeaturesEpoch >= 0 {
 		epoch = strconv.FormatInt(resp.FinalizedFeaturesEpoch, 10)
 	}
 	for _, f := range resp.SupportedFeatures {
 		l.printf("Feature: %-40s  SupportedMinVersion: %-15s  SupportedMaxVersion: %-15s  FinalizedVersionLevel: %-15s  Epoch: %s\n",
-			f.Name, formatFeatureLevel(f.Name, f.MinVersion), formatFeatureLevel(f.Name, f.MaxVersion), formatFeatureLevel(f.Name, final[f.Name]), epoch)
+			f.Name, formatFeatureLevel(f.Name, f.MinVersion), formatFeatureLevel(f.Name, f.MaxVersion),
+			formatFeatureLevel(f.Name, final[f.Name]), epoch)
 	}
 	return nil
 }
@@ -202,7 +216,8 @@ func parseFeatureLevel(text string) (string, int16, error) {
 	}
 	n, err := strconv.ParseInt(strings.TrimSpace(level), 10, 16)
 	if err != nil {
-		return "", 0, fmt.Errorf("Can't parse feature=level string %s: unable to parse %s as a short.", text, strings.TrimSpace(level))
+		return "", 0, fmt.Errorf("Can't parse feature=level string %s: unable to parse %s as a short.",
+			text, strings.TrimSpace(level))
 	}
 	return strings.TrimSpace(name), int16(n), nil
 }
@@ -211,7 +226,8 @@ func parseFeatureLevel(text string) (string, int16, error) {
 func parseMetadataVersion(name string) (int16, error) {
 	level, ok := metadataVersionLevel(name)
 	if !ok {
-		return 0, fmt.Errorf("Unknown metadata.version '%s'. Supported metadata.version are: %s", name, strings.Join(metadataVersions(), ", "))
+		return 0, fmt.Errorf("Unknown metadata.version '%s'. Supported metadata.version are: %s",
+			name, strings.Join(metadataVersions(), ", "))
 	}
 	return level, nil
 }
@@ -245,7 +261,9 @@ func requestedFeatureLevels(l *commandLine, verb string) (map[string]int16, erro
 		levels[metadataVersion] = level
 	}
 	for _, text := range l.stringsFlag("feature") {
-		name, level, err := text, int16(0), error(nil)
+		name := text
+		level := int16(0)
+		err := error(nil)
 		if verb != "disable" {
 			name, level, err = parseFeatureLevel(text)
 		}
@@ -282,7 +300,8 @@ func updateFeatures(verb string) func(*commandLine, *adminClient) error {
 		for name, level := range levels {
 			names = append(names, name)
 			update := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-			update.Feature, update.MaxVersionLevel = name, level
+			update.Feature = name
+			update.MaxVersionLevel = level
 			switch {
 			case verb == "upgrade":
 				update.UpgradeType = featureUpgrade

@@ -17,25 +17,28 @@ import (
 
 // GetOffsets returns the kafka-get-offsets command.
 func GetOffsets() *cobra.Command {
-	return newToolCommand("get-offsets", "An interactive shell for getting topic-partition offsets.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("topic", "", "regular expression that selects topics (default: all topics)")
-		f.String("partitions", "", "comma-separated partition IDs")
-		f.String("topic-partitions", "", "topic and partition filters: topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3; range ends are exclusive")
-		f.String("time", "latest", "milliseconds since 1970, or latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5), earliest-pending-upload (-6)")
-		f.Bool("exclude-internal-topics", false, "exclude internal topics")
-	}, func(l *commandLine) error {
-		if err := l.requireFlags("bootstrap-server"); err != nil {
-			return err
-		}
-		if err := l.validateBootstrapServer(); err != nil {
-			return err
-		}
-		if err := getOffsets(l); err != nil {
-			return fmt.Errorf("Error occurred: %w", err)
-		}
-		return nil
-	})
+	return newToolCommand("get-offsets", "An interactive shell for getting topic-partition offsets.",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("topic", "", "regular expression that selects topics (default: all topics)")
+			f.String("partitions", "", "comma-separated partition IDs")
+			f.String("topic-partitions", "",
+				"topic and partition filters: topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3; range ends are exclusive")
+			f.String("time", "latest",
+				"milliseconds since 1970, or latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5), earliest-pending-upload (-6)")
+			f.Bool("exclude-internal-topics", false, "exclude internal topics")
+		}, func(l *commandLine) error {
+			if err := l.requireFlags("bootstrap-server"); err != nil {
+				return err
+			}
+			if err := l.validateBootstrapServer(); err != nil {
+				return err
+			}
+			if err := getOffsets(l); err != nil {
+				return fmt.Errorf("Error occurred: %w", err)
+			}
+			return nil
+		})
 }
 
 // topicPartition identifies a partition by topic name and index.
@@ -70,7 +73,8 @@ func getOffsets(l *commandLine) error {
 	var partitions []topicPartition
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			if tp := (topicPartition{*t.Topic, p.Partition}); matches(tp) && (!t.IsInternal || !l.hasFlag("exclude-internal-topics")) {
+			tp := (topicPartition{*t.Topic, p.Partition})
+			if matches(tp) && (!t.IsInternal || !l.hasFlag("exclude-internal-topics")) {
 				partitions = append(partitions, tp)
 			}
 		}
@@ -94,21 +98,26 @@ func getOffsets(l *commandLine) error {
 }
 
 func parseOffsetTimestamp(text string) (int64, error) {
-	names := []string{"latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload"}
+	names := []string{
+		"latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload",
+	}
 	if i := slices.Index(names, text); i >= 0 {
 		return int64(-1 - i), nil
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("Malformed time argument %s. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / "+
-			"-4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp", text)
+		return 0, fmt.Errorf(
+			"Malformed time argument %s. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / "+
+				"-4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp", text)
 	}
 	return n, nil
 }
 
 // listOffsets returns each partition's first offset at or after timestamp, or -1 if there is none.
 // Per-partition errors are returned in failed.
-func (a *adminClient) listOffsets(partitions []topicPartition, timestamp int64) (offsets map[topicPartition]int64, failed map[topicPartition]error, err error) {
+func (a *adminClient) listOffsets(
+	partitions []topicPartition, timestamp int64,
+) (offsets map[topicPartition]int64, failed map[topicPartition]error, err error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID, req.TimeoutMillis = -1, 30000
 	byTopic := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
@@ -126,7 +135,8 @@ func (a *adminClient) listOffsets(partitions []topicPartition, timestamp int64) 
 	if err != nil {
 		return nil, nil, err
 	}
-	offsets, failed = map[topicPartition]int64{}, map[topicPartition]error{}
+	offsets = map[topicPartition]int64{}
+	failed = map[topicPartition]error{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			offsets[topicPartition{t.Topic, p.Partition}] = p.Offset
@@ -161,7 +171,9 @@ func partitionFilter(l *commandLine) (func(topicPartition) bool, error) {
 	for id := range strings.FieldsFuncSeq(l.stringFlag("partitions"), func(r rune) bool { return r == ',' }) {
 		n, err := strconv.ParseInt(id, 10, 32)
 		if err != nil {
-			return nil, fmt.Errorf("--partitions expects a comma separated list of numeric partition ids, but received: %s", l.stringFlag("partitions"))
+			return nil, fmt.Errorf(
+				"--partitions expects a comma separated list of numeric partition ids, but received: %s",
+				l.stringFlag("partitions"))
 		}
 		wanted = append(wanted, int32(n))
 	}
@@ -187,7 +199,8 @@ func parsePartitionRule(rule string) (func(topicPartition) bool, error) {
 		}
 		return fallback
 	}
-	from, to := number(match[3], 0), number(match[4], math.MaxInt32)
+	from := number(match[3], 0)
+	to := number(match[4], math.MaxInt32)
 	if match[2] != "" {
 		from = number(match[2], 0)
 		to = from + 1

@@ -26,7 +26,10 @@ func Groups() *cobra.Command {
 			return l.usageErrorf("Missing required option(s) [bootstrap-server]")
 		case !l.hasFlag("list"):
 			return l.usageErrorf("Command must include exactly one action: --list.")
-		case l.hasFlag("group-type") && !slices.Contains([]string{"classic", "consumer", "share", "streams"}, strings.ToLower(l.stringFlag("group-type"))):
+		case l.hasFlag("group-type") &&
+			!slices.Contains(
+				[]string{"classic", "consumer", "share", "streams"}, strings.ToLower(l.stringFlag("group-type")),
+			):
 			return errors.New("--group-type must be a valid group type.")
 		}
 		filters := []string{"consumer", "share", "streams"}
@@ -57,13 +60,20 @@ func listAllGroups(l *commandLine) error {
 	if err := errorForCode(resp.ErrorCode, nil); err != nil {
 		return err
 	}
-	slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) })
-	rows, width := [][]string{{"GROUP", "TYPE", "PROTOCOL"}}, 20
+	slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {
+		return strings.Compare(a.Group, b.Group)
+	})
+	rows := [][]string{{"GROUP", "TYPE", "PROTOCOL"}}
+	width := 20
 	for _, g := range resp.Groups {
 		kind := strings.ToLower(g.GroupType)
-		isConsumerGroup := kind == "consumer" || kind == "classic" && (g.ProtocolType == "consumer" || g.ProtocolType == "")
-		if l.hasFlag("group-type") && kind != strings.ToLower(l.stringFlag("group-type")) || l.hasFlag("protocol") && g.ProtocolType != l.stringFlag("protocol") ||
-			l.hasFlag("consumer") && !isConsumerGroup || l.hasFlag("share") && kind != "share" || l.hasFlag("streams") && kind != "streams" {
+		isConsumerGroup := kind == "consumer" ||
+			kind == "classic" && (g.ProtocolType == "consumer" || g.ProtocolType == "")
+		if l.hasFlag("group-type") && kind != strings.ToLower(l.stringFlag("group-type")) ||
+			l.hasFlag("protocol") && g.ProtocolType != l.stringFlag("protocol") ||
+			l.hasFlag("consumer") && !isConsumerGroup ||
+			l.hasFlag("share") && kind != "share" ||
+			l.hasFlag("streams") && kind != "streams" {
 			continue
 		}
 		row := []string{g.Group, capitalize(g.GroupType), g.ProtocolType}

@@ -31,27 +31,43 @@ type messageFormatter struct {
 }
 
 func newMessageFormatter(l *commandLine) (*messageFormatter, error) {
-	f := &messageFormatter{value: true, keySeparator: "\t", lineSeparator: "\n", headersSeparator: ",", null: []byte("null")}
+	f := &messageFormatter{
+		value:            true,
+		keySeparator:     "\t",
+		lineSeparator:    "\n",
+		headersSeparator: ",",
+		null:             []byte("null"),
+	}
 	switch class := l.stringFlag("formatter"); class {
 	case defaultFormatter, "kafka.tools.DefaultMessageFormatter":
 	case noOpFormatter, "kafka.tools.NoOpMessageFormatter":
 		f.silent = true
 	default:
-		return nil, l.usageErrorf("%s\n--formatter: Java classes cannot be loaded; only %s and %s are built in", class, defaultFormatter, noOpFormatter)
+		return nil, l.usageErrorf("%s\n--formatter: Java classes cannot be loaded; only %s and %s are built in",
+			class, defaultFormatter, noOpFormatter)
 	}
 	props, err := properties.Read(l.stringFlag("formatter-config"))
 	if err != nil {
 		return nil, err
 	}
-	for option, name := range map[string]string{"key-deserializer": "key.deserializer", "value-deserializer": "value.deserializer"} {
+	for option, name := range map[string]string{
+		"key-deserializer":   "key.deserializer",
+		"value-deserializer": "value.deserializer",
+	} {
 		if l.stringFlag(option) != "" {
 			props[name] = l.stringFlag(option)
 		}
 	}
 	props.SetPairs(append(l.stringsFlag("formatter-property"), l.stringsFlag("property")...))
 	for name, field := range map[string]*bool{
-		"print.timestamp": &f.timestamp, "print.partition": &f.partition, "print.offset": &f.offset, "print.epoch": &f.epoch,
-		"print.headers": &f.headers, "print.key": &f.key, "print.value": &f.value, "print.delivery": &f.delivery,
+		"print.timestamp": &f.timestamp,
+		"print.partition": &f.partition,
+		"print.offset":    &f.offset,
+		"print.epoch":     &f.epoch,
+		"print.headers":   &f.headers,
+		"print.key":       &f.key,
+		"print.value":     &f.value,
+		"print.delivery":  &f.delivery,
 	} {
 		if text, ok := props[name]; ok {
 			*field = strings.EqualFold(strings.TrimSpace(text), "true")
@@ -103,7 +119,9 @@ func newDeserializer(class string) (func([]byte) (string, error), error) {
 			return formatJavaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32)
 		}), nil
 	case "DoubleDeserializer":
-		return number(8, func(b []byte) string { return formatJavaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64) }), nil
+		return number(8, func(b []byte) string {
+			return formatJavaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64)
+		}), nil
 	}
 	return nil, fmt.Errorf("%s: Java classes cannot be loaded; only String, Short, Integer, Long, Float and DoubleDeserializer are built in", class)
 }

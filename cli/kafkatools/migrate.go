@@ -22,19 +22,26 @@ import (
 // migration between Apache Kafka and Mini Kafka or lose data. supports must return an error if this
 // build does not support a feature level.
 func MigrateCheck(supports func(feature string, level int16) error) *cobra.Command {
-	return newToolCommand("check", "Report the problems that block migrating a running cluster, and how to fix them. Makes no changes.", addConnectionFlags,
-		withAdminClient(func(l *commandLine, a *adminClient) error { return checkMigration(l, a, supports) }, "bootstrap-server"))
+	return newToolCommand("check",
+		"Report the problems that block migrating a running cluster, and how to fix them. Makes no changes.",
+		addConnectionFlags,
+		withAdminClient(
+			func(l *commandLine, a *adminClient) error { return checkMigration(l, a, supports) }, "bootstrap-server",
+		))
 }
 
 // MigratePlan returns `minikafka migrate plan`, which prints a reassignment that moves all replicas
 // of each old broker to its replacement.
 func MigratePlan() *cobra.Command {
-	return newToolCommand("plan", "Print a kafka-reassign-partitions plan that moves replicas from old brokers to new ones.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("broker-map", "", "comma-separated old:new broker ID pairs, such as 1:4,2:5,3:6")
-		f.String("topic", "", "only topics that this regular expression matches")
-		f.Bool("allow-config-mismatch", false, "allow the new brokers' retention and security configs to differ from the old brokers'")
-	}, withAdminClient(planMigration, "broker-map", "bootstrap-server"))
+	return newToolCommand("plan",
+		"Print a kafka-reassign-partitions plan that moves replicas from old brokers to new ones.",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("broker-map", "", "comma-separated old:new broker ID pairs, such as 1:4,2:5,3:6")
+			f.String("topic", "", "only topics that this regular expression matches")
+			f.Bool("allow-config-mismatch", false,
+				"allow the new brokers' retention and security configs to differ from the old brokers'")
+		}, withAdminClient(planMigration, "broker-map", "bootstrap-server"))
 }
 
 // migrationChecker prints the results of `migrate check` and counts the blocking problems.
@@ -87,14 +94,17 @@ func checkMigration(l *commandLine, a *adminClient, supports func(string, int16)
 
 func (f *migrationChecker) checkFeatures(a *adminClient, supports func(string, int16) error) error {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "minikafka-tools", KafkaVersion
+	req.ClientSoftwareName = "minikafka-tools"
+	req.ClientSoftwareVersion = KafkaVersion
 	resp, err := sendRequest[*kmsg.ApiVersionsResponse](a, req)
 	if err != nil {
 		return err
 	}
 	var known []string
 	release := ""
-	slices.SortFunc(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
 	for _, feature := range resp.FinalizedFeatures {
 		if err := supports(feature.Name, feature.MaxVersionLevel); err != nil {
 			f.reportBlocker("%v", err)
@@ -135,14 +145,17 @@ func (f *migrationChecker) checkControllers(a *adminClient, brokers []int32) err
 	slices.Sort(voters)
 	if static {
 		f.reportBlocker("the controllers %s are a static quorum (kraft.version 0): run `kafka-features upgrade --feature kraft.version=1`, and configure "+
-			"all nodes with controller.quorum.bootstrap.servers instead of controller.quorum.voters", joinIDs(voters, ", "))
+			"all nodes with controller.quorum.bootstrap.servers instead of controller.quorum.voters",
+			joinIDs(voters, ", "))
 	}
 	if len(combined) > 0 {
 		f.reportBlocker("the nodes %s are brokers, too, and would go offline with their controllers: move their replicas to other brokers first (`minikafka migrate plan`), "+
 			"then restart them as dedicated controllers", joinIDs(combined, ", "))
 	}
 	if !static && len(combined) == 0 {
-		f.reportOK("the controllers %s can be replaced. Their configs were not checked; see docs/operations/migration.md for the ones to copy", joinIDs(voters, ", "))
+		f.reportOK(
+			"the controllers %s can be replaced. Their configs were not checked; see docs/operations/migration.md for the ones to copy",
+			joinIDs(voters, ", "))
 	}
 	return nil
 }
@@ -182,13 +195,16 @@ func (f *migrationChecker) checkControllerAddresses(addresses [][]string) {
 	}
 	common := addresses[0]
 	for _, others := range addresses[1:] {
-		common = slices.DeleteFunc(slices.Clone(common), func(server string) bool { return !slices.Contains(others, server) })
+		common = slices.DeleteFunc(slices.Clone(common), func(server string) bool {
+			return !slices.Contains(others, server)
+		})
 	}
 	if len(common) == 0 {
 		f.reportBlocker("the brokers look for controllers at different addresses, %v: set the same controller.quorum.bootstrap.servers on all brokers and restart them", addresses)
 		return
 	}
-	f.reportOK("the brokers look for controllers at %s: the new controllers must listen on these addresses", strings.Join(common, ","))
+	f.reportOK("the brokers look for controllers at %s: the new controllers must listen on these addresses",
+		strings.Join(common, ","))
 }
 
 func (f *migrationChecker) checkTopics(a *adminClient) error {
@@ -200,7 +216,9 @@ func (f *migrationChecker) checkTopics(a *adminClient) error {
 	for i, t := range topics {
 		names[i] = *t.Topic
 	}
-	resources, err := a.describeConfigs(kmsg.ConfigResourceTypeTopic, []string{"remote.storage.enable", mirrorspec.TopicKey}, names...)
+	resources, err := a.describeConfigs(
+		kmsg.ConfigResourceTypeTopic, []string{"remote.storage.enable", mirrorspec.TopicKey}, names...,
+	)
 	if err != nil {
 		return err
 	}
@@ -258,7 +276,9 @@ func (f *migrationChecker) checkGroups(a *adminClient) error {
 
 // checkGroupTypes reports the number of groups of each type.
 func (f *migrationChecker) checkGroupTypes(groups []kmsg.ListGroupsResponseGroup) {
-	consumer, share, streams := 0, 0, 0
+	consumer := 0
+	share := 0
+	streams := 0
 	for _, g := range groups {
 		switch strings.ToLower(g.GroupType) {
 		case "streams":
@@ -281,18 +301,23 @@ func (f *migrationChecker) checkGroupTypes(groups []kmsg.ListGroupsResponseGroup
 func (f *migrationChecker) checkReassignments(a *adminClient) error {
 	ongoing, err := a.ongoingReassignments(nil)
 	if err == nil && len(ongoing) > 0 {
-		f.reportOK("%d partitions are being reassigned; the new controllers will continue the reassignments", len(ongoing))
+		f.reportOK("%d partitions are being reassigned; the new controllers will continue the reassignments",
+			len(ongoing))
 	}
 	return err
 }
 
 // describeConfigs returns the configs of the named topics or broker. If configNames is nil, it
 // returns all configs.
-func (a *adminClient) describeConfigs(kind kmsg.ConfigResourceType, configNames []string, names ...string) ([]kmsg.DescribeConfigsResponseResource, error) {
+func (a *adminClient) describeConfigs(
+	kind kmsg.ConfigResourceType, configNames []string, names ...string,
+) ([]kmsg.DescribeConfigsResponseResource, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
 		resource := kmsg.NewDescribeConfigsRequestResource()
-		resource.ResourceType, resource.ResourceName, resource.ConfigNames = kind, name, configNames
+		resource.ResourceType = kind
+		resource.ResourceName = name
+		resource.ConfigNames = configNames
 		req.Resources = append(req.Resources, resource)
 	}
 	if len(names) == 0 {
@@ -304,7 +329,8 @@ func (a *adminClient) describeConfigs(kind kmsg.ConfigResourceType, configNames 
 	}
 	// Ignore topics that were just deleted or that the responding broker does not know yet.
 	for _, r := range resp.Resources {
-		if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil && r.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+		if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil &&
+			r.ErrorCode != kerr.UnknownTopicOrPartition.Code {
 			return nil, fmt.Errorf("failed to describe configs of %s: %w", r.ResourceName, err)
 		}
 	}
@@ -354,7 +380,8 @@ func planMigration(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	plan, usedPairs := &reassignmentPlan{Version: 1, Partitions: []partitionAssignment{}}, map[int32]int32{}
+	plan := &reassignmentPlan{Version: 1, Partitions: []partitionAssignment{}}
+	usedPairs := map[int32]int32{}
 	for _, t := range topics {
 		delete(stored, *t.Topic)
 		for _, p := range t.Partitions {
@@ -367,14 +394,22 @@ func planMigration(l *commandLine, a *adminClient) error {
 					*t.Topic, p.Partition, joinIDs(state.Replicas, ","))
 			}
 			if sorted := slices.Sorted(slices.Values(next)); len(slices.Compact(sorted)) < len(next) {
-				return fmt.Errorf("%s-%d has replicas %s and would have %s: --broker-map puts two replicas on one broker", *t.Topic, p.Partition, joinIDs(p.Replicas, ","), joinIDs(next, ","))
+				return fmt.Errorf(
+					"%s-%d has replicas %s and would have %s: --broker-map puts two replicas on one broker",
+					*t.Topic, p.Partition, joinIDs(p.Replicas, ","), joinIDs(next, ","))
 			}
-			plan.Partitions = append(plan.Partitions, partitionAssignment{Topic: *t.Topic, Partition: p.Partition, Replicas: next, LogDirs: slices.Repeat([]string{anyLogDir}, len(next))})
+			plan.Partitions = append(plan.Partitions, partitionAssignment{
+				Topic:     *t.Topic,
+				Partition: p.Partition,
+				Replicas:  next,
+				LogDirs:   slices.Repeat([]string{anyLogDir}, len(next)),
+			})
 		}
 	}
 	if len(stored) > 0 {
 		return fmt.Errorf("the old brokers have %d topics that this user is not authorized to describe or that are being deleted, such as %s: "+
-			"retry as a user with Describe permission on all topics, and do not stop any broker until then", len(stored), slices.Min(slices.Collect(maps.Keys(stored))))
+			"retry as a user with Describe permission on all topics, and do not stop any broker until then",
+			len(stored), slices.Min(slices.Collect(maps.Keys(stored))))
 	}
 	// This verifies that all target brokers exist.
 	if _, err := a.currentAssignment(plan); err != nil {

@@ -18,11 +18,16 @@ import (
 // long it retains them. They are per broker, so a reassignment does not carry them over.
 func comparedBrokerConfigs() []string {
 	return []string{
-		"authorizer.class.name", "log.cleaner.delete.retention.ms", "log.cleaner.enable", "log.cleaner.max.compaction.lag.ms",
-		"log.cleaner.min.compaction.lag.ms", "log.cleanup.policy", "log.flush.interval.messages", "log.flush.interval.ms",
-		"log.message.timestamp.after.max.ms", "log.message.timestamp.before.max.ms", "log.message.timestamp.type", "log.retention.bytes",
-		"log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas", "offset.metadata.max.bytes",
-		"offsets.retention.minutes", "producer.id.expiration.ms", "transaction.max.timeout.ms", "transactional.id.expiration.ms",
+		"authorizer.class.name", "log.cleaner.delete.retention.ms", "log.cleaner.enable",
+		"log.cleaner.max.compaction.lag.ms",
+		"log.cleaner.min.compaction.lag.ms", "log.cleanup.policy", "log.flush.interval.messages",
+		"log.flush.interval.ms",
+		"log.message.timestamp.after.max.ms", "log.message.timestamp.before.max.ms", "log.message.timestamp.type",
+		"log.retention.bytes",
+		"log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes", "min.insync.replicas",
+		"offset.metadata.max.bytes",
+		"offsets.retention.minutes", "producer.id.expiration.ms", "transaction.max.timeout.ms",
+		"transactional.id.expiration.ms",
 	}
 }
 
@@ -50,7 +55,9 @@ func (a *adminClient) checkConfigsMatch(brokerMap map[int32]int32) error {
 		for i, id := range []int32{old, brokerMap[old]} {
 			var err error
 			if both[i], err = a.fetchBrokerConfigs(id); err != nil {
-				return fmt.Errorf("failed to compare the configs of broker %d (--allow-config-mismatch skips this check): %w", id, err)
+				return fmt.Errorf(
+					"failed to compare the configs of broker %d (--allow-config-mismatch skips this check): %w",
+					id, err)
 			}
 		}
 		differences = append(differences, both[0].diff(both[1])...)
@@ -85,7 +92,9 @@ func (a *adminClient) fetchBrokerConfigs(id int32) (brokerConfigs, error) {
 
 // controllerAddresses returns the host:port of each controller that the broker is configured with.
 func (s brokerConfigs) controllerAddresses() (addresses []string) {
-	for server := range strings.SplitSeq(cmp.Or(s.values["controller.quorum.bootstrap.servers"], s.values["controller.quorum.voters"]), ",") {
+	for server := range strings.SplitSeq(
+		cmp.Or(s.values["controller.quorum.bootstrap.servers"], s.values["controller.quorum.voters"]), ",",
+	) {
 		if server = strings.TrimSpace(server[strings.IndexByte(server, '@')+1:]); server != "" {
 			addresses = append(addresses, server)
 		}
@@ -98,13 +107,16 @@ func (s brokerConfigs) controllerAddresses() (addresses []string) {
 func (s brokerConfigs) diff(next brokerConfigs) (lines []string) {
 	for _, name := range comparedBrokerConfigs() {
 		if oldValue, newValue := s.values[name], next.values[name]; oldValue != newValue {
-			lines = append(lines, fmt.Sprintf("broker %d has %s=%s, broker %d has %s", s.id, name, oldValue, next.id, cmp.Or(newValue, "none")))
+			lines = append(lines, fmt.Sprintf("broker %d has %s=%s, broker %d has %s",
+				s.id, name, oldValue, next.id, cmp.Or(newValue, "none")))
 		}
 	}
-	oldListeners, newListeners := s.clientListeners(), next.clientListeners()
+	oldListeners := s.clientListeners()
+	newListeners := next.clientListeners()
 	for _, name := range slices.Sorted(maps.Keys(oldListeners)) {
 		if oldValue, newValue := oldListeners[name].summary, newListeners[name].summary; oldValue != newValue {
-			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s", s.id, name, oldValue, next.id, cmp.Or(newValue, "no such listener")))
+			lines = append(lines, fmt.Sprintf("broker %d has the listener %s with %s, broker %d has %s",
+				s.id, name, oldValue, next.id, cmp.Or(newValue, "no such listener")))
 		}
 	}
 	return lines
@@ -128,9 +140,11 @@ func (s brokerConfigs) clientListeners() map[string]listenerAuth {
 	protocols := s.securityProtocols()
 	listeners := map[string]listenerAuth{}
 	for _, listener := range normalizeList(cmp.Or(s.values["advertised.listeners"], s.values["listeners"])) {
-		if name, _, _ := strings.Cut(listener, "://"); !slices.Contains(s.normalizedList("controller.listener.names"), name) {
+		name, _, _ := strings.Cut(listener, "://")
+		if !slices.Contains(s.normalizedList("controller.listener.names"), name) {
 			auth := s.authForListener(name, protocols[name])
-			if class := s.listenerConfig(name, principalBuilderConfig); config.Classify(config.BrokerScope, principalBuilderConfig, class).Support == config.Rejected {
+			class := s.listenerConfig(name, principalBuilderConfig)
+			if config.Classify(config.BrokerScope, principalBuilderConfig, class).Support == config.Rejected {
 				auth.summary += ", " + class
 			}
 			listeners[name] = auth
@@ -155,9 +169,13 @@ func (s brokerConfigs) authForListener(listener, protocol string) listenerAuth {
 	value := func(name string) string { return s.listenerConfig(listener, name) }
 	switch protocol {
 	case "SSL":
-		return listenerAuth{summary: fmt.Sprintf("SSL, ssl.client.auth=%s, ssl.principal.mapping.rules=%s", strings.ToLower(value("ssl.client.auth")), value("ssl.principal.mapping.rules"))}
+		return listenerAuth{
+			summary: fmt.Sprintf("SSL, ssl.client.auth=%s, ssl.principal.mapping.rules=%s",
+				strings.ToLower(value("ssl.client.auth")), value("ssl.principal.mapping.rules")),
+		}
 	case "SASL_SSL": // SASL_SSL honors only the listener-prefixed ssl.client.auth (KIP-684).
-		protocol += ", ssl.client.auth=" + strings.ToLower(cmp.Or(s.values[listenerPrefix+strings.ToLower(listener)+".ssl.client.auth"], "none"))
+		protocol += ", ssl.client.auth=" +
+			strings.ToLower(cmp.Or(s.values[listenerPrefix+strings.ToLower(listener)+".ssl.client.auth"], "none"))
 	case "SASL_PLAINTEXT":
 	default:
 		return listenerAuth{summary: protocol}
@@ -169,7 +187,12 @@ func (s brokerConfigs) authForListener(listener, protocol string) listenerAuth {
 	}
 	auth.oauthHandlerClass = value("oauthbearer.sasl.server.callback.handler.class")
 	auth.summary += ", " + cmp.Or(auth.oauthHandlerClass, "no OAUTHBEARER callback handler")
-	for _, name := range []string{"sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience", "sasl.oauthbearer.sub.claim.name"} {
+	for _, name := range []string{
+		"sasl.oauthbearer.jwks.endpoint.url",
+		"sasl.oauthbearer.expected.issuer",
+		"sasl.oauthbearer.expected.audience",
+		"sasl.oauthbearer.sub.claim.name",
+	} {
 		auth.summary += ", " + name + "=" + cmp.Or(value("oauthbearer."+name), value(name))
 	}
 	return auth
@@ -186,9 +209,13 @@ func (s brokerConfigs) authWarningsForNode(node string) (lines []string) {
 	protocols := s.securityProtocols()
 	for _, listener := range s.normalizedList("listeners") {
 		name, _, _ := strings.Cut(listener, "://")
-		if auth := s.authForListener(name, protocols[name]); auth.hasMechanism("OAUTHBEARER") && auth.oauthHandlerClass == "" {
-			lines = append(lines, fmt.Sprintf("%s has OAUTHBEARER without %s%s.oauthbearer.sasl.server.callback.handler.class: set it, or "+
-				"Apache Kafka will accept unsigned tokens, which let a client impersonate any user", node, listenerPrefix, strings.ToLower(name)))
+		auth := s.authForListener(name, protocols[name])
+		if auth.hasMechanism("OAUTHBEARER") && auth.oauthHandlerClass == "" {
+			lines = append(lines,
+				fmt.Sprintf(
+					"%s has OAUTHBEARER without %s%s.oauthbearer.sasl.server.callback.handler.class: set it, or "+
+						"Apache Kafka will accept unsigned tokens, which let a client impersonate any user", node,
+					listenerPrefix, strings.ToLower(name)))
 		}
 	}
 	return lines
@@ -233,7 +260,8 @@ func (s brokerConfigs) unsupportedConfigs() (lines []string) {
 		}
 	}
 	for _, name := range s.normalizedList("controller.listener.names") {
-		if strings.HasPrefix(s.securityProtocols()[name], "SASL") && s.values["sasl.mechanism.controller.protocol"] == "GSSAPI" {
+		if strings.HasPrefix(s.securityProtocols()[name], "SASL") &&
+			s.values["sasl.mechanism.controller.protocol"] == "GSSAPI" {
 			lines = append(lines, "Kerberos (GSSAPI) on the listener "+name)
 		}
 	}

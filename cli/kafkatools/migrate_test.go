@@ -25,12 +25,17 @@ func TestMigrateCheckAndPlan(t *testing.T) {
 	require.Contains(t, out, "STOP  the nodes 1", "a combined broker and controller must block the migration")
 	require.Contains(t, out, "Apache Kafka 4.4 or later\n")
 	require.Contains(t, out, "ok    1 topics, none in tiered storage\n")
-	out, _ = s.execute(MigrateCheck(func(name string, _ int16) error { return errors.New(name + " is too new") }), "", "$B")
+	out, _ = s.execute(
+		MigrateCheck(func(name string, _ int16) error { return errors.New(name + " is too new") }), "", "$B",
+	)
 	require.Contains(t, out, "STOP  metadata.version is too new\n")
 
-	require.JSONEq(t, `{"version":1,"partitions":[{"topic":"t1","partition":0,"replicas":[3,2],"log_dirs":["any","any"]},`+
-		`{"topic":"t1","partition":1,"replicas":[2,3],"log_dirs":["any","any"]}]}`, s.mustRun(MigratePlan(), "", "$B --broker-map 1:3"))
-	require.JSONEq(t, `{"version":1,"partitions":[]}`, s.mustRun(MigratePlan(), "", "$B --broker-map 3:1"), "broker 3 has no replicas, so the plan must be empty")
+	require.JSONEq(t,
+		`{"version":1,"partitions":[{"topic":"t1","partition":0,"replicas":[3,2],"log_dirs":["any","any"]},`+
+			`{"topic":"t1","partition":1,"replicas":[2,3],"log_dirs":["any","any"]}]}`,
+		s.mustRun(MigratePlan(), "", "$B --broker-map 1:3"))
+	require.JSONEq(t, `{"version":1,"partitions":[]}`, s.mustRun(MigratePlan(), "", "$B --broker-map 3:1"),
+		"broker 3 has no replicas, so the plan must be empty")
 	for words, want := range map[string]string{
 		"$B --broker-map 1:2":     "t1-0 has replicas 1,2 and would have 2,2: --broker-map puts two replicas on one broker",
 		"$B --broker-map 1:9":     "Unknown broker id 9",
@@ -49,12 +54,18 @@ func TestMigrateCheckGivesSingleNodeInstructions(t *testing.T) {
 		start    func(*testing.T) *brokertest.Broker
 		blockers int
 	}{
-		"bootstrap servers": {func(t *testing.T) *brokertest.Broker { return brokertest.StartWithSingleController(t, 1).Node(1) }, 1},
-		"static voters":     {func(t *testing.T) *brokertest.Broker { return brokertest.StartStaticQuorum(t, 1).Node(1) }, 1},
-		"neither":           {func(t *testing.T) *brokertest.Broker { return brokertest.Start(t) }, 2},
+		"bootstrap servers": {
+			func(t *testing.T) *brokertest.Broker { return brokertest.StartWithSingleController(t, 1).Node(1) }, 1,
+		},
+		"static voters": {
+			func(t *testing.T) *brokertest.Broker { return brokertest.StartStaticQuorum(t, 1).Node(1) }, 1,
+		},
+		"neither": {func(t *testing.T) *brokertest.Broker { return brokertest.Start(t) }, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			out, err := toolRunner{t, c.start(t).Addr}.execute(MigrateCheck(func(string, int16) error { return nil }), "", "$B")
+			out, err := toolRunner{t, c.start(t).Addr}.execute(
+				MigrateCheck(func(string, int16) error { return nil }), "", "$B",
+			)
 			require.ErrorIs(t, err, errAlreadyReported)
 			require.Contains(t, out, "STOP  this is a single-node cluster")
 			require.NotRegexp(t, "move their replicas|static quorum|the new controllers|different addresses", out)
@@ -67,14 +78,17 @@ func TestMigrateCheckGivesSingleNodeInstructions(t *testing.T) {
 func TestMigrateCheckAcceptsOneBrokerWithDedicatedController(t *testing.T) {
 	t.Parallel()
 	s := toolRunner{t, brokertest.StartWithDedicatedController(t, 1).Node(1).Addr}
-	require.Contains(t, s.mustRun(MigrateCheck(func(string, int16) error { return nil }), "", "$B"), "Nothing stops a migration.")
+	require.Contains(t, s.mustRun(MigrateCheck(func(string, int16) error { return nil }), "", "$B"),
+		"Nothing stops a migration.")
 }
 
 func TestMigrateCheckRequiresCommonControllerAddress(t *testing.T) {
 	parseAddresses := func(name, value string) []string {
 		return brokerConfigs{1, map[string]string{name: value}}.controllerAddresses()
 	}
-	one, other, old := parseAddresses("controller.quorum.bootstrap.servers", "a:1, b:1"), parseAddresses("controller.quorum.bootstrap.servers", "c:1"), parseAddresses("controller.quorum.voters", "1@b:1,2@c:1")
+	one := parseAddresses("controller.quorum.bootstrap.servers", "a:1, b:1")
+	other := parseAddresses("controller.quorum.bootstrap.servers", "c:1")
+	old := parseAddresses("controller.quorum.voters", "1@b:1,2@c:1")
 	for want, addresses := range map[string][][]string{
 		"ok    the brokers look for controllers at b:1: ":         {one, old},
 		"STOP  the brokers look for controllers at different add": {one, old, other},
@@ -90,7 +104,12 @@ func TestMigrateCheckRequiresCommonControllerAddress(t *testing.T) {
 func TestMigrateCheckAcceptsAllGroupTypes(t *testing.T) {
 	var out bytes.Buffer
 	f := &migrationChecker{commandLine: &commandLine{out: bufio.NewWriter(&out)}}
-	f.checkGroupTypes([]kmsg.ListGroupsResponseGroup{{Group: "a", GroupType: "classic"}, {Group: "b", GroupType: "share"}, {Group: "c", GroupType: "Streams"}, {Group: "d"}})
+	f.checkGroupTypes([]kmsg.ListGroupsResponseGroup{
+		{Group: "a", GroupType: "classic"},
+		{Group: "b", GroupType: "share"},
+		{Group: "c", GroupType: "Streams"},
+		{Group: "d"},
+	})
 	require.NoError(t, f.out.Flush())
 	require.Zero(t, f.blockers)
 	require.Contains(t, out.String(), "ok    2 consumer groups\nok    1 share groups\nok    1 streams groups\n")
@@ -99,7 +118,10 @@ func TestMigrateCheckAcceptsAllGroupTypes(t *testing.T) {
 func TestMigrateCheckRejectsTieredStorage(t *testing.T) {
 	var out bytes.Buffer
 	f := &migrationChecker{commandLine: &commandLine{out: bufio.NewWriter(&out)}}
-	f.checkTieredStorage([]kmsg.DescribeConfigsResponseResource{{ResourceName: "old", Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Value: new("true")}}}})
+	f.checkTieredStorage([]kmsg.DescribeConfigsResponseResource{{
+		ResourceName: "old",
+		Configs:      []kmsg.DescribeConfigsResponseResourceConfig{{Value: new("true")}},
+	}})
 	require.NoError(t, f.out.Flush())
 	require.Regexp(t, "^STOP  topic old .* DELETES them\n$", out.String())
 }
@@ -131,8 +153,10 @@ func TestMigratePlanRejectsRetentionMismatch(t *testing.T) {
 func testBrokerConfigs(id int32, changes ...string) brokerConfigs {
 	s := brokerConfigs{id, map[string]string{}}
 	for _, line := range append([]string{
-		"listeners=USERS://:1,NODES://:2,CONTROLLER://:3", "controller.listener.names=CONTROLLER", "ssl.client.auth=required",
-		"listener.security.protocol.map=USERS:SASL_SSL,NODES:SSL,CONTROLLER:SSL,MORE:PLAINTEXT", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+		"listeners=USERS://:1,NODES://:2,CONTROLLER://:3", "controller.listener.names=CONTROLLER",
+		"ssl.client.auth=required",
+		"listener.security.protocol.map=USERS:SASL_SSL,NODES:SSL,CONTROLLER:SSL,MORE:PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
 	}, changes...) {
 		name, value, _ := strings.Cut(line, "=")
 		s.values[name] = value
@@ -141,16 +165,24 @@ func testBrokerConfigs(id int32, changes ...string) brokerConfigs {
 }
 
 func TestMigrateCheckRejectsJavaPluginsAndKerberos(t *testing.T) {
-	require.Empty(t, testBrokerConfigs(1, "ssl.principal.mapping.rules=RULE:^CN=(.*),OU=GSSAPI$/$1/").unsupportedConfigs(), "GSSAPI in a mapping rule must not count as a SASL mechanism")
-	require.Empty(t, testBrokerConfigs(1, "listener.name.more.sasl.enabled.mechanisms=GSSAPI", "authorizer.class.name=").unsupportedConfigs())
+	require.Empty(t,
+		testBrokerConfigs(1, "ssl.principal.mapping.rules=RULE:^CN=(.*),OU=GSSAPI$/$1/").unsupportedConfigs(),
+		"GSSAPI in a mapping rule must not count as a SASL mechanism")
+	require.Empty(t,
+		testBrokerConfigs(1, "listener.name.more.sasl.enabled.mechanisms=GSSAPI", "authorizer.class.name=").
+			unsupportedConfigs())
 	for _, line := range []string{
-		"authorizer.class.name=acme.X", "listener.name.users.principal.builder.class=acme.X", "listener.name.users.plain.sasl.server.callback.handler.class=acme.X",
+		"authorizer.class.name=acme.X", "listener.name.users.principal.builder.class=acme.X",
+		"listener.name.users.plain.sasl.server.callback.handler.class=acme.X",
 	} {
 		require.Equal(t, []string{line}, testBrokerConfigs(1, line).unsupportedConfigs())
 	}
-	require.Equal(t, []string{"Kerberos (GSSAPI) on the listener USERS"}, testBrokerConfigs(1, "sasl.enabled.mechanisms=PLAIN,GSSAPI").unsupportedConfigs())
+	require.Equal(t, []string{"Kerberos (GSSAPI) on the listener USERS"},
+		testBrokerConfigs(1, "sasl.enabled.mechanisms=PLAIN,GSSAPI").unsupportedConfigs())
 	require.Equal(t, []string{"Kerberos (GSSAPI) on the listener CONTROLLER"},
-		testBrokerConfigs(1, "listener.security.protocol.map=CONTROLLER:SASL_SSL", "sasl.mechanism.controller.protocol=GSSAPI").unsupportedConfigs())
+		testBrokerConfigs(
+			1, "listener.security.protocol.map=CONTROLLER:SASL_SSL", "sasl.mechanism.controller.protocol=GSSAPI",
+		).unsupportedConfigs())
 }
 
 // Without a callback handler class, Mini Kafka verifies token signatures but Apache Kafka does not.
@@ -158,15 +190,20 @@ func TestMigrateRequiresOAuthBearerHandlerClass(t *testing.T) {
 	t.Parallel()
 	const class = "listener.name.users.oauthbearer.sasl.server.callback.handler.class"
 	tokens := []string{"sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://a"}
-	require.Regexp(t, "^broker 2 has OAUTHBEARER without "+class, strings.Join(testBrokerConfigs(2, tokens...).authWarnings(), "\n"))
+	require.Regexp(t, "^broker 2 has OAUTHBEARER without "+class,
+		strings.Join(testBrokerConfigs(2, tokens...).authWarnings(), "\n"))
 	tokens = append(tokens, class+"=org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler")
 	require.Empty(t, testBrokerConfigs(1, tokens...).diff(testBrokerConfigs(2, tokens...)))
 	require.Empty(t, testBrokerConfigs(2, tokens...).authWarnings())
 	require.Empty(t, testBrokerConfigs(1, tokens...).unsupportedConfigs())
-	require.Len(t, testBrokerConfigs(1, tokens...).diff(testBrokerConfigs(2, append(tokens, "sasl.oauthbearer.expected.issuer=other")...)), 1)
+	require.Len(t,
+		testBrokerConfigs(1, tokens...).diff(
+			testBrokerConfigs(2, append(tokens, "sasl.oauthbearer.expected.issuer=other")...)),
+		1)
 
 	c := brokertest.StartWithSingleController(t, 1, tokens[2])
-	require.Contains(t, toolRunner{t, c.Node(1).Addr}.mustRun(Configs(), "", "$B --describe --broker 1 --all"), tokens[2], "DescribeConfigs must not redact the handler class")
+	require.Contains(t, toolRunner{t, c.Node(1).Addr}.mustRun(Configs(), "", "$B --describe --broker 1 --all"),
+		tokens[2], "DescribeConfigs must not redact the handler class")
 }
 
 // Clients can connect to a listener even if it is not advertised.
@@ -180,22 +217,28 @@ func TestMigrateChecksOAuthBearerOnUnadvertisedListeners(t *testing.T) {
 		warnings := testBrokerConfigs(1, changes...).authWarnings()
 		require.Len(t, warnings, 1, name)
 		require.Contains(t, warnings[0], class)
-		require.Empty(t, testBrokerConfigs(1, append(changes, class+"=x.OAuthBearerValidatorCallbackHandler")...).authWarnings(), name)
+		require.Empty(t,
+			testBrokerConfigs(1, append(changes, class+"=x.OAuthBearerValidatorCallbackHandler")...).authWarnings(),
+			name)
 	}
 }
 
 func TestAllowConfigMismatchDoesNotSkipOAuthBearerCheck(t *testing.T) {
 	t.Parallel()
 	const prefix = "listener.name.controller."
-	c := brokertest.StartWithSingleController(t, 2, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "sasl.mechanism.controller.protocol=PLAIN",
-		prefix+"sasl.enabled.mechanisms=PLAIN,OAUTHBEARER", prefix+"plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;",
+	c := brokertest.StartWithSingleController(t, 2,
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"sasl.mechanism.controller.protocol=PLAIN",
+		prefix+"sasl.enabled.mechanisms=PLAIN,OAUTHBEARER",
+		prefix+"plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;",
 		prefix+"oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=a;")
 	s := toolRunner{t, c.Node(1).Addr}
 	s.mustRun(Topics(), "", "$B --create --topic t1 --replica-assignment 2")
 	for _, words := range []string{"$B --broker-map 2:1 --allow-config-mismatch", "$B --broker-map 2:1"} {
 		out, err := s.execute(MigratePlan(), "", words)
 		require.ErrorContains(t, err, "broker 1 has OAUTHBEARER without "+prefix, words)
-		require.NotContains(t, err.Error(), "--allow-config-mismatch", "the error must not suggest a flag that cannot bypass it")
+		require.NotContains(t, err.Error(), "--allow-config-mismatch",
+			"the error must not suggest a flag that cannot bypass it")
 		require.NotContains(t, out, `"t1"`)
 	}
 }
@@ -226,7 +269,10 @@ func TestMigratePlanDetectsListenerSecurityMismatch(t *testing.T) {
 // An empty plan tells the operator that the old brokers can be stopped, so it must not omit topics.
 func TestMigratePlanFailsOnUnauthorizedTopics(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartWithSingleController(t, 2, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	c := brokertest.StartWithSingleController(
+		t, 2, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true",
+	)
 	s := toolRunner{t, c.Node(1).Addr}
 	s.mustRun(Topics(), "", "$B --create --topic secret --replica-assignment 1")
 	require.Eventually(t, func() bool {
@@ -235,6 +281,10 @@ func TestMigratePlanFailsOnUnauthorizedTopics(t *testing.T) {
 	s.mustRun(ACLs(), "", "$B --add --allow-principal User:owner --operation All --topic secret")
 	require.Eventually(t, func() bool { // The ACL propagates to each broker asynchronously.
 		_, err := s.execute(MigratePlan(), "", "$B --broker-map 1:2")
-		return err != nil && strings.Contains(err.Error(), "1 topics that this user is not authorized to describe or that are being deleted, such as secret")
+		return err != nil &&
+			strings.Contains(
+				err.Error(),
+				"1 topics that this user is not authorized to describe or that are being deleted, such as secret",
+			)
 	}, time.Minute, 10*time.Millisecond)
 }

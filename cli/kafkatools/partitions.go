@@ -45,24 +45,27 @@ func readPartitionFile(file string) (partitionFile, error) {
 
 // DeleteRecords returns the kafka-delete-records command.
 func DeleteRecords() *cobra.Command {
-	return newToolCommand("delete-records", "This tool helps to delete records of the given partitions down to the specified offset.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("offset-json-file", "", `delete the records before these offsets: {"partitions":[{"topic":"t","partition":0,"offset":5}],"version":1}`)
-	}, func(l *commandLine) error {
-		if err := l.requireFlags("bootstrap-server", "offset-json-file"); err != nil {
-			return err
-		}
-		list, err := readPartitionFile(l.stringFlag("offset-json-file"))
-		if err != nil {
-			return err
-		}
-		a, err := l.newAdminClient()
-		if err != nil {
-			return err
-		}
-		defer a.close()
-		return deleteRecords(l, a, list)
-	})
+	return newToolCommand("delete-records",
+		"This tool helps to delete records of the given partitions down to the specified offset.",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("offset-json-file", "",
+				`delete the records before these offsets: {"partitions":[{"topic":"t","partition":0,"offset":5}],"version":1}`)
+		}, func(l *commandLine) error {
+			if err := l.requireFlags("bootstrap-server", "offset-json-file"); err != nil {
+				return err
+			}
+			list, err := readPartitionFile(l.stringFlag("offset-json-file"))
+			if err != nil {
+				return err
+			}
+			a, err := l.newAdminClient()
+			if err != nil {
+				return err
+			}
+			defer a.close()
+			return deleteRecords(l, a, list)
+		})
 }
 
 func deleteRecords(l *commandLine, a *adminClient, list partitionFile) error {
@@ -77,7 +80,8 @@ func deleteRecords(l *commandLine, a *adminClient, list partitionFile) error {
 		rp := kmsg.NewDeleteRecordsRequestTopicPartition()
 		rp.Partition, rp.Offset = p.Partition, p.Offset
 		rt := kmsg.NewDeleteRecordsRequestTopic()
-		rt.Topic, rt.Partitions = p.Topic, append(rt.Partitions, rp)
+		rt.Topic = p.Topic
+		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 	}
 	l.printf("Executing records delete operation\n")
@@ -124,7 +128,8 @@ func validateElectionFlags(l *commandLine) error {
 	case len(missing) > 0:
 		return fmt.Errorf("Missing required option(s): %s", strings.Join(missing, ", "))
 	case l.countFlags("topic", "all-topic-partitions", "path-to-json-file") != 1:
-		return errors.New("One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
+		return errors.New(
+			"One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
 	case l.hasFlag("topic") && !l.hasFlag("partition"):
 		return errors.New("Missing required option(s): partition")
 	case !l.hasFlag("topic") && l.hasFlag("partition"):
@@ -191,7 +196,8 @@ func printElectionResults(l *commandLine, kind string, resp *kmsg.ElectLeadersRe
 			case p.ErrorCode == kerr.ElectionNotNeeded.Code:
 				already = append(already, name)
 			default:
-				failed = append(failed, fmt.Sprintf("Error completing leader election (%s) for partition: %s: %v\n", kind, name, asJavaException(err)))
+				failed = append(failed, fmt.Sprintf("Error completing leader election (%s) for partition: %s: %v\n",
+					kind, name, asJavaException(err)))
 			}
 		}
 	}
@@ -210,12 +216,13 @@ func printElectionResults(l *commandLine, kind string, resp *kmsg.ElectLeadersRe
 
 // LogDirs returns the kafka-log-dirs command.
 func LogDirs() *cobra.Command {
-	return newToolCommand("log-dirs", "This tool helps to query log directory usage on the specified brokers.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.Bool("describe", false, "print the directories as JSON")
-		f.String("topic-list", "", "comma-separated topics (default: all)")
-		f.String("broker-list", "", "comma-separated broker IDs (default: all)")
-	}, withAdminClient(describeLogDirs, "bootstrap-server", "describe"))
+	return newToolCommand("log-dirs", "This tool helps to query log directory usage on the specified brokers.",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.Bool("describe", false, "print the directories as JSON")
+			f.String("topic-list", "", "comma-separated topics (default: all)")
+			f.String("broker-list", "", "comma-separated broker IDs (default: all)")
+		}, withAdminClient(describeLogDirs, "bootstrap-server", "describe"))
 }
 
 func splitCommaList(list string) []string {
@@ -258,7 +265,8 @@ func describeLogDirs(l *commandLine, a *adminClient) error {
 		}
 	}
 	if len(absent) > 0 {
-		return fmt.Errorf("ERROR: The given brokers do not exist from --broker-list: %s. Current existent brokers: %s", strings.Join(absent, ","), strings.Join(live, ","))
+		return fmt.Errorf("ERROR: The given brokers do not exist from --broker-list: %s. Current existent brokers: %s",
+			strings.Join(absent, ","), strings.Join(live, ","))
 	}
 	if len(brokers) == 0 {
 		brokers = live
@@ -275,7 +283,10 @@ func describeLogDirs(l *commandLine, a *adminClient) error {
 		if err != nil {
 			return fmt.Errorf("failed to describe log directories of broker %d: %w", id, err)
 		}
-		all.Brokers = append(all.Brokers, brokerLogDirs{int32(id), logDirsFromResponse(resp.(*kmsg.DescribeLogDirsResponse), splitCommaList(l.stringFlag("topic-list")))})
+		all.Brokers = append(all.Brokers, brokerLogDirs{
+			int32(id),
+			logDirsFromResponse(resp.(*kmsg.DescribeLogDirsResponse), splitCommaList(l.stringFlag("topic-list"))),
+		})
 	}
 	l.printf("Received log directory information from brokers %s\n", strings.Join(brokers, ","))
 	text, err := json.Marshal(all)
@@ -294,7 +305,9 @@ func logDirsFromResponse(resp *kmsg.DescribeLogDirsResponse, topics []string) []
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
 				if len(topics) == 0 || slices.Contains(topics, t.Topic) {
-					dir.Partitions = append(dir.Partitions, replicaInfo{topicPartition{t.Topic, p.Partition}.String(), p.Size, p.OffsetLag, p.IsFuture})
+					dir.Partitions = append(dir.Partitions, replicaInfo{
+						topicPartition{t.Topic, p.Partition}.String(), p.Size, p.OffsetLag, p.IsFuture,
+					})
 				}
 			}
 		}

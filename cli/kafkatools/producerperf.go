@@ -24,7 +24,11 @@ import (
 
 // ProducerPerf returns the kafka-producer-perf-test command.
 func ProducerPerf() *cobra.Command {
-	cmd := &cobra.Command{Use: "producer-perf-test", Short: "This tool is used to verify the producer performance.", DisableFlagParsing: true}
+	cmd := &cobra.Command{
+		Use:                "producer-perf-test",
+		Short:              "This tool is used to verify the producer performance.",
+		DisableFlagParsing: true,
+	}
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.String("bootstrap-server", "", "bootstrap brokers, as host:port[,host:port…]")
@@ -111,20 +115,43 @@ func validateProducerPerfFlags(l *commandLine) string {
 		text    string
 	}{
 		{number("num-records") <= 0, "--num-records should be greater than zero."},
-		{number("warmup-records") >= number("num-records"), "The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records."},
+		{
+			number("warmup-records") >= number("num-records"),
+			"The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records.",
+		},
 		{l.hasFlag("record-size") && l.intFlag("record-size") <= 0, "--record-size should be greater than zero."},
 		{
-			l.countFlags("bootstrap-server", "command-property", "producer-props", "producer.config", "command-config") == 0,
+			l.countFlags(
+				"bootstrap-server", "command-property", "producer-props", "producer.config", "command-config",
+			) == 0,
 			"At least one of --bootstrap-server, --command-property, --producer-props, --producer.config or --command-config must be specified.",
 		},
-		{l.countFlags("command-property", "producer-props") == 2, "--command-property and --producer-props cannot be specified together."},
-		{l.countFlags("command-config", "producer.config") == 2, "--command-config and --producer.config cannot be specified together."},
+		{
+			l.countFlags("command-property", "producer-props") == 2,
+			"--command-property and --producer-props cannot be specified together.",
+		},
+		{
+			l.countFlags("command-config", "producer.config") == 2,
+			"--command-config and --producer.config cannot be specified together.",
+		},
 		{number("transaction-duration-ms") <= 0, "--transaction-duration-ms should be greater than zero."},
 		{number("reporting-interval") <= 0, "--reporting-interval should be greater than zero."},
-		{l.hasFlag("record-key-range") && number("record-key-range") <= 0, "--record-key-range should be greater than zero."},
-		{!slices.Contains([]string{"none", "range", "random"}, keys), fmt.Sprintf("argument --key-distribution: invalid choice: '%s' (choose from {none,range,random})", keys)},
-		{keys != "none" && !l.hasFlag("record-key-range"), "--record-key-range is required when --key-distribution is 'range' or 'random'."},
-		{keys == "none" && l.hasFlag("record-key-range"), "--key-distribution must be 'range' or 'random' when --record-key-range is specified."},
+		{
+			l.hasFlag("record-key-range") && number("record-key-range") <= 0,
+			"--record-key-range should be greater than zero.",
+		},
+		{
+			!slices.Contains([]string{"none", "range", "random"}, keys),
+			fmt.Sprintf("argument --key-distribution: invalid choice: '%s' (choose from {none,range,random})", keys),
+		},
+		{
+			keys != "none" && !l.hasFlag("record-key-range"),
+			"--record-key-range is required when --key-distribution is 'range' or 'random'.",
+		},
+		{
+			keys == "none" && l.hasFlag("record-key-range"),
+			"--key-distribution must be 'range' or 'random' when --record-key-range is specified.",
+		},
 	} {
 		if c.invalid {
 			return c.text
@@ -138,7 +165,8 @@ func validateProducerPerfFlags(l *commandLine) string {
 func newPerfProducer(l *commandLine, maxValueBytes int) (*kgo.Client, string, error) {
 	for _, names := range [][2]string{{"producer-props", "command-property"}, {"producer.config", "command-config"}} {
 		if l.hasFlag(names[0]) {
-			l.printf("Option --%s has been deprecated and will be removed in a future version. Use --%s instead.\n", names[0], names[1])
+			l.printf("Option --%s has been deprecated and will be removed in a future version. Use --%s instead.\n",
+				names[0], names[1])
 		}
 	}
 	props, err := properties.Read(l.stringFlag("command-config") + l.stringFlag("producer.config"))
@@ -170,14 +198,16 @@ func newPerfProducer(l *commandLine, maxValueBytes int) (*kgo.Client, string, er
 	}
 	bufferBytes, err := strconv.Atoi(cmp.Or(props["buffer.memory"], "33554432"))
 	if err != nil {
-		return nil, "", fmt.Errorf("Invalid value %s for configuration buffer.memory: Not a number of type LONG", props["buffer.memory"])
+		return nil, "", fmt.Errorf("Invalid value %s for configuration buffer.memory: Not a number of type LONG",
+			props["buffer.memory"])
 	}
 	opts = append(opts, kgo.MaxBufferedBytes(bufferBytes), kgo.MaxBufferedRecords(1<<30))
 	if size, err := strconv.ParseInt(props["batch.size"], 10, 32); err == nil {
 		opts = append(opts, kgo.ProducerBatchMaxBytes(int32(max(size, int64(maxValueBytes)+512))))
 	}
 	if id != "" {
-		opts = append(opts, kgo.TransactionalID(id), kgo.TransactionTimeout(props.Millis("transaction.timeout.ms", time.Minute)))
+		opts = append(opts, kgo.TransactionalID(id),
+			kgo.TransactionTimeout(props.Millis("transaction.timeout.ms", time.Minute)))
 	}
 	client, err := props.NewClient(opts...)
 	return client, id, err
@@ -261,8 +291,11 @@ func runProducerPerf(l *commandLine) error {
 			stats.endWarmup()
 		}
 		record := &kgo.Record{Topic: l.stringFlag("topic"), Key: key(i), Value: value(i)}
-		sentAt, steady := time.Now(), warmup > 0 && i >= warmup
-		client.Produce(l.ctx, record, func(r *kgo.Record, err error) { stats.recordResult(sentAt, len(r.Value), steady, err) })
+		sentAt := time.Now()
+		steady := warmup > 0 && i >= warmup
+		client.Produce(l.ctx, record, func(r *kgo.Record, err error) {
+			stats.recordResult(sentAt, len(r.Value), steady, err)
+		})
 		if transactional != "" && time.Since(txnStart).Milliseconds() >= stats.txnDurationMillis {
 			if err := commitTransaction(l.ctx, client); err != nil {
 				return err
@@ -305,7 +338,13 @@ type producerPerfStats struct {
 
 func newProducerPerfStats(l *commandLine) *producerPerfStats {
 	interval, _ := l.flags.GetInt64("reporting-interval")
-	s := &producerPerfStats{l: l, reportInterval: time.Duration(interval) * time.Millisecond, all: NewMeter(), window: NewMeter(), failures: map[string]bool{}}
+	s := &producerPerfStats{
+		l:              l,
+		reportInterval: time.Duration(interval) * time.Millisecond,
+		all:            NewMeter(),
+		window:         NewMeter(),
+		failures:       map[string]bool{},
+	}
 	s.txnDurationMillis, _ = l.flags.GetInt64("transaction-duration-ms")
 	return s
 }
@@ -351,6 +390,7 @@ func (s *producerPerfStats) printSummary() {
 		records, bytes := m.Rates(time.Now())
 		percentile := func(percent float64) int64 { return m.LatencyPercentile(percent).Milliseconds() }
 		s.l.printf("%d%s records sent, %f records/sec (%.2f MB/sec), %.2f ms avg latency, %.2f ms max latency, %d ms 50th, %d ms 95th, %d ms 99th, %d ms 99.9th.\n",
-			m.Records, []string{"", " steady state"}[i], records, bytes/(1<<20), m.meanLatencyMillis(), float64(percentile(100)), percentile(50), percentile(95), percentile(99), percentile(99.9))
+			m.Records, []string{"", " steady state"}[i], records, bytes/(1<<20), m.meanLatencyMillis(),
+			float64(percentile(100)), percentile(50), percentile(95), percentile(99), percentile(99.9))
 	}
 }

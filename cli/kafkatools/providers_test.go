@@ -24,7 +24,8 @@ func envProviderClientProperties() properties.Properties {
 func TestProviderPasswordAuthenticatesAndPlaceholderDoesNot(t *testing.T) {
 	t.Setenv("PW", "s3cret")
 	b := brokertest.Start(t, "config.providers=env", "config.providers.env.class="+provider.EnvVarClass,
-		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
 		`listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required username="admin" password="${env:PW}" user_admin="${env:PW}";`)
 	props := envProviderClientProperties()
 	props["bootstrap.servers"] = b.Endpoints()[0].Address()

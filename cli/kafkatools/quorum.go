@@ -24,11 +24,12 @@ func MetadataQuorum() *cobra.Command {
 		newSubcommand("add-controller", "Add a controller to the KRaft controller cluster", func(f *pflag.FlagSet) {
 			f.Bool("dry-run", false, "print the change without applying it")
 		}, addController),
-		newSubcommand("remove-controller", "Remove a controller from the KRaft controller cluster", func(f *pflag.FlagSet) {
-			f.IntP("controller-id", "i", 0, "the controller's node id")
-			f.StringP("controller-directory-id", "d", "", "the directory.id of its metadata log")
-			f.Bool("dry-run", false, "print the change without applying it")
-		}, removeController, "controller-id", "controller-directory-id"))
+		newSubcommand("remove-controller", "Remove a controller from the KRaft controller cluster",
+			func(f *pflag.FlagSet) {
+				f.IntP("controller-id", "i", 0, "the controller's node id")
+				f.StringP("controller-directory-id", "d", "", "the directory.id of its metadata log")
+				f.Bool("dry-run", false, "print the change without applying it")
+			}, removeController, "controller-id", "controller-directory-id"))
 }
 
 func describeQuorum(l *commandLine, a *adminClient) error {
@@ -51,7 +52,8 @@ func describeQuorum(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	leader, slowest := quorumLeaderState(p), quorumLeaderState(p)
+	leader := quorumLeaderState(p)
+	slowest := quorumLeaderState(p)
 	for _, v := range p.CurrentVoters {
 		if v.LogEndOffset < slowest.LogEndOffset {
 			slowest = v
@@ -66,15 +68,20 @@ func describeQuorum(l *commandLine, a *adminClient) error {
 	l.printf("ClusterId:              %s\nLeaderId:               %d\nLeaderEpoch:            %d\nHighWatermark:          %d\n",
 		cluster.ClusterID, p.LeaderID, p.LeaderEpoch, p.HighWatermark)
 	l.printf("MaxFollowerLag:         %d\nMaxFollowerLagTimeMs:   %d\nCurrentVoters:          %s\nCurrentObservers:       %s\n",
-		leader.LogEndOffset-slowest.LogEndOffset, lagMillis, formatReplicaStates(p.CurrentVoters, nodes), formatReplicaStates(p.Observers, nodes))
+		leader.LogEndOffset-slowest.LogEndOffset, lagMillis, formatReplicaStates(p.CurrentVoters, nodes),
+		formatReplicaStates(p.Observers, nodes))
 	return nil
 }
 
 // describeQuorum returns the quorum state of the metadata log and the controllers' endpoints.
-func (a *adminClient) describeQuorum() (p kmsg.DescribeQuorumResponseTopicPartition, nodes []kmsg.DescribeQuorumResponseNode, err error) {
+func (a *adminClient) describeQuorum() (
+	p kmsg.DescribeQuorumResponseTopicPartition, nodes []kmsg.DescribeQuorumResponseNode, err error,
+) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	topic, metadata := kmsg.NewDescribeQuorumRequestTopic(), kmsg.NewDescribeQuorumRequestTopicPartition()
-	topic.Topic, topic.Partitions = topics.ClusterMetadata, append(topic.Partitions, metadata)
+	topic := kmsg.NewDescribeQuorumRequestTopic()
+	metadata := kmsg.NewDescribeQuorumRequestTopicPartition()
+	topic.Topic = topics.ClusterMetadata
+	topic.Partitions = append(topic.Partitions, metadata)
 	req.Topics = append(req.Topics, topic)
 	resp, err := sendRequest[*kmsg.DescribeQuorumResponse](a, req)
 	if err == nil {
@@ -87,7 +94,9 @@ func (a *adminClient) describeQuorum() (p kmsg.DescribeQuorumResponseTopicPartit
 	return p, resp.Nodes, errorForCode(p.ErrorCode, p.ErrorMessage)
 }
 
-func quorumLeaderState(p kmsg.DescribeQuorumResponseTopicPartition) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+func quorumLeaderState(
+	p kmsg.DescribeQuorumResponseTopicPartition,
+) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	for _, v := range p.CurrentVoters {
 		if v.ReplicaID == p.LeaderID {
 			return v
@@ -97,7 +106,9 @@ func quorumLeaderState(p kmsg.DescribeQuorumResponseTopicPartition) kmsg.Describ
 }
 
 // formatReplicaStates formats the IDs and endpoints of quorum replicas in Kafka's JSON format.
-func formatReplicaStates(replicas []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, nodes []kmsg.DescribeQuorumResponseNode) string {
+func formatReplicaStates(
+	replicas []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, nodes []kmsg.DescribeQuorumResponseNode,
+) string {
 	all := make([]string, len(replicas))
 	for i, r := range replicas {
 		text := fmt.Sprintf(`{"id": %d`, r.ReplicaID)
@@ -122,7 +133,9 @@ func formatReplicaStates(replicas []kmsg.DescribeQuorumResponseTopicPartitionRep
 
 func printReplication(l *commandLine, p kmsg.DescribeQuorumResponseTopicPartition) error {
 	leader := quorumLeaderState(p)
-	rows := [][]string{{"NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"}}
+	rows := [][]string{{
+		"NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status",
+	}}
 	formatTime := func(ms int64) string {
 		if ms >= 0 && l.hasFlag("human-readable") {
 			return fmt.Sprintf("%d ms ago", time.Since(time.UnixMilli(ms)).Milliseconds())
@@ -131,7 +144,8 @@ func printReplication(l *commandLine, p kmsg.DescribeQuorumResponseTopicPartitio
 	}
 	add := func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState, status string) {
 		rows = append(rows, []string{
-			fmt.Sprint(r.ReplicaID), formatUUID(r.ReplicaDirectoryID), fmt.Sprint(r.LogEndOffset), fmt.Sprint(leader.LogEndOffset - r.LogEndOffset),
+			fmt.Sprint(r.ReplicaID), formatUUID(r.ReplicaDirectoryID), fmt.Sprint(r.LogEndOffset),
+			fmt.Sprint(leader.LogEndOffset - r.LogEndOffset),
 			formatTime(r.LastFetchTimestamp), formatTime(r.LastCaughtUpTimestamp), status,
 		})
 	}

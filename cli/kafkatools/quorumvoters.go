@@ -21,7 +21,8 @@ import (
 func addController(l *commandLine, a *adminClient) error {
 	file := l.stringFlag("command-config") + l.stringFlag("config")
 	if file == "" {
-		return errors.New("You must supply the configuration file of the controller you are adding when using add-controller.")
+		return errors.New(
+			"You must supply the configuration file of the controller you are adding when using add-controller.")
 	}
 	props, err := properties.Read(file)
 	if err != nil {
@@ -55,7 +56,8 @@ func addController(l *commandLine, a *adminClient) error {
 	for i, e := range req.Listeners {
 		endpoints[i] = e.Name + "://" + net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
 	}
-	l.printf("%s controller %d with directory id %s and endpoints: %s\n", verb, req.VoterID, formatUUID(req.VoterDirectoryID), strings.Join(endpoints, ", "))
+	l.printf("%s controller %d with directory id %s and endpoints: %s\n",
+		verb, req.VoterID, formatUUID(req.VoterDirectoryID), strings.Join(endpoints, ", "))
 	return nil
 }
 
@@ -83,7 +85,8 @@ func metadataDirectoryID(p properties.Properties) (id [16]byte, err error) {
 	dir, ok := p["metadata.log.dir"]
 	if !ok {
 		if dir, ok = p["log.dirs"]; !ok {
-			return id, errors.New("Neither metadata.log.dir nor log.dirs were found. Is this a valid controller configuration file?")
+			return id, errors.New(
+				"Neither metadata.log.dir nor log.dirs were found. Is this a valid controller configuration file?")
 		}
 		dir, _, _ = strings.Cut(strings.TrimSpace(dir), ",")
 	}
@@ -127,7 +130,8 @@ func controllerListeners(p properties.Properties) (list []kmsg.AddRaftVoterReque
 	}
 	names, ok := p["controller.listener.names"]
 	if !ok {
-		return nil, errors.New("controller.listener.names was not found. Is this a valid controller configuration file?")
+		return nil, errors.New(
+			"controller.listener.names was not found. Is this a valid controller configuration file?")
 	}
 	for _, name := range strings.Split(names, ",") {
 		name = strings.ToUpper(strings.TrimSpace(name))
@@ -143,7 +147,9 @@ func controllerListeners(p properties.Properties) (list []kmsg.AddRaftVoterReque
 func parseUUID(text string) (id [16]byte, err error) {
 	raw, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil || len(raw) != len(id) {
-		return id, fmt.Errorf("Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID", text, len(raw))
+		return id, fmt.Errorf(
+			"Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID",
+			text, len(raw))
 	}
 	return [16]byte(raw), nil
 }

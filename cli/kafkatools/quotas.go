@@ -35,7 +35,8 @@ func (a *adminClient) describeClientQuotas(entities []configEntity) ([]kmsg.Desc
 		case e.name == "":
 			c.MatchType = kmsg.QuotasMatchTypeDefault
 		default:
-			c.MatchType, c.Match = kmsg.QuotasMatchTypeExact, &e.name
+			c.MatchType = kmsg.QuotasMatchTypeExact
+			c.Match = &e.name
 		}
 		req.Components = append(req.Components, c)
 	}
@@ -90,7 +91,9 @@ func describeScram(l *commandLine, a *adminClient, user configEntity) error {
 			continue // The user has no SCRAM credentials.
 		}
 		if u.Err != nil {
-			l.printf("Error retrieving SCRAM credential configs for user-principal '%s': ResourceNotFoundException: %s\n", u.User, u.ErrMessage)
+			l.printf(
+				"Error retrieving SCRAM credential configs for user-principal '%s': ResourceNotFoundException: %s\n",
+				u.User, u.ErrMessage)
 			continue
 		}
 		var credentials []string
@@ -113,19 +116,25 @@ var quotaConfigsByEntityType = map[string]struct { //nolint:gochecknoglobals // 
 	"users":   {"quota and SCRAM credential", append([]string{"SCRAM-SHA-256", "SCRAM-SHA-512"}, clientQuotaNames...)},
 }
 
-var clientQuotaNames = []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"} //nolint:gochecknoglobals // read-only lookup table
+//nolint:gochecknoglobals // read-only lookup table
+var clientQuotaNames = []string{
+	"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate",
+}
 
 // validateQuotaNames returns an error if a config name is invalid for the entity type.
 func validateQuotaNames(kind, verb string, names []string) error {
 	known := quotaConfigsByEntityType[kind]
-	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(known.names, name) })
+	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.Contains(known.names, name)
+	})
 	if len(unknown) == 0 {
 		return nil
 	}
 	if kind == "ips" {
 		verb = "added" // For IPs, Kafka's message says "added" even for deletions.
 	}
-	return fmt.Errorf("Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s", known.label, verb, kind, strings.Join(unknown, ","))
+	return fmt.Errorf("Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s",
+		known.label, verb, kind, strings.Join(unknown, ","))
 }
 
 func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set properties.Properties) error {
@@ -135,7 +144,9 @@ func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set pr
 		kind = "clients"
 	}
 	added := slices.Sorted(maps.Keys(set))
-	if err := cmp.Or(validateQuotaNames(kind, "added", added), validateQuotaNames(kind, "deleted", remove)); err != nil {
+	if err := cmp.Or(
+		validateQuotaNames(kind, "added", added), validateQuotaNames(kind, "deleted", remove),
+	); err != nil {
 		return err
 	}
 	scram := func(name string) bool { return strings.HasPrefix(name, "SCRAM") }
@@ -174,7 +185,9 @@ func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set pr
 	if err != nil {
 		return err
 	}
-	err = firstAPIError(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) (int16, *string) { return e.ErrorCode, e.ErrorMessage })
+	err = firstAPIError(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) (int16, *string) {
+		return e.ErrorCode, e.ErrorMessage
+	})
 	if err == nil {
 		l.printConfigUpdated(entities[0])
 	}
@@ -208,7 +221,12 @@ func alterScram(a *adminClient, user string, set properties.Properties, remove [
 		if iterations < 4096 {
 			return fmt.Errorf("Iterations %d is less than the minimum 4096 required for %s", iterations, name)
 		}
-		additions = append(additions, kadm.UpsertSCRAM{User: user, Mechanism: mechanisms[name], Iterations: int32(iterations), Password: match[2]})
+		additions = append(additions, kadm.UpsertSCRAM{
+			User:       user,
+			Mechanism:  mechanisms[name],
+			Iterations: int32(iterations),
+			Password:   match[2],
+		})
 	}
 	altered, err := kadm.NewClient(a.Client).AlterUserSCRAMs(a.ctx, deletions, additions)
 	if err != nil {

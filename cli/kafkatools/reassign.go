@@ -17,25 +17,32 @@ import (
 
 // ReassignPartitions returns the kafka-reassign-partitions command.
 func ReassignPartitions() *cobra.Command {
-	return newToolCommand("reassign-partitions", "This tool helps to move topic partitions between replicas.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.String("bootstrap-controller", "", "controllers to connect to instead of brokers, for --list and --cancel")
-		f.Bool("verify", false, "show the status of the reassignment in --reassignment-json-file, and clear the throttles once it is complete")
-		f.Bool("generate", false, "propose an assignment without executing it")
-		f.Bool("execute", false, "start the reassignment in --reassignment-json-file")
-		f.Bool("cancel", false, "cancel the ongoing reassignment in --reassignment-json-file")
-		f.Bool("list", false, "list ongoing partition reassignments")
-		f.String("reassignment-json-file", "", `{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/data"]}],"version":1}; log_dirs is optional`)
-		f.String("topics-to-move-json-file", "", `{"topics":[{"topic":"t"}],"version":1}`)
-		f.String("broker-list", "", "target brokers for --generate, such as 1,2,3")
-		f.Bool("disable-rack-aware", false, "ignore racks in --generate")
-		f.Int64("throttle", -1, "inter-broker replication throttle in bytes per second, at least 1000")
-		f.Int64("replica-alter-log-dirs-throttle", -1, "throttle for moves between log directories, in bytes per second")
-		f.Int64("timeout", 10000, "milliseconds to wait for log directory moves to start")
-		f.Bool("additional", false, "allow --execute while other reassignments are in progress, or change their throttle")
-		f.Bool("preserve-throttles", false, "do not clear the throttles")
-		f.Bool("disallow-replication-factor-change", false, "reject a reassignment that changes the replication factor")
-	}, runReassignPartitions)
+	return newToolCommand("reassign-partitions", "This tool helps to move topic partitions between replicas.",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.String("bootstrap-controller", "",
+				"controllers to connect to instead of brokers, for --list and --cancel")
+			f.Bool("verify", false,
+				"show the status of the reassignment in --reassignment-json-file, and clear the throttles once it is complete")
+			f.Bool("generate", false, "propose an assignment without executing it")
+			f.Bool("execute", false, "start the reassignment in --reassignment-json-file")
+			f.Bool("cancel", false, "cancel the ongoing reassignment in --reassignment-json-file")
+			f.Bool("list", false, "list ongoing partition reassignments")
+			f.String("reassignment-json-file", "",
+				`{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/data"]}],"version":1}; log_dirs is optional`)
+			f.String("topics-to-move-json-file", "", `{"topics":[{"topic":"t"}],"version":1}`)
+			f.String("broker-list", "", "target brokers for --generate, such as 1,2,3")
+			f.Bool("disable-rack-aware", false, "ignore racks in --generate")
+			f.Int64("throttle", -1, "inter-broker replication throttle in bytes per second, at least 1000")
+			f.Int64("replica-alter-log-dirs-throttle", -1,
+				"throttle for moves between log directories, in bytes per second")
+			f.Int64("timeout", 10000, "milliseconds to wait for log directory moves to start")
+			f.Bool("additional", false,
+				"allow --execute while other reassignments are in progress, or change their throttle")
+			f.Bool("preserve-throttles", false, "do not clear the throttles")
+			f.Bool("disallow-replication-factor-change", false,
+				"reject a reassignment that changes the replication factor")
+		}, runReassignPartitions)
 }
 
 // reassignAction is one action of kafka-reassign-partitions, with its required and optional flags.
@@ -48,10 +55,28 @@ type reassignAction struct {
 func reassignActions() []reassignAction {
 	const file = "reassignment-json-file"
 	return []reassignAction{
-		{"generate", generateReassignment, []string{"topics-to-move-json-file", "broker-list"}, []string{"disable-rack-aware"}},
-		{"execute", executeReassignment, []string{file}, []string{"additional", "throttle", "replica-alter-log-dirs-throttle", "timeout", "disallow-replication-factor-change"}},
+		{
+			"generate",
+			generateReassignment,
+			[]string{"topics-to-move-json-file", "broker-list"},
+			[]string{"disable-rack-aware"},
+		},
+		{
+			"execute",
+			executeReassignment,
+			[]string{file},
+			[]string{
+				"additional", "throttle", "replica-alter-log-dirs-throttle", "timeout",
+				"disallow-replication-factor-change",
+			},
+		},
 		{"verify", verifyReassignment, []string{file}, []string{"preserve-throttles"}},
-		{"cancel", cancelReassignment, []string{file}, []string{"preserve-throttles", "timeout", "bootstrap-controller"}},
+		{
+			"cancel",
+			cancelReassignment,
+			[]string{file},
+			[]string{"preserve-throttles", "timeout", "bootstrap-controller"},
+		},
 		{"list", listReassignments, nil, []string{"bootstrap-controller"}},
 	}
 }
@@ -69,7 +94,8 @@ func (l *commandLine) parseReassignAction() (reassignAction, error) {
 	case len(chosen) != 1:
 		return reassignAction{}, l.usageErrorf("Command must include exactly one action: %s", strings.Join(names, ", "))
 	case l.countFlags("bootstrap-server", "bootstrap-controller") == 2:
-		return reassignAction{}, l.usageErrorf("Please don't specify both --bootstrap-server and --bootstrap-controller")
+		return reassignAction{}, l.usageErrorf(
+			"Please don't specify both --bootstrap-server and --bootstrap-controller")
 	case l.countFlags("bootstrap-server", "bootstrap-controller") == 0:
 		return reassignAction{}, l.usageErrorf("Please specify either --bootstrap-server or --bootstrap-controller")
 	}
@@ -77,7 +103,9 @@ func (l *commandLine) parseReassignAction() (reassignAction, error) {
 	if err := l.requireFlags(action.required...); err != nil {
 		return action, err
 	}
-	allowed := slices.Concat(action.required, action.optional, []string{action.name, "bootstrap-server", "command-config"})
+	allowed := slices.Concat(action.required, action.optional, []string{
+		action.name, "bootstrap-server", "command-config",
+	})
 	var usageErr error
 	l.flags.Visit(func(f *pflag.Flag) {
 		if usageErr == nil && !slices.Contains(allowed, f.Name) {
@@ -119,11 +147,14 @@ func reassignErrorf(format string, args ...any) error { return fmt.Errorf("Error
 
 // ongoingReassignments returns the reassignments in progress for the given partitions, or for all
 // partitions if nil.
-func (a *adminClient) ongoingReassignments(partitions []topicPartition) (map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, error) {
+func (a *adminClient) ongoingReassignments(
+	partitions []topicPartition,
+) (map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, error) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	for _, p := range partitions {
 		topic := kmsg.NewListPartitionReassignmentsRequestTopic()
-		topic.Topic, topic.Partitions = p.topic, []int32{p.id}
+		topic.Topic = p.topic
+		topic.Partitions = []int32{p.id}
 		req.Topics = append(req.Topics, topic)
 	}
 	resp, err := sendRequest[*kmsg.ListPartitionReassignmentsResponse](a, req)
@@ -164,7 +195,9 @@ func listReassignments(l *commandLine, a *adminClient) error {
 }
 
 func sortedPartitions[V any](partitions map[topicPartition]V) []topicPartition {
-	return slices.SortedFunc(maps.Keys(partitions), func(a, b topicPartition) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id)) })
+	return slices.SortedFunc(maps.Keys(partitions), func(a, b topicPartition) int {
+		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id))
+	})
 }
 
 func formatPartitions(partitions []topicPartition) string {
@@ -195,9 +228,10 @@ func executeReassignment(l *commandLine, a *adminClient) error {
 		return err
 	}
 	if len(ongoing) > 0 && !l.hasFlag("additional") {
-		return errors.New("Cannot execute because there is an existing partition assignment.  Use --additional to override this and " +
-			"create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle " +
-			"by resubmitting the current reassignment.")
+		return errors.New(
+			"Cannot execute because there is an existing partition assignment.  Use --additional to override this and " +
+				"create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle " +
+				"by resubmitting the current reassignment.")
 	}
 	current, err := a.currentAssignment(plan)
 	if err != nil {
@@ -212,22 +246,31 @@ func executeReassignment(l *commandLine, a *adminClient) error {
 		return err
 	}
 	targets := plan.replicas()
-	if failures, err := a.alterReassignments(targets, !l.hasFlag("disallow-replication-factor-change")); err != nil || failures != "" {
+	if failures, err := a.alterReassignments(
+		targets, !l.hasFlag("disallow-replication-factor-change"),
+	); err != nil || failures != "" {
 		return cmp.Or(err, fmt.Errorf("Error reassigning partition(s):\n%s", failures))
 	}
-	l.printf("Successfully started partition reassignment%s for %s\n", pluralSuffix(len(targets)), formatPartitions(sortedPartitions(targets)))
+	l.printf("Successfully started partition reassignment%s for %s\n",
+		pluralSuffix(len(targets)), formatPartitions(sortedPartitions(targets)))
 	return l.startLogDirMoves(a, plan.targetLogDirs())
 }
 
 // alterReassignments sets the target replicas of partitions; nil replicas cancel a reassignment.
 // failures has one line per rejected partition.
-func (a *adminClient) alterReassignments(targets map[topicPartition][]int32, allowFactorChange bool) (failures string, err error) {
+func (a *adminClient) alterReassignments(
+	targets map[topicPartition][]int32, allowFactorChange bool,
+) (failures string, err error) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.TimeoutMillis, req.AllowReplicationFactorChange = 60000, allowFactorChange
+	req.TimeoutMillis = 60000
+	req.AllowReplicationFactorChange = allowFactorChange
 	for _, p := range sortedPartitions(targets) {
-		topic, entry := kmsg.NewAlterPartitionAssignmentsRequestTopic(), kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-		entry.Partition, entry.Replicas = p.id, targets[p]
-		topic.Topic, topic.Partitions = p.topic, append(topic.Partitions, entry)
+		topic := kmsg.NewAlterPartitionAssignmentsRequestTopic()
+		entry := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+		entry.Partition = p.id
+		entry.Replicas = targets[p]
+		topic.Topic = p.topic
+		topic.Partitions = append(topic.Partitions, entry)
 		if last := len(req.Topics) - 1; last >= 0 && req.Topics[last].Topic == p.topic {
 			req.Topics[last].Partitions = append(req.Topics[last].Partitions, entry)
 			continue
@@ -273,7 +316,8 @@ func verifyReassignment(l *commandLine, a *adminClient) error {
 		} else if slices.Equal(current[p], targets[p]) {
 			l.printf("Reassignment of partition %s is completed.\n", p)
 		} else {
-			l.printf("There is no active reassignment of partition %s, but replica set is %s rather than %s.\n", p, joinIDs(current[p], ","), joinIDs(targets[p], ","))
+			l.printf("There is no active reassignment of partition %s, but replica set is %s rather than %s.\n",
+				p, joinIDs(current[p], ","), joinIDs(targets[p], ","))
 		}
 	}
 	text, inProgress, err := a.logDirMoveStatus(plan.targetLogDirs())
@@ -306,9 +350,11 @@ func cancelReassignment(l *commandLine, a *adminClient) error {
 		l.printf("None of the specified partition reassignments are active.\n")
 	} else {
 		if failures, err := a.alterReassignments(cancellations, true); err != nil || failures != "" {
-			return cmp.Or(err, fmt.Errorf("Error cancelling partition reassignment%s for:\n%s", pluralSuffix(strings.Count(failures, "\n")+1), failures))
+			return cmp.Or(err, fmt.Errorf("Error cancelling partition reassignment%s for:\n%s",
+				pluralSuffix(strings.Count(failures, "\n")+1), failures))
 		}
-		l.printf("Successfully cancelled partition reassignment%s for: %s\n", pluralSuffix(len(cancellations)), formatPartitions(sortedPartitions(cancellations)))
+		l.printf("Successfully cancelled partition reassignment%s for: %s\n",
+			pluralSuffix(len(cancellations)), formatPartitions(sortedPartitions(cancellations)))
 	}
 	sourceDirs, err := a.logDirMoveSources(plan.targetLogDirs())
 	if err != nil {
@@ -338,11 +384,13 @@ func (l *commandLine) startLogDirMoves(a *adminClient, targetDirs map[partitionR
 			if err != nil {
 				return reassignErrorf("Failed to alter dir for %s: %v", r, asJavaException(err))
 			}
-			l.printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n", targetDirs[r], r.topic, r.id, r.broker)
+			l.printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n",
+				targetDirs[r], r.topic, r.id, r.broker)
 			delete(targetDirs, r)
 		}
 		if len(targetDirs) > 0 && (time.Now().After(deadline) || !waitBackoff(a.ctx)) {
-			return fmt.Errorf("Timed out before log directory move%s could be started for: %s", pluralSuffix(len(targetDirs)), formatReplicas(sortedReplicas(targetDirs)))
+			return fmt.Errorf("Timed out before log directory move%s could be started for: %s",
+				pluralSuffix(len(targetDirs)), formatReplicas(sortedReplicas(targetDirs)))
 		}
 	}
 	return nil

@@ -16,8 +16,11 @@ type replicaDirState struct{ current, future string }
 
 // describeReplicaDirs returns the log directories of the replicas on the brokers that host the
 // given replicas.
-func (a *adminClient) describeReplicaDirs(replicas map[partitionReplica]string) (map[partitionReplica]replicaDirState, error) {
-	states, queried := map[partitionReplica]replicaDirState{}, map[int32]bool{}
+func (a *adminClient) describeReplicaDirs(
+	replicas map[partitionReplica]string,
+) (map[partitionReplica]replicaDirState, error) {
+	states := map[partitionReplica]replicaDirState{}
+	queried := map[int32]bool{}
 	for r := range replicas {
 		if queried[r.broker] {
 			continue
@@ -59,15 +62,19 @@ func (a *adminClient) logDirMoveStatus(targets map[partitionReplica]string) (tex
 		addLine := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 		switch {
 		case state.current == "":
-			addLine("Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.", r.topicPartition, r.broker)
+			addLine(
+				"Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.",
+				r.topicPartition, r.broker)
 		case state.future == to:
 			addLine("Reassignment of replica %s is still in progress.", r)
 		case state.future != "":
-			addLine("Partition %s on broker %d is being moved to log dir %s instead of %s.", r.topicPartition, r.broker, state.future, to)
+			addLine("Partition %s on broker %d is being moved to log dir %s instead of %s.", r.topicPartition, r.broker,
+				state.future, to)
 		case state.current == to:
 			addLine("Reassignment of replica %s completed successfully.", r)
 		default:
-			addLine("Partition %s on broker %d is not being moved from log dir %s to %s.", r.topicPartition, r.broker, state.current, to)
+			addLine("Partition %s on broker %d is not being moved from log dir %s to %s.", r.topicPartition, r.broker,
+				state.current, to)
 		}
 	}
 	return strings.Join(lines, "\n"), inProgress, nil
@@ -104,14 +111,21 @@ func (a *adminClient) alterReplicaLogDir(r partitionReplica, to string) error {
 }
 
 const (
-	leaderThrottleRateConfig, followerThrottleRateConfig           = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
+	leaderThrottleRateConfig, followerThrottleRateConfig = "leader.replication.throttled.rate",
+		"follower.replication.throttled.rate"
 	logDirThrottleRateConfig                                       = "replica.alter.log.dirs.io.max.bytes.per.second"
-	leaderThrottledReplicasConfig, followerThrottledReplicasConfig = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
+	leaderThrottledReplicasConfig, followerThrottledReplicasConfig = "leader.replication.throttled.replicas",
+		"follower.replication.throttled.replicas"
 )
 
 // applyThrottles sets the topic and broker configs that throttle the plan's replication and log
 // directory moves.
-func applyThrottles(l *commandLine, a *adminClient, plan, current *reassignmentPlan, ongoing map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition) error {
+func applyThrottles(
+	l *commandLine,
+	a *adminClient,
+	plan, current *reassignmentPlan,
+	ongoing map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition,
+) error {
 	interBrokerRate, _ := l.flags.GetInt64("throttle")
 	logDirRate, _ := l.flags.GetInt64("replica-alter-log-dirs-throttle")
 	if interBrokerRate < 0 && logDirRate < 0 {
@@ -128,7 +142,9 @@ func applyThrottles(l *commandLine, a *adminClient, plan, current *reassignmentP
 		var changes []configChange
 		limit := strconv.FormatInt(logDirRate, 10)
 		for r := range plan.targetLogDirs() {
-			changes = append(changes, configChange{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(r.broker)), logDirThrottleRateConfig, &limit})
+			changes = append(changes, configChange{
+				kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(r.broker)), logDirThrottleRateConfig, &limit,
+			})
 		}
 		if err := a.applyConfigChanges(changes); err != nil {
 			return err
@@ -140,10 +156,17 @@ func applyThrottles(l *commandLine, a *adminClient, plan, current *reassignmentP
 
 // setReplicationThrottle applies the leader throttle to each partition's existing replicas and the
 // follower throttle to the replicas being added.
-func (a *adminClient) setReplicationThrottle(plan, current *reassignmentPlan, ongoing map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition, rate string) error {
-	from, to := map[topicPartition][]int32{}, map[topicPartition][]int32{}
+func (a *adminClient) setReplicationThrottle(
+	plan, current *reassignmentPlan,
+	ongoing map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition,
+	rate string,
+) error {
+	from := map[topicPartition][]int32{}
+	to := map[topicPartition][]int32{}
 	for p, m := range ongoing {
-		from[p] = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.AddingReplicas, id) })
+		from[p] = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool {
+			return slices.Contains(m.AddingReplicas, id)
+		})
 		to[p] = m.AddingReplicas
 	}
 	for _, p := range current.Partitions {
@@ -152,7 +175,9 @@ func (a *adminClient) setReplicationThrottle(plan, current *reassignmentPlan, on
 		}
 	}
 	for _, p := range plan.Partitions {
-		to[p.topicPartition()] = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return slices.Contains(from[p.topicPartition()], id) })
+		to[p.topicPartition()] = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
+			return slices.Contains(from[p.topicPartition()], id)
+		})
 	}
 	brokers := map[int32]bool{}
 	var changes []configChange
@@ -189,7 +214,8 @@ func clearThrottles(l *commandLine, a *adminClient, plan *reassignmentPlan) erro
 	if err != nil {
 		return err
 	}
-	brokers, topics := map[int32]bool{}, map[string]bool{}
+	brokers := map[int32]bool{}
+	topics := map[string]bool{}
 	for _, b := range cluster.Brokers {
 		brokers[b.NodeID] = true
 	}
@@ -234,9 +260,11 @@ func (a *adminClient) applyConfigChanges(list []configChange) error {
 	indexByResource := map[[2]string]int{}
 	for _, c := range list {
 		config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		config.Name, config.Op = c.name, kmsg.IncrementalAlterConfigOpDelete
+		config.Name = c.name
+		config.Op = kmsg.IncrementalAlterConfigOpDelete
 		if c.value != nil {
-			config.Op, config.Value = kmsg.IncrementalAlterConfigOpSet, c.value
+			config.Op = kmsg.IncrementalAlterConfigOpSet
+			config.Value = c.value
 		}
 		key := [2]string{c.kind.String(), c.resourceName}
 		i, ok := indexByResource[key]
@@ -244,7 +272,8 @@ func (a *adminClient) applyConfigChanges(list []configChange) error {
 			i = len(req.Resources)
 			indexByResource[key] = i
 			resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-			resource.ResourceType, resource.ResourceName = c.kind, c.resourceName
+			resource.ResourceType = c.kind
+			resource.ResourceName = c.resourceName
 			req.Resources = append(req.Resources, resource)
 		}
 		req.Resources[i].Configs = append(req.Resources[i].Configs, config)

@@ -83,7 +83,8 @@ func readReassignment(file string) (*reassignmentPlan, error) {
 	}
 	for _, p := range plan.Partitions {
 		if p.LogDirs != nil && len(p.LogDirs) != len(p.Replicas) {
-			return nil, reassignErrorf("Size of replicas list [%s] is different from size of log dirs list [%s] for partition %s",
+			return nil, reassignErrorf(
+				"Size of replicas list [%s] is different from size of log dirs list [%s] for partition %s",
 				joinIDs(p.Replicas, ", "), strings.Join(p.LogDirs, ", "), p.topicPartition())
 		}
 	}
@@ -105,7 +106,8 @@ func (plan *reassignmentPlan) validate() error {
 		case seen[p.topicPartition()]:
 			return reassignErrorf("Partition reassignment contains duplicate topic partitions: %s", p.topicPartition())
 		case len(duplicates) > 0:
-			return reassignErrorf("Partition replica lists may not contain duplicate entries: %s contains multiple entries for %s",
+			return reassignErrorf(
+				"Partition replica lists may not contain duplicate entries: %s contains multiple entries for %s",
 				p.topicPartition(), joinIDs(slices.Sorted(maps.Keys(duplicates)), ","))
 		}
 		seen[p.topicPartition()] = true
@@ -147,7 +149,9 @@ func (a *adminClient) currentAssignment(plan *reassignmentPlan) (*reassignmentPl
 	current := &reassignmentPlan{Version: 1}
 	for _, p := range plan.Partitions {
 		for _, id := range p.Replicas {
-			if !slices.ContainsFunc(cluster.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == id }) {
+			if !slices.ContainsFunc(cluster.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool {
+				return b.NodeID == id
+			}) {
 				return nil, reassignErrorf("Unknown broker id %d", id)
 			}
 		}
@@ -158,9 +162,15 @@ func (a *adminClient) currentAssignment(plan *reassignmentPlan) (*reassignmentPl
 	}
 	for _, p := range plan.Partitions {
 		if replicas[p.topicPartition()] == nil {
-			return nil, &apiError{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("Unable to find partition: %s", p.topicPartition())}
+			return nil, &apiError{
+				kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("Unable to find partition: %s", p.topicPartition()),
+			}
 		}
-		current.Partitions = append(current.Partitions, partitionAssignment{Topic: p.Topic, Partition: p.Partition, Replicas: replicas[p.topicPartition()]})
+		current.Partitions = append(current.Partitions, partitionAssignment{
+			Topic:     p.Topic,
+			Partition: p.Partition,
+			Replicas:  replicas[p.topicPartition()],
+		})
 	}
 	return current, nil
 }
@@ -226,7 +236,8 @@ func generateReassignment(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	current, proposed := &reassignmentPlan{Version: 1}, &reassignmentPlan{Version: 1}
+	current := &reassignmentPlan{Version: 1}
+	proposed := &reassignmentPlan{Version: 1}
 	for i, t := range input.Topics {
 		if slices.ContainsFunc(input.Topics[:i], func(other struct {
 			Topic string `json:"topic"`
@@ -235,19 +246,30 @@ func generateReassignment(l *commandLine, a *adminClient) error {
 		}) {
 			return reassignErrorf("List of topics to reassign contains duplicate entries: [%s]", t.Topic)
 		}
-		index := slices.IndexFunc(topics, func(found kmsg.MetadataResponseTopic) bool { return *found.Topic == t.Topic })
+		index := slices.IndexFunc(topics, func(found kmsg.MetadataResponseTopic) bool {
+			return *found.Topic == t.Topic
+		})
 		if index < 0 {
 			return &apiError{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("Topic %s not found.", t.Topic)}
 		}
 		factor := len(topics[index].Partitions[0].Replicas)
 		if factor > len(brokers) {
-			return reassignErrorf("The target replication factor of %d cannot be reached because only %d broker(s) are registered.", factor, len(brokers))
+			return reassignErrorf(
+				"The target replication factor of %d cannot be reached because only %d broker(s) are registered.",
+				factor, len(brokers))
 		}
 		start := rand.IntN(len(brokers)) //nolint:gosec // not security-sensitive
 		for _, p := range topics[index].Partitions {
-			current.Partitions = append(current.Partitions, partitionAssignment{Topic: t.Topic, Partition: p.Partition, Replicas: p.Replicas})
+			current.Partitions = append(current.Partitions, partitionAssignment{
+				Topic:     t.Topic,
+				Partition: p.Partition,
+				Replicas:  p.Replicas,
+			})
 			proposed.Partitions = append(proposed.Partitions, partitionAssignment{
-				Topic: t.Topic, Partition: p.Partition, Replicas: placeReplicas(brokers, start+int(p.Partition), factor), LogDirs: slices.Repeat([]string{anyLogDir}, factor),
+				Topic:     t.Topic,
+				Partition: p.Partition,
+				Replicas:  placeReplicas(brokers, start+int(p.Partition), factor),
+				LogDirs:   slices.Repeat([]string{anyLogDir}, factor),
 			})
 		}
 	}
@@ -256,7 +278,8 @@ func generateReassignment(l *commandLine, a *adminClient) error {
 		return err
 	}
 	after, err := proposed.toJSON()
-	l.printf("Current partition replica assignment\n%s\n\nProposed partition reassignment configuration\n%s\n", before, after)
+	l.printf("Current partition replica assignment\n%s\n\nProposed partition reassignment configuration\n%s\n",
+		before, after)
 	return err
 }
 
@@ -266,7 +289,9 @@ func (l *commandLine) targetBrokers(a *adminClient) (brokers []kmsg.DescribeClus
 	for _, text := range strings.Split(l.stringFlag("broker-list"), ",") {
 		id, err := strconv.ParseInt(text, 10, 32)
 		if err != nil {
-			return nil, fmt.Errorf("For input string: %q\n--broker-list must be comma-separated broker IDs, such as 1,2,3", text)
+			return nil, fmt.Errorf(
+				"For input string: %q\n--broker-list must be comma-separated broker IDs, such as 1,2,3",
+				text)
 		}
 		if slices.Contains(wanted, int32(id)) {
 			return nil, reassignErrorf("Broker list contains duplicate entries: [%d]", id)

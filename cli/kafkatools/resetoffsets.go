@@ -69,7 +69,9 @@ func resetOffsets(l *commandLine, a *adminClient) error {
 			return err
 		}
 		if g.state != "Empty" && g.state != "Dead" {
-			l.printf("\nError: Assignments can only be reset if the group '%s' is inactive, but the current state is %s.\n", name, g.state)
+			l.printf(
+				"\nError: Assignments can only be reset if the group '%s' is inactive, but the current state is %s.\n",
+				name, g.state)
 			plans[name] = nil
 			continue
 		}
@@ -132,7 +134,9 @@ func (a *adminClient) commitOffsets(group string, plan map[topicPartition]int64)
 }
 
 // partitionsToReset returns the partitions selected by --topic or --all-topics.
-func (a *adminClient) partitionsToReset(l *commandLine, committed map[topicPartition]kadm.Offset) ([]topicPartition, error) {
+func (a *adminClient) partitionsToReset(
+	l *commandLine, committed map[topicPartition]kadm.Offset,
+) ([]topicPartition, error) {
 	switch {
 	case l.hasFlag("all-topics"):
 		return slices.SortedFunc(maps.Keys(committed), comparePartitions), nil
@@ -168,7 +172,9 @@ func (a *adminClient) partitionsToReset(l *commandLine, committed map[topicParti
 
 // planOffsetReset returns the new offset of each selected partition of a group. committed holds its
 // current offsets, which are -1 for share partitions without a start offset.
-func (a *adminClient) planOffsetReset(l *commandLine, group string, committed map[topicPartition]kadm.Offset) (map[topicPartition]int64, error) {
+func (a *adminClient) planOffsetReset(
+	l *commandLine, group string, committed map[topicPartition]kadm.Offset,
+) (map[topicPartition]int64, error) {
 	partitions, err := a.partitionsToReset(l, committed)
 	if err != nil {
 		return nil, err
@@ -177,7 +183,9 @@ func (a *adminClient) planOffsetReset(l *commandLine, group string, committed ma
 }
 
 // planPartitionReset is like planOffsetReset for the given partitions.
-func (a *adminClient) planPartitionReset(l *commandLine, group string, partitions []topicPartition, committed map[topicPartition]kadm.Offset) (plan map[topicPartition]int64, err error) {
+func (a *adminClient) planPartitionReset(
+	l *commandLine, group string, partitions []topicPartition, committed map[topicPartition]kadm.Offset,
+) (plan map[topicPartition]int64, err error) {
 	plan = map[topicPartition]int64{}
 	switch {
 	case l.hasFlag("to-earliest"):
@@ -208,7 +216,9 @@ func (a *adminClient) planPartitionReset(l *commandLine, group string, partition
 		for _, p := range partitions {
 			offset, ok := committed[p]
 			if !ok {
-				return nil, l.usageErrorf("Cannot shift offset for partition %s since there is no current committed offset", p)
+				return nil, l.usageErrorf(
+					"Cannot shift offset for partition %s since there is no current committed offset",
+					p)
 			}
 			plan[p] = offset.At + by
 		}
@@ -217,13 +227,16 @@ func (a *adminClient) planPartitionReset(l *commandLine, group string, partition
 			return nil, err
 		}
 	default:
-		return nil, l.usageErrorf("Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetTargetFlags(), "], ["))
+		return nil, l.usageErrorf("Option '[reset-offsets]' requires one of the following scenarios: [[%s]]",
+			strings.Join(resetTargetFlags(), "], ["))
 	}
 	return a.clampOffsets(l, plan)
 }
 
 // listOffsetsStrict is like listOffsets, but fails if any partition has an error.
-func (a *adminClient) listOffsetsStrict(partitions []topicPartition, timestamp int64) (map[topicPartition]int64, error) {
+func (a *adminClient) listOffsetsStrict(
+	partitions []topicPartition, timestamp int64,
+) (map[topicPartition]int64, error) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
@@ -236,7 +249,9 @@ func (a *adminClient) listOffsetsStrict(partitions []topicPartition, timestamp i
 
 // offsetsForTime returns each partition's first offset at or after timestamp, or its latest offset
 // if there is none.
-func (a *adminClient) offsetsForTime(l *commandLine, partitions []topicPartition, timestamp time.Time) (map[topicPartition]int64, error) {
+func (a *adminClient) offsetsForTime(
+	l *commandLine, partitions []topicPartition, timestamp time.Time,
+) (map[topicPartition]int64, error) {
 	offsets, err := a.listOffsetsStrict(partitions, timestamp.UnixMilli())
 	if err != nil {
 		return nil, err
@@ -244,7 +259,8 @@ func (a *adminClient) offsetsForTime(l *commandLine, partitions []topicPartition
 	endOffsets, err := a.listOffsetsStrict(partitions, -1)
 	for _, p := range partitions {
 		if offsets[p] < 0 {
-			l.printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", p.id, p.topic)
+			l.printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n",
+				p.id, p.topic)
 			offsets[p] = endOffsets[p]
 		}
 	}
@@ -262,7 +278,8 @@ func (a *adminClient) clampOffsets(l *commandLine, plan map[topicPartition]int64
 	end, err := a.listOffsetsStrict(partitions, -1)
 	for p, offset := range plan {
 		if plan[p] = min(max(offset, first[p]), end[p]); plan[p] != offset {
-			l.printErrf("New offset (%d) of topic partition %s is not in the log. Value will be set to %d.\n", offset, p, plan[p])
+			l.printErrf("New offset (%d) of topic partition %s is not in the log. Value will be set to %d.\n",
+				offset, p, plan[p])
 		}
 	}
 	return plan, err
@@ -271,7 +288,12 @@ func (a *adminClient) clampOffsets(l *commandLine, plan map[topicPartition]int64
 // resetTimestamp returns the time specified by --to-datetime or --by-duration.
 func (l *commandLine) resetTimestamp() (time.Time, error) {
 	if text := l.stringFlag("to-datetime"); text != "" {
-		for _, layout := range []string{"2006-01-02T15:04:05.000Z07:00", "2006-01-02T15:04:05.000Z0700", "2006-01-02T15:04:05.000Z07", "2006-01-02T15:04:05.000"} {
+		for _, layout := range []string{
+			"2006-01-02T15:04:05.000Z07:00",
+			"2006-01-02T15:04:05.000Z0700",
+			"2006-01-02T15:04:05.000Z07",
+			"2006-01-02T15:04:05.000",
+		} {
 			if timestamp, err := time.Parse(layout, text); err == nil {
 				return timestamp, nil
 			}
@@ -279,9 +301,12 @@ func (l *commandLine) resetTimestamp() (time.Time, error) {
 		return time.Time{}, fmt.Errorf("java.text.ParseException: Unparseable date: \"%s\"\n--to-datetime must be YYYY-MM-DDThh:mm:ss.sss, with an optional time zone", text)
 	}
 	text := l.stringFlag("by-duration")
-	match := regexp.MustCompile(`(?i)^P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?$`).FindStringSubmatch(text)
+	match := regexp.MustCompile(`(?i)^P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?$`).
+		FindStringSubmatch(text)
 	if match == nil {
-		return time.Time{}, fmt.Errorf("Text cannot be parsed to a Duration\n--by-duration %s is not of the form PnDTnHnMnS", text)
+		return time.Time{}, fmt.Errorf(
+			"Text cannot be parsed to a Duration\n--by-duration %s is not of the form PnDTnHnMnS",
+			text)
 	}
 	var ago time.Duration
 	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
@@ -305,7 +330,8 @@ func (l *commandLine) readResetPlan(group string) (map[topicPartition]int64, err
 			fields = append([]string{group}, fields...)
 		}
 		if len(fields) != 4 {
-			return nil, fmt.Errorf("%s: invalid line %q: expected group,topic,partition,offset", l.stringFlag("from-file"), row)
+			return nil, fmt.Errorf("%s: invalid line %q: expected group,topic,partition,offset",
+				l.stringFlag("from-file"), row)
 		}
 		id, idErr := strconv.ParseInt(fields[2], 10, 32)
 		offset, err := strconv.ParseInt(fields[3], 10, 64)

@@ -15,32 +15,36 @@ import (
 
 // ShareGroups returns the kafka-share-groups command.
 func ShareGroups() *cobra.Command {
-	return newToolCommand("share-groups", "This tool helps to list, describe, delete and manage the offsets of share groups.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.Bool("list", false, "list share groups")
-		f.Bool("describe", false, "show start offsets and lag, or --members, or --state")
-		f.Bool("delete", false, "delete groups without members")
-		f.Bool("reset-offsets", false, "reset the start offsets of a group without members; needs --dry-run or --execute")
-		f.Bool("delete-offsets", false, "delete a group's state in the given topics")
-		f.StringArray("group", nil, "share group (repeatable with --describe and --delete)")
-		f.Bool("all-groups", false, "all share groups")
-		f.StringArray("topic", nil, "topic, or topic:0,1,2 with --reset-offsets (repeatable)")
-		f.Bool("all-topics", false, "all topics in which the group has state")
-		f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
-		f.Bool("members", false, "describe the members")
-		f.Bool("offsets", false, "describe the offsets (default)")
-		f.Bool("verbose", false, "show additional columns")
-		addOptionalArgFlag(f, "state", "show the group state; with --list, optionally filter by comma-separated states")
-		f.Bool("dry-run", false, "show the new offsets without applying them")
-		f.Bool("execute", false, "apply the new offsets")
-		f.Bool("export", false, "print as CSV")
-		f.Int64("to-offset", 0, "reset to this offset")
-		f.String("to-datetime", "", "reset to the first offset at or after this time: YYYY-MM-DDThh:mm:ss.sss")
-		f.Bool("to-earliest", false, "reset to the earliest offset")
-		f.Bool("to-latest", false, "reset to the latest offset")
-		f.Bool("to-current", false, "reset to the current start offset")
-		f.String("from-file", "", "reset to the offsets in a CSV file written by --export")
-	}, runShareGroups)
+	return newToolCommand("share-groups",
+		"This tool helps to list, describe, delete and manage the offsets of share groups.", func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.Bool("list", false, "list share groups")
+			f.Bool("describe", false, "show start offsets and lag, or --members, or --state")
+			f.Bool("delete", false, "delete groups without members")
+			f.Bool("reset-offsets", false,
+				"reset the start offsets of a group without members; needs --dry-run or --execute")
+			f.Bool("delete-offsets", false, "delete a group's state in the given topics")
+			f.StringArray("group", nil, "share group (repeatable with --describe and --delete)")
+			f.Bool("all-groups", false, "all share groups")
+			f.StringArray("topic", nil, "topic, or topic:0,1,2 with --reset-offsets (repeatable)")
+			f.Bool("all-topics", false, "all topics in which the group has state")
+			f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
+			f.Bool("members", false, "describe the members")
+			f.Bool("offsets", false, "describe the offsets (default)")
+			f.Bool("verbose", false, "show additional columns")
+			addOptionalArgFlag(
+				f, "state", "show the group state; with --list, optionally filter by comma-separated states",
+			)
+			f.Bool("dry-run", false, "show the new offsets without applying them")
+			f.Bool("execute", false, "apply the new offsets")
+			f.Bool("export", false, "print as CSV")
+			f.Int64("to-offset", 0, "reset to this offset")
+			f.String("to-datetime", "", "reset to the first offset at or after this time: YYYY-MM-DDThh:mm:ss.sss")
+			f.Bool("to-earliest", false, "reset to the earliest offset")
+			f.Bool("to-latest", false, "reset to the latest offset")
+			f.Bool("to-current", false, "reset to the current start offset")
+			f.String("from-file", "", "reset to the offsets in a CSV file written by --export")
+		}, runShareGroups)
 }
 
 func runShareGroups(l *commandLine) error {
@@ -74,7 +78,8 @@ func validateShareGroupsFlags(l *commandLine) error {
 	scope := l.countFlags("group", "all-groups")
 	switch {
 	case l.countFlags("list", "describe", "delete", "reset-offsets", "delete-offsets") != 1:
-		return l.usageErrorf("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.")
+		return l.usageErrorf(
+			"Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.")
 	case l.hasFlag("describe") && scope == 0:
 		return l.usageErrorf("Option [describe] takes one of these options: [all-groups], [group]")
 	case l.hasFlag("describe") && l.countFlags("members", "offsets", "state") > 1:
@@ -111,7 +116,8 @@ func validateShareResetFlags(l *commandLine) error {
 	case l.countFlags("topic", "all-topics", "from-file") == 0:
 		return l.usageErrorf("Option [reset-offsets] takes one of these options: [all-topics], [topic]")
 	case l.countFlags(targets...) == 0:
-		return l.usageErrorf("Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(targets, "], ["))
+		return l.usageErrorf("Option '[reset-offsets]' requires one of the following scenarios: [[%s]]",
+			strings.Join(targets, "], ["))
 	}
 	for i, name := range targets {
 		if err := l.rejectConflicts(name, targets[i+1:]...); err != nil {
@@ -124,11 +130,16 @@ func validateShareResetFlags(l *commandLine) error {
 // listGroupsOfType returns the "share" or "streams" groups in the given states, or in any state,
 // sorted by ID.
 func (a *adminClient) listGroupsOfType(groupType string, states []string) ([]kmsg.ListGroupsResponseGroup, error) {
-	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, &kmsg.ListGroupsRequest{StatesFilter: states, TypesFilter: []string{capitalize(groupType)}})
+	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, &kmsg.ListGroupsRequest{
+		StatesFilter: states,
+		TypesFilter:  []string{capitalize(groupType)},
+	})
 	if err != nil {
 		return nil, err
 	}
-	groups := slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.ProtocolType != groupType })
+	groups := slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool {
+		return g.ProtocolType != groupType
+	})
 	slices.SortFunc(groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 	return groups, errorForCode(resp.ErrorCode, nil)
 }
@@ -195,7 +206,9 @@ func selectGroupIDs(l *commandLine, all []kmsg.ListGroupsResponseGroup) []string
 }
 
 func (a *adminClient) describeShareGroup(name string) (*kmsg.ShareGroupDescribeResponseGroup, error) {
-	resp, err := sendRequest[*kmsg.ShareGroupDescribeResponse](a, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{name}})
+	resp, err := sendRequest[*kmsg.ShareGroupDescribeResponse](a, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{
+		name,
+	}})
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +261,10 @@ func printShareMembers(l *commandLine, g *kmsg.ShareGroupDescribeResponseGroup) 
 				assigned = append(assigned, topicPartition{t.Topic, p})
 			}
 		}
-		rows = append(rows, []string{g.GroupID, m.MemberID, m.ClientHost, m.ClientID, fmt.Sprint(len(assigned)), fmt.Sprint(m.MemberEpoch), formatAssignment(assigned)})
+		rows = append(rows, []string{
+			g.GroupID, m.MemberID, m.ClientHost, m.ClientID, fmt.Sprint(len(assigned)), fmt.Sprint(m.MemberEpoch),
+			formatAssignment(assigned),
+		})
 	}
 	slices.SortFunc(rows[1:], slices.Compare)
 	l.printf("\n")
@@ -264,7 +280,10 @@ func printShareState(l *commandLine, a *adminClient, g *kmsg.ShareGroupDescribeR
 	l.printf("\n")
 	l.printColumns([][]string{
 		{"GROUP", "COORDINATOR (ID)", "STATE", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "#MEMBERS"},
-		{g.GroupID, coordinator, g.GroupState, fmt.Sprint(g.GroupEpoch), fmt.Sprint(g.AssignmentEpoch), fmt.Sprint(len(g.Members))},
+		{
+			g.GroupID, coordinator, g.GroupState, fmt.Sprint(g.GroupEpoch), fmt.Sprint(g.AssignmentEpoch),
+			fmt.Sprint(len(g.Members)),
+		},
 	}, 15, 25, 15, l.verboseWidth(12), l.verboseWidth(17))
 	return nil
 }
@@ -277,7 +296,8 @@ func deleteShareGroups(l *commandLine, a *adminClient) error {
 	var deleted, failed []string
 	for _, name := range selectGroupIDs(l, all) {
 		if err := a.deleteShareGroup(name, all); err != nil {
-			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n", name, asJavaException(err)))
+			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n",
+				name, asJavaException(err)))
 		} else {
 			deleted = append(deleted, "'"+name+"'")
 		}
@@ -310,5 +330,7 @@ func (a *adminClient) deleteGroup(name string) error {
 	if err != nil {
 		return err
 	}
-	return firstAPIError(resp.Groups, func(g kmsg.DeleteGroupsResponseGroup) (int16, *string) { return g.ErrorCode, nil })
+	return firstAPIError(resp.Groups, func(g kmsg.DeleteGroupsResponseGroup) (int16, *string) {
+		return g.ErrorCode, nil
+	})
 }

@@ -41,7 +41,9 @@ func printShareOffsets(l *commandLine, a *adminClient, group string) error {
 		if o.StartOffset < 0 {
 			o.LeaderEpoch = -1
 		}
-		rows = append(rows, []string{group, o.Topic, fmt.Sprint(o.Partition), format(int64(o.LeaderEpoch)), format(o.StartOffset), format(o.Lag)})
+		rows = append(rows, []string{
+			group, o.Topic, fmt.Sprint(o.Partition), format(int64(o.LeaderEpoch)), format(o.StartOffset), format(o.Lag),
+		})
 	}
 	if len(rows) == 1 {
 		l.printf("\nShare group '%s' has no offset information.\n", group)
@@ -91,7 +93,10 @@ func (a *adminClient) alterShareOffsets(group string, plan map[topicPartition]in
 			req.Topics = append(req.Topics, kmsg.AlterShareGroupOffsetsRequestTopic{Topic: p.topic})
 		}
 		t := &req.Topics[len(req.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.id, StartOffset: plan[p]})
+		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{
+			Partition:   p.id,
+			StartOffset: plan[p],
+		})
 	}
 	resp, err := sendRequest[*kmsg.AlterShareGroupOffsetsResponse](a, req)
 	if err != nil {
@@ -107,7 +112,8 @@ func (a *adminClient) alterShareOffsets(group string, plan map[topicPartition]in
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
-				cause, failed = errorForCode(p.ErrorCode, p.ErrorMessage), append(failed, topicPartition{t.Topic, p.Partition}.String())
+				cause, failed = errorForCode(p.ErrorCode, p.ErrorMessage), append(failed,
+					topicPartition{t.Topic, p.Partition}.String())
 			}
 		}
 	}
@@ -116,7 +122,8 @@ func (a *adminClient) alterShareOffsets(group string, plan map[topicPartition]in
 	}
 	slices.Sort(failed)
 	// The error is not wrapped, because Kafka's tool prints it without the exception class.
-	return fmt.Errorf("%s Failed altering group offsets for the following partitions: [%s]", cause.Error(), strings.Join(failed, ", "))
+	return fmt.Errorf("%s Failed altering group offsets for the following partitions: [%s]",
+		cause.Error(), strings.Join(failed, ", "))
 }
 
 func deleteShareOffsets(l *commandLine, a *adminClient) error {

@@ -19,29 +19,34 @@ type streamsGroup = kmsg.StreamsGroupDescribeResponseGroup
 
 // StreamsGroups returns the kafka-streams-groups command.
 func StreamsGroups() *cobra.Command {
-	return newToolCommand("streams-groups", "This tool helps to list, describe, delete and manage the offsets of streams groups.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.Bool("list", false, "list streams groups")
-		f.Bool("describe", false, "show the lag, or --members, or --state")
-		f.Bool("delete", false, "delete groups without members")
-		f.Bool("reset-offsets", false, "reset the offsets of a group without members; needs --dry-run or --execute")
-		f.Bool("delete-offsets", false, "delete a group's committed offsets for input topics")
-		f.StringArray("group", nil, "streams group, which is the application.id (repeatable)")
-		f.Bool("all-groups", false, "all streams groups")
-		f.StringArray("input-topic", nil, "topic, or topic:0,1,2 for specific partitions (repeatable)")
-		f.Bool("all-input-topics", false, "all source topics in which the group has committed offsets")
-		f.StringArray("delete-internal-topic", nil, "with --reset-offsets --execute, delete this internal topic of the group (repeatable)")
-		f.Bool("delete-all-internal-topics", false, "with --delete or --reset-offsets --execute, delete the repartition and changelog topics")
-		f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
-		f.Bool("members", false, "describe the members and their tasks")
-		f.Bool("offsets", false, "describe the offsets (default)")
-		f.Bool("verbose", false, "show additional columns")
-		addOptionalArgFlag(f, "state", "show the group state; with --list, optionally filter by comma-separated states")
-		f.Bool("dry-run", false, "show the new offsets without committing them")
-		f.Bool("execute", false, "commit the new offsets")
-		f.Bool("export", false, "print as CSV")
-		addResetTargetFlags(f)
-	}, runStreamsGroups)
+	return newToolCommand("streams-groups",
+		"This tool helps to list, describe, delete and manage the offsets of streams groups.", func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.Bool("list", false, "list streams groups")
+			f.Bool("describe", false, "show the lag, or --members, or --state")
+			f.Bool("delete", false, "delete groups without members")
+			f.Bool("reset-offsets", false, "reset the offsets of a group without members; needs --dry-run or --execute")
+			f.Bool("delete-offsets", false, "delete a group's committed offsets for input topics")
+			f.StringArray("group", nil, "streams group, which is the application.id (repeatable)")
+			f.Bool("all-groups", false, "all streams groups")
+			f.StringArray("input-topic", nil, "topic, or topic:0,1,2 for specific partitions (repeatable)")
+			f.Bool("all-input-topics", false, "all source topics in which the group has committed offsets")
+			f.StringArray("delete-internal-topic", nil,
+				"with --reset-offsets --execute, delete this internal topic of the group (repeatable)")
+			f.Bool("delete-all-internal-topics", false,
+				"with --delete or --reset-offsets --execute, delete the repartition and changelog topics")
+			f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
+			f.Bool("members", false, "describe the members and their tasks")
+			f.Bool("offsets", false, "describe the offsets (default)")
+			f.Bool("verbose", false, "show additional columns")
+			addOptionalArgFlag(
+				f, "state", "show the group state; with --list, optionally filter by comma-separated states",
+			)
+			f.Bool("dry-run", false, "show the new offsets without committing them")
+			f.Bool("execute", false, "commit the new offsets")
+			f.Bool("export", false, "print as CSV")
+			addResetTargetFlags(f)
+		}, runStreamsGroups)
 }
 
 func runStreamsGroups(l *commandLine) error {
@@ -82,19 +87,26 @@ func validateStreamsGroupsFlags(l *commandLine) error {
 	case l.countFlags("list", "describe", "delete", "reset-offsets", "delete-offsets") != 1:
 		return l.usageErrorf("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.")
 	case l.hasFlag("describe") && l.countFlags("members", "offsets", "state") > 1:
-		return l.usageErrorf("Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]")
+		return l.usageErrorf(
+			"Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]")
 	case l.hasFlag("describe") && l.stringFlag("state") != "":
 		return l.usageErrorf("Option [describe] does not take a value for [state]")
 	case l.hasFlag("delete") && topics > 0:
 		return l.usageErrorf("Kafka Streams does not support topic-specific offset deletion from a streams group.")
 	case l.hasFlag("delete-offsets") && (topics == 0 || len(l.stringsFlag("group")) != 1):
-		return l.usageErrorf("Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]")
+		return l.usageErrorf(
+			"Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]")
 	}
-	return cmp.Or(validateStreamsResetFlags(l), l.rejectConflicts("group", "all-groups", "list"), l.rejectConflicts("list", "members", "offsets"))
+	return cmp.Or(
+		validateStreamsResetFlags(l),
+		l.rejectConflicts("group", "all-groups", "list"),
+		l.rejectConflicts("list", "members", "offsets"),
+	)
 }
 
 func validateStreamsResetFlags(l *commandLine) error {
-	reset, modes := l.hasFlag("reset-offsets"), l.countFlags("dry-run", "execute")
+	reset := l.hasFlag("reset-offsets")
+	modes := l.countFlags("dry-run", "execute")
 	switch {
 	case !reset && modes > 0:
 		return l.usageErrorf("Only Option [reset-offsets] accepts [execute] or [dry-run]")
@@ -118,7 +130,9 @@ func validateStreamsResetFlags(l *commandLine) error {
 }
 
 func listStreamsGroups(l *commandLine, a *adminClient) error {
-	states, err := parseEnumList(l.stringFlag("state"), "state", []string{"Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"})
+	states, err := parseEnumList(l.stringFlag("state"), "state", []string{
+		"Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady",
+	})
 	if err != nil {
 		return l.usageErrorf("%v", err)
 	}
@@ -209,23 +223,33 @@ func printStreamsState(l *commandLine, a *adminClient, g *streamsGroup) error {
 	}
 	l.printColumns([][]string{
 		{"GROUP", "COORDINATOR (ID)", "ASSIGNOR", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"},
-		{g.Group, strings.Replace(coordinator, "  ", " ", 1), stringOrEmpty(g.AssignorName), g.State, fmt.Sprint(g.Epoch), fmt.Sprint(g.AssignmentEpoch), fmt.Sprint(len(g.Members))},
+		{
+			g.Group, strings.Replace(coordinator, "  ", " ", 1), stringOrEmpty(g.AssignorName), g.State,
+			fmt.Sprint(g.Epoch), fmt.Sprint(g.AssignmentEpoch), fmt.Sprint(len(g.Members)),
+		},
 	}, 15, 25, 15, 25, l.verboseWidth(15), l.verboseWidth(25))
 	return nil
 }
 
 func printStreamsMembers(l *commandLine, g *streamsGroup) {
-	rows := [][]string{{"GROUP", "TARGET-ASSIGNMENT-EPOCH", "TOPOLOGY-EPOCH", "MEMBER", "MEMBER-PROTOCOL", "MEMBER-EPOCH", "PROCESS", "CLIENT-ID", "ASSIGNMENTS"}}
+	rows := [][]string{{
+		"GROUP", "TARGET-ASSIGNMENT-EPOCH", "TOPOLOGY-EPOCH", "MEMBER", "MEMBER-PROTOCOL", "MEMBER-EPOCH", "PROCESS",
+		"CLIENT-ID", "ASSIGNMENTS",
+	}}
 	for i := range g.Members {
 		m := &g.Members[i]
-		tasks, protocol := formatTasks("", m.Assignment), "streams"
+		tasks := formatTasks("", m.Assignment)
+		protocol := "streams"
 		if l.hasFlag("verbose") {
 			tasks += formatTasks("TARGET-", m.TargetAssignment)
 		}
 		if m.IsClassic {
 			protocol = "classic"
 		}
-		rows = append(rows, []string{g.Group, fmt.Sprint(g.AssignmentEpoch), fmt.Sprint(m.TopologyEpoch), m.MemberID, protocol, fmt.Sprint(m.MemberEpoch), m.ProcessID, m.ClientID, tasks})
+		rows = append(rows, []string{
+			g.Group, fmt.Sprint(g.AssignmentEpoch), fmt.Sprint(m.TopologyEpoch), m.MemberID, protocol,
+			fmt.Sprint(m.MemberEpoch), m.ProcessID, m.ClientID, tasks,
+		})
 	}
 	l.printColumns(rows, 15, l.verboseWidth(25), l.verboseWidth(14), 15, l.verboseWidth(15), l.verboseWidth(15), 15, 15)
 }
@@ -280,21 +304,29 @@ func printStreamsOffsets(l *commandLine, a *adminClient, g *streamsGroup) error 
 		counts[*t.Topic] = len(t.Partitions)
 	}
 	// A topic with fewer partitions than its subtopology has tasks has none for the higher tasks.
-	partitions := slices.DeleteFunc(activePartitions(g), func(p topicPartition) bool { return int(p.id) >= counts[p.topic] })
+	partitions := slices.DeleteFunc(activePartitions(g), func(p topicPartition) bool {
+		return int(p.id) >= counts[p.topic]
+	})
 	first, firstErr := a.listOffsetsStrict(partitions, -2)
 	end, err := a.listOffsetsStrict(partitions, -1)
 	if err = cmp.Or(firstErr, err); err != nil {
 		return err
 	}
-	rows := [][]string{{"GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LEADER-EPOCH", "LOG-END-OFFSET", "OFFSET-LAG"}}
+	rows := [][]string{{
+		"GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LEADER-EPOCH", "LOG-END-OFFSET", "OFFSET-LAG",
+	}}
 	for _, p := range slices.SortedFunc(maps.Keys(end), comparePartitions) {
-		current, epoch, lag := missingColumnValue, missingColumnValue, end[p]-first[p]
+		current := missingColumnValue
+		epoch := missingColumnValue
+		lag := end[p] - first[p]
 		if o, ok := committed[p]; ok {
 			if current, lag = fmt.Sprint(o.At), end[p]-o.At; o.LeaderEpoch >= 0 {
 				epoch = fmt.Sprint(o.LeaderEpoch)
 			}
 		}
-		rows = append(rows, []string{g.Group, p.topic, fmt.Sprint(p.id), current, epoch, fmt.Sprint(end[p]), fmt.Sprint(lag)})
+		rows = append(rows, []string{
+			g.Group, p.topic, fmt.Sprint(p.id), current, epoch, fmt.Sprint(end[p]), fmt.Sprint(lag),
+		})
 	}
 	l.printColumns(rows, 15, 15, 10, l.verboseWidth(15), l.verboseWidth(15), l.verboseWidth(15))
 	return nil

@@ -35,7 +35,9 @@ func internalTopics(l *commandLine, g *streamsGroup) (names []string) {
 			if !sources[t.Topic] && strings.HasPrefix(t.Topic, g.Group+"-") && generated.MatchString(t.Topic) {
 				names = append(names, t.Topic)
 			} else if !sources[t.Topic] {
-				l.printf("\nError: The internal topic '%s' is not inferred as internal and thus will not be deleted with the group '%s'.\n", t.Topic, g.Group)
+				l.printf(
+					"\nError: The internal topic '%s' is not inferred as internal and thus will not be deleted with the group '%s'.\n",
+					t.Topic, g.Group)
 			}
 		}
 	}
@@ -55,12 +57,16 @@ func (a *adminClient) deleteTopicsIfPresent(names []string) error {
 }
 
 // selectInputPartitions returns the partitions of --input-topic or --all-input-topics.
-func selectInputPartitions(l *commandLine, a *adminClient, g *streamsGroup, committed map[topicPartition]kadm.Offset) ([]topicPartition, []string, error) {
+func selectInputPartitions(
+	l *commandLine, a *adminClient, g *streamsGroup, committed map[topicPartition]kadm.Offset,
+) ([]topicPartition, []string, error) {
 	if !l.hasFlag("all-input-topics") {
 		return a.parseTopicArgs(l.stringsFlag("input-topic"))
 	}
 	sources := sourceTopics(g)
-	return slices.DeleteFunc(slices.SortedFunc(maps.Keys(committed), comparePartitions), func(p topicPartition) bool { return !sources[p.topic] }), nil, nil
+	return slices.DeleteFunc(slices.SortedFunc(maps.Keys(committed), comparePartitions), func(p topicPartition) bool {
+		return !sources[p.topic]
+	}), nil, nil
 }
 
 func resetStreamsOffsets(l *commandLine, a *adminClient) error {
@@ -75,7 +81,9 @@ func resetStreamsOffsets(l *commandLine, a *adminClient) error {
 		case err != nil:
 			return err
 		case len(g.Members) > 0:
-			l.printf("\nError: Assignments can only be reset if the group '%s' is inactive, but the current state is %s.\n", name, g.State)
+			l.printf(
+				"\nError: Assignments can only be reset if the group '%s' is inactive, but the current state is %s.\n",
+				name, g.State)
 			plans[name] = nil
 		default:
 			if plans[name], err = resetStreamsGroup(l, a, g); err != nil {
@@ -111,7 +119,11 @@ func resetStreamsGroup(l *commandLine, a *adminClient, g *streamsGroup) (map[top
 		return nil, err
 	}
 	sources := sourceTopics(g)
-	if len(missing) > 0 || slices.ContainsFunc(partitions, func(p topicPartition) bool { _, ok := committed[p]; return !ok && !sources[p.topic] }) {
+	if len(missing) > 0 ||
+		slices.ContainsFunc(partitions, func(p topicPartition) bool {
+			_, ok := committed[p]
+			return !ok && !sources[p.topic]
+		}) {
 		return nil, l.usageErrorf("One or more topics are not part of the group '%s'.", g.Group)
 	}
 	topics := l.stringsFlag("delete-internal-topic")
@@ -160,7 +172,8 @@ func deleteStreamsGroups(l *commandLine, a *adminClient) error {
 	var deleted, failed []string
 	for _, name := range selectGroupIDs(l, all) {
 		if err := deleteStreamsGroup(l, a, name, all); err != nil {
-			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n", name, asJavaException(err)))
+			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %v\n",
+				name, asJavaException(err)))
 		} else {
 			deleted = append(deleted, name)
 		}
@@ -185,9 +198,11 @@ func deleteStreamsGroups(l *commandLine, a *adminClient) error {
 func deleteStreamsGroup(l *commandLine, a *adminClient, name string, all []kmsg.ListGroupsResponseGroup) error {
 	switch i := slices.IndexFunc(all, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == name }); {
 	case i < 0:
-		return fmt.Errorf("java.lang.IllegalArgumentException: Group '%s' does not exist or is not a streams group.", name)
+		return fmt.Errorf("java.lang.IllegalArgumentException: Group '%s' does not exist or is not a streams group.",
+			name)
 	case all[i].GroupState != "Empty":
-		return fmt.Errorf("org.apache.kafka.common.errors.GroupNotEmptyException: Streams group '%s' is not EMPTY.", name)
+		return fmt.Errorf("org.apache.kafka.common.errors.GroupNotEmptyException: Streams group '%s' is not EMPTY.",
+			name)
 	}
 	var topics []string
 	if l.hasFlag("delete-all-internal-topics") {
@@ -201,7 +216,8 @@ func deleteStreamsGroup(l *commandLine, a *adminClient, name string, all []kmsg.
 		return err
 	}
 	if err := a.deleteTopicsIfPresent(topics); err != nil {
-		return fmt.Errorf("the group was deleted, but some of its internal topics (%s) remain: %w", strings.Join(topics, ", "), err)
+		return fmt.Errorf("the group was deleted, but some of its internal topics (%s) remain: %w",
+			strings.Join(topics, ", "), err)
 	}
 	return nil
 }

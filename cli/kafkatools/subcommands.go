@@ -40,15 +40,25 @@ func newParentCommand(name, description string, commands ...*cobra.Command) *cob
 
 // argparseFlagError translates a pflag parse error to the message that argparse4j prints.
 func argparseFlagError(cmd *cobra.Command, err error) error {
-	unknown, missing, invalid := new(pflag.NotExistError), new(pflag.ValueRequiredError), new(pflag.InvalidValueError)
+	unknown := new(pflag.NotExistError)
+	missing := new(pflag.ValueRequiredError)
+	invalid := new(pflag.InvalidValueError)
 	switch {
 	case errors.As(err, &unknown):
 		return argparseUsageError(cmd, fmt.Sprintf("unrecognized arguments: '--%s'", unknown.GetSpecifiedName()))
 	case errors.As(err, &missing):
 		return argparseUsageError(cmd, fmt.Sprintf("argument --%s: expected one argument", missing.GetSpecifiedName()))
 	case errors.As(err, &invalid):
-		kind := map[string]string{"int": "Integer", "int32": "Integer", "int64": "Long", "int16": "Short", "float64": "Double"}[invalid.GetFlag().Value.Type()]
-		return argparseUsageError(cmd, fmt.Sprintf("argument --%s: could not convert '%s' to %s (For input string: \"%[2]s\")", invalid.GetFlag().Name, invalid.GetValue(), kind))
+		kind := map[string]string{
+			"int":     "Integer",
+			"int32":   "Integer",
+			"int64":   "Long",
+			"int16":   "Short",
+			"float64": "Double",
+		}[invalid.GetFlag().Value.Type()]
+		return argparseUsageError(cmd, fmt.Sprintf(
+			"argument --%s: could not convert '%s' to %s (For input string: \"%[2]s\")",
+			invalid.GetFlag().Name, invalid.GetValue(), kind))
 	}
 	return argparseUsageError(cmd, err.Error())
 }
@@ -70,7 +80,12 @@ func argparseUsageError(cmd *cobra.Command, message string) error {
 }
 
 // newSubcommand returns a subcommand that checks the required flags and runs with an admin client.
-func newSubcommand(name, description string, define func(*pflag.FlagSet), run func(*commandLine, *adminClient) error, required ...string) *cobra.Command {
+func newSubcommand(
+	name, description string,
+	define func(*pflag.FlagSet),
+	run func(*commandLine, *adminClient) error,
+	required ...string,
+) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: description, Args: cobra.ArbitraryArgs}
 	f := cmd.Flags()
 	f.StringP("bootstrap-server", "b", "", "bootstrap brokers, as host:port[,host:port…]")
@@ -87,10 +102,15 @@ func newSubcommand(name, description string, define func(*pflag.FlagSet), run fu
 			return argparseUsageError(cmd, fmt.Sprintf("unrecognized arguments: '%s'", args[0]))
 		case l.countFlags("bootstrap-server", "bootstrap-controller") == 0 && omitsUsage(cmd):
 			return argparseUsageError(cmd, "You must specify either --bootstrap-controller or --bootstrap-server.")
-		case l.countFlags("bootstrap-server", "bootstrap-controller") == 0 && !slices.Contains(required, "bootstrap-server"):
-			return argparseUsageError(cmd, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
+		case l.countFlags("bootstrap-server", "bootstrap-controller") == 0 &&
+			!slices.Contains(required, "bootstrap-server"):
+			return argparseUsageError(
+				cmd, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required",
+			)
 		case l.countFlags("bootstrap-server", "bootstrap-controller") == 2:
-			return argparseUsageError(cmd, "argument --bootstrap-controller/-C: not allowed with argument --bootstrap-server/-b")
+			return argparseUsageError(
+				cmd, "argument --bootstrap-controller/-C: not allowed with argument --bootstrap-server/-b",
+			)
 		}
 		for _, option := range required {
 			if !l.hasFlag(option) {

@@ -18,30 +18,33 @@ import (
 
 // Topics returns the kafka-topics command.
 func Topics() *cobra.Command {
-	return newToolCommand("topics", "This tool helps to create, delete, describe, or change a topic.", func(f *pflag.FlagSet) {
-		addConnectionFlags(f)
-		f.Bool("list", false, "list topics")
-		f.Bool("create", false, "create a topic")
-		f.Bool("delete", false, "delete topics")
-		f.Bool("alter", false, "add partitions")
-		f.Bool("describe", false, "describe topics")
-		f.String("topic", "", "topic name for --create; otherwise a regular expression")
-		f.String("topic-id", "", "the id of the topic to describe")
-		f.StringArray("config", nil, "config of the new topic, as name=value")
-		f.String("delete-config", "", "has no effect; see kafka-configs")
-		f.Int("partitions", -1, "number of partitions")
-		f.Int("replication-factor", -1, "number of replicas per partition")
-		f.String("replica-assignment", "", "manual replica assignment; 1:2,2:3 means two partitions with two replicas each")
-		f.Bool("under-replicated-partitions", false, "describe only under-replicated partitions")
-		f.Bool("unavailable-partitions", false, "describe only partitions without a leader")
-		f.Bool("under-min-isr-partitions", false, "describe only partitions whose ISR is smaller than min.insync.replicas")
-		f.Bool("at-min-isr-partitions", false, "describe only partitions whose ISR size equals min.insync.replicas")
-		f.Bool("topics-with-overrides", false, "describe only topics with config overrides")
-		f.Bool("if-exists", false, "no error when the topic does not exist")
-		f.Bool("if-not-exists", false, "no error when the topic exists")
-		f.Bool("exclude-internal", false, "exclude internal topics")
-		f.Int("partition-size-limit-per-response", 2000, "maximum partitions per response")
-	}, runTopics)
+	return newToolCommand("topics", "This tool helps to create, delete, describe, or change a topic.",
+		func(f *pflag.FlagSet) {
+			addConnectionFlags(f)
+			f.Bool("list", false, "list topics")
+			f.Bool("create", false, "create a topic")
+			f.Bool("delete", false, "delete topics")
+			f.Bool("alter", false, "add partitions")
+			f.Bool("describe", false, "describe topics")
+			f.String("topic", "", "topic name for --create; otherwise a regular expression")
+			f.String("topic-id", "", "the id of the topic to describe")
+			f.StringArray("config", nil, "config of the new topic, as name=value")
+			f.String("delete-config", "", "has no effect; see kafka-configs")
+			f.Int("partitions", -1, "number of partitions")
+			f.Int("replication-factor", -1, "number of replicas per partition")
+			f.String("replica-assignment", "",
+				"manual replica assignment; 1:2,2:3 means two partitions with two replicas each")
+			f.Bool("under-replicated-partitions", false, "describe only under-replicated partitions")
+			f.Bool("unavailable-partitions", false, "describe only partitions without a leader")
+			f.Bool("under-min-isr-partitions", false,
+				"describe only partitions whose ISR is smaller than min.insync.replicas")
+			f.Bool("at-min-isr-partitions", false, "describe only partitions whose ISR size equals min.insync.replicas")
+			f.Bool("topics-with-overrides", false, "describe only topics with config overrides")
+			f.Bool("if-exists", false, "no error when the topic does not exist")
+			f.Bool("if-not-exists", false, "no error when the topic exists")
+			f.Bool("exclude-internal", false, "exclude internal topics")
+			f.Int("partition-size-limit-per-response", 2000, "maximum partitions per response")
+		}, runTopics)
 }
 
 func runTopics(l *commandLine) error {
@@ -75,7 +78,8 @@ func runTopics(l *commandLine) error {
 func validateTopicsFlags(l *commandLine) error {
 	actions := []string{"list", "describe", "create", "alter", "delete"}
 	if l.countFlags(actions...) != 1 {
-		return l.usageErrorf("Command must include exactly one action: --list, --describe, --create, --alter or --delete")
+		return l.usageErrorf(
+			"Command must include exactly one action: --list, --describe, --create, --alter or --delete")
 	}
 	if l.hasFlag("delete-config") {
 		l.printErrf("delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in future releases.\n")
@@ -113,7 +117,9 @@ func validateTopicsFlags(l *commandLine) error {
 		{"exclude-internal", "list describe", ""},
 	} {
 		allowed := strings.Fields(option.actions)
-		forbidden := slices.DeleteFunc(slices.Clone(actions), func(a string) bool { return slices.Contains(allowed, a) })
+		forbidden := slices.DeleteFunc(slices.Clone(actions), func(a string) bool {
+			return slices.Contains(allowed, a)
+		})
 		if err := l.rejectConflicts(option.name, append(forbidden, strings.Fields(option.others)...)...); err != nil {
 			return err
 		}
@@ -126,7 +132,8 @@ func validateTopicsFlags(l *commandLine) error {
 
 func createTopic(l *commandLine, a *adminClient) error {
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = l.stringFlag("topic"), int32(l.intFlag("partitions")), int16(l.intFlag("replication-factor"))
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = l.stringFlag("topic"), int32(l.intFlag("partitions")),
+		int16(l.intFlag("replication-factor"))
 	if n := l.intFlag("replication-factor"); l.hasFlag("replication-factor") && (n < 1 || n > 32767) {
 		return errors.New("The replication factor must be between 1 and 32767 inclusive")
 	}
@@ -136,10 +143,12 @@ func createTopic(l *commandLine, a *adminClient) error {
 	for _, pair := range l.stringsFlag("config") {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok {
-			return errors.New(`requirement failed: Invalid topic config: all configs to be added must be in the format "key=val".`)
+			return errors.New(
+				`requirement failed: Invalid topic config: all configs to be added must be in the format "key=val".`)
 		}
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = strings.TrimSpace(name), kmsg.StringPtr(strings.TrimSpace(value))
+		c.Name = strings.TrimSpace(name)
+		c.Value = kmsg.StringPtr(strings.TrimSpace(value))
 		topic.Configs = append(topic.Configs, c)
 	}
 	assignment, err := parseReplicaAssignment(l.stringFlag("replica-assignment"))
@@ -147,10 +156,14 @@ func createTopic(l *commandLine, a *adminClient) error {
 		return err
 	}
 	for i, replicas := range assignment {
-		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			Partition: int32(i),
+			Replicas:  replicas,
+		})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.TimeoutMillis = append(req.Topics, topic), 30000
+	req.Topics = append(req.Topics, topic)
+	req.TimeoutMillis = 30000
 	resp, err := sendRequest[*kmsg.CreateTopicsResponse](a, req)
 	if err != nil {
 		return err
@@ -283,7 +296,9 @@ func addPartitions(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	return firstAPIError(resp.Topics, func(t kmsg.CreatePartitionsResponseTopic) (int16, *string) { return t.ErrorCode, t.ErrorMessage })
+	return firstAPIError(resp.Topics, func(t kmsg.CreatePartitionsResponseTopic) (int16, *string) {
+		return t.ErrorCode, t.ErrorMessage
+	})
 }
 
 func deleteTopics(l *commandLine, a *adminClient) error {
@@ -302,7 +317,9 @@ func deleteTopics(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	return firstAPIError(resp.Topics, func(t kmsg.DeleteTopicsResponseTopic) (int16, *string) { return t.ErrorCode, t.ErrorMessage })
+	return firstAPIError(resp.Topics, func(t kmsg.DeleteTopicsResponseTopic) (int16, *string) {
+		return t.ErrorCode, t.ErrorMessage
+	})
 }
 
 // formatUUID encodes a UUID as unpadded URL-safe Base64, as Kafka does.

@@ -20,8 +20,9 @@ func Transactions() *cobra.Command {
 		f.String("topic", "", "topic name")
 		f.Int32("partition", 0, "partition ID")
 	}
-	return newParentCommand("transactions", "This tool is used to analyze the transactional state of producers in the cluster. "+
-		"It can be used to detect and recover from hanging transactions.",
+	return newParentCommand("transactions",
+		"This tool is used to analyze the transactional state of producers in the cluster. "+
+			"It can be used to detect and recover from hanging transactions.",
 		newSubcommand("list", "list transactions", func(f *pflag.FlagSet) {
 			f.Int64("duration-filter", -1, "only transactions running longer than this many milliseconds")
 			f.String("transactional-id-pattern", "", "regular expression that selects transactional ids")
@@ -29,31 +30,37 @@ func Transactions() *cobra.Command {
 		newSubcommand("describe", "describe the state of an active transactional-id", func(f *pflag.FlagSet) {
 			f.String("transactional-id", "", "the transactional id")
 		}, describeTransaction, "bootstrap-server", "transactional-id"),
-		newSubcommand("describe-producers", "describe the states of active producers for a topic partition", func(f *pflag.FlagSet) {
-			addPartitionFlags(f)
-			f.Int("broker-id", 0, "broker to query (default: the partition leader)")
-		}, describeProducers, "bootstrap-server", "topic", "partition"),
-		newSubcommand("abort", "abort a hanging transaction (requires administrative privileges)", func(f *pflag.FlagSet) {
-			addPartitionFlags(f)
-			f.Int64("start-offset", 0, "start offset of the transaction")
-			f.Int64("producer-id", 0, "producer ID; replaces --start-offset for brokers before 3.0 and requires --producer-epoch and --coordinator-epoch")
-			f.Int16("producer-epoch", 0, "the producer's epoch")
-			f.Int32("coordinator-epoch", 0, "the coordinator's epoch")
-		}, abortTransaction, "bootstrap-server", "topic", "partition"),
+		newSubcommand("describe-producers", "describe the states of active producers for a topic partition",
+			func(f *pflag.FlagSet) {
+				addPartitionFlags(f)
+				f.Int("broker-id", 0, "broker to query (default: the partition leader)")
+			}, describeProducers, "bootstrap-server", "topic", "partition"),
+		newSubcommand("abort", "abort a hanging transaction (requires administrative privileges)",
+			func(f *pflag.FlagSet) {
+				addPartitionFlags(f)
+				f.Int64("start-offset", 0, "start offset of the transaction")
+				f.Int64("producer-id", 0,
+					"producer ID; replaces --start-offset for brokers before 3.0 and requires --producer-epoch and --coordinator-epoch")
+				f.Int16("producer-epoch", 0, "the producer's epoch")
+				f.Int32("coordinator-epoch", 0, "the coordinator's epoch")
+			}, abortTransaction, "bootstrap-server", "topic", "partition"),
 		newSubcommand("find-hanging", "find hanging transactions", func(f *pflag.FlagSet) {
 			addPartitionFlags(f)
 			f.Int("broker-id", 0, "only partitions of this broker")
 			f.Int("max-transaction-timeout", 15, "maximum transaction timeout in minutes")
 		}, findHangingTransactions, "bootstrap-server"),
-		newSubcommand("forceTerminateTransaction", "Force abort an ongoing transaction on transactionalId (requires administrative privileges)", func(f *pflag.FlagSet) {
-			f.String("transactionalId", "", "the transactional id")
-		}, terminateTransaction, "bootstrap-server", "transactionalId"))
+		newSubcommand("forceTerminateTransaction",
+			"Force abort an ongoing transaction on transactionalId (requires administrative privileges)",
+			func(f *pflag.FlagSet) {
+				f.String("transactionalId", "", "the transactional id")
+			}, terminateTransaction, "bootstrap-server", "transactionalId"))
 }
 
 // transactionsErrorf formats a request failure as kafka-transactions does.
 func transactionsErrorf(err error, format string, args ...any) error {
 	// err is not wrapped, so that no Java exception class is printed.
-	return fmt.Errorf("%s: %s. Enable debug logging for additional detail.", fmt.Sprintf(format, args...), strings.TrimSuffix(err.Error(), "."))
+	return fmt.Errorf("%s: %s. Enable debug logging for additional detail.",
+		fmt.Sprintf(format, args...), strings.TrimSuffix(err.Error(), "."))
 }
 
 func listTransactions(l *commandLine, a *adminClient) error {
@@ -68,7 +75,9 @@ func listTransactions(l *commandLine, a *adminClient) error {
 	}
 	rows := [][]string{{"TransactionalId", "Coordinator", "ProducerId", "TransactionState"}}
 	for _, t := range transactions {
-		rows = append(rows, []string{t.TransactionalID, fmt.Sprint(t.coordinator), fmt.Sprint(t.ProducerID), t.TransactionState})
+		rows = append(rows, []string{
+			t.TransactionalID, fmt.Sprint(t.coordinator), fmt.Sprint(t.ProducerID), t.TransactionState,
+		})
 	}
 	l.printTable(rows)
 	return nil
@@ -97,11 +106,14 @@ func (a *adminClient) listTransactions(req *kmsg.ListTransactionsRequest) ([]tra
 			list = append(list, transactionListing{t, shard.Meta.NodeID})
 		}
 	}
-	slices.SortFunc(list, func(a, b transactionListing) int { return cmp.Compare(a.TransactionalID, b.TransactionalID) })
+	slices.SortFunc(list, func(a, b transactionListing) int {
+		return cmp.Compare(a.TransactionalID, b.TransactionalID)
+	})
 	return list, nil
 }
 
-func (a *adminClient) describeTransaction(id string) (*kmsg.DescribeTransactionsResponseTransactionState, int32, error) {
+func (a *adminClient) describeTransaction(
+	id string) (*kmsg.DescribeTransactionsResponseTransactionState, int32, error) {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	req.TransactionalIDs = []string{id}
 	if _, err := a.describeCluster(false); err != nil {
@@ -119,14 +131,17 @@ func describeTransaction(l *commandLine, a *adminClient) error {
 	id := l.stringFlag("transactional-id")
 	t, coordinator, err := a.describeTransaction(id)
 	if r := new(apiError); errors.As(err, &r) && r.code == kerr.TransactionalIDNotFound.Code {
-		err = fmt.Errorf("DescribeTransactions request for transactionalId `%s` failed because the ID could not be found", id)
+		err = fmt.Errorf(
+			"DescribeTransactions request for transactionalId `%s` failed because the ID could not be found",
+			id)
 	}
 	if err != nil {
 		return transactionsErrorf(err, "Failed to describe transaction state of transactional-id `%s`", id)
 	}
 	started, duration := "None", "None"
 	if t.StartTimestamp >= 0 {
-		started, duration = fmt.Sprint(t.StartTimestamp), fmt.Sprint(time.Since(time.UnixMilli(t.StartTimestamp)).Milliseconds())
+		started, duration = fmt.Sprint(t.StartTimestamp), fmt.Sprint(
+			time.Since(time.UnixMilli(t.StartTimestamp)).Milliseconds())
 	}
 	var partitions []string
 	for _, topic := range t.Topics {
@@ -136,8 +151,14 @@ func describeTransaction(l *commandLine, a *adminClient) error {
 	}
 	slices.Sort(partitions)
 	l.printTable([][]string{
-		{"CoordinatorId", "TransactionalId", "ProducerId", "ProducerEpoch", "TransactionState", "TransactionTimeoutMs", "CurrentTransactionStartTimeMs", "TransactionDurationMs", "TopicPartitions"},
-		{fmt.Sprint(coordinator), id, fmt.Sprint(t.ProducerID), fmt.Sprint(t.ProducerEpoch), t.State, fmt.Sprint(t.TimeoutMillis), started, duration, strings.Join(partitions, ",")},
+		{
+			"CoordinatorId", "TransactionalId", "ProducerId", "ProducerEpoch", "TransactionState",
+			"TransactionTimeoutMs", "CurrentTransactionStartTimeMs", "TransactionDurationMs", "TopicPartitions",
+		},
+		{
+			fmt.Sprint(coordinator), id, fmt.Sprint(t.ProducerID), fmt.Sprint(t.ProducerEpoch), t.State,
+			fmt.Sprint(t.TimeoutMillis), started, duration, strings.Join(partitions, ","),
+		},
 	})
 	return nil
 }
@@ -195,16 +216,21 @@ func describeProducers(l *commandLine, a *adminClient) error {
 	}
 	producers, err := a.describeProducers([]topicPartition{l.selectedPartition()}, target)
 	if err != nil {
-		return transactionsErrorf(err, "Failed to describe producers for partition %v on %s", l.selectedPartition(), name)
+		return transactionsErrorf(err, "Failed to describe producers for partition %v on %s",
+			l.selectedPartition(), name)
 	}
-	rows := [][]string{{"ProducerId", "ProducerEpoch", "LatestCoordinatorEpoch", "LastSequence", "LastTimestamp", "CurrentTransactionStartOffset"}}
+	rows := [][]string{{
+		"ProducerId", "ProducerEpoch", "LatestCoordinatorEpoch", "LastSequence", "LastTimestamp",
+		"CurrentTransactionStartOffset",
+	}}
 	for _, producer := range producers {
 		start := "None"
 		if producer.CurrentTxnStartOffset >= 0 {
 			start = fmt.Sprint(producer.CurrentTxnStartOffset)
 		}
 		rows = append(rows, []string{
-			fmt.Sprint(producer.ProducerID), fmt.Sprint(producer.ProducerEpoch), fmt.Sprint(producer.CoordinatorEpoch), fmt.Sprint(producer.LastSequence), fmt.Sprint(producer.LastTimestamp), start,
+			fmt.Sprint(producer.ProducerID), fmt.Sprint(producer.ProducerEpoch), fmt.Sprint(producer.CoordinatorEpoch),
+			fmt.Sprint(producer.LastSequence), fmt.Sprint(producer.LastTimestamp), start,
 		})
 	}
 	l.printTable(rows)
@@ -220,11 +246,15 @@ func abortTransaction(l *commandLine, a *adminClient) error {
 			return transactionsErrorf(err, "Failed to validate producer state for partition %v", l.selectedPartition())
 		}
 		start, _ := l.flags.GetInt64("start-offset")
-		i := slices.IndexFunc(producers, func(producer producerState) bool { return producer.CurrentTxnStartOffset == start && start >= 0 })
+		i := slices.IndexFunc(producers, func(producer producerState) bool {
+			return producer.CurrentTxnStartOffset == start && start >= 0
+		})
 		if i < 0 {
-			return fmt.Errorf("Could not find any open transactions starting at offset %d on partition %v", start, l.selectedPartition())
+			return fmt.Errorf("Could not find any open transactions starting at offset %d on partition %v",
+				start, l.selectedPartition())
 		}
-		marker.ProducerID, marker.ProducerEpoch = producers[i].ProducerID, int16(producers[i].ProducerEpoch)
+		marker.ProducerID = producers[i].ProducerID
+		marker.ProducerEpoch = int16(producers[i].ProducerEpoch)
 		marker.CoordinatorEpoch = producers[i].CoordinatorEpoch
 	case !l.hasFlag("producer-id"):
 		return errors.New("The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with " +
@@ -273,7 +303,8 @@ func (a *adminClient) writeTxnMarker(marker kmsg.WriteTxnMarkersRequestMarker) e
 func findHangingTransactions(l *commandLine, a *adminClient) error {
 	switch {
 	case l.countFlags("topic", "broker-id") == 0:
-		return errors.New("The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search")
+		return errors.New(
+			"The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search")
 	case l.hasFlag("partition") && !l.hasFlag("topic"):
 		return errors.New("The --partition argument requires --topic to be provided")
 	}
@@ -285,7 +316,10 @@ func findHangingTransactions(l *commandLine, a *adminClient) error {
 	if l.hasFlag("broker-id") {
 		target = a.Broker(l.intFlag("broker-id"))
 	}
-	rows := [][]string{{"Topic", "Partition", "ProducerId", "ProducerEpoch", "CoordinatorEpoch", "StartOffset", "LastTimestamp", "Duration(min)"}}
+	rows := [][]string{{
+		"Topic", "Partition", "ProducerId", "ProducerEpoch", "CoordinatorEpoch", "StartOffset", "LastTimestamp",
+		"Duration(min)",
+	}}
 	for chunk := range slices.Chunk(partitions, 500) {
 		producers, err := a.describeProducers(chunk, target)
 		if err != nil {
@@ -293,7 +327,8 @@ func findHangingTransactions(l *commandLine, a *adminClient) error {
 		}
 		for _, producer := range producers {
 			duration := time.Since(time.UnixMilli(producer.LastTimestamp))
-			if producer.CurrentTxnStartOffset < 0 || duration <= time.Duration(l.intFlag("max-transaction-timeout"))*time.Minute {
+			if producer.CurrentTxnStartOffset < 0 ||
+				duration <= time.Duration(l.intFlag("max-transaction-timeout"))*time.Minute {
 				continue
 			}
 			expected, err := a.coordinatorTracksTxn(producer)
@@ -302,8 +337,10 @@ func findHangingTransactions(l *commandLine, a *adminClient) error {
 			}
 			if !expected {
 				rows = append(rows, []string{
-					producer.topic, fmt.Sprint(producer.id), fmt.Sprint(producer.ProducerID), fmt.Sprint(producer.ProducerEpoch), fmt.Sprint(producer.CoordinatorEpoch),
-					fmt.Sprint(producer.CurrentTxnStartOffset), fmt.Sprint(producer.LastTimestamp), fmt.Sprint(int(duration.Minutes())),
+					producer.topic, fmt.Sprint(producer.id), fmt.Sprint(producer.ProducerID),
+					fmt.Sprint(producer.ProducerEpoch), fmt.Sprint(producer.CoordinatorEpoch),
+					fmt.Sprint(producer.CurrentTxnStartOffset), fmt.Sprint(producer.LastTimestamp),
+					fmt.Sprint(int(duration.Minutes())),
 				})
 			}
 		}
@@ -332,8 +369,13 @@ func partitionsToSearch(l *commandLine, a *adminClient) ([]topicPartition, error
 			}
 		}
 	}
-	if l.hasFlag("topic") && len(topics) > 0 && !slices.ContainsFunc(topics, func(t kmsg.MetadataResponseTopic) bool { return *t.Topic == l.stringFlag("topic") }) {
-		return nil, transactionsErrorf(errorForCode(kerr.UnknownTopicOrPartition.Code, nil), "Failed to describe 1 topics")
+	if l.hasFlag("topic") &&
+		len(topics) > 0 &&
+		!slices.ContainsFunc(topics, func(t kmsg.MetadataResponseTopic) bool {
+			return *t.Topic == l.stringFlag("topic")
+		}) {
+		return nil, transactionsErrorf(errorForCode(kerr.UnknownTopicOrPartition.Code, nil),
+			"Failed to describe 1 topics")
 	}
 	return list, nil
 }
@@ -369,7 +411,8 @@ func (a *adminClient) coordinatorTracksTxn(producer producerState) (bool, error)
 func terminateTransaction(l *commandLine, a *adminClient) error {
 	id := l.stringFlag("transactionalId")
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &id, 30000
+	req.TransactionalID = &id
+	req.TransactionTimeoutMillis = 30000
 	req.ProducerID, req.ProducerEpoch = -1, -1
 	for {
 		resp, err := sendRequest[*kmsg.InitProducerIDResponse](a, req)

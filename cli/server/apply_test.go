@@ -33,7 +33,8 @@ type applyFixture struct {
 func newApplyFixture(t *testing.T, environ ...string) *applyFixture {
 	f := &applyFixture{T: t, file: filepath.Join(t.TempDir(), "state.yaml"), address: freePort(t), http: freePort(t)}
 	f.environ = append([]string{
-		"KAFKA_LISTENERS=PLAINTEXT://" + f.address, "KAFKA_LOG_DIRS=" + t.TempDir(), "KAFKA_NODE_ID=7", "MINIKAFKA_APPLY=" + f.file,
+		"KAFKA_LISTENERS=PLAINTEXT://" + f.address, "KAFKA_LOG_DIRS=" + t.TempDir(), "KAFKA_NODE_ID=7",
+		"MINIKAFKA_APPLY=" + f.file,
 		"KAFKA_MINIKAFKA_APPLY_INTERVAL_MS=50", "KAFKA_MINIKAFKA_HTTP_LISTENERS=" + f.http,
 	}, environ...)
 	return f
@@ -97,7 +98,8 @@ func TestBrokerAppliesStateFileAndCorrectsDrift(t *testing.T) {
 		require.NoError(t, f.probe())
 
 		require.ErrorContains(t, f.run(func() { t.Error("a second broker started") }), "address already in use")
-		require.Eventually(t, func() bool { return f.probe() == nil }, 30*time.Second, 20*time.Millisecond, "the second process reset the status")
+		require.Eventually(t, func() bool { return f.probe() == nil }, 30*time.Second, 20*time.Millisecond,
+			"the second process reset the status")
 
 		_, err = c.DeleteTopic(t.Context(), "orders")
 		require.NoError(t, err)
@@ -109,7 +111,9 @@ func TestBrokerAppliesStateFileAndCorrectsDrift(t *testing.T) {
 		f.writeState("topics: {orders: {partitions: 2}}")
 		require.Eventually(t, func() bool {
 			report, err := c.Health(t.Context())
-			return err == nil && report.Status == health.Degraded && strings.Contains(report.Summary, "state.yaml:2: topic orders has 3 partitions")
+			return err == nil &&
+				report.Status == health.Degraded &&
+				strings.Contains(report.Summary, "state.yaml:2: topic orders has 3 partitions")
 		}, 30*time.Second, 20*time.Millisecond)
 		f.awaitMetric(failing + "1")
 	}))
@@ -127,7 +131,11 @@ func TestBrokerAppliesStateFileAndCorrectsDrift(t *testing.T) {
 	f.writeState("topics: {orders: {partitons: 4}}")
 	check := func(logDir string) error {
 		file := writeFile(t, t.TempDir(), "server.properties", "")
-		s := serverFlags{dataDir: t.TempDir(), config: file, overrides: []string{"minikafka.apply.source=" + f.file, "log.dirs=" + logDir}}
+		s := serverFlags{
+			dataDir:   t.TempDir(),
+			config:    file,
+			overrides: []string{"minikafka.apply.source=" + f.file, "log.dirs=" + logDir},
+		}
 		return s.checkConfig(io.Discard, false)
 	}
 	require.ErrorContains(t, check(lookupEnv(f.environ, "KAFKA_LOG_DIRS")), "this node would start")
@@ -148,7 +156,8 @@ func TestInvalidStateFileFailsStart(t *testing.T) {
 	require.ErrorContains(t, f.run(started), "state.yaml:2: cannot create quota user=a")
 	f.environ = append(f.environ, "KAFKA_MINIKAFKA_APPLY_STARTUP_TIMEOUT_MS=0")
 	f.writeState("topics: {orders: {replicationFactor: 3}}")
-	require.ErrorContains(t, f.run(started), "state.yaml:2: topic orders: replicationFactor 3 exceeds the number of running brokers (1)")
+	require.ErrorContains(t, f.run(started),
+		"state.yaml:2: topic orders: replicationFactor 3 exceeds the number of running brokers (1)")
 }
 
 func TestBrokerAppliesStateFileThroughUnreachableAdvertisedAddress(t *testing.T) {
@@ -177,7 +186,11 @@ func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
 	require.Eventually(t, func() bool { // The goroutines of earlier tests may still be exiting.
 		stacks := make([]byte, 8<<20)
 		text := string(stacks[:runtime.Stack(stacks, true)])
-		return !slices.ContainsFunc([]string{"admin/apply", "minikafka/brokertasks", "broker/internal/tasks"}, func(name string) bool { return strings.Contains(text, name) })
+		return !slices.ContainsFunc(
+			[]string{"admin/apply", "minikafka/brokertasks", "broker/internal/tasks"}, func(name string) bool {
+				return strings.Contains(text, name)
+			},
+		)
 	}, 30*time.Second, 20*time.Millisecond)
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	require.NoError(t, err)
@@ -187,7 +200,10 @@ func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
 	require.Empty(t, topics)
 
 	// A program that embeds the broker must not ignore the config.
-	v, _, err = config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{"minikafka.apply.source=state.yaml"}})
+	v, _, err = config.Load(config.Sources{
+		Defaults:  config.DevDefaults(t.TempDir()),
+		Overrides: []string{"minikafka.apply.source=state.yaml"},
+	})
 	require.NoError(t, err)
 	embedded, err := broker.New(broker.Options{Config: v})
 	require.NoError(t, err)

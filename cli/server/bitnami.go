@@ -72,17 +72,21 @@ func (e *imageEnv) findBitnamiFile(name string) string {
 
 // translateBitnamiTLS configures TLS from the files in config/certs and the KAFKA_TLS_* variables.
 func (e *imageEnv) translateBitnamiTLS() error {
-	isPEM, password := strings.EqualFold(e.consume("KAFKA_TLS_TYPE"), "PEM"), e.consume("KAFKA_CERTIFICATE_PASSWORD")
+	isPEM := strings.EqualFold(e.consume("KAFKA_TLS_TYPE"), "PEM")
+	password := e.consume("KAFKA_CERTIFICATE_PASSWORD")
 	truststore := e.consume("KAFKA_TLS_TRUSTSTORE_FILE")
 	e.setDefault("ssl.client.auth", e.consume("KAFKA_TLS_CLIENT_AUTH"))
 	usesTLS := false
 	for _, l := range e.listeners() {
-		e.setDefault("listener.name."+strings.ToLower(l.name)+".ssl.client.auth", e.consume("KAFKA_TLS_"+l.name+"_CLIENT_AUTH"))
+		e.setDefault("listener.name."+strings.ToLower(l.name)+".ssl.client.auth",
+			e.consume("KAFKA_TLS_"+l.name+"_CLIENT_AUTH"))
 		usesTLS = usesTLS || strings.HasSuffix(l.protocol, "SSL")
 	}
-	keystore, extension := e.findBitnamiFile("certs/kafka.keystore.jks"), "jks"
+	keystore := e.findBitnamiFile("certs/kafka.keystore.jks")
+	extension := "jks"
 	if isPEM {
-		keystore, extension = e.findBitnamiFile("certs/kafka.keystore.pem"), "pem"
+		keystore = e.findBitnamiFile("certs/kafka.keystore.pem")
+		extension = "pem"
 	}
 	if !usesTLS {
 		return nil
@@ -93,7 +97,8 @@ func (e *imageEnv) translateBitnamiTLS() error {
 	e.setDefault("ssl.client.auth", "required") // Bitnami's default, unlike Kafka's.
 	truststore = cmp.Or(truststore, e.findBitnamiFile("certs/kafka.truststore."+extension))
 	if truststore == "" && e.get("ssl.truststore.location")+e.get("ssl.truststore.certificates") == "" {
-		return fmt.Errorf("no truststore next to %s; mount kafka.truststore.%s or set KAFKA_TLS_TRUSTSTORE_FILE", keystore, extension)
+		return fmt.Errorf("no truststore next to %s; mount kafka.truststore.%s or set KAFKA_TLS_TRUSTSTORE_FILE",
+			keystore, extension)
 	}
 	e.setDefault("ssl.truststore.location", truststore)
 	e.setDefault("ssl.key.password", password)
@@ -105,7 +110,10 @@ func (e *imageEnv) translateBitnamiTLS() error {
 	}
 	e.setDefault("ssl.keystore.type", "PEM")
 	e.setDefault("ssl.truststore.type", "PEM")
-	for name, path := range map[string]string{"ssl.keystore.certificate.chain": keystore, "ssl.keystore.key": strings.TrimSuffix(keystore, "pem") + "key"} {
+	for name, path := range map[string]string{
+		"ssl.keystore.certificate.chain": keystore,
+		"ssl.keystore.key":               strings.TrimSuffix(keystore, "pem") + "key",
+	} {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			return fmt.Errorf("KAFKA_TLS_TYPE=PEM: %w", err)
@@ -128,14 +136,21 @@ func (e *imageEnv) requireKeystore() error {
 }
 
 func (e *imageEnv) consumeBitnamiCredentials() (c bitnamiSASL, err error) {
-	users, passwords := splitList(e.consume("KAFKA_CLIENT_USERS")), splitList(e.consume("KAFKA_CLIENT_PASSWORDS"))
+	users := splitList(e.consume("KAFKA_CLIENT_USERS"))
+	passwords := splitList(e.consume("KAFKA_CLIENT_PASSWORDS"))
 	if len(users) == 0 && len(passwords) == 1 {
 		users = []string{"user"}
 	}
-	c.interBroker = bitnamiCredential{cmp.Or(e.consume("KAFKA_INTER_BROKER_USER"), "user"), e.consume("KAFKA_INTER_BROKER_PASSWORD")}
-	c.controller = bitnamiCredential{cmp.Or(e.consume("KAFKA_CONTROLLER_USER"), "controller_user"), e.consume("KAFKA_CONTROLLER_PASSWORD")}
+	c.interBroker = bitnamiCredential{
+		cmp.Or(e.consume("KAFKA_INTER_BROKER_USER"), "user"), e.consume("KAFKA_INTER_BROKER_PASSWORD"),
+	}
+	c.controller = bitnamiCredential{
+		cmp.Or(e.consume("KAFKA_CONTROLLER_USER"), "controller_user"), e.consume("KAFKA_CONTROLLER_PASSWORD"),
+	}
 	if len(users) != len(passwords) {
-		return c, fmt.Errorf("KAFKA_CLIENT_USERS has %d entries but KAFKA_CLIENT_PASSWORDS has %d; set one password per user", len(users), len(passwords))
+		return c, fmt.Errorf(
+			"KAFKA_CLIENT_USERS has %d entries but KAFKA_CLIENT_PASSWORDS has %d; set one password per user",
+			len(users), len(passwords))
 	}
 	// The --add-scram syntax has no escape for a double quote, which would truncate the password.
 	if strings.Contains(strings.Join(passwords, "")+c.interBroker.password+c.controller.password, `"`) {
@@ -152,7 +167,9 @@ func (e *imageEnv) consumeBitnamiCredentials() (c bitnamiSASL, err error) {
 func (e *imageEnv) translateBitnamiSASL() error {
 	e.consume("KAFKA_KRAFT_BOOTSTRAP_SCRAM_USERS") // Implied by an enabled SCRAM mechanism.
 	c, err := e.consumeBitnamiCredentials()
-	listeners := slices.DeleteFunc(e.listeners(), func(l imageListener) bool { return !strings.HasPrefix(l.protocol, "SASL_") })
+	listeners := slices.DeleteFunc(e.listeners(), func(l imageListener) bool {
+		return !strings.HasPrefix(l.protocol, "SASL_")
+	})
 	jaasFile := e.findBitnamiFile("kafka_jaas.conf")
 	hasCredentials := jaasFile != "" || len(c.clients) > 0 || c.interBroker.password+c.controller.password != ""
 	if hasCredentials || len(listeners) == 0 {
@@ -181,29 +198,37 @@ func (e *imageEnv) translateBitnamiSASL() error {
 
 // configureBitnamiListener derives the JAAS configs and SCRAM users of a SASL listener.
 func (e *imageEnv) configureBitnamiListener(name string, c bitnamiSASL) error {
-	prefix, accepted := "listener.name."+strings.ToLower(name)+".", c.clients
+	prefix := "listener.name." + strings.ToLower(name) + "."
+	accepted := c.clients
 	var login bitnamiCredential // The credential with which nodes authenticate to this listener.
 	var loginVariable, loginMechanism string
 	switch {
 	case slices.Contains(splitList(strings.ToUpper(e.get("controller.listener.names"))), name):
 		e.setDefault("sasl.mechanism.controller.protocol", security.Plain)
-		login, loginVariable, loginMechanism, accepted = c.controller, "KAFKA_CONTROLLER_PASSWORD", e.get("sasl.mechanism.controller.protocol"), nil
+		login, loginVariable, loginMechanism, accepted = c.controller, "KAFKA_CONTROLLER_PASSWORD",
+			e.get("sasl.mechanism.controller.protocol"), nil
 		e.setDefault(prefix+"sasl.enabled.mechanisms", loginMechanism)
 	case strings.EqualFold(name, cmp.Or(e.get("inter.broker.listener.name"), e.get("security.inter.broker.protocol"))):
 		e.setDefault("sasl.mechanism.inter.broker.protocol", splitList(e.get("sasl.enabled.mechanisms") + " PLAIN")[0])
-		login, loginVariable, loginMechanism = c.interBroker, "KAFKA_INTER_BROKER_PASSWORD", e.get("sasl.mechanism.inter.broker.protocol")
+		login, loginVariable, loginMechanism = c.interBroker, "KAFKA_INTER_BROKER_PASSWORD",
+			e.get("sasl.mechanism.inter.broker.protocol")
 	}
 	hasJAASFile := security.JAASFileOption(e.vars["KAFKA_OPTS"]) != ""
-	for _, mechanism := range splitList(cmp.Or(e.get(prefix+"sasl.enabled.mechanisms"), e.get("sasl.enabled.mechanisms"))) {
+	for _, mechanism := range splitList(
+		cmp.Or(e.get(prefix+"sasl.enabled.mechanisms"), e.get("sasl.enabled.mechanisms")),
+	) {
 		key := prefix + strings.ToLower(mechanism) + ".sasl.jaas.config"
-		entry, users := security.JAASEntry{Options: map[string]string{}}, accepted
+		entry := security.JAASEntry{Options: map[string]string{}}
+		users := accepted
 		switch {
 		case mechanism != loginMechanism:
 		case login.password != "":
-			entry.Options["username"], entry.Options["password"] = login.user, login.password
+			entry.Options["username"] = login.user
+			entry.Options["password"] = login.password
 			users = append(slices.Clone(users), login)
 		case !hasJAASFile && e.get(key) == "":
-			return fmt.Errorf("listener %s uses SASL between nodes; set %s, which has no default in this image", name, loginVariable)
+			return fmt.Errorf("listener %s uses SASL between nodes; set %s, which has no default in this image",
+				name, loginVariable)
 		}
 		if entry.Module = e.addBitnamiUsers(mechanism, users, entry.Options); entry.Module != "" && !hasJAASFile {
 			e.setDefault(key, entry.String())
@@ -223,7 +248,9 @@ func (e *imageEnv) addBitnamiUsers(mechanism string, users []bitnamiCredential, 
 		return "org.apache.kafka.common.security.plain.PlainLoginModule"
 	case security.ScramSHA256, security.ScramSHA512:
 		for _, u := range users {
-			if user := fmt.Sprintf(`%s=[name="%s",password="%s"]`, mechanism, u.user, u.password); !slices.Contains(e.users, user) {
+			if user := fmt.Sprintf(
+				`%s=[name="%s",password="%s"]`, mechanism, u.user, u.password,
+			); !slices.Contains(e.users, user) {
 				e.users = append(e.users, user)
 			}
 		}

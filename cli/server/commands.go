@@ -26,7 +26,9 @@ func RootCommand(version string) *cobra.Command {
 Without arguments, runs a single-node development broker on localhost:9092 and stores data in ./minikafka-data.`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.OutOrStdout(), true) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return s.run(cmd.Context(), cmd.OutOrStdout(), true)
+		},
 	}
 	s.register(cmd)
 	cmd.AddCommand(serverCommand(version), containerCommand(version), healthCommand(), devCommand(),
@@ -41,7 +43,8 @@ func serverCommand(version string) *cobra.Command {
 		Short: "Run a broker configured by a properties file, KAFKA_* variables and --override (highest precedence)",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return fmt.Errorf("unexpected argument %q; to load a properties file, run: %s --config FILE", args[0], cmd.CommandPath())
+				return fmt.Errorf("unexpected argument %q; to load a properties file, run: %s --config FILE",
+					args[0], cmd.CommandPath())
 			}
 			return nil
 		},

@@ -32,9 +32,11 @@ func ConfigCheckCommand() *cobra.Command {
 			return s.checkConfig(cmd.OutOrStdout(), strict)
 		},
 	}
-	cmd.Flags().StringVar(&s.config, "config", "", "path to a server.properties file; KAFKA_* variables apply as they do at startup")
+	cmd.Flags().StringVar(&s.config, "config", "",
+		"path to a server.properties file; KAFKA_* variables apply as they do at startup")
 	cmd.Flags().StringArrayVar(&s.overrides, "override", nil, "set a config, as name=value")
-	cmd.Flags().BoolVar(&strict, "strict", false, "also fail for ignored and unknown settings, not only for likely typos")
+	cmd.Flags().BoolVar(&strict, "strict", false,
+		"also fail for ignored and unknown settings, not only for likely typos")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }
@@ -51,9 +53,11 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 		err = broker.CheckConfig(values)
 	}
 	if err == nil {
-		if err = brokertasks.CheckApplySource(context.Background(), values); err != nil && brokertasks.HasAppliedBefore(values) {
-			return errors.Join(err, fmt.Errorf("this node would start with %s, because it has applied a state file before, "+
-				"but fail its health check until the source is corrected", s.config))
+		err = brokertasks.CheckApplySource(context.Background(), values)
+		if err != nil && brokertasks.HasAppliedBefore(values) {
+			return errors.Join(err,
+				fmt.Errorf("this node would start with %s, because it has applied a state file before, "+
+					"but fail its health check until the source is corrected", s.config))
 		}
 	}
 	if err != nil {
@@ -106,6 +110,7 @@ func logConfigWarnings(log *slog.Logger, w config.Warnings) {
 		log.Warn("config refers to an undeclared config provider", "reason", warning)
 	}
 	if len(w.NoEffect) > 0 {
-		log.Info("some configs are irrelevant to Mini Kafka; `minikafka config check` shows the reasons", "names", w.NoEffect)
+		log.Info("some configs are irrelevant to Mini Kafka; `minikafka config check` shows the reasons",
+			"names", w.NoEffect)
 	}
 }

@@ -36,7 +36,8 @@ func TestConfigCheckReportsFindingsWithoutStarting(t *testing.T) {
 	require.ErrorContains(t, err, "would not start")
 	require.Regexp(t, `rejected +principal.builder.class`, out)
 
-	_, err = check("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL", "ssl.keystore.location=/no/such/file")
+	_, err = check("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL",
+		"ssl.keystore.location=/no/such/file")
 	require.ErrorContains(t, err, "listener SSL: ssl.keystore.location")
 }
 
@@ -53,7 +54,11 @@ func TestStrictConfigCheckFailsForSettingsWithoutEffect(t *testing.T) {
 		{text: scram + jaas + "=ScramLoginModule", ignored: jaas},
 		{text: scram, options: "-Djava.security.auth.login.config=" + jaasFile, ignored: jaasFile},
 	} {
-		s := serverFlags{dataDir: dir, config: writeFile(t, dir, "server.properties", c.text), environ: []string{"KAFKA_OPTS=" + c.options}}
+		s := serverFlags{
+			dataDir: dir,
+			config:  writeFile(t, dir, "server.properties", c.text),
+			environ: []string{"KAFKA_OPTS=" + c.options},
+		}
 		require.NoError(t, s.checkConfig(io.Discard, false), c.text)
 		if err := s.checkConfig(io.Discard, true); c.ignored == "" {
 			require.NoError(t, err)

@@ -39,7 +39,8 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 				case login != nil:
 					return errors.New("log in to make changes")
 				}
-				return errors.New("console login is not available; changes are allowed only from the broker host, via localhost")
+				return errors.New(
+					"console login is not available; changes are allowed only from the broker host, via localhost")
 			},
 			Broker:      func() string { return boundAddress(b, l) },
 			Connections: func() []web.Connection { return consoleConnections(b) },
@@ -83,7 +84,9 @@ func consoleTLSConfig(b *broker.Broker, l config.Listener, host string) (*tls.Co
 	}
 	verify := c.VerifyConnection
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		if slices.ContainsFunc(c.Certificates, func(cert tls.Certificate) bool { return cert.Leaf.Equal(state.PeerCertificates[0]) }) {
+		if slices.ContainsFunc(c.Certificates, func(cert tls.Certificate) bool {
+			return cert.Leaf.Equal(state.PeerCertificates[0])
+		}) {
 			return nil
 		}
 		return verify(state)
@@ -104,12 +107,16 @@ func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.Log
 	}
 	l := listeners[0]
 	return &web.LoginOptions{
-		Mechanisms: passwordMechanisms(v, l), Broker: func() string { return boundAddress(b, l) }, Dial: consoleDialer(b, l),
+		Mechanisms: passwordMechanisms(v, l),
+		Broker:     func() string { return boundAddress(b, l) },
+		Dial:       consoleDialer(b, l),
 		CheckTransport: func(r *http.Request) error {
 			return cmp.Or(requireSecureTransport(r), requireClientCertificate(v, b, listeners, r))
 		},
-		OnBehalfOf: b.OnBehalfOf, WatchUser: b.WatchUser,
-		Logger: log, Audit: logguard.Wrap(log).With("logger", "kafka.authorizer.logger"),
+		OnBehalfOf: b.OnBehalfOf,
+		WatchUser:  b.WatchUser,
+		Logger:     log,
+		Audit:      logguard.Wrap(log).With("logger", "kafka.authorizer.logger"),
 	}
 }
 
@@ -137,7 +144,9 @@ func passwordMechanisms(v *config.Values, l config.Listener) []string {
 		return nil
 	}
 	enabled := config.Get(v.Listener(l.Name, ""), config.SaslEnabledMechanisms)
-	return slices.DeleteFunc([]string{security.ScramSHA512, security.ScramSHA256, security.Plain}, func(m string) bool { return !slices.Contains(enabled, m) })
+	return slices.DeleteFunc([]string{security.ScramSHA512, security.ScramSHA256, security.Plain}, func(m string) bool {
+		return !slices.Contains(enabled, m)
+	})
 }
 
 // requireClientCertificate returns an error if the sender of r lacks a certificate that it would
@@ -154,14 +163,17 @@ func requireClientCertificate(v *config.Values, b *broker.Broker, listeners []co
 	}
 	required := listeners[:1]
 	interBroker, _ := config.InterBrokerListener(v)
-	if bound, ok := b.BoundAddress(required[0].Name).(*net.TCPAddr); required[0].Name == interBroker || ok && bound.IP.IsLoopback() {
+	bound, ok := b.BoundAddress(required[0].Name).(*net.TCPAddr)
+	if required[0].Name == interBroker || ok && bound.IP.IsLoopback() {
 		// Remote Kafka clients may be unable to reach the login listener, so the requirements of
 		// the other listeners apply too.
 		required, _ = config.Listeners(v)
 	}
 	for _, l := range required {
-		if err := b.VerifyClientCertificate(l.Name, chain); err != nil && (l.Name != interBroker || l.Name == listeners[0].Name) {
-			return fmt.Errorf("listener %s requires a client certificate; present one to an https:// address of %s: %w", l.Name, config.HTTPListeners.Name(), err)
+		err := b.VerifyClientCertificate(l.Name, chain)
+		if err != nil && (l.Name != interBroker || l.Name == listeners[0].Name) {
+			return fmt.Errorf("listener %s requires a client certificate; present one to an https:// address of %s: %w",
+				l.Name, config.HTTPListeners.Name(), err)
 		}
 	}
 	return nil
@@ -173,17 +185,26 @@ func requireSecureTransport(r *http.Request) error {
 	if broker.IsLocalRequest(r) || web.OverTLS(r) {
 		return nil
 	}
-	return errors.New("login over unencrypted HTTP would expose your password: add an https:// address to minikafka.http.listeners, " +
-		"use an HTTPS proxy that is listed in minikafka.http.trusted.proxies and sets X-Forwarded-For and X-Forwarded-Proto, " +
-		"or run ssh -L 8080:127.0.0.1:8080 and open http://localhost:8080; a containerized broker treats connections through docker run -p " +
-		"as remote, even from localhost: start it with --network host")
+	return errors.New(
+		"login over unencrypted HTTP would expose your password: add an https:// address to minikafka.http.listeners, " +
+			"use an HTTPS proxy that is listed in minikafka.http.trusted.proxies and sets X-Forwarded-For and X-Forwarded-Proto, " +
+			"or run ssh -L 8080:127.0.0.1:8080 and open http://localhost:8080; a containerized broker treats connections through docker run -p " +
+			"as remote, even from localhost: start it with --network host")
 }
 
 func consoleConnections(b *broker.Broker) []web.Connection {
 	var all []web.Connection
 	for _, c := range b.Connections() {
-		all = append(all, web.Connection{ClientID: c.ClientID, Software: strings.TrimSpace(c.Software + " " + c.Version),
-			Address: c.Remote, Principal: c.Principal, Listener: c.Listener, Since: c.Since.UTC(), Requests: c.Requests})
+		all = append(all,
+			web.Connection{
+				ClientID:  c.ClientID,
+				Software:  strings.TrimSpace(c.Software + " " + c.Version),
+				Address:   c.Remote,
+				Principal: c.Principal,
+				Listener:  c.Listener,
+				Since:     c.Since.UTC(),
+				Requests:  c.Requests,
+			})
 	}
 	return all
 }
@@ -207,7 +228,9 @@ func consoleListener(v *config.Values) (config.Listener, error) {
 		return config.Listener{}, errors.New("this broker has no PLAINTEXT listener: log in, or add one on 127.0.0.1 " +
 			"to allow anonymous console access from the broker host")
 	}
-	return plaintext[max(0, slices.IndexFunc(plaintext, func(l config.Listener) bool { return l.Name == interBroker }))], nil
+	return plaintext[max(0, slices.IndexFunc(plaintext, func(l config.Listener) bool {
+		return l.Name == interBroker
+	}))], nil
 }
 
 // authorizeAnonymous returns an error unless r may use the console without logging in. Local

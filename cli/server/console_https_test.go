@@ -52,13 +52,18 @@ func newTestKeystore(t *testing.T) (string, tls.Certificate) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"localhost"}, NotAfter: time.Now().Add(time.Hour)}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1),
+		DNSNames:     []string{"localhost"},
+		NotAfter:     time.Now().Add(time.Hour),
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	require.NoError(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "keystore.pem")
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	require.NoError(t, os.WriteFile(path, text, 0o600))
 	return path, tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
@@ -68,10 +73,15 @@ func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 	_, untrusted := newTestKeystore(t)
 	const httpAddress = "[::ffff:127.0.0.1]:0" // This spelling of 127.0.0.1 identifies the HTTP listener.
 	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: []string{
-		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0", "advertised.listeners=PLAINTEXT://localhost:0,SASL_SSL://localhost:0",
-		"minikafka.http.listeners=https://" + httpAddress, "minikafka.http.remote.console.enable=true", "listener.name.sasl_ssl.ssl.client.auth=required",
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "ssl.truststore.type=PEM", "ssl.truststore.location=" + store,
-		"sasl.enabled.mechanisms=SCRAM-SHA-256", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin;User:ANONYMOUS",
+		"listeners=PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
+		"advertised.listeners=PLAINTEXT://localhost:0,SASL_SSL://localhost:0",
+		"minikafka.http.listeners=https://" + httpAddress, "minikafka.http.remote.console.enable=true",
+		"listener.name.sasl_ssl.ssl.client.auth=required",
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + store, "ssl.truststore.type=PEM",
+		"ssl.truststore.location=" + store,
+		"sasl.enabled.mechanisms=SCRAM-SHA-256",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:admin;User:ANONYMOUS",
 	}})
 	require.NoError(t, err)
 	var from atomic.Value
@@ -93,10 +103,18 @@ func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, errors.Join(b.Stop(context.WithoutCancel(t.Context())), logFile.Close())) })
 	newBrowser := func(certs ...tls.Certificate) func(host, method, path, body string) string {
 		jar, _ := cookiejar.New(nil)
-		client := &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: certs}}}
+		client := &http.Client{
+			Jar: jar,
+			Transport: &http.Transport{
+				DisableKeepAlives: true,
+				TLSClientConfig:   &tls.Config{InsecureSkipVerify: true, Certificates: certs},
+			},
+		}
 		return func(host, method, path, body string) string {
 			from.Store(host)
-			req, err := http.NewRequestWithContext(t.Context(), method, "https://"+b.HTTPAddress()+path, strings.NewReader(body))
+			req, err := http.NewRequestWithContext(
+				t.Context(), method, "https://"+b.HTTPAddress()+path, strings.NewReader(body),
+			)
 			require.NoError(t, err)
 			req.Header.Set("Content-Type", "application/json")
 			resp, err := client.Do(req)
@@ -107,7 +125,8 @@ func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 			return strconv.Itoa(resp.StatusCode) + " " + string(text)
 		}
 	}
-	const office, denied, post, session, bobLogin = "192.0.2.1", "192.0.2.66", http.MethodPost, "/api/v1/session", `{"user":"bob","password":"pw"}`
+	const office, denied, post, session, bobLogin = "192.0.2.1", "192.0.2.66", http.MethodPost, "/api/v1/session",
+		`{"user":"bob","password":"pw"}`
 	require.Contains(t, newBrowser()(office, http.MethodGet, "/livez", ""), "200 ")
 	require.Contains(t, newBrowser()(office, post, session, bobLogin), "requires a client certificate")
 	require.Contains(t, newBrowser(untrusted)(office, post, session, bobLogin), "requires a client certificate")
@@ -115,7 +134,13 @@ func TestRemoteConsoleEnforcesListenerSecurity(t *testing.T) {
 	admin, bob := newBrowser(trusted), newBrowser(trusted)
 	require.Contains(t, admin(office, post, session, `{"user":"admin","password":"pw"}`), "200 ")
 	for _, acl := range []string{`"allow","host":"*"`, `"deny","host":"` + denied + `"`} {
-		require.Contains(t, admin(office, post, "/api/v1/acls", `{"principal":"User:bob","operation":"create","resourceType":"topic","resourceName":"t","permissionType":`+acl+`}`), "200 ")
+		require.Contains(t,
+			admin(
+				office, post, "/api/v1/acls",
+				`{"principal":"User:bob","operation":"create","resourceType":"topic","resourceName":"t","permissionType":`+
+					acl+`}`,
+			),
+			"200 ")
 	}
 	require.Contains(t, bob(denied, post, session, bobLogin), "200 ")
 	require.Contains(t, bob(denied, post, "/api/v1/topics", `{"name":"t"}`), "403 ")

@@ -97,7 +97,8 @@ func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 	if err := e.translate(context.Background(), sources.File, sources.Overrides); err != nil {
 		return err
 	}
-	s.environ, s.users = e.environ(), append(s.users, e.users...)
+	s.environ = e.environ()
+	s.users = append(s.users, e.users...)
 	sources.Environ, sources.Overrides = s.environ, append(slices.Clone(sources.Overrides), e.overrides()...)
 	if props, _ := config.ParseProperties(sources.File); len(props) == 0 {
 		sources.File = nil // The image's placeholder file must not disable the image's defaults.
@@ -112,11 +113,15 @@ func (s *serverFlags) logContainerMounts(log *slog.Logger, v *config.Values) {
 	}
 	dirs := config.Get(v, config.LogDirs)
 	if s.usesFallbackDataDir && slices.Equal(dirs, []string{s.dataDir}) {
-		log.Info("using another Kafka image's data directory because "+containerDataDir+" is empty; set KAFKA_LOG_DIRS to override", "dir", s.dataDir)
+		log.Info(
+			"using another Kafka image's data directory because "+containerDataDir+
+				" is empty; set KAFKA_LOG_DIRS to override",
+			"dir", s.dataDir)
 	}
 	metadataDir, _ := v.Raw("metadata.log.dir")
 	for _, volume := range unusedDataVolumes(s.mounts, append(slices.Clone(dirs), metadataDir)) {
-		log.Warn("mounted volume receives no data; set KAFKA_LOG_DIRS to a directory on it", "volume", volume, "logDirs", dirs)
+		log.Warn("mounted volume receives no data; set KAFKA_LOG_DIRS to a directory on it",
+			"volume", volume, "logDirs", dirs)
 	}
 }
 
@@ -125,7 +130,8 @@ func (s *serverFlags) applyContainerDefaults() {
 	s.inContainer = true
 	// With advertised.listeners unset, the broker advertises a reachable address to each client.
 	s.defaults = map[string]string{"listeners": "PLAINTEXT://:9092"}
-	s.defaultClusterID, s.defaultHTTP = containerClusterID, ":8080"
+	s.defaultClusterID = containerClusterID
+	s.defaultHTTP = ":8080"
 }
 
 // lookupEnv returns the value of name in environ, or "" if it is unset. The last assignment wins,

@@ -31,13 +31,17 @@ func TestSecretFileVariablesResolveToPathsAndPasswords(t *testing.T) {
 	dir := t.TempDir()
 	store := writeFile(t, dir, "store.jks", "binary")
 	writeFile(t, dir, "creds", "secret\n")
-	got, err := resolveSecretFiles([]string{"PATH=/bin", "KAFKA_ADVERTISED_LISTENERS=SSL://h:1", "KAFKA_SSL_KEYSTORE_FILENAME=store.jks",
-		"KAFKA_SSL_KEYSTORE_CREDENTIALS=creds", "KAFKA_SSL_KEY_CREDENTIALS=creds", "KAFKA_SSL_TRUSTSTORE_FILENAME=store.jks",
-		"KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds"}, dir)
+	got, err := resolveSecretFiles(
+		[]string{"PATH=/bin", "KAFKA_ADVERTISED_LISTENERS=SSL://h:1", "KAFKA_SSL_KEYSTORE_FILENAME=store.jks",
+			"KAFKA_SSL_KEYSTORE_CREDENTIALS=creds", "KAFKA_SSL_KEY_CREDENTIALS=creds",
+			"KAFKA_SSL_TRUSTSTORE_FILENAME=store.jks",
+			"KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds"}, dir)
 	require.NoError(t, err)
-	require.Equal(t, []string{"PATH=/bin", "KAFKA_ADVERTISED_LISTENERS=SSL://h:1", "KAFKA_SSL_KEYSTORE_LOCATION=" + store,
-		"KAFKA_SSL_KEYSTORE_PASSWORD=secret", "KAFKA_SSL_KEY_PASSWORD=secret", "KAFKA_SSL_TRUSTSTORE_LOCATION=" + store,
-		"KAFKA_SSL_TRUSTSTORE_PASSWORD=secret"}, got)
+	require.Equal(t,
+		[]string{"PATH=/bin", "KAFKA_ADVERTISED_LISTENERS=SSL://h:1", "KAFKA_SSL_KEYSTORE_LOCATION=" + store,
+			"KAFKA_SSL_KEYSTORE_PASSWORD=secret", "KAFKA_SSL_KEY_PASSWORD=secret",
+			"KAFKA_SSL_TRUSTSTORE_LOCATION=" + store,
+			"KAFKA_SSL_TRUSTSTORE_PASSWORD=secret"}, got)
 
 	err = newImageEnv(dir, []string{"KAFKA_ADVERTISED_LISTENERS=SASL_SSL://h:1"}).translate(t.Context(), nil, nil)
 	require.ErrorContains(t, err, "KAFKA_SSL_KEYSTORE_FILENAME environment variable not set")
@@ -83,7 +87,8 @@ KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required u
 	require.Contains(t, plain, `password="a;b}//c"`)
 	require.Contains(t, plain, `user_alice="x"`)
 	require.NotContains(t, plain, "the broker")
-	require.Equal(t, "org.apache.kafka.common.security.scram.ScramLoginModule required;", got["listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config"])
+	require.Equal(t, "org.apache.kafka.common.security.scram.ScramLoginModule required;",
+		got["listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config"])
 	require.Contains(t, got["listener.name.other.plain.sasl.jaas.config"], `user_bob="y"`)
 
 	got, _, err = jaasProperties("-Xmx1g", v)
@@ -124,14 +129,18 @@ func TestContainerCreatesInitialTopicsAndKeepsClusterID(t *testing.T) {
 		cmd := containerCommand("dev")
 		cmd.SetOut(out)
 		cmd.SetArgs([]string{
-			"--log-level=error", "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:1", "KAFKA_LISTENERS=PLAINTEXT://" + address, "KAFKA_LOG_DIRS=" + dir,
+			"--log-level=error", "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:1", "KAFKA_LISTENERS=PLAINTEXT://" + address,
+			"KAFKA_LOG_DIRS=" + dir,
 			"KAFKA_NODE_ID=7", "CLUSTER_ID=" + clusterID, "KAFKA_CREATE_TOPICS=ping:3:1",
 		})
 		require.NoError(t, cmd.ExecuteContext(ctx))
 		require.Len(t, resp.Topics, 1)
 		require.Len(t, resp.Topics[0].Partitions, 3)
-		require.Equal(t, "JZ3J4QtuT5eqYioB6w01NQ", *resp.ClusterID, "CLUSTER_ID must apply only to an unformatted directory")
-		for _, line := range []string{"Transitioning from RECOVERY to RUNNING", "Kafka Server started", "[KafkaServer id=7] started"} {
+		require.Equal(t, "JZ3J4QtuT5eqYioB6w01NQ", *resp.ClusterID,
+			"CLUSTER_ID must apply only to an unformatted directory")
+		for _, line := range []string{
+			"Transitioning from RECOVERY to RUNNING", "Kafka Server started", "[KafkaServer id=7] started",
+		} {
 			require.Equal(t, 1, strings.Count(out.text, line), line)
 		}
 	}
@@ -141,7 +150,10 @@ func TestContainerCreatesInitialTopicsAndKeepsClusterID(t *testing.T) {
 // KRaft.
 func TestZooKeeperConfigLogsSingleNodeWarning(t *testing.T) {
 	var text bytes.Buffer
-	s := serverFlags{dataDir: t.TempDir(), environ: []string{"KAFKA_BROKER_ID=2", "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181"}}
+	s := serverFlags{
+		dataDir: t.TempDir(),
+		environ: []string{"KAFKA_BROKER_ID=2", "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181"},
+	}
 	s.applyContainerDefaults()
 	_, err := s.loadConfig(slog.New(slog.NewTextHandler(&text, nil)))
 	require.NoError(t, err, "zookeeper.connect must not be fatal: Testcontainers sets it for single brokers")
@@ -173,7 +185,9 @@ func TestStorageToolFormatsLogDirs(t *testing.T) {
 	require.Contains(t, string(text), "cluster.id="+id)
 
 	_, err = run("format", "-t", id, "-c", properties)
-	require.EqualError(t, err, "Log directory "+data+" is already formatted. Use --ignore-formatted to ignore this directory and format the others.")
+	require.EqualError(t, err,
+		"Log directory "+data+
+			" is already formatted. Use --ignore-formatted to ignore this directory and format the others.")
 	out, err = run("format", "-t", id, "-c", properties, "--ignore-formatted")
 	require.NoError(t, err)
 	require.Equal(t, "All of the log directories are already formatted.\n", out)
@@ -190,8 +204,10 @@ func TestStorageToolFormatsLogDirs(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, out, "metadata.version=25 (4.0")
 
-	static := writeFile(t, dir, "static.properties", "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n"+
-		"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@localhost:9093,2@localhost:9095\nlog.dirs="+filepath.Join(dir, "static"))
+	static := writeFile(t, dir, "static.properties",
+		"process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n"+
+			"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@localhost:9093,2@localhost:9095\nlog.dirs="+
+			filepath.Join(dir, "static"))
 	_, err = run("format", "-t", id, "-c", static, "--standalone")
 	require.ErrorContains(t, err, "remove controller.quorum.voters", "each voter would bootstrap a separate cluster")
 	require.NoDirExists(t, filepath.Join(dir, "static"))
@@ -215,11 +231,15 @@ func TestInitialControllersBootstrapDynamicQuorum(t *testing.T) {
 	startNode := func(i int, data string) (*broker.Broker, error) {
 		name := fmt.Sprint("kafka-", i+1)
 		return network.start(t.Context(), name, map[string]string{
-			"KAFKA_NODE_ID": strconv.Itoa(i + 1), "KAFKA_PROCESS_ROLES": "broker,controller", "CLUSTER_ID": "4L6g3nShT-eMCtK--X86sw",
-			"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
-			"KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS": strings.Join(servers, ","), "STORAGE_FORMAT_ARGS": "--initial-controllers " + strings.Join(voters, ","),
-			"KAFKA_LISTENERS":            "PLAINTEXT://:19092,CONTROLLER://:9093",
-			"KAFKA_ADVERTISED_LISTENERS": "CONTROLLER://" + name + ":9093,PLAINTEXT://" + name + ":19092",
+			"KAFKA_NODE_ID":                             strconv.Itoa(i + 1),
+			"KAFKA_PROCESS_ROLES":                       "broker,controller",
+			"CLUSTER_ID":                                "4L6g3nShT-eMCtK--X86sw",
+			"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP":      "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+			"KAFKA_CONTROLLER_LISTENER_NAMES":           "CONTROLLER",
+			"KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS": strings.Join(servers, ","),
+			"STORAGE_FORMAT_ARGS":                       "--initial-controllers " + strings.Join(voters, ","),
+			"KAFKA_LISTENERS":                           "PLAINTEXT://:19092,CONTROLLER://:9093",
+			"KAFKA_ADVERTISED_LISTENERS":                "CONTROLLER://" + name + ":9093,PLAINTEXT://" + name + ":19092",
 		}, data, nil)
 	}
 	brokers := make([]*broker.Broker, len(directories))
@@ -230,7 +250,8 @@ func TestInitialControllersBootstrapDynamicQuorum(t *testing.T) {
 			if brokers[i] = b; err == nil {
 				t.Cleanup(func() { _ = b.Stop(context.Background()) })
 				var meta []byte
-				if meta, err = os.ReadFile(filepath.Join(data, metaPropertiesFile)); err == nil && !strings.Contains(string(meta), "directory.id="+directory) {
+				meta, err = os.ReadFile(filepath.Join(data, metaPropertiesFile))
+				if err == nil && !strings.Contains(string(meta), "directory.id="+directory) {
 					err = errors.New(string(meta))
 				}
 			}
@@ -244,7 +265,10 @@ func TestInitialControllersBootstrapDynamicQuorum(t *testing.T) {
 	require.NoError(t, err)
 	defer client.Close()
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	resp, err := req.RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	require.Len(t, resp.Topics[0].Partitions[0].CurrentVoters, 3)

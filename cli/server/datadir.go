@@ -32,7 +32,9 @@ var anonymousVolumePattern = regexp.MustCompile(`/volumes/[0-9a-f]{64}(/_data)?$
 func parseMounts(text string) (mounts []mount) {
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 5 {
-			mounts = append(mounts, mount{f[4], strings.HasPrefix(f[5], "ro"), anonymousVolumePattern.MatchString(f[3])})
+			mounts = append(mounts, mount{
+				f[4], strings.HasPrefix(f[5], "ro"), anonymousVolumePattern.MatchString(f[3]),
+			})
 		}
 	}
 	return mounts
@@ -40,7 +42,9 @@ func parseMounts(text string) (mounts []mount) {
 
 // hasUserVolume reports whether the user mounted a writable volume at one of the paths.
 func hasUserVolume(mounts []mount, paths ...string) bool {
-	return slices.ContainsFunc(mounts, func(m mount) bool { return !m.readOnly && !m.anonymous && slices.Contains(paths, m.path) })
+	return slices.ContainsFunc(mounts, func(m mount) bool {
+		return !m.readOnly && !m.anonymous && slices.Contains(paths, m.path)
+	})
 }
 
 // fallbackDataDirs returns the data directories of other Kafka images. Each entry lists the data
@@ -115,7 +119,8 @@ func findConfigFile(candidates []string) (found string, err error) {
 			continue
 		}
 		if err != nil {
-			return "", fmt.Errorf("failed to read the config file: %w; it must be a file that user %d can read", err, os.Getuid())
+			return "", fmt.Errorf("failed to read the config file: %w; it must be a file that user %d can read",
+				err, os.Getuid())
 		}
 		switch props, err := config.ParseProperties(content); {
 		case err != nil:
@@ -124,7 +129,9 @@ func findConfigFile(candidates []string) (found string, err error) {
 		case found == "":
 			found, foundContent = candidate, content
 		case !bytes.Equal(content, foundContent):
-			return "", fmt.Errorf("found two config files, %s and %s; remove one, or set %s to the path of the file to use", found, candidate, configFileEnv)
+			return "", fmt.Errorf(
+				"found two config files, %s and %s; remove one, or set %s to the path of the file to use",
+				found, candidate, configFileEnv)
 		}
 	}
 	return found, nil

@@ -11,7 +11,9 @@ import (
 
 func TestDataDirFallsBackToOtherKafkaImagePaths(t *testing.T) {
 	dir := t.TempDir()
-	defaultDir, formatted, volume := filepath.Join(dir, "own"), filepath.Join(dir, "formatted"), filepath.Join(dir, "volume")
+	defaultDir := filepath.Join(dir, "own")
+	formatted := filepath.Join(dir, "formatted")
+	volume := filepath.Join(dir, "volume")
 	fallbacks := [][]string{{formatted}, {filepath.Join(volume, "data"), volume}}
 	find := func(mounts string) string {
 		got, found := findFallbackDataDir(defaultDir, fallbacks, parseMounts(mounts))
@@ -21,7 +23,8 @@ func TestDataDirFallsBackToOtherKafkaImagePaths(t *testing.T) {
 	mounts := "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n23 22 8:1 /v " + volume + " rw - ext4 /dev/sda1 rw\n"
 	require.Equal(t, defaultDir, find(""))
 	require.Equal(t, filepath.Join(volume, "data"), find(mounts))
-	require.Equal(t, defaultDir, find(strings.Replace(mounts, volume+" rw", volume+" ro", 1)), "a read-only mount cannot hold data")
+	require.Equal(t, defaultDir, find(strings.Replace(mounts, volume+" rw", volume+" ro", 1)),
+		"a read-only mount cannot hold data")
 	require.Equal(t, defaultDir, find(mounts+"24 22 8:1 /volumes/named/_data "+defaultDir+" rw - ext4 /dev/sda1 rw\n"))
 	anonymous := "24 22 8:1 /volumes/" + strings.Repeat("a", 64) + "/_data " + defaultDir + " rw - ext4 /dev/sda1 rw\n"
 	require.Equal(t, filepath.Join(volume, "data"), find(mounts+anonymous))

@@ -52,9 +52,12 @@ func devCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.IntVar(&s.nodes, "nodes", 3, "number of brokers; with three or more, the cluster survives the loss of any node")
-	f.IntVar(&s.port, "port", 9092, "port of the first broker on localhost; further brokers use consecutive ports, and controllers add 1000")
-	f.IntVar(&s.httpPort, "http-port", 8080, "HTTP port (console, health, metrics) of the first broker on localhost, if free; each further broker adds 100; 0 disables HTTP")
-	f.IntVar(&s.controlPort, "control-port", 0, "HTTP port on localhost for stopping and starting nodes; 0 disables it (default: one below --http-port)")
+	f.IntVar(&s.port, "port", 9092,
+		"port of the first broker on localhost; further brokers use consecutive ports, and controllers add 1000")
+	f.IntVar(&s.httpPort, "http-port", 8080,
+		"HTTP port (console, health, metrics) of the first broker on localhost, if free; each further broker adds 100; 0 disables HTTP")
+	f.IntVar(&s.controlPort, "control-port", 0,
+		"HTTP port on localhost for stopping and starting nodes; 0 disables it (default: one below --http-port)")
 	f.StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
 	f.StringVar(&s.dataDir, "data-dir", "minikafka-cluster", "data directory; each broker uses a subdirectory")
 	f.StringVar(&s.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
@@ -175,7 +178,8 @@ func (s *devFlags) nodeProperties(id int) map[string]string {
 	p["process.roles"] = "broker"
 	p["listeners"] = "PLAINTEXT://" + localhostAddress(s.port+id-1)
 	p["advertised.listeners"] = "PLAINTEXT://" + loopbackAddress(s.port+id-1)
-	p["controller.listener.names"], p["controller.quorum.voters"] = "CONTROLLER", strings.Join(voters, ",")
+	p["controller.listener.names"] = "CONTROLLER"
+	p["controller.quorum.voters"] = strings.Join(voters, ",")
 	if id <= len(voters) {
 		p["process.roles"] = "broker,controller"
 		p["listeners"] += ",CONTROLLER://" + controllerAddress(id)
@@ -188,7 +192,8 @@ func (s *devFlags) printClusterBanner(out io.Writer, c devCluster, controlURL st
 	for _, n := range c {
 		address := n.broker.Endpoints()[0].Address()
 		all = append(all, address)
-		_, _ = fmt.Fprintf(out, "node %d is listening on %s, data in %s%s\n", n.id, address, s.nodeDir(n.id), consoleBannerSuffix(n.broker))
+		_, _ = fmt.Fprintf(out, "node %d is listening on %s, data in %s%s\n",
+			n.id, address, s.nodeDir(n.id), consoleBannerSuffix(n.broker))
 	}
 	control := ""
 	if controlURL != "" {

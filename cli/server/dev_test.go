@@ -72,7 +72,12 @@ func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
 	port := freePorts(t, 4)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	s := devFlags{serverFlags: serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"}, nodes: 3, port: port, controlPort: port + 3}
+	s := devFlags{
+		serverFlags: serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"},
+		nodes:       3,
+		port:        port,
+		controlPort: port + 3,
+	}
 	banner, done := make(chan string, 1), make(chan error, 1)
 	go func() { done <- s.runCluster(ctx, &bannerWatcher{f: func(text string) { banner <- text }}) }()
 	var text string
@@ -82,7 +87,12 @@ func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
 		t.Fatal(err)
 	}
 	addresses := strings.Fields(text[strings.Index(text, "produce greetings -b"):])[3]
-	c, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(addresses, ",")...), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	c, err := kgo.NewClient(
+		kgo.SeedBrokers(strings.Split(addresses, ",")...),
+		kgo.AllowAutoTopicCreation(),
+		kgo.MetadataMinAge(10*time.Millisecond),
+		kgo.UnknownTopicRetries(-1),
+	)
 	require.NoError(t, err)
 	defer c.Close()
 	call := func(method, path, origin string) string {
@@ -104,7 +114,8 @@ func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
 			resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c)
 			return err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions[0].ISR) == 3
 		}, time.Minute, 20*time.Millisecond)
-		require.Equal(t, fmt.Sprintf(`200 {"id":%d,"state":"stopped"}`, id), call("POST", fmt.Sprintf("/nodes/%d/stop", id), ""))
+		require.Equal(t, fmt.Sprintf(`200 {"id":%d,"state":"stopped"}`, id),
+			call("POST", fmt.Sprintf("/nodes/%d/stop", id), ""))
 		require.NoError(t, c.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr())
 		require.Regexp(t, "^20[02]", call("POST", fmt.Sprintf("/nodes/%d/start", id), ""))
 	}

@@ -144,7 +144,11 @@ func (c devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.H
 		id, _ := strconv.Atoi(r.PathValue("id"))
 		action := r.PathValue("action")
 		if id < 1 || id > len(c) || action != "start" && action != "stop" {
-			http.Error(w, fmt.Sprintf("path must be /nodes/ID/start or /nodes/ID/stop, with an ID from 1 to %d", len(c)), http.StatusNotFound)
+			http.Error(
+				w,
+				fmt.Sprintf("path must be /nodes/ID/start or /nodes/ID/stop, with an ID from 1 to %d", len(c)),
+				http.StatusNotFound,
+			)
 			return
 		}
 		if code, err := c[id-1].control(ctx, action, log); err != nil {

@@ -31,7 +31,9 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 		ValidArgs: []string{"compose", "systemd", "properties", "k8s", "prometheus", "alerts", "grafana"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if nodes != 1 && nodes != 3 && nodes != 5 {
-				return fmt.Errorf("invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority", nodes)
+				return fmt.Errorf(
+					"invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority",
+					nodes)
 			}
 			if err := checkSecurityFlags(args[0]); err != nil && (tls || sasl) {
 				return err
@@ -61,8 +63,10 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	hosts.register(cmd.Flags())
 	cmd.Flags().IntVar(&nodes, "nodes", 1, "number of nodes: 1, 3 or 5")
 	cmd.Flags().BoolVar(&tls, "tls", false, "compose, k8s and prometheus: encrypt all connections with TLS")
-	cmd.Flags().BoolVar(&sasl, "sasl", false, "compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
-	cmd.Flags().StringVar(&autoscale, "autoscale", "", "k8s only: add an autoscaler that keeps the number of brokers within MIN:MAX")
+	cmd.Flags().BoolVar(&sasl, "sasl", false,
+		"compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
+	cmd.Flags().StringVar(&autoscale, "autoscale", "",
+		"k8s only: add an autoscaler that keeps the number of brokers within MIN:MAX")
 	return cmd
 }
 
@@ -74,7 +78,9 @@ func checkSecurityFlags(kind string) error {
 		return fmt.Errorf("--tls and --sasl do not apply to %s: generate the file without them, run `minikafka secrets /etc/minikafka/secrets --tls HOST,… --sasl`, "+
 			"and add the settings from the section \"Hosts with systemd\" of docs/operations/security.md to server.properties", kind)
 	case "alerts", "grafana":
-		return fmt.Errorf("--tls and --sasl do not apply to %s: the file is the same for a secured cluster, so omit them", kind)
+		return fmt.Errorf(
+			"--tls and --sasl do not apply to %s: the file is the same for a secured cluster, so omit them",
+			kind)
 	}
 	return nil
 }

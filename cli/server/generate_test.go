@@ -58,7 +58,10 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 func TestGeneratedPropertiesMatchConfigDefaults(t *testing.T) {
 	text := runGenerate(t, "properties")
 	broker := func(file string) map[string]string {
-		v, warnings, err := config.Load(config.Sources{Defaults: config.DevDefaults("/var/lib/minikafka"), File: []byte(file)})
+		v, warnings, err := config.Load(config.Sources{
+			Defaults: config.DevDefaults("/var/lib/minikafka"),
+			File:     []byte(file),
+		})
 		require.NoError(t, err)
 		require.Empty(t, warnings)
 		values := map[string]string{}
@@ -97,7 +100,8 @@ func TestGeneratedSystemdUnitRestartsIndefinitely(t *testing.T) {
 	require.True(t, found)
 	require.Contains(t, unit, "\nStartLimitIntervalSec=0\n")
 	require.Contains(t, service, "\nRestartSec=2\n")
-	require.Contains(t, unit, "install -d -m 750 -g minikafka /etc/minikafka\n", "the config directory holds passwords and must not be world-readable")
+	require.Contains(t, unit, "install -d -m 750 -g minikafka /etc/minikafka\n",
+		"the config directory holds passwords and must not be world-readable")
 }
 
 func TestGeneratedAlertsMatchDocs(t *testing.T) {

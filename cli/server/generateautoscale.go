@@ -17,8 +17,10 @@ const maxAutoscaledBrokers = 100
 func addAutoscaler(manifest, limits string, nodes int, secured bool) (string, error) {
 	var low, high int
 	_, _ = fmt.Sscanf(limits, "%d:%d", &low, &high) // The comparison below detects any syntax error.
-	if limits != fmt.Sprintf("%d:%d", low, high) || low < nodes || high <= nodes || high < low || high > maxAutoscaledBrokers {
-		return "", fmt.Errorf("invalid --autoscale %s: must be MIN:MAX brokers including the %d voters, such as %[2]d:%d, with MAX at most %d",
+	if limits != fmt.Sprintf("%d:%d", low, high) || low < nodes || high <= nodes || high < low ||
+		high > maxAutoscaledBrokers {
+		return "", fmt.Errorf(
+			"invalid --autoscale %s: must be MIN:MAX brokers including the %d voters, such as %[2]d:%d, with MAX at most %d",
 			limits, nodes, 2*nodes, maxAutoscaledBrokers)
 	}
 	const lastVoter = ",minikafka-4.minikafka-nodes"
@@ -27,19 +29,25 @@ func addAutoscaler(manifest, limits string, nodes int, secured bool) (string, er
 		hosts += fmt.Sprintf(",minikafka-brokers-%d.minikafka-nodes", firstAutoscaledID+i)
 	}
 	manifest = strings.Replace(manifest, lastVoter, hosts, 1)
-	manifest = strings.Replace(manifest, "It covers up to five nodes;", "It covers up to five voters and the added brokers;", 1)
+	manifest = strings.Replace(
+		manifest, "It covers up to five nodes;", "It covers up to five voters and the added brokers;", 1,
+	)
 	secrets := ""
 	if secured {
 		secrets = autoscalerSecrets
 	}
-	return manifest + "---\n" + brokerStatefulSet(manifest, nodes) + fmt.Sprintf(autoscalerManifest, low, high, firstAutoscaledID, secrets), nil
+	return manifest + "---\n" + brokerStatefulSet(manifest, nodes) +
+		fmt.Sprintf(autoscalerManifest, low, high, firstAutoscaledID, secrets), nil
 }
 
 // brokerStatefulSet derives the StatefulSet of the broker-only pods from that of the voters, so that
 // both have the same configuration.
+//
+//nolint:lll // multi-line string literal
 func brokerStatefulSet(manifest string, nodes int) string {
 	set := manifest[strings.Index(manifest, "apiVersion: apps/v1\nkind: StatefulSet\n"):]
-	set = regexp.MustCompile(`(?m)^.*(KAFKA_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE|--add-scram).*\n| # all voters.*`).ReplaceAllString(set, "")
+	set = regexp.MustCompile(`(?m)^.*(KAFKA_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE|--add-scram).*\n| # all voters.*`).
+		ReplaceAllString(set, "")
 	return strings.NewReplacer(
 		"  name: minikafka\n", "  name: minikafka-brokers\n",
 		fmt.Sprintf("  replicas: %d\n", nodes), fmt.Sprintf(`  # Do not set replicas or add a HorizontalPodAutoscaler: either can delete a broker that has data.

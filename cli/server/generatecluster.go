@@ -17,7 +17,8 @@ type hostFlags struct {
 }
 
 func (f *hostFlags) register(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&f.hosts, "hosts", nil, "properties and systemd only: host names or IP addresses of the nodes, in node ID order (default kafka1,kafka2,...)")
+	flags.StringSliceVar(&f.hosts, "hosts", nil,
+		"properties and systemd only: host names or IP addresses of the nodes, in node ID order (default kafka1,kafka2,...)")
 	flags.IntVar(&f.nodeID, "node-id", 1, "properties only: the node to configure, from 1 to --nodes")
 }
 
@@ -26,7 +27,9 @@ func (f *hostFlags) register(flags *pflag.FlagSet) {
 func (f *hostFlags) render(kind string, nodes int) (string, error) {
 	if nodes == 1 || kind != "systemd" && kind != "properties" {
 		if len(f.hosts) > 0 || f.nodeID != 1 {
-			return "", fmt.Errorf("--hosts and --node-id do not apply to %s with --nodes %d: use properties or systemd with --nodes 3 or 5", kind, nodes)
+			return "", fmt.Errorf(
+				"--hosts and --node-id do not apply to %s with --nodes %d: use properties or systemd with --nodes 3 or 5",
+				kind, nodes)
 		}
 		return "", nil
 	}
@@ -39,7 +42,8 @@ func (f *hostFlags) render(kind string, nodes int) (string, error) {
 	}
 	switch distinct := slices.Compact(slices.Sorted(slices.Values(hosts))); {
 	case len(hosts) != nodes || len(distinct) != nodes || slices.ContainsFunc(hosts, invalid):
-		return "", fmt.Errorf("invalid --hosts %s: must be %d different host names or IP addresses, without ports", strings.Join(hosts, ","), nodes)
+		return "", fmt.Errorf("invalid --hosts %s: must be %d different host names or IP addresses, without ports",
+			strings.Join(hosts, ","), nodes)
 	case f.nodeID < 1 || f.nodeID > nodes:
 		return "", fmt.Errorf("invalid --node-id %d: must be from 1 to %d", f.nodeID, nodes)
 	case kind == "properties":
@@ -48,7 +52,9 @@ func (f *hostFlags) render(kind string, nodes int) (string, error) {
 	// The unit is the same on every host; only the installation instructions differ.
 	unit, err := generatedFiles.ReadFile("generate/systemd")
 	options := fmt.Sprintf(" --nodes %d --hosts %s --node-id N", nodes, strings.Join(hosts, ","))
-	header := fmt.Sprintf("# Install this unit on each of the %d hosts, with N from 1 to %[1]d. See docs/operations/deploy.md.\n", nodes)
+	header := fmt.Sprintf(
+		"# Install this unit on each of the %d hosts, with N from 1 to %[1]d. See docs/operations/deploy.md.\n",
+		nodes)
 	return header + strings.Replace(string(unit), "generate properties", "generate properties"+options, 1), err
 }
 

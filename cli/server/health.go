@@ -67,7 +67,10 @@ func healthCommand() *cobra.Command {
 // readHealthConfig resolves only the configs that the health check reads, because a node stays
 // healthy while its config providers are unavailable.
 func (s *serverFlags) readHealthConfig() (*config.Values, error) {
-	needed := []string{"listeners", "listener.security.protocol.map", "controller.listener.names", "process.roles", config.ApplySource.Name()}
+	needed := []string{
+		"listeners", "listener.security.protocol.map", "controller.listener.names", "process.roles",
+		config.ApplySource.Name(),
+	}
 	v, _, err := s.readConfig(nil, needed...)
 	if err == nil && len(config.Get(v, config.ApplySource)) > 0 {
 		v, _, err = s.readConfig(nil, append(needed, config.LogDirs.Name(), "log.dir")...)
@@ -87,7 +90,8 @@ func checkAppliedInLogDirs(v *config.Values) error {
 		return fmt.Errorf("cannot check whether %s is applied: found no log directory at %s; use the broker's --data-dir and working directory",
 			config.ApplySource.Name(), strings.Join(dirs, ", "))
 	}
-	return fmt.Errorf("%w (checked %s; if the broker uses another directory, pass its --data-dir)", err, strings.Join(dirs, ", "))
+	return fmt.Errorf("%w (checked %s; if the broker uses another directory, pass its --data-dir)",
+		err, strings.Join(dirs, ", "))
 }
 
 // inheritContainerConfig copies the arguments and environment of the running broker process from
@@ -141,7 +145,8 @@ func probeListener(ctx context.Context, l config.Listener) error {
 	defer client.Close()
 	certificateRequested := false
 	if l.Protocol == config.SSL || l.Protocol == config.SASLSSL {
-		dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // the probe sends no secrets and only checks liveness
+		//nolint:gosec // the probe sends no secrets and only checks liveness
+		dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
 		dialer.Config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			certificateRequested = true
 			return new(tls.Certificate), nil

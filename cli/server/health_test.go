@@ -64,7 +64,11 @@ ssl.keystore.key=${web:/a:key}`), environ: []string{"PORT=1234"}}
 
 func TestHealthNamesLogDirectoryThatLacksApplyStatus(t *testing.T) {
 	dir := t.TempDir()
-	v := config.New(map[string]string{"process.roles": "broker", "log.dirs": dir, config.ApplySource.Name(): "state.yaml"})
+	v := config.New(map[string]string{
+		"process.roles":           "broker",
+		"log.dirs":                dir,
+		config.ApplySource.Name(): "state.yaml",
+	})
 	require.ErrorContains(t, checkAppliedInLogDirs(v), "found no log directory at "+dir+"; use the broker's --data-dir")
 	writeFile(t, dir, "meta.properties", "version=1")
 	require.ErrorContains(t, checkAppliedInLogDirs(v), "has not been applied yet")

@@ -29,11 +29,13 @@ type imageEnv struct {
 }
 
 // serviceLinkPattern matches the variables that Kubernetes injects for a Service named kafka*.
-var serviceLinkPattern = regexp.MustCompile(`^KAFKA_(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP))`)
+var serviceLinkPattern = regexp.MustCompile(
+	`^KAFKA_(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP))`)
 
 // scriptVariablePattern matches variables that configure only the JVM or an image's scripts.
-var scriptVariablePattern = regexp.MustCompile(`^KAFKA_(ENABLE_KRAFT|KRAFT_(ENABLED|MODE|VERSION)|HOME|JMX_\w+|JVM_OPTS|` +
-	`(VOLUME|BASE|CONF|DATA)_DIR|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|ZOOKEEPER_(USER|PASSWORD|PROTOCOL|TLS_\w+))=`)
+var scriptVariablePattern = regexp.MustCompile(
+	`^KAFKA_(ENABLE_KRAFT|KRAFT_(ENABLED|MODE|VERSION)|HOME|JMX_\w+|JVM_OPTS|` +
+		`(VOLUME|BASE|CONF|DATA)_DIR|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|ZOOKEEPER_(USER|PASSWORD|PROTOCOL|TLS_\w+))=`)
 
 func newImageEnv(root string, environ []string) *imageEnv {
 	e := &imageEnv{root: root, vars: map[string]string{}, derived: map[string]string{}}
@@ -115,7 +117,8 @@ func (e *imageEnv) translate(ctx context.Context, file []byte, overrides []strin
 }
 
 // fileVariablePattern matches the variables whose value Bitnami's image reads from a file.
-var fileVariablePattern = regexp.MustCompile(`^KAFKA_\w*(PASSWORDS?|USERS?|JAAS_CONFIG|CLUSTER_ID|INITIAL_CONTROLLERS)_FILE$`)
+var fileVariablePattern = regexp.MustCompile(
+	`^KAFKA_\w*(PASSWORDS?|USERS?|JAAS_CONFIG|CLUSTER_ID|INITIAL_CONTROLLERS)_FILE$`)
 
 // readFileVariables replaces NAME_FILE variables with NAME, set to the content of the file.
 func (e *imageEnv) readFileVariables() error {
@@ -139,8 +142,12 @@ func (e *imageEnv) readFileVariables() error {
 // _{NAME_COMMAND} in other variables or, if there is no such reference, sets a fixed variable.
 func (e *imageEnv) runCommandVariables(ctx context.Context) error {
 	for _, c := range [][2]string{
-		{"HOSTNAME_COMMAND", "KAFKA_ADVERTISED_HOST_NAME"}, {"PORT_COMMAND", "KAFKA_ADVERTISED_PORT"}, {"RACK_COMMAND", "KAFKA_BROKER_RACK"},
-		{"BROKER_ID_COMMAND", "KAFKA_BROKER_ID"}, {"KAFKA_BROKER_ID_COMMAND", "KAFKA_BROKER_ID"}, {"KAFKA_NODE_ID_COMMAND", "KAFKA_NODE_ID"},
+		{"HOSTNAME_COMMAND", "KAFKA_ADVERTISED_HOST_NAME"},
+		{"PORT_COMMAND", "KAFKA_ADVERTISED_PORT"},
+		{"RACK_COMMAND", "KAFKA_BROKER_RACK"},
+		{"BROKER_ID_COMMAND", "KAFKA_BROKER_ID"},
+		{"KAFKA_BROKER_ID_COMMAND", "KAFKA_BROKER_ID"},
+		{"KAFKA_NODE_ID_COMMAND", "KAFKA_NODE_ID"},
 		{"KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "KAFKA_CONTROLLER_QUORUM_VOTERS"},
 	} {
 		name, target := c[0], c[1]
@@ -153,7 +160,8 @@ func (e *imageEnv) runCommandVariables(ctx context.Context) error {
 		out, err := cmd.Output()
 		value := strings.TrimSpace(string(out))
 		if err != nil || value == "" {
-			return fmt.Errorf("%s %q failed or printed nothing; replace it with a fixed value, such as %s", name, script, target)
+			return fmt.Errorf("%s %q failed or printed nothing; replace it with a fixed value, such as %s",
+				name, script, target)
 		}
 		referenced := false
 		for other, text := range e.vars {
@@ -178,8 +186,10 @@ func (e *imageEnv) consumeConfig(name string) string {
 // translateLegacyAddress converts host.name, port and their advertised variants, which Kafka 3.0
 // removed. As in Kafka 2, they apply only if the corresponding listener config is unset.
 func (e *imageEnv) translateLegacyAddress() {
-	host, port := e.consumeConfig("host.name"), e.consumeConfig("port")
-	advertisedHost, advertisedPort := e.consumeConfig("advertised.host.name"), e.consumeConfig("advertised.port")
+	host := e.consumeConfig("host.name")
+	port := e.consumeConfig("port")
+	advertisedHost := e.consumeConfig("advertised.host.name")
+	advertisedPort := e.consumeConfig("advertised.port")
 	if host+port+advertisedHost+advertisedPort == "" || e.get("advertised.listeners") != "" {
 		return
 	}
@@ -187,7 +197,8 @@ func (e *imageEnv) translateLegacyAddress() {
 	e.setDefault("listeners", "PLAINTEXT://"+net.JoinHostPort(host, port))
 	bound, isPlaintext := strings.CutPrefix(e.get("listeners"), "PLAINTEXT://")
 	if _, boundPort, err := net.SplitHostPort(bound); err == nil && isPlaintext && advertisedHost+advertisedPort != "" {
-		e.setDefault("advertised.listeners", "PLAINTEXT://"+net.JoinHostPort(cmp.Or(advertisedHost, host), cmp.Or(advertisedPort, boundPort)))
+		e.setDefault("advertised.listeners",
+			"PLAINTEXT://"+net.JoinHostPort(cmp.Or(advertisedHost, host), cmp.Or(advertisedPort, boundPort)))
 	}
 }
 
@@ -242,7 +253,9 @@ func splitList(text string) []string {
 // logger in KAFKA_LOG4J_LOGGERS, which takes precedence. It returns "" if neither is set.
 func log4jLevel(environ []string) (string, error) {
 	level := lookupEnv(environ, "KAFKA_LOG4J_ROOT_LOGLEVEL")
-	level = strings.ToLower(strings.TrimSpace(cmp.Or(lookupEnv(splitList(lookupEnv(environ, "KAFKA_LOG4J_LOGGERS")), "kafka"), level)))
+	level = strings.ToLower(
+		strings.TrimSpace(cmp.Or(lookupEnv(splitList(lookupEnv(environ, "KAFKA_LOG4J_LOGGERS")), "kafka"), level)),
+	)
 	switch level {
 	case "", "debug", "info", "warn", "error":
 		return level, nil
@@ -253,5 +266,7 @@ func log4jLevel(environ []string) (string, error) {
 	case "fatal", "off":
 		return "error", nil
 	}
-	return "", fmt.Errorf("invalid log level %q in KAFKA_LOG4J_ROOT_LOGLEVEL or KAFKA_LOG4J_LOGGERS: must be TRACE, DEBUG, INFO, WARN, ERROR, FATAL or OFF", level)
+	return "", fmt.Errorf(
+		"invalid log level %q in KAFKA_LOG4J_ROOT_LOGLEVEL or KAFKA_LOG4J_LOGGERS: must be TRACE, DEBUG, INFO, WARN, ERROR, FATAL or OFF",
+		level)
 }

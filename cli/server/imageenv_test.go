@@ -16,7 +16,11 @@ func loadImageEnv(t *testing.T, root, environ string) (*imageEnv, *config.Values
 	t.Helper()
 	e := newImageEnv(root, strings.Fields(environ))
 	require.NoError(t, e.translate(t.Context(), nil, nil), environ)
-	v, warnings, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d"), Environ: e.environ(), Overrides: e.overrides()})
+	v, warnings, err := config.Load(config.Sources{
+		Defaults:  config.DevDefaults("/d"),
+		Environ:   e.environ(),
+		Overrides: e.overrides(),
+	})
 	require.NoError(t, err, environ)
 	return e, v, warnings
 }
@@ -49,8 +53,9 @@ const bitnamiSASLListeners = "KAFKA_CFG_LISTENERS=CLIENT://:1,INTERNAL://:2,CONT
 
 func TestBitnamiCredentialsApplyPerListener(t *testing.T) {
 	root := t.TempDir()
-	e, v, warnings := loadImageEnv(t, root, bitnamiSASLListeners+"KAFKA_CLIENT_USERS=a,b KAFKA_CLIENT_PASSWORDS_FILE="+writeFile(t, root, "pw", "1,2\n")+
-		" KAFKA_INTER_BROKER_USER=i KAFKA_INTER_BROKER_PASSWORD=3 KAFKA_CONTROLLER_USER=c KAFKA_CONTROLLER_PASSWORD=4")
+	e, v, warnings := loadImageEnv(t, root,
+		bitnamiSASLListeners+"KAFKA_CLIENT_USERS=a,b KAFKA_CLIENT_PASSWORDS_FILE="+writeFile(t, root, "pw", "1,2\n")+
+			" KAFKA_INTER_BROKER_USER=i KAFKA_INTER_BROKER_PASSWORD=3 KAFKA_CONTROLLER_USER=c KAFKA_CONTROLLER_PASSWORD=4")
 	require.Empty(t, warnings.Unknown)
 	for listener, want := range map[string]string{
 		"client":     `user_a="1" user_b="2";`,
@@ -64,8 +69,10 @@ func TestBitnamiCredentialsApplyPerListener(t *testing.T) {
 }
 
 func TestKafkaOptsMayNameJAASFileThatBitnamiGenerates(t *testing.T) {
-	const generated, option = "/opt/bitnami/kafka/config/kafka_jaas.conf", " KAFKA_OPTS=-Djava.security.auth.login.config="
-	const credentials = bitnamiSASLListeners + "KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS=1 KAFKA_INTER_BROKER_PASSWORD=2 KAFKA_CONTROLLER_PASSWORD=3"
+	const generated, option = "/opt/bitnami/kafka/config/kafka_jaas.conf",
+		" KAFKA_OPTS=-Djava.security.auth.login.config="
+	const credentials = bitnamiSASLListeners +
+		"KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS=1 KAFKA_INTER_BROKER_PASSWORD=2 KAFKA_CONTROLLER_PASSWORD=3"
 	root := t.TempDir()
 	jaasFile := func(environ string) string {
 		e := newImageEnv(root, strings.Fields(environ))
@@ -78,7 +85,8 @@ func TestKafkaOptsMayNameJAASFileThatBitnamiGenerates(t *testing.T) {
 	require.Empty(t, jaasFile(credentials+option+generated))
 	require.Empty(t, jaasFile(option+generated), "no listener uses SASL")
 	require.Equal(t, generated, jaasFile(bitnamiSASLListeners+option+generated), "nothing else supplies credentials")
-	require.Equal(t, "/etc/kafka/jaas.conf", jaasFile(credentials+option+"/etc/kafka/jaas.conf"), "Bitnami does not generate this file")
+	require.Equal(t, "/etc/kafka/jaas.conf", jaasFile(credentials+option+"/etc/kafka/jaas.conf"),
+		"Bitnami does not generate this file")
 
 	// Bitnami copies a mounted file to the generated path.
 	require.NoError(t, os.MkdirAll(root+"/bitnami/kafka/config", 0o700))
@@ -94,7 +102,8 @@ func TestInvalidImageVariablesAreRejected(t *testing.T) {
 		"KAFKA_CLIENT_PASSWORDS_FILE=/absent":                                     "KAFKA_CLIENT_PASSWORDS_FILE",
 		"BROKER_ID_COMMAND=false":                                                 "KAFKA_BROKER_ID",
 	} {
-		require.ErrorContains(t, newImageEnv(t.TempDir(), strings.Fields(environ)).translate(t.Context(), nil, nil), want)
+		require.ErrorContains(t, newImageEnv(t.TempDir(), strings.Fields(environ)).translate(t.Context(), nil, nil),
+			want)
 	}
 }
 
@@ -115,19 +124,26 @@ func TestBitnamiCertificatesConfigureTLS(t *testing.T) {
 	const listeners = "KAFKA_CFG_LISTENERS=PLAINTEXT://:1,SSL://:2 "
 	e, _, _ := loadImageEnv(t, root, listeners+"KAFKA_CERTIFICATE_PASSWORD=pw")
 	require.Equal(t, []string{
-		"ssl.client.auth=required", "ssl.key.password=pw", "ssl.keystore.location=" + certs + "/kafka.keystore.jks", "ssl.keystore.password=pw",
+		"ssl.client.auth=required", "ssl.key.password=pw", "ssl.keystore.location=" + certs + "/kafka.keystore.jks",
+		"ssl.keystore.password=pw",
 		"ssl.truststore.location=" + certs + "/kafka.truststore.jks", "ssl.truststore.password=pw",
 	}, e.overrides())
-	e, _, _ = loadImageEnv(t, root, listeners+"KAFKA_TLS_TYPE=pem KAFKA_TLS_CLIENT_AUTH=none KAFKA_TLS_SSL_CLIENT_AUTH=requested")
+	e, _, _ = loadImageEnv(
+		t, root, listeners+"KAFKA_TLS_TYPE=pem KAFKA_TLS_CLIENT_AUTH=none KAFKA_TLS_SSL_CLIENT_AUTH=requested",
+	)
 	require.Equal(t, []string{
-		"listener.name.ssl.ssl.client.auth=requested", "ssl.client.auth=none", "ssl.keystore.certificate.chain=keystore.pem", "ssl.keystore.key=keystore.key",
-		"ssl.keystore.type=PEM", "ssl.truststore.location=" + certs + "/kafka.truststore.pem", "ssl.truststore.type=PEM",
+		"listener.name.ssl.ssl.client.auth=requested", "ssl.client.auth=none",
+		"ssl.keystore.certificate.chain=keystore.pem", "ssl.keystore.key=keystore.key",
+		"ssl.keystore.type=PEM", "ssl.truststore.location=" + certs + "/kafka.truststore.pem",
+		"ssl.truststore.type=PEM",
 	}, e.overrides())
 }
 
 func TestLog4jVariablesSetLogLevel(t *testing.T) {
 	for environ, want := range map[string]string{
-		"": "", "KAFKA_LOG4J_ROOT_LOGLEVEL=WARN": "warn", "KAFKA_LOG4J_ROOT_LOGLEVEL=WARN KAFKA_LOG4J_LOGGERS=kafka.log=INFO,kafka=TRACE": "debug",
+		"":                               "",
+		"KAFKA_LOG4J_ROOT_LOGLEVEL=WARN": "warn",
+		"KAFKA_LOG4J_ROOT_LOGLEVEL=WARN KAFKA_LOG4J_LOGGERS=kafka.log=INFO,kafka=TRACE": "debug",
 	} {
 		got, err := log4jLevel(strings.Fields(environ))
 		require.NoError(t, err)

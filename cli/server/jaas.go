@@ -64,7 +64,11 @@ func jaasProperties(options string, v *config.Values) (_ map[string]string, find
 			logins = sections["KafkaServer"]
 		}
 		for _, login := range logins {
-			skipped := config.Finding{Name: path, Support: config.Ignored, Reason: "login module " + login.Module + " cannot be loaded and is skipped"}
+			skipped := config.Finding{
+				Name:    path,
+				Support: config.Ignored,
+				Reason:  "login module " + login.Module + " cannot be loaded and is skipped",
+			}
 			if loginModuleMechanisms(login.Module) == nil && !slices.Contains(findings, skipped) {
 				findings = append(findings, skipped)
 			}
@@ -87,7 +91,8 @@ func jaasConfigFindings(v *config.Values) (findings []config.Finding) {
 				continue
 			}
 			// The reason omits the value, which holds passwords.
-			if login, err := security.FindJAASEntry(v, l.Name, mechanism); err != nil || loginModuleMechanisms(login.Module) == nil {
+			login, err := security.FindJAASEntry(v, l.Name, mechanism)
+			if err != nil || loginModuleMechanisms(login.Module) == nil {
 				findings = append(findings, config.Finding{Name: name, Support: config.Ignored,
 					Reason: "not a valid entry for PlainLoginModule, ScramLoginModule or OAuthBearerLoginModule; other login modules are not run"})
 			}

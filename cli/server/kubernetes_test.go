@@ -70,7 +70,10 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 		require.NotNil(t, b)
 		require.NoError(t, b.Stop(context.Background()))
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers("minikafka-0.minikafka-nodes:9092", "minikafka-1.minikafka-nodes:9092", "minikafka-2.minikafka-nodes:9092"), kgo.Dialer(network.dial),
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers("minikafka-0.minikafka-nodes:9092", "minikafka-1.minikafka-nodes:9092",
+			"minikafka-2.minikafka-nodes:9092"),
+		kgo.Dialer(network.dial),
 		kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond))
 	require.NoError(t, err)
 	defer client.Close()
@@ -85,7 +88,10 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 	first := <-start(three, 0)
 	nodes := []*broker.Broker{first, <-second, <-third}
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
-	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	require.Eventually(t, func() bool {
 		resp, err := quorum.RequestWith(t.Context(), client)
 		return err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions[0].CurrentVoters) == 3
@@ -100,9 +106,12 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
 	t.Parallel()
 	dir, network := filepath.Join(t.TempDir(), "secrets"), &containerNetwork{bound: map[string]string{}}
-	text := strings.ReplaceAll(runGenerate(t, "k8s", "--nodes", "3", "--tls", "--sasl", "--autoscale", "3:4"), "/etc/kafka/secrets", dir)
+	text := strings.ReplaceAll(
+		runGenerate(t, "k8s", "--nodes", "3", "--tls", "--sasl", "--autoscale", "3:4"), "/etc/kafka/secrets", dir,
+	)
 	secrets := RootCommand("dev")
-	secrets.SetArgs(append([]string{"secrets", dir}, strings.Fields(regexp.MustCompile(`minikafka secrets \S+ (.*)`).FindStringSubmatch(text)[1])...))
+	secrets.SetArgs(append([]string{"secrets", dir},
+		strings.Fields(regexp.MustCompile(`minikafka secrets \S+ (.*)`).FindStringSubmatch(text)[1])...))
 	require.NoError(t, secrets.Execute())
 	users := regexp.MustCompile(`--add-scram, "(.*)"`).FindStringSubmatch(text)[1]
 	started := make(chan error, 3)

@@ -40,9 +40,11 @@ func cgroupMemoryLimit(root fs.FS) (limit int64, source string) {
 		if len(fields) < 3 {
 			continue
 		}
-		mountPoint, file := "sys/fs/cgroup", "memory.max"
+		mountPoint := "sys/fs/cgroup"
+		file := "memory.max"
 		if fields[1] != "" {
-			mountPoint, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+			mountPoint = "sys/fs/cgroup/memory"
+			file = "memory.limit_in_bytes"
 			if !slices.Contains(strings.Split(fields[1], ","), "memory") {
 				continue
 			}

@@ -11,23 +11,51 @@ import (
 type cgroupFiles map[string]string
 
 func TestMemoryLimitIs90PercentOfLowestCgroupLimit(t *testing.T) {
-	const unit, slice = "sys/fs/cgroup/system.slice/minikafka.service/memory.max", "sys/fs/cgroup/system.slice/memory.max"
+	const unit, slice = "sys/fs/cgroup/system.slice/minikafka.service/memory.max",
+		"sys/fs/cgroup/system.slice/memory.max"
 	const v1 = "9:name=systemd:/x\n4:cpu,memory:/docker/ab:c\n0::/x\n"
 	for name, c := range map[string]struct {
 		files cgroupFiles
 		want  int64
 	}{
-		"systemd unit":                 {cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "1000\n", slice: "max\n"}, 900},
-		"lower limit on parent slice":  {cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "1000\n", slice: "500\n"}, 450},
-		"limit on unrelated unit":      {cgroupFiles{"proc/self/cgroup": "0::/user.slice\n", unit: "1000\n"}, 0},
-		"no limit":                     {cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "max\n"}, 0},
-		"container with root cgroup":   {cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1000\n"}, 900},
-		"cgroup outside the container": {cgroupFiles{"proc/self/cgroup": "0::/../../x\n", "sys/fs/cgroup/memory.max": "1000\n"}, 900},
-		"cgroup v1":                    {cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/docker/ab:c/memory.limit_in_bytes": "1000\n"}, 900},
-		"cgroup v1 mounted at root":    {cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "1000\n"}, 900},
-		"cgroup v1 without limit":      {cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"}, 0},
-		"malformed":                    {cgroupFiles{"proc/self/cgroup": "\n0:\n0::\n", "sys/fs/cgroup/memory.max": "0\n"}, 0},
-		"not Linux":                    {cgroupFiles{}, 0},
+		"systemd unit": {
+			cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "1000\n", slice: "max\n"},
+			900,
+		},
+		"lower limit on parent slice": {
+			cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "1000\n", slice: "500\n"},
+			450,
+		},
+		"limit on unrelated unit": {cgroupFiles{"proc/self/cgroup": "0::/user.slice\n", unit: "1000\n"}, 0},
+		"no limit": {
+			cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "max\n"},
+			0,
+		},
+		"container with root cgroup": {
+			cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1000\n"},
+			900,
+		},
+		"cgroup outside the container": {
+			cgroupFiles{"proc/self/cgroup": "0::/../../x\n", "sys/fs/cgroup/memory.max": "1000\n"},
+			900,
+		},
+		"cgroup v1": {
+			cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/docker/ab:c/memory.limit_in_bytes": "1000\n"},
+			900,
+		},
+		"cgroup v1 mounted at root": {
+			cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "1000\n"},
+			900,
+		},
+		"cgroup v1 without limit": {
+			cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"},
+			0,
+		},
+		"malformed": {
+			cgroupFiles{"proc/self/cgroup": "\n0:\n0::\n", "sys/fs/cgroup/memory.max": "0\n"},
+			0,
+		},
+		"not Linux": {cgroupFiles{}, 0},
 	} {
 		root := fstest.MapFS{}
 		for path, text := range c.files {

@@ -20,7 +20,9 @@ func migrateCommand() *cobra.Command {
 		Use:   "migrate",
 		Short: "Migrate a running cluster from Apache Kafka to Mini Kafka, or back, without stopping clients",
 	}
-	cmd.AddCommand(kafkatools.MigrateCheck(metadata.CheckControllerFeature), kafkatools.MigratePlan(), migrateControllerCommand())
+	cmd.AddCommand(
+		kafkatools.MigrateCheck(metadata.CheckControllerFeature), kafkatools.MigratePlan(), migrateControllerCommand(),
+	)
 	return cmd
 }
 
@@ -40,7 +42,11 @@ func migrateControllerCommand() *cobra.Command {
 				return err
 			}
 			const unsetDir = "not set"
-			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(unsetDir), File: text, Environ: os.Environ()})
+			values, _, err := config.Load(config.Sources{
+				Defaults: config.DevDefaults(unsetDir),
+				File:     text,
+				Environ:  os.Environ(),
+			})
 			if err != nil {
 				return err
 			}
@@ -65,13 +71,16 @@ func migrateControllerCommand() *cobra.Command {
 			if err := broker.Format(cmd.Context(), broker.Options{Config: values, Predecessors: from}); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Metadata written to %s. Start the controller: minikafka server --config %s\n"+
-				"To migrate to Apache Kafka instead, skip formatting and run: kafka-server-start.sh %[2]s\n", dirs[0], file)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(),
+				"Metadata written to %s. Start the controller: minikafka server --config %s\n"+
+					"To migrate to Apache Kafka instead, skip formatting and run: kafka-server-start.sh %[2]s\n", dirs[0],
+				file)
 			return err
 		},
 	}
 	cmd.Flags().StringVarP(&file, "config", "c", "", "server.properties of the new controller")
-	cmd.Flags().StringArrayVar(&from, "from", nil, "log directory of an old controller, or a copy of its meta.properties and __cluster_metadata-0; repeat for a majority of the voters")
+	cmd.Flags().StringArrayVar(&from, "from", nil,
+		"log directory of an old controller, or a copy of its meta.properties and __cluster_metadata-0; repeat for a majority of the voters")
 	for _, name := range []string{"config", "from"} {
 		_ = cmd.MarkFlagRequired(name)
 	}

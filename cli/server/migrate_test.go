@@ -12,15 +12,25 @@ func TestMigrateControllerRequiresUnformattedLogDirs(t *testing.T) {
 	dir := t.TempDir()
 	formatted := filepath.Join(dir, "metadata")
 	require.NoError(t, os.MkdirAll(formatted, 0o755))
-	require.NoError(t, os.WriteFile(filepath.Join(formatted, metaPropertiesFile), []byte("version=1\nnode.id=1\ncluster.id=AAAAAAAAQACEAAAAAAAAAA\n"), 0o600))
+	require.NoError(t, os.WriteFile(
+		filepath.Join(formatted, metaPropertiesFile),
+		[]byte("version=1\nnode.id=1\ncluster.id=AAAAAAAAQACEAAAAAAAAAA\n"),
+		0o600,
+	))
 	file := filepath.Join(dir, "controller.properties")
 	for directories, want := range map[string]string{
-		"log.dirs=" + dir + "/logs\nmetadata.log.dir=" + formatted: "log directory " + formatted + " is already formatted",
+		"log.dirs=" + dir + "/logs\nmetadata.log.dir=" +
+			formatted: "log directory " + formatted + " is already formatted",
 		"": "has no log.dirs",
 		"log.dirs=" + dir + "/other\nmetadata.log.dir=/proc/none": "/proc/none",
 	} {
-		require.NoError(t, os.WriteFile(file, []byte("process.roles=controller\nnode.id=200\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:0\n"+
-			"listener.security.protocol.map=C:PLAINTEXT\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\n"+directories+"\n"), 0o600))
+		require.NoError(t,
+			os.WriteFile(file,
+				[]byte(
+					"process.roles=controller\nnode.id=200\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:0\n"+
+						"listener.security.protocol.map=C:PLAINTEXT\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\n"+
+						directories+"\n"),
+				0o600))
 		cmd := migrateCommand()
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		cmd.SetArgs([]string{"controller", "--config", file, "--from", formatted})
@@ -36,15 +46,23 @@ func TestMigrateControllerRejectsUnsecuredOAuthBearer(t *testing.T) {
 	prepare := func(extraConfig string) error {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "controller.properties")
-		require.NoError(t, os.WriteFile(file, []byte("process.roles=controller\nnode.id=200\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:0\n"+
-			"listener.security.protocol.map=C:SASL_PLAINTEXT\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\nlog.dirs="+dir+"/logs\n"+
-			"sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\nsasl.mechanism.controller.protocol=PLAIN\nsasl.oauthbearer.jwks.endpoint.url=https://a\n"+
-			"listener.name.c.plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;\n"+extraConfig), 0o600))
+		require.NoError(t,
+			os.WriteFile(file,
+				[]byte(
+					"process.roles=controller\nnode.id=200\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:0\n"+
+						"listener.security.protocol.map=C:SASL_PLAINTEXT\ncontroller.quorum.bootstrap.servers=127.0.0.1:1\nlog.dirs="+
+						dir+"/logs\n"+
+						"sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\nsasl.mechanism.controller.protocol=PLAIN\nsasl.oauthbearer.jwks.endpoint.url=https://a\n"+
+						"listener.name.c.plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;\n"+
+						extraConfig),
+				0o600))
 		cmd := migrateCommand()
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		cmd.SetArgs([]string{"controller", "--config", file, "--from", dir + "/no-predecessor"})
 		return cmd.Execute()
 	}
 	require.ErrorContains(t, prepare(""), "has OAUTHBEARER without "+class)
-	require.ErrorContains(t, prepare(class+"=org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"), "no-predecessor", "the OAUTHBEARER check must pass once the class is set")
+	require.ErrorContains(t,
+		prepare(class+"=org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"),
+		"no-predecessor", "the OAUTHBEARER check must pass once the class is set")
 }

@@ -26,7 +26,9 @@ type containerNetwork struct {
 }
 
 // start starts a broker as `minikafka container` would, with the given environment and flags.
-func (h *containerNetwork) start(ctx context.Context, name string, environment map[string]string, data string, published []string, flags ...string) (*broker.Broker, error) {
+func (h *containerNetwork) start(
+	ctx context.Context, name string, environment map[string]string, data string, published []string, flags ...string,
+) (*broker.Broker, error) {
 	var s serverFlags
 	container := new(cobra.Command)
 	s.register(container)
@@ -51,8 +53,14 @@ func (h *containerNetwork) start(ctx context.Context, name string, environment m
 		return nil, err
 	}
 	b, err := broker.New(broker.Options{
-		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Users: users, Dial: h.dial, Listen: h.listen(name, published),
-		HTTPDefault: s.defaultHTTP,
+		Config:             values,
+		ClusterID:          s.clusterID(values),
+		InitialControllers: initial,
+		Standalone:         standalone,
+		Users:              users,
+		Dial:               h.dial,
+		Listen:             h.listen(name, published),
+		HTTPDefault:        s.defaultHTTP,
 	})
 	if err != nil {
 		return nil, err
@@ -91,7 +99,9 @@ func (h *containerNetwork) dial(ctx context.Context, network, address string) (n
 }
 
 // clientDialer returns a dial function that uses TLS if the client properties require it.
-func (h *containerNetwork) clientDialer(props properties.Properties) func(context.Context, string, string) (net.Conn, error) {
+func (h *containerNetwork) clientDialer(
+	props properties.Properties,
+) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := h.dial(ctx, network, address)
 		if err != nil || !strings.HasSuffix(props["security.protocol"], "SSL") {

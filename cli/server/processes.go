@@ -35,7 +35,8 @@ func findBrokerProcesses(proc string) (found []brokerProcess) {
 		if namespace, err := os.Readlink(filepath.Join(dir, "ns", "pid")); err != nil || namespace != selfNamespace {
 			continue
 		}
-		if line := readNULSeparated(filepath.Join(dir, "cmdline")); len(line) > 0 && isBrokerCommandLine(filepath.Base(line[0]), line[1:]) {
+		line := readNULSeparated(filepath.Join(dir, "cmdline"))
+		if len(line) > 0 && isBrokerCommandLine(filepath.Base(line[0]), line[1:]) {
 			found = append(found, brokerProcess{id, line[1:], dir})
 		}
 	}
@@ -58,7 +59,9 @@ func isBrokerCommandLine(name string, args []string) bool {
 	if name != "minikafka" {
 		return strings.TrimSuffix(name, ".sh") == "kafka-server-start"
 	}
-	return len(args) == 0 || strings.HasPrefix(args[0], "-") || slices.Contains([]string{"server", "container", "dev"}, args[0])
+	return len(args) == 0 ||
+		strings.HasPrefix(args[0], "-") ||
+		slices.Contains([]string{"server", "container", "dev"}, args[0])
 }
 
 // readNULSeparated reads a file of NUL-terminated strings, such as /proc/<pid>/cmdline. It returns

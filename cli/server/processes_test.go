@@ -30,7 +30,9 @@ func TestKafkaServerStopSignalsBroker(t *testing.T) {
 	require.EqualError(t, stop.Execute(), "No kafka server to stop")
 	broker := exec.Command("sleep", "60")
 	require.NoError(t, broker.Start())
-	writeFakeProcess(t, proc, strconv.Itoa(broker.Process.Pid), "pid:[1]", nil, "kafka-server-start.sh", "server.properties")
+	writeFakeProcess(
+		t, proc, strconv.Itoa(broker.Process.Pid), "pid:[1]", nil, "kafka-server-start.sh", "server.properties",
+	)
 	file := writeFile(t, t.TempDir(), "server.properties", "node.id=4")
 	writeFakeProcess(t, proc, "999999999", "pid:[1]", nil, "kafka-server-start.sh", file)
 	other := findBrokerProcesses(proc)[1]
@@ -60,9 +62,14 @@ func TestHealthCheckUsesRunningBrokerConfig(t *testing.T) {
 	writeFakeProcess(t, proc, "5", "pid:[1]", nil, "minikafka", "health")
 	writeFakeProcess(t, proc, "6", "pid:[2]", nil, "minikafka", "container", "KAFKA_LISTENERS=PLAINTEXT://:6")
 	require.Equal(t, 9092, port())
-	writeFakeProcess(t, proc, "7", "pid:[1]", []string{"KAFKA_LISTENERS=PLAINTEXT://:1", "A=b"}, "minikafka", "container", "--log-format", "json", "KAFKA_LISTENERS=PLAINTEXT://:7")
+	writeFakeProcess(
+		t, proc, "7", "pid:[1]", []string{"KAFKA_LISTENERS=PLAINTEXT://:1", "A=b"}, "minikafka", "container",
+		"--log-format", "json", "KAFKA_LISTENERS=PLAINTEXT://:7",
+	)
 	require.Equal(t, 7, port(), "the listener must come from the broker's arguments")
 	require.NoError(t, os.RemoveAll(filepath.Join(proc, "7")))
-	writeFakeProcess(t, proc, "8", "pid:[1]", []string{"KAFKA_LISTENERS=PLAINTEXT://:8"}, "/usr/bin/minikafka", "container")
+	writeFakeProcess(
+		t, proc, "8", "pid:[1]", []string{"KAFKA_LISTENERS=PLAINTEXT://:8"}, "/usr/bin/minikafka", "container",
+	)
 	require.Equal(t, 8, port(), "the listener must come from the broker's environment")
 }

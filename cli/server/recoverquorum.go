@@ -33,13 +33,19 @@ func recoverQuorumCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(cmp.Or(dataDir, unsetDataDir)), File: file, Environ: os.Environ()})
+			values, _, err := config.Load(config.Sources{
+				Defaults: config.DevDefaults(cmp.Or(dataDir, unsetDataDir)),
+				File:     file,
+				Environ:  os.Environ(),
+			})
 			if err != nil {
 				return err
 			}
-			if config.Get(values, config.MetadataLogDir) == "" && slices.Contains(config.Get(values, config.LogDirs), unsetDataDir) {
-				return fmt.Errorf("%s sets neither log.dirs nor metadata.log.dir: pass the server's data directory with --data-dir "+
-					"(%s in the container image)", path, containerDataDir)
+			if config.Get(values, config.MetadataLogDir) == "" &&
+				slices.Contains(config.Get(values, config.LogDirs), unsetDataDir) {
+				return fmt.Errorf(
+					"%s sets neither log.dirs nor metadata.log.dir: pass the server's data directory with --data-dir "+
+						"(%s in the container image)", path, containerDataDir)
 			}
 			plan, err := broker.RecoverQuorum(cmd.Context(), broker.Options{Config: values}, force)
 			if err != nil {
@@ -49,8 +55,10 @@ func recoverQuorumCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVarP(&path, "config", "c", "", "path to the surviving controller's server.properties; KAFKA_* variables take precedence")
-	cmd.Flags().StringVar(&dataDir, "data-dir", "", "data directory to use if log.dirs is not set, as passed to the server")
+	cmd.Flags().StringVarP(&path, "config", "c", "",
+		"path to the surviving controller's server.properties; KAFKA_* variables take precedence")
+	cmd.Flags().StringVar(&dataDir, "data-dir", "",
+		"data directory to use if log.dirs is not set, as passed to the server")
 	cmd.Flags().BoolVar(&force, "force", false, "rewrite the voter set, accepting the reported losses")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
@@ -64,15 +72,23 @@ func formatRecoveryPlan(p *broker.RecoveryPlan, applied bool) string {
 		return out.String() + "This controller already is the only voter. Nothing was changed.\n"
 	}
 	fmt.Fprintf(&out, "Voters to remove: %v\n\nWhat could be lost:\n", p.RemovedVoters)
-	fmt.Fprintf(&out, "  - Metadata changes after %s that only other controllers received, such as topics, configs and ACLs\n",
+	fmt.Fprintf(&out,
+		"  - Metadata changes after %s that only other controllers received, such as topics, configs and ACLs\n",
 		p.LastChange.UTC().Format(time.RFC3339))
 	writePartitionList(&out, "All records of partitions whose replicas are only on removed voters", p.Unreplicated)
-	writePartitionList(&out, "Recent records of partitions that have no other in-sync replica and need an unclean election", p.OutOfSync)
+	writePartitionList(
+		&out,
+		"Recent records of partitions that have no other in-sync replica and need an unclean election",
+		p.OutOfSync,
+	)
 	if !applied {
 		return out.String() + "\nNothing was changed. If several controllers survived, choose the one with the highest epoch, then end offset.\n" +
 			"Make sure that the lost voters cannot return with their old disks, then repeat with --force.\n"
 	}
-	return out.String() + fmt.Sprintf("\nController %d is now the only voter. Start it, then start the replacements with empty directories.\n", p.NodeID)
+	return out.String() +
+		fmt.Sprintf(
+			"\nController %d is now the only voter. Start it, then start the replacements with empty directories.\n",
+			p.NodeID)
 }
 
 // maxListedPartitions limits the partition names in each item of a recovery report.

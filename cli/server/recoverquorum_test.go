@@ -13,10 +13,16 @@ import (
 
 func TestRecoveryReportListsLossesAndNextStep(t *testing.T) {
 	plan := &broker.RecoveryPlan{
-		NodeID: 1, Needed: true, RemovedVoters: []int32{2, 3}, Unreplicated: []string{"a-0"}, OutOfSync: slices.Repeat([]string{"b-0"}, 1000),
+		NodeID:        1,
+		Needed:        true,
+		RemovedVoters: []int32{2, 3},
+		Unreplicated:  []string{"a-0"},
+		OutOfSync:     slices.Repeat([]string{"b-0"}, 1000),
 	}
 	report := formatRecoveryPlan(plan, false)
-	for _, want := range []string{"Voters to remove: [2 3]", "(1): a-0\n", "(1000): b-0, ", "Nothing was changed", "--force"} {
+	for _, want := range []string{
+		"Voters to remove: [2 3]", "(1): a-0\n", "(1000): b-0, ", "Nothing was changed", "--force",
+	} {
 		require.Contains(t, report, want)
 	}
 	require.Less(t, len(report), 2000)

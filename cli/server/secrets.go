@@ -28,6 +28,8 @@ const certValidityYears = 10
 
 // secretsCommand returns the command that generates a TLS certificate and SCRAM credentials for a
 // new cluster. Every node of `minikafka generate compose --tls --sasl` runs it at startup.
+//
+//nolint:lll // multi-line string literal
 func secretsCommand() *cobra.Command {
 	var hosts []string
 	var sasl bool
@@ -130,7 +132,9 @@ func writeSecret(name, text string) error {
 
 // generateSecretFiles returns the contents of the secret files, keyed by file name.
 func generateSecretFiles(hosts []string, sasl bool) (map[string]string, error) {
-	files, client, protocol := map[string]string{"metrics-token": rand.Text()}, "", "PLAINTEXT"
+	files := map[string]string{"metrics-token": rand.Text()}
+	client := ""
+	protocol := "PLAINTEXT"
 	if len(hosts) > 0 {
 		node, caPEM, err := newCertificate(hosts)
 		if err != nil {
@@ -138,13 +142,15 @@ func generateSecretFiles(hosts []string, sasl bool) (map[string]string, error) {
 		}
 		files["node.pem"], files["ca.pem"] = node, caPEM
 		// Inline the CA certificate so that client.properties is self-contained.
-		client += "ssl.truststore.type=PEM\nssl.truststore.certificates=" + strings.ReplaceAll(strings.TrimSpace(caPEM), "\n", "\\n\\\n") + "\n"
+		client += "ssl.truststore.type=PEM\nssl.truststore.certificates=" +
+			strings.ReplaceAll(strings.TrimSpace(caPEM), "\n", "\\n\\\n") + "\n"
 		protocol = "SSL"
 	}
 	if sasl {
 		const login = `org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";`
 		node, admin := rand.Text(), rand.Text()
-		files["users"] = fmt.Sprintf("SCRAM-SHA-512=[name=node,password=%s]\nSCRAM-SHA-512=[name=admin,password=%s]\n", node, admin)
+		files["users"] = fmt.Sprintf("SCRAM-SHA-512=[name=node,password=%s]\nSCRAM-SHA-512=[name=admin,password=%s]\n",
+			node, admin)
 		files["jaas.conf"] = "KafkaServer {\n  " + fmt.Sprintf(login, "node", node) + "\n};\n"
 		client += "sasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=" + fmt.Sprintf(login, "admin", admin) + "\n"
 		protocol = "SASL_" + protocol
@@ -163,8 +169,12 @@ func newCertificate(hosts []string) (node, caPEM string, err error) {
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: hosts[0]}, NotBefore: signer.NotBefore, NotAfter: signer.NotAfter,
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		SerialNumber: big.NewInt(2),
+		Subject:      pkix.Name{CommonName: hosts[0]},
+		NotBefore:    signer.NotBefore,
+		NotAfter:     signer.NotAfter,
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {

@@ -55,7 +55,8 @@ func TestSecretsCommandValidatesExistingDirectory(t *testing.T) {
 	require.Equal(t, before, after)
 
 	dir = t.TempDir()
-	require.ErrorContains(t, secrets("--tls", "localhost"), "node.pem: no such file", "an existing empty directory must be rejected")
+	require.ErrorContains(t, secrets("--tls", "localhost"), "node.pem: no such file",
+		"an existing empty directory must be rejected")
 }
 
 type composeService struct {
@@ -64,7 +65,8 @@ type composeService struct {
 }
 
 func requireComposeClusterServes(t *testing.T, options []string) {
-	text := strings.ReplaceAll(runGenerate(t, append([]string{"compose"}, options...)...), "$$", "$") // Compose's escape for $.
+	// Compose's escape for $.
+	text := strings.ReplaceAll(runGenerate(t, append([]string{"compose"}, options...)...), "$$", "$")
 	dir, network := filepath.Join(t.TempDir(), "cluster"), &containerNetwork{bound: map[string]string{}}
 	var file struct{ Services map[string]composeService }
 	require.NoError(t, yaml.Unmarshal([]byte(strings.ReplaceAll(text, "/etc/kafka/secrets/cluster", dir)), &file))
@@ -81,7 +83,9 @@ func requireComposeClusterServes(t *testing.T, options []string) {
 				started <- err
 				return
 			}
-			b, err := network.start(t.Context(), name, service.Environment, data, service.Ports, strings.Fields(flags)...)
+			b, err := network.start(
+				t.Context(), name, service.Environment, data, service.Ports, strings.Fields(flags)...,
+			)
 			if err == nil {
 				t.Cleanup(func() { _ = b.Stop(context.Background()) })
 			}
@@ -98,7 +102,9 @@ func requireComposeClusterServes(t *testing.T, options []string) {
 
 // requirePrometheusScrapes requests /metrics from every target of `generate prometheus`, after
 // renaming it as the file's comment says.
-func requirePrometheusScrapes(t *testing.T, network *containerNetwork, dir string, options []string, rename *strings.Replacer) {
+func requirePrometheusScrapes(
+	t *testing.T, network *containerNetwork, dir string, options []string, rename *strings.Replacer,
+) {
 	var file struct {
 		Jobs []struct {
 			Scheme        string
@@ -118,11 +124,20 @@ func requirePrometheusScrapes(t *testing.T, network *containerNetwork, dir strin
 	if job.Scheme == "https" {
 		roots.AppendCertsFromPEM(read(job.TLS["ca_file"]))
 	}
-	transport := &http.Transport{DialContext: network.dial, TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, DisableKeepAlives: true}
+	transport := &http.Transport{
+		DialContext:       network.dial,
+		TLSClientConfig:   &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+		DisableKeepAlives: true,
+	}
 	require.NotEmpty(t, job.Static[0].Targets)
 	for _, target := range job.Static[0].Targets {
-		for token, want := range map[string]int{string(read(job.Authorization["credentials_file"])): http.StatusOK, "wrong": http.StatusUnauthorized} {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, cmp.Or(job.Scheme, "http")+"://"+rename.Replace(target)+"/metrics", nil)
+		for token, want := range map[string]int{
+			string(read(job.Authorization["credentials_file"])): http.StatusOK,
+			"wrong": http.StatusUnauthorized,
+		} {
+			req, err := http.NewRequestWithContext(
+				t.Context(), http.MethodGet, cmp.Or(job.Scheme, "http")+"://"+rename.Replace(target)+"/metrics", nil,
+			)
 			require.NoError(t, err)
 			req.Header.Set("Authorization", "Bearer "+token)
 			resp, err := transport.RoundTrip(req)
@@ -145,8 +160,13 @@ func TestDocumentedHostSecuritySettingsAreValid(t *testing.T) {
 	require.NotNil(t, block)
 	dir := filepath.Join(t.TempDir(), "secrets")
 	require.NoError(t, ensureSecrets(dir, []string{"kafka1", "kafka2", "kafka3"}, true))
-	text := runGenerate(t, "properties", "--nodes", "3") + strings.ReplaceAll(string(block[1]), "/etc/minikafka/secrets", dir)
-	s := serverFlags{dataDir: t.TempDir(), config: writeFile(t, dir, "server.properties", text), environ: []string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + dir + "/jaas.conf"}}
+	text := runGenerate(t, "properties", "--nodes", "3") +
+		strings.ReplaceAll(string(block[1]), "/etc/minikafka/secrets", dir)
+	s := serverFlags{
+		dataDir: t.TempDir(),
+		config:  writeFile(t, dir, "server.properties", text),
+		environ: []string{"KAFKA_OPTS=-Djava.security.auth.login.config=" + dir + "/jaas.conf"},
+	}
 	var out strings.Builder
 	require.NoError(t, s.checkConfig(&out, true))
 	require.True(t, strings.HasPrefix(out.String(), s.config+" is valid"), out.String())
@@ -164,7 +184,8 @@ func requireSecuredClusterServes(t *testing.T, network *containerNetwork, dir, a
 		t.Cleanup(c.Close)
 		return c
 	}
-	require.NoError(t, client().ProduceSync(t.Context(), &kgo.Record{Topic: "greetings", Value: []byte("hello")}).FirstErr())
+	require.NoError(t,
+		client().ProduceSync(t.Context(), &kgo.Record{Topic: "greetings", Value: []byte("hello")}).FirstErr())
 	if login := props["sasl.jaas.config"]; login != "" {
 		setPassword := func(user string) error {
 			results, err := kadm.NewClient(client()).AlterUserSCRAMs(t.Context(), nil,
@@ -173,7 +194,8 @@ func requireSecuredClusterServes(t *testing.T, network *containerNetwork, dir, a
 		}
 		require.NoError(t, setPassword("app"))
 		props["sasl.jaas.config"] = `ScramLoginModule required username="app" password="pw";`
-		require.Eventually(t, func() bool { return errors.Is(setPassword("admin"), kerr.ClusterAuthorizationFailed) }, time.Minute, 50*time.Millisecond)
+		require.Eventually(t, func() bool { return errors.Is(setPassword("admin"), kerr.ClusterAuthorizationFailed) },
+			time.Minute, 50*time.Millisecond)
 
 		props["sasl.jaas.config"] = strings.Replace(login, `password="`, `password="x`, 1)
 		require.ErrorIs(t, client().Ping(t.Context()), kerr.SaslAuthenticationFailed)

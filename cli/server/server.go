@@ -68,8 +68,10 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 	s.environ = os.Environ()
 	f := cmd.Flags()
 	f.StringVar(&s.config, "config", "", "path to a server.properties file")
-	f.StringVar(&s.listen, "listen", "", "host:port to serve clients on; short for --override listeners=PLAINTEXT://host:port")
-	f.StringArrayVar(&s.overrides, "override", nil, "set a config, as name=value; takes precedence over the file and the environment")
+	f.StringVar(&s.listen, "listen", "",
+		"host:port to serve clients on; short for --override listeners=PLAINTEXT://host:port")
+	f.StringArrayVar(&s.overrides, "override", nil,
+		"set a config, as name=value; takes precedence over the file and the environment")
 	f.StringArrayVar(&s.features, "feature", strings.Fields(os.Getenv(featuresEnv)),
 		"feature level of a new cluster, as name=level (like kafka-storage format); also read from "+featuresEnv)
 	f.StringArrayVar(&s.users, "add-scram", nil,
@@ -77,7 +79,8 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 	f.StringVar(&s.dataDir, "data-dir", "minikafka-data", "data directory to use if log.dirs is not set")
 	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
 	f.StringVar(&s.http, "http", "",
-		"host:port of the console, health, metrics and profiles, or none; short for --override minikafka.http.listeners=host:port (without --config: "+defaultHTTPAddr+" if that is free)")
+		"host:port of the console, health, metrics and profiles, or none; short for --override minikafka.http.listeners=host:port (without --config: "+
+			defaultHTTPAddr+" if that is free)")
 	f.StringVar(&s.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 }
 
@@ -125,8 +128,19 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		s.defaultHTTP = defaultHTTPAddr
 	}
 	options := broker.Options{
-		Config: values, ClusterID: s.clusterID(values), InitialControllers: initial, Standalone: standalone, Features: features, Topics: topics, Users: users,
-		Logger: log, LogLevel: level, Announce: out, HTTPDefault: s.defaultHTTP, HTTP: consoleHandler(values, log), Tasks: tasks,
+		Config:             values,
+		ClusterID:          s.clusterID(values),
+		InitialControllers: initial,
+		Standalone:         standalone,
+		Features:           features,
+		Topics:             topics,
+		Users:              users,
+		Logger:             log,
+		LogLevel:           level,
+		Announce:           out,
+		HTTPDefault:        s.defaultHTTP,
+		HTTP:               consoleHandler(values, log),
+		Tasks:              tasks,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
 		Fatal: func(error) { os.Exit(1) },
@@ -166,7 +180,9 @@ type startStopper interface {
 
 // serveUntilSignal starts b and shuts it down on the first signal, which also cancels a startup in
 // progress. A second SIGINT exits the process immediately.
-func serveUntilSignal(ctx context.Context, b startStopper, signals <-chan os.Signal, log *slog.Logger, started func()) error {
+func serveUntilSignal(
+	ctx context.Context, b startStopper, signals <-chan os.Signal, log *slog.Logger, started func(),
+) error {
 	runCtx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	go func() {
@@ -209,6 +225,8 @@ func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 }
 
 // withErrorHint appends a suggested fix to permission and address-in-use errors.
+//
+//nolint:lll // multi-line string literal
 func withErrorHint(logDirs []string, err error) error {
 	var denied *fs.PathError
 	if errors.As(err, &denied) && errors.Is(denied, fs.ErrPermission) {
@@ -313,9 +331,12 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 	if err != nil {
 		return nil, err
 	}
-	if slices.Contains(warnings.Unknown, "zookeeper.connect") && config.IsController(values) && config.IsBroker(values) {
+	if slices.Contains(warnings.Unknown, "zookeeper.connect") &&
+		config.IsController(values) &&
+		config.IsBroker(values) {
 		log.Warn("ZooKeeper is not supported, as in Apache Kafka 4; running as a single-node cluster. "+
-			"To form a multi-broker cluster, set controller.quorum.voters (see `minikafka generate compose --nodes 3`)", "name", "zookeeper.connect")
+			"To form a multi-broker cluster, set controller.quorum.voters (see `minikafka generate compose --nodes 3`)",
+			"name", "zookeeper.connect")
 	}
 	logConfigWarnings(log, warnings)
 	return values, nil
@@ -323,8 +344,16 @@ func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
 
 // readConfig merges the defaults, the file, the environment and the flags. For onRetry and needed,
 // see config.Sources.
-func (s *serverFlags) readConfig(onRetry func(error, time.Duration), needed ...string) (*config.Values, config.Warnings, error) {
-	sources := config.Sources{Defaults: config.DevDefaults(s.dataDir), Environ: s.environ, Overrides: s.overrides, OnRetry: onRetry, Needed: needed}
+func (s *serverFlags) readConfig(
+	onRetry func(error, time.Duration), needed ...string,
+) (*config.Values, config.Warnings, error) {
+	sources := config.Sources{
+		Defaults:  config.DevDefaults(s.dataDir),
+		Environ:   s.environ,
+		Overrides: s.overrides,
+		OnRetry:   onRetry,
+		Needed:    needed,
+	}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")
 	}
@@ -339,7 +368,8 @@ func (s *serverFlags) readConfig(onRetry func(error, time.Duration), needed ...s
 		sources.Overrides = append(slices.Clone(sources.Overrides), "listeners=PLAINTEXT://"+s.listen)
 	}
 	if s.http != "" {
-		sources.Overrides = append(slices.Clone(sources.Overrides), config.HTTPListeners.Name()+"="+strings.TrimPrefix(s.http, "none"))
+		sources.Overrides = append(slices.Clone(sources.Overrides),
+			config.HTTPListeners.Name()+"="+strings.TrimPrefix(s.http, "none"))
 	}
 	if s.config != "" {
 		file, err := os.ReadFile(s.config)

@@ -45,7 +45,9 @@ func (blockedStartBroker) Stop(context.Context) error {
 func TestSignalCancelsStartup(t *testing.T) {
 	b, signals, done := blockedStartBroker{make(chan struct{})}, make(chan os.Signal, 1), make(chan error)
 	go func() {
-		done <- serveUntilSignal(t.Context(), b, signals, slog.New(slog.DiscardHandler), func() { t.Error("started callback ran although startup was canceled") })
+		done <- serveUntilSignal(t.Context(), b, signals, slog.New(slog.DiscardHandler), func() {
+			t.Error("started callback ran although startup was canceled")
+		})
 	}()
 	<-b.starts
 	signals <- os.Interrupt
@@ -73,7 +75,9 @@ func (b sigtermOnStopBroker) Stop(context.Context) error {
 func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 	terms := make(chan os.Signal)
 	started := func() { terms <- syscall.SIGTERM }
-	require.NoError(t, serveUntilSignal(t.Context(), sigtermOnStopBroker{terms}, terms, slog.New(slog.DiscardHandler), started))
+	require.NoError(t, serveUntilSignal(
+		t.Context(), sigtermOnStopBroker{terms}, terms, slog.New(slog.DiscardHandler), started,
+	))
 
 	signals, done := make(chan os.Signal), make(chan struct{})
 	go func() {
@@ -90,7 +94,11 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 
 func TestLogDirPermissionErrorIncludesHint(t *testing.T) {
 	denied := func(path string) string {
-		return withErrorHint([]string{"/disk1", "/disk2/data"}, fmt.Errorf("start: %w", &fs.PathError{Op: "open", Path: path, Err: syscall.EACCES})).Error()
+		return withErrorHint([]string{"/disk1", "/disk2/data"}, fmt.Errorf("start: %w", &fs.PathError{
+			Op:   "open",
+			Path: path,
+			Err:  syscall.EACCES,
+		})).Error()
 	}
 	// "/disk2" is the case where the log directory cannot be created.
 	for _, path := range []string{"/disk2/data/.lock", "/disk2"} {

@@ -35,7 +35,8 @@ func StartCommand(version string) *cobra.Command {
 			if runsInImage() {
 				server = containerCommand(version)
 			}
-			server.SilenceUsage, server.SilenceErrors = true, true
+			server.SilenceUsage = true
+			server.SilenceErrors = true
 			server.SetArgs(append([]string{"--config"}, args...))
 			server.SetOut(cmd.OutOrStdout())
 			return server.ExecuteContext(cmd.Context())
@@ -57,7 +58,8 @@ func startDaemon(args []string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil { //nolint:gosec // the operator chooses LOG_DIR
 		return fmt.Errorf("-daemon: %w; set LOG_DIR to a writable directory", err)
 	}
-	out, err := os.OpenFile(filepath.Join(dir, "kafkaServer.out"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600) //nolint:gosec // as above
+	//nolint:gosec // as above
+	out, err := os.OpenFile(filepath.Join(dir, "kafkaServer.out"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("-daemon: %w; set LOG_DIR to a writable directory", err)
 	}
@@ -78,7 +80,9 @@ func serverStopCommand(proc string) *cobra.Command {
 		Short: "Gracefully shut down the brokers on this host",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			found := slices.DeleteFunc(findBrokerProcesses(proc), func(p brokerProcess) bool { return !p.matches(role, nodeID) })
+			found := slices.DeleteFunc(findBrokerProcesses(proc), func(p brokerProcess) bool {
+				return !p.matches(role, nodeID)
+			})
 			if len(found) == 0 {
 				return errors.New("No kafka server to stop") //nolint:staticcheck // matches Apache Kafka's message
 			}
@@ -96,7 +100,8 @@ func serverStopCommand(proc string) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&role, "process-role", "", "stop only the nodes with this value of process.roles")
-	cmd.Flags().StringVar(&nodeID, "node-id", "", "stop only the node with this ID; takes precedence over --process-role")
+	cmd.Flags().StringVar(&nodeID, "node-id", "",
+		"stop only the node with this ID; takes precedence over --process-role")
 	return cmd
 }
 

@@ -35,8 +35,11 @@ func isTerminal(f *os.File) bool {
 // started by the shell can shut down gracefully.
 func runAsInit(program string, args []string) int {
 	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
-	child, err := syscall.ForkExec(program, args, &syscall.ProcAttr{ //nolint:gosec // a shell runs arbitrary commands by design
+	signal.Notify(
+		signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+	)
+	//nolint:gosec // a shell runs arbitrary commands by design
+	child, err := syscall.ForkExec(program, args, &syscall.ProcAttr{
 		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setpgid: true},
 	})
 	if err != nil {

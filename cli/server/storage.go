@@ -66,15 +66,21 @@ func formatCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&f.server.config, "config", "c", "", "path to server.properties; KAFKA_* variables take precedence")
+	flags.StringVarP(&f.server.config, "config", "c", "",
+		"path to server.properties; KAFKA_* variables take precedence")
 	flags.StringVarP(&f.clusterID, "cluster-id", "t", "", "cluster ID")
 	flags.BoolVarP(&f.ignoreFormatted, "ignore-formatted", "g", false, "skip directories that are already formatted")
 	flags.StringArrayVarP(&f.server.features, "feature", "f", nil, "feature level, as name=level")
-	flags.StringArrayVarP(&f.server.users, "add-scram", "S", nil, "SCRAM user of the new cluster, as SCRAM-SHA-256=[name=alice,password=...], or @FILE with one user per line")
-	flags.BoolVarP(&f.standalone, "standalone", "s", false, "bootstrap a new cluster with this node as the only voter; more controllers can join later")
-	flags.StringVarP(&f.initialControllers, "initial-controllers", "I", "", "comma-separated initial voters, as id@host:port:directory.id; must be the same on every controller")
-	flags.StringVarP(&f.releaseVersion, "release-version", "r", "", "Kafka release whose default feature levels to use, such as 4.4")
-	flags.BoolP("no-initial-controllers", "N", false, "join an existing quorum (the default if other controllers are configured)")
+	flags.StringArrayVarP(&f.server.users, "add-scram", "S", nil,
+		"SCRAM user of the new cluster, as SCRAM-SHA-256=[name=alice,password=...], or @FILE with one user per line")
+	flags.BoolVarP(&f.standalone, "standalone", "s", false,
+		"bootstrap a new cluster with this node as the only voter; more controllers can join later")
+	flags.StringVarP(&f.initialControllers, "initial-controllers", "I", "",
+		"comma-separated initial voters, as id@host:port:directory.id; must be the same on every controller")
+	flags.StringVarP(&f.releaseVersion, "release-version", "r", "",
+		"Kafka release whose default feature levels to use, such as 4.4")
+	flags.BoolP("no-initial-controllers", "N", false,
+		"join an existing quorum (the default if other controllers are configured)")
 	for _, name := range []string{"config", "cluster-id"} {
 		_ = cmd.MarkFlagRequired(name)
 	}
@@ -83,7 +89,8 @@ func formatCommand() *cobra.Command {
 
 // loadStorageConfig loads the configuration as the broker would in the same environment.
 func (s *serverFlags) loadStorageConfig(cmd *cobra.Command) (*config.Values, error) {
-	s.environ, s.dataDir = os.Environ(), containerDataDir
+	s.environ = os.Environ()
+	s.dataDir = containerDataDir
 	if runsInImage() {
 		if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
 			return nil, err
@@ -197,7 +204,8 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 		case !isFormatted(dir):
 			unformatted = append(unformatted, dir)
 		case !f.ignoreFormatted:
-			return fmt.Errorf("Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir) //nolint:staticcheck // matches Apache Kafka's message
+			//nolint:staticcheck // matches Apache Kafka's message
+			return fmt.Errorf("Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir)
 		}
 	}
 	if len(unformatted) == 0 {
@@ -208,7 +216,14 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if err := broker.Format(cmd.Context(), broker.Options{Config: values, ClusterID: f.clusterID, Standalone: f.standalone, InitialControllers: f.initialControllers, Features: features, Users: users}); err != nil {
+	if err := broker.Format(cmd.Context(), broker.Options{
+		Config:             values,
+		ClusterID:          f.clusterID,
+		Standalone:         f.standalone,
+		InitialControllers: f.initialControllers,
+		Features:           features,
+		Users:              users,
+	}); err != nil {
 		return err
 	}
 	for _, dir := range unformatted {

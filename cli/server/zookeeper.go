@@ -128,14 +128,16 @@ func guardZooKeeper(ctx context.Context, v *config.Values, log *slog.Logger) (re
 	g := &zooKeeperGuard{client, strings.TrimSuffix("/"+chroot, "/"), fmt.Sprintf("broker %d on %s", id, hostname)}
 	var timeout time.Duration
 	if hosts.mayBeRunning(ctx) {
-		log.Info("checking that no other broker uses this ZooKeeper; remove zookeeper.connect to skip the check", "zookeeper", connect)
+		log.Info("checking that no other broker uses this ZooKeeper; remove zookeeper.connect to skip the check",
+			"zookeeper", connect)
 		timeout = zooKeeperConnectTimeout
 	}
 	if err = g.awaitLock(ctx, timeout); err != nil && !errors.Is(err, errZooKeeperConflict) {
 		if id <= 1 {
 			err = nil
 		} else {
-			err = fmt.Errorf("broker.id=%d suggests several brokers, and ZooKeeper is unavailable to confirm otherwise", id)
+			err = fmt.Errorf("broker.id=%d suggests several brokers, and ZooKeeper is unavailable to confirm otherwise",
+				id)
 		}
 	}
 	if err != nil {
@@ -190,6 +192,8 @@ func (h *zooKeeperHosts) mayBeRunning(ctx context.Context) bool {
 }
 
 // zooKeeperClusterError returns an error that lists the KRaft equivalent of v.
+//
+//nolint:lll // multi-line string literal
 func zooKeeperClusterError(v *config.Values, reason error) error {
 	listeners, _ := config.Listeners(v)
 	var addresses, protocols []string

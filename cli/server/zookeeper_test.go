@@ -50,7 +50,9 @@ func TestZooKeeperGuardAdmitsOneBroker(t *testing.T) {
 		require.ErrorIs(t, lock(fakeZooKeeper{session: 2}, ""), errZooKeeperConflict)
 		require.NoError(t, lock(fakeZooKeeper{session: 2}, "/other"), "a chroot is a separate cluster")
 		require.ErrorIs(t, lock(fakeZooKeeper{session: 3, brokers: []string{"1"}}, "/kafka"), errZooKeeperConflict)
-		require.NoError(t, lock(fakeZooKeeper{session: 4, expiry: time.Now().Add(zooKeeperSessionTimeout + 2*time.Second)}, ""), "restart after a kill")
+		require.NoError(t,
+			lock(fakeZooKeeper{session: 4, expiry: time.Now().Add(zooKeeperSessionTimeout + 2*time.Second)}, ""),
+			"restart after a kill")
 
 		replaced := zooKeeperGuard{client: &fakeZooKeeper{session: 1, owners: owners}}
 		require.ErrorIs(t, replaced.watch(t.Context()), errZooKeeperConflict)
@@ -64,7 +66,8 @@ func TestZooKeeperConfigOfMultipleBrokersIsRejected(t *testing.T) {
 		"KAFKA_BROKER_ID=0 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3":                                                                                       "offsets.topic.replication.factor=3",
 		"KAFKA_BROKER_ID=2 KAFKA_CONTROLLER_QUORUM_VOTERS=2@h:1 KAFKA_LISTENERS=PLAINTEXT://:2,CONTROLLER://:1 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER": "",
 	} {
-		s, log := serverFlags{dataDir: "/d", environ: strings.Fields("KAFKA_ZOOKEEPER_CONNECT=127.0.0.1:1 " + environ)}, slog.New(slog.DiscardHandler)
+		s := serverFlags{dataDir: "/d", environ: strings.Fields("KAFKA_ZOOKEEPER_CONNECT=127.0.0.1:1 " + environ)}
+		log := slog.New(slog.DiscardHandler)
 		s.applyContainerDefaults()
 		v, err := s.loadConfig(log)
 		require.NoError(t, err)

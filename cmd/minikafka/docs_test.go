@@ -53,7 +53,9 @@ func commandMarkdown(c *cobra.Command) string {
 	head := "\n| Flag | Description |\n|---|---|\n"
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		// Common flags are documented in the page's introduction.
-		if slices.Contains([]string{"bootstrap-server", "command-config", "command-property", "profile", "output", "help"}, f.Name) {
+		if slices.Contains([]string{
+			"bootstrap-server", "command-config", "command-property", "profile", "output", "help",
+		}, f.Name) {
 			return
 		}
 		name := "`--" + f.Name + "`"

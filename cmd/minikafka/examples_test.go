@@ -39,10 +39,13 @@ type exampleContext struct {
 	until string
 }
 
+//nolint:lll // multi-line string literal
 const holdLock = `minikafka lock run nightly -- sh -c 'echo $MINIKAFKA_LOCK_TOKEN >token; exec sleep 600' >/dev/null 2>&1 &
 until [ -s token ]; do sleep 0.02; done; export MINIKAFKA_LOCK_TOKEN=$(cat token)`
 
 // startSites runs two clusters as processes, because brokertest does not run the mirror sync task.
+//
+//nolint:lll // multi-line string literal
 const startSites = `serve() { minikafka --data-dir $1 --listen $2 --http none >$1.log 2>&1 & minikafka cluster health --wait 1m -b $2; }
 serve east $EAST; serve west $WEST; minikafka produce orders tea -b $EAST; export MINIKAFKA_BROKERS=$WEST
 `
@@ -53,8 +56,14 @@ const (
 )
 
 var exampleContexts = []exampleContext{
-	{pattern: `^minikafka acl`, properties: []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"},
-		script: "minikafka acl allow alice read --topic orders"},
+	{
+		pattern: `^minikafka acl`,
+		properties: []string{
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+			"super.users=User:ANONYMOUS",
+		},
+		script: "minikafka acl allow alice read --topic orders",
+	},
 	{pattern: `^minikafka apply .*--watch`, until: "shop.orders"},
 	{pattern: `^minikafka diff`, script: "minikafka apply -f cluster.yaml"},
 	{pattern: `^minikafka broker decommission`, nodes: 5},
@@ -66,26 +75,42 @@ var exampleContexts = []exampleContext{
 	{pattern: `^minikafka consume .*--offset 100`, script: "seq 300 | minikafka produce orders"},
 	{pattern: `^minikafka group`, script: "minikafka consume orders --group billing -n 1"},
 	{pattern: `^minikafka lock (break|check|describe nightly)`, script: holdLock},
-	{pattern: `^minikafka lock describe .*--follow`, script: "minikafka lock run scheduler -- true", until: "scheduler"},
+	{
+		pattern: `^minikafka lock describe .*--follow`,
+		script:  "minikafka lock run scheduler -- true",
+		until:   "scheduler",
+	},
 	{pattern: `^minikafka mirror create`, script: startSites},
 	{pattern: `^minikafka mirror (delete|resync)`, script: failOver},
 	{pattern: `^minikafka mirror failback`, script: failOver + "MINIKAFKA_BROKERS=$EAST"},
 	{pattern: `^minikafka mirror resume`, script: createMirror + "minikafka mirror pause dr"},
-	{pattern: `^minikafka mirror unfreeze`, script: createMirror + "minikafka mirror promote dr; MINIKAFKA_BROKERS=$EAST"},
+	{
+		pattern: `^minikafka mirror unfreeze`,
+		script:  createMirror + "minikafka mirror promote dr; MINIKAFKA_BROKERS=$EAST",
+	},
 	{pattern: `^minikafka mirror`, script: createMirror},
-	{pattern: `^minikafka profile (delete|show|use)`, script: "minikafka profile create local -b $MINIKAFKA_BROKERS; minikafka profile create prod -b other:1"},
+	{
+		pattern: `^minikafka profile (delete|show|use)`,
+		script:  "minikafka profile create local -b $MINIKAFKA_BROKERS; minikafka profile create prod -b other:1",
+	},
 	{pattern: `^minikafka quota unset`, script: "minikafka quota set producer_byte_rate=1MB --user alice"},
 	{pattern: `^minikafka topic create`, script: "minikafka topic delete orders"},
 	{pattern: `^minikafka transaction (abort|show) `, prepare: beginTransaction},
-	{pattern: `^minikafka transaction abort-hanging`, prepare: beginTransaction, script: "minikafka topic delete __transaction_state --force"},
+	{
+		pattern: `^minikafka transaction abort-hanging`,
+		prepare: beginTransaction,
+		script:  "minikafka topic delete __transaction_state --force",
+	},
 	{pattern: `^minikafka user delete`, script: "minikafka user create alice <password.txt"},
 }
 
 // exampleValues replaces the values in examples that depend on the reader's environment, and those
 // that would make the test slow.
 var exampleValues = strings.NewReplacer(
-	"other:9092", "$OTHER", "/etc/minikafka/", "./", "--token 41", "--token $MINIKAFKA_LOCK_TOKEN", "--start-offset 42", "--start-offset 1",
-	"east:9092", "$EAST", "east:9093", "$EAST", "west:9092", "$WEST", "--max-disk 95", "--max-disk 100", "--duration 1m", "--duration 100ms", "-n 1000000", "-n 1000",
+	"other:9092", "$OTHER", "/etc/minikafka/", "./", "--token 41", "--token $MINIKAFKA_LOCK_TOKEN", "--start-offset 42",
+	"--start-offset 1",
+	"east:9092", "$EAST", "east:9093", "$EAST", "west:9092", "$WEST", "--max-disk 95", "--max-disk 100",
+	"--duration 1m", "--duration 100ms", "-n 1000000", "-n 1000",
 )
 
 const exampleState = "version: 1\nscope:\n  prefixes: [shop.]\ntopics:\n  shop.orders:\n    partitions: 2\n"
@@ -99,7 +124,12 @@ var exampleFiles = map[string]string{
 }
 
 func beginTransaction(t *testing.T, addr string) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.TransactionalID("payments-1"), kgo.DefaultProduceTopic("orders"), kgo.TransactionTimeout(10*time.Minute))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(addr),
+		kgo.TransactionalID("payments-1"),
+		kgo.DefaultProduceTopic("orders"),
+		kgo.TransactionTimeout(10*time.Minute),
+	)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	require.NoError(t, client.BeginTransaction())
@@ -164,7 +194,9 @@ func startExampleCluster(t *testing.T, script string, c exampleContext) (env []s
 
 func createExampleDir(t *testing.T, binary string) string {
 	dir := t.TempDir()
-	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, exampleState) }))
+	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprint(w, exampleState)
+	}))
 	t.Cleanup(store.Close)
 	write := func(name, content string) {
 		path := filepath.Join(dir, name)
@@ -177,7 +209,9 @@ func createExampleDir(t *testing.T, binary string) string {
 	for name, content := range exampleFiles {
 		write(name, content)
 	}
-	write("admin.properties", "config.providers=consul\nconfig.providers.consul.class=http\nconfig.providers.consul.param.url="+store.URL+"\n")
+	write("admin.properties",
+		"config.providers=consul\nconfig.providers.consul.class=http\nconfig.providers.consul.param.url="+store.URL+
+			"\n")
 	require.NoError(t, os.Symlink(binary, filepath.Join(dir, "bin", "minikafka")))
 	return dir
 }
@@ -207,7 +241,8 @@ func runExample(t *testing.T, binary, example string, c exampleContext) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", script)
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, output, output, &syscall.SysProcAttr{Setpgid: true}
-	cmd.Env = append(startExampleCluster(t, script, c), "HOME="+dir, "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
+	cmd.Env = append(startExampleCluster(t, script, c), "HOME="+dir,
+		"PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
 	require.NoError(t, cmd.Start())
 	defer func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }() // The script's background jobs.
 	if c.until != "" {

@@ -37,7 +37,8 @@ func TestKafkaServerStartValidatesArguments(t *testing.T) {
 	start.SetArgs([]string{properties, "--override", "log.retention.ms=abc"})
 	require.ErrorContains(t, start.Execute(), "Invalid value abc for configuration log.retention.ms")
 	start.SetArgs([]string{})
-	require.EqualError(t, start.Execute(), "USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*")
+	require.EqualError(t, start.Execute(),
+		"USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*")
 	start.SetArgs([]string{"-daemon", "server.properties"})
 	t.Setenv("LOG_DIR", os.DevNull)
 	require.ErrorContains(t, start.Execute(), "set LOG_DIR to a writable directory")

@@ -13,7 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var shareDir = flag.String("share", "", "write man pages and shell completions to this directory, in the layout of /usr/share")
+var shareDir = flag.String("share", "",
+	"write man pages and shell completions to this directory, in the layout of /usr/share")
 
 // With -share, this test also generates the man pages for packaging/build.sh. The binary does not
 // generate them because cobra/doc uses text/template, which prevents the linker from removing
@@ -45,7 +46,9 @@ func TestManPagesMatchHelpText(t *testing.T) {
 		text := unescapeRoff.Replace(string(page))
 		require.Contains(t, text, c.Short)
 		require.Contains(t, text, c.Example)
-		c.LocalFlags().VisitAll(func(f *pflag.Flag) { require.Contains(t, text, f.Usage, "%s --%s", c.CommandPath(), f.Name) })
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			require.Contains(t, text, f.Usage, "%s --%s", c.CommandPath(), f.Name)
+		})
 		for _, subcommand := range c.Commands() {
 			if subcommand.IsAvailableCommand() {
 				check(subcommand)

@@ -119,8 +119,10 @@ func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	slices.Sort(latencies)
 	slices.Sort(cpuTimes)
 	slices.Sort(sizes)
-	t.Logf("exec to first Metadata: median %v, worst %v; CPU time: %v; idle: %.1f MiB", latencies[3], latencies[6], cpuTimes[3], float64(sizes[3])/1024)
+	t.Logf("exec to first Metadata: median %v, worst %v; CPU time: %v; idle: %.1f MiB",
+		latencies[3], latencies[6], cpuTimes[3], float64(sizes[3])/1024)
 	require.Less(t, cpuTimes[3], maxStartupCPUTime)
-	require.Less(t, latencies[0], time.Second, "the fastest startup was too slow; startup is blocking on a timer or I/O")
+	require.Less(t, latencies[0], time.Second,
+		"the fastest startup was too slow; startup is blocking on a timer or I/O")
 	require.Less(t, sizes[3], maxIdleRSSKiB)
 }

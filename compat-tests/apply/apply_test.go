@@ -77,6 +77,7 @@ func (c cli) killAt(prefix, input, args string, await func()) {
 	await()
 }
 
+//nolint:lll // multi-line string literal
 const state = `version: 1
 scope: {prefixes: [shop.], users: [alice], brokers: [default, 1, 2]}
 topics:
@@ -91,13 +92,18 @@ groups: {shop.billing: {consumer.session.timeout.ms: 50s}}
 
 func TestApplyConverges(t *testing.T) {
 	t.Parallel()
-	testApplyConverges(t, brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 2, clusterProperties...)).Seeds[0])
+	testApplyConverges(
+		t,
+		brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 2, clusterProperties...)).Seeds[0],
+	)
 }
 
 // testApplyConverges needs a cluster of two brokers.
 func testApplyConverges(t *testing.T, address string) {
 	c := cli{t, []string{"-b", address}}
-	client, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.DefaultProduceTopic("shop.orders"), kgo.MetadataMinAge(10*time.Millisecond))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(address), kgo.DefaultProduceTopic("shop.orders"), kgo.MetadataMinAge(10*time.Millisecond),
+	)
 	require.NoError(t, err)
 	defer client.Close()
 	adm := kadm.NewClient(client)
@@ -112,7 +118,8 @@ func testApplyConverges(t *testing.T, address string) {
 	exported := c.run(0, "", "export")
 	require.Contains(t, exported, "shop.billing")
 	c.run(0, exported, "diff -f -")
-	require.Contains(t, c.run(1, strings.Replace(state, "10d", "9d", 1), "apply -f -"), "<stdin>:9: broker default: changing log.retention.ms")
+	require.Contains(t, c.run(1, strings.Replace(state, "10d", "9d", 1), "apply -f -"),
+		"<stdin>:9: broker default: changing log.retention.ms")
 
 	// Each fetch copies about 1 MB, so the throttle keeps the reassignment running.
 	for range 30 {
@@ -120,7 +127,9 @@ func testApplyConverges(t *testing.T, address string) {
 		_, _ = rand.Read(value)
 		require.NoError(t, client.ProduceSync(t.Context(), kgo.SliceRecord(value)).FirstErr())
 	}
-	replicated := strings.Replace(state, "partitions: 1, replicationFactor: 1", "partitions: 1, replicationFactor: 2", 1)
+	replicated := strings.Replace(
+		state, "partitions: 1, replicationFactor: 1", "partitions: 1, replicationFactor: 2", 1,
+	)
 	var moving kadm.ListPartitionReassignmentsResponses
 	c.killAt("Waiting for the reassignment", replicated, "apply -f - --throttle 1000", func() {
 		require.Eventually(t, func() bool {
@@ -129,15 +138,21 @@ func testApplyConverges(t *testing.T, address string) {
 		}, time.Minute, 50*time.Millisecond)
 	})
 	// The topic has two lists, and each broker inherits two rates.
-	require.Eventually(t, func() bool { return strings.Count(describeThrottles(t, adm), "\n") == 6 }, time.Minute, 50*time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Count(describeThrottles(t, adm), "\n") == 6 }, time.Minute,
+		50*time.Millisecond)
 	throttles := describeThrottles(t, adm)
 
 	// diff reports the change, and a file that reverts it may not interfere with it.
 	require.Contains(t, c.run(5, replicated, "diff -f - --prune"), "in progress, throttled to 1000 bytes/s")
 	require.Equal(t, 1, strings.Count(c.run(5, c.run(0, "", "export"), "diff -f -"), "update "))
-	c.killAt("Waiting for the reassignment", state, "apply -f - --prune --allow-data-loss", func() { time.Sleep(time.Second) })
+	c.killAt("Waiting for the reassignment", state, "apply -f - --prune --allow-data-loss", func() {
+		time.Sleep(time.Second)
+	})
 	require.Equal(t, throttles, describeThrottles(t, adm))
-	stillMoving, err := adm.ListPartitionReassignments(t.Context(), kadm.TopicsSet{"shop.orders": {0: {}}, "shop.other": {0: {}, 1: {}}})
+	stillMoving, err := adm.ListPartitionReassignments(t.Context(), kadm.TopicsSet{
+		"shop.orders": {0: {}},
+		"shop.other":  {0: {}, 1: {}},
+	})
 	require.NoError(t, err)
 	require.Equal(t, moving, stillMoving)
 
@@ -176,8 +191,12 @@ func describeThrottles(t *testing.T, adm *kadm.Client) (text string) {
 func TestEveryBrokerAppliesSameSource(t *testing.T) {
 	t.Parallel()
 	source := filepath.Join(t.TempDir(), "state.yaml")
-	require.NoError(t, os.WriteFile(source, []byte("version: 1\ntopics: {a: {partitions: 3, replicationFactor: 3}, b: {}}"), 0o600))
-	nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.MiniKafka, 3, "minikafka.apply.source="+source, "offsets.topic.num.partitions=1")).Nodes
+	require.NoError(t, os.WriteFile(
+		source, []byte("version: 1\ntopics: {a: {partitions: 3, replicationFactor: 3}, b: {}}"), 0o600,
+	))
+	nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(
+		brokerproc.MiniKafka, 3, "minikafka.apply.source="+source, "offsets.topic.num.partitions=1",
+	)).Nodes
 	var logs string
 	for _, b := range nodes {
 		cli{t, nil}.run(0, "", "health --wait 2m --config "+filepath.Join(b.Dir, "server.properties"))
@@ -220,20 +239,30 @@ func TestDocumentedACLsSuffice(t *testing.T) {
 	source := write("acls.yaml", string(acls[1])+"users: {deploy: {password: '${file:"+secrets+":deploy}'}}\n")
 	address, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
-	b, err := brokerproc.New(dir, "listeners=SASL_SSL://"+address, "advertised.listeners=SASL_SSL://"+address, "inter.broker.listener.name=SASL_SSL",
-		"ssl.keystore.type=PEM", "ssl.keystore.location="+keystore, "ssl.truststore.type=PEM", "ssl.truststore.location="+ca,
+	b, err := brokerproc.New(dir, "listeners=SASL_SSL://"+address, "advertised.listeners=SASL_SSL://"+address,
+		"inter.broker.listener.name=SASL_SSL",
+		"ssl.keystore.type=PEM", "ssl.keystore.location="+keystore, "ssl.truststore.type=PEM",
+		"ssl.truststore.location="+ca,
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required username="node" password="hunter2-node" user_node="hunter2-node";`,
-		clusterProperties[0], "super.users=User:node", "minikafka.apply.interval.ms=3600000", "minikafka.apply.source="+source,
-		"config.providers=file", "config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider")
+		clusterProperties[0], "super.users=User:node", "minikafka.apply.interval.ms=3600000",
+		"minikafka.apply.source="+source,
+		"config.providers=file",
+		"config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider")
 	require.NoError(t, err)
 	b.Addr, b.TLS = address, &tls.Config{InsecureSkipVerify: true}
 	require.NoError(t, b.Run())
 	defer func() { _ = b.Kill() }()
 	cli{t, nil}.run(0, "", "health --wait 1m --config "+filepath.Join(dir, "server.properties"))
 
-	c := cli{t, []string{"-b", address, "--command-config", write("deploy.properties", "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"+
-		"ssl.truststore.type=PEM\nssl.truststore.location="+ca+"\n"+`sasl.jaas.config=ScramLoginModule required username="deploy" password="hunter2-deploy";`)}}
+	c := cli{
+		t, []string{
+			"-b", address, "--command-config",
+			write("deploy.properties", "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"+
+				"ssl.truststore.type=PEM\nssl.truststore.location="+ca+"\n"+
+				`sasl.jaas.config=ScramLoginModule required username="deploy" password="hunter2-deploy";`),
+		},
+	}
 	text := strings.Replace(state, ", 2: {log", ", 1: {log", 1)
 	text = strings.Replace(text, "log.retention.ms: 10d", "message.max.bytes: 2MB", 1)
 	c.run(0, text, "apply -f -")
@@ -241,14 +270,18 @@ func TestDocumentedACLsSuffice(t *testing.T) {
 	c.run(0, "", "export --kinds acls,quotas,users,brokers")
 	const pruned = "version: 1\nscope: {prefixes: [shop.], users: [alice], brokers: [1]}\ntopics: {shop.orders: {partitions: 2}}\n" +
 		"acls: []\nquotas: []\nusers: {}\nbrokers: {}\ngroups: {}"
-	require.Contains(t, c.run(1, pruned, "apply -f - --prune --allow-data-loss"), "on topic shop.orders from User:deploy, which is the caller")
+	require.Contains(t, c.run(1, pruned, "apply -f - --prune --allow-data-loss"),
+		"on topic shop.orders from User:deploy, which is the caller")
 	c.run(0, pruned+"\n---\n"+string(acls[1]), "apply -f - --prune --allow-data-loss")
 	c.run(0, pruned+"\n---\n"+string(acls[1]), "diff -f - --prune")
 
 	// A missing permission or a lockout is detected before anything changes.
 	before := c.run(0, "", "export")
-	require.Contains(t, c.run(1, "version: 1\ntopics:\n  shop.new: {}\n  hr.new: {}", "apply -f -"), "<stdin>:4: cannot create topic hr.new: TOPIC_AUTHORIZATION_FAILED")
-	lockout := c.run(1, "version: 1\nscope: {users: [deploy]}\ntopics: {shop.new: {}}\nacls: []\nusers: {}", "apply -f - --prune")
+	require.Contains(t, c.run(1, "version: 1\ntopics:\n  shop.new: {}\n  hr.new: {}", "apply -f -"),
+		"<stdin>:4: cannot create topic hr.new: TOPIC_AUTHORIZATION_FAILED")
+	lockout := c.run(
+		1, "version: 1\nscope: {users: [deploy]}\ntopics: {shop.new: {}}\nacls: []\nusers: {}", "apply -f - --prune",
+	)
 	require.Contains(t, lockout, "would take alter on cluster kafka-cluster from User:deploy, which is the caller")
 	require.Contains(t, lockout, "user deploy is the caller")
 	require.Equal(t, before, c.run(0, "", "export"))

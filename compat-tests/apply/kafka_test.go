@@ -9,5 +9,9 @@ import (
 )
 
 func TestApplyConvergesOnApacheKafka(t *testing.T) {
-	testApplyConverges(t, brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 2, clusterProperties...)).Seeds[0])
+	testApplyConverges(
+		t,
+		brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 2, clusterProperties...)).
+			Seeds[0],
+	)
 }

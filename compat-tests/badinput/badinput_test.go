@@ -84,7 +84,8 @@ func (a *attackFixture) newLogLines() []string {
 // requireOneLogLine waits for exactly one new broker log line and returns it.
 func (a *attackFixture) requireOneLogLine() string {
 	a.t.Helper()
-	require.Eventually(a.t, func() bool { return len(a.newLogLines()) > 0 }, 3*time.Second, 5*time.Millisecond, "nothing was logged")
+	require.Eventually(a.t, func() bool { return len(a.newLogLines()) > 0 }, 3*time.Second, 5*time.Millisecond,
+		"nothing was logged")
 	time.Sleep(30 * time.Millisecond) // Allow time for an unexpected second line.
 	lines := a.newLogLines()
 	require.Len(a.t, lines, 1, "want one line in the log:\n%s", strings.Join(lines, "\n"))
@@ -153,8 +154,14 @@ func TestMalformedFrameClosesConnection(t *testing.T) {
 		{"too-old version", requestFrame(0, 2, 0, 0, 0, 0)},
 		{"truncated body", requestFrame(3, 1, 0, 0, 0, 9, 0, 3, 'a')},
 		{"huge array length", requestFrame(3, 1, 0x7f, 0xff, 0xff, 0xff)},
-		{"huge tagged field count", frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f})},
-		{"huge tagged field count in header", frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f})},
+		{
+			"huge tagged field count",
+			frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f}),
+		},
+		{
+			"huge tagged field count in header",
+			frame([]byte{0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f}),
+		},
 		{"truncated client ID", frame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0x7f, 0xff, 'x'})},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -289,7 +296,9 @@ func TestZstdBombUsesBoundedMemory(t *testing.T) {
 	a := newAttackFixture(t)
 	const size = 1 << 30
 	recompressed := "gzip"
-	_, err := kadm.NewClient(a.client).CreateTopic(t.Context(), 1, 1, map[string]*string{"compression.type": &recompressed}, "gzipped")
+	_, err := kadm.NewClient(a.client).CreateTopic(
+		t.Context(), 1, 1, map[string]*string{"compression.type": &recompressed}, "gzipped",
+	)
 	require.NoError(t, err)
 	body := []byte{0, 0, 0, 1} // Attributes, timestamp delta, offset delta, null key.
 	body = binary.AppendVarint(body, size)
@@ -382,7 +391,8 @@ func TestBrokerServes5000Connections(t *testing.T) {
 	a.requireServing()
 	now, peak, err := a.broker.RSS()
 	require.NoError(t, err)
-	t.Logf("RSS: baseline %d MiB, with %d connections %d MiB, peak %d MiB", a.baselineRSS>>20, connections, now>>20, peak>>20)
+	t.Logf("RSS: baseline %d MiB, with %d connections %d MiB, peak %d MiB",
+		a.baselineRSS>>20, connections, now>>20, peak>>20)
 	require.Less(t, peak, a.baselineRSS+int64(256<<20))
 	close(conns)
 	for conn := range conns {
@@ -397,6 +407,7 @@ func raiseFileLimit(t *testing.T, n uint64) {
 	require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	if limit.Cur < n {
 		limit.Cur = n
-		require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit), fmt.Sprintf("this test needs %d open files", n))
+		require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit),
+			fmt.Sprintf("this test needs %d open files", n))
 	}
 }

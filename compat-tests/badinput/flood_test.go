@@ -99,7 +99,8 @@ func unfinishedTLSHandshake(t *testing.T, records int) []byte {
 	client, server := net.Pipe()
 	defer func() { _ = server.Close() }()
 	go func() {
-		_ = tls.Client(client, &tls.Config{ServerName: "localhost", MaxVersion: tls.VersionTLS12}).HandshakeContext(t.Context())
+		_ = tls.Client(client, &tls.Config{ServerName: "localhost", MaxVersion: tls.VersionTLS12}).
+			HandshakeContext(t.Context())
 	}()
 	hello := make([]byte, 16<<10)
 	n, err := server.Read(hello)
@@ -116,7 +117,11 @@ func produceRequest(batch []byte) kmsg.Request {
 func fetchRequest(partitions int, epoch int32) kmsg.Request {
 	req, topic := kmsg.NewPtrFetchRequest(), kmsg.FetchRequestTopic{Topic: "flood"}
 	for i := range int32(partitions) {
-		topic.Partitions = append(topic.Partitions, kmsg.FetchRequestTopicPartition{Partition: i, CurrentLeaderEpoch: -1, PartitionMaxBytes: 1})
+		topic.Partitions = append(topic.Partitions, kmsg.FetchRequestTopicPartition{
+			Partition:          i,
+			CurrentLeaderEpoch: -1,
+			PartitionMaxBytes:  1,
+		})
 	}
 	req.Version, req.SessionEpoch, req.MaxBytes, req.Topics = 10, epoch, 1, []kmsg.FetchRequestTopic{topic}
 	if epoch < 0 {
@@ -145,9 +150,15 @@ func connectionFloods() []flood {
 			f.hold(f.broker.SASLSSLAddr, 2000, unfinishedTLSHandshake(f.t, 5))
 			f.hold(f.broker.SASLSSLAddr, 500, unfinishedTLSHandshake(f.t, 15))
 		}},
-		{"SASL tokens", func(f *flooder) { f.hold(f.broker.SASLPlaintextAddr, 500, partialFrame(36, 500_000, 400_000)) }},
+		{
+			"SASL tokens",
+			func(f *flooder) { f.hold(f.broker.SASLPlaintextAddr, 500, partialFrame(36, 500_000, 400_000)) },
+		},
 		{"idle connections", func(f *flooder) { f.hold(f.broker.Addr, 4000, first) }},
-		{"small partial frames", func(f *flooder) { f.hold(f.broker.Addr, 4000, slices.Concat(first, partialFrame(0, 60_000, 5000))) }},
+		{
+			"small partial frames",
+			func(f *flooder) { f.hold(f.broker.Addr, 4000, slices.Concat(first, partialFrame(0, 60_000, 5000))) },
+		},
 		{"large partial frames", func(f *flooder) { f.hold(f.broker.Addr, 30, partialFrame(0, 25<<20, 20<<20)) }},
 		{"delayed fetches", func(f *flooder) { f.hold(f.broker.Addr, 4000, encode(fetchRequest(100, -1))) }},
 		{"unread responses", func(f *flooder) {
@@ -157,7 +168,8 @@ func connectionFloods() []flood {
 			f.hold(f.httpAddr, 1000, []byte("GET / HTTP/1.1\r\nX: "+strings.Repeat("x", 15_000)))
 		}},
 		{"decompression", func(f *flooder) {
-			f.hold(f.broker.Addr, 40, encode(produceRequest(encodeBatch(4, 1, zstdBomb(f.t, binary.AppendVarint(nil, 32<<20), 32<<20)))))
+			f.hold(f.broker.Addr, 40,
+				encode(produceRequest(encodeBatch(4, 1, zstdBomb(f.t, binary.AppendVarint(nil, 32<<20), 32<<20)))))
 		}},
 	}
 }
@@ -165,24 +177,40 @@ func connectionFloods() []flood {
 func stateFloods() []flood {
 	long := strings.Repeat("x", 30_000)
 	return []flood{
-		{"fetch sessions", func(f *flooder) { f.pipeline(1000, func(int) kmsg.Request { return fetchRequest(100, 0) }) }},
+		{
+			"fetch sessions",
+			func(f *flooder) { f.pipeline(1000, func(int) kmsg.Request { return fetchRequest(100, 0) }) },
+		},
 		{"group members", func(f *flooder) {
 			f.pipeline(20_000, func(i int) kmsg.Request {
-				return &kmsg.JoinGroupRequest{Version: 2, Group: fmt.Sprint("g", i), SessionTimeoutMillis: 600_000, ProtocolType: "x",
-					Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "x", Metadata: []byte(long[:15_000])}}}
+				return &kmsg.JoinGroupRequest{
+					Version:              2,
+					Group:                fmt.Sprint("g", i),
+					SessionTimeoutMillis: 600_000,
+					ProtocolType:         "x",
+					Protocols:            []kmsg.JoinGroupRequestProtocol{{Name: "x", Metadata: []byte(long[:15_000])}},
+				}
 			})
 		}},
 		{"consumer protocol members", func(f *flooder) {
 			f.pipeline(10_000, func(i int) kmsg.Request {
-				return &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: fmt.Sprint("c", i), MemberID: long, SubscribedTopicNames: []string{"flood"},
-					Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
+				return &kmsg.ConsumerGroupHeartbeatRequest{
+					Version:              1,
+					Group:                fmt.Sprint("c", i),
+					MemberID:             long,
+					SubscribedTopicNames: []string{"flood"},
+					Topics:               []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+				}
 			})
 		}},
 		{"streams group tasks", func(f *flooder) {
 			topology, none := &kmsg.StreamsGroupHeartbeatRequestTopology{}, []kmsg.TaskIDs{}
 			for i := range 50 { // 5,000 tasks
 				topology.Subtopologies = append(topology.Subtopologies,
-					kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{SubtopologyID: fmt.Sprint(i), SourceTopics: []string{"flood"}})
+					kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+						SubtopologyID: fmt.Sprint(i),
+						SourceTopics:  []string{"flood"},
+					})
 			}
 			f.pipeline(5000, func(i int) kmsg.Request {
 				return &kmsg.StreamsGroupHeartbeatRequest{Group: fmt.Sprint("s", i), MemberID: "m", Topology: topology,
@@ -191,13 +219,24 @@ func stateFloods() []flood {
 		}},
 		{"committed offsets", func(f *flooder) {
 			f.pipeline(10_000, func(i int) kmsg.Request {
-				return &kmsg.OffsetCommitRequest{Version: 5, Group: fmt.Sprint(i, long), Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
-					{Topic: "flood", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: new(long[:4000])}}}}}
+				return &kmsg.OffsetCommitRequest{
+					Version:    5,
+					Group:      fmt.Sprint(i, long),
+					Generation: -1,
+					Topics: []kmsg.OffsetCommitRequestTopic{
+						{
+							Topic:      "flood",
+							Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: new(long[:4000])}},
+						}},
+				}
 			})
 		}},
 		{"transactional IDs", func(f *flooder) {
 			f.pipeline(10_000, func(i int) kmsg.Request {
-				return &kmsg.InitProducerIDRequest{TransactionalID: new(fmt.Sprint(i, long)), TransactionTimeoutMillis: 1000}
+				return &kmsg.InitProducerIDRequest{
+					TransactionalID:          new(fmt.Sprint(i, long)),
+					TransactionTimeoutMillis: 1000,
+				}
 			})
 		}},
 		{"producer IDs", func(f *flooder) {
@@ -277,8 +316,10 @@ func requireNewClientServed(t *testing.T, b *brokerproc.SecuredBroker, name stri
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), probeTimeout)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.SASLSSLAddr), kgo.DialTLSConfig(&tls.Config{InsecureSkipVerify: true}),
-		kgo.SASL(plain.Auth{User: brokerproc.User, Pass: brokerproc.Password}.AsMechanism()), kgo.FetchMaxWait(100*time.Millisecond),
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.SASLSSLAddr),
+		kgo.DialTLSConfig(&tls.Config{InsecureSkipVerify: true}),
+		kgo.SASL(plain.Auth{User: brokerproc.User, Pass: brokerproc.Password}.AsMechanism()),
+		kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.TransactionalID(name), kgo.ConsumerGroup(name), kgo.ConsumeTopics("good"), kgo.DefaultProduceTopic("good"))
 	require.NoError(t, err)
 	defer client.Close()

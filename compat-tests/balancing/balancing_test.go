@@ -100,11 +100,19 @@ func (c *cluster) measureCopyRate(id int32) (finish func() float64) {
 func TestDecommissionTwoBrokersWithKilledExecutors(t *testing.T) {
 	c := startCluster(t, 5)
 	l := c.startLoad(15, 1_000_000)
-	_, err := c.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "leader.replication.throttled.replicas", Value: new("99:1")}}, topic)
+	_, err := c.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{
+		Name:  "leader.replication.throttled.replicas",
+		Value: new("99:1"),
+	}}, topic)
 	require.NoError(t, err)
-	_, err = c.admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "follower.replication.throttled.rate", Value: new("123456789")}}, 2)
+	_, err = c.admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{
+		Name:  "follower.replication.throttled.rate",
+		Value: new("123456789"),
+	}}, 2)
 	require.NoError(t, err)
-	throttles := []string{topic + " leader.replication.throttled.replicas=99:1", "2 follower.replication.throttled.rate=123456789"}
+	throttles := []string{
+		topic + " leader.replication.throttled.replicas=99:1", "2 follower.replication.throttled.rate=123456789",
+	}
 	c.awaitThrottles(throttles...)
 
 	c.run(0, "broker", "cordon", "4")

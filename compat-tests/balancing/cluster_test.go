@@ -182,7 +182,8 @@ func (c *cluster) awaitThrottles(want ...string) {
 		for _, r := range slices.Concat(topics, nodes, defaults) {
 			require.NoError(t, r.Err)
 			for _, config := range r.Configs {
-				isThrottle := strings.Contains(config.Key, ".throttled.") || strings.HasPrefix(config.Key, "replica.alter.log.dirs.io")
+				isThrottle := strings.Contains(config.Key, ".throttled.") ||
+					strings.HasPrefix(config.Key, "replica.alter.log.dirs.io")
 				if isThrottle && config.Source != kmsg.ConfigSourceDefaultConfig {
 					got = append(got, fmt.Sprintf("%s %s=%s", r.Name, config.Key, config.MaybeValue()))
 				}
@@ -212,15 +213,17 @@ func (c *cluster) startLoad(partitions int32, size int) *load {
 		value, start := make([]byte, size), time.Now()
 		_, _ = rand.Read(value)
 		n++
-		producer.Produce(c.t.Context(), &kgo.Record{Topic: topic, Partition: int32(n) % partitions, Key: fmt.Append(nil, n), Value: value}, func(r *kgo.Record, err error) {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			if err == nil {
-				l.acked[string(r.Key)], l.latencies = true, append(l.latencies, time.Since(start))
-			} else if c.t.Context().Err() == nil {
-				c.t.Errorf("produce failed: %v", err)
-			}
-		})
+		producer.Produce(c.t.Context(),
+			&kgo.Record{Topic: topic, Partition: int32(n) % partitions, Key: fmt.Append(nil, n), Value: value},
+			func(r *kgo.Record, err error) {
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				if err == nil {
+					l.acked[string(r.Key)], l.latencies = true, append(l.latencies, time.Since(start))
+				} else if c.t.Context().Err() == nil {
+					c.t.Errorf("produce failed: %v", err)
+				}
+			})
 	}
 	for range int(partitions) * size / 10_000 {
 		produce(10_000)

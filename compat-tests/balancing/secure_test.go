@@ -52,10 +52,14 @@ func startSecureCluster(t *testing.T) *secureCluster {
 		TLS:           config,
 		ClientOptions: []kgo.Opt{kgo.SASL(plain.Auth{User: "node", Pass: "secret"}.AsMechanism())},
 		Properties: []string{
-			"listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL", "inter.broker.listener.name=PLAINTEXT",
-			"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "ssl.truststore.type=PEM", "ssl.truststore.location=" + ca,
-			"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
-			"listener.name.plaintext.plain.sasl.jaas.config=" + jaas, "listener.name.controller.plain.sasl.jaas.config=" + jaas,
+			"listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL",
+			"inter.broker.listener.name=PLAINTEXT",
+			"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "ssl.truststore.type=PEM",
+			"ssl.truststore.location=" + ca,
+			"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+			"sasl.mechanism.controller.protocol=PLAIN",
+			"listener.name.plaintext.plain.sasl.jaas.config=" + jaas,
+			"listener.name.controller.plain.sasl.jaas.config=" + jaas,
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:node",
 			"minikafka.http.metrics.anonymous.enable=true",
 		},
@@ -67,8 +71,13 @@ func startSecureCluster(t *testing.T) *secureCluster {
 // logIn makes the next commands run as user.
 func (c *secureCluster) logIn(user string) {
 	file := filepath.Join(c.Dir, user+".properties")
-	require.NoError(c.t, os.WriteFile(file, []byte("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location="+c.ca+
-		"\nsasl.jaas.config=PlainLoginModule required username=\""+user+"\" password=\"secret\";\n"), 0o600))
+	require.NoError(c.t,
+		os.WriteFile(file,
+			[]byte(
+				"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\nssl.truststore.location="+
+					c.ca+
+					"\nsasl.jaas.config=PlainLoginModule required username=\""+user+"\" password=\"secret\";\n"),
+			0o600))
 	c.CLIFlags = []string{"--command-config", file}
 }
 
@@ -126,10 +135,18 @@ func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
 	}{
 		{"(?i)cluster.authorization", kadm.NewACLs().Clusters().Operations(kadm.OpDescribe, kadm.OpDescribeConfigs)},
 		{"Describe ACL on every topic", kadm.NewACLs().Topics("*").Operations(kadm.OpDescribe)},
-		{"ACLs: Alter, AlterConfigs on the cluster", kadm.NewACLs().Clusters().Operations(kadm.OpAlter, kadm.OpAlterConfigs)},
+		{
+			"ACLs: Alter, AlterConfigs on the cluster",
+			kadm.NewACLs().Clusters().Operations(kadm.OpAlter, kadm.OpAlterConfigs),
+		},
 		{"AlterConfigs on topic", kadm.NewACLs().Topics("*").Operations(kadm.OpAlterConfigs)},
 		{"(?i)group", kadm.NewACLs().Groups("minikafka.lock.minikafka.balance").Operations(kadm.OpRead)},
-		{"__minikafka_state", kadm.NewACLs().Topics("__minikafka_state", "__minikafka_locks").Operations(kadm.OpCreate, kadm.OpRead, kadm.OpWrite)},
+		{
+			"__minikafka_state",
+			kadm.NewACLs().Topics("__minikafka_state", "__minikafka_locks").Operations(
+				kadm.OpCreate, kadm.OpRead, kadm.OpWrite,
+			),
+		},
 	} {
 		c.logIn("operator")
 		require.Regexp(t, step.denial, c.run(1, decommission...))
@@ -138,7 +155,9 @@ func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
 			require.Equal(t, before[name], after[name])
 		}
 		c.awaitThrottles()
-		created, err := c.admin.CreateACLs(t.Context(), step.acl.Allow("User:operator").AllowHosts().ResourcePatternType(kadm.ACLPatternLiteral))
+		created, err := c.admin.CreateACLs(
+			t.Context(), step.acl.Allow("User:operator").AllowHosts().ResourcePatternType(kadm.ACLPatternLiteral),
+		)
 		require.NoError(t, err)
 		acls += len(created)
 		c.awaitACLCount(acls)
@@ -176,14 +195,16 @@ func TestBrokersBalanceRepairAndRemoveLeftoverThrottles(t *testing.T) {
 	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[4], 8) })
 	c.Add(c.nodeSpec(5))
 	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[5], 6) })
-	require.Contains(t, c.awaitStatus(func(s status) bool { return !s.Throttled && s.PendingMoves == 0 }).Executor, "broker ")
+	require.Contains(t, c.awaitStatus(func(s status) bool { return !s.Throttled && s.PendingMoves == 0 }).Executor,
+		"broker ")
 
 	require.NoError(t, c.Node(4).Kill())
 	c.eventually(func(t *assert.CollectT) { require.Zero(t, c.counts(t, "")[4]) })
 	c.placement()
 
 	// The command only follows the broker that holds the lock.
-	require.Contains(t, c.run(0, "broker", "decommission", "4", "5", "--max-disk", "100"), "Broker 5 has no replicas and is safe to stop")
+	require.Contains(t, c.run(0, "broker", "decommission", "4", "5", "--max-disk", "100"),
+		"Broker 5 has no replicas and is safe to stop")
 	require.NoError(t, c.Node(5).Stop())
 	c.awaitMetric("minikafka_balance_draining_brokers 0")
 

@@ -51,7 +51,9 @@ func (m *classicMember) run(ctx context.Context) error {
 			case <-time.After(classicHeartbeatInterval):
 			}
 			req := kmsg.NewPtrHeartbeatRequest()
-			req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
+			req.Group = m.group
+			req.MemberID = m.id
+			req.Generation = m.generation
 			startTime := time.Now()
 			resp, err := m.conn.roundTrip(req, 4)
 			if err != nil {
@@ -84,10 +86,15 @@ func (m *classicMember) needsRejoin(err error) bool {
 // joinAndSync sends JoinGroup and SyncGroup.
 func (m *classicMember) joinAndSync() error {
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group, join.MemberID, join.ProtocolType = m.group, m.id, "consumer"
-	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 45_000, 60_000
+	join.Group = m.group
+	join.MemberID = m.id
+	join.ProtocolType = "consumer"
+	join.SessionTimeoutMillis = 45_000
+	join.RebalanceTimeoutMillis = 60_000
 	subscription := kmsg.NewConsumerMemberMetadata()
-	subscription.Version, subscription.Topics, subscription.Generation = 3, []string{m.topic}, -1
+	subscription.Version = 3
+	subscription.Topics = []string{m.topic}
+	subscription.Generation = -1
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}}
 	resp, err := m.conn.roundTrip(join, 9)
 	if err != nil {
@@ -102,12 +109,18 @@ func (m *classicMember) joinAndSync() error {
 	}
 	m.generation = joined.Generation
 	sync := kmsg.NewPtrSyncGroupRequest()
-	sync.Group, sync.MemberID, sync.Generation = m.group, m.id, m.generation
-	sync.ProtocolType, sync.Protocol = joined.ProtocolType, joined.Protocol
+	sync.Group = m.group
+	sync.MemberID = m.id
+	sync.Generation = m.generation
+	sync.ProtocolType = joined.ProtocolType
+	sync.Protocol = joined.Protocol
 	for i, other := range joined.Members {
 		a := kmsg.NewConsumerMemberAssignment()
 		a.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.topic, Partitions: []int32{int32(i)}}}
-		sync.GroupAssignment = append(sync.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: a.AppendTo(nil)})
+		sync.GroupAssignment = append(sync.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         other.MemberID,
+			MemberAssignment: a.AppendTo(nil),
+		})
 	}
 	if resp, err = m.conn.roundTrip(sync, 5); err != nil {
 		return err

@@ -33,7 +33,8 @@ func startLoadBroker(t *testing.T) *broker {
 	if want := uint64(3 * *loadGroups * *membersPerGroup / *membersPerConn); limit.Cur < want {
 		raised := syscall.Rlimit{Cur: want, Max: max(limit.Max, want)}
 		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &raised); err != nil {
-			t.Logf("failed to raise ulimit -n from %d (%v); the broker reserves part of the limit for segment files", limit.Cur, err)
+			t.Logf("failed to raise ulimit -n from %d (%v); the broker reserves part of the limit for segment files",
+				limit.Cur, err)
 		}
 	}
 	if *onKafka {
@@ -79,7 +80,8 @@ func measureSteadyState(t *testing.T, b *broker, heartbeats func() int64, l *lat
 	elapsed := time.Since(startTime).Seconds()
 	cores = (b.cpuTime(t) - cpu).Seconds() / elapsed
 	n := heartbeats() - heartbeatCount
-	t.Logf("steady state: %.0f heartbeats/s, %.1f %% of a core (%.0f us each), %d MiB, heartbeat latency %s", float64(n)/elapsed, 100*cores,
+	t.Logf("steady state: %.0f heartbeats/s, %.1f %% of a core (%.0f us each), %d MiB, heartbeat latency %s",
+		float64(n)/elapsed, 100*cores,
 		1e6*cores*elapsed/float64(max(n, 1)), b.residentMiB(t), l.drainQuantiles())
 	return cores
 }
@@ -100,18 +102,30 @@ func TestThousandsOfClassicMembersStayWithinCPUBudget(t *testing.T) {
 		c, err := dial(b.addr)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = c.Close() }) // runs after the members have stopped
-		m := &classicMember{conn: c, group: fmt.Sprintf("classic-%d", i%*loadGroups), topic: "load", heartbeats: &heartbeats, synced: &synced, evictions: &evictions, latency: l.add}
+		m := &classicMember{
+			conn:       c,
+			group:      fmt.Sprintf("classic-%d", i%*loadGroups),
+			topic:      "load",
+			heartbeats: &heartbeats,
+			synced:     &synced,
+			evictions:  &evictions,
+			latency:    l.add,
+		}
 		running.Go(func() {
 			if err := m.run(ctx); err != nil {
 				t.Errorf("member of group %s failed: %v", m.group, err)
 			}
 		})
 	}
-	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**membersPerGroup) }, 3*time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**membersPerGroup) }, 3*time.Minute,
+		10*time.Millisecond)
 	time.Sleep(2 * classicHeartbeatInterval) // the last join may have triggered another rebalance
-	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**membersPerGroup) }, time.Minute, 10*time.Millisecond)
-	t.Logf("%d classic members in %d groups have their assignments within %v, %v of CPU; memory %d MiB before, %d after",
-		*loadGroups**membersPerGroup, *loadGroups, time.Since(startTime).Round(time.Millisecond), b.cpuTime(t)-cpu, base, b.residentMiB(t))
+	require.Eventually(t, func() bool { return synced.Load() == int64(*loadGroups**membersPerGroup) }, time.Minute,
+		10*time.Millisecond)
+	t.Logf(
+		"%d classic members in %d groups have their assignments within %v, %v of CPU; memory %d MiB before, %d after",
+		*loadGroups**membersPerGroup, *loadGroups, time.Since(startTime).Round(time.Millisecond), b.cpuTime(t)-cpu,
+		base, b.residentMiB(t))
 	pauseForProfiling(t, b)
 	require.Less(t, measureSteadyState(t, b, heartbeats.Load, &l), 0.6)
 	require.Zero(t, evictions.Load(), "UNKNOWN_MEMBER_ID errors")
@@ -145,7 +159,8 @@ func TestThousandsOfConsumerMembersStayWithinCPUBudget(t *testing.T) {
 		require.NoError(t, err)
 	}
 	t.Logf("%d consumer members in %d groups are stable after %v, %v of CPU; memory %d MiB before, %d after",
-		*loadGroups**membersPerGroup, *loadGroups, time.Since(startTime).Round(time.Millisecond), b.cpuTime(t)-cpu, base, b.residentMiB(t))
+		*loadGroups**membersPerGroup, *loadGroups, time.Since(startTime).Round(time.Millisecond), b.cpuTime(t)-cpu,
+		base, b.residentMiB(t))
 	heartbeatCount := func() (n int64) {
 		for _, g := range groups {
 			n += g.heartbeats.Load()

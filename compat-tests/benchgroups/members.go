@@ -45,7 +45,14 @@ type member struct {
 }
 
 func newGroup(b *broker, id, topic string, topicID [16]byte, partitions int) *group {
-	return &group{broker: b, id: id, topic: topic, topicID: topicID, partitions: partitions, members: map[*member]bool{}}
+	return &group{
+		broker:     b,
+		id:         id,
+		topic:      topic,
+		topicID:    topicID,
+		partitions: partitions,
+		members:    map[*member]bool{},
+	}
 }
 
 // join starts a member on a new connection.
@@ -74,7 +81,10 @@ func (m *member) leave() {
 	<-m.done
 	m.group.removeMember(m)
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = m.group.id, m.id, -1, -1
+	req.Group = m.group.id
+	req.MemberID = m.id
+	req.MemberEpoch = -1
+	req.RebalanceTimeoutMillis = -1
 	_, _ = m.conn.roundTrip(req, 1)
 	_ = m.conn.Close()
 }
@@ -108,8 +118,10 @@ func (m *member) heartbeatLoop(ctx context.Context) {
 		full = false
 		interval := time.Duration(resp.HeartbeatIntervalMillis) * time.Millisecond
 		switch e := kerr.ErrorForCode(resp.ErrorCode); {
-		case errors.Is(e, kerr.CoordinatorLoadInProgress), errors.Is(e, kerr.CoordinatorNotAvailable), errors.Is(e, kerr.NotCoordinator):
-			full, interval = m.epoch == 0, 50*time.Millisecond
+		case errors.Is(e, kerr.CoordinatorLoadInProgress), errors.Is(e, kerr.CoordinatorNotAvailable),
+			errors.Is(e, kerr.NotCoordinator):
+			full = m.epoch == 0
+			interval = 50 * time.Millisecond
 		case e != nil:
 			m.group.fail(fmt.Errorf("heartbeat of member %s failed: %w", m.id, e))
 			return
@@ -122,7 +134,10 @@ func (m *member) heartbeatLoop(ctx context.Context) {
 
 func (m *member) heartbeat(full bool) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = m.group.id, m.id, m.epoch, -1
+	req.Group = m.group.id
+	req.MemberID = m.id
+	req.MemberEpoch = m.epoch
+	req.RebalanceTimeoutMillis = -1
 	req.SubscribedTopicNames, req.Topics = nil, nil
 	if full {
 		req.RebalanceTimeoutMillis = 300_000
@@ -166,7 +181,10 @@ func (m *member) applyHeartbeatResponse(resp *kmsg.ConsumerGroupHeartbeatRespons
 // updateStability records when the group became stable: all members have the same epoch, every
 // partition has one owner, and the assignment is balanced.
 func (g *group) updateStability() {
-	owned, epoch, minOwned, maxOwned := make([]bool, g.partitions), int32(0), g.partitions, 0
+	owned := make([]bool, g.partitions)
+	epoch := int32(0)
+	minOwned := g.partitions
+	maxOwned := 0
 	total := 0
 	for m := range g.members {
 		if epoch == 0 {
@@ -176,7 +194,8 @@ func (g *group) updateStability() {
 			g.stableSince = time.Time{}
 			return
 		}
-		minOwned, maxOwned = min(minOwned, len(m.owned)), max(maxOwned, len(m.owned))
+		minOwned = min(minOwned, len(m.owned))
+		maxOwned = max(maxOwned, len(m.owned))
 		for _, p := range m.owned {
 			if owned[p] {
 				g.err = fmt.Errorf("partition %d of group %s has two owners", p, g.id)

@@ -18,8 +18,10 @@ import (
 )
 
 var (
-	shareDuration = flag.Duration("share-duration", 5*time.Second, "maximum duration of one share group throughput measurement")
-	shareMaxBytes = flag.Int("share-max-bytes", 1<<20, "fetch.max.bytes of the share consumers; Java's default is 50 MiB")
+	shareDuration = flag.Duration("share-duration", 5*time.Second,
+		"maximum duration of one share group throughput measurement")
+	shareMaxBytes = flag.Int("share-max-bytes", 1<<20,
+		"fetch.max.bytes of the share consumers; Java's default is 50 MiB")
 )
 
 const (
@@ -47,7 +49,8 @@ func TestShareGroupPerformanceVsKafka(t *testing.T) {
 		ids[b] = b.createTopic(t, shareTopic, 1)
 		fillShareTopic(t, b)
 	}
-	logRow("first record of the first share group", timeToFirstShareRecord(t, kafka, "first", 1)[0], timeToFirstShareRecord(t, ours, "first", 1)[0])
+	logRow("first record of the first share group", timeToFirstShareRecord(t, kafka, "first", 1)[0],
+		timeToFirstShareRecord(t, ours, "first", 1)[0])
 	k, o := timeToFirstShareRecord(t, kafka, "new", 3), timeToFirstShareRecord(t, ours, "new", 9)
 	logRow("first record of a later share group, p50", median(k), median(o))
 	logRow("  max", slices.Max(k), slices.Max(o))
@@ -58,7 +61,9 @@ func TestShareGroupPerformanceVsKafka(t *testing.T) {
 		results := map[*broker][]shareResult{}
 		for round := range rounds {
 			for _, b := range []*broker{kafka, ours} {
-				results[b] = append(results[b], measureShareThroughput(t, b, ids[b], fmt.Sprintf("load-%d-%d", members, round), members))
+				results[b] = append(results[b], measureShareThroughput(
+					t, b, ids[b], fmt.Sprintf("load-%d-%d", members, round), members,
+				))
 			}
 		}
 		k, o := medianShareResult(results[kafka]), medianShareResult(results[ours])
@@ -78,7 +83,8 @@ func medianShareResult(results []shareResult) shareResult {
 }
 
 func fillShareTopic(t *testing.T, b *broker) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.DefaultProduceTopic(shareTopic), kgo.ProducerBatchMaxBytes(shareBatchBytes),
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.DefaultProduceTopic(shareTopic),
+		kgo.ProducerBatchMaxBytes(shareBatchBytes),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
 	defer client.Close()
@@ -97,10 +103,14 @@ func timeToFirstShareRecord(t *testing.T, b *broker, prefix string, times int) (
 	defer c.Close()
 	for i := range times {
 		group := fmt.Sprintf("%s-%d", prefix, i)
-		resp, err := c.roundTrip(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new("earliest")}},
-		}}}, 1)
+		resp, err := c.roundTrip(
+			&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+					Name:  "share.auto.offset.reset",
+					Value: new("earliest"),
+				}},
+			}}}, 1)
 		require.NoError(t, err)
 		require.Zero(t, resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -129,9 +139,10 @@ func measureShareThroughput(t *testing.T, b *broker, topicID [16]byte, group str
 		conns[i] = c
 	}
 	require.Eventually(t, func() bool {
-		resp, err := conns[0].roundTrip(&kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
-			{Topic: shareTopic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}},
-		}}, 0)
+		resp, err := conns[0].roundTrip(
+			&kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+				{Topic: shareTopic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}},
+			}}, 0)
 		altered, _ := resp.(*kmsg.AlterShareGroupOffsetsResponse)
 		return err == nil && altered.ErrorCode == 0 && altered.Topics[0].Partitions[0].ErrorCode == 0
 	}, time.Minute, 50*time.Millisecond)
@@ -160,10 +171,21 @@ func measureShareThroughput(t *testing.T, b *broker, topicID [16]byte, group str
 }
 
 // consumeShare accepts the records of each response in the next request, until ctx is done.
-func consumeShare(ctx context.Context, c *conn, topicID [16]byte, group, member string, onAccepted func(records int64)) error {
+func consumeShare(
+	ctx context.Context, c *conn, topicID [16]byte, group, member string, onAccepted func(records int64),
+) error {
 	req := &kmsg.ShareFetchRequest{
-		GroupID: &group, MemberID: &member, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: int32(*shareMaxBytes), MaxRecords: 500, BatchSize: 500,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
+		GroupID:       &group,
+		MemberID:      &member,
+		MaxWaitMillis: 500,
+		MinBytes:      1,
+		MaxBytes:      int32(*shareMaxBytes),
+		MaxRecords:    500,
+		BatchSize:     500,
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    topicID,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{{}},
+		}},
 	}
 	acks, held := &req.Topics[0].Partitions[0].AcknowledgementBatches, int64(0)
 	for ; ctx.Err() == nil; req.ShareSessionEpoch++ {
@@ -176,12 +198,17 @@ func consumeShare(ctx context.Context, c *conn, topicID [16]byte, group, member 
 			p = resp.Topics[0].Partitions[0]
 		}
 		if resp.ErrorCode != 0 || p.ErrorCode != 0 || p.AcknowledgeErrorCode != 0 {
-			return fmt.Errorf("ShareFetch failed with error codes %d, %d and %d", resp.ErrorCode, p.ErrorCode, p.AcknowledgeErrorCode)
+			return fmt.Errorf("ShareFetch failed with error codes %d, %d and %d",
+				resp.ErrorCode, p.ErrorCode, p.AcknowledgeErrorCode)
 		}
 		onAccepted(held)
 		*acks, held = (*acks)[:0], 0
 		for _, r := range p.AcquiredRecords {
-			*acks = append(*acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: r.FirstOffset, LastOffset: r.LastOffset, AcknowledgeTypes: []int8{1}})
+			*acks = append(*acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+				FirstOffset:      r.FirstOffset,
+				LastOffset:       r.LastOffset,
+				AcknowledgeTypes: []int8{1},
+			})
 			held += r.LastOffset - r.FirstOffset + 1
 		}
 	}

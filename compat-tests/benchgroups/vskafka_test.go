@@ -48,9 +48,13 @@ func TestGroupPerformanceVsKafka(t *testing.T) {
 		for _, b := range brokers {
 			f := got[b.name]
 			stable, cpu, replaced := measureRebalances(t, b, fmt.Sprintf("storm-%d", round))
-			f.joinRebalance, f.joinCPU, f.leaveRebalance = append(f.joinRebalance, stable), append(f.joinCPU, cpu), append(f.leaveRebalance, replaced)
-			f.firstClassic = append(f.firstClassic, timeToFirstRecord(t, b, fmt.Sprintf("classic-%d", round), 10, false)...)
-			f.firstConsumer = append(f.firstConsumer, timeToFirstRecord(t, b, fmt.Sprintf("consumer-%d", round), 10, true)...)
+			f.joinRebalance = append(f.joinRebalance, stable)
+			f.joinCPU = append(f.joinCPU, cpu)
+			f.leaveRebalance = append(f.leaveRebalance, replaced)
+			f.firstClassic = append(f.firstClassic,
+				timeToFirstRecord(t, b, fmt.Sprintf("classic-%d", round), 10, false)...)
+			f.firstConsumer = append(f.firstConsumer,
+				timeToFirstRecord(t, b, fmt.Sprintf("consumer-%d", round), 10, true)...)
 		}
 	}
 	for _, b := range brokers {
@@ -72,10 +76,14 @@ func TestGroupPerformanceVsKafka(t *testing.T) {
 	logRow("  broker CPU time per commit", kafka.commitCPU, ours.commitCPU)
 	logRow("  resident MiB", kafka.memory, ours.memory)
 	require.LessOrEqual(t, median(ours.joinRebalance), 1500*time.Millisecond, "rebalance time after 50 members join")
-	require.LessOrEqual(t, median(ours.leaveRebalance), 700*time.Millisecond, "rebalance time after 1 of 50 members leaves")
-	require.LessOrEqual(t, median(ours.firstClassic), median(kafka.firstClassic)/2, "time to first record in a classic group")
-	require.LessOrEqual(t, median(ours.firstConsumer), median(kafka.firstConsumer)/2, "time to first record in a consumer group")
-	require.LessOrEqual(t, max(slices.Max(ours.firstClassic), slices.Max(ours.firstConsumer)), 50*time.Millisecond, "maximum time to first record")
+	require.LessOrEqual(t, median(ours.leaveRebalance), 700*time.Millisecond,
+		"rebalance time after 1 of 50 members leaves")
+	require.LessOrEqual(t, median(ours.firstClassic), median(kafka.firstClassic)/2,
+		"time to first record in a classic group")
+	require.LessOrEqual(t, median(ours.firstConsumer), median(kafka.firstConsumer)/2,
+		"time to first record in a consumer group")
+	require.LessOrEqual(t, max(slices.Max(ours.firstClassic), slices.Max(ours.firstConsumer)), 50*time.Millisecond,
+		"maximum time to first record")
 	require.GreaterOrEqual(t, ours.commits, 3*kafka.commits, "commits")
 	require.LessOrEqual(t, ours.commitCPU, kafka.commitCPU/4, "CPU time per offset commit")
 }
@@ -153,7 +161,9 @@ func timeToFirstRecord(t *testing.T, b *broker, name string, times int, consumer
 
 // measureCommits repeatedly commits offsets of 4 partitions on 32 connections, each with its own
 // group.
-func measureCommits(t *testing.T, b *broker, topic string, duration time.Duration) (perSecond float64, cpu time.Duration) {
+func measureCommits(
+	t *testing.T, b *broker, topic string, duration time.Duration,
+) (perSecond float64, cpu time.Duration) {
 	const connections = 32
 	var conns [connections]*conn
 	for i := range conns {

@@ -467,7 +467,8 @@ func ping(addr string, timeout time.Duration, tlsConfig *tls.Config) error {
 	}
 	if tlsConfig != nil {
 		// The JVM's first TLS handshake is slow.
-		conn, timeout = tls.Client(conn, tlsConfig), 10*timeout
+		conn = tls.Client(conn, tlsConfig)
+		timeout = 10 * timeout
 	}
 	defer conn.Close()
 	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {

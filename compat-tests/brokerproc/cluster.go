@@ -280,7 +280,8 @@ func CheckFullISR(ctx context.Context, admin *kadm.Client) error {
 				return fmt.Errorf("%s-%d: %w", name, p.Partition, p.Err)
 			}
 			if p.Leader < 0 || len(p.ISR) != len(p.Replicas) {
-				return fmt.Errorf("%s-%d has replicas %v, ISR %v and leader %d", name, p.Partition, p.Replicas, p.ISR, p.Leader)
+				return fmt.Errorf("%s-%d has replicas %v, ISR %v and leader %d",
+					name, p.Partition, p.Replicas, p.ISR, p.Leader)
 			}
 		}
 	}

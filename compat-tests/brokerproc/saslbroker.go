@@ -41,7 +41,9 @@ type AuthMethod struct {
 // AuthMethods returns every combination of SASL mechanism and SASL listener.
 func (g *SecuredBroker) AuthMethods() (all []AuthMethod) {
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"} {
-		all = append(all, AuthMethod{mechanism, "SASL_SSL", g.SASLSSLAddr}, AuthMethod{mechanism, "SASL_PLAINTEXT", g.SASLPlaintextAddr})
+		all = append(all, AuthMethod{mechanism, "SASL_SSL", g.SASLSSLAddr}, AuthMethod{
+			mechanism, "SASL_PLAINTEXT", g.SASLPlaintextAddr,
+		})
 	}
 	return all
 }
@@ -50,7 +52,8 @@ func (g *SecuredBroker) AuthMethods() (all []AuthMethod) {
 func UnsignedJWT() string {
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	now := time.Now().Unix()
-	return encode(`{"alg":"none"}`) + "." + encode(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, User, now, now+3600)) + "."
+	return encode(`{"alg":"none"}`) + "." + encode(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, User, now, now+3600)) +
+		"."
 }
 
 // StartSecured is like Start but adds the SASL listeners. It skips the test if BootstrapEnv or
@@ -76,14 +79,18 @@ func StartSecured(t testing.TB, properties ...string) *SecuredBroker {
 	if g.CA, keystore, err = WriteCertificates(dir); err != nil {
 		t.Fatal(err)
 	}
-	listeners := "PLAINTEXT://" + plaintextAddr + ",SASL_SSL://" + g.SASLSSLAddr + ",SASL_PLAINTEXT://" + g.SASLPlaintextAddr
+	listeners := "PLAINTEXT://" + plaintextAddr + ",SASL_SSL://" + g.SASLSSLAddr + ",SASL_PLAINTEXT://" +
+		g.SASLPlaintextAddr
 	securityProperties := []string{ // These listeners override the defaults that New writes.
 		"listeners=" + listeners, "advertised.listeners=" + listeners,
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keystore,
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 	}
 	for _, listener := range []string{"sasl_ssl", "sasl_plaintext"} {
-		securityProperties = append(securityProperties, "listener.name."+listener+`.plain.sasl.jaas.config=PlainLoginModule required user_`+User+`="`+Password+`";`,
-			"listener.name."+listener+`.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName="sub";`)
+		securityProperties = append(securityProperties,
+			"listener.name."+listener+`.plain.sasl.jaas.config=PlainLoginModule required user_`+User+`="`+Password+`";`,
+			"listener.name."+listener+
+				`.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required unsecuredValidatorPrincipalClaimName="sub";`)
 	}
 	g.Broker, err = New(dir, append(securityProperties, properties...)...)
 	if err != nil {
@@ -116,9 +123,13 @@ func WriteCertificates(dir string) (ca, keystore string, err error) {
 		return "", "", err
 	}
 	node := &x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		NotBefore: caCert.NotBefore, NotAfter: caCert.NotAfter,
+		SerialNumber: big.NewInt(2),
+		Subject:      pkix.Name{CommonName: "node"},
+		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		NotBefore:    caCert.NotBefore,
+		NotAfter:     caCert.NotAfter,
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -132,10 +143,14 @@ func WriteCertificates(dir string) (ca, keystore string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	ca, keystore = filepath.Join(dir, "ca.pem"), filepath.Join(dir, "node.pem")
+	ca = filepath.Join(dir, "ca.pem")
+	keystore = filepath.Join(dir, "node.pem")
 	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o600); err != nil {
 		return "", "", err
 	}
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})...)
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), pem.EncodeToMemory(&pem.Block{
+		Type:  "CERTIFICATE",
+		Bytes: certificate,
+	})...)
 	return ca, keystore, os.WriteFile(keystore, text, 0o600)
 }

@@ -41,15 +41,19 @@ type availabilityMonitor struct {
 // run creates the canary topic and starts the producers and the health poller in tasks.
 func (m *availabilityMonitor) run(ctx context.Context, c *cluster, tasks *sync.WaitGroup, pollHealth bool) error {
 	minISR := strconv.Itoa(c.replicas - 1)
-	if _, err := c.admin.CreateTopic(ctx, canaryPartitions, int16(c.replicas), map[string]*string{"min.insync.replicas": &minISR}, canaryTopic); err != nil {
+	if _, err := c.admin.CreateTopic(
+		ctx, canaryPartitions, int16(c.replicas), map[string]*string{"min.insync.replicas": &minISR}, canaryTopic,
+	); err != nil {
 		return err
 	}
 	for partition := range int32(canaryPartitions) {
 		m.recordWrite(partition, time.Now())
 		// Each partition has its own client, so that an unresponsive leader delays no other partition.
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.Seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-			kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(3*time.Second), kgo.RequestTimeoutOverhead(2*time.Second),
-			kgo.RecordDeliveryTimeout(5*time.Second), kgo.DialTimeout(2*time.Second), kgo.MetadataMinAge(250*time.Millisecond),
+			kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(3*time.Second),
+			kgo.RequestTimeoutOverhead(2*time.Second),
+			kgo.RecordDeliveryTimeout(5*time.Second), kgo.DialTimeout(2*time.Second),
+			kgo.MetadataMinAge(250*time.Millisecond),
 			kgo.MetadataMaxAge(5*time.Second))
 		if err != nil {
 			return err
@@ -72,7 +76,8 @@ func (m *availabilityMonitor) produce(ctx context.Context, client *kgo.Client, p
 	value := make([]byte, 5000)
 	for ; ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
 		sentAt := time.Now()
-		if client.ProduceSync(ctx, &kgo.Record{Topic: canaryTopic, Partition: partition, Value: value}).FirstErr() == nil {
+		if client.ProduceSync(ctx, &kgo.Record{Topic: canaryTopic, Partition: partition, Value: value}).
+			FirstErr() == nil {
 			m.recordWrite(partition, sentAt)
 		}
 	}
@@ -91,8 +96,9 @@ func (m *availabilityMonitor) recordHealth(sample healthSample) {
 	m.healthChecks++
 	for partition, lastWrite := range m.lastWrite {
 		if outage := sample.startedAt.Sub(lastWrite); sample.status == statusHealthy && outage > maxOutage {
-			m.violations = append(m.violations, fmt.Sprintf("%s: cluster is reported healthy, but %s-%d has rejected writes for %v",
-				sample.startedAt.UTC().Format(time.TimeOnly), canaryTopic, partition, outage.Round(time.Second)))
+			m.violations = append(m.violations,
+				fmt.Sprintf("%s: cluster is reported healthy, but %s-%d has rejected writes for %v",
+					sample.startedAt.UTC().Format(time.TimeOnly), canaryTopic, partition, outage.Round(time.Second)))
 		}
 	}
 }
@@ -109,7 +115,8 @@ func (m *availabilityMonitor) awaitWritable(since time.Time) error {
 			return nil
 		}
 		if time.Since(oldest) > maxOutage {
-			return fmt.Errorf("%s-%d has rejected writes for %v", canaryTopic, slices.Index(lastWrite[:], oldest), maxOutage)
+			return fmt.Errorf("%s-%d has rejected writes for %v",
+				canaryTopic, slices.Index(lastWrite[:], oldest), maxOutage)
 		}
 	}
 }

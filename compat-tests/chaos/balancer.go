@@ -34,7 +34,8 @@ func (n *faultInjector) withBalancer(injectFaults func(context.Context) error) f
 		}
 		stop()
 		text, readErr := os.ReadFile(output.Name())
-		n.log("the balancer acquired its lock %d times and started %d moves", strings.Count(string(text), "acquired"), strings.Count(string(text), "started move"))
+		n.log("the balancer acquired its lock %d times and started %d moves", strings.Count(string(text), "acquired"),
+			strings.Count(string(text), "started move"))
 		if err != nil {
 			n.log("end of the balancer's log:\n%s", text[max(0, len(text)-4000):])
 		}
@@ -45,7 +46,10 @@ func (n *faultInjector) withBalancer(injectFaults func(context.Context) error) f
 // superviseBalancer restarts the balancer whenever it exits or n.killBalancer receives.
 func (n *faultInjector) superviseBalancer(ctx context.Context, output *os.File) error {
 	for ; ctx.Err() == nil; time.Sleep(time.Second) {
-		cmd := exec.Command(n.binary, "cluster", "balance", "--watch", "--rate", "10MB", "--min-bytes", "1MB", "--bootstrap-server", n.Addr())
+		cmd := exec.Command(
+			n.binary, "cluster", "balance", "--watch", "--rate", "10MB", "--min-bytes", "1MB", "--bootstrap-server",
+			n.Addr(),
+		)
 		cmd.Stdout, cmd.Stderr = output, output
 		if err := brokerproc.StartChild(cmd); err != nil {
 			return err
@@ -68,7 +72,10 @@ func (n *faultInjector) awaitIdleBalancer(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.recoveryTimeout)
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(time.Second) {
-		if out, pauseErr := exec.CommandContext(ctx, n.binary, "cluster", "balance", "pause", "--bootstrap-server", n.Addr()).CombinedOutput(); pauseErr != nil {
+		out, pauseErr := exec.CommandContext(
+			ctx, n.binary, "cluster", "balance", "pause", "--bootstrap-server", n.Addr(),
+		).CombinedOutput()
+		if pauseErr != nil {
 			err = fmt.Errorf("failed to pause the balancer: %w: %s", pauseErr, out)
 		} else if err = n.checkNoThrottles(ctx); err == nil {
 			return n.awaitFullISR(ctx)

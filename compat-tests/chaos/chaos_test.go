@@ -38,11 +38,15 @@ var (
 	seed        = flag.Uint64("seed", 0, "random seed for faults and clients; 0 picks a seed")
 	nodeCount   = flag.Int("nodes", 3, "number of nodes")
 	controllers = flag.Int("controllers", 0, "number of nodes that are also controllers; 0 means all")
-	replicas    = flag.Int("replicas", 3, "replication factor, at least 3; min.insync.replicas is one less, and a power failure hits all but two replicas")
-	burst       = flag.Int("burst", 40, "maximum records per burst of a non-transactional producer; the checker needs 2 GB per 5 million records")
+	replicas    = flag.Int("replicas", 3,
+		"replication factor, at least 3; min.insync.replicas is one less, and a power failure hits all but two replicas")
+	burst = flag.Int("burst", 40,
+		"maximum records per burst of a non-transactional producer; the checker needs 2 GB per 5 million records")
 	faultFilter = flag.String("only", "", "inject only faults whose name contains this string")
-	synced      = flag.Bool("synced", false, "set log.flush.interval.messages=1 and enable simultaneous power loss on all nodes")
-	upgradeFrom = flag.String("upgrade-from", "", "absolute path of an older minikafka; the nodes start with it and are upgraded under load before the first fault")
+	synced      = flag.Bool("synced", false,
+		"set log.flush.interval.messages=1 and enable simultaneous power loss on all nodes")
+	upgradeFrom = flag.String("upgrade-from", "",
+		"absolute path of an older minikafka; the nodes start with it and are upgraded under load before the first fault")
 	apacheKafka = flag.Bool("kafka", false, "test Apache Kafka instead of minikafka")
 )
 
@@ -55,26 +59,39 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 		faults = append(faults, operationalFaults...)
 	}
 	faults = slices.DeleteFunc(faults, func(f fault) bool {
-		return !strings.Contains(f.name, *faultFilter) || f.name == clockSkewFault && *apacheKafka || f.name == clusterPowerLossFault && !*synced
+		return !strings.Contains(f.name, *faultFilter) ||
+			f.name == clockSkewFault && *apacheKafka ||
+			f.name == clusterPowerLossFault && !*synced
 	})
 	flush := int64(math.MaxInt64)
 	if *synced {
 		flush = 1
 	}
-	c := newCluster(t, *nodeCount, cmp.Or(*controllers, *nodeCount), *replicas, *apacheKafka, fmt.Sprint("log.flush.interval.messages=", flush), fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
+	c := newCluster(t, *nodeCount, cmp.Or(*controllers, *nodeCount), *replicas, *apacheKafka,
+		fmt.Sprint("log.flush.interval.messages=", flush),
+		fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",
-		fmt.Sprint("controller.quorum.fetch.timeout.ms=", quorumFetchTimeout.Milliseconds()), "controller.quorum.election.timeout.ms=500",
-		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000", "group.consumer.min.session.timeout.ms=1000",
-		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
+		fmt.Sprint("controller.quorum.fetch.timeout.ms=", quorumFetchTimeout.Milliseconds()),
+		"controller.quorum.election.timeout.ms=500",
+		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000",
+		"group.consumer.min.session.timeout.ms=1000",
+		"group.consumer.session.timeout.ms=3000", "group.consumer.min.heartbeat.interval.ms=100",
+		"group.consumer.heartbeat.interval.ms=300",
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5", "auto.create.topics.enable=false",
 		"log.segment.bytes=16777216", "log.segment.delete.delay.ms=5000")
 	for _, x := range c.nodes {
 		if !*apacheKafka {
-			require.NoError(t, x.Configure("minikafka.log.scrub.interval.ms=15000", "minikafka.log.scrub.bytes.per.second=268435456"))
+			require.NoError(t, x.Configure("minikafka.log.scrub.interval.ms=15000",
+				"minikafka.log.scrub.bytes.per.second=268435456"))
 		}
 	}
 	workloads := c.newExtraWorkloads(t)
-	n := &faultInjector{cluster: c, monitor: &workloads.monitor, rng: rand.New(rand.NewPCG(*seed, 9)), faultCounts: map[string]int{}}
+	n := &faultInjector{
+		cluster:     c,
+		monitor:     &workloads.monitor,
+		rng:         rand.New(rand.NewPCG(*seed, 9)),
+		faultCounts: map[string]int{},
+	}
 	injectFaults := n.run
 	if *upgradeFrom != "" {
 		for _, x := range c.nodes {
@@ -86,12 +103,21 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 		injectFaults = n.withBalancer(injectFaults)
 	}
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: c, Replicas: int16(*replicas), Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 6, Burst: *burst, Racks: []string{nodeRack(1), nodeRack(2), nodeRack(3)},
-		InjectFaults: func(ctx context.Context) error { return workloads.run(ctx, injectFaults) },
-		Restart:      func() error { return errors.Join(c.Kill(), c.Run(), c.awaitFullISR(t.Context())) },
+		Broker:              c,
+		Replicas:            int16(*replicas),
+		Seed:                *seed,
+		Duration:            *duration,
+		Producers:           6,
+		Processors:          3,
+		IdempotentProducers: 6,
+		Burst:               *burst,
+		Racks:               []string{nodeRack(1), nodeRack(2), nodeRack(3)},
+		InjectFaults:        func(ctx context.Context) error { return workloads.run(ctx, injectFaults) },
+		Restart:             func() error { return errors.Join(c.Kill(), c.Run(), c.awaitFullISR(t.Context())) },
 		// A transaction cannot complete while a partition has no leader.
-		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 40 * time.Second,
-		Log: t.Logf,
+		TxnTimeout:      5 * time.Second,
+		TxnTimeoutGrace: 40 * time.Second,
+		Log:             t.Logf,
 	})
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(n.faultCounts)) {
@@ -113,7 +139,8 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	require.Positive(t, report.Committed)
 	require.Positive(t, report.NonTransactional)
 	workloads.verify(t)
-	require.EventuallyWithT(t, c.requireNoLeaks, 2*time.Minute, time.Second, "resources leaked after the clients closed")
+	require.EventuallyWithT(t, c.requireNoLeaks, 2*time.Minute, time.Second,
+		"resources leaked after the clients closed")
 	for _, x := range c.nodes {
 		resident, peak, _ := x.RSS()
 		t.Logf("node %d: RSS %d MiB, peak %d MiB since its last start", x.id, resident>>20, peak>>20)
@@ -192,8 +219,18 @@ func (c *cluster) newExtraWorkloads(t *testing.T) *extraWorkloads {
 	}
 	return &extraWorkloads{
 		c,
-		adminWorkload{admin: kadm.NewClient(client(kgo.RequestRetries(0))), rng: rand.New(rand.NewPCG(*seed, 10)), topics: map[string]topicState{}, deleted: map[string]bool{}},
-		compactionWorkload{client: client(), rng: rand.New(rand.NewPCG(*seed, 11)), lastAcked: map[string]int{}, indeterminate: map[string][]int{}},
+		adminWorkload{
+			admin:   kadm.NewClient(client(kgo.RequestRetries(0))),
+			rng:     rand.New(rand.NewPCG(*seed, 10)),
+			topics:  map[string]topicState{},
+			deleted: map[string]bool{},
+		},
+		compactionWorkload{
+			client:        client(),
+			rng:           rand.New(rand.NewPCG(*seed, 11)),
+			lastAcked:     map[string]int{},
+			indeterminate: map[string][]int{},
+		},
 		offsetProber{watermarks: map[int32][]watermarkSample{}},
 		availabilityMonitor{},
 	}
@@ -203,7 +240,10 @@ func (c *cluster) newExtraWorkloads(t *testing.T) *extraWorkloads {
 func (s *extraWorkloads) run(ctx context.Context, injectFaults func(context.Context) error) error {
 	policy, ratio, roll, minISR := "compact", "0.01", "2000", strconv.Itoa(s.replicas-1)
 	if _, err := s.cluster.admin.CreateTopic(ctx, 2, int16(s.replicas), map[string]*string{
-		"cleanup.policy": &policy, "min.cleanable.dirty.ratio": &ratio, "segment.ms": &roll, "min.insync.replicas": &minISR,
+		"cleanup.policy":            &policy,
+		"min.cleanable.dirty.ratio": &ratio,
+		"segment.ms":                &roll,
+		"min.insync.replicas":       &minISR,
 	}, compactedTopic); err != nil {
 		return err
 	}
@@ -247,7 +287,8 @@ func (s *extraWorkloads) verify(t *testing.T) {
 	actual, err := readLatestValues(ctx, s.Seeds)
 	require.NoError(t, err)
 	assert.Empty(t, s.compactionWorkload.mismatches(actual))
-	t.Logf("%d topic changes (%d topics exist, %d deleted); %d values written to %d keys", s.changes, len(s.topics), len(s.deleted), s.ackedCount, len(s.lastAcked))
+	t.Logf("%d topic changes (%d topics exist, %d deleted); %d values written to %d keys",
+		s.changes, len(s.topics), len(s.deleted), s.ackedCount, len(s.lastAcked))
 	outOfRange := s.probe.outOfRangeErrors
 	t.Logf("fetches at earlier high watermarks: %d served, %d out of range", s.probe.served, len(outOfRange))
 	if !*apacheKafka { // Apache Kafka does not guarantee this.

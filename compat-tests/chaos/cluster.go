@@ -66,7 +66,13 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{replicas: replicas, log: t.Logf, recoveryTimeout: 90 * time.Second, binary: binary, scratchDir: t.TempDir()}
+	c := &cluster{
+		replicas:        replicas,
+		log:             t.Logf,
+		recoveryTimeout: 90 * time.Second,
+		binary:          binary,
+		scratchDir:      t.TempDir(),
+	}
 	spec := brokerproc.ClusterSpec{}
 	impl := brokerproc.MiniKafka
 	// Three JVMs on two CPUs are slow, and fail to start with a shortened broker session timeout.
@@ -136,9 +142,11 @@ func (x *node) cleanup(t *testing.T) {
 		return
 	}
 	savedPath := filepath.Join(x.Dir, "data")
-	partitions, _ := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*")) //nolint:errcheck // the pattern is well-formed
+	//nolint:errcheck // the pattern is well-formed
+	partitions, _ := filepath.Glob(filepath.Join(x.disk.Dir, "data", "*-*"))
 	for _, dir := range partitions {
-		if name := filepath.Base(dir); strings.HasPrefix(name, "tx-") || strings.HasPrefix(name, "copies-") || strings.HasPrefix(name, "__") {
+		name := filepath.Base(dir)
+		if strings.HasPrefix(name, "tx-") || strings.HasPrefix(name, "copies-") || strings.HasPrefix(name, "__") {
 			if err := os.CopyFS(filepath.Join(savedPath, name), os.DirFS(dir)); err != nil {
 				t.Log(err)
 			}
@@ -176,7 +184,8 @@ func (x *node) setUpNetwork(t *testing.T) {
 		parentNetns, _ := os.Readlink("/proc/self/ns/net")
 		entered = childNetns != "" && childNetns != parentNetns
 	}
-	mustRunCommand(t, fmt.Sprintf("ip link add node%d type veth peer name eth0 netns %d", x.id, x.netnsHolder.Process.Pid))
+	mustRunCommand(t, fmt.Sprintf("ip link add node%d type veth peer name eth0 netns %d",
+		x.id, x.netnsHolder.Process.Pid))
 	mustRunCommand(t, fmt.Sprintf("ip link set node%d master nodes up", x.id))
 	for _, command := range []string{
 		"ip link set lo up", "ip addr add " + x.ip + "/24 dev eth0", "ip link set eth0 up",
@@ -193,7 +202,8 @@ func (x *node) setUpNetwork(t *testing.T) {
 func (c *cluster) setUpNameResolution(t *testing.T) {
 	t.Helper()
 	resolvConf := filepath.Join(c.scratchDir, "resolv.conf")
-	if err := errors.Join(c.writeHostsFile(true), os.WriteFile(resolvConf, []byte("nameserver 127.0.0.53\n"), 0o600)); err != nil {
+	err := errors.Join(c.writeHostsFile(true), os.WriteFile(resolvConf, []byte("nameserver 127.0.0.53\n"), 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"hosts", "resolv.conf"} {
@@ -226,10 +236,12 @@ func (c *cluster) checkHealth(ctx context.Context) healthSample {
 	defer cancel()
 	sample := healthSample{startedAt: time.Now()}
 	// The exit status is nonzero for every status except healthy, so only the output matters.
-	out, _ := exec.CommandContext(ctx, c.binary, "cluster", "health", "--bootstrap-server", c.Addr(), "-o", "json").Output()
+	out, _ := exec.CommandContext(ctx, c.binary, "cluster", "health", "--bootstrap-server", c.Addr(), "-o", "json").
+		Output()
 	report := struct{ Status string }{statusUnknown}
 	_ = json.Unmarshal(out, &report)
-	sample.status, sample.output = report.Status, string(out)
+	sample.status = report.Status
+	sample.output = string(out)
 	return sample
 }
 
@@ -261,7 +273,8 @@ const brokerPort, controllerPort = "tcp dport 9094", "tcp dport 9093"
 // dropInboundOnPort is like dropInbound, but drops only the packets that match port.
 func (x *node) dropInboundOnPort(port string, peers ...*node) error {
 	for _, other := range peers {
-		if err := x.runInNamespace("nft add rule inet chaos in ip saddr " + other.ip + " " + port + " drop"); err != nil {
+		err := x.runInNamespace("nft add rule inet chaos in ip saddr " + other.ip + " " + port + " drop")
+		if err != nil {
 			return err
 		}
 	}

@@ -108,7 +108,9 @@ var faults = []fault{
 		x := n.nodes[quorum.LeaderID-1]
 		return n.partitionNetwork(func() error {
 			for _, other := range n.otherNodes(x) {
-				if err := errors.Join(x.dropInboundOnPort(controllerPort, other), other.dropInboundOnPort(controllerPort, x)); err != nil {
+				if err := errors.Join(
+					x.dropInboundOnPort(controllerPort, other), other.dropInboundOnPort(controllerPort, x),
+				); err != nil {
 					return err
 				}
 			}
@@ -164,7 +166,8 @@ var faults = []fault{
 		return nil
 	}},
 	{name: "fsync errors", inject: func(n *faultInjector, x *node) error {
-		strace := exec.Command("strace", "-f", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:error=EIO")
+		strace := exec.Command("strace", "-f", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null", "-e",
+			"trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:error=EIO")
 		if err := brokerproc.StartChild(strace); err != nil {
 			return err
 		}
@@ -184,7 +187,8 @@ var faults = []fault{
 	}},
 	// The clock skew lasts until the node restarts.
 	{name: clockSkewFault, inject: func(n *faultInjector, x *node) error {
-		resp, err := http.Post("http://"+x.ip+":8080/clock", "application/json", strings.NewReader(fmt.Sprintf(`{"advanceMs":%d}`, n.rng.IntN(3_600_000))))
+		resp, err := http.Post("http://"+x.ip+":8080/clock", "application/json",
+			strings.NewReader(fmt.Sprintf(`{"advanceMs":%d}`, n.rng.IntN(3_600_000))))
 		if err != nil {
 			return err
 		}
@@ -224,7 +228,10 @@ var errFaultSkipped = errors.New("fault skipped")
 
 // cutPower simulates simultaneous power loss on nodes and restarts them after at most maxDuration.
 func (n *faultInjector) cutPower(maxDuration time.Duration, nodes []*node) error {
-	if err := brokerproc.ForEachConcurrently(nodes, func(x *node) error { return errors.Join(x.setLinkUp(false), x.disk.CutPower(), x.Kill()) }); err != nil {
+	err := brokerproc.ForEachConcurrently(nodes, func(x *node) error {
+		return errors.Join(x.setLinkUp(false), x.disk.CutPower(), x.Kill())
+	})
+	if err != nil {
 		return err
 	}
 	for _, x := range nodes {
@@ -257,7 +264,10 @@ func (n *faultInjector) describeQuorum() *kmsg.DescribeQuorumResponseTopicPartit
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	resp, err := req.RequestWith(ctx, n.client)
 	if err != nil || resp.ErrorCode != 0 || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		return nil
@@ -276,7 +286,8 @@ func (n *faultInjector) removeVoter(x *node) error {
 	for _, v := range quorum.CurrentVoters {
 		if v.ReplicaID == int32(x.id) {
 			remove := kmsg.NewPtrRemoveRaftVoterRequest()
-			remove.VoterID, remove.VoterDirectoryID = v.ReplicaID, v.ReplicaDirectoryID
+			remove.VoterID = v.ReplicaID
+			remove.VoterDirectoryID = v.ReplicaDirectoryID
 			if resp, err := remove.RequestWith(ctx, n.client); err == nil && resp.ErrorCode == 0 {
 				return nil
 			}
@@ -322,7 +333,8 @@ func (n *faultInjector) reassignPartitions(oneIn int, excluded *node) bool {
 func (n *faultInjector) run(ctx context.Context) error {
 	started := time.Now()
 	for ctx.Err() == nil {
-		f, x := faults[n.rng.IntN(len(faults))], n.nodes[n.rng.IntN(len(n.nodes))]
+		f := faults[n.rng.IntN(len(faults))]
+		x := n.nodes[n.rng.IntN(len(n.nodes))]
 		awaitRecovery := n.awaitFullISR
 		if f.needsHealthyCluster {
 			awaitRecovery = n.awaitHealthyCluster

@@ -61,19 +61,25 @@ func (p *offsetProber) buildFetchRequest() *kmsg.FetchRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes, req.SessionEpoch, req.Topics = 1, -1, []kmsg.FetchRequestTopic{{Topic: probedTopic}}
+	req.MaxBytes = 1
+	req.SessionEpoch = -1
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: probedTopic}}
 	for index := range int32(probedPartitions) {
 		requested := kmsg.NewFetchRequestTopicPartition()
 		requested.Partition = index
-		for seen := p.watermarks[index]; len(seen) > 0 && time.Since(seen[0].observedAt) > brokerSessionTimeout; seen = seen[1:] {
-			requested.FetchOffset, p.watermarks[index] = seen[0].offset, seen
+		for seen := p.watermarks[index]; len(seen) > 0 &&
+			time.Since(seen[0].observedAt) > brokerSessionTimeout; seen = seen[1:] {
+			requested.FetchOffset = seen[0].offset
+			p.watermarks[index] = seen
 		}
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, requested)
 	}
 	return req
 }
 
-func (p *offsetProber) handleFetchResponse(x *node, requested []kmsg.FetchRequestTopicPartition, resps []kmsg.FetchResponseTopicPartition) {
+func (p *offsetProber) handleFetchResponse(
+	x *node, requested []kmsg.FetchRequestTopicPartition, resps []kmsg.FetchResponseTopicPartition,
+) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, a := range resps {
@@ -84,7 +90,8 @@ func (p *offsetProber) handleFetchResponse(x *node, requested []kmsg.FetchReques
 		switch {
 		case a.ErrorCode == kerr.OffsetOutOfRange.Code:
 			p.outOfRangeErrors = append(p.outOfRangeErrors, fmt.Sprintf("%s: node %d: offset %d of %s-%d",
-				time.Now().UTC().Format("15:04:05.000"), x.id, requested[a.Partition].FetchOffset, probedTopic, a.Partition))
+				time.Now().UTC().Format("15:04:05.000"), x.id, requested[a.Partition].FetchOffset, probedTopic,
+				a.Partition))
 		case a.ErrorCode == 0 && (len(seen) == 0 || a.HighWatermark > seen[len(seen)-1].offset):
 			p.watermarks[a.Partition] = append(seen, watermarkSample{a.HighWatermark, time.Now()})
 		}

@@ -53,7 +53,11 @@ var operationalFaults = []fault{
 	{name: "rolled-back disk", needsHealthyCluster: true, inject: (*faultInjector).restoreBackup},
 	{name: "bit flip", needsHealthyCluster: true, inject: (*faultInjector).flipBit},
 	{name: "reassignment without faults", needsHealthyCluster: true, inject: (*faultInjector).reassignAndCheckHealth},
-	{name: "kill -9 of the balancer and its target", needsHealthyCluster: true, inject: (*faultInjector).interruptBalancer},
+	{
+		name:                "kill -9 of the balancer and its target",
+		needsHealthyCluster: true,
+		inject:              (*faultInjector).interruptBalancer,
+	},
 }
 
 // minFaultDuration is longer than the broker needs to notice any fault, so that the writes that
@@ -63,7 +67,9 @@ const minFaultDuration = 10 * time.Second
 // persistentFault returns a fault that is repaired only after every canary partition has accepted
 // a write, which must happen within maxOutage. If visible is true, the health check must also
 // report the fault. begin injects the fault and returns the function that repairs it.
-func persistentFault(name string, visible bool, begin func(*faultInjector, *node) (repair func() error, err error)) fault {
+func persistentFault(
+	name string, visible bool, begin func(*faultInjector, *node) (repair func() error, err error),
+) fault {
 	return fault{name: "persistent " + name, needsHealthyCluster: true, inject: func(n *faultInjector, x *node) error {
 		repair, err := begin(n, x)
 		if err != nil {
@@ -81,7 +87,8 @@ func persistentFault(name string, visible bool, begin func(*faultInjector, *node
 // delayFsyncs adds between 50 ms and half of the quorum's fetch timeout to every fsync of x.
 func (n *faultInjector) delayFsyncs(x *node) (repair func() error, err error) {
 	delay := 50*time.Millisecond + time.Duration(n.rng.Int64N(int64(quorumFetchTimeout/2-50*time.Millisecond)))
-	strace := exec.Command("strace", "-f", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
+	strace := exec.Command("strace", "-f", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null", "-e",
+		"trace=fsync,fdatasync",
 		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", delay.Microseconds()))
 	return startUntilRepaired(strace)
 }
@@ -103,7 +110,9 @@ func (n *faultInjector) startDuplicate(x *node) (repair func() error, err error)
 	if err := errors.Join(os.RemoveAll(dir), os.WriteFile(path, properties, 0o600)); err != nil {
 		return nil, err
 	}
-	repair, err = startUntilRepaired(exec.Command("nsenter", n.spare.nsenterFlag(), n.binary, "server", "--config", path))
+	repair, err = startUntilRepaired(
+		exec.Command("nsenter", n.spare.nsenterFlag(), n.binary, "server", "--config", path),
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +133,10 @@ func startUntilRepaired(cmd *exec.Cmd) (repair func() error, err error) {
 // restores the copy.
 func (n *faultInjector) restoreBackup(x *node) error {
 	backup := filepath.Join(n.scratchDir, "backup")
-	if err := errors.Join(x.Stop(), runCommand("cp -a "+x.dataDir()+" "+backup), x.Run(), n.awaitHealthyCluster(context.Background())); err != nil {
+	err := errors.Join(
+		x.Stop(), runCommand("cp -a "+x.dataDir()+" "+backup), x.Run(), n.awaitHealthyCluster(context.Background()),
+	)
+	if err != nil {
 		return err
 	}
 	n.sleepUpTo(5 * time.Second)
@@ -150,7 +162,8 @@ func (n *faultInjector) flipBit(x *node) error {
 	if err != nil || info.Size() < 4096 {
 		return errFaultSkipped
 	}
-	position, corrupt := n.rng.Int64N(info.Size()/2), make([]byte, 256)
+	position := n.rng.Int64N(info.Size() / 2)
+	corrupt := make([]byte, 256)
 	if _, err := f.ReadAt(corrupt, position); err != nil {
 		return err
 	}
@@ -158,7 +171,9 @@ func (n *faultInjector) flipBit(x *node) error {
 	if _, err := f.WriteAt(corrupt[:1], position); err != nil {
 		return err
 	}
-	for deadline := time.Now().Add(n.recoveryTimeout); fileContainsAt(path, position, corrupt); time.Sleep(250 * time.Millisecond) {
+	for deadline := time.Now().Add(n.recoveryTimeout); fileContainsAt(
+		path, position, corrupt,
+	); time.Sleep(250 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("byte %d of %s is still corrupt after %v", position, path, n.recoveryTimeout)
 		}

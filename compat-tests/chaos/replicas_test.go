@@ -71,7 +71,8 @@ func (c *cluster) requireIdenticalReplicas(t *testing.T, committed map[string]in
 	}
 	require.Positive(t, fullBytes)
 	require.Positive(t, tailBytes)
-	t.Logf("%d partitions identical on all replicas: %d MiB of full logs, %d MiB of compacted and metadata log tails", len(replicas), fullBytes>>20, tailBytes>>20)
+	t.Logf("%d partitions identical on all replicas: %d MiB of full logs, %d MiB of compacted and metadata log tails",
+		len(replicas), fullBytes>>20, tailBytes>>20)
 }
 
 func listSegments(t *testing.T, dir string) []string {

@@ -54,7 +54,9 @@ func (a *adminWorkload) deleteIndeterminateTopics(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	if resp, err := a.admin.DeleteTopics(ctx, a.indeterminate...); err == nil {
-		a.indeterminate = slices.DeleteFunc(a.indeterminate, func(name string) bool { return isTopicDeleted(resp[name].Err) })
+		a.indeterminate = slices.DeleteFunc(a.indeterminate, func(name string) bool {
+			return isTopicDeleted(resp[name].Err)
+		})
 	}
 }
 
@@ -70,7 +72,9 @@ func (a *adminWorkload) applyRandomChange(ctx context.Context, newTopic string) 
 	names := slices.Sorted(maps.Keys(a.topics))
 	if len(names) == 0 || len(names) < maxAdminTopics && a.rng.IntN(3) == 0 {
 		next := topicState{1 + a.rng.Int32N(3), strconv.Itoa(1_000_000_000 + a.rng.IntN(1000))}
-		_, err := a.admin.CreateTopic(ctx, next.partitions, 3, map[string]*string{"retention.ms": &next.retention}, newTopic)
+		_, err := a.admin.CreateTopic(
+			ctx, next.partitions, 3, map[string]*string{"retention.ms": &next.retention}, newTopic,
+		)
 		a.recordResult(newTopic, next, err, kerr.TopicAlreadyExists)
 		return
 	}
@@ -84,7 +88,11 @@ func (a *adminWorkload) applyRandomChange(ctx context.Context, newTopic string) 
 		a.recordResult(name, next, errors.Join(err, resp.Error()), kerr.InvalidPartitions)
 	case 1:
 		next.retention = strconv.Itoa(1_000_000_000 + a.rng.IntN(1000))
-		resp, err := a.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: &next.retention}}, name)
+		resp, err := a.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{
+			Op:    kadm.SetConfig,
+			Name:  "retention.ms",
+			Value: &next.retention,
+		}}, name)
 		for _, r := range resp {
 			err = errors.Join(err, r.Err)
 		}
@@ -164,7 +172,8 @@ type compactionWorkload struct {
 
 func (k *compactionWorkload) run(ctx context.Context) {
 	for n := 1; ctx.Err() == nil; n++ {
-		key, value := fmt.Sprint("k", k.rng.IntN(compactedKeyCount)), n
+		key := fmt.Sprint("k", k.rng.IntN(compactedKeyCount))
+		value := n
 		r := &kgo.Record{Topic: compactedTopic, Key: []byte(key), Value: []byte(strconv.Itoa(n))}
 		if k.rng.IntN(10) == 0 {
 			value, r.Value = 0, nil
@@ -173,7 +182,8 @@ func (k *compactionWorkload) run(ctx context.Context) {
 			k.indeterminate[key] = append(k.indeterminate[key], value)
 			continue
 		}
-		k.lastAcked[key], k.indeterminate[key] = value, nil
+		k.lastAcked[key] = value
+		k.indeterminate[key] = nil
 		k.ackedCount++
 	}
 }
@@ -183,7 +193,8 @@ func (k *compactionWorkload) run(ctx context.Context) {
 func (k *compactionWorkload) mismatches(actual map[string]int) (mismatches []string) {
 	for key, want := range k.lastAcked {
 		if actual[key] != want && !slices.Contains(k.indeterminate[key], actual[key]) {
-			mismatches = append(mismatches, fmt.Sprintf("key %s: want %d or one of %v, got %d", key, want, k.indeterminate[key], actual[key]))
+			mismatches = append(mismatches, fmt.Sprintf("key %s: want %d or one of %v, got %d",
+				key, want, k.indeterminate[key], actual[key]))
 		}
 	}
 	return mismatches
@@ -191,7 +202,9 @@ func (k *compactionWorkload) mismatches(actual map[string]int) (mismatches []str
 
 // readLatestValues consumes the compacted topic and returns the latest value of each key.
 func readLatestValues(ctx context.Context, seeds []string) (map[string]int, error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(compactedTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(compactedTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +213,8 @@ func readLatestValues(ctx context.Context, seeds []string) (map[string]int, erro
 	if err != nil {
 		return nil, err
 	}
-	actual, remaining := map[string]int{}, map[int32]int64{}
+	actual := map[string]int{}
+	remaining := map[int32]int64{}
 	ends.Each(func(o kadm.ListedOffset) {
 		if o.Offset > 0 {
 			remaining[o.Partition] = o.Offset

@@ -25,8 +25,10 @@ var (
 	faultCount      = flag.Int("faults", 9, "number of faults to inject")
 	seed            = flag.Uint64("seed", 0, "random seed for choosing brokers; 0 picks a seed")
 	faultFilter     = flag.String("only", "", "inject only this fault: kill -9, restart or SIGSTOP")
-	sigstopDuration = flag.Duration("pause", 2*time.Second, "duration of a SIGSTOP fault; the broker is fenced after 9 s")
-	allControllers  = flag.Bool("quorum", false, "make all three nodes controllers and fault targets; by default node 1 is the only controller and never fails")
+	sigstopDuration = flag.Duration("pause", 2*time.Second,
+		"duration of a SIGSTOP fault; the broker is fenced after 9 s")
+	allControllers = flag.Bool("quorum", false,
+		"make all three nodes controllers and fault targets; by default node 1 is the only controller and never fails")
 )
 
 const (
@@ -189,7 +191,9 @@ func (l *produceWorkload) electPreferredLeaders() {
 
 // faultForRound returns the fault for round i, cycling through the faults that -only selects.
 func faultForRound(i int) fault {
-	kinds := slices.DeleteFunc(slices.Clone(brokerFaults), func(f fault) bool { return *faultFilter != "" && f.name != *faultFilter })
+	kinds := slices.DeleteFunc(slices.Clone(brokerFaults), func(f fault) bool {
+		return *faultFilter != "" && f.name != *faultFilter
+	})
 	return kinds[i%len(kinds)]
 }
 
@@ -213,7 +217,8 @@ func (l *produceWorkload) injectFaults(nodes []*brokerproc.Broker, from, count i
 func (p pausesByFault) log(t *testing.T) {
 	for _, f := range brokerFaults {
 		if list := slices.Sorted(slices.Values(p[f.name])); len(list) > 0 {
-			t.Logf("%-8s longest pause: median %v, worst %v (%d times)", f.name, list[len(list)/2].Round(time.Millisecond),
+			t.Logf("%-8s longest pause: median %v, worst %v (%d times)",
+				f.name, list[len(list)/2].Round(time.Millisecond),
 				list[len(list)-1].Round(time.Millisecond), len(list))
 		}
 	}
@@ -282,7 +287,9 @@ func consumePartition(t *testing.T, addrs []string, admin *kadm.Client, partitio
 	end, ok := ends.Lookup("t", partition)
 	require.True(t, ok)
 	require.NoError(t, end.Err)
-	c := newClient(t, addrs, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {partition: kgo.NewOffset().AtStart()}}))
+	c := newClient(t, addrs, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {
+		partition: kgo.NewOffset().AtStart(),
+	}}))
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

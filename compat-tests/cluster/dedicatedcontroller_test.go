@@ -51,7 +51,8 @@ func startGroupConsumer(ctx context.Context, l *produceWorkload) *groupConsumer 
 func (f *groupConsumer) resetMaxPause(t *testing.T) time.Duration {
 	t.Helper()
 	before := f.records.Load()
-	require.Eventually(t, func() bool { return f.records.Load() > before }, waitTimeout, time.Millisecond, "consumer did not resume")
+	require.Eventually(t, func() bool { return f.records.Load() > before }, waitTimeout, time.Millisecond,
+		"consumer did not resume")
 	return time.Duration(f.maxPause.Swap(0))
 }
 
@@ -67,10 +68,18 @@ func TestDedicatedControllerFailoverDoesNotDisruptClients(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	consumer := startGroupConsumer(ctx, l)
-	d := &adminWorkload{admin: kadm.NewClient(newClient(t, l.addrs)), created: map[string]kadm.TopicID{}, deleted: map[string]bool{}, lastAck: time.Now()}
+	d := &adminWorkload{
+		admin:   kadm.NewClient(newClient(t, l.addrs)),
+		created: map[string]kadm.TopicID{},
+		deleted: map[string]bool{},
+		lastAck: time.Now(),
+	}
 	failed := make(chan error, 1)
 	go func() { failed <- d.run(ctx) }()
-	phases := []fault{{"baseline", func(*testing.T, *brokerproc.Broker, func()) { time.Sleep(time.Second) }}, brokerFaults[0]}
+	phases := []fault{
+		{"baseline", func(*testing.T, *brokerproc.Broker, func()) { time.Sleep(time.Second) }},
+		brokerFaults[0],
+	}
 	observed := pausesByFault{}
 	for i := range *controllerKills * len(phases) {
 		f := phases[i%len(phases)]
@@ -92,6 +101,7 @@ func TestDedicatedControllerFailoverDoesNotDisruptClients(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(observed)) {
 		list := slices.Sorted(slices.Values(observed[name]))
-		t.Logf("%-18s longest pause: median %v, worst %v (%d times)", name, list[len(list)/2], list[len(list)-1], len(list))
+		t.Logf("%-18s longest pause: median %v, worst %v (%d times)",
+			name, list[len(list)/2], list[len(list)-1], len(list))
 	}
 }

@@ -23,7 +23,9 @@ var (
 // and until every partition has accepted a record with acks=all.
 func TestPartitionsOfAKilledBrokerGetNewLeaders(t *testing.T) {
 	// Failover must not depend on session expiry.
-	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 3, "broker.session.timeout.ms=600000")).Nodes
+	nodes := brokerproc.StartCluster(
+		t, brokerproc.SingleController(brokerproc.MiniKafka, 3, "broker.session.timeout.ms=600000"),
+	).Nodes
 	addrs := []string{nodes[0].Addr, nodes[2].Addr}
 	client := newClient(t, addrs, kgo.RequestRetries(0))
 	topics := createTopicsLedBy(t, client, 2, *ledPartitions)
@@ -31,7 +33,11 @@ func TestPartitionsOfAKilledBrokerGetNewLeaders(t *testing.T) {
 	produceToAll := func(c *kgo.Client) {
 		var records []*kgo.Record
 		for i := range *ledPartitions {
-			records = append(records, &kgo.Record{Topic: topics[i/maxPartitionsPerRequest], Partition: int32(i % maxPartitionsPerRequest), Value: []byte("x")})
+			records = append(records, &kgo.Record{
+				Topic:     topics[i/maxPartitionsPerRequest],
+				Partition: int32(i % maxPartitionsPerRequest),
+				Value:     []byte("x"),
+			})
 		}
 		require.NoError(t, c.ProduceSync(t.Context(), records...).FirstErr())
 	}
@@ -60,7 +66,8 @@ func TestPartitionsOfAKilledBrokerGetNewLeaders(t *testing.T) {
 	}
 	elected := time.Since(killed)
 	produceToAll(newClient(t, addrs))
-	t.Logf("%d partitions: new leaders after %v, all writable after %v", *ledPartitions, elected.Round(time.Millisecond), time.Since(killed).Round(time.Millisecond))
+	t.Logf("%d partitions: new leaders after %v, all writable after %v",
+		*ledPartitions, elected.Round(time.Millisecond), time.Since(killed).Round(time.Millisecond))
 	if *failoverBound > 0 {
 		require.LessOrEqual(t, elected, *failoverBound)
 	}
@@ -73,14 +80,19 @@ const maxPartitionsPerRequest = 5000
 // given leader.
 func createTopicsLedBy(t *testing.T, client *kgo.Client, leader int32, count int) (topics []string) {
 	t.Helper()
-	replicas := append([]int32{leader}, slices.DeleteFunc([]int32{1, 2, 3}, func(id int32) bool { return id == leader })...)
+	replicas := append([]int32{leader}, slices.DeleteFunc([]int32{1, 2, 3}, func(id int32) bool {
+		return id == leader
+	})...)
 	for ; count > 0; count -= maxPartitionsPerRequest {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.TimeoutMillis = 60_000
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "led"+string(rune('a'+len(topics))), -1, -1
 		for i := range int32(min(count, maxPartitionsPerRequest)) {
-			topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: i, Replicas: replicas})
+			topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{
+				Partition: i,
+				Replicas:  replicas,
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 		resp, err := req.RequestWith(t.Context(), client)

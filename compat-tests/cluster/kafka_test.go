@@ -55,10 +55,13 @@ func TestTimeToFirstRecordVsKafka(t *testing.T) {
 
 func measureTimeToFirstRecord(t *testing.T, nodes []*brokerproc.Broker) {
 	t.Helper()
-	start := slices.MinFunc(nodes, func(a, b *brokerproc.Broker) int { return a.StartTime.Compare(b.StartTime) }).StartTime
+	start := slices.MinFunc(nodes, func(a, b *brokerproc.Broker) int { return a.StartTime.Compare(b.StartTime) }).
+		StartTime
 	client, minISR := newClient(t, []string{nodes[0].Addr}), "3"
 	require.Eventually(t, func() bool {
-		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 3, map[string]*string{"min.insync.replicas": &minISR}, "t")
+		_, err := kadm.NewClient(client).CreateTopic(
+			t.Context(), 1, 3, map[string]*string{"min.insync.replicas": &minISR}, "t",
+		)
 		return err == nil
 	}, waitTimeout, 5*time.Millisecond)
 	require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())

@@ -24,13 +24,17 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-var targetActiveController = flag.Bool("active", false, "in the quorum test, always fail the active controller instead of a random node")
+var targetActiveController = flag.Bool("active", false,
+	"in the quorum test, always fail the active controller instead of a random node")
 
 // activeController returns the index of the node that leads the metadata quorum.
 func activeController(t *testing.T, client *kgo.Client) int {
 	t.Helper()
 	req, partition := kmsg.NewPtrDescribeQuorumRequest(), kmsg.NewDescribeQuorumRequestTopicPartition()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{partition}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{partition},
+	}}
 	resp, err := req.RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
@@ -140,7 +144,11 @@ const counterConfig = "retention.ms"
 func (d *adminWorkload) setCounterConfig(ctx context.Context, to int) error {
 	value := strconv.Itoa(1_000_000_000 + to)
 	for {
-		resp, err := d.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: counterConfig, Value: &value}}, "t")
+		resp, err := d.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{
+			Op:    kadm.SetConfig,
+			Name:  counterConfig,
+			Value: &value,
+		}}, "t")
 		if err == nil {
 			err = resp[0].Err
 		}
@@ -190,7 +198,11 @@ func (d *adminWorkload) verify(t *testing.T, nodes []*brokerproc.Broker) {
 // describeCounterConfig returns one node's value of counterConfig, or "" if the request fails.
 func describeCounterConfig(ctx context.Context, node kmsg.Requestor) string {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", ConfigNames: []string{counterConfig}}}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic,
+		ResourceName: "t",
+		ConfigNames:  []string{counterConfig},
+	}}
 	resp, err := req.RequestWith(ctx, node)
 	if err != nil || len(resp.Resources[0].Configs) != 1 {
 		return ""
@@ -214,7 +226,8 @@ func requireIdenticalMetadataLogs(t *testing.T, nodes []*brokerproc.Broker) {
 			}
 			require.NoError(t, err)
 			n := min(len(first), len(other))
-			require.True(t, bytes.Equal(first[:n], other[:n]), "%s differs between %s and %s", filepath.Base(path), nodes[0].Dir, node.Dir)
+			require.True(t, bytes.Equal(first[:n], other[:n]), "%s differs between %s and %s", filepath.Base(path),
+				nodes[0].Dir, node.Dir)
 			compared += n
 		}
 	}
@@ -228,13 +241,20 @@ func TestMetadataStaysConsistentWhileControllersFail(t *testing.T) {
 	rng := newSeededRand(t, 1)
 	start := time.Now()
 	// With the default timeouts, a SIGSTOP fault would end before it causes an election.
-	nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.MiniKafka, 3, "controller.quorum.fetch.timeout.ms=500", "controller.quorum.election.timeout.ms=500")).Nodes
+	nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(
+		brokerproc.MiniKafka, 3, "controller.quorum.fetch.timeout.ms=500", "controller.quorum.election.timeout.ms=500",
+	)).Nodes
 	t.Logf("time from exec until three nodes respond: %v", time.Since(start).Round(time.Millisecond))
 	l := startWorkload(t, nodes)
 	t.Logf("time from exec until records are replicated: %v", time.Since(start).Round(time.Millisecond))
 	// Keep client backoff out of the measurement.
 	quick := kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })
-	d := &adminWorkload{admin: kadm.NewClient(newClient(t, l.addrs, quick)), created: map[string]kadm.TopicID{}, deleted: map[string]bool{}, lastAck: time.Now()}
+	d := &adminWorkload{
+		admin:   kadm.NewClient(newClient(t, l.addrs, quick)),
+		created: map[string]kadm.TopicID{},
+		deleted: map[string]bool{},
+		lastAck: time.Now(),
+	}
 	ctx, stop := context.WithCancel(t.Context())
 	failed := make(chan error, 1)
 	go func() { failed <- d.run(ctx) }()
@@ -250,7 +270,8 @@ func TestMetadataStaysConsistentWhileControllersFail(t *testing.T) {
 		records[f.name] = append(records[f.name], observed)
 		polls[f.name] = append(polls[f.name], consumer.resetMaxPause(t))
 		adminPauses[f.name] = append(adminPauses[f.name], d.resetMaxPause())
-		t.Logf("%s of node %d: produce paused for %v, metadata changes paused for %v", f.name, victim+1, observed.Round(time.Millisecond),
+		t.Logf("%s of node %d: produce paused for %v, metadata changes paused for %v",
+			f.name, victim+1, observed.Round(time.Millisecond),
 			adminPauses[f.name][len(adminPauses[f.name])-1].Round(time.Millisecond))
 	}
 	disruptions := consumer.disruptions.Load()

@@ -41,12 +41,18 @@ func testRackAwareFetch(t *testing.T, impl brokerproc.Implementation) {
 		require.NoError(t, err)
 		require.Equal(t, want, partitionResp.PreferredReadReplica, "rack %q", rack)
 		require.Equal(t, want < 0, len(partitionResp.RecordBatches) > 0, "rack %q", rack)
-		require.Equal(t, []int64{0, 10, 10, 0}, []int64{int64(partitionResp.ErrorCode), partitionResp.HighWatermark, partitionResp.LastStableOffset, partitionResp.LogStartOffset}, "rack %q", rack)
+		require.Equal(t, []int64{0, 10, 10, 0}, []int64{
+			int64(partitionResp.ErrorCode),
+			partitionResp.HighWatermark,
+			partitionResp.LastStableOffset,
+			partitionResp.LogStartOffset,
+		}, "rack %q", rack)
 	}
 
 	from := &fetchCounter{nodes: map[int32]int{}}
 	// By default, franz-go keeps using a failed preferred replica for 30 minutes.
-	consumer := newClient(t, addrs, kgo.Rack("rack-3"), kgo.RecheckPreferredReplicaInterval(time.Second), kgo.WithHooks(from),
+	consumer := newClient(t, addrs, kgo.Rack("rack-3"), kgo.RecheckPreferredReplicaInterval(time.Second),
+		kgo.WithHooks(from),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
 	consumeNumbers(t, consumer, 0, 10)
 	produceNumbers(t, client, topic, 10, 20)
@@ -59,7 +65,9 @@ func testRackAwareFetch(t *testing.T, impl brokerproc.Implementation) {
 }
 
 // fetchWithRack sends the leader a consumer Fetch request with the given rack ID.
-func fetchWithRack(ctx context.Context, client *kgo.Client, topic, rack string) (partitionResp kmsg.FetchResponseTopicPartition, err error) {
+func fetchWithRack(
+	ctx context.Context, client *kgo.Client, topic, rack string,
+) (partitionResp kmsg.FetchResponseTopicPartition, err error) {
 	topics, err := kadm.NewClient(client).ListTopics(ctx, topic)
 	if err != nil {
 		return partitionResp, err
@@ -68,7 +76,11 @@ func fetchWithRack(ctx context.Context, client *kgo.Client, topic, rack string) 
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.Rack = 1000, 1, 1<<20, rack
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.PartitionMaxBytes = 1 << 20
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic, TopicID: topics[topic].ID, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      topic,
+		TopicID:    topics[topic].ID,
+		Partitions: []kmsg.FetchRequestTopicPartition{partition},
+	}}
 	resp, err := client.Broker(1).RetriableRequest(ctx, req)
 	if err != nil {
 		return partitionResp, err
@@ -99,7 +111,8 @@ func (s *fetchCounter) resetCounts() map[int32]int {
 func produceNumbers(t *testing.T, client *kgo.Client, topic string, from, to int) {
 	t.Helper()
 	for n := from; n < to; n++ {
-		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(strconv.Itoa(n))}).FirstErr())
+		require.NoError(t,
+			client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte(strconv.Itoa(n))}).FirstErr())
 	}
 }
 

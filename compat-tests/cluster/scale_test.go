@@ -32,6 +32,7 @@ var (
 // the full metadata would dominate the load.
 const maxTopicPartitions = 1000
 
+//nolint:lll // multi-line string literal
 const scaleTableHeader = `
 Each partition has three replicas and holds records. "Growth" is the time to add the new partitions and write to each.
 Memory is the largest RSS of any node. Produce latency is for acks=all on an idle cluster (median of 200).
@@ -137,7 +138,8 @@ func (g *scaleBench) measureMemory() {
 }
 
 func (g *scaleBench) measureProduceLatency() {
-	client, err := kgo.NewClient(kgo.SeedBrokers(g.nodes[0].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(),
+	client, err := kgo.NewClient(kgo.SeedBrokers(g.nodes[0].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DisableIdempotentWrite(),
 		kgo.ProducerLinger(0), kgo.DisableClientMetrics())
 	require.NoError(g.t, err)
 	defer client.Close()
@@ -171,7 +173,9 @@ func (g *scaleBench) measureFailover() {
 	require.NoError(g.t, g.nodes[victim].Kill())
 	g.alterTopicConfig(other)
 	g.reportDuration("first metadata change after kill", time.Since(killed))
-	g.awaitAllPartitions(other, "led by a live broker", func(p partition) bool { return p.Leader >= 0 && int(p.Leader) != victim+1 })
+	g.awaitAllPartitions(other, "led by a live broker", func(p partition) bool {
+		return p.Leader >= 0 && int(p.Leader) != victim+1
+	})
 	g.reportDuration("leader failover", time.Since(killed))
 	g.awaitAllPartitions(other, "under-replicated", func(p partition) bool { return !inSync(p) })
 	start := time.Now()
@@ -217,7 +221,8 @@ func (g *scaleBench) electPreferredLeaders() {
 
 // produceToAllPartitions writes one record with acks=all to each partition of topic.
 func (g *scaleBench) produceToAllPartitions(topic string) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(g.nodes[0].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(),
+	client, err := kgo.NewClient(kgo.SeedBrokers(g.nodes[0].Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DisableIdempotentWrite(),
 		kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(100*time.Millisecond), kgo.DisableClientMetrics(),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
 	require.NoError(g.t, err)
@@ -288,7 +293,10 @@ func (g *scaleBench) alterTopicConfig(node int) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t0",
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: counterConfig, Value: kmsg.StringPtr(strconv.Itoa(1_000_000_000 + g.size))}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+			Name:  counterConfig,
+			Value: kmsg.StringPtr(strconv.Itoa(1_000_000_000 + g.size)),
+		}},
 	}}
 	g.retry("setting "+counterConfig, func() error {
 		resp, err := req.RequestWith(g.t.Context(), g.directClient(node))

@@ -56,7 +56,12 @@ func TestShareGroupLosesNothingAndKeepsAcknowledgements(t *testing.T) {
 		client := newClient(t, w.addrs, kgo.ProducerLinger(0))
 		producers.Go(func() { w.produce(producing, client, p) })
 		for i := range 3 {
-			m := &shareMember{w: w, partition: p, id: fmt.Sprintf("member-%d-%d", p, i), rng: rand.New(rand.NewPCG(rng.Uint64(), 0))}
+			m := &shareMember{
+				w:         w,
+				partition: p,
+				id:        fmt.Sprintf("member-%d-%d", p, i),
+				rng:       rand.New(rand.NewPCG(rng.Uint64(), 0)),
+			}
 			members.Go(func() { m.run(consuming) })
 		}
 	}
@@ -78,9 +83,11 @@ func TestShareGroupLosesNothingAndKeepsAcknowledgements(t *testing.T) {
 func startShareWorkload(t *testing.T) *shareWorkload {
 	w := &shareWorkload{t: t, history: shareHistory{records: map[recordID]recordHistory{}, ackErrors: map[string]int{}}}
 	configs := []string{
-		"minikafka.http.test.api.enable=true", "default.replication.factor=3", "min.insync.replicas=2", "share.coordinator.state.topic.num.partitions=5",
+		"minikafka.http.test.api.enable=true", "default.replication.factor=3", "min.insync.replicas=2",
+		"share.coordinator.state.topic.num.partitions=5",
 		"share.coordinator.snapshot.update.records.per.snapshot=50", "group.share.min.record.lock.duration.ms=1000",
-		fmt.Sprint("group.share.record.lock.duration.ms=", shareLockDuration.Milliseconds()), "group.share.delivery.count.limit=3",
+		fmt.Sprint("group.share.record.lock.duration.ms=", shareLockDuration.Milliseconds()),
+		"group.share.delivery.count.limit=3",
 	}
 	spec := brokerproc.CombinedNodes(brokerproc.MiniKafka, 3, configs...)
 	for i := range spec.InitialNodes {
@@ -95,11 +102,16 @@ func startShareWorkload(t *testing.T) *shareWorkload {
 	created, err := admin.CreateTopic(t.Context(), partitions, 3, nil, "t")
 	require.NoError(t, err)
 	w.topicID = created.ID
-	_, err = admin.CreateTopic(t.Context(), 2, 3, map[string]*string{"errors.deadletterqueue.group.enable": new("true")}, deadLetterTopic)
+	_, err = admin.CreateTopic(
+		t.Context(), 2, 3, map[string]*string{"errors.deadletterqueue.group.enable": new("true")}, deadLetterTopic,
+	)
 	require.NoError(t, err)
 	altered, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: shareGroup,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "errors.deadletterqueue.topic.name", Value: new(deadLetterTopic)}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+			Name:  "errors.deadletterqueue.topic.name",
+			Value: new(deadLetterTopic),
+		}},
 	}}}).RequestWith(t.Context(), w.client)
 	require.NoError(t, err)
 	require.Zero(t, altered.Resources[0].ErrorCode)
@@ -109,7 +121,10 @@ func startShareWorkload(t *testing.T) *shareWorkload {
 		reset.Partitions = append(reset.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
 	}
 	require.Eventually(t, func() bool {
-		_, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: shareGroup, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{reset}}).RequestWith(t.Context(), w.client)
+		_, err := (&kmsg.AlterShareGroupOffsetsRequest{
+			GroupID: shareGroup,
+			Topics:  []kmsg.AlterShareGroupOffsetsRequestTopic{reset},
+		}).RequestWith(t.Context(), w.client)
 		return err == nil && w.hasNoLag()
 	}, waitTimeout, 100*time.Millisecond, "the share partitions were not initialized")
 	return w
@@ -150,7 +165,8 @@ func (w *shareWorkload) injectFault(round, victim int) {
 		w.injectRule(`{"api":"WriteShareGroupState","error":"UNKNOWN_SERVER_ERROR","probability":0.3}`)
 	case 1: // The write succeeds, but the partition leader or the member does not learn of it.
 		w.injectRule(`{"api":"WriteShareGroupState","disconnect":"after","probability":0.1}`,
-			`{"api":"ShareAcknowledge","disconnect":"after","probability":0.1}`, `{"api":"ShareFetch","disconnect":"after","probability":0.1}`)
+			`{"api":"ShareAcknowledge","disconnect":"after","probability":0.1}`,
+			`{"api":"ShareFetch","disconnect":"after","probability":0.1}`)
 	case 2:
 		w.t.Log("preferred leader election")
 		_, err := kadm.NewClient(w.client).ElectLeaders(w.t.Context(), kadm.ElectPreferredReplica, nil)
@@ -165,7 +181,9 @@ func (w *shareWorkload) injectFault(round, victim int) {
 func (w *shareWorkload) injectRule(rules ...string) {
 	send := func(method, body string) {
 		for _, addr := range w.http {
-			req, err := http.NewRequestWithContext(w.t.Context(), method, "http://"+addr+"/faults", strings.NewReader(body))
+			req, err := http.NewRequestWithContext(
+				w.t.Context(), method, "http://"+addr+"/faults", strings.NewReader(body),
+			)
 			require.NoError(w.t, err)
 			resp, err := http.DefaultClient.Do(req)
 			require.NoError(w.t, err)
@@ -182,14 +200,17 @@ func (w *shareWorkload) injectRule(rules ...string) {
 }
 
 func (w *shareWorkload) hasNoLag() bool {
-	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: shareGroup}}}).RequestWith(w.t.Context(), w.client)
+	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+		GroupID: shareGroup,
+	}}}).RequestWith(w.t.Context(), w.client)
 	if err != nil || len(resp.Groups[0].Topics) != 1 {
 		return false
 	}
 	all := resp.Groups[0].Topics[0].Partitions
-	return len(all) == partitions && !slices.ContainsFunc(all, func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool {
-		return p.ErrorCode != 0 || p.Lag != 0
-	})
+	return len(all) == partitions &&
+		!slices.ContainsFunc(all, func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool {
+			return p.ErrorCode != 0 || p.Lag != 0
+		})
 }
 
 // readDeadLetters returns the source records of the dead-letter topic.

@@ -107,17 +107,33 @@ func (m *shareMember) chooseTypes(acks []acknowledgement) {
 }
 
 // fetch sends acks and returns the acquired offsets. ok is false if the session is unusable.
-func (m *shareMember) fetch(ctx context.Context, broker *kgo.Broker, epoch int32, acks []acknowledgement) (acquired []acknowledgement, ok bool) {
+func (m *shareMember) fetch(
+	ctx context.Context, broker *kgo.Broker, epoch int32, acks []acknowledgement,
+) (acquired []acknowledgement, ok bool) {
 	p := kmsg.ShareFetchRequestTopicPartition{Partition: m.partition}
 	for _, a := range acks {
 		p.AcknowledgementBatches = append(p.AcknowledgementBatches,
-			kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.offset, LastOffset: a.offset, AcknowledgeTypes: []int8{a.kind}})
+			kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+				FirstOffset:      a.offset,
+				LastOffset:       a.offset,
+				AcknowledgeTypes: []int8{a.kind},
+			})
 	}
 	sent := time.Now()
 	response, err := broker.Request(ctx, &kmsg.ShareFetchRequest{
-		GroupID: new(shareGroup), MemberID: &m.id, ShareSessionEpoch: epoch, MaxWaitMillis: 200, MinBytes: 1, MaxBytes: 1 << 20,
-		MaxRecords: 1 + m.rng.Int32N(60), BatchSize: 1 + m.rng.Int32N(30), ShareAcquireMode: int8(m.rng.IntN(2)),
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: m.w.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{p}}},
+		GroupID:           new(shareGroup),
+		MemberID:          &m.id,
+		ShareSessionEpoch: epoch,
+		MaxWaitMillis:     200,
+		MinBytes:          1,
+		MaxBytes:          1 << 20,
+		MaxRecords:        1 + m.rng.Int32N(60),
+		BatchSize:         1 + m.rng.Int32N(30),
+		ShareAcquireMode:  int8(m.rng.IntN(2)),
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    m.w.topicID,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{p},
+		}},
 	})
 	resp, _ := response.(*kmsg.ShareFetchResponse)
 	if err != nil || resp.ErrorCode != 0 || len(resp.Topics) == 0 {
@@ -135,15 +151,24 @@ func (m *shareMember) fetch(ctx context.Context, broker *kgo.Broker, epoch int32
 	return acquired, entry.ErrorCode == 0
 }
 
-func (m *shareMember) acknowledge(ctx context.Context, broker *kgo.Broker, epoch int32, acks []acknowledgement) (ok bool) {
+func (m *shareMember) acknowledge(
+	ctx context.Context, broker *kgo.Broker, epoch int32, acks []acknowledgement,
+) (ok bool) {
 	p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: m.partition}
 	for _, a := range acks {
 		p.AcknowledgementBatches = append(p.AcknowledgementBatches,
-			kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.offset, LastOffset: a.offset, AcknowledgeTypes: []int8{a.kind}})
+			kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
+				FirstOffset:      a.offset,
+				LastOffset:       a.offset,
+				AcknowledgeTypes: []int8{a.kind},
+			})
 	}
 	response, err := broker.Request(ctx, &kmsg.ShareAcknowledgeRequest{
 		GroupID: new(shareGroup), MemberID: &m.id, ShareSessionEpoch: epoch, IsRenewAck: acks[0].kind == ackRenew,
-		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: m.w.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p}}},
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{
+			TopicID:    m.w.topicID,
+			Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p},
+		}},
 	})
 	resp, _ := response.(*kmsg.ShareAcknowledgeResponse)
 	code := kerr.NetworkException.Code
@@ -185,8 +210,9 @@ func (h *shareHistory) recordDelivery(id recordID, sent time.Time) {
 	defer h.mu.Unlock()
 	r := h.records[id]
 	if !r.confirmed.IsZero() && r.confirmed.Before(sent) {
-		h.violations = append(h.violations, fmt.Sprintf("%s: t-%d offset %d was requested and delivered %v after its confirmation",
-			sent.Format(time.StampMilli), id.partition, id.offset, sent.Sub(r.confirmed)))
+		h.violations = append(h.violations,
+			fmt.Sprintf("%s: t-%d offset %d was requested and delivered %v after its confirmation",
+				sent.Format(time.StampMilli), id.partition, id.offset, sent.Sub(r.confirmed)))
 	}
 	r.deliveries++
 	h.records[id] = r
@@ -228,14 +254,16 @@ func (h *shareHistory) verify(t *testing.T, deadLetters map[recordID]bool) {
 			id := recordID{int32(partition), offset}
 			r := h.records[id]
 			if !r.mayBeAccepted && !deadLetters[id] {
-				h.violations = append(h.violations, fmt.Sprintf("t-%d offset %d is lost after %d deliveries", partition, offset, r.deliveries))
+				h.violations = append(h.violations, fmt.Sprintf("t-%d offset %d is lost after %d deliveries",
+					partition, offset, r.deliveries))
 			}
 			if total++; r.deliveries > 1 {
 				redelivered++
 			}
 		}
 	}
-	t.Logf("%d records, %d redelivered, %d dead-lettered; failed acknowledgements: %v", total, redelivered, len(deadLetters), h.ackErrors)
+	t.Logf("%d records, %d redelivered, %d dead-lettered; failed acknowledgements: %v",
+		total, redelivered, len(deadLetters), h.ackErrors)
 	require.Empty(t, h.violations[:min(len(h.violations), 20)], "%d violations", len(h.violations))
 	require.NotEmpty(t, deadLetters)
 	require.Positive(t, redelivered)

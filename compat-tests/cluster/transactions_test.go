@@ -76,7 +76,9 @@ func (p *txnProducer) runTransaction(ctx context.Context, name string, commit bo
 
 func TestTransactionsAreAtomicWhileBrokersFail(t *testing.T) {
 	rng := newSeededRand(t, 1)
-	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 3, "transaction.state.log.num.partitions=6")).Nodes
+	nodes := brokerproc.StartCluster(t, brokerproc.SingleController(
+		brokerproc.MiniKafka, 3, "transaction.state.log.num.partitions=6",
+	)).Nodes
 	addrs := []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}
 	admin := kadm.NewClient(newClient(t, addrs))
 	minISR := "2"
@@ -116,7 +118,8 @@ func TestTransactionsAreAtomicWhileBrokersFail(t *testing.T) {
 		for name, f := range p.outcomes {
 			counts[f]++
 			for partition := range seen {
-				require.Equal(t, seen[0][name], seen[partition][name], "transaction %s is not atomic: partition %d differs from partition 0", name, partition)
+				require.Equal(t, seen[0][name], seen[partition][name],
+					"transaction %s is not atomic: partition %d differs from partition 0", name, partition)
 			}
 			switch f {
 			case committed:
@@ -129,7 +132,8 @@ func TestTransactionsAreAtomicWhileBrokersFail(t *testing.T) {
 		}
 		t.Logf("%s: the longest transaction took %v", p.id, p.maxDuration.Round(time.Millisecond))
 	}
-	t.Logf("transactions: %d committed, %d aborted, %d with unknown outcome", counts[committed], counts[aborted], counts[unknown])
+	t.Logf("transactions: %d committed, %d aborted, %d with unknown outcome",
+		counts[committed], counts[aborted], counts[unknown])
 }
 
 // readCommitted waits until no transaction is open in a partition, then counts each committed

@@ -17,9 +17,12 @@ import (
 func localProviders(allowed string) []string {
 	return []string{
 		"config.providers=file,dir,env",
-		"config.providers.file.class=" + kafkaProviderPackage + "FileConfigProvider", "config.providers.file.param.allowed.paths=" + allowed,
-		"config.providers.dir.class=" + kafkaProviderPackage + "DirectoryConfigProvider", "config.providers.dir.param.allowed.paths=" + allowed,
-		"config.providers.env.class=" + kafkaProviderPackage + "EnvVarConfigProvider", "config.providers.env.param.allowlist.pattern=PROVIDED_.*",
+		"config.providers.file.class=" + kafkaProviderPackage + "FileConfigProvider",
+		"config.providers.file.param.allowed.paths=" + allowed,
+		"config.providers.dir.class=" + kafkaProviderPackage + "DirectoryConfigProvider",
+		"config.providers.dir.param.allowed.paths=" + allowed,
+		"config.providers.env.class=" + kafkaProviderPackage + "EnvVarConfigProvider",
+		"config.providers.env.param.allowlist.pattern=PROVIDED_.*",
 	}
 }
 
@@ -30,12 +33,17 @@ func TestLocalProvidersMatchKafka(t *testing.T) {
 	file := writeFile(t, filepath.Join(dir, "p"), "retention : 1234567\npassword=secret\n")
 	writeFile(t, filepath.Join(dir, "connections"), "500")
 	settings := []string{
-		"num.partitions=${env:PROVIDED_PARTITIONS}", "log.retention.ms=${file:" + file + ":retention}", "max.connections=${dir:" + dir + ":connections}",
-		"ssl.key.password=${file:" + file + ":password}", "broker.rack=${env:PROVIDED_ZONE}-${dir:" + dir + ":connections}-${undeclared:x}",
+		"num.partitions=${env:PROVIDED_PARTITIONS}", "log.retention.ms=${file:" + file + ":retention}",
+		"max.connections=${dir:" + dir + ":connections}",
+		"ssl.key.password=${file:" + file + ":password}",
+		"broker.rack=${env:PROVIDED_ZONE}-${dir:" + dir + ":connections}-${undeclared:x}",
 	}
 	properties := append(localProviders(dir), settings...)
 	var described [2]map[string]string
-	for i, b := range []*brokerproc.Broker{brokerproc.Start(t, properties...), brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.ApacheKafka, 1, properties...)).Nodes[0]} {
+	for i, b := range []*brokerproc.Broker{
+		brokerproc.Start(t, properties...),
+		brokerproc.StartCluster(t, brokerproc.CombinedNodes(brokerproc.ApacheKafka, 1, properties...)).Nodes[0],
+	} {
 		client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 		check(t, err)
 		t.Cleanup(client.Close)
@@ -66,8 +74,11 @@ func TestReferencesCannotEscapeAllowedPaths(t *testing.T) {
 	allowed := filepath.Join(parent, "allowed")
 	check(t, os.Mkdir(allowed, 0o700))
 	check(t, os.Symlink(writeFile(t, filepath.Join(parent, "outside"), "rack=a"), allowed+"/link"))
-	for _, reference := range []string{"${file:DIR/../outside:rack}", "${file:DIR/link:rack}", "${dir:DIR/..:outside}", "${dir:DIR:link}"} {
-		b, err := brokerproc.New(t.TempDir(), append(localProviders(allowed), "broker.rack="+strings.ReplaceAll(reference, "DIR", allowed))...)
+	for _, reference := range []string{
+		"${file:DIR/../outside:rack}", "${file:DIR/link:rack}", "${dir:DIR/..:outside}", "${dir:DIR:link}",
+	} {
+		b, err := brokerproc.New(t.TempDir(), append(localProviders(allowed),
+			"broker.rack="+strings.ReplaceAll(reference, "DIR", allowed))...)
 		check(t, err)
 		if err := b.Run(); err == nil || !strings.Contains(b.Log(), "is not allowed") {
 			_ = b.Kill()

@@ -62,19 +62,31 @@ func newNode(t *testing.T, s *store) *node {
 	writeFile(t, filepath.Join(n.Dir, "broker.log"), "") // awaitLog reads it before the first start.
 	n.TLS = trusting(n.old.ca + n.next.ca)
 	n.httpAddress, _ = freeAddr(t)
-	n.document = map[string]string{"limit": "100000", "rack": "a", "password": adminPassword, "key": n.old.key, "chain": n.old.chain, "ca": n.old.ca}
+	n.document = map[string]string{
+		"limit":    "100000",
+		"rack":     "a",
+		"password": adminPassword,
+		"key":      n.old.key,
+		"chain":    n.old.chain,
+		"ca":       n.old.ca,
+	}
 	ref := func(key string) string { return s.reference("broker", key) }
 	check(t, n.Configure(append(s.declaration(),
 		"listeners=SASL_SSL://"+n.Addr+",CONTROLLER://"+n.ControllerAddr, "advertised.listeners=SASL_SSL://"+n.Addr,
 		"listener.security.protocol.map=SASL_SSL:SASL_SSL,CONTROLLER:SSL",
 		"listener.name.controller.ssl.client.auth=required",
-		"inter.broker.listener.name=SASL_SSL", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		fmt.Sprintf(`listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required username="admin" password="%s" user_admin="%[1]s";`, ref("password")),
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin;User:CN=node",
+		"inter.broker.listener.name=SASL_SSL", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
+		fmt.Sprintf(
+			`listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required username="admin" password="%s" user_admin="%[1]s";`,
+			ref("password")),
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:admin;User:CN=node",
 		"ssl.keystore.type=PEM", "ssl.keystore.key="+ref("key"), "ssl.keystore.certificate.chain="+ref("chain"),
 		"ssl.truststore.type=PEM", "ssl.truststore.certificates="+ref("ca"),
 		"message.max.bytes="+ref("limit"), "broker.rack="+ref("rack"),
-		"minikafka.config.reload.ms="+strconv.Itoa(int(reloadInterval.Milliseconds())), "minikafka.http.listeners="+n.httpAddress,
+		"minikafka.config.reload.ms="+strconv.Itoa(int(reloadInterval.Milliseconds())),
+		"minikafka.http.listeners="+n.httpAddress,
 	)...))
 	return n
 }
@@ -82,7 +94,8 @@ func newNode(t *testing.T, s *store) *node {
 // connect creates a client that counts its connections, and the topic "t".
 func (n *node) connect() {
 	var err error
-	n.client, err = kgo.NewClient(kgo.SeedBrokers(n.Addr), kgo.SASL(plain.Auth{User: "admin", Pass: adminPassword}.AsMechanism()),
+	n.client, err = kgo.NewClient(kgo.SeedBrokers(n.Addr),
+		kgo.SASL(plain.Auth{User: "admin", Pass: adminPassword}.AsMechanism()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.DisableIdempotentWrite(), kgo.AllowAutoTopicCreation(),
 		kgo.ConnIdleTimeout(5*waitTimeout), kgo.RequestTimeoutOverhead(waitTimeout),
 		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -130,7 +143,11 @@ func (n *node) awaitLog(text string, action func()) {
 
 func describeBroker(t *testing.T, client kmsg.Requestor) (configs []kmsg.DescribeConfigsResponseResourceConfig) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms, req.Resources = true, []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}}
+	req.IncludeSynonyms = true
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker,
+		ResourceName: "1",
+	}}
 	resp, err := req.RequestWith(t.Context(), client)
 	check(t, err)
 	check(t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
@@ -191,11 +208,14 @@ func (n *node) runCLI(declaration []string, password string, args ...string) (st
 	check(n.t, err)
 	dir := n.t.TempDir()
 	properties := append([]string{
-		"security.protocol=SASL_SSL", "sasl.mechanism=PLAIN", `sasl.jaas.config=PlainLoginModule required username="admin" password="` + password + `";`,
-		"ssl.truststore.type=PEM", "ssl.truststore.location=" + writeFile(n.t, filepath.Join(dir, "ca.pem"), n.old.ca+n.next.ca),
+		"security.protocol=SASL_SSL", "sasl.mechanism=PLAIN",
+		`sasl.jaas.config=PlainLoginModule required username="admin" password="` + password + `";`,
+		"ssl.truststore.type=PEM",
+		"ssl.truststore.location=" + writeFile(n.t, filepath.Join(dir, "ca.pem"), n.old.ca+n.next.ca),
 	}, declaration...)
 	file := writeFile(n.t, filepath.Join(dir, "client.properties"), strings.Join(properties, "\n"))
-	out, err := exec.Command(binary, append(args, "--bootstrap-server", n.Addr, "--command-config", file)...).CombinedOutput()
+	out, err := exec.Command(binary, append(args, "--bootstrap-server", n.Addr, "--command-config", file)...).
+		CombinedOutput()
 	n.output.Write(out)
 	return string(out), err
 }
@@ -210,7 +230,8 @@ func (n *node) requireNoSecrets(secrets ...string) {
 		}
 		return err
 	}))
-	secrets = append(secrets, adminPassword, n.store.credential, strings.Split(n.old.key, "\n")[2], strings.Split(n.next.key, "\n")[2])
+	secrets = append(secrets, adminPassword, n.store.credential, strings.Split(n.old.key, "\n")[2],
+		strings.Split(n.next.key, "\n")[2])
 	for name, text := range texts {
 		for _, secret := range secrets {
 			if secret != "" && strings.Contains(text, secret) {

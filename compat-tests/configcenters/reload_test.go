@@ -23,7 +23,12 @@ const (
 )
 
 func TestSecuredBrokerFollowsStore(t *testing.T) {
-	for name, start := range map[string]func(*testing.T) *store{"etcd": startEtcd, "consul": startConsul, "vault": startVault, "configmap": mountConfigMap} {
+	for name, start := range map[string]func(*testing.T) *store{
+		"etcd":      startEtcd,
+		"consul":    startConsul,
+		"vault":     startVault,
+		"configmap": mountConfigMap,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := newNode(t, start(t))
@@ -62,7 +67,8 @@ func (n *node) checkChangesApply() {
 	check(n.t, n.produce(5000))
 	start := time.Now()
 	n.update("limit", "1000", "rack", "b")
-	n.t.Logf("limit written and applied in %v; the reload interval is %v", time.Since(start).Round(time.Millisecond), reloadInterval)
+	n.t.Logf("limit written and applied in %v; the reload interval is %v",
+		time.Since(start).Round(time.Millisecond), reloadInterval)
 	if err := n.produce(5000); !errors.Is(err, kerr.MessageTooLarge) {
 		n.t.Fatalf("produce above the new limit returned %v", err)
 	}
@@ -71,7 +77,9 @@ func (n *node) checkChangesApply() {
 		n.t.Fatalf("the read-only broker.rack changed to %s", rack)
 	}
 
-	n.checkFailure(n.old, "connections between nodes would fail", func() { n.store.put("broker", n.with("key", n.next.key, "chain", n.next.chain)) })
+	n.checkFailure(n.old, "connections between nodes would fail", func() {
+		n.store.put("broker", n.with("key", n.next.key, "chain", n.next.chain))
+	})
 	n.update("ca", n.old.ca+n.next.ca)
 	start = time.Now()
 	n.update("key", n.next.key, "chain", n.next.chain)
@@ -99,25 +107,34 @@ func (n *node) checkFailure(serving identity, text string, fault func(), repairs
 
 func (n *node) checkFailuresKeepLastGoodConfig() {
 	s := n.store
-	n.checkFailure(n.next, "does not resolve to a valid INT", func() { s.put("broker", n.with("limit", invalidSecret)) })
+	n.checkFailure(n.next, "does not resolve to a valid INT", func() {
+		s.put("broker", n.with("limit", invalidSecret))
+	})
 	// The valid limit must not be applied without the rest of its document.
-	n.checkFailure(n.next, "listener SASL_SSL", func() { s.put("broker", n.with("limit", "2000", "key", invalidSecret)) })
+	n.checkFailure(n.next, "listener SASL_SSL", func() {
+		s.put("broker", n.with("limit", "2000", "key", invalidSecret))
+	})
 	n.checkFailure(n.next, "key not found", func() { s.put("broker", map[string]string{"limit": "2000"}) })
-	n.checkFailure(n.next, "cannot resolve "+s.reference("broker", "rack"), func() { s.put("broker", map[string]string{}) })
+	n.checkFailure(n.next, "cannot resolve "+s.reference("broker", "rack"), func() {
+		s.put("broker", map[string]string{})
+	})
 	n.checkFailure(n.next, "cannot resolve "+s.reference("broker", "rack"), func() { s.remove("broker") })
 	if s.process == nil {
 		return
 	}
 	n.checkFailure(n.next, "access denied", func() { s.setAccess(false) }, func() { s.setAccess(true) })
 	n.checkFailure(n.next, "no response within 5s",
-		func() { check(n.t, s.process.Signal(syscall.SIGSTOP)) }, func() { check(n.t, s.process.Signal(syscall.SIGCONT)) })
+		func() { check(n.t, s.process.Signal(syscall.SIGSTOP)) }, func() {
+			check(n.t, s.process.Signal(syscall.SIGCONT))
+		})
 }
 
 // awaitCLI runs the CLI with the password from the store until its output contains want.
 func (n *node) awaitCLI(want string, args ...string) {
 	n.t.Helper()
 	await(n.t, func() error {
-		if out, _ := n.runCLI(n.store.declaration(), n.store.reference("broker", "password"), args...); !strings.Contains(out, want) {
+		out, _ := n.runCLI(n.store.declaration(), n.store.reference("broker", "password"), args...)
+		if !strings.Contains(out, want) {
 			return fmt.Errorf("the output of %v lacks %q: %s", args, want, out)
 		}
 		return nil
@@ -126,14 +143,18 @@ func (n *node) awaitCLI(want string, args ...string) {
 
 func (n *node) checkCLI() {
 	n.awaitCLI("message.max.bytes", "config", "show", "--all")
-	n.awaitCLI("only in the static configuration", "config", "set", "max.connections.per.ip.overrides="+n.store.reference("broker", "password"))
+	n.awaitCLI("only in the static configuration", "config", "set",
+		"max.connections.per.ip.overrides="+n.store.reference("broker", "password"))
 }
 
 // checkApply applies a state document from the store that takes a password from the store.
 func (n *node) checkApply() {
 	s := n.store
 	apply := func() (string, error) {
-		return n.runCLI(s.declaration(), s.reference("broker", "password"), "apply", "-f", "store:"+s.prefix+"state", "--prune", "--allow-data-loss")
+		return n.runCLI(
+			s.declaration(), s.reference("broker", "password"), "apply", "-f", "store:"+s.prefix+"state", "--prune",
+			"--allow-data-loss",
+		)
 	}
 	n.update("limit", "100000") // Internal topics need larger batches.
 	s.put("users", map[string]string{"alice": alicePassword})
@@ -151,14 +172,16 @@ acls: [{principal: "User:alice", allow: [write], topic: shop., patternType: pref
 	})
 	// None of these faults may prune the topic.
 	for _, fault := range []func(){
-		func() { s.remove("users") }, func() { s.putText("state", "topics: [") }, func() { s.putText("state", "") }, func() { s.remove("state") },
+		func() { s.remove("users") }, func() { s.putText("state", "topics: [") }, func() { s.putText("state", "") },
+		func() { s.remove("state") },
 	} {
 		fault()
 		if out, err := apply(); err == nil {
 			n.t.Fatalf("apply succeeded with an unusable source: %s", out)
 		}
 	}
-	alice, err := kgo.NewClient(kgo.SeedBrokers(n.Addr), kgo.DialTLSConfig(n.TLS), kgo.RecordDeliveryTimeout(waitTimeout),
+	alice, err := kgo.NewClient(kgo.SeedBrokers(n.Addr), kgo.DialTLSConfig(n.TLS),
+		kgo.RecordDeliveryTimeout(waitTimeout),
 		kgo.SASL(scram.Auth{User: "alice", Pass: alicePassword}.AsSha256Mechanism()))
 	check(n.t, err)
 	defer alice.Close()
@@ -174,7 +197,8 @@ func (n *node) checkStartFailsWithoutStore() {
 	}
 	n.awaitMetric(reloadFailing, 1)
 	await(n.t, func() error {
-		if out, _ := n.runCLI(nil, adminPassword, "cluster", "health"); !strings.Contains(out, "failed to reload its config providers") {
+		out, _ := n.runCLI(nil, adminPassword, "cluster", "health")
+		if !strings.Contains(out, "failed to reload its config providers") {
 			return fmt.Errorf("cluster health: %s", out)
 		}
 		return nil
@@ -185,7 +209,8 @@ func (n *node) checkStartFailsWithoutStore() {
 	start := len(n.Log())
 	err := n.Run()
 	lines := strings.Split(strings.TrimSpace(n.Log()[start:]), "\n")
-	if last := lines[len(lines)-1]; err == nil || !strings.Contains(last, "cannot resolve "+n.store.reference("broker", "rack")) ||
+	last := lines[len(lines)-1]
+	if err == nil || !strings.Contains(last, "cannot resolve "+n.store.reference("broker", "rack")) ||
 		n.store.process != nil && !strings.Contains(last, "retried for 500ms") {
 		n.t.Fatalf("start without the store: %v", err)
 	}

@@ -122,7 +122,10 @@ func newServer(t *testing.T) *server {
 	s.address, s.port = freeAddr(t)
 	s.ca, s.keystore, err = brokerproc.WriteCertificates(s.dir)
 	check(t, err)
-	s.client = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{TLSClientConfig: trusting(readFile(t, s.ca)), DisableKeepAlives: true}}
+	s.client = &http.Client{
+		Timeout:   waitTimeout,
+		Transport: &http.Transport{TLSClientConfig: trusting(readFile(t, s.ca)), DisableKeepAlives: true},
+	}
 	return s
 }
 
@@ -147,7 +150,11 @@ func (s *server) start(program string, args ...string) *store {
 			s.t.Logf("%s log tail:\n%s", program, text[max(0, len(text)-2000):])
 		}
 	})
-	return &store{class: program, process: cmd.Process, params: []string{"url=https://127.0.0.1:1,https://" + s.address, "ssl.ca.location=" + s.ca}}
+	return &store{
+		class:   program,
+		process: cmd.Process,
+		params:  []string{"url=https://127.0.0.1:1,https://" + s.address, "ssl.ca.location=" + s.ca},
+	}
 }
 
 // call sends a request, with body as JSON unless it is a string, until it succeeds, and returns the
@@ -191,12 +198,16 @@ func (s *server) useToken(st *store, token string) {
 func startEtcd(t *testing.T) *store {
 	s := newServer(t)
 	peer, _ := freeAddr(t)
-	st := s.start("etcd", "--listen-client-urls=https://"+s.address, "--advertise-client-urls=https://"+s.address, "--listen-peer-urls=http://"+peer,
+	st := s.start("etcd", "--listen-client-urls=https://"+s.address, "--advertise-client-urls=https://"+s.address,
+		"--listen-peer-urls=http://"+peer,
 		"--cert-file="+s.keystore, "--key-file="+s.keystore, "--bcrypt-cost=4")
-	flags := []string{"--endpoints=https://" + s.address, "--cacert=" + s.ca, "--dial-timeout=60s", "--command-timeout=60s"}
+	flags := []string{
+		"--endpoints=https://" + s.address, "--cacert=" + s.ca, "--dial-timeout=60s", "--command-timeout=60s",
+	}
 	etcdctl := func(args ...string) {
 		t.Helper()
-		if out, err := exec.Command(filepath.Join(s.bin, "etcdctl"), append(flags, args...)...).CombinedOutput(); err != nil {
+		out, err := exec.Command(filepath.Join(s.bin, "etcdctl"), append(flags, args...)...).CombinedOutput()
+		if err != nil {
 			t.Fatalf("etcdctl %s: %v: %s", args[0], err, out)
 		}
 	}
@@ -209,7 +220,8 @@ func startEtcd(t *testing.T) *store {
 		etcdctl(strings.Fields(command)...)
 	}
 	flags = append(flags, "--user=root:root")
-	st.params = append(st.params, "username=kafka", "password.file="+writeFile(t, filepath.Join(s.dir, "password"), st.credential))
+	st.params = append(st.params, "username=kafka",
+		"password.file="+writeFile(t, filepath.Join(s.dir, "password"), st.credential))
 	st.putText = func(name, text string) { etcdctl("put", st.prefix+name, text) }
 	st.put = st.putProperties
 	st.remove = func(name string) { etcdctl("del", st.prefix+name) }
@@ -219,6 +231,7 @@ func startEtcd(t *testing.T) *store {
 	return st
 }
 
+//nolint:lll // multi-line string literal
 func startConsul(t *testing.T) *store {
 	const root = "6f1f0c3e-5d0b-4b57-9d3e-0a4f4f1f7a11"
 	s := newServer(t)
@@ -232,8 +245,13 @@ func startConsul(t *testing.T) *store {
 		disable_update_check = true
 		performance { raft_multiplier = 1 }
 		acl { enabled = true, default_policy = "deny", tokens { master = %q } }`, s.port, rpc, gossip, s.keystore, root))
-	s.call(root, http.MethodPut, "/v1/acl/policy", map[string]any{"Name": "reader", "Rules": `key_prefix "kafka/" { policy = "read" }`})
-	token := s.call(root, http.MethodPut, "/v1/acl/token", map[string]any{"Policies": []any{map[string]any{"Name": "reader"}}})
+	s.call(root, http.MethodPut, "/v1/acl/policy", map[string]any{
+		"Name":  "reader",
+		"Rules": `key_prefix "kafka/" { policy = "read" }`,
+	})
+	token := s.call(root, http.MethodPut, "/v1/acl/token", map[string]any{"Policies": []any{map[string]any{
+		"Name": "reader",
+	}}})
 	s.useToken(st, token["SecretID"].(string))
 	st.prefix = "kafka/"
 	st.putText = func(name, text string) { s.call(root, http.MethodPut, "/v1/kv/kafka/"+name, text) }
@@ -258,8 +276,13 @@ func startVault(t *testing.T) *store {
 	keys := s.call("", http.MethodPut, "/v1/sys/init", map[string]any{"secret_shares": 1, "secret_threshold": 1})
 	root := keys["root_token"].(string)
 	s.call("", http.MethodPut, "/v1/sys/unseal", map[string]any{"key": keys["keys"].([]any)[0]})
-	s.call(root, http.MethodPost, "/v1/sys/mounts/secret", map[string]any{"type": "kv", "options": map[string]any{"version": "2"}})
-	s.call(root, http.MethodPut, "/v1/sys/policies/acl/reader", map[string]any{"policy": `path "secret/data/kafka/*" { capabilities = ["read"] }`})
+	s.call(root, http.MethodPost, "/v1/sys/mounts/secret", map[string]any{
+		"type":    "kv",
+		"options": map[string]any{"version": "2"},
+	})
+	s.call(root, http.MethodPut, "/v1/sys/policies/acl/reader", map[string]any{
+		"policy": `path "secret/data/kafka/*" { capabilities = ["read"] }`,
+	})
 	token := s.call(root, http.MethodPost, "/v1/auth/token/create", map[string]any{"policies": []string{"reader"}})
 	s.useToken(st, token["auth"].(map[string]any)["client_token"].(string))
 	st.prefix = "secret/kafka/"

@@ -20,7 +20,9 @@ import (
 // in all codecs and a compacted topic. Both tools inspect the files before log recovery. The broker
 // then recovers and the workload resumes.
 func TestDumpLogSegmentsAcceptsSegmentsAfterKill(t *testing.T) {
-	b, err := brokerproc.New(t.TempDir(), append([]string{"log.flush.offset.checkpoint.interval.ms=300"}, cleanerProperties...)...)
+	b, err := brokerproc.New(
+		t.TempDir(), append([]string{"log.flush.offset.checkpoint.interval.ms=300"}, cleanerProperties...)...,
+	)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
 	data := filepath.Join(b.Dir, "data")
@@ -31,7 +33,10 @@ func TestDumpLogSegmentsAcceptsSegmentsAfterKill(t *testing.T) {
 		if incarnation == 0 {
 			createTopic(ctx, t, b.Addr, "plain", nil)
 			createTopic(ctx, t, b.Addr, "txn", nil)
-			createTopic(ctx, t, b.Addr, "short", map[string]string{"retention.bytes": "1000000", "file.delete.delay.ms": "0"})
+			createTopic(ctx, t, b.Addr, "short", map[string]string{
+				"retention.bytes":      "1000000",
+				"file.delete.delay.ms": "0",
+			})
 			createTopic(ctx, t, b.Addr, "compacted", map[string]string{
 				"cleanup.policy": "compact", "delete.retention.ms": "200", "file.delete.delay.ms": "100", "min.cleanable.dirty.ratio": "0.01",
 			})
@@ -96,7 +101,8 @@ func startLoad(ctx context.Context, t *testing.T, addr, group string) (stop func
 		cl := l.newClient(kgo.TransactionalID(id), kgo.TransactionTimeout(30*time.Second))
 		l.writers.Go(func() { l.writeTransactions(cl, id) })
 	}
-	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID("once"), kgo.TransactionTimeout(30*time.Second),
+	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID("once"),
+		kgo.TransactionTimeout(30*time.Second),
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics("plain"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchMaxBytes(20_000), kgo.SessionTimeout(6*time.Second), kgo.RetryTimeout(2*time.Second))
 	require.NoError(t, err)
@@ -136,7 +142,11 @@ func (l *loadGenerator) writeKeys(topic string, producers []*kgo.Client) {
 		records := make([]*kgo.Record, 30)
 		for j := range records {
 			value[j]++
-			records[j] = &kgo.Record{Topic: topic, Key: fmt.Appendf(nil, "key %d", (i*30+j)%500), Value: append([]byte(nil), value...)}
+			records[j] = &kgo.Record{
+				Topic: topic,
+				Key:   fmt.Appendf(nil, "key %d", (i*30+j)%500),
+				Value: append([]byte(nil), value...),
+			}
 			if j%7 == 0 {
 				records[j].Value = nil
 			}
@@ -154,7 +164,11 @@ func (l *loadGenerator) writeTransactions(cl *kgo.Client, id string) {
 			return
 		}
 		for _, topic := range []string{"txn", "compacted"} {
-			if cl.ProduceSync(l.ctx, &kgo.Record{Topic: topic, Key: fmt.Appendf(nil, "%s %d", id, i%9), Value: []byte(id)}).FirstErr() == nil {
+			if cl.ProduceSync(l.ctx, &kgo.Record{
+				Topic: topic,
+				Key:   fmt.Appendf(nil, "%s %d", id, i%9),
+				Value: []byte(id),
+			}).FirstErr() == nil {
 				l.countAcknowledged(topic, 1)
 			}
 		}

@@ -29,13 +29,20 @@ var knownDifferences = []struct {
 	line   *regexp.Regexp
 	reason string
 }{
-	{regexp.MustCompile(`^Ignoring unknown file `), "DumpLogSegments does not read checkpoints and partition.metadata; dump-log does"},
-	{regexp.MustCompile(`^  -1 is followed by \d+$`), "DumpLogSegments reports an offset gap at the start of every segment after the first"},
+	{
+		regexp.MustCompile(`^Ignoring unknown file `),
+		"DumpLogSegments does not read checkpoints and partition.metadata; dump-log does",
+	},
+	{
+		regexp.MustCompile(`^  -1 is followed by \d+$`),
+		"DumpLogSegments reports an offset gap at the start of every segment after the first",
+	},
 }
 
 // cleanerProperties make compaction and retention run frequently.
 var cleanerProperties = []string{
-	"log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0.01", "log.segment.bytes=1048576", "log.index.interval.bytes=1024",
+	"log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0.01", "log.segment.bytes=1048576",
+	"log.index.interval.bytes=1024",
 	"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=500", "group.initial.rebalance.delay.ms=0",
 	"offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
 }
@@ -46,7 +53,9 @@ var codecs = []kgo.CompressionCodec{
 
 func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	}, opts...)...)
 	require.NoError(t, err)
 	t.Cleanup(cl.Close)
 	return cl
@@ -74,7 +83,11 @@ func produceKeyedRecords(ctx context.Context, t *testing.T, addr, topic string) 
 		cl := newClient(t, addr, kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(60_000))
 		var records []*kgo.Record
 		for i := range 4000 {
-			rec := &kgo.Record{Topic: topic, Key: fmt.Appendf(nil, "key %d", r.IntN(700)), Value: fmt.Appendf(nil, "value %d %x", i, r.Uint64())}
+			rec := &kgo.Record{
+				Topic: topic,
+				Key:   fmt.Appendf(nil, "key %d", r.IntN(700)),
+				Value: fmt.Appendf(nil, "value %d %x", i, r.Uint64()),
+			}
 			if r.IntN(5) == 0 {
 				rec.Value = nil
 				delete(last, string(rec.Key))
@@ -111,7 +124,9 @@ func readAll(ctx context.Context, t *testing.T, addr, topic string) (last map[st
 	require.NoError(t, err)
 	end, ok := ends.Lookup(topic, 0)
 	require.True(t, ok)
-	cl := newClient(t, addr, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	cl := newClient(t, addr, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {
+		0: kgo.NewOffset().AtStart(),
+	}}))
 	last = map[string]string{}
 	for nextOffset := int64(0); nextOffset < end.Offset; {
 		fetches := cl.PollFetches(ctx)
@@ -134,11 +149,18 @@ func readAll(ctx context.Context, t *testing.T, addr, topic string) (last map[st
 func produceTransactions(ctx context.Context, t *testing.T, addr, topic string) {
 	t.Helper()
 	for i, codec := range codecs {
-		cl := newClient(t, addr, kgo.TransactionalID("dumplog"), kgo.TransactionTimeout(time.Minute), kgo.ProducerBatchCompression(codec))
+		cl := newClient(
+			t, addr, kgo.TransactionalID("dumplog"), kgo.TransactionTimeout(time.Minute),
+			kgo.ProducerBatchCompression(codec),
+		)
 		for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
 			require.NoError(t, cl.BeginTransaction())
 			for j := range 5 {
-				rec := &kgo.Record{Topic: topic, Key: fmt.Appendf(nil, "key %d", j), Value: fmt.Appendf(nil, "txn %d", i)}
+				rec := &kgo.Record{
+					Topic: topic,
+					Key:   fmt.Appendf(nil, "key %d", j),
+					Value: fmt.Appendf(nil, "txn %d", i),
+				}
 				require.NoError(t, cl.ProduceSync(ctx, rec).FirstErr())
 			}
 			require.NoError(t, cl.EndTransaction(ctx, end))
@@ -151,7 +173,8 @@ func produceTransactions(ctx context.Context, t *testing.T, addr, topic string) 
 // written in both committed and aborted transactions.
 func commitTransactionalOffsets(ctx context.Context, t *testing.T, addr, from, to string) {
 	t.Helper()
-	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID("once"), kgo.TransactionTimeout(time.Minute),
+	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addr), kgo.TransactionalID("once"),
+		kgo.TransactionTimeout(time.Minute),
 		kgo.ConsumerGroup("once"), kgo.ConsumeTopics(from), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchMaxBytes(50_000))
 	require.NoError(t, err)
@@ -160,7 +183,9 @@ func commitTransactionalOffsets(ctx context.Context, t *testing.T, addr, from, t
 		fetches := session.PollRecords(ctx, 50)
 		require.NoError(t, fetches.Err())
 		require.NoError(t, session.Begin())
-		require.NoError(t, session.ProduceSync(ctx, &kgo.Record{Topic: to, Key: fmt.Appendf(nil, "read %d", fetches.NumRecords())}).FirstErr())
+		require.NoError(t,
+			session.ProduceSync(ctx, &kgo.Record{Topic: to, Key: fmt.Appendf(nil, "read %d", fetches.NumRecords())}).
+				FirstErr())
 		commit := kgo.TransactionEndTry(i%3 != 1)
 		committed, err := session.End(ctx, commit)
 		require.NoError(t, err)
@@ -211,7 +236,10 @@ func triggerRetention(ctx context.Context, t *testing.T, addr string) {
 func consumeAsGroup(ctx context.Context, t *testing.T, addr, topic string) {
 	t.Helper()
 	for _, group := range []string{"stays", "goes"} {
-		cl := newClient(t, addr, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		cl := newClient(
+			t, addr, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		)
 		// Polls also return errors while the coordinator loads.
 		for cl.PollRecords(ctx, 100).NumRecords() == 0 {
 			require.NoError(t, ctx.Err(), "group %s consumed no records", group)
@@ -272,7 +300,9 @@ func runCommand(t *testing.T, name string, args ...string) (out, errOut string, 
 
 func runDumpLogSegments(t *testing.T, args ...string) (out, errOut string) {
 	t.Helper()
-	out, errOut, code := runCommand(t, "../apache-kafka", append([]string{"tool", "org.apache.kafka.tools.DumpLogSegments"}, args...)...)
+	out, errOut, code := runCommand(
+		t, "../apache-kafka", append([]string{"tool", "org.apache.kafka.tools.DumpLogSegments"}, args...)...,
+	)
 	require.Zero(t, code, errOut)
 	return out, errOut
 }
@@ -385,7 +415,8 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 	c.compare(t, glob(t, dataDir, "__consumer_offsets-*/*.log"), "--offsets-decoder")
 	c.compare(t, glob(t, dataDir, "__transaction_state-*/*.log"), "--transaction-log-decoder")
 	// Only dump-log supports checkpoint and partition.metadata files.
-	metadataFiles := append(glob(t, dataDir, "*-checkpoint"), glob(t, dataDir, "compacted-0/leader-epoch-checkpoint", "compacted-0/partition.metadata")...)
+	metadataFiles := append(glob(t, dataDir, "*-checkpoint"),
+		glob(t, dataDir, "compacted-0/leader-epoch-checkpoint", "compacted-0/partition.metadata")...)
 	out, errOut, code := runCommand(t, c.binary, "dump-log", "--files", strings.Join(metadataFiles, ","))
 	require.Zero(t, code, errOut)
 	require.Regexp(t, `topic: compacted partition: 0 offset: \d+\n`, out)
@@ -394,7 +425,8 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 }
 
 func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
-	b := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, cleanerProperties...)).Nodes[0]
+	b := brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, cleanerProperties...)).
+		Nodes[0]
 	data := filepath.Join(b.Dir, "data")
 	runWorkload(t, b.Addr, data)
 	require.NoError(t, b.Stop())
@@ -404,7 +436,8 @@ func TestDumpLogMatchesKafkaOnKafkaSegments(t *testing.T) {
 // This test runs Apache Kafka's LogCompactionTester against Mini Kafka.
 func TestLogCompactionTesterFindsNoMismatch(t *testing.T) {
 	b := brokerproc.Start(t, cleanerProperties...)
-	out, errOut, code := runCommand(t, "../apache-kafka", "tool", "org.apache.kafka.tools.LogCompactionTester", "--bootstrap-server", b.Addr,
+	out, errOut, code := runCommand(t, "../apache-kafka", "tool", "org.apache.kafka.tools.LogCompactionTester",
+		"--bootstrap-server", b.Addr,
 		"--messages", "300000", "--topics", "1", "--duplicates", "5", "--percent-deletes", "10", "--sleep", "3")
 	require.Zero(t, code, out+errOut)
 	require.Regexp(t, `Validated \d+ values, 0 mismatches`, out)

@@ -63,5 +63,10 @@ func TestCollectorLosesNoLogsAcrossBrokerCrash(t *testing.T) {
 	s.waitFor("all logs are in the file", func() bool { return len(written().missing(total)) == 0 })
 	c := written()
 	s.requireComplete(c, total)
-	s.printResult(commandVersion(t, `version (\S+)`, binary, "--version"), "%d log records produced and consumed, %d duplicates", total, c.duplicates)
+	s.printResult(
+		commandVersion(t, `version (\S+)`, binary, "--version"),
+		"%d log records produced and consumed, %d duplicates",
+		total,
+		c.duplicates,
+	)
 }

@@ -33,9 +33,12 @@ func TestDebeziumDeliversExactlyOnceAcrossBrokerCrash(t *testing.T) {
 	settings, err := os.ReadFile("connect/worker.properties")
 	require.NoError(t, err)
 	worker := filepath.Join(t.TempDir(), "worker.properties")
-	require.NoError(t, os.WriteFile(worker, fmt.Appendf(settings, "bootstrap.servers=%s\nlisteners=http://%s\nplugin.path=%s\n",
-		s.broker.Addr, restAddr, cachePath(t, "debezium")), 0o600))
-	startProcess(t, "connect", javaCommand(t, "500m", "connect/*", "org.apache.kafka.connect.cli.ConnectDistributed", worker)...)
+	require.NoError(t,
+		os.WriteFile(worker, fmt.Appendf(settings, "bootstrap.servers=%s\nlisteners=http://%s\nplugin.path=%s\n",
+			s.broker.Addr, restAddr, cachePath(t, "debezium")), 0o600))
+	startProcess(t, "connect", javaCommand(
+		t, "500m", "connect/*", "org.apache.kafka.connect.cli.ConnectDistributed", worker,
+	)...)
 	connector, err := os.ReadFile("debezium/connector.json")
 	require.NoError(t, err)
 	createConnector(s, restAddr, strings.Replace(string(connector), "PORT", db.port, 1))
@@ -48,7 +51,12 @@ func TestDebeziumDeliversExactlyOnceAcrossBrokerCrash(t *testing.T) {
 	total := s.runWithBrokerCrash(send, recordCounter(t, s.broker.Addr, topic))
 	c := s.consumeAndVerify(s.broker.Addr, topic, total, insertedRowID)
 	require.Zero(t, c.duplicates, "rows written twice")
-	s.printResult(jarVersion(t, "debezium/connector", "debezium-connector-postgres"), "%d rows of PostgreSQL %s exactly once", total, db.version)
+	s.printResult(
+		jarVersion(t, "debezium/connector", "debezium-connector-postgres"),
+		"%d rows of PostgreSQL %s exactly once",
+		total,
+		db.version,
+	)
 }
 
 // insertedRowID returns the row ID in a Debezium change event, or -1 if there is none.
@@ -65,7 +73,9 @@ func insertedRowID(r *kgo.Record) int {
 // accepts it.
 func createConnector(s *scenario, restAddr, config string) {
 	s.waitFor("connector is created", func() bool {
-		request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPut, "http://"+restAddr+"/connectors/orders/config", strings.NewReader(config))
+		request, err := http.NewRequestWithContext(
+			s.t.Context(), http.MethodPut, "http://"+restAddr+"/connectors/orders/config", strings.NewReader(config),
+		)
 		require.NoError(s.t, err)
 		request.Header.Set("Content-Type", "application/json")
 		resp, err := http.DefaultClient.Do(request)
@@ -103,14 +113,18 @@ func startPostgres(s *scenario) database {
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
 	var runAs []string // PostgreSQL does not run as root
 	if os.Geteuid() == 0 {
-		runAs = []string{"setpriv", "--reuid", "postgres", "--regid", "postgres", "--clear-groups", "--pdeathsig", "KILL"}
+		runAs = []string{
+			"setpriv", "--reuid", "postgres", "--regid", "postgres", "--clear-groups", "--pdeathsig", "KILL",
+		}
 		out, err := exec.Command("chown", "postgres", dir).CombinedOutput()
 		require.NoError(t, err, "%s", out)
 	}
-	initdb := append(runAs[:len(runAs):len(runAs)], filepath.Join(bin, "initdb"), "-D", dir, "-U", "postgres", "--auth=trust")
+	initdb := append(runAs[:len(runAs):len(runAs)], filepath.Join(bin, "initdb"), "-D", dir, "-U", "postgres",
+		"--auth=trust")
 	out, err := exec.Command(initdb[0], initdb[1:]...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	startProcess(t, "postgres", append(runAs, filepath.Join(bin, "postgres"), "-D", dir, "-k", dir, "-h", "127.0.0.1", "-p", port, "-c", "wal_level=logical")...)
+	startProcess(t, "postgres", append(runAs, filepath.Join(bin, "postgres"), "-D", dir, "-k", dir, "-h", "127.0.0.1",
+		"-p", port, "-c", "wal_level=logical")...)
 	url := "postgres://postgres@" + addr + "/postgres"
 	s.waitFor("PostgreSQL is ready", func() bool { return exec.Command("psql", "-qc", "select 1", url).Run() == nil })
 	return database{

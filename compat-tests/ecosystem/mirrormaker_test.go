@@ -17,7 +17,9 @@ func TestMirrorMakerCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
 	createTopics(t, east, 3, "prices")
 	t.Setenv("WEST", west)
 	t.Setenv("EAST", east)
-	startProcess(t, "mirrormaker", javaCommand(t, "400m", "connect/*", "org.apache.kafka.connect.mirror.MirrorMaker", "connect/mirror.properties")...)
+	startProcess(t, "mirrormaker", javaCommand(
+		t, "400m", "connect/*", "org.apache.kafka.connect.mirror.MirrorMaker", "connect/mirror.properties",
+	)...)
 	order, price := sequenceProducer(t, west, "orders"), sequenceProducer(t, east, "prices")
 	orders, prices := recordCounter(t, east, "west.orders"), recordCounter(t, west, "east.prices")
 	total := s.runWithBrokerCrash(
@@ -26,6 +28,7 @@ func TestMirrorMakerCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
 	)
 	require.Zero(t, s.consumeAndVerify(east, "west.orders", total, parseSequence).duplicates, "orders copied twice")
 	require.Zero(t, s.consumeAndVerify(west, "east.prices", total, parseSequence).duplicates, "prices copied twice")
-	require.Greater(t, orders(), total, "the end offset must include transaction markers; otherwise exactly-once support is off")
+	require.Greater(t, orders(), total,
+		"the end offset must include transaction markers; otherwise exactly-once support is off")
 	s.printResult(jarVersion(t, "connect", "connect-mirror"), "%d records copied each way exactly once", total)
 }

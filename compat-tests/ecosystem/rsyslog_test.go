@@ -36,5 +36,10 @@ func TestRsyslogLosesNoMessagesAcrossBrokerCrash(t *testing.T) {
 	}
 	total := s.runWithBrokerCrash(send, recordCounter(t, s.broker.Addr, "logs"))
 	c := s.consumeAndVerify(s.broker.Addr, "logs", total, parseSequence)
-	s.printResult(commandVersion(t, `rsyslogd +(\S+)`, "rsyslogd", "-v"), "%d messages produced, %d duplicates", total, c.duplicates)
+	s.printResult(
+		commandVersion(t, `rsyslogd +(\S+)`, "rsyslogd", "-v"),
+		"%d messages produced, %d duplicates",
+		total,
+		c.duplicates,
+	)
 }

@@ -191,7 +191,10 @@ func (s *scenario) consumeAndVerify(addr, topic string, total int, number func(r
 // requireComplete asserts that every number in [0, total) was delivered, and no other.
 func (s *scenario) requireComplete(c *deliveryCounter, total int) {
 	s.t.Helper()
-	for description, list := range map[string][]int{"are missing": c.missing(total), "were never sent": c.unexpected(total)} {
+	for description, list := range map[string][]int{
+		"are missing":     c.missing(total),
+		"were never sent": c.unexpected(total),
+	} {
 		require.Empty(s.t, list[:min(20, len(list))], "%d of %d numbers %s", len(list), total, description)
 	}
 }

@@ -13,7 +13,10 @@ import (
 func TestSpringCopiesExactlyOnceAcrossBrokerCrash(t *testing.T) {
 	s := newScenario(t)
 	t.Setenv("BROKER", s.broker.Addr)
-	startProcess(t, "spring", javaCommand(t, "300m", "spring/classes:spring/jars/*", "shop.Copier", "--spring.config.location=spring/application.properties")...)
+	startProcess(t, "spring", javaCommand(
+		t, "300m", "spring/classes:spring/jars/*", "shop.Copier",
+		"--spring.config.location=spring/application.properties",
+	)...)
 	admin := kadm.NewClient(newClient(t, s.broker.Addr))
 	s.waitFor("application has created its topics", func() bool {
 		topics, err := admin.ListTopics(t.Context())

@@ -19,9 +19,10 @@ import (
 
 var (
 	brokerCount           = flag.Int("brokers", 3, "number of new brokers to measure sequentially")
-	maxFirstRecordLatency = flag.Duration("bound", 5*time.Second, "maximum time for the first consumer group to receive a record")
-	partitions            = flag.Int("partitions", 100, "partition count of each created topic")
-	maxCreateLatency      = flag.Duration("create-bound", 20*time.Second, "maximum time to create a topic")
+	maxFirstRecordLatency = flag.Duration("bound", 5*time.Second,
+		"maximum time for the first consumer group to receive a record")
+	partitions       = flag.Int("partitions", 100, "partition count of each created topic")
+	maxCreateLatency = flag.Duration("create-bound", 20*time.Second, "maximum time to create a topic")
 )
 
 // Each sample starts a new broker, produces one record and times a consumer group reading it.
@@ -31,7 +32,8 @@ func TestFirstConsumerGroupLatency(t *testing.T) {
 		elapsed = append(elapsed, measureFirstRecordLatency(t))
 	}
 	slices.Sort(elapsed)
-	t.Logf("time to first record over %d new brokers: p50 %s, max %s", len(elapsed), elapsed[len(elapsed)/2], elapsed[len(elapsed)-1])
+	t.Logf("time to first record over %d new brokers: p50 %s, max %s",
+		len(elapsed), elapsed[len(elapsed)/2], elapsed[len(elapsed)-1])
 	if maxLatency := elapsed[len(elapsed)-1]; maxLatency > *maxFirstRecordLatency {
 		t.Errorf("maximum latency %s exceeds the limit of %s; samples: %v", maxLatency, *maxFirstRecordLatency, elapsed)
 	}
@@ -84,7 +86,9 @@ func TestCreateTopicLatencyWithManyPartitions(t *testing.T) {
 	defer client.Close()
 	for i := range 3 {
 		start := time.Now()
-		if _, err := kadm.NewClient(client).CreateTopic(ctx, int32(*partitions), 1, nil, fmt.Sprint("many-", i)); err != nil {
+		if _, err := kadm.NewClient(client).CreateTopic(
+			ctx, int32(*partitions), 1, nil, fmt.Sprint("many-", i),
+		); err != nil {
 			t.Fatal(err)
 		}
 		elapsed := time.Since(start)

@@ -63,8 +63,14 @@ func newRecord(r *kgo.Record) record {
 		fmt.Fprintf(&headers, "%q:%q ", h.Key, formatNullableBytes(h.Value))
 	}
 	return record{
-		offset: r.Offset, timestamp: r.Timestamp.UnixMilli(), producerID: r.ProducerID, leaderEpoch: r.LeaderEpoch,
-		producerEpoch: r.ProducerEpoch, headers: headers.String(), key: formatNullableBytes(r.Key), value: formatNullableBytes(r.Value),
+		offset:        r.Offset,
+		timestamp:     r.Timestamp.UnixMilli(),
+		producerID:    r.ProducerID,
+		leaderEpoch:   r.LeaderEpoch,
+		producerEpoch: r.ProducerEpoch,
+		headers:       headers.String(),
+		key:           formatNullableBytes(r.Key),
+		value:         formatNullableBytes(r.Value),
 		attrs: fmt.Sprintf("codec %d, timestamp type %d, transactional %t, control %t", r.Attrs.CompressionType(),
 			r.Attrs.TimestampType(), r.Attrs.IsTransactional(), r.Attrs.IsControl()),
 	}
@@ -108,7 +114,10 @@ func (n *node) captureClusterView() *clusterView {
 				return o.Offset
 			}
 			t.partitions = append(t.partitions, &partitionView{
-				leaderEpoch: p.LeaderEpoch, logStart: offset(starts), highWatermark: offset(ends), lastStable: offset(stable),
+				leaderEpoch:   p.LeaderEpoch,
+				logStart:      offset(starts),
+				highWatermark: offset(ends),
+				lastStable:    offset(stable),
 			})
 		}
 	}
@@ -123,15 +132,20 @@ func (n *node) captureClusterView() *clusterView {
 			v.topics[c.Name].configs[entry.Key] = entry.MaybeValue()
 		}
 	}
-	n.consumeIntoView(ctx, v, kgo.ReadUncommitted(), func(p *partitionView) (int64, *[]record) { return p.highWatermark, &p.records })
-	n.consumeIntoView(ctx, v, kgo.ReadCommitted(), func(p *partitionView) (int64, *[]record) { return p.lastStable, &p.committed })
+	n.consumeIntoView(ctx, v, kgo.ReadUncommitted(), func(p *partitionView) (int64, *[]record) {
+		return p.highWatermark, &p.records
+	})
+	n.consumeIntoView(ctx, v, kgo.ReadCommitted(), func(p *partitionView) (int64, *[]record) {
+		return p.lastStable, &p.committed
+	})
 	return v
 }
 
 func (n *node) readFinalizedFeatures(ctx context.Context, v *clusterView) {
 	n.t.Helper()
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "interop", "1"
+	req.ClientSoftwareName = "interop"
+	req.ClientSoftwareVersion = "1"
 	resp, err := req.RequestWith(ctx, n.newClient())
 	require.NoError(n.t, err)
 	for _, f := range resp.FinalizedFeatures {
@@ -165,7 +179,9 @@ func allPartitionsHaveLeader(topics kadm.TopicDetails) bool {
 
 // consumeIntoView consumes every partition of v. target returns a partition's end offset and the
 // slice to append its records to.
-func (n *node) consumeIntoView(ctx context.Context, v *clusterView, level kgo.IsolationLevel, target func(*partitionView) (int64, *[]record)) {
+func (n *node) consumeIntoView(
+	ctx context.Context, v *clusterView, level kgo.IsolationLevel, target func(*partitionView) (int64, *[]record),
+) {
 	n.t.Helper()
 	from := map[string]map[int32]kgo.Offset{}
 	open := 0
@@ -183,7 +199,12 @@ func (n *node) consumeIntoView(ctx context.Context, v *clusterView, level kgo.Is
 	if open == 0 {
 		return
 	}
-	cl := n.newClient(kgo.ConsumePartitions(from), kgo.FetchIsolationLevel(level), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond))
+	cl := n.newClient(
+		kgo.ConsumePartitions(from),
+		kgo.FetchIsolationLevel(level),
+		kgo.KeepControlRecords(),
+		kgo.FetchMaxWait(500*time.Millisecond),
+	)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -192,7 +213,9 @@ func (n *node) consumeIntoView(ctx context.Context, v *clusterView, level kgo.Is
 		if ctx.Err() != nil {
 			n.t.Fatalf("timed out consuming: %s", describeUnconsumedPartitions(v, target))
 		}
-		fetches.EachError(func(topic string, p int32, err error) { n.t.Fatalf("failed to fetch from %s-%d: %v", topic, p, err) })
+		fetches.EachError(func(topic string, p int32, err error) {
+			n.t.Fatalf("failed to fetch from %s-%d: %v", topic, p, err)
+		})
 		fetches.EachRecord(func(r *kgo.Record) {
 			end, into := target(v.topics[r.Topic].partitions[r.Partition])
 			*into = append(*into, newRecord(r))
@@ -240,7 +263,13 @@ func requireStatePreserved(t *testing.T, before, after *clusterView, grown ...st
 		require.Equal(t, b.configs, a.configs, "configs of topic %s changed", name)
 		require.Len(t, a.partitions, len(b.partitions), name)
 		for i := range b.partitions {
-			requirePartitionPreserved(t, fmt.Sprintf("%s-%d", name, i), b.partitions[i], a.partitions[i], slices.Contains(grown, name) || strings.HasPrefix(name, "__"))
+			requirePartitionPreserved(
+				t,
+				fmt.Sprintf("%s-%d", name, i),
+				b.partitions[i],
+				a.partitions[i],
+				slices.Contains(grown, name) || strings.HasPrefix(name, "__"),
+			)
 		}
 	}
 }

@@ -17,7 +17,10 @@ import (
 // Each server must serve, append to and further compact a log with transactions and tombstones that
 // the other server compacted. The latest value of every key must survive.
 func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
-	for _, servers := range [][]brokerproc.Implementation{{miniKafka, apacheKafka, miniKafka}, {apacheKafka, miniKafka, apacheKafka}} {
+	for _, servers := range [][]brokerproc.Implementation{
+		{miniKafka, apacheKafka, miniKafka},
+		{apacheKafka, miniKafka, apacheKafka},
+	} {
 		t.Run("first "+string(servers[0]), func(t *testing.T) {
 			t.Parallel()
 			n := newNode(t, dynamicQuorum, 1, "log.cleaner.backoff.ms=300")
@@ -26,7 +29,8 @@ func TestCompactionContinuesAcrossServerSwitches(t *testing.T) {
 			for i, s := range servers {
 				n.start(s)
 				if i == 0 {
-					n.createTopic("compacted", 2, "cleanup.policy", "compact", "segment.bytes", "1048576", "delete.retention.ms", "1000",
+					n.createTopic("compacted", 2, "cleanup.policy", "compact", "segment.bytes", "1048576",
+						"delete.retention.ms", "1000",
 						"min.cleanable.dirty.ratio", "1.0")
 				} else {
 					requireStatePreserved(t, seen, n.captureClusterView())
@@ -59,7 +63,8 @@ func (n *node) compactOnce(round int) *clusterView {
 	require.Eventually(n.t, func() bool {
 		now := n.checkpointOffsets("cleaner-offset-checkpoint", "compacted")
 		return len(now) == 2 && (len(cleanedTo) < 2 || now[0] > cleanedTo[0] && now[1] > cleanedTo[1])
-	}, time.Minute, 100*time.Millisecond, "%s did not compact both partitions beyond offsets %v", n.Implementation, cleanedTo)
+	}, time.Minute, 100*time.Millisecond, "%s did not compact both partitions beyond offsets %v", n.Implementation,
+		cleanedTo)
 	n.alterTopicConfig("compacted", "min.cleanable.dirty.ratio", "1.0")
 	var after *clusterView
 	require.Eventually(n.t, func() bool { // A cleaner pass may still be in progress.
@@ -76,7 +81,8 @@ func (n *node) compactOnce(round int) *clusterView {
 		removed += len(old.records) - len(p.records)
 	}
 	require.Greater(n.t, removed, 100)
-	n.t.Logf("%s, round %d: compaction removed %d of %d records", n.Implementation, round, removed, countRecords(before))
+	n.t.Logf("%s, round %d: compaction removed %d of %d records",
+		n.Implementation, round, removed, countRecords(before))
 	return after
 }
 
@@ -84,7 +90,9 @@ func (n *node) compactOnce(round int) *clusterView {
 func requireSubset(t *testing.T, before, after []record) {
 	t.Helper()
 	for _, r := range after {
-		i, found := slices.BinarySearchFunc(before, r.offset, func(b record, offset int64) int { return int(b.offset - offset) })
+		i, found := slices.BinarySearchFunc(before, r.offset, func(b record, offset int64) int {
+			return int(b.offset - offset)
+		})
 		require.True(t, found, "offset %d", r.offset)
 		require.Equal(t, before[i], r)
 	}

@@ -85,11 +85,13 @@ func requireOnlyAppended(t *testing.T, before, after map[string][]byte) {
 		now, ok := after[path]
 		require.True(t, ok, "%s is missing", path)
 		if filepath.Ext(path) != ".log" {
-			require.True(t, bytes.HasPrefix(leaderEpochEntries(now, 0), leaderEpochEntries(old, 1)), "%s changed from %q to %q", path, old, now)
+			require.True(t, bytes.HasPrefix(leaderEpochEntries(now, 0), leaderEpochEntries(old, 1)),
+				"%s changed from %q to %q", path, old, now)
 			continue
 		}
 		old = trimPartialBatch(old)
-		require.True(t, bytes.HasPrefix(now, old), "%s was modified instead of appended to (%d bytes before, %d after)", path, len(old), len(now))
+		require.True(t, bytes.HasPrefix(now, old), "%s was modified instead of appended to (%d bytes before, %d after)",
+			path, len(old), len(now))
 	}
 }
 

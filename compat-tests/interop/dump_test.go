@@ -23,7 +23,8 @@ import (
 func TestDumpLogSegmentsAcceptsMiniKafkaFiles(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, staticQuorum, 2, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=500",
-		"metadata.log.max.record.bytes.between.snapshots=4000", "log.index.interval.bytes=1024", "log.cleaner.backoff.ms=200")
+		"metadata.log.max.record.bytes.between.snapshots=4000", "log.index.interval.bytes=1024",
+		"log.cleaner.backoff.ms=200")
 	var l ackedRecords
 	for round, killed := range []bool{false, true, true, false} {
 		n.start(miniKafka)
@@ -37,7 +38,9 @@ func TestDumpLogSegmentsAcceptsMiniKafkaFiles(t *testing.T) {
 		n.requireDumpsClean(l.count(), !killed)
 	}
 	n.requireMetadataSnapshot()
-	segments := n.readFiles(func(p string) bool { return strings.Contains(p, "rolled-0/") && strings.HasSuffix(p, ".log") })
+	segments := n.readFiles(func(p string) bool {
+		return strings.Contains(p, "rolled-0/") && strings.HasSuffix(p, ".log")
+	})
 	require.Greater(t, len(segments), 3, "too few segments were rolled")
 }
 
@@ -59,7 +62,8 @@ func (n *node) runMixedWorkload(l *ackedRecords, round int) {
 		n.createTopic("appendtime", 2, "message.timestamp.type", "LogAppendTime", "segment.bytes", "1048576")
 		n.createTopic("converted", 1, "compression.type", "lz4")
 		n.createTopic("short", 1, "segment.bytes", "1048576", "retention.bytes", "1000000", "file.delete.delay.ms", "0")
-		n.createTopic("compacted", 1, "cleanup.policy", "compact", "segment.bytes", "1048576", "min.cleanable.dirty.ratio", "0.01")
+		n.createTopic("compacted", 1, "cleanup.policy", "compact", "segment.bytes", "1048576",
+			"min.cleanable.dirty.ratio", "0.01")
 		n.createTopic("cut", 1, "segment.bytes", "1048576")
 	}
 	n.produce(l, "rolled", 2, 4_000_000)
@@ -89,12 +93,15 @@ func (n *node) runMixedWorkload(l *ackedRecords, round int) {
 		return err == nil && o.Offset > 0
 	}, 20*time.Second, 100*time.Millisecond, "retention deleted no segment")
 	require.Eventually(n.t, func() bool {
-		return slices.ContainsFunc(n.checkpointOffsets("cleaner-offset-checkpoint", "compacted"), func(o int64) bool { return o > 0 })
+		return slices.ContainsFunc(n.checkpointOffsets("cleaner-offset-checkpoint", "compacted"), func(o int64) bool {
+			return o > 0
+		})
 	}, 20*time.Second, 100*time.Millisecond, "no partition was compacted")
 }
 
 // dumpErrorPattern matches the lines in which DumpLogSegments reports an invalid file.
-var dumpErrorPattern = regexp.MustCompile(`(?i)exception|mismatch|isvalid: false|invalid|out of order|^found|error|could not|unknown|malformed|not match`)
+var dumpErrorPattern = regexp.MustCompile(
+	`(?i)exception|mismatch|isvalid: false|invalid|out of order|^found|error|could not|unknown|malformed|not match`)
 
 // requireDumpsClean runs DumpLogSegments on all files of the stopped server. The indexes of active
 // segments are complete only after a clean shutdown.
@@ -116,21 +123,26 @@ func (n *node) requireDumpsClean(records int, clean bool) {
 		torn = activeSegments(append(filesByKind[".log"], filesByKind["metadata.log"]...))
 	}
 	out := n.dumpTornLogSegments(filesByKind[".log"], torn, "--deep-iteration")
-	require.GreaterOrEqual(n.t, strings.Count(out, "| offset: "), records, "DumpLogSegments printed fewer records than were acknowledged")
+	require.GreaterOrEqual(n.t, strings.Count(out, "| offset: "), records,
+		"DumpLogSegments printed fewer records than were acknowledged")
 	indexes := append(append([]string{}, filesByKind[".index"]...), filesByKind[".timeindex"]...)
 	indexes = append(append(indexes, filesByKind["metadata.index"]...), filesByKind["metadata.timeindex"]...)
 	require.NotEmpty(n.t, indexes)
 	out = n.dumpLogSegments(indexes, "--index-sanity-check")
-	require.Equal(n.t, len(indexes), strings.Count(out, "passed sanity check")+strings.Count(out, "index is empty."), "%s", out)
+	require.Equal(n.t, len(indexes), strings.Count(out, "passed sanity check")+strings.Count(out, "index is empty."),
+		"%s", out)
 	n.dumpLogSegments(indexes, "--verify-index-only")
 	if clean {
 		require.NotEmpty(n.t, filesByKind[".snapshot"])
 	}
 	n.dumpLogSegments(append(filesByKind[".snapshot"], filesByKind[".txnindex"]...))
-	out = n.dumpTornLogSegments(append(filesByKind["metadata.log"], filesByKind["metadata.checkpoint"]...), torn, "--cluster-metadata-decoder")
+	out = n.dumpTornLogSegments(
+		append(filesByKind["metadata.log"], filesByKind["metadata.checkpoint"]...), torn, "--cluster-metadata-decoder",
+	)
 	require.Contains(n.t, out, `"type":"TOPIC_RECORD"`)
 	require.Contains(n.t, out, `"type":"REGISTER_BROKER_RECORD"`)
-	n.t.Logf("dump clean: %d logs, %d indexes, %d snapshots, %d metadata files", len(filesByKind[".log"]), len(indexes), len(filesByKind[".snapshot"]),
+	n.t.Logf("dump clean: %d logs, %d indexes, %d snapshots, %d metadata files",
+		len(filesByKind[".log"]), len(indexes), len(filesByKind[".snapshot"]),
 		len(filesByKind["metadata.log"])+len(filesByKind["metadata.checkpoint"]))
 }
 
@@ -158,7 +170,12 @@ func (n *node) dumpTornLogSegments(files, torn []string, args ...string) string 
 	if len(files) == 0 {
 		return ""
 	}
-	cmd := brokerproc.KafkaJava(toolJars, "256m", "org.apache.kafka.tools.DumpLogSegments", append([]string{"--files", strings.Join(files, ",")}, args...)...)
+	cmd := brokerproc.KafkaJava(
+		toolJars,
+		"256m",
+		"org.apache.kafka.tools.DumpLogSegments",
+		append([]string{"--files", strings.Join(files, ",")}, args...)...,
+	)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		n.t.Fatalf("%v: %v\n%.4000s", args, err, out)

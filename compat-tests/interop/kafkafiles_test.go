@@ -58,7 +58,8 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 	n.produce(&l, "plain", 2, 2000)
 	served := n.captureClusterView()
 	l.requirePresentIn(n, served)
-	require.Equal(t, txn.lastStable, served.topics["txn"].partitions[0].lastStable, "minikafka must leave the transaction open")
+	require.Equal(t, txn.lastStable, served.topics["txn"].partitions[0].lastStable,
+		"minikafka must leave the transaction open")
 	n.kill()
 	n.start(miniKafka)
 	requireStatePreserved(t, served, n.captureClusterView())
@@ -75,7 +76,8 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 	}
 	ended := n.captureClusterView()
 	require.Equal(t, ended.topics["txn"].partitions[0].highWatermark, ended.topics["txn"].partitions[0].lastStable)
-	require.Greater(t, len(ended.topics["txn"].partitions[0].committed), len(before.topics["txn"].partitions[0].committed))
+	require.Greater(t, len(ended.topics["txn"].partitions[0].committed),
+		len(before.topics["txn"].partitions[0].committed))
 	n.stop()
 
 	n.start(miniKafka)
@@ -90,7 +92,8 @@ func (n *node) runKafkaWorkload() []*kgo.Client {
 	commit, abort := kgo.TryCommit, kgo.TryAbort
 	n.createTopic("plain", 2, "segment.bytes", "1048576")
 	n.createTopic("txn", 2)
-	n.createTopic("compacted", 2, "cleanup.policy", "compact", "segment.bytes", "1048576", "min.cleanable.dirty.ratio", "0.01",
+	n.createTopic("compacted", 2, "cleanup.policy", "compact", "segment.bytes", "1048576", "min.cleanable.dirty.ratio",
+		"0.01",
 		"delete.retention.ms", "0")
 	n.produce(&ackedRecords{}, "plain", 2, 3_000_000)
 	n.runTransaction("compacted", "c", &commit).Close()
@@ -122,7 +125,9 @@ func (n *node) joinGroup(group, topic string) {
 	n.t.Helper()
 	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	cl := n.newClient(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl := n.newClient(
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	)
 	defer cl.Close()
 	var err error
 	for {
@@ -130,7 +135,8 @@ func (n *node) joinGroup(group, topic string) {
 		// a timeout rejoins during the poll.
 		fetches := cl.PollRecords(ctx, 10)
 		if ctx.Err() != nil {
-			n.t.Fatalf("group %s timed out on topic %s: fetch error: %v, commit error: %v", group, topic, fetches.Err(), err)
+			n.t.Fatalf("group %s timed out on topic %s: fetch error: %v, commit error: %v",
+				group, topic, fetches.Err(), err)
 		}
 		if fetches.NumRecords() == 0 {
 			continue
@@ -138,7 +144,8 @@ func (n *node) joinGroup(group, topic string) {
 		if err = cl.CommitUncommittedOffsets(ctx); err == nil {
 			break
 		}
-		if !kerr.IsRetriable(err) && !slices.ContainsFunc(rejoinErrors, func(e *kerr.Error) bool { return errors.Is(err, e) }) {
+		if !kerr.IsRetriable(err) &&
+			!slices.ContainsFunc(rejoinErrors, func(e *kerr.Error) bool { return errors.Is(err, e) }) {
 			require.NoError(n.t, err)
 		}
 		n.t.Logf("%s: commit in group %s: %v", n.Implementation, group, err)
@@ -169,8 +176,10 @@ func (n *node) createPendingDeletions() {
 	_, err = adm.DeleteRecords(ctx, deleteBefore)
 	require.NoError(n.t, err)
 	require.Eventually(n.t, func() bool {
-		return len(n.globLogDirs("plain-1/*.log.deleted")) > 0 && len(n.checkpointOffsets("log-start-offset-checkpoint", "plain")) > 0
-	}, 20*time.Second, 100*time.Millisecond, "segments were not marked deleted, or the log start offset was not checkpointed")
+		return len(n.globLogDirs("plain-1/*.log.deleted")) > 0 &&
+			len(n.checkpointOffsets("log-start-offset-checkpoint", "plain")) > 0
+	}, 20*time.Second, 100*time.Millisecond,
+		"segments were not marked deleted, or the log start offset was not checkpointed")
 }
 
 func (n *node) globLogDirs(pattern string) (paths []string) {
@@ -204,13 +213,18 @@ func (n *node) createStrayDir(from, to string) {
 	source := n.globLogDirs(from)[0]
 	target := filepath.Join(filepath.Dir(source), to)
 	require.NoError(n.t, os.CopyFS(target, os.DirFS(source)))
-	require.NoError(n.t, os.WriteFile(filepath.Join(target, "partition.metadata"), []byte("version: 0\ntopic_id: AAAAAAAAQACEBBBBBBBBBA"), 0o600))
+	require.NoError(n.t, os.WriteFile(
+		filepath.Join(target, "partition.metadata"), []byte("version: 0\ntopic_id: AAAAAAAAQACEBBBBBBBBBA"), 0o600,
+	))
 }
 
 // requireKafkaArtifacts checks that Kafka left every kind of file that the test is meant to cover.
 func (n *node) requireKafkaArtifacts() {
 	n.t.Helper()
-	for _, pattern := range []string{"gone-*-delete", "ghost-0.*-stray", "plain-1/*.log.deleted", "txn-*/*.txnindex", "__consumer_offsets-*", "__transaction_state-*"} {
+	for _, pattern := range []string{
+		"gone-*-delete", "ghost-0.*-stray", "plain-1/*.log.deleted", "txn-*/*.txnindex", "__consumer_offsets-*",
+		"__transaction_state-*",
+	} {
 		require.NotEmpty(n.t, n.globLogDirs(pattern), pattern)
 	}
 	for _, dir := range n.logDirs {
@@ -220,7 +234,8 @@ func (n *node) requireKafkaArtifacts() {
 	}
 	preallocated := 0
 	for _, path := range append(n.globLogDirs("*/*.index"), n.globLogDirs("*/*.timeindex")...) {
-		if data, err := os.ReadFile(path); err == nil && len(data) > 10<<20-12 && bytes.Count(data, []byte{0}) > len(data)/2 {
+		if data, err := os.ReadFile(path); err == nil && len(data) > 10<<20-12 &&
+			bytes.Count(data, []byte{0}) > len(data)/2 {
 			preallocated++
 		}
 	}

@@ -57,7 +57,9 @@ func (n *node) setConfig(kind kmsg.ConfigResourceType, resource, name, value str
 	resp, err := req.RequestWith(ctx, n.newClient())
 	require.NoError(n.t, err)
 	require.Zero(n.t, resp.Resources[0].ErrorCode, "%v", resp.Resources[0].ErrorMessage)
-	n.waitFor(name+"="+value, func() bool { return anyLineContains(n.dynamicConfigs(kind, resource), " "+name+"="+value+" ") })
+	n.waitFor(name+"="+value, func() bool {
+		return anyLineContains(n.dynamicConfigs(kind, resource), " "+name+"="+value+" ")
+	})
 }
 
 func anyLineContains(lines []string, text string) bool {
@@ -94,7 +96,9 @@ func (n *node) changeACLs(name string) {
 	defer cancel()
 	adm := kadm.NewClient(n.newClient())
 	entries := func(names ...string) *kadm.ACLBuilder {
-		return kadm.NewACLs().Allow("User:bob").AllowHosts("*").Topics(names...).ResourcePatternType(kadm.ACLPatternPrefixed).Operations(kadm.OpRead)
+		return kadm.NewACLs().Allow("User:bob").AllowHosts("*").Topics(names...).ResourcePatternType(
+			kadm.ACLPatternPrefixed,
+		).Operations(kadm.OpRead)
 	}
 	created, err := adm.CreateACLs(ctx, entries(name, "gone"))
 	require.NoError(n.t, err)
@@ -115,8 +119,9 @@ func (n *node) describeACLs() (out []string) {
 	n.t.Helper()
 	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	found, err := kadm.NewClient(n.newClient()).DescribeACLs(ctx, kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).
-		Operations(kadm.OpAny).Allow().Deny().AllowHosts().DenyHosts())
+	found, err := kadm.NewClient(n.newClient()).DescribeACLs(ctx,
+		kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).
+			Operations(kadm.OpAny).Allow().Deny().AllowHosts().DenyHosts())
 	require.NoError(n.t, err)
 	for _, filter := range found {
 		require.NoError(n.t, filter.Err)
@@ -141,7 +146,9 @@ func (n *node) dynamicConfigs(kind kmsg.ConfigResourceType, resource string) (ou
 	require.NoError(n.t, err)
 	require.Zero(n.t, resp.Resources[0].ErrorCode)
 	for _, c := range resp.Resources[0].Configs {
-		if c.Value != nil && c.Source != kmsg.ConfigSourceDefaultConfig && c.Source != kmsg.ConfigSourceStaticBrokerConfig {
+		if c.Value != nil &&
+			c.Source != kmsg.ConfigSourceDefaultConfig &&
+			c.Source != kmsg.ConfigSourceStaticBrokerConfig {
 			out = append(out, fmt.Sprintf("config %v %s %s=%s source %v", kind, resource, c.Name, *c.Value, c.Source))
 		}
 	}

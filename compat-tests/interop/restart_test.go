@@ -55,7 +55,9 @@ func TestRestartTimeVsKafka(t *testing.T) {
 			}
 			slices.SortFunc(times, func(a, b startupTimes) int { return int(a.fetchFew - b.fetchFew) })
 			m := times[len(times)/2]
-			rows = append(rows, fmt.Sprintf("%-12s %-10s: %v, %v, %v (%v), %v (%v)", s, shutdown, roundMillis(m.firstResponse), roundMillis(m.metadata), roundMillis(m.fetchFew), roundMillis(m.cpuFew), roundMillis(m.fetchMany), roundMillis(m.cpuMany)))
+			rows = append(rows, fmt.Sprintf("%-12s %-10s: %v, %v, %v (%v), %v (%v)",
+				s, shutdown, roundMillis(m.firstResponse), roundMillis(m.metadata), roundMillis(m.fetchFew),
+				roundMillis(m.cpuFew), roundMillis(m.fetchMany), roundMillis(m.cpuMany)))
 		}
 	}
 	t.Log("\n" + strings.Join(rows, "\n"))
@@ -99,7 +101,8 @@ func (n *node) fillForRestart() restartTopics {
 // produceEvenly writes records round-robin to all partitions.
 func (n *node) produceEvenly(topics restartTopics, records int) {
 	n.t.Helper()
-	cl := n.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20*time.Millisecond), kgo.MaxBufferedRecords(100_000),
+	cl := n.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20*time.Millisecond),
+		kgo.MaxBufferedRecords(100_000),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RetryTimeout(2*time.Minute))
 	defer cl.Close()
 	value := make([]byte, *restartRecordSize)
@@ -110,11 +113,12 @@ func (n *node) produceEvenly(topics restartTopics, records int) {
 		for topic, partitions := range topics {
 			for p := 0; p < partitions && produced < records; p++ {
 				produced++
-				cl.Produce(n.t.Context(), &kgo.Record{Topic: topic, Partition: int32(p), Value: value}, func(_ *kgo.Record, err error) {
-					if err != nil {
-						n.t.Error(err)
-					}
-				})
+				cl.Produce(n.t.Context(), &kgo.Record{Topic: topic, Partition: int32(p), Value: value},
+					func(_ *kgo.Record, err error) {
+						if err != nil {
+							n.t.Error(err)
+						}
+					})
 			}
 		}
 	}
@@ -171,7 +175,12 @@ func (n *node) fetchFirstRecords(from map[string]map[int32]kgo.Offset) {
 			open[fmt.Sprint(topic, " ", p)] = true
 		}
 	}
-	cl := n.newClient(kgo.ConsumePartitions(from), kgo.FetchMaxPartitionBytes(1), kgo.FetchMaxBytes(1<<20), kgo.MaxConcurrentFetches(1))
+	cl := n.newClient(
+		kgo.ConsumePartitions(from),
+		kgo.FetchMaxPartitionBytes(1),
+		kgo.FetchMaxBytes(1<<20),
+		kgo.MaxConcurrentFetches(1),
+	)
 	defer cl.Close()
 	for len(open) > 0 {
 		fetches := cl.PollRecords(ctx, 1000)

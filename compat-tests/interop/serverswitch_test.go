@@ -45,7 +45,8 @@ func TestDataSurvivesSwitchingBetweenMiniKafkaAndKafka(t *testing.T) {
 		t.Run(string(f), func(t *testing.T) {
 			t.Parallel()
 			h := &switchTest{maxProducerID: -1, groupOffset: -1, node: newNode(t, f, 2, snapshotConfigs[f],
-				"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")}
+				"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+				"super.users=User:ANONYMOUS")}
 			if f == staticQuorum { // Also cover a separate metadata.log.dir.
 				h.useSeparateMetadataDir()
 				h.formatStorage()
@@ -98,7 +99,8 @@ func (h *switchTest) runServerRound(s brokerproc.Implementation, round int, kill
 	h.brokerConfigs = h.dynamicConfigs(kmsg.ConfigResourceTypeBroker, "1")
 	h.openTxn = h.beginOpenTransaction("txn", fmt.Sprintf("open-%d-%c", round, s[0]), round%2 == 0)
 	h.lastView = h.captureClusterView()
-	require.Less(h.t, h.lastView.topics["txn"].partitions[0].lastStable, h.lastView.topics["txn"].partitions[0].highWatermark, "expected an open transaction")
+	require.Less(h.t, h.lastView.topics["txn"].partitions[0].lastStable,
+		h.lastView.topics["txn"].partitions[0].highWatermark, "expected an open transaction")
 	h.requireTransactionOutcomes()
 	h.acked.requirePresentIn(h.node, h.lastView)
 	h.maxProducerID = max(h.maxProducerID, h.allocateProducerID(), highestProducerID(h.lastView))
@@ -112,7 +114,8 @@ func (h *switchTest) runServerRound(s brokerproc.Implementation, round int, kill
 		requireOnlyAppended(h.t, h.lastFiles, disk)
 	}
 	h.lastFiles = disk
-	h.t.Logf("%s, %s, round %d: ready after %s, %d topics, %d records; killed %t", h.quorumMode, s, round, ready.Round(time.Millisecond), len(h.lastView.topics), countRecords(h.lastView), killed)
+	h.t.Logf("%s, %s, round %d: ready after %s, %d topics, %d records; killed %t",
+		h.quorumMode, s, round, ready.Round(time.Millisecond), len(h.lastView.topics), countRecords(h.lastView), killed)
 }
 
 func (h *switchTest) requireFreshProducerIDs() {
@@ -125,10 +128,12 @@ func (h *switchTest) requireFreshProducerIDs() {
 func (h *switchTest) requireMetadataPreserved(s brokerproc.Implementation) {
 	h.t.Helper()
 	if h.brokerConfigs != nil {
-		require.Equal(h.t, h.brokerConfigs, h.dynamicConfigs(kmsg.ConfigResourceTypeBroker, "1"), "dynamic broker configs")
+		require.Equal(h.t, h.brokerConfigs, h.dynamicConfigs(kmsg.ConfigResourceTypeBroker, "1"),
+			"dynamic broker configs")
 	}
 	if s == apacheKafka && h.extraMetadata != nil {
-		require.Equal(h.t, h.extraMetadata, h.describeExtraMetadata(), "quotas, credentials and configs written by Kafka")
+		require.Equal(h.t, h.extraMetadata, h.describeExtraMetadata(),
+			"quotas, credentials and configs written by Kafka")
 	}
 }
 
@@ -187,9 +192,12 @@ func (h *switchTest) finishOpenTransaction() {
 	}
 	h.txnOutcomes[h.openTxn.id] = bool(h.openTxn.commit)
 	if h.openTxn.commit {
-		h.waitFor("the offset in transaction "+h.openTxn.id, func() bool { return h.openTxn.offset == h.committedOffset(h.openTxn.group, h.openTxn.topic) })
+		h.waitFor("the offset in transaction "+h.openTxn.id, func() bool {
+			return h.openTxn.offset == h.committedOffset(h.openTxn.group, h.openTxn.topic)
+		})
 	} else {
-		require.NotContains(h.t, []int64{-1, h.openTxn.offset}, h.committedOffset(h.openTxn.group, h.openTxn.topic), "the offset in transaction %s", h.openTxn.id)
+		require.NotContains(h.t, []int64{-1, h.openTxn.offset}, h.committedOffset(h.openTxn.group, h.openTxn.topic),
+			"the offset in transaction %s", h.openTxn.id)
 	}
 }
 

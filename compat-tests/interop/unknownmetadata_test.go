@@ -40,12 +40,25 @@ func TestUnknownMetadataFailsStartupWithoutModifyingFiles(t *testing.T) {
 		{message: "metadata record of unknown key 99, version 0", value: []byte{1, 99, 0}},
 		{message: "(key 2) of unknown version 7", value: []byte{1, 2, 7}},
 		{message: "unknown frame version 3", value: []byte{3, 2, 0}},
-		{message: "feature mirror.version has level 1, but this server does not support the feature", value: encodeFeatureLevelRecord("mirror.version", 1)},
-		{message: "feature metadata.version has level 34, but this server supports 7 to 33", value: encodeFeatureLevelRecord("metadata.version", 34)},
-		{message: "feature share.version has level 3, but this server supports 0 to 2", value: encodeFeatureLevelRecord("share.version", 3)},
+		{
+			message: "feature mirror.version has level 1, but this server does not support the feature",
+			value:   encodeFeatureLevelRecord("mirror.version", 1),
+		},
+		{
+			message: "feature metadata.version has level 34, but this server supports 7 to 33",
+			value:   encodeFeatureLevelRecord("metadata.version", 34),
+		},
+		{
+			message: "feature share.version has level 3, but this server supports 0 to 2",
+			value:   encodeFeatureLevelRecord("share.version", 3),
+		},
 		{message: "unknown control record: type 42", key: []byte{0, 0, 0, 42}, value: []byte{0, 0}, control: true},
 	} {
-		require.NoError(t, os.WriteFile(log, append(original[:len(original):len(original)], encodeNextBatch(t, original, c.key, c.value, c.control)...), 0o600))
+		require.NoError(t, os.WriteFile(
+			log,
+			append(original[:len(original):len(original)], encodeNextBatch(t, original, c.key, c.value, c.control)...),
+			0o600,
+		))
 		hashes := n.fingerprintFiles()
 		err := n.tryStart(miniKafka)
 		require.ErrorContains(t, err, c.message)

@@ -106,7 +106,8 @@ func (l *ackedRecords) requirePresentIn(n *node, v *clusterView) {
 			for _, r := range v.topics[topic].partitions[p].records {
 				if want, ok := offsets[r.offset]; ok {
 					found++
-					require.Equal(n.t, want, [2]string{r.key, r.value}, "acknowledged record of %s-%d at offset %d changed", topic, p, r.offset)
+					require.Equal(n.t, want, [2]string{r.key, r.value},
+						"acknowledged record of %s-%d at offset %d changed", topic, p, r.offset)
 				}
 			}
 			require.Equal(n.t, len(offsets), found, "acknowledged records are missing from %s-%d", topic, p)
@@ -123,7 +124,8 @@ func (n *node) produce(l *ackedRecords, topic string, partitions int32, size int
 	bytesPerPartition := size / len(codecs) / int(partitions)
 	for i, codec := range codecs {
 		o := append([]kgo.Opt{
-			kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec),
+			kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.ProducerBatchCompression(codec),
 			kgo.ProducerLinger(5 * time.Millisecond), kgo.ProducerBatchMaxBytes(64 << 10),
 		}, opts...)
 		if i == 0 {
@@ -145,12 +147,19 @@ func (n *node) generateRecords(topic string, partitions int32, randomBytes int) 
 	for p := range partitions {
 		for i := range 12 {
 			r := &kgo.Record{
-				Topic: topic, Partition: p, Key: fmt.Appendf(nil, "k%d", i%5), Value: fmt.Appendf(nil, "%s %d %s", n.Implementation, i, strings.Repeat("x", i*9)),
+				Topic:     topic,
+				Partition: p,
+				Key:       fmt.Appendf(nil, "k%d", i%5),
+				Value:     fmt.Appendf(nil, "%s %d %s", n.Implementation, i, strings.Repeat("x", i*9)),
 				Timestamp: now.Add(time.Duration(i*7%5) * time.Second),
 			}
 			switch i % 6 {
 			case 1:
-				r.Headers = []kgo.RecordHeader{{Key: "a", Value: []byte{0, 255}}, {Key: "a", Value: nil}, {Key: "ü", Value: []byte{}}}
+				r.Headers = []kgo.RecordHeader{
+					{Key: "a", Value: []byte{0, 255}},
+					{Key: "a", Value: nil},
+					{Key: "ü", Value: []byte{}},
+				}
 			case 2:
 				r.Value = []byte{}
 			case 3:
@@ -163,7 +172,13 @@ func (n *node) generateRecords(topic string, partitions int32, randomBytes int) 
 			for i := range value {
 				value[i] = byte(rand.Uint32())
 			}
-			out = append(out, &kgo.Record{Topic: topic, Partition: p, Key: []byte("noise"), Value: value, Timestamp: now.Add(time.Second)})
+			out = append(out, &kgo.Record{
+				Topic:     topic,
+				Partition: p,
+				Key:       []byte("noise"),
+				Value:     value,
+				Timestamp: now.Add(time.Second),
+			})
 		}
 	}
 	return out
@@ -175,7 +190,8 @@ func (n *node) runTransaction(topic, id string, end *kgo.TransactionEndTry) *kgo
 	n.t.Helper()
 	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	cl := n.newClient(kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl := n.newClient(kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.TransactionTimeout(10*time.Minute))
 	require.NoError(n.t, cl.BeginTransaction())
 	require.NoError(n.t, cl.ProduceSync(ctx, n.generateRecords(topic, 2, 0)...).FirstErr())
@@ -199,18 +215,31 @@ func (n *node) beginOpenTransaction(topic, id string, commit bool) *openTransact
 	n.t.Helper()
 	ctx, cancel := n.timeoutContext()
 	defer cancel()
-	o := &openTransaction{id: id, topic: topic, group: "in-transactions", offset: rand.Int64N(1 << 40), commit: kgo.TransactionEndTry(commit)}
-	o.cl = n.newClient(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionTimeout(10*time.Minute))
+	o := &openTransaction{
+		id:     id,
+		topic:  topic,
+		group:  "in-transactions",
+		offset: rand.Int64N(1 << 40),
+		commit: kgo.TransactionEndTry(commit),
+	}
+	o.cl = n.newClient(
+		kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionTimeout(10*time.Minute),
+	)
 	require.NoError(n.t, o.cl.BeginTransaction())
 	for p := range int32(2) {
-		require.NoError(n.t, o.cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: p, Value: []byte(id)}).FirstErr())
+		require.NoError(n.t,
+			o.cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: p, Value: []byte(id)}).FirstErr())
 	}
 	topics, err := kadm.NewClient(o.cl).ListTopics(ctx, topic)
 	require.NoError(n.t, err)
 	producerID, epoch, err := o.cl.ProducerID(ctx)
 	require.NoError(n.t, err)
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch, req.Generation = id, o.group, producerID, epoch, -1
+	req.TransactionalID = id
+	req.Group = o.group
+	req.ProducerID = producerID
+	req.ProducerEpoch = epoch
+	req.Generation = -1
 	t := kmsg.NewTxnOffsetCommitRequestTopic()
 	t.Topic, t.TopicID = topic, topics[topic].ID
 	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
@@ -251,7 +280,9 @@ func (n *node) awaitMarkers(topic string) {
 		stable, err := adm.ListCommittedOffsets(ctx, topic)
 		require.NoError(n.t, err)
 		return len(ends[topic]) > 0 && ends.Error() == nil && stable.Error() == nil &&
-			maps.EqualFunc(ends[topic], stable[topic], func(end, stable kadm.ListedOffset) bool { return end.Offset == stable.Offset })
+			maps.EqualFunc(ends[topic], stable[topic], func(end, stable kadm.ListedOffset) bool {
+				return end.Offset == stable.Offset
+			})
 	})
 }
 
@@ -284,7 +315,9 @@ func (n *node) allocateProducerID() int64 {
 	ctx, cancel := n.timeoutContext()
 	defer cancel()
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.ProducerID, req.ProducerEpoch, req.TransactionTimeoutMillis = -1, -1, 60000
+	req.ProducerID = -1
+	req.ProducerEpoch = -1
+	req.TransactionTimeoutMillis = 60000
 	resp, err := req.RequestWith(ctx, n.newClient())
 	require.NoError(n.t, err)
 	require.Zero(n.t, resp.ErrorCode)
@@ -296,7 +329,11 @@ func (n *node) allocateProducerID() int64 {
 func (n *node) killUnderLoad(l *ackedRecords, topic string) {
 	n.t.Helper()
 	ctx, cancel := context.WithCancel(n.t.Context())
-	cl := n.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(20<<10), kgo.ProducerLinger(time.Millisecond))
+	cl := n.newClient(
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchMaxBytes(20<<10),
+		kgo.ProducerLinger(time.Millisecond),
+	)
 	var acked sync.WaitGroup
 	acked.Add(20)
 	delivered := 0

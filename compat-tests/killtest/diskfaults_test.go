@@ -30,7 +30,9 @@ import (
 // as bad.
 func startWithTwoLogDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (b *brokerproc.Broker, good, bad int32) {
 	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(d.Dir, "second")
-	b, err := brokerproc.New(t.TempDir(), append(properties, "log.dirs="+first+","+second, "metadata.log.dir="+first)...)
+	b, err := brokerproc.New(
+		t.TempDir(), append(properties, "log.dirs="+first+","+second, "metadata.log.dir="+first)...,
+	)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Kill() })
 	require.NoError(t, b.Run())
@@ -53,9 +55,13 @@ func startWithTwoLogDirs(t *testing.T, d *loopdisk.Disk, properties ...string) (
 
 // produceUntilError sequentially produces up to maxRecords numbered records of size bytes. It
 // returns the number acknowledged and the first error.
-func produceUntilError(t *testing.T, b *brokerproc.Broker, partition int32, from int64, size, maxRecords int) (acked int64, err error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.DisableIdempotentWrite(), kgo.RecordRetries(0), kgo.ProducerBatchMaxBytes(1<<20), kgo.ProducerBatchCompression(kgo.NoCompression()))
+func produceUntilError(
+	t *testing.T, b *brokerproc.Broker, partition int32, from int64, size, maxRecords int,
+) (acked int64, err error) {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic(topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.DisableIdempotentWrite(), kgo.RecordRetries(0), kgo.ProducerBatchMaxBytes(1<<20),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
 	defer cl.Close()
 	for acked < int64(maxRecords) {
@@ -197,7 +203,8 @@ func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 	_ = strace.Wait()
 	calls, err := os.ReadFile(trace)
 	require.NoError(t, err)
-	require.Equal(t, 1, strings.Count(string(calls), "fdatasync("), "a failed fdatasync must not be retried:\n%s", calls)
+	require.Equal(t, 1, strings.Count(string(calls), "fdatasync("), "a failed fdatasync must not be retried:\n%s",
+		calls)
 	require.NoError(t, b.Kill())
 	require.NoError(t, b.Run())
 	require.GreaterOrEqual(t, countSequentialRecords(t, b, bad), acked)

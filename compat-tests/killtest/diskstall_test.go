@@ -33,7 +33,8 @@ func TestStalledDiskDoesNotBlockOtherLogDirs(t *testing.T) {
 	resume := d.Stall()
 	stalled := make(chan error, 1)
 	go func() { stalled <- produceOne(t.Context(), b, bad, 10) }()
-	require.Eventually(t, func() bool { return isBlockedOnDisk(t, b) }, 30*time.Second, 5*time.Millisecond, "no broker thread blocked on the disk")
+	require.Eventually(t, func() bool { return isBlockedOnDisk(t, b) }, 30*time.Second, 5*time.Millisecond,
+		"no broker thread blocked on the disk")
 
 	start := time.Now()
 	n, err := produceUntilError(t, b, good, 10, 1000, 500)
@@ -53,13 +54,15 @@ func TestStalledDiskDoesNotBlockOtherLogDirs(t *testing.T) {
 
 // produceOne produces a numbered record with a timeout that outlasts the stall.
 func produceOne(ctx context.Context, b *brokerproc.Broker, partition int32, number uint64) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic(topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DisableIdempotentWrite(), kgo.ProduceRequestTimeout(10*time.Minute))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	return cl.ProduceSync(ctx, &kgo.Record{Partition: partition, Value: binary.BigEndian.AppendUint64(nil, number)}).FirstErr()
+	return cl.ProduceSync(ctx, &kgo.Record{Partition: partition, Value: binary.BigEndian.AppendUint64(nil, number)}).
+		FirstErr()
 }
 
 // isBlockedOnDisk reports whether a broker thread is in uninterruptible sleep.

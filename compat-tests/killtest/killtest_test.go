@@ -157,10 +157,13 @@ func (r *crashTest) produceAndKill() {
 // produce writes records until ctx is done. Non-idempotent producers do not retry, because only
 // idempotence guarantees ordering after a failure.
 func (r *crashTest) produce(ctx context.Context, partition, writer int32, burst int64, idempotent bool) {
-	opts := []kgo.Opt{kgo.SeedBrokers(r.broker.Addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(2000)}
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(r.broker.Addr), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(2000),
+	}
 	if !idempotent {
-		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1), kgo.RecordRetries(0))
+		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1),
+			kgo.RecordRetries(0))
 	}
 	cl, err := kgo.NewClient(opts...)
 	if err != nil {
@@ -283,7 +286,8 @@ func (r *crashTest) readPartition(partition int32, from int64) (map[int32][]stor
 		}
 		for _, rec := range fetches.Records() {
 			if rec.Offset != next || len(rec.Value) != 112 {
-				return nil, 0, fmt.Errorf("record of %d bytes at offset %d, want 112 at %d", len(rec.Value), rec.Offset, next)
+				return nil, 0, fmt.Errorf("record of %d bytes at offset %d, want 112 at %d",
+					len(rec.Value), rec.Offset, next)
 			}
 			next++
 			writer := int32(binary.BigEndian.Uint32(rec.Value))

@@ -70,7 +70,9 @@ func newPowerLossTest(t *testing.T, properties ...string) *powerLossTest {
 	}
 	t.Logf("seed %d", s)
 	d := loopdisk.New(t, 4096)
-	broker, err := brokerproc.New(t.TempDir(), append(properties, "log.segment.bytes=1048576", "log.dirs="+filepath.Join(d.Dir, "data"))...)
+	broker, err := brokerproc.New(
+		t.TempDir(), append(properties, "log.segment.bytes=1048576", "log.dirs="+filepath.Join(d.Dir, "data"))...,
+	)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = broker.Kill() })
 	p := &powerLossTest{disk: d, topics: map[string]kadm.TopicID{}, firstRecordAcked: map[string]bool{}}
@@ -206,7 +208,9 @@ func (p *powerLossTest) repairCorruptLogs() {
 
 // createTopics creates topics sequentially until ctx is done or a request fails.
 func (p *powerLossTest) createTopics(ctx context.Context, cycle int) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(p.broker.Addr), kgo.RequestRetries(0), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(p.broker.Addr), kgo.RequestRetries(0), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
 	if err != nil {
 		p.t.Error(err)
 		return
@@ -301,6 +305,7 @@ func TestDiskRemountAfterKillTriggersLogRecovery(t *testing.T) {
 	d.Remount()
 	require.Equal(t, first, marker())
 	require.NoError(t, broker.Run())
-	require.Eventually(t, func() bool { return marker() != "" && marker() != first }, 30*time.Second, 10*time.Millisecond,
+	require.Eventually(t, func() bool { return marker() != "" && marker() != first }, 30*time.Second,
+		10*time.Millisecond,
 		"logs were assumed intact after a remount")
 }

@@ -29,7 +29,11 @@ func TestPowerLossDoesNotResurrectLostRecord(t *testing.T) {
 	require.NoError(t, broker.Run())
 	file := filepath.Join(d.Dir, "data", "back-0", "00000000000000000000.log")
 	produce := func(value string) {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(broker.Addr), kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		cl, err := kgo.NewClient(
+			kgo.SeedBrokers(broker.Addr),
+			kgo.DisableIdempotentWrite(),
+			kgo.ProducerBatchCompression(kgo.NoCompression()),
+		)
 		require.NoError(t, err)
 		defer cl.Close()
 		require.NoError(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "back", Value: []byte(value)}).FirstErr())

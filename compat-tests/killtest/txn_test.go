@@ -118,8 +118,11 @@ func createTxnTopic(t *testing.T, addr string) {
 // runTxnProducer runs transactions until ctx is done. After an error, it creates a new client with
 // the same transactional ID.
 func runTxnProducer(ctx context.Context, addr string, producer uint32, history *txnHistory, rng *rand.Rand) {
-	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(txnTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.TransactionalID(fmt.Sprintf("txn-%d", producer)), kgo.TransactionTimeout(txnTimeout), kgo.MetadataMinAge(10 * time.Millisecond)}
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(txnTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.TransactionalID(fmt.Sprintf("txn-%d", producer)), kgo.TransactionTimeout(txnTimeout),
+		kgo.MetadataMinAge(10 * time.Millisecond),
+	}
 	if producer%3 == 2 {
 		opts = append(opts, kgo.MaxVersions(txnV1APIVersions()))
 	}
@@ -138,7 +141,9 @@ func runTxnProducer(ctx context.Context, addr string, producer uint32, history *
 	}
 }
 
-func runTransaction(ctx context.Context, cl *kgo.Client, producer, number uint32, history *txnHistory, rng *rand.Rand) bool {
+func runTransaction(
+	ctx context.Context, cl *kgo.Client, producer, number uint32, history *txnHistory, rng *rand.Rand,
+) bool {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	records, commit := 1+rng.IntN(10), rng.IntN(3) > 0
@@ -192,7 +197,8 @@ func awaitNoOpenTransactions(t *testing.T, addr string) {
 		if len(open) == 0 && same {
 			return
 		}
-		require.False(t, time.Now().After(deadline), "transactions still open: %v; high watermarks %v, last stable offsets %v", open, ends, stable)
+		require.False(t, time.Now().After(deadline),
+			"transactions still open: %v; high watermarks %v, last stable offsets %v", open, ends, stable)
 		time.Sleep(50 * time.Millisecond)
 	}
 }

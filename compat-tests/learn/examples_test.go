@@ -157,7 +157,9 @@ func TestWorkQueueExampleRetriesAndDeadLetters(t *testing.T) {
 	for _, task := range []string{"a", "flaky", "bad"} {
 		produce(t, client, "tasks", 0, task)
 	}
-	missing := []string{"a: done on attempt 1", "flaky: failed, will be retried", "flaky: done on attempt 2", "bad: rejected"}
+	missing := []string{
+		"a: done on attempt 1", "flaky: failed, will be retried", "flaky: done on attempt 2", "bad: rejected",
+	}
 	startExample(t, filepath.Join(dir, "workqueue"), "-broker", broker.Addr).readUntil(t, func(line string) bool {
 		if !slices.Contains(missing, line) {
 			t.Fatalf("unexpected line %q; want one of %q", line, missing)

@@ -105,7 +105,8 @@ func outputPattern(want []string) *regexp.Regexp {
 
 // retriableCommand matches status commands, which are retried because their output is eventually
 // consistent.
-var retriableCommand = regexp.MustCompile(`^(cat|ls|wc|minikafka dump-log|kafka-(cluster|get-offsets|log-dirs|metadata-quorum)|kafka-(topics|consumer-groups) .*--describe)`)
+var retriableCommand = regexp.MustCompile(
+	`^(cat|ls|wc|minikafka dump-log|kafka-(cluster|get-offsets|log-dirs|metadata-quorum)|kafka-(topics|consumer-groups) .*--describe)`)
 
 // shell is an sh process in a temporary directory that mimics a fresh checkout.
 type shell struct {
@@ -123,7 +124,8 @@ func openShell(t *testing.T) *shell {
 	first := reservePorts(t)
 	brokers, controllers := strconv.Itoa(first/10), strconv.Itoa(first/10+100)
 	s := &shell{
-		toTestPorts:  strings.NewReplacer("localhost:1009", "localhost:"+controllers, "localhost:909", "localhost:"+brokers),
+		toTestPorts: strings.NewReplacer("localhost:1009", "localhost:"+controllers, "localhost:909",
+			"localhost:"+brokers),
 		toGuidePorts: strings.NewReplacer(controllers, "1009", brokers, "909"),
 	}
 	binary, err := brokerproc.Binary()
@@ -204,7 +206,8 @@ func (s *shell) run(t *testing.T, command string) string {
 	t.Helper()
 	watchdog := time.AfterFunc(commandTimeout, func() { _ = syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL) })
 	defer watchdog.Stop()
-	_, err := fmt.Fprintf(s.in, "{ %s\n} </dev/null 2>&1\necho '%s'\n", s.toTestPorts.Replace(command), endOfOutputMarker)
+	_, err := fmt.Fprintf(s.in, "{ %s\n} </dev/null 2>&1\necho '%s'\n",
+		s.toTestPorts.Replace(command), endOfOutputMarker)
 	requireNoError(t, err)
 	var output strings.Builder
 	for {
@@ -217,7 +220,8 @@ func (s *shell) run(t *testing.T, command string) string {
 		}
 		output.WriteString(line)
 		if errors.Is(err, io.EOF) {
-			t.Fatalf("shell exited or timed out (limit %s) while running\n  %s\noutput:\n%s", commandTimeout, command, output.String())
+			t.Fatalf("shell exited or timed out (limit %s) while running\n  %s\noutput:\n%s",
+				commandTimeout, command, output.String())
 		}
 		requireNoError(t, err)
 	}
@@ -278,7 +282,12 @@ func updateChapter(t *testing.T, path string, mismatches []outputMismatch) {
 	lines, steps := strings.Split(text, "\n"), parseSteps(text)
 	for _, w := range slices.Backward(mismatches) {
 		st := steps[w.stepIndex]
-		lines = slices.Replace(lines, st.outputLine, st.outputLine+len(st.want), strings.Split(strings.TrimSuffix(w.output, "\n"), "\n")...)
+		lines = slices.Replace(
+			lines,
+			st.outputLine,
+			st.outputLine+len(st.want),
+			strings.Split(strings.TrimSuffix(w.output, "\n"), "\n")...,
+		)
 	}
 	requireNoError(t, os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
 }
@@ -300,7 +309,8 @@ func (s *shell) runSteps(t *testing.T, path string, steps []step) (mismatches []
 		case *update:
 			mismatches = append(mismatches, outputMismatch{i, output})
 		default:
-			t.Fatalf("%s:%d: command\n  %s\noutput:\n%s\nwant:\n%s", path, st.outputLine, st.command, output, strings.Join(st.want, "\n"))
+			t.Fatalf("%s:%d: command\n  %s\noutput:\n%s\nwant:\n%s",
+				path, st.outputLine, st.command, output, strings.Join(st.want, "\n"))
 		}
 	}
 	return mismatches

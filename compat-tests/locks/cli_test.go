@@ -100,7 +100,12 @@ func startProcess(t *testing.T, cmd *exec.Cmd) *process {
 
 // startScript runs a shell script under the lock "job".
 func (c cli) startScript(script string, flags ...string) *process {
-	return startProcess(c.t, c.command(slices.Concat([]string{"lock", "run", "job", "--ttl", "5m"}, flags, []string{"--", "sh", "-c", script})...))
+	return startProcess(
+		c.t,
+		c.command(slices.Concat(
+			[]string{"lock", "run", "job", "--ttl", "5m"}, flags, []string{"--", "sh", "-c", script},
+		)...),
+	)
 }
 
 func (p *process) readLine() string {
@@ -146,10 +151,12 @@ func TestRunForwardsSignalsAndReleasesLock(t *testing.T) {
 	require.Equal(t, "Lock job is free.", follower.readLine())
 	holder := c.startScript(`trap '' TERM; sleep 600 & trap 'exit 9' TERM; echo $!; wait`, "--value", "a:80")
 	descendant := holder.readLine()
-	require.Regexp(t, `^Lock job is held by minikafka-\S+-\d+ on 127.0.0.1 with token 0 and value "a:80"\.$`, follower.readLine())
+	require.Regexp(t, `^Lock job is held by minikafka-\S+-\d+ on 127.0.0.1 with token 0 and value "a:80"\.$`,
+		follower.readLine())
 	require.Equal(t, "Lock job is held with token 0.\nstatus 0", c.run("lock", "check", "job", "0"))
 	for _, wait := range []string{"0", "100ms"} {
-		require.Regexp(t, "held by another contender\nstatus 75", c.run("lock", "run", "job", "--wait", wait, "--", "true"))
+		require.Regexp(t, "held by another contender\nstatus 75",
+			c.run("lock", "run", "job", "--wait", wait, "--", "true"))
 	}
 
 	interrupted := c.startScript("echo started")
@@ -186,7 +193,8 @@ func TestBreakTerminatesThenKillsCommand(t *testing.T) {
 	c := newCLI(t, brokerproc.Start(t).Addr)
 	holder := c.startScript(`trap 'echo terminated' TERM; echo $$; while :; do sleep 1; done`, "--ttl", "40s")
 	pid := holder.readLine()
-	require.Regexp(t, "token 0.\nDry run: the lock was not revoked.\nstatus 0", c.run("lock", "break", "job", "--dry-run"))
+	require.Regexp(t, "token 0.\nDry run: the lock was not revoked.\nstatus 0",
+		c.run("lock", "break", "job", "--dry-run"))
 	require.Regexp(t, "held with token 0, not 7\nstatus 5", c.run("lock", "break", "job", "--token", "7"))
 	require.Regexp(t, "Revoked the lock.\nstatus 0", c.run("lock", "break", "job"))
 	require.Equal(t, "terminated", holder.readLine())

@@ -49,7 +49,11 @@ func startScenario(t *testing.T) *scenario {
 	s := &scenario{cluster: startCluster(t), counter: startCounter(t)}
 	s.cli = newCLI(t, s.addrs...)
 	var err error
-	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.addrs...), kgo.MetadataMinAge(100*time.Millisecond), kgo.RequestTimeoutOverhead(2*time.Second))
+	s.client, err = kgo.NewClient(
+		kgo.SeedBrokers(s.addrs...),
+		kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.RequestTimeoutOverhead(2*time.Second),
+	)
 	require.NoError(t, err)
 	t.Cleanup(s.client.Close)
 	s.cli.awaitOutput("status 0$", "lock", "run", "job", "--", "true")
@@ -285,7 +289,8 @@ func TestTokensIncreaseUnderFaults(t *testing.T) {
 		c, used := s.counter, map[int64]bool{}
 		for _, w := range c.workers {
 			require.False(t, used[w.token], "two commands got token %d", w.token)
-			require.True(t, w.token > last.token || slices.Contains(granted, w.token), "token %d was not committed", w.token)
+			require.True(t, w.token > last.token || slices.Contains(granted, w.token), "token %d was not committed",
+				w.token)
 			used[w.token] = true
 		}
 		t.Logf("%d faults: %v %v", injected.Load(), counts, brokerCounts)
@@ -309,7 +314,8 @@ func TestCommandEndsBeforeSuccessorWhenIsolatedWithCoordinator(t *testing.T) {
 		require.NotZero(t, holder.ended, "the isolated command is still running")
 		require.Less(t, holder.ended, successor.started)
 		require.Greater(t, successor.token, holder.token)
-		t.Logf("the command ended after %v and its successor started after %v", holder.ended.Sub(isolatedAt), successor.started.Sub(isolatedAt))
+		t.Logf("the command ended after %v and its successor started after %v",
+			holder.ended.Sub(isolatedAt), successor.started.Sub(isolatedAt))
 	})
 }
 

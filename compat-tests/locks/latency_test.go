@@ -59,13 +59,22 @@ func TestLockLatencyVsEtcd(t *testing.T) {
 	install.Stderr = os.Stderr
 	out, err := install.Output()
 	require.NoError(t, err)
-	bin, client, peer, broker := strings.TrimSpace(string(out)), "http://"+freeAddr(t), "http://"+freeAddr(t), freeAddr(t)
-	startProcess(t, exec.Command(bin+"/etcd", "--data-dir", t.TempDir(), "--listen-client-urls", client, "--advertise-client-urls", client,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer))
+	bin := strings.TrimSpace(string(out))
+	client := "http://" + freeAddr(t)
+	peer := "http://" + freeAddr(t)
+	broker := freeAddr(t)
+	startProcess(t,
+		exec.Command(bin+"/etcd", "--data-dir", t.TempDir(), "--listen-client-urls", client, "--advertise-client-urls",
+			client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer))
 	c := newCLI(t, broker)
-	startProcess(t, c.command("--data-dir", t.TempDir(), "--http", freeAddr(t), "--override", "listeners=PLAINTEXT://"+broker))
+	startProcess(t, c.command("--data-dir", t.TempDir(), "--http", freeAddr(t), "--override",
+		"listeners=PLAINTEXT://"+broker))
 	targets := []*target{
-		{name: "minikafka lock run", command: func(script string) *exec.Cmd { return c.command("lock", "run", "job", "--", "sh", "-c", script) }},
+		{
+			name:    "minikafka lock run",
+			command: func(script string) *exec.Cmd { return c.command("lock", "run", "job", "--", "sh", "-c", script) },
+		},
 		{name: "etcdctl lock", command: func(script string) *exec.Cmd {
 			return exec.Command(bin+"/etcdctl", "--endpoints", client, "lock", "job", "--", "sh", "-c", script)
 		}},
@@ -82,7 +91,8 @@ func TestLockLatencyVsEtcd(t *testing.T) {
 		for i, samples := range [][]time.Duration{g.acquire, g.handover} {
 			slices.Sort(samples)
 			t.Logf("%-18s %-8s median %4d ms, p90 %4d ms, max %4d ms", g.name, []string{"acquire", "handover"}[i],
-				samples[latencyRuns/2].Milliseconds(), samples[latencyRuns*9/10].Milliseconds(), samples[latencyRuns-1].Milliseconds())
+				samples[latencyRuns/2].Milliseconds(), samples[latencyRuns*9/10].Milliseconds(),
+				samples[latencyRuns-1].Milliseconds())
 		}
 	}
 	require.LessOrEqual(t, targets[0].acquire[latencyRuns/2], 100*time.Millisecond)

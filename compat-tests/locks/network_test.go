@@ -57,9 +57,13 @@ func (n *network) isolate(hosts ...*host) (heal func()) {
 func (n *network) findSource(conn net.Conn) *host {
 	// Java connects to IPv4 addresses with IPv6 sockets.
 	var line string
-	for path, loopback := range map[string]string{"/proc/net/tcp": "0100007F", "/proc/net/tcp6": "0000000000000000FFFF00000100007F"} {
+	for path, loopback := range map[string]string{
+		"/proc/net/tcp":  "0100007F",
+		"/proc/net/tcp6": "0000000000000000FFFF00000100007F",
+	} {
 		table, _ := os.ReadFile(path)
-		ends := fmt.Sprintf(":%04X %s:%04X ", conn.RemoteAddr().(*net.TCPAddr).Port, loopback, conn.LocalAddr().(*net.TCPAddr).Port)
+		ends := fmt.Sprintf(":%04X %s:%04X ", conn.RemoteAddr().(*net.TCPAddr).Port, loopback,
+			conn.LocalAddr().(*net.TCPAddr).Port)
 		if _, rest, found := strings.Cut(string(table), ends); found {
 			line, _, _ = strings.Cut(rest, "\n")
 		}

@@ -63,9 +63,11 @@ func (groups consumerGroups) start(s *site) {
 	for _, g := range groups {
 		switch g.name {
 		case "java":
-			g.startProcess(brokerproc.KafkaJava("tools-4.4.0", "128m", "org.apache.kafka.tools.consumer.ConsoleConsumer",
-				"--bootstrap-server", s.Addr(), "--group", g.name, "--topic", g.topic, "--isolation-level", "read_committed",
-				"--from-beginning", "--command-property", "auto.commit.interval.ms=200"))
+			g.startProcess(
+				brokerproc.KafkaJava("tools-4.4.0", "128m", "org.apache.kafka.tools.consumer.ConsoleConsumer",
+					"--bootstrap-server", s.Addr(), "--group", g.name, "--topic", g.topic, "--isolation-level",
+					"read_committed",
+					"--from-beginning", "--command-property", "auto.commit.interval.ms=200"))
 		case "librdkafka":
 			python := filepath.Join(brokerproc.CompatTestsDir(), ".cache/langs/python/bin/python")
 			g.startProcess(exec.Command(python, "testdata/consumer.py", s.Addr(), g.name, g.topic))
@@ -125,7 +127,8 @@ func (g *consumerGroup) startProcess(cmd *exec.Cmd) {
 func (g *consumerGroup) startFranzGo(s *site) {
 	ctx, cancel := context.WithCancel(g.t.Context())
 	client := s.Client(kgo.WithContext(ctx), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.AutoCommitInterval(200*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond))
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.AutoCommitInterval(200*time.Millisecond),
+		kgo.FetchMaxWait(500*time.Millisecond))
 	var polling sync.WaitGroup
 	polling.Go(func() {
 		for {

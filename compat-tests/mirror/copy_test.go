@@ -86,7 +86,8 @@ func checkSourceChangesFollow(source, destination *site) {
 
 func produceWithAllCodecs(s *site, topic string) {
 	for i, codec := range []kgo.CompressionCodec{
-		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
+		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(),
+		kgo.ZstdCompression(),
 	} {
 		client := s.Client(kgo.ProducerBatchCompression(codec))
 		for partition := range int32(3) {
@@ -106,7 +107,8 @@ func produceWithAllCodecs(s *site, topic string) {
 func createCompactedTopic(s *site, topic string) {
 	s.createTopic(topic, 1, "cleanup.policy=compact", "segment.ms=50", "min.cleanable.dirty.ratio=0.01")
 	produce := func(key string, value []byte) {
-		require.NoError(s.t, s.client.ProduceSync(s.t.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: value}).FirstErr())
+		require.NoError(s.t,
+			s.client.ProduceSync(s.t.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: value}).FirstErr())
 	}
 	produce("unique", []byte("first"))
 	for i := range 100 {
@@ -146,6 +148,7 @@ func createEmptyLogAt(s *site, topic string, offset int64) {
 			require.NoError(s.t, os.Remove(filepath.Join(s.partitionDir(topic), e.Name())))
 		}
 	}
-	require.NoError(s.t, os.WriteFile(filepath.Join(s.partitionDir(topic), fmt.Sprintf("%020d.log", offset)), nil, 0o600))
+	require.NoError(s.t,
+		os.WriteFile(filepath.Join(s.partitionDir(topic), fmt.Sprintf("%020d.log", offset)), nil, 0o600))
 	s.start()
 }

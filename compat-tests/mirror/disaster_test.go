@@ -30,7 +30,12 @@ func TestWANSiteLossUnderTransactionalLoad(t *testing.T) {
 	if !enterNetworkNamespace(t) {
 		return
 	}
-	d := &disaster{t: t, link: newWAN(t), load: &transactionalLoad{topic: "orders", partitions: 6}, groups: newConsumerGroups(t, "orders")}
+	d := &disaster{
+		t:      t,
+		link:   newWAN(t),
+		load:   &transactionalLoad{topic: "orders", partitions: 6},
+		groups: newConsumerGroups(t, "orders"),
+	}
 	d.east = startSiteOn(t, d.link.east, 3, sourceImplementation())
 	d.west = startSiteOn(t, d.link.west, 3, brokerproc.MiniKafka)
 	d.link.requireDelay(t)
@@ -51,7 +56,8 @@ func TestWANSiteLossUnderTransactionalLoad(t *testing.T) {
 		d.failBack(lost)
 	}
 	for _, g := range d.groups {
-		require.NoError(t, checkContains(d.load.committing.values(), g.values()), "group %s received aborted records", g.name)
+		require.NoError(t, checkContains(d.load.committing.values(), g.values()), "group %s received aborted records",
+			g.name)
 	}
 }
 
@@ -62,7 +68,8 @@ func (d *disaster) awaitMirroredOffsets() {
 			offsets := d.west.committedOffsets(g.name, "orders")
 			for p := range d.load.partitions {
 				if offsets[p] <= 0 {
-					return fmt.Errorf("group %s has offsets %v\n%s%s", g.name, offsets, d.west.mirror("describe", mirrorName), g.log.String())
+					return fmt.Errorf("group %s has offsets %v\n%s%s",
+						g.name, offsets, d.west.mirror("describe", mirrorName), g.log.String())
 				}
 			}
 			return nil
@@ -89,7 +96,8 @@ func (d *disaster) interruptLink(outage time.Duration) {
 	d.link.down.Store(false)
 	restoredAt := time.Now()
 	d.awaitCheckpointAfter(restoredAt)
-	d.t.Logf("link outage of %v: RPO %.1f s, caught up %v later", outage, rpo, time.Since(restoredAt).Round(time.Millisecond))
+	d.t.Logf("link outage of %v: RPO %.1f s, caught up %v later",
+		outage, rpo, time.Since(restoredAt).Round(time.Millisecond))
 }
 
 // killEast kills east's brokers and clients. The link fails first, so east has acknowledged and
@@ -119,7 +127,9 @@ func (d *disaster) failOver(checkpointed []string) (lost []string) {
 	t.Logf("failover took %v:\n%s", time.Since(start).Round(time.Millisecond), out)
 	mirrored := valuesOf(d.west.read("orders", readCommitted))
 	require.NoError(t, checkContains(mirrored, checkpointed), "records older than the reported RPO are missing")
-	lost = slices.DeleteFunc(slices.Clone(d.load.committed.values()), func(v string) bool { return slices.Contains(mirrored, v) })
+	lost = slices.DeleteFunc(slices.Clone(d.load.committed.values()), func(v string) bool {
+		return slices.Contains(mirrored, v)
+	})
 	require.NotEmpty(t, lost)
 	t.Logf("%d committed records were mirrored and %d were not", len(mirrored), len(lost))
 	d.runApplications(d.west)
@@ -157,10 +167,12 @@ func (d *disaster) runApplications(s *site) {
 	for _, g := range d.groups {
 		values := g.values()
 		for _, v := range values[received[g.name]:] {
-			require.False(t, consumed[g.name][v], "group %s received %s, which precedes its committed offset", g.name, v)
+			require.False(t, consumed[g.name][v], "group %s received %s, which precedes its committed offset", g.name,
+				v)
 		}
 		distinct := len(slices.Compact(slices.Sorted(slices.Values(values))))
-		t.Logf("group %s received all %d committed records; %d redeliveries so far", g.name, len(want), len(values)-distinct)
+		t.Logf("group %s received all %d committed records; %d redeliveries so far",
+			g.name, len(want), len(values)-distinct)
 	}
 }
 
@@ -174,7 +186,8 @@ func (d *disaster) failBack(lost []string) {
 	saveDir, start := t.TempDir(), time.Now()
 	out := d.east.mirror("failback", mirrorName, "--from", d.west.Addr(), "--save", saveDir)
 	t.Logf("failback took %v:\n%s", time.Since(start).Round(time.Millisecond), out)
-	require.NoError(t, checkContains(savedValues(t, saveDir), lost), "committed records were neither mirrored nor saved")
+	require.NoError(t, checkContains(savedValues(t, saveDir), lost),
+		"committed records were neither mirrored nor saved")
 	d.east.awaitRPO(10 * time.Second)
 	stopLoad(true)
 
@@ -183,5 +196,7 @@ func (d *disaster) failBack(lost []string) {
 	t.Logf("promote --reverse took %v", time.Since(start).Round(time.Millisecond))
 	d.runApplications(d.east)
 	awaitCopy(d.east, d.west, "orders")
-	require.NoError(t, checkContains(slices.Concat(valuesOf(d.east.read("orders", readCommitted)), lost), d.load.committed.values()))
+	require.NoError(t, checkContains(
+		slices.Concat(valuesOf(d.east.read("orders", readCommitted)), lost), d.load.committed.values(),
+	))
 }

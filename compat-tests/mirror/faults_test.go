@@ -161,9 +161,12 @@ func TestRecordsDeletedBeforeCopyAreCounted(t *testing.T) {
 // deleted key on the destination forever.
 func TestMissedTombstoneIsReportedAsStale(t *testing.T) {
 	source := startSource(t, 1)
-	source.createTopic("users", 1, "cleanup.policy=compact", "segment.ms=50", "min.cleanable.dirty.ratio=0.01", "delete.retention.ms=5000")
+	source.createTopic("users", 1, "cleanup.policy=compact", "segment.ms=50", "min.cleanable.dirty.ratio=0.01",
+		"delete.retention.ms=5000")
 	produce := func(key string, value []byte) {
-		require.NoError(t, source.client.ProduceSync(t.Context(), &kgo.Record{Topic: "users", Key: []byte(key), Value: value}).FirstErr())
+		require.NoError(t,
+			source.client.ProduceSync(t.Context(), &kgo.Record{Topic: "users", Key: []byte(key), Value: value}).
+				FirstErr())
 	}
 	hasKey := func(s *site, key string) bool {
 		return slices.ContainsFunc(s.read("users", readCommitted), func(r record) bool { return r.key == key })

@@ -54,7 +54,8 @@ func checkContains(got, want []string) error {
 		present[v] = true
 	}
 	if missing := slices.DeleteFunc(slices.Clone(want), func(v string) bool { return present[v] }); len(missing) > 0 {
-		return fmt.Errorf("%d of %d values are missing, including %v", len(missing), len(want), missing[:min(10, len(missing))])
+		return fmt.Errorf("%d of %d values are missing, including %v",
+			len(missing), len(want), missing[:min(10, len(missing))])
 	}
 	return nil
 }

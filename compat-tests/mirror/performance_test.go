@@ -36,13 +36,21 @@ func fillTopic(s *site, topic string, partitions int32, codec kgo.CompressionCod
 	for len(text) < 16*mib {
 		text = fmt.Appendf(text, `{"order":%d,"customer":"%x","status":"paid"}`, rand.Int32(), rand.Uint32())
 	}
-	client := s.Client(kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(50*time.Millisecond), kgo.ProducerBatchMaxBytes(256<<10))
+	client := s.Client(
+		kgo.ProducerBatchCompression(codec),
+		kgo.ProducerLinger(50*time.Millisecond),
+		kgo.ProducerBatchMaxBytes(256<<10),
+	)
 	defer client.Close()
 	records = int64(*backlogMB) * 1e6 / recordBytes
 	promise := kgo.AbortingFirstErrPromise(client)
 	for i := range records {
 		value := text[rand.IntN(len(text)-recordBytes):][:recordBytes]
-		client.Produce(s.t.Context(), &kgo.Record{Topic: topic, Partition: int32(i % int64(partitions)), Value: value}, promise.Promise())
+		client.Produce(s.t.Context(), &kgo.Record{
+			Topic:     topic,
+			Partition: int32(i % int64(partitions)),
+			Value:     value,
+		}, promise.Promise())
 	}
 	require.NoError(s.t, promise.Err())
 	return records
@@ -156,7 +164,8 @@ func TestMirrorMakerComparisonPerformance(t *testing.T) {
 				t.Logf("%v, load average %s", mirrorMaker, loadAverage())
 			})
 			t.Logf("the mirror has %.1f times the throughput of MirrorMaker 2 and uses 1/%.1f of its CPU time per GB",
-				native.megabytesPerSecond/mirrorMaker.megabytesPerSecond, mirrorMaker.cpuSecondsPerGB/native.cpuSecondsPerGB)
+				native.megabytesPerSecond/mirrorMaker.megabytesPerSecond,
+				mirrorMaker.cpuSecondsPerGB/native.cpuSecondsPerGB)
 		})
 	}
 }
@@ -165,19 +174,25 @@ func TestMirrorMakerComparisonPerformance(t *testing.T) {
 func startMirrorMaker(t *testing.T, source, destination *site, compression string) int {
 	properties := []string{
 		"clusters=east,west", "east.bootstrap.servers=" + source.Addr(), "west.bootstrap.servers=" + destination.Addr(),
-		"east->west.enabled=true", "east->west.topics=backlog", "tasks.max=2", "emit.heartbeats.enabled=false", "sync.topic.acls.enabled=false",
+		"east->west.enabled=true", "east->west.topics=backlog", "tasks.max=2", "emit.heartbeats.enabled=false",
+		"sync.topic.acls.enabled=false",
 		"east->west.offset-syncs.topic.location=target", "replication.factor=1",
 		"west.producer.batch.size=524288", "west.producer.linger.ms=20", "west.producer.send.buffer.bytes=-1",
 		"west.producer.compression.type=" + compression,
-		"east.consumer.receive.buffer.bytes=-1", "east.consumer.max.partition.fetch.bytes=4194304", "east.consumer.max.poll.records=2000",
+		"east.consumer.receive.buffer.bytes=-1", "east.consumer.max.partition.fetch.bytes=4194304",
+		"east.consumer.max.poll.records=2000",
 	}
-	for _, topic := range []string{"checkpoints.topic", "heartbeats.topic", "offset-syncs.topic", "offset.storage", "status.storage", "config.storage"} {
+	for _, topic := range []string{
+		"checkpoints.topic", "heartbeats.topic", "offset-syncs.topic", "offset.storage", "status.storage",
+		"config.storage",
+	} {
 		properties = append(properties, topic+".replication.factor=1")
 	}
 	path := filepath.Join(t.TempDir(), "mm2.properties")
 	require.NoError(t, os.WriteFile(path, []byte(strings.Join(properties, "\n")), 0o600))
 	t.Setenv("KAFKA_TIER", "4")
-	cmd := brokerproc.KafkaJava("ecosystem/connect", "1g", "org.apache.kafka.connect.mirror.MirrorMaker", path, "--clusters", "west")
+	cmd := brokerproc.KafkaJava("ecosystem/connect", "1g", "org.apache.kafka.connect.mirror.MirrorMaker", path,
+		"--clusters", "west")
 	var log syncBuffer
 	cmd.Stdout, cmd.Stderr = &log, &log
 	require.NoError(t, brokerproc.StartChild(cmd))
@@ -207,7 +222,8 @@ func TestWANRecoveryPointPerformance(t *testing.T) {
 		return
 	}
 	link := newWAN(t)
-	source, destination := startSiteOn(t, link.east, 3, sourceImplementation()), startSiteOn(t, link.west, 3, brokerproc.MiniKafka)
+	source := startSiteOn(t, link.east, 3, sourceImplementation())
+	destination := startSiteOn(t, link.west, 3, brokerproc.MiniKafka)
 	load := &transactionalLoad{topic: "orders", partitions: 6}
 	source.createTopic(load.topic, load.partitions)
 	source.createTopic("bulk", 6)
@@ -233,7 +249,11 @@ func TestThousandPartitionFailoverPerformance(t *testing.T) {
 	produceToAll := func(s *site, opts ...kgo.Opt) {
 		var records []*kgo.Record
 		for i := range topics * partitions {
-			records = append(records, &kgo.Record{Topic: fmt.Sprint("topic", i/partitions), Partition: int32(i % partitions), Value: []byte("value")})
+			records = append(records, &kgo.Record{
+				Topic:     fmt.Sprint("topic", i/partitions),
+				Partition: int32(i % partitions),
+				Value:     []byte("value"),
+			})
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()

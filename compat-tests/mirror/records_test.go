@@ -37,8 +37,14 @@ type record struct {
 
 func newRecord(r *kgo.Record) record {
 	return record{
-		partition: r.Partition, offset: r.Offset, timestamp: r.Timestamp.UnixMilli(), key: string(r.Key), value: string(r.Value),
-		headers: fmt.Sprint(r.Headers), tombstone: r.Value == nil, attributes: r.Attrs,
+		partition:  r.Partition,
+		offset:     r.Offset,
+		timestamp:  r.Timestamp.UnixMilli(),
+		key:        string(r.Key),
+		value:      string(r.Value),
+		headers:    fmt.Sprint(r.Headers),
+		tombstone:  r.Value == nil,
+		attributes: r.Attrs,
 	}
 }
 
@@ -70,7 +76,11 @@ func (s *site) tryRead(ctx context.Context, topic string, level isolation) (reco
 	for p, leader := range leaders {
 		start, _ := starts.Lookup(topic, int32(p))
 		opts := kgo.ProcessFetchPartitionOpts{
-			Topic: topic, Partition: int32(p), Offset: start.Offset, KeepControlRecords: true, IsolationLevel: kgo.ReadUncommitted(),
+			Topic:              topic,
+			Partition:          int32(p),
+			Offset:             start.Offset,
+			KeepControlRecords: true,
+			IsolationLevel:     kgo.ReadUncommitted(),
 		}
 		if level == readCommitted {
 			opts.IsolationLevel = kgo.ReadCommitted()
@@ -81,11 +91,16 @@ func (s *site) tryRead(ctx context.Context, topic string, level isolation) (reco
 				return nil, fmt.Errorf("failed to fetch %s-%d at offset %d: %w", topic, p, opts.Offset, err)
 			}
 			if end < 0 {
-				end = map[isolation]int64{readUncommitted: resp.HighWatermark, readCommitted: resp.LastStableOffset}[level]
+				end = map[isolation]int64{
+					readUncommitted: resp.HighWatermark,
+					readCommitted:   resp.LastStableOffset,
+				}[level]
 			}
 			fetched, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
 			if fetched.Err != nil || next == opts.Offset && next < end {
-				return nil, errors.Join(fmt.Errorf("no valid batch in %s-%d at offset %d, below %d", topic, p, next, end), fetched.Err)
+				return nil, errors.Join(
+					fmt.Errorf("no valid batch in %s-%d at offset %d, below %d", topic, p, next, end), fetched.Err,
+				)
 			}
 			for _, r := range fetched.Records {
 				records = append(records, newRecord(r))
@@ -96,14 +111,25 @@ func (s *site) tryRead(ctx context.Context, topic string, level isolation) (reco
 	return records, nil
 }
 
-func (s *site) fetch(ctx context.Context, leader int32, topic *kmsg.MetadataResponseTopic, partition int32, offset int64, level isolation) (
+func (s *site) fetch(
+	ctx context.Context,
+	leader int32,
+	topic *kmsg.MetadataResponseTopic,
+	partition int32,
+	offset int64,
+	level isolation,
+) (
 	*kmsg.FetchResponseTopicPartition, error,
 ) {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 4<<20
 	req := kmsg.NewPtrFetchRequest()
 	req.IsolationLevel = int8(level)
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: *topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      *topic.Topic,
+		TopicID:    topic.TopicID,
+		Partitions: []kmsg.FetchRequestTopicPartition{p},
+	}}
 	resp, err := req.RequestWith(ctx, s.client.Broker(int(leader)))
 	if err != nil {
 		return nil, err
@@ -186,7 +212,12 @@ func numbered(prefix string, n int) []string {
 func tryProduce(ctx context.Context, client *kgo.Client, topic string, partition int32, values ...string) error {
 	records := make([]*kgo.Record, len(values))
 	for i, v := range values {
-		records[i] = &kgo.Record{Topic: topic, Partition: partition, Value: []byte(v), Headers: []kgo.RecordHeader{{Key: "n", Value: fmt.Append(nil, i)}}}
+		records[i] = &kgo.Record{
+			Topic:     topic,
+			Partition: partition,
+			Value:     []byte(v),
+			Headers:   []kgo.RecordHeader{{Key: "n", Value: fmt.Append(nil, i)}},
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()

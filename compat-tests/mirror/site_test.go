@@ -239,7 +239,8 @@ func (s *site) createTopic(topic string, partitions int32, configs ...string) {
 		values[key] = &value
 	}
 	eventually(s.t, func(ctx context.Context) error {
-		if _, err := s.admin.CreateTopic(ctx, partitions, -1, values, topic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+		if _, err := s.admin.CreateTopic(ctx, partitions, -1, values, topic); err != nil &&
+			!errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
 		}
 		_, err := s.endOffsets(ctx, topic)

@@ -32,8 +32,10 @@ type securedSite struct {
 
 func startSecuredSite(t *testing.T) securedSite {
 	b := brokerproc.StartSecured(t, append(siteProperties(1),
-		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")...)
+		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1",
+		"transaction.state.log.min.isr=1",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS")...)
 	return securedSite{newSite(t, brokerproc.ClusterOf(t, b.Broker), network{}), b}
 }
 
@@ -52,7 +54,9 @@ func (s *site) mustRun(args ...string) string {
 
 // createArgs returns the arguments that create a mirror of s.
 func (s securedSite) createArgs(password string, flags ...string) []string {
-	return append([]string{"mirror", "create", mirrorName, "--from", s.broker.SASLSSLAddr, "--source-config", s.clientConfig(password)}, flags...)
+	return append([]string{
+		"mirror", "create", mirrorName, "--from", s.broker.SASLSSLAddr, "--source-config", s.clientConfig(password),
+	}, flags...)
 }
 
 func (s securedSite) clientConfig(password string) (path string) {
@@ -69,8 +73,10 @@ ssl.truststore.location=%s
 // requireNoSecret checks that neither the log nor a description of the site contains a password.
 func (s securedSite) requireNoSecret(password string) {
 	for _, text := range []string{
-		s.broker.Log(), s.mirror("list", "-o", "json"), s.mirror("describe", mirrorName, "-o", "json"), s.mustRun("export"),
-		s.describeClusterConfig("minikafka.mirror"), s.describeClusterConfig("minikafka.mirror." + mirrorName + ".secret"),
+		s.broker.Log(), s.mirror("list", "-o", "json"), s.mirror("describe", mirrorName, "-o", "json"),
+		s.mustRun("export"),
+		s.describeClusterConfig("minikafka.mirror"),
+		s.describeClusterConfig("minikafka.mirror." + mirrorName + ".secret"),
 	} {
 		require.NotContains(s.t, text, password)
 	}
@@ -120,7 +126,9 @@ func TestActiveActiveOverSASLSSLConvergesWithoutLoops(t *testing.T) {
 func (s *site) userTopics() []string {
 	topics, err := s.admin.ListTopics(s.t.Context())
 	require.NoError(s.t, err)
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(topics)), func(name string) bool { return strings.HasPrefix(name, "__") })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(topics)), func(name string) bool {
+		return strings.HasPrefix(name, "__")
+	})
 }
 
 func TestSourceCredentialErrorsAreReported(t *testing.T) {
@@ -184,7 +192,10 @@ func TestKafkaBrokerCannotJoinDestination(t *testing.T) {
 func (s *site) describeClusterConfig(name string) string {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ConfigNames: []string{name}}}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker,
+		ConfigNames:  []string{name},
+	}}
 	resp, err := req.RequestWith(s.t.Context(), s.client)
 	require.NoError(s.t, err)
 	require.NotEmpty(s.t, resp.Resources[0].Configs)
@@ -197,7 +208,12 @@ func (s *site) describeClusterConfig(name string) string {
 func (s *site) setPassword(password string) {
 	eventually(s.t, func(ctx context.Context) error {
 		altered, err := s.admin.AlterUserSCRAMs(ctx, nil,
-			[]kadm.UpsertSCRAM{{User: brokerproc.User, Mechanism: kadm.ScramSha512, Iterations: 4096, Password: password}})
+			[]kadm.UpsertSCRAM{{
+				User:       brokerproc.User,
+				Mechanism:  kadm.ScramSha512,
+				Iterations: 4096,
+				Password:   password,
+			}})
 		return errors.Join(err, altered.Error())
 	})
 }

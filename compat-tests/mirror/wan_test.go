@@ -40,7 +40,9 @@ func enterNetworkNamespace(t *testing.T) bool {
 	}
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
-	cmd := exec.Command("unshare", slices.Concat([]string{"--net"}, os.Args, []string{"-test.count=1", "-test.run=^" + t.Name() + "$"})...)
+	cmd := exec.Command("unshare", slices.Concat([]string{"--net"}, os.Args, []string{
+		"-test.count=1", "-test.run=^" + t.Name() + "$",
+	})...)
 	cmd.Env = append(os.Environ(), inNamespaceEnv+"=1", brokerproc.BinaryEnv+"="+binary)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	require.NoError(t, brokerproc.StartChild(cmd))
@@ -98,7 +100,8 @@ func newSiteNamespace(t *testing.T, name, prefix string) (network, *os.File) {
 	device := os.NewFile(uintptr(fd), "wan")
 	t.Cleanup(func() { _ = device.Close() })
 
-	expand := strings.NewReplacer("NAME", name, "PID", fmt.Sprint(holder.Process.Pid), "NET.", prefix, "MTU", fmt.Sprint(linkMTU)).Replace
+	expand := strings.NewReplacer("NAME", name, "PID", fmt.Sprint(holder.Process.Pid), "NET.", prefix, "MTU",
+		fmt.Sprint(linkMTU)).Replace
 	runCommand(t, nil, expand(`
 		ip link set wan netns PID
 		ip link add name NAME type veth peer name lan netns PID

@@ -86,9 +86,20 @@ func migrateUnderLoad(t *testing.T, first brokerproc.Implementation, migrate fun
 	require.NoError(t, err)
 	load := startPacedWorkload(r.cluster, "t", []string{"readers", "others"}, time.Second)
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: externalCluster{r.Cluster}, Replicas: 3, ExtraPartitions: 82, Producers: producers, Processors: processors, IdempotentProducers: idempotentProducers,
-		Steady: true, OnCommit: r.recordCommit, Duration: time.Hour, TxnTimeout: time.Minute, TxnTimeoutGrace: 20 * time.Second, Log: t.Logf,
-		TLS: r.tls, SASL: applicationSASL,
+		Broker:              externalCluster{r.Cluster},
+		Replicas:            3,
+		ExtraPartitions:     82,
+		Producers:           producers,
+		Processors:          processors,
+		IdempotentProducers: idempotentProducers,
+		Steady:              true,
+		OnCommit:            r.recordCommit,
+		Duration:            time.Hour,
+		TxnTimeout:          time.Minute,
+		TxnTimeoutGrace:     20 * time.Second,
+		Log:                 t.Logf,
+		TLS:                 r.tls,
+		SASL:                applicationSASL,
 		InjectFaults: func(context.Context) error {
 			r.preserved = r.createPreservedState()
 			r.runMigrationStep("start clients", func() {})
@@ -113,7 +124,8 @@ func (externalCluster) Run() error { return nil }
 
 func startClusterMigration(t *testing.T, impl brokerproc.Implementation) *clusterMigration {
 	t.Helper()
-	spec := brokerproc.CombinedNodes(impl, 3, "offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6",
+	spec := brokerproc.CombinedNodes(impl, 3, "offsets.topic.num.partitions=6",
+		"transaction.state.log.num.partitions=6",
 		"min.insync.replicas=2", "log.cleaner.backoff.ms=1000")
 	r := &clusterMigration{migration: newMigration(t, spec), lastCommit: map[string]time.Time{}}
 	r.initialNodes = slices.Clone(r.Nodes)
@@ -124,7 +136,9 @@ func startClusterMigration(t *testing.T, impl brokerproc.Implementation) *cluste
 
 // migrateAllNodes migrates to three new brokers and three new controllers, whose IDs start at
 // broker and controller. The old brokers have the three preceding IDs, and retire must remove them.
-func (r *clusterMigration) migrateAllNodes(to brokerproc.Implementation, broker, controller int, old []*brokerproc.Broker, retire func()) (brokers, controllers []*brokerproc.Broker) {
+func (r *clusterMigration) migrateAllNodes(
+	to brokerproc.Implementation, broker, controller int, old []*brokerproc.Broker, retire func(),
+) (brokers, controllers []*brokerproc.Broker) {
 	r.runMigrationStep("add "+string(to)+" brokers", func() { brokers = r.addBrokers(to, broker) })
 	r.runMigrationStep("reassign replicas", func() {
 		r.reassignReplicas(fmt.Sprintf("%d:%d,%d:%d,%d:%d", broker-3, broker, broker-2, broker+1, broker-1, broker+2))
@@ -133,7 +147,9 @@ func (r *clusterMigration) migrateAllNodes(to brokerproc.Implementation, broker,
 		retire()
 		r.awaitCLIOutput("Nothing stops a migration.", "migrate", "check", "--bootstrap-server", r.bootstrap)
 	})
-	r.runMigrationStep("switch to "+string(to)+" controllers", func() { controllers = r.replaceControllers(old, to, controller, 3, r.createTopicWithCLI) })
+	r.runMigrationStep("switch to "+string(to)+" controllers", func() {
+		controllers = r.replaceControllers(old, to, controller, 3, r.createTopicWithCLI)
+	})
 	r.requireStopped(old)
 	r.runMigrationStep("run entirely on "+string(to), func() { time.Sleep(10 * time.Second) })
 	r.preserved.verify()
@@ -146,12 +162,14 @@ func (r *clusterMigration) runMigrationStep(name string, do func()) {
 	start := time.Now()
 	do()
 	done := time.Now()
-	require.Eventually(r.t, func() bool { return r.countCommittedSince(done) == producers+processors+idempotentProducers },
+	require.Eventually(r.t,
+		func() bool { return r.countCommittedSince(done) == producers+processors+idempotentProducers },
 		waitTimeout, 50*time.Millisecond, "%s: not all clients resumed", name)
 	r.preserved.writeCompactedTopic()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.t.Logf("%s: %.1f s; longest time between two commits of a client: %.1f s", name, done.Sub(start).Seconds(), r.maxPause.Seconds())
+	r.t.Logf("%s: %.1f s; longest time between two commits of a client: %.1f s",
+		name, done.Sub(start).Seconds(), r.maxPause.Seconds())
 	r.maxPause = 0
 }
 
@@ -212,10 +230,14 @@ func (r *clusterMigration) reassignReplicas(brokerMap string) {
 }
 
 func (r *clusterMigration) reassignTopics(brokerMap, pattern string) {
-	plan := []string{"migrate", "plan", "--bootstrap-server", r.bootstrap, "--broker-map", brokerMap, "--topic", pattern}
+	plan := []string{
+		"migrate", "plan", "--bootstrap-server", r.bootstrap, "--broker-map", brokerMap, "--topic", pattern,
+	}
 	file := filepath.Join(r.t.TempDir(), "plan.json")
 	require.NoError(r.t, os.WriteFile(file, []byte(r.awaitCLIOutput(`"partitions"`, plan...)), 0o600))
-	reassign := []string{"kafka-reassign-partitions", "--bootstrap-server", r.bootstrap, "--reassignment-json-file", file}
+	reassign := []string{
+		"kafka-reassign-partitions", "--bootstrap-server", r.bootstrap, "--reassignment-json-file", file,
+	}
 	r.mustRunCLI(append(reassign, "--execute", "--throttle", "50000000")...)
 	r.awaitCLIOutput("Clearing broker-level throttles", append(reassign, "--verify")...)
 	r.awaitCLIOutput(`"partitions":[]`, plan...)
@@ -229,7 +251,8 @@ func (r *clusterMigration) awaitCLIOutput(text string, args ...string) string {
 		if err == nil && strings.Contains(out, text) {
 			return out
 		}
-		require.Less(r.t, time.Since(start), waitTimeout, "output of %v does not contain %q: %v\n%s", args, text, err, out)
+		require.Less(r.t, time.Since(start), waitTimeout, "output of %v does not contain %q: %v\n%s", args, text, err,
+			out)
 	}
 }
 
@@ -249,7 +272,8 @@ func (r *clusterMigration) unregisterBroker(id int) {
 }
 
 func (r *clusterMigration) createTopicWithCLI(name string) {
-	r.awaitCLIOutput("", "kafka-topics", "--bootstrap-server", r.bootstrap, "--create", "--if-not-exists", "--topic", name, "--replication-factor", "3")
+	r.awaitCLIOutput("", "kafka-topics", "--bootstrap-server", r.bootstrap, "--create", "--if-not-exists", "--topic",
+		name, "--replication-factor", "3")
 }
 
 func (r *clusterMigration) requireStopped(nodes []*brokerproc.Broker) {

@@ -15,26 +15,32 @@ import (
 // while the controller is down.
 func TestMixedBrokersWithDedicatedController(t *testing.T) {
 	for _, impl := range []brokerproc.Implementation{miniKafka, apacheKafka} {
-		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[impl], func(t *testing.T) {
-			c, controller := startWithDedicatedController(t, impl)
-			c.createTopic(c.nodes[0], "t", "2", []int32{1, 2}, []int32{2, 1})
-			c.produce("t", kgo.AllISRAcks(), "first")
-			if impl == miniKafka {
-				checkControllerTools(t, controller.Addr)
-			}
-			require.NoError(t, controller.Kill())
-			c.produce("t", kgo.AllISRAcks(), "without a controller")
-			require.NoError(t, controller.Run())
-			for _, n := range c.nodes {
-				c.checkTopicRecreation(n)
-				require.NoError(t, n.Stop())
-				c.produce("t", kgo.LeaderAck(), "without "+string(n.Implementation))
-				require.NoError(t, n.Run())
-				c.awaitInSync()
-			}
-			require.Equal(t, []string{"first", "without a controller", "without " + string(c.nodes[0].Implementation), "without " + string(c.nodes[1].Implementation)}, c.readPartition("t", 0))
-			c.requireSameLogs()
-		})
+		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[impl],
+			func(t *testing.T) {
+				c, controller := startWithDedicatedController(t, impl)
+				c.createTopic(c.nodes[0], "t", "2", []int32{1, 2}, []int32{2, 1})
+				c.produce("t", kgo.AllISRAcks(), "first")
+				if impl == miniKafka {
+					checkControllerTools(t, controller.Addr)
+				}
+				require.NoError(t, controller.Kill())
+				c.produce("t", kgo.AllISRAcks(), "without a controller")
+				require.NoError(t, controller.Run())
+				for _, n := range c.nodes {
+					c.checkTopicRecreation(n)
+					require.NoError(t, n.Stop())
+					c.produce("t", kgo.LeaderAck(), "without "+string(n.Implementation))
+					require.NoError(t, n.Run())
+					c.awaitInSync()
+				}
+				require.Equal(t, []string{
+					"first",
+					"without a controller",
+					"without " + string(c.nodes[0].Implementation),
+					"without " + string(c.nodes[1].Implementation),
+				}, c.readPartition("t", 0))
+				c.requireSameLogs()
+			})
 	}
 }
 
@@ -61,7 +67,9 @@ func startWithDedicatedController(t *testing.T, impl brokerproc.Implementation) 
 func (c *cluster) requireControllerReportsClusterID() {
 	id, err := c.ClusterID()
 	require.NoError(c.t, err)
-	out := runKafkaTool(c.t, "org.apache.kafka.tools.ClusterTool", "cluster-id", "--bootstrap-controller", c.Node(100).Addr)
+	out := runKafkaTool(
+		c.t, "org.apache.kafka.tools.ClusterTool", "cluster-id", "--bootstrap-controller", c.Node(100).Addr,
+	)
 	require.Contains(c.t, out, "Cluster ID: "+id)
 }
 
@@ -79,9 +87,16 @@ func runKafkaTool(t *testing.T, class string, args ...string) string {
 func checkControllerTools(t *testing.T, address string) {
 	t.Helper()
 	const tools, bootstrapFlag = "org.apache.kafka.tools.", "--bootstrap-controller"
-	require.Regexp(t, `(?s)LeaderId: +100\n.*CurrentObservers: .*"id": 1.*"id": 2`, runKafkaTool(t, tools+"MetadataQuorumCommand", bootstrapFlag, address, "describe", "--status"))
-	require.Contains(t, runKafkaTool(t, tools+"FeatureCommand", bootstrapFlag, address, "describe"), "Feature: metadata.version")
-	require.Regexp(t, `100 +127\.0\.0\.1 +\d+ +null +controller`, runKafkaTool(t, tools+"ClusterTool", "list-endpoints", bootstrapFlag, address))
-	require.Contains(t, runKafkaTool(t, "kafka.admin.ConfigCommand", bootstrapFlag, address, "--entity-type", "brokers", "--entity-name", "100", "--describe", "--all"),
+	require.Regexp(t, `(?s)LeaderId: +100\n.*CurrentObservers: .*"id": 1.*"id": 2`,
+		runKafkaTool(t, tools+"MetadataQuorumCommand", bootstrapFlag, address, "describe", "--status"))
+	require.Contains(t, runKafkaTool(t, tools+"FeatureCommand", bootstrapFlag, address, "describe"),
+		"Feature: metadata.version")
+	require.Regexp(t, `100 +127\.0\.0\.1 +\d+ +null +controller`,
+		runKafkaTool(t, tools+"ClusterTool", "list-endpoints", bootstrapFlag, address))
+	require.Contains(t,
+		runKafkaTool(
+			t, "kafka.admin.ConfigCommand", bootstrapFlag, address, "--entity-type", "brokers", "--entity-name", "100",
+			"--describe", "--all",
+		),
 		"process.roles=controller")
 }

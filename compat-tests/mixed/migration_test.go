@@ -44,7 +44,8 @@ func TestControllerMigrationRoundTrip(t *testing.T) {
 	c := m.cluster
 	c.createTopic(c.nodes[0], "t", "1", []int32{1, 2}, []int32{2, 1}, []int32{1, 2}, []int32{2, 1})
 	load := startWorkload(c, "t", []string{"readers"})
-	require.Contains(t, m.mustRunCLI("migrate", "check", "--bootstrap-server", c.nodes[1].Addr), "Nothing stops a migration.")
+	require.Contains(t, m.mustRunCLI("migrate", "check", "--bootstrap-server", c.nodes[1].Addr),
+		"Nothing stops a migration.")
 
 	next := m.replaceControllers(old, miniKafka, 200, 3, m.createTopicViaEachBroker)
 	// The other voters must have replicated the migrated metadata.
@@ -76,7 +77,9 @@ func newMigration(t *testing.T, spec brokerproc.ClusterSpec) *migration {
 
 // replaceControllers performs step 3 of docs/operations/migration.md: it replaces old with n
 // controllers of implementation impl. create creates a topic to prove that a controller is active.
-func (m *migration) replaceControllers(old []*brokerproc.Broker, impl brokerproc.Implementation, firstID, n int, create func(topic string)) []*brokerproc.Broker {
+func (m *migration) replaceControllers(
+	old []*brokerproc.Broker, impl brokerproc.Implementation, firstID, n int, create func(topic string),
+) []*brokerproc.Broker {
 	t := m.t
 	first := m.newController(impl, firstID, 0)
 	prepare := []string{"migrate", "controller", "--config", first.PropertiesPath()}

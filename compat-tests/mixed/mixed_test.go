@@ -20,13 +20,16 @@ import (
 
 func TestMixedClusterReplicatesThroughFailures(t *testing.T) {
 	for _, controller := range []brokerproc.Implementation{miniKafka, apacheKafka} {
-		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[controller]+" controller", func(t *testing.T) {
+		t.Run(map[brokerproc.Implementation]string{miniKafka: "minikafka", apacheKafka: "apache"}[controller]+
+			" controller", func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, controller)
 			c.createTopic(c.nodes[0], "load", "2", []int32{1, 2}, []int32{2, 1}, []int32{1, 2}, []int32{2, 1})
 			c.createTopic(c.nodes[0], "in", "2", []int32{1, 2}, []int32{2, 1})
 			c.createTopic(c.nodes[0], "out", "2", []int32{1, 2}, []int32{2, 1})
-			l := startWorkload(c, "load", []string{c.findGroupCoordinatedBy(c.nodes[0], "group"), c.findGroupCoordinatedBy(c.nodes[1], "group")})
+			l := startWorkload(c, "load", []string{
+				c.findGroupCoordinatedBy(c.nodes[0], "group"), c.findGroupCoordinatedBy(c.nodes[1], "group"),
+			})
 			for _, n := range c.nodes {
 				c.runStep("topics through", n, c.checkTopicRecreation)
 				c.runStep("configurations through", n, c.checkConfigPropagation)
@@ -72,7 +75,10 @@ func (c *cluster) createTopic(n *node, topic, minInSync string, replicas ...[]in
 	rt := kmsg.NewCreateTopicsRequestTopic()
 	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = topic, -1, -1
 	for p, r := range replicas {
-		rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p), Replicas: r})
+		rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			Partition: int32(p),
+			Replicas:  r,
+		})
 	}
 	for key, value := range map[string]string{"min.insync.replicas": minInSync, "segment.bytes": "1048576"} {
 		rt.Configs = append(rt.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
@@ -128,7 +134,8 @@ func (c *cluster) produce(topic string, acks kgo.Acks, values ...string) {
 	cl := c.Client(kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
 	defer cl.Close()
 	for _, v := range values {
-		require.NoError(c.t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr(), "producing to %s", topic)
+		require.NoError(c.t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(v)}).FirstErr(),
+			"producing to %s", topic)
 	}
 }
 
@@ -176,7 +183,10 @@ func (c *cluster) checkConfigPropagation(n *node) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeTopic, topic
-	rr.Configs = append(rr.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "max.message.bytes", Value: &limit})
+	rr.Configs = append(rr.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+		Name:  "max.message.bytes",
+		Value: &limit,
+	})
 	req.Resources = append(req.Resources, rr)
 	require.Zero(c.t, c.sendRequest(n, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 	cl := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -185,7 +195,8 @@ func (c *cluster) checkConfigPropagation(n *node) {
 		require.Eventually(c.t, func() bool {
 			ctx, cancel := c.timeoutContext()
 			defer cancel()
-			return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: p, Value: make([]byte, 2000)}).FirstErr() != nil
+			return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: p, Value: make([]byte, 2000)}).
+				FirstErr() != nil
 		}, waitTimeout, 50*time.Millisecond, "partition %d still accepts oversized messages", p)
 	}
 }
@@ -203,7 +214,8 @@ func (c *cluster) checkDivergentLogTruncation(n *node) {
 		require.NoError(c.t, cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
 	}
 	write("replicated")
-	require.Eventually(c.t, func() bool { return len(c.readPartition(topic, 0)) == 1 }, waitTimeout, 10*time.Millisecond, "record was not replicated")
+	require.Eventually(c.t, func() bool { return len(c.readPartition(topic, 0)) == 1 }, waitTimeout,
+		10*time.Millisecond, "record was not replicated")
 	require.NoError(c.t, syscall.Kill(other.Pid(), syscall.SIGSTOP))
 	time.Sleep(700 * time.Millisecond) // Let the follower's pending fetch expire (500 ms).
 	for i := range 5 {
@@ -251,7 +263,10 @@ func (c *cluster) restartWithLag(n *node) {
 	if n != c.nodes[0] {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = int32(waitTimeout.Milliseconds())
-		req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 6}}})
+		req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{
+			Topic:      topic,
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 6}},
+		})
 		resp := c.sendRequest(other, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
 		require.Zero(c.t, resp.ErrorCode)
 		c.deleteTopic(other, recreated)

@@ -29,21 +29,40 @@ var describeCommands = []struct {
 	args        []string
 	wantPattern string
 }{
-	{[]string{"kafka-configs", "--describe", "--entity-type", "users", "--entity-name", "alice"}, `(?s)producer_byte_rate=1234567.*SCRAM-SHA-512`},
-	{[]string{"kafka-configs", "--describe", "--entity-type", "brokers", "--entity-default"}, `message.max.bytes=2000000`},
-	{[]string{"kafka-configs", "--describe", "--entity-type", "topics", "--entity-name", compactedTopic}, `cleanup.policy=compact`},
+	{
+		[]string{"kafka-configs", "--describe", "--entity-type", "users", "--entity-name", "alice"},
+		`(?s)producer_byte_rate=1234567.*SCRAM-SHA-512`,
+	},
+	{
+		[]string{"kafka-configs", "--describe", "--entity-type", "brokers", "--entity-default"},
+		`message.max.bytes=2000000`,
+	},
+	{
+		[]string{"kafka-configs", "--describe", "--entity-type", "topics", "--entity-name", compactedTopic},
+		`cleanup.policy=compact`,
+	},
 	{[]string{"kafka-acls", "--list"}, `User:alice`},
 }
 
 func (m *migration) createPreservedState() *preservedState {
 	for _, args := range [][]string{
-		{"kafka-configs", "--alter", "--entity-type", "users", "--entity-name", "alice", "--add-config", "SCRAM-SHA-512=[password=secret]"},
-		{"kafka-configs", "--alter", "--entity-type", "users", "--entity-name", "alice", "--add-config", "producer_byte_rate=1234567"},
-		{"kafka-configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", "message.max.bytes=2000000"},
+		{
+			"kafka-configs", "--alter", "--entity-type", "users", "--entity-name", "alice", "--add-config",
+			"SCRAM-SHA-512=[password=secret]",
+		},
+		{
+			"kafka-configs", "--alter", "--entity-type", "users", "--entity-name", "alice", "--add-config",
+			"producer_byte_rate=1234567",
+		},
+		{
+			"kafka-configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config",
+			"message.max.bytes=2000000",
+		},
 		{"kafka-acls", "--add", "--allow-principal", "User:alice", "--operation", "Read", "--topic", compactedTopic},
 		{
 			"kafka-topics", "--create", "--topic", compactedTopic, "--partitions", "1", "--replication-factor", "3",
-			"--config", "cleanup.policy=compact", "--config", "segment.ms=1000", "--config", "min.cleanable.dirty.ratio=0.01",
+			"--config", "cleanup.policy=compact", "--config", "segment.ms=1000", "--config",
+			"min.cleanable.dirty.ratio=0.01",
 		},
 	} {
 		m.mustRunCLI(append(args, "--bootstrap-server", m.bootstrap)...)

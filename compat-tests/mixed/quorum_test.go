@@ -20,7 +20,10 @@ import (
 // The test repeatedly kills the active minikafka controller. An Apache Kafka broker exits if a
 // controller truncates committed metadata, so it must still be running at the end, with all topics.
 func TestApacheKafkaBrokerSurvivesControllerFailovers(t *testing.T) {
-	c := newCluster(t, brokerproc.ClusterSpec{InitialNodes: dedicatedControllers(miniKafka, 3), Properties: twoBrokerProperties()})
+	c := newCluster(t, brokerproc.ClusterSpec{
+		InitialNodes: dedicatedControllers(miniKafka, 3),
+		Properties:   twoBrokerProperties(),
+	})
 	require.NoError(t, c.Run())
 	c.requireControllerReportsClusterID()
 	c.Quorum = brokerproc.DynamicQuorum // The brokers discover the voters from the metadata log.
@@ -29,16 +32,26 @@ func TestApacheKafkaBrokerSurvivesControllerFailovers(t *testing.T) {
 	c.createTopic(c.nodes[0], "t", "2", []int32{1, 2}, []int32{2, 1})
 	var written []string
 	for round := range 6 {
-		text := runKafkaTool(t, "org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", c.nodes[round%2].Addr, "describe", "--status")
+		text := runKafkaTool(
+			t,
+			"org.apache.kafka.tools.MetadataQuorumCommand",
+			"--bootstrap-server",
+			c.nodes[round%2].Addr,
+			"describe",
+			"--status",
+		)
 		leader, err := strconv.Atoi(regexp.MustCompile(`LeaderId: +(\d+)`).FindStringSubmatch(text)[1])
 		require.NoError(t, err)
-		require.Equal(t, 3, strings.Count(text[strings.Index(text, "CurrentVoters"):strings.Index(text, "CurrentObservers")], `"id"`), text)
+		require.Equal(t, 3,
+			strings.Count(text[strings.Index(text, "CurrentVoters"):strings.Index(text, "CurrentObservers")], `"id"`),
+			text)
 		victim := c.Node(int32(leader))
 		require.NoError(t, victim.Kill())
 		killed := time.Now()
 		name := fmt.Sprint("t", round)
 		c.createTopic(c.nodes[round%2], name, "1", []int32{1, 2})
-		t.Logf("killed controller %d: created a topic through %s after %v", leader, c.nodes[round%2].Implementation, time.Since(killed).Round(time.Millisecond))
+		t.Logf("killed controller %d: created a topic through %s after %v",
+			leader, c.nodes[round%2].Implementation, time.Since(killed).Round(time.Millisecond))
 		written = append(written, name)
 		c.produce("t", kgo.AllISRAcks(), name)
 		require.NoError(t, victim.Run())

@@ -62,13 +62,16 @@ func (c *cluster) requireSameLogs() {
 				replicas[i] = slices.DeleteFunc(all, func(b batch) bool { return b.end <= start || b.offset >= end })
 				if end > start {
 					require.NotEmpty(c.t, replicas[i], "%s has no batches of %s-%d", n.Implementation, t.Topic, p)
-					require.Equal(c.t, end, replicas[i][len(replicas[i])-1].end, "end offset of %s-%d on %s", t.Topic, p, n.Implementation)
+					require.Equal(c.t, end, replicas[i][len(replicas[i])-1].end, "end offset of %s-%d on %s", t.Topic,
+						p, n.Implementation)
 				}
 			}
 			require.Len(c.t, replicas[1], len(replicas[0]), "batches of %s-%d", t.Topic, p)
 			for i, b := range replicas[0] {
-				require.True(c.t, bytes.Equal(b.bytes, replicas[1][i].bytes), "%s-%d at offset %d: %s has\n%x\n%s has\n%x",
-					t.Topic, p, b.offset, c.nodes[0].Implementation, b.bytes[:61], c.nodes[1].Implementation, replicas[1][i].bytes[:61])
+				require.True(c.t, bytes.Equal(b.bytes, replicas[1][i].bytes),
+					"%s-%d at offset %d: %s has\n%x\n%s has\n%x",
+					t.Topic, p, b.offset, c.nodes[0].Implementation, b.bytes[:61], c.nodes[1].Implementation,
+					replicas[1][i].bytes[:61])
 				size += len(b.bytes)
 			}
 			compared++

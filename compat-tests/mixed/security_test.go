@@ -48,7 +48,8 @@ func newSecurityConfig(t *testing.T) (g securityConfig) {
 	require.True(t, g.tls.RootCAs.AppendCertsFromPEM(caPEM))
 	g.toolsFile = filepath.Join(dir, "tools.properties")
 	require.NoError(t, os.WriteFile(g.toolsFile, []byte(strings.Join([]string{
-		"security.protocol=SASL_SSL", "sasl.mechanism=PLAIN", "sasl.jaas.config=" + plainModule + `username="admin" password="admin-secret";`,
+		"security.protocol=SASL_SSL", "sasl.mechanism=PLAIN",
+		"sasl.jaas.config=" + plainModule + `username="admin" password="admin-secret";`,
 		"ssl.truststore.type=PEM", "ssl.truststore.location=" + g.ca,
 	}, "\n")), 0o600))
 	return g
@@ -59,20 +60,28 @@ func newSecurityConfig(t *testing.T) (g securityConfig) {
 func (g securityConfig) serverProperties() []string {
 	return []string{
 		"inter.broker.listener.name=PLAINTEXT", "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SSL",
-		"ssl.keystore.type=PEM", "ssl.keystore.location=" + g.keystore, "ssl.truststore.type=PEM", "ssl.truststore.location=" + g.ca,
-		"listener.name.controller.ssl.client.auth=required", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"listener.name.plaintext.plain.sasl.jaas.config=" + plainModule + `username="broker" password="secret" user_broker="secret" user_admin="admin-secret";`,
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + g.keystore, "ssl.truststore.type=PEM",
+		"ssl.truststore.location=" + g.ca,
+		"listener.name.controller.ssl.client.auth=required", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config=" + plainModule +
+			`username="broker" password="secret" user_broker="secret" user_admin="admin-secret";`,
 		"listener.name.plaintext.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin;User:broker;User:CN=node",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:admin;User:broker;User:CN=node",
 	}
 }
 
 // createApplicationUser creates the application's SCRAM credential and ACLs, and waits until
 // brokers have applied them.
 func (m *migration) createApplicationUser(brokers ...*brokerproc.Broker) {
-	m.mustRunCLI("kafka-configs", "--bootstrap-server", m.bootstrap, "--alter", "--entity-type", "users", "--entity-name", "application",
+	m.mustRunCLI("kafka-configs", "--bootstrap-server", m.bootstrap, "--alter", "--entity-type", "users",
+		"--entity-name", "application",
 		"--add-config", "SCRAM-SHA-512=[password=its-secret]")
-	allow := []string{"kafka-acls", "--bootstrap-server", m.bootstrap, "--add", "--allow-principal", "User:application", "--operation", "All"}
+	allow := []string{
+		"kafka-acls", "--bootstrap-server", m.bootstrap, "--add", "--allow-principal", "User:application",
+		"--operation", "All",
+	}
 	m.mustRunCLI(append(allow, "--topic", "*", "--group", "*", "--transactional-id", "*")...)
 	m.mustRunCLI(append(allow, "--cluster")...)
 	m.sharedClient = m.Client()
@@ -92,8 +101,15 @@ func (m *migration) createApplicationUser(brokers ...*brokerproc.Broker) {
 // request is denied.
 func (m *migration) requireAccessControl() {
 	m.t.Helper()
-	for password, want := range map[string]error{"wrong": kerr.SaslAuthenticationFailed, "secret": kerr.TopicAuthorizationFailed} {
-		client, err := kgo.NewClient(kgo.SeedBrokers(m.bootstrap), kgo.DialTLSConfig(m.tls), kgo.SASL(scram.Auth{User: "alice", Pass: password}.AsSha512Mechanism()))
+	for password, want := range map[string]error{
+		"wrong":  kerr.SaslAuthenticationFailed,
+		"secret": kerr.TopicAuthorizationFailed,
+	} {
+		client, err := kgo.NewClient(
+			kgo.SeedBrokers(m.bootstrap),
+			kgo.DialTLSConfig(m.tls),
+			kgo.SASL(scram.Auth{User: "alice", Pass: password}.AsSha512Mechanism()),
+		)
 		require.NoError(m.t, err)
 		_, err = kadm.NewClient(client).CreateTopic(m.t.Context(), 1, 1, nil, "unauthorized")
 		client.Close()

@@ -43,7 +43,8 @@ func TestShareGroupRolesMoveBetweenImplementations(t *testing.T) {
 				c.moveLeaders(offsetsTopic, groupCoordinator)
 				worker.awaitProgress()
 				c.checkShareOffsetAdministration(fmt.Sprint("admin-", step))
-				t.Logf("partition leader %s, share coordinator %s, group coordinator %s: %s", leader.Implementation, shareCoordinator.Implementation, groupCoordinator.Implementation, worker)
+				t.Logf("partition leader %s, share coordinator %s, group coordinator %s: %s",
+					leader.Implementation, shareCoordinator.Implementation, groupCoordinator.Implementation, worker)
 			}
 			for _, topic := range []string{queueTopic, shareStateTopic} {
 				c.moveLeaders(topic, c.nodes[1])
@@ -156,7 +157,9 @@ func (c *cluster) startShareWorker(group string) *shareWorker {
 	for _, n := range c.nodes {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.Resources = []kmsg.AlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, Configs: []kmsg.AlterConfigsRequestResourceConfig{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+			ResourceName: group,
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{
 				{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")},
 				{Name: "share.delivery.count.limit", Value: kmsg.StringPtr("10")},
 			},
@@ -216,7 +219,8 @@ func (w *shareWorker) process(ctx context.Context, cl *kgo.Client) {
 func (w *shareWorker) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return fmt.Sprintf("%d deliveries, %d records accepted, %d failed acknowledgements", w.deliveries, len(w.accepted), w.ackErrors.Load())
+	return fmt.Sprintf("%d deliveries, %d records accepted, %d failed acknowledgements",
+		w.deliveries, len(w.accepted), w.ackErrors.Load())
 }
 
 func (w *shareWorker) counts() (accepted, confirmed int) {

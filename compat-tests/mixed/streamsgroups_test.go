@@ -24,7 +24,8 @@ func TestStreamsGroupMovesBetweenImplementations(t *testing.T) {
 	c := startCluster(t, miniKafka)
 	c.createTopic(c.nodes[0], "in", "1", []int32{1, 2}, []int32{1, 2}, []int32{1, 2}, []int32{1, 2})
 	c.configureStreamsGroup()
-	require.Eventually(t, func() bool { return c.admin.FindGroupCoordinators(t.Context(), streamsGroup).Ok() }, waitTimeout, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return c.admin.FindGroupCoordinators(t.Context(), streamsGroup).Ok() },
+		waitTimeout, 100*time.Millisecond)
 	for first := range c.nodes { // Each implementation creates the group once.
 		turn := first
 		c.moveLeaders(offsetsTopic, c.nodes[turn])
@@ -53,7 +54,8 @@ func TestStreamsGroupMovesBetweenImplementations(t *testing.T) {
 			}
 			var active, standby int
 			for _, m := range g.Members {
-				active, standby = active+countTasks(m.Assignment.ActiveTasks), standby+countTasks(m.Assignment.StandbyTasks)
+				active = active + countTasks(m.Assignment.ActiveTasks)
+				standby = standby + countTasks(m.Assignment.StandbyTasks)
 			}
 			require.Equal(t, [2]int{8, 4 * min(1, len(members)-1)}, [2]int{active, standby})
 		}
@@ -87,13 +89,22 @@ func countTasks(tasks []kmsg.TaskIDs) (n int) {
 
 func (c *cluster) configureStreamsGroup() {
 	c.t.Helper()
-	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: streamsGroup}
+	resource := kmsg.IncrementalAlterConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: streamsGroup,
+	}
 	for key, value := range map[string]string{
 		"streams.num.standby.replicas": "1", "streams.initial.rebalance.delay.ms": "0", "streams.assignment.interval.ms": "0",
 	} {
-		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			Name:  key,
+			Value: &value,
+		})
 	}
-	resp := c.sendRequest(c.nodes[0], &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}})
+	resp := c.sendRequest(c.nodes[0],
+		&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
+			resource,
+		}})
 	require.Zero(c.t, resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 }
 
@@ -101,17 +112,34 @@ func (c *cluster) configureStreamsGroup() {
 func newStreamsMember(id string) *kmsg.StreamsGroupHeartbeatRequest {
 	none := []kmsg.TaskIDs{}
 	return &kmsg.StreamsGroupHeartbeatRequest{
-		Group: streamsGroup, MemberID: id, InstanceID: &id, RackID: new("rack"), ProcessID: &id, RebalanceTimeoutMillis: 300_000,
-		ClientTags: []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "a"}}, ActiveTasks: none, StandbyTasks: none, WarmupTasks: none,
-		UserEndpoint: &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: id, Port: 40_000},
-		Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-			{SubtopologyID: "0", SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"app-repartition"}},
-			{
-				SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "app-repartition"}},
-				StateChangelogTopics: []kmsg.TopicInfo{{Topic: "app-changelog", Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}}},
-				CopartitionGroups:    []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{RepartitionSourceTopics: []int16{0}}},
+		Group:                  streamsGroup,
+		MemberID:               id,
+		InstanceID:             &id,
+		RackID:                 new("rack"),
+		ProcessID:              &id,
+		RebalanceTimeoutMillis: 300_000,
+		ClientTags:             []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "a"}},
+		ActiveTasks:            none,
+		StandbyTasks:           none,
+		WarmupTasks:            none,
+		UserEndpoint:           &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: id, Port: 40_000},
+		Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+				{SubtopologyID: "0", SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"app-repartition"}},
+				{
+					SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "app-repartition"}},
+					StateChangelogTopics: []kmsg.TopicInfo{{
+						Topic:   "app-changelog",
+						Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}},
+					}},
+					CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{
+						RepartitionSourceTopics: []int16{
+							0,
+						},
+					}},
+				},
 			},
-		}},
+		},
 	}
 }
 
@@ -134,7 +162,9 @@ func (c *cluster) sendStreamsHeartbeat(n *node, req *kmsg.StreamsGroupHeartbeatR
 func (c *cluster) describeStreamsGroup(n *node) (g *kmsg.StreamsGroupDescribeResponseGroup) {
 	c.t.Helper()
 	require.EventuallyWithT(c.t, func(t *assert.CollectT) {
-		g = &c.sendRequest(n, &kmsg.StreamsGroupDescribeRequest{Groups: []string{streamsGroup}}).(*kmsg.StreamsGroupDescribeResponse).Groups[0]
+		g = &c.sendRequest(n, &kmsg.StreamsGroupDescribeRequest{Groups: []string{
+			streamsGroup,
+		}}).(*kmsg.StreamsGroupDescribeResponse).Groups[0]
 		assert.NoError(t, kerr.ErrorForCode(g.ErrorCode))
 	}, waitTimeout, 20*time.Millisecond)
 	sortByText(g.Members)

@@ -28,7 +28,8 @@ func (c *cluster) checkTransactions() {
 			c.writeTransactions(id, version.opts)
 			c.consumeTransformProduce(id, groups[i], version.opts)
 			c.consumeTransformProduce(id, groups[1-i], version.opts)
-			c.t.Logf("transactions of %s client coordinated by %s: %v", version.name, n.Implementation, time.Since(start).Round(time.Millisecond))
+			c.t.Logf("transactions of %s client coordinated by %s: %v",
+				version.name, n.Implementation, time.Since(start).Round(time.Millisecond))
 		}
 	}
 }
@@ -113,7 +114,9 @@ func (c *cluster) writeTransactions(id string, opts []kgo.Opt) {
 func (c *cluster) readCommitted(ctx context.Context, topic string, partition int32) (values []string) {
 	c.t.Helper()
 	require.Eventually(c.t, func() bool {
-		return c.listOffset(ctx, c.admin.ListCommittedOffsets, topic, partition) == c.listOffset(ctx, c.admin.ListEndOffsets, topic, partition)
+		return c.listOffset(
+			ctx, c.admin.ListCommittedOffsets, topic, partition,
+		) == c.listOffset(ctx, c.admin.ListEndOffsets, topic, partition)
 	}, waitTimeout, 10*time.Millisecond, "a transaction is open on %s-%d", topic, partition)
 	end := c.listOffset(ctx, c.admin.ListEndOffsets, topic, partition)
 	cl := c.Client(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
@@ -139,9 +142,10 @@ func (c *cluster) consumeTransformProduce(id, group string, opts []kgo.Opt) {
 	ctx, cancel := c.timeoutContext()
 	defer cancel()
 	before := len(c.readCommitted(ctx, "out", 0))
-	s, err := kgo.NewGroupTransactSession(append(slices.Clone(opts), kgo.SeedBrokers(c.nodes[0].Addr), kgo.TransactionalID(id),
-		kgo.ConsumerGroup(group), kgo.ConsumeTopics("in"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
+	s, err := kgo.NewGroupTransactSession(
+		append(slices.Clone(opts), kgo.SeedBrokers(c.nodes[0].Addr), kgo.TransactionalID(id),
+			kgo.ConsumerGroup(group), kgo.ConsumeTopics("in"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	require.NoError(c.t, err)
 	defer s.Close()
 	copied := 0
@@ -149,7 +153,8 @@ func (c *cluster) consumeTransformProduce(id, group string, opts []kgo.Opt) {
 		fetches := s.PollFetches(ctx)
 		require.NoError(c.t, fetches.Err())
 		require.NoError(c.t, s.Begin())
-		require.NoError(c.t, s.ProduceSync(ctx, recordsForBothPartitions("out", fmt.Sprint(id, " ", commit))...).FirstErr())
+		require.NoError(c.t,
+			s.ProduceSync(ctx, recordsForBothPartitions("out", fmt.Sprint(id, " ", commit))...).FirstErr())
 		committed, err := s.End(ctx, kgo.TransactionEndTry(commit))
 		require.NoError(c.t, err)
 		require.Equal(c.t, commit, committed)

@@ -16,7 +16,9 @@ import (
 )
 
 // codecs holds the compression codec of each partition's producer.
-var codecs = []kgo.CompressionCodec{kgo.NoCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(), kgo.SnappyCompression()}
+var codecs = []kgo.CompressionCodec{
+	kgo.NoCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(), kgo.SnappyCompression(),
+}
 
 // workload runs idempotent acks=all producers and consumer groups that retry through broker
 // failures.
@@ -43,12 +45,15 @@ func startPacedWorkload(c *cluster, topic string, groups []string, pause time.Du
 	consuming, drain := context.WithCancel(c.t.Context())
 	l := &workload{c: c, stop: stop, drain: drain, acked: make([]int, len(codecs)), groups: map[string][]int{}}
 	for p, codec := range codecs {
-		cl := c.Client(kgo.ProducerBatchCompression(codec), kgo.StopProducerOnDataLossDetected(), kgo.RecordRetries(1<<30))
+		cl := c.Client(
+			kgo.ProducerBatchCompression(codec), kgo.StopProducerOnDataLossDetected(), kgo.RecordRetries(1<<30),
+		)
 		l.producers.Go(func() { l.produce(producing, cl, topic, int32(p), pause) })
 	}
 	for _, group := range groups {
 		l.groups[group] = make([]int, len(codecs))
-		cl := c.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(), kgo.SessionTimeout(10*time.Second),
+		cl := c.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
+			kgo.SessionTimeout(10*time.Second),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		l.consumers.Go(func() { l.consume(consuming, cl, group) })
 	}
@@ -100,7 +105,8 @@ func (l *workload) consume(ctx context.Context, cl *kgo.Client, group string) {
 		fetches.EachRecord(func(r *kgo.Record) {
 			switch n, err := strconv.Atoi(string(r.Value)); {
 			case err != nil || n > read[r.Partition]:
-				l.failed = append(l.failed, fmt.Errorf("group %s got record %q after record %d in partition %d", group, r.Value, read[r.Partition]-1, r.Partition))
+				l.failed = append(l.failed, fmt.Errorf("group %s got record %q after record %d in partition %d",
+					group, r.Value, read[r.Partition]-1, r.Partition))
 				read[r.Partition] = n + 1
 			case n == read[r.Partition]:
 				read[r.Partition]++
@@ -130,7 +136,8 @@ func (l *workload) stopAndVerify(topic string) {
 	case <-time.After(waitTimeout):
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		require.FailNow(t, "timed out stopping the workload", "acknowledged %v, read %v, failed %v", l.acked, l.groups, l.failed)
+		require.FailNow(t, "timed out stopping the workload", "acknowledged %v, read %v, failed %v", l.acked, l.groups,
+			l.failed)
 	}
 	require.Empty(t, l.failed)
 	for p, n := range l.acked {
@@ -166,11 +173,14 @@ func (c *cluster) readPartition(topic string, partition int32) (values []string)
 	c.t.Helper()
 	ctx, cancel := c.timeoutContext()
 	defer cancel()
-	start, end := c.listOffset(ctx, c.admin.ListStartOffsets, topic, partition), c.listOffset(ctx, c.admin.ListEndOffsets, topic, partition)
+	start := c.listOffset(ctx, c.admin.ListStartOffsets, topic, partition)
+	end := c.listOffset(ctx, c.admin.ListEndOffsets, topic, partition)
 	if start == end {
 		return nil
 	}
-	cl := c.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().AtStart()}}))
+	cl := c.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {
+		partition: kgo.NewOffset().AtStart(),
+	}}))
 	defer cl.Close()
 	for next := start; next < end; {
 		fetches := cl.PollFetches(ctx)
@@ -183,7 +193,12 @@ func (c *cluster) readPartition(topic string, partition int32) (values []string)
 	return values
 }
 
-func (c *cluster) listOffset(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string, partition int32) int64 {
+func (c *cluster) listOffset(
+	ctx context.Context,
+	list func(context.Context, ...string) (kadm.ListedOffsets, error),
+	topic string,
+	partition int32,
+) int64 {
 	c.t.Helper()
 	var offset int64
 	require.Eventually(c.t, func() bool {

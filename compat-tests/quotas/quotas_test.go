@@ -38,7 +38,8 @@ func (f *clientTraffic) OnBrokerThrottle(kgo.BrokerMetadata, time.Duration, bool
 func (f *clientTraffic) newClient(t *testing.T, addr, id string, opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.ClientID(id), kgo.WithHooks(f), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.ProducerBatchMaxBytes(10 * recordSize), kgo.MaxBufferedBytes(100 * recordSize), kgo.FetchMaxBytes(20 * recordSize), kgo.FetchMaxPartitionBytes(20 * recordSize),
+		kgo.ProducerBatchMaxBytes(10 * recordSize), kgo.MaxBufferedBytes(100 * recordSize),
+		kgo.FetchMaxBytes(20 * recordSize), kgo.FetchMaxPartitionBytes(20 * recordSize),
 	}, opts...)...)
 	require.NoError(t, err)
 	return cl
@@ -76,8 +77,14 @@ func TestByteRateQuotasVsKafka(t *testing.T) {
 		name string
 		addr string
 	}{
-		{"Apache Kafka", brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, singleReplica)).Seeds[0]},
-		{"minikafka", brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 1, singleReplica)).Seeds[0]},
+		{
+			"Apache Kafka",
+			brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.ApacheKafka, 1, singleReplica)).Seeds[0],
+		},
+		{
+			"minikafka",
+			brokerproc.StartCluster(t, brokerproc.SingleController(brokerproc.MiniKafka, 1, singleReplica)).Seeds[0],
+		},
 	}
 	clients := []string{"slow producer", "slow consumer", "other producer", "other consumer"}
 	flows := make([][4]clientTraffic, len(brokers))
@@ -93,14 +100,18 @@ func TestByteRateQuotasVsKafka(t *testing.T) {
 		require.NoError(t, err)
 		altered, err := admin.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{
 			Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: &slow}},
-			Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: quotaRate}, {Key: "consumer_byte_rate", Value: quotaRate}},
+			Ops: []kadm.AlterClientQuotaOp{
+				{Key: "producer_byte_rate", Value: quotaRate},
+				{Key: "consumer_byte_rate", Value: quotaRate},
+			},
 		}})
 		require.NoError(t, err)
 		require.NoError(t, altered[0].Err)
 		// This topic grows faster than the consumer quota.
 		subscription := kgo.ConsumeTopics("other")
 		producer, consumer := f[0].newClient(t, b.addr, "slow"), f[1].newClient(t, b.addr, "slow", subscription)
-		otherProducer, otherConsumer := f[2].newClient(t, b.addr, "other"), f[3].newClient(t, b.addr, "other", subscription)
+		otherProducer := f[2].newClient(t, b.addr, "other")
+		otherConsumer := f[3].newClient(t, b.addr, "other", subscription)
 		running.Go(func() { f[0].produce(ctx, producer, "slow", 0) })
 		running.Go(func() { f[1].consume(ctx, consumer) })
 		running.Go(func() { f[2].produce(ctx, otherProducer, "other", offeredRate) })
@@ -112,7 +123,9 @@ func TestByteRateQuotasVsKafka(t *testing.T) {
 	for range 8 {
 		time.Sleep(measureDuration / 8)
 		for i, b := range brokers {
-			t.Logf("%5.1f s, %s: %.1f MB produced, %.1f MB consumed", time.Since(start).Seconds(), b.name, float64(flows[i][0].bytes.Load())/1e6, float64(flows[i][1].bytes.Load())/1e6)
+			t.Logf("%5.1f s, %s: %.1f MB produced, %.1f MB consumed",
+				time.Since(start).Seconds(), b.name, float64(flows[i][0].bytes.Load())/1e6,
+				float64(flows[i][1].bytes.Load())/1e6)
 		}
 	}
 	for i, b := range brokers {

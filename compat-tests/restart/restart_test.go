@@ -27,11 +27,14 @@ var (
 	dir             = flag.String("dir", "", "persistent broker directory; data from a previous run is reused")
 	recordSize      = flag.Int("size", 100, "record size in bytes")
 	repeats         = flag.Int("repeats", 3, "restarts per shutdown type; the median is checked to tolerate host load")
-	checkWallClock  = flag.Bool("by-clock", false, "apply the limits to wall-clock time as well as CPU time; requires an idle host")
+	checkWallClock  = flag.Bool("by-clock", false,
+		"apply the limits to wall-clock time as well as CPU time; requires an idle host")
 	// These defaults tolerate a host that runs all tests concurrently. `make bench NAME=restart`
 	// sets stricter limits for the full-size run.
-	maxCleanRestart   = flag.Duration("clean-bound", time.Second, "maximum time from exec to the first Fetch responses after a clean shutdown")
-	maxUncleanRestart = flag.Duration("kill-bound", 3*time.Second, "maximum time from exec to the first Fetch responses after SIGKILL")
+	maxCleanRestart = flag.Duration("clean-bound", time.Second,
+		"maximum time from exec to the first Fetch responses after a clean shutdown")
+	maxUncleanRestart = flag.Duration("kill-bound", 3*time.Second,
+		"maximum time from exec to the first Fetch responses after SIGKILL")
 )
 
 // After each restart, sampled partitions of both topics must serve their first record right after
@@ -121,14 +124,21 @@ func measureRestart(t *testing.T, b *brokerproc.Broker, stop func() error) (elap
 	for _, tp := range []struct {
 		topic     string
 		partition int
-	}{{"large", *largePartitions - 1}, {"small", 0}, {"small", *smallPartitions / 2}, {"large", 0}, {"large", *largePartitions / 3}} {
+	}{
+		{"large", *largePartitions - 1},
+		{"small", 0},
+		{"small", *smallPartitions / 2},
+		{"large", 0},
+		{"large", *largePartitions / 3},
+	} {
 		require.NotEmpty(t, conn.fetch(tp.topic, int32(tp.partition)), "%s-%d", tp.topic, tp.partition)
 	}
 	fetched := time.Since(start)
 	used, err := b.CPU()
 	require.NoError(t, err)
 	require.Equal(t, wantRecords, sumEndOffsets(t, b, "small")+sumEndOffsets(t, b, "large"))
-	t.Logf("shutdown %v; exec to Metadata %v; exec to Fetch of five partitions %v; CPU time %v", stopped.Round(time.Millisecond),
+	t.Logf("shutdown %v; exec to Metadata %v; exec to Fetch of five partitions %v; CPU time %v",
+		stopped.Round(time.Millisecond),
 		metadata.Round(time.Millisecond), fetched.Round(time.Millisecond), used)
 	return fetched, used
 }
@@ -138,7 +148,9 @@ var wantRecords int64
 
 // appendToAllPartitions ensures that every partition has unflushed records at the next kill.
 func appendToAllPartitions(t *testing.T, b *brokerproc.Broker) {
-	produce(t, b, map[string]int{"small": *smallPartitions, "large": *largePartitions}, *smallPartitions+*largePartitions)
+	produce(
+		t, b, map[string]int{"small": *smallPartitions, "large": *largePartitions}, *smallPartitions+*largePartitions,
+	)
 	wantRecords += int64(*smallPartitions + *largePartitions)
 }
 
@@ -164,7 +176,8 @@ func createTopic(t *testing.T, cl *kgo.Client, topic string, partitions int) {
 func produce(t *testing.T, b *brokerproc.Broker, topics map[string]int, n int) {
 	start := time.Now()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerLinger(100*time.Millisecond), kgo.MaxBufferedRecords(min(n+1, 2_100_000)), kgo.MaxBufferedBytes(1<<30), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		kgo.ProducerLinger(100*time.Millisecond), kgo.MaxBufferedRecords(min(n+1, 2_100_000)),
+		kgo.MaxBufferedBytes(1<<30), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
 	defer cl.Close()
 	value := make([]byte, *recordSize)
@@ -172,11 +185,12 @@ func produce(t *testing.T, b *brokerproc.Broker, topics map[string]int, n int) {
 		for topic, partitions := range topics {
 			for p := 0; p < partitions && produced < n; p++ {
 				produced++
-				cl.Produce(t.Context(), &kgo.Record{Topic: topic, Partition: int32(p), Value: value}, func(_ *kgo.Record, err error) {
-					if err != nil {
-						t.Error(err)
-					}
-				})
+				cl.Produce(t.Context(), &kgo.Record{Topic: topic, Partition: int32(p), Value: value},
+					func(_ *kgo.Record, err error) {
+						if err != nil {
+							t.Error(err)
+						}
+					})
 			}
 		}
 	}
@@ -200,7 +214,9 @@ func sumEndOffsets(t *testing.T, b *brokerproc.Broker, topic string) int64 {
 func consume(t *testing.T, b *brokerproc.Broker, topic string, want int) int {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl, err := kgo.NewClient(
+		kgo.SeedBrokers(b.Addr), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	)
 	require.NoError(t, err)
 	defer cl.Close()
 	n := 0

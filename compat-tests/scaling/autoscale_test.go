@@ -24,7 +24,10 @@ import (
 // five brokers and back, and then adds a broker whose ID was used before. It kills the autoscaler
 // during a drain. provision starts and stops the brokers that the autoscaler has asked for.
 func (c *cluster) scaleUpAndDown(provision func(), firstID int32, args ...string) {
-	args = append([]string{"cluster", "autoscale", "--target-replicas=100", "--up-after=1s", "--down-after=2s", "--interval=500ms", "--moves=8", "--rate=1MB"}, args...)
+	args = append([]string{
+		"cluster", "autoscale", "--target-replicas=100", "--up-after=1s", "--down-after=2s", "--interval=500ms",
+		"--moves=8", "--rate=1MB",
+	}, args...)
 	records := func(int32) int { return 16 }
 	c.fillTopic("data", 12, records)
 	autoscaler := c.startCommand(args...)
@@ -44,7 +47,9 @@ func (c *cluster) scaleUpAndDown(provision func(), firstID int32, args ...string
 	})
 	_, err := c.admin.DeleteTopic(c.t.Context(), "peak")
 	require.NoError(c.t, err)
-	await("a drain", func() bool { return strings.Contains(autoscaler.output(), "draining broker "+fmt.Sprint(firstID+1)) })
+	await("a drain", func() bool {
+		return strings.Contains(autoscaler.output(), "draining broker "+fmt.Sprint(firstID+1))
+	})
 	autoscaler.kill()
 	c.t.Logf("killed the autoscaler:\n%s", statusLines(autoscaler))
 	autoscaler = c.startCommand(args...)
@@ -60,7 +65,9 @@ func (c *cluster) scaleUpAndDown(provision func(), firstID int32, args ...string
 
 func statusLines(autoscaler *process) string {
 	lines := strings.Split(autoscaler.output(), "\n")
-	return strings.Join(slices.DeleteFunc(lines, func(line string) bool { return !strings.Contains(line, "desired") }), "\n")
+	return strings.Join(
+		slices.DeleteFunc(lines, func(line string) bool { return !strings.Contains(line, "desired") }), "\n",
+	)
 }
 
 func TestAutoscaleWithProgram(t *testing.T) {
@@ -94,11 +101,15 @@ func TestAutoscaleWithKubernetes(t *testing.T) {
 	c := startCluster(t, oneRack)
 	k := c.startKubernetes()
 	k.run(nil, "create", "namespace", "kafka")
-	k.run(nil, "label", "namespace", "kafka", "pod-security.kubernetes.io/enforce=restricted", "pod-security.kubernetes.io/warn=restricted")
+	k.run(
+		nil, "label", "namespace", "kafka", "pod-security.kubernetes.io/enforce=restricted",
+		"pod-security.kubernetes.io/warn=restricted",
+	)
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
 	for _, flags := range []string{"--tls --sasl", ""} {
-		manifest, err := exec.Command(binary, strings.Fields("generate k8s --nodes 3 --autoscale 3:5 "+flags)...).Output()
+		manifest, err := exec.Command(binary, strings.Fields("generate k8s --nodes 3 --autoscale 3:5 "+flags)...).
+			Output()
 		require.NoError(t, err)
 		k.run(manifest, "apply", "--validate=strict", "--warnings-as-errors", "-f", "-")
 	}
@@ -108,14 +119,20 @@ func TestAutoscaleWithKubernetes(t *testing.T) {
 	require.NoError(t, os.WriteFile(token, []byte(k.run(nil, "create", "token", "minikafka-autoscaler")), 0o600))
 	http, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
-	args = append(args, "--http="+http, "--kube-server="+k.server, "--kube-token-file="+token, "--kube-ca-file="+filepath.Join(k.dir, "apiserver.crt"))
+	args = append(args, "--http="+http, "--kube-server="+k.server, "--kube-token-file="+token,
+		"--kube-ca-file="+filepath.Join(k.dir, "apiserver.crt"))
 
-	forbidden := c.startCommand(slices.Concat([]string{"cluster", "autoscale"}, args, []string{"--statefulset=kafka/minikafka"})...)
+	forbidden := c.startCommand(slices.Concat(
+		[]string{"cluster", "autoscale"}, args, []string{"--statefulset=kafka/minikafka"},
+	)...)
 	c.await("the rejection of the voters' StatefulSet", func() bool { return !forbidden.running() })
 	require.Contains(t, forbidden.output(), "403 Forbidden")
 
 	runPods := func() {
-		pods := strings.Fields(k.run(nil, "get", "pods", "-l", "role=broker", "-o", `jsonpath={.items[*].metadata.labels.apps\.kubernetes\.io/pod-index}`))
+		pods := strings.Fields(k.run(
+			nil, "get", "pods", "-l", "role=broker", "-o",
+			`jsonpath={.items[*].metadata.labels.apps\.kubernetes\.io/pod-index}`,
+		))
 		for id := int32(100); id < 110; id++ {
 			if exists := slices.Contains(pods, fmt.Sprint(id)); exists && c.Node(id) == nil {
 				c.addBroker(id)
@@ -152,17 +169,24 @@ users: [{name: test, user: {token: %q}}]
 contexts: [{name: test, context: {cluster: test, user: test, namespace: kafka}}]
 `, k.server, token), 0o600))
 	require.NoError(c.t, k.command("openssl", "genrsa", "-out", "accounts.key", "2048").Run())
-	startProcess(c.t, k.command("etcd", "--unsafe-no-fsync", "--listen-client-urls=http://"+addrs[1], "--advertise-client-urls=http://"+addrs[1],
-		"--listen-peer-urls=http://"+addrs[2]))
-	apiServer := startProcess(c.t, k.command("kube-apiserver", "--etcd-servers=http://"+addrs[1], "--bind-address=127.0.0.1", "--secure-port="+port,
-		"--cert-dir=.", "--advertise-address=192.0.2.1", "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16",
-		"--token-auth-file=tokens", "--authorization-mode=RBAC", "--service-account-issuer=test", "--service-account-key-file=accounts.key",
-		"--service-account-signing-key-file=accounts.key"))
+	startProcess(c.t,
+		k.command("etcd", "--unsafe-no-fsync", "--listen-client-urls=http://"+addrs[1],
+			"--advertise-client-urls=http://"+addrs[1],
+			"--listen-peer-urls=http://"+addrs[2]))
+	apiServer := startProcess(c.t,
+		k.command("kube-apiserver", "--etcd-servers=http://"+addrs[1], "--bind-address=127.0.0.1",
+			"--secure-port="+port,
+			"--cert-dir=.", "--advertise-address=192.0.2.1", "--endpoint-reconciler-type=none",
+			"--service-cluster-ip-range=10.96.0.0/16",
+			"--token-auth-file=tokens", "--authorization-mode=RBAC", "--service-account-issuer=test",
+			"--service-account-key-file=accounts.key",
+			"--service-account-signing-key-file=accounts.key"))
 	c.await("kube-apiserver is ready", func() bool {
 		require.True(c.t, apiServer.running())
 		return k.command("kubectl", "get", "--raw", "/readyz").Run() == nil
 	})
-	startProcess(c.t, k.command("kube-controller-manager", "--kubeconfig=config", "--controllers=statefulset,serviceaccount", "--leader-elect=false", "--secure-port=0"))
+	startProcess(c.t, k.command("kube-controller-manager", "--kubeconfig=config",
+		"--controllers=statefulset,serviceaccount", "--leader-elect=false", "--secure-port=0"))
 	return k
 }
 

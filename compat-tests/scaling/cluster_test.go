@@ -48,7 +48,8 @@ func startCluster(t *testing.T, rack func(int32) string) *cluster {
 	c.Cluster = brokerproc.StartCluster(t, brokerproc.ClusterSpec{
 		InitialNodes: []brokerproc.NodeSpec{{Rack: rack(1)}, {Rack: rack(2)}, {Rack: rack(3)}},
 		Properties: []string{
-			"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "auto.create.topics.enable=false",
+			"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
+			"auto.create.topics.enable=false",
 			"default.replication.factor=3", "min.insync.replicas=2", "log.segment.delete.delay.ms=1000",
 		},
 		ClientOptions: []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner())},
@@ -92,7 +93,9 @@ func (c *cluster) hasBrokers(count int) bool {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	resp, err := req.RequestWith(c.t.Context(), c.client)
-	return err == nil && len(resp.Brokers) == count && !slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.IsFenced })
+	return err == nil &&
+		len(resp.Brokers) == count &&
+		!slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.IsFenced })
 }
 
 func (c *cluster) awaitBrokers(count int) {
@@ -187,7 +190,8 @@ func (c *cluster) requireNoThrottles() {
 		for _, resource := range configs {
 			require.NoError(t, resource.Err)
 			for _, config := range resource.Configs {
-				require.False(t, strings.Contains(config.Key, "throttled") && strings.HasPrefix(config.Source.String(), "DYNAMIC"),
+				require.False(t,
+					strings.Contains(config.Key, "throttled") && strings.HasPrefix(config.Source.String(), "DYNAMIC"),
 					"%q has %s=%s", resource.Name, config.Key, config.MaybeValue())
 			}
 		}

@@ -45,9 +45,19 @@ func TestGrowAndShrinkSurviveKills(t *testing.T) {
 	})
 	const workloadPartitions = 14
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
-		Broker: c, Replicas: 3, Seed: seed, Duration: time.Hour, Steady: true, Producers: 3, Processors: 1, IdempotentProducers: 2,
-		ExtraPartitions: int32(*partitions - workloadPartitions), TxnTimeout: 30 * time.Second, TxnTimeoutGrace: time.Minute, Log: t.Logf,
-		InjectFaults: func(context.Context) error { c.growAndShrink(); return nil },
+		Broker:              c,
+		Replicas:            3,
+		Seed:                seed,
+		Duration:            time.Hour,
+		Steady:              true,
+		Producers:           3,
+		Processors:          1,
+		IdempotentProducers: 2,
+		ExtraPartitions:     int32(*partitions - workloadPartitions),
+		TxnTimeout:          30 * time.Second,
+		TxnTimeoutGrace:     time.Minute,
+		Log:                 t.Logf,
+		InjectFaults:        func(context.Context) error { c.growAndShrink(); return nil },
 	})
 	require.NoError(t, err)
 	stopWatching()
@@ -67,7 +77,8 @@ func (c *cluster) growAndShrink() {
 	counts := c.replicaCounts()
 	c.t.Logf("replicas by broker: %v", counts)
 	for added, original := range map[int32]int32{4: 1, 5: 2} {
-		require.InEpsilon(c.t, float64(counts[added]+counts[original])/2, counts[added], 0.1, "replicas on broker %d", added)
+		require.InEpsilon(c.t, float64(counts[added]+counts[original])/2, counts[added], 0.1, "replicas on broker %d",
+			added)
 	}
 	c.requireNoThrottles()
 
@@ -89,7 +100,8 @@ func (c *cluster) runWithKills(args ...string) {
 		var move *kmsg.ListPartitionReassignmentsResponseTopicPartition
 		var controller int32
 		c.await("a running move", func() bool {
-			require.True(c.t, executor.running(), "the command exited before the %s was killed: %s", victim, executor.output())
+			require.True(c.t, executor.running(), "the command exited before the %s was killed: %s", victim,
+				executor.output())
 			controller, move = c.activeController(), c.runningMove()
 			return move != nil && controller > 0
 		})
@@ -99,8 +111,13 @@ func (c *cluster) runWithKills(args ...string) {
 			executor = c.startCommand(args...)
 			continue
 		}
-		id := map[string]int32{"source": move.RemovingReplicas[0], "target": move.AddingReplicas[0], "controller": controller}[victim]
-		c.t.Logf("killing the %s, broker %d, while %v replaces %v", victim, id, move.AddingReplicas, move.RemovingReplicas)
+		id := map[string]int32{
+			"source":     move.RemovingReplicas[0],
+			"target":     move.AddingReplicas[0],
+			"controller": controller,
+		}[victim]
+		c.t.Logf("killing the %s, broker %d, while %v replaces %v",
+			victim, id, move.AddingReplicas, move.RemovingReplicas)
 		require.NoError(c.t, c.Node(id).Kill())
 		time.Sleep(time.Second)
 		require.NoError(c.t, c.Node(id).Run())
@@ -112,7 +129,10 @@ func (c *cluster) runWithKills(args ...string) {
 // activeController returns the ID of the quorum's leader, or -1.
 func (c *cluster) activeController() int32 {
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	resp, err := req.RequestWith(c.t.Context(), c.client)
 	if err != nil || len(resp.Topics) == 0 {
 		return -1

@@ -53,7 +53,8 @@ func TestGrowthMovesLittleDataAndKeepsLatency(t *testing.T) {
 	var first, last time.Time
 	stopWatching := c.watchPlacement(func(p kadm.PartitionDetail) {
 		for _, id := range p.Replicas {
-			if key := [2]int32{p.Partition, id}; p.Topic == "data" && !copies[key] && !slices.Contains(before[p.Partition].Replicas, id) {
+			key := [2]int32{p.Partition, id}
+			if p.Topic == "data" && !copies[key] && !slices.Contains(before[p.Partition].Replicas, id) {
 				copies[key], copied = true, copied+size(p.Partition)
 			}
 		}
@@ -85,12 +86,14 @@ func (c *cluster) measureLatency(producer *kgo.Client, active func() bool) strin
 	for tick := time.Tick(5 * time.Millisecond); active(); sent++ {
 		<-tick
 		start := time.Now()
-		producer.Produce(c.t.Context(), &kgo.Record{Topic: "probe", Partition: int32(sent % 8), Value: make([]byte, 100)}, func(_ *kgo.Record, err error) {
-			if err != nil {
-				c.t.Error(err)
-			}
-			results <- time.Since(start)
-		})
+		producer.Produce(c.t.Context(),
+			&kgo.Record{Topic: "probe", Partition: int32(sent % 8), Value: make([]byte, 100)},
+			func(_ *kgo.Record, err error) {
+				if err != nil {
+					c.t.Error(err)
+				}
+				results <- time.Since(start)
+			})
 	}
 	require.Positive(c.t, sent)
 	latencies := make([]time.Duration, sent)
@@ -98,15 +101,18 @@ func (c *cluster) measureLatency(producer *kgo.Client, active func() bool) strin
 		latencies[i] = (<-results).Round(10 * time.Microsecond)
 	}
 	slices.Sort(latencies)
-	return fmt.Sprintf("p50 %v, p99 %v, max %v (%d records)", latencies[sent/2], latencies[sent*99/100], latencies[sent-1], sent)
+	return fmt.Sprintf("p50 %v, p99 %v, max %v (%d records)",
+		latencies[sent/2], latencies[sent*99/100], latencies[sent-1], sent)
 }
 
 // kafkaProposal returns the replicas by partition that Apache Kafka's reassignment tool proposes.
 func (c *cluster) kafkaProposal(topic, brokers string) map[int32][]int32 {
 	file := filepath.Join(c.t.TempDir(), "topics.json")
 	require.NoError(c.t, os.WriteFile(file, fmt.Appendf(nil, `{"version":1,"topics":[{"topic":%q}]}`, topic), 0o600))
-	out, err := exec.Command(filepath.Join(brokerproc.CompatTestsDir(), "apache-kafka"), "tool", "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
-		"--bootstrap-server", c.Addr(), "--generate", "--topics-to-move-json-file", file, "--broker-list", brokers).Output()
+	out, err := exec.Command(filepath.Join(brokerproc.CompatTestsDir(), "apache-kafka"), "tool",
+		"org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
+		"--bootstrap-server", c.Addr(), "--generate", "--topics-to-move-json-file", file, "--broker-list", brokers).
+		Output()
 	require.NoError(c.t, err, "%s", out)
 	_, text, _ := strings.Cut(string(out), "Proposed partition reassignment configuration")
 	var proposal struct {

@@ -24,14 +24,25 @@ func createStreamsGroups(t *testing.T, broker string) (leave func()) {
 	_, err = admin.CreateTopic(t.Context(), 2, 1, nil, "words")
 	require.NoError(t, err)
 	heartbeat := func(group, source string, epoch int32, wantTasks int) {
-		req := &kmsg.StreamsGroupHeartbeatRequest{Group: group, MemberID: "thread", MemberEpoch: epoch, ProcessID: new("process")}
+		req := &kmsg.StreamsGroupHeartbeatRequest{
+			Group:       group,
+			MemberID:    "thread",
+			MemberEpoch: epoch,
+			ProcessID:   new("process"),
+		}
 		if none := []kmsg.TaskIDs{}; epoch == 0 {
 			req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = none, none, none
-			req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-				{SubtopologyID: "0", SourceTopics: []string{source}, RepartitionSinkTopics: []string{group + "-repartition"}},
-				{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: group + "-repartition"}},
-					StateChangelogTopics: []kmsg.TopicInfo{{Topic: group + "-changelog"}}},
-			}}
+			req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+				Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+					{
+						SubtopologyID:         "0",
+						SourceTopics:          []string{source},
+						RepartitionSinkTopics: []string{group + "-repartition"},
+					},
+					{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: group + "-repartition"}},
+						StateChangelogTopics: []kmsg.TopicInfo{{Topic: group + "-changelog"}}},
+				},
+			}
 		}
 		require.Eventually(t, func() bool {
 			coordinator := admin.FindGroupCoordinators(t.Context(), group)[group]

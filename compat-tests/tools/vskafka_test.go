@@ -94,7 +94,8 @@ func readScenario(t *testing.T, file, broker string) []step {
 		line, s.firstLineOnly = strings.CutPrefix(line, "#")
 		line = strings.NewReplacer("$B", broker, "$T", filepath.Join(filepath.Dir(file), "files")).Replace(line)
 		for _, word := range regexp.MustCompile(`(?:[^\s'"]|'[^']*'|"[^"]*")+`).FindAllString(line, -1) {
-			s.arguments = append(s.arguments, strings.NewReplacer(`'`, "", `"`, "", `\n`, "\n", `\t`, "\t").Replace(word))
+			s.arguments = append(s.arguments,
+				strings.NewReplacer(`'`, "", `"`, "", `\n`, "\n", `\t`, "\t").Replace(word))
 		}
 		if input, ok := strings.CutPrefix(s.arguments[0], "<"); ok {
 			s.input, s.arguments = input, s.arguments[1:]
@@ -120,7 +121,8 @@ func startJava(t *testing.T) *javaToolRunner {
 	cmd := brokerproc.KafkaJava("tools-"+toolsVersion, "256m", "Tools")
 	path := slices.Index(cmd.Args, "-cp") + 1
 	dir := t.TempDir()
-	out, err := exec.Command("javac", "-Xlint:all", "-Werror", "-cp", cmd.Args[path], "-d", dir, "Tools.java").CombinedOutput()
+	out, err := exec.Command("javac", "-Xlint:all", "-Werror", "-cp", cmd.Args[path], "-d", dir, "Tools.java").
+		CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	cmd.Args[path] = dir + string(filepath.ListSeparator) + cmd.Args[path]
 	cmd.Args = slices.Insert(cmd.Args, 1, "-Djava.security.manager=allow")
@@ -196,7 +198,8 @@ func resetCluster(t *testing.T, broker string) {
 	require.NoError(t, err)
 	_, err = admin.DeleteGroups(t.Context(), groups.Groups()...)
 	require.NoError(t, err)
-	everything := kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).Operations(kadm.OpAny).Allow().AllowHosts().Deny().DenyHosts()
+	everything := kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).Operations(kadm.OpAny).Allow().
+		AllowHosts().Deny().DenyHosts()
 	_, err = admin.DeleteACLs(t.Context(), everything)
 	require.NoError(t, err)
 	topics, err := admin.ListTopics(t.Context())
@@ -240,7 +243,8 @@ var javaStackTrace = regexp.MustCompile(`(?ms)^[\w.]+Exception(: [^\n]*)?\n\tat 
 func normalizeResult(s step, a toolResult) string {
 	a.out = javaStackTrace.ReplaceAllString(a.out, "")
 	for _, v := range outputMasks {
-		a.out, a.errOut = v.pattern.ReplaceAllString(a.out, v.replacement), v.pattern.ReplaceAllString(a.errOut, v.replacement)
+		a.out, a.errOut = v.pattern.ReplaceAllString(a.out, v.replacement),
+			v.pattern.ReplaceAllString(a.errOut, v.replacement)
 	}
 	// Java's map order is unspecified.
 	a.out = regexp.MustCompile(`(?m)Configs: .*$`).ReplaceAllStringFunc(a.out, func(list string) string {
@@ -287,7 +291,8 @@ func diffLines(want, got string) string {
 }
 
 func TestToolOutputMatchesApacheKafka(t *testing.T) {
-	broker := brokerproc.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	broker := brokerproc.Start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS",
 		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
 		"group.streams.max.session.timeout.ms=600000", "group.streams.session.timeout.ms=600000").Addr
 	dir, kafka := createToolSymlinks(t), startJava(t)
@@ -322,7 +327,8 @@ func TestToolOutputMatchesApacheKafka(t *testing.T) {
 					t.Errorf("%s\n%s", s.line, diffLines(want, got))
 				}
 			}
-			t.Logf("%d commands took %v with Apache Kafka's tools and %v with Mini Kafka's", len(steps), kafkaElapsed.Round(time.Millisecond), time.Since(start).Round(time.Millisecond))
+			t.Logf("%d commands took %v with Apache Kafka's tools and %v with Mini Kafka's",
+				len(steps), kafkaElapsed.Round(time.Millisecond), time.Since(start).Round(time.Millisecond))
 		})
 	}
 }

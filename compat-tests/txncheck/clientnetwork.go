@@ -64,9 +64,14 @@ func (w *runner) clientOptions(dialer *clientNetwork) []kgo.Opt {
 		return w.steadyClientOptions(dialer)
 	}
 	return []kgo.Opt{
-		kgo.SeedBrokers(strings.Split(w.addr, ",")...), kgo.Dialer(dialer.dial), kgo.MetadataMinAge(10 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
-		kgo.RequestTimeoutOverhead(time.Second), kgo.RetryBackoffFn(func(n int) time.Duration { return min(time.Duration(n)*10*time.Millisecond, 200*time.Millisecond) }),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProduceRequestTimeout(time.Second), kgo.DisableClientMetrics(),
+		kgo.SeedBrokers(strings.Split(w.addr, ",")...), kgo.Dialer(dialer.dial),
+		kgo.MetadataMinAge(10 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
+		kgo.RequestTimeoutOverhead(time.Second),
+		kgo.RetryBackoffFn(func(n int) time.Duration {
+			return min(time.Duration(n)*10*time.Millisecond, 200*time.Millisecond)
+		}),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProduceRequestTimeout(time.Second),
+		kgo.DisableClientMetrics(),
 		kgo.FetchMaxWait(100 * time.Millisecond),
 	}
 }

@@ -19,16 +19,42 @@ const maxRequestDelay = 7 * time.Second
 func newFaultPlan(seed uint64) *faultproxy.Plan {
 	rules := []faultproxy.Rule{
 		{Key: kmsg.Produce, Delay: 0.01, Abandon: 0.015, Replay: 0.03, DropRequest: 0.003, DropResponse: 0.006},
-		{Key: kmsg.EndTxn, MinVersion: 5, Delay: 0.02, Abandon: 0.05, Replay: 0.05, DropRequest: 0.005, DropResponse: 0.02},
+		{
+			Key:          kmsg.EndTxn,
+			MinVersion:   5,
+			Delay:        0.02,
+			Abandon:      0.05,
+			Replay:       0.05,
+			DropRequest:  0.005,
+			DropResponse: 0.02,
+		},
 		{Key: kmsg.EndTxn, MaxVersion: 4, DropRequest: 0.01, DropResponse: 0.03},
-		{Key: kmsg.TxnOffsetCommit, MinVersion: 5, Delay: 0.02, Abandon: 0.04, Replay: 0.04, DropRequest: 0.005, DropResponse: 0.01},
+		{
+			Key:          kmsg.TxnOffsetCommit,
+			MinVersion:   5,
+			Delay:        0.02,
+			Abandon:      0.04,
+			Replay:       0.04,
+			DropRequest:  0.005,
+			DropResponse: 0.01,
+		},
 		{Key: kmsg.TxnOffsetCommit, MaxVersion: 4, DropRequest: 0.01, DropResponse: 0.01},
-		{Key: kmsg.AddPartitionsToTxn, MaxVersion: 3, Delay: 0.02, Abandon: 0.02, Replay: 0.02, DropRequest: 0.005, DropResponse: 0.01},
+		{
+			Key:          kmsg.AddPartitionsToTxn,
+			MaxVersion:   3,
+			Delay:        0.02,
+			Abandon:      0.02,
+			Replay:       0.02,
+			DropRequest:  0.005,
+			DropResponse: 0.01,
+		},
 		{Key: kmsg.AddOffsetsToTxn, Delay: 0.02, Abandon: 0.02, Replay: 0.02, DropRequest: 0.005, DropResponse: 0.01},
 		{Key: kmsg.InitProducerID, Delay: 0.03, Abandon: 0.03, Replay: 0.02, DropRequest: 0.01, DropResponse: 0.02},
 		{Key: kmsg.Fetch, Delay: 0.002, DropRequest: 0.001, DropResponse: 0.001},
 	}
-	for _, key := range []kmsg.Key{kmsg.JoinGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.OffsetFetch, kmsg.FindCoordinator, kmsg.Metadata} {
+	for _, key := range []kmsg.Key{
+		kmsg.JoinGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.OffsetFetch, kmsg.FindCoordinator, kmsg.Metadata,
+	} {
 		rules = append(rules, faultproxy.Rule{Key: key, DropRequest: 0.005, DropResponse: 0.005})
 	}
 	return faultproxy.NewPlan(seed, maxRequestDelay, rules...)

@@ -29,14 +29,17 @@ func (p *idempotentProducer) runClient(ctx context.Context, lifetime time.Durati
 	ctx, cancel := context.WithTimeout(ctx, lifetime)
 	defer cancel()
 	dialer := &clientNetwork{}
-	cl, err := kgo.NewClient(append(append(p.clientOptions(dialer), kgo.MaxBufferedRecords(200)), p.IdempotentOptions...)...)
+	cl, err := kgo.NewClient(
+		append(append(p.clientOptions(dialer), kgo.MaxBufferedRecords(200)), p.IdempotentOptions...)...,
+	)
 	if err != nil {
 		panic(err)
 	}
 	var mu sync.Mutex // guards the history entries of in-flight records
 	stop := context.AfterFunc(ctx, func() { dialer.kill(); cl.Close() })
 	defer stop()
-	writer, pause := p.recorder.nextWriterID(), time.Duration(2+p.rng.IntN(20))*time.Millisecond
+	writer := p.recorder.nextWriterID()
+	pause := time.Duration(2+p.rng.IntN(20)) * time.Millisecond
 	remaining := 0
 	for seq := uint32(1); remaining > 0 || sleep(ctx, p.operationInterval(pause)); seq++ {
 		if remaining--; remaining < 0 {
@@ -50,7 +53,8 @@ func (p *idempotentProducer) runClient(ctx context.Context, lifetime time.Durati
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
-				t.Outcome, t.Writes[0].Offset = history.Committed, r.Offset
+				t.Outcome = history.Committed
+				t.Writes[0].Offset = r.Offset
 				p.notifyCommit(p.id)
 			}
 		})

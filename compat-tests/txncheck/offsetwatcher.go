@@ -44,7 +44,12 @@ func (w *runner) newOffsetWatcher() *offsetWatcher {
 	if err != nil {
 		panic(err)
 	}
-	return &offsetWatcher{runner: w, client: cl, admin: kadm.NewClient(cl), activeStalls: map[history.Partition]stalledLSO{}}
+	return &offsetWatcher{
+		runner:       w,
+		client:       cl,
+		admin:        kadm.NewClient(cl),
+		activeStalls: map[history.Partition]stalledLSO{},
+	}
 }
 
 func (w *offsetWatcher) run(ctx context.Context) {
@@ -64,7 +69,11 @@ func (w *offsetWatcher) pollOffsets(ctx context.Context) {
 		now := w.recorder.now()
 		got.Each(func(o kadm.OffsetResponse) {
 			if o.Err == nil && o.At >= 0 {
-				w.offsets = append(w.offsets, history.OffsetSample{Partition: history.Partition{Topic: o.Topic, Index: o.Partition}, Offset: o.At, At: now})
+				w.offsets = append(w.offsets, history.OffsetSample{
+					Partition: history.Partition{Topic: o.Topic, Index: o.Partition},
+					Offset:    o.At,
+					At:        now,
+				})
 			}
 		})
 	}
@@ -90,7 +99,9 @@ func (w *offsetWatcher) pollOffsets(ctx context.Context) {
 		now := w.recorder.now()
 		switch {
 		case stalled:
-			w.activeStalls[p] = stalledLSO{s.Offset, now, previous.observed + min(now-previous.lastSeen, 5*pollInterval)}
+			w.activeStalls[p] = stalledLSO{
+				s.Offset, now, previous.observed + min(now-previous.lastSeen, 5*pollInterval),
+			}
 		case s.Offset < end.Offset:
 			w.activeStalls[p] = stalledLSO{s.Offset, now, 0}
 		}
@@ -103,7 +114,11 @@ func (w *offsetWatcher) finishStall(p history.Partition) {
 	previous := w.activeStalls[p]
 	delete(w.activeStalls, p)
 	if previous.observed > time.Second {
-		w.stalls = append(w.stalls, history.LSOStall{Partition: p, Offset: previous.offset, Duration: previous.observed})
+		w.stalls = append(w.stalls, history.LSOStall{
+			Partition: p,
+			Offset:    previous.offset,
+			Duration:  previous.observed,
+		})
 	}
 }
 
@@ -121,7 +136,9 @@ func (w *offsetWatcher) awaitNoOpenTransactions(ctx context.Context, timeout tim
 func (w *offsetWatcher) listOpenTransactions(ctx context.Context) (open []string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	listed, err := w.admin.ListTransactions(ctx, nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"})
+	listed, err := w.admin.ListTransactions(ctx, nil, []string{
+		"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence",
+	})
 	if err != nil {
 		return []string{err.Error()}
 	}
@@ -137,8 +154,10 @@ func (w *offsetWatcher) listOpenTransactions(ctx context.Context) (open []string
 		return append(open, err.Error())
 	}
 	ends.Each(func(end kadm.ListedOffset) {
-		if s, ok := stable.Lookup(end.Topic, end.Partition); !ok || s.Err != nil || end.Err != nil || s.Offset != end.Offset {
-			open = append(open, fmt.Sprintf("%s-%d: last stable offset %d (%v), high watermark %d", end.Topic, end.Partition, s.Offset, s.Err, end.Offset))
+		s, ok := stable.Lookup(end.Topic, end.Partition)
+		if !ok || s.Err != nil || end.Err != nil || s.Offset != end.Offset {
+			open = append(open, fmt.Sprintf("%s-%d: last stable offset %d (%v), high watermark %d",
+				end.Topic, end.Partition, s.Offset, s.Err, end.Offset))
 		}
 	})
 	return open

@@ -42,7 +42,8 @@ func (c *processor) runClient(ctx context.Context, lifetime time.Duration) {
 		kgo.ConsumerGroup(processorGroup), kgo.ConsumeTopics(inputTopic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if !c.Steady {
-		opts = append(opts, kgo.SessionTimeout(3*time.Second), kgo.HeartbeatInterval(300*time.Millisecond), kgo.RebalanceTimeout(5*time.Second))
+		opts = append(opts, kgo.SessionTimeout(3*time.Second), kgo.HeartbeatInterval(300*time.Millisecond),
+			kgo.RebalanceTimeout(5*time.Second))
 	}
 	if c.txnV1 {
 		opts = append(opts, withTxnV1())

@@ -48,7 +48,8 @@ func (p *txnProducer) newClient() *producerClient {
 func (p *txnProducer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		cl := p.newClient()
-		for p.runTransaction(ctx, cl) && sleep(ctx, p.operationInterval(time.Duration(p.rng.IntN(30))*time.Millisecond)) {
+		for p.runTransaction(ctx, cl) &&
+			sleep(ctx, p.operationInterval(time.Duration(p.rng.IntN(30))*time.Millisecond)) {
 		}
 		if p.rng.IntN(2) == 0 {
 			cl.network.kill() // Simulate a crash. Like Close, it leaves any transaction open.

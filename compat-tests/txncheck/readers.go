@@ -17,8 +17,13 @@ import (
 // runReader consumes all partitions from offset 0 until ctx is done. Reader 0 uses
 // read_uncommitted, and all other readers use read_committed.
 func (w *runner) runReader(ctx context.Context, number int) *history.Reader {
-	r := &history.Reader{Name: fmt.Sprint("reader-", number), Committed: number > 0, Polled: map[history.Partition][]history.PolledRecord{}}
-	opts := append(w.clientOptions(&clientNetwork{}), kgo.ConsumePartitions(w.startOffsets()), kgo.FetchIsolationLevel(isolationLevel(r.Committed)))
+	r := &history.Reader{
+		Name:      fmt.Sprint("reader-", number),
+		Committed: number > 0,
+		Polled:    map[history.Partition][]history.PolledRecord{},
+	}
+	opts := append(w.clientOptions(&clientNetwork{}), kgo.ConsumePartitions(w.startOffsets()),
+		kgo.FetchIsolationLevel(isolationLevel(r.Committed)))
 	// By default, franz-go keeps using a failed preferred replica for 30 minutes.
 	if len(w.Racks) > 0 {
 		opts = append(opts, kgo.Rack(w.Racks[number%len(w.Racks)]), kgo.RecheckPreferredReplicaInterval(5*time.Second))
@@ -49,7 +54,10 @@ func (w *runner) recordPoll(r *history.Reader, fetches kgo.Fetches) {
 // readAtRandomOffsets repeatedly reads a few records from a random offset. This checks that Fetch
 // reports aborted transactions correctly from any position.
 func (w *runner) readAtRandomOffsets(ctx context.Context, rng *rand.Rand) (spotReads []*history.Reader) {
-	all := append(slices.Clone(w.partitions), history.Partition{Topic: outputTopic, Index: rng.Int32N(outputPartitions)})
+	all := append(slices.Clone(w.partitions), history.Partition{
+		Topic: outputTopic,
+		Index: rng.Int32N(outputPartitions),
+	})
 	for sleep(ctx, 200*time.Millisecond) {
 		p := all[rng.IntN(len(all))]
 		if end := w.consumed.get(p); end > 0 {
@@ -63,10 +71,15 @@ func (w *runner) readAtOffset(ctx context.Context, p history.Partition, from int
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	r := &history.Reader{
-		Name: "random-offset-reader", Committed: true, Polled: map[history.Partition][]history.PolledRecord{}, From: map[history.Partition]int64{p: from},
+		Name:      "random-offset-reader",
+		Committed: true,
+		Polled:    map[history.Partition][]history.PolledRecord{},
+		From:      map[history.Partition]int64{p: from},
 	}
-	cl, err := kgo.NewClient(append(w.clientOptions(&clientNetwork{}), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxBytes(64<<10),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Index: kgo.NewOffset().At(from)}}))...)
+	cl, err := kgo.NewClient(
+		append(w.clientOptions(&clientNetwork{}), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.FetchMaxBytes(64<<10),
+			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Index: kgo.NewOffset().At(from)}}))...)
 	if err != nil {
 		panic(err)
 	}
@@ -131,7 +144,8 @@ func (w *runner) readFinalLogs(ctx context.Context) (map[history.Partition][]his
 		}
 		value, _ := decodeValues(r)
 		if next[p] == len(logs[p]) || logs[p][next[p]].Offset != r.Offset || logs[p][next[p]].Value != value {
-			mismatch = fmt.Errorf("%v offset %d has value %v at read_committed but not at read_uncommitted", p, r.Offset, value)
+			mismatch = fmt.Errorf("%v offset %d has value %v at read_committed but not at read_uncommitted",
+				p, r.Offset, value)
 			return
 		}
 		logs[p][next[p]].Visible = true
@@ -166,7 +180,8 @@ func (w *runner) consumeToEnd(ctx context.Context, committed bool, each func(his
 	for len(remaining) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("timed out consuming (read_committed: %v); end offsets not reached: %v", committed, remaining)
+			return fmt.Errorf("timed out consuming (read_committed: %v); end offsets not reached: %v",
+				committed, remaining)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Index: r.Partition}

@@ -35,7 +35,13 @@ const (
 
 // partitionCounts returns the partition count of each workload topic.
 func (w *runner) partitionCounts() map[string]int32 {
-	return map[string]int32{inputTopic: 3 + w.ExtraPartitions, "tx-b": 3, "tx-c": 2, outputTopic: outputPartitions, idempotentTopic: idempotentPartitions}
+	return map[string]int32{
+		inputTopic:      3 + w.ExtraPartitions,
+		"tx-b":          3,
+		"tx-c":          2,
+		outputTopic:     outputPartitions,
+		idempotentTopic: idempotentPartitions,
+	}
 }
 
 func (w *runner) topicNames() []string { return slices.Sorted(maps.Keys(w.partitionCounts())) }
@@ -103,9 +109,11 @@ type Result struct {
 func (r *Result) Summary(report *history.Report) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d kills, %d clean stops; transactions: %d committed, %d aborted, %d unknown (%d of them visible); %d non-transactional records\n",
-		r.Kills, r.Stops, report.Committed, report.Aborted, report.Unknown, report.UnknownVisible, report.NonTransactional)
+		r.Kills, r.Stops, report.Committed, report.Aborted, report.Unknown, report.UnknownVisible,
+		report.NonTransactional)
 	fmt.Fprintf(&b, "records: %d acknowledged, %d visible, %d aborted, %d copied, %d polled; longest open transaction: %v; allowed: %d G0, %d mixed cycles, %d aborted duplicates\n",
-		report.Acknowledged, report.Visible, report.Hidden, report.Copied, report.Polled, report.LongestLSOStall, report.WriteCycles, report.MixedCycles, report.HiddenDuplicates)
+		report.Acknowledged, report.Visible, report.Hidden, report.Copied, report.Polled, report.LongestLSOStall,
+		report.WriteCycles, report.MixedCycles, report.HiddenDuplicates)
 	for _, fault := range slices.Sorted(maps.Keys(r.Faults)) {
 		fmt.Fprintf(&b, "%6d %s\n", r.Faults[fault], fault)
 	}
@@ -128,7 +136,13 @@ type runner struct {
 // Run starts the broker, runs the workload and returns its history. An error means that the run
 // could not complete; use [history.Check] to find anomalies.
 func Run(ctx context.Context, c Config) (*Result, error) {
-	w := &runner{Config: c, addr: c.Broker.Addr(), recorder: &recorder{start: time.Now()}, consumed: consumedOffsets{highest: map[history.Partition]int64{}}, result: Result{Faults: map[string]int{}}}
+	w := &runner{
+		Config:   c,
+		addr:     c.Broker.Addr(),
+		recorder: &recorder{start: time.Now()},
+		consumed: consumedOffsets{highest: map[history.Partition]int64{}},
+		result:   Result{Faults: map[string]int{}},
+	}
 	for _, topic := range w.topicNames() {
 		for p := range w.partitionCounts()[topic] {
 			if topic != outputTopic && topic != idempotentTopic {
@@ -171,7 +185,9 @@ func (w *runner) createTopics(ctx context.Context) error {
 	replicas := max(w.Replicas, 1)
 	minISR := strconv.Itoa(max(int(replicas)-1, 1))
 	for topic, n := range w.partitionCounts() {
-		if _, err := kadm.NewClient(cl).CreateTopic(ctx, n, replicas, map[string]*string{"min.insync.replicas": &minISR}, topic); err != nil {
+		if _, err := kadm.NewClient(cl).CreateTopic(
+			ctx, n, replicas, map[string]*string{"min.insync.replicas": &minISR}, topic,
+		); err != nil {
 			return err
 		}
 	}
@@ -229,7 +245,9 @@ func (w *runner) run(ctx context.Context, plan *faultproxy.Plan) error {
 	stopReading()
 	stopWatching()
 	observers.Wait()
-	h.Txns, h.Readers, h.LSOStalls = w.recorder.txns, slices.Concat(readers, spotReads), watch.stalls
+	h.Txns = w.recorder.txns
+	h.Readers = slices.Concat(readers, spotReads)
+	h.LSOStalls = watch.stalls
 	if err != nil || len(open) > 0 {
 		return err // An open transaction prevents reading the logs to their end.
 	}
@@ -263,7 +281,13 @@ func (w *runner) startClients(ctx context.Context, wg *sync.WaitGroup) {
 		wg.Go(func() { p.run(ctx) })
 	}
 	for i := range w.Processors {
-		c := &processor{runner: w, id: fmt.Sprintf("copy-%d", i), txnV1: i == 1, intermittent: i == 2, rng: w.newRand(200 + i)}
+		c := &processor{
+			runner:       w,
+			id:           fmt.Sprintf("copy-%d", i),
+			txnV1:        i == 1,
+			intermittent: i == 2,
+			rng:          w.newRand(200 + i),
+		}
 		wg.Go(func() { c.run(ctx) })
 	}
 	for i := range w.IdempotentProducers {

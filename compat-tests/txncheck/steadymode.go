@@ -17,7 +17,8 @@ const steadyInterval = 500 * time.Millisecond
 // than the default five seconds.
 func (w *runner) steadyClientOptions(dialer *clientNetwork) []kgo.Opt {
 	opts := []kgo.Opt{
-		kgo.SeedBrokers(strings.Split(w.addr, ",")...), kgo.Dialer(dialer.dial), kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.SeedBrokers(strings.Split(w.addr, ",")...), kgo.Dialer(dialer.dial),
+		kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(500 * time.Millisecond),
 	}
 	if w.TLS != nil {

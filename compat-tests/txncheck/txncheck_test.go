@@ -26,7 +26,8 @@ var (
 	seed      = flag.Uint64("seed", 0, "random seed for clients, faults and kills; 0 uses the clock")
 	killEvery = flag.Duration("kill-every", 2*time.Second, "mean interval between broker kills")
 	onKafka   = flag.Bool("kafka", false, "test Apache Kafka instead of minikafka")
-	keepDir   = flag.String("keep", "", "directory in which to keep broker data and logs; by default they are deleted on success")
+	keepDir   = flag.String("keep", "",
+		"directory in which to keep broker data and logs; by default they are deleted on success")
 )
 
 // artifactDir returns the directory for a run's broker data and logs.
@@ -99,7 +100,8 @@ func TestTransactionGuaranteesUnderFaults(t *testing.T) {
 	for _, a := range report.Anomalies[:min(len(report.Anomalies), 30)] {
 		t.Errorf("%s: %s", a.Kind, a.Text)
 	}
-	require.Greater(t, report.Committed, int(c.Duration.Seconds()), "test is vacuous: too few transactions were committed")
+	require.Greater(t, report.Committed, int(c.Duration.Seconds()),
+		"test is vacuous: too few transactions were committed")
 	if c.Duration >= 30*time.Second { // Under faults, the group may not stabilize in a shorter run.
 		require.Positive(t, report.Copied, "the processors copied no records")
 	}
@@ -164,8 +166,9 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 			want: []history.AnomalyKind{history.DuplicateOutput, history.PrematureOutput},
 		},
 		"sequence numbers are not checked": {
-			producerOpts: []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1)}, faults: true,
-			want: []history.AnomalyKind{history.Duplicate},
+			producerOpts: []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1)},
+			faults:       true,
+			want:         []history.AnomalyKind{history.Duplicate},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -174,7 +177,10 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 			for range maxDetectionAttempts {
 				c := newTestConfig(t)
 				c.TxnTimeout = time.Second
-				c.Duration, c.Rewrite, c.IdempotentOptions, c.RequestFaults = 1500*time.Millisecond, broken.rewrite, broken.producerOpts, broken.faults
+				c.Duration = 1500 * time.Millisecond
+				c.Rewrite = broken.rewrite
+				c.IdempotentOptions = broken.producerOpts
+				c.RequestFaults = broken.faults
 				result, err := Run(t.Context(), c)
 				require.NoError(t, err)
 				found := history.Check(result.History).CountByKind()

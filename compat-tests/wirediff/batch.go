@@ -104,7 +104,9 @@ func (b *batch) encode() []byte {
 	if b.rawRecords != nil {
 		body = b.rawRecords
 	}
-	count, lastDelta, maxTime := int32(len(b.records)), int32(len(b.records)-1), last
+	count := int32(len(b.records))
+	lastDelta := int32(len(b.records) - 1)
+	maxTime := last
 	if b.count != 0 {
 		count = b.count
 	}
@@ -237,9 +239,13 @@ func describeBatch(raw []byte) []any {
 	if uint32(b.CRC) != crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)) {
 		crc = "WRONG"
 	}
-	out := []any{fmt.Sprintf("batch offset=%d epoch=%d magic=%d crc=%s attributes=%#x last=%d time=%s..%s pid=%s/%d seq=%d count=%d",
-		b.FirstOffset, b.PartitionLeaderEpoch, b.Magic, crc, b.Attributes, b.LastOffsetDelta, maskTime(b.FirstTimestamp),
-		maskTime(b.MaxTimestamp), maskProducerID(b.ProducerID), b.ProducerEpoch, b.FirstSequence, b.NumRecords)}
+	out := []any{
+		fmt.Sprintf(
+			"batch offset=%d epoch=%d magic=%d crc=%s attributes=%#x last=%d time=%s..%s pid=%s/%d seq=%d count=%d",
+			b.FirstOffset, b.PartitionLeaderEpoch, b.Magic, crc, b.Attributes, b.LastOffsetDelta,
+			maskTime(b.FirstTimestamp),
+			maskTime(b.MaxTimestamp), maskProducerID(b.ProducerID), b.ProducerEpoch, b.FirstSequence, b.NumRecords),
+	}
 	body, err := decompress(b.Attributes&7, b.Records)
 	if err != nil {
 		return append(out, "failed to decompress records: "+err.Error())
@@ -254,8 +260,10 @@ func describeBatch(raw []byte) []any {
 			return append(out, "undecodable record: "+err.Error())
 		}
 		body = body[n+int(length):]
-		out = append(out, fmt.Sprintf("record +%d time+%d %s=%s %s", r.OffsetDelta, r.TimestampDelta64, formatBytes(r.Key), formatBytes(r.Value),
-			formatHeaders(r.Headers)))
+		out = append(out,
+			fmt.Sprintf("record +%d time+%d %s=%s %s", r.OffsetDelta, r.TimestampDelta64, formatBytes(r.Key),
+				formatBytes(r.Value),
+				formatHeaders(r.Headers)))
 	}
 	return out
 }

@@ -14,8 +14,13 @@ const (
 // functions applied.
 func newACL(name string, modify ...func(*kmsg.CreateACLsRequestCreation)) kmsg.CreateACLsRequestCreation {
 	c := kmsg.CreateACLsRequestCreation{
-		ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-		Principal: "User:a", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
+		ResourceType:        kmsg.ACLResourceTypeTopic,
+		ResourceName:        name,
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal:           "User:a",
+		Host:                "*",
+		Operation:           kmsg.ACLOperationRead,
+		PermissionType:      kmsg.ACLPermissionTypeAllow,
 	}
 	for _, f := range modify {
 		f(&c)
@@ -35,7 +40,10 @@ func createACLs(acls ...kmsg.CreateACLsRequestCreation) *kmsg.CreateACLsRequest 
 // name matches any resource.
 func aclFilter(pattern kmsg.ACLResourcePatternType, name string) *kmsg.DescribeACLsRequest {
 	f := &kmsg.DescribeACLsRequest{
-		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+		ResourceType:        kmsg.ACLResourceTypeAny,
+		ResourcePatternType: pattern,
+		Operation:           kmsg.ACLOperationAny,
+		PermissionType:      kmsg.ACLPermissionTypeAny,
 	}
 	if name != "" {
 		f.ResourceName = &name
@@ -68,7 +76,13 @@ func aclsScenario(s *script) {
 	const anyPattern, match = kmsg.ACLResourcePatternTypeAny, kmsg.ACLResourcePatternTypeMatch
 	s.send("nothing there", 3, aclFilter(anyPattern, ""))
 	s.sendVersions("create", 1, 3, func(int16) kmsg.Request {
-		return createACLs(newACL("foo"), newACL("foo"), newACL("foo", withPrefixedPattern), newACL("*"), newACL("f", withPrefixedPattern))
+		return createACLs(
+			newACL("foo"),
+			newACL("foo"),
+			newACL("foo", withPrefixedPattern),
+			newACL("*"),
+			newACL("f", withPrefixedPattern),
+		)
 	})
 	s.sendVersions("describe", 1, 3, func(int16) kmsg.Request { return aclFilter(anyPattern, "") })
 	s.sendInvalidACLs()
@@ -84,10 +98,12 @@ func aclsScenario(s *script) {
 		return f
 	}
 	filters := map[string]*kmsg.DescribeACLsRequest{
-		"principal":         filter(func(f *kmsg.DescribeACLsRequest) { f.Principal = kmsg.StringPtr("User:A") }),
-		"host":              filter(func(f *kmsg.DescribeACLsRequest) { f.Host = kmsg.StringPtr("*") }),
-		"writes":            filter(func(f *kmsg.DescribeACLsRequest) { f.Operation = kmsg.ACLOperationWrite }),
-		"denials":           filter(func(f *kmsg.DescribeACLsRequest) { f.PermissionType = kmsg.ACLPermissionTypeDeny }),
+		"principal": filter(func(f *kmsg.DescribeACLsRequest) { f.Principal = kmsg.StringPtr("User:A") }),
+		"host":      filter(func(f *kmsg.DescribeACLsRequest) { f.Host = kmsg.StringPtr("*") }),
+		"writes":    filter(func(f *kmsg.DescribeACLsRequest) { f.Operation = kmsg.ACLOperationWrite }),
+		"denials": filter(func(f *kmsg.DescribeACLsRequest) {
+			f.PermissionType = kmsg.ACLPermissionTypeDeny
+		}),
 		"type 99":           filter(func(f *kmsg.DescribeACLsRequest) { f.ResourceType = 99 }),
 		"pattern 99":        filter(func(f *kmsg.DescribeACLsRequest) { f.ResourcePatternType = 99 }),
 		"operation 99":      filter(func(f *kmsg.DescribeACLsRequest) { f.Operation = 99 }),
@@ -103,7 +119,9 @@ func aclsScenario(s *script) {
 		}
 	}
 	s.send("delete by two filters", 3, deleteACLs(aclFilter(3, "foo"), aclFilter(anyPattern, "foo")))
-	s.sendVersions("delete", 1, 3, func(int16) kmsg.Request { return deleteACLs(aclFilter(anyPattern, "*"), aclFilter(anyPattern, "none")) })
+	s.sendVersions("delete", 1, 3, func(int16) kmsg.Request {
+		return deleteACLs(aclFilter(anyPattern, "*"), aclFilter(anyPattern, "none"))
+	})
 	s.send("left", 3, aclFilter(anyPattern, ""))
 	s.send("delete all", 3, deleteACLs(aclFilter(match, "")))
 	s.send("delete nothing", 3, deleteACLs())

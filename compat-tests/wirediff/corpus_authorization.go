@@ -32,8 +32,10 @@ func clientPermissions() []permissions {
 		}
 	}
 	return append(all,
-		permissions{"READ topic", "READ group"}, permissions{"DESCRIBE topic", "DESCRIBE group"}, permissions{"DESCRIBE topic", "CREATE topic"},
-		permissions{"DELETE topic", "DESCRIBE_CONFIGS topic", "CREATE topic"}, permissions{"READ topic", "DELETE group"},
+		permissions{"READ topic", "READ group"}, permissions{"DESCRIBE topic", "DESCRIBE group"},
+		permissions{"DESCRIBE topic", "CREATE topic"},
+		permissions{"DELETE topic", "DESCRIBE_CONFIGS topic", "CREATE topic"},
+		permissions{"READ topic", "DELETE group"},
 		permissions{"WRITE topic", "WRITE transactional_id"}, permissions{"READ group", "WRITE transactional_id"},
 		permissions{"READ topic", "READ group", "WRITE transactional_id"},
 		permissions{"ALL topic", "ALL group", "ALL cluster", "ALL transactional_id"},
@@ -46,17 +48,22 @@ func clientPermissions() []permissions {
 func (r permissions) acls(s *script, host string) (list []kmsg.CreateACLsRequestCreation) {
 	for _, permission := range r {
 		words := strings.Fields(permission)
-		c := newACL(s.name, withPrefixedPattern, func(c *kmsg.CreateACLsRequestCreation) { c.Principal, c.Host = "User:ANONYMOUS", host })
+		c := newACL(s.name, withPrefixedPattern, func(c *kmsg.CreateACLsRequestCreation) {
+			c.Principal, c.Host = "User:ANONYMOUS", host
+		})
 		if words[0] == "DENY" {
-			words, c.PermissionType = words[1:], kmsg.ACLPermissionTypeDeny
+			words = words[1:]
+			c.PermissionType = kmsg.ACLPermissionTypeDeny
 		}
 		if words[0] == "NOT" { // The permission "NOT topic" denies all operations on one topic.
-			words[0], c.PermissionType, c.ResourceName, c.ResourcePatternType = "ALL", kmsg.ACLPermissionTypeDeny, s.scopedName("t"), kmsg.ACLResourcePatternTypeLiteral
+			words[0], c.PermissionType, c.ResourceName, c.ResourcePatternType = "ALL", kmsg.ACLPermissionTypeDeny,
+				s.scopedName("t"), kmsg.ACLResourcePatternTypeLiteral
 		}
 		c.Operation, _ = kmsg.ParseACLOperation(words[0])
 		c.ResourceType, _ = kmsg.ParseACLResourceType(words[1])
 		if words[1] == "cluster" {
-			c.ResourceName, c.ResourcePatternType = "kafka-cluster", kmsg.ACLResourcePatternTypeLiteral
+			c.ResourceName = "kafka-cluster"
+			c.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
 		}
 		list = append(list, c)
 	}
@@ -74,9 +81,17 @@ func authorizationScenario(s *script) {
 	s.sendUnrecorded(0, alterShareOffsets(s.scopedName("share"), s.scopedName("read"), 0, 0))
 	const administrator = "127.0.0.1" // The broker also connects from this address.
 	var acls []kmsg.CreateACLsRequestCreation
-	for _, kind := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId, kmsg.ACLResourceTypeCluster} {
+	for _, kind := range []kmsg.ACLResourceType{
+		kmsg.ACLResourceTypeTopic,
+		kmsg.ACLResourceTypeGroup,
+		kmsg.ACLResourceTypeTransactionalId,
+		kmsg.ACLResourceTypeCluster,
+	} {
 		acls = append(acls, newACL("*", func(c *kmsg.CreateACLsRequestCreation) {
-			c.Principal, c.Host, c.ResourceType, c.Operation = "User:ANONYMOUS", administrator, kind, kmsg.ACLOperationAll
+			c.Principal = "User:ANONYMOUS"
+			c.Host = administrator
+			c.ResourceType = kind
+			c.Operation = kmsg.ACLOperationAll
 			if kind == kmsg.ACLResourceTypeCluster {
 				c.ResourceName = "kafka-cluster"
 			}
@@ -89,7 +104,9 @@ func authorizationScenario(s *script) {
 	}
 	for _, result := range s.sendUnrecorded(3, createACLs(acls...)).(*kmsg.CreateACLsResponse).Results {
 		if result.ErrorCode != 0 {
-			panic(setupFailure{fmt.Errorf("CreateAcls failed with error code %d: %s", result.ErrorCode, *result.ErrorMessage)})
+			panic(setupFailure{
+				fmt.Errorf("CreateAcls failed with error code %d: %s", result.ErrorCode, *result.ErrorMessage),
+			})
 		}
 	}
 	s.client.close()
@@ -105,8 +122,10 @@ func authorizationScenario(s *script) {
 				last := &s.exchanges[len(s.exchanges)-1]
 				if i == 0 {
 					unauthorized[q.name] = *last
-				} else if w := unauthorized[q.name]; w.Outcome == last.Outcome && reflect.DeepEqual(w.Response, last.Response) {
-					last.Outcome, last.Response = "as without rights", nil
+				} else if w := unauthorized[q.name]; w.Outcome == last.Outcome &&
+					reflect.DeepEqual(w.Response, last.Response) {
+					last.Outcome = "as without rights"
+					last.Response = nil
 				}
 			}
 		}
@@ -143,7 +162,10 @@ type authzCase struct {
 // authzCases returns the requests that each client sends. Most mutating requests are validate-only
 // or fail after authorization, so that every client sees the same state.
 func (s *script) authzCases() []authzCase {
-	t, missing, group, id := s.scopedName("t"), s.scopedName("missing"), s.scopedName("g"), s.scopedName("x")
+	t := s.scopedName("t")
+	missing := s.scopedName("missing")
+	group := s.scopedName("g")
+	id := s.scopedName("x")
 	both := func(req *kmsg.MetadataRequest, modify func(*kmsg.MetadataRequest)) *kmsg.MetadataRequest {
 		req.AllowAutoTopicCreation = false
 		modify(req)
@@ -158,7 +180,10 @@ func (s *script) authzCases() []authzCase {
 	more := createPartitions(newPartitions(t, 2), newPartitions(missing, 2))
 	more.ValidateOnly = true
 	transactional := newBatch("a")
-	transactional.producerID, transactional.epoch, transactional.sequence, transactional.attributes = 1, 0, 0, attrTransactional
+	transactional.producerID = 1
+	transactional.epoch = 0
+	transactional.sequence = 0
+	transactional.attributes = attrTransactional
 	inTransaction := s.produce(9, t, -1, transactional)
 	inTransaction.TransactionID = &id
 	replica := s.fetch(12, s.scopedName("read"), 0)
@@ -176,11 +201,29 @@ func (s *script) authzCases() []authzCase {
 		{"fetch as replica", "tc", 12, replica},
 		{"offsets", "t", 7, listOffsets(t, -2)},
 		{"offsets of none", "t", 7, listOffsets(missing, -2)},
-		{"metadata", "tc", 12, both(metadata(t, missing), func(r *kmsg.MetadataRequest) { r.IncludeTopicAuthorizedOperations = true })},
-		{"metadata v8", "tc", 8, both(metadata(t), func(r *kmsg.MetadataRequest) { r.IncludeClusterAuthorizedOperations = true })},
+		{
+			"metadata",
+			"tc",
+			12,
+			both(metadata(t, missing), func(r *kmsg.MetadataRequest) { r.IncludeTopicAuthorizedOperations = true }),
+		},
+		{
+			"metadata v8",
+			"tc",
+			8,
+			both(metadata(t), func(r *kmsg.MetadataRequest) { r.IncludeClusterAuthorizedOperations = true }),
+		},
 		{"metadata by id", "t", 12, both(byID, func(*kmsg.MetadataRequest) {})},
 		{"all metadata", "t", 12, all},
-		{"describe topics", "t", 0, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 9, Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: t}, {Topic: missing}}}},
+		{
+			"describe topics",
+			"t",
+			0,
+			&kmsg.DescribeTopicPartitionsRequest{
+				ResponsePartitionLimit: 9,
+				Topics:                 []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: t}, {Topic: missing}},
+			},
+		},
 		{"describe all topics", "t", 0, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 9}},
 		{"create topics", "tc", 7, create},
 		{"delete topics", "tc", 6, deleteTopics(s.scopedName("doomed"), missing)},
@@ -190,8 +233,17 @@ func (s *script) authzCases() []authzCase {
 		{"create partitions", "t", 3, more},
 		{"epochs", "tc", 4, offsetForLeaderEpoch(t, -1, 0)},
 		{"epochs of none", "tc", 4, offsetForLeaderEpoch(missing, -1, 0)},
-		{"producers", "t", 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: s.scopedName("read"), Partitions: []int32{0}}, {Topic: missing, Partitions: []int32{0}}}}},
-	}, s.groupAuthzCases(group, t, missing), s.shareAuthzCases(t, missing), s.transactionAuthzCases(id, t, missing, group), s.clusterAuthzCases(t))
+		{
+			"producers",
+			"t",
+			0,
+			&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{
+				{Topic: s.scopedName("read"), Partitions: []int32{0}},
+				{Topic: missing, Partitions: []int32{0}},
+			}},
+		},
+	}, s.groupAuthzCases(group, t, missing), s.shareAuthzCases(t, missing),
+		s.transactionAuthzCases(id, t, missing, group), s.clusterAuthzCases(t))
 }
 
 func (s *script) groupAuthzCases(group, t, missing string) []authzCase {
@@ -250,20 +302,38 @@ func offsetFetchAll(group string) *kmsg.OffsetFetchRequest {
 
 func (s *script) transactionAuthzCases(id, t, missing, group string) []authzCase {
 	commit := kmsg.NewPtrTxnOffsetCommitRequest()
-	commit.TransactionalID, commit.Group, commit.ProducerID = id, group, 1
+	commit.TransactionalID = id
+	commit.Group = group
+	commit.ProducerID = 1
 	for _, topic := range []string{t, missing} {
 		c := kmsg.NewTxnOffsetCommitRequestTopic()
-		c.Topic, c.Partitions = topic, []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 0, Offset: 3, LeaderEpoch: -1}}
+		c.Topic = topic
+		c.Partitions = []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 0, Offset: 3, LeaderEpoch: -1}}
 		commit.Topics = append(commit.Topics, c)
 	}
 	withUnknownTopic := addPartitions(3, id, 1, 0, false, t, 0)
-	withUnknownTopic.Topics = append(withUnknownTopic.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: missing, Partitions: []int32{0}})
-	marker := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: missing, Partitions: []int32{0}}}}}}
+	withUnknownTopic.Topics = append(withUnknownTopic.Topics, kmsg.AddPartitionsToTxnRequestTopic{
+		Topic:      missing,
+		Partitions: []int32{0},
+	})
+	marker := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+		Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{
+			{
+				Topic:      missing,
+				Partitions: []int32{0},
+			},
+		},
+	}}}
 	return []authzCase{
 		{"producer id", "ct", 4, kmsg.NewPtrInitProducerIDRequest()},
 		// Exceeds the maximum transaction timeout.
 		{"transactional producer id", "x", 4, initTxn(id, 1<<30, -1, -1)},
-		{"transaction's coordinator", "x", 4, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{id, "other"}}},
+		{
+			"transaction's coordinator",
+			"x",
+			4,
+			&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{id, "other"}},
+		},
 		{"add partitions", "xt", 3, addPartitions(3, id, 1, 0, false, t, 0)},
 		{"add partitions, one of none", "xt", 3, withUnknownTopic},
 		{"add partitions v4", "xc", 4, addPartitions(4, id, 1, 0, false, t, 0)},
@@ -277,21 +347,35 @@ func (s *script) transactionAuthzCases(id, t, missing, group string) []authzCase
 }
 
 func (s *script) clusterAuthzCases(t string) []authzCase {
-	const topic, broker, logger, metrics, group = kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig
+	const topic, broker, logger, metrics, group = kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker,
+		kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig
 	modify := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: true}
 	old := &kmsg.AlterConfigsRequest{ValidateOnly: true}
 	for _, r := range []struct {
 		kind            kmsg.ConfigResourceType
 		name, key, text string
-	}{{topic, t, "retention.ms", "5"}, {topic, s.scopedName("missing"), "retention.ms", "5"}, {broker, "1", "message.max.bytes", "2000000"}, {group, s.scopedName("g"), "consumer.session.timeout.ms", "45000"}, {metrics, "m", "interval.ms", "1000"}} {
-		modify.Resources = append(modify.Resources, incrementalAlterConfigs(r.kind, r.name, configOp(opSet, r.key, r.text)).Resources...)
+	}{
+		{topic, t, "retention.ms", "5"},
+		{topic, s.scopedName("missing"), "retention.ms", "5"},
+		{broker, "1", "message.max.bytes", "2000000"},
+		{group, s.scopedName("g"), "consumer.session.timeout.ms", "45000"},
+		{metrics, "m", "interval.ms", "1000"},
+	} {
+		modify.Resources = append(modify.Resources,
+			incrementalAlterConfigs(r.kind, r.name, configOp(opSet, r.key, r.text)).Resources...)
 		old.Resources = append(old.Resources, alterConfigs(r.kind, r.name, r.key, r.text).Resources...)
 	}
 	describe := kmsg.NewPtrDescribeClusterRequest()
 	describe.IncludeClusterAuthorizedOperations = true
 	return []authzCase{
-		{"describe configs", "tgc", 4, describeConfigs(false, false, topicResource(t, "retention.ms"), topicResource(s.scopedName("missing"), "retention.ms"),
-			configResource(broker, "1", "message.max.bytes"), configResource(logger, "1", "none"), configResource(metrics, "m", "interval.ms"), configResource(group, s.scopedName("g"), "consumer.session.timeout.ms"))},
+		{
+			"describe configs", "tgc", 4,
+			describeConfigs(false, false, topicResource(t, "retention.ms"),
+				topicResource(s.scopedName("missing"), "retention.ms"),
+				configResource(broker, "1", "message.max.bytes"), configResource(logger, "1", "none"),
+				configResource(metrics, "m", "interval.ms"),
+				configResource(group, s.scopedName("g"), "consumer.session.timeout.ms")),
+		},
 		{"alter configs", "tgc", 1, modify},
 		{"alter configs as of old", "tgc", 1, old},
 		{"describe log dirs v1", "c", 1, &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{}}},
@@ -299,7 +383,15 @@ func (s *script) clusterAuthzCases(t string) []authzCase {
 		{"elect leaders", "c", 2, electLeaders(0, t, 0)},
 		{"reassign", "c", 0, reassign(t, nil)},
 		{"list reassignments", "c", 0, kmsg.NewPtrListPartitionReassignmentsRequest()},
-		{"quorum", "c", 2, &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{{Topic: "none", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}}},
+		{
+			"quorum",
+			"c",
+			2,
+			&kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{{
+				Topic:      "none",
+				Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+			}}},
+		},
 		{"features", "c", 1, &kmsg.UpdateFeaturesRequest{ValidateOnly: true}},
 		{"describe cluster", "c", 1, describe},
 		{"unregister", "c", 0, &kmsg.UnregisterBrokerRequest{BrokerID: 99}},

@@ -100,13 +100,23 @@ func corpus() []scenario {
 
 func apiVersionsRequest(name, version string) *kmsg.ApiVersionsRequest {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = name, version
+	req.ClientSoftwareName = name
+	req.ClientSoftwareVersion = version
 	return req
 }
 
 func apiVersionsScenario(s *script) {
 	s.sendVersions("usual", 0, 5, func(int16) kmsg.Request { return apiVersionsRequest("wirediff", "1.0") })
-	for _, bad := range [][2]string{{"", "1.0"}, {"wirediff", ""}, {"a b", "1.0"}, {"-x", "1"}, {"x-", "1"}, {"wirediff", "1.0+7"}, {"a.b-c", "1_0"}, {"a", "1"}} {
+	for _, bad := range [][2]string{
+		{"", "1.0"},
+		{"wirediff", ""},
+		{"a b", "1.0"},
+		{"-x", "1"},
+		{"x-", "1"},
+		{"wirediff", "1.0+7"},
+		{"a.b-c", "1_0"},
+		{"a", "1"},
+	} {
 		s.send(fmt.Sprintf("software %q %q v3", bad[0], bad[1]), 3, apiVersionsRequest(bad[0], bad[1]))
 	}
 	s.send("bad name v4", 4, apiVersionsRequest("", ""))
@@ -116,7 +126,14 @@ func apiVersionsScenario(s *script) {
 		label   string
 		cluster string
 		node    int32
-	}{{"right", cluster, 1}, {"wrong cluster", "nothere", 1}, {"wrong node", cluster, 7}, {"cluster only", cluster, -1}, {"node only", "", 1}, {"wrong both", "nothere", 9}} {
+	}{
+		{"right", cluster, 1},
+		{"wrong cluster", "nothere", 1},
+		{"wrong node", cluster, 7},
+		{"cluster only", cluster, -1},
+		{"node only", "", 1},
+		{"wrong both", "nothere", 9},
+	} {
 		req := apiVersionsRequest("wirediff", "1.0")
 		if req.NodeID = id.node; id.cluster != "" {
 			req.ClusterID = &id.cluster
@@ -127,7 +144,9 @@ func apiVersionsScenario(s *script) {
 	for _, v := range []int16{6, 99, 32767, -1} {
 		s.client.correlationID++
 		id := clientID
-		bytes := encodeFrame(append(encodeHeader(apiVersionsKey, v, s.client.correlationID, &id, true), 0xff, 0xff, 0xff))
+		bytes := encodeFrame(
+			append(encodeHeader(apiVersionsKey, v, s.client.correlationID, &id, true), 0xff, 0xff, 0xff),
+		)
 		s.sendUnsupportedAPIVersions(fmt.Sprintf("too new v%d", v), v, bytes)
 	}
 	s.sendRawBody("tag bomb v3", apiVersionsKey, 3, true, []byte{1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f})
@@ -173,14 +192,21 @@ func unsupportedVersionsScenario(s *script) {
 func sampleRequests() []kmsg.Request {
 	return []kmsg.Request{
 		apiVersionsRequest("wirediff", "1.0"), metadata("framing.none"), kmsg.NewPtrDescribeClusterRequest(),
-		createTopics(createTopic("framing.x*x", 1)), deleteTopics("framing.none"), createPartitions(newPartitions("framing.none", 2)),
+		createTopics(createTopic("framing.x*x", 1)), deleteTopics("framing.none"),
+		createPartitions(newPartitions("framing.none", 2)),
 		describeConfigs(true, true, topicResource("framing.none", "retention.ms")),
 		incrementalAlterConfigs(kmsg.ConfigResourceTypeTopic, "framing.none", configOp(opSet, "retention.ms", "1")),
 		alterConfigs(kmsg.ConfigResourceTypeTopic, "framing.none", "retention.ms", "1"),
 		listOffsets("framing.none", -1), offsetForLeaderEpoch("framing.none", -1, 0), deleteRecords("framing.none", 0),
 		kmsg.NewPtrInitProducerIDRequest(),
-		&kmsg.DescribeTopicPartitionsRequest{Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "framing.none"}}, ResponsePartitionLimit: 5},
-		&kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "framing.none", Partitions: []int32{0}}}},
+		&kmsg.DescribeTopicPartitionsRequest{
+			Topics:                 []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "framing.none"}},
+			ResponsePartitionLimit: 5,
+		},
+		&kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{
+			Topic:      "framing.none",
+			Partitions: []int32{0},
+		}}},
 	}
 }
 
@@ -189,20 +215,29 @@ func framingScenario(s *script) {
 		s.sendRawBody(fmt.Sprintf("key %d", key), key, 0, false, []byte{0, 0, 0, 0})
 	}
 	for _, n := range []uint32{0x7fffffff, 0xffffffff, 0x80000000, 104857601} {
-		s.sendRaw(fmt.Sprintf("frame of %d bytes", int32(n)), apiVersionsKey, 0, append(binary.BigEndian.AppendUint32(nil, n), 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff))
+		s.sendRaw(
+			fmt.Sprintf("frame of %d bytes", int32(n)),
+			apiVersionsKey,
+			0,
+			append(binary.BigEndian.AppendUint32(nil, n), 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff),
+		)
 	}
 	s.sendRaw("empty frame", apiVersionsKey, 0, []byte{0, 0, 0, 0})
 	s.sendRaw("frame of 4 bytes", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0}))
 	s.sendRaw("header without client id", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0, 0, 0, 0, 1}))
 	s.sendRaw("client id past the end", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0, 50, 'x'}))
 	s.client.correlationID = 1
-	s.sendRaw("client id of length -2", apiVersionsKey, 0, encodeFrame([]byte{0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xfe, 'x'}))
+	s.sendRaw("client id of length -2", apiVersionsKey, 0, encodeFrame([]byte{
+		0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xfe, 'x',
+	}))
 	s.sendRaw("HTTP", apiVersionsKey, 0, []byte("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 	s.client.correlationID++
-	s.sendRaw("null client id", apiVersionsKey, 0, encodeFrame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, nil, false)))
+	s.sendRaw("null client id", apiVersionsKey, 0,
+		encodeFrame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, nil, false)))
 	s.client.correlationID++
 	id := strings.Repeat("c", 3000)
-	s.sendRaw("long client id", apiVersionsKey, 0, encodeFrame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, &id, false)))
+	s.sendRaw("long client id", apiVersionsKey, 0,
+		encodeFrame(encodeHeader(apiVersionsKey, 0, s.client.correlationID, &id, false)))
 	s.client.correlationID++
 	tagged := encodeHeader(apiVersionsKey, 3, s.client.correlationID, kmsg.StringPtr("x"), true)
 	tagged = append(tagged[:len(tagged)-1], 1, 7, 3, 'a', 'b', 'c', 2, 'a', 2, '1', 0)
@@ -211,13 +246,23 @@ func framingScenario(s *script) {
 	for _, req := range sampleRequests() {
 		max := lookupAPI(req.Key()).max
 		encoded := s.client.encode(req, max)
-		s.sendRaw(fmt.Sprintf("key %d v%d with trailing bytes", req.Key(), max), req.Key(), max, encodeFrame(append(encoded[4:], 1, 2, 3)))
+		s.sendRaw(
+			fmt.Sprintf("key %d v%d with trailing bytes", req.Key(), max),
+			req.Key(),
+			max,
+			encodeFrame(append(encoded[4:], 1, 2, 3)),
+		)
 		for _, missing := range []int{1, 3} {
 			encoded = s.client.encode(req, max)
 			if len(encoded)-missing < 4+8+2+len(clientID)+1 {
 				continue
 			}
-			s.sendRaw(fmt.Sprintf("key %d v%d less %d bytes", req.Key(), max, missing), req.Key(), max, encodeFrame(encoded[4:len(encoded)-missing]))
+			s.sendRaw(
+				fmt.Sprintf("key %d v%d less %d bytes", req.Key(), max, missing),
+				req.Key(),
+				max,
+				encodeFrame(encoded[4:len(encoded)-missing]),
+			)
 		}
 	}
 	sendMalformedFields(s)
@@ -228,7 +273,8 @@ func framingScenario(s *script) {
 func pipelineScenario(s *script) {
 	t := s.createTopic("t", 1)
 	waiting := s.fetch(12, t, 2)
-	waiting.MaxWaitMillis, waiting.MinBytes = 100, 1<<20
+	waiting.MaxWaitMillis = 100
+	waiting.MinBytes = 1 << 20
 	s.sendPipelined(
 		pipelinedRequest{"1 produce", 9, s.produce(9, t, -1, newBatch("a"))},
 		pipelinedRequest{"2 produce, acks 1", 9, s.produce(9, t, 1, newBatch("b"))},
@@ -255,9 +301,12 @@ func sendMalformedFields(s *script) {
 	s.sendRawBody("null topics CreateTopics v7", 19, 7, true, []byte{0, 0, 0, 0x10, 0, 0, 0})
 	s.sendRawBody("null topics DeleteTopics v6", 20, 6, true, []byte{0, 0, 0, 0x10, 0, 0})
 	s.sendRawBody("null topics ListOffsets v1", 2, 1, false, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
-	s.sendRawBody("null topics Produce v3", 0, 3, false, []byte{0xff, 0xff, 0, 1, 0, 0, 0x10, 0, 0xff, 0xff, 0xff, 0xff})
+	s.sendRawBody("null topics Produce v3", 0, 3, false, []byte{
+		0xff, 0xff, 0, 1, 0, 0, 0x10, 0, 0xff, 0xff, 0xff, 0xff,
+	})
 	s.sendRawBody("null resources DescribeConfigs v1", 32, 1, false, []byte{0xff, 0xff, 0xff, 0xff, 0})
-	s.sendRawBody("null name CreateTopics v2", 19, 2, false, append([]byte{0, 0, 0, 1}, appendUint16s(nil, -1, 0, 1, 1, 0, 0, 0, 0, 0, 1000, 0)...))
+	s.sendRawBody("null name CreateTopics v2", 19, 2, false,
+		append([]byte{0, 0, 0, 1}, appendUint16s(nil, -1, 0, 1, 1, 0, 0, 0, 0, 0, 1000, 0)...))
 	s.sendRawBody("negative count Metadata v1", 3, 1, false, []byte{0xff, 0xff, 0xff, 0xfe})
 	s.sendRawBody("huge count Metadata v1", 3, 1, false, []byte{0x7f, 0xff, 0xff, 0xff})
 	s.sendRawBody("huge count Fetch v4", 1, 4, false, append(make([]byte, 17), 0x7f, 0xff, 0xff, 0xff))
@@ -290,7 +339,8 @@ func describeClusterScenario(s *script) {
 }
 
 func metadataScenario(s *script) {
-	one, three := s.createTopic("one", 1), s.createTopic("three", 3)
+	one := s.createTopic("one", 1)
+	three := s.createTopic("three", 3)
 	s.sendVersions("topics", 0, 13, func(int16) kmsg.Request { return metadata(one, three) })
 	s.sendVersions("all", 0, 13, func(v int16) kmsg.Request {
 		req := metadata()
@@ -301,12 +351,15 @@ func metadataScenario(s *script) {
 	})
 	s.sendVersions("none", 1, 13, func(int16) kmsg.Request { return metadata() })
 	s.sendVersions("unknown and wrong names", 4, 13, func(int16) kmsg.Request {
-		return metadata(one, s.scopedName("none"), "a b", "", ".", "..", strings.Repeat("x", 250), strings.Repeat("x", 249), "ü")
+		return metadata(
+			one, s.scopedName("none"), "a b", "", ".", "..", strings.Repeat("x", 250), strings.Repeat("x", 249), "ü",
+		)
 	})
 	s.sendVersions("twice", 1, 13, func(int16) kmsg.Request { return metadata(one, one) })
 	s.sendVersions("operations", 8, 13, func(int16) kmsg.Request {
 		req := metadata(one, s.scopedName("none"))
-		req.IncludeClusterAuthorizedOperations, req.IncludeTopicAuthorizedOperations = true, true
+		req.IncludeClusterAuthorizedOperations = true
+		req.IncludeTopicAuthorizedOperations = true
 		return req
 	})
 	byID := func(ids ...[16]byte) *kmsg.MetadataRequest {
@@ -317,7 +370,9 @@ func metadataScenario(s *script) {
 		return req
 	}
 	s.sendVersions("by id", 10, 13, func(int16) kmsg.Request { return byID(s.topicID(three)) })
-	s.sendVersions("by id twice and unknown", 10, 13, func(int16) kmsg.Request { return byID(s.topicID(three), s.topicID(three), unknownTopicID) })
+	s.sendVersions("by id twice and unknown", 10, 13, func(int16) kmsg.Request {
+		return byID(s.topicID(three), s.topicID(three), unknownTopicID)
+	})
 	s.sendVersions("by id and name", 10, 13, func(int16) kmsg.Request {
 		req := byID(s.topicID(one))
 		req.Topics = append(req.Topics, metadata(three).Topics...)
@@ -357,10 +412,14 @@ func autoCreateScenario(s *script) {
 }
 
 func describePartitionsScenario(s *script) {
-	one, four := s.createTopic("one", 1), s.createTopic("four", 4)
-	request := func(limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, names ...string) *kmsg.DescribeTopicPartitionsRequest {
+	one := s.createTopic("one", 1)
+	four := s.createTopic("four", 4)
+	request := func(
+		limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, names ...string,
+	) *kmsg.DescribeTopicPartitionsRequest {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
-		req.ResponsePartitionLimit, req.Cursor = limit, cursor
+		req.ResponsePartitionLimit = limit
+		req.Cursor = cursor
 		for _, n := range names {
 			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: n})
 		}
@@ -396,23 +455,34 @@ func logDirsScenario(s *script) {
 		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{}}
 	})
 	s.sendVersions("some", 1, 5, func(int16) kmsg.Request {
-		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{request(two, 0), request(s.scopedName("none"), 0)}}
+		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{
+			request(two, 0), request(s.scopedName("none"), 0),
+		}}
 	})
 	s.sendVersions("unknown partition", 1, 5, func(int16) kmsg.Request {
 		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{request(two, 7, -1)}}
 	})
-	s.send("no partitions v5", 5, &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{request(two)}})
+	s.send("no partitions v5", 5, &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{
+		request(two),
+	}})
 }
 
 func initProducerScenario(s *script) {
 	request := func(id *string, timeout int32, pid int64, epoch int16) *kmsg.InitProducerIDRequest {
-		return &kmsg.InitProducerIDRequest{TransactionalID: id, TransactionTimeoutMillis: timeout, ProducerID: pid, ProducerEpoch: epoch}
+		return &kmsg.InitProducerIDRequest{
+			TransactionalID:          id,
+			TransactionTimeoutMillis: timeout,
+			ProducerID:               pid,
+			ProducerEpoch:            epoch,
+		}
 	}
 	s.awaitProducerIDs()
 	s.sendVersions("idempotent", 0, 5, func(int16) kmsg.Request { return request(nil, 60000, -1, -1) })
 	s.sendVersions("no timeout", 0, 5, func(int16) kmsg.Request { return request(nil, -1, -1, -1) })
 	s.sendVersions("zero timeout", 0, 5, func(int16) kmsg.Request { return request(nil, 0, -1, -1) })
-	s.sendVersions("empty transactional id", 0, 5, func(int16) kmsg.Request { return request(kmsg.StringPtr(""), 60000, -1, -1) })
+	s.sendVersions("empty transactional id", 0, 5, func(int16) kmsg.Request {
+		return request(kmsg.StringPtr(""), 60000, -1, -1)
+	})
 	s.sendVersions("with id and epoch", 3, 5, func(int16) kmsg.Request { return request(nil, 60000, 4000, 3) })
 	s.sendVersions("id without epoch", 3, 5, func(int16) kmsg.Request { return request(nil, 60000, 4000, -1) })
 	s.sendVersions("epoch without id", 3, 5, func(int16) kmsg.Request { return request(nil, 60000, -1, 3) })

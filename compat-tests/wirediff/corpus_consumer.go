@@ -8,9 +8,13 @@ import (
 
 // consumerHeartbeat returns a ConsumerGroupHeartbeat request whose optional fields default to
 // "unchanged".
-func consumerHeartbeat(group, member string, epoch int32, modify ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
+func consumerHeartbeat(
+	group, member string, epoch int32, modify ...func(*kmsg.ConsumerGroupHeartbeatRequest),
+) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.MemberEpoch = group, member, epoch
+	req.Group = group
+	req.MemberID = member
+	req.MemberEpoch = epoch
 	req.RebalanceTimeoutMillis = -1
 	req.SubscribedTopicNames, req.Topics = nil, nil
 	for _, c := range modify {
@@ -21,8 +25,12 @@ func consumerHeartbeat(group, member string, epoch int32, modify ...func(*kmsg.C
 
 // consumerJoin returns a ConsumerGroupHeartbeat request that joins the group and subscribes to
 // topics.
-func consumerJoin(group, member string, topics []string, modify ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatRequest {
-	return consumerHeartbeat(group, member, 0, append([]func(*kmsg.ConsumerGroupHeartbeatRequest){withTopics(topics...), withRebalanceTimeout(300_000), withOwnedPartitions(nil)}, modify...)...)
+func consumerJoin(
+	group, member string, topics []string, modify ...func(*kmsg.ConsumerGroupHeartbeatRequest),
+) *kmsg.ConsumerGroupHeartbeatRequest {
+	return consumerHeartbeat(group, member, 0, append([]func(*kmsg.ConsumerGroupHeartbeatRequest){
+		withTopics(topics...), withRebalanceTimeout(300_000), withOwnedPartitions(nil),
+	}, modify...)...)
 }
 
 func withTopics(topics ...string) func(*kmsg.ConsumerGroupHeartbeatRequest) {
@@ -41,7 +49,10 @@ func withOwnedPartitions(owned map[[16]byte][]int32) func(*kmsg.ConsumerGroupHea
 	return func(req *kmsg.ConsumerGroupHeartbeatRequest) {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for id, partitions := range owned {
-			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: id, Partitions: partitions})
+			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{
+				TopicID:    id,
+				Partitions: partitions,
+			})
 		}
 	}
 }
@@ -101,7 +112,8 @@ func (s *script) awaitCoordinatorTopics(group string, topics ...string) {
 func consumerValidationScenario(s *script) {
 	s.awaitCoordinator()
 	t := []string{s.createTopic("t", 1)}
-	g, unknownGroup := s.scopedName("g"), s.scopedName("none")
+	g := s.scopedName("g")
+	unknownGroup := s.scopedName("none")
 	invalid := []struct {
 		label string
 		req   *kmsg.ConsumerGroupHeartbeatRequest
@@ -151,11 +163,17 @@ func consumerValidationScenario(s *script) {
 		})
 	}
 	for _, regex := range []string{"[", "(?=x)", "a**", `\`, "(?P<n", "x{1001}"} {
-		s.send(fmt.Sprintf("regex %q", regex), 1, consumerJoin(s.scopedName("r"), "m", nil, omitSubscribedTopics, withRegex(regex)))
+		s.send(
+			fmt.Sprintf("regex %q", regex),
+			1,
+			consumerJoin(s.scopedName("r"), "m", nil, omitSubscribedTopics, withRegex(regex)),
+		)
 	}
 	s.send("bad regex and unknown assignor", 1, consumerJoin(g, "m", nil, withRegex("["), withAssignor("sticky")))
 	s.send("bad regex without a group", 1, consumerHeartbeat(unknownGroup, "m", 1, withRegex("[")))
-	s.sendVersions("describe what is not there", 0, 1, func(int16) kmsg.Request { return describeConsumers(unknownGroup, "", unknownGroup) })
+	s.sendVersions("describe what is not there", 0, 1, func(int16) kmsg.Request {
+		return describeConsumers(unknownGroup, "", unknownGroup)
+	})
 	s.sendVersions("describe nothing", 0, 1, func(int16) kmsg.Request { return describeConsumers() })
 	s.sendVersions("describe with operations", 0, 1, func(int16) kmsg.Request {
 		req := describeConsumers(unknownGroup)
@@ -178,19 +196,35 @@ func consumerLifecycleScenario(s *script) {
 		describe("one")
 		s.sendHeartbeat(step("first says nothing new"), v, consumerHeartbeat(g, "a", e))
 		s.sendHeartbeat(step("first says what it has"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
-		s.sendHeartbeat(step("first says all"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2), withTopics(t), withRebalanceTimeout(300_000)))
-		s.sendHeartbeat(step("first says all and has less"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 1), withTopics(t), withRebalanceTimeout(300_000)))
+		s.sendHeartbeat(step("first says all"), v, consumerHeartbeat(
+			g, "a", e, s.withPartitions(t, 0, 1, 2), withTopics(t), withRebalanceTimeout(300_000),
+		))
+		s.sendHeartbeat(
+			step("first says all and has less"),
+			v,
+			consumerHeartbeat(g, "a", e, s.withPartitions(t, 1), withTopics(t), withRebalanceTimeout(300_000)),
+		)
 		s.sendHeartbeat(step("first joins again"), v, consumerJoin(g, "a", []string{t}, withRack("r")))
 		s.sendHeartbeat(step("first with an epoch ahead"), v, consumerHeartbeat(g, "a", e+1))
 		s.sendHeartbeat(step("first with the epoch before"), v, consumerHeartbeat(g, "a", e-1))
-		s.sendHeartbeat(step("first with the epoch before and what it has"), v, consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 0, 1, 2)))
-		s.sendHeartbeat(step("first with the epoch before and something else"), v, consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 7)))
+		s.sendHeartbeat(
+			step("first with the epoch before and what it has"),
+			v,
+			consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 0, 1, 2)),
+		)
+		s.sendHeartbeat(
+			step("first with the epoch before and something else"),
+			v,
+			consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 7)),
+		)
 		s.sendHeartbeat(step("nobody with an epoch"), v, consumerHeartbeat(g, "x", e))
 		s.sendHeartbeat(step("nobody leaves"), v, consumerHeartbeat(g, "x", -1))
 		second := s.sendHeartbeat(step("second joins"), v, consumerJoin(g, "b", []string{t}))
 		describe("two, nothing is given up")
 		s.sendHeartbeat(step("second waits"), v, consumerHeartbeat(g, "b", second))
-		s.sendHeartbeat(step("first is asked to give up"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
+		s.sendHeartbeat(
+			step("first is asked to give up"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)),
+		)
 		describe("first is to give up")
 		s.sendHeartbeat(step("first has not given up"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
 		s.sendHeartbeat(step("first says nothing of it"), v, consumerHeartbeat(g, "a", e))
@@ -200,7 +234,9 @@ func consumerLifecycleScenario(s *script) {
 		s.sendHeartbeat(step("second gets its share"), v, consumerHeartbeat(g, "b", second))
 		describe("all agree")
 		s.sendHeartbeat(step("second has its share"), v, consumerHeartbeat(g, "b", second, s.withPartitions(t, 2)))
-		s.sendHeartbeat(step("first with the epoch before giving up"), v, consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 0, 1)))
+		s.sendHeartbeat(
+			step("first with the epoch before giving up"), v, consumerHeartbeat(g, "a", e-1, s.withPartitions(t, 0, 1)),
+		)
 		s.sendHeartbeat(step("first changes nothing"), v, consumerHeartbeat(g, "a", e, withTopics(t)))
 		s.sendHeartbeat(step("first changes its rack"), v, consumerHeartbeat(g, "a", e, withRack("q")))
 		s.sendHeartbeat(step("first after its rack"), v, consumerHeartbeat(g, "a", e))
@@ -210,10 +246,18 @@ func consumerLifecycleScenario(s *script) {
 		s.sendHeartbeat(step("second after it left"), v, consumerHeartbeat(g, "b", second))
 		e = s.sendHeartbeat(step("first gets all"), v, consumerHeartbeat(g, "a", e))
 		s.sendHeartbeat(step("first has all"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1, 2)))
-		e = s.sendHeartbeat(step("first subscribes to nothing"), v, consumerHeartbeat(g, "a", e, withTopics(), s.withPartitions(t, 0, 1, 2)))
+		e = s.sendHeartbeat(
+			step("first subscribes to nothing"),
+			v,
+			consumerHeartbeat(g, "a", e, withTopics(), s.withPartitions(t, 0, 1, 2)),
+		)
 		e = s.sendHeartbeat(step("first gives up all"), v, consumerHeartbeat(g, "a", e, s.withPartitions(t)))
 		describe("subscribed to nothing")
-		e = s.sendHeartbeat(step("first subscribes to what is not there"), v, consumerHeartbeat(g, "a", e, withTopics(s.scopedName("none"))))
+		e = s.sendHeartbeat(
+			step("first subscribes to what is not there"),
+			v,
+			consumerHeartbeat(g, "a", e, withTopics(s.scopedName("none"))),
+		)
 		describe("subscribed to what is not there")
 		s.sendHeartbeat(step("first says nothing"), v, consumerHeartbeat(g, "a", e))
 		s.sendHeartbeat(step("first leaves"), v, consumerHeartbeat(g, "a", -1))
@@ -225,9 +269,11 @@ func consumerLifecycleScenario(s *script) {
 		describe("deleted")
 	}
 	s.awaitCoordinatorTopics(s.scopedName("given"), t)
-	joinResp := s.send("a member id is given", 0, consumerJoin(s.scopedName("given"), "", []string{t})).(*kmsg.ConsumerGroupHeartbeatResponse)
+	joinResp := s.send("a member id is given", 0,
+		consumerJoin(s.scopedName("given"), "", []string{t})).(*kmsg.ConsumerGroupHeartbeatResponse)
 	if joinResp.MemberID != nil {
-		s.sendHeartbeat("member with the id given", 0, consumerHeartbeat(s.scopedName("given"), *joinResp.MemberID, joinResp.MemberEpoch))
+		s.sendHeartbeat("member with the id given", 0,
+			consumerHeartbeat(s.scopedName("given"), *joinResp.MemberID, joinResp.MemberEpoch))
 	}
 	s.send("describe with operations", 1, func() kmsg.Request {
 		req := describeConsumers(s.scopedName("given"), s.scopedName("given"))
@@ -251,7 +297,9 @@ func consumerStaticScenario(s *script) {
 		s.sendHeartbeat(step("heartbeat of another member"), v, consumerHeartbeat(g, "b", e, i))
 		s.sendHeartbeat(step("heartbeat of an unknown instance"), v, consumerHeartbeat(g, "a", e, withInstanceID("j")))
 		s.sendHeartbeat(step("heartbeat without its instance"), v, consumerHeartbeat(g, "a", e))
-		s.sendHeartbeat(step("unknown instance leaves for a while"), v, consumerHeartbeat(g, "a", -2, withInstanceID("j")))
+		s.sendHeartbeat(
+			step("unknown instance leaves for a while"), v, consumerHeartbeat(g, "a", -2, withInstanceID("j")),
+		)
 		s.sendHeartbeat(step("other member leaves for a while"), v, consumerHeartbeat(g, "b", -2, i))
 		s.sendHeartbeat(step("leaves for a while"), v, consumerHeartbeat(g, "a", -2, i))
 		s.send(step("describe away"), v, describeConsumers(g))
@@ -265,11 +313,15 @@ func consumerStaticScenario(s *script) {
 		s.sendHeartbeat(step("comes back as itself"), v, consumerJoin(g, "b", []string{t}, i))
 		s.sendHeartbeat(step("leaves for the third time"), v, consumerHeartbeat(g, "b", -2, i))
 		s.sendHeartbeat(step("another instance joins"), v, consumerJoin(g, "c", []string{t}, withInstanceID("k")))
-		s.sendHeartbeat(step("comes back with another subscription"), v, consumerJoin(g, "d", []string{s.scopedName("none")}, i))
+		s.sendHeartbeat(
+			step("comes back with another subscription"), v, consumerJoin(g, "d", []string{s.scopedName("none")}, i),
+		)
 		s.send(step("describe both"), v, describeConsumers(g))
 		s.sendHeartbeat(step("leaves for good by another"), v, consumerHeartbeat(g, "c", -1, i))
 		s.sendHeartbeat(step("leaves for good"), v, consumerHeartbeat(g, "d", -1, i))
-		s.sendHeartbeat(step("leaves for good, unknown instance"), v, consumerHeartbeat(g, "c", -1, withInstanceID("z")))
+		s.sendHeartbeat(
+			step("leaves for good, unknown instance"), v, consumerHeartbeat(g, "c", -1, withInstanceID("z")),
+		)
 		s.sendHeartbeat(step("leaves for good without its instance"), v, consumerHeartbeat(g, "c", -1))
 		s.send(step("describe after all left"), v, describeConsumers(g))
 	}
@@ -284,7 +336,8 @@ func consumerAssignorsScenario(s *script) {
 	s.awaitCoordinatorTopics(g, t, u)
 	s.sendHeartbeat("first", 1, consumerJoin(g, "m2", []string{t, u}, withAssignor("range")))
 	e := s.sendHeartbeat("second", 1, consumerJoin(g, "m1", []string{t, u}, withAssignor("range")))
-	third := s.sendHeartbeat("third is static", 1, consumerJoin(g, "m3", []string{t}, withAssignor("range"), withInstanceID("a")))
+	third := s.sendHeartbeat("third is static", 1,
+		consumerJoin(g, "m3", []string{t}, withAssignor("range"), withInstanceID("a")))
 	s.send("describe range", 1, describeConsumers(g))
 	s.sendHeartbeat("second has nothing yet", 1, consumerHeartbeat(g, "m1", e, withOwnedPartitions(nil)))
 	s.sendHeartbeat("second by its epoch before", 1, consumerHeartbeat(g, "m1", e))
@@ -317,7 +370,8 @@ func consumerRegexScenario(s *script) {
 	g := s.scopedName("g")
 	s.awaitCoordinatorTopics(g, t, u)
 	s.sendUnrecorded(12, metadata("__consumer_offsets"))
-	s.sendHeartbeat("no names and no pattern", 1, consumerJoin(s.scopedName("nothing"), "m", nil, omitSubscribedTopics, withRegex("")))
+	s.sendHeartbeat("no names and no pattern", 1,
+		consumerJoin(s.scopedName("nothing"), "m", nil, omitSubscribedTopics, withRegex("")))
 	s.sendHeartbeat("empty names", 1, consumerJoin(s.scopedName("names"), "m", nil))
 	e := s.heartbeatUntilAssigned(consumerJoin(g, "m", nil, omitSubscribedTopics, withRegex(s.name+`\.t`)))
 	s.send("describe a pattern", 1, describeConsumers(g))
@@ -348,7 +402,9 @@ func (s *script) heartbeatUntilAssigned(req *kmsg.ConsumerGroupHeartbeatRequest)
 	}
 	epoch := resp.MemberEpoch
 	s.await("regex resolution in group "+req.Group, func() bool {
-		resp = s.sendUnrecorded(1, consumerHeartbeat(req.Group, req.MemberID, epoch)).(*kmsg.ConsumerGroupHeartbeatResponse)
+		resp = s.sendUnrecorded(
+			1, consumerHeartbeat(req.Group, req.MemberID, epoch),
+		).(*kmsg.ConsumerGroupHeartbeatResponse)
 		epoch = resp.MemberEpoch
 		g := s.sendUnrecorded(1, describeConsumers(req.Group)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
 		return g.State == "Stable" && len(g.Members) > 0 && len(g.Members[0].TargetAssignment.TopicPartitions) > 0
@@ -361,7 +417,8 @@ func (s *script) heartbeatUntilAssigned(req *kmsg.ConsumerGroupHeartbeatRequest)
 func consumerTopicsScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 1)
-	g, late := s.scopedName("g"), s.scopedName("late")
+	g := s.scopedName("g")
+	late := s.scopedName("late")
 	s.awaitCoordinatorTopics(g, t)
 	e := s.sendHeartbeat("join", 1, consumerJoin(g, "m", []string{t, late}))
 	awaitAssignment := func(partitions int) {
@@ -369,7 +426,9 @@ func consumerTopicsScenario(s *script) {
 			resp := s.sendUnrecorded(1, consumerHeartbeat(g, "m", e)).(*kmsg.ConsumerGroupHeartbeatResponse)
 			e = resp.MemberEpoch
 			n := 0
-			for _, t := range s.sendUnrecorded(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].Assignment.TopicPartitions {
+			for _, t := range s.sendUnrecorded(
+				1, describeConsumers(g),
+			).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].Assignment.TopicPartitions {
 				n += len(t.Partitions)
 			}
 			return n == partitions
@@ -382,13 +441,22 @@ func consumerTopicsScenario(s *script) {
 	s.awaitTopic(t, 3)
 	awaitAssignment(5)
 	s.send("describe grown", 1, describeConsumers(g))
-	s.sendHeartbeat("heartbeat grown", 1, consumerHeartbeat(g, "m", e, withOwnedPartitions(map[[16]byte][]int32{s.topicID(t): {0, 1, 2}, s.topicID(late): {0, 1}})))
+	s.sendHeartbeat("heartbeat grown", 1, consumerHeartbeat(g, "m", e, withOwnedPartitions(map[[16]byte][]int32{
+		s.topicID(t):    {0, 1, 2},
+		s.topicID(late): {0, 1},
+	})))
 	s.sendUnrecorded(6, deleteTopics(late))
 	s.awaitTopicDeleted(late)
 	s.await("the deleted topic to be unassigned", func() bool {
-		resp := s.sendUnrecorded(1, consumerHeartbeat(g, "m", e, s.withPartitions(t, 0, 1, 2))).(*kmsg.ConsumerGroupHeartbeatResponse)
+		resp := s.sendUnrecorded(
+			1, consumerHeartbeat(g, "m", e, s.withPartitions(t, 0, 1, 2)),
+		).(*kmsg.ConsumerGroupHeartbeatResponse)
 		e = resp.MemberEpoch
-		return len(s.sendUnrecorded(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].TargetAssignment.TopicPartitions) == 1
+		return len(
+			s.sendUnrecorded(
+				1, describeConsumers(g),
+			).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].TargetAssignment.TopicPartitions,
+		) == 1
 	})
 	s.sendUnrecorded(1, consumerHeartbeat(g, "m", e, s.withPartitions(t, 0, 1, 2)))
 	s.send("describe without it", 1, describeConsumers(g))
@@ -405,7 +473,9 @@ func consumerTimeoutScenario(s *script) {
 	second := s.sendHeartbeat("second joins", 1, consumerJoin(g, "b", []string{t}))
 	s.sendHeartbeat("first is asked to give up", 1, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1)))
 	s.await("the first member to be fenced", func() bool {
-		return len(s.sendUnrecorded(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members) == 1
+		return len(
+			s.sendUnrecorded(1, describeConsumers(g)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members,
+		) == 1
 	})
 	s.sendHeartbeat("first is out", 1, consumerHeartbeat(g, "a", e, s.withPartitions(t, 0, 1)))
 	s.send("describe without the first", 1, describeConsumers(g))

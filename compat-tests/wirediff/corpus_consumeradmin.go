@@ -28,7 +28,9 @@ func consumerOffsetsScenario(s *script) {
 		instanced := offsetCommit(s, v, g, "m", e, t, 1, int64(v))
 		instanced.InstanceID = kmsg.StringPtr("i")
 		s.send(step("commit with an instance"), v, instanced)
-		s.send(step("commit without a group, with an epoch"), v, offsetCommit(s, v, s.scopedName("none"), "m", 1, t, 0, 1))
+		s.send(
+			step("commit without a group, with an epoch"), v, offsetCommit(s, v, s.scopedName("none"), "m", 1, t, 0, 1),
+		)
 	}
 	for v := int16(1); v <= 10; v++ {
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
@@ -41,14 +43,21 @@ func consumerOffsetsScenario(s *script) {
 			member *string
 			epoch  int32
 		}{
-			{"its member", kmsg.StringPtr("m"), e}, {"an epoch ahead", kmsg.StringPtr("m"), e + 1}, {"an epoch behind", kmsg.StringPtr("m"), e - 1},
-			{"nobody", kmsg.StringPtr("x"), e}, {"no member", nil, e}, {"no epoch", kmsg.StringPtr("m"), -1}, {"an empty member", kmsg.StringPtr(""), -1},
+			{"its member", kmsg.StringPtr("m"), e},
+			{"an epoch ahead", kmsg.StringPtr("m"), e + 1},
+			{"an epoch behind", kmsg.StringPtr("m"), e - 1},
+			{"nobody", kmsg.StringPtr("x"), e},
+			{"no member", nil, e},
+			{"no epoch", kmsg.StringPtr("m"), -1},
+			{"an empty member", kmsg.StringPtr(""), -1},
 		} {
 			req := offsetFetch(s, v, g, t)
-			req.Groups[0].MemberID, req.Groups[0].MemberEpoch = caller.member, caller.epoch
+			req.Groups[0].MemberID = caller.member
+			req.Groups[0].MemberEpoch = caller.epoch
 			s.send(step("fetch of "+caller.label), v, req)
 			all := offsetFetch(s, v, g)
-			all.Groups[0].MemberID, all.Groups[0].MemberEpoch = caller.member, caller.epoch
+			all.Groups[0].MemberID = caller.member
+			all.Groups[0].MemberEpoch = caller.epoch
 			s.send(step("fetch all of "+caller.label), v, all)
 		}
 	}
@@ -60,7 +69,8 @@ func consumerOffsetsScenario(s *script) {
 	s.send("commit to an empty group with an epoch", 9, offsetCommit(s, 9, g, "m", e, t, 0, 61))
 	s.send("fetch of a member that left", 9, func() kmsg.Request {
 		req := offsetFetch(s, 9, g, t)
-		req.Groups[0].MemberID, req.Groups[0].MemberEpoch = kmsg.StringPtr("m"), e
+		req.Groups[0].MemberID = kmsg.StringPtr("m")
+		req.Groups[0].MemberEpoch = e
 		return req
 	}())
 	s.send("delete offsets of an empty group", 0, offsetDelete(g, t, 0))
@@ -74,7 +84,10 @@ func consumerOffsetsScenario(s *script) {
 func consumerAdminScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 2)
-	stable, empty, classic, simple := s.scopedName("stable"), s.scopedName("empty"), s.scopedName("classic"), s.scopedName("simple")
+	stable := s.scopedName("stable")
+	empty := s.scopedName("empty")
+	classic := s.scopedName("classic")
+	simple := s.scopedName("simple")
 	reconciling := s.scopedName("reconciling")
 	for _, g := range []string{stable, empty, reconciling} {
 		s.awaitCoordinatorTopics(g, t)
@@ -99,8 +112,12 @@ func consumerAdminScenario(s *script) {
 		req.TypesFilter = strings.Split(types, ",")
 		s.send(fmt.Sprintf("list empty of type %q", types), 5, req)
 	}
-	s.sendVersions("describe as classic", 0, 6, func(int16) kmsg.Request { return describeGroups(stable, empty, classic) })
-	s.sendVersions("describe as consumers", 0, 1, func(int16) kmsg.Request { return describeConsumers(stable, empty, reconciling, classic, simple) })
+	s.sendVersions("describe as classic", 0, 6, func(int16) kmsg.Request {
+		return describeGroups(stable, empty, classic)
+	})
+	s.sendVersions("describe as consumers", 0, 1, func(int16) kmsg.Request {
+		return describeConsumers(stable, empty, reconciling, classic, simple)
+	})
 	s.sendVersions("delete", 0, 3, func(int16) kmsg.Request { return deleteGroups(stable, reconciling) })
 	s.send("delete the empty one", 3, deleteGroups(empty, empty))
 	s.send("list what is left", 5, listGroups())
@@ -130,38 +147,62 @@ func consumerConfigsScenario(s *script) {
 	}
 	set("longer heartbeat interval", configOp(opSet, "consumer.heartbeat.interval.ms", "7000"))
 	s.await("interval", func() bool {
-		return s.sendUnrecorded(1, consumerHeartbeat(g, "m", e)).(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 7000
+		return s.sendUnrecorded(
+			1, consumerHeartbeat(g, "m", e),
+		).(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 7000
 	})
 	s.send("described", 4, describeConfigs(true, false, groupResource(g)))
-	s.send("described in part", 4, describeConfigs(true, false, groupResource(g, "consumer.heartbeat.interval.ms", "consumer.session.timeout.ms", "nonsense")))
-	s.send("described without synonyms", 1, describeConfigs(false, false, groupResource(g, "consumer.heartbeat.interval.ms")))
+	s.send("described in part", 4, describeConfigs(
+		true, false, groupResource(g, "consumer.heartbeat.interval.ms", "consumer.session.timeout.ms", "nonsense"),
+	))
+	s.send("described without synonyms", 1,
+		describeConfigs(false, false, groupResource(g, "consumer.heartbeat.interval.ms")))
 	s.send("described without a name", 4, describeConfigs(true, false, groupResource("")))
 	set("longer session", configOp(opSet, "consumer.session.timeout.ms", "50000"))
 	set("no assignment interval", configOp(opSet, "consumer.assignment.interval.ms", "0"))
 	for _, bad := range [][2]string{
-		{"consumer.heartbeat.interval.ms", "4999"}, {"consumer.heartbeat.interval.ms", "15001"}, {"consumer.heartbeat.interval.ms", "x"},
-		{"consumer.heartbeat.interval.ms", "0"}, {"consumer.session.timeout.ms", "44999"}, {"consumer.session.timeout.ms", "60001"},
-		{"consumer.session.timeout.ms", "-1"}, {"consumer.assignment.interval.ms", "15001"}, {"consumer.assignment.interval.ms", "-1"},
+		{"consumer.heartbeat.interval.ms", "4999"}, {"consumer.heartbeat.interval.ms", "15001"},
+		{"consumer.heartbeat.interval.ms", "x"},
+		{"consumer.heartbeat.interval.ms", "0"}, {"consumer.session.timeout.ms", "44999"},
+		{"consumer.session.timeout.ms", "60001"},
+		{"consumer.session.timeout.ms", "-1"}, {"consumer.assignment.interval.ms", "15001"},
+		{"consumer.assignment.interval.ms", "-1"},
 		{"nonsense", "1"}, {"retention.ms", "1"}, {"group.consumer.session.timeout.ms", "50000"},
-		{"share.heartbeat.interval.ms", "1"}, {"share.session.timeout.ms", "60001"}, {"share.auto.offset.reset", "never"},
+		{"share.heartbeat.interval.ms", "1"}, {"share.session.timeout.ms", "60001"},
+		{"share.auto.offset.reset", "never"},
 		{"streams.num.standby.replicas", "3"}, {"streams.session.timeout.ms", "1"},
 	} {
 		set("bad "+bad[0]+"="+bad[1], configOp(opSet, bad[0], bad[1]))
 	}
 	set("append", configOp(opAppend, "consumer.session.timeout.ms", "1"))
 	set("null", configOp(opSet, "consumer.session.timeout.ms", nil))
-	set("one good and one bad", configOp(opSet, "consumer.session.timeout.ms", "55000"), configOp(opSet, "consumer.heartbeat.interval.ms", "1"))
+	set("one good and one bad", configOp(opSet, "consumer.session.timeout.ms", "55000"),
+		configOp(opSet, "consumer.heartbeat.interval.ms", "1"))
 	set("delete", configOp(opDelete, "consumer.heartbeat.interval.ms", nil))
 	set("delete what is not set", configOp(opDelete, "consumer.heartbeat.interval.ms", nil))
-	s.send("no group name", 1, incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, "", configOp(opSet, "consumer.session.timeout.ms", "50000")))
+	s.send("no group name", 1, incrementalAlterConfigs(
+		kmsg.ConfigResourceTypeGroupConfig, "", configOp(opSet, "consumer.session.timeout.ms", "50000"),
+	))
 	s.await("the default heartbeat interval", func() bool {
-		return s.sendUnrecorded(1, consumerHeartbeat(g, "m", e)).(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 5000
+		return s.sendUnrecorded(
+			1, consumerHeartbeat(g, "m", e),
+		).(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 5000
 	})
-	s.send("described after", 4, describeConfigs(true, false, groupResource(g, "consumer.heartbeat.interval.ms", "consumer.session.timeout.ms")))
-	s.send("altered whole", 2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, g, "consumer.session.timeout.ms", "46000"))
-	s.send("altered whole, bad", 2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, g, "consumer.session.timeout.ms", "46"))
-	validate := incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, s.scopedName("other"), configOp(opSet, "consumer.session.timeout.ms", "50000"))
+	s.send("described after", 4, describeConfigs(
+		true, false, groupResource(g, "consumer.heartbeat.interval.ms", "consumer.session.timeout.ms"),
+	))
+	s.send("altered whole", 2,
+		alterConfigs(kmsg.ConfigResourceTypeGroupConfig, g, "consumer.session.timeout.ms", "46000"))
+	s.send("altered whole, bad", 2,
+		alterConfigs(kmsg.ConfigResourceTypeGroupConfig, g, "consumer.session.timeout.ms", "46"))
+	validate := incrementalAlterConfigs(
+		kmsg.ConfigResourceTypeGroupConfig,
+		s.scopedName("other"),
+		configOp(opSet, "consumer.session.timeout.ms", "50000"),
+	)
 	validate.ValidateOnly = true
 	s.send("only validated", 1, validate)
-	s.send("described, other", 4, describeConfigs(true, false, groupResource(s.scopedName("other"), "consumer.session.timeout.ms")))
+	s.send("described, other", 4, describeConfigs(
+		true, false, groupResource(s.scopedName("other"), "consumer.session.timeout.ms"),
+	))
 }

@@ -6,7 +6,8 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // topic is empty.
 func electLeaders(kind int8, topic string, partitions ...int32) *kmsg.ElectLeadersRequest {
 	req := kmsg.NewPtrElectLeadersRequest()
-	req.ElectionType, req.TimeoutMillis = kind, adminTimeoutMs
+	req.ElectionType = kind
+	req.TimeoutMillis = adminTimeoutMs
 	if topic != "" {
 		req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: partitions}}
 	}

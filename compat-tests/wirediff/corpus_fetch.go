@@ -13,7 +13,9 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 
 func fetchScenario(s *script) {
 	t := s.createTopic("t", 2)
-	s.appendBatches(t, newBatch("a", "b", "c"), newBatch("d").with(func(b *batch) { b.attributes = codecGzip }), newBatch("e", "f"))
+	s.appendBatches(
+		t, newBatch("a", "b", "c"), newBatch("d").with(func(b *batch) { b.attributes = codecGzip }), newBatch("e", "f"),
+	)
 	s.sendVersions("from 0", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 0) })
 	s.sendVersions("middle of a batch", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 1) })
 	s.sendVersions("last batch", 4, 18, func(v int16) kmsg.Request { return s.fetch(v, t, 5) })
@@ -32,7 +34,9 @@ func fetchScenario(s *script) {
 	})
 	s.sendVersions("empty partition and unknown partition", 4, 18, func(v int16) kmsg.Request {
 		req := s.fetch(v, t, 0)
-		req.Topics = []kmsg.FetchRequestTopic{s.fetchTopic(v, t, fetchPartition(1, 0), fetchPartition(9, 0), fetchPartition(-1, 0))}
+		req.Topics = []kmsg.FetchRequestTopic{
+			s.fetchTopic(v, t, fetchPartition(1, 0), fetchPartition(9, 0), fetchPartition(-1, 0)),
+		}
 		return req
 	})
 	for _, name := range []string{s.scopedName("none"), "a b", ""} {
@@ -127,8 +131,11 @@ func fetchLimitsScenario(s *script) {
 	}
 	both := func(v int16, partition0, partition1, total int32) kmsg.Request {
 		req := s.fetch(v, t, 0)
-		p0, p1 := fetchPartition(0, 0), fetchPartition(1, 0)
-		p0.PartitionMaxBytes, p1.PartitionMaxBytes, req.MaxBytes = partition0, partition1, total
+		p0 := fetchPartition(0, 0)
+		p1 := fetchPartition(1, 0)
+		p0.PartitionMaxBytes = partition0
+		p1.PartitionMaxBytes = partition1
+		req.MaxBytes = total
 		req.Topics = []kmsg.FetchRequestTopic{s.fetchTopic(v, t, p0, p1)}
 		return req
 	}
@@ -139,7 +146,8 @@ func fetchLimitsScenario(s *script) {
 	}
 	waits := func(v int16, offset int64, minBytes, maxWait int32) kmsg.Request {
 		req := s.fetch(v, t, offset)
-		req.MinBytes, req.MaxWaitMillis = minBytes, maxWait
+		req.MinBytes = minBytes
+		req.MaxWaitMillis = maxWait
 		return req
 	}
 	s.sendVersions("waits and gets nothing", 4, 18, func(v int16) kmsg.Request { return waits(v, 5, 1, 30) })
@@ -156,18 +164,26 @@ func fetchSessionsScenario(s *script) {
 	for v := int16(7); v <= 18; v++ {
 		req := s.fetch(v, t, 0)
 		req.SessionEpoch = 0
-		req.Topics = []kmsg.FetchRequestTopic{s.fetchTopic(v, t, fetchPartition(0, 0), fetchPartition(1, 0), fetchPartition(2, 5))}
+		req.Topics = []kmsg.FetchRequestTopic{
+			s.fetchTopic(v, t, fetchPartition(0, 0), fetchPartition(1, 0), fetchPartition(2, 5)),
+		}
 		resp, ok := s.send(fmt.Sprintf("open v%d", v), v, req).(*kmsg.FetchResponse)
 		if !ok {
 			continue
 		}
 		incremental := func(epoch int32, topics ...kmsg.FetchRequestTopic) *kmsg.FetchRequest {
 			req := s.fetch(v, t, 0)
-			req.SessionID, req.SessionEpoch, req.Topics = resp.SessionID, epoch, topics
+			req.SessionID = resp.SessionID
+			req.SessionEpoch = epoch
+			req.Topics = topics
 			return req
 		}
 		s.send(fmt.Sprintf("unchanged v%d", v), v, incremental(1))
-		s.send(fmt.Sprintf("progress v%d", v), v, incremental(2, s.fetchTopic(v, t, fetchPartition(0, 1), fetchPartition(2, 0))))
+		s.send(
+			fmt.Sprintf("progress v%d", v),
+			v,
+			incremental(2, s.fetchTopic(v, t, fetchPartition(0, 1), fetchPartition(2, 0))),
+		)
 		s.send(fmt.Sprintf("quiet v%d", v), v, incremental(3))
 		forget := incremental(4)
 		forgotten := kmsg.FetchRequestForgottenTopic{Topic: t, Partitions: []int32{1}}
@@ -176,7 +192,11 @@ func fetchSessionsScenario(s *script) {
 		}
 		forget.ForgottenTopics = append(forget.ForgottenTopics, forgotten)
 		s.send(fmt.Sprintf("forget v%d", v), v, forget)
-		s.send(fmt.Sprintf("another topic v%d", v), v, incremental(5, s.fetchTopic(v, u, fetchPartition(0, 0), fetchPartition(8, 0))))
+		s.send(
+			fmt.Sprintf("another topic v%d", v),
+			v,
+			incremental(5, s.fetchTopic(v, u, fetchPartition(0, 0), fetchPartition(8, 0))),
+		)
 		s.send(fmt.Sprintf("an error is repeated v%d", v), v, incremental(6))
 		s.send(fmt.Sprintf("wrong epoch v%d", v), v, incremental(99))
 		s.send(fmt.Sprintf("unknown session v%d", v), v, func() kmsg.Request {
@@ -205,7 +225,8 @@ func (s *script) mixNamesAndIDsInSession(t string) {
 			continue
 		}
 		next := s.fetch(versions[1], t, 1)
-		next.SessionID, next.SessionEpoch = resp.SessionID, 1
+		next.SessionID = resp.SessionID
+		next.SessionEpoch = 1
 		s.send(fmt.Sprintf("go on at v%d", versions[1]), versions[1], next)
 	}
 }

@@ -8,7 +8,9 @@ import (
 
 // classicSubscription returns a JoinGroup option that sets the subscription version, topics and
 // owned partitions.
-func classicSubscription(version int16, topics []string, topic string, partitions ...int32) func(*kmsg.JoinGroupRequest) {
+func classicSubscription(
+	version int16, topics []string, topic string, partitions ...int32,
+) func(*kmsg.JoinGroupRequest) {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version, m.Topics = version, topics
 	m.Generation = -1
@@ -60,19 +62,25 @@ func groupUpgradeScenario(s *script) {
 	s.send("classic commit", 9, offsetCommit(s, 9, g, id, generation, t, 1, 8))
 	s.send("classic commit of a generation ahead", 9, offsetCommit(s, 9, g, id, generation+5, t, 1, 8))
 	s.send("classic sync before it joins", 5, syncGroup(g, id, generation))
-	join := s.send("classic joins again", 9, joinGroup(g, id, classicSubscription(3, []string{t}, t, 0, 1, 2))).(*kmsg.JoinGroupResponse)
+	join := s.send("classic joins again", 9,
+		joinGroup(g, id, classicSubscription(3, []string{t}, t, 0, 1, 2))).(*kmsg.JoinGroupResponse)
 	s.send("classic syncs", 5, syncGroup(g, id, join.Generation))
 	s.send("describe while it gives up", 1, describeConsumers(g))
 	s.sendHeartbeat("consumer waits", 1, consumerHeartbeat(g, "new", e))
 	s.send("classic heartbeat after", 4, heartbeat(g, id, join.Generation))
-	join = s.send("classic joins with less", 9, joinGroup(g, id, classicSubscription(3, []string{t}, t, 0, 1))).(*kmsg.JoinGroupResponse)
+	join = s.send("classic joins with less", 9,
+		joinGroup(g, id, classicSubscription(3, []string{t}, t, 0, 1))).(*kmsg.JoinGroupResponse)
 	s.send("classic syncs with less", 5, syncGroup(g, id, join.Generation))
 	s.sendHeartbeat("consumer has its share", 1, consumerHeartbeat(g, "new", e))
 	s.send("describe all agree", 1, describeConsumers(g))
 	s.send("classic heartbeat in peace", 4, heartbeat(g, id, join.Generation))
-	s.send("classic joins with an unknown protocol type", 9, joinGroup(g, "", func(req *kmsg.JoinGroupRequest) { req.ProtocolType = "connect" }))
+	s.send("classic joins with an unknown protocol type", 9, joinGroup(g, "", func(req *kmsg.JoinGroupRequest) {
+		req.ProtocolType = "connect"
+	}))
 	s.send("classic joins without protocols", 9, joinGroup(g, "", withProtocols()))
-	s.send("classic joins with garbage", 9, joinGroup(g, id, func(req *kmsg.JoinGroupRequest) { req.Protocols[0].Metadata = []byte{0, 0, 0} }))
+	s.send("classic joins with garbage", 9, joinGroup(g, id, func(req *kmsg.JoinGroupRequest) {
+		req.Protocols[0].Metadata = []byte{0, 0, 0}
+	}))
 	s.send("classic unknown member joins", 9, joinGroup(g, "unknown", classicSubscription(3, []string{t}, t)))
 	s.sendHeartbeat("heartbeat of the classic member's id", 1, consumerHeartbeat(g, id, join.Generation))
 	s.send("classic leaves", 5, leaveGroup(g, id, "unknown"))
@@ -89,16 +97,19 @@ func groupDowngradeScenario(s *script) {
 	g := s.scopedName("g")
 	s.awaitCoordinatorTopics(g, t)
 	e := s.sendHeartbeat("consumer joins", 1, consumerJoin(g, "new", []string{t}))
-	initialJoin := s.send("classic asks for an id", 9, joinGroup(g, "", classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
+	initialJoin := s.send("classic asks for an id", 9,
+		joinGroup(g, "", classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
 	id := initialJoin.MemberID
-	join := s.send("classic joins", 9, joinGroup(g, id, classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
+	join := s.send("classic joins", 9,
+		joinGroup(g, id, classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
 	s.send("classic syncs", 5, syncGroup(g, id, join.Generation))
 	s.send("describe both", 1, describeConsumers(g))
 	s.sendHeartbeat("consumer is asked to give up", 1, consumerHeartbeat(g, "new", e, s.withPartitions(t, 0, 1)))
 	e = s.sendHeartbeat("consumer has given up", 1, consumerHeartbeat(g, "new", e, s.withPartitions(t, 0)))
 	s.send("classic heartbeat", 4, heartbeat(g, id, join.Generation))
 	s.send("classic heartbeat again", 4, heartbeat(g, id, join.Generation))
-	join = s.send("classic joins again", 9, joinGroup(g, id, classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
+	join = s.send("classic joins again", 9,
+		joinGroup(g, id, classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
 	s.send("classic syncs again", 5, syncGroup(g, id, join.Generation))
 	s.send("describe all agree", 1, describeConsumers(g))
 	s.sendHeartbeat("consumer leaves", 1, consumerHeartbeat(g, "new", -1))
@@ -106,7 +117,8 @@ func groupDowngradeScenario(s *script) {
 	s.send("describe as classic", 6, describeGroups(g))
 	s.send("list", 5, listGroups())
 	s.send("classic heartbeat downgraded", 4, heartbeat(g, id, join.Generation))
-	join = s.send("classic joins downgraded", 9, joinGroup(g, id, classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
+	join = s.send("classic joins downgraded", 9,
+		joinGroup(g, id, classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
 	s.send("classic syncs downgraded", 5, syncGroup(g, id, join.Generation, id, classicAssignment(t, 0, 1)))
 	s.send("describe the end", 6, describeGroups(g))
 	s.sendHeartbeat("consumer heartbeats of old", 1, consumerHeartbeat(g, "new", e))
@@ -145,21 +157,28 @@ func groupConversionScenario(s *script) {
 	custom := s.scopedName("custom")
 	s.joinAndSync(custom, func(req *kmsg.JoinGroupRequest) {
 		m := kmsg.NewConsumerMemberMetadata()
-		m.Topics, m.UserData = []string{t}, []byte("mine")
+		m.Topics = []string{t}
+		m.UserData = []byte("mine")
 		req.Protocols[0].Metadata = m.AppendTo(nil)
 	})
 	s.sendHeartbeat("consumer joins a group with user data", 1, consumerJoin(custom, "new", []string{t}))
 	s.send("describe the group with user data", 1, describeConsumers(custom))
 	completing := s.scopedName("completing")
-	initialJoin := s.sendUnrecorded(9, joinGroup(completing, "", classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
+	initialJoin := s.sendUnrecorded(
+		9, joinGroup(completing, "", classicSubscription(3, []string{t}, t)),
+	).(*kmsg.JoinGroupResponse)
 	s.sendUnrecorded(9, joinGroup(completing, initialJoin.MemberID, classicSubscription(3, []string{t}, t)))
-	s.sendHeartbeat("consumer joins a group that completes", 1, consumerJoin(completing, "new", []string{s.scopedName("none")}))
+	s.sendHeartbeat("consumer joins a group that completes", 1,
+		consumerJoin(completing, "new", []string{s.scopedName("none")}))
 	s.send("describe the group that completed", 1, describeConsumers(completing))
 	static := s.scopedName("static")
-	joined := s.sendUnrecorded(5, joinGroup(static, "", withGroupInstanceID("i"), classicSubscription(3, []string{t}, t))).(*kmsg.JoinGroupResponse)
+	joined := s.sendUnrecorded(5, joinGroup(
+		static, "", withGroupInstanceID("i"), classicSubscription(3, []string{t}, t),
+	)).(*kmsg.JoinGroupResponse)
 	assign := syncGroup(static, joined.MemberID, joined.Generation, joined.MemberID, classicAssignment(t, 0, 1))
 	assign.InstanceID = kmsg.StringPtr("i")
 	s.sendUnrecorded(3, assign)
-	s.sendHeartbeat("a static consumer joins as the classic one", 1, consumerJoin(static, "new", []string{t}, withInstanceID("i")))
+	s.sendHeartbeat("a static consumer joins as the classic one", 1,
+		consumerJoin(static, "new", []string{t}, withInstanceID("i")))
 	s.send("describe the static one", 1, describeConsumers(static))
 }

@@ -9,15 +9,22 @@ import (
 
 // offsetCommit returns an OffsetCommit request for one partition. Versions 10 and later use the
 // topic ID.
-func offsetCommit(s *script, version int16, group, member string, generation int32, topic string, partition int32, offset int64) *kmsg.OffsetCommitRequest {
+func offsetCommit(
+	s *script, version int16, group, member string, generation int32, topic string, partition int32, offset int64,
+) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.MemberID, req.Generation = group, member, generation
+	req.Group = group
+	req.MemberID = member
+	req.Generation = generation
 	t := kmsg.NewOffsetCommitRequestTopic()
 	if t.Topic = topic; version >= 10 {
 		t.TopicID = s.topicID(topic)
 	}
 	p := kmsg.NewOffsetCommitRequestTopicPartition()
-	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, offset, 0, kmsg.StringPtr("m")
+	p.Partition = partition
+	p.Offset = offset
+	p.LeaderEpoch = 0
+	p.Metadata = kmsg.StringPtr("m")
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	return req
@@ -51,7 +58,9 @@ func groupOffsetsScenario(s *script) {
 		s.send(step("commit without a group"), v, offsetCommit(s, v, group, "", -1, t, 0, 5))
 		s.send(step("commit with a member of nothing"), v, offsetCommit(s, v, group, "m", -1, t, 1, 6))
 		s.send(step("commit with a generation"), v, offsetCommit(s, v, group, "m", 3, t, 1, 7))
-		s.send(step("commit with a generation and no group"), v, offsetCommit(s, v, s.scopedName("none"), "m", 3, t, 1, 7))
+		s.send(
+			step("commit with a generation and no group"), v, offsetCommit(s, v, s.scopedName("none"), "m", 3, t, 1, 7),
+		)
 		s.send(step("commit of a negative offset"), v, offsetCommit(s, v, group, "", -1, t, 1, -9))
 		s.send(step("commit for no group id"), v, offsetCommit(s, v, "", "", -1, t, 1, 3))
 		long := offsetCommit(s, v, group, "", -1, t, 0, 8)
@@ -64,12 +73,20 @@ func groupOffsetsScenario(s *script) {
 		null.Topics[0].Partitions[0].Metadata = nil
 		s.send(step("commit of null metadata"), v, null)
 		mixed := offsetCommit(s, v, group, "", -1, t, 0, 10)
-		mixed.Topics[0].Partitions = append(mixed.Topics[0].Partitions, mixed.Topics[0].Partitions[0], mixed.Topics[0].Partitions[0])
-		mixed.Topics[0].Partitions[1].Partition, mixed.Topics[0].Partitions[2].Partition = 9, -1
+		mixed.Topics[0].Partitions = append(mixed.Topics[0].Partitions, mixed.Topics[0].Partitions[0],
+			mixed.Topics[0].Partitions[0])
+		mixed.Topics[0].Partitions[1].Partition = 9
+		mixed.Topics[0].Partitions[2].Partition = -1
 		if v < 10 {
-			mixed.Topics = append(mixed.Topics, kmsg.OffsetCommitRequestTopic{Topic: s.scopedName("none"), Partitions: mixed.Topics[0].Partitions[:1]})
+			mixed.Topics = append(mixed.Topics, kmsg.OffsetCommitRequestTopic{
+				Topic:      s.scopedName("none"),
+				Partitions: mixed.Topics[0].Partitions[:1],
+			})
 		} else {
-			mixed.Topics = append(mixed.Topics, kmsg.OffsetCommitRequestTopic{TopicID: unknownTopicID, Partitions: mixed.Topics[0].Partitions[:1]})
+			mixed.Topics = append(mixed.Topics, kmsg.OffsetCommitRequestTopic{
+				TopicID:    unknownTopicID,
+				Partitions: mixed.Topics[0].Partitions[:1],
+			})
 		}
 		s.send(step("commit of some that are not there"), v, mixed)
 		mixed.Topics = mixed.Topics[1:]
@@ -90,11 +107,19 @@ func groupOffsetsScenario(s *script) {
 		bad := offsetFetch(s, v, s.scopedName("g9"), t)
 		bad.Topics[0].Partitions = []int32{0, 77, -1}
 		bad.Groups[0].Topics[0].Partitions = []int32{0, 77, -1}
-		bad.Topics = append(bad.Topics, kmsg.OffsetFetchRequestTopic{Topic: s.scopedName("none"), Partitions: []int32{0}})
-		bad.Groups[0].Topics = append(bad.Groups[0].Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: s.scopedName("none"), TopicID: unknownTopicID, Partitions: []int32{0}})
+		bad.Topics = append(bad.Topics, kmsg.OffsetFetchRequestTopic{
+			Topic:      s.scopedName("none"),
+			Partitions: []int32{0},
+		})
+		bad.Groups[0].Topics = append(bad.Groups[0].Topics, kmsg.OffsetFetchRequestGroupTopic{
+			Topic:      s.scopedName("none"),
+			TopicID:    unknownTopicID,
+			Partitions: []int32{0},
+		})
 		s.send(step("fetch of what is not there"), v, bad)
 		empty := offsetFetch(s, v, s.scopedName("g9"), t)
-		empty.Topics, empty.Groups[0].Topics = []kmsg.OffsetFetchRequestTopic{}, []kmsg.OffsetFetchRequestGroupTopic{}
+		empty.Topics = []kmsg.OffsetFetchRequestTopic{}
+		empty.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 		s.send(step("fetch of nothing"), v, empty)
 		if v >= 7 {
 			stable := offsetFetch(s, v, s.scopedName("g9"), t)
@@ -103,12 +128,14 @@ func groupOffsetsScenario(s *script) {
 		}
 		if v >= 8 {
 			two := offsetFetch(s, v, s.scopedName("g9"), t)
-			two.Groups = append(two.Groups, offsetFetch(s, v, s.scopedName("none"), t).Groups[0], offsetFetch(s, v, s.scopedName("g2")).Groups[0])
+			two.Groups = append(two.Groups, offsetFetch(s, v, s.scopedName("none"), t).Groups[0],
+				offsetFetch(s, v, s.scopedName("g2")).Groups[0])
 			s.send(step("fetch of three groups"), v, two)
 		}
 		if v >= 9 {
 			member := offsetFetch(s, v, s.scopedName("g9"), t)
-			member.Groups[0].MemberID, member.Groups[0].MemberEpoch = kmsg.StringPtr("m"), 5
+			member.Groups[0].MemberID = kmsg.StringPtr("m")
+			member.Groups[0].MemberEpoch = 5
 			s.send(step("fetch of a member"), v, member)
 		}
 	}
@@ -171,7 +198,9 @@ func deleteGroups(groups ...string) *kmsg.DeleteGroupsRequest {
 func groupAdminScenario(s *script) {
 	s.awaitCoordinator()
 	t := s.createTopic("t", 2)
-	stable, simple, empty := s.scopedName("stable"), s.scopedName("simple"), s.scopedName("empty")
+	stable := s.scopedName("stable")
+	simple := s.scopedName("simple")
+	empty := s.scopedName("empty")
 	s.joinAndSync(stable)
 	s.sendUnrecorded(9, offsetCommit(s, 9, simple, "", -1, t, 0, 5))
 	id, _ := s.joinAndSync(empty)
@@ -188,7 +217,9 @@ func groupAdminScenario(s *script) {
 		req.TypesFilter = strings.Split(types, ",")
 		s.send(fmt.Sprintf("list of type %q", types), 5, req)
 	}
-	s.sendVersions("describe", 0, 6, func(int16) kmsg.Request { return describeGroups(stable, simple, empty, s.scopedName("none"), "") })
+	s.sendVersions("describe", 0, 6, func(int16) kmsg.Request {
+		return describeGroups(stable, simple, empty, s.scopedName("none"), "")
+	})
 	s.sendVersions("describe with operations", 3, 6, func(int16) kmsg.Request {
 		req := describeGroups(stable, s.scopedName("none"))
 		req.IncludeAuthorizedOperations = true
@@ -198,7 +229,9 @@ func groupAdminScenario(s *script) {
 	s.send("describe nothing", 6, describeGroups())
 	s.sendVersions("delete", 0, 3, func(v int16) kmsg.Request {
 		s.sendUnrecorded(9, offsetCommit(s, 9, s.scopedName(fmt.Sprintf("d%d", v)), "", -1, t, 0, 5))
-		return deleteGroups(s.scopedName(fmt.Sprintf("d%d", v)), stable, s.scopedName("none"), "", s.scopedName(fmt.Sprintf("d%d", v)))
+		return deleteGroups(
+			s.scopedName(fmt.Sprintf("d%d", v)), stable, s.scopedName("none"), "", s.scopedName(fmt.Sprintf("d%d", v)),
+		)
 	})
 	s.send("delete nothing", 3, deleteGroups())
 	s.send("offsets of a deleted group", 8, offsetFetch(s, 8, s.scopedName("d0")))
@@ -214,7 +247,8 @@ func findCoordinatorScenario(s *script) {
 			}
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.CoordinatorType = kind
-			req.CoordinatorKey, req.CoordinatorKeys = "group", []string{"group", "polygenelubricants", ""}
+			req.CoordinatorKey = "group"
+			req.CoordinatorKeys = []string{"group", "polygenelubricants", ""}
 			s.send(fmt.Sprintf("key type %d v%d", kind, v), v, req)
 		}
 	}

@@ -11,9 +11,15 @@ import (
 // member.
 func joinGroup(group, member string, modify ...func(*kmsg.JoinGroupRequest)) *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
-	req.Group, req.MemberID, req.ProtocolType = group, member, "consumer"
-	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 30_000, 10_000
-	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: encodeSubscription(strings.SplitN(group, ".", 2)[0] + ".t")}}
+	req.Group = group
+	req.MemberID = member
+	req.ProtocolType = "consumer"
+	req.SessionTimeoutMillis = 30_000
+	req.RebalanceTimeoutMillis = 10_000
+	req.Protocols = []kmsg.JoinGroupRequestProtocol{{
+		Name:     "range",
+		Metadata: encodeSubscription(strings.SplitN(group, ".", 2)[0] + ".t"),
+	}}
 	for _, c := range modify {
 		c(req)
 	}
@@ -44,17 +50,25 @@ func encodeSubscription(topic string) []byte {
 // syncGroup returns a SyncGroup request. assign alternates member IDs and assignments.
 func syncGroup(group, member string, generation int32, assign ...string) *kmsg.SyncGroupRequest {
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Group, req.MemberID, req.Generation = group, member, generation
-	req.ProtocolType, req.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
+	req.Group = group
+	req.MemberID = member
+	req.Generation = generation
+	req.ProtocolType = kmsg.StringPtr("consumer")
+	req.Protocol = kmsg.StringPtr("range")
 	for i := 0; i+1 < len(assign); i += 2 {
-		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: assign[i], MemberAssignment: []byte(assign[i+1])})
+		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         assign[i],
+			MemberAssignment: []byte(assign[i+1]),
+		})
 	}
 	return req
 }
 
 func heartbeat(group, member string, generation int32, instanceID ...string) *kmsg.HeartbeatRequest {
 	req := kmsg.NewPtrHeartbeatRequest()
-	req.Group, req.MemberID, req.Generation = group, member, generation
+	req.Group = group
+	req.MemberID = member
+	req.Generation = generation
 	if len(instanceID) > 0 {
 		req.InstanceID = &instanceID[0]
 	}
@@ -167,7 +181,11 @@ func groupLifecycleScenario(s *script) {
 		s.send(step("join while completing"), v, joinGroup(group, id))
 		s.send(step("describe while completing"), capVersion(6), describeGroups(group))
 		s.send(step("heartbeat while completing"), capVersion(4), heartbeat(group, id, generation))
-		s.send(step("commit while completing"), max(2, v), offsetCommit(s, max(2, v), group, id, generation, s.scopedName("t"), 0, 5))
+		s.send(
+			step("commit while completing"),
+			max(2, v),
+			offsetCommit(s, max(2, v), group, id, generation, s.scopedName("t"), 0, 5),
+		)
 		s.send(step("sync"), capVersion(5), syncGroup(group, id, generation, id, "assignment"))
 		s.send(step("sync again"), capVersion(5), syncGroup(group, id, generation))
 		s.send(step("heartbeat"), capVersion(4), heartbeat(group, id, generation))
@@ -197,7 +215,8 @@ func twoMembersScenario(s *script) {
 	b := s.fork()
 	defer s.merge(b)
 	first, generation := s.joinAndSync(group, withProtocols("range", "roundrobin"))
-	second := b.send("second asks for an id", 9, joinGroup(group, "", withProtocols("roundrobin", "range"))).(*kmsg.JoinGroupResponse).MemberID
+	second := b.send("second asks for an id", 9,
+		joinGroup(group, "", withProtocols("roundrobin", "range"))).(*kmsg.JoinGroupResponse).MemberID
 	s.send("heartbeat with a pending member", 4, heartbeat(group, first, generation))
 	awaitJoin := b.sendAsync(9, joinGroup(group, second, withProtocols("roundrobin", "range")))
 	s.await("rebalance", func() bool {
@@ -239,7 +258,8 @@ func staticMembersScenario(s *script) {
 		s.send(step("join"), v, joinGroup(group, "", withGroupInstanceID("i")))
 		s.send(step("join while completing"), v, joinGroup(group, "", withGroupInstanceID("i")))
 		resp := s.send(step("join again"), v, joinGroup(group, "", withGroupInstanceID("i"))).(*kmsg.JoinGroupResponse)
-		old, generation := resp.MemberID, resp.Generation
+		old := resp.MemberID
+		generation := resp.Generation
 		sync := syncGroup(group, old, generation, old, "one")
 		sync.InstanceID = kmsg.StringPtr("i")
 		s.send(step("sync"), capVersion(5), sync)
@@ -256,7 +276,8 @@ func staticMembersScenario(s *script) {
 		s.send(step("protocol changes"), v, joinGroup(group, "", withGroupInstanceID("i"), withProtocols("other")))
 		leave := leaveGroup(group, "")
 		leave.Members[0].InstanceID = kmsg.StringPtr("i")
-		leave.Members = append(leave.Members, kmsg.LeaveGroupRequestMember{MemberID: old, InstanceID: kmsg.StringPtr("i")},
+		leave.Members = append(leave.Members,
+			kmsg.LeaveGroupRequestMember{MemberID: old, InstanceID: kmsg.StringPtr("i")},
 			kmsg.LeaveGroupRequestMember{InstanceID: kmsg.StringPtr("none")})
 		s.send(step("removal by instance"), capVersion(5), leave)
 		s.send(step("describe empty"), capVersion(6), describeGroups(group))
@@ -271,12 +292,20 @@ func groupValidationScenario(s *script) {
 	s.sendVersions("join: no group id", 0, 9, func(int16) kmsg.Request { return joinGroup("", "m") })
 	s.sendVersions("join: unknown member", 0, 9, func(int16) kmsg.Request { return joinGroup(none, "m") })
 	for _, timeout := range []int32{0, 5999, 1_800_001, -1} {
-		s.send(fmt.Sprintf("join: session of %d", timeout), 9, joinGroup(none, "", func(req *kmsg.JoinGroupRequest) { req.SessionTimeoutMillis = timeout }))
+		s.send(fmt.Sprintf("join: session of %d", timeout), 9, joinGroup(none, "", func(req *kmsg.JoinGroupRequest) {
+			req.SessionTimeoutMillis = timeout
+		}))
 	}
-	s.sendVersions("join: no protocols", 0, 9, func(v int16) kmsg.Request { return joinGroup(s.scopedName(fmt.Sprintf("p%d", v)), "", withProtocols()) })
-	s.send("join: no protocol type", 9, joinGroup(s.scopedName("type"), "", func(req *kmsg.JoinGroupRequest) { req.ProtocolType = "" }))
+	s.sendVersions("join: no protocols", 0, 9, func(v int16) kmsg.Request {
+		return joinGroup(s.scopedName(fmt.Sprintf("p%d", v)), "", withProtocols())
+	})
+	s.send("join: no protocol type", 9, joinGroup(s.scopedName("type"), "", func(req *kmsg.JoinGroupRequest) {
+		req.ProtocolType = ""
+	}))
 	s.await("group "+s.scopedName("type"), func() bool {
-		return s.sendUnrecorded(5, describeGroups(s.scopedName("type"))).(*kmsg.DescribeGroupsResponse).Groups[0].State != "Dead"
+		return s.sendUnrecorded(
+			5, describeGroups(s.scopedName("type")),
+		).(*kmsg.DescribeGroupsResponse).Groups[0].State != "Dead"
 	})
 	s.send("a refused join makes a group", 6, describeGroups(s.scopedName("type")))
 	s.sendVersions("sync: no group id", 0, 5, func(int16) kmsg.Request { return syncGroup("", "m", 1) })
@@ -293,10 +322,16 @@ func groupValidationScenario(s *script) {
 	s.send("leave: nobody", 5, leaveGroup(none))
 	group := s.scopedName("g")
 	id, generation := s.joinAndSync(group)
-	s.sendVersions("heartbeat: unknown member", 0, 4, func(int16) kmsg.Request { return heartbeat(group, "m", generation) })
-	s.sendVersions("heartbeat: other generation", 0, 4, func(int16) kmsg.Request { return heartbeat(group, id, generation+1) })
+	s.sendVersions("heartbeat: unknown member", 0, 4, func(int16) kmsg.Request {
+		return heartbeat(group, "m", generation)
+	})
+	s.sendVersions("heartbeat: other generation", 0, 4, func(int16) kmsg.Request {
+		return heartbeat(group, id, generation+1)
+	})
 	s.sendVersions("sync: unknown member", 0, 5, func(int16) kmsg.Request { return syncGroup(group, "m", generation) })
-	s.sendVersions("sync: other generation", 0, 5, func(int16) kmsg.Request { return syncGroup(group, id, generation+1) })
+	s.sendVersions("sync: other generation", 0, 5, func(int16) kmsg.Request {
+		return syncGroup(group, id, generation+1)
+	})
 	s.send("sync: other protocol", 5, func() kmsg.Request {
 		req := syncGroup(group, id, generation)
 		req.Protocol = kmsg.StringPtr("roundrobin")

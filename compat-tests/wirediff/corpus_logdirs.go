@@ -9,7 +9,10 @@ import (
 
 // moveToDir returns an AlterReplicaLogDirs entry that moves partitions of topic to dir.
 func moveToDir(dir, topic string, partitions ...int32) kmsg.AlterReplicaLogDirsRequestDir {
-	return kmsg.AlterReplicaLogDirsRequestDir{Dir: dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: partitions}}}
+	return kmsg.AlterReplicaLogDirsRequestDir{
+		Dir:    dir,
+		Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: partitions}},
+	}
 }
 
 func alterLogDirs(dirs ...kmsg.AlterReplicaLogDirsRequestDir) *kmsg.AlterReplicaLogDirsRequest {
@@ -47,7 +50,8 @@ func alterLogDirsScenario(s *script) {
 		request("unknown topic, unknown directory", moveToDir("/none", s.scopedName("none"), 0))
 		request("a long name", moveToDir(currentDir, s.scopedName(strings.Repeat("n", 210-len(s.scopedName("")))), 0))
 		request("a longer name", moveToDir(currentDir, s.scopedName(strings.Repeat("n", 240-len(s.scopedName("")))), 0))
-		request("a longer name, unknown directory", moveToDir("/none", s.scopedName(strings.Repeat("n", 240-len(s.scopedName("")))), 0))
+		request("a longer name, unknown directory",
+			moveToDir("/none", s.scopedName(strings.Repeat("n", 240-len(s.scopedName("")))), 0))
 		request("a partition twice", moveToDir(currentDir, t, 0), moveToDir("/none", t, 0))
 		request("a partition twice, the other way", moveToDir("/none", t, 0), moveToDir(currentDir, t, 0))
 		request("two directories", moveToDir(currentDir, t, 0), moveToDir("/none", t, 1))
@@ -79,9 +83,13 @@ func logDirMoveScenario(s *script) {
 		describe(fmt.Sprintf("where it was made %d", i), s.createTopic(name, 1))
 	}
 	describe("describe", t)
-	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpSet, "cordoned.log.dirs", currentDir)))
+	s.sendUnrecorded(1, incrementalAlterConfigs(
+		kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpSet, "cordoned.log.dirs", currentDir),
+	))
 	s.await("the log directory to be cordoned", func() bool {
-		for _, d := range s.sendUnrecorded(5, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs {
+		for _, d := range s.sendUnrecorded(
+			5, kmsg.NewPtrDescribeLogDirsRequest(),
+		).(*kmsg.DescribeLogDirsResponse).Dirs {
 			if d.IsCordoned {
 				return true
 			}
@@ -92,8 +100,11 @@ func logDirMoveScenario(s *script) {
 	s.send("unknown topic, to a cordoned directory", 2, alterLogDirs(moveToDir(currentDir, s.scopedName("none"), 0)))
 	for i, dir := range all {
 		if dir == currentDir {
-			s.send("where it is, cordoned", 2, alterLogDirs(moveToDir(currentDir, s.scopedName(fmt.Sprintf("later%d", i)), 0)))
+			s.send("where it is, cordoned", 2,
+				alterLogDirs(moveToDir(currentDir, s.scopedName(fmt.Sprintf("later%d", i)), 0)))
 		}
 	}
-	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpDelete, "cordoned.log.dirs", nil)))
+	s.sendUnrecorded(1, incrementalAlterConfigs(
+		kmsg.ConfigResourceTypeBroker, "1", configOp(kmsg.IncrementalAlterConfigOpDelete, "cordoned.log.dirs", nil),
+	))
 }

@@ -18,30 +18,47 @@ func timestampedBatch(deltas ...int64) *batch {
 }
 
 func listOffsetsScenario(s *script) {
-	t, empty := s.createTopic("t", 2), s.createTopic("empty", 1)
-	s.appendBatches(t, timestampedBatch(0, 100, 200), timestampedBatch(300, 250, 400), timestampedBatch(350), timestampedBatch(1000, 900))
+	t := s.createTopic("t", 2)
+	empty := s.createTopic("empty", 1)
+	s.appendBatches(
+		t,
+		timestampedBatch(0, 100, 200),
+		timestampedBatch(300, 250, 400),
+		timestampedBatch(350),
+		timestampedBatch(1000, 900),
+	)
 	for _, special := range []int64{-1, -2, -3, -4, -5, -6, -7, -100} {
-		s.sendVersions(fmt.Sprintf("timestamp %d", special), 1, 11, func(int16) kmsg.Request { return listOffsets(t, special) })
-		s.sendVersions(fmt.Sprintf("timestamp %d of an empty topic", special), 1, 11, func(int16) kmsg.Request { return listOffsets(empty, special) })
+		s.sendVersions(fmt.Sprintf("timestamp %d", special), 1, 11, func(int16) kmsg.Request {
+			return listOffsets(t, special)
+		})
+		s.sendVersions(fmt.Sprintf("timestamp %d of an empty topic", special), 1, 11, func(int16) kmsg.Request {
+			return listOffsets(empty, special)
+		})
 	}
-	for _, delta := range []int64{0, 1, 200, 201, 260, 300, 320, 350, 399, 400, 401, 900, 950, 1000, 1001, -1_700_000_000_000} {
+	for _, delta := range []int64{
+		0, 1, 200, 201, 260, 300, 320, 350, 399, 400, 401, 900, 950, 1000, 1001, -1_700_000_000_000,
+	} {
 		for _, v := range []int16{1, 5, 11} {
 			s.send(fmt.Sprintf("by time +%d v%d", delta, v), v, listOffsets(t, baseTimestamp+delta))
 		}
 	}
-	s.sendVersions("by time in an empty topic", 1, 11, func(int16) kmsg.Request { return listOffsets(empty, baseTimestamp) })
+	s.sendVersions("by time in an empty topic", 1, 11, func(int16) kmsg.Request {
+		return listOffsets(empty, baseTimestamp)
+	})
 	s.sendVersions("by time", 1, 11, func(int16) kmsg.Request { return listOffsets(t, baseTimestamp+320) })
 	for _, name := range []string{s.scopedName("none"), "a b", ""} {
 		s.sendVersions(fmt.Sprintf("topic %q", name), 1, 11, func(int16) kmsg.Request { return listOffsets(name, -1) })
 	}
 	s.sendVersions("unknown partition", 1, 11, func(int16) kmsg.Request {
 		req := listOffsets(t, -1)
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(9, -1), listOffsetsPartition(-1, -1), listOffsetsPartition(1, -2))
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(9, -1),
+			listOffsetsPartition(-1, -1), listOffsetsPartition(1, -2))
 		return req
 	})
 	s.sendVersions("partition twice", 1, 11, func(int16) kmsg.Request {
 		req := listOffsets(t, -1)
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(0, -2), listOffsetsPartition(1, -1))
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(0, -2),
+			listOffsetsPartition(1, -1))
 		return req
 	})
 	s.sendVersions("read committed", 2, 11, func(int16) kmsg.Request {
@@ -79,23 +96,36 @@ func listOffsetsScenario(s *script) {
 	s.send("highest timestamp with append time v7", 7, listOffsets(appended, -3))
 	s.send("by old time with append time v7", 7, listOffsets(appended, baseTimestamp))
 	zipped := s.createTopic("zipped", 1)
-	s.appendBatches(zipped, timestampedBatch(0, 100, 200).with(func(b *batch) { b.attributes = codecLZ4 }), timestampedBatch(300, 250, 400).with(func(b *batch) { b.attributes = codecZstd }))
+	s.appendBatches(
+		zipped,
+		timestampedBatch(0, 100, 200).with(func(b *batch) { b.attributes = codecLZ4 }),
+		timestampedBatch(300, 250, 400).with(func(b *batch) { b.attributes = codecZstd }),
+	)
 	s.send("by time in a compressed batch v7", 7, listOffsets(zipped, baseTimestamp+310))
 	s.send("highest timestamp in a compressed batch v7", 7, listOffsets(zipped, -3))
 }
 
 func offsetForLeaderEpochScenario(s *script) {
-	t, empty := s.createTopic("t", 1), s.createTopic("empty", 1)
+	t := s.createTopic("t", 1)
+	empty := s.createTopic("empty", 1)
 	s.appendBatches(t, newBatch("a", "b"), newBatch("c"))
 	for _, epoch := range []int32{0, 1, 5, -1, -2} {
-		s.sendVersions(fmt.Sprintf("epoch %d", epoch), 2, 4, func(int16) kmsg.Request { return offsetForLeaderEpoch(t, -1, epoch) })
-		s.sendVersions(fmt.Sprintf("epoch %d of an empty topic", epoch), 2, 4, func(int16) kmsg.Request { return offsetForLeaderEpoch(empty, -1, epoch) })
+		s.sendVersions(fmt.Sprintf("epoch %d", epoch), 2, 4, func(int16) kmsg.Request {
+			return offsetForLeaderEpoch(t, -1, epoch)
+		})
+		s.sendVersions(fmt.Sprintf("epoch %d of an empty topic", epoch), 2, 4, func(int16) kmsg.Request {
+			return offsetForLeaderEpoch(empty, -1, epoch)
+		})
 	}
 	for _, current := range []int32{0, 3, -2} {
-		s.sendVersions(fmt.Sprintf("current leader epoch %d", current), 2, 4, func(int16) kmsg.Request { return offsetForLeaderEpoch(t, current, 0) })
+		s.sendVersions(fmt.Sprintf("current leader epoch %d", current), 2, 4, func(int16) kmsg.Request {
+			return offsetForLeaderEpoch(t, current, 0)
+		})
 	}
 	for _, name := range []string{s.scopedName("none"), "a b"} {
-		s.sendVersions(fmt.Sprintf("topic %q", name), 2, 4, func(int16) kmsg.Request { return offsetForLeaderEpoch(name, -1, 0) })
+		s.sendVersions(fmt.Sprintf("topic %q", name), 2, 4, func(int16) kmsg.Request {
+			return offsetForLeaderEpoch(name, -1, 0)
+		})
 	}
 	s.sendVersions("unknown partition", 2, 4, func(int16) kmsg.Request {
 		req := offsetForLeaderEpoch(t, -1, 0)

@@ -11,7 +11,11 @@ func produceScenario(s *script) {
 	t := s.createTopic("t", 3)
 	for v := int16(3); v <= 13; v++ {
 		s.send(fmt.Sprintf("acks 1 v%d", v), v, s.produce(v, t, 1, newBatch("a", "b")))
-		s.send(fmt.Sprintf("acks -1, two partitions v%d", v), v, s.produce(v, t, -1, newBatch("c"), newBatch("d", "e", "f")))
+		s.send(
+			fmt.Sprintf("acks -1, two partitions v%d", v),
+			v,
+			s.produce(v, t, -1, newBatch("c"), newBatch("d", "e", "f")),
+		)
 		s.sendWithoutAck(fmt.Sprintf("acks 0 v%d", v), v, s.produce(v, t, 0, newBatch("g")))
 		s.send(fmt.Sprintf("no topics v%d", v), v, s.emptyProduce(-1))
 	}
@@ -22,7 +26,11 @@ func produceScenario(s *script) {
 		}
 	}
 	odd := keyedBatch("k", "v", nil, "v", "k", nil, nil, nil, "", "").with(func(b *batch) {
-		b.records[0].Headers = []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h", Value: nil}, {Key: "", Value: []byte{}}}
+		b.records[0].Headers = []kmsg.Header{
+			{Key: "h", Value: []byte("1")},
+			{Key: "h", Value: nil},
+			{Key: "", Value: []byte{}},
+		}
 	})
 	s.send("nulls, empties and headers v9", 9, s.produce(9, t, -1, newBatch("x"), newBatch("y"), odd))
 	s.send("what was stored", 12, s.fetch(12, t, 0))
@@ -71,21 +79,34 @@ func invalidRecordSets() map[string][]byte {
 		"control batch":            modify(func(b *batch) { b.attributes = attrControl }),
 		"transactional without id": modify(func(b *batch) { b.attributes = attrTransactional }),
 		"transactional with producer": modify(func(b *batch) {
-			b.attributes, b.producerID, b.epoch, b.sequence = attrTransactional, 5, 0, 0
+			b.attributes = attrTransactional
+			b.producerID = 5
+			b.epoch = 0
+			b.sequence = 0
 		}),
-		"codec 5":                    modify(func(b *batch) { b.attributes = 5 }),
-		"codec 7":                    modify(func(b *batch) { b.attributes = 7 }),
-		"unused attributes":          modify(func(b *batch) { b.attributes = 0x80 }),
-		"log append time":            modify(func(b *batch) { b.attributes = attrLogAppendTime }),
-		"base offset 77":             modify(func(b *batch) { b.baseOffset = 77 }),
-		"negative timestamp":         modify(func(b *batch) { b.timestamp = -5 }),
-		"timestamp far ahead":        modify(func(b *batch) { b.timestamp = 5_000_000_000_000 }),
-		"max timestamp wrong":        modify(func(b *batch) { b.maxTimestamp = baseTimestamp + 99999 }),
-		"gzip of garbage":            modify(func(b *batch) { b.attributes, b.rawRecords = codecGzip, []byte("garbage") }),
-		"snappy of garbage":          modify(func(b *batch) { b.attributes, b.rawRecords = codecSnappy, []byte("garbage") }),
-		"lz4 of garbage":             modify(func(b *batch) { b.attributes, b.rawRecords = codecLZ4, []byte("garbage") }),
-		"zstd of garbage":            modify(func(b *batch) { b.attributes, b.rawRecords = codecZstd, []byte("garbage") }),
-		"gzip of wrong records":      modify(func(b *batch) { b.attributes, b.rawRecords = codecGzip, compress(codecGzip, []byte("garbage")) }),
+		"codec 5":             modify(func(b *batch) { b.attributes = 5 }),
+		"codec 7":             modify(func(b *batch) { b.attributes = 7 }),
+		"unused attributes":   modify(func(b *batch) { b.attributes = 0x80 }),
+		"log append time":     modify(func(b *batch) { b.attributes = attrLogAppendTime }),
+		"base offset 77":      modify(func(b *batch) { b.baseOffset = 77 }),
+		"negative timestamp":  modify(func(b *batch) { b.timestamp = -5 }),
+		"timestamp far ahead": modify(func(b *batch) { b.timestamp = 5_000_000_000_000 }),
+		"max timestamp wrong": modify(func(b *batch) { b.maxTimestamp = baseTimestamp + 99999 }),
+		"gzip of garbage": modify(func(b *batch) {
+			b.attributes, b.rawRecords = codecGzip, []byte("garbage")
+		}),
+		"snappy of garbage": modify(func(b *batch) {
+			b.attributes, b.rawRecords = codecSnappy, []byte("garbage")
+		}),
+		"lz4 of garbage": modify(func(b *batch) {
+			b.attributes, b.rawRecords = codecLZ4, []byte("garbage")
+		}),
+		"zstd of garbage": modify(func(b *batch) {
+			b.attributes, b.rawRecords = codecZstd, []byte("garbage")
+		}),
+		"gzip of wrong records": modify(func(b *batch) {
+			b.attributes, b.rawRecords = codecGzip, compress(codecGzip, []byte("garbage"))
+		}),
 		"records that are garbage":   modify(func(b *batch) { b.rawRecords = []byte("garbage garbage") }),
 		"records longer than stated": modify(func(b *batch) { b.rawRecords = append(encodeRecords(b), 0, 0, 0) }),
 		"record of length 0":         modify(func(b *batch) { b.rawRecords = []byte{0, 0} }),
@@ -116,7 +137,8 @@ func encodeRecordsWithDeltas(b *batch, deltas ...int32) []byte {
 // produceInvalidScenario sends each invalid record set to a topic that stores batches unchanged and
 // to a topic whose compression.type forces recompression.
 func produceInvalidScenario(s *script) {
-	passthrough, recompressed := s.createTopic("keep", 2), s.createTopic("look", 2, "compression.type", "gzip")
+	passthrough := s.createTopic("keep", 2)
+	recompressed := s.createTopic("look", 2, "compression.type", "gzip")
 	// Kafka fails with an internal error when it recompresses these batches. Separate topics keep
 	// that difference from shifting the offsets of the other cases.
 	isolated := map[string]string{"negative producer epoch": "", "negative timestamp": "", "unused attributes": ""}
@@ -140,7 +162,8 @@ func produceInvalidScenario(s *script) {
 		}
 		s.send(name+", looked into v9", 9, s.produceRaw(9, target, 1, set))
 	}
-	s.send("good beside bad v9", 9, s.produceRaw(9, passthrough, -1, newBatch("good").encode(), invalidRecordSets()["wrong CRC"]))
+	s.send("good beside bad v9", 9,
+		s.produceRaw(9, passthrough, -1, newBatch("good").encode(), invalidRecordSets()["wrong CRC"]))
 	s.send("acks 0 of a wrong batch v9", 9, s.produceRaw(9, passthrough, 0, invalidRecordSets()["wrong CRC"]))
 	s.send("ends at", 4, listOffsets(passthrough, -1))
 	s.send("what was stored", 12, s.fetch(12, passthrough, 0))
@@ -150,10 +173,14 @@ func produceInvalidScenario(s *script) {
 func produceValidationScenario(s *script) {
 	t := s.createTopic("t", 1)
 	for _, acks := range []int16{5, 2, -2} {
-		s.sendVersions(fmt.Sprintf("acks %d", acks), 3, 13, func(v int16) kmsg.Request { return s.produce(v, t, acks, newBatch("a")) })
+		s.sendVersions(fmt.Sprintf("acks %d", acks), 3, 13, func(v int16) kmsg.Request {
+			return s.produce(v, t, acks, newBatch("a"))
+		})
 	}
 	for _, name := range []string{s.scopedName("none"), "a b", ""} {
-		s.sendVersions(fmt.Sprintf("topic %q", name), 3, 12, func(v int16) kmsg.Request { return s.produce(v, name, -1, newBatch("a")) })
+		s.sendVersions(fmt.Sprintf("topic %q", name), 3, 12, func(v int16) kmsg.Request {
+			return s.produce(v, name, -1, newBatch("a"))
+		})
 	}
 	byID := func(id [16]byte, acks int16) *kmsg.ProduceRequest {
 		req := s.produce(13, t, acks, newBatch("a"))
@@ -165,7 +192,9 @@ func produceValidationScenario(s *script) {
 	s.send("acks 0 to an unknown id v13", 13, byID(unknownTopicID, 0))
 	s.send("acks 0 to an unknown topic v9", 9, s.produce(9, s.scopedName("none"), 0, newBatch("a")))
 	s.send("acks 7 to an unknown topic v9", 9, s.produce(9, s.scopedName("none"), 7, newBatch("a")))
-	s.sendVersions("unknown partition", 3, 13, func(v int16) kmsg.Request { return s.produce(v, t, -1, newBatch("a"), newBatch("b")) })
+	s.sendVersions("unknown partition", 3, 13, func(v int16) kmsg.Request {
+		return s.produce(v, t, -1, newBatch("a"), newBatch("b"))
+	})
 	s.sendVersions("partition -1", 3, 13, func(v int16) kmsg.Request {
 		req := s.produce(v, t, -1, newBatch("a"))
 		req.Topics[0].Partitions[0].Partition = -1
@@ -193,16 +222,22 @@ func produceValidationScenario(s *script) {
 	})
 	s.send("null value, compacted v9", 9, s.produce(9, compacted, -1, keyedBatch("k", nil)))
 	s.send("empty key, compacted v9", 9, s.produce(9, compacted, -1, keyedBatch("", "1")))
-	s.send("null key, compacted, gzip v9", 9, s.produce(9, compacted, -1, keyedBatch(nil, "2").with(func(b *batch) { b.attributes = codecGzip })))
+	s.send("null key, compacted, gzip v9", 9, s.produce(9, compacted, -1, keyedBatch(nil, "2").with(func(b *batch) {
+		b.attributes = codecGzip
+	})))
 	small := s.createTopic("small", 1, "max.message.bytes", "200")
-	s.sendVersions("too large", 3, 13, func(v int16) kmsg.Request { return s.produce(v, small, -1, newBatch(strings.Repeat("x", 150))) })
+	s.sendVersions("too large", 3, 13, func(v int16) kmsg.Request {
+		return s.produce(v, small, -1, newBatch(strings.Repeat("x", 150)))
+	})
 	s.send("as large as allowed v9", 9, s.produce(9, small, -1, newBatch(strings.Repeat("x", 130))))
 	for n := 118; n <= 136; n += 2 {
 		b := newBatch(strings.Repeat("y", n))
 		s.send(fmt.Sprintf("batch of %d bytes of 200 v9", len(b.encode())), 9, s.produce(9, small, -1, b))
 	}
 	minISR := s.createTopic("minisr", 1, "min.insync.replicas", "2")
-	s.sendVersions("too few replicas, acks -1", 3, 13, func(v int16) kmsg.Request { return s.produce(v, minISR, -1, newBatch("a")) })
+	s.sendVersions("too few replicas, acks -1", 3, 13, func(v int16) kmsg.Request {
+		return s.produce(v, minISR, -1, newBatch("a"))
+	})
 	s.send("too few replicas, acks 1 v9", 9, s.produce(9, minISR, 1, newBatch("a")))
 	s.sendTimestampCases()
 	s.sendRecompressionCases()
@@ -210,10 +245,15 @@ func produceValidationScenario(s *script) {
 
 func (s *script) sendTimestampCases() {
 	appendTime := s.createTopic("appendtime", 1, "message.timestamp.type", "LogAppendTime")
-	s.sendVersions("log append time", 3, 13, func(v int16) kmsg.Request { return s.produce(v, appendTime, -1, newBatch("a", "b")) })
+	s.sendVersions("log append time", 3, 13, func(v int16) kmsg.Request {
+		return s.produce(v, appendTime, -1, newBatch("a", "b"))
+	})
 	s.send("what was stored with append time", 12, s.fetch(12, appendTime, 20))
-	bounded := s.createTopic("bounded", 1, "message.timestamp.before.max.ms", "1000", "message.timestamp.after.max.ms", "1000")
-	s.sendVersions("too old", 3, 13, func(v int16) kmsg.Request { return s.produce(v, bounded, -1, newBatch("a", "b")) })
+	bounded := s.createTopic("bounded", 1, "message.timestamp.before.max.ms", "1000", "message.timestamp.after.max.ms",
+		"1000")
+	s.sendVersions("too old", 3, 13, func(v int16) kmsg.Request {
+		return s.produce(v, bounded, -1, newBatch("a", "b"))
+	})
 	ahead := func(b *batch) { b.timestamp = 4_000_000_000_000 }
 	s.send("too new v9", 9, s.produce(9, bounded, -1, newBatch("a", "b").with(ahead)))
 	t := s.createTopic("unbounded", 1)

@@ -26,25 +26,41 @@ func describeQuorumScenario(s *script) {
 // changeVotersScenario covers AddRaftVoter, RemoveRaftVoter and UnregisterController errors. It
 // leaves the voter set unchanged.
 func changeVotersScenario(s *script) {
-	foreign, directory := "AAAAAAAAQACEAAAAAAAAAB", [16]byte{7}
+	foreign := "AAAAAAAAQACEAAAAAAAAAB"
+	directory := [16]byte{7}
 	add := func(cluster *string, id int32, directory [16]byte, listeners ...string) *kmsg.AddRaftVoterRequest {
 		req := kmsg.NewPtrAddRaftVoterRequest()
-		req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = cluster, id, directory, adminTimeoutMs
+		req.ClusterID = cluster
+		req.VoterID = id
+		req.VoterDirectoryID = directory
+		req.TimeoutMillis = adminTimeoutMs
 		for _, name := range listeners {
-			req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{Name: name, Host: "127.0.0.1", Port: 1})
+			req.Listeners = append(req.Listeners, kmsg.AddRaftVoterRequestListener{
+				Name: name,
+				Host: "127.0.0.1",
+				Port: 1,
+			})
 		}
 		return req
 	}
-	s.sendVersions("add: another cluster", 0, 1, func(int16) kmsg.Request { return add(&foreign, -1, directory, "CONTROLLER") })
+	s.sendVersions("add: another cluster", 0, 1, func(int16) kmsg.Request {
+		return add(&foreign, -1, directory, "CONTROLLER")
+	})
 	s.sendVersions("add: negative id", 0, 1, func(int16) kmsg.Request { return add(nil, -1, directory, "CONTROLLER") })
 	s.sendVersions("add: no directory", 0, 1, func(int16) kmsg.Request { return add(nil, 9, [16]byte{}, "CONTROLLER") })
 	s.sendVersions("add: no listener", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory) })
 	s.sendVersions("add: another listener", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory, "OTHER") })
-	s.sendVersions("add: the voter itself", 0, 1, func(int16) kmsg.Request { return add(nil, 1, directory, "CONTROLLER") })
-	s.sendVersions("add: nobody is there", 0, 1, func(int16) kmsg.Request { return add(nil, 9, directory, "CONTROLLER") })
+	s.sendVersions("add: the voter itself", 0, 1, func(int16) kmsg.Request {
+		return add(nil, 1, directory, "CONTROLLER")
+	})
+	s.sendVersions("add: nobody is there", 0, 1, func(int16) kmsg.Request {
+		return add(nil, 9, directory, "CONTROLLER")
+	})
 	remove := func(cluster *string, id int32, directory [16]byte) *kmsg.RemoveRaftVoterRequest {
 		req := kmsg.NewPtrRemoveRaftVoterRequest()
-		req.ClusterID, req.VoterID, req.VoterDirectoryID = cluster, id, directory
+		req.ClusterID = cluster
+		req.VoterID = id
+		req.VoterDirectoryID = directory
 		return req
 	}
 	s.send("remove: another cluster v0", 0, remove(&foreign, -1, directory))
@@ -66,8 +82,12 @@ func configResourcesScenario(s *script) {
 		req.ResourceTypes = kinds
 		return req
 	}
-	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, s.scopedName("g"), configOp(opSet, "consumer.session.timeout.ms", "46000")))
-	s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeClientMetrics, s.scopedName("m"), configOp(opSet, "interval.ms", "60000")))
+	s.sendUnrecorded(1, incrementalAlterConfigs(
+		kmsg.ConfigResourceTypeGroupConfig, s.scopedName("g"), configOp(opSet, "consumer.session.timeout.ms", "46000"),
+	))
+	s.sendUnrecorded(1, incrementalAlterConfigs(
+		kmsg.ConfigResourceTypeClientMetrics, s.scopedName("m"), configOp(opSet, "interval.ms", "60000"),
+	))
 	// Kafka applies the configs shortly after it responds.
 	s.await("the new configurations", func() bool {
 		return len(s.sendUnrecorded(0, list()).(*kmsg.ListConfigResourcesResponse).ConfigResources) > 0
@@ -87,18 +107,27 @@ func unregisterScenario(s *script) {
 	for _, id := range []int32{9, -1, 1} {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = id
-		s.send(map[int32]string{9: "unknown broker v0", -1: "negative broker v0", 1: "the broker itself v0"}[id], 0, req)
+		s.send(
+			map[int32]string{9: "unknown broker v0", -1: "negative broker v0", 1: "the broker itself v0"}[id], 0, req,
+		)
 	}
 }
 
 func updateFeaturesScenario(s *script) {
 	update := func(validate bool, features ...kmsg.UpdateFeaturesRequestFeatureUpdate) *kmsg.UpdateFeaturesRequest {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.FeatureUpdates, req.ValidateOnly, req.TimeoutMillis = features, validate, adminTimeoutMs
+		req.FeatureUpdates = features
+		req.ValidateOnly = validate
+		req.TimeoutMillis = adminTimeoutMs
 		return req
 	}
 	feature := func(name string, level int16, upgrade int8) kmsg.UpdateFeaturesRequestFeatureUpdate {
-		return kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: name, MaxVersionLevel: level, UpgradeType: upgrade, AllowDowngrade: upgrade > 1}
+		return kmsg.UpdateFeaturesRequestFeatureUpdate{
+			Feature:         name,
+			MaxVersionLevel: level,
+			UpgradeType:     upgrade,
+			AllowDowngrade:  upgrade > 1,
+		}
 	}
 	s.sendVersions("as it is", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 1, 1)) })
 	s.sendVersions("two as they are", 0, 2, func(int16) kmsg.Request {
@@ -108,27 +137,49 @@ func updateFeaturesScenario(s *script) {
 	s.sendVersions("unknown feature", 0, 2, func(int16) kmsg.Request { return update(false, feature("no.such", 1, 1)) })
 	s.sendVersions("too high", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 9, 1)) })
 	s.sendVersions("negative", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", -1, 1)) })
-	s.sendVersions("lower without leave", 0, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 0, 1)) })
+	s.sendVersions("lower without leave", 0, 2, func(int16) kmsg.Request {
+		return update(false, feature("group.version", 0, 1))
+	})
 	s.sendVersions("good and bad together", 0, 2, func(int16) kmsg.Request {
 		return update(false, feature("group.version", 1, 1), feature("no.such", 1, 1))
 	})
 	s.sendVersions("a feature twice", 0, 2, func(int16) kmsg.Request {
 		return update(false, feature("group.version", 1, 1), feature("group.version", 0, 2))
 	})
-	s.sendVersions("unknown kind of change", 1, 2, func(int16) kmsg.Request { return update(false, feature("group.version", 1, 7)) })
-	s.sendVersions("lower, validated", 1, 2, func(int16) kmsg.Request { return update(true, feature("transaction.version", 1, 2)) })
-	s.sendVersions("higher with leave to lower", 1, 2, func(int16) kmsg.Request { return update(true, feature("group.version", 1, 2)) })
-	s.sendVersions("metadata.version, lower without leave", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 1)) })
-	s.sendVersions("metadata.version, lower", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 2)) })
-	s.sendVersions("metadata.version, lower, unsafe", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 25, 3)) })
-	s.sendVersions("metadata.version, unknown", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 99, 1)) })
-	s.sendVersions("metadata.version, too low", 1, 2, func(int16) kmsg.Request { return update(true, feature("metadata.version", 3, 2)) })
+	s.sendVersions("unknown kind of change", 1, 2, func(int16) kmsg.Request {
+		return update(false, feature("group.version", 1, 7))
+	})
+	s.sendVersions("lower, validated", 1, 2, func(int16) kmsg.Request {
+		return update(true, feature("transaction.version", 1, 2))
+	})
+	s.sendVersions("higher with leave to lower", 1, 2, func(int16) kmsg.Request {
+		return update(true, feature("group.version", 1, 2))
+	})
+	s.sendVersions("metadata.version, lower without leave", 1, 2, func(int16) kmsg.Request {
+		return update(true, feature("metadata.version", 25, 1))
+	})
+	s.sendVersions("metadata.version, lower", 1, 2, func(int16) kmsg.Request {
+		return update(true, feature("metadata.version", 25, 2))
+	})
+	s.sendVersions("metadata.version, lower, unsafe", 1, 2, func(int16) kmsg.Request {
+		return update(true, feature("metadata.version", 25, 3))
+	})
+	s.sendVersions("metadata.version, unknown", 1, 2, func(int16) kmsg.Request {
+		return update(true, feature("metadata.version", 99, 1))
+	})
+	s.sendVersions("metadata.version, too low", 1, 2, func(int16) kmsg.Request {
+		return update(true, feature("metadata.version", 3, 2))
+	})
 	s.sendVersions("timeoutMs 0", 0, 2, func(int16) kmsg.Request {
 		req := update(false, feature("group.version", 1, 1))
 		req.TimeoutMillis = 0
 		return req
 	})
 	for _, level := range []int16{0, 1} { // Downgrade the feature, then restore it.
-		s.send([]string{"down v2", "up v2"}[level], 2, update(false, feature("transaction.version", 1+level, 2-int8(level))))
+		s.send(
+			[]string{"down v2", "up v2"}[level],
+			2,
+			update(false, feature("transaction.version", 1+level, 2-int8(level))),
+		)
 	}
 }

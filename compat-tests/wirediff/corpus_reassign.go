@@ -22,12 +22,22 @@ func reassignScenario(s *script) {
 	t := s.createTopic("t", 2)
 	s.sendVersions("where it is", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}) })
 	s.sendVersions("cancel what does not run", 0, 1, func(int16) kmsg.Request { return reassign(t, nil, []int32{1}) })
-	s.sendVersions("unknown topic", 0, 1, func(int16) kmsg.Request { return reassign(s.scopedName("none"), []int32{1}, nil) })
-	s.sendVersions("unknown partition", 0, 1, func(int16) kmsg.Request { return reassign(t, []int32{1}, []int32{1}, []int32{1}, nil) })
+	s.sendVersions("unknown topic", 0, 1, func(int16) kmsg.Request {
+		return reassign(s.scopedName("none"), []int32{1}, nil)
+	})
+	s.sendVersions("unknown partition", 0, 1, func(int16) kmsg.Request {
+		return reassign(t, []int32{1}, []int32{1}, []int32{1}, nil)
+	})
 	for _, a := range []struct {
 		label    string
 		replicas []int32
-	}{{"unknown broker", []int32{9}}, {"one broker of two unknown", []int32{1, 9}}, {"same broker twice", []int32{1, 1}}, {"negative broker", []int32{-1}}, {"no replicas", []int32{}}} {
+	}{
+		{"unknown broker", []int32{9}},
+		{"one broker of two unknown", []int32{1, 9}},
+		{"same broker twice", []int32{1, 1}},
+		{"negative broker", []int32{-1}},
+		{"no replicas", []int32{}},
+	} {
 		s.send(a.label+" v1", 1, reassign(t, a.replicas, []int32{1}))
 	}
 	fixed := reassign(t, []int32{1}, []int32{1, 9})
@@ -48,12 +58,16 @@ func reassignScenario(s *script) {
 
 	list := func(topics ...kmsg.ListPartitionReassignmentsRequestTopic) *kmsg.ListPartitionReassignmentsRequest {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
-		req.Topics, req.TimeoutMillis = topics, adminTimeoutMs
+		req.Topics = topics
+		req.TimeoutMillis = adminTimeoutMs
 		return req
 	}
 	s.send("list all v0", 0, list())
 	s.send("list one v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: t, Partitions: []int32{0, 1, 7}}))
-	s.send("list unknown v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{Topic: s.scopedName("none"), Partitions: []int32{0}}))
+	s.send("list unknown v0", 0, list(kmsg.ListPartitionReassignmentsRequestTopic{
+		Topic:      s.scopedName("none"),
+		Partitions: []int32{0},
+	}))
 	s.send("list no topics v0", 0, list([]kmsg.ListPartitionReassignmentsRequestTopic{}...))
 	late := list()
 	late.TimeoutMillis = 0

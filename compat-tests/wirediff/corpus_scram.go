@@ -18,13 +18,21 @@ func saslDisabledScenario(s *script) {
 
 func scramUser(name string, mechanism int8, iterations int32) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
 	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-		Name: name, Mechanism: mechanism, Iterations: iterations, Salt: []byte("salt"), SaltedPassword: []byte("salted password"),
+		Name:           name,
+		Mechanism:      mechanism,
+		Iterations:     iterations,
+		Salt:           []byte("salt"),
+		SaltedPassword: []byte("salted password"),
 	}
 }
 
-func alterScram(deletions []kmsg.AlterUserSCRAMCredentialsRequestDeletion, upsertions ...kmsg.AlterUserSCRAMCredentialsRequestUpsertion) kmsg.Request {
+func alterScram(
+	deletions []kmsg.AlterUserSCRAMCredentialsRequestDeletion,
+	upsertions ...kmsg.AlterUserSCRAMCredentialsRequestUpsertion,
+) kmsg.Request {
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	req.Deletions, req.Upsertions = deletions, upsertions
+	req.Deletions = deletions
+	req.Upsertions = upsertions
 	return req
 }
 
@@ -58,10 +66,16 @@ func scramScenario(s *script) {
 	s.send("delete v0", 0, alterScram(both))
 	s.awaitSCRAMMechanismCount(1)
 	s.send("delete again v0", 0, alterScram(both))
-	s.send("delete of an unknown mechanism v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: 0}}))
+	s.send("delete of an unknown mechanism v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{
+		Name:      "alice",
+		Mechanism: 0,
+	}}))
 	s.send("delete without a name v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Mechanism: 1}}))
 	s.send("describe what is left v0", 0, describeScram())
-	s.send("delete what is left v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "alice", Mechanism: 2}}))
+	s.send("delete what is left v0", 0, alterScram([]kmsg.AlterUserSCRAMCredentialsRequestDeletion{{
+		Name:      "alice",
+		Mechanism: 2,
+	}}))
 }
 
 // awaitSCRAMMechanismCount waits until the broker reports exactly one SCRAM user with n mechanisms.
@@ -75,7 +89,8 @@ func (s *script) awaitSCRAMMechanismCount(n int) {
 // saslProperties returns broker properties that require SASL/PLAIN on the listener named PLAINTEXT.
 func saslProperties() []string {
 	return []string{
-		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
 		`listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required ` +
 			`username="node" password="secret" user_node="secret" user_alice="alice-secret";`,
@@ -106,9 +121,12 @@ func saslAuthScenario(s *script) {
 	s.send("handshake once more", 1, again)
 	s.send("a request after both", 4, metadata("none"))
 	for _, invalid := range []struct{ label, message string }{
-		{"wrong password", "\x00alice\x00wrong"}, {"unknown user", "\x00mallory\x00wrong"}, {"no user", "\x00\x00wrong"},
-		{"no password", "\x00alice\x00"}, {"two tokens", "alice\x00alice-secret"}, {"five tokens", "a\x00b\x00c\x00d\x00e"}, {"nothing", ""},
-		{"for somebody else", "node\x00alice\x00alice-secret"}, {"for somebody else with a wrong password", "node\x00alice\x00wrong"},
+		{"wrong password", "\x00alice\x00wrong"}, {"unknown user", "\x00mallory\x00wrong"},
+		{"no user", "\x00\x00wrong"},
+		{"no password", "\x00alice\x00"}, {"two tokens", "alice\x00alice-secret"},
+		{"five tokens", "a\x00b\x00c\x00d\x00e"}, {"nothing", ""},
+		{"for somebody else", "node\x00alice\x00alice-secret"},
+		{"for somebody else with a wrong password", "node\x00alice\x00wrong"},
 	} {
 		handshake("handshake: "+invalid.label, 1, "PLAIN")
 		authenticate(invalid.label, 2, invalid.message)

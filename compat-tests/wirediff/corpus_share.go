@@ -10,7 +10,12 @@ import (
 // shareHeartbeat returns a ShareGroupHeartbeat request. Without topics, the subscription is null,
 // which means unchanged.
 func shareHeartbeat(group, member string, epoch int32, topics ...string) *kmsg.ShareGroupHeartbeatRequest {
-	return &kmsg.ShareGroupHeartbeatRequest{GroupID: group, MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics}
+	return &kmsg.ShareGroupHeartbeatRequest{
+		GroupID:              group,
+		MemberID:             member,
+		MemberEpoch:          epoch,
+		SubscribedTopicNames: topics,
+	}
 }
 
 // sendShareHeartbeat sends and records a heartbeat and returns the member epoch from the response.
@@ -35,7 +40,10 @@ func describeShareOffsets(group, topic string, partitions ...int32) *kmsg.Descri
 func alterShareOffsets(group, topic string, offset int64, partitions ...int32) *kmsg.AlterShareGroupOffsetsRequest {
 	t := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: topic}
 	for _, p := range partitions {
-		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p, StartOffset: offset})
+		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{
+			Partition:   p,
+			StartOffset: offset,
+		})
 	}
 	return &kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{t}}
 }
@@ -54,7 +62,9 @@ func deleteShareOffsets(group string, topics ...string) *kmsg.DeleteShareGroupOf
 func (s *script) prepareShareGroup(name string, topics []string, configs ...string) string {
 	group := s.scopedName(name)
 	configs = append([]string{"share.assignment.interval.ms", "0"}, configs...)
-	resp := s.sendUnrecorded(2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, group, configs...)).(*kmsg.AlterConfigsResponse)
+	resp := s.sendUnrecorded(
+		2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, group, configs...),
+	).(*kmsg.AlterConfigsResponse)
 	if code := resp.Resources[0].ErrorCode; code != 0 {
 		panic(setupFailure{fmt.Errorf("failed to configure group %s: error code %d", group, code)})
 	}
@@ -70,7 +80,9 @@ func (s *script) prepareShareGroup(name string, topics []string, configs ...stri
 func (s *script) awaitSharePartitions(group string, want int) {
 	s.await("the share partitions of "+group, func() bool {
 		n := 0
-		for _, t := range s.sendUnrecorded(0, describeShareOffsets(group, "")).(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics {
+		for _, t := range s.sendUnrecorded(
+			0, describeShareOffsets(group, ""),
+		).(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics {
 			n += len(t.Partitions)
 		}
 		return n == want
@@ -122,7 +134,8 @@ func shareValidationScenario(s *script) {
 
 // shareLifecycleScenario covers joining, assignment, fencing, topic changes, leaving and deletion.
 func shareLifecycleScenario(s *script) {
-	t, other := s.createTopic("t", 1), s.createTopic("u", 2)
+	t := s.createTopic("t", 1)
+	other := s.createTopic("u", 2)
 	g := s.prepareShareGroup("g", []string{t, other})
 	join := shareHeartbeat(g, "a", 0, t)
 	join.RackID = kmsg.StringPtr("rack")
@@ -143,17 +156,23 @@ func shareLifecycleScenario(s *script) {
 	describe.IncludeAuthorizedOperations = true
 	s.send("describe", 1, describe)
 	s.sendVersions("list", 0, 5, func(int16) kmsg.Request { return listGroups() })
-	s.send("list share groups", 5, &kmsg.ListGroupsRequest{TypesFilter: []string{"Share"}, StatesFilter: []string{"stable"}})
+	s.send("list share groups", 5, &kmsg.ListGroupsRequest{
+		TypesFilter:  []string{"Share"},
+		StatesFilter: []string{"stable"},
+	})
 	s.send("list consumer groups", 5, &kmsg.ListGroupsRequest{TypesFilter: []string{"consumer"}})
 	s.send("alter offsets with members", 0, alterShareOffsets(g, t, 0, 0))
 	s.send("delete offsets with members", 0, deleteShareOffsets(g, t))
 	s.sendVersions("delete with members", 2, 3, func(int16) kmsg.Request { return deleteGroups(g) })
 	s.send("second member leaves", 1, shareHeartbeat(g, "b", -1))
 
-	a = s.sendShareHeartbeat("initializing: another topic", shareHeartbeat(g, "a", a, t, other, s.scopedName("missing")))
+	a = s.sendShareHeartbeat("initializing: another topic",
+		shareHeartbeat(g, "a", a, t, other, s.scopedName("missing")))
 	s.awaitSharePartitions(g, 3)
 	a = s.sendShareHeartbeat("both topics assigned", shareHeartbeat(g, "a", a))
-	s.sendVersions("offsets before the first fetch", 0, 1, func(int16) kmsg.Request { return describeShareOffsets(g, "") })
+	s.sendVersions("offsets before the first fetch", 0, 1, func(int16) kmsg.Request {
+		return describeShareOffsets(g, "")
+	})
 	s.sendUnrecorded(3, createPartitions(newPartitions(t, 2)))
 	s.await("the added partition", func() bool {
 		resp := s.sendUnrecorded(1, shareHeartbeat(g, "a", a)).(*kmsg.ShareGroupHeartbeatResponse)
@@ -175,7 +194,9 @@ func shareLifecycleScenario(s *script) {
 
 // shareOffsetsScenario covers describing, altering and deleting the offsets of an empty group.
 func shareOffsetsScenario(s *script) {
-	t, unused, missing := s.createTopic("t", 2), s.createTopic("unused", 1), s.scopedName("missing")
+	t := s.createTopic("t", 2)
+	unused := s.createTopic("unused", 1)
+	missing := s.scopedName("missing")
 	g := s.prepareShareGroup("g", []string{t, unused})
 	s.appendBatches(t, newBatch("a", "b", "c", "d", "e"))
 	s.sendVersions("unknown group", 0, 1, func(int16) kmsg.Request { return describeShareOffsets(g, t, 0) })

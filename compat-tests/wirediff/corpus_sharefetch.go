@@ -43,20 +43,30 @@ func numberedBatch(n int) *batch {
 // newShareConsumer creates a share group with the given configs, which alternate keys and values,
 // and starts it at offset 0 of the topic's partitions. Leaders do not check membership, so the
 // consumer does not join the group.
-func (s *script) newShareConsumer(name string, version int16, topic string, partitions int32, configs ...string) *shareConsumer {
+func (s *script) newShareConsumer(
+	name string, version int16, topic string, partitions int32, configs ...string,
+) *shareConsumer {
 	c := &shareConsumer{s: s, group: s.scopedName(name), member: "first", topic: s.topicID(topic), version: version}
 	for i := 0; i < len(configs); i += 2 {
 		key, value := configs[i], configs[i+1]
-		s.sendUnrecorded(1, incrementalAlterConfigs(kmsg.ConfigResourceTypeGroupConfig, c.group, configOp(opSet, key, value)))
+		s.sendUnrecorded(1, incrementalAlterConfigs(
+			kmsg.ConfigResourceTypeGroupConfig, c.group, configOp(opSet, key, value),
+		))
 		s.await("config "+key+" of "+c.group, func() bool {
-			resp := s.sendUnrecorded(4, describeConfigs(false, false, configResource(kmsg.ConfigResourceTypeGroupConfig, c.group, key)))
+			resp := s.sendUnrecorded(4, describeConfigs(
+				false, false, configResource(kmsg.ConfigResourceTypeGroupConfig, c.group, key),
+			))
 			found := resp.(*kmsg.DescribeConfigsResponse).Resources[0].Configs
 			return len(found) == 1 && found[0].Value != nil && *found[0].Value == value
 		})
 	}
-	alter := &kmsg.AlterShareGroupOffsetsRequest{GroupID: c.group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}}}
+	alter := &kmsg.AlterShareGroupOffsetsRequest{
+		GroupID: c.group,
+		Topics:  []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}},
+	}
 	for p := range partitions {
-		alter.Topics[0].Partitions = append(alter.Topics[0].Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
+		alter.Topics[0].Partitions = append(alter.Topics[0].Partitions,
+			kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
 	}
 	s.await("the offsets of "+c.group, func() bool {
 		resp := s.sendUnrecorded(0, alter).(*kmsg.AlterShareGroupOffsetsResponse)
@@ -75,15 +85,27 @@ func (c *shareConsumer) another(member string) *shareConsumer {
 // request returns the session's next ShareFetch request, for partition 0.
 func (c *shareConsumer) request(maxRecords int32, batches ...ackBatch) *kmsg.ShareFetchRequest {
 	req := &kmsg.ShareFetchRequest{
-		GroupID: &c.group, MemberID: &c.member, ShareSessionEpoch: c.epoch, MaxWaitMillis: 3000, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: maxRecords, BatchSize: 500,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: c.topic, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: batches}}}},
+		GroupID:           &c.group,
+		MemberID:          &c.member,
+		ShareSessionEpoch: c.epoch,
+		MaxWaitMillis:     3000,
+		MinBytes:          1,
+		MaxBytes:          1 << 20,
+		MaxRecords:        maxRecords,
+		BatchSize:         500,
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    c.topic,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: batches}},
+		}},
 	}
 	c.epoch++
 	return req
 }
 
 // fetch records a ShareFetch that is expected to return records.
-func (c *shareConsumer) fetch(step string, maxRecords int32, modify ...func(*kmsg.ShareFetchRequest)) *kmsg.ShareFetchResponse {
+func (c *shareConsumer) fetch(
+	step string, maxRecords int32, modify ...func(*kmsg.ShareFetchRequest),
+) *kmsg.ShareFetchResponse {
 	req := c.request(maxRecords)
 	for _, m := range modify {
 		m(req)
@@ -104,11 +126,15 @@ func withAcks(batches ...ackBatch) func(*kmsg.ShareFetchRequest) {
 func (c *shareConsumer) acknowledgeRequest(batches ...ackBatch) *kmsg.ShareAcknowledgeRequest {
 	var p kmsg.ShareAcknowledgeRequestTopicPartition
 	for _, b := range batches {
-		p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(b))
+		p.AcknowledgementBatches = append(p.AcknowledgementBatches,
+			kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(b))
 	}
 	c.epoch++
 	return &kmsg.ShareAcknowledgeRequest{GroupID: &c.group, MemberID: &c.member, ShareSessionEpoch: c.epoch - 1,
-		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: c.topic, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p}}}}
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{
+			TopicID:    c.topic,
+			Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p},
+		}}}
 }
 
 func (c *shareConsumer) acknowledge(step string, batches ...ackBatch) {
@@ -150,7 +176,9 @@ func shareDeliveryScenario(s *script) {
 		a.fetch("acks only", 0, withAcks(acks(1, 1, ackAccept)))
 		a.fetch("acks and no records", 500, briefly, withAcks(acks(6, 7, ackAccept)))
 		a.fetch("failed acks", 500, briefly, withAcks(acks(8, 20, ackAccept)))
-		a.fetch("close with acks", 500, withAcks(acks(8, 11, ackAccept)), func(req *kmsg.ShareFetchRequest) { req.ShareSessionEpoch = -1 })
+		a.fetch("close with acks", 500, withAcks(acks(8, 11, ackAccept)), func(req *kmsg.ShareFetchRequest) {
+			req.ShareSessionEpoch = -1
+		})
 	}
 }
 
@@ -174,13 +202,19 @@ func shareSessionsScenario(s *script) {
 		}
 		c.another("second").acknowledge("acknowledge with epoch 0")
 		c.another("second").acknowledgeWith("acknowledge and close, no session", closing)
-		c.another("second").acknowledgeWith("acknowledge, null group", func(r *kmsg.ShareAcknowledgeRequest) { r.GroupID = nil })
-		c.another("second").acknowledgeWith("acknowledge, null member", func(r *kmsg.ShareAcknowledgeRequest) { r.MemberID = nil })
+		c.another("second").acknowledgeWith("acknowledge, null group", func(r *kmsg.ShareAcknowledgeRequest) {
+			r.GroupID = nil
+		})
+		c.another("second").acknowledgeWith("acknowledge, null member", func(r *kmsg.ShareAcknowledgeRequest) {
+			r.MemberID = nil
+		})
 		c.fetch("open without fetching", 0)
 		c.acknowledge("partition not loaded", acks(0, 0, ackAccept))
 		c.fetch("first fetch", 1, func(r *request) { r.MaxWaitMillis = 300 })
 		c.fetch("idle", 1, briefly, func(r *request) { r.Topics = nil })
-		c.fetch("add a partition", 1, func(r *request) { r.MaxWaitMillis, r.Topics[0].Partitions[0].Partition = 300, 1 })
+		c.fetch("add a partition", 1, func(r *request) {
+			r.MaxWaitMillis, r.Topics[0].Partitions[0].Partition = 300, 1
+		})
 		c.acknowledge("nothing delivered", acks(0, 0, ackAccept))
 		c.acknowledge("no batches")
 		for _, epoch := range []int32{1, 100, -2} {
@@ -189,12 +223,18 @@ func shareSessionsScenario(s *script) {
 		s.invalidAcks(c)
 		c.fetch("unknown topic and partition", 1, briefly, func(r *request) {
 			r.Topics[0].Partitions[0].Partition = 2
-			r.Topics = append(r.Topics, kmsg.ShareFetchRequestTopic{TopicID: unknownTopicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}})
+			r.Topics = append(r.Topics, kmsg.ShareFetchRequestTopic{
+				TopicID:    unknownTopicID,
+				Partitions: []kmsg.ShareFetchRequestTopicPartition{{}},
+			})
 		})
 		c.fetch("errors repeat", 1, briefly, func(r *request) { r.Topics = nil })
 		c.fetch("forget", 1, briefly, func(r *request) {
 			r.Topics = nil
-			r.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: unknownTopicID, Partitions: []int32{0}}, {TopicID: c.topic, Partitions: []int32{2}}}
+			r.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{
+				{TopicID: unknownTopicID, Partitions: []int32{0}},
+				{TopicID: c.topic, Partitions: []int32{2}},
+			}
 		})
 		c.another(c.member).fetch("reopen", 1, func(r *request) { r.MaxWaitMillis = 300 })
 		c.fetch("epoch of the replaced session", 1)
@@ -225,8 +265,10 @@ func (s *script) invalidAcks(c *shareConsumer) {
 		c.acknowledge(label, batches...)
 		c.fetch("piggybacked: "+label, 0, withAcks(batches...))
 	}
-	c.acknowledgeWith("acknowledge an unknown topic", func(r *kmsg.ShareAcknowledgeRequest) { r.Topics[0].TopicID = unknownTopicID }, acks(0, 0, ackAccept))
-	c.acknowledgeWith("acknowledge an unknown partition", func(r *kmsg.ShareAcknowledgeRequest) { r.Topics[0].Partitions[0].Partition = 9 }, acks(0, 0, ackAccept))
+	c.acknowledgeWith("acknowledge an unknown topic",
+		func(r *kmsg.ShareAcknowledgeRequest) { r.Topics[0].TopicID = unknownTopicID }, acks(0, 0, ackAccept))
+	c.acknowledgeWith("acknowledge an unknown partition",
+		func(r *kmsg.ShareAcknowledgeRequest) { r.Topics[0].Partitions[0].Partition = 9 }, acks(0, 0, ackAccept))
 }
 
 // shareLimitsScenario covers the acquire modes, lock renewal and the delivery limits.
@@ -239,7 +281,9 @@ func shareLimitsScenario(s *script) {
 	c.fetch("record limit across batches", 5, recordLimit)
 	c.another("second").fetch("unknown mode", 5, func(r *kmsg.ShareFetchRequest) { r.ShareAcquireMode = 2 })
 	c.acknowledgeWith("renew", renewing, acks(0, 2, ackRenew, ackAccept, ackRelease))
-	renewOnly := func(r *kmsg.ShareFetchRequest) { r.IsRenewAck, r.MaxBytes, r.MinBytes, r.MaxWaitMillis = true, 0, 0, 0 }
+	renewOnly := func(r *kmsg.ShareFetchRequest) {
+		r.IsRenewAck, r.MaxBytes, r.MinBytes, r.MaxWaitMillis = true, 0, 0, 0
+	}
 	c.fetch("renew in a fetch", 0, renewOnly, withAcks(acks(3, 4, ackRenew)))
 	c.another("second").fetch("renew with max records", 1, renewOnly)
 	c.fetch("released and the rest", 100)
@@ -297,11 +341,12 @@ func shareLogScenario(s *script) {
 	c.fetch("before the deletion", 1)
 	s.sendUnrecorded(2, deleteRecords(t, 6))
 	// Kafka's first response is empty, so retry as for NOT_ENOUGH_REPLICAS.
-	s.sendWithRetry("after the deletion", 2, func() kmsg.Request { return c.request(100) }, func(resp kmsg.Response) int16 {
-		if len(resp.(*kmsg.ShareFetchResponse).Topics) == 0 {
-			return 19
-		}
-		return 0
-	})
+	s.sendWithRetry("after the deletion", 2, func() kmsg.Request { return c.request(100) },
+		func(resp kmsg.Response) int16 {
+			if len(resp.(*kmsg.ShareFetchResponse).Topics) == 0 {
+				return 19
+			}
+			return 0
+		})
 	c.acknowledge("deleted records", acks(0, 2, ackAccept))
 }

@@ -26,19 +26,29 @@ func (k shareStateKey) findCoordinator() *kmsg.FindCoordinatorRequest {
 }
 
 func (k shareStateKey) initialize(stateEpoch int32, start int64) kmsg.Request {
-	return &kmsg.InitializeShareGroupStateRequest{GroupID: k.group, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
-		TopicID:    k.topic,
-		Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{Partition: k.partition, StateEpoch: stateEpoch, StartOffset: start}},
-	}}}
+	return &kmsg.InitializeShareGroupStateRequest{
+		GroupID: k.group,
+		Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
+			TopicID: k.topic,
+			Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{
+				Partition:   k.partition,
+				StateEpoch:  stateEpoch,
+				StartOffset: start,
+			}},
+		}},
+	}
 }
 
 func (k shareStateKey) read(leaderEpoch int32) kmsg.Request {
 	return &kmsg.ReadShareGroupStateRequest{GroupID: k.group, Topics: []kmsg.ReadShareGroupStateRequestTopic{{
-		TopicID: k.topic, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{Partition: k.partition, LeaderEpoch: leaderEpoch}},
+		TopicID:    k.topic,
+		Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{Partition: k.partition, LeaderEpoch: leaderEpoch}},
 	}}}
 }
 
-func (k shareStateKey) write(stateEpoch, leaderEpoch int32, start int64, complete int32, batches ...stateBatch) kmsg.Request {
+func (k shareStateKey) write(
+	stateEpoch, leaderEpoch int32, start int64, complete int32, batches ...stateBatch,
+) kmsg.Request {
 	return &kmsg.WriteShareGroupStateRequest{GroupID: k.group, Topics: []kmsg.WriteShareGroupStateRequestTopic{{
 		TopicID: k.topic, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{
 			Partition: k.partition, StateEpoch: stateEpoch, LeaderEpoch: leaderEpoch,
@@ -54,9 +64,13 @@ func (k shareStateKey) delete() kmsg.Request {
 }
 
 func (k shareStateKey) summary() kmsg.Request {
-	return &kmsg.ReadShareGroupStateSummaryRequest{GroupID: k.group, Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
-		TopicID: k.topic, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: k.partition}},
-	}}}
+	return &kmsg.ReadShareGroupStateSummaryRequest{
+		GroupID: k.group,
+		Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
+			TopicID:    k.topic,
+			Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: k.partition}},
+		}},
+	}
 }
 
 // awaitShareCoordinator waits until the share coordinator's shards are loaded and know the topic.
@@ -65,7 +79,9 @@ func (s *script) awaitShareCoordinator(topic string) {
 	for i := range probes {
 		k := shareStateKey{group: fmt.Sprint("probe", i), topic: s.topicID(topic)}
 		s.await("the share coordinator", func() bool {
-			if s.sendUnrecorded(0, k.summary()).(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode == 0 {
+			if s.sendUnrecorded(
+				0, k.summary(),
+			).(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode == 0 {
 				return true
 			}
 			s.sendUnrecorded(6, k.findCoordinator()) // Creates __share_group_state.
@@ -118,7 +134,9 @@ func shareStateScenario(s *script) {
 		{"negative partition", shareStateKey{k.group, k.topic, -1}},
 		{"no group id", shareStateKey{"", k.topic, 0}},
 	} {
-		for _, req := range []kmsg.Request{c.key.initialize(1, 0), c.key.read(0), c.key.write(1, 0, 0, 0), c.key.delete(), c.key.summary()} {
+		for _, req := range []kmsg.Request{
+			c.key.initialize(1, 0), c.key.read(0), c.key.write(1, 0, 0, 0), c.key.delete(), c.key.summary(),
+		} {
 			s.send(c.label+": "+kmsg.NameForKey(req.Key()), req.MaxVersion(), req)
 		}
 	}

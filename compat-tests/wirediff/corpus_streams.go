@@ -14,7 +14,8 @@ type (
 // streamsJoin returns the first heartbeat of a member that is alone in its process.
 func streamsJoin(group, member string, subtopologies ...subtopology) *streamsHeartbeat {
 	req := withTasks(nextStreamsHeartbeat(group, member, 0), nil, nil)
-	req.RebalanceTimeoutMillis, req.ProcessID = 60_000, new("process-"+member)
+	req.RebalanceTimeoutMillis = 60_000
+	req.ProcessID = new("process-" + member)
 	req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: subtopologies}
 	return req
 }
@@ -58,7 +59,11 @@ func (s *script) sendStreamsHeartbeat(step string, req *streamsHeartbeat) int32 
 // values and take precedence.
 func (s *script) prepareStreamsGroup(name string, configs ...string) string {
 	group := s.scopedName(name)
-	values := map[string]string{"streams.assignment.interval.ms": "0", "streams.initial.rebalance.delay.ms": "0", "streams.heartbeat.interval.ms": "5000"}
+	values := map[string]string{
+		"streams.assignment.interval.ms":     "0",
+		"streams.initial.rebalance.delay.ms": "0",
+		"streams.heartbeat.interval.ms":      "5000",
+	}
 	for i := 0; i < len(configs); i += 2 {
 		values[configs[i]] = configs[i+1]
 	}
@@ -66,7 +71,9 @@ func (s *script) prepareStreamsGroup(name string, configs ...string) string {
 	for key, value := range values {
 		configs = append(configs, key, value)
 	}
-	resp := s.sendUnrecorded(2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, group, configs...)).(*kmsg.AlterConfigsResponse)
+	resp := s.sendUnrecorded(
+		2, alterConfigs(kmsg.ConfigResourceTypeGroupConfig, group, configs...),
+	).(*kmsg.AlterConfigsResponse)
 	if code := resp.Resources[0].ErrorCode; code != 0 {
 		panic(setupFailure{fmt.Errorf("failed to configure group %s: error code %d", group, code)})
 	}
@@ -105,7 +112,10 @@ func streamsValidationScenario(s *script) {
 		{"null warmup tasks", join(func(r *streamsHeartbeat) { r.WarmupTasks = nil })},
 		{"no topology", join(func(r *streamsHeartbeat) { r.Topology = nil })},
 		{"topology after joining", join(func(r *streamsHeartbeat) { r.MemberEpoch = 1 })},
-		{"one null task list", modified(nextStreamsHeartbeat(g, "m", 1), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })},
+		{
+			"one null task list",
+			modified(nextStreamsHeartbeat(g, "m", 1), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} }),
+		},
 		{"epoch -2", nextStreamsHeartbeat(g, "m", -2)},
 		{"epoch -3", nextStreamsHeartbeat(g, "m", -3)},
 		{"unknown group", nextStreamsHeartbeat(g, "m", 1)},
@@ -113,10 +123,19 @@ func streamsValidationScenario(s *script) {
 		{"internal topic", streamsJoin(g, "m", reading("__consumer_offsets"))},
 		{"invalid topic", streamsJoin(g, "m", reading("a b"))},
 		{"regex", streamsJoin(g, "m", subtopology{SourceTopicRegex: []string{".*"}})},
-		{"changelog with partitions", streamsJoin(g, "m", subtopology{SourceTopics: []string{t}, StateChangelogTopics: internal(1)})},
+		{
+			"changelog with partitions",
+			streamsJoin(g, "m", subtopology{SourceTopics: []string{t}, StateChangelogTopics: internal(1)}),
+		},
 		{"no source topics", streamsJoin(g, "m", reading())},
 		{"repartition topic without a writer", streamsJoin(g, "m", subtopology{RepartitionSourceTopics: internal(0)})},
-		{"loop", streamsJoin(g, "m", subtopology{RepartitionSourceTopics: internal(0), RepartitionSinkTopics: []string{s.scopedName("r")}})},
+		{
+			"loop",
+			streamsJoin(g, "m", subtopology{
+				RepartitionSourceTopics: internal(0),
+				RepartitionSinkTopics:   []string{s.scopedName("r")},
+			}),
+		},
 	} {
 		s.send(c.step, 1, c.req)
 	}
@@ -131,7 +150,8 @@ func streamsLifecycleScenario(s *script) {
 	topology := reading(t)
 	topology.StateChangelogTopics = []kmsg.TopicInfo{{Topic: s.createTopic("changelog", 2)}}
 	g := s.prepareStreamsGroup("g", "streams.num.standby.replicas", "1")
-	first := s.send("first member joins", 0, streamsJoin(g, "a", topology)).(*kmsg.StreamsGroupHeartbeatResponse).MemberEpoch
+	first := s.send("first member joins", 0,
+		streamsJoin(g, "a", topology)).(*kmsg.StreamsGroupHeartbeatResponse).MemberEpoch
 	s.send("steady heartbeat", 1, withTasks(nextStreamsHeartbeat(g, "a", first), []int32{0, 1}, nil))
 	s.send("future epoch", 1, nextStreamsHeartbeat(g, "a", first+1))
 	s.send("unknown member", 1, nextStreamsHeartbeat(g, "b", first))
@@ -139,10 +159,12 @@ func streamsLifecycleScenario(s *script) {
 	s.send("unknown subtopology", 1, modified(withTasks(nextStreamsHeartbeat(g, "a", first), []int32{0}, nil),
 		func(r *streamsHeartbeat) { r.ActiveTasks[0].SubtopologyID = "9" }))
 	s.send("other topology", 1, streamsJoin(g, "b", reading(t)))
-	b := s.sendStreamsHeartbeat("second member joins", modified(streamsJoin(g, "b", topology), func(r *streamsHeartbeat) {
-		r.RackID, r.ClientTags = new("rack"), []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "z"}}
-		r.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "0", Partition: 1, Offset: 7}}
-	}))
+	b := s.sendStreamsHeartbeat("second member joins",
+		modified(streamsJoin(g, "b", topology), func(r *streamsHeartbeat) {
+			r.RackID = new("rack")
+			r.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "z"}}
+			r.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "0", Partition: 1, Offset: 7}}
+		}))
 	s.send("revocation", 1, nextStreamsHeartbeat(g, "a", first))
 	s.send("tasks not reported", 1, nextStreamsHeartbeat(g, "a", first))
 	s.send("lost response: tasks still owned", 1, withTasks(nextStreamsHeartbeat(g, "a", first), []int32{0, 1}, nil))
@@ -152,7 +174,11 @@ func streamsLifecycleScenario(s *script) {
 	s.send("lost response: previous epoch", 1, withTasks(nextStreamsHeartbeat(g, "a", first), []int32{0}, []int32{1}))
 	s.send("previous epoch without tasks", 1, nextStreamsHeartbeat(g, "a", first))
 	s.send("second member takes over", 1, nextStreamsHeartbeat(g, "b", b))
-	s.send("describe", 1, &kmsg.StreamsGroupDescribeRequest{Groups: []string{g}, IncludeAuthorizedOperations: true, IncludeTopologyDescription: true})
+	s.send("describe", 1, &kmsg.StreamsGroupDescribeRequest{
+		Groups:                      []string{g},
+		IncludeAuthorizedOperations: true,
+		IncludeTopologyDescription:  true,
+	})
 	s.send("list", 5, &kmsg.ListGroupsRequest{TypesFilter: []string{"streams"}})
 
 	s.sendVersions("commit", 8, 9, func(v int16) kmsg.Request { return offsetCommit(s, v, g, "a", a, t, 0, 5) })
@@ -164,7 +190,9 @@ func streamsLifecycleScenario(s *script) {
 	s.send("offset delete while subscribed", 0, offsetDelete(g, t, 0))
 	s.send("delete with members", 2, &kmsg.DeleteGroupsRequest{Groups: []string{g}})
 
-	s.send("leave and request shutdown", 1, modified(nextStreamsHeartbeat(g, "b", -1), func(r *streamsHeartbeat) { r.ShutdownApplication = true }))
+	s.send("leave and request shutdown", 1, modified(nextStreamsHeartbeat(g, "b", -1), func(r *streamsHeartbeat) {
+		r.ShutdownApplication = true
+	}))
 	s.send("standby is promoted", 1, nextStreamsHeartbeat(g, "a", a))
 	s.send("last member leaves", 1, nextStreamsHeartbeat(g, "a", -1))
 	s.send("describe empty group", 1, describeStreamsGroups(g))
@@ -174,30 +202,46 @@ func streamsLifecycleScenario(s *script) {
 
 // streamsTopicsScenario covers the statuses and the creation of internal topics.
 func streamsTopicsScenario(s *script) {
-	two, three := s.createTopic("two", 2), s.createTopic("three", 3)
+	two := s.createTopic("two", 2)
+	three := s.createTopic("three", 3)
 	leave := func(group string) { s.sendUnrecorded(1, nextStreamsHeartbeat(group, "m", -1)) }
 	g := s.prepareStreamsGroup("missing", "streams.rack.aware.assignment.tags", "zone")
-	epoch := s.sendStreamsHeartbeat("missing source topics", streamsJoin(g, "m", reading("m1", "m2", "m3", "m4", "m5", two)))
+	epoch := s.sendStreamsHeartbeat("missing source topics",
+		streamsJoin(g, "m", reading("m1", "m2", "m3", "m4", "m5", two)))
 	s.send("no client tag status in v0", 0, nextStreamsHeartbeat(g, "m", epoch))
 	s.send("describe while not ready", 1, describeStreamsGroups(g))
 	s.send("list by state", 5, &kmsg.ListGroupsRequest{StatesFilter: []string{"not_ready"}})
 	leave(g)
 
-	g, joined := s.prepareStreamsGroup("copartitioned", "streams.initial.rebalance.delay.ms", "60000"), reading(two, three)
-	joined.CopartitionGroups = []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{SourceTopics: []int16{0, 1}}}
+	g = s.prepareStreamsGroup("copartitioned", "streams.initial.rebalance.delay.ms", "60000")
+	joined := reading(two, three)
+	joined.CopartitionGroups = []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{
+		SourceTopics: []int16{
+			0, 1,
+		},
+	}}
 	s.send("delayed and not copartitioned", 1, streamsJoin(g, "m", joined))
 	leave(g)
 
-	g, stateful := s.prepareStreamsGroup("mismatch"), reading(two)
+	g = s.prepareStreamsGroup("mismatch")
+	stateful := reading(two)
 	stateful.StateChangelogTopics = []kmsg.TopicInfo{{Topic: three}}
 	s.send("changelog with other partition count", 1, streamsJoin(g, "m", stateful))
 	leave(g)
 
-	g, repartition, changelog := s.prepareStreamsGroup("internal"), s.scopedName("repartition"), s.scopedName("changelog")
-	writer := subtopology{SubtopologyID: "0", SourceTopics: []string{three}, RepartitionSinkTopics: []string{repartition}}
+	g, repartition, changelog := s.prepareStreamsGroup("internal"), s.scopedName("repartition"),
+		s.scopedName("changelog")
+	writer := subtopology{
+		SubtopologyID:         "0",
+		SourceTopics:          []string{three},
+		RepartitionSinkTopics: []string{repartition},
+	}
 	reader := subtopology{
 		SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: repartition, ReplicationFactor: 1}},
-		StateChangelogTopics: []kmsg.TopicInfo{{Topic: changelog, Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}}},
+		StateChangelogTopics: []kmsg.TopicInfo{{
+			Topic:   changelog,
+			Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}},
+		}},
 	}
 	s.send("missing internal topics", 1, streamsJoin(g, "m", writer, reader))
 	s.awaitTopic(repartition, 3)
@@ -206,9 +250,11 @@ func streamsTopicsScenario(s *script) {
 	leave(g)
 
 	g = s.prepareStreamsGroup("endpoint")
-	epoch = s.sendStreamsHeartbeat("join with an endpoint", modified(streamsJoin(g, "m", writer, reader), func(r *streamsHeartbeat) {
-		r.UserEndpoint, r.EndpointInformationEpoch = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "app", Port: 7}, -1
-	}))
+	epoch = s.sendStreamsHeartbeat("join with an endpoint",
+		modified(streamsJoin(g, "m", writer, reader), func(r *streamsHeartbeat) {
+			r.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "app", Port: 7}
+			r.EndpointInformationEpoch = -1
+		}))
 	s.send("current endpoint epoch", 1, nextStreamsHeartbeat(g, "m", epoch))
 	s.send("changed endpoint", 1, modified(nextStreamsHeartbeat(g, "m", epoch), func(r *streamsHeartbeat) {
 		r.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "other", Port: 7}

@@ -13,7 +13,11 @@ func telemetryScenario(s *script) {
 	// subscribe returns a valid push of the instance.
 	subscribe := func(instance byte) *kmsg.PushTelemetryRequest {
 		resp := s.sendUnrecorded(0, get(instance)).(*kmsg.GetTelemetrySubscriptionsResponse)
-		return &kmsg.PushTelemetryRequest{ClientInstanceID: resp.ClientInstanceID, SubscriptionID: resp.SubscriptionID, Metrics: []byte{}}
+		return &kmsg.PushTelemetryRequest{
+			ClientInstanceID: resp.ClientInstanceID,
+			SubscriptionID:   resp.SubscriptionID,
+			Metrics:          []byte{},
+		}
 	}
 	for name, configs := range map[string][]string{
 		"a":     {"metrics", "a.", "interval.ms", "600000", "match", "client_instance_id=BwAA.*"},

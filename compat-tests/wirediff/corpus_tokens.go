@@ -13,7 +13,8 @@ func (s *script) authenticateAs(user string) {
 	handshake.Mechanism = "PLAIN"
 	s.sendUnrecorded(1, handshake)
 	auth := kmsg.NewPtrSASLAuthenticateRequest()
-	auth.SASLAuthBytes = []byte("\x00" + user + "\x00" + map[string]string{"alice": "alice-secret", "node": "secret"}[user])
+	auth.SASLAuthBytes = []byte("\x00" + user + "\x00" +
+		map[string]string{"alice": "alice-secret", "node": "secret"}[user])
 	s.sendUnrecorded(2, auth)
 }
 
@@ -23,21 +24,28 @@ func createToken(lifetime int64, renewers ...string) *kmsg.CreateDelegationToken
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
 	req.MaxLifetimeMillis = lifetime
 	for _, r := range renewers {
-		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: r})
+		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{
+			PrincipalType: "User",
+			PrincipalName: r,
+		})
 	}
 	return req
 }
 
 func createTokenFor(kind, name string) *kmsg.CreateDelegationTokenRequest {
 	req := createToken(-1)
-	req.OwnerPrincipalType, req.OwnerPrincipalName = &kind, &name
+	req.OwnerPrincipalType = &kind
+	req.OwnerPrincipalName = &name
 	return req
 }
 
 func describeTokens(owners ...string) *kmsg.DescribeDelegationTokenRequest {
 	req := kmsg.NewPtrDescribeDelegationTokenRequest()
 	for _, o := range owners {
-		req.Owners = append(req.Owners, kmsg.DescribeDelegationTokenRequestOwner{PrincipalType: "User", PrincipalName: o})
+		req.Owners = append(req.Owners, kmsg.DescribeDelegationTokenRequestOwner{
+			PrincipalType: "User",
+			PrincipalName: o,
+		})
 	}
 	return req
 }
@@ -50,13 +58,16 @@ func renewToken(secret []byte, period int64) *kmsg.RenewDelegationTokenRequest {
 
 func expireToken(secret []byte, period int64) *kmsg.ExpireDelegationTokenRequest {
 	req := kmsg.NewPtrExpireDelegationTokenRequest()
-	req.HMAC, req.ExpiryPeriodMillis = secret, period
+	req.HMAC = secret
+	req.ExpiryPeriodMillis = period
 	return req
 }
 
 // awaitTokens waits until the broker lists count tokens that all satisfy the optional predicate.
 // Kafka responds before it applies token changes.
-func (s *script) awaitTokens(label string, count int, predicate func(*kmsg.DescribeDelegationTokenResponseTokenDetail) bool) {
+func (s *script) awaitTokens(
+	label string, count int, predicate func(*kmsg.DescribeDelegationTokenResponseTokenDetail) bool,
+) {
 	s.await(label, func() bool {
 		list := s.sendUnrecorded(3, describeTokens()).(*kmsg.DescribeDelegationTokenResponse).TokenDetails
 		for i := range list {

@@ -20,7 +20,8 @@ func (s *script) awaitTxnCoordinator(id string) {
 	s.awaitProducerIDs()
 	s.await("transaction coordinator of "+id, func() bool {
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.CoordinatorType, find.CoordinatorKeys = 1, []string{id}
+		find.CoordinatorType = 1
+		find.CoordinatorKeys = []string{id}
 		if s.sendUnrecorded(4, find).(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode != 0 {
 			return false
 		}
@@ -30,7 +31,12 @@ func (s *script) awaitTxnCoordinator(id string) {
 }
 
 func initTxn(id string, timeout int32, pid int64, epoch int16) *kmsg.InitProducerIDRequest {
-	return &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: timeout, ProducerID: pid, ProducerEpoch: epoch}
+	return &kmsg.InitProducerIDRequest{
+		TransactionalID:          &id,
+		TransactionTimeoutMillis: timeout,
+		ProducerID:               pid,
+		ProducerEpoch:            epoch,
+	}
 }
 
 // newTxnProducer initializes a producer with a new transactional ID.
@@ -45,11 +51,18 @@ func (s *script) newTxnProducer(name string) *txnProducer {
 func (p *txnProducer) initProducerID(step string, version int16) {
 	p.s.await("producer id of "+p.id, func() bool {
 		resp := p.s.sendUnrecorded(version, initTxn(p.id, 60000, -1, -1)).(*kmsg.InitProducerIDResponse)
-		p.pid, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[string]int32{}
+		p.pid = resp.ProducerID
+		p.epoch = resp.ProducerEpoch
+		p.nextSequence = map[string]int32{}
 		return resp.ErrorCode == 0
 	})
 	if step != "" {
-		p.s.exchanges = append(p.s.exchanges, Exchange{Step: step, Key: 22, Version: version, Outcome: fmt.Sprintf("epoch %d", p.epoch)})
+		p.s.exchanges = append(p.s.exchanges, Exchange{
+			Step:    step,
+			Key:     22,
+			Version: version,
+			Outcome: fmt.Sprintf("epoch %d", p.epoch),
+		})
 	}
 }
 
@@ -57,7 +70,10 @@ func (p *txnProducer) initProducerID(step string, version int16) {
 // being written.
 func (p *txnProducer) produce(step string, version int16, topic string) {
 	b := newBatch("x")
-	b.producerID, b.epoch, b.sequence, b.attributes = p.pid, p.epoch, p.nextSequence[topic], attrTransactional
+	b.producerID = p.pid
+	b.epoch = p.epoch
+	b.sequence = p.nextSequence[topic]
+	b.attributes = attrTransactional
 	request := func() *kmsg.ProduceRequest {
 		req := p.s.produce(version, topic, -1, b)
 		req.TransactionID = &p.id
@@ -74,7 +90,9 @@ func (p *txnProducer) produce(step string, version int16, topic string) {
 
 // sendWithRetry retries on CONCURRENT_TRANSACTIONS and NOT_ENOUGH_REPLICAS and records the final
 // response.
-func (s *script) sendWithRetry(step string, version int16, request func() kmsg.Request, code func(kmsg.Response) int16) {
+func (s *script) sendWithRetry(
+	step string, version int16, request func() kmsg.Request, code func(kmsg.Response) int16,
+) {
 	s.requireUniqueStep(step)
 	x := Exchange{Step: step, Version: version, Outcome: outcomeResponded}
 	s.await(step, func() bool {
@@ -92,20 +110,30 @@ func (s *script) sendWithRetry(step string, version int16, request func() kmsg.R
 	s.exchanges = append(s.exchanges, x)
 }
 
-func addPartitions(version int16, id string, pid int64, epoch int16, verify bool, topic string, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
+func addPartitions(
+	version int16, id string, pid int64, epoch int16, verify bool, topic string, partitions ...int32,
+) *kmsg.AddPartitionsToTxnRequest {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	if version < 4 {
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch = id, pid, epoch
+		req.TransactionalID = id
+		req.ProducerID = pid
+		req.ProducerEpoch = epoch
 		req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: partitions}}
 		return req
 	}
-	req.Transactions = []kmsg.AddPartitionsToTxnRequestTransaction{{TransactionalID: id, ProducerID: pid, ProducerEpoch: epoch, VerifyOnly: verify,
-		Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: partitions}}}}
+	req.Transactions = []kmsg.AddPartitionsToTxnRequestTransaction{{
+		TransactionalID: id,
+		ProducerID:      pid,
+		ProducerEpoch:   epoch,
+		VerifyOnly:      verify,
+		Topics:          []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: partitions}},
+	}}
 	return req
 }
 
 func (p *txnProducer) addPartitions(step string, version int16, topic string, partitions ...int32) {
-	p.s.sendWithRetry(step, version, func() kmsg.Request { return addPartitions(version, p.id, p.pid, p.epoch, false, topic, partitions...) },
+	p.s.sendWithRetry(step, version,
+		func() kmsg.Request { return addPartitions(version, p.id, p.pid, p.epoch, false, topic, partitions...) },
 		func(resp kmsg.Response) int16 {
 			r := resp.(*kmsg.AddPartitionsToTxnResponse)
 			if version < 4 {
@@ -120,7 +148,9 @@ func (p *txnProducer) endTxn(step string, version int16, commit bool) {
 	p.s.sendWithRetry(step, version, func() kmsg.Request { return req }, func(resp kmsg.Response) int16 {
 		r := resp.(*kmsg.EndTxnResponse)
 		if version >= 5 && r.ErrorCode == 0 {
-			p.pid, p.epoch, p.nextSequence = r.ProducerID, r.ProducerEpoch, map[string]int32{}
+			p.pid = r.ProducerID
+			p.epoch = r.ProducerEpoch
+			p.nextSequence = map[string]int32{}
 		}
 		return r.ErrorCode
 	})
@@ -129,7 +159,9 @@ func (p *txnProducer) endTxn(step string, version int16, commit bool) {
 // awaitState waits until DescribeTransactions reports the given state.
 func (p *txnProducer) awaitState(state string) {
 	p.s.await(p.id+" in "+state, func() bool {
-		resp := p.s.sendUnrecorded(0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id}}).(*kmsg.DescribeTransactionsResponse)
+		resp := p.s.sendUnrecorded(0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{
+			p.id,
+		}}).(*kmsg.DescribeTransactionsResponse)
 		return resp.TransactionStates[0].State == state
 	})
 }
@@ -171,7 +203,8 @@ func txnLifecycleScenario(s *script) {
 	for isolation, label := range []string{"read uncommitted", "read committed"} {
 		fetch := s.fetch(11, t, 0)
 		fetch.IsolationLevel = int8(isolation)
-		fetch.MaxBytes, fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1<<20
+		fetch.MaxBytes = 1 << 20
+		fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1 << 20
 		s.send(label, 11, fetch)
 	}
 }
@@ -187,19 +220,36 @@ func txnValidationScenario(s *script) {
 		s.send(fmt.Sprintf("init: another producer id v%d", v), v, initTxn(p.id, 60000, p.pid+100, 0))
 		s.send(fmt.Sprintf("init: another epoch v%d", v), v, initTxn(p.id, 60000, p.pid, p.epoch+7))
 	}
-	s.sendVersions("add: unknown id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, none, 7, 0, false, t, 0) })
+	s.sendVersions("add: unknown id", 0, 5, func(v int16) kmsg.Request {
+		return addPartitions(v, none, 7, 0, false, t, 0)
+	})
 	s.sendVersions("add: empty id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, "", 7, 0, false, t, 0) })
-	s.sendVersions("add: another producer id", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid+100, p.epoch, false, t, 0) })
-	s.sendVersions("add: another epoch", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch+5, false, t, 0) })
-	s.sendVersions("add: unknown partition", 0, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, false, t, 0, 9) })
-	s.sendVersions("verify: not in it", 4, 5, func(v int16) kmsg.Request { return addPartitions(v, p.id, p.pid, p.epoch, true, t, 0) })
+	s.sendVersions("add: another producer id", 0, 5, func(v int16) kmsg.Request {
+		return addPartitions(v, p.id, p.pid+100, p.epoch, false, t, 0)
+	})
+	s.sendVersions("add: another epoch", 0, 5, func(v int16) kmsg.Request {
+		return addPartitions(v, p.id, p.pid, p.epoch+5, false, t, 0)
+	})
+	s.sendVersions("add: unknown partition", 0, 5, func(v int16) kmsg.Request {
+		return addPartitions(v, p.id, p.pid, p.epoch, false, t, 0, 9)
+	})
+	s.sendVersions("verify: not in it", 4, 5, func(v int16) kmsg.Request {
+		return addPartitions(v, p.id, p.pid, p.epoch, true, t, 0)
+	})
 	s.sendVersions("add offsets: unknown id", 0, 4, func(int16) kmsg.Request {
 		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: none, ProducerID: 7, Group: s.scopedName("g")}
 	})
 	s.sendVersions("add offsets: another epoch", 0, 4, func(int16) kmsg.Request {
-		return &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch + 5, Group: s.scopedName("g")}
+		return &kmsg.AddOffsetsToTxnRequest{
+			TransactionalID: p.id,
+			ProducerID:      p.pid,
+			ProducerEpoch:   p.epoch + 5,
+			Group:           s.scopedName("g"),
+		}
 	})
-	s.sendVersions("end: unknown id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{TransactionalID: none, ProducerID: 7} })
+	s.sendVersions("end: unknown id", 0, 5, func(int16) kmsg.Request {
+		return &kmsg.EndTxnRequest{TransactionalID: none, ProducerID: 7}
+	})
 	s.sendVersions("end: empty id", 0, 5, func(int16) kmsg.Request { return &kmsg.EndTxnRequest{ProducerID: 7} })
 	s.sendVersions("end: another producer id", 0, 5, func(int16) kmsg.Request {
 		return &kmsg.EndTxnRequest{TransactionalID: p.id, ProducerID: p.pid + 100, ProducerEpoch: p.epoch}
@@ -225,15 +275,25 @@ func txnValidationScenario(s *script) {
 	}
 }
 
-func (p *txnProducer) commitOffset(step string, version int16, group, topic string, modify func(*kmsg.TxnOffsetCommitRequest)) {
+func (p *txnProducer) commitOffset(
+	step string, version int16, group, topic string, modify func(*kmsg.TxnOffsetCommitRequest),
+) {
 	request := func() kmsg.Request {
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
-		req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = p.id, group, p.pid, p.epoch
+		req.TransactionalID = p.id
+		req.Group = group
+		req.ProducerID = p.pid
+		req.ProducerEpoch = p.epoch
 		c := kmsg.NewTxnOffsetCommitRequestTopic()
 		if c.Topic = topic; version >= 6 {
 			c.TopicID = p.s.topicID(topic)
 		}
-		c.Partitions = []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 0, Offset: 3, LeaderEpoch: -1, Metadata: kmsg.StringPtr("m")}}
+		c.Partitions = []kmsg.TxnOffsetCommitRequestTopicPartition{{
+			Partition:   0,
+			Offset:      3,
+			LeaderEpoch: -1,
+			Metadata:    kmsg.StringPtr("m"),
+		}}
 		req.Topics = append(req.Topics, c)
 		if modify != nil {
 			modify(req)
@@ -249,12 +309,18 @@ func txnOffsetsScenario(s *script) {
 	t := s.createTopic("t", 1)
 	s.awaitCoordinator()
 	for v := int16(0); v <= 6; v++ {
-		p, group := s.newTxnProducer(fmt.Sprintf("p%d", v)), s.scopedName(fmt.Sprintf("g%d", v))
+		p := s.newTxnProducer(fmt.Sprintf("p%d", v))
+		group := s.scopedName(fmt.Sprintf("g%d", v))
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
 		endTxnVersion := int16(4)
 		if v < 5 {
 			p.commitOffset(step("not in the transaction"), v, group, t, nil)
-			s.send(step("add offsets"), min(v, 4), &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch, Group: group})
+			s.send(step("add offsets"), min(v, 4), &kmsg.AddOffsetsToTxnRequest{
+				TransactionalID: p.id,
+				ProducerID:      p.pid,
+				ProducerEpoch:   p.epoch,
+				Group:           group,
+			})
 		} else {
 			endTxnVersion = 5
 		}
@@ -263,11 +329,17 @@ func txnOffsetsScenario(s *script) {
 		stable.RequireStable = true
 		s.send(step("pending, fetched stable"), 9, stable)
 		s.send(step("pending"), 9, offsetFetch(s, 9, group, t))
-		p.commitOffset(step("unknown partition"), v, group, t, func(req *kmsg.TxnOffsetCommitRequest) { req.Topics[0].Partitions[0].Partition = 5 })
+		p.commitOffset(step("unknown partition"), v, group, t, func(req *kmsg.TxnOffsetCommitRequest) {
+			req.Topics[0].Partitions[0].Partition = 5
+		})
 		p.commitOffset(step("no group"), v, "", t, nil)
-		p.commitOffset(step("another epoch"), v, group, t, func(req *kmsg.TxnOffsetCommitRequest) { req.ProducerEpoch += 9 })
+		p.commitOffset(step("another epoch"), v, group, t, func(req *kmsg.TxnOffsetCommitRequest) {
+			req.ProducerEpoch += 9
+		})
 		if v >= 3 {
-			p.commitOffset(step("a member"), v, group, t, func(req *kmsg.TxnOffsetCommitRequest) { req.MemberID, req.Generation = "x", 4 })
+			p.commitOffset(step("a member"), v, group, t, func(req *kmsg.TxnOffsetCommitRequest) {
+				req.MemberID, req.Generation = "x", 4
+			})
 		}
 		p.endTxn(step("end"), endTxnVersion, true)
 		p.awaitState("CompleteCommit")
@@ -280,10 +352,17 @@ func txnAdminScenario(s *script) {
 	p := s.newTxnProducer("p")
 	list := func(states ...string) *kmsg.ListTransactionsRequest {
 		pattern := ""
-		return &kmsg.ListTransactionsRequest{StateFilters: states, ProducerIDFilters: []int64{p.pid}, DurationFilterMillis: -1, TransactionalIDPattern: &pattern}
+		return &kmsg.ListTransactionsRequest{
+			StateFilters:           states,
+			ProducerIDFilters:      []int64{p.pid},
+			DurationFilterMillis:   -1,
+			TransactionalIDPattern: &pattern,
+		}
 	}
 	p.produce("produce", 12, t)
-	s.send("describe v0", 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.id, s.scopedName("none"), ""}})
+	s.send("describe v0", 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{
+		p.id, s.scopedName("none"), "",
+	}})
 	s.sendVersions("list", 0, 2, func(int16) kmsg.Request { return list() })
 	s.sendVersions("list ongoing", 0, 2, func(int16) kmsg.Request { return list("Ongoing") })
 	s.sendVersions("list others", 0, 2, func(int16) kmsg.Request { return list("Empty", "CompleteCommit") })
@@ -303,7 +382,9 @@ func txnAdminScenario(s *script) {
 		{Topic: t, Partitions: []int32{0, 1, 7}}, {Topic: s.scopedName("none"), Partitions: []int32{0}},
 	}}
 	s.send("producers v0", 0, producers)
-	marker := func(pid int64, epoch int16, coordinator int32, version int8, topic string, partitions ...int32) *kmsg.WriteTxnMarkersRequest {
+	marker := func(
+		pid int64, epoch int16, coordinator int32, version int8, topic string, partitions ...int32,
+	) *kmsg.WriteTxnMarkersRequest {
 		return &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
 			ProducerID: pid, ProducerEpoch: epoch, CoordinatorEpoch: coordinator, TransactionVersion: version,
 			Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: topic, Partitions: partitions}},
@@ -313,7 +394,9 @@ func txnAdminScenario(s *script) {
 	s.send("marker: version two, same epoch v2", 2, marker(p.pid, p.epoch, 0, 2, t, 0))
 	s.send("marker: abort of a hanging transaction v1", 1, marker(p.pid, p.epoch, 3, 0, t, 0))
 	s.send("producers after it v0", 0, producers)
-	s.sendVersions("marker: old coordinator", 1, 2, func(int16) kmsg.Request { return marker(p.pid, p.epoch, 1, 0, t, 0) })
+	s.sendVersions("marker: old coordinator", 1, 2, func(int16) kmsg.Request {
+		return marker(p.pid, p.epoch, 1, 0, t, 0)
+	})
 	s.sendVersions("marker: old epoch", 1, 2, func(int16) kmsg.Request { return marker(p.pid, p.epoch-1, 3, 0, t, 0) })
 	s.send("marker: again v2", 2, marker(p.pid, p.epoch, 3, 2, t, 0))
 	s.send("list offsets v5", 5, listOffsets(t, -1))

@@ -9,10 +9,12 @@ import (
 // txnBatchesScenario covers inter-broker AddPartitionsToTxn requests, which add or verify
 // partitions for several transactions in one request.
 func txnBatchesScenario(s *script) {
-	t, u := s.createTopic("t", 3), s.createTopic("u", 1)
+	t := s.createTopic("t", 3)
+	u := s.createTopic("u", 1)
 	for v := int16(4); v <= 5; v++ {
 		step := func(label string) string { return fmt.Sprintf("%s v%d", label, v) }
-		p, q := s.newTxnProducer(fmt.Sprintf("p%d", v)), s.newTxnProducer(fmt.Sprintf("q%d", v))
+		p := s.newTxnProducer(fmt.Sprintf("p%d", v))
+		q := s.newTxnProducer(fmt.Sprintf("q%d", v))
 		request := func(label string, parts ...*kmsg.AddPartitionsToTxnRequest) {
 			all := kmsg.NewPtrAddPartitionsToTxnRequest()
 			for _, part := range parts {

@@ -18,7 +18,8 @@ func (s *script) fetchAtEachIsolationLevel(step, topic string) {
 	for isolation, label := range []string{"uncommitted", "committed"} {
 		fetch := s.fetch(11, topic, 0)
 		fetch.IsolationLevel = int8(isolation)
-		fetch.MaxBytes, fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1<<20
+		fetch.MaxBytes = 1 << 20
+		fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1 << 20
 		s.send(fmt.Sprintf("%s: read %s", step, label), 11, fetch)
 	}
 }
@@ -34,7 +35,8 @@ func txnDeletedTopicScenario(s *script) {
 		name := func(label string) string { return fmt.Sprintf("%s, version two %t", label, txnV2) }
 		short := func(label string) string { return fmt.Sprintf("%s%d", label, endTxnVersion) }
 
-		retained, deleted := s.createTopic(short("stays"), 1, "segment.ms", "9223372036854775807"), s.createTopic(short("gone"), 1)
+		retained := s.createTopic(short("stays"), 1, "segment.ms", "9223372036854775807")
+		deleted := s.createTopic(short("gone"), 1)
 		p := s.openTransaction(name("gone"), deleted, 60000, txnV2)
 		if !txnV2 {
 			p.addPartitions(name("gone: add what stays"), 3, retained, 0)
@@ -67,13 +69,22 @@ func txnDeletedTopicScenario(s *script) {
 		p.endTxn(name("nothing: abort"), endTxnVersion, false)
 		p.awaitState("CompleteAbort")
 		s.fetchAtEachIsolationLevel(name("nothing"), t)
-		s.send(name("nothing: producers"), 0, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: t, Partitions: []int32{0}}}})
+		s.send(name("nothing: producers"), 0,
+			&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{
+				Topic:      t,
+				Partitions: []int32{0},
+			}}})
 
 		t = s.createTopic(short("offsets"), 1)
 		group := s.scopedName(short("group"))
 		p = s.openTransaction(name("offsets"), retained, 60000, txnV2)
 		if !txnV2 {
-			s.send(name("offsets: add them"), 3, &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.id, ProducerID: p.pid, ProducerEpoch: p.epoch, Group: group})
+			s.send(name("offsets: add them"), 3, &kmsg.AddOffsetsToTxnRequest{
+				TransactionalID: p.id,
+				ProducerID:      p.pid,
+				ProducerEpoch:   p.epoch,
+				Group:           group,
+			})
 		}
 		p.commitOffset(name("offsets: commit them"), endTxnVersion, group, t, nil)
 		s.recreateTopic(short("offsets"), 1)

@@ -27,12 +27,16 @@ func (p *txnProducer) reinitProducerID(step string, version int16, timeoutMs int
 	handleResponse := func(resp kmsg.Response) int16 {
 		r := resp.(*kmsg.InitProducerIDResponse)
 		if r.ErrorCode == 0 {
-			p.pid, p.epoch, p.nextSequence = r.ProducerID, r.ProducerEpoch, map[string]int32{}
+			p.pid = r.ProducerID
+			p.epoch = r.ProducerEpoch
+			p.nextSequence = map[string]int32{}
 		}
 		return r.ErrorCode
 	}
 	if step == "" {
-		p.s.await("producer id of "+p.id, func() bool { return handleResponse(p.s.sendUnrecorded(version, request())) == 0 })
+		p.s.await("producer id of "+p.id, func() bool {
+			return handleResponse(p.s.sendUnrecorded(version, request())) == 0
+		})
 		return
 	}
 	p.s.sendWithRetry(step, version, request, handleResponse)
@@ -111,7 +115,8 @@ func abortedTxnScenario(s *script) {
 			for offset := int64(0); offset < 44; offset += 3 {
 				fetch := s.fetch(11, t, offset)
 				fetch.IsolationLevel = 1
-				fetch.MaxBytes, fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, size
+				fetch.MaxBytes = 1 << 20
+				fetch.Topics[0].Partitions[0].PartitionMaxBytes = size
 				s.send(fmt.Sprintf("interval %s: fetch at %d, %d bytes v11", interval, offset, size), 11, fetch)
 			}
 		}

@@ -42,7 +42,12 @@ func readAllowRules(file string) ([]*allowRule, error) {
 		if len(f) != 3 || strings.TrimSpace(f[2]) == "" {
 			return nil, fmt.Errorf("%s:%d: want \"scenario/step | path | reason\"", file, n)
 		}
-		rules = append(rules, &allowRule{step: strings.TrimSpace(f[0]), path: strings.TrimSpace(f[1]), reason: f[2], line: n})
+		rules = append(rules, &allowRule{
+			step:   strings.TrimSpace(f[0]),
+			path:   strings.TrimSpace(f[1]),
+			reason: f[2],
+			line:   n,
+		})
 	}
 	return rules, nil
 }
@@ -113,7 +118,9 @@ func compareExchange(step string, want, got Exchange, add func(Difference)) {
 		return
 	}
 	if want.NonCanonical != got.NonCanonical {
-		add(Difference{step, "encoding", fmt.Sprintf("loose=%t", want.NonCanonical), fmt.Sprintf("loose=%t", got.NonCanonical)})
+		add(Difference{
+			step, "encoding", fmt.Sprintf("loose=%t", want.NonCanonical), fmt.Sprintf("loose=%t", got.NonCanonical),
+		})
 	}
 	w, g := map[string]string{}, map[string]string{}
 	flattenJSON("", want.Response, w)
@@ -211,8 +218,10 @@ func coverageTable(runs map[string][]Exchange) string {
 	// AddRaftVoter, RemoveRaftVoter and UnregisterController cannot succeed on the single node that
 	// the scenarios use, so package brokertest covers them.
 	for k, test := range map[kv]string{
-		{80, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {80, 1}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks",
-		{81, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks", {94, 0}: "brokertest.TestUnregisterControllerRemovesKafkaRegistration",
+		{80, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks",
+		{80, 1}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks",
+		{81, 0}: "brokertest.TestQuorumGrowsToThreeVotersAndShrinks",
+		{94, 0}: "brokertest.TestUnregisterControllerRemovesKafkaRegistration",
 		// StreamsGroupTopologyDescriptionUpdate succeeds only with a Java plugin.
 		{93, 0}: "wirediff.TestResponsesMatchKafka/streams-validation: topology description",
 	} {
@@ -224,7 +233,8 @@ func coverageTable(runs map[string][]Exchange) string {
 			test = "wirediff.TestConfigVariantsMatchKafka/"
 		}
 		for _, x := range runs[sc.name] {
-			k, w := kv{x.Key, x.Version}, coveringTest{test: test + sc.name + ": " + x.Step}
+			k := kv{x.Key, x.Version}
+			w := coveringTest{test: test + sc.name + ": " + x.Step}
 			switch {
 			case x.Key == 0 && x.Version >= 0 && x.Version < 3 && x.Outcome == "closed":
 				// Produce v0-v2 are advertised but not supported.
@@ -256,5 +266,7 @@ func coverageTable(runs map[string][]Exchange) string {
 }
 
 func (x Exchange) isSupportedVersion() bool {
-	return slices.ContainsFunc(supportedAPIs, func(a apiRange) bool { return a.key == x.Key && x.Version >= a.min && x.Version <= a.max })
+	return slices.ContainsFunc(supportedAPIs, func(a apiRange) bool {
+		return a.key == x.Key && x.Version >= a.min && x.Version <= a.max
+	})
 }

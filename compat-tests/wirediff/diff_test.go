@@ -9,14 +9,27 @@ import (
 
 func TestCompareReportsDifferencesUnlessAllowed(t *testing.T) {
 	want := []Exchange{
-		{Step: "a", Outcome: outcomeResponded, Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 3"}}}},
+		{
+			Step:     "a",
+			Outcome:  outcomeResponded,
+			Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 3"}}},
+		},
 		{Step: "b", Outcome: "closed"},
 		{Step: "c", Outcome: outcomeResponded, Response: map[string]any{"ErrorCode": "Y 1"}},
 	}
 	got := []Exchange{
-		{Step: "a", Outcome: outcomeResponded, Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 4"}}}},
+		{
+			Step:     "a",
+			Outcome:  outcomeResponded,
+			Response: map[string]any{"Topics": []any{map[string]any{"ErrorCode": "X 4"}}},
+		},
 		{Step: "b", Outcome: outcomeResponded},
-		{Step: "c", Outcome: outcomeResponded, NonCanonical: true, Response: map[string]any{"ErrorCode": "Y 1", "ErrorMessage": "more"}},
+		{
+			Step:         "c",
+			Outcome:      outcomeResponded,
+			NonCanonical: true,
+			Response:     map[string]any{"ErrorCode": "Y 1", "ErrorMessage": "more"},
+		},
 		{Step: "d", Outcome: "closed"},
 	}
 	paths := func(ds []Difference) []string {
@@ -27,8 +40,14 @@ func TestCompareReportsDifferencesUnlessAllowed(t *testing.T) {
 		return out
 	}
 	require.Empty(t, compareScenarioRuns("s", want, want, nil))
-	require.Equal(t, []string{"s/a Topics[0].ErrorCode", "s/b outcome", "s/c encoding", "s/c ErrorMessage", "s/d step"}, paths(compareScenarioRuns("s", want, got, nil)))
-	rules := []*allowRule{{step: "s/a", path: "Topics[*].ErrorCode"}, {step: "s/c", path: "*"}, {step: "s/e", path: "*"}}
+	require.Equal(t, []string{
+		"s/a Topics[0].ErrorCode", "s/b outcome", "s/c encoding", "s/c ErrorMessage", "s/d step",
+	}, paths(compareScenarioRuns("s", want, got, nil)))
+	rules := []*allowRule{
+		{step: "s/a", path: "Topics[*].ErrorCode"},
+		{step: "s/c", path: "*"},
+		{step: "s/e", path: "*"},
+	}
 	require.Equal(t, []string{"s/b outcome", "s/d step"}, paths(compareScenarioRuns("s", want, got, rules)))
 	require.True(t, rules[0].used)
 	require.False(t, rules[2].used)
@@ -40,7 +59,8 @@ func TestGlobMatchesEntireString(t *testing.T) {
 		pattern, text string
 		want          bool
 	}{
-		{"a", "a", true}, {"a", "ab", false}, {"a*", "ab", true}, {"*b", "ab", true}, {"*", "", true}, {"a*c*e", "abcde", true},
+		{"a", "a", true}, {"a", "ab", false}, {"a*", "ab", true}, {"*b", "ab", true}, {"*", "", true},
+		{"a*c*e", "abcde", true},
 		{"a*c*e", "abde", false}, {"a*a", "a", false}, {"*[0].x", "T[0].x", true},
 	} {
 		require.Equal(t, c.want, matchGlob(c.pattern, c.text), "%q %q", c.pattern, c.text)
@@ -53,7 +73,9 @@ func TestVolatileFieldsAreMasked(t *testing.T) {
 	resp.ClusterID = kmsg.StringPtr("abc")
 	resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: 1, Host: "h", Port: 999})
 	resp.Topics = []kmsg.MetadataResponseTopic{
-		{Topic: kmsg.StringPtr("s.t"), TopicID: [16]byte{1}, ErrorCode: 3}, {Topic: kmsg.StringPtr("s.a")}, {Topic: kmsg.StringPtr("other.t")},
+		{Topic: kmsg.StringPtr("s.t"), TopicID: [16]byte{1}, ErrorCode: 3},
+		{Topic: kmsg.StringPtr("s.a")},
+		{Topic: kmsg.StringPtr("other.t")},
 	}
 	got := tr.normalize(resp)
 	require.Equal(t, "<cluster>", got["ClusterID"])
@@ -92,13 +114,19 @@ func TestCompareIgnoresOrderOnlyForUnorderedLists(t *testing.T) {
 		return c
 	}
 	exchange := func(resp kmsg.Response) []Exchange {
-		_, xs, err := normalizeExchanges([]Exchange{{Step: "a", Outcome: outcomeResponded, Response: tr.normalize(resp)}})
+		_, xs, err := normalizeExchanges([]Exchange{{
+			Step:     "a",
+			Outcome:  outcomeResponded,
+			Response: tr.normalize(resp),
+		}})
 		require.NoError(t, err)
 		return xs
 	}
 	configs := func(first, second string) []Exchange {
 		resp := kmsg.NewPtrDescribeConfigsResponse()
-		resp.Resources = []kmsg.DescribeConfigsResponseResource{{Configs: []kmsg.DescribeConfigsResponseResourceConfig{config(first, second)}}}
+		resp.Resources = []kmsg.DescribeConfigsResponseResource{{Configs: []kmsg.DescribeConfigsResponseResourceConfig{
+			config(first, second),
+		}}}
 		return exchange(resp)
 	}
 	require.Len(t, compareScenarioRuns("s", configs("1", "2"), configs("2", "1"), nil), 2)

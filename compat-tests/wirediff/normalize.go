@@ -39,16 +39,24 @@ func maskProducerID(id int64) string {
 
 // volatileConfigs lists the configs whose values differ between any two brokers.
 var volatileConfigs = map[string]bool{
-	"log.dirs": true, "log.dir": true, "listeners": true, "advertised.listeners": true, "metadata.log.dir": true,
-	"controller.quorum.bootstrap.servers": true, "controller.quorum.voters": true, "listener.security.protocol.map": true,
-	"controller.listener.names": true,
+	"log.dirs":                            true,
+	"log.dir":                             true,
+	"listeners":                           true,
+	"advertised.listeners":                true,
+	"metadata.log.dir":                    true,
+	"controller.quorum.bootstrap.servers": true,
+	"controller.quorum.voters":            true,
+	"listener.security.protocol.map":      true,
+	"controller.listener.names":           true,
 }
 
 // volatileQuorumFields lists, by struct type, the DescribeQuorum response fields that differ
 // between runs.
 var volatileQuorumFields = map[string][]string{
-	"DescribeQuorumResponseTopicPartition":             {"HighWatermark", "LeaderEpoch"},
-	"DescribeQuorumResponseTopicPartitionReplicaState": {"ReplicaDirectoryID", "LogEndOffset", "LastFetchTimestamp", "LastCaughtUpTimestamp"},
+	"DescribeQuorumResponseTopicPartition": {"HighWatermark", "LeaderEpoch"},
+	"DescribeQuorumResponseTopicPartitionReplicaState": {
+		"ReplicaDirectoryID", "LogEndOffset", "LastFetchTimestamp", "LastCaughtUpTimestamp",
+	},
 }
 
 // normalizer converts a response to maps, lists and strings. It omits fields with default values,
@@ -178,7 +186,8 @@ var clusterAuthErrorPattern = regexp.MustCompile(`^Request Request\(.* needs [A-
 
 // unreachableVoterPattern matches Kafka's two errors for an unreachable voter; the message changes
 // after the first attempt.
-var unreachableVoterPattern = regexp.MustCompile(`^Aborted add voter operation for|^New voter .* is not ready to receive requests$`)
+var unreachableVoterPattern = regexp.MustCompile(
+	`^Aborted add voter operation for|^New voter .* is not ready to receive requests$`)
 
 // voterDirectoryPattern matches the random directory ID in Kafka's description of the voter set.
 var voterDirectoryPattern = regexp.MustCompile(`(set of voters \[ReplicaKey\(id=\d+, directoryId=)[A-Za-z0-9_-]{22}`)
@@ -217,7 +226,9 @@ func (t *normalizer) normalizeInt(name string, n int64) any {
 		return fmt.Sprintf("<in %d min>", time.Until(time.UnixMilli(n)).Round(time.Minute)/time.Minute)
 	case name == "FinalizedFeaturesEpoch" && n >= 0:
 		return "<epoch>"
-	case (name == "LogAppendTime" || name == "Timestamp" || name == "LogAppendTimeMs" || name == "LastTimestamp" || name == "StartTimestamp" || name == "IssueTimestamp") && n >= minBrokerTimestamp:
+	case (name == "LogAppendTime" || name == "Timestamp" || name == "LogAppendTimeMs" || name == "LastTimestamp" ||
+		name == "StartTimestamp" || name == "IssueTimestamp") &&
+		n >= minBrokerTimestamp:
 		return "<now>"
 	}
 	return strconv.FormatInt(n, 10)
@@ -316,20 +327,26 @@ func (t *normalizer) sortKey(list string, e reflect.Value) (string, bool) {
 		return x.Topic, strings.HasPrefix(x.Topic, t.prefix)
 	case kmsg.ListConfigResourcesResponseConfigResource:
 		kind := kmsg.ConfigResourceType(x.Type)
-		inScope := kind == kmsg.ConfigResourceTypeBroker || kind == kmsg.ConfigResourceTypeBrokerLogger || strings.HasPrefix(x.Name, t.prefix)
+		inScope := kind == kmsg.ConfigResourceTypeBroker ||
+			kind == kmsg.ConfigResourceTypeBrokerLogger ||
+			strings.HasPrefix(x.Name, t.prefix)
 		return kind.String() + x.Name, inScope
 	case kmsg.ListGroupsResponseGroup:
 		return x.Group, strings.HasPrefix(x.Group, t.prefix)
 	case kmsg.DescribeLogDirsResponseDirTopic:
 		return x.Topic, strings.HasPrefix(x.Topic, t.prefix)
 	case kmsg.DescribeClientQuotasResponseEntry:
-		return entityKey(x.Entity, func(e kmsg.DescribeClientQuotasResponseEntryEntity) (string, *string) { return e.Type, e.Name }), true
+		return entityKey(x.Entity, func(e kmsg.DescribeClientQuotasResponseEntryEntity) (string, *string) {
+			return e.Type, e.Name
+		}), true
 	case kmsg.DescribeDelegationTokenResponseTokenDetail:
 		return fmt.Sprintf("%s %v %d", x.PrincipalName, x.Renewers, x.MaxTimestamp-x.IssueTimestamp), true
 	case kmsg.DescribeClientQuotasResponseEntryValue:
 		return x.Key, true
 	case kmsg.AlterClientQuotasResponseEntry:
-		return entityKey(x.Entity, func(e kmsg.AlterClientQuotasResponseEntryEntity) (string, *string) { return e.Type, e.Name }), true
+		return entityKey(x.Entity, func(e kmsg.AlterClientQuotasResponseEntryEntity) (string, *string) {
+			return e.Type, e.Name
+		}), true
 	}
 	if list == "SubscribedTopics" {
 		return e.String(), true

@@ -147,7 +147,8 @@ func decodeResponse(payload []byte, key, version int16, correlationID int32) (km
 		payload = payload[1:]
 	}
 	if err := resp.ReadFrom(payload); err != nil {
-		return nil, false, fmt.Errorf("failed to decode response for API key %d version %d: %w (%x)", key, version, err, payload)
+		return nil, false, fmt.Errorf("failed to decode response for API key %d version %d: %w (%x)",
+			key, version, err, payload)
 	}
 	return resp, string(resp.AppendTo(nil)) == string(payload), nil
 }

@@ -8,10 +8,17 @@ type apiRange struct{ key, min, max int16 }
 // supportedAPIs lists the APIs that the corpus covers. Other entries of ApiVersions responses are
 // ignored.
 var supportedAPIs = []apiRange{
-	{0, 3, 13}, {1, 4, 18}, {2, 1, 11}, {3, 0, 13}, {8, 2, 10}, {9, 1, 10}, {10, 0, 6}, {11, 0, 9}, {12, 0, 4}, {13, 0, 5},
-	{14, 0, 5}, {15, 0, 6}, {16, 0, 5}, {17, 0, 1}, {36, 0, 2}, {50, 0, 0}, {51, 0, 0}, {42, 0, 3}, {47, 0, 0}, {18, 0, 5}, {19, 2, 7}, {20, 1, 6}, {21, 0, 2}, {22, 0, 5},
-	{23, 2, 4}, {24, 0, 5}, {25, 0, 4}, {26, 0, 5}, {27, 1, 2}, {28, 0, 6}, {29, 1, 3}, {30, 1, 3}, {31, 1, 3}, {32, 1, 4}, {33, 0, 2}, {34, 1, 2}, {35, 1, 5}, {37, 0, 3}, {38, 1, 3}, {39, 1, 2}, {40, 1, 2}, {41, 1, 3}, {43, 0, 2}, {44, 0, 1}, {45, 0, 1}, {46, 0, 0}, {48, 0, 1}, {49, 0, 1}, {55, 0, 2}, {57, 0, 2}, {60, 0, 2}, {61, 0, 0}, {64, 0, 0}, {65, 0, 0}, {66, 0, 2}, {68, 0, 1}, {69, 0, 1}, {74, 0, 1}, {75, 0, 0}, {80, 0, 1}, {81, 0, 0}, {94, 0, 0},
-	{76, 1, 1}, {77, 1, 1}, {78, 1, 2}, {79, 1, 2}, {83, 0, 0}, {84, 0, 0}, {85, 0, 1}, {86, 0, 0}, {87, 0, 1}, {90, 0, 1}, {91, 0, 0}, {92, 0, 0},
+	{0, 3, 13}, {1, 4, 18}, {2, 1, 11}, {3, 0, 13}, {8, 2, 10}, {9, 1, 10}, {10, 0, 6}, {11, 0, 9}, {12, 0, 4},
+	{13, 0, 5},
+	{14, 0, 5}, {15, 0, 6}, {16, 0, 5}, {17, 0, 1}, {36, 0, 2}, {50, 0, 0}, {51, 0, 0}, {42, 0, 3}, {47, 0, 0},
+	{18, 0, 5}, {19, 2, 7}, {20, 1, 6}, {21, 0, 2}, {22, 0, 5},
+	{23, 2, 4}, {24, 0, 5}, {25, 0, 4}, {26, 0, 5}, {27, 1, 2}, {28, 0, 6}, {29, 1, 3}, {30, 1, 3}, {31, 1, 3},
+	{32, 1, 4}, {33, 0, 2}, {34, 1, 2}, {35, 1, 5}, {37, 0, 3}, {38, 1, 3}, {39, 1, 2}, {40, 1, 2}, {41, 1, 3},
+	{43, 0, 2}, {44, 0, 1}, {45, 0, 1}, {46, 0, 0}, {48, 0, 1}, {49, 0, 1}, {55, 0, 2}, {57, 0, 2}, {60, 0, 2},
+	{61, 0, 0}, {64, 0, 0}, {65, 0, 0}, {66, 0, 2}, {68, 0, 1}, {69, 0, 1}, {74, 0, 1}, {75, 0, 0}, {80, 0, 1},
+	{81, 0, 0}, {94, 0, 0},
+	{76, 1, 1}, {77, 1, 1}, {78, 1, 2}, {79, 1, 2}, {83, 0, 0}, {84, 0, 0}, {85, 0, 1}, {86, 0, 0}, {87, 0, 1},
+	{90, 0, 1}, {91, 0, 0}, {92, 0, 0},
 	{71, 0, 0}, {72, 0, 0}, {88, 0, 1}, {89, 0, 1}, {93, 0, 0},
 }
 
@@ -33,10 +40,13 @@ func metadata(names ...string) *kmsg.MetadataRequest {
 
 func createTopic(name string, partitions int32, configs ...string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, 1
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = 1
 	for i := 0; i < len(configs); i += 2 {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name, c.Value = configs[i], kmsg.StringPtr(configs[i+1])
+		c.Name = configs[i]
+		c.Value = kmsg.StringPtr(configs[i+1])
 		t.Configs = append(t.Configs, c)
 	}
 	return t
@@ -56,7 +66,8 @@ func topicWithAssignment(name string, replicas ...[]int32) kmsg.CreateTopicsRequ
 
 func createTopics(topics ...kmsg.CreateTopicsRequestTopic) *kmsg.CreateTopicsRequest {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.TimeoutMillis = topics, adminTimeoutMs
+	req.Topics = topics
+	req.TimeoutMillis = adminTimeoutMs
 	return req
 }
 
@@ -67,7 +78,8 @@ func deleteTopics(names ...string) *kmsg.DeleteTopicsRequest {
 	for _, name := range names {
 		t := kmsg.NewDeleteTopicsRequestTopic()
 		t.Topic = kmsg.StringPtr(name)
-		req.TopicNames, req.Topics = append(req.TopicNames, name), append(req.Topics, t)
+		req.TopicNames = append(req.TopicNames, name)
+		req.Topics = append(req.Topics, t)
 	}
 	return req
 }
@@ -85,7 +97,8 @@ func deleteTopicIDs(ids ...[16]byte) *kmsg.DeleteTopicsRequest {
 
 func createPartitions(topics ...kmsg.CreatePartitionsRequestTopic) *kmsg.CreatePartitionsRequest {
 	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.Topics, req.TimeoutMillis = topics, adminTimeoutMs
+	req.Topics = topics
+	req.TimeoutMillis = adminTimeoutMs
 	return req
 }
 
@@ -102,9 +115,13 @@ func newPartitions(name string, count int32, replicas ...[]int32) kmsg.CreatePar
 	return t
 }
 
-func describeConfigs(synonyms, documentation bool, resources ...kmsg.DescribeConfigsRequestResource) *kmsg.DescribeConfigsRequest {
+func describeConfigs(
+	synonyms, documentation bool, resources ...kmsg.DescribeConfigsRequestResource,
+) *kmsg.DescribeConfigsRequest {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources, req.IncludeSynonyms, req.IncludeDocumentation = resources, synonyms, documentation
+	req.Resources = resources
+	req.IncludeSynonyms = synonyms
+	req.IncludeDocumentation = documentation
 	return req
 }
 
@@ -112,7 +129,9 @@ func describeConfigs(synonyms, documentation bool, resources ...kmsg.DescribeCon
 // empty.
 func configResource(kind kmsg.ConfigResourceType, name string, keys ...string) kmsg.DescribeConfigsRequestResource {
 	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.ConfigNames = kind, name, keys
+	r.ResourceType = kind
+	r.ResourceName = name
+	r.ConfigNames = keys
 	return r
 }
 
@@ -127,7 +146,8 @@ func alterConfigs(kind kmsg.ConfigResourceType, name string, configs ...string) 
 	r.ResourceType, r.ResourceName = kind, name
 	for i := 0; i < len(configs); i += 2 {
 		c := kmsg.NewAlterConfigsRequestResourceConfig()
-		c.Name, c.Value = configs[i], kmsg.StringPtr(configs[i+1])
+		c.Name = configs[i]
+		c.Value = kmsg.StringPtr(configs[i+1])
 		r.Configs = append(r.Configs, c)
 	}
 	req.Resources = append(req.Resources, r)
@@ -142,7 +162,9 @@ const (
 )
 
 // configOp returns one IncrementalAlterConfigs operation. A nil value encodes as null.
-func configOp(kind kmsg.IncrementalAlterConfigOp, name string, value any) kmsg.IncrementalAlterConfigsRequestResourceConfig {
+func configOp(
+	kind kmsg.IncrementalAlterConfigOp, name string, value any,
+) kmsg.IncrementalAlterConfigsRequestResourceConfig {
 	c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
 	c.Op, c.Name = kind, name
 	if text, ok := value.(string); ok {
@@ -151,17 +173,23 @@ func configOp(kind kmsg.IncrementalAlterConfigOp, name string, value any) kmsg.I
 	return c
 }
 
-func incrementalAlterConfigs(kind kmsg.ConfigResourceType, name string, ops ...kmsg.IncrementalAlterConfigsRequestResourceConfig) *kmsg.IncrementalAlterConfigsRequest {
+func incrementalAlterConfigs(
+	kind kmsg.ConfigResourceType, name string, ops ...kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.Configs = kind, name, ops
+	r.ResourceType = kind
+	r.ResourceName = name
+	r.Configs = ops
 	req.Resources = append(req.Resources, r)
 	return req
 }
 
 func listOffsetsPartition(partition int32, timestamp int64) kmsg.ListOffsetsRequestTopicPartition {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
-	p.Partition, p.Timestamp, p.CurrentLeaderEpoch = partition, timestamp, -1
+	p.Partition = partition
+	p.Timestamp = timestamp
+	p.CurrentLeaderEpoch = -1
 	return p
 }
 
@@ -179,7 +207,10 @@ func listOffsets(topic string, timestamp int64) *kmsg.ListOffsetsRequest {
 // fetch returns a sessionless Fetch request for partition 0 with no wait time.
 func (s *script) fetch(version int16, topic string, offset int64) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = -1, 0, 1, 1<<20
+	req.ReplicaID = -1
+	req.MaxWaitMillis = 0
+	req.MinBytes = 1
+	req.MaxBytes = 1 << 20
 	req.SessionEpoch = -1
 	if version >= 15 {
 		req.ReplicaState.ID = -1
@@ -188,7 +219,9 @@ func (s *script) fetch(version int16, topic string, offset int64) *kmsg.FetchReq
 	return req
 }
 
-func (s *script) fetchTopic(version int16, topic string, partitions ...kmsg.FetchRequestTopicPartition) kmsg.FetchRequestTopic {
+func (s *script) fetchTopic(
+	version int16, topic string, partitions ...kmsg.FetchRequestTopicPartition,
+) kmsg.FetchRequestTopic {
 	t := kmsg.NewFetchRequestTopic()
 	if t.Topic, t.Partitions = topic, partitions; version >= 13 {
 		t.TopicID = s.topicID(topic)
@@ -198,8 +231,12 @@ func (s *script) fetchTopic(version int16, topic string, partitions ...kmsg.Fetc
 
 func fetchPartition(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
-	p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset = -1, -1, -1
+	p.Partition = partition
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = 1 << 20
+	p.CurrentLeaderEpoch = -1
+	p.LastFetchedEpoch = -1
+	p.LogStartOffset = -1
 	return p
 }
 
@@ -211,7 +248,8 @@ func offsetForLeaderEpoch(topic string, current, epoch int32) *kmsg.OffsetForLea
 	t := kmsg.NewOffsetForLeaderEpochRequestTopic()
 	t.Topic = topic
 	p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.LeaderEpoch = current, epoch
+	p.CurrentLeaderEpoch = current
+	p.LeaderEpoch = epoch
 	t.Partitions = append(t.Partitions, p)
 	req.Topics = append(req.Topics, t)
 	return req

@@ -58,7 +58,13 @@ func runScenario(sc scenario, addr string) (out []Exchange, err error) {
 		return nil, err
 	}
 	s := &script{name: sc.name, client: rawClient{addr: addr}}
-	s.normalizer = normalizer{topicNames: map[[16]byte]string{}, members: map[string]int{}, port: int32(port), prefix: sc.name + ".", apiKeys: map[int16]bool{}}
+	s.normalizer = normalizer{
+		topicNames: map[[16]byte]string{},
+		members:    map[string]int{},
+		port:       int32(port),
+		prefix:     sc.name + ".",
+		apiKeys:    map[int16]bool{},
+	}
 	for _, api := range supportedAPIs {
 		s.normalizer.apiKeys[api.key] = true
 	}
@@ -69,7 +75,8 @@ func runScenario(sc scenario, addr string) (out []Exchange, err error) {
 			if !ok {
 				panic(r)
 			}
-			out, err = s.exchanges, fmt.Errorf("scenario %s: %w", sc.name, f.err)
+			out = s.exchanges
+			err = fmt.Errorf("scenario %s: %w", sc.name, f.err)
 		}
 	}()
 	sc.run(s)
@@ -95,7 +102,8 @@ func (s *script) sendRaw(step string, key, version int16, bytes []byte) kmsg.Res
 	case err != nil:
 		x.Outcome = err.Error()
 	default:
-		x.Outcome, x.NonCanonical = outcomeResponded, !exact
+		x.Outcome = outcomeResponded
+		x.NonCanonical = !exact
 		s.registerIDs(resp)
 		x.Response = s.normalizer.normalize(resp)
 	}
@@ -127,7 +135,10 @@ func (s *script) roundTrip(key, version int16, bytes []byte) (kmsg.Response, boo
 func (s *script) sendRawBody(step string, key, version int16, flexible bool, body []byte) {
 	s.client.correlationID++
 	id := clientID
-	s.sendRaw(step, key, version, encodeFrame(append(encodeHeader(key, version, s.client.correlationID, &id, flexible), body...)))
+	s.sendRaw(
+		step, key, version,
+		encodeFrame(append(encodeHeader(key, version, s.client.correlationID, &id, flexible), body...)),
+	)
 }
 
 // sendWithoutAck sends an acks=0 request and records whether the connection remains usable.
@@ -266,7 +277,9 @@ func (s *script) awaitTopicDeleted(name string) {
 // awaitConfig waits until DescribeConfigs returns the given value for a topic config.
 func (s *script) awaitConfig(topic, key, value string) {
 	s.await("config "+key+"="+value+" of "+topic, func() bool {
-		resp := s.sendUnrecorded(4, describeConfigs(false, false, topicResource(topic, key))).(*kmsg.DescribeConfigsResponse)
+		resp := s.sendUnrecorded(
+			4, describeConfigs(false, false, topicResource(topic, key)),
+		).(*kmsg.DescribeConfigsResponse)
 		for _, c := range resp.Resources[0].Configs {
 			if c.Name == key && c.Value != nil && *c.Value == value {
 				return true

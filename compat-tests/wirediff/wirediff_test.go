@@ -13,22 +13,33 @@ import (
 )
 
 var (
-	recordAddr = flag.String("record", "", "host:port of an empty Apache Kafka configured with baseProperties; records its responses in testdata")
+	recordAddr = flag.String("record", "",
+		"host:port of an empty Apache Kafka configured with baseProperties; records its responses in testdata")
 	verifyAddr = flag.String("verify", "", "like -record, but compares the responses with testdata")
 )
 
-var recordVariant = flag.String("variant", "", "with -record or -verify, run only this config variant; Kafka must have its properties")
+var recordVariant = flag.String("variant", "",
+	"with -record or -verify, run only this config variant; Kafka must have its properties")
 
 const coverageFile = "../driven.tsv"
 
 // baseProperties apply to both brokers. They remove rebalance delays, keep retention from deleting
 // the corpus records (dated 2023), and make Kafka check transaction timeouts more often than every
 // 10 s.
-var baseProperties = []string{"group.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0", "group.consumer.heartbeat.interval.ms=5000", "log.initial.task.delay.ms=3600000", "log.retention.check.interval.ms=3600000", "transaction.abort.timed.out.transaction.cleanup.interval.ms=100"}
+var baseProperties = []string{
+	"group.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0",
+	"group.consumer.heartbeat.interval.ms=5000", "log.initial.task.delay.ms=3600000",
+	"log.retention.check.interval.ms=3600000", "transaction.abort.timed.out.transaction.cleanup.interval.ms=100",
+}
 
 // runScenarios runs each scenario as a subtest against the broker at addr and passes the result to
 // check.
-func runScenarios(t *testing.T, addr string, scenarios []scenario, check func(t *testing.T, name string, file []byte, got []Exchange)) {
+func runScenarios(
+	t *testing.T,
+	addr string,
+	scenarios []scenario,
+	check func(t *testing.T, name string, file []byte, got []Exchange),
+) {
 	for _, sc := range scenarios {
 		t.Run(sc.name, func(t *testing.T) {
 			xs, err := runScenario(sc, addr)

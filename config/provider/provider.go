@@ -91,7 +91,11 @@ func IsRemote(class string) bool {
 // MissingRestriction returns the name of the parameter that would limit a local provider, if the
 // provider can read every file or environment variable. Otherwise it returns "".
 func MissingRestriction(class string, params map[string]string) string {
-	param := map[string]string{FileClass: allowedPathsParam, DirectoryClass: allowedPathsParam, EnvVarClass: allowlistPatternParam}[class]
+	param := map[string]string{
+		FileClass:      allowedPathsParam,
+		DirectoryClass: allowedPathsParam,
+		EnvVarClass:    allowlistPatternParam,
+	}[class]
 	if params[param] != "" {
 		return ""
 	}
@@ -102,7 +106,8 @@ func MissingRestriction(class string, params map[string]string) string {
 func rejectUnknownParams(params map[string]string, supported ...string) error {
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		if !slices.Contains(supported, name) {
-			return fmt.Errorf("unknown parameter %q; this provider supports only %s", name, strings.Join(supported, ", "))
+			return fmt.Errorf("unknown parameter %q; this provider supports only %s",
+				name, strings.Join(supported, ", "))
 		}
 	}
 	return nil

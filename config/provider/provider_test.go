@@ -30,7 +30,10 @@ func TestAllowedFileStaysAllowedAfterSymlinkSwap(t *testing.T) {
 		require.NoError(t, os.Rename(dir+"/tmp", dir+"/file"))
 	}
 	swap("v1")
-	p, err := New(FileClass, Options{Params: map[string]string{allowedPathsParam: dir + "/file"}, ParseProperties: parseSingleProperty})
+	p, err := New(FileClass, Options{
+		Params:          map[string]string{allowedPathsParam: dir + "/file"},
+		ParseProperties: parseSingleProperty,
+	})
 	require.NoError(t, err)
 	swap("v2")
 	got, err := get(t, p, dir+"/file", "key")
@@ -63,7 +66,10 @@ func TestFileAndDirectoryProvidersEnforceAllowedPaths(t *testing.T) {
 		{DirectoryClass, outside, "file", "", "not allowed"},
 		{DirectoryClass, allowed, "../secrets-other/file", "", "invalid directory reference"},
 	} {
-		p, err := New(tc.class, Options{Params: map[string]string{allowedPathsParam: allowed}, ParseProperties: parseSingleProperty})
+		p, err := New(tc.class, Options{
+			Params:          map[string]string{allowedPathsParam: allowed},
+			ParseProperties: parseSingleProperty,
+		})
 		require.NoError(t, err)
 		got, err := get(t, p, tc.path, tc.key)
 		require.Equal(t, tc.want, got, "%+v: %v", tc, err)
@@ -74,7 +80,10 @@ func TestFileAndDirectoryProvidersEnforceAllowedPaths(t *testing.T) {
 }
 
 func TestEnvProviderAllowlistMatchesFullName(t *testing.T) {
-	p, err := New(EnvVarClass, Options{Params: map[string]string{allowlistPatternParam: "A|B"}, Environ: []string{"A=1", "A=2", "AB=3"}})
+	p, err := New(EnvVarClass, Options{
+		Params:  map[string]string{allowlistPatternParam: "A|B"},
+		Environ: []string{"A=1", "A=2", "AB=3"},
+	})
 	require.NoError(t, err)
 	got, err := get(t, p, "", "A")
 	require.NoError(t, err)

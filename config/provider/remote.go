@@ -83,7 +83,9 @@ type remoteProvider struct {
 // addition to the common ones.
 func newRemoteProvider(s store, opts Options, storeParams ...string) (*remoteProvider, error) {
 	params := opts.Params
-	if err := rejectUnknownParams(params, append(storeParams, urlParam, timeoutParam, caParam, certificateParam, keyParam)...); err != nil {
+	if err := rejectUnknownParams(params, append(
+		storeParams, urlParam, timeoutParam, caParam, certificateParam, keyParam,
+	)...); err != nil {
 		return nil, err
 	}
 	for name, value := range params {
@@ -234,7 +236,8 @@ func (p *remoteProvider) newClient() (*http.Client, error) {
 	return &http.Client{
 		Transport: &http.Transport{TLSClientConfig: c, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10},
 		CheckRedirect: func(next *http.Request, via []*http.Request) error {
-			if origin := via[0].URL; next.URL.Scheme != origin.Scheme || next.URL.Host != origin.Host || len(via) > maxRedirects {
+			origin := via[0].URL
+			if next.URL.Scheme != origin.Scheme || next.URL.Host != origin.Host || len(via) > maxRedirects {
 				return http.ErrUseLastResponse
 			}
 			return nil
@@ -275,7 +278,8 @@ func (e statusError) Error() string {
 func (s server) send(ctx context.Context, r request) ([]byte, error) {
 	target, method := *s.base, http.MethodGet
 	if target.RawQuery = r.query; r.path != "" {
-		target.Path, target.RawPath = strings.TrimSuffix(target.Path, "/")+"/"+strings.TrimPrefix(r.path, "/"), ""
+		target.Path = strings.TrimSuffix(target.Path, "/") + "/" + strings.TrimPrefix(r.path, "/")
+		target.RawPath = ""
 	}
 	if r.body != nil {
 		method = http.MethodPost
@@ -291,7 +295,9 @@ func (s server) send(ctx context.Context, r request) ([]byte, error) {
 	}
 	resp, err := s.client.Do(req)
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return nil, fmt.Errorf("server closed the connection without a response (%w); check that it serves %s on this port", sanitizeTransportError(err), target.Scheme)
+		return nil, fmt.Errorf(
+			"server closed the connection without a response (%w); check that it serves %s on this port",
+			sanitizeTransportError(err), target.Scheme)
 	}
 	if err != nil {
 		return nil, sanitizeTransportError(err)

@@ -67,15 +67,23 @@ func TestRemoteProvidersSendPathAndCredentials(t *testing.T) {
 		params                         []string
 		wantHeader                     map[string]string
 	}{
-		{HTTPClass, "/a b?id=1", "/base/a%20b?id=1", "key=7", []string{"token.file=" + secret}, map[string]string{"Authorization": "Bearer s3cret"}},
-		{HTTPClass, "", "/base", "key=7", []string{"username=u", "password.file=" + secret}, map[string]string{"Authorization": "Basic dTpzM2NyZXQ="}},
+		{
+			HTTPClass, "/a b?id=1", "/base/a%20b?id=1", "key=7", []string{"token.file=" + secret},
+			map[string]string{"Authorization": "Bearer s3cret"},
+		},
+		{
+			HTTPClass, "", "/base", "key=7", []string{"username=u", "password.file=" + secret},
+			map[string]string{"Authorization": "Basic dTpzM2NyZXQ="},
+		},
 		{
 			ConsulClass, "a/b?recurse", "/base/v1/kv/a/b%3Frecurse?raw&consistent", "key=7",
-			[]string{"token.file=" + secret, "namespace=n"}, map[string]string{"X-Consul-Token": "s3cret", "X-Consul-Namespace": "n"},
+			[]string{"token.file=" + secret, "namespace=n"},
+			map[string]string{"X-Consul-Token": "s3cret", "X-Consul-Namespace": "n"},
 		},
 		{
 			VaultClass, "secret/a/b", "/base/v1/secret/data/a/b", `{"data":{"data":{"key":"7"}}}`,
-			[]string{"token.file=" + secret, "namespace=n"}, map[string]string{"X-Vault-Token": "s3cret", "X-Vault-Namespace": "n"},
+			[]string{"token.file=" + secret, "namespace=n"},
+			map[string]string{"X-Vault-Token": "s3cret", "X-Vault-Namespace": "n"},
 		},
 		{VaultClass, "a", "/base/v1/team/kv/data/a", `{"data":{"data":{"key":7}}}`, []string{"mount=team/kv"}, nil},
 	} {
@@ -226,7 +234,9 @@ func TestRemoteProviderClosesConnectionOfAbandonedHandshake(t *testing.T) {
 }
 
 func TestRemoteProviderVerifiesServerAndPresentsClientCertificate(t *testing.T) {
-	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "key=7") }))
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "key=7")
+	}))
 	s.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MinVersion: tls.VersionTLS12}
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()
@@ -235,11 +245,14 @@ func TestRemoteProviderVerifiesServerAndPresentsClientCertificate(t *testing.T) 
 	require.NoError(t, err)
 	key := writeFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})))
 	cert := writeFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})))
-	params := []string{"url=" + s.URL, "ssl.ca.location=" + cert, "ssl.certificate.location=" + cert, "ssl.key.location=" + key}
+	params := []string{
+		"url=" + s.URL, "ssl.ca.location=" + cert, "ssl.certificate.location=" + cert, "ssl.key.location=" + key,
+	}
 	requireValue(t, "7", mustRemote(t, HTTPClass, params...), "")
 	_, err = mustRemote(t, HTTPClass, params[:2]...).Document(t.Context(), "")
 	require.ErrorIs(t, err, ErrRemote)
-	_, err = mustRemote(t, HTTPClass, params[0], "ssl.certificate.location="+cert, "ssl.key.location="+key).Document(t.Context(), "")
+	_, err = mustRemote(t, HTTPClass, params[0], "ssl.certificate.location="+cert, "ssl.key.location="+key).
+		Document(t.Context(), "")
 	require.ErrorContains(t, err, "failed to verify certificate")
 }
 

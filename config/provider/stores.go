@@ -31,7 +31,12 @@ func (httpStore) fetch(ctx context.Context, s server, path string) ([]byte, erro
 	} else if password != "" {
 		authorization = "Basic " + base64.StdEncoding.EncodeToString([]byte(s.params[usernameParam]+":"+password))
 	}
-	return s.send(ctx, request{path: path, query: query, isRaw: true, header: map[string]string{"Authorization": authorization}})
+	return s.send(ctx, request{
+		path:   path,
+		query:  query,
+		isRaw:  true,
+		header: map[string]string{"Authorization": authorization},
+	})
 }
 
 // consulStore reads a key of Consul's KV store with a consistent read.
@@ -61,7 +66,8 @@ func (e *etcdStore) fetch(ctx context.Context, s server, path string) ([]byte, e
 	if token := e.token.Load(); token != nil {
 		// etcd responds with 401 to an expired token, and with 400 to a JWT that predates a change of
 		// the users or roles.
-		if data, err := e.readKey(ctx, s, path, *token); !errors.Is(err, errDenied) && !errors.Is(err, statusError(http.StatusBadRequest)) {
+		if data, err := e.readKey(ctx, s, path, *token); !errors.Is(err, errDenied) &&
+			!errors.Is(err, statusError(http.StatusBadRequest)) {
 			return data, err
 		}
 	}
@@ -72,8 +78,12 @@ func (e *etcdStore) fetch(ctx context.Context, s server, path string) ([]byte, e
 	var resp struct {
 		Token string `json:"token"`
 	}
-	if err := callEtcd(ctx, s, "v3/auth/authenticate", "", map[string]string{"name": s.params[usernameParam], "password": password}, &resp); err != nil {
-		return nil, fmt.Errorf("authentication failed (check %s and %s, and that etcd has authentication enabled): %w", usernameParam, passwordFileParam, err)
+	if err := callEtcd(ctx, s, "v3/auth/authenticate", "", map[string]string{
+		"name":     s.params[usernameParam],
+		"password": password,
+	}, &resp); err != nil {
+		return nil, fmt.Errorf("authentication failed (check %s and %s, and that etcd has authentication enabled): %w",
+			usernameParam, passwordFileParam, err)
 	}
 	e.token.Store(&resp.Token)
 	return e.readKey(ctx, s, path, resp.Token)
@@ -88,7 +98,8 @@ func (*etcdStore) readKey(ctx context.Context, s server, key, token string) ([]b
 	}
 	switch err := callEtcd(ctx, s, "v3/kv/range", token, map[string][]byte{"key": []byte(key)}, &resp); {
 	case token == "" && errors.Is(err, statusError(http.StatusBadRequest)):
-		return nil, fmt.Errorf("%w; if etcd requires authentication, set %s and %s", err, usernameParam, passwordFileParam)
+		return nil, fmt.Errorf("%w; if etcd requires authentication, set %s and %s",
+			err, usernameParam, passwordFileParam)
 	case err != nil:
 		return nil, err
 	case resp.Header == nil:
@@ -104,7 +115,11 @@ func callEtcd(ctx context.Context, s server, path, token string, req, resp any) 
 	if err != nil {
 		return err
 	}
-	body, err = s.send(ctx, request{path: path, body: body, header: map[string]string{"Authorization": token, "Content-Type": "application/json"}})
+	body, err = s.send(ctx, request{
+		path:   path,
+		body:   body,
+		header: map[string]string{"Authorization": token, "Content-Type": "application/json"},
+	})
 	switch {
 	case errors.Is(err, errNotFound):
 		return errors.New("etcd's v3 JSON gateway was not found; check url and etcd's --enable-grpc-gateway")
@@ -122,13 +137,18 @@ func (vaultStore) fetch(ctx context.Context, s server, path string) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	mount, secret := strings.Trim(s.params[mountParam], "/"), strings.TrimPrefix(path, "/")
+	mount := strings.Trim(s.params[mountParam], "/")
+	secret := strings.TrimPrefix(path, "/")
 	if mount == "" {
 		mount, secret, _ = strings.Cut(secret, "/")
 	}
 	body, err := s.send(ctx, request{
-		path:   "v1/" + mount + "/data/" + secret,
-		header: map[string]string{"X-Vault-Token": token, "X-Vault-Namespace": s.params[namespaceParam], "X-Vault-Request": "true"},
+		path: "v1/" + mount + "/data/" + secret,
+		header: map[string]string{
+			"X-Vault-Token":     token,
+			"X-Vault-Namespace": s.params[namespaceParam],
+			"X-Vault-Request":   "true",
+		},
 	})
 	if errors.Is(err, errNotFound) {
 		return nil, fmt.Errorf("%w (MOUNT/SECRET of a KV version 2 engine, without data/)", err)
@@ -174,7 +194,9 @@ func (p vaultProvider) Document(ctx context.Context, path string) ([]byte, error
 	}
 	fields, err := parseVaultSecret(data)
 	if err != nil || len(fields) != 1 {
-		return nil, remoteError{fmt.Errorf("the secret has %d fields; store a document as the only field of its secret", len(fields))}
+		return nil, remoteError{
+			fmt.Errorf("the secret has %d fields; store a document as the only field of its secret", len(fields)),
+		}
 	}
 	if data, err = rejectEmpty([]byte(slices.Collect(maps.Values(fields))[0]), nil); err != nil {
 		return nil, remoteError{err}

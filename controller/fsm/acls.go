@@ -29,7 +29,9 @@ const (
 
 // createACLs handles CreateAcls. Each creation succeeds or fails independently, and an ACL that
 // already exists is not added again.
-func (m *Machine) createACLs(v View, req *kmsg.CreateACLsRequest) (records []metadata.Record, _ *kmsg.CreateACLsResponse) {
+func (m *Machine) createACLs(
+	v View, req *kmsg.CreateACLsRequest,
+) (records []metadata.Record, _ *kmsg.CreateACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	resp.Results = []kmsg.CreateACLsResponseResult{}
 	resourceNames := map[string]bool{}
@@ -79,18 +81,26 @@ func validateACL(image *metadata.Image, c *kmsg.CreateACLsRequestCreation) *apiE
 		return invalid("Invalid empty resource name")
 	case c.ResourceType < kmsg.ACLResourceTypeTopic || c.ResourceType > kmsg.ACLResourceTypeUser:
 		return invalid("Invalid resourceType UNKNOWN")
-	case c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && c.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
+	case c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral &&
+		c.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
 		return invalid("Invalid patternType UNKNOWN")
 	case !isValidACLOperation(c.Operation):
 		return invalid("Invalid operation UNKNOWN")
 	case !isValidACLPermission(c.PermissionType):
 		return invalid("Invalid permissionType UNKNOWN")
 	case !strings.Contains(c.Principal, ":"):
-		return invalid("Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", c.Principal)
+		return invalid(
+			"Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)",
+			c.Principal)
 	case c.Host == "":
 		return invalid("Host pattern cannot be null or empty")
 	case strings.Contains(c.Host, "/") && image.MetadataVersion() < minMetadataVersionForCIDR:
-		return protocol.NewAPIError(kerr.UnsupportedVersion, "CIDR hosts require metadata.version 4.4-IV1 (%d); the cluster has %d.", minMetadataVersionForCIDR, image.MetadataVersion())
+		return protocol.NewAPIError(
+			kerr.UnsupportedVersion,
+			"CIDR hosts require metadata.version 4.4-IV1 (%d); the cluster has %d.",
+			minMetadataVersionForCIDR,
+			image.MetadataVersion(),
+		)
 	case strings.Contains(c.Host, "/"):
 		if reason := validateCIDR(c.Host); reason != "" {
 			return invalid("Invalid CIDR notation '%s': %s", c.Host, reason)
@@ -131,7 +141,9 @@ func validateCIDR(network string) string {
 
 // deleteACLs handles DeleteAcls. An ACL that matches several filters is listed in each filter's
 // result.
-func (m *Machine) deleteACLs(v View, req *kmsg.DeleteACLsRequest) (records []metadata.Record, _ *kmsg.DeleteACLsResponse) {
+func (m *Machine) deleteACLs(
+	v View, req *kmsg.DeleteACLsRequest,
+) (records []metadata.Record, _ *kmsg.DeleteACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = []kmsg.DeleteACLsResponseResult{}
 	removed, matches := map[metadata.UUID]bool{}, 0
@@ -180,7 +192,9 @@ func (m *Machine) deleteACLs(v View, req *kmsg.DeleteACLsRequest) (records []met
 		text := fmt.Sprintf("The filters match more than %d ACLs. Delete them in smaller batches.", maxACLsPerRequest)
 		for i := range resp.Results {
 			resp.Results[i] = kmsg.DeleteACLsResponseResult{
-				ErrorCode: kerr.InvalidRequest.Code, ErrorMessage: &text, MatchingACLs: []kmsg.DeleteACLsResponseResultMatchingACL{},
+				ErrorCode:    kerr.InvalidRequest.Code,
+				ErrorMessage: &text,
+				MatchingACLs: []kmsg.DeleteACLsResponseResultMatchingACL{},
 			}
 		}
 		return nil, resp
@@ -191,9 +205,11 @@ func (m *Machine) deleteACLs(v View, req *kmsg.DeleteACLsRequest) (records []met
 func validateACLFilter(f *kmsg.DeleteACLsRequestFilter) *apiError {
 	inRange := func(code, maxCode int8) bool { return code >= 1 && code <= maxCode }
 	switch {
-	case !inRange(int8(f.ResourceType), int8(kmsg.ACLResourceTypeUser)), !inRange(int8(f.ResourcePatternType), metadata.PatternPrefixed):
+	case !inRange(int8(f.ResourceType), int8(kmsg.ACLResourceTypeUser)),
+		!inRange(int8(f.ResourcePatternType), metadata.PatternPrefixed):
 		return protocol.NewAPIError(kerr.InvalidRequest, "Unknown patternFilter.")
-	case !inRange(int8(f.Operation), int8(maxACLOperation)), !inRange(int8(f.PermissionType), int8(kmsg.ACLPermissionTypeAllow)):
+	case !inRange(int8(f.Operation), int8(maxACLOperation)),
+		!inRange(int8(f.PermissionType), int8(kmsg.ACLPermissionTypeAllow)):
 		return protocol.NewAPIError(kerr.InvalidRequest, "Unknown entryFilter.")
 	}
 	return nil
@@ -201,7 +217,12 @@ func validateACLFilter(f *kmsg.DeleteACLsRequestFilter) *apiError {
 
 func toMatchingACL(e *metadata.AccessControlEntryRecord) kmsg.DeleteACLsResponseResultMatchingACL {
 	return kmsg.DeleteACLsResponseResultMatchingACL{
-		ResourceType: kmsg.ACLResourceType(e.ResourceType), ResourceName: e.ResourceName, ResourcePatternType: kmsg.ACLResourcePatternType(e.PatternType),
-		Principal: e.Principal, Host: e.Host, Operation: kmsg.ACLOperation(e.Operation), PermissionType: kmsg.ACLPermissionType(e.PermissionType),
+		ResourceType:        kmsg.ACLResourceType(e.ResourceType),
+		ResourceName:        e.ResourceName,
+		ResourcePatternType: kmsg.ACLResourcePatternType(e.PatternType),
+		Principal:           e.Principal,
+		Host:                e.Host,
+		Operation:           kmsg.ACLOperation(e.Operation),
+		PermissionType:      kmsg.ACLPermissionType(e.PermissionType),
 	}
 }

@@ -30,7 +30,9 @@ import (
 
 // alterPartition handles the ISR changes that partition leaders propose (KIP-497). The response has
 // each partition's new state or an error code.
-func (m *Machine) alterPartition(v View, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
+func (m *Machine) alterPartition(
+	v View, req *kmsg.AlterPartitionRequest,
+) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
 	if _, err := registeredBroker(v.Image, req.BrokerID, req.BrokerEpoch); err != nil {
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
@@ -57,8 +59,11 @@ func (m *Machine) alterPartition(v View, req *kmsg.AlterPartitionRequest) ([]met
 				if change != nil {
 					after = after.WithChange(change)
 				}
-				result.LeaderID, result.LeaderEpoch, result.PartitionEpoch = after.Leader, after.LeaderEpoch, after.PartitionEpoch
-				result.ISR, result.LeaderRecoveryState = after.ISR, after.LeaderRecoveryState
+				result.LeaderID = after.Leader
+				result.LeaderEpoch = after.LeaderEpoch
+				result.PartitionEpoch = after.PartitionEpoch
+				result.ISR = after.ISR
+				result.LeaderRecoveryState = after.LeaderRecoveryState
 			}
 			topicResp.Partitions = append(topicResp.Partitions, result)
 		}
@@ -69,7 +74,9 @@ func (m *Machine) alterPartition(v View, req *kmsg.AlterPartitionRequest) ([]met
 
 // alterISR handles the ISR change of one partition. It returns both a record and NEW_LEADER_ELECTED
 // if the change moves leadership away from the requesting broker.
-func alterISR(v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPartition, request *kmsg.AlterPartitionRequest) (*metadata.PartitionChangeRecord, *kerr.Error) {
+func alterISR(
+	v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPartition, request *kmsg.AlterPartitionRequest,
+) (*metadata.PartitionChangeRecord, *kerr.Error) {
 	if t == nil {
 		return nil, kerr.UnknownTopicID
 	}
@@ -82,7 +89,8 @@ func alterISR(v View, t *metadata.Topic, req *kmsg.AlterPartitionRequestTopicPar
 		return nil, code
 	}
 	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
-	c.target.ISR, c.target.LeaderRecoveryState = make([]int32, len(newISR)), req.LeaderRecoveryState
+	c.target.ISR = make([]int32, len(newISR))
+	c.target.LeaderRecoveryState = req.LeaderRecoveryState
 	for i, w := range newISR {
 		c.target.ISR[i] = w.BrokerID
 	}
@@ -108,12 +116,15 @@ func proposedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPart
 
 // validateISRChange applies the checks of Kafka's
 // ReplicationControlManager.validateAlterPartitionData, in the same order.
-func validateISRChange(image *metadata.Image, p *metadata.Partition, req *kmsg.AlterPartitionRequestTopicPartition, request *kmsg.AlterPartitionRequest,
+func validateISRChange(image *metadata.Image, p *metadata.Partition, req *kmsg.AlterPartitionRequestTopicPartition,
+	request *kmsg.AlterPartitionRequest,
 	newISR []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
 ) *kerr.Error {
 	recovering := req.LeaderRecoveryState == LeaderRecovering
 	inNewISR := func(id int32) bool {
-		return slices.ContainsFunc(newISR, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool { return w.BrokerID == id })
+		return slices.ContainsFunc(newISR, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
+			return w.BrokerID == id
+		})
 	}
 	switch {
 	case req.LeaderEpoch > p.LeaderEpoch || req.PartitionEpoch > p.PartitionEpoch:
@@ -127,7 +138,8 @@ func validateISRChange(image *metadata.Image, p *metadata.Partition, req *kmsg.A
 	case slices.ContainsFunc(newISR, func(w kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool {
 		return !slices.Contains(p.Replicas, w.BrokerID)
 	}),
-		!inNewISR(p.Leader), hasDuplicateReplica(newISR), recovering && len(newISR) > 1, recovering && p.LeaderRecoveryState != LeaderRecovering:
+		!inNewISR(p.Leader), hasDuplicateReplica(newISR), recovering && len(newISR) > 1,
+		recovering && p.LeaderRecoveryState != LeaderRecovering:
 		return kerr.InvalidRequest
 	}
 	for _, w := range newISR {

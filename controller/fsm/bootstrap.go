@@ -23,11 +23,16 @@ func DefaultFeatures() []metadata.Record {
 // that Kafka's controller writes. If the records enable eligible leader replicas, it also sets the
 // cluster-level min.insync.replicas to minISR.
 func BootstrapTransaction(records []metadata.Record, minISR int32) []metadata.Record {
-	name, value := "Bootstrap records", strconv.Itoa(int(minISR))
+	name := "Bootstrap records"
+	value := strconv.Itoa(int(minISR))
 	out := append([]metadata.Record{&metadata.BeginTransactionRecord{Name: &name}}, records...)
 	for _, r := range records {
 		if f, ok := r.(*metadata.FeatureLevelRecord); ok && f.Name == FeatureELR && f.FeatureLevel > 0 {
-			out = append(out, &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: configMinISR, Value: &value})
+			out = append(out, &metadata.ConfigRecord{
+				ResourceType: metadata.ResourceBroker,
+				Name:         configMinISR,
+				Value:        &value,
+			})
 		}
 	}
 	return append(out, &metadata.EndTransactionRecord{})

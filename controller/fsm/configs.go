@@ -26,14 +26,17 @@ const maxConfigValueBytes = 32767
 // incrementalAlterConfigs handles IncrementalAlterConfigs. Each resource succeeds or fails
 // independently. Package handlers checks for duplicates, null values and invalid broker configs
 // before it forwards the request.
-func (m *Machine) incrementalAlterConfigs(v View, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
+func (m *Machine) incrementalAlterConfigs(
+	v View, req *kmsg.IncrementalAlterConfigsRequest,
+) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	var records []metadata.Record
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		resource := metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}
 		result := kmsg.NewIncrementalAlterConfigsResponseResource()
-		result.ResourceType, result.ResourceName = r.ResourceType, r.ResourceName
+		result.ResourceType = r.ResourceType
+		result.ResourceName = r.ResourceName
 		next, touched, apiErr := applyConfigOps(v, resource, r.Configs)
 		if apiErr == nil {
 			var newRecords []metadata.Record
@@ -66,11 +69,13 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 				touched = append(touched, c.Name)
 			}
 		}
-		if old, ok := v.Image.Configs(resource)[configMinISR]; ok && isClusterDefault(resource) && elrEnabled(v.Image) && next[configMinISR] == "" {
+		old, ok := v.Image.Configs(resource)[configMinISR]
+		if ok && isClusterDefault(resource) && elrEnabled(v.Image) && next[configMinISR] == "" {
 			next[configMinISR] = old // ELR requires a cluster-level min.insync.replicas
 		}
 		result := kmsg.NewAlterConfigsResponseResource()
-		result.ResourceType, result.ResourceName = r.ResourceType, r.ResourceName
+		result.ResourceType = r.ResourceType
+		result.ResourceName = r.ResourceName
 		apiErr := retainMirrorConfigs(v.Image, resource, next)
 		if apiErr == nil {
 			var newRecords []metadata.Record
@@ -112,7 +117,9 @@ func applyConfigOps(v View, resource metadata.Resource, ops []kmsg.IncrementalAl
 		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
 			def := config.Lookup(configScope(resource.Type), op.Name)
 			if def == nil || def.Type != config.List {
-				return nil, nil, protocol.NewAPIError(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", op.Op, op.Name)
+				return nil, nil, protocol.NewAPIError(
+					kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", op.Op, op.Name,
+				)
 			}
 			current, ok := next[op.Name]
 			if !ok {
@@ -145,7 +152,9 @@ func configScope(resourceType int8) config.Scope {
 // alterResourceConfigs validates a resource's complete new config set and returns the records that
 // apply it. Touched broker configs are written even if unchanged, which makes the broker reload its
 // keystores.
-func alterResourceConfigs(v View, resource metadata.Resource, next map[string]string, touched []string) ([]metadata.Record, *apiError) {
+func alterResourceConfigs(
+	v View, resource metadata.Resource, next map[string]string, touched []string,
+) ([]metadata.Record, *apiError) {
 	if r := validateConfigResource(resource); r != nil {
 		return nil, r
 	}
@@ -168,7 +177,12 @@ func alterResourceConfigs(v View, resource metadata.Resource, next map[string]st
 	if resource.Type == metadata.ResourceBroker {
 		for _, name := range touched {
 			if old, had := current[name]; had && next[name] == old {
-				records = append(records, &metadata.ConfigRecord{ResourceType: resource.Type, ResourceName: resource.Name, Name: name, Value: &old})
+				records = append(records, &metadata.ConfigRecord{
+					ResourceType: resource.Type,
+					ResourceName: resource.Name,
+					Name:         name,
+					Value:        &old,
+				})
 			}
 		}
 	}
@@ -196,7 +210,8 @@ func preserveELR(image *metadata.Image, change []metadata.Record) []metadata.Rec
 		return change // the active controller will reject these records
 	}
 	for _, t := range topicsWithClearedELR(after, change) {
-		before, newMinISR := image.TopicByID(t.ID), minISR(after, t.Name)
+		before := image.TopicByID(t.ID)
+		newMinISR := minISR(after, t.Name)
 		for i := range t.Partitions {
 			p := &before.Partitions[i]
 			if p.PartitionEpoch != t.Partitions[i].PartitionEpoch && len(p.ISR) < min(newMinISR, len(p.Replicas)) {
@@ -294,10 +309,14 @@ func validateMinISRChange(image *metadata.Image, r metadata.Resource, current, n
 		return nil
 	}
 	if r.Name != "" {
-		return protocol.NewAPIError(kerr.InvalidConfig, "Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+		return protocol.NewAPIError(
+			kerr.InvalidConfig, "Broker-level min.insync.replicas cannot be altered while ELR is enabled.",
+		)
 	}
 	if next[configMinISR] == "" {
-		return protocol.NewAPIError(kerr.InvalidConfig, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
+		return protocol.NewAPIError(
+			kerr.InvalidConfig, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
+		)
 	}
 	return nil
 }
@@ -306,7 +325,11 @@ func validateMinISRChange(image *metadata.Image, r metadata.Resource, current, n
 func validateConfigs(v View, r metadata.Resource, next map[string]string) *apiError {
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		if len(next[name]) > maxConfigValueBytes {
-			return protocol.NewAPIError(kerr.InvalidConfig, "The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", maxConfigValueBytes)
+			return protocol.NewAPIError(
+				kerr.InvalidConfig,
+				"The configuration value cannot be added because it exceeds the maximum value size of %d bytes.",
+				maxConfigValueBytes,
+			)
 		}
 	}
 	var err error

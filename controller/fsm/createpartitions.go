@@ -10,7 +10,9 @@ import (
 
 // createPartitions handles CreatePartitions. Rejected topics generate no records; the records of
 // the accepted topics form one batch.
-func (m *Machine) createPartitions(v View, req *kmsg.CreatePartitionsRequest) ([]metadata.Record, *kmsg.CreatePartitionsResponse) {
+func (m *Machine) createPartitions(
+	v View, req *kmsg.CreatePartitionsRequest,
+) ([]metadata.Record, *kmsg.CreatePartitionsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
 	var records []metadata.Record
@@ -31,7 +33,9 @@ func (m *Machine) createPartitions(v View, req *kmsg.CreatePartitionsRequest) ([
 	return records, resp
 }
 
-func (m *Machine) addPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, limit int) ([]metadata.Record, *apiError) {
+func (m *Machine) addPartitions(
+	v View, t *kmsg.CreatePartitionsRequestTopic, limit int,
+) ([]metadata.Record, *apiError) {
 	topic := v.Image.TopicByName(t.Topic)
 	if topic == nil {
 		return nil, &apiError{Code: kerr.UnknownTopicOrPartition}
@@ -41,15 +45,21 @@ func (m *Machine) addPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, li
 	case int(t.Count) == current:
 		return nil, protocol.NewAPIError(kerr.InvalidPartitions, "Topic already has %d partition(s).", current)
 	case int(t.Count) < current:
-		return nil, protocol.NewAPIError(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, current, t.Count)
+		return nil, protocol.NewAPIError(
+			kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic,
+			current, t.Count,
+		)
 	}
 	additional := int(t.Count) - current
 	if t.Assignment != nil && len(t.Assignment) != additional {
 		return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment,
-			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", additional, len(t.Assignment))
+			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", additional,
+			len(t.Assignment))
 	}
 	if additional > limit {
-		return nil, protocol.NewAPIError(kerr.PolicyViolation, "Excessively large number of additional partitions per request.")
+		return nil, protocol.NewAPIError(
+			kerr.PolicyViolation, "Excessively large number of additional partitions per request.",
+		)
 	}
 	if r := v.chargeMutationQuota(additional); r != nil {
 		return nil, r
@@ -70,7 +80,9 @@ func (m *Machine) addPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, li
 
 // assignAdditionalPartitions returns the replicas of each added partition, keeping the topic's
 // replication factor.
-func (m *Machine) assignAdditionalPartitions(v View, t *kmsg.CreatePartitionsRequestTopic, topic *metadata.Topic, additional int) ([][]int32, *apiError) {
+func (m *Machine) assignAdditionalPartitions(
+	v View, t *kmsg.CreatePartitionsRequestTopic, topic *metadata.Topic, additional int,
+) ([][]int32, *apiError) {
 	factor := len(topic.Partitions[0].Replicas)
 	if t.Assignment == nil {
 		return m.placePartitions(v.Image, additional, factor)

@@ -26,11 +26,13 @@ type apiError = protocol.APIError
 func (m *Machine) createTopics(v View, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	resp.Topics = []kmsg.CreateTopicsResponseTopic{}
-	requestErr, configs := checkPartitionLimit(v, req.Topics), &topicConfigDescriber{values: v.Config}
+	requestErr := checkPartitionLimit(v, req.Topics)
+	configs := &topicConfigDescriber{values: v.Config}
 	var records []metadata.Record
 	for i := range req.Topics {
 		result := kmsg.NewCreateTopicsResponseTopic()
-		result.Topic, result.Configs = req.Topics[i].Topic, []kmsg.CreateTopicsResponseTopicConfig{}
+		result.Topic = req.Topics[i].Topic
+		result.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		apiErr := requestErr
 		if apiErr == nil {
 			var newRecords []metadata.Record
@@ -96,7 +98,8 @@ func (m *Machine) createTopic(
 		records = append(records, newPartitionRecord(v.Image, id, int32(p), replicas))
 	}
 	result.TopicID = id
-	result.NumPartitions, result.ReplicationFactor = int32(len(assignments)), int16(len(assignments[0]))
+	result.NumPartitions = int32(len(assignments))
+	result.ReplicationFactor = int16(len(assignments[0]))
 	result.Configs = describer.describe(configs)
 	return records, nil
 }
@@ -115,7 +118,11 @@ func (c *topicConfigDescriber) describe(configs map[string]string) []kmsg.Create
 	entries := c.values.DescribeCreatedTopic(configs)
 	out := make([]kmsg.CreateTopicsResponseTopicConfig, len(entries))
 	for i, e := range entries {
-		out[i].Name, out[i].Value, out[i].ReadOnly, out[i].Source, out[i].IsSensitive = e.Name, e.Value, e.ReadOnly, int8(e.Source), e.Sensitive
+		out[i].Name = e.Name
+		out[i].Value = e.Value
+		out[i].ReadOnly = e.ReadOnly
+		out[i].Source = int8(e.Source)
+		out[i].IsSensitive = e.Sensitive
 	}
 	if len(configs) == 0 {
 		c.defaults = out
@@ -133,7 +140,9 @@ func validateNewTopicName(image *metadata.Image, name string) *apiError {
 		return protocol.NewAPIError(kerr.InvalidTopicException, "Topic name is invalid: %s", reason)
 	}
 	if other, found := image.CollidingTopic(name); found {
-		return protocol.NewAPIError(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, other)
+		return protocol.NewAPIError(
+			kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, other,
+		)
 	}
 	return nil
 }
@@ -158,7 +167,9 @@ func invalidTopicNameReason(name string) string {
 }
 
 // newTopicConfigs validates the configs of a new topic and returns them with their ConfigRecords.
-func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[string]string, records []metadata.Record, r *apiError) {
+func newTopicConfigs(
+	v View, t *kmsg.CreateTopicsRequestTopic,
+) (configs map[string]string, records []metadata.Record, r *apiError) {
 	configs = make(map[string]string, len(t.Configs))
 	var null []string
 	for _, c := range t.Configs {
@@ -169,9 +180,13 @@ func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[stri
 		configs[c.Name] = *c.Value
 	}
 	if len(null) > 0 {
-		return nil, nil, protocol.NewAPIError(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","))
+		return nil, nil, protocol.NewAPIError(
+			kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","),
+		)
 	}
-	return configs, diffConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs), validateTopicConfigs(v, configs)
+	return configs, diffConfigs(
+		metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, nil, configs,
+	), validateTopicConfigs(v, configs)
 }
 
 // assignReplicas returns the replicas of each partition of a new topic, from the request's manual
@@ -179,17 +194,27 @@ func newTopicConfigs(v View, t *kmsg.CreateTopicsRequestTopic) (configs map[stri
 func (m *Machine) assignReplicas(v View, t *kmsg.CreateTopicsRequestTopic) ([][]int32, *apiError) {
 	switch {
 	case len(t.ReplicaAssignment) > 0 && t.ReplicationFactor != -1:
-		return nil, protocol.NewAPIError(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
+		return nil, protocol.NewAPIError(
+			kerr.InvalidRequest,
+			"A manual partition assignment was specified, but replication factor was not set to -1.",
+		)
 	case len(t.ReplicaAssignment) > 0 && t.NumPartitions != -1:
-		return nil, protocol.NewAPIError(kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
+		return nil, protocol.NewAPIError(
+			kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.",
+		)
 	case len(t.ReplicaAssignment) > 0:
 		return parseManualAssignment(v.Image, t.ReplicaAssignment)
 	case t.ReplicationFactor < -1 || t.ReplicationFactor == 0:
-		return nil, protocol.NewAPIError(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return nil, protocol.NewAPIError(
+			kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.",
+		)
 	case t.NumPartitions < -1 || t.NumPartitions == 0:
-		return nil, protocol.NewAPIError(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return nil, protocol.NewAPIError(
+			kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.",
+		)
 	}
-	partitions, replicas := t.NumPartitions, t.ReplicationFactor
+	partitions := t.NumPartitions
+	replicas := t.ReplicationFactor
 	if partitions == -1 {
 		partitions = config.Get(v.Config, config.NumPartitions)
 	}
@@ -203,21 +228,32 @@ func (m *Machine) assignReplicas(v View, t *kmsg.CreateTopicsRequestTopic) ([][]
 // if there are too few usable brokers.
 func (m *Machine) placePartitions(image *metadata.Image, partitions, replicas int) ([][]int32, *apiError) {
 	assignments, problem := placeReplicas(image, m.rng, partitions, replicas)
-	if problem == "" && slices.ContainsFunc(assignments, func(replicas []int32) bool { return len(activeReplicas(image, replicas)) == 0 }) {
+	if problem == "" &&
+		slices.ContainsFunc(assignments, func(replicas []int32) bool {
+			return len(activeReplicas(image, replicas)) == 0
+		}) {
 		problem = "All brokers are currently fenced or in controlled shutdown."
 	}
 	if problem != "" {
-		return nil, protocol.NewAPIError(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", replicas, problem)
+		return nil, protocol.NewAPIError(
+			kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", replicas, problem,
+		)
 	}
 	return assignments, nil
 }
 
-func parseManualAssignment(image *metadata.Image, requested []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, *apiError) {
+func parseManualAssignment(
+	image *metadata.Image, requested []kmsg.CreateTopicsRequestTopicReplicaAssignment,
+) ([][]int32, *apiError) {
 	byPartition := map[int32][]int32{}
 	factor := -1
 	for _, a := range requested {
 		if _, duplicate := byPartition[a.Partition]; duplicate {
-			return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
+			return nil, protocol.NewAPIError(
+				kerr.InvalidReplicaAssignment,
+				"Found multiple manual partition assignments for partition %d",
+				a.Partition,
+			)
 		}
 		if r := validateManualAssignment(image, a.Partition, a.Replicas, factor); r != nil {
 			return nil, r
@@ -229,7 +265,9 @@ func parseManualAssignment(image *metadata.Image, requested []kmsg.CreateTopicsR
 	for i := range out {
 		replicas, ok := byPartition[int32(i)]
 		if !ok {
-			return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
+			return nil, protocol.NewAPIError(
+				kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence",
+			)
 		}
 		out[i] = replicas
 	}
@@ -243,8 +281,9 @@ func validateManualAssignment(image *metadata.Image, partition int32, replicas [
 		return r
 	}
 	if len(activeReplicas(image, replicas)) == 0 {
-		return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "All brokers specified in the manual partition assignment for partition %d "+
-			"are fenced or in controlled shutdown.", partition)
+		return protocol.NewAPIError(kerr.InvalidReplicaAssignment,
+			"All brokers specified in the manual partition assignment for partition %d "+
+				"are fenced or in controlled shutdown.", partition)
 	}
 	return nil
 }
@@ -254,24 +293,39 @@ func validateManualAssignment(image *metadata.Image, partition int32, replicas [
 // any replication factor.
 func validateReplicas(image *metadata.Image, replicas []int32, factor int) *apiError {
 	if len(replicas) == 0 {
-		return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
+		return protocol.NewAPIError(
+			kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.",
+		)
 	}
 	sorted := slices.Sorted(slices.Values(replicas))
 	for i, id := range sorted {
 		b := image.Broker(id)
 		if b == nil {
-			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
+			return protocol.NewAPIError(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but no such broker is registered.",
+				id,
+			)
 		}
 		if isFullyCordoned(b) {
-			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but all its log directories are cordoned.", id)
+			return protocol.NewAPIError(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but all its log directories are cordoned.",
+				id,
+			)
 		}
 		if i > 0 && sorted[i-1] == id {
-			return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
+			return protocol.NewAPIError(
+				kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes the broker %d more than once.",
+				id,
+			)
 		}
 	}
 	if factor >= 0 && len(replicas) != factor {
-		return protocol.NewAPIError(kerr.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), "+
-			"but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), factor)
+		return protocol.NewAPIError(kerr.InvalidReplicaAssignment,
+			"The manual partition assignment includes a partition with %d replica(s), "+
+				"but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), factor)
 	}
 	return nil
 }
@@ -282,15 +336,23 @@ func activeReplicas(image *metadata.Image, replicas []int32) []int32 {
 
 // newPartitionRecord returns the record for a new partition. The active replicas form the ISR, and
 // the first of them is the leader.
-func newPartitionRecord(image *metadata.Image, topic metadata.UUID, id int32, replicas []int32) *metadata.PartitionRecord {
+func newPartitionRecord(
+	image *metadata.Image, topic metadata.UUID, id int32, replicas []int32,
+) *metadata.PartitionRecord {
 	isr := activeReplicas(image, replicas)
 	dirs := make([]metadata.UUID, len(replicas))
 	for i, r := range replicas {
 		dirs[i] = defaultLogDir(image, r)
 	}
 	return &metadata.PartitionRecord{
-		PartitionID: id, TopicID: topic, Replicas: replicas, ISR: isr, RemovingReplicas: []int32{}, AddingReplicas: []int32{},
-		Leader: isr[0], Directories: dirs,
+		PartitionID:      id,
+		TopicID:          topic,
+		Replicas:         replicas,
+		ISR:              isr,
+		RemovingReplicas: []int32{},
+		AddingReplicas:   []int32{},
+		Leader:           isr[0],
+		Directories:      dirs,
 	}
 }
 

@@ -28,7 +28,8 @@ const (
 // TokenOwner returns the principal ("User:alice") that will own a new delegation token: the owner
 // in the request, or else the requester.
 func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string {
-	name, kind := req.OwnerPrincipalName, req.OwnerPrincipalType
+	name := req.OwnerPrincipalName
+	kind := req.OwnerPrincipalType
 	if name == nil || *name == "" {
 		return requester
 	}
@@ -40,7 +41,9 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string
 
 // createDelegationToken handles CreateDelegationToken. If the owner is not the requester, package
 // handlers has already authorized the request.
-func (m *Machine) createDelegationToken(v View, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
+func (m *Machine) createDelegationToken(
+	v View, req *kmsg.CreateDelegationTokenRequest,
+) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
 	owner := TokenOwner(req, v.Caller.Principal)
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(owner, ":")
@@ -69,14 +72,20 @@ func (m *Machine) createDelegationToken(v View, req *kmsg.CreateDelegationTokenR
 	token.TokenID = m.newID().String()
 	token.IssueTimestamp = v.WallTime.UnixMilli()
 	token.MaxTimestamp = token.IssueTimestamp + lifetime
-	token.ExpirationTimestamp = min(token.MaxTimestamp, token.IssueTimestamp+config.Get(v.Config, config.DelegationTokenExpiryTimeMs).Milliseconds())
-	resp.IssueTimestamp, resp.MaxTimestamp, resp.ExpiryTimestamp = token.IssueTimestamp, token.MaxTimestamp, token.ExpirationTimestamp
+	token.ExpirationTimestamp = min(
+		token.MaxTimestamp,
+		token.IssueTimestamp+config.Get(v.Config, config.DelegationTokenExpiryTimeMs).Milliseconds(),
+	)
+	resp.IssueTimestamp = token.IssueTimestamp
+	resp.MaxTimestamp = token.MaxTimestamp
+	resp.ExpiryTimestamp = token.ExpirationTimestamp
 	resp.TokenID, resp.HMAC = token.TokenID, metadata.TokenHMAC(string(secret), token.TokenID)
 	return []metadata.Record{token}, resp
 }
 
 func (v View) withinTokenLimits(token *metadata.DelegationTokenRecord) bool {
-	nameBytes, count := len(token.Owner)+len(token.Requester), 0
+	nameBytes := len(token.Owner) + len(token.Requester)
+	count := 0
 	for _, renewer := range token.Renewers {
 		nameBytes += len(renewer)
 	}
@@ -89,7 +98,9 @@ func (v View) withinTokenLimits(token *metadata.DelegationTokenRecord) bool {
 }
 
 // renewDelegationToken extends a token's expiry time, up to its maximum lifetime.
-func (*Machine) renewDelegationToken(v View, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
+func (*Machine) renewDelegationToken(
+	v View, req *kmsg.RenewDelegationTokenRequest,
+) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	token, apiErr := v.authorizedToken()
 	if apiErr == nil && tokenExpired(token, v.WallTime) {
@@ -107,7 +118,9 @@ func (*Machine) renewDelegationToken(v View, req *kmsg.RenewDelegationTokenReque
 }
 
 // expireDelegationToken sets a token's expiry time, or deletes the token if the period is negative.
-func (*Machine) expireDelegationToken(v View, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
+func (*Machine) expireDelegationToken(
+	v View, req *kmsg.ExpireDelegationTokenRequest,
+) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	token, apiErr := v.authorizedToken()
 	switch {
@@ -123,7 +136,9 @@ func (*Machine) expireDelegationToken(v View, req *kmsg.ExpireDelegationTokenReq
 		return nil, resp
 	}
 	remaining := token.MaxTimestamp - v.WallTime.UnixMilli()
-	return setTokenExpiry(token, v.WallTime.UnixMilli()+min(remaining, req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp
+	return setTokenExpiry(
+		token, v.WallTime.UnixMilli()+min(remaining, req.ExpiryPeriodMillis), &resp.ExpiryTimestamp,
+	), resp
 }
 
 // authorizedToken returns the token that the request refers to, if the caller is its owner or a

@@ -30,7 +30,12 @@ func TestCreateDelegationTokenEnforcesLimits(t *testing.T) {
 
 	var tokens []metadata.Record
 	for i := range maxTokensPerRequester {
-		tokens = append(tokens, &metadata.DelegationTokenRecord{TokenID: strconv.Itoa(i), Owner: "User:a", Requester: "User:a", Renewers: []string{}})
+		tokens = append(tokens, &metadata.DelegationTokenRecord{
+			TokenID:   strconv.Itoa(i),
+			Owner:     "User:a",
+			Requester: "User:a",
+			Renewers:  []string{},
+		})
 	}
 	s.apply(t, tokens)
 	require.Equal(t, kerr.PolicyViolation.Code, create("b"))

@@ -16,10 +16,13 @@ func (m *Machine) deleteTopics(v View, req *kmsg.DeleteTopicsRequest) ([]metadat
 	deleted := map[metadata.UUID]bool{}
 	for _, t := range topicsToDelete(req) {
 		result := kmsg.NewDeleteTopicsResponseTopic()
-		result.Topic, result.TopicID = t.Topic, t.TopicID
+		result.Topic = t.Topic
+		result.TopicID = t.TopicID
 		topic, apiErr := findTopic(v.Image, t)
 		if apiErr == nil && deleted[topic.ID] {
-			apiErr = protocol.NewAPIError(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
+			apiErr = protocol.NewAPIError(
+				kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.",
+			)
 		}
 		if apiErr == nil {
 			apiErr = v.chargeMutationQuota(len(topic.Partitions))
@@ -28,7 +31,8 @@ func (m *Machine) deleteTopics(v View, req *kmsg.DeleteTopicsRequest) ([]metadat
 			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		} else {
 			deleted[topic.ID] = true
-			result.Topic, result.TopicID = &topic.Name, topic.ID
+			result.Topic = &topic.Name
+			result.TopicID = topic.ID
 			records = append(records, &metadata.RemoveTopicRecord{TopicID: topic.ID})
 		}
 		resp.Topics = append(resp.Topics, result)

@@ -17,11 +17,16 @@ const uncleanElection = 1
 
 // electLeaders handles ElectLeaders. A null topic list selects all partitions; the response then
 // omits partitions that need no election.
-func (m *Machine) electLeaders(v View, req *kmsg.ElectLeadersRequest) (records []metadata.Record, _ *kmsg.ElectLeadersResponse) {
+func (m *Machine) electLeaders(
+	v View, req *kmsg.ElectLeadersRequest,
+) (records []metadata.Record, _ *kmsg.ElectLeadersResponse) {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	resp.Topics = []kmsg.ElectLeadersResponseTopic{}
 	elect := func(name string, t *metadata.Topic, partitions []int32) {
-		topicResp := kmsg.ElectLeadersResponseTopic{Topic: name, Partitions: []kmsg.ElectLeadersResponseTopicPartition{}}
+		topicResp := kmsg.ElectLeadersResponseTopic{
+			Topic:      name,
+			Partitions: []kmsg.ElectLeadersResponseTopicPartition{},
+		}
 		for _, p := range partitions {
 			change, apiErr := electLeader(v, name, t, p, req.ElectionType == uncleanElection)
 			records = appendPartitionChange(records, change)
@@ -54,7 +59,9 @@ func allPartitions(t *metadata.Topic) []int32 {
 	return all
 }
 
-func electLeader(v View, name string, t *metadata.Topic, partition int32, unclean bool) (*metadata.PartitionChangeRecord, *apiError) {
+func electLeader(
+	v View, name string, t *metadata.Topic, partition int32, unclean bool,
+) (*metadata.PartitionChangeRecord, *apiError) {
 	switch {
 	case t == nil:
 		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "No such topic as %s", truncateTopicName(name))
@@ -70,7 +77,9 @@ func electLeader(v View, name string, t *metadata.Topic, partition int32, unclea
 	errUnavailable := protocol.NewAPIError(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	if unclean {
 		c.election = electUnclean
-		errUnavailable = protocol.NewAPIError(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
+		errUnavailable = protocol.NewAPIError(
+			kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.",
+		)
 	}
 	if change := c.buildRecord(); change != nil {
 		return change, nil

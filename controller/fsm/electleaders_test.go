@@ -24,7 +24,10 @@ func TestPartitionErrorsTruncateLongTopicName(t *testing.T) {
 	})
 	t.Run("reassignments", func(t *testing.T) {
 		_, resp := s.machine.alterPartitionReassignments(s.view(), &kmsg.AlterPartitionAssignmentsRequest{
-			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}}},
+			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
+				Topic:      name,
+				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}},
+			}},
 		})
 		result := resp.Topics[0].Partitions[0]
 		require.Equal(t, kerr.UnknownTopicOrPartition.Code, result.ErrorCode)

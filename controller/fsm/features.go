@@ -22,7 +22,9 @@ const (
 // updateFeatures handles UpdateFeatures, applying all updates or none. Successful v0 and v1
 // responses have a result per feature. kraft.version is stored in control records, which are
 // returned through View.ControlRecords.
-func (m *Machine) updateFeatures(v View, req *kmsg.UpdateFeaturesRequest) (records []metadata.Record, _ *kmsg.UpdateFeaturesResponse) {
+func (m *Machine) updateFeatures(
+	v View, req *kmsg.UpdateFeaturesRequest,
+) (records []metadata.Record, _ *kmsg.UpdateFeaturesResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	resp.Results = []kmsg.UpdateFeaturesResponseResult{}
 	for i, u := range req.FeatureUpdates {
@@ -38,7 +40,9 @@ func (m *Machine) updateFeatures(v View, req *kmsg.UpdateFeaturesRequest) (recor
 		}
 		if r := m.validateFeatureUpdate(v.Image, u); r != nil {
 			text := "The update failed for all features since the following feature had an error: " + r.Text
-			resp.ErrorCode, resp.ErrorMessage, resp.Results = r.Code.Code, &text, nil
+			resp.ErrorCode = r.Code.Code
+			resp.ErrorMessage = &text
+			resp.Results = nil
 			*v.ControlRecords = nil // Discard an earlier kraft.version update.
 			return nil, resp
 		}
@@ -65,7 +69,13 @@ func (m *Machine) updateFeatures(v View, req *kmsg.UpdateFeaturesRequest) (recor
 // every registered broker must support the new level.
 func (m *Machine) validateFeatureUpdate(image *metadata.Image, u kmsg.UpdateFeaturesRequestFeatureUpdate) *apiError {
 	invalid := func(format string, args ...any) *apiError {
-		return protocol.NewAPIError(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", u.MaxVersionLevel, u.Feature, fmt.Sprintf(format, args...))
+		return protocol.NewAPIError(
+			kerr.InvalidUpdateVersion,
+			"Invalid update version %d for feature %s. %s",
+			u.MaxVersionLevel,
+			u.Feature,
+			fmt.Sprintf(format, args...),
+		)
 	}
 	if u.UpgradeType < featureUpgrade || u.UpgradeType > featureUnsafeDowngrade {
 		return invalid("The controller does not support the given upgrade type.")
@@ -73,7 +83,9 @@ func (m *Machine) validateFeatureUpdate(image *metadata.Image, u kmsg.UpdateFeat
 	if u.MaxVersionLevel < 0 {
 		return invalid("A feature version cannot be less than 0.")
 	}
-	if reason := unsupportedFeatureReason(fmt.Sprintf("Local controller %d", m.nodeID), metadata.SupportedFeatures(), u); reason != "" {
+	if reason := unsupportedFeatureReason(
+		fmt.Sprintf("Local controller %d", m.nodeID), metadata.SupportedFeatures(), u,
+	); reason != "" {
 		return invalid("%s", reason)
 	}
 	for b := range image.Brokers() {
@@ -92,17 +104,24 @@ func (m *Machine) validateFeatureUpdate(image *metadata.Image, u kmsg.UpdateFeat
 		return invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
 	case u.MaxVersionLevel > level && u.UpgradeType != featureUpgrade:
 		return invalid("Can't downgrade to a newer version.")
-	case u.Feature == metadata.MetadataVersion && u.MaxVersionLevel < level && downgradeChangesRecordFormat(u.MaxVersionLevel, level):
+	case u.Feature == metadata.MetadataVersion &&
+		u.MaxVersionLevel < level &&
+		downgradeChangesRecordFormat(u.MaxVersionLevel, level):
 		reason := "Refusing to perform the requested downgrade because it might delete metadata information."
 		if u.UpgradeType == featureUnsafeDowngrade {
 			reason = "Unsafe metadata downgrade is not supported in this version."
 		}
-		return protocol.NewAPIError(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", level, u.MaxVersionLevel, reason)
+		return protocol.NewAPIError(
+			kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", level,
+			u.MaxVersionLevel, reason,
+		)
 	}
 	return nil
 }
 
-func unsupportedFeatureReason(node string, features []metadata.FeatureRange, u kmsg.UpdateFeaturesRequestFeatureUpdate) string {
+func unsupportedFeatureReason(
+	node string, features []metadata.FeatureRange, u kmsg.UpdateFeaturesRequestFeatureUpdate,
+) string {
 	i := slices.IndexFunc(features, func(f metadata.FeatureRange) bool { return f.Name == u.Feature })
 	switch {
 	case i < 0:
@@ -124,12 +143,20 @@ func downgradeChangesRecordFormat(to, from int16) bool {
 func ensureClusterMinISR(v View) (records []metadata.Record) {
 	if _, ok := v.Image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[configMinISR]; !ok {
 		value := strconv.Itoa(int(config.Get(v.Config, config.MinInsyncReplicas)))
-		records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: configMinISR, Value: &value})
+		records = append(records, &metadata.ConfigRecord{
+			ResourceType: metadata.ResourceBroker,
+			Name:         configMinISR,
+			Value:        &value,
+		})
 	}
 	for b := range v.Image.Brokers() {
 		id := strconv.Itoa(int(b.ID))
 		if _, ok := v.Image.Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: id})[configMinISR]; ok {
-			records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: id, Name: configMinISR})
+			records = append(records, &metadata.ConfigRecord{
+				ResourceType: metadata.ResourceBroker,
+				ResourceName: id,
+				Name:         configMinISR,
+			})
 		}
 	}
 	return records

@@ -11,7 +11,9 @@ import (
 
 // brokerHeartbeat handles BrokerHeartbeat and drives the broker's state: fenced → unfenced →
 // controlled shutdown → shut down.
-func (m *Machine) brokerHeartbeat(v View, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
+func (m *Machine) brokerHeartbeat(
+	v View, req *kmsg.BrokerHeartbeatRequest,
+) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerHeartbeatResponse)
 	b, err := registeredBroker(v.Image, req.BrokerID, req.BrokerEpoch)
 	if err != nil {
@@ -22,7 +24,8 @@ func (m *Machine) brokerHeartbeat(v View, req *kmsg.BrokerHeartbeatRequest) ([]m
 	online := withoutOfflineDirs(b, req)
 	records := logDirChangeRecords(v, b, online, req)
 	caughtUp := req.CurrentMetadataOffset >= session.registrationOffset
-	resp.IsCaughtUp, resp.IsFenced = caughtUp, b.Fenced
+	resp.IsCaughtUp = caughtUp
+	resp.IsFenced = b.Fenced
 	switch {
 	case b.Fenced && req.WantShutdown, req.WantFence && req.WantShutdown:
 		return m.approveShutdown(v, b, records, resp)
@@ -32,7 +35,8 @@ func (m *Machine) brokerHeartbeat(v View, req *kmsg.BrokerHeartbeatRequest) ([]m
 	case b.Fenced:
 		return records, resp
 	case b.InControlledShutdown:
-		if leadsAnyPartition(v.Image, b.ID) || !v.Heartbeats.otherBrokersCaughtUp(v.Image, b.ID, session.shutdownOffset) {
+		if leadsAnyPartition(v.Image, b.ID) ||
+			!v.Heartbeats.otherBrokersCaughtUp(v.Image, b.ID, session.shutdownOffset) {
 			return records, resp
 		}
 		return m.approveShutdown(v, b, records, resp)
@@ -53,7 +57,9 @@ func (m *Machine) brokerHeartbeat(v View, req *kmsg.BrokerHeartbeatRequest) ([]m
 
 // approveShutdown fences a broker and sets ShouldShutdown in the heartbeat response. It removes the
 // session so that the broker's next incarnation can register immediately.
-func (m *Machine) approveShutdown(v View, b *metadata.Broker, records []metadata.Record, resp *kmsg.BrokerHeartbeatResponse) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
+func (m *Machine) approveShutdown(
+	v View, b *metadata.Broker, records []metadata.Record, resp *kmsg.BrokerHeartbeatResponse,
+) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
 	resp.IsFenced, resp.ShouldShutdown = true, true
 	v.Heartbeats.removeSession(b.ID)
 	if b.Fenced {
@@ -85,11 +91,17 @@ func FenceBroker(v View, b *metadata.Broker) []metadata.Record {
 
 // unfenceBroker returns the records that unfence a broker and elect leaders for offline partitions.
 func unfenceBroker(v View, b *metadata.Broker) []metadata.Record {
-	records := []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.ChangeUnfence}}
+	records := []metadata.Record{&metadata.BrokerRegistrationChangeRecord{
+		BrokerID:    b.ID,
+		BrokerEpoch: b.Epoch,
+		Fenced:      metadata.ChangeUnfence,
+	}}
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Leader == metadata.NoLeader {
-				isAvailable := func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) || id == b.ID && p.IsReplicaDirOnline(b) }
+				isAvailable := func(id int32) bool {
+					return v.Image.IsReplicaAvailable(p, id) || id == b.ID && p.IsReplicaDirOnline(b)
+				}
 				records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).buildRecord())
 			}
 		}
@@ -145,7 +157,9 @@ func removeFromISRs(v View, id int32, unclean bool) (records []metadata.Record) 
 			if !affected {
 				continue
 			}
-			c := newPartitionChange(v, t, int32(i), func(other int32) bool { return other != id && v.Image.IsReplicaAvailable(p, other) }).removeFromISR(id)
+			c := newPartitionChange(v, t, int32(i), func(other int32) bool {
+				return other != id && v.Image.IsReplicaAvailable(p, other)
+			}).removeFromISR(id)
 			if unclean {
 				c.uncleanShutdown = []int32{id}
 			}

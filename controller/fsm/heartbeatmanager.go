@@ -45,7 +45,9 @@ type brokerSession struct {
 // NewHeartbeatManager starts a session for each unfenced broker in image. It skips the in-process
 // broker, localBroker: its registration belongs to a previous incarnation and is about to be
 // replaced.
-func NewHeartbeatManager(image *metadata.Image, localBroker int32, timeout time.Duration, now time.Time) *HeartbeatManager {
+func NewHeartbeatManager(
+	image *metadata.Image, localBroker int32, timeout time.Duration, now time.Time,
+) *HeartbeatManager {
 	h := &HeartbeatManager{localBroker: localBroker, timeout: timeout, brokers: map[int32]*brokerSession{}}
 	for b := range image.Brokers() {
 		if !b.Fenced && b.ID != localBroker {
@@ -66,10 +68,18 @@ func (h *HeartbeatManager) MarkAllDisconnected(self int32) {
 // startSession starts a session for a new broker epoch, or renews the session of the same epoch.
 func (h *HeartbeatManager) startSession(id int32, epoch, registrationOffset int64, now time.Time) {
 	if b := h.brokers[id]; b != nil && b.epoch == epoch {
-		b.lastContact, b.disconnected, b.exited = now, false, false
+		b.lastContact = now
+		b.disconnected = false
+		b.exited = false
 		return
 	}
-	h.brokers[id] = &brokerSession{epoch: epoch, registrationOffset: registrationOffset, lastContact: now, metadataOffset: -1, shutdownOffset: -1}
+	h.brokers[id] = &brokerSession{
+		epoch:              epoch,
+		registrationOffset: registrationOffset,
+		lastContact:        now,
+		metadataOffset:     -1,
+		shutdownOffset:     -1,
+	}
 }
 
 // recordHeartbeat renews a registered broker's session. offset is the broker's current metadata
@@ -88,7 +98,8 @@ func (h *HeartbeatManager) removeSession(id int32) { delete(h.brokers, id) }
 // appears to have exited.
 func (h *HeartbeatManager) markDisconnected(id int32, epoch int64, exited bool) {
 	if b := h.brokers[id]; b != nil && b.epoch == epoch {
-		b.disconnected, b.exited = true, b.exited || exited
+		b.disconnected = true
+		b.exited = b.exited || exited
 	}
 }
 
@@ -103,7 +114,9 @@ func (h *HeartbeatManager) blocksRegistration(old, next *metadata.Broker, previo
 	if session == nil || session.epoch != old.Epoch || old.Fenced && !h.hasValidSession(old.ID, old.Epoch, now) {
 		return false
 	}
-	sameDisk := slices.ContainsFunc(next.Directories, func(d metadata.UUID) bool { return slices.Contains(old.Directories, d) })
+	sameDisk := slices.ContainsFunc(next.Directories, func(d metadata.UUID) bool {
+		return slices.Contains(old.Directories, d)
+	})
 	switch {
 	case session.exited:
 		return !sameDisk && !slices.Equal(old.Endpoints, next.Endpoints)

@@ -78,7 +78,13 @@ type partitionChange struct {
 // newPartitionChange returns a partitionChange whose target is the partition's current state.
 func newPartitionChange(v View, t *metadata.Topic, partition int32, isAvailable func(id int32) bool) *partitionChange {
 	c := &partitionChange{
-		topic: t, partition: partition, target: t.Partitions[partition], isAvailable: isAvailable, election: electAny, elrEnabled: elrEnabled(v.Image), minISR: minISR(v.Image, t.Name),
+		topic:       t,
+		partition:   partition,
+		target:      t.Partitions[partition],
+		isAvailable: isAvailable,
+		election:    electAny,
+		elrEnabled:  elrEnabled(v.Image),
+		minISR:      minISR(v.Image, t.Name),
 	}
 	if uncleanElectionEnabled(v, t.Name) {
 		c.election = electUnclean
@@ -122,7 +128,8 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 		}
 	}
 	if !slices.Equal(old.Directories, c.target.Directories) {
-		r.Directories, changed = c.target.Directories, true
+		r.Directories = c.target.Directories
+		changed = true
 	}
 	// A removed replica must not keep fetching in the current leader epoch, so bump the epoch even
 	// if the leader is unchanged.
@@ -131,7 +138,8 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 		r.Leader, changed = &c.target.Leader, true
 	}
 	if c.target.LeaderRecoveryState != old.LeaderRecoveryState {
-		r.LeaderRecoveryState, changed = &c.target.LeaderRecoveryState, true
+		r.LeaderRecoveryState = &c.target.LeaderRecoveryState
+		changed = true
 	}
 	if !changed {
 		return nil
@@ -148,7 +156,8 @@ func (c *partitionChange) completeReassignment() {
 	remaining := func(ids []int32) []int32 {
 		return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(t.Removing, id) })
 	}
-	replicas, isr := remaining(t.Replicas), remaining(t.ISR)
+	replicas := remaining(t.Replicas)
+	isr := remaining(t.ISR)
 	inSync := func(ids []int32) bool {
 		return !slices.ContainsFunc(ids, func(id int32) bool { return !slices.Contains(isr, id) })
 	}
@@ -158,7 +167,10 @@ func (c *partitionChange) completeReassignment() {
 		return
 	}
 	t.Directories = replicaDirectories(*t, replicas)
-	t.Replicas, t.ISR, t.Adding, t.Removing = replicas, isr, nil, nil
+	t.Replicas = replicas
+	t.ISR = isr
+	t.Adding = nil
+	t.Removing = nil
 }
 
 // replicaDirectories returns the log directory ID of each given replica. New replicas get
@@ -189,7 +201,10 @@ func (c *partitionChange) updateELR(old *metadata.Partition) {
 	}
 	var eligible []int32
 	for _, id := range append(slices.Clone(old.ELR), old.ISR...) {
-		if slices.Contains(c.target.Replicas, id) && !slices.Contains(c.target.ISR, id) && !slices.Contains(eligible, id) && !slices.Contains(c.uncleanShutdown, id) {
+		if slices.Contains(c.target.Replicas, id) &&
+			!slices.Contains(c.target.ISR, id) &&
+			!slices.Contains(eligible, id) &&
+			!slices.Contains(c.uncleanShutdown, id) {
 			eligible = append(eligible, id)
 		}
 	}
@@ -202,7 +217,8 @@ func (c *partitionChange) electLeader(old *metadata.Partition) {
 	switch {
 	case leader == metadata.NoLeader:
 	case c.uncleanLeader:
-		c.target.ISR, c.target.LeaderRecoveryState = []int32{leader}, LeaderRecovering
+		c.target.ISR = []int32{leader}
+		c.target.LeaderRecoveryState = LeaderRecovering
 		c.target.ELR, c.target.LastKnownELR = nil, nil
 	case !slices.Contains(c.target.ISR, leader): // the leader was elected from the ELR
 		c.target.ISR = []int32{leader}
@@ -224,7 +240,8 @@ const LeaderRecovering int8 = 1
 // lack committed records.
 func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
 	complete := func(id int32) bool {
-		return c.isAvailable(id) && (slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))
+		return c.isAvailable(id) &&
+			(slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))
 	}
 	// A degraded replica leads only if no healthy replica can.
 	electable := func(id int32) bool { return complete(id) && !c.target.IsDegraded(id) }
@@ -257,7 +274,10 @@ func (c *partitionChange) chooseLeader(old *metadata.Partition) int32 {
 // uncleanElectionEnabled returns a topic's unclean.leader.election.enable, falling back to the
 // broker config.
 func uncleanElectionEnabled(v View, topic string) bool {
-	override, ok := v.Image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})[config.UncleanLeaderElectionEnable.Name()]
+	override, ok := v.Image.Configs(metadata.Resource{
+		Type: metadata.ResourceTopic,
+		Name: topic,
+	})[config.UncleanLeaderElectionEnable.Name()]
 	if ok {
 		return strings.EqualFold(override, "true")
 	}
@@ -267,7 +287,10 @@ func uncleanElectionEnabled(v View, topic string) bool {
 // minISR returns a topic's min.insync.replicas, falling back to the cluster-level value and then to
 // 1.
 func minISR(image *metadata.Image, topic string) int {
-	for _, r := range []metadata.Resource{{Type: metadata.ResourceTopic, Name: topic}, {Type: metadata.ResourceBroker}} {
+	for _, r := range []metadata.Resource{
+		{Type: metadata.ResourceTopic, Name: topic},
+		{Type: metadata.ResourceBroker},
+	} {
 		n := 0
 		if _, err := fmt.Sscan(image.Configs(r)[configMinISR], &n); err == nil {
 			return n

@@ -43,10 +43,13 @@ func TestLeaderLessons(t *testing.T) {
 		if got == c.want && change.uncleanLeader == c.unclean {
 			continue
 		}
-		t.Fatalf("replicas %v, ISR %v, ELR %v, LastKnownELR %v, election %s, available replicas %v, previous leader: %s.\n"+
-			"Want %s with uncleanLeader=%t, got %s with uncleanLeader=%t.\n%s",
-			replicas, c.isr, c.elr, c.last, []string{"electAny", "electPreferred", "electUnclean"}[c.election], c.alive, formatLeader(c.old),
-			formatLeader(c.want), c.unclean, formatLeader(got), change.uncleanLeader, explainWrongLeader(change, c.old, got, c.want))
+		t.Fatalf(
+			"replicas %v, ISR %v, ELR %v, LastKnownELR %v, election %s, available replicas %v, previous leader: %s.\n"+
+				"Want %s with uncleanLeader=%t, got %s with uncleanLeader=%t.\n%s",
+			replicas, c.isr, c.elr, c.last, []string{"electAny", "electPreferred", "electUnclean"}[c.election], c.alive,
+			formatLeader(c.old),
+			formatLeader(c.want), c.unclean, formatLeader(got), change.uncleanLeader,
+			explainWrongLeader(change, c.old, got, c.want))
 	}
 }
 

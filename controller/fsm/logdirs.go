@@ -11,7 +11,9 @@ import (
 
 // assignReplicasToDirs handles AssignReplicasToDirs, which records the log directory of each
 // replica (KIP-858).
-func (m *Machine) assignReplicasToDirs(v View, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
+func (m *Machine) assignReplicasToDirs(
+	v View, req *kmsg.AssignReplicasToDirsRequest,
+) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
 	b, err := registeredBroker(v.Image, req.BrokerID, req.BrokerEpoch)
 	if err != nil {
@@ -42,7 +44,9 @@ func (m *Machine) assignReplicasToDirs(v View, req *kmsg.AssignReplicasToDirsReq
 	return records, resp
 }
 
-func assignDirectory(v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32) (*metadata.PartitionChangeRecord, *kerr.Error) {
+func assignDirectory(
+	v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32,
+) (*metadata.PartitionChangeRecord, *kerr.Error) {
 	t := v.Image.TopicByID(topicID)
 	switch {
 	case t == nil:
@@ -68,7 +72,8 @@ func assignDirectory(v View, b *metadata.Broker, directory, topicID metadata.UUI
 	c.target.Directories = moved.Directories
 	if !isAvailable(b.ID) || directory == metadata.DegradedDirectory && spare {
 		c.removeFromISR(b.ID)
-		if directory == metadata.LostDirectory && (len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
+		if directory == metadata.LostDirectory &&
+			(len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
 			// Keep the replica out of the ELR, as after an unclean shutdown: its log is lost and
 			// may come back empty, and other replicas have the records.
 			c.uncleanShutdown = []int32{b.ID}
@@ -81,7 +86,9 @@ func assignDirectory(v View, b *metadata.Broker, directory, topicID metadata.UUI
 // offline. It returns b itself if none are offline, or if all are, since the broker is then about
 // to exit.
 func withoutOfflineDirs(b *metadata.Broker, req *kmsg.BrokerHeartbeatRequest) *metadata.Broker {
-	online := slices.DeleteFunc(slices.Clone(b.Directories), func(d metadata.UUID) bool { return slices.Contains(req.OfflineLogDirs, [16]byte(d)) })
+	online := slices.DeleteFunc(slices.Clone(b.Directories), func(d metadata.UUID) bool {
+		return slices.Contains(req.OfflineLogDirs, [16]byte(d))
+	})
 	if len(online) == 0 || len(online) == len(b.Directories) {
 		return b
 	}
@@ -119,7 +126,9 @@ func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHe
 			p := &t.Partitions[i]
 			if slices.Contains(p.Replicas, b.ID) && p.IsReplicaDirOnline(b) && !p.IsReplicaDirOnline(updated) {
 				isAvailable := func(id int32) bool { return id != b.ID && v.Image.IsReplicaAvailable(p, id) }
-				records = appendPartitionChange(records, newPartitionChange(v, t, int32(i), isAvailable).removeFromISR(b.ID).buildRecord())
+				records = appendPartitionChange(
+					records, newPartitionChange(v, t, int32(i), isAvailable).removeFromISR(b.ID).buildRecord(),
+				)
 			}
 		}
 	}

@@ -39,7 +39,11 @@ func retainMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[st
 	current := mirrorConfigs(r, image.Configs(r))
 	for _, name := range slices.Sorted(maps.Keys(mirrorConfigs(r, next))) {
 		if old, ok := current[name]; !ok || old != next[name] {
-			return protocol.NewAPIError(kerr.InvalidConfig, "AlterConfigs cannot change %s; use `minikafka mirror` or IncrementalAlterConfigs.", name)
+			return protocol.NewAPIError(
+				kerr.InvalidConfig,
+				"AlterConfigs cannot change %s; use `minikafka mirror` or IncrementalAlterConfigs.",
+				name,
+			)
 		}
 	}
 	maps.Copy(next, current)
@@ -48,8 +52,11 @@ func retainMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[st
 
 // alterMirrorConfigs validates the changes to the mirror configs of an existing resource. It returns
 // the records that must be in the same batch as the ConfigRecords.
-func alterMirrorConfigs(image *metadata.Image, r metadata.Resource, next map[string]string, touched []string) ([]metadata.Record, *apiError) {
-	current, next := mirrorConfigs(r, image.Configs(r)), mirrorConfigs(r, next)
+func alterMirrorConfigs(
+	image *metadata.Image, r metadata.Resource, next map[string]string, touched []string,
+) ([]metadata.Record, *apiError) {
+	current := mirrorConfigs(r, image.Configs(r))
+	next = mirrorConfigs(r, next)
 	switch {
 	case maps.Equal(current, next):
 		return nil, nil
@@ -75,7 +82,12 @@ func validateMirrors(image *metadata.Image, current, next map[string]string, tou
 		name, isSecret, _ := mirrorspec.ParseBrokerKey(change.Name)
 		_, defined := next[mirrorspec.MirrorKey(name)]
 		if _, hasSecret := next[mirrorspec.SecretKey(name)]; hasSecret && !defined {
-			return protocol.NewAPIError(kerr.InvalidConfig, "%s needs %s; set or delete both in one request.", mirrorspec.SecretKey(name), mirrorspec.MirrorKey(name))
+			return protocol.NewAPIError(
+				kerr.InvalidConfig,
+				"%s needs %s; set or delete both in one request.",
+				mirrorspec.SecretKey(name),
+				mirrorspec.MirrorKey(name),
+			)
 		}
 		if change.Value != nil {
 			if err := validateMirrorValue(name, isSecret, *change.Value); err != nil {
@@ -106,7 +118,8 @@ func checkSameAddress(name, current, next string) *apiError {
 	if to, _ := mirrorspec.ParseMirror(next); slices.Equal(from.BootstrapServers, to.BootstrapServers) {
 		return nil
 	}
-	return protocol.NewAPIError(kerr.InvalidConfig, "Mirror %s has stored credentials; to change its bootstrapServers, set or delete %s in the same request.",
+	return protocol.NewAPIError(kerr.InvalidConfig,
+		"Mirror %s has stored credentials; to change its bootstrapServers, set or delete %s in the same request.",
 		name, mirrorspec.SecretKey(name))
 }
 
@@ -125,9 +138,13 @@ func validateMirrorValue(name string, isSecret bool, value string) (err error) {
 // checkMirrorUnused returns POLICY_VIOLATION if a topic of the mirror is not stopped.
 func checkMirrorUnused(image *metadata.Image, name string) *apiError {
 	for topic := range sortedTopics(image) {
-		t, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic.Name}))
+		t, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{
+			Type: metadata.ResourceTopic,
+			Name: topic.Name,
+		}))
 		if err == nil && t.Mirror == name && t.State.IsCopy() {
-			return protocol.NewAPIError(kerr.PolicyViolation, "Mirror %s cannot be deleted while its topic %s is %s; promote, fail over or delete the topic first.",
+			return protocol.NewAPIError(kerr.PolicyViolation,
+				"Mirror %s cannot be deleted while its topic %s is %s; promote, fail over or delete the topic first.",
 				name, topic.Name, t.State)
 		}
 	}
@@ -137,7 +154,9 @@ func checkMirrorUnused(image *metadata.Image, name string) *apiError {
 // changeMirrorState validates a transition and returns the records that bump the topic's leader
 // epochs. Leaders change state only with a new epoch, so the epoch fences the requests and replicas
 // that still act on the previous state.
-func changeMirrorState(image *metadata.Image, topic *metadata.Topic, current, next map[string]string) ([]metadata.Record, *apiError) {
+func changeMirrorState(
+	image *metadata.Image, topic *metadata.Topic, current, next map[string]string,
+) ([]metadata.Record, *apiError) {
 	to, apiErr := parseMirrorState(topic.Name, next)
 	if apiErr != nil {
 		return nil, apiErr
@@ -181,7 +200,12 @@ func parseMirrorState(topic string, configs map[string]string) (mirrorspec.Topic
 	case err != nil:
 		return t, protocol.NewAPIError(kerr.InvalidConfig, "Invalid config of topic %s: %s", topic, err)
 	case len(configs) != len(t.Encode()):
-		return t, protocol.NewAPIError(kerr.InvalidConfig, "Invalid config of topic %s: delete the empty or unused %s keys.", topic, mirrorspec.TopicKey)
+		return t, protocol.NewAPIError(
+			kerr.InvalidConfig,
+			"Invalid config of topic %s: delete the empty or unused %s keys.",
+			topic,
+			mirrorspec.TopicKey,
+		)
 	case t.State != mirrorspec.None && !topics.AllowsMirrorState(topic):
 		return t, protocol.NewAPIError(kerr.InvalidConfig, "The internal topic %s cannot have a mirror state.", topic)
 	}
@@ -191,7 +215,8 @@ func parseMirrorState(topic string, configs map[string]string) (mirrorspec.Topic
 // checkMirrorPrerequisites checks that the cluster can put a topic into the state to.
 func checkMirrorPrerequisites(image *metadata.Image, from, to mirrorspec.Topic) *apiError {
 	if to.State == mirrorspec.Mirroring || to.State == mirrorspec.Paused && from.State == mirrorspec.None {
-		if _, ok := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[mirrorspec.MirrorKey(to.Mirror)]; !ok {
+		_, ok := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[mirrorspec.MirrorKey(to.Mirror)]
+		if !ok {
 			return protocol.NewAPIError(kerr.InvalidConfig, "Mirror %s does not exist.", to.Mirror)
 		}
 	}
@@ -221,8 +246,9 @@ func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
 		return nil
 	}
 	slices.Sort(unsupported)
-	return protocol.NewAPIError(kerr.PolicyViolation, "Brokers %v do not support the feature %s and would accept writes to read-only topics; "+
-		"upgrade them to Mini Kafka or unregister them.", unsupported, mirrorspec.Feature)
+	return protocol.NewAPIError(kerr.PolicyViolation,
+		"Brokers %v do not support the feature %s and would accept writes to read-only topics; "+
+			"upgrade them to Mini Kafka or unregister them.", unsupported, mirrorspec.Feature)
 }
 
 // validateBrokerSupportsMirroring rejects the registration of a broker that would accept writes to
@@ -233,8 +259,9 @@ func validateBrokerSupportsMirroring(image *metadata.Image, b *metadata.Broker) 
 	}
 	for t := range sortedTopics(image) {
 		if IsTopicReadOnly(image, t.Name) {
-			return protocol.NewAPIError(kerr.UnsupportedVersion, "Unable to register because the broker does not support the feature %s, "+
-				"which the read-only topic %s requires.", mirrorspec.Feature, t.Name)
+			return protocol.NewAPIError(kerr.UnsupportedVersion,
+				"Unable to register because the broker does not support the feature %s, "+
+					"which the read-only topic %s requires.", mirrorspec.Feature, t.Name)
 		}
 	}
 	return nil

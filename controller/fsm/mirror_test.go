@@ -30,15 +30,26 @@ type mirrorScenario struct {
 func newMirrorScenario(t *testing.T) mirrorScenario {
 	s := mirrorScenario{newScenario(t), t}
 	require.NoError(t, s.register(1, metadata.BrokerFeatures()))
-	s.apply(t, []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: 1, BrokerEpoch: s.image.Broker(1).Epoch, Fenced: metadata.ChangeUnfence}})
-	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: mirrorValue, secretKey: secretValue}))
+	s.apply(t, []metadata.Record{&metadata.BrokerRegistrationChangeRecord{
+		BrokerID:    1,
+		BrokerEpoch: s.image.Broker(1).Epoch,
+		Fenced:      metadata.ChangeUnfence,
+	}})
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{
+		mirrorKey: mirrorValue,
+		secretKey: secretValue,
+	}))
 	return s
 }
 
 func (s mirrorScenario) register(id int32, features []metadata.FeatureRange) error {
 	req := &kmsg.BrokerRegistrationRequest{Version: 1, BrokerID: id, ClusterID: "cluster"}
 	for _, f := range features {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	records, resp := s.machine.registerBroker(s.view(), req)
 	s.apply(s.t, records)
@@ -50,20 +61,31 @@ func (s mirrorScenario) create(topic string, configs map[string]string) error {
 	for name, value := range configs {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
-	records, resp := s.machine.createTopics(s.view(), &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{t}})
+	records, resp := s.machine.createTopics(s.view(), &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{
+		t,
+	}})
 	s.apply(s.t, records)
 	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
 func (s mirrorScenario) alter(resourceType int8, name string, set map[string]string, remove ...string) error {
-	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(resourceType), ResourceName: name}
+	r := kmsg.IncrementalAlterConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceType(resourceType),
+		ResourceName: name,
+	}
 	for key, value := range set {
 		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
 	}
 	for _, key := range remove {
-		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
+		r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			Name: key,
+			Op:   kmsg.IncrementalAlterConfigOpDelete,
+		})
 	}
-	records, resp := s.machine.incrementalAlterConfigs(s.view(), &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}})
+	records, resp := s.machine.incrementalAlterConfigs(s.view(),
+		&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
+			r,
+		}})
 	s.apply(s.t, records)
 	if message := resp.Resources[0].ErrorMessage; message != nil {
 		require.NotContains(s.t, *message, "hunter2")
@@ -96,7 +118,8 @@ func TestMirrorTransitionBumpsLeaderEpochs(t *testing.T) {
 		{set: mirrorState(mirrorspec.Mirroring), wantErr: kerr.InvalidConfig, wantEpoch: 3},
 		{remove: []string{mirrorspec.TopicKey}, wantEpoch: 4},
 	} {
-		require.Equal(t, step.wantErr, s.alter(metadata.ResourceTopic, "orders", step.set, step.remove...), "step %d", i)
+		require.Equal(t, step.wantErr, s.alter(metadata.ResourceTopic, "orders", step.set, step.remove...), "step %d",
+			i)
 		for _, p := range s.image.TopicByName("orders").Partitions {
 			require.Equal(t, []int32{1, step.wantEpoch}, []int32{p.Leader, p.LeaderEpoch}, "step %d", i)
 		}
@@ -106,7 +129,13 @@ func TestMirrorTransitionBumpsLeaderEpochs(t *testing.T) {
 func TestMirrorStateSpansSeveralConfigs(t *testing.T) {
 	s := newMirrorScenario(t)
 	require.NoError(t, s.create("orders", nil))
-	long := mirrorspec.Topic{State: mirrorspec.Truncating, SinceMs: 1, Mirror: "dr", SourceTopic: "orders", Cuts: slices.Repeat([]int64{1 << 60}, 2000)}
+	long := mirrorspec.Topic{
+		State:       mirrorspec.Truncating,
+		SinceMs:     1,
+		Mirror:      "dr",
+		SourceTopic: "orders",
+		Cuts:        slices.Repeat([]int64{1 << 60}, 2000),
+	}
 	require.Len(t, long.Encode(), 2)
 	require.NoError(t, s.alter(metadata.ResourceTopic, "orders", long.Encode()))
 	short := long.WithState(mirrorspec.Mirroring, s.now).Encode()
@@ -117,11 +146,15 @@ func TestMirrorStateSpansSeveralConfigs(t *testing.T) {
 func TestMirrorConfigsAreValidated(t *testing.T) {
 	s := newMirrorScenario(t)
 	for _, set := range []map[string]string{
-		{mirrorKey: "{}"}, {"minikafka.mirror.a.b": mirrorValue}, {secretKey: `{"hunter2":1}`}, {"minikafka.mirror.other.secret": secretValue},
+		{mirrorKey: "{}"},
+		{"minikafka.mirror.a.b": mirrorValue},
+		{secretKey: `{"hunter2":1}`},
+		{"minikafka.mirror.other.secret": secretValue},
 	} {
 		require.ErrorIs(t, s.alter(metadata.ResourceBroker, "", set), kerr.InvalidConfig, set)
 	}
-	require.ErrorIs(t, s.alter(metadata.ResourceBroker, "1", map[string]string{mirrorKey: mirrorValue}), kerr.InvalidConfig)
+	require.ErrorIs(t, s.alter(metadata.ResourceBroker, "1", map[string]string{mirrorKey: mirrorValue}),
+		kerr.InvalidConfig)
 	require.ErrorIs(t, s.create("orders", mirrorState(mirrorspec.Stopped)), kerr.InvalidConfig)
 	require.ErrorIs(t, s.create("__consumer_offsets", mirrorState(mirrorspec.Mirroring)), kerr.InvalidConfig)
 
@@ -141,7 +174,10 @@ func TestLegacyAlterConfigsRetainsMirrorConfigs(t *testing.T) {
 		{Type: metadata.ResourceBroker}: mirrorKey, {Type: metadata.ResourceTopic, Name: "orders"}: mirrorspec.TopicKey,
 	} {
 		before := maps.Clone(s.image.Configs(resource))
-		req := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceType(resource.Type), ResourceName: resource.Name}}}
+		req := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceType(resource.Type),
+			ResourceName: resource.Name,
+		}}}
 		records, resp := s.machine.alterConfigs(s.view(), req)
 		s.apply(t, records)
 		require.Zero(t, resp.Resources[0].ErrorCode)
@@ -165,15 +201,21 @@ func TestBrokerWithoutMirrorFeatureExcludesReadOnlyTopics(t *testing.T) {
 	require.NoError(t, s.register(2, metadata.SupportedFeatures()))
 	require.ErrorIs(t, s.alter(metadata.ResourceTopic, "orders", mirrorState(mirrorspec.Frozen)), kerr.PolicyViolation)
 	require.ErrorIs(t, s.create("prices", mirrorState(mirrorspec.Mirroring)), kerr.PolicyViolation)
-	require.ErrorIs(t, s.alter(metadata.ResourceBroker, "", map[string]string{"minikafka.mirror.other": mirrorValue}), kerr.PolicyViolation)
+	require.ErrorIs(t, s.alter(metadata.ResourceBroker, "", map[string]string{"minikafka.mirror.other": mirrorValue}),
+		kerr.PolicyViolation)
 }
 
 func TestStoredSecretDoesNotFollowNewAddress(t *testing.T) {
 	s := newMirrorScenario(t)
 	const moved = `{"bootstrapServers":["other:9092"],"sourceClusterId":"east"}`
 	require.ErrorIs(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: moved}), kerr.InvalidConfig)
-	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: `{"bootstrapServers":["east:9092"],"sourceClusterId":"east","paused":true}`}))
-	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: moved, secretKey: secretValue}))
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{
+		mirrorKey: `{"bootstrapServers":["east:9092"],"sourceClusterId":"east","paused":true}`,
+	}))
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{
+		mirrorKey: moved,
+		secretKey: secretValue,
+	}))
 	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: mirrorValue}, secretKey))
 	require.NoError(t, s.alter(metadata.ResourceBroker, "", map[string]string{mirrorKey: moved}))
 }

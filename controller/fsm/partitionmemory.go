@@ -53,8 +53,9 @@ func (v View) reservePartitions(topic string, existing int, assignments [][]int3
 	}
 	isExempt := existing+len(assignments) <= topics.Lookup(topic).ExemptPartitions
 	if used > m.Limit && !isExempt {
-		return protocol.NewAPIError(kerr.PolicyViolation, "Node %d has too little memory for %d more partition(s): its budget for partitions is %d MiB. "+
-			"Delete topics or raise the node's memory limit.", m.NodeID, len(assignments), m.Limit>>20)
+		return protocol.NewAPIError(kerr.PolicyViolation,
+			"Node %d has too little memory for %d more partition(s): its budget for partitions is %d MiB. "+
+				"Delete topics or raise the node's memory limit.", m.NodeID, len(assignments), m.Limit>>20)
 	}
 	m.used = used
 	return nil

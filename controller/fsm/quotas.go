@@ -25,29 +25,38 @@ var (
 		"producer_byte_rate": {math.MaxInt64, "a LONG"}, "consumer_byte_rate": {math.MaxInt64, "a LONG"},
 		"request_percentage": {}, "controller_mutation_rate": {},
 	}
-	ipQuotaValueTypes = map[string]quotaValueType{"connection_creation_rate": {math.MaxInt32, "an INT"}} //nolint:gochecknoglobals // read-only lookup table
+	//nolint:gochecknoglobals // read-only lookup table
+	ipQuotaValueTypes = map[string]quotaValueType{"connection_creation_rate": {math.MaxInt32, "an INT"}}
 )
 
 // alterClientQuotas handles AlterClientQuotas. Each entity succeeds or fails independently. If an
 // entity is repeated, only its first entry is applied.
-func (*Machine) alterClientQuotas(v View, req *kmsg.AlterClientQuotasRequest) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {
+func (*Machine) alterClientQuotas(
+	v View, req *kmsg.AlterClientQuotasRequest,
+) (records []metadata.Record, _ *kmsg.AlterClientQuotasResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
 	// indexByEntity maps a quota entity's ID to its index in resp.Entries.
 	indexByEntity := map[string]int{}
 	for i := range req.Entries {
-		entity, operations := normalizeQuotaEntity(req.Entries[i].Entity), req.Entries[i].Ops
+		entity := normalizeQuotaEntity(req.Entries[i].Entity)
+		operations := req.Entries[i].Ops
 		id := metadata.QuotaEntityID(entity)
 		index, duplicate := indexByEntity[id]
 		if !duplicate {
 			index = len(resp.Entries)
-			indexByEntity[id], resp.Entries = index, append(resp.Entries, newQuotaResponseEntry(entity))
+			indexByEntity[id] = index
+			resp.Entries = append(resp.Entries, newQuotaResponseEntry(entity))
 		}
 		var changes []metadata.Record
 		apiErr := validateQuotaEntity(entity)
 		switch {
 		case duplicate, hasDuplicateQuotaKey(operations):
-			apiErr = protocol.NewAPIError(kerr.InvalidRequest, "Ignoring duplicate entity ClientQuotaEntity(entries=%s)", formatQuotaEntity(entity))
+			apiErr = protocol.NewAPIError(
+				kerr.InvalidRequest,
+				"Ignoring duplicate entity ClientQuotaEntity(entries=%s)",
+				formatQuotaEntity(entity),
+			)
 		case apiErr == nil:
 			changes, apiErr = quotaChangeRecords(v.Image, entity, operations)
 		}
@@ -92,7 +101,10 @@ func formatQuotaEntity(entity []metadata.QuotaEntity) string {
 func newQuotaResponseEntry(entity []metadata.QuotaEntity) kmsg.AlterClientQuotasResponseEntry {
 	var entry kmsg.AlterClientQuotasResponseEntry
 	for _, e := range entity {
-		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: e.EntityType, Name: e.EntityName})
+		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasResponseEntryEntity{
+			Type: e.EntityType,
+			Name: e.EntityName,
+		})
 	}
 	return entry
 }
@@ -124,14 +136,21 @@ func validateQuotaEntity(entity []metadata.QuotaEntity) *apiError {
 	switch {
 	case len(entity) == 0:
 		return protocol.NewAPIError(kerr.InvalidRequest, "Invalid empty client quota entity")
-	case len(entity) > 1 && slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool { return e.EntityType == metadata.QuotaIP }):
-		return protocol.NewAPIError(kerr.InvalidRequest, "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId") //nolint:misspell // the typo is in Kafka's message
+	case len(entity) > 1 &&
+		slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool { return e.EntityType == metadata.QuotaIP }):
+		//nolint:misspell // the typo is in Kafka's message
+		return protocol.NewAPIError(
+			kerr.InvalidRequest,
+			"Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId",
+		)
 	}
 	return nil
 }
 
 // quotaChangeRecords returns the records for one entity's quota operations, omitting no-ops.
-func quotaChangeRecords(image *metadata.Image, entity []metadata.QuotaEntity, operations []kmsg.AlterClientQuotasRequestEntryOp) (records []metadata.Record, _ *apiError) {
+func quotaChangeRecords(
+	image *metadata.Image, entity []metadata.QuotaEntity, operations []kmsg.AlterClientQuotasRequestEntryOp,
+) (records []metadata.Record, _ *apiError) {
 	valueTypes := clientQuotaValueTypes
 	if entity[0].EntityType == metadata.QuotaIP {
 		valueTypes = ipQuotaValueTypes

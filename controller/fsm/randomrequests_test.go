@@ -28,7 +28,9 @@ func (r requestFuzzer) fill(v reflect.Value) {
 	switch v.Kind() { //nolint:exhaustive // other kinds keep their zero value
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		v.SetInt(0)
-		if n := pickRandom(r, -2, -1, 0, 0, 0, 1, 1, 1, 2, 2, 3, 3, 4, math.MaxInt64, math.MinInt64); !v.OverflowInt(int64(n)) {
+		if n := pickRandom(
+			r, -2, -1, 0, 0, 0, 1, 1, 1, 2, 2, 3, 3, 4, math.MaxInt64, math.MinInt64,
+		); !v.OverflowInt(int64(n)) {
 			v.SetInt(int64(n))
 		}
 	case reflect.Uint16:
@@ -36,7 +38,10 @@ func (r requestFuzzer) fill(v reflect.Value) {
 	case reflect.Bool:
 		v.SetBool(r.IntN(2) == 0)
 	case reflect.String:
-		v.SetString(pickRandom(r, "", "t", "t", "u", "u", "1", "cluster", "min.insync.replicas", "cleanup.policy", "metadata.version", "\xff", "7"))
+		v.SetString(pickRandom(
+			r, "", "t", "t", "u", "u", "1", "cluster", "min.insync.replicas", "cleanup.policy", "metadata.version",
+			"\xff", "7",
+		))
 	case reflect.Pointer:
 		if r.IntN(3) > 0 {
 			v.Set(reflect.New(v.Type().Elem()))
@@ -102,7 +107,8 @@ func TestRandomRequestsPreservePartitionInvariants(t *testing.T) {
 			for topic := range s.image.Topics() {
 				for i := range topic.Partitions {
 					p := &topic.Partitions[i]
-					require.Empty(t, partitionInvariantViolation(p), "%s-%d is %+v after %s", topic.Name, i, *p, description)
+					require.Empty(t, partitionInvariantViolation(p), "%s-%d is %+v after %s", topic.Name, i, *p,
+						description)
 				}
 			}
 		}
@@ -142,7 +148,11 @@ func (s *scenario) fixUpRequest(r requestFuzzer, req kmsg.Request) {
 	case *kmsg.BrokerRegistrationRequest:
 		q.LogDirs, q.Features = [][16]byte{{15: 100 + byte(q.BrokerID)}}, nil
 		for _, f := range metadata.SupportedFeatures() {
-			q.Features = append(q.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+			q.Features = append(q.Features, kmsg.BrokerRegistrationRequestFeature{
+				Name:                f.Name,
+				MinSupportedVersion: f.Min,
+				MaxSupportedVersion: f.Max,
+			})
 		}
 	case *kmsg.BrokerHeartbeatRequest:
 		q.CurrentMetadataOffset = s.image.Offset
@@ -150,12 +160,16 @@ func (s *scenario) fixUpRequest(r requestFuzzer, req kmsg.Request) {
 		for i := range q.Topics {
 			t := s.image.TopicByID(q.Topics[i].TopicID)
 			for j := range q.Topics[i].Partitions {
-				if p := &q.Topics[i].Partitions[j]; t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
+				p := &q.Topics[i].Partitions[j]
+				if t != nil && p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
 					current := &t.Partitions[p.Partition]
 					p.LeaderEpoch, p.PartitionEpoch = current.LeaderEpoch, current.PartitionEpoch
 					p.NewEpochISR = nil
 					for _, id := range current.Replicas[:1+r.IntN(len(current.Replicas))] {
-						p.NewEpochISR = append(p.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: -1})
+						p.NewEpochISR = append(p.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{
+							BrokerID:    id,
+							BrokerEpoch: -1,
+						})
 					}
 				}
 			}

@@ -12,9 +12,12 @@ import (
 
 // alterPartitionReassignments starts or cancels partition reassignments (KIP-455). The new replicas
 // are added first; completeReassignment removes the old replicas once all new ones are in the ISR.
-func (m *Machine) alterPartitionReassignments(v View, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
+func (m *Machine) alterPartitionReassignments(
+	v View, req *kmsg.AlterPartitionAssignmentsRequest,
+) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
-	resp.AllowReplicationFactorChange, resp.Topics = req.AllowReplicationFactorChange, []kmsg.AlterPartitionAssignmentsResponseTopic{}
+	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
+	resp.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{}
 	type partition struct {
 		topic string
 		id    int32
@@ -23,13 +26,15 @@ func (m *Machine) alterPartitionReassignments(v View, req *kmsg.AlterPartitionAs
 	var records []metadata.Record
 	for _, t := range req.Topics {
 		topicResp := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		topicResp.Topic, topicResp.Partitions = t.Topic, []kmsg.AlterPartitionAssignmentsResponseTopicPartition{}
+		topicResp.Topic = t.Topic
+		topicResp.Partitions = []kmsg.AlterPartitionAssignmentsResponseTopicPartition{}
 		for _, p := range t.Partitions {
 			result := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			result.Partition = p.Partition
 			change, apiErr := reassignPartition(v, t.Topic, p, req.AllowReplicationFactorChange)
 			if change != nil && changed[partition{t.Topic, p.Partition}] {
-				change, apiErr = nil, protocol.NewAPIError(kerr.InvalidRequest, "Duplicate partition in the request.")
+				change = nil
+				apiErr = protocol.NewAPIError(kerr.InvalidRequest, "Duplicate partition in the request.")
 			}
 			if change != nil {
 				changed[partition{t.Topic, p.Partition}] = true
@@ -45,13 +50,19 @@ func (m *Machine) alterPartitionReassignments(v View, req *kmsg.AlterPartitionAs
 	return records, resp
 }
 
-func reassignPartition(v View, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowFactorChange bool) (*metadata.PartitionChangeRecord, *apiError) {
+func reassignPartition(
+	v View, topic string, req kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowFactorChange bool,
+) (*metadata.PartitionChangeRecord, *apiError) {
 	t := v.Image.TopicByName(topic)
 	switch {
 	case t == nil:
-		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", truncateTopicName(topic))
+		return nil, protocol.NewAPIError(
+			kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", truncateTopicName(topic),
+		)
 	case req.Partition < 0 || int(req.Partition) >= len(t.Partitions):
-		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition)
+		return nil, protocol.NewAPIError(
+			kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, req.Partition,
+		)
 	}
 	p := &t.Partitions[req.Partition]
 	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
@@ -62,9 +73,15 @@ func reassignPartition(v View, topic string, req kmsg.AlterPartitionAssignmentsR
 		return nil, r
 	}
 	if current := len(p.Replicas) - len(p.Removing); !allowFactorChange && current != len(req.Replicas) {
-		return nil, protocol.NewAPIError(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", current, len(req.Replicas))
+		return nil, protocol.NewAPIError(
+			kerr.InvalidReplicationFactor,
+			"The replication factor is changed from %d to %d",
+			current,
+			len(req.Replicas),
+		)
 	}
-	c.target.Adding, c.target.Removing = subtractReplicas(req.Replicas, p.Replicas), subtractReplicas(p.Replicas, req.Replicas)
+	c.target.Adding = subtractReplicas(req.Replicas, p.Replicas)
+	c.target.Removing = subtractReplicas(p.Replicas, req.Replicas)
 	// The request may be a retry. Keep the adding replicas so that a cancellation still removes
 	// them.
 	if len(c.target.Adding) == 0 {
@@ -88,9 +105,11 @@ func cancelReassignment(c *partitionChange, p *metadata.Partition) (*metadata.Pa
 	if len(p.Adding) == 0 && len(p.Removing) == 0 {
 		return nil, &apiError{Code: kerr.NoReassignmentInProgress}
 	}
-	c.target.Replicas, c.target.ISR = subtractReplicas(p.Replicas, p.Adding), subtractReplicas(p.ISR, p.Adding)
+	c.target.Replicas = subtractReplicas(p.Replicas, p.Adding)
+	c.target.ISR = subtractReplicas(p.ISR, p.Adding)
 	if len(c.target.ISR) == 0 && c.election != electUnclean {
-		return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
+		return nil, protocol.NewAPIError(kerr.InvalidReplicaAssignment,
+			"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
 			c.topic.Name, c.partition)
 	}
 	c.target.Adding, c.target.Removing = nil, nil
@@ -105,7 +124,9 @@ func subtractReplicas(a, b []int32) []int32 {
 
 // listPartitionReassignments lists the ongoing reassignments of the requested partitions, or of all
 // partitions if the topic list is null.
-func (m *Machine) listPartitionReassignments(v View, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
+func (m *Machine) listPartitionReassignments(
+	v View, req *kmsg.ListPartitionReassignmentsRequest,
+) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	resp.Topics = []kmsg.ListPartitionReassignmentsResponseTopic{}
 	list := func(t *metadata.Topic, partitions []int32) {
@@ -120,7 +141,10 @@ func (m *Machine) listPartitionReassignments(v View, req *kmsg.ListPartitionReas
 				continue
 			}
 			result := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-			result.Partition, result.Replicas, result.AddingReplicas, result.RemovingReplicas = i, p.Replicas, p.Adding, p.Removing
+			result.Partition = i
+			result.Replicas = p.Replicas
+			result.AddingReplicas = p.Adding
+			result.RemovingReplicas = p.Removing
 			ongoing.Partitions = append(ongoing.Partitions, result)
 		}
 		if len(ongoing.Partitions) > 0 {

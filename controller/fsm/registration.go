@@ -15,7 +15,9 @@ import (
 // amends its registration. As in Kafka, the broker epoch is the offset of the first record
 // generated. A previously unregistered broker may return with an empty disk, so it is treated as
 // having shut down uncleanly.
-func (m *Machine) registerBroker(v View, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
+func (m *Machine) registerBroker(
+	v View, req *kmsg.BrokerRegistrationRequest,
+) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	old := v.Image.Broker(req.BrokerID)
 	if r := validateRegistration(v, old, req); r != nil {
@@ -24,7 +26,10 @@ func (m *Machine) registerBroker(v View, req *kmsg.BrokerRegistrationRequest) ([
 	}
 	b := brokerFromRequest(req)
 	if old != nil && old.IncarnationID == b.IncarnationID {
-		b.Epoch, b.Fenced, b.InControlledShutdown, b.CordonedDirectories = old.Epoch, old.Fenced, old.InControlledShutdown, old.CordonedDirectories
+		b.Epoch = old.Epoch
+		b.Fenced = old.Fenced
+		b.InControlledShutdown = old.InControlledShutdown
+		b.CordonedDirectories = old.CordonedDirectories
 		resp.BrokerEpoch = b.Epoch
 		v.Heartbeats.startSession(b.ID, b.Epoch, v.NextOffset, v.Now)
 		return []metadata.Record{b.Registration()}, resp
@@ -51,8 +56,14 @@ func revokeLastKnownLeader(v View, id int32) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			if elrEnabled(v.Image) && len(p.Replicas) > 1 && (p.Leader == id && len(p.ISR) == 1 || slices.Contains(p.LastKnownELR, id)) {
-				records = append(records, &metadata.PartitionChangeRecord{TopicID: t.ID, PartitionID: int32(i), LastKnownELR: []int32{}})
+			if elrEnabled(v.Image) &&
+				len(p.Replicas) > 1 &&
+				(p.Leader == id && len(p.ISR) == 1 || slices.Contains(p.LastKnownELR, id)) {
+				records = append(records, &metadata.PartitionChangeRecord{
+					TopicID:      t.ID,
+					PartitionID:  int32(i),
+					LastKnownELR: []int32{},
+				})
 			}
 		}
 	}
@@ -62,10 +73,19 @@ func revokeLastKnownLeader(v View, id int32) (records []metadata.Record) {
 func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 	b := metadata.Broker{ID: req.BrokerID, IncarnationID: req.IncarnationID, Rack: req.Rack}
 	for _, l := range req.Listeners {
-		b.Endpoints = append(b.Endpoints, metadata.Endpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
+		b.Endpoints = append(b.Endpoints, metadata.Endpoint{
+			Name:             l.Name,
+			Host:             l.Host,
+			Port:             l.Port,
+			SecurityProtocol: l.SecurityProtocol,
+		})
 	}
 	for _, f := range req.Features {
-		b.Features = append(b.Features, metadata.FeatureRange{Name: f.Name, Min: f.MinSupportedVersion, Max: f.MaxSupportedVersion})
+		b.Features = append(b.Features, metadata.FeatureRange{
+			Name: f.Name,
+			Min:  f.MinSupportedVersion,
+			Max:  f.MaxSupportedVersion,
+		})
 	}
 	for _, d := range req.LogDirs {
 		b.Directories = append(b.Directories, d)
@@ -77,11 +97,20 @@ func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 // same order, and then the check for mirroring.
 func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.ClusterID != v.Image.ClusterID {
-		return protocol.NewAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", v.Image.ClusterID, req.ClusterID)
+		return protocol.NewAPIError(
+			kerr.InconsistentClusterID,
+			"Expected cluster ID %s, but got cluster ID %s",
+			v.Image.ClusterID,
+			req.ClusterID,
+		)
 	}
 	next := brokerFromRequest(req)
-	if old != nil && old.IncarnationID != req.IncarnationID && v.Heartbeats.blocksRegistration(old, &next, req.PreviousBrokerEpoch, v.Now) {
-		return protocol.NewAPIError(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
+	if old != nil &&
+		old.IncarnationID != req.IncarnationID &&
+		v.Heartbeats.blocksRegistration(old, &next, req.PreviousBrokerEpoch, v.Now) {
+		return protocol.NewAPIError(
+			kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.",
+		)
 	}
 	if r := validateLogDirs(v.Image, req); r != nil {
 		return r
@@ -113,13 +142,20 @@ func validateLogDirs(image *metadata.Image, req *kmsg.BrokerRegistrationRequest)
 	seen := map[metadata.UUID]bool{}
 	for _, d := range req.LogDirs {
 		if seen[d] || isReservedDirectoryID(d) {
-			return protocol.NewAPIError(kerr.InvalidRegistration, "Directory %s is reserved or duplicated", metadata.UUID(d))
+			return protocol.NewAPIError(
+				kerr.InvalidRegistration, "Directory %s is reserved or duplicated", metadata.UUID(d),
+			)
 		}
 		seen[d] = true
 	}
 	for b := range image.Brokers() {
 		if b.ID != req.BrokerID && slices.ContainsFunc(b.Directories, func(d metadata.UUID) bool { return seen[d] }) {
-			return protocol.NewAPIError(kerr.InvalidRegistration, "Broker %d cannot register a directory that belongs to broker %d", req.BrokerID, b.ID)
+			return protocol.NewAPIError(
+				kerr.InvalidRegistration,
+				"Broker %d cannot register a directory that belongs to broker %d",
+				req.BrokerID,
+				b.ID,
+			)
 		}
 	}
 	return nil
@@ -140,8 +176,10 @@ func validateBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationR
 	}
 	for name, level := range image.Features() {
 		if f := ranges[name]; level < f.MinSupportedVersion || level > f.MaxSupportedVersion {
-			return protocol.NewAPIError(kerr.UnsupportedVersion, "Unable to register because the broker does not support finalized version %d of %s. "+
-				"The broker wants a version between %d and %d, inclusive.", level, name, f.MinSupportedVersion, f.MaxSupportedVersion)
+			return protocol.NewAPIError(kerr.UnsupportedVersion,
+				"Unable to register because the broker does not support finalized version %d of %s. "+
+					"The broker wants a version between %d and %d, inclusive.", level, name, f.MinSupportedVersion,
+				f.MaxSupportedVersion)
 		}
 	}
 	return nil
@@ -159,7 +197,9 @@ func registeredBroker(image *metadata.Image, id int32, epoch int64) (*metadata.B
 
 // unregisterBroker removes a decommissioned broker. Replica assignments keep its ID, so a
 // replacement broker with that ID inherits them.
-func (m *Machine) unregisterBroker(v View, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
+func (m *Machine) unregisterBroker(
+	v View, req *kmsg.UnregisterBrokerRequest,
+) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	b := v.Image.Broker(req.BrokerID)
 	if b == nil {
@@ -169,5 +209,8 @@ func (m *Machine) unregisterBroker(v View, req *kmsg.UnregisterBrokerRequest) ([
 	}
 	resp.ErrorMessage = new(string) // Kafka sends an empty message, not null
 	v.Heartbeats.removeSession(b.ID)
-	return append(removeFromISRs(v, b.ID, false), &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}), resp
+	return append(removeFromISRs(v, b.ID, false), &metadata.UnregisterBrokerRecord{
+		BrokerID:    b.ID,
+		BrokerEpoch: b.Epoch,
+	}), resp
 }

@@ -12,7 +12,9 @@ import (
 // and a partition's replicas are spread over as many racks as possible. Within a rack, brokers are
 // used round-robin, unfenced before fenced. If placement is impossible, problem is Kafka's error
 // message.
-func placeReplicas(image *metadata.Image, rng *rand.Rand, partitions, replicas int) (assignments [][]int32, problem string) {
+func placeReplicas(
+	image *metadata.Image, rng *rand.Rand, partitions, replicas int,
+) (assignments [][]int32, problem string) {
 	racks := newRackList(image, rng)
 	switch {
 	case replicas <= 0:
@@ -20,8 +22,9 @@ func placeReplicas(image *metadata.Image, rng *rand.Rand, partitions, replicas i
 	case racks.unfenced == 0:
 		return nil, "All brokers are currently fenced."
 	case replicas > racks.total:
-		return nil, fmt.Sprintf("The target replication factor of %d cannot be reached because only %d broker(s) are registered "+
-			"or some brokers have all their log directories cordoned.",
+		return nil, fmt.Sprintf(
+			"The target replication factor of %d cannot be reached because only %d broker(s) are registered "+
+				"or some brokers have all their log directories cordoned.",
 			replicas, racks.total)
 	}
 	for range partitions {

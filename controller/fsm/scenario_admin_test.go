@@ -16,16 +16,24 @@ func (s *scenario) updateFeatures(d *datadriven.TestData) []metadata.Record {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.Version, req.ValidateOnly = 2, d.HasArg("validate-only")
 	kind := int8(1 + slices.Index([]string{"", "down", "unsafe"}, strings.Join(argValues(d, "by"), "")))
-	for _, name := range []string{"eligible.leader.replicas.version", "group.version", "kraft.version", "metadata.version", "transaction.version", "x"} {
+	for _, name := range []string{
+		"eligible.leader.replicas.version", "group.version", "kraft.version", "metadata.version", "transaction.version",
+		"x",
+	} {
 		for _, level := range argValues(d, name) {
-			req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: name, MaxVersionLevel: int16(mustAtoi(level)), UpgradeType: kind})
+			req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{
+				Feature:         name,
+				MaxVersionLevel: int16(mustAtoi(level)),
+				UpgradeType:     kind,
+			})
 		}
 	}
 	records, resp := s.machine.updateFeatures(s.view(), req)
 	s.printResult("features", resp.ErrorCode, resp.ErrorMessage)
 	if s.controls != nil {
 		s.out.WriteString("+ voter set\n")
-		s.image, s.controls = s.image.WithQuorum([]metadata.ControlRecord{&metadata.KRaftVersionRecord{KRaftVersion: 1}}), nil
+		s.image = s.image.WithQuorum([]metadata.ControlRecord{&metadata.KRaftVersionRecord{KRaftVersion: 1}})
+		s.controls = nil
 	}
 	return records
 }

@@ -54,7 +54,11 @@ func (s *scenario) registerBroker(d *datadriven.TestData) []metadata.Record {
 		if level, ok := levels[f.Name]; ok {
 			highest = int16(mustAtoi(level))
 		}
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: highest})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: highest,
+		})
 	}
 	records, resp := s.machine.registerBroker(s.view(), req)
 	fmt.Fprintln(&s.out, errorName(resp.ErrorCode), "epoch", resp.BrokerEpoch)
@@ -111,8 +115,10 @@ func (s *scenario) assignDir(d *datadriven.TestData) []metadata.Record {
 	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{
 		ID: [16]byte{15: byte(mustAtoi(argValue(d, "dir")))},
 		Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
-			TopicID:    s.image.TopicByName(name).ID,
-			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: int32(mustAtoi(partition))}},
+			TopicID: s.image.TopicByName(name).ID,
+			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{
+				Partition: int32(mustAtoi(partition)),
+			}},
 		}},
 	}}
 	records, resp := s.machine.assignReplicasToDirs(s.view(), req)
@@ -173,10 +179,14 @@ func (s *scenario) alterISR(d *datadriven.TestData) []metadata.Record {
 		}
 		p.NewEpochISR = append(p.NewEpochISR, member)
 	}
-	req.Topics = []kmsg.AlterPartitionRequestTopic{{TopicID: t.ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}}}
+	req.Topics = []kmsg.AlterPartitionRequestTopic{{
+		TopicID:    t.ID,
+		Partitions: []kmsg.AlterPartitionRequestTopicPartition{p},
+	}}
 	records, resp := s.machine.alterPartition(s.view(), req)
 	result := resp.Topics[0].Partitions[0]
-	fmt.Fprintf(&s.out, "%s leader=%d isr=%v epochs=%d,%d\n", errorName(result.ErrorCode), result.LeaderID, result.ISR, result.LeaderEpoch, result.PartitionEpoch)
+	fmt.Fprintf(&s.out, "%s leader=%d isr=%v epochs=%d,%d\n",
+		errorName(result.ErrorCode), result.LeaderID, result.ISR, result.LeaderEpoch, result.PartitionEpoch)
 	return records
 }
 
@@ -198,7 +208,10 @@ func (s *scenario) electLeaders(d *datadriven.TestData) []metadata.Record {
 			continue
 		}
 		name, partition, _ := strings.Cut(a.Key, "-")
-		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: name, Partitions: []int32{int32(mustAtoi(partition))}})
+		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{
+			Topic:      name,
+			Partitions: []int32{int32(mustAtoi(partition))},
+		})
 	}
 	records, resp := s.machine.electLeaders(s.view(), req)
 	for _, t := range resp.Topics {

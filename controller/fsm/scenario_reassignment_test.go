@@ -22,7 +22,10 @@ func (s *scenario) reassign(d *datadriven.TestData) []metadata.Record {
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.AllowReplicationFactorChange = !d.HasArg("same-factor")
-	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic:      name,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p},
+	}}
 	records, resp := s.machine.alterPartitionReassignments(s.view(), req)
 	result := resp.Topics[0].Partitions[0]
 	s.printResult(d.CmdArgs[0].Key, result.ErrorCode, result.ErrorMessage)
@@ -34,12 +37,16 @@ func (s *scenario) listReassignments(d *datadriven.TestData) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	for _, a := range d.CmdArgs {
 		name, partition, _ := strings.Cut(a.Key, "-")
-		req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: name, Partitions: []int32{int32(mustAtoi(partition))}})
+		req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{
+			Topic:      name,
+			Partitions: []int32{int32(mustAtoi(partition))},
+		})
 	}
 	_, resp := s.machine.listPartitionReassignments(s.view(), req)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			fmt.Fprintf(&s.out, "%s-%d replicas=%v adding=%v removing=%v\n", t.Topic, p.Partition, p.Replicas, p.AddingReplicas, p.RemovingReplicas)
+			fmt.Fprintf(&s.out, "%s-%d replicas=%v adding=%v removing=%v\n",
+				t.Topic, p.Partition, p.Replicas, p.AddingReplicas, p.RemovingReplicas)
 		}
 	}
 }

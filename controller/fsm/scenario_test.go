@@ -60,7 +60,16 @@ func newScenario(t *testing.T) *scenario {
 }
 
 func (s *scenario) view() View {
-	return View{Image: s.image, NextOffset: s.image.Offset + 1, Config: BrokerConfig(config.New(s.static), s.image, 1), Heartbeats: s.heartbeats, Now: s.now, WallTime: s.now, Caller: s.caller, ControlRecords: &s.controls}
+	return View{
+		Image:          s.image,
+		NextOffset:     s.image.Offset + 1,
+		Config:         BrokerConfig(config.New(s.static), s.image, 1),
+		Heartbeats:     s.heartbeats,
+		Now:            s.now,
+		WallTime:       s.now,
+		Caller:         s.caller,
+		ControlRecords: &s.controls,
+	}
 }
 
 func (s *scenario) apply(t *testing.T, records []metadata.Record) {
@@ -155,7 +164,10 @@ func (s *scenario) createTopics(d *datadriven.TestData) []metadata.Record {
 		for _, a := range argValues(d, "assign") {
 			p, replicas, _ := strings.Cut(a, ":")
 			topic.ReplicaAssignment = append(topic.ReplicaAssignment,
-				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(mustAtoi(p)), Replicas: parseBrokerIDs(replicas)})
+				kmsg.CreateTopicsRequestTopicReplicaAssignment{
+					Partition: int32(mustAtoi(p)),
+					Replicas:  parseBrokerIDs(replicas),
+				})
 		}
 		for _, k := range slices.Sorted(maps.Keys(keyValues(d, "config"))) {
 			value := keyValues(d, "config")[k]
@@ -170,7 +182,8 @@ func (s *scenario) createTopics(d *datadriven.TestData) []metadata.Record {
 	for _, r := range resp.Topics {
 		s.printResult(r.Topic, r.ErrorCode, r.ErrorMessage)
 		if r.ErrorCode == 0 {
-			fmt.Fprintf(&s.out, "  id %s, %d partitions, factor %d, %d configs\n", shortID(r.TopicID), r.NumPartitions, r.ReplicationFactor, len(r.Configs))
+			fmt.Fprintf(&s.out, "  id %s, %d partitions, factor %d, %d configs\n",
+				shortID(r.TopicID), r.NumPartitions, r.ReplicationFactor, len(r.Configs))
 		}
 	}
 	return records
@@ -182,7 +195,9 @@ func (s *scenario) createPartitions(d *datadriven.TestData) []metadata.Record {
 	for _, name := range topicNameArgs(d) {
 		topic := kmsg.CreatePartitionsRequestTopic{Topic: name, Count: int32(mustAtoi(argValue(d, "to")))}
 		for _, a := range argValues(d, "assign") {
-			topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{Replicas: parseBrokerIDs(a)})
+			topic.Assignment = append(topic.Assignment, kmsg.CreatePartitionsRequestTopicAssignment{
+				Replicas: parseBrokerIDs(a),
+			})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
@@ -200,7 +215,10 @@ func (s *scenario) deleteTopics(d *datadriven.TestData) []metadata.Record {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
 	for _, id := range argValues(d, "ids") {
-		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: metadata.UUID{0: 0xff, 15: byte(mustAtoi(id))}})
+		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: metadata.UUID{
+			0:  0xff,
+			15: byte(mustAtoi(id)),
+		}})
 	}
 	records, resp := s.machine.deleteTopics(s.view(), req)
 	for _, r := range resp.Topics {
@@ -226,7 +244,11 @@ func (s *scenario) incrementalAlterConfigs(d *datadriven.TestData) []metadata.Re
 		values := keyValues(d, strings.ToLower(op.String()))
 		for _, k := range slices.Sorted(maps.Keys(values)) {
 			value := strings.ReplaceAll(values[k], "/", ",")
-			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: k, Op: op, Value: &value})
+			r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				Name:  k,
+				Op:    op,
+				Value: &value,
+			})
 		}
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -258,7 +280,11 @@ func configResourceArg(d *datadriven.TestData) (kmsg.ConfigResourceType, string)
 		name = d.CmdArgs[1].Key
 	}
 	return map[string]kmsg.ConfigResourceType{
-		"topic": kmsg.ConfigResourceTypeTopic, "broker": kmsg.ConfigResourceTypeBroker, "group": 32, "metrics": 16, "logger": 8,
+		"topic":   kmsg.ConfigResourceTypeTopic,
+		"broker":  kmsg.ConfigResourceTypeBroker,
+		"group":   32,
+		"metrics": 16,
+		"logger":  8,
 	}[d.CmdArgs[0].Key], name
 }
 
@@ -304,7 +330,8 @@ func formatRecord(rec metadata.Record) string {
 	case *metadata.RegisterBrokerRecord:
 		return fmt.Sprintf("+ broker %d epoch=%d fenced=%v", r.BrokerID, r.BrokerEpoch, r.Fenced)
 	case *metadata.BrokerRegistrationChangeRecord:
-		return fmt.Sprintf("~ broker %d epoch=%d fenced=%d shutdown=%d", r.BrokerID, r.BrokerEpoch, r.Fenced, r.InControlledShutdown)
+		return fmt.Sprintf("~ broker %d epoch=%d fenced=%d shutdown=%d",
+			r.BrokerID, r.BrokerEpoch, r.Fenced, r.InControlledShutdown)
 	case *metadata.ProducerIdsRecord:
 		return fmt.Sprintf("+ producer ids of broker %d up to %d", r.BrokerID, r.NextProducerID)
 	case *metadata.ClearElrRecord:
@@ -318,7 +345,14 @@ func formatPartitionChange(r *metadata.PartitionChangeRecord) string {
 	for _, f := range []struct {
 		name string
 		list []int32
-	}{{"replicas", r.Replicas}, {"adding", r.AddingReplicas}, {"removing", r.RemovingReplicas}, {"isr", r.ISR}, {"elr", r.EligibleLeaderReplicas}, {"last-known-elr", r.LastKnownELR}} {
+	}{
+		{"replicas", r.Replicas},
+		{"adding", r.AddingReplicas},
+		{"removing", r.RemovingReplicas},
+		{"isr", r.ISR},
+		{"elr", r.EligibleLeaderReplicas},
+		{"last-known-elr", r.LastKnownELR},
+	} {
 		if f.list != nil {
 			fmt.Fprintf(&b, " %s=%v", f.name, f.list)
 		}

@@ -16,7 +16,9 @@ const (
 
 // alterUserScramCredentials deletes and upserts SCRAM credentials. Each user succeeds or fails
 // independently and may appear only once per request, even with different mechanisms.
-func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCredentialsRequest) (records []metadata.Record, _ *kmsg.AlterUserSCRAMCredentialsResponse) {
+func (*Machine) alterUserScramCredentials(
+	v View, req *kmsg.AlterUserSCRAMCredentialsRequest,
+) (records []metadata.Record, _ *kmsg.AlterUserSCRAMCredentialsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
 	occurrences := map[string]int{}
@@ -33,11 +35,14 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 		}
 		hasResult[name] = true
 		if occurrences[name] > 1 {
-			apiErr = protocol.NewAPIError(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
+			apiErr = protocol.NewAPIError(
+				kerr.DuplicateResource, "A user credential cannot be altered twice in the same request",
+			)
 		}
 		result := kmsg.AlterUserSCRAMCredentialsResponseResult{User: name}
 		if apiErr != nil {
-			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, &apiErr.Text
+			result.ErrorCode = apiErr.Code.Code
+			result.ErrorMessage = &apiErr.Text
 		} else {
 			records = append(records, record)
 		}
@@ -46,7 +51,9 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 	for _, d := range req.Deletions {
 		apiErr := validateScramUser(d.Name, d.Mechanism)
 		if apiErr == nil && v.Image.ScramCredential(d.Mechanism, d.Name) == nil {
-			apiErr = protocol.NewAPIError(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+			apiErr = protocol.NewAPIError(
+				kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist",
+			)
 		}
 		addResult(d.Name, apiErr, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism})
 	}
@@ -59,7 +66,9 @@ func (*Machine) alterUserScramCredentials(v View, req *kmsg.AlterUserSCRAMCreden
 		case u.Iterations > maxScramIterations:
 			apiErr = protocol.NewAPIError(kerr.UnacceptableCredential, "Too many iterations")
 		}
-		addResult(u.Name, apiErr, metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations))
+		addResult(
+			u.Name, apiErr, metadata.NewScramCredential(u.Name, u.Mechanism, u.Salt, u.SaltedPassword, u.Iterations),
+		)
 	}
 	return append(records, removeTokensOfDeletedUsers(v, records)...), resp
 }

@@ -19,10 +19,17 @@ import (
 // itself.
 
 // validateVoterRequest checks the cluster ID and voter key of an add, remove or update request.
-func validateVoterRequest(image *metadata.Image, clusterID *string, voter int32, directory metadata.UUID, operation string) *apiError {
+func validateVoterRequest(
+	image *metadata.Image, clusterID *string, voter int32, directory metadata.UUID, operation string,
+) *apiError {
 	switch {
 	case clusterID != nil && *clusterID != image.ClusterID:
-		return protocol.NewAPIError(kerr.InconsistentClusterID, "The given id \"%s\" doesn't match the cluster id \"%s\"", *clusterID, image.ClusterID)
+		return protocol.NewAPIError(
+			kerr.InconsistentClusterID,
+			"The given id \"%s\" doesn't match the cluster id \"%s\"",
+			*clusterID,
+			image.ClusterID,
+		)
 	case voter < 0 || directory == metadata.UUID{}:
 		return protocol.NewAPIError(kerr.InvalidRequest, "%s voter request didn't include a valid voter", operation)
 	}
@@ -47,17 +54,26 @@ func (m *Machine) ValidateAddVoter(image *metadata.Image, req *kmsg.AddRaftVoter
 	voters := metadata.VoterSet(image.Voters)
 	var names, endpoints []string
 	for _, l := range req.Listeners {
-		names, endpoints = append(names, l.Name), append(endpoints, fmt.Sprintf("ListenerName(%s)=%s/<unresolved>:%d", l.Name, l.Host, l.Port))
+		names = append(names, l.Name)
+		endpoints = append(endpoints, fmt.Sprintf("ListenerName(%s)=%s/<unresolved>:%d", l.Name, l.Host, l.Port))
 	}
 	if required := defaultListener(voters, m.nodeID); !slices.Contains(names, required) {
-		return protocol.NewAPIError(kerr.InvalidRequest, "Add voter request didn't include the endpoint (Endpoints(endpoints={%s})) for the default listener ListenerName(%s)",
+		return protocol.NewAPIError(kerr.InvalidRequest,
+			"Add voter request didn't include the endpoint (Endpoints(endpoints={%s})) for the default listener ListenerName(%s)",
 			strings.Join(endpoints, ", "), required)
 	}
 	if image.KRaftVersion == 0 {
-		return protocol.NewAPIError(kerr.UnsupportedVersion, "Cluster doesn't support adding voter because the kraft.version feature is 0")
+		return protocol.NewAPIError(
+			kerr.UnsupportedVersion, "Cluster doesn't support adding voter because the kraft.version feature is 0",
+		)
 	}
 	if voters.ByNodeID(req.VoterID) != nil {
-		return protocol.NewAPIError(kerr.DuplicateVoter, "The voter id for %s is already part of the set of voters %s.", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), voters.ReplicaKeys())
+		return protocol.NewAPIError(
+			kerr.DuplicateVoter,
+			"The voter id for %s is already part of the set of voters %s.",
+			metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID),
+			voters.ReplicaKeys(),
+		)
 	}
 	return nil
 }
@@ -70,10 +86,18 @@ func (m *Machine) addRaftVoter(v View, req *kmsg.AddRaftVoterRequest) ([]metadat
 	}
 	added := metadata.NewVoter(req.VoterID, req.VoterDirectoryID, nil)
 	for _, l := range req.Listeners {
-		added.Endpoints = append(added.Endpoints, metadata.KRaftVoterEndpoint{Name: strings.Clone(l.Name), Host: strings.Clone(l.Host), Port: l.Port})
+		added.Endpoints = append(added.Endpoints, metadata.KRaftVoterEndpoint{
+			Name: strings.Clone(l.Name),
+			Host: strings.Clone(l.Host),
+			Port: l.Port,
+		})
 	}
 	if !endpointsWithinLimit(added.Endpoints) {
-		r := protocol.NewAPIError(kerr.InvalidRequest, "The voter's listeners exceed the limit of %d bytes; use fewer or shorter listeners", maxVoterEndpointBytes)
+		r := protocol.NewAPIError(
+			kerr.InvalidRequest,
+			"The voter's listeners exceed the limit of %d bytes; use fewer or shorter listeners",
+			maxVoterEndpointBytes,
+		)
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 		return nil, resp
 	}
@@ -89,18 +113,33 @@ func (m *Machine) ValidateRemoveVoter(image *metadata.Image, req *kmsg.RemoveRaf
 	switch {
 	case r != nil:
 	case image.KRaftVersion == 0:
-		r = protocol.NewAPIError(kerr.UnsupportedVersion, "Cluster doesn't support removing voter because the kraft.version feature is 0")
+		r = protocol.NewAPIError(
+			kerr.UnsupportedVersion, "Cluster doesn't support removing voter because the kraft.version feature is 0",
+		)
 	case voters.ByRaftID(metadata.RaftID(req.VoterID, req.VoterDirectoryID)) == nil:
-		r = protocol.NewAPIError(kerr.VoterNotFound, "Cannot remove voter %s from the set of voters %s", metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID), voters.ReplicaKeys())
+		r = protocol.NewAPIError(
+			kerr.VoterNotFound,
+			"Cannot remove voter %s from the set of voters %s",
+			metadata.ReplicaKey(req.VoterID, req.VoterDirectoryID),
+			voters.ReplicaKeys(),
+		)
 	case len(voters) == 1:
-		r = protocol.NewAPIError(kerr.InvalidRequest, "Controller %d is the only voter; add another voter before removing it", req.VoterID)
+		r = protocol.NewAPIError(
+			kerr.InvalidRequest, "Controller %d is the only voter; add another voter before removing it", req.VoterID,
+		)
 	case req.VoterID == m.nodeID:
-		r = protocol.NewAPIError(kerr.NotController, "Controller %d is the active controller and can only be removed by the next leader", req.VoterID)
+		r = protocol.NewAPIError(
+			kerr.NotController,
+			"Controller %d is the active controller and can only be removed by the next leader",
+			req.VoterID,
+		)
 	}
 	return r
 }
 
-func (m *Machine) removeRaftVoter(v View, req *kmsg.RemoveRaftVoterRequest) ([]metadata.Record, *kmsg.RemoveRaftVoterResponse) {
+func (m *Machine) removeRaftVoter(
+	v View, req *kmsg.RemoveRaftVoterRequest,
+) ([]metadata.Record, *kmsg.RemoveRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
 	if r := m.ValidateRemoveVoter(v.Image, req); r != nil {
 		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
@@ -112,9 +151,12 @@ func (m *Machine) removeRaftVoter(v View, req *kmsg.RemoveRaftVoterRequest) ([]m
 
 // updateRaftVoter updates a voter's endpoints and supported kraft.version range. The response has
 // no error message field.
-func (m *Machine) updateRaftVoter(v View, req *kmsg.UpdateRaftVoterRequest) ([]metadata.Record, *kmsg.UpdateRaftVoterResponse) {
+func (m *Machine) updateRaftVoter(
+	v View, req *kmsg.UpdateRaftVoterRequest,
+) ([]metadata.Record, *kmsg.UpdateRaftVoterResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
-	voters, supported := metadata.VoterSet(slices.Clone(v.Image.Voters)), req.KRaftVersionFeature
+	voters := metadata.VoterSet(slices.Clone(v.Image.Voters))
+	supported := req.KRaftVersionFeature
 	var names []string
 	for _, l := range req.Listeners {
 		names = append(names, l.Name)
@@ -123,7 +165,9 @@ func (m *Machine) updateRaftVoter(v View, req *kmsg.UpdateRaftVoterRequest) ([]m
 	var r *apiError
 	switch r = validateVoterRequest(v.Image, req.ClusterID, req.VoterID, req.VoterDirectoryID, "Update"); {
 	case r != nil:
-	case supported.MinSupportedVersion < 0 || supported.MaxSupportedVersion < supported.MinSupportedVersion || !slices.Contains(names, defaultListener(voters, m.nodeID)):
+	case supported.MinSupportedVersion < 0 ||
+		supported.MaxSupportedVersion < supported.MinSupportedVersion ||
+		!slices.Contains(names, defaultListener(voters, m.nodeID)):
 		r = protocol.NewAPIError(kerr.InvalidRequest, "")
 	case v.Image.KRaftVersion == 0:
 		r = protocol.NewAPIError(kerr.UnsupportedVersion, "")
@@ -136,10 +180,17 @@ func (m *Machine) updateRaftVoter(v View, req *kmsg.UpdateRaftVoterRequest) ([]m
 		resp.ErrorCode = r.Code.Code
 		return nil, resp
 	}
-	voter.KRaftVersionFeature = metadata.KRaftVersionRange{MinSupportedVersion: supported.MinSupportedVersion, MaxSupportedVersion: supported.MaxSupportedVersion}
+	voter.KRaftVersionFeature = metadata.KRaftVersionRange{
+		MinSupportedVersion: supported.MinSupportedVersion,
+		MaxSupportedVersion: supported.MaxSupportedVersion,
+	}
 	voter.Endpoints = nil
 	for _, l := range req.Listeners {
-		voter.Endpoints = append(voter.Endpoints, metadata.KRaftVoterEndpoint{Name: strings.Clone(l.Name), Host: strings.Clone(l.Host), Port: l.Port})
+		voter.Endpoints = append(voter.Endpoints, metadata.KRaftVoterEndpoint{
+			Name: strings.Clone(l.Name),
+			Host: strings.Clone(l.Host),
+			Port: l.Port,
+		})
 	}
 	if !endpointsWithinLimit(voter.Endpoints) {
 		resp.ErrorCode = kerr.InvalidRequest.Code
@@ -166,14 +217,18 @@ func (v View) writeVoterSet(voters metadata.VoterSet) {
 
 // unregisterController removes a controller's registration (KIP-1312). Mini Kafka controllers do
 // not register, so registrations exist only in logs written by Apache Kafka.
-func (m *Machine) unregisterController(v View, req *kmsg.UnregisterControllerRequest) ([]metadata.Record, *kmsg.UnregisterControllerResponse) {
+func (m *Machine) unregisterController(
+	v View, req *kmsg.UnregisterControllerRequest,
+) ([]metadata.Record, *kmsg.UnregisterControllerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterControllerResponse)
 	for r := range v.Image.Records() {
 		if c, ok := r.(*metadata.RegisterControllerRecord); ok && c.ControllerID == req.ControllerID {
 			return []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: req.ControllerID}}, resp
 		}
 	}
-	r := protocol.NewAPIError(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", req.ControllerID)
+	r := protocol.NewAPIError(
+		kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", req.ControllerID,
+	)
 	resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
 	return nil, resp
 }

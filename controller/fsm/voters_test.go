@@ -27,7 +27,10 @@ func TestAddAndUpdateVoterRejectOversizedListeners(t *testing.T) {
 		})
 		update := &kmsg.UpdateRaftVoterRequest{
 			VoterID: 1, VoterDirectoryID: metadata.UUID{1},
-			Listeners: slices.Repeat([]kmsg.UpdateRaftVoterRequestListener{{Name: "CONTROLLER", Host: host}}, c.listeners),
+			Listeners: slices.Repeat([]kmsg.UpdateRaftVoterRequestListener{{
+				Name: "CONTROLLER",
+				Host: host,
+			}}, c.listeners),
 		}
 		update.KRaftVersionFeature.MaxSupportedVersion = 1
 		_, updated := m.updateRaftVoter(v, update)

@@ -221,7 +221,9 @@ func (l Layers) Violations(sources []Source) []string {
 			}
 			allowed := slices.Contains(permitted, p)
 			if s.Test {
-				allowed = allowed || reach[p] || p == "brokertest" || p == "brokertasks" || p == "internal/testcluster" || p == "lock" || p == "internal/vfs" || p == "internal/clock" || p == "internal/testtier"
+				allowed = allowed || reach[p] || p == "brokertest" || p == "brokertasks" ||
+					p == "internal/testcluster" || p == "lock" || p == "internal/vfs" || p == "internal/clock" ||
+					p == "internal/testtier"
 			}
 			if p == "brokertest" && linkedByBrokertest[s.Package] && !strings.HasSuffix(s.file.Name.Name, "_test") {
 				violations = append(violations, s.Path+": importing brokertest is a cycle; "+
@@ -242,11 +244,18 @@ func restrictedLibraries() map[string][]string {
 		"github.com/prometheus/": {"broker/internal/metrics"},
 		"github.com/spf13/cobra": {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
 		// Imports text/template, so a test generates the man pages.
-		"github.com/spf13/cobra/doc":         {},
-		"go.yaml.in/yaml/v3":                 {"admin/apply", "cli"},
-		"github.com/HdrHistogram/":           {"cli/kafkatools"},
-		"github.com/twmb/franz-go/pkg/kgo":   {"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state", "admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools", "brokertest", "internal/testcluster"},
-		"github.com/twmb/franz-go/pkg/kadm":  {"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli", "cli/kafkatools", "brokertest", "internal/testcluster"},
+		"github.com/spf13/cobra/doc": {},
+		"go.yaml.in/yaml/v3":         {"admin/apply", "cli"},
+		"github.com/HdrHistogram/":   {"cli/kafkatools"},
+		"github.com/twmb/franz-go/pkg/kgo": {
+			"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state",
+			"admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools",
+			"brokertest", "internal/testcluster",
+		},
+		"github.com/twmb/franz-go/pkg/kadm": {
+			"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli",
+			"cli/kafkatools", "brokertest", "internal/testcluster",
+		},
 		"github.com/twmb/franz-go/pkg/kfake": {},
 		// Prevents the linker from removing unused methods, which adds 4 MB.
 		"text/template": {},

@@ -53,7 +53,10 @@ func TestPolicyViolationsAreReported(t *testing.T) {
 	root := t.TempDir()
 	write(t, root, "protocol/a.go", "package protocol\n\nimport _ \"minikafka/broker\"\n")
 	write(t, root, "protocol/a_test.go", "package protocol\n\nimport _ \"minikafka/internal/vfs\"\n")
-	write(t, root, "handlers/a.go", "// Package handlers serves requests.\npackage handlers\n\nimport (\n_ \"minikafka/protocol\"\n_ \"go.etcd.io/raft/v3/tracker\"\n)\n")
+	write(
+		t, root, "handlers/a.go",
+		"// Package handlers serves requests.\npackage handlers\n\nimport (\n_ \"minikafka/protocol\"\n_ \"go.etcd.io/raft/v3/tracker\"\n)\n",
+	)
 	write(t, root, "util/a.go", "// Package util is not wanted.\npackage util\n")
 	write(t, root, "nested/go.mod", "module x\n")
 	write(t, root, "nested/a.go", "package nested\n\nimport _ \"minikafka/broker\"\n")
@@ -63,7 +66,9 @@ func TestPolicyViolationsAreReported(t *testing.T) {
 		"protocol/a.go: protocol may not import broker",
 		"util/a.go: package util is not in the layers",
 	}, layers(t).Violations(sources))
-	require.Equal(t, []string{"handlers/a.go: handlers may not import go.etcd.io/raft/v3/tracker"}, LibraryViolations(sources))
+	require.Equal(t, []string{
+		"handlers/a.go: handlers may not import go.etcd.io/raft/v3/tracker",
+	}, LibraryViolations(sources))
 	require.Equal(t, []string{"protocol"}, Undocumented(sources))
 }
 

@@ -43,7 +43,8 @@ func TestBrokerOnlyWiresComponents(t *testing.T) {
 					methods++
 				}
 			case *ast.StructType:
-				require.False(t, slices.ContainsFunc(n.Fields.List, isBroker), "%s: a type holds a Broker; %s", s.Path, fix)
+				require.False(t, slices.ContainsFunc(n.Fields.List, isBroker), "%s: a type holds a Broker; %s", s.Path,
+					fix)
 			}
 			return true
 		})

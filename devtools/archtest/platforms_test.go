@@ -34,7 +34,11 @@ func TestPlatformCheckReportsLinuxOnlyCalls(t *testing.T) {
 	testtier.NoRace(t)
 	dir := t.TempDir()
 	const call = "package p\nimport \"syscall\"\nfunc %s() { _ = syscall.Fdatasync(0) }\n"
-	for name, text := range map[string]string{"go.mod": "module p\n", "p.go": fmt.Sprintf(call, "f"), "p_test.go": fmt.Sprintf(call, "g")} {
+	for name, text := range map[string]string{
+		"go.mod":    "module p\n",
+		"p.go":      fmt.Sprintf(call, "f"),
+		"p_test.go": fmt.Sprintf(call, "g"),
+	} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	problems := strings.Join(newPlatformChecker().check(t, dir, "windows"), "\n")
@@ -58,7 +62,9 @@ func (f importerFunc) Import(path string) (*types.Package, error) { return f(pat
 
 // check returns the type errors of the module in dir, including its tests, for the given GOOS.
 func (c *platformChecker) check(t *testing.T, dir, goos string) (problems []string) {
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,ForTest,Module", "./...")
+	cmd := exec.CommandContext(
+		t.Context(), "go", "list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,ForTest,Module", "./...",
+	)
 	cmd.Dir, cmd.Stderr = dir, t.Output()
 	cmd.Env = append(os.Environ(), "GOOS="+goos, "GOARCH=amd64", "CGO_ENABLED=0")
 	out, err := cmd.Output()
@@ -90,7 +96,8 @@ func (c *platformChecker) check(t *testing.T, dir, goos string) (problems []stri
 				return checked[path], nil
 			}),
 		}
-		checked[p.ImportPath], _ = config.Check(path, c.positions, c.parse(t, p.Dir, p.GoFiles), nil) // Error collects the errors.
+		// Error collects the errors.
+		checked[p.ImportPath], _ = config.Check(path, c.positions, c.parse(t, p.Dir, p.GoFiles), nil)
 	}
 	return problems
 }

@@ -27,7 +27,8 @@ func TopicLiteralViolations(sources []Source) []string {
 			}
 			if text, err := strconv.Unquote(literal.Value); err == nil && namesInternalTopic(text) {
 				line := s.set.Position(literal.Pos()).Line
-				violations = append(violations, fmt.Sprintf("%s:%d: use internal/topics instead of %q", s.Path, line, text))
+				violations = append(violations,
+					fmt.Sprintf("%s:%d: use internal/topics instead of %q", s.Path, line, text))
 			}
 		}
 	}

@@ -84,7 +84,8 @@ func (e exercise) checkSolution(out io.Writer) error {
 		return err
 	}
 	if stubbed, err := e.withStub(source); err == nil && bytes.Equal(source, stubbed) {
-		_, err := fmt.Fprintf(out, "%s in %s is not implemented yet. Why it matters:\n%s\n\n%s\n", e.function, e.file, e.consequence, e.task)
+		_, err := fmt.Fprintf(out, "%s in %s is not implemented yet. Why it matters:\n%s\n\n%s\n",
+			e.function, e.file, e.consequence, e.task)
 		return err
 	}
 	dir, err := os.MkdirTemp("", "exercise")
@@ -101,7 +102,8 @@ func (e exercise) checkSolution(out io.Writer) error {
 		_, err := fmt.Fprintf(out, "%s\n\nYour solution is not correct yet.\n", failure)
 		return err
 	}
-	_, err = fmt.Fprintf(out, "All tests pass. `git diff %s` compares your solution with the reference solution.\n", e.file)
+	_, err = fmt.Fprintf(out, "All tests pass. `git diff %s` compares your solution with the reference solution.\n",
+		e.file)
 	return err
 }
 
@@ -115,8 +117,10 @@ func (e exercise) lessonsTest() string {
 // because its messages are the most helpful.
 func (e exercise) runTests(binary string, env ...string) string {
 	for i, tests := range [][]string{{e.lessonsTest()}, e.tests} {
-		test := exec.Command(binary, "-test.timeout", "2m", "-test.run", "^("+strings.Join(tests, "|")+")$") //nolint:gosec // built by this command
-		test.Dir, test.Env = filepath.Dir(e.file), append(os.Environ(), env...)
+		//nolint:gosec // built by this command
+		test := exec.Command(binary, "-test.timeout", "2m", "-test.run", "^("+strings.Join(tests, "|")+")$")
+		test.Dir = filepath.Dir(e.file)
+		test.Env = append(os.Environ(), env...)
 		if out, err := test.CombinedOutput(); err != nil {
 			failure := strings.TrimSuffix(strings.TrimSpace(string(out)), "\nFAIL")
 			if i > 0 {
@@ -135,7 +139,8 @@ func run(name string, out io.Writer) error {
 		if e.name != name {
 			continue
 		}
-		err := exec.Command("git", "diff", "--quiet", "--", e.file).Run() //nolint:gosec // the path comes from the exercise table
+		//nolint:gosec // the path comes from the exercise table
+		err := exec.Command("git", "diff", "--quiet", "--", e.file).Run()
 		if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == 1 {
 			return e.checkSolution(out) // The file is modified, so the exercise is in progress.
 		}

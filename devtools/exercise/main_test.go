@@ -38,10 +38,12 @@ func TestExercisesMatchCurrentSource(t *testing.T) {
 			return true
 		})
 		for _, i := range file.Imports {
-			require.True(t, used[path.Base(strings.Trim(i.Path.Value, `"`))], "%s imports %s only for %s", e.file, i.Path.Value, e.function)
+			require.True(t, used[path.Base(strings.Trim(i.Path.Value, `"`))], "%s imports %s only for %s", e.file,
+				i.Path.Value, e.function)
 		}
 		for _, test := range append(e.tests, e.lessonsTest()) {
-			require.True(t, archtest.HasFunc(sources, filepath.Dir(e.file), test), "test %s not found for %s", test, e.file)
+			require.True(t, archtest.HasFunc(sources, filepath.Dir(e.file), test), "test %s not found for %s", test,
+				e.file)
 		}
 	}
 }

@@ -23,7 +23,9 @@ its last appended sequence number and p.Epoch its epoch at that time. A restarte
   As an exception, require 0 if p is nil and r.TransactionV2 is set.
 Return ErrOutOfOrderSeq for an invalid batch. The caller has already filtered out duplicates.`,
 			// TestProducerScenarios is omitted because it compares exact error messages.
-			tests:       []string{"TestIdempotentProducerStateSurvivesRestart", "TestTransactionV2RequiresInitialSequenceZero"},
+			tests: []string{
+				"TestIdempotentProducerStateSurvivesRestart", "TestTransactionV2RequiresInitialSequenceZero",
+			},
 			consequence: "Batches could be appended out of order, and a lost batch would go undetected.",
 		},
 		{
@@ -40,7 +42,9 @@ members get one more.`,
 - The counts must add up to the total and differ by at most one.
 - Choose the members that get an extra partition so that as few partitions as possible move. Break ties in favor of
   members earlier in the list.`,
-			tests:       []string{"TestUniformAssignorBalancesWithMinimalMoves", "TestUniformAssignorSpreadsEachTopicAcrossMembers"},
+			tests: []string{
+				"TestUniformAssignorBalancesWithMinimalMoves", "TestUniformAssignorSpreadsEachTopicAcrossMembers",
+			},
 			consequence: "Consumption pauses for every partition that moves, and a member with too many partitions lags.",
 		},
 		{

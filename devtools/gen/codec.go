@@ -58,7 +58,8 @@ func generateMetadataRecords(all []*schemadef.Message) (string, error) {
 			}
 		}
 		c.emitStruct(s, versions, fmt.Sprintf("is metadata record type %d, versions 0 to %d.", m.Key, m.MaxVersion))
-		c.linef("// Key returns the record type ID, %d.\nfunc (*%s) Key() int16 { return Key%s }\n", m.Key, m.Name, strings.TrimSuffix(m.Name, "Record"))
+		c.linef("// Key returns the record type ID, %d.\nfunc (*%s) Key() int16 { return Key%s }\n",
+			m.Key, m.Name, strings.TrimSuffix(m.Name, "Record"))
 	}
 	return c.String(), nil
 }
@@ -103,11 +104,17 @@ func generateControlRecords(all []*schemadef.Message) (string, error) {
 			return "", fmt.Errorf("first field of %s is not version", m.Name)
 		}
 		s.fields = s.fields[1:] // The control record framing encodes the version field.
-		c.emitStruct(s, versions, fmt.Sprintf("is the control record of type %d, versions 0 to %d.", t.key, m.MaxVersion))
-		c.linef("// ControlType returns the control record type, %d.\nfunc (*%s) ControlType() int16 { return Control%s }\n", t.key, m.Name, t.name)
+		c.emitStruct(
+			s, versions, fmt.Sprintf("is the control record of type %d, versions 0 to %d.", t.key, m.MaxVersion),
+		)
+		c.linef(
+			"// ControlType returns the control record type, %d.\nfunc (*%s) ControlType() int16 { return Control%s }\n",
+			t.key, m.Name, t.name)
 	}
 	c.linef("// newControl returns an empty control record of the given type and its highest supported version,\n// or nil if the type is unknown.")
-	c.linef("func newControl(controlType int16) (rec ControlRecord, maxVersion int16) {\nswitch controlType {\n%s}\nreturn nil, 0\n}", cases.String())
+	c.linef(
+		"func newControl(controlType int16) (rec ControlRecord, maxVersion int16) {\nswitch controlType {\n%s}\nreturn nil, 0\n}",
+		cases.String())
 	return c.String(), nil
 }
 
@@ -154,7 +161,8 @@ func generateGroupRecords(all []*schemadef.Message) (string, error) {
 	c.linef(")\n")
 	for i, m := range values {
 		if m.MinVersion != 0 || m.MaxVersion != 0 {
-			return "", fmt.Errorf("%s has versions %d to %d, expected only version 0", m.Name, m.MinVersion, m.MaxVersion)
+			return "", fmt.Errorf("%s has versions %d to %d, expected only version 0",
+				m.Name, m.MinVersion, m.MaxVersion)
 		}
 		s, versions, err := mergeMessage(m)
 		if err != nil {
@@ -179,7 +187,9 @@ func (c *codeWriter) emitStruct(s *mergedStruct, all versionSet, doc string) {
 		c.linef("// %s %s\ntype %s struct {", s.name, doc, s.name)
 		for _, f := range s.fields {
 			t, remark := f.goType(s.name)
-			remarks := slices.DeleteFunc([]string{f.versionComment(all), remark}, func(r string) bool { return r == "" })
+			remarks := slices.DeleteFunc([]string{f.versionComment(all), remark}, func(r string) bool {
+				return r == ""
+			})
 			comment := ""
 			if len(remarks) > 0 {
 				comment = " // " + strings.Join(remarks, "; ")
@@ -228,7 +238,9 @@ func (c *codeWriter) emitEncoder(s *mergedStruct, all versionSet) {
 	c.linef("func (x *%s) encode(dst []byte, v int16) []byte {", s.name)
 	for _, f := range s.fields {
 		if f.tag < 0 {
-			c.emitPerEncoding(f, all, func(t *schemadef.Type) { c.emitEncodeValue("x."+goName(f.name), t, f.nullable()) })
+			c.emitPerEncoding(f, all, func(t *schemadef.Type) {
+				c.emitEncodeValue("x."+goName(f.name), t, f.nullable())
+			})
 		}
 	}
 	tagged := slices.DeleteFunc(slices.Clone(s.fields), func(f *mergedField) bool { return f.tag < 0 })
@@ -316,7 +328,8 @@ func (c *codeWriter) emitEncodeValue(x string, t *schemadef.Type, ptr bool) {
 		c.linef("}")
 	case "struct":
 		if t.Nullable {
-			c.linef("if %s == nil {\ndst = append(dst, 0) // null\n} else {\ndst = %s.encode(append(dst, 1), v)\n}", x, x)
+			c.linef("if %s == nil {\ndst = append(dst, 0) // null\n} else {\ndst = %s.encode(append(dst, 1), v)\n}",
+				x, x)
 			return
 		}
 		c.linef("dst = %s.encode(dst, v)", x)
@@ -419,7 +432,17 @@ func readerMethod(t *schemadef.Type, ptr bool) string {
 // fixedSizes maps each fixed-size primitive type to its size in bytes.
 //
 //nolint:gochecknoglobals // read-only lookup table
-var fixedSizes = map[string]int{"boolean": 1, "int8": 1, "int16": 2, "uint16": 2, "int32": 4, "uint32": 4, "int64": 8, "float64": 8, "uuid": 16}
+var fixedSizes = map[string]int{
+	"boolean": 1,
+	"int8":    1,
+	"int16":   2,
+	"uint16":  2,
+	"int32":   4,
+	"uint32":  4,
+	"int64":   8,
+	"float64": 8,
+	"uuid":    16,
+}
 
 // minWireSize returns the minimum encoded size of a type in bytes.
 func minWireSize(t *schemadef.Type) int {

@@ -38,7 +38,8 @@ func generateErrorCodes(all []*schemadef.Message) string {
 func topLevelErrorCondition(m *schemadef.Message) string {
 	var versions []int16
 	for v := m.MinVersion; v <= m.MaxVersion; v++ {
-		if l := m.LayoutAt("response", v); l != nil && slices.ContainsFunc(l.Fields, func(f schemadef.Field) bool { return f.Name == "error_code" }) {
+		l := m.LayoutAt("response", v)
+		if l != nil && slices.ContainsFunc(l.Fields, func(f schemadef.Field) bool { return f.Name == "error_code" }) {
 			versions = append(versions, v)
 		}
 	}
@@ -69,7 +70,8 @@ func errorCodeLoops(t reflect.Type, expr string, depth int, condition string) st
 		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
 			elem := string(rune('a' + depth))
 			if inner := errorCodeLoops(f.Type.Elem(), elem, depth+1, ""); inner != "" {
-				fmt.Fprintf(&b, "for i := range %s.%s {\n%s := &%s.%s[i]\n%s}\n", expr, f.Name, elem, expr, f.Name, inner)
+				fmt.Fprintf(&b, "for i := range %s.%s {\n%s := &%s.%s[i]\n%s}\n",
+					expr, f.Name, elem, expr, f.Name, inner)
 			}
 		}
 	}

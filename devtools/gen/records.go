@@ -120,7 +120,8 @@ func mergeMessage(m *schemadef.Message) (*mergedStruct, versionSet, error) {
 	byVersion := map[int16]*schemadef.Layout{}
 	all := versionSet{}
 	for v := m.MinVersion; v <= m.MaxVersion; v++ {
-		byVersion[v], all[v] = m.LayoutAt("record", v), true
+		byVersion[v] = m.LayoutAt("record", v)
+		all[v] = true
 	}
 	s, err := mergeLayouts(m.Name, byVersion)
 	return s, all, err
@@ -208,8 +209,19 @@ func goName(name string) string {
 // goPrimitives maps schema primitive types to Go types.
 //
 //nolint:gochecknoglobals // read-only lookup table
-var goPrimitives = map[string]string{"boolean": "bool", "int8": "int8", "int16": "int16", "uint16": "uint16",
-	"int32": "int32", "uint32": "uint32", "int64": "int64", "float64": "float64", "uuid": "UUID", "string": "string", "bytes": "[]byte"}
+var goPrimitives = map[string]string{
+	"boolean": "bool",
+	"int8":    "int8",
+	"int16":   "int16",
+	"uint16":  "uint16",
+	"int32":   "int32",
+	"uint32":  "uint32",
+	"int64":   "int64",
+	"float64": "float64",
+	"uuid":    "UUID",
+	"string":  "string",
+	"bytes":   "[]byte",
+}
 
 func (f *mergedField) nullable() bool {
 	for _, t := range f.types {

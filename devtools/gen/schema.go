@@ -56,7 +56,8 @@ func generateRequestTables(all []*schemadef.Message) (string, error) {
 				first = v + 1
 			}
 		}
-		fmt.Fprintf(&rows, "%sflexible: %d, large: %t, layouts: []*layout{%s}},\n", row, max(first, m.MinVersion), large, strings.Join(versions, ", "))
+		fmt.Fprintf(&rows, "%sflexible: %d, large: %t, layouts: []*layout{%s}},\n",
+			row, max(first, m.MinVersion), large, strings.Join(versions, ", "))
 	}
 	return generatedHeader + "\npackage protocol\n\n" +
 		"// requests holds the request layouts of Kafka 4.4's broker and controller APIs, by API key.\n" +
@@ -66,7 +67,10 @@ func generateRequestTables(all []*schemadef.Message) (string, error) {
 // hasUnboundedSize reports whether a layout contains an array, bytes or records field.
 func hasUnboundedSize(l *schemadef.Layout) bool {
 	return slices.ContainsFunc(slices.Concat(l.Fields, l.Tags), func(f schemadef.Field) bool {
-		return f.Type.Kind == "array" || f.Type.Kind == "bytes" || f.Type.Kind == "records" || f.Type.Layout != nil && hasUnboundedSize(f.Type.Layout)
+		return f.Type.Kind == "array" ||
+			f.Type.Kind == "bytes" ||
+			f.Type.Kind == "records" ||
+			f.Type.Layout != nil && hasUnboundedSize(f.Type.Layout)
 	})
 }
 

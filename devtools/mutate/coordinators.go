@@ -96,7 +96,7 @@ var coordinatorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a stale marker completion does not complete a transaction",
 		pkg:    "txncoord",
-		old:    "t.epoch != action.epoch || ",
+		old:    "t.epoch != action.epoch ||",
 		new:    "",
 		test:   "TestStaleMarkerCompletionIsIgnored",
 	},

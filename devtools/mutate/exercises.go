@@ -75,14 +75,14 @@ var exerciseMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a clean election chooses an in-sync replica",
 		pkg:    "controller/fsm",
-		old:    "c.isAvailable(id) && (slices.Contains(c.target.ISR, id) ||",
+		old:    "c.isAvailable(id) &&\n\t\t\t(slices.Contains(c.target.ISR, id) ||",
 		new:    "c.isAvailable(id) && (slices.Contains(c.target.Replicas, id) ||",
 		test:   "TestScenarios",
 	},
 	{
 		breaks: "an unavailable broker is not elected leader",
 		pkg:    "controller/fsm",
-		old:    "return c.isAvailable(id) && (slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))",
+		old:    "return c.isAvailable(id) &&\n\t\t\t(slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id))",
 		new:    "return slices.Contains(c.target.ISR, id) || len(c.target.ISR) == 0 && slices.Contains(c.target.ELR, id)",
 		test:   "TestScenarios",
 	},

@@ -54,7 +54,8 @@ func (m mutant) testID() string { return m.testDir() + "." + m.test }
 // runTest runs the mutant's test from the given test binary. A timeout counts as a failure.
 func (m mutant) runTest(binary string, timeout time.Duration) ([]byte, error) {
 	pattern := "^" + strings.ReplaceAll(m.test, "/", "$/^") + "$"
-	cmd := exec.Command(binary, "-test.run", pattern, "-test.failfast", "-test.timeout", timeout.String()) //nolint:gosec // built by this command
+	//nolint:gosec // built by this command
+	cmd := exec.Command(binary, "-test.run", pattern, "-test.failfast", "-test.timeout", timeout.String())
 	cmd.Dir = m.testDir()
 	return cmd.CombinedOutput()
 }
@@ -140,7 +141,8 @@ func run(pattern string) error {
 			failed++
 			result = "FAIL: " + err.Error()
 		}
-		_, _ = fmt.Fprintf(os.Stdout, "%s: %s\n\t%s (%.1fs): %s\n", m.pkg, m.breaks, m.test, time.Since(start).Seconds(), result)
+		_, _ = fmt.Fprintf(os.Stdout, "%s: %s\n\t%s (%.1fs): %s\n", m.pkg, m.breaks, m.test,
+			time.Since(start).Seconds(), result)
 	}
 	_, _ = fmt.Fprintf(os.Stdout, "%d of %d mutants detected\n", len(selected)-failed, len(selected))
 	if failed > 0 {

@@ -72,9 +72,18 @@ func (b *brokerNode) start() {
 	b.clock.process = p
 	b.brokerState = &brokerState{}
 	store, err := logstore.Open(context.Background(), logstore.Options{
-		FS: b.disk, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Dirs: []string{"/data"}, NodeID: b.id, ClusterID: clusterID,
-		DefaultConfig: logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1}, RecoveryThreads: 1,
-		Cleaner: logstore.CleanerConfig{Disabled: true}, Lazy: true, ManualScheduling: true, OpenFiles: 1000,
+		FS:               b.disk,
+		Clock:            b.clock,
+		Logger:           slog.New(slog.DiscardHandler),
+		Dirs:             []string{"/data"},
+		NodeID:           b.id,
+		ClusterID:        clusterID,
+		DefaultConfig:    logstore.Config{RetentionBytes: -1, RetentionMs: -1, IndexIntervalBytes: -1},
+		RecoveryThreads:  1,
+		Cleaner:          logstore.CleanerConfig{Disabled: true},
+		Lazy:             true,
+		ManualScheduling: true,
+		OpenFiles:        1000,
 	})
 	if err != nil {
 		b.scenario.failf("broker %d failed to open its logs: %v", b.id, err)
@@ -82,14 +91,22 @@ func (b *brokerNode) start() {
 	}
 	b.store = store
 	b.observer, err = controller.OpenObserverSimDriver(controller.Options{
-		FS: b.disk, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Dir: store.MetadataDir(), NodeID: b.id, ClusterID: clusterID,
-		DirectoryID: metadata.UUID(store.MetadataDirID()), Config: b.config,
+		FS:          b.disk,
+		Clock:       b.clock,
+		Logger:      slog.New(slog.DiscardHandler),
+		Dir:         store.MetadataDir(),
+		NodeID:      b.id,
+		ClusterID:   clusterID,
+		DirectoryID: metadata.UUID(store.MetadataDirID()),
+		Config:      b.config,
 	}, b.scenario.controllerAddresses(), b.scenario.syncRequester(b.id))
 	if err != nil {
 		b.scenario.failf("broker %d failed to open its metadata log: %v", b.id, err)
 		return
 	}
-	b.lifecycle = lifecycle.NewMachine(b.newRegistrationRequest(), config.Get(b.config, config.BrokerHeartbeatIntervalMs))
+	b.lifecycle = lifecycle.NewMachine(
+		b.newRegistrationRequest(), config.Get(b.config, config.BrokerHeartbeatIntervalMs),
+	)
 	b.process = p
 	b.scenario.tracef("broker %d started; previous shutdown clean: %t", b.id, store.PreviousBrokerEpoch() >= 0)
 	p.execute(b.fetchMetadata)
@@ -125,7 +142,8 @@ func (b *brokerNode) sendDirAssignments(assignments []replication.DirAssignment,
 	for _, a := range assignments {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID: a.Directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
-				TopicID: a.Topic, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: a.Partition}},
+				TopicID:    a.Topic,
+				Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: a.Partition}},
 			}},
 		})
 	}
@@ -138,13 +156,22 @@ func (b *brokerNode) sendDirAssignments(assignments []replication.DirAssignment,
 
 func (b *brokerNode) newRegistrationRequest() kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewBrokerRegistrationRequest()
-	req.Version, req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = 4, b.id, clusterID, b.store.PreviousBrokerEpoch()
+	req.Version, req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = 4, b.id, clusterID,
+		b.store.PreviousBrokerEpoch()
 	for i := range req.IncarnationID {
 		req.IncarnationID[i] = byte(b.scenario.random.IntN(256))
 	}
-	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: brokerListener, Host: "broker", Port: uint16(9092 + b.id)}}
+	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{
+		Name: brokerListener,
+		Host: "broker",
+		Port: uint16(9092 + b.id),
+	}}
 	for _, f := range metadata.BrokerFeatures() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	for _, d := range b.store.Dirs() {
 		req.LogDirs = append(req.LogDirs, d.ID)
@@ -158,19 +185,21 @@ const controllerRequestTimeout = 2 * time.Second
 // fetchMetadata fetches the metadata log repeatedly until the process exits.
 func (b *brokerNode) fetchMetadata() {
 	to, request := b.observer.NextFetch()
-	b.scenario.sendRequest(b.process, b.scenario.controllerAt(to).id, request, controllerRequestTimeout, func(response any, err error) {
-		resp, _ := response.(*kmsg.FetchResponse)
-		backoff, err := b.observer.HandleFetchResponse(resp, err)
-		if err != nil {
-			b.scenario.failf("broker %d failed to replicate metadata: %v", b.id, err)
-			return
-		}
-		b.scenario.checker.checkMetadataLog(fmt.Sprint("broker ", b.id), b.observer, b.observer.HighWatermark(), &b.verifiedOffset)
-		if b.replicas == nil && b.observer.CaughtUp() {
-			b.startReplication()
-		}
-		b.process.schedule(backoff, b.fetchMetadata)
-	})
+	b.scenario.sendRequest(b.process, b.scenario.controllerAt(to).id, request, controllerRequestTimeout,
+		func(response any, err error) {
+			resp, _ := response.(*kmsg.FetchResponse)
+			backoff, err := b.observer.HandleFetchResponse(resp, err)
+			if err != nil {
+				b.scenario.failf("broker %d failed to replicate metadata: %v", b.id, err)
+				return
+			}
+			b.scenario.checker.checkMetadataLog(fmt.Sprint("broker ", b.id), b.observer, b.observer.HighWatermark(),
+				&b.verifiedOffset)
+			if b.replicas == nil && b.observer.CaughtUp() {
+				b.startReplication()
+			}
+			b.process.schedule(backoff, b.fetchMetadata)
+		})
 }
 
 // startReplication starts the replica manager and request handlers. The metadata must have caught
@@ -188,13 +217,23 @@ func (b *brokerNode) startReplication() {
 		},
 	})
 	b.handlers = &handlers.Handlers{
-		NodeID: b.id, ClusterID: clusterID, APIs: handlers.Table, Logger: slog.New(slog.DiscardHandler), Clock: b.clock, Config: values,
-		Image: b.observer.Image, Partitions: b.replicas.Manager, Store: b.store, RunAsync: func(f func()) { b.asyncTasks = append(b.asyncTasks, f) },
+		NodeID:          b.id,
+		ClusterID:       clusterID,
+		APIs:            handlers.Table,
+		Logger:          slog.New(slog.DiscardHandler),
+		Clock:           b.clock,
+		Config:          values,
+		Image:           b.observer.Image,
+		Partitions:      b.replicas.Manager,
+		Store:           b.store,
+		RunAsync:        func(f func()) { b.asyncTasks = append(b.asyncTasks, f) },
 		AlwaysTrackIdle: b.id%2 == 0,
 	}
 	b.observer.Subscribe("partitions", b.replicas.Apply)
 	b.observer.Subscribe("lifecycle", func(image *metadata.Image, _ *metadata.Delta) { b.lifecycle.ApplyImage(image) })
-	b.observer.Subscribe("check", func(image *metadata.Image, _ *metadata.Delta) { b.scenario.checker.trackReplicas(b, image) })
+	b.observer.Subscribe("check", func(image *metadata.Image, _ *metadata.Delta) {
+		b.scenario.checker.trackReplicas(b, image)
+	})
 	b.lifecycle.SetReadyToUnfence()
 }
 

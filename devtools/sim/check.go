@@ -65,7 +65,12 @@ type trackedReplica struct {
 func (c *checker) historyFor(id partitionID) *partitionHistory {
 	h := c.partitions[id]
 	if h == nil {
-		h = &partitionHistory{id: id, leaders: map[int32]int32{}, nextSequence: map[int64]int32{}, lossy: id.name == lossyTopic || isMirroredTopic(id.name)}
+		h = &partitionHistory{
+			id:           id,
+			leaders:      map[int32]int32{},
+			nextSequence: map[int64]int32{},
+			lossy:        id.name == lossyTopic || isMirroredTopic(id.name),
+		}
 		if isCoordinatorTopic(id.name) {
 			h.coordinator = newCoordinatorHistory()
 		}
@@ -81,7 +86,8 @@ func (c *checker) trackReplicas(b *brokerNode, image *metadata.Image) {
 	b.trackedReplicas = nil
 	for t := range image.Topics() {
 		if want := int(topicPartitionCount(t.Name)); len(t.Partitions) != want {
-			c.failf("broker %d sees %d partitions of topic %s, which was created with %d", b.id, len(t.Partitions), t.Name, want)
+			c.failf("broker %d sees %d partitions of topic %s, which was created with %d",
+				b.id, len(t.Partitions), t.Name, want)
 		}
 		for i := range t.Partitions {
 			id := partitionID{t.ID, t.Name, int32(i)}
@@ -119,7 +125,10 @@ func (c *checker) checkReplicas(b *brokerNode) {
 		elected := isLeader && (!h.isLeader || epoch != h.epoch)
 		// A leader may commit records and lose leadership in the same event.
 		h.mayCommit = isLeader || h.isLeader
-		h.epoch, h.isLeader, h.logEndOffset, h.highWatermark = epoch, isLeader, end, highWatermark
+		h.epoch = epoch
+		h.isLeader = isLeader
+		h.logEndOffset = end
+		h.highWatermark = highWatermark
 		if elected {
 			c.checkNewLeader(b, h)
 		}
@@ -139,16 +148,19 @@ func (c *checker) checkReplicas(b *brokerNode) {
 // checkNewLeader verifies that the epoch has only one leader and that the leader has all committed
 // records.
 func (c *checker) checkNewLeader(b *brokerNode, h *trackedReplica) {
-	c.tracef("broker %d became leader of %v in epoch %d: log end offset %d, high watermark %d", b.id, h.id, h.epoch, h.logEndOffset, h.highWatermark)
+	c.tracef("broker %d became leader of %v in epoch %d: log end offset %d, high watermark %d",
+		b.id, h.id, h.epoch, h.logEndOffset, h.highWatermark)
 	if other, exists := h.leaders[h.epoch]; exists && other != b.id {
 		c.failf("brokers %d and %d both lead %v in epoch %d", other, b.id, h.id, h.epoch)
 	}
-	h.leaders[h.epoch], h.latestEpoch = b.id, max(h.latestEpoch, h.epoch)
+	h.leaders[h.epoch] = b.id
+	h.latestEpoch = max(h.latestEpoch, h.epoch)
 	if h.lossy || h.epoch < h.latestEpoch {
 		return // Unclean leaders and already superseded leaders may lack records.
 	}
 	if h.logEndOffset < h.committedEnd {
-		c.failf("broker %d leads %v in epoch %d with log end offset %d, below committed offset %d", b.id, h.id, h.epoch, h.logEndOffset, h.committedEnd)
+		c.failf("broker %d leads %v in epoch %d with log end offset %d, below committed offset %d",
+			b.id, h.id, h.epoch, h.logEndOffset, h.committedEnd)
 		return
 	}
 	c.checkCommittedBatches(b, h, h.committedEnd)
@@ -162,7 +174,8 @@ func (c *checker) checkCommittedBatches(b *brokerNode, h *trackedReplica, to int
 	}
 	start := h.replica.Log().LogStartOffset()
 	if start > h.deletedBelow {
-		c.failf("broker %d: %v has log start offset %d, but records were deleted only up to %d", b.id, h.id, start, h.deletedBelow)
+		c.failf("broker %d: %v has log start offset %d, but records were deleted only up to %d",
+			b.id, h.id, start, h.deletedBelow)
 	}
 	from := max(h.verifiedOffset, min(start, to))
 	next := h.batchIndex(from)
@@ -170,7 +183,8 @@ func (c *checker) checkCommittedBatches(b *brokerNode, h *trackedReplica, to int
 		got := committedBatch{batch.BaseOffset(), batch.CRC(), batch.LeaderEpoch()}
 		switch {
 		case next < len(h.batches) && h.batches[next] != got:
-			c.failf("broker %d: batch at offset %d of %v differs from the committed batch: got %+v, want %+v", b.id, got.base, h.id, got, h.batches[next])
+			c.failf("broker %d: batch at offset %d of %v differs from the committed batch: got %+v, want %+v",
+				b.id, got.base, h.id, got, h.batches[next])
 		case next == len(h.batches) && !h.mayCommit:
 			c.failf("follower %d exposes offset %d of %v, which no leader has committed", b.id, got.base, h.id)
 		case next == len(h.batches):
@@ -204,7 +218,9 @@ func (c *checker) checkNewBatch(b *brokerNode, h *partitionHistory, batch protoc
 // batchIndex returns the index of the batch containing offset, or len(h.batches) if offset is not
 // committed yet.
 func (h *partitionHistory) batchIndex(offset int64) int {
-	next, first := slices.BinarySearchFunc(h.batches, offset, func(a committedBatch, offset int64) int { return cmp.Compare(a.base, offset) })
+	next, first := slices.BinarySearchFunc(h.batches, offset, func(a committedBatch, offset int64) int {
+		return cmp.Compare(a.base, offset)
+	})
 	if !first && offset < h.committedEnd {
 		next--
 	}
@@ -218,17 +234,24 @@ func (c *checker) checkAcknowledgedProduce(b *brokerNode, produce *produceReques
 		return
 	}
 	c.scenario.acknowledged++
-	index, _ := slices.BinarySearchFunc(h.batches, produce.lastOffset+1, func(a committedBatch, offset int64) int { return cmp.Compare(a.base, offset) })
-	if produce.lastOffset >= h.committedEnd || index == 0 || h.batches[index-1].crc != protocol.Batch(produce.batch).CRC() {
-		c.failf("broker %d acknowledged an uncommitted batch at offset %d of %v (committed offset %d)", b.id, produce.lastOffset, produce.partition, h.committedEnd)
+	index, _ := slices.BinarySearchFunc(h.batches, produce.lastOffset+1, func(a committedBatch, offset int64) int {
+		return cmp.Compare(a.base, offset)
+	})
+	if produce.lastOffset >= h.committedEnd ||
+		index == 0 ||
+		h.batches[index-1].crc != protocol.Batch(produce.batch).CRC() {
+		c.failf("broker %d acknowledged an uncommitted batch at offset %d of %v (committed offset %d)",
+			b.id, produce.lastOffset, produce.partition, h.committedEnd)
 	}
 }
 
 // checkRejectedProduce verifies that the current leader does not reject a producer's next batch as
 // out of order, which would mean that an acknowledged batch was lost.
 func (c *checker) checkRejectedProduce(b *brokerNode, produce *produceRequest, epoch int32, appendErr error) {
-	h, sender := c.historyFor(produce.partition), c.scenario.activeProducers[produce.partition]
-	if h.lossy || epoch < h.latestEpoch || sender == nil || protocol.Batch(produce.batch).BaseSequence() != sender.sequence {
+	h := c.historyFor(produce.partition)
+	sender := c.scenario.activeProducers[produce.partition]
+	if h.lossy || epoch < h.latestEpoch || sender == nil ||
+		protocol.Batch(produce.batch).BaseSequence() != sender.sequence {
 		// A rejection does not indicate a bug if the topic allows unclean elections or was deleted,
 		// the leader is stale, or the request is a delayed duplicate.
 		return
@@ -243,14 +266,16 @@ func (c *checker) checkRejectedProduce(b *brokerNode, produce *produceRequest, e
 func (c *checker) checkActiveController(n *controllerNode) {
 	other, exists := c.activeControllers[n.status.Epoch]
 	if !exists {
-		c.tracef("controller %d became active in epoch %d: high watermark %d", n.id, n.status.Epoch, n.status.HighWatermark)
+		c.tracef("controller %d became active in epoch %d: high watermark %d",
+			n.id, n.status.Epoch, n.status.HighWatermark)
 	}
 	if exists && other != n.id {
 		c.failf("controllers %d and %d are both active in epoch %d", other, n.id, n.status.Epoch)
 	}
 	c.activeControllers[n.status.Epoch] = n.id
 	if n.status.HighWatermark < c.metadataEnd && n.status.Epoch >= c.latestEpoch {
-		c.failf("controller %d is active in epoch %d with high watermark %d, below committed offset %d", n.id, n.status.Epoch, n.status.HighWatermark, c.metadataEnd)
+		c.failf("controller %d is active in epoch %d with high watermark %d, below committed offset %d",
+			n.id, n.status.Epoch, n.status.HighWatermark, c.metadataEnd)
 	}
 	c.latestEpoch = max(c.latestEpoch, n.status.Epoch)
 }
@@ -269,7 +294,8 @@ func (c *checker) checkMetadataLog(nodeName string, log metadataLog, to int64, v
 	start, err := log.Batches(*verified, to, func(b protocol.Batch) error {
 		got := committedBatch{b.BaseOffset(), b.CRC(), b.LeaderEpoch()}
 		if known, seen := c.metadataBatches[got.base]; seen && known != got {
-			c.failf("%s: metadata batch at offset %d differs from the committed batch: got %+v, want %+v", nodeName, got.base, got, known)
+			c.failf("%s: metadata batch at offset %d differs from the committed batch: got %+v, want %+v",
+				nodeName, got.base, got, known)
 		}
 		// The first node that has this batch in its log, rather than in a snapshot, sets the
 		// expected value.
@@ -277,7 +303,8 @@ func (c *checker) checkMetadataLog(nodeName string, log metadataLog, to int64, v
 		return c.violation
 	})
 	if err != nil && c.violation == nil {
-		c.failf("%s failed to read the metadata log from %d to %d (log start offset %d): %v", nodeName, *verified, to, start, err)
+		c.failf("%s failed to read the metadata log from %d to %d (log start offset %d): %v",
+			nodeName, *verified, to, start, err)
 	}
 	*verified, c.metadataEnd = to, max(c.metadataEnd, to)
 }
@@ -333,7 +360,8 @@ func (c *checker) checkPartitionState(image *metadata.Image, id partitionID, old
 
 // checkLeaderCandidate verifies that an ISR or ELR member has all committed records.
 func (c *checker) checkLeaderCandidate(image *metadata.Image, id partitionID, member int32) {
-	h, b := c.historyFor(id), c.scenario.brokers[member]
+	h := c.historyFor(id)
+	b := c.scenario.brokers[member]
 	if h.lossy || b == nil || b.process == nil || b.replicas == nil {
 		return
 	}
@@ -345,6 +373,7 @@ func (c *checker) checkLeaderCandidate(image *metadata.Image, id partitionID, me
 		return
 	}
 	if _, _, _, end := p.Offsets(); end < h.committedEnd {
-		c.failf("broker %d is in the ISR or ELR of %v with log end offset %d, below committed offset %d", member, id, end, h.committedEnd)
+		c.failf("broker %d is in the ISR or ELR of %v with log end offset %d, below committed offset %d",
+			member, id, end, h.committedEnd)
 	}
 }

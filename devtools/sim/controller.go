@@ -81,7 +81,13 @@ func (c *controllerNode) currentProcess() *process { return c.process }
 func (c *controllerNode) start() {
 	p := &process{scheduler: c.scenario.scheduler, host: c.host}
 	p.afterEvent = c.runPendingWork
-	c.clock.process, c.flushing, c.delayedFetches, c.nextWakeup, c.verifiedOffset, c.writesUntilCrash, c.crashedDisk = p, false, nil, 0, 0, 0, nil
+	c.clock.process = p
+	c.flushing = false
+	c.delayedFetches = nil
+	c.nextWakeup = 0
+	c.verifiedOffset = 0
+	c.writesUntilCrash = 0
+	c.crashedDisk = nil
 	o := c.options(vfs.Faulty(c.disk, c.injectPowerFailure), hostName(c.id))
 	o.Serve = func(*controller.Controller) { c.serving = true }
 	var err error
@@ -232,8 +238,13 @@ func (c *controllerNode) handleFetch(f *delayedFetch) {
 func (c *controllerNode) tryCompleteFetch(f *delayedFetch) bool {
 	resp := c.driver.Fetch(f.request, quorumListener)
 	if resp.ErrorCode == 0 && !f.expired {
-		requested, p := &f.request.Topics[0].Partitions[0], &resp.Topics[0].Partitions[0]
-		if p.ErrorCode == 0 && len(p.RecordBatches) == 0 && p.DivergingEpoch.EndOffset < 0 && p.SnapshotID.EndOffset < 0 && p.HighWatermark <= requested.HighWatermark {
+		requested := &f.request.Topics[0].Partitions[0]
+		p := &resp.Topics[0].Partitions[0]
+		if p.ErrorCode == 0 &&
+			len(p.RecordBatches) == 0 &&
+			p.DivergingEpoch.EndOffset < 0 &&
+			p.SnapshotID.EndOffset < 0 &&
+			p.HighWatermark <= requested.HighWatermark {
 			return false
 		}
 	}
@@ -278,7 +289,9 @@ func (c *controllerNode) runPendingWork() {
 		if c.status = status; status.Active && status.Leader == c.id {
 			c.scenario.checker.checkActiveController(c)
 		}
-		c.scenario.checker.checkMetadataLog(fmt.Sprint("controller ", c.id), c.driver, status.HighWatermark, &c.verifiedOffset)
+		c.scenario.checker.checkMetadataLog(
+			fmt.Sprint("controller ", c.id), c.driver, status.HighWatermark, &c.verifiedOffset,
+		)
 		c.retryDelayedFetches()
 	}
 	if image := c.driver.Image(); c.scenario.latestImage == nil || image.Offset > c.scenario.latestImage.Offset {
@@ -315,7 +328,9 @@ func (s *scenario) controllerAt(address string) *controllerNode {
 func (s *scenario) activeController() *controllerNode {
 	found := s.randomController()
 	for _, c := range s.controllers {
-		if c.process != nil && c.status.Active && (!found.status.Active || found.process == nil || c.status.Epoch > found.status.Epoch) {
+		if c.process != nil &&
+			c.status.Active &&
+			(!found.status.Active || found.process == nil || c.status.Epoch > found.status.Epoch) {
 			found = c
 		}
 	}
@@ -391,8 +406,11 @@ func quorumConfig(id int32, count int, dynamic bool) *config.Values {
 		voters = append(voters, fmt.Sprintf("%d@%s", firstControllerID+i, controllerAddress(firstControllerID+i)))
 		servers = append(servers, controllerAddress(firstControllerID+i))
 	}
-	p["node.id"], p["process.roles"], p["min.insync.replicas"] = fmt.Sprint(id), "controller", "2"
-	p["listeners"], p["controller.listener.names"] = quorumListener+"://"+controllerAddress(id), quorumListener
+	p["node.id"] = fmt.Sprint(id)
+	p["process.roles"] = "controller"
+	p["min.insync.replicas"] = "2"
+	p["listeners"] = quorumListener + "://" + controllerAddress(id)
+	p["controller.listener.names"] = quorumListener
 	if dynamic {
 		delete(p, "controller.quorum.voters")
 		p["controller.quorum.bootstrap.servers"] = strings.Join(servers, ",")

@@ -53,8 +53,14 @@ func (b *brokerNode) startCoordinators() {
 			return b.openCoordinatorLog(groupcoord.Topic, partition, epoch)
 		},
 	})
-	b.transactions = coordinator.NewShards(coordinator.ShardsOptions[*txnShard]{Partitions: 1, Start: b.startTxnShard, SimDriver: b})
-	b.observer.Subscribe("coordinator check", func(image *metadata.Image, _ *metadata.Delta) { b.scenario.checker.recordCoordinatorLeaders(image) })
+	b.transactions = coordinator.NewShards(coordinator.ShardsOptions[*txnShard]{
+		Partitions: 1,
+		Start:      b.startTxnShard,
+		SimDriver:  b,
+	})
+	b.observer.Subscribe("coordinator check", func(image *metadata.Image, _ *metadata.Delta) {
+		b.scenario.checker.recordCoordinatorLeaders(image)
+	})
 	b.observer.Subscribe("groups", b.groups.Apply)
 	b.observer.Subscribe("transactions", func(image *metadata.Image, _ *metadata.Delta) {
 		if t := image.TopicByName(txncoord.Topic); t != nil {
@@ -80,11 +86,19 @@ func (b *brokerNode) startTxnShard(partition, epoch int32) (*txnShard, bool) {
 	settings := txncoord.Settings{
 		Expiration: 24 * time.Hour, ExpiryInterval: time.Minute, MaxBatchBytes: coordinator.BatchCapacity(log),
 		TransactionVersion: func() int16 { return 2 },
-		NextProducerID:     func() (int64, bool) { b.scenario.lastProducerID++; return b.scenario.lastProducerID, true },
+		NextProducerID: func() (int64, bool) {
+			b.scenario.lastProducerID++
+			return b.scenario.lastProducerID, true
+		},
 	}
 	return coordinator.Start(coordinator.Options[*txncoord.Machine]{
-		Log: log, NewMachine: func() *txncoord.Machine { return txncoord.NewMachine(settings) }, Clock: b.clock, SimDriver: b,
-		Logger: slog.New(slog.DiscardHandler), CommitTimeout: 5 * time.Second, LoadBufferBytes: 1 << 20,
+		Log:             log,
+		NewMachine:      func() *txncoord.Machine { return txncoord.NewMachine(settings) },
+		Clock:           b.clock,
+		SimDriver:       b,
+		Logger:          slog.New(slog.DiscardHandler),
+		CommitTimeout:   5 * time.Second,
+		LoadBufferBytes: 1 << 20,
 	}), true
 }
 
@@ -165,7 +179,8 @@ func (b *brokerNode) handleCoordinatorRequest(req coordinatorRequest, reply func
 		return
 	}
 	call := &pendingCoordinatorCall{coordinatorRequest: req, reply: reply}
-	call.history, call.epoch = b.scenario.checker.historyFor(partitionID{t.ID, t.Name, req.partition()}), t.Partitions[req.partition()].LeaderEpoch
+	call.history, call.epoch = b.scenario.checker.historyFor(
+		partitionID{t.ID, t.Name, req.partition()}), t.Partitions[req.partition()].LeaderEpoch
 	call.minLogOffset = call.history.coordinator.minLogOffset(req.key, call.epoch)
 	switch req.api {
 	case apiOffsetCommit:
@@ -196,10 +211,18 @@ func (b *brokerNode) tryCompleteCall(call *pendingCoordinatorCall) bool {
 // identifies its record to the checker.
 func (b *brokerNode) commitOffset(req coordinatorRequest, t *metadata.Topic) func() (*recordValue, bool) {
 	b.scenario.commitArrivals++
-	v, number := &recordValue{req.key, req.offset, int64(b.scenario.commitArrivals)}, strconv.Itoa(b.scenario.commitArrivals)
-	call := b.groups.OffsetCommit(&groupcoord.Commit{Group: req.key, Generation: -1, RetentionMs: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
-		Topic: t.Name, TopicID: t.ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: req.offset, LeaderEpoch: -1, Metadata: &number}},
-	}}})
+	v := &recordValue{req.key, req.offset, int64(b.scenario.commitArrivals)}
+	number := strconv.Itoa(b.scenario.commitArrivals)
+	call := b.groups.OffsetCommit(
+		&groupcoord.Commit{Group: req.key, Generation: -1, RetentionMs: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
+			Topic:   t.Name,
+			TopicID: t.ID,
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{
+				Offset:      req.offset,
+				LeaderEpoch: -1,
+				Metadata:    &number,
+			}},
+		}}})
 	return func() (*recordValue, bool) {
 		response, _, ready := call.Poll()
 		if resp, ok := response.(*kmsg.OffsetCommitResponse); ok && resp.Topics[0].Partitions[0].ErrorCode == 0 {
@@ -211,7 +234,9 @@ func (b *brokerNode) commitOffset(req coordinatorRequest, t *metadata.Topic) fun
 
 func (b *brokerNode) fetchOffset(req coordinatorRequest, t *metadata.Topic) func() (*recordValue, bool) {
 	calls := b.groups.OffsetFetch([]*groupcoord.Fetch{{
-		Group: req.key, MemberEpoch: -1, Topics: []groupcoord.FetchTopic{{Topic: t.Name, TopicID: t.ID, Partitions: []int32{0}}},
+		Group:       req.key,
+		MemberEpoch: -1,
+		Topics:      []groupcoord.FetchTopic{{Topic: t.Name, TopicID: t.ID, Partitions: []int32{0}}},
 	}})
 	return func() (v *recordValue, ready bool) {
 		if !calls.Ready() {
@@ -231,7 +256,12 @@ func (b *brokerNode) initProducerID(req coordinatorRequest) func() (*recordValue
 	call := coordinator.CompletedCall(nil, coordinator.ErrNotCoordinator)
 	if shard, ok := b.transactions.ForKey(req.key); ok {
 		call = shard.Write(func(m *txncoord.Machine, now time.Time, from coordinator.Token) coordinator.Result {
-			return m.InitProducerID(now, from, txncoord.InitProducerIDRequest{TransactionalID: req.key, TimeoutMs: 60_000, ProducerID: -1, Epoch: -1})
+			return m.InitProducerID(now, from, txncoord.InitProducerIDRequest{
+				TransactionalID: req.key,
+				TimeoutMs:       60_000,
+				ProducerID:      -1,
+				Epoch:           -1,
+			})
 		})
 	}
 	return func() (*recordValue, bool) {

@@ -27,8 +27,11 @@ type coordinatorHistory struct {
 
 func newCoordinatorHistory() *coordinatorHistory {
 	return &coordinatorHistory{
-		leaders: map[int32]int32{}, loadedBy: map[int32]int32{}, logOffsets: map[recordValue]int64{}, latest: map[string]recordValue{},
-		returned: map[string]map[int32]int64{},
+		leaders:    map[int32]int32{},
+		loadedBy:   map[int32]int32{},
+		logOffsets: map[recordValue]int64{},
+		latest:     map[string]recordValue{},
+		returned:   map[string]map[int32]int64{},
 	}
 }
 
@@ -76,10 +79,12 @@ func (c *checker) recordCoordinatorBatch(h *partitionHistory, batch protocol.Bat
 		if err != nil {
 			c.failf("failed to decode the record at offset %d of %v: %v", logOffset, h.id, err)
 		}
-		if last, known := h.coordinator.latest[v.key]; known && h.id.name == txncoord.Topic && (v.id != last.id || v.number != last.number+1) {
+		last, known := h.coordinator.latest[v.key]
+		if known && h.id.name == txncoord.Topic && (v.id != last.id || v.number != last.number+1) {
 			c.failf("%v: producer epoch %v at offset %d does not follow %v", h.id, v, logOffset, last)
 		}
-		h.coordinator.logOffsets[v], h.coordinator.latest[v.key] = logOffset, v
+		h.coordinator.logOffsets[v] = logOffset
+		h.coordinator.latest[v.key] = v
 	}
 }
 
@@ -88,7 +93,8 @@ func (c *checker) recordCoordinatorLeaders(image *metadata.Image) {
 	for _, name := range []string{groupcoord.Topic, txncoord.Topic} {
 		t := image.TopicByName(name)
 		for i := 0; t != nil && i < len(t.Partitions); i++ {
-			c.historyFor(partitionID{t.ID, name, int32(i)}).coordinator.leaders[t.Partitions[i].LeaderEpoch] = t.Partitions[i].Leader
+			c.historyFor(partitionID{t.ID, name, int32(i)}).
+				coordinator.leaders[t.Partitions[i].LeaderEpoch] = t.Partitions[i].Leader
 		}
 	}
 }
@@ -99,7 +105,8 @@ func (c *checker) checkShardLoaded(b *brokerNode, shard *simShard) {
 	c.shardLoads++
 	k := shard.history.coordinator
 	if k.leaders[shard.epoch] != b.id {
-		c.failf("broker %d loaded coordinator shard %v in epoch %d without being the leader", b.id, shard.history.id, shard.epoch)
+		c.failf("broker %d loaded coordinator shard %v in epoch %d without being the leader",
+			b.id, shard.history.id, shard.epoch)
 	}
 	if other, exists := k.loadedBy[shard.epoch]; exists {
 		c.failf("%v has two coordinators in epoch %d, on brokers %d and %d", shard.history.id, shard.epoch, other, b.id)
@@ -132,7 +139,8 @@ func (c *checker) checkCoordinatorResponse(b *brokerNode, call *pendingCoordinat
 	}
 	switch {
 	case k.loadedBy[call.epoch] != b.id:
-		c.failf("broker %d responded to %s in epoch %d of %v without being the coordinator", b.id, call.api, call.epoch, call.history.id)
+		c.failf("broker %d responded to %s in epoch %d of %v without being the coordinator",
+			b.id, call.api, call.epoch, call.history.id)
 	case !committed:
 		c.failf("broker %d responded to %s with %v, which is not committed in %v", b.id, call.api, v, call.history.id)
 	case logOffset < call.minLogOffset:

@@ -55,7 +55,10 @@ func (s *scenario) startCoordinatorClients() {
 	requests := []coordinatorRequest{{api: apiInitProducerID, key: "t"}}
 	for p := range partitionCount {
 		group := fmt.Sprint("g", p) // Consecutive names hash to consecutive partitions.
-		requests = append(requests, coordinatorRequest{api: apiOffsetCommit, key: group}, coordinatorRequest{api: apiOffsetFetch, key: group})
+		requests = append(requests, coordinatorRequest{api: apiOffsetCommit, key: group}, coordinatorRequest{
+			api: apiOffsetFetch,
+			key: group,
+		})
 	}
 	for _, req := range requests {
 		client := &coordinatorClient{coordinatorRequest: req, scenario: s, coordinatorID: metadata.NoLeader}
@@ -75,14 +78,15 @@ func (client *coordinatorClient) send() {
 	}
 	client.offset++
 	sentAt := s.now
-	s.sendRequest(s.client, client.coordinatorID, client.coordinatorRequest, clientRequestTimeout, func(response any, _ error) {
-		if served, _ := response.(bool); !served {
-			client.retry()
-			return
-		}
-		client.lastSuccess = sentAt
-		s.client.schedule(s.randomDuration(0, 6*time.Second), client.send)
-	})
+	s.sendRequest(s.client, client.coordinatorID, client.coordinatorRequest, clientRequestTimeout,
+		func(response any, _ error) {
+			if served, _ := response.(bool); !served {
+				client.retry()
+				return
+			}
+			client.lastSuccess = sentAt
+			s.client.schedule(s.randomDuration(0, 6*time.Second), client.send)
+		})
 }
 
 func (client *coordinatorClient) retry() {
@@ -94,7 +98,8 @@ func (client *coordinatorClient) retry() {
 func (s *scenario) stalledCoordinators(since time.Duration) (problems []string) {
 	for _, client := range s.coordinatorClients {
 		if client.lastSuccess <= since {
-			problems = append(problems, fmt.Sprintf("no coordinator of %s-%d serves %s", client.topic(), client.partition(), client.api))
+			problems = append(problems, fmt.Sprintf("no coordinator of %s-%d serves %s",
+				client.topic(), client.partition(), client.api))
 		}
 	}
 	return problems

@@ -130,7 +130,8 @@ func (s *scenario) pauseBroker() {
 	if b == nil {
 		return
 	}
-	d, p := s.randomDuration(100*time.Millisecond, 20*time.Second), b.process
+	d := s.randomDuration(100*time.Millisecond, 20*time.Second)
+	p := b.process
 	s.tracef("broker %d paused for %v", b.id, d)
 	p.paused = true
 	s.after(d, func() {
@@ -150,7 +151,11 @@ func (s *scenario) isolateNode() {
 			links = append(links, link{id, to}, link{to, id})
 		}
 	}
-	s.blockLinks(fmt.Sprintf("node %d partitioned from %s", id, []string{"all other nodes", "the controllers", "the brokers"}[kind]), links)
+	s.blockLinks(
+		fmt.Sprintf("node %d partitioned from %s", id,
+			[]string{"all other nodes", "the controllers", "the brokers"}[kind]),
+		links,
+	)
 }
 
 // nodeIDs returns the IDs of all brokers and controllers.
@@ -228,7 +233,8 @@ func (s *scenario) pauseController() {
 	if !s.isMultiVoter() || c.process == nil || c.process.paused {
 		return
 	}
-	d, p := s.randomDuration(100*time.Millisecond, 10*time.Second), c.process
+	d := s.randomDuration(100*time.Millisecond, 10*time.Second)
+	p := c.process
 	s.tracef("controller %d paused for %v", c.id, d)
 	p.paused = true
 	s.after(d, p.resume)
@@ -298,7 +304,11 @@ func (s *scenario) reassignPartition() {
 	alter := func(replicas []int32) {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
-			Topic: t.Name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: int32(partition), Replicas: replicas}},
+			Topic: t.Name,
+			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{
+				Partition: int32(partition),
+				Replicas:  replicas,
+			}},
 		}}
 		s.sendAdminRequest(req)
 	}
@@ -322,7 +332,8 @@ func (s *scenario) deleteRecords() {
 		return
 	}
 	partition := s.random.IntN(len(t.Partitions))
-	h, b := s.checker.historyFor(partitionID{t.ID, t.Name, int32(partition)}), s.brokers[t.Partitions[partition].Leader]
+	h := s.checker.historyFor(partitionID{t.ID, t.Name, int32(partition)})
+	b := s.brokers[t.Partitions[partition].Leader]
 	if b == nil || b.process == nil || !b.listening {
 		return
 	}
@@ -374,7 +385,9 @@ func (s *scenario) hasRedundantISR(b *brokerNode) bool {
 // hasRecovered reports whether the broker's current incarnation is in the ISR of all its
 // partitions.
 func (s *scenario) hasRecovered(b *brokerNode) bool {
-	return b.process != nil && s.inAllISRs(s.latestImage, b.id) && b.lifecycle.Epoch() == brokerEpoch(s.latestImage, b.id)
+	return b.process != nil &&
+		s.inAllISRs(s.latestImage, b.id) &&
+		b.lifecycle.Epoch() == brokerEpoch(s.latestImage, b.id)
 }
 
 func brokerEpoch(image *metadata.Image, id int32) int64 {

@@ -41,7 +41,8 @@ func (s *scenario) checkHealthDuringReassignment() {
 func (s *scenario) longestOutage() (id partitionID, outage time.Duration) {
 	for _, p := range s.activeProducers {
 		// Break ties by name, because map iteration order is random.
-		if d := s.now - max(p.lastAck, p.createdAt); cmp.Or(cmp.Compare(d, outage), cmp.Compare(p.partition.String(), id.String())) > 0 {
+		d := s.now - max(p.lastAck, p.createdAt)
+		if cmp.Or(cmp.Compare(d, outage), cmp.Compare(p.partition.String(), id.String())) > 0 {
 			id, outage = p.partition, d
 		}
 	}
@@ -58,15 +59,25 @@ func (s *scenario) evaluateHealth() *health.Report {
 		}
 	}
 	for b := range s.latestImage.Brokers() {
-		snapshot.Brokers = append(snapshot.Brokers, health.Broker{ID: b.ID, Fenced: b.Fenced, ShuttingDown: b.InControlledShutdown})
+		snapshot.Brokers = append(snapshot.Brokers, health.Broker{
+			ID:           b.ID,
+			Fenced:       b.Fenced,
+			ShuttingDown: b.InControlledShutdown,
+		})
 	}
 	slices.SortFunc(snapshot.Brokers, func(a, b health.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	for t := range s.latestImage.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			snapshot.Partitions.Add(&health.Partition{
-				Topic: t.Name, Index: int32(i), Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, MinISR: topicMinISR(t.Name),
-				Offline: s.latestImage.ReplicasInOfflineDirs(p),
+				Topic:    t.Name,
+				Index:    int32(i),
+				Leader:   p.Leader,
+				Replicas: p.Replicas,
+				ISR:      p.ISR,
+				Adding:   p.Adding,
+				MinISR:   topicMinISR(t.Name),
+				Offline:  s.latestImage.ReplicasInOfflineDirs(p),
 			})
 		}
 	}

@@ -87,7 +87,14 @@ func runTwoSites(seed uint64, faultPhase time.Duration) (Result, error) {
 		s.awaitRecovery()
 	}
 	t.awaitConvergence()
-	r := Result{VirtualTime: t.now, Steps: t.steps, SwitchOvers: t.switchOvers, Resyncs: t.resyncs, Digest: t.digest, Trace: t.recentTrace()}
+	r := Result{
+		VirtualTime: t.now,
+		Steps:       t.steps,
+		SwitchOvers: t.switchOvers,
+		Resyncs:     t.resyncs,
+		Digest:      t.digest,
+		Trace:       t.recentTrace(),
+	}
 	for _, s := range t.sites {
 		r.Faults += s.faults
 		r.Acknowledged += s.acknowledged
@@ -121,7 +128,12 @@ func (b *brokerNode) pollMirrors(next time.Time) time.Time {
 		if b.scenario.site == nil || !b.lifecycle.IsUnfenced() {
 			return next
 		}
-		b.mirrors = mirror.NewManager(mirror.Options{NodeID: b.id, Partitions: b.replicas.Manager, Clock: b.clock, Logger: slog.New(slog.DiscardHandler)})
+		b.mirrors = mirror.NewManager(mirror.Options{
+			NodeID:     b.id,
+			Partitions: b.replicas.Manager,
+			Clock:      b.clock,
+			Logger:     slog.New(slog.DiscardHandler),
+		})
 		b.observer.Subscribe("mirrors", b.mirrors.Apply)
 	}
 	tasks, at := b.mirrors.Poll()
@@ -145,14 +157,15 @@ func (b *brokerNode) startMirrorTask(task *mirror.Task) {
 	}
 	_, port, _ := net.SplitHostPort(task.Address)
 	n, _ := strconv.Atoi(port)
-	b.scenario.site.wan.sendRequest(b.process, int32(n-9092), task.Request, mirrorRequestTimeout, func(response any, err error) {
-		if err != nil {
-			complete(nil, err)
-			return
-		}
-		decoded := task.Request.ResponseKind()
-		complete(decoded, decoded.ReadFrom(response.(kmsg.Response).AppendTo(nil)))
-	})
+	b.scenario.site.wan.sendRequest(b.process, int32(n-9092), task.Request, mirrorRequestTimeout,
+		func(response any, err error) {
+			if err != nil {
+				complete(nil, err)
+				return
+			}
+			decoded := task.Request.ResponseKind()
+			complete(decoded, decoded.ReadFrom(response.(kmsg.Response).AppendTo(nil)))
+		})
 }
 
 // writeSwitchTopic makes a random broker append to switchTopic, whatever the topic's state and the
@@ -179,14 +192,20 @@ func (s *site) writeSwitchTopic() {
 // nextSwitchBatch returns a plain batch, a transactional batch, or a marker for an open transaction.
 func (s *site) nextSwitchBatch(p *replication.Partition) []byte {
 	const producers = 2
-	id, now := s.random.Int64N(producers+1)-1, s.client.clock.Now().UnixMilli()
+	id := s.random.Int64N(producers+1) - 1
+	now := s.client.clock.Now().UnixMilli()
 	for _, producer := range p.Log().ActiveProducers() {
 		if producer.ProducerID == id && producer.CurrentTxnStartOffset >= 0 && s.chancePerMille(500) {
 			return protocol.AppendMarker(nil, id, 0, protocol.Marker{Commit: s.chancePerMille(700)}, now)
 		}
 	}
 	var b protocol.Builder
-	b.Reset(protocol.BuilderOptions{ProducerID: id, ProducerEpoch: int16(min(id, 0)), BaseSequence: protocol.NoSequence, Transactional: id >= 0})
+	b.Reset(protocol.BuilderOptions{
+		ProducerID:    id,
+		ProducerEpoch: int16(min(id, 0)),
+		BaseSequence:  protocol.NoSequence,
+		Transactional: id >= 0,
+	})
 	for range 1 + s.random.IntN(3) {
 		s.pair.lastValue++
 		b.Append(now, nil, fmt.Appendf(nil, "%s %d", s.name, s.pair.lastValue), nil)

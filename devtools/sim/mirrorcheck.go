@@ -24,7 +24,8 @@ const noBatch fingerprint = 0
 func newFingerprint(p *replication.Partition, b protocol.Batch) fingerprint {
 	neutralID := mirrorspec.NewProducerIDMask(mirrorspec.TopicID{}, mirrorspec.TopicID(p.TopicID())).Map(b.ProducerID())
 	h := fnv.New64a()
-	_, _ = fmt.Fprint(h, p.TopicPartition().Partition, b.BaseOffset(), b.LastOffset(), b.Attributes(), b.MaxTimestamp(), neutralID, b.ProducerEpoch(), b.BaseSequence())
+	_, _ = fmt.Fprint(h, p.TopicPartition().Partition, b.BaseOffset(), b.LastOffset(), b.Attributes(), b.MaxTimestamp(),
+		neutralID, b.ProducerEpoch(), b.BaseSequence())
 	_, _ = h.Write(b.Body())
 	return fingerprint(h.Sum64())
 }
@@ -67,11 +68,13 @@ func (b *brokerNode) scanMirroredLogs() {
 // scanLog records the batches of a writable topic. For a copy, it verifies that the source committed
 // each batch, after the same predecessor.
 func (s *site) scanLog(b *brokerNode, p *replication.Partition, scan *logScan, highWatermark int64) {
-	tp, known := p.TopicPartition(), s.pair.predecessors
+	tp := p.TopicPartition()
+	known := s.pair.predecessors
 	spec := mirrorState(b.observer.Image(), tp.Topic)
 	_, _, isLeader := p.Leader()
 	err := p.Log().Batches(scan.offset, highWatermark, func(batch protocol.Batch) error {
-		id, previous := newFingerprint(p, batch), scan.last
+		id := newFingerprint(p, batch)
+		previous := scan.last
 		if scan.last = id; id == previous {
 			return nil // A high watermark that was checkpointed before a truncation can split a batch.
 		}
@@ -82,12 +85,14 @@ func (s *site) scanLog(b *brokerNode, p *replication.Partition, scan *logScan, h
 				known[id] = append(known[id], previous)
 			}
 		case known[id] == nil:
-			s.failf("%s broker %d: the source has not committed the batch at offset %d of %v", s.name, b.id, batch.BaseOffset(), tp)
+			s.failf("%s broker %d: the source has not committed the batch at offset %d of %v",
+				s.name, b.id, batch.BaseOffset(), tp)
 		case previous == noBatch || slices.Contains(known[id], previous) || known[id][0] == noBatch:
 		case spec.SourceTopic == lossyTopic && batch.BaseOffset() <= s.sourceDeletedBelow(spec, tp.Partition):
 			// The logs could not be compared, and the log start offset is about to pass the old batches.
 		default:
-			s.failf("%s broker %d: the batch at offset %d of %v follows another batch than at the source", s.name, b.id, batch.BaseOffset(), tp)
+			s.failf("%s broker %d: the batch at offset %d of %v follows another batch than at the source",
+				s.name, b.id, batch.BaseOffset(), tp)
 		}
 		if isLeader && tp.Topic == switchTopic && spec.SinceMs >= s.generationMs && spec.State != mirrorspec.Stopping {
 			s.committedEnd[tp.Partition] = max(s.committedEnd[tp.Partition], batch.NextOffset())
@@ -100,7 +105,8 @@ func (s *site) scanLog(b *brokerNode, p *replication.Partition, scan *logScan, h
 }
 
 func (s *site) sourceDeletedBelow(spec mirrorspec.Topic, partition int32) int64 {
-	return s.peer.checker.historyFor(partitionID{metadata.UUID(spec.SourceTopicID), spec.SourceTopic, partition}).deletedBelow
+	return s.peer.checker.historyFor(partitionID{metadata.UUID(spec.SourceTopicID), spec.SourceTopic, partition}).
+		deletedBelow
 }
 
 // checkCopyStart verifies that the leader of a copy has deleted only records that the source has.
@@ -111,7 +117,8 @@ func (s *site) checkCopyStart(b *brokerNode, p *replication.Partition) {
 		return
 	}
 	if start, deleted := p.Log().LogStartOffset(), s.sourceDeletedBelow(spec, tp.Partition); start > deleted {
-		s.failf("%s broker %d: %v starts at offset %d, but the source has deleted only up to %d", s.name, b.id, tp, start, deleted)
+		s.failf("%s broker %d: %v starts at offset %d, but the source has deleted only up to %d",
+			s.name, b.id, tp, start, deleted)
 	}
 }
 
@@ -120,7 +127,8 @@ func (s *site) checkCuts(status topicStatus, planned bool) {
 	for i, p := range status {
 		switch aborted := int64(len(p.AbortedProducerIDs)); {
 		case p.Cut < s.committedEnd[i]:
-			s.failf("%s: the cut %d of partition %d is below offset %d, which consumers could read", s.name, p.Cut, i, s.committedEnd[i])
+			s.failf("%s: the cut %d of partition %d is below offset %d, which consumers could read",
+				s.name, p.Cut, i, s.committedEnd[i])
 		case p.LogEndOffset != p.Cut+aborted || p.LastStableOffset != p.LogEndOffset:
 			s.failf("%s: partition %d does not end with one marker for each open transaction: %+v", s.name, i, *p)
 		case planned && aborted > 0:
@@ -133,7 +141,8 @@ func (s *site) checkCuts(status topicStatus, planned bool) {
 func (s *site) checkPeerFullyCopied(cuts []int64) {
 	for i, cut := range cuts {
 		if end := s.peer.committedEnd[i]; cut != end {
-			s.failf("%s was promoted at offset %d of partition %d, but %s has committed up to %d", s.name, cut, i, s.peer.name, end)
+			s.failf("%s was promoted at offset %d of partition %d, but %s has committed up to %d",
+				s.name, cut, i, s.peer.name, end)
 		}
 	}
 }
@@ -157,7 +166,8 @@ func (s *site) checkTruncated(topic string, cuts []int64) {
 	for i, state := range t.Partitions {
 		for _, id := range slices.Concat(state.ISR, state.ELR) {
 			if p := s.openReplica(id, t, i); p != nil && p.Log().LogEndOffset() > cuts[i] {
-				s.failf("%s: the truncation of %s-%d to %d has settled, but broker %d ends at %d", s.name, topic, i, cuts[i], id, p.Log().LogEndOffset())
+				s.failf("%s: the truncation of %s-%d to %d has settled, but broker %d ends at %d",
+					s.name, topic, i, cuts[i], id, p.Log().LogEndOffset())
 			}
 		}
 	}
@@ -183,14 +193,16 @@ func (t *twoSites) awaitConvergence() {
 			return
 		}
 		if t.now > start+recoveryTimeout {
-			t.failf("the copies have not converged %v after the last fault: %s", t.now-start, strings.Join(problems, "; "))
+			t.failf("the copies have not converged %v after the last fault: %s",
+				t.now-start, strings.Join(problems, "; "))
 		}
 	}
 }
 
 // copyProblems describes each partition of a copy that differs from its source.
 func (s *site) copyProblems(name, sourceName string) (problems []string) {
-	t, source := s.latestImage.TopicByName(name), s.peer.latestImage.TopicByName(sourceName)
+	t := s.latestImage.TopicByName(name)
+	source := s.peer.latestImage.TopicByName(sourceName)
 	if t == nil || source == nil || mirrorState(s.latestImage, name).SourceTopicID != mirrorspec.TopicID(source.ID) {
 		return []string{fmt.Sprintf("%s: %s is not a copy of the current %s", s.name, name, sourceName)}
 	}
@@ -199,7 +211,8 @@ func (s *site) copyProblems(name, sourceName string) (problems []string) {
 		original := s.peer.openReplica(source.Partitions[i].Leader, source, i)
 		differs := func(id int32) bool { return !isCompleteCopy(s.openReplica(id, t, i), original) }
 		if p := status[i]; p == nil || p.Error != "" || p.Lag() != 0 || slices.ContainsFunc(state.Replicas, differs) {
-			problems = append(problems, fmt.Sprintf("%s: %s-%d differs from its source (%s)", s.name, name, i, s.describeStatus(name, i)))
+			problems = append(problems, fmt.Sprintf("%s: %s-%d differs from its source (%s)",
+				s.name, name, i, s.describeStatus(name, i)))
 		}
 	}
 	return problems

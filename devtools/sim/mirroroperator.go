@@ -38,19 +38,25 @@ func (s *site) sendUntil(req kmsg.Request, done func() bool, then func()) {
 }
 
 func mirrorState(image *metadata.Image, topic string) mirrorspec.Topic {
-	t, _ := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})) // The controller has validated it.
+	// The controller has validated it.
+	t, _ := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}))
 	return t
 }
 
 func setConfigRequest(kind kmsg.ConfigResourceType, name, key, value string) kmsg.Request {
 	return &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kind, ResourceName: name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
+		ResourceType: kind,
+		ResourceName: name,
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
 	}}}
 }
 
 // startOperator defines the mirror, and creates and operates the site's mirror topics.
 func (s *site) startOperator() {
-	definition := mirrorspec.Mirror{BootstrapServers: []string{"broker:9093", "broker:9094"}, SourceClusterID: clusterID}
+	definition := mirrorspec.Mirror{
+		BootstrapServers: []string{"broker:9093", "broker:9094"},
+		SourceClusterID:  clusterID,
+	}
 	if s.chancePerMille(300) {
 		definition.RateBytesPerSecond = 3000 // Small responses end with partial batches.
 	}
@@ -79,10 +85,18 @@ func (s *site) createCopy(name, source string, then func()) {
 
 func (s *site) createMirroredTopic(name string, spec mirrorspec.Topic, then func()) {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitionCount, replicationFactor
-	t.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new("2")}, {Name: "segment.ms", Value: new("60000")}}
+	t.Topic = name
+	t.NumPartitions = partitionCount
+	t.ReplicationFactor = replicationFactor
+	t.Configs = []kmsg.CreateTopicsRequestTopicConfig{
+		{Name: "min.insync.replicas", Value: new("2")},
+		{Name: "segment.ms", Value: new("60000")},
+	}
 	if spec.State != mirrorspec.None {
-		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: mirrorspec.TopicKey, Value: new(spec.Encode()[mirrorspec.TopicKey])})
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{
+			Name:  mirrorspec.TopicKey,
+			Value: new(spec.Encode()[mirrorspec.TopicKey]),
+		})
 	}
 	if name != switchTopic { // Local retention must not apply to a copy.
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "retention.ms", Value: new("1000")})
@@ -98,7 +112,9 @@ func (s *site) setState(topic string, state mirrorspec.State, edit func(*mirrors
 		edit(&spec)
 	}
 	s.tracef("%s: changing %s to %s, cuts %v", s.name, topic, state, spec.Cuts)
-	req := setConfigRequest(kmsg.ConfigResourceTypeTopic, topic, mirrorspec.TopicKey, spec.Encode()[mirrorspec.TopicKey])
+	req := setConfigRequest(
+		kmsg.ConfigResourceTypeTopic, topic, mirrorspec.TopicKey, spec.Encode()[mirrorspec.TopicKey],
+	)
 	s.sendUntil(req, func() bool { return mirrorState(s.latestImage, topic).Equal(spec) }, then)
 }
 
@@ -116,7 +132,8 @@ func (s *site) status(topic string) (merged topicStatus) {
 		}
 		for _, t := range b.mirrors.Status().Topics {
 			for _, p := range t.Partitions {
-				if old := merged[p.Partition]; t.Topic == topic && t.SinceMs == sinceMs && (old == nil || old.LeaderEpoch < p.LeaderEpoch) {
+				old := merged[p.Partition]
+				if t.Topic == topic && t.SinceMs == sinceMs && (old == nil || old.LeaderEpoch < p.LeaderEpoch) {
 					merged[p.Partition] = &p
 				}
 			}
@@ -144,11 +161,15 @@ func (s *site) settle(topic string, state mirrorspec.State, edit func(*mirrorspe
 // truncateAndMirror truncates a topic to cuts and resumes copying the given source topic.
 func (s *site) truncateAndMirror(topic string, source *metadata.Topic, cuts []int64, then func()) {
 	s.settle(topic, mirrorspec.Truncating, func(spec *mirrorspec.Topic) {
-		spec.Mirror, spec.SourceTopic, spec.SourceTopicID, spec.Cuts = mirrorName, source.Name, mirrorspec.TopicID(source.ID), cuts
+		spec.Mirror = mirrorName
+		spec.SourceTopic = source.Name
+		spec.SourceTopicID = mirrorspec.TopicID(source.ID)
+		spec.Cuts = cuts
 	}, func(topicStatus) {
 		s.checkTruncated(topic, cuts)
 		if topic == switchTopic {
-			s.committedEnd, s.generationMs = [partitionCount]int64{}, mirrorState(s.latestImage, topic).SinceMs+1
+			s.committedEnd = [partitionCount]int64{}
+			s.generationMs = mirrorState(s.latestImage, topic).SinceMs + 1
 		}
 		s.setState(topic, mirrorspec.Mirroring, nil, then)
 	})
@@ -158,9 +179,11 @@ func (s *site) truncateAndMirror(topic string, source *metadata.Topic, cuts []in
 // repair a failure that the source cannot have caused, so that the copy then fails to converge.
 func (s *site) superviseCopy(name string) {
 	again := func() { s.after(s.randomDuration(time.Second, 10*time.Second), func() { s.superviseCopy(name) }) }
-	source, status := s.peer.latestImage.TopicByName(name), s.status(copyPrefix+name)
+	source := s.peer.latestImage.TopicByName(name)
+	status := s.status(copyPrefix + name)
 	if source == nil || !slices.ContainsFunc(status[:], func(p *mirrorspec.PartitionStatus) bool {
-		return p != nil && (p.Failure == mirrorspec.SourceRecreated || p.Failure == mirrorspec.Diverged && name == lossyTopic)
+		return p != nil &&
+			(p.Failure == mirrorspec.SourceRecreated || p.Failure == mirrorspec.Diverged && name == lossyTopic)
 	}) {
 		again()
 		return

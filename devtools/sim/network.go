@@ -58,7 +58,9 @@ var (
 
 // sendRequest sends a request and calls done once, in the sending process, with the response or an
 // error.
-func (n *network) sendRequest(from *process, to int32, request any, timeout time.Duration, done func(response any, err error)) {
+func (n *network) sendRequest(
+	from *process, to int32, request any, timeout time.Duration, done func(response any, err error),
+) {
 	finished := false
 	finish := func(response any, err error) {
 		if !finished {
@@ -76,7 +78,9 @@ func (n *network) sendRequest(from *process, to int32, request any, timeout time
 	}
 	reset := func() {
 		delete(n.connections, link{from.id, to})
-		n.after(n.linkRNG(link{to, from.id}).randomDuration(time.Millisecond, time.Second), func() { finish(nil, errConnReset) })
+		n.after(n.linkRNG(link{to, from.id}).randomDuration(time.Millisecond, time.Second), func() {
+			finish(nil, errConnReset)
+		})
 	}
 	n.transmit(link{from.id, to}, func() {
 		target := n.nodes[to]
@@ -95,7 +99,8 @@ func (n *network) sendRequest(from *process, to int32, request any, timeout time
 // connect reports whether a process has a connection to a node or can resolve its name to open one.
 // Real nodes also try the last known address, so this models a node that has none.
 func (n *network) connect(from *process, to int32) bool {
-	l, c := link{from.id, to}, connection{from, n.nodes[to].currentProcess()}
+	l := link{from.id, to}
+	c := connection{from, n.nodes[to].currentProcess()}
 	if from == n.withoutDNS {
 		return c.to != nil && n.connections[l] == c
 	}

@@ -27,7 +27,10 @@ var operationalFaults = []operationalFault{ //nolint:gochecknoglobals // immutab
 	{"slow controller disk", func(s *scenario) func() { return s.holdDiskSlow(s.activeController().host) }},
 	{"wiped broker disk", func(s *scenario) func() { return s.replaceBrokerDisk(s.randomBroker(), newDisk()) }},
 	{"rolled-back broker disk", (*scenario).rollBackBrokerDisk},
-	{"wiped controller disk", func(s *scenario) func() { return s.replaceControllerDisk(s.randomController(), newDisk()) }},
+	{
+		"wiped controller disk",
+		func(s *scenario) func() { return s.replaceControllerDisk(s.randomController(), newDisk()) },
+	},
 	{"rolled-back controller disk", (*scenario).rollBackControllerDisk},
 	{"bit flip", (*scenario).flipBit},
 	{"duplicate node ID", (*scenario).registerDuplicateBroker},
@@ -213,7 +216,9 @@ func (s *scenario) registerDuplicateBroker() (repair func()) {
 		return nil
 	}
 	req := b.newRegistrationRequest()
-	req.PreviousBrokerEpoch, req.LogDirs, req.Listeners[0].Host = -1, [][16]byte{{1, 2, 3}}, "duplicate"
+	req.PreviousBrokerEpoch = -1
+	req.LogDirs = [][16]byte{{1, 2, 3}}
+	req.Listeners[0].Host = "duplicate"
 	var register func()
 	register = func() {
 		if repaired {

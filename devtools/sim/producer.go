@@ -56,7 +56,10 @@ func (b *brokerNode) handleProduce(req *produceRequest, reply func(any)) {
 		reply(produceResult{err: err})
 		return
 	}
-	produce.replica, produce.lastOffset, produce.epoch, produce.deadline = p, r.LastOffset, r.LeaderEpoch, b.scenario.now+commitTimeout
+	produce.replica = p
+	produce.lastOffset = r.LastOffset
+	produce.epoch = r.LeaderEpoch
+	produce.deadline = b.scenario.now + commitTimeout
 	produce.reply = reply
 	b.pendingProduces = append(b.pendingProduces, &produce)
 }
@@ -130,22 +133,23 @@ func (p *producer) send() {
 		p.retry()
 		return
 	}
-	p.scenario.sendRequest(p.scenario.client, leader, &produceRequest{partition: p.partition, batch: p.batch}, clientRequestTimeout, func(response any, err error) {
-		a, ok := response.(produceResult)
-		switch {
-		case !ok || errors.Is(a.err, errPartitionNotHosted):
-			p.retry()
-		case errors.Is(a.err, logstore.ErrOutOfOrderSeq) && p.partition.name == lossyTopic:
-			p.startWithNewID()
-		case a.err != nil:
-			p.retry()
-		default:
-			p.ackedBatches++
-			p.lastAck = p.scenario.now
-			p.sequence += p.records
-			p.scenario.client.schedule(p.scenario.produceDelay(), p.sendNextBatch)
-		}
-	})
+	p.scenario.sendRequest(p.scenario.client, leader, &produceRequest{partition: p.partition, batch: p.batch},
+		clientRequestTimeout, func(response any, err error) {
+			a, ok := response.(produceResult)
+			switch {
+			case !ok || errors.Is(a.err, errPartitionNotHosted):
+				p.retry()
+			case errors.Is(a.err, logstore.ErrOutOfOrderSeq) && p.partition.name == lossyTopic:
+				p.startWithNewID()
+			case a.err != nil:
+				p.retry()
+			default:
+				p.ackedBatches++
+				p.lastAck = p.scenario.now
+				p.sequence += p.records
+				p.scenario.client.schedule(p.scenario.produceDelay(), p.sendNextBatch)
+			}
+		})
 }
 
 func (p *producer) retry() {
@@ -155,6 +159,7 @@ func (p *producer) retry() {
 // startWithNewID allocates a producer ID and starts producing at sequence 0.
 func (p *producer) startWithNewID() {
 	p.scenario.lastProducerID++
-	p.producerID, p.sequence = p.scenario.lastProducerID, 0
+	p.producerID = p.scenario.lastProducerID
+	p.sequence = 0
 	p.sendNextBatch()
 }

@@ -110,7 +110,9 @@ type Result struct {
 
 // disableRaftJitter makes raft's election timeout, which it draws from crypto/rand, deterministic.
 // controllerNode.tick adds seeded jitter instead.
-var disableRaftJitter = sync.OnceFunc(func() { cryptorand.Reader = zeroJitterReader{cryptorand.Reader} }) //nolint:gochecknoglobals // crypto/rand.Reader is process-wide
+//
+//nolint:gochecknoglobals // crypto/rand.Reader is process-wide
+var disableRaftJitter = sync.OnceFunc(func() { cryptorand.Reader = zeroJitterReader{cryptorand.Reader} })
 
 // zeroJitterReader returns zero for single-byte reads, which raft uses for election jitter. Longer
 // reads, for IDs, stay random; no scenario depends on them.
@@ -143,8 +145,15 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	s.runAvailabilityPhase()
 	s.runControllerStartupPhase()
 	return Result{
-		VirtualTime: s.now, Steps: s.steps, Faults: s.faults, Acknowledged: s.acknowledged, CoordinatorResponses: s.checker.coordinatorResponses, ShardLoads: s.checker.shardLoads,
-		ControllerElections: len(s.checker.activeControllers), Digest: s.digest, Trace: s.recentTrace(),
+		VirtualTime:          s.now,
+		Steps:                s.steps,
+		Faults:               s.faults,
+		Acknowledged:         s.acknowledged,
+		CoordinatorResponses: s.checker.coordinatorResponses,
+		ShardLoads:           s.checker.shardLoads,
+		ControllerElections:  len(s.checker.activeControllers),
+		Digest:               s.digest,
+		Trace:                s.recentTrace(),
 	}, s.violation
 }
 
@@ -172,10 +181,19 @@ func newScenario(seed uint64) *scenario { return newScenarioOn(newScheduler(seed
 func newScenarioOn(w *scheduler, seed uint64) *scenario {
 	w.clusters++
 	s := &scenario{
-		network: newNetwork(w, map[int32]node{}, seed),
-		brokers: map[int32]*brokerNode{}, activeProducers: map[partitionID]*producer{}, deletedAt: map[string]time.Duration{},
+		network:         newNetwork(w, map[int32]node{}, seed),
+		brokers:         map[int32]*brokerNode{},
+		activeProducers: map[partitionID]*producer{},
+		deletedAt:       map[string]time.Duration{},
 	}
-	s.checker = &checker{scheduler: w, scenario: s, partitions: map[partitionID]*partitionHistory{}, activeControllers: map[int32]int32{}, metadataBatches: map[int64]committedBatch{}, topics: map[metadata.UUID]bool{}}
+	s.checker = &checker{
+		scheduler:         w,
+		scenario:          s,
+		partitions:        map[partitionID]*partitionHistory{},
+		activeControllers: map[int32]int32{},
+		metadataBatches:   map[int64]committedBatch{},
+		topics:            map[metadata.UUID]bool{},
+	}
 	count := []int{1, 3}[seed%2]
 	if seed >= minFiveVoterSeed && seed%4 == 3 {
 		count = 5
@@ -188,7 +206,8 @@ func newScenarioOn(w *scheduler, seed uint64) *scenario {
 		if count > 1 {
 			c.config = quorumConfig(id, count, s.dynamicQuorum)
 		}
-		s.controllers, s.nodes[id] = append(s.controllers, c), c
+		s.controllers = append(s.controllers, c)
+		s.nodes[id] = c
 		initialVoters = append(initialVoters, metadata.NewVoter(id, c.directoryID, controllerEndpoints(hostName(id))))
 	}
 	if s.dynamicQuorum {
@@ -221,13 +240,19 @@ func newDisk() *vfs.Mem {
 }
 
 func newHost(w *scheduler, id int32) *host {
-	return &host{id: id, disk: newDisk(), clock: &driftingClock{scheduler: w, baseTime: time.Unix(1_800_000_000, 0), rate: 1}}
+	return &host{
+		id:    id,
+		disk:  newDisk(),
+		clock: &driftingClock{scheduler: w, baseTime: time.Unix(1_800_000_000, 0), rate: 1},
+	}
 }
 
 // nodeConfig returns a node's configuration. maxLagMs sets replica.lag.time.max.ms.
 func nodeConfig(id int32, maxLagMs int) *config.Values {
 	p := config.DevDefaults("/data")
-	p["node.id"], p["min.insync.replicas"], p["replica.lag.time.max.ms"] = fmt.Sprint(id), "2", fmt.Sprint(maxLagMs)
+	p["node.id"] = fmt.Sprint(id)
+	p["min.insync.replicas"] = "2"
+	p["replica.lag.time.max.ms"] = fmt.Sprint(maxLagMs)
 	// A small buffer makes the group coordinator load its log in several reads.
 	p["offsets.load.buffer.size"] = "4096"
 	return config.New(p)
@@ -240,9 +265,17 @@ func (s *scenario) createTopics() {
 	req.Version = 7
 	for _, name := range allTopics {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = name, topicPartitionCount(name), replicationFactor
-		minISR, unclean, segment := fmt.Sprint(topicMinISR(name)), fmt.Sprint(name == lossyTopic), "60000"
-		t.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: &minISR}, {Name: "unclean.leader.election.enable", Value: &unclean}, {Name: "segment.ms", Value: &segment}}
+		t.Topic = name
+		t.NumPartitions = topicPartitionCount(name)
+		t.ReplicationFactor = replicationFactor
+		minISR := fmt.Sprint(topicMinISR(name))
+		unclean := fmt.Sprint(name == lossyTopic)
+		segment := "60000"
+		t.Configs = []kmsg.CreateTopicsRequestTopicConfig{
+			{Name: "min.insync.replicas", Value: &minISR},
+			{Name: "unclean.leader.election.enable", Value: &unclean},
+			{Name: "segment.ms", Value: &segment},
+		}
 		req.Topics = append(req.Topics, t)
 	}
 	s.sendRequest(s.client, s.activeController().id, req, 5*time.Second, func(response any, err error) {
@@ -377,7 +410,8 @@ func (s *scenario) recoveryProblems(since time.Duration) string {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; len(p.ISR) != replicationFactor || p.Leader == metadata.NoLeader {
 				problems = append(problems, fmt.Sprintf("%s-%d: %+v", name, i, *p))
-			} else if w := s.activeProducers[partitionID{t.ID, name, int32(i)}]; !isCoordinatorTopic(name) && (w == nil || w.lastAck <= since) {
+			} else if w := s.activeProducers[partitionID{t.ID, name, int32(i)}]; !isCoordinatorTopic(name) &&
+				(w == nil || w.lastAck <= since) {
 				problems = append(problems, fmt.Sprintf("no successful produce to %s-%d", name, i))
 			} else if !s.replicasMatch(partitionID{t.ID, name, int32(i)}, p) {
 				problems = append(problems, fmt.Sprintf("replicas of %s-%d differ", name, i))
@@ -451,7 +485,9 @@ func (s *scenario) replicasMatch(id partitionID, p *metadata.Partition) bool {
 		logs = append(logs, log)
 	}
 	shortest := len(slices.MinFunc(logs, func(a, b []committedBatch) int { return len(a) - len(b) }))
-	return !slices.ContainsFunc(logs, func(log []committedBatch) bool { return !slices.Equal(log[:shortest], logs[0][:shortest]) })
+	return !slices.ContainsFunc(logs, func(log []committedBatch) bool {
+		return !slices.Equal(log[:shortest], logs[0][:shortest])
+	})
 }
 
 // inAllISRs reports whether a broker is in the ISR of every partition assigned to it.

@@ -182,7 +182,9 @@ func (c *driftingClock) Now() time.Time {
 
 // setRate changes the clock's rate without changing its current reading.
 func (c *driftingClock) setRate(rate float64) {
-	c.baseTime, c.baseVirtualTime, c.rate = c.Now(), c.scheduler.now, rate
+	c.baseTime = c.Now()
+	c.baseVirtualTime = c.scheduler.now
+	c.rate = rate
 }
 
 // until returns the virtual time remaining until the clock reads t.
@@ -219,7 +221,8 @@ func (t *eventTimer) Stop() bool {
 }
 
 func (t *eventTimer) Reset(d time.Duration) bool {
-	wasActive, generation := t.active, t.generation+1
+	wasActive := t.active
+	generation := t.generation + 1
 	t.active, t.generation = true, generation
 	t.clock.process.schedule(time.Duration(float64(d)/t.clock.rate), func() {
 		if t.generation == generation && t.Stop() {

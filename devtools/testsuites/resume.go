@@ -64,7 +64,8 @@ func (r *runner) recordResult(s suite, res result) error {
 func treeID(ctx context.Context, dir string) (string, error) {
 	git := func(stdin string, args ...string) (string, error) {
 		// An interruption must not prevent the result of a suite that has just passed from being recorded.
-		cmd := exec.CommandContext(context.WithoutCancel(ctx), "git", args...) //nolint:gosec // The arguments are constant.
+		//nolint:gosec // The arguments are constant.
+		cmd := exec.CommandContext(context.WithoutCancel(ctx), "git", args...)
 		cmd.Dir = dir
 		cmd.Stdin = strings.NewReader(stdin)
 		out, err := cmd.Output()

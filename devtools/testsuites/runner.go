@@ -131,7 +131,8 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 func (r *runner) canStart(s suite, running map[int]suite) bool {
 	foreground := 0
 	for _, other := range running {
-		if r.jobs == 1 || s.load == exclusive || other.load == exclusive || s.load == cpuBound && other.load == cpuBound {
+		if r.jobs == 1 || s.load == exclusive || other.load == exclusive ||
+			s.load == cpuBound && other.load == cpuBound {
 			return false
 		}
 		if other.load != background {

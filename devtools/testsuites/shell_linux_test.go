@@ -31,7 +31,11 @@ func TestInterruptionTerminatesDescendants(t *testing.T) {
 		_, _ = bufio.NewReader(output).ReadString('\n')
 		interrupt()
 	}()
-	_, err = shell{env: os.Environ()}.execute(ctx, job{command: "sleep 600 & echo started; wait", log: log, timeout: time.Hour})
+	_, err = shell{env: os.Environ()}.execute(ctx, job{
+		command: "sleep 600 & echo started; wait",
+		log:     log,
+		timeout: time.Hour,
+	})
 	require.Error(t, err)
 	// The pipe reaches EOF only after the background process has exited.
 	require.NoError(t, log.Close())

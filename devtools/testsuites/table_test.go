@@ -164,7 +164,9 @@ func TestEveryPatternMatchesTest(t *testing.T) {
 	for _, in := range append(invocationsOf(t, ciMode), invocationsOf(t, releaseMode)...) {
 		assert.True(t, slices.ContainsFunc(tests, in.runs), "%v runs no test", in)
 		for _, alternative := range strings.Split(in.flags["-run"]+"|"+in.flags["-skip"], "|") {
-			found := slices.ContainsFunc(tests, func(test goTest) bool { return in.compiles(test) && matches(alternative, test) })
+			found := slices.ContainsFunc(tests, func(test goTest) bool {
+				return in.compiles(test) && matches(alternative, test)
+			})
 			assert.True(t, found, "no test in %v matches %s", in.packages, alternative)
 		}
 	}
@@ -180,7 +182,8 @@ func TestSuitesAreWellFormed(t *testing.T) {
 		assert.NotEmpty(t, s.full, s.name)
 		assert.NotEqual(t, s.short == "", s.notInCI == "", "%s needs either a short form or an exemption", s.name)
 		for _, need := range strings.Fields(s.needs) {
-			assert.True(t, strings.Contains(functions, "\nneed_"+need+"()"), "%s: unknown prerequisite %s", s.name, need)
+			assert.True(t, strings.Contains(functions, "\nneed_"+need+"()"), "%s: unknown prerequisite %s", s.name,
+				need)
 		}
 	}
 }

@@ -25,7 +25,8 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	admin, ctx := kadm.NewClient(client), context.Background()
+	admin := kadm.NewClient(client)
+	ctx := context.Background()
 	if err := createTopic(ctx, admin, *topic); err != nil {
 		log.Fatal(err)
 	}

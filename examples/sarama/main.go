@@ -34,7 +34,10 @@ func produce(broker string, greetings []string) error {
 		return err
 	}
 	for _, greeting := range greetings {
-		if _, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(greeting)}); err != nil {
+		if _, _, err := producer.SendMessage(&sarama.ProducerMessage{
+			Topic: topic,
+			Value: sarama.StringEncoder(greeting),
+		}); err != nil {
 			return err
 		}
 	}

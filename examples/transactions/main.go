@@ -52,7 +52,9 @@ func billOrders(ctx context.Context, session *kgo.GroupTransactSession, abort bo
 		return 0, err
 	}
 	var bills []*kgo.Record
-	fetches.EachRecord(func(order *kgo.Record) { bills = append(bills, kgo.StringRecord("bill for "+string(order.Value))) })
+	fetches.EachRecord(func(order *kgo.Record) {
+		bills = append(bills, kgo.StringRecord("bill for "+string(order.Value)))
+	})
 	if err := session.ProduceSync(ctx, bills...).FirstErr(); err != nil {
 		log.Print(err)
 		abort = true

@@ -63,7 +63,8 @@ func run(ctx context.Context, broker string) error {
 
 // process must be idempotent: a task is delivered again if its acknowledgement is lost.
 func process(task *kgo.Record) kgo.AckStatus {
-	name, attempt := string(task.Value), task.DeliveryCount()
+	name := string(task.Value)
+	attempt := task.DeliveryCount()
 	switch {
 	case strings.HasPrefix(name, "bad"):
 		fmt.Printf("%s: rejected\n", name)
@@ -83,8 +84,12 @@ func setUp(ctx context.Context, broker string) error {
 		return err
 	}
 	defer client.Close()
-	for name, configs := range map[string]map[string]*string{topic: nil, deadLetterTopic: {"errors.deadletterqueue.group.enable": new("true")}} {
-		if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, -1, configs, name); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+	for name, configs := range map[string]map[string]*string{
+		topic:           nil,
+		deadLetterTopic: {"errors.deadletterqueue.group.enable": new("true")},
+	} {
+		if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, -1, configs, name); err != nil &&
+			!errors.Is(err, kerr.TopicAlreadyExists) {
 			return fmt.Errorf("creating topic %s: %w", name, err)
 		}
 	}

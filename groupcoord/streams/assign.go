@@ -70,7 +70,8 @@ type assigner struct {
 }
 
 func newAssigner(members []Member) *assigner {
-	a, processes := &assigner{candidates: map[Task][]*assignee{}}, map[string]*process{}
+	a := &assigner{candidates: map[Task][]*assignee{}}
+	processes := map[string]*process{}
 	for i := range members {
 		m := &assignee{Member: &members[i], process: processes[members[i].Process], order: i}
 		if m.process == nil {
@@ -93,7 +94,9 @@ func newAssigner(members []Member) *assigner {
 	}
 	for task, list := range a.candidates {
 		slices.SortStableFunc(list, func(x, y *assignee) int {
-			return cmp.Or(cmp.Compare(x.previousRole(task), y.previousRole(task)), cmp.Compare(y.Offsets[task], x.Offsets[task]))
+			return cmp.Or(
+				cmp.Compare(x.previousRole(task), y.previousRole(task)), cmp.Compare(y.Offsets[task], x.Offsets[task]),
+			)
 		})
 	}
 	return a
@@ -110,7 +113,8 @@ func (m *assignee) previousRole(task Task) Role {
 
 // setQuota distributes a total number of tasks over the members.
 func (a *assigner) setQuota(total int) {
-	a.quota, a.extra = total/len(a.members), total%len(a.members)
+	a.quota = total / len(a.members)
+	a.extra = total % len(a.members)
 	for _, m := range a.members {
 		if m.next.Len() > a.quota {
 			a.extra--
@@ -161,7 +165,9 @@ func (a *assigner) assignToLeastLoaded(role Role, task Task) {
 func (a *assigner) assignActive(tasks []Task) {
 	a.setQuota(len(tasks))
 	// Going by partition makes a member that loses tasks keep some of each subtopology.
-	slices.SortFunc(tasks, func(x, y Task) int { return cmp.Or(cmp.Compare(x.Partition, y.Partition), compareTasks(x, y)) })
+	slices.SortFunc(tasks, func(x, y Task) int {
+		return cmp.Or(cmp.Compare(x.Partition, y.Partition), compareTasks(x, y))
+	})
 	for _, maxRole := range []Role{Active, roleCount} {
 		tasks = slices.DeleteFunc(tasks, func(task Task) bool { return a.assignToCandidate(Active, task, maxRole) })
 	}
@@ -174,7 +180,9 @@ func (a *assigner) assignActive(tasks []Task) {
 
 func (a *assigner) assignStandby(tasks []Task, standbys, activeCount int) {
 	a.setQuota(activeCount + standbys*len(tasks))
-	slices.SortFunc(tasks, func(x, y Task) int { return cmp.Or(cmp.Compare(y.Partition, x.Partition), compareTasks(y, x)) })
+	slices.SortFunc(tasks, func(x, y Task) int {
+		return cmp.Or(cmp.Compare(y.Partition, x.Partition), compareTasks(y, x))
+	})
 	var unassigned []Task
 	for _, task := range tasks {
 		for range standbys {

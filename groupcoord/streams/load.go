@@ -59,7 +59,8 @@ func (a *assigner) leastLoadedWithout(task Task, i int) *process {
 	if !a.processes[i].tasks.Has(task) {
 		return a.processes[i]
 	}
-	left, right := a.leastLoadedWithout(task, 2*i+1), a.leastLoadedWithout(task, 2*i+2)
+	left := a.leastLoadedWithout(task, 2*i+1)
+	right := a.leastLoadedWithout(task, 2*i+2)
 	if left == nil || right != nil && right.compareLoad(left) < 0 {
 		return right
 	}

@@ -29,14 +29,22 @@ func (c *Current) Equal(other *Current) bool {
 // streams.CurrentAssignmentBuilder. owned holds the tasks that the member reported in this
 // heartbeat, or is nil if it reported none. isFree reports whether other members permit this one to
 // take a task in a role.
-func Reconcile(c Current, target Assignment, targetEpoch int32, owned *Assignment, isFree func(Role, Task) bool) Current {
+func Reconcile(
+	c Current, target Assignment, targetEpoch int32, owned *Assignment, isFree func(Role, Task) bool,
+) Current {
 	mayOwnAny := func(a Assignment) bool { return a.Len() > 0 && (owned == nil || owned.countCommon(a) > 0) }
 	if c.State == Stable && c.Epoch == targetEpoch || c.State == UnrevokedTasks && mayOwnAny(c.Revoking) {
 		return c
 	}
 	kept, revoked := splitAssigned(c.Assigned, target, isFree)
 	if mayOwnAny(revoked) {
-		return Current{Epoch: c.Epoch, PreviousEpoch: c.PreviousEpoch, State: UnrevokedTasks, Assigned: kept, Revoking: revoked}
+		return Current{
+			Epoch:         c.Epoch,
+			PreviousEpoch: c.PreviousEpoch,
+			State:         UnrevokedTasks,
+			Assigned:      kept,
+			Revoking:      revoked,
+		}
 	}
 	next := Current{Epoch: targetEpoch, PreviousEpoch: c.PreviousEpoch, State: Stable, Assigned: kept}
 	if next.Epoch != c.Epoch {

@@ -35,7 +35,8 @@ func TestConfigureComputesInternalTopics(t *testing.T) {
 	require.Equal(t, "Source topics b are missing.", configure(t, joinTopology(0), existing).Status.StatusDetail)
 	existing["b"] = 3
 	require.Equal(t, []kmsg.TopicInfo{{Topic: "changelog", NumPartitions: 3}, {Topic: "repartition", NumPartitions: 3}},
-		configure(t, joinTopology(0), existing).MissingTopics, "copartitioning overrides the count of the writing subtopology")
+		configure(t, joinTopology(0), existing).MissingTopics,
+		"copartitioning overrides the count of the writing subtopology")
 	require.Equal(t, IncorrectlyPartitionedTopics, configure(t, joinTopology(4), existing).Status.StatusCode)
 	existing["changelog"], existing["repartition"] = 3, 3
 	require.Equal(t, map[string]int32{"0": 5, "1": 3}, configure(t, joinTopology(0), existing).Tasks)
@@ -53,8 +54,10 @@ func TestInvalidTopologiesAreRejected(t *testing.T) {
 		"defined twice":    {{}, {}},
 		"copartition":      {{CopartitionGroups: []CopartitionGroup{{SourceTopics: []int16{0}}}}},
 		"ID has 256 bytes": {{SubtopologyID: strings.Repeat("x", MaxIDBytes+1)}},
-		"input partitions": {{RepartitionSourceTopics: slices.Repeat([]kmsg.TopicInfo{{Topic: "r", NumPartitions: 1000}}, 201)}},
-		"negative":         {{RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "r", NumPartitions: -1}}}},
+		"input partitions": {{
+			RepartitionSourceTopics: slices.Repeat([]kmsg.TopicInfo{{Topic: "r", NumPartitions: 1000}}, 201),
+		}},
+		"negative": {{RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "r", NumPartitions: -1}}}},
 	} {
 		topology := &Topology{Subtopologies: subtopologies}
 		err := Validate(topology)
@@ -68,7 +71,8 @@ func TestInvalidTopologiesAreRejected(t *testing.T) {
 func TestAssignIsBalancedAndSticky(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		topology, c := joinTopology(0), &Configured{Tasks: map[string]int32{"0": 1 + rng.Int32N(8), "1": 1 + rng.Int32N(8)}}
+		topology := joinTopology(0)
+		c := &Configured{Tasks: map[string]int32{"0": 1 + rng.Int32N(8), "1": 1 + rng.Int32N(8)}}
 		total, standbys := int(c.Tasks["0"]+c.Tasks["1"]), rng.IntN(3)
 		var members []Member
 		for range 6 {
@@ -83,7 +87,8 @@ func TestAssignIsBalancedAndSticky(t *testing.T) {
 				require.InDelta(t, float64(total)/float64(len(members)), len(a[Active]), 0.999, "seed %d", seed)
 				members[i].Previous = a
 			}
-			require.LessOrEqual(t, moved, len(members[len(members)-1].Previous[Active]), "seed %d: tasks move only to the new member", seed)
+			require.LessOrEqual(t, moved, len(members[len(members)-1].Previous[Active]),
+				"seed %d: tasks move only to the new member", seed)
 			requireEachTaskPlaced(t, c, members, standbys)
 			for i, a := range Assign(topology, c, members, standbys) {
 				require.Equal(t, members[i].Previous[Active], a[Active], "seed %d: nothing changed", seed)
@@ -126,7 +131,10 @@ func TestAssignPrefersMembersWithState(t *testing.T) {
 		{Process: "b", Offsets: map[Task]int64{{"1", 0}: 70}},
 	}, 0)
 	require.Equal(t, []Assignment{{Active: {{"1", 1}: 0}}, {Active: {{"1", 0}: 0}}}, restarted)
-	failedOver := Assign(topology, c, []Member{{Process: "a"}, {Process: "b", Previous: Assignment{Standby: {{"1", 0}: 0}}}}, 0)
+	failedOver := Assign(topology, c, []Member{
+		{Process: "a"},
+		{Process: "b", Previous: Assignment{Standby: {{"1", 0}: 0}}},
+	}, 0)
 	require.True(t, failedOver[1][Active].Has(Task{"1", 0}))
 }
 
@@ -144,7 +152,10 @@ func TestConfigureResolvesLongChain(t *testing.T) {
 		})
 	}
 	topology.Subtopologies[0].RepartitionSinkTopics = slices.Repeat([]string{"out"}, 40_000)
-	topology.Subtopologies = append(topology.Subtopologies, Subtopology{SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"r1"}})
+	topology.Subtopologies = append(topology.Subtopologies, Subtopology{
+		SourceTopics:          []string{"in"},
+		RepartitionSinkTopics: []string{"r1"},
+	})
 	missing := configure(t, topology, map[string]int32{"in": 7}).MissingTopics
 	require.Len(t, missing, MaxSubtopologies-1)
 	require.False(t, slices.ContainsFunc(missing, func(t kmsg.TopicInfo) bool { return t.NumPartitions != 7 }))

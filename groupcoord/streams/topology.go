@@ -74,7 +74,8 @@ func InputTopics(s *Subtopology) []string {
 // for a STREAMS_INVALID_TOPOLOGY response.
 func Validate(t *Topology) error {
 	if len(t.Subtopologies) > MaxSubtopologies {
-		return fmt.Errorf("The topology has %d subtopologies; the maximum is %d.", len(t.Subtopologies), MaxSubtopologies)
+		return fmt.Errorf("The topology has %d subtopologies; the maximum is %d.",
+			len(t.Subtopologies), MaxSubtopologies)
 	}
 	// A member whose epoch is below the group's may join with any topology. Kafka Streams always
 	// sends 0, so a negative epoch would only serve to avoid the ACLs of the group's topics.
@@ -101,7 +102,8 @@ func validateSubtopology(s *Subtopology) error {
 	}
 	for _, t := range s.StateChangelogTopics {
 		if t.NumPartitions != 0 {
-			return fmt.Errorf("Changelog topic %s must have an undefined partition count, but it is set to %d.", t.Topic, t.NumPartitions)
+			return fmt.Errorf("Changelog topic %s must have an undefined partition count, but it is set to %d.",
+				t.Topic, t.NumPartitions)
 		}
 	}
 	for _, t := range s.RepartitionSourceTopics {
@@ -113,8 +115,11 @@ func validateSubtopology(s *Subtopology) error {
 		return !slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= n })
 	}
 	for _, g := range s.CopartitionGroups {
-		if !inRange(g.SourceTopics, len(s.SourceTopics)) || !inRange(g.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
-			return fmt.Errorf("A copartition group of subtopology %s refers to a topic that the subtopology does not have.", s.SubtopologyID)
+		if !inRange(g.SourceTopics, len(s.SourceTopics)) ||
+			!inRange(g.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
+			return fmt.Errorf(
+				"A copartition group of subtopology %s refers to a topic that the subtopology does not have.",
+				s.SubtopologyID)
 		}
 	}
 	return nil
@@ -156,7 +161,8 @@ func notReady(code int8, format string, args ...any) *Configured {
 // Kafka's InternalTopicManager. existing returns a topic's partition count, or 0 if it does not
 // exist. An error means that the topology is invalid.
 func Configure(t *Topology, existing func(topic string) int32) (*Configured, error) {
-	counts, missing := map[string]int32{}, map[string]bool{}
+	counts := map[string]int32{}
+	missing := map[string]bool{}
 	for i := range t.Subtopologies {
 		for _, name := range t.Subtopologies[i].SourceTopics {
 			if counts[name] = existing(name); counts[name] == 0 {
@@ -165,7 +171,9 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 		}
 	}
 	if len(missing) > 0 {
-		return notReady(MissingSourceTopics, "Source topics %s are missing.", summarize(slices.Sorted(maps.Keys(missing)))), nil
+		return notReady(
+			MissingSourceTopics, "Source topics %s are missing.", summarize(slices.Sorted(maps.Keys(missing))),
+		), nil
 	}
 	if err := countRepartitionTopics(t, counts); err != nil {
 		return nil, err
@@ -193,7 +201,8 @@ func Configure(t *Topology, existing func(topic string) int32) (*Configured, err
 		internal = append(append(internal, s.RepartitionSourceTopics...), s.StateChangelogTopics...)
 	}
 	if taskInputs > MaxTaskInputs {
-		return nil, fmt.Errorf("The topology's tasks have %d input partitions; the maximum is %d.", taskInputs, MaxTaskInputs)
+		return nil, fmt.Errorf("The topology's tasks have %d input partitions; the maximum is %d.",
+			taskInputs, MaxTaskInputs)
 	}
 	return c.checkInternalTopics(internal, existing), nil
 }
@@ -206,9 +215,11 @@ func (c *Configured) checkInternalTopics(internal []kmsg.TopicInfo, existing fun
 		t.NumPartitions = c.Partitions[t.Topic]
 		switch found := existing(t.Topic); {
 		case found == 0:
-			missing, names = append(missing, t), append(names, t.Topic)
+			missing = append(missing, t)
+			names = append(names, t.Topic)
 		case found != t.NumPartitions:
-			return notReady(IncorrectlyPartitionedTopics, "Existing topic %s has different number of partitions: expected %d, found %d",
+			return notReady(IncorrectlyPartitionedTopics,
+				"Existing topic %s has different number of partitions: expected %d, found %d",
 				t.Topic, t.NumPartitions, found)
 		}
 	}
@@ -242,7 +253,8 @@ func maxInputCount(s *Subtopology, counts map[string]int32) (n int32) {
 // countRepartitionTopics gives each repartition topic without a fixed count the largest count of
 // the inputs of the first subtopology that writes to it.
 func countRepartitionTopics(t *Topology, counts map[string]int32) error {
-	readers, pending := map[string][]int{}, make([]int, len(t.Subtopologies))
+	readers := map[string][]int{}
+	pending := make([]int, len(t.Subtopologies))
 	for i := range t.Subtopologies {
 		for _, topic := range t.Subtopologies[i].RepartitionSourceTopics {
 			counts[topic.Topic] = cmp.Or(topic.NumPartitions, counts[topic.Topic])
@@ -252,7 +264,8 @@ func countRepartitionTopics(t *Topology, counts map[string]int32) error {
 	// hasCount spares each round from scanning the topics of the subtopologies that still wait.
 	hasCount := make([]bool, len(t.Subtopologies))
 	for i := range t.Subtopologies {
-		pending[i], hasCount[i] = i, maxInputCount(&t.Subtopologies[i], counts) > 0
+		pending[i] = i
+		hasCount[i] = maxInputCount(&t.Subtopologies[i], counts) > 0
 	}
 	resolve := func(i int) bool {
 		if !hasCount[i] {
@@ -274,7 +287,9 @@ func countRepartitionTopics(t *Topology, counts map[string]int32) error {
 		pending = slices.DeleteFunc(pending, resolve)
 	}
 	for _, i := range pending {
-		if slices.ContainsFunc(t.Subtopologies[i].RepartitionSinkTopics, func(sink string) bool { return counts[sink] == 0 }) {
+		if slices.ContainsFunc(t.Subtopologies[i].RepartitionSinkTopics, func(sink string) bool {
+			return counts[sink] == 0
+		}) {
 			return errors.New("Failed to compute number of partitions for all repartition topics. " +
 				"There may be loops in the topology that cannot be resolved.")
 		}

@@ -62,7 +62,8 @@ func TestFromSystemTimePreservesTimestampAge(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Equal(t, 25*time.Hour+time.Minute, age(first))
 		require.Equal(t, time.Hour+time.Minute, age(second))
-		require.Equal(t, time.Hour+time.Minute, age(fromClock), "a timestamp taken from the clock must not be shifted again")
+		require.Equal(t, time.Hour+time.Minute, age(fromClock),
+			"a timestamp taken from the clock must not be shifted again")
 		require.Equal(t, time.Minute, age(third))
 		require.Equal(t, first, FromSystemTime(Real(), first))
 	})

@@ -63,7 +63,8 @@ const (
 // String returns the name of the series in a Result.
 func (f Field) String() string {
 	return [fieldCount]string{
-		"lag", "bytesIn", "bytesOut", "recordsIn", "errors", "diskBytes", "requests", "produceP50Ms", "produceP99Ms", "fetchP99Ms", "members",
+		"lag", "bytesIn", "bytesOut", "recordsIn", "errors", "diskBytes", "requests", "produceP50Ms", "produceP99Ms",
+		"fetchP99Ms", "members",
 	}[f]
 }
 
@@ -130,7 +131,8 @@ func (s *Store) Add(sample *Sample) {
 	// Drop samples from the future, which exist after the clock was set back.
 	s.samples = slices.DeleteFunc(s.samples, func(old storedSample) bool { return old.timeMs >= stored.timeMs })
 	if n := len(s.samples); n > 0 { // Consecutive samples of an idle broker share their entries.
-		stored.topics, stored.groups = reuse(s.samples[n-1].topics, stored.topics), reuse(s.samples[n-1].groups, stored.groups)
+		stored.topics = reuse(s.samples[n-1].topics, stored.topics)
+		stored.groups = reuse(s.samples[n-1].groups, stored.groups)
 	}
 	if len(s.samples) == MaxSamples {
 		s.samples = slices.Delete(s.samples, 0, 1)
@@ -153,7 +155,9 @@ func topEntries[V any](seed maphash.Seed, values map[string]V, compare func(a, b
 	}
 	if len(entries) > MaxEntries {
 		// Ties are broken by hash, so that consecutive samples keep the same entries.
-		slices.SortFunc(entries, func(a, b entry[V]) int { return cmp.Or(compare(b.values, a.values), cmp.Compare(a.hash, b.hash)) })
+		slices.SortFunc(entries, func(a, b entry[V]) int {
+			return cmp.Or(compare(b.values, a.values), cmp.Compare(a.hash, b.hash))
+		})
 		entries = slices.Clone(entries[:MaxEntries])
 	}
 	slices.SortFunc(entries, func(a, b entry[V]) int { return cmp.Compare(a.hash, b.hash) })
@@ -161,7 +165,9 @@ func topEntries[V any](seed maphash.Seed, values map[string]V, compare func(a, b
 }
 
 func findEntry[V any](entries []entry[V], hash uint64) (values V, ok bool) {
-	i, ok := slices.BinarySearchFunc(entries, hash, func(e entry[V], hash uint64) int { return cmp.Compare(e.hash, hash) })
+	i, ok := slices.BinarySearchFunc(entries, hash, func(e entry[V], hash uint64) int {
+		return cmp.Compare(e.hash, hash)
+	})
 	if ok {
 		values = entries[i].values
 	}
@@ -181,7 +187,8 @@ func (s *Store) Series(q Query) *Result {
 		}
 		r.Series[f.String()] = append(r.Series[f.String()], p)
 	}
-	topicHash, groupHash := maphash.String(s.seed, q.Topic), maphash.String(s.seed, q.Group)
+	topicHash := maphash.String(s.seed, q.Topic)
+	groupHash := maphash.String(s.seed, q.Group)
 	for i := range s.samples {
 		sample := &s.samples[i]
 		r.Times = append(r.Times, sample.timeMs)

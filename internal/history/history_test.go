@@ -51,7 +51,8 @@ func TestStoreMemoryIsBounded(t *testing.T) {
 	require.Less(t, heapBytes()-before, int64(9<<20))
 	last := func(q Query, f Field) float32 { return values(s.Series(q).Series[f.String()])[MaxSamples-1] }
 	require.Len(t, s.Series(Query{}).Times, MaxSamples)
-	require.EqualValues(t, MaxSamples+40, last(Query{Topic: "0"}, BytesIn), "an active topic is kept although it is small")
+	require.EqualValues(t, MaxSamples+40, last(Query{Topic: "0"}, BytesIn),
+		"an active topic is kept although it is small")
 	require.EqualValues(t, MaxSamples+40, last(Query{Group: "0"}, Lag))
 	require.EqualValues(t, 999, last(Query{Topic: "999"}, DiskBytes))
 	require.EqualValues(t, -1, last(Query{Topic: "1"}, DiskBytes))
@@ -61,7 +62,10 @@ func TestMergeAlignsBrokers(t *testing.T) {
 	broker := func(intervalMs int64, value float32, times ...int64) *Result {
 		s := NewStore(time.Duration(intervalMs) * time.Millisecond)
 		for _, ms := range times {
-			s.Add(&Sample{Time: time.UnixMilli(ms), Broker: [Members]float32{BytesIn: value, ProduceP99Ms: value, Lag: Unknown()}})
+			s.Add(&Sample{
+				Time:   time.UnixMilli(ms),
+				Broker: [Members]float32{BytesIn: value, ProduceP99Ms: value, Lag: Unknown()},
+			})
 		}
 		return s.Series(Query{})
 	}
@@ -77,7 +81,13 @@ func TestMergeAlignsBrokers(t *testing.T) {
 func TestTimelineCoalescesWithoutReordering(t *testing.T) {
 	timeline := NewTimeline(time.Unix(0, 0))
 	add := func(second int64, level, message, subject string) {
-		timeline.Add(Event{Time: time.Unix(second, 0), Level: level, Message: message, Subjects: []string{subject}, Count: 1})
+		timeline.Add(Event{
+			Time:     time.Unix(second, 0),
+			Level:    level,
+			Message:  message,
+			Subjects: []string{subject},
+			Count:    1,
+		})
 	}
 	add(1, "warning", "broker fenced", "broker 1")
 	add(2, "info", "broker unfenced", "broker 1")
@@ -87,7 +97,13 @@ func TestTimelineCoalescesWithoutReordering(t *testing.T) {
 	}
 	_, events := timeline.Events()
 	require.Len(t, events, 4)
-	require.Equal(t, Event{Time: time.Unix(4, 0), Level: "info", Message: "topic created", Subjects: []string{"0", "1", "2", "3", "4"}, Count: 1000}, events[0])
+	require.Equal(t, Event{
+		Time:     time.Unix(4, 0),
+		Level:    "info",
+		Message:  "topic created",
+		Subjects: []string{"0", "1", "2", "3", "4"},
+		Count:    1000,
+	}, events[0])
 	require.Equal(t, "broker fenced", events[1].Message)
 
 	for i := range int64(1000) {

@@ -33,7 +33,8 @@ func Merge(results []*Result) *Result {
 			for i, t := range r.Times {
 				// A broker with a shorter interval contributes its first sample of each slot.
 				if slot := t / merged.IntervalMs; slot > previous && slot <= last {
-					merged.Series[name][slot-first], previous = combine(name, merged.Series[name][slot-first], values[i]), slot
+					merged.Series[name][slot-first] = combine(name, merged.Series[name][slot-first], values[i])
+					previous = slot
 				}
 			}
 		}
@@ -45,7 +46,8 @@ func Merge(results []*Result) *Result {
 func slotRange(results []*Result, intervalMs int64) (first, last int64) {
 	first = results[0].Times[0] / intervalMs
 	for _, r := range results {
-		first, last = min(first, r.Times[0]/intervalMs), max(last, r.Times[len(r.Times)-1]/intervalMs)
+		first = min(first, r.Times[0]/intervalMs)
+		last = max(last, r.Times[len(r.Times)-1]/intervalMs)
 	}
 	// Omit the newest slot while a broker has yet to sample it, because the sum would dip.
 	for _, r := range results {

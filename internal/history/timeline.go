@@ -77,7 +77,8 @@ func (t *Timeline) findSimilar(e *Event) *Event {
 			return nil
 		case old.Message == e.Message && old.Level == e.Level:
 			return old
-		case old.Time.Before(e.Time) && slices.ContainsFunc(old.Subjects, func(s string) bool { return slices.Contains(e.Subjects, s) }):
+		case old.Time.Before(e.Time) &&
+			slices.ContainsFunc(old.Subjects, func(s string) bool { return slices.Contains(e.Subjects, s) }):
 			return nil // Combining would reorder the changes of this subject.
 		}
 	}

@@ -104,7 +104,9 @@ func TestRequestsSurviveBrokerRestart(t *testing.T) {
 	done := make(chan error, 2)
 	go func() { done <- describe(t.Context(), RetryingBroker(client, 1)) }()
 	go func() {
-		done <- Retry(t.Context(), Policy{}, func(ctx context.Context) error { return describe(ctx, Broker(client, 1)) })
+		done <- Retry(t.Context(), Policy{}, func(ctx context.Context) error {
+			return describe(ctx, Broker(client, 1))
+		})
 	}()
 	time.Sleep(200 * time.Millisecond)
 	require.Empty(t, done)
@@ -118,7 +120,10 @@ func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 	b := testcluster.WithoutTasks().Start(t)
 	client := newClient(t, b.Addr)
 	id := brokerIDs(t, client)[0]
-	for name, broker := range map[string]kmsg.Requestor{"once": Broker(client, id), "retrying": RetryingBroker(client, id)} {
+	for name, broker := range map[string]kmsg.Requestor{
+		"once":     Broker(client, id),
+		"retrying": RetryingBroker(client, id),
+	} {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}
 		b.InjectFault(testcluster.Fault{API: "CreateTopics", Disconnect: "after", Times: 1})
@@ -161,7 +166,9 @@ func TestConfigRequestsAreBatchedAndKeepOrder(t *testing.T) {
 	require.ErrorIs(t, errs[invalid], kerr.InvalidConfig)
 	require.ErrorContains(t, errs[invalid], "soon", "the broker's message is kept")
 
-	results, err := DescribeConfigs(t.Context(), to, append(queries, ConfigQuery{Resource: TopicResource("missing")})...)
+	results, err := DescribeConfigs(t.Context(), to, append(queries, ConfigQuery{
+		Resource: TopicResource("missing"),
+	})...)
 	require.NoError(t, err)
 	require.EqualValues(t, 3, to.requests.Load())
 	for i := range queries {
@@ -174,7 +181,9 @@ func TestConfigRequestsAreBatchedAndKeepOrder(t *testing.T) {
 	}
 	require.ErrorIs(t, results[len(queries)].Err, kerr.UnknownTopicOrPartition)
 
-	require.NoError(t, AlterResource(t.Context(), to, ConfigChange{queries[0].Resource, []ConfigOp{SetConfig(key, nil)}}))
+	require.NoError(t, AlterResource(t.Context(), to, ConfigChange{
+		queries[0].Resource, []ConfigOp{SetConfig(key, nil)},
+	}))
 	configs, err := DescribeResource(t.Context(), to, queries[0])
 	require.NoError(t, err)
 	require.Empty(t, configs.Overrides())

@@ -72,7 +72,8 @@ func (l *Limiter) allow(level slog.Level, message, subject string) bool {
 	if c.lines++; c.lines <= maxLines {
 		return true
 	}
-	c.suppressed, c.level = c.suppressed+1, max(c.level, level)
+	c.suppressed = c.suppressed + 1
+	c.level = max(c.level, level)
 	if len(c.examples) < MaxExamples {
 		c.examples = append(c.examples, subject)
 	}
@@ -97,7 +98,10 @@ func (l *Limiter) Flush() {
 	l.mu.Unlock()
 	for _, message := range slices.Sorted(maps.Keys(counts)) {
 		if c := counts[message]; c.suppressed > 0 {
-			l.log.Log(context.Background(), c.level, message, "suppressed", c.suppressed, "examples", strings.Join(c.examples, ","))
+			l.log.Log(
+				context.Background(), c.level, message, "suppressed", c.suppressed, "examples",
+				strings.Join(c.examples, ","),
+			)
 		}
 	}
 }

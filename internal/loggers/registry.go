@@ -177,7 +177,8 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	next, others := *h, make([]slog.Attr, 0, len(attrs))
+	next := *h
+	others := make([]slog.Attr, 0, len(attrs))
 	for _, a := range attrs {
 		if a.Key != Key {
 			others = append(others, a)

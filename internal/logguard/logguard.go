@@ -46,15 +46,18 @@ func (h *handler) WithGroup(name string) slog.Handler {
 }
 
 func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	clean, aboutClient := make([]slog.Attr, len(attrs)), h.aboutClient
+	clean := make([]slog.Attr, len(attrs))
+	aboutClient := h.aboutClient
 	for i, a := range attrs {
-		clean[i], aboutClient = sanitizeAttr(a), aboutClient || identifiesClient(a)
+		clean[i] = sanitizeAttr(a)
+		aboutClient = aboutClient || identifiesClient(a)
 	}
 	return &handler{h.next.WithAttrs(clean), h.limiter, aboutClient}
 }
 
 func (h *handler) Handle(ctx context.Context, r slog.Record) error {
-	clean, aboutClient := slog.NewRecord(r.Time, r.Level, sanitize(r.Message, maxValueBytes), r.PC), h.aboutClient
+	clean := slog.NewRecord(r.Time, r.Level, sanitize(r.Message, maxValueBytes), r.PC)
+	aboutClient := h.aboutClient
 	r.Attrs(func(a slog.Attr) bool {
 		clean.AddAttrs(sanitizeAttr(a))
 		aboutClient = aboutClient || identifiesClient(a)
@@ -115,7 +118,8 @@ func sanitize(text string, limit int) string {
 // escape sequences, so that the text cannot control a terminal. The characters in keep are retained.
 func Escape(text, keep string) string {
 	unsafe := func(r rune) bool {
-		return r == utf8.RuneError || (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) && !strings.ContainsRune(keep, r)
+		return r == utf8.RuneError ||
+			(unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) && !strings.ContainsRune(keep, r)
 	}
 	var b strings.Builder
 	for {

@@ -15,7 +15,8 @@ func TestWrapTruncatesAndEscapesValues(t *testing.T) {
 	var out bytes.Buffer
 	long := strings.Repeat("\x01", 30000)
 	Wrap(slog.New(slog.NewJSONHandler(&out, nil))).With("group", long).Info("closed",
-		"clientId", long, "error", errors.New(long), slog.Group("g", "names", []string{long}), "name", "a\u009b\u202eb", "ids", []int{1, 2})
+		"clientId", long, "error", errors.New(long), slog.Group("g", "names", []string{long}), "name", "a\u009b\u202eb",
+		"ids", []int{1, 2})
 	require.Less(t, out.Len(), 5*maxValueBytes)
 	require.Contains(t, out.String(), `"name":"a\\u009b\\u202eb","ids":[1,2]`)
 	require.Contains(t, out.String(), "(30000 bytes)")
@@ -31,7 +32,9 @@ func TestWrapRateLimitsOnlyLinesAboutClients(t *testing.T) {
 	}
 	require.Equal(t, maxLinesPerInterval, strings.Count(out.String(), "closed"))
 	require.Equal(t, maxLinesPerInterval+7, strings.Count(out.String(), "created"))
-	require.NoError(t, client.Handle(t.Context(), slog.NewRecord(time.Unix(100, 0).Add(interval), slog.LevelWarn, "closed", 0)))
+	require.NoError(t, client.Handle(
+		t.Context(), slog.NewRecord(time.Unix(100, 0).Add(interval), slog.LevelWarn, "closed", 0),
+	))
 	require.Contains(t, out.String(), "dropped=7")
 }
 

@@ -73,9 +73,12 @@ func (p *Part) Reserve(c Client, bytes int) bool {
 		return true
 	}
 	a := p.account
-	client, host := &a.byClient[maphash.Comparable(a.seed, c)%ownerBuckets], &a.byHost[maphash.String(a.seed, c.Host)%ownerBuckets]
+	client := &a.byClient[maphash.Comparable(a.seed, c)%ownerBuckets]
+	host := &a.byHost[maphash.String(a.seed, c.Host)%ownerBuckets]
 	a.mu.Lock()
-	n, used, limit := float64(bytes), float64(a.usage.Used)+float64(bytes), float64(a.usage.Limit)
+	n := float64(bytes)
+	used := float64(a.usage.Used) + float64(bytes)
+	limit := float64(a.usage.Limit)
 	ok := used <= limit/2 || *client+n <= limit/16 && (used <= limit*3/4 || *host+n <= limit/2 && used <= limit)
 	if ok {
 		*client, *host, p.bytes, a.usage.Used = *client+n, *host+n, p.bytes+int64(bytes), a.usage.Used+int64(bytes)
@@ -85,8 +88,10 @@ func (p *Part) Reserve(c Client, bytes int) bool {
 	usage := a.usage
 	a.mu.Unlock()
 	if !ok && usage.Rejected&(usage.Rejected-1) == 0 { // Log at powers of two.
-		a.log.Warn("memory budget exceeded; rejecting requests that add state (delete unused state or raise the memory limit)",
-			"use", usage.Use.String(), "usedBytes", usage.Used, "limit", usage.Limit, "rejected", usage.Rejected, "host", c.Host, "clientId", c.ID)
+		a.log.Warn(
+			"memory budget exceeded; rejecting requests that add state (delete unused state or raise the memory limit)",
+			"use", usage.Use.String(), "usedBytes", usage.Used, "limit", usage.Limit, "rejected", usage.Rejected,
+			"host", c.Host, "clientId", c.ID)
 	}
 	return ok
 }

@@ -39,8 +39,10 @@ var percent = [useCount]int64{
 
 // String returns the use's name in logs and metrics.
 func (u Use) String() string {
-	return [useCount]string{"handshakes", "connections", "frames", "requests", "responses", "decompression", "fetch_sessions",
-		"groups", "transactions", "producers", "partitions", "quotas", "cleaner", "http"}[u]
+	return [useCount]string{
+		"handshakes", "connections", "frames", "requests", "responses", "decompression", "fetch_sessions",
+		"groups", "transactions", "producers", "partitions", "quotas", "cleaner", "http",
+	}[u]
 }
 
 // Budget is a memory limit in bytes. Zero means no limit.

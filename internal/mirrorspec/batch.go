@@ -72,7 +72,9 @@ func (m ProducerIDMask) SameBatch(a, b []byte) bool {
 		m.Map(producerID(a)) != producerID(b) {
 		return false
 	}
-	return isCompacted(a) || isCompacted(b) || equal(attributesAt, producerIDAt) && bytes.Equal(a[recordsAt:], b[recordsAt:])
+	return isCompacted(a) ||
+		isCompacted(b) ||
+		equal(attributesAt, producerIDAt) && bytes.Equal(a[recordsAt:], b[recordsAt:])
 }
 
 func isCompacted(batch []byte) bool {

@@ -207,7 +207,9 @@ func (s Secret) TLSConfig() (*tls.Config, error) {
 	}
 	if s.TLS.SkipHostnameVerification {
 		c.InsecureSkipVerify = true // VerifyConnection verifies the chain instead.
-		c.VerifyConnection = func(state tls.ConnectionState) error { return verifyChain(state.PeerCertificates, c.RootCAs) }
+		c.VerifyConnection = func(state tls.ConnectionState) error {
+			return verifyChain(state.PeerCertificates, c.RootCAs)
+		}
 	}
 	return c, nil
 }

@@ -13,7 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var mirroringTopic = Topic{State: Mirroring, SinceMs: 1, Mirror: "dr", SourceTopic: "orders", SourceTopicID: TopicID{1, 15: 2}}
+var mirroringTopic = Topic{
+	State:         Mirroring,
+	SinceMs:       1,
+	Mirror:        "dr",
+	SourceTopic:   "orders",
+	SourceTopicID: TopicID{1, 15: 2},
+}
 
 func TestTopicRoundTripsThroughContinuationKeys(t *testing.T) {
 	for _, partitions := range []int{0, 1, 1580, 1640, 10000} {
@@ -37,7 +43,8 @@ func TestTopicRoundTripsThroughContinuationKeys(t *testing.T) {
 
 func TestParseTopicRejectsInvalidValues(t *testing.T) {
 	for _, value := range []string{
-		`{`, `{}`, `{"state":"other","sinceMs":1}`, `{"state":"frozen"}`, `{"state":"mirroring","sinceMs":1,"mirror":"dr"}`,
+		`{`, `{}`, `{"state":"other","sinceMs":1}`, `{"state":"frozen"}`,
+		`{"state":"mirroring","sinceMs":1,"mirror":"dr"}`,
 		`{"state":"paused","sinceMs":1,"sourceTopic":"t"}`, `{"state":"stopped","sinceMs":1,"cuts":[-2]}`,
 		`{"state":"stopped","sinceMs":1,"sourceTopicId":"short"}`,
 	} {
@@ -48,7 +55,9 @@ func TestParseTopicRejectsInvalidValues(t *testing.T) {
 
 func TestValidateChangeFollowsTransitions(t *testing.T) {
 	topic, now := mirroringTopic, time.UnixMilli(1)
-	for _, state := range []State{Paused, Mirroring, Stopping, Stopped, Frozen, Truncating, Mirroring, Stopping, Stopped, None, Frozen, None} {
+	for _, state := range []State{
+		Paused, Mirroring, Stopping, Stopped, Frozen, Truncating, Mirroring, Stopping, Stopped, None, Frozen, None,
+	} {
 		next := topic.WithState(state, now)
 		require.NoError(t, ValidateChange(topic, next))
 		require.NoError(t, ValidateChange(next, next.WithState(state, now.Add(time.Hour))), "rerun")
@@ -100,7 +109,8 @@ func TestSameBatchComparesRecordsUnlessCompacted(t *testing.T) {
 
 func TestSecretIsNeverQuoted(t *testing.T) {
 	for _, value := range []string{
-		`hunter2`, `{"hunter2":{}}`, `{"sasl":{"mechanism":"hunter2"}}`, `{"tls":{"ca":"hunter2"}}`, `{"tls":{"key":"hunter2"}}`,
+		`hunter2`, `{"hunter2":{}}`, `{"sasl":{"mechanism":"hunter2"}}`, `{"tls":{"ca":"hunter2"}}`,
+		`{"tls":{"key":"hunter2"}}`,
 	} {
 		_, err := ParseSecret(value)
 		require.Error(t, err, value)

@@ -22,7 +22,9 @@ const (
 
 // Create creates a topic with one partition, as many replicas as possible up to three, and the
 // given additional configs. It returns nil if the topic already exists.
-func Create(ctx context.Context, client kmsg.Requestor, name string, configs ...kmsg.CreateTopicsRequestTopicConfig) (err error) {
+func Create(
+	ctx context.Context, client kmsg.Requestor, name string, configs ...kmsg.CreateTopicsRequestTopicConfig,
+) (err error) {
 	// Metadata lists only running brokers, so the controller decides how many replicas are possible.
 	for replicas := int16(maxReplicationFactor); replicas > 0; replicas-- {
 		if err = create(ctx, client, name, replicas, configs); !errors.Is(err, kerr.InvalidReplicationFactor) {
@@ -35,7 +37,13 @@ func Create(ctx context.Context, client kmsg.Requestor, name string, configs ...
 	return err
 }
 
-func create(ctx context.Context, client kmsg.Requestor, name string, replicas int16, configs []kmsg.CreateTopicsRequestTopicConfig) error {
+func create(
+	ctx context.Context,
+	client kmsg.Requestor,
+	name string,
+	replicas int16,
+	configs []kmsg.CreateTopicsRequestTopicConfig,
+) error {
 	minISR := "1"
 	if replicas == maxReplicationFactor {
 		minISR = "2"
@@ -65,7 +73,14 @@ func create(ctx context.Context, client kmsg.Requestor, name string, replicas in
 // Append appends records, of which only the keys and values are used, as one batch with acks=all and
 // returns the offset of the first. It sends a single request, so that no retry outlives ctx. timeout
 // bounds the request.
-func Append(ctx context.Context, leader kmsg.Requestor, name string, id [16]byte, timeout time.Duration, records ...kmsg.Record) (int64, error) {
+func Append(
+	ctx context.Context,
+	leader kmsg.Requestor,
+	name string,
+	id [16]byte,
+	timeout time.Duration,
+	records ...kmsg.Record,
+) (int64, error) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, int32(timeout.Milliseconds())
 	req.Topics = []kmsg.ProduceRequestTopic{{

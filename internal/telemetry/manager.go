@@ -78,8 +78,11 @@ type Manager struct {
 // NewManager returns a Manager without subscriptions.
 func NewManager(v *config.Values) *Manager {
 	return &Manager{
-		maxBytes: config.Get(v, config.TelemetryMaxBytes), export: config.Get(v, config.ClientTelemetryEnable), generation: 1,
-		subscriptions: map[string]config.ClientMetricsSubscription{}, instances: map[instanceKey]*instance{},
+		maxBytes:      config.Get(v, config.TelemetryMaxBytes),
+		export:        config.Get(v, config.ClientTelemetryEnable),
+		generation:    1,
+		subscriptions: map[string]config.ClientMetricsSubscription{},
+		instances:     map[instanceKey]*instance{},
 	}
 }
 
@@ -134,17 +137,22 @@ func (m *Manager) subscribe(in *instance, c *Client) {
 		"client_instance_id": in.key.id.String(), "client_id": c.ID, "client_software_name": c.SoftwareName,
 		"client_software_version": c.SoftwareVersion, "client_source_address": c.Address, "client_source_port": c.Port,
 	}
-	metrics, interval := []string{}, config.DefaultClientMetricsInterval
+	metrics := []string{}
+	interval := config.DefaultClientMetricsInterval
 	for _, s := range m.subscriptions {
 		if s.Matches(attributes) {
-			metrics, interval = append(metrics, s.Metrics...), min(interval, s.Interval)
+			metrics = append(metrics, s.Metrics...)
+			interval = min(interval, s.Interval)
 		}
 	}
 	if slices.Sort(metrics); slices.Contains(metrics, "*") {
 		metrics = []string{"*"}
 	}
-	in.generation, in.metrics, in.interval = m.generation, slices.Compact(metrics), interval
-	in.lastGet, in.lastPush = time.Time{}, time.Time{}
+	in.generation = m.generation
+	in.metrics = slices.Compact(metrics)
+	in.interval = interval
+	in.lastGet = time.Time{}
+	in.lastPush = time.Time{}
 	// The ID depends only on the subscription, so a client can push to any broker.
 	id := int32(crc32.ChecksumIEEE(fmt.Append(nil, in.metrics, in.interval)) ^ binary.BigEndian.Uint32(in.key.id[:]))
 	if id != in.subscriptionID { // Do not keep exporting metrics that are no longer requested.
@@ -155,8 +163,11 @@ func (m *Manager) subscribe(in *instance, c *Client) {
 
 // GetSubscriptions handles GetTelemetrySubscriptions. It assigns an instance ID if the request has
 // none.
-func (m *Manager) GetSubscriptions(now time.Time, c *Client, req *kmsg.GetTelemetrySubscriptionsRequest) *kmsg.GetTelemetrySubscriptionsResponse {
-	id, resp := metadata.UUID(req.ClientInstanceID), kmsg.NewPtrGetTelemetrySubscriptionsResponse()
+func (m *Manager) GetSubscriptions(
+	now time.Time, c *Client, req *kmsg.GetTelemetrySubscriptionsRequest,
+) *kmsg.GetTelemetrySubscriptionsResponse {
+	id := metadata.UUID(req.ClientInstanceID)
+	resp := kmsg.NewPtrGetTelemetrySubscriptionsResponse()
 	if id == (metadata.UUID{}) {
 		_, _ = rand.Read(id[:]) // It never fails.
 	}
@@ -168,9 +179,15 @@ func (m *Manager) GetSubscriptions(now time.Time, c *Client, req *kmsg.GetTeleme
 		return resp
 	}
 	in.lastGet, in.mayResubscribe = now, false
-	resp.ClientInstanceID, resp.SubscriptionID, resp.RequestedMetrics = id, in.subscriptionID, in.metrics
-	resp.PushIntervalMillis, resp.TelemetryMaxBytes, resp.DeltaTemporality = int32(in.interval.Milliseconds()), m.maxBytes, true
-	resp.AcceptedCompressionTypes = []int8{int8(protocol.CodecZstd), int8(protocol.CodecLz4), int8(protocol.CodecGzip), int8(protocol.CodecSnappy)}
+	resp.ClientInstanceID = id
+	resp.SubscriptionID = in.subscriptionID
+	resp.RequestedMetrics = in.metrics
+	resp.PushIntervalMillis = int32(in.interval.Milliseconds())
+	resp.TelemetryMaxBytes = m.maxBytes
+	resp.DeltaTemporality = true
+	resp.AcceptedCompressionTypes = []int8{
+		int8(protocol.CodecZstd), int8(protocol.CodecLz4), int8(protocol.CodecGzip), int8(protocol.CodecSnappy),
+	}
 	return resp
 }
 
@@ -184,7 +201,8 @@ func (m *Manager) Push(now time.Time, c *Client, req *kmsg.PushTelemetryRequest)
 	in := m.lookup(now, c, id)
 	e := m.validatePush(now, in, req)
 	in.terminating = in.terminating || req.Terminating
-	in.mayResubscribe = e != nil && (e.Code == kerr.UnknownSubscriptionID.Code || e.Code == kerr.UnsupportedCompressionType.Code)
+	in.mayResubscribe = e != nil &&
+		(e.Code == kerr.UnknownSubscriptionID.Code || e.Code == kerr.UnsupportedCompressionType.Code)
 	requested := in.metrics
 	m.mu.Unlock()
 	if e != nil || !m.export || len(req.Metrics) == 0 {

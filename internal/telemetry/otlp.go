@@ -46,7 +46,9 @@ type decoder struct {
 
 // decodePush returns the data points of the requested metrics, and the number that it dropped. The
 // payload may decompress to at most maxBytes.
-func decodePush(codec protocol.Codec, payload []byte, maxBytes int, requested []string) (points []point, dropped int, err error) {
+func decodePush(
+	codec protocol.Codec, payload []byte, maxBytes int, requested []string,
+) (points []point, dropped int, err error) {
 	if payload, err = protocol.Decompress(codec, payload, maxBytes); err != nil {
 		return nil, 0, err
 	}
@@ -100,7 +102,9 @@ func (d *decoder) decodeMetric(metric []byte) {
 		}
 	})
 	template := point{seriesKey: seriesKey{name: label(string(name))}}
-	if !slices.ContainsFunc(d.requested, func(prefix string) bool { return prefix == "*" || strings.HasPrefix(template.name, prefix) }) {
+	if !slices.ContainsFunc(d.requested, func(prefix string) bool {
+		return prefix == "*" || strings.HasPrefix(template.name, prefix)
+	}) {
 		return
 	}
 	if data == nil { // A histogram or summary.

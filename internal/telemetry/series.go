@@ -58,7 +58,8 @@ func (m *Manager) store(in *instance, points []point, dropped int) {
 	in.series = maps.Collect(maps.All(previous))
 	maps.DeleteFunc(in.series, func(k seriesKey, _ float64) bool { return !k.counter })
 	for _, p := range points {
-		if _, exists := in.series[p.seriesKey]; !exists && len(in.series) >= min(MaxSeriesPerInstance, MaxSeries-m.seriesCount) {
+		_, exists := in.series[p.seriesKey]
+		if !exists && len(in.series) >= min(MaxSeriesPerInstance, MaxSeries-m.seriesCount) {
 			dropped++
 			continue
 		}
@@ -93,7 +94,12 @@ func (m *Manager) Series(now time.Time) (series []Series, dropped int64) {
 	dropped = m.dropped
 	m.mu.Unlock()
 	compare := func(a, b Series) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.InstanceID, b.InstanceID), cmp.Compare(a.ClientID, b.ClientID), cmp.Compare(a.Attributes, b.Attributes))
+		return cmp.Or(
+			cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.InstanceID, b.InstanceID),
+			cmp.Compare(a.ClientID, b.ClientID),
+			cmp.Compare(a.Attributes, b.Attributes),
+		)
 	}
 	slices.SortFunc(series, compare)
 	// Two principals can use the same instance ID, and a duplicate series fails the whole scrape.

@@ -27,10 +27,18 @@ func deltaCounter(name string, value float64, topics ...string) []byte {
 	sum := []byte{temporalityField << 3, deltaTemporality, monotonicField << 3, 1}
 	for _, topic := range topics {
 		sum = append(sum, message(dataPointsField,
-			protowire.AppendFixed64(protowire.AppendTag(nil, doubleField, protowire.Fixed64Type), math.Float64bits(value)),
-			message(attributesField, message(keyField, []byte("topic")), message(valueField, message(stringValueField, []byte(topic)))))...)
+			protowire.AppendFixed64(
+				protowire.AppendTag(nil, doubleField, protowire.Fixed64Type), math.Float64bits(value),
+			),
+			message(
+				attributesField,
+				message(keyField, []byte("topic")),
+				message(valueField, message(stringValueField, []byte(topic))),
+			))...)
 	}
-	return message(resourceMetricsField, message(scopeMetricsField, message(metricsField, message(nameField, []byte(name)), message(sumField, sum))))
+	return message(resourceMetricsField, message(
+		scopeMetricsField, message(metricsField, message(nameField, []byte(name)), message(sumField, sum)),
+	))
 }
 
 // newSubscribedManager returns a Manager that requests the metrics "p." from clients named "app…".
@@ -38,7 +46,12 @@ func newSubscribedManager(t *testing.T) *Manager {
 	m := NewManager(config.New(map[string]string{config.ClientTelemetryEnable.Name(): "true"}))
 	var records []metadata.Record
 	for name, value := range map[string]string{"metrics": "p.", "interval.ms": "1000", "match": "client_id=app.*"} {
-		records = append(records, &metadata.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeClientMetrics), ResourceName: "s", Name: name, Value: &value})
+		records = append(records, &metadata.ConfigRecord{
+			ResourceType: int8(kmsg.ConfigResourceTypeClientMetrics),
+			ResourceName: "s",
+			Name:         name,
+			Value:        &value,
+		})
 	}
 	image, delta, err := metadata.Apply(metadata.Empty("c"), records, metadata.Position{})
 	require.NoError(t, err)
@@ -52,7 +65,12 @@ func subscribe(m *Manager, clientID string) func(second int64, codec protocol.Co
 	s := m.GetSubscriptions(time.Unix(1, 0), c, &kmsg.GetTelemetrySubscriptionsRequest{})
 	return func(second int64, codec protocol.Codec, payload []byte) *kerr.Error {
 		return m.Push(time.Unix(second, 0), c,
-			&kmsg.PushTelemetryRequest{ClientInstanceID: s.ClientInstanceID, SubscriptionID: s.SubscriptionID, CompressionType: int8(codec), Metrics: payload})
+			&kmsg.PushTelemetryRequest{
+				ClientInstanceID: s.ClientInstanceID,
+				SubscriptionID:   s.SubscriptionID,
+				CompressionType:  int8(codec),
+				Metrics:          payload,
+			})
 	}
 }
 
@@ -63,7 +81,8 @@ func TestPushAccumulatesRequestedMetricsUntilExpiry(t *testing.T) {
 	require.Equal(t, kerr.ThrottlingQuotaExceeded, push(2, 0, deltaCounter("p.sent", 100, "t")))
 	require.Nil(t, push(3, 0, append(deltaCounter("p.sent", 4, "t"), deltaCounter("other", 1, "t")...)))
 	require.Nil(t, push(4, 0, deltaCounter("other", 1, "t")), "an omitted counter is kept")
-	require.Nil(t, subscribe(m, "my-app")(2, 0, deltaCounter("p.sent", 1, "t")), "the pattern must match the whole client ID")
+	require.Nil(t, subscribe(m, "my-app")(2, 0, deltaCounter("p.sent", 1, "t")),
+		"the pattern must match the whole client ID")
 	series, _ := m.Series(time.Unix(3, 0))
 	require.Len(t, series, 1)
 	require.Equal(t, Series{"app-1", series[0].InstanceID, "p.sent", "topic=t", true, 7}, series[0])
@@ -78,7 +97,8 @@ func TestPushRejectsMalformedAndOversizedPayloads(t *testing.T) {
 	encoder, err := zstd.NewWriter(nil)
 	require.NoError(t, err)
 	require.Nil(t, push(3, protocol.CodecZstd, encoder.EncodeAll(deltaCounter("p.sent", 3, "t"), nil)))
-	require.Equal(t, kerr.InvalidRecord, push(4, protocol.CodecZstd, encoder.EncodeAll(message(9, make([]byte, 2<<20)), nil)))
+	require.Equal(t, kerr.InvalidRecord,
+		push(4, protocol.CodecZstd, encoder.EncodeAll(message(9, make([]byte, 2<<20)), nil)))
 }
 
 func TestSeriesAndInstancesAreBounded(t *testing.T) {

@@ -61,7 +61,11 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	clock := newClock()
-	b := s.mustStart(t, defaults, properties, broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)})
+	b := s.mustStart(t, defaults, properties, broker.Options{
+		Logger: newTestLogger(t),
+		Clock:  clock.offsetClock,
+		Faults: new(broker.Faults),
+	})
 	b.Dir, b.clock = dir, clock
 	t.Cleanup(func() { stopBroker(t, b, "the broker") })
 	return b
@@ -94,7 +98,9 @@ func (s Starter) mustStart(t testing.TB, defaults map[string]string, properties 
 
 // tryStart starts a broker. It returns an error instead of failing the test, so any goroutine may
 // call it.
-func (s Starter) tryStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) (*Broker, error) {
+func (s Starter) tryStart(
+	t testing.TB, defaults map[string]string, properties []string, o broker.Options,
+) (*Broker, error) {
 	values, warnings, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
 	if err != nil {
 		return nil, err
@@ -116,7 +122,11 @@ func (s Starter) tryStart(t testing.TB, defaults map[string]string, properties [
 		return nil, err
 	}
 	addr := append(b.Endpoints(), b.ControllerEndpoints()...)[0].Address()
-	return &Broker{Broker: b, Addr: addr, fixtures: fixtures{t, func() []string { return []string{addr} }, o.Faults}}, nil
+	return &Broker{
+		Broker:   b,
+		Addr:     addr,
+		fixtures: fixtures{t, func() []string { return []string{addr} }, o.Faults},
+	}, nil
 }
 
 // logWriter forwards the broker's log to the test log. It discards lines after the test, when

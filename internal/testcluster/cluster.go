@@ -216,7 +216,8 @@ func (c *Cluster) TryStartNode(id int) error {
 // StartNodes starts the nodes concurrently and returns when all of them have started.
 func (c *Cluster) StartNodes(ids ...int) {
 	c.t.Helper()
-	started, errs := make([]*process, len(ids)), make([]error, len(ids))
+	started := make([]*process, len(ids))
+	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
 	for _, id := range ids {
 		c.assignPorts(id)
@@ -252,8 +253,13 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 		properties[i] = expandDir(p, dir)
 	}
 	b, err := c.starter.tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
-		Logger: slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id), Clock: c.clock.offsetClock,
-		Standalone: c.dynamicQuorum && id == 1, FS: p.fileSystem(), Listen: p.listen, Dial: c.network.dialer(id, p.connected), Faults: c.faults,
+		Logger:     slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id),
+		Clock:      c.clock.offsetClock,
+		Standalone: c.dynamicQuorum && id == 1,
+		FS:         p.fileSystem(),
+		Listen:     p.listen,
+		Dial:       c.network.dialer(id, p.connected),
+		Faults:     c.faults,
 	})
 	if err != nil {
 		return nil, err
@@ -278,9 +284,13 @@ func expandDir(property, dir string) string {
 func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
 	p := config.DevDefaults(dir)
 	delete(p, "advertised.listeners")
-	p["node.id"], p["process.roles"], p["listeners"] = fmt.Sprint(id), "broker", "PLAINTEXT://"+c.ports[id]
-	p["controller.listener.names"], p["controller.quorum.bootstrap.servers"] = "CONTROLLER", c.controllerAddr
-	p["offsets.topic.replication.factor"], p["transaction.state.log.replication.factor"] = "3", "3"
+	p["node.id"] = fmt.Sprint(id)
+	p["process.roles"] = "broker"
+	p["listeners"] = "PLAINTEXT://" + c.ports[id]
+	p["controller.listener.names"] = "CONTROLLER"
+	p["controller.quorum.bootstrap.servers"] = c.controllerAddr
+	p["offsets.topic.replication.factor"] = "3"
+	p["transaction.state.log.replication.factor"] = "3"
 	if c.voters != nil {
 		var voters []string
 		for voter, address := range c.voters {
@@ -300,7 +310,8 @@ func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
 	}
 	switch id {
 	case ControllerID:
-		p["process.roles"], p["listeners"] = "controller", "CONTROLLER://"+c.controllerAddr
+		p["process.roles"] = "controller"
+		p["listeners"] = "CONTROLLER://" + c.controllerAddr
 	case c.controller:
 		p["process.roles"] = "broker,controller"
 		p["listeners"] += ",CONTROLLER://" + c.controllerAddr

@@ -27,7 +27,8 @@ type fixtures struct {
 // withClient calls fn with a temporary client and fails the test if it returns an error.
 func (f fixtures) withClient(action string, fn func(context.Context, *kgo.Client) error) {
 	f.t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(f.addrs()...), kgo.ClientID("brokertest"), kgo.AllowAutoTopicCreation(),
+	client, err := kgo.NewClient(kgo.SeedBrokers(f.addrs()...), kgo.ClientID("brokertest"),
+		kgo.AllowAutoTopicCreation(),
 		kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(100))
 	if err == nil {
 		defer client.Close()
@@ -63,7 +64,8 @@ func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) 
 				req := kmsg.NewPtrMetadataRequest()
 				req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 				var resp kmsg.Response
-				if resp, err = b.Request(ctx, req); err == nil && resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode == 0 {
+				resp, err = b.Request(ctx, req)
+				if err == nil && resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode == 0 {
 					break
 				}
 				time.Sleep(time.Millisecond)

@@ -21,7 +21,12 @@ type network struct {
 }
 
 func newNetwork() *network {
-	return &network{owners: map[string]int{}, partitioned: map[[2]int]bool{}, conns: map[*conn]struct{}{}, changed: make(chan struct{})}
+	return &network{
+		owners:      map[string]int{},
+		partitioned: map[[2]int]bool{},
+		conns:       map[*conn]struct{}{},
+		changed:     make(chan struct{}),
+	}
 }
 
 // notifyLocked wakes all blocked connections. The caller must hold mu.
@@ -123,7 +128,10 @@ func (c *conn) awaitLink(deadline func() time.Time, cancel <-chan struct{}) erro
 	n := c.network
 	for {
 		n.mu.Lock()
-		partitioned, closed, changed, until := n.partitioned[c.link], c.closed, n.changed, deadline()
+		partitioned := n.partitioned[c.link]
+		closed := c.closed
+		changed := n.changed
+		until := deadline()
 		n.mu.Unlock()
 		switch {
 		case closed:

@@ -29,7 +29,9 @@ func TestPredicatesClassifyNames(t *testing.T) {
 		"_local":              {internal: true, reserved: true},
 		"_copied":             {internal: true, reserved: true, mirrored: true, mirrorState: true},
 	} {
-		got := class{IsInternal(name), Lookup(name).KafkaInternal, IsReserved(name), IsMirrored(name), AllowsMirrorState(name)}
+		got := class{
+			IsInternal(name), Lookup(name).KafkaInternal, IsReserved(name), IsMirrored(name), AllowsMirrorState(name),
+		}
 		assert.Equal(t, want, got, name)
 	}
 }

@@ -31,7 +31,8 @@ func (osFS) BootMountID(name string) string {
 		return ""
 	}
 	// The creation time distinguishes a restored copy that reuses the inode of the deleted file.
-	return fmt.Sprintf("%s %s %d:%d %d %d.%d", strings.TrimSpace(string(boot)), mount, s.Dev_major, s.Dev_minor, s.Ino, s.Btime.Sec, s.Btime.Nsec)
+	return fmt.Sprintf("%s %s %d:%d %d %d.%d", strings.TrimSpace(string(boot)), mount, s.Dev_major, s.Dev_minor, s.Ino,
+		s.Btime.Sec, s.Btime.Nsec)
 }
 
 // sysfsMountID identifies the current mount of a block device, or returns "" if unknown. It uses

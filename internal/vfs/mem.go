@@ -58,7 +58,12 @@ type dirOp struct {
 }
 
 func newMemDir() *memNode {
-	return &memNode{mode: fs.ModeDir | 0o755, modTime: time.Now(), entries: map[string]*memNode{}, durableEntries: map[string]*memNode{}}
+	return &memNode{
+		mode:           fs.ModeDir | 0o755,
+		modTime:        time.Now(),
+		entries:        map[string]*memNode{},
+		durableEntries: map[string]*memNode{},
+	}
 }
 
 func (n *memNode) isDir() bool { return n.mode.IsDir() }
@@ -199,7 +204,8 @@ func (m *Mem) Rename(from, to string) error {
 	if err != nil {
 		return err
 	}
-	n, old := fromDir.entries[fromBase], toDir.entries[toBase]
+	n := fromDir.entries[fromBase]
+	old := toDir.entries[toBase]
 	if n == nil {
 		return pathError("rename", from, fs.ErrNotExist)
 	}
@@ -444,7 +450,8 @@ type CrashOptions struct {
 func (m *Mem) CrashClone(o CrashOptions) *Mem {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	c := crashCloner{o: o, rng: rand.New(rand.NewPCG(o.Seed, 0)), seen: map[*memNode]*memNode{}} //nolint:gosec // seeded for reproducibility
+	//nolint:gosec // seeded for reproducibility
+	c := crashCloner{o: o, rng: rand.New(rand.NewPCG(o.Seed, 0)), seen: map[*memNode]*memNode{}}
 	clone := &Mem{root: c.clone(m.root), locks: map[string]bool{}, bootID: m.bootID}
 	if o.Unsynced != KeepAll {
 		clone.bootID = idCounter.Add(1)
@@ -497,7 +504,8 @@ func (c *crashCloner) clone(n *memNode) *memNode {
 	out.entries, out.durableEntries = map[string]*memNode{}, map[string]*memNode{}
 	for _, base := range names {
 		child := c.clone(surviving[base])
-		out.entries[base], out.durableEntries[base] = child, child
+		out.entries[base] = child
+		out.durableEntries[base] = child
 	}
 	return out
 }

@@ -218,7 +218,8 @@ func TestCrashBeforeSyncDirUndoesARename(t *testing.T) {
 		require.NoError(t, err)
 		seen[string(data)] = true
 	}
-	require.Equal(t, map[string]bool{"old": true, "new": true}, seen, "the file must have either its old or its new content")
+	require.Equal(t, map[string]bool{"old": true, "new": true}, seen,
+		"the file must have either its old or its new content")
 	require.NoError(t, m.SyncDir("/"))
 	data, err := m.CrashClone(CrashOptions{}).ReadFile("/a")
 	require.NoError(t, err)
@@ -239,7 +240,8 @@ func TestRandomCrashTearsTheLastWriteAndIsReproducible(t *testing.T) {
 		again, err := m.CrashClone(o).ReadFile("/a")
 		require.NoError(t, err)
 		require.Equal(t, data, again)
-		require.Equal(t, "0123456789abcdefghij"[:len(data)], string(data), "the surviving data must be a prefix of the writes")
+		require.Equal(t, "0123456789abcdefghij"[:len(data)], string(data),
+			"the surviving data must be a prefix of the writes")
 		lengths[len(data)] = true
 	}
 	require.Greater(t, len(lengths), 10)
@@ -307,7 +309,9 @@ func TestFaultRuleCalledForEachOperationType(t *testing.T) {
 	require.NoError(t, fsys.Remove("/d/b"))
 	_, err = fsys.Lock("/d/.lock")
 	require.NoError(t, err)
-	require.Equal(t, []Op{OpMkdir, OpOpen, OpWrite, OpTruncate, OpSync, OpRename, OpSyncDir, OpRead, OpRemove, OpLock}, seen)
+	require.Equal(t, []Op{
+		OpMkdir, OpOpen, OpWrite, OpTruncate, OpSync, OpRename, OpSyncDir, OpRead, OpRemove, OpLock,
+	}, seen)
 	_, err = clones[5].Stat("/d/a")
 	require.NoError(t, err, "the clone must capture the state before the rename")
 }

@@ -39,7 +39,8 @@ func newSite(t *testing.T, addrs ...string) *site {
 }
 
 func (s *site) newClient(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(s.addrs...), kgo.DefaultProduceTopic(topic), kgo.MetadataMinAge(20*time.Millisecond))...)
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(s.addrs...), kgo.DefaultProduceTopic(topic),
+		kgo.MetadataMinAge(20*time.Millisecond))...)
 	require.NoError(s.t, err)
 	s.t.Cleanup(client.Close)
 	return client
@@ -68,7 +69,10 @@ func (s *site) identify() (clusterID string, id mirrorspec.TopicID) {
 }
 
 func (s *site) defineMirror(definition mirrorspec.Mirror) {
-	resp, err := s.AlterBrokerConfigs(s.t.Context(), []kadm.AlterConfig{{Name: mirrorspec.MirrorKey("dr"), Value: new(definition.Encode())}})
+	resp, err := s.AlterBrokerConfigs(s.t.Context(), []kadm.AlterConfig{{
+		Name:  mirrorspec.MirrorKey("dr"),
+		Value: new(definition.Encode()),
+	}})
 	require.NoError(s.t, err)
 	require.NoError(s.t, resp[0].Err)
 }
@@ -83,13 +87,19 @@ func (s *site) pointAt(source *site) {
 func (s *site) createCopy(source *site) {
 	s.pointAt(source)
 	s.state = s.state.WithState(mirrorspec.Mirroring, time.Now())
-	s.createTopic(map[string]*string{mirrorspec.TopicKey: new(s.state.Encode()[mirrorspec.TopicKey]), "retention.ms": new("1")})
+	s.createTopic(map[string]*string{
+		mirrorspec.TopicKey: new(s.state.Encode()[mirrorspec.TopicKey]),
+		"retention.ms":      new("1"),
+	})
 }
 
 func (s *site) setState(state mirrorspec.State, cuts ...int64) {
 	s.state = s.state.WithState(state, time.Now())
 	s.state.Cuts = cuts
-	change := []kadm.AlterConfig{{Name: mirrorspec.TopicKey, Value: new(s.state.Encode()[mirrorspec.TopicKey])}, {Name: "retention.ms", Value: new("-1")}}
+	change := []kadm.AlterConfig{
+		{Name: mirrorspec.TopicKey, Value: new(s.state.Encode()[mirrorspec.TopicKey])},
+		{Name: "retention.ms", Value: new("-1")},
+	}
 	resp, err := s.AlterTopicConfigs(s.t.Context(), change, topic)
 	require.NoError(s.t, err)
 	require.NoError(s.t, resp[0].Err, resp[0].ErrMessage)
@@ -100,12 +110,18 @@ func (s *site) await(done func(mirrorspec.PartitionStatus) bool) (status mirrors
 	s.t.Helper()
 	client := s.newClient()
 	s.eventually(func(c *assert.CollectT) {
-		metadata, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(topic)}}}).RequestWith(s.t.Context(), client)
+		metadata, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{
+			Topic: new(topic),
+		}}}).RequestWith(s.t.Context(), client)
 		require.NoError(c, err)
 		require.NotEmpty(c, metadata.Topics[0].Partitions)
 		leader := strconv.Itoa(int(metadata.Topics[0].Partitions[0].Leader))
 		resp, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-			{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: leader, ConfigNames: []string{mirrorspec.StatusKey}},
+			{
+				ResourceType: kmsg.ConfigResourceTypeBroker,
+				ResourceName: leader,
+				ConfigNames:  []string{mirrorspec.StatusKey},
+			},
 		}}).RequestWith(s.t.Context(), client)
 		require.NoError(c, err)
 		require.Len(c, resp.Resources[0].Configs, 1)
@@ -159,7 +175,9 @@ func (s *site) requireCommitted(want ...string) {
 	defer cancel()
 	var got []string
 	for len(got) < len(want) && ctx.Err() == nil {
-		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, fmt.Sprintf("%d:%s", r.Offset, r.Value)) })
+		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
+			got = append(got, fmt.Sprintf("%d:%s", r.Offset, r.Value))
+		})
 	}
 	require.Equal(s.t, want, got)
 }
@@ -173,7 +191,8 @@ func (s *site) deleteRecords(offset int64) error {
 }
 
 func startSites(t *testing.T) (east, west *site) {
-	east, west = newSite(t, testcluster.WithoutTasks().Start(t).Addr), newSite(t, testcluster.WithoutTasks().Start(t).Addr)
+	east, west = newSite(t, testcluster.WithoutTasks().Start(t).Addr),
+		newSite(t, testcluster.WithoutTasks().Start(t).Addr)
 	east.createTopic(nil)
 	return east, west
 }
@@ -181,7 +200,8 @@ func startSites(t *testing.T) (east, west *site) {
 func TestFailoverAndFailbackKeepOffsetsAndTransactions(t *testing.T) {
 	t.Parallel()
 	east, west := startSites(t)
-	plain, txn := east.newClient(kgo.ProducerBatchCompression(kgo.ZstdCompression())), east.newClient(kgo.TransactionalID("t"))
+	plain := east.newClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	txn := east.newClient(kgo.TransactionalID("t"))
 	east.produce(plain, "a")
 	for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 		require.NoError(t, txn.BeginTransaction())
@@ -193,7 +213,8 @@ func TestFailoverAndFailbackKeepOffsetsAndTransactions(t *testing.T) {
 	west.createCopy(east)
 	require.EqualValues(t, 5, west.awaitCopied(6).LastStableOffset)
 	west.requireCommitted("0:a", "3:commit=true")
-	require.ErrorIs(t, west.newClient().ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr(), kerr.PolicyViolation)
+	require.ErrorIs(t, west.newClient().ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr(),
+		kerr.PolicyViolation)
 	require.ErrorIs(t, west.deleteRecords(1), kerr.PolicyViolation)
 
 	west.setState(mirrorspec.Stopping)

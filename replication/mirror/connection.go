@@ -30,18 +30,25 @@ type connection struct {
 	client  protocol.Client
 }
 
-func newConnection(parent context.Context, address, clientID string, secret mirrorspec.Secret, dial DialFunc) *connection {
+func newConnection(
+	parent context.Context, address, clientID string, secret mirrorspec.Secret, dial DialFunc,
+) *connection {
 	c := &connection{address: address}
 	c.ctx, c.cancel = context.WithCancel(parent)
-	c.client = protocol.Client{Address: address, ID: clientID, NegotiateVersions: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, ioTimeout)
-		defer cancel()
-		conn, err := dial(ctx, address, secret)
-		if err != nil {
-			return nil, err
-		}
-		return &idleTimeoutConn{Conn: conn, stop: context.AfterFunc(c.ctx, func() { _ = conn.Close() })}, nil
-	}}
+	c.client = protocol.Client{
+		Address:           address,
+		ID:                clientID,
+		NegotiateVersions: true,
+		Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, ioTimeout)
+			defer cancel()
+			conn, err := dial(ctx, address, secret)
+			if err != nil {
+				return nil, err
+			}
+			return &idleTimeoutConn{Conn: conn, stop: context.AfterFunc(c.ctx, func() { _ = conn.Close() })}, nil
+		},
+	}
 	return c
 }
 

@@ -124,7 +124,8 @@ func (f *fetcher) startRequest(partitions []*partition) request {
 			continue
 		}
 		if p.lastFetcherID != f.id || p.lastLeaderEpoch != p.route.leaderEpoch {
-			p.lastFetcherID, p.lastLeaderEpoch = f.id, p.route.leaderEpoch
+			p.lastFetcherID = f.id
+			p.lastLeaderEpoch = p.route.leaderEpoch
 			p.onSourceLeaderChange()
 		}
 		entry := &requestedPartition{partition: p, log: p.logRange(), restartAt: -1}
@@ -132,7 +133,9 @@ func (f *fetcher) startRequest(partitions []*partition) request {
 		if entry.comparing = p.isComparing(entry.log); p.phase == phaseRestart {
 			entry.restartAt = p.sourceStart
 		}
-		p.busy, r.byKey[key], r.partitions = true, entry, append(r.partitions, entry)
+		p.busy = true
+		r.byKey[key] = entry
+		r.partitions = append(r.partitions, entry)
 	}
 	return r
 }
@@ -178,7 +181,9 @@ func (f *fetcher) newListOffsetsTask(partitions []*partition, timestamp int64) *
 			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.spec.SourceTopic})
 		}
 		entry := kmsg.NewListOffsetsRequestTopicPartition()
-		entry.Partition, entry.CurrentLeaderEpoch, entry.Timestamp = p.tp.Partition, p.route.leaderEpoch, timestamp
+		entry.Partition = p.tp.Partition
+		entry.CurrentLeaderEpoch = p.route.leaderEpoch
+		entry.Timestamp = timestamp
 		t := &req.Topics[len(req.Topics)-1]
 		t.Partitions = append(t.Partitions, entry)
 	}
@@ -195,7 +200,9 @@ func (f *fetcher) newListOffsetsTask(partitions []*partition, timestamp int64) *
 				if p := r.claim(t.Topic, entry.Partition); p != nil && entry.ErrorCode == 0 && entry.Offset >= 0 {
 					p.onListedOffset(f.source.m.now(), p.log, entry.Offset)
 				} else if p != nil {
-					f.retry(p.partition, describeErrorCode(p.partition, cmp.Or(entry.ErrorCode, kerr.OffsetNotAvailable.Code)))
+					f.retry(p.partition, describeErrorCode(
+						p.partition, cmp.Or(entry.ErrorCode, kerr.OffsetNotAvailable.Code),
+					))
 				}
 			}
 		}
@@ -210,9 +217,13 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.lastServed, b.lastServed) })
 	r := f.startRequest(partitions)
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.SessionEpoch = fetchByIDVersion, -1
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(maxWait.Milliseconds()), 1, int32(maxBytes)
-	lagging, names := 0, map[mirrorspec.TopicID]string{}
+	req.Version = fetchByIDVersion
+	req.SessionEpoch = -1
+	req.MaxWaitMillis = int32(maxWait.Milliseconds())
+	req.MinBytes = 1
+	req.MaxBytes = int32(maxBytes)
+	lagging := 0
+	names := map[mirrorspec.TopicID]string{}
 	for _, p := range r.partitions {
 		if p.sourceHighWatermark < 0 || p.sourceHighWatermark > p.log.end {
 			lagging++
@@ -226,10 +237,14 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 	}
 	for _, p := range r.partitions {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.spec.SourceTopic {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.spec.SourceTopic, TopicID: p.spec.SourceTopicID})
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{
+				Topic:   p.spec.SourceTopic,
+				TopicID: p.spec.SourceTopicID,
+			})
 		}
 		entry := kmsg.NewFetchRequestTopicPartition()
-		entry.Partition, entry.CurrentLeaderEpoch = p.tp.Partition, p.route.leaderEpoch
+		entry.Partition = p.tp.Partition
+		entry.CurrentLeaderEpoch = p.route.leaderEpoch
 		entry.FetchOffset, entry.LastFetchedEpoch = p.fetchPosition(p.log)
 		entry.PartitionMaxBytes = int32(min(max(maxBytes/max(lagging, 1), minPartitionBytes), maxBytes))
 		t := &req.Topics[len(req.Topics)-1]
@@ -260,7 +275,9 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 
 // handleFetchResponse applies a response and returns the size of its records. A throttled response
 // may omit partitions.
-func (f *fetcher) handleFetchResponse(r request, resp *kmsg.FetchResponse, names map[mirrorspec.TopicID]string) (size int) {
+func (f *fetcher) handleFetchResponse(
+	r request, resp *kmsg.FetchResponse, names map[mirrorspec.TopicID]string,
+) (size int) {
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
@@ -276,7 +293,9 @@ func (f *fetcher) handleFetchResponse(r request, resp *kmsg.FetchResponse, names
 
 // handlePartitionResponse applies one partition's response. It holds Manager.mu only while it
 // updates the state machine, never during disk I/O.
-func (f *fetcher) handlePartitionResponse(p *requestedPartition, entry *kmsg.FetchResponseTopicPartition, exhausted bool) {
+func (f *fetcher) handlePartitionResponse(
+	p *requestedPartition, entry *kmsg.FetchResponseTopicPartition, exhausted bool,
+) {
 	m := f.source.m
 	result := fetchResult{highWatermark: entry.HighWatermark, divergingEnd: -1, exhausted: exhausted}
 	if entry.DivergingEpoch.Epoch >= 0 {
@@ -286,7 +305,9 @@ func (f *fetcher) handlePartitionResponse(p *requestedPartition, entry *kmsg.Fet
 	if !f.acceptResponse(p, entry.ErrorCode, result, err) {
 		return
 	}
-	skipped, size, lastEpoch := int64(0), 0, int32(-1)
+	skipped := int64(0)
+	size := 0
+	lastEpoch := int32(-1)
 	if p.restartAt >= 0 {
 		if err = p.replica.RestartCopy(p.restartAt, p.leaderEpoch); err == nil && !p.firstCopy {
 			skipped = p.restartAt - p.log.end

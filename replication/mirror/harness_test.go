@@ -52,10 +52,14 @@ func (l *sourceLog) truncate(offset int64) {
 
 // compact removes the batches in [from, to).
 func (l *sourceLog) compact(from, to int64) {
-	l.batches = slices.DeleteFunc(l.batches, func(b protocol.Batch) bool { return from <= b.BaseOffset() && b.BaseOffset() < to })
+	l.batches = slices.DeleteFunc(l.batches, func(b protocol.Batch) bool {
+		return from <= b.BaseOffset() && b.BaseOffset() < to
+	})
 }
 
-func (l *sourceLog) read(req *kmsg.FetchRequestTopicPartition, version int16, maxBytes int, minOne bool) kmsg.FetchResponseTopicPartition {
+func (l *sourceLog) read(
+	req *kmsg.FetchRequestTopicPartition, version int16, maxBytes int, minOne bool,
+) kmsg.FetchResponseTopicPartition {
 	resp := kmsg.NewFetchResponseTopicPartition()
 	resp.Partition, resp.HighWatermark, resp.LogStartOffset = req.Partition, l.end-l.unsynced, l.start
 	hasEpoch := version >= fetchByNameVersion && req.LastFetchedEpoch >= 0
@@ -67,7 +71,8 @@ func (l *sourceLog) read(req *kmsg.FetchRequestTopicPartition, version int16, ma
 	case req.FetchOffset < l.start, hasEpoch && req.LastFetchedEpoch > l.epoch():
 		resp.ErrorCode = kerr.OffsetOutOfRange.Code
 	case hasEpoch && append(l.epochEnds, l.end)[req.LastFetchedEpoch] < req.FetchOffset:
-		resp.DivergingEpoch.Epoch, resp.DivergingEpoch.EndOffset = req.LastFetchedEpoch, append(l.epochEnds, l.end)[req.LastFetchedEpoch]
+		resp.DivergingEpoch.Epoch = req.LastFetchedEpoch
+		resp.DivergingEpoch.EndOffset = append(l.epochEnds, l.end)[req.LastFetchedEpoch]
 	case req.FetchOffset > l.end:
 		resp.ErrorCode = kerr.OffsetOutOfRange.Code
 	default:
@@ -107,22 +112,52 @@ type harness struct {
 
 // newHarness returns a broker that mirrors the topic "t". configs are pairs of topic config and value.
 func newHarness(t *testing.T, partitions int, configs ...string) *harness {
-	h := &harness{t: t, clock: clock.NewManual(time.Now()), replayer: metadata.NewReplayer(metadata.Empty("local")), maxFetchVersion: fetchByIDVersion}
+	h := &harness{
+		t:               t,
+		clock:           clock.NewManual(time.Now()),
+		replayer:        metadata.NewReplayer(metadata.Empty("local")),
+		maxFetchVersion: fetchByIDVersion,
+	}
 	discard, values := slog.New(slog.DiscardHandler), config.New(config.DevDefaults("/d"))
 	store, err := logstore.Open(t.Context(), logstore.Options{
-		FS: vfs.NewMem(), Clock: h.clock, Logger: discard, Dirs: []string{"/d"}, NodeID: 1, ManualScheduling: true, Cleaner: logstore.CleanerConfig{Disabled: true},
+		FS:               vfs.NewMem(),
+		Clock:            h.clock,
+		Logger:           discard,
+		Dirs:             []string{"/d"},
+		NodeID:           1,
+		ManualScheduling: true,
+		Cleaner:          logstore.CleanerConfig{Disabled: true},
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = store.Close(-1) })
 	h.store = store
-	h.replicas = replication.NewSimDriver(replication.Options{Store: store, NodeID: 1, Clock: h.clock, Logger: discard, Config: func() *config.Values { return values }}).Manager
-	h.Manager = NewManager(Options{NodeID: 1, Partitions: h.replicas, Clock: h.clock, Logger: slog.New(slog.NewTextHandler(&h.logs, nil))})
+	h.replicas = replication.NewSimDriver(replication.Options{
+		Store:  store,
+		NodeID: 1,
+		Clock:  h.clock,
+		Logger: discard,
+		Config: func() *config.Values { return values },
+	}).Manager
+	h.Manager = NewManager(Options{
+		NodeID:     1,
+		Partitions: h.replicas,
+		Clock:      h.clock,
+		Logger:     slog.New(slog.NewTextHandler(&h.logs, nil)),
+	})
 	h.setRate(0)
-	records := []metadata.Record{&metadata.TopicRecord{Name: "t", TopicID: localID}, h.stateRecord(mirrorspec.Mirroring)}
+	records := []metadata.Record{
+		&metadata.TopicRecord{Name: "t", TopicID: localID},
+		h.stateRecord(mirrorspec.Mirroring),
+	}
 	for i := range int32(partitions) {
 		h.source = append(h.source, &sourceLog{})
 		records = append(records, &metadata.PartitionRecord{
-			PartitionID: i, TopicID: localID, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1, Directories: []metadata.UUID{metadata.UnassignedDirectory},
+			PartitionID: i,
+			TopicID:     localID,
+			Replicas:    []int32{1},
+			ISR:         []int32{1},
+			Leader:      1,
+			Directories: []metadata.UUID{metadata.UnassignedDirectory},
 		})
 	}
 	for pair := range slices.Chunk(configs, 2) {
@@ -145,8 +180,16 @@ func (h *harness) apply(records ...metadata.Record) {
 }
 
 func (h *harness) setRate(bytesPerSecond int64) {
-	definition := mirrorspec.Mirror{BootstrapServers: []string{"source:9092"}, SourceClusterID: "source", RateBytesPerSecond: bytesPerSecond}
-	h.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: mirrorspec.MirrorKey("dr"), Value: new(definition.Encode())})
+	definition := mirrorspec.Mirror{
+		BootstrapServers:   []string{"source:9092"},
+		SourceClusterID:    "source",
+		RateBytesPerSecond: bytesPerSecond,
+	}
+	h.apply(&metadata.ConfigRecord{
+		ResourceType: metadata.ResourceBroker,
+		Name:         mirrorspec.MirrorKey("dr"),
+		Value:        new(definition.Encode()),
+	})
 }
 
 func (h *harness) stateRecord(state mirrorspec.State) metadata.Record {
@@ -157,7 +200,11 @@ func (h *harness) stateRecord(state mirrorspec.State) metadata.Record {
 // startEpoch starts a new local leader epoch, together with the given records.
 func (h *harness) startEpoch(records ...metadata.Record) {
 	for i := range h.source {
-		records = append(records, &metadata.PartitionChangeRecord{TopicID: localID, PartitionID: int32(i), Leader: new(int32(1))})
+		records = append(records, &metadata.PartitionChangeRecord{
+			TopicID:     localID,
+			PartitionID: int32(i),
+			Leader:      new(int32(1)),
+		})
 	}
 	h.apply(records...)
 }
@@ -167,8 +214,14 @@ func (h *harness) produce(l *sourceLog, n, size int) {
 	for range n {
 		h.lastValue++
 		var b protocol.Builder
-		b.Reset(protocol.BuilderOptions{BaseOffset: l.end, LeaderEpoch: l.epoch(), ProducerID: 0, BaseSequence: int32(l.end)})
-		b.Append(h.clock.Now().UnixMilli(), []byte("key"), append(fmt.Append(nil, h.lastValue), make([]byte, size)...), nil)
+		b.Reset(protocol.BuilderOptions{
+			BaseOffset:   l.end,
+			LeaderEpoch:  l.epoch(),
+			ProducerID:   0,
+			BaseSequence: int32(l.end),
+		})
+		b.Append(h.clock.Now().UnixMilli(), []byte("key"), append(fmt.Append(nil, h.lastValue), make([]byte, size)...),
+			nil)
 		batch, err := b.AppendTo(nil)
 		require.NoError(h.t, err)
 		l.batches = append(l.batches, batch)
@@ -184,9 +237,16 @@ func (h *harness) serve(request kmsg.Request) (kmsg.Response, error) {
 	case *kmsg.MetadataRequest:
 		t := kmsg.MetadataResponseTopic{Topic: new("t"), TopicID: sourceID}
 		for i, l := range h.source {
-			t.Partitions = append(t.Partitions, kmsg.MetadataResponseTopicPartition{Partition: int32(i), LeaderEpoch: l.epoch()})
+			t.Partitions = append(t.Partitions, kmsg.MetadataResponseTopicPartition{
+				Partition:   int32(i),
+				LeaderEpoch: l.epoch(),
+			})
 		}
-		return &kmsg.MetadataResponse{ClusterID: new("source"), Brokers: []kmsg.MetadataResponseBroker{{Host: "source", Port: 9092}}, Topics: []kmsg.MetadataResponseTopic{t}}, nil
+		return &kmsg.MetadataResponse{
+			ClusterID: new("source"),
+			Brokers:   []kmsg.MetadataResponseBroker{{Host: "source", Port: 9092}},
+			Topics:    []kmsg.MetadataResponseTopic{t},
+		}, nil
 	case *kmsg.ListOffsetsRequest:
 		t := kmsg.ListOffsetsResponseTopic{Topic: "t"}
 		for _, p := range req.Topics[0].Partitions {
@@ -206,7 +266,9 @@ func (h *harness) serve(request kmsg.Request) (kmsg.Response, error) {
 		t = kmsg.FetchResponseTopic{TopicID: sourceID}
 	}
 	for _, p := range req.Topics[0].Partitions {
-		entry := h.source[p.Partition].read(&p, version, max(0, min(int(p.PartitionMaxBytes), int(req.MaxBytes)-size)), size == 0)
+		entry := h.source[p.Partition].read(
+			&p, version, max(0, min(int(p.PartitionMaxBytes), int(req.MaxBytes)-size)), size == 0,
+		)
 		t.Partitions, size = append(t.Partitions, entry), size+len(entry.RecordBatches)
 	}
 	return &kmsg.FetchResponse{Version: version, Topics: []kmsg.FetchResponseTopic{t}}, nil
@@ -249,6 +311,7 @@ func (h *harness) requireCopied(partition int32) {
 	mask := mirrorspec.NewProducerIDMask(sourceID, mirrorspec.TopicID(localID))
 	for _, b := range l.batches {
 		copied := local[b.BaseOffset()]
-		require.True(h.t, b.BaseOffset() < l.start || mask.SameBatch(b, copied) && copied.CheckCRC(), "offset %d", b.BaseOffset())
+		require.True(h.t, b.BaseOffset() < l.start || mask.SameBatch(b, copied) && copied.CheckCRC(), "offset %d",
+			b.BaseOffset())
 	}
 }

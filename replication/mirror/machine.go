@@ -133,7 +133,8 @@ func (m *copyMachine) onFetch(now time.Time, log logRange, r fetchResult) (apply
 	m.seenHighWatermark = r.highWatermark
 	switch {
 	case r.divergingEnd >= 0:
-		m.diverge(now, fmt.Sprintf("the source has replaced its records from offset %d on; the copy ends at %d", r.divergingEnd, log.end))
+		m.diverge(now, fmt.Sprintf("the source has replaced its records from offset %d on; the copy ends at %d",
+			r.divergingEnd, log.end))
 		return false
 	case log.isEmpty() || m.phase == phaseRestart:
 		m.completeAt, m.uninterrupted = now, true
@@ -141,8 +142,9 @@ func (m *copyMachine) onFetch(now time.Time, log logRange, r fetchResult) (apply
 		return false
 	}
 	if m.mayHaveMissedTombstones(now, r) {
-		m.halt(mirrorspec.Stale, fmt.Sprintf("the copy is more than delete.retention.ms (%v) behind a compacted source and may have missed "+
-			"tombstones or transaction markers", r.deleteRetention))
+		m.halt(mirrorspec.Stale,
+			fmt.Sprintf("the copy is more than delete.retention.ms (%v) behind a compacted source and may have missed "+
+				"tombstones or transaction markers", r.deleteRetention))
 		return false
 	}
 	m.gapEnd = max(m.gapEnd, gapEnd)
@@ -196,14 +198,19 @@ func (m *copyMachine) onApplied(now time.Time, log logRange, highWatermark int64
 	if max(log.end, m.gapEnd) >= highWatermark {
 		m.completeAt, m.uninterrupted = now, true
 	}
-	m.phase, m.backoff, m.failure, m.problem = phaseCopy, 0, "", ""
-	m.sourceHighWatermark, m.lastFetch = highWatermark, now
+	m.phase = phaseCopy
+	m.backoff = 0
+	m.failure = ""
+	m.problem = ""
+	m.sourceHighWatermark = highWatermark
+	m.lastFetch = now
 }
 
 // onOutOfRange handles OFFSET_OUT_OF_RANGE in a fetch response.
 func (m *copyMachine) onOutOfRange(log logRange) {
 	_, lastEpoch := m.fetchPosition(log)
-	m.phase, m.epochRejected = phaseListStart, lastEpoch >= 0
+	m.phase = phaseListStart
+	m.epochRejected = lastEpoch >= 0
 }
 
 // onListedOffset handles the ListOffsets response in phaseListStart or phaseListEnd.
@@ -244,7 +251,8 @@ func (m *copyMachine) onError(now time.Time, problem string) {
 		return
 	}
 	m.backoff = min(max(2*m.backoff, minBackoff), maxBackoff)
-	m.phase, m.retryAt, m.seenHighWatermark, m.uninterrupted, m.epochRejected = phaseVerify, now.Add(m.backoff), -1, false, false
+	m.phase, m.retryAt, m.seenHighWatermark, m.uninterrupted, m.epochRejected = phaseVerify, now.Add(m.backoff), -1,
+		false, false
 	if m.failure == "" {
 		m.problem = problem
 	}
@@ -252,9 +260,12 @@ func (m *copyMachine) onError(now time.Time, problem string) {
 
 func (m *copyMachine) diverge(now time.Time, problem string) {
 	m.onError(now, "")
-	m.retryAt, m.sourceHighWatermark, m.gapEnd = now.Add(recheckInterval), -1, 0
+	m.retryAt = now.Add(recheckInterval)
+	m.sourceHighWatermark = -1
+	m.gapEnd = 0
 	if m.failure == "" || m.problem == inheritedDivergence { // Keep the first description, which is the most precise.
-		m.failure, m.problem = mirrorspec.Diverged, problem
+		m.failure = mirrorspec.Diverged
+		m.problem = problem
 	}
 }
 
@@ -262,10 +273,13 @@ func (m *copyMachine) diverge(now time.Time, problem string) {
 // earlier leader failed.
 func (m *copyMachine) inheritDivergence(log logRange, divergedEnd int64) {
 	if !log.isEmpty() && log.end == divergedEnd {
-		m.failure, m.problem = mirrorspec.Diverged, inheritedDivergence
+		m.failure = mirrorspec.Diverged
+		m.problem = inheritedDivergence
 	}
 }
 
 func (m *copyMachine) halt(failure mirrorspec.Failure, problem string) {
-	m.phase, m.failure, m.problem = phaseHalted, failure, problem
+	m.phase = phaseHalted
+	m.failure = failure
+	m.problem = problem
 }

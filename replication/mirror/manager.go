@@ -165,7 +165,11 @@ func (m *Manager) configureSources(configs map[string]string) {
 			continue
 		}
 		if m.sources[name] == nil {
-			m.sources[name] = &source{m: m, fetchers: map[string]*fetcher{}, counters: mirrorspec.MirrorStatus{Name: name}}
+			m.sources[name] = &source{
+				m:        m,
+				fetchers: map[string]*fetcher{},
+				counters: mirrorspec.MirrorStatus{Name: name},
+			}
 		}
 		m.sources[name].configure(configs)
 	}
@@ -217,13 +221,15 @@ func (m *Manager) indexPartitions() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.topics)) {
 		t := m.topics[name]
-		s, invalid := m.sources[t.spec.Mirror], t.invalid
+		s := m.sources[t.spec.Mirror]
+		invalid := t.invalid
 		switch {
 		case t.spec.State != mirrorspec.Mirroring:
 		case s == nil:
 			invalid = fmt.Errorf("mirror %s does not exist", t.spec.Mirror)
 		default:
-			s.partitions, invalid = append(s.partitions, t.partitions...), s.invalid
+			s.partitions = append(s.partitions, t.partitions...)
+			invalid = s.invalid
 		}
 		for _, p := range t.partitions {
 			if !p.prepared {
@@ -285,19 +291,25 @@ func (m *Manager) prepare(partitions []*partition) {
 		if p.busy = false; err != nil {
 			m.failLocally(p, err)
 		} else {
-			p.prepared, p.cut, p.aborted, p.problem = true, cut, aborted, ""
+			p.prepared = true
+			p.cut = cut
+			p.aborted = aborted
+			p.problem = ""
 			if end := p.spec.DivergedEnd(p.tp.Partition); end > 0 {
 				p.inheritDivergence(p.logRange(), end)
 			}
 		}
 		m.mu.Unlock()
 		if err == nil && p.spec.State == mirrorspec.Frozen {
-			m.events.Log(slog.LevelWarn, "topic is frozen for a switch-over and rejects records; `minikafka mirror unfreeze` makes it writable", p.tp.Topic,
+			m.events.Log(slog.LevelWarn,
+				"topic is frozen for a switch-over and rejects records; `minikafka mirror unfreeze` makes it writable",
+				p.tp.Topic,
 				"topic", p.tp.Topic)
 		}
 		if len(aborted) > 0 {
 			m.events.Log(slog.LevelWarn, "aborted open transactions to stop mirroring", p.tp.String(),
-				"mirror", p.spec.Mirror, "topic", p.tp.Topic, "partition", p.tp.Partition, "cut", cut, "transactions", len(aborted))
+				"mirror", p.spec.Mirror, "topic", p.tp.Topic, "partition", p.tp.Partition, "cut", cut, "transactions",
+				len(aborted))
 		}
 	}
 	m.mu.Lock()
@@ -341,11 +353,14 @@ func (m *Manager) logProblem(p *partition) {
 	var message string
 	switch {
 	case failure != "":
-		level, message = slog.LevelError, "mirroring failed; the local records remain readable; `minikafka mirror describe` shows the remedy"
+		level = slog.LevelError
+		message = "mirroring failed; the local records remain readable; `minikafka mirror describe` shows the remedy"
 	case retrying:
-		level, message = slog.LevelWarn, "mirroring is interrupted; retrying"
+		level = slog.LevelWarn
+		message = "mirroring is interrupted; retrying"
 	case problem == "" && p.phase == phaseCopy && p.loggedProblem != "":
-		level, message = slog.LevelInfo, "mirroring resumed"
+		level = slog.LevelInfo
+		message = "mirroring resumed"
 	default:
 		return
 	}
@@ -388,7 +403,12 @@ func (m *Manager) Status() (status mirrorspec.Status) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.topics)) {
 		t := m.topics[name]
-		entry := mirrorspec.TopicStatus{Topic: name, Mirror: t.spec.Mirror, State: t.spec.State, SinceMs: t.spec.SinceMs}
+		entry := mirrorspec.TopicStatus{
+			Topic:   name,
+			Mirror:  t.spec.Mirror,
+			State:   t.spec.State,
+			SinceMs: t.spec.SinceMs,
+		}
 		for _, p := range t.partitions {
 			if s, ok := p.status(now); ok {
 				entry.Partitions = append(entry.Partitions, s)

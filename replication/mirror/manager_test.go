@@ -62,7 +62,11 @@ func TestDivergenceKeepsLocalRecords(t *testing.T) {
 		"replaced together with the mirror's secret": func(h *harness, l *sourceLog) {
 			l.truncate(2)
 			h.produce(l, 9, 0)
-			h.apply(&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: mirrorspec.SecretKey("dr"), Value: new("{}")})
+			h.apply(&metadata.ConfigRecord{
+				ResourceType: metadata.ResourceBroker,
+				Name:         mirrorspec.SecretKey("dr"),
+				Value:        new("{}"),
+			})
 		},
 		"restored from a backup with a lower epoch": func(h *harness, l *sourceLog) {
 			*l = sourceLog{}
@@ -108,7 +112,12 @@ func TestRecordedDivergenceOutlastsLeaderAndSourceRetention(t *testing.T) {
 		if h.produce(source, 9, 0); isDiverged {
 			source.start = source.end - 1
 		}
-		spec := mirrorspec.Topic{Mirror: "dr", SourceTopic: "t", SourceTopicID: sourceID, DivergedEnds: []int64{5}}.WithState(mirrorspec.Mirroring, h.clock.Now())
+		spec := mirrorspec.Topic{
+			Mirror:        "dr",
+			SourceTopic:   "t",
+			SourceTopicID: sourceID,
+			DivergedEnds:  []int64{5},
+		}.WithState(mirrorspec.Mirroring, h.clock.Now())
 		h.startEpoch(topicConfig(mirrorspec.TopicKey, spec.Encode()[mirrorspec.TopicKey]))
 		if h.run(settleTime); isDiverged {
 			require.Equal(t, mirrorspec.Diverged, h.partitionStatus(0).Failure)
@@ -195,14 +204,19 @@ func TestEmptySourceLogSetsOffsetsAbove32Bits(t *testing.T) {
 	source.start, source.end = 1<<33, 1<<33
 	h.run(time.Second)
 	status := h.partitionStatus(0)
-	require.Equal(t, [3]int64{1 << 33, 1 << 33, 0}, [3]int64{status.LogStartOffset, status.HighWatermark, status.SkippedOffsets})
+	require.Equal(t, [3]int64{1 << 33, 1 << 33, 0}, [3]int64{
+		status.LogStartOffset, status.HighWatermark, status.SkippedOffsets,
+	})
 	h.produce(source, 2, 0)
 	h.run(time.Second)
 	h.requireCopied(0)
 }
 
 func TestInvalidSourceBatchIsNeverAppended(t *testing.T) {
-	for failure, position := range map[mirrorspec.Failure]int{"": protocol.BatchHeaderSize + 3, mirrorspec.UnsupportedFormat: 16} {
+	for failure, position := range map[mirrorspec.Failure]int{
+		"":                           protocol.BatchHeaderSize + 3,
+		mirrorspec.UnsupportedFormat: 16,
+	} {
 		h := newHarness(t, 2)
 		h.produce(h.source[0], 3, 0)
 		h.produce(h.source[1], 3, 0)
@@ -278,9 +292,16 @@ func TestCopyIgnoresLocalMarkersAndRetention(t *testing.T) {
 
 func TestInvalidConfigKeepsTopicReadOnly(t *testing.T) {
 	for name, record := range map[string]metadata.Record{
-		"unknown state":  topicConfig(mirrorspec.TopicKey, `{"state":"future","sinceMs":1}`),
-		"missing mirror": &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: mirrorspec.MirrorKey("dr")},
-		"invalid secret": &metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, Name: mirrorspec.SecretKey("dr"), Value: new(`{"ssl":"hunter2"}`)},
+		"unknown state": topicConfig(mirrorspec.TopicKey, `{"state":"future","sinceMs":1}`),
+		"missing mirror": &metadata.ConfigRecord{
+			ResourceType: metadata.ResourceBroker,
+			Name:         mirrorspec.MirrorKey("dr"),
+		},
+		"invalid secret": &metadata.ConfigRecord{
+			ResourceType: metadata.ResourceBroker,
+			Name:         mirrorspec.SecretKey("dr"),
+			Value:        new(`{"ssl":"hunter2"}`),
+		},
 	} {
 		h, source := newCopiedHarness(t)
 		h.startEpoch(record)

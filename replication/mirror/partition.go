@@ -144,10 +144,12 @@ func (p *partition) inspect(r *fetchResult, records []byte, log logRange, compar
 		if err != nil {
 			return nil, err
 		}
-		r.matches, records = p.mask.SameBatch(first, last), records[len(first):]
+		r.matches = p.mask.SameBatch(first, last)
+		records = records[len(first):]
 	}
 	if c := p.replica.Log().Config(); c.CleanupCompact && logstore.HasCompactedRecords(records, log.end) {
-		r.compacted, r.deleteRetention = true, c.DeleteRetentionMs
+		r.compacted = true
+		r.deleteRetention = c.DeleteRetentionMs
 		r.logExpired, err = p.replica.Log().OlderThanDeleteRetention()
 	}
 	return records, err
@@ -160,7 +162,9 @@ func checksumError(b protocol.Batch) error {
 // localize rewrites source batches in place for the local log. It returns the complete batches
 // before the first invalid one, and the source's leader epoch of the last, or -1. An invalid batch
 // is an error only if it is the first.
-func localize(records []byte, mask mirrorspec.ProducerIDMask, leaderEpoch int32) (batches []byte, lastEpoch int32, err error) {
+func localize(
+	records []byte, mask mirrorspec.ProducerIDMask, leaderEpoch int32,
+) (batches []byte, lastEpoch int32, err error) {
 	size, lastEpoch := 0, int32(-1)
 	for {
 		b, err := parseBatch(records[size:])
@@ -229,7 +233,9 @@ func (p *partition) status(now time.Time) (s mirrorspec.PartitionStatus, ok bool
 		s.Settled = p.replica.IsSettledAt(s.LogEndOffset, p.leaderEpoch)
 	}
 	if s.Settled && p.spec.State == mirrorspec.Stopping {
-		s.Cut, s.CopiedOffset, s.AbortedProducerIDs = p.cut, p.cut, p.aborted
+		s.Cut = p.cut
+		s.CopiedOffset = p.cut
+		s.AbortedProducerIDs = p.aborted
 	}
 	// Check last, so that the offsets cannot belong to a later leader epoch.
 	return s, p.replica.CheckEpoch(p.leaderEpoch) == nil

@@ -53,7 +53,8 @@ type source struct {
 func (s *source) configure(configs map[string]string) {
 	rawSecret := configs[mirrorspec.SecretKey(s.counters.Name)]
 	definition, err := mirrorspec.ParseMirror(configs[mirrorspec.MirrorKey(s.counters.Name)])
-	unchanged := err == nil && s.invalid == nil && rawSecret == s.rawSecret && definition.SourceClusterID == s.definition.SourceClusterID &&
+	unchanged := err == nil && s.invalid == nil && rawSecret == s.rawSecret &&
+		definition.SourceClusterID == s.definition.SourceClusterID &&
 		slices.Equal(definition.BootstrapServers, s.definition.BootstrapServers)
 	if definition.RateBytesPerSecond != s.definition.RateBytesPerSecond {
 		s.throttledUntil = time.Time{}
@@ -77,8 +78,12 @@ func (s *source) disconnect() {
 		f.conn.close()
 	}
 	s.metadataConn.close()
-	s.fetchers, s.metadataConn, s.metadataBusy = map[string]*fetcher{}, nil, false
-	s.brokers, s.nextServer, s.metadataAt = nil, 0, time.Time{}
+	s.fetchers = map[string]*fetcher{}
+	s.metadataConn = nil
+	s.metadataBusy = false
+	s.brokers = nil
+	s.nextServer = 0
+	s.metadataAt = time.Time{}
 }
 
 // assignFetchers gives each partition to the fetcher of its source leader and closes idle fetchers.
@@ -156,8 +161,10 @@ func (s *source) newMetadataTask() *Task {
 		s.metadataConn = s.newConnection(servers[s.nextServer%len(servers)])
 	}
 	req := kmsg.NewPtrMetadataRequest()
-	req.Version, req.AllowAutoTopicCreation = metadataVersion, false
-	partitions, requested := slices.Clone(s.partitions), map[string]bool{}
+	req.Version = metadataVersion
+	req.AllowAutoTopicCreation = false
+	partitions := slices.Clone(s.partitions)
+	requested := map[string]bool{}
 	for _, p := range partitions {
 		if !requested[p.spec.SourceTopic] {
 			requested[p.spec.SourceTopic] = true
@@ -179,7 +186,9 @@ func (s *source) newMetadataTask() *Task {
 // handleMetadata updates the routes of the partitions for which metadata was requested.
 func (s *source) handleMetadata(partitions []*partition, resp *kmsg.MetadataResponse, err error) {
 	now := s.m.now()
-	s.metadataBusy, s.metadataAt, s.m.routesChanged = false, now, true
+	s.metadataBusy = false
+	s.metadataAt = now
+	s.m.routesChanged = true
 	switch {
 	case err != nil:
 		for _, p := range partitions {
@@ -190,7 +199,8 @@ func (s *source) handleMetadata(partitions []*partition, resp *kmsg.MetadataResp
 		}
 	case resp.ClusterID == nil || *resp.ClusterID != s.definition.SourceClusterID:
 		s.brokers = nil
-		problem := fmt.Sprintf("%s does not belong to the source cluster %s", s.metadataConn.address, s.definition.SourceClusterID)
+		problem := fmt.Sprintf("%s does not belong to the source cluster %s",
+			s.metadataConn.address, s.definition.SourceClusterID)
 		for _, p := range partitions {
 			p.route = route{failure: mirrorspec.ClusterChanged, problem: problem}
 		}
@@ -206,7 +216,9 @@ func (s *source) handleMetadata(partitions []*partition, resp *kmsg.MetadataResp
 	}
 	// Try another broker, because this one may be down or have stale metadata.
 	s.metadataConn.close()
-	s.metadataConn, s.metadataStale, s.metadataBackoff = nil, true, min(max(2*s.metadataBackoff, minBackoff), maxBackoff)
+	s.metadataConn = nil
+	s.metadataStale = true
+	s.metadataBackoff = min(max(2*s.metadataBackoff, minBackoff), maxBackoff)
 	s.nextServer++
 }
 
@@ -219,7 +231,9 @@ func (s *source) updateRoutes(now time.Time, partitions []*partition, resp *kmsg
 	topics := map[string]*kmsg.MetadataResponseTopic{}
 	for i := range resp.Topics {
 		if t := &resp.Topics[i]; t.Topic != nil {
-			slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition) - int(b.Partition) })
+			slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
+				return int(a.Partition) - int(b.Partition)
+			})
 			topics[*t.Topic] = t
 		}
 	}
@@ -230,15 +244,23 @@ func (s *source) updateRoutes(now time.Time, partitions []*partition, resp *kmsg
 
 // findRoute returns the route of p in the metadata of its source topic, whose partitions are sorted.
 func findRoute(now time.Time, p *partition, t *kmsg.MetadataResponseTopic, addresses map[int32]string) route {
-	name, id, index := p.spec.SourceTopic, p.spec.SourceTopicID, int(p.tp.Partition)
+	name := p.spec.SourceTopic
+	id := p.spec.SourceTopicID
+	index := int(p.tp.Partition)
 	switch {
 	case t != nil && t.ErrorCode != 0 && t.ErrorCode != kerr.UnknownTopicOrPartition.Code:
 		return route{problem: describeErrorCode(p, t.ErrorCode)}
 	case t != nil && t.ErrorCode == 0 && id != mirrorspec.TopicID{} && id != t.TopicID:
-		return route{failure: mirrorspec.SourceRecreated, problem: fmt.Sprintf("source topic %s was deleted and created again (topic ID %s, was %s)",
-			name, mirrorspec.TopicID(t.TopicID), id)}
+		return route{
+			failure: mirrorspec.SourceRecreated,
+			problem: fmt.Sprintf("source topic %s was deleted and created again (topic ID %s, was %s)",
+				name, mirrorspec.TopicID(t.TopicID), id),
+		}
 	case t == nil || t.ErrorCode != 0 || index >= len(t.Partitions):
-		r := route{missingSince: p.route.missingSince, problem: fmt.Sprintf("partition %d of source topic %s does not exist", index, name)}
+		r := route{
+			missingSince: p.route.missingSince,
+			problem:      fmt.Sprintf("partition %d of source topic %s does not exist", index, name),
+		}
 		if r.missingSince.IsZero() {
 			r.missingSince = now
 		}
@@ -257,7 +279,9 @@ func findRoute(now time.Time, p *partition, t *kmsg.MetadataResponseTopic, addre
 // describeErrorCode describes an error that the source returned for a partition.
 func describeErrorCode(p *partition, code int16) string {
 	if code == kerr.TopicAuthorizationFailed.Code {
-		return fmt.Sprintf("the source denied access to topic %s (TOPIC_AUTHORIZATION_FAILED); allow Describe and Read for the mirror's principal", p.spec.SourceTopic)
+		return fmt.Sprintf(
+			"the source denied access to topic %s (TOPIC_AUTHORIZATION_FAILED); allow Describe and Read for the mirror's principal",
+			p.spec.SourceTopic)
 	}
 	return "the source returned " + kerr.ErrorForCode(code).Error()
 }

@@ -129,7 +129,8 @@ func (p *Partition) reportDeadLetterFailure(err error, permanent bool, letters [
 		p.logEvent(slog.LevelWarn, "failed to write to the dead-letter topic; retrying", "error", err)
 		return
 	}
-	p.logEvent(slog.LevelError, "failed to write to the dead-letter topic; archiving the records without dead-letter records",
+	p.logEvent(slog.LevelError,
+		"failed to write to the dead-letter topic; archiving the records without dead-letter records",
 		"firstOffset", letters[0].first, "lastOffset", letters[len(letters)-1].last, "error", err)
 }
 
@@ -185,7 +186,9 @@ func (p *Partition) writeDeadLetterBatch(letters []deadLetter) (covered []deadLe
 	if err != nil {
 		return nil, err
 	}
-	if err := p.manager.opts.DeadLetters.Produce(ctx, topic, p.key.Partition%int32(len(topic.Partitions)), batch); err != nil {
+	if err := p.manager.opts.DeadLetters.Produce(
+		ctx, topic, p.key.Partition%int32(len(topic.Partitions)), batch,
+	); err != nil {
 		return covered, fmt.Errorf("producing to %s: %w", topic.Name, err)
 	}
 	return covered, nil
@@ -199,18 +202,25 @@ func (m *Manager) findDeadLetterTopic(ctx context.Context, name string) (*metada
 	c := m.opts.Config().DeadLetterQueue()
 	switch {
 	case name == "":
-		return nil, nil, fmt.Errorf("%w: the group's errors.deadletterqueue.topic.name is no longer set", errDeadLetterConfig)
+		return nil, nil, fmt.Errorf("%w: the group's errors.deadletterqueue.topic.name is no longer set",
+			errDeadLetterConfig)
 	case topics.IsReserved(name):
 		return nil, nil, fmt.Errorf("%w: %s is reserved for internal topics", errDeadLetterConfig, name)
 	case !strings.HasPrefix(name, c.TopicPrefix):
-		return nil, nil, fmt.Errorf("%w: %s does not start with %q (errors.deadletterqueue.topic.name.prefix)", errDeadLetterConfig, name, c.TopicPrefix)
+		return nil, nil, fmt.Errorf("%w: %s does not start with %q (errors.deadletterqueue.topic.name.prefix)",
+			errDeadLetterConfig, name, c.TopicPrefix)
 	}
 	image := m.opts.Image()
 	if image.TopicByName(name) == nil {
 		if !c.AutoCreateTopics {
-			return nil, nil, fmt.Errorf("%w: %s does not exist; create it with %s=true", errDeadLetterConfig, name, enableConfig)
+			return nil, nil, fmt.Errorf("%w: %s does not exist; create it with %s=true",
+				errDeadLetterConfig, name, enableConfig)
 		}
-		if err := m.opts.DeadLetters.CreateTopic(ctx, name, map[string]string{enableConfig: "true", "message.timestamp.type": "CreateTime"}); err != nil {
+		err := m.opts.DeadLetters.CreateTopic(ctx, name, map[string]string{
+			enableConfig:             "true",
+			"message.timestamp.type": "CreateTime",
+		})
+		if err != nil {
 			return nil, nil, fmt.Errorf("creating %s: %w", name, err)
 		}
 		image = m.opts.Image()

@@ -89,7 +89,8 @@ func (b *deadLetterBuilder) addWithoutPayload(end int64) {
 
 // add adds the record for the next offset, or marks the batch as full.
 func (b *deadLetterBuilder) add(key, value []byte) {
-	letter, cause := b.letters[b.index], causeDeliveryLimit
+	letter := b.letters[b.index]
+	cause := causeDeliveryLimit
 	if letter.rejected {
 		cause = causeRejected
 	}

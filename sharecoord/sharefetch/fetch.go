@@ -52,7 +52,13 @@ func (p *Partition) hasRecords() bool {
 }
 
 func (p *Partition) readRequest(offset int64, maxBytes int32) replication.ReadRequest {
-	r := replication.ReadRequest{Offset: offset, MaxBytes: maxBytes, MinOneBatch: true, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}
+	r := replication.ReadRequest{
+		Offset:             offset,
+		MaxBytes:           maxBytes,
+		MinOneBatch:        true,
+		CurrentLeaderEpoch: -1,
+		LastFetchedEpoch:   -1,
+	}
 	if c := p.group.config.Load(); c != nil && c.ReadCommitted {
 		r.Isolation = replication.ReadCommitted
 	}
@@ -96,13 +102,16 @@ func (p *Partition) Fetch(s *Session, params AcquireParams, maxBytes int32) (Fet
 }
 
 // fetchOnce reads the log once. advanced is true if another read may find records to acquire.
-func (p *Partition) fetchOnce(s *Session, params AcquireParams, maxBytes int32) (result FetchResult, advanced bool, err error) {
+func (p *Partition) fetchOnce(
+	s *Session, params AcquireParams, maxBytes int32,
+) (result FetchResult, advanced bool, err error) {
 	logStart, highWatermark, lastStable, _ := p.replica.Offsets()
 	m, plan, ok := p.planRead(params, logStart)
 	if !ok {
 		return result, false, nil
 	}
-	request, readLimit := p.readRequest(plan.first, maxBytes), highWatermark
+	request := p.readRequest(plan.first, maxBytes)
+	readLimit := highWatermark
 	if request.Isolation == replication.ReadCommitted {
 		readLimit = lastStable
 	}
@@ -150,11 +159,18 @@ func (p *Partition) scanBatches(read *replication.ReadResult, plan offsetRange) 
 	batches, next := p.batches[:0], plan.first
 	filter := newAbortFilter(read.Aborted)
 	err := read.Records.ScanBatches(func(b logstore.BatchInfo) bool {
-		batch := logBatch{first: b.BaseOffset, last: b.LastOffset, position: b.Position, size: b.Size, aborted: filter.isAborted(b)}
+		batch := logBatch{
+			first:    b.BaseOffset,
+			last:     b.LastOffset,
+			position: b.Position,
+			size:     b.Size,
+			aborted:  filter.isAborted(b),
+		}
 		if b.BaseOffset < 0 {
 			batch.first = next
 		}
-		batches, next = append(batches, batch), b.LastOffset+1
+		batches = append(batches, batch)
+		next = b.LastOffset + 1
 		return (batch.last < plan.last || batch.aborted) && len(batches) < maxBatchesPerRead
 	})
 	if cap(batches) <= maxRetainedBatches {
@@ -168,7 +184,9 @@ func (p *Partition) scanBatches(read *replication.ReadResult, plan offsetRange) 
 
 // acquireBatches acquires offsets of batches, which were read for m from the start of readable. If
 // there are no batches, compaction has removed all of readable.
-func (p *Partition) acquireBatches(m *machine, s *Session, params AcquireParams, readable offsetRange, batches []logBatch) ([]AcquiredRange, error) {
+func (p *Partition) acquireBatches(
+	m *machine, s *Session, params AcquireParams, readable offsetRange, batches []logBatch,
+) ([]AcquiredRange, error) {
 	current := p.lockMachine()
 	defer p.unlockMachine()
 	switch {
@@ -195,7 +213,8 @@ func (r *FetchResult) selectRecords(records *logstore.Slice, batches []logBatch)
 	for _, a := range r.Acquired {
 		r.Count += a.Last - a.First + 1
 	}
-	first, last := r.Acquired[0].First, r.Acquired[len(r.Acquired)-1].Last
+	first := r.Acquired[0].First
+	last := r.Acquired[len(r.Acquired)-1].Last
 	position := -1
 	for _, b := range batches {
 		if b.last < first || b.first > last {
@@ -227,7 +246,8 @@ func newAbortFilter(aborted []logstore.AbortedTxn) abortFilter {
 // isAborted must be called for each batch in order. As in Kafka, markers are delivered.
 func (f *abortFilter) isAborted(b logstore.BatchInfo) bool {
 	for len(f.upcoming) > 0 && f.upcoming[0].FirstOffset <= b.LastOffset {
-		f.open[f.upcoming[0].ProducerID], f.upcoming = true, f.upcoming[1:]
+		f.open[f.upcoming[0].ProducerID] = true
+		f.upcoming = f.upcoming[1:]
 	}
 	if b.Control {
 		delete(f.open, b.ProducerID)

@@ -125,7 +125,8 @@ func (p *Partition) finishRead(r stateRead, state sharecoord.State, err error) {
 // loadMachine requires mu to be held.
 func (p *Partition) loadMachine(state sharecoord.State) (err error) {
 	p.stateEpoch = state.StateEpoch
-	if p.machine, err = newMachine(p.manager.groupConfig(p.group).limits(), state.StartOffset, state.Batches); err != nil {
+	p.machine, err = newMachine(p.manager.groupConfig(p.group).limits(), state.StartOffset, state.Batches)
+	if err != nil {
 		return err
 	}
 	// The persisted start offset lags one write behind, so use the one that the batches imply.

@@ -62,7 +62,11 @@ func (r *run) isLocked() bool     { return r.state == acquired && r.write == noW
 // setState changes the state and clears the fields that the new state does not use, so that
 // adjacent runs can be merged.
 func (r *run) setState(s sharecoord.DeliveryState) {
-	r.state, r.next, r.write, r.owner, r.deadline = s, 0, noWrite, nil, 0
+	r.state = s
+	r.next = 0
+	r.write = noWrite
+	r.owner = nil
+	r.deadline = 0
 	if isFinal(s) {
 		*r = run{first: r.first, last: r.last, state: s}
 	}
@@ -127,14 +131,17 @@ type machine struct {
 func newMachine(l limits, start int64, batches []sharecoord.StateBatch) (*machine, error) {
 	m := &machine{limits: l, start: start, end: start, persistedStart: start}
 	for _, b := range batches {
-		if b.FirstOffset < m.end || b.LastOffset < b.FirstOffset || b.LastOffset == math.MaxInt64 || b.State < available || b.State > archived {
-			return nil, fmt.Errorf("invalid state batch [%d, %d] with state %d after offset %d", b.FirstOffset, b.LastOffset, b.State, m.end-1)
+		if b.FirstOffset < m.end || b.LastOffset < b.FirstOffset || b.LastOffset == math.MaxInt64 ||
+			b.State < available || b.State > archived {
+			return nil, fmt.Errorf("invalid state batch [%d, %d] with state %d after offset %d",
+				b.FirstOffset, b.LastOffset, b.State, m.end-1)
 		}
 		if b.FirstOffset > m.end {
 			m.appendRun(newBatchRun(m.end, b.FirstOffset-1))
 		}
 		r := newBatchRun(b.FirstOffset, b.LastOffset)
-		r.deliveries, r.rejected = b.DeliveryCount, b.State == archiving && b.DeliveryCount < l.deliveryLimit
+		r.deliveries = b.DeliveryCount
+		r.rejected = b.State == archiving && b.DeliveryCount < l.deliveryLimit
 		if b.State != acquired {
 			r.setState(b.State)
 		}
@@ -203,7 +210,8 @@ func (m *machine) compact() {
 		}
 		if n := len(out); n > 0 {
 			merged := r
-			merged.first, merged.last = out[n-1].first, out[n-1].last
+			merged.first = out[n-1].first
+			merged.last = out[n-1].last
 			if merged == out[n-1] {
 				out[n-1].last = r.last
 				continue
@@ -223,7 +231,8 @@ func (m *machine) advanceLogStart(logStart int64) {
 	}
 	updateRanges(m, []offsetRange{{m.start, logStart - 1}}, func(_ offsetRange, r *run) { r.setState(archived) })
 	m.compact()
-	m.start, m.end = max(m.start, logStart), max(m.end, logStart)
+	m.start = max(m.start, logStart)
+	m.end = max(m.end, logStart)
 	m.unpersistedEnd = max(m.unpersistedEnd, logStart)
 }
 

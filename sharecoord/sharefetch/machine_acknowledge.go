@@ -78,9 +78,13 @@ func (m *machine) checkAcks(member string, acks []Ack) error {
 		case m.start == m.end:
 			return invalidRecordState("Batch record not found. The request batch offsets are not found in the cache.")
 		case first >= m.end:
-			return protocol.NewAPIError(kerr.InvalidRequest, "Batch record not found. The first offset in request is past acquired records.")
+			return protocol.NewAPIError(
+				kerr.InvalidRequest, "Batch record not found. The first offset in request is past acquired records.",
+			)
 		case a.Last >= m.end:
-			return protocol.NewAPIError(kerr.InvalidRequest, "Batch record not found. The last offset in request is past acquired records.")
+			return protocol.NewAPIError(
+				kerr.InvalidRequest, "Batch record not found. The last offset in request is past acquired records.",
+			)
 		case first <= previous:
 			return invalidRecordState("The offset cannot be acknowledged. The offset is not acquired.")
 		}
@@ -116,7 +120,9 @@ func invalidRecordState(text string) error {
 
 // propose queues r's transition to next for the next write.
 func (m *machine) propose(r *run, next sharecoord.DeliveryState) {
-	r.next, r.write, m.writeNeeded = next, writeQueued, true
+	r.next = next
+	r.write = writeQueued
+	m.writeNeeded = true
 }
 
 // stateAfterRelease returns the state of an acquired run after a failed delivery attempt, and
@@ -177,7 +183,9 @@ func (m *machine) beginWrite() (w sharecoord.State, ok bool) {
 	if !m.writeNeeded {
 		return w, false
 	}
-	m.writeNeeded, m.writtenStart, w.StartOffset = false, m.start, m.start
+	m.writeNeeded = false
+	m.writtenStart = m.start
+	w.StartOffset = m.start
 	complete := int64(0)
 	for i := range m.runs {
 		r := &m.runs[i]
@@ -188,7 +196,12 @@ func (m *machine) beginWrite() (w sharecoord.State, ok bool) {
 			continue
 		}
 		r.write = writeInFlight
-		w.Batches = appendStateBatch(w.Batches, sharecoord.StateBatch{FirstOffset: r.first, LastOffset: r.last, State: r.next, DeliveryCount: r.deliveries})
+		w.Batches = appendStateBatch(w.Batches, sharecoord.StateBatch{
+			FirstOffset:   r.first,
+			LastOffset:    r.last,
+			State:         r.next,
+			DeliveryCount: r.deliveries,
+		})
 	}
 	w.DeliveryCompleteCount = int32(min(complete, math.MaxInt32))
 	return w, true
@@ -197,7 +210,8 @@ func (m *machine) beginWrite() (w sharecoord.State, ok bool) {
 // appendStateBatch appends b, or extends the last batch if b continues it.
 func appendStateBatch(batches []sharecoord.StateBatch, b sharecoord.StateBatch) []sharecoord.StateBatch {
 	if n := len(batches); n > 0 {
-		if last := &batches[n-1]; last.LastOffset+1 == b.FirstOffset && last.State == b.State && last.DeliveryCount == b.DeliveryCount {
+		last := &batches[n-1]
+		if last.LastOffset+1 == b.FirstOffset && last.State == b.State && last.DeliveryCount == b.DeliveryCount {
 			last.LastOffset = b.LastOffset
 			return batches
 		}

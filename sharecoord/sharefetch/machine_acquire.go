@@ -106,7 +106,9 @@ type acquisition struct {
 // acquire locks available offsets for o and returns them in order. batches must be all record
 // batches of the log from offset from up to some offset, in order. Offsets that lie in no batch
 // were removed by compaction; they are archived, like those of aborted batches.
-func (m *machine) acquire(o *owner, p AcquireParams, from int64, batches []logBatch, now time.Duration) []AcquiredRange {
+func (m *machine) acquire(
+	o *owner, p AcquireParams, from int64, batches []logBatch, now time.Duration,
+) []AcquiredRange {
 	if len(batches) == 0 {
 		return nil
 	}
@@ -171,11 +173,13 @@ func (m *machine) selectInFlight(a *acquisition, read offsetRange) (ranges []off
 	batch, quota := int64(-1), int64(math.MaxInt64)
 	for i := range m.runs {
 		r := &m.runs[i]
-		first, last := max(r.first, read.first), min(r.last, read.last)
+		first := max(r.first, read.first)
+		last := min(r.last, read.last)
 		if !r.isAcquirable() || first > last {
 			continue
 		}
-		newBatch, lastAttempt := r.batchFirst != batch, limit > 2 && r.deliveries >= limit-1
+		newBatch := r.batchFirst != batch
+		lastAttempt := limit > 2 && r.deliveries >= limit-1
 		if a.remaining <= 0 && (a.RecordLimit || newBatch) || throttled && (newBatch || quota == 0) {
 			break
 		}
@@ -186,14 +190,17 @@ func (m *machine) selectInFlight(a *acquisition, read offsetRange) (ranges []off
 		case lastAttempt:
 			throttled, quota = true, 1
 		case r.deliveries >= threshold && !throttled:
-			throttled, quota = true, max(1, int64(r.batchSize)>>(r.deliveries-threshold+1))
+			throttled = true
+			quota = max(1, int64(r.batchSize)>>(r.deliveries-threshold+1))
 		}
 		n := min(last-first+1, quota, a.maxInBatch())
 		if n <= 0 {
 			break
 		}
 		ranges = append(ranges, offsetRange{first, first + n - 1})
-		batch, quota, a.remaining = r.batchFirst, quota-n, a.remaining-n
+		batch = r.batchFirst
+		quota = quota - n
+		a.remaining = a.remaining - n
 	}
 	return ranges, throttled
 }
@@ -237,7 +244,8 @@ func (m *machine) acquireNew(a *acquisition, batches []logBatch) {
 			m.appendRun(r)
 		}
 		if unlocked.first = r.last + 1; unlocked.first <= unlocked.last {
-			unlocked.batchFirst, unlocked.batchSize = m.runs[unit].batchFirst, m.runs[unit].batchSize
+			unlocked.batchFirst = m.runs[unit].batchFirst
+			unlocked.batchSize = m.runs[unit].batchSize
 			m.appendRun(unlocked)
 		}
 	}
@@ -254,7 +262,9 @@ func (m *machine) skipTo(b logBatch) {
 
 // lock acquires r and adds it to the result, where adjacent ranges with equal counts are joined.
 func (m *machine) lock(a *acquisition, r *run) {
-	r.state, r.owner, r.deadline = acquired, a.owner, a.deadline
+	r.state = acquired
+	r.owner = a.owner
+	r.deadline = a.deadline
 	if r.deliveries < math.MaxInt16 {
 		r.deliveries++
 	}
@@ -262,9 +272,11 @@ func (m *machine) lock(a *acquisition, r *run) {
 	if r.deliveries > 1 {
 		m.events[Redelivered] += r.size()
 	}
-	if n := len(a.ranges); a.joinable && a.ranges[n-1].Last+1 == r.first && a.ranges[n-1].DeliveryCount == r.deliveries {
+	n := len(a.ranges)
+	if a.joinable && a.ranges[n-1].Last+1 == r.first && a.ranges[n-1].DeliveryCount == r.deliveries {
 		a.ranges[n-1].Last = r.last
 		return
 	}
-	a.ranges, a.joinable = append(a.ranges, AcquiredRange{r.first, r.last, r.deliveries}), true
+	a.ranges = append(a.ranges, AcquiredRange{r.first, r.last, r.deliveries})
+	a.joinable = true
 }

@@ -210,7 +210,12 @@ func TestMachineOldSessionDoesNotReleaseNewLocks(t *testing.T) {
 
 func TestMachineSkipsAbortedAndCompactedOffsets(t *testing.T) {
 	f := newFixture(t, defaultLimits)
-	f.log = []logBatch{{first: 5, last: 9}, {first: 10, last: 9999, aborted: true}, {first: 10_000, last: 10_000}, {first: 50_000, last: 50_001}}
+	f.log = []logBatch{
+		{first: 5, last: 9},
+		{first: 10, last: 9999, aborted: true},
+		{first: 10_000, last: 10_000},
+		{first: 50_000, last: 50_001},
+	}
 	require.Equal(t, "5-9x1 10000-10000x1", f.fetch(alice, upTo(500)))
 	f.ack(alice, Ack{5, 9, AckRelease}, Ack{10_000, 10_000, AckGap})
 	f.log = f.log[1:]
@@ -232,7 +237,8 @@ func TestMachineRestoresPersistedState(t *testing.T) {
 	f := newFixture(t, defaultLimits, 10, 10, 10, 10)
 	var err error
 	f.machine, err = newMachine(defaultLimits, 2, []sharecoord.StateBatch{
-		stateBatch(2, 4, acknowledged, 1), stateBatch(10, 19, acknowledged, 1), stateBatch(20, 21, available, 2), stateBatch(22, 22, archiving, 5), stateBatch(23, 23, archiving, 1),
+		stateBatch(2, 4, acknowledged, 1), stateBatch(10, 19, acknowledged, 1), stateBatch(20, 21, available, 2),
+		stateBatch(22, 22, archiving, 5), stateBatch(23, 23, archiving, 1),
 	})
 	require.NoError(t, err)
 	require.Equal(t, "5-9x1", f.fetch(alice, upTo(2)))
@@ -248,7 +254,8 @@ func TestMachineHoldsStartOffsetUntilDeadLettersAreWritten(t *testing.T) {
 	l.deadLetters = true
 	f := newFixture(t, l, 3)
 	f.fetch(alice, upTo(3))
-	require.Equal(t, stateBatch(0, 0, archiving, 1), f.ack(alice, Ack{0, 0, AckReject}, Ack{1, 2, AckAccept}).Batches[0])
+	require.Equal(t, stateBatch(0, 0, archiving, 1),
+		f.ack(alice, Ack{0, 0, AckReject}, Ack{1, 2, AckAccept}).Batches[0])
 	require.Zero(t, f.start)
 	f.archiveDeadLetters(f.deadLetters())
 	require.Empty(t, f.deadLetters())

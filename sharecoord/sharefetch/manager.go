@@ -111,8 +111,12 @@ func (c *groupConfig) limits() limits {
 // NewManager returns a Manager without sessions.
 func NewManager(opts Options) *Manager {
 	return &Manager{
-		opts: opts, origin: opts.Clock.Now(), log: loggers.NewLimiter(opts.Logger, opts.Clock), groups: map[string]*group{},
-		budget: opts.Budget.NewPart(), deadLetterPermits: make(chan struct{}, maxDeadLetterBatches),
+		opts:              opts,
+		origin:            opts.Clock.Now(),
+		log:               loggers.NewLimiter(opts.Logger, opts.Clock),
+		groups:            map[string]*group{},
+		budget:            opts.Budget.NewPart(),
+		deadLetterPermits: make(chan struct{}, maxDeadLetterBatches),
 	}
 }
 
@@ -196,7 +200,10 @@ func (m *Manager) OpenSession(conn context.Context, client membudget.Client, gro
 	s.mu.Unlock()
 	if !ok {
 		m.releaseMemory(s.bytes)
-		m.log.Log(slog.LevelWarn, "share session limit reached; raise group.share.max.share.sessions", groupID, "group", groupID, "clientId", client.ID)
+		m.log.Log(
+			slog.LevelWarn, "share session limit reached; raise group.share.max.share.sessions", groupID, "group",
+			groupID, "clientId", client.ID,
+		)
 		return nil, kerr.ShareSessionLimitReached
 	}
 	if replaced != nil {
@@ -306,7 +313,8 @@ func (m *Manager) reserveMemory(client membudget.Client, bytes int) bool {
 	m.memoryMu.Lock()
 	defer m.memoryMu.Unlock()
 	if m.memoryBytes+bytes > maxMemoryBytes {
-		m.log.Log(slog.LevelWarn, "memory limit for share sessions reached; rejecting share fetches that add state", client.Host,
+		m.log.Log(slog.LevelWarn, "memory limit for share sessions reached; rejecting share fetches that add state",
+			client.Host,
 			"limit", maxMemoryBytes, "host", client.Host, "clientId", client.ID)
 		return false
 	}

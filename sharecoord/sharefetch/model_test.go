@@ -56,7 +56,11 @@ func (x *model) check(ok bool, format string, args ...any) {
 func runModel(t testing.TB, seed uint64) *model {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	x := &model{t: t, rng: rng, persisted: map[int64]sharecoord.StateBatch{}, limits: limits{
-		lockDuration: 30 * time.Second, deliveryLimit: int16(2 + rng.IntN(6)), maxInFlight: int64(5 + rng.IntN(60)), renewEnabled: true, deadLetters: rng.IntN(2) == 0,
+		lockDuration:  30 * time.Second,
+		deliveryLimit: int16(2 + rng.IntN(6)),
+		maxInFlight:   int64(5 + rng.IntN(60)),
+		renewEnabled:  true,
+		deadLetters:   rng.IntN(2) == 0,
 	}}
 	for i := range 3 {
 		x.members = append(x.members, &owner{fmt.Sprint("member", i), 1})
@@ -66,7 +70,8 @@ func runModel(t testing.TB, seed uint64) *model {
 		weight int
 		run    func()
 	}{
-		{10, x.produce}, {25, func() { x.fetch(x.randomMember()) }}, {25, func() { x.acknowledge(x.randomMember(), true) }},
+		{10, x.produce}, {25, func() { x.fetch(x.randomMember()) }},
+		{25, func() { x.acknowledge(x.randomMember(), true) }},
 		{25, func() { x.advanceWrite(true) }}, {4, x.advanceTime}, {2, x.closeSession}, {4, x.writeDeadLetters},
 		{2, x.changeLeader}, {1, x.compact}, {1, x.deleteRecords},
 	}
@@ -135,14 +140,26 @@ func (x *model) fetch(o *owner) {
 	}
 	total, previous := int64(0), plan.first-1
 	for _, a := range x.m.acquire(o, p, plan.first, batches, x.now) {
-		x.check(previous < a.First && a.First <= a.Last && a.Last <= batches[len(batches)-1].last, "range %v is out of order or was not read", a)
+		x.check(
+			previous < a.First && a.First <= a.Last && a.Last <= batches[len(batches)-1].last,
+			"range %v is out of order or was not read",
+			a,
+		)
 		total, previous = total+a.Last-a.First+1, a.Last
 		for offset := a.First; offset <= a.Last; offset++ {
 			s := &x.offsets[offset]
 			x.check(s.exists, "offset %d is delivered but has no record", offset)
 			x.check(!s.confirmed, "offset %d is delivered after a confirmed acknowledgement", offset)
-			x.check(s.holder == "" || s.deadline <= x.now, "offset %d is delivered while %s holds its lock", offset, s.holder)
-			x.check(s.count < a.DeliveryCount && a.DeliveryCount <= x.limits.deliveryLimit, "offset %d has delivery count %d after %d", offset, a.DeliveryCount, s.count)
+			x.check(
+				s.holder == "" || s.deadline <= x.now,
+				"offset %d is delivered while %s holds its lock",
+				offset,
+				s.holder,
+			)
+			x.check(
+				s.count < a.DeliveryCount && a.DeliveryCount <= x.limits.deliveryLimit,
+				"offset %d has delivery count %d after %d", offset, a.DeliveryCount, s.count,
+			)
 			s.holder, s.deadline, s.count = o.member, x.now+x.limits.lockDuration, a.DeliveryCount
 			s.deliveries++
 		}
@@ -161,9 +178,12 @@ func (x *model) acknowledge(o *owner, faults bool) {
 		}
 		ack := Ack{int64(offset), int64(offset), AckAccept}
 		if faults {
-			ack.Type = []AckType{AckAccept, AckAccept, AckAccept, AckRelease, AckRelease, AckReject, AckRenew}[x.rng.IntN(7)]
+			ack.Type = []AckType{
+				AckAccept, AckAccept, AckAccept, AckRelease, AckRelease, AckReject, AckRenew,
+			}[x.rng.IntN(7)]
 		}
-		if n := len(acks); n > 0 && acks[n-1].Last == ack.First-1 && (acks[n-1].Type == ack.Type || x.rng.IntN(2) == 0) {
+		n := len(acks)
+		if n > 0 && acks[n-1].Last == ack.First-1 && (acks[n-1].Type == ack.Type || x.rng.IntN(2) == 0) {
 			acks[n-1].Last++
 		} else {
 			acks = append(acks, ack)
@@ -180,7 +200,8 @@ func (x *model) acknowledge(o *owner, faults bool) {
 				continue
 			}
 			s.holder = ""
-			s.accepted, s.rejected = s.accepted || err == nil && a.Type == AckAccept, s.rejected || err == nil && a.Type == AckReject
+			s.accepted = s.accepted || err == nil && a.Type == AckAccept
+			s.rejected = s.rejected || err == nil && a.Type == AckReject
 		}
 	}
 	if wait {
@@ -224,7 +245,8 @@ func (x *model) persist(w *sharecoord.State) {
 	for _, b := range w.Batches {
 		x.check(b.State != acquired && b.FirstOffset >= w.StartOffset, "invalid state batch %v", b)
 		for offset := b.FirstOffset; offset <= b.LastOffset; offset++ {
-			if old := x.persisted[offset]; cmp.Or(cmp.Compare(b.DeliveryCount, old.DeliveryCount), cmp.Compare(b.State, old.State)) > 0 {
+			old := x.persisted[offset]
+			if cmp.Or(cmp.Compare(b.DeliveryCount, old.DeliveryCount), cmp.Compare(b.State, old.State)) > 0 {
 				x.persisted[offset] = stateBatch(offset, offset, b.State, b.DeliveryCount)
 			}
 		}
@@ -307,7 +329,10 @@ func (x *model) drain() {
 	}
 	for offset, s := range x.offsets {
 		undeliverable := s.rejected || s.deliveries >= int(x.limits.deliveryLimit)
-		x.check(!s.exists || s.accepted || undeliverable && (s.deadLettered || !x.limits.deadLetters), "offset %d was lost: %+v", offset, s)
+		x.check(
+			!s.exists || s.accepted || undeliverable && (s.deadLettered || !x.limits.deadLetters),
+			"offset %d was lost: %+v", offset, s,
+		)
 	}
 }
 
@@ -322,7 +347,9 @@ func TestModelLosesNothingAndNeverRedeliversConfirmedRecords(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			for _, s := range runModel(t, seed).offsets {
-				confirmed, redelivered, deadLettered = confirmed+count(s.confirmed), redelivered+count(s.deliveries > 1), deadLettered+count(s.deadLettered)
+				confirmed = confirmed + count(s.confirmed)
+				redelivered = redelivered + count(s.deliveries > 1)
+				deadLettered = deadLettered + count(s.deadLettered)
 			}
 		})
 	}

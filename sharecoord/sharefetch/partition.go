@@ -21,7 +21,10 @@ import (
 
 // errNotLoaded is Kafka's error for acknowledgements of a share partition that is not in memory,
 // for example after a leader change.
-var errNotLoaded error = &protocol.APIError{Code: kerr.UnknownTopicOrPartition, Text: kerr.UnknownTopicOrPartition.Description}
+var errNotLoaded error = &protocol.APIError{
+	Code: kerr.UnknownTopicOrPartition,
+	Text: kerr.UnknownTopicOrPartition.Description,
+}
 
 const (
 	// runBytes is the memory of one run in both of the machine's buffers, with room for growth.
@@ -76,13 +79,22 @@ type Partition struct {
 	reservedRuns  int
 	events        EventCounts
 	faults        map[sharestats.Fault]time.Duration // Time of each fault's last occurrence.
-	waiters       list.List                          // The waiting fetches (replication.DelayedOperation), longest first.
+	// The waiting fetches (replication.DelayedOperation), longest first.
+	waiters list.List
 }
 
-func newPartition(m *Manager, g *group, tp TopicPartition, replica *replication.Partition, leaderEpoch int32) *Partition {
+func newPartition(
+	m *Manager, g *group, tp TopicPartition, replica *replication.Partition, leaderEpoch int32,
+) *Partition {
 	p := &Partition{
-		manager: m, group: g, key: sharecoord.Key{Group: g.name, TopicID: tp.TopicID, Partition: tp.Partition}, replica: replica,
-		leaderEpoch: leaderEpoch, watch: replication.NewWatchSet(1), timerDeadline: noDeadline, reservedRuns: baseRuns,
+		manager:       m,
+		group:         g,
+		key:           sharecoord.Key{Group: g.name, TopicID: tp.TopicID, Partition: tp.Partition},
+		replica:       replica,
+		leaderEpoch:   leaderEpoch,
+		watch:         replication.NewWatchSet(1),
+		timerDeadline: noDeadline,
+		reservedRuns:  baseRuns,
 	}
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())
 	p.fetchOffset.Store(notFetchable)
@@ -108,7 +120,8 @@ func (p *Partition) lockMachine() *machine {
 
 // unlockMachine starts the I/O that the machine needs, releases mu and wakes the waiting fetches.
 func (p *Partition) unlockMachine() {
-	before, after := p.fetchOffset.Load(), int64(notFetchable)
+	before := p.fetchOffset.Load()
+	after := int64(notFetchable)
 	if m := p.machine; m != nil {
 		after = m.fetchOffset()
 		p.startWrite(m)
@@ -159,7 +172,9 @@ func (p *Partition) reserveRuns(client membudget.Client, additional int) bool {
 func (p *Partition) shrinkBuffers(m *machine) {
 	if len(m.runs) == 0 && p.reservedRuns > maxIdleRuns {
 		p.manager.releaseMemory((p.reservedRuns - baseRuns) * runBytes)
-		m.runs, m.spare, p.reservedRuns = nil, nil, baseRuns
+		m.runs = nil
+		m.spare = nil
+		p.reservedRuns = baseRuns
 	}
 }
 
@@ -202,7 +217,8 @@ func (p *Partition) acknowledge(s *Session, acks []Ack, done func(error)) (pendi
 	defer p.unlockMachine()
 	switch {
 	case m == nil:
-		return false, invalidRecordState("Batch record not found. The request batch offsets are not found in the cache.")
+		return false, invalidRecordState(
+			"Batch record not found. The request batch offsets are not found in the cache.")
 	case !p.reserveRuns(s.client, min(2*len(acks), int(m.end-m.start))):
 		return false, kerr.UnknownServerError
 	}
@@ -223,7 +239,8 @@ func (p *Partition) startWrite(m *machine) {
 	}
 	acks := p.queuedAcks
 	p.writing, p.queuedAcks = true, nil
-	update.StateEpoch, update.LeaderEpoch = p.stateEpoch, p.leaderEpoch
+	update.StateEpoch = p.stateEpoch
+	update.LeaderEpoch = p.leaderEpoch
 	p.manager.opts.Persister.Write(p.key, update, func(err error) { p.finishWrite(m, acks, err) })
 }
 
@@ -249,7 +266,11 @@ func (p *Partition) finishWrite(m *machine, acks []func(error), err error) {
 		if isPermanent(err) {
 			p.drop(p.fetchError(err))
 		} else if current {
-			p.logEvent(slog.LevelWarn, "failed to write share partition state; its acknowledgements fail and the records will be delivered again", "error", err)
+			p.logEvent(
+				slog.LevelWarn,
+				"failed to write share partition state; its acknowledgements fail and the records will be delivered again",
+				"error", err,
+			)
 		}
 		err = p.ackError(err)
 	} else if !current && p.replica.HasLedSince(p.leaderEpoch) {
@@ -281,7 +302,8 @@ func (p *Partition) fetchError(err error) error {
 	switch {
 	case !p.replica.HasLedSince(p.leaderEpoch):
 		return leadershipError(p.replica)
-	case errors.Is(err, kerr.FencedLeaderEpoch), errors.Is(err, kerr.FencedStateEpoch), errors.Is(err, replication.ErrNotLeader):
+	case errors.Is(err, kerr.FencedLeaderEpoch), errors.Is(err, kerr.FencedStateEpoch),
+		errors.Is(err, replication.ErrNotLeader):
 		return replication.ErrNotLeader
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return kerr.UnknownTopicOrPartition
@@ -294,7 +316,9 @@ func (p *Partition) discardMachine() (acks []func(error)) {
 	if p.machine != nil {
 		p.collectEvents(p.machine)
 	}
-	acks, p.queuedAcks, p.machine = p.queuedAcks, nil, nil
+	acks = p.queuedAcks
+	p.queuedAcks = nil
+	p.machine = nil
 	p.fetchOffset.Store(notFetchable)
 	return acks
 }
@@ -314,7 +338,9 @@ func (p *Partition) drop(reason error) { p.dropIf(reason, func() bool { return t
 
 // evictIfIdle drops the share partition if its group has no sessions and all state is persisted.
 func (p *Partition) evictIfIdle() {
-	p.dropIf(replication.ErrNotLeader, func() bool { return len(p.group.sessions) == 0 && !p.writing && !p.deadLettering })
+	p.dropIf(replication.ErrNotLeader, func() bool {
+		return len(p.group.sessions) == 0 && !p.writing && !p.deadLettering
+	})
 }
 
 // dropIf calls condition with Manager.mu and mu held, and drops the share partition if it is true.

@@ -99,14 +99,18 @@ func (s *Session) updatePartitions(add, forget []TopicPartition) ([]*SessionPart
 			s.index = map[TopicPartition]*SessionPartition{}
 		}
 		p := &SessionPartition{TopicPartition: tp}
-		s.index[tp], s.partitions, s.bytes = p, append(s.partitions, p), s.bytes+sessionPartitionBytes
+		s.index[tp] = p
+		s.partitions = append(s.partitions, p)
+		s.bytes = s.bytes + sessionPartitionBytes
 	}
 	for _, tp := range forget {
 		delete(s.index, tp)
 	}
 	if removed := len(s.partitions) - len(s.index); removed > 0 {
 		// Rebuild the map too, because a map does not shrink.
-		kept := slices.DeleteFunc(slices.Clone(s.partitions), func(p *SessionPartition) bool { return s.index[p.TopicPartition] == nil })
+		kept := slices.DeleteFunc(slices.Clone(s.partitions), func(p *SessionPartition) bool {
+			return s.index[p.TopicPartition] == nil
+		})
 		s.partitions, s.index = slices.Clone(kept), make(map[TopicPartition]*SessionPartition, len(kept))
 		for _, p := range kept {
 			s.index[p.TopicPartition] = p

@@ -45,7 +45,12 @@ func (m *Manager) Stats() (s Stats) {
 	}
 	sessions, partitions := m.snapshot()
 	c := &m.counters
-	s = Stats{Sessions: len(sessions), FailedWrites: c.failedWrites.Load(), FailedLoads: c.failedLoads.Load(), FailedDeadLetterWrites: c.failedDeadLetterWrites.Load()}
+	s = Stats{
+		Sessions:               len(sessions),
+		FailedWrites:           c.failedWrites.Load(),
+		FailedLoads:            c.failedLoads.Load(),
+		FailedDeadLetterWrites: c.failedDeadLetterWrites.Load(),
+	}
 	for e := range s.Events {
 		s.Events[e] = c.events[e].Load()
 	}
@@ -72,7 +77,11 @@ func collectStats(partitions []*Partition) (all []PartitionStats) {
 		}
 	}
 	slices.SortFunc(all, func(a, b PartitionStats) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition.Partition, b.Partition.Partition))
+		return cmp.Or(
+			cmp.Compare(a.Group, b.Group),
+			cmp.Compare(a.Topic, b.Topic),
+			cmp.Compare(a.Partition.Partition, b.Partition.Partition),
+		)
 	})
 	return all
 }
@@ -87,10 +96,20 @@ func (p *Partition) stats() (s sharestats.Partition, ok bool) {
 	}
 	counts, e := m.countInFlight(), &p.events
 	s = sharestats.Partition{
-		Topic: p.replica.TopicPartition().Topic, Partition: p.key.Partition, StartOffset: m.start, EndOffset: m.end, MaxRecordLocks: m.limits.maxInFlight,
-		Acquired: counts.acquired, AwaitingRedelivery: counts.available, AwaitingDeadLetter: counts.archiving,
-		Accepted: e[Accepted], Rejected: e[Rejected], Redelivered: e[Redelivered], LockExpired: e[LockExpired],
-		LimitReached: e[LimitReached], DeadLettered: e[DeadLettered],
+		Topic:              p.replica.TopicPartition().Topic,
+		Partition:          p.key.Partition,
+		StartOffset:        m.start,
+		EndOffset:          m.end,
+		MaxRecordLocks:     m.limits.maxInFlight,
+		Acquired:           counts.acquired,
+		AwaitingRedelivery: counts.available,
+		AwaitingDeadLetter: counts.archiving,
+		Accepted:           e[Accepted],
+		Rejected:           e[Rejected],
+		Redelivered:        e[Redelivered],
+		LockExpired:        e[LockExpired],
+		LimitReached:       e[LimitReached],
+		DeadLettered:       e[DeadLettered],
 	}
 	for fault, last := range p.faults {
 		if p.manager.now()-last < faultRetention {

@@ -70,7 +70,13 @@ type Autoscaler struct {
 
 // New returns an Autoscaler. It performs no I/O. Only Run needs the provisioner.
 func New(client *kgo.Client, provisioner Provisioner, opts Options) *Autoscaler {
-	return &Autoscaler{opts: opts, client: client, balancer: balance.New(client), store: state.NewStore(client), provisioner: provisioner}
+	return &Autoscaler{
+		opts:        opts,
+		client:      client,
+		balancer:    balance.New(client),
+		store:       state.NewStore(client),
+		provisioner: provisioner,
+	}
 }
 
 // Demand measures the write rates for the sample time and returns the current demand. It changes
@@ -87,7 +93,8 @@ func (a *Autoscaler) Demand(ctx context.Context, sample time.Duration) (Demand, 
 // returns only ctx's error or an error of the state topic.
 func (a *Autoscaler) scale(ctx context.Context, env *task.Env) error {
 	r := &runner{Autoscaler: a, env: env, machine: machine{opts: &a.opts}}
-	r.machine.policy.MaxDiskPercent, r.machine.policy.AllowRackViolation = a.opts.Balance.MaxDiskPercent, a.opts.Balance.AllowRackViolation
+	r.machine.policy.MaxDiskPercent = a.opts.Balance.MaxDiskPercent
+	r.machine.policy.AllowRackViolation = a.opts.Balance.AllowRackViolation
 	if _, err := a.store.Get(ctx, operationKey, &r.machine.op); err != nil {
 		return err
 	}
@@ -118,14 +125,18 @@ func (r *runner) runRound(ctx context.Context) error {
 	o, err := r.observe(ctx)
 	if err != nil {
 		// The load is unknown, so it has not been high or low continuously.
-		r.machine.aboveSince, r.machine.belowSince = time.Time{}, time.Time{}
+		r.machine.aboveSince = time.Time{}
+		r.machine.belowSince = time.Time{}
 		return err
 	}
 	demand := computeDemand(o.Snapshot, &r.opts, 1)
 	r.env.SetMetrics([]health.Metric{
 		{Name: "minikafka_autoscale_brokers", Value: float64(demand.Brokers)},
 		{Name: "minikafka_autoscale_desired_brokers", Value: float64(demand.Desired)},
-		{Name: "minikafka_autoscale_needed_brokers", Value: float64(max(demand.ForBytes, demand.ForWriteRate, demand.ForReplicas))},
+		{
+			Name:  "minikafka_autoscale_needed_brokers",
+			Value: float64(max(demand.ForBytes, demand.ForWriteRate, demand.ForReplicas)),
+		},
 	})
 	next := r.machine
 	d := next.step(o)

@@ -33,20 +33,24 @@ type Demand struct {
 // computeDemand returns the demand if each broker may reach the given fraction of the targets.
 func computeDemand(s planner.Snapshot, opts *Options, fraction float64) Demand {
 	d := Demand{Brokers: len(s.Brokers)}
-	maxBytes, maxRate := meanCapacity(s.Brokers)*opts.TargetDiskPercent/100*fraction, opts.TargetWriteRate*fraction
+	maxBytes := meanCapacity(s.Brokers) * opts.TargetDiskPercent / 100 * fraction
+	maxRate := opts.TargetWriteRate * fraction
 	var forBytes, forRate float64
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		factor := len(p.Replicas) - len(p.Removing)
-		d.Replicas, d.ReplicationFactor = d.Replicas+factor, max(d.ReplicationFactor, factor)
-		d.Bytes, d.WriteRate = d.Bytes+p.Bytes*int64(factor), d.WriteRate+p.WriteRate*float64(factor)
+		d.Replicas = d.Replicas + factor
+		d.ReplicationFactor = max(d.ReplicationFactor, factor)
+		d.Bytes = d.Bytes + p.Bytes*int64(factor)
+		d.WriteRate = d.WriteRate + p.WriteRate*float64(factor)
 		// A replica cannot be split, so it needs at most one broker however large it is.
 		forRate += min(p.WriteRate/maxRate, 1) * float64(factor)
 		if maxBytes > 0 {
 			forBytes += min(float64(p.Bytes)/maxBytes, 1) * float64(factor)
 		}
 	}
-	d.ForBytes, d.ForWriteRate = roundUp(forBytes), roundUp(forRate)
+	d.ForBytes = roundUp(forBytes)
+	d.ForWriteRate = roundUp(forRate)
 	d.ForReplicas = roundUp(float64(d.Replicas) / (float64(opts.TargetReplicas) * fraction))
 	d.Desired = max(min(max(d.ForBytes, d.ForWriteRate, d.ForReplicas), opts.Max), opts.Min, d.ReplicationFactor)
 	return d
@@ -126,7 +130,8 @@ func (o *observation) hasReplicas(id int32) bool {
 }
 
 func isCordoned(b planner.Broker) bool {
-	return len(b.Dirs) > 0 && !slices.ContainsFunc(b.Dirs, func(d planner.LogDir) bool { return !d.Cordoned && !d.Offline })
+	return len(b.Dirs) > 0 &&
+		!slices.ContainsFunc(b.Dirs, func(d planner.LogDir) bool { return !d.Cordoned && !d.Offline })
 }
 
 // decision is the output of one round.
@@ -173,10 +178,13 @@ func (m *machine) step(o *observation) decision {
 }
 
 func (m *machine) stepIdle(o *observation) decision {
-	count, desired := len(o.Brokers), computeDemand(o.Snapshot, m.opts, 1).Desired
+	count := len(o.Brokers)
+	desired := computeDemand(o.Snapshot, m.opts, 1).Desired
 	if desired > count {
 		if m.aboveSince.IsZero() {
-			m.aboveSince, m.belowSince, m.lowestDesired = o.now, time.Time{}, desired
+			m.aboveSince = o.now
+			m.belowSince = time.Time{}
+			m.lowestDesired = desired
 		}
 		if m.lowestDesired = min(m.lowestDesired, desired); o.now.Sub(m.aboveSince) < m.opts.UpAfter {
 			return decision{status: fmt.Sprintf("adding brokers if the load persists for %v", m.opts.UpAfter)}
@@ -186,7 +194,9 @@ func (m *machine) stepIdle(o *observation) decision {
 			op.Existing = append(op.Existing, b.ID)
 		}
 		if op.Count <= count {
-			return decision{problem: fmt.Errorf("replication factor %d exceeds the maximum of %d brokers", desired, m.opts.Max)}
+			return decision{
+				problem: fmt.Errorf("replication factor %d exceeds the maximum of %d brokers", desired, m.opts.Max),
+			}
 		}
 		m.enter(op, o.now)
 		return m.stepAdd(o)
@@ -231,11 +241,13 @@ func (m *machine) chooseRemoval(o *observation) (id int32, obstacle string) {
 	}) {
 		return 0, "partitions are under-replicated or being reassigned"
 	}
-	s, policy := planner.Snapshot{Brokers: slices.Clone(o.Brokers), Partitions: o.Partitions}, m.policy
+	s := planner.Snapshot{Brokers: slices.Clone(o.Brokers), Partitions: o.Partitions}
+	policy := m.policy
 	for i := range s.Brokers {
 		s.Brokers[i].Draining = s.Brokers[i].ID == id
 	}
-	policy.Scope, policy.Topics = planner.ScopeEvacuate, nil
+	policy.Scope = planner.ScopeEvacuate
+	policy.Topics = nil
 	if blocked := planner.Balance(s, policy).Blocked; len(blocked) > 0 {
 		return 0, fmt.Sprintf("%s-%d cannot move: %s", blocked[0].Topic, blocked[0].Partition, blocked[0].Reason)
 	}
@@ -243,7 +255,8 @@ func (m *machine) chooseRemoval(o *observation) (id int32, obstacle string) {
 }
 
 func (m *machine) stepAdd(o *observation) decision {
-	d, ready := decision{status: fmt.Sprintf("scaling up to %d brokers", m.op.Count)}, 0
+	d := decision{status: fmt.Sprintf("scaling up to %d brokers", m.op.Count)}
+	ready := 0
 	for _, b := range o.Brokers {
 		switch isNew := !slices.Contains(m.op.Existing, b.ID); {
 		case isNew && isCordoned(b) && !b.Draining:
@@ -262,7 +275,8 @@ func (m *machine) stepAdd(o *observation) decision {
 		d.action = actionScaleUp
 	}
 	if o.now.Sub(m.op.Since) > m.opts.ProvisionTimeout {
-		d.problem = fmt.Errorf("only %d of %d brokers are ready after %v; scaling is suspended until they start or the maximum is lowered",
+		d.problem = fmt.Errorf(
+			"only %d of %d brokers are ready after %v; scaling is suspended until they start or the maximum is lowered",
 			ready, m.op.Count, m.opts.ProvisionTimeout)
 	}
 	return d

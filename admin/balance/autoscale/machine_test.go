@@ -35,7 +35,13 @@ func newSimulation(t *testing.T) *simulation {
 	s.addBrokers(3)
 	for i := range int32(30) {
 		replicas := []int32{i%3 + 1, (i+1)%3 + 1}
-		s.Partitions = append(s.Partitions, planner.Partition{Topic: "t", Partition: i, Leader: replicas[0], Replicas: replicas, ISR: replicas})
+		s.Partitions = append(s.Partitions, planner.Partition{
+			Topic:     "t",
+			Partition: i,
+			Leader:    replicas[0],
+			Replicas:  replicas,
+			ISR:       replicas,
+		})
 	}
 	return s
 }
@@ -43,7 +49,10 @@ func newSimulation(t *testing.T) *simulation {
 func (s *simulation) addBrokers(count int) {
 	for id := int32(1); len(s.Brokers) < count; id++ {
 		if _, ok := s.broker(id); !ok {
-			s.Brokers = append(s.Brokers, planner.Broker{ID: id, Dirs: []planner.LogDir{{TotalBytes: 1e12, UsableBytes: 1e12, Cordoned: s.cordoned[id]}}})
+			s.Brokers = append(s.Brokers, planner.Broker{
+				ID:   id,
+				Dirs: []planner.LogDir{{TotalBytes: 1e12, UsableBytes: 1e12, Cordoned: s.cordoned[id]}},
+			})
 		}
 	}
 }
@@ -79,7 +88,8 @@ func (s *simulation) perform(d decision) {
 	switch d.action {
 	case actionNone:
 	case actionScaleUp:
-		if s.calls, s.machine.provisioned = append(s.calls, fmt.Sprint("up ", s.machine.op.Count)), true; !s.noCapacity {
+		s.calls, s.machine.provisioned = append(s.calls, fmt.Sprint("up ", s.machine.op.Count)), true
+		if !s.noCapacity {
 			s.addBrokers(s.machine.op.Count)
 		}
 	case actionScaleDown:
@@ -179,7 +189,9 @@ func TestDrainIsCanceled(t *testing.T) {
 		"the load has increased":   func(s *simulation) { s.setLoad(4.5) },
 		"it is no longer draining": func(s *simulation) { s.setDraining(5, false) },
 		becameVoter:                func(s *simulation) { s.voters = append(s.voters, 5) },
-		"another broker is dead":   func(s *simulation) { s.update(4, func(b *planner.Broker) { b.Fenced, b.Dead = true, true }) },
+		"another broker is dead": func(s *simulation) {
+			s.update(4, func(b *planner.Broker) { b.Fenced, b.Dead = true, true })
+		},
 	} {
 		s := grownSimulation(t)
 		s.run(32)
@@ -195,11 +207,15 @@ func TestDrainIsCanceled(t *testing.T) {
 
 func TestUnsafeRemovalDoesNotStart(t *testing.T) {
 	for obstacle, disturb := range map[string]func(*simulation){
-		"broker 2 is fenced":               func(s *simulation) { s.update(2, func(b *planner.Broker) { b.Fenced = true }) },
-		"broker 4 is draining":             func(s *simulation) { s.setDraining(4, true) },
-		"under-replicated":                 func(s *simulation) { s.Partitions[0].ISR = s.Partitions[0].ISR[:1] },
-		"every broker is a controller":     func(s *simulation) { s.voters = []int32{1, 2, 3, 4, 5} },
-		"would span only 1 of its 2 racks": func(s *simulation) { s.update(5, func(b *planner.Broker) { b.Rack = "other" }) },
+		"broker 2 is fenced": func(s *simulation) {
+			s.update(2, func(b *planner.Broker) { b.Fenced = true })
+		},
+		"broker 4 is draining":         func(s *simulation) { s.setDraining(4, true) },
+		"under-replicated":             func(s *simulation) { s.Partitions[0].ISR = s.Partitions[0].ISR[:1] },
+		"every broker is a controller": func(s *simulation) { s.voters = []int32{1, 2, 3, 4, 5} },
+		"would span only 1 of its 2 racks": func(s *simulation) {
+			s.update(5, func(b *planner.Broker) { b.Rack = "other" })
+		},
 	} {
 		s := grownSimulation(t)
 		s.paused = true

@@ -30,8 +30,11 @@ func (p *Program) CheckRemoval(context.Context, int32) error { return nil }
 func (p *Program) ScaleDown(ctx context.Context, id int32) error { return p.run(ctx, "down", int(id)) }
 
 func (p *Program) run(ctx context.Context, verb string, argument int) error {
-	cmd := exec.CommandContext(ctx, p.Path, verb, strconv.Itoa(argument)) //nolint:gosec // The operator chose the program.
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = p.Output, p.Output, time.Second
+	//nolint:gosec // The operator chose the program.
+	cmd := exec.CommandContext(ctx, p.Path, verb, strconv.Itoa(argument))
+	cmd.Stdout = p.Output
+	cmd.Stderr = p.Output
+	cmd.WaitDelay = time.Second
 	// A broker that the program started may keep the output open after a successful exit.
 	if err := cmd.Run(); err != nil && (cmd.ProcessState == nil || !cmd.ProcessState.Success()) {
 		return fmt.Errorf("failed to run %s %s %d: %w", p.Path, verb, argument, err)

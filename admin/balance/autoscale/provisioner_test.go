@@ -27,7 +27,8 @@ func (f *fakeScale) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.Unlock()
 	var patch scale
 	switch {
-	case r.Header.Get("Authorization") != "Bearer secret" || r.URL.Path != "/apis/apps/v1/namespaces/ns/statefulsets/set/scale":
+	case r.Header.Get("Authorization") != "Bearer secret" ||
+		r.URL.Path != "/apis/apps/v1/namespaces/ns/statefulsets/set/scale":
 		http.Error(w, `{"message": "no access"}`, http.StatusForbidden)
 		return
 	case r.Method == http.MethodGet || r.URL.Query().Has("dryRun"):
@@ -47,8 +48,14 @@ func TestStatefulSetDeletesOnlyTheDrainedBrokersPod(t *testing.T) {
 	fake, dir, ctx := &fakeScale{}, t.TempDir(), t.Context()
 	server := httptest.NewTLSServer(fake)
 	defer server.Close()
-	config := KubernetesConfig{Server: server.URL, TokenFile: filepath.Join(dir, "token"), CAFile: filepath.Join(dir, "ca")}
-	require.NoError(t, os.WriteFile(config.CAFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	config := KubernetesConfig{
+		Server:    server.URL,
+		TokenFile: filepath.Join(dir, "token"),
+		CAFile:    filepath.Join(dir, "ca"),
+	}
+	require.NoError(t, os.WriteFile(
+		config.CAFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600,
+	))
 	require.NoError(t, os.WriteFile(config.TokenFile, []byte("expired"), 0o600))
 	set, err := NewStatefulSet("ns/set", 100, config)
 	require.NoError(t, err)
@@ -86,5 +93,6 @@ func TestProgramReceivesArgumentsAndReportsFailure(t *testing.T) {
 	require.NoError(t, echo.ScaleUp(t.Context(), 5, nil))
 	require.NoError(t, echo.ScaleDown(t.Context(), 4))
 	require.Equal(t, "up 5\ndown 4\n", output.String())
-	require.EqualError(t, (&Program{Path: "false"}).ScaleDown(t.Context(), 4), "failed to run false down 4: exit status 1")
+	require.EqualError(t, (&Program{Path: "false"}).ScaleDown(t.Context(), 4),
+		"failed to run false down 4: exit status 1")
 }

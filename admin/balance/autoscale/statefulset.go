@@ -50,11 +50,13 @@ func NewStatefulSet(name string, firstID int32, config KubernetesConfig) (*State
 	if config.Server == "" {
 		host := os.Getenv("KUBERNETES_SERVICE_HOST")
 		if host == "" {
-			return nil, errors.New("not running in a Kubernetes pod; specify --kube-server, for example the address of kubectl proxy")
+			return nil, errors.New(
+				"not running in a Kubernetes pod; specify --kube-server, for example the address of kubectl proxy")
 		}
 		config = KubernetesConfig{
 			Server:    "https://" + net.JoinHostPort(host, cmp.Or(os.Getenv("KUBERNETES_SERVICE_PORT"), "443")),
-			TokenFile: cmp.Or(config.TokenFile, serviceAccountDir+"token"), CAFile: cmp.Or(config.CAFile, serviceAccountDir+"ca.crt"),
+			TokenFile: cmp.Or(config.TokenFile, serviceAccountDir+"token"),
+			CAFile:    cmp.Or(config.CAFile, serviceAccountDir+"ca.crt"),
 		}
 	}
 	server, err := url.Parse(config.Server)
@@ -76,8 +78,12 @@ func NewStatefulSet(name string, firstID int32, config KubernetesConfig) (*State
 	}
 	return &StatefulSet{
 		name: name, firstID: firstID, tokenFile: config.TokenFile,
-		url:    server.JoinPath("apis/apps/v1/namespaces", url.PathEscape(parts[0]), "statefulsets", url.PathEscape(parts[1]), "scale").String(),
-		client: &http.Client{Timeout: kubeRequestTimeout, Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}},
+		url: server.JoinPath("apis/apps/v1/namespaces", url.PathEscape(parts[0]), "statefulsets",
+			url.PathEscape(parts[1]), "scale").String(),
+		client: &http.Client{
+			Timeout:   kubeRequestTimeout,
+			Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true},
+		},
 	}, nil
 }
 

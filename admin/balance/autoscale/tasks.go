@@ -22,9 +22,14 @@ func (a *Autoscaler) Run(ctx context.Context, env *task.Env) error {
 	envs, errs := splitEnv(env), [2]error{}
 	var tasks sync.WaitGroup
 	tasks.Go(func() { errs[0] = task.Run(ctx, task.Options{Lock: LockName, Value: holder}, &envs[0], a.scale) })
-	errs[1] = task.Run(ctx, task.Options{Lock: balance.LockName, Value: holder}, &envs[1], func(ctx context.Context, env *task.Env) error {
-		return a.balancer.Watch(ctx, env, balance.WatchOptions{Settings: a.opts.Balance, RepairAfter: a.opts.RepairAfter, Interval: a.opts.Interval})
-	})
+	errs[1] = task.Run(ctx, task.Options{Lock: balance.LockName, Value: holder}, &envs[1],
+		func(ctx context.Context, env *task.Env) error {
+			return a.balancer.Watch(ctx, env, balance.WatchOptions{
+				Settings:    a.opts.Balance,
+				RepairAfter: a.opts.RepairAfter,
+				Interval:    a.opts.Interval,
+			})
+		})
 	tasks.Wait()
 	return errors.Join(errs[:]...)
 }

@@ -189,7 +189,9 @@ func newCluster(s Snapshot, policy Policy) *cluster {
 			c.topics = append(c.topics, &topic{})
 			selected = policy.Topics == nil || policy.Topics.MatchString(p.Topic)
 		}
-		p.index, p.selected, p.topic = i, selected, c.topics[len(c.topics)-1]
+		p.index = i
+		p.selected = selected
+		p.topic = c.topics[len(c.topics)-1]
 		p.topic.partitions = append(p.topic.partitions, p)
 		p.resolveReplicas(byID)
 	}

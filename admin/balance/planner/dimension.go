@@ -57,10 +57,18 @@ func (d *dimension) exceedsTolerance(brokers []*broker) bool {
 	return slices.ContainsFunc(brokers, func(b *broker) bool { return math.Abs(d.deviation(b)) > d.outer(b)+epsilon })
 }
 
-func (c *cluster) newDimension(goal Goal, weight func(*partition) float64, minOuter, minInner float64, format func(float64) string) *dimension {
+func (c *cluster) newDimension(
+	goal Goal, weight func(*partition) float64, minOuter, minInner float64, format func(float64) string,
+) *dimension {
 	return &dimension{
-		goal: goal, weight: weight, minOuter: minOuter, minInner: minInner, format: format, tolerance: c.policy.TolerancePercent / 100,
-		load: make([]float64, len(c.brokers)), share: make([]float64, len(c.brokers)),
+		goal:      goal,
+		weight:    weight,
+		minOuter:  minOuter,
+		minInner:  minInner,
+		format:    format,
+		tolerance: c.policy.TolerancePercent / 100,
+		load:      make([]float64, len(c.brokers)),
+		share:     make([]float64, len(c.brokers)),
 	}
 }
 
@@ -73,7 +81,8 @@ func (c *cluster) addDimensions() {
 	// would lose all its small partitions for no measurable gain.
 	var bytes, rate float64
 	for _, p := range c.partitions {
-		bytes, rate = bytes+float64(p.Bytes), rate+p.WriteRate
+		bytes = bytes + float64(p.Bytes)
+		rate = rate + p.WriteRate
 	}
 	negligible := 0.01 / float64(len(c.partitions))
 	for _, p := range c.partitions {
@@ -84,7 +93,8 @@ func (c *cluster) addDimensions() {
 			p.rateWeight = math.Round(p.WriteRate)
 		}
 	}
-	minBytes, minRate := float64(c.policy.MinBytes), c.policy.MinWriteRate
+	minBytes := float64(c.policy.MinBytes)
+	minRate := c.policy.MinWriteRate
 	c.bytes = c.newDimension(GoalBytes, bytesWeight, minBytes, minBytes/2, func(n float64) string {
 		return humanize.Bytes(int64(n))
 	})
@@ -173,7 +183,8 @@ func newTopology(c *cluster, weight func(*broker) float64) *topology {
 		for _, b := range rack {
 			weights, sum = append(weights, weight(b)), sum+weight(b)
 		}
-		t.brokerWeights, t.rackWeights = append(t.brokerWeights, weights), append(t.rackWeights, sum)
+		t.brokerWeights = append(t.brokerWeights, weights)
+		t.rackWeights = append(t.rackWeights, sum)
 	}
 	return t
 }
@@ -191,7 +202,8 @@ func (t *topology) divide(d *dimension, partitions []*partition, copies func(*pa
 	}
 	var total, oneCopy, inEveryRack float64
 	for n := 1; n < len(byCopies); n++ {
-		total, oneCopy = total+float64(n)*byCopies[n], oneCopy+byCopies[n]
+		total = total + float64(n)*byCopies[n]
+		oneCopy = oneCopy + byCopies[n]
 		if n >= len(t.racks) {
 			inEveryRack += byCopies[n]
 		}

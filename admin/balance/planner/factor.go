@@ -23,12 +23,19 @@ func ChangeReplicationFactor(s Snapshot, policy Policy, topic string, factor int
 		}
 		return len(p.replicas)
 	})
-	partitions := slices.DeleteFunc(slices.Clone(c.partitions), func(p *partition) bool { return p.Topic != topic || len(p.replicas) == factor })
+	partitions := slices.DeleteFunc(slices.Clone(c.partitions), func(p *partition) bool {
+		return p.Topic != topic || len(p.replicas) == factor
+	})
 	for _, p := range partitions {
 		if replicas, obstacle := c.resize(p, factor); obstacle != "" {
 			c.block(p, -1, GoalReplicationFactor, obstacle)
 		} else {
-			c.assign(p, replicas, GoalReplicationFactor, fmt.Sprintf("replication factor changes from %d to %d", len(p.replicas), factor))
+			c.assign(
+				p,
+				replicas,
+				GoalReplicationFactor,
+				fmt.Sprintf("replication factor changes from %d to %d", len(p.replicas), factor),
+			)
 		}
 	}
 	plan := c.plan(imbalance)
@@ -68,7 +75,8 @@ func (c *cluster) resize(p *partition, factor int) (replicas []replica, obstacle
 		replicas = append(replicas, target)
 	}
 	if after := rackSpread(replicas); after < spread && !c.policy.AllowRackViolation {
-		return nil, fmt.Sprintf("without its cordoned brokers, the partition would span only %d of its %d racks", after, spread)
+		return nil, fmt.Sprintf("without its cordoned brokers, the partition would span only %d of its %d racks",
+			after, spread)
 	}
 	return replicas, ""
 }

@@ -10,10 +10,21 @@ import (
 // healthy partition of 10 GB for each replica list.
 func clusterInRacks(racks []string, replicas ...[]int32) (s Snapshot) {
 	for id, rack := range racks {
-		s.Brokers = append(s.Brokers, Broker{ID: int32(id), Rack: rack, Dirs: []LogDir{{Path: "/a", TotalBytes: 1e12, UsableBytes: 9e11}}})
+		s.Brokers = append(s.Brokers, Broker{
+			ID:   int32(id),
+			Rack: rack,
+			Dirs: []LogDir{{Path: "/a", TotalBytes: 1e12, UsableBytes: 9e11}},
+		})
 	}
 	for i, list := range replicas {
-		s.Partitions = append(s.Partitions, Partition{Topic: "t", Partition: int32(i), Leader: list[0], Replicas: list, ISR: list, Bytes: 10e9})
+		s.Partitions = append(s.Partitions, Partition{
+			Topic:     "t",
+			Partition: int32(i),
+			Leader:    list[0],
+			Replicas:  list,
+			ISR:       list,
+			Bytes:     10e9,
+		})
 	}
 	return s
 }
@@ -34,7 +45,8 @@ func TestReplicationFactorIncreaseSpreadsOverRacksAndBrokers(t *testing.T) {
 
 	s.Brokers[3].Dirs[0].Cordoned, s.Brokers[4].Dirs[0].UsableBytes = true, 0
 	require.ElementsMatch(t, []int32{0, 2, 5}, ChangeReplicationFactor(s, Policy{}, "t", 3).Moves[0].To)
-	require.Equal(t, "replication factor 6 exceeds the number of brokers that accept replicas (5)", ChangeReplicationFactor(s, Policy{}, "t", 6).Blocked[0].Reason)
+	require.Equal(t, "replication factor 6 exceeds the number of brokers that accept replicas (5)",
+		ChangeReplicationFactor(s, Policy{}, "t", 6).Blocked[0].Reason)
 	s.Brokers[5].Dirs[0].Cordoned = true
 	require.Equal(t, 2, ChangeReplicationFactor(s, Policy{}, "t", 3).RackViolations, "rack c accepts no replicas")
 }
@@ -69,7 +81,10 @@ func TestImpossibleDrainIsExplained(t *testing.T) {
 	plan := Balance(s, Policy{Scope: ScopeEvacuate})
 	require.Empty(t, plan.Moves)
 	require.ElementsMatch(t, []Blocked{
-		{"t", 0, 2, GoalEvacuate, "broker 2 is draining, but replication factor 3 exceeds the number of brokers that accept replicas (2)"},
+		{
+			"t", 0, 2, GoalEvacuate,
+			"broker 2 is draining, but replication factor 3 exceeds the number of brokers that accept replicas (2)",
+		},
 		{"t", 1, 2, GoalEvacuate, "broker 2 is draining, but the partition would span only 1 of its 2 racks"},
 	}, plan.Blocked)
 	require.Equal(t, [][]int32{{0, 1}}, targets(Balance(s, Policy{Scope: ScopeEvacuate, AllowRackViolation: true})))

@@ -51,7 +51,9 @@ func printMovement(name string, before, after Snapshot) {
 	var total, moved float64
 	load := make([]float64, len(after.Brokers))
 	for _, p := range after.Partitions {
-		i := slices.IndexFunc(before.Partitions, func(q Partition) bool { return q.Topic == p.Topic && q.Partition == p.Partition })
+		i := slices.IndexFunc(before.Partitions, func(q Partition) bool {
+			return q.Topic == p.Topic && q.Partition == p.Partition
+		})
 		for _, id := range p.Replicas {
 			total, load[id] = total+float64(p.Bytes), load[id]+float64(p.Bytes)
 		}

@@ -8,12 +8,16 @@ import (
 // balanceLeaders reorders replica lists so that the preferred leaders are in the leader racks and
 // evenly distributed, and requests elections for them. It copies no data.
 func (c *cluster) balanceLeaders() {
-	members := slices.DeleteFunc(slices.Clone(c.active), func(b *broker) bool { return !slices.Contains(c.policy.LeaderRacks, b.Rack) })
+	members := slices.DeleteFunc(slices.Clone(c.active), func(b *broker) bool {
+		return !slices.Contains(c.policy.LeaderRacks, b.Rack)
+	})
 	if len(members) == 0 {
 		members = c.active
 	}
 	c.leaderCount = c.newDimension(GoalLeaders, unitWeight, almostOne, almostOne, formatCount("leaders"))
-	c.leaderRate = c.newDimension(GoalLeaders, rateWeight, c.writeRate.minOuter, c.writeRate.minInner, formatRate("of writes to leaders"))
+	c.leaderRate = c.newDimension(
+		GoalLeaders, rateWeight, c.writeRate.minOuter, c.writeRate.minInner, formatRate("of writes to leaders"),
+	)
 	c.leaderRate.minStep = c.writeRate.minStep
 	for _, p := range c.partitions {
 		c.addLeaderLoad(p, 1)
@@ -22,8 +26,11 @@ func (c *cluster) balanceLeaders() {
 		if !p.balanceable || slices.Contains(members, p.replicas[0].broker) {
 			continue
 		}
-		if i := slices.IndexFunc(p.replicas, func(r replica) bool { return slices.Contains(members, r.broker) }); i >= 0 {
-			c.preferLeader(p, p.replicas[i].broker, fmt.Sprintf("broker %d is not in a leader rack", p.replicas[0].broker.ID))
+		i := slices.IndexFunc(p.replicas, func(r replica) bool { return slices.Contains(members, r.broker) })
+		if i >= 0 {
+			c.preferLeader(
+				p, p.replicas[i].broker, fmt.Sprintf("broker %d is not in a leader rack", p.replicas[0].broker.ID),
+			)
 		}
 	}
 	for _, d := range []*dimension{c.leaderCount, c.leaderRate} {
@@ -38,11 +45,19 @@ func (c *cluster) balanceLeaders() {
 	for pass, steps := 0, -1; steps != c.steps && pass < maxPasses; pass++ {
 		steps = c.steps
 		(&search{cluster: c, members: members, leaders: true, dim: c.leaderCount}).run()
-		(&search{cluster: c, members: members, leaders: true, dim: c.leaderRate, guards: []*dimension{c.leaderCount}, swaps: true}).run()
+		(&search{
+			cluster: c,
+			members: members,
+			leaders: true,
+			dim:     c.leaderRate,
+			guards:  []*dimension{c.leaderCount},
+			swaps:   true,
+		}).run()
 	}
 	for _, p := range c.partitions {
 		if p.balanceable && p.reason == "" && p.Leader != p.replicas[0].broker.ID {
-			p.goal, p.reason = GoalLeaders, fmt.Sprintf("broker %d is not the preferred leader", p.Leader)
+			p.goal = GoalLeaders
+			p.reason = fmt.Sprintf("broker %d is not the preferred leader", p.Leader)
 		}
 	}
 }
@@ -60,7 +75,8 @@ func (c *cluster) preferLeader(p *partition, b *broker, reason string) {
 	if p.placed == nil {
 		p.placed = p.replicas
 	}
-	replicas, i := slices.Clone(p.placed), indexOf(p.placed, b)
+	replicas := slices.Clone(p.placed)
+	i := indexOf(p.placed, b)
 	replicas[0], replicas[i] = replicas[i], replicas[0]
 	c.addLeaderLoad(p, -1)
 	c.assign(p, replicas, GoalLeaders, reason)

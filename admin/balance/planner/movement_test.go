@@ -17,7 +17,11 @@ func stripedCluster(brokers, occupied, racks, topics, partitions, factor int, si
 		s.Brokers = append(s.Brokers, Broker{ID: int32(id), Rack: fmt.Sprint(id % racks)})
 	}
 	for n := range topics * partitions {
-		p := Partition{Topic: fmt.Sprint("t", n/partitions), Partition: int32(n % partitions), Bytes: size(n / partitions)}
+		p := Partition{
+			Topic:     fmt.Sprint("t", n/partitions),
+			Partition: int32(n % partitions),
+			Bytes:     size(n / partitions),
+		}
 		for i := range factor {
 			p.Replicas = append(p.Replicas, int32((n+i)%occupied))
 		}
@@ -76,7 +80,8 @@ func TestBytesMovedAreCloseToMinimum(t *testing.T) {
 				s, policy.Resume = s.Apply(moves), plan.Resume
 			}
 			ratio := float64(moved) / float64(minimumBytes(first.Brokers, plan.Brokers))
-			t.Logf("%s, %d moves at a time: %.3f times the minimum, imbalance %.3f", tc.name, min(batch, len(first.Moves)), ratio, plan.ImbalanceBefore)
+			t.Logf("%s, %d moves at a time: %.3f times the minimum, imbalance %.3f",
+				tc.name, min(batch, len(first.Moves)), ratio, plan.ImbalanceBefore)
 			require.LessOrEqual(t, ratio, 1.1, tc.name)
 			require.LessOrEqual(t, plan.ImbalanceBefore, 0.1, tc.name)
 			require.Empty(t, plan.Blocked, tc.name)

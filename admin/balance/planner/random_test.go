@@ -23,7 +23,11 @@ func randomCluster(seed uint64) (Snapshot, Policy) {
 	for id := range brokers {
 		b := Broker{ID: int32(id), Rack: fmt.Sprint(rng.IntN(racks))}
 		for d := range 1 + rng.IntN(5)/3 {
-			b.Dirs = append(b.Dirs, LogDir{Path: fmt.Sprint("/", d), Cordoned: faulty && chance(6), Offline: faulty && d > 0 && chance(10)})
+			b.Dirs = append(b.Dirs, LogDir{
+				Path:     fmt.Sprint("/", d),
+				Cordoned: faulty && chance(6),
+				Offline:  faulty && d > 0 && chance(10),
+			})
 		}
 		b.Dead, b.Draining = faulty && chance(8), faulty && chance(8)
 		b.Fenced = b.Dead || faulty && chance(3)
@@ -33,7 +37,13 @@ func randomCluster(seed uint64) (Snapshot, Policy) {
 	for t := range 1 + rng.IntN(6) {
 		factor, size, rate := 1+rng.IntN(min(occupied, 4)), math.Pow(10, 7+3*rng.Float64()), float64(rng.IntN(3))*2e6
 		for i := range 1 + rng.IntN(16) {
-			p := Partition{Topic: fmt.Sprint("t", t), Partition: int32(i), Leader: -1, Bytes: int64(size * rng.ExpFloat64()), WriteRate: rate * rng.Float64()}
+			p := Partition{
+				Topic:     fmt.Sprint("t", t),
+				Partition: int32(i),
+				Leader:    -1,
+				Bytes:     int64(size * rng.ExpFloat64()),
+				WriteRate: rate * rng.Float64(),
+			}
 			for _, id := range rng.Perm(occupied)[:factor] {
 				b := s.Brokers[id]
 				dir := &b.Dirs[rng.IntN(len(b.Dirs))]
@@ -101,9 +111,11 @@ func checkConstraints(s Snapshot, policy Policy, plan Plan) error {
 			return fmt.Errorf("replication factor changes: %+v", m)
 		case p.Leader < 0 || p.Pinned || policy.Topics != nil && !policy.Topics.MatchString(p.Topic):
 			return fmt.Errorf("immovable partition moves: %+v", m)
-		case m.Bytes > 0 && (policy.Scope == ScopeLeaders || m.Goal > GoalDiskLimit && (p.RecentlyMoved || plan.Waiting != "")):
+		case m.Bytes > 0 &&
+			(policy.Scope == ScopeLeaders || m.Goal > GoalDiskLimit && (p.RecentlyMoved || plan.Waiting != "")):
 			return fmt.Errorf("needless copy: %+v", m)
-		case intactRacks(brokers, p, m.To) < intactRacks(brokers, p, m.From) && (!policy.AllowRackViolation || m.Goal != GoalEvacuate):
+		case intactRacks(brokers, p, m.To) < intactRacks(brokers, p, m.From) &&
+			(!policy.AllowRackViolation || m.Goal != GoalEvacuate):
 			return fmt.Errorf("rack spread is reduced: %+v", m)
 		}
 		for _, id := range m.To {
@@ -117,7 +129,9 @@ func checkConstraints(s Snapshot, policy Policy, plan Plan) error {
 			}
 			dir := &b.Dirs[max(0, slices.IndexFunc(b.Dirs, func(d LogDir) bool { return d.Path == m.Dirs[id] }))]
 			incoming[dir] += p.Bytes
-			if b.Fenced || dir.Cordoned || dir.Offline || float64(dir.TotalBytes-dir.UsableBytes+incoming[dir]) > 0.8*float64(dir.TotalBytes)+1 {
+			if b.Fenced || dir.Cordoned ||
+				dir.Offline ||
+				float64(dir.TotalBytes-dir.UsableBytes+incoming[dir]) > 0.8*float64(dir.TotalBytes)+1 {
 				return fmt.Errorf("broker %d cannot accept the replica: %+v", id, m)
 			}
 		}
@@ -139,7 +153,9 @@ func intactRacks(brokers map[int32]Broker, p Partition, replicas []int32) int {
 func checkEvacuated(after Snapshot, plan Plan) error {
 	for _, p := range after.Partitions {
 		for _, id := range p.Replicas {
-			stays := slices.ContainsFunc(after.Brokers, func(b Broker) bool { return b.ID == id && !b.Dead && !b.Draining })
+			stays := slices.ContainsFunc(after.Brokers, func(b Broker) bool {
+				return b.ID == id && !b.Dead && !b.Draining
+			})
 			if !stays && !p.Pinned && !slices.ContainsFunc(plan.Blocked, func(b Blocked) bool {
 				return b.Topic == p.Topic && b.Partition == p.Partition && b.Broker == id
 			}) {
@@ -209,7 +225,9 @@ func TestReplanningAfterEachMoveConverges(t *testing.T) {
 				moves = moves[:1]
 			}
 			s, policy.Resume = s.Apply(moves), plan.Resume
-			i := slices.IndexFunc(s.Partitions, func(p Partition) bool { return p.Topic == moves[0].Topic && p.Partition == moves[0].Partition })
+			i := slices.IndexFunc(s.Partitions, func(p Partition) bool {
+				return p.Topic == moves[0].Topic && p.Partition == moves[0].Partition
+			})
 			s.Partitions[i].RecentlyMoved = s.Partitions[i].RecentlyMoved || moves[0].Bytes > 0
 		}
 	}

@@ -59,7 +59,13 @@ func (p *partition) evacuationReason(b *broker) string {
 }
 
 func (c *cluster) block(p *partition, brokerID int32, goal Goal, reason string) {
-	c.blocked = append(c.blocked, Blocked{Topic: p.Topic, Partition: p.Partition.Partition, Broker: brokerID, Goal: goal, Reason: reason})
+	c.blocked = append(c.blocked, Blocked{
+		Topic:     p.Topic,
+		Partition: p.Partition.Partition,
+		Broker:    brokerID,
+		Goal:      goal,
+		Reason:    reason,
+	})
 }
 
 // evacuate replaces as many of p's displaced replicas as possible and reports the others.
@@ -68,7 +74,8 @@ func (c *cluster) evacuate(p *partition) {
 	var reasons []string
 	for _, r := range p.replicas {
 		if reason := p.evacuationReason(r.broker); reason != "" {
-			leaving, reasons = append(leaving, r.broker), append(reasons, fmt.Sprintf("broker %d %s", r.broker.ID, reason))
+			leaving = append(leaving, r.broker)
+			reasons = append(reasons, fmt.Sprintf("broker %d %s", r.broker.ID, reason))
 		}
 	}
 	var obstacle string
@@ -101,7 +108,9 @@ const noLeader = "the partition has no leader to copy from"
 // rackLoss describes the loss if replicas span fewer racks than p's intact replicas, or returns "".
 func (c *cluster) rackLoss(p *partition, replicas []replica) string {
 	intact := func(replicas []replica) int {
-		return rackSpread(slices.DeleteFunc(slices.Clone(replicas), func(r replica) bool { return r.broker.isLost() || p.isOffline(r.broker) }))
+		return rackSpread(slices.DeleteFunc(slices.Clone(replicas), func(r replica) bool {
+			return r.broker.isLost() || p.isOffline(r.broker)
+		}))
 	}
 	if before, after := min(intact(p.replicas), len(replicas)), intact(replicas); after < before {
 		return fmt.Sprintf("the partition would span only %d of its %d racks", after, before)
@@ -153,7 +162,9 @@ func (c *cluster) chooseTarget(p *partition, kept []replica) (best replica, foun
 			continue
 		}
 		if r, ok := c.placeOn(p, b); ok {
-			best, bestKey, found = r, key, true
+			best = r
+			bestKey = key
+			found = true
 		}
 	}
 	return best, found
@@ -167,9 +178,11 @@ func (c *cluster) explainNoTarget(p *partition, factor int) string {
 		}
 	}
 	if usable < factor {
-		return fmt.Sprintf("replication factor %d exceeds the number of brokers that accept replicas (%d)", factor, usable)
+		return fmt.Sprintf("replication factor %d exceeds the number of brokers that accept replicas (%d)",
+			factor, usable)
 	}
-	return fmt.Sprintf("no other broker has room for %s below the disk limit of %g%%", humanize.Bytes(p.Bytes), c.policy.MaxDiskPercent)
+	return fmt.Sprintf("no other broker has room for %s below the disk limit of %g%%",
+		humanize.Bytes(p.Bytes), c.policy.MaxDiskPercent)
 }
 
 // increaseRackSpread moves one replica from a shared rack to an unused rack, and reports whether it
@@ -187,13 +200,19 @@ func (c *cluster) increaseRackSpread(p *partition) bool {
 		return false
 	}
 	source := c.chooseRemoval(p, shared).broker
-	reason := fmt.Sprintf("rack %q has %d replicas and rack %q has none", source.Rack, countInRack(p.replicas, source.rack), c.active[unused].Rack)
+	reason := fmt.Sprintf("rack %q has %d replicas and rack %q has none",
+		source.Rack, countInRack(p.replicas, source.rack), c.active[unused].Rack)
 	replicas, obstacle := c.replace(p, p.replicas, []*broker{source})
 	if obstacle == "" && rackSpread(replicas) > spread && c.rackLoss(p, replicas) == "" {
 		c.assign(p, replicas, GoalRackSpread, reason)
 		return true
 	}
-	c.block(p, source.ID, GoalRackSpread, reason+", but "+cmp.Or(obstacle, "the disk limit or a cordoned broker prevents the move"))
+	c.block(
+		p,
+		source.ID,
+		GoalRackSpread,
+		reason+", but "+cmp.Or(obstacle, "the disk limit or a cordoned broker prevents the move"),
+	)
 	return false
 }
 
@@ -202,7 +221,8 @@ func (c *cluster) chooseRemoval(p *partition, candidates []replica) replica {
 	key := func(r replica) []float64 {
 		return []float64{
 			boolWeight(!p.willBeInSync(r.broker)), // Its broker may have failed.
-			boolWeight(r.broker.Fenced),           // A broker that has crashed stays in the ISR until its session expires.
+			// A broker that has crashed stays in the ISR until its session expires.
+			boolWeight(r.broker.Fenced),
 			float64(countInRack(candidates, r.broker.rack)),
 			boolWeight(r.broker.cordoned),
 			boolWeight(r.broker != p.replicas[0].broker),
@@ -222,27 +242,36 @@ func boolWeight(b bool) float64 {
 // relieveDir moves replicas out of a directory that is above the disk limit. It frees a margin of
 // half the tolerance, so that the next write does not cause another move.
 func (c *cluster) relieveDir(b *broker, d *logDir) {
-	reason := fmt.Sprintf("log directory %s of broker %d is above the disk limit of %g%%", d.Path, b.ID, c.policy.MaxDiskPercent)
+	reason := fmt.Sprintf("log directory %s of broker %d is above the disk limit of %g%%",
+		d.Path, b.ID, c.policy.MaxDiskPercent)
 	goal := int64(float64(d.limit) * (1 - min(c.policy.TolerancePercent, 20)/200))
 	candidates := slices.DeleteFunc(slices.Clone(b.partitions), func(p *partition) bool {
 		return !p.isMovable() || p.Bytes == 0 || p.replicas[indexOf(p.replicas, b)].dir != d
 	})
-	slices.SortFunc(candidates, func(x, y *partition) int { return cmp.Or(cmp.Compare(x.Bytes, y.Bytes), x.index-y.index) })
+	slices.SortFunc(candidates, func(x, y *partition) int {
+		return cmp.Or(cmp.Compare(x.Bytes, y.Bytes), x.index-y.index)
+	})
 	for d.used > goal && len(candidates) > 0 {
 		// Take the smallest replica that suffices, or else the largest.
-		i, _ := slices.BinarySearchFunc(candidates, d.used-goal, func(p *partition, excess int64) int { return cmp.Compare(p.Bytes, excess) })
+		i, _ := slices.BinarySearchFunc(candidates, d.used-goal, func(p *partition, excess int64) int {
+			return cmp.Compare(p.Bytes, excess)
+		})
 		i = min(i, len(candidates)-1)
 		p := candidates[i]
 		candidates = slices.Delete(candidates, i, i+1)
 		if other := c.chooseDir(p, b); other != nil && other != d && p.willBeInSync(b) {
 			c.assign(p, withReplica(p.replicas, indexOf(p.replicas, b), replica{b, other}), GoalDiskLimit, reason)
-		} else if replicas, obstacle := c.replace(p, p.replicas, []*broker{b}); obstacle == "" && c.rackLoss(p, replicas) == "" {
+		} else if replicas, obstacle := c.replace(p, p.replicas, []*broker{b}); obstacle == "" &&
+			c.rackLoss(p, replicas) == "" {
 			c.assign(p, replicas, GoalDiskLimit, reason)
 		}
 	}
 	if d.used > d.limit {
 		c.blocked = append(c.blocked, Blocked{
-			Partition: -1, Broker: b.ID, Goal: GoalDiskLimit, Reason: reason + ", but no more of its replicas can move; add disks or brokers",
+			Partition: -1,
+			Broker:    b.ID,
+			Goal:      GoalDiskLimit,
+			Reason:    reason + ", but no more of its replicas can move; add disks or brokers",
 		})
 	}
 }

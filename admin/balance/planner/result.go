@@ -24,12 +24,18 @@ func (c *cluster) plan(imbalanceBefore float64) Plan {
 		first := p.replicas[0].broker
 		p.elect = first.ID != p.Leader && !first.Fenced && p.willBeInSync(first)
 		m := p.move()
-		plan.Moves, plan.Bytes = append(plan.Moves, m), plan.Bytes+m.Bytes
+		plan.Moves = append(plan.Moves, m)
+		plan.Bytes = plan.Bytes + m.Bytes
 	}
 	plan.Partial = c.partial && len(plan.Moves) > 0
 	for _, b := range c.brokers {
 		plan.Brokers = append(plan.Brokers, BrokerLoad{
-			ID: b.ID, Rack: b.Rack, State: b.state(), CapacityBytes: b.capacity, Before: b.before, After: b.load((*partition).finalLeader),
+			ID:            b.ID,
+			Rack:          b.Rack,
+			State:         b.state(),
+			CapacityBytes: b.capacity,
+			Before:        b.before,
+			After:         b.load((*partition).finalLeader),
 		})
 	}
 	return plan
@@ -66,7 +72,9 @@ func (c *cluster) applyMove(m Move) {
 	p := c.partitions[i]
 	var replicas []replica
 	for _, id := range m.To {
-		j, found := slices.BinarySearchFunc(c.brokers, id, func(b *broker, id int32) int { return cmp.Compare(b.ID, id) })
+		j, found := slices.BinarySearchFunc(c.brokers, id, func(b *broker, id int32) int {
+			return cmp.Compare(b.ID, id)
+		})
 		if !found {
 			return
 		}
@@ -103,7 +111,8 @@ func (b *broker) state() string {
 func (b *broker) load(leader func(*partition) int32) Load {
 	load := Load{Replicas: len(b.partitions)}
 	for _, p := range b.partitions {
-		load.Bytes, load.WriteRate = load.Bytes+p.Bytes, load.WriteRate+p.WriteRate
+		load.Bytes = load.Bytes + p.Bytes
+		load.WriteRate = load.WriteRate + p.WriteRate
 		if leader(p) == b.ID {
 			load.Leaders++
 		}

@@ -48,7 +48,15 @@ func (c *cluster) balanceReplicas() {
 	(&search{cluster: c, members: c.active, dim: c.count, guards: earlier[:1]}).run()
 	for _, t := range c.topics {
 		if t.count != nil && t.partitions[0].selected {
-			(&search{cluster: c, members: c.active, dim: t.count, guards: earlier, guardTopics: true, topic: t, swaps: true}).run()
+			(&search{
+				cluster:     c,
+				members:     c.active,
+				dim:         t.count,
+				guards:      earlier,
+				guardTopics: true,
+				topic:       t,
+				swaps:       true,
+			}).run()
 		}
 	}
 	(&search{cluster: c, members: c.active, dim: c.writeRate, guards: earlier, guardTopics: true, swaps: true}).run()
@@ -73,7 +81,9 @@ func (s *search) run() {
 // one, and reports whether it did.
 func (s *search) stepWidestPair(order []*broker, exhausted []bool) bool {
 	d := s.dim
-	slices.SortFunc(order, func(a, b *broker) int { return cmp.Or(cmp.Compare(d.deviation(b), d.deviation(a)), a.index-b.index) })
+	slices.SortFunc(order, func(a, b *broker) int {
+		return cmp.Or(cmp.Compare(d.deviation(b), d.deviation(a)), a.index-b.index)
+	})
 	for i, from := range order {
 		overloaded := d.deviation(from) > 0 && d.cost(from, 0) > 0
 		for _, to := range slices.Backward(order[i+1:]) {
@@ -106,7 +116,10 @@ func (s *search) weight(p *partition) float64 {
 
 // improves reports whether transferring weight is worthwhile.
 func (s *search) improves(from, to *broker, weight float64) bool {
-	return weight > 0 && weight >= min(s.dim.minStep, s.dim.inner(to)/2) && weight <= maxGapFraction*s.gap(from, to) && s.dim.costChange(from, to, weight) < 0
+	return weight > 0 &&
+		weight >= min(s.dim.minStep, s.dim.inner(to)/2) &&
+		weight <= maxGapFraction*s.gap(from, to) &&
+		s.dim.costChange(from, to, weight) < 0
 }
 
 // canTransfer reports whether the constraints allow the transfer.
@@ -142,7 +155,8 @@ func (s *search) keepsEarlierGoals(from, to *broker, p, partner *partition) bool
 	if !s.guardTopics || partner != nil && partner.topic == p.topic {
 		return true
 	}
-	return p.topic.count.costChange(from, to, 1) <= 0 && (partner == nil || partner.topic.count.costChange(to, from, 1) <= 0)
+	return p.topic.count.costChange(from, to, 1) <= 0 &&
+		(partner == nil || partner.topic.count.costChange(to, from, 1) <= 0)
 }
 
 // candidates returns a list that includes all of from's partitions that have weight.
@@ -245,7 +259,12 @@ func (s *search) swapBest(from, to *broker) bool {
 			if !s.improves(from, to, net) || !s.canTransfer(q, to, from) || !s.keepsEarlierGoals(from, to, p, q) {
 				return rank{}, false
 			}
-			return rank{extraCopies(q, to, from), q.topic.count.costChange(to, from, 1), math.Abs(net - s.gap(from, to)/2), float64(q.Bytes)}, true
+			return rank{
+				extraCopies(q, to, from),
+				q.topic.count.costChange(to, from, 1),
+				math.Abs(net - s.gap(from, to)/2),
+				float64(q.Bytes),
+			}, true
 		})
 		if partner != nil {
 			reason := s.reason(from, to)

@@ -34,8 +34,12 @@ func (s Snapshot) Apply(moves []Move) Snapshot {
 	}
 	for _, p := range c.partitions {
 		partition := p.Partition
-		partition.Replicas, partition.Adding, partition.Removing = brokerIDs(p.replicas), nil, nil
-		partition.Leader, partition.ISR, partition.Dirs = p.finalLeader(), nil, nil
+		partition.Replicas = brokerIDs(p.replicas)
+		partition.Adding = nil
+		partition.Removing = nil
+		partition.Leader = p.finalLeader()
+		partition.ISR = nil
+		partition.Dirs = nil
 		partition.Offline = subtract(p.Offline, subtract(p.Offline, partition.Replicas))
 		for _, r := range p.replicas {
 			partition.Dirs = append(partition.Dirs, r.dir.path())

@@ -89,7 +89,12 @@ func (r *Resolver) Fetch(ctx context.Context, servers []string) (id string, err 
 	defer r.Progress.SetPhase(r.Progress.Phase()) // Restore the current phase on return.
 	r.Progress.SetPhase(nodehealth.PhaseWaitingForMetadata)
 	for attempt := 0; ; attempt++ {
-		client := protocol.Client{ID: strconv.Itoa(int(o.NodeID)), NegotiateVersions: true, Address: servers[attempt%len(servers)], Dial: o.DialController}
+		client := protocol.Client{
+			ID:                strconv.Itoa(int(o.NodeID)),
+			NegotiateVersions: true,
+			Address:           servers[attempt%len(servers)],
+			Dial:              o.DialController,
+		}
 		if len(servers) > 1 {
 			client.Timeout = max(fetchClusterIDAttemptTimeout, config.Get(o.Config, config.QuorumRequestTimeoutMs))
 		}
@@ -107,7 +112,8 @@ func (r *Resolver) Fetch(ctx context.Context, servers []string) (id string, err 
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-ctx.Done():
-			return "", fmt.Errorf("failed to fetch cluster ID from controllers %v: %w", servers, errors.Join(ctx.Err(), err))
+			return "", fmt.Errorf("failed to fetch cluster ID from controllers %v: %w",
+				servers, errors.Join(ctx.Err(), err))
 		}
 	}
 }

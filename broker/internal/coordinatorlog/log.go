@@ -54,7 +54,12 @@ func (l *coordinatorLog) CheckWritable() error {
 // Append appends with acks=1: the ISR size was checked beforehand, and the coordinator itself waits
 // for the high watermark.
 func (l *coordinatorLog) Append(batch []byte) (int64, error) {
-	result, err := l.p.Append(replication.AppendRequest{Batch: batch, Acks: 1, Internal: true, LeaderEpoch: &l.leaderEpoch})
+	result, err := l.p.Append(replication.AppendRequest{
+		Batch:       batch,
+		Acks:        1,
+		Internal:    true,
+		LeaderEpoch: &l.leaderEpoch,
+	})
 	return result.FirstOffset, err
 }
 

@@ -106,7 +106,8 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	for _, f := range v.IgnoredDynamic() {
 		m.opts.Logger.Error("ignoring stored dynamic config; correct or delete it", "name", f.Name, "reason", f.Reason)
 	}
-	if static, n := config.Get(m.opts.Config, config.MinInsyncReplicas), config.Get(v, config.MinInsyncReplicas); n < static &&
+	static, n := config.Get(m.opts.Config, config.MinInsyncReplicas), config.Get(v, config.MinInsyncReplicas)
+	if n < static &&
 		n != config.Get(previous, config.MinInsyncReplicas) {
 		m.opts.Logger.Warn("a dynamic min.insync.replicas overrides this node's higher static value; a new cluster takes it from the controller",
 			"static", static, "dynamic", n)
@@ -142,11 +143,14 @@ func (m *Manager) Validate(next *config.Values, touched []string, image *metadat
 		}
 	}
 	if slices.Contains(touched, config.MaxConnectionsPerIPOverrides.Name()) {
-		if err := network.CheckIPLimitOverrides(context.Background(), m.currentConfig.Load(), next, nodeHosts(next, image)); err != nil {
+		if err := network.CheckIPLimitOverrides(
+			context.Background(), m.currentConfig.Load(), next, nodeHosts(next, image),
+		); err != nil {
 			return err
 		}
 	}
-	if !slices.ContainsFunc(touched, config.IsListenerSetting) && !config.ListenerSettingsDiffer(m.currentConfig.Load(), next) {
+	if !slices.ContainsFunc(touched, config.IsListenerSetting) &&
+		!config.ListenerSettingsDiffer(m.currentConfig.Load(), next) {
 		return nil
 	}
 	// Each probe has its own timeout.
@@ -205,7 +209,10 @@ func checkCordonedDirs(v *config.Values) error {
 		return path
 	}
 	for _, cordoned := range config.Get(v, config.CordonedLogDirs) {
-		if cordoned != "*" && !slices.ContainsFunc(config.Get(v, config.LogDirs), func(dir string) bool { return absolute(dir) == absolute(cordoned) }) {
+		if cordoned != "*" &&
+			!slices.ContainsFunc(config.Get(v, config.LogDirs), func(dir string) bool {
+				return absolute(dir) == absolute(cordoned)
+			}) {
 			return fmt.Errorf("cordoned.log.dirs: %s is not in log.dirs", cordoned)
 		}
 	}

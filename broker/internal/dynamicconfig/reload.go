@@ -123,10 +123,12 @@ func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err er
 func (r *Reloader) logChange(previous *config.Values, change config.StaticChange) {
 	log := r.manager.opts.Logger
 	for _, c := range previous.DataLossChanges(change.Next) {
-		log.Warn("config providers changed a topic default in a way that can delete records", "name", c.TopicConfig, "from", c.From, "to", c.To)
+		log.Warn("config providers changed a topic default in a way that can delete records",
+			"name", c.TopicConfig, "from", c.From, "to", c.To)
 	}
 	if names := change.Next.OverriddenByDynamic(change.Changed); len(names) > 0 {
-		log.Warn("dynamic configs override values that config providers changed; remove them with `minikafka config unset` to use the new values", "names", names)
+		log.Warn("dynamic configs override values that config providers changed; remove them with `minikafka config unset` to use the new values",
+			"names", names)
 	}
 	log.Info("applied changed values from config providers", "names", change.Changed)
 }
@@ -146,7 +148,9 @@ func (r *Reloader) swapConfig(current, next *config.Values) bool {
 
 // recordResult logs the result of a reload and then publishes it to metrics and health.
 func (r *Reloader) recordResult(restartRequired []string, err error) {
-	log, now, status := r.manager.opts.Logger, r.clock.Now(), *r.status.Load()
+	log := r.manager.opts.Logger
+	now := r.clock.Now()
+	status := *r.status.Load()
 	defer r.status.Store(&status)
 	if err != nil {
 		status.Errors++
@@ -158,15 +162,20 @@ func (r *Reloader) recordResult(restartRequired []string, err error) {
 			return
 		}
 		r.lastErrorLog, r.lastError = now, text
-		log.Error("failed to reload config providers; keeping the last good configuration", "error", err, "failures", r.failures)
+		log.Error("failed to reload config providers; keeping the last good configuration",
+			"error", err, "failures", r.failures)
 		return
 	}
 	if r.failures > 0 {
 		log.Info("config providers recovered", "failures", r.failures)
 	}
 	if len(restartRequired) > 0 && !slices.Equal(restartRequired, r.restartRequired) {
-		log.Warn("config providers changed configs that cannot be updated at run time; restart the node to apply them", "names", restartRequired)
+		log.Warn("config providers changed configs that cannot be updated at run time; restart the node to apply them",
+			"names", restartRequired)
 	}
-	r.failures, r.restartRequired = 0, restartRequired
-	status.LastSuccess, status.FailingSince, status.RestartRequired = now, time.Time{}, len(restartRequired)
+	r.failures = 0
+	r.restartRequired = restartRequired
+	status.LastSuccess = now
+	status.FailingSince = time.Time{}
+	status.RestartRequired = len(restartRequired)
 }

@@ -61,10 +61,17 @@ func (l *Log) Apply(image *metadata.Image, delta *metadata.Delta) {
 		l.record(slog.LevelInfo, "feature levels changed", "", 1)
 	}
 	for _, t := range sortedByName(delta.DeletedTopics) {
-		l.events.Log(slog.LevelInfo, "topic deleted", t.Name, "topic", t.Name, "topicId", t.ID.String(), "partitions", len(t.Partitions))
+		l.events.Log(
+			slog.LevelInfo, "topic deleted", t.Name, "topic", t.Name, "topicId", t.ID.String(), "partitions",
+			len(t.Partitions),
+		)
 		l.record(slog.LevelInfo, "topic deleted", "", 1, t.Name)
 	}
-	changes := partitionChanges{previous: previous, image: image, ungrouped: l.log.Enabled(context.Background(), slog.LevelDebug)}
+	changes := partitionChanges{
+		previous:  previous,
+		image:     image,
+		ungrouped: l.log.Enabled(context.Background(), slog.LevelDebug),
+	}
 	for _, t := range sortedByName(delta.Topics) {
 		old := previous.TopicByID(t.ID)
 		l.logTopic(old, t)
@@ -83,7 +90,14 @@ func (l *Log) record(level slog.Level, message, detail string, count int, subjec
 	if l.timeline == nil {
 		return
 	}
-	e := history.Event{Time: time.UnixMilli(l.previous.Timestamp), Level: "info", Message: message, Subjects: subjects, Count: count, Detail: detail}
+	e := history.Event{
+		Time:     time.UnixMilli(l.previous.Timestamp),
+		Level:    "info",
+		Message:  message,
+		Subjects: subjects,
+		Count:    count,
+		Detail:   detail,
+	}
 	if level >= slog.LevelWarn {
 		e.Level = "warning"
 	}
@@ -142,8 +156,14 @@ func (l *Log) logTopic(old, t *metadata.Topic) {
 			"partitions", len(t.Partitions), "replicationFactor", len(t.Partitions[0].Replicas))
 		l.record(slog.LevelInfo, "topic created", "", 1, t.Name)
 	case old != nil && len(old.Partitions) != len(t.Partitions):
-		l.events.Log(slog.LevelInfo, "partition count changed", t.Name, "topic", t.Name, "from", len(old.Partitions), "to", len(t.Partitions))
-		l.record(slog.LevelInfo, "partition count changed", fmt.Sprintf("%d → %d", len(old.Partitions), len(t.Partitions)), 1, t.Name)
+		l.events.Log(
+			slog.LevelInfo, "partition count changed", t.Name, "topic", t.Name, "from", len(old.Partitions), "to",
+			len(t.Partitions),
+		)
+		l.record(
+			slog.LevelInfo, "partition count changed", fmt.Sprintf("%d → %d", len(old.Partitions), len(t.Partitions)),
+			1, t.Name,
+		)
 	}
 }
 
@@ -152,14 +172,16 @@ func (l *Log) logConfigs(r metadata.Resource, previous, image *metadata.Image) {
 	if r.Type == metadata.ResourceTopic && image.TopicByName(r.Name) == nil {
 		return // The configs were deleted with their topic.
 	}
-	old, current := previous.Configs(r), image.Configs(r)
+	old := previous.Configs(r)
+	current := image.Configs(r)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(current))
 	slices.Sort(names)
 	var changes, changed []string
 	for _, name := range slices.Compact(names) {
 		from, wasSet := old[name]
 		if to, isSet := current[name]; wasSet != isSet || from != to {
-			changes = append(changes, name+": "+formatConfig(r, name, from, wasSet)+" -> "+formatConfig(r, name, to, isSet))
+			changes = append(changes,
+				name+": "+formatConfig(r, name, from, wasSet)+" -> "+formatConfig(r, name, to, isSet))
 			changed = append(changed, name)
 		}
 	}
@@ -180,7 +202,9 @@ func formatConfig(r metadata.Resource, name, value string, isSet bool) string {
 	case !isSet:
 		return "(unset)"
 	case r.Type == metadata.ResourceBroker && config.MayBeSecret(name),
-		r.Type == metadata.ResourceTopic && config.Lookup(config.TopicScope, name) == nil && !config.IsMirrorConfig(config.TopicScope, name):
+		r.Type == metadata.ResourceTopic &&
+			config.Lookup(config.TopicScope, name) == nil &&
+			!config.IsMirrorConfig(config.TopicScope, name):
 		return "[hidden]"
 	case len(value) > maxConfigValueBytes:
 		return value[:maxConfigValueBytes] + "..."

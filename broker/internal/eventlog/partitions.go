@@ -41,11 +41,14 @@ type partitionChanges struct {
 
 func (c *partitionChanges) compare(old, t *metadata.Topic) {
 	for i := range min(len(old.Partitions), len(t.Partitions)) {
-		before, after := &old.Partitions[i], &t.Partitions[i]
+		before := &old.Partitions[i]
+		after := &t.Partitions[i]
 		if before.PartitionEpoch == after.PartitionEpoch {
 			continue
 		}
-		for _, event := range [...]partitionEvent{reassignmentEvent(before, after), c.leaderEvent(before, after), isrEvent(before, after)} {
+		for _, event := range [...]partitionEvent{
+			reassignmentEvent(before, after), c.leaderEvent(before, after), isrEvent(before, after),
+		} {
 			if event.message != "" {
 				c.add(event, t, i)
 			}
@@ -60,7 +63,8 @@ func (c *partitionChanges) add(event partitionEvent, t *metadata.Topic, partitio
 			c.byEvent = map[partitionEvent]*partitionGroup{}
 		}
 		g = &partitionGroup{partitionEvent: event, topic: t.Name, partition: partition, state: &t.Partitions[partition]}
-		c.byEvent[event], c.groups = g, append(c.groups, g)
+		c.byEvent[event] = g
+		c.groups = append(c.groups, g)
 	}
 	if g.count++; g.count <= loggers.MaxExamples {
 		g.examples = append(g.examples, t.Name+"-"+strconv.Itoa(partition))
@@ -82,9 +86,12 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 	event := partitionEvent{level: slog.LevelInfo, message: "partition leader changed"}
 	switch {
 	// A sole replica is also marked as recovering after a crash, but no other copy is discarded.
-	case after.LeaderRecoveryState == fsm.LeaderRecovering && after.Leader != metadata.NoLeader && len(after.Replicas) > 1 &&
+	case after.LeaderRecoveryState == fsm.LeaderRecovering &&
+		after.Leader != metadata.NoLeader &&
+		len(after.Replicas) > 1 &&
 		(before.LeaderRecoveryState != fsm.LeaderRecovering || before.Leader != after.Leader):
-		event.level, event.message = slog.LevelWarn, "unclean leader election; acknowledged records that the new leader lacks are lost"
+		event.level = slog.LevelWarn
+		event.message = "unclean leader election; acknowledged records that the new leader lacks are lost"
 	case before.Leader == after.Leader:
 		return partitionEvent{}
 	case after.Leader == metadata.NoLeader:
@@ -93,7 +100,8 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 			event.level = slog.LevelWarn
 		}
 	}
-	event.from, event.to = formatLeader(before.Leader), formatLeader(after.Leader)
+	event.from = formatLeader(before.Leader)
+	event.to = formatLeader(after.Leader)
 	return event
 }
 
@@ -117,20 +125,29 @@ func isrEvent(before, after *metadata.Partition) partitionEvent {
 	case !shrank:
 		message = "ISR expanded"
 	}
-	return partitionEvent{slog.LevelInfo, message, formatReplicas(slices.Sorted(slices.Values(before.ISR))), formatReplicas(slices.Sorted(slices.Values(after.ISR)))}
+	return partitionEvent{
+		slog.LevelInfo,
+		message,
+		formatReplicas(slices.Sorted(slices.Values(before.ISR))),
+		formatReplicas(slices.Sorted(slices.Values(after.ISR))),
+	}
 }
 
 func reassignmentEvent(before, after *metadata.Partition) partitionEvent {
-	if slices.Equal(before.Replicas, after.Replicas) && slices.Equal(before.Adding, after.Adding) && slices.Equal(before.Removing, after.Removing) {
+	if slices.Equal(before.Replicas, after.Replicas) &&
+		slices.Equal(before.Adding, after.Adding) &&
+		slices.Equal(before.Removing, after.Removing) {
 		return partitionEvent{}
 	}
-	from, to := without(before.Replicas, before.Adding), without(after.Replicas, after.Removing)
+	from := without(before.Replicas, before.Adding)
+	to := without(after.Replicas, after.Removing)
 	message := "reassignment completed"
 	switch {
 	case len(after.Adding)+len(after.Removing) > 0:
 		message = "reassignment started"
 	case len(before.Adding)+len(before.Removing) > 0 && slices.Equal(from, to):
-		message, from = "reassignment canceled", before.Replicas
+		message = "reassignment canceled"
+		from = before.Replicas
 	}
 	return partitionEvent{slog.LevelInfo, message, formatReplicas(from), formatReplicas(to)}
 }

@@ -23,11 +23,14 @@ type accessPolicy struct {
 
 func newAccessPolicy(v *config.Values, secured func() bool) (*accessPolicy, error) {
 	p := &accessPolicy{
-		secured: secured, remoteConsole: config.Get(v, config.HTTPRemoteConsoleEnable),
-		anonymousMetrics: config.Get(v, config.HTTPMetricsAnonymousEnable), metricsToken: string(config.Get(v, config.HTTPMetricsToken)),
+		secured:          secured,
+		remoteConsole:    config.Get(v, config.HTTPRemoteConsoleEnable),
+		anonymousMetrics: config.Get(v, config.HTTPMetricsAnonymousEnable),
+		metricsToken:     string(config.Get(v, config.HTTPMetricsToken)),
 	}
 	if v.IsSet(config.HTTPMetricsToken.Name()) && (p.metricsToken == "" || p.anonymousMetrics) {
-		return nil, fmt.Errorf("%s must not be empty or combined with %s=true", config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name())
+		return nil, fmt.Errorf("%s must not be empty or combined with %s=true",
+			config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name())
 	}
 	for _, text := range config.Get(v, config.HTTPTrustedProxies) {
 		prefix, err := netip.ParsePrefix(text)
@@ -55,15 +58,18 @@ func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
 		switch unrestricted := !p.secured() || IsLocalRequest(r); {
 		case pattern == "GET /metrics" && !p.mayReadMetrics(r):
 			w.Header().Set("WWW-Authenticate", `Bearer realm="metrics"`)
-			http.Error(w, fmt.Sprintf("metrics require authentication: set %s and send it as a bearer token, or set %s=true",
-				config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name()), http.StatusUnauthorized)
+			http.Error(w,
+				fmt.Sprintf("metrics require authentication: set %s and send it as a bearer token, or set %s=true",
+					config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name()), http.StatusUnauthorized)
 		case unrestricted, pattern == "GET /metrics", pattern == "GET /livez", pattern == "/" && p.remoteConsole:
 			mux.ServeHTTP(w, r)
 		case pattern == "GET /readyz", pattern == "GET /startupz", pattern == "GET /restartz":
 			p.serveProbe(w, r, mux)
 		case pattern == "/":
-			WriteJSON(w, http.StatusForbidden, map[string]string{"error": "remote console access is disabled because the broker is secured; set " +
-				config.HTTPRemoteConsoleEnable.Name() + "=true and use HTTPS, or connect from the broker host via localhost"})
+			WriteJSON(w, http.StatusForbidden,
+				map[string]string{"error": "remote console access is disabled because the broker is secured; set " +
+					config.HTTPRemoteConsoleEnable.Name() +
+					"=true and use HTTPS, or connect from the broker host via localhost"})
 		default:
 			http.Error(w, "this endpoint of a secured broker is only available from localhost", http.StatusForbidden)
 		}
@@ -78,7 +84,8 @@ func (p *accessPolicy) mayReadMetrics(r *http.Request) bool {
 	if scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 		token = bearer
 	}
-	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(p.metricsToken))
+	got := sha256.Sum256([]byte(token))
+	want := sha256.Sum256([]byte(p.metricsToken))
 	return subtle.ConstantTimeCompare(got[:], want[:]) == 1
 }
 
@@ -140,10 +147,14 @@ func (p *accessPolicy) resolveClient(r *http.Request) (*http.Request, error) {
 }
 
 func (p *accessPolicy) isTrustedProxy(ip netip.Addr) bool {
-	return slices.ContainsFunc(p.proxies, func(prefix netip.Prefix) bool { return prefix.Contains(ip.Unmap().WithZone("")) })
+	return slices.ContainsFunc(p.proxies, func(prefix netip.Prefix) bool {
+		return prefix.Contains(ip.Unmap().WithZone(""))
+	})
 }
 
 // headerList returns the comma-separated elements of all headers with the given name.
 func headerList(r *http.Request, name string) []string {
-	return strings.FieldsFunc(strings.Join(r.Header.Values(name), ","), func(c rune) bool { return c == ',' || c == ' ' })
+	return strings.FieldsFunc(strings.Join(r.Header.Values(name), ","), func(c rune) bool {
+		return c == ',' || c == ' '
+	})
 }

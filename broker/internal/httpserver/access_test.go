@@ -81,11 +81,15 @@ func TestAccessPolicyRestrictsRemoteClientsOfSecuredNode(t *testing.T) {
 func TestForwardingHeadersCountOnlyFromTrustedProxies(t *testing.T) {
 	proxies := []string{"minikafka.http.trusted.proxies=10.0.0.0/24,127.0.0.1"}
 	const https = "X-Forwarded-Proto: https"
-	require.Equal(t, "200 secret http "+remote, serve(t, proxies, remote, "https://localhost/", "X-Forwarded-For: 10.1.1.1", https))
+	require.Equal(t, "200 secret http "+remote,
+		serve(t, proxies, remote, "https://localhost/", "X-Forwarded-For: 10.1.1.1", https))
 	require.Equal(t, "200 secret http "+local, serve(t, nil, local, "/", "X-Forwarded-For: 10.1.1.1", https))
 	require.Equal(t, "200 secret http "+local, serve(t, proxies, local, "/", https), "the client's address is unknown")
-	require.Equal(t, "200 secret https 192.0.2.9:0", serve(t, proxies, local, "/", "X-Forwarded-For: 10.0.0.9", "X-Forwarded-For: 192.0.2.9, 10.0.0.2", https))
-	require.Equal(t, "200 secret http 192.0.2.9:0", serve(t, proxies, local, "/", "X-Forwarded-For: 192.0.2.9", https, "X-Forwarded-Proto: http"))
+	require.Equal(t, "200 secret https 192.0.2.9:0", serve(
+		t, proxies, local, "/", "X-Forwarded-For: 10.0.0.9", "X-Forwarded-For: 192.0.2.9, 10.0.0.2", https,
+	))
+	require.Equal(t, "200 secret http 192.0.2.9:0",
+		serve(t, proxies, local, "/", "X-Forwarded-For: 192.0.2.9", https, "X-Forwarded-Proto: http"))
 	require.Contains(t, serve(t, proxies, local, "/", "X-Forwarded-For: unknown"), "400 ")
 	_, err := loadPolicy(t, "minikafka.http.trusted.proxies=proxy.example.org")
 	require.ErrorContains(t, err, "not an IP address")

@@ -50,8 +50,14 @@ func requireAllowedHost(opts Options, next http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostname(r.Host)
-		if !isRebindingSafeHost(host) && !slices.ContainsFunc(names, func(allowed string) bool { return strings.EqualFold(allowed, host) }) {
-			http.Error(w, fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s", host, config.HTTPAllowedHosts.Name()), http.StatusMisdirectedRequest)
+		if !isRebindingSafeHost(host) &&
+			!slices.ContainsFunc(names, func(allowed string) bool { return strings.EqualFold(allowed, host) }) {
+			http.Error(
+				w,
+				fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s",
+					host, config.HTTPAllowedHosts.Name()),
+				http.StatusMisdirectedRequest,
+			)
 			return
 		}
 		next.ServeHTTP(w, r)

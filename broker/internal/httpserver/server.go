@@ -63,7 +63,8 @@ type Server struct {
 // opts.DefaultAddress. It returns a nil Server and no error if there is no address, or if the
 // default address cannot be bound.
 func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
-	addresses, explicit := config.Get(opts.Config, config.HTTPListeners), opts.Config.IsSet(config.HTTPListeners.Name())
+	addresses := config.Get(opts.Config, config.HTTPListeners)
+	explicit := opts.Config.IsSet(config.HTTPListeners.Name())
 	if !explicit && opts.DefaultAddress != "" {
 		addresses = []string{opts.DefaultAddress}
 	}
@@ -76,7 +77,9 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	}
 	bound, err := bindAll(opts, addresses)
 	if err != nil && !explicit {
-		opts.Logger.Warn("failed to bind default HTTP address; running without HTTP server (choose another address with --http)", "address", opts.DefaultAddress, "error", err)
+		opts.Logger.Warn(
+			"failed to bind default HTTP address; running without HTTP server (choose another address with --http)",
+			"address", opts.DefaultAddress, "error", err)
 		return nil, nil
 	}
 	if err != nil {
@@ -146,7 +149,8 @@ func checkPortIsFree(address string, bound []config.Listener) (config.Listener, 
 
 // bindsHost reports whether a listener on host occupies its port on other.
 func bindsHost(host, other string) bool {
-	host, other = canonicalBindHost(host), canonicalBindHost(other)
+	host = canonicalBindHost(host)
+	other = canonicalBindHost(other)
 	return host == "" || host == other || host == loopback.Host && (other == "127.0.0.1" || other == "::1")
 }
 
@@ -164,7 +168,9 @@ func canonicalBindHost(host string) string {
 // bindAll binds every address, with a shared connection limit. If one fails, it closes the others.
 func bindAll(opts Options, addresses []string) (bound []net.Listener, err error) {
 	limiter := &connLimiter{conns: map[*trackedConn]struct{}{}}
-	limiter.max = max(minConnections, membudget.Current().Cap(membudget.HTTP, maxConnections*connectionBytes)/connectionBytes)
+	limiter.max = max(
+		minConnections, membudget.Current().Cap(membudget.HTTP, maxConnections*connectionBytes)/connectionBytes,
+	)
 	for _, address := range addresses {
 		sockets, err := bind(opts, address, limiter)
 		if err != nil {

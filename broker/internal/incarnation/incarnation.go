@@ -42,7 +42,9 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 }
 
 // RegistrationRequest returns the BrokerRegistration request. rack may be empty.
-func (i Incarnation) RegistrationRequest(nodeID int32, rack string, endpoints []metadata.Endpoint) kmsg.BrokerRegistrationRequest {
+func (i Incarnation) RegistrationRequest(
+	nodeID int32, rack string, endpoints []metadata.Endpoint,
+) kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewBrokerRegistrationRequest()
 	req.Version, req.BrokerID, req.ClusterID = 4, nodeID, i.store.ClusterID()
 	req.PreviousBrokerEpoch = i.store.PreviousBrokerEpoch()
@@ -55,12 +57,17 @@ func (i Incarnation) RegistrationRequest(nodeID int32, rack string, endpoints []
 	}
 	for _, e := range endpoints {
 		l := kmsg.NewBrokerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Name, e.Host, e.Port, e.SecurityProtocol
+		l.Name = e.Name
+		l.Host = e.Host
+		l.Port = e.Port
+		l.SecurityProtocol = e.SecurityProtocol
 		req.Listeners = append(req.Listeners, l)
 	}
 	for _, f := range metadata.BrokerFeatures() {
 		feature := kmsg.NewBrokerRegistrationRequestFeature()
-		feature.Name, feature.MinSupportedVersion, feature.MaxSupportedVersion = f.Name, f.Min, f.Max
+		feature.Name = f.Name
+		feature.MinSupportedVersion = f.Min
+		feature.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, feature)
 	}
 	for _, d := range i.store.Dirs() {

@@ -52,7 +52,8 @@ func (c Creator) Create(ctx context.Context, topics []Topic, stopped <-chan stru
 			missing = c.TryCreate(backgroundCtx, missing)
 		}
 		for _, t := range missing {
-			c.Logger.Error("failed to create initial topic: replication factor exceeds the number of brokers", "topic", t.Name, "replicas", t.Replicas)
+			c.Logger.Error("failed to create initial topic: replication factor exceeds the number of brokers",
+				"topic", t.Name, "replicas", t.Replicas)
 		}
 	}()
 }
@@ -68,7 +69,9 @@ func (c Creator) TryCreate(ctx context.Context, topics []Topic) (missing []Topic
 	req.Version, req.TimeoutMillis = 7, int32(createTopicsTimeout.Milliseconds())
 	for _, t := range topics {
 		entry := kmsg.NewCreateTopicsRequestTopic()
-		entry.Topic, entry.NumPartitions, entry.ReplicationFactor = t.Name, t.Partitions, t.Replicas
+		entry.Topic = t.Name
+		entry.NumPartitions = t.Partitions
+		entry.ReplicationFactor = t.Replicas
 		for name, value := range t.Configs {
 			entry.Configs = append(entry.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 		}
@@ -83,13 +86,15 @@ func (c Creator) TryCreate(ctx context.Context, topics []Topic) (missing []Topic
 		switch result.ErrorCode {
 		case 0, kerr.TopicAlreadyExists.Code:
 		case kerr.InvalidReplicationFactor.Code:
-			missing = append(missing, topics[slices.IndexFunc(topics, func(t Topic) bool { return t.Name == result.Topic })])
+			missing = append(missing,
+				topics[slices.IndexFunc(topics, func(t Topic) bool { return t.Name == result.Topic })])
 		default:
 			message := ""
 			if result.ErrorMessage != nil {
 				message = *result.ErrorMessage
 			}
-			c.Logger.Error("failed to create initial topic", "topic", result.Topic, "error", kerr.ErrorForCode(result.ErrorCode), "reason", message)
+			c.Logger.Error("failed to create initial topic",
+				"topic", result.Topic, "error", kerr.ErrorForCode(result.ErrorCode), "reason", message)
 		}
 	}
 	return missing

@@ -26,7 +26,11 @@ type PartitionAdder struct {
 
 // NewPartitionAdder returns a PartitionAdder that calls local when this broker is the coordinator.
 func NewPartitionAdder(opts Options, local *txncoord.Service) *PartitionAdder {
-	return &PartitionAdder{opts, local, newBatchSender(opts, "AddPartitionsManager-client-"+strconv.Itoa(int(opts.NodeID)), sendAddPartitionsBatch)}
+	return &PartitionAdder{
+		opts,
+		local,
+		newBatchSender(opts, "AddPartitionsManager-client-"+strconv.Itoa(int(opts.NodeID)), sendAddPartitionsBatch),
+	}
 }
 
 // Apply is a metadata.Subscriber. It fails pending requests to fenced or restarted brokers.
@@ -56,7 +60,8 @@ const initialAddPartitionsBackoff = 2 * time.Millisecond
 // therefore retried here, with backoff.
 func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.AddPartitionsRequest) partitionErrors {
 	image := a.opts.Image()
-	t, partition := image.TopicByName(txncoord.Topic), a.transactions.PartitionFor(r.TransactionalID)
+	t := image.TopicByName(txncoord.Topic)
+	partition := a.transactions.PartitionFor(r.TransactionalID)
 	if t == nil || int(partition) >= len(t.Partitions) || t.Partitions[partition].Leader == -1 {
 		return errorForAllPartitions(r.Partitions, kerr.CoordinatorNotAvailable)
 	}
@@ -69,12 +74,17 @@ func (a *PartitionAdder) AddPartitions(ctx context.Context, r txncoord.AddPartit
 
 // sendWithRetry calls send and retries CONCURRENT_TRANSACTIONS with exponential backoff, for up to
 // add.partitions.to.txn.retry.backoff.max.ms. Verify-only requests are not retried.
-func (a *PartitionAdder) sendWithRetry(ctx context.Context, r txncoord.AddPartitionsRequest, send func() partitionErrors) partitionErrors {
+func (a *PartitionAdder) sendWithRetry(
+	ctx context.Context, r txncoord.AddPartitionsRequest, send func() partitionErrors,
+) partitionErrors {
 	maxBackoff := config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMs)
 	deadline := a.opts.Clock.Now().Add(config.Get(a.opts.Config, config.AddPartitionsRetryBackoffMaxMs))
 	for backoff := min(initialAddPartitionsBackoff, maxBackoff); ; backoff = min(2*backoff, maxBackoff) {
 		errs := send()
-		if r.VerifyOnly || len(errs) == 0 || !a.opts.Clock.Now().Before(deadline) || errs[r.Partitions[0]] != kerr.ConcurrentTransactions {
+		if r.VerifyOnly ||
+			len(errs) == 0 ||
+			!a.opts.Clock.Now().Before(deadline) ||
+			errs[r.Partitions[0]] != kerr.ConcurrentTransactions {
 			return errs
 		}
 		timer := a.opts.Clock.NewTimer(backoff)
@@ -98,7 +108,9 @@ func (a *PartitionAdder) addViaLocalCoordinator(ctx context.Context, r txncoord.
 	return errorForAllPartitions(slices.Collect(maps.Keys(added.Missing)), kerr.TransactionAbortable)
 }
 
-func (a *PartitionAdder) addViaRemoteCoordinator(ctx context.Context, coordinator int32, r txncoord.AddPartitionsRequest) partitionErrors {
+func (a *PartitionAdder) addViaRemoteCoordinator(
+	ctx context.Context, coordinator int32, r txncoord.AddPartitionsRequest,
+) partitionErrors {
 	sent := &pendingAddPartitions{r, make(chan partitionErrors, 1)}
 	if err := a.sender.enqueue(coordinator, sent); err != nil {
 		return errorForAllPartitions(r.Partitions, kerr.CoordinatorNotAvailable)
@@ -124,12 +136,16 @@ func errorForAllPartitions(partitions []txncoord.TopicPartition, e *kerr.Error) 
 
 // sendAddPartitionsBatch sends one AddPartitionsToTxn request and returns the entries that did not
 // fit. It includes each transactional ID at most once, because results are matched by that ID.
-func sendAddPartitionsBatch(roundTrip roundTripFunc, queued []*pendingAddPartitions) (remaining []*pendingAddPartitions) {
+func sendAddPartitionsBatch(
+	roundTrip roundTripFunc, queued []*pendingAddPartitions,
+) (remaining []*pendingAddPartitions) {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.Version = 5
-	sent, partitions := map[string]*pendingAddPartitions{}, 0
+	sent := map[string]*pendingAddPartitions{}
+	partitions := 0
 	for _, pending := range queued {
-		if sent[pending.TransactionalID] != nil || len(sent) > 0 && partitions+len(pending.Partitions) > maxPartitionsPerRequest {
+		if sent[pending.TransactionalID] != nil ||
+			len(sent) > 0 && partitions+len(pending.Partitions) > maxPartitionsPerRequest {
 			remaining = append(remaining, pending)
 			continue
 		}
@@ -159,7 +175,9 @@ func errorsFromResponse(t *kmsg.AddPartitionsToTxnResponseTransaction) partition
 	for _, topic := range t.Topics {
 		for _, p := range topic.Partitions {
 			if p.ErrorCode != 0 {
-				errs[txncoord.TopicPartition{Topic: topic.Topic, Partition: p.Partition}] = kerr.TypedErrorForCode(p.ErrorCode)
+				errs[txncoord.TopicPartition{Topic: topic.Topic, Partition: p.Partition}] = kerr.TypedErrorForCode(
+					p.ErrorCode,
+				)
 			}
 		}
 	}
@@ -168,9 +186,15 @@ func errorsFromResponse(t *kmsg.AddPartitionsToTxnResponseTransaction) partition
 
 func (pending *pendingAddPartitions) requestEntry() kmsg.AddPartitionsToTxnRequestTransaction {
 	entry := kmsg.NewAddPartitionsToTxnRequestTransaction()
-	entry.TransactionalID, entry.ProducerID, entry.ProducerEpoch, entry.VerifyOnly = pending.TransactionalID, pending.ProducerID, pending.Epoch, pending.VerifyOnly
+	entry.TransactionalID = pending.TransactionalID
+	entry.ProducerID = pending.ProducerID
+	entry.ProducerEpoch = pending.Epoch
+	entry.VerifyOnly = pending.VerifyOnly
 	for topic, partitions := range groupByTopic(pending.Partitions) {
-		entry.Topics = append(entry.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: topic, Partitions: partitions})
+		entry.Topics = append(entry.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{
+			Topic:      topic,
+			Partitions: partitions,
+		})
 	}
 	return entry
 }

@@ -38,8 +38,16 @@ type deadLetterWrite struct {
 }
 
 // NewDeadLetterProducer returns a producer that creates topics by calling controller.
-func NewDeadLetterProducer(opts Options, partitions *replication.Manager, controller func(context.Context, kmsg.Request) (kmsg.Response, error)) *DeadLetterProducer {
-	return &DeadLetterProducer{newBatchSender(opts, fmt.Sprintf("broker-%d-dead-letters", opts.NodeID), sendDeadLetters), partitions, controller}
+func NewDeadLetterProducer(
+	opts Options,
+	partitions *replication.Manager,
+	controller func(context.Context, kmsg.Request) (kmsg.Response, error),
+) *DeadLetterProducer {
+	return &DeadLetterProducer{
+		newBatchSender(opts, fmt.Sprintf("broker-%d-dead-letters", opts.NodeID), sendDeadLetters),
+		partitions,
+		controller,
+	}
 }
 
 // Close cancels the pending requests.
@@ -53,8 +61,13 @@ func (p *DeadLetterProducer) Produce(ctx context.Context, topic *metadata.Topic,
 		err = p.appendLocally(ctx, topic.Name, partition, batch, result)
 	} else {
 		req := kmsg.NewPtrProduceRequest()
-		req.Version, req.Acks, req.TimeoutMillis = deadLetterProduceVersion, -1, deadLetterTimeoutMs
-		req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic.Name, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}}}
+		req.Version = deadLetterProduceVersion
+		req.Acks = -1
+		req.TimeoutMillis = deadLetterTimeoutMs
+		req.Topics = []kmsg.ProduceRequestTopic{{
+			Topic:      topic.Name,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}},
+		}}
 		err = p.enqueue(leader, &deadLetterWrite{ctx, req, result})
 	}
 	if err != nil {
@@ -69,12 +82,18 @@ func (p *DeadLetterProducer) Produce(ctx context.Context, topic *metadata.Topic,
 }
 
 // appendLocally sends the result of the replication to result, unless the append fails.
-func (p *DeadLetterProducer) appendLocally(ctx context.Context, topic string, partition int32, batch []byte, result chan<- error) error {
+func (p *DeadLetterProducer) appendLocally(
+	ctx context.Context, topic string, partition int32, batch []byte, result chan<- error,
+) error {
 	replica := p.partitions.Partition(topic, partition)
 	if replica == nil {
 		return replication.ErrNotLeader
 	}
-	appended, err := replica.Append(replication.AppendRequest{Batch: batch, Acks: -1, ProduceVersion: deadLetterProduceVersion})
+	appended, err := replica.Append(replication.AppendRequest{
+		Batch:          batch,
+		Acks:           -1,
+		ProduceVersion: deadLetterProduceVersion,
+	})
 	switch {
 	case errors.Is(err, protocol.ErrTooLarge), errors.Is(err, logstore.ErrRecordListTooBig):
 		return fmt.Errorf("%w: %w", kerr.MessageTooLarge, err)
@@ -104,12 +123,16 @@ func sendDeadLetters(roundTrip roundTripFunc, queued []*deadLetterWrite) []*dead
 // CreateTopic creates a topic with the controller's default partition count and replication factor.
 func (p *DeadLetterProducer) CreateTopic(ctx context.Context, name string, configs map[string]string) error {
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
+	topic.Topic = name
+	topic.NumPartitions = -1
+	topic.ReplicationFactor = -1
 	for key, value := range configs {
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Version, req.TimeoutMillis, req.Topics = createTopicsVersion, deadLetterTimeoutMs, []kmsg.CreateTopicsRequestTopic{topic}
+	req.Version = createTopicsVersion
+	req.TimeoutMillis = deadLetterTimeoutMs
+	req.Topics = []kmsg.CreateTopicsRequestTopic{topic}
 	resp, err := p.controller(ctx, req)
 	if err != nil {
 		return err

@@ -23,7 +23,13 @@ type OffsetLister struct {
 
 // NewOffsetLister returns an OffsetLister that uses local for the partitions this broker leads.
 func NewOffsetLister(opts Options, local *replication.Manager) *OffsetLister {
-	return &OffsetLister{opts, local, newBatchSender(opts, "NetworkPartitionMetadataClient-client-"+strconv.Itoa(int(opts.NodeID)), sendOffsetLookups)}
+	return &OffsetLister{
+		opts,
+		local,
+		newBatchSender(
+			opts, "NetworkPartitionMetadataClient-client-"+strconv.Itoa(int(opts.NodeID)), sendOffsetLookups,
+		),
+	}
 }
 
 // Apply is a metadata.Subscriber. It fails pending lookups at fenced or restarted brokers.
@@ -51,14 +57,16 @@ func (o *offsetLookup) complete(offset int64, err *kerr.Error) {
 // LatestOffsets returns the high watermark or the error of each key's topic partition, in order. It
 // does not retry.
 func (l *OffsetLister) LatestOffsets(ctx context.Context, keys []sharecoord.Key) ([]int64, []*kerr.Error) {
-	image, partitions := l.opts.Image(), make([]txncoord.TopicPartition, len(keys))
+	image := l.opts.Image()
+	partitions := make([]txncoord.TopicPartition, len(keys))
 	for i, key := range keys {
 		if t := image.TopicByID(key.TopicID); t != nil {
 			partitions[i] = txncoord.TopicPartition{Topic: t.Name, Partition: key.Partition}
 		}
 	}
 	lookups := l.startLookups(image, partitions, replication.TimestampLatest)
-	offsets, errs := make([]int64, len(keys)), make([]*kerr.Error, len(keys))
+	offsets := make([]int64, len(keys))
+	errs := make([]*kerr.Error, len(keys))
 	for i, tp := range partitions {
 		offsets[i], errs[i] = lookups[tp].wait(ctx)
 	}
@@ -67,7 +75,9 @@ func (l *OffsetLister) LatestOffsets(ctx context.Context, keys []sharecoord.Key)
 
 // ListOffsets returns the partitions' offsets for a ListOffsets timestamp. It omits the partitions
 // whose lookup failed, and does not retry.
-func (l *OffsetLister) ListOffsets(ctx context.Context, partitions []txncoord.TopicPartition, timestamp int64) map[txncoord.TopicPartition]int64 {
+func (l *OffsetLister) ListOffsets(
+	ctx context.Context, partitions []txncoord.TopicPartition, timestamp int64,
+) map[txncoord.TopicPartition]int64 {
 	offsets := map[txncoord.TopicPartition]int64{}
 	for tp, o := range l.startLookups(l.opts.Image(), partitions, timestamp) {
 		if offset, err := o.wait(ctx); err == nil {
@@ -91,8 +101,11 @@ func (o *offsetLookup) wait(ctx context.Context) (int64, *kerr.Error) {
 }
 
 // startLookups starts one lookup for each distinct partition.
-func (l *OffsetLister) startLookups(image *metadata.Image, partitions []txncoord.TopicPartition, timestamp int64) map[txncoord.TopicPartition]*offsetLookup {
-	lookups, remote := map[txncoord.TopicPartition]*offsetLookup{}, map[int32][]*offsetLookup{}
+func (l *OffsetLister) startLookups(
+	image *metadata.Image, partitions []txncoord.TopicPartition, timestamp int64,
+) map[txncoord.TopicPartition]*offsetLookup {
+	lookups := map[txncoord.TopicPartition]*offsetLookup{}
+	remote := map[int32][]*offsetLookup{}
 	for _, tp := range partitions {
 		if lookups[tp] != nil {
 			continue
@@ -153,7 +166,11 @@ func sendOffsetLookups(roundTrip roundTripFunc, queued []*offsetLookup) (remaini
 		entry := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range numbers {
 			entry.Partitions = append(entry.Partitions,
-				kmsg.ListOffsetsRequestTopicPartition{Partition: n, CurrentLeaderEpoch: -1, Timestamp: queued[0].timestamp})
+				kmsg.ListOffsetsRequestTopicPartition{
+					Partition:          n,
+					CurrentLeaderEpoch: -1,
+					Timestamp:          queued[0].timestamp,
+				})
 		}
 		req.Topics = append(req.Topics, entry)
 	}

@@ -92,7 +92,10 @@ func (s *batchSender[T]) enqueue(brokerID int32, items ...T) error {
 			return fmt.Errorf("%w: no endpoint for listener %s", errBrokerUnavailable, s.opts.Listener)
 		}
 		address := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
-		q = &brokerQueue[T]{epoch: broker.Epoch, client: protocol.Client{ID: s.clientID, Address: address, Dial: s.opts.Dial, NegotiateVersions: true}}
+		q = &brokerQueue[T]{
+			epoch:  broker.Epoch,
+			client: protocol.Client{ID: s.clientID, Address: address, Dial: s.opts.Dial, NegotiateVersions: true},
+		}
 		q.ctx, q.cancel = context.WithCancel(context.Background()) //nolint:gosec // removeQueue calls cancel.
 		s.queues[brokerID] = q
 	}

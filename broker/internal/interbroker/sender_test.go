@@ -11,18 +11,29 @@ import (
 	"minikafka/txncoord"
 )
 
-func newPendingMarkers(producerID int64, got map[txncoord.TopicPartition]error, partitions ...txncoord.TopicPartition) *pendingMarkers {
+func newPendingMarkers(
+	producerID int64, got map[txncoord.TopicPartition]error, partitions ...txncoord.TopicPartition,
+) *pendingMarkers {
 	return &pendingMarkers{
-		marker: txncoord.Marker{ProducerID: producerID}, partitions: partitions, stopCancel: func() bool { return true }, onComplete: func() {},
-		done: func(tp txncoord.TopicPartition, err error) { got[tp] = err },
+		marker:     txncoord.Marker{ProducerID: producerID},
+		partitions: partitions,
+		stopCancel: func() bool { return true },
+		onComplete: func() {},
+		done:       func(tp txncoord.TopicPartition, err error) { got[tp] = err },
 	}
 }
 
 func TestWriteTxnMarkersBatchesTransactions(t *testing.T) {
-	first, second, canceledResults := map[txncoord.TopicPartition]error{}, map[txncoord.TopicPartition]error{}, map[txncoord.TopicPartition]error{}
+	first := map[txncoord.TopicPartition]error{}
+	second := map[txncoord.TopicPartition]error{}
+	canceledResults := map[txncoord.TopicPartition]error{}
 	codes := map[int32]*kerr.Error{
-		1: kerr.UnknownTopicOrPartition, 2: kerr.NotLeaderForPartition, 3: kerr.InvalidProducerEpoch, 4: kerr.TransactionCoordinatorFenced,
-		5: kerr.UnsupportedVersion, 6: kerr.NotEnoughReplicas,
+		1: kerr.UnknownTopicOrPartition,
+		2: kerr.NotLeaderForPartition,
+		3: kerr.InvalidProducerEpoch,
+		4: kerr.TransactionCoordinatorFenced,
+		5: kerr.UnsupportedVersion,
+		6: kerr.NotEnoughReplicas,
 	}
 	var all []txncoord.TopicPartition
 	for p := range int32(8) {
@@ -35,7 +46,10 @@ func TestWriteTxnMarkersBatchesTransactions(t *testing.T) {
 		require.Len(t, req.Markers, 2, "completed markers must not be sent")
 		resp := kmsg.NewPtrWriteTxnMarkersResponse()
 		for _, m := range req.Markers {
-			entry := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID, Topics: []kmsg.WriteTxnMarkersResponseMarkerTopic{{Topic: "t"}}}
+			entry := kmsg.WriteTxnMarkersResponseMarker{
+				ProducerID: m.ProducerID,
+				Topics:     []kmsg.WriteTxnMarkersResponseMarkerTopic{{Topic: "t"}},
+			}
 			for _, p := range m.Topics[0].Partitions {
 				if p == 7 {
 					continue // Omit this partition from the response.
@@ -66,7 +80,10 @@ func codeOrNone(e *kerr.Error) int16 {
 
 func TestAddPartitionsToTxnSendsEachTransactionalIDOncePerBatch(t *testing.T) {
 	add := func(id string, partitions ...int32) *pendingAddPartitions {
-		pending := &pendingAddPartitions{txncoord.AddPartitionsRequest{TransactionalID: id}, make(chan partitionErrors, 1)}
+		pending := &pendingAddPartitions{
+			txncoord.AddPartitionsRequest{TransactionalID: id},
+			make(chan partitionErrors, 1),
+		}
 		for _, p := range partitions {
 			pending.Partitions = append(pending.Partitions, txncoord.TopicPartition{Topic: "t", Partition: p})
 		}
@@ -85,7 +102,10 @@ func TestAddPartitionsToTxnSendsEachTransactionalIDOncePerBatch(t *testing.T) {
 				if p == 1 {
 					code = kerr.TransactionAbortable.Code
 				}
-				topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: p, ErrorCode: code})
+				topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{
+					Partition: p,
+					ErrorCode: code,
+				})
 			}
 			resp.Transactions = append(resp.Transactions, kmsg.AddPartitionsToTxnResponseTransaction{
 				TransactionalID: q.TransactionalID, Topics: []kmsg.AddPartitionsToTxnResponseTransactionTopic{topic},

@@ -48,7 +48,9 @@ type SharePersister struct {
 
 // NewSharePersister returns a SharePersister that calls local when this broker is the coordinator.
 // It calls createTopic before the first share partition is initialized.
-func NewSharePersister(opts Options, local *sharecoord.Service, createTopic func(context.Context) error) *SharePersister {
+func NewSharePersister(
+	opts Options, local *sharecoord.Service, createTopic func(context.Context) error,
+) *SharePersister {
 	p := &SharePersister{
 		opts: opts, clock: clock.WithoutOffset(opts.Clock), local: local, createTopic: createTopic,
 		creating: make(chan struct{}, 1), seed: maphash.MakeSeed(),
@@ -108,7 +110,9 @@ func (p *SharePersister) Do(ctx context.Context, requests []sharecoord.Request) 
 		}
 		switch {
 		case createErr != nil:
-			responses[i].Err = protocol.NewAPIError(kerr.CoordinatorNotAvailable, "Failed to create %s: %v", sharecoord.Topic, createErr)
+			responses[i].Err = protocol.NewAPIError(
+				kerr.CoordinatorNotAvailable, "Failed to create %s: %v", sharecoord.Topic, createErr,
+			)
 		case r.Operation != sharecoord.Initialize && !p.topicExists():
 			responses[i].State = sharecoord.Uninitialized()
 		default:
@@ -204,7 +208,11 @@ func (c *shareStateCall) complete(resp sharecoord.Response) {
 		c.deadline = now.Add(shareStateTimeout)
 	}
 	if c.isCanceled() || !now.Before(c.deadline) {
-		c.done(sharecoord.Response{Err: protocol.NewAPIError(kerr.CoordinatorNotAvailable, "The share coordinator is not available: %s", resp.Err.Text)})
+		c.done(sharecoord.Response{
+			Err: protocol.NewAPIError(
+				kerr.CoordinatorNotAvailable, "The share coordinator is not available: %s", resp.Err.Text,
+			),
+		})
 		return
 	}
 	c.backoff = min(max(2*c.backoff, minShareStateBackoff), maxShareStateBackoff)
@@ -216,7 +224,8 @@ func (c *shareStateCall) isRetriable(code *kerr.Error) bool {
 		return c.Key.ExistsIn(c.persister.opts.Image())
 	}
 	for _, retriable := range [...]*kerr.Error{
-		kerr.NotCoordinator, kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress, kerr.NetworkException, kerr.RequestTimedOut,
+		kerr.NotCoordinator, kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress, kerr.NetworkException,
+		kerr.RequestTimedOut,
 	} {
 		if errors.Is(code, retriable) {
 			return true
@@ -230,17 +239,22 @@ func (c *shareStateCall) isRetriable(code *kerr.Error) bool {
 // matched by key.
 func sendShareStateBatch(roundTrip roundTripFunc, queued []*shareStateCall) (remaining []*shareStateCall) {
 	var requests []sharecoord.Request
-	sent, elements := map[sharecoord.Key]*shareStateCall{}, 0
+	sent := map[sharecoord.Key]*shareStateCall{}
+	elements := 0
 	for _, c := range queued {
 		size := 2 + len(c.State.Batches)
 		switch {
 		case c.isCanceled():
 			c.complete(sharecoord.ErrorResponse(kerr.CoordinatorNotAvailable))
 		case len(requests) > 0 && (c.Operation != requests[0].Operation || c.Key.Group != requests[0].Key.Group ||
-			sent[c.Key] != nil || elements+size > maxPartitionsPerRequest || (len(requests)+1)*len(c.Key.Group) > sharecoord.MaxRequestKeyBytes):
+			sent[c.Key] != nil ||
+			elements+size > maxPartitionsPerRequest ||
+			(len(requests)+1)*len(c.Key.Group) > sharecoord.MaxRequestKeyBytes):
 			remaining = append(remaining, c)
 		default:
-			sent[c.Key], requests, elements = c, append(requests, c.Request), elements+size
+			sent[c.Key] = c
+			requests = append(requests, c.Request)
+			elements = elements + size
 		}
 	}
 	if len(requests) == 0 {

@@ -30,7 +30,12 @@ type MarkerSender struct {
 // NewMarkerSender returns a MarkerSender that uses local for the partitions this broker leads.
 func NewMarkerSender(opts Options, local *MarkerWriter) *MarkerSender {
 	clientID := "broker-" + strconv.Itoa(int(opts.NodeID)) + "-txn-marker-sender"
-	return &MarkerSender{opts: opts, local: local, sender: newBatchSender(opts, clientID, sendMarkerBatch), pending: map[*pendingMarkers]struct{}{}}
+	return &MarkerSender{
+		opts:    opts,
+		local:   local,
+		sender:  newBatchSender(opts, clientID, sendMarkerBatch),
+		pending: map[*pendingMarkers]struct{}{},
+	}
 }
 
 // Close cancels pending requests and waits for the sender goroutines to exit.
@@ -93,9 +98,11 @@ var (
 // WriteMarkers implements txncoord.MarkerWriter. A deleted partition needs no marker and succeeds
 // immediately.
 func (s *MarkerSender) WriteMarkers(
-	ctx context.Context, partitions []txncoord.TopicPartition, m txncoord.Marker, done func(txncoord.TopicPartition, error),
+	ctx context.Context, partitions []txncoord.TopicPartition, m txncoord.Marker,
+	done func(txncoord.TopicPartition, error),
 ) {
-	image, byLeader := s.opts.Image(), map[int32][]txncoord.TopicPartition{}
+	image := s.opts.Image()
+	byLeader := map[int32][]txncoord.TopicPartition{}
 	for _, tp := range partitions {
 		t := image.TopicByName(tp.Topic)
 		if t == nil || int(tp.Partition) >= len(t.Partitions) {
@@ -127,7 +134,9 @@ func (s *MarkerSender) sendRemote(ctx context.Context, m *pendingMarkers) {
 	s.mu.Lock()
 	s.pending[m] = struct{}{}
 	s.mu.Unlock()
-	m.stopCancel = context.AfterFunc(ctx, func() { m.complete(func(txncoord.TopicPartition) error { return ctx.Err() }) })
+	m.stopCancel = context.AfterFunc(ctx, func() {
+		m.complete(func(txncoord.TopicPartition) error { return ctx.Err() })
+	})
 	err := s.sender.enqueue(m.leader, m)
 	// Recheck the leader: Apply misses a leader change that happened before m was added to
 	// s.pending.
@@ -167,7 +176,9 @@ func sendMarkerBatch(roundTrip roundTripFunc, queued []*pendingMarkers) (remaini
 		for _, m := range rawResp.(*kmsg.WriteTxnMarkersResponse).Markers {
 			for _, t := range m.Topics {
 				for _, p := range t.Partitions {
-					codes[markerKey{m.ProducerID, txncoord.TopicPartition{Topic: t.Topic, Partition: p.Partition}}] = p.ErrorCode
+					codes[markerKey{
+						m.ProducerID, txncoord.TopicPartition{Topic: t.Topic, Partition: p.Partition},
+					}] = p.ErrorCode
 				}
 			}
 		}
@@ -203,10 +214,16 @@ func markerError(code int16) error {
 
 func (m *pendingMarkers) requestEntry() kmsg.WriteTxnMarkersRequestMarker {
 	entry := kmsg.NewWriteTxnMarkersRequestMarker()
-	entry.ProducerID, entry.ProducerEpoch, entry.Committed = m.marker.ProducerID, m.marker.ProducerEpoch, m.marker.Commit
-	entry.CoordinatorEpoch, entry.TransactionVersion = m.marker.CoordinatorEpoch, m.marker.Version
+	entry.ProducerID = m.marker.ProducerID
+	entry.ProducerEpoch = m.marker.ProducerEpoch
+	entry.Committed = m.marker.Commit
+	entry.CoordinatorEpoch = m.marker.CoordinatorEpoch
+	entry.TransactionVersion = m.marker.Version
 	for topic, partitions := range groupByTopic(m.partitions) {
-		entry.Topics = append(entry.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions})
+		entry.Topics = append(entry.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{
+			Topic:      topic,
+			Partitions: partitions,
+		})
 	}
 	return entry
 }

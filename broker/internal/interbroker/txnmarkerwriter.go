@@ -23,7 +23,9 @@ type MarkerWriter struct {
 
 // WriteMarker appends a marker without waiting for replication. It calls done exactly once: with
 // nil when the marker is committed, or with an error, at the latest shortly after ctx is done.
-func (w *MarkerWriter) WriteMarker(ctx context.Context, tp txncoord.TopicPartition, m coordinator.Marker, done func(error)) {
+func (w *MarkerWriter) WriteMarker(
+	ctx context.Context, tp txncoord.TopicPartition, m coordinator.Marker, done func(error),
+) {
 	complete := func(err error) {
 		if errors.Is(err, logstore.ErrProducerEpoch) || errors.Is(err, logstore.ErrCoordinatorEpoch) {
 			err = fmt.Errorf("%w: %w", txncoord.ErrMarkerFenced, err)
@@ -54,7 +56,9 @@ func (w *MarkerWriter) WriteMarker(ctx context.Context, tp txncoord.TopicPartiti
 // writeOffsetsTopicMarker writes a marker through the group coordinator. It maps transient errors
 // to codes that Apache Kafka's transaction coordinator retries; after any other code the
 // transaction would hang.
-func (w *MarkerWriter) writeOffsetsTopicMarker(ctx context.Context, partition int32, m coordinator.Marker, done func(error)) {
+func (w *MarkerWriter) writeOffsetsTopicMarker(
+	ctx context.Context, partition int32, m coordinator.Marker, done func(error),
+) {
 	call := w.Groups.EndTransaction(partition, m)
 	go func() { // This wait is bounded by the coordinator's commit timeout.
 		_, err := call.Wait(ctx)

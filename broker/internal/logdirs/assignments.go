@@ -52,18 +52,24 @@ func (m *AssignmentsManager) Send(ctx context.Context, epoch int64, assignments 
 	return nil
 }
 
-func (m *AssignmentsManager) sendBatch(ctx context.Context, epoch int64, assignments []replication.DirAssignment) error {
+func (m *AssignmentsManager) sendBatch(
+	ctx context.Context, epoch int64, assignments []replication.DirAssignment,
+) error {
 	type topic struct{ directory, id metadata.UUID }
 	partitions := map[topic][]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}
 	for _, p := range assignments {
 		key := topic{p.Directory, p.Topic}
-		partitions[key] = append(partitions[key], kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{Partition: p.Partition})
+		partitions[key] = append(partitions[key], kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{
+			Partition: p.Partition,
+		})
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
-	req.BrokerID, req.BrokerEpoch = m.opts.NodeID, epoch
+	req.BrokerID = m.opts.NodeID
+	req.BrokerEpoch = epoch
 	for key, list := range partitions {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
-			ID: key.directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: key.id, Partitions: list}},
+			ID:     key.directory,
+			Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: key.id, Partitions: list}},
 		})
 	}
 	resp, err := m.opts.Request(ctx, req)
@@ -143,7 +149,8 @@ func (m *AssignmentsManager) OnDirsAssigned(ctx context.Context, assignments []r
 		case ctx.Err() != nil:
 			return
 		}
-		m.opts.Logger.Warn("failed to report log directory assignments to the controller; retrying", "logs", len(assignments), "error", err)
+		m.opts.Logger.Warn("failed to report log directory assignments to the controller; retrying",
+			"logs", len(assignments), "error", err)
 		timer := m.opts.Clock.NewTimer(dirAssignmentBackoff)
 		select {
 		case <-timer.C():

@@ -55,7 +55,9 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 	interval := min(max(timeout/10, minDirCheckInterval), maxDirCheckInterval)
 	ctx, cancel := context.WithCancel(context.Background())
 	// Sending has its own goroutine, so that an unreachable controller does not delay the checks.
-	checked, checksDone, sendsDone := make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
+	checked := make(chan struct{}, 1)
+	checksDone := make(chan struct{})
+	sendsDone := make(chan struct{})
 	go func() {
 		defer close(checksDone)
 		defer close(checked)
@@ -111,7 +113,8 @@ func (m *monitor) handleStalledDirs(stalledChecks map[string]int) {
 		// before it refreshes its metadata. By the second check, the leaderships have moved.
 		if stalledChecks[d.Path]++; stalledChecks[d.Path] == 2 && m.hasOtherUnfencedBroker() {
 			if n := m.opts.CloseConnections(); n > 0 {
-				m.opts.Logger.Warn("closed client connections because a directory is stalled", "dir", d.Path, "connections", n)
+				m.opts.Logger.Warn("closed client connections because a directory is stalled",
+					"dir", d.Path, "connections", n)
 			}
 		}
 	}
@@ -140,7 +143,9 @@ func (m *monitor) reportDirStates() (unreported string) {
 			// A controller syncs metadata records before it applies them. An observer only writes them.
 			l.SetMetadataStalled(d.WritesBlocked || m.opts.Controller != nil && d.State == logstore.DirStalled)
 		}
-		if d.State == logstore.DirFailed && registration != nil && slices.Contains(registration.Directories, metadata.UUID(d.ID)) {
+		if d.State == logstore.DirFailed &&
+			registration != nil &&
+			slices.Contains(registration.Directories, metadata.UUID(d.ID)) {
 			unreported = d.Path
 		}
 	}
@@ -162,12 +167,14 @@ func (m *monitor) sendResignations(ctx context.Context) {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		m.opts.Logger.Warn("failed to report resigning or returning replicas to the controller; retrying", "replicas", len(assignments), "error", err)
+		m.opts.Logger.Warn("failed to report resigning or returning replicas to the controller; retrying",
+			"replicas", len(assignments), "error", err)
 	default:
 		total := len(assignments)
 		returned := len(slices.DeleteFunc(assignments, func(a replication.DirAssignment) bool {
 			return a.Directory == metadata.ResignedDirectory || a.Directory == metadata.DegradedDirectory
 		}))
-		m.opts.Logger.Info("reported replica availability to the controller", "resigned", total-returned, "returned", returned)
+		m.opts.Logger.Info("reported replica availability to the controller",
+			"resigned", total-returned, "returned", returned)
 	}
 }

@@ -29,7 +29,8 @@ func RestrictMetadataFiles(fs vfs.FS, metadataDir string, log *slog.Logger) {
 			continue
 		}
 		if err := fs.Chmod(path, info.Mode().Perm()&^groupAndOthers); err != nil {
-			log.Warn("failed to make cluster metadata private; other users may be able to read credentials (run chmod -R go= on it)", "path", path, "error", err)
+			log.Warn("failed to make cluster metadata private; other users may be able to read credentials (run chmod -R go= on it)",
+				"path", path, "error", err)
 			return
 		}
 	}

@@ -149,7 +149,8 @@ func (s *scrape) collectDirStates() {
 	}
 	for _, d := range s.Store.DirStatuses() {
 		for state := logstore.DirOK; state <= logstore.DirFailed; state++ {
-			s.writeInt("{"+formatLabel("dir", d.Path)+","+formatLabel("state", state.String())+"} ", boolToInt(d.State == state))
+			s.writeInt("{"+formatLabel("dir", d.Path)+","+formatLabel("state", state.String())+"} ",
+				boolToInt(d.State == state))
 		}
 	}
 }
@@ -198,7 +199,12 @@ func memoryUsage(field func(membudget.Usage) int64) func(*scrape) {
 			write(u)
 		}
 		if p := s.producerMemory(); p != nil {
-			write(membudget.Usage{Use: membudget.Producers, Used: p.UsedBytes, Limit: p.LimitBytes, Rejected: p.Rejected})
+			write(membudget.Usage{
+				Use:      membudget.Producers,
+				Used:     p.UsedBytes,
+				Limit:    p.LimitBytes,
+				Rejected: p.Rejected,
+			})
 		}
 	}
 }
@@ -296,7 +302,8 @@ func groupPartitionCollector(value func(*scrape, groupcoord.Position) (int64, bo
 	return func(s *scrape) {
 		s.forEachPosition(func(group string, p groupcoord.Position) {
 			if n, ok := value(s, p); ok {
-				s.writeInt("{"+group+","+formatLabel("topic", p.Topic)+`,partition="`+strconv.Itoa(int(p.Partition))+`"} `, n)
+				s.writeInt("{"+group+","+formatLabel("topic", p.Topic)+`,partition="`+strconv.Itoa(int(p.Partition))+
+					`"} `, n)
 			}
 		})
 	}
@@ -349,7 +356,8 @@ func (s *scrape) collectBrokerInfo() {
 	for b := range s.Image.Brokers() {
 		if len(b.Endpoints) > 0 {
 			first := b.Endpoints[0]
-			s.writeInt("{"+formatLabel("address", net.JoinHostPort(first.Host, strconv.Itoa(int(first.Port))))+`,id="`+strconv.Itoa(int(b.ID))+`"} `, 1)
+			s.writeInt("{"+formatLabel("address", net.JoinHostPort(first.Host, strconv.Itoa(int(first.Port))))+`,id="`+
+				strconv.Itoa(int(b.ID))+`"} `, 1)
 		}
 	}
 }
@@ -393,7 +401,8 @@ func latencySummary(stage func(*network.APIStats) network.LatencyHistogram) func
 		name := s.name
 		for i := range s.now.requests {
 			api := &s.now.requests[i]
-			request, all := `{request="`+api.Name+`"`, stage(api)
+			request := `{request="` + api.Name + `"`
+			all := stage(api)
 			recent := all.AddScaled(stage(s.baseline.apiStats(api.Name)), -1)
 			for _, q := range []string{"0.50", "0.75", "0.95", "0.98", "0.99", "0.999"} {
 				if quantile, _ := strconv.ParseFloat(q, 64); recent.Count() > 0 {
@@ -411,7 +420,8 @@ func (s *scrape) collectDurationHistogram() {
 	name := s.name
 	defer func() { s.name = name }()
 	for i := range s.now.requests {
-		request, n := `{request="`+s.now.requests[i].Name+`"`, int64(0)
+		request := `{request="` + s.now.requests[i].Name + `"`
+		n := int64(0)
 		s.name = name + "_bucket"
 		for i, count := range s.now.requests[i].TotalTime() {
 			n += count
@@ -441,7 +451,8 @@ func (s *scrape) collectCPUIdleRatio() {
 func raftRateCollector(value func(*controller.Metrics) int64) func(*scrape) {
 	return func(s *scrape) {
 		if s.Controller != nil {
-			s.writeFloat(" ", float64(value(&s.now.quorum)-value(&s.baseline.quorum))/s.now.takenAt.Sub(s.baseline.takenAt).Seconds())
+			s.writeFloat(" ",
+				float64(value(&s.now.quorum)-value(&s.baseline.quorum))/s.now.takenAt.Sub(s.baseline.takenAt).Seconds())
 		}
 	}
 }
@@ -454,7 +465,10 @@ func (s *scrape) collectQuorumState() {
 
 func (s *scrape) collectCommitLatency() {
 	if commits := s.now.quorum.Commits - s.baseline.quorum.Commits; commits > 0 {
-		s.writeFloat(" ", toMilliseconds((s.now.quorum.TotalCommitLatency-s.baseline.quorum.TotalCommitLatency)/time.Duration(commits)))
+		s.writeFloat(" ",
+			toMilliseconds(
+				(s.now.quorum.TotalCommitLatency-s.baseline.quorum.TotalCommitLatency)/time.Duration(commits),
+			))
 	}
 }
 

@@ -5,8 +5,16 @@ import "minikafka/health"
 // healthMetrics returns the metrics of the health model.
 func healthMetrics() []metric {
 	return []metric{
-		{"minikafka_health_status", gauge, "status", "1 for the cluster's health as this node sees it: healthy, degraded, unknown or unhealthy.", (*scrape).collectHealthStatus},
-		{"minikafka_health_problems", gauge, "code", "Problems that this node sees, by code; for the partition codes, affected partitions. Disk and replica faults are reported only by the affected node.", (*scrape).collectHealthProblems},
+		{
+			"minikafka_health_status", gauge, "status",
+			"1 for the cluster's health as this node sees it: healthy, degraded, unknown or unhealthy.",
+			(*scrape).collectHealthStatus,
+		},
+		{
+			"minikafka_health_problems", gauge, "code",
+			"Problems that this node sees, by code; for the partition codes, affected partitions. Disk and replica faults are reported only by the affected node.",
+			(*scrape).collectHealthProblems,
+		},
 	}
 }
 

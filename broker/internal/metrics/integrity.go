@@ -10,7 +10,9 @@ func (s *scrape) collectIntegrityProblems() {
 	for _, p := range s.Partitions.IntegrityProblems() {
 		counts[p.State]++
 	}
-	for _, state := range []replication.IntegrityState{replication.ReplicaCorrupt, replication.ReplicaRebuilding, replication.ReplicaUncleanable} {
+	for _, state := range []replication.IntegrityState{
+		replication.ReplicaCorrupt, replication.ReplicaRebuilding, replication.ReplicaUncleanable,
+	} {
 		s.writeInt("{"+formatLabel("state", string(state))+"} ", counts[state])
 	}
 }

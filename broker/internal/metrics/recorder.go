@@ -29,7 +29,9 @@ func (h *Recorder) Timeline() *history.Timeline { return h.timeline }
 
 // Start samples at each multiple of the interval, so that the samples of all brokers line up. It
 // returns a function that stops sampling.
-func (h *Recorder) Start(ctx context.Context, currentSources func() Sources, listOffsets ListOffsetsFunc) (stop func()) {
+func (h *Recorder) Start(
+	ctx context.Context, currentSources func() Sources, listOffsets ListOffsetsFunc,
+) (stop func()) {
 	if h.samples == nil {
 		return func() {}
 	}

@@ -19,7 +19,9 @@ const maxSampledPositions = 100_000
 
 // ListOffsetsFunc returns the offsets for a ListOffsets timestamp from the partitions' leaders. It
 // omits the partitions whose lookup failed.
-type ListOffsetsFunc func(ctx context.Context, partitions []txncoord.TopicPartition, timestamp int64) map[txncoord.TopicPartition]int64
+type ListOffsetsFunc func(
+	ctx context.Context, partitions []txncoord.TopicPartition, timestamp int64,
+) map[txncoord.TopicPartition]int64
 
 // Sampler turns a broker's cumulative counters into history samples. It is not safe for concurrent
 // use.
@@ -36,8 +38,10 @@ type topicCounters [history.DiskBytes]int64
 
 func countersOf(s *replication.Stats) topicCounters {
 	return topicCounters{
-		history.BytesIn: s[replication.BytesIn], history.BytesOut: s[replication.BytesOut], history.RecordsIn: s[replication.MessagesIn],
-		history.Errors: s[replication.FailedProduceRequests] + s[replication.FailedFetchRequests],
+		history.BytesIn:   s[replication.BytesIn],
+		history.BytesOut:  s[replication.BytesOut],
+		history.RecordsIn: s[replication.MessagesIn],
+		history.Errors:    s[replication.FailedProduceRequests] + s[replication.FailedFetchRequests],
 	}
 }
 
@@ -69,19 +73,24 @@ func (s *Sampler) Sample(ctx context.Context, src *Sources) *history.Sample {
 	copy(sample.Broker[:], rates[:])
 	sampleRequests(sample, &now, &s.last, seconds)
 
-	sizes, counters := src.Partitions.TopicSizes(), map[string]topicCounters{}
+	sizes := src.Partitions.TopicSizes()
+	counters := map[string]topicCounters{}
 	var diskBytes int64
 	for i := range topics {
-		name, c := topics[i].Topic, countersOf(&topics[i].Stats)
+		name := topics[i].Topic
+		c := countersOf(&topics[i].Stats)
 		if c != (topicCounters{}) {
 			counters[name] = c
 		}
 		v := c.rates(s.lastTopics[name], seconds)
-		v[history.DiskBytes], diskBytes = float32(sizes[name]), diskBytes+sizes[name]
+		v[history.DiskBytes] = float32(sizes[name])
+		diskBytes = diskBytes + sizes[name]
 		sample.Topics[name] = v
 	}
 	sample.Broker[history.DiskBytes] = float32(diskBytes)
-	s.last, s.lastTotals, s.lastTopics = now, totals, counters
+	s.last = now
+	s.lastTotals = totals
+	s.lastTopics = counters
 	s.sampleLag(ctx, sample, src)
 	return sample
 }
@@ -101,7 +110,8 @@ func sampleRequests(sample *history.Sample, now, last *counterSample, seconds fl
 			}
 		}
 	}
-	sample.Broker[history.Requests], sample.Broker[history.Errors] = float32(float64(requests)/seconds), float32(float64(errors)/seconds)
+	sample.Broker[history.Requests] = float32(float64(requests) / seconds)
+	sample.Broker[history.Errors] = float32(float64(errors) / seconds)
 	quantile := func(name string, stage func(*network.APIStats) network.LatencyHistogram, q float64) float32 {
 		recent := stage(now.apiStats(name)).AddScaled(stage(last.apiStats(name)), -1)
 		if recent.Count() <= 0 {
@@ -127,37 +137,47 @@ func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *So
 		return
 	}
 	var all, uncommitted []txncoord.TopicPartition
-	forEachPosition(summary, src.Image, func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
-		if all = append(all, tp); p.Offset < 0 {
-			uncommitted = append(uncommitted, tp)
-		}
-	})
-	ends, starts := s.ListOffsets(ctx, all, replication.TimestampLatest), s.ListOffsets(ctx, uncommitted, replication.TimestampEarliest)
+	forEachPosition(summary, src.Image,
+		func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
+			if all = append(all, tp); p.Offset < 0 {
+				uncommitted = append(uncommitted, tp)
+			}
+		})
+	ends := s.ListOffsets(ctx, all, replication.TimestampLatest)
+	starts := s.ListOffsets(ctx, uncommitted, replication.TimestampEarliest)
 	sample.Groups = make(map[string]history.GroupValues, len(summary.Groups))
 	for _, g := range summary.Groups {
 		sample.Groups[g.Group] = history.GroupValues{Members: float32(g.Members)}
 	}
-	forEachPosition(summary, src.Image, func(g *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
-		start, hasStart := starts[tp]
-		lag := history.Unknown()
-		if end, ok := ends[tp]; ok && (hasStart || p.Offset >= 0) {
-			lag = float32(p.Lag(start, end))
-		}
-		group, topic := sample.Groups[g.Group], sample.Topics[p.Topic]
-		group.Lag += lag
-		topic[history.Lag] += lag
-		sample.Broker[history.Lag] += lag
-		sample.Groups[g.Group], sample.Topics[p.Topic] = group, topic
-	})
+	forEachPosition(summary, src.Image,
+		func(g *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
+			start, hasStart := starts[tp]
+			lag := history.Unknown()
+			if end, ok := ends[tp]; ok && (hasStart || p.Offset >= 0) {
+				lag = float32(p.Lag(start, end))
+			}
+			group := sample.Groups[g.Group]
+			topic := sample.Topics[p.Topic]
+			group.Lag += lag
+			topic[history.Lag] += lag
+			sample.Broker[history.Lag] += lag
+			sample.Groups[g.Group] = group
+			sample.Topics[p.Topic] = topic
+		})
 }
 
 // forEachPosition calls f for each position of a group in an existing partition, except fencing
 // tokens.
-func forEachPosition(summary *groupcoord.Summary, image *metadata.Image, f func(*groupcoord.GroupSummary, txncoord.TopicPartition, groupcoord.Position)) {
+func forEachPosition(
+	summary *groupcoord.Summary,
+	image *metadata.Image,
+	f func(*groupcoord.GroupSummary, txncoord.TopicPartition, groupcoord.Position),
+) {
 	for i := range summary.Groups {
 		g := &summary.Groups[i]
 		for _, p := range slices.Concat(g.Committed, g.Uncommitted) {
-			if t := image.TopicByName(p.Topic); t != nil && int(p.Partition) < len(t.Partitions) && !topics.IsLockToken(g.Group, p.Topic) {
+			t := image.TopicByName(p.Topic)
+			if t != nil && int(p.Partition) < len(t.Partitions) && !topics.IsLockToken(g.Group, p.Topic) {
 				f(g, txncoord.TopicPartition{Topic: p.Topic, Partition: p.Partition}, p)
 			}
 		}

@@ -99,7 +99,12 @@ func boolToInt(b bool) int64 {
 
 // newScrape gathers the data that several metrics share. cpu is the process's CPU time in seconds.
 func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *scrape {
-	s := &scrape{Sources: e.sources(), out: out, buf: make([]byte, 0, scrapeBufferBytes+1024), groups: &groupcoord.Summary{}}
+	s := &scrape{
+		Sources: e.sources(),
+		out:     out,
+		buf:     make([]byte, 0, scrapeBufferBytes+1024),
+		groups:  &groupcoord.Summary{},
+	}
 	s.now = counterSample{takenAt: time.Now(), cpu: cpu, requests: s.Network.Requests}
 	defer func() { s.baseline = e.samples.baseline(&s.now) }()
 	healthCtx, cancel := context.WithTimeout(ctx, healthTimeout)
@@ -118,7 +123,8 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 	s.totals, s.topics = s.Partitions.Stats()
 	if s.detailed = len(partitions) <= maxCardinality; !s.detailed {
 		e.warnTooManyPartitions.Do(func() {
-			e.log.Warn("too many partitions; omitting per-topic and per-partition metrics", "partitions", len(partitions), "limit", maxCardinality)
+			e.log.Warn("too many partitions; omitting per-topic and per-partition metrics",
+				"partitions", len(partitions), "limit", maxCardinality)
 		})
 	}
 	s.replicas = make([]replica, len(partitions))

@@ -10,11 +10,33 @@ import (
 func shareCoordinatorMetrics() []metric {
 	const labels = "group,topic,partition"
 	return []metric{
-		{"kafka_server_group_coordinator_metrics_group_count", gauge, "protocol", "Groups that this broker coordinates, by type: classic, consumer, share or streams.", (*scrape).collectGroupTypes},
-		{"kafka_server_group_coordinator_metrics_streams_group_count", gauge, "state", "Streams groups that this broker coordinates, by state. A NotReady group processes nothing.", (*scrape).collectStreamsGroupStates},
-		{"minikafka_share_coordinator_partitions", gauge, "", "Share partitions whose state this broker stores as their share coordinator.", brokerMetricCollector(func(s *scrape) int64 { return int64(s.shareState.Partitions) })},
-		{"minikafka_share_group_start_offset", gauge, labels, "Persisted start offset of a share partition, reported by its share coordinator.", sharePositionCollector(func(_ *scrape, _ string, p sharecoord.Position) (int64, bool) { return p.StartOffset, true })},
-		{"minikafka_share_group_lag", gauge, labels, "Offsets below the high watermark that a share group has not finished. Absent if the share coordinator hosts no replica of the partition.", sharePositionCollector((*scrape).shareLag)},
+		{
+			"kafka_server_group_coordinator_metrics_group_count", gauge, "protocol",
+			"Groups that this broker coordinates, by type: classic, consumer, share or streams.",
+			(*scrape).collectGroupTypes,
+		},
+		{
+			"kafka_server_group_coordinator_metrics_streams_group_count", gauge, "state",
+			"Streams groups that this broker coordinates, by state. A NotReady group processes nothing.",
+			(*scrape).collectStreamsGroupStates,
+		},
+		{
+			"minikafka_share_coordinator_partitions", gauge, "",
+			"Share partitions whose state this broker stores as their share coordinator.",
+			brokerMetricCollector(func(s *scrape) int64 { return int64(s.shareState.Partitions) }),
+		},
+		{
+			"minikafka_share_group_start_offset", gauge, labels,
+			"Persisted start offset of a share partition, reported by its share coordinator.",
+			sharePositionCollector(func(_ *scrape, _ string, p sharecoord.Position) (int64, bool) {
+				return p.StartOffset, true
+			}),
+		},
+		{
+			"minikafka_share_group_lag", gauge, labels,
+			"Offsets below the high watermark that a share group has not finished. Absent if the share coordinator hosts no replica of the partition.",
+			sharePositionCollector((*scrape).shareLag),
+		},
 	}
 }
 
@@ -45,7 +67,8 @@ func sharePositionCollector(value func(s *scrape, topic string, p sharecoord.Pos
 				continue
 			}
 			if n, ok := value(s, t.Name, p); ok {
-				s.writeInt("{"+formatLabel("group", p.Group)+","+formatLabel("topic", t.Name)+`,partition="`+strconv.Itoa(int(p.Partition))+`"} `, n)
+				s.writeInt("{"+formatLabel("group", p.Group)+","+formatLabel("topic", t.Name)+`,partition="`+
+					strconv.Itoa(int(p.Partition))+`"} `, n)
 			}
 		}
 	}

@@ -12,19 +12,64 @@ func sharePartitionMetrics() []metric {
 	const partition = "group,topic,partition"
 	type stats = sharefetch.PartitionStats
 	return []metric{
-		{"kafka_server_sharesessioncache_sharesessionscount", gauge, "", "Open share sessions.", brokerMetricCollector(func(s *scrape) int64 { return int64(s.share.Sessions) })},
-		{"minikafka_share_partitions", gauge, "", "Share partitions that this broker has loaded as their leader.", brokerMetricCollector(func(s *scrape) int64 { return int64(len(s.share.Partitions)) })},
-		{"kafka_server_sharegroupmetrics_recordacknowledgements_total", counter, "ackType", "Records that share consumers have acknowledged.", (*scrape).collectAcknowledgements},
-		{"minikafka_share_delivered_records_total", counter, "", "Records acquired by share consumers, including redeliveries.", shareEventCounter(sharefetch.Delivered)},
-		{"minikafka_share_redelivered_records_total", counter, "", "Records acquired with a delivery count above 1.", shareEventCounter(sharefetch.Redelivered)},
-		{"minikafka_share_delivery_limit_records_total", counter, "", "Records that reached share.delivery.count.limit without being accepted.", shareEventCounter(sharefetch.LimitReached)},
-		{"minikafka_share_state_failures_total", counter, "operation", "Failed reads and writes of share partition state, as seen by the partition leader.", (*scrape).collectShareStateFailures},
-		{"kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total", counter, "", "Records written to dead-letter topics.", shareEventCounter(sharefetch.DeadLettered)},
-		{"kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total", counter, "", "Failed writes to dead-letter topics.", brokerMetricCollector(func(s *scrape) int64 { return s.share.FailedDeadLetterWrites })},
-		{"minikafka_share_dead_letter_dropped_records_total", counter, "", "Records archived without a dead-letter record because the dead-letter topic is misconfigured.", shareEventCounter(sharefetch.DeadLetterDropped)},
-		{"kafka_server_sharepartitionmetrics_inflightmessagecount", gauge, partition, "Offsets between the share partition's start and end offsets, which share.partition.max.record.locks limits.", sharePartitionCollector(func(p *stats) int64 { return p.EndOffset - p.StartOffset })},
-		{"kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total", counter, partition, "Records whose acquisition lock expired.", sharePartitionCollector(func(p *stats) int64 { return p.LockExpired })},
-		{"minikafka_share_acquired_records", gauge, partition, "Records that share consumers currently hold.", sharePartitionCollector(func(p *stats) int64 { return p.Acquired })},
+		{
+			"kafka_server_sharesessioncache_sharesessionscount", gauge, "", "Open share sessions.",
+			brokerMetricCollector(func(s *scrape) int64 { return int64(s.share.Sessions) }),
+		},
+		{
+			"minikafka_share_partitions", gauge, "", "Share partitions that this broker has loaded as their leader.",
+			brokerMetricCollector(func(s *scrape) int64 { return int64(len(s.share.Partitions)) }),
+		},
+		{
+			"kafka_server_sharegroupmetrics_recordacknowledgements_total", counter, "ackType",
+			"Records that share consumers have acknowledged.", (*scrape).collectAcknowledgements,
+		},
+		{
+			"minikafka_share_delivered_records_total", counter, "",
+			"Records acquired by share consumers, including redeliveries.", shareEventCounter(sharefetch.Delivered),
+		},
+		{
+			"minikafka_share_redelivered_records_total", counter, "", "Records acquired with a delivery count above 1.",
+			shareEventCounter(sharefetch.Redelivered),
+		},
+		{
+			"minikafka_share_delivery_limit_records_total", counter, "",
+			"Records that reached share.delivery.count.limit without being accepted.",
+			shareEventCounter(sharefetch.LimitReached),
+		},
+		{
+			"minikafka_share_state_failures_total", counter, "operation",
+			"Failed reads and writes of share partition state, as seen by the partition leader.",
+			(*scrape).collectShareStateFailures,
+		},
+		{
+			"kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total", counter, "",
+			"Records written to dead-letter topics.", shareEventCounter(sharefetch.DeadLettered),
+		},
+		{
+			"kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total", counter, "",
+			"Failed writes to dead-letter topics.",
+			brokerMetricCollector(func(s *scrape) int64 { return s.share.FailedDeadLetterWrites }),
+		},
+		{
+			"minikafka_share_dead_letter_dropped_records_total", counter, "",
+			"Records archived without a dead-letter record because the dead-letter topic is misconfigured.",
+			shareEventCounter(sharefetch.DeadLetterDropped),
+		},
+		{
+			"kafka_server_sharepartitionmetrics_inflightmessagecount", gauge, partition,
+			"Offsets between the share partition's start and end offsets, which share.partition.max.record.locks limits.",
+			sharePartitionCollector(func(p *stats) int64 { return p.EndOffset - p.StartOffset }),
+		},
+		{
+			"kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total", counter, partition,
+			"Records whose acquisition lock expired.",
+			sharePartitionCollector(func(p *stats) int64 { return p.LockExpired }),
+		},
+		{
+			"minikafka_share_acquired_records", gauge, partition, "Records that share consumers currently hold.",
+			sharePartitionCollector(func(p *stats) int64 { return p.Acquired }),
+		},
 	}
 }
 
@@ -56,7 +101,8 @@ func sharePartitionCollector(value func(*sharefetch.PartitionStats) int64) func(
 		}
 		for i := range s.share.Partitions {
 			if p := &s.share.Partitions[i]; len(p.Group) <= maxLabelBytes && utf8.ValidString(p.Group) {
-				s.writeInt("{"+formatLabel("group", p.Group)+","+formatLabel("topic", p.Topic)+`,partition="`+strconv.Itoa(int(p.Partition.Partition))+`"} `, value(p))
+				s.writeInt("{"+formatLabel("group", p.Group)+","+formatLabel("topic", p.Topic)+`,partition="`+
+					strconv.Itoa(int(p.Partition.Partition))+`"} `, value(p))
 			}
 		}
 	}

@@ -89,7 +89,8 @@ func (t *advertisedListenerCheck) recordMetadataResponse(host, client, address s
 		if !t.stopped && !h.done && (h.metadataRequests >= minMetadataRetries || isOpen()) {
 			h.done = true
 			t.log.Warn("client has not connected to the advertised address; if it is unreachable from the client, set advertised.listeners "+
-				"(in a container: -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://host:port)", "remote", strings.TrimPrefix(host, "/"), "clientId", client, "address", address)
+				"(in a container: -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://host:port)",
+				"remote", strings.TrimPrefix(host, "/"), "clientId", client, "address", address)
 		}
 		h.metadataRequests = 0
 	})
@@ -104,12 +105,15 @@ func (c *conn) checkAdvertisedAddress(req kmsg.Request, response kmsg.Response) 
 	case *kmsg.MetadataRequest:
 		resp, ok := response.(*kmsg.MetadataResponse)
 		// With several brokers, the client may have no reason to connect to this one.
-		if !ok || len(req.Topics) == 0 || len(resp.Brokers) != 1 || len(resp.Topics) == 0 || resp.Topics[0].ErrorCode != 0 {
+		if !ok || len(req.Topics) == 0 || len(resp.Brokers) != 1 || len(resp.Topics) == 0 ||
+			resp.Topics[0].ErrorCode != 0 {
 			return
 		}
 		address := net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port)))
 		if !c.connectedVia(address) {
-			c.group.advertisedCheck.recordMetadataResponse(c.host, c.clientID, address, func() bool { return c.ctx.Err() == nil })
+			c.group.advertisedCheck.recordMetadataResponse(c.host, c.clientID, address, func() bool {
+				return c.ctx.Err() == nil
+			})
 		}
 	default:
 		c.bootstrapped = true
@@ -121,5 +125,6 @@ func (c *conn) checkAdvertisedAddress(req kmsg.Request, response kmsg.Response) 
 func (c *conn) connectedVia(address string) bool {
 	local := c.nc.LocalAddr().String()
 	host, port, err := net.SplitHostPort(local)
-	return address == local || err == nil && net.ParseIP(host).IsLoopback() && address == net.JoinHostPort("localhost", port)
+	return address == local ||
+		err == nil && net.ParseIP(host).IsLoopback() && address == net.JoinHostPort("localhost", port)
 }

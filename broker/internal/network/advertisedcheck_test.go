@@ -16,8 +16,12 @@ func TestUnreachableAdvertisedAddressIsLoggedOnce(t *testing.T) {
 		do   func(*advertisedListenerCheck)
 		want int
 	}{
-		"client keeps its connection open":             {func(w *advertisedListenerCheck) { w.recordMetadataResponse("/h", "c", "kafka:9092", yes) }, 1},
-		"client fetches metadata once and disconnects": {func(w *advertisedListenerCheck) { w.recordMetadataResponse("/h", "c", "kafka:9092", no) }, 0},
+		"client keeps its connection open": {
+			func(w *advertisedListenerCheck) { w.recordMetadataResponse("/h", "c", "kafka:9092", yes) }, 1,
+		},
+		"client fetches metadata once and disconnects": {
+			func(w *advertisedListenerCheck) { w.recordMetadataResponse("/h", "c", "kafka:9092", no) }, 0,
+		},
 		"client retries Metadata": {func(w *advertisedListenerCheck) {
 			w.recordMetadataResponse("/h", "c", "kafka:9092", no)
 			w.recordMetadataResponse("/h", "c", "a", no)

@@ -30,7 +30,8 @@ func newAutoAdvertiser(l config.Listener, nodeID int32) func(net.Conn) *handlers
 		own     netip.Addr
 		network netip.Prefix
 	}
-	container, last := sync.OnceValue(inContainer), new(atomic.Pointer[cachedSubnet])
+	container := sync.OnceValue(inContainer)
+	last := new(atomic.Pointer[cachedSubnet])
 	network := func(localAddr netip.Addr) netip.Prefix {
 		if !container() {
 			return netip.Prefix{}
@@ -46,14 +47,21 @@ func newAutoAdvertiser(l config.Listener, nodeID int32) func(net.Conn) *handlers
 	return func(nc net.Conn) *handlers.AutoAdvertisedAddress { return advertisedAddress(nodeID, nc, network) }
 }
 
-func advertisedAddress(nodeID int32, nc net.Conn, subnetFor func(netip.Addr) netip.Prefix) *handlers.AutoAdvertisedAddress {
+func advertisedAddress(
+	nodeID int32, nc net.Conn, subnetFor func(netip.Addr) netip.Prefix,
+) *handlers.AutoAdvertisedAddress {
 	local, ok := nc.LocalAddr().(*net.TCPAddr)
 	remote, isTCP := nc.RemoteAddr().(*net.TCPAddr)
 	if !ok || !isTCP {
 		return nil
 	}
-	to, from := local.AddrPort().Addr().Unmap(), remote.AddrPort().Addr().Unmap()
-	return &handlers.AutoAdvertisedAddress{NodeID: nodeID, Host: advertisedHost(to, from, subnetFor(to)), Port: uint16(local.Port)}
+	to := local.AddrPort().Addr().Unmap()
+	from := remote.AddrPort().Addr().Unmap()
+	return &handlers.AutoAdvertisedAddress{
+		NodeID: nodeID,
+		Host:   advertisedHost(to, from, subnetFor(to)),
+		Port:   uint16(local.Port),
+	}
 }
 
 // advertisedHost returns the host name to advertise to a client at address from that connected to
@@ -89,7 +97,8 @@ func containerSubnet(localAddr netip.Addr) netip.Prefix {
 	for _, i := range interfaces {
 		addresses, _ := i.Addrs()
 		for _, a := range addresses {
-			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Unmap() == localAddr && isContainerInterface(os.DirFS("/sys/class/net"), i.Name) {
+			p, err := netip.ParsePrefix(a.String())
+			if err == nil && p.Addr().Unmap() == localAddr && isContainerInterface(os.DirFS("/sys/class/net"), i.Name) {
 				return p
 			}
 		}
@@ -107,7 +116,8 @@ func isContainerInterface(links fs.FS, name string) bool {
 		text, _ := fs.ReadFile(links, path.Join(name, file))
 		return strings.TrimSpace(string(text))
 	}
-	ifindex, iflink := read("ifindex"), read("iflink")
+	ifindex := read("ifindex")
+	iflink := read("iflink")
 	if ifindex == "" {
 		return true // Without sysfs data, assume a container.
 	}

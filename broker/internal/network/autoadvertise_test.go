@@ -18,14 +18,18 @@ func TestAdvertisedHostIsReachableByClient(t *testing.T) {
 		{"another host, IPv6", "fd00::10", "fd00::1", "", "fd00::10"},
 		{"another container", "10.88.0.2", "10.88.0.3", "10.88.0.2/16", "10.88.0.2"},
 		{"the container's host, through a published port", "10.88.0.2", "10.88.0.1", "10.88.0.2/16", "127.0.0.1"},
-		{"the container's host, through a published port and a VM", "172.17.0.2", "192.168.65.1", "172.17.0.2/16", "127.0.0.1"},
+		{
+			"the container's host, through a published port and a VM", "172.17.0.2", "192.168.65.1", "172.17.0.2/16",
+			"127.0.0.1",
+		},
 		{"kubectl port-forward", "127.0.0.1", "127.0.0.1", "10.1.2.3/24", "127.0.0.1"},
 	} {
 		var network netip.Prefix
 		if c.network != "" {
 			network = netip.MustParsePrefix(c.network)
 		}
-		require.Equal(t, c.want, advertisedHost(netip.MustParseAddr(c.to), netip.MustParseAddr(c.from), network), c.desc)
+		require.Equal(t, c.want, advertisedHost(netip.MustParseAddr(c.to), netip.MustParseAddr(c.from), network),
+			c.desc)
 	}
 }
 
@@ -43,7 +47,12 @@ func TestIsContainerInterfaceDetectsHostNetworking(t *testing.T) {
 		{"host interface", "eth0", "eth0/ifindex=2 eth0/iflink=2 eth0/uevent=INTERFACE=eth0", false},
 		{"host VLAN interface", "eth0.5", "eth0.5/ifindex=4 eth0.5/iflink=2 eth0.5/uevent=DEVTYPE=vlan", false},
 		{"host VPN interface", "tun0", "tun0/ifindex=5 tun0/iflink=5 tun0/tun_flags=0x1801", false},
-		{"a host that is a container itself", "eth0", "eth0/ifindex=2 eth0/iflink=7 docker0/bridge/bridge_id=8000", false},
+		{
+			"a host that is a container itself",
+			"eth0",
+			"eth0/ifindex=2 eth0/iflink=7 docker0/bridge/bridge_id=8000",
+			false,
+		},
 	} {
 		links := fstest.MapFS{}
 		for _, f := range strings.Fields(c.files) {

@@ -41,7 +41,9 @@ func benchServer(b *testing.B, h handlerFunc) net.Conn {
 	unlimited := func() int { return 1 << 30 }
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(b, err)
-	l := newListener("PLAINTEXT", []net.Listener{ln}, group, newConnectionQuotas(unlimited, func(string) int { return unlimited() }))
+	l := newListener("PLAINTEXT", []net.Listener{ln}, group, newConnectionQuotas(unlimited, func(string) int {
+		return unlimited()
+	}))
 	l.start()
 	nc, err := net.Dial("tcp", ln.Addr().String())
 	require.NoError(b, err)
@@ -92,7 +94,10 @@ func BenchmarkProduce1MB(b *testing.B) {
 	nc := benchServer(b, emptyResponseHandler)
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = 9
-	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 1_000_000)}}}}
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic:      "t",
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 1_000_000)}},
+	}}
 	frame := encodeRequest(1, req)
 	r := bufio.NewReader(nc)
 	b.SetBytes(int64(len(frame)))

@@ -7,7 +7,9 @@ import (
 )
 
 func TestRecycledBuffersKeepTheirSize(t *testing.T) {
-	for _, size := range []int{smallBufferBytes, mediumBufferBytes, largeBufferBytes, 2 * largeBufferBytes, maxPooledBufferBytes, 5000} {
+	for _, size := range []int{
+		smallBufferBytes, mediumBufferBytes, largeBufferBytes, 2 * largeBufferBytes, maxPooledBufferBytes, 5000,
+	} {
 		b := getBuffer(size)
 		require.Len(t, b, size)
 		putBuffer(b[:10])

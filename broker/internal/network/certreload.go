@@ -26,7 +26,8 @@ const certExpiryWarningPeriod = 30 * 24 * time.Hour
 
 func (sec *listenerSecurity) initTLS() (err error) {
 	view := sec.config().Listener(sec.listener.Name, "")
-	if sec.principalRules, err = security.ParseMappingRules(config.Get(view, config.SSLPrincipalMappingRules)); err != nil {
+	sec.principalRules, err = security.ParseMappingRules(config.Get(view, config.SSLPrincipalMappingRules))
+	if err != nil {
 		return err
 	}
 	if err := sec.initStores(); err != nil {
@@ -55,14 +56,19 @@ func (sec *listenerSecurity) initStores() error {
 // earliestExpiringCert returns the leaf certificate in c that expires first. A keystore may hold
 // several, for different host names or key algorithms.
 func earliestExpiringCert(c *tls.Config) *x509.Certificate {
-	return slices.MinFunc(c.Certificates, func(a, b tls.Certificate) int { return a.Leaf.NotAfter.Compare(b.Leaf.NotAfter) }).Leaf
+	return slices.MinFunc(c.Certificates, func(a, b tls.Certificate) int {
+		return a.Leaf.NotAfter.Compare(b.Leaf.NotAfter)
+	}).Leaf
 }
 
 // warnIfCertExpiring logs a warning, at most once a day, if a certificate has expired or expires
 // soon.
 func (sec *listenerSecurity) warnIfCertExpiring(now time.Time) {
-	c, last := earliestExpiringCert(sec.stores.Load().server), sec.lastExpiryWarning.Load()
-	if c.NotAfter.Sub(now) < certExpiryWarningPeriod && now.Sub(time.Unix(0, last)) > 24*time.Hour && sec.lastExpiryWarning.CompareAndSwap(last, now.UnixNano()) {
+	c := earliestExpiringCert(sec.stores.Load().server)
+	last := sec.lastExpiryWarning.Load()
+	if c.NotAfter.Sub(now) < certExpiryWarningPeriod &&
+		now.Sub(time.Unix(0, last)) > 24*time.Hour &&
+		sec.lastExpiryWarning.CompareAndSwap(last, now.UnixNano()) {
 		state := "expires soon"
 		if now.After(c.NotAfter) {
 			state = "has expired"
@@ -83,7 +89,8 @@ func (sec *listenerSecurity) currentTLSConfig() *tls.Config { return sec.current
 // certCheckInterval has elapsed.
 func (sec *listenerSecurity) currentStores() *tlsStores {
 	now := time.Now()
-	if last := sec.lastFileCheck.Load(); now.UnixNano()-last > int64(certCheckInterval) && sec.lastFileCheck.CompareAndSwap(last, now.UnixNano()) {
+	last := sec.lastFileCheck.Load()
+	if now.UnixNano()-last > int64(certCheckInterval) && sec.lastFileCheck.CompareAndSwap(last, now.UnixNano()) {
 		sec.reloadCertificates(false)
 		if !sec.outboundOnly {
 			sec.warnIfCertExpiring(now)
@@ -95,7 +102,9 @@ func (sec *listenerSecurity) currentStores() *tlsStores {
 // statCertificateFiles returns the current state of the keystore and truststore files, by path.
 func statCertificateFiles(view *config.Values) map[string]fileState {
 	files := map[string]fileState{}
-	for _, name := range []string{config.Get(view, config.SSLKeystoreLocation), config.Get(view, config.SSLTruststoreLocation)} {
+	for _, name := range []string{
+		config.Get(view, config.SSLKeystoreLocation), config.Get(view, config.SSLTruststoreLocation),
+	} {
 		if info, err := os.Stat(name); err == nil {
 			files[name] = fileState{info.Size(), info.ModTime()}
 		}

@@ -85,13 +85,20 @@ func newConn(parent context.Context, group *ListenerGroup, listener string, sec 
 	c.host = "/" + security.FormatACLHost(host)
 	c.ctx, c.cancel = context.WithCancel(parent)
 	c.responses = newResponseQueue(c.ctx, newResponseWriter(nc, group.timeouts.write), c.fail)
-	c.responses.catchPanic, c.responses.slowReaders, c.responses.counts = c.catchPanic, &group.slowReaders, group.counts.requests.nextStripe()
-	c.responses.clock, c.responses.maxThrottle = group.clock, group.timeouts.idle
+	c.responses.catchPanic, c.responses.slowReaders, c.responses.counts = c.catchPanic, &group.slowReaders,
+		group.counts.requests.nextStripe()
+	c.responses.clock = group.clock
+	c.responses.maxThrottle = group.timeouts.idle
 	c.frames = newFrameReader(c.ctx, nc)
-	c.frames.pool, c.frames.nonRecordPool, c.frames.limit = group.pools[framePool], group.pools[nonRecordFramePool], group.frameLimit
-	c.frames.reservation.evict, c.frames.limiter = c.fail, group.hugeFrameLimiter
+	c.frames.pool = group.pools[framePool]
+	c.frames.nonRecordPool = group.pools[nonRecordFramePool]
+	c.frames.limit = group.frameLimit
+	c.frames.reservation.evict = c.fail
+	c.frames.limiter = group.hugeFrameLimiter
 	c.frames.idle = func() bool { return !c.responses.hasPending() }
-	c.frames.firstByteTimeout, c.frames.idleTimeout, c.frames.frameTimeout = group.timeouts.firstByte, group.timeouts.idle, group.timeouts.frame
+	c.frames.firstByteTimeout = group.timeouts.firstByte
+	c.frames.idleTimeout = group.timeouts.idle
+	c.frames.frameTimeout = group.timeouts.frame
 	return c
 }
 
@@ -134,7 +141,9 @@ func (c *conn) run() {
 	}
 	switch {
 	case c.revoked.Load() || errors.Is(reason, errCredentialRevoked) && !errors.As(reason, new(*authError)):
-		c.group.audit.LogEvent(c.auditClient(), "Connection closed", "listener", c.listener, "reason", errCredentialRevoked.Error())
+		c.group.audit.LogEvent(
+			c.auditClient(), "Connection closed", "listener", c.listener, "reason", errCredentialRevoked.Error(),
+		)
 	case !graceful:
 		c.logClose(reason)
 	}
@@ -277,9 +286,14 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 	if version < api.Min || version > api.Max {
 		if key == kmsg.ApiVersions.Int16() {
 			c.responses.counts.recordRequest(&c.responses.timing)
-			return c.responses.add(protocol.Header{Key: key, CorrelationID: h.CorrelationID}, handlers.Result{Response: unsupportedApiVersionsResponse(api)})
+			return c.responses.add(protocol.Header{Key: key, CorrelationID: h.CorrelationID}, handlers.Result{
+				Response: unsupportedApiVersionsResponse(api),
+			})
 		}
-		return &invalidRequestError{fmt.Errorf("%s request has unsupported version %d (supported: %d to %d)", kmsg.NameForKey(key), version, api.Min, api.Max)}
+		return &invalidRequestError{
+			fmt.Errorf("%s request has unsupported version %d (supported: %d to %d)",
+				kmsg.NameForKey(key), version, api.Min, api.Max),
+		}
 	}
 	c.responses.timing.version = version
 	elements, err := protocol.CheckRequest(key, version, body, api.MaxElements)
@@ -287,7 +301,9 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 		if errorResp := api.TooManyElementsResponse(version); errorResp != nil && protocol.IsTooManyElements(err) {
 			c.responses.counts.recordRequest(&c.responses.timing)
 			if suppressed, ok := c.group.rejectedRequestLog.allow(time.Now()); ok {
-				c.group.log.Warn("request rejected", "remote", c.remote, "listener", c.listener, "clientId", c.clientID, "reason", err, "suppressed", suppressed)
+				c.group.log.Warn("request rejected",
+					"remote", c.remote, "listener", c.listener, "clientId", c.clientID, "reason", err,
+					"suppressed", suppressed)
 			}
 			return c.responses.add(h, handlers.Result{Response: errorResp})
 		}
@@ -328,7 +344,8 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 	if bytes := elements * bytesPerRequestElement; bytes >= largeBufferBytes {
 		policy := &poolPolicies[api.Pool]
 		if policy.retainRequest {
-			memory.retainRequest, memory.sizeHint = true, elements*minResponseEntryBytes
+			memory.retainRequest = true
+			memory.sizeHint = elements * minResponseEntryBytes
 		}
 		var err error
 		if memory.request, err = c.reserveMemory(bytes, policy.request); err != nil {
@@ -361,8 +378,17 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		return handlers.Result{Response: c.handleSASLRequest(req)}, nil
 	}
 	result := c.group.dispatch.Serve(ctx, api, &handlers.Request{
-		Header: h, Listener: c.listener, ClientHost: c.host, RemoteAddress: c.remote, AutoAddress: c.advertised, Principal: c.principal, AuthMethod: c.authMethod(), Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
-		Software: &c.software, Actions: &c.delayedActions, Size: c.frames.frameLen - frameSizeBytes,
+		Header:          h,
+		Listener:        c.listener,
+		ClientHost:      c.host,
+		RemoteAddress:   c.remote,
+		AutoAddress:     c.advertised,
+		Principal:       c.principal,
+		AuthMethod:      c.authMethod(),
+		Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
+		Software:        &c.software,
+		Actions:         &c.delayedActions,
+		Size:            c.frames.frameLen - frameSizeBytes,
 	}, req)
 	if result.Throttle > 0 {
 		c.throttled = true
@@ -372,7 +398,9 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		c.checkAdvertisedAddress(req, result.Response)
 	}
 	if result.CloseErr != nil {
-		return result, &invalidRequestError{fmt.Errorf("%s v%d failed without a response: %w", kmsg.NameForKey(h.Key), h.Version, result.CloseErr)}
+		return result, &invalidRequestError{
+			fmt.Errorf("%s v%d failed without a response: %w", kmsg.NameForKey(h.Key), h.Version, result.CloseErr),
+		}
 	}
 	return result, nil
 }
@@ -380,7 +408,8 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 // reserveResponseMemory blocks until memory is reserved for a response that is expected to be much
 // larger than its request.
 func (c *conn) reserveResponseMemory(api handlers.API, req kmsg.Request) (err error) {
-	memory, bytes := &c.responses.memory, c.group.dispatch.ResponseMemory(req)
+	memory := &c.responses.memory
+	bytes := c.group.dispatch.ResponseMemory(req)
 	if bytes < mediumBufferBytes {
 		return nil
 	}
@@ -406,7 +435,9 @@ func unsupportedApiVersionsResponse(api handlers.API) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = 35 // UNSUPPORTED_VERSION
 	k := kmsg.NewApiVersionsResponseApiKey()
-	k.ApiKey, k.MinVersion, k.MaxVersion = api.Key, api.AdvertisedMin, api.Max
+	k.ApiKey = api.Key
+	k.MinVersion = api.AdvertisedMin
+	k.MaxVersion = api.Max
 	resp.ApiKeys = append(resp.ApiKeys, k)
 	return resp
 }
@@ -454,8 +485,10 @@ func (c *conn) logClose(reason error) {
 		}
 	case errors.As(reason, &panicked):
 		log.Error("connection closed: a handler panicked", "stack", string(panicked.stack))
-	case errors.As(reason, &bad), errors.Is(reason, errFrameTimeout), errors.Is(reason, errMemoryTimeout), errors.Is(reason, errReservationEvicted),
-		errors.Is(reason, errSlowReader), errors.Is(reason, errConnectionEvicted), errors.Is(reason, io.ErrUnexpectedEOF):
+	case errors.As(reason, &bad), errors.Is(reason, errFrameTimeout), errors.Is(reason, errMemoryTimeout),
+		errors.Is(reason, errReservationEvicted),
+		errors.Is(reason, errSlowReader), errors.Is(reason, errConnectionEvicted),
+		errors.Is(reason, io.ErrUnexpectedEOF):
 		c.group.counts.Rejected.Add(1)
 		log.Warn("connection closed", "clientId", c.clientID)
 	case isNormalDisconnect(reason):

@@ -60,7 +60,9 @@ func startServer(t *testing.T, h handlerFunc, configure ...func(*ListenerGroup, 
 }
 
 // startServerWithSecurity is like startServer, with the given TLS and SASL configuration.
-func startServerWithSecurity(t *testing.T, d *listenerSecurity, h handlerFunc, configure ...func(*ListenerGroup, *connectionQuotas)) *testServer {
+func startServerWithSecurity(
+	t *testing.T, d *listenerSecurity, h handlerFunc, configure ...func(*ListenerGroup, *connectionQuotas),
+) *testServer {
 	t.Helper()
 	log := &logBuffer{}
 	group := &ListenerGroup{
@@ -78,9 +80,14 @@ func startServerWithSecurity(t *testing.T, d *listenerSecurity, h handlerFunc, c
 			ResponseMemory: func(kmsg.Request) int { return 0 },
 		},
 		frameLimit: func(key int16) int { return int(protocol.MaxFrameBytes(key, 1<<20)) },
-		timeouts:   connTimeouts{firstByte: 10 * time.Second, idle: 10 * time.Second, frame: 10 * time.Second, write: 10 * time.Second},
-		pools:      newTestPools(64 << 20),
-		log:        slog.New(slog.NewTextHandler(log, nil)),
+		timeouts: connTimeouts{
+			firstByte: 10 * time.Second,
+			idle:      10 * time.Second,
+			frame:     10 * time.Second,
+			write:     10 * time.Second,
+		},
+		pools: newTestPools(64 << 20),
+		log:   slog.New(slog.NewTextHandler(log, nil)),
 	}
 	unlimited := func() int { return 1 << 30 }
 	g := newConnectionQuotas(unlimited, func(string) int { return unlimited() })
@@ -215,7 +222,9 @@ func TestOnlyProduceRequestsArePipelined(t *testing.T) {
 		return handlers.Result{Response: resp}
 	})
 	nc := h.dial()
-	for i, req := range []kmsg.Request{produceRequest(), produceRequest(), metadataRequest(), produceRequest(), metadataRequest()} {
+	for i, req := range []kmsg.Request{
+		produceRequest(), produceRequest(), metadataRequest(), produceRequest(), metadataRequest(),
+	} {
 		_, err := nc.Write(encodeRequest(int32(i), req))
 		require.NoError(t, err)
 	}
@@ -279,12 +288,16 @@ func TestMalformedRequestClosesConnectionAndLogsOnce(t *testing.T) {
 		send []byte
 		log  string
 	}{
-		"negative size":                {[]byte{0xff, 0xff, 0xff, 0xff}, "frame of -1 bytes"},
-		"no header":                    {frame(0, 3, 0), "frame of 3 bytes"},
-		"unknown key":                  {frame(0, 99, 0, 0, 0, 0, 0, 1, 0xff, 0xff), "API key 99"},
-		"unsupported version":          {frame(0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff), "version 99"},
-		"malformed body":               {frame(0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff), "Metadata v1"},
-		"tag bomb":                     {frame(0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f), "ApiVersions v3"},
+		"negative size":       {[]byte{0xff, 0xff, 0xff, 0xff}, "frame of -1 bytes"},
+		"no header":           {frame(0, 3, 0), "frame of 3 bytes"},
+		"unknown key":         {frame(0, 99, 0, 0, 0, 0, 0, 1, 0xff, 0xff), "API key 99"},
+		"unsupported version": {frame(0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff), "version 99"},
+		"malformed body": {
+			frame(0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff), "Metadata v1",
+		},
+		"tag bomb": {
+			frame(0, 18, 0, 3, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f), "ApiVersions v3",
+		},
 		"exceeds the API's size limit": {[]byte{0x7f, 0xff, 0xff, 0xff, 0, 3}, "limit 8388608"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -306,7 +319,9 @@ func TestRequestsBeforeMalformedRequestGetResponses(t *testing.T) {
 	h := startServer(t, func(_ context.Context, r *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
 		if r.CorrelationID == 1 {
-			return handlers.Result{Async: func(context.Context) kmsg.Response { time.Sleep(50 * time.Millisecond); return resp }}
+			return handlers.Result{
+				Async: func(context.Context) kmsg.Response { time.Sleep(50 * time.Millisecond); return resp },
+			}
 		}
 		return handlers.Result{Response: resp}
 	})
@@ -351,7 +366,8 @@ func TestHandlerPanicClosesOnlyItsConnection(t *testing.T) {
 		_, err := nc.Write(encodeRequest(int32(i+1), metadataRequest()))
 		require.NoError(t, err)
 		requireClosed(t, nc)
-		require.Eventually(t, func() bool { return strings.Contains(h.log.String(), text) }, 5*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return strings.Contains(h.log.String(), text) }, 5*time.Second,
+			time.Millisecond)
 	}
 	require.EqualValues(t, 2, h.group.counts.Panics.Load())
 	require.Contains(t, h.log.String(), "conn_test.go", "the stack is logged")
@@ -410,7 +426,12 @@ func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
-		s.timeouts = connTimeouts{firstByte: time.Second, idle: 5 * time.Second, frame: 50 * time.Millisecond, write: time.Second}
+		s.timeouts = connTimeouts{
+			firstByte: time.Second,
+			idle:      5 * time.Second,
+			frame:     50 * time.Millisecond,
+			write:     time.Second,
+		}
 	})
 	start := time.Now()
 	requireClosed(t, h.dial()) // The first-byte timeout expires.
@@ -420,7 +441,8 @@ func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
 	_, err := slow.Write(encodeRequest(1, metadataRequest())[:9])
 	require.NoError(t, err)
 	requireClosed(t, slow)
-	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), errFrameTimeout.Error()) }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), errFrameTimeout.Error()) }, time.Minute,
+		time.Millisecond)
 
 	idle := h.dial()
 	start = time.Now()
@@ -433,7 +455,9 @@ func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
 
 // connections.max.idle.ms=-1 disables the idle timeout.
 func TestNegativeMaxIdleDisablesIdleTimeout(t *testing.T) {
-	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) { s.timeouts = newConnTimeouts(-time.Millisecond) })
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.timeouts = newConnTimeouts(-time.Millisecond)
+	})
 	nc := h.dial()
 	for range 2 {
 		_, err := nc.Write(encodeRequest(1, metadataRequest()))
@@ -449,7 +473,9 @@ func TestPendingResponsePreventsIdleTimeout(t *testing.T) {
 	t.Parallel()
 	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
-		return handlers.Result{Async: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp }}
+		return handlers.Result{
+			Async: func(context.Context) kmsg.Response { time.Sleep(1500 * time.Millisecond); return resp },
+		}
 	}, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts.idle, s.timeouts.firstByte = 500*time.Millisecond, 500*time.Millisecond
 	})
@@ -475,14 +501,17 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 		_, err := nc.Write(encodeRequest(1, metadataRequest()))
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 5*time.Second, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 5*time.Second,
+		5*time.Millisecond)
 }
 
 func TestDeferredResponseIsCanceledOnDisconnect(t *testing.T) {
 	ended := make(chan struct{})
 	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
 		resp := body.ResponseKind()
-		return handlers.Result{Async: func(ctx context.Context) kmsg.Response { <-ctx.Done(); close(ended); return resp }}
+		return handlers.Result{
+			Async: func(ctx context.Context) kmsg.Response { <-ctx.Done(); close(ended); return resp },
+		}
 	})
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(1, metadataRequest()))
@@ -514,7 +543,10 @@ func TestShutdownSendsTCPResetDuringApiVersionsHandshake(t *testing.T) {
 	h := startServer(t, emptyResponseHandler)
 	unserved := []net.Conn{h.dial(), h.dial()}
 	served := h.dial()
-	for nc, req := range map[net.Conn]kmsg.Request{unserved[1]: kmsg.NewPtrApiVersionsRequest(), served: metadataRequest()} {
+	for nc, req := range map[net.Conn]kmsg.Request{
+		unserved[1]: kmsg.NewPtrApiVersionsRequest(),
+		served:      metadataRequest(),
+	} {
 		_, err := nc.Write(encodeRequest(1, req))
 		require.NoError(t, err)
 		readResponse(t, nc)
@@ -585,7 +617,8 @@ func TestFetchSendsRecordsViaSendfileAndCopy(t *testing.T) {
 		resp.Version = 12
 		require.NoError(t, resp.ReadFrom(body[1:])) // Skip the header's tagged fields.
 		for i, rg := range ranges {
-			require.True(t, bytes.Equal(content[rg[0]:rg[0]+rg[1]], resp.Topics[0].Partitions[i].RecordBatches), "response %d, range %d", id, i)
+			require.True(t, bytes.Equal(content[rg[0]:rg[0]+rg[1]], resp.Topics[0].Partitions[i].RecordBatches),
+				"response %d, range %d", id, i)
 		}
 		_ = nc.Close()
 	}

@@ -43,7 +43,10 @@ func (g *ListenerGroup) Connections() []Connection {
 			if i == nil { // The connection has not finished its handshake.
 				i = new(clientInfo)
 			}
-			all = append(all, Connection{i.clientID, i.software.Name, i.software.Version, c.remote, i.principal, c.listener, c.connectedAt, c.requests.Load()})
+			all = append(all, Connection{
+				i.clientID, i.software.Name, i.software.Version, c.remote, i.principal, c.listener, c.connectedAt,
+				c.requests.Load(),
+			})
 		}
 		l.mu.Unlock()
 	}

@@ -26,7 +26,12 @@ type connectionQuotas struct {
 }
 
 func newConnectionQuotas(maxTotal func() int, maxPerIP func(ip string) int) *connectionQuotas {
-	return &connectionQuotas{max: maxTotal, maxPerIP: maxPerIP, perIP: map[string]int{}, slotFreed: make(chan struct{}, 1)}
+	return &connectionQuotas{
+		max:       maxTotal,
+		maxPerIP:  maxPerIP,
+		perIP:     map[string]int{},
+		slotFreed: make(chan struct{}, 1),
+	}
 }
 
 // acquire takes a connection slot and reports whether it succeeded. At the total limit it blocks,
@@ -94,14 +99,16 @@ func (s *Server) configuredConnectionQuotas() *connectionQuotas {
 	_, maxConns := FileDescriptorLimits()
 	reserve := maxConns / 10
 	maxConnections := limit(config.MaxConnections)
-	perIP, overrides := limit(config.MaxConnectionsPerIP), &ipLimitOverrides{log: s.opts.Logger}
+	perIP := limit(config.MaxConnectionsPerIP)
+	overrides := &ipLimitOverrides{log: s.opts.Logger}
 	q := newConnectionQuotas(func() int { return min(maxConns-reserve, maxConnections()) }, func(ip string) int {
 		spec := config.Get(s.opts.Config(), config.MaxConnectionsPerIPOverrides)
 		maxConns, ok := overrides.lookup(ip, spec)
 		switch {
 		case !ok:
 			return perIP()
-		case spec != config.Get(s.opts.StaticConfig, config.MaxConnectionsPerIPOverrides) && net.ParseIP(ip).IsLoopback():
+		case spec != config.Get(s.opts.StaticConfig, config.MaxConnectionsPerIPOverrides) &&
+			net.ParseIP(ip).IsLoopback():
 			// CheckIPLimitOverrides rejects a lower limit, but Apache Kafka may have stored one.
 			return max(maxConns, minDynamicConnectionLimit)
 		}

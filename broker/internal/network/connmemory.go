@@ -56,12 +56,22 @@ type connBudget struct {
 // newConnBudgets returns the budgets for new and for established connections. They are separate so
 // that unauthenticated clients cannot evict authenticated ones. The second is nil without a limit.
 func newConnBudgets(b membudget.Budget) (handshakes, established *connBudget) {
-	handshakes = &connBudget{use: membudget.Handshakes, limit: defaultHandshakeBytes, maxIdle: authenticationTimeout, conns: map[*connMemory]struct{}{}}
+	handshakes = &connBudget{
+		use:     membudget.Handshakes,
+		limit:   defaultHandshakeBytes,
+		maxIdle: authenticationTimeout,
+		conns:   map[*connMemory]struct{}{},
+	}
 	if b == 0 {
 		return handshakes, nil
 	}
 	handshakes.limit = int64(b.Share(membudget.Handshakes))
-	return handshakes, &connBudget{use: membudget.Connections, limit: int64(b.Share(membudget.Connections)), maxIdle: activeConnWindow, conns: map[*connMemory]struct{}{}}
+	return handshakes, &connBudget{
+		use:     membudget.Connections,
+		limit:   int64(b.Share(membudget.Connections)),
+		maxIdle: activeConnWindow,
+		conns:   map[*connMemory]struct{}{},
+	}
 }
 
 // connMemory is the memory charged to one connection. It is safe for concurrent use, and its
@@ -177,7 +187,9 @@ func (b *connBudget) selectEvictions(now time.Time) (victims []*connMemory) {
 	for missing := b.excess() + b.limit/10; missing > 0 && len(owners) > 0; {
 		largest := owners[len(owners)-1]
 		victim := largest.conns[len(largest.conns)-1]
-		largest.conns, largest.bytes, missing = largest.conns[:len(largest.conns)-1], largest.bytes-victim.size, missing-victim.size
+		largest.conns = largest.conns[:len(largest.conns)-1]
+		largest.bytes = largest.bytes - victim.size
+		missing = missing - victim.size
 		if owners = owners[:len(owners)-1]; len(largest.conns) > 0 {
 			i, _ := slices.BinarySearchFunc(owners, largest, compareOwners)
 			owners = slices.Insert(owners, i, largest)
@@ -207,8 +219,11 @@ func (b *connBudget) usageByOwner(now time.Time) []*ownerUsage {
 		if byOwner[m.owner] == nil {
 			byOwner[m.owner] = new(ownerUsage)
 		}
-		u, idle := byOwner[m.owner], min(now.Sub(m.createdAt)-time.Duration(m.lastActive.Load()), b.maxIdle)
-		u.bytes, u.conns = u.bytes+size, append(u.conns, evictionCandidate{m, size, float64(size) * (idle + time.Millisecond).Seconds()})
+		u := byOwner[m.owner]
+		idle := min(now.Sub(m.createdAt)-time.Duration(m.lastActive.Load()), b.maxIdle)
+		u.bytes, u.conns = u.bytes+size, append(u.conns, evictionCandidate{
+			m, size, float64(size) * (idle + time.Millisecond).Seconds(),
+		})
 	}
 	for _, u := range byOwner {
 		slices.SortFunc(u.conns, func(x, y evictionCandidate) int {
@@ -224,7 +239,8 @@ func compareOwners(x, y *ownerUsage) int { return cmp.Compare(x.bytes, y.bytes) 
 // much memory. Otherwise a flood could add connections faster than they exit.
 func (b *connBudget) awaitEvicted(ctx context.Context) {
 	const step = 5 * time.Millisecond
-	for waited := time.Duration(0); b != nil && b.closing.Load() > b.limit/4 && waited < time.Second && ctx.Err() == nil; waited += step {
+	for waited := time.Duration(0); b != nil && b.closing.Load() > b.limit/4 && waited < time.Second &&
+		ctx.Err() == nil; waited += step {
 		time.Sleep(step)
 	}
 }
@@ -242,7 +258,12 @@ func (c *conn) trackMemory() {
 	if c.group.established == nil && c.security == nil {
 		return
 	}
-	c.memory = &connMemory{owner: connOwner{c.listener, c.host}, evict: c.fail, createdAt: c.connectedAt, bytes: idleConnBytes}
+	c.memory = &connMemory{
+		owner:     connOwner{c.listener, c.host},
+		evict:     c.fail,
+		createdAt: c.connectedAt,
+		bytes:     idleConnBytes,
+	}
 	c.frames.memory, c.responses.connMemory = c.memory, c.memory
 	if stream, ok := c.frames.transport.(*streamTransport); ok && stream.batcher != nil {
 		stream.batcher.memory = c.memory
@@ -280,5 +301,7 @@ func (c *conn) chargeRequest(key int16, bodyBytes, elements int) {
 // chargeIdentity charges a long client ID or software name, which the connection retains.
 func (c *conn) chargeIdentity() {
 	const granularity = 1 << 10
-	c.memory.resize(&c.identityBytes, (len(c.clientID)+len(c.software.Name)+len(c.software.Version))/granularity*granularity)
+	c.memory.resize(
+		&c.identityBytes, (len(c.clientID)+len(c.software.Name)+len(c.software.Version))/granularity*granularity,
+	)
 }

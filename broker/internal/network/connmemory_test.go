@@ -44,7 +44,8 @@ func TestConnectionIsChargedWhileRequestIsPending(t *testing.T) {
 		return handlers.Result{Async: func(context.Context) kmsg.Response { <-respond; return req.ResponseKind() }}
 	}, func(g *ListenerGroup, _ *connectionQuotas) { g.handshakes, g.established = newConnBudgets(1 << 30) })
 	awaitUsed := func(low, high int64) {
-		require.Eventually(t, func() bool { n := h.group.established.used.Load(); return n >= low && n <= high }, 20*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { n := h.group.established.used.Load(); return n >= low && n <= high },
+			20*time.Second, time.Millisecond)
 	}
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(1, &kmsg.DescribeGroupsRequest{Groups: make([]string, 500)}))
@@ -61,7 +62,12 @@ func TestConnectionIsChargedWhileRequestIsPending(t *testing.T) {
 func startSCRAMExchange(t *testing.T) (*testServer, net.Conn) {
 	t.Helper()
 	v, image := config.New(map[string]string{"sasl.enabled.mechanisms": security.ScramSHA256}), metadata.Empty("")
-	s := New(Options{StaticConfig: v, Config: func() *config.Values { return v }, Image: func() *metadata.Image { return image }, Logger: slog.New(slog.DiscardHandler)})
+	s := New(Options{
+		StaticConfig: v,
+		Config:       func() *config.Values { return v },
+		Image:        func() *metadata.Image { return image },
+		Logger:       slog.New(slog.DiscardHandler),
+	})
 	sec, err := s.newListenerSecurity(config.Listener{Name: "X", Protocol: config.SASLPlaintext})
 	require.NoError(t, err)
 	h := startServerWithSecurity(t, sec, emptyResponseHandler, func(g *ListenerGroup, _ *connectionQuotas) {
@@ -78,7 +84,9 @@ func startSCRAMExchange(t *testing.T) (*testServer, net.Conn) {
 func TestUnfinishedSASLExchangeIsCharged(t *testing.T) {
 	const nonceBytes = 400 << 10
 	h, nc := startSCRAMExchange(t)
-	_, err := nc.Write(encodeRequest(2, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,n=user,r=" + strings.Repeat("x", nonceBytes))}))
+	_, err := nc.Write(encodeRequest(2, &kmsg.SASLAuthenticateRequest{
+		SASLAuthBytes: []byte("n,,n=user,r=" + strings.Repeat("x", nonceBytes)),
+	}))
 	require.NoError(t, err)
 	_, challenge := readResponse(t, nc)
 	require.Greater(t, len(challenge), nonceBytes)
@@ -92,7 +100,8 @@ func TestUnauthenticatedClientDoesNotUseFramePool(t *testing.T) {
 	frame := encodeRequest(2, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: make([]byte, 400<<10)})
 	_, err := nc.Write(frame[:2*mediumBufferBytes])
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return h.group.handshakes.used.Load() > largeBufferBytes }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.handshakes.used.Load() > largeBufferBytes }, 20*time.Second,
+		time.Millisecond)
 	pool := h.group.pools[framePool]
 	pool.mu.Lock()
 	defer pool.mu.Unlock()

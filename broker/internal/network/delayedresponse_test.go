@@ -93,7 +93,8 @@ func TestDelayedResponsePanicClosesItsConnection(t *testing.T) {
 	d.panicked = true
 	d.run(func() kmsg.Response { panic("in tryComplete") })
 	requireClosed(t, nc)
-	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "panic: in tryComplete") }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "panic: in tryComplete") },
+		5*time.Second, time.Millisecond)
 	<-d.ended
 }
 

@@ -101,7 +101,12 @@ func (s *Server) DialMirrorSource(ctx context.Context, address string, secret mi
 	}
 	if sasl := secret.SASL; err == nil && sasl != nil {
 		jaas := security.JAASEntry{Options: map[string]string{"username": sasl.Username, "password": sasl.Password}}
-		ready, err = secureDialer{server: s, mechanism: sasl.Mechanism, jaas: jaas, external: true}.authenticate(ctx, ready)
+		ready, err = secureDialer{
+			server:    s,
+			mechanism: sasl.Mechanism,
+			jaas:      jaas,
+			external:  true,
+		}.authenticate(ctx, ready)
 	}
 	if err != nil {
 		_ = nc.Close()
@@ -128,7 +133,8 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 	client := protocol.Client{ID: strconv.Itoa(int(p.server.opts.NodeID)), Address: nc.RemoteAddr().String(),
 		Dial: func(context.Context, string, string) (net.Conn, error) { return nc, nil }, NegotiateVersions: p.external}
 	handshake := kmsg.NewPtrSASLHandshakeRequest()
-	handshake.Version, handshake.Mechanism = 1, p.mechanism
+	handshake.Version = 1
+	handshake.Mechanism = p.mechanism
 	resp, err := client.Do(ctx, handshake)
 	if err != nil {
 		return nil, err
@@ -164,7 +170,8 @@ func (p secureDialer) authenticate(ctx context.Context, nc net.Conn) (net.Conn, 
 		}
 		if len(challenge) == 0 {
 			if p.mechanism != security.Plain {
-				return nil, fmt.Errorf("SASL %s authentication failed: server did not prove that it knows the password", p.mechanism)
+				return nil, fmt.Errorf("SASL %s authentication failed: server did not prove that it knows the password",
+					p.mechanism)
 			}
 			return nc, nil
 		}
@@ -185,8 +192,13 @@ func (s *Server) ClientTLSConfig(listener, host string) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		sec := &listenerSecurity{server: s, listener: config.Listener{Name: listener, Protocol: protocol}, outboundOnly: true,
-			config: s.opts.Config, log: s.opts.Logger.With("listener", listener)}
+		sec := &listenerSecurity{
+			server:       s,
+			listener:     config.Listener{Name: listener, Protocol: protocol},
+			outboundOnly: true,
+			config:       s.opts.Config,
+			log:          s.opts.Logger.With("listener", listener),
+		}
 		if err := sec.initStores(); err != nil {
 			return nil, err
 		}

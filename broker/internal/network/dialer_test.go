@@ -36,12 +36,18 @@ func TestDialerRejectsSCRAMServerWithoutSignature(t *testing.T) {
 			req := kmsg.RequestForKey(h.Key)
 			req.SetVersion(h.Version)
 			resp := req.ResponseKind().AppendTo(protocol.AppendResponseHeader(nil, h))
-			if _, err := impostor.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(resp))), resp...)); err != nil {
+			if _, err := impostor.Write(
+				append(binary.BigEndian.AppendUint32(nil, uint32(len(resp))), resp...),
+			); err != nil {
 				return
 			}
 		}
 	}()
-	p := secureDialer{server: &Server{}, mechanism: security.ScramSHA256, jaas: security.JAASEntry{Options: map[string]string{"username": "node", "password": "x"}}}
+	p := secureDialer{
+		server:    &Server{},
+		mechanism: security.ScramSHA256,
+		jaas:      security.JAASEntry{Options: map[string]string{"username": "node", "password": "x"}},
+	}
 	_, err := p.authenticate(t.Context(), node)
 	require.ErrorContains(t, err, "did not prove")
 }

@@ -122,7 +122,9 @@ func (f *frameReader) consume() {
 	f.r += f.frameLen
 	f.frameLen = 0
 	if f.progressMark > 0 { // Reset the read deadline, which applied only to the consumed frame.
-		f.progressMark, f.deadline, f.totalWait = 0, time.Time{}, 0
+		f.progressMark = 0
+		f.deadline = time.Time{}
+		f.totalWait = 0
 	}
 	if f.r == f.w {
 		f.release()
@@ -202,7 +204,9 @@ func (f *frameReader) peekFrameLength() (int, error) {
 	}
 	key := int16(binary.BigEndian.Uint16(buffered[frameSizeBytes:]))
 	if limit := f.limit(key); int(size) > limit {
-		return 0, &invalidRequestError{fmt.Errorf("request frame of %d bytes for API key %d exceeds limit %d", size, key, limit)}
+		return 0, &invalidRequestError{
+			fmt.Errorf("request frame of %d bytes for API key %d exceeds limit %d", size, key, limit),
+		}
 	}
 	return frameSizeBytes + int(size), nil
 }
@@ -287,7 +291,8 @@ func (f *frameReader) ensureCapacity(need int) error {
 // poolForFrame returns the memory pool for a large frame. Produce and inter-node Envelope requests
 // always use the main pool, so they do not queue behind other very large requests.
 func (f *frameReader) poolForFrame(key int16, frame int) *memoryPool {
-	if f.nonRecordPool != nil && frame > largeBufferBytes && key != kmsg.Produce.Int16() && key != kmsg.Envelope.Int16() {
+	if f.nonRecordPool != nil && frame > largeBufferBytes && key != kmsg.Produce.Int16() &&
+		key != kmsg.Envelope.Int16() {
 		return f.nonRecordPool
 	}
 	return f.pool
@@ -304,7 +309,8 @@ func (f *frameReader) setDeadline() error {
 		if f.progressMark > 0 && buffered < f.progressMark+minProgressBytes {
 			return nil
 		}
-		f.progressMark, timeout = buffered, f.frameTimeout
+		f.progressMark = buffered
+		timeout = f.frameTimeout
 		f.waited = 0
 	default:
 		if !f.started {

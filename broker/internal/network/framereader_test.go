@@ -52,7 +52,8 @@ func FuzzFrames(f *testing.F) {
 		require.Zero(t, r.pool.used)
 		if len(rest) >= 6 { // The remaining bytes must not form a complete, valid frame.
 			size := int32(binary.BigEndian.Uint32(rest))
-			require.True(t, size < minFrameBytes || size > limit || int(size) > len(rest)-4, "a frame of %d bytes was lost", size)
+			require.True(t, size < minFrameBytes || size > limit || int(size) > len(rest)-4,
+				"a frame of %d bytes was lost", size)
 		}
 	})
 }

@@ -38,7 +38,8 @@ func (w *disconnectMonitor) start(check func()) {
 	if w.armed {
 		return
 	}
-	w.armed, w.interval = true, minDisconnectCheckInterval
+	w.armed = true
+	w.interval = minDisconnectCheckInterval
 	if w.timer == nil {
 		w.timer = time.AfterFunc(w.interval, check)
 		return

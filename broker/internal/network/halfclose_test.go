@@ -43,7 +43,10 @@ func delayedFetchHandler(d time.Duration) handlerFunc {
 // As with Apache Kafka, a client that half-closes its connection still receives its responses.
 func TestHalfClosedClientReceivesAllResponses(t *testing.T) {
 	t.Parallel()
-	for name, trailing := range map[string][]byte{"between requests": nil, "within a request": encodeRequest(0, metadataRequest())[:10]} {
+	for name, trailing := range map[string][]byte{
+		"between requests": nil,
+		"within a request": encodeRequest(0, metadataRequest())[:10],
+	} {
 		t.Run(name, func(t *testing.T) {
 			// Long enough to trigger the disconnect probe.
 			h := startServer(t, delayedFetchHandler(50*time.Millisecond))
@@ -70,8 +73,11 @@ func TestHalfClosedClientReceivesAllResponses(t *testing.T) {
 // data the client sent first.
 func TestDisconnectIsDetectedWhileResponseIsPending(t *testing.T) {
 	for name, trailing := range map[string][]byte{
-		"no further data": nil, "another request": encodeRequest(2, metadataRequest()), "half a request": encodeRequest(2, metadataRequest())[:10],
-		"more than one read buffer": bytes.Repeat(encodeRequest(2, metadataRequest()), 1000), "garbage": {0xff, 0xff, 0xff, 0xff},
+		"no further data":           nil,
+		"another request":           encodeRequest(2, metadataRequest()),
+		"half a request":            encodeRequest(2, metadataRequest())[:10],
+		"more than one read buffer": bytes.Repeat(encodeRequest(2, metadataRequest()), 1000),
+		"garbage":                   {0xff, 0xff, 0xff, 0xff},
 	} {
 		for closeMode, linger := range map[string]int{"closed": -1, "reset": 0} {
 			t.Run(name+", "+closeMode, func(t *testing.T) {
@@ -80,11 +86,13 @@ func TestDisconnectIsDetectedWhileResponseIsPending(t *testing.T) {
 				require.NoError(t, nc.(*net.TCPConn).SetLinger(linger))
 				_, err := nc.Write(encodeRequest(1, fetchRequest()))
 				require.NoError(t, err)
-				require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, 10*time.Second, time.Millisecond)
+				require.Eventually(t, func() bool { return h.group.counts.requests.total() == 1 }, 10*time.Second,
+					time.Millisecond)
 				_, err = nc.Write(trailing)
 				require.NoError(t, err)
 				require.NoError(t, nc.Close())
-				require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 15*time.Second, time.Millisecond)
+				require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 15*time.Second,
+					time.Millisecond)
 			})
 		}
 	}

@@ -21,25 +21,36 @@ func (s *Server) HTTPSConfig() (*tls.Config, error) {
 	sec := s.https.Load()
 	if sec == nil {
 		// As on a SASL_SSL listener, only the prefixed ssl.client.auth applies.
-		sec = &listenerSecurity{server: s, listener: config.Listener{Name: config.HTTPSListener, Protocol: config.SASLSSL},
-			config: s.opts.Config, log: s.opts.Logger.With("listener", config.HTTPSListener)}
+		sec = &listenerSecurity{
+			server:   s,
+			listener: config.Listener{Name: config.HTTPSListener, Protocol: config.SASLSSL},
+			config:   s.opts.Config,
+			log:      s.opts.Logger.With("listener", config.HTTPSListener),
+		}
 		if err := sec.initTLS(); err != nil {
 			return nil, err
 		}
 		s.https.Store(sec)
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		c := sec.currentTLSConfig()
-		if c.ClientAuth == tls.NoClientCert && slices.ContainsFunc(s.Broker.snapshot(), (*listener).requiresClientCertificate) {
-			c = c.Clone()
-			c.ClientAuth, c.ClientCAs = tls.RequestClientCert, nil
-		}
-		return c, nil
-	}}, nil
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12,
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			c := sec.currentTLSConfig()
+			if c.ClientAuth == tls.NoClientCert &&
+				slices.ContainsFunc(s.Broker.snapshot(), (*listener).requiresClientCertificate) {
+				c = c.Clone()
+				c.ClientAuth = tls.RequestClientCert
+				c.ClientCAs = nil
+			}
+			return c, nil
+		},
+	}, nil
 }
 
 func (l *listener) requiresClientCertificate() bool {
-	return l.security != nil && l.security.baseTLS != nil && l.security.stores.Load().server.ClientAuth == tls.RequireAndVerifyClientCert
+	return l.security != nil &&
+		l.security.baseTLS != nil &&
+		l.security.stores.Load().server.ClientAuth == tls.RequireAndVerifyClientCert
 }
 
 // VerifyClientCertificate returns an error unless the named broker listener would accept a client
@@ -55,7 +66,11 @@ func (s *Server) VerifyClientCertificate(name string, chain []*x509.Certificate)
 		if len(chain) == 0 {
 			return errors.New("no client certificate was presented")
 		}
-		opts := x509.VerifyOptions{Roots: l.security.currentTLSConfig().ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+		opts := x509.VerifyOptions{
+			Roots:         l.security.currentTLSConfig().ClientCAs,
+			Intermediates: x509.NewCertPool(),
+			KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		}
 		for _, c := range chain[1:] {
 			opts.Intermediates.AddCert(c)
 		}

@@ -91,7 +91,8 @@ func CheckIPLimitOverrides(ctx context.Context, current, next *config.Values, no
 			return fmt.Errorf("%s: %w", key.Name(), err)
 		}
 		if e.Limit < minDynamicConnectionLimit && slices.ContainsFunc(addresses, isProtected) {
-			return fmt.Errorf("%s: %s is a loopback address or the address of a node, so its dynamic limit must be at least %d",
+			return fmt.Errorf(
+				"%s: %s is a loopback address or the address of a node, so its dynamic limit must be at least %d",
 				key.Name(), e.Host, minDynamicConnectionLimit)
 		}
 	}

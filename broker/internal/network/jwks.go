@@ -31,12 +31,16 @@ func fetchJWKS(address *url.URL, trust *config.Values) ([]byte, error) {
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig, DisableKeepAlives: true}
 	defer transport.CloseIdleConnections() // Aborts a TLS handshake that outlives the request.
-	client := &http.Client{Timeout: jwksFetchTimeout, Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
-		if next.URL.Scheme != address.Scheme || len(via) > 5 {
-			return errors.New("too many redirects, or redirect to a different URL scheme")
-		}
-		return nil
-	}}
+	client := &http.Client{
+		Timeout:   jwksFetchTimeout,
+		Transport: transport,
+		CheckRedirect: func(next *http.Request, via []*http.Request) error {
+			if next.URL.Scheme != address.Scheme || len(via) > 5 {
+				return errors.New("too many redirects, or redirect to a different URL scheme")
+			}
+			return nil
+		},
+	}
 	resp, err := client.Get(address.String())
 	if err != nil {
 		return nil, err

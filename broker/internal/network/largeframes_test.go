@@ -44,11 +44,17 @@ func TestHugeRequestsAreReadSequentiallyUnlessClientIsSlow(t *testing.T) {
 		then  func(first *frameReader)
 		waits time.Duration
 	}{
-		"first frame takes a second to handle": {hugeFrameBytes, func(f *frameReader) { time.Sleep(time.Second); f.consume() }, time.Second},
-		"first frame is incomplete":            {2 * mediumBufferBytes, func(*frameReader) {}, slowPeerTimeout},
-		"first connection blocks on its peer":  {hugeFrameBytes, func(f *frameReader) { f.beginPeerWait() }, slowPeerTimeout},
-		"first connection blocked briefly":     {hugeFrameBytes, func(f *frameReader) { f.endPeerWait(f.beginPeerWait()) }, frameLimiterAcquireTimeout},
-		"first frame is never consumed":        {hugeFrameBytes, func(*frameReader) {}, frameLimiterAcquireTimeout},
+		"first frame takes a second to handle": {
+			hugeFrameBytes, func(f *frameReader) { time.Sleep(time.Second); f.consume() }, time.Second,
+		},
+		"first frame is incomplete": {2 * mediumBufferBytes, func(*frameReader) {}, slowPeerTimeout},
+		"first connection blocks on its peer": {
+			hugeFrameBytes, func(f *frameReader) { f.beginPeerWait() }, slowPeerTimeout,
+		},
+		"first connection blocked briefly": {
+			hugeFrameBytes, func(f *frameReader) { f.endPeerWait(f.beginPeerWait()) }, frameLimiterAcquireTimeout,
+		},
+		"first frame is never consumed": {hugeFrameBytes, func(*frameReader) {}, frameLimiterAcquireTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

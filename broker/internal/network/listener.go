@@ -55,7 +55,14 @@ type listener struct {
 }
 
 func newListener(name string, sockets []net.Listener, group *ListenerGroup, connQuotas *connectionQuotas) *listener {
-	l := &listener{name: name, sockets: sockets, group: group, connQuotas: connQuotas, log: group.log.With("listener", name), conns: map[*conn]struct{}{}}
+	l := &listener{
+		name:       name,
+		sockets:    sockets,
+		group:      group,
+		connQuotas: connQuotas,
+		log:        group.log.With("listener", name),
+		conns:      map[*conn]struct{}{},
+	}
 	l.admitting = make(chan struct{}, 1)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
@@ -122,7 +129,8 @@ func (l *listener) admitConn(nc net.Conn) {
 		}
 		l.group.counts.Refused.Add(1)
 		if suppressed, ok := l.group.ipLimitLog.allow(time.Now()); ok {
-			l.log.Warn("connection rejected: max.connections.per.ip reached", "remote", nc.RemoteAddr().String(), "suppressed", suppressed)
+			l.log.Warn("connection rejected: max.connections.per.ip reached",
+				"remote", nc.RemoteAddr().String(), "suppressed", suppressed)
 		}
 		_ = nc.Close()
 		return

@@ -18,15 +18,19 @@ import (
 )
 
 func TestMaxConnectionsPerIPRejectsConnections(t *testing.T) {
-	h := startServer(t, emptyResponseHandler, func(_ *ListenerGroup, g *connectionQuotas) { g.maxPerIP = func(string) int { return 2 } })
+	h := startServer(t, emptyResponseHandler, func(_ *ListenerGroup, g *connectionQuotas) {
+		g.maxPerIP = func(string) int { return 2 }
+	})
 	a, b := h.dial(), h.dial()
 	const refused = 20
 	for range refused {
 		requireClosed(t, h.dial())
 	}
-	require.Less(t, strings.Count(h.log.String(), "max.connections.per.ip"), refused/2, "rejection warnings must be rate-limited")
+	require.Less(t, strings.Count(h.log.String(), "max.connections.per.ip"), refused/2,
+		"rejection warnings must be rate-limited")
 	require.NoError(t, a.Close())
-	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 1 }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 1 }, 5*time.Second,
+		time.Millisecond)
 	c := h.dial()
 	for _, nc := range []net.Conn{b, c} {
 		_, err := nc.Write(encodeRequest(1, metadataRequest()))
@@ -37,7 +41,9 @@ func TestMaxConnectionsPerIPRejectsConnections(t *testing.T) {
 }
 
 func TestMaxConnectionsBlocksUntilConnectionCloses(t *testing.T) {
-	h := startServer(t, emptyResponseHandler, func(_ *ListenerGroup, g *connectionQuotas) { g.max = func() int { return 1 } })
+	h := startServer(t, emptyResponseHandler, func(_ *ListenerGroup, g *connectionQuotas) {
+		g.max = func() int { return 1 }
+	})
 	first, second := h.dial(), h.dial()
 	_, err := second.Write(encodeRequest(1, metadataRequest()))
 	require.NoError(t, err)
@@ -86,7 +92,8 @@ func memoryInUse() uint64 {
 
 func TestIdleConnectionsUseLittleMemory(t *testing.T) {
 	testtier.Slow(t)
-	require.GreaterOrEqual(t, vfs.MaxOpenFiles(), 10_300, "file descriptor limit is too low for both ends of 5,000 connections")
+	require.GreaterOrEqual(t, vfs.MaxOpenFiles(), 10_300,
+		"file descriptor limit is too low for both ends of 5,000 connections")
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
 		s.timeouts.idle, s.timeouts.firstByte = 5*time.Minute, 5*time.Minute
 	})
@@ -139,7 +146,8 @@ func TestHugeSizePrefixDoesNotAllocateOrBlockOtherClients(t *testing.T) {
 		_, err := nc.Write(b)
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 200 }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 200 }, 5*time.Second,
+		time.Millisecond)
 	start := time.Now()
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(1, metadataRequest()))
@@ -156,8 +164,10 @@ func TestMemoryPoolBlocksUntilMemoryIsReleased(t *testing.T) {
 	require.ErrorIs(t, reserveBytes(ctx, b, 3, 10*time.Millisecond), errMemoryTimeout)
 	got := make(chan error, 2)
 	go func() { got <- reserveBytes(ctx, b, 9, 5*time.Second) }()
-	require.Eventually(t, func() bool { b.mu.Lock(); defer b.mu.Unlock(); return len(b.waiters) == 1 }, time.Minute, time.Millisecond)
-	require.ErrorIs(t, reserveBytes(ctx, b, 1, 10*time.Millisecond), errMemoryTimeout, "a later request must not overtake a waiter")
+	require.Eventually(t, func() bool { b.mu.Lock(); defer b.mu.Unlock(); return len(b.waiters) == 1 }, time.Minute,
+		time.Millisecond)
+	require.ErrorIs(t, reserveBytes(ctx, b, 1, 10*time.Millisecond), errMemoryTimeout,
+		"a later request must not overtake a waiter")
 	releaseBytes(b, 8)
 	require.NoError(t, <-got)
 	releaseBytes(b, 9)
@@ -179,7 +189,8 @@ func TestMemoryTimeoutClosesConnectionAndLogsReason(t *testing.T) {
 	_, err := nc.Write(part)
 	require.NoError(t, err)
 	requireClosed(t, nc)
-	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "queued.max.request.bytes") }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "queued.max.request.bytes") },
+		5*time.Second, time.Millisecond)
 }
 
 // Buffers grow as frames arrive. Frames that each hold part of the pool and wait for more must not

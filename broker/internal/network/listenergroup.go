@@ -203,9 +203,16 @@ type connTimeouts struct {
 // newConnTimeouts returns the timeouts for the given connections.max.idle.ms. A negative value
 // disables the idle and first-byte timeouts.
 func newConnTimeouts(idle time.Duration) connTimeouts {
-	l := connTimeouts{firstByte: firstByteTimeout, idle: idle, frame: frameTimeout, write: writeTimeout, auth: authenticationTimeout}
+	l := connTimeouts{
+		firstByte: firstByteTimeout,
+		idle:      idle,
+		frame:     frameTimeout,
+		write:     writeTimeout,
+		auth:      authenticationTimeout,
+	}
 	if idle < 0 {
-		l.firstByte, l.idle = math.MaxInt64, math.MaxInt64
+		l.firstByte = math.MaxInt64
+		l.idle = math.MaxInt64
 	}
 	return l
 }

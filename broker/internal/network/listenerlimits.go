@@ -46,7 +46,8 @@ func (m *listenerLimits) recordAccept(now time.Time) time.Duration {
 	if m.accepted++; m.accepted <= m.rate() {
 		return 0
 	}
-	m.windowStart, m.accepted = m.windowStart.Add(time.Second), 1
+	m.windowStart = m.windowStart.Add(time.Second)
+	m.accepted = 1
 	return min(m.windowStart.Sub(now), time.Second)
 }
 

@@ -13,5 +13,6 @@ func TestListenerConnectionRateDelaysExcessConnections(t *testing.T) {
 	require.Zero(t, m.recordAccept(start))
 	require.Equal(t, 700*time.Millisecond, m.recordAccept(start.Add(300*time.Millisecond)))
 	require.Zero(t, m.recordAccept(start.Add(time.Second)))
-	require.Equal(t, time.Second, m.recordAccept(start.Add(time.Second)), "the delayed connection counts in the second window")
+	require.Equal(t, time.Second, m.recordAccept(start.Add(time.Second)),
+		"the delayed connection counts in the second window")
 }

@@ -56,7 +56,13 @@ func (s *Server) newListenerSecurity(l config.Listener) (sec *listenerSecurity, 
 	}
 	sec = &listenerSecurity{server: s, listener: l, config: s.opts.Config, log: s.opts.Logger.With("listener", l.Name)}
 	if l.Protocol != config.SSL {
-		if sec.mechanisms, err = security.NewMechanisms(s.opts.Config(), l.Name, security.CredentialSources{Users: s.scramCredential, Decoys: s.scramDecoys, Token: s.delegationToken, FetchJWKS: fetchJWKS}); err != nil {
+		sec.mechanisms, err = security.NewMechanisms(s.opts.Config(), l.Name, security.CredentialSources{
+			Users:     s.scramCredential,
+			Decoys:    s.scramDecoys,
+			Token:     s.delegationToken,
+			FetchJWKS: fetchJWKS,
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -129,8 +135,11 @@ func (c *conn) closeSocket() {
 
 // allowsUnauthenticatedRemoteAccess reports whether clients on other hosts can use the listener
 // without proving their identity.
-func allowsUnauthenticatedRemoteAccess(l config.Listener, sec *listenerSecurity, ln net.Listener, clientAuth string) bool {
+func allowsUnauthenticatedRemoteAccess(
+	l config.Listener, sec *listenerSecurity, ln net.Listener, clientAuth string,
+) bool {
 	address, ok := ln.Addr().(*net.TCPAddr)
-	return ok && !address.IP.IsLoopback() && (l.Protocol == config.Plaintext || l.Protocol == config.SSL && clientAuth != "required" ||
-		sec != nil && sec.mechanisms != nil && sec.mechanisms.AcceptsUnsignedTokens())
+	return ok && !address.IP.IsLoopback() &&
+		(l.Protocol == config.Plaintext || l.Protocol == config.SSL && clientAuth != "required" ||
+			sec != nil && sec.mechanisms != nil && sec.mechanisms.AcceptsUnsignedTokens())
 }

@@ -20,19 +20,33 @@ import (
 )
 
 // startSecureServer starts a TLS or SASL listener, using a test certificate from package security.
-func startSecureServer(t *testing.T, protocol config.SecurityProtocol, configure ...func(*ListenerGroup, *connectionQuotas)) *testServer {
+func startSecureServer(
+	t *testing.T, protocol config.SecurityProtocol, configure ...func(*ListenerGroup, *connectionQuotas),
+) *testServer {
 	t.Helper()
-	return startServerWithSecurity(t, newTestListenerSecurity(t, protocol, io.Discard, "none"), emptyResponseHandler, configure...)
+	return startServerWithSecurity(
+		t, newTestListenerSecurity(t, protocol, io.Discard, "none"), emptyResponseHandler, configure...,
+	)
 }
 
-func newTestListenerSecurity(t *testing.T, protocol config.SecurityProtocol, log io.Writer, clientAuth string) *listenerSecurity {
+func newTestListenerSecurity(
+	t *testing.T, protocol config.SecurityProtocol, log io.Writer, clientAuth string,
+) *listenerSecurity {
 	t.Helper()
 	v := config.New(map[string]string{
-		"ssl.keystore.type": "PEM", "ssl.keystore.location": "../../../security/testdata/PEM.keystore", "ssl.key.password": "keypass1",
-		"ssl.client.auth": clientAuth, "sasl.enabled.mechanisms": "PLAIN", "listener.name.x.plain.sasl.jaas.config": `P required user_a="b";`,
+		"ssl.keystore.type":                         "PEM",
+		"ssl.keystore.location":                     "../../../security/testdata/PEM.keystore",
+		"ssl.key.password":                          "keypass1",
+		"ssl.client.auth":                           clientAuth,
+		"sasl.enabled.mechanisms":                   "PLAIN",
+		"listener.name.x.plain.sasl.jaas.config":    `P required user_a="b";`,
 		"connection.failed.authentication.delay.ms": "1",
 	})
-	s := New(Options{StaticConfig: v, Config: func() *config.Values { return v }, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	s := New(Options{
+		StaticConfig: v,
+		Config:       func() *config.Values { return v },
+		Logger:       slog.New(slog.NewTextHandler(log, nil)),
+	})
 	d, err := s.newListenerSecurity(config.Listener{Name: "X", Protocol: protocol})
 	require.NoError(t, err)
 	return d
@@ -69,7 +83,9 @@ func TestCertificateExpiryWarningIsLoggedDaily(t *testing.T) {
 // Stalled TLS handshakes use little memory and are closed after the authentication timeout.
 func TestStalledTLSHandshakesTimeOut(t *testing.T) {
 	testtier.Slow(t)
-	h := startSecureServer(t, config.SSL, func(s *ListenerGroup, _ *connectionQuotas) { s.timeouts.auth = 2 * time.Second })
+	h := startSecureServer(t, config.SSL, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.timeouts.auth = 2 * time.Second
+	})
 	before := memoryInUse()
 	conns := make([]net.Conn, 1000)
 	for i := range conns {
@@ -81,14 +97,17 @@ func TestStalledTLSHandshakesTimeOut(t *testing.T) {
 	for _, nc := range conns {
 		requireClosed(t, nc)
 	}
-	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 0 }, 10*time.Second,
+		time.Millisecond)
 	require.Less(t, strings.Count(h.log.String(), "\n"), 20, "warnings must be rate-limited")
 }
 
 func TestUnauthenticatedConnectionTimesOut(t *testing.T) {
 	t.Parallel()
 	h := startSecureServer(t, config.SASLPlaintext, func(s *ListenerGroup, _ *connectionQuotas) {
-		s.timeouts.auth, s.timeouts.firstByte, s.timeouts.frame = 300*time.Millisecond, 300*time.Millisecond, time.Second
+		s.timeouts.auth = 300 * time.Millisecond
+		s.timeouts.firstByte = 300 * time.Millisecond
+		s.timeouts.frame = time.Second
 	})
 	silent, slow := h.dial(), h.dial()
 	_, err := slow.Write([]byte{0, 0, 1, 0, 0, 17, 0, 0})
@@ -102,7 +121,9 @@ func TestUnauthenticatedConnectionTimesOut(t *testing.T) {
 // send many.
 func TestTooManyElementsWarningIsRateLimited(t *testing.T) {
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
-		s.dispatch.Lookup = func(key int16) (handlers.API, bool) { return handlers.API{Key: key, Max: 4, MaxElements: 1}, true }
+		s.dispatch.Lookup = func(key int16) (handlers.API, bool) {
+			return handlers.API{Key: key, Max: 4, MaxElements: 1}, true
+		}
 	})
 	list := kmsg.NewPtrListGroupsRequest()
 	list.Version, list.StatesFilter = 4, make([]string, 2)
@@ -145,7 +166,11 @@ func TestUnsecuredOAuthListenerCountsAsUnauthenticated(t *testing.T) {
 		}), "X", security.CredentialSources{})
 		require.NoError(t, err)
 		l := config.Listener{Name: "X", Protocol: config.SASLSSL}
-		require.Equal(t, isOpen, allowsUnauthenticatedRemoteAccess(l, &listenerSecurity{listener: l, mechanisms: m}, wildcardListener{}, "none"), options)
+		require.Equal(t, isOpen,
+			allowsUnauthenticatedRemoteAccess(
+				l, &listenerSecurity{listener: l, mechanisms: m}, wildcardListener{}, "none",
+			),
+			options)
 	}
 }
 
@@ -153,5 +178,8 @@ func TestUnsecuredOAuthListenerCountsAsUnauthenticated(t *testing.T) {
 func TestEarliestExpiringCert(t *testing.T) {
 	now := time.Now()
 	early, late := &x509.Certificate{NotAfter: now}, &x509.Certificate{NotAfter: now.Add(time.Hour)}
-	require.Same(t, early, earliestExpiringCert(&tls.Config{Certificates: []tls.Certificate{{Leaf: late}, {Leaf: early}}}))
+	require.Same(t, early, earliestExpiringCert(&tls.Config{Certificates: []tls.Certificate{
+		{Leaf: late},
+		{Leaf: early},
+	}}))
 }

@@ -21,6 +21,8 @@ func (l *logRateLimiter) allow(now time.Time) (suppressed int, ok bool) {
 		l.suppressed++
 		return 0, false
 	}
-	suppressed, l.last, l.suppressed = l.suppressed, now, 0
+	suppressed = l.suppressed
+	l.last = now
+	l.suppressed = 0
 	return suppressed, true
 }

@@ -241,8 +241,11 @@ func (p *memoryPool) selectEvictions(now time.Time) (evicted []func(error)) {
 	p.scanScheduled = false
 	p.scheduleEvictionScan()
 	timeout := cmp.Or(p.stallTimeout, stallTimeout)
-	if res := p.exempt; res != nil && len(p.waiters) > 0 && !res.idleSince.IsZero() && now.Sub(res.idleSince) >= timeout {
-		p.exempt, p.used, res.overcommitted = nil, p.used+res.bytes, false
+	if res := p.exempt; res != nil && len(p.waiters) > 0 && !res.idleSince.IsZero() &&
+		now.Sub(res.idleSince) >= timeout {
+		p.exempt = nil
+		p.used = p.used + res.bytes
+		res.overcommitted = false
 		p.evictable[res] = struct{}{}
 	}
 	var idle, slow []*reservation

@@ -52,7 +52,9 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 				}
 				return handlers.Result{Response: resp}
 			}, func(s *ListenerGroup, _ *connectionQuotas) {
-				s.pools[framePool].limit, s.timeouts.frame, s.slowReaders.limit = 2*largeBufferBytes, 8*time.Second, 1<<30
+				s.pools[framePool].limit = 2 * largeBufferBytes
+				s.timeouts.frame = 8 * time.Second
+				s.slowReaders.limit = 1 << 30
 			})
 			holders := []net.Conn{h.dial(), h.dial()}
 			for _, nc := range holders {
@@ -69,8 +71,10 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 			_, err := other.Write(largeMetadataFrame())
 			require.NoError(t, err)
 			readResponse(t, other)
-			require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "evicted to free memory") }, 5*time.Second, time.Millisecond)
-			require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 2 }, 5*time.Second, time.Millisecond, "only one connection must be evicted")
+			require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "evicted to free memory") },
+				5*time.Second, time.Millisecond)
+			require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 2 }, 5*time.Second,
+				time.Millisecond, "only one connection must be evicted")
 		})
 	}
 }
@@ -87,7 +91,9 @@ func TestLargeNonProduceRequestsUseSeparatePool(t *testing.T) {
 	long := kmsg.StringPtr(string(make([]byte, 1000)))
 	produce, metadata := kmsg.NewPtrProduceRequest(), kmsg.NewPtrMetadataRequest()
 	produce.Version, produce.Acks, metadata.Version = 9, 1, 9
-	produce.Topics = []kmsg.ProduceRequestTopic{{Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 2*largeBufferBytes)}}}}
+	produce.Topics = []kmsg.ProduceRequestTopic{{Partitions: []kmsg.ProduceRequestTopicPartition{{
+		Records: make([]byte, 2*largeBufferBytes),
+	}}}}
 	for range 2000 {
 		metadata.Topics = append(metadata.Topics, kmsg.MetadataRequestTopic{Topic: long})
 	}
@@ -116,7 +122,10 @@ func TestMemoryPoolDoesNotEvictActiveReservations(t *testing.T) {
 	pool := &memoryPool{limit: 4}
 	reservations := map[string]*reservation{}
 	for name, idleSince := range map[string]time.Time{
-		"sends": now.Add(-stallTimeout / 2), "being handled": {}, "idle": now.Add(-stallTimeout), "idle for long": now.Add(-2 * stallTimeout),
+		"sends":         now.Add(-stallTimeout / 2),
+		"being handled": {},
+		"idle":          now.Add(-stallTimeout),
+		"idle for long": now.Add(-2 * stallTimeout),
 	} {
 		s := &reservation{evict: func(error) { reservations[name].overcommitted = true }}
 		reservations[name] = s
@@ -158,7 +167,8 @@ func TestMemoryPoolWaitDoesNotTimeOutWhileQueueAdvances(t *testing.T) {
 			require.NoError(t, <-served)
 		}
 		require.NoError(t, reserveBytes(t.Context(), pool, 1, timeout))
-		require.ErrorIs(t, reserveBytes(t.Context(), pool, 1, timeout), errMemoryTimeout, "the wait must time out when the queue does not move")
+		require.ErrorIs(t, reserveBytes(t.Context(), pool, 1, timeout), errMemoryTimeout,
+			"the wait must time out when the queue does not move")
 	})
 }
 

@@ -48,7 +48,8 @@ type memoryPools [poolCount]*memoryPool
 func newMemoryPools(maxRequestBytes int, budget membudget.Budget) memoryPools {
 	// Three request pools and three response pools divide the budget's share.
 	share := budget.Share(membudget.Requests)
-	requestBytes, responseBytes := min(requestPoolBytes, share/4), min(responsePoolBytes, share/12)
+	requestBytes := min(requestPoolBytes, share/4)
+	responseBytes := min(responsePoolBytes, share/12)
 	return memoryPools{
 		framePool:               {limit: maxRequestBytes},
 		nonRecordFramePool:      {limit: min(nonRecordFramePoolBytes, maxRequestBytes), waitWhileProgressing: true},

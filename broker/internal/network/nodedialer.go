@@ -103,7 +103,9 @@ func (d *NodeDialer) dialWithFallback(ctx context.Context, network, host, port s
 		case <-slow.C:
 			if !resolved.Load() {
 				d.Prefetch(host) // Learn a new address even if the fallback always finishes first.
-				fallback = startDial(returned, func() (net.Conn, error) { return d.dialAddresses(ctx, network, known, port) })
+				fallback = startDial(returned, func() (net.Conn, error) {
+					return d.dialAddresses(ctx, network, known, port)
+				})
 			}
 		case r := <-fallback:
 			if fallbackErr = r.err; r.err == nil {
@@ -143,7 +145,9 @@ func startDial(abandoned <-chan struct{}, dial func() (net.Conn, error)) <-chan 
 	return results
 }
 
-func (d *NodeDialer) dialAfterLookupError(ctx context.Context, network string, known []string, port string, cause *net.DNSError) (net.Conn, error) {
+func (d *NodeDialer) dialAfterLookupError(
+	ctx context.Context, network string, known []string, port string, cause *net.DNSError,
+) (net.Conn, error) {
 	if cause.IsNotFound {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, deletedHostTimeout)
@@ -153,7 +157,9 @@ func (d *NodeDialer) dialAfterLookupError(ctx context.Context, network string, k
 }
 
 // dialAddresses tries the IP addresses in order and returns the last error if all fail.
-func (d *NodeDialer) dialAddresses(ctx context.Context, network string, addresses []string, port string) (conn net.Conn, err error) {
+func (d *NodeDialer) dialAddresses(
+	ctx context.Context, network string, addresses []string, port string,
+) (conn net.Conn, err error) {
 	for _, ip := range addresses {
 		attempt, cancel := context.WithTimeout(ctx, lookupTimeout)
 		conn, err = d.dial(attempt, network, net.JoinHostPort(ip, port), func() {})
@@ -218,6 +224,7 @@ func (d *NodeDialer) logFallback(host string, conn net.Conn, cause error) {
 		}
 	})
 	if due {
-		d.log.Warn("failed to resolve host name; connected to its last known address", "host", host, "address", conn.RemoteAddr().String(), "error", cause)
+		d.log.Warn("failed to resolve host name; connected to its last known address",
+			"host", host, "address", conn.RemoteAddr().String(), "error", cause)
 	}
 }

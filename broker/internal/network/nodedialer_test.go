@@ -66,7 +66,10 @@ func TestNodeDialerUsesLastKnownAddressDuringOutage(t *testing.T) {
 	for name, outage := range map[string]func(context.Context) (string, error){
 		"error":     func(context.Context) (string, error) { return "", &net.DNSError{IsTemporary: true} },
 		"not found": resolveNotFound,
-		"hang":      func(ctx context.Context) (string, error) { <-ctx.Done(); return "", &net.DNSError{IsTimeout: true} },
+		"hang": func(ctx context.Context) (string, error) {
+			<-ctx.Done()
+			return "", &net.DNSError{IsTimeout: true}
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := &fakeDNSNetwork{lookup: resolveTo("10.0.0.1"), listening: "10.0.0.1"}

@@ -43,7 +43,8 @@ func newOutboundConn(nc net.Conn) net.Conn {
 		return nc
 	}
 	c := &outboundConn{Conn: nc, raw: raw}
-	c.onReadable, c.onWritable = c.readReady, c.writeReady
+	c.onReadable = c.readReady
+	c.onWritable = c.writeReady
 	return c
 }
 

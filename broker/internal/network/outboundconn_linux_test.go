@@ -24,7 +24,9 @@ func TestTimedOutRequestIsNotDeliveredLater(t *testing.T) {
 	defer func() { _ = listener.Close() }()
 	raw, err := listener.(*net.TCPListener).SyscallConn()
 	require.NoError(t, err)
-	require.NoError(t, raw.Control(func(fd uintptr) { err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 64<<10) }))
+	require.NoError(t, raw.Control(func(fd uintptr) {
+		err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 64<<10)
+	}))
 	require.NoError(t, err)
 	client := protocol.Client{Address: listener.Addr().String(), Dial: new(QuorumTraffic).WrapDialer(
 		func(_ context.Context, network, address string) (net.Conn, error) {

@@ -33,7 +33,8 @@ const (
 // log.
 func (s *Server) withConfig(v *config.Values) *Server {
 	opts := s.opts
-	opts.Config, opts.Logger = func() *config.Values { return v }, slog.New(slog.DiscardHandler)
+	opts.Config = func() *config.Values { return v }
+	opts.Logger = slog.New(slog.DiscardHandler)
 	return &Server{opts: opts, Broker: new(ListenerGroup), Controller: new(ListenerGroup)}
 }
 
@@ -47,7 +48,9 @@ func (s *Server) CheckStored(next *config.Values) error {
 // ValidateChange returns an error unless the proposed configuration next can be applied in full.
 // touched names the configs in the request: setting an unchanged keystore path requests a reload.
 // peers returns the addresses of other nodes on a listener.
-func (s *Server) ValidateChange(ctx context.Context, next *config.Values, touched []string, peers func(listener string) []string) error {
+func (s *Server) ValidateChange(
+	ctx context.Context, next *config.Values, touched []string, peers func(listener string) []string,
+) error {
 	if err := s.checkRetainedListeners(next, touched, false); err != nil {
 		return err
 	}
@@ -126,7 +129,9 @@ func (s *Server) checkListenerSecurity(l *listener, next *config.Values, stored 
 		if i == 2 && !trustsItself(peer) {
 			break // The static files are no longer usable.
 		}
-		if err := errors.Join(s.checkTLSPair(l.configured, peer, next), s.checkTLSPair(l.configured, next, peer)); err != nil {
+		if err := errors.Join(
+			s.checkTLSPair(l.configured, peer, next), s.checkTLSPair(l.configured, next, peer),
+		); err != nil {
 			return fmt.Errorf("connections between nodes would fail; the old and new truststores must trust both the old and new certificates: %w", err)
 		}
 	}
@@ -178,17 +183,21 @@ func (s *Server) checkAddedListeners(next *config.Values) error {
 // probePeers returns an error if a node that is reachable now would be unreachable with next.
 func (s *Server) probePeers(ctx context.Context, next *config.Values, listener string, addresses []string) error {
 	probe := func(from *Server, address string) error {
-		client := protocol.Client{Address: address, Timeout: peerProbeTimeout, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			nc, err := s.opts.Dial(ctx, network, address)
-			if err != nil {
-				return nil, err
-			}
-			tlsConn, err := from.clientTLSHandshake(ctx, nc, listener, address)
-			if err != nil {
-				_ = nc.Close()
-			}
-			return tlsConn, err
-		}}
+		client := protocol.Client{
+			Address: address,
+			Timeout: peerProbeTimeout,
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				nc, err := s.opts.Dial(ctx, network, address)
+				if err != nil {
+					return nil, err
+				}
+				tlsConn, err := from.clientTLSHandshake(ctx, nc, listener, address)
+				if err != nil {
+					_ = nc.Close()
+				}
+				return tlsConn, err
+			},
+		}
 		defer client.Close()
 		// With TLS 1.3, a rejected client certificate shows only in the first response.
 		_, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest())
@@ -202,7 +211,8 @@ func (s *Server) probePeers(ctx context.Context, next *config.Values, listener s
 				return
 			}
 			if err := probe(s.withConfig(next), address); err != nil {
-				errs[i] = fmt.Errorf("listener %s: connections to the node at %s would fail: %w", listener, address, err)
+				errs[i] = fmt.Errorf("listener %s: connections to the node at %s would fail: %w",
+					listener, address, err)
 			}
 		})
 	}
@@ -226,7 +236,8 @@ func (s *Server) Reconfigure() (failed []error) {
 	var open []*listener
 	reopenAt := map[config.Listener]string{} // Keeps the ephemeral port of a reopened listener.
 	for _, l := range g.snapshot() {
-		if slices.Contains(configured, l.configured) && (l.openedWith == v || len(l.openedWith.ConfigsRequiringReopen(v, l.configured)) == 0) {
+		if slices.Contains(configured, l.configured) &&
+			(l.openedWith == v || len(l.openedWith.ConfigsRequiringReopen(v, l.configured)) == 0) {
 			open = append(open, l)
 			continue
 		}

@@ -39,7 +39,9 @@ func (c *relayedConn) Write(p []byte) (int, error) {
 	if a := c.authorizer; a != nil && c.responded.Load() && !c.relay.Claimed() {
 		own, _, _ := net.SplitHostPort(c.LocalAddr().String())
 		if a.GainsByHost(c.image(), &c.client, security.FormatACLHost(own)) {
-			return 0, fmt.Errorf("ACLs restrict %s by host, which the broker at %s cannot check for this console; use that broker's console", c.client.Principal, c.RemoteAddr())
+			return 0, fmt.Errorf(
+				"ACLs restrict %s by host, which the broker at %s cannot check for this console; use that broker's console",
+				c.client.Principal, c.RemoteAddr())
 		}
 	}
 	return c.Conn.Write(p)

@@ -127,7 +127,9 @@ func (r *counterStripe) recordResponse(timing *requestTiming, resp kmsg.Response
 		c.observeLatency(deferredRemoteTime, timing.ready-timing.handled)
 	}
 	if resp != nil {
-		successes := protocol.EachErrorCode(resp, timing.version, func(code int16) { c.codes[min(max(code+1, 0), ErrorCodeSlots-1)].Add(1) })
+		successes := protocol.EachErrorCode(resp, timing.version, func(code int16) {
+			c.codes[min(max(code+1, 0), ErrorCodeSlots-1)].Add(1)
+		})
 		c.codes[1].Add(int64(successes))
 	}
 }
@@ -140,7 +142,9 @@ func (r *counterStripe) recordLatency(api int16, stage int, elapsed time.Duratio
 }
 
 func (c *apiCounters) observeLatency(stage int, elapsed time.Duration) {
-	c.times[stage][min(max(bits.Len64(uint64(elapsed.Microseconds()))-firstLatencyBucketLog2Micros, 0), LatencyBuckets-1)].Add(1)
+	c.times[stage][min(
+		max(bits.Len64(uint64(elapsed.Microseconds()))-firstLatencyBucketLog2Micros, 0), LatencyBuckets-1,
+	)].Add(1)
 }
 
 // BucketUpperBound returns the upper bound of histogram bucket i, which must not be the overflow

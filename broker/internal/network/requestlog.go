@@ -37,7 +37,12 @@ func (c *conn) newRequestLogEntry(h protocol.Header, req kmsg.Request) *requestL
 
 // write logs the entry. resp is nil for a Produce request with acks=0.
 func (e *requestLogEntry) write(resp kmsg.Response) {
-	e.log.Log(context.Background(), slog.LevelDebug, "Completed request", append(e.attrs, "response", formatMessage(resp), "duration", time.Since(e.start))...)
+	e.log.Log(
+		context.Background(),
+		slog.LevelDebug,
+		"Completed request",
+		append(e.attrs, "response", formatMessage(resp), "duration", time.Since(e.start))...,
+	)
 }
 
 // formatMessage returns a request or response as text without secrets or user data. It shows
@@ -54,8 +59,10 @@ func formatMessage(message any) string {
 // future APIs are hidden. Error messages are hidden because they can quote a config value.
 func isPublicField(name string) bool {
 	switch name {
-	case "Topic", "Topics", "TopicNames", "SubscribedTopicNames", "Name", "Group", "Groups", "MemberID", "InstanceID", "LeaderID",
-		"TransactionalID", "TransactionalIDs", "CoordinatorKey", "CoordinatorKeys", "ResourceName", "ConfigNames", "Principal",
+	case "Topic", "Topics", "TopicNames", "SubscribedTopicNames", "Name", "Group", "Groups", "MemberID", "InstanceID",
+		"LeaderID",
+		"TransactionalID", "TransactionalIDs", "CoordinatorKey", "CoordinatorKeys", "ResourceName", "ConfigNames",
+		"Principal",
 		"Host", "Rack", "RackID", "ClusterID", "Protocol", "ProtocolType", "State", "Mechanism", "SupportedMechanisms",
 		"ClientID", "ClientSoftwareName", "ClientSoftwareVersion", "Dir":
 		return true

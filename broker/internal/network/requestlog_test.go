@@ -52,14 +52,22 @@ func TestRequestLogHidesSecretsOfEveryAPI(t *testing.T) {
 }
 
 func TestRequestLogShowsNamesAndIsBounded(t *testing.T) {
-	req := &kmsg.ProduceRequest{Acks: -1, Topics: []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: []byte("abc")}}}}}
-	require.Equal(t, "{Acks:-1 TimeoutMillis:0 Topics:[{Topic:t Partitions:[{Partition:0 Records:(3 bytes)}]}]}", formatMessage(req))
+	req := &kmsg.ProduceRequest{
+		Acks: -1,
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic:      "t",
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: []byte("abc")}},
+		}},
+	}
+	require.Equal(t, "{Acks:-1 TimeoutMillis:0 Topics:[{Topic:t Partitions:[{Partition:0 Records:(3 bytes)}]}]}",
+		formatMessage(req))
 	req.Topics = make([]kmsg.ProduceRequestTopic, 100_000)
 	require.Len(t, formatMessage(req), maxLoggedMessageBytes+len("..."))
 	require.Equal(t, "null", formatMessage(nil))
 }
 
 func TestDisabledRequestLogDoesNotAllocate(t *testing.T) {
-	c, req := &conn{ctx: t.Context(), group: &ListenerGroup{requestLog: slog.New(slog.DiscardHandler)}}, &kmsg.ProduceRequest{}
+	c := &conn{ctx: t.Context(), group: &ListenerGroup{requestLog: slog.New(slog.DiscardHandler)}}
+	req := &kmsg.ProduceRequest{}
 	require.Zero(t, testing.AllocsPerRun(10, func() { c.newRequestLogEntry(protocol.Header{}, req) }))
 }

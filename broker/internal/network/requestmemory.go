@@ -91,7 +91,9 @@ func (m *requestMemory) moveTo(ctx context.Context, other *memoryPool) error {
 }
 
 // allocateFromPool blocks until the given number of bytes is reserved from pool.
-func allocateFromPool(ctx context.Context, pool *memoryPool, bytes int, timeout time.Duration) (*poolAllocation, error) {
+func allocateFromPool(
+	ctx context.Context, pool *memoryPool, bytes int, timeout time.Duration,
+) (*poolAllocation, error) {
 	a := &poolAllocation{pool: pool}
 	return a, pool.reserve(ctx, &a.reservation, bytes, timeout)
 }

@@ -73,11 +73,15 @@ func TestRequestWaitingForControllerDoesNotBlockOtherRequests(t *testing.T) {
 func TestOversizedResponseBufferIsFlushedAndCountsTowardMemoryLimit(t *testing.T) {
 	serverConn, peer := net.Pipe()
 	u := &slowReaderTracker{limit: largeBufferBytes}
-	a := newResponseQueue(t.Context(), newResponseWriter(serverConn, time.Minute), func(error) { _ = serverConn.Close() })
+	a := newResponseQueue(t.Context(), newResponseWriter(serverConn, time.Minute), func(error) {
+		_ = serverConn.Close()
+	})
 	a.slowReaders, a.memory.sizeHint = u, largeBufferBytes
 	ended := make(chan error, 1)
 	go func() {
-		ended <- a.add(protocol.Header{Key: int16(kmsg.Metadata)}, handlers.Result{Response: kmsg.NewPtrMetadataResponse()})
+		ended <- a.add(protocol.Header{Key: int16(kmsg.Metadata)}, handlers.Result{
+			Response: kmsg.NewPtrMetadataResponse(),
+		})
 	}()
 	require.Eventually(t, func() bool {
 		u.mu.Lock()
@@ -100,10 +104,12 @@ func TestCoordinatorTimeoutReleasesRequestMemory(t *testing.T) {
 		allocation, err := allocateFromPool(t.Context(), pool, requestPoolBytes, time.Second)
 		require.NoError(t, err)
 		a.memory = requestMemory{request: allocation, retainRequest: true, sizeHint: largeBufferBytes}
-		require.NoError(t, a.add(protocol.Header{Key: int16(kmsg.DescribeGroups)}, handlers.Result{Async: func(ctx context.Context) kmsg.Response {
-			<-ctx.Done()
-			return kmsg.NewPtrDescribeGroupsResponse()
-		}}))
+		require.NoError(t,
+			a.add(protocol.Header{Key: int16(kmsg.DescribeGroups)},
+				handlers.Result{Async: func(ctx context.Context) kmsg.Response {
+					<-ctx.Done()
+					return kmsg.NewPtrDescribeGroupsResponse()
+				}}))
 		require.NoError(t, reserveBytes(t.Context(), pool, 1, frameTimeout))
 		_, err = io.ReadFull(peer, make([]byte, frameSizeBytes))
 		require.NoError(t, err)

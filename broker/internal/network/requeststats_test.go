@@ -23,7 +23,11 @@ func TestRequestCountersDoNotAllocate(t *testing.T) {
 	var counts requestCounters
 	s := counts.nextStripe()
 	resp := kmsg.NewPtrProduceResponse()
-	resp.Topics = []kmsg.ProduceResponseTopic{{Partitions: []kmsg.ProduceResponseTopicPartition{{}, {ErrorCode: 6}, {}}}}
+	resp.Topics = []kmsg.ProduceResponseTopic{{Partitions: []kmsg.ProduceResponseTopicPartition{
+		{},
+		{ErrorCode: 6},
+		{},
+	}}}
 	require.Zero(t, testing.AllocsPerRun(99, func() {
 		timing := requestTiming{version: 9, start: s.now()}
 		s.recordRequest(&timing)

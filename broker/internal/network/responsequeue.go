@@ -197,12 +197,22 @@ func (q *responseQueue) add(h protocol.Header, result handlers.Result) error {
 	switch {
 	case result.Async != nil:
 		q.timing.handled = q.counts.now()
-		w := &pendingResponse{header: h, timing: q.timing, throttle: result.Throttle, memory: q.memory.detachForAsyncResponse()}
+		w := &pendingResponse{
+			header:   h,
+			timing:   q.timing,
+			throttle: result.Throttle,
+			memory:   q.memory.detachForAsyncResponse(),
+		}
 		return q.addDeferred(w, result.Async)
 	case result.Delayed != nil:
 		q.timing.handled = q.counts.now()
 		q.memory.release()
-		return q.addDelayed(&pendingResponse{header: h, timing: q.timing, throttle: result.Throttle, delayed: result.Delayed})
+		return q.addDelayed(&pendingResponse{
+			header:   h,
+			timing:   q.timing,
+			throttle: result.Throttle,
+			delayed:  result.Delayed,
+		})
 	}
 	if resp == nil {
 		q.counts.recordResponse(&q.timing, nil)
@@ -237,7 +247,8 @@ func (q *responseQueue) addImmediate(h protocol.Header, resp kmsg.Response) erro
 	if q.buf == nil {
 		q.buf = q.memory.responseBuffer()
 	}
-	q.buf, q.bufAPI = appendResponseFrame(q.buf, h, resp), q.timing.api
+	q.buf = appendResponseFrame(q.buf, h, resp)
+	q.bufAPI = q.timing.api
 	q.counts.recordResponse(&q.timing, resp)
 	q.memory.release()
 	// Check capacity, not length: a large buffer must not be held while the next request waits.

@@ -180,7 +180,9 @@ func (w *responseWriter) writeReady(fd uintptr) bool {
 			}
 			return w.err != nil
 		default:
-			w.err, w.bytes, w.remaining = err, nil, 0
+			w.err = err
+			w.bytes = nil
+			w.remaining = 0
 		}
 	}
 	return true

@@ -62,7 +62,9 @@ func TestResponseWriterPreservesPartOrder(t *testing.T) {
 	require.NoError(t, err)
 	client, server := tcpPair(t)
 	s := newResponseWriter(server, 10*time.Second)
-	sizes := []int{0, 1, 61, 200, maxCoalescedPartBytes - 1, maxCoalescedPartBytes, maxCoalescedPartBytes + 1, 30_000, 200_000}
+	sizes := []int{
+		0, 1, 61, 200, maxCoalescedPartBytes - 1, maxCoalescedPartBytes, maxCoalescedPartBytes + 1, 30_000, 200_000,
+	}
 	for range 200 {
 		var parts []protocol.ResponsePart
 		var want []byte

@@ -86,7 +86,8 @@ func (cred *sessionCredential) isRevoked() bool {
 		if token == nil {
 			return true
 		}
-		remaining := time.UnixMilli(min(token.ExpirationTimestamp, token.MaxTimestamp)).Sub(cred.server.opts.Clock.Now())
+		remaining := time.UnixMilli(min(token.ExpirationTimestamp, token.MaxTimestamp)).
+			Sub(cred.server.opts.Clock.Now())
 		if remaining > 0 {
 			cred.timer.Reset(remaining)
 		}

@@ -56,14 +56,16 @@ const (
 
 // authenticateSASL serves only ApiVersions and SASL requests until the client has authenticated.
 func (c *conn) authenticateSASL() error {
-	limit, idle := c.frames.limit, c.frames.idleTimeout
+	limit := c.frames.limit
+	idle := c.frames.idleTimeout
 	maxBytes := int(config.Get(c.security.config(), config.SaslServerMaxReceiveSize))
-	c.frames.limit, c.frames.idleTimeout = func(key int16) int {
+	c.frames.limit = func(key int16) int {
 		if key == saslAuthenticate {
 			return maxBytes
 		}
 		return min(maxBytes, maxHandshakeRequestBytes)
-	}, c.group.timeouts.auth
+	}
+	c.frames.idleTimeout = c.group.timeouts.auth
 	c.frames.unauthenticated = true
 	deadline := time.Now().Add(c.group.timeouts.auth)
 	for !c.sasl.authenticated {
@@ -84,7 +86,10 @@ func (c *conn) authenticateSASL() error {
 			return err
 		}
 	}
-	c.frames.limit, c.frames.idleTimeout, c.frames.rawSASL, c.frames.unauthenticated = limit, idle, false, false
+	c.frames.limit = limit
+	c.frames.idleTimeout = idle
+	c.frames.rawSASL = false
+	c.frames.unauthenticated = false
 	return nil
 }
 
@@ -96,7 +101,8 @@ func (c *conn) handleUnauthenticated(frame []byte) error {
 	key := int16(binary.BigEndian.Uint16(frame))
 	inExchange := c.sasl.exchange != nil
 	switch {
-	case key == saslAuthenticate && inExchange, key == saslHandshake && !inExchange, key == kmsg.ApiVersions.Int16() && !inExchange:
+	case key == saslAuthenticate && inExchange, key == saslHandshake && !inExchange,
+		key == kmsg.ApiVersions.Int16() && !inExchange:
 		return c.handleRequest(key, frame)
 	case inExchange:
 		return c.rejectIllegalSASLState(key, frame)
@@ -133,7 +139,9 @@ func (c *conn) handleRawSASLToken(message []byte) error {
 	if err := c.responses.flush(); err != nil {
 		return err
 	}
-	return c.responses.writer.writeBytes(append(binary.BigEndian.AppendUint32(nil, uint32(len(challenge))), challenge...))
+	return c.responses.writer.writeBytes(
+		append(binary.BigEndian.AppendUint32(nil, uint32(len(challenge))), challenge...),
+	)
 }
 
 // handleSASLRequest handles SaslHandshake and SaslAuthenticate on a SASL listener.
@@ -144,9 +152,11 @@ func (c *conn) handleSASLRequest(req kmsg.Request) kmsg.Response {
 	r := req.(*kmsg.SASLAuthenticateRequest)
 	resp := r.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	message := ""
-	resp.ErrorMessage, resp.SASLAuthBytes = &message, []byte{}
+	resp.ErrorMessage = &message
+	resp.SASLAuthBytes = []byte{}
 	if c.sasl.exchange == nil {
-		resp.ErrorCode, message = kerr.IllegalSaslState.Code, "SaslAuthenticate request received after successful authentication"
+		resp.ErrorCode = kerr.IllegalSaslState.Code
+		message = "SaslAuthenticate request received after successful authentication"
 		return resp
 	}
 	challenge, err := c.evaluateSASLToken(r.SASLAuthBytes)
@@ -156,7 +166,8 @@ func (c *conn) handleSASLRequest(req kmsg.Request) kmsg.Response {
 			phase = "re-authentication"
 		}
 		resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
-		message = "Authentication failed during " + phase + " due to invalid credentials with SASL mechanism " + c.sasl.mechanism
+		message = "Authentication failed during " + phase + " due to invalid credentials with SASL mechanism " +
+			c.sasl.mechanism
 		if authErr := (*security.AuthenticationError)(nil); errors.As(err, &authErr) {
 			message = authErr.Message
 		}
@@ -178,7 +189,8 @@ func (c *conn) handleSASLHandshake(req *kmsg.SASLHandshakeRequest) kmsg.Response
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = []string{}
 	now := c.group.clock.Now()
-	if auth.authenticated && (auth.expires.IsZero() || now.Sub(auth.startedAt) < minReauthInterval || req.Version == 0) {
+	if auth.authenticated &&
+		(auth.expires.IsZero() || now.Sub(auth.startedAt) < minReauthInterval || req.Version == 0) {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 		return resp
 	}
@@ -186,14 +198,19 @@ func (c *conn) handleSASLHandshake(req *kmsg.SASLHandshakeRequest) kmsg.Response
 	exchange := c.security.mechanisms.NewServer(req.Mechanism)
 	if exchange == nil {
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
-		auth.failure = &authError{errors.New("client requested a SASL mechanism that is not enabled (sasl.enabled.mechanisms)")}
+		auth.failure = &authError{
+			errors.New("client requested a SASL mechanism that is not enabled (sasl.enabled.mechanisms)"),
+		}
 		c.delayAuthFailure()
 		return resp
 	}
 	if auth.authenticated && auth.mechanism != req.Mechanism {
 		exchange = mechanismChangeRejecter{}
 	}
-	auth.mechanism, auth.exchange, auth.startedAt, auth.rawTokens = req.Mechanism, exchange, now, req.Version == 0
+	auth.mechanism = req.Mechanism
+	auth.exchange = exchange
+	auth.startedAt = now
+	auth.rawTokens = req.Version == 0
 	return resp
 }
 
@@ -224,7 +241,8 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 		// Match the format of Apache Kafka's message.
 		dotted := strings.NewReplacer("User:", "User.")
 		return nil, &security.AuthenticationError{
-			Message: "Cannot change principals during re-authentication from " + dotted.Replace(c.principal) + ": " + dotted.Replace(principal)}
+			Message: "Cannot change principals during re-authentication from " + dotted.Replace(c.principal) + ": " +
+				dotted.Replace(principal)}
 	case identity.Name == "*":
 		return nil, errors.New("user name * is reserved as the ACL wildcard")
 	}
@@ -234,10 +252,15 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 	if auth.expires = identity.Expires; !identity.TokenAuthenticated && !identity.Expires.IsZero() {
 		auth.expires = auth.expires.Add(clock.Offset(c.group.clock))
 	}
-	if deadline := auth.startedAt.Add(lifetime); lifetime > 0 && (auth.expires.IsZero() || deadline.Before(auth.expires)) {
+	deadline := auth.startedAt.Add(lifetime)
+	if lifetime > 0 && (auth.expires.IsZero() || deadline.Before(auth.expires)) {
 		auth.expires = deadline
 	}
-	c.principal, auth.exchange, auth.rawTokens, auth.authenticated, auth.byToken = principal, nil, false, true, identity.TokenAuthenticated
+	c.principal = principal
+	auth.exchange = nil
+	auth.rawTokens = false
+	auth.authenticated = true
+	auth.byToken = identity.TokenAuthenticated
 	c.group.audit.LogLogin(c.auditClient(), c.listener, auth.mechanism, identity.TokenID)
 	return challenge, nil
 }
@@ -260,7 +283,8 @@ func (c *conn) checkSASLSession(key int16, frame []byte) error {
 	switch {
 	case auth.exchange != nil && key != saslAuthenticate:
 		return c.rejectIllegalSASLState(key, frame)
-	case auth.exchange == nil && key != saslHandshake && !auth.expires.IsZero() && c.group.clock.Now().After(auth.expires):
+	case auth.exchange == nil && key != saslHandshake && !auth.expires.IsZero() &&
+		c.group.clock.Now().After(auth.expires):
 		return errSessionExpired
 	}
 	return c.checkCredential(key)
@@ -286,7 +310,12 @@ func (s *Server) scramCredential(mechanism, user string) (c security.ScramCreden
 	if r == nil {
 		return c, false
 	}
-	return security.ScramCredential{Salt: r.Salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: int(r.Iterations)}, true
+	return security.ScramCredential{
+		Salt:       r.Salt,
+		StoredKey:  r.StoredKey,
+		ServerKey:  r.ServerKey,
+		Iterations: int(r.Iterations),
+	}, true
 }
 
 // delegationToken returns the delegation token with the given ID and its HMAC, or nil if it does
@@ -331,7 +360,8 @@ func (c *conn) auditClient() *security.Client {
 func (c *conn) auditFailedLogin() {
 	mechanism, user := "SSL", ""
 	if c.sasl != nil {
-		mechanism, user = c.sasl.mechanism, security.ClaimedUser(c.sasl.exchange)
+		mechanism = c.sasl.mechanism
+		user = security.ClaimedUser(c.sasl.exchange)
 	}
 	c.group.audit.LogFailedLogin(c.auditClient().Host, c.listener, mechanism, user)
 }

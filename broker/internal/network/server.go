@@ -64,7 +64,8 @@ type Server struct {
 func New(opts Options) *Server {
 	s := &Server{opts: opts, Broker: newListenerGroup(opts), Controller: newListenerGroup(opts)}
 	s.Broker.handshakes, s.Broker.established = newConnBudgets(opts.Budget)
-	s.Controller.handshakes, s.Controller.established = s.Broker.handshakes, s.Broker.established
+	s.Controller.handshakes = s.Broker.handshakes
+	s.Controller.established = s.Broker.established
 	s.Broker.quotas = opts.Quotas // Controller listeners have no connection rate quota.
 	s.Broker.maxConnectionRate = func() int { return int(config.Get(opts.Config(), config.MaxConnectionCreationRate)) }
 	defaultLimit := s.Controller.frameLimit
@@ -142,7 +143,8 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 	}
 	acceptor := newListener(l.Name, sockets, group, s.connQuotas)
 	acceptor.configured, acceptor.openedWith, acceptor.limits = l, v, s.newListenerLimits(l.Name)
-	acceptor.security, acceptor.autoAdvertise = sec, newAutoAdvertiser(l, s.opts.NodeID)
+	acceptor.security = sec
+	acceptor.autoAdvertise = newAutoAdvertiser(l, s.opts.NodeID)
 	acceptor.buffers = configuredSocketBuffers(s.opts.StaticConfig)
 	acceptor.clusterInternal = group == s.Controller || l.Name == interBrokerListener && len(brokerListeners) > 1
 	if l.Port != 0 && group == s.Broker && s.opts.DelayListening && !group.resumed {
@@ -177,7 +179,8 @@ func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup) e
 			if group != s.Controller {
 				continue
 			}
-			host, port = config.UnadvertisedControllerHost(s.opts.StaticConfig, l), l.Port
+			host = config.UnadvertisedControllerHost(s.opts.StaticConfig, l)
+			port = l.Port
 		}
 		if tcp, ok := acceptor.addr().(*net.TCPAddr); ok && port == 0 {
 			port = int32(tcp.Port)

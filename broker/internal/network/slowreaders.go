@@ -48,7 +48,14 @@ func (t *slowReaderTracker) trackWrite(bytes int, sent *atomic.Int64, evict func
 		return write()
 	}
 	now := time.Now()
-	a := &trackedWrite{bytes: bytes, evict: evict, sent: sent, sentAtStart: sent.Load(), startedAt: now, lastProgress: now}
+	a := &trackedWrite{
+		bytes:        bytes,
+		evict:        evict,
+		sent:         sent,
+		sentAtStart:  sent.Load(),
+		startedAt:    now,
+		lastProgress: now,
+	}
 	for _, old := range t.add(a) {
 		old.evict(errSlowReader)
 	}

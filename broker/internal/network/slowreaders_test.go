@@ -31,7 +31,9 @@ func requireOldestEvicted(t *testing.T, size int) {
 			require.ErrorIs(t, err, errSlowReader)
 			evicted <- n
 		}, func() error {
-			require.NoError(t, tracker.trackWrite(100, nil, func(error) { t.Error("small response was evicted") }, func() error { return nil }))
+			require.NoError(t, tracker.trackWrite(
+				100, nil, func(error) { t.Error("small response was evicted") }, func() error { return nil },
+			))
 			nested(n + 1)
 			return nil
 		})

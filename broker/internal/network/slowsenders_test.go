@@ -43,9 +43,15 @@ func readPacedFrame(ctx context.Context, pool *memoryPool, size int, delay time.
 // request above 64 KiB.
 func TestSlowSendersAreEvictedUnderMemoryPressure(t *testing.T) {
 	const size = 8 << 20
-	for duration, wantEvicted := range map[time.Duration]bool{maxBufferFillTime / 2: false, maxBufferFillTime * 4: true} {
+	for duration, wantEvicted := range map[time.Duration]bool{
+		maxBufferFillTime / 2: false,
+		maxBufferFillTime * 4: true,
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			pool, oldest, second, youngest := &memoryPool{limit: 2 * size}, make(chan error), make(chan error), make(chan error)
+			pool := &memoryPool{limit: 2 * size}
+			oldest := make(chan error)
+			second := make(chan error)
+			youngest := make(chan error)
 			for _, result := range []chan error{oldest, second, youngest} {
 				go func() { result <- readPacedFrame(t.Context(), pool, size, duration/(size/minProgressBytes)) }()
 				time.Sleep(time.Millisecond)
@@ -72,7 +78,8 @@ func TestOldestSlowSendersCompleteWithoutEviction(t *testing.T) {
 			var senders sync.WaitGroup
 			for i := range evictions {
 				senders.Go(func() {
-					for evictions[i] < maxEvictions && readPacedFrame(t.Context(), pool, size, 4*maxBufferFillTime/(size/minProgressBytes)) != nil {
+					for evictions[i] < maxEvictions &&
+						readPacedFrame(t.Context(), pool, size, 4*maxBufferFillTime/(size/minProgressBytes)) != nil {
 						evictions[i]++
 					}
 				})
@@ -129,7 +136,9 @@ func TestSlowSenderHoldingWholePoolDoesNotBlockRequests(t *testing.T) {
 // sender.
 func TestSlowClientOverMemoryLimitDoesNotBlockOtherAllocations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pool, slow, next := &memoryPool{limit: 8}, &reservation{evict: func(error) { t.Error("the oldest sender was evicted") }}, &reservation{}
+		pool := &memoryPool{limit: 8}
+		slow := &reservation{evict: func(error) { t.Error("the oldest sender was evicted") }}
+		next := &reservation{}
 		require.NoError(t, pool.reserve(t.Context(), slow, 1, time.Second))
 		require.NoError(t, pool.reserve(t.Context(), next, 7, time.Second))
 		require.NoError(t, pool.reserve(t.Context(), slow, 8, time.Second))
@@ -152,7 +161,8 @@ func TestVerySlowSendersAreNotTreatedAsStalled(t *testing.T) {
 		var senders sync.WaitGroup
 		for i := range evictions {
 			senders.Go(func() {
-				for evictions[i] < maxEvictions && readPacedFrame(t.Context(), pool, largeBufferBytes, 3*stallTimeout) != nil {
+				for evictions[i] < maxEvictions &&
+					readPacedFrame(t.Context(), pool, largeBufferBytes, 3*stallTimeout) != nil {
 					evictions[i]++
 				}
 			})

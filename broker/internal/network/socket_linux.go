@@ -64,7 +64,8 @@ func sysRead(fd int, b []byte) (int, error) {
 	if len(b) == 0 || len(b) >= rawSyscallLimitBytes {
 		return unix.Read(fd, b)
 	}
-	n, _, errno := syscall.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b))) //nolint:gosec // The system call needs a pointer.
+	//nolint:gosec // The system call needs a pointer.
+	n, _, errno := syscall.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
 	if errno != 0 {
 		return 0, errno
 	}
@@ -81,7 +82,10 @@ func sysSend(fd int, b []byte, more bool) (int, error) {
 	if len(b) == 0 || len(b) >= rawSyscallLimitBytes {
 		return unix.SendmsgN(fd, b, nil, nil, flags)
 	}
-	n, _, errno := syscall.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), uintptr(flags), 0, 0) //nolint:gosec // The system call needs a pointer.
+	//nolint:gosec // The system call needs a pointer.
+	n, _, errno := syscall.RawSyscall6(
+		unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), uintptr(flags), 0, 0,
+	)
 	if errno != 0 {
 		return 0, errno
 	}
@@ -101,7 +105,8 @@ func sysSendfile(fd, file int, offset *int64, n int) (int, error) {
 // error.
 func sendQueueBytes(fd int) int {
 	var n int32
-	_, _, errno := syscall.RawSyscall(unix.SYS_IOCTL, uintptr(fd), unix.TIOCOUTQ, uintptr(unsafe.Pointer(&n))) //nolint:gosec // The system call needs a pointer.
+	//nolint:gosec // The system call needs a pointer.
+	_, _, errno := syscall.RawSyscall(unix.SYS_IOCTL, uintptr(fd), unix.TIOCOUTQ, uintptr(unsafe.Pointer(&n)))
 	if errno != 0 {
 		return -1
 	}

@@ -22,6 +22,7 @@ func (f *badFDSource) ReadFailed(err error)              { f.failed = err }
 func TestSendfileErrorIsReportedToRecordSource(t *testing.T) {
 	_, served := tcpPair(t)
 	source := &badFDSource{}
-	require.ErrorIs(t, newResponseWriter(served, time.Second).writeParts([]protocol.ResponsePart{{Source: source}}), syscall.EBADF)
+	require.ErrorIs(t, newResponseWriter(served, time.Second).writeParts([]protocol.ResponsePart{{Source: source}}),
+		syscall.EBADF)
 	require.ErrorIs(t, source.failed, syscall.EBADF)
 }

@@ -32,7 +32,8 @@ func TestThrottledConnectionIsMutedAfterResponse(t *testing.T) {
 				return makeResult(body.ResponseKind())
 			}, func(s *ListenerGroup, _ *connectionQuotas) { s.clock, s.timeouts.idle = manualClock, time.Minute })
 			nc := h.dial()
-			_, err := nc.Write(append(append(encodeRequest(0, produceRequest()), encodeRequest(1, produceRequest())...), encodeRequest(2, metadataRequest())...))
+			_, err := nc.Write(append(append(encodeRequest(0, produceRequest()), encodeRequest(1, produceRequest())...),
+				encodeRequest(2, metadataRequest())...))
 			require.NoError(t, err)
 			for i := range int32(3) {
 				id, _ := readResponse(t, nc)
@@ -72,11 +73,17 @@ func TestThrottleTimeDoesNotCountTowardFrameTimeout(t *testing.T) {
 func TestConnectionCreationRateQuotaRejectsConnections(t *testing.T) {
 	manualClock, quotas := clock.NewManual(time.Unix(0, 0)), security.NewQuotas(config.New(nil))
 	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{
-		&metadata.ClientQuotaRecord{Entity: []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}}, QuotaKey: "connection_creation_rate", Value: 1},
+		&metadata.ClientQuotaRecord{
+			Entity:   []metadata.QuotaEntity{{EntityType: metadata.QuotaIP}},
+			QuotaKey: "connection_creation_rate",
+			Value:    1,
+		},
 	}, metadata.Position{})
 	require.NoError(t, err)
 	quotas.OnMetadataUpdate(image, delta)
-	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) { s.clock, s.quotas = manualClock, quotas })
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.clock, s.quotas = manualClock, quotas
+	})
 	for range 10 {
 		nc := h.dial()
 		_, err := nc.Write(encodeRequest(7, metadataRequest()))
@@ -85,7 +92,8 @@ func TestConnectionCreationRateQuotaRejectsConnections(t *testing.T) {
 		require.Equal(t, int32(7), id)
 	}
 	nc := h.dial()
-	require.Eventually(t, func() bool { return manualClock.Pending() == 1 }, 5*time.Second, time.Millisecond, "the close must be delayed")
+	require.Eventually(t, func() bool { return manualClock.Pending() == 1 }, 5*time.Second, time.Millisecond,
+		"the close must be delayed")
 	manualClock.Advance(time.Second)
 	requireClosed(t, nc)
 	require.Equal(t, int64(1), h.group.counts.Refused.Load())

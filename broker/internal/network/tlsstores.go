@@ -78,7 +78,9 @@ func (sec *listenerSecurity) checkReplacement(next *tlsStores) error {
 	if err := next.checkValidity(now); err != nil && old.checkValidity(now) == nil {
 		return err
 	}
-	if !slices.ContainsFunc(config.InterNodeListeners(sec.config()), func(l config.Listener) bool { return l.Name == sec.listener.Name }) {
+	if !slices.ContainsFunc(config.InterNodeListeners(sec.config()), func(l config.Listener) bool {
+		return l.Name == sec.listener.Name
+	}) {
 		return nil
 	}
 	// Other nodes are assumed to have this node's truststore, provided that it trusts the current
@@ -88,7 +90,9 @@ func (sec *listenerSecurity) checkReplacement(next *tlsStores) error {
 		verify = security.VerifyClientCertificates
 	}
 	if err := verify(next.server, next.client); err != nil && verify(old.server, old.client) == nil {
-		return fmt.Errorf("connections between nodes would fail; the truststore must trust the keystore's certificate: %w", err)
+		return fmt.Errorf(
+			"connections between nodes would fail; the truststore must trust the keystore's certificate: %w",
+			err)
 	}
 	return nil
 }

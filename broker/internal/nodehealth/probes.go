@@ -57,7 +57,8 @@ func (m *Monitor) Health() Health {
 		}
 	}
 	if h.Started && m.opts.TasksStarting() {
-		h.Started, h.Reasons = false, append(h.Reasons, "a background task is starting")
+		h.Started = false
+		h.Reasons = append(h.Reasons, "a background task is starting")
 	}
 	h.Ready = len(h.Reasons) == 0
 	return h
@@ -76,7 +77,8 @@ func (m *Monitor) dedicatedController(current Phase) (*controller.Controller, bo
 func (m *Monitor) addBrokerHealth(h *Health) {
 	h.Logs.Total, h.Logs.Opened = m.node.Partitions.LoadProgress()
 	if remaining := h.Logs.Total - h.Logs.Opened; remaining > 0 && h.Logs.Opened > 0 {
-		h.Logs.SecondsLeft = time.Since(time.Unix(0, m.opts.Progress.loadStart.Load())).Seconds() * float64(remaining) / float64(h.Logs.Opened)
+		h.Logs.SecondsLeft = time.Since(time.Unix(0, m.opts.Progress.loadStart.Load())).
+			Seconds() * float64(remaining) / float64(h.Logs.Opened)
 	}
 	if l := m.opts.Lifecycle(); l != nil {
 		state, unregistered := l.State()
@@ -123,7 +125,9 @@ func (m *Monitor) unavailabilityReasons() (reasons []string) {
 // directory among several affects only its own replicas.
 func (m *Monitor) storageFault() string {
 	dirs := m.node.Store.DirStatuses()
-	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.Metadata && d.State == logstore.DirStalled }) {
+	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool {
+		return d.Metadata && d.State == logstore.DirStalled
+	}) {
 		return "metadata directory is stalled"
 	}
 	dirs = dirs[:len(config.Get(m.opts.StaticConfig, config.LogDirs))] // Omit a separate metadata directory.
@@ -164,7 +168,10 @@ func (m *Monitor) hasOutOfSyncReplica(image *metadata.Image, ignored map[logstor
 			if ignored[logstore.TopicPartition{Topic: t.Name, Partition: int32(i)}] {
 				continue
 			}
-			if p.Leader >= 0 && slices.Contains(p.Replicas, m.opts.NodeID) && !slices.Contains(p.ISR, m.opts.NodeID) && !slices.Contains(p.Adding, m.opts.NodeID) {
+			if p.Leader >= 0 &&
+				slices.Contains(p.Replicas, m.opts.NodeID) &&
+				!slices.Contains(p.ISR, m.opts.NodeID) &&
+				!slices.Contains(p.Adding, m.opts.NodeID) {
 				return true
 			}
 		}

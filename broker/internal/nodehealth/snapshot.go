@@ -47,7 +47,8 @@ func (m *Monitor) TrackFencing(image *metadata.Image, delta *metadata.Delta) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.fencedAt == nil {
-		m.fencedAt, m.unfenced = map[int32]time.Time{}, map[int32]bool{}
+		m.fencedAt = map[int32]time.Time{}
+		m.unfenced = map[int32]bool{}
 	}
 	for id := range delta.Brokers {
 		b := image.Broker(id)
@@ -82,7 +83,11 @@ func (m *Monitor) probeQuorum(ctx context.Context) *quorumProbe {
 	case <-ctx.Done():
 	}
 	if m.node.Quorum.IsLeaderless() {
-		return &quorumProbe{quorum: health.Quorum{Known: true, Leader: -1, Error: "this node knows no active controller"}}
+		return &quorumProbe{quorum: health.Quorum{
+			Known:  true,
+			Leader: -1,
+			Error:  "this node knows no active controller",
+		}}
 	}
 	if last != nil && time.Since(last.finished) < maxProbeAge {
 		return last
@@ -126,12 +131,22 @@ func (m *Monitor) runQuorumProbe(ctx context.Context, p *quorumProbe) {
 func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 	probe := m.probeQuorum(ctx)
 	image := m.node.Quorum.Image()
-	s := &health.Snapshot{Time: time.Now(), MetadataOffset: image.Offset, Quorum: probe.quorum, SharedAddresses: m.sharedAddresses(image)}
+	s := &health.Snapshot{
+		Time:            time.Now(),
+		MetadataOffset:  image.Offset,
+		Quorum:          probe.quorum,
+		SharedAddresses: m.sharedAddresses(image),
+	}
 	m.mu.Lock()
 	fencedAt := maps.Clone(m.fencedAt)
 	m.mu.Unlock()
 	for r := range image.Brokers() {
-		s.Brokers = append(s.Brokers, health.Broker{ID: r.ID, Fenced: r.Fenced, FencedAt: fencedAt[r.ID], ShuttingDown: r.InControlledShutdown})
+		s.Brokers = append(s.Brokers, health.Broker{
+			ID:           r.ID,
+			Fenced:       r.Fenced,
+			FencedAt:     fencedAt[r.ID],
+			ShuttingDown: r.InControlledShutdown,
+		})
 	}
 	slices.SortFunc(s.Brokers, func(a, b health.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	defaultMinISR := int(config.Get(m.opts.Config(), config.MinInsyncReplicas))
@@ -141,8 +156,14 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			s.Partitions.Add(&health.Partition{
-				Topic: t.Name, Index: int32(i), Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, MinISR: minISR,
-				Offline: image.ReplicasInOfflineDirs(p),
+				Topic:    t.Name,
+				Index:    int32(i),
+				Leader:   p.Leader,
+				Replicas: p.Replicas,
+				ISR:      p.ISR,
+				Adding:   p.Adding,
+				MinISR:   minISR,
+				Offline:  image.ReplicasInOfflineDirs(p),
 			})
 		}
 	}
@@ -205,13 +226,22 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	for _, d := range dirs {
 		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
 			// Writes already block, although the replicas resign only at log.dir.failure.timeout.ms.
-			d.State, d.Since = logstore.DirStalled, time.Time{}
+			d.State = logstore.DirStalled
+			d.Since = time.Time{}
 		}
 		if d.State == logstore.DirOK {
 			continue
 		}
-		fault := map[logstore.DirState]health.Code{logstore.DirFull: health.DiskFull, logstore.DirStalled: health.DiskStalled}[d.State]
-		n.Dirs = append(n.Dirs, health.Dir{Path: d.Path, Fault: cmp.Or(fault, health.DiskFailed), Since: d.Since, Leaders: m.countLeaders(image, dirs, d.ID)})
+		fault := map[logstore.DirState]health.Code{
+			logstore.DirFull:    health.DiskFull,
+			logstore.DirStalled: health.DiskStalled,
+		}[d.State]
+		n.Dirs = append(n.Dirs, health.Dir{
+			Path:    d.Path,
+			Fault:   cmp.Or(fault, health.DiskFailed),
+			Since:   d.Since,
+			Leaders: m.countLeaders(image, dirs, d.ID),
+		})
 	}
 	if m.node.Partitions == nil { // A dedicated controller has no replicas.
 		return n
@@ -253,7 +283,8 @@ func (m *Monitor) countLeaders(image *metadata.Image, dirs []logstore.DirStatus,
 				continue
 			}
 			assigned := logstore.UUID(p.ReplicaDirectory(m.opts.NodeID))
-			if assigned == dir || !slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.ID == assigned }) {
+			if assigned == dir ||
+				!slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.ID == assigned }) {
 				n++
 			}
 		}

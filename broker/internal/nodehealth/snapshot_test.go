@@ -19,5 +19,6 @@ func TestFirstScrapeOfLeaderlessNodeReportsNoQuorum(t *testing.T) {
 	m.running = &quorumProbe{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.Equal(t, health.NoQuorum, health.Evaluate(&health.Snapshot{Quorum: m.probeQuorum(ctx).quorum}).Problems[0].Code)
+	require.Equal(t, health.NoQuorum,
+		health.Evaluate(&health.Snapshot{Quorum: m.probeQuorum(ctx).quorum}).Problems[0].Code)
 }

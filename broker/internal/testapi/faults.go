@@ -102,7 +102,8 @@ func (f *Faults) Add(rule Fault) (Fault, error) {
 		return rule, fmt.Errorf("too many faults (limit %d)", maxFaults)
 	}
 	f.lastID++
-	rule.ID, rule.Fired, rule.rng = f.lastID, 0, rand.New(rand.NewPCG(rule.Seed, 0)) //nolint:gosec // Faults must be reproducible from the seed.
+	//nolint:gosec // Faults must be reproducible from the seed.
+	rule.ID, rule.Fired, rule.rng = f.lastID, 0, rand.New(rand.NewPCG(rule.Seed, 0))
 	f.rules = append(f.rules, new(rule))
 	f.used.Store(true)
 	return rule, nil
@@ -172,7 +173,9 @@ func (f *Faults) Wrap(serve ServeFunc, node int32, image func() *metadata.Image)
 }
 
 // matchFault returns the first fault that fires for the request, or nil.
-func (f *Faults) matchFault(node int32, r *handlers.Request, body kmsg.Request, topicName func(id [16]byte) string) *Fault {
+func (f *Faults) matchFault(
+	node int32, r *handlers.Request, body kmsg.Request, topicName func(id [16]byte) string,
+) *Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.rules) == 0 {
@@ -180,7 +183,9 @@ func (f *Faults) matchFault(node int32, r *handlers.Request, body kmsg.Request, 
 	}
 	resources := extractResources(body, topicName)
 	for _, rule := range f.rules {
-		if rule.Times > 0 && rule.Fired == rule.Times || !rule.matches(node, r, resources) || rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
+		if rule.Times > 0 && rule.Fired == rule.Times ||
+			!rule.matches(node, r, resources) ||
+			rule.Probability > 0 && rule.rng.Float64() >= rule.Probability {
 			continue
 		}
 		rule.Fired++
@@ -191,11 +196,15 @@ func (f *Faults) matchFault(node int32, r *handlers.Request, body kmsg.Request, 
 
 func (f *Fault) matches(node int32, r *handlers.Request, resources requestResources) bool {
 	return (f.API == "" || f.API == protocol.APIName(r.Key)) && (f.ClientID == "" || f.ClientID == r.ClientID) &&
-		(f.Group == "" || slices.Contains(resources.groups, f.Group)) && resources.contains(f.Topic, f.Partition) && (f.Node == nil || *f.Node == node)
+		(f.Group == "" || slices.Contains(resources.groups, f.Group)) &&
+		resources.contains(f.Topic, f.Partition) &&
+		(f.Node == nil || *f.Node == node)
 }
 
 // inject applies the fault's error, disconnect or leader override and returns the result.
-func (f *Fault) inject(ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Result) handlers.Result {
+func (f *Fault) inject(
+	ctx context.Context, api handlers.API, body kmsg.Request, serve func() handlers.Result,
+) handlers.Result {
 	produce, ok := body.(*kmsg.ProduceRequest)
 	acksZero := ok && produce.Acks == 0
 	switch {
@@ -226,7 +235,8 @@ func (f *Fault) overrideLeader(resp *kmsg.MetadataResponse) {
 	for t := range resp.Topics {
 		topic := &resp.Topics[t]
 		for p := range topic.Partitions {
-			if (f.Topic == "" || topic.Topic != nil && *topic.Topic == f.Topic) && (f.Partition == nil || topic.Partitions[p].Partition == *f.Partition) {
+			if (f.Topic == "" || topic.Topic != nil && *topic.Topic == f.Topic) &&
+				(f.Partition == nil || topic.Partitions[p].Partition == *f.Partition) {
 				topic.Partitions[p].Leader = *f.Leader
 			}
 		}

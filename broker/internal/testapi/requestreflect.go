@@ -26,7 +26,8 @@ func (n requestResources) contains(topic string, partition *int32) bool {
 		return true
 	}
 	for name, partitions := range n.topics {
-		if (topic == "" || topic == name) && (partition == nil || len(partitions) == 0 || slices.Contains(partitions, *partition)) {
+		if (topic == "" || topic == name) &&
+			(partition == nil || len(partitions) == 0 || slices.Contains(partitions, *partition)) {
 			return true
 		}
 	}
@@ -109,7 +110,8 @@ func fillErrorEntries(req, resp reflect.Value, code int16) (hasEntries bool) {
 		errorCode.SetInt(int64(code))
 	}
 	for i := range resp.NumField() {
-		field, name := resp.Field(i), resp.Type().Field(i).Name
+		field := resp.Field(i)
+		name := resp.Type().Field(i).Name
 		if field.Kind() != reflect.Slice || field.Type().Elem().Kind() != reflect.Struct {
 			continue
 		}
@@ -150,7 +152,10 @@ func firstNonEmptyArray(req reflect.Value) reflect.Value {
 // copyKeyFields copies the identifying fields of a request entry to a response entry. If from is a
 // scalar, it is stored in the first key field of the same type.
 func copyKeyFields(from, entry reflect.Value) {
-	for _, name := range []string{"Topic", "TopicID", "Partition", "Group", "Key", "TransactionalID", "ResourceType", "ResourceName", "MemberID", "InstanceID"} {
+	for _, name := range []string{
+		"Topic", "TopicID", "Partition", "Group", "Key", "TransactionalID", "ResourceType", "ResourceName", "MemberID",
+		"InstanceID",
+	} {
 		to := entry.FieldByName(name)
 		if from.Kind() == reflect.Struct {
 			if same := from.FieldByName(name); same.IsValid() && to.IsValid() && same.Type() == to.Type() {

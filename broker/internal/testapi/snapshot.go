@@ -119,7 +119,9 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 		s.bytes += p.Log().SizeBytes()
 	}
 	if s.bytes > maxBytes {
-		return nil, conflictError(fmt.Sprintf("snapshot needs %d bytes but only %d are available; free memory with DELETE /snapshot", s.bytes, maxBytes))
+		return nil, conflictError(fmt.Sprintf(
+			"snapshot needs %d bytes but only %d are available; free memory with DELETE /snapshot",
+			s.bytes, maxBytes))
 	}
 	for i, p := range partitions {
 		if s.logs[p.TopicPartition()], err = p.Log().Copy(lastStableOffsets[i]); err != nil {
@@ -135,7 +137,8 @@ func (a *API) checkSingleBroker(image *metadata.Image) error {
 	case a.node.Partitions == nil:
 		return conflictError("snapshots are not supported on a dedicated controller")
 	case image.BrokerCount() != 1:
-		return conflictError(fmt.Sprintf("snapshots require a single-broker cluster; this cluster has %d brokers", image.BrokerCount()))
+		return conflictError(fmt.Sprintf("snapshots require a single-broker cluster; this cluster has %d brokers",
+			image.BrokerCount()))
 	}
 	return nil
 }
@@ -143,7 +146,9 @@ func (a *API) checkSingleBroker(image *metadata.Image) error {
 // collectTopics adds the topic definitions to s, waits for open transactions and returns the
 // partitions to copy. It excludes the coordinators' internal topics, whose group members and
 // transactions would be stale after a restore.
-func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snapshot) (list []*replication.Partition, err error) {
+func (a *API) collectTopics(
+	ctx context.Context, image *metadata.Image, s *snapshot,
+) (list []*replication.Partition, err error) {
 	ctx, cancel := context.WithTimeout(ctx, openTxnTimeout)
 	defer cancel()
 	total := 0
@@ -151,9 +156,14 @@ func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snaps
 		total += len(t.Partitions)
 		s.bytes += snapshotBytesPerTopic + snapshotBytesPerPartition*int64(len(t.Partitions))
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = t.Name, int32(len(t.Partitions)), 1
+		topic.Topic = t.Name
+		topic.NumPartitions = int32(len(t.Partitions))
+		topic.ReplicationFactor = 1
 		// A mirror state describes the log at one moment, so topics are restored as ordinary topics.
-		for name, value := range config.WithoutMirrorConfigs(config.TopicScope, image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name})) {
+		for name, value := range config.WithoutMirrorConfigs(config.TopicScope, image.Configs(metadata.Resource{
+			Type: metadata.ResourceTopic,
+			Name: t.Name,
+		})) {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 		}
 		s.topics = append(s.topics, topic)
@@ -174,7 +184,8 @@ func (a *API) collectTopics(ctx context.Context, image *metadata.Image, s *snaps
 		}
 	}
 	if total > maxSnapshotPartitions {
-		return nil, conflictError(fmt.Sprintf("too many partitions for a snapshot: %d (limit %d)", total, maxSnapshotPartitions))
+		return nil, conflictError(fmt.Sprintf("too many partitions for a snapshot: %d (limit %d)",
+			total, maxSnapshotPartitions))
 	}
 	return list, nil
 }
@@ -190,7 +201,9 @@ func awaitNoOpenTransactions(ctx context.Context, p *replication.Partition) erro
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return conflictError(fmt.Sprintf("partition %s has an open transaction at offset %d; commit or abort it first", p.TopicPartition(), lastStable))
+			return conflictError(fmt.Sprintf(
+				"partition %s has an open transaction at offset %d; commit or abort it first",
+				p.TopicPartition(), lastStable))
 		}
 	}
 }

@@ -82,7 +82,11 @@ func (a *API) Mount(mux *http.ServeMux) {
 	} {
 		if a == nil {
 			serve = func(w http.ResponseWriter, _ *http.Request) {
-				http.Error(w, "test API is disabled; set "+config.HTTPTestAPIEnable.Name()+"=true to enable it", http.StatusForbidden)
+				http.Error(
+					w,
+					"test API is disabled; set "+config.HTTPTestAPIEnable.Name()+"=true to enable it",
+					http.StatusForbidden,
+				)
 			}
 		}
 		mux.HandleFunc(path, serve)
@@ -114,7 +118,8 @@ func (a *API) serveClock(w http.ResponseWriter, r *http.Request) {
 			AdvanceMs int64 `json:"advanceMs"`
 		}
 		err := readJSON(w, r, &req)
-		if maxAdvance := (maxClockOffset - clock.Offset(offsetClock)).Milliseconds(); err == nil && (req.AdvanceMs <= 0 || req.AdvanceMs > maxAdvance) {
+		maxAdvance := (maxClockOffset - clock.Offset(offsetClock)).Milliseconds()
+		if err == nil && (req.AdvanceMs <= 0 || req.AdvanceMs > maxAdvance) {
 			err = fmt.Errorf("advanceMs must be between 1 and %d", maxAdvance)
 		}
 		if err != nil {
@@ -126,7 +131,10 @@ func (a *API) serveClock(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "method must be GET or POST", http.StatusMethodNotAllowed)
 		return
 	}
-	httpserver.WriteJSON(w, http.StatusOK, map[string]any{"now": offsetClock.Now().UTC().Truncate(time.Millisecond), "aheadMs": clock.Offset(offsetClock).Milliseconds()})
+	httpserver.WriteJSON(w, http.StatusOK, map[string]any{
+		"now":     offsetClock.Now().UTC().Truncate(time.Millisecond),
+		"aheadMs": clock.Offset(offsetClock).Milliseconds(),
+	})
 }
 
 func (a *API) serveReset(w http.ResponseWriter, r *http.Request) {
@@ -136,7 +144,9 @@ func (a *API) serveReset(w http.ResponseWriter, r *http.Request) {
 // serveExclusive runs a reset, snapshot or restore, one at a time and to completion. It skips the
 // operation if the client disconnected while waiting, since that client may have started another
 // test.
-func (a *API) serveExclusive(w http.ResponseWriter, r *http.Request, do func(ctx context.Context, name string) (result any, err error)) {
+func (a *API) serveExclusive(
+	w http.ResponseWriter, r *http.Request, do func(ctx context.Context, name string) (result any, err error),
+) {
 	var req struct {
 		Name string `json:"name"`
 	}

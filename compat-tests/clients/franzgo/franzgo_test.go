@@ -21,7 +21,9 @@ const testTimeout = 60 * time.Second
 
 func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(addr), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
+	cl, err := kgo.NewClient(
+		append([]kgo.Opt{kgo.SeedBrokers(addr), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...,
+	)
 	require.NoError(t, err)
 	t.Cleanup(cl.Close)
 	return cl
@@ -82,7 +84,8 @@ func fromRecord(r *kgo.Record) sample.Record {
 // consume reads n records from a partition and checks that their offsets are consecutive.
 func consume(t *testing.T, addr, topic string, partition int32, from kgo.Offset, n int, opts ...kgo.Opt) []*kgo.Record {
 	t.Helper()
-	opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: from}}), kgo.FetchMaxWait(100*time.Millisecond))
+	opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {partition: from}}),
+		kgo.FetchMaxWait(100*time.Millisecond))
 	cl := newClient(t, addr, opts...)
 	var out []*kgo.Record
 	for len(out) < n {
@@ -99,7 +102,11 @@ func consume(t *testing.T, addr, topic string, partition int32, from kgo.Offset,
 
 // versions maps Kafka releases to their maximum API versions. Nil negotiates the newest versions.
 var versions = map[string]*kversion.Versions{
-	"newest": nil, "4.0": kversion.V4_0_0(), "3.0": kversion.V3_0_0(), "2.4": kversion.V2_4_0(), "2.1": kversion.V2_1_0(),
+	"newest": nil,
+	"4.0":    kversion.V4_0_0(),
+	"3.0":    kversion.V3_0_0(),
+	"2.4":    kversion.V2_4_0(),
+	"2.1":    kversion.V2_1_0(),
 }
 
 func pinVersions(v *kversion.Versions) []kgo.Opt {
@@ -119,7 +126,8 @@ func TestProduceConsumeRoundTrip(t *testing.T) {
 		for name, codec := range codecs {
 			t.Run(release+" "+name, func(t *testing.T) {
 				topic := createTopic(t, addr, 1)
-				producer := newClient(t, addr, append(pinVersions(v), kgo.ProducerBatchCompression(codec), kgo.ProducerBatchMaxBytes(1_048_000), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+				producer := newClient(t, addr, append(pinVersions(v), kgo.ProducerBatchCompression(codec),
+					kgo.ProducerBatchMaxBytes(1_048_000), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 				want := sample.Records()
 				var records []*kgo.Record
 				for _, r := range want {
@@ -138,10 +146,16 @@ func TestProduceConsumeRoundTrip(t *testing.T) {
 
 func TestProduceWithEachAcksLevel(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	for name, acks := range map[string]kgo.Acks{"none": kgo.NoAck(), "leader": kgo.LeaderAck(), "all": kgo.AllISRAcks()} {
+	for name, acks := range map[string]kgo.Acks{
+		"none":   kgo.NoAck(),
+		"leader": kgo.LeaderAck(),
+		"all":    kgo.AllISRAcks(),
+	} {
 		t.Run(name, func(t *testing.T) {
 			topic := createTopic(t, addr, 1)
-			producer := newClient(t, addr, kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.DefaultProduceTopic(topic))
+			producer := newClient(
+				t, addr, kgo.RequiredAcks(acks), kgo.DisableIdempotentWrite(), kgo.DefaultProduceTopic(topic),
+			)
 			for range 50 {
 				require.NoError(t, producer.ProduceSync(testContext(t), kgo.StringRecord("x")).FirstErr())
 			}
@@ -163,12 +177,18 @@ func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 				records = append(records, r)
 			}
 			require.NoError(t, producer.ProduceSync(testContext(t), records...).FirstErr())
-			firstOffset := func(o kgo.Offset, n int) int64 { return consume(t, addr, topic, 0, o, n, pinVersions(v)...)[0].Offset }
+			firstOffset := func(o kgo.Offset, n int) int64 {
+				return consume(t, addr, topic, 0, o, n, pinVersions(v)...)[0].Offset
+			}
 			require.EqualValues(t, 0, firstOffset(kgo.NewOffset().AtStart(), 300))
 			require.EqualValues(t, 123, firstOffset(kgo.NewOffset().At(123), 177))
 			require.EqualValues(t, 290, firstOffset(kgo.NewOffset().AtEnd().Relative(-10), 10))
-			require.EqualValues(t, 205, firstOffset(kgo.NewOffset().AfterMilli(sample.BaseTimestamp.Add(205*sample.TimestampStep).UnixMilli()), 95))
-			require.EqualValues(t, 206, firstOffset(kgo.NewOffset().AfterMilli(sample.BaseTimestamp.Add(205*sample.TimestampStep).UnixMilli()+1), 94))
+			require.EqualValues(t, 205, firstOffset(
+				kgo.NewOffset().AfterMilli(sample.BaseTimestamp.Add(205*sample.TimestampStep).UnixMilli()), 95,
+			))
+			require.EqualValues(t, 206, firstOffset(
+				kgo.NewOffset().AfterMilli(sample.BaseTimestamp.Add(205*sample.TimestampStep).UnixMilli()+1), 94,
+			))
 			require.EqualValues(t, 77, firstOffset(kgo.NewOffset().At(77), 223))
 		})
 	}
@@ -180,7 +200,11 @@ func TestPerPartitionOrdering(t *testing.T) {
 	producer := newClient(t, addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	var records []*kgo.Record
 	for i := range 7000 {
-		records = append(records, &kgo.Record{Topic: topic, Partition: int32(i % 7), Value: []byte{byte(i >> 8), byte(i)}})
+		records = append(records, &kgo.Record{
+			Topic:     topic,
+			Partition: int32(i % 7),
+			Value:     []byte{byte(i >> 8), byte(i)},
+		})
 	}
 	require.NoError(t, producer.ProduceSync(testContext(t), records...).FirstErr())
 	for p := range int32(7) {
@@ -218,7 +242,8 @@ func TestTopicAdminAPIs(t *testing.T) {
 				require.NoError(t, err)
 				require.NoError(t, altered[0].Err)
 			}
-			require.Eventually(t, func() bool { return describeTopicConfig(t, adm, topic, "retention.ms") == "70000" }, 5*time.Second, 10*time.Millisecond)
+			require.Eventually(t, func() bool { return describeTopicConfig(t, adm, topic, "retention.ms") == "70000" },
+				5*time.Second, 10*time.Millisecond)
 			grown, err := adm.UpdatePartitions(ctx, 5, topic)
 			require.NoError(t, err)
 			require.NoError(t, grown.Error())
@@ -270,7 +295,8 @@ func TestListOffsetsAndDeleteRecords(t *testing.T) {
 	require.EqualValues(t, 20, offset(adm.ListEndOffsets(ctx, topic)))
 	require.EqualValues(t, 20, offset(adm.ListCommittedOffsets(ctx, topic)))
 	require.EqualValues(t, 19, offset(adm.ListMaxTimestampOffsets(ctx, topic)))
-	require.EqualValues(t, 5, offset(adm.ListOffsetsAfterMilli(ctx, sample.BaseTimestamp.Add(5*sample.TimestampStep).UnixMilli(), topic)))
+	require.EqualValues(t, 5,
+		offset(adm.ListOffsetsAfterMilli(ctx, sample.BaseTimestamp.Add(5*sample.TimestampStep).UnixMilli(), topic)))
 	deleted, err := adm.DeleteRecords(ctx, kadm.Offsets{topic: {0: kadm.Offset{Topic: topic, At: 12}}})
 	require.NoError(t, err)
 	require.NoError(t, deleted.Error())
@@ -292,7 +318,9 @@ func TestProducerAutoCreatesTopic(t *testing.T) {
 	for release, v := range versions {
 		t.Run(release, func(t *testing.T) {
 			topic := sample.Topic(t)
-			cl := newClient(t, addr, append(pinVersions(v), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(100))...)
+			cl := newClient(
+				t, addr, append(pinVersions(v), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(100))...,
+			)
 			require.NoError(t, cl.ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: []byte("x")}).FirstErr())
 			consume(t, addr, topic, 0, kgo.NewOffset().AtStart(), 1)
 		})

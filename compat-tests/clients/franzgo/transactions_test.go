@@ -35,14 +35,19 @@ func TestReadCommittedSkipsAbortedTransactions(t *testing.T) {
 	forEachTransactionVersion(t, func(t *testing.T, opts []kgo.Opt) {
 		topic := createTopic(t, addr, 3)
 		ctx := testContext(t)
-		cl := newClient(t, addr, append(opts, kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+		cl := newClient(t, addr, append(opts, kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 		want := map[string]bool{}
 		for n := range 30 {
 			require.NoError(t, cl.BeginTransaction())
 			commit := n%3 != 1
 			for i := range 10 {
 				value := fmt.Sprintf("%d-%d", n, i)
-				cl.Produce(ctx, &kgo.Record{Partition: int32(i % 3), Value: []byte(value)}, func(_ *kgo.Record, err error) { require.NoError(t, err) })
+				cl.Produce(
+					ctx, &kgo.Record{Partition: int32(i % 3), Value: []byte(value)}, func(_ *kgo.Record, err error) {
+						require.NoError(t, err)
+					},
+				)
 				if commit {
 					want[value] = true
 				}
@@ -51,7 +56,10 @@ func TestReadCommittedSkipsAbortedTransactions(t *testing.T) {
 			require.NoError(t, cl.EndTransaction(ctx, kgo.TransactionEndTry(commit)))
 		}
 		got := map[string]bool{}
-		reader := newClient(t, addr, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
+		reader := newClient(
+			t, addr, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.FetchMaxWait(50*time.Millisecond),
+		)
 		for len(got) < len(want) {
 			fetches := reader.PollFetches(ctx)
 			require.NoError(t, fetches.Err())
@@ -77,7 +85,11 @@ func TestNewProducerFencesOldProducer(t *testing.T) {
 		require.NoError(t, second.ProduceSync(ctx, kgo.StringRecord("kept")).FirstErr())
 		err := first.EndTransaction(ctx, kgo.TryCommit)
 		require.Error(t, err)
-		require.True(t, errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.InvalidProducerIDMapping), "%v", err)
+		require.True(t,
+			errors.Is(err, kerr.ProducerFenced) ||
+				errors.Is(err, kerr.InvalidProducerEpoch) ||
+				errors.Is(err, kerr.InvalidProducerIDMapping),
+			"%v", err)
 		require.NoError(t, second.EndTransaction(ctx, kgo.TryCommit))
 		got := consume(t, addr, topic, 0, kgo.NewOffset().AtStart(), 1, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		require.Equal(t, "kept", string(got[0].Value))
@@ -101,7 +113,10 @@ func TestGroupTransactSessionIsExactlyOnce(t *testing.T) {
 			copied += copyInTransactions(ctx, t, addr, from, to, opts, attempt, records-copied)
 		}
 		got := map[string]int{}
-		reader := newClient(t, addr, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(50*time.Millisecond))
+		reader := newClient(
+			t, addr, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.FetchMaxWait(50*time.Millisecond),
+		)
 		for len(got) < records {
 			fetches := reader.PollFetches(ctx)
 			require.NoError(t, fetches.Err())
@@ -115,10 +130,14 @@ func TestGroupTransactSessionIsExactlyOnce(t *testing.T) {
 
 // copyInTransactions copies up to three polls of records, one transaction each, and returns the
 // number of records committed. Odd attempts abort the second transaction.
-func copyInTransactions(ctx context.Context, t *testing.T, addr, from, to string, opts []kgo.Opt, attempt, remaining int) int {
-	session, err := kgo.NewGroupTransactSession(append(opts, kgo.SeedBrokers(addr), kgo.TransactionalID(from+"-copier"), kgo.ConsumerGroup(from),
-		kgo.ConsumeTopics(from), kgo.DefaultProduceTopic(to), kgo.AllowAutoTopicCreation(), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(50*time.Millisecond))...)
+func copyInTransactions(
+	ctx context.Context, t *testing.T, addr, from, to string, opts []kgo.Opt, attempt, remaining int,
+) int {
+	session, err := kgo.NewGroupTransactSession(
+		append(opts, kgo.SeedBrokers(addr), kgo.TransactionalID(from+"-copier"), kgo.ConsumerGroup(from),
+			kgo.ConsumeTopics(from), kgo.DefaultProduceTopic(to), kgo.AllowAutoTopicCreation(),
+			kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(50*time.Millisecond))...)
 	require.NoError(t, err)
 	defer session.Close()
 	copied := 0

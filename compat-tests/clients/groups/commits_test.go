@@ -56,7 +56,8 @@ func TestOffsetCommitThroughput(t *testing.T) {
 		writers.Go(func() {
 			frame, respBuf := frames[i], make([]byte, 4096)
 			for time.Since(start) < duration {
-				if n, err := roundTrip(conn, frame, respBuf); err != nil || binary.BigEndian.Uint16(respBuf[n-2:]) != 0 {
+				if n, err := roundTrip(conn, frame, respBuf); err != nil ||
+					binary.BigEndian.Uint16(respBuf[n-2:]) != 0 {
 					t.Errorf("commit: %v, code %d", err, binary.BigEndian.Uint16(respBuf[max(n-2, 0):]))
 					return
 				}
@@ -67,7 +68,8 @@ func TestOffsetCommitThroughput(t *testing.T) {
 	writers.Wait()
 	elapsed, cpu, n := time.Since(start), cpuTime(t, pid)-before, commits.Load()
 	require.NotZero(t, n)
-	t.Logf("%.0f commits/s, %v of CPU each", float64(n)/elapsed.Seconds(), (cpu / time.Duration(n)).Round(100*time.Nanosecond))
+	t.Logf("%.0f commits/s, %v of CPU each",
+		float64(n)/elapsed.Seconds(), (cpu / time.Duration(n)).Round(100*time.Nanosecond))
 }
 
 // commitFrame encodes an OffsetCommit v7 request for partitions 0 to 3. The last two bytes of the

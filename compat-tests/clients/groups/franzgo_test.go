@@ -18,9 +18,11 @@ func joinWithFranzGo(options ...kgo.Opt) func(t *testing.T, addr, topic, group, 
 		t.Helper()
 		dial := &killableDialer{}
 		cl, err := kgo.NewClient(append([]kgo.Opt{
-			kgo.SeedBrokers(addr), kgo.Dialer(dial.DialContext), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ClientID(name),
+			kgo.SeedBrokers(addr), kgo.Dialer(dial.DialContext), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic),
+			kgo.ClientID(name),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-			kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(200 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond),
+			kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(200 * time.Millisecond),
+			kgo.FetchMaxWait(100 * time.Millisecond),
 		}, options...)...)
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(context.Background())
@@ -56,11 +58,15 @@ func TestFranzGoEagerRebalance(t *testing.T) {
 }
 
 func TestFranzGoCooperativeRebalance(t *testing.T) {
-	runRebalanceScenario(t, brokerproc.Bootstrap(t), true, joinWithFranzGo(kgo.Balancers(kgo.CooperativeStickyBalancer())))
+	runRebalanceScenario(
+		t, brokerproc.Bootstrap(t), true, joinWithFranzGo(kgo.Balancers(kgo.CooperativeStickyBalancer())),
+	)
 }
 
 // shortConsumerSession gives KIP-848 members the same session timeout as the classic members.
-var shortConsumerSession = []string{"group.consumer.min.session.timeout.ms=6000", "group.consumer.session.timeout.ms=6000"}
+var shortConsumerSession = []string{
+	"group.consumer.min.session.timeout.ms=6000", "group.consumer.session.timeout.ms=6000",
+}
 
 // joinWithConsumerProtocol is like joinWithFranzGo but uses the KIP-848 consumer protocol.
 func joinWithConsumerProtocol() func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
@@ -76,19 +82,21 @@ func TestFranzGoConsumerProtocol(t *testing.T) {
 // joins and downgraded when the last one leaves.
 func TestOnlineGroupProtocolMigration(t *testing.T) {
 	t.Parallel()
-	classic, consumer := joinWithFranzGo(kgo.Balancers(kgo.CooperativeStickyBalancer(), kgo.RangeBalancer())), joinWithConsumerProtocol()
+	classic := joinWithFranzGo(kgo.Balancers(kgo.CooperativeStickyBalancer(), kgo.RangeBalancer()))
+	consumer := joinWithConsumerProtocol()
 	for label, usesConsumerProtocol := range map[string]map[string]bool{
 		"upgrade": {"b": true, "c": true}, "downgrade": {"a": true},
 	} {
 		t.Run(label, func(t *testing.T) {
 			t.Parallel()
-			runRebalanceScenario(t, brokerproc.BootstrapNew(t, shortConsumerSession...), true, func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
-				t.Helper()
-				if usesConsumerProtocol[name] {
-					return consumer(t, addr, topic, group, name, l)
-				}
-				return classic(t, addr, topic, group, name, l)
-			})
+			runRebalanceScenario(t, brokerproc.BootstrapNew(t, shortConsumerSession...), true,
+				func(t *testing.T, addr, topic, group, name string, l *recordTracker) member {
+					t.Helper()
+					if usesConsumerProtocol[name] {
+						return consumer(t, addr, topic, group, name, l)
+					}
+					return classic(t, addr, topic, group, name, l)
+				})
 		})
 	}
 }

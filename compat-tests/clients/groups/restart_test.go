@@ -65,7 +65,9 @@ func TestCommittedOffsetsSurviveBrokerKills(t *testing.T) {
 	}
 }
 
-func requireCommittedAtLeast(t *testing.T, adm *kadm.Client, topic, group string, minOffset int64, attempted *atomic.Int64) {
+func requireCommittedAtLeast(
+	t *testing.T, adm *kadm.Client, topic, group string, minOffset int64, attempted *atomic.Int64,
+) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -77,7 +79,8 @@ func requireCommittedAtLeast(t *testing.T, adm *kadm.Client, topic, group string
 	for p := range int32(4) {
 		offset, ok := offsets.Lookup(topic, p)
 		require.True(t, ok)
-		require.GreaterOrEqual(t, offset.At, minOffset, "committed offset of partition %d in group %s regressed", p, group)
+		require.GreaterOrEqual(t, offset.At, minOffset, "committed offset of partition %d in group %s regressed", p,
+			group)
 		require.LessOrEqual(t, offset.At, attempted.Load())
 	}
 }
@@ -88,7 +91,9 @@ func TestMembersResumeAfterBrokerKill(t *testing.T) {
 	t.Run("consumer", func(t *testing.T) { testMembersResume(t, joinWithConsumerProtocol()) })
 }
 
-func testMembersResume(t *testing.T, join func(t *testing.T, addr, topic, group, name string, l *recordTracker) member) {
+func testMembersResume(
+	t *testing.T, join func(t *testing.T, addr, topic, group, name string, l *recordTracker) member,
+) {
 	t.Helper()
 	b := brokerproc.Start(t)
 	topic, cl := createTopic(t, b.Addr)
@@ -118,7 +123,8 @@ func TestNewGroupTimeToFirstRecord(t *testing.T) {
 	times := make([]time.Duration, 0, runs)
 	for i := range runs {
 		start := time.Now()
-		c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumerGroup(fmt.Sprintf("%s-%d", topic, i)), kgo.ConsumeTopics(topic),
+		c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumerGroup(fmt.Sprintf("%s-%d", topic, i)),
+			kgo.ConsumeTopics(topic),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

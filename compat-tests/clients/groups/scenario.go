@@ -139,7 +139,12 @@ func produce(t *testing.T, cl *kgo.Client, topic string, n int) {
 // runRebalanceScenario produces records while three members join, one is killed and one leaves. Set
 // exactlyOnce if the client reports which commits succeeded. Otherwise duplicates are allowed,
 // because a killed member may not have committed the records it processed.
-func runRebalanceScenario(t *testing.T, addr string, exactlyOnce bool, join func(t *testing.T, addr, topic, group, name string, l *recordTracker) member) {
+func runRebalanceScenario(
+	t *testing.T,
+	addr string,
+	exactlyOnce bool,
+	join func(t *testing.T, addr, topic, group, name string, l *recordTracker) member,
+) {
 	t.Helper()
 	topic, cl := createTopic(t, addr)
 	group, l := topic+"-group", newRecordTracker()
@@ -149,12 +154,14 @@ func runRebalanceScenario(t *testing.T, addr string, exactlyOnce bool, join func
 		start := time.Now()
 		produce(t, cl, topic, n)
 		total += n
-		require.Eventually(t, func() bool { return l.distinctCount() == total && done() }, testTimeout, 20*time.Millisecond, label)
+		require.Eventually(t, func() bool { return l.distinctCount() == total && done() }, testTimeout,
+			20*time.Millisecond, label)
 		t.Logf("%s: %d records in %v %v", label, n, time.Since(start).Round(time.Millisecond), l.byMember)
 	}
 	a := join(t, addr, topic, group, "a", l)
 	phase("one member", 600, func() bool { return true })
-	b, c := join(t, addr, topic, group, "b", l), join(t, addr, topic, group, "c", l)
+	b := join(t, addr, topic, group, "b", l)
+	c := join(t, addr, topic, group, "c", l)
 	allProgressed := func(names ...string) func() bool {
 		have := map[string]int{}
 		for _, n := range names {

@@ -99,7 +99,8 @@ func (s *testCluster) findCoordinator(t *testing.T, group string) (found *broker
 func newFranzClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(strings.Split(addr, ",")...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond), kgo.MetadataMaxAge(time.Second),
+		kgo.SeedBrokers(strings.Split(addr, ",")...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.MetadataMaxAge(time.Second),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 	}, opts...)...)
 	require.NoError(t, err)

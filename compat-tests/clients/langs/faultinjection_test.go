@@ -21,14 +21,19 @@ func TestFaultInjectionExamples(t *testing.T) {
 	t.Parallel()
 	for _, c := range []clientProgram{
 		pythonProgram("confluent-kafka-python", "faults/orders_test.py"),
-		{"kafkajs", []string{"node", "--test", "faults/orders.test.js"}, []string{"NODE_PATH=" + filepath.Join(cacheDir(), "node/node_modules")}},
+		{
+			"kafkajs",
+			[]string{"node", "--test", "faults/orders.test.js"},
+			[]string{"NODE_PATH=" + filepath.Join(cacheDir(), "node/node_modules")},
+		},
 		javaProgram("java", "faults/OrdersTest.java"),
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			http, err := brokerproc.FreeAddr()
 			require.NoError(t, err)
-			b := brokerproc.Start(t, append(brokerProperties, "minikafka.http.listeners="+http, "minikafka.http.test.api.enable=true")...)
+			b := brokerproc.Start(t, append(brokerProperties, "minikafka.http.listeners="+http,
+				"minikafka.http.test.api.enable=true")...)
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, c.command[0], c.command[1:]...)

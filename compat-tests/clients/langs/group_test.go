@@ -29,7 +29,9 @@ func startProducer(t *testing.T, addr, topic string, interval time.Duration, bur
 }
 
 // startCustomProducer produces content(n) for n = 0, 1, 2 and so on, with burst calls per interval.
-func startCustomProducer(t *testing.T, addr string, interval time.Duration, burst int, content func(n int) []*kgo.Record, opts ...kgo.Opt) *backgroundProducer {
+func startCustomProducer(
+	t *testing.T, addr string, interval time.Duration, burst int, content func(n int) []*kgo.Record, opts ...kgo.Opt,
+) *backgroundProducer {
 	cl := newFranzClient(t, addr, opts...)
 	l := &backgroundProducer{}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -167,7 +169,8 @@ func awaitProcessed(t *testing.T, total int, members []*worker) {
 	for p, end := range ends {
 		for offset := range end {
 			if done[recordID{p, offset}] == 0 {
-				missing = append(missing, fmt.Sprintf("%d/%d (delivered %d times)", p, offset, got[recordID{p, offset}]))
+				missing = append(missing,
+					fmt.Sprintf("%d/%d (delivered %d times)", p, offset, got[recordID{p, offset}]))
 			}
 		}
 	}
@@ -224,7 +227,8 @@ func verifyDelivery(t *testing.T, total int, mayRedeliver, cluster bool, killed 
 	repeated := 0
 	for r, times := range countRecords("got", others...) {
 		require.True(t, times == 1 || mayRedeliver, "record processed %d times by surviving members: %v", times, r)
-		require.Zero(t, done[r], "record %v redelivered after the killed member committed it (reported lost %d times)", r, lost[r])
+		require.Zero(t, done[r], "record %v redelivered after the killed member committed it (reported lost %d times)",
+			r, lost[r])
 		repeated += delivered[r] + times - 1
 	}
 	t.Logf("duplicates: %d of %d records", repeated, total)

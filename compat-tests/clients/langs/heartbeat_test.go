@@ -135,7 +135,9 @@ func TestClientsFollowHeartbeatInterval(t *testing.T) {
 	t.Parallel()
 	clients := map[string]func(t *testing.T, addr, topic string){
 		"franz-go": func(t *testing.T, addr, topic string) {
-			cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(topic), kgo.ServerSideBalancer())
+			cl, err := kgo.NewClient(
+				kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(topic), kgo.ServerSideBalancer(),
+			)
 			require.NoError(t, err)
 			t.Cleanup(cl.Close)
 			go func() {
@@ -154,7 +156,8 @@ func TestClientsFollowHeartbeatInterval(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := newHeartbeatProxy(t)
-			b := brokerproc.Start(t, append(brokerProperties, "advertised.listeners=PLAINTEXT://"+p.listener.Addr().String())...)
+			b := brokerproc.Start(t, append(brokerProperties,
+				"advertised.listeners=PLAINTEXT://"+p.listener.Addr().String())...)
 			p.broker = b.Addr
 			go p.serve()
 			addr := p.listener.Addr().String()

@@ -15,9 +15,13 @@ import (
 var (
 	kafkaPython = pythonProgram("kafka-python", "python/kafka_python.py")
 	confluent   = pythonProgram("confluent-kafka-python", "python/confluent.py")
-	kafkajs     = clientProgram{"kafkajs", []string{"node", "node/kafkajs.js"}, []string{"NODE_PATH=" + filepath.Join(cacheDir(), "node/node_modules")}}
-	java        = javaProgram("java", "Worker")
-	streams     = javaProgram("streams", "Streams")
+	kafkajs     = clientProgram{
+		"kafkajs",
+		[]string{"node", "node/kafkajs.js"},
+		[]string{"NODE_PATH=" + filepath.Join(cacheDir(), "node/node_modules")},
+	}
+	java    = javaProgram("java", "Worker")
+	streams = javaProgram("streams", "Streams")
 )
 
 func TestProduceConsumeRoundTrip(t *testing.T) {
@@ -45,7 +49,12 @@ func TestClientsReportAuthenticationFailure(t *testing.T) {
 			if method.Protocol != "SASL_SSL" || method.Mechanism == "OAUTHBEARER" {
 				continue
 			}
-			p := c.startWorker(t, c.name+" "+method.Mechanism, "authenticate", append(c.authArgs(b, "wrong", method), "topic="+name)...)
+			p := c.startWorker(
+				t,
+				c.name+" "+method.Mechanism,
+				"authenticate",
+				append(c.authArgs(b, "wrong", method), "topic="+name)...,
+			)
 			p.awaitExit()
 			require.Len(t, p.events("rejected"), 1, "%s, %s", c.name, method.Mechanism)
 		}
@@ -69,7 +78,9 @@ func TestConsumerGroupsSurviveFailures(t *testing.T) {
 		{confluent, []string{"protocol=consumer"}},
 	}
 	for _, s := range cases {
-		t.Run(s.name+"-"+s.args[0], func(t *testing.T) { runGroupScenario(t, s.clientProgram, s.name == kafkajs.name, s.args...) })
+		t.Run(s.name+"-"+s.args[0], func(t *testing.T) {
+			runGroupScenario(t, s.clientProgram, s.name == kafkajs.name, s.args...)
+		})
 	}
 }
 
@@ -88,7 +99,11 @@ func TestTransactionalCopyIsExactlyOnce(t *testing.T) {
 
 func TestAdminClientOperations(t *testing.T) {
 	t.Parallel()
-	for _, c := range []clientProgram{pythonProgram(kafkaPython.name, "python/kafka_python_admin.py"), pythonProgram(confluent.name, "python/confluent_admin.py"), kafkajs} {
+	for _, c := range []clientProgram{
+		pythonProgram(kafkaPython.name, "python/kafka_python_admin.py"),
+		pythonProgram(confluent.name, "python/confluent_admin.py"),
+		kafkajs,
+	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := startClusterParallel(t)
 			p := c.startWorker(t, c.name, "admin", "bootstrap="+s.addr, "topic="+sample.Topic(t))

@@ -23,7 +23,9 @@ type blockingBalancer struct {
 	resume         chan struct{}
 }
 
-func (l *blockingBalancer) MemberBalancer(members []kmsg.JoinGroupResponseMember) (kgo.GroupMemberBalancer, map[string]struct{}, error) {
+func (l *blockingBalancer) MemberBalancer(
+	members []kmsg.JoinGroupResponseMember,
+) (kgo.GroupMemberBalancer, map[string]struct{}, error) {
 	if l.armed.Load() {
 		l.blocked.Store(true)
 		<-l.resume
@@ -45,8 +47,11 @@ func TestMemberCommitsBeforeLeavingDuringRebalance(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	require.NoError(t, leader.PollFetches(ctx).Err())
-	m := java.startWorker(t, java.name, "member", "assignor=CooperativeSticky", "bootstrap="+s.addr, "topic="+name, "group="+name)
-	require.Eventually(t, func() bool { return len(m.events("done")) > 0 }, testTimeout, 20*time.Millisecond, "member did not commit")
+	m := java.startWorker(
+		t, java.name, "member", "assignor=CooperativeSticky", "bootstrap="+s.addr, "topic="+name, "group="+name,
+	)
+	require.Eventually(t, func() bool { return len(m.events("done")) > 0 }, testTimeout, 20*time.Millisecond,
+		"member did not commit")
 
 	slow.armed.Store(true)
 	leader.ForceRebalance()

@@ -25,13 +25,16 @@ import (
 )
 
 // authArgs returns the arguments that make a worker authenticate with each of methods.
-func (c clientProgram) authArgs(b *brokerproc.SecuredBroker, password string, methods ...brokerproc.AuthMethod) []string {
+func (c clientProgram) authArgs(
+	b *brokerproc.SecuredBroker, password string, methods ...brokerproc.AuthMethod,
+) []string {
 	var list []string
 	for _, w := range methods {
 		list = append(list, w.Mechanism+"@"+w.Protocol+"@"+w.Addr)
 	}
 	return []string{
-		"auth=" + strings.Join(list, ","), "client=" + c.name, "ca=" + b.CA, "user=" + brokerproc.User, "password=" + password,
+		"auth=" + strings.Join(list, ","), "client=" + c.name, "ca=" + b.CA, "user=" + brokerproc.User,
+		"password=" + password,
 		"token=" + brokerproc.UnsignedJWT(), "bootstrap=" + b.SASLSSLAddr,
 	}
 }
@@ -50,7 +53,9 @@ func franzAuthOpts(t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.
 	default:
 		m = oauth.Auth{Token: brokerproc.UnsignedJWT()}.AsMechanism()
 	}
-	opts := []kgo.Opt{kgo.SeedBrokers(method.Addr), kgo.SASL(m), kgo.ClientID("franz-go " + method.Mechanism + "@" + method.Protocol)}
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(method.Addr), kgo.SASL(m), kgo.ClientID("franz-go " + method.Mechanism + "@" + method.Protocol),
+	}
 	if method.Protocol == "SASL_SSL" {
 		caPEM, err := os.ReadFile(b.CA)
 		require.NoError(t, err)
@@ -73,7 +78,11 @@ func TestReauthenticationUnderLoad(t *testing.T) {
 	clients := []clientProgram{{name: "franz-go"}, java, confluent, kafkaPython, kafkajs}
 	clientSets := make([]*clientSet, len(clients))
 	for i, c := range clients {
-		w := &clientSet{name: c.name, topic: "renewal-" + c.name, nonIdempotent: c.name == confluent.name || c.name == kafkajs.name}
+		w := &clientSet{
+			name:          c.name,
+			topic:         "renewal-" + c.name,
+			nonIdempotent: c.name == confluent.name || c.name == kafkajs.name,
+		}
 		createTopic(t, cl, w.topic, clientSetPartitions)
 		w.consumers = []*worker{startAuthenticatedWorker(t, b, c, w.topic, "read")}
 		clientSets[i] = w
@@ -96,7 +105,8 @@ func TestReauthenticationUnderLoad(t *testing.T) {
 				reused++
 			}
 		}
-		t.Logf("%s: %d of %d sockets survived two session lifetimes; %d connections closed on session expiry", w.name, reused,
+		t.Logf("%s: %d of %d sockets survived two session lifetimes; %d connections closed on session expiry",
+			w.name, reused,
 			len(before[i]), strings.Count(b.Log(), "credential expiry)\" clientId=\""+w.name+" "))
 	}
 	for _, w := range clientSets {

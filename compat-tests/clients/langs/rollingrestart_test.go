@@ -60,7 +60,8 @@ func TestRollingRestart(t *testing.T) {
 		if c.command == nil {
 			return startFranzWorker(t, w.topic, role, []kgo.Opt{kgo.SeedBrokers(addrs...)})
 		}
-		return c.startWorker(t, c.name+" "+role, role, "topic="+w.topic, "group="+w.topic, "bootstrap="+strings.Join(addrs, ","),
+		return c.startWorker(t, c.name+" "+role, role, "topic="+w.topic, "group="+w.topic,
+			"bootstrap="+strings.Join(addrs, ","),
 			"partitions="+strconv.Itoa(clientSetPartitions))
 	}
 	clients := []clientProgram{{name: "franz-go"}, java, confluent}
@@ -149,7 +150,8 @@ func awaitRecovery(t *testing.T, admin *kadm.Client, clientSets []*clientSet, st
 	for _, w := range clientSets {
 		w.awaitProgress(t, phase)
 	}
-	t.Logf("%s: ISR recovered after %v, consumers after %v", phase, synced.Round(time.Millisecond), time.Since(startTime).Round(time.Millisecond))
+	t.Logf("%s: ISR recovered after %v, consumers after %v",
+		phase, synced.Round(time.Millisecond), time.Since(startTime).Round(time.Millisecond))
 }
 
 // awaitMembers waits until the group is stable with the given member count. Call it before
@@ -193,7 +195,9 @@ func (w *clientSet) requireNoRedelivery(t *testing.T) {
 		}
 		// Log the offsets that each consumer read from the partition.
 		for _, p := range w.consumers {
-			events := slices.DeleteFunc(p.events("got"), func(line string) bool { return !strings.HasPrefix(line, fmt.Sprintf("got %d ", r.partition)) })
+			events := slices.DeleteFunc(p.events("got"), func(line string) bool {
+				return !strings.HasPrefix(line, fmt.Sprintf("got %d ", r.partition))
+			})
 			t.Logf("%s: %s", p.name, strings.Join(events[:min(len(events), 40)], ", "))
 		}
 		require.Equal(t, 1, times, "%s received record %v more than once", w.name, r)
@@ -224,7 +228,8 @@ func (w *clientSet) awaitCommits(t *testing.T, admin *kadm.Client, minOffsets pa
 	startTime := time.Now()
 	for p := range minOffsets {
 		for w.committed[p] < minOffsets[p] {
-			require.Less(t, time.Since(startTime), testTimeout, "%s: %s committed %v, want at least %v", phase, w.name, w.committed, minOffsets)
+			require.Less(t, time.Since(startTime), testTimeout, "%s: %s committed %v, want at least %v", phase, w.name,
+				w.committed, minOffsets)
 			time.Sleep(50 * time.Millisecond)
 			w.requireMonotonicCommits(t, admin, phase)
 		}
@@ -238,13 +243,16 @@ func (w *clientSet) requireResumeFromCommit(t *testing.T, addrs []string, ends p
 	cl := newFranzClient(t, strings.Join(addrs, ","), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	want := map[recordID]int{}
 	for p := range int32(clientSetPartitions) {
-		require.NoError(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: w.topic, Partition: p, Value: []byte("last")}).FirstErr())
+		require.NoError(t,
+			cl.ProduceSync(t.Context(), &kgo.Record{Topic: w.topic, Partition: p, Value: []byte("last")}).FirstErr())
 		want[recordID{p, ends[p]}] = 1
 	}
-	require.Eventually(t, func() bool { return len(countRecords("got", w.consumers...)) >= len(want) }, testTimeout, 20*time.Millisecond,
+	require.Eventually(t, func() bool { return len(countRecords("got", w.consumers...)) >= len(want) }, testTimeout,
+		20*time.Millisecond,
 		"%s: new consumer did not receive the new records", w.name)
 	w.verifyAndStopConsumers(t)
-	require.True(t, maps.Equal(want, countRecords("got", w.consumers...)), "%s committed %v, but its new consumer reported %v", w.name, ends, w.consumers[0].events("got"))
+	require.True(t, maps.Equal(want, countRecords("got", w.consumers...)),
+		"%s committed %v, but its new consumer reported %v", w.name, ends, w.consumers[0].events("got"))
 }
 
 // requireOrder checks that the log contains each record once and in order. For a non-idempotent
@@ -255,7 +263,8 @@ func (w *clientSet) requireOrder(t *testing.T, log [clientSetPartitions][]int, p
 	for p, list := range log {
 		found, last := map[int]bool{}, -1
 		for _, n := range list {
-			require.True(t, w.nonIdempotent || n == last+1, "%s: %s, partition %d: %d follows %d", phase, w.name, p, n, last)
+			require.True(t, w.nonIdempotent || n == last+1, "%s: %s, partition %d: %d follows %d", phase, w.name, p, n,
+				last)
 			if found[n] {
 				duplicates++
 			} else if n < last {
@@ -280,12 +289,14 @@ func (w *clientSet) drain(t *testing.T, addrs []string) (ends partitionOffsets) 
 	w.requireOrder(t, log, "at the end")
 	for p, list := range log {
 		for n := range wrote {
-			require.True(t, slices.Contains(list, n), "%s, partition %d: record %d of %d is missing", w.name, p, n, wrote)
+			require.True(t, slices.Contains(list, n), "%s, partition %d: record %d of %d is missing", w.name, p, n,
+				wrote)
 		}
 		ends[p] = int64(len(list))
 		total += len(list)
 	}
-	require.Eventually(t, func() bool { return len(countRecords("got", w.consumers...)) == total }, testTimeout, 20*time.Millisecond,
+	require.Eventually(t, func() bool { return len(countRecords("got", w.consumers...)) == total }, testTimeout,
+		20*time.Millisecond,
 		"%s did not consume all %d records", w.name, total)
 	return ends
 }
@@ -303,7 +314,9 @@ func (w *clientSet) verifyAndStopConsumers(t *testing.T) {
 // may still be running.
 func (w *clientSet) readLog(t *testing.T, addrs []string) (found [clientSetPartitions][]int) {
 	t.Helper()
-	cl := newFranzClient(t, strings.Join(addrs, ","), kgo.ConsumeTopics(w.topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl := newFranzClient(
+		t, strings.Join(addrs, ","), kgo.ConsumeTopics(w.topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	)
 	defer cl.Close()
 	var ends kadm.ListedOffsets
 	require.EventuallyWithT(t, func(c *assert.CollectT) { // Retry during leader changes.
@@ -339,7 +352,8 @@ func startFranzWorker(t *testing.T, topic, role string, clientOpts ...[]kgo.Opt)
 	clients := make([]*kgo.Client, len(clientOpts))
 	for i, opts := range clientOpts {
 		if role == "read" {
-			opts = append(opts, kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+			opts = append(opts, kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic),
+				kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		} else {
 			opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
@@ -368,12 +382,14 @@ func runFranzProducer(ctx context.Context, clients []*kgo.Client, topic string, 
 	for ; ctx.Err() == nil; n++ {
 		for p := range int32(clientSetPartitions) {
 			inflight.Add(1)
-			clients[int(p)%len(clients)].Produce(context.Background(), &kgo.Record{Topic: topic, Partition: p, Value: strconv.AppendInt(nil, int64(n), 10)}, func(_ *kgo.Record, err error) {
-				defer inflight.Done()
-				if err != nil {
-					emit("error", err)
-				}
-			})
+			clients[int(p)%len(clients)].Produce(context.Background(),
+				&kgo.Record{Topic: topic, Partition: p, Value: strconv.AppendInt(nil, int64(n), 10)},
+				func(_ *kgo.Record, err error) {
+					defer inflight.Done()
+					if err != nil {
+						emit("error", err)
+					}
+				})
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

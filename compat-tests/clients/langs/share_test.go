@@ -71,10 +71,14 @@ func (s *shareScenario) run(t *testing.T) {
 }
 
 func (s *shareScenario) configureGroup(t *testing.T) {
-	_, err := kadm.NewClient(s.client).CreateTopic(t.Context(), 1, -1, map[string]*string{"errors.deadletterqueue.group.enable": new("true")}, "dlq."+s.name)
+	_, err := kadm.NewClient(s.client).CreateTopic(
+		t.Context(), 1, -1, map[string]*string{"errors.deadletterqueue.group.enable": new("true")}, "dlq."+s.name,
+	)
 	require.NoError(t, err)
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: s.name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: s.name,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
 			{Name: "share.auto.offset.reset", Value: new("earliest")},
 			{Name: "share.delivery.count.limit", Value: new(fmt.Sprint(shareDeliveryLimit))},
 			{Name: "errors.deadletterqueue.topic.name", Value: new("dlq." + s.name)},
@@ -127,11 +131,15 @@ func (s *shareScenario) awaitCompletion(t *testing.T) {
 		if len(s.observedEvents()) < len(s.events) {
 			return false
 		}
-		resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: s.name}}}).RequestWith(t.Context(), s.client)
-		return err == nil && len(resp.Groups[0].Topics) == 1 && !slices.ContainsFunc(resp.Groups[0].Topics[0].Partitions,
-			func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool {
-				return p.ErrorCode != 0 || p.Lag != 0
-			})
+		resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+			GroupID: s.name,
+		}}}).RequestWith(t.Context(), s.client)
+		return err == nil &&
+			len(resp.Groups[0].Topics) == 1 &&
+			!slices.ContainsFunc(resp.Groups[0].Topics[0].Partitions,
+				func(p kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) bool {
+					return p.ErrorCode != 0 || p.Lag != 0
+				})
 	}, testTimeout, 100*time.Millisecond, "share group %s did not process all records", s.name)
 }
 

@@ -56,13 +56,15 @@ func runStreamsUnderFailures(t *testing.T, s *testCluster, checkStable func(grou
 		t.Helper()
 		counts, joined := sumEndOffsets(t, cl, prefix+"-counts"), sumEndOffsets(t, cl, prefix+"-joined")
 		require.Eventually(t, func() bool {
-			return sumEndOffsets(t, cl, prefix+"-counts") > counts+300 && sumEndOffsets(t, cl, prefix+"-joined") > joined+100
+			return sumEndOffsets(t, cl, prefix+"-counts") > counts+300 &&
+				sumEndOffsets(t, cl, prefix+"-joined") > joined+100
 		}, testTimeout, 50*time.Millisecond, phase)
 		t.Logf("%6.2f s: %s", time.Since(startTime).Seconds(), phase)
 	}
 	awaitRunning := func(n int) {
 		t.Helper()
-		require.Eventually(t, func() bool { return len(running[n].events("state RUNNING")) > 0 }, testTimeout, 50*time.Millisecond,
+		require.Eventually(t, func() bool { return len(running[n].events("state RUNNING")) > 0 }, testTimeout,
+			50*time.Millisecond,
 			"%s did not reach state RUNNING", running[n].name)
 	}
 	awaitRunning(0)

@@ -21,11 +21,13 @@ import (
 // This test repeats TestStreamsExactlyOnceUnderFailures with group.protocol=streams (KIP-1071) and
 // client telemetry (KIP-714).
 func TestStreamsProtocolExactlyOnceUnderFailures(t *testing.T) {
-	require.Empty(t, os.Getenv(brokerproc.NodesEnv)+os.Getenv(brokerproc.BootstrapEnv), "the test starts its own single broker")
+	require.Empty(t, os.Getenv(brokerproc.NodesEnv)+os.Getenv(brokerproc.BootstrapEnv),
+		"the test starts its own single broker")
 	httpAddr, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
 	s := startCluster(t, "minikafka.http.listeners="+httpAddr, "minikafka.client.telemetry.enable=true",
-		"group.streams.num.standby.replicas=1", "group.streams.min.session.timeout.ms=1000", "group.streams.session.timeout.ms=10000",
+		"group.streams.num.standby.replicas=1", "group.streams.min.session.timeout.ms=1000",
+		"group.streams.session.timeout.ms=10000",
 		"group.streams.min.heartbeat.interval.ms=100", "group.streams.heartbeat.interval.ms=1000")
 	subscribeToClientMetrics(t, s.addr, "org.apache.kafka.consumer.fetch.manager.records.consumed.total,"+
 		"org.apache.kafka.producer.record.send.total,org.apache.kafka.stream.thread.")
@@ -37,7 +39,8 @@ func TestStreamsProtocolExactlyOnceUnderFailures(t *testing.T) {
 		awaitClientMetrics(t, httpAddr)
 		if first {
 			first = false
-			out, err := brokerproc.KafkaJava("tools-4.4.0", "256m", "org.apache.kafka.tools.streams.StreamsGroupCommand",
+			out, err := brokerproc.KafkaJava("tools-4.4.0", "256m",
+				"org.apache.kafka.tools.streams.StreamsGroupCommand",
 				"--bootstrap-server", s.addr, "--describe", "--group", group, "--members", "--verbose").CombinedOutput()
 			require.NoError(t, err, "%s", out)
 			t.Logf("kafka-streams-groups:\n%s", out)
@@ -52,7 +55,10 @@ func subscribeToClientMetrics(t *testing.T, addr, prefixes string) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeClientMetrics, ResourceName: "streams",
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "metrics", Value: &prefixes}, {Name: "interval.ms", Value: new("2000")}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "metrics", Value: &prefixes},
+			{Name: "interval.ms", Value: new("2000")},
+		},
 	}}
 	resp, err := req.RequestWith(t.Context(), newFranzClient(t, addr))
 	require.NoError(t, err)
@@ -72,7 +78,8 @@ func awaitRoutes(t *testing.T, instance *worker) {
 		require.NotEmpty(c, lines)
 		var active, standby [2]int
 		last := lines[len(lines)-1]
-		_, err := fmt.Sscanf(last, "routes instance0 %d %d instance1 %d %d", &active[0], &standby[0], &active[1], &standby[1])
+		_, err := fmt.Sscanf(last, "routes instance0 %d %d instance1 %d %d",
+			&active[0], &standby[0], &active[1], &standby[1])
 		require.NoError(c, err, last)
 		require.Equal(c, [2]int{12, 9}, [2]int{active[0] + active[1], standby[0] + standby[1]}, last)
 	}, testTimeout, 500*time.Millisecond, instance.name)
@@ -93,7 +100,8 @@ func awaitClientMetrics(t *testing.T, httpAddr string) {
 			}
 		}
 		assert.Regexp(c, `_total\{metric="org.apache.kafka.producer.record.send.total".*\} [1-9]`, series)
-		assert.Regexp(c, `_total\{metric="org.apache.kafka.consumer.fetch.manager.records.consumed.total".*\} [1-9]`, series)
+		assert.Regexp(c, `_total\{metric="org.apache.kafka.consumer.fetch.manager.records.consumed.total".*\} [1-9]`,
+			series)
 		assert.Regexp(c, `_value\{metric="org.apache.kafka.stream.thread\..*thread_id=`, series)
 	}, testTimeout, 500*time.Millisecond)
 }

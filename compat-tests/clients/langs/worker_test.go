@@ -93,7 +93,8 @@ func (c clientProgram) startWorker(t *testing.T, name, role string, args ...stri
 	t.Cleanup(func() {
 		p.kill()
 		if t.Failed() {
-			t.Logf("%s: last lines:\n%s\nstandard error:\n%s", name, strings.Join(p.lines[max(0, len(p.lines)-15):], "\n"), tail(p.stderr.String()))
+			t.Logf("%s: last lines:\n%s\nstandard error:\n%s",
+				name, strings.Join(p.lines[max(0, len(p.lines)-15):], "\n"), tail(p.stderr.String()))
 		}
 	})
 	return p

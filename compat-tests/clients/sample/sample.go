@@ -47,7 +47,11 @@ func Records() []Record {
 		{Key: []byte("null value"), Value: nil},
 		{Key: []byte{}, Value: []byte("empty key")},
 		{Key: []byte("empty value"), Value: []byte{}},
-		{Key: []byte("headers"), Value: []byte("v"), Headers: []Header{{"a", []byte("1")}, {"a", []byte("2")}, {"empty", []byte{}}, {"ü", []byte{0, 255}}}},
+		{
+			Key:     []byte("headers"),
+			Value:   []byte("v"),
+			Headers: []Header{{"a", []byte("1")}, {"a", []byte("2")}, {"empty", []byte{}}, {"ü", []byte{0, 255}}},
+		},
 		{Key: []byte("big, compressible"), Value: bytes.Repeat([]byte("minikafka "), MaxValueSize/10)},
 		{Key: []byte("big, noise"), Value: noise},
 	}

@@ -15,7 +15,9 @@ import (
 const testTimeout = 60 * time.Second
 
 // versions lists the protocol versions to test, starting with the oldest that Kafka 4 supports.
-var versions = []sarama.KafkaVersion{sarama.V2_1_0_0, sarama.V2_8_0_0, sarama.V3_6_0_0, sarama.V4_1_0_0, sarama.MaxVersion}
+var versions = []sarama.KafkaVersion{
+	sarama.V2_1_0_0, sarama.V2_8_0_0, sarama.V3_6_0_0, sarama.V4_1_0_0, sarama.MaxVersion,
+}
 
 func newConfig(v sarama.KafkaVersion) *sarama.Config {
 	c := sarama.NewConfig()
@@ -48,7 +50,11 @@ func createTopic(t *testing.T, cl sarama.Client, partitions int32, configs map[s
 	topic := sample.Topic(t)
 	admin, err := sarama.NewClusterAdminFromClient(cl)
 	require.NoError(t, err)
-	require.NoError(t, admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: partitions, ReplicationFactor: -1, ConfigEntries: configs}, false))
+	require.NoError(t, admin.CreateTopic(topic, &sarama.TopicDetail{
+		NumPartitions:     partitions,
+		ReplicationFactor: -1,
+		ConfigEntries:     configs,
+	}, false))
 	require.Eventually(t, func() bool {
 		_ = cl.RefreshMetadata(topic)
 		for p := range partitions {
@@ -76,7 +82,9 @@ func toProducerMessage(topic string, partition int32, r sample.Record) *sarama.P
 }
 
 // consume reads n records from a partition, starting at offset.
-func consume(t *testing.T, cl sarama.Client, topic string, partition int32, offset int64, n int) []*sarama.ConsumerMessage {
+func consume(
+	t *testing.T, cl sarama.Client, topic string, partition int32, offset int64, n int,
+) []*sarama.ConsumerMessage {
 	t.Helper()
 	consumer, err := sarama.NewConsumerFromClient(cl)
 	require.NoError(t, err)
@@ -98,7 +106,10 @@ func consume(t *testing.T, cl sarama.Client, topic string, partition int32, offs
 
 func TestProduceConsumeRoundTrip(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
-	codecs := []sarama.CompressionCodec{sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4, sarama.CompressionZSTD}
+	codecs := []sarama.CompressionCodec{
+		sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4,
+		sarama.CompressionZSTD,
+	}
 	for _, v := range versions {
 		for _, codec := range codecs {
 			t.Run(v.String()+" "+codec.String(), func(t *testing.T) {
@@ -155,8 +166,9 @@ func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 			producer, err := sarama.NewSyncProducerFromClient(cl)
 			require.NoError(t, err)
 			for i := range 100 {
-				_, offset, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder("x"),
-					Timestamp: sample.BaseTimestamp.Add(time.Duration(i) * sample.TimestampStep)})
+				_, offset, err := producer.SendMessage(
+					&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder("x"),
+						Timestamp: sample.BaseTimestamp.Add(time.Duration(i) * sample.TimestampStep)})
 				require.NoError(t, err)
 				require.EqualValues(t, i, offset)
 			}
@@ -186,7 +198,11 @@ func TestPerPartitionOrdering(t *testing.T) {
 	require.NoError(t, err)
 	var messages []*sarama.ProducerMessage
 	for i := range 2500 {
-		messages = append(messages, &sarama.ProducerMessage{Topic: topic, Partition: int32(i % 5), Value: sarama.ByteEncoder{byte(i >> 8), byte(i)}})
+		messages = append(messages, &sarama.ProducerMessage{
+			Topic:     topic,
+			Partition: int32(i % 5),
+			Value:     sarama.ByteEncoder{byte(i >> 8), byte(i)},
+		})
 	}
 	require.NoError(t, producer.SendMessages(messages))
 	for p := range int32(5) {
@@ -206,26 +222,39 @@ func TestTopicAdminAPIs(t *testing.T) {
 			retention := "60000"
 			topic := createTopic(t, cl, 2, map[string]*string{"retention.ms": &retention})
 			var topicErr *sarama.TopicError
-			require.ErrorAs(t, admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: -1}, false), &topicErr)
+			require.ErrorAs(t,
+				admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: -1}, false),
+				&topicErr)
 			require.Equal(t, sarama.ErrTopicAlreadyExists, topicErr.Err)
 			listed, err := admin.ListTopics()
 			require.NoError(t, err)
 			require.EqualValues(t, 2, listed[topic].NumPartitions)
 			value := func(key string) string {
-				entries, err := admin.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{key}}) //nolint:staticcheck // deprecated, but existing applications use it
+				//nolint:staticcheck // deprecated, but existing applications use it
+				entries, err := admin.DescribeConfig(sarama.ConfigResource{
+					Type:        sarama.TopicResource,
+					Name:        topic,
+					ConfigNames: []string{key},
+				})
 				require.NoError(t, err)
 				require.Len(t, entries, 1)
 				return entries[0].Value
 			}
 			require.Equal(t, "60000", value("retention.ms"))
 			retention = "70000"
-			require.NoError(t, admin.AlterConfig(sarama.TopicResource, topic, map[string]*string{"retention.ms": &retention}, false))
-			require.Eventually(t, func() bool { return value("retention.ms") == "70000" }, 5*time.Second, 10*time.Millisecond)
+			require.NoError(t, admin.AlterConfig(
+				sarama.TopicResource, topic, map[string]*string{"retention.ms": &retention}, false,
+			))
+			require.Eventually(t, func() bool { return value("retention.ms") == "70000" }, 5*time.Second,
+				10*time.Millisecond)
 			if v.IsAtLeast(sarama.V2_3_0_0) {
 				flush := "77"
-				require.NoError(t, admin.IncrementalAlterConfig(sarama.TopicResource, topic, map[string]sarama.IncrementalAlterConfigsEntry{
-					"flush.ms": {Operation: sarama.IncrementalAlterConfigsOperationSet, Value: &flush}}, false))
-				require.Eventually(t, func() bool { return value("flush.ms") == "77" }, 5*time.Second, 10*time.Millisecond)
+				require.NoError(t,
+					admin.IncrementalAlterConfig(sarama.TopicResource, topic,
+						map[string]sarama.IncrementalAlterConfigsEntry{
+							"flush.ms": {Operation: sarama.IncrementalAlterConfigsOperationSet, Value: &flush}}, false))
+				require.Eventually(t, func() bool { return value("flush.ms") == "77" }, 5*time.Second,
+					10*time.Millisecond)
 			}
 			require.NoError(t, admin.CreatePartitions(topic, 4, nil, false))
 			require.Eventually(t, func() bool {

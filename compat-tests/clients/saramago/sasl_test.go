@@ -43,7 +43,9 @@ func (t staticTokenProvider) Token() (*sarama.AccessToken, error) {
 
 // newSASLClient returns a client that authenticates with the given method and SaslHandshake
 // version.
-func newSASLClient(t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.AuthMethod, handshake int16, password string) (sarama.Client, error) {
+func newSASLClient(
+	t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.AuthMethod, handshake int16, password string,
+) (sarama.Client, error) {
 	t.Helper()
 	caPEM, err := os.ReadFile(b.CA)
 	require.NoError(t, err)
@@ -54,9 +56,14 @@ func newSASLClient(t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.
 	c.Metadata.Retry.Max = 0
 	// Sarama requires this to be off with handshake v0.
 	c.ApiVersionsRequest = handshake != sarama.SASLHandshakeV0
-	c.Net.TLS.Enable, c.Net.TLS.Config = method.Protocol == "SASL_SSL", &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}
-	c.Net.SASL.Enable, c.Net.SASL.Mechanism, c.Net.SASL.Version = true, sarama.SASLMechanism(method.Mechanism), handshake
-	c.Net.SASL.User, c.Net.SASL.Password, c.Net.SASL.TokenProvider = brokerproc.User, password, staticTokenProvider(brokerproc.UnsignedJWT())
+	c.Net.TLS.Enable = method.Protocol == "SASL_SSL"
+	c.Net.TLS.Config = &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}
+	c.Net.SASL.Enable = true
+	c.Net.SASL.Mechanism = sarama.SASLMechanism(method.Mechanism)
+	c.Net.SASL.Version = handshake
+	c.Net.SASL.User = brokerproc.User
+	c.Net.SASL.Password = password
+	c.Net.SASL.TokenProvider = staticTokenProvider(brokerproc.UnsignedJWT())
 	c.Net.SASL.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient {
 		return &scramClient{hash: map[string]scram.HashGeneratorFcn{
 			sarama.SASLTypeSCRAMSHA256: scram.SHA256, sarama.SASLTypeSCRAMSHA512: scram.SHA512,

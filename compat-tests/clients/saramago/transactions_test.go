@@ -26,7 +26,10 @@ func TestReadCommittedSkipsAbortedTransactions(t *testing.T) {
 				require.NoError(t, producer.BeginTxn())
 				for i := range 5 {
 					value := fmt.Sprintf("%d-%d", n, i)
-					_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(value)})
+					_, _, err := producer.SendMessage(&sarama.ProducerMessage{
+						Topic: topic,
+						Value: sarama.StringEncoder(value),
+					})
 					require.NoError(t, err)
 					if n%3 != 1 {
 						want = append(want, value)

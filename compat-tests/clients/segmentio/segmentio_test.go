@@ -63,7 +63,13 @@ func toMessage(r sample.Record) kafka.Message {
 // consume reads n records from a partition after positioning the reader with seek.
 func consume(t *testing.T, addr, topic string, partition, n int, seek func(*kafka.Reader) error) []kafka.Message {
 	t.Helper()
-	r := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{addr}, Topic: topic, Partition: partition, MaxBytes: 8 << 20, MaxWait: 100 * time.Millisecond})
+	r := kafka.NewReader(kafka.ReaderConfig{
+		Brokers:   []string{addr},
+		Topic:     topic,
+		Partition: partition,
+		MaxBytes:  8 << 20,
+		MaxWait:   100 * time.Millisecond,
+	})
 	defer r.Close()
 	require.NoError(t, seek(r))
 	var out []kafka.Message
@@ -84,7 +90,14 @@ func TestProduceConsumeRoundTrip(t *testing.T) {
 	for _, codec := range []kafka.Compression{0, kafka.Gzip, kafka.Snappy, kafka.Lz4, kafka.Zstd} {
 		t.Run(codec.String(), func(t *testing.T) {
 			topic := createTopic(t, addr, 1)
-			w := &kafka.Writer{Addr: kafka.TCP(addr), Topic: topic, Compression: codec, RequiredAcks: kafka.RequireAll, BatchTimeout: 5 * time.Millisecond, BatchBytes: 1_040_000}
+			w := &kafka.Writer{
+				Addr:         kafka.TCP(addr),
+				Topic:        topic,
+				Compression:  codec,
+				RequiredAcks: kafka.RequireAll,
+				BatchTimeout: 5 * time.Millisecond,
+				BatchBytes:   1_040_000,
+			}
 			defer w.Close()
 			want := sample.Records()
 			for i, r := range want { // kafka-go encodes nil keys and values as null.
@@ -107,11 +120,19 @@ func TestProduceConsumeRoundTrip(t *testing.T) {
 func TestConsumeFromOffsetOrTimestamp(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	topic := createTopic(t, addr, 1)
-	w := &kafka.Writer{Addr: kafka.TCP(addr), Topic: topic, RequiredAcks: kafka.RequireAll, BatchTimeout: 5 * time.Millisecond}
+	w := &kafka.Writer{
+		Addr:         kafka.TCP(addr),
+		Topic:        topic,
+		RequiredAcks: kafka.RequireAll,
+		BatchTimeout: 5 * time.Millisecond,
+	}
 	defer w.Close()
 	var messages []kafka.Message
 	for i := range 200 {
-		messages = append(messages, kafka.Message{Value: []byte("x"), Time: sample.BaseTimestamp.Add(time.Duration(i) * sample.TimestampStep)})
+		messages = append(messages, kafka.Message{
+			Value: []byte("x"),
+			Time:  sample.BaseTimestamp.Add(time.Duration(i) * sample.TimestampStep),
+		})
 	}
 	require.NoError(t, w.WriteMessages(testContext(t), messages...))
 	require.EqualValues(t, 0, consume(t, addr, topic, 0, 200, seekTo(kafka.FirstOffset))[0].Offset)
@@ -130,7 +151,9 @@ func TestConnProducesAndFetchesWithOldAPIVersions(t *testing.T) {
 		conn, err := kafka.DialLeader(testContext(t), "tcp", addr, topic, p)
 		require.NoError(t, err)
 		for range 3 {
-			_, err = conn.WriteMessages(kafka.Message{Key: []byte("k"), Value: []byte("a")}, kafka.Message{Value: []byte("b")})
+			_, err = conn.WriteMessages(
+				kafka.Message{Key: []byte("k"), Value: []byte("a")}, kafka.Message{Value: []byte("b")},
+			)
 			require.NoError(t, err)
 		}
 		first, last, err := conn.ReadOffsets()
@@ -157,32 +180,48 @@ func TestTopicAdminAPIs(t *testing.T) {
 	addr := brokerproc.Bootstrap(t)
 	ctx, cl := testContext(t), newClient(addr)
 	topic := createTopic(t, addr, 1, kafka.ConfigEntry{ConfigName: "retention.ms", ConfigValue: "60000"})
-	duplicate, err := cl.CreateTopics(ctx, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{Topic: topic, NumPartitions: 1, ReplicationFactor: -1}}})
+	duplicate, err := cl.CreateTopics(ctx, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{
+		Topic:             topic,
+		NumPartitions:     1,
+		ReplicationFactor: -1,
+	}}})
 	require.NoError(t, err)
 	require.ErrorIs(t, duplicate.Errors[topic], kafka.TopicAlreadyExists)
 	value := func(key string) string {
-		resp, err := cl.DescribeConfigs(ctx, &kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{{
-			ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, ConfigNames: []string{key}}}})
+		resp, err := cl.DescribeConfigs(ctx,
+			&kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{{
+				ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, ConfigNames: []string{key}}}})
 		require.NoError(t, err)
 		require.NoError(t, resp.Resources[0].Error)
 		return resp.Resources[0].ConfigEntries[0].ConfigValue
 	}
 	require.Equal(t, "60000", value("retention.ms"))
 	altered, err := cl.AlterConfigs(ctx, &kafka.AlterConfigsRequest{Resources: []kafka.AlterConfigRequestResource{{
-		ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, Configs: []kafka.AlterConfigRequestConfig{{Name: "retention.ms", Value: "70000"}}}}})
+		ResourceType: kafka.ResourceTypeTopic,
+		ResourceName: topic,
+		Configs:      []kafka.AlterConfigRequestConfig{{Name: "retention.ms", Value: "70000"}},
+	}}})
 	require.NoError(t, err)
 	require.Len(t, altered.Errors, 1)
 	for _, err := range altered.Errors {
 		require.NoError(t, err)
 	}
 	require.Eventually(t, func() bool { return value("retention.ms") == "70000" }, 5*time.Second, 10*time.Millisecond)
-	changed, err := cl.IncrementalAlterConfigs(ctx, &kafka.IncrementalAlterConfigsRequest{Resources: []kafka.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kafka.ResourceTypeTopic, ResourceName: topic,
-		Configs: []kafka.IncrementalAlterConfigsRequestConfig{{Name: "flush.ms", Value: "77", ConfigOperation: kafka.ConfigOperationSet}}}}})
+	changed, err := cl.IncrementalAlterConfigs(ctx,
+		&kafka.IncrementalAlterConfigsRequest{Resources: []kafka.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kafka.ResourceTypeTopic, ResourceName: topic,
+			Configs: []kafka.IncrementalAlterConfigsRequestConfig{{
+				Name:            "flush.ms",
+				Value:           "77",
+				ConfigOperation: kafka.ConfigOperationSet,
+			}}}}})
 	require.NoError(t, err)
 	require.NoError(t, changed.Resources[0].Error)
 	require.Eventually(t, func() bool { return value("flush.ms") == "77" }, 5*time.Second, 10*time.Millisecond)
-	grown, err := cl.CreatePartitions(ctx, &kafka.CreatePartitionsRequest{Topics: []kafka.TopicPartitionsConfig{{Name: topic, Count: 3}}})
+	grown, err := cl.CreatePartitions(ctx, &kafka.CreatePartitionsRequest{Topics: []kafka.TopicPartitionsConfig{{
+		Name:  topic,
+		Count: 3,
+	}}})
 	require.NoError(t, err)
 	require.NoError(t, grown.Errors[topic])
 	require.Eventually(t, func() bool {

@@ -22,7 +22,9 @@ func main() {
 	started := time.Since(startTime)
 	brokers, err := container.Brokers(ctx)
 	must(err)
-	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics("greetings"))
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(brokers...), kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics("greetings"),
+	)
 	must(err)
 	defer client.Close()
 	must(client.ProduceSync(ctx, &kgo.Record{Topic: "greetings", Value: []byte("hello")}).FirstErr())

@@ -42,7 +42,9 @@ func main() {
 // pass through unchanged.
 func rewriteInspectResponse(r *http.Response) error {
 	path := r.Request.URL.Path
-	if r.Request.Method != http.MethodGet || !strings.Contains(path, "/containers/") || !strings.HasSuffix(path, "/json") {
+	if r.Request.Method != http.MethodGet ||
+		!strings.Contains(path, "/containers/") ||
+		!strings.HasSuffix(path, "/json") {
 		return nil
 	}
 	body, err := io.ReadAll(r.Body)
@@ -58,7 +60,8 @@ func rewriteInspectResponse(r *http.Response) error {
 			return err
 		}
 	}
-	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.ContentLength = int64(len(body))
 	r.Header.Set("Content-Length", strconv.Itoa(len(body)))
 	return nil
 }

@@ -79,7 +79,13 @@ func (p *Plan) chooseFault(key, version int16) Fault {
 		for _, choice := range []struct {
 			action      Action
 			probability float64
-		}{{Delay, r.Delay}, {Abandon, r.Abandon}, {Replay, r.Replay}, {DropRequest, r.DropRequest}, {DropResponse, r.DropResponse}} {
+		}{
+			{Delay, r.Delay},
+			{Abandon, r.Abandon},
+			{Replay, r.Replay},
+			{DropRequest, r.DropRequest},
+			{DropResponse, r.DropResponse},
+		} {
 			if roll < choice.probability {
 				return Fault{choice.action, p.randomDelay()}
 			}

@@ -239,7 +239,8 @@ func (l *proxyConn) handleLostResponse(w inflightRequest) {
 func (p *Proxy) replay(w inflightRequest) {
 	p.sleep(w.fault.After)
 	conn, err := net.DialTimeout("tcp", p.opts.Backend, dialTimeout)
-	for deadline := time.Now().Add(redeliveryTimeout); err != nil && time.Now().Before(deadline) && p.sleep(20*time.Millisecond); {
+	for deadline := time.Now().Add(redeliveryTimeout); err != nil && time.Now().Before(deadline) &&
+		p.sleep(20*time.Millisecond); {
 		conn, err = net.DialTimeout("tcp", p.opts.Backend, dialTimeout)
 	}
 	if err != nil {

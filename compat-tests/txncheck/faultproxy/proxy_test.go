@@ -118,7 +118,8 @@ func sendEndTxn(t *testing.T, p *Proxy, id string) error {
 
 func requireEventuallyEqual(t *testing.T, want []string, get func() []string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return len(get()) >= len(want) }, 5*time.Second, 5*time.Millisecond, "%v", get())
+	require.Eventually(t, func() bool { return len(get()) >= len(want) }, 5*time.Second, 5*time.Millisecond, "%v",
+		get())
 	require.Equal(t, want, get())
 }
 
@@ -157,10 +158,15 @@ func TestAbandonedRequestIsRedeliveredAfterBrokerDisconnect(t *testing.T) {
 	requireEventuallyEqual(t, []string{endTxnString("late")}, f.requests)
 	p.pendingFaults.Add(1)
 	p.wg.Go(func() {
-		(&proxyConn{p: p}).handleLostResponse(inflightRequest{&Request{Key: 26, Version: 5, frame: endTxnFrame("lost")}, Fault{Action: Abandon}, time.Now()})
+		(&proxyConn{p: p}).handleLostResponse(inflightRequest{
+			&Request{Key: 26, Version: 5, frame: endTxnFrame("lost")},
+			Fault{Action: Abandon},
+			time.Now(),
+		})
 	})
 	requireEventuallyEqual(t, []string{endTxnString("late"), endTxnString("lost")}, f.requests)
-	require.Eventually(t, func() bool { return p.PendingFaults() == 0 }, 5*time.Second, time.Millisecond, "%v", l.entries())
+	require.Eventually(t, func() bool { return p.PendingFaults() == 0 }, 5*time.Second, time.Millisecond, "%v",
+		l.entries())
 }
 
 func TestReplayDeliversRequestTwice(t *testing.T) {

@@ -48,7 +48,9 @@ func parseRequest(frame []byte) (*Request, error) {
 		return nil, errors.New("frame too short for a request header")
 	}
 	return &Request{
-		Key: int16(binary.BigEndian.Uint16(frame[4:])), Version: int16(binary.BigEndian.Uint16(frame[6:])), frame: frame,
+		Key:     int16(binary.BigEndian.Uint16(frame[4:])),
+		Version: int16(binary.BigEndian.Uint16(frame[6:])),
+		frame:   frame,
 	}, nil
 }
 
@@ -99,7 +101,8 @@ func (r *Request) String() string {
 	case *kmsg.ProduceRequest:
 		text += formatProduceRequest(req)
 	case *kmsg.EndTxnRequest:
-		text += fmt.Sprintf(" %s producer=%d/%d commit=%v", req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit)
+		text += fmt.Sprintf(" %s producer=%d/%d commit=%v", req.TransactionalID, req.ProducerID, req.ProducerEpoch,
+			req.Commit)
 	case *kmsg.TxnOffsetCommitRequest:
 		text += fmt.Sprintf(" %s producer=%d/%d", req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	case *kmsg.AddPartitionsToTxnRequest:
@@ -127,7 +130,8 @@ func formatProduceRequest(req *kmsg.ProduceRequest) string {
 				if name == "" {
 					name = fmt.Sprintf("%x", t.TopicID[:4])
 				}
-				fmt.Fprintf(&text, " %s-%d=%d/%d@%d+%d", name, p.Partition, b.ProducerID, b.ProducerEpoch, b.FirstSequence, b.NumRecords)
+				fmt.Fprintf(&text, " %s-%d=%d/%d@%d+%d", name, p.Partition, b.ProducerID, b.ProducerEpoch,
+					b.FirstSequence, b.NumRecords)
 			}
 		}
 	}

@@ -127,7 +127,8 @@ func Check(h *History) *Report {
 	}
 	for _, t := range h.Txns {
 		for i := range t.Writes {
-			c.sent[t.Writes[i].Value], c.writes[t.Writes[i].Value] = t, &t.Writes[i]
+			c.sent[t.Writes[i].Value] = t
+			c.writes[t.Writes[i].Value] = &t.Writes[i]
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(h.Logs), comparePartitions) {
@@ -170,7 +171,9 @@ func (c *checker) checkLog(p Partition, entries []Entry) {
 			c.addAnomaly(Phantom, "record %v at %v offset %d was never sent", e.Value, p, e.Offset)
 			continue
 		case w.Partition != p:
-			c.addAnomaly(Phantom, "record %v was sent to %v but is stored in %v at offset %d", e.Value, w.Partition, p, e.Offset)
+			c.addAnomaly(
+				Phantom, "record %v was sent to %v but is stored in %v at offset %d", e.Value, w.Partition, p, e.Offset,
+			)
 			continue
 		}
 		if !e.Visible {
@@ -183,7 +186,10 @@ func (c *checker) checkLog(p Partition, entries []Entry) {
 		}
 		c.Visible++
 		if first, duplicate := c.visible[e.Value]; duplicate {
-			c.addAnomaly(Duplicate, "record %v of %s is stored twice in %v, at offsets %d and %d", e.Value, t.ID, p, first.offset, e.Offset)
+			c.addAnomaly(
+				Duplicate, "record %v of %s is stored twice in %v, at offsets %d and %d", e.Value, t.ID, p,
+				first.offset, e.Offset,
+			)
 			continue
 		} else if seen[e.Value] {
 			c.HiddenDuplicates++
@@ -191,14 +197,20 @@ func (c *checker) checkLog(p Partition, entries []Entry) {
 		seen[e.Value] = true
 		c.visible[e.Value] = logPosition{p, e.Offset}
 		if w.Offset >= 0 && w.Offset != e.Offset {
-			c.addAnomaly(WrongOffset, "record %v of %s was acknowledged at %v offset %d but is stored at offset %d", e.Value, t.ID, p, w.Offset, e.Offset)
+			c.addAnomaly(
+				WrongOffset, "record %v of %s was acknowledged at %v offset %d but is stored at offset %d", e.Value,
+				t.ID, p, w.Offset, e.Offset,
+			)
 		}
 		s := sender{id: t.ID}
 		if t.NonTransactional {
 			s.writer = e.Value.Writer()
 		}
 		if before, ok := last[s]; ok && before > e.Value {
-			c.addAnomaly(NonmonotonicSend, "record %v of %s at %v offset %d is stored after record %v, which was sent later", e.Value, t.ID, p, e.Offset, before)
+			c.addAnomaly(
+				NonmonotonicSend, "record %v of %s at %v offset %d is stored after record %v, which was sent later",
+				e.Value, t.ID, p, e.Offset, before,
+			)
 		}
 		last[s] = e.Value
 	}
@@ -223,15 +235,33 @@ func (c *checker) checkTransaction(t *Txn) {
 		c.countOutcome(t, len(present) > 0)
 	}
 	if t.FencedAt > 0 && t.CommitAckedAt > 0 && t.CommitSentAt > t.FencedAt {
-		c.addAnomaly(FencedCommit, "%s: fenced at %v, but its commit requested at %v succeeded", t.ID, t.FencedAt, t.CommitSentAt)
+		c.addAnomaly(
+			FencedCommit,
+			"%s: fenced at %v, but its commit requested at %v succeeded",
+			t.ID,
+			t.FencedAt,
+			t.CommitSentAt,
+		)
 	}
 	switch {
 	case t.Outcome == Aborted && len(present) > 0:
-		c.addAnomaly(AbortedRead, "%s: %v are visible although no commit was requested; missing: %v", t.ID, present, missing)
+		c.addAnomaly(
+			AbortedRead, "%s: %v are visible although no commit was requested; missing: %v", t.ID, present, missing,
+		)
 	case len(present) > 0 && len(missing) > 0:
-		c.addAnomaly(TornTransaction, "%s: transaction is partially visible: visible %v, missing %v, outcome %d, commit requested at %v", t.ID, c.formatStoredPositions(present), c.formatAckedPositions(missing), t.Outcome, t.CommitSentAt)
+		c.addAnomaly(
+			TornTransaction,
+			"%s: transaction is partially visible: visible %v, missing %v, outcome %d, commit requested at %v",
+			t.ID, c.formatStoredPositions(present), c.formatAckedPositions(missing), t.Outcome, t.CommitSentAt,
+		)
 	case t.Outcome == Committed && len(missing) > 0:
-		c.addAnomaly(LostWrite, "%s: records %v are missing, although committed at %v", t.ID, c.formatAckedPositions(missing), t.CommitAckedAt)
+		c.addAnomaly(
+			LostWrite,
+			"%s: records %v are missing, although committed at %v",
+			t.ID,
+			c.formatAckedPositions(missing),
+			t.CommitAckedAt,
+		)
 	}
 }
 
@@ -277,18 +307,27 @@ func (c *checker) checkReader(r *Reader, p Partition, polled []PolledRecord) {
 	for i, s := range polled {
 		c.Polled++
 		if i > 0 && s.Offset <= polled[i-1].Offset {
-			c.addAnomaly(NonmonotonicPoll, "%s: read %v out of order: offset %d after %d", r.Name, p, s.Offset, polled[i-1].Offset)
+			c.addAnomaly(
+				NonmonotonicPoll, "%s: read %v out of order: offset %d after %d", r.Name, p, s.Offset,
+				polled[i-1].Offset,
+			)
 			pos = searchOffset(log, s.Offset)
 		}
 		for ; pos < len(log) && log[pos].Offset < s.Offset; pos++ {
 			if log[pos].Visible || !r.Committed {
-				c.addAnomaly(PollSkip, "%s: %v skipped from offset %d (%v) to %d", r.Name, p, log[pos].Offset, log[pos].Value, s.Offset)
+				c.addAnomaly(
+					PollSkip, "%s: %v skipped from offset %d (%v) to %d", r.Name, p, log[pos].Offset, log[pos].Value,
+					s.Offset,
+				)
 			}
 		}
 		found := pos < len(log) && log[pos].Offset == s.Offset
 		switch {
 		case !found || log[pos].Value != s.Value:
-			c.addAnomaly(InconsistentOffset, "%s: %v offset %d was read as %v, but is different or missing in the final log", r.Name, p, s.Offset, s.Value)
+			c.addAnomaly(
+				InconsistentOffset, "%s: %v offset %d was read as %v, but is different or missing in the final log",
+				r.Name, p, s.Offset, s.Value,
+			)
 		case r.Committed:
 			c.checkCommittedRead(r, p, s, log[pos])
 		}
@@ -298,7 +337,10 @@ func (c *checker) checkReader(r *Reader, p Partition, polled []PolledRecord) {
 	}
 	for ; !partial && pos < len(log); pos++ {
 		if log[pos].Visible || !r.Committed {
-			c.addAnomaly(UnseenRecord, "%s: %v offset %d (%v) and later records were never read", r.Name, p, log[pos].Offset, log[pos].Value)
+			c.addAnomaly(
+				UnseenRecord, "%s: %v offset %d (%v) and later records were never read", r.Name, p, log[pos].Offset,
+				log[pos].Value,
+			)
 			return
 		}
 	}
@@ -315,11 +357,20 @@ func (c *checker) checkCommittedRead(r *Reader, p Partition, s PolledRecord, e E
 	switch {
 	case t == nil: // No client sent this record, which checkLog has already reported.
 	case !e.Visible:
-		c.addAnomaly(AbortedRead, "%s: read %v of %s at %v offset %d, which is aborted in the final log", r.Name, s.Value, t.ID, p, s.Offset)
+		c.addAnomaly(
+			AbortedRead, "%s: read %v of %s at %v offset %d, which is aborted in the final log", r.Name, s.Value, t.ID,
+			p, s.Offset,
+		)
 	case t.Outcome == Aborted:
-		c.addAnomaly(AbortedRead, "%s: read %v of %s at %v offset %d although no commit was requested", r.Name, s.Value, t.ID, p, s.Offset)
+		c.addAnomaly(
+			AbortedRead, "%s: read %v of %s at %v offset %d although no commit was requested", r.Name, s.Value, t.ID, p,
+			s.Offset,
+		)
 	case !t.NonTransactional && s.At < t.CommitSentAt:
-		c.addAnomaly(IntermediateRead, "%s: read %v of %s at %v offset %d at %v, before the commit request at %v", r.Name, s.Value, t.ID, p, s.Offset, s.At, t.CommitSentAt)
+		c.addAnomaly(
+			IntermediateRead, "%s: read %v of %s at %v offset %d at %v, before the commit request at %v", r.Name,
+			s.Value, t.ID, p, s.Offset, s.At, t.CommitSentAt,
+		)
 	}
 }
 
@@ -329,7 +380,14 @@ func (c *checker) checkExactlyOnce(g *ProcessorGroup) {
 	last := map[Partition]int64{}
 	for _, o := range g.Offsets {
 		if o.Offset < last[o.Partition] {
-			c.addAnomaly(OffsetRegression, "committed offset of %v decreased from %d to %d at %v", o.Partition, last[o.Partition], o.Offset, o.At)
+			c.addAnomaly(
+				OffsetRegression,
+				"committed offset of %v decreased from %d to %d at %v",
+				o.Partition,
+				last[o.Partition],
+				o.Offset,
+				o.At,
+			)
 		}
 		last[o.Partition] = o.Offset
 	}
@@ -344,7 +402,9 @@ func (c *checker) checkExactlyOnce(g *ProcessorGroup) {
 	}
 	for _, p := range g.Inputs {
 		if last[p] > g.Final[p] {
-			c.addAnomaly(OffsetRegression, "committed offset of %v decreased from %d to a final %d", p, last[p], g.Final[p])
+			c.addAnomaly(
+				OffsetRegression, "committed offset of %v decreased from %d to a final %d", p, last[p], g.Final[p],
+			)
 		}
 		for _, e := range c.Logs[p] {
 			n := copies[e.Value]
@@ -352,9 +412,16 @@ func (c *checker) checkExactlyOnce(g *ProcessorGroup) {
 			case n > 1:
 				c.addAnomaly(DuplicateOutput, "%v at %v offset %d has %d outputs", e.Value, p, e.Offset, n)
 			case e.Visible && e.Offset < g.Final[p] && n == 0:
-				c.addAnomaly(LostOutput, "input record %v at %v offset %d has no output, although the committed offset is %d", e.Value, p, e.Offset, g.Final[p])
+				c.addAnomaly(
+					LostOutput, "input record %v at %v offset %d has no output, although the committed offset is %d",
+					e.Value, p, e.Offset, g.Final[p],
+				)
 			case n == 1 && (!e.Visible || e.Offset >= g.Final[p]):
-				c.addAnomaly(PrematureOutput, "input record %v at %v offset %d (visible: %v) has an output, but is aborted or not below the committed offset %d", e.Value, p, e.Offset, e.Visible, g.Final[p])
+				c.addAnomaly(
+					PrematureOutput,
+					"input record %v at %v offset %d (visible: %v) has an output, but is aborted or not below the committed offset %d",
+					e.Value, p, e.Offset, e.Visible, g.Final[p],
+				)
 			}
 		}
 	}
@@ -367,7 +434,13 @@ func (c *checker) checkOpenTransactions() {
 	for _, stall := range c.LSOStalls {
 		c.LongestLSOStall = max(c.LongestLSOStall, stall.Duration)
 		if stall.Duration > c.MaxLSOStall {
-			c.addAnomaly(OpenTransaction, "%v: last stable offset stalled at %d for %v", stall.Partition, stall.Offset, stall.Duration)
+			c.addAnomaly(
+				OpenTransaction,
+				"%v: last stable offset stalled at %d for %v",
+				stall.Partition,
+				stall.Offset,
+				stall.Duration,
+			)
 		}
 	}
 }

@@ -23,26 +23,68 @@ func validHistory() *History {
 	return &History{
 		Txns: []*Txn{
 			{ID: "t", Outcome: Committed, CommitSentAt: 10, CommitAckedAt: 20, Writes: []Write{
-				{Value: v(1, 0), Partition: p0, Offset: 0}, {Value: v(1, 1), Partition: p0, Offset: 1}, {Value: v(1, 2), Partition: p1, Offset: 0},
+				{Value: v(1, 0), Partition: p0, Offset: 0},
+				{Value: v(1, 1), Partition: p0, Offset: 1},
+				{Value: v(1, 2), Partition: p1, Offset: 0},
 			}},
-			{ID: "t", Outcome: Aborted, Writes: []Write{{Value: v(1, 3), Partition: p0, Offset: 3}, {Value: v(1, 4), Partition: p1, Offset: -1}}},
-			{ID: "u", Outcome: Unknown, CommitSentAt: 30, Writes: []Write{{Value: v(2, 0), Partition: p0, Offset: 5}, {Value: v(2, 1), Partition: p1, Offset: -1}}},
-			{ID: "plain", NonTransactional: true, Outcome: Committed, Writes: []Write{{Value: v(3, 0), Partition: p1, Offset: 6}}},
-			{ID: "plain", NonTransactional: true, Outcome: Unknown, Writes: []Write{{Value: v(3, 1), Partition: p1, Offset: -1}}},
-			{ID: "copy", Outcome: Committed, CommitSentAt: 40, CommitAckedAt: 50, Reads: []Value{v(1, 0), v(1, 1)}, Writes: []Write{
-				{Value: v(4, 0), Partition: q0, Offset: 0, Source: v(1, 0)}, {Value: v(4, 1), Partition: q0, Offset: 1, Source: v(1, 1)},
-			}},
+			{
+				ID:      "t",
+				Outcome: Aborted,
+				Writes: []Write{
+					{Value: v(1, 3), Partition: p0, Offset: 3},
+					{Value: v(1, 4), Partition: p1, Offset: -1},
+				},
+			},
+			{
+				ID:           "u",
+				Outcome:      Unknown,
+				CommitSentAt: 30,
+				Writes: []Write{
+					{Value: v(2, 0), Partition: p0, Offset: 5},
+					{Value: v(2, 1), Partition: p1, Offset: -1},
+				},
+			},
+			{
+				ID:               "plain",
+				NonTransactional: true,
+				Outcome:          Committed,
+				Writes:           []Write{{Value: v(3, 0), Partition: p1, Offset: 6}},
+			},
+			{
+				ID:               "plain",
+				NonTransactional: true,
+				Outcome:          Unknown,
+				Writes:           []Write{{Value: v(3, 1), Partition: p1, Offset: -1}},
+			},
+			{
+				ID:            "copy",
+				Outcome:       Committed,
+				CommitSentAt:  40,
+				CommitAckedAt: 50,
+				Reads:         []Value{v(1, 0), v(1, 1)},
+				Writes: []Write{
+					{Value: v(4, 0), Partition: q0, Offset: 0, Source: v(1, 0)},
+					{Value: v(4, 1), Partition: q0, Offset: 1, Source: v(1, 1)},
+				},
+			},
 		},
 		Readers: []*Reader{
 			{Name: "committed", Committed: true, Polled: map[Partition][]PolledRecord{
-				p0: {{0, v(1, 0), 15}, {1, v(1, 1), 15}, {5, v(2, 0), 35}}, p1: {{0, v(1, 2), 15}, {4, v(2, 1), 35}, {6, v(3, 0), 36}},
+				p0: {{0, v(1, 0), 15}, {1, v(1, 1), 15}, {5, v(2, 0), 35}},
+				p1: {{0, v(1, 2), 15}, {4, v(2, 1), 35}, {6, v(3, 0), 36}},
 				q0: {{0, v(4, 0), 45}, {1, v(4, 1), 45}},
 			}},
 			{Name: "uncommitted", Polled: map[Partition][]PolledRecord{
 				p0: {{0, v(1, 0), 5}, {1, v(1, 1), 5}, {3, v(1, 3), 16}, {5, v(2, 0), 17}},
-				p1: {{0, v(1, 2), 5}, {2, v(1, 4), 16}, {4, v(2, 1), 17}, {6, v(3, 0), 18}}, q0: {{0, v(4, 0), 41}, {1, v(4, 1), 41}},
+				p1: {{0, v(1, 2), 5}, {2, v(1, 4), 16}, {4, v(2, 1), 17}, {6, v(3, 0), 18}},
+				q0: {{0, v(4, 0), 41}, {1, v(4, 1), 41}},
 			}},
-			{Name: "partial reader", Committed: true, From: map[Partition]int64{p1: 1}, Polled: map[Partition][]PolledRecord{p1: {{4, v(2, 1), 40}}}},
+			{
+				Name:      "partial reader",
+				Committed: true,
+				From:      map[Partition]int64{p1: 1},
+				Polled:    map[Partition][]PolledRecord{p1: {{4, v(2, 1), 40}}},
+			},
 		},
 		Logs: map[Partition][]Entry{
 			p0: {{0, v(1, 0), 0, true}, {1, v(1, 1), 0, true}, {3, v(1, 3), 0, false}, {5, v(2, 0), 0, true}},
@@ -62,15 +104,26 @@ func TestValidHistoryHasNoAnomalies(t *testing.T) {
 	r := Check(validHistory())
 	require.Empty(t, r.Anomalies)
 	require.Equal(t, Report{
-		Committed: 2, Aborted: 1, Unknown: 1, UnknownVisible: 1, NonTransactional: 2, Acknowledged: 6, Visible: 8, Hidden: 2, Polled: 19, Copied: 2,
-		LongestLSOStall: 4 * time.Second,
+		Committed:        2,
+		Aborted:          1,
+		Unknown:          1,
+		UnknownVisible:   1,
+		NonTransactional: 2,
+		Acknowledged:     6,
+		Visible:          8,
+		Hidden:           2,
+		Polled:           19,
+		Copied:           2,
+		LongestLSOStall:  4 * time.Second,
 	}, *r)
 }
 
 // insertEntry adds e to the log in offset order, and to the polls of every full reader that should
 // see it.
 func insertEntry(h *History, p Partition, e Entry) {
-	pos, _ := slices.BinarySearchFunc(h.Logs[p], e.Offset, func(e Entry, o int64) int { return cmp.Compare(e.Offset, o) })
+	pos, _ := slices.BinarySearchFunc(h.Logs[p], e.Offset, func(e Entry, o int64) int {
+		return cmp.Compare(e.Offset, o)
+	})
 	h.Logs[p] = slices.Insert(h.Logs[p], pos, e)
 	for _, r := range h.Readers {
 		if r.From == nil && (e.Visible || !r.Committed) {
@@ -80,7 +133,9 @@ func insertEntry(h *History, p Partition, e Entry) {
 }
 
 func insertPolledRecord(r *Reader, p Partition, s PolledRecord) {
-	pos, _ := slices.BinarySearchFunc(r.Polled[p], s.Offset, func(s PolledRecord, o int64) int { return cmp.Compare(s.Offset, o) })
+	pos, _ := slices.BinarySearchFunc(r.Polled[p], s.Offset, func(s PolledRecord, o int64) int {
+		return cmp.Compare(s.Offset, o)
+	})
 	r.Polled[p] = slices.Insert(r.Polled[p], pos, s)
 }
 
@@ -104,10 +159,22 @@ func TestCheckDetectsEachAnomalyKind(t *testing.T) {
 		want   map[AnomalyKind]int
 	}{
 		"committed transaction is missing": {func(h *History) {
-			h.Txns = append(h.Txns, &Txn{ID: "t", Outcome: Committed, CommitSentAt: 70, CommitAckedAt: 71, Writes: []Write{{v(1, 9), p0, 7, 0}}})
+			h.Txns = append(h.Txns, &Txn{
+				ID:            "t",
+				Outcome:       Committed,
+				CommitSentAt:  70,
+				CommitAckedAt: 71,
+				Writes:        []Write{{v(1, 9), p0, 7, 0}},
+			})
 		}, map[AnomalyKind]int{LostWrite: 1}},
 		"a committed transaction that was aborted": {func(h *History) {
-			h.Txns = append(h.Txns, &Txn{ID: "t", Outcome: Committed, CommitSentAt: 70, CommitAckedAt: 71, Writes: []Write{{v(1, 9), p0, 7, 0}}})
+			h.Txns = append(h.Txns, &Txn{
+				ID:            "t",
+				Outcome:       Committed,
+				CommitSentAt:  70,
+				CommitAckedAt: 71,
+				Writes:        []Write{{v(1, 9), p0, 7, 0}},
+			})
 			insertEntry(h, p0, Entry{7, v(1, 9), 0, false})
 		}, map[AnomalyKind]int{LostWrite: 1}},
 		"acknowledged non-transactional record is missing": {func(h *History) {

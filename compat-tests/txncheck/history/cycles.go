@@ -12,7 +12,8 @@ func (c *checker) checkCycles() {
 			txns = append(txns, t)
 		}
 	}
-	reads, writes := make([][]int, len(txns)), make([][]int, len(txns))
+	reads := make([][]int, len(txns))
+	writes := make([][]int, len(txns))
 	for to, t := range txns {
 		for _, v := range t.Reads {
 			if from := c.sent[v]; from != nil && from != t && !from.NonTransactional && c.isVisible(t) {
@@ -36,7 +37,9 @@ func (c *checker) checkCycles() {
 		}
 	}
 	for _, cycle := range findCycles(reads) {
-		c.addAnomaly(WriteReadCycle, "write-read cycle of %d transactions, including one of %s", len(cycle), txns[cycle[0]].ID)
+		c.addAnomaly(
+			WriteReadCycle, "write-read cycle of %d transactions, including one of %s", len(cycle), txns[cycle[0]].ID,
+		)
 	}
 	c.WriteCycles = len(findCycles(writes))
 	for from := range reads {
@@ -71,7 +74,9 @@ func findCycles(edges [][]int) [][]int {
 	)
 	visit := func(n int) {
 		counter++
-		index[n], low[n], onStack[n] = counter, counter, true
+		index[n] = counter
+		low[n] = counter
+		onStack[n] = true
 		stack = append(stack, n)
 		frames = append(frames, frame{node: n})
 	}

@@ -151,7 +151,8 @@ func (d *drawing) traceBox(row, col int) (box, bool) {
 		bottom++
 	}
 	b := box{row, col, bottom, right}
-	closed := d.strokesAt(row, right)&(west|south) == west|south && d.strokesAt(bottom, col)&(north|east) == north|east &&
+	closed := d.strokesAt(row, right)&(west|south) == west|south &&
+		d.strokesAt(bottom, col)&(north|east) == north|east &&
 		d.strokesAt(bottom, right)&(north|west) == north|west
 	for c := col + 1; closed && c < right; c++ {
 		closed = d.strokesAt(bottom, c)&(east|west) == east|west

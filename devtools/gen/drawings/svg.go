@@ -17,6 +17,8 @@ const (
 
 // style supports light and dark color schemes. The SVG has an opaque background because the page's
 // theme may differ from the system's.
+//
+//nolint:lll // multi-line string literal
 const style = `
   .background { fill: #fdfdfc; stroke: #d9d9d4 } .line { fill: none; stroke: #6b7280; stroke-width: 1.4; stroke-linecap: round }
   .dashed { stroke-dasharray: 4 4 } .head { fill: #6b7280 } .box { fill: #f3f3ef }
@@ -40,9 +42,11 @@ func cellCenterY(row int) int { return margin + row*cellHeight + cellHeight/2 }
 
 // renderSVG returns the drawing as SVG. Labels without a translation keep their source text.
 func (d *drawing) renderSVG(translations map[string]string) string {
-	w, h := 2*margin+d.columns()*cellWidth, 2*margin+len(d.rows)*cellHeight
+	w := 2*margin + d.columns()*cellWidth
+	h := 2*margin + len(d.rows)*cellHeight
 	var out strings.Builder
-	fmt.Fprintf(&out, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d">`+"\n", w, h)
+	fmt.Fprintf(&out, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d">`+"\n",
+		w, h)
 	fmt.Fprintf(&out, "<style>%s\n</style>\n", style)
 	fmt.Fprintf(&out, `<rect class="background" x="0.5" y="0.5" width="%d" height="%d" rx="8"/>`+"\n", w-1, h-1)
 	d.drawBoxes(&out)
@@ -65,7 +69,8 @@ func (d *drawing) drawBoxes(out *strings.Builder) {
 			}
 		}
 		fmt.Fprintf(out, `<rect class="%s" x="%d" y="%d" width="%d" height="%d" rx="%d"/>`+"\n",
-			color, cellCenterX(b.left), cellCenterY(b.top), cellCenterX(b.right)-cellCenterX(b.left), cellCenterY(b.bottom)-cellCenterY(b.top), radius)
+			color, cellCenterX(b.left), cellCenterY(b.top), cellCenterX(b.right)-cellCenterX(b.left),
+			cellCenterY(b.bottom)-cellCenterY(b.top), radius)
 	}
 }
 
@@ -98,7 +103,8 @@ func (d *drawing) drawHorizontal(out *strings.Builder, class string, row, col in
 	for d.strokesAt(row, end)&(east|west) == east|west {
 		end++
 	}
-	from, to := cellCenterX(col)+d.cornerRadius(row, col), cellCenterX(end)-d.cornerRadius(row, end)
+	from := cellCenterX(col) + d.cornerRadius(row, col)
+	to := cellCenterX(end) - d.cornerRadius(row, end)
 	if d.strokesAt(row, col)&west != 0 {
 		from -= cellWidth / 2
 	}
@@ -114,7 +120,8 @@ func (d *drawing) drawVertical(out *strings.Builder, class string, row, col int)
 	for d.strokesAt(end, col)&(north|south) == north|south {
 		end++
 	}
-	from, to := cellCenterY(row)+d.cornerRadius(row, col), cellCenterY(end)-d.cornerRadius(end, col)
+	from := cellCenterY(row) + d.cornerRadius(row, col)
+	to := cellCenterY(end) - d.cornerRadius(end, col)
 	if d.strokesAt(row, col)&north != 0 {
 		from -= cellHeight/2 - d.labelPadding(row-1, col)
 	}
@@ -151,14 +158,18 @@ func (d *drawing) drawCorner(out *strings.Builder, row, col int) {
 	if d.cornerRadius(row, col) == 0 {
 		return
 	}
-	dx, dy, a := radius, radius, d.strokesAt(row, col)
+	dx := radius
+	dy := radius
+	a := d.strokesAt(row, col)
 	if a&west != 0 {
 		dx = -radius
 	}
 	if a&north != 0 {
 		dy = -radius
 	}
-	fmt.Fprintf(out, `<path class="line" d="M%d %dQ%d %d %d %d"/>`+"\n", cellCenterX(col)+dx, cellCenterY(row), cellCenterX(col), cellCenterY(row), cellCenterX(col), cellCenterY(row)+dy)
+	fmt.Fprintf(out, `<path class="line" d="M%d %dQ%d %d %d %d"/>`+"\n",
+		cellCenterX(col)+dx, cellCenterY(row), cellCenterX(col), cellCenterY(row), cellCenterX(col),
+		cellCenterY(row)+dy)
 }
 
 func drawArrowhead(out *strings.Builder, r rune, x, y int) {
@@ -178,7 +189,8 @@ func drawArrowhead(out *strings.Builder, r rune, x, y int) {
 
 func (d *drawing) drawLabel(out *strings.Builder, l label, text string) {
 	anchorX, anchor, _ := d.layoutLabel(l)
-	fmt.Fprintf(out, `<text x="%d" y="%d" text-anchor="%s">%s</text>`+"\n", anchorX, cellCenterY(l.row)+5, anchor, html.EscapeString(text))
+	fmt.Fprintf(out, `<text x="%d" y="%d" text-anchor="%s">%s</text>`+"\n",
+		anchorX, cellCenterY(l.row)+5, anchor, html.EscapeString(text))
 }
 
 // layoutLabel returns a label's x coordinate, SVG text-anchor and available width in cells. It
@@ -193,7 +205,8 @@ func (d *drawing) layoutLabel(l label) (anchorX int, anchor string, maxWidth int
 	for end+right < d.columns() && d.runeAt(l.row, end+right) == ' ' {
 		right++
 	}
-	before, after := d.runeAt(l.row, l.col-left-1), d.runeAt(l.row, end+right)
+	before := d.runeAt(l.row, l.col-left-1)
+	after := d.runeAt(l.row, end+right)
 	middle, aligned := d.alignedCenter(l)
 	switch {
 	case isLine(before) && isLine(after) && left-right <= 1 && right-left <= 1:

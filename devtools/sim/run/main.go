@@ -62,7 +62,8 @@ func runScenarios(out io.Writer, first uint64, scenarios int64) (sum *summary, e
 				if violation != nil {
 					failed.Do(func() {
 						next.Store(scenarios)
-						_, _ = fmt.Fprintf(out, "%s\n\n%s%v\nTo reproduce: make sim SEED=%d\n", strings.Join(r.Trace, "\n"), violationPrefix, violation, seed)
+						_, _ = fmt.Fprintf(out, "%s\n\n%s%v\nTo reproduce: make sim SEED=%d\n",
+							strings.Join(r.Trace, "\n"), violationPrefix, violation, seed)
 						err = violation
 					})
 				}
@@ -76,8 +77,10 @@ func runScenarios(out io.Writer, first uint64, scenarios int64) (sum *summary, e
 func run() error {
 	hours := flag.Float64("hours", 0, "virtual hours to simulate; 0 runs one scenario")
 	seed := flag.Uint64("seed", 1, "seed of the first scenario; later scenarios use consecutive seeds")
-	mutantPattern := flag.String("mutants", "", "also check the mutants whose names match this regular expression, or \"all\"")
-	binary := flag.String("broker", "", "build a broker with all mutants at this path and exit; SIM_MUTANT enables one at run time")
+	mutantPattern := flag.String("mutants", "",
+		"also check the mutants whose names match this regular expression, or \"all\"")
+	binary := flag.String("broker", "",
+		"build a broker with all mutants at this path and exit; SIM_MUTANT enables one at run time")
 	flag.Parse()
 	if *binary != "" {
 		return buildWithMutants("cmd/minikafka", *binary)
@@ -90,7 +93,8 @@ func run() error {
 	}
 	_, _ = fmt.Fprintf(os.Stdout, "%.1f virtual hours in %d scenarios from seed %d: %d faults, %d controller elections, %d batches acknowledged, "+
 		"%d coordinator responses, %d shard loads, %d steps, no invariant violations (%v)\n",
-		sum.virtual.Hours(), sum.scenarios, *seed, sum.faults, sum.elections, sum.acknowledged, sum.responses, sum.shardLoads, sum.steps, time.Since(start).Round(time.Second))
+		sum.virtual.Hours(), sum.scenarios, *seed, sum.faults, sum.elections, sum.acknowledged, sum.responses,
+		sum.shardLoads, sum.steps, time.Since(start).Round(time.Second))
 	if *seed >= sim.MinTwoSiteSeed {
 		_, _ = fmt.Fprintf(os.Stdout, "two sites: %d switch-overs, %d resyncs\n", sum.switchOvers, sum.resyncs)
 	}

@@ -107,7 +107,8 @@ func runMutants(pattern string) error {
 				if ok {
 					detected.Add(1)
 				}
-				_, _ = fmt.Fprintf(os.Stdout, "%s: %s (%.1fs)\n\t%s\n", m.name, m.defect, time.Since(start).Seconds(), report)
+				_, _ = fmt.Fprintf(os.Stdout, "%s: %s (%.1fs)\n\t%s\n", m.name, m.defect, time.Since(start).Seconds(),
+					report)
 			}
 		})
 	}
@@ -167,7 +168,8 @@ func (m *mutant) findViolation(out string) (string, bool) {
 			return line, true
 		}
 		message, panicked := strings.CutPrefix(line, "panic: ")
-		if panicked && (strings.HasPrefix(message, invariant.Prefix) || m.wantPanic != "" && strings.Contains(out, m.wantPanic)) {
+		if panicked &&
+			(strings.HasPrefix(message, invariant.Prefix) || m.wantPanic != "" && strings.Contains(out, m.wantPanic)) {
 			return line, true
 		}
 	}

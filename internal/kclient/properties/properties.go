@@ -73,7 +73,9 @@ func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
 	// A misspelled protocol must not select an unencrypted connection.
 	if !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol) {
-		return nil, fmt.Errorf("Invalid value %s for configuration security.protocol: String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT", p["security.protocol"])
+		return nil, fmt.Errorf(
+			"Invalid value %s for configuration security.protocol: String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT",
+			p["security.protocol"])
 	}
 	if strings.HasSuffix(protocol, "SSL") {
 		if _, err := p.tlsConfig(""); err != nil {
@@ -106,7 +108,9 @@ func ParseBootstrapServers(list string) ([]string, error) {
 			servers[i] = "localhost" + servers[i]
 		}
 		if !strings.Contains(servers[i], ":") {
-			return nil, fmt.Errorf("Invalid url in bootstrap.servers: %s\n--bootstrap-server must be host:port[,host:port…]", server)
+			return nil, fmt.Errorf(
+				"Invalid url in bootstrap.servers: %s\n--bootstrap-server must be host:port[,host:port…]",
+				server)
 		}
 	}
 	return servers, nil
@@ -136,7 +140,9 @@ func (p Properties) ProducerOpts() ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(p.Millis("linger.ms", 0)),
 		kgo.ProduceRequestTimeout(p.Millis("request.timeout.ms", 30*time.Second)),
-		kgo.RecordDeliveryTimeout(max(time.Second, p.Millis("delivery.timeout.ms", p.Millis("max.block.ms", time.Minute)))),
+		kgo.RecordDeliveryTimeout(
+			max(time.Second, p.Millis("delivery.timeout.ms", p.Millis("max.block.ms", time.Minute))),
+		),
 	}
 	switch p["acks"] {
 	case "0":
@@ -145,14 +151,22 @@ func (p Properties) ProducerOpts() ([]kgo.Opt, error) {
 		opts = append(opts, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	case "", "-1", "all":
 	default:
-		return nil, fmt.Errorf("org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration acks: String must be one of: all, -1, 0, 1", p["acks"])
+		return nil, fmt.Errorf(
+			"org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration acks: String must be one of: all, -1, 0, 1",
+			p["acks"])
 	}
 	codec, ok := map[string]kgo.CompressionCodec{
-		"": kgo.GzipCompression(), "none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
-		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"":       kgo.GzipCompression(),
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
 	}[p["compression.type"]]
 	if !ok {
-		return nil, fmt.Errorf("org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration compression.type: String must be one of: none, gzip, snappy, lz4, zstd", p["compression.type"])
+		return nil, fmt.Errorf(
+			"org.apache.kafka.common.config.ConfigException: Invalid value %s for configuration compression.type: String must be one of: none, gzip, snappy, lz4, zstd",
+			p["compression.type"])
 	}
 	opts = append(opts, kgo.ProducerBatchCompression(codec))
 	if size, err := strconv.ParseInt(p["max.request.size"], 10, 32); err == nil {

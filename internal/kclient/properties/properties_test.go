@@ -20,9 +20,15 @@ func TestBootstrapServersAcceptListenerPrefixes(t *testing.T) {
 
 func TestLoginFallsBackToKafkaClientSection(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "jaas.conf")
-	require.NoError(t, os.WriteFile(path, []byte(`KafkaServer { M required username="node"; }; KafkaClient { M required username="file"; };`), 0o600))
+	require.NoError(t, os.WriteFile(
+		path, []byte(`KafkaServer { M required username="node"; }; KafkaClient { M required username="file"; };`),
+		0o600,
+	))
 	t.Setenv("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config="+path)
-	for want, p := range map[string]Properties{"file": {}, "inline": {"sasl.jaas.config": `M required username="inline";`}} {
+	for want, p := range map[string]Properties{
+		"file":   {},
+		"inline": {"sasl.jaas.config": `M required username="inline";`},
+	} {
 		login, err := p.jaasLogin()
 		require.NoError(t, err)
 		require.Equal(t, want, login.Options["username"])

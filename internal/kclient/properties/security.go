@@ -48,7 +48,8 @@ func (p Properties) saslMechanism() (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, err
 	}
-	user, password := login.Options["username"], login.Options["password"]
+	user := login.Options["username"]
+	password := login.Options["password"]
 	token := login.Options["tokenauth"] == "true"
 	switch mechanism := p["sasl.mechanism"]; mechanism {
 	case security.Plain:
@@ -58,7 +59,8 @@ func (p Properties) saslMechanism() (sasl.Mechanism, error) {
 	case security.ScramSHA512:
 		return scram.Auth{User: user, Pass: password, IsToken: token}.AsSha512Mechanism(), nil
 	default:
-		return nil, fmt.Errorf("unsupported sasl.mechanism %q: must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", mechanism)
+		return nil, fmt.Errorf("unsupported sasl.mechanism %q: must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+			mechanism)
 	}
 }
 
@@ -77,7 +79,10 @@ func (p Properties) dialTLS(ctx context.Context, network, address string) (net.C
 	if err != nil {
 		return nil, err
 	}
-	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: cfg}).DialContext(ctx, network, address)
+	return (&tls.Dialer{
+		NetDialer: &net.Dialer{Timeout: 10 * time.Second},
+		Config:    cfg,
+	}).DialContext(ctx, network, address)
 }
 
 // Identity returns the principal that a broker assigns to a client with these properties, and the
