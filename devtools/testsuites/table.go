@@ -87,9 +87,9 @@ func tierSuites() []suite {
 		full:  `check_generated gen`,
 		short: sameAsFull,
 	}, {
-		name: "test", doc: "The quick tier, a subset of test-full", load: cpuBound,
-		full:    `make test`,
-		notInCI: variantOfSuite,
+		name: "test", doc: "The quick tier, which is the README's test command", load: cpuBound,
+		full:  `make test`,
+		short: sameAsFull,
 	}, {
 		name: "test-full", doc: "go vet and every test that needs only Go", needs: "binary", load: cpuBound,
 		full:  `make test-full`,
