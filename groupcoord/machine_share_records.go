@@ -153,7 +153,8 @@ func (g *shareGroup) replay(p recordKey, value []byte) error {
 		})
 	case keyShareGroupTargetAssignmentMetadata:
 		return replayValue(value, func(v *shareTargetValue) {
-			g.assignmentEpoch, g.assignedAt = v.AssignmentEpoch, v.AssignmentTimestamp
+			g.assignmentEpoch = v.AssignmentEpoch
+			g.assignedAt = v.AssignmentTimestamp
 		})
 	case keyShareGroupTargetAssignmentMember:
 		return replayValue(value, func(v *shareTargetMemberValue) {

@@ -71,7 +71,8 @@ func (a *Admin) Create(
 	if err != nil && !isNew {
 		return nil, err
 	}
-	def.SourceClusterID, def.Paused = existing.SourceClusterID, existing.Paused
+	def.SourceClusterID = existing.SourceClusterID
+	def.Paused = existing.Paused
 	if !isNew && def.Encode() != existing.Encode() {
 		return nil, admin.Errorf(admin.ErrRejected,
 			"mirror %s already exists with other settings; change them with minikafka mirror alter %[1]s",

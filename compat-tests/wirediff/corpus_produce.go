@@ -93,19 +93,24 @@ func invalidRecordSets() map[string][]byte {
 		"timestamp far ahead": modify(func(b *batch) { b.timestamp = 5_000_000_000_000 }),
 		"max timestamp wrong": modify(func(b *batch) { b.maxTimestamp = baseTimestamp + 99999 }),
 		"gzip of garbage": modify(func(b *batch) {
-			b.attributes, b.rawRecords = codecGzip, []byte("garbage")
+			b.attributes = codecGzip
+			b.rawRecords = []byte("garbage")
 		}),
 		"snappy of garbage": modify(func(b *batch) {
-			b.attributes, b.rawRecords = codecSnappy, []byte("garbage")
+			b.attributes = codecSnappy
+			b.rawRecords = []byte("garbage")
 		}),
 		"lz4 of garbage": modify(func(b *batch) {
-			b.attributes, b.rawRecords = codecLZ4, []byte("garbage")
+			b.attributes = codecLZ4
+			b.rawRecords = []byte("garbage")
 		}),
 		"zstd of garbage": modify(func(b *batch) {
-			b.attributes, b.rawRecords = codecZstd, []byte("garbage")
+			b.attributes = codecZstd
+			b.rawRecords = []byte("garbage")
 		}),
 		"gzip of wrong records": modify(func(b *batch) {
-			b.attributes, b.rawRecords = codecGzip, compress(codecGzip, []byte("garbage"))
+			b.attributes = codecGzip
+			b.rawRecords = compress(codecGzip, []byte("garbage"))
 		}),
 		"records that are garbage":   modify(func(b *batch) { b.rawRecords = []byte("garbage garbage") }),
 		"records longer than stated": modify(func(b *batch) { b.rawRecords = append(encodeRecords(b), 0, 0, 0) }),

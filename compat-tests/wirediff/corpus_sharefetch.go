@@ -213,7 +213,8 @@ func shareSessionsScenario(s *script) {
 		c.fetch("first fetch", 1, func(r *request) { r.MaxWaitMillis = 300 })
 		c.fetch("idle", 1, briefly, func(r *request) { r.Topics = nil })
 		c.fetch("add a partition", 1, func(r *request) {
-			r.MaxWaitMillis, r.Topics[0].Partitions[0].Partition = 300, 1
+			r.MaxWaitMillis = 300
+			r.Topics[0].Partitions[0].Partition = 1
 		})
 		c.acknowledge("nothing delivered", acks(0, 0, ackAccept))
 		c.acknowledge("no batches")
@@ -282,7 +283,10 @@ func shareLimitsScenario(s *script) {
 	c.another("second").fetch("unknown mode", 5, func(r *kmsg.ShareFetchRequest) { r.ShareAcquireMode = 2 })
 	c.acknowledgeWith("renew", renewing, acks(0, 2, ackRenew, ackAccept, ackRelease))
 	renewOnly := func(r *kmsg.ShareFetchRequest) {
-		r.IsRenewAck, r.MaxBytes, r.MinBytes, r.MaxWaitMillis = true, 0, 0, 0
+		r.IsRenewAck = true
+		r.MaxBytes = 0
+		r.MinBytes = 0
+		r.MaxWaitMillis = 0
 	}
 	c.fetch("renew in a fetch", 0, renewOnly, withAcks(acks(3, 4, ackRenew)))
 	c.another("second").fetch("renew with max records", 1, renewOnly)

@@ -106,7 +106,8 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	for _, f := range v.IgnoredDynamic() {
 		m.opts.Logger.Error("ignoring stored dynamic config; correct or delete it", "name", f.Name, "reason", f.Reason)
 	}
-	static, n := config.Get(m.opts.Config, config.MinInsyncReplicas), config.Get(v, config.MinInsyncReplicas)
+	static := config.Get(m.opts.Config, config.MinInsyncReplicas)
+	n := config.Get(v, config.MinInsyncReplicas)
 	if n < static &&
 		n != config.Get(previous, config.MinInsyncReplicas) {
 		m.opts.Logger.Warn("a dynamic min.insync.replicas overrides this node's higher static value; a new cluster takes it from the controller",
