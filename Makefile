@@ -16,7 +16,7 @@ WITH_BIN  = MINIKAFKA_TEST_BINARY=$(abspath $(BIN))
 # Every build tag in compat-tests, so that the linter sees all files.
 TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build ' compat-tests | cut -d ' ' -f 2 | sort -u | paste -sd , -)
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
-SUITES    = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
+RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
 .PHONY: help all build run test test-full race lint fuzz gen web sim mutate exercise compat chaos release-check bench image dist
 
@@ -83,13 +83,13 @@ exercise: ## Start or check an exercise of the learning guide [N=name]
 	@$(GO) run ./devtools/exercise $(N)
 
 compat: ## Test with third-party clients and Apache Kafka; needs Java and podman [NAME=list SHORT=1]
-	@$(SUITES) compat $(NAME)
+	@$(RUN_SUITES) compat $(NAME)
 
 chaos: ## Inject faults into real broker processes; needs root [NAME=list SHORT=1]
-	@$(SUITES) chaos $(or $(NAME),hosts)
+	@$(RUN_SUITES) chaos $(or $(NAME),hosts)
 
 release-check: ## Run every suite in full; takes hours and resumes after an interruption [NAME=list]
-	@$(SUITES) release $(NAME)
+	@$(RUN_SUITES) release $(NAME)
 
 bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NAME=list]
 	$(WITH_BIN) bench/run $(or $(NAME),single-node) $(ARGS)

@@ -72,8 +72,12 @@ check_generated() {
 # with_kubernetes COMMAND...: runs a command with etcd and the Kubernetes control plane in PATH.
 with_kubernetes() { PATH=$PATH:$cache/kubernetes/bin "$@"; }
 
-# in_namespaces is the -exec program for tests that create bridges and mounts.
-in_namespaces="unshare --net --mount --propagation private sh -c 'ip link set lo up && exec \"\$@\"' sh"
+# These are -exec programs for go test. A private network namespace keeps fixed ports and bridges
+# apart from concurrent suites. A private mount namespace keeps a test's mounts from being copied into
+# another suite's namespace, where they would outlive an unmount.
+with_loopback="sh -c 'ip link set lo up && exec \"\$@\"' sh"
+in_network_namespace="unshare --net $with_loopback"
+in_namespaces="unshare --net --mount --propagation private $with_loopback"
 
 # use_mutant: makes the suite test a broker with the simulation's mutant MUTANT, if that is set.
 use_mutant() {

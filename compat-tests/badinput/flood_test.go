@@ -280,8 +280,8 @@ func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 			require.NoError(t, err)
 			t.Logf("RSS %d MiB, peak %d MiB", current>>20, peak>>20)
 			if testing.Short() {
-				// A broker that is short of CPU runs at its GOMEMLIMIT, and the remaining tenth of the limit
-				// hardly covers the executable's pages. A cgroup reclaims those instead of killing the broker.
+				// On a loaded host the broker reaches its GOMEMLIMIT, and the remaining tenth of the limit does
+				// not cover the executable's pages. A cgroup reclaims those instead of killing the broker.
 				mapped, err := b.FileBackedRSS()
 				require.NoError(t, err)
 				t.Logf("%d MiB are file-backed", mapped>>20)

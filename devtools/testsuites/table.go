@@ -125,7 +125,7 @@ func chaosSuites() []suite {
 	const (
 		hosts     = `compat_test -tags powerloss -exec "$in_namespaces" ./chaos `
 		floods    = `compat_test -tags floods ./badinput -run TestFloodsStayWithinMemoryLimit`
-		powerLoss = `compat_test -tags powerloss ./killtest -run 'PowerLoss|Disk|Fsync|Dir' `
+		powerLoss = `compat_test -tags powerloss -exec "$in_namespaces" ./killtest -run 'PowerLoss|Disk|Fsync|Dir' `
 		share     = `compat_test -tags sharefaults ./cluster -run TestShareGroup `
 		txnCheck  = `compat_test ./txncheck -run TestTransactionGuaranteesUnderFaults `
 		txnKill   = `compat_test ./killtest -run TestTransactionsAreAtomicUnderKill `
@@ -179,7 +179,7 @@ func chaosSuites() []suite {
 // featureSuites returns the acceptance suites whose short forms run few or no JVMs.
 func featureSuites() []suite {
 	const (
-		mirror    = `compat_test -tags mirrorsuite ./mirror `
+		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./mirror `
 		balancing = `compat_test -tags kafka ./balancing `
 		scaling   = `compat_test -tags scaling ./scaling `
 		locks     = `compat_test -tags lockfaults ./locks `
