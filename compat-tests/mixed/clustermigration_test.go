@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -85,6 +86,8 @@ func migrateUnderLoad(t *testing.T, first brokerproc.Implementation, migrate fun
 	_, err := r.admin.CreateTopic(t.Context(), int32(len(codecs)), 3, nil, "t")
 	require.NoError(t, err)
 	load := startPacedWorkload(r.cluster, "t", []string{"readers", "others"}, time.Second)
+	var clientStarts atomic.Int64
+	toleratedRestarts := 0
 	result, err := txncheck.Run(t.Context(), txncheck.Config{
 		Broker:              externalCluster{r.Cluster},
 		Replicas:            3,
@@ -100,9 +103,15 @@ func migrateUnderLoad(t *testing.T, first brokerproc.Implementation, migrate fun
 		Log:                 t.Logf,
 		TLS:                 r.tls,
 		SASL:                applicationSASL,
+		OnClientStart:       func() { clientStarts.Add(1) },
 		InjectFaults: func(context.Context) error {
 			r.preserved = r.createPreservedState()
 			r.runMigrationStep("start clients", func() {})
+			if first == apacheKafka {
+				// On a loaded host, JVMs that have just started let the first transactions time out. The
+				// migration has not begun yet.
+				toleratedRestarts = int(clientStarts.Load()) - producers - processors - idempotentProducers
+			}
 			r.preserved.verify()
 			migrate(r)
 			return nil
@@ -113,7 +122,7 @@ func migrateUnderLoad(t *testing.T, first brokerproc.Implementation, migrate fun
 	t.Log(result.Summary(report))
 	load.stopAndVerify("t")
 	require.Empty(t, report.Anomalies[:min(len(report.Anomalies), 30)])
-	require.Zero(t, result.Restarts, "clients restarted after a fatal error")
+	require.Equal(t, toleratedRestarts, result.Restarts, "clients restarted after a fatal error")
 	require.Equal(t, 100, len(result.History.Logs)+len(codecs), "partitions with records")
 }
 

@@ -15,8 +15,9 @@ import (
 // recorder collects the clients' transactions. Each Txn is owned by the goroutine that began it
 // until all clients have stopped.
 type recorder struct {
-	start   time.Time
-	writers atomic.Uint32
+	start         time.Time
+	writers       atomic.Uint32
+	onClientStart func() // May be nil.
 
 	mu   sync.Mutex
 	txns []*history.Txn
@@ -25,7 +26,12 @@ type recorder struct {
 func (r *recorder) now() time.Duration { return time.Since(r.start) }
 
 // nextWriterID returns a unique, increasing ID for a client incarnation.
-func (r *recorder) nextWriterID() uint32 { return r.writers.Add(1) }
+func (r *recorder) nextWriterID() uint32 {
+	if r.onClientStart != nil {
+		r.onClientStart()
+	}
+	return r.writers.Add(1)
+}
 
 func (r *recorder) addTxn(t *history.Txn) *history.Txn {
 	r.mu.Lock()

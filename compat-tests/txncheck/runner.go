@@ -86,6 +86,8 @@ type Config struct {
 	// OnCommit, if set, is called with the client's ID after each committed transaction or
 	// acknowledged non-transactional record.
 	OnCommit func(id string)
+	// OnClientStart, if set, is called whenever a producer or processor starts or restarts.
+	OnClientStart func()
 	// Racks holds the readers' rack IDs for follower fetching. If nil, readers fetch from leaders.
 	Racks []string
 	// Rewrite, if set, modifies requests in the proxy to simulate a broker bug.
@@ -158,6 +160,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 		w.addr = c.Proxy.Addr
 		c.Proxy.Serve(faultproxy.Options{Backend: c.Broker.Addr(), Plan: plan, Rewrite: c.Rewrite, Log: w.recordFault})
 	}
+	w.recorder.onClientStart = c.OnClientStart
 	if err := c.Broker.Run(); err != nil {
 		return nil, err
 	}
