@@ -250,3 +250,29 @@ func TestCanceledReassignmentIsRunningWhileMetadataLags(t *testing.T) {
 	}}}, nil))
 	require.Equal(t, []int32{2}, o.partitions[key].Adding)
 }
+
+// The observation of a round still shows the reassignments that the round has reverted.
+func TestFactorChangeDoesNotSucceedWhileReplicasAreAdded(t *testing.T) {
+	r, m := newTestRound()
+	p := r.observation.partitions[m.key()]
+	p.Replicas = []int32{1, 2}
+	p.Removing = nil
+	r.observation.topicIDs = map[string][16]byte{"t": {}}
+	r.journal.moves = map[partitionKey]*moveRecord{{"other", 0}: {Topic: "other"}}
+	f := &factorRecord{FactorRequest: FactorRequest{FactorChange: FactorChange{Topic: "t", Partitions: 1, Factor: 2}}}
+	r.journal.factors = map[string]*factorRecord{f.ID: f}
+	outcomeAfter := func(d time.Duration) *factorOutcome {
+		r.now = r.now.Add(d)
+		r.admitFactorRequests()
+		r.planFactors()
+		r.reportFactors()
+		return f.Outcome
+	}
+	require.Nil(t, outcomeAfter(0))
+	require.Nil(t, outcomeAfter(r.timeouts.propagation))
+	require.Equal(t, "some partitions are blocked", outcomeAfter(r.timeouts.stall).Failure)
+
+	f.Outcome = nil
+	p.Adding = nil
+	require.Empty(t, outcomeAfter(0).Failure)
+}

@@ -128,6 +128,18 @@ func hasFactor(partitions []*planner.Partition, factor int) bool {
 	})
 }
 
+// findResizing returns a partition whose running reassignment changes its number of replicas, or nil.
+// Such a partition does not have its new factor yet, because the reassignment can still be canceled.
+// It may even have been: an observation shows the moves that its round has reverted as running.
+func findResizing(partitions []*planner.Partition) *planner.Partition {
+	for _, p := range partitions {
+		if len(p.Adding) != len(p.Removing) {
+			return p
+		}
+	}
+	return nil
+}
+
 // planFactors plans for the oldest request that has a move to start, and records the obstacles of
 // the older ones. It reports whether any request has planned or running moves, and only then sets
 // the round's plan, so that a blocked request does not stop other work.
@@ -143,8 +155,15 @@ func (r *round) planFactors() (active bool) {
 		partitions := r.requestedPartitions(f)
 		if partitions == nil {
 			r.factorObstacles[f.ID] = []Blocked{{Partition: -1, Broker: -1, Reason: "the topic was deleted"}}
+			continue
 		}
-		if partitions == nil || hasFactor(partitions, f.Factor) {
+		if hasFactor(partitions, f.Factor) {
+			if p := findResizing(partitions); p != nil {
+				r.factorObstacles[f.ID] = []Blocked{{
+					Topic: p.Topic, Partition: p.Partition, Broker: -1,
+					Reason: "a reassignment of the partition is running",
+				}}
+			}
 			continue
 		}
 		p := PlanReplicationFactor(r.observation.Snapshot, f.Topic, f.Factor)
@@ -178,9 +197,10 @@ func (r *round) reportFactors() {
 		// requester may be the only executor, and stops when it sees the outcome.
 		unthrottled := moving || j.topics[f.Topic] == nil && (r.report.Clean || len(j.moves) > 0)
 		settled := unthrottled && !j.hasMove(f.Topic, (*moveRecord).changesFactor)
+		complete := hasFactor(partitions, f.Factor) && findResizing(partitions) == nil
 		obstacles := r.factorObstacles[f.ID]
 		switch {
-		case settled && hasFactor(partitions, f.Factor) && !j.control.Canceled:
+		case settled && complete && !j.control.Canceled:
 			r.endFactorRequest(f, factorOutcome{})
 		case j.control.Canceled && r.report.Clean:
 			r.endFactorRequest(f, factorOutcome{Failure: "balancing was canceled"})
