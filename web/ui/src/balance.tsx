@@ -140,10 +140,17 @@ function Progress({ status: s }: { status: BalanceStatus }) {
       .
     </p>
   ))
+  const factorChanges = Object.entries(s.factorChanges ?? {}).map(([topic, factor]) => (
+    <p key={topic} class="notice">
+      The replication factor of topic <a href={link('topics', topic)}>{topic}</a> is to become{' '}
+      {factor}.
+    </p>
+  ))
   if (!s.executor && !s.throttled) {
     return (
       <>
         {drains}
+        {factorChanges}
         <p class="muted">
           Run <code>minikafka cluster balance</code> to execute the plan, or set the broker config{' '}
           <code>minikafka.balance.mode</code> to <code>full</code> to balance continuously.
@@ -161,6 +168,7 @@ function Progress({ status: s }: { status: BalanceStatus }) {
       )}
       {s.waiting && <p class="notice">Waiting: {s.waiting}.</p>}
       {drains}
+      {factorChanges}
       <div class="tiles">
         <Tile name="Mode" note={s.executor}>
           {s.mode === 'off' ? 'manual' : s.mode}

@@ -56,6 +56,13 @@ export default async function (t) {
   assert.ok((await t.column(page, 'Planned moves', 0)).includes('skewed-0'))
   await t.act(page, 'Resume')
   await t.eventually(async () => assert.equal((await status()).paused, false))
+
+  await fetch(`${cluster.url()}/api/v1/topics/skewed/replication`, {
+    method: 'POST',
+    headers: { 'Content-Type': 'application/json' },
+    body: JSON.stringify({ replicationFactor: 2 }),
+  })
+  await page.getByText('The replication factor of topic skewed is to become 2.').waitFor()
   await page.close()
   await cluster.stop()
 }
