@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin/mirror"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -61,10 +62,8 @@ func (m *Mirror) AwaitCheckpoint() {
 			if err == nil {
 				return nil
 			}
-			select {
-			case <-ctx.Done():
+			if !kclient.Sleep(ctx, checkpointPollInterval) {
 				return err
-			case <-time.After(checkpointPollInterval):
 			}
 		}
 	})

@@ -18,31 +18,6 @@ import (
 	"minikafka/internal/testcluster"
 )
 
-// Broker is a running in-process broker. It embeds *broker.Broker, and has the fields Addr
-// (host:port of the first listener) and Dir (data directory) and the methods Clock, CreateTopic,
-// Seed, SeedRecords and InjectFault. For details, run: go doc minikafka/internal/testcluster.Broker
-type Broker = testcluster.Broker
-
-// Cluster is a set of in-process nodes on the loopback interface that replicate, elect leaders and
-// fail over. Besides the methods of [Broker] for test setup, it has:
-//
-//	Addrs, Node                                        addresses and running nodes
-//	StartNode, StartNodes, TryStartNode                start or restart nodes
-//	StopNode, StopAll, KillNode                        controlled shutdown and kill -9
-//	PartitionNetwork, HealNetwork, StallDisk, FillDisk faults
-//	ChangeControllerAddress                            a new port for a stopped controller
-//
-// For details, run: go doc minikafka/internal/testcluster.Cluster
-type Cluster = testcluster.Cluster
-
-// Clock is the brokers' clock. It follows the system clock, and its method Advance triggers
-// retention, group session timeouts and transaction timeouts. Advancing it does not expire broker
-// heartbeat sessions.
-type Clock = testcluster.Clock
-
-// Fault is a fault injection rule; see docs/guides/fault-injection.md.
-type Fault = testcluster.Fault
-
 // ControllerID is the node ID of the controller started by [StartWithDedicatedController].
 const ControllerID = testcluster.ControllerID
 
@@ -53,14 +28,14 @@ func starter() testcluster.Starter { return testcluster.Starter{NewTasks: broker
 // the test if the broker cannot start or a property name is unknown.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
-	return starter().Start(t, properties...)
+	return newBroker(t, starter().Start(t, properties...))
 }
 
 // StartIn is like [Start] but uses dir as the data directory, which may contain the data of an
 // earlier broker.
 func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
-	return starter().StartIn(t, dir, properties...)
+	return newBroker(t, starter().StartIn(t, dir, properties...))
 }
 
 // StartCluster starts a cluster of n brokers with node IDs 1 to n, whose topics have up to three
@@ -69,33 +44,33 @@ func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 // and "{dir}" in it expands to the node's data directory.
 func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return starter().StartCluster(t, n, properties...)
+	return newCluster(t, starter().StartCluster(t, n, properties...))
 }
 
 // StartWithSingleController starts n brokers, of which node 1 is also the only controller. No
 // leaders are elected while it is down. Unlike in [StartCluster], topics have one replica by default.
 func StartWithSingleController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return starter().StartWithSingleController(t, n, properties...)
+	return newCluster(t, starter().StartWithSingleController(t, n, properties...))
 }
 
 // StartWithDedicatedController is like [StartWithSingleController] but runs the controller on a
 // separate node, [ControllerID].
 func StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return starter().StartWithDedicatedController(t, n, properties...)
+	return newCluster(t, starter().StartWithDedicatedController(t, n, properties...))
 }
 
 // StartStaticQuorum is like [StartWithSingleController] but every node is a voting controller
 // (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
 func StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return starter().StartStaticQuorum(t, n, properties...)
+	return newCluster(t, starter().StartStaticQuorum(t, n, properties...))
 }
 
 // StartDynamicQuorum starts node 1 as the only voter of a dynamic quorum (KIP-853). Nodes 2 to n
 // can be started later; their controllers are observers until they are added as voters.
 func StartDynamicQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return starter().StartDynamicQuorum(t, n, properties...)
+	return newCluster(t, starter().StartDynamicQuorum(t, n, properties...))
 }

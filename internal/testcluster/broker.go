@@ -33,7 +33,7 @@ func WithoutTasks() Starter {
 	}}
 }
 
-// Broker is a running in-process broker.
+// Broker implements brokertest.Broker.
 type Broker struct {
 	*broker.Broker
 	// Addr is the host:port of the first listener, or of the controller listener on a dedicated
@@ -45,7 +45,7 @@ type Broker struct {
 	clock *Clock
 }
 
-// Clock returns the broker's clock.
+// Clock implements brokertest.Broker.Clock.
 func (b *Broker) Clock() *Clock { return b.clock }
 
 // Start implements brokertest.Start.

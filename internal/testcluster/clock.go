@@ -6,16 +6,13 @@ import (
 	"minikafka/internal/clock"
 )
 
-// Clock is the brokers' clock. It follows the system clock, and a test can advance it to trigger
-// retention, group session timeouts and transaction timeouts. Advancing it does not expire broker
-// heartbeat sessions.
+// Clock implements brokertest.Clock.
 type Clock struct{ offsetClock *clock.OffsetClock }
 
 func newClock() *Clock { return &Clock{clock.NewOffsetClock()} }
 
-// Now returns the brokers' current time.
+// Now implements brokertest.Clock.Now.
 func (c *Clock) Now() time.Time { return c.offsetClock.Now() }
 
-// Advance moves the clock forward by d. Timers that become due fire immediately, but Advance does
-// not wait for their work to complete.
+// Advance implements brokertest.Clock.Advance.
 func (c *Clock) Advance(d time.Duration) { c.offsetClock.Advance(d) }

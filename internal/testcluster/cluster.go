@@ -17,9 +17,7 @@ import (
 	"minikafka/config"
 )
 
-// Cluster is a set of in-process nodes on the loopback interface that replicate, elect leaders and
-// fail over. A test can stop and kill nodes, partition the network, stall disks and advance the
-// clock.
+// Cluster implements brokertest.Cluster.
 type Cluster struct {
 	fixtures
 	starter        Starter
@@ -105,8 +103,7 @@ func (c *Cluster) reserveControllerPorts(n int) (ids []int) {
 	return ids
 }
 
-// ChangeControllerAddress assigns a new controller listener port to a stopped node. It takes effect
-// when the node restarts.
+// ChangeControllerAddress implements brokertest.Cluster.ChangeControllerAddress.
 func (c *Cluster) ChangeControllerAddress(id int) {
 	c.t.Helper()
 	c.voters[id] = c.reservePort()
@@ -180,10 +177,10 @@ func (c *Cluster) close() {
 	}
 }
 
-// Node returns the node with the given ID. It panics if that node is not running.
+// Node implements brokertest.Cluster.Node.
 func (c *Cluster) Node(id int) *Broker { return c.nodes[id].Broker }
 
-// Addrs returns the host:port of every running broker, in no particular order.
+// Addrs implements brokertest.Cluster.Addrs.
 func (c *Cluster) Addrs() (addrs []string) {
 	for id, b := range c.nodes {
 		if id != ControllerID {
@@ -193,17 +190,17 @@ func (c *Cluster) Addrs() (addrs []string) {
 	return addrs
 }
 
-// Clock returns the clock shared by all nodes.
+// Clock implements brokertest.Cluster.Clock.
 func (c *Cluster) Clock() *Clock { return c.clock }
 
-// StartNode starts a node. A restarted node keeps its data directory and ports.
+// StartNode implements brokertest.Cluster.StartNode.
 func (c *Cluster) StartNode(id int) *Broker {
 	c.t.Helper()
 	c.StartNodes(id)
 	return c.nodes[id].Broker
 }
 
-// TryStartNode is like [Cluster.StartNode] but returns an error instead of failing the test.
+// TryStartNode implements brokertest.Cluster.TryStartNode.
 func (c *Cluster) TryStartNode(id int) error {
 	c.assignPorts(id)
 	p, err := c.startProcess(id)
@@ -213,7 +210,7 @@ func (c *Cluster) TryStartNode(id int) error {
 	return err
 }
 
-// StartNodes starts the nodes concurrently and returns when all of them have started.
+// StartNodes implements brokertest.Cluster.StartNodes.
 func (c *Cluster) StartNodes(ids ...int) {
 	c.t.Helper()
 	started := make([]*process, len(ids))
@@ -319,15 +316,14 @@ func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
 	return p
 }
 
-// StopNode stops a node with a controlled shutdown, which first moves partition leadership to other
-// brokers.
+// StopNode implements brokertest.Cluster.StopNode.
 func (c *Cluster) StopNode(id int) {
 	c.t.Helper()
 	stopBroker(c.t, c.nodes[id].Broker, fmt.Sprint("node ", id))
 	delete(c.nodes, id)
 }
 
-// StopAll stops all nodes concurrently, like `docker compose down`.
+// StopAll implements brokertest.Cluster.StopAll.
 func (c *Cluster) StopAll() {
 	c.t.Helper()
 	var wg sync.WaitGroup
@@ -338,33 +334,28 @@ func (c *Cluster) StopAll() {
 	clear(c.nodes)
 }
 
-// KillNode simulates kill -9: the node performs no controlled shutdown and writes nothing more to
-// disk.
+// KillNode implements brokertest.Cluster.KillNode.
 func (c *Cluster) KillNode(id int) {
 	c.nodes[id].kill()
 	delete(c.nodes, id)
 }
 
-// StallDisk blocks all disk operations of a node except reads until resume is called. The caller
-// must call resume before the node is stopped or killed.
+// StallDisk implements brokertest.Cluster.StallDisk.
 func (c *Cluster) StallDisk(id int) (resume func()) {
 	stall := &c.nodes[id].stall
 	stall.Lock()
 	return sync.OnceFunc(stall.Unlock)
 }
 
-// FillDisk makes a node's disk report no free space until free is called. The node notices within
-// a few seconds.
+// FillDisk implements brokertest.Cluster.FillDisk.
 func (c *Cluster) FillDisk(id int) (free func()) {
 	full := &c.nodes[id].diskFull
 	full.Store(true)
 	return func() { full.Store(false) }
 }
 
-// PartitionNetwork blocks traffic between nodes a and b without closing their connections, so the
-// failure is detected only by timeouts such as broker.session.timeout.ms. Clients can still reach
-// both nodes.
+// PartitionNetwork implements brokertest.Cluster.PartitionNetwork.
 func (c *Cluster) PartitionNetwork(a, b int) { c.network.setPartitioned(a, b, true) }
 
-// HealNetwork removes all network partitions.
+// HealNetwork implements brokertest.Cluster.HealNetwork.
 func (c *Cluster) HealNetwork() { c.network.heal() }

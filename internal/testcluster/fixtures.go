@@ -41,8 +41,7 @@ func (f fixtures) withClient(action string, fn func(context.Context, *kgo.Client
 	}
 }
 
-// CreateTopic creates a topic with the default replication factor. Each config has the form
-// "name=value". It fails the test on error, and needs a PLAINTEXT first listener.
+// CreateTopic implements brokertest.Cluster.CreateTopic.
 func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) {
 	f.t.Helper()
 	values := map[string]*string{}
@@ -75,7 +74,7 @@ func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) 
 	})
 }
 
-// Seed produces one record without a key for each value. See SeedRecords.
+// Seed implements brokertest.Cluster.Seed.
 func (f fixtures) Seed(topic string, values ...string) {
 	f.t.Helper()
 	records := make([]*kgo.Record, len(values))
@@ -85,9 +84,7 @@ func (f fixtures) Seed(topic string, values ...string) {
 	f.SeedRecords(records...)
 }
 
-// SeedRecords produces records with acks=all and sets their Partition and Offset. They are
-// partitioned by key, as by the Java client. A missing topic is created. It fails the test on
-// error, and needs a PLAINTEXT first listener.
+// SeedRecords implements brokertest.Cluster.SeedRecords.
 func (f fixtures) SeedRecords(records ...*kgo.Record) {
 	f.t.Helper()
 	f.withClient("seeding records", func(ctx context.Context, client *kgo.Client) error {
@@ -98,8 +95,7 @@ func (f fixtures) SeedRecords(records ...*kgo.Record) {
 // Fault is a fault injection rule; see docs/guides/fault-injection.md.
 type Fault = broker.Fault
 
-// InjectFault adds a rule to every node, or only to fault.Node, and returns a function that removes
-// it. Its Times are counted across all nodes. It fails the test if the rule is invalid.
+// InjectFault implements brokertest.Cluster.InjectFault.
 func (f fixtures) InjectFault(fault Fault) (remove func()) {
 	f.t.Helper()
 	added, err := f.faults.Add(fault)
