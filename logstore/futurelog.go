@@ -314,6 +314,7 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	if err := renameDir(l.fs, from, deleted); err != nil {
 		source.markOffline(fmt.Errorf("renaming %s, which was moved to %s: %w", tp, l.Dir(), err))
 	} else {
+		deleted = from.get() // The name may have been shortened.
 		s.scheduler.scheduleDeletion(l.config.Load().FileDeleteDelay, deleted, s.dirDeletionTask(source, tp, deleted))
 	}
 	if err := removeFutureMarker(l); err != nil {
@@ -333,7 +334,8 @@ func (l *Log) rename(name string) error {
 }
 
 func renameDir(fsys vfs.FS, location *logLocation, to string) error {
-	if err := fsys.Rename(location.get(), to); err != nil {
+	to, err := renameAside(fsys, location.get(), to)
+	if err != nil {
 		return err
 	}
 	location.set(to)

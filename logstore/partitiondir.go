@@ -112,9 +112,9 @@ func (s *Store) checkNameIsFree(d *logDir, tp TopicPartition) error {
 	return nil
 }
 
-// renameAside renames a partition directory to the path to, which has a name from suffixedDirName,
-// and returns the new path. If the longer name exceeds the file system's limit, it shortens the
-// topic part to fit in the length of the old name.
+// renameAside renames a partition directory to the path to and returns the new path. If to has a name
+// from suffixedDirName that exceeds the file system's limit, it shortens the topic part to fit in the
+// length of the old name.
 func renameAside(fsys vfs.FS, from, to string) (string, error) {
 	err := fsys.Rename(from, to)
 	if !errors.Is(err, syscall.ENAMETOOLONG) {

@@ -151,3 +151,23 @@ func TestDeleteShortensANameThatExceedsTheLimit(t *testing.T) {
 	}
 	require.False(t, s.Dirs()[0].Offline)
 }
+
+func TestMoveShortensTheOldDirectoryName(t *testing.T) {
+	mem := vfs.NewMem()
+	s := openNameTestStore(t, vfs.Faulty(mem, func(_ vfs.Op, name string, _ int) error {
+		if strings.HasPrefix(name, "/a/") && len(filepath.Base(name)) > 143 {
+			return syscall.ENAMETOOLONG
+		}
+		return nil
+	}), "/a", "/b")
+	tp := TopicPartition{Topic: strings.Repeat("x", 140)}
+	s.SetPreferredDir(tp, "/a")
+	l, err := s.Create(tp, UUID{1}, Config{})
+	require.NoError(t, err)
+	_, err = s.CreateFuture(l, "/b")
+	require.NoError(t, err)
+	require.NoError(t, s.ReplaceCurrentWithFuture(tp))
+	require.False(t, s.Dirs()[0].Offline)
+	_, err = mem.Stat("/a/" + tp.dirName())
+	require.ErrorIs(t, err, fs.ErrNotExist)
+}
