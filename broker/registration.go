@@ -8,17 +8,17 @@ import (
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/internal/loggers"
+	"minikafka/metadata"
 )
 
 // registerAndUnfence registers the broker and waits until it is unfenced. The replica manager must
 // already be running.
 func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Incarnation) error {
 	// Report directory assignments first: registering overwrites the previous list of directories.
-	if last := b.cluster.Image().Broker(b.nodeID); last != nil {
-		if err := b.dirAssignments.Send(
-			ctx, last.Epoch, b.partitions.MismatchedDirAssignments(last, b.cluster.Image()),
-		); err != nil {
-			return fmt.Errorf("failed to report log directory assignments: %w", err)
+	last := b.cluster.Image().Broker(b.nodeID)
+	if last != nil {
+		if err := b.reportMismatchedDirs(ctx, last); err != nil {
+			return err
 		}
 	}
 	rack := config.Get(b.opts.Config, config.BrokerRack)
@@ -34,6 +34,13 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 	); err != nil {
 		return err
 	}
+	if last == nil {
+		// An unregistered broker keeps its replicas, but has had no epoch with which to report them.
+		// A replica that is assigned to a directory outside the registration cannot join the ISR.
+		if err := b.reportMismatchedDirs(ctx, &metadata.Broker{Epoch: l.Epoch()}); err != nil {
+			return err
+		}
+	}
 	b.cluster.Subscribe("lifecycle", l.Apply)
 	// Listen before unfencing. Clients may learn that this broker is a leader before it does, and
 	// the controller treats a refused connection as a sign that the broker has exited.
@@ -41,6 +48,16 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 		return err
 	}
 	return l.Unfence(ctx)
+}
+
+// reportMismatchedDirs reports the replicas whose log directory differs from the metadata.
+// registration supplies the broker epoch and the directories that the broker had.
+func (b *Broker) reportMismatchedDirs(ctx context.Context, registration *metadata.Broker) error {
+	assignments := b.partitions.MismatchedDirAssignments(registration, b.cluster.Image())
+	if err := b.dirAssignments.Send(ctx, registration.Epoch, assignments); err != nil {
+		return fmt.Errorf("failed to report log directory assignments: %w", err)
+	}
+	return nil
 }
 
 // brokerEpoch returns the broker epoch, or -1 before registration.
