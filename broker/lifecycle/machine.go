@@ -174,7 +174,9 @@ func (m *Machine) NextRequest() kmsg.Request {
 	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}
-	if m.caughtUp {
+	// The heartbeat that unfences the broker can precede the first response with IsCaughtUp. It must
+	// carry the cordon, or the broker would accept new replicas until the next heartbeat.
+	if m.caughtUp || m.ready && len(m.cordoned) > 0 {
 		req.CordonedLogDirs = append([][16]byte{}, m.cordoned...)
 	}
 	return req
