@@ -21,7 +21,7 @@ func (f caseInsensitiveFS) resolve(path string) string {
 		return path
 	}
 	parent = f.resolve(parent)
-	entries, _ := f.FS.ReadDir(parent)
+	entries, _ := f.ReadDir(parent)
 	for _, e := range entries {
 		if strings.EqualFold(e.Name(), name) {
 			name = e.Name()

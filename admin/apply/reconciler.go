@@ -362,7 +362,8 @@ func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*R
 	var moving chan error // Receives the result of awaitMoves. Nil while that is not running.
 	defer func() {
 		if moving != nil {
-			<-moving // ctx is done. The caller may close the client only after the lock is released.
+			// ctx is done. The caller may close the client only after the lock is released.
+			<-moving //nolint:errcheck // The error is the cancellation.
 		}
 	}()
 	for {

@@ -191,7 +191,7 @@ func TestRemoveLeftoversUnthrottlesAfterMovesComplete(t *testing.T) {
 	require.NoError(t, alterConfigs(t.Context(), c.client, kmsg.ConfigResourceTypeBroker, configOps{"": {{
 		Name: followerRateConfig,
 		Op:   kmsg.IncrementalAlterConfigOpDelete,
-	}}}, false))
+	}}}))
 	c.awaitEmpty(3)
 	c.eventually(func(t *assert.CollectT) { require.NoError(t, b.removeLeftovers(c.t.Context(), env, "test")) })
 	c.awaitConfigs(" "+leaderRateConfig+"=1000000000", "3 cordoned.log.dirs=*")

@@ -170,7 +170,7 @@ func (c *testCluster) awaitConfigs(want ...string) {
 func (c *testCluster) setConfig(kind kmsg.ConfigResourceType, resource, name, value string) {
 	ops := configOps{}
 	ops.set(resource, name, &value)
-	require.NoError(c.t, alterConfigs(c.t.Context(), c.client, kind, ops, false))
+	require.NoError(c.t, alterConfigs(c.t.Context(), c.client, kind, ops))
 }
 
 // start runs fn in the background. wait returns its error, and cancel ends its context.

@@ -224,7 +224,7 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 func (b *Balancer) setCordon(ctx context.Context, id int32, value *string) error {
 	ops := configOps{}
 	ops.set(brokerName(id), cordonConfig, value)
-	return b.endStep(alterConfigs(ctx, toBroker(b.client, id), kmsg.ConfigResourceTypeBroker, ops, false))
+	return b.endStep(alterConfigs(ctx, toBroker(b.client, id), kmsg.ConfigResourceTypeBroker, ops))
 }
 
 // syncCordons cordons the draining brokers and restores the cordons of recommissioned brokers. A

@@ -175,9 +175,9 @@ func (ops configOps) set(resource, name string, value *string) {
 	ops[resource] = append(ops[resource], kclient.SetConfig(name, value))
 }
 
-// alterConfigs applies or validates the changes. It ignores topics that no longer exist.
+// alterConfigs applies the changes. It ignores topics that no longer exist.
 func alterConfigs(
-	ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps, validateOnly bool,
+	ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps,
 ) error {
 	var changes []kclient.ConfigChange
 	for name, configs := range ops {
@@ -186,7 +186,7 @@ func alterConfigs(
 			Ops:      configs,
 		})
 	}
-	errs, err := kclient.AlterConfigs(ctx, to, validateOnly, changes...)
+	errs, err := kclient.AlterConfigs(ctx, to, false, changes...)
 	for i, err := range errs {
 		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return wrapError("alter the configs of "+describeResource(kind, changes[i].Name), err)

@@ -121,7 +121,7 @@ func (r *round) alterConfigs(
 	if len(ops) == 0 {
 		return nil
 	}
-	return r.endStep(alterConfigs(ctx, to, kind, ops, false))
+	return r.endStep(alterConfigs(ctx, to, kind, ops))
 }
 
 // planTopicThrottles returns the changes that turn the owned entries into the required entries. It
