@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"maps"
 	"time"
 
 	"minikafka/internal/membudget"
@@ -15,6 +16,8 @@ type MemoryMeter struct {
 	due      time.Time // When to measure next; zero if the state is unchanged.
 	changed  bool
 	measured int // Bytes at the last measurement.
+	reserved int // Bytes reserved since the last measurement.
+	freed    int // Bytes removed from the state since it was last compacted.
 }
 
 // bytesMeasuredPerSecond slows down the measurement of large states.
@@ -26,6 +29,7 @@ func (m *MemoryMeter) Reserve(c membudget.Client, bytes int) bool {
 		return false
 	}
 	m.changed = m.changed || bytes > 0
+	m.reserved += max(bytes, 0)
 	return true
 }
 
@@ -34,14 +38,36 @@ func (m *MemoryMeter) MarkChanged() { m.changed = true }
 
 // Update must be called at the end of each step. It calls measure, which returns the state's size
 // in bytes, if a measurement is due.
-func (m *MemoryMeter) Update(now time.Time, measure func() int) {
+//
+// Go maps keep the memory of deleted entries, which measure cannot see. Update therefore calls
+// compact, which must rebuild the state's maps with CompactMap, whenever the state has lost a quarter
+// of its size. That bounds the unaccounted memory, at a constant cost per removed entry.
+func (m *MemoryMeter) Update(now time.Time, measure func() int, compact func()) {
 	switch {
 	case m.Part == nil:
 	case m.due.IsZero() && m.changed:
 		m.due = now.Add(time.Duration(1+m.measured/bytesMeasuredPerSecond) * time.Second)
 	case !m.due.IsZero() && !now.Before(m.due):
-		m.due, m.changed, m.measured = time.Time{}, false, measure()
-		m.Part.Set(m.measured)
+		size := measure()
+		m.freed += max(0, m.measured+m.reserved-size)
+		if m.freed > size/4 {
+			compact()
+			m.freed = 0
+		}
+		m.due = time.Time{}
+		m.changed = false
+		m.measured = size
+		m.reserved = 0
+		m.Part.Set(size)
+	}
+}
+
+// CompactMap replaces *m with a copy that has no memory for deleted entries. A nil map stays nil.
+func CompactMap[M ~map[K]V, K comparable, V any](m *M) {
+	if *m != nil {
+		compacted := make(M, len(*m)) // maps.Clone would keep the capacity.
+		maps.Copy(compacted, *m)
+		*m = compacted
 	}
 }
 

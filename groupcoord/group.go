@@ -31,6 +31,8 @@ type group interface {
 	largeMemberBytes() int
 	// memoryBytes estimates the memory of the members and assignments.
 	memoryBytes() int
+	// compact frees the memory that the group's maps keep for deleted entries.
+	compact()
 	// storesOffsets reports whether the group type has committed offsets. If not, OffsetDelete
 	// fails with GROUP_ID_NOT_FOUND and the group never expires.
 	storesOffsets() bool

@@ -90,7 +90,7 @@ func (m *Machine) runEvent(now time.Time, handle func()) coordinator.Result {
 	if len(m.out.Records) > 0 {
 		m.meter.MarkChanged()
 	}
-	m.meter.Update(now, m.measure)
+	m.meter.Update(now, m.measure, m.compact)
 	out := m.out
 	m.out = coordinator.Result{} // do not retain responses while the shard is idle
 	return out

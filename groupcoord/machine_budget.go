@@ -1,6 +1,9 @@
 package groupcoord
 
 import (
+	"time"
+
+	"minikafka/coordinator"
 	"minikafka/internal/membudget"
 )
 
@@ -92,6 +95,113 @@ func (m *Machine) measure() int {
 		n += groupBytes + len(id) + g.memoryBytes()
 	}
 	return n
+}
+
+// compact frees the memory that maps keep for deleted groups, members and offsets.
+func (m *Machine) compact() {
+	coordinator.CompactMap(&m.groups)
+	for _, g := range m.groups {
+		g.compact()
+	}
+	coordinator.CompactMap(&m.offsets.pending)
+	coordinator.CompactMap(&m.offsets.openTxns)
+	coordinator.CompactMap(&m.offsets.byGroup)
+	for id, topics := range m.offsets.byGroup {
+		compactNestedMap(&topics)
+		m.offsets.byGroup[id] = topics
+	}
+}
+
+func compactNestedMap[M ~map[K]map[int32]V, K comparable, V any](m *M) {
+	coordinator.CompactMap(m)
+	for key, partitions := range *m {
+		coordinator.CompactMap(&partitions)
+		(*m)[key] = partitions
+	}
+}
+
+func (g *classicGroup) compact() {
+	g.members = append([]*classicMember(nil), g.members...)
+	coordinator.CompactMap(&g.byID)
+	coordinator.CompactMap(&g.staticMembers)
+	coordinator.CompactMap(&g.pending)
+	coordinator.CompactMap(&g.supported)
+}
+
+func (g *consumerGroup) compact() {
+	coordinator.CompactMap(&g.members)
+	coordinator.CompactMap(&g.target)
+	coordinator.CompactMap(&g.regexes)
+	coordinator.CompactMap(&g.staticMembers)
+	compactNestedMap(&g.owners)
+	coordinator.CompactMap(&g.byName)
+	coordinator.CompactMap(&g.byRegex)
+	coordinator.CompactMap(&g.supported)
+}
+
+func (g *shareGroup) compact() {
+	coordinator.CompactMap(&g.members)
+	coordinator.CompactMap(&g.target)
+	coordinator.CompactMap(&g.subscribers)
+}
+
+func (g *streamsGroup) compact() {
+	coordinator.CompactMap(&g.members)
+	coordinator.CompactMap(&g.target)
+	coordinator.CompactMap(&g.staticMembers)
+	coordinator.CompactMap(&g.holders)
+}
+
+// Estimated memory in bytes to build and encode parts of a response, excluding their strings.
+const (
+	responseEntryBytes = 100 // A group, topic or partition.
+	// assignedTopicBytes is a topic, with its name, in a member's current and target assignment.
+	assignedTopicBytes = 2 * (responseEntryBytes + 249)
+)
+
+// DescribeBytes replies with an []int in the order of ids: the memory in bytes that each group needs
+// in the response to any of the describe APIs.
+func (m *Machine) DescribeBytes(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
+	return m.runEvent(now, func() {
+		m.reply(from, convertAll(ids, func(id string) int {
+			n := responseEntryBytes + len(id)
+			if g := m.groups[id]; g != nil {
+				n += g.memoryBytes() // A description repeats what the members have sent.
+			}
+			if g := m.findConsumerGroup(id); g != nil {
+				for _, assignment := range g.target {
+					n += len(assignment) * assignedTopicBytes
+				}
+			}
+			return n
+		}))
+	})
+}
+
+// OffsetFetchBytes replies with an []int in the order of fetches: the memory in bytes that each group
+// needs in the response to OffsetFetch.
+func (m *Machine) OffsetFetchBytes(now time.Time, from coordinator.Token, fetches []*Fetch) coordinator.Result {
+	return m.runEvent(now, func() {
+		m.reply(from, convertAll(fetches, func(f *Fetch) int {
+			n := responseEntryBytes*f.entryCount() + len(f.Group)
+			committed := m.offsets.byGroup[f.Group]
+			for _, t := range f.Topics {
+				for _, p := range t.Partitions {
+					n += len(committed[t.Topic][p].metadata)
+				}
+			}
+			if !f.All {
+				return n
+			}
+			for topic, partitions := range committed {
+				n += responseEntryBytes + len(topic)
+				for _, o := range partitions {
+					n += responseEntryBytes + len(o.metadata)
+				}
+			}
+			return n
+		}))
+	})
 }
 
 func offsetsBytes(groups map[string]partitionMap[offsetAndMetadata]) (n int) {

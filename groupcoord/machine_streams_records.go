@@ -84,6 +84,7 @@ func (m *Machine) removeStreamsMember(g *streamsGroup, member *streamsMember) {
 	m.bumpStreamsGroupEpoch(g, g.metadata)
 	if g.isEmpty() {
 		g.shutdownRequester, g.reservedTasks = "", 0
+		g.compact() // A small request can create a large task index, so free it even without a memory limit.
 		g.initialDelay.Clear()
 		m.saveStreamsAssignmentEpoch(g)
 		m.logEvent(g, "group is empty")

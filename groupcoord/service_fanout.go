@@ -13,9 +13,29 @@ import (
 // group.
 type GroupCalls[A any] = coordinator.FanOutCalls[string, A]
 
+// SizeCalls is a fanned-out request for the response size in bytes of each item.
+type SizeCalls[T any] = coordinator.FanOutCalls[T, int]
+
 // OffsetFetch fans [Machine.OffsetFetch] out to the groups' shards.
 func (s *Service) OffsetFetch(fetches []*Fetch) *coordinator.FanOutCalls[*Fetch, kmsg.OffsetFetchResponseGroup] {
-	return coordinator.FanOut(s.shards, fetches, coordinator.FanOutSpec[*shard, *Fetch, kmsg.OffsetFetchResponseGroup]{
+	fetch := func(m *Machine, now time.Time, t coordinator.Token, part []*Fetch) coordinator.Result {
+		return m.OffsetFetch(now, t, part...)
+	}
+	return fanOutFetches(s, fetches, fetch, offsetFetchError)
+}
+
+// OffsetFetchBytes fans [Machine.OffsetFetchBytes] out to the groups' shards. The size is 0 if a shard
+// is unavailable.
+func (s *Service) OffsetFetchBytes(fetches []*Fetch) *SizeCalls[*Fetch] {
+	return fanOutFetches(s, fetches, (*Machine).OffsetFetchBytes, func(*Fetch, *kerr.Error) int { return 0 })
+}
+
+func fanOutFetches[A any](
+	s *Service, fetches []*Fetch,
+	handle func(*Machine, time.Time, coordinator.Token, []*Fetch) coordinator.Result,
+	failed func(*Fetch, *kerr.Error) A,
+) *coordinator.FanOutCalls[*Fetch, A] {
+	return coordinator.FanOut(s.shards, fetches, coordinator.FanOutSpec[*shard, *Fetch, A]{
 		Key: func(f *Fetch) string { return f.Group },
 		Call: func(sh *shard, part []*Fetch) *Call {
 			entries := 0
@@ -23,11 +43,18 @@ func (s *Service) OffsetFetch(fetches []*Fetch) *coordinator.FanOutCalls[*Fetch,
 				entries += f.entryCount()
 			}
 			return sh.ReadMany(entries, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-				return m.OffsetFetch(now, t, part...)
+				return handle(m, now, t, part)
 			})
 		},
-		Failed: offsetFetchError,
+		Failed: failed,
 	})
+}
+
+// DescribeBytes fans [Machine.DescribeBytes] out to the groups' shards. The size is 0 if a shard is
+// unavailable.
+func (s *Service) DescribeBytes(groups []string) *SizeCalls[string] {
+	return fanOutByGroup(s, groups, (*shard).ReadMany, (*Machine).DescribeBytes,
+		func(string, *kerr.Error) int { return 0 })
 }
 
 // Describe fans [Machine.Describe] out to the groups' shards.

@@ -2,6 +2,7 @@ package groupcoord
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -103,4 +104,27 @@ func FuzzStreamsHeartbeat(f *testing.F) {
 		}
 		require.Equal(t, want, got)
 	})
+}
+
+func liveHeapBytes() int {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int(stats.HeapAlloc)
+}
+
+func TestEmptyStreamsGroupFreesTaskIndex(t *testing.T) {
+	s := newStreamsModel(t, 1)
+	s.setInputPartitions(10_000)
+	c := &streamsClient{id: "a", process: "a"}
+	s.send(c, joinGroupEpoch)
+	s.advance(4 * time.Second)
+	s.heartbeat(c, false)
+	g := s.machine.findStreamsGroup("g")
+	require.GreaterOrEqual(t, len(g.holders), 10_000)
+	s.send(c, leaveGroupEpoch)
+	withIndex := liveHeapBytes()
+	g.holders = nil
+	require.Less(t, withIndex-liveHeapBytes(), 100<<10)
+	runtime.KeepAlive(s)
 }

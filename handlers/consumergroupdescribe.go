@@ -31,9 +31,10 @@ func (h *Handlers) handleConsumerGroupDescribe(
 	resp.Groups = appendGroupErrors(
 		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ConsumerDescribeError, kerr.InvalidGroupID,
 	)
-	calls := h.Groups.ConsumerDescribe(named)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
+		resp.Groups = appendDescribedGroups(
+			ctx, h, resp.Groups, named, h.Groups.ConsumerDescribe, groupcoord.ConsumerDescribeError,
+		)
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			if g.ErrorCode != 0 {

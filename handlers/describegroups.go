@@ -14,11 +14,13 @@ import (
 func (h *Handlers) handleDescribeGroups(_ context.Context, r *Request, req *kmsg.DescribeGroupsRequest) Result {
 	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, limitDuplicates(req.Groups, identityKey))
 	rejected := appendGroupErrors(nil, denied, groupcoord.DescribeError, kerr.GroupAuthorizationFailed)
-	calls := h.Groups.Describe(allowed, req.Version)
+	describe := func(groups []string) *groupcoord.GroupCalls[kmsg.DescribeGroupsResponseGroup] {
+		return h.Groups.Describe(groups, req.Version)
+	}
 	operations := req.IncludeAuthorizedOperations
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrDescribeGroupsResponse()
-		resp.Groups = appendGroupResults(ctx, rejected, calls, len(allowed))
+		resp.Groups = appendDescribedGroups(ctx, h, rejected, allowed, describe, groupcoord.DescribeError)
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			g.AuthorizedOperations = authorizedOperationsOmitted

@@ -95,6 +95,14 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 		if pattern != nil {
 			filterTransactionsByRegex(ctx, r.ClientHost, resp, pattern)
 		}
+		bytes := 0
+		for i := range resp.TransactionStates {
+			bytes += listingEntryBytes + len(resp.TransactionStates[i].TransactionalID)
+		}
+		if !reserveResponse(ctx, bytes) {
+			resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
+			resp.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{}
+		}
 		return resp
 	}}
 }

@@ -44,14 +44,20 @@ func (h *Handlers) handleOffsetFetch(_ context.Context, r *Request, req *kmsg.Of
 			indexes = append(indexes, i)
 		}
 	}
-	calls := h.Groups.OffsetFetch(wanted)
 	version := req.Version
 	image := h.Image
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrOffsetFetchResponse()
 		resp.Topics = []kmsg.OffsetFetchResponseTopic{}
 		resp.Groups = make([]kmsg.OffsetFetchResponseGroup, len(fetches))
-		calls.ForEach(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) { resp.Groups[indexes[index]] = found })
+		n := reserveEntries(ctx, wanted, h.Groups.OffsetFetchBytes)
+		h.Groups.OffsetFetch(wanted[:n]).ForEach(ctx, func(index int, found kmsg.OffsetFetchResponseGroup) {
+			resp.Groups[indexes[index]] = found
+		})
+		for _, i := range indexes[n:] {
+			resp.Groups[i].Group = fetches[i].req.Group
+			resp.Groups[i].ErrorCode = kerr.CoordinatorLoadInProgress.Code
+		}
 		for i := range fetches {
 			fetches[i].finishResponse(r, &resp.Groups[i], version, image())
 		}

@@ -1,19 +1,28 @@
 package handlers
 
 import (
-	"slices"
+	"context"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/groupcoord"
 	"minikafka/metadata"
 )
 
 const (
 	// responseEntryBytes is the estimated memory to build and encode one topic or partition entry.
 	responseEntryBytes = 400
-	// coordinatorListingBytes is the assumed size of a response that lists or describes groups,
-	// offsets or transactions, whose size is unknown in advance.
+	// coordinatorListingBytes is the initial reservation for a response that lists groups or
+	// transactions, whose size is unknown in advance.
 	coordinatorListingBytes = 4 << 20
+	// measuredResponseBytes is the initial reservation for a response that is measured before it is
+	// built; see reserveEntries.
+	measuredResponseBytes = 64 << 10
+	// maxUnmeasuredOffsets is the number of partitions up to which OffsetFetch reserves no memory.
+	maxUnmeasuredOffsets = 100
+	// listingEntryBytes is the encoded size of a listed group or transaction, excluding its strings.
+	listingEntryBytes = 40
 	// smallDescribeConfigsBytes covers the configs of one broker or 100 topics. Responses up to
 	// this size need no memory reservation.
 	smallDescribeConfigsBytes = 256 << 10
@@ -35,18 +44,89 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 		if req.Topics == nil {
 			return responseEntryBytes * countTopicsAndPartitions(h.Image())
 		}
-	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest,
-		*kmsg.ShareGroupDescribeRequest, *kmsg.StreamsGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest,
-		*kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest:
+	case *kmsg.ListGroupsRequest, *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.ListTransactionsRequest,
+		*kmsg.DescribeTransactionsRequest:
 		return coordinatorListingBytes
+	case *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest, *kmsg.ShareGroupDescribeRequest,
+		*kmsg.StreamsGroupDescribeRequest:
+		return measuredResponseBytes
 	case *kmsg.OffsetFetchRequest:
-		all := req.Version < offsetFetchBatchVersion && req.Topics == nil ||
-			slices.ContainsFunc(req.Groups, func(g kmsg.OffsetFetchRequestGroup) bool { return g.Topics == nil })
-		if all {
-			return coordinatorListingBytes
+		if isLargeOffsetFetch(req) {
+			return measuredResponseBytes
 		}
 	}
 	return 0
+}
+
+// isLargeOffsetFetch reports whether req asks for all offsets of a group, or for many partitions.
+func isLargeOffsetFetch(req *kmsg.OffsetFetchRequest) bool {
+	partitions := 0
+	for i := range req.Topics {
+		partitions += len(req.Topics[i].Partitions)
+	}
+	for i := range req.Groups {
+		if req.Groups[i].Topics == nil {
+			return true
+		}
+		for _, t := range req.Groups[i].Topics {
+			partitions += len(t.Partitions)
+		}
+	}
+	return req.Version < offsetFetchBatchVersion && req.Topics == nil || partitions > maxUnmeasuredOffsets
+}
+
+// ResponseReservation is the memory that is reserved for an asynchronous response.
+type ResponseReservation struct {
+	// MaxBytes limits a response that has several entries.
+	MaxBytes int
+	// Grow blocks until the reservation covers a response of the given size in bytes.
+	Grow func(ctx context.Context, bytes int) error
+}
+
+type responseReservationKey struct{}
+
+// WithResponseReservation returns the context for a Result.Async whose request has reserved memory
+// for its response.
+func WithResponseReservation(ctx context.Context, r ResponseReservation) context.Context {
+	return context.WithValue(ctx, responseReservationKey{}, r)
+}
+
+// reserveResponse blocks until memory is reserved to encode a response, and reports whether it is.
+func reserveResponse(ctx context.Context, bytes int) bool {
+	r, ok := ctx.Value(responseReservationKey{}).(ResponseReservation)
+	return !ok || r.Grow(ctx, bytes) == nil
+}
+
+// reserveEntries measures the entries of a response before they are built, and blocks until their
+// memory is reserved. It returns the number of leading entries that fit; the caller must reject the
+// others with COORDINATOR_LOAD_IN_PROGRESS. The first entry may have any size, so a client that
+// retries the rejected entries makes progress.
+func reserveEntries[T any](ctx context.Context, entries []T, measure func([]T) *groupcoord.SizeCalls[T]) int {
+	r, ok := ctx.Value(responseReservationKey{}).(ResponseReservation)
+	if !ok {
+		return len(entries)
+	}
+	sizes := make([]int, len(entries))
+	measure(entries).ForEach(ctx, func(index, bytes int) { sizes[index] = bytes })
+	n, total := 0, 0
+	for ; n < len(sizes) && (n == 0 || total+sizes[n] <= r.MaxBytes); n++ {
+		total += sizes[n]
+	}
+	if r.Grow(ctx, total) != nil {
+		return 0
+	}
+	return n
+}
+
+// appendDescribedGroups describes the groups that fit in the response's memory, rejects the others,
+// and appends the results in request order.
+func appendDescribedGroups[A any](
+	ctx context.Context, h *Handlers, results []A, groups []string,
+	describe func([]string) *groupcoord.GroupCalls[A], failed func(string, *kerr.Error) A,
+) []A {
+	n := reserveEntries(ctx, groups, h.Groups.DescribeBytes)
+	results = appendGroupResults(ctx, results, describe(groups[:n]), n)
+	return appendGroupErrors(results, groups[n:], failed, kerr.CoordinatorLoadInProgress)
 }
 
 // countMetadataEntries returns the number of partitions in a Metadata response, plus the topics if

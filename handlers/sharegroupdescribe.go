@@ -26,9 +26,10 @@ func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *
 	resp.Groups = appendGroupErrors(
 		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ShareDescribeError, kerr.InvalidGroupID,
 	)
-	calls := h.Groups.ShareDescribe(named)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
+		resp.Groups = appendDescribedGroups(
+			ctx, h, resp.Groups, named, h.Groups.ShareDescribe, groupcoord.ShareDescribeError,
+		)
 		for i := range resp.Groups {
 			switch g := &resp.Groups[i]; {
 			case g.ErrorCode != 0:

@@ -32,9 +32,10 @@ func (h *Handlers) handleStreamsGroupDescribe(
 	resp.Groups = appendGroupErrors(
 		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.StreamsDescribeError, kerr.InvalidGroupID,
 	)
-	calls := h.Groups.StreamsDescribe(named)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		resp.Groups = appendGroupResults(ctx, resp.Groups, calls, len(named))
+		resp.Groups = appendDescribedGroups(
+			ctx, h, resp.Groups, named, h.Groups.StreamsDescribe, groupcoord.StreamsDescribeError,
+		)
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			if g.ErrorCode == 0 && !r.canDescribeTopology(g.Topology) {

@@ -157,7 +157,7 @@ func (m *Machine) Handle(now time.Time, from coordinator.Token, requests ...Requ
 			m.meter.MarkChanged()
 		}
 	}
-	m.meter.Update(now, m.measure)
+	m.meter.Update(now, m.measure, m.compact)
 	out.Replies = []coordinator.Reply{{Token: from, Response: responses}}
 	return out
 }
@@ -274,6 +274,8 @@ const (
 	sharePartitionBytes   = 220
 	stateBatchMemoryBytes = 24
 )
+
+func (m *Machine) compact() { coordinator.CompactMap(&m.partitions) }
 
 // measure estimates the memory of all share partitions, in bytes.
 func (m *Machine) measure() (n int) {

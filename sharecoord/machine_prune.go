@@ -37,7 +37,7 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 		m.topicsDeletedAt = now
 	}
 	m.meter.MarkChanged()
-	m.meter.Update(now, m.measure)
+	m.meter.Update(now, m.measure, m.compact)
 	return coordinator.Result{}
 }
 
@@ -72,7 +72,7 @@ func (m *Machine) Tick(now time.Time) (out coordinator.Result) {
 	case !now.Before(m.pruning.next):
 		out = m.prune(now)
 	}
-	m.meter.Update(now, m.measure)
+	m.meter.Update(now, m.measure, m.compact)
 	return out
 }
 

@@ -125,13 +125,15 @@ func (m *Machine) measure() int {
 	return n
 }
 
+func (m *Machine) compact() { coordinator.CompactMap(&m.byID) }
+
 func (m *Machine) runStep(now time.Time, decide func()) coordinator.Result {
 	m.now = now
 	decide()
 	if len(m.out.Records) > 0 {
 		m.meter.MarkChanged()
 	}
-	m.meter.Update(now, m.measure)
+	m.meter.Update(now, m.measure, m.compact)
 	out := m.out
 	m.out = coordinator.Result{} // Clear the result so that its responses can be garbage collected.
 	return out

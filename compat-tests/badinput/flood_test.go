@@ -138,6 +138,21 @@ func metadataRequest(topics int, prefix string, create bool) kmsg.Request {
 	return req
 }
 
+// streamsJoin returns the request of a joining member. Each subtopology has 100 tasks.
+func streamsJoin(group, member string, subtopologies int) *kmsg.StreamsGroupHeartbeatRequest {
+	topology, none := &kmsg.StreamsGroupHeartbeatRequestTopology{}, []kmsg.TaskIDs{}
+	for i := range subtopologies {
+		topology.Subtopologies = append(topology.Subtopologies, kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+			SubtopologyID: fmt.Sprint(i),
+			SourceTopics:  []string{"flood"},
+		})
+	}
+	return &kmsg.StreamsGroupHeartbeatRequest{
+		Group: group, MemberID: member, Topology: topology, RebalanceTimeoutMillis: 30_000, ProcessID: &member,
+		ActiveTasks: none, StandbyTasks: none, WarmupTasks: none,
+	}
+}
+
 type flood struct {
 	name string
 	run  func(f *flooder)
@@ -177,6 +192,19 @@ func connectionFloods() []flood {
 func stateFloods() []flood {
 	long := strings.Repeat("x", 30_000)
 	return []flood{
+		{"describe responses", func(f *flooder) {
+			f.pipeline(9, func(i int) kmsg.Request {
+				req := streamsJoin("described", fmt.Sprint("m", i), 1)
+				for tag := range 30 {
+					req.ClientTags = append(req.ClientTags,
+						kmsg.StreamsGroupHeartbeatRequestClientTag{Key: fmt.Sprint(tag), Value: long})
+				}
+				return req
+			})
+			f.pipeline(16, func(int) kmsg.Request {
+				return &kmsg.StreamsGroupDescribeRequest{Groups: slices.Repeat([]string{"described"}, 11)}
+			})
+		}},
 		{
 			"fetch sessions",
 			func(f *flooder) { f.pipeline(1000, func(int) kmsg.Request { return fetchRequest(100, 0) }) },
@@ -204,18 +232,7 @@ func stateFloods() []flood {
 			})
 		}},
 		{"streams group tasks", func(f *flooder) {
-			topology, none := &kmsg.StreamsGroupHeartbeatRequestTopology{}, []kmsg.TaskIDs{}
-			for i := range 50 { // 5,000 tasks
-				topology.Subtopologies = append(topology.Subtopologies,
-					kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-						SubtopologyID: fmt.Sprint(i),
-						SourceTopics:  []string{"flood"},
-					})
-			}
-			f.pipeline(5000, func(i int) kmsg.Request {
-				return &kmsg.StreamsGroupHeartbeatRequest{Group: fmt.Sprint("s", i), MemberID: "m", Topology: topology,
-					ActiveTasks: none, StandbyTasks: none, WarmupTasks: none}
-			})
+			f.pipeline(5000, func(i int) kmsg.Request { return streamsJoin(fmt.Sprint("s", i), "m", 50) })
 		}},
 		{"committed offsets", func(f *flooder) {
 			f.pipeline(10_000, func(i int) kmsg.Request {

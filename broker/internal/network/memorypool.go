@@ -57,6 +57,9 @@ type memoryPool struct {
 	// receives memory, so that none times out in a long queue that keeps moving.
 	waitWhileProgressing bool
 	lastGrant            time.Time
+
+	// maxResponseBytes is handlers.ResponseReservation.MaxBytes for the responses of this pool.
+	maxResponseBytes int
 }
 
 // reservation is memory reserved from a memoryPool.

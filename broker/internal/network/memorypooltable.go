@@ -51,14 +51,18 @@ func newMemoryPools(maxRequestBytes int, budget membudget.Budget) memoryPools {
 	requestBytes := min(requestPoolBytes, share/4)
 	responseBytes := min(responsePoolBytes, share/12)
 	return memoryPools{
-		framePool:               {limit: maxRequestBytes},
-		nonRecordFramePool:      {limit: min(nonRecordFramePoolBytes, maxRequestBytes), waitWhileProgressing: true},
-		requestPool:             {limit: requestBytes, waitWhileProgressing: true},
-		responsePool:            {limit: responseBytes, waitWhileProgressing: true},
-		coordinatorRequestPool:  {limit: requestBytes, waitWhileProgressing: true},
-		coordinatorResponsePool: {limit: responseBytes, waitWhileProgressing: true},
-		configsResponsePool:     {limit: responseBytes, waitWhileProgressing: true},
-		controllerWaitPool:      {limit: requestBytes},
+		framePool:              {limit: maxRequestBytes},
+		nonRecordFramePool:     {limit: min(nonRecordFramePoolBytes, maxRequestBytes), waitWhileProgressing: true},
+		requestPool:            {limit: requestBytes, waitWhileProgressing: true},
+		responsePool:           {limit: responseBytes, waitWhileProgressing: true},
+		coordinatorRequestPool: {limit: requestBytes, waitWhileProgressing: true},
+		coordinatorResponsePool: {
+			limit:                responseBytes,
+			waitWhileProgressing: true,
+			maxResponseBytes:     min(defaultRequestMemory, share/3*2),
+		},
+		configsResponsePool: {limit: responseBytes, waitWhileProgressing: true},
+		controllerWaitPool:  {limit: requestBytes},
 	}
 }
 

@@ -64,6 +64,21 @@ func (m *requestMemory) responseBuffer() []byte {
 	return getBuffer(max(m.sizeHint, smallBufferBytes))[:0]
 }
 
+// growResponse blocks until the response's reservation covers the given number of bytes. A response
+// that exceeds its pool takes all of it, so only one such response is built at a time.
+func (m *requestMemory) growResponse(ctx context.Context, bytes int) error {
+	if bytes < mediumBufferBytes {
+		return nil
+	}
+	if a := m.response; bytes > a.reservation.bytes {
+		if err := a.pool.reserve(ctx, &a.reservation, bytes, coordinatorWaitTimeout); err != nil {
+			return err
+		}
+	}
+	m.sizeHint = bytes
+	return nil
+}
+
 // detachForAsyncResponse returns the reserved memory that an asynchronous response still needs
 // after its handler has returned. It releases the rest and resets m.
 func (m *requestMemory) detachForAsyncResponse() requestMemory {

@@ -306,6 +306,12 @@ func (q *responseQueue) addDeferred(w *pendingResponse, respond func(context.Con
 			ctx, cancel = context.WithTimeout(ctx, coordinatorWaitTimeout)
 			defer cancel()
 		}
+		if w.memory.response != nil {
+			ctx = handlers.WithResponseReservation(ctx, handlers.ResponseReservation{
+				MaxBytes: w.memory.response.pool.maxResponseBytes,
+				Grow:     w.memory.growResponse,
+			})
+		}
 		if err := q.catchPanic(func() { q.complete(w, respond(ctx)) }); err != nil {
 			q.fail(err)
 			return

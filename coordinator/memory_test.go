@@ -1,0 +1,33 @@
+package coordinator
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/membudget"
+)
+
+func TestMemoryMeterCompactsStateAfterRemovals(t *testing.T) {
+	account := membudget.Budget(1<<30).NewAccount(membudget.Groups, slog.New(slog.DiscardHandler))
+	meter := MemoryMeter{Part: account.NewPart()}
+	now := time.Unix(0, 0)
+	compactions := 0
+	step := func(reserved, size int) {
+		require.True(t, meter.Reserve(membudget.Client{}, reserved))
+		for range 2 {
+			now = now.Add(time.Minute)
+			meter.Update(now, func() int { return size }, func() { compactions++ })
+		}
+	}
+	step(1000, 1000)
+	require.Zero(t, compactions, "the state has only grown")
+	for range 2 {
+		step(100, 1000) // Entries that were added and removed between two measurements.
+	}
+	require.Zero(t, compactions)
+	step(100, 1000)
+	require.Equal(t, 1, compactions)
+}
