@@ -59,8 +59,8 @@ func awaitLogCount(t *testing.T, log *lockedBuffer, text string, n int) {
 
 func awaitMetricAtLeast(t *testing.T, b *broker.Broker, name string, minimum float64) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); scrapeMetrics(t, b)[name] <
-		minimum; time.Sleep(20 * time.Millisecond) {
+	deadline := time.Now().Add(time.Minute)
+	for ; scrapeMetrics(t, b)[name] < minimum; time.Sleep(20 * time.Millisecond) {
 		require.True(t, time.Now().Before(deadline), "%s stays below %v", name, minimum)
 	}
 }

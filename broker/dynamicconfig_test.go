@@ -253,13 +253,14 @@ func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 
 func TestDynamicIPOverrideBlocksAddressOrFails(t *testing.T) {
 	t.Parallel()
 	const overrides = "max.connections.per.ip.overrides"
+	const external = "external.invalid:0"
 	b := startHTTPBroker(t, broker.Options{Listen: func(network, address string) (net.Listener, error) {
-		if address != "localhost:0" {
+		if address != external {
 			return net.Listen(network, address)
 		}
 		ln, err := net.Listen(network, "127.0.0.1:0")
 		return remoteListener{ln}, err
-	}}, "listeners=PLAINTEXT://127.0.0.1:0,EXT://localhost:0",
+	}}, "listeners=PLAINTEXT://127.0.0.1:0,EXT://"+external,
 		"advertised.listeners=PLAINTEXT://127.0.0.1:0,EXT://192.0.2.7:9092",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT")
 	client := newClient(t, b.BoundAddress("PLAINTEXT").String())

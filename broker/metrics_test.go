@@ -185,8 +185,8 @@ func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
 	})
 	require.NoError(t, err)
 	// A scrape omits the groups if their coordinator is slow.
-	for deadline := time.Now().Add(time.Minute); m["minikafka_lock_contenders{lock=job}"] !=
-		1; m = scrapeMetrics(t, b.Broker) {
+	deadline := time.Now().Add(time.Minute)
+	for ; m["minikafka_lock_contenders{lock=job}"] != 1; m = scrapeMetrics(t, b.Broker) {
 		require.True(t, time.Now().Before(deadline), "the lock has no series")
 	}
 	require.NoError(t, held.Release())

@@ -79,9 +79,8 @@ func TestDecommissionSurvivesCrashAfterEveryStep(t *testing.T) {
 			}
 			return nil
 		}
-		for e := b.newExecutor(
-			WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler),
-		); steps > 0 && !drained; time.Sleep(b.timeouts.round) {
+		e := b.newExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler))
+		for ; steps > 0 && !drained; time.Sleep(b.timeouts.round) {
 			require.True(t, time.Now().Before(deadline), "not drained after %d crashes: %+v", crashes, e.report)
 			r, err := e.runRound(t.Context())
 			drained = err == nil && r.report.Clean && r.report.Drains[0].Drained && r.report.Drains[1].Drained

@@ -46,9 +46,11 @@ func TestFactorChangeSurvivesCrashAfterEveryStep(t *testing.T) {
 	for crashes := 0; ; crashes++ {
 		require.Less(t, crashes, 300)
 		b, steps := c.newBalancer(), 0
-		b.timeouts.propagation = 300 * time.Millisecond
+		// The longest-lived executors must outlast this timeout, or a move that was recorded but not
+		// submitted would never be planned again.
+		b.timeouts.propagation = 4 * b.timeouts.round
 		b.afterStep = func() error {
-			if steps++; steps > crashes%6 {
+			if steps++; steps > crashes%10 {
 				return crash
 			}
 			return nil

@@ -82,6 +82,18 @@ func awaitMetadataResponse(t *testing.T, addr string) {
 	t.Fatal("no Metadata response within 10 s")
 }
 
+// installExecutable writes a program in small pieces, as cp and package managers do.
+func installExecutable(t *testing.T, path string, program []byte) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o700)
+	require.NoError(t, err)
+	for piece := range slices.Chunk(program, 32<<10) {
+		_, err = f.Write(piece)
+		require.NoError(t, err)
+	}
+	require.NoError(t, f.Close())
+}
+
 func rssKiB(t *testing.T, pid int) (kib int) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -97,7 +109,12 @@ func rssKiB(t *testing.T, pid int) (kib int) {
 
 func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	testtier.Slow(t)
-	binary := testBinary(t)
+	// The linker leaves its output in large page cache folios, which Linux maps whole. That adds up to
+	// 12 MiB to the resident size of a binary that was just built, but not to that of an installed one.
+	built, err := os.ReadFile(testBinary(t))
+	require.NoError(t, err)
+	binary := filepath.Join(t.TempDir(), "minikafka")
+	installExecutable(t, binary, built)
 	var latencies, cpuTimes []time.Duration
 	var sizes []int
 	for range 7 {

@@ -218,10 +218,12 @@ func (s *scrape) producerMemory() *logstore.ProducerMemoryStatus {
 }
 
 func (s *scrape) collectProducersRemoved() {
-	if p := s.producerMemory(); p != nil {
-		s.writeInt("{"+formatLabel("reason", "idle")+"} ", p.Expired)
-		s.writeInt("{"+formatLabel("reason", "evicted")+"} ", p.Evicted)
+	p := s.producerMemory()
+	if p == nil { // Nothing is removed without a limit.
+		p = new(logstore.ProducerMemoryStatus)
 	}
+	s.writeInt("{"+formatLabel("reason", "idle")+"} ", p.Expired)
+	s.writeInt("{"+formatLabel("reason", "evicted")+"} ", p.Evicted)
 }
 
 func (s *scrape) collectCertExpiry() {
