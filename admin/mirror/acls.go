@@ -183,6 +183,23 @@ func (a *Admin) readAddedACLs(ctx context.Context, mirror string) (added []admin
 	return added, nil
 }
 
+// mayAdopt reports whether a reversed mirror may own, and so later remove, an ACL that originated in
+// this cluster. It may not own a Deny that can protect a resource outside the selection: the other
+// cluster lacks that resource, so deleting the Deny there says nothing about it.
+func (s *selector) mayAdopt(acl admin.ACL) bool {
+	switch {
+	case !isDeny(acl):
+		return true
+	case !s.selectsACL(acl):
+		return false
+	case acl.ResourceType == "topic":
+		return !isPattern(acl) || s.topics == nil && s.exclude == nil
+	case acl.ResourceType == "group":
+		return s.groups == nil || !isPattern(acl) && s.selectsGroup(acl.ResourceName)
+	}
+	return true
+}
+
 // adoptACLs makes a reversed mirror own the ACLs that the forward mirror copied from this cluster.
 // Otherwise an ACL that is deleted in the new source would remain here, and return there with the
 // next switch-over.
@@ -191,6 +208,7 @@ func (l *link) adoptACLs(ctx context.Context) error {
 	if err != nil {
 		return explainSourceError(l.def, err)
 	}
+	copied = slices.DeleteFunc(copied, func(acl admin.ACL) bool { return !l.selector.mayAdopt(acl) })
 	for chunk := range slices.Chunk(copied, maxResourcesPerRequest) {
 		entries := map[string]any{}
 		for _, acl := range chunk {

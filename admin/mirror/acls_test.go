@@ -3,6 +3,7 @@ package mirror
 import (
 	"errors"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -196,4 +197,28 @@ func (s *site) awaitSyncedACLs(want ...admin.ACL) {
 		require.NoError(c, err)
 		require.ElementsMatch(c, want, acls)
 	})
+}
+
+func TestReversedMirrorDoesNotAdoptDenyOfUnmirroredResource(t *testing.T) {
+	some := &selector{topics: regexp.MustCompile("orders"), groups: regexp.MustCompile("billing")}
+	all := new(selector)
+	for _, c := range []struct {
+		resourceType, patternType, name string
+		bySome, byAll                   bool
+	}{
+		{"topic", "literal", "orders", true, true},
+		{"topic", "literal", "payroll", false, true},
+		{"topic", "literal", "*", false, true},
+		{"topic", "prefixed", "orders", false, true},
+		{"topic", "prefixed", "__", false, false},
+		{"group", "literal", "billing", true, true},
+		{"group", "literal", "audit", false, true},
+	} {
+		acl := admin.ACL{ResourceType: c.resourceType, PatternType: c.patternType, ResourceName: c.name}
+		acl.PermissionType = "deny"
+		assert.Equal(t, c.bySome, some.mayAdopt(acl), "%v", acl)
+		assert.Equal(t, c.byAll, all.mayAdopt(acl), "%v", acl)
+		acl.PermissionType = "allow"
+		assert.True(t, some.mayAdopt(acl), "%v", acl)
+	}
 }
