@@ -18,7 +18,7 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help all build run test test-full race lint fuzz gen web sim mutate exercise compat chaos release-check bench image dist
+.PHONY: help all build run test test-full race lint fuzz gen web sim mutate exercise course compat chaos release-check bench image dist
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
@@ -50,10 +50,11 @@ race: ## Run the unit tests with the race detector; needs a C compiler [ALL=1]
 	CGO_ENABLED=1 $(TEST) -p 2 -vet=off -race ./...
 
 lint: ## Run golangci-lint
-	$(GOLANGCI) run --build-tags prometheus ./...
+	$(GOLANGCI) run --build-tags prometheus,course ./...
 	cd compat-tests && $(GOLANGCI) run --build-tags $(TEST_TAGS) ./...
 	cd bench && $(GOLANGCI) run ./...
 	cd examples && $(GOLANGCI) run --config ../compat-tests/.golangci.yml ./...
+	cd course && $(GOLANGCI) run --config ../compat-tests/.golangci.yml ./...
 
 # By default Go stops fuzzing for up to a minute to minimize each interesting input.
 fuzz: ## Run every fuzz target [FUZZTIME=20s]
@@ -81,6 +82,9 @@ mutate: ## Check that the unit tests detect every mutant [ARGS=package or test]
 
 exercise: ## Start or check an exercise of the learning guide [N=name]
 	@$(GO) run ./devtools/exercise $(N)
+
+course: ## Add a stage of the course to your own directory [STAGE=1..10 DIR=../my-kafka]
+	@$(GO) run ./devtools/course '$(STAGE)' '$(DIR)'
 
 compat: ## Test with third-party clients and Apache Kafka; needs Java and podman [NAME=list SHORT=1]
 	@$(RUN_SUITES) compat $(NAME)

@@ -27,7 +27,8 @@ func untranslatedContent(t *testing.T, language, path string) (blocks, refs []st
 	}
 	for _, m := range linkPattern.FindAllStringSubmatch(text, -1) {
 		if !chapterLink.MatchString(m[1]) {
-			refs = append(refs, strings.Replace(m[1], "."+language+".svg", ".svg", 1))
+			neutral := strings.NewReplacer("."+language+".svg", ".svg", "/course/"+language+"/", "/course/")
+			refs = append(refs, neutral.Replace(m[1]))
 		}
 	}
 	for _, m := range inlineMakeCommand.FindAllStringSubmatch(text, -1) {

@@ -56,7 +56,7 @@ func skipDir(root, path, name string) error {
 	if path == root {
 		return nil
 	}
-	if strings.HasPrefix(name, ".") || name == "testdata" {
+	if strings.HasPrefix(name, ".") || strings.HasPrefix(name, "_") || name == "testdata" {
 		return filepath.SkipDir
 	}
 	if _, err := os.Stat(filepath.Join(path, "go.mod")); err == nil {

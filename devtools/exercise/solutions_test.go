@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -170,8 +172,10 @@ func buildWithSolutions(t *testing.T, e exercise, bodies []string) (binary strin
 	t.Helper()
 	source, err := os.ReadFile(e.file)
 	require.NoError(t, err)
-	from, _, err := e.bodyRange(source)
+	stubbed, err := e.withStub(source)
 	require.NoError(t, err)
+	from := bytes.Index(stubbed, []byte("{\n\tpanic(\"TODO")) // The stub starts where the body does.
+	require.Equal(t, source[:from], stubbed[:from], "the stub must keep all imports")
 	cases := "{\nswitch solution {\n"
 	for i, body := range bodies {
 		cases += fmt.Sprintf("case \"%d\":\n%s\n", i+1, body)
@@ -204,4 +208,28 @@ func TestIncorrectSolutionsGetSpecificFeedback(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCheckUsesReadersCopy(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
+	t.Chdir(root)
+	e := exercises()[2]
+	dir := t.TempDir()
+	path := filepath.Join(dir, e.name, filepath.Base(e.file))
+	require.NoError(t, e.run(dir, io.Discard))
+	reference, err := os.ReadFile(e.file)
+	require.NoError(t, err)
+	stubbed, err := os.ReadFile(path)
+	require.NoError(t, err)
+
+	wrong := bytes.Replace(stubbed, []byte(`panic("TODO`), []byte(`return nil // `), 1)
+	require.NoError(t, os.WriteFile(path, wrong, 0o600))
+	require.ErrorContains(t, e.run(dir, io.Discard), "not correct yet")
+	kept, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, wrong, kept)
+
+	require.NoError(t, os.WriteFile(path, reference, 0o600))
+	require.NoError(t, e.run(dir, io.Discard))
 }

@@ -103,6 +103,17 @@ func tierSuites() []suite {
 		full:  `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
 		short: sameAsFull,
 	}, {
+		name: "course", doc: "The course's reference passes its checks, and every skeleton compiles", load: cpuBound,
+		full:  `go test -C course -trimpath ./... && go test -count=1 -tags course ./devtools/course -run SkeletonsCompile`,
+		short: sameAsFull,
+	}, {
+		name: "course-full", doc: "The course's checks reject skeletons and wrong solutions; its programs work",
+		needs: "binary cc kcat", load: cpuBound,
+		full: `go test -count=1 -timeout 30m -tags course ./devtools/course && ` +
+			`CGO_ENABLED=1 go test -C course -race ./... && CGO_ENABLED=1 go run -C course -race ./cmd/orders && ` +
+			`go test -C course -bench . -benchtime 10x ./checks/stage06`,
+		notInCI: validatesTests,
+	}, {
 		name: "sim", doc: "Deterministic simulation of one cluster and of two sites", load: background,
 		full:  `make sim SEED=1 HOURS=20 && make sim SEED=1000000 HOURS=5`,
 		short: `make sim SEED=1 HOURS=1 && make sim SEED=1000000 HOURS=0.5`,

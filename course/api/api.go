@@ -1,0 +1,156 @@
+// Package api serves the four Kafka APIs of stage 2: Metadata, ListOffsets, Produce and Fetch.
+//
+// 第 2 阶段的四个 Kafka API：Metadata、ListOffsets、Produce 和 Fetch。
+package api
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/course/batch"
+	"minikafka/course/queue"
+	"minikafka/course/wire"
+)
+
+// Partitions is the storage behind the handlers. Its methods behave like those of queue.Broker.
+// Stages 8 and 9 supply other implementations.
+//
+// Partitions 是 Handler 背后的存储，各方法与 queue.Broker 的同名方法一致。第 8、9 阶段会换成别的实现。
+type Partitions interface {
+	Append(ctx context.Context, tp queue.TopicPartition, messages []queue.Message, acks int16) (int64, error)
+	Read(tp queue.TopicPartition, offset int64, limit int) ([]queue.Message, error)
+	// Offsets returns the range that consumers may read. The end is the high watermark.
+	Offsets(tp queue.TopicPartition) (start, end int64, err error)
+	Changed() <-chan struct{}
+}
+
+// Cluster is the source of Metadata responses.
+type Cluster interface {
+	Describe() Metadata
+	// AutoCreateTopic creates a topic with the default number of partitions.
+	AutoCreateTopic(ctx context.Context, name string) error
+}
+
+// Metadata tells clients which broker to contact for each partition.
+type Metadata struct {
+	Brokers map[int32]string               // host:port by broker ID
+	Topics  map[string][]PartitionMetadata // indexed by partition
+}
+
+// NoLeader is the leader of an unavailable partition.
+const NoLeader = -1
+
+// PartitionMetadata holds broker IDs. ISR means in-sync replicas; see stage 9.
+type PartitionMetadata struct {
+	Leader   int32
+	Replicas []int32
+	ISR      []int32
+}
+
+// Handlers holds the dependencies of the request handlers.
+type Handlers struct {
+	Cluster    Cluster
+	Partitions Partitions
+	Decompress batch.Decompressor // nil until stage 6
+}
+
+// Register adds the handlers to router.
+func (h *Handlers) Register(router *wire.Router) {
+	wire.Handle(router, 1, 5, h.metadata)
+	wire.Handle(router, 1, 3, h.listOffsets)
+	wire.Handle(router, 3, 7, h.produce)
+	wire.Handle(router, 4, 6, h.fetch)
+}
+
+// SplitAddress splits a valid host:port address into the fields that responses use.
+func SplitAddress(address string) (host string, port int32) {
+	host, digits, _ := net.SplitHostPort(address)
+	number, _ := strconv.ParseUint(digits, 10, 16)
+	return host, int32(number)
+}
+
+func (h *Handlers) metadata(ctx context.Context, req *kmsg.MetadataRequest) (kmsg.Response, error) {
+	resp := kmsg.NewPtrMetadataResponse()
+	cluster := h.Cluster.Describe()
+	for _, id := range slices.Sorted(maps.Keys(cluster.Brokers)) {
+		host, port := SplitAddress(cluster.Brokers[id])
+		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: id, Host: host, Port: port})
+	}
+	var names []string
+	for _, topic := range req.Topics {
+		names = append(names, *topic.Topic)
+	}
+	if req.Topics == nil {
+		names = slices.Sorted(maps.Keys(cluster.Topics))
+	}
+	for _, name := range names {
+		topic := kmsg.MetadataResponseTopic{Topic: &name}
+		partitions, exists := cluster.Topics[name]
+		if !exists {
+			var err error = queue.ErrUnknownTopicOrPartition
+			if req.AllowAutoTopicCreation {
+				partitions, err = h.autoCreate(ctx, name)
+			}
+			topic.ErrorCode = queue.Code(err)
+		}
+		for i, p := range partitions {
+			entry := kmsg.MetadataResponseTopicPartition{
+				Partition: int32(i), Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR,
+			}
+			if p.Leader == NoLeader {
+				entry.ErrorCode = queue.Code(queue.ErrLeaderNotAvailable)
+			}
+			topic.Partitions = append(topic.Partitions, entry)
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return resp, nil
+}
+
+func (h *Handlers) autoCreate(ctx context.Context, name string) ([]PartitionMetadata, error) {
+	err := h.Cluster.AutoCreateTopic(ctx, name)
+	if err != nil && !errors.Is(err, queue.ErrTopicAlreadyExists) {
+		return nil, err
+	}
+	partitions, exists := h.Cluster.Describe().Topics[name]
+	if !exists {
+		return nil, queue.ErrLeaderNotAvailable // In a cluster, metadata arrives later. Clients retry.
+	}
+	return partitions, nil
+}
+
+// The timestamps with which ListOffsets asks for the two ends of a log.
+const (
+	Latest   = -1
+	Earliest = -2
+)
+
+func (h *Handlers) listOffsets(_ context.Context, req *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
+	resp := kmsg.NewPtrListOffsetsResponse()
+	for _, topic := range req.Topics {
+		result := kmsg.ListOffsetsResponseTopic{Topic: topic.Topic}
+		for _, p := range topic.Partitions {
+			entry := kmsg.NewListOffsetsResponseTopicPartition()
+			entry.Partition = p.Partition
+			start, end, err := h.Partitions.Offsets(queue.TopicPartition{Topic: topic.Topic, Partition: p.Partition})
+			switch p.Timestamp {
+			case Earliest:
+				entry.Offset = start
+			case Latest:
+				entry.Offset = end
+			default:
+				err = queue.ErrInvalidRequest // There is no time index.
+			}
+			entry.ErrorCode = queue.Code(err)
+			result.Partitions = append(result.Partitions, entry)
+		}
+		resp.Topics = append(resp.Topics, result)
+	}
+	return resp, nil
+}

@@ -1,0 +1,111 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"minikafka/course/queue"
+)
+
+// LogContract checks an empty queue.Log. Stages 1 and 3 share it.
+func LogContract(t *testing.T, log queue.Log) {
+	bases := []int64{Append(t, log, "a", "b", "c"), Append(t, log, "d")}
+	Equal(t, bases, "[0 3]", "Append must return the first offset, or producers report wrong positions.",
+		"Append 应返回第一条消息的 offset，否则生产者拿到的位置是错的。")
+	for range 2 {
+		Equal(t, Entries(ReadAll(t, log)), "[0:a 1:b 2:c 3:d]",
+			"Every reader must get every message, with consecutive offsets.", "每个读者都应读到全部消息，且 offset 连续。")
+	}
+	messages, err := log.Read(1, 1)
+	OK(t, err)
+	Equal(t, Entries(messages), "[1:b]", "Read must start at the offset and respect the limit.",
+		"Read 应从指定的 offset 开始，且不超过 limit 条。")
+	messages, err = log.Read(4, 1)
+	True(t, err == nil && len(messages) == 0,
+		"Reading at the log end offset is not an error: every consumer that has caught up does it.",
+		"在 LEO 处读取不是错误，应返回空：追上进度的消费者都会这样读。", err)
+	for _, offset := range []int64{-1, 5} {
+		_, err = log.Read(offset, 1)
+		Is(t, err, queue.ErrOffsetOutOfRange, "A consumer at an invalid offset would never find out.",
+			"offset 越界却不报错，消费者永远发现不了自己的位置有问题。")
+	}
+
+	reused := Messages("kept")
+	_, err = log.Append(reused)
+	OK(t, err)
+	copy(reused[0].Value, "lost")
+	Equal(t, Entries(ReadAll(t, log)[4:]), "[4:kept]", "A stored message changed when the producer reused its buffer.",
+		"生产者复用缓冲区之后，已保存的消息被改掉了。")
+
+	var wg sync.WaitGroup
+	for writer := range 8 {
+		wg.Go(func() {
+			for i := range 50 {
+				value := fmt.Sprint(writer, "/", i)
+				base, _ := log.Append(Messages(value, value))
+				_, _ = log.Read(base, 2)
+			}
+		})
+	}
+	wg.Wait()
+	all := ReadAll(t, log)
+	Equal(t, len(all), 805, "Concurrent appends lost messages.", "并发追加丢了消息。")
+	for i := 5; i < len(all); i += 2 {
+		True(t, all[i].Offset == int64(i) && string(all[i].Value) == string(all[i+1].Value),
+			"Concurrent appends were interleaved or got the same offset.", "并发追加的消息相互穿插，或拿到了相同的 offset。")
+	}
+}
+
+// ClientContract checks a producer with a KeyHash partitioner and the consumers of an empty topic
+// named "orders" that has three partitions. Stages 1 and 2 share it.
+func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queue.TopicPartition) queue.Consumer) {
+	ctx := Context(t)
+	send := func(value string) (int32, int64, error) {
+		return producer.Send(ctx, "orders", queue.Message{Key: []byte("alice"), Value: []byte(value)})
+	}
+	_, _, err := producer.Send(ctx, "missing", queue.Message{})
+	Is(t, err, queue.ErrUnknownTopicOrPartition, "A message to an unknown topic would be lost silently.",
+		"发往不存在的 Topic 的消息会悄悄丢失。")
+	tp := queue.TopicPartition{Topic: "orders", Partition: (&queue.KeyHash{}).Partition([]byte("alice"), 3)}
+	for i, value := range []string{"a", "b", "c"} {
+		partition, offset, err := send(value)
+		OK(t, err)
+		Equal(t, fmt.Sprint(partition, offset), fmt.Sprint(tp.Partition, i),
+			"Send must use the partitioner and return the partition and offset.", "Send 应使用分区器，并返回分区号和 offset。")
+	}
+
+	consumer := newConsumer(tp)
+	var got []queue.Message
+	for len(got) < 3 {
+		messages, err := consumer.Poll(ctx, 2)
+		OK(t, err)
+		True(t, len(messages) == 1 || len(messages) == 2, "Poll must return between 1 and limit messages.",
+			"Poll 应返回 1 到 limit 条消息。", len(messages))
+		got = append(got, messages...)
+	}
+	Equal(t, Entries(got), "[0:a 1:b 2:c]", "The consumer skipped or repeated messages.", "消费者漏读或重复读了消息。")
+	True(t, got[0].Timestamp > 0, "Without a timestamp, retention would treat the message as expired.",
+		"消息没有时间戳，会被保留策略当成早已过期。")
+
+	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+	defer cancel()
+	_, err = consumer.Poll(short, 1)
+	Is(t, err, context.DeadlineExceeded, "At the end of the log, Poll must wait until ctx is done.",
+		"读到末尾时，Poll 应一直等到 ctx 结束，并返回 ctx.Err()。")
+
+	time.AfterFunc(50*time.Millisecond, func() { _, _, _ = send("d") })
+	got, err = consumer.Poll(ctx, 5)
+	OK(t, err)
+	Equal(t, Entries(got), "[3:d]", "A waiting consumer must receive a new message.", "等待中的消费者应收到新消息。")
+
+	consumer.SeekTo(1)
+	got, err = consumer.Poll(ctx, 1)
+	OK(t, err)
+	Equal(t, Entries(got), "[1:b]", "Consuming must not remove messages.", "消费不应删除消息，回退之后应能重读。")
+	consumer.SeekTo(99)
+	_, err = consumer.Poll(ctx, 1)
+	Is(t, err, queue.ErrOffsetOutOfRange, "Poll must report the broker's error.", "Poll 应把 Broker 的错误返回给调用方。")
+}

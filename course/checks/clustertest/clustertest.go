@@ -1,0 +1,155 @@
+// Package clustertest runs three of your nodes in one process and injects faults.
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/course/checks/check"
+	"minikafka/course/checks/nettest"
+	"minikafka/course/cluster"
+	"minikafka/course/wire"
+)
+
+// Cluster is a cluster of nodes 1, 2 and 3.
+type Cluster struct {
+	t    *testing.T
+	run  func(context.Context, cluster.Options) error
+	dirs [4]string
+	stop [4]func()
+
+	mu       sync.Mutex
+	kafka    [4]string
+	internal [4]string // empty while the node is stopped
+	isolated int32
+}
+
+// Start starts the nodes and creates the topic "orders" with three partitions.
+func Start(t *testing.T, run func(context.Context, cluster.Options) error) *Cluster {
+	c := &Cluster{t: t, run: run}
+	for id := int32(1); id <= 3; id++ {
+		c.dirs[id] = t.TempDir()
+		c.Restart(id)
+	}
+	c.Await(1, func(m *kmsg.MetadataResponse) bool { return len(m.Brokers) == 3 },
+		"Not all three brokers registered.", "三个 Broker 没有全部注册成功。")
+	create := &kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}}}
+	for id := int32(1); id <= 3; id++ {
+		check.Eventually(t, func() bool { return len(Partitions(c.metadata(id, create))) == 3 },
+			"A new topic did not reach every broker.", "新建的 Topic 没有同步到每个 Broker。")
+	}
+	return c
+}
+
+// Restart starts a stopped node with its old data, on new ports.
+func (c *Cluster) Restart(id int32) {
+	o := cluster.Options{
+		ID:             id,
+		Nodes:          map[int32]string{1: "node1", 2: "node2", 3: "node3"},
+		Dir:            c.dirs[id],
+		Kafka:          nettest.Listen(c.t),
+		Internal:       nettest.Listen(c.t),
+		Transport:      link{cluster: c, from: id},
+		SessionTimeout: 2 * time.Second,
+	}
+	c.mu.Lock()
+	c.kafka[id] = o.Kafka.Addr().String()
+	c.internal[id] = o.Internal.Addr().String()
+	c.mu.Unlock()
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- c.run(ctx, o) }()
+	c.stop[id] = sync.OnceFunc(func() {
+		cancel()
+		check.OK(c.t, <-done)
+	})
+	c.t.Cleanup(c.stop[id])
+}
+
+// Kill disconnects and stops a node. The others find out only through timeouts.
+func (c *Cluster) Kill(id int32) {
+	c.mu.Lock()
+	c.internal[id] = ""
+	c.mu.Unlock()
+	c.stop[id]()
+}
+
+// Isolate disconnects a node from the other nodes, but not from clients. Isolate(0) heals.
+func (c *Cluster) Isolate(id int32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isolated = id
+}
+
+type link struct {
+	cluster *Cluster
+	from    int32
+}
+
+func (l link) RoundTrip(req *http.Request) (*http.Response, error) {
+	var to int32
+	if _, err := fmt.Sscanf(req.URL.Host, "node%d", &to); err != nil {
+		return nil, err
+	}
+	c := l.cluster
+	c.mu.Lock()
+	address := c.internal[to]
+	down := address == "" || c.internal[l.from] == "" || (l.from == c.isolated) != (to == c.isolated)
+	c.mu.Unlock()
+	if down {
+		return nil, errors.New("network is unreachable")
+	}
+	req = req.Clone(req.Context())
+	req.URL.Host = address
+	return http.DefaultTransport.RoundTrip(req)
+}
+
+// Address returns the Kafka address of a node.
+func (c *Cluster) Address(id int32) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.kafka[id]
+}
+
+// Franz returns a franz-go client that discovers the cluster through a node.
+func (c *Cluster) Franz(id int32, options ...kgo.Opt) *kgo.Client {
+	return nettest.Franz(c.t, c.Address(id), append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+}
+
+func (c *Cluster) metadata(id int32, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+	conn := wire.NewConn(c.Address(id))
+	defer conn.Close()
+	resp, err := conn.RoundTrip(check.Context(c.t), req)
+	check.OK(c.t, err)
+	return resp.(*kmsg.MetadataResponse)
+}
+
+// Await waits until the metadata of a node satisfies condition, and returns that metadata.
+func (c *Cluster) Await(
+	id int32, condition func(*kmsg.MetadataResponse) bool, en, zh string,
+) (m *kmsg.MetadataResponse) {
+	c.t.Helper()
+	check.Eventually(c.t, func() bool {
+		m = c.metadata(id, &kmsg.MetadataRequest{Version: 1})
+		return condition(m)
+	}, en, zh)
+	return m
+}
+
+// Partitions returns the partitions of the topic "orders".
+func Partitions(m *kmsg.MetadataResponse) []kmsg.MetadataResponseTopicPartition {
+	for _, topic := range m.Topics {
+		if *topic.Topic == "orders" {
+			return topic.Partitions
+		}
+	}
+	return nil
+}

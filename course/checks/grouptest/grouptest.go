@@ -1,0 +1,30 @@
+// Package grouptest starts your broker with a group coordinator for a test.
+package grouptest
+
+import (
+	"testing"
+
+	"minikafka/course/checks/check"
+	"minikafka/course/checks/nettest"
+	"minikafka/course/group"
+	"minikafka/course/queue"
+)
+
+// Start serves broker and a coordinator that stores its offsets in the file at path.
+func Start(t *testing.T, broker *queue.Broker, path string) (*nettest.Server, *group.Coordinator) {
+	store, err := group.OpenOffsetStore(path)
+	check.OK(t, err)
+	t.Cleanup(func() { store.Close() })
+	var coordinator *group.Coordinator
+	server := nettest.Start(t, broker, func(s *nettest.Server) {
+		coordinator = group.NewSingleCoordinator(s.Address, store)
+		coordinator.Register(s.Router)
+	})
+	go coordinator.Run(t.Context())
+	return server, coordinator
+}
+
+// Session returns a session for the topic "orders", with a connection of its own.
+func Session(t *testing.T, s *nettest.Server, name string) *group.Session {
+	return &group.Session{Client: nettest.Client(t, s.Address), Group: name, Topic: "orders"}
+}

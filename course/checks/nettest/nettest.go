@@ -1,0 +1,106 @@
+// Package nettest starts your broker on a free port for a test.
+package nettest
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/course/api"
+	"minikafka/course/checks/check"
+	"minikafka/course/client"
+	"minikafka/course/queue"
+	"minikafka/course/wire"
+)
+
+// Listen returns a listener on a free loopback port.
+func Listen(t testing.TB) net.Listener {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check.OK(t, err)
+	return listener
+}
+
+// Serve runs wire.Serve until stop is called or the test ends.
+func Serve(t testing.TB, listener net.Listener, dispatch wire.Dispatcher) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- wire.Serve(ctx, listener, dispatch) }()
+	stop = sync.OnceFunc(func() {
+		cancel()
+		select {
+		case err := <-done:
+			check.OK(t, err)
+		case <-time.After(check.Timeout):
+			check.True(t, false, "Serve did not return, so the broker cannot shut down. Is a connection still open?",
+				"Serve 没有返回，Broker 无法退出。是不是还有连接没关？")
+		}
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+// Server is a running standalone broker.
+type Server struct {
+	Address  string
+	Broker   *queue.Broker
+	Handlers *api.Handlers
+	Router   *wire.Router
+	Stop     func()
+}
+
+// Start serves broker. The setup functions run before the first connection is accepted.
+func Start(t testing.TB, broker *queue.Broker, setup ...func(*Server)) *Server {
+	listener := Listen(t)
+	s := &Server{Address: listener.Addr().String(), Broker: broker, Router: wire.NewRouter()}
+	s.Handlers = api.NewSingle(broker, s.Address)
+	s.Handlers.Register(s.Router)
+	for _, f := range setup {
+		f(s)
+	}
+	s.Stop = Serve(t, listener, s.Router.Dispatch)
+	return s
+}
+
+// Orders returns an in-memory broker with an empty topic "orders" of three partitions.
+func Orders(t testing.TB) *queue.Broker {
+	broker := queue.NewMemoryBroker()
+	check.OK(t, broker.CreateTopic("orders", 3))
+	return broker
+}
+
+// Client returns your client with a connection of its own.
+func Client(t testing.TB, address string) *client.Client {
+	conn := wire.NewConn(address)
+	t.Cleanup(conn.Close)
+	return client.New(conn)
+}
+
+// Franz returns a franz-go client that uses only the features of stage 2, unless options add more.
+func Franz(t testing.TB, address string, options ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(address),
+		kgo.DisableIdempotentWrite(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.FetchMaxWait(100 * time.Millisecond),
+		kgo.MetadataMinAge(100 * time.Millisecond),
+	}, options...)...)
+	check.OK(t, err)
+	t.Cleanup(c.Close)
+	return c
+}
+
+// Consume polls until it has n records.
+func Consume(t testing.TB, c *kgo.Client, n int) (records []*kgo.Record) {
+	t.Helper()
+	ctx := check.Context(t)
+	for len(records) < n {
+		fetches := c.PollFetches(ctx)
+		check.Is(t, fetches.Err(), nil, "franz-go did not receive all records.", "franz-go 没能收到全部消息。")
+		records = append(records, fetches.Records()...)
+	}
+	return records
+}

@@ -1,0 +1,115 @@
+package stage01
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"minikafka/course/checks/check"
+	"minikafka/course/queue"
+)
+
+func TestLog(t *testing.T) { check.LogContract(t, &queue.MemoryLog{}) }
+
+func TestPartitioners(t *testing.T) {
+	for _, p := range []queue.Partitioner{&queue.RoundRobin{}, &queue.KeyHash{}} {
+		counts := map[int32]int{}
+		for range 30 {
+			counts[p.Partition(nil, 3)]++
+		}
+		check.Equal(t, counts, "map[0:10 1:10 2:10]", "Messages without a key must rotate, or one partition is hot.",
+			"没有 key 的消息应轮流发往各分区，否则会出现热点分区。")
+	}
+	counts := make([]int, 7)
+	for i := range 7000 {
+		key := fmt.Append(nil, "customer-", i)
+		p := (&queue.KeyHash{}).Partition(key, 7)
+		check.True(t, p >= 0 && p < 7, "The partition does not exist. Can the hash be negative?",
+			"选出的分区不存在。哈希值会不会是负数？", p)
+		check.Equal(t, (&queue.KeyHash{}).Partition(key, 7), p,
+			"Two producers sent one key to different partitions, which breaks its order.",
+			"两个生产者把同一个 key 发到了不同分区，顺序无法保证。")
+		counts[p]++
+	}
+	check.True(t, slices.Min(counts) > 700, "Keys are spread unevenly.", "key 分布不均，会造成数据倾斜。", counts)
+}
+
+func TestBroker(t *testing.T) {
+	broker := queue.NewBroker(func(tp queue.TopicPartition) (queue.Log, error) {
+		if tp.Topic == "broken" && tp.Partition == 1 {
+			return nil, errors.New("disk full")
+		}
+		time.Sleep(time.Millisecond) // Lets concurrent calls overlap.
+		return &queue.MemoryLog{}, nil
+	})
+	var created atomic.Int32
+	var wg sync.WaitGroup
+	for range 8 {
+		wg.Go(func() {
+			if !errors.Is(broker.CreateTopic("orders", 2), queue.ErrTopicAlreadyExists) {
+				created.Add(1)
+			}
+		})
+	}
+	wg.Wait()
+	check.Equal(t, created.Load(), 1, "Creating a topic twice replaces its logs and loses their messages.",
+		"同一个 Topic 被创建了多次，先前的日志连同消息都会被覆盖。")
+	check.Is(t, broker.CreateTopic("../etc", 1), queue.ErrInvalidTopic, "The name could escape the data directory.",
+		"这样的名称能逃出数据目录。")
+	check.True(t, broker.CreateTopic("broken", 2) != nil, "The error of openLog was dropped.", "openLog 的错误被吞掉了。")
+	check.Equal(t, broker.Topics(), "map[orders:2]", "Topics must list exactly the topics that were created in full.",
+		"Topics 应当只列出完整创建成功的 Topic。")
+
+	for _, tp := range []queue.TopicPartition{
+		{Topic: "x"},
+		{Topic: "orders", Partition: 2},
+		{Topic: "orders", Partition: -1},
+	} {
+		_, err := broker.Log(tp)
+		check.Is(t, err, queue.ErrUnknownTopicOrPartition, "The partition does not exist.", "这个分区不存在。")
+	}
+	for p := range int32(2) {
+		base, err := broker.Append(queue.TopicPartition{Topic: "orders", Partition: p}, check.Messages("a"))
+		check.OK(t, err)
+		check.Equal(t, base, 0, "Each partition has its own offsets.", "每个分区的 offset 各自独立。")
+	}
+}
+
+func TestClients(t *testing.T) {
+	broker := queue.NewMemoryBroker()
+	check.OK(t, broker.CreateTopic("orders", 3))
+	check.ClientContract(t, queue.NewProducer(broker, &queue.KeyHash{}),
+		func(tp queue.TopicPartition) queue.Consumer { return queue.NewConsumer(broker, tp) })
+}
+
+// racingLog runs a function after the first Read has computed its result.
+type racingLog struct {
+	queue.MemoryLog
+	once      sync.Once
+	afterRead func()
+}
+
+func (l *racingLog) Read(offset int64, limit int) ([]queue.Message, error) {
+	defer l.once.Do(l.afterRead)
+	return l.MemoryLog.Read(offset, limit)
+}
+
+func TestClientsDoNotMissWakeup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := &racingLog{}
+		broker := queue.NewBroker(func(queue.TopicPartition) (queue.Log, error) { return log, nil })
+		check.OK(t, broker.CreateTopic("orders", 1))
+		tp := queue.TopicPartition{Topic: "orders"}
+		log.afterRead = func() { _, _ = broker.Append(tp, check.Messages("a")) }
+		start := time.Now() // The clock of synctest advances only while all goroutines are blocked.
+		_, err := queue.NewConsumer(broker, tp).Poll(check.Context(t), 1)
+		check.True(t, err == nil && time.Since(start) == 0,
+			"A message arrived between the read and the wait, and the consumer missed the wakeup.",
+			"消息恰好在“读完”和“开始等待”之间到达，消费者错过了唤醒。", err)
+	})
+}

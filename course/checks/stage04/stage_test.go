@@ -1,0 +1,135 @@
+package stage04
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"minikafka/course/checks/check"
+	"minikafka/course/placement"
+	"minikafka/course/queue"
+)
+
+var ids = []int32{11, 5, 42, 7, 30, 2, 19}
+
+// load validates an assignment and returns the replica and leader counts of the brokers.
+func load(t *testing.T, a placement.Assignment, brokers []int32, partitions, replicas int) (all, leaders []int) {
+	t.Helper()
+	check.Equal(t, len(a), partitions, "Every partition needs replicas.", "每个分区都要有副本。")
+	all = make([]int, len(brokers))
+	leaders = make([]int, len(brokers))
+	for _, list := range a {
+		check.True(t, len(list) == replicas && len(slices.Compact(slices.Sorted(slices.Values(list)))) == replicas,
+			"A partition needs all its replicas on different brokers, or one failure destroys several copies.",
+			"副本数要够，且必须在不同 Broker 上，否则一次故障会同时毁掉多份。", list)
+		for _, id := range list {
+			check.True(t, slices.Contains(brokers, id), "A replica is on a broker that does not exist.",
+				"副本被放到了不存在的 Broker 上。", id)
+			all[slices.Index(brokers, id)]++
+		}
+		leaders[slices.Index(brokers, list[0])]++
+	}
+	return all, leaders
+}
+
+func spread(counts []int) int { return slices.Max(counts) - slices.Min(counts) }
+
+func TestPlace(t *testing.T) {
+	for n := 1; n <= len(ids); n++ {
+		for replicas := 1; replicas <= min(n, 3); replicas++ {
+			for partitions := 1; partitions <= 30; partitions++ {
+				a, err := placement.Place(ids[:n], partitions, replicas)
+				check.OK(t, err)
+				all, leaders := load(t, a, ids[:n], partitions, replicas)
+				check.True(t, spread(leaders) <= 1 && spread(all) <= replicas,
+					"One broker would get more than its share of traffic or data.", "流量或数据会向某个 Broker 倾斜。", a)
+			}
+		}
+	}
+	a, err := placement.Place(ids[:4], 24, 2)
+	check.OK(t, err)
+	pairs := map[string]bool{}
+	for _, list := range a {
+		pairs[fmt.Sprint(list)] = true
+	}
+	check.Equal(t, len(pairs), 12, "When a broker fails, its leaderships must spread over all the others.",
+		"一个 Broker 宕机后，它的 Leader 应分散到其余所有 Broker，而不是压到同一个上。")
+	for _, replicas := range []int{0, 3} {
+		_, err = placement.Place(ids[:2], 1, replicas)
+		check.Is(t, err, queue.ErrInvalidReplicationFactor, "The request cannot be met.", "这个副本数无法满足。")
+	}
+}
+
+func TestReassign(t *testing.T) {
+	for _, brokers := range [][]int32{ids[:5], ids[:6], ids[:7], ids[1:5], ids[1:6]} {
+		current, err := placement.Place(ids[:5], 60, 3)
+		check.OK(t, err)
+		before := fmt.Sprint(current)
+		target, err := placement.Reassign(current, brokers)
+		check.OK(t, err)
+		check.Equal(t, current, before, "Reassign modified its input, so no plan can be computed from it.",
+			"Reassign 修改了入参，之后就算不出迁移计划了。")
+		all, _ := load(t, target, brokers, 60, 3)
+		check.True(t, spread(all) <= 1, "The brokers are not balanced.", "各 Broker 的副本数不均衡。", all)
+		necessary := 0
+		for i, id := range brokers {
+			had := 0
+			for _, list := range current {
+				if slices.Contains(list, id) {
+					had++
+				}
+			}
+			necessary += max(0, all[i]-had)
+		}
+		moved := placement.Moved(current, target)
+		check.True(t, moved <= necessary+necessary/4,
+			"Each unnecessary move copies a whole partition over the network.",
+			"每一次多余的迁移，都要通过网络复制整个分区（允许比最优多 25%）。", moved, necessary)
+	}
+	_, err := placement.Reassign(placement.Assignment{{1, 2, 3}}, []int32{1, 2})
+	check.Is(t, err, queue.ErrInvalidReplicationFactor, "Three replicas need three brokers.", "三个副本需要三个 Broker。")
+}
+
+func TestPlan(t *testing.T) {
+	current := placement.Assignment{{1, 2}, {2, 3}, {1}, {3, 1}}
+	target := placement.Assignment{{1, 4}, {4, 5}, {2}, {1, 3}}
+	state := placement.Assignment{{1, 2}, {2, 3}, {1}, {3, 1}}
+	steps := placement.Plan(current, target)
+	for _, s := range steps {
+		state[s.Partition] = slices.DeleteFunc(state[s.Partition], func(id int32) bool { return id == s.Broker })
+		if s.Add {
+			state[s.Partition] = append(state[s.Partition], s.Broker)
+		}
+		check.True(t, len(state[s.Partition]) >= len(current[s.Partition]),
+			"A replica was removed before its replacement existed, which can lose the only copy.",
+			"新副本还没建好就删了旧副本，唯一的一份数据可能就此丢失。", s)
+	}
+	for _, list := range state {
+		slices.Sort(list)
+	}
+	check.Equal(t, state, target, "The plan does not reach the target.", "执行完计划没有得到目标方案。")
+	check.Equal(t, len(steps), 8, "Replicas that stay must not be copied again.", "不需要迁移的副本不应重新复制。")
+}
+
+func TestHashing(t *testing.T) {
+	const keys = 10000
+	before := placement.NewRing([]int32{1, 2, 3, 4}, 200)
+	after := placement.NewRing([]int32{5, 4, 3, 2, 1}, 200)
+	small := placement.NewRing([]int32{1, 2}, 1)
+	counts := make([]int, 5)
+	for i := range keys {
+		key := fmt.Sprint("orders-", i)
+		check.Equal(t, placement.Modulo(key, ids), ids[placement.Hash(key)%7], "Modulo must return a broker ID.",
+			"Modulo 应返回 Broker ID，而不是下标。")
+		owner := after.Owner(key)
+		check.True(t, owner == before.Owner(key) || owner == 5,
+			"A key moved between two old brokers, which consistent hashing exists to avoid.",
+			"有 key 在两个旧 Broker 之间迁移了，一致性哈希正是为了避免这一点。", key)
+		check.True(t, small.Owner(key) > 0 && owner > 0, "Keys after the last point belong to the first.",
+			"最后一个虚拟节点之后的 key 应绕回第一个。")
+		counts[owner-1]++
+	}
+	check.True(t, slices.Min(counts) > keys/7 && slices.Max(counts) < keys*2/7,
+		"With 200 virtual nodes, each of five brokers should own about a fifth of the keys.",
+		"有 200 个虚拟节点时，五个 Broker 应各分到约五分之一的 key。", counts)
+}

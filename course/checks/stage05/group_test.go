@@ -1,0 +1,180 @@
+package stage05
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"minikafka/course/checks/check"
+	"minikafka/course/group"
+	"minikafka/course/queue"
+)
+
+func at(seconds int64) time.Time { return time.Unix(1_000_000+seconds, 0) }
+
+// request has a session timeout of 10 s and a rebalance timeout of 60 s.
+func request(id string, protocols ...string) group.JoinRequest {
+	req := group.JoinRequest{MemberID: id, SessionTimeout: 10 * time.Second, RebalanceTimeout: time.Minute}
+	if protocols == nil {
+		protocols = []string{"range"}
+	}
+	for _, name := range protocols {
+		req.Protocols = append(req.Protocols, group.Protocol{Name: name, Metadata: []byte("for " + name)})
+	}
+	return req
+}
+
+func ready[R any](t *testing.T, pending <-chan R) R {
+	t.Helper()
+	check.True(t, len(pending) == 1, "A response is due now. Without it, the member waits forever.",
+		"此时应当已有响应，否则这个成员会一直等下去。")
+	return <-pending
+}
+
+func expectState(t *testing.T, g *group.Group, state group.State, members int, en, zh string) {
+	t.Helper()
+	check.Equal(t, fmt.Sprint(g.Describe().State, " ", g.Describe().Members), fmt.Sprint(state, " ", members), en, zh)
+}
+
+// joinedPair returns a group in CompletingRebalance at generation 2, at time 0.
+func joinedPair(t *testing.T) (g *group.Group, leader, follower string) {
+	t.Helper()
+	g = group.NewGroup()
+	a := ready(t, g.Join(at(0), request("", "sticky", "range")))
+	check.OK(t, a.Err)
+	check.OK(t, ready(t, g.Sync(at(0), a.MemberID, 1, nil)).Err)
+	pending := g.Join(at(0), request(""))
+	check.True(t, len(pending) == 0,
+		"The new member must wait until the old one rejoins, or both would own a partition.",
+		"新成员必须等老成员重新加入，否则两者会同时消费同一个分区。")
+	a = ready(t, g.Join(at(0), request(a.MemberID, "sticky", "range")))
+	b := ready(t, pending)
+	if a.LeaderID != a.MemberID {
+		a, b = b, a
+	}
+	check.Equal(t, []any{a.Err, b.Err, a.Generation, b.Generation, a.Protocol, b.Protocol},
+		"[<nil> <nil> 2 2 range range]",
+		"Both members need the next generation and a protocol that both support.",
+		"两个成员应得到新的 Generation 和双方都支持的 Protocol。")
+	check.True(t, a.LeaderID == a.MemberID && b.LeaderID == a.MemberID && len(b.Members) == 0 && len(a.Members) == 2 &&
+		string(a.Members[a.MemberID]) == "for range" && string(a.Members[b.MemberID]) == "for range",
+		"Exactly one member is the leader and gets all subscriptions.", "有且只有一个 Leader，只有它拿到所有成员的订阅信息。", a, b)
+	return g, a.MemberID, b.MemberID
+}
+
+func stablePair(t *testing.T) (g *group.Group, leader, follower string) {
+	t.Helper()
+	g, leader, follower = joinedPair(t)
+	check.OK(t, ready(t, g.Sync(at(0), leader, 2, map[string][]byte{follower: []byte("p1")})).Err)
+	check.Equal(t, string(ready(t, g.Sync(at(0), follower, 2, nil)).Assignment), "p1",
+		"A member that syncs after the leader must still get its assignment.", "晚于 Leader 发来 Sync 的成员也要拿到分配结果。")
+	return g, leader, follower
+}
+
+func TestGroupRebalance(t *testing.T) {
+	g, leader, follower := joinedPair(t)
+	first := g.Sync(at(0), follower, 2, nil)
+	second := g.Sync(at(0), follower, 2, nil)
+	check.Is(t, ready(t, first).Err, queue.ErrRebalanceInProgress, "A replaced request must end.", "被取代的请求应当结束。")
+	check.True(t, len(second) == 0, "There is no assignment before the leader's Sync.", "Leader 发来 Sync 之前还没有分配结果。")
+	own := g.Sync(at(0), leader, 2, map[string][]byte{leader: []byte("p0"), follower: []byte("p1")})
+	check.Equal(t, string(ready(t, own).Assignment)+string(ready(t, second).Assignment), "p0p1",
+		"Each member must get its own assignment.", "每个成员应拿到自己的那一份。")
+	check.Is(t, ready(t, g.Join(at(0), request("ghost"))).Err, queue.ErrUnknownMemberID,
+		"Only the coordinator issues IDs.", "成员 ID 只能由协调器发放。")
+	check.Is(t, ready(t, g.Join(at(0), request("", "sticky"))).Err, queue.ErrInconsistentProtocol,
+		"The group would have no common assignor.", "加入之后，组里就没有共同的分配策略了。")
+	expectState(t, g, group.Stable, 2, "A rejected Join must not disturb the group.", "被拒绝的 Join 不应影响组。")
+
+	check.OK(t, g.Leave(at(0), leader))
+	check.Is(t, g.Heartbeat(at(0), follower, 2), queue.ErrRebalanceInProgress,
+		"Members learn of a rebalance only from heartbeats. The partitions that were left would stay unconsumed.",
+		"成员只能从心跳得知 Rebalance，否则离开者的分区就没人消费了。")
+	check.Equal(
+		t,
+		ready(t, g.Join(at(0), request(follower))).LeaderID,
+		follower,
+		"The group needs a new leader.",
+		"应选出新的 Leader。",
+	)
+	check.OK(t, g.Leave(at(0), follower))
+	expectState(t, g, group.Empty, 0, "The last member has left.", "最后一个成员已经离开。")
+	check.Is(t, g.Leave(at(0), follower), queue.ErrUnknownMemberID, "The member has already left.", "该成员已经离开。")
+}
+
+func TestGroupRebalanceInterrupted(t *testing.T) {
+	g, leader, follower := joinedPair(t)
+	sync := g.Sync(at(0), follower, 2, nil)
+	third := g.Join(at(0), request(""))
+	check.Is(t, ready(t, sync).Err, queue.ErrRebalanceInProgress, "The member must rejoin.", "该成员应重新加入。")
+	check.Is(t, ready(t, g.Sync(at(0), leader, 2, nil)).Err, queue.ErrRebalanceInProgress,
+		"The leader's assignment is obsolete: it omits the new member.", "Leader 的分配方案已经过时，里面没有新成员。")
+	replaced := g.Join(at(0), request(follower))
+	leaving := g.Join(at(0), request(follower))
+	check.Is(t, ready(t, replaced).Err, queue.ErrRebalanceInProgress, "A replaced request must end.", "被取代的请求应当结束。")
+	check.OK(t, g.Leave(at(0), follower))
+	check.Is(t, ready(t, leaving).Err, queue.ErrUnknownMemberID, "The member has left.", "该成员已经离开。")
+	check.OK(t, g.Leave(at(0), leader))
+	check.Equal(
+		t, ready(t, third).Generation, 3, "The group must not wait for a member that has left.", "不应再等待已经离开的成员。",
+	)
+}
+
+func TestGroupSessionTimeout(t *testing.T) {
+	g, alive, dead := stablePair(t)
+	check.OK(t, g.Heartbeat(at(8), alive, 2))
+	g.Tick(at(9))
+	expectState(t, g, group.Stable, 2, "No session has expired yet.", "还没有会话超时。")
+	g.Tick(at(11))
+	expectState(t, g, group.PreparingRebalance, 1,
+		"Only the silent member must be removed, and its partitions reassigned.",
+		"应当只移除没有心跳的成员，并重新分配它的分区。")
+	check.Is(t, g.Heartbeat(at(11), dead, 2), queue.ErrUnknownMemberID, "The member was removed.", "该成员已被移除。")
+}
+
+func TestGroupRebalanceTimeout(t *testing.T) {
+	g, a, stuck := stablePair(t)
+	pending := g.Join(at(0), request(a))
+	for s := int64(5); s < 60; s += 5 {
+		_ = g.Heartbeat(at(s), stuck, 2)
+		g.Tick(at(s))
+		expectState(t, g, group.PreparingRebalance, 2,
+			"A member that waits for Join cannot send heartbeats, and one that sends them is alive.",
+			"等待 Join 响应的成员发不了心跳，不能算它超时；仍在发心跳的成员也还活着。")
+	}
+	g.Tick(at(61))
+	check.OK(t, ready(t, pending).Err)
+	g.Tick(at(62))
+	expectState(
+		t, g, group.CompletingRebalance, 1, "The session must restart with the Join response.", "会话应从 Join 响应时重新计时。",
+	)
+
+	g, leader, follower := joinedPair(t)
+	sync := g.Sync(at(0), follower, 2, nil)
+	check.OK(t, g.Heartbeat(at(59), leader, 2))
+	g.Tick(at(61))
+	check.Is(t, ready(t, sync).Err, queue.ErrRebalanceInProgress, "The leader never synced.", "Leader 一直没有发来 Sync。")
+	g.Tick(at(62))
+	expectState(
+		t, g, group.PreparingRebalance, 1, "The session must restart with the Sync response.", "会话应从 Sync 响应时重新计时。",
+	)
+}
+
+func TestGroupFencesCommits(t *testing.T) {
+	check.OK(t, group.NewGroup().CheckCommit("", -1))
+	g, a, b := stablePair(t)
+	check.OK(t, g.CheckCommit(a, 2))
+	check.Is(t, g.CheckCommit("", -1), queue.ErrUnknownMemberID,
+		"A tool would overwrite the offsets of running members.",
+		"管理工具会覆盖正在运行的成员的 offset。")
+	check.Is(t, g.CheckCommit(a, 1), queue.ErrIllegalGeneration,
+		"A stale member would overwrite the offset of the partition's new owner.", "过期成员会覆盖分区新主人提交的 offset。")
+	check.Is(t, g.Heartbeat(at(0), a, 1), queue.ErrIllegalGeneration, "The member is stale.", "该成员的 Generation 已过期。")
+	check.OK(t, g.Leave(at(0), b))
+	check.Is(t, g.CheckCommit(a, 2), nil, "Members commit before they rejoin. Rejecting that causes duplicates.",
+		"成员在重新加入之前要先提交进度，拒绝它会造成重复消费。")
+	g.Join(at(0), request(a))
+	check.Is(
+		t, g.CheckCommit(a, 3), queue.ErrRebalanceInProgress, "The member owns no partitions yet.", "该成员此时还没有分到分区。",
+	)
+}

@@ -1,0 +1,194 @@
+package stage06
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/course/batch"
+	"minikafka/course/checks/check"
+	"minikafka/course/checks/nettest"
+	"minikafka/course/disklog"
+	"minikafka/course/perf"
+	"minikafka/course/queue"
+)
+
+func TestBatcher(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		var sent []string
+		var end int64
+		b := perf.NewBatcher(func(messages []queue.Message) (int64, error) {
+			var values []byte
+			for _, m := range messages {
+				values = append(values, m.Value...)
+			}
+			sent = append(sent, fmt.Sprintf("%s@%v", values, time.Since(start)))
+			if values[0] == 'g' {
+				return 0, queue.ErrNotLeader
+			}
+			end += int64(len(messages))
+			return end - int64(len(messages)), nil
+		}, 3, 10*time.Second)
+		var results []<-chan perf.Result
+		for i, pause := range []time.Duration{1, 1, 1, 4, 20, 20, 1, 1} {
+			results = append(results, b.Add(check.Messages(string(rune('a' + i)))[0]))
+			time.Sleep(pause * time.Second)
+		}
+		b.Close()
+		check.Equal(t, sent, "[abc@2s de@13s f@37s gh@49s]",
+			"A batch is sent when full, on Close, or linger after its first message. Otherwise latency is unbounded.",
+			"批次应在攒满、Close 或距第一条消息满 linger 时发出，否则延迟没有上限。")
+		for i, pending := range results {
+			r := <-pending
+			check.True(t, i < 6 && r == perf.Result{Offset: int64(i)} || i >= 6 && errors.Is(r.Err, queue.ErrNotLeader),
+				"Each message needs its own offset, or the error of its batch.", "每条消息应得到自己的 offset，或所在批次的错误。", i, r)
+		}
+		check.Is(t, (<-b.Add(queue.Message{})).Err, perf.ErrClosed, "The message would never be sent.", "这条消息永远不会被发出。")
+	})
+}
+
+func TestCompression(t *testing.T) {
+	text := bytes.Repeat([]byte("order shipped "), 1000)
+	for _, codec := range []batch.Codec{batch.Gzip, batch.Zstd} {
+		small, err := perf.Compress(codec, text)
+		check.OK(t, err)
+		got, err := perf.Decompress(codec, small)
+		check.True(t, err == nil && bytes.Equal(got, text) && len(small) < len(text)/10,
+			"The data must shrink and come back unchanged. Was the writer closed?", "数据应当变小且能还原。Writer 关闭了吗？", err)
+		_, err = perf.Decompress(codec, small[:len(small)-5])
+		check.Is(t, err, queue.ErrCorruptMessage, "The stream is incomplete.", "压缩流不完整。")
+		bomb, err := perf.Compress(codec, make([]byte, 3*perf.MaxDecompressedBytes))
+		check.OK(t, err)
+		// Only a decoder that reads past the limit reaches the invalid bytes.
+		_, err = perf.Decompress(codec, append(bomb, "invalid bytes"...))
+		check.Is(t, err, queue.ErrMessageTooLarge, "A small request could expand until the broker runs out of memory.",
+			"很小的请求解压后就可能耗尽 Broker 的内存（解压炸弹）。")
+	}
+	_, err := perf.Decompress(2, nil)
+	check.Is(t, err, queue.ErrUnsupportedCompression, "Snappy is not supported.", "不支持 Snappy。")
+}
+
+// socket records whether it was given a source with which a TCP connection would use sendfile.
+type socket struct {
+	received bytes.Buffer
+	sendfile bool
+}
+
+func (s *socket) Write(p []byte) (int, error) { return s.received.Write(p) }
+
+func (s *socket) ReadFrom(r io.Reader) (int64, error) {
+	if limited, ok := r.(*io.LimitedReader); ok {
+		_, s.sendfile = limited.R.(*os.File)
+	}
+	return s.received.ReadFrom(r)
+}
+
+func TestZeroCopy(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "segment")
+	check.OK(t, os.WriteFile(path, []byte("0123456789"), 0o644))
+	send := func(position, size int64) (*socket, error) {
+		region, err := disklog.OpenRegion(path, position, size)
+		check.OK(t, err)
+		defer region.Close()
+		s := &socket{}
+		return s, perf.SendRegion(s, region)
+	}
+	s, err := send(2, 5)
+	check.OK(t, err)
+	check.Equal(t, s.received.String(), "23456", "Exactly the region must be sent.", "应当恰好发送 region 中的字节。")
+	check.True(t, s.sendfile,
+		"The bytes would be copied through user space. See which readers net.TCPConn.ReadFrom recognizes.",
+		"数据仍会经过用户态。看看 net.TCPConn.ReadFrom 认得哪种 Reader。")
+	_, err = send(8, 5)
+	check.True(t, err != nil, "A short frame would desynchronize the connection.", "帧少了字节却不报错，连接上的后续数据会全部错位。")
+}
+
+// slowConn takes a second to fail.
+type slowConn struct{}
+
+func (slowConn) RoundTrip(context.Context, kmsg.Request) (kmsg.Response, error) {
+	time.Sleep(time.Second)
+	return nil, io.EOF
+}
+
+func TestPoolOfConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := perf.NewConnPool(&slowConn{}, &slowConn{})
+		ctx := check.Context(t)
+		start := time.Now()
+		var wg sync.WaitGroup
+		for range 6 {
+			wg.Go(func() { _, _ = pool.RoundTrip(ctx, nil) })
+		}
+		synctest.Wait()
+		short, cancel := context.WithTimeout(ctx, time.Millisecond)
+		defer cancel()
+		_, err := pool.RoundTrip(short, nil)
+		wg.Wait()
+		check.Equal(t, time.Since(start), "3s",
+			"Two connections serve two requests at a time, and are returned after errors too.",
+			"两条连接应同时处理两个请求；出错之后也要归还，否则连接池会被耗尽。")
+		check.Is(t, err, context.DeadlineExceeded, "Waiting for a connection must respect ctx.", "等待连接时也要响应 ctx。")
+	})
+}
+
+func TestPoolOfBuffers(t *testing.T) {
+	var pool perf.BufferPool
+	reused := 0
+	for range 100 {
+		b := pool.Get()
+		check.Equal(t, b.Len(), 0, "One client would receive the data of another.", "一个客户端会收到另一个客户端的数据。")
+		if b.Cap() >= 5000 {
+			reused++
+		}
+		b.Write(make([]byte, 5000))
+		pool.Put(b)
+	}
+	check.True(t, reused > 20, "Buffers are not reused.", "缓冲区没有被复用。")
+	pool.Get()
+	pool.Put(bytes.NewBuffer(make([]byte, 0, 2*perf.MaxPooledBytes)))
+	check.True(t, pool.Get().Cap() <= perf.MaxPooledBytes, "One large request would pin its memory.", "一次大请求的内存会被长期占住。")
+}
+
+func diskBroker(t testing.TB) *queue.Broker {
+	broker, err := disklog.OpenBroker(t.TempDir(), disklog.DefaultConfig())
+	check.OK(t, err)
+	check.OK(t, broker.CreateTopic("orders", 3))
+	t.Cleanup(func() {
+		for _, log := range disklog.Logs(broker) {
+			check.OK(t, log.Close())
+		}
+	})
+	return broker
+}
+
+func fast(s *nettest.Server) {
+	s.Handlers.Decompress = perf.Decompress
+	perf.RegisterZeroCopyFetch(s.Router, s.Broker)
+}
+
+func TestRealClient(t *testing.T) {
+	s := nettest.Start(t, diskBroker(t), fast)
+	c := nettest.Franz(t, s.Address, kgo.ConsumeTopics("orders"), kgo.ProducerBatchCompression(kgo.GzipCompression()),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	value := strings.Repeat("compressible ", 100)
+	for range 6 {
+		check.OK(t, c.ProduceSync(check.Context(t), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
+	}
+	for _, r := range nettest.Consume(t, c, 6) {
+		check.True(t, string(r.Value) == value, "franz-go received a different record.", "franz-go 收到的消息与发出的不一致。")
+	}
+}

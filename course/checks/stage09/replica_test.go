@@ -1,0 +1,278 @@
+package stage09
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"minikafka/course/checks/check"
+	"minikafka/course/cluster"
+	"minikafka/course/disklog"
+	"minikafka/course/queue"
+	"minikafka/course/replica"
+)
+
+func aliveOnly(ids ...int32) func(int32) bool {
+	return func(id int32) bool { return slices.Contains(ids, id) }
+}
+
+func TestControllerElect(t *testing.T) {
+	p := cluster.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{2, 3}, Leader: 3}
+	check.Equal(
+		t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2, 3))), "3 [2 3]", "A healthy leader stays.", "健康的 Leader 应当留任。",
+	)
+	check.Equal(
+		t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2))), "2 [2]", "The leader must come from the ISR.",
+		"Leader 必须来自 ISR。",
+	)
+	check.Equal(t, fmt.Sprint(replica.Elect(p, aliveOnly(1))), "-1 [2 3]",
+		"Only the ISR has all acknowledged messages. Wait for it, and remember who is in it.",
+		"只有 ISR 成员拥有全部已确认的消息。应当等它们回来，并且记住它们是谁。")
+	check.Equal(t, p.ISR, "[2 3]", "Elect modified the image.", "Elect 修改了 Image 里的切片。")
+}
+
+func TestControllerAlterISR(t *testing.T) {
+	p := cluster.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1}, Leader: 1, LeaderEpoch: 4, Version: 7}
+	im := new(cluster.Image).Apply(cluster.Record{Partition: &p},
+		cluster.Record{Broker: &cluster.Broker{ID: 1}}, cluster.Record{Broker: &cluster.Broker{ID: 2}})
+	p.ISR = []int32{1, 2, 3}
+	records, err := replica.AlterISR(im, p)
+	check.OK(t, err)
+	im = im.Apply(records...)
+	got := im.Partitions[p.TopicPartition]
+	check.Equal(
+		t,
+		fmt.Sprint(got.ISR, got.LeaderEpoch, got.Version),
+		"[1 2] 4 8",
+		"Only live brokers may join.",
+		"只有存活的 Broker 才能加入 ISR。",
+	)
+	_, err = replica.AlterISR(im, p)
+	check.Is(t, err, queue.ErrInvalidUpdateVersion,
+		"A deposed leader could shrink the ISR and acknowledge writes alone.",
+		"已被罢免的 Leader 可以收缩 ISR，然后自己确认写入（脑裂）。")
+}
+
+type countingLog struct {
+	queue.MemoryLog
+	read int
+}
+
+func (l *countingLog) Read(offset int64, limit int) ([]queue.Message, error) {
+	messages, err := l.MemoryLog.Read(offset, limit)
+	l.read += len(messages)
+	return messages, err
+}
+
+func TestEpochEnd(t *testing.T) {
+	log := &countingLog{}
+	for _, epoch := range []int32{1, 2, 5} {
+		_, err := log.Append(slices.Repeat([]queue.Message{{LeaderEpoch: epoch}}, 1000))
+		check.OK(t, err)
+	}
+	for epoch, want := range map[int32]string{
+		-1: "{-1 0}",
+		0:  "{-1 0}",
+		1:  "{1 1000}",
+		4:  "{2 2000}",
+		5:  "{5 3000}",
+		9:  "{5 3000}",
+	} {
+		end, err := replica.FindEpochEnd(log, epoch)
+		check.OK(t, err)
+		check.Equal(t, end, want, "Followers would truncate at the wrong offset.", "Follower 会在错误的位置截断。")
+	}
+	check.True(t, log.read < 1000, "The search reads too much of the log.", "查找时读的消息太多了。", log.read)
+	end, err := replica.FindEpochEnd(&queue.MemoryLog{}, 3)
+	check.Equal(t, fmt.Sprint(end, err), "{-1 0} <nil>", "The log is empty.", "日志为空。")
+}
+
+// scenario drives replicas 1, 2 and 3 of one partition by hand.
+type scenario struct {
+	t     *testing.T
+	now   time.Time
+	state cluster.Partition
+	r     [4]*replica.Replica
+	logs  [4]*disklog.Log
+}
+
+func newScenario(t *testing.T, isr ...int32) *scenario {
+	s := &scenario{t: t, now: time.Unix(1000, 0), state: cluster.Partition{Replicas: []int32{1, 2, 3}}}
+	for id := int32(1); id <= 3; id++ {
+		log, err := disklog.Open(t.TempDir(), disklog.DefaultConfig())
+		check.OK(t, err)
+		t.Cleanup(func() { log.Close() })
+		s.logs[id] = log
+		s.r[id] = replica.NewReplica(id, log)
+	}
+	s.publish(isr...)
+	return s
+}
+
+// publish sends a new state to all replicas. The first member of the ISR leads.
+func (s *scenario) publish(isr ...int32) {
+	if isr[0] != s.state.Leader {
+		s.state.LeaderEpoch++
+	}
+	s.state.Leader = isr[0]
+	s.state.ISR = isr
+	s.state.Version++
+	for _, r := range s.r[1:] {
+		r.SetState(s.now, s.state)
+	}
+}
+
+func (s *scenario) leader() *replica.Replica { return s.r[s.state.Leader] }
+
+func (s *scenario) append(values ...string) {
+	s.t.Helper()
+	_, err := s.leader().Append(check.Messages(values...))
+	check.OK(s.t, err)
+}
+
+func (s *scenario) request(id int32) (replica.FetchRequest, replica.FetchResponse) {
+	s.t.Helper()
+	req, err := s.r[id].NextFetch()
+	check.OK(s.t, err)
+	resp, err := s.leader().HandleFetch(s.now, req)
+	check.OK(s.t, err)
+	return req, resp
+}
+
+// fetch performs one fetch for each argument.
+func (s *scenario) fetch(ids ...int32) {
+	s.t.Helper()
+	for _, id := range ids {
+		check.OK(s.t, s.r[id].ApplyFetch(s.request(id)))
+	}
+}
+
+func (s *scenario) proposal() string {
+	p, ok := s.leader().ProposeISR(s.now, aliveOnly(1, 2, 3))
+	if !ok {
+		return "none"
+	}
+	check.Equal(
+		s.t, p.Version, s.state.Version, "A proposal carries the Version that it is based on.", "提案应带上它所依据的 Version。",
+	)
+	return fmt.Sprint(slices.Sorted(slices.Values(p.ISR)))
+}
+
+func (s *scenario) entries(id int32) []string { return check.Entries(check.ReadAll(s.t, s.logs[id])) }
+
+func TestReplicaHighWatermark(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	_, err := s.r[2].Append(check.Messages("x"))
+	check.Is(t, err, queue.ErrNotLeader, "Only the leader accepts writes.", "只有 Leader 能接受写入。")
+	_, err = s.r[2].Read(0, 1)
+	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves consumers.", "只有 Leader 能供消费者读取。")
+	s.append("a", "b")
+	s.fetch(2, 2, 3) // The leader learns what a follower has only from its next fetch.
+	visible := func() string {
+		messages, err := s.leader().Read(0, 10)
+		committed, commitErr := s.leader().Committed(1, 2)
+		return fmt.Sprint(check.Entries(messages), err, committed, commitErr)
+	}
+	check.Equal(t, visible(), "[] <nil> false <nil>",
+		"Broker 3 has not confirmed these messages. If it is elected, they can be lost after being read or acknowledged.",
+		"Broker 3 还没确认收到这些消息。它一旦当选，已被读到或已确认的消息就可能丢失。")
+	s.fetch(3)
+	s.append("c")
+	check.Equal(t, visible(), "[0:a 1:b] <nil> true <nil>", "The whole ISR has the first batch.", "ISR 全体都有第一个批次了。")
+	check.Equal(t, s.r[3].HighWatermark(), 2, "Followers track the high watermark.", "Follower 也要跟进高水位。")
+	s.fetch(2, 2)
+	s.publish(1, 2)
+	check.Equal(
+		t, s.leader().HighWatermark(), 3, "The leader must stop waiting for a removed follower.", "不应再等待已被移出 ISR 的副本。",
+	)
+	s.append("d")
+	s.publish(1)
+	_, err = s.leader().Append(check.Messages("e"))
+	check.Is(t, err, queue.ErrNotEnoughReplicas, "The message would have only one copy.", "这条消息只会有一份。")
+	check.Equal(t, s.leader().HighWatermark(), 3, "Message d has only one copy.", "消息 d 只有一份，不能算已提交。")
+}
+
+func TestReplicaISR(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	check.Equal(t, s.proposal(), "none", "Followers get MaxLag to start fetching.", "应给 Follower 留出 MaxLag 的时间。")
+	for range 5 {
+		s.now = s.now.Add(time.Second)
+		s.append("m")
+		s.fetch(2)
+	}
+	check.Equal(t, s.proposal(), "[1 2]",
+		"Broker 3 is silent. Broker 2 keeps up, although it never sees the current end.",
+		"Broker 3 一直没来拉取；Broker 2 虽然总差一步，但跟得上，不应被移出。")
+	s.fetch(2)
+	check.Equal(t, s.leader().HighWatermark(), 0, "Until the controller agrees, broker 3 can still be elected.",
+		"Controller 同意之前，Broker 3 仍可能当选，所以还得等它。")
+	s.publish(1, 2)
+	s.fetch(3)
+	check.Equal(t, s.proposal(), "none", "Broker 3 lacks committed messages.", "Broker 3 还缺少已提交的消息。")
+	s.fetch(3)
+	check.Equal(t, s.proposal(), "[1 2 3]", "Broker 3 has caught up.", "Broker 3 已经追上。")
+	s.append("n")
+	s.fetch(2, 2)
+	s.leader().SetState(s.now, s.state) // The same Version again changes nothing.
+	check.Equal(t, fmt.Sprint(s.leader().HighWatermark(), " ", s.proposal()), "5 [1 2 3]",
+		"The controller may already have added broker 3 and could elect it without message n.",
+		"Controller 可能已经把 Broker 3 加入 ISR，它缺着消息 n 也可能当选。")
+	s.publish(1, 2, 3)
+	s.fetch(3, 3)
+	s.publish(1, 2)
+	check.Equal(t, s.proposal(), "none", "A removed follower must fetch again before it returns.", "被移出的副本要重新拉取之后才能回来。")
+}
+
+func TestReplicaNewLeader(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("a")
+	s.fetch(2, 3, 2)
+	s.append("b")
+	s.fetch(2)
+	s.request(2) // Commits b. The response is lost, so broker 2 still has high watermark 1.
+	s.publish(2, 1)
+	s.request(3)
+	check.Equal(t, s.leader().HighWatermark(), 1, "The high watermark never decreases.", "高水位不能回退。")
+	check.Equal(t, s.proposal(), "none",
+		"A new leader's high watermark may be stale: broker 3 lacks committed message b.",
+		"新 Leader 的高水位可能偏低：Broker 3 其实还缺已提交的消息 b。")
+}
+
+func TestReplicaDivergence(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2, 3)
+	s.append("lost", "too")
+	staleReq, staleResp := s.request(3)
+	s.publish(2, 3)
+	check.OK(t, s.r[3].ApplyFetch(staleReq, staleResp))
+	check.Equal(t, s.entries(3), "[0:a]", "A late response from the old leader was applied.", "旧 Leader 迟到的响应被写入了日志。")
+	_, err := s.leader().HandleFetch(s.now, staleReq)
+	check.Is(t, err, queue.ErrFencedLeaderEpoch, "The request is from another epoch.", "这个请求来自别的任期。")
+	s.append("b", "c")
+	s.fetch(3, 3, 1, 1, 1)
+	check.Equal(t, s.entries(1), "[0:a 1:b 2:c]",
+		"The logs have the same length but different messages. The old leader must truncate.",
+		"两份日志长度相同、内容却不同，旧 Leader 必须截断。")
+	batches, err := s.logs[1].ReadBatches(0, 1<<20)
+	check.True(t, err == nil && len(batches) == 2, "Batch boundaries must be the leader's.", "批次边界应与 Leader 一致。")
+	committed, err := s.r[1].Committed(1, 3)
+	check.True(t, !committed && queue.Code(err) == queue.Code(queue.ErrNotLeader),
+		"The old leader acknowledged messages that it has truncated.", "旧 Leader 确认了已被自己截断的消息。", committed, err)
+}
+
+func TestReplicaDivergenceAcrossEpochs(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2, 3)
+	s.append("b") // Only on broker 1, in epoch 1.
+	s.publish(2, 1, 3)
+	s.append("x") // Only on broker 2, in epoch 2.
+	s.publish(1, 2, 3)
+	s.append("c")
+	s.fetch(2, 2, 2)
+	check.Equal(t, s.entries(2), "[0:a 1:b 2:c]",
+		"The leader never saw the follower's last epoch. Both ends of the common epoch matter.",
+		"Leader 没见过 Follower 最后的那个 epoch。共同的 epoch 在两边的结束位置都要考虑。")
+}

@@ -1,0 +1,109 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"minikafka/course/api"
+	"minikafka/course/group"
+	"minikafka/course/queue"
+	"minikafka/course/wire"
+)
+
+// Options configures a node, which is a broker and a potential controller.
+type Options struct {
+	ID             int32
+	Nodes          map[int32]string // internal address of every node, by ID from 1
+	Dir            string           // an existing directory
+	Kafka          net.Listener
+	Internal       net.Listener
+	Transport      http.RoundTripper // nil for the default; tests use it to partition the network
+	SessionTimeout time.Duration
+}
+
+// Storage holds the partitions of a node.
+type Storage interface {
+	api.Partitions
+	// Publish adopts the roles in a new image.
+	Publish(*Image)
+}
+
+// Node connects the parts of a node.
+type Node struct {
+	Options
+	Peers             *Peers
+	Mux               *http.ServeMux // serves Internal
+	Controller        *Controller
+	Storage           Storage
+	ReplicationFactor int
+
+	image atomic.Pointer[Image]
+}
+
+// Run serves until ctx is done. It then stops without notifying the controller, as in a crash.
+func (n *Node) Run(ctx context.Context) error {
+	store, err := group.OpenOffsetStore(filepath.Join(n.Dir, "offsets"))
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	n.image.Store(&Image{})
+	router := wire.NewRouter()
+	(&api.Handlers{Cluster: n, Partitions: n.Storage}).Register(router)
+	coordinator := group.NewCoordinator(n.ID, n.locateCoordinator, store)
+	coordinator.Register(router)
+	n.Controller.handleRPCs(n.Mux)
+	agent := &Agent{ID: n.ID, Address: n.Kafka.Addr().String(), Controller: n.Peers, Publish: func(im *Image) {
+		n.Storage.Publish(im)
+		n.image.Store(im)
+	}}
+
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	server := &http.Server{Handler: n.Mux, BaseContext: func(net.Listener) context.Context { return ctx }}
+	defer server.Close()
+	wg.Go(func() { _ = server.Serve(n.Internal) }) // It ends with server.Close.
+	wg.Go(func() { coordinator.Run(ctx) })
+	wg.Go(func() {
+		for queue.Sleep(ctx, 100*time.Millisecond) {
+			if err := agent.Sync(ctx); err != nil {
+				slog.Debug("failed to sync with the controller", "node", n.ID, "error", err)
+			}
+		}
+	})
+	wg.Go(func() {
+		for queue.Sleep(ctx, 100*time.Millisecond) {
+			_ = n.Controller.ExpireSessions(ctx, time.Now()) // It fails on all but the active controller.
+		}
+	})
+	return wire.Serve(ctx, n.Kafka, router.Dispatch)
+}
+
+// Describe implements api.Cluster.
+func (n *Node) Describe() api.Metadata { return n.image.Load().Describe() }
+
+// AutoCreateTopic implements api.Cluster.
+func (n *Node) AutoCreateTopic(ctx context.Context, name string) error {
+	req := createTopicRequest{Name: name, Partitions: api.DefaultPartitions, Replicas: n.ReplicationFactor}
+	if name == OffsetsTopic {
+		req.Replicas = 1
+	}
+	return n.Peers.createTopic(ctx, req)
+}
+
+func (n *Node) locateCoordinator(ctx context.Context, name string) (int32, string, error) {
+	image := n.image.Load()
+	if image.PartitionCount(OffsetsTopic) == 0 {
+		_ = n.AutoCreateTopic(ctx, OffsetsTopic) // The client retries until the topic is in the image.
+	}
+	b, err := image.Coordinator(name)
+	return b.ID, b.Address, err
+}

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"log/slog"
+	"time"
+
+	"minikafka/course/disklog"
+	"minikafka/course/queue"
+)
+
+func init() {
+	dir := flag.String("data", "", "stage 3: store partitions in this directory")
+	maxAge := flag.Duration("retention", 7*24*time.Hour, "stage 3: delete segments older than this")
+	extensions[3] = func(ctx context.Context, a *app) error {
+		if *dir == "" {
+			return nil
+		}
+		// The logs are never closed: every start runs recovery, so a crash is not a special case.
+		broker, err := disklog.OpenBroker(*dir, disklog.DefaultConfig())
+		if err != nil {
+			return err
+		}
+		a.useBroker(broker)
+		go func() {
+			for queue.Sleep(ctx, time.Second) {
+				for _, log := range disklog.Logs(broker) {
+					if err := log.DeleteOldSegments(time.Now(), disklog.Retention{MaxAge: *maxAge}); err != nil {
+						slog.Error("failed to delete old segments", "error", err)
+					}
+				}
+			}
+		}()
+		return nil
+	}
+}

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"context"
+	"flag"
+
+	"minikafka/course/group"
+)
+
+// coordinator is nil unless -offsets is set.
+var coordinator *group.Coordinator
+
+func init() {
+	path := flag.String("offsets", "", "stage 5: serve consumer groups and store their offsets in this file")
+	extensions[5] = func(ctx context.Context, a *app) error {
+		if *path == "" {
+			return nil
+		}
+		store, err := group.OpenOffsetStore(*path)
+		if err != nil {
+			return err
+		}
+		coordinator = group.NewSingleCoordinator(a.address, store)
+		coordinator.Register(a.router)
+		go coordinator.Run(ctx)
+		return nil
+	}
+}

@@ -1,0 +1,87 @@
+package perf
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/course/api"
+	"minikafka/course/disklog"
+	"minikafka/course/queue"
+	"minikafka/course/wire"
+)
+
+// SendRegion writes exactly the bytes of a non-empty region to w, in a way that lets a *net.TCPConn
+// use sendfile. It returns an error if the file is too short. It does not close the region.
+//
+// SendRegion 把非空的 region 原样写入 w，写法要能让 *net.TCPConn 用上 sendfile。文件不够长时返回错误。不要关闭 region。
+//
+//course:task
+func SendRegion(w io.Writer, region disklog.Region) error {
+	if _, err := region.File.Seek(region.Position, io.SeekStart); err != nil {
+		return err
+	}
+	// TCPConn.ReadFrom recognizes an *os.File inside an *io.LimitedReader, which CopyN creates.
+	_, err := io.CopyN(w, region.File, region.Size)
+	return err
+}
+
+// RegisterZeroCopyFetch replaces the Fetch handler of a broker from disklog.OpenBroker with one that
+// never decodes a batch. It encodes its response by hand, so it offers only version 4.
+func RegisterZeroCopyFetch(router *wire.Router, broker *queue.Broker) {
+	buffers := &BufferPool{}
+	wire.Handle(router, 4, 4, func(ctx context.Context, req *kmsg.FetchRequest) (kmsg.Response, error) {
+		waiting, cancel := context.WithTimeout(ctx, time.Duration(req.MaxWaitMillis)*time.Millisecond)
+		defer cancel()
+		for {
+			changed := broker.Changed()
+			resp := &fileResponse{buffer: buffers.Get(), buffers: buffers}
+			if resp.locate(broker, req) || waiting.Err() != nil {
+				return resp, nil
+			}
+			buffers.Put(resp.buffer)
+			select {
+			case <-changed:
+			case <-waiting.Done():
+			}
+		}
+	})
+}
+
+// locate encodes the response and reports whether it has records or an error.
+func (r *fileResponse) locate(broker *queue.Broker, req *kmsg.FetchRequest) (ready bool) {
+	remaining := max(1, min(int64(req.MaxBytes), api.MaxFetchBytes))
+	// The frame size and correlation ID are filled in later. The third field is the throttle time.
+	r.put(int32(0), int32(0), int32(0), int32(len(req.Topics)))
+	for _, topic := range req.Topics {
+		r.put(int16(len(topic.Topic)), []byte(topic.Topic), int32(len(topic.Partitions)))
+		for _, p := range topic.Partitions {
+			var region disklog.Region
+			var end int64
+			log, err := broker.Log(queue.TopicPartition{Topic: topic.Topic, Partition: p.Partition})
+			if err == nil {
+				if remaining > 0 {
+					region, err = log.(*disklog.Log).Locate(p.FetchOffset, min(remaining, int64(p.PartitionMaxBytes)))
+				}
+				_, end = log.Offsets()
+			}
+			// The high watermark and last stable offset, no aborted transactions, the records' size.
+			r.put(p.Partition, queue.Code(err), end, end, int32(0), int32(region.Size))
+			if err == nil && region.Size > 0 {
+				r.regions = append(r.regions, insertion{at: r.buffer.Len(), region: region})
+				remaining -= region.Size
+			}
+			ready = ready || err != nil || region.Size > 0
+		}
+	}
+	return ready
+}
+
+func (r *fileResponse) put(fields ...any) {
+	for _, field := range fields {
+		_ = binary.Write(r.buffer, binary.BigEndian, field) // A bytes.Buffer does not fail.
+	}
+}

@@ -1,0 +1,199 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"minikafka/course/api"
+	"minikafka/course/cluster"
+	"minikafka/course/queue"
+)
+
+// Run runs a node of stage 9: any node can become the controller, and topics have three replicas.
+func Run(ctx context.Context, o cluster.Options) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	peers := cluster.NewPeers(o)
+	mux := http.NewServeMux()
+	log, err := openRaftLog(o, peers, mux)
+	if err != nil {
+		return err
+	}
+	controller := cluster.NewController(log, Elect, o.SessionTimeout)
+	m := &manager{ctx: ctx, options: o, peers: peers, replicas: map[queue.TopicPartition]*Replica{}}
+	cluster.HandleRPC(mux, "fetch", m.handleFetch)
+	cluster.HandleRPC(mux, "alter-isr", func(ctx context.Context, proposal cluster.Partition) (any, error) {
+		return nil, controller.Update(ctx, func(im *cluster.Image) ([]cluster.Record, error) {
+			return AlterISR(im, proposal)
+		})
+	})
+
+	raftErr := make(chan error, 1)
+	go func() {
+		defer cancel()
+		raftErr <- log.run(ctx)
+	}()
+	node := &cluster.Node{Options: o, Peers: peers, Mux: mux, Controller: controller, Storage: m, ReplicationFactor: 3}
+	err = node.Run(ctx)
+	cancel()
+	return errors.Join(err, <-raftErr, m.close())
+}
+
+// manager is a cluster.Storage that drives a Replica for each partition of its node. One lock
+// serializes all calls to them, and it is never held during a request to another node.
+type manager struct {
+	ctx     context.Context
+	options cluster.Options
+	peers   *cluster.Peers
+	changed queue.Signal
+	loops   sync.WaitGroup
+
+	mu       sync.Mutex
+	image    *cluster.Image
+	replicas map[queue.TopicPartition]*Replica
+}
+
+func (m *manager) Changed() <-chan struct{} { return m.changed.Next() }
+
+func (m *manager) Publish(im *cluster.Image) {
+	defer m.changed.Broadcast()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.image = im
+	for tp, p := range im.Partitions {
+		if !slices.Contains(p.Replicas, m.options.ID) {
+			continue
+		}
+		if m.replicas[tp] == nil {
+			log, err := m.options.OpenLog(tp.String())
+			if err != nil {
+				slog.Error("failed to open log; the replica is offline", "partition", tp, "error", err)
+				continue
+			}
+			m.replicas[tp] = NewReplica(m.options.ID, log)
+			m.loops.Go(func() { m.replicate(tp) })
+		}
+		m.replicas[tp].SetState(time.Now(), p)
+	}
+}
+
+// withReplica calls f under the lock.
+func (m *manager) withReplica(tp queue.TopicPartition, f func(*Replica) error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.replicas[tp] == nil {
+		return queue.ErrNotLeader
+	}
+	return f(m.replicas[tp])
+}
+
+// replicate polls for simplicity. Kafka's followers use long polling, like consumers.
+func (m *manager) replicate(tp queue.TopicPartition) {
+	for queue.Sleep(m.ctx, 20*time.Millisecond) {
+		if err := errors.Join(m.fetchFromLeader(tp), m.maintainISR(tp)); err != nil {
+			slog.Debug("replication failed", "node", m.options.ID, "partition", tp, "error", err)
+		}
+	}
+}
+
+func (m *manager) fetchFromLeader(tp queue.TopicPartition) error {
+	var req FetchRequest
+	var leader int32
+	err := m.withReplica(tp, func(r *Replica) (err error) {
+		leader = r.State().Leader
+		req, err = r.NextFetch()
+		return err
+	})
+	if err != nil || leader == m.options.ID || leader == api.NoLeader {
+		return err
+	}
+	resp, err := cluster.Call[FetchResponse](m.ctx, m.peers, leader, "fetch", req)
+	if err != nil {
+		return err
+	}
+	return m.withReplica(tp, func(r *Replica) error { return r.ApplyFetch(req, resp) })
+}
+
+func (m *manager) maintainISR(tp queue.TopicPartition) error {
+	var proposal cluster.Partition
+	var ok bool
+	err := m.withReplica(tp, func(r *Replica) error {
+		proposal, ok = r.ProposeISR(time.Now(), m.image.Alive)
+		return nil
+	})
+	if ok {
+		_, err = cluster.CallController[any](m.ctx, m.peers, "alter-isr", proposal)
+	}
+	return err
+}
+
+func (m *manager) handleFetch(_ context.Context, req FetchRequest) (resp FetchResponse, err error) {
+	err = m.withReplica(req.TopicPartition, func(r *Replica) (err error) {
+		before := r.HighWatermark()
+		resp, err = r.HandleFetch(time.Now(), req)
+		if r.HighWatermark() != before {
+			m.changed.Broadcast()
+		}
+		return err
+	})
+	return resp, err
+}
+
+// Append waits for the high watermark if acks is -1 (all).
+func (m *manager) Append(
+	ctx context.Context, tp queue.TopicPartition, messages []queue.Message, acks int16,
+) (base int64, err error) {
+	var epoch int32
+	err = m.withReplica(tp, func(r *Replica) (err error) {
+		epoch = r.State().LeaderEpoch
+		base, err = r.Append(messages)
+		return err
+	})
+	for committed := acks != -1; err == nil && !committed; {
+		changed := m.Changed()
+		err = m.withReplica(tp, func(r *Replica) (err error) {
+			committed, err = r.Committed(epoch, base+int64(len(messages)))
+			return err
+		})
+		if err == nil && !committed {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				err = queue.ErrRequestTimedOut
+			}
+		}
+	}
+	return base, err
+}
+
+func (m *manager) Read(tp queue.TopicPartition, offset int64, limit int) (messages []queue.Message, err error) {
+	err = m.withReplica(tp, func(r *Replica) (err error) {
+		messages, err = r.Read(offset, limit)
+		return err
+	})
+	return messages, err
+}
+
+func (m *manager) Offsets(tp queue.TopicPartition) (start, end int64, err error) {
+	err = m.withReplica(tp, func(r *Replica) error {
+		end = r.HighWatermark()
+		return m.image.CheckLeader(m.options.ID, tp)
+	})
+	return 0, end, err
+}
+
+func (m *manager) close() (err error) {
+	m.loops.Wait()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, r := range m.replicas {
+		err = errors.Join(err, r.log.Close())
+	}
+	clear(m.replicas)
+	return err
+}
