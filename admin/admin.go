@@ -13,7 +13,8 @@ import (
 // concurrent use.
 type Cluster struct {
 	*kadm.Client
-	raw *kgo.Client
+	raw   *kgo.Client
+	force bool // See WithForce.
 }
 
 // NewCluster returns a Cluster that sends its requests through client. The caller closes client.

@@ -98,12 +98,16 @@ func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, 
 	return err
 }
 
-// ChangeTopicConfigs changes a topic's configs. It returns ErrInvalidArgument for a misspelled name.
+// ChangeTopicConfigs changes a topic's configs. It returns ErrInvalidArgument for a misspelled name,
+// and ErrNeedsForce if the change can delete the records of an internal topic.
 func (c *Cluster) ChangeTopicConfigs(ctx context.Context, topic string, change ConfigChange) error {
 	// Brokers check the names that are set.
 	removal := ConfigChange{Unset: change.Unset, AllowUnknown: change.AllowUnknown}
 	err := removal.checkNames(config.TopicScope, func() ([]Config, error) { return c.topicConfigs(ctx, topic) })
 	if err != nil {
+		return err
+	}
+	if err := c.guardConfigs(ctx, topic, change); err != nil {
 		return err
 	}
 	return change.apply(ctx, c.raw, kclient.TopicResource(topic))

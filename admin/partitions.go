@@ -15,8 +15,12 @@ import (
 	"minikafka/internal/kclient"
 )
 
-// GrowTopic adds partitions to a topic until it has count partitions.
+// GrowTopic adds partitions to a topic until it has count partitions. It returns ErrRejected for an
+// internal topic.
 func (c *Cluster) GrowTopic(ctx context.Context, topic string, count int) error {
+	if err := GuardPartitionCount(topic); err != nil {
+		return err
+	}
 	results, err := c.UpdatePartitions(ctx, count, topic)
 	return cmp.Or(err, WithoutErrorCode(kclient.WithMessage(results[topic].Err, results[topic].ErrMessage)))
 }
@@ -39,10 +43,14 @@ func (c *Cluster) PlanRecordDeletion(
 }
 
 // ApplyRecordDeletion advances the log start offset of each partition in plan to its To offset. If
-// it fails, the records of some partitions may have been deleted.
+// it fails, the records of some partitions may have been deleted. It returns ErrNeedsForce for an
+// internal topic.
 func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) error {
 	offsets := kadm.Offsets{}
 	for _, change := range plan {
+		if err := c.GuardRecords(change.Topic); err != nil {
+			return err
+		}
 		if change.To < 0 { // DeleteRecords would read -1 as the high watermark.
 			return Errorf(ErrInvalidArgument, "invalid offset %d for %s-%d: must not be negative",
 				change.To, change.Topic, change.Partition)

@@ -214,15 +214,6 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 	return t, t.Err
 }
 
-// CheckNotInternal returns ErrRejected for a topic that holds cluster state, such as committed
-// offsets. Brokers allow deleting such a topic, so destructive operations call this first.
-func CheckNotInternal(topic string) error {
-	if topics.IsInternal(topic) {
-		return Errorf(ErrRejected, "topic %s is internal and holds %s", topic, topics.Lookup(topic).Contents)
-	}
-	return nil
-}
-
 // isInternal reports whether a topic holds cluster state. Brokers do not flag all such topics.
 func isInternal(t *kmsg.MetadataResponseTopic) bool {
 	return t.IsInternal || topics.IsInternal(stringOrEmpty(t.Topic))

@@ -65,7 +65,7 @@ func lockedTask(name, revision string, work func(context.Context, *task.Env) err
 	return clientTask(name, revision, func(ctx context.Context, node *broker.TaskEnv, env *task.Env) error {
 		v := node.Config()
 		opts := task.Options{
-			Lock: "minikafka." + name, Value: lockHolder(v),
+			Lock: task.LockPrefix + name, Value: lockHolder(v),
 			MinBrokers: int(config.Get(v, config.OffsetsTopicReplicationFactor)),
 		}
 		return task.Run(ctx, opts, env, work)

@@ -133,16 +133,6 @@ func topicSamples() []sample {
 	}
 	return []sample{
 		{key: kmsg.Produce, need: topic(write), request: func() kmsg.Request { return produce(false) }},
-		{
-			key:  kmsg.Produce,
-			need: cluster(kmsg.ACLOperationAlterConfigs),
-			with: []handlers.RequiredACL{topic(write)},
-			request: func() kmsg.Request {
-				req := produce(false).(*kmsg.ProduceRequest)
-				req.Topics[0].Topic = "__minikafka_state"
-				return req
-			},
-		},
 		{key: kmsg.Fetch, need: topic(read), request: func() kmsg.Request { return fetch(-1) }},
 		{key: kmsg.Fetch, need: cluster(act), request: func() kmsg.Request { return fetch(5) }},
 		{key: kmsg.ListOffsets, need: topic(describe), request: func() kmsg.Request {

@@ -2,7 +2,7 @@ package brokertest_test
 
 import (
 	"fmt"
-	"strings"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -69,9 +69,8 @@ func streamsGroupSamples() (all []sample) {
 		with:    []handlers.RequiredACL{group(read), topic(describe)},
 		request: func() kmsg.Request { return stateful },
 		hidden: func(resp kmsg.Response) bool {
-			return !strings.Contains(
-				fmt.Sprint(resp.(*kmsg.StreamsGroupHeartbeatResponse).Status), "Creation failed: "+changelog,
-			)
+			status := fmt.Sprint(resp.(*kmsg.StreamsGroupHeartbeatResponse).Status)
+			return !regexp.MustCompile(`Creation failed: \S*` + changelog).MatchString(status)
 		},
 	}
 	all = append(all, creation)

@@ -154,3 +154,22 @@ func TestMistakenInputIsReported(t *testing.T) {
 		require.Contains(t, s.run("", strings.Fields(command)...), want)
 	}
 }
+
+func TestDataLossOnInternalTopicNeedsForce(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "__minikafka_state", "orders", "-c", "cleanup.policy=compact")
+	for _, command := range []string{
+		"produce __minikafka_state --key k --tombstone",
+		"topic alter __minikafka_state -c retention.ms=1s -c segment.ms=1h",
+		"topic alter __minikafka_state -c cleanup.policy=compact,delete",
+		"topic alter __minikafka_state --unset cleanup.policy",
+	} {
+		before := s.run("", "topic", "show", "__minikafka_state")
+		require.Regexp(t, "is internal .* anyway, add --force\nstatus 1", s.run("", strings.Fields(command)...))
+		require.Equal(t, before, s.run("", "topic", "show", "__minikafka_state"), command)
+		require.NotContains(t, s.run("", strings.Fields(command+" --force")...), "status", command)
+	}
+	require.Contains(t, s.run("", "topic", "alter", "__minikafka_state", "-p", "2", "--force"), "must not change")
+	require.Contains(t, s.run("", "topic", "alter", "orders", "-c", "retention.ms=1s"),
+		"warning: topic orders: changing retention.ms from 604800000 to 1000 can delete records.")
+}

@@ -64,7 +64,8 @@ minikafka consume orders | minikafka produce copy --json`,
 		"parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
 	f.BoolVarP(&p.tombstone, "tombstone", "Z", false,
 		"produce a null value for --key, or with --key-separator for each empty value")
-	return withCompletion(withSession(cmd, &p.commonFlags, func(s *session, args []string) error {
+	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
+	return withCompletion(withSession(cmd, &p.commonFlags, withGuards(func(s *session, args []string) error {
 		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
 			return usageError("--json cannot be combined with --key, --key-separator or --header")
 		}
@@ -77,8 +78,11 @@ minikafka consume orders | minikafka produce copy --json`,
 			}
 			args = append(args, "")
 		}
+		if err := s.GuardRecords(args[0]); err != nil {
+			return err
+		}
 		return p.run(s, args[0], args[1:])
-	}), (*session).topicNames)
+	})), (*session).topicNames)
 }
 
 func (p *produceCmd) run(s *session, topic string, values []string) error {

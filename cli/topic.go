@@ -189,7 +189,8 @@ func topicAlterCommand() *cobra.Command {
 		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
 	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
-	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
+	withGuards := addForceFlag(cmd, "alter it", "allow changes that can lose the data of an internal topic")
+	return withCompletion(withOutputFlag(cmd, withGuards(func(s *session, args []string) error {
 		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
 			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset",
 				args[0])
@@ -212,7 +213,7 @@ func topicAlterCommand() *cobra.Command {
 			return s.withTimeout(requestTimeout, func() error { return s.previewReplicationFactor(args[0], replicas) })
 		}
 		err = s.withTimeout(requestTimeout, func() error {
-			return s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas == 0)
+			return s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas)
 		})
 		if err != nil {
 			return err
@@ -224,21 +225,30 @@ func topicAlterCommand() *cobra.Command {
 			}
 		}
 		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
-	}), (*session).topicNames)
+	})), (*session).topicNames)
 }
 
-// alterTopic applies the changes that are not empty or 0. keepsFactor is false if the replication
-// factor changes next.
-func (s *session) alterTopic(topic string, configs admin.ConfigChange, partitions int, keepsFactor bool) error {
+// alterTopic applies the changes of configs and partitions that are not empty or 0. replicas is the
+// replication factor that the caller sets next, or 0. A guard that rejects one change prevents all.
+func (s *session) alterTopic(topic string, configs admin.ConfigChange, partitions, replicas int) error {
 	if _, err := s.lookupTopic(topic); err != nil {
 		return err
 	}
-	if err := admin.CheckNotInternal(topic); err != nil && partitions > 0 {
-		return fmt.Errorf("%w; its partition count locates that state and must not change", err)
+	if err := admin.GuardPartitionCount(topic); err != nil && partitions > 0 {
+		return err
+	}
+	if replicas > 0 {
+		if err := s.GuardReplicationFactor(s.ctx, topic, replicas); err != nil {
+			return err
+		}
 	}
 	if len(configs.Set)+len(configs.Unset) > 0 {
+		dataLoss := s.TopicConfigDataLoss(s.ctx, topic, configs)
 		if err := s.ChangeTopicConfigs(s.ctx, topic, configs); err != nil {
 			return fmt.Errorf("failed to alter configs of topic %s: %w", topic, err)
+		}
+		if dataLoss != "" {
+			_, _ = fmt.Fprintf(s.stderr, "warning: topic %s: %s.\n", topic, dataLoss)
 		}
 	}
 	if partitions > 0 {
@@ -246,7 +256,7 @@ func (s *session) alterTopic(topic string, configs admin.ConfigChange, partition
 			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(partitions, "partition"), err)
 		}
 	}
-	if keepsFactor {
+	if replicas == 0 {
 		s.warnIfMinISRExceedsReplicas(configs.Set, topic)
 	}
 	return nil
@@ -340,11 +350,8 @@ func topicDeleteCommand() *cobra.Command {
 		Example: "minikafka topic delete orders",
 	}
 	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
-	checkInternal := addInternalTopicGuard(cmd)
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
-		if err := checkInternal(args); err != nil {
-			return err
-		}
+	withGuards := addForceFlag(cmd, "delete it", forceInternalUsage)
+	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
 		results, err := s.DeleteTopics(s.ctx, args...)
 		if err != nil {
 			return err
@@ -359,20 +366,28 @@ func topicDeleteCommand() *cobra.Command {
 			}
 			return errSkipped
 		})
-	}), (*session).topicNames)
+	})), (*session).topicNames)
 }
 
-// addInternalTopicGuard adds --force to a destructive command. The returned function rejects
-// internal topics unless the flag is set.
-func addInternalTopicGuard(cmd *cobra.Command) func(topics []string) error {
-	force := cmd.Flags().Bool("force", false, "allow internal topics, such as __consumer_offsets")
-	return func(topics []string) error {
-		for _, topic := range topics {
-			if err := admin.CheckNotInternal(topic); err != nil && !*force {
-				return fmt.Errorf("%w; nothing was changed. To %s it anyway, add --force", err, cmd.Name())
+const forceInternalUsage = "allow internal topics, such as __consumer_offsets"
+
+// addForceFlag adds --force to a command. The returned function wraps the command's body, so that the
+// flag overrides the data-loss guards of package admin and their errors mention it.
+func addForceFlag(
+	cmd *cobra.Command, action, usage string,
+) func(run func(*session, []string) error) func(*session, []string) error {
+	force := cmd.Flags().Bool("force", false, usage)
+	return func(run func(*session, []string) error) func(*session, []string) error {
+		return func(s *session, args []string) error {
+			if *force {
+				s.Cluster = s.WithForce()
 			}
+			err := run(s, args)
+			if errors.Is(err, admin.ErrNeedsForce) {
+				return fmt.Errorf("%w; nothing was changed. To %s anyway, add --force", err, action)
+			}
+			return err
 		}
-		return nil
 	}
 }
 
@@ -404,9 +419,9 @@ func topicPurgeCommand() *cobra.Command {
 		Args:    requireArgs("topic", 1, -1),
 		Example: "minikafka topic purge orders",
 	}
-	checkInternal := addInternalTopicGuard(cmd)
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
-		if err := checkInternal(args); err != nil {
+	withGuards := addForceFlag(cmd, "purge it", forceInternalUsage)
+	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
+		if err := s.GuardRecords(args...); err != nil {
 			return err
 		}
 		return s.applyToEach("Purged topic %s.\n", args, func(name string) error {
@@ -422,5 +437,5 @@ func topicPurgeCommand() *cobra.Command {
 			}
 			return nil
 		})
-	}), (*session).topicNames)
+	})), (*session).topicNames)
 }

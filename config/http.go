@@ -25,6 +25,13 @@ var (
 	HTTPRemoteConsoleEnable = boolKey(extensionPrefix+"http.remote.console.enable", false,
 		"Whether other hosts can use the console of a node that has TLS, SASL or an authorizer. They must log in over HTTPS.",
 		hiddenUnlessSet)
+	HTTPAnonymousConsoleEnable = boolKey(extensionPrefix+"http.anonymous.console.enable", false,
+		"Whether local clients can use the console without a login on a node that has TLS, SASL or an authorizer. "+
+			"They act as User:ANONYMOUS on a PLAINTEXT listener. Clients of a sidecar or a port forward count as local.",
+		hiddenUnlessSet)
+	HTTPConsoleReadOnly = boolKey(extensionPrefix+"http.console.read.only", false,
+		"Whether the console and its API reject all changes, including those of logged-in users.",
+		hiddenUnlessSet)
 	HTTPMetricsToken = passwordKey(extensionPrefix+"http.metrics.token",
 		"Token that /metrics requires, as a bearer token or as the password of basic authentication.", hiddenUnlessSet)
 	HTTPMetricsAnonymousEnable = boolKey(extensionPrefix+"http.metrics.anonymous.enable", false,

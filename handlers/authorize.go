@@ -41,7 +41,7 @@ const (
 	// The resource name is a principal, such as "User:alice".
 	resourceUser = kmsg.ACLResourceTypeUser
 
-	clusterResourceName = "kafka-cluster"
+	clusterResourceName = security.ClusterResourceName
 )
 
 // RequiredACL is an operation and resource type that an API's handler may check.
@@ -71,6 +71,37 @@ var noACLRequired = []RequiredACL{{}} //nolint:gochecknoglobals // immutable
 
 // errNoRequiredACLs rejects every request to an API that does not declare its ACLs.
 var errNoRequiredACLs = errors.New("API does not declare its required ACLs")
+
+// errDenialFlood closes a connection whose request security.AuditLogger.AdmitRequest rejected.
+var errDenialFlood = errors.New(
+	"too many changes of this principal were denied; see the audit log and correct its ACLs")
+
+// awaitDenialThrottle delays a request of a principal that floods the audit log with denied changes,
+// or returns an error if the request must not be handled.
+//
+// Nodes are exempt, because without authentication they share their principal with all clients. So are
+// forwarded requests, which their broker has admitted and which share its connection.
+func (h *Handlers) awaitDenialThrottle(ctx context.Context, a API, r *Request) error {
+	client := r.client()
+	if r.forwarded || h.Authorizer.Authorize(&client, opClusterAction, resourceCluster, clusterResourceName).Allowed {
+		return nil
+	}
+	wait, ok := h.Audit.AdmitRequest(r.Principal, kmsg.NameForKey(a.Key), r.Size)
+	if !ok {
+		return errDenialFlood
+	}
+	if wait == 0 {
+		return nil
+	}
+	timer := h.Clock.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
 
 // authContext holds the authorization state of one request, like Kafka's AuthHelper. It is nil if
 // no authorizer is configured.
@@ -208,11 +239,24 @@ func (r *Request) authorizeTopicOrCluster(op kmsg.ACLOperation, topic string) bo
 	if r.auth == nil {
 		return true
 	}
-	if d, declared := r.auth.authorize(op, resourceCluster, clusterResourceName); d.Allowed && declared {
+	if d := r.auth.authorizeTopicByCluster(op, topic); d.Allowed {
 		r.auth.audit.LogDecision(&r.auth.client, r.auth.auditAction(op, resourceTopic, topic), d)
 		return true
 	}
 	return r.Authorize(op, resourceTopic, topic)
+}
+
+// authorizeTopicOrClusterUnaudited is like authorizeTopicOrCluster but does not audit.
+func (r *Request) authorizeTopicOrClusterUnaudited(op kmsg.ACLOperation, topic string) bool {
+	return r.authorizeUnaudited(op, resourceTopic, topic) || r.auth.authorizeTopicByCluster(op, topic).Allowed
+}
+
+// authorizeTopicByCluster checks whether op on the cluster covers a topic. It denies an undeclared ACL.
+func (g *authContext) authorizeTopicByCluster(op kmsg.ACLOperation, topic string) security.Decision {
+	if !slices.Contains(g.api.RequiredACLs, RequiredACL{op, resourceCluster}) {
+		return security.Decision{}
+	}
+	return g.authorizer.AuthorizeTopicByCluster(&g.client, op, topic)
 }
 
 // authorizedClusterOperations returns the client's cluster operations as a bit field, or 0 if it

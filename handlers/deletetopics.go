@@ -135,7 +135,8 @@ func (r *Request) authorizeTopicDeletions(
 		switch {
 		case t.Topic != nil && !all && !r.Authorize(opDescribe, resourceTopic, *t.Topic):
 			rejected = append(rejected, deleteTopicsErrorEntry(t.Topic, t.TopicID, denied))
-		case known == nil && (all || t.Topic != nil && r.authorizeUnaudited(opDelete, resourceTopic, *t.Topic)):
+		case known == nil && t.Topic == nil && all,
+			known == nil && t.Topic != nil && r.authorizeTopicOrClusterUnaudited(opDelete, *t.Topic):
 			// The controller reports whether the topic exists.
 			wanted = append(wanted, t)
 		case known == nil:

@@ -142,8 +142,7 @@ func (h *Handlers) autoCreateTopics(
 		}
 		seen[*t.Topic] = true
 		if topics.Lookup(*t.Topic).KafkaInternal || metadata.CheckTopicName(*t.Topic) != nil {
-			denied[*t.Topic] = !r.authorizeUnaudited(opCreate, resourceCluster, clusterResourceName) &&
-				!r.authorizeUnaudited(opCreate, resourceTopic, *t.Topic)
+			denied[*t.Topic] = !r.authorizeTopicOrClusterUnaudited(opCreate, *t.Topic)
 			continue
 		}
 		if !r.authorizeTopicOrCluster(opCreate, *t.Topic) {

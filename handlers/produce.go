@@ -154,16 +154,10 @@ func hasTransactionalRecords(req *kmsg.ProduceRequest) bool {
 
 // resolveTopic authorizes and looks up a topic, by ID from v13 on.
 func (c *produceCall) resolveTopic(t *kmsg.ProduceResponseTopic) (topic *metadata.Topic, err error) {
-	name := t.Topic
 	if c.version < 13 {
-		topic, err = c.request.authorizedTopic(opWrite, c.image, name)
-	} else if topic, err = c.request.authorizedTopicByID(opWrite, c.image, t.TopicID); err == nil {
-		name = topic.Name
+		return c.request.authorizedTopic(opWrite, c.image, t.Topic)
 	}
-	if topics.Lookup(name).Producers == topics.ClusterAdmins && !c.request.authorizeCluster(opAlterConfigs) {
-		return nil, ErrTopicAuthorization
-	}
-	return topic, err
+	return c.request.authorizedTopicByID(opWrite, c.image, t.TopicID)
 }
 
 // appendToPartition appends one partition's records and fills its response entry. An error affects

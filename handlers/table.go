@@ -174,6 +174,11 @@ func findAPI(table []API, key int16) (API, bool) {
 
 // Serve runs a's handler with authorization and quotas. It rejects APIs that declare no ACLs.
 func (h *Handlers) Serve(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
+	if h.Audit.IsThrottling() {
+		if err := h.awaitDenialThrottle(ctx, a, r); err != nil {
+			return Result{CloseErr: err}
+		}
+	}
 	result := h.authorizeAndServe(ctx, a, r, body)
 	if r.auth != nil && r.auth.denied.Load() {
 		if wait := r.auth.audit.ThrottleTime(&r.auth.client); wait > result.Throttle {
@@ -206,7 +211,7 @@ func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, bod
 var Table = []API{
 	withAdvertisedMin(0, newAPI(
 		kmsg.Produce, 3, 13, maxPartitions, (*Handlers).handleProduce, requireACLs(resourceTopic, opWrite),
-		requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opAlterConfigs),
+		requireACLs(resourceTransactionalID, opWrite),
 	)),
 	newAPI(
 		kmsg.Fetch, 4, 18, maxFetchPartitions, (*Handlers).handleFetch, requireACLs(resourceTopic, opRead),

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/topics"
 )
 
 var (
@@ -47,7 +48,12 @@ func isPermanent(err error) bool { return retryPolicy().IsPermanent(err) }
 // explainDenial names the missing ACL if err is an authorization error. operation is the operation
 // that the request needs on the group or on Topic.
 func explainDenial(err error, group, operation string) error {
-	switch {
+	const byName = "(a wildcard ACL suffices only for cluster administrators)"
+	switch isChange := operation != "Describe"; {
+	case errors.Is(err, kerr.GroupAuthorizationFailed) && isChange && topics.IsTaskLockGroup(group):
+		return fmt.Errorf("the principal needs the %s ACL on group %s %s: %w", operation, group, byName, err)
+	case errors.Is(err, kerr.TopicAuthorizationFailed) && isChange:
+		return fmt.Errorf("the principal needs the %s ACL on topic %s %s: %w", operation, Topic, byName, err)
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
 		return fmt.Errorf("the principal needs the %s ACL on group %s: %w", operation, group, err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):

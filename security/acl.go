@@ -224,6 +224,8 @@ type aclMatch struct {
 	op              int8
 	resourceHasACLs bool // The resource has at least one ACL, for any principal or operation.
 	allow, deny     *metadata.AccessControlEntryRecord
+	// allowInternal is an allow ACL whose pattern matches only internal state.
+	allowInternal *metadata.AccessControlEntryRecord
 }
 
 func (f *aclMatch) scanPattern(g aclsByPrincipal) {
@@ -247,6 +249,9 @@ func (f *aclMatch) scanEntries(entries []aclEntry) {
 		case e.PermissionType == int8(kmsg.ACLPermissionTypeAllow) &&
 			(operationMatches(e.Operation, f.op) || operationImplies(e.Operation, f.op)):
 			f.allow = e.AccessControlEntryRecord
+			if isInternalState(kmsg.ACLResourceType(e.ResourceType), e.ResourceName) {
+				f.allowInternal = f.allow
+			}
 		}
 	}
 }

@@ -33,12 +33,14 @@ func (a Action) isReadOnly() bool {
 
 // AuditLogger logs logins, denied actions and changes. Identical logins and denials are logged once
 // per denialLogInterval. Further limits apply per client, so one client cannot suppress another's
-// entries. Changes, whether allowed or denied, are never dropped; see ThrottleTime. A nil
+// entries. Changes, whether allowed or denied, are never dropped; see denialThrottle. A nil
 // *AuditLogger logs no logins or credential changes.
 type AuditLogger struct {
 	log  *slog.Logger
 	now  func() time.Time
 	seed maphash.Seed
+
+	throttle denialThrottle
 
 	mu            sync.Mutex
 	intervalStart time.Time
@@ -51,14 +53,12 @@ type AuditLogger struct {
 // auditCounts counts one client's events in the current interval.
 type auditCounts struct {
 	limited    int // Logged events that are subject to a limit.
-	unlimited  int // Logged events that must not be dropped.
 	suppressed int
 }
 
 const (
 	denialLogInterval = 10 * time.Second
-	// maxDistinctDenials limits the denied read-only actions logged per client and interval. It is
-	// also the number of denied changes above which the client is throttled.
+	// maxDistinctDenials limits the denied read-only actions logged per client and interval.
 	maxDistinctDenials = 1000
 	// maxFailedLogins limits the distinct failed logins logged per address and interval.
 	maxFailedLogins = 100
@@ -67,44 +67,31 @@ const (
 	// maxLoggedHashes bounds the memory for deduplication. Beyond it, duplicates are logged.
 	maxLoggedHashes    = 1 << 16
 	maxLoggedNameBytes = 256 // Topic names have at most 249 bytes.
-	// A client is throttled by auditThrottlePerEntry for each denied change above
-	// maxDistinctDenials, up to maxAuditThrottle.
-	auditThrottlePerEntry = time.Millisecond
-	maxAuditThrottle      = 10 * time.Second
-	noAuditLimit          = -1
+	noAuditLimit       = -1
 )
 
 // NewAuditLogger returns an AuditLogger that writes to log and uses now for rate limiting.
 func NewAuditLogger(log *slog.Logger, now func() time.Time) *AuditLogger {
-	return &AuditLogger{log: log, now: now, seed: maphash.MakeSeed()}
+	a := &AuditLogger{log: log, now: now, seed: maphash.MakeSeed()}
+	a.throttle.debts = map[string]*denialDebt{}
+	return a
 }
 
 // LogDecision logs an authorization decision if it is a denial or an allowed mutation.
 func (a *AuditLogger) LogDecision(c *Client, action Action, d Decision) {
 	switch {
-	case !d.Allowed:
-		limit := noAuditLimit
-		if action.isReadOnly() {
-			limit = maxDistinctDenials
+	case !d.Allowed && action.isReadOnly():
+		if a.admit(*c, action, maxDistinctDenials) {
+			a.write("Denied", c, action, d)
 		}
-		if a.admit(*c, action, limit) {
+	case !d.Allowed:
+		if a.admit(*c, action, noAuditLimit) {
+			a.throttle.charge(c.Principal, action.API, a.now())
 			a.write("Denied", c, action, d)
 		}
 	case isMutation(action.Operation):
 		a.write("Allowed", c, action, d)
 	}
-}
-
-// ThrottleTime returns how long to mute a client after a denied request. It slows down a client
-// that floods the log with denied changes, since those entries cannot be dropped.
-func (a *AuditLogger) ThrottleTime(c *Client) time.Duration {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	counts := a.clients[*c]
-	if counts == nil || counts.unlimited <= maxDistinctDenials {
-		return 0
-	}
-	return min(time.Duration(counts.unlimited-maxDistinctDenials)*auditThrottlePerEntry, maxAuditThrottle)
 }
 
 // LogACLChange logs the creation or deletion of an ACL.
@@ -184,9 +171,7 @@ func (a *AuditLogger) admit(c Client, event any, limit int) bool {
 			time.AfterFunc(denialLogInterval, a.flush)
 		}
 		return false
-	case limit == noAuditLimit:
-		counts.unlimited++
-	default:
+	case limit != noAuditLimit:
 		counts.limited++
 	}
 	if len(a.logged) < maxLoggedHashes {
@@ -202,6 +187,7 @@ func (a *AuditLogger) flush() {
 	a.mu.Lock()
 	if now := a.now(); a.logged == nil || now.Sub(a.intervalStart) >= denialLogInterval {
 		ended = a.clients
+		a.throttle.expire(now)
 		a.logged, a.clients, a.intervalStart, a.flushScheduled = map[uint64]struct{}{}, map[Client]*auditCounts{}, now,
 			false
 	}

@@ -19,7 +19,7 @@ const StandardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthori
 
 // Authorizer evaluates ACLs like Kafka's StandardAuthorizer. Super users are always allowed, deny
 // ACLs take precedence over allow ACLs, and allow.everyone.if.no.acl.found applies to resources
-// without ACLs.
+// without ACLs. Unlike in Kafka, wildcard ACLs cannot change internal state; see internalstate.go.
 type Authorizer struct {
 	superUsers   map[string]bool
 	allowIfNoACL bool
@@ -70,6 +70,8 @@ type Decision struct {
 	Allowed   bool
 	Entry     *metadata.AccessControlEntryRecord // The matching ACL, or nil.
 	SuperUser bool
+	// InternalState is true if only the rule for internal state denied the operation.
+	InternalState bool
 }
 
 // Authorize checks whether a client may perform an operation on a resource.
@@ -83,14 +85,15 @@ func (a *Authorizer) Authorize(
 	if acls == nil {
 		return Decision{}
 	}
-	switch f := acls.match(c, op, resourceType, name); {
-	case f.deny != nil:
+	f := acls.match(c, op, resourceType, name)
+	if f.deny != nil {
 		return Decision{Entry: f.deny}
-	case f.allow != nil:
-		return Decision{Allowed: true, Entry: f.allow}
-	default:
-		return Decision{Allowed: a.allowIfNoACL && !f.resourceHasACLs}
 	}
+	d := Decision{Allowed: f.allow != nil || a.allowIfNoACL && !f.resourceHasACLs, Entry: f.allow}
+	if d.Allowed && changesInternalState(op, resourceType, name) {
+		return a.restrictInternalState(c, &f, d)
+	}
+	return d
 }
 
 // AuthorizeByResourceType reports whether a client may perform op on at least one resource of a
@@ -135,6 +138,8 @@ func (d Decision) Rule() string {
 	switch {
 	case d.SuperUser:
 		return "SuperUser"
+	case d.InternalState:
+		return "InternalStateNeedsNamedAcl"
 	case d.Entry != nil:
 		return "MatchingAcl(acl=" + FormatACL(d.Entry) + ")"
 	case d.Allowed:

@@ -124,6 +124,9 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 }
 
 func writeError(w http.ResponseWriter, err error) {
+	if errors.Is(err, admin.ErrNeedsForce) {
+		err = fmt.Errorf("%w; only the minikafka command can override this, with --force", err)
+	}
 	writeJSON(w, httpStatus(err), struct {
 		Error string `json:"error"`
 	}{admin.ErrorMessage(err)})

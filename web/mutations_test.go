@@ -179,9 +179,14 @@ func TestInternalTopicsRejectDestructiveChanges(t *testing.T) {
 		{http.MethodPost, "/messages", "{}"},
 		{http.MethodPost, "/partitions", `{"partitions":2}`},
 		{http.MethodPost, "/delete-records", `{"before":"newest"}`},
+		{http.MethodPatch, "/configs", `{"configs":{"retention.ms":"1s"}}`},
+		{http.MethodPatch, "/configs", `{"configs":{"cleanup.policy":null}}`},
+		{http.MethodPatch, "/configs", `{"configs":{"unclean.leader.election.enable":" TRUE"}}`},
 	} {
 		require.Regexp(t, `^409 .*is internal`, s.request(c[0], "/api/v1/topics/__minikafka_locks"+c[1], c[2]), c[1])
 	}
+	require.Regexp(t, `^200 `, s.request(http.MethodPatch, "/api/v1/topics/__minikafka_locks/configs",
+		`{"configs":{"retention.ms":"-1","min.insync.replicas":"1"}}`))
 }
 
 func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {

@@ -45,7 +45,7 @@ func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 // findUserTopic returns the topic in the request's path, or an error if it is missing or internal.
 func (c *clusterClient) findUserTopic(ctx context.Context, r *http.Request) (kadm.TopicDetail, error) {
 	t, err := c.FindTopic(ctx, r.PathValue("topic"))
-	return t, cmp.Or(err, admin.CheckNotInternal(t.Topic))
+	return t, cmp.Or(err, c.GuardRecords(t.Topic))
 }
 
 func handleDeleteTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -87,6 +87,9 @@ func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.R
 	}
 	b := balance.New(c.raw)
 	topic := r.PathValue("topic")
+	if err := c.GuardReplicationFactor(ctx, topic, req.ReplicationFactor); err != nil {
+		return nil, err
+	}
 	if req.DryRun {
 		_, plan, err := b.CheckReplicationFactor(ctx, topic, req.ReplicationFactor)
 		return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), false}, admin.MutationError(err, "")

@@ -6,6 +6,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -61,6 +62,9 @@ type Options struct {
 	// Login enables console login if it is not nil. Logged-in users are subject to ACLs instead of
 	// AuthorizeRead and AuthorizeWrite.
 	Login *LoginOptions
+	// ReadOnly, if not nil, is the error with which the changes of all callers are rejected, whether
+	// or not they are logged in.
+	ReadOnly error
 }
 
 // Console is the http.Handler that serves the UI and /api/v1. Mount it at "/".
@@ -160,13 +164,13 @@ func (c *Console) identifyCaller(r *http.Request) (*caller, error) {
 		if err := c.checkSession(s, r); err != nil {
 			return nil, err
 		}
-		return &caller{s.lazyClient, s.user, nil, s}, nil
+		return &caller{s.lazyClient, s.user, c.opts.ReadOnly, s}, nil
 	}
 	if err := c.authorizeAnonymous(r); err != nil {
 		return nil, err
 	}
-	v := &caller{lazyClient: c.anonymous, readOnlyErr: errReadOnly}
-	if c.opts.AuthorizeWrite != nil {
+	v := &caller{lazyClient: c.anonymous, readOnlyErr: cmp.Or(c.opts.ReadOnly, errReadOnly)}
+	if c.opts.ReadOnly == nil && c.opts.AuthorizeWrite != nil {
 		v.readOnlyErr = c.opts.AuthorizeWrite(r)
 	}
 	return v, nil

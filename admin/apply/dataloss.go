@@ -1,36 +1,21 @@
 package apply
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 
+	"minikafka/admin"
 	"minikafka/config"
 )
 
 // dataLossReason explains how setting a config of r to value can delete records, or returns "".
-// A nil value unsets the config. That always counts: the inherited value can differ between
-// brokers, and DescribeConfigs does not report it reliably.
+// A nil value unsets the config.
 func (s *snapshot) dataLossReason(r resource, key string, value *string) string {
-	var check func(from, to string) bool
-	var current []string
 	switch {
 	case r.kind == Topics && s.topics[r.name] != nil:
-		check = config.DataLossCheck(key)
-		current = []string{s.effective[r][key]}
+		return admin.ConfigDataLoss(key, key, value, s.effective[r][key])
 	case r.kind == Brokers && s.hasUserTopics:
-		check, current = config.DataLossCheck(topicKeyForDefault(key)), s.brokerValues(r, key)
-	}
-	if check == nil {
-		return ""
-	}
-	if value == nil {
-		return fmt.Sprintf("unsetting %s can delete records", key)
-	}
-	for _, old := range current {
-		if check(old, *value) {
-			return fmt.Sprintf("changing %s from %s to %s can delete records", key, old, *value)
-		}
+		return admin.ConfigDataLoss(key, topicKeyForDefault(key), value, s.brokerValues(r, key)...)
 	}
 	return ""
 }

@@ -189,7 +189,7 @@ func (p *planner) planTopic(r resource) {
 	case spec == nil:
 		c := p.addChange(stepDeleteTopics, Delete, r)
 		c.topicID = topic.id
-		c.DataLoss = "deletes all records of the topic"
+		c.DataLoss = admin.TopicDeletionDataLoss
 		if topic.reassigning {
 			c.Deferred = reassignmentRunning
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"minikafka/admin"
 	"minikafka/admin/balance"
 	"minikafka/internal/humanize"
 )
@@ -85,9 +86,7 @@ func (p *planner) planReplicationFactor(r resource, want located[int], topic *to
 	c.pos = want.pos
 	c.Details = []string{fmt.Sprintf("replicationFactor: %s -> %d", current, want.value)}
 	c.factor = change
-	if factors[len(factors)-1] > want.value {
-		c.DataLoss = fmt.Sprintf("lowering replicationFactor from %s to %d deletes replicas", current, want.value)
-	}
+	c.DataLoss = admin.ReplicationFactorDataLoss(current, factors[len(factors)-1], want.value)
 	switch {
 	case p.state.isMoving(r.name):
 		c.Deferred = reassignmentRunning

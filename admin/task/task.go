@@ -4,12 +4,14 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,21 +19,30 @@ import (
 	"minikafka/admin"
 	"minikafka/health"
 	"minikafka/internal/kclient"
+	"minikafka/internal/topics"
 	"minikafka/lock"
 )
 
+// LockPrefix starts the lock names of the project's tasks. Wildcard ACLs cannot use such a lock.
+const LockPrefix = topics.TaskLockPrefix
+
 const (
+	// clientIDPrefix starts the client ID with which a task contends for its lock. It distinguishes
+	// a holder that runs the task from any other client. It is a diagnostic, and not a credential.
+	clientIDPrefix = "minikafka-task"
 	// standbyInterval is the time between checks of the lock. A standby does not wait in the lock's
 	// group, where it would send five heartbeats a second.
 	standbyInterval = time.Second
 	// attemptTimeout bounds one attempt to acquire the lock.
 	attemptTimeout = 30 * time.Second
-	// lockFailureDelay is how long the lock must be unavailable before that is reported. It outlasts
-	// the failover of a coordinator.
-	lockFailureDelay = 30 * time.Second
+	// defaultReportDelay outlasts the failover of a coordinator and the session of a crashed holder.
+	defaultReportDelay = 30 * time.Second
 	// failureBackoff is the time for which a client whose work failed leaves the lock to others.
 	failureBackoff = 5 * time.Second
 )
+
+// errNotRunning accompanies lock.ErrHeld if no client that runs the task is known to hold the lock.
+var errNotRunning = errors.New("the task is not running")
 
 // Env connects a task to its cluster and to the process that runs it. No field may be nil.
 type Env struct {
@@ -70,6 +81,9 @@ type Options struct {
 	// MinBrokers is the number of brokers that must be running for the first use of a lock. With
 	// fewer, its topic would be created with too few replicas.
 	MinBrokers int
+	// ReportDelay is how long no client must be known to run the task before Run reports that. Zero
+	// means 30 seconds.
+	ReportDelay time.Duration
 }
 
 // Run contends for the lock until ctx is done, and calls work whenever it holds the lock. The context
@@ -77,23 +91,26 @@ type Options struct {
 // lock and contends again. Run returns nil once work does, and otherwise the error of ctx or of
 // invalid options.
 //
+// A standby reports an error if the lock is unavailable, or is occupied by a client that does not run
+// the task, such as a consumer in the lock's group.
+//
 // A lock is a lease, so a paused holder can send a request after its successor has started.
 func Run(ctx context.Context, opts Options, env *Env, work func(context.Context, *Env) error) error {
 	if err := lock.ValidateName(opts.Lock); err != nil {
 		return err
 	}
-	availableAt := time.Now() // The last time at which the state of the lock was known.
+	availableAt := time.Now() // The last time at which a client was known to run the task.
 	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
 		delay = standbyInterval
 		env.SetMetrics(activeMetric(opts.Lock, 0))
 		held, err := TryAcquire(ctx, env.Client, opts)
 		switch {
-		case errors.Is(err, lock.ErrHeld):
+		case errors.Is(err, lock.ErrHeld) && !errors.Is(err, errNotRunning):
 			env.Report(nil)
 		case errors.Is(err, lock.ErrInvalidOptions):
 			return err
 		case err != nil:
-			if time.Since(availableAt) > lockFailureDelay && ctx.Err() == nil {
+			if time.Since(availableAt) > cmp.Or(opts.ReportDelay, defaultReportDelay) && ctx.Err() == nil {
 				env.Report(err)
 			}
 			continue
@@ -125,13 +142,35 @@ func TryAcquire(ctx context.Context, client *kgo.Client, opts Options) (*lock.Lo
 		}
 	}
 	// The attempt below reports any error that persists.
-	if status, err := lock.Describe(ctx, client, opts.Lock); err == nil && status.Holder != nil {
-		return nil, lock.ErrHeld
+	status, describeErr := lock.Describe(ctx, client, opts.Lock)
+	if holder := status.Holder; holder != nil {
+		if runsTask(*holder) {
+			return nil, lock.ErrHeld
+		}
+		return nil, notRunningError(opts.Lock, []lock.Member{*holder})
 	}
-	return lock.TryAcquire(ctx, lock.Options{
+	held, err := lock.TryAcquire(ctx, lock.Options{
 		Name: opts.Lock, Value: opts.Value, TTL: opts.TTL,
-		ClientOptions: append(slices.Clone(client.Opts()), kgo.ClientID(lock.ProcessClientID("minikafka"))),
+		ClientOptions: append(slices.Clone(client.Opts()), kgo.ClientID(lock.ProcessClientID(clientIDPrefix))),
 	})
+	// A standby that may not describe the lock has no evidence against its holder.
+	if errors.Is(err, lock.ErrHeld) && describeErr == nil {
+		return nil, notRunningError(opts.Lock, slices.DeleteFunc(status.Waiters, runsTask))
+	}
+	return held, err
+}
+
+func runsTask(m lock.Member) bool { return strings.HasPrefix(m.ClientID, clientIDPrefix+"-") }
+
+// notRunningError returns an error that wraps lock.ErrHeld and errNotRunning. others holds the members
+// of the lock's group that do not run the task. It is empty if another standby has just won the lock.
+func notRunningError(name string, others []lock.Member) error {
+	if len(others) == 0 {
+		return fmt.Errorf("%w: %w that has no token; see minikafka lock describe %s",
+			errNotRunning, lock.ErrHeld, name)
+	}
+	return fmt.Errorf("%w: %w, client %q on %s; stop that client, which is a member of group %s",
+		errNotRunning, lock.ErrHeld, others[0].ClientID, others[0].Host, lock.GroupPrefix+name)
 }
 
 // runLocked calls work and releases the lock. It returns nil only if work completed.

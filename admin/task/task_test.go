@@ -87,3 +87,53 @@ func TestTryAcquireWaitsForEnoughBrokers(t *testing.T) {
 	_, err := task.TryAcquire(t.Context(), newClient(t), task.Options{Lock: "job", MinBrokers: 3})
 	require.ErrorContains(t, err, "1 of 3 brokers are running")
 }
+
+// awaitReport runs a standby for the lock "job" and returns its first report that satisfies accept.
+func awaitReport(t *testing.T, client *kgo.Client, accept func(error) bool) (report error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	env := task.NewEnv(client, nil)
+	env.Report = func(err error) {
+		if ctx.Err() == nil && accept(err) {
+			report = err
+			cancel()
+		}
+	}
+	err := task.Run(ctx, task.Options{Lock: "job", ReportDelay: time.Nanosecond}, env,
+		func(context.Context, *task.Env) error { return errors.New("the standby acquired the lock") })
+	require.ErrorIs(t, err, context.Canceled)
+	return report
+}
+
+func TestStandbyReportsHolderThatDoesNotRunTask(t *testing.T) {
+	t.Parallel()
+	client := newClient(t)
+	isAboutHolder := func(err error) bool { return err == nil || errors.Is(err, lock.ErrHeld) }
+
+	held, err := lock.Acquire(t.Context(), lock.Options{
+		Name:          "job",
+		TTL:           5 * time.Minute,
+		ClientOptions: append(client.Opts(), kgo.ClientID("script")),
+	})
+	require.NoError(t, err)
+	require.ErrorContains(t, awaitReport(t, client, isAboutHolder), `the task is not running: `+
+		`lock is held by another contender, client "script"`)
+	require.NoError(t, held.Release())
+
+	held, err = task.TryAcquire(t.Context(), client, task.Options{Lock: "job", TTL: 5 * time.Minute})
+	require.NoError(t, err)
+	require.NoError(t, awaitReport(t, client, isAboutHolder), "another client runs the task")
+	require.NoError(t, held.Release())
+
+	assigned := make(chan struct{})
+	onAssigned := sync.OnceFunc(func() { close(assigned) })
+	consumer, err := kgo.NewClient(append(client.Opts(), kgo.ClientID("consumer"), kgo.DisableAutoCommit(),
+		kgo.ConsumerGroup(lock.GroupPrefix+"job"), kgo.ConsumeTopics(lock.Topic),
+		kgo.HeartbeatInterval(100*time.Millisecond),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { onAssigned() }))...)
+	require.NoError(t, err)
+	defer consumer.Close()
+	<-assigned
+	require.ErrorContains(t, awaitReport(t, client, isAboutHolder), `client "consumer"`)
+}

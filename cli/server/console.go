@@ -27,10 +27,15 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 	return func(b *broker.Broker) http.Handler {
 		l, err := consoleListener(v)
 		login := consoleLogin(v, b, log)
+		var readOnly error
+		if config.Get(v, config.HTTPConsoleReadOnly) {
+			readOnly = fmt.Errorf("the console is read-only, because %s is true", config.HTTPConsoleReadOnly.Name())
+		}
 		return web.New(web.Options{
-			Logger: log,
+			Logger:   log,
+			ReadOnly: readOnly,
 			AuthorizeRead: func(r *http.Request) error {
-				return cmp.Or(err, authorizeAnonymous(b.IsSecured(), b.BoundAddress(l.Name), r))
+				return cmp.Or(err, authorizeAnonymous(v, b.IsSecured(), b.BoundAddress(l.Name), r))
 			},
 			AuthorizeWrite: func(r *http.Request) error {
 				switch {
@@ -226,18 +231,24 @@ func consoleListener(v *config.Values) (config.Listener, error) {
 	plaintext := slices.DeleteFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
 	if len(plaintext) == 0 {
 		return config.Listener{}, errors.New("this broker has no PLAINTEXT listener: log in, or add one on 127.0.0.1 " +
-			"to allow anonymous console access from the broker host")
+			"and set " + config.HTTPAnonymousConsoleEnable.Name() +
+			"=true to allow anonymous access from the broker host")
 	}
 	return plaintext[max(0, slices.IndexFunc(plaintext, func(l config.Listener) bool {
 		return l.Name == interBroker
 	}))], nil
 }
 
-// authorizeAnonymous returns an error unless r may use the console without logging in. Local
-// requests are always allowed. A remote request is allowed only if a Kafka client on that host
-// could read the same data: there is no authorizer, all listeners are PLAINTEXT, and the console's
-// listener is bound to the address that received the request.
-func authorizeAnonymous(secured bool, listenerAddr net.Addr, r *http.Request) error {
+// authorizeAnonymous returns an error unless r may use the console without logging in. On a
+// secured node, a local request needs an opt-in, because a sidecar or a port forward makes remote
+// clients local. A remote request is allowed only if a Kafka client on that host could read the same
+// data: there is no authorizer, all listeners are PLAINTEXT, and the console's listener is bound to
+// the address that received the request.
+func authorizeAnonymous(v *config.Values, secured bool, listenerAddr net.Addr, r *http.Request) error {
+	if secured && !config.Get(v, config.HTTPAnonymousConsoleEnable) {
+		return fmt.Errorf("anonymous access is disabled because the broker is secured; "+
+			"log in, or set %s=true to allow it from the broker host", config.HTTPAnonymousConsoleEnable.Name())
+	}
 	if broker.IsLocalRequest(r) {
 		return nil
 	}

@@ -70,6 +70,15 @@ func TestConsoleRestrictsAnonymousRemoteAccess(t *testing.T) {
 			properties: []string{"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2"},
 		},
 		{
+			name:       "SASL listener, opt-in, remote client",
+			from:       remote,
+			bound:      all,
+			httpAddr:   wan,
+			wantDenied: true,
+			properties: []string{
+				"listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2", "minikafka.http.anonymous.console.enable=true"},
+		},
+		{
 			name:       "SASL listener only",
 			from:       local,
 			bound:      all,
@@ -101,7 +110,7 @@ func TestConsoleRestrictsAnonymousRemoteAccess(t *testing.T) {
 				if c.forwarded != "" {
 					r.Header.Set("X-Forwarded-For", c.forwarded)
 				}
-				err = authorizeAnonymous(config.IsSecured(v), &net.TCPAddr{IP: net.ParseIP(c.bound)}, r)
+				err = authorizeAnonymous(v, config.IsSecured(v), &net.TCPAddr{IP: net.ParseIP(c.bound)}, r)
 			}
 			require.Equal(t, c.wantDenied, err != nil, "%v", err)
 		})
@@ -202,7 +211,7 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 	require.Contains(t, send(http.MethodPost, "session", alice, "Origin", "http://example.org"), "403 ")
 	require.Contains(t, send(http.MethodPost, "session", `{"user":"alice","password":"x"}`), "401 ")
 	require.Contains(t, send(http.MethodGet, "session", "", "X-Forwarded-For", "192.0.2.7"),
-		`"user":"","login":true,"deniedReason":"anonymous remote access is disabled`)
+		`"user":"","login":true,"deniedReason":"anonymous access is disabled`)
 	require.Contains(t, send(http.MethodPost, "session", alice), `200 {"name":"alice"}`)
 	require.Contains(t, send(http.MethodGet, "connections?filter=alice", ""),
 		`"principal":"User:alice","listener":"SASL_SSL"`)
@@ -226,5 +235,55 @@ func TestConsoleLoginPrefersClientOverInterBrokerListener(t *testing.T) {
 				"listener.name.c.sasl.enabled.mechanisms=SCRAM-SHA-256"}})
 		require.NoError(t, err)
 		require.Equal(t, want, consoleLogin(v, nil, slog.Default()).Mechanisms, listeners)
+	}
+}
+
+func TestLocalConsoleOfSecuredNodeFollowsAccessConfigs(t *testing.T) {
+	const anonymous, readOnly = "minikafka.http.anonymous.console.enable=true", "minikafka.http.console.read.only=true"
+	// The statuses of a read and a write without a login, and then with one.
+	for properties, want := range map[string][4]int{
+		"":                         {401, 401, 200, 200},
+		anonymous:                  {200, 200, 200, 200},
+		anonymous + " " + readOnly: {200, 403, 200, 403},
+	} {
+		v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(t.TempDir()), Overrides: append(
+			strings.Fields(properties),
+			"listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+			"advertised.listeners=PLAINTEXT://localhost:0,SASL_PLAINTEXT://localhost:0",
+			"minikafka.http.listeners=127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-256",
+		)})
+		require.NoError(t, err)
+		b, err := broker.New(broker.Options{
+			Config: v,
+			HTTP:   consoleHandler(v, slog.New(slog.DiscardHandler)),
+			Users:  []string{"SCRAM-SHA-256=[name=alice,password=pw]"},
+		})
+		require.NoError(t, err)
+		require.NoError(t, b.Start(t.Context()))
+		t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
+		browser := &http.Client{}
+		browser.Jar, err = cookiejar.New(nil)
+		require.NoError(t, err)
+		send := func(method, path, body string) int {
+			req, err := http.NewRequestWithContext(
+				t.Context(), method, "http://"+b.HTTPAddress()+path, strings.NewReader(body),
+			)
+			require.NoError(t, err)
+			req.Header.Set("Content-Type", "application/json")
+			resp, err := browser.Do(req)
+			require.NoError(t, err)
+			require.NoError(t, resp.Body.Close())
+			return resp.StatusCode
+		}
+		var got [4]int
+		got[0] = send(http.MethodGet, "/api/v1/topics", "")
+		got[1] = send(http.MethodPost, "/api/v1/topics", `{"name":"a"}`)
+		for _, path := range []string{"/readyz", "/metrics", "/debug/pprof/goroutine"} {
+			require.Equal(t, http.StatusOK, send(http.MethodGet, path, ""), path)
+		}
+		require.Equal(t, http.StatusOK, send(http.MethodPost, "/api/v1/session", `{"user":"alice","password":"pw"}`))
+		got[2] = send(http.MethodGet, "/api/v1/topics", "")
+		got[3] = send(http.MethodPost, "/api/v1/topics", `{"name":"b"}`)
+		require.Equal(t, want, got, properties)
 	}
 }

@@ -13,7 +13,7 @@
 //	IsMirrored          not selected    Such state refers to the cluster that holds it.
 //	AllowsMirrorState   allowed         The request names the topic. Only "__minikafka_x" is rejected.
 //
-// Every predicate consults the table first, so an internal topic needs no particular prefix.
+// These predicates consult the table first, so an internal topic needs no particular prefix.
 package topics
 
 import (
@@ -37,7 +37,8 @@ const ClusterMetadataDir = ClusterMetadata + "-0"
 const (
 	// ReservedPrefix starts the names of internal topics by convention.
 	ReservedPrefix = "__"
-	// ProjectPrefix starts the names of the internal topics that Apache Kafka does not have.
+	// ProjectPrefix starts the names of the internal topics that Apache Kafka does not have. Wildcard
+	// ACLs cannot modify such a topic; see [HasProjectPrefix].
 	ProjectPrefix = "__minikafka_"
 )
 
@@ -47,9 +48,6 @@ type Producers int
 const (
 	// AnyClient adds no requirement.
 	AnyClient Producers = iota
-	// ClusterAdmins also need AlterConfigs on the cluster. It protects a topic on whose records the
-	// brokers act with their own principal, for which a wildcard Write ACL must not be sufficient.
-	ClusterAdmins
 	// AdminClientID restricts producing to the client ID "__admin_client", as in Kafka's KafkaApis.
 	AdminClientID
 )
@@ -115,7 +113,7 @@ var table = []Topic{
 	{
 		Name:             State,
 		Contents:         "the state of the balancer and of mirrors",
-		Producers:        ClusterAdmins,
+		Producers:        AnyClient,
 		ExemptPartitions: 1,
 	},
 }
@@ -155,4 +153,19 @@ func AllowsMirrorState(name string) bool {
 		return t.Mirrored
 	}
 	return !strings.HasPrefix(name, ProjectPrefix)
+}
+
+// HasProjectPrefix reports whether a topic name, or a prefix of topic names, starts with
+// [ProjectPrefix]. It treats '.' as '_', because topics that differ only in those characters cannot
+// coexist: "__minikafka.state" would prevent the creation of [State]. It does not allocate.
+func HasProjectPrefix(name string) bool {
+	if len(name) < len(ProjectPrefix) {
+		return false
+	}
+	for i := range len(ProjectPrefix) {
+		if want := ProjectPrefix[i]; name[i] != want && (want != '_' || name[i] != '.') {
+			return false
+		}
+	}
+	return true
 }

@@ -119,6 +119,7 @@ export async function startCluster({
         'auto.leader.rebalance.enable': false, // The tests elect leaders themselves.
         ...(secure && {
           'sasl.enabled.mechanisms': 'SCRAM-SHA-256',
+          'minikafka.http.anonymous.console.enable': true,
           'super.users': 'User:ANONYMOUS;User:admin',
           'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
         }),
