@@ -62,7 +62,9 @@ export default async function (t) {
 
   await openBoth('topics/invoices')
   await t.denied(viewer, 'Add partitions', { 'New total': '4' })
-  await t.denied(viewer, 'Change replication', { 'Replication factor': '3' })
+  await t.rejected(viewer, /needs these ACLs: Alter, AlterConfigs/, 'Change replication', {
+    'Replication factor': '3',
+  })
   await t.denied(viewer, 'Delete records')
   await t.denied(viewer, 'Delete topic')
   await expectTopic(/PartitionCount: 2\tReplicationFactor: 2\t/)
