@@ -125,17 +125,17 @@ func (c *Client) Fetch(
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range resp.(*kmsg.FetchResponse).Topics {
-		for _, p := range t.Partitions {
-			if p.ErrorCode != 0 {
-				return nil, queue.ErrorFor(p.ErrorCode)
-			}
-			messages, err := batch.Decode(p.RecordBatches, nil)
-			for len(messages) > 0 && messages[0].Offset < offset {
-				messages = messages[1:]
-			}
-			return messages, err
-		}
+	topics := resp.(*kmsg.FetchResponse).Topics
+	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
+		return nil, wire.ErrMalformed
 	}
-	return nil, wire.ErrMalformed
+	p := topics[0].Partitions[0]
+	if p.ErrorCode != 0 {
+		return nil, queue.ErrorFor(p.ErrorCode)
+	}
+	messages, err := batch.Decode(p.RecordBatches, nil)
+	for len(messages) > 0 && messages[0].Offset < offset {
+		messages = messages[1:]
+	}
+	return messages, err
 }

@@ -39,7 +39,7 @@ func Serve(ctx context.Context, listener net.Listener, dispatch Dispatcher) erro
 		conn, err := listener.Accept()
 		if err != nil {
 			if ctx.Err() != nil {
-				return nil //nolint:nilerr // Accept failed because of the shutdown.
+				return nil // Accept failed because of the shutdown.
 			}
 			return err
 		}

@@ -64,6 +64,7 @@ func (s stage) render(source fs.FS, name string, solved bool) ([]byte, error) {
 // install creates the stage's files in dir. It skips an installed stage entirely, so files that the
 // learner has renamed or deleted do not return.
 func (s stage) install(source fs.FS, dir string, solved bool, out io.Writer) error {
+	//nolint:gosec // the learner chooses the directory
 	if _, err := os.Stat(filepath.Join(dir, s.checks())); err == nil {
 		_, err := fmt.Fprintf(out, "stage %d: already present, unchanged / 已存在，未改动\n", s.number)
 		return err
@@ -95,7 +96,7 @@ func (s stage) install(source fs.FS, dir string, solved bool, out io.Writer) err
 
 // generate adds the skeleton of stage s to dir, and the solutions of its missing prerequisites.
 func generate(source fs.FS, s stage, dir string, out io.Writer) error {
-	module, err := os.ReadFile(filepath.Join(dir, "go.mod"))
+	module, err := os.ReadFile(filepath.Join(dir, "go.mod")) //nolint:gosec // the learner chooses the directory
 	if err == nil && !bytes.Contains(module, []byte("module minikafka/course")) {
 		return fmt.Errorf("%s holds another Go module; choose a new directory / 该目录属于别的 Go 模块，请换一个", dir)
 	}

@@ -57,7 +57,8 @@ func TestDecoding(t *testing.T) {
 	header := []byte("\x00\x03\x00\x04\x00\x00\x00\x07\x00\x04kcat")
 	h, body, err := wire.ParseHeader(append(header, 42))
 	check.OK(t, err)
-	check.Equal(t, fmt.Sprint(h, body), "{3 4 7 kcat} [42]", "The header was decoded incorrectly.", "请求头解码有误。")
+	check.Equal(t, fmt.Sprintf("%v %d", h, body), "{3 4 7 kcat} [42]",
+		"The header was decoded incorrectly.", "请求头解码有误。")
 	h, _, err = wire.ParseHeader([]byte("\x00\x03\x00\x04\x00\x00\x00\x07\xff\xff"))
 	check.True(t, err == nil && h.ClientID == "", "A null client ID is valid.", "client ID 可以是 null。", err)
 
@@ -282,6 +283,6 @@ func TestRealClient(t *testing.T) {
 	sent := &kgo.Record{Topic: "greetings", Value: []byte("hello"), Headers: []kgo.RecordHeader{{Key: "trace"}}}
 	check.OK(t, c.ProduceSync(check.Context(t), sent).FirstErr())
 	got := nettest.Consume(t, c, 1)[0]
-	check.Equal(t, fmt.Sprint(got.Value, got.Headers), fmt.Sprint(sent.Value, sent.Headers),
+	check.Equal(t, []any{got.Value, got.Headers}, []any{sent.Value, sent.Headers},
 		"franz-go received a different record.", "franz-go 收到的消息与发出的不一致。")
 }

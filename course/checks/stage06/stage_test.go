@@ -43,9 +43,9 @@ func TestBatcher(t *testing.T) {
 			return end - int64(len(messages)), nil
 		}, 3, 10*time.Second)
 		var results []<-chan perf.Result
-		for i, pause := range []time.Duration{1, 1, 1, 4, 20, 20, 1, 1} {
+		for i, pause := range []int{1, 1, 1, 4, 20, 20, 1, 1} {
 			results = append(results, b.Add(check.Messages(string(rune('a' + i)))[0]))
-			time.Sleep(pause * time.Second)
+			time.Sleep(time.Duration(pause) * time.Second)
 		}
 		b.Close()
 		check.Equal(t, sent, "[abc@2s de@13s f@37s gh@49s]",
