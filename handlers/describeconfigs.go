@@ -15,7 +15,7 @@ import (
 	"minikafka/protocol"
 )
 
-// This file implements DescribeConfigs v1-v4. Any broker describes topics, but only the named
+// This file implements DescribeConfigs v0-v4. Any broker describes topics, but only the named
 // broker describes BROKER and BROKER_LOGGER resources; an empty name means the cluster default.
 // Unknown keys are omitted, and an unknown resource type fails the whole request.
 
@@ -252,6 +252,7 @@ func toResponseConfigs(
 		c.ReadOnly = e.ReadOnly
 		c.IsSensitive = e.Sensitive
 		c.Source = kmsg.ConfigSource(e.Source)
+		c.IsDefault = e.Source == config.DefaultSource // Version 0 has this field instead of Source.
 		c.ConfigType = kmsg.ConfigType(e.Type)
 		if req.IncludeDocumentation {
 			c.Documentation = e.Doc

@@ -14,8 +14,9 @@ import (
 // offsetTopicIDVersion is the first version of OffsetCommit and OffsetFetch that uses topic IDs.
 const offsetTopicIDVersion = 10
 
-// handleOffsetCommit serves OffsetCommit v2-v10. It rejects unknown topics and partitions and
-// passes the rest to the coordinator.
+// handleOffsetCommit serves OffsetCommit v1-v10. It rejects unknown topics and partitions and
+// passes the rest to the coordinator. It ignores the commit timestamps of v1, so that retention
+// depends only on the broker's clock.
 func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.OffsetCommitRequest) Result {
 	if !r.Authorize(opRead, resourceGroup, req.Group) {
 		return Result{Response: groupcoord.NewCommit(req).ErrorResponse(kerr.GroupAuthorizationFailed)}

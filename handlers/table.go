@@ -68,7 +68,8 @@ func (a Result) mapResponse(change func(kmsg.Response) kmsg.Response) Result {
 // API describes one Kafka API: its key, supported versions, limits, ACLs and handler.
 type API struct {
 	Key, Min, Max int16
-	// AdvertisedMin differs from Min only for Produce (KAFKA-18659).
+	// AdvertisedMin is the minimum that Apache Kafka advertises. It is below Min for Produce
+	// (KAFKA-18659), and above Min where a removed version is still served (ADR 0029).
 	AdvertisedMin int16
 	// MaxElements limits the total number of array elements in a request.
 	MaxElements int
@@ -124,7 +125,7 @@ func newAPI[R kmsg.Request](
 	}
 }
 
-// withAdvertisedMin returns a copy of the API that advertises a lower minimum version than it
+// withAdvertisedMin returns a copy of the API that advertises another minimum version than it
 // serves.
 func withAdvertisedMin(from int16, a API) API {
 	a.AdvertisedMin = from
@@ -224,10 +225,10 @@ var Table = []API{
 		kmsg.Metadata, 0, 13, maxTopics, (*Handlers).handleMetadata, requireACLs(resourceTopic, opDescribe, opCreate),
 		requireACLs(resourceCluster, opDescribe, opCreate),
 	),
-	newAPI(
-		kmsg.OffsetCommit, 2, 10, maxOffsets, (*Handlers).handleOffsetCommit, requireACLs(resourceGroup, opRead),
+	withAdvertisedMin(2, newAPI(
+		kmsg.OffsetCommit, 1, 10, maxOffsets, (*Handlers).handleOffsetCommit, requireACLs(resourceGroup, opRead),
 		requireACLs(resourceTopic, opRead),
-	),
+	)),
 	withMemoryPool(PoolCoordinator, newAPI(
 		kmsg.OffsetFetch, 1, 10, maxPartitions, (*Handlers).handleOffsetFetch, requireACLs(resourceGroup, opDescribe),
 		requireACLs(resourceTopic, opDescribe),
@@ -297,9 +298,9 @@ var Table = []API{
 		kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs,
 		requireACLs(resourceCluster, opAlter),
 	),
-	withMemoryPool(PoolConfigs, newAPI(
-		kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs),
-	)),
+	withMemoryPool(PoolConfigs, withAdvertisedMin(1, newAPI(
+		kmsg.DescribeConfigs, 0, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs),
+	))),
 	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
 	newAPI(
 		kmsg.AlterReplicaLogDirs, 1, 2, maxPartitions, (*Handlers).handleAlterReplicaLogDirs,

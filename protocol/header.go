@@ -21,23 +21,32 @@ func unknownAPIError(key int16) error { return fmt.Errorf("%w %d", ErrUnknownAPI
 // ErrBadHeader indicates a header that is truncated or has malformed tagged fields.
 var ErrBadHeader = errors.New("bad request header")
 
-// UnsupportedVersionError indicates an API version outside the range that Kafka 4.4 defines.
+// UnsupportedVersionError indicates an API version outside the supported range.
 type UnsupportedVersionError struct {
 	Key, Version, Min, Max int16
 }
 
-// Error describes the requested version and the supported range.
+// Error names the API, the requested version, the supported range and the remedy.
 func (e *UnsupportedVersionError) Error() string {
-	return fmt.Sprintf("API key %d: unsupported version %d (supported: %d to %d)", e.Key, e.Version, e.Min, e.Max)
+	text := fmt.Sprintf("%s request has unsupported version %d (supported: %d to %d)",
+		APIName(e.Key), e.Version, e.Min, e.Max)
+	switch {
+	case e.Version > e.Max:
+		return text + "; configure the client for Kafka 4.4 or earlier"
+	case e.Version >= 0:
+		return text + "; Kafka 4.0 removed this version (KIP-896): upgrade the client, " +
+			"or configure it for Kafka 2.1 or later (Config.Version in sarama, api_version in kafka-python)"
+	}
+	return text
 }
 
 const keyApiVersions = 18
 
 // ParseHeader decodes the request header of a frame without its size prefix, and returns the body.
 // On error the caller must close the connection. The error wraps ErrUnknownAPI or ErrBadHeader, or
-// is an *UnsupportedVersionError.
+// is an *UnsupportedVersionError, in which case the header is complete.
 //
-// Versions are checked against Kafka's ranges; the handler table defines the versions that this
+// Versions are checked against the request layouts; the handler table defines the versions that this
 // broker serves. An unknown ApiVersions version is accepted, because it needs a version 0 response
 // with UNSUPPORTED_VERSION.
 func ParseHeader(frame []byte) (h Header, body []byte, err error) {
@@ -57,9 +66,6 @@ func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, e
 	if api == nil {
 		return h, nil, unknownAPIError(h.Key)
 	}
-	if (h.Version < api.min || h.Version > api.max) && h.Key != keyApiVersions {
-		return h, nil, &UnsupportedVersionError{Key: h.Key, Version: h.Version, Min: api.min, Max: api.max}
-	}
 	// The client ID is a non-compact string even in header v2.
 	n := int(int16(binary.BigEndian.Uint16(frame[8:])))
 	body = frame[10:]
@@ -73,6 +79,9 @@ func ParseHeaderReusing(frame []byte, clientID string) (h Header, body []byte, e
 			h.ClientID = string(body[:n])
 		}
 		body = body[n:]
+	}
+	if (h.Version < api.min || h.Version > api.max) && h.Key != keyApiVersions {
+		return h, nil, &UnsupportedVersionError{Key: h.Key, Version: h.Version, Min: api.min, Max: api.max}
 	}
 	if h.Version < api.flexible {
 		return h, body, nil

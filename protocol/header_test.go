@@ -69,6 +69,9 @@ func TestParseHeaderRejectsUnknownAPIOrVersion(t *testing.T) {
 	var version *UnsupportedVersionError
 	require.ErrorAs(t, err, &version)
 	require.Equal(t, UnsupportedVersionError{Key: 1, Version: 19, Min: 4, Max: 18}, *version)
+	_, _, err = ParseHeader(frame(1, 3))
+	require.ErrorContains(t, err, "Fetch request has unsupported version 3 (supported: 4 to 18)")
+	require.ErrorContains(t, err, "upgrade the client")
 
 	for _, v := range []int16{-1, 6, 99} {
 		h, _, err := ParseHeader(frame(18, v))

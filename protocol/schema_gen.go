@@ -8,93 +8,93 @@ var requests = [...]requestLayouts{
 	1:  {name: "Fetch", min: 4, max: 18, flexible: 12, large: true, layouts: []*layout{&layout10, &layout13, &layout13, &layout16, &layout16, &layout19, &layout19, &layout20, &layout24, &layout27, &layout27, &layout29, &layout29, &layout32, &layout35}},
 	2:  {name: "ListOffsets", min: 1, max: 11, flexible: 6, large: true, layouts: []*layout{&layout38, &layout39, &layout39, &layout42, &layout42, &layout45, &layout45, &layout45, &layout45, &layout46, &layout46}},
 	3:  {name: "Metadata", min: 0, max: 13, flexible: 9, large: true, layouts: []*layout{&layout48, &layout49, &layout49, &layout49, &layout50, &layout50, &layout50, &layout50, &layout51, &layout53, &layout55, &layout56, &layout56, &layout56}},
-	8:  {name: "OffsetCommit", min: 2, max: 10, flexible: 8, large: true, layouts: []*layout{&layout59, &layout59, &layout59, &layout60, &layout63, &layout64, &layout67, &layout67, &layout69}},
-	9:  {name: "OffsetFetch", min: 1, max: 10, flexible: 6, large: true, layouts: []*layout{&layout71, &layout72, &layout72, &layout72, &layout72, &layout74, &layout75, &layout77, &layout79, &layout82}},
-	10: {name: "FindCoordinator", min: 0, max: 6, flexible: 3, large: true, layouts: []*layout{&layout83, &layout84, &layout84, &layout85, &layout87, &layout87, &layout87}},
-	11: {name: "JoinGroup", min: 0, max: 9, flexible: 6, large: true, layouts: []*layout{&layout89, &layout90, &layout90, &layout90, &layout90, &layout91, &layout93, &layout93, &layout94, &layout94}},
-	12: {name: "Heartbeat", min: 0, max: 4, flexible: 4, large: false, layouts: []*layout{&layout95, &layout95, &layout95, &layout96, &layout97}},
-	13: {name: "LeaveGroup", min: 0, max: 5, flexible: 4, large: true, layouts: []*layout{&layout98, &layout98, &layout98, &layout100, &layout102, &layout104}},
-	14: {name: "SyncGroup", min: 0, max: 5, flexible: 4, large: true, layouts: []*layout{&layout106, &layout106, &layout106, &layout107, &layout109, &layout110}},
-	15: {name: "DescribeGroups", min: 0, max: 6, flexible: 5, large: true, layouts: []*layout{&layout112, &layout112, &layout112, &layout113, &layout113, &layout114, &layout114}},
-	16: {name: "ListGroups", min: 0, max: 5, flexible: 3, large: true, layouts: []*layout{&layout115, &layout115, &layout115, &layout116, &layout117, &layout118}},
-	17: {name: "SaslHandshake", min: 0, max: 1, flexible: 2, large: false, layouts: []*layout{&layout119, &layout119}},
-	18: {name: "ApiVersions", min: 0, max: 5, flexible: 3, large: false, layouts: []*layout{&layout115, &layout115, &layout115, &layout120, &layout120, &layout121}},
-	19: {name: "CreateTopics", min: 2, max: 7, flexible: 5, large: true, layouts: []*layout{&layout125, &layout125, &layout125, &layout129, &layout129, &layout129}},
-	20: {name: "DeleteTopics", min: 1, max: 6, flexible: 4, large: true, layouts: []*layout{&layout130, &layout130, &layout130, &layout131, &layout131, &layout133}},
-	21: {name: "DeleteRecords", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout135, &layout135, &layout138}},
-	22: {name: "InitProducerId", min: 0, max: 6, flexible: 2, large: false, layouts: []*layout{&layout139, &layout139, &layout140, &layout141, &layout141, &layout141, &layout142}},
-	23: {name: "OffsetForLeaderEpoch", min: 2, max: 4, flexible: 4, large: true, layouts: []*layout{&layout145, &layout146, &layout149}},
-	24: {name: "AddPartitionsToTxn", min: 0, max: 5, flexible: 3, large: true, layouts: []*layout{&layout151, &layout151, &layout151, &layout153, &layout155, &layout155}},
-	25: {name: "AddOffsetsToTxn", min: 0, max: 4, flexible: 3, large: false, layouts: []*layout{&layout156, &layout156, &layout156, &layout157, &layout157}},
-	26: {name: "EndTxn", min: 0, max: 5, flexible: 3, large: false, layouts: []*layout{&layout158, &layout158, &layout158, &layout159, &layout159, &layout159}},
-	27: {name: "WriteTxnMarkers", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout161, &layout163}},
-	28: {name: "TxnOffsetCommit", min: 0, max: 6, flexible: 3, large: true, layouts: []*layout{&layout164, &layout164, &layout165, &layout166, &layout166, &layout166, &layout167}},
-	29: {name: "DescribeAcls", min: 1, max: 3, flexible: 2, large: false, layouts: []*layout{&layout168, &layout169, &layout169}},
-	30: {name: "CreateAcls", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout171, &layout173, &layout173}},
-	31: {name: "DeleteAcls", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout174, &layout175, &layout175}},
-	32: {name: "DescribeConfigs", min: 1, max: 4, flexible: 4, large: true, layouts: []*layout{&layout177, &layout177, &layout178, &layout180}},
-	33: {name: "AlterConfigs", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout182, &layout182, &layout184}},
-	34: {name: "AlterReplicaLogDirs", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout186, &layout188}},
-	35: {name: "DescribeLogDirs", min: 1, max: 5, flexible: 2, large: true, layouts: []*layout{&layout189, &layout190, &layout190, &layout190, &layout190}},
-	36: {name: "SaslAuthenticate", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout191, &layout191, &layout192}},
-	37: {name: "CreatePartitions", min: 0, max: 3, flexible: 2, large: true, layouts: []*layout{&layout195, &layout195, &layout198, &layout198}},
-	38: {name: "CreateDelegationToken", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout200, &layout202, &layout203}},
-	39: {name: "RenewDelegationToken", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout204, &layout205}},
-	40: {name: "ExpireDelegationToken", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout206, &layout207}},
-	41: {name: "DescribeDelegationToken", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout208, &layout209, &layout209}},
-	42: {name: "DeleteGroups", min: 0, max: 3, flexible: 2, large: true, layouts: []*layout{&layout210, &layout210, &layout211, &layout211}},
-	43: {name: "ElectLeaders", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout212, &layout213, &layout214}},
-	44: {name: "IncrementalAlterConfigs", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout217, &layout220}},
-	45: {name: "AlterPartitionReassignments", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout223, &layout224}},
-	46: {name: "ListPartitionReassignments", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout225}},
-	47: {name: "OffsetDelete", min: 0, max: 0, flexible: 1, large: true, layouts: []*layout{&layout228}},
-	48: {name: "DescribeClientQuotas", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout230, &layout232}},
-	49: {name: "AlterClientQuotas", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout236, &layout240}},
-	50: {name: "DescribeUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout241}},
-	51: {name: "AlterUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout244}},
-	52: {name: "Vote", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout247, &layout250, &layout253}},
-	53: {name: "BeginQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout255, &layout259}},
-	54: {name: "EndQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout262, &layout266}},
-	55: {name: "DescribeQuorum", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout269, &layout269, &layout269}},
-	56: {name: "AlterPartition", min: 2, max: 3, flexible: 2, large: true, layouts: []*layout{&layout272, &layout276}},
-	57: {name: "UpdateFeatures", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout278, &layout279, &layout279}},
-	58: {name: "Envelope", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout280}},
-	59: {name: "FetchSnapshot", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout284, &layout287}},
-	60: {name: "DescribeCluster", min: 0, max: 2, flexible: 0, large: false, layouts: []*layout{&layout288, &layout289, &layout290}},
-	61: {name: "DescribeProducers", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout291}},
-	62: {name: "BrokerRegistration", min: 0, max: 4, flexible: 0, large: true, layouts: []*layout{&layout294, &layout295, &layout297, &layout298, &layout298}},
-	63: {name: "BrokerHeartbeat", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout299, &layout300, &layout301}},
-	64: {name: "UnregisterBroker", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout302}},
-	65: {name: "DescribeTransactions", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout303}},
-	66: {name: "ListTransactions", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout305, &layout306, &layout307}},
-	67: {name: "AllocateProducerIds", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout273}},
-	68: {name: "ConsumerGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout308, &layout309}},
-	69: {name: "ConsumerGroupDescribe", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout310, &layout310}},
-	70: {name: "ControllerRegistration", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout311}},
-	71: {name: "GetTelemetrySubscriptions", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout312}},
-	72: {name: "PushTelemetry", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout313}},
-	73: {name: "AssignReplicasToDirs", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout316}},
-	74: {name: "ListConfigResources", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout116, &layout318}},
-	75: {name: "DescribeTopicPartitions", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout320}},
-	76: {name: "ShareGroupHeartbeat", min: 1, max: 1, flexible: 1, large: true, layouts: []*layout{&layout321}},
-	77: {name: "ShareGroupDescribe", min: 1, max: 1, flexible: 1, large: true, layouts: []*layout{&layout310}},
-	78: {name: "ShareFetch", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout325, &layout326}},
-	79: {name: "ShareAcknowledge", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout327, &layout328}},
-	80: {name: "AddRaftVoter", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout329, &layout330}},
-	81: {name: "RemoveRaftVoter", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout331}},
-	82: {name: "UpdateRaftVoter", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout333}},
-	83: {name: "InitializeShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout336}},
-	84: {name: "ReadShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout339}},
-	85: {name: "WriteShareGroupState", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout343, &layout346}},
-	86: {name: "DeleteShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout349}},
-	87: {name: "ReadShareGroupStateSummary", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout339, &layout339}},
-	88: {name: "StreamsGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout359, &layout359}},
-	89: {name: "StreamsGroupDescribe", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout310, &layout360}},
-	90: {name: "DescribeShareGroupOffsets", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout363, &layout363}},
-	91: {name: "AlterShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout365}},
-	92: {name: "DeleteShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout367}},
-	93: {name: "StreamsGroupTopologyDescriptionUpdate", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout372}},
-	94: {name: "UnregisterController", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout373}},
+	8:  {name: "OffsetCommit", min: 1, max: 10, flexible: 8, large: true, layouts: []*layout{&layout59, &layout62, &layout62, &layout62, &layout63, &layout66, &layout67, &layout70, &layout70, &layout72}},
+	9:  {name: "OffsetFetch", min: 1, max: 10, flexible: 6, large: true, layouts: []*layout{&layout74, &layout75, &layout75, &layout75, &layout75, &layout77, &layout78, &layout80, &layout82, &layout85}},
+	10: {name: "FindCoordinator", min: 0, max: 6, flexible: 3, large: true, layouts: []*layout{&layout86, &layout87, &layout87, &layout88, &layout90, &layout90, &layout90}},
+	11: {name: "JoinGroup", min: 0, max: 9, flexible: 6, large: true, layouts: []*layout{&layout92, &layout93, &layout93, &layout93, &layout93, &layout94, &layout96, &layout96, &layout97, &layout97}},
+	12: {name: "Heartbeat", min: 0, max: 4, flexible: 4, large: false, layouts: []*layout{&layout98, &layout98, &layout98, &layout99, &layout100}},
+	13: {name: "LeaveGroup", min: 0, max: 5, flexible: 4, large: true, layouts: []*layout{&layout101, &layout101, &layout101, &layout103, &layout105, &layout107}},
+	14: {name: "SyncGroup", min: 0, max: 5, flexible: 4, large: true, layouts: []*layout{&layout109, &layout109, &layout109, &layout110, &layout112, &layout113}},
+	15: {name: "DescribeGroups", min: 0, max: 6, flexible: 5, large: true, layouts: []*layout{&layout115, &layout115, &layout115, &layout116, &layout116, &layout117, &layout117}},
+	16: {name: "ListGroups", min: 0, max: 5, flexible: 3, large: true, layouts: []*layout{&layout118, &layout118, &layout118, &layout119, &layout120, &layout121}},
+	17: {name: "SaslHandshake", min: 0, max: 1, flexible: 2, large: false, layouts: []*layout{&layout122, &layout122}},
+	18: {name: "ApiVersions", min: 0, max: 5, flexible: 3, large: false, layouts: []*layout{&layout118, &layout118, &layout118, &layout123, &layout123, &layout124}},
+	19: {name: "CreateTopics", min: 2, max: 7, flexible: 5, large: true, layouts: []*layout{&layout128, &layout128, &layout128, &layout132, &layout132, &layout132}},
+	20: {name: "DeleteTopics", min: 1, max: 6, flexible: 4, large: true, layouts: []*layout{&layout133, &layout133, &layout133, &layout134, &layout134, &layout136}},
+	21: {name: "DeleteRecords", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout138, &layout138, &layout141}},
+	22: {name: "InitProducerId", min: 0, max: 6, flexible: 2, large: false, layouts: []*layout{&layout142, &layout142, &layout143, &layout144, &layout144, &layout144, &layout145}},
+	23: {name: "OffsetForLeaderEpoch", min: 2, max: 4, flexible: 4, large: true, layouts: []*layout{&layout148, &layout149, &layout152}},
+	24: {name: "AddPartitionsToTxn", min: 0, max: 5, flexible: 3, large: true, layouts: []*layout{&layout154, &layout154, &layout154, &layout156, &layout158, &layout158}},
+	25: {name: "AddOffsetsToTxn", min: 0, max: 4, flexible: 3, large: false, layouts: []*layout{&layout159, &layout159, &layout159, &layout160, &layout160}},
+	26: {name: "EndTxn", min: 0, max: 5, flexible: 3, large: false, layouts: []*layout{&layout161, &layout161, &layout161, &layout162, &layout162, &layout162}},
+	27: {name: "WriteTxnMarkers", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout164, &layout166}},
+	28: {name: "TxnOffsetCommit", min: 0, max: 6, flexible: 3, large: true, layouts: []*layout{&layout168, &layout168, &layout170, &layout172, &layout172, &layout172, &layout174}},
+	29: {name: "DescribeAcls", min: 1, max: 3, flexible: 2, large: false, layouts: []*layout{&layout175, &layout176, &layout176}},
+	30: {name: "CreateAcls", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout178, &layout180, &layout180}},
+	31: {name: "DeleteAcls", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout181, &layout182, &layout182}},
+	32: {name: "DescribeConfigs", min: 0, max: 4, flexible: 4, large: true, layouts: []*layout{&layout184, &layout185, &layout185, &layout186, &layout188}},
+	33: {name: "AlterConfigs", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout190, &layout190, &layout192}},
+	34: {name: "AlterReplicaLogDirs", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout194, &layout196}},
+	35: {name: "DescribeLogDirs", min: 1, max: 5, flexible: 2, large: true, layouts: []*layout{&layout197, &layout198, &layout198, &layout198, &layout198}},
+	36: {name: "SaslAuthenticate", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout199, &layout199, &layout200}},
+	37: {name: "CreatePartitions", min: 0, max: 3, flexible: 2, large: true, layouts: []*layout{&layout203, &layout203, &layout206, &layout206}},
+	38: {name: "CreateDelegationToken", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout208, &layout210, &layout211}},
+	39: {name: "RenewDelegationToken", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout212, &layout213}},
+	40: {name: "ExpireDelegationToken", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout214, &layout215}},
+	41: {name: "DescribeDelegationToken", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout216, &layout217, &layout217}},
+	42: {name: "DeleteGroups", min: 0, max: 3, flexible: 2, large: true, layouts: []*layout{&layout218, &layout218, &layout219, &layout219}},
+	43: {name: "ElectLeaders", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout220, &layout221, &layout222}},
+	44: {name: "IncrementalAlterConfigs", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout225, &layout228}},
+	45: {name: "AlterPartitionReassignments", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout231, &layout232}},
+	46: {name: "ListPartitionReassignments", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout233}},
+	47: {name: "OffsetDelete", min: 0, max: 0, flexible: 1, large: true, layouts: []*layout{&layout236}},
+	48: {name: "DescribeClientQuotas", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout238, &layout240}},
+	49: {name: "AlterClientQuotas", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout244, &layout248}},
+	50: {name: "DescribeUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout249}},
+	51: {name: "AlterUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout252}},
+	52: {name: "Vote", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout255, &layout258, &layout261}},
+	53: {name: "BeginQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout263, &layout267}},
+	54: {name: "EndQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout270, &layout274}},
+	55: {name: "DescribeQuorum", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout277, &layout277, &layout277}},
+	56: {name: "AlterPartition", min: 2, max: 3, flexible: 2, large: true, layouts: []*layout{&layout280, &layout284}},
+	57: {name: "UpdateFeatures", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout286, &layout287, &layout287}},
+	58: {name: "Envelope", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout288}},
+	59: {name: "FetchSnapshot", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout292, &layout295}},
+	60: {name: "DescribeCluster", min: 0, max: 2, flexible: 0, large: false, layouts: []*layout{&layout296, &layout297, &layout298}},
+	61: {name: "DescribeProducers", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout299}},
+	62: {name: "BrokerRegistration", min: 0, max: 4, flexible: 0, large: true, layouts: []*layout{&layout302, &layout303, &layout305, &layout306, &layout306}},
+	63: {name: "BrokerHeartbeat", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout307, &layout308, &layout309}},
+	64: {name: "UnregisterBroker", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout310}},
+	65: {name: "DescribeTransactions", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout311}},
+	66: {name: "ListTransactions", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout313, &layout314, &layout315}},
+	67: {name: "AllocateProducerIds", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout281}},
+	68: {name: "ConsumerGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout316, &layout317}},
+	69: {name: "ConsumerGroupDescribe", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout318, &layout318}},
+	70: {name: "ControllerRegistration", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout319}},
+	71: {name: "GetTelemetrySubscriptions", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout320}},
+	72: {name: "PushTelemetry", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout321}},
+	73: {name: "AssignReplicasToDirs", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout324}},
+	74: {name: "ListConfigResources", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout119, &layout326}},
+	75: {name: "DescribeTopicPartitions", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout328}},
+	76: {name: "ShareGroupHeartbeat", min: 1, max: 1, flexible: 1, large: true, layouts: []*layout{&layout329}},
+	77: {name: "ShareGroupDescribe", min: 1, max: 1, flexible: 1, large: true, layouts: []*layout{&layout318}},
+	78: {name: "ShareFetch", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout333, &layout334}},
+	79: {name: "ShareAcknowledge", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout335, &layout336}},
+	80: {name: "AddRaftVoter", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout337, &layout338}},
+	81: {name: "RemoveRaftVoter", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout339}},
+	82: {name: "UpdateRaftVoter", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout341}},
+	83: {name: "InitializeShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout344}},
+	84: {name: "ReadShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout347}},
+	85: {name: "WriteShareGroupState", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout351, &layout354}},
+	86: {name: "DeleteShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout357}},
+	87: {name: "ReadShareGroupStateSummary", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout347, &layout347}},
+	88: {name: "StreamsGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout367, &layout367}},
+	89: {name: "StreamsGroupDescribe", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout318, &layout368}},
+	90: {name: "DescribeShareGroupOffsets", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout371, &layout371}},
+	91: {name: "AlterShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout373}},
+	92: {name: "DeleteShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout375}},
+	93: {name: "StreamsGroupTopologyDescriptionUpdate", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout380}},
+	94: {name: "UnregisterController", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout381}},
 }
 
 var layout0 = layout{fields: []layoutField{
@@ -408,149 +408,149 @@ var layout56 = layout{fields: []layoutField{
 }, flexible: true, minSize: 4}
 
 var layout57 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 12},
+	{name: "partition_index", kind: kindFixed, size: 20},
 	{name: "committed_metadata", kind: kindString, nullable: true},
-}, minSize: 14}
+}, minSize: 22}
 
 var layout58 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout57, memory: 72},
+	{name: "partitions", kind: kindArray, elem: &layout57, memory: 81},
 }, minSize: 6}
 
 var layout59 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
-	{name: "retention_time_ms", kind: kindFixed, size: 8},
-	{name: "topics", kind: kindArray, elem: &layout58, memory: 90},
-}, minSize: 20}
-
-var layout60 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
 	{name: "topics", kind: kindArray, elem: &layout58, memory: 90},
 }, minSize: 12}
 
-var layout61 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 16},
+var layout60 = layout{fields: []layoutField{
+	{name: "partition_index", kind: kindFixed, size: 12},
 	{name: "committed_metadata", kind: kindString, nullable: true},
-}, minSize: 18}
+}, minSize: 14}
+
+var layout61 = layout{fields: []layoutField{
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout60, memory: 81},
+}, minSize: 6}
 
 var layout62 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout61, memory: 72},
-}, minSize: 6}
+	{name: "group_id", kind: kindString},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "retention_time_ms", kind: kindFixed, size: 8},
+	{name: "topics", kind: kindArray, elem: &layout61, memory: 90},
+}, minSize: 20}
 
 var layout63 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout62, memory: 90},
+	{name: "topics", kind: kindArray, elem: &layout61, memory: 90},
 }, minSize: 12}
 
 var layout64 = layout{fields: []layoutField{
+	{name: "partition_index", kind: kindFixed, size: 16},
+	{name: "committed_metadata", kind: kindString, nullable: true},
+}, minSize: 18}
+
+var layout65 = layout{fields: []layoutField{
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout64, memory: 81},
+}, minSize: 6}
+
+var layout66 = layout{fields: []layoutField{
+	{name: "group_id", kind: kindString},
+	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+	{name: "member_id", kind: kindString},
+	{name: "topics", kind: kindArray, elem: &layout65, memory: 90},
+}, minSize: 12}
+
+var layout67 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
 	{name: "group_instance_id", kind: kindString, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout62, memory: 90},
+	{name: "topics", kind: kindArray, elem: &layout65, memory: 90},
 }, minSize: 14}
 
-var layout65 = layout{fields: []layoutField{
+var layout68 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 16},
 	{name: "committed_metadata", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 18}
 
-var layout66 = layout{fields: []layoutField{
+var layout69 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout65, memory: 72, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout68, memory: 81, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout67 = layout{fields: []layoutField{
+var layout70 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout66, memory: 90, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout69, memory: 90, compact: true},
 }, flexible: true, minSize: 9}
 
-var layout68 = layout{fields: []layoutField{
+var layout71 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout65, memory: 72, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout68, memory: 81, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout69 = layout{fields: []layoutField{
+var layout72 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout68, memory: 90, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout71, memory: 90, compact: true},
 }, flexible: true, minSize: 9}
 
-var layout70 = layout{fields: []layoutField{
+var layout73 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
 	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5},
 }, minSize: 6}
 
-var layout71 = layout{fields: []layoutField{
+var layout74 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout70, memory: 72},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72},
 }, minSize: 6}
 
-var layout72 = layout{fields: []layoutField{
+var layout75 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout70, memory: 72, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, nullable: true},
 }, minSize: 6}
 
-var layout73 = layout{fields: []layoutField{
+var layout76 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout74 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout75 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true, nullable: true},
-	{name: "require_stable", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 4}
-
-var layout76 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 90, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
 var layout77 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout76, memory: 99, compact: true},
-	{name: "require_stable", kind: kindFixed, size: 1},
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true, nullable: true},
 }, flexible: true, minSize: 3}
 
 var layout78 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true, nullable: true},
-	{name: "member_epoch", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 90, compact: true, nullable: true},
-}, flexible: true, minSize: 8}
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true, nullable: true},
+	{name: "require_stable", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 4}
 
 var layout79 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout78, memory: 99, compact: true},
-	{name: "require_stable", kind: kindFixed, size: 1},
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 90, compact: true, nullable: true},
 }, flexible: true, minSize: 3}
 
 var layout80 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 18}
+	{name: "groups", kind: kindArray, elem: &layout79, memory: 99, compact: true},
+	{name: "require_stable", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
 
 var layout81 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "member_id", kind: kindString, compact: true, nullable: true},
 	{name: "member_epoch", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout80, memory: 90, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 90, compact: true, nullable: true},
 }, flexible: true, minSize: 8}
 
 var layout82 = layout{fields: []layoutField{
@@ -559,471 +559,508 @@ var layout82 = layout{fields: []layoutField{
 }, flexible: true, minSize: 3}
 
 var layout83 = layout{fields: []layoutField{
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 18}
+
+var layout84 = layout{fields: []layoutField{
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "member_id", kind: kindString, compact: true, nullable: true},
+	{name: "member_epoch", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout83, memory: 90, compact: true, nullable: true},
+}, flexible: true, minSize: 8}
+
+var layout85 = layout{fields: []layoutField{
+	{name: "groups", kind: kindArray, elem: &layout84, memory: 99, compact: true},
+	{name: "require_stable", kind: kindFixed, size: 1},
+}, flexible: true, minSize: 3}
+
+var layout86 = layout{fields: []layoutField{
 	{name: "key", kind: kindString},
 }, minSize: 2}
 
-var layout84 = layout{fields: []layoutField{
+var layout87 = layout{fields: []layoutField{
 	{name: "key", kind: kindString},
 	{name: "key_type", kind: kindFixed, size: 1},
 }, minSize: 3}
 
-var layout85 = layout{fields: []layoutField{
+var layout88 = layout{fields: []layoutField{
 	{name: "key", kind: kindString, compact: true},
 	{name: "key_type", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout86 = layout{fields: []layoutField{{name: "", kind: kindString, compact: true}}, minSize: 1}
+var layout89 = layout{fields: []layoutField{{name: "", kind: kindString, compact: true}}, minSize: 1}
 
-var layout87 = layout{fields: []layoutField{
+var layout90 = layout{fields: []layoutField{
 	{name: "key_type", kind: kindFixed, size: 1},
-	{name: "coordinator_keys", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+	{name: "coordinator_keys", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout88 = layout{fields: []layoutField{
+var layout91 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
 	{name: "metadata", kind: kindBytes},
 }, minSize: 6}
 
-var layout89 = layout{fields: []layoutField{
+var layout92 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "session_timeout_ms", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
 	{name: "protocol_type", kind: kindString},
-	{name: "protocols", kind: kindArray, elem: &layout88, memory: 72},
+	{name: "protocols", kind: kindArray, elem: &layout91, memory: 72},
 }, minSize: 14}
 
-var layout90 = layout{fields: []layoutField{
+var layout93 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "session_timeout_ms", kind: kindFixed, size: 8},
 	{name: "member_id", kind: kindString},
 	{name: "protocol_type", kind: kindString},
-	{name: "protocols", kind: kindArray, elem: &layout88, memory: 72},
+	{name: "protocols", kind: kindArray, elem: &layout91, memory: 72},
 }, minSize: 18}
 
-var layout91 = layout{fields: []layoutField{
+var layout94 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "session_timeout_ms", kind: kindFixed, size: 8},
 	{name: "member_id", kind: kindString},
 	{name: "group_instance_id", kind: kindString, nullable: true},
 	{name: "protocol_type", kind: kindString},
-	{name: "protocols", kind: kindArray, elem: &layout88, memory: 72},
+	{name: "protocols", kind: kindArray, elem: &layout91, memory: 72},
 }, minSize: 20}
 
-var layout92 = layout{fields: []layoutField{
+var layout95 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "metadata", kind: kindBytes, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout93 = layout{fields: []layoutField{
+var layout96 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "session_timeout_ms", kind: kindFixed, size: 8},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
 	{name: "protocol_type", kind: kindString, compact: true},
-	{name: "protocols", kind: kindArray, elem: &layout92, memory: 72, compact: true},
+	{name: "protocols", kind: kindArray, elem: &layout95, memory: 72, compact: true},
 }, flexible: true, minSize: 14}
 
-var layout94 = layout{fields: []layoutField{
+var layout97 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "session_timeout_ms", kind: kindFixed, size: 8},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
 	{name: "protocol_type", kind: kindString, compact: true},
-	{name: "protocols", kind: kindArray, elem: &layout92, memory: 72, compact: true},
+	{name: "protocols", kind: kindArray, elem: &layout95, memory: 72, compact: true},
 	{name: "reason", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 15}
 
-var layout95 = layout{fields: []layoutField{
+var layout98 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "generation_id", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
 }, minSize: 8}
 
-var layout96 = layout{fields: []layoutField{
+var layout99 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "generation_id", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
 	{name: "group_instance_id", kind: kindString, nullable: true},
 }, minSize: 10}
 
-var layout97 = layout{fields: []layoutField{
+var layout100 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "generation_id", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 8}
 
-var layout98 = layout{fields: []layoutField{
+var layout101 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "member_id", kind: kindString},
 }, minSize: 4}
 
-var layout99 = layout{fields: []layoutField{
+var layout102 = layout{fields: []layoutField{
 	{name: "member_id", kind: kindString},
 	{name: "group_instance_id", kind: kindString, nullable: true},
 }, minSize: 4}
 
-var layout100 = layout{fields: []layoutField{
+var layout103 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
-	{name: "members", kind: kindArray, elem: &layout99, memory: 81},
+	{name: "members", kind: kindArray, elem: &layout102, memory: 81},
 }, minSize: 6}
 
-var layout101 = layout{fields: []layoutField{
+var layout104 = layout{fields: []layoutField{
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 3}
 
-var layout102 = layout{fields: []layoutField{
+var layout105 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "members", kind: kindArray, elem: &layout101, memory: 81, compact: true},
+	{name: "members", kind: kindArray, elem: &layout104, memory: 81, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout103 = layout{fields: []layoutField{
+var layout106 = layout{fields: []layoutField{
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
 	{name: "reason", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 4}
 
-var layout104 = layout{fields: []layoutField{
+var layout107 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "members", kind: kindArray, elem: &layout103, memory: 81, compact: true},
+	{name: "members", kind: kindArray, elem: &layout106, memory: 81, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout105 = layout{fields: []layoutField{
+var layout108 = layout{fields: []layoutField{
 	{name: "member_id", kind: kindString},
 	{name: "assignment", kind: kindBytes},
 }, minSize: 6}
 
-var layout106 = layout{fields: []layoutField{
+var layout109 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "generation_id", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
-	{name: "assignments", kind: kindArray, elem: &layout105, memory: 72},
+	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72},
 }, minSize: 12}
 
-var layout107 = layout{fields: []layoutField{
+var layout110 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
 	{name: "generation_id", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString},
 	{name: "group_instance_id", kind: kindString, nullable: true},
-	{name: "assignments", kind: kindArray, elem: &layout105, memory: 72},
+	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72},
 }, minSize: 14}
 
-var layout108 = layout{fields: []layoutField{
+var layout111 = layout{fields: []layoutField{
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "assignment", kind: kindBytes, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout109 = layout{fields: []layoutField{
+var layout112 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "generation_id", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72, compact: true},
+	{name: "assignments", kind: kindArray, elem: &layout111, memory: 72, compact: true},
 }, flexible: true, minSize: 9}
 
-var layout110 = layout{fields: []layoutField{
+var layout113 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "generation_id", kind: kindFixed, size: 4},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
 	{name: "protocol_type", kind: kindString, compact: true, nullable: true},
 	{name: "protocol_name", kind: kindString, compact: true, nullable: true},
-	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72, compact: true},
+	{name: "assignments", kind: kindArray, elem: &layout111, memory: 72, compact: true},
 }, flexible: true, minSize: 11}
 
-var layout111 = layout{fields: []layoutField{{name: "", kind: kindString}}, minSize: 2}
+var layout114 = layout{fields: []layoutField{{name: "", kind: kindString}}, minSize: 2}
 
-var layout112 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout111, memory: 18},
+var layout115 = layout{fields: []layoutField{
+	{name: "groups", kind: kindArray, elem: &layout114, memory: 18},
 }, minSize: 4}
 
-var layout113 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout111, memory: 18},
+var layout116 = layout{fields: []layoutField{
+	{name: "groups", kind: kindArray, elem: &layout114, memory: 18},
 	{name: "include_authorized_operations", kind: kindFixed, size: 1},
 }, minSize: 5}
 
-var layout114 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+var layout117 = layout{fields: []layoutField{
+	{name: "groups", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 	{name: "include_authorized_operations", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout115 = layout{minSize: 0}
+var layout118 = layout{minSize: 0}
 
-var layout116 = layout{flexible: true, minSize: 1}
+var layout119 = layout{flexible: true, minSize: 1}
 
-var layout117 = layout{fields: []layoutField{
-	{name: "states_filter", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+var layout120 = layout{fields: []layoutField{
+	{name: "states_filter", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout118 = layout{fields: []layoutField{
-	{name: "states_filter", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "types_filter", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+var layout121 = layout{fields: []layoutField{
+	{name: "states_filter", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "types_filter", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout119 = layout{fields: []layoutField{
+var layout122 = layout{fields: []layoutField{
 	{name: "mechanism", kind: kindString},
 }, minSize: 2}
 
-var layout120 = layout{fields: []layoutField{
+var layout123 = layout{fields: []layoutField{
 	{name: "client_software_name", kind: kindString, compact: true},
 	{name: "client_software_version", kind: kindString, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout121 = layout{fields: []layoutField{
+var layout124 = layout{fields: []layoutField{
 	{name: "client_software_name", kind: kindString, compact: true},
 	{name: "client_software_version", kind: kindString, compact: true},
 	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
 	{name: "node_id", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 8}
 
-var layout122 = layout{fields: []layoutField{
+var layout125 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 4},
 	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5},
 }, minSize: 8}
 
-var layout123 = layout{fields: []layoutField{
+var layout126 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
 	{name: "value", kind: kindString, nullable: true},
 }, minSize: 4}
 
-var layout124 = layout{fields: []layoutField{
+var layout127 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
 	{name: "num_partitions", kind: kindFixed, size: 6},
-	{name: "assignments", kind: kindArray, elem: &layout122, memory: 63},
-	{name: "configs", kind: kindArray, elem: &layout123, memory: 63},
+	{name: "assignments", kind: kindArray, elem: &layout125, memory: 63},
+	{name: "configs", kind: kindArray, elem: &layout126, memory: 63},
 }, minSize: 16}
 
-var layout125 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout124, memory: 117},
+var layout128 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout127, memory: 117},
 	{name: "timeout_ms", kind: kindFixed, size: 5},
 }, minSize: 9}
 
-var layout126 = layout{fields: []layoutField{
+var layout129 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 4},
 	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5, compact: true},
 }, flexible: true, minSize: 6}
 
-var layout127 = layout{fields: []layoutField{
+var layout130 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "value", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 3}
 
-var layout128 = layout{fields: []layoutField{
+var layout131 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "num_partitions", kind: kindFixed, size: 6},
-	{name: "assignments", kind: kindArray, elem: &layout126, memory: 63, compact: true},
-	{name: "configs", kind: kindArray, elem: &layout127, memory: 63, compact: true},
+	{name: "assignments", kind: kindArray, elem: &layout129, memory: 63, compact: true},
+	{name: "configs", kind: kindArray, elem: &layout130, memory: 63, compact: true},
 }, flexible: true, minSize: 10}
 
-var layout129 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout128, memory: 117, compact: true},
+var layout132 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout131, memory: 117, compact: true},
 	{name: "timeout_ms", kind: kindFixed, size: 5},
 }, flexible: true, minSize: 7}
 
-var layout130 = layout{fields: []layoutField{
-	{name: "topic_names", kind: kindArray, elem: &layout111, memory: 18},
+var layout133 = layout{fields: []layoutField{
+	{name: "topic_names", kind: kindArray, elem: &layout114, memory: 18},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, minSize: 8}
 
-var layout131 = layout{fields: []layoutField{
-	{name: "topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+var layout134 = layout{fields: []layoutField{
+	{name: "topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 6}
 
-var layout132 = layout{fields: []layoutField{
+var layout135 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true, nullable: true},
 	{name: "topic_id", kind: kindFixed, size: 16},
 }, flexible: true, minSize: 18}
 
-var layout133 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout132, memory: 63, compact: true},
+var layout136 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout135, memory: 63, compact: true},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 6}
 
-var layout134 = layout{fields: []layoutField{
+var layout137 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
 	{name: "partitions", kind: kindArray, elem: &layout36, memory: 45},
 }, minSize: 6}
 
-var layout135 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout134, memory: 72},
+var layout138 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout137, memory: 72},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, minSize: 8}
 
-var layout136 = layout{fields: []layoutField{
+var layout139 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 12},
 }, flexible: true, minSize: 13}
 
-var layout137 = layout{fields: []layoutField{
+var layout140 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout136, memory: 45, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout139, memory: 45, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout138 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout137, memory: 72, compact: true},
+var layout141 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout140, memory: 72, compact: true},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 6}
 
-var layout139 = layout{fields: []layoutField{
+var layout142 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString, nullable: true},
 	{name: "transaction_timeout_ms", kind: kindFixed, size: 4},
 }, minSize: 6}
 
-var layout140 = layout{fields: []layoutField{
+var layout143 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
 	{name: "transaction_timeout_ms", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 6}
 
-var layout141 = layout{fields: []layoutField{
+var layout144 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
 	{name: "transaction_timeout_ms", kind: kindFixed, size: 14},
 }, flexible: true, minSize: 16}
 
-var layout142 = layout{fields: []layoutField{
+var layout145 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
 	{name: "transaction_timeout_ms", kind: kindFixed, size: 16},
 }, flexible: true, minSize: 18}
 
-var layout143 = layout{fields: []layoutField{
+var layout146 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 12},
 }, size: 12, minSize: 12}
 
-var layout144 = layout{fields: []layoutField{
+var layout147 = layout{fields: []layoutField{
 	{name: "topic", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout143, memory: 54},
+	{name: "partitions", kind: kindArray, elem: &layout146, memory: 54},
 }, minSize: 6}
 
-var layout145 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout144, memory: 72},
-}, minSize: 4}
-
-var layout146 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout144, memory: 72},
-}, minSize: 8}
-
-var layout147 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 12},
-}, flexible: true, minSize: 13}
-
 var layout148 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout147, memory: 54, compact: true},
-}, flexible: true, minSize: 3}
+	{name: "topics", kind: kindArray, elem: &layout147, memory: 72},
+}, minSize: 4}
 
 var layout149 = layout{fields: []layoutField{
 	{name: "replica_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout148, memory: 72, compact: true},
-}, flexible: true, minSize: 6}
+	{name: "topics", kind: kindArray, elem: &layout147, memory: 72},
+}, minSize: 8}
 
 var layout150 = layout{fields: []layoutField{
+	{name: "partition", kind: kindFixed, size: 12},
+}, flexible: true, minSize: 13}
+
+var layout151 = layout{fields: []layoutField{
+	{name: "topic", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout150, memory: 54, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout152 = layout{fields: []layoutField{
+	{name: "replica_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout151, memory: 72, compact: true},
+}, flexible: true, minSize: 6}
+
+var layout153 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
 	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5},
 }, minSize: 6}
 
-var layout151 = layout{fields: []layoutField{
+var layout154 = layout{fields: []layoutField{
 	{name: "v3_and_below_transactional_id", kind: kindString},
 	{name: "v3_and_below_producer_id", kind: kindFixed, size: 10},
-	{name: "v3_and_below_topics", kind: kindArray, elem: &layout150, memory: 72},
+	{name: "v3_and_below_topics", kind: kindArray, elem: &layout153, memory: 72},
 }, minSize: 16}
 
-var layout152 = layout{fields: []layoutField{
+var layout155 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout153 = layout{fields: []layoutField{
+var layout156 = layout{fields: []layoutField{
 	{name: "v3_and_below_transactional_id", kind: kindString, compact: true},
 	{name: "v3_and_below_producer_id", kind: kindFixed, size: 10},
-	{name: "v3_and_below_topics", kind: kindArray, elem: &layout152, memory: 72, compact: true},
+	{name: "v3_and_below_topics", kind: kindArray, elem: &layout155, memory: 72, compact: true},
 }, flexible: true, minSize: 13}
 
-var layout154 = layout{fields: []layoutField{
+var layout157 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString, compact: true},
 	{name: "producer_id", kind: kindFixed, size: 11},
-	{name: "topics", kind: kindArray, elem: &layout152, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout155, memory: 72, compact: true},
 }, flexible: true, minSize: 14}
 
-var layout155 = layout{fields: []layoutField{
-	{name: "transactions", kind: kindArray, elem: &layout154, memory: 99, compact: true},
+var layout158 = layout{fields: []layoutField{
+	{name: "transactions", kind: kindArray, elem: &layout157, memory: 99, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout156 = layout{fields: []layoutField{
+var layout159 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString},
 	{name: "producer_id", kind: kindFixed, size: 10},
 	{name: "group_id", kind: kindString},
 }, minSize: 14}
 
-var layout157 = layout{fields: []layoutField{
+var layout160 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString, compact: true},
 	{name: "producer_id", kind: kindFixed, size: 10},
 	{name: "group_id", kind: kindString, compact: true},
 }, flexible: true, minSize: 13}
 
-var layout158 = layout{fields: []layoutField{
+var layout161 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString},
 	{name: "producer_id", kind: kindFixed, size: 11},
 }, minSize: 13}
 
-var layout159 = layout{fields: []layoutField{
+var layout162 = layout{fields: []layoutField{
 	{name: "transactional_id", kind: kindString, compact: true},
 	{name: "producer_id", kind: kindFixed, size: 11},
 }, flexible: true, minSize: 13}
 
-var layout160 = layout{fields: []layoutField{
+var layout163 = layout{fields: []layoutField{
 	{name: "producer_id", kind: kindFixed, size: 11},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true},
 	{name: "coordinator_epoch", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 17}
 
-var layout161 = layout{fields: []layoutField{
-	{name: "markers", kind: kindArray, elem: &layout160, memory: 99, compact: true},
+var layout164 = layout{fields: []layoutField{
+	{name: "markers", kind: kindArray, elem: &layout163, memory: 99, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout162 = layout{fields: []layoutField{
+var layout165 = layout{fields: []layoutField{
 	{name: "producer_id", kind: kindFixed, size: 11},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true},
 	{name: "coordinator_epoch", kind: kindFixed, size: 5},
 }, flexible: true, minSize: 18}
 
-var layout163 = layout{fields: []layoutField{
-	{name: "markers", kind: kindArray, elem: &layout162, memory: 99, compact: true},
+var layout166 = layout{fields: []layoutField{
+	{name: "markers", kind: kindArray, elem: &layout165, memory: 99, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout164 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString},
-	{name: "group_id", kind: kindString},
-	{name: "producer_id", kind: kindFixed, size: 10},
-	{name: "topics", kind: kindArray, elem: &layout58, memory: 90},
-}, minSize: 18}
-
-var layout165 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString},
-	{name: "group_id", kind: kindString},
-	{name: "producer_id", kind: kindFixed, size: 10},
-	{name: "topics", kind: kindArray, elem: &layout62, memory: 90},
-}, minSize: 18}
-
-var layout166 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true},
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "producer_id", kind: kindFixed, size: 14},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout66, memory: 90, compact: true},
-}, flexible: true, minSize: 20}
-
 var layout167 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true},
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "producer_id", kind: kindFixed, size: 14},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout68, memory: 90, compact: true},
-}, flexible: true, minSize: 20}
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout60, memory: 72},
+}, minSize: 6}
 
 var layout168 = layout{fields: []layoutField{
+	{name: "transactional_id", kind: kindString},
+	{name: "group_id", kind: kindString},
+	{name: "producer_id", kind: kindFixed, size: 10},
+	{name: "topics", kind: kindArray, elem: &layout167, memory: 90},
+}, minSize: 18}
+
+var layout169 = layout{fields: []layoutField{
+	{name: "name", kind: kindString},
+	{name: "partitions", kind: kindArray, elem: &layout64, memory: 72},
+}, minSize: 6}
+
+var layout170 = layout{fields: []layoutField{
+	{name: "transactional_id", kind: kindString},
+	{name: "group_id", kind: kindString},
+	{name: "producer_id", kind: kindFixed, size: 10},
+	{name: "topics", kind: kindArray, elem: &layout169, memory: 90},
+}, minSize: 18}
+
+var layout171 = layout{fields: []layoutField{
+	{name: "name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout68, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout172 = layout{fields: []layoutField{
+	{name: "transactional_id", kind: kindString, compact: true},
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "producer_id", kind: kindFixed, size: 14},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout171, memory: 90, compact: true},
+}, flexible: true, minSize: 20}
+
+var layout173 = layout{fields: []layoutField{
+	{name: "topic_id", kind: kindFixed, size: 16},
+	{name: "partitions", kind: kindArray, elem: &layout68, memory: 72, compact: true},
+}, flexible: true, minSize: 18}
+
+var layout174 = layout{fields: []layoutField{
+	{name: "transactional_id", kind: kindString, compact: true},
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "producer_id", kind: kindFixed, size: 14},
+	{name: "member_id", kind: kindString, compact: true},
+	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout173, memory: 90, compact: true},
+}, flexible: true, minSize: 20}
+
+var layout175 = layout{fields: []layoutField{
 	{name: "resource_type_filter", kind: kindFixed, size: 1},
 	{name: "resource_name_filter", kind: kindString, nullable: true},
 	{name: "pattern_type_filter", kind: kindFixed, size: 1},
@@ -1032,7 +1069,7 @@ var layout168 = layout{fields: []layoutField{
 	{name: "operation", kind: kindFixed, size: 2},
 }, minSize: 10}
 
-var layout169 = layout{fields: []layoutField{
+var layout176 = layout{fields: []layoutField{
 	{name: "resource_type_filter", kind: kindFixed, size: 1},
 	{name: "resource_name_filter", kind: kindString, compact: true, nullable: true},
 	{name: "pattern_type_filter", kind: kindFixed, size: 1},
@@ -1041,7 +1078,7 @@ var layout169 = layout{fields: []layoutField{
 	{name: "operation", kind: kindFixed, size: 2},
 }, flexible: true, minSize: 8}
 
-var layout170 = layout{fields: []layoutField{
+var layout177 = layout{fields: []layoutField{
 	{name: "resource_type", kind: kindFixed, size: 1},
 	{name: "resource_name", kind: kindString},
 	{name: "resource_pattern_type", kind: kindFixed, size: 1},
@@ -1050,11 +1087,11 @@ var layout170 = layout{fields: []layoutField{
 	{name: "operation", kind: kindFixed, size: 2},
 }, minSize: 10}
 
-var layout171 = layout{fields: []layoutField{
-	{name: "creations", kind: kindArray, elem: &layout170, memory: 117},
+var layout178 = layout{fields: []layoutField{
+	{name: "creations", kind: kindArray, elem: &layout177, memory: 117},
 }, minSize: 4}
 
-var layout172 = layout{fields: []layoutField{
+var layout179 = layout{fields: []layoutField{
 	{name: "resource_type", kind: kindFixed, size: 1},
 	{name: "resource_name", kind: kindString, compact: true},
 	{name: "resource_pattern_type", kind: kindFixed, size: 1},
@@ -1063,1085 +1100,1089 @@ var layout172 = layout{fields: []layoutField{
 	{name: "operation", kind: kindFixed, size: 2},
 }, flexible: true, minSize: 8}
 
-var layout173 = layout{fields: []layoutField{
-	{name: "creations", kind: kindArray, elem: &layout172, memory: 117, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout174 = layout{fields: []layoutField{
-	{name: "filters", kind: kindArray, elem: &layout168, memory: 117},
-}, minSize: 4}
-
-var layout175 = layout{fields: []layoutField{
-	{name: "filters", kind: kindArray, elem: &layout169, memory: 117, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout176 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString},
-	{name: "configuration_keys", kind: kindArray, elem: &layout111, memory: 18, nullable: true},
-}, minSize: 7}
-
-var layout177 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout176, memory: 81},
-	{name: "include_synonyms", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout178 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout176, memory: 81},
-	{name: "include_synonyms", kind: kindFixed, size: 2},
-}, minSize: 6}
-
-var layout179 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString, compact: true},
-	{name: "configuration_keys", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
-}, flexible: true, minSize: 4}
-
 var layout180 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout179, memory: 81, compact: true},
-	{name: "include_synonyms", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 4}
+	{name: "creations", kind: kindArray, elem: &layout179, memory: 117, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout181 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString},
-	{name: "configs", kind: kindArray, elem: &layout123, memory: 63},
-}, minSize: 7}
+	{name: "filters", kind: kindArray, elem: &layout175, memory: 117},
+}, minSize: 4}
 
 var layout182 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout181, memory: 81},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, minSize: 5}
+	{name: "filters", kind: kindArray, elem: &layout176, memory: 117, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout183 = layout{fields: []layoutField{
 	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString, compact: true},
-	{name: "configs", kind: kindArray, elem: &layout127, memory: 63, compact: true},
-}, flexible: true, minSize: 4}
+	{name: "resource_name", kind: kindString},
+	{name: "configuration_keys", kind: kindArray, elem: &layout114, memory: 18, nullable: true},
+}, minSize: 7}
 
 var layout184 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout183, memory: 81, compact: true},
+	{name: "resources", kind: kindArray, elem: &layout183, memory: 81},
+}, minSize: 4}
+
+var layout185 = layout{fields: []layoutField{
+	{name: "resources", kind: kindArray, elem: &layout183, memory: 81},
+	{name: "include_synonyms", kind: kindFixed, size: 1},
+}, minSize: 5}
+
+var layout186 = layout{fields: []layoutField{
+	{name: "resources", kind: kindArray, elem: &layout183, memory: 81},
+	{name: "include_synonyms", kind: kindFixed, size: 2},
+}, minSize: 6}
+
+var layout187 = layout{fields: []layoutField{
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString, compact: true},
+	{name: "configuration_keys", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
+}, flexible: true, minSize: 4}
+
+var layout188 = layout{fields: []layoutField{
+	{name: "resources", kind: kindArray, elem: &layout187, memory: 81, compact: true},
+	{name: "include_synonyms", kind: kindFixed, size: 2},
+}, flexible: true, minSize: 4}
+
+var layout189 = layout{fields: []layoutField{
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString},
+	{name: "configs", kind: kindArray, elem: &layout126, memory: 63},
+}, minSize: 7}
+
+var layout190 = layout{fields: []layoutField{
+	{name: "resources", kind: kindArray, elem: &layout189, memory: 81},
+	{name: "validate_only", kind: kindFixed, size: 1},
+}, minSize: 5}
+
+var layout191 = layout{fields: []layoutField{
+	{name: "resource_type", kind: kindFixed, size: 1},
+	{name: "resource_name", kind: kindString, compact: true},
+	{name: "configs", kind: kindArray, elem: &layout130, memory: 63, compact: true},
+}, flexible: true, minSize: 4}
+
+var layout192 = layout{fields: []layoutField{
+	{name: "resources", kind: kindArray, elem: &layout191, memory: 81, compact: true},
 	{name: "validate_only", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout185 = layout{fields: []layoutField{
+var layout193 = layout{fields: []layoutField{
 	{name: "path", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout150, memory: 72},
+	{name: "topics", kind: kindArray, elem: &layout153, memory: 72},
 }, minSize: 6}
 
-var layout186 = layout{fields: []layoutField{
-	{name: "dirs", kind: kindArray, elem: &layout185, memory: 72},
-}, minSize: 4}
-
-var layout187 = layout{fields: []layoutField{
-	{name: "path", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout152, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout188 = layout{fields: []layoutField{
-	{name: "dirs", kind: kindArray, elem: &layout187, memory: 72, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout189 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
-}, minSize: 4}
-
-var layout190 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout23, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 2}
-
-var layout191 = layout{fields: []layoutField{
-	{name: "auth_bytes", kind: kindBytes},
-}, minSize: 4}
-
-var layout192 = layout{fields: []layoutField{
-	{name: "auth_bytes", kind: kindBytes, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout193 = layout{fields: []layoutField{
-	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5},
-}, minSize: 4}
-
 var layout194 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "count", kind: kindFixed, size: 4},
-	{name: "assignments", kind: kindArray, elem: &layout193, memory: 54, nullable: true},
-}, minSize: 10}
+	{name: "dirs", kind: kindArray, elem: &layout193, memory: 72},
+}, minSize: 4}
 
 var layout195 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout194, memory: 81},
-	{name: "timeout_ms", kind: kindFixed, size: 5},
-}, minSize: 9}
+	{name: "path", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout155, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
 
 var layout196 = layout{fields: []layoutField{
-	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+	{name: "dirs", kind: kindArray, elem: &layout195, memory: 72, compact: true},
 }, flexible: true, minSize: 2}
 
 var layout197 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "count", kind: kindFixed, size: 4},
-	{name: "assignments", kind: kindArray, elem: &layout196, memory: 54, compact: true, nullable: true},
-}, flexible: true, minSize: 7}
+	{name: "topics", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
+}, minSize: 4}
 
 var layout198 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout197, memory: 81, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout23, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 2}
+
+var layout199 = layout{fields: []layoutField{
+	{name: "auth_bytes", kind: kindBytes},
+}, minSize: 4}
+
+var layout200 = layout{fields: []layoutField{
+	{name: "auth_bytes", kind: kindBytes, compact: true},
+}, flexible: true, minSize: 2}
+
+var layout201 = layout{fields: []layoutField{
+	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5},
+}, minSize: 4}
+
+var layout202 = layout{fields: []layoutField{
+	{name: "name", kind: kindString},
+	{name: "count", kind: kindFixed, size: 4},
+	{name: "assignments", kind: kindArray, elem: &layout201, memory: 54, nullable: true},
+}, minSize: 10}
+
+var layout203 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout202, memory: 81},
+	{name: "timeout_ms", kind: kindFixed, size: 5},
+}, minSize: 9}
+
+var layout204 = layout{fields: []layoutField{
+	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5, compact: true},
+}, flexible: true, minSize: 2}
+
+var layout205 = layout{fields: []layoutField{
+	{name: "name", kind: kindString, compact: true},
+	{name: "count", kind: kindFixed, size: 4},
+	{name: "assignments", kind: kindArray, elem: &layout204, memory: 54, compact: true, nullable: true},
+}, flexible: true, minSize: 7}
+
+var layout206 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout205, memory: 81, compact: true},
 	{name: "timeout_ms", kind: kindFixed, size: 5},
 }, flexible: true, minSize: 7}
 
-var layout199 = layout{fields: []layoutField{
+var layout207 = layout{fields: []layoutField{
 	{name: "principal_type", kind: kindString},
 	{name: "principal_name", kind: kindString},
 }, minSize: 4}
 
-var layout200 = layout{fields: []layoutField{
-	{name: "renewers", kind: kindArray, elem: &layout199, memory: 63},
+var layout208 = layout{fields: []layoutField{
+	{name: "renewers", kind: kindArray, elem: &layout207, memory: 63},
 	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
 }, minSize: 12}
 
-var layout201 = layout{fields: []layoutField{
+var layout209 = layout{fields: []layoutField{
 	{name: "principal_type", kind: kindString, compact: true},
 	{name: "principal_name", kind: kindString, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout202 = layout{fields: []layoutField{
-	{name: "renewers", kind: kindArray, elem: &layout201, memory: 63, compact: true},
+var layout210 = layout{fields: []layoutField{
+	{name: "renewers", kind: kindArray, elem: &layout209, memory: 63, compact: true},
 	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
 }, flexible: true, minSize: 10}
 
-var layout203 = layout{fields: []layoutField{
+var layout211 = layout{fields: []layoutField{
 	{name: "owner_principal_type", kind: kindString, compact: true, nullable: true},
 	{name: "owner_principal_name", kind: kindString, compact: true, nullable: true},
-	{name: "renewers", kind: kindArray, elem: &layout201, memory: 63, compact: true},
+	{name: "renewers", kind: kindArray, elem: &layout209, memory: 63, compact: true},
 	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
 }, flexible: true, minSize: 12}
 
-var layout204 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes},
-	{name: "renew_period_ms", kind: kindFixed, size: 8},
-}, minSize: 12}
-
-var layout205 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes, compact: true},
-	{name: "renew_period_ms", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 10}
-
-var layout206 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes},
-	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
-}, minSize: 12}
-
-var layout207 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes, compact: true},
-	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 10}
-
-var layout208 = layout{fields: []layoutField{
-	{name: "owners", kind: kindArray, elem: &layout199, memory: 63, nullable: true},
-}, minSize: 4}
-
-var layout209 = layout{fields: []layoutField{
-	{name: "owners", kind: kindArray, elem: &layout201, memory: 63, compact: true, nullable: true},
-}, flexible: true, minSize: 2}
-
-var layout210 = layout{fields: []layoutField{
-	{name: "groups_names", kind: kindArray, elem: &layout111, memory: 18},
-}, minSize: 4}
-
-var layout211 = layout{fields: []layoutField{
-	{name: "groups_names", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, minSize: 2}
-
 var layout212 = layout{fields: []layoutField{
+	{name: "hmac", kind: kindBytes},
+	{name: "renew_period_ms", kind: kindFixed, size: 8},
+}, minSize: 12}
+
+var layout213 = layout{fields: []layoutField{
+	{name: "hmac", kind: kindBytes, compact: true},
+	{name: "renew_period_ms", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 10}
+
+var layout214 = layout{fields: []layoutField{
+	{name: "hmac", kind: kindBytes},
+	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
+}, minSize: 12}
+
+var layout215 = layout{fields: []layoutField{
+	{name: "hmac", kind: kindBytes, compact: true},
+	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
+}, flexible: true, minSize: 10}
+
+var layout216 = layout{fields: []layoutField{
+	{name: "owners", kind: kindArray, elem: &layout207, memory: 63, nullable: true},
+}, minSize: 4}
+
+var layout217 = layout{fields: []layoutField{
+	{name: "owners", kind: kindArray, elem: &layout209, memory: 63, compact: true, nullable: true},
+}, flexible: true, minSize: 2}
+
+var layout218 = layout{fields: []layoutField{
+	{name: "groups_names", kind: kindArray, elem: &layout114, memory: 18},
+}, minSize: 4}
+
+var layout219 = layout{fields: []layoutField{
+	{name: "groups_names", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+}, flexible: true, minSize: 2}
+
+var layout220 = layout{fields: []layoutField{
 	{name: "topic_partitions", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, minSize: 8}
 
-var layout213 = layout{fields: []layoutField{
+var layout221 = layout{fields: []layoutField{
 	{name: "election_type", kind: kindFixed, size: 1},
 	{name: "topic_partitions", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, minSize: 9}
 
-var layout214 = layout{fields: []layoutField{
+var layout222 = layout{fields: []layoutField{
 	{name: "election_type", kind: kindFixed, size: 1},
 	{name: "topic_partitions", kind: kindArray, elem: &layout23, memory: 72, compact: true, nullable: true},
 	{name: "timeout_ms", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 7}
 
-var layout215 = layout{fields: []layoutField{
+var layout223 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
 	{name: "config_operation", kind: kindFixed, size: 1},
 	{name: "value", kind: kindString, nullable: true},
 }, minSize: 5}
 
-var layout216 = layout{fields: []layoutField{
+var layout224 = layout{fields: []layoutField{
 	{name: "resource_type", kind: kindFixed, size: 1},
 	{name: "resource_name", kind: kindString},
-	{name: "configs", kind: kindArray, elem: &layout215, memory: 72},
+	{name: "configs", kind: kindArray, elem: &layout223, memory: 72},
 }, minSize: 7}
 
-var layout217 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout216, memory: 81},
+var layout225 = layout{fields: []layoutField{
+	{name: "resources", kind: kindArray, elem: &layout224, memory: 81},
 	{name: "validate_only", kind: kindFixed, size: 1},
 }, minSize: 5}
 
-var layout218 = layout{fields: []layoutField{
+var layout226 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "config_operation", kind: kindFixed, size: 1},
 	{name: "value", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 4}
 
-var layout219 = layout{fields: []layoutField{
+var layout227 = layout{fields: []layoutField{
 	{name: "resource_type", kind: kindFixed, size: 1},
 	{name: "resource_name", kind: kindString, compact: true},
-	{name: "configs", kind: kindArray, elem: &layout218, memory: 72, compact: true},
+	{name: "configs", kind: kindArray, elem: &layout226, memory: 72, compact: true},
 }, flexible: true, minSize: 4}
 
-var layout220 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout219, memory: 81, compact: true},
+var layout228 = layout{fields: []layoutField{
+	{name: "resources", kind: kindArray, elem: &layout227, memory: 81, compact: true},
 	{name: "validate_only", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout221 = layout{fields: []layoutField{
+var layout229 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 4},
 	{name: "replicas", kind: kindArray, elem: &layout14, memory: 5, compact: true, nullable: true},
 }, flexible: true, minSize: 6}
 
-var layout222 = layout{fields: []layoutField{
+var layout230 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout221, memory: 63, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout229, memory: 63, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout223 = layout{fields: []layoutField{
+var layout231 = layout{fields: []layoutField{
 	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout222, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout230, memory: 72, compact: true},
 }, flexible: true, minSize: 6}
 
-var layout224 = layout{fields: []layoutField{
+var layout232 = layout{fields: []layoutField{
 	{name: "timeout_ms", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout222, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout230, memory: 72, compact: true},
 }, flexible: true, minSize: 7}
 
-var layout225 = layout{fields: []layoutField{
+var layout233 = layout{fields: []layoutField{
 	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true, nullable: true},
 }, flexible: true, minSize: 6}
 
-var layout226 = layout{fields: []layoutField{
+var layout234 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 4},
 }, size: 4, minSize: 4}
 
-var layout227 = layout{fields: []layoutField{
+var layout235 = layout{fields: []layoutField{
 	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout226, memory: 36},
+	{name: "partitions", kind: kindArray, elem: &layout234, memory: 36},
 }, minSize: 6}
 
-var layout228 = layout{fields: []layoutField{
+var layout236 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout227, memory: 72},
+	{name: "topics", kind: kindArray, elem: &layout235, memory: 72},
 }, minSize: 6}
 
-var layout229 = layout{fields: []layoutField{
+var layout237 = layout{fields: []layoutField{
 	{name: "entity_type", kind: kindString},
 	{name: "match_type", kind: kindFixed, size: 1},
 	{name: "match", kind: kindString, nullable: true},
 }, minSize: 5}
 
-var layout230 = layout{fields: []layoutField{
-	{name: "components", kind: kindArray, elem: &layout229, memory: 72},
+var layout238 = layout{fields: []layoutField{
+	{name: "components", kind: kindArray, elem: &layout237, memory: 72},
 	{name: "strict", kind: kindFixed, size: 1},
 }, minSize: 5}
 
-var layout231 = layout{fields: []layoutField{
+var layout239 = layout{fields: []layoutField{
 	{name: "entity_type", kind: kindString, compact: true},
 	{name: "match_type", kind: kindFixed, size: 1},
 	{name: "match", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 4}
 
-var layout232 = layout{fields: []layoutField{
-	{name: "components", kind: kindArray, elem: &layout231, memory: 72, compact: true},
+var layout240 = layout{fields: []layoutField{
+	{name: "components", kind: kindArray, elem: &layout239, memory: 72, compact: true},
 	{name: "strict", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout233 = layout{fields: []layoutField{
+var layout241 = layout{fields: []layoutField{
 	{name: "entity_type", kind: kindString},
 	{name: "entity_name", kind: kindString, nullable: true},
 }, minSize: 4}
 
-var layout234 = layout{fields: []layoutField{
+var layout242 = layout{fields: []layoutField{
 	{name: "key", kind: kindString},
 	{name: "value", kind: kindFixed, size: 9},
 }, minSize: 11}
 
-var layout235 = layout{fields: []layoutField{
-	{name: "entity", kind: kindArray, elem: &layout233, memory: 63},
-	{name: "ops", kind: kindArray, elem: &layout234, memory: 63},
+var layout243 = layout{fields: []layoutField{
+	{name: "entity", kind: kindArray, elem: &layout241, memory: 63},
+	{name: "ops", kind: kindArray, elem: &layout242, memory: 63},
 }, minSize: 8}
 
-var layout236 = layout{fields: []layoutField{
-	{name: "entries", kind: kindArray, elem: &layout235, memory: 81},
+var layout244 = layout{fields: []layoutField{
+	{name: "entries", kind: kindArray, elem: &layout243, memory: 81},
 	{name: "validate_only", kind: kindFixed, size: 1},
 }, minSize: 5}
 
-var layout237 = layout{fields: []layoutField{
+var layout245 = layout{fields: []layoutField{
 	{name: "entity_type", kind: kindString, compact: true},
 	{name: "entity_name", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 3}
 
-var layout238 = layout{fields: []layoutField{
+var layout246 = layout{fields: []layoutField{
 	{name: "key", kind: kindString, compact: true},
 	{name: "value", kind: kindFixed, size: 9},
 }, flexible: true, minSize: 11}
 
-var layout239 = layout{fields: []layoutField{
-	{name: "entity", kind: kindArray, elem: &layout237, memory: 63, compact: true},
-	{name: "ops", kind: kindArray, elem: &layout238, memory: 63, compact: true},
+var layout247 = layout{fields: []layoutField{
+	{name: "entity", kind: kindArray, elem: &layout245, memory: 63, compact: true},
+	{name: "ops", kind: kindArray, elem: &layout246, memory: 63, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout240 = layout{fields: []layoutField{
-	{name: "entries", kind: kindArray, elem: &layout239, memory: 81, compact: true},
+var layout248 = layout{fields: []layoutField{
+	{name: "entries", kind: kindArray, elem: &layout247, memory: 81, compact: true},
 	{name: "validate_only", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout241 = layout{fields: []layoutField{
+var layout249 = layout{fields: []layoutField{
 	{name: "users", kind: kindArray, elem: &layout52, memory: 45, compact: true, nullable: true},
 }, flexible: true, minSize: 2}
 
-var layout242 = layout{fields: []layoutField{
+var layout250 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "mechanism", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout243 = layout{fields: []layoutField{
+var layout251 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "mechanism", kind: kindFixed, size: 5},
 	{name: "salt", kind: kindBytes, compact: true},
 	{name: "salted_password", kind: kindBytes, compact: true},
 }, flexible: true, minSize: 9}
 
-var layout244 = layout{fields: []layoutField{
-	{name: "deletions", kind: kindArray, elem: &layout242, memory: 54, compact: true},
-	{name: "upsertions", kind: kindArray, elem: &layout243, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout245 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 24},
-}, flexible: true, minSize: 25}
-
-var layout246 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout245, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout247 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout246, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout248 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 56},
-}, flexible: true, minSize: 57}
-
-var layout249 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout248, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout250 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "voter_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout249, memory: 72, compact: true},
-}, flexible: true, minSize: 7}
-
-var layout251 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 57},
-}, flexible: true, minSize: 58}
-
 var layout252 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout251, memory: 117, compact: true},
+	{name: "deletions", kind: kindArray, elem: &layout250, memory: 54, compact: true},
+	{name: "upsertions", kind: kindArray, elem: &layout251, memory: 117, compact: true},
 }, flexible: true, minSize: 3}
 
 var layout253 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "voter_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout252, memory: 72, compact: true},
-}, flexible: true, minSize: 7}
+	{name: "partition_index", kind: kindFixed, size: 24},
+}, flexible: true, minSize: 25}
 
 var layout254 = layout{fields: []layoutField{
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout253, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout255 = layout{fields: []layoutField{
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "topics", kind: kindArray, elem: &layout254, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout256 = layout{fields: []layoutField{
+	{name: "partition_index", kind: kindFixed, size: 56},
+}, flexible: true, minSize: 57}
+
+var layout257 = layout{fields: []layoutField{
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout256, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout258 = layout{fields: []layoutField{
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "voter_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout257, memory: 72, compact: true},
+}, flexible: true, minSize: 7}
+
+var layout259 = layout{fields: []layoutField{
+	{name: "partition_index", kind: kindFixed, size: 57},
+}, flexible: true, minSize: 58}
+
+var layout260 = layout{fields: []layoutField{
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout259, memory: 117, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout261 = layout{fields: []layoutField{
+	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
+	{name: "voter_id", kind: kindFixed, size: 4},
+	{name: "topics", kind: kindArray, elem: &layout260, memory: 72, compact: true},
+}, flexible: true, minSize: 7}
+
+var layout262 = layout{fields: []layoutField{
 	{name: "topic_name", kind: kindString},
 	{name: "partitions", kind: kindArray, elem: &layout36, memory: 72},
 }, minSize: 6}
 
-var layout255 = layout{fields: []layoutField{
+var layout263 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout254, memory: 72},
+	{name: "topics", kind: kindArray, elem: &layout262, memory: 72},
 }, minSize: 6}
 
-var layout256 = layout{fields: []layoutField{
+var layout264 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 28},
 }, flexible: true, minSize: 29}
 
-var layout257 = layout{fields: []layoutField{
+var layout265 = layout{fields: []layoutField{
 	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout256, memory: 72, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout264, memory: 72, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout258 = layout{fields: []layoutField{
+var layout266 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "host", kind: kindString, compact: true},
 	{name: "port", kind: kindFixed, size: 2},
 }, flexible: true, minSize: 5}
 
-var layout259 = layout{fields: []layoutField{
+var layout267 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
 	{name: "voter_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout257, memory: 72, compact: true},
-	{name: "leader_endpoints", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout265, memory: 72, compact: true},
+	{name: "leader_endpoints", kind: kindArray, elem: &layout266, memory: 72, compact: true},
 }, flexible: true, minSize: 8}
 
-var layout260 = layout{fields: []layoutField{
+var layout268 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 12},
 	{name: "preferred_successors", kind: kindArray, elem: &layout14, memory: 5},
 }, minSize: 16}
 
-var layout261 = layout{fields: []layoutField{
+var layout269 = layout{fields: []layoutField{
 	{name: "topic_name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout260, memory: 108},
+	{name: "partitions", kind: kindArray, elem: &layout268, memory: 108},
 }, minSize: 6}
 
-var layout262 = layout{fields: []layoutField{
+var layout270 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout261, memory: 72},
+	{name: "topics", kind: kindArray, elem: &layout269, memory: 72},
 }, minSize: 6}
 
-var layout263 = layout{fields: []layoutField{
+var layout271 = layout{fields: []layoutField{
 	{name: "candidate_id", kind: kindFixed, size: 20},
 }, flexible: true, minSize: 21}
 
-var layout264 = layout{fields: []layoutField{
+var layout272 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 12},
-	{name: "preferred_candidates", kind: kindArray, elem: &layout263, memory: 54, compact: true},
+	{name: "preferred_candidates", kind: kindArray, elem: &layout271, memory: 54, compact: true},
 }, flexible: true, minSize: 14}
 
-var layout265 = layout{fields: []layoutField{
+var layout273 = layout{fields: []layoutField{
 	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout264, memory: 108, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout272, memory: 108, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout266 = layout{fields: []layoutField{
+var layout274 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout265, memory: 72, compact: true},
-	{name: "leader_endpoints", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout273, memory: 72, compact: true},
+	{name: "leader_endpoints", kind: kindArray, elem: &layout266, memory: 72, compact: true},
 }, flexible: true, minSize: 4}
 
-var layout267 = layout{fields: []layoutField{
+var layout275 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 5}
 
-var layout268 = layout{fields: []layoutField{
+var layout276 = layout{fields: []layoutField{
 	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout267, memory: 36, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout275, memory: 36, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout269 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout268, memory: 72, compact: true},
+var layout277 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout276, memory: 72, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout270 = layout{fields: []layoutField{
+var layout278 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 8},
 	{name: "new_isr", kind: kindArray, elem: &layout14, memory: 5, compact: true},
 	{name: "leader_recovery_state", kind: kindFixed, size: 5},
 }, flexible: true, minSize: 15}
 
-var layout271 = layout{fields: []layoutField{
+var layout279 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout270, memory: 117, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout278, memory: 117, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout272 = layout{fields: []layoutField{
+var layout280 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 12},
-	{name: "topics", kind: kindArray, elem: &layout271, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout279, memory: 72, compact: true},
 }, flexible: true, minSize: 14}
 
-var layout273 = layout{fields: []layoutField{
+var layout281 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 12},
 }, flexible: true, minSize: 13}
 
-var layout274 = layout{fields: []layoutField{
+var layout282 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 8},
-	{name: "new_isr_with_epochs", kind: kindArray, elem: &layout273, memory: 45, compact: true},
+	{name: "new_isr_with_epochs", kind: kindArray, elem: &layout281, memory: 45, compact: true},
 	{name: "leader_recovery_state", kind: kindFixed, size: 5},
 }, flexible: true, minSize: 15}
 
-var layout275 = layout{fields: []layoutField{
+var layout283 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout274, memory: 117, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout282, memory: 117, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout276 = layout{fields: []layoutField{
+var layout284 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 12},
-	{name: "topics", kind: kindArray, elem: &layout275, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout283, memory: 72, compact: true},
 }, flexible: true, minSize: 14}
 
-var layout277 = layout{fields: []layoutField{
+var layout285 = layout{fields: []layoutField{
 	{name: "feature", kind: kindString, compact: true},
 	{name: "max_version_level", kind: kindFixed, size: 3},
 }, flexible: true, minSize: 5}
 
-var layout278 = layout{fields: []layoutField{
+var layout286 = layout{fields: []layoutField{
 	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "feature_updates", kind: kindArray, elem: &layout277, memory: 72, compact: true},
+	{name: "feature_updates", kind: kindArray, elem: &layout285, memory: 72, compact: true},
 }, flexible: true, minSize: 6}
 
-var layout279 = layout{fields: []layoutField{
+var layout287 = layout{fields: []layoutField{
 	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "feature_updates", kind: kindArray, elem: &layout277, memory: 72, compact: true},
+	{name: "feature_updates", kind: kindArray, elem: &layout285, memory: 72, compact: true},
 	{name: "validate_only", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 7}
 
-var layout280 = layout{fields: []layoutField{
+var layout288 = layout{fields: []layoutField{
 	{name: "request_data", kind: kindBytes, compact: true},
 	{name: "request_principal", kind: kindBytes, compact: true, nullable: true},
 	{name: "client_host_address", kind: kindBytes, compact: true},
 }, flexible: true, minSize: 4}
 
-var layout281 = layout{fields: []layoutField{
+var layout289 = layout{fields: []layoutField{
 	{name: "end_offset", kind: kindFixed, size: 12},
 }, flexible: true, minSize: 13}
 
-var layout282 = layout{fields: []layoutField{
+var layout290 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 8},
-	{name: "snapshot_id", kind: kindStruct, elem: &layout281},
+	{name: "snapshot_id", kind: kindStruct, elem: &layout289},
 	{name: "position", kind: kindFixed, size: 8},
 }, flexible: true, tags: []layoutField{
 	{name: "replica_directory_id", tag: 0, kind: kindForbiddenTag},
 }, minSize: 30}
 
-var layout283 = layout{fields: []layoutField{
+var layout291 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout282, memory: 117, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout290, memory: 117, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout284 = layout{fields: []layoutField{
+var layout292 = layout{fields: []layoutField{
 	{name: "replica_id", kind: kindFixed, size: 8},
-	{name: "topics", kind: kindArray, elem: &layout283, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout291, memory: 72, compact: true},
 }, flexible: true, tags: []layoutField{
 	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
 }, minSize: 10}
 
-var layout285 = layout{fields: []layoutField{
+var layout293 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 8},
-	{name: "snapshot_id", kind: kindStruct, elem: &layout281},
+	{name: "snapshot_id", kind: kindStruct, elem: &layout289},
 	{name: "position", kind: kindFixed, size: 8},
 }, flexible: true, tags: []layoutField{
 	{name: "replica_directory_id", tag: 0, kind: kindFixed, size: 16},
 }, minSize: 30}
 
-var layout286 = layout{fields: []layoutField{
+var layout294 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout285, memory: 117, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout293, memory: 117, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout287 = layout{fields: []layoutField{
+var layout295 = layout{fields: []layoutField{
 	{name: "replica_id", kind: kindFixed, size: 8},
-	{name: "topics", kind: kindArray, elem: &layout286, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout294, memory: 72, compact: true},
 }, flexible: true, tags: []layoutField{
 	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
 }, minSize: 10}
 
-var layout288 = layout{fields: []layoutField{
+var layout296 = layout{fields: []layoutField{
 	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 2}
 
-var layout289 = layout{fields: []layoutField{
+var layout297 = layout{fields: []layoutField{
 	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 2},
 }, flexible: true, minSize: 3}
 
-var layout290 = layout{fields: []layoutField{
+var layout298 = layout{fields: []layoutField{
 	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 3},
 }, flexible: true, minSize: 4}
 
-var layout291 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, compact: true},
+var layout299 = layout{fields: []layoutField{
+	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout292 = layout{fields: []layoutField{
+var layout300 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "host", kind: kindString, compact: true},
 	{name: "port", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 7}
 
-var layout293 = layout{fields: []layoutField{
+var layout301 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "min_supported_version", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 6}
 
-var layout294 = layout{fields: []layoutField{
+var layout302 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 4},
 	{name: "cluster_id", kind: kindString, compact: true},
 	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
 	{name: "rack", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 25}
 
-var layout295 = layout{fields: []layoutField{
+var layout303 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 4},
 	{name: "cluster_id", kind: kindString, compact: true},
 	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
 	{name: "rack", kind: kindString, compact: true, nullable: true},
 	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 26}
 
-var layout296 = layout{size: 16, minSize: 16}
+var layout304 = layout{size: 16, minSize: 16}
 
-var layout297 = layout{fields: []layoutField{
+var layout305 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 4},
 	{name: "cluster_id", kind: kindString, compact: true},
 	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
 	{name: "rack", kind: kindString, compact: true, nullable: true},
 	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
-	{name: "log_dirs", kind: kindArray, elem: &layout296, memory: 18, compact: true},
+	{name: "log_dirs", kind: kindArray, elem: &layout304, memory: 18, compact: true},
 }, flexible: true, minSize: 27}
 
-var layout298 = layout{fields: []layoutField{
+var layout306 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 4},
 	{name: "cluster_id", kind: kindString, compact: true},
 	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
 	{name: "rack", kind: kindString, compact: true, nullable: true},
 	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
-	{name: "log_dirs", kind: kindArray, elem: &layout296, memory: 18, compact: true},
+	{name: "log_dirs", kind: kindArray, elem: &layout304, memory: 18, compact: true},
 	{name: "previous_broker_epoch", kind: kindFixed, size: 8},
 }, flexible: true, minSize: 35}
 
-var layout299 = layout{fields: []layoutField{
+var layout307 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 22},
 }, flexible: true, tags: []layoutField{
 	{name: "offline_log_dirs", tag: 0, kind: kindForbiddenTag},
 	{name: "cordoned_log_dirs", tag: 1, kind: kindForbiddenTag},
 }, minSize: 23}
 
-var layout300 = layout{fields: []layoutField{
+var layout308 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 22},
 }, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout296, memory: 18, compact: true},
+	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout304, memory: 18, compact: true},
 	{name: "cordoned_log_dirs", tag: 1, kind: kindForbiddenTag},
 }, minSize: 23}
 
-var layout301 = layout{fields: []layoutField{
+var layout309 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 22},
 }, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout296, memory: 18, compact: true},
-	{name: "cordoned_log_dirs", tag: 1, kind: kindArray, elem: &layout296, memory: 18, compact: true, nullable: true},
+	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout304, memory: 18, compact: true},
+	{name: "cordoned_log_dirs", tag: 1, kind: kindArray, elem: &layout304, memory: 18, compact: true, nullable: true},
 }, minSize: 23}
 
-var layout302 = layout{fields: []layoutField{
+var layout310 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 5}
 
-var layout303 = layout{fields: []layoutField{
-	{name: "transactional_ids", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+var layout311 = layout{fields: []layoutField{
+	{name: "transactional_ids", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout304 = layout{size: 8, minSize: 8}
+var layout312 = layout{size: 8, minSize: 8}
 
-var layout305 = layout{fields: []layoutField{
-	{name: "state_filters", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: kindArray, elem: &layout304, memory: 9, compact: true},
+var layout313 = layout{fields: []layoutField{
+	{name: "state_filters", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "producer_id_filters", kind: kindArray, elem: &layout312, memory: 9, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout306 = layout{fields: []layoutField{
-	{name: "state_filters", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: kindArray, elem: &layout304, memory: 9, compact: true},
+var layout314 = layout{fields: []layoutField{
+	{name: "state_filters", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "producer_id_filters", kind: kindArray, elem: &layout312, memory: 9, compact: true},
 	{name: "duration_filter", kind: kindFixed, size: 8},
 }, flexible: true, minSize: 11}
 
-var layout307 = layout{fields: []layoutField{
-	{name: "state_filters", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: kindArray, elem: &layout304, memory: 9, compact: true},
+var layout315 = layout{fields: []layoutField{
+	{name: "state_filters", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "producer_id_filters", kind: kindArray, elem: &layout312, memory: 9, compact: true},
 	{name: "duration_filter", kind: kindFixed, size: 8},
 	{name: "transactional_id_pattern", kind: kindString, compact: true, nullable: true},
 }, flexible: true, minSize: 12}
 
-var layout308 = layout{fields: []layoutField{
+var layout316 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "member_epoch", kind: kindFixed, size: 4},
 	{name: "instance_id", kind: kindString, compact: true, nullable: true},
 	{name: "rack_id", kind: kindString, compact: true, nullable: true},
 	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
-	{name: "subscribed_topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
+	{name: "subscribed_topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
 	{name: "server_assignor", kind: kindString, compact: true, nullable: true},
 	{name: "topic_partitions", kind: kindArray, elem: &layout26, memory: 72, compact: true, nullable: true},
 }, flexible: true, minSize: 16}
 
-var layout309 = layout{fields: []layoutField{
+var layout317 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "member_epoch", kind: kindFixed, size: 4},
 	{name: "instance_id", kind: kindString, compact: true, nullable: true},
 	{name: "rack_id", kind: kindString, compact: true, nullable: true},
 	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
-	{name: "subscribed_topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
+	{name: "subscribed_topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
 	{name: "subscribed_topic_regex", kind: kindString, compact: true, nullable: true},
 	{name: "server_assignor", kind: kindString, compact: true, nullable: true},
 	{name: "topic_partitions", kind: kindArray, elem: &layout26, memory: 72, compact: true, nullable: true},
 }, flexible: true, minSize: 17}
 
-var layout310 = layout{fields: []layoutField{
-	{name: "group_ids", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+var layout318 = layout{fields: []layoutField{
+	{name: "group_ids", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 	{name: "include_authorized_operations", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 3}
 
-var layout311 = layout{fields: []layoutField{
+var layout319 = layout{fields: []layoutField{
 	{name: "controller_id", kind: kindFixed, size: 21},
-	{name: "listeners", kind: kindArray, elem: &layout292, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout293, memory: 63, compact: true},
+	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
+	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
 }, flexible: true, minSize: 24}
 
-var layout312 = layout{fields: []layoutField{
+var layout320 = layout{fields: []layoutField{
 	{name: "client_instance_id", kind: kindFixed, size: 16},
 }, flexible: true, minSize: 17}
 
-var layout313 = layout{fields: []layoutField{
+var layout321 = layout{fields: []layoutField{
 	{name: "client_instance_id", kind: kindFixed, size: 22},
 	{name: "metrics", kind: kindBytes, compact: true},
 }, flexible: true, minSize: 24}
 
-var layout314 = layout{fields: []layoutField{
+var layout322 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout267, memory: 36, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout275, memory: 36, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout315 = layout{fields: []layoutField{
+var layout323 = layout{fields: []layoutField{
 	{name: "id", kind: kindFixed, size: 16},
-	{name: "topics", kind: kindArray, elem: &layout314, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout322, memory: 72, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout316 = layout{fields: []layoutField{
+var layout324 = layout{fields: []layoutField{
 	{name: "broker_id", kind: kindFixed, size: 12},
-	{name: "directories", kind: kindArray, elem: &layout315, memory: 72, compact: true},
+	{name: "directories", kind: kindArray, elem: &layout323, memory: 72, compact: true},
 }, flexible: true, minSize: 14}
 
-var layout317 = layout{size: 1, minSize: 1}
+var layout325 = layout{size: 1, minSize: 1}
 
-var layout318 = layout{fields: []layoutField{
-	{name: "resource_types", kind: kindArray, elem: &layout317, memory: 2, compact: true},
+var layout326 = layout{fields: []layoutField{
+	{name: "resource_types", kind: kindArray, elem: &layout325, memory: 2, compact: true},
 }, flexible: true, minSize: 2}
 
-var layout319 = layout{fields: []layoutField{
+var layout327 = layout{fields: []layoutField{
 	{name: "topic_name", kind: kindString, compact: true},
 	{name: "partition_index", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 6}
 
-var layout320 = layout{fields: []layoutField{
+var layout328 = layout{fields: []layoutField{
 	{name: "topics", kind: kindArray, elem: &layout52, memory: 45, compact: true},
 	{name: "response_partition_limit", kind: kindFixed, size: 4},
-	{name: "cursor", kind: kindStruct, elem: &layout319, memory: 54, nullable: true},
+	{name: "cursor", kind: kindStruct, elem: &layout327, memory: 54, nullable: true},
 }, flexible: true, minSize: 7}
 
-var layout321 = layout{fields: []layoutField{
+var layout329 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "member_epoch", kind: kindFixed, size: 4},
 	{name: "rack_id", kind: kindString, compact: true, nullable: true},
-	{name: "subscribed_topic_names", kind: kindArray, elem: &layout86, memory: 18, compact: true, nullable: true},
+	{name: "subscribed_topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
 }, flexible: true, minSize: 9}
 
-var layout322 = layout{fields: []layoutField{
+var layout330 = layout{fields: []layoutField{
 	{name: "first_offset", kind: kindFixed, size: 16},
-	{name: "acknowledge_types", kind: kindArray, elem: &layout317, memory: 2, compact: true},
+	{name: "acknowledge_types", kind: kindArray, elem: &layout325, memory: 2, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout323 = layout{fields: []layoutField{
+var layout331 = layout{fields: []layoutField{
 	{name: "partition_index", kind: kindFixed, size: 4},
-	{name: "acknowledgement_batches", kind: kindArray, elem: &layout322, memory: 72, compact: true},
+	{name: "acknowledgement_batches", kind: kindArray, elem: &layout330, memory: 72, compact: true},
 }, flexible: true, minSize: 6}
 
-var layout324 = layout{fields: []layoutField{
+var layout332 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout323, memory: 63, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout331, memory: 63, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout325 = layout{fields: []layoutField{
+var layout333 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true, nullable: true},
 	{name: "member_id", kind: kindString, compact: true, nullable: true},
 	{name: "share_session_epoch", kind: kindFixed, size: 24},
-	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
 	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 72, compact: true},
 }, flexible: true, minSize: 29}
 
-var layout326 = layout{fields: []layoutField{
+var layout334 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true, nullable: true},
 	{name: "member_id", kind: kindString, compact: true, nullable: true},
 	{name: "share_session_epoch", kind: kindFixed, size: 26},
-	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
 	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 72, compact: true},
 }, flexible: true, minSize: 31}
 
-var layout327 = layout{fields: []layoutField{
+var layout335 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true, nullable: true},
 	{name: "member_id", kind: kindString, compact: true, nullable: true},
 	{name: "share_session_epoch", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
 }, flexible: true, minSize: 8}
 
-var layout328 = layout{fields: []layoutField{
+var layout336 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true, nullable: true},
 	{name: "member_id", kind: kindString, compact: true, nullable: true},
 	{name: "share_session_epoch", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout324, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
 }, flexible: true, minSize: 9}
 
-var layout329 = layout{fields: []layoutField{
+var layout337 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
 	{name: "timeout_ms", kind: kindFixed, size: 24},
-	{name: "listeners", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+	{name: "listeners", kind: kindArray, elem: &layout266, memory: 72, compact: true},
 }, flexible: true, minSize: 27}
 
-var layout330 = layout{fields: []layoutField{
+var layout338 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
 	{name: "timeout_ms", kind: kindFixed, size: 24},
-	{name: "listeners", kind: kindArray, elem: &layout258, memory: 72, compact: true},
+	{name: "listeners", kind: kindArray, elem: &layout266, memory: 72, compact: true},
 	{name: "ack_when_committed", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 28}
 
-var layout331 = layout{fields: []layoutField{
+var layout339 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
 	{name: "voter_id", kind: kindFixed, size: 20},
 }, flexible: true, minSize: 22}
 
-var layout332 = layout{fields: []layoutField{
+var layout340 = layout{fields: []layoutField{
 	{name: "min_supported_version", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 5}
 
-var layout333 = layout{fields: []layoutField{
+var layout341 = layout{fields: []layoutField{
 	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
 	{name: "current_leader_epoch", kind: kindFixed, size: 24},
-	{name: "listeners", kind: kindArray, elem: &layout258, memory: 72, compact: true},
-	{name: "kraft_version_feature", kind: kindStruct, elem: &layout332},
+	{name: "listeners", kind: kindArray, elem: &layout266, memory: 72, compact: true},
+	{name: "kraft_version_feature", kind: kindStruct, elem: &layout340},
 }, flexible: true, minSize: 32}
 
-var layout334 = layout{fields: []layoutField{
+var layout342 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 16},
 }, flexible: true, minSize: 17}
 
-var layout335 = layout{fields: []layoutField{
+var layout343 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout334, memory: 54, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout342, memory: 54, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout336 = layout{fields: []layoutField{
+var layout344 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout335, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout343, memory: 72, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout337 = layout{fields: []layoutField{
+var layout345 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 8},
 }, flexible: true, minSize: 9}
 
-var layout338 = layout{fields: []layoutField{
+var layout346 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout337, memory: 45, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout345, memory: 45, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout339 = layout{fields: []layoutField{
+var layout347 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout338, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout346, memory: 72, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout340 = layout{fields: []layoutField{
+var layout348 = layout{fields: []layoutField{
 	{name: "first_offset", kind: kindFixed, size: 19},
 }, flexible: true, minSize: 20}
 
-var layout341 = layout{fields: []layoutField{
+var layout349 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 20},
-	{name: "state_batches", kind: kindArray, elem: &layout340, memory: 63, compact: true},
+	{name: "state_batches", kind: kindArray, elem: &layout348, memory: 63, compact: true},
 }, flexible: true, minSize: 22}
 
-var layout342 = layout{fields: []layoutField{
+var layout350 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout341, memory: 99, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout349, memory: 99, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout343 = layout{fields: []layoutField{
+var layout351 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout342, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout350, memory: 72, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout344 = layout{fields: []layoutField{
+var layout352 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 24},
-	{name: "state_batches", kind: kindArray, elem: &layout340, memory: 63, compact: true},
+	{name: "state_batches", kind: kindArray, elem: &layout348, memory: 63, compact: true},
 }, flexible: true, minSize: 26}
 
-var layout345 = layout{fields: []layoutField{
+var layout353 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout344, memory: 99, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout352, memory: 99, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout346 = layout{fields: []layoutField{
+var layout354 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout345, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout353, memory: 72, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout347 = layout{fields: []layoutField{
+var layout355 = layout{fields: []layoutField{
 	{name: "partition", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 5}
 
-var layout348 = layout{fields: []layoutField{
+var layout356 = layout{fields: []layoutField{
 	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout347, memory: 36, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout355, memory: 36, compact: true},
 }, flexible: true, minSize: 18}
 
-var layout349 = layout{fields: []layoutField{
+var layout357 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout348, memory: 72, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout356, memory: 72, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout350 = layout{fields: []layoutField{
+var layout358 = layout{fields: []layoutField{
 	{name: "key", kind: kindString, compact: true},
 	{name: "value", kind: kindString, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout351 = layout{fields: []layoutField{
+var layout359 = layout{fields: []layoutField{
 	{name: "name", kind: kindString, compact: true},
 	{name: "partitions", kind: kindFixed, size: 6},
-	{name: "topic_configs", kind: kindArray, elem: &layout350, memory: 63, compact: true},
+	{name: "topic_configs", kind: kindArray, elem: &layout358, memory: 63, compact: true},
 }, flexible: true, minSize: 9}
 
-var layout352 = layout{size: 2, minSize: 2}
+var layout360 = layout{size: 2, minSize: 2}
 
-var layout353 = layout{fields: []layoutField{
-	{name: "source_topics", kind: kindArray, elem: &layout352, memory: 3, compact: true},
-	{name: "source_topic_regex", kind: kindArray, elem: &layout352, memory: 3, compact: true},
-	{name: "repartition_source_topics", kind: kindArray, elem: &layout352, memory: 3, compact: true},
+var layout361 = layout{fields: []layoutField{
+	{name: "source_topics", kind: kindArray, elem: &layout360, memory: 3, compact: true},
+	{name: "source_topic_regex", kind: kindArray, elem: &layout360, memory: 3, compact: true},
+	{name: "repartition_source_topics", kind: kindArray, elem: &layout360, memory: 3, compact: true},
 }, flexible: true, minSize: 4}
 
-var layout354 = layout{fields: []layoutField{
+var layout362 = layout{fields: []layoutField{
 	{name: "subtopology_id", kind: kindString, compact: true},
-	{name: "source_topics", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "source_topic_regex", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "state_changelog_topics", kind: kindArray, elem: &layout351, memory: 90, compact: true},
-	{name: "repartition_sink_topics", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "repartition_source_topics", kind: kindArray, elem: &layout351, memory: 90, compact: true},
-	{name: "copartition_groups", kind: kindArray, elem: &layout353, memory: 108, compact: true},
+	{name: "source_topics", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "source_topic_regex", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "state_changelog_topics", kind: kindArray, elem: &layout359, memory: 90, compact: true},
+	{name: "repartition_sink_topics", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "repartition_source_topics", kind: kindArray, elem: &layout359, memory: 90, compact: true},
+	{name: "copartition_groups", kind: kindArray, elem: &layout361, memory: 108, compact: true},
 }, flexible: true, minSize: 8}
 
-var layout355 = layout{fields: []layoutField{
+var layout363 = layout{fields: []layoutField{
 	{name: "epoch", kind: kindFixed, size: 4},
-	{name: "subtopologies", kind: kindArray, elem: &layout354, memory: 207, compact: true},
+	{name: "subtopologies", kind: kindArray, elem: &layout362, memory: 207, compact: true},
 }, flexible: true, minSize: 6}
 
-var layout356 = layout{fields: []layoutField{
+var layout364 = layout{fields: []layoutField{
 	{name: "subtopology_id", kind: kindString, compact: true},
 	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout357 = layout{fields: []layoutField{
+var layout365 = layout{fields: []layoutField{
 	{name: "host", kind: kindString, compact: true},
 	{name: "port", kind: kindFixed, size: 2},
 }, flexible: true, minSize: 4}
 
-var layout358 = layout{fields: []layoutField{
+var layout366 = layout{fields: []layoutField{
 	{name: "subtopology_id", kind: kindString, compact: true},
 	{name: "partition", kind: kindFixed, size: 12},
 }, flexible: true, minSize: 14}
 
-var layout359 = layout{fields: []layoutField{
+var layout367 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "member_epoch", kind: kindFixed, size: 8},
 	{name: "instance_id", kind: kindString, compact: true, nullable: true},
 	{name: "rack_id", kind: kindString, compact: true, nullable: true},
 	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
-	{name: "topology", kind: kindStruct, elem: &layout355, memory: 63, nullable: true},
-	{name: "active_tasks", kind: kindArray, elem: &layout356, memory: 72, compact: true, nullable: true},
-	{name: "standby_tasks", kind: kindArray, elem: &layout356, memory: 72, compact: true, nullable: true},
-	{name: "warmup_tasks", kind: kindArray, elem: &layout356, memory: 72, compact: true, nullable: true},
+	{name: "topology", kind: kindStruct, elem: &layout363, memory: 63, nullable: true},
+	{name: "active_tasks", kind: kindArray, elem: &layout364, memory: 72, compact: true, nullable: true},
+	{name: "standby_tasks", kind: kindArray, elem: &layout364, memory: 72, compact: true, nullable: true},
+	{name: "warmup_tasks", kind: kindArray, elem: &layout364, memory: 72, compact: true, nullable: true},
 	{name: "process_id", kind: kindString, compact: true, nullable: true},
-	{name: "user_endpoint", kind: kindStruct, elem: &layout357, memory: 54, nullable: true},
-	{name: "client_tags", kind: kindArray, elem: &layout350, memory: 63, compact: true, nullable: true},
-	{name: "task_offsets", kind: kindArray, elem: &layout358, memory: 63, compact: true, nullable: true},
-	{name: "task_end_offsets", kind: kindArray, elem: &layout358, memory: 63, compact: true, nullable: true},
+	{name: "user_endpoint", kind: kindStruct, elem: &layout365, memory: 54, nullable: true},
+	{name: "client_tags", kind: kindArray, elem: &layout358, memory: 63, compact: true, nullable: true},
+	{name: "task_offsets", kind: kindArray, elem: &layout366, memory: 63, compact: true, nullable: true},
+	{name: "task_end_offsets", kind: kindArray, elem: &layout366, memory: 63, compact: true, nullable: true},
 	{name: "shutdown_application", kind: kindFixed, size: 1},
 }, flexible: true, minSize: 27}
 
-var layout360 = layout{fields: []layoutField{
-	{name: "group_ids", kind: kindArray, elem: &layout86, memory: 18, compact: true},
+var layout368 = layout{fields: []layoutField{
+	{name: "group_ids", kind: kindArray, elem: &layout89, memory: 18, compact: true},
 	{name: "include_authorized_operations", kind: kindFixed, size: 2},
 }, flexible: true, minSize: 4}
 
-var layout361 = layout{fields: []layoutField{
+var layout369 = layout{fields: []layoutField{
 	{name: "topic_name", kind: kindString, compact: true},
 	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
 }, flexible: true, minSize: 3}
 
-var layout362 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout361, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout363 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout362, memory: 72, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout364 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout136, memory: 45, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout365 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout364, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout366 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout367 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout366, memory: 45, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout368 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "node_type", kind: kindFixed, size: 1},
-	{name: "source_topics", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "sink_topic", kind: kindString, compact: true, nullable: true},
-	{name: "stores", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-	{name: "successors", kind: kindArray, elem: &layout86, memory: 18, compact: true},
-}, flexible: true, minSize: 7}
-
-var layout369 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: kindString, compact: true},
-	{name: "nodes", kind: kindArray, elem: &layout368, memory: 153, compact: true},
-}, flexible: true, minSize: 3}
-
 var layout370 = layout{fields: []layoutField{
-	{name: "source", kind: kindStruct, elem: &layout368},
-	{name: "processor", kind: kindStruct, elem: &layout368},
-}, flexible: true, minSize: 15}
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout369, memory: 72, compact: true, nullable: true},
+}, flexible: true, minSize: 3}
 
 var layout371 = layout{fields: []layoutField{
-	{name: "subtopologies", kind: kindArray, elem: &layout369, memory: 72, compact: true},
-	{name: "global_stores", kind: kindArray, elem: &layout370, memory: 333, compact: true},
-}, flexible: true, minSize: 3}
+	{name: "groups", kind: kindArray, elem: &layout370, memory: 72, compact: true},
+}, flexible: true, minSize: 2}
 
 var layout372 = layout{fields: []layoutField{
+	{name: "topic_name", kind: kindString, compact: true},
+	{name: "partitions", kind: kindArray, elem: &layout139, memory: 45, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout373 = layout{fields: []layoutField{
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout372, memory: 72, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout374 = layout{fields: []layoutField{
+	{name: "topic_name", kind: kindString, compact: true},
+}, flexible: true, minSize: 2}
+
+var layout375 = layout{fields: []layoutField{
+	{name: "group_id", kind: kindString, compact: true},
+	{name: "topics", kind: kindArray, elem: &layout374, memory: 45, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout376 = layout{fields: []layoutField{
+	{name: "name", kind: kindString, compact: true},
+	{name: "node_type", kind: kindFixed, size: 1},
+	{name: "source_topics", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "sink_topic", kind: kindString, compact: true, nullable: true},
+	{name: "stores", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+	{name: "successors", kind: kindArray, elem: &layout89, memory: 18, compact: true},
+}, flexible: true, minSize: 7}
+
+var layout377 = layout{fields: []layoutField{
+	{name: "subtopology_id", kind: kindString, compact: true},
+	{name: "nodes", kind: kindArray, elem: &layout376, memory: 153, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout378 = layout{fields: []layoutField{
+	{name: "source", kind: kindStruct, elem: &layout376},
+	{name: "processor", kind: kindStruct, elem: &layout376},
+}, flexible: true, minSize: 15}
+
+var layout379 = layout{fields: []layoutField{
+	{name: "subtopologies", kind: kindArray, elem: &layout377, memory: 72, compact: true},
+	{name: "global_stores", kind: kindArray, elem: &layout378, memory: 333, compact: true},
+}, flexible: true, minSize: 3}
+
+var layout380 = layout{fields: []layoutField{
 	{name: "group_id", kind: kindString, compact: true},
 	{name: "member_id", kind: kindString, compact: true},
 	{name: "topology_epoch", kind: kindFixed, size: 4},
-	{name: "topology_description", kind: kindStruct, elem: &layout371},
+	{name: "topology_description", kind: kindStruct, elem: &layout379},
 }, flexible: true, minSize: 10}
 
-var layout373 = layout{fields: []layoutField{
+var layout381 = layout{fields: []layoutField{
 	{name: "controller_id", kind: kindFixed, size: 4},
 }, flexible: true, minSize: 5}

@@ -45,10 +45,13 @@ func generateFiles() (map[string][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("api schemas: %w", err)
 	}
+	out["protocol/errorcodes_gen.go"] = generateErrorCodes(apis)
+	if err := addRemovedVersions(apis); err != nil {
+		return nil, fmt.Errorf("removed versions: %w", err)
+	}
 	if out["protocol/schema_gen.go"], err = generateRequestTables(apis); err != nil {
 		return nil, fmt.Errorf("request tables: %w", err)
 	}
-	out["protocol/errorcodes_gen.go"] = generateErrorCodes(apis)
 	formatted := map[string][]byte{}
 	for path, text := range out {
 		b, err := format.Source([]byte(text))
