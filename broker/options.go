@@ -129,9 +129,6 @@ func (o Options) validate() (Options, error) {
 	if o.initialVoters, err = controller.InitialVoters(o.InitialControllers, o.Config); err != nil {
 		return o, fmt.Errorf("broker: %w", err)
 	}
-	if o.FS == nil {
-		o.FS = vfs.OS()
-	}
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 		if config.Get(o.Config, config.HTTPTestAPIEnable) {
@@ -145,6 +142,9 @@ func (o Options) validate() (Options, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.loggers, o.Logger = loggers.New(logguard.Wrap(o.Logger), o.LogLevel)
+	if o.FS == nil {
+		o.FS = vfs.OSWithFallbackLog(vfs.NewFallbackLog(o.Logger))
+	}
 	if o.Listen == nil {
 		o.Listen = net.Listen
 	}

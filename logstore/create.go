@@ -75,7 +75,7 @@ func (l *Log) initEmpty() error {
 func (s *Store) reserveCreation(tp TopicPartition) (*logDir, error) {
 	s.createMu.Lock()
 	defer s.createMu.Unlock()
-	if err := s.checkLoadable(tp); err != nil {
+	if err := cmp.Or(s.checkLoadable(tp), s.checkNoUnpromotedFuture(tp)); err != nil {
 		return nil, err
 	}
 	if s.creating[tp] != nil || s.Log(tp) != nil {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"minikafka/internal/vfs"
 )
 
 // A full disk is fatal because the metadata log cannot be written, so some space is reserved. When
@@ -38,6 +40,9 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 	}
 	free, err := d.availableBytes()
 	if err != nil {
+		if vfs.IsUnsupported(err) {
+			d.space.untilCheck.Store(spaceCheckIntervalBytes) // Do not repeat the call for every append.
+		}
 		return nil //nolint:nilerr // the write itself will report the error
 	}
 	full := free < n

@@ -223,6 +223,29 @@ func (c *fileCache) closeIdle() bool {
 	return len(old) > 0
 }
 
+// closeIdleIn closes the unreferenced files of a directory. It reports whether any of the directory's
+// files was open, referenced or not.
+func (c *fileCache) closeIdleIn(dir *dirPath) bool {
+	var open []*cachedFile
+	var old []vfs.File
+	c.mu.Lock()
+	for i, file := 0, c.lru; i < c.open; i, file = i+1, file.next {
+		if file.dir == dir {
+			open = append(open, file)
+		}
+	}
+	for _, file := range open {
+		if file.refs == 0 {
+			old = append(old, c.evict(file))
+		}
+	}
+	c.mu.Unlock()
+	for _, f := range old {
+		_ = f.Close()
+	}
+	return len(open) > 0
+}
+
 func (c *fileCache) evict(n *cachedFile) vfs.File {
 	c.unlink(n)
 	f := n.f

@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"sync"
-
-	"minikafka/internal/vfs"
 )
 
 // futureLog is the destination replica of a move between log directories (AlterReplicaLogDirs),
@@ -20,6 +18,9 @@ type futureLog struct {
 	// load loads the log at most once. Running it with an empty function prevents a later load.
 	load sync.Once
 	log  *Log
+	// promoteErr is set if the log should be the current log but cannot take its name. It is guarded by
+	// Store.mu.
+	promoteErr error
 }
 
 // futureMarkerFile marks a future log that is about to be renamed to the partition's directory
@@ -153,17 +154,36 @@ func (s *Store) dirByPath(path string) *logDir {
 }
 
 // PromoteFuture makes the future log the current log of a partition that has no current log.
+// If the partition's name refers to another entry, it keeps the future log and returns ErrUnusableName.
+// Create then fails too, because an empty log would hide the records.
 func (s *Store) PromoteFuture(tp TopicPartition) error {
-	f := s.unregisterFuture(tp)
+	f := s.lookupFuture(tp)
 	if f == nil {
 		return nil
 	}
+	if err := s.checkNameIsFree(f.logDir, tp); err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f.promoteErr = fmt.Errorf("%w; the records are in %s", err, f.path)
+		return f.promoteErr
+	}
+	s.unregisterFuture(tp)
 	if err := s.renameFuture(f, tp.dirName()); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unloaded[tp] = &unloadedLog{logDir: f.logDir, checkpointState: f.checkpointState}
+	return nil
+}
+
+// checkNoUnpromotedFuture returns the error of a PromoteFuture call that kept the future log.
+func (s *Store) checkNoUnpromotedFuture(tp TopicPartition) error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if f := s.futures[tp]; f != nil {
+		return f.promoteErr
+	}
 	return nil
 }
 
@@ -311,7 +331,7 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 		}
 		l.recoverySnapshot = end
 	}
-	if err := renameDir(l.fs, from, deleted); err != nil {
+	if err := l.renameDir(from, deleted); err != nil {
 		source.markOffline(fmt.Errorf("renaming %s, which was moved to %s: %w", tp, l.Dir(), err))
 	} else {
 		deleted = from.get() // The name may have been shortened.
@@ -330,16 +350,16 @@ func (l *Log) rename(name string) error {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return renameDir(l.fs, l.location.Load(), filepath.Join(l.logDir().path, name))
+	return l.renameDir(l.location.Load(), filepath.Join(l.logDir().path, name))
 }
 
-func renameDir(fsys vfs.FS, location *logLocation, to string) error {
-	to, err := renameAside(fsys, location.get(), to)
+func (l *Log) renameDir(location *logLocation, to string) error {
+	to, err := l.renameWhenIdle(location, to)
 	if err != nil {
 		return err
 	}
 	location.set(to)
-	return fsys.SyncDir(location.logDir.path)
+	return l.fs.SyncDir(location.logDir.path)
 }
 
 // adoptFutureLog takes over the files of next and closes next. It keeps the producer state and high

@@ -36,7 +36,8 @@ type logDir struct {
 	// cordoned is set if new logs should be placed in other directories.
 	cordoned atomic.Bool
 
-	renamed unsyncedRenames
+	renamed          unsyncedRenames
+	busyRenameLogged sync.Once
 
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
 	// checkpoints caches the contents of each checkpoint file by file name.

@@ -162,7 +162,7 @@ func (l *Log) closeAndRename(dir string) error {
 	defer l.appendMu.Unlock()
 	l.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	l.closeFiles()
-	dir, err := renameAside(l.fs, l.path().get(), dir)
+	dir, err := l.renameWhenIdle(l.location.Load(), dir)
 	if err != nil {
 		return l.handleIOError("renaming", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 
 	"minikafka/internal/vfs"
 )
@@ -56,9 +57,14 @@ func rejectedNameError(path string, cause error) error {
 // canCreateOtherDir reports whether parent accepts a directory with an ordinary name. File systems
 // reject names with many different errors, so this tells a rejected name from a failed disk.
 func canCreateOtherDir(fsys vfs.FS, parent string) bool {
-	// After a crash, both Mini Kafka and Apache Kafka remove a directory with this suffix.
-	path := filepath.Join(parent, TopicPartition{Topic: "_"}.suffixedDirName(deleteDirSuffix))
+	path := temporaryDirPath(parent)
 	return fsys.Mkdir(path, 0o755) == nil && fsys.Remove(path) == nil
+}
+
+// temporaryDirPath returns an unused path in a log directory. After a crash, both Mini Kafka and
+// Apache Kafka remove a directory with its suffix.
+func temporaryDirPath(parent string) string {
+	return filepath.Join(parent, TopicPartition{Topic: "_"}.suffixedDirName(deleteDirSuffix))
 }
 
 // checkOwnsDir returns ErrUnusableName if the existing entry at path belongs to something else.
@@ -110,6 +116,67 @@ func (s *Store) checkNameIsFree(d *logDir, tp TopicPartition) error {
 		}
 	}
 	return nil
+}
+
+// CheckName returns an ErrStorage and ErrUnusableName if no log directory can store the partition's
+// name. It returns nil if that is uncertain. It never creates the partition's directory, because
+// after a crash an empty directory would replace a lost log.
+func (s *Store) CheckName(tp TopicPartition) (err error) {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		if d.checkOnline() != nil {
+			return nil
+		}
+		if err = s.checkNameIsFree(d, tp); err == nil {
+			err = s.probeName(d, tp)
+		}
+		if err == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// probeName returns an ErrStorage and ErrUnusableName if d rejects the partition's name inside a
+// temporary directory.
+func (s *Store) probeName(d *logDir, tp TopicPartition) error {
+	fsys := s.retry.FS // A diagnosis must not wait for disk space.
+	parent := temporaryDirPath(d.path)
+	path := filepath.Join(parent, tp.dirName())
+	if fsys.Mkdir(parent, 0o755) != nil {
+		return nil //nolint:nilerr // The probe is inconclusive.
+	}
+	defer func() { _ = fsys.RemoveAll(parent) }() // The next startup removes it otherwise.
+	if err := fsys.Mkdir(path, 0o755); err != nil && !vfs.IsDiskFailure(err) && !isExhaustion(err) {
+		return fmt.Errorf("%w: %w", ErrStorage, rejectedNameError(path, err))
+	}
+	return nil
+}
+
+const (
+	busyRenameBackoff = 50 * time.Millisecond
+	// busyRenameAttempts limits the failures while the broker has no file open in the directory. The
+	// file system may see a close late.
+	busyRenameAttempts = 4
+)
+
+// renameWhenIdle is renameAside for a directory whose files may be open. Windows, and directories
+// shared from it, reject such a rename. The files are then closed as their readers finish, which the
+// network's write timeout bounds. Otherwise a fetch from a deleted topic would fail the disk.
+func (l *Log) renameWhenIdle(location *logLocation, to string) (string, error) {
+	for failures := 0; ; time.Sleep(busyRenameBackoff) {
+		path, err := renameAside(l.fs, location.get(), to)
+		if !vfs.IsBusy(err) {
+			return path, err
+		}
+		if l.files.closeIdleIn(&location.dirPath) {
+			location.logDir.busyRenameLogged.Do(func() {
+				l.logger.Warn("file system cannot rename a directory with open files; waiting for its readers",
+					"dir", location.logDir.path, "error", err)
+			})
+		} else if failures++; failures == busyRenameAttempts {
+			return path, err
+		}
+	}
 }
 
 // renameAside renames a partition directory to the path to and returns the new path. If to has a name

@@ -4,8 +4,10 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -170,4 +172,127 @@ func TestMoveShortensTheOldDirectoryName(t *testing.T) {
 	require.False(t, s.Dirs()[0].Offline)
 	_, err = mem.Stat("/a/" + tp.dirName())
 	require.ErrorIs(t, err, fs.ErrNotExist)
+}
+
+func TestDuplicateLogWithLongNameBecomesStray(t *testing.T) {
+	mem := vfs.NewMem()
+	tp := TopicPartition{Topic: strings.Repeat("x", 140)}
+	s := openNameTestStore(t, mem, "/a", "/b")
+	require.NoError(t, s.Close(-1))
+	for i, dir := range []string{"/a/", "/b/"} {
+		require.NoError(t, mem.Mkdir(dir+tp.dirName(), 0o755))
+		require.NoError(t, writePartitionMetadata(mem, dir+tp.dirName(), UUID{byte(i + 1)}))
+	}
+	s = openNameTestStore(t, vfs.Faulty(mem, func(_ vfs.Op, name string, _ int) error {
+		if len(filepath.Base(name)) > 143 {
+			return syscall.ENAMETOOLONG
+		}
+		return nil
+	}), "/a", "/b")
+	id, err := readPartitionMetadata(mem, s.strays[tp][0].path)
+	require.NoError(t, err)
+	require.ElementsMatch(t, []UUID{{1}, {2}}, []UUID{id, s.Log(tp).TopicID()})
+}
+
+func TestPromoteFutureKeepsBothLogsWhenNamesCollide(t *testing.T) {
+	mem := vfs.NewMem()
+	s := openNameTestStore(t, caseInsensitiveFS{mem}, "/a", "/b")
+	orders, moved := TopicPartition{Topic: "orders"}, TopicPartition{Topic: "Orders"}
+	s.SetPreferredDir(moved, "/b")
+	l, err := s.Create(moved, UUID{2}, Config{})
+	require.NoError(t, err)
+	_, err = s.CreateFuture(l, "/a")
+	require.NoError(t, err)
+	s.SetPreferredDir(orders, "/a")
+	_, err = s.Create(orders, UUID{1}, Config{})
+	require.NoError(t, err)
+	require.NoError(t, s.Close(-1))
+	require.NoError(t, mem.RemoveAll("/b/Orders-0"))
+
+	s = openNameTestStore(t, caseInsensitiveFS{mem}, "/a", "/b")
+	before := readDirContents(t, mem, "/a/orders-0")
+	require.ErrorIs(t, s.PromoteFuture(moved), ErrUnusableName)
+	require.Equal(t, "/a", s.FutureDir(moved))
+	s.SetPreferredDir(moved, "/b")
+	_, err = s.Create(moved, UUID{2}, Config{})
+	require.ErrorContains(t, err, "the records are in /a/Orders-0.", "an empty log must not replace the records")
+
+	require.NoError(t, s.Delete(moved))
+	require.Equal(t, before, readDirContents(t, mem, "/a/orders-0"))
+	require.False(t, s.Dirs()[0].Offline)
+}
+
+func TestCheckNameCreatesNoPartitionDirectory(t *testing.T) {
+	mem := vfs.NewMem()
+	rule := vfs.FailNth(vfs.OpMkdir, "aux.events", 1, true, syscall.EINVAL)
+	s := openNameTestStore(t, caseInsensitiveFS{vfs.Faulty(mem, rule)}, "/a")
+	_, err := s.Create(TopicPartition{Topic: "orders"}, UUID{1}, Config{})
+	require.NoError(t, err)
+	before, err := mem.ReadDir("/a")
+	require.NoError(t, err)
+	require.ErrorIs(t, s.CheckName(TopicPartition{Topic: "aux.events"}), ErrUnusableName)
+	require.ErrorIs(t, s.CheckName(TopicPartition{Topic: "Orders"}), ErrUnusableName)
+	require.NoError(t, s.CheckName(TopicPartition{Topic: "payments"}))
+	after, err := mem.ReadDir("/a")
+	require.NoError(t, err)
+	require.Len(t, after, len(before))
+}
+
+// busyFS cannot rename a directory while a file in it is open, like Windows.
+type busyFS struct {
+	vfs.FS
+	store    atomic.Pointer[Store]
+	rejected atomic.Int32
+}
+
+func (f *busyFS) Rename(from, to string) error {
+	if s := f.store.Load(); s != nil {
+		s.files.mu.Lock()
+		defer s.files.mu.Unlock()
+		for i, file := 0, s.files.lru; i < s.files.open; i, file = i+1, file.next {
+			if file.dir.get() == from {
+				f.rejected.Add(1)
+				return syscall.EACCES
+			}
+		}
+	}
+	return f.FS.Rename(from, to)
+}
+
+func TestRenameOfDirectoryWaitsForOpenFiles(t *testing.T) {
+	fsys := &busyFS{FS: vfs.NewMem()}
+	s := openNameTestStore(t, fsys, "/a", "/b")
+	fsys.store.Store(s)
+	tp := TopicPartition{Topic: "orders"}
+	s.SetPreferredDir(tp, "/a")
+	l, err := s.Create(tp, UUID{1}, Config{})
+	require.NoError(t, err)
+	future, err := s.CreateFuture(l, "/b")
+	require.NoError(t, err)
+	_, err = future.segments().active().log.acquire(true)
+	require.NoError(t, err)
+	future.segments().active().log.release()
+	require.NoError(t, s.ReplaceCurrentWithFuture(tp))
+	require.Positive(t, fsys.rejected.Swap(0))
+
+	reader := l.segments().active().log
+	_, err = reader.acquire(true)
+	require.NoError(t, err)
+	deleted := make(chan error, 1)
+	go func() { deleted <- s.Delete(tp) }()
+	require.Eventually(t, func() bool { return fsys.rejected.Load() > 2*busyRenameAttempts }, time.Minute,
+		time.Millisecond)
+	reader.release()
+	require.NoError(t, <-deleted)
+	require.False(t, s.Dirs()[0].Offline || s.Dirs()[1].Offline)
+}
+
+func TestRenameThatIsDeniedWithoutOpenFilesFailsTheDirectory(t *testing.T) {
+	rule := vfs.FailNth(vfs.OpRename, deleteDirSuffix, 1, true, syscall.EACCES)
+	s := openNameTestStore(t, vfs.Faulty(vfs.NewMem(), rule), "/a")
+	tp := TopicPartition{Topic: "orders"}
+	_, err := s.Create(tp, UUID{1}, Config{})
+	require.NoError(t, err)
+	require.ErrorIs(t, s.Delete(tp), ErrStorage)
+	require.True(t, s.Dirs()[0].Offline)
 }

@@ -65,12 +65,16 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 				"Remove the empty log unless the records belong to a deleted topic", tp, current.logDir.path,
 			duplicate.logDir.path)
 	}
-	stray := filepath.Join(duplicate.logDir.path, tp.suffixedDirName(strayDirSuffix))
+	defer duplicate.logDir.trackRename(tp)
+	stray, err := renameAside(s.opts.FS, filepath.Join(duplicate.logDir.path, tp.dirName()),
+		filepath.Join(duplicate.logDir.path, tp.suffixedDirName(strayDirSuffix)))
+	if err != nil {
+		return nil, err
+	}
 	s.opts.Logger.Warn("partition exists in two log directories; marking one log as stray",
 		"partition", tp.String(), "kept", current.logDir.path, "stray", stray)
 	s.strays[tp] = append(s.strays[tp], strayLog{duplicate.logDir, stray, false, duplicate.checkpointState})
-	defer duplicate.logDir.trackRename(tp)
-	return current, s.opts.FS.Rename(filepath.Join(duplicate.logDir.path, tp.dirName()), stray)
+	return current, nil
 }
 
 // readTopicIDAndSize returns the topic ID and size of an unloaded log. The ID is zero if it was

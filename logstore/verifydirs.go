@@ -193,7 +193,7 @@ func (s *Store) lockDir(d *logDir) error {
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
 		return fmt.Errorf("log directory %s is in use: %w", d.path, err)
-	case errors.Is(err, fs.ErrPermission):
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, vfs.ErrUnsupportedFS):
 		return fmt.Errorf("log directory %s cannot be used: %w", d.path, err)
 	case err != nil:
 		d.markOffline(err)

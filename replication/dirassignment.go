@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -45,6 +46,16 @@ func (m *Manager) checkLogNotLost(p *Partition, state *metadata.Partition) error
 	}
 	return fmt.Errorf("%w: the log is in %s offline or not in log.dirs; to continue without its records, create an empty directory %s in one of log.dirs",
 		logstore.ErrStorage, location, name)
+}
+
+// explainLostLog returns the reason why a replica has no log, given the error of checkLogNotLost. A
+// replica whose name the file system rejects is also assigned to LostDirectory, and the metadata does
+// not record why.
+func (m *Manager) explainLostLog(p *Partition, state *metadata.Partition, lost error) error {
+	if state.ReplicaDirectory(m.o.NodeID) != metadata.LostDirectory {
+		return lost
+	}
+	return cmp.Or(m.o.Store.CheckName(p.tp), lost)
 }
 
 // isOutOfSyncFollower reports whether another broker leads and this replica is in neither the ISR

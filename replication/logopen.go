@@ -207,7 +207,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	if u.expectLog && !u.refetch {
 		if err := m.checkLogNotLost(p, state); err != nil {
 			if !m.canRefetchLog(state) {
-				return err
+				return m.explainLostLog(p, state, err)
 			}
 			m.o.Logger.Warn("log is missing; replicating it again from the leader",
 				"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)

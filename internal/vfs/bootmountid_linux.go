@@ -11,13 +11,15 @@ import (
 
 // BootMountID combines the boot ID, mount ID, device and inode. The mount ID detects a disk that
 // lost unsynced writes and was remounted without a reboot.
-func (osFS) BootMountID(name string) string {
+func (o osFS) BootMountID(name string) string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return ""
 	}
 	var s unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_INO|unix.STATX_BTIME|unix.STATX_MNT_ID_UNIQUE, &s) != nil {
+	err = unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_INO|unix.STATX_BTIME|unix.STATX_MNT_ID_UNIQUE, &s)
+	if err != nil {
+		o.fallbacks.Check("statx", err, "a process crash is recovered like a power failure")
 		return ""
 	}
 	mount := sysfsMountID(s.Dev_major, s.Dev_minor)

@@ -4,19 +4,36 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
 )
 
 // OS returns the operating system's file system. Platform-specific code is in the os_*.go files.
-func OS() FS { return osFS{} }
+func OS() FS { return OSWithFallbackLog(nil) }
 
-type osFS struct{}
+// OSWithFallbackLog is like OS, and reports unsupported system calls to fallbacks.
+func OSWithFallbackLog(fallbacks *FallbackLog) FS { return osFS{&osSupport{fallbacks: fallbacks}} }
+
+type osFS struct{ *osSupport }
+
+// osSupport records the system calls that the host lacks.
+//
+// Only Lock selects how to sync, before anything is written. A later error from a sync is always
+// returned: the kernel may have dropped the dirty pages, and a second call would then succeed.
+type osSupport struct {
+	fallbacks *FallbackLog
+	syncSupport
+}
 
 // osFile implements File with package os. It avoids raw system calls, because any read or write can
 // block on the disk and the Go scheduler must know.
-type osFile struct{ *os.File }
+type osFile struct {
+	*os.File
+	fs osFS
+}
 
 func (f osFile) Size() (int64, error) {
 	info, err := f.Stat()
@@ -28,12 +45,12 @@ func (f osFile) Size() (int64, error) {
 
 func (f osFile) Fd() (uintptr, bool) { return f.File.Fd(), true }
 
-func (osFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+func (o osFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	f, err := openFile(name, flag, perm)
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f}, nil
+	return osFile{f, o}, nil
 }
 
 func (osFS) ReadFile(name string) ([]byte, error)         { return os.ReadFile(name) }
@@ -45,31 +62,102 @@ func (osFS) MkdirAll(name string, perm fs.FileMode) error { return os.MkdirAll(n
 func (osFS) ReadDir(name string) ([]fs.DirEntry, error)   { return os.ReadDir(name) }
 func (osFS) Stat(name string) (fs.FileInfo, error)        { return os.Stat(name) }
 func (osFS) Chmod(name string, perm fs.FileMode) error    { return os.Chmod(name, perm) }
-func (osFS) SyncDir(name string) error                    { return syncDir(name) }
 
-func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, t, t) }
+func (o osFS) SetModTime(name string, t time.Time) error {
+	err := os.Chtimes(name, t, t)
+	if o.fallbacks.Check("utimensat", err, "compaction renews the retention time of records without timestamps") {
+		return nil
+	}
+	return err
+}
 
-func (osFS) Space(name string) (total, usable int64, err error) {
+func (o osFS) Space(name string) (total, usable int64, err error) {
 	total, usable, err = diskSpaceBytes(name)
+	if err == nil && total == 0 { // ramfs and some FUSE file systems report zeros, but are not full.
+		err = errors.ErrUnsupported
+	}
 	if err != nil {
-		return 0, 0, &fs.PathError{Op: "space", Path: name, Err: err}
+		err = &fs.PathError{Op: "space", Path: name, Err: err}
+		o.fallbacks.Check("statfs", err, "a full disk is detected only when a write fails")
+		return 0, 0, err
 	}
 	return total, usable, nil
 }
 
-func (osFS) Lock(name string) (Lock, error) {
+func (o osFS) Lock(name string) (Lock, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644) //nolint:gosec // same mode as Kafka's lock file
 	if err != nil {
 		return nil, err
 	}
-	if err := lockFile(f); err != nil {
-		return nil, errors.Join(&fs.PathError{Op: "lock", Path: name, Err: err}, f.Close())
+	lock := osLock{f, o}
+	if err := lock.acquire(); err != nil {
+		return nil, errors.Join(err, f.Close())
 	}
-	return osLock{f}, nil
+	return lock, nil
 }
 
 // osLock is a lock file that is held until it is closed.
-type osLock struct{ *os.File }
+type osLock osFile
+
+// acquire locks the file and verifies that its file system can make files and directories durable.
+func (l osLock) acquire() error {
+	if err := l.lockFile(); IsUnsupported(err) {
+		return unsupportedFSError("file locking", "two brokers could write to the same files", err)
+	} else if err != nil {
+		return &fs.PathError{Op: "lock", Path: l.Name(), Err: err}
+	}
+	err := l.probeSync()
+	switch {
+	case IsUnsupported(err):
+		return unsupportedFSError("fsync", "a power failure could lose or corrupt data", err)
+	case IsDiskFull(err): // The broker must start in order to free space, and has written nothing yet.
+		return nil
+	}
+	return err
+}
+
+// syncTree syncs dir and the entries up to depth levels below it. It follows symbolic links.
+func (l osLock) syncTree(dir string, depth int) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		name := filepath.Join(dir, entry.Name())
+		info, err := os.Stat(name)
+		switch {
+		case err != nil:
+		case name == filepath.Clean(l.Name()): // Closing a descriptor would release a POSIX lock.
+		case info.IsDir() && depth > 1 && entry.Name() != "lost+found":
+			err = l.syncTree(name, depth-1)
+		case info.Mode().IsRegular():
+			err = l.fs.syncFile(name)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // An entry may be deleted concurrently.
+			return err
+		}
+	}
+	return l.fs.SyncDir(dir)
+}
+
+// syncEachFile is the portable form of SyncFS. It covers a log directory and its partitions.
+func (l osLock) syncEachFile() error { return l.syncTree(filepath.Dir(l.Name()), 2) }
+
+func (o osFS) syncFile(name string) error {
+	f, err := o.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// IsBusy reports whether a rename may have failed because a file in the directory is open, as it does
+// on Windows and on directories shared from Windows.
+func IsBusy(err error) bool {
+	const errorSharingViolation = syscall.Errno(32)
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EBUSY) ||
+		runtime.GOOS == "windows" && errors.Is(err, errorSharingViolation)
+}
 
 // IsDiskFailure reports whether err indicates a device failure or file system corruption.
 func IsDiskFailure(err error) bool { return isOneOf(err, diskErrors) }

@@ -5,7 +5,6 @@ package vfs
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,8 +23,8 @@ func diskSpaceBytes(name string) (total, usable int64, err error) {
 
 // lockFile uses flock. On these kernels it also conflicts with a JVM's fcntl lock, so Apache Kafka
 // cannot use the directory concurrently.
-func lockFile(f *os.File) error {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+func (l osLock) lockFile() error {
+	err := unix.Flock(int(l.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	}

@@ -6,6 +6,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,7 +20,67 @@ var (
 )
 
 // Sync calls fdatasync, which persists data and length but avoids a journal commit for timestamps.
-func (f osFile) Sync() error { return f.retryOnEINTR("fdatasync", unix.Fdatasync) }
+func (f osFile) Sync() error {
+	if f.fs.noFdatasync.Load() {
+		return f.File.Sync()
+	}
+	return f.retryOnEINTR("fdatasync", unix.Fdatasync)
+}
+
+// syncSupport holds the results of probeSync.
+type syncSupport struct {
+	noFdatasync atomic.Bool
+	// noDirSync holds the device numbers of the file systems that cannot fsync a directory.
+	// anyNoDirSync is set if there is one.
+	noDirSync    sync.Map
+	anyNoDirSync atomic.Bool
+}
+
+// probeSync syncs the lock file and its directory, and selects fallbacks for unsupported calls.
+func (l osLock) probeSync() error {
+	err := osFile(l).retryOnEINTR("fdatasync", unix.Fdatasync)
+	if IsUnsupported(err) {
+		if err := l.Sync(); err != nil {
+			return err
+		}
+		l.fs.noFdatasync.Store(l.fs.fallbacks.Check("fdatasync", err, "fsync"))
+	} else if err != nil {
+		return err
+	}
+	dir := filepath.Dir(l.Name())
+	if err = syncDir(dir); !IsUnsupported(err) {
+		return err
+	}
+	if err := l.syncfs(); err != nil {
+		return err
+	}
+	l.fs.noDirSync.Store(deviceOf(dir), true)
+	l.fs.anyNoDirSync.Store(l.fs.fallbacks.Check("fsync(directory)", err, "syncfs"))
+	return nil
+}
+
+// deviceOf returns the device number of the file system that contains name, or 0 on error.
+func deviceOf(name string) uint64 {
+	var s unix.Stat_t
+	if unix.Stat(name, &s) != nil {
+		return 0
+	}
+	return s.Dev
+}
+
+func (o osFS) SyncDir(name string) error {
+	if !o.anyNoDirSync.Load() {
+		return syncDir(name)
+	}
+	if _, unsupported := o.noDirSync.Load(deviceOf(name)); !unsupported {
+		return syncDir(name)
+	}
+	d, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(osFile{d, o}.retryOnEINTR("syncfs", unix.Syncfs), d.Close())
+}
 
 // retryOnEINTR repeats a system call until it is not interrupted by a signal.
 func (f osFile) retryOnEINTR(name string, call func(fd int) error) error {
@@ -43,21 +106,25 @@ func (f osFile) Reserve(off, size int64) int64 {
 	if err != nil {
 		return 0
 	}
-	err = raw.Control(func(fd uintptr) { size = preallocateOnExt4(int(fd), off, size) })
+	err = raw.Control(func(fd uintptr) { size = f.preallocateOnExt4(int(fd), off, size) })
 	if err != nil { // Control fails only if the file is closed.
 		return 0
 	}
 	return size
 }
 
-func preallocateOnExt4(fd int, off, size int64) int64 {
+func (f osFile) preallocateOnExt4(fd int, off, size int64) int64 {
 	var s unix.Statfs_t
 	if unix.Fstatfs(fd, &s) != nil || s.Type != unix.EXT4_SUPER_MAGIC {
 		return 0
 	}
 	const freeSpaceDivisor = 1000 // One file reserves at most 0.1% of the free space.
 	size = min(size, int64(s.Bavail)*s.Bsize/freeSpaceDivisor)
-	if size < minPreallocateBytes || unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, size) != nil {
+	if size < minPreallocateBytes {
+		return 0
+	}
+	if err := unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, size); err != nil {
+		f.fs.fallbacks.Check("fallocate", err, "segments are not preallocated")
 		return 0
 	}
 	return size
@@ -71,7 +138,7 @@ func (f osFile) NextData(off int64) (int64, error) {
 		return pos, nil
 	case errors.Is(err, unix.ENXIO):
 		return f.Size()
-	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EOPNOTSUPP):
+	case f.fs.fallbacks.Check("lseek(SEEK_DATA)", err, "recovery reads sparse regions"):
 		return off, nil
 	}
 	return 0, &fs.PathError{Op: "seek", Path: f.Name(), Err: err}
@@ -85,14 +152,33 @@ func diskSpaceBytes(name string) (total, usable int64, err error) {
 
 // SyncFS calls syncfs on the lock file's descriptor. On Linux 5.8 and later it reports all
 // writeback errors since the lock was acquired.
-func (l osLock) SyncFS() error { return osFile(l).retryOnEINTR("syncfs", unix.Syncfs) }
+func (l osLock) SyncFS() error {
+	err := l.syncfs()
+	// This does not retry a failed sync: syncfs leaves each file's writeback error to be reported.
+	if l.fs.fallbacks.Check("syncfs", err, "each file is synced") {
+		return l.syncEachFile()
+	}
+	return err
+}
+
+func (l osLock) syncfs() error { return osFile(l).retryOnEINTR("syncfs", unix.Syncfs) }
 
 // lockFile acquires an open file description (OFD) lock. Unlike flock, it conflicts with the fcntl
 // lock of Java's FileChannel.lock, which excludes Apache Kafka. Unlike a classic fcntl lock, it
 // also conflicts within one process and survives the closing of other descriptors.
-func lockFile(f *os.File) error {
+func (l osLock) lockFile() error {
 	entireFile := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
-	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &entireFile)
+	err := unix.FcntlFlock(l.Fd(), unix.F_OFD_SETLK, &entireFile)
+	if unsupported := err; IsUnsupported(unsupported) {
+		// The classic lock conflicts with OFD locks and with Kafka, so it is required. flock, where it
+		// is available, adds exclusion within this process.
+		if err = unix.Flock(int(l.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil || IsUnsupported(err) {
+			err = unix.FcntlFlock(l.Fd(), unix.F_SETLK, &entireFile)
+		}
+		if err == nil {
+			l.fs.fallbacks.Check("fcntl(F_OFD_SETLK)", unsupported, "POSIX record lock and flock")
+		}
+	}
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	}

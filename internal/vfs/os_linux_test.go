@@ -29,3 +29,20 @@ func TestReserveKeepsFileSizeAndTruncateReleasesSpace(t *testing.T) {
 	require.NoError(t, f.Close())
 	require.Zero(t, f.Reserve(5, size), "a closed file must not reserve space")
 }
+
+func TestSyncEachFileFollowsSymbolicLinks(t *testing.T) {
+	target, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	require.NoError(t, os.Symlink(target, link))
+	require.NoError(t, os.Symlink(t.TempDir(), filepath.Join(target, "orders-0")))
+	require.NoError(t, os.Symlink(target, filepath.Join(target, "orders-0", "loop")))
+	lock, err := OS().Lock(filepath.Join(link, ".lock"))
+	require.NoError(t, err)
+	require.NoError(t, lock.(osLock).syncEachFile())
+	require.NoError(t, lock.Close())
+}
+
+// A full disk has a size, so a file system without one must not count as full.
+func TestSpaceOfFileSystemWithoutSizeIsUnknown(t *testing.T) {
+	_, _, err := OS().Space("/proc")
+	require.True(t, IsUnsupported(err), "%v", err)
+}

@@ -85,9 +85,9 @@ func diskSpaceBytes(name string) (total, usable int64, err error) {
 }
 
 // lockFile uses LockFileEx, as the JVM does, so Apache Kafka cannot use the directory concurrently.
-func lockFile(f *os.File) error {
+func (l osLock) lockFile() error {
 	const mode = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
-	err := windows.LockFileEx(windows.Handle(f.Fd()), mode, 0, 1, 0, new(windows.Overlapped))
+	err := windows.LockFileEx(windows.Handle(l.Fd()), mode, 0, 1, 0, new(windows.Overlapped))
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) || errors.Is(err, windows.ERROR_IO_PENDING) {
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	}

@@ -57,7 +57,7 @@ type FS interface {
 	// Chmod sets the permission bits of a file or directory.
 	Chmod(name string, perm fs.FileMode) error
 	// SetModTime sets a file's modification time, which retention uses for records without
-	// timestamps.
+	// timestamps. It does nothing if the file system does not support it.
 	SetModTime(name string, t time.Time) error
 	// Space returns the total and available bytes of the file system that contains name.
 	Space(name string) (total, usable int64, err error)
@@ -69,7 +69,7 @@ type FS interface {
 	// SyncDir makes creations, renames and removals in a directory durable.
 	SyncDir(name string) error
 	// Lock creates and exclusively locks a file. It returns ErrLocked if another process holds the
-	// lock.
+	// lock, and ErrUnsupportedFS if the file system cannot lock or sync files.
 	Lock(name string) (Lock, error)
 }
 

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -88,6 +89,8 @@ func newConn(parent context.Context, group *ListenerGroup, listener string, sec 
 	c.responses.catchPanic, c.responses.slowReaders, c.responses.counts = c.catchPanic, &group.slowReaders,
 		group.counts.requests.nextStripe()
 	c.responses.clock = group.clock
+	c.responses.writer.fallbacks = group.fallbacks
+	group.socketCallsTested.Do(func() { logMissingSocketCalls(tcp, group.fallbacks) })
 	c.responses.maxThrottle = group.timeouts.idle
 	c.frames = newFrameReader(c.ctx, nc)
 	c.frames.pool = group.pools[framePool]
@@ -266,10 +269,11 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 	version := int16(binary.BigEndian.Uint16(frame[2:]))
 	api, ok := c.group.dispatch.Lookup(key)
 	if !ok {
-		return &invalidRequestError{fmt.Errorf("unsupported API key %d", key)}
+		return &invalidRequestError{fmt.Errorf("unsupported API key %d (%s)", key, kmsg.NameForKey(key))}
 	}
 	h, body, err := protocol.ParseHeaderReusing(frame, c.clientID)
 	if err != nil {
+		c.clientID = cmp.Or(h.ClientID, c.clientID) // The log must identify an outdated client.
 		return &invalidRequestError{err}
 	}
 	if c.requests.Add(1) == 1 {
@@ -291,8 +295,7 @@ func (c *conn) handleRequest(key int16, frame []byte) error {
 			})
 		}
 		return &invalidRequestError{
-			fmt.Errorf("%s request has unsupported version %d (supported: %d to %d)",
-				kmsg.NameForKey(key), version, api.Min, api.Max),
+			&protocol.UnsupportedVersionError{Key: key, Version: version, Min: api.Min, Max: api.Max},
 		}
 	}
 	c.responses.timing.version = version

@@ -135,7 +135,7 @@ func (l *listener) admitConn(nc net.Conn) {
 		_ = nc.Close()
 		return
 	}
-	l.buffers.apply(nc)
+	l.buffers.apply(nc, l.group.fallbacks)
 	c := newConn(context.Background(), l.group, l.name, l.security, nc)
 	if l.autoAdvertise != nil {
 		c.advertised = l.autoAdvertise(nc)

@@ -18,6 +18,7 @@ import (
 	"minikafka/internal/clock"
 	"minikafka/internal/loggers"
 	"minikafka/internal/membudget"
+	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/security"
@@ -60,6 +61,9 @@ type ListenerGroup struct {
 	slowReaders                       slowReaderTracker
 	// handshakes and established limit the memory of connections. Both groups of a node share them.
 	handshakes, established *connBudget
+
+	fallbacks         *vfs.FallbackLog // Both groups of a node share it.
+	socketCallsTested sync.Once
 
 	log             *slog.Logger
 	requestLog      *slog.Logger // Nil disables the request log.

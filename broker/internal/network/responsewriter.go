@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
 
@@ -28,6 +29,7 @@ type responseWriter struct {
 	sent     atomic.Int64 // Total bytes sent on the connection; may be read from any goroutine.
 	// probeSent means that the first byte of the next response was already sent (see halfclose.go).
 	probeSent bool
+	fallbacks *vfs.FallbackLog
 
 	// write is the cached RawConn.Write callback. The fields below hold the state of the write that
 	// it resumes whenever the socket is writable.
@@ -140,15 +142,35 @@ func (w *responseWriter) send(b []byte, more bool) error {
 	return w.transport.send(w, b, more)
 }
 
-// sendRecordsBuffered writes records by copying them through a buffer, for sources that cannot use
-// sendfile.
-func (w *responseWriter) sendRecordsBuffered(src protocol.RecordSource) error {
+// sendRecordsBuffered writes records from the byte offset on by copying all of them to a buffer.
+func (w *responseWriter) sendRecordsBuffered(src protocol.RecordSource, offset int) error {
 	b, err := appendRecordSource(getBuffer(mediumBufferBytes)[:0], src)
 	defer func() { putBuffer(b) }()
 	if err != nil {
 		return err
 	}
-	return w.send(b, false)
+	return w.send(b[offset:], false)
+}
+
+// sendRecordsChunked is like sendRecordsBuffered, but copies one chunk at a time if src allows it.
+func (w *responseWriter) sendRecordsChunked(src protocol.RecordSource, offset int) error {
+	reader, ok := src.(protocol.ChunkReader)
+	if !ok {
+		return w.sendRecordsBuffered(src, offset)
+	}
+	b := getBuffer(streamChunkBytes)
+	defer putBuffer(b)
+	for size := src.Size(); offset < size; {
+		chunk := b[:min(len(b), size-offset)]
+		if err := reader.ReadChunk(chunk, offset); err != nil {
+			return err
+		}
+		offset += len(chunk)
+		if err := w.send(chunk, offset < size); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (w *responseWriter) writePending(socket syscall.RawConn) error {
@@ -190,6 +212,9 @@ func (w *responseWriter) writeReady(fd uintptr) bool {
 
 func (w *responseWriter) sendBytes(fd int) error {
 	n, err := sysSend(fd, w.bytes, w.more)
+	if err != nil && !errors.Is(err, syscall.EAGAIN) && w.fallbacks.Check("send", err, "write") {
+		n, err = sysWrite(fd, w.bytes)
+	}
 	if err != nil {
 		return wrapSendError("send", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"minikafka/internal/clock"
 	"minikafka/internal/loopback"
 	"minikafka/internal/membudget"
+	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/security"
 )
@@ -63,6 +64,8 @@ type Server struct {
 // New returns a Server that has not bound any listener yet.
 func New(opts Options) *Server {
 	s := &Server{opts: opts, Broker: newListenerGroup(opts), Controller: newListenerGroup(opts)}
+	s.Broker.fallbacks = vfs.NewFallbackLog(opts.Logger)
+	s.Controller.fallbacks = s.Broker.fallbacks
 	s.Broker.handshakes, s.Broker.established = newConnBudgets(opts.Budget)
 	s.Controller.handshakes = s.Broker.handshakes
 	s.Controller.established = s.Broker.established
@@ -151,7 +154,7 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 		// A refused connection makes clients try another broker instead of waiting, and lets the
 		// controller move this broker's partition leaderships.
 		for _, socket := range sockets {
-			if resume := refuseConnections(socket); resume != nil {
+			if resume := refuseConnections(socket, group.fallbacks); resume != nil {
 				acceptor.resumeListening = append(acceptor.resumeListening, resume)
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"minikafka/internal/vfs"
 )
 
 // Sockets are nonblocking, so a system call lasts only as long as it takes to copy the bytes.
@@ -35,7 +37,7 @@ func rawTCPConn(nc net.Conn) syscall.RawConn {
 // refuseConnections makes the kernel refuse connections to ln, which must be bound to a fixed port.
 // It returns a function that resumes listening, or nil on failure. The port stays reserved because
 // SO_REUSEADDR is cleared.
-func refuseConnections(ln net.Listener) (resume func() error) {
+func refuseConnections(ln net.Listener, fallbacks *vfs.FallbackLog) (resume func() error) {
 	tcp, ok := ln.(*net.TCPListener)
 	if !ok {
 		return nil
@@ -52,7 +54,8 @@ func refuseConnections(ln net.Listener) (resume func() error) {
 			}
 		}), failed)
 	}
-	if call(0, func(fd int) error { return unix.Shutdown(fd, unix.SHUT_RD) }) != nil {
+	if err := call(0, func(fd int) error { return unix.Shutdown(fd, unix.SHUT_RD) }); err != nil {
+		fallbacks.Check("shutdown", err, "clients wait in the accept backlog during startup")
 		return nil
 	}
 	// The kernel caps the backlog.
@@ -90,6 +93,24 @@ func sysSend(fd int, b []byte, more bool) (int, error) {
 		return 0, errno
 	}
 	return int(n), nil
+}
+
+// sysWrite is the fallback for sysSend. The Go runtime ignores SIGPIPE on a socket.
+func sysWrite(fd int, b []byte) (int, error) { return unix.Write(fd, b) }
+
+// logMissingSocketCalls tests the calls behind socketInspector on a connection. They fail silently
+// and safely elsewhere.
+func logMissingSocketCalls(nc net.Conn, fallbacks *vfs.FallbackLog) {
+	raw := rawTCPConn(nc)
+	if raw == nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) {
+		_, err := unix.IoctlGetInt(int(fd), unix.TIOCOUTQ)
+		fallbacks.Check("ioctl(TIOCOUTQ)", err, "every write is assumed to block")
+		_, err = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		fallbacks.Check("poll", err, "a closed connection is detected at the next read or write")
+	})
 }
 
 // maxSendfileBytes is the maximum number of bytes per sendfile call.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"syscall"
+
+	"minikafka/internal/vfs"
 )
 
 // On systems other than Linux, connections use package net and records are copied through memory.
@@ -13,10 +15,13 @@ import (
 
 // refuseConnections does nothing outside Linux, so clients wait in the accept backlog during
 // startup.
-func refuseConnections(net.Listener) func() error    { return nil }
-func rawTCPConn(net.Conn) syscall.RawConn            { return nil }
-func sysRead(int, []byte) (int, error)               { return 0, errors.ErrUnsupported }
-func sysSend(int, []byte, bool) (int, error)         { return 0, errors.ErrUnsupported }
-func sysSendfile(int, int, *int64, int) (int, error) { return 0, errors.ErrUnsupported }
-func sendQueueBytes(int) int                         { return -1 }
-func pollPeerState(int) peerState                    { return peerOpen }
+func refuseConnections(net.Listener, *vfs.FallbackLog) func() error { return nil }
+
+func logMissingSocketCalls(net.Conn, *vfs.FallbackLog) {}
+func sysWrite(int, []byte) (int, error)                { return 0, errors.ErrUnsupported }
+func rawTCPConn(net.Conn) syscall.RawConn              { return nil }
+func sysRead(int, []byte) (int, error)                 { return 0, errors.ErrUnsupported }
+func sysSend(int, []byte, bool) (int, error)           { return 0, errors.ErrUnsupported }
+func sysSendfile(int, int, *int64, int) (int, error)   { return 0, errors.ErrUnsupported }
+func sendQueueBytes(int) int                           { return -1 }
+func pollPeerState(int) peerState                      { return peerOpen }

@@ -4,6 +4,7 @@ import (
 	"net"
 
 	"minikafka/config"
+	"minikafka/internal/vfs"
 )
 
 // socketBuffers holds the buffer sizes of accepted connections in bytes. Zero or a negative size
@@ -22,13 +23,14 @@ func configuredSocketBuffers(v *config.Values) (b socketBuffers) {
 	return b
 }
 
-// apply ignores errors: the OS caps the sizes, and a closed socket fails on first use.
-func (b socketBuffers) apply(nc net.Conn) {
+// apply does not fail: the OS caps the sizes, and a closed socket fails on first use.
+func (b socketBuffers) apply(nc net.Conn, fallbacks *vfs.FallbackLog) {
+	const fallback = "the operating system sizes the buffer"
 	tcp, ok := nc.(*net.TCPConn)
 	if ok && b.send > 0 {
-		_ = tcp.SetWriteBuffer(b.send)
+		fallbacks.Check("setsockopt(SO_SNDBUF)", tcp.SetWriteBuffer(b.send), fallback)
 	}
 	if ok && b.receive > 0 {
-		_ = tcp.SetReadBuffer(b.receive)
+		fallbacks.Check("setsockopt(SO_RCVBUF)", tcp.SetReadBuffer(b.receive), fallback)
 	}
 }

@@ -21,7 +21,7 @@ func TestSocketBuffersApplyOnlyIfSet(t *testing.T) {
 	configuredSocketBuffers(config.New(map[string]string{
 		"socket.send.buffer.bytes":    "20000",
 		"socket.receive.buffer.bytes": "30000",
-	})).apply(nc)
+	})).apply(nc, nil)
 	for option, want := range map[int]int{syscall.SO_SNDBUF: 20000, syscall.SO_RCVBUF: 30000} {
 		var size int
 		require.NoError(t, rawTCPConn(nc).Control(func(fd uintptr) {

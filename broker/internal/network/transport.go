@@ -74,14 +74,21 @@ func (t *socketTransport) send(s *responseWriter, b []byte, more bool) error {
 func (t *socketTransport) sendSource(s *responseWriter, src protocol.RecordSource) error {
 	fd, position, ok := src.FileRange()
 	if !ok {
-		return s.sendRecordsBuffered(src)
+		return s.sendRecordsBuffered(src, 0)
 	}
 	if err := s.setDeadline(); err != nil {
 		return err
 	}
 	s.bytes, s.file, s.offset, s.remaining = nil, int(fd), position, src.Size()
 	err := s.writePending(t.raw)
-	if f, ok := src.(protocol.ReadErrorReporter); ok && err != nil {
+	if err == nil {
+		return nil
+	}
+	// Support depends on the file, so later responses try sendfile again.
+	if s.fallbacks.Check("sendfile", err, "records are copied through memory") {
+		return s.sendRecordsChunked(src, int(s.offset-position))
+	}
+	if f, ok := src.(protocol.ReadErrorReporter); ok {
 		// Sendfile can fail on the file or on the socket. ReadFailed acts only on disk errors.
 		f.ReadFailed(err)
 	}
@@ -218,27 +225,11 @@ func (b *tlsRecordBatcher) flushBatch() error {
 
 // sendSource copies records in chunks, so that a large response is never held in memory in full.
 func (t *streamTransport) sendSource(s *responseWriter, src protocol.RecordSource) error {
-	reader, ok := src.(protocol.ChunkReader)
-	if !ok {
-		return s.sendRecordsBuffered(src)
-	}
-	b := getBuffer(streamChunkBytes)
-	defer putBuffer(b)
 	if t.batcher != nil {
-		t.batcher.memory.add(len(b))
-		defer t.batcher.memory.add(-len(b))
+		t.batcher.memory.add(streamChunkBytes)
+		defer t.batcher.memory.add(-streamChunkBytes)
 	}
-	for offset, size := 0, src.Size(); offset < size; {
-		chunk := b[:min(len(b), size-offset)]
-		if err := reader.ReadChunk(chunk, offset); err != nil {
-			return err
-		}
-		if err := s.send(chunk, true); err != nil {
-			return err
-		}
-		offset += len(chunk)
-	}
-	return nil
+	return s.sendRecordsChunked(src, 0)
 }
 
 func (t *streamTransport) sendProbe(s *responseWriter) bool {
