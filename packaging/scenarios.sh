@@ -65,11 +65,6 @@ arm64() {
   wait %1 || die "broker did not shut down cleanly"
 }
 
-windows() {
-  unzip -q '/dist/*_windows_amd64.zip' -d /tmp
-  WINEDEBUG=-all assert_round_trip wine /tmp/minikafka_*/minikafka.exe
-}
-
 # formats checks the executable format of the binaries that cannot be run here.
 formats() {
   for archive in /dist/*_darwin_*.tar.gz; do tar -xf "$archive" -C /tmp; done

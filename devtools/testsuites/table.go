@@ -407,6 +407,10 @@ func productSuites() []suite {
 		full:    `FILES=${FILES:-} dashboards`,
 		notInCI: developmentTool,
 	}, {
+		name: "environment", doc: "The quick start on hosts that differ in one respect each", needs: "kcat root",
+		full:  `compat_test -tags environment ./environment -parallel 4 -skip TestWindowsBuild`,
+		short: sameAsFull,
+	}, {
 		name: "image", doc: "The container image",
 		full:  `docker/test.sh`,
 		short: sameAsFull,
@@ -419,7 +423,7 @@ func productSuites() []suite {
 		full:    `compat-tests/testcontainers/run "${args[@]}"`,
 		notInCI: largeDownloads,
 	}, {
-		name: "dist-test", doc: "Build the archives and packages, and install them in containers", needs: "root",
+		name: "dist-test", doc: "Build the archives and packages, and run them in containers and wine", needs: "root",
 		full:    `make dist && packaging/test.sh "${args[@]}"`,
 		notInCI: largeDownloads,
 	}}

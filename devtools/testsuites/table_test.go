@@ -67,6 +67,7 @@ func parseInvocations(commands string) (all []invocation) {
 		"\\\n", " ",
 		// These commands call go test themselves.
 		"make test-full", "compat_test ./...",
+		"packaging/test.sh", "compat_test -tags environment ./environment -run TestWindowsBuild",
 		"compat-tests/ecosystem/run", "compat_test -tags ecosystem ./ecosystem",
 	).Replace(commands)
 	word := regexp.MustCompile(`'[^']*'|"[^"]*"|\S+`)
