@@ -148,7 +148,7 @@ func New(o Options) (*Broker, error) {
 	b.health.AddCheck(b.currentConfig.CheckHealth)
 	b.health.AddCheck(b.reloader.CheckHealth)
 	b.health.AddCheck(b.tasks.CheckHealth)
-	b.metadataLog.options = b.controllerOptions
+	b.metadataLog = metadataLogFormatter{options: b.controllerOptions, formatOnly: o.formatOnly}
 	b.clusterID = clusterid.Resolver{
 		ControllerOptions: func() controller.Options { return b.controllerOptions("") },
 		Progress:          &b.progress,

@@ -75,12 +75,20 @@ func (b *Broker) startDirMonitor() {
 // metadataLogFormatter lets the log store inspect and format the controller's metadata log.
 type metadataLogFormatter struct {
 	options func(dir string) controller.Options
+	// formatOnly is true for `storage format`, which must not replace a corrupt log.
+	formatOnly bool
 	// inspected describes the metadata log as Verify found it, before this process wrote to it.
 	inspected *controller.Inspection
 }
 
-func (m *metadataLogFormatter) Verify(dir string) (known []logstore.UUID, err error) {
-	if m.inspected, err = controller.Inspect(m.options(dir)); err != nil {
+func (m *metadataLogFormatter) Verify(ctx context.Context, dir, clusterID string) (known []logstore.UUID, err error) {
+	o := m.options(dir)
+	if m.formatOnly {
+		m.inspected, err = controller.Inspect(o)
+	} else {
+		m.inspected, err = controller.InspectOrReplace(ctx, o, clusterID)
+	}
+	if err != nil {
 		return nil, err
 	}
 	for _, id := range m.inspected.LogDirectories {

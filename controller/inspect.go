@@ -144,8 +144,8 @@ func (f *Inspection) visitBatch(b protocol.Batch) error {
 		term = f.entries[n-1].term
 	}
 	if uint64(b.LeaderEpoch()) < term {
-		return fmt.Errorf("batch at offset %d has leader epoch %d, lower than the previous epoch %d",
-			b.BaseOffset(), b.LeaderEpoch(), term)
+		return fmt.Errorf("%w: batch at offset %d has leader epoch %d, lower than the previous epoch %d",
+			protocol.ErrCorrupt, b.BaseOffset(), b.LeaderEpoch(), term)
 	}
 	f.bytes += int64(len(b))
 	f.entries = append(f.entries, entryMeta{

@@ -142,10 +142,7 @@ func inspectOrQuarantine(o Options, dir string) (*Inspection, error) {
 	if !errors.Is(err, protocol.ErrCorrupt) {
 		return inspection, err
 	}
-	quarantineDir := dir + "." + strconv.FormatInt(o.Clock.Now().UnixMilli(), 10) + ".damaged"
-	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
-		"quarantineDir", quarantineDir, "error", err)
-	if err := errors.Join(o.FS.Rename(dir, quarantineDir), o.FS.SyncDir(o.Dir)); err != nil {
+	if err := quarantineLog(o, dir, err); err != nil {
 		return nil, err
 	}
 	return inspect(o, dir)

@@ -12,6 +12,7 @@ import (
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
+	"minikafka/protocol"
 )
 
 const quorumStateFileName = "quorum-state"
@@ -67,13 +68,13 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 		VotedDirectoryID string `json:"votedDirectoryId"`
 	}
 	if err := json.Unmarshal(data, &decoded); err != nil {
-		return s, fmt.Errorf("%s: %w", path, err)
+		return s, fmt.Errorf("%s: %w: %w", path, protocol.ErrCorrupt, err)
 	}
 	if decoded.DataVersion < 0 || decoded.DataVersion > 1 {
-		return s, fmt.Errorf("%s has unsupported data_version %d", path, decoded.DataVersion)
+		return s, fmt.Errorf("%w: %s has unsupported data_version %d", protocol.ErrCorrupt, path, decoded.DataVersion)
 	}
 	if decoded.LeaderEpoch < 0 || decoded.LeaderEpoch == math.MaxInt32 {
-		return s, fmt.Errorf("%s has invalid leaderEpoch %d", path, decoded.LeaderEpoch)
+		return s, fmt.Errorf("%w: %s has invalid leaderEpoch %d", protocol.ErrCorrupt, path, decoded.LeaderEpoch)
 	}
 	s = quorumState{
 		version:     decoded.DataVersion,
@@ -86,7 +87,7 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	}
 	if decoded.VotedDirectoryID != "" {
 		if s.votedDir, err = metadata.ParseUUID(decoded.VotedDirectoryID); err != nil {
-			return s, fmt.Errorf("%s: %w", path, err)
+			return s, fmt.Errorf("%s: %w: %w", path, protocol.ErrCorrupt, err)
 		}
 	}
 	return s, nil

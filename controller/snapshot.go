@@ -118,6 +118,9 @@ func (s *snapshot) decode(path string, data []byte) (complete bool, err error) {
 	for len(data) > 0 {
 		batch, err := checkBatch(data)
 		if err != nil {
+			if !errors.Is(err, protocol.ErrCorrupt) { // A snapshot is written atomically, so it cannot be torn.
+				err = fmt.Errorf("%w: %w", protocol.ErrCorrupt, err)
+			}
 			return false, fmt.Errorf("%s: %w", path, err)
 		}
 		data = data[len(batch):]
@@ -201,9 +204,13 @@ type raftIndexFile struct {
 	// ReplacesLog marks a snapshot received from the leader until the local log has been truncated.
 	// While it is set, startup ignores any remains of the old log.
 	ReplacesLog bool `json:"takes_over,omitempty"`
+	// Check is the bitwise complement of Index, or 0 in a file from an older version. A wrong index
+	// would make this voter's entries appear to conflict with the leader's.
+	Check uint64 `json:"check,omitempty"`
 }
 
 func (f raftIndexFile) write(fsys vfs.FS, dir string, id snapshotID) error {
+	f.Check = ^f.Index
 	content, err := json.Marshal(f)
 	if err != nil {
 		return fmt.Errorf("encoding a raft index: %w", err)
@@ -219,7 +226,10 @@ func readRaftIndex(fsys vfs.FS, dir string, id snapshotID) (f raftIndexFile, err
 		return f, fmt.Errorf("reading a raft index: %w", err)
 	}
 	if err := json.Unmarshal(data, &f); err != nil {
-		return f, fmt.Errorf("%s: %w", path, err)
+		return f, fmt.Errorf("%s: %w: %w", path, protocol.ErrCorrupt, err)
+	}
+	if f.Check != 0 && f.Check != ^f.Index {
+		return f, fmt.Errorf("%s: %w: index %d does not match its check value", path, protocol.ErrCorrupt, f.Index)
 	}
 	return f, nil
 }

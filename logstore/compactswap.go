@@ -124,6 +124,9 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0]) || l.Corruption() != nil {
 		return errCompactionAborted
 	}
+	if err := l.removeManifest(); err != nil {
+		return err
+	}
 	failed := func(err error) error { return l.handleIOError("replacing a cleaned segment of", err) }
 	if err := c.renameToSwap(); err != nil {
 		return failed(err)
@@ -155,7 +158,7 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	s.txnIndex.path = s.filePath(txnIndexSuffix)
 	s.offsetIndex, s.timeIndex = nil, nil // Lookups now use the index files.
 	s.indexMu.Unlock()
-	return nil
+	return l.saveManifest()
 }
 
 // swapIn publishes a segment list in which s replaces group.

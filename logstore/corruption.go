@@ -26,7 +26,7 @@ type corruptionKind int8
 const (
 	corruptBatches corruptionKind = iota // Batches have an invalid checksum, length or offset.
 	corruptEpoch                         // Batches are valid except for their leader epoch.
-	missingRecords                       // An index refers to records that no segment has.
+	missingRecords                       // An index or the manifest lists records that no segment has.
 	suspectedGap                         // Records are missing, unless compaction removed them.
 	staleState                           // Producer state or epochs were built from corrupt batches.
 )
@@ -96,6 +96,8 @@ type ReplicaHooks struct {
 	// IsFullyReplicated reports whether every assigned replica is in sync. While it is false,
 	// compaction retains expired tombstones and transaction markers.
 	IsFullyReplicated func(*Log) bool
+	// IsSoleReplica reports whether the partition has no other replica. It may be nil.
+	IsSoleReplica func(*Log) bool
 }
 
 // SetReplicaHooks installs the hooks. Without them, every log counts as fully replicated.
@@ -165,6 +167,9 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 func (c *Corruption) isCoveredBy(other Corruption) bool {
 	if c.segment != other.segment || c.kind != other.kind {
 		return false
+	}
+	if c.kind == missingRecords { // Records can be missing both before and after a segment.
+		return other.Offset <= c.Offset && c.Offset < other.EndOffset || c.EndOffset == other.EndOffset
 	}
 	return !c.isRepairable() || other.Position <= c.Position && c.Position < other.endPosition
 }
@@ -259,9 +264,13 @@ func (l *Log) forgetDeletedCorruption() {
 	})
 }
 
-// AcceptSuspectedGaps treats the offset gaps that compaction may have caused as valid. It is for
-// partitions with one replica, where no other copy can confirm or fill them.
+// AcceptSuspectedGaps treats the unexplained offset gaps of a compacted topic as valid. It is for
+// partitions with one replica, where no other copy can confirm or fill them. In any other topic such
+// gaps stay reported and are unreadable.
 func (l *Log) AcceptSuspectedGaps() error {
+	if !l.config.Load().CleanupCompact {
+		return nil
+	}
 	isGap := func(c Corruption) bool { return c.kind == suspectedGap }
 	ranges := l.corruption.list()
 	i := slices.IndexFunc(ranges, isGap)
@@ -284,6 +293,12 @@ func (l *Log) acceptGaps(isGap func(Corruption) bool) error {
 	return nil
 }
 
+// treatsGapsAsLoss reports whether neither compaction nor another replica can explain a gap.
+func (l *Log) treatsGapsAsLoss() bool {
+	h := l.replicaHooks()
+	return !l.config.Load().CleanupCompact && h != nil && h.IsSoleReplica != nil && h.IsSoleReplica(l)
+}
+
 // nextCorruption returns the first unreadable range of s after position, or nil. position is the
 // start of the read's first batch, or -1 if none was found. It returns ErrCorruptRecords if the
 // read starts in such a range.
@@ -291,7 +306,8 @@ func (l *Log) nextCorruption(s *segment, w *readParams, position int64) (*Corrup
 	ranges := l.corruption.list()
 	for i := range ranges {
 		c := &ranges[i]
-		unreadable := c.kind == corruptBatches || c.kind == missingRecords || c.kind == corruptEpoch && w.forReplica
+		unreadable := c.kind == corruptBatches || c.kind == missingRecords || c.kind == corruptEpoch && w.forReplica ||
+			c.kind == suspectedGap && l.treatsGapsAsLoss()
 		switch {
 		case !unreadable || c.segment != s:
 		case w.offset < c.EndOffset && (w.offset >= c.Offset || position < 0 || position >= c.Position),

@@ -82,6 +82,7 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	l.recoveryPoint.Store(max(end, l.recoveryPoint.Load()))
 	l.appendMu.Unlock()
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
+	l.manifest.current.Store(false)
 	return nil
 }
 

@@ -56,7 +56,7 @@ func TestFollowerLogWithOffsetGapsRecovers(t *testing.T) {
 	}
 }
 
-// Until a log is first compacted, recovery must treat a gap between segments as data loss: a power
+// Until a log is first compacted, recovery must report an unflushed gap between segments: a power
 // failure can keep a newer segment and lose the tail of an older one.
 func TestRecoveryDetectsLostSegmentTailOnFollower(t *testing.T) {
 	mem := vfs.NewMem()
@@ -81,8 +81,14 @@ func TestRecoveryDetectsLostSegmentTailOnFollower(t *testing.T) {
 	writeTestFile(t, clone, first.filePath(logSuffix), data[:len(replicatedBatch(t, 0, 1, 2))])
 	s, err = testStore(t, clone, Options{DefaultConfig: c})
 	require.NoError(t, err)
-	var corrupt *CorruptError
-	require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
+	l = s.Log(crashTP)
+	require.NoError(t, l.checkOnline())
+	gap := l.Corruption()
+	require.NotNil(t, gap)
+	require.EqualValues(t, 2, gap.Offset)
+	repairable, err := l.Repair(replicatedBatch(t, 100, 1, 2))
+	require.NoError(t, err)
+	require.False(t, repairable, "the leader has records in the gap, so the log must be replaced")
 	require.NoError(t, s.Close(1))
 }
 

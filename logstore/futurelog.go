@@ -385,6 +385,9 @@ func (l *Log) adoptFutureLog(next *Log) {
 	l.cleanedTo.Store(next.cleanedTo.Load())
 	l.dirDurable = next.dirDurable
 	l.lastSnapshot = -1
+	l.manifest.exists = next.manifest.exists
+	l.manifest.checksum = next.manifest.checksum
+	l.manifest.current.Store(false)
 	l.segmentList.Store(&segments)
 	for _, s := range old {
 		s.log.close()

@@ -205,10 +205,16 @@ func (w *integrityLog) removeFiles(base int64, suffixes ...string) {
 	}
 }
 
+// removeManifest deletes the manifest, as Apache Kafka does.
+func (w *integrityLog) removeManifest() {
+	require.NoError(w.t, w.fs.Remove("/d/crash-0/"+manifestFile))
+}
+
 func TestOrphanedIndexProvesMissingSegment(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	require.NoError(t, w.s.Close(1))
 	w.removeFiles(8, logSuffix)
+	w.removeManifest()
 	w.open()
 	copied, err := w.replicate()
 	require.ErrorIs(t, err, ErrCorruptRecords)
@@ -219,6 +225,7 @@ func TestUnexplainedGapIsReadableAndDecidedByPeer(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	require.NoError(t, w.s.Close(1))
 	w.removeFiles(8, logSuffix, indexSuffix, timeIndexSuffix)
+	w.removeManifest()
 	w.open()
 	w.scrub()
 	require.Equal(t, suspectedGap, w.l.Corruption().kind)

@@ -30,6 +30,7 @@ type logLoader struct {
 	checkpoint checkpointState
 	onDisk     segmentFiles
 	loaded     segmentList
+	expected   *manifest // Nil if the log has no intact manifest.
 	// producerStateOffset is the offset up to which producer state has been rebuilt, or <= 0 if
 	// none has.
 	producerStateOffset int64
@@ -53,6 +54,7 @@ func (l *Log) load(was checkpointState) error {
 }
 
 func (l *logLoader) load() error {
+	l.applyManifest()
 	if len(l.loaded) == 0 {
 		s, err := l.createSegment(l.checkpoint.logStart)
 		if err != nil {
@@ -71,6 +73,9 @@ func (l *logLoader) load() error {
 	if err != nil {
 		return err
 	}
+	if err := l.checkLogEnd(end); err != nil {
+		return err
+	}
 	if end < l.checkpoint.logStart {
 		l.logger.Warn("log end offset is below the checkpointed log start offset; resetting the log",
 			"logEndOffset", end, "logStartOffset", l.checkpoint.logStart)
@@ -81,7 +86,16 @@ func (l *logLoader) load() error {
 		epochsRecovered = false
 	}
 	l.publishSegments(end)
-	if rebuildEpochs && !epochsRecovered {
+	l.restoreLogStart()
+	if err := l.checkSegments(); err != nil {
+		return err
+	}
+	if rebuildEpochs = rebuildEpochs && !epochsRecovered; !rebuildEpochs {
+		if rebuildEpochs, err = l.epochsContradictLog(); err != nil {
+			return err
+		}
+	}
+	if rebuildEpochs {
 		if err := l.rebuildEpochs(); err != nil {
 			return err
 		}
@@ -94,6 +108,11 @@ func (l *logLoader) load() error {
 
 // publishSegments installs the recovered segments and initializes the log's offsets.
 func (l *logLoader) publishSegments(end int64) {
+	for _, s := range l.loaded {
+		if l.scheduler != nil { // The metadata log is verified entirely at startup.
+			s.loadedSize = s.size.Load()
+		}
+	}
 	l.segmentList.Store(&l.loaded)
 	l.leo.Store(end)
 	l.logStart.Store(max(l.checkpoint.logStart, l.loaded[0].base))
@@ -126,13 +145,16 @@ type segmentFiles struct {
 	indexed    map[int64]bool // Segments with an .index file and no corrupt .txnindex file.
 	snapshots  []int64        // Producer snapshot offsets in ascending order.
 	corruption []byte         // Contents of corruptionFile, or nil if it does not exist.
+	manifest   []byte         // Contents of manifestFile, or nil if it does not exist.
+
+	txns map[int64][]txnIndexEntry // Entries of the .txnindex files by base offset.
 }
 
 // scanSegmentFiles lists the partition directory. It also recovers interrupted compactions and
 // removes .deleted files and orphaned indexes.
 func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 	dir := l.path().get()
-	files := segmentFiles{logs: map[int64]int64{}, indexed: map[int64]bool{}}
+	files := segmentFiles{logs: map[int64]int64{}, indexed: map[int64]bool{}, txns: map[int64][]txnIndexEntry{}}
 	entries, err := l.fs.ReadDir(dir)
 	if err != nil {
 		return files, err
@@ -154,6 +176,8 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 			err = removeFutureMarker(l)
 		case e.Name() == corruptionFile:
 			files.corruption, err = l.fs.ReadFile(filepath.Join(dir, corruptionFile))
+		case e.Name() == manifestFile:
+			files.manifest, err = l.fs.ReadFile(l.manifestPath())
 		case !ok || e.IsDir():
 		case strings.HasSuffix(suffix, deletedSuffix):
 			err = l.fs.Remove(filepath.Join(dir, e.Name()))
@@ -169,15 +193,7 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 		case suffix == snapshotSuffix:
 			files.snapshots = append(files.snapshots, base)
 		case suffix == txnIndexSuffix:
-			_, err := loadTxnIndex(l.fs, filepath.Join(dir, e.Name()), base)
-			if errors.Is(err, errCorruptIndex) {
-				l.logger.Warn("rebuilding corrupt transaction index", "error", err)
-				// Force an index rebuild. The .index file sorts earlier, so it cannot set the flag
-				// again.
-				files.indexed[base] = false
-			} else if err != nil {
-				return files, err
-			}
+			err = l.scanTxnIndex(&files, filepath.Join(dir, e.Name()), base)
 			indexFiles = append(indexFiles, e.Name())
 		case suffix == timeIndexSuffix:
 			indexFiles = append(indexFiles, e.Name())
@@ -191,6 +207,20 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 		l.orphanedIndexBases = orphans
 	}
 	return files, err
+}
+
+// scanTxnIndex adds a transaction index to files, or forces its rebuild if it is corrupt.
+func (l *Log) scanTxnIndex(files *segmentFiles, path string, base int64) error {
+	x, err := loadTxnIndex(l.fs, path, base)
+	if errors.Is(err, errCorruptIndex) {
+		l.logger.Warn("rebuilding corrupt transaction index", "error", err)
+		files.indexed[base] = false // The .index file sorts earlier, so it cannot set the flag again.
+		return nil
+	}
+	if err == nil {
+		files.txns[base] = x.entries
+	}
+	return err
 }
 
 // removeOrphanedIndexes removes index files that have no .log file and returns their base offsets.

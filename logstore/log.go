@@ -42,6 +42,7 @@ type Log struct {
 	// uncleanable is set after a failed compaction, which is not retried until restart.
 	uncleanable atomic.Bool
 	corruption  corruptRanges
+	manifest    manifestState
 	// orphanedIndexBases holds the base offsets of the segments that had indexes but no .log file
 	// when the log was loaded. It is immutable afterwards.
 	orphanedIndexBases []int64

@@ -16,7 +16,10 @@ import (
 //     segment's indexes together with its batches. The gap is missingRecords, and reads of it fail.
 //   - Traces of compaction in nearby batches explain the gap. It is not reported.
 //   - Otherwise the cause is unknown. The gap is a suspectedGap, which stays readable. The replica
-//     asks its leader, and is rebuilt only if the leader has records in the gap (Log.Repair).
+//     asks its leader, and is rebuilt only if the leader has records in the gap (Log.Repair). A sole
+//     replica has no leader to ask, so it fails reads of the gap unless its topic is compacted.
+//
+// A log with a manifest has better evidence for the segments that it lists; see manifestcheck.go.
 
 // classifyGap classifies the gap from offset from to the segment that follows segment i. isValid is
 // true if compaction explains it. The caller must discard the result if either segment was replaced

@@ -142,7 +142,7 @@ func (l *Log) writeShutdownState(sync bool) error {
 			return l.handleIOError("writing a producer snapshot of", err)
 		}
 	}
-	return nil
+	return l.saveManifest()
 }
 
 // closeFiles closes each segment file once its last reader releases it.

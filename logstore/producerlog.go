@@ -100,6 +100,7 @@ func (l *Log) applyBatch(s *segment, b protocol.Batch) error {
 		if err != nil {
 			return err
 		}
+		l.manifest.current.Store(false)
 		if first { // The first entry creates the index file.
 			l.dirDirty.Store(true)
 		}

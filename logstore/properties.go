@@ -79,11 +79,13 @@ func ReadDirIdentity(fsys vfs.FS, dir string) (clusterID string, nodeID int32, d
 // write replaces meta.properties in dir. now is used for the date comment that java.util.Properties
 // writes.
 func (m metaProperties) write(fsys vfs.FS, dir string, now time.Time) error {
-	var b strings.Builder
-	b.WriteString("#\n#" + now.UTC().Format("Mon Jan 02 15:04:05 MST 2006") + "\n")
-	fmt.Fprintf(&b, "cluster.id=%s\ndirectory.id=%s\nnode.id=%d\nversion=1\n",
+	header := "#\n#" + now.UTC().Format("Mon Jan 02 15:04:05 MST 2006") + "\n"
+	return WriteAtomic(fsys, filepath.Join(dir, metaPropertiesFile), []byte(header+m.format()))
+}
+
+func (m metaProperties) format() string {
+	return fmt.Sprintf("cluster.id=%s\ndirectory.id=%s\nnode.id=%d\nversion=1\n",
 		escapeProperty(m.ClusterID), formatUUID(m.DirectoryID), m.NodeID)
-	return WriteAtomic(fsys, filepath.Join(dir, metaPropertiesFile), []byte(b.String()))
 }
 
 // parseProperties parses the java.util.Properties format, including comments, all three separators,

@@ -107,6 +107,10 @@ func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult,
 	if err != nil && l.scheduler != nil && errors.Is(err, protocol.ErrCorrupt) {
 		return l.readVerified(w) // Locate the corruption, so that it can be repaired.
 	}
+	if l.needsFirstVerification(offset, r) {
+		r.Records.Release()
+		return l.readVerified(w)
+	}
 	return r, err
 }
 

@@ -159,7 +159,14 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 	size := s.size.Load()
 	epoch := l.epochs.entries().epochForOffset(end - 1)
 	gap := segmentTail{offset: end, position: size, size: size, epoch: epoch, cause: errOffsetGap}
-	if err := l.checkSafeToTruncate(i, gap); err != nil {
+	err = l.checkSafeToTruncate(i, gap)
+	if _, keep := errors.AsType[*CorruptError](err); keep &&
+		(l.config.Load().CleanupCompact || l.loaded.hasCompactionTraces(i)) {
+		// The recovery point may be stale, or the gap copied from a compacted leader.
+		l.recordCorruption(0, newOffsetGap(s, end, next))
+		return false, nil
+	}
+	if err != nil {
 		return false, err
 	}
 	l.logger.Warn("deleting segments after an offset gap", "logEndOffset", end, "next", next)

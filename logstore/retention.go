@@ -39,6 +39,7 @@ func (l *Log) advanceLogStartLocked(offset int64) {
 		return
 	}
 	l.logStart.Store(offset)
+	l.manifest.current.Store(false)
 	l.epochs.truncateFromStart(offset)
 	l.publishUnstableTxns()
 }
@@ -50,10 +51,25 @@ func (l *Log) DeleteOldSegments() error {
 	l.flushMu.Lock() // Holding flushMu prevents compaction from replacing segments concurrently.
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	if err := l.checkOnline(); err != nil {
+	n, err := l.countDeletableSegments()
+	l.appendMu.Unlock()
+	if err != nil || n == 0 {
 		return err
 	}
+	// Removing the manifest syncs the directory, which must not block appends.
+	if err := l.removeManifest(); err != nil {
+		return err
+	}
+	if err := l.deleteOldSegments(); err != nil {
+		return err
+	}
+	return l.saveManifest()
+}
+
+// deleteOldSegments implements DeleteOldSegments. The caller must hold flushMu.
+func (l *Log) deleteOldSegments() error {
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
 	n, err := l.countDeletableSegments()
 	if err != nil || n == 0 {
 		return err
@@ -93,6 +109,9 @@ func (l *Log) DeleteOldSegments() error {
 
 // countDeletableSegments returns the number of leading segments that retention can delete.
 func (l *Log) countDeletableSegments() (int, error) {
+	if err := l.checkOnline(); err != nil {
+		return 0, err
+	}
 	c := l.config.Load()
 	segments := l.segments()
 	hw := l.highWatermark.Load()
@@ -130,7 +149,7 @@ func (l *Log) countDeletableSegments() (int, error) {
 // isSegmentOlderThan compares the segment's largest timestamp, or its modification time if it has
 // none, with limit.
 func (l *Log) isSegmentOlderThan(s *segment, limit time.Time) (bool, error) {
-	ts, err := s.largestTimestamp()
+	ts, err := s.retentionTimestamp()
 	if err != nil {
 		return false, l.handleReadError(err)
 	}

@@ -102,6 +102,7 @@ func (l *Log) roll(base int64) error {
 	old.unloadIndexes()
 	next := append(segments[:len(segments):len(segments)], s)
 	l.segmentList.Store(&next)
+	l.manifest.current.Store(false)
 	l.logger.Debug("rolled a new segment", "baseOffset", base)
 	if l.scheduler != nil {
 		l.scheduler.scheduleFlush(l)

@@ -92,6 +92,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: flushCheckInterval, fn: b.store.flushByTime},
 		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
 		{interval: flushCheckInterval, fn: b.store.forgetDeletedCorruption},
+		{interval: flushCheckInterval, fn: b.store.saveManifests},
 		{interval: producerSweepInterval, fn: b.store.sweepIdleProducers},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
 		{interval: o.RecoveryPointInterval, fn: checkpoint(recoveryPointFile)},
@@ -138,10 +139,12 @@ func (s *Store) RunDueTasks() (next time.Time) { return s.scheduler.runDueTasks(
 func (b *scheduler) runDueTasks() (next time.Time) {
 	if b.store.brokerEpochDirty.Swap(false) {
 		b.store.refreshRunningMarkers()
+		b.store.saveIdentityCopies()
 	}
 	b.flushRolledSegments()
 	next = b.runDueDeletions()
 	if b.store.logStartDirty.Swap(false) {
+		b.store.saveManifests(b.clock.Now())
 		b.store.checkpointPeriodically(logStartFile)
 	}
 	for i := range b.tasks {
@@ -180,6 +183,7 @@ func (b *scheduler) flushRolledSegments() {
 		if err := l.flushInactive(); err != nil && l.offline.Load() == nil {
 			l.logger.Error("failed to flush rolled segments", "error", err)
 		}
+		l.refreshManifest()
 	}
 }
 

@@ -70,6 +70,13 @@ type segment struct {
 	// timeIndexVerified is set once the time index file has been validated. Later lookups
 	// binary-search the file, which may be megabytes, instead of loading it.
 	timeIndexVerified atomic.Bool
+
+	// loadedSize is the size of the .log file when the log was loaded, and verified is the part of
+	// these bytes that reads have verified. See firstread.go.
+	loadedSize int64
+	verified   atomic.Pointer[verifiedRange]
+	// manifestTimestamp is the largest timestamp according to the manifest that was loaded, or 0.
+	manifestTimestamp int64
 }
 
 const timestampUnknown = -2

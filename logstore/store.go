@@ -72,8 +72,9 @@ type Options struct {
 // MetadataLog lets Open verify and format the metadata log, which another package manages.
 type MetadataLog interface {
 	// Verify checks the metadata directory before anything is modified, and returns the IDs of the
-	// log directories registered for this node. An error makes Open fail.
-	Verify(dir string) ([]UUID, error)
+	// log directories registered for this node. An error makes Open fail. clusterID is empty if it is
+	// not known yet.
+	Verify(ctx context.Context, dir, clusterID string) ([]UUID, error)
 	// Format writes the bootstrap metadata of a new cluster unless it already exists. id is the
 	// directory ID.
 	Format(dir string, id UUID) error
@@ -201,7 +202,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 }
 
 func (s *Store) open(ctx context.Context) error {
-	if err := s.verifyAndFormatDirs(); err != nil {
+	if err := s.verifyAndFormatDirs(ctx); err != nil {
 		return err
 	}
 	for i, d := range s.dirs {

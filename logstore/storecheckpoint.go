@@ -24,10 +24,15 @@ func (s *Store) checkpoint(d *logDir, name string) error {
 // Other errors are logged and take the directory offline.
 func (s *Store) checkpointPeriodically(name string) {
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		if d.state() < DirStalled && d.health.retrying.Load() == 0 {
+		if d.acceptsPeriodicWrites() {
 			_ = s.writeCheckpoint(d, name, true)
 		}
 	}
+}
+
+// acceptsPeriodicWrites reports whether the scheduler can write to the directory without blocking.
+func (d *logDir) acceptsPeriodicWrites() bool {
+	return d.state() < DirStalled && d.health.retrying.Load() == 0
 }
 
 func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {

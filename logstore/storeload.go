@@ -142,17 +142,29 @@ func (l *Log) loadTopicID() error {
 // AdoptTopicID sets the topic ID from cluster metadata if partition.metadata was missing or torn,
 // and reports whether it did.
 func (l *Log) AdoptTopicID(id UUID) (bool, error) {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if l.checkOnline() != nil || !l.topicIDMissing {
 		return false, nil
 	}
-	if err := writePartitionMetadata(l.fs, l.path().get(), id); err != nil {
-		return false, l.handleIOError("writing partition.metadata of", err)
+	if err := l.setTopicID(id); err != nil {
+		return false, err
 	}
-	l.topicID, l.topicIDMissing = id, false
 	l.logger.Info("restored missing topic ID from cluster metadata", "topicID", formatUUID(id))
 	return true, nil
+}
+
+// setTopicID durably replaces the topic ID. The caller must hold flushMu and appendMu.
+func (l *Log) setTopicID(id UUID) error {
+	if err := writePartitionMetadata(l.fs, l.path().get(), id); err != nil {
+		return l.handleIOError("writing partition.metadata of", err)
+	}
+	l.topicID = id
+	l.topicIDMissing = false
+	l.manifest.current.Store(false)
+	return nil
 }
 
 func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log {

@@ -16,6 +16,9 @@ func (l *Log) TruncateTo(offset int64) error {
 		return l.truncateEpochs(end)
 	}
 	l.logger.Info("truncating log", "to", offset, "logEndOffset", l.leo.Load())
+	if err := l.removeManifest(); err != nil {
+		return err
+	}
 	segments := l.segments()
 	defer l.beginTruncation()()
 	if offset < segments[0].base || offset < l.cleanedTo.Load() {
@@ -108,6 +111,9 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.checkOnline(); err != nil {
+		return err
+	}
+	if err := l.removeManifest(); err != nil {
 		return err
 	}
 	defer l.beginTruncation()()

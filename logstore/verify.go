@@ -318,6 +318,7 @@ func (l *Log) readVerified(w readParams) (ReadResult, error) {
 		}
 		err := l.verifyRead(w.offset, r)
 		if err == nil && l.corruption.ranges.Load() == known {
+			noteVerified(w.offset, r)
 			return r, readErr
 		}
 		if r.Records != nil {
@@ -408,14 +409,28 @@ func (l *Log) verifyReplayed(segments segmentList, from, to int64) error {
 // so an offset gap before it is suspect unless a checkpoint covers the log end offset.
 func (l *logLoader) verifyLogEnd() error {
 	s, end := l.loaded.active(), l.leo.Load()
-	if l.scheduler == nil || s.size.Load() == 0 || end <= max(l.checkpoint.highWatermark, l.checkpoint.recoveryPoint) ||
-		l.checkpoint.compacted || l.config.Load().CleanupCompact {
+	checkpointed := max(l.checkpoint.highWatermark, l.checkpoint.recoveryPoint)
+	if l.scheduler == nil || s.size.Load() == 0 || end <= checkpointed {
 		return nil
 	}
 	v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: end}
 	r, err := v.verify(end-1, math.MaxInt64)
-	if err == nil && r.gapStart >= 0 && r.last.magic == 2 && r.last.position > 0 {
+	if err != nil || r.gapStart < 0 || r.last.magic != 2 {
+		return err
+	}
+	config := l.config.Load()
+	// The checkpoint is where the log would end without the gap.
+	wasRaised := checkpointed == r.gapStart+end-r.last.baseOffset
+	isSuspect := r.last.position > 0 && !l.checkpoint.compacted && !config.CleanupCompact
+	switch {
+	case config.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()):
+		// As the leader, this replica would serve the batch at its wrong offset and replicate it.
+		return &CorruptError{
+			File: s.filePath(logSuffix), Position: r.last.position, Offset: r.gapStart, Cause: errInvalidBatch,
+			Reason: fmt.Sprintf("the last batch has the unexpected base offset %d", r.last.baseOffset),
+		}
+	case isSuspect:
 		l.recordCorruption(0, newOffsetGap(s, r.gapStart, r.last.baseOffset))
 	}
-	return err
+	return nil
 }

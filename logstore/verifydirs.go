@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,7 +24,7 @@ const lockFile = ".lock"
 // new ones (compare Kafka's MetaPropertiesEnsemble). All checks precede all writes, so a
 // misconfigured startup changes nothing. Empty directories are locked last because they may be
 // mount points of unmounted disks.
-func (s *Store) verifyAndFormatDirs() error {
+func (s *Store) verifyAndFormatDirs(ctx context.Context) error {
 	paths := slices.Clone(s.opts.Dirs)
 	if s.opts.MetadataDir != "" && !slices.Contains(paths, s.opts.MetadataDir) {
 		paths = append(paths, s.opts.MetadataDir)
@@ -45,7 +46,7 @@ func (s *Store) verifyAndFormatDirs() error {
 		return err
 	}
 	if s.opts.Metadata != nil {
-		known, err := s.opts.Metadata.Verify(s.opts.MetadataDir)
+		known, err := s.opts.Metadata.Verify(ctx, s.opts.MetadataDir, s.clusterID)
 		if err != nil {
 			return err
 		}
@@ -124,6 +125,8 @@ type dirScan struct {
 	hasMetadataLog, hasMetadataSegments bool
 	// hasBootstrapFile is set if the directory contains bootstrap.checkpoint.
 	hasBootstrapFile bool
+	// identityRestored is set if metaProperties comes from the copy, because the original is damaged.
+	identityRestored bool
 }
 
 // scanDir locks a non-empty directory and records its contents in d.scan.
@@ -162,7 +165,7 @@ func (s *Store) scanDir(d *logDir) error {
 			return nil
 		}
 	}
-	d.scan.metaProperties, err = readMetaProperties(s.opts.FS, d.path)
+	err = s.readIdentity(d)
 	switch {
 	case errors.Is(err, errMalformedFile):
 		return err
@@ -430,6 +433,10 @@ func (s *Store) format() error {
 				continue
 			}
 			s.syncAncestors(d.path)
+		} else if d.scan.identityRestored {
+			// After a failure, the next start uses the copy again.
+			d.logger.Warn("restoring a damaged meta.properties from its copy",
+				"dir", d.path, "error", m.write(s.opts.FS, d.path, s.opts.Clock.Now()))
 		}
 		d.id = m.DirectoryID
 	}

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -29,8 +30,8 @@ func TestPartialFormatErrorListsDirsToClean(t *testing.T) {
 // noopMetadataLog is a MetadataLog that accepts every directory.
 type noopMetadataLog struct{}
 
-func (noopMetadataLog) Verify(string) ([]UUID, error) { return nil, nil }
-func (noopMetadataLog) Format(string, UUID) error     { return nil }
+func (noopMetadataLog) Verify(context.Context, string, string) ([]UUID, error) { return nil, nil }
+func (noopMetadataLog) Format(string, UUID) error                              { return nil }
 
 // The new metadata log refers to a voter directory ID that a retry would not reuse.
 func TestPartialFormatErrorListsNewMetadataLog(t *testing.T) {

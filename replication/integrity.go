@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -121,6 +122,47 @@ func (m *Manager) isFullyReplicated(log *logstore.Log) bool {
 	return r.soleReplica || r.fullISR && (m.o.MayBeFenced == nil || !m.o.MayBeFenced())
 }
 
+// isSoleReplica implements logstore.ReplicaHooks.IsSoleReplica.
+func (m *Manager) isSoleReplica(log *logstore.Log) bool {
+	p := m.partitionOf(log)
+	return p != nil && p.role.Load().soleReplica
+}
+
+// consumerLogStart returns the first offset that consumers can read. If the first segments are lost
+// and no replica is better off, consumers continue after them, as they would in Kafka. The log start
+// offset stays, so that the loss is still reported and no replica deletes records because of it.
+func (p *Partition) consumerLogStart() int64 {
+	if r := p.role.Load(); r.soleReplica || r.fullISR && !r.hasHealthyPeer {
+		return p.log.MissingPrefixEnd()
+	}
+	return p.log.LogStartOffset()
+}
+
+// A leader that cannot supply records resigns within seconds if a peer can take over. If it keeps
+// failing for repairFailureTimeout, the ISR has no healthy replica, even if the metadata shows one: a
+// recalled replica does not report its fault. The repair is tried again after repairRetryInterval.
+const (
+	repairFailureTimeout = 10 * time.Second
+	repairRetryInterval  = 10 * time.Minute
+)
+
+// repairFailure records since when a leader has responded to repair fetches with a storage error.
+type repairFailure struct {
+	leaderEpoch int32
+	since       time.Time
+}
+
+// applies reports whether f, which may be nil, is recent and concerns the leader of leaderEpoch.
+func (f *repairFailure) applies(leaderEpoch int32, now time.Time) bool {
+	return f != nil && f.leaderEpoch == leaderEpoch && now.Sub(f.since) < repairRetryInterval
+}
+
+// leaderCannotRepair reports whether the current leader has persistently failed to supply records.
+func (p *Partition) leaderCannotRepair() bool {
+	f, now := p.repairFailure.Load(), p.now()
+	return f.applies(p.role.Load().leaderEpoch, now) && now.Sub(f.since) >= repairFailureTimeout
+}
+
 // errRepairPending delays the next fetch of a corrupt replica that cannot be repaired yet.
 var errRepairPending = errors.New("waiting for the leader to send the records that are corrupt on this replica")
 
@@ -133,6 +175,11 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 		return err
 	}
 	corruption := p.log.Corruption()
+	if resp.ErrorCode != kerr.KafkaStorageError.Code {
+		p.repairFailure.Store(nil)
+	} else if now := p.now(); !p.repairFailure.Load().applies(requested.leaderEpoch, now) {
+		p.repairFailure.Store(&repairFailure{leaderEpoch: requested.leaderEpoch, since: now})
+	}
 	switch err := kerr.ErrorForCode(resp.ErrorCode); {
 	case corruption == nil:
 		return nil
@@ -161,9 +208,10 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 }
 
 // blockRepairWithoutHealthyPeer suspends a failed repair if every other ISR member has reported a
-// fault, and reports whether it did. ReconcileResignations resumes the repair.
+// fault or the leader keeps failing, and reports whether it did. ReconcileResignations resumes the
+// repair.
 func (p *Partition) blockRepairWithoutHealthyPeer() bool {
-	if p.role.Load().hasHealthyPeer {
+	if p.role.Load().hasHealthyPeer && !p.leaderCannotRepair() {
 		return false
 	}
 	if !p.repairBlocked.Swap(true) {

@@ -46,6 +46,9 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 		return logstore.TimestampedOffset{Offset: end, Timestamp: -1, LeaderEpoch: role.leaderEpoch}, nil
 	case r.Timestamp == TimestampEarliest, r.Timestamp == TimestampEarliestLocal:
 		start := p.log.LogStartOffset()
+		if r.Isolation != ReadLogEnd {
+			start = p.consumerLogStart()
+		}
 		return logstore.TimestampedOffset{Offset: start, Timestamp: -1, LeaderEpoch: p.log.EpochAt(start)}, nil
 	case r.Timestamp == TimestampLatestTiered, r.Timestamp == TimestampEarliestToUpload:
 		return none, nil // Tiered storage is not supported.

@@ -242,6 +242,9 @@ func (m *Manager) initialLogFor(tp logstore.TopicPartition) *logstore.Copy {
 // same-named topic. So if another replica leads, the records are replicated again instead of
 // trusted.
 func (m *Manager) resolveTopicIDMismatch(p *Partition, log *logstore.Log, state *metadata.Partition) error {
+	if restored, err := log.RestoreTopicID(p.topicID); restored || err != nil {
+		return err
+	}
 	if log.LogEndOffset() == 0 || !m.canRefetchLog(state) {
 		if adopted, err := log.AdoptTopicID(p.topicID); adopted || err != nil {
 			return err

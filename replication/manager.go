@@ -106,6 +106,7 @@ func NewManager(o Options) *Manager {
 	o.Store.SetReplicaHooks(logstore.ReplicaHooks{
 		OnCorruptionChange: m.onCorruptionChange,
 		IsFullyReplicated:  m.isFullyReplicated,
+		IsSoleReplica:      m.isSoleReplica,
 	})
 	return m
 }

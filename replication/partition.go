@@ -49,6 +49,7 @@ type Partition struct {
 	// repairBlocked is true if the log is corrupt and no ISR member is fit to repair it. The replica
 	// then fetches from its log end offset again.
 	repairBlocked atomic.Bool
+	repairFailure atomic.Pointer[repairFailure] // Nil unless the last repair fetch failed.
 
 	// rebuilding is true from the replacement of the log until the replica rejoins the ISR.
 	rebuilding atomic.Bool

@@ -117,6 +117,9 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	}
 	read, err := readLog(r.Offset, end, r.MaxBytes, r.MinOneBatch)
 	if err != nil {
+		if errors.Is(err, logstore.ErrCorruptRecords) && r.Isolation != ReadLogEnd && r.Offset < p.consumerLogStart() {
+			err = logstore.ErrOffsetOutOfRange
+		}
 		if !errors.Is(err, logstore.ErrOffsetOutOfRange) {
 			p.AddStat(FailedFetchRequests, 1)
 		}

@@ -270,7 +270,7 @@ func (m *Manager) reconcileFetching(p *Partition, state *metadata.Partition) {
 	if p.NeedsLogOpen() || p.log == nil {
 		return
 	}
-	canRepair := state.HealthyPeers(m.o.NodeID) > 0 || p.log.Corruption() == nil
+	canRepair := state.HealthyPeers(m.o.NodeID) > 0 && !p.leaderCannotRepair() || p.log.Corruption() == nil
 	repairResumed := canRepair && p.repairBlocked.Swap(false)
 	if stop := p.mustResign(); repairResumed || stop != p.resignation.fetchStopped {
 		p.resignation.fetchStopped = stop

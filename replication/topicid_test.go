@@ -84,13 +84,16 @@ func TestCrashDuringTopicCreationLeavesNoStrayLog(t *testing.T) {
 	require.Greater(t, crashes, 60)
 }
 
+const manifestPath = "/d/t-0/log-manifest.deleted"
+
 // A torn partition.metadata file is rewritten and the sole replica's records are kept. A log with
-// another valid topic ID is marked stray.
+// another valid topic ID is marked stray, unless its manifest has the right one.
 func TestTornTopicIDIsRestoredFromMetadata(t *testing.T) {
 	const whole = "version: 0\ntopic_id: BwAAAAAAAAAAAAAAAAAAAA"
 	for _, c := range []struct {
 		name, content string
 		remove, stray bool
+		hasManifest   bool
 	}{
 		{name: "empty"},
 		{name: "short", content: whole[:20]},
@@ -98,11 +101,15 @@ func TestTornTopicIDIsRestoredFromMetadata(t *testing.T) {
 		{name: "whole", content: whole},
 		{name: "missing", remove: true},
 		{name: "different topic ID", content: strings.Replace(whole, "Bw", "CA", 1), stray: true},
+		{name: "changed topic ID", content: strings.Replace(whole, "Bw", "CA", 1), hasManifest: true},
 	} {
 		n := newTestNode(t)
 		n.apply(topicRecords("t", 7, 2, 1)...)
 		mustAppend(t, n.Partition("t", 0), 2)
 		require.NoError(t, n.store.Close(1))
+		if !c.hasManifest {
+			require.NoError(t, n.fs.Remove(manifestPath))
+		}
 		path := "/d/t-0/partition.metadata"
 		require.NoError(t, n.fs.Remove(path))
 		if !c.remove {
@@ -133,6 +140,7 @@ func TestFollowerRefetchesLogWithTornTopicID(t *testing.T) {
 	n.apply(replicatedTopic(2, 1, 2)...)
 	require.NoError(t, n.Partition("t", 0).appendAsFollower(fetchPosition{lastEpoch: -1}, testBatch(t, 3), 3, 0))
 	require.NoError(t, n.store.Close(1))
+	require.NoError(t, n.fs.Remove(manifestPath))
 	f, err := n.fs.OpenFile("/d/t-0/partition.metadata", os.O_WRONLY, 0)
 	require.NoError(t, err)
 	require.NoError(t, f.Truncate(0))

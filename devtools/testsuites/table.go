@@ -132,6 +132,8 @@ func tierSuites() []suite {
 	}}
 }
 
+const storageMatrix = `go test -count=1 -timeout 0 -parallel 6 ./internal/testcluster -run TestStorageFaultMatrix`
+
 func chaosSuites() []suite {
 	const (
 		hosts     = `compat_test -tags powerloss -exec "$in_namespaces" ./chaos `
@@ -156,6 +158,10 @@ func chaosSuites() []suite {
 		full: `compat_test ./cluster -run 'TestMetadataStaysConsistent|TestDedicatedControllerFailover' ` +
 			`-faults "${FAULTS:-100}" -kills "${FAULTS:-100}" -only 'kill -9' -active`,
 		notInCI: variantOfSuite,
+	}, {
+		name: "matrix", doc: "Every kind of file of one node with every kind of damage",
+		full:  storageMatrix + ` -matrix.every "${EVERY:-1}" -matrix.report "$PWD/bin/storage-matrix.md"`,
+		short: storageMatrix,
 	}, {
 		name: "floods", doc: "Connection and state floods against a broker with a 256 MiB memory limit",
 		full:  floods,

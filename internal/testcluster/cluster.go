@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"net"
@@ -35,6 +36,7 @@ type Cluster struct {
 	reservations  []net.PacketConn
 	network       *network
 	clock         *Clock
+	unreadable    map[int]fs.FileInfo // See FailReads.
 }
 
 // ControllerID is the node ID of the controller started by [Starter.StartWithDedicatedController].
@@ -114,6 +116,7 @@ func (s Starter) newCluster(t testing.TB, controller int, properties []string) *
 		starter: s, logger: newTestLogger(t),
 		dir: t.TempDir(), properties: properties, controller: controller,
 		nodes: map[int]*process{}, ports: map[int]string{}, network: newNetwork(), clock: newClock(),
+		unreadable: map[int]fs.FileInfo{},
 	}
 	c.fixtures = fixtures{t, c.Addrs, new(broker.Faults)}
 	t.Cleanup(c.close)
@@ -244,7 +247,7 @@ func (c *Cluster) assignPorts(id int) {
 
 func (c *Cluster) startProcess(id int) (*process, error) {
 	dir := filepath.Join(c.dir, fmt.Sprint("node", id))
-	p := &process{network: c.network, id: id}
+	p := &process{network: c.network, id: id, unreadable: c.unreadable[id]}
 	properties := make([]string, len(c.properties))
 	for i, p := range c.properties {
 		properties[i] = expandDir(p, dir)
@@ -353,6 +356,10 @@ func (c *Cluster) FillDisk(id int) (free func()) {
 	full.Store(true)
 	return func() { full.Store(false) }
 }
+
+// FailReads makes reads of a file fail with EIO from the node's next start on, until the file is
+// written or replaced.
+func (c *Cluster) FailReads(id int, file fs.FileInfo) { c.unreadable[id] = file }
 
 // PartitionNetwork implements brokertest.Cluster.PartitionNetwork.
 func (c *Cluster) PartitionNetwork(a, b int) { c.network.setPartitioned(a, b, true) }

@@ -2,8 +2,11 @@ package testcluster
 
 import (
 	"context"
+	"io/fs"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +20,8 @@ type process struct {
 	*Broker
 	network *network
 	id      int
+	// unreadable is a file whose reads fail, or nil. A file that replaces it is readable.
+	unreadable fs.FileInfo
 
 	disconnected atomic.Bool  // set by kill; disables network access and logging
 	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
@@ -48,9 +53,9 @@ func (p *process) connected() bool { return !p.disconnected.Load() }
 // fileSystem returns the operating system's file system, wrapped so that writes can be stalled and
 // fail after kill.
 func (p *process) fileSystem() vfs.FS {
-	return vfs.Faulty(fillableFS{vfs.OS(), &p.diskFull}, func(op vfs.Op, _ string, _ int) error {
+	return vfs.Faulty(fillableFS{vfs.OS(), &p.diskFull}, func(op vfs.Op, name string, _ int) error {
 		if op == vfs.OpRead {
-			return nil
+			return p.readError(name)
 		}
 		p.stall.RLock()
 		defer p.stall.RUnlock()
@@ -59,6 +64,17 @@ func (p *process) fileSystem() vfs.FS {
 		}
 		return nil
 	})
+}
+
+func (p *process) readError(name string) error {
+	if p.unreadable == nil || filepath.Base(name) != p.unreadable.Name() {
+		return nil
+	}
+	info, err := os.Stat(name)
+	if err == nil && os.SameFile(info, p.unreadable) && info.ModTime().Equal(p.unreadable.ModTime()) {
+		return syscall.EIO
+	}
+	return nil
 }
 
 // fillableFS reports no free space while full is set.

@@ -1,0 +1,90 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"minikafka/protocol"
+)
+
+// A controller whose metadata files are damaged sets them aside and starts as if its metadata log
+// were lost. It keeps its directory ID, so it does not vote until it has caught up (ADR 0012). It
+// does so only if the other voters are known to have every committed record (ADR 0031).
+
+const (
+	// replacementWait limits how long a damaged controller waits for its peers, which may be starting
+	// at the same time.
+	replacementWait          = time.Minute
+	replacementRetryInterval = 200 * time.Millisecond
+)
+
+// InspectOrReplace is like Inspect, but quarantines a corrupt metadata log that the other
+// controllers of the cluster can supply again. Otherwise it changes nothing.
+func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspection, error) {
+	f, err := Inspect(o)
+	probe := o
+	probe.ClusterID = clusterID
+	switch {
+	case len(o.peerAddresses(nil)) == 0:
+		return f, err
+	case errors.Is(err, protocol.ErrCorrupt):
+		o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
+			"error", err)
+		if !awaitReplacement(ctx, probe, replacementWait) {
+			return nil, errors.Join(
+				err, errors.New("no active controller responded to replace it: start the other voters"),
+			)
+		}
+	case err == nil && f.lacksRaftIndex(o) && awaitReplacement(ctx, probe, 0):
+		err = errors.New("the raft index of the latest snapshot is missing")
+	default:
+		return f, err
+	}
+	if err := quarantineLog(o, filepath.Join(o.Dir, metadataLogName), err); err != nil {
+		return nil, err
+	}
+	return Inspect(o)
+}
+
+// lacksRaftIndex reports whether this node is one of several voters and cannot number its entries.
+func (f *Inspection) lacksRaftIndex(o Options) bool {
+	members := voterSet(f.image.Voters)
+	return !f.snapshot.hasRaftIndex && f.snapshot.id.EndOffset > 0 &&
+		members.isMultiVoter() && members.byNodeID(o.NodeID) != nil
+}
+
+// awaitReplacement probes the other controllers until one can replace the local log, at least once
+// and for up to timeout.
+func awaitReplacement(ctx context.Context, o Options, timeout time.Duration) bool {
+	for deadline := time.Now().Add(timeout); ; {
+		if slices.ContainsFunc(o.probePeers(ctx, nil), canReplaceLog) {
+			return true
+		}
+		if !time.Now().Before(deadline) {
+			return false
+		}
+		select {
+		case <-time.After(replacementRetryInterval):
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// canReplaceLog reports whether a peer's handshake shows that the quorum has every committed record
+// without this node: it has a leader, or the peer is one of two voters and so in every majority.
+func canReplaceLog(other peerHandshake) bool {
+	return other.EndOffset > 0 && other.isVoter() && (other.HasLeader || len(other.Voters) == 2)
+}
+
+// quarantineLog renames the metadata partition's directory, which is never deleted automatically.
+func quarantineLog(o Options, dir string, cause error) error {
+	quarantineDir := dir + "." + strconv.FormatInt(o.Clock.Now().UnixMilli(), 10) + ".damaged"
+	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
+		"quarantineDir", quarantineDir, "error", cause)
+	return errors.Join(o.FS.Rename(dir, quarantineDir), o.FS.SyncDir(o.Dir))
+}

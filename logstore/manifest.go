@@ -1,0 +1,240 @@
+package logstore
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// Kafka's formats do not record which files a log must have, and its small files have no checksum.
+// A lost segment looks like retention or compaction, a lost transaction index like a segment without
+// aborts, and a flipped digit like DeleteRecords. The manifest is the missing evidence: a checksummed
+// summary of a log's files, with which loading compares them (manifestcheck.go, ADR 0031).
+//
+// Invariants:
+//
+//   - A manifest may lag behind appends, but never lists what the log has removed on purpose.
+//     Retention, compaction and truncation durably delete it first, and write a new one afterwards.
+//     Deleting needs no space, so they also work on a full disk.
+//   - It has a segment's size only after that segment is inactive and flushed.
+//   - A missing or invalid manifest proves nothing. It therefore needs no atomic write.
+//
+// Apache Kafka deletes every file with the suffix .deleted when it loads a log. The file has that
+// suffix so that it cannot outlive changes that Kafka makes.
+const manifestFile = "log-manifest" + deletedSuffix
+
+// manifest is the content of manifestFile: one line of JSON and one with its CRC-32C. The field names
+// are part of the format.
+type manifest struct {
+	TopicID  string
+	LogStart int64
+	Epochs   uint32 // Checksum of the entries in the leader epoch checkpoint.
+	Segments []manifestSegment
+}
+
+type manifestSegment struct {
+	Base int64
+	// Size is the size of the .log file, or -1 if the segment is active or not flushed.
+	Size         int64
+	MaxTimestamp int64 `json:",omitempty"` // Set only together with Size.
+	// TxnChecksum covers the first TxnEntries entries of the transaction index.
+	TxnEntries  int    `json:",omitempty"`
+	TxnChecksum uint32 `json:",omitempty"`
+}
+
+func (m *manifest) encode() []byte {
+	line, _ := json.Marshal(m) // The type has only numbers and strings.
+	return fmt.Appendf(line, "\n%08x\n", crc32.Checksum(line, castagnoli))
+}
+
+// parseManifest returns nil if data is not an intact manifest.
+func parseManifest(data []byte) *manifest {
+	line, sum, _ := bytes.Cut(data, []byte("\n"))
+	m := new(manifest)
+	if string(sum) != fmt.Sprintf("%08x\n", crc32.Checksum(line, castagnoli)) ||
+		json.Unmarshal(line, m) != nil || len(m.Segments) == 0 {
+		return nil
+	}
+	return m
+}
+
+func txnChecksum(entries []txnIndexEntry) (sum uint32) {
+	buf := make([]byte, 0, txnIndexEntrySize)
+	for _, e := range entries {
+		sum = crc32.Update(sum, castagnoli, e.appendTo(buf))
+	}
+	return sum
+}
+
+// savedChecksum returns the checksum of the entries in the checkpoint file.
+func (c *epochCache) savedChecksum() uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return crc32.Checksum(c.saved.format(), castagnoli)
+}
+
+// manifestState tracks a log's manifest file.
+type manifestState struct {
+	// current is false if the log may have changed in a way that the file does not reflect.
+	current atomic.Bool
+	// exists and checksum, which covers the entire file, are guarded by Log.flushMu.
+	exists   bool
+	checksum uint32
+	// topicID is the topic ID in the manifest that was loaded, or "". It is immutable.
+	topicID string
+}
+
+func (l *Log) manifestPath() string { return filepath.Join(l.path().get(), manifestFile) }
+
+// removeManifest durably deletes the manifest. It must precede any removal or replacement of
+// records. The caller must hold flushMu or be loading the log.
+func (l *Log) removeManifest() error {
+	l.manifest.current.Store(false)
+	if !l.manifest.exists {
+		return nil
+	}
+	err := l.fs.Remove(l.manifestPath())
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = l.fs.SyncDir(l.path().get())
+	}
+	if err != nil {
+		return l.handleIOError("deleting the manifest of", err)
+	}
+	l.manifest.exists = false
+	return nil
+}
+
+// saveManifest brings the manifest up to date. The caller must hold flushMu.
+func (l *Log) saveManifest() error {
+	// A log without a scheduler is the metadata log, which is read entirely at startup. A future log
+	// gets its manifest when it becomes the current log.
+	if l.scheduler == nil || l.checkOnline() != nil || l.leo.Load() == 0 ||
+		strings.HasSuffix(l.path().get(), futureDirSuffix) {
+		return nil
+	}
+	l.manifest.current.Store(true)
+	m, err := l.buildManifest()
+	if err == nil {
+		err = l.writeManifest(m)
+	}
+	if isExhaustion(err) || isContentError(err) {
+		return l.removeManifest() // The periodic task tries again.
+	}
+	if err != nil {
+		return l.handleIOError("writing the manifest of", err)
+	}
+	return nil
+}
+
+func (l *Log) buildManifest() (*manifest, error) {
+	m := &manifest{TopicID: formatUUID(l.topicID), LogStart: l.logStart.Load(), Epochs: l.epochs.savedChecksum()}
+	flushed := l.recoveryPoint.Load()
+	segments := l.segments()
+	for i, s := range segments {
+		txns, err := l.segmentTxnEntries(s)
+		if err != nil {
+			return nil, err
+		}
+		entry := manifestSegment{Base: s.base, Size: -1, TxnEntries: len(txns), TxnChecksum: txnChecksum(txns)}
+		if i+1 < len(segments) && segments[i+1].base <= flushed {
+			entry.Size = s.size.Load()
+			if entry.MaxTimestamp, err = s.retentionTimestamp(); err != nil && !isContentError(err) {
+				return nil, err
+			}
+		}
+		m.Segments = append(m.Segments, entry)
+	}
+	return m, nil
+}
+
+func (l *Log) writeManifest(m *manifest) error {
+	data := m.encode()
+	sum := crc32.ChecksumIEEE(data)
+	if l.manifest.exists && l.manifest.checksum == sum {
+		return nil
+	}
+	// With a manifest, a log that ends below its checkpointed high watermark has lost records. A
+	// truncation leaves the checkpoint above the log end offset, so it must be lowered first.
+	store, d := l.scheduler.store, l.logDir()
+	if !l.manifest.exists {
+		d.checkpointMu.Lock()
+		checkpointed := d.checkpoints[highWatermarkFile][l.tp]
+		d.checkpointMu.Unlock()
+		if checkpointed > l.leo.Load() {
+			if err := store.writeCheckpoint(d, highWatermarkFile, true); err != nil {
+				return err
+			}
+		}
+	}
+	l.manifest.exists = true
+	l.manifest.checksum = sum
+	// The manifest's log start offset overrides the checkpoint's, so it must be as durable.
+	sync := m.LogStart > m.Segments[0].Base
+	return overwriteFile(store.retry.FS, l.manifestPath(), data, sync)
+}
+
+// saveManifests is a periodic task that writes the outdated manifests.
+func (s *Store) saveManifests(time.Time) {
+	for _, l := range s.Logs() {
+		l.refreshManifest()
+	}
+}
+
+// refreshManifest writes the manifest if it is outdated and the write is not expected to block.
+func (l *Log) refreshManifest() {
+	if l.manifest.current.Load() || !l.logDir().acceptsPeriodicWrites() {
+		return
+	}
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	_ = l.saveManifest() // An error takes the directory offline, which is logged.
+}
+
+// retentionTimestamp returns the largest timestamp of the segment according to its time index and
+// the manifest, so that a damaged index cannot make retention delete the segment early.
+func (s *segment) retentionTimestamp() (int64, error) {
+	ts, err := s.largestTimestamp()
+	if s.manifestTimestamp > 0 {
+		ts = max(ts, s.manifestTimestamp)
+	}
+	return ts, err
+}
+
+// RestoreTopicID rewrites a lost or damaged partition.metadata if the manifest shows that the log
+// belongs to the topic with the given ID, and reports whether it did.
+func (l *Log) RestoreTopicID(id UUID) (bool, error) {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	if l.checkOnline() != nil || l.manifest.topicID != formatUUID(id) {
+		return false, nil
+	}
+	l.logger.Warn("restoring the topic ID in partition.metadata from the log manifest",
+		"found", formatUUID(l.topicID), "topicID", formatUUID(id))
+	return true, l.setTopicID(id)
+}
+
+// MissingPrefixEnd returns the offset after the lost records at the start of the log, or the log
+// start offset if none are lost there.
+func (l *Log) MissingPrefixEnd() int64 {
+	offset := l.logStart.Load()
+	ranges := l.corruption.list()
+	for {
+		i := slices.IndexFunc(ranges, func(c Corruption) bool {
+			return c.kind == missingRecords && c.Offset <= offset && offset < c.EndOffset
+		})
+		if i < 0 {
+			return offset
+		}
+		offset = ranges[i].EndOffset
+	}
+}

@@ -1,0 +1,140 @@
+package logstore
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// newStoppedLog returns an integrityLog after a clean shutdown, which writes its manifest.
+func newStoppedLog(t *testing.T, c Config) *integrityLog {
+	t.Helper()
+	w := newIntegrityLog(t, c)
+	require.NoError(t, w.s.Close(1))
+	return w
+}
+
+func TestManifestRevealsLostSegments(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		for _, base := range []int64{0, 8} {
+			w := newStoppedLog(t, Config{CleanupCompact: compact})
+			w.removeFiles(base, logSuffix, indexSuffix, timeIndexSuffix)
+			for _, start := range []func(){w.open, w.restart} {
+				start()
+				require.NoError(t, w.l.AcceptSuspectedGaps())
+				require.Zero(t, w.l.LogStartOffset())
+				_, err := w.l.Read(base, 24, 1<<20, true)
+				require.ErrorIs(t, err, ErrCorruptRecords)
+				require.Equal(t, 8-base, w.l.MissingPrefixEnd())
+			}
+			require.NoError(t, w.l.IncrementLogStartOffset(base+8))
+			w.restart()
+			require.Nil(t, w.l.Corruption(), "DeleteRecords accepts the loss")
+		}
+	}
+}
+
+func TestSoleReplicaWithoutManifestReportsUnexplainedGap(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	w.removeFiles(8, logSuffix, indexSuffix, timeIndexSuffix)
+	w.removeManifest()
+	w.open()
+	w.s.SetReplicaHooks(ReplicaHooks{OnCorruptionChange: func(*Log) {}, IsSoleReplica: func(*Log) bool { return true }})
+	_, err := w.l.Read(8, 24, 1<<20, true)
+	require.ErrorIs(t, err, ErrCorruptRecords)
+	require.NoError(t, w.l.AcceptSuspectedGaps())
+	require.NotNil(t, w.l.Corruption())
+}
+
+func TestUnflushedGapInUncleanedCompactedLogStaysOnline(t *testing.T) {
+	w := newIntegrityLog(t, Config{CleanupCompact: true})
+	w.kill()
+	require.NoError(t, w.fs.Remove("/d/"+runningMarkerFile))
+	writeTestFile(t, w.fs, "/d/"+recoveryPointFile, []byte("0\n1\ncrash 0 8\n"))
+	w.edit(segmentFileName(8, logSuffix), func([]byte) []byte { return nil })
+	w.open()
+	require.NoError(t, w.l.CheckOnline())
+	require.Equal(t, suspectedGap, w.l.Corruption().kind)
+}
+
+func TestManifestRaisesNoFalseAlarmAfterKill(t *testing.T) {
+	for name, change := range map[string]func(w *integrityLog){
+		"retention": func(w *integrityLog) {
+			require.NoError(t, w.l.IncrementLogStartOffset(10))
+			require.NoError(t, w.l.DeleteOldSegments())
+		},
+		"compaction": func(w *integrityLog) { w.s.cleaner.cleanAll() },
+		"truncation": func(w *integrityLog) { require.NoError(t, w.l.TruncateTo(10)) },
+		"truncation with a new manifest": func(w *integrityLog) {
+			require.NoError(t, w.l.TruncateTo(10))
+			w.l.refreshManifest()
+		},
+		"reset": func(w *integrityLog) { require.NoError(t, w.l.TruncateFullyAndStartAt(100)) },
+	} {
+		w := newStoppedLog(t, Config{CleanupCompact: true, HasCompletePeer: true})
+		w.open()
+		change(w)
+		w.kill()
+		w.open()
+		require.NoError(t, w.l.CheckOnline(), name)
+		require.Nil(t, w.l.Corruption(), name)
+	}
+}
+
+func TestManifestOverridesDamagedSmallFiles(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	require.NoError(t, w.l.IncrementLogStartOffset(2))
+	require.NoError(t, w.s.Close(1))
+	writeTestFile(t, w.fs, "/d/"+logStartFile, []byte("0\n1\ncrash 0 22\n"))
+	w.edit(epochsFile, func([]byte) []byte { return []byte("0\n1\n7 0\n") })
+	require.NoError(t, writePartitionMetadata(w.fs, "/d/crash-0", UUID{2}))
+	w.open()
+	require.EqualValues(t, 2, w.l.LogStartOffset())
+	require.EqualValues(t, 3, w.l.LatestEpoch())
+	for id, want := range map[UUID]bool{{1}: true, {3}: false} {
+		restored, err := w.l.RestoreTopicID(id)
+		require.NoError(t, err)
+		require.Equal(t, want, restored)
+	}
+	require.Equal(t, UUID{1}, w.l.TopicID())
+}
+
+func TestManifestKeepsRetentionFromTrustingDamagedTimeIndex(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	w.edit(segmentFileName(0, timeIndexSuffix), func([]byte) []byte { return encodeTimeEntries([]timeEntry{{5, 7}}) })
+	w.open()
+	ts, err := w.l.segments()[0].retentionTimestamp()
+	require.NoError(t, err)
+	require.EqualValues(t, 1004, ts)
+}
+
+func TestFirstReadAfterRestartDetectsChangedBaseOffset(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	w.flip(5, 7, 1)
+	w.open()
+	_, err := w.l.Read(10, 24, 1<<20, true)
+	require.ErrorIs(t, err, ErrCorruptRecords)
+}
+
+func TestDamagedMetaPropertiesIsRestoredFromCopy(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	w.s.saveIdentityCopies()
+	id := w.l.DirID()
+	for _, damage := range []func([]byte) []byte{
+		func([]byte) []byte { return nil },
+		func(b []byte) []byte {
+			b[bytes.Index(b, []byte("cluster.id="))+len("cluster.id=")] ^= 1
+			return b
+		},
+	} {
+		clusterID := w.s.ClusterID()
+		require.NoError(t, w.s.Close(1))
+		w.edit("../"+metaPropertiesFile, damage)
+		w.open()
+		restored, err := readMetaProperties(w.fs, "/d")
+		require.NoError(t, err)
+		require.Equal(t, clusterID, restored.ClusterID)
+		require.Equal(t, id, restored.DirectoryID)
+	}
+}

@@ -1,0 +1,196 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+)
+
+// This file compares a log that is being loaded with its manifest (manifest.go). It reads no
+// records unless a comparison fails. Derived files are rebuilt. Missing records are recorded as
+// corruption, so the replica does not serve a gap and fetches them again (ADR 0014).
+
+var errNotAsInManifest = errors.New("a segment listed in " + manifestFile + " is missing or has another size")
+
+// applyManifest runs before recovery. It corrects the checkpointed log start offset and selects the
+// transaction indexes to rebuild.
+func (l *logLoader) applyManifest() {
+	data := l.onDisk.manifest
+	if data == nil {
+		return
+	}
+	l.manifest.exists = true
+	l.manifest.checksum = crc32.ChecksumIEEE(data)
+	m := parseManifest(data)
+	if l.expected = m; m == nil {
+		l.logger.Info("ignoring an incomplete log manifest")
+		return
+	}
+	l.manifest.topicID = m.TopicID
+	if l.checkpoint.logStart > m.LogStart {
+		l.logger.Warn("ignoring a checkpointed log start offset that the log manifest does not confirm",
+			"file", logStartFile, "checkpointed", l.checkpoint.logStart, "logStartOffset", m.LogStart)
+	}
+	l.checkpoint.logStart = m.LogStart
+	for _, entry := range m.Segments {
+		txns := l.onDisk.txns[entry.Base]
+		matches := len(txns) >= entry.TxnEntries && txnChecksum(txns[:entry.TxnEntries]) == entry.TxnChecksum
+		if l.onDisk.indexed[entry.Base] && !matches {
+			l.logger.Warn("rebuilding a transaction index that does not match the log manifest", "segment", entry.Base)
+			l.onDisk.indexed[entry.Base] = false
+		}
+	}
+}
+
+// lostNoWrites reports whether even the unflushed writes of the previous process must be on disk.
+func (l *logLoader) lostNoWrites() bool {
+	return l.checkpoint.cleanShutdown || l.checkpoint.writesIntact
+}
+
+// checkLogEnd runs after recovery, and returns a *CorruptError if the log has lost its last records
+// although no write was lost. The broker then keeps its place in the ISR or ELR, so as the leader it
+// would make the other replicas truncate these records.
+func (l *logLoader) checkLogEnd(end int64) error {
+	if l.expected == nil {
+		return nil
+	}
+	active := l.loaded.active()
+	last := l.expected.Segments[len(l.expected.Segments)-1]
+	_, hasLast := l.onDisk.logs[last.Base]
+	var reason string
+	switch {
+	case !hasLast || last.Base > active.base:
+		reason = fmt.Sprintf("%s lists a segment at offset %d", manifestFile, last.Base)
+	case end < l.checkpoint.highWatermark && !l.checkpoint.cleanShutdown:
+		reason = fmt.Sprintf("the log was committed up to offset %d", l.checkpoint.highWatermark)
+	default:
+		return nil
+	}
+	if l.lostNoWrites() {
+		err := &CorruptError{
+			File: active.filePath(logSuffix), Position: active.size.Load(), Offset: end, Cause: errPartialBatch,
+			Reason: reason,
+		}
+		if l.config.Load().HasCompletePeer {
+			return err
+		}
+		l.logger.Error("the end of the log is lost, and no other replica is known to have it", "error", err)
+	}
+	return l.removeManifest() // New records will reuse the offsets that it describes.
+}
+
+// restoreLogStart keeps the log start offset below lost first segments. Followers would otherwise
+// adopt the offset of the first remaining segment, and delete their copies.
+func (l *logLoader) restoreLogStart() {
+	m, first := l.expected, l.loaded[0]
+	if m == nil || m.LogStart >= first.base {
+		return
+	}
+	// A power failure can bring back segments from before a truncation that was not flushed.
+	if listed := m.Segments[0]; l.lostNoWrites() || listed.Size >= 0 || m.LogStart < listed.Base {
+		l.logStart.Store(m.LogStart)
+		l.recordMissing(first, 0, m.LogStart, first.base)
+	}
+}
+
+// checkSegments records the offsets of the inactive segments that are missing or have changed size.
+func (l *logLoader) checkSegments() error {
+	if l.expected == nil {
+		return nil
+	}
+	for _, entry := range l.expected.Segments {
+		i := l.loaded.floor(entry.Base)
+		s := l.loaded[i]
+		if entry.Base < s.base || s == l.loaded.active() || entry.Size < 0 && !l.lostNoWrites() {
+			continue
+		}
+		next := l.loaded[i+1].base
+		switch {
+		case entry.Base > s.base:
+			l.recordMissing(s, s.size.Load(), entry.Base, next)
+		case entry.Size >= 0 && entry.Size != s.size.Load():
+			if err := l.recordResizedSegment(s, next); err != nil {
+				return err
+			}
+		default:
+			s.manifestTimestamp = entry.MaxTimestamp
+		}
+	}
+	return nil
+}
+
+// recordResizedSegment records the offsets between the segment's last complete batch and next.
+func (l *logLoader) recordResizedSegment(s *segment, next int64) error {
+	offset, position := s.base, int64(0)
+	err := s.eachHeader(func(h *batchHeader) error {
+		offset = h.lastOffset + 1
+		position = h.endPosition()
+		return nil
+	})
+	switch {
+	case err != nil && !isContentError(err):
+		return err
+	case offset < next:
+		l.recordMissing(s, position, offset, next)
+	default:
+		// The segment may be a version from before compaction, whose tombstones have since expired.
+		l.recordCorruption(0, newStaleState(s, s.base, next, errNotAsInManifest))
+	}
+	return nil
+}
+
+func (l *logLoader) recordMissing(s *segment, position, offset, end int64) {
+	c := newStaleState(s, offset, end, errNotAsInManifest)
+	c.kind = missingRecords
+	c.Position = position
+	c.endPosition = position
+	l.recordCorruption(0, c)
+}
+
+// epochsContradictLog reports whether the leader epoch checkpoint is damaged. It may also differ
+// from the manifest because it was written later, so the batches on both sides of each epoch's start
+// offset decide.
+func (l *logLoader) epochsContradictLog() (bool, error) {
+	if l.expected == nil || l.expected.Epochs == l.epochs.savedChecksum() {
+		return false, nil
+	}
+	epochs := l.epochs.entries()
+	start, end := l.logStart.Load(), l.leo.Load()
+	offsets := []int64{start, end - 1}
+	for _, e := range epochs {
+		offsets = append(offsets, e.StartOffset-1, e.StartOffset)
+	}
+	for _, offset := range offsets {
+		if offset < start || offset >= end {
+			continue
+		}
+		h, err := l.loaded[l.loaded.floor(offset)].headerAt(offset)
+		switch {
+		case errors.Is(err, io.EOF), isContentError(err):
+		case err != nil:
+			return false, err
+		case h.magic == 2 && h.epoch >= 0 &&
+			(epochs.epochForOffset(max(h.baseOffset, start)) != h.epoch ||
+				epochs.epochForOffset(h.lastOffset) != h.epoch):
+			l.logger.Warn("rebuilding a leader epoch checkpoint that does not match the batches",
+				"offset", h.baseOffset, "leaderEpoch", h.epoch)
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// headerAt returns the header of the first batch that ends at or after offset, or io.EOF.
+func (s *segment) headerAt(offset int64) (batchHeader, error) {
+	f, err := s.log.acquire(false)
+	if err != nil {
+		return batchHeader{}, err
+	}
+	defer s.log.release()
+	h, found, err := s.findBatch(f, offset, s.size.Load())
+	if err == nil && !found {
+		err = io.EOF
+	}
+	return h, err
+}
