@@ -18,8 +18,8 @@ type Finding struct {
 	Remedy  string `json:"remedy"`
 }
 
-// DiagnoseTopic returns the conditions that block a topic's clients: offline partitions, ISRs below
-// min.insync.replicas, and open transactions. It returns ErrNotFound for an unknown topic.
+// DiagnoseTopic returns the conditions that block a topic's clients: offline partitions, unavailable
+// logs, ISRs below min.insync.replicas, and open transactions. It returns ErrNotFound for an unknown topic.
 func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, error) {
 	t, err := c.FindTopic(ctx, name)
 	if err != nil {
@@ -36,12 +36,20 @@ func (c *Cluster) diagnosePartitions(
 	if err != nil {
 		return nil, err
 	}
+	// This runs concurrently, so that an unresponsive leader delays the result only once.
+	unavailable := make(chan []UnavailableLog, 1)
+	go func() { unavailable <- c.UnavailableLogs(ctx, topics) }()
 	stats, err := c.fetchPartitionStats(ctx, topics)
 	if err != nil {
 		return nil, err
 	}
 	minISR, _ := c.MinISRByTopic(ctx, topics.Names()) // The other findings need no configs.
 	var findings []Finding
+	for _, l := range <-unavailable {
+		if include(l.Topic, l.Partition) {
+			findings = append(findings, l.Finding())
+		}
+	}
 	open := kadm.TopicsSet{}
 	for _, t := range topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {

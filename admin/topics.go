@@ -24,6 +24,10 @@ type Topic struct {
 	ReplicationFactor int    `json:"replicationFactor"` // Largest replica count of any partition.
 	Offline           int    `json:"offline"`           // Number of partitions without a leader.
 	UnderReplicated   int    `json:"underReplicated"`
+	// Unavailable is the number of partitions whose leader cannot use its log, and UnavailableReason is
+	// the cause for one of them.
+	Unavailable       int    `json:"unavailable,omitempty"`
+	UnavailableReason string `json:"unavailableReason,omitempty"`
 	// ApproxRecordCount is the number of readable offsets, which is an upper bound on the record
 	// count, or -1 if unknown.
 	ApproxRecordCount int64 `json:"approxRecordCount"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
@@ -54,18 +55,28 @@ func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
 }
 
 // FillRecordCounts sets ApproxRecordCount from the partitions that have a leader. It is -1 if one
-// of the leaders does not respond.
+// of the leaders does not respond. It also sets Unavailable and UnavailableReason.
 func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 	for _, t := range topics {
+		t.Unavailable = 0
+		t.UnavailableReason = ""
 		t.ApproxRecordCount = -1
 	}
 	var mu sync.Mutex
 	responses := make(map[*Topic]int, len(topics))
 	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
 		starts := make(map[partitionKey]int64, len(led))
-		c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(p partitionKey, offset int64) {
+		unavailable := c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(p partitionKey, offset int64) {
 			starts[p] = offset
 		})
+		mu.Lock()
+		for _, l := range unavailable {
+			if v := byName[l.Topic]; v != nil {
+				v.Unavailable++
+				v.UnavailableReason = l.Reason
+			}
+		}
+		mu.Unlock()
 		c.listLeaderOffsets(ctx, leader, led, latestTimestamp, func(p partitionKey, offset int64) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -114,10 +125,11 @@ func forEachLeader(topics []*Topic, f func(leader int32, led []ledPartitions, by
 	wg.Wait()
 }
 
-// listLeaderOffsets calls visit with the offset of each partition whose lookup succeeds.
+// listLeaderOffsets calls visit with the offset of each partition whose lookup succeeds. It returns
+// the partitions whose lookup fails with a storage error.
 func (c *Cluster) listLeaderOffsets(
 	ctx context.Context, leader int32, led []ledPartitions, timestamp int64, visit func(partitionKey, int64),
-) {
+) (unavailable []UnavailableLog) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = make([]kmsg.ListOffsetsRequestTopic, len(led))
 	for i, t := range led {
@@ -131,15 +143,19 @@ func (c *Cluster) listLeaderOffsets(
 	}
 	resp, err := kclient.Send(ctx, c.node(leader), req)
 	if err != nil {
-		return
+		return nil
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if p.ErrorCode == 0 {
+			switch p.ErrorCode {
+			case 0:
 				visit(partitionKey{t.Topic, p.Partition}, p.Offset)
+			case kerr.KafkaStorageError.Code:
+				unavailable = append(unavailable, newUnavailableLog(t.Topic, leader, &p))
 			}
 		}
 	}
+	return unavailable
 }
 
 // node returns the requestor for a broker whose response is one part of a larger result.

@@ -202,7 +202,7 @@ func annotateBalanceError(err error) error {
 	switch {
 	case errors.As(err, new(*balance.BlockedError)), errors.Is(err, balance.ErrPaused):
 		return &exitError{exitMismatch, err}
-	case errors.Is(err, errInterrupted), errors.Is(err, admin.ErrRejected):
+	case errors.Is(err, errInterrupted), errors.Is(err, errFactorChangeInterrupted), errors.Is(err, admin.ErrRejected):
 		return &exitError{exitFailure, err}
 	}
 	return err

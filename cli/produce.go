@@ -8,12 +8,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
@@ -98,9 +101,8 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	defer client.Close()
 	var firstErr atomic.Pointer[error]
 	var delivered atomic.Int64
-	if p.json {
-		defer s.failOnStall(client, &delivered, &firstErr)()
-	}
+	parent := s.ctx
+	defer p.failOnStall(s, topic, client, &delivered, &firstErr)()
 	sent := 0
 	send := func(line []byte) error {
 		if err := firstErr.Load(); err != nil {
@@ -137,13 +139,50 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		return client.Flush(s.ctx)
 	})
 	if failed := firstErr.Load(); failed != nil {
-		return *failed
+		err = *failed
 	}
-	if err := cmp.Or(err, flushErr); err != nil {
-		return err
+	if err = cmp.Or(err, flushErr); err != nil {
+		return p.explainFailure(parent, s, topic, err)
 	}
 	s.printHint("%s written to %s", pluralize(sent, "record"), topic)
 	return nil
+}
+
+// errUnusableName is the error for records that wait for a partition whose directory cannot be created.
+var errUnusableName = errors.New("the broker cannot store the topic's name")
+
+// findUnavailableLog returns a target partition whose leader cannot use its log, or nil. The Kafka
+// client retries the storage error and does not report the message of the Produce response.
+func (p *produceCmd) findUnavailableLog(ctx context.Context, s *session, topic string) *admin.UnavailableLog {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	t, err := s.FindTopic(ctx, topic)
+	if err != nil {
+		return nil
+	}
+	for _, l := range s.UnavailableLogs(ctx, kadm.TopicDetails{topic: t}) {
+		if p.partition < 0 || p.partition == l.Partition {
+			return &l
+		}
+	}
+	return nil
+}
+
+// explainFailure appends the cause and the remedy to err if an unavailable log can have caused it.
+func (p *produceCmd) explainFailure(ctx context.Context, s *session, topic string, err error) error {
+	causes := []error{
+		errUnusableName, errNoAcknowledgement, kerr.KafkaStorageError, kgo.ErrRecordTimeout, kgo.ErrRecordRetries,
+		context.DeadlineExceeded,
+	}
+	if !slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
+		return err
+	}
+	l := p.findUnavailableLog(ctx, s, topic)
+	if l == nil {
+		return err
+	}
+	f := l.Finding()
+	return exitErrorf(exitFailure, "%w\n%s %s", err, f.Cause, f.Remedy)
 }
 
 // topicOpts returns the producer options that depend on the topic, and whether the topic is missing.
@@ -171,10 +210,13 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 	return opts, missing, nil
 }
 
-// failOnStall sets firstErr and cancels s.ctx if records are buffered and none is delivered for
-// delivery.timeout.ms. The caller must call stop.
-func (s *session) failOnStall(
-	client *kgo.Client, delivered *atomic.Int64, firstErr *atomic.Pointer[error],
+var errNoAcknowledgement = errors.New("no acknowledgement")
+
+// failOnStall sets firstErr and cancels s.ctx if records are buffered and none is delivered, either
+// because the topic's name is unusable or, with --json, for delivery.timeout.ms. The caller must call
+// stop.
+func (p *produceCmd) failOnStall(
+	s *session, topic string, client *kgo.Client, delivered *atomic.Int64, firstErr *atomic.Pointer[error],
 ) (stop func()) {
 	parent := s.ctx
 	timeout := s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
@@ -182,15 +224,27 @@ func (s *session) failOnStall(
 	s.ctx = ctx
 	go func() {
 		defer cancel()
-		for count, since := int64(0), time.Now(); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			if n := delivered.Load(); n != count || client.BufferedProduceRecords() == 0 {
-				count, since = n, time.Now()
-			} else if time.Since(since) > timeout {
-				firstErr.CompareAndSwap(
-					nil,
-					new(fmt.Errorf("failed to produce after %s: no acknowledgement for %v",
-						pluralize(n, "record"), timeout)),
-				)
+		count := int64(0)
+		since := time.Now()
+		checkedAt := since
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			var cause error
+			switch n := delivered.Load(); {
+			case n != count || client.BufferedProduceRecords() == 0:
+				count = n
+				since = time.Now()
+				checkedAt = since
+			case p.json && time.Since(since) > timeout:
+				cause = fmt.Errorf("%w for %v", errNoAcknowledgement, timeout)
+			case time.Since(checkedAt) > retryTimeout: // The delay lets another replica take over.
+				if l := p.findUnavailableLog(ctx, s, topic); l != nil && l.UnusableName {
+					cause = errUnusableName
+				}
+				checkedAt = time.Now()
+			}
+			if cause != nil {
+				err := fmt.Errorf("failed to produce after %s: %w", pluralize(count, "record"), cause)
+				firstErr.CompareAndSwap(nil, &err)
 				return
 			}
 		}

@@ -55,6 +55,8 @@ func formatTopicHealth(t *admin.Topic) string {
 	switch {
 	case t.Offline > 0:
 		return pluralize(t.Offline, "partition") + " offline"
+	case t.Unavailable > 0:
+		return pluralize(t.Unavailable, "partition") + " unavailable: " + t.UnavailableReason
 	case t.UnderReplicated > 0:
 		return pluralize(t.UnderReplicated, "partition") + " under-replicated"
 	}
@@ -290,10 +292,14 @@ func (s *session) setReplicationFactor(topic string, replicas, partitions int, r
 	bar := &moveProgress{s: s, terminal: isTerminal(s.stderr), started: time.Now(), printedAt: time.Now()}
 	err = b.AwaitFactorChanges(ctx, bar.update, requests...)
 	if bar.finish(); ctx.Err() != nil {
-		return errInterrupted
+		return errFactorChangeInterrupted
 	}
 	return err
 }
+
+var errFactorChangeInterrupted = errors.New("interrupted; the change is still pending, " +
+	"and the brokers or the next command that moves replicas will complete it\n" +
+	"Run the command again to wait for it, or stop it with: minikafka cluster balance cancel")
 
 // warnAboutReplicationFactor prints a warning if plan gives less durability than the racks or the
 // topic's min.insync.replicas suggest.

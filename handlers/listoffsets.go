@@ -2,10 +2,12 @@ package handlers
 
 import (
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
@@ -53,6 +55,9 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
 			}
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.ListOffsets, req.Version)
+			if errors.Is(err, logstore.ErrUnusableName) { // The response has no ErrorMessage field.
+				entry.UnknownTags.Set(privatetag.UnusableName, []byte(err.Error()))
+			}
 			to.Partitions = append(to.Partitions, entry)
 		}
 	}

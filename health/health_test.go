@@ -50,6 +50,13 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 		codes     []Code
 	}{
 		"healthy": {withISR(1, 2, 3), nil, Healthy, "3 brokers, 1 partition", nil},
+		"unopened logs": {
+			withISR(1, 2, 3),
+			func(s *Snapshot) { s.Nodes[1].LoadingLogs = 2 },
+			Unknown,
+			"broker 2 has not yet opened the log of 2 partitions",
+			[]Code{LogsLoading},
+		},
 		"one replica": {
 			Partition{Leader: 1, Replicas: ids(1), ISR: ids(1), MinISR: 2},
 			nil,

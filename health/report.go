@@ -41,6 +41,7 @@ const (
 	ControllerNotVoting Code = "controller_not_voting"
 	CorruptReplica      Code = "corrupt_replica"
 	LogUnavailable      Code = "log_unavailable"
+	LogsLoading         Code = "logs_loading"
 	ConfigNotApplied    Code = "config_not_applied"
 	ConfigReloadFailing Code = "config_reload_failing"
 	ProducerLimit       Code = "producer_limit"
@@ -102,6 +103,7 @@ func codeTable() []codeInfo {
 			StaleData,
 			"Check the node's connection to the controllers, and that the principal has Describe on the cluster.",
 		},
+		{LogsLoading, "Wait for the broker to open its logs; its /startupz shows the progress."},
 		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
 		{UnderMinISR, "Bring the out-of-sync replicas back; minikafka topic show TOPIC lists them."},
@@ -377,6 +379,8 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	r.addPartitions(
 		unavailable, n.UnavailableLogs, "broker %[2]d cannot open the log of %[1]s: %[3]s", n.ID, n.LogError,
 	)
+	r.addPartitions(Problem{Code: LogsLoading, Severity: Unknown, Node: &n.ID}, PartitionSet{Count: n.LoadingLogs},
+		"broker %[2]d has not yet opened the log of %[1]s", n.ID)
 	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,
 		"broker %[2]d cannot replicate %[1]s: %[3]s", n.ID, n.FetchError)
 }

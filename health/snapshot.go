@@ -93,6 +93,9 @@ type Node struct {
 	UnavailableLogs    PartitionSet `json:"unavailableLogs,omitzero"`
 	UnavailableLeaders int          `json:"unavailableLeaders,omitempty"`
 	LogError           string       `json:"logError,omitempty"`
+	// LoadingLogs counts the existing logs that the node has not opened yet. Any of them may turn out
+	// to be unavailable or corrupt.
+	LoadingLogs int `json:"loadingLogs,omitempty"`
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int `json:"unappliedConfigs,omitempty"`
 	// ProducerLimit describes what the node has recently done because its memory for producer state

@@ -326,6 +326,12 @@ func (c *command) run(ctx context.Context) error {
 			return c.result
 		case ctx.Err() != nil:
 			return ctx.Err()
+		case admin.IsAuthorizationError(err):
+			// An ACL was revoked after checkCanStart. The request that failed may not show which one.
+			if missing := c.checkPermissions(ctx, nil); admin.IsAuthorizationError(missing) {
+				return missing
+			}
+			return err
 		case err != nil && c.isFatal(err):
 			return err
 		}

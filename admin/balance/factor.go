@@ -22,9 +22,9 @@ import (
 // This file has the client side of a replication factor change: planning it, recording the request
 // and waiting for its outcome. factorround.go has the executor's side.
 
-// ErrRequestDropped is returned for a replication factor change that another request replaced, or
-// that expired because no executor ran.
-var ErrRequestDropped = errors.New("the request was replaced or has expired")
+// ErrRequestDropped is returned for a replication factor change that another request replaced, that
+// its requester withdrew, or that expired because no executor ran.
+var ErrRequestDropped = errors.New("the request was replaced, was withdrawn or has expired")
 
 // FactorChange is the replication factor that all partitions of a topic are to have.
 type FactorChange struct {
@@ -43,6 +43,8 @@ type FactorRequest struct {
 	ID       string    `json:"id"`
 	At       time.Time `json:"at"`
 	Settings Settings  `json:"settings"`
+	// isOwn is true for a request that this process recorded, and so may withdraw.
+	isOwn bool
 }
 
 // VisibleSnapshot observes the cluster once, without write rates. Unlike Balancer.Snapshot, it omits
@@ -114,7 +116,8 @@ func (b *Balancer) snapshotWithTopic(ctx context.Context, change FactorChange) (
 }
 
 // RequestReplicationFactor calls CheckReplicationFactor, CheckFactorChanges and StartFactorChanges.
-// It returns no request if the topic has the factor already and nothing is left to clean up.
+// It returns no request if the topic has the factor already, no running reassignment changes it, and
+// nothing is left to clean up.
 func (b *Balancer) RequestReplicationFactor(
 	ctx context.Context, topic string, factor int, rate int64,
 ) (planner.Plan, []FactorRequest, error) {
@@ -123,9 +126,9 @@ func (b *Balancer) RequestReplicationFactor(
 		return plan, nil, err
 	}
 	if len(plan.Moves) == 0 {
-		// An interrupted call may have started all moves. A new request makes the caller wait for them.
-		j, err := b.readJournal(ctx)
-		if err != nil || j.pendingFactor(topic) == nil && j.topics[topic] == nil {
+		// An interrupted call or another client may have started all moves. A new request makes the
+		// caller wait for them.
+		if changing, err := b.isFactorChanging(ctx, topic); err != nil || !changing {
 			return plan, nil, err
 		}
 	}
@@ -134,6 +137,22 @@ func (b *Balancer) RequestReplicationFactor(
 	}
 	requests, err := b.StartFactorChanges(ctx, rate, change)
 	return plan, requests, err
+}
+
+// isFactorChanging reports whether a topic has a reassignment that changes its replication factor, a
+// pending request, or a throttle of the executor.
+func (b *Balancer) isFactorChanging(ctx context.Context, topic string) (bool, error) {
+	running, err := listReassignments(ctx, b.client)
+	if err != nil {
+		return false, err
+	}
+	for key, r := range running {
+		if key.topic == topic && len(r.AddingReplicas) != len(r.RemovingReplicas) {
+			return true, nil
+		}
+	}
+	j, err := b.readJournal(ctx)
+	return err == nil && (j.pendingFactor(topic) != nil || j.topics[topic] != nil), err
 }
 
 // CheckFactorChanges returns an error if the caller could not execute the changes: an authorization
@@ -182,9 +201,48 @@ func (b *Balancer) StartFactorChanges(
 		}
 		req := FactorRequest{FactorChange: change, ID: rand.Text(), At: time.Now().UTC(), Settings: settings}
 		entries[factorPrefix+req.ID] = factorRecord{FactorRequest: req}
+		req.isOwn = true
 		requests = append(requests, req)
 	}
-	return requests, b.store.Write(ctx, entries)
+	if err := b.store.Write(ctx, entries); err != nil {
+		// A write that failed may still have taken effect.
+		return nil, b.withdrawFactorRequests(ctx, requests, err)
+	}
+	return requests, nil
+}
+
+// withdrawFactorRequests deletes the caller's own pending requests after it has failed with cause, so
+// that no executor carries them out later. It returns cause, followed by the state of the requests.
+func (b *Balancer) withdrawFactorRequests(ctx context.Context, requests []FactorRequest, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	j, readErr := b.readJournal(ctx)
+	var keys []string
+	moving := readErr != nil
+	for i := range requests {
+		req := &requests[i]
+		if !req.isOwn {
+			continue
+		}
+		if readErr == nil {
+			if f := j.factors[req.ID]; f == nil || f.Outcome != nil {
+				continue
+			}
+			moving = moving || j.hasMove(req.Topic, (*moveRecord).changesFactor)
+		}
+		keys = append(keys, factorPrefix+req.ID)
+	}
+	switch {
+	case len(keys) == 0:
+		return cause
+	case b.store.Delete(ctx, keys...) != nil:
+		return fmt.Errorf("%w\nThe request could not be withdrawn, so it may still be executed. "+
+			"See minikafka cluster balance status, or stop it with: minikafka cluster balance cancel", cause)
+	case moving:
+		return fmt.Errorf("%w\nThe request was withdrawn, but its running moves complete. "+
+			"Revert them with: minikafka cluster balance cancel", cause)
+	}
+	return fmt.Errorf("%w\nThe request was withdrawn", cause)
 }
 
 // PendingFactorChanges returns the requests that have no outcome yet, by topic, and reports whether
@@ -208,7 +266,8 @@ func (b *Balancer) PendingFactorChanges(ctx context.Context) (_ map[string]Facto
 // wraps a *BlockedError or ErrRequestDropped if a request failed.
 //
 // If ctx ends first, the requests stay in force and their running moves stay throttled. The next
-// executor continues them; see RemoveLeftovers.
+// executor continues them; see RemoveLeftovers. After any other error, the requests that
+// StartFactorChanges returned are withdrawn, or the error says that they could not be.
 func (b *Balancer) AwaitFactorChanges(ctx context.Context, progress func(*Status), requests ...FactorRequest) error {
 	if len(requests) == 0 {
 		return nil
@@ -232,5 +291,9 @@ func (b *Balancer) AwaitFactorChanges(ctx context.Context, progress func(*Status
 	// them would take the lock just when the continuous balancer's broker has failed.
 	mode := Mode(b.anyBrokerConfigs(ctx)[config.BalanceMode.Name()])
 	c.yieldsLock = mode == ModeRepair || mode == ModeFull
-	return c.run(ctx)
+	err := c.run(ctx)
+	if err != nil && !c.done && ctx.Err() == nil {
+		return b.withdrawFactorRequests(ctx, requests, err)
+	}
+	return err
 }

@@ -278,3 +278,73 @@ func TestFactorChangeDoesNotSucceedWhileReplicasAreAdded(t *testing.T) {
 	p.Adding = nil
 	require.Empty(t, outcomeAfter(0).Failure)
 }
+
+func (c *testCluster) deny(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) {
+	// A resource with any ACL is no longer covered by allow.everyone.if.no.acl.found.
+	for _, acl := range []admin.ACL{
+		admin.NewACL("User:ANONYMOUS", "*", kind, name, kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationAll,
+			kmsg.ACLPermissionTypeAllow),
+		admin.NewACL("User:ANONYMOUS", "*", kind, name, kmsg.ACLResourcePatternTypeLiteral, op,
+			kmsg.ACLPermissionTypeDeny),
+	} {
+		_, err := admin.NewCluster(c.client).CreateACL(c.t.Context(), acl)
+		require.NoError(c.t, err)
+	}
+	for _, id := range []int32{1, 2} {
+		c.eventually(func(t *assert.CollectT) {
+			req := kmsg.NewPtrDescribeACLsRequest()
+			req.ResourceType = kind
+			req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+			req.Operation = op
+			req.PermissionType = kmsg.ACLPermissionTypeDeny
+			resp, err := req.RequestWith(c.t.Context(), toBroker(c.client, id))
+			require.NoError(t, err)
+			require.NotEmpty(t, resp.Resources)
+		})
+	}
+}
+
+func TestFailedFactorChangeIsWithdrawnOrReportedAsPending(t *testing.T) {
+	c := startCluster(t, 2, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true")
+	c.createTopic("t", 1, []int32{1})
+	c.createTopic("u", 1, []int32{1})
+	b := c.newBalancer()
+	pending := func() map[string]FactorRequest {
+		requests, _, err := b.PendingFactorChanges(t.Context())
+		require.NoError(t, err)
+		return requests
+	}
+	requests := c.requestFactor("t", 2, 0)
+	c.deny(kmsg.ACLResourceTypeTopic, "t", kmsg.ACLOperationDescribeConfigs)
+	require.Error(t, b.AwaitFactorChanges(t.Context(), nil, pending()["t"]))
+	require.Len(t, pending(), 1, "only the requester withdraws a request")
+	err := b.AwaitFactorChanges(t.Context(), nil, requests...)
+	require.True(t, admin.IsAuthorizationError(err), err)
+	require.ErrorContains(t, err, "The request was withdrawn")
+	require.Empty(t, pending())
+
+	requests = c.requestFactor("u", 2, 0)
+	c.deny(kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLOperationAlterConfigs)
+	err = b.AwaitFactorChanges(t.Context(), nil, requests...)
+	require.ErrorContains(t, err, "needs these ACLs: AlterConfigs on the cluster\nThe request could not be withdrawn")
+	require.Len(t, pending(), 1)
+}
+
+func TestFactorChangeWaitsForReassignmentOfAnotherClient(t *testing.T) {
+	c := startCluster(t, 2)
+	c.createSystemTopics()
+	c.StartNode(3)
+	c.createTopic("t", 1, []int32{1})
+	c.StopNode(3)
+	rejected, err := reassign(t.Context(), c.client, map[partitionKey][]int32{{"t", 0}: {1, 3}}, true)
+	require.NoError(t, err)
+	require.Empty(t, rejected)
+	wait, _ := c.awaitInBackground(c.requestFactor("t", 2, 0))
+	c.awaitStatus(func(s *Status) bool { return s.FactorChanges["t"] == 2 && !s.UpdatedAt.IsZero() })
+	c.StartNode(3)
+	require.NoError(t, wait())
+	running, err := listReassignments(t.Context(), c.client)
+	require.NoError(t, err)
+	require.Empty(t, running)
+}

@@ -84,6 +84,9 @@ func (s *devFlags) nodeDir(id int) string { return filepath.Join(s.dataDir, "nod
 
 func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 	surviveClosedOutput()
+	if strings.TrimSpace(s.dataDir) == "" {
+		return fmt.Errorf("invalid --data-dir %q: must be the path of a directory", s.dataDir)
+	}
 	if err := s.checkNodeCount(); err != nil {
 		return err
 	}
@@ -130,9 +133,19 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 	controlCtx, stopControl := context.WithCancel(ctx)
 	defer stopControl()
 	signals := notifyStopSignals()
-	return withErrorHint([]string{s.dataDir}, serveUntilSignal(ctx, c, signals, log, func() {
+	return withErrorHint([]string{s.dataDir}, s.suggestPorts, serveUntilSignal(ctx, c, signals, log, func() {
 		s.printClusterBanner(out, c, s.serveControl(controlCtx, c, log))
 	}))
+}
+
+// suggestPorts returns a command line that starts the cluster on free broker and controller ports.
+func (s *devFlags) suggestPorts(occupied int) string {
+	var offsets []int
+	for i := range s.nodes {
+		offsets = append(offsets, i, controllerPortOffset+i)
+	}
+	return fmt.Sprintf("minikafka dev --port %d --nodes %d\nA second cluster also needs its own --data-dir.",
+		findFreePort(9192, 100, occupied, offsets...), s.nodes)
 }
 
 // checkNodeCount rejects a node count that changes the controller quorum of an existing cluster.

@@ -145,12 +145,13 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		// success.
 		Fatal: func(error) { os.Exit(1) },
 	}
-	return withErrorHint(config.Get(values, config.LogDirs), runBroker(ctx, options, func(b *broker.Broker) {
+	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		if dev {
 			printBanner(out, b, config.Get(values, config.LogDirs))
 		}
-	}))
+	})
+	return withErrorHint(config.Get(values, config.LogDirs), suggestServerPorts, err)
 }
 
 // runBroker runs a node until a signal arrives. It starts the node again if it had to guess the
@@ -224,10 +225,11 @@ func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 	}
 }
 
-// withErrorHint appends a suggested fix to permission and address-in-use errors.
+// withErrorHint appends a suggested fix to permission and address-in-use errors. otherPorts returns
+// a command line that avoids an occupied port.
 //
 //nolint:lll // multi-line string literal
-func withErrorHint(logDirs []string, err error) error {
+func withErrorHint(logDirs []string, otherPorts func(occupied int) string, err error) error {
 	var denied *fs.PathError
 	if errors.As(err, &denied) && errors.Is(denied, fs.ErrPermission) {
 		for _, dir := range logDirs {
@@ -240,11 +242,41 @@ Alternatively, run the broker as the directory's owner (for a volume of Bitnami'
 		}
 	}
 	if loopback.IsAddrInUse(err) {
+		occupied := 0
+		if op := new(net.OpError); errors.As(err, &op) {
+			if address, ok := op.Addr.(*net.TCPAddr); ok {
+				occupied = address.Port
+			}
+		}
 		return fmt.Errorf(`%w
 Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address:
-  minikafka --listen localhost:9093 --http localhost:8180 --data-dir minikafka-data-2`, err)
+  %s`, err, otherPorts(occupied))
 	}
 	return err
+}
+
+// suggestServerPorts returns a command line that starts a second broker on free ports.
+func suggestServerPorts(occupied int) string {
+	return fmt.Sprintf("minikafka --listen localhost:%d --http localhost:%d --data-dir minikafka-data-2",
+		findFreePort(9093, 1, occupied, 0), findFreePort(8180, httpPortStep, occupied, 0))
+}
+
+// findFreePort returns the first of first, first+step, ... for which the ports at the given offsets
+// can be bound on localhost and are not occupied. It returns an untested port if there is none.
+func findFreePort(first, step, occupied int, offsets ...int) int {
+	const maxAttempts = 100
+	port := first
+	isTaken := func(offset int) bool {
+		sockets, err := loopback.Listen(net.Listen, localhostAddress(port+offset))
+		for _, socket := range sockets {
+			_ = socket.Close()
+		}
+		return err != nil || port+offset == occupied
+	}
+	for port < first+maxAttempts*step && slices.ContainsFunc(offsets, isTaken) {
+		port += step
+	}
+	return port
 }
 
 // clusterID returns the cluster ID from the environment for formatting new log directories. It

@@ -94,7 +94,7 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 
 func TestLogDirPermissionErrorIncludesHint(t *testing.T) {
 	denied := func(path string) string {
-		return withErrorHint([]string{"/disk1", "/disk2/data"}, fmt.Errorf("start: %w", &fs.PathError{
+		return withErrorHint([]string{"/disk1", "/disk2/data"}, suggestServerPorts, fmt.Errorf("start: %w", &fs.PathError{
 			Op:   "open",
 			Path: path,
 			Err:  syscall.EACCES,
@@ -116,8 +116,32 @@ func TestAddressInUseErrorIncludesHint(t *testing.T) {
 	cmd.SetArgs([]string{"--data-dir", dir, "--listen", ln.Addr().String()})
 	err = cmd.Execute()
 	require.ErrorContains(t, err, ln.Addr().String())
-	require.ErrorContains(t, err, "minikafka --listen localhost:9093")
+	require.Regexp(t, `minikafka --listen localhost:9\d{3} `, err.Error())
 	require.NoDirExists(t, dir)
 	cmd.SetArgs([]string{"--listen", "9093"})
 	require.ErrorContains(t, cmd.Execute(), "--listen: address 9093: missing port in address")
+}
+
+func TestPortHintsAvoidOccupiedPorts(t *testing.T) {
+	require.NotContains(t, suggestServerPorts(9093), "9093")
+	require.NotContains(t, suggestServerPorts(8180), "8180")
+	for _, occupied := range []int{9192, 9194, 10193} {
+		require.NotContains(t, (&devFlags{nodes: 3}).suggestPorts(occupied), "9192")
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer func() { _ = ln.Close() }()
+	port := ln.Addr().(*net.TCPAddr).Port
+	require.NotEqual(t, port, findFreePort(port, 1, 0, 0))
+
+	cmd := RootCommand("dev")
+	cmd.SetArgs([]string{"dev", "--data-dir", t.TempDir(), "--nodes=1", "--http-port=0", fmt.Sprint("--port=", port)})
+	require.ErrorContains(t, cmd.Execute(), "minikafka dev --port ")
+}
+
+func TestDevRejectsEmptyDataDir(t *testing.T) {
+	t.Chdir(t.TempDir())
+	cmd := RootCommand("dev")
+	cmd.SetArgs([]string{"dev", "--data-dir", ""})
+	require.ErrorContains(t, cmd.Execute(), `invalid --data-dir ""`)
 }

@@ -19,6 +19,10 @@ const (
 	// share partitions that the broker has loaded and that the client may describe.
 	ShareStats = 10_210
 
+	// UnusableName is a field of a partition in a ListOffsets response with KAFKA_STORAGE_ERROR. It is
+	// the reason, as text, why the leader's file system cannot store the partition's directory.
+	UnusableName = 10_220
+
 	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
 	// responses. It is the metadata offset that includes the change, as a big-endian int64.
 	AppliedOffset = 0x6d6b

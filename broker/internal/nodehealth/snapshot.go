@@ -246,6 +246,9 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	if m.node.Partitions == nil { // A dedicated controller has no replicas.
 		return n
 	}
+	// This is read first, so that a log that fails to open meanwhile is in at least one of the results.
+	total, opened := m.node.Partitions.LoadProgress()
+	n.LoadingLogs = total - opened
 	for _, f := range m.node.Partitions.FetchFailures() {
 		n.NotReplicating.Add(f.Topic, f.Partition)
 		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v; %s", f.Leader, f.Err, f.Reason.Advice())

@@ -602,6 +602,8 @@ export type Topic = {
   replicationFactor: number
   offline: number
   underReplicated: number
+  unavailable?: number
+  unavailableReason?: string
   approxRecordCount: number
   bytes: number
 }

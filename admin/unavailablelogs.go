@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/privatetag"
+)
+
+// UnavailableLog is a partition whose leader cannot use its log.
+type UnavailableLog struct {
+	Topic     string
+	Partition int32
+	Leader    int32
+	Reason    string
+	// UnusableName is true if the leader's file system cannot store the topic's name, so that retrying
+	// does not help.
+	UnusableName bool
+}
+
+func newUnavailableLog(topic string, leader int32, p *kmsg.ListOffsetsResponseTopicPartition) UnavailableLog {
+	l := UnavailableLog{Topic: topic, Partition: p.Partition, Leader: leader, Reason: "storage error"}
+	p.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == privatetag.UnusableName {
+			l.Reason = string(value)
+			l.UnusableName = true
+		}
+	})
+	return l
+}
+
+// Finding describes the fault and its remedy.
+func (l *UnavailableLog) Finding() Finding {
+	f := Finding{
+		Problem: fmt.Sprintf("%s-%d is unavailable: produce and fetch requests fail", l.Topic, l.Partition),
+		Cause:   fmt.Sprintf("Broker %d cannot open the log: %s.", l.Leader, l.Reason),
+		Remedy:  "Run minikafka cluster health, which shows the cause and the next step.",
+	}
+	if l.UnusableName {
+		f.Remedy = "Delete the topic and choose another name."
+	}
+	return f
+}
+
+// UnavailableLogs returns the partitions of topics whose leaders report a storage error, sorted by
+// topic and partition. It omits the leaders that do not respond, and needs only Describe on the topics.
+func (c *Cluster) UnavailableLogs(ctx context.Context, topics kadm.TopicDetails) (logs []UnavailableLog) {
+	var summaries []*Topic
+	for name := range topics {
+		t := &Topic{Name: name}
+		for _, p := range topics[name].Partitions {
+			t.partitions = append(t.partitions, kmsg.MetadataResponseTopicPartition{
+				Partition: p.Partition,
+				Leader:    p.Leader,
+			})
+		}
+		summaries = append(summaries, t)
+	}
+	var mu sync.Mutex
+	forEachLeader(summaries, func(leader int32, led []ledPartitions, _ map[string]*Topic) {
+		found := c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(partitionKey, int64) {})
+		mu.Lock()
+		defer mu.Unlock()
+		logs = append(logs, found...)
+	})
+	slices.SortFunc(logs, func(a, b UnavailableLog) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return logs
+}
