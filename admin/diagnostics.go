@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -50,13 +51,18 @@ func (c *Cluster) diagnosePartitions(
 			findings = append(findings, l.Finding())
 		}
 	}
+	exempt := sync.OnceValue(func() map[partitionKey][]int32 { return c.exemptReplicas(ctx) })
 	open := kadm.TopicsSet{}
 	for _, t := range topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
 			if !include(t.Topic, p.Partition) {
 				continue
 			}
-			if f := diagnoseReplicas(p, m.Brokers.NodeIDs(), minISR[t.Topic]); f != nil {
+			state := health.Partition{Replicas: p.Replicas, MinISR: minISR[t.Topic]}
+			if p.Leader >= 0 && len(p.ISR) < state.EffectiveMinISR() {
+				state.Exempt = len(exempt()[partitionKey{t.Topic, p.Partition}])
+			}
+			if f := diagnoseReplicas(p, m.Brokers.NodeIDs(), state.EffectiveMinISR()); f != nil {
 				findings = append(findings, *f)
 			}
 			if e := stats[t.Topic][p.Partition]; e.lastStableOffset >= 0 && e.lastStableOffset < e.highWatermark {
@@ -66,6 +72,17 @@ func (c *Cluster) diagnosePartitions(
 	}
 	blocked, err := c.diagnoseOpenTransactions(ctx, open, stats)
 	return append(findings, blocked...), err
+}
+
+// exemptReplicas returns the adding replicas that do not count toward min.insync.replicas. It returns
+// none if it cannot find out.
+func (c *Cluster) exemptReplicas(ctx context.Context) map[partitionKey][]int32 {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // Without a controller quorum, the request blocks.
+	defer cancel()
+	if exempts, _ := ExemptsAddingReplicas(ctx, c.raw); !exempts {
+		return nil
+	}
+	return requestAddingReplicas(ctx, c.raw)
 }
 
 // diagnoseReplicas returns a finding if p is offline or its ISR is smaller than minISR, and nil

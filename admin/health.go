@@ -422,7 +422,7 @@ func standardBrokers(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResp
 
 // requestAddingReplicas returns the replicas that reassignments are adding. If the request fails it
 // returns none, so that those partitions count as under-replicated.
-func requestAddingReplicas(ctx context.Context, seed *kgo.Broker) map[partitionKey][]int32 {
+func requestAddingReplicas(ctx context.Context, seed kmsg.Requestor) map[partitionKey][]int32 {
 	adding := map[partitionKey][]int32{}
 	if resp, err := kclient.Send(ctx, seed, kmsg.NewPtrListPartitionReassignmentsRequest()); err == nil {
 		for _, t := range resp.Topics {
@@ -432,4 +432,17 @@ func requestAddingReplicas(ctx context.Context, seed *kgo.Broker) map[partitionK
 		}
 	}
 	return adding
+}
+
+// ExemptsAddingReplicas reports whether all running brokers exempt the replicas that a reassignment is
+// adding from min.insync.replicas (ADR 0036). Apache Kafka's brokers do not.
+func ExemptsAddingReplicas(ctx context.Context, from kmsg.Requestor) (exempts bool, _ error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(privatetag.ExemptsAdding, []byte{})
+	resp, err := kclient.Send(ctx, from, req)
+	if err != nil {
+		return false, err
+	}
+	resp.UnknownTags.Each(func(tag uint32, _ []byte) { exempts = exempts || tag == privatetag.ExemptsAdding })
+	return exempts, nil
 }

@@ -46,7 +46,9 @@ func TestHealthIsUnknownUntilLogsAreOpen(t *testing.T) {
 	require.NoError(t, err)
 	awaitMetrics := func(lines ...string) {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+"/metrics", nil)
+			req, err := http.NewRequestWithContext(
+				t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+"/metrics", nil,
+			)
 			require.NoError(c, err)
 			resp, err := http.DefaultClient.Do(req)
 			require.NoError(c, err)

@@ -29,6 +29,12 @@ const balanceTimeout = 90 * time.Second
 type balanceFlags struct {
 	rate, minBytes            string
 	moves, tolerance, maxDisk int
+	allowWriteOutage          bool
+}
+
+func registerAllowWriteOutage(flags *pflag.FlagSet, value *bool) {
+	flags.BoolVar(value, "allow-write-outage", false,
+		"move replicas even if Apache Kafka brokers reject acks=all during the copy")
 }
 
 // registerExecution adds the flags that every move depends on.
@@ -39,6 +45,7 @@ func (f *balanceFlags) registerExecution(flags *pflag.FlagSet) {
 	flags.IntVar(&f.moves, "moves", balance.DefaultMoves, "concurrent moves from or to each broker")
 	flags.IntVar(&f.maxDisk, "max-disk", planner.DefaultMaxDiskPercent,
 		"disk usage in percent that no log directory may exceed")
+	registerAllowWriteOutage(flags, &f.allowWriteOutage)
 }
 
 // register also adds the flags of load balancing.
@@ -52,6 +59,7 @@ func (f *balanceFlags) register(flags *pflag.FlagSet) {
 
 func (f *balanceFlags) settings() (s balance.Settings, err error) {
 	s = balance.Settings{Moves: f.moves, TolerancePercent: float64(f.tolerance), MaxDiskPercent: float64(f.maxDisk)}
+	s.AllowWriteOutage = f.allowWriteOutage
 	s.Rate, err = strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(f.rate, "/s")), 10, 64)
 	if err != nil || s.Rate < 1 {
 		return s, usageError("invalid --rate %s: must be a positive whole number of bytes per second, such as 50MB",

@@ -191,6 +191,8 @@ func topicAlterCommand() *cobra.Command {
 		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
 	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
+	var allowWriteOutage bool
+	registerAllowWriteOutage(f, &allowWriteOutage)
 	withGuards := addForceFlag(cmd, "alter it", "allow changes that can lose the data of an internal topic")
 	return withCompletion(withOutputFlag(cmd, withGuards(func(s *session, args []string) error {
 		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
@@ -211,8 +213,12 @@ func topicAlterCommand() *cobra.Command {
 		if rate != 0 && replicas == 0 {
 			return usageError("topic alter %s: --throttle applies only to --replication-factor", args[0])
 		}
+		b := balance.New(s.client)
+		b.AllowWriteOutage = allowWriteOutage
 		if *dryRun {
-			return s.withTimeout(requestTimeout, func() error { return s.previewReplicationFactor(args[0], replicas) })
+			return s.withTimeout(requestTimeout, func() error {
+				return s.previewReplicationFactor(b, args[0], replicas)
+			})
 		}
 		err = s.withTimeout(requestTimeout, func() error {
 			return s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas)
@@ -221,7 +227,7 @@ func topicAlterCommand() *cobra.Command {
 			return err
 		}
 		if replicas != 0 {
-			if err := s.setReplicationFactor(args[0], replicas, partitions, rate); err != nil {
+			if err := s.setReplicationFactor(b, args[0], replicas, partitions, rate); err != nil {
 				err = fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
 				return annotateBalanceError(err)
 			}
@@ -266,8 +272,7 @@ func (s *session) alterTopic(topic string, configs admin.ConfigChange, partition
 
 // setReplicationFactor changes the replication factor of a topic that has at least the given number
 // of partitions, and waits until the change is complete.
-func (s *session) setReplicationFactor(topic string, replicas, partitions int, rate int64) error {
-	b := balance.New(s.client)
+func (s *session) setReplicationFactor(b *balance.Balancer, topic string, replicas, partitions int, rate int64) error {
 	var requests []balance.FactorRequest
 	err := s.withTimeout(balanceTimeout, func() error {
 		// Partitions that were just added may not be in the metadata yet.
@@ -323,11 +328,11 @@ func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan pl
 	}
 }
 
-func (s *session) previewReplicationFactor(topic string, replicas int) error {
+func (s *session) previewReplicationFactor(b *balance.Balancer, topic string, replicas int) error {
 	if _, err := s.lookupTopic(topic); err != nil {
 		return err
 	}
-	_, plan, err := balance.New(s.client).CheckReplicationFactor(s.ctx, topic, replicas)
+	_, plan, err := b.CheckReplicationFactor(s.ctx, topic, replicas)
 	if err != nil {
 		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
 	}

@@ -13,6 +13,7 @@ import (
 	"minikafka/health"
 	"minikafka/internal/history"
 	"minikafka/internal/privatetag"
+	"minikafka/metadata"
 )
 
 // maxHistoryQueryBytes allows for the longest group ID.
@@ -57,6 +58,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		return cmp.Compare(a.NodeID, b.NodeID)
 	})
 	h.addHistory(r, req, resp)
+	addExemptsAdding(v.image, req, resp)
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
 	requested, local := requestsHealthSnapshot(req)
 	if h.HealthSnapshot == nil || !requested || !r.authorizeCluster(opDescribe) {
@@ -100,5 +102,20 @@ func (h *Handlers) addHistory(r *Request, req *kmsg.DescribeClusterRequest, resp
 				resp.UnknownTags.Set(privatetag.History, result)
 			}
 		}
+	})
+}
+
+// addExemptsAdding responds to privatetag.ExemptsAdding in req, if it is there.
+func addExemptsAdding(image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) {
+		if tag != privatetag.ExemptsAdding {
+			return
+		}
+		for b := range image.Brokers() {
+			if !b.Fenced && !b.ExemptsAddingReplicas() {
+				return
+			}
+		}
+		resp.UnknownTags.Set(tag, []byte{})
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"minikafka/internal/humanize"
+	"minikafka/internal/minisr"
 )
 
 // LocalSnapshot is the value of privatetag.HealthSnapshot that requests a Snapshot without waiting
@@ -134,11 +135,15 @@ type Partition struct {
 	Adding        []int32 // Replicas that a reassignment is adding.
 	Offline       []int32 // Replicas that cannot serve. They do not count, even if the ISR lists them.
 	MinISR        int     // min.insync.replicas as configured.
+	// Exempt is the number of adding replicas that the leader exempts from MinISR; see minisr.Effective.
+	Exempt int
 }
 
 // EffectiveMinISR returns the ISR size that acks=all requires. As in Apache Kafka, it is capped by
 // the number of replicas, so a topic with one replica accepts writes with min.insync.replicas=2.
-func (p *Partition) EffectiveMinISR() int { return max(1, min(p.MinISR, len(p.Replicas))) }
+func (p *Partition) EffectiveMinISR() int {
+	return minisr.Effective(p.MinISR, len(p.Replicas), p.Exempt)
+}
 
 // UnderReplicated reports whether a replica is outside the ISR. Replicas that a reassignment is
 // adding are expected to be, and are ignored.

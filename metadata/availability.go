@@ -1,6 +1,10 @@
 package metadata
 
-import "slices"
+import (
+	"slices"
+
+	"minikafka/internal/minisr"
+)
 
 // This file defines which replicas are available. The controller's elections and ISR checks, the
 // leader's ISR expansion, the OfflineReplicas of Metadata and the restart check all use it.
@@ -80,7 +84,30 @@ func (p *Partition) HealthyPeers(broker int32) (n int) {
 // replicas can decide on the same metadata.
 func (p *Partition) CanSpare(broker int32, directory UUID, minISR int) bool {
 	if directory == DegradedDirectory {
-		return p.HealthyPeers(broker) >= max(1, min(minISR, len(p.Replicas)))
+		return p.HealthyPeers(broker) >= p.EffectiveMinISR(minISR)
 	}
 	return slices.ContainsFunc(p.ISR, func(id int32) bool { return id != broker })
+}
+
+// EffectiveMinISR returns the ISR size below which the high watermark stops and the controller keeps an
+// ELR. configured is the topic's min.insync.replicas.
+func (p *Partition) EffectiveMinISR(configured int) int {
+	return minisr.Effective(configured, len(p.Replicas), len(p.Adding))
+}
+
+// ExemptReplicas returns the number of replicas that the leader exempts from the effective minimum ISR.
+//
+// A controller that does not exempt adding replicas, such as Apache Kafka's, keeps an ELR although the
+// ISR has the size of EffectiveMinISR. The leader must not commit records that those electable replicas
+// lack, so it exempts none while there is an ELR. Under a controller that does, this changes nothing.
+func (p *Partition) ExemptReplicas() int {
+	if len(p.ELR) > 0 {
+		return 0
+	}
+	return len(p.Adding)
+}
+
+// ExemptsAddingReplicas reports whether b, as a leader, applies Partition.ExemptReplicas.
+func (b *Broker) ExemptsAddingReplicas() bool {
+	return slices.ContainsFunc(b.Features, func(f FeatureRange) bool { return f.Name == minisr.Feature })
 }

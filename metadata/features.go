@@ -3,6 +3,7 @@ package metadata
 import (
 	"fmt"
 
+	"minikafka/internal/minisr"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -19,7 +20,9 @@ const latestMetadataVersion = 33
 // BrokerFeatures returns the feature ranges of a broker registration: SupportedFeatures, and the
 // features that only Mini Kafka has. Those are never finalized, so Apache Kafka ignores them.
 func BrokerFeatures() []FeatureRange {
-	return append(SupportedFeatures(), FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion})
+	return append(SupportedFeatures(),
+		FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion},
+		FeatureRange{Name: minisr.Feature, Max: 1})
 }
 
 // SupportedFeatures returns the feature ranges that can be finalized and that ApiVersions

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"minikafka/internal/minisr"
 )
 
 // This file and isr_shrink_expand.go implement the leader's side of replication (Kafka's Partition).
@@ -36,6 +38,7 @@ import (
 //     rejects a follower that has since restarted, possibly with an empty disk (KIP-903).
 //   - The high watermark does not advance while the committed ISR is below min.insync.replicas. The
 //     replicas that leave it then keep all committed records, and stay electable as the ELR (KIP-966).
+//     Adding replicas are exempt from that minimum only while the leader knows the ELR to be empty.
 //
 // The same rules fence a leader that was replaced in a clean election without knowing it. Its
 // successor no longer fetches from it, and the controller rejects its proposals. Either the successor
@@ -107,6 +110,8 @@ type isrTracker struct {
 	proposed       []int32         // The proposed ISR while a change is pending.
 	proposalSeq    int             // Proposal sequence number, used to ignore stale responses.
 	followers      []followerState // All replicas except the leader.
+	// exempt is metadata.Partition.ExemptReplicas, or 0 while the ELR of the committed ISR is unknown.
+	exempt int
 
 	logEnd, highWatermark int64
 }
@@ -118,6 +123,7 @@ type isrTrackerOptions struct {
 	leaderEpoch, partitionEpoch int32
 	logEnd                      int64
 	minInsync                   int32
+	exempt                      int
 	maxLag                      time.Duration
 	// Reports whether a broker's replica is available.
 	eligible func(id int32) bool
@@ -136,6 +142,7 @@ func newISRTracker(opts isrTrackerOptions) *isrTracker {
 		self:           opts.self,
 		maxLag:         opts.maxLag,
 		minInsync:      opts.minInsync,
+		exempt:         opts.exempt,
 		leaderEpoch:    opts.leaderEpoch,
 		epochStart:     epochNotStarted,
 		partitionEpoch: opts.partitionEpoch,
@@ -168,7 +175,9 @@ func (s *isrTracker) startEpoch(logEnd, highWatermark int64, now time.Time) {
 }
 
 // effectiveMinISR returns min.insync.replicas, capped at the replication factor.
-func (s *isrTracker) effectiveMinISR() int { return min(int(s.minInsync), len(s.followers)+1) }
+func (s *isrTracker) effectiveMinISR() int {
+	return minisr.Effective(int(s.minInsync), len(s.followers)+1, s.exempt)
+}
 
 // underMinISR reports whether acks=all writes must be rejected.
 func (s *isrTracker) underMinISR() bool { return len(s.committed) < s.effectiveMinISR() }

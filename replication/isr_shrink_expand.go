@@ -58,11 +58,23 @@ func (s *isrTracker) commitISR(members []int32, partitionEpoch int32, now time.T
 		// recently caught up, because its disk may have failed.
 		if f := &s.followers[i]; slices.Contains(s.committed, f.id) && !slices.Contains(members, f.id) {
 			f.resetCaughtUp()
+			s.exempt = 0 // The follower may now be in the ELR, which an AlterPartition response omits.
 		}
 	}
 	s.committed = slices.Clone(members)
 	s.partitionEpoch = partitionEpoch
 	s.state, s.proposed = isrCommitted, nil
+	s.advanceHighWatermark(now)
+}
+
+// commitMetadata is commitISR for the metadata log, which also determines the exempt replicas. Metadata
+// that is older than the committed ISR cannot raise their number, because its ELR is out of date.
+func (s *isrTracker) commitMetadata(members []int32, exempt int, partitionEpoch int32, now time.Time) {
+	s.exempt = min(s.exempt, exempt)
+	s.commitISR(members, partitionEpoch, now)
+	if partitionEpoch == s.partitionEpoch {
+		s.exempt = exempt
+	}
 	s.advanceHighWatermark(now)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/testtier"
+	"minikafka/metadata"
 )
 
 func anyReplica(int32) bool { return true }
@@ -138,6 +139,43 @@ func TestISRInvariantsModelCheck(t *testing.T) {
 	}
 }
 
+// TestISRInvariantsDuringReassignmentModelCheck raises the replication factor from 1 to 3 with
+// min.insync.replicas=2. It checks that no ELR member is stale, both under a controller that exempts
+// adding replicas and under one that does not.
+func TestISRInvariantsDuringReassignmentModelCheck(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
+	for _, controllerMinISR := range []int{1, 2} {
+		w := isrModel{
+			isr: newISRTracker(isrTrackerOptions{
+				self: 1, replicas: []int32{1, 2, 3}, isr: []int32{1, 2}, leaderEpoch: 1,
+				minInsync: 2, exempt: 2, maxLag: 30 * time.Second, now: testTime(0), eligible: anyReplica,
+			}),
+			controller:       []int32{1, 2},
+			adding:           []int32{2, 3},
+			controllerMinISR: controllerMinISR,
+		}
+		w.isr.startEpoch(0, 0, testTime(0))
+		seen := map[string]bool{}
+		exploreISRStates(t, w, 8, seen)
+		require.Greater(t, len(seen), 1000)
+	}
+}
+
+func TestISRExemptsAddingReplicasOnlyWithoutELR(t *testing.T) {
+	now := testTime(0)
+	s := newISRTracker(isrTrackerOptions{
+		self: 1, replicas: []int32{1, 2, 3}, isr: []int32{1}, minInsync: 2, exempt: 2, now: now, eligible: anyReplica,
+	})
+	s.startEpoch(0, 0, now)
+	require.True(t, s.onAppend(1, now))
+	s.commitISR([]int32{1, 2}, 1, now)
+	s.commitISR([]int32{1}, 2, now)
+	require.False(t, s.onAppend(2, now), "the ELR is unknown")
+	s.commitMetadata([]int32{1}, 2, 2, now)
+	require.EqualValues(t, 2, s.highWatermark)
+}
+
 // isrModel is one model checker state: the leader's tracker, the controller's ISR and the clock.
 type isrModel struct {
 	isr        *isrTracker
@@ -147,11 +185,24 @@ type isrModel struct {
 	logEnds    [4]int64
 	seconds    int
 	path       string
+
+	adding, elr      []int32
+	controllerMinISR int // The ISR size below which the controller keeps an ELR.
+}
+
+// decide commits the in-flight proposal on the controller.
+func (w *isrModel) decide() {
+	w.elr = slices.DeleteFunc(slices.Concat(w.elr, w.controller), func(id int32) bool {
+		return len(w.proposed) >= w.controllerMinISR || slices.Contains(w.proposed, id)
+	})
+	w.controller = w.proposed
+	w.proposed = nil
+	w.epoch++
 }
 
 func (w isrModel) key() string {
 	return fmt.Sprint(w.isr.logEnd, w.isr.highWatermark, w.isr.committed, w.isr.state, w.isr.proposed, w.isr.followers,
-		w.controller, w.proposed, w.logEnds, w.seconds)
+		w.controller, w.proposed, w.logEnds, w.seconds, w.elr, w.isr.exempt)
 }
 
 func (w isrModel) clone() isrModel {
@@ -198,8 +249,17 @@ func exploreISRStates(t *testing.T, w isrModel, depth int, seen map[string]bool)
 	}
 	step("shrink", func(w *isrModel) { w.propose(w.isr.maybeShrink(testTime(w.seconds))) })
 	if w.proposed != nil {
-		step("decide", func(w *isrModel) { w.controller, w.proposed = w.proposed, nil; w.epoch++ })
+		step("decide", (*isrModel).decide)
 		step("reject", func(w *isrModel) { w.proposed = nil; w.isr.rejectProposal(testTime(w.seconds)) })
+	}
+	if len(w.adding) > 0 {
+		step("metadata", func(w *isrModel) {
+			state := metadata.Partition{Adding: w.adding, ELR: w.elr}
+			w.isr.commitMetadata(w.controller, state.ExemptReplicas(), w.epoch, testTime(w.seconds))
+		})
+		step("old-metadata", func(w *isrModel) {
+			w.isr.commitMetadata([]int32{1, 2}, len(w.adding), 0, testTime(w.seconds))
+		})
 	}
 	if w.epoch > w.isr.partitionEpoch {
 		step("commit", func(w *isrModel) { w.isr.commitISR(w.controller, w.epoch, testTime(w.seconds)) })
@@ -222,7 +282,7 @@ func checkISRInvariants(t *testing.T, w *isrModel, before int64, wasUnder bool) 
 	require.Contains(t, s.committed, int32(1), w.path)
 	// Every replica that is electable, now or after the pending proposal, has all committed
 	// records.
-	electable := slices.Concat(w.controller, w.proposed)
+	electable := slices.Concat(w.controller, w.proposed, w.elr)
 	for _, id := range electable {
 		if id != 1 {
 			require.GreaterOrEqual(t, w.logEnds[id], s.highWatermark, "electable replica %d lacks committed records:%s",

@@ -53,7 +53,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		p.applyISRUpdate(state, c)
 	default:
 		p.isr = newISRTracker(isrTrackerOptions{
-			self: c.nodeID, replicas: state.Replicas, isr: state.ISR,
+			self: c.nodeID, replicas: state.Replicas, isr: state.ISR, exempt: state.ExemptReplicas(),
 			leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch, logEnd: p.log.LogEndOffset(),
 			minInsync: p.config.Load().minInsync, maxLag: c.maxLag, eligible: p.isrEligibility(c.image), now: p.now(),
 		})
@@ -71,8 +71,7 @@ func (p *Partition) applyISRUpdate(state *metadata.Partition, c leadershipChange
 	}
 	p.isr.setReplicas(state.Replicas)
 	p.isr.setEligible(p.isrEligibility(c.image))
-	p.isr.commitISR(state.ISR, state.PartitionEpoch, now)
-	p.isr.advanceHighWatermark(now)
+	p.isr.commitMetadata(state.ISR, state.ExemptReplicas(), state.PartitionEpoch, now)
 	p.publishHighWatermark(p.isr.highWatermark, nil)
 }
 

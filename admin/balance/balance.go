@@ -58,6 +58,8 @@ type Settings struct {
 	MinBytes           int64    `json:"minBytes,omitempty"`
 	LeaderRacks        []string `json:"leaderRacks,omitempty"`
 	AllowRackViolation bool     `json:"allowRackViolation,omitempty"`
+	// AllowWriteOutage permits moves during which Apache Kafka brokers reject acks=all.
+	AllowWriteOutage bool `json:"allowWriteOutage,omitempty"`
 }
 
 func (s Settings) rate() int64 { return cmp.Or(s.Rate, DefaultRate) }
@@ -122,6 +124,9 @@ func (e *BlockedError) Error() string {
 // Balancer plans and executes moves with the permissions of one client. It is safe for concurrent
 // use. Write rates come from successive snapshots, so callers should reuse it.
 type Balancer struct {
+	// AllowWriteOutage is Settings.AllowWriteOutage for replication factor changes. Set it before use.
+	AllowWriteOutage bool
+
 	client    *kgo.Client
 	store     *state.Store
 	collector *collector
@@ -220,7 +225,9 @@ func (b *Balancer) Plan(
 		return planner.Snapshot{}, planner.Plan{}, err
 	}
 	b.markFromJournal(ctx, o)
-	return o.Snapshot, planner.Balance(o.Snapshot, policy), nil
+	plan := planner.Balance(o.Snapshot, policy)
+	settings.blockWriteOutages(o.Snapshot, &plan)
+	return o.Snapshot, plan, nil
 }
 
 // markFromJournal marks the draining and dead brokers, if the state topic is available.

@@ -44,6 +44,7 @@ func (b *Balancer) CheckDrain(
 	policy, _ := settings.policy(planner.ScopeEvacuate) // Only a topic pattern can be invalid.
 	plan := planner.Balance(o.Snapshot, policy)
 	shrinkSystemTopics(o, &plan)
+	settings.blockWriteOutages(o.Snapshot, &plan)
 	summary := "cannot decommission " + describeBrokers(ids)
 	blocked := slices.DeleteFunc(slices.Clone(plan.Blocked), func(v planner.Blocked) bool {
 		return !slices.Contains(ids, v.Broker)
@@ -286,21 +287,24 @@ func (r *round) cordonDraining(ctx context.Context, id int32) error {
 }
 
 // latestDrain returns the newest drain of a broker that has replicas, or nil. Its settings apply to
-// all drains, because one move may evacuate several brokers. The result allows a rack violation only
-// if each of these drains does.
+// all drains, because one move may evacuate several brokers. The result allows a rack violation or a
+// write outage only if each of these drains does.
 func (r *round) latestDrain() (latest *request) {
 	allowRackViolation := true
+	allowWriteOutage := true
 	for id, drain := range r.journal.drains {
 		if r.replicas[id] == 0 {
 			continue
 		}
 		allowRackViolation = allowRackViolation && drain.Settings.AllowRackViolation
+		allowWriteOutage = allowWriteOutage && drain.Settings.AllowWriteOutage
 		if latest == nil || drain.At.After(latest.At) {
 			latest = new(*drain)
 		}
 	}
 	if latest != nil {
 		latest.Settings.AllowRackViolation = allowRackViolation
+		latest.Settings.AllowWriteOutage = allowWriteOutage
 	}
 	return latest
 }

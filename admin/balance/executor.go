@@ -360,6 +360,7 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 	r.settings = settings
 	r.plan = planner.Balance(r.observation.Snapshot, policy)
 	shrinkSystemTopics(r.observation, &r.plan)
+	settings.blockWriteOutages(r.observation.Snapshot, &r.plan)
 	if scope != planner.ScopeAll {
 		r.plan.Waiting = ""
 	}

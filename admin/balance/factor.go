@@ -62,7 +62,13 @@ func VisibleSnapshot(ctx context.Context, client *kgo.Client) (planner.Snapshot,
 // PlanReplicationFactor returns the moves that give each partition of a topic factor replicas. The
 // change is an explicit request, so new replicas only have to fit on their disks.
 func PlanReplicationFactor(snapshot planner.Snapshot, topic string, factor int) planner.Plan {
-	return planner.ChangeReplicationFactor(snapshot, planner.Policy{MaxDiskPercent: 100}, topic, factor)
+	return Settings{}.planReplicationFactor(snapshot, topic, factor)
+}
+
+func (s Settings) planReplicationFactor(snapshot planner.Snapshot, topic string, factor int) planner.Plan {
+	plan := planner.ChangeReplicationFactor(snapshot, planner.Policy{MaxDiskPercent: 100}, topic, factor)
+	s.blockWriteOutages(snapshot, &plan)
+	return plan
 }
 
 // CheckReplicationFactor returns the change that gives each partition of a topic factor replicas,
@@ -88,7 +94,7 @@ func (b *Balancer) CheckReplicationFactor(
 		return change, planner.Plan{}, err
 	}
 	// A running reassignment only delays the change, because the executor waits for it.
-	plan := PlanReplicationFactor(snapshot.Apply(nil), topic, factor)
+	plan := Settings{AllowWriteOutage: b.AllowWriteOutage}.planReplicationFactor(snapshot.Apply(nil), topic, factor)
 	if len(plan.Blocked) > 0 {
 		blocked := &BlockedError{"no partition was changed, because some are blocked", plan.Blocked}
 		return change, plan, newError(admin.ErrRejected, "%v", blocked)
@@ -191,6 +197,7 @@ func (b *Balancer) StartFactorChanges(
 	}
 	configured := b.ConfiguredSettings(ctx)
 	settings := Settings{Rate: cmp.Or(rate, configured.Rate), Moves: configured.Moves}
+	settings.AllowWriteOutage = b.AllowWriteOutage
 	var requests []FactorRequest
 	entries := map[string]any{}
 	for _, change := range changes {

@@ -166,7 +166,7 @@ func (r *round) planFactors() (active bool) {
 			}
 			continue
 		}
-		p := PlanReplicationFactor(r.observation.Snapshot, f.Topic, f.Factor)
+		p := f.Settings.planReplicationFactor(r.observation.Snapshot, f.Topic, f.Factor)
 		if len(p.Moves) > 0 {
 			plan.Moves, active = p.Moves, true
 			break

@@ -219,6 +219,9 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 	if err := checkHiddenTopics(ctx, source, o); err != nil && !c.allowHiddenTopics {
 		return nil, err
 	}
+	if err := addMinISRs(ctx, source, o); err != nil {
+		return nil, err
+	}
 	c.reassignments = reassignments
 	c.measureWriteRates(o)
 	return o, nil

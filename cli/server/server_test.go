@@ -94,11 +94,12 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 
 func TestLogDirPermissionErrorIncludesHint(t *testing.T) {
 	denied := func(path string) string {
-		return withErrorHint([]string{"/disk1", "/disk2/data"}, suggestServerPorts, fmt.Errorf("start: %w", &fs.PathError{
-			Op:   "open",
-			Path: path,
-			Err:  syscall.EACCES,
-		})).Error()
+		return withErrorHint([]string{"/disk1", "/disk2/data"}, suggestServerPorts,
+			fmt.Errorf("start: %w", &fs.PathError{
+				Op:   "open",
+				Path: path,
+				Err:  syscall.EACCES,
+			})).Error()
 	}
 	// "/disk2" is the case where the log directory cannot be created.
 	for _, path := range []string{"/disk2/data/.lock", "/disk2"} {

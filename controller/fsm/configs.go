@@ -214,7 +214,7 @@ func preserveELR(image *metadata.Image, change []metadata.Record) []metadata.Rec
 		newMinISR := minISR(after, t.Name)
 		for i := range t.Partitions {
 			p := &before.Partitions[i]
-			if p.PartitionEpoch != t.Partitions[i].PartitionEpoch && len(p.ISR) < min(newMinISR, len(p.Replicas)) {
+			if p.PartitionEpoch != t.Partitions[i].PartitionEpoch && len(p.ISR) < p.EffectiveMinISR(newMinISR) {
 				change = append(change, &metadata.PartitionChangeRecord{
 					TopicID: t.ID, PartitionID: int32(i), EligibleLeaderReplicas: p.ELR, LastKnownELR: p.LastKnownELR,
 				})

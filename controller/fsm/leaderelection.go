@@ -33,7 +33,7 @@ const (
 //   - Every ISR member has all committed records. The leader advances the high watermark only when
 //     the whole ISR has the records, and proposes a new member only when it has caught up.
 //   - Every ELR member has all committed records. A replica enters the ELR only from the ISR and only
-//     if the ISR is then below min.insync.replicas (capped at the number of replicas), which stops
+//     if the ISR is then below min.insync.replicas (see Partition.EffectiveMinISR), which stops
 //     the high watermark. The change that brings the ISR back to that size clears the ELR.
 //   - A broker that may have lost unflushed records leaves both sets when it registers again.
 //   - LastKnownELR is empty while there is a leader. From the moment the ISR becomes empty it holds the
@@ -195,7 +195,7 @@ func (c *partitionChange) updateELR(old *metadata.Partition) {
 		}
 		return
 	}
-	if len(c.target.ISR) >= min(c.minISR, len(c.target.Replicas)) {
+	if len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR) {
 		c.target.ELR, c.target.LastKnownELR = nil, nil
 		return
 	}
@@ -226,7 +226,7 @@ func (c *partitionChange) electLeader(old *metadata.Partition) {
 		// The previous leader no longer has the most recent log, so it must not win a later election.
 		c.target.LastKnownELR = nil
 		// The other ELR members stay eligible only while the high watermark cannot advance.
-		if !c.elrEnabled || len(c.target.ISR) >= min(c.minISR, len(c.target.Replicas)) {
+		if !c.elrEnabled || len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR) {
 			c.target.ELR = nil
 		}
 	}

@@ -82,3 +82,17 @@ func explainWrongLeader(c *partitionChange, old, got, want int32) string {
 	}
 	return "Ignoring the replica order would distribute leadership unevenly across the brokers."
 }
+
+func TestELRIgnoresAddingReplicas(t *testing.T) {
+	for _, c := range []struct{ adding, wantELR []int32 }{
+		{adding: []int32{2, 3}}, // The leader keeps committing, so replica 2 becomes stale.
+		{adding: []int32{3}, wantELR: []int32{2}},
+	} {
+		old := metadata.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}, Adding: c.adding, Leader: 1}
+		change := &partitionChange{target: old, elrEnabled: true, minISR: 2}
+		change.removeFromISR(2).updateELR(&old)
+		if !slices.Equal(change.target.ELR, c.wantELR) {
+			t.Errorf("adding %v: got ELR %v, want %v", c.adding, change.target.ELR, c.wantELR)
+		}
+	}
+}

@@ -77,6 +77,7 @@ func (s *scenario) evaluateHealth() *health.Report {
 				ISR:      p.ISR,
 				Adding:   p.Adding,
 				MinISR:   topicMinISR(t.Name),
+				Exempt:   p.ExemptReplicas(),
 				Offline:  s.latestImage.ReplicasInOfflineDirs(p),
 			})
 		}

@@ -14,6 +14,10 @@ const (
 	// history.Result in the response, both as JSON.
 	History = 10_201
 
+	// ExemptsAdding is an empty field of DescribeCluster. The response has it if the request does, and
+	// all unfenced brokers have minisr.Feature.
+	ExemptsAdding = 10_202
+
 	// ShareStats is a field of a group entry in DescribeShareGroupOffsets. In the request it is
 	// empty. In the response it is a JSON array with a sharestats.Partition for each of the group's
 	// share partitions that the broker has loaded and that the client may describe.

@@ -98,6 +98,9 @@ type Partition struct {
 	RecentlyMoved bool
 	// Pinned prevents any move, for example during a move between log directories.
 	Pinned bool
+	// MinISR is the topic's min.insync.replicas if a leader may count adding replicas toward it, as
+	// Apache Kafka's does, and otherwise 0. The planner only passes it on.
+	MinISR int
 }
 
 // Scope selects the goals of a plan.

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/groupcoord"
 	"minikafka/health"
+	"minikafka/internal/minisr"
 	"minikafka/internal/telemetry"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -80,7 +81,9 @@ func (r *replica) underReplicated() bool {
 	return r.isLeader() && len(r.state.ISR) < len(r.state.Replicas)-len(r.state.Adding)
 }
 
-func (r *replica) effectiveMinISR() int { return min(r.p.MinISR(), len(r.state.Replicas)) }
+func (r *replica) effectiveMinISR() int {
+	return minisr.Effective(r.p.MinISR(), len(r.state.Replicas), r.state.ExemptReplicas())
+}
 
 func (r *replica) underMinISR() bool { return r.isLeader() && len(r.state.ISR) < r.effectiveMinISR() }
 

@@ -155,6 +155,12 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 		minISR := configuredMinISR(image, metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}, clusterMinISR)
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
+			exempt := p.ExemptReplicas()
+			if exempt > 0 {
+				if leader := image.Broker(p.Leader); leader == nil || !leader.ExemptsAddingReplicas() {
+					exempt = 0
+				}
+			}
 			s.Partitions.Add(&health.Partition{
 				Topic:    t.Name,
 				Index:    int32(i),
@@ -163,6 +169,7 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 				ISR:      p.ISR,
 				Adding:   p.Adding,
 				MinISR:   minISR,
+				Exempt:   exempt,
 				Offline:  image.ReplicasInOfflineDirs(p),
 			})
 		}

@@ -1,0 +1,15 @@
+// Package minisr defines the effective minimum ISR size. The partition leader, the controller's ELR
+// rules, resignation, health and the balancer all use it (ADR 0036).
+package minisr
+
+// Feature is the feature with which a broker registers if it exempts adding replicas. It is never
+// finalized. Apache Kafka and earlier versions of Mini Kafka lack it.
+const Feature = "minikafka.exempt.adding.replicas"
+
+// Effective returns the ISR size that acks=all and the high watermark require: configured, the
+// topic's min.insync.replicas, capped at the number of replicas that are not exempt.
+//
+// replicas includes those that a reassignment is adding. They are exempt, because a move would
+// otherwise stop the writes to a partition with fewer than configured replicas until it is copied.
+// With exempt set to 0, the result is that of Kafka's Partition.effectiveMinIsr.
+func Effective(configured, replicas, exempt int) int { return max(1, min(configured, replicas-exempt)) }
