@@ -325,9 +325,16 @@ func TestFailedFactorChangeIsWithdrawnOrReportedAsPending(t *testing.T) {
 	require.Empty(t, pending())
 
 	requests = c.requestFactor("u", 2, 0)
+	c.createTopic("v", 1, []int32{1})
+	later := c.requestFactor("v", 2, 0)
 	c.deny(kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLOperationAlterConfigs)
 	err = b.AwaitFactorChanges(t.Context(), nil, requests...)
-	require.ErrorContains(t, err, "needs these ACLs: AlterConfigs on the cluster\nThe request could not be withdrawn")
+	require.ErrorContains(t, err, "needs these ACLs: AlterConfigs on the cluster\nThe request was withdrawn")
+	require.Len(t, pending(), 1)
+
+	c.deny(kmsg.ACLResourceTypeTopic, "__minikafka_state", kmsg.ACLOperationWrite)
+	err = b.AwaitFactorChanges(t.Context(), nil, later...)
+	require.ErrorContains(t, err, "Write on topic __minikafka_state\nThe request could not be withdrawn")
 	require.Len(t, pending(), 1)
 }
 

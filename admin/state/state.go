@@ -125,9 +125,7 @@ func (s *Store) Write(ctx context.Context, changes map[string]any) error {
 	if len(records) == 0 {
 		return nil
 	}
-	// Mini Kafka denies a write for lack of either with the same error code; see topics.ClusterAdmins.
-	const acls = "the Create and Write ACL on topic " + Topic + " and AlterConfigs on the cluster"
-	return retry(ctx, "write to", acls, func(ctx context.Context) error {
+	return retry(ctx, "write to", "Create and Write", func(ctx context.Context) error {
 		topic, err := s.describeTopic(ctx)
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
 			// Small segments let the cleaner keep the log short, which every new reader reads in full.
@@ -152,7 +150,7 @@ func (s *Store) read(ctx context.Context, matches func(key string) bool) (map[st
 		return nil, ctx.Err()
 	}
 	var unknownSince time.Time
-	err := retry(ctx, "read", "the Read ACL on topic "+Topic, func(ctx context.Context) error {
+	err := retry(ctx, "read", "Read", func(ctx context.Context) error {
 		topic, err := s.describeTopic(ctx)
 		if err == nil {
 			unknownSince = time.Time{}
@@ -293,8 +291,8 @@ func (s *Store) listOffset(ctx context.Context, topic kadm.TopicDetail, timestam
 }
 
 // retry calls attempt until it succeeds, fails permanently or operationTimeout expires. action and
-// acls describe the operation in the error.
-func retry(ctx context.Context, action, acls string, attempt func(context.Context) error) error {
+// acl describe the operation in the error.
+func retry(ctx context.Context, action, acl string, attempt func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
 	err := kclient.Retry(ctx, kclient.Policy{Permanent: []error{errPartitionCount}}, attempt)
@@ -302,7 +300,7 @@ func retry(ctx context.Context, action, acls string, attempt func(context.Contex
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return fmt.Errorf("the principal needs %s: %w", acls, err)
+		return fmt.Errorf("the principal needs the %s ACL on topic %s: %w", acl, Topic, err)
 	}
 	return fmt.Errorf("failed to %s topic %s: %w", action, Topic, err)
 }
