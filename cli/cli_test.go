@@ -318,7 +318,7 @@ func TestTopicAlterResumesInterruptedReplicationFactorChange(t *testing.T) {
 	require.Eventually(t, func() bool { return strings.Contains(status(), "orders-0") }, time.Minute,
 		100*time.Millisecond)
 	interrupt()
-	require.ErrorIs(t, <-done, errInterrupted)
+	require.ErrorIs(t, <-done, errFactorChangeInterrupted)
 	require.Regexp(t, `(?s)throttles are still set.*The replication factor of topic orders is to become 2`, status())
 
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "2"), "Changed topic orders.\n")
