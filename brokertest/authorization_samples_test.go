@@ -213,6 +213,13 @@ func topicSamples() []sample {
 				}},
 			}
 		}},
+		{
+			key:     kmsg.DeleteRecords,
+			need:    cluster(kmsg.ACLOperationAlterConfigs),
+			with:    []handlers.RequiredACL{topic(remove)},
+			request: releaseFrozenTopic,
+			hidden:  isReleaseRejected,
+		},
 		{key: kmsg.OffsetForLeaderEpoch, need: topic(describe), request: epochs},
 		{key: kmsg.OffsetForLeaderEpoch, need: cluster(act), request: epochs},
 		{key: kmsg.CreatePartitions, need: topic(alter), request: func() kmsg.Request {

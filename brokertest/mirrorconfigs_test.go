@@ -50,6 +50,20 @@ func addPartitionToFrozenTopic() kmsg.Request {
 	}
 }
 
+func releaseFrozenTopic() kmsg.Request {
+	return &kmsg.DeleteRecordsRequest{
+		Version: 2,
+		Topics: []kmsg.DeleteRecordsRequestTopic{{
+			Topic:      frozenTopic,
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{}},
+		}},
+	}
+}
+
+func isReleaseRejected(resp kmsg.Response) bool {
+	return resp.(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0].ErrorCode == kerr.PolicyViolation.Code
+}
+
 func isPolicyViolation(resp kmsg.Response) bool {
 	return resp.(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode == kerr.PolicyViolation.Code
 }

@@ -28,7 +28,8 @@ func mirrorCommand() *cobra.Command {
 	cmd := parentCommand("mirror", "Mirror another cluster's topics, and fail over to them",
 		mirrorCreateCommand(), mirrorAlterCommand(), mirrorListCommand(), mirrorDescribeCommand(), mirrorPauseCommand(),
 		mirrorResumeCommand(),
-		mirrorDeleteCommand(), promoteCommand(), failoverCommand(), failbackCommand(), resyncCommand(),
+		mirrorDeleteCommand(), mirrorVerifyCommand(), promoteCommand(), failoverCommand(), failbackCommand(),
+		resyncCommand(),
 		unfreezeCommand())
 	cmd.Long = "A mirror keeps read-only copies of another cluster's topics, with the same offsets, and copies its\n" +
 		"group offsets. --bootstrap-server is the cluster that holds the copies. An interrupted command\n" +
@@ -147,7 +148,7 @@ type definitionFlags struct {
 	flags                               *pflag.FlagSet
 	from, topics, exclude, groups, rate string
 	acls, dryRun                        bool
-	maxRPO                              time.Duration
+	maxRPO, deleteDelay                 time.Duration
 	sourceConfig                        *string
 }
 
@@ -163,6 +164,8 @@ func addDefinitionFlags(cmd *cobra.Command) *definitionFlags {
 	f.BoolVar(&o.acls, "acls", false, "copy the ACLs of topics, groups and transactional IDs")
 	f.StringVar(&o.rate, "rate", "", "maximum bytes per second that each broker copies, such as 50MB; 0 is unlimited")
 	f.DurationVar(&o.maxRPO, "max-rpo", mirror.DefaultMaxRPO, "RPO above which the cluster's health is degraded")
+	f.DurationVar(&o.deleteDelay, "delete-delay", 0,
+		"time for which the copies keep the records that the source has deleted, such as 6h")
 	f.BoolVar(&o.dryRun, "dry-run", false, "check both clusters and list the topics without changing anything")
 	return o
 }
@@ -182,16 +185,20 @@ func (o *definitionFlags) parse() (apply func(*mirrorspec.Mirror), secret *mirro
 	if o.maxRPO < time.Second {
 		return nil, nil, usageError("invalid --max-rpo %v: must be at least 1s", o.maxRPO)
 	}
+	if o.deleteDelay < 0 {
+		return nil, nil, usageError("invalid --delete-delay %v: must not be negative", o.deleteDelay)
+	}
 	secret, err = readMirrorSecret("source-config", *o.sourceConfig)
 	return func(m *mirrorspec.Mirror) {
 		for name, set := range map[string]func(){
-			"from":    func() { m.BootstrapServers = servers },
-			"topics":  func() { m.Topics = o.topics },
-			"exclude": func() { m.Exclude = o.exclude },
-			"groups":  func() { m.Groups = o.groups },
-			"acls":    func() { m.ACLs = o.acls },
-			"rate":    func() { m.RateBytesPerSecond = rate },
-			"max-rpo": func() { m.MaxRPOMs = o.maxRPO.Milliseconds() },
+			"from":         func() { m.BootstrapServers = servers },
+			"topics":       func() { m.Topics = o.topics },
+			"exclude":      func() { m.Exclude = o.exclude },
+			"groups":       func() { m.Groups = o.groups },
+			"acls":         func() { m.ACLs = o.acls },
+			"rate":         func() { m.RateBytesPerSecond = rate },
+			"max-rpo":      func() { m.MaxRPOMs = o.maxRPO.Milliseconds() },
+			"delete-delay": func() { m.DeleteDelayMs = o.deleteDelay.Milliseconds() },
 		} {
 			if o.flags.Changed(name) {
 				set()
@@ -237,7 +244,7 @@ func mirrorAlterCommand() *cobra.Command {
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		changed := false
 		for _, name := range []string{
-			"from", "source-config", "topics", "exclude", "groups", "acls", "rate", "max-rpo",
+			"from", "source-config", "topics", "exclude", "groups", "acls", "rate", "max-rpo", "delete-delay",
 		} {
 			changed = changed || cmd.Flags().Changed(name)
 		}

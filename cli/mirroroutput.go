@@ -58,6 +58,8 @@ func mirrorSummary(d *mirror.Description) [][]string {
 	rpo := "none"
 	if d.RPOSeconds != nil {
 		rpo = fmt.Sprintf("%s (checkpoint of %s)", formatRPO(d.RPOSeconds), d.CheckpointTime.UTC().Format(time.RFC3339))
+	} else if !d.CheckpointTime.IsZero() {
+		rpo = "invalid"
 	} else if len(d.InitialCopyTopics) > 0 {
 		rpo = "none until the initial copy of a topic is complete"
 	}
@@ -79,8 +81,9 @@ func mirrorSummary(d *mirror.Description) [][]string {
 	add("Prefix:", d.Prefix, d.Prefix != "")
 	add("Groups:", "none", d.GroupPattern == mirror.NoGroups)
 	add("Groups:", d.GroupPattern, d.GroupPattern != "" && d.GroupPattern != mirror.NoGroups)
-	add("Skipped groups:", strings.Join(d.ActiveGroups, ", ")+" (they have members in this cluster)",
+	add("Skipped groups:", strings.Join(d.ActiveGroups, ", ")+" (they have members or another type in this cluster)",
 		len(d.ActiveGroups) > 0)
+	add("Delete delay:", formatRPO(&d.DeleteDelaySeconds), d.DeleteDelaySeconds > 0)
 	add("ACLs:", "copied", d.ACLs)
 	add("Rate limit:", humanize.Bytes(d.BytesPerSecond)+"/s per broker", d.BytesPerSecond > 0)
 	return rows
@@ -117,6 +120,9 @@ func (s *session) printMirror(d *mirror.Description, withPartitions bool) {
 			s.printf("\n")
 			s.printTable(rows...)
 		}
+	}
+	for _, message := range d.SkippedTopics {
+		s.printf("\nWarning: %s\n", message)
 	}
 	for _, message := range d.Errors {
 		s.printf("\nError: %s\n", message)

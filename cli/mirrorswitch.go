@@ -12,6 +12,39 @@ func addSwitchFlags(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "show the result without changing anything")
 }
 
+func mirrorVerifyCommand() *cobra.Command {
+	cmd := mirrorNameCommand("verify", "Compare the copies with the source",
+		"minikafka mirror verify dr\nminikafka mirror verify dr --topic orders --checksums")
+	cmd.Long = "Compares the topics, partitions, start and end offsets, retention configs, group offsets and copied\n" +
+		"ACLs of both clusters, and changes nothing. It exits with status 5 if a difference is unsafe: a\n" +
+		"switch-over would lose records, skip records or widen access because of it."
+	topics := addTopicsFlag(cmd)
+	sourceConfig := addSourceConfigFlag(cmd)
+	checksums := cmd.Flags().Bool("checksums", false, "also read both clusters in full and compare every record batch")
+	cmd.Flags().Duration("wait", defaultMirrorWait, "maximum duration; after it, the command exits with status 5")
+	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) (err error) {
+		opts := mirror.VerifyOptions{Topics: *topics, Checksums: *checksums}
+		if opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig); err != nil {
+			return err
+		}
+		result, err := a.Verify(s.ctx, args[0], opts)
+		if err != nil {
+			return err
+		}
+		err = s.printResult(result, func() {
+			for _, d := range result.Differences {
+				s.printf("%s: %s\n", d.Severity, d.Message)
+			}
+			s.printf("Compared %s of mirror %s and found %s.\n", pluralize(result.TopicCount, "topic"), result.Name,
+				pluralize(len(result.Differences), "difference"))
+		})
+		if unsafe := result.Check(); err == nil && unsafe != nil {
+			return &exitError{exitMismatch, unsafe}
+		}
+		return err
+	})
+}
+
 func promoteCommand() *cobra.Command {
 	cmd := mirrorNameCommand("promote", "Switch over from a running source without losing records",
 		"minikafka mirror promote dr --dry-run\nminikafka mirror promote dr --reverse")
@@ -25,11 +58,20 @@ func promoteCommand() *cobra.Command {
 	reverse := cmd.Flags().Bool("reverse", false, "make the old source mirror this cluster afterwards")
 	reverseConfig := cmd.Flags().String("reverse-config", "",
 		"client properties file with which the old source connects to this cluster")
+	reverseFrom := cmd.Flags().String("reverse-from", "",
+		"host:port list under which the old source reaches this cluster (default: the listener of --bootstrap-server)")
+	force := cmd.Flags().Bool("force", false, "promote in spite of the unsafe differences that mirror verify lists")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) (err error) {
 		if *reverseConfig != "" && !*reverse {
 			return usageError("--reverse-config needs --reverse")
 		}
-		opts := mirror.PromoteOptions{Topics: *topics, Reverse: *reverse, DryRun: *dryRun}
+		opts := mirror.PromoteOptions{Topics: *topics, Reverse: *reverse, Force: *force, DryRun: *dryRun}
+		if *reverseFrom != "" {
+			if opts.ReverseServers, err = parseFromFlag(*reverseFrom); err != nil || !*reverse {
+				return usageError("invalid --reverse-from %s: must be host:port[,host:port…], with --reverse",
+					*reverseFrom)
+			}
+		}
 		if opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig); err != nil {
 			return err
 		}
@@ -86,7 +128,8 @@ func failbackCommand() *cobra.Command {
 		"minikafka mirror failback dr --from west:9092 --dry-run\nminikafka mirror failback dr --from west:9092 --save diverged")
 	cmd.Long = "Run this command with --bootstrap-server set to the old source. It freezes the topics, saves the\n" +
 		"records that were not copied before the failover, truncates them, and mirrors the rest from --from.\n" +
-		"To move the clients back afterwards, run minikafka mirror promote on the old source."
+		"To move the clients back afterwards, run minikafka mirror promote on the old source.\n\n" +
+		"On a second standby of the old source, the command redirects the mirror to --from in the same way."
 	from := cmd.Flags().String("from", "", "comma-separated host:port list of brokers in the cluster that took over")
 	parse := addRejoinFlags(cmd)
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {

@@ -15,7 +15,8 @@ import (
 )
 
 // handleDeleteRecords serves DeleteRecords v0-v2. It advances the log start offset and waits, up to
-// the request timeout, for all live replicas to follow.
+// the request timeout, for all live replicas to follow. A request of a mirror's own client only
+// releases the records that a copy holds back (ADR 0035).
 func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.DeleteRecordsRequest) Result {
 	image := h.Image()
 	req.Topics = mergeDeleteRecordsTopics(req.Topics)
@@ -24,6 +25,7 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 		Topics:  make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics)),
 	}
 	var pending []pendingDeleteRecords
+	isRelease := r.isMirrorClient()
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic = strings.Clone(from.Topic) // The response may outlive the request buffer.
@@ -40,6 +42,8 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 			case err != nil:
 			case topics.Lookup(from.Topic).KafkaInternal:
 				err = ErrInternalTopic
+			case isRelease:
+				err = h.releaseCopied(from.Topic, requested)
 			default:
 				d := pendingDeleteRecords{
 					partition: h.Partitions.Partition(from.Topic, requested.Partition),

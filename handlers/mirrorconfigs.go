@@ -13,6 +13,7 @@ import (
 	"minikafka/internal/mirrorspec"
 	"minikafka/metadata"
 	"minikafka/protocol"
+	"minikafka/replication"
 )
 
 // This file authorizes and describes the configs that store the state of mirroring (ADR 0025). The
@@ -42,14 +43,26 @@ func hasMirrorState(t *kmsg.CreateTopicsRequestTopic) bool {
 	})
 }
 
+// isMirrorClient reports whether the client acts for a mirror and is authorized to do so.
+func (r *Request) isMirrorClient() bool {
+	return strings.HasPrefix(r.ClientID, mirrorspec.ClientIDPrefix) && r.authorizeCluster(opAlterConfigs)
+}
+
+func (h *Handlers) releaseCopied(topic string, requested *kmsg.DeleteRecordsRequestTopicPartition) error {
+	p := h.Partitions.Partition(topic, requested.Partition)
+	if p == nil {
+		return replication.ErrNotLeader
+	}
+	return p.ReleaseCopied(requested.Offset)
+}
+
 // authorizePartitionCreation returns an error unless the client may add partitions to topic. Only a
 // mirror's own client may add them to a read-only topic, because each needs a source partition.
 func (h *Handlers) authorizePartitionCreation(r *Request, topic string) *apiError {
 	switch {
 	case !r.Authorize(opAlter, resourceTopic, topic):
 		return &apiError{Code: kerr.TopicAuthorizationFailed}
-	case !fsm.IsTopicReadOnly(h.Image(), topic),
-		strings.HasPrefix(r.ClientID, mirrorspec.ClientIDPrefix) && r.authorizeCluster(opAlterConfigs):
+	case !fsm.IsTopicReadOnly(h.Image(), topic), r.isMirrorClient():
 		return nil
 	}
 	return protocol.NewAPIError(

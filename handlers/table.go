@@ -260,6 +260,7 @@ var Table = []API{
 	),
 	newAPI(
 		kmsg.DeleteRecords, 0, 2, maxPartitions, (*Handlers).handleDeleteRecords, requireACLs(resourceTopic, opDelete),
+		requireACLs(resourceCluster, opAlterConfigs),
 	),
 	newAPI(
 		kmsg.InitProducerID, 0, 5, maxShortListElements, (*Handlers).handleInitProducerID,

@@ -20,12 +20,15 @@ const (
 	spaceCheckIntervalBytes = 16 << 20
 	// lowDiskSpaceBytes is the free space below which segments stop preallocating disk space.
 	lowDiskSpaceBytes = 1 << 30
+	// A disk is nearly full if less than nearlyFullBytes and less than 1/nearlyFullDivisor are free.
+	nearlyFullBytes, nearlyFullDivisor = 16 << 30, 10
 )
 
 // diskSpace tracks the free space of a log directory's file system.
 type diskSpace struct {
 	untilCheck atomic.Int64 // Bytes that can be written before the next free space check.
 	low        atomic.Bool  // low is set while free space is below lowDiskSpaceBytes.
+	nearlyFull atomic.Bool
 	// full is set while client and replication appends are rejected for lack of disk space.
 	full atomic.Bool
 	// reserve is the number of bytes kept free for metadata and coordinator writes.
@@ -79,8 +82,13 @@ func (d *logDir) availableBytes() (int64, error) {
 	d.space.reserve.Store(min(diskReserveBytes, total/diskReserveDivisor))
 	free := usable - d.space.reserve.Load()
 	d.space.low.Store(free < lowDiskSpaceBytes)
+	d.space.nearlyFull.Store(free < min(nearlyFullBytes, total/nearlyFullDivisor))
 	return free, nil
 }
+
+// DiskNearlyFull reports whether the log's file system was nearly full at the last free space check.
+// Records that are kept only as a precaution should then be deleted.
+func (l *Log) DiskNearlyFull() bool { return l.logDir().space.nearlyFull.Load() }
 
 // HasDiskSpace reports whether a coordinator may append to the log. Coordinators may use half of
 // the reserved disk space that is unavailable to producers.

@@ -59,6 +59,8 @@ type Partition struct {
 	tombstoneRisk    tombstoneRisk
 	lastAppendFailed bool
 
+	copyRelease atomic.Pointer[copyRelease] // See ReleaseCopied.
+
 	lag   atomic.Int64 // Follower lag in records; see Lag.
 	stats partitionStats
 }

@@ -141,6 +141,33 @@ func (p *Partition) AdvanceCopyStart(offset int64, leaderEpoch int32) error {
 	})
 }
 
+// copyRelease is the offset below which a copy may follow its source's deletions in a leader epoch.
+type copyRelease struct {
+	leaderEpoch int32
+	offset      int64
+}
+
+// ReleaseCopied allows the leader of a copy to delete the records below offset that the source has
+// deleted. It deletes nothing itself, so a late call cannot affect a topic that has become writable.
+func (p *Partition) ReleaseCopied(offset int64) error {
+	role := p.role.Load()
+	if err := role.checkLeader(-1); err != nil {
+		return err
+	}
+	if role.isCopy() {
+		p.copyRelease.Store(&copyRelease{role.leaderEpoch, max(offset, p.ReleasedOffset(role.leaderEpoch))})
+	}
+	return nil
+}
+
+// ReleasedOffset returns the highest argument of ReleaseCopied in leaderEpoch, or 0.
+func (p *Partition) ReleasedOffset(leaderEpoch int32) int64 {
+	if r := p.copyRelease.Load(); r != nil && r.leaderEpoch == leaderEpoch {
+		return r.offset
+	}
+	return 0
+}
+
 // AbortCopiedTransactions appends an abort marker with the given timestamp for each open transaction.
 // The markers keep the producer's epochs, so they are also valid when a failback copies them to the
 // source.

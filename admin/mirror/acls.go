@@ -12,6 +12,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/topics"
 	"minikafka/lock"
 )
@@ -221,31 +222,110 @@ func (l *link) adoptACLs(ctx context.Context) error {
 	return nil
 }
 
-// copyACLs makes the local ACLs follow the source's.
-func (l *link) copyACLs(ctx context.Context) error {
+// planACLChanges returns the changes that make the local ACLs follow the source's, and the mirror's topics.
+func (l *link) planACLChanges(ctx context.Context) (plan []aclChange, copies []*topic, err error) {
 	source, local, err := l.readACLs(ctx)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	added, err := l.readAddedACLs(ctx, l.name)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	metadata, err := l.snapshot(ctx, l.local, nil)
 	if err != nil {
+		return nil, nil, err
+	}
+	copies = metadata.mirrorTopics(l.name)
+	return planACLs(l.selector.selectACLs(source, topicNames(copies), added), local, added), copies, nil
+}
+
+// copyACLs makes the local ACLs follow those of a verified source.
+func (l *link) copyACLs(ctx context.Context) error {
+	plan, copies, err := l.planACLChanges(ctx)
+	if err != nil || len(plan) == 0 {
 		return err
 	}
-	wanted := l.selector.selectACLs(source, topicNames(metadata.mirrorTopics(l.name)), added)
-	return applyACLPlan(planACLs(wanted, local, added), func(c aclChange) error { return l.applyACL(ctx, c) })
+	orphans, err := l.verifySource(ctx, copies)
+	switch {
+	case errors.Is(err, errSourceRewound):
+		// Adding a Deny only narrows access. Any other change could undo one that the source has lost.
+		plan = slices.DeleteFunc(plan, func(c aclChange) bool { return c.remove || !isDeny(c.ACL) })
+	case err != nil:
+		return err
+	}
+	// The source no longer needs the Denies of a topic that it has deleted, but the copy does.
+	plan = slices.DeleteFunc(plan, func(c aclChange) bool {
+		return c.remove && isDeny(c.ACL) && c.ResourceType == "topic" &&
+			slices.ContainsFunc(orphans, func(name string) bool { return matchesName(c.ACL, name) })
+	})
+	return errors.Join(err, applyACLPlan(plan, func(c aclChange) error { return l.applyACL(ctx, c) }))
+}
+
+// errSourceRewound reports a source that has the right cluster ID but not the copied records.
+var errSourceRewound = admin.Errorf(admin.ErrRejected,
+	"the source may have lost its data or been restored from a backup, so only its Deny ACLs are copied")
+
+// verifySource returns an error unless the source continues the history that the copies have: it has
+// the mirror's cluster ID, at least one of their source topics, and no shorter or diverged log. It
+// returns the names of the copies whose source topic is gone.
+func (l *link) verifySource(ctx context.Context, copies []*topic) (orphans []string, err error) {
+	// The copies are read first, so that they cannot appear to be ahead.
+	reports, err := l.local.readReports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	source, err := l.readSource(ctx, sourceNames(copies), false)
+	if err != nil {
+		return nil, err
+	}
+	var witnesses, sources []*topic
+	for _, t := range copies {
+		switch s := source.topics[t.spec.SourceTopic]; {
+		case !t.isCopyOf(s):
+			orphans = append(orphans, t.name)
+		case slices.Min(s.leaders) >= 0:
+			witnesses = append(witnesses, t)
+			sources = append(sources, s)
+		}
+	}
+	if len(copies) > 0 && len(witnesses) == 0 {
+		return orphans, fmt.Errorf(
+			"%w: none of the copied topics is available there; delete the copies if that is intended",
+			errSourceRewound)
+	}
+	ends, err := l.source.listOffsets(ctx, sources, latestOffset)
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	}
+	for _, t := range witnesses {
+		for _, tp := range t.partitions() {
+			copied := t.spec.Cut(tp.partition)
+			r := reports.current(t, tp.partition)
+			if r != nil && t.isActive() {
+				copied = r.HighWatermark
+			}
+			end := ends[topicPartition{t.spec.SourceTopic, tp.partition}]
+			if end < copied || r != nil && r.Failure == mirrorspec.Diverged {
+				return orphans, fmt.Errorf("%w: it lacks copied records of partition %s; to follow it, run minikafka mirror resync %s --topic %s --save DIR",
+					errSourceRewound, tp, l.name, t.name)
+			}
+		}
+	}
+	return orphans, nil
 }
 
 // applyACLPlan applies the changes in order. It stops at an error, because each change relies on the
-// earlier ones. The exception is an Allow that cannot be added, which must not delay revocations.
+// earlier ones. The exception is an Allow that cannot be added, which delays only the removals on its
+// own resources: those could leave a resource without any ACL, and so open it to all.
 func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
 	var failed error
+	var deferred []admin.ACL
 	for _, c := range plan {
 		addsAllow := !c.remove && !isDeny(c.ACL)
-		if addsAllow && failed != nil {
+		overlaps := func(other admin.ACL) bool { return sharesResource(c.ACL, other) }
+		if addsAllow && failed != nil || slices.ContainsFunc(deferred, overlaps) {
+			deferred = append(deferred, c.ACL) // An Allow that remains also needs its Denies.
 			continue
 		}
 		if err := apply(c); err != nil {
@@ -255,6 +335,7 @@ func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
 			if !addsAllow {
 				break
 			}
+			deferred = append(deferred, c.ACL)
 		}
 	}
 	return failed

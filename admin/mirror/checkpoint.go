@@ -32,6 +32,29 @@ type committedOffset struct {
 	offset      int64
 	leaderEpoch int32
 	metadata    string
+	isShare     bool // offset is the start offset of a share group (KIP-932).
+}
+
+// limitedTo returns o with an offset of at most end, and without a leader epoch.
+func (o committedOffset) limitedTo(end int64) committedOffset {
+	o.offset = min(o.offset, end)
+	o.leaderEpoch = -1
+	return o
+}
+
+// listedGroup describes a group in a groupList.
+type listedGroup struct {
+	isShare bool
+	// hasMembers is also true if the broker does not list states, as before Apache Kafka 2.6.
+	hasMembers bool
+}
+
+// groupList holds groups by name.
+type groupList map[string]listedGroup
+
+// names returns the sorted names of the share groups, or of the other groups.
+func (l groupList) names(isShare bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(l)), func(name string) bool { return l[name].isShare != isShare })
 }
 
 // groupOffsets holds committed offsets by group and partition.
@@ -44,23 +67,97 @@ func (g groupOffsets) set(group string, tp topicPartition, o committedOffset) {
 	g[group][tp] = o
 }
 
-// listGroups returns the selected groups that can have committed offsets.
-func (c *cluster) listGroups(ctx context.Context, selects func(string) bool) (groups []string, err error) {
+// groups returns the groups that have offsets, with their types.
+func (g groupOffsets) groups() groupList {
+	list := groupList{}
+	for group, partitions := range g {
+		list[group] = listedGroup{isShare: isShareGroup(partitions)}
+	}
+	return list
+}
+
+func isShareGroup(partitions map[topicPartition]committedOffset) bool {
+	for _, o := range partitions {
+		return o.isShare
+	}
+	return false
+}
+
+// listGroups returns the selected groups of every type.
+func (c *cluster) listGroups(ctx context.Context, selects func(string) bool) (groupList, error) {
 	resp, err := kclient.Send(ctx, c.client, kmsg.NewPtrListGroupsRequest())
 	if err != nil {
 		return nil, err
 	}
+	groups := groupList{}
 	for _, g := range resp.Groups {
-		if !strings.EqualFold(g.GroupType, "share") && selects(g.Group) {
-			groups = append(groups, g.Group)
+		if selects(g.Group) {
+			groups[g.Group] = listedGroup{
+				isShare:    strings.EqualFold(g.GroupType, admin.ShareGroupType),
+				hasMembers: g.GroupState != "Empty" && g.GroupState != "Dead",
+			}
 		}
 	}
-	slices.Sort(groups)
-	return slices.Compact(groups), kclient.ResponseError(resp.ErrorCode, nil)
+	return groups, kclient.ResponseError(resp.ErrorCode, nil)
 }
 
 // fetchOffsets returns the offsets of the groups, and the groups that the principal may not describe.
-func (c *cluster) fetchOffsets(
+func (c *cluster) fetchOffsets(ctx context.Context, groups groupList) (groupOffsets, []string, error) {
+	offsets, denied, err := c.fetchConsumerOffsets(ctx, groups.names(false))
+	if err != nil {
+		return nil, nil, err
+	}
+	deniedShare, err := c.addShareOffsets(ctx, groups.names(true), offsets)
+	return offsets, append(denied, deniedShare...), err
+}
+
+// addShareOffsets adds the start offsets of share groups to offsets.
+func (c *cluster) addShareOffsets(
+	ctx context.Context, groups []string, offsets groupOffsets,
+) (denied []string, err error) {
+	for chunk := range slices.Chunk(groups, maxResourcesPerRequest) {
+		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+		for _, group := range chunk {
+			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group})
+		}
+		resp, err := kclient.Send(ctx, c.client, req)
+		if err != nil {
+			return nil, err
+		}
+		for i := range resp.Groups {
+			g := &resp.Groups[i]
+			switch err := offsets.addShareGroup(g); {
+			case admin.IsAuthorizationError(err):
+				denied = append(denied, g.GroupID)
+			case err != nil && !isGroupTypeRejected(err):
+				return nil, fmt.Errorf("failed to fetch the offsets of share group %s: %w", g.GroupID, err)
+			}
+		}
+	}
+	return denied, nil
+}
+
+func (g groupOffsets) addShareGroup(group *kmsg.DescribeShareGroupOffsetsResponseGroup) error {
+	for _, t := range group.Topics {
+		for _, p := range t.Partitions {
+			if err := kclient.ResponseError(p.ErrorCode, p.ErrorMessage); err != nil {
+				return err
+			}
+			if p.StartOffset >= 0 {
+				g.set(group.GroupID, topicPartition{t.Topic, p.Partition},
+					committedOffset{offset: p.StartOffset, leaderEpoch: -1, isShare: true})
+			}
+		}
+	}
+	return kclient.ResponseError(group.ErrorCode, group.ErrorMessage)
+}
+
+// isGroupTypeRejected reports whether a group has another type, or the cluster has share groups disabled.
+func isGroupTypeRejected(err error) bool {
+	return errors.Is(err, kerr.GroupIDNotFound) || errors.Is(err, kerr.UnsupportedVersion)
+}
+
+func (c *cluster) fetchConsumerOffsets(
 	ctx context.Context, groups []string,
 ) (offsets groupOffsets, denied []string, err error) {
 	offsets = groupOffsets{}
@@ -83,7 +180,7 @@ func (c *cluster) fetchOffsets(
 				r.Fetched.Each(func(o kadm.OffsetResponse) {
 					if o.Err == nil && o.At >= 0 {
 						offsets.set(group, topicPartition{o.Topic, o.Partition}, committedOffset{
-							o.At, o.LeaderEpoch, o.Metadata,
+							offset: o.At, leaderEpoch: o.LeaderEpoch, metadata: o.Metadata,
 						})
 					}
 				})
@@ -94,8 +191,8 @@ func (c *cluster) fetchOffsets(
 }
 
 // commitOffsets commits without a leader epoch, because a consumer stalls on an epoch of another
-// cluster. It returns the groups that reject the commit because they have members, and the errors of
-// the other groups.
+// cluster. It returns the groups that reject the commit because they have members or another type, and
+// the errors of the other groups.
 func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (active []string, failed map[string]error) {
 	var mu sync.Mutex
 	var workers errgroup.Group
@@ -113,13 +210,11 @@ func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (acti
 			})
 		}
 		workers.Go(func() error {
-			results, err := kclient.Call(ctx, requestTimeout, func(ctx context.Context) (kadm.OffsetResponses, error) {
-				return kadm.NewClient(c.client).CommitOffsets(ctx, group, commit)
-			})
+			err := c.commitGroup(ctx, group, commit, isShareGroup(partitions))
 			mu.Lock()
 			defer mu.Unlock()
-			err = cmp.Or(err, results.Error())
-			if errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.RebalanceInProgress) {
+			if errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.RebalanceInProgress) ||
+				errors.Is(err, kerr.NonEmptyGroup) || isGroupTypeRejected(err) {
 				active = append(active, group)
 			} else if err != nil {
 				failed[group] = fmt.Errorf("failed to commit the offsets of group %s: %w", group, err)
@@ -130,6 +225,18 @@ func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (acti
 	_ = workers.Wait() // The workers return no error.
 	slices.Sort(active)
 	return active, failed
+}
+
+func (c *cluster) commitGroup(ctx context.Context, group string, offsets kadm.Offsets, isShare bool) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if !isShare {
+		results, err := kadm.NewClient(c.client).CommitOffsets(ctx, group, offsets)
+		return cmp.Or(err, results.Error())
+	}
+	results, err := kadm.NewClient(c.client).AlterShareGroupOffsets(ctx, group, offsets)
+	results.EachError(func(_ string, _ int32, cause error) { err = cmp.Or(err, cause) })
+	return err
 }
 
 // firstError returns the error with the lowest key, or nil.
@@ -233,9 +340,7 @@ func (l *link) takeCheckpoint(ctx context.Context, topics []*topic) (*checkpoint
 		for tp, o := range partitions {
 			// A consumer would reset its position if the offset were beyond the log end.
 			if end, ok := ends[tp]; ok {
-				c.offsets.set(group, topicPartition{localNames[tp.topic], tp.partition}, committedOffset{
-					min(o.offset, end), -1, o.metadata,
-				})
+				c.offsets.set(group, topicPartition{localNames[tp.topic], tp.partition}, o.limitedTo(end))
 			}
 		}
 	}
@@ -284,8 +389,9 @@ func (c *checkpoint) pending(topics []*topic, reports leaderReports, check func(
 // offsetChanges returns the offsets of next that must be committed over the local ones. previous
 // holds the source offsets that were copied last.
 //
-// A local offset is lowered only if the source's was, so that a local consumer keeps its progress.
-// Without a previous offset, only a local offset that has no leader epoch counts as a copy.
+// A local offset is lowered whenever the source's has moved: the group still runs there, and would
+// skip records after a switch-over. Otherwise it may have moved to this cluster, and keeps its
+// progress. Without a previous offset, only a local offset that has no leader epoch counts as a copy.
 func offsetChanges(previous, next, local groupOffsets, recommit bool) groupOffsets {
 	changes := groupOffsets{}
 	for group, partitions := range next {
@@ -295,7 +401,7 @@ func offsetChanges(previous, next, local groupOffsets, recommit bool) groupOffse
 			switch {
 			case !exists, o.offset > current.offset:
 			case o.offset == current.offset && (recommit || o.metadata != current.metadata):
-			case o.offset < current.offset && (seen && o.offset < last.offset || !seen && current.leaderEpoch < 0):
+			case o.offset < current.offset && (seen && o.offset != last.offset || !seen && current.leaderEpoch < 0):
 			default:
 				continue
 			}
@@ -308,6 +414,8 @@ func offsetChanges(previous, next, local groupOffsets, recommit bool) groupOffse
 // offsetCopier commits the group offsets of checkpoints.
 type offsetCopier struct {
 	local *cluster
+	// overwrite makes the copier lower every local offset that is above the source's.
+	overwrite bool
 	// copied holds the source offsets that each group last received.
 	copied groupOffsets
 	// sinceMs identifies, by topic, the mirror state in which the offsets were copied.
@@ -351,7 +459,7 @@ func (oc *offsetCopier) copy(
 			next[group] = partitions
 		}
 	}
-	local, denied, err := oc.local.fetchOffsets(ctx, slices.Sorted(maps.Keys(next)))
+	local, denied, err := oc.local.fetchOffsets(ctx, next.groups())
 	if err != nil {
 		return nil, err
 	}
@@ -360,7 +468,11 @@ func (oc *offsetCopier) copy(
 			"the destination principal needs the Read ACL on these groups: %s",
 			listNames(denied))
 	}
-	active, failed := oc.local.commitOffsets(ctx, offsetChanges(oc.copied, next, local, recommit))
+	previous := oc.copied
+	if oc.overwrite {
+		previous = local // A source offset that differs from the local one then counts as moved.
+	}
+	active, failed := oc.local.commitOffsets(ctx, offsetChanges(previous, next, local, recommit))
 	for group := range next {
 		if failed[group] == nil && !slices.Contains(active, group) {
 			copied[group] = next[group]

@@ -59,9 +59,15 @@ func (t *topic) isCopyOf(other *topic) bool {
 	return other != nil && t.spec.SourceTopic == other.name && t.spec.SourceTopicID == other.id
 }
 
-// tookOverFrom reports whether t is a copy of other that was stopped after other's last state change.
+// tookOverFrom reports whether t is a former copy of other that became writable after other last did.
 func (t *topic) tookOverFrom(other *topic) bool {
-	return t.hasState(mirrorspec.Stopped) && t.isCopyOf(other) && t.spec.SinceMs > other.spec.SinceMs
+	if !t.hasState(mirrorspec.Stopped, mirrorspec.Frozen) || !t.isCopyOf(other) {
+		return false
+	}
+	if t.spec.Generation == 0 && other.spec.Generation == 0 { // An earlier version stopped t.
+		return t.hasState(mirrorspec.Stopped) && t.spec.SinceMs > other.spec.SinceMs
+	}
+	return t.spec.Generation > other.spec.Generation
 }
 
 // isActive reports whether the topic follows its source, or will when it is resumed.

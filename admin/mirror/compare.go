@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -147,6 +148,8 @@ func (r *logReader) scan(ctx context.Context, offset, end int64, visit func(*bat
 // pairBounds holds the log start offsets and the high watermarks of both clusters.
 type pairBounds struct {
 	localStarts, localEnds, sourceStarts, sourceEnds map[topicPartition]int64
+	// sourceGroups returns the offsets of the source's selected groups. It reads them on first use.
+	sourceGroups func() (groupOffsets, error)
 }
 
 func (l *link) readBounds(ctx context.Context, pairs []rejoinPair) (*pairBounds, error) {
@@ -171,7 +174,13 @@ func (l *link) readBounds(ctx context.Context, pairs []rejoinPair) (*pairBounds,
 		}
 		return starts, ends, s.topics, err
 	}
-	b := new(pairBounds)
+	b := &pairBounds{sourceGroups: sync.OnceValues(func() (offsets groupOffsets, err error) {
+		err = newAdmin(l.source).retry(ctx, func() (err error) {
+			_, offsets, err = l.readGroups(ctx, l.source)
+			return err
+		})
+		return offsets, err
+	})}
 	var err error
 	// A copy adopts its source's log start offset. It is read first, so that a deletion between the
 	// two reads cannot make it appear to lack records.
@@ -197,6 +206,7 @@ type comparison struct {
 	knownCut      int64
 	recopy        bool
 	drained       bool // See rejoinPair.
+	sourceGroups  func() (groupOffsets, error)
 }
 
 func (l *link) newComparison(retrier *Admin, pair rejoinPair, p int32, b *pairBounds) *comparison {
@@ -215,6 +225,8 @@ func (l *link) newComparison(retrier *Admin, pair rejoinPair, p int32, b *pairBo
 		knownCut: pair.knownCut(p),
 		recopy:   pair.recopy,
 		drained:  pair.drained,
+
+		sourceGroups: b.sourceGroups,
 	}
 }
 

@@ -227,7 +227,7 @@ func (l *link) preflight(
 // hides the topics and groups that the principal may not describe, so an empty list is the only
 // sign of a missing ACL.
 func (l *link) selectionWarnings(ctx context.Context, plan *topicPlan) []string {
-	warnings := []string{}
+	warnings := append([]string{}, plan.skipped...)
 	if len(plan.existing)+len(plan.missing) == 0 {
 		warnings = append(warnings, "no source topic is selected yet; check --topics and --exclude, and that the source principal has the Describe and Read ACLs on the topics")
 	}
@@ -239,7 +239,7 @@ func (l *link) selectionWarnings(ctx context.Context, plan *topicPlan) []string 
 	}
 	if len(deselected) > 0 {
 		warnings = append(warnings,
-			"these topics are no longer selected, but are mirrored until you delete them or fail them over: "+
+			"these topics are no longer selected, but are mirrored until you delete them or fail them over, and do not block checkpoints while they are unavailable: "+
 				listNames(deselected))
 	}
 	if l.def.Groups == NoGroups {

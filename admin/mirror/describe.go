@@ -16,6 +16,9 @@ import (
 // maxStatusAge is the age of the sync task's status above which the task is reported as not running.
 const maxStatusAge = 6 * sampleInterval
 
+// overdueCheckpointAge is the RPO above which a description always names a cause.
+const overdueCheckpointAge = 3 * checkpointInterval
+
 // Description is the definition and the progress of a mirror. Lags are in offsets, and -1 if unknown.
 type Description struct {
 	Name             string   `json:"name"`
@@ -28,6 +31,10 @@ type Description struct {
 	ACLs             bool     `json:"acls"`
 	BytesPerSecond   int64    `json:"bytesPerSecond"` // Limit per broker; 0 if unlimited.
 	MaxRPOSeconds    float64  `json:"maxRpoSeconds"`
+	// DeleteDelaySeconds is the time for which the copies keep the records that the source has deleted.
+	DeleteDelaySeconds float64 `json:"deleteDelaySeconds,omitempty"`
+	// SkippedTopics explains the selected topics that are left out on purpose.
+	SkippedTopics []string `json:"skippedTopics,omitempty"`
 	// State is the state of all topics, "mixed" if they differ, or "empty" if there are none.
 	State string `json:"state"`
 	// RPOSeconds is the age of the last completed checkpoint: a failover now would lose at most the
@@ -148,6 +155,7 @@ func newDescription(
 	name string, def *mirrorspec.Mirror, topics []*topic, reports leaderReports, state *syncState,
 ) *Description {
 	active := withState(topics, mirrorspec.Mirroring, mirrorspec.Paused)
+	state.noteForcedDeletions(active, reports)
 	d := &Description{
 		Name:              name,
 		BootstrapServers:  def.BootstrapServers,
@@ -167,12 +175,18 @@ func newDescription(
 		History:           state.history,
 	}
 	status := &state.status
-	if d.RPOSeconds != nil {
+	d.DeleteDelaySeconds = deleteDelay(def).Seconds()
+	if !status.CheckpointTime.IsZero() && slices.ContainsFunc(active, state.covers) {
 		d.CheckpointTime = status.CheckpointTime
-		d.BlockedBy = status.BlockedBy
+		d.BlockedBy = status.cause(def.Paused, time.Now())
 		d.ActiveGroups = status.ActiveGroups
+		if err := state.checkValid(); err != nil && !slices.Contains(status.Errors, err.Error()) {
+			d.Errors = append(d.Errors, err.Error())
+		}
 	}
+	selector := newSelector(def)
 	if !def.Paused {
+		d.SkippedTopics = status.SkippedTopics
 		d.Errors = append(d.Errors, status.Errors...)
 		if !status.Time.IsZero() && time.Since(status.Time) > maxStatusAge {
 			d.Errors = append(d.Errors,
@@ -193,7 +207,7 @@ func newDescription(
 		if t.isActive() {
 			d.Lag = addLag(d.Lag, td.Lag)
 		}
-		if td.InitialCopy {
+		if td.InitialCopy && selector.selectsTopic(t.spec.SourceTopic) {
 			d.InitialCopyTopics = append(d.InitialCopyTopics, t.name)
 		}
 		for _, p := range td.Partitions {
@@ -206,6 +220,19 @@ func newDescription(
 		d.Lag = -1
 	}
 	return d
+}
+
+// cause returns the condition that the next checkpoint waits for. It is empty only if the checkpoint is
+// not overdue, or an error explains it.
+func (s *syncStatus) cause(isPaused bool, now time.Time) string {
+	switch {
+	case s.BlockedBy != "" || len(s.Errors) > 0 || now.Sub(s.CheckpointTime) < overdueCheckpointAge:
+		return s.BlockedBy
+	case isPaused:
+		return "the mirror to be resumed"
+	}
+	return "the sync task, which last reported at " + s.Time.UTC().Format(time.RFC3339) +
+		"; its broker, or a broker that it needs, may be down"
 }
 
 // addLag returns the sum of two lags, which is unknown if either is.
@@ -287,6 +314,8 @@ func (d *Description) CheckRPO(limit time.Duration) error {
 	case len(d.InitialCopyTopics) > 0:
 		return fmt.Errorf("mirror %s has no recovery point for the topics in their initial copy: %s",
 			d.Name, listNames(d.InitialCopyTopics))
+	case d.RPOSeconds == nil && !d.CheckpointTime.IsZero():
+		return fmt.Errorf("the recovery point of mirror %s is invalid, because a disk is nearly full", d.Name)
 	case d.RPOSeconds == nil:
 		return fmt.Errorf("mirror %s has no recovery point: its state is %s", d.Name, d.State)
 	case *d.RPOSeconds > limit.Seconds():

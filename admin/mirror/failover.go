@@ -68,6 +68,7 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 		return nil, err
 	}
 	state, stateErr := a.peekSyncState(ctx, name)
+	state.noteForcedDeletions(topics, before)
 	result := &SwitchResult{Name: name, DryRun: dryRun, Warnings: failoverWarnings(topics, before, state, stateErr)}
 	result.RPOSeconds = state.rpo(
 		withState(topics, mirrorspec.Mirroring, mirrorspec.Paused, mirrorspec.Stopping), time.Now(),
@@ -102,7 +103,7 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 			live = append(live, t.name)
 		}
 	}
-	warnings := append([]string{}, errorMessages([]error{stateErr})...)
+	warnings := append([]string{}, errorMessages([]error{stateErr, state.checkValid()})...)
 	if len(initial) > 0 {
 		warnings = append(warnings,
 			"the RPO does not apply to these topics, whose initial copy is incomplete and whose group offsets were not copied: "+
@@ -117,7 +118,8 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 	}
 	if groups := state.status.ActiveGroups; len(groups) > 0 {
 		warnings = append(warnings,
-			"these groups had members in this cluster, so their offsets were not copied: "+listNames(groups))
+			"these groups had members or another type in this cluster, so their offsets were not copied: "+
+				listNames(groups))
 	}
 	return warnings
 }

@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/errgroup"
 
-	"minikafka/admin"
 	"minikafka/internal/kclient"
-	"minikafka/internal/mirrorspec"
 )
 
 // This file compares the starts of two logs. A copy appends only at its end and adopts its source's
@@ -26,7 +22,8 @@ import (
 //
 // Retention deletes whole segments, and two clusters roll segments at different offsets, so their
 // log start offsets routinely differ by records that are older than retention.ms. The cluster that
-// has such records would delete them itself, so they do not count as lost.
+// has such records would delete them itself, so they do not count as lost, unless a group has yet to
+// read them. Verify and Promote still name them.
 
 // maxCheapRecopyOffsets is the size up to which a log is copied again even for expired records. A
 // larger log is not, because the partition has no second copy until the recopy is complete.
@@ -61,7 +58,15 @@ func (r *logReader) unexpiredStart(ctx context.Context) (start int64, err error)
 		start, err = r.offsetForTimestamp(ctx, now-retention)
 		return err
 	})
-	return max(start, r.start), err
+	if err != nil || start <= r.start {
+		return r.start, err
+	}
+	// Records without a timestamp match no search, but expire by the modification time of their segment.
+	first, err := r.read(ctx, r.start, probeBytes)
+	if err != nil || len(first) > 0 && first[0].MaxTimestamp < 0 {
+		return r.start, err
+	}
+	return start, nil
 }
 
 // offsetForTimestamp returns the first offset with at least the timestamp, or the end of the log.
@@ -114,50 +119,28 @@ func (c *comparison) lacksPrefix(ctx context.Context, end int64) (bool, error) {
 		if from, err = c.source.unexpiredStart(ctx); err != nil {
 			return false, err
 		}
+		groups, err := c.sourceGroups()
+		if err != nil {
+			return false, err
+		}
+		for _, partitions := range groups {
+			o, ok := partitions[topicPartition{c.source.topic.name, c.source.partition}]
+			if ok && o.offset >= c.source.start {
+				from = min(from, o.offset)
+			}
+		}
 	}
 	return c.source.hasRecords(ctx, from, localStart)
 }
 
-// checkNoRecordsMissing returns ErrRejected if a source topic has records that draining will not
-// copy: those below the start of a copy, and those beyond the cut of a topic that is stopped.
-func (p *promotion) checkNoRecordsMissing(ctx context.Context, topics []*topic) error {
-	if len(topics) == 0 {
-		return nil
-	}
-	return p.await(ctx, func() (string, error) {
-		pairs, err := p.pairWithSources(ctx, topics)
-		if err != nil {
-			return "", err
-		}
-		bounds, err := p.readBounds(ctx, pairs)
-		if err != nil {
-			return "", err
-		}
-		workers, workerCtx := errgroup.WithContext(ctx)
-		workers.SetLimit(maxConcurrency)
-		quiet := newAdmin(p.local) // Concurrent waits must not call Progress.
-		for _, pair := range pairs {
-			for _, tp := range pair.source.partitions() {
-				workers.Go(func() error {
-					return p.checkPartition(workerCtx, pair.local, p.newComparison(quiet, pair, tp.partition, bounds))
-				})
-			}
-		}
-		if err = workers.Wait(); errors.Is(err, kerr.OffsetOutOfRange) {
-			return "the source's log start offsets to be stable", nil
-		}
-		return "", err
-	})
-}
-
 // pairWithSources returns the topics whose source topic still exists and has not followed them.
-func (p *promotion) pairWithSources(ctx context.Context, topics []*topic) (pairs []rejoinPair, err error) {
-	remote, err := p.snapshot(ctx, p.source, sourceNames(topics))
+func (l *link) pairWithSources(ctx context.Context, topics []*topic) (pairs []rejoinPair, err error) {
+	remote, err := l.snapshot(ctx, l.source, sourceNames(topics))
 	if err != nil {
-		return nil, explainSourceError(p.def, err)
+		return nil, explainSourceError(l.def, err)
 	}
 	// The sync task may have added partitions since topics was read.
-	local, err := p.snapshot(ctx, p.local, topicNames(topics))
+	local, err := l.snapshot(ctx, l.local, topicNames(topics))
 	if err != nil {
 		return nil, err
 	}
@@ -170,58 +153,39 @@ func (p *promotion) pairWithSources(ctx context.Context, topics []*topic) (pairs
 	return pairs, nil
 }
 
-// checkPartition is checkNoRecordsMissing for one partition of t.
-func (p *promotion) checkPartition(ctx context.Context, t *topic, c *comparison) error {
-	tp := topicPartition{t.name, c.local.partition}
-	resync := fmt.Sprintf("minikafka mirror resync %s --topic %s --save DIR", p.name, t.name)
-	if t.isActive() {
-		if missing, err := c.lacksPrefix(ctx, c.local.end); err != nil || !missing {
-			return err
-		}
-		return admin.Errorf(admin.ErrRejected,
-			"partition %s starts at offset %d, but its source has records from offset %d; to copy them, run %s",
-			tp, c.local.start, c.source.start, resync)
-	}
-	cut := c.knownCut
-	if cut < 0 { // The topic is still stopping, or the partition was added after it stopped.
-		cut = 0
-		if t.hasState(mirrorspec.Stopping) {
-			cut = c.local.end
-		}
-	}
-	if missing, err := c.source.hasRecords(ctx, cut, c.source.end); err != nil || !missing {
-		return err
-	}
-	return admin.Errorf(admin.ErrRejected,
-		"partition %s stopped following its source at offset %d, but the source has records up to offset %d; "+
-			"to copy them, run %s; to promote only the other topics, select them with --topic",
-		tp, cut, c.source.end, resync)
-}
-
-// copyRetention gives the copies the retention configs of their sources. Local retention starts when
-// a topic becomes writable, and with a stale config it would delete records that the source keeps.
-// The sync task copies these configs too, but it may be paused or failing.
+// copyRetention gives the copies the retention configs and generations of their sources. Local
+// retention starts when a topic becomes writable, and with a stale config it would delete records that
+// the source keeps. The sync task copies both too, but it may be paused or failing.
 func (p *promotion) copyRetention(ctx context.Context, copies []*topic) error {
 	return p.retry(ctx, func() error {
 		pairs, err := p.pairWithSources(ctx, copies)
 		if err != nil {
 			return err
 		}
-		sources := make([]*topic, len(pairs))
-		for i, pair := range pairs {
-			sources[i] = pair.source
-		}
-		configs, err := describeTopics(ctx, p.source.client, sources, retentionKeys)
+		described, err := p.describeRetention(ctx, pairs)
 		if err != nil {
-			return explainSourceError(p.def, err)
+			return err
 		}
-		described := make([]topicPair, len(pairs))
-		for i, pair := range pairs {
-			described[i] = topicPair{source: pair.source, local: pair.local, configs: configs[pair.source.name]}
-			if err := described[i].configs.err; err != nil {
-				return explainSourceError(p.def, err)
-			}
-		}
-		return errors.Join(p.copyConfigs(ctx, described)...)
+		return errors.Join(append(p.copyConfigs(ctx, described), p.copyLineage(ctx, described))...)
 	})
+}
+
+// describeRetention returns the pairs with the retention configs of their sources.
+func (l *link) describeRetention(ctx context.Context, pairs []rejoinPair) ([]topicPair, error) {
+	sources := make([]*topic, len(pairs))
+	for i, pair := range pairs {
+		sources[i] = pair.source
+	}
+	configs, err := describeTopics(ctx, l.source.client, sources, retentionKeys)
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	}
+	described := make([]topicPair, len(pairs))
+	for i, pair := range pairs {
+		described[i] = topicPair{source: pair.source, local: pair.local, configs: configs[pair.source.name]}
+		if err := described[i].configs.err; err != nil {
+			return nil, explainSourceError(l.def, err)
+		}
+	}
+	return described, nil
 }

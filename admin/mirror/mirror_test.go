@@ -172,9 +172,10 @@ func (s *site) commit(offset int64) {
 func (s *site) awaitCommitted(offset int64) {
 	s.t.Helper()
 	s.eventually(func(c *assert.CollectT) {
-		offsets, _, err := s.local.fetchOffsets(s.ctx, []string{"billing"})
+		offsets, _, err := s.local.fetchOffsets(s.ctx, groupList{"billing": {}})
 		require.NoError(c, err)
-		require.Equal(c, committedOffset{offset, -1, ""}, offsets["billing"][topicPartition{"orders", 0}])
+		require.Equal(c, committedOffset{offset: offset, leaderEpoch: -1},
+			offsets["billing"][topicPartition{"orders", 0}])
 	})
 }
 

@@ -27,7 +27,13 @@ type PromoteOptions struct {
 	// Reverse makes the old source mirror the promoted topics, with the credentials ReverseSecret.
 	Reverse       bool
 	ReverseSecret *mirrorspec.Secret
-	DryRun        bool
+	// ReverseServers are the addresses under which the old source reaches this cluster. The default is
+	// the listener that the caller uses.
+	ReverseServers []string
+	// Force turns the unsafe differences that Verify would report into warnings. The result has no RPO
+	// if there are any.
+	Force  bool
+	DryRun bool
 }
 
 // promotion is one run of Promote.
@@ -38,6 +44,8 @@ type promotion struct {
 	remote   *Admin
 	frozen   []*topic // The source topics, as freeze left them.
 	warnings []string
+	deleted  []string // The copies whose source topic was deleted. They are not promoted.
+	isForced bool     // Force has overridden an unsafe difference.
 }
 
 // Switching a topic between clusters
@@ -66,9 +74,9 @@ type promotion struct {
 //     unfreezes east only for topics that west still mirrors. Failover and a source that cannot be
 //     frozen give this up, which is why a failback must expect diverged records.
 //  2. An RPO of 0 means that west has every record of east, except expired ones (see logstart.go).
-//     Draining proves that only for the end of a log that is being copied. checkNoRecordsMissing
-//     covers the start of the log and the topics that are already stopped. copyRetention keeps
-//     west's retention, which starts in Stopped, from deleting what east would keep.
+//     Draining proves that only for the end of a log that is being copied. The comparison of
+//     verify.go, before the freeze and again after the drain, covers the start of the log, the topics
+//     that are already stopped, retention configs, groups and ACLs.
 //  3. A log is read as final only after it has settled (mirrorspec.PartitionStatus.Settled). Each
 //     state change starts a new leader epoch, and a report counts only if it names the current
 //     state and its SinceMs. So neither an append in flight nor a clean election can move the end
@@ -81,6 +89,8 @@ type promotion struct {
 //     it. Truncating is written only after the files are synced, so that state is the evidence by
 //     which a rerun skips the comparison. It could not repeat it, because the records may be gone.
 //     The exception is a record that the new source deletes after it had it; see rejoinPair.drained.
+//  6. The cluster that became writable last has the higher generation (mirrorspec.Lineage), whatever
+//     the clocks are and whichever topic was frozen or unfrozen since. Failback never truncates it.
 //
 // Commands take no lock. The controller rejects a state change that is not a valid transition or
 // that has an older SinceMs, and checkUnchanged detects a command that ran between two steps.
@@ -96,22 +106,26 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if err != nil {
 		return nil, err
 	}
-	if len(topics) > 0 &&
-		len(withState(topics, mirrorspec.Stopping, mirrorspec.Stopped)) == len(topics) &&
-		!opts.Reverse {
-		return a.Failover(ctx, name, opts.Topics, opts.DryRun) // The source is no longer needed.
-	}
+	isStopped := len(topics) > 0 && len(withState(topics, mirrorspec.Stopping, mirrorspec.Stopped)) == len(topics)
 	source, err := a.connectStoredSource(ctx, name, def, opts.SourceSecret)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		defer source.close()
 	}
-	defer source.close()
 	p := &promotion{link: a.newLink(name, def, source), opts: opts, warnings: []string{}}
-	reports, err := p.check(ctx, local, topics)
+	if isStopped && !opts.Reverse {
+		return p.completeStopped(ctx, topics, err)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if err := p.checkNoRecordsMissing(ctx, topicsUnderRPO(topics)); err != nil {
+	if topics, err = p.leaveOutDeleted(ctx, topics); err != nil {
+		return nil, err
+	}
+	reports, err := p.check(ctx, local, topics)
+	if err == nil && !isStopped { // Otherwise only the reversal remains, which compares the logs itself.
+		err = p.checkLogs(ctx, topics)
+	}
+	if err != nil {
 		return nil, err
 	}
 	result := &SwitchResult{Name: name, DryRun: opts.DryRun}
@@ -139,7 +153,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if result.Topics, err = a.stop(ctx, topics, reports); err != nil {
 		return nil, err
 	}
-	if result.Warnings = p.warnings; final != nil {
+	if result.Warnings = p.warnings; final != nil && !p.isForced {
 		result.RPOSeconds = new(0.0)
 		result.CheckpointTime = final.time
 	}
@@ -157,13 +171,92 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	return result, err
 }
 
-// topicsUnderRPO returns the topics to which the reported RPO of 0 will apply. A promotion that
-// drains no topic reports no RPO.
-func topicsUnderRPO(topics []*topic) []*topic {
-	if len(withState(topics, mirrorspec.Mirroring)) == 0 {
+// completeStopped completes a promotion whose topics are all stopping or stopped. A failover leaves the
+// same states, so it compares the logs unless connectErr shows that the source is not available.
+func (p *promotion) completeStopped(ctx context.Context, topics []*topic, connectErr error) (*SwitchResult, error) {
+	if connectErr != nil {
+		p.warn("the topics were already stopped, and may lack records of the source: " + connectErr.Error())
+	} else if err := p.checkLogs(ctx, topics); err != nil {
+		return nil, err
+	}
+	result, err := p.Failover(ctx, p.name, p.opts.Topics, p.opts.DryRun)
+	if result != nil {
+		result.Warnings = append(result.Warnings, p.warnings...)
+	}
+	return result, err
+}
+
+func (p *promotion) warn(message string) {
+	if !slices.Contains(p.warnings, message) {
+		p.warnings = append(p.warnings, message)
+	}
+}
+
+// leaveOutDeleted returns topics without the copies whose source topic was deleted. Those stay
+// read-only, so that a deleted topic neither blocks the promotion nor returns as a writable one. If no
+// other topic remains, the source is more likely to have lost its data, and check rejects it.
+func (p *promotion) leaveOutDeleted(ctx context.Context, topics []*topic) ([]*topic, error) {
+	if len(p.opts.Topics) > 0 {
+		return topics, nil
+	}
+	source, err := p.readSource(ctx, sourceNames(topics), false)
+	if err != nil {
+		return nil, err
+	}
+	isDeleted := func(t *topic) bool { return t.isActive() && source.topics[t.spec.SourceTopic] == nil }
+	remaining := slices.DeleteFunc(slices.Clone(topics), isDeleted)
+	deleted := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !isDeleted(t) })
+	if len(deleted) == 0 || !slices.ContainsFunc(remaining, func(t *topic) bool {
+		return t.isCopyOf(source.topics[t.spec.SourceTopic])
+	}) {
+		return topics, nil
+	}
+	// One Metadata response can be out of date, so the leaders must confirm the deletion.
+	err = p.awaitReports(ctx, withState(deleted, mirrorspec.Mirroring), func(_ *topic, r *leaderReport) string {
+		if r.Failure == mirrorspec.SourceDeleted {
+			return ""
+		}
+		return "to confirm that its source topic was deleted"
+	})
+	p.deleted = topicNames(deleted)
+	p.warn("these topics were deleted in the source and stay read-only; delete them, or fail them over with --topic: " +
+		listNames(p.deleted))
+	return remaining, err
+}
+
+// checkLogs returns ErrRejected if a source topic has records that draining will not copy.
+func (p *promotion) checkLogs(ctx context.Context, topics []*topic) error {
+	differences, err := p.compareLogs(ctx, topics, false)
+	return cmp.Or(err, p.accept(differences))
+}
+
+// accept returns ErrRejected for unsafe differences unless they are forced. It adds the differences that
+// remain after the promotion to the warnings.
+func (p *promotion) accept(differences []Difference) error {
+	var unsafe []string
+	for _, d := range differences {
+		switch {
+		case d.Severity == Unsafe && !p.opts.Force:
+			unsafe = append(unsafe, d.Message)
+		case d.Severity != Lag:
+			p.isForced = p.isForced || d.Severity == Unsafe
+			p.warn(d.Message)
+		}
+	}
+	if len(unsafe) == 0 {
 		return nil
 	}
-	return withState(topics, mirrorspec.Mirroring, mirrorspec.Stopping, mirrorspec.Stopped)
+	return admin.Errorf(admin.ErrRejected,
+		"%s\nminikafka mirror verify %s lists all differences, and --force promotes in spite of them",
+		strings.Join(unsafe[:min(len(unsafe), maxListedNames)], "\n"), p.name)
+}
+
+// reverseServers returns the addresses under which the old source will reach this cluster.
+func (p *promotion) reverseServers(local *snapshot) []string {
+	if len(p.opts.ReverseServers) > 0 {
+		return p.opts.ReverseServers
+	}
+	return local.addresses()
 }
 
 // check rejects a promotion that cannot complete, before anything is changed.
@@ -212,7 +305,8 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	if err := p.checkReverse(ctx, local, withState(topics, mirrorspec.Stopped)); err != nil {
 		return nil, err
 	}
-	back, _, err := connectSource(ctx, &mirrorspec.Mirror{BootstrapServers: local.addresses()}, p.opts.ReverseSecret)
+	reverse := mirrorspec.Mirror{BootstrapServers: p.reverseServers(local), SourceClusterID: local.clusterID}
+	back, _, err := connectSource(ctx, &reverse, p.opts.ReverseSecret)
 	if err != nil {
 		return nil, admin.Errorf(err, "--reverse would make this cluster the source, but %s",
 			strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
@@ -291,15 +385,14 @@ func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources 
 func (p *promotion) refresh(ctx context.Context) ([]*topic, error) {
 	if !p.def.Paused {
 		for _, message := range errorMessages(p.syncTopics(ctx)) {
-			if !slices.Contains(p.warnings, message) {
-				p.warnings = append(p.warnings, message)
-			}
+			p.warn(message)
 		}
 	}
 	_, local, topics, err := p.load(ctx, p.name, p.opts.Topics)
 	if err != nil {
 		return nil, err
 	}
+	topics = slices.DeleteFunc(topics, func(t *topic) bool { return slices.Contains(p.deleted, t.name) })
 	return topics, p.checkComplete(ctx, local, true)
 }
 
@@ -312,6 +405,9 @@ func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced
 	plan, err := p.planTopics(ctx, local)
 	if err != nil {
 		return err
+	}
+	for _, message := range plan.skipped {
+		p.warn(message)
 	}
 	if isSynced && len(plan.missing) > 0 {
 		plan.problems = append(plan.problems, admin.Errorf(admin.ErrRejected,
@@ -358,13 +454,29 @@ func (p *promotion) drain(ctx context.Context) ([]*topic, *checkpoint, error) {
 		}
 		// A source that cannot be frozen may have been written to since it was quiet.
 		if quiet == nil || final.hasWatermarksOf(quiet) {
-			if err := p.copyFinalOffsets(ctx, copies, final); err != nil {
-				return nil, nil, err
-			}
-			return topics, final, p.checkStillFrozen(ctx)
+			return topics, final, p.finishDrain(ctx, topics, final)
 		}
 	}
 	return nil, nil, err
+}
+
+// finishDrain copies the group offsets and deletions of a source that no longer changes, and compares
+// the two clusters.
+func (p *promotion) finishDrain(ctx context.Context, topics []*topic, final *checkpoint) error {
+	copies := withState(topics, mirrorspec.Mirroring)
+	if err := p.copyFinalOffsets(ctx, copies, final); err != nil {
+		return err
+	}
+	if deleteDelay(p.def) == 0 {
+		if err := p.followDeletions(ctx, copies); err != nil {
+			return err
+		}
+	}
+	differences, err := p.compareClusters(ctx, topics, false)
+	if err = cmp.Or(err, p.accept(differences)); err != nil {
+		return err
+	}
+	return p.checkStillFrozen(ctx)
 }
 
 func (c *checkpoint) hasWatermarksOf(other *checkpoint) bool {
@@ -375,8 +487,9 @@ func (c *checkpoint) hasWatermarksOf(other *checkpoint) bool {
 func (p *promotion) catchUp(
 	ctx context.Context, copies []*topic, check func(*leaderReport, int64) string,
 ) (c *checkpoint, err error) {
+	var deletions heldDeletions
 	err = p.await(ctx, func() (pending string, err error) {
-		if c == nil {
+		if c == nil || c.time.Before(deletions.blockingSince) {
 			if c, err = p.takeCheckpoint(ctx, copies); err != nil {
 				return "", err
 			}
@@ -391,7 +504,20 @@ func (p *promotion) catchUp(
 			}
 		}
 		reports, err := p.local.readReports(ctx)
-		return c.pending(copies, reports, check), err
+		if err != nil {
+			return "", err
+		}
+		// The sync task releases the same deletions, but it may be paused.
+		deletions.observe(copies, reports, deleteDelay(p.def), time.Now())
+		caughtUpAt := deletions.othersCaughtUpAt(c, copies, reports)
+		due := deletions.due(copies, reports, time.Now().Add(-deleteDelay(p.def)),
+			func(_ *topic, r *leaderReport) time.Time {
+				if r.AwaitsRelease {
+					return caughtUpAt
+				}
+				return time.Time{}
+			})
+		return c.pending(copies, reports, check), p.local.release(ctx, due)
 	})
 	return c, err
 }
@@ -460,10 +586,23 @@ func (p *promotion) copyFinalOffsets(ctx context.Context, copies []*topic, final
 		p.warnings = append(p.warnings, err.Error())
 	}
 	return p.retry(ctx, func() error {
-		active, err := (&offsetCopier{local: p.local}).copy(ctx, final, copies, false)
+		local, _, err := p.local.fetchOffsets(ctx, final.offsets.groups())
+		if err != nil {
+			return err
+		}
+		// A group that is ahead here may have read the copy only as a test. Repeating records is the
+		// smaller harm.
+		copier := offsetCopier{local: p.local, overwrite: true}
+		active, err := copier.copy(ctx, final, copies, false)
+		ahead := slices.Sorted(maps.Keys(groupsAhead(local, final.offsets)))
+		ahead = slices.DeleteFunc(ahead, func(group string) bool { return slices.Contains(active, group) })
+		if len(ahead) > 0 {
+			p.warn("these groups had read further in this cluster than in the source, and were moved back: " +
+				listNames(ahead))
+		}
 		if err == nil && len(active) > 0 {
-			p.warnings = append(p.warnings,
-				"these groups have members in this cluster, so their offsets were not copied: "+listNames(active))
+			p.warn("these groups have members or another type in this cluster, so their offsets were not copied: " +
+				listNames(active))
 		}
 		return err
 	})
@@ -510,7 +649,7 @@ func (p *promotion) checkStillQuiet(ctx context.Context, copies []*topic, final 
 
 func (p *promotion) reverse(ctx context.Context, local *snapshot, drained []*topic) (*RejoinResult, error) {
 	opts := RejoinOptions{Topics: p.opts.Topics, SourceSecret: p.opts.ReverseSecret, drained: topicNames(drained)}
-	result, err := p.remote.Failback(ctx, p.name, local.addresses(), opts)
+	result, err := p.remote.Failback(ctx, p.name, p.reverseServers(local), opts)
 	if err != nil {
 		return nil, fmt.Errorf(
 			"the topics are promoted, but the old source does not mirror them yet; the failback on %s failed there: %w",

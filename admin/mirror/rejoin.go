@@ -84,7 +84,8 @@ type rejoinPair struct {
 
 // Failback makes this cluster, the source before a failover, follow the stopped topics of the mirror
 // with the same name in the cluster at servers. It freezes the local topics, saves their diverged
-// records, truncates them, and defines the mirror in the opposite direction.
+// records, truncates them, and defines the mirror in the opposite direction. On a second standby of
+// the old source, it does the same for the copies and redirects the existing mirror.
 func (a *Admin) Failback(
 	ctx context.Context, name string, servers []string, opts RejoinOptions,
 ) (*RejoinResult, error) {
@@ -108,6 +109,12 @@ func (a *Admin) Failback(
 	local, err := a.snapshot(ctx, a.local, nil)
 	if err != nil {
 		return nil, err
+	}
+	if own, err := a.Definition(ctx, name); err == nil && isSecondStandby(&own, forward, id, local) {
+		own.BootstrapServers = servers
+		own.SourceClusterID = id
+		own.Paused = false
+		return a.newLink(name, &own, source).followSibling(ctx, stopped, local, opts)
 	}
 	def = *forward
 	def.BootstrapServers = servers
@@ -137,6 +144,56 @@ func (a *Admin) Failback(
 	}
 	if err == nil && len(opts.Topics) == 0 {
 		result.Warnings = append(result.Warnings, l.skippedTopicWarnings(local, remote)...)
+	}
+	return result, err
+}
+
+// isSecondStandby reports whether the local mirror own has copied the same cluster as the mirror forward
+// of the cluster forwardID, or has already been redirected to that cluster.
+func isSecondStandby(own, forward *mirrorspec.Mirror, forwardID string, local *snapshot) bool {
+	return own.Prefix == "" && forward.Prefix == "" && forward.SourceClusterID != local.clusterID &&
+		local.clusterID != forwardID &&
+		(own.SourceClusterID == forward.SourceClusterID || own.SourceClusterID == forwardID)
+}
+
+// followSibling makes the local topics follow the copies of the same source topics among remote.
+func (l *link) followSibling(
+	ctx context.Context, remote []*topic, local *snapshot, opts RejoinOptions,
+) (*RejoinResult, error) {
+	if len(opts.Topics) > 0 {
+		return nil, admin.Errorf(admin.ErrRejected,
+			"a mirror has one source, so all of its topics must move: omit --topic")
+	}
+	if len(withState(remote, mirrorspec.Stopped)) == 0 || len(withState(remote, mirrorspec.Stopping)) > 0 {
+		return nil, admin.Errorf(admin.ErrRejected,
+			"the cluster at --from has not taken over; complete minikafka mirror failover or promote there first")
+	}
+	var pairs []rejoinPair
+	var orphans []string
+	for _, t := range local.mirrorTopics(l.name) {
+		i := slices.IndexFunc(remote, func(s *topic) bool { return s.name == t.spec.SourceTopic })
+		switch {
+		case i < 0 || !t.isCopyOf(remote[i]) && t.spec.SourceTopicID != remote[i].spec.SourceTopicID:
+			orphans = append(orphans, t.name)
+		case t.isCopyOf(remote[i]) && !t.hasState(mirrorspec.Truncating): // An earlier run has completed this topic.
+		case t.hasState(mirrorspec.Stopping) || t.spec.Generation > remote[i].spec.Generation:
+			return nil, admin.Errorf(admin.ErrRejected,
+				"this cluster has taken over topic %s, so the failback belongs in the cluster at --from", t.name)
+		default:
+			pairs = append(pairs, rejoinPair{
+				local:    t,
+				source:   remote[i],
+				knownCut: func(int32) int64 { return mirrorspec.NoCut },
+			})
+		}
+	}
+	result, err := l.rejoin(ctx, pairs, opts, func() error {
+		return l.local.writeDefinition(ctx, l.name, l.def, cmp.Or(opts.SourceSecret, new(mirrorspec.Secret)), false)
+	})
+	if err == nil && len(orphans) > 0 {
+		result.Warnings = append(result.Warnings,
+			"these topics have no copy in the cluster at --from, so they keep their records but follow nothing: "+
+				listNames(orphans))
 	}
 	return result, err
 }
@@ -438,6 +495,7 @@ func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *
 		spec.Mirror = l.name
 		spec.SourceTopic = p.source.name
 		spec.SourceTopicID = p.source.id
+		spec.Lineage = l.lineageOfCopy(p.source)
 		spec.Cuts = nil
 		for _, partition := range result.Topics[i].Partitions {
 			spec.Cuts = append(spec.Cuts, partition.truncateTo)
@@ -497,7 +555,7 @@ func (a *Admin) clampOffsets(ctx context.Context, topics []*topic) (pending stri
 			cut := specs[tp.topic].Cut(tp.partition)
 			if cut != mirrorspec.NoCut && (o.offset > cut || o.leaderEpoch >= 0) {
 				beyondCut[group] = beyondCut[group] || o.offset > cut
-				changes.set(group, tp, committedOffset{min(o.offset, cut), -1, o.metadata})
+				changes.set(group, tp, o.limitedTo(cut))
 			}
 		}
 	}

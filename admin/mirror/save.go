@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
 )
 
 // prepareSaveDir creates dir and checks that it is writable, unless dir is empty.
@@ -176,7 +177,7 @@ func (r *logReader) readMarkers(ctx context.Context, offset int64) (map[int64][]
 	})
 }
 
-// abortedAcrossCut returns the first offsets, by local producer ID, of the transactions that start
+// abortedAcrossCut returns the first offsets, by local ProducerKey, of the transactions that start
 // below cut and that the source has aborted after it. The local log may have committed them, and
 // their records below cut stop being readable when it follows the source.
 func (c *comparison) abortedAcrossCut(ctx context.Context, cut int64) (map[int64]int64, error) {
@@ -190,7 +191,7 @@ func (c *comparison) abortedAcrossCut(ctx context.Context, cut int64) (map[int64
 	}
 	for _, txn := range resp.AbortedTransactions {
 		if txn.FirstOffset < cut {
-			firstOffsets[c.mask.Map(txn.ProducerID)] = txn.FirstOffset
+			firstOffsets[mirrorspec.ProducerKey(c.mask.Map(txn.ProducerID))] = txn.FirstOffset
 		}
 	}
 	return firstOffsets, nil
@@ -210,7 +211,7 @@ func (c *comparison) saveLocalOnly(ctx context.Context, dir string, p *RejoinedP
 		divergedFrom = min(divergedFrom, offset)
 	}
 	isDiverged := func(b *batch) bool {
-		first, isAborted := aborted[b.ProducerID]
+		first, isAborted := aborted[mirrorspec.ProducerKey(b.ProducerID)]
 		return b.endOffset() > p.CutOffset || isAborted && b.isTransactional() && b.FirstOffset >= first
 	}
 	diverged := recordFile{from: c.local.start, to: math.MaxInt64}

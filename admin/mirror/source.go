@@ -23,7 +23,7 @@ import (
 
 const (
 	// NoGroups is the value of Mirror.Groups that selects no group.
-	NoGroups = "^$"
+	NoGroups = mirrorspec.NoGroups
 	// dialTimeout bounds connecting to a source broker, and the client's own retries of a request.
 	dialTimeout = 5 * time.Second
 )
@@ -115,7 +115,6 @@ func explainSourceError(def *mirrorspec.Mirror, err error) error {
 
 // selector decides which topics and groups of the source a mirror copies.
 type selector struct {
-	prefix                  string
 	topics, exclude, groups *regexp.Regexp // Nil if unset.
 }
 
@@ -129,7 +128,7 @@ func newSelector(def *mirrorspec.Mirror) *selector {
 		re.Longest()
 		return re
 	}
-	return &selector{def.Prefix, compile(def.Topics), compile(def.Exclude), compile(def.Groups)}
+	return &selector{compile(def.Topics), compile(def.Exclude), compile(def.Groups)}
 }
 
 func matchesEntirely(re *regexp.Regexp, name string) bool {
@@ -138,9 +137,7 @@ func matchesEntirely(re *regexp.Regexp, name string) bool {
 }
 
 func (s *selector) selectsTopic(name string) bool {
-	// A name with the mirror's own prefix has come back through another tool, such as MirrorMaker.
-	isLoop := s.prefix != "" && (strings.HasPrefix(name, s.prefix) || strings.Contains(name, "."+s.prefix))
-	return topics.IsMirrored(name) && !isLoop &&
+	return topics.IsMirrored(name) &&
 		(s.topics == nil || matchesEntirely(s.topics, name)) && (s.exclude == nil || !matchesEntirely(s.exclude, name))
 }
 

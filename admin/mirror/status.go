@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -178,12 +179,43 @@ func (r *leaderReport) checkCopied(end int64) string {
 		return "to be resumed"
 	case r.Failure != "":
 		return "to recover from the failure " + string(r.Failure)
+	case r.AwaitsRelease:
+		return "to delete its records, as the source has; it keeps them for --delete-delay and until the other partitions have caught up"
 	case r.LastFetchAgeMs < 0: // An unverified copy can be longer than its source.
 		return "to be fetched from the source"
 	case max(r.CopiedOffset, r.HighWatermark) < end:
 		return fmt.Sprintf("to copy %d offsets", end-max(r.CopiedOffset, r.HighWatermark))
 	}
 	return ""
+}
+
+// checkStableOrHeld is like checkStable, but accepts a partition that awaits the release of its records.
+func (r *leaderReport) checkStableOrHeld(end int64) string {
+	if r.AwaitsRelease {
+		return ""
+	}
+	return r.checkStable(end)
+}
+
+// isUnavailable reports whether a partition of t cannot be copied now.
+func (rs leaderReports) isUnavailable(t *topic) bool {
+	return slices.ContainsFunc(t.partitions(), func(tp topicPartition) bool {
+		r := rs.current(t, tp.partition)
+		return r == nil || r.state != mirrorspec.Mirroring || r.Error != ""
+	})
+}
+
+// lastForcedDeletion returns the last time at which a leader of the topics deleted records that were
+// not released, or the zero time.
+func (rs leaderReports) lastForcedDeletion(topics []*topic) (last time.Time) {
+	for _, t := range topics {
+		for _, tp := range t.partitions() {
+			if r := rs[tp]; r != nil && r.ForcedDeletionMs > max(0, last.UnixMilli()) {
+				last = time.UnixMilli(r.ForcedDeletionMs)
+			}
+		}
+	}
+	return last
 }
 
 // checkStable is like checkCopied, but also requires the markers of the transactions below end.

@@ -56,6 +56,8 @@ type syncer struct {
 	copier      offsetCopier
 	recommitAt  time.Time
 	copyError   error
+	deletions   heldDeletions
+	completedAt time.Time // The start of the last checkpoint that this run has completed.
 	sample      Sample
 	lastWritten syncStatus
 	// divergenceDue is the time at which to store the changed divergences, or zero if there are none.
@@ -64,7 +66,10 @@ type syncer struct {
 	mu          sync.Mutex
 	topics      []*topic // The active topics.
 	topicErrors []error
+	plan        topicPlan // The latest plan of followTopics.
 	sourceError error
+	// requestedAt is the start of the checkpoint that is being read from the source, or zero.
+	requestedAt time.Time
 	summary     summary
 }
 
@@ -75,6 +80,7 @@ type summary struct {
 	failedPartitions int
 	initialCopies    int
 	firstFailure     string
+	blockedBy        string
 	errors           []string
 }
 
@@ -126,7 +132,7 @@ func (l *link) syncTopics(ctx context.Context) []error {
 	if err != nil {
 		return []error{err}
 	}
-	if len(errs) > 0 {
+	if l.lastPlan = plan; len(errs) > 0 {
 		plan.missing = nil
 	}
 	return slices.Concat(errs, plan.problems, l.applyTopics(ctx, plan))
@@ -134,14 +140,21 @@ func (l *link) syncTopics(ctx context.Context) []error {
 
 func (s *syncer) followTopics(ctx context.Context) {
 	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
-		errs := s.syncTopics(ctx)
-		s.mu.Lock()
-		s.topicErrors = errs
-		s.mu.Unlock()
-		if delay = topicSyncInterval; len(errs) > 0 {
+		if delay = topicSyncInterval; !s.runTopicRound(ctx) {
 			delay /= 2
 		}
 	}
+}
+
+// runTopicRound calls syncTopics, and reports whether it found no error and no frozen source topic.
+func (s *syncer) runTopicRound(ctx context.Context) bool {
+	errs := s.syncTopics(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.topicErrors = errs; s.lastPlan != nil {
+		s.plan = *s.lastPlan
+	}
+	return len(errs) == 0 && len(s.plan.frozenSources()) == 0
 }
 
 // takeCheckpoints sends a checkpoint of the active topics every checkpointInterval.
@@ -157,7 +170,9 @@ func (s *syncer) takeCheckpoints(ctx context.Context, out chan<- *checkpoint) {
 			continue
 		}
 		next = time.Now().Add(checkpointInterval)
+		s.setRequestedAt(time.Now())
 		c, err := s.takeCheckpoint(ctx, topics)
+		s.setRequestedAt(time.Time{})
 		if err == nil {
 			err = c.deniedError()
 			select {
@@ -169,6 +184,12 @@ func (s *syncer) takeCheckpoints(ctx context.Context, out chan<- *checkpoint) {
 		s.sourceError = err
 		s.mu.Unlock()
 	}
+}
+
+func (s *syncer) setRequestedAt(t time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.requestedAt = t
 }
 
 func (s *syncer) completeCheckpoints(ctx context.Context, in <-chan *checkpoint) {
@@ -197,15 +218,22 @@ func (s *syncer) runRound(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	topics := withState(local.mirrorTopics(s.name), mirrorspec.Mirroring, mirrorspec.Paused)
-	s.mu.Lock()
-	s.topics = topics
-	errs := append([]error{s.sourceError}, s.topicErrors...)
-	s.mu.Unlock()
 	reports, err := s.local.readReports(ctx)
 	if err != nil {
 		return err
 	}
+	// Any topic may hold a group's output, so only the operator can let checkpoints continue without it.
+	topics := slices.DeleteFunc(local.mirrorTopics(s.name), func(t *topic) bool {
+		return !t.isActive() || !s.selector.selectsTopic(t.spec.SourceTopic) && reports.isUnavailable(t)
+	})
+	s.deletions.observe(topics, reports, deleteDelay(s.def), time.Now())
+	s.state.noteForcedDeletions(topics, reports)
+	s.mu.Lock()
+	s.topics = topics
+	errs := append([]error{s.sourceError}, s.topicErrors...)
+	plan := s.plan
+	isSourceSlow := !s.requestedAt.IsZero() && time.Since(s.requestedAt) > checkpointInterval
+	s.mu.Unlock()
 	// A failover reports the RPO of the topics in Stopping.
 	if err := s.uncoverOthers(
 		ctx, slices.Concat(topics, withState(local.mirrorTopics(s.name), mirrorspec.Stopping)),
@@ -214,19 +242,49 @@ func (s *syncer) runRound(ctx context.Context) error {
 	}
 	s.sample.RPOSeconds = maxOf(s.sample.RPOSeconds, s.state.rpo(topics, time.Now()))
 	c, included, blockedBy := s.tracker.advance(topics, reports, s.state.covers, time.Now())
-	if s.state.status.BlockedBy = blockedBy; c != nil {
-		s.copyError = s.commitCheckpoint(ctx, c, included)
+	frozen := slices.DeleteFunc(plan.frozenSources(), func(name string) bool {
+		return local.topics[name] == nil || !local.topics[name].isActive()
+	})
+	if c != nil {
+		s.copyError = s.commitCheckpoint(ctx, c, included, len(frozen) > 0)
 	} else if len(topics) == 0 {
 		s.copyError = nil
 	}
-	s.state.status.Errors = errorMessages(
-		append(errs, s.copyError, s.recordDivergence(ctx, topics, reports, time.Now())),
-	)
+	switch {
+	case len(frozen) > 0:
+		blockedBy = fmt.Sprintf("the sources of %s to be unfrozen; if another cluster has taken over, run minikafka mirror failback %s --from that cluster",
+			listNames(frozen), s.name)
+	case c == nil && blockedBy == "" && isSourceSlow:
+		blockedBy = "the source to return its group offsets and high watermarks; one of its brokers may be down"
+	case blockedBy != "" && slices.ContainsFunc(topics, reports.isUnavailable):
+		blockedBy += "; to continue without a topic, run minikafka mirror alter " + s.name + " --exclude TOPIC"
+	}
+	s.state.status.BlockedBy = blockedBy
+	s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
+	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),
+		s.releaseDeletions(ctx, topics, reports), s.recordDivergence(ctx, topics, reports, time.Now())))
 	sum := s.summarize(topics, reports)
 	s.mu.Lock()
 	s.summary = sum
 	s.mu.Unlock()
 	return s.writeStatus(ctx, topics, sum)
+}
+
+// releaseDeletions lets the copies follow the deletions that no group offset can depend on any more.
+func (s *syncer) releaseDeletions(ctx context.Context, topics []*topic, reports leaderReports) error {
+	covered := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !s.state.covers(t) })
+	caughtUpAt := s.deletions.othersCaughtUpAt(s.tracker.newest, covered, reports)
+	now := time.Now()
+	due := s.deletions.due(topics, reports, now.Add(-deleteDelay(s.def)), func(t *topic, r *leaderReport) time.Time {
+		switch {
+		case !s.state.covers(t) || s.def.Groups == NoGroups: // The topic has no copied offsets.
+			return now
+		case r.AwaitsRelease:
+			return caughtUpAt
+		}
+		return s.completedAt
+	})
+	return s.local.release(ctx, due)
 }
 
 // recordDivergence stores the diverged partitions in the topics' states. A new leader would otherwise
@@ -293,8 +351,9 @@ func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
 	return nil
 }
 
-// commitCheckpoint copies the group offsets of a checkpoint that the included topics have reached.
-func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic) error {
+// commitCheckpoint copies the group offsets of a checkpoint that the included topics have reached. The
+// checkpoint of a frozen source is no recovery point, because its producers may have moved elsewhere.
+func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic, isFrozen bool) error {
 	recommit := time.Now().After(s.recommitAt)
 	active, err := s.copier.copy(ctx, c, included, recommit)
 	if err != nil {
@@ -303,7 +362,9 @@ func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included [
 	if recommit {
 		s.recommitAt = time.Now().Add(recommitInterval)
 	}
-	s.state.status.CheckpointTime = c.time
+	if s.completedAt = c.time; !isFrozen {
+		s.state.status.CheckpointTime = c.time
+	}
 	s.state.status.ActiveGroups = active[:min(len(active), maxReportedErrors)]
 	joined := slices.DeleteFunc(slices.Clone(included), s.state.covers)
 	for chunk := range slices.Chunk(joined, maxResourcesPerRequest) {
@@ -325,7 +386,7 @@ func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included [
 }
 
 func (s *syncer) summarize(topics []*topic, reports leaderReports) summary {
-	sum := summary{lagByTopic: map[string]int64{}, errors: s.state.status.Errors}
+	sum := summary{lagByTopic: map[string]int64{}, errors: s.state.status.Errors, blockedBy: s.state.status.BlockedBy}
 	if slices.ContainsFunc(topics, s.state.covers) {
 		sum.checkpointTime = s.state.status.CheckpointTime
 	}
@@ -391,6 +452,8 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 // publish updates the metrics and the health report until ctx is done.
 func (s *syncer) publish(ctx context.Context) {
 	healthyAt := time.Now()
+	var cause string
+	var causeAt time.Time
 	for kclient.Sleep(ctx, checkpointPollInterval) {
 		s.mu.Lock()
 		sum := s.summary
@@ -399,17 +462,26 @@ func (s *syncer) publish(ctx context.Context) {
 		if len(sum.errors) == 0 {
 			healthyAt = now
 		}
+		// The cause has measured values, and the broker logs each new message.
+		if cause == "" || now.Sub(causeAt) > errorGracePeriod {
+			cause = sum.blockedBy
+			causeAt = now
+		}
+		sum.blockedBy = cause
 		s.env.SetMetrics(sum.metrics(s.name, maxRPO(s.def), now))
 		s.env.Report(sum.problem(maxRPO(s.def), now, now.Sub(healthyAt) > errorGracePeriod))
 	}
 }
 
-// problem returns the reasons why the mirror is degraded, or nil. The message has no measured
-// values, because the broker logs each new message.
+// problem returns the reasons why the mirror is degraded, or nil. It adds no measured values,
+// because the broker logs each new message.
 func (sum *summary) problem(limit time.Duration, now time.Time, withErrors bool) error {
 	var reasons []string
 	if !sum.checkpointTime.IsZero() && now.Sub(sum.checkpointTime) > limit {
 		reasons = append(reasons, fmt.Sprintf("the RPO exceeds %v", limit))
+		if withErrors = true; sum.blockedBy != "" {
+			reasons = append(reasons, "waiting for "+sum.blockedBy)
+		}
 	}
 	if sum.firstFailure != "" {
 		reasons = append(reasons, sum.firstFailure)

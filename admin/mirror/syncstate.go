@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -38,6 +39,10 @@ type syncStatus struct {
 	// CheckpointTime is the start of the last completed checkpoint, or zero.
 	CheckpointTime time.Time `json:"checkpointTime,omitzero"`
 	BlockedBy      string    `json:"blockedBy,omitempty"`
+	// ForcedDeletionTime is the last time at which a copy deleted records that were not released.
+	ForcedDeletionTime time.Time `json:"forcedDeletionTime,omitzero"`
+	// SkippedTopics explains the first selected topics that are left out on purpose.
+	SkippedTopics []string `json:"skippedTopics,omitempty"`
 	// ActiveGroups lists the first groups whose offsets are not copied because they have local members.
 	ActiveGroups []string `json:"activeGroups,omitempty"`
 	Errors       []string `json:"errors,omitempty"`
@@ -69,9 +74,25 @@ type syncState struct {
 
 func (s *syncState) covers(t *topic) bool { return s.covered[t.name] == t.copyID() }
 
-// rpo returns the age of the last checkpoint in seconds, or nil if it covers none of the topics.
+// noteForcedDeletions adds the forced deletions that the leaders of the topics report to the status.
+func (s *syncState) noteForcedDeletions(topics []*topic, reports leaderReports) {
+	if last := reports.lastForcedDeletion(topics); last.After(s.status.ForcedDeletionTime) {
+		s.status.ForcedDeletionTime = last
+	}
+}
+
+// checkValid returns an error if records that the last checkpoint may need have been deleted.
+func (s *syncState) checkValid() error {
+	if s.status.CheckpointTime.IsZero() || s.status.ForcedDeletionTime.Before(s.status.CheckpointTime) {
+		return nil
+	}
+	return errors.New("the recovery point is invalid until the next checkpoint: a disk is nearly full, so the copies have followed the source's deletions without one")
+}
+
+// rpo returns the age of the last checkpoint in seconds, or nil if it is invalid or covers none of the
+// topics.
 func (s *syncState) rpo(topics []*topic, now time.Time) *float64 {
-	if s.status.CheckpointTime.IsZero() || !slices.ContainsFunc(topics, s.covers) {
+	if s.status.CheckpointTime.IsZero() || !slices.ContainsFunc(topics, s.covers) || s.checkValid() != nil {
 		return nil
 	}
 	return new(float64(max(0, now.Sub(s.status.CheckpointTime).Milliseconds())) / 1000)

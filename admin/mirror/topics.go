@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -32,6 +33,7 @@ type link struct {
 	source   *cluster
 	// tolerateProblems makes preflight report the topics that cannot be mirrored as warnings.
 	tolerateProblems bool
+	lastPlan         *topicPlan // The latest plan of syncTopics, or nil.
 }
 
 func (a *Admin) newLink(name string, def *mirrorspec.Mirror, source *cluster) *link {
@@ -57,7 +59,8 @@ type topicPair struct {
 type topicPlan struct {
 	missing  []topicPair // The local topics do not exist yet.
 	existing []topicPair
-	problems []error // Topics that cannot be mirrored.
+	problems []error  // Topics that cannot be mirrored.
+	skipped  []string // One sentence for each selected topic that is left out on purpose.
 }
 
 // planTopics compares the source's topics with the local ones.
@@ -76,8 +79,7 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		}
 		return t.internal || !l.selector.selectsTopic(t.name)
 	})
-	undiscovered := slices.DeleteFunc(slices.Clone(selected), func(t *topic) bool { return copies[t.name] != nil })
-	states, err := describeTopics(ctx, l.source.client, undiscovered, stateKeys)
+	states, err := describeTopics(ctx, l.source.client, selected, stateKeys)
 	if err != nil {
 		return nil, explainSourceError(l.def, err)
 	}
@@ -91,6 +93,7 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		pair := topicPair{t, copies[t.name], configs[t.name]}
 		err := cmp.Or(configs[t.name].err, states[t.name].err)
 		t.spec, _ = mirrorspec.ParseTopic(states[t.name].values) // An invalid state is the source's problem.
+		isSkipped, reason := l.skips(t, source, local)
 		switch name := l.def.Prefix + t.name; {
 		case admin.IsAuthorizationError(err) || !t.allows(kmsg.ACLOperationRead):
 			denied = append(denied, t.name)
@@ -99,7 +102,9 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 			plan.problems = append(plan.problems, fmt.Errorf("failed to describe source topic %s: %w", t.name, err))
 		case pair.local != nil:
 			plan.existing = append(plan.existing, pair)
-		case l.wouldLoop(t, local):
+		case isSkipped && reason != "":
+			plan.skipped = append(plan.skipped, fmt.Sprintf("source topic %s is skipped: %s", t.name, reason))
+		case isSkipped:
 		case local.topics[name] != nil && local.topics[name].spec.State.IsCopy():
 			clashes = append(clashes, fmt.Sprintf("%s (a copy in mirror %s)", name, local.topics[name].spec.Mirror))
 		case local.topics[name] != nil:
@@ -131,13 +136,81 @@ func (t *topic) allows(op kmsg.ACLOperation) bool {
 	return t.operations == math.MinInt32 || t.operations&(1<<op) != 0
 }
 
-// wouldLoop reports whether mirroring the source topic t could copy records back to their origin.
-func (l *link) wouldLoop(t *topic, local *snapshot) bool {
+// skips reports whether the selected source topic t must not get a copy. The reason is empty if t is
+// a copy of a local topic, so that nothing is missing here.
+func (l *link) skips(t *topic, source, local *snapshot) (isSkipped bool, reason string) {
 	isPrefixedCopy := t.spec.Mirror != "" && t.spec.SourceTopic != t.name
-	if l.def.Prefix != "" {
-		return t.spec.State.IsCopy() || isPrefixedCopy
+	switch {
+	case t.isCopyOf(local.topics[t.spec.SourceTopic]) &&
+		(l.def.Prefix == "" || t.spec.State.IsCopy() || isPrefixedCopy):
+		return true, ""
+	case t.spec.State.IsCopy() && t.spec.SourceClusterID == local.clusterID:
+		return true, "it is a copy of a topic that was deleted in this cluster"
+	case l.def.Prefix != "" && (t.spec.State.IsCopy() || isPrefixedCopy):
+		return true, "it is a copy, and a mirror with a prefix copies only the source's own topics"
+	case t.hasState(mirrorspec.Frozen) && local.topics[l.def.Prefix+t.name] == nil:
+		return true, "it is frozen for a switch-over, so another cluster may have newer records"
 	}
-	return t.isCopyOf(local.topics[t.spec.SourceTopic])
+	if echoed := l.echoedCopy(t.name, source); echoed != "" {
+		return true, fmt.Sprintf("another tool may have copied it from the local topic %s; if not, list it in --topics",
+			echoed)
+	}
+	return false, ""
+}
+
+// echoedCopy returns the name of the mirror's copy with which the source topic name ends, or "". A
+// tool such as MirrorMaker stores no lineage, so only the name shows that it has copied a topic back.
+func (l *link) echoedCopy(name string, source *snapshot) string {
+	listed := strings.Split(l.def.Topics, "|")
+	if l.def.Prefix == "" || slices.Contains(listed, name) || slices.Contains(listed, regexp.QuoteMeta(name)) {
+		return ""
+	}
+	for suffix, ok := name, true; ok; _, suffix, ok = strings.Cut(suffix, ".") {
+		if original, found := strings.CutPrefix(suffix, l.def.Prefix); found && source.topics[original] != nil {
+			return suffix
+		}
+	}
+	return ""
+}
+
+// frozenSources returns the local names of the copies whose source topic is frozen.
+func (p *topicPlan) frozenSources() (names []string) {
+	for _, pair := range p.existing {
+		if pair.source.hasState(mirrorspec.Frozen) {
+			names = append(names, pair.local.name)
+		}
+	}
+	return names
+}
+
+// lineageOfCopy returns the lineage of a copy of the source topic s.
+func (l *link) lineageOfCopy(s *topic) mirrorspec.Lineage {
+	return mirrorspec.Lineage{SourceClusterID: l.def.SourceClusterID, Generation: s.spec.Generation}
+}
+
+// copyLineage raises the generations of the copies to those of their sources. A source's generation
+// rises if it was itself a copy, and a copy's falls behind if its cluster is restored from a backup.
+func (l *link) copyLineage(ctx context.Context, pairs []topicPair) error {
+	var outdated []*topic
+	lineages := map[string]mirrorspec.Lineage{}
+	for _, p := range pairs {
+		next := l.lineageOfCopy(p.source)
+		next.Generation = max(next.Generation, p.local.spec.Generation)
+		if p.local.hasState(mirrorspec.Mirroring) && next != p.local.spec.Lineage {
+			outdated = append(outdated, p.local)
+			lineages[p.local.name] = next
+		}
+	}
+	if len(outdated) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return l.writeStates(ctx, outdated, func(t *topic) mirrorspec.Topic {
+		spec := t.spec
+		spec.Lineage = lineages[t.name]
+		return spec
+	})
 }
 
 // applyTopics creates the missing topics, and adds partitions and configs to the existing ones. It
@@ -145,6 +218,9 @@ func (l *link) wouldLoop(t *topic, local *snapshot) bool {
 func (l *link) applyTopics(ctx context.Context, plan *topicPlan) (errs []error) {
 	errs = l.createTopics(ctx, plan.missing, false)
 	errs = append(errs, l.addPartitions(ctx, plan.existing)...)
+	if err := l.copyLineage(ctx, plan.existing); err != nil {
+		errs = append(errs, err)
+	}
 	return append(errs, l.copyConfigs(ctx, plan.existing)...)
 }
 
@@ -249,6 +325,7 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 		now := time.Now()
 		p.local.spec = mirrorspec.Topic{
 			Mirror: l.name, SourceTopic: p.source.name, SourceTopicID: p.source.id, CopyStartMs: now.UnixMilli(),
+			Lineage: l.lineageOfCopy(p.source),
 		}.WithState(mirrorspec.Mirroring, now)
 		configs := configChanges(p.configs, defaults)
 		if dropInvalidConfigs(configs); !validateOnly {

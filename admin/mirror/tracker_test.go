@@ -68,10 +68,13 @@ func TestCheckpointTracker(t *testing.T) {
 	}
 }
 
-func TestOffsetIsLoweredOnlyIfSourceLoweredIt(t *testing.T) {
+func TestOffsetIsLoweredOnlyIfSourceMovedIt(t *testing.T) {
 	tp := topicPartition{"orders", 0}
-	at := func(offset int64, epoch int32) groupOffsets { return groupOffsets{"g": {tp: {offset, epoch, ""}}} }
-	require.Empty(t, offsetChanges(at(4, -1), at(5, -1), at(9, 0), false), "a local consumer is ahead")
+	at := func(offset int64, epoch int32) groupOffsets {
+		return groupOffsets{"g": {tp: {offset: offset, leaderEpoch: epoch}}}
+	}
+	require.Empty(t, offsetChanges(at(5, -1), at(5, -1), at(9, 0), false), "the group has moved here")
+	require.Equal(t, at(5, -1), offsetChanges(at(4, -1), at(5, -1), at(9, 0), false), "the group runs in the source")
 	require.Empty(t, offsetChanges(nil, at(5, -1), at(9, 0), false), "a local consumer is ahead after a restart")
 	require.Equal(t, at(5, -1), offsetChanges(at(7, -1), at(5, -1), at(9, 0), false))
 	require.Equal(t, at(5, -1), offsetChanges(nil, at(5, -1), at(9, -1), false))

@@ -25,7 +25,7 @@ func newFingerprint(p *replication.Partition, b protocol.Batch) fingerprint {
 	neutralID := mirrorspec.NewProducerIDMask(mirrorspec.TopicID{}, mirrorspec.TopicID(p.TopicID())).Map(b.ProducerID())
 	h := fnv.New64a()
 	_, _ = fmt.Fprint(h, p.TopicPartition().Partition, b.BaseOffset(), b.LastOffset(), b.Attributes(), b.MaxTimestamp(),
-		neutralID, b.ProducerEpoch(), b.BaseSequence())
+		mirrorspec.ProducerKey(neutralID), b.ProducerEpoch(), b.BaseSequence())
 	_, _ = h.Write(b.Body())
 	return fingerprint(h.Sum64())
 }

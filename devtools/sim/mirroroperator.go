@@ -56,6 +56,7 @@ func (s *site) startOperator() {
 	definition := mirrorspec.Mirror{
 		BootstrapServers: []string{"broker:9093", "broker:9094"},
 		SourceClusterID:  clusterID,
+		Groups:           mirrorspec.NoGroups, // There is no sync task that would release deletions.
 	}
 	if s.chancePerMille(300) {
 		definition.RateBytesPerSecond = 3000 // Small responses end with partial batches.

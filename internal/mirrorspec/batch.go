@@ -29,8 +29,8 @@ func (id *TopicID) UnmarshalText(text []byte) error {
 
 // ProducerIDMask maps producer IDs between a source topic and its copy. Both clusters allocate IDs
 // from 0, so with unmapped IDs the first batch of a local producer could be dropped as a duplicate
-// of a copied batch. The mapping is its own inverse and composes along a chain of mirrors, so a
-// failback restores the original IDs.
+// of a copied batch. The mapping is its own inverse and composes along a chain of mirrors, so a batch
+// that returns to its origin maps to its original ID; see IsIssuableProducerID.
 type ProducerIDMask int64
 
 // NewProducerIDMask returns the mask for a pair of topics, in either order.
@@ -45,6 +45,22 @@ func (m ProducerIDMask) Map(producerID int64) int64 {
 	}
 	return producerID ^ int64(m)
 }
+
+const (
+	// maxIssuedProducerID is above every ID that a cluster issues, counting from 0.
+	maxIssuedProducerID = 1 << 40
+	// ReturnedProducerFlag is set in the producer ID of a copied batch if that ID is issuable.
+	ReturnedProducerFlag = 1 << 62
+)
+
+// IsIssuableProducerID reports whether a cluster can give id to a producer. A copied batch must not
+// have such an ID even in the cluster that first wrote it: a cluster that was restored from a backup
+// issues the IDs and epochs again, and would drop the new producer's batches as duplicates.
+func IsIssuableProducerID(id int64) bool { return id >= 0 && id < maxIssuedProducerID }
+
+// ProducerKey returns a value that is equal for the IDs of one producer with and without
+// ReturnedProducerFlag.
+func ProducerKey(id int64) int64 { return id | ReturnedProducerFlag }
 
 // Byte positions in the header of a v2 record batch.
 const (
@@ -69,7 +85,7 @@ func (m ProducerIDMask) SameBatch(a, b []byte) bool {
 	equal := func(from, to int) bool { return bytes.Equal(a[from:to], b[from:to]) }
 	producerID := func(batch []byte) int64 { return int64(binary.BigEndian.Uint64(batch[producerIDAt:])) }
 	if !equal(0, lengthAt) || !equal(lastOffsetDeltaAt, baseTimestampAt) || !equal(producerEpochAt, recordCountAt) ||
-		m.Map(producerID(a)) != producerID(b) {
+		ProducerKey(m.Map(producerID(a))) != ProducerKey(producerID(b)) {
 		return false
 	}
 	return isCompacted(a) ||

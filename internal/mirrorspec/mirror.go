@@ -25,10 +25,12 @@ const (
 	// FeatureVersion is the highest supported version of Feature.
 	FeatureVersion = 1
 	// ClientIDPrefix starts the client ID of a client that acts for a mirror. Only such a client can
-	// add partitions to a read-only topic.
+	// add partitions to a read-only topic, and release the records that a copy holds back.
 	ClientIDPrefix = "minikafka-mirror"
 	// MaxValueBytes is the maximum length of a config value in a ConfigRecord.
 	MaxValueBytes = 32767
+	// NoGroups is the value of Mirror.Groups that selects no group.
+	NoGroups = "^$"
 
 	keyPrefix    = "minikafka.mirror."
 	secretSuffix = ".secret"
@@ -70,8 +72,10 @@ type Mirror struct {
 	SourceClusterID string `json:"sourceClusterId"`
 	// RateBytesPerSecond limits the bytes that each broker copies. Zero means unlimited.
 	RateBytesPerSecond int64 `json:"rateBytesPerSecond,omitempty"`
+	// DeleteDelayMs is the minimum time for which a copy keeps the records that its source has deleted.
+	DeleteDelayMs int64 `json:"deleteDelayMs,omitempty"`
 
-	// Only the sync task reads the remaining fields.
+	// Only the sync task and HoldsDeletions read the remaining fields.
 
 	// Topics, Exclude and Groups are RE2 expressions that must match an entire name. If empty,
 	// Topics and Groups match every name and Exclude matches none.
@@ -85,6 +89,10 @@ type Mirror struct {
 	// Paused suspends the sync task. Copying depends only on the State of each topic.
 	Paused bool `json:"paused,omitempty"`
 }
+
+// HoldsDeletions reports whether a copy keeps the records that its source has deleted until the sync
+// task releases them. Without groups, there are no offsets that could still refer to those records.
+func (m Mirror) HoldsDeletions() bool { return m.Groups != NoGroups || m.DeleteDelayMs > 0 }
 
 // Encode returns the value of the config MirrorKey.
 func (m Mirror) Encode() string { return encodeJSON(m) }
@@ -108,6 +116,8 @@ func (m Mirror) Validate() error {
 		return errors.New("mirror definition has no sourceClusterId")
 	case m.RateBytesPerSecond < 0:
 		return fmt.Errorf("invalid rateBytesPerSecond %d: use 0 for no limit", m.RateBytesPerSecond)
+	case m.DeleteDelayMs < 0:
+		return fmt.Errorf("invalid deleteDelayMs %d: use 0 for no delay", m.DeleteDelayMs)
 	case m.MaxRPOMs < 0:
 		return fmt.Errorf("invalid maxRpoMs %d: must be positive", m.MaxRPOMs)
 	case m.ACLs && m.Prefix != "":

@@ -45,6 +45,15 @@ type PartitionStatus struct {
 
 	// SourceHighWatermark is the value in the last fetch response of this leader epoch, or -1.
 	SourceHighWatermark int64 `json:"sourceHighWatermark"`
+	// SourceLogStartOffset is the value in the last fetch response, or 0. If it exceeds
+	// LogStartOffset, the copy holds back a deletion.
+	SourceLogStartOffset int64 `json:"sourceLogStartOffset,omitempty"`
+	// AwaitsRelease is true if the source's log starts above LogEndOffset, so that copying can continue
+	// only after all local records are released.
+	AwaitsRelease bool `json:"awaitsRelease,omitempty"`
+	// ForcedDeletionMs is the last time at which this leader deleted records that were not released,
+	// because its disk was nearly full, in Unix ms. It is 0 if there was none.
+	ForcedDeletionMs int64 `json:"forcedDeletionMs,omitempty"`
 	// CopiedOffset is the source offset below which every record is committed locally. It exceeds
 	// HighWatermark if the source's log ends with offsets that compaction has removed.
 	CopiedOffset int64 `json:"copiedOffset"`

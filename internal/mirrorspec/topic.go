@@ -88,6 +88,17 @@ func topicKey(part int) string {
 // NoCut in Topic.Cuts leaves a partition as it is.
 const NoCut = -1
 
+// Lineage relates a topic to the topics with the same records in other clusters. It is zero for a
+// topic that was never a copy, and in the states that earlier versions wrote. The sync task keeps it
+// current while the topic is in Mirroring.
+type Lineage struct {
+	// SourceClusterID is the cluster that has, or had, the source topic.
+	SourceClusterID string `json:"sourceClusterId,omitempty"`
+	// Generation counts the switch-overs in the history of the records. A copy has the generation of
+	// its source, and raises it by one when it becomes writable. Freezing does not change it.
+	Generation int64 `json:"generation,omitempty"`
+}
+
 // Topic is the mirroring config of a topic. The zero value describes an ordinary topic.
 type Topic struct {
 	State State `json:"state"`
@@ -99,6 +110,7 @@ type Topic struct {
 	SourceTopic string `json:"sourceTopic,omitempty"`
 	// SourceTopicID is zero if the source cluster has no topic IDs.
 	SourceTopicID TopicID `json:"sourceTopicId,omitzero"`
+	Lineage
 	// CopyStartMs is the last time at which all partitions were empty, in Unix ms, or 0 if unknown.
 	// Tombstones that the source removed before then cannot have been missed.
 	CopyStartMs int64 `json:"copyStartMs,omitempty"`
@@ -126,6 +138,9 @@ func (t Topic) WithState(state State, now time.Time) Topic {
 	case Stopping, Stopped, Frozen, Truncating:
 		t.DivergedEnds = nil
 	}
+	if t.State == Stopping && state == Stopped {
+		t.Generation++
+	}
 	t.State, t.SinceMs = state, max(now.UnixMilli(), t.SinceMs+1)
 	return t
 }
@@ -148,10 +163,10 @@ func (t Topic) DivergedEnd(partition int32) int64 {
 
 // Equal reports whether all fields of t and other are equal.
 func (t Topic) Equal(other Topic) bool {
-	return t.hasStateOf(other) && slices.Equal(t.DivergedEnds, other.DivergedEnds)
+	return t.hasStateOf(other) && t.Lineage == other.Lineage && slices.Equal(t.DivergedEnds, other.DivergedEnds)
 }
 
-// hasStateOf reports whether t and other differ at most in DivergedEnds.
+// hasStateOf reports whether t and other differ at most in Lineage and DivergedEnds.
 func (t Topic) hasStateOf(other Topic) bool {
 	return t.State == other.State && t.SinceMs == other.SinceMs && t.hasSourceOf(other) &&
 		t.CopyStartMs == other.CopyStartMs && slices.Equal(t.Cuts, other.Cuts)

@@ -80,7 +80,11 @@ func (s *site) defineMirror(definition mirrorspec.Mirror) {
 // pointAt defines the mirror and makes source's topic the source of the next state.
 func (s *site) pointAt(source *site) {
 	clusterID, id := source.identify()
-	s.defineMirror(mirrorspec.Mirror{BootstrapServers: source.addrs, SourceClusterID: clusterID})
+	s.defineMirror(mirrorspec.Mirror{
+		BootstrapServers: source.addrs,
+		SourceClusterID:  clusterID,
+		Groups:           mirrorspec.NoGroups, // There is no sync task that would release deletions.
+	})
 	s.state.Mirror, s.state.SourceTopic, s.state.SourceTopicID = "dr", topic, id
 }
 

@@ -105,6 +105,8 @@ func (f *fetcher) isReady(p *partition, waiting *schedule) bool {
 		return waiting.isDue(waiting.now.Add(minBackoff))
 	case !waiting.isDue(p.retryAt):
 		return false
+	case p.isHeld(waiting.now, f.source.definition.HoldsDeletions()):
+		return false // The fetcher is polled again within maxFetchWait.
 	}
 	if err := p.replica.CheckWritable(p.leaderEpoch); err != nil {
 		f.source.m.failLocally(p, err)
@@ -302,20 +304,27 @@ func (f *fetcher) handlePartitionResponse(
 		result.divergingEnd = max(entry.DivergingEpoch.EndOffset, 0)
 	}
 	records, err := p.inspect(&result, entry.RecordBatches, p.log, p.comparing)
-	if !f.acceptResponse(p, entry.ErrorCode, result, err) {
+	logStart, ok := f.acceptResponse(p, entry, result, err)
+	if !ok {
 		return
 	}
 	skipped := int64(0)
 	size := 0
 	lastEpoch := int32(-1)
 	if p.restartAt >= 0 {
+		p.producerIDs = nil
 		if err = p.replica.RestartCopy(p.restartAt, p.leaderEpoch); err == nil && !p.firstCopy {
 			skipped = p.restartAt - p.log.end
 			m.logSkipped(p.partition, p.log.end, p.restartAt)
 		}
 	}
 	if err == nil {
-		size, lastEpoch, err = p.appendRecords(records, entry.LogStartOffset)
+		size, lastEpoch, err = p.appendRecords(records)
+	}
+	if err == nil {
+		// The append must be recorded even if this fails. The next response repeats the attempt, and the
+		// log reports its own storage errors.
+		_ = p.replica.AdvanceCopyStart(logStart, p.leaderEpoch)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -331,7 +340,10 @@ func (f *fetcher) handlePartitionResponse(
 }
 
 // acceptResponse passes a partition's response to the state machine and reports whether to apply it.
-func (f *fetcher) acceptResponse(p *requestedPartition, code int16, result fetchResult, inspectErr error) bool {
+// If so, it also returns the log start offset to advance to.
+func (f *fetcher) acceptResponse(
+	p *requestedPartition, entry *kmsg.FetchResponseTopicPartition, result fetchResult, inspectErr error,
+) (logStart int64, apply bool) {
 	m := f.source.m
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -339,17 +351,23 @@ func (f *fetcher) acceptResponse(p *requestedPartition, code int16, result fetch
 		m.served++
 		p.lastServed = m.served
 	}
-	switch {
+	switch code := entry.ErrorCode; {
 	case code == kerr.OffsetOutOfRange.Code:
 		p.onOutOfRange(p.log)
 	case code != 0:
 		f.retry(p.partition, describeErrorCode(p.partition, code))
 	case inspectErr != nil:
 		m.failLocally(p.partition, inspectErr)
-	default:
-		return p.onFetch(m.now(), p.log, result)
+	case p.onFetch(m.now(), p.log, result):
+		sourceStart := max(entry.LogStartOffset, p.restartAt)
+		logStart = p.deletableBelow(m.now(), p.log, sourceStart, f.source.definition.HoldsDeletions())
+		// A restart deletes every local record.
+		if p.awaitsRelease = p.restartAt >= 0 && logStart < p.log.end; p.awaitsRelease {
+			p.onRestartDeferred(entry.HighWatermark)
+		}
+		return logStart, !p.awaitsRelease
 	}
-	return false
+	return 0, false
 }
 
 // failLocally handles an error that new source metadata cannot resolve. The caller holds mu.

@@ -106,6 +106,7 @@ type harness struct {
 	source          []*sourceLog
 	lastValue       int
 	unreachable     bool
+	holdsDeletions  bool // Takes effect with setRate.
 	maxFetchVersion int16
 	requests        []kmsg.Request
 }
@@ -184,6 +185,9 @@ func (h *harness) setRate(bytesPerSecond int64) {
 		BootstrapServers:   []string{"source:9092"},
 		SourceClusterID:    "source",
 		RateBytesPerSecond: bytesPerSecond,
+	}
+	if !h.holdsDeletions {
+		definition.Groups = mirrorspec.NoGroups
 	}
 	h.apply(&metadata.ConfigRecord{
 		ResourceType: metadata.ResourceBroker,

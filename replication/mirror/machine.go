@@ -206,6 +206,13 @@ func (m *copyMachine) onApplied(now time.Time, log logRange, highWatermark int64
 	m.lastFetch = now
 }
 
+// onRestartDeferred records that a response in phaseRestart was dropped, because the local records
+// may not be deleted yet.
+func (m *copyMachine) onRestartDeferred(highWatermark int64) {
+	m.problem = ""
+	m.sourceHighWatermark = highWatermark
+}
+
 // onOutOfRange handles OFFSET_OUT_OF_RANGE in a fetch response.
 func (m *copyMachine) onOutOfRange(log logRange) {
 	_, lastEpoch := m.fetchPosition(log)

@@ -35,7 +35,7 @@ func TestCopyHasLocalLeaderEpochAndProducerID(t *testing.T) {
 	h, source := newCopiedHarness(t)
 	copied := h.localBatches(0)[0]
 	require.Equal(t, [2]int32{1, 0}, [2]int32{source.batches[0].LeaderEpoch(), copied.LeaderEpoch()})
-	require.EqualValues(t, 3, copied.ProducerID())
+	require.Equal(t, int64(3|mirrorspec.ReturnedProducerFlag), copied.ProducerID(), "the mask gives the issuable ID 3")
 }
 
 func TestDivergenceKeepsLocalRecords(t *testing.T) {
@@ -384,5 +384,33 @@ func runModel(t *testing.T, random *rand.Rand) {
 			require.Equal(t, mirrorspec.Diverged, status.Failure)
 			require.Equal(t, end, status.LogEndOffset)
 		}
+	}
+}
+
+func TestCopyFollowsOnlyReleasedDeletions(t *testing.T) {
+	h := newHarness(t, 1)
+	h.holdsDeletions = true
+	h.setRate(0)
+	source := h.source[0]
+	h.produce(source, 3, 0)
+	h.run(time.Second)
+	source.start = 2
+	for _, step := range []struct{ released, logStart int64 }{{0, 0}, {1, 1}, {3, 2}} {
+		require.NoError(t, h.replicas.Partition("t", 0).ReleaseCopied(step.released))
+		h.run(time.Second)
+		require.Equal(t, step.logStart, h.partitionStatus(0).LogStartOffset)
+	}
+}
+
+func TestCopiedProducerIDIsIssuableOnlyInOpenLocalTransaction(t *testing.T) {
+	const id int64 = 7
+	const flagged = id | mirrorspec.ReturnedProducerFlag
+	marker := func(producerID int64) protocol.Batch {
+		return protocol.AppendMarker(nil, producerID, 0, protocol.Marker{}, 0)
+	}
+	for _, sourceID := range []int64{id, flagged} {
+		m := producerIDMapper{inherited: map[int64]int64{mirrorspec.ProducerKey(id): id}}
+		require.EqualValues(t, id, m.localID(marker(sourceID)), "the marker ends the open transaction")
+		require.EqualValues(t, flagged, m.localID(marker(sourceID)))
 	}
 }

@@ -25,6 +25,9 @@ type partition struct {
 	spec        *mirrorspec.Topic
 	mask        mirrorspec.ProducerIDMask
 
+	// producerIDs belongs to the task that owns the partition. It is nil if it must be rebuilt from the log.
+	producerIDs *producerIDMapper
+
 	// The remaining fields are guarded by Manager.mu.
 	copyMachine
 	busy bool // A task owns the partition. Only that task writes to the log.
@@ -42,6 +45,9 @@ type partition struct {
 	cut              int64
 	aborted          []int64
 	loggedProblem    string
+	sourceLogStart   int64     // The source's log start offset in the last fetch response.
+	awaitsRelease    bool      // See mirrorspec.PartitionStatus.
+	forcedDeletion   time.Time // See mirrorspec.PartitionStatus.
 }
 
 // route locates a partition's leader in the source cluster.
@@ -159,12 +165,49 @@ func checksumError(b protocol.Batch) error {
 	return fmt.Errorf("%w: checksum mismatch in the source's batch at offset %d", protocol.ErrCorrupt, b.BaseOffset())
 }
 
+// producerIDMapper maps the producer IDs of the batches that continue a log.
+//
+// Invariants:
+//   - A copied batch creates no state for an ID that this cluster can issue.
+//   - All batches of a transaction have the same local ID. A transaction that is open in the local log,
+//     as after a failback, keeps its ID up to its marker, whether or not the source's ID has
+//     mirrorspec.ReturnedProducerFlag.
+type producerIDMapper struct {
+	mask mirrorspec.ProducerIDMask
+	// inherited holds the local IDs of the transactions that were open when the mapper was created and
+	// still are, by mirrorspec.ProducerKey.
+	inherited map[int64]int64
+}
+
+func newProducerIDMapper(mask mirrorspec.ProducerIDMask, log *logstore.Log) *producerIDMapper {
+	m := &producerIDMapper{mask: mask, inherited: map[int64]int64{}}
+	for _, producer := range log.ActiveProducers() {
+		if producer.CurrentTxnStartOffset >= 0 {
+			m.inherited[mirrorspec.ProducerKey(producer.ProducerID)] = producer.ProducerID
+		}
+	}
+	return m
+}
+
+// localID returns the local producer ID of the next source batch.
+func (m *producerIDMapper) localID(b protocol.Batch) int64 {
+	id := m.mask.Map(b.ProducerID())
+	if inherited, ok := m.inherited[mirrorspec.ProducerKey(id)]; ok {
+		if b.IsControl() {
+			delete(m.inherited, mirrorspec.ProducerKey(id))
+		}
+		return inherited
+	}
+	if mirrorspec.IsIssuableProducerID(id) {
+		return id | mirrorspec.ReturnedProducerFlag
+	}
+	return id
+}
+
 // localize rewrites source batches in place for the local log. It returns the complete batches
 // before the first invalid one, and the source's leader epoch of the last, or -1. An invalid batch
 // is an error only if it is the first.
-func localize(
-	records []byte, mask mirrorspec.ProducerIDMask, leaderEpoch int32,
-) (batches []byte, lastEpoch int32, err error) {
+func localize(records []byte, ids *producerIDMapper, leaderEpoch int32) (batches []byte, lastEpoch int32, err error) {
 	size, lastEpoch := 0, int32(-1)
 	for {
 		b, err := parseBatch(records[size:])
@@ -178,27 +221,61 @@ func localize(
 			return records[:size], lastEpoch, nil
 		}
 		if lastEpoch = b.LeaderEpoch(); b.HasProducerID() {
-			b.SetProducerID(mask.Map(b.ProducerID()))
+			b.SetProducerID(ids.localID(b))
 		}
 		b.SetLeaderEpoch(leaderEpoch)
 		size += len(b)
 	}
 }
 
-// appendRecords appends fetched records and follows the source's log start offset. It returns the
-// bytes appended and the source's leader epoch of the last batch, or -1.
-func (p *partition) appendRecords(records []byte, sourceStart int64) (size int, lastEpoch int32, err error) {
-	batches, lastEpoch, err := localize(records, p.mask, p.leaderEpoch)
+// appendRecords appends fetched records. It returns the bytes appended and the source's leader epoch
+// of the last batch, or -1.
+func (p *partition) appendRecords(records []byte) (size int, lastEpoch int32, err error) {
+	if p.producerIDs == nil {
+		p.producerIDs = newProducerIDMapper(p.mask, p.replica.Log())
+	}
+	batches, lastEpoch, err := localize(records, p.producerIDs, p.leaderEpoch)
 	if err == nil && len(batches) > 0 {
 		err = p.replica.AppendCopied(batches, p.leaderEpoch)
 	}
 	if err != nil {
+		p.producerIDs = nil
 		return 0, -1, err
 	}
-	// The append must be recorded even if this fails. The next response repeats the attempt, and the
-	// log reports its own storage errors.
-	_ = p.replica.AdvanceCopyStart(sourceStart, p.leaderEpoch)
 	return len(batches), lastEpoch, nil
+}
+
+// deletableBelow returns the offset, at most sourceStart, up to which the local log may follow the
+// source's deletions. The caller holds Manager.mu.
+//
+// An application deletes its input once it has committed the offsets and written the output. If the
+// copy deleted the input before it has both, a failover would lose records that are older than the
+// recovery point. The sync task therefore releases a deletion with a later checkpoint.
+func (p *partition) deletableBelow(now time.Time, log logRange, sourceStart int64, holds bool) int64 {
+	p.sourceLogStart = sourceStart
+	if log.isEmpty() {
+		// The first batch can start below sourceStart, and may be committed only after this response.
+		_ = p.replica.ReleaseCopied(sourceStart) // It fails only if the append does too.
+	}
+	released := max(log.start, p.replica.ReleasedOffset(p.leaderEpoch))
+	switch {
+	case !holds || sourceStart <= released:
+	case p.replica.Log().DiskNearlyFull():
+		p.forcedDeletion = now
+	default:
+		return released
+	}
+	return sourceStart
+}
+
+// isHeld reports whether the partition cannot restart at the source's log start offset yet. The caller
+// holds Manager.mu.
+func (p *partition) isHeld(now time.Time, holds bool) bool {
+	if !p.awaitsRelease || p.phase != phaseRestart {
+		return false
+	}
+	log := p.logRange()
+	return p.deletableBelow(now, log, p.sourceLogStart, holds) < log.end
 }
 
 // currentProblem returns the failure, if any, and the description of the failure or retried error.
@@ -219,6 +296,11 @@ func (p *partition) status(now time.Time) (s mirrorspec.PartitionStatus, ok bool
 		LastFetchAgeMs: -1, SkippedOffsets: p.skippedOffsets, Unverified: p.unverified, Cut: mirrorspec.NoCut,
 	}
 	s.Failure, s.Error = p.currentProblem()
+	s.SourceLogStartOffset = p.sourceLogStart
+	s.AwaitsRelease = p.awaitsRelease && p.phase == phaseRestart
+	if !p.forcedDeletion.IsZero() {
+		s.ForcedDeletionMs = p.forcedDeletion.UnixMilli()
+	}
 	s.LogStartOffset, s.HighWatermark, s.LastStableOffset, s.LogEndOffset = p.replica.Offsets()
 	s.LastStableOffset = min(s.LastStableOffset, s.HighWatermark) // They are not read atomically.
 	if s.CopiedOffset = s.HighWatermark; s.HighWatermark == s.LogEndOffset {

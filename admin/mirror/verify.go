@@ -1,0 +1,434 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/errgroup"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+)
+
+// Severity classifies a Difference.
+type Severity string
+
+// The severities of a difference.
+const (
+	// Lag is a difference that copying removes by itself.
+	Lag Severity = "lag"
+	// Notice is a difference that remains, but is intended or harmless.
+	Notice Severity = "notice"
+	// Unsafe is a difference because of which a switch-over would lose records, skip records or widen
+	// access. Promote repairs it or fails.
+	Unsafe Severity = "unsafe"
+)
+
+// Difference is one finding of Verify.
+type Difference struct {
+	Severity Severity `json:"severity"`
+	Message  string   `json:"message"`
+}
+
+func differencef(severity Severity, format string, args ...any) []Difference {
+	return []Difference{{severity, fmt.Sprintf(format, args...)}}
+}
+
+// VerifyOptions configures Verify.
+type VerifyOptions struct {
+	Topics []string // If empty, all topics are compared, including those that have no copy.
+	// SourceSecret holds the caller's credentials for the source. Nil means PLAINTEXT.
+	SourceSecret *mirrorspec.Secret
+	// Checksums compares every batch that both clusters have.
+	Checksums bool
+}
+
+// VerifyResult is the result of Verify.
+type VerifyResult struct {
+	Name        string       `json:"name"`
+	TopicCount  int          `json:"topicCount"`
+	Differences []Difference `json:"differences"`
+}
+
+// Check returns an error if a difference is Unsafe.
+func (r *VerifyResult) Check() error {
+	if slices.ContainsFunc(r.Differences, func(d Difference) bool { return d.Severity == Unsafe }) {
+		return fmt.Errorf("mirror %s has unsafe differences from its source", r.Name)
+	}
+	return nil
+}
+
+// Verify compares the topics, logs, retention configs, group offsets and copied ACLs of a mirror with
+// those of its source. It changes nothing, and both clusters may be in use.
+func (a *Admin) Verify(ctx context.Context, name string, opts VerifyOptions) (*VerifyResult, error) {
+	def, local, topics, err := a.load(ctx, name, opts.Topics)
+	if err != nil {
+		return nil, err
+	}
+	source, err := a.connectStoredSource(ctx, name, def, opts.SourceSecret)
+	if err != nil {
+		return nil, err
+	}
+	defer source.close()
+	l := a.newLink(name, def, source)
+	selection, err := l.compareSelection(ctx, local, topics, len(opts.Topics) == 0)
+	if err != nil {
+		return nil, err
+	}
+	contents, err := l.compareClusters(ctx, topics, opts.Checksums)
+	if err != nil {
+		return nil, err
+	}
+	return &VerifyResult{name, len(topics), append(selection, contents...)}, nil
+}
+
+// compareSelection reports the copies without a source topic and, if isWhole is set, the source topics
+// without a copy.
+func (l *link) compareSelection(
+	ctx context.Context, local *snapshot, topics []*topic, isWhole bool,
+) ([]Difference, error) {
+	source, err := l.readSource(ctx, sourceNames(topics), false)
+	if err != nil {
+		return nil, err
+	}
+	found := []Difference{}
+	for _, t := range withState(topics, mirrorspec.Mirroring, mirrorspec.Paused) {
+		if s := source.topics[t.spec.SourceTopic]; s == nil {
+			found = append(found, differencef(Notice, "the source of topic %s was deleted", t.name)...)
+		} else if !t.isCopyOf(s) {
+			found = append(found, differencef(Unsafe, "the source of topic %s was recreated. %s",
+				t.name, remedy(mirrorspec.SourceRecreated, l.name, t.name))...)
+		}
+	}
+	if !isWhole {
+		return found, nil
+	}
+	plan, err := l.planTopics(ctx, local)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range plan.missing {
+		found = append(found, differencef(Lag, "source topic %s has no copy yet", p.source.name)...)
+	}
+	for _, err := range plan.problems {
+		found = append(found, Difference{Unsafe, err.Error()})
+	}
+	for _, message := range plan.skipped {
+		found = append(found, Difference{Notice, message})
+	}
+	return found, nil
+}
+
+// compareClusters compares the logs, retention configs and groups of the topics, and the mirror's ACLs.
+func (l *link) compareClusters(ctx context.Context, topics []*topic, checksums bool) ([]Difference, error) {
+	logs, err := l.compareLogs(ctx, topics, checksums)
+	if err != nil {
+		return nil, err
+	}
+	var configs, groups, acls []Difference
+	err = l.retry(ctx, func() error {
+		pairs, err := l.pairWithSources(ctx, topics)
+		if err == nil {
+			configs, err = l.compareRetention(ctx, pairs)
+		}
+		if err == nil {
+			groups, err = l.compareGroups(ctx, pairs)
+		}
+		if err == nil {
+			acls, err = l.compareACLs(ctx)
+		}
+		return err
+	})
+	return slices.Concat(logs, configs, groups, acls), err
+}
+
+// compareLogs compares the partitions of the topics whose source topic exists and does not follow them.
+func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool) (found []Difference, err error) {
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	err = l.await(ctx, func() (string, error) {
+		pairs, err := l.pairWithSources(ctx, topics)
+		if err != nil {
+			return "", err
+		}
+		bounds, err := l.readBounds(ctx, pairs)
+		if err != nil {
+			return "", err
+		}
+		found = nil
+		var mu sync.Mutex
+		workers, workerCtx := errgroup.WithContext(ctx)
+		workers.SetLimit(maxConcurrency)
+		quiet := newAdmin(l.local) // Concurrent waits must not call Progress.
+		for _, pair := range pairs {
+			for _, tp := range pair.source.partitions() {
+				workers.Go(func() error {
+					differences, err := l.newComparison(quiet, pair, tp.partition, bounds).
+						differences(workerCtx, l.name, checksums)
+					mu.Lock()
+					defer mu.Unlock()
+					found = append(found, differences...)
+					return err
+				})
+			}
+		}
+		if err = workers.Wait(); errors.Is(err, kerr.OffsetOutOfRange) {
+			return "the log start offsets to be stable", nil
+		}
+		return "", err
+	})
+	slices.SortFunc(found, func(a, b Difference) int { return cmp.Compare(a.Message, b.Message) })
+	return found, err
+}
+
+// differences compares the start, the end and optionally the batches of the two logs.
+func (c *comparison) differences(ctx context.Context, mirror string, checksums bool) ([]Difference, error) {
+	t := c.local.topic
+	tp := topicPartition{t.name, c.local.partition}
+	resync := fmt.Sprintf("minikafka mirror resync %s --topic %s --save DIR", mirror, t.name)
+	copied := c.local.end
+	if !t.spec.State.IsCopy() {
+		copied = max(0, c.knownCut) // A partition without a cut was added after the topic stopped.
+	}
+	start, startErr := c.compareStarts(ctx, tp, copied, resync)
+	end, endErr := c.compareEnds(ctx, tp, copied, resync)
+	found := append(start, end...)
+	if err := cmp.Or(startErr, endErr); err != nil || !checksums {
+		return found, err
+	}
+	offset, err := c.firstDifferingBatch(ctx, min(copied, c.source.end))
+	if offset >= 0 {
+		found = append(found, differencef(Unsafe, "partition %s differs from its source at offset %d", tp, offset)...)
+	}
+	return found, err
+}
+
+func (c *comparison) compareStarts(
+	ctx context.Context, tp topicPartition, copied int64, resync string,
+) ([]Difference, error) {
+	isActive := c.local.topic.isActive()
+	if !isActive && c.source.topic.hasState(mirrorspec.Frozen) {
+		return nil, nil // The topic was promoted, and deletes records on its own.
+	}
+	missing, err := c.lacksPrefix(ctx, copied)
+	if err != nil {
+		return nil, err
+	}
+	if missing {
+		severity := Unsafe
+		if !isActive { // The topic is writable, so its own clients or retention have deleted them.
+			severity = Notice
+		}
+		return differencef(severity,
+			"partition %s starts at offset %d, but its source has records from offset %d; to copy them, run %s",
+			tp, c.local.start, c.source.start, resync), nil
+	}
+	if expired, err := c.source.hasRecords(ctx, c.source.start, min(c.local.start, copied)); err != nil || !expired {
+		return nil, err
+	}
+	return differencef(Notice,
+		"partition %s lacks the source's offsets %d to %d, which are older than retention.ms and behind every group",
+		tp, c.source.start, min(c.local.start, copied)-1), nil
+}
+
+func (c *comparison) compareEnds(
+	ctx context.Context, tp topicPartition, copied int64, resync string,
+) ([]Difference, error) {
+	switch t := c.local.topic; {
+	case t.isActive() && copied > c.source.end:
+		return differencef(Unsafe,
+			"partition %s ends at offset %d, beyond its source's end %d; to follow the source, run %s",
+			tp, copied, c.source.end, resync), nil
+	case copied >= c.source.end:
+		return nil, nil
+	case t.isActive() || t.hasState(mirrorspec.Truncating):
+		return differencef(Lag, "partition %s is %d offsets behind its source", tp, c.source.end-copied), nil
+	}
+	if missing, err := c.source.hasRecords(ctx, copied, c.source.end); err != nil || !missing {
+		return nil, err
+	}
+	return differencef(Unsafe,
+		"partition %s stopped following its source at offset %d, but the source has records up to offset %d; "+
+			"after a drill, run %s; after a failover, run minikafka mirror failback on the source; "+
+			"to promote only the other topics, select them with --topic",
+		tp, copied, c.source.end, resync), nil
+}
+
+// firstDifferingBatch returns the first offset below end at which the logs differ, or -1. In a compacted
+// topic, it skips the batches that only one log has.
+func (c *comparison) firstDifferingBatch(ctx context.Context, end int64) (int64, error) {
+	configs, err := describeTopics(ctx, c.source.cluster.client, []*topic{c.source.topic}, retentionKeys)
+	if err != nil {
+		return -1, err
+	}
+	isCompacted := strings.Contains(configs[c.source.topic.name].values[cleanupPolicyKey], "compact")
+	var local, source []*batch
+	// next returns the batches from the one that contains or follows offset.
+	next := func(r *logReader, buffered []*batch, offset int64) ([]*batch, error) {
+		for len(buffered) > 0 && buffered[0].endOffset() <= offset {
+			buffered = buffered[1:]
+		}
+		if len(buffered) > 0 {
+			return buffered, nil
+		}
+		return r.read(ctx, offset, admin.FetchMaxBytes)
+	}
+	for offset := max(c.local.start, c.source.start); offset < end; {
+		if local, err = next(c.local, local, offset); err != nil || len(local) == 0 {
+			return -1, err
+		}
+		if source, err = next(c.source, source, offset); err != nil || len(source) == 0 {
+			return -1, err
+		}
+		a, b := local[0], source[0]
+		first := min(a.FirstOffset, b.FirstOffset)
+		offset = min(a.endOffset(), b.endOffset())
+		isDisjoint := max(a.FirstOffset, b.FirstOffset) >= offset
+		if first < end && (!isDisjoint || !isCompacted) && !c.mask.SameBatch(b.raw, a.raw) {
+			return first, nil
+		}
+	}
+	return -1, nil
+}
+
+// compareRetention compares the configs with which the copies will delete records once they are writable.
+func (l *link) compareRetention(ctx context.Context, pairs []rejoinPair) (found []Difference, err error) {
+	pairs = slices.DeleteFunc(slices.Clone(pairs), func(p rejoinPair) bool { return !p.local.isActive() })
+	described, err := l.describeRetention(ctx, pairs)
+	if err != nil {
+		return nil, err
+	}
+	copies := make([]*topic, len(pairs))
+	for i, p := range pairs {
+		copies[i] = p.local
+	}
+	local, err := describeTopics(ctx, l.local.client, copies, retentionKeys)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range described {
+		if err := local[p.local.name].err; err != nil {
+			return nil, err
+		}
+		for _, key := range retentionKeys(nil) {
+			want, known := p.configs.values[key]
+			if got := local[p.local.name].values[key]; known && got != want {
+				found = append(found, differencef(Unsafe, "topic %s has %s=%s, but its source has %s",
+					p.local.name, key, got, want)...)
+			}
+		}
+	}
+	return found, nil
+}
+
+// readGroups returns the groups of a cluster that the mirror selects, and the offsets that are readable.
+func (l *link) readGroups(ctx context.Context, c *cluster) (groupList, groupOffsets, error) {
+	if l.def.Groups == NoGroups {
+		return nil, nil, nil
+	}
+	groups, err := c.listGroups(ctx, l.selector.selectsGroup)
+	if err != nil {
+		return nil, nil, err
+	}
+	offsets, _, err := c.fetchOffsets(ctx, groups)
+	return groups, offsets, err
+}
+
+// groupsAhead returns the groups with an offset in a that is above the one in b, and one such partition.
+func groupsAhead(a, b groupOffsets) map[string]topicPartition {
+	ahead := map[string]topicPartition{}
+	for group, partitions := range b {
+		for tp, o := range partitions {
+			if other, ok := a[group][tp]; ok && other.offset > o.offset {
+				ahead[group] = tp
+			}
+		}
+	}
+	return ahead
+}
+
+// compareGroups compares the offsets that the groups have in the source with those in the copies.
+func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []Difference, err error) {
+	// The local offsets are read first, so that a copied offset cannot appear to be ahead.
+	localGroups, local, err := l.readGroups(ctx, l.local)
+	if err != nil {
+		return nil, err
+	}
+	sourceGroups, remote, err := l.readGroups(ctx, l.source)
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	}
+	copies := map[string]*topic{} // By the name of the source topic.
+	for _, p := range pairs {
+		if p.local.isActive() || !p.source.hasState(mirrorspec.Frozen) {
+			copies[p.source.name] = p.local
+		}
+	}
+	for _, group := range slices.Sorted(maps.Keys(remote)) {
+		ahead, behind := compareOffsets(local[group], remote[group], copies)
+		own, exists := localGroups[group]
+		switch hasMoved := own.hasMembers && !sourceGroups[group].hasMembers; {
+		case ahead == nil && behind == nil:
+		case exists && own.isShare != sourceGroups[group].isShare:
+			found = append(found, differencef(Unsafe,
+				"group %s has another type in this cluster, so its offsets cannot be copied; delete it here", group)...)
+		case ahead != nil && (hasMoved || !ahead.isActive()):
+			found = append(found, differencef(Notice, "group %s has read further in topic %s than in its source",
+				group, ahead.name)...)
+		case ahead != nil:
+			found = append(found, differencef(Unsafe,
+				"group %s has read further in topic %s than in its source, and would skip records; "+
+					"promote moves it back if it has no members in this cluster", group, ahead.name)...)
+		case behind.isActive():
+			found = append(found, differencef(Lag, "group %s is behind its source in topic %s", group, behind.name)...)
+		}
+	}
+	return found, nil
+}
+
+// compareOffsets returns a copy in which a group is ahead of its source and one in which it is behind,
+// or nil. It prefers the active copies.
+func compareOffsets(local, source map[topicPartition]committedOffset, copies map[string]*topic) (ahead, behind *topic) {
+	for tp, want := range source {
+		t := copies[tp.topic]
+		if t == nil {
+			continue
+		}
+		switch got, ok := local[topicPartition{t.name, tp.partition}]; {
+		case ok && got.offset > want.offset && (ahead == nil || t.isActive()):
+			ahead = t
+		case (!ok || got.offset < want.offset) && (behind == nil || t.isActive()):
+			behind = t
+		}
+	}
+	return ahead, behind
+}
+
+// compareACLs compares the ACLs that the mirror copies. It ignores the destination's own.
+func (l *link) compareACLs(ctx context.Context) (found []Difference, err error) {
+	if !l.def.ACLs {
+		return nil, nil
+	}
+	plan, _, err := l.planACLChanges(ctx)
+	for _, c := range plan {
+		severity := Notice
+		if c.remove != isDeny(c.ACL) {
+			severity = Unsafe
+		}
+		where := "exists only in the source"
+		if c.remove {
+			where = "was deleted in the source but not in this cluster"
+		}
+		found = append(found, differencef(severity, "the ACL to %s %s to %s %s %s %s",
+			c.PermissionType, c.Principal, c.Operation, c.ResourceType, c.ResourceName, where)...)
+	}
+	return found, err
+}
