@@ -31,7 +31,9 @@ func TestOffsetCommitV1HasTheChecksOfLaterVersions(t *testing.T) {
 	t.Parallel()
 	m, admin := startPrepared(t)
 	commit := func(req *kmsg.OffsetCommitRequest) error {
-		return kerr.ErrorForCode(mustRequest(t, admin, req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+		return kerr.ErrorForCode(
+			mustRequest(t, admin, req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode,
+		)
 	}
 	const group = "legacy"
 	require.NoError(t, commit(commitV1(group, -1, "", 0)))
@@ -47,7 +49,11 @@ func TestOffsetCommitV1HasTheChecksOfLaterVersions(t *testing.T) {
 		Protocols:            []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
 	}).(*kmsg.JoinGroupResponse)
 	require.Zero(t, joined.ErrorCode)
-	mustRequest(t, admin, &kmsg.SyncGroupRequest{Group: group, Generation: joined.Generation, MemberID: joined.MemberID})
+	mustRequest(t, admin, &kmsg.SyncGroupRequest{
+		Group:      group,
+		Generation: joined.Generation,
+		MemberID:   joined.MemberID,
+	})
 	require.NoError(t, commit(commitV1(group, joined.Generation, joined.MemberID, 0)))
 	require.ErrorIs(t, commit(commitV1(group, joined.Generation+1, joined.MemberID, 0)), kerr.IllegalGeneration)
 	require.ErrorIs(t, commit(commitV1(group, joined.Generation, "other", 0)), kerr.UnknownMemberID)
