@@ -386,6 +386,8 @@ export type Mirror = {
   acls: boolean
   bytesPerSecond: number
   maxRpoSeconds: number
+  deleteDelaySeconds?: number
+  skippedTopics?: string[]
   state: string
   rpoSeconds: number | null
   checkpointTime?: string
@@ -411,6 +413,8 @@ export type MirrorDetail = {
   acls: boolean
   bytesPerSecond: number
   maxRpoSeconds: number
+  deleteDelaySeconds?: number
+  skippedTopics?: string[]
   state: string
   rpoSeconds: number | null
   checkpointTime?: string
