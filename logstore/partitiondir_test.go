@@ -275,7 +275,7 @@ func TestRenameOfDirectoryWaitsForOpenFiles(t *testing.T) {
 	require.NoError(t, s.ReplaceCurrentWithFuture(tp))
 	require.Positive(t, fsys.rejected.Swap(0))
 
-	reader := l.segments().active().log
+	reader := &l.segments().active().log
 	_, err = reader.acquire(true)
 	require.NoError(t, err)
 	deleted := make(chan error, 1)

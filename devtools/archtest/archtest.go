@@ -223,7 +223,7 @@ func (l Layers) Violations(sources []Source) []string {
 			if s.Test {
 				allowed = allowed || reach[p] || p == "brokertest" || p == "brokertasks" ||
 					p == "internal/testcluster" || p == "lock" || p == "internal/vfs" || p == "internal/clock" ||
-					p == "internal/testtier"
+					p == "internal/testtier" || p == "broker"
 			}
 			if p == "brokertest" && linkedByBrokertest[s.Package] && !strings.HasSuffix(s.file.Name.Name, "_test") {
 				violations = append(violations, s.Path+": importing brokertest is a cycle; "+
