@@ -128,10 +128,10 @@ func (m *Manager) isSoleReplica(log *logstore.Log) bool {
 	return p != nil && p.role.Load().soleReplica
 }
 
-// consumerLogStart returns the first offset that consumers can read. If the first segments are lost
+// ConsumerLogStart returns the first offset that consumers can read. If the first segments are lost
 // and no replica is better off, consumers continue after them, as they would in Kafka. The log start
 // offset stays, so that the loss is still reported and no replica deletes records because of it.
-func (p *Partition) consumerLogStart() int64 {
+func (p *Partition) ConsumerLogStart() int64 {
 	if r := p.role.Load(); r.soleReplica || r.fullISR && !r.hasHealthyPeer {
 		return p.log.MissingPrefixEnd()
 	}

@@ -47,7 +47,7 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 	case r.Timestamp == TimestampEarliest, r.Timestamp == TimestampEarliestLocal:
 		start := p.log.LogStartOffset()
 		if r.Isolation != ReadLogEnd {
-			start = p.consumerLogStart()
+			start = p.ConsumerLogStart()
 		}
 		return logstore.TimestampedOffset{Offset: start, Timestamp: -1, LeaderEpoch: p.log.EpochAt(start)}, nil
 	case r.Timestamp == TimestampLatestTiered, r.Timestamp == TimestampEarliestToUpload:

@@ -117,7 +117,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	}
 	read, err := readLog(r.Offset, end, r.MaxBytes, r.MinOneBatch)
 	if err != nil {
-		if errors.Is(err, logstore.ErrCorruptRecords) && r.Isolation != ReadLogEnd && r.Offset < p.consumerLogStart() {
+		if errors.Is(err, logstore.ErrCorruptRecords) && r.Isolation != ReadLogEnd && r.Offset < p.ConsumerLogStart() {
 			err = logstore.ErrOffsetOutOfRange
 		}
 		if !errors.Is(err, logstore.ErrOffsetOutOfRange) {

@@ -17,6 +17,8 @@ import (
 
 const metadataDir = "__cluster_metadata-0"
 
+const manifestName = "00000000000000000000.manifest.deleted"
+
 // Kinds of files, by directory. Numbered files are identified by their suffix. A file that is in
 // none of these lists fails the matrix, so that a new kind of file cannot escape it.
 var (
@@ -26,7 +28,7 @@ var (
 		"replication-offset-checkpoint",
 	}
 	partitionKinds = []string{
-		".index", ".log", ".snapshot", ".timeindex", ".txnindex", "leader-epoch-checkpoint", "log-manifest.deleted",
+		".index", ".log", ".snapshot", ".timeindex", ".txnindex", "leader-epoch-checkpoint", manifestName,
 		"partition.metadata",
 	}
 	metadataKinds = append([]string{".checkpoint", ".raft", "high-watermark", "quorum-state"}, partitionKinds...)
@@ -58,7 +60,7 @@ func listFiles(t *testing.T, dir string, isVoter bool) map[fileGroup][]string {
 			}
 		}
 		kind, position := e.Name(), ""
-		if kind[0] == '0' {
+		if kind[0] == '0' && kind != manifestName {
 			kind = filepath.Ext(kind)
 			position = segmentPosition(t, filepath.Join(dir, path))
 		}
@@ -74,7 +76,8 @@ func listFiles(t *testing.T, dir string, isVoter bool) map[fileGroup][]string {
 
 // isTemporary reports whether startup deletes or overwrites the file without reading it.
 func isTemporary(name string) bool {
-	return strings.HasSuffix(name, ".tmp") || name[0] == '0' && strings.HasSuffix(name, ".deleted")
+	return strings.HasSuffix(name, ".tmp") ||
+		name[0] == '0' && strings.HasSuffix(name, ".deleted") && name != manifestName
 }
 
 // segmentPosition returns first, middle or last for a file among those with its suffix, and "skip"

@@ -387,7 +387,7 @@ func (s *scenario) awaitFullISR() {
 func (s *scenario) awaitCheckpoints() {
 	s.eventually("checkpointing", func(context.Context) (err error) {
 		if s.hasCommittedOffset {
-			_, err = os.Stat(filepath.Join(s.dir, "__consumer_offsets-0", "log-manifest.deleted"))
+			_, err = os.Stat(filepath.Join(s.dir, "__consumer_offsets-0", manifestName))
 			err = errors.Join(err, s.checkCheckpoint("replication-offset-checkpoint", "__consumer_offsets", 1))
 		}
 		for _, topic := range userTopics {
