@@ -298,7 +298,8 @@ func (l *link) verifySource(ctx context.Context, copies []*topic) (orphans []str
 	if err != nil {
 		return nil, explainSourceError(l.def, err)
 	}
-	for _, t := range witnesses {
+	// A topic that was failed over keeps records that the source has lost, as the operator has decided.
+	for _, t := range withState(witnesses, mirrorspec.Mirroring, mirrorspec.Paused) {
 		for _, tp := range t.partitions() {
 			copied := t.spec.Cut(tp.partition)
 			r := reports.current(t, tp.partition)

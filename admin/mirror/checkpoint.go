@@ -45,7 +45,7 @@ func (o committedOffset) limitedTo(end int64) committedOffset {
 // listedGroup describes a group in a groupList.
 type listedGroup struct {
 	isShare bool
-	// hasMembers is also true if the broker does not list states, as before Apache Kafka 2.6.
+	// hasMembers is false if the broker does not list states, as before Apache Kafka 2.6.
 	hasMembers bool
 }
 
@@ -94,7 +94,7 @@ func (c *cluster) listGroups(ctx context.Context, selects func(string) bool) (gr
 		if selects(g.Group) {
 			groups[g.Group] = listedGroup{
 				isShare:    strings.EqualFold(g.GroupType, admin.ShareGroupType),
-				hasMembers: g.GroupState != "Empty" && g.GroupState != "Dead",
+				hasMembers: g.GroupState != "" && g.GroupState != "Empty" && g.GroupState != "Dead",
 			}
 		}
 	}
@@ -479,5 +479,15 @@ func (oc *offsetCopier) copy(
 		}
 	}
 	oc.copied = copied
-	return active, firstError(failed)
+	others := maps.Clone(failed)
+	maps.DeleteFunc(others, func(group string, _ error) bool { return isShareGroup(next[group]) })
+	if len(others) == 0 && len(failed) > 0 {
+		return active, fmt.Errorf("%w: %w", errShareOffsets, firstError(failed))
+	}
+	return active, firstError(others)
 }
+
+// errShareOffsets reports that all offsets were copied except those of some share groups. A cluster
+// that cannot create __share_group_state must still get checkpoints for its other groups.
+var errShareOffsets = errors.New(
+	"the offsets of a share group are not copied (check share.coordinator.state.topic.replication.factor)")

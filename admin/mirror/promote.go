@@ -594,6 +594,9 @@ func (p *promotion) copyFinalOffsets(ctx context.Context, copies []*topic, final
 		// smaller harm.
 		copier := offsetCopier{local: p.local, overwrite: true}
 		active, err := copier.copy(ctx, final, copies, false)
+		if p.opts.Force && errors.Is(err, errShareOffsets) {
+			err = p.accept([]Difference{{Unsafe, err.Error()}})
+		}
 		ahead := slices.Sorted(maps.Keys(groupsAhead(local, final.offsets)))
 		ahead = slices.DeleteFunc(ahead, func(group string) bool { return slices.Contains(active, group) })
 		if len(ahead) > 0 {

@@ -279,6 +279,11 @@ func (s *syncer) releaseDeletions(ctx context.Context, topics []*topic, reports 
 		switch {
 		case !s.state.covers(t) || s.def.Groups == NoGroups: // The topic has no copied offsets.
 			return now
+		case r.AwaitsRelease && caughtUpAt.Before(s.deletions.blockingSince) &&
+			now.Sub(s.deletions.blockingSince) > deleteDelay(s.def)+maxRPO(s.def):
+			// The partition copies nothing while it waits, so another topic must not hold it forever.
+			s.state.status.ForcedDeletionTime = now
+			return now
 		case r.AwaitsRelease:
 			return caughtUpAt
 		}
@@ -356,7 +361,7 @@ func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
 func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic, isFrozen bool) error {
 	recommit := time.Now().After(s.recommitAt)
 	active, err := s.copier.copy(ctx, c, included, recommit)
-	if err != nil {
+	if err != nil && !errors.Is(err, errShareOffsets) {
 		return err
 	}
 	if recommit {
@@ -382,7 +387,7 @@ func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included [
 		}
 		s.progressf("completed the initial copy of %s", listNames(topicNames(chunk)))
 	}
-	return nil
+	return err
 }
 
 func (s *syncer) summarize(topics []*topic, reports leaderReports) summary {

@@ -86,7 +86,7 @@ func (s *syncState) checkValid() error {
 	if s.status.CheckpointTime.IsZero() || s.status.ForcedDeletionTime.Before(s.status.CheckpointTime) {
 		return nil
 	}
-	return errors.New("the recovery point is invalid until the next checkpoint: a disk is nearly full, so the copies have followed the source's deletions without one")
+	return errors.New("the recovery point is invalid until the next checkpoint: a disk is nearly full or a partition could not continue, so the copies have followed the source's deletions without one")
 }
 
 // rpo returns the age of the last checkpoint in seconds, or nil if it is invalid or covers none of the
