@@ -164,7 +164,7 @@ func (l *Log) closeAndRename(dir string) error {
 	l.closeFiles()
 	dir, err := l.renameWhenIdle(l.location.Load(), dir)
 	if err != nil {
-		return l.handleIOError("renaming", err)
+		return l.handleIOError("renaming", classifyRenameError(l.fs, l.path().get(), err))
 	}
 	l.path().set(dir)
 	return nil

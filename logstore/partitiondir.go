@@ -179,6 +179,16 @@ func (l *Log) renameWhenIdle(location *logLocation, to string) (string, error) {
 	}
 }
 
+// classifyRenameError returns ErrUnusableName if the directory at path could not be renamed because
+// another process, such as a virus scanner, has one of its files open. The log directory then stays
+// online, and the next startup marks the partition directory as stray. Other errors are unchanged.
+func classifyRenameError(fsys vfs.FS, path string, err error) error {
+	if vfs.IsBusy(err) && canCreateOtherDir(fsys, filepath.Dir(path)) {
+		return unusableNameError(path, "an old directory with this name is in use by another process: "+err.Error())
+	}
+	return err
+}
+
 // renameAside renames a partition directory to the path to and returns the new path. If to has a name
 // from suffixedDirName that exceeds the file system's limit, it shortens the topic part to fit in the
 // length of the old name.

@@ -287,8 +287,25 @@ func TestRenameOfDirectoryWaitsForOpenFiles(t *testing.T) {
 	require.False(t, s.Dirs()[0].Offline || s.Dirs()[1].Offline)
 }
 
-func TestRenameThatIsDeniedWithoutOpenFilesFailsTheDirectory(t *testing.T) {
+func TestDirectoryInUseByAnotherProcessFailsOnlyItsPartition(t *testing.T) {
 	rule := vfs.FailNth(vfs.OpRename, deleteDirSuffix, 1, true, syscall.EACCES)
+	s := openNameTestStore(t, vfs.Faulty(vfs.NewMem(), rule), "/a")
+	tp := TopicPartition{Topic: "orders"}
+	_, err := s.Create(tp, UUID{1}, Config{})
+	require.NoError(t, err)
+	require.ErrorIs(t, s.Delete(tp), ErrUnusableName)
+	_, err = s.Create(tp, UUID{2}, Config{})
+	require.ErrorIs(t, err, ErrUnusableName, "a new topic must not adopt the deleted topic's files")
+	require.False(t, s.Dirs()[0].Offline)
+}
+
+func TestRenameInUnwritableDirectoryFailsTheDirectory(t *testing.T) {
+	rule := func(_ vfs.Op, name string, _ int) error {
+		if strings.HasSuffix(name, deleteDirSuffix) {
+			return syscall.EACCES
+		}
+		return nil
+	}
 	s := openNameTestStore(t, vfs.Faulty(vfs.NewMem(), rule), "/a")
 	tp := TopicPartition{Topic: "orders"}
 	_, err := s.Create(tp, UUID{1}, Config{})

@@ -222,7 +222,11 @@ func (s *Store) removeAndRename(tp TopicPartition, suffix string) (removedLog, e
 		return removed, err
 	}
 	var err error
-	removed.path, err = renameAside(s.opts.FS, filepath.Join(removed.logDir.path, tp.dirName()), removed.path)
+	from := filepath.Join(removed.logDir.path, tp.dirName())
+	removed.path, err = renameAside(s.opts.FS, from, removed.path)
+	if err = classifyRenameError(s.opts.FS, from, err); errors.Is(err, ErrUnusableName) {
+		return removed, fmt.Errorf("%w: %w", ErrStorage, err)
+	}
 	if err != nil {
 		removed.logDir.markOffline(fmt.Errorf("renaming %s: %w", tp, err))
 		return removed, removed.logDir.checkOnline()

@@ -145,6 +145,9 @@ func (l osLock) syncEachFile() error { return l.syncTree(filepath.Dir(l.Name()),
 
 func (o osFS) syncFile(name string) error {
 	f, err := o.OpenFile(name, os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil // The file belongs to someone else, so this process has not written to it.
+	}
 	if err != nil {
 		return err
 	}

@@ -154,7 +154,11 @@ func diskSpaceBytes(name string) (total, usable int64, err error) {
 // writeback errors since the lock was acquired.
 func (l osLock) SyncFS() error {
 	err := l.syncfs()
-	// This does not retry a failed sync: syncfs leaves each file's writeback error to be reported.
+	// A writeback error can have any code, and must not be retried. A kernel or sandbox that offers
+	// syncfs rejects an invalid descriptor with EBADF, so only then is err the result of a sync.
+	if err == nil || errors.Is(unix.Syncfs(-1), unix.EBADF) {
+		return err
+	}
 	if l.fs.fallbacks.Check("syncfs", err, "each file is synced") {
 		return l.syncEachFile()
 	}
