@@ -26,27 +26,37 @@ type Partitions interface {
 	Append(ctx context.Context, tp queue.TopicPartition, messages []queue.Message, acks int16) (int64, error)
 	Read(tp queue.TopicPartition, offset int64, limit int) ([]queue.Message, error)
 	// Offsets returns the range that consumers may read. The end is the high watermark.
+	// Offsets 返回消费者可读的范围，end 就是高水位。
 	Offsets(tp queue.TopicPartition) (start, end int64, err error)
 	Changed() <-chan struct{}
 }
 
 // Cluster is the source of Metadata responses.
+//
+// Cluster 提供 Metadata 响应所需的信息。
 type Cluster interface {
 	Describe() Metadata
 	// AutoCreateTopic creates a topic with the default number of partitions.
+	// AutoCreateTopic 按默认分区数创建 Topic。
 	AutoCreateTopic(ctx context.Context, name string) error
 }
 
 // Metadata tells clients which broker to contact for each partition.
+//
+// Metadata 告诉客户端每个分区该找哪个 Broker。
 type Metadata struct {
 	Brokers map[int32]string               // host:port by broker ID
 	Topics  map[string][]PartitionMetadata // indexed by partition
 }
 
 // NoLeader is the leader of an unavailable partition.
+//
+// NoLeader 表示分区没有 Leader，暂时不可用。
 const NoLeader = -1
 
 // PartitionMetadata holds broker IDs. ISR means in-sync replicas; see stage 9.
+//
+// PartitionMetadata 里都是 Broker ID。ISR 是同步副本集合，见第 9 阶段。
 type PartitionMetadata struct {
 	Leader   int32
 	Replicas []int32
@@ -54,6 +64,8 @@ type PartitionMetadata struct {
 }
 
 // Handlers holds the dependencies of the request handlers.
+//
+// Handlers 保存各请求处理函数的依赖。
 type Handlers struct {
 	Cluster    Cluster
 	Partitions Partitions
@@ -61,6 +73,8 @@ type Handlers struct {
 }
 
 // Register adds the handlers to router.
+//
+// Register 把各处理函数注册到 router。
 func (h *Handlers) Register(router *wire.Router) {
 	wire.Handle(router, 1, 5, h.metadata)
 	wire.Handle(router, 1, 3, h.listOffsets)
@@ -69,6 +83,8 @@ func (h *Handlers) Register(router *wire.Router) {
 }
 
 // SplitAddress splits a valid host:port address into the fields that responses use.
+//
+// SplitAddress 把合法的 host:port 拆成响应里的两个字段。
 func SplitAddress(address string) (host string, port int32) {
 	host, digits, _ := net.SplitHostPort(address)
 	number, _ := strconv.ParseUint(digits, 10, 16)
@@ -126,6 +142,8 @@ func (h *Handlers) autoCreate(ctx context.Context, name string) ([]PartitionMeta
 }
 
 // The timestamps with which ListOffsets asks for the two ends of a log.
+//
+// ListOffsets 用这两个特殊的时间戳查询日志的末尾和开头。
 const (
 	Latest   = -1
 	Earliest = -2

@@ -37,6 +37,8 @@ func (h *Handlers) fetch(ctx context.Context, req *kmsg.FetchRequest) (kmsg.Resp
 }
 
 // Limits of one Fetch response.
+//
+// 单个 Fetch 响应的上限。
 const (
 	MaxFetchBytes    = 4 << 20
 	maxFetchMessages = 1000
@@ -77,6 +79,8 @@ func (h *Handlers) readPartitions(req *kmsg.FetchRequest) (resp *kmsg.FetchRespo
 
 // limitBytes returns a prefix of about limit bytes. It always includes the first message, or a
 // consumer could never get past a large one.
+//
+// limitBytes 取开头约 limit 字节的消息。第一条总是保留，否则消费者永远越不过一条大消息。
 func limitBytes(messages []queue.Message, limit int) []queue.Message {
 	for i, m := range messages {
 		limit -= len(m.Key) + len(m.Value)

@@ -40,6 +40,8 @@ func (h *Handlers) produce(ctx context.Context, req *kmsg.ProduceRequest) (kmsg.
 }
 
 // maxBatchBytes keeps every stored batch well below the frame limit, so that it can be fetched.
+//
+// maxBatchBytes 让存下的批次远小于帧的上限，保证它能被拉取。
 const maxBatchBytes = 2 << 20
 
 // appendRecords validates and appends the records of one partition, and returns the first offset.

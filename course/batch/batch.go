@@ -15,9 +15,13 @@ import (
 )
 
 // HeaderBytes is the size of a batch header.
+//
+// HeaderBytes 是批次头的字节数。
 const HeaderBytes = 61
 
 // Positions of header fields. The length counts the bytes after it, and so does the checksum.
+//
+// 批次头各字段的位置。length 和 CRC 都只涵盖排在自己之后的字节。
 const (
 	lengthAt       = 8
 	epochAt        = 12
@@ -29,9 +33,13 @@ const (
 )
 
 // Codec is the compression type in the three lowest bits of a batch's attributes.
+//
+// Codec 是压缩算法，存放在批次 attributes 的最低三位。
 type Codec int16
 
 // The codecs that the course uses. Snappy is 2 and LZ4 is 3.
+//
+// 本课程用到的压缩算法。Snappy 是 2，LZ4 是 3。
 const (
 	None Codec = 0
 	Gzip Codec = 1
@@ -39,6 +47,8 @@ const (
 )
 
 // Decompressor returns the uncompressed records of a batch. Stage 6 supplies one.
+//
+// Decompressor 解压批次中的消息，由第 6 阶段实现。
 type Decompressor func(codec Codec, data []byte) ([]byte, error)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -100,6 +110,8 @@ func Encode(base int64, messages []queue.Message) []byte {
 }
 
 // EncodeWith is like Encode, but compresses the records unless codec is None.
+//
+// EncodeWith 与 Encode 类似，但 codec 不是 None 时会压缩消息。
 func EncodeWith(
 	base int64, messages []queue.Message, codec Codec, compress func(Codec, []byte) ([]byte, error),
 ) ([]byte, error) {

@@ -23,6 +23,8 @@ type Client struct {
 }
 
 // New returns a client that sends its requests through transport, such as a wire.Conn.
+//
+// New 返回通过 transport（如 wire.Conn）发送请求的客户端。
 func New(transport wire.RoundTripper) *Client { return &Client{RoundTripper: transport} }
 
 // Partitions returns the partition count of an existing topic.
@@ -65,6 +67,8 @@ func (c *Client) ListOffset(ctx context.Context, tp queue.TopicPartition, which 
 }
 
 // ProduceRequest returns a request that appends encoded batches to one partition with acks=all.
+//
+// ProduceRequest 构造请求：以 acks=all 向一个分区追加编码好的批次。
 func ProduceRequest(tp queue.TopicPartition, records []byte) *kmsg.ProduceRequest {
 	return &kmsg.ProduceRequest{
 		Version: 7, Acks: -1, TimeoutMillis: 5000,
@@ -76,6 +80,8 @@ func ProduceRequest(tp queue.TopicPartition, records []byte) *kmsg.ProduceReques
 }
 
 // FetchRequest returns a request that reads one partition and waits at most maxWait for messages.
+//
+// FetchRequest 构造请求：读取一个分区，没有消息时最多等待 maxWait。
 func FetchRequest(tp queue.TopicPartition, offset int64, maxWait time.Duration) *kmsg.FetchRequest {
 	return &kmsg.FetchRequest{
 		Version:       4,

@@ -13,6 +13,8 @@ type producer struct {
 }
 
 // NewProducer returns a queue.Producer for a remote broker.
+//
+// NewProducer 返回访问远端 Broker 的 queue.Producer。
 func NewProducer(client *Client, partitioner queue.Partitioner) queue.Producer {
 	return &producer{client: client, partitioner: partitioner}
 }
@@ -42,6 +44,8 @@ type consumer struct {
 }
 
 // NewConsumer returns a queue.Consumer at offset 0 for a remote broker.
+//
+// NewConsumer 返回访问远端 Broker 的 queue.Consumer，从 offset 0 开始。
 func NewConsumer(client *Client, tp queue.TopicPartition) queue.Consumer {
 	return &consumer{client: client, tp: tp}
 }

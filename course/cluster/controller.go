@@ -28,6 +28,8 @@ type Controller struct {
 }
 
 // NewController returns a controller that replays log.
+//
+// NewController 返回从 log 重放状态的 Controller。
 func NewController(log MetadataLog, elect Elector, sessionTimeout time.Duration) *Controller {
 	return &Controller{
 		log: log, elect: elect, sessionTimeout: sessionTimeout, image: &Image{}, lastContact: map[int32]time.Time{},

@@ -63,6 +63,8 @@ func (im *Image) Alive(id int32) bool {
 }
 
 // PartitionCount returns the number of partitions of a topic, or 0 if it does not exist.
+//
+// PartitionCount 返回 Topic 的分区数，不存在则返回 0。
 func (im *Image) PartitionCount(topic string) (count int32) {
 	for tp := range im.Partitions {
 		if tp.Topic == topic {
@@ -166,6 +168,8 @@ func (im *Image) Coordinator(group string) (Broker, error) {
 type Elector func(p Partition, alive func(id int32) bool) (leader int32, isr []int32)
 
 // FirstReplica is the Elector for partitions with one replica. Stage 9 replaces it.
+//
+// FirstReplica 是单副本分区的 Elector，第 9 阶段会换掉它。
 func FirstReplica(p Partition, alive func(int32) bool) (leader int32, isr []int32) {
 	if !alive(p.Replicas[0]) {
 		return api.NoLeader, p.ISR

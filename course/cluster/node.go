@@ -17,6 +17,8 @@ import (
 )
 
 // Options configures a node, which is a broker and a potential controller.
+//
+// Options 是节点的配置。每个节点都是 Broker，也可能成为 Controller。
 type Options struct {
 	ID             int32
 	Nodes          map[int32]string // internal address of every node, by ID from 1
@@ -28,13 +30,18 @@ type Options struct {
 }
 
 // Storage holds the partitions of a node.
+//
+// Storage 保存一个节点上的分区。
 type Storage interface {
 	api.Partitions
 	// Publish adopts the roles in a new image.
+	// Publish 按新的 Image 切换各分区的角色。
 	Publish(*Image)
 }
 
 // Node connects the parts of a node.
+//
+// Node 把节点的各个部分组装起来。
 type Node struct {
 	Options
 	Peers             *Peers
@@ -47,6 +54,8 @@ type Node struct {
 }
 
 // Run serves until ctx is done. It then stops without notifying the controller, as in a crash.
+//
+// Run 持续服务到 ctx 结束。退出时不通知 Controller，效果与崩溃相同。
 func (n *Node) Run(ctx context.Context) error {
 	store, err := group.OpenOffsetStore(filepath.Join(n.Dir, "offsets"))
 	if err != nil {
@@ -88,9 +97,13 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // Describe implements api.Cluster.
+//
+// Describe 实现 api.Cluster。
 func (n *Node) Describe() api.Metadata { return n.image.Load().Describe() }
 
 // AutoCreateTopic implements api.Cluster.
+//
+// AutoCreateTopic 实现 api.Cluster。
 func (n *Node) AutoCreateTopic(ctx context.Context, name string) error {
 	req := createTopicRequest{Name: name, Partitions: api.DefaultPartitions, Replicas: n.ReplicationFactor}
 	if name == OffsetsTopic {

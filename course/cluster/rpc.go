@@ -16,8 +16,12 @@ import (
 
 // Nodes talk to each other in JSON over HTTP, so that you can inspect them with curl. Kafka uses
 // its own protocol for this too.
+//
+// 节点之间用 HTTP 和 JSON 通信，方便用 curl 观察。Kafka 在这里也使用自己的协议。
 
 // rpcTimeout bounds a call, including the wait for a Raft commit.
+//
+// rpcTimeout 是一次调用的超时，包括等待 Raft 提交的时间。
 const rpcTimeout = 2 * time.Second
 
 type envelope[T any] struct {
@@ -26,6 +30,8 @@ type envelope[T any] struct {
 }
 
 // HandleRPC serves a method on mux.
+//
+// HandleRPC 在 mux 上注册一个方法。
 func HandleRPC[Req, Resp any](mux *http.ServeMux, method string, handle func(context.Context, Req) (Resp, error)) {
 	mux.HandleFunc("POST /"+method, func(w http.ResponseWriter, r *http.Request) {
 		var req Req
@@ -39,6 +45,8 @@ func HandleRPC[Req, Resp any](mux *http.ServeMux, method string, handle func(con
 }
 
 // Peers sends requests to the nodes of the cluster. It implements ControllerAPI.
+//
+// Peers 向集群中的节点发送请求，实现了 ControllerAPI。
 type Peers struct {
 	addresses  map[int32]string
 	http       *http.Client
@@ -46,11 +54,15 @@ type Peers struct {
 }
 
 // NewPeers returns a client for the nodes in o.
+//
+// NewPeers 返回访问 o 中各节点的客户端。
 func NewPeers(o Options) *Peers {
 	return &Peers{addresses: o.Nodes, http: &http.Client{Transport: o.Transport, Timeout: rpcTimeout}}
 }
 
 // Call calls a method on one node.
+//
+// Call 调用某个节点上的方法。
 func Call[Resp any](ctx context.Context, p *Peers, node int32, method string, req any) (Resp, error) {
 	var e envelope[Resp]
 	body, err := json.Marshal(req)
@@ -74,6 +86,8 @@ func Call[Resp any](ctx context.Context, p *Peers, node int32, method string, re
 }
 
 // CallController tries each node until one responds as the active controller.
+//
+// CallController 逐个尝试各节点，直到找到活跃的 Controller。
 func CallController[Resp any](ctx context.Context, p *Peers, method string, req any) (resp Resp, err error) {
 	nodes := slices.Sorted(maps.Keys(p.addresses))
 	first := int(p.controller.Load())
@@ -90,17 +104,23 @@ func CallController[Resp any](ctx context.Context, p *Peers, method string, req 
 }
 
 // Register implements ControllerAPI.
+//
+// Register 实现 ControllerAPI。
 func (p *Peers) Register(ctx context.Context, id int32, address string) (int, error) {
 	return CallController[int](ctx, p, "register", Broker{ID: id, Address: address})
 }
 
 // Heartbeat implements ControllerAPI.
+//
+// Heartbeat 实现 ControllerAPI。
 func (p *Peers) Heartbeat(ctx context.Context, id int32, epoch int) error {
 	_, err := CallController[any](ctx, p, "heartbeat", Broker{ID: id, Epoch: epoch})
 	return err
 }
 
 // Records implements ControllerAPI.
+//
+// Records 实现 ControllerAPI。
 func (p *Peers) Records(ctx context.Context, from int) ([]Record, error) {
 	return CallController[[]Record](ctx, p, "records", from)
 }

@@ -12,6 +12,8 @@ import (
 )
 
 // OpenLog opens a log in the node's directory. It flushes every append.
+//
+// OpenLog 打开节点目录下的一份日志，每次追加都会刷盘。
 func (o Options) OpenLog(name string) (*disklog.Log, error) {
 	config := disklog.DefaultConfig()
 	config.Sync = true
@@ -19,6 +21,8 @@ func (o Options) OpenLog(name string) (*disklog.Log, error) {
 }
 
 // Run runs a node of stage 8: node 1 is the controller, and each partition has one replica.
+//
+// Run 运行第 8 阶段的节点：节点 1 是 Controller，每个分区只有一个副本。
 func Run(ctx context.Context, o Options) error {
 	file, err := o.OpenLog("metadata")
 	if err != nil {
@@ -44,6 +48,8 @@ func Run(ctx context.Context, o Options) error {
 }
 
 // unreplicated is a Storage that serves the partitions that its node leads.
+//
+// unreplicated 是单副本的 Storage，只为本节点担任 Leader 的分区服务。
 type unreplicated struct {
 	options Options
 	image   atomic.Pointer[Image]

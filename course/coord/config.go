@@ -7,6 +7,8 @@ import (
 )
 
 // Settings is an immutable set of configuration values.
+//
+// Settings 是一组不可变的配置值。
 type Settings map[string]string
 
 // ConfigWatcher follows the configuration in a partition. Each message sets its key to its value,

@@ -11,6 +11,8 @@ import (
 )
 
 // The errors of a Lock and a FencedStore.
+//
+// Lock 和 FencedStore 返回的错误。
 var (
 	ErrHeld   = errors.New("lock is held by another owner")
 	ErrFenced = errors.New("fencing token is stale")
@@ -137,6 +139,8 @@ func (s *FencedStore) Write(token int64, value string) error {
 }
 
 // Value returns the last accepted value.
+//
+// Value 返回最近一次被接受的值。
 func (s *FencedStore) Value() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,6 +13,8 @@ import (
 )
 
 // DefaultConfig returns a configuration with small segments, so that you can watch them roll.
+//
+// DefaultConfig 把日志段设得很小，方便观察滚动。
 func DefaultConfig() Config { return Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 4 << 10} }
 
 // SegmentPath returns the path of a segment's ".log" or ".index" file.
@@ -53,6 +55,8 @@ func SyncDir(dir string) error {
 
 // OpenBroker returns a broker that stores each partition in dir/TOPIC-PARTITION. It reopens the
 // topics that it finds there.
+//
+// OpenBroker 返回把各分区存在 dir/TOPIC-PARTITION 下的 Broker，并重新打开已有的 Topic。
 func OpenBroker(dir string, config Config) (*queue.Broker, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -78,6 +82,8 @@ func OpenBroker(dir string, config Config) (*queue.Broker, error) {
 }
 
 // Logs returns the logs of a broker from OpenBroker.
+//
+// Logs 返回 OpenBroker 创建的 Broker 中的所有日志。
 func Logs(broker *queue.Broker) (logs []*Log) {
 	for topic, partitions := range broker.Topics() {
 		for p := range partitions {

@@ -16,6 +16,8 @@ import (
 )
 
 // Config configures a Log. Both sizes must be positive.
+//
+// Config 是 Log 的配置，两个大小都必须为正数。
 type Config struct {
 	// SegmentBytes limits a segment. A larger batch gets a segment of its own.
 	// 日志段的大小上限；超过它的单个批次独占一段。

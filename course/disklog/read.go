@@ -18,12 +18,16 @@ type Region struct {
 }
 
 // OpenRegion opens the segment file at path. The receiver of the region closes it.
+//
+// OpenRegion 打开 path 处的日志段文件。谁拿到 Region，谁负责关闭。
 func OpenRegion(path string, position, size int64) (Region, error) {
 	file, err := os.Open(path)
 	return Region{File: file, Position: position, Size: size}, err
 }
 
 // Close releases the file descriptor.
+//
+// Close 释放文件描述符。
 func (r Region) Close() {
 	if r.File != nil {
 		r.File.Close()
@@ -31,6 +35,8 @@ func (r Region) Close() {
 }
 
 // ReadBatches returns the messages of the batches that Locate selects, one slice for each batch.
+//
+// ReadBatches 返回 Locate 选中的消息，每个批次一个切片。
 func (l *Log) ReadBatches(offset, maxBytes int64) ([][]queue.Message, error) {
 	region, err := l.Locate(offset, maxBytes)
 	if err != nil || region.Size == 0 {
@@ -58,6 +64,8 @@ func (l *Log) ReadBatches(offset, maxBytes int64) ([][]queue.Message, error) {
 }
 
 // Read implements queue.Log.
+//
+// Read 实现 queue.Log。
 func (l *Log) Read(offset int64, limit int) ([]queue.Message, error) {
 	const bytesPerMessage = 1 << 10 // An estimate. Read may return fewer messages than the limit.
 	batches, err := l.ReadBatches(offset, int64(min(limit, 1024))*bytesPerMessage)

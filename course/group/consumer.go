@@ -28,6 +28,8 @@ type Consumer struct {
 }
 
 // NewConsumer returns a consumer that joins the group in its first Poll.
+//
+// NewConsumer 返回的消费者在第一次 Poll 时加入组。
 func NewConsumer(session *Session) *Consumer { return &Consumer{session: session} }
 
 // Poll waits for a batch of 1 to limit messages from an assigned partition, or until ctx is done.

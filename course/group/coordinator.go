@@ -13,6 +13,8 @@ import (
 )
 
 // Locator returns the ID and address of the broker that coordinates a group.
+//
+// Locator 返回某个组的协调器所在 Broker 的 ID 和地址。
 type Locator func(ctx context.Context, group string) (id int32, address string, err error)
 
 // Coordinator connects the group APIs to a Group for each group and to the OffsetStore.
@@ -28,17 +30,23 @@ type Coordinator struct {
 }
 
 // NewCoordinator returns the coordinator of a broker. It serves the groups that locate maps to it.
+//
+// NewCoordinator 返回一个 Broker 的协调器，它只负责 locate 分给它的组。
 func NewCoordinator(brokerID int32, locate Locator, store *OffsetStore) *Coordinator {
 	return &Coordinator{brokerID: brokerID, locate: locate, store: store, groups: map[string]*Group{}}
 }
 
 // NewSingleCoordinator returns the coordinator of a standalone broker.
+//
+// NewSingleCoordinator 返回单机 Broker 的协调器。
 func NewSingleCoordinator(address string, store *OffsetStore) *Coordinator {
 	self := func(context.Context, string) (int32, string, error) { return api.SingleBrokerID, address, nil }
 	return NewCoordinator(api.SingleBrokerID, self, store)
 }
 
 // Register adds the group APIs to router.
+//
+// Register 把组相关的 API 注册到 router。
 func (c *Coordinator) Register(router *wire.Router) {
 	wire.Handle(router, 0, 2, c.findCoordinator)
 	wire.Handle(router, 0, 3, c.joinGroup)
@@ -50,6 +58,8 @@ func (c *Coordinator) Register(router *wire.Router) {
 }
 
 // Run expires members until ctx is done.
+//
+// Run 定期移除超时的成员，直到 ctx 结束。
 func (c *Coordinator) Run(ctx context.Context) {
 	for queue.Sleep(ctx, 100*time.Millisecond) {
 		c.mu.Lock()
@@ -64,6 +74,8 @@ func (c *Coordinator) Run(ctx context.Context) {
 }
 
 // Describe returns a summary of a group.
+//
+// Describe 返回某个组的概况。
 func (c *Coordinator) Describe(name string) Description {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,9 +86,13 @@ func (c *Coordinator) Describe(name string) Description {
 }
 
 // Committed returns the committed offsets, by group.
+//
+// Committed 返回各组已提交的 offset。
 func (c *Coordinator) Committed() map[string]Offsets { return c.store.All() }
 
 // withGroup calls f under the lock, if this broker coordinates the group.
+//
+// withGroup 在本 Broker 是该组的协调器时，持锁调用 f。
 func (c *Coordinator) withGroup(ctx context.Context, name string, f func(*Group) error) error {
 	id, _, err := c.locate(ctx, name)
 	if err != nil {
@@ -94,6 +110,8 @@ func (c *Coordinator) withGroup(ctx context.Context, name string, f func(*Group)
 }
 
 // await starts a request under the lock and waits for its result without the lock.
+//
+// await 持锁发起请求，释放锁之后再等待结果。
 func await[R any](ctx context.Context, c *Coordinator, name string, start func(*Group) <-chan R) (result R, err error) {
 	var pending <-chan R
 	err = c.withGroup(ctx, name, func(g *Group) error {
@@ -183,6 +201,7 @@ func (c *Coordinator) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRe
 		}
 	}
 	// The check and the write share the lock, so no rebalance can complete between them.
+	// 检查和写入在同一次加锁内完成，所以两者之间不可能完成一次 Rebalance。
 	err := c.withGroup(ctx, req.Group, func(g *Group) error {
 		if err := g.CheckCommit(req.MemberID, req.Generation); err != nil {
 			return err

@@ -12,9 +12,13 @@ import (
 )
 
 // State is the phase of a group.
+//
+// State 是组所处的阶段。
 type State string
 
 // The states, with Kafka's names.
+//
+// 各状态的名称与 Kafka 相同。
 const (
 	Empty               State = "Empty"               // no members; 没有成员
 	PreparingRebalance  State = "PreparingRebalance"  // waiting for all to join; 等待所有成员 Join
@@ -32,6 +36,8 @@ type Protocol struct {
 }
 
 // JoinRequest is a JoinGroup request.
+//
+// JoinRequest 对应 JoinGroup 请求。
 type JoinRequest struct {
 	MemberID         string // empty for a new member; 新成员为空
 	SessionTimeout   time.Duration
@@ -40,6 +46,8 @@ type JoinRequest struct {
 }
 
 // JoinResult is a JoinGroup response.
+//
+// JoinResult 对应 JoinGroup 响应。
 type JoinResult struct {
 	Err        error
 	MemberID   string
@@ -52,6 +60,8 @@ type JoinResult struct {
 }
 
 // SyncResult is a SyncGroup response.
+//
+// SyncResult 对应 SyncGroup 响应。
 type SyncResult struct {
 	Err        error
 	Assignment []byte
@@ -79,9 +89,13 @@ type member struct {
 }
 
 // NewGroup returns an empty group at generation 0.
+//
+// NewGroup 返回 Generation 为 0 的空组。
 func NewGroup() *Group { return &Group{state: Empty} }
 
 // Description is a summary of a group.
+//
+// Description 是组的概况。
 type Description struct {
 	State      State
 	Generation int32
@@ -89,6 +103,8 @@ type Description struct {
 }
 
 // Describe returns a summary of the group.
+//
+// Describe 返回组的概况。
 func (g *Group) Describe() Description {
 	return Description{State: g.state, Generation: g.generation, Members: len(g.members)}
 }

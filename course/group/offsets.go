@@ -122,4 +122,6 @@ func (s *OffsetStore) All() map[string]Offsets {
 }
 
 // Close closes the file.
+//
+// Close 关闭文件。
 func (s *OffsetStore) Close() error { return s.file.Close() }

@@ -21,6 +21,8 @@ type Membership struct {
 }
 
 // NoMembership commits offsets for a group that has no members.
+//
+// NoMembership 用来给没有成员的组提交 offset。
 var NoMembership = Membership{Generation: -1}
 
 // NeedsRejoin reports whether err means that the member must join its group again.
@@ -128,6 +130,8 @@ func (s *Session) Heartbeat(ctx context.Context) error {
 }
 
 // Leave leaves the group, so that the others need not wait for the session timeout.
+//
+// Leave 主动离开组，其他成员就不必等到会话超时。
 func (s *Session) Leave(ctx context.Context) error {
 	resp, err := s.Client.RoundTrip(ctx, &kmsg.LeaveGroupRequest{Group: s.Group, MemberID: s.Membership.MemberID})
 	if err != nil {

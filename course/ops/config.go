@@ -10,6 +10,8 @@ import (
 )
 
 // Config holds the settings of this stage.
+//
+// Config 是本阶段的配置。行尾注释依次是 key、格式和默认值；stuck.after 必须为正数。
 type Config struct {
 	HTTPAddress string        // http.address, host:port, default 127.0.0.1:8080
 	LogLevel    slog.Level    // log.level, default info

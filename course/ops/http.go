@@ -12,6 +12,8 @@ import (
 )
 
 // Probe returns nil if one part of the broker works.
+//
+// Probe（探针）检查 Broker 的某个部分，正常则返回 nil。
 type Probe func(context.Context) error
 
 // HealthHandler runs the probes for each request. It responds with 200 if all succeed, and otherwise

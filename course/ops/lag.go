@@ -7,6 +7,8 @@ import (
 )
 
 // GroupPartition identifies a group's position in a partition.
+//
+// GroupPartition 标识某个组在某个分区上的进度。
 type GroupPartition struct {
 	Group string
 	queue.TopicPartition
@@ -23,6 +25,8 @@ type Sample struct {
 }
 
 // Progress is the evaluation of a Sample.
+//
+// Progress 是对一次采样的判断结果。
 type Progress struct {
 	GroupPartition
 	Lag   int64

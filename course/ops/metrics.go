@@ -19,6 +19,8 @@ import (
 )
 
 // Labels distinguish the time series of one metric.
+//
+// Labels（标签）区分同一指标的各条时间序列。
 type Labels map[string]string
 
 // Series returns the Prometheus name of a time series, such as lag{group="a",topic="b"}. Labels are
@@ -43,6 +45,8 @@ func Series(name string, labels Labels) string {
 
 // Metrics holds a value for each time series. It is safe for concurrent use, and the zero value is
 // ready to use.
+//
+// Metrics 保存每条时间序列的值，并发安全，零值可用。
 type Metrics struct {
 	mu     sync.Mutex
 	values map[string]float64
@@ -62,6 +66,8 @@ func (m *Metrics) Add(name string, labels Labels, delta float64) {
 }
 
 // Text returns the metrics in Prometheus's text format.
+//
+// Text 以 Prometheus 文本格式返回所有指标。
 func (m *Metrics) Text() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

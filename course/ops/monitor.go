@@ -14,6 +14,8 @@ import (
 )
 
 // Monitor serves /metrics, /healthz and the status page. It samples lag whenever it is asked.
+//
+// Monitor 提供 /metrics、/healthz 和状态页。积压是在收到请求时才采样的。
 type Monitor struct {
 	Broker      *queue.Broker
 	Coordinator *group.Coordinator
@@ -45,6 +47,8 @@ func (m *Monitor) progress() []Progress {
 }
 
 // Handler returns the HTTP endpoints.
+//
+// Handler 返回这些 HTTP 接口。
 func (m *Monitor) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /healthz", HealthHandler(m.Probes, 2*time.Second))

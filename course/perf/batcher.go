@@ -12,15 +12,21 @@ import (
 )
 
 // ErrClosed is the result of adding to a closed Batcher.
+//
+// ErrClosed 表示 Batcher 已经关闭。
 var ErrClosed = errors.New("batcher is closed")
 
 // Result is the outcome of one message.
+//
+// Result 是一条消息的发送结果。
 type Result struct {
 	Offset int64
 	Err    error
 }
 
 // SendFunc appends messages to a partition and returns the first offset.
+//
+// SendFunc 向分区追加消息，返回第一个 offset。
 type SendFunc func([]queue.Message) (int64, error)
 
 // Batcher collects the messages of one partition into batches. It is safe for concurrent use.
@@ -39,6 +45,8 @@ type Batcher struct {
 }
 
 // NewBatcher returns a Batcher. You may extend it, for example to start a goroutine.
+//
+// NewBatcher 创建 Batcher。你可以修改它，比如在这里启动 goroutine。
 func NewBatcher(send SendFunc, maxMessages int, linger time.Duration) *Batcher {
 	return &Batcher{send: send, maxMessages: maxMessages, linger: linger}
 }

@@ -13,6 +13,8 @@ import (
 )
 
 // MaxDecompressedBytes limits the uncompressed records of a batch.
+//
+// MaxDecompressedBytes 是一个批次解压后的大小上限。
 const MaxDecompressedBytes = 2 << 20
 
 // zstdEncoder is expensive to create, and its EncodeAll method is safe for concurrent use.

@@ -11,6 +11,8 @@ import (
 )
 
 // fileResponse is a Fetch response frame whose records are still in their files.
+//
+// fileResponse 是一帧 Fetch 响应，其中的消息还留在文件里。
 type fileResponse struct {
 	kmsg.FetchResponse // only satisfies kmsg.Response
 
@@ -20,18 +22,24 @@ type fileResponse struct {
 }
 
 // insertion is a region that belongs before byte at of the buffer.
+//
+// insertion 表示 region 应插在缓冲区的第 at 字节之前。
 type insertion struct {
 	at     int
 	region disklog.Region
 }
 
 // Stream implements wire.Streamer.
+//
+// Stream 实现 wire.Streamer。
 func (r *fileResponse) Stream(correlationID int32) io.WriterTo {
 	binary.BigEndian.PutUint32(r.buffer.Bytes()[4:], uint32(correlationID))
 	return r
 }
 
 // WriteTo writes the frame and releases the buffer and the files.
+//
+// WriteTo 写出这一帧，然后释放缓冲区和文件。
 func (r *fileResponse) WriteTo(w io.Writer) (int64, error) {
 	defer r.buffers.Put(r.buffer)
 	frame := r.buffer.Bytes()

@@ -46,6 +46,8 @@ func (p *ConnPool) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Respon
 }
 
 // MaxPooledBytes is the largest capacity that a BufferPool retains.
+//
+// MaxPooledBytes 是 BufferPool 会保留的缓冲区的最大容量。
 const MaxPooledBytes = 1 << 20
 
 // BufferPool reuses buffers. It is safe for concurrent use, and the zero value is ready to use.

@@ -31,6 +31,8 @@ func SendRegion(w io.Writer, region disklog.Region) error {
 
 // RegisterZeroCopyFetch replaces the Fetch handler of a broker from disklog.OpenBroker with one that
 // never decodes a batch. It encodes its response by hand, so it offers only version 4.
+//
+// RegisterZeroCopyFetch 为 disklog.OpenBroker 创建的 Broker 换上不解码批次的 Fetch。响应是手工编码的，只支持 v4。
 func RegisterZeroCopyFetch(router *wire.Router, broker *queue.Broker) {
 	buffers := &BufferPool{}
 	wire.Handle(router, 4, 4, func(ctx context.Context, req *kmsg.FetchRequest) (kmsg.Response, error) {
@@ -52,9 +54,12 @@ func RegisterZeroCopyFetch(router *wire.Router, broker *queue.Broker) {
 }
 
 // locate encodes the response and reports whether it has records or an error.
+//
+// locate 编码响应，并返回其中是否有消息或错误。
 func (r *fileResponse) locate(broker *queue.Broker, req *kmsg.FetchRequest) (ready bool) {
 	remaining := max(1, min(int64(req.MaxBytes), api.MaxFetchBytes))
 	// The frame size and correlation ID are filled in later. The third field is the throttle time.
+	// 帧长度和 correlation ID 稍后再填。第三个字段是限流时间。
 	r.put(int32(0), int32(0), int32(0), int32(len(req.Topics)))
 	for _, topic := range req.Topics {
 		r.put(int16(len(topic.Topic)), []byte(topic.Topic), int32(len(topic.Partitions)))
@@ -69,6 +74,7 @@ func (r *fileResponse) locate(broker *queue.Broker, req *kmsg.FetchRequest) (rea
 				_, end = log.Offsets()
 			}
 			// The high watermark and last stable offset, no aborted transactions, the records' size.
+			// 错误码之后依次是：高水位、LSO、已中止的事务数（0）、消息的字节数。
 			r.put(p.Partition, queue.Code(err), end, end, int32(0), int32(region.Size))
 			if err == nil && region.Size > 0 {
 				r.regions = append(r.regions, insertion{at: r.buffer.Len(), region: region})

@@ -27,6 +27,8 @@ func Modulo(key string, brokers []int32) int32 {
 }
 
 // Ring is a consistent hash ring.
+//
+// Ring 是一致性哈希环。
 type Ring struct {
 	points []point
 }

@@ -18,11 +18,15 @@ type Broker struct {
 }
 
 // NewBroker returns a broker that calls openLog to create the log of each partition.
+//
+// NewBroker 返回的 Broker 用 openLog 创建每个分区的日志。
 func NewBroker(openLog func(TopicPartition) (Log, error)) *Broker {
 	return &Broker{openLog: openLog, topics: map[string][]Log{}}
 }
 
 // NewMemoryBroker returns a broker whose partitions are MemoryLogs.
+//
+// NewMemoryBroker 返回用 MemoryLog 保存分区的 Broker。
 func NewMemoryBroker() *Broker {
 	return NewBroker(func(TopicPartition) (Log, error) { return &MemoryLog{}, nil })
 }
@@ -114,6 +118,8 @@ func (b *Broker) Append(tp TopicPartition, messages []Message) (int64, error) {
 }
 
 // Read calls Log.Read on a partition.
+//
+// Read 调用某个分区的 Log.Read。
 func (b *Broker) Read(tp TopicPartition, offset int64, limit int) ([]Message, error) {
 	log, err := b.Log(tp)
 	if err != nil {
@@ -123,6 +129,8 @@ func (b *Broker) Read(tp TopicPartition, offset int64, limit int) ([]Message, er
 }
 
 // Offsets calls Log.Offsets on a partition.
+//
+// Offsets 调用某个分区的 Log.Offsets。
 func (b *Broker) Offsets(tp TopicPartition) (start, end int64, err error) {
 	log, err := b.Log(tp)
 	if err != nil {

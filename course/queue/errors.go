@@ -12,6 +12,8 @@ import (
 type Error int16
 
 // The error codes that the course uses.
+//
+// 本课程用到的错误码。
 const (
 	ErrUnknownServerError       Error = -1
 	ErrOffsetOutOfRange         Error = 1

@@ -11,6 +11,8 @@ type localProducer struct {
 }
 
 // NewProducer returns a Producer for a broker in the same process.
+//
+// NewProducer 返回访问同一进程内 Broker 的 Producer。
 func NewProducer(broker *Broker, partitioner Partitioner) Producer {
 	return &localProducer{broker: broker, partitioner: partitioner}
 }
@@ -40,6 +42,8 @@ type localConsumer struct {
 }
 
 // NewConsumer returns a Consumer at offset 0 for a broker in the same process.
+//
+// NewConsumer 返回访问同一进程内 Broker 的 Consumer，从 offset 0 开始。
 func NewConsumer(broker *Broker, tp TopicPartition) Consumer {
 	return &localConsumer{broker: broker, tp: tp}
 }

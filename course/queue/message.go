@@ -23,6 +23,8 @@ type Message struct {
 }
 
 // Header is application metadata attached to a message.
+//
+// Header（消息头）是应用附加在消息上的元数据。
 type Header struct {
 	Key   string
 	Value []byte

@@ -13,6 +13,8 @@ type Partitioner interface {
 }
 
 // RoundRobin is a Partitioner that ignores the key. The zero value is ready to use.
+//
+// RoundRobin 是不看 key 的分区器，零值可用。
 type RoundRobin struct {
 	calls atomic.Uint64
 }
@@ -27,6 +29,8 @@ func (r *RoundRobin) Partition(_ []byte, partitions int32) int32 {
 }
 
 // KeyHash is a Partitioner that keeps the messages of a key together. The zero value is ready to use.
+//
+// KeyHash 让 key 相同的消息进入同一个分区，零值可用。
 type KeyHash struct {
 	keyless RoundRobin
 }

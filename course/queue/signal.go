@@ -28,6 +28,8 @@ func (s *Signal) Next() <-chan struct{} {
 }
 
 // Broadcast closes the channels that Next has returned.
+//
+// Broadcast 关闭此前 Next 返回的 channel。
 func (s *Signal) Broadcast() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,6 +15,8 @@ import (
 )
 
 // Run runs a node of stage 9: any node can become the controller, and topics have three replicas.
+//
+// Run 运行第 9 阶段的节点：任何节点都可能成为 Controller，每个分区有三个副本。
 func Run(ctx context.Context, o cluster.Options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -46,6 +48,8 @@ func Run(ctx context.Context, o cluster.Options) error {
 
 // manager is a cluster.Storage that drives a Replica for each partition of its node. One lock
 // serializes all calls to them, and it is never held during a request to another node.
+//
+// manager 实现 cluster.Storage，驱动本节点上的各个 Replica。所有调用由一把锁串行化；请求其他节点时不持锁。
 type manager struct {
 	ctx     context.Context
 	options cluster.Options
@@ -83,6 +87,8 @@ func (m *manager) Publish(im *cluster.Image) {
 }
 
 // withReplica calls f under the lock.
+//
+// withReplica 持锁调用 f。
 func (m *manager) withReplica(tp queue.TopicPartition, f func(*Replica) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,6 +99,8 @@ func (m *manager) withReplica(tp queue.TopicPartition, f func(*Replica) error) e
 }
 
 // replicate polls for simplicity. Kafka's followers use long polling, like consumers.
+//
+// 为了简单，replicate 定时轮询。Kafka 的 Follower 和消费者一样使用长轮询。
 func (m *manager) replicate(tp queue.TopicPartition) {
 	for queue.Sleep(m.ctx, 20*time.Millisecond) {
 		if err := errors.Join(m.fetchFromLeader(tp), m.maintainISR(tp)); err != nil {
@@ -145,6 +153,8 @@ func (m *manager) handleFetch(_ context.Context, req FetchRequest) (resp FetchRe
 }
 
 // Append waits for the high watermark if acks is -1 (all).
+//
+// acks 为 -1（all）时，Append 要等高水位越过这些消息。
 func (m *manager) Append(
 	ctx context.Context, tp queue.TopicPartition, messages []queue.Message, acks int16,
 ) (base int64, err error) {

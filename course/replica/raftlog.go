@@ -38,6 +38,8 @@ type raftLog struct {
 }
 
 // proposal is the data of a Raft entry.
+//
+// proposal 是一条 Raft 日志的内容。
 type proposal struct {
 	ID      string
 	At      int
@@ -45,12 +47,16 @@ type proposal struct {
 }
 
 // The keys of the messages on disk.
+//
+// 磁盘上两类消息的 key。
 const (
 	entryKey = "entry"
 	stateKey = "state"
 )
 
 // fixedVoters is a storage whose membership comes from the options.
+//
+// fixedVoters 的投票成员来自配置，固定不变。
 type fixedVoters struct {
 	*raft.MemoryStorage
 	voters []uint64
@@ -98,6 +104,8 @@ func openRaftLog(o cluster.Options, peers *cluster.Peers, mux *http.ServeMux) (*
 }
 
 // load copies a message from the disk to memory. An entry replaces those at and after its index.
+//
+// load 把磁盘上的一条消息载入内存。一条日志会覆盖位置相同及更靠后的日志。
 func (l *raftLog) load(m queue.Message) error {
 	if string(m.Key) == stateKey {
 		var state raftpb.HardState
@@ -113,6 +121,8 @@ func (l *raftLog) load(m queue.Message) error {
 func (l *raftLog) Active() bool { return l.leader.Load() }
 
 // Append returns ErrNotController if the outcome is a rejection or unknown.
+//
+// 提案被拒绝或结果未知时，Append 都返回 ErrNotController。
 func (l *raftLog) Append(ctx context.Context, at int, records []cluster.Record) error {
 	p := proposal{ID: rand.Text(), At: at, Records: records}
 	data, err := json.Marshal(p)
@@ -151,6 +161,7 @@ func (l *raftLog) run(ctx context.Context) error {
 			l.node.Tick()
 		case ready := <-l.node.Ready():
 			// Votes and entries must be on disk before any message promises that they are.
+			// 投票和日志必须先落盘，然后才能发消息告诉别的节点。
 			if err := l.persist(ready); err != nil {
 				return err
 			}
@@ -214,6 +225,8 @@ func (l *raftLog) send(ctx context.Context, to int32, outbox <-chan []byte) {
 }
 
 // apply checks each proposal's condition. All nodes see the same entries, so they agree.
+//
+// apply 检查每个提案的条件。各节点看到的日志相同，所以结论一致。
 func (l *raftLog) apply(entries []*raftpb.Entry) error {
 	for _, entry := range entries {
 		if len(entry.Data) == 0 {

@@ -16,6 +16,8 @@ import (
 const MaxLag = 3 * time.Second
 
 // MinISR is the smallest ISR that accepts writes (min.insync.replicas).
+//
+// ISR 至少要有 MinISR 个成员才接受写入（min.insync.replicas）。
 const MinISR = 2
 
 // Replica is one broker's copy of a partition, as leader or follower. Like a Group, it has no locks,
@@ -36,6 +38,8 @@ type Replica struct {
 }
 
 // follower is the leader's knowledge of a follower.
+//
+// follower 是 Leader 记录的某个 Follower 的进度。
 type follower struct {
 	logEnd               int64 // -1 until it fetches; 还没来拉取过时为 -1
 	caughtUp             time.Time
@@ -44,17 +48,25 @@ type follower struct {
 }
 
 // NewReplica returns the replica of broker id. It has no role until SetState.
+//
+// NewReplica 返回 Broker id 上的副本。调用 SetState 之前，它没有角色。
 func NewReplica(id int32, log *disklog.Log) *Replica {
 	return &Replica{id: id, log: log, state: cluster.Partition{Leader: api.NoLeader, LeaderEpoch: -1, Version: -1}}
 }
 
 // State returns the state from the last SetState.
+//
+// State 返回最近一次 SetState 采用的状态。
 func (r *Replica) State() cluster.Partition { return r.state }
 
 // HighWatermark returns the offset below which messages are committed.
+//
+// HighWatermark 返回高水位，它之前的消息都已提交。
 func (r *Replica) HighWatermark() int64 { return r.highWatermark }
 
 // LogEnd returns the log end offset.
+//
+// LogEnd 返回 LEO。
 func (r *Replica) LogEnd() int64 {
 	_, end := r.log.Offsets()
 	return end
@@ -81,6 +93,8 @@ type FetchResponse struct {
 }
 
 // NextFetch returns the request that a follower sends next.
+//
+// NextFetch 返回 Follower 接下来要发的请求。
 func (r *Replica) NextFetch() (FetchRequest, error) {
 	last, err := FindEpochEnd(r.log, r.state.LeaderEpoch)
 	return FetchRequest{

@@ -10,11 +10,15 @@ import (
 )
 
 // RoundTripper sends a request, in the version set on it, and returns the response.
+//
+// RoundTripper 按请求上设置的版本发送它，并返回响应。
 type RoundTripper interface {
 	RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 }
 
 // Conn is a RoundTripper that uses one TCP connection at a time.
+//
+// Conn 是同一时刻只用一条 TCP 连接的 RoundTripper。
 type Conn struct {
 	address string
 	// busy is a mutex that can be used in a select statement: send to lock, receive to unlock.
@@ -25,6 +29,8 @@ type Conn struct {
 }
 
 // NewConn returns a Conn that connects to address on first use.
+//
+// NewConn 返回的 Conn 在第一次使用时才连接 address。
 func NewConn(address string) *Conn {
 	return &Conn{address: address, busy: make(chan struct{}, 1)}
 }
@@ -81,6 +87,8 @@ func (c *Conn) exchange(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 }
 
 // Close waits for the current call and closes the connection.
+//
+// Close 等当前的调用结束，再关闭连接。
 func (c *Conn) Close() {
 	c.busy <- struct{}{}
 	defer func() { <-c.busy }()

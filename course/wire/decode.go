@@ -7,6 +7,8 @@ import (
 )
 
 // Header is a request header, version 1.
+//
+// Header 是请求头（v1）。
 type Header struct {
 	APIKey        int16
 	APIVersion    int16

@@ -12,9 +12,13 @@ import (
 )
 
 // MaxFrameBytes is the largest payload that ReadFrame accepts.
+//
+// MaxFrameBytes 是 ReadFrame 接受的最大帧长。
 const MaxFrameBytes = 16 << 20
 
 // ErrMalformed reports bytes that violate the protocol.
+//
+// ErrMalformed 表示收到的字节不符合协议。
 var ErrMalformed = errors.New("malformed frame")
 
 // ReadFrame reads one frame, a big-endian int32 size followed by that many bytes, and returns the

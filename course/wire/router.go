@@ -20,6 +20,8 @@ import (
 type Handler func(ctx context.Context, h Header, req kmsg.Request) (kmsg.Response, error)
 
 // Streamer is a response that writes its own frame. Stage 6 uses it for zero-copy fetches.
+//
+// Streamer 是自己写出整帧的响应，第 6 阶段用它实现零拷贝。
 type Streamer interface {
 	Stream(correlationID int32) io.WriterTo
 }
@@ -36,11 +38,14 @@ type route struct {
 // Router 解码请求，并按 API key 选择 Handler。请在开始服务之前完成配置。
 type Router struct {
 	// Middleware, if set, wraps every handler. Stage 7 uses it for metrics and logs.
+	// Middleware 不为 nil 时会包装每个 Handler，第 7 阶段用它记录指标和日志。
 	Middleware func(Handler) Handler
 	routes     map[int16]route
 }
 
 // NewRouter returns a router that handles only ApiVersions.
+//
+// NewRouter 返回只处理 ApiVersions 的 Router。
 func NewRouter() *Router {
 	r := &Router{routes: map[int16]route{}}
 	Handle(r, 0, 2, func(context.Context, *kmsg.ApiVersionsRequest) (kmsg.Response, error) {
@@ -50,6 +55,8 @@ func NewRouter() *Router {
 }
 
 // Handle sets the handler for a range of versions of the request type R.
+//
+// Handle 为请求类型 R 的一段版本范围注册处理函数。
 func Handle[R kmsg.Request](
 	r *Router, minVersion, maxVersion int16, handle func(context.Context, R) (kmsg.Response, error),
 ) {
@@ -71,6 +78,8 @@ func (r *Router) apiVersions() *kmsg.ApiVersionsResponse {
 }
 
 // Dispatch is the router's Dispatcher.
+//
+// Dispatch 就是传给 Serve 的 Dispatcher。
 func (r *Router) Dispatch(ctx context.Context, payload []byte) (io.WriterTo, error) {
 	h, body, err := ParseHeader(payload)
 	if err != nil {
@@ -82,6 +91,7 @@ func (r *Router) Dispatch(ctx context.Context, payload []byte) (io.WriterTo, err
 			return nil, fmt.Errorf("API %d version %d: %w", h.APIKey, h.APIVersion, queue.ErrUnsupportedVersion)
 		}
 		// A client cannot know our versions yet. Every client can parse version 0, and then retries.
+		// 客户端此时还不知道我们支持哪些版本。所有客户端都能解析 v0 的响应，随后会重试。
 		resp := r.apiVersions()
 		resp.ErrorCode = queue.Code(queue.ErrUnsupportedVersion)
 		return encodeResponse(h, resp), nil
@@ -115,6 +125,8 @@ func decodeRequest(h Header, body []byte) (kmsg.Request, error) {
 }
 
 // responsePayload is a correlation ID followed by a response body.
+//
+// responsePayload 是 correlation ID 加响应体。
 type responsePayload []byte
 
 func encodeResponse(h Header, resp kmsg.Response) responsePayload {

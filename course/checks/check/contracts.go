@@ -11,6 +11,8 @@ import (
 )
 
 // LogContract checks an empty queue.Log. Stages 1 and 3 share it.
+//
+// LogContract 检查一份空的 queue.Log，第 1、3 阶段共用。
 func LogContract(t *testing.T, log queue.Log) {
 	bases := []int64{Append(t, log, "a", "b", "c"), Append(t, log, "d")}
 	Equal(t, bases, "[0 3]", "Append must return the first offset, or producers report wrong positions.",
@@ -61,6 +63,8 @@ func LogContract(t *testing.T, log queue.Log) {
 
 // ClientContract checks a producer with a KeyHash partitioner and the consumers of an empty topic
 // named "orders" that has three partitions. Stages 1 and 2 share it.
+//
+// ClientContract 检查使用 KeyHash 的生产者和消费者，第 1、2 阶段共用。Topic "orders" 须为空，且有三个分区。
 func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queue.TopicPartition) queue.Consumer) {
 	ctx := Context(t)
 	send := func(value string) (int32, int64, error) {

@@ -1,4 +1,6 @@
 // Package clustertest runs three of your nodes in one process and injects faults.
+//
+// 在一个进程里运行你的三个节点，并注入故障。
 package clustertest
 
 import (
@@ -20,6 +22,8 @@ import (
 )
 
 // Cluster is a cluster of nodes 1, 2 and 3.
+//
+// Cluster 是由节点 1、2、3 组成的集群。
 type Cluster struct {
 	t    *testing.T
 	run  func(context.Context, cluster.Options) error
@@ -33,6 +37,8 @@ type Cluster struct {
 }
 
 // Start starts the nodes and creates the topic "orders" with three partitions.
+//
+// Start 启动各节点，并创建有三个分区的 Topic "orders"。
 func Start(t *testing.T, run func(context.Context, cluster.Options) error) *Cluster {
 	c := &Cluster{t: t, run: run}
 	for id := int32(1); id <= 3; id++ {
@@ -50,6 +56,8 @@ func Start(t *testing.T, run func(context.Context, cluster.Options) error) *Clus
 }
 
 // Restart starts a stopped node with its old data, on new ports.
+//
+// Restart 用原有的数据和新的端口启动一个已停止的节点。
 func (c *Cluster) Restart(id int32) {
 	o := cluster.Options{
 		ID:             id,
@@ -75,6 +83,8 @@ func (c *Cluster) Restart(id int32) {
 }
 
 // Kill disconnects and stops a node. The others find out only through timeouts.
+//
+// Kill 断开并停止一个节点，其他节点只能靠超时发现。
 func (c *Cluster) Kill(id int32) {
 	c.mu.Lock()
 	c.internal[id] = ""
@@ -83,6 +93,8 @@ func (c *Cluster) Kill(id int32) {
 }
 
 // Isolate disconnects a node from the other nodes, but not from clients. Isolate(0) heals.
+//
+// Isolate 切断一个节点与其他节点之间的网络，客户端仍能连上它。Isolate(0) 恢复网络。
 func (c *Cluster) Isolate(id int32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,6 +125,8 @@ func (l link) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // Address returns the Kafka address of a node.
+//
+// Address 返回节点的 Kafka 地址。
 func (c *Cluster) Address(id int32) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,6 +134,8 @@ func (c *Cluster) Address(id int32) string {
 }
 
 // Franz returns a franz-go client that discovers the cluster through a node.
+//
+// Franz 返回一个 franz-go 客户端，它通过指定的节点发现集群。
 func (c *Cluster) Franz(id int32, options ...kgo.Opt) *kgo.Client {
 	return nettest.Franz(c.t, c.Address(id), append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
@@ -133,6 +149,8 @@ func (c *Cluster) metadata(id int32, req *kmsg.MetadataRequest) *kmsg.MetadataRe
 }
 
 // Await waits until the metadata of a node satisfies condition, and returns that metadata.
+//
+// Await 等到节点的元数据满足 condition，并返回这份元数据。
 func (c *Cluster) Await(
 	id int32, condition func(*kmsg.MetadataResponse) bool, en, zh string,
 ) (m *kmsg.MetadataResponse) {
@@ -145,6 +163,8 @@ func (c *Cluster) Await(
 }
 
 // Partitions returns the partitions of the topic "orders".
+//
+// Partitions 返回 Topic "orders" 的各个分区。
 func Partitions(m *kmsg.MetadataResponse) []kmsg.MetadataResponseTopicPartition {
 	for _, topic := range m.Topics {
 		if *topic.Topic == "orders" {

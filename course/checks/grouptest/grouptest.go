@@ -1,4 +1,6 @@
 // Package grouptest starts your broker with a group coordinator for a test.
+//
+// 在测试中启动带协调器的 Broker。
 package grouptest
 
 import (
@@ -11,6 +13,8 @@ import (
 )
 
 // Start serves broker and a coordinator that stores its offsets in the file at path.
+//
+// Start 启动 broker 和协调器，offset 保存在文件 path 中。
 func Start(t *testing.T, broker *queue.Broker, path string) (*nettest.Server, *group.Coordinator) {
 	store, err := group.OpenOffsetStore(path)
 	check.OK(t, err)
@@ -25,6 +29,8 @@ func Start(t *testing.T, broker *queue.Broker, path string) (*nettest.Server, *g
 }
 
 // Session returns a session for the topic "orders", with a connection of its own.
+//
+// Session 返回订阅 "orders" 的 Session，它独占一条连接。
 func Session(t *testing.T, s *nettest.Server, name string) *group.Session {
 	return &group.Session{Client: nettest.Client(t, s.Address), Group: name, Topic: "orders"}
 }

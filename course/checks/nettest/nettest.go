@@ -1,4 +1,6 @@
 // Package nettest starts your broker on a free port for a test.
+//
+// 在测试中用空闲端口启动你的 Broker。
 package nettest
 
 import (
@@ -18,6 +20,8 @@ import (
 )
 
 // Listen returns a listener on a free loopback port.
+//
+// Listen 监听本机的一个空闲端口。
 func Listen(t testing.TB) net.Listener {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check.OK(t, err)
@@ -25,6 +29,8 @@ func Listen(t testing.TB) net.Listener {
 }
 
 // Serve runs wire.Serve until stop is called or the test ends.
+//
+// Serve 运行 wire.Serve，直到调用 stop 或测试结束。
 func Serve(t testing.TB, listener net.Listener, dispatch wire.Dispatcher) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -44,6 +50,8 @@ func Serve(t testing.TB, listener net.Listener, dispatch wire.Dispatcher) (stop 
 }
 
 // Server is a running standalone broker.
+//
+// Server 是运行中的单机 Broker。
 type Server struct {
 	Address  string
 	Broker   *queue.Broker
@@ -53,6 +61,8 @@ type Server struct {
 }
 
 // Start serves broker. The setup functions run before the first connection is accepted.
+//
+// Start 启动 broker。各 setup 函数在接受第一条连接之前运行。
 func Start(t testing.TB, broker *queue.Broker, setup ...func(*Server)) *Server {
 	listener := Listen(t)
 	s := &Server{Address: listener.Addr().String(), Broker: broker, Router: wire.NewRouter()}
@@ -66,6 +76,8 @@ func Start(t testing.TB, broker *queue.Broker, setup ...func(*Server)) *Server {
 }
 
 // Orders returns an in-memory broker with an empty topic "orders" of three partitions.
+//
+// Orders 返回内存版 Broker，其中有一个三分区的空 Topic "orders"。
 func Orders(t testing.TB) *queue.Broker {
 	broker := queue.NewMemoryBroker()
 	check.OK(t, broker.CreateTopic("orders", 3))
@@ -73,6 +85,8 @@ func Orders(t testing.TB) *queue.Broker {
 }
 
 // Client returns your client with a connection of its own.
+//
+// Client 返回你写的客户端，它独占一条连接。
 func Client(t testing.TB, address string) *client.Client {
 	conn := wire.NewConn(address)
 	t.Cleanup(conn.Close)
@@ -80,6 +94,8 @@ func Client(t testing.TB, address string) *client.Client {
 }
 
 // Franz returns a franz-go client that uses only the features of stage 2, unless options add more.
+//
+// Franz 返回 franz-go 客户端，默认只使用第 2 阶段支持的功能。
 func Franz(t testing.TB, address string, options ...kgo.Opt) *kgo.Client {
 	c, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(address),
@@ -94,6 +110,8 @@ func Franz(t testing.TB, address string, options ...kgo.Opt) *kgo.Client {
 }
 
 // Consume polls until it has n records.
+//
+// Consume 一直拉取，直到收到 n 条消息。
 func Consume(t testing.TB, c *kgo.Client, n int) (records []*kgo.Record) {
 	t.Helper()
 	ctx := check.Context(t)

@@ -20,6 +20,8 @@ import (
 )
 
 // app holds the parts of the broker that stages extend.
+//
+// app 保存 Broker 中可由各阶段扩展的部分。
 type app struct {
 	address  string
 	broker   *queue.Broker
@@ -28,6 +30,8 @@ type app struct {
 }
 
 // extensions holds a setup function for each installed stage, indexed by stage.
+//
+// extensions 保存已添加的各阶段的初始化函数，下标是阶段号。
 var extensions [8]func(context.Context, *app) error
 
 func (a *app) useBroker(broker *queue.Broker) {

@@ -18,6 +18,7 @@ func init() {
 			return nil
 		}
 		// The logs are never closed: every start runs recovery, so a crash is not a special case.
+		// 日志从不关闭：每次启动都走恢复流程，崩溃也就不是特殊情况了。
 		broker, err := disklog.OpenBroker(*dir, disklog.DefaultConfig())
 		if err != nil {
 			return err

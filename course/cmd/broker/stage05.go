@@ -8,6 +8,8 @@ import (
 )
 
 // coordinator is nil unless -offsets is set.
+//
+// 没有指定 -offsets 时，coordinator 为 nil。
 var coordinator *group.Coordinator
 
 func init() {

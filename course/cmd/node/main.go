@@ -1,5 +1,7 @@
 // Command node runs one node of a three-node cluster on this computer. With the default -port, node
 // N serves Kafka clients on port 9091+N and the other nodes on port 9191+N.
+//
+// 在本机运行三节点集群中的一个节点。默认情况下，节点 N 的 Kafka 端口是 9091+N，内部端口是 9191+N。
 package main
 
 import (
@@ -18,6 +20,8 @@ import (
 )
 
 // runNode is replaced by stage 9's -replicate flag.
+//
+// 第 9 阶段的 -replicate 参数会替换 runNode。
 var runNode = cluster.Run
 
 func main() {

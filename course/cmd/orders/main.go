@@ -1,5 +1,7 @@
 // Command orders is the example of stage 1. Three goroutines produce the orders of three customers
 // concurrently, and each customer's orders are consumed in order.
+//
+// 第 1 阶段的示例：三个 goroutine 并发发送三位顾客的订单，每位顾客的订单都按顺序被消费。
 package main
 
 import (

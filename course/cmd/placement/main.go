@@ -1,5 +1,7 @@
 // Command placement measures how much data three placement methods move when a fifth broker joins,
 // and how even the result is.
+//
+// 测量第五台 Broker 加入时，三种分配方案各要迁移多少数据，结果是否均匀。
 package main
 
 import (
