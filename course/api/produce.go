@@ -53,6 +53,11 @@ func (h *Handlers) appendRecords(
 	if len(records) > maxBatchBytes {
 		return 0, queue.ErrMessageTooLarge
 	}
+	// As in Kafka, a partition carries one batch. Otherwise the limit on its uncompressed size would not bound memory.
+	// 和 Kafka 一样，每个分区只能带一个批次。否则，限制单个批次解压后的大小就管不住内存。
+	if first, err := batch.ParseHeader(records); err == nil && first.Size < int64(len(records)) {
+		return 0, queue.ErrInvalidRecord
+	}
 	messages, err := batch.Decode(records, h.Decompress)
 	if err != nil {
 		return 0, err

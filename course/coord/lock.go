@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -44,9 +45,12 @@ type claim struct {
 // Acquire takes or renews the lease until now+ttl and returns its fencing token. It returns ErrHeld
 // if another owner's lease is unexpired at now. Renewing an unexpired lease keeps the token. Every
 // new lease has a larger token than all earlier ones. All contenders must agree on who won.
+// After a leader change, ReadFrom can end before a message that Append has just acknowledged.
+// Acquire must then read again or return an error.
 //
 // Acquire 获取或续期租约，有效期到 now+ttl，并返回 fencing token。别人的租约在 now 时还没过期则返回 ErrHeld。
 // 未过期时续期，token 不变；每个新租约的 token 都大于之前所有的。所有竞争者对“谁赢了”必须得出相同的结论。
+// 分区刚换过 Leader 时，ReadFrom 可能还读不到 Append 刚确认的消息，这时要重读或返回错误。
 //
 //course:task
 func (l *Lock) Acquire(ctx context.Context, now time.Time, ttl time.Duration) (token int64, err error) {
@@ -83,6 +87,9 @@ func (l *Lock) submit(ctx context.Context, c claim) error {
 	messages, err := l.Log.ReadFrom(ctx, l.next)
 	if err != nil {
 		return err
+	}
+	if own < l.next || own >= l.next+int64(len(messages)) {
+		return fmt.Errorf("claim at offset %d is not readable: %w", own, queue.ErrOffsetOutOfRange)
 	}
 	for _, m := range messages[:own+1-l.next] {
 		var c claim

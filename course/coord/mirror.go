@@ -10,26 +10,30 @@ import (
 )
 
 // SourceOffsetHeader is the header in which a copy carries its source offset, in decimal.
+// A message that has been mirrored before already has one, so only the last counts.
 //
 // SourceOffsetHeader 是一个消息头，用十进制记录该消息在源分区中的 offset。
+// 源消息本身也可能是镜像来的，已经带着这个消息头，所以只认最后一个。
 const SourceOffsetHeader = "source-offset"
 
 // Mirror copies a partition to another cluster, where the copies get different offsets. The target
 // may also have messages of its own. At most one Mirror writes to a target at a time.
 //
-// Mirror 把一个分区复制到另一个集群，副本在那里的 offset 与源不同。目标分区里也可能有它自己的消息。
+// Mirror 把一个分区复制到另一个集群，拷贝在那里的 offset 与源不同。目标分区里也可能有它自己的消息。
 // 同一时刻最多只有一个 Mirror 写同一个目标。
 type Mirror struct {
 	Source Partition
 	Target Partition
 }
 
-// Copy appends the source messages that the target lacks, in order, with SourceOffsetHeader added.
+// Copy appends the source messages that the target lacks, in order, with SourceOffsetHeader added
+// as the last header. Keys, values, timestamps and other headers are unchanged.
 // The first copy starts at the source's start offset. It finds its progress in the target, so
 // neither a restart nor a lost response causes duplicates. If retention has deleted messages after
 // the last copied one, it returns ErrOffsetOutOfRange.
 //
-// Copy 把目标还没有的源消息按顺序追加过去，并加上 SourceOffsetHeader。首次复制从源的起始 offset 开始。
+// Copy 把目标还没有的源消息按顺序追加过去，在消息头末尾加上 SourceOffsetHeader，其余内容不变。
+// 首次复制从源的起始 offset 开始。
 // 进度要从目标分区里找，这样重启或响应丢失都不会造成重复。如果紧接着该复制的消息已被源清理，返回 queue.ErrOffsetOutOfRange。
 //
 //course:task
@@ -62,8 +66,8 @@ func (m Mirror) Copy(ctx context.Context) error {
 // that of the first copy with at least that source offset. If there is none, it is the offset after
 // the last copy, or the target's start offset without any copies. It does not contact the source.
 //
-// Translate 把某个组在源上已提交的 offset 换算成它在目标上继续消费的 offset：源 offset 不小于它的第一条副本的位置；
-// 没有这样的副本，则取最后一条副本之后的位置；一条副本都没有，则取目标的起始 offset。不能访问源集群。
+// Translate 把某个组在源上已提交的 offset 换算成它在目标上继续消费的 offset：源 offset 不小于它的第一条拷贝的位置；
+// 没有这样的拷贝，则取最后一条拷贝之后的位置；一条拷贝都没有，则取目标的起始 offset。不能访问源集群。
 //
 //course:task
 func (m Mirror) Translate(ctx context.Context, committed int64) (int64, error) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sort"
 	"sync"
 	"time"
@@ -79,7 +80,13 @@ func Open(dir string, config Config) (*Log, error) {
 		}
 		l.segments = append(l.segments, s)
 	}
-	return l, SyncDir(dir)
+	// A killed process can leave batches that are only in the page cache. They become readable now,
+	// and a follower reports them as replicated. The directory itself may also be new.
+	if err := errors.Join(l.active().file.Sync(), SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
 }
 
 //course:solution

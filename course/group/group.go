@@ -222,11 +222,12 @@ func (g *Group) Leave(now time.Time, id string) error {
 // Tick removes members as Leave does, but never one whose Join or Sync is waiting:
 //   - those whose SessionTimeout has passed since their last heartbeat or response;
 //   - all of them, if the group has been in PreparingRebalance or in CompletingRebalance for longer
-//     than the largest RebalanceTimeout of its members.
+//     than the largest RebalanceTimeout of the members with which it entered that state.
 //
 // Tick 像 Leave 一样移除以下成员，但有 Join 或 Sync 挂起的成员除外：
 //   - 距上一次心跳或上一次收到响应，已超过其 SessionTimeout 的；
-//   - 组停留在 PreparingRebalance（或 CompletingRebalance）的时间超过各成员 RebalanceTimeout 的最大值时，其余全部。
+//   - Rebalance 超时的时候，还没发来请求的。PreparingRebalance 和 CompletingRebalance 分别计时，从进入该状态算起，
+//     时限是当时各成员 RebalanceTimeout 的最大值。
 //
 //course:task
 func (g *Group) Tick(now time.Time) {

@@ -40,6 +40,7 @@ const (
 	ErrFencedLeaderEpoch        Error = 74
 	ErrUnsupportedCompression   Error = 76
 	ErrStaleBrokerEpoch         Error = 77
+	ErrInvalidRecord            Error = 87
 	ErrInvalidUpdateVersion     Error = 95
 )
 
@@ -69,6 +70,7 @@ var errorNames = map[Error]string{
 	ErrFencedLeaderEpoch:        "FENCED_LEADER_EPOCH",
 	ErrUnsupportedCompression:   "UNSUPPORTED_COMPRESSION_TYPE",
 	ErrStaleBrokerEpoch:         "STALE_BROKER_EPOCH",
+	ErrInvalidRecord:            "INVALID_RECORD",
 	ErrInvalidUpdateVersion:     "INVALID_UPDATE_VERSION",
 }
 

@@ -24,6 +24,9 @@ const (
 	solutionMarker = "//course:solution"
 )
 
+const restartHint = "This stage is already in the directory. For a new skeleton, choose another DIR.\n" +
+	"目录里已经有这个阶段。想拿到全新的骨架，请换一个 DIR。\n"
+
 // files returns the slash-separated names of the stage's files, with its checks last.
 func (s stage) files(source fs.FS) (names []string, err error) {
 	for _, root := range append(s.paths, s.checks()) {
@@ -61,11 +64,16 @@ func (s stage) render(source fs.FS, name string, solved bool) ([]byte, error) {
 	return regexp.MustCompile(`(?m)^(//\r?\n)?//course:\w+\r?\n`).ReplaceAll(data, nil), nil
 }
 
+// installed reports whether dir has the stage, as a skeleton or solved.
+func (s stage) installed(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, s.checks())) //nolint:gosec // the learner chooses the directory
+	return err == nil
+}
+
 // install creates the stage's files in dir. It skips an installed stage entirely, so files that the
 // learner has renamed or deleted do not return.
 func (s stage) install(source fs.FS, dir string, solved bool, out io.Writer) error {
-	//nolint:gosec // the learner chooses the directory
-	if _, err := os.Stat(filepath.Join(dir, s.checks())); err == nil {
+	if s.installed(dir) {
 		_, err := fmt.Fprintf(out, "stage %d: already present, unchanged / 已存在，未改动\n", s.number)
 		return err
 	}
@@ -102,6 +110,12 @@ func generate(source fs.FS, s stage, dir string, out io.Writer) error {
 	}
 	for _, number := range s.needs {
 		if err := stages()[number-1].install(source, dir, true, out); err != nil {
+			return err
+		}
+	}
+	if s.installed(dir) {
+		// The stage may have arrived solved, as a prerequisite of another.
+		if _, err := io.WriteString(out, restartHint); err != nil {
 			return err
 		}
 	}

@@ -120,6 +120,27 @@ func TestGenerateRevealsNoSolutionInRoadmapOrder(t *testing.T) {
 	assert.NoDirExists(t, filepath.Join(generated(t, 5), "disklog"))
 }
 
+func TestGenerateExplainsHowToRestartStage(t *testing.T) {
+	dir := generated(t, 2) // Stage 1 arrives solved.
+	for number, hint := range map[int]bool{1: true, 3: false} {
+		var out strings.Builder
+		require.NoError(t, generate(source, stages()[number-1], dir, &out))
+		assert.Equal(t, hint, strings.Contains(out.String(), restartHint), "stage %d", number)
+	}
+}
+
+func TestSkeletonDocCommentsAreInBothLanguages(t *testing.T) {
+	docComment := regexp.MustCompile(`(?m)(^//.*\n)+`)
+	for name, text := range contents(t, os.DirFS(generated(t, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10))) {
+		if path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		for _, comment := range docComment.FindAllString(text, -1) {
+			assert.Regexp(t, `\p{Han}`, comment, name)
+		}
+	}
+}
+
 func TestRunRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{nil, {"0", "x"}, {"11", "x"}, {"1", ""}} {
 		assert.ErrorContains(t, run(args, io.Discard), "usage")

@@ -17,7 +17,7 @@ func (s stage) checks() string { return fmt.Sprintf("checks/stage%02d", s.number
 // stages returns the table. Stage N is at index N-1.
 func stages() []stage {
 	return []stage{
-		{1, "01-memory.md", nil, []string{"go.mod", "go.sum", "queue", "cmd/orders", "checks/check"}},
+		{1, "01-memory.md", nil, []string{".gitignore", "go.mod", "go.sum", "queue", "cmd/orders", "checks/check"}},
 		{
 			2,
 			"02-network.md",

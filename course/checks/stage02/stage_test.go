@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -135,6 +136,31 @@ func TestServer(t *testing.T) {
 	check.True(t, closed(idle), "Shutdown must close all connections.", "退出时应关闭所有连接。")
 }
 
+func TestServerWaitsForHandlers(t *testing.T) {
+	started := make(chan struct{})
+	var finished atomic.Bool
+	listener := nettest.Listen(t)
+	stop := nettest.Serve(t, listener, func(context.Context, []byte) (io.WriterTo, error) {
+		close(started)
+		time.Sleep(100 * time.Millisecond)
+		finished.Store(true)
+		return nil, nil
+	})
+	conn, err := net.Dial("tcp", listener.Addr().String())
+	check.OK(t, err)
+	defer conn.Close()
+	check.OK(t, wire.WriteFrame(conn, []byte("append")))
+	select {
+	case <-started:
+	case <-time.After(check.Timeout):
+		check.True(t, false, "The request did not reach dispatch.", "请求没有交给 dispatch。")
+	}
+	stop()
+	check.True(t, finished.Load(),
+		"Serve returned during a request. Its caller would close the logs that the handler is writing.",
+		"还有请求在处理，Serve 就返回了。调用方随后会关闭 Handler 正在写的日志。")
+}
+
 func TestConn(t *testing.T) {
 	ctx := check.Context(t)
 	release := make(chan struct{})
@@ -228,6 +254,15 @@ func TestHandlersProduce(t *testing.T) {
 			"BaseOffset 不对。acks=0 的那个批次写入了吗？", p.BaseOffset)
 	}
 	check.Equal(t, codes, "map[0:0 1:2 9:3]", "Each partition needs its own error code.", "每个分区要有各自的错误码。")
+}
+
+func TestHandlersProduceAcceptsOneBatch(t *testing.T) {
+	req := client.ProduceRequest(orders, bytes.Repeat(batch.Encode(0, check.Messages("a")), 2))
+	resp, err := newDirect(nettest.Orders(t)).RoundTrip(t.Context(), req)
+	check.OK(t, err)
+	check.Is(t, queue.ErrorFor(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode), queue.ErrInvalidRecord,
+		"Many small compressed batches could exhaust the broker's memory. Use appendRecords.",
+		"大量很小的压缩批次就能耗尽 Broker 的内存。请使用 appendRecords。")
 }
 
 func TestHandlersFetch(t *testing.T) {

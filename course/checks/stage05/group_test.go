@@ -160,6 +160,17 @@ func TestGroupRebalanceTimeout(t *testing.T) {
 	)
 }
 
+func TestGroupJoinDoesNotExtendRebalance(t *testing.T) {
+	g, a, stuck := stablePair(t)
+	g.Join(at(0), request(a))
+	g.Join(at(55), request(""))
+	_ = g.Heartbeat(at(55), stuck, 2)
+	g.Tick(at(61))
+	expectState(t, g, group.CompletingRebalance, 2,
+		"The timeout counts from the start of the phase. Otherwise new members can delay the rebalance forever.",
+		"超时应从进入该阶段时算起。否则只要不断有新成员加入，Rebalance 就永远完不成。")
+}
+
 func TestGroupFencesCommits(t *testing.T) {
 	check.OK(t, group.NewGroup().CheckCommit("", -1))
 	g, a, b := stablePair(t)

@@ -73,12 +73,20 @@ func TestOffsetStore(t *testing.T) {
 	}
 }
 
-func poll(t *testing.T, c *group.Consumer, limit int, want string, en, zh string) group.Batch {
+// poll reads n messages and returns the last batch. Poll may return fewer messages than its limit.
+func poll(t *testing.T, c *group.Consumer, n int, want string, en, zh string) (last group.Batch) {
 	t.Helper()
-	b, err := c.Poll(check.Context(t), limit)
-	check.Is(t, err, nil, en, zh)
-	check.Equal(t, check.Entries(b.Messages), want, en, zh)
-	return b
+	var messages []queue.Message
+	for len(messages) < n {
+		b, err := c.Poll(check.Context(t), n-len(messages))
+		check.Is(t, err, nil, en, zh)
+		check.True(t, len(b.Messages) > 0 && len(b.Messages) <= n-len(messages),
+			"Poll must return between 1 and limit messages.", "Poll 应返回 1 到 limit 条消息。", len(b.Messages))
+		messages = append(messages, b.Messages...)
+		last = b
+	}
+	check.Equal(t, check.Entries(messages), want, en, zh)
+	return last
 }
 
 func TestConsumerResumesAfterRestart(t *testing.T) {
@@ -98,14 +106,22 @@ func TestConsumerResumesAfterRestart(t *testing.T) {
 		"应从第一条未确认的消息继续。提交的是“下一条”的 offset，而且只在 Ack 中提交。")
 	c = group.NewConsumer(grouptest.Session(t, s, "shipping"))
 	poll(t, c, 1, "[0:a]", "Another group must get all messages.", "另一个组应收到全部消息。")
-	produce(t, broker, 2, "x")
-	seen := false
-	for range 3 {
+}
+
+func TestConsumerServesAllPartitions(t *testing.T) {
+	broker := nettest.Orders(t)
+	s, _ := grouptest.Start(t, broker, offsetsFile(t))
+	c := group.NewConsumer(grouptest.Session(t, s, "billing"))
+	seen := map[int32]bool{}
+	for polls := 0; len(seen) < 3; polls++ {
+		check.True(t, polls < 100, "A busy partition starves the others.", "繁忙的分区饿死了其他分区。", seen)
+		for p := range int32(3) {
+			produce(t, broker, p, "a")
+		}
 		b, err := c.Poll(check.Context(t), 1)
 		check.OK(t, err)
-		seen = seen || b.Partition == 2
+		seen[b.Partition] = true
 	}
-	check.True(t, seen, "A busy partition starves the others.", "繁忙的分区饿死了其他分区。")
 }
 
 func TestConsumerStaleAckIsRejected(t *testing.T) {

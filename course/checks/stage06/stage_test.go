@@ -60,6 +60,24 @@ func TestBatcher(t *testing.T) {
 	})
 }
 
+// This test uses the real clock, because that of synctest stops while a goroutine waits for a mutex.
+func TestBatcherKeepsOrderWhenSendIsSlow(t *testing.T) {
+	var log queue.MemoryLog
+	b := perf.NewBatcher(func(messages []queue.Message) (int64, error) {
+		if string(messages[0].Value) == "a" {
+			time.Sleep(100 * time.Millisecond)
+		}
+		return log.Append(messages)
+	}, 1, time.Second)
+	for _, m := range check.Messages("a", "b", "c") {
+		b.Add(m)
+	}
+	b.Close()
+	check.Equal(t, check.Entries(check.ReadAll(t, &log)), "[0:a 1:b 2:c]",
+		"A later batch overtook a slow one, or Close did not wait for it.",
+		"后面的批次超过了发得慢的批次，或者 Close 没有等它发完。")
+}
+
 func TestCompression(t *testing.T) {
 	text := bytes.Repeat([]byte("order shipped "), 1000)
 	for _, codec := range []batch.Codec{batch.Gzip, batch.Zstd} {

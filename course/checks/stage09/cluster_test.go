@@ -95,7 +95,7 @@ func TestClusterSurvivesPartitionedLeader(t *testing.T) {
 	f.awaitFullISR(old)
 	f.Isolate(old)
 	check.True(t, !f.tryWrite(old, "split brain", 300*time.Millisecond),
-		"An isolated leader acknowledged a write.", "被隔离的 Leader 确认了写入（脑裂）。")
+		"An isolated leader acknowledged a write.", "与集群失联的 Leader 确认了写入（脑裂）。")
 	current := f.write("during", others(old)...)
 	f.Isolate(0)
 	f.awaitFullISR(current)

@@ -52,6 +52,13 @@ func TestControllerAlterISR(t *testing.T) {
 	check.Is(t, err, queue.ErrInvalidUpdateVersion,
 		"A deposed leader could shrink the ISR and acknowledge writes alone.",
 		"已被罢免的 Leader 可以收缩 ISR，然后自己确认写入（脑裂）。")
+
+	got.ISR = []int32{1, 2, 3} // Broker 3 is still not alive, so the ISR does not change.
+	records, err = replica.AlterISR(im, got)
+	check.OK(t, err)
+	check.Equal(t, im.Apply(records...).Partitions[p.TopicPartition].Version, 9,
+		"Only a new Version ends the proposal. Without one, the leader waits for broker 3 and acknowledges nothing.",
+		"只有新的 Version 才能结束提案。否则 Leader 会一直等 Broker 3，任何写入都得不到确认。")
 }
 
 type countingLog struct {
@@ -211,6 +218,9 @@ func TestReplicaISR(t *testing.T) {
 	s.fetch(3)
 	check.Equal(t, s.proposal(), "none", "Broker 3 lacks committed messages.", "Broker 3 还缺少已提交的消息。")
 	s.fetch(3)
+	_, proposed := s.leader().ProposeISR(s.now, aliveOnly(1, 2))
+	check.True(t, !proposed, "The controller would not add a fenced broker, and writes wait for each proposal.",
+		"Controller 不会让被隔离的 Broker 加入 ISR，而提案未决期间写入都得等它。")
 	check.Equal(t, s.proposal(), "[1 2 3]", "Broker 3 has caught up.", "Broker 3 已经追上。")
 	s.append("n")
 	s.fetch(2, 2)
@@ -275,4 +285,46 @@ func TestReplicaDivergenceAcrossEpochs(t *testing.T) {
 	check.Equal(t, s.entries(2), "[0:a 1:b 2:c]",
 		"The leader never saw the follower's last epoch. Both ends of the common epoch matter.",
 		"Leader 没见过 Follower 最后的那个 epoch。共同的 epoch 在两边的结束位置都要考虑。")
+}
+
+func TestReplicaDivergedFollowerConfirmsNothing(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("lost")
+	s.publish(2, 1)
+	s.append("a")
+	s.request(1)
+	check.Equal(t, s.leader().HighWatermark(), 0,
+		"A diverged follower has other messages at these offsets. Message a would be acknowledged with one copy.",
+		"分叉的 Follower 在这些 offset 上存的是别的消息。消息 a 只有一份，却会被确认。")
+}
+
+func TestReplicaHighWatermarkAfterReelection(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("lost")
+	s.fetch(2, 2)
+	old := s.state
+	s.publish(3, 1, 2)
+	s.fetch(1, 2) // Both truncate.
+	s.publish(1, 2, 3)
+	s.append("a")
+	s.fetch(3, 3)
+	check.Equal(t, s.leader().HighWatermark(), 0,
+		"Broker 2 lacks message a. Its progress from an earlier leader epoch is void, because it has truncated since.",
+		"Broker 2 没有消息 a。它后来截断过日志，之前的 leader epoch 里记下的进度已经作废。")
+	s.r[2].SetState(s.now, old)
+	check.Equal(t, s.r[2].State().Version, s.state.Version,
+		"An older state would make the replica follow a deposed leader.", "采用更旧的状态，副本会去跟随已被罢免的 Leader。")
+}
+
+func TestReplicaHighWatermarkOfLaggingFollower(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("a")
+	s.append("b")
+	s.fetch(2, 2)
+	req, resp := s.request(3)
+	resp.Batches = resp.Batches[:1] // As if the response had reached its size limit.
+	check.OK(t, s.r[3].ApplyFetch(req, resp))
+	check.Equal(t, s.r[3].HighWatermark(), 1,
+		"A high watermark beyond the log end offset marks messages as committed that this replica lacks.",
+		"高水位超过了自己的 LEO，等于把自己还没有的消息算作已提交。")
 }

@@ -110,6 +110,40 @@ func TestLockRace(t *testing.T) {
 		"另一个申请抢先一步写入了日志，结果双方都以为自己赢了。")
 }
 
+// newLeader reports a stale high watermark of 1 in the first ListOffsets response after a Produce.
+type newLeader struct {
+	wire.RoundTripper
+	stale bool
+}
+
+func (n *newLeader) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := n.RoundTripper.RoundTrip(ctx, req)
+	switch resp := resp.(type) {
+	case *kmsg.ProduceResponse:
+		n.stale = true
+	case *kmsg.ListOffsetsResponse:
+		if p := &resp.Topics[0].Partitions[0]; n.stale {
+			p.Offset = min(p.Offset, 1)
+			n.stale = false
+		}
+	}
+	return resp, err
+}
+
+func TestLockWithStaleHighWatermark(t *testing.T) {
+	ctx := check.Context(t)
+	s := nettest.Start(t, nettest.Orders(t))
+	a := &coord.Lock{Log: connect(t, s), Owner: "a"}
+	_, err := a.Acquire(ctx, at(0), ttl)
+	check.OK(t, err)
+	_, err = (&coord.Lock{Log: connect(t, s), Owner: "b"}).Acquire(ctx, at(11), ttl)
+	check.OK(t, err)
+	a.Log.Client = client.New(&newLeader{RoundTripper: a.Log.Client})
+	_, err = a.Acquire(ctx, at(12), ttl)
+	check.True(t, err != nil, "The replay ended before this claim and missed that the lock has another owner.",
+		"还没重放到自己的申请就下了结论，没发现锁已经易主。")
+}
+
 func TestConfig(t *testing.T) {
 	s := nettest.Start(t, nettest.Orders(t))
 	var rejected []string
@@ -170,7 +204,7 @@ func TestMirrorCopy(t *testing.T) {
 	check.OK(t, mirror.Copy(ctx))
 	produce(t, west, check.Messages("local")...)
 	produce(t, east, check.Messages("c")...)
-	check.Is(t, mirror.Copy(ctx), nil, "The target's own messages are not copies.", "目标自己的消息不是副本，不能用来推算进度。")
+	check.Is(t, mirror.Copy(ctx), nil, "The target's own messages are not copies.", "目标自己的消息不是镜像来的，不能用来推算进度。")
 	copies, err := mirror.Target.ReadFrom(ctx, 0)
 	check.OK(t, err)
 	check.Equal(
@@ -194,6 +228,30 @@ func TestMirrorCopy(t *testing.T) {
 		"The copy would have a gap that no one notices.",
 		"镜像里会出现无人察觉的缺口。",
 	)
+}
+
+func TestMirrorCopiesWholeMessage(t *testing.T) {
+	ctx := check.Context(t)
+	east := nettest.Start(t, nettest.Orders(t))
+	west := nettest.Start(t, nettest.Orders(t))
+	// This message has already been mirrored from a third cluster.
+	produce(t, east, queue.Message{
+		Key:       []byte("alice"),
+		Timestamp: 7,
+		Headers:   []queue.Header{{Key: coord.SourceOffsetHeader, Value: []byte("50")}},
+	})
+	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, west)}
+	check.OK(t, mirror.Copy(ctx))
+	copies, err := mirror.Target.ReadFrom(ctx, 0)
+	check.OK(t, err)
+	check.Equal(t, len(copies), 1, "Each source message must be copied exactly once.", "每条源消息应恰好复制一次。")
+	check.Equal(t, fmt.Sprintf("%s %d %s", copies[0].Key, copies[0].Timestamp, copies[0].Headers),
+		"alice 7 [{source-offset 50} {source-offset 0}]",
+		"After a failover, consumers need the original key, timestamp and headers.",
+		"故障转移之后，消费者仍然需要原来的 key、时间戳和消息头。")
+	resume, err := mirror.Translate(ctx, 1)
+	check.OK(t, err)
+	check.Equal(t, resume, 1, "Only the last header holds an offset of this source.", "只有最后一个消息头记录的才是这个源的 offset。")
 }
 
 func TestMirrorFailover(t *testing.T) {
