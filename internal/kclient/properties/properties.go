@@ -59,6 +59,7 @@ func (p Properties) Millis(name string, fallback time.Duration) time.Duration {
 // retry.backoff.ms and the TLS and SASL properties. Other properties are ignored. opts take
 // precedence. The caller must close the client.
 func (p Properties) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	p = maps.Clone(p) // The client reads the properties later, on its own goroutines.
 	servers, err := ParseBootstrapServers(p["bootstrap.servers"])
 	if err != nil {
 		return nil, err
