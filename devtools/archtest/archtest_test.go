@@ -6,10 +6,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testtier"
 )
 
 func module(t *testing.T) []Source {
 	t.Helper()
+	testtier.NoRace(t) // Parsing the module is slow with the race detector, and has no concurrency.
 	sources, err := Load(filepath.Join("..", ".."))
 	require.NoError(t, err)
 	require.Greater(t, len(sources), 20, "the module's root was not found")

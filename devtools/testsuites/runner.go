@@ -211,6 +211,9 @@ func (r *runner) runJob(ctx context.Context, name string, j job, echo bool) resu
 	}
 	defer func() { _ = log.Close() }()
 	j.timeout = r.timeout
+	if j.idle {
+		j.timeout *= 2 // The job may get no CPU until the other suites have finished.
+	}
 	j.log = log
 	if echo {
 		j.log = io.MultiWriter(log, r.out)

@@ -276,7 +276,7 @@ func kafkaSuites() []suite {
 	return []suite{{
 		name: "migration", doc: "Migration from and to Apache Kafka under load", needs: "kafka",
 		full:  mixed + `-run Migration`,
-		short: mixed + `-run 'TestClusterMigrationFromApacheKafka|TestControllerMigration'`,
+		short: mixed + `-run TestClusterMigrationFromApacheKafka`,
 	}, {
 		name: "mixed", doc: "Clusters with nodes of both brokers", needs: "kafka",
 		full:  mixed + `-skip 'Migration|TestShareGroup|TestStreamsGroup'`,
