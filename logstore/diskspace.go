@@ -46,7 +46,7 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 		if vfs.IsUnsupported(err) {
 			d.space.untilCheck.Store(spaceCheckIntervalBytes) // Do not repeat the call for every append.
 		}
-		return nil //nolint:nilerr // the write itself will report the error
+		return nil // The write itself will report the error.
 	}
 	full := free < n
 	d.space.untilCheck.Store(max(min(free, spaceCheckIntervalBytes)-n, 0))

@@ -124,7 +124,7 @@ func (s *Store) checkNameIsFree(d *logDir, tp TopicPartition) error {
 func (s *Store) CheckName(tp TopicPartition) (err error) {
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
 		if d.checkOnline() != nil {
-			return nil
+			return nil //nolint:nilerr // The answer is uncertain.
 		}
 		if err = s.checkNameIsFree(d, tp); err == nil {
 			err = s.probeName(d, tp)
@@ -143,7 +143,7 @@ func (s *Store) probeName(d *logDir, tp TopicPartition) error {
 	parent := temporaryDirPath(d.path)
 	path := filepath.Join(parent, tp.dirName())
 	if fsys.Mkdir(parent, 0o755) != nil {
-		return nil //nolint:nilerr // The probe is inconclusive.
+		return nil // The probe is inconclusive.
 	}
 	defer func() { _ = fsys.RemoveAll(parent) }() // The next startup removes it otherwise.
 	if err := fsys.Mkdir(path, 0o755); err != nil && !vfs.IsDiskFailure(err) && !isExhaustion(err) {
