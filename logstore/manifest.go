@@ -119,7 +119,7 @@ func (l *Log) saveManifest() error {
 	// gets its manifest when it becomes the current log.
 	if l.scheduler == nil || l.checkOnline() != nil || l.leo.Load() == 0 ||
 		strings.HasSuffix(l.path().get(), futureDirSuffix) {
-		return nil
+		return nil //nolint:nilerr // A failed log keeps its last manifest.
 	}
 	l.manifest.current.Store(true)
 	m, err := l.buildManifest()
