@@ -143,10 +143,16 @@ func Broker(client *kgo.Client, id int32) kmsg.Requestor {
 func RetryingBroker(client *kgo.Client, id int32) kmsg.Requestor {
 	broker := client.Broker(int(id))
 	return brokerTarget(id, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-		if isIdempotent(req) {
+		if !isIdempotent(req) {
+			return broker.Request(ctx, req)
+		}
+		resp, err := broker.RetriableRequest(ctx, req)
+		// kgo attributes a disconnect during a connection's first request to missing SASL and does not
+		// retry it. A broker that stops at that moment has the same effect.
+		if _, ok := errors.AsType[*kgo.ErrFirstReadEOF](err); ok {
 			return broker.RetriableRequest(ctx, req)
 		}
-		return broker.Request(ctx, req)
+		return resp, err
 	})
 }
 

@@ -118,12 +118,13 @@ func TestRequestsSurviveBrokerRestart(t *testing.T) {
 func TestOnlyIdempotentRequestsAreResent(t *testing.T) {
 	t.Parallel()
 	b := testcluster.WithoutTasks().Start(t)
-	client := newClient(t, b.Addr)
-	id := brokerIDs(t, client)[0]
-	for name, broker := range map[string]kmsg.Requestor{
-		"once":     Broker(client, id),
-		"retrying": RetryingBroker(client, id),
+	for name, requestor := range map[string]func(*kgo.Client, int32) kmsg.Requestor{
+		"once":     Broker,
+		"retrying": RetryingBroker,
 	} {
+		// With a new client, each fault affects the first request on its connection.
+		client := newClient(t, b.Addr)
+		broker := requestor(client, brokerIDs(t, client)[0])
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}
 		b.InjectFault(testcluster.Fault{API: "CreateTopics", Disconnect: "after", Times: 1})
