@@ -364,5 +364,13 @@ func (c *Cluster) FailReads(id int, file fs.FileInfo) { c.unreadable[id] = file 
 // PartitionNetwork implements brokertest.Cluster.PartitionNetwork.
 func (c *Cluster) PartitionNetwork(a, b int) { c.network.setPartitioned(a, b, true) }
 
+// BlockBrokerPort drops the traffic of other nodes to a node's broker listener, as a firewall rule
+// would. Clients, the controller quorum and the node's own connections are not affected.
+func (c *Cluster) BlockBrokerPort(id int) (unblock func()) {
+	address := c.ports[id]
+	c.network.setBlocked(address, true)
+	return func() { c.network.setBlocked(address, false) }
+}
+
 // HealNetwork implements brokertest.Cluster.HealNetwork.
 func (c *Cluster) HealNetwork() { c.network.heal() }

@@ -16,6 +16,7 @@ type network struct {
 	mu          sync.Mutex
 	owners      map[string]int // node ID by listener host:port
 	partitioned map[[2]int]bool
+	blocked     map[string]bool // listener addresses that drop the traffic of other nodes
 	conns       map[*conn]struct{}
 	changed     chan struct{} // closed and replaced when a link or deadline changes
 }
@@ -24,6 +25,7 @@ func newNetwork() *network {
 	return &network{
 		owners:      map[string]int{},
 		partitioned: map[[2]int]bool{},
+		blocked:     map[string]bool{},
 		conns:       map[*conn]struct{}{},
 		changed:     make(chan struct{}),
 	}
@@ -49,9 +51,22 @@ func (n *network) setPartitioned(a, b int, partitioned bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.partitioned[linkKey(a, b)] = partitioned
+	n.applyChangeLocked()
+}
+
+// setBlocked blocks or unblocks the connections of other nodes to one listener.
+func (n *network) setBlocked(address string, blocked bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocked[address] = blocked
+	n.applyChangeLocked()
+}
+
+// applyChangeLocked wakes blocked connections and delivers postponed closes. The caller must hold mu.
+func (n *network) applyChangeLocked() {
 	n.notifyLocked()
 	for c := range n.conns {
-		if c.closed && !n.partitioned[c.link] {
+		if c.closed && !c.isCutLocked() {
 			c.closeLocked()
 		}
 	}
@@ -86,7 +101,7 @@ func (n *network) closeNodeConns(id int) {
 func (n *network) dialer(from int, alive func() bool) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		n.mu.Lock()
-		c := &conn{network: n, from: from, link: linkKey(from, n.owners[address])}
+		c := &conn{network: n, from: from, address: address, link: linkKey(from, n.owners[address])}
 		n.mu.Unlock()
 		if err := c.awaitLink(func() time.Time { return time.Time{} }, ctx.Done()); err != nil {
 			return nil, errors.Join(ctx.Err(), err)
@@ -112,10 +127,14 @@ type conn struct {
 	net.Conn
 	network                     *network
 	from                        int
+	address                     string
 	link                        [2]int
 	closed                      bool // closed locally; the peer sees it once the link is healed
 	readDeadline, writeDeadline time.Time
 }
+
+// isCutLocked reports whether the connection's traffic is dropped. The caller must hold network.mu.
+func (c *conn) isCutLocked() bool { return c.network.partitioned[c.link] || c.network.blocked[c.address] }
 
 // closeLocked closes the underlying connection. The caller must hold network.mu.
 func (c *conn) closeLocked() {
@@ -128,7 +147,7 @@ func (c *conn) awaitLink(deadline func() time.Time, cancel <-chan struct{}) erro
 	n := c.network
 	for {
 		n.mu.Lock()
-		partitioned := n.partitioned[c.link]
+		partitioned := c.isCutLocked()
 		closed := c.closed
 		changed := n.changed
 		until := deadline()
@@ -172,7 +191,7 @@ func (c *conn) SetDeadline(t time.Time) error {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
 	c.readDeadline, c.writeDeadline = t, t
-	if c.network.partitioned[c.link] {
+	if c.isCutLocked() {
 		c.network.notifyLocked()
 	}
 	return c.Conn.SetDeadline(t)
@@ -182,7 +201,7 @@ func (c *conn) Close() error {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
 	c.closed = true
-	if c.network.partitioned[c.link] {
+	if c.isCutLocked() {
 		c.network.notifyLocked()
 		return nil
 	}

@@ -27,6 +27,7 @@ type process struct {
 	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
 	diskFull     atomic.Bool  // makes the disk report no free space
 	stall        sync.RWMutex // holding the write lock blocks all disk writes
+	delay        atomic.Pointer[activeDelay]
 
 	mu      sync.Mutex
 	closers []interface{ Close() error } // listeners and accepted connections
@@ -53,7 +54,7 @@ func (p *process) connected() bool { return !p.disconnected.Load() }
 // fileSystem returns the operating system's file system, wrapped so that writes can be stalled and
 // fail after kill.
 func (p *process) fileSystem() vfs.FS {
-	return vfs.Faulty(fillableFS{vfs.OS(), &p.diskFull}, func(op vfs.Op, name string, _ int) error {
+	faulty := vfs.Faulty(fillableFS{vfs.OS(), &p.diskFull}, func(op vfs.Op, name string, _ int) error {
 		if op == vfs.OpRead {
 			return p.readError(name)
 		}
@@ -64,6 +65,7 @@ func (p *process) fileSystem() vfs.FS {
 		}
 		return nil
 	})
+	return delayedFS{faulty, &p.delay}
 }
 
 func (p *process) readError(name string) error {
