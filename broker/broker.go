@@ -136,7 +136,7 @@ func New(o Options) (*Broker, error) {
 	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger),
 		budget.NewAccount(membudget.Transactions, o.Logger)
 	b.currentConfig = dynamicconfig.NewManager(dynamicconfig.Options{
-		NodeID: b.nodeID, Config: o.Config, OnChange: b.reconfigure, Logger: o.Logger,
+		NodeID: b.nodeID, Config: o.Config, CheckStartup: CheckConfig, OnChange: b.reconfigure, Logger: o.Logger,
 		RejectTaskConfigs: o.Tasks == nil && config.IsBroker(o.Config),
 	})
 	b.reloader = dynamicconfig.NewReloader(b.currentConfig, o.Clock)
@@ -148,6 +148,7 @@ func New(o Options) (*Broker, error) {
 	b.health.AddCheck(b.currentConfig.CheckHealth)
 	b.health.AddCheck(b.reloader.CheckHealth)
 	b.health.AddCheck(b.tasks.CheckHealth)
+	b.health.AddCheck(nodehealth.LogOutputCheck(o.LogOutputStatus))
 	b.metadataLog = metadataLogFormatter{options: b.controllerOptions, formatOnly: o.formatOnly}
 	b.clusterID = clusterid.Resolver{
 		ControllerOptions: func() controller.Options { return b.controllerOptions("") },
@@ -290,6 +291,11 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Listener:    b.interBrokerListener,
 		Dial:        b.dialBroker,
 		MayBeFenced: b.mayBeFenced,
+		OnReport: func(r metadata.ReplicaReport) {
+			if l := b.lifecycle.Load(); l != nil {
+				l.SetReport(r)
+			}
+		},
 	})
 	b.stops.components.Push(b.partitions.Close)
 	b.health.SetPartitions(b.partitions)
@@ -346,7 +352,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Config:            b.currentConfig.Load,
 		ValidateConfig:    b.currentConfig.Validate,
 		Image:             b.cluster.Image,
-		MayBeFenced:       b.mayBeFenced,
+		MayBeReplaced:     b.lifecycle.Load().MayBeReplaced,
 		MetadataStalled:   b.lifecycle.Load().MetadataStalled,
 		MirrorStatus:      b.mirrors.Status,
 		Partitions:        b.partitions,

@@ -226,3 +226,22 @@ func TestReloadGoroutineRunsOnlyIfAValueCanChange(t *testing.T) {
 		require.Eventually(t, func() bool { return !isRunning() }, time.Minute, 10*time.Millisecond)
 	}
 }
+
+func TestReloadFailsIfNodeCouldNotRestartWithNewValue(t *testing.T) {
+	t.Parallel()
+	m, log := configMap{t, t.TempDir()}, &lockedBuffer{}
+	m.update("p", "password=first")
+	startHTTPBroker(t, broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))}, m.properties(
+		"listeners=PLAINTEXT://127.0.0.1:0,APP://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,APP:SASL_PLAINTEXT",
+		"listener.name.app.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule "+
+			`required user_app="${file:DIR/p:password}";`,
+	)...)
+	const restartAdvice = "restart the node to apply them"
+	m.update("p", `password=hun"ter2`)
+	awaitLogCount(t, log, reloadFailed, 1)
+	require.NotContains(t, log.String(), restartAdvice)
+	require.NotContains(t, log.String(), "ter2")
+	m.update("p", "password=second")
+	awaitLogCount(t, log, restartAdvice, 1)
+}

@@ -68,6 +68,7 @@ func (b *Broker) metricSources() metrics.Sources {
 		Health:           b.health.Report,
 		ConfigReload:     b.reloader.Status(),
 	}
+	s.DroppedLogLines, _ = b.opts.LogOutputStatus()
 	if b.telemetry.Enabled() {
 		s.ClientTelemetry = func() ([]telemetry.Series, int64) { return b.telemetry.Series(b.opts.Clock.Now()) }
 	}

@@ -69,6 +69,7 @@ func (b *Broker) startDirMonitor() {
 		Lifecycle: b.lifecycle.Load(), Partitions: b.partitions, Assignments: b.dirAssignments,
 		CloseConnections: b.network.Broker.CloseConnections, Fatal: b.handleFatalError,
 		Clock: b.opts.Clock, Logger: b.opts.Logger,
+		SelfRepair: func() bool { return config.Get(b.currentConfig.Load(), config.SelfRepairEnable) },
 	}))
 }
 

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"time"
 
 	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/network"
@@ -55,6 +56,10 @@ type Options struct {
 	// Levels set through the BROKER_LOGGER resource override the level of Logger's handler.
 	LogLevel *slog.LevelVar
 	Listen   func(network, address string) (net.Listener, error) // Defaults to net.Listen.
+	// LogOutputStatus, if not nil, returns the number of lines that Logger's handler has dropped and
+	// for how long its output has been blocked, for metrics and health. The handler must not block:
+	// the node logs while it holds locks.
+	LogOutputStatus func() (dropped int64, blocked time.Duration)
 	// Dial opens connections to other nodes. It defaults to TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Announce, if not nil, receives Apache Kafka's startup lines, such as "Kafka Server started".
@@ -144,6 +149,9 @@ func (o Options) validate() (Options, error) {
 	o.loggers, o.Logger = loggers.New(logguard.Wrap(o.Logger), o.LogLevel)
 	if o.FS == nil {
 		o.FS = vfs.OSWithFallbackLog(vfs.NewFallbackLog(o.Logger))
+	}
+	if o.LogOutputStatus == nil {
+		o.LogOutputStatus = func() (int64, time.Duration) { return 0, 0 }
 	}
 	if o.Listen == nil {
 		o.Listen = net.Listen

@@ -278,6 +278,7 @@ func (a *activeController) appendRecords(records []metadata.Record) error {
 	}
 	a.metrics.countUncleanElections(records)
 	pending.events++
+	a.heartbeats.LastRecordOffset = position.Offset
 	a.nextOffset += int64(len(records))
 	a.refreshConfig(delta)
 	return nil

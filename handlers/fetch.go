@@ -387,7 +387,7 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	}
 	// The offset is past the log end or from an unknown epoch.
 	if t.read.Offset >= t.partition.Log().LogStartOffset() {
-		err = c.h.notLeaderIfFenced(err)
+		err = c.h.notLeaderIfReplaced(err)
 	}
 	return result, err
 }

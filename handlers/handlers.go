@@ -104,9 +104,9 @@ type Handlers struct {
 	TxnPartitionAdder TxnPartitionAdder
 	// Markers writes transaction markers on this broker's partitions.
 	Markers TxnMarkerWriter
-	// MayBeFenced reports whether the controller may have fenced this broker and elected other
-	// leaders. If it is nil, the broker is assumed to be unfenced.
-	MayBeFenced func() bool
+	// MayBeReplaced reports whether the controller may have elected other leaders without this
+	// broker knowing. It may be nil.
+	MayBeReplaced func() bool
 	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
 	MetadataStalled func() bool
 	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active

@@ -52,7 +52,7 @@ func (h *Handlers) endOffsetForEpoch(
 	}
 	epoch, end, err := partition.EndOffsetForEpoch(requested.CurrentLeaderEpoch, requested.LeaderEpoch)
 	if err == nil && epoch < 0 {
-		err = h.notLeaderIfFenced(nil)
+		err = h.notLeaderIfReplaced(nil)
 	} else if err == nil {
 		if err := h.Partitions.CheckConfirmed(partition); err != nil {
 			return -1, -1, err
@@ -61,11 +61,11 @@ func (h *Handlers) endOffsetForEpoch(
 	return epoch, end, err
 }
 
-// notLeaderIfFenced returns ErrNotLeader if this broker may be fenced, and err otherwise. It is
-// used when a client is ahead of the local log. A consumer coming from a newer leader would
+// notLeaderIfReplaced returns ErrNotLeader if this broker may have been replaced, and err otherwise.
+// It is used when a client is ahead of the local log. A consumer coming from a newer leader would
 // otherwise conclude that its records were lost and reset its offset.
-func (h *Handlers) notLeaderIfFenced(err error) error {
-	if h.MayBeFenced != nil && h.MayBeFenced() {
+func (h *Handlers) notLeaderIfReplaced(err error) error {
+	if h.MayBeReplaced != nil && h.MayBeReplaced() {
 		return replication.ErrNotLeader
 	}
 	return err

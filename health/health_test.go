@@ -255,3 +255,20 @@ func TestOfflineReplicaInISRDoesNotMakeRestartSafe(t *testing.T) {
 	require.Equal(t, 1, s.Dependents[2].Degraded.Count)
 	require.Nil(t, s.Dependents[3])
 }
+
+func TestFaultsOfHalfWorkingNodeDegradeHealth(t *testing.T) {
+	for code, inject := range map[Code]func(*Node){
+		PeerUnreachable:    func(n *Node) { n.UnreachableBrokers = []int32{1} },
+		SlowCommits:        func(n *Node) { n.SlowCommits.Add("t", 0) },
+		HangingTransaction: func(n *Node) { n.HangingTransactions.Add("t", 0) },
+		LogOutputBlocked:   func(n *Node) { n.LogOutputBlockedSince = testTime() },
+	} {
+		s := threeNodes(withISR(1, 2, 3))
+		inject(&s.Nodes[2])
+		r := Evaluate(s)
+		require.Equal(t, Degraded, r.Status, code)
+		require.Len(t, r.Problems, 1)
+		require.Equal(t, code, r.Problems[0].Code)
+		require.NotContains(t, r.Summary, "%!")
+	}
+}

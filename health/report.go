@@ -46,6 +46,10 @@ const (
 	ConfigReloadFailing Code = "config_reload_failing"
 	ProducerLimit       Code = "producer_limit"
 	ReplicationFailing  Code = "replication_failing"
+	PeerUnreachable     Code = "peer_unreachable"
+	SlowCommits         Code = "slow_commits"
+	HangingTransaction  Code = "hanging_transaction"
+	LogOutputBlocked    Code = "log_output_blocked"
 	TaskFailing         Code = "task_failing"
 	MirrorDegraded      Code = "mirror_degraded"
 	StaleData           Code = "stale_data"
@@ -93,10 +97,14 @@ func codeTable() []codeInfo {
 			ProducerLimit,
 			"Find the application that keeps creating producers for that partition, or raise the memory limit.",
 		},
+		{PeerUnreachable, "Check the network, firewall rules and connection limits of the inter-broker listener."},
 		{
 			ReplicationFailing,
 			"Check the follower's log, and its name resolution, network and credentials for the leader.",
 		},
+		{SlowCommits, "Check the disks, the network and the load of the partitions' followers."},
+		{HangingTransaction, "Find it with kafka-transactions find-hanging, and end it with kafka-transactions abort."},
+		{LogOutputBlocked, "Check the reader of the node's standard error, such as journald or the log driver."},
 		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
 		{MirrorDegraded, "Run minikafka mirror describe NAME, which shows the cause and the next step."},
 		{
@@ -166,6 +174,7 @@ func Evaluate(s *Snapshot) *Report {
 	r.checkQuorum(s)
 	for i := range s.Nodes {
 		r.checkNode(s, &s.Nodes[i])
+		r.checkProgress(s, &s.Nodes[i])
 	}
 	for _, gap := range s.Gaps {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
@@ -383,6 +392,24 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		"broker %[2]d has not yet opened the log of %[1]s", n.ID)
 	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,
 		"broker %[2]d cannot replicate %[1]s: %[3]s", n.ID, n.FetchError)
+}
+
+// checkProgress adds the faults of a node that works only in part.
+func (r *Report) checkProgress(s *Snapshot, n *Node) {
+	for _, peer := range n.UnreachableBrokers {
+		if !s.isFenced(peer) && !s.isFenced(n.ID) { // Fencing is already reported.
+			message := fmt.Sprintf("broker %d cannot reach broker %d", n.ID, peer)
+			r.add(Problem{Code: PeerUnreachable, Severity: Degraded, Node: &n.ID, Message: message})
+		}
+	}
+	r.addPartitions(Problem{Code: SlowCommits, Severity: Degraded, Node: &n.ID}, n.SlowCommits,
+		"broker %[2]d takes more than a second to commit writes to %[1]s", n.ID)
+	r.addPartitions(Problem{Code: HangingTransaction, Severity: Degraded, Node: &n.ID}, n.HangingTransactions,
+		"a hanging transaction blocks read_committed consumers of %s on broker %d", n.ID)
+	if !n.LogOutputBlockedSince.IsZero() {
+		r.add(Problem{Code: LogOutputBlocked, Severity: Degraded, Node: &n.ID, Since: n.LogOutputBlockedSince,
+			Message: fmt.Sprintf("log output of node %d has been blocked", n.ID)})
+	}
 }
 
 // formatTime formats t in the time zone of now, with the date only if it differs from now's.

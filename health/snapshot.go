@@ -107,6 +107,16 @@ type Node struct {
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`
+	// UnreachableBrokers lists the unfenced brokers that do not respond to this one.
+	UnreachableBrokers []int32 `json:"unreachableBrokers,omitempty"`
+	// SlowCommits holds the partitions that the node leads and whose records persistently take more
+	// than a second to commit.
+	SlowCommits PartitionSet `json:"slowCommits,omitzero"`
+	// HangingTransactions holds the partitions that the node leads and in which a transaction has
+	// outlived transaction.max.timeout.ms.
+	HangingTransactions PartitionSet `json:"hangingTransactions,omitzero"`
+	// LogOutputBlockedSince is the time since which the node cannot write its own log, or zero.
+	LogOutputBlockedSince time.Time `json:"logOutputBlockedSince,omitzero"`
 	// FailingTasks holds the node's background tasks whose latest attempt failed.
 	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`
 }

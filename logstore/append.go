@@ -126,6 +126,9 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 		return info, false, fmt.Errorf("%w: batch size is %d bytes", ErrRecordListTooBig, len(batches))
 	}
 	dup, duplicate, err := l.checkProducers(p.bytes, opts)
+	if !duplicate && opts.Origin == OriginClient && l.DirFull() && l.skipsSequence(p.bytes, err) {
+		return info, false, fmt.Errorf("%w: %s", ErrDiskFull, l.logDir().path)
+	}
 	if err != nil {
 		return info, false, err
 	}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"minikafka/protocol"
 )
@@ -39,6 +40,20 @@ func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ong
 			ErrProducerEpoch, producerID, epoch, p.Epoch)
 	}
 	return since, p.TxnFirstOffset >= 0 && p.Epoch == epoch, nil
+}
+
+// skipsSequence reports whether a client's batch follows one that the log does not have. checkErr is
+// the result of checkProducers.
+//
+// On a full disk the likely cause is that the previous batch was just rejected. Both must get the same
+// retriable error: OUT_OF_ORDER_SEQUENCE_NUMBER makes librdkafka bump its epoch and write duplicates,
+// and accepting an unknown producer's second batch would leave no way to append its first.
+func (l *Log) skipsSequence(batches []byte, checkErr error) bool {
+	if checkErr != nil {
+		return errors.Is(checkErr, ErrOutOfOrderSeq)
+	}
+	b := protocol.Batch(batches)
+	return b.HasProducerID() && b.BaseSequence() > 0 && l.producers.byID[b.ProducerID()] == nil
 }
 
 // checkProducers validates batches against the producer state. A duplicate is reported without an
@@ -122,7 +137,25 @@ func (l *Log) publishUnstableTxns() {
 		old.firstOpenOffset == p.open[0].FirstOffset {
 		return // Common case: the first unstable offset is unchanged.
 	}
-	l.unstable.Store(p.unstableTxns())
+	next := p.unstableTxns()
+	switch {
+	case len(p.open) == 0:
+	case old != nil && old.firstOpenOffset == next.firstOpenOffset:
+		next.firstOpenSince = old.firstOpenSince
+	default:
+		next.firstOpenSince = l.clock.Now()
+	}
+	l.unstable.Store(next)
+}
+
+// OldestTxnAge returns for how long the earliest open transaction has been the earliest, since the log
+// was loaded, or 0 if none is open. It uses the broker's clock, because clients choose the timestamps
+// of their records. It does not block.
+func (l *Log) OldestTxnAge() time.Duration {
+	if u := l.unstable.Load(); u != nil && u.firstOpenOffset != noUnstableOffset {
+		return l.clock.Now().Sub(u.firstOpenSince)
+	}
+	return 0
 }
 
 // SetHighWatermark sets the high watermark, which is used by retention, compaction, checkpoints and

@@ -389,6 +389,7 @@ func searchMarker(ended []completedTxn, offset int64) int {
 type unstableTxns struct {
 	// First offset of the earliest open transaction, or noUnstableOffset.
 	firstOpenOffset int64
+	firstOpenSince  time.Time // When firstOpenOffset got its value.
 	// unreplicated lists completed transactions whose marker was not below the high watermark when
 	// the view was created.
 	unreplicated []completedTxn

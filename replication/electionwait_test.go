@@ -28,6 +28,13 @@ func serveEmptyFetches(conn net.Conn) {
 		frame := make([]byte, size)
 		_, _ = io.ReadFull(conn, frame)
 		h, body, _ := protocol.ParseHeader(frame)
+		if h.Key == kmsg.ApiVersions.Int16() {
+			payload := new(kmsg.ApiVersionsResponse).AppendTo(
+				binary.BigEndian.AppendUint32(nil, uint32(h.CorrelationID)),
+			)
+			_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(payload))), payload...))
+			continue
+		}
 		req := &kmsg.FetchRequest{Version: h.Version}
 		_ = req.ReadFrom(body)
 		time.Sleep(time.Duration(req.MaxWaitMillis) * time.Millisecond)

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"minikafka/protocol"
 )
 
 // standbyDialTimeout is Kafka's default socket.connection.setup.timeout.ms.
@@ -13,12 +15,13 @@ const standbyDialTimeout = 10 * time.Second
 // fetchConnector opens a fetcher's connections and interrupts its long-polling fetches.
 //
 // A fetch can be interrupted only by closing its connection, and a new connection can fail where
-// the established one works: during a DNS outage, or after a certificate has expired. An interrupt
-// therefore opens the next connection first, and does nothing if that fails or if the response
-// arrives in the meantime.
+// the established one works: during a DNS outage, after a certificate has expired, or while the
+// leader is at its connection limit. An interrupt therefore opens and tests the next connection first,
+// and does nothing if that fails or if the response arrives in the meantime.
 type fetchConnector struct {
 	dial               func(ctx context.Context, network, address string) (net.Conn, error)
 	address            string
+	clientID           string
 	receiveBufferBytes int
 	dials              sync.WaitGroup
 
@@ -86,7 +89,7 @@ func (c *fetchConnector) interrupt(ctx context.Context, cancelFetch context.Canc
 func (c *fetchConnector) openStandby(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, standbyDialTimeout)
 	defer cancel()
-	conn, err := c.open(ctx)
+	conn, err := c.openTested(ctx)
 	c.mu.Lock()
 	needed := err == nil && c.cancelFetch != nil
 	if c.dialing = false; needed {
@@ -97,6 +100,28 @@ func (c *fetchConnector) openStandby(ctx context.Context) {
 	if err == nil && !needed {
 		_ = conn.Close()
 	}
+}
+
+// openTested returns a new connection on which the leader has responded. The kernel completes the TCP
+// handshake even if the leader accepts no more connections.
+func (c *fetchConnector) openTested(ctx context.Context) (net.Conn, error) {
+	conn, err := c.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	client := protocol.Client{
+		ID:      c.clientID,
+		Address: c.address,
+		Dial:    func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+	}
+	if _, err := client.Do(ctx, newProbeRequest()); err != nil {
+		return nil, err // Do has closed the connection.
+	}
+	if err := ctx.Err(); err != nil { // Do may have closed the connection.
+		client.Close()
+		return nil, err
+	}
+	return conn, nil
 }
 
 // requestDone withdraws a pending interrupt.

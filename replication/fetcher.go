@@ -28,6 +28,7 @@ type fetcher struct {
 	address   string // The leader's host:port.
 	client    protocol.Client
 	connector fetchConnector
+	contact   *peerContact // Shared by the leader's fetchers.
 
 	mu         sync.Mutex
 	partitions map[partitionKey]*fetcherPartition
@@ -109,6 +110,7 @@ func newFetcher(o *fetcherOptions, id fetcherID, address string) *fetcher {
 		o:           o,
 		leader:      id.leader,
 		address:     address,
+		contact:     new(peerContact),
 		wake:        make(chan struct{}, 1),
 		partitions:  map[partitionKey]*fetcherPartition{},
 		inSession:   map[partitionKey]*fetcherPartition{},
@@ -118,8 +120,9 @@ func newFetcher(o *fetcherOptions, id fetcherID, address string) *fetcher {
 		sizer:       fetchSizer{memory: &o.memory},
 		failureLog:  failureLog{lastLine: map[FetchFailureReason]time.Time{}},
 	}
+	f.connector.clientID = fmt.Sprintf("broker-%d-fetcher-%d", o.nodeID, id.index)
 	f.client = protocol.Client{
-		ID:      fmt.Sprintf("broker-%d-fetcher-%d", o.nodeID, id.index),
+		ID:      f.connector.clientID,
 		Address: address,
 		Dial:    f.connector.connect,
 		Timeout: o.config.timeout,
@@ -245,6 +248,9 @@ func (f *fetcher) handleResponse(
 	if !f.interrupted {
 		f.connected = err == nil
 	}
+	if err == nil {
+		f.contact.recordResponse()
+	}
 	f.mu.Lock()
 	f.interrupt = nil
 	f.mu.Unlock()
@@ -354,6 +360,7 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	b.req.SessionEpoch = f.session.epoch
 	b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = f.o.nodeID, f.o.brokerEpoch()
 	f.interrupt, f.sentAt = interrupt, now
+	f.contact.waiting.Store(true)
 	return b.req, next
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/loggers"
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -30,8 +31,11 @@ type fetcherManager struct {
 	assignments map[*Partition]fetchAssignment
 	// noEndpoint holds the leaders that do not advertise the inter-broker listener.
 	noEndpoint map[int32]*failureState
-	wg         sync.WaitGroup
-	ctx        context.Context //nolint:containedctx // canceled when the Manager closes
+	contacts   map[int32]*peerContact
+	// dirSlots numbers the log directories from 1. It is nil until Manager.maybeSplitFetchersByDir.
+	dirSlots map[logstore.UUID]int32
+	wg       sync.WaitGroup
+	ctx      context.Context //nolint:containedctx // canceled when the Manager closes
 }
 
 // fetcherID identifies one of the fetchers for a leader.
@@ -72,6 +76,7 @@ func newFetcherManager(ctx context.Context, m *Manager) *fetcherManager {
 		running:     map[fetcherID]*runningFetcher{},
 		assignments: map[*Partition]fetchAssignment{},
 		noEndpoint:  map[int32]*failureState{},
+		contacts:    map[int32]*peerContact{},
 	}
 }
 
@@ -83,7 +88,7 @@ func (s *fetcherManager) addPartition(p *Partition, leader *metadata.Broker, lea
 }
 
 func (s *fetcherManager) addLocked(p *Partition, leader *metadata.Broker, leaderEpoch int32) {
-	id := fetcherID{leader.ID, s.fetcherIndex(p)}
+	id := fetcherID{leader.ID, s.indexFor(p)}
 	if old, ok := s.assignments[p]; ok && old.fetcherID != id {
 		s.removeLocked(p, old.fetcherID)
 	}
@@ -95,6 +100,15 @@ func (s *fetcherManager) addLocked(p *Partition, leader *metadata.Broker, leader
 		}
 	}
 	f.addPartition(p, leaderEpoch)
+}
+
+// indexFor returns the index of p's fetcher. Once the fetchers are split, each log directory has its
+// own range of indexes, and the first range is left to the logs that are not open yet.
+func (s *fetcherManager) indexFor(p *Partition) int32 {
+	if s.dirSlots == nil || p.NeedsLogOpen() || p.log == nil {
+		return s.fetcherIndex(p)
+	}
+	return s.dirSlots[p.log.DirID()]*int32(s.perLeader) + s.fetcherIndex(p)
 }
 
 // fetcherIndex spreads partitions over a leader's fetchers. It hashes the partition ID, because the
@@ -149,6 +163,7 @@ func (s *fetcherManager) startFetcher(id fetcherID, leader *metadata.Broker) *ru
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	f := &runningFetcher{newFetcher(&s.o, id, address), cancel}
+	f.contact = s.contactLocked(leader.ID)
 	s.running[id] = f
 	if !s.simulated {
 		s.wg.Go(func() { f.run(ctx) })
@@ -187,8 +202,13 @@ func (s *fetcherManager) resize(perLeader uint32, image *metadata.Image) {
 		return
 	}
 	s.perLeader = perLeader
+	s.redistributeLocked(image)
+}
+
+// redistributeLocked moves each partition to the fetcher that it now belongs to. The caller holds mu.
+func (s *fetcherManager) redistributeLocked(image *metadata.Image) {
 	for p, a := range maps.Clone(s.assignments) {
-		if leader := image.Broker(a.leader); leader != nil {
+		if leader := image.Broker(a.leader); leader != nil && s.indexFor(p) != a.index {
 			s.addLocked(p, leader, a.leaderEpoch)
 		}
 	}

@@ -82,10 +82,11 @@ func TestFetcherClearsFailureAfterTruncation(t *testing.T) {
 
 func TestFetcherKeepsConnectionUntilReplacementIsOpen(t *testing.T) {
 	n := newTestNode(t)
-	n.apply(topicLedByBroker2(3)...)
+	n.apply(topicLedByBroker2(4)...)
 	first, second, third := n.Partition("t", 0), n.Partition("t", 1), n.Partition("t", 2)
+	fourth := n.Partition("t", 3)
 	synctest.Test(t, func(t *testing.T) {
-		var outage atomic.Bool
+		var outage, atLimit atomic.Bool
 		o := &fetcherOptions{
 			clock:       clock.Real(),
 			logger:      slog.New(slog.DiscardHandler),
@@ -98,7 +99,9 @@ func TestFetcherKeepsConnectionUntilReplacementIsOpen(t *testing.T) {
 				return nil, &net.DNSError{Name: "b2"}
 			}
 			ours, theirs := net.Pipe()
-			go serveEmptyFetches(theirs)
+			if !atLimit.Load() { // Otherwise the connection waits in the leader's accept queue.
+				go serveEmptyFetches(theirs)
+			}
 			return ours, nil
 		}
 		f := newFetcher(o, fetcherID{leader: 2}, "")
@@ -120,6 +123,11 @@ func TestFetcherKeepsConnectionUntilReplacementIsOpen(t *testing.T) {
 		require.Equal(t, 2, inSession())
 		time.Sleep(o.config.maxWait)
 		require.Equal(t, 3, inSession(), "the established connection must carry the new partition")
+		outage.Store(false)
+		atLimit.Store(true)
+		f.addPartition(fourth, 0)
+		time.Sleep(2 * o.config.timeout)
+		require.Equal(t, 4, inSession(), "a connection that the leader has not accepted must not replace it")
 		cancel()
 		time.Sleep(o.config.maxWait) // Let the fake leader finish its last response.
 	})

@@ -78,6 +78,9 @@ type followerState struct {
 	fetchingSince      time.Time // First fetch after the last gap longer than confirmationWindow.
 	lastFetchLeaderEnd int64     // The leader's log end offset at lastFetch.
 	lastCaughtUp       time.Time // Last time the follower was fully caught up.
+
+	delay delayCounter
+	slow  bool // The follower was removed from the ISR as slow and has not recovered.
 }
 
 // isCaughtUp reports whether the follower is at the leader's log end offset, or was within maxLag.
@@ -114,6 +117,9 @@ type isrTracker struct {
 	exempt int
 
 	logEnd, highWatermark int64
+
+	sample      progressSample
+	commitDelay delayCounter
 }
 
 // isrTrackerOptions holds the partition state at the start of a leader epoch.
@@ -250,8 +256,9 @@ func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
 	}
 	f.logEndOffset = r.offset
 	f.logStart = r.logStart
+	f.slow = f.slow && f.brokerEpoch == r.brokerEpoch
 	f.brokerEpoch = r.brokerEpoch
-	f.eligible = r.eligible
+	f.eligible = r.eligible && !s.excludesAsSlow(f)
 	f.lastFetchLeaderEnd = max(s.logEnd, f.lastFetchLeaderEnd)
 	f.lastFetch = r.now
 	// Propose first, so that the follower is in the maximal ISR before the high watermark moves.
@@ -338,7 +345,7 @@ func (s *isrTracker) setEligible(eligible func(id int32) bool) {
 		wasEligible := f.eligible
 		// A newly unfenced broker may not have opened the log yet, so it must not hold back the
 		// high watermark until it fetches.
-		if f.eligible = eligible(f.id); f.eligible && !wasEligible && !s.inMaximalISR(f.id) {
+		if f.eligible = eligible(f.id) && !s.excludesAsSlow(f); f.eligible && !wasEligible && !s.inMaximalISR(f.id) {
 			f.resetCaughtUp()
 		}
 	}

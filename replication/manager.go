@@ -36,6 +36,8 @@ type Options struct {
 	// MayBeFenced reports whether the broker's lease with the controller is invalid. If nil, the
 	// lease is always valid.
 	MayBeFenced func() bool
+	// OnReport receives this broker's report for the controller, about once a second. It may be nil.
+	OnReport func(metadata.ReplicaReport)
 	// Listener is the inter.broker.listener.name used to reach leaders.
 	Listener string
 	// Dial connects to a leader. If nil, plain TCP is used.
@@ -67,6 +69,8 @@ type Manager struct {
 	// directories are healthy.
 	resignationsDirty atomic.Bool
 	postponedShrinks  int // Consecutive ISR checks skipped; only maybeShrinkISRs accesses it.
+
+	unreachable atomic.Pointer[[]int32] // See UnreachableBrokers.
 
 	// initialLogs holds the copies that new logs are restored from; see SetInitialLogs.
 	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Copy]

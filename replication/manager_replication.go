@@ -38,6 +38,7 @@ func (m *Manager) updateFetchers(image *metadata.Image, updates []replicaUpdate)
 			m.startISRTasks.Do(func() {
 				m.runInBackground(func() { m.alterPartition.run(m.closing) })
 				m.runInBackground(m.runISRShrinkLoop)
+				m.runInBackground(m.runProgressChecks)
 			})
 		}
 		if leader == nil || leader.ID == m.o.NodeID {

@@ -239,6 +239,10 @@ func (m *Manager) reconcileReplica(
 	}
 	m.reconcileFetching(p, state)
 	condition = max(condition, p.logCondition())
+	if condition != conditionHealthy && condition != conditionFailed && !m.selfRepairEnabled() {
+		m.resignationsDirty.Store(true) // Decide again if the config changes.
+		condition = conditionHealthy
+	}
 	history := &p.resignation
 	action := decideResignation(resignInput{
 		resignationHistory: *history,

@@ -18,10 +18,11 @@ import (
 // deterministically on one goroutine.
 type SimDriver struct {
 	*Manager
-	fetches       map[*fetcher]*simFetcherState
-	alterInflight bool      // An AlterPartition request is in flight.
-	alterRetryAt  time.Time // Earliest time to retry AlterPartition.
-	nextISRCheck  time.Time // Time of the next ISR shrink check.
+	fetches           map[*fetcher]*simFetcherState
+	alterInflight     bool      // An AlterPartition request is in flight.
+	alterRetryAt      time.Time // Earliest time to retry AlterPartition.
+	nextISRCheck      time.Time // Time of the next ISR shrink check.
+	nextProgressCheck time.Time
 }
 
 // simFetcherState is the scheduling state of one simulated fetcher.
@@ -66,7 +67,11 @@ func (s *SimDriver) Poll() (due []*SimRequest, next time.Time) {
 		}
 		s.nextISRCheck = now.Add(config.Get(s.o.Config(), config.ReplicaLagTimeMaxMs) / 2)
 	}
-	next = s.nextISRCheck
+	if !s.nextProgressCheck.After(now) {
+		s.nextProgressCheck = now.Add(progressCheckInterval)
+		due = s.nextProbes()
+	}
+	next = minTime(s.nextISRCheck, s.nextProgressCheck)
 	s.startLeaderEpochs()
 	for _, id := range slices.SortedFunc(maps.Keys(s.fetchers.running), fetcherID.compare) {
 		x, wakeAt := s.nextFetch(s.fetchers.running[id].fetcher, now)
@@ -86,6 +91,27 @@ func (s *SimDriver) Poll() (due []*SimRequest, next time.Time) {
 		due = append(due, x)
 	}
 	return due, next
+}
+
+// nextProbes runs the progress checks and returns the probes that they ask for.
+func (s *SimDriver) nextProbes() (probes []*SimRequest) {
+	if s.lastImage == nil {
+		return nil
+	}
+	for _, b := range s.checkProgress() {
+		if c := s.fetchers.contactWith(b.ID); c.startProbe() {
+			probes = append(probes, &SimRequest{
+				Leader:  b.ID,
+				Request: newProbeRequest(),
+				Timeout: standbyDialTimeout,
+				OnResponse: func(_ kmsg.Response, err error) *SimRequest {
+					c.finishProbe(err)
+					return nil
+				},
+			})
+		}
+	}
+	return probes
 }
 
 // startLeaderEpochs starts the leader epoch of each open partition that just became leader.

@@ -40,6 +40,11 @@ func (l *lease) valid(now time.Time, appliedOffset int64) bool {
 	return !now.Before(l.from) && now.Before(l.until)
 }
 
+// renewedWithin reports whether the lease is valid and its last renewal was sent less than maxAge ago.
+func (l *lease) renewedWithin(maxAge time.Duration, now time.Time, appliedOffset int64) bool {
+	return l.valid(now, appliedOffset) && now.Sub(l.until.Add(-l.session)) < maxAge
+}
+
 // applyPendingRenewal extends the lease by the pending renewal once the broker's metadata has
 // caught up.
 func (l *lease) applyPendingRenewal(appliedOffset int64) {

@@ -30,3 +30,16 @@ func TestLeaseRenewalAndExpiry(t *testing.T) {
 	l.addRenewal(leaseRenewal{at(42), 30}, 20)
 	require.True(t, l.valid(at(50), 30), "the later of two renewals with the same offset applies")
 }
+
+func TestLeaseIsNotRecentAfterMissedHeartbeat(t *testing.T) {
+	start := time.Unix(1000, 0)
+	l := lease{session: time.Minute}
+	l.addRenewal(leaseRenewal{sentAt: start, offset: 5}, 5)
+	require.True(t, l.renewedWithin(3*time.Second, start.Add(2*time.Second), 5))
+	later := start.Add(4 * time.Second)
+	require.True(t, l.valid(later, 5))
+	require.False(t, l.renewedWithin(3*time.Second, later, 5))
+	l.addRenewal(leaseRenewal{sentAt: later, offset: 6}, 5)
+	require.False(t, l.renewedWithin(3*time.Second, later, 5), "the unapplied record may name another leader")
+	require.True(t, l.renewedWithin(3*time.Second, later, 6))
+}

@@ -1,11 +1,13 @@
 package lifecycle
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 )
 
@@ -64,6 +66,7 @@ type Machine struct {
 	metadataStalled bool // The broker cannot apply metadata, so it asks to be fenced.
 	offline         []metadata.UUID
 	cordoned        [][16]byte
+	report          []byte    // Encoded metadata.ReplicaReport.
 	due             time.Time // Time of the next request.
 	// State has changed since the last request, so the next one is due immediately.
 	dirty bool
@@ -110,6 +113,13 @@ func (m *Machine) SetOfflineDirs(dirs []metadata.UUID) { m.offline, m.dirty = di
 // controller to fence the broker.
 func (m *Machine) SetMetadataStalled(stalled bool) {
 	m.metadataStalled, m.dirty = stalled, m.dirty || stalled != m.metadataStalled
+}
+
+// SetReport sets the report to send in heartbeats. A change is sent immediately.
+func (m *Machine) SetReport(r metadata.ReplicaReport) {
+	report := r.Encode()
+	m.dirty = m.dirty || !bytes.Equal(report, m.report)
+	m.report = report
 }
 
 // SetCordonedDirs sets the log directories to report as accepting no new partitions.
@@ -171,6 +181,7 @@ func (m *Machine) NextRequest() kmsg.Request {
 	req.CurrentMetadataOffset = m.offset
 	req.WantFence = !m.ready && !m.stopping || m.metadataStalled
 	req.WantShutdown = m.stopping
+	req.UnknownTags.Set(privatetag.ReplicaReport, m.report)
 	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}

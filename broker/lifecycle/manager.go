@@ -96,6 +96,20 @@ func (mgr *Manager) MetadataStalled() bool {
 	return mgr.machine.metadataStalled
 }
 
+// SetReport sets the report that heartbeats carry to the controller.
+func (mgr *Manager) SetReport(r metadata.ReplicaReport) {
+	mgr.updateMachine(func(m *Machine) { m.SetReport(r) })
+}
+
+// IsBehindController reports whether the controller has applied metadata that this broker has not,
+// according to an acknowledged heartbeat. It is false under an Apache Kafka controller.
+func (mgr *Manager) IsBehindController() bool {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	mgr.lease.applyPendingRenewal(mgr.opts.Controller.Image().Offset)
+	return mgr.lease.pending != nil
+}
+
 // RefreshCordonedDirs calls Options.CordonDirs and reports the result to the controller.
 func (mgr *Manager) RefreshCordonedDirs() {
 	mgr.updateMachine(func(m *Machine) { m.SetCordonedDirs(mgr.opts.CordonDirs()) })
@@ -190,6 +204,19 @@ func (mgr *Manager) MayBeFenced() bool {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	return !mgr.opts.Standalone && !mgr.lease.valid(mgr.clock.Now(), mgr.opts.Controller.Image().Offset)
+}
+
+// minHeartbeatGrace is the minimum time by which a heartbeat must be late to count as missed.
+const minHeartbeatGrace = time.Second
+
+// MayBeReplaced is like MayBeFenced, but is true as soon as one heartbeat is missed. The controller
+// can move leadership without fencing, so the lease does not show that the metadata is current.
+func (mgr *Manager) MayBeReplaced() bool {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	interval := mgr.opts.HeartbeatInterval
+	maxAge := interval + max(interval/2, minHeartbeatGrace)
+	return !mgr.opts.Standalone && !mgr.lease.renewedWithin(maxAge, mgr.clock.Now(), mgr.opts.Controller.Image().Offset)
 }
 
 // Epoch returns the broker epoch, or -1 before registration.

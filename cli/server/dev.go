@@ -83,7 +83,8 @@ func localhostAddress(port int) string { return net.JoinHostPort(loopback.Host, 
 func (s *devFlags) nodeDir(id int) string { return filepath.Join(s.dataDir, "node"+strconv.Itoa(id)) }
 
 func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
-	surviveClosedOutput()
+	s.startOutput(out)
+	defer s.output.flush(exitFlushTimeout)
 	if strings.TrimSpace(s.dataDir) == "" {
 		return fmt.Errorf("invalid --data-dir %q: must be the path of a directory", s.dataDir)
 	}
@@ -117,7 +118,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 		}
 		o := broker.Options{
 			Config: values, Logger: nodeLog.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log),
-			Fatal: func(error) { os.Exit(1) },
+			LogOutputStatus: s.output.stderr.Status, Fatal: s.output.exit,
 		}
 		if o.Tasks, err = brokertasks.New(ctx, values); err != nil {
 			return err
@@ -133,9 +134,11 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 	controlCtx, stopControl := context.WithCancel(ctx)
 	defer stopControl()
 	signals := notifyStopSignals()
-	return withErrorHint([]string{s.dataDir}, s.suggestPorts, serveUntilSignal(ctx, c, signals, log, func() {
-		s.printClusterBanner(out, c, s.serveControl(controlCtx, c, log))
-	}))
+	serveErr := serveUntilSignal(ctx, c, signals, log, s.output.exit, func() {
+		s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
+		s.printClusterBanner(s.output.stdout, c, s.serveControl(controlCtx, c, log))
+	})
+	return withErrorHint([]string{s.dataDir}, s.suggestPorts, serveErr)
 }
 
 // suggestPorts returns a command line that starts the cluster on free broker and controller ports.

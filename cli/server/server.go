@@ -62,6 +62,8 @@ type serverFlags struct {
 	usesFallbackDataDir bool
 	inContainer         bool    // whether the variables of other Kafka images apply
 	mounts              []mount // the container's mounts; nil outside a container
+
+	output serverOutput // Set by startOutput.
 }
 
 func (s *serverFlags) register(cmd *cobra.Command) {
@@ -87,7 +89,8 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 // run starts a broker and serves until SIGINT, SIGTERM or SIGHUP. If dev is true it prints a
 // getting-started banner.
 func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
-	surviveClosedOutput()
+	s.startOutput(out)
+	defer s.output.flush(exitFlushTimeout)
 	level := new(slog.LevelVar)
 	log, err := s.newLogger(level)
 	if err != nil {
@@ -102,7 +105,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	if err != nil {
 		return err
 	}
-	releaseZooKeeper, err := guardZooKeeper(ctx, values, log)
+	releaseZooKeeper, err := guardZooKeeper(ctx, values, log, s.output.exitWithMessage)
 	if err != nil {
 		return err
 	}
@@ -137,18 +140,20 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		Users:              users,
 		Logger:             log,
 		LogLevel:           level,
-		Announce:           out,
+		LogOutputStatus:    s.output.stderr.Status,
+		Announce:           s.output.stdout,
 		HTTPDefault:        s.defaultHTTP,
 		HTTP:               consoleHandler(values, log),
 		Tasks:              tasks,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
-		Fatal: func(error) { os.Exit(1) },
+		Fatal: s.output.exit,
 	}
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
 		if dev {
-			printBanner(out, b, config.Get(values, config.LogDirs))
+			s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
+			printBanner(s.output.stdout, b, config.Get(values, config.LogDirs))
 		}
 	})
 	return withErrorHint(config.Get(values, config.LogDirs), suggestServerPorts, err)
@@ -162,7 +167,7 @@ func runBroker(ctx context.Context, o broker.Options, started func(*broker.Broke
 		return err
 	}
 	signals := notifyStopSignals()
-	err = serveUntilSignal(ctx, b, signals, o.Logger, func() { started(b) })
+	err = serveUntilSignal(ctx, b, signals, o.Logger, o.Fatal, func() { started(b) })
 	var wrongID *broker.WrongClusterIDError
 	if !errors.As(err, &wrongID) {
 		return err
@@ -180,9 +185,9 @@ type startStopper interface {
 }
 
 // serveUntilSignal starts b and shuts it down on the first signal, which also cancels a startup in
-// progress. A second SIGINT exits the process immediately.
+// progress. A second SIGINT calls exit.
 func serveUntilSignal(
-	ctx context.Context, b startStopper, signals <-chan os.Signal, log *slog.Logger, started func(),
+	ctx context.Context, b startStopper, signals <-chan os.Signal, log *slog.Logger, exit func(error), started func(),
 ) error {
 	runCtx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
@@ -192,7 +197,7 @@ func serveUntilSignal(
 		interrupt()
 		awaitSecondInterrupt(first, signals)
 		log.Warn("received second interrupt; exiting immediately")
-		os.Exit(1)
+		exit(context.Canceled)
 	}()
 	if err := b.Start(runCtx); err != nil {
 		if runCtx.Err() == nil {
@@ -347,9 +352,9 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 	o := &slog.HandlerOptions{Level: level}
 	switch s.logFormat {
 	case "text":
-		return slog.New(slog.NewTextHandler(os.Stderr, o)), nil
+		return slog.New(slog.NewTextHandler(s.output.stderr, o)), nil
 	case "json":
-		return slog.New(slog.NewJSONHandler(os.Stderr, o)), nil
+		return slog.New(slog.NewJSONHandler(s.output.stderr, o)), nil
 	}
 	return nil, fmt.Errorf("--log-format: %q is neither text nor json", s.logFormat)
 }

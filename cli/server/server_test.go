@@ -45,7 +45,7 @@ func (blockedStartBroker) Stop(context.Context) error {
 func TestSignalCancelsStartup(t *testing.T) {
 	b, signals, done := blockedStartBroker{make(chan struct{})}, make(chan os.Signal, 1), make(chan error)
 	go func() {
-		done <- serveUntilSignal(t.Context(), b, signals, slog.New(slog.DiscardHandler), func() {
+		done <- serveUntilSignal(t.Context(), b, signals, slog.New(slog.DiscardHandler), nil, func() {
 			t.Error("started callback ran although startup was canceled")
 		})
 	}()
@@ -76,7 +76,8 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 	terms := make(chan os.Signal)
 	started := func() { terms <- syscall.SIGTERM }
 	require.NoError(t, serveUntilSignal(
-		t.Context(), sigtermOnStopBroker{terms}, terms, slog.New(slog.DiscardHandler), started,
+		t.Context(), sigtermOnStopBroker{terms}, terms, slog.New(slog.DiscardHandler), func(err error) { t.Error(err) },
+		started,
 	))
 
 	signals, done := make(chan os.Signal), make(chan struct{})

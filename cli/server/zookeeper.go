@@ -106,7 +106,9 @@ func (g *zooKeeperGuard) watch(ctx context.Context) error {
 // guardZooKeeper returns an error if zookeeper.connect is set, no controller quorum is configured,
 // and the broker is evidently one of several. A conflict that is detected after the start exits the
 // process. The caller must call release after the broker stops.
-func guardZooKeeper(ctx context.Context, v *config.Values, log *slog.Logger) (release func(), err error) {
+func guardZooKeeper(
+	ctx context.Context, v *config.Values, log *slog.Logger, exit func(error),
+) (release func(), err error) {
 	connect, _ := v.Raw("zookeeper.connect")
 	if connect = strings.TrimSpace(connect); connect == "" || len(config.QuorumServers(v)) > 0 {
 		return func() {}, nil
@@ -147,8 +149,7 @@ func guardZooKeeper(ctx context.Context, v *config.Values, log *slog.Logger) (re
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		if err := g.watch(ctx); err != nil {
-			fmt.Fprintln(os.Stderr, zooKeeperClusterError(v, err))
-			os.Exit(1)
+			exit(zooKeeperClusterError(v, err))
 		}
 	}()
 	return func() { cancel(); client.Close() }, nil

@@ -71,7 +71,7 @@ func TestZooKeeperConfigOfMultipleBrokersIsRejected(t *testing.T) {
 		s.applyContainerDefaults()
 		v, err := s.loadConfig(log)
 		require.NoError(t, err)
-		release, err := guardZooKeeper(t.Context(), v, log)
+		release, err := guardZooKeeper(t.Context(), v, log, func(err error) { t.Error(err) })
 		if want == "" {
 			require.NoError(t, err)
 			release()

@@ -26,10 +26,12 @@ func (m *Machine) brokerHeartbeat(
 	caughtUp := req.CurrentMetadataOffset >= session.registrationOffset
 	resp.IsCaughtUp = caughtUp
 	resp.IsFenced = b.Fenced
+	mayElect := session.recordReport(req)
+	wantFence := v.Heartbeats.hasStoppedApplying(v, b.ID) || req.WantFence
 	switch {
-	case b.Fenced && req.WantShutdown, req.WantFence && req.WantShutdown:
+	case b.Fenced && req.WantShutdown, wantFence && req.WantShutdown:
 		return m.approveShutdown(v, b, records, resp)
-	case b.Fenced && !req.WantFence && caughtUp:
+	case b.Fenced && !wantFence && caughtUp:
 		resp.IsFenced = false
 		return append(records, unfenceBroker(v, online)...), resp
 	case b.Fenced:
@@ -40,7 +42,7 @@ func (m *Machine) brokerHeartbeat(
 			return records, resp
 		}
 		return m.approveShutdown(v, b, records, resp)
-	case req.WantFence:
+	case wantFence:
 		resp.IsFenced = true
 		return append(records, FenceBroker(v, b)...), resp
 	case req.WantShutdown && leadsAnyPartition(v.Image, b.ID):
@@ -51,6 +53,8 @@ func (m *Machine) brokerHeartbeat(
 		return records, resp
 	case req.WantShutdown:
 		return m.approveShutdown(v, b, records, resp)
+	case mayElect && len(records) == 0: // Otherwise v is out of date. The next heartbeat repeats the report.
+		return electFromReports(v), resp
 	}
 	return records, resp
 }

@@ -21,6 +21,9 @@ type HeartbeatManager struct {
 	// FetchOffset, if not nil, returns the end offset of a broker's copy of the metadata log. It
 	// may be more recent than the offset in the broker's last heartbeat.
 	FetchOffset func(id int32) int64
+	// LastRecordOffset is the offset of the last metadata record that this controller has proposed, or
+	// 0. Control records do not count, because a broker need not report their offsets.
+	LastRecordOffset int64
 }
 
 // NoBroker is passed to NewHeartbeatManager if no broker is exempt from session expiry.
@@ -40,6 +43,10 @@ type brokerSession struct {
 	// disconnected is true if the broker's heartbeat connection closed, and exited if its ports
 	// were closed too. See blocksRegistration.
 	disconnected, exited bool
+	report               brokerReport
+	// stuckSince is the time since which the broker has been behind most others at stuckOffset.
+	stuckSince  time.Time
+	stuckOffset int64
 }
 
 // NewHeartbeatManager starts a session for each unfenced broker in image. It skips the in-process
@@ -176,6 +183,7 @@ func (h *HeartbeatManager) RenewAfterStall(image *metadata.Image, now time.Time)
 func (h *HeartbeatManager) RenewAll(now time.Time) {
 	for _, b := range h.brokers {
 		b.lastContact = now
+		b.stuckSince = time.Time{}
 	}
 }
 

@@ -45,8 +45,9 @@ const (
 //  2. An ELR member, if the ISR is empty. It is out of sync, so it may lack records above the high
 //     watermark that the ISR has, such as those acknowledged with acks=1.
 //  3. The last known leader, if the ISR and ELR are both empty. No replica is then certain to have the
-//     committed records, so waiting would not help, and that replica had the most recent log. This
-//     election is unclean but does not need unclean.leader.election.enable, as in Kafka.
+//     committed records, and that replica had the most recent log. This election is unclean but does
+//     not need unclean.leader.election.enable, as in Kafka. If the brokers report the ends of their
+//     logs, recoverLeader elects the longest log instead.
 //  4. Any replica, if the topic or the operator allows an unclean election.
 //
 // Within 1 and 2 every candidate is safe, so other goals decide. A healthy replica precedes a degraded
@@ -69,6 +70,7 @@ type partitionChange struct {
 	election    electionType
 	// uncleanShutdown lists brokers that may have lost unflushed records and must leave the ELR.
 	uncleanShutdown []int32
+	evidence        *evidence
 
 	elrEnabled    bool // eligible.leader.replicas.version > 0
 	minISR        int
@@ -83,6 +85,7 @@ func newPartitionChange(v View, t *metadata.Topic, partition int32, isAvailable 
 		target:      t.Partitions[partition],
 		isAvailable: isAvailable,
 		election:    electAny,
+		evidence:    newEvidence(v),
 		elrEnabled:  elrEnabled(v.Image),
 		minISR:      minISR(v.Image, t.Name),
 	}
@@ -212,7 +215,7 @@ func (c *partitionChange) updateELR(old *metadata.Partition) {
 }
 
 func (c *partitionChange) electLeader(old *metadata.Partition) {
-	leader := c.chooseLeader(old)
+	leader := c.chooseLeaderFromEvidence(old)
 	c.target.Leader = leader
 	switch {
 	case leader == metadata.NoLeader:

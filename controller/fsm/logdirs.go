@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 )
 
@@ -20,6 +21,7 @@ func (m *Machine) assignReplicasToDirs(
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
+	_, knowsDegraded := findTag(&req.UnknownTags, privatetag.KnowsDegraded)
 	var records []metadata.Record
 	for _, d := range req.Directories {
 		directory := kmsg.NewAssignReplicasToDirsResponseDirectory()
@@ -30,7 +32,7 @@ func (m *Machine) assignReplicasToDirs(
 			for _, p := range t.Partitions {
 				result := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
 				result.Partition = p.Partition
-				change, code := assignDirectory(v, b, d.ID, t.TopicID, p.Partition)
+				change, code := assignDirectory(v, b, d.ID, t.TopicID, p.Partition, knowsDegraded)
 				if code != nil {
 					result.ErrorCode = code.Code
 				}
@@ -45,7 +47,7 @@ func (m *Machine) assignReplicasToDirs(
 }
 
 func assignDirectory(
-	v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32,
+	v View, b *metadata.Broker, directory, topicID metadata.UUID, partition int32, knowsDegraded bool,
 ) (*metadata.PartitionChangeRecord, *kerr.Error) {
 	t := v.Image.TopicByID(topicID)
 	switch {
@@ -62,6 +64,9 @@ func assignDirectory(
 	spare := p.CanSpare(b.ID, directory, minISR(v.Image, t.Name))
 	if directory == metadata.ResignedDirectory && slices.Contains(p.ISR, b.ID) && !spare {
 		// The other replicas have left since this one decided to resign. It keeps serving.
+		if !knowsDegraded {
+			return nil, nil // An older broker would stay degraded until it restarts.
+		}
 		directory = metadata.DegradedDirectory
 	}
 	moved := *p

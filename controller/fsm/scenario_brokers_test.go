@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 )
 
@@ -121,6 +122,7 @@ func (s *scenario) assignDir(d *datadriven.TestData) []metadata.Record {
 			}},
 		}},
 	}}
+	req.UnknownTags.Set(privatetag.KnowsDegraded, nil)
 	records, resp := s.machine.assignReplicasToDirs(s.view(), req)
 	fmt.Fprintln(&s.out, errorName(resp.Directories[0].Topics[0].Partitions[0].ErrorCode))
 	return records

@@ -15,6 +15,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
+	"minikafka/internal/privatetag"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -139,6 +140,7 @@ func (b *brokerNode) sendDirAssignments(assignments []replication.DirAssignment,
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID, req.BrokerEpoch = b.id, brokerEpoch(b.observer.Image(), b.id)
+	req.UnknownTags.Set(privatetag.KnowsDegraded, nil)
 	for _, a := range assignments {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID: a.Directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
@@ -208,7 +210,7 @@ func (b *brokerNode) startReplication() {
 	values := func() *config.Values { return b.config }
 	b.replicas = replication.NewSimDriver(replication.Options{
 		Store: b.store, NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: values,
-		BrokerEpoch: b.lifecycle.Epoch, Listener: brokerListener,
+		BrokerEpoch: b.lifecycle.Epoch, Listener: brokerListener, OnReport: b.lifecycle.SetReport,
 		AssignDirs: func(_ context.Context, assignments []replication.DirAssignment) {
 			slices.SortFunc(assignments, func(x, y replication.DirAssignment) int {
 				return cmp.Or(bytes.Compare(x.Topic[:], y.Topic[:]), cmp.Compare(x.Partition, y.Partition))

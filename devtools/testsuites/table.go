@@ -139,6 +139,7 @@ func chaosSuites() []suite {
 		hosts     = `compat_test -tags powerloss -exec "$in_namespaces" ./chaos `
 		floods    = `compat_test -tags floods ./badinput -run TestFloodsStayWithinMemoryLimit`
 		powerLoss = `compat_test -tags powerloss -exec "$in_namespaces" ./killtest -run 'PowerLoss|Disk|Fsync|Dir' `
+		runtime   = `go test -count=1 -timeout 0 -parallel 6 ./internal/testcluster -run 'RuntimeFault|PowerLoss' `
 		share     = `compat_test -tags sharefaults ./cluster -run TestShareGroup `
 		txnCheck  = `compat_test ./txncheck -run TestTransactionGuaranteesUnderFaults `
 		txnKill   = `compat_test ./killtest -run TestTransactionsAreAtomicUnderKill `
@@ -170,6 +171,10 @@ func chaosSuites() []suite {
 		name: "powerloss", doc: "Power loss, full disks and failing fsyncs on loop-mounted ext4", needs: "root",
 		full:  powerLoss + `-cycles "${CYCLES:-50}"`,
 		short: powerLoss + `-cycles 5`,
+	}, {
+		name: "matrix-runtime", doc: "Disk and network faults on a leader, a follower, the controller and all nodes",
+		full:  runtime + `-full-matrix`,
+		short: runtime,
 	}, {
 		name: "share-groups", doc: "Random acknowledgements, lock timeouts, failed writes and leader changes",
 		full:  share + `-faults "${FAULTS:-100}"` + seed,

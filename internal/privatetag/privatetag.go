@@ -27,6 +27,14 @@ const (
 	// the reason, as text, why the leader's file system cannot store the partition's directory.
 	UnusableName = 10_220
 
+	// ReplicaReport is a field of the BrokerHeartbeat request. It is an encoded
+	// metadata.ReplicaReport. Its presence, even if empty, shows that the broker sends reports.
+	ReplicaReport = 10_221
+
+	// KnowsDegraded is an empty field of the AssignReplicasToDirs request. It shows that the broker
+	// replaces metadata.DegradedDirectory with the real directory when the replica recovers.
+	KnowsDegraded = 10_222
+
 	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
 	// responses. It is the metadata offset that includes the change, as a big-endian int64.
 	AppliedOffset = 0x6d6b

@@ -24,6 +24,9 @@ const stopTimeout = 10 * time.Second
 type Starter struct {
 	// NewTasks returns broker.Options.Tasks for a node with the given static configuration.
 	NewTasks func(context.Context, *config.Values) (broker.TaskHook, error)
+	// SkipFsync makes the fsyncs of cluster nodes return immediately, so that a busy disk of the test
+	// machine adds no fault of its own.
+	SkipFsync bool
 }
 
 // WithoutTasks returns a Starter whose brokers accept the configs of background tasks, but run none.

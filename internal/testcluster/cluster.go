@@ -256,7 +256,7 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 		Logger:     slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id),
 		Clock:      c.clock.offsetClock,
 		Standalone: c.dynamicQuorum && id == 1,
-		FS:         p.fileSystem(),
+		FS:         p.fileSystem(c.starter.SkipFsync),
 		Listen:     p.listen,
 		Dial:       c.network.dialer(id, p.connected),
 		Faults:     c.faults,

@@ -134,7 +134,9 @@ type conn struct {
 }
 
 // isCutLocked reports whether the connection's traffic is dropped. The caller must hold network.mu.
-func (c *conn) isCutLocked() bool { return c.network.partitioned[c.link] || c.network.blocked[c.address] }
+func (c *conn) isCutLocked() bool {
+	return c.network.partitioned[c.link] || c.network.blocked[c.address]
+}
 
 // closeLocked closes the underlying connection. The caller must hold network.mu.
 func (c *conn) closeLocked() {

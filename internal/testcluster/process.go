@@ -53,8 +53,12 @@ func (p *process) connected() bool { return !p.disconnected.Load() }
 
 // fileSystem returns the operating system's file system, wrapped so that writes can be stalled and
 // fail after kill.
-func (p *process) fileSystem() vfs.FS {
-	faulty := vfs.Faulty(fillableFS{vfs.OS(), &p.diskFull}, func(op vfs.Op, name string, _ int) error {
+func (p *process) fileSystem(skipFsync bool) vfs.FS {
+	disk := vfs.OS()
+	if skipFsync {
+		disk = unsyncedFS{disk}
+	}
+	faulty := vfs.Faulty(fillableFS{disk, &p.diskFull}, func(op vfs.Op, name string, _ int) error {
 		if op == vfs.OpRead {
 			return p.readError(name)
 		}
@@ -78,6 +82,35 @@ func (p *process) readError(name string) error {
 	}
 	return nil
 }
+
+// unsyncedFS omits every kind of fsync.
+type unsyncedFS struct{ vfs.FS }
+
+func (u unsyncedFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := u.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedFile{f}, nil
+}
+
+func (u unsyncedFS) Lock(name string) (vfs.Lock, error) {
+	lock, err := u.FS.Lock(name)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedLock{lock}, nil
+}
+
+func (unsyncedFS) SyncDir(string) error { return nil }
+
+type unsyncedFile struct{ vfs.File }
+
+func (unsyncedFile) Sync() error { return nil }
+
+type unsyncedLock struct{ vfs.Lock }
+
+func (unsyncedLock) SyncFS() error { return nil }
 
 // fillableFS reports no free space while full is set.
 type fillableFS struct {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -33,9 +34,9 @@ const (
 	matrixTopic = "events"
 	// matrixPartitions puts one partition in each of a node's two log directories.
 	matrixPartitions = 2
-	// matrixTimeout is generous so that the tests pass on an overloaded machine.
-	matrixTimeout = 2 * time.Minute
-	pollInterval  = 250 * time.Millisecond
+	// faultTimeout is generous so that the tests pass on an overloaded machine.
+	faultTimeout = 2 * time.Minute
+	pollInterval = 250 * time.Millisecond
 )
 
 // target selects the nodes that have a fault.
@@ -60,6 +61,8 @@ type runtimeFault struct {
 	unreported []target
 	// servesOnAll is true if writes must succeed, and nodes stay ready, with the fault on all nodes.
 	servesOnAll bool
+	// keepsLeaderOnAll is true if leadership must not move with the fault on all nodes.
+	keepsLeaderOnAll bool
 	// short lists the cells that run without -full-matrix.
 	short []target
 }
@@ -116,8 +119,9 @@ func runtimeFaults() []runtimeFault {
 				return p.Leader == faulty
 			})
 		},
-		unreported: []target{onFollower}, // No node connects to a broker that leads nothing.
-		short:      []target{onLeader, onAll},
+		unreported:       []target{onFollower}, // No node connects to a broker that leads nothing.
+		keepsLeaderOnAll: true,
+		short:            []target{onLeader, onAll},
 	}, {
 		name: "isolated",
 		inject: func(c *testcluster.Cluster, id int) func() {
@@ -185,8 +189,10 @@ func runMatrixCell(t *testing.T, fault *runtimeFault, role target) {
 		c.checkSharedFault(fault)
 	} else {
 		c.observer = faulty[0]%3 + 1
-		c.awaitPartitions("the cluster reacts", func(p partitionStates) bool { return fault.handled(p, faulty[0], role) })
+		handled := func(p partitionStates) bool { return fault.handled(p, faulty[0], role) }
+		c.awaitPartitions("the cluster reacts", handled)
 		c.awaitWrites()
+		c.awaitPartitions("the reaction lasts", handled)
 	}
 	if !slices.Contains(fault.unreported, role) {
 		c.awaitHealth("health reports the fault", func(r *health.Report) bool { return r.Status != health.Healthy })
@@ -204,6 +210,12 @@ func runMatrixCell(t *testing.T, fault *runtimeFault, role target) {
 func (c *matrixCluster) checkSharedFault(fault *runtimeFault) {
 	// No event marks the absence of an action. This exceeds the time that each of them takes.
 	time.Sleep(20 * time.Second)
+	if fault.keepsLeaderOnAll {
+		c.awaitPartitions("leadership stays", func(partitions partitionStates) bool {
+			return partitions[0].Leader == partitions[0].Replicas[0] &&
+				partitions[1].Leader == partitions[1].Replicas[0]
+		})
+	}
 	if !fault.servesOnAll {
 		return
 	}
@@ -211,7 +223,7 @@ func (c *matrixCluster) checkSharedFault(fault *runtimeFault) {
 	for id := 1; id <= 3; id++ {
 		require.EventuallyWithT(c.t, func(t *assert.CollectT) {
 			assert.Empty(t, c.Node(id).Health().Reasons)
-		}, matrixTimeout, pollInterval, "node %d is ready", id)
+		}, faultTimeout, pollInterval, "node %d is ready", id)
 	}
 }
 
@@ -268,7 +280,9 @@ type matrixCluster struct {
 }
 
 func startMatrixCluster(t *testing.T) *matrixCluster {
-	c := &matrixCluster{t: t, observer: 1, Cluster: testcluster.WithoutTasks().StartStaticQuorum(t, 3,
+	starter := testcluster.WithoutTasks()
+	starter.SkipFsync = true
+	c := &matrixCluster{t: t, observer: 1, Cluster: starter.StartStaticQuorum(t, 3,
 		"log.dirs={dir}/data1,{dir}/data2", "metadata.log.dir={dir}/metadata",
 		"min.insync.replicas=2", "log.dir.failure.timeout.ms=8000")}
 	c.client = c.newClient()
@@ -318,7 +332,8 @@ func (c *matrixCluster) createTopic(replicas []int32) {
 	req.Topics = []kmsg.CreateTopicsRequestTopic{topic}
 	resp, err := req.RequestWith(c.t.Context(), c.client)
 	require.NoError(c.t, err)
-	require.Zero(c.t, resp.Topics[0].ErrorCode)
+	// The client repeats the request if the first attempt times out.
+	require.Contains(c.t, []int16{0, kerr.TopicAlreadyExists.Code}, resp.Topics[0].ErrorCode)
 }
 
 // startWriting writes one record at a time to each partition, with acks=all.
@@ -358,7 +373,7 @@ func (c *matrixCluster) awaitWrites() {
 	for partition := range c.acknowledged {
 		count := &c.acknowledged[partition]
 		want := count.Load() + 3
-		require.Eventually(c.t, func() bool { return count.Load() >= want }, matrixTimeout, pollInterval,
+		require.Eventually(c.t, func() bool { return count.Load() >= want }, faultTimeout, pollInterval,
 			"partition %d accepts writes", partition)
 	}
 }
@@ -379,7 +394,7 @@ func (c *matrixCluster) awaitPartitions(description string, wanted func(partitio
 		partitions := resp.(*kmsg.MetadataResponse).Topics[0].Partitions
 		require.Len(t, partitions, matrixPartitions)
 		require.True(t, wanted(partitions), "%+v", partitions)
-	}, matrixTimeout, pollInterval, description)
+	}, faultTimeout, pollInterval, description)
 }
 
 // awaitHealth waits until the merged snapshots of all nodes satisfy wanted.
@@ -405,13 +420,13 @@ func (c *matrixCluster) awaitHealth(description string, wanted func(*health.Repo
 		require.NotEmpty(t, snapshots)
 		report := health.Evaluate(health.Merge(snapshots))
 		require.True(t, wanted(report), "%+v", report)
-	}, matrixTimeout, pollInterval, description)
+	}, faultTimeout, pollInterval, description)
 }
 
 // requireAcknowledgedRecords verifies that each partition starts with its acknowledged records, in order.
 func (c *matrixCluster) requireAcknowledgedRecords() {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), matrixTimeout)
+	ctx, cancel := context.WithTimeout(c.t.Context(), faultTimeout)
 	defer cancel()
 	for partition := range int32(matrixPartitions) {
 		client := c.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{

@@ -28,6 +28,8 @@ type Options struct {
 	Config *config.Values
 	// RejectTaskConfigs is true on a broker that has no task hook. See tasks.Config.RequiringTasks.
 	RejectTaskConfigs bool
+	// CheckStartup returns the error with which a node would fail to start with a static configuration.
+	CheckStartup func(*config.Values) error
 	// OnChange is called after each change, once Load returns the new configuration. The calls do not
 	// overlap, and they block metadata updates.
 	OnChange func()

@@ -105,6 +105,10 @@ func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err er
 	for ctx.Err() == nil {
 		current := m.currentConfig.Load()
 		change, err := current.WithReloaded(reloaded)
+		if err == nil && len(change.RestartRequired) > 0 {
+			// Validate does not see these values, and an operator is about to be told to restart.
+			err = reloaded.RedactError(m.opts.CheckStartup(reloaded))
+		}
 		if err != nil || len(change.Changed) == 0 {
 			return change.RestartRequired, err
 		}

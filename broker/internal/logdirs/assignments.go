@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 	"minikafka/replication"
 )
@@ -66,6 +67,7 @@ func (m *AssignmentsManager) sendBatch(
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID = m.opts.NodeID
 	req.BrokerEpoch = epoch
+	req.UnknownTags.Set(privatetag.KnowsDegraded, nil)
 	for key, list := range partitions {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID:     key.directory,

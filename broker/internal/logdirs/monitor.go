@@ -26,6 +26,8 @@ type MonitorOptions struct {
 	NodeID int32
 	// Config is the node's static configuration.
 	Config *config.Values
+	// SelfRepair returns the current value of minikafka.self.repair.enable.
+	SelfRepair func() bool
 	// Standalone is true if this node is the only controller.
 	Standalone bool
 	Store      *logstore.Store
@@ -45,12 +47,17 @@ type MonitorOptions struct {
 }
 
 // monitor acts on the states of a node's directories.
-type monitor struct{ opts MonitorOptions }
+type monitor struct {
+	opts MonitorOptions
+	// checksBehind counts the consecutive checks at which the metadata fsync was stalled and the node
+	// was behind the active controller.
+	checksBehind int
+}
 
 // StartMonitor starts checking the directories and acting on their states (ADR 0013). It returns
 // a function that stops the checks.
 func StartMonitor(opts MonitorOptions) (stop func()) {
-	m := &monitor{opts}
+	m := &monitor{opts: opts}
 	timeout := config.Get(m.opts.Config, config.LogDirFailureTimeoutMs)
 	interval := min(max(timeout/10, minDirCheckInterval), maxDirCheckInterval)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -71,7 +78,9 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 				return
 			}
 			m.opts.Store.CheckDirs(interval, timeout)
-			m.handleStalledDirs(stalledChecks)
+			if m.opts.SelfRepair() {
+				m.handleStalledDirs(stalledChecks)
+			}
 			if dir := m.reportDirStates(); dir == "" {
 				unreported = 0
 			} else if unreported += interval; unreported > timeout {
@@ -140,8 +149,7 @@ func (m *monitor) reportDirStates() (unreported string) {
 	registration := m.opts.Image().Broker(m.opts.NodeID)
 	for _, d := range m.opts.Store.DirStatuses() {
 		if d.Metadata && !m.opts.Standalone { // A stalled sole controller cannot commit the fencing.
-			// A controller syncs metadata records before it applies them. An observer only writes them.
-			l.SetMetadataStalled(d.WritesBlocked || m.opts.Controller != nil && d.State == logstore.DirStalled)
+			l.SetMetadataStalled(m.cannotApplyMetadata(d) && m.opts.SelfRepair())
 		}
 		if d.State == logstore.DirFailed &&
 			registration != nil &&
@@ -150,6 +158,27 @@ func (m *monitor) reportDirStates() (unreported string) {
 		}
 	}
 	return unreported
+}
+
+// checksBehindToFence is the number of checks after which a node that is behind asks to be fenced.
+const checksBehindToFence = 3
+
+// cannotApplyMetadata reports whether the state of the metadata directory keeps the broker from
+// learning of leader changes. It must be called once per check.
+func (m *monitor) cannotApplyMetadata(d logstore.DirStatus) bool {
+	// A controller syncs metadata records before it applies them. An observer only writes them.
+	fsyncStalled := m.opts.Controller != nil && d.State == logstore.DirStalled
+	switch {
+	case !fsyncStalled:
+		m.checksBehind = 0
+	case m.checksBehind >= checksBehindToFence: // Stay fenced until the disk recovers.
+	case m.opts.Lifecycle.IsBehindController():
+		m.checksBehind++
+	default:
+		// The node has missed nothing. If all controllers have the fault, no metadata is committed.
+		m.checksBehind = 0
+	}
+	return d.WritesBlocked || m.checksBehind >= checksBehindToFence
 }
 
 // sendResignations reports resigning and returning replicas to the controller. The next check

@@ -49,6 +49,7 @@ type Sources struct {
 	ShareFetch    *sharefetch.Manager
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int64
+	DroppedLogLines  int64
 	ConfigReload     *ConfigReload
 	Tasks            []health.Metric // The series of the background tasks.
 	// ClientTelemetry returns the series that clients pushed and the number of dropped data points.

@@ -15,6 +15,11 @@ func healthMetrics() []metric {
 			"Problems that this node sees, by code; for the partition codes, affected partitions. Disk and replica faults are reported only by the affected node.",
 			(*scrape).collectHealthProblems,
 		},
+		{
+			"minikafka_log_lines_dropped_total", counter, "",
+			"Lines of the node's own log that were dropped because its output was blocked.",
+			func(s *scrape) { s.writeInt(" ", s.DroppedLogLines) },
+		},
 	}
 }
 

@@ -122,16 +122,19 @@ func (m *Monitor) unavailabilityReasons() (reasons []string) {
 }
 
 // storageFault describes a disk fault that affects the whole broker, or returns "". One faulty
-// directory among several affects only its own replicas.
+// directory among several affects only its own replicas. A stalled fsync alone does not keep the
+// broker from serving, and shared storage can cause it on all nodes at once.
 func (m *Monitor) storageFault() string {
 	dirs := m.node.Store.DirStatuses()
 	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool {
-		return d.Metadata && d.State == logstore.DirStalled
+		return d.Metadata && (d.WritesBlocked || m.opts.Lifecycle().MetadataStalled())
 	}) {
 		return "metadata directory is stalled"
 	}
 	dirs = dirs[:len(config.Get(m.opts.StaticConfig, config.LogDirs))] // Omit a separate metadata directory.
-	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool { return d.State == logstore.DirOK }) {
+	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool {
+		return d.State != logstore.DirFailed && !d.WritesBlocked && !d.Full
+	}) {
 		return ""
 	}
 	return "no log directory is writable; the first one is " + dirs[0].State.String()

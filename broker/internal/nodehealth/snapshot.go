@@ -260,6 +260,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		n.NotReplicating.Add(f.Topic, f.Partition)
 		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v; %s", f.Leader, f.Err, f.Reason.Advice())
 	}
+	m.addProgress(&n)
 	anyDirFailed := slices.ContainsFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskFailed })
 	for _, l := range m.node.Partitions.UnavailableLogs() {
 		if anyDirFailed && !errors.Is(l.Err, logstore.ErrUnusableName) {
@@ -281,6 +282,29 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		}
 	}
 	return n
+}
+
+// addProgress adds the faults that delay or block clients although the replicas are in sync.
+func (m *Monitor) addProgress(n *health.Node) {
+	n.UnreachableBrokers = m.node.Partitions.UnreachableBrokers()
+	for _, tp := range m.node.Partitions.SlowCommits() {
+		n.SlowCommits.Add(tp.Topic, tp.Partition)
+	}
+	for _, tp := range m.node.Partitions.HangingTransactions() {
+		n.HangingTransactions.Add(tp.Topic, tp.Partition)
+	}
+}
+
+// blockedLogOutputWarning is the duration from which a blocked write to the log output is a fault.
+const blockedLogOutputWarning = 10 * time.Second
+
+// LogOutputCheck returns the check for a blocked log output. For status, see broker.Options.
+func LogOutputCheck(status func() (dropped int64, blocked time.Duration)) Check {
+	return func(n *health.Node) {
+		if _, blocked := status(); blocked >= blockedLogOutputWarning {
+			n.LogOutputBlockedSince = time.Now().Add(-blocked)
+		}
+	}
 }
 
 // countLeaders returns the number of partitions in dir that this node leads. A replica that is not

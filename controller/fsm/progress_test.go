@@ -1,0 +1,256 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/privatetag"
+	"minikafka/metadata"
+)
+
+// progressScenario has the active brokers 1 to 3 and one partition with min.insync.replicas=2.
+type progressScenario struct {
+	*scenario
+	t *testing.T
+}
+
+func newProgressScenario(t *testing.T, replicas string) progressScenario {
+	s := progressScenario{newScenario(t), t}
+	s.run("register 1", "register 2", "register 3")
+	for id := int32(1); id <= 3; id++ {
+		s.report(id, metadata.ReplicaReport{})
+	}
+	s.run("create t assign=(0:" + replicas + ") config=(min.insync.replicas=2)")
+	return s
+}
+
+func (s progressScenario) run(commands ...string) {
+	for _, command := range commands {
+		name, args, err := datadriven.ParseLine(command)
+		require.NoError(s.t, err)
+		s.runCommand(s.t, &datadriven.TestData{Cmd: name, CmdArgs: args})
+	}
+}
+
+func (s progressScenario) partition() *metadata.Partition {
+	return &s.image.TopicByName("t").Partitions[0]
+}
+
+func (s progressScenario) disableSelfRepair() {
+	s.static = map[string]string{config.SelfRepairEnable.Name(): "false"}
+}
+
+// report sends r in two heartbeats, because one that unfences the broker causes no other election.
+func (s progressScenario) report(id int32, r metadata.ReplicaReport) {
+	for range 2 {
+		req := &kmsg.BrokerHeartbeatRequest{
+			BrokerID:              id,
+			BrokerEpoch:           s.image.Broker(id).Epoch,
+			CurrentMetadataOffset: s.image.Offset,
+		}
+		req.UnknownTags.Set(privatetag.ReplicaReport, r.Encode())
+		records, _ := s.machine.brokerHeartbeat(s.view(), req)
+		s.apply(s.t, records)
+	}
+}
+
+func (s progressScenario) cannotReach(id int32, others ...int32) {
+	s.report(id, metadata.ReplicaReport{Suspected: others, Unreachable: others})
+}
+
+func (s progressScenario) reportLog(id, lastEpoch int32, end int64) {
+	s.report(id, metadata.ReplicaReport{Logs: []metadata.LogPosition{{
+		Topic:       s.image.TopicByName("t").ID,
+		LeaderEpoch: s.partition().LeaderEpoch,
+		LastEpoch:   lastEpoch,
+		EndOffset:   end,
+	}}})
+}
+
+func TestUnreachableLeaderIsReplacedUntilItResponds(t *testing.T) {
+	s := newProgressScenario(t, "1/2/3")
+	s.cannotReach(1, 2, 3) // The fault affects both directions.
+	s.cannotReach(2, 1)
+	require.EqualValues(t, 1, s.partition().Leader, "one follower can still use the leader")
+	s.cannotReach(3, 1)
+	require.EqualValues(t, 2, s.partition().Leader)
+	require.Len(t, s.partition().ISR, 3)
+	s.run("balance")
+	require.EqualValues(t, 2, s.partition().Leader, "the preferred leader is still unreachable")
+	for id := int32(1); id <= 3; id++ {
+		s.cannotReach(id)
+	}
+	s.run("balance")
+	require.EqualValues(t, 1, s.partition().Leader)
+}
+
+func TestUnreachableLeaderIsReplacedFromELR(t *testing.T) {
+	s := newProgressScenario(t, "1/2/3")
+	s.apply(t, []metadata.Record{&metadata.PartitionChangeRecord{
+		TopicID: s.image.TopicByName("t").ID, ISR: []int32{1}, EligibleLeaderReplicas: []int32{3},
+	}})
+	s.cannotReach(2, 1)
+	require.EqualValues(t, 1, s.partition().Leader, "replica 2 may lack committed records")
+	s.cannotReach(3, 1)
+	require.EqualValues(t, 3, s.partition().Leader)
+	require.Equal(t, []int32{1}, s.partition().ELR)
+	require.Zero(t, s.partition().LeaderRecoveryState)
+}
+
+func TestUnreachableLeaderStaysIfNoReplicaIsBetter(t *testing.T) {
+	t.Run("all brokers are unreachable", func(t *testing.T) {
+		s := newProgressScenario(t, "1/2/3")
+		s.report(2, metadata.ReplicaReport{Suspected: []int32{1, 3}, Unreachable: []int32{1}})
+		s.report(3, metadata.ReplicaReport{Suspected: []int32{1, 2}, Unreachable: []int32{1}})
+		s.cannotReach(2, 1, 3)
+		s.cannotReach(3, 1, 2)
+		require.Zero(t, s.partition().LeaderEpoch)
+	})
+	t.Run("the only link is down", func(t *testing.T) {
+		s := newProgressScenario(t, "1/2")
+		s.report(1, metadata.ReplicaReport{Suspected: []int32{2}})
+		s.cannotReach(2, 1)
+		require.Zero(t, s.partition().LeaderEpoch)
+	})
+	t.Run("a follower sends no reports", func(t *testing.T) {
+		s := newProgressScenario(t, "1/2/3")
+		s.run("heartbeat 3")
+		s.cannotReach(2, 1)
+		require.Zero(t, s.partition().LeaderEpoch)
+	})
+	t.Run("self-repair is disabled", func(t *testing.T) {
+		s := newProgressScenario(t, "1/2/3")
+		s.disableSelfRepair()
+		s.cannotReach(2, 1)
+		s.cannotReach(3, 1)
+		require.Zero(t, s.partition().LeaderEpoch)
+	})
+}
+
+// newPowerLossScenario returns a partition whose last known leader is broker 3. All brokers have
+// registered after an unclean shutdown, and are still fenced.
+func newPowerLossScenario(t *testing.T) progressScenario {
+	s := newProgressScenario(t, "1/2/3")
+	s.run("disconnect 1", "disconnect 2", "disconnect 3", "register 1", "register 2", "register 3")
+	require.True(t, s.partition().NeedsUncleanRecovery())
+	require.Equal(t, []int32{3}, s.partition().LastKnownELR)
+	return s
+}
+
+func TestUncleanRecoveryElectsByLastEpochThenEndOffset(t *testing.T) {
+	type log struct {
+		lastEpoch int32
+		end       int64
+	}
+	for name, c := range map[string]struct {
+		logs [3]log
+		want int32
+	}{
+		"longest log":               {[3]log{{0, 10}, {0, 5}, {0, 5}}, 1},
+		"later epoch":               {[3]log{{0, 10}, {1, 7}, {0, 5}}, 2},
+		"last known leader on ties": {[3]log{{0, 10}, {0, 10}, {0, 10}}, 3},
+		"replica without a log":     {[3]log{{-1, -1}, {0, 1}, {-1, 0}}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newPowerLossScenario(t)
+			for id := int32(3); id >= 1; id-- {
+				require.EqualValues(t, metadata.NoLeader, s.partition().Leader, "broker %d has not reported", id)
+				s.reportLog(id, c.logs[id-1].lastEpoch, c.logs[id-1].end)
+			}
+			require.Equal(t, c.want, s.partition().Leader)
+			require.Equal(t, []int32{c.want}, s.partition().ISR)
+		})
+	}
+}
+
+func TestUncleanRecoveryWaitsForAbsentBrokerUnlessOverridden(t *testing.T) {
+	for name, c := range map[string]struct {
+		override func(progressScenario)
+		want     int32
+	}{
+		"unclean election": {func(s progressScenario) {
+			change, _ := electLeader(s.view(), "t", s.image.TopicByName("t"), 0, true)
+			s.apply(s.t, appendPartitionChange(nil, change))
+		}, 2},
+		"broker is unregistered":  {func(s progressScenario) { s.run("unregister 1"); s.reportLog(3, 0, 5) }, 2},
+		"broker sends no reports": {func(s progressScenario) { s.run("heartbeat 1") }, 3},
+		"self-repair is disabled": {func(s progressScenario) { s.disableSelfRepair(); s.reportLog(3, 0, 5) }, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newPowerLossScenario(t)
+			s.reportLog(3, 0, 5)
+			s.reportLog(2, 0, 10)
+			s.run("balance", "reconcile")
+			require.EqualValues(t, metadata.NoLeader, s.partition().Leader)
+			c.override(s)
+			require.Equal(t, c.want, s.partition().Leader)
+		})
+	}
+}
+
+func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
+	for name, c := range map[string]struct {
+		// behind is each broker's metadata lag. It stays constant in a cluster without changes.
+		behind         [3]int64
+		advancing      bool
+		disabled       bool
+		controlRecords bool // The broker lacks only control records.
+		wantFenced     bool
+	}{
+		"one broker":              {behind: [3]int64{2, 0, 0}, wantFenced: true},
+		"control records":         {behind: [3]int64{2, 0, 0}, controlRecords: true},
+		"most brokers":            {behind: [3]int64{2, 2, 0}},
+		"all brokers":             {behind: [3]int64{2, 2, 2}},
+		"slow but advancing":      {behind: [3]int64{2, 0, 0}, advancing: true},
+		"self-repair is disabled": {behind: [3]int64{2, 0, 0}, disabled: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newProgressScenario(t, "1/2/3")
+			if c.disabled {
+				s.disableSelfRepair()
+			}
+			offset := s.image.Offset
+			heartbeat := func(id int32, offset int64) {
+				records, _ := s.machine.brokerHeartbeat(s.view(), &kmsg.BrokerHeartbeatRequest{
+					BrokerID: id, BrokerEpoch: s.image.Broker(id).Epoch, CurrentMetadataOffset: offset,
+				})
+				s.apply(t, records)
+			}
+			s.heartbeats = NewHeartbeatManager(s.image, NoBroker, 9*time.Second, s.now) // Forget the offsets.
+			if !c.controlRecords {
+				s.heartbeats.LastRecordOffset = offset + 10
+			}
+			for second := range 60 {
+				s.now = s.now.Add(time.Second)
+				if c.advancing && second%20 == 0 {
+					offset++
+				}
+				for i, behind := range c.behind {
+					heartbeat(int32(i)+1, offset-behind)
+				}
+				require.False(t, second < 29 && s.image.Broker(1).Fenced)
+			}
+			require.Equal(t, c.wantFenced, s.image.Broker(1).Fenced)
+			require.False(t, s.image.Broker(2).Fenced)
+			heartbeat(1, s.image.Offset)
+			require.False(t, s.image.Broker(1).Fenced, "the broker returns once it advances")
+		})
+	}
+}
+
+func TestLastReplicaOfOlderBrokerIsNotMarkedDegraded(t *testing.T) {
+	s := newProgressScenario(t, "1/2/3")
+	s.run("disconnect 2", "disconnect 3")
+	for knowsDegraded, wantChange := range map[bool]bool{false: false, true: true} {
+		change, code := assignDirectory(
+			s.view(), s.image.Broker(1), metadata.ResignedDirectory, s.image.TopicByName("t").ID, 0, knowsDegraded,
+		)
+		require.Nil(t, code)
+		require.Equal(t, wantChange, change != nil)
+	}
+}

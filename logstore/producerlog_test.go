@@ -1,0 +1,56 @@
+package logstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/clock"
+	"minikafka/internal/vfs"
+)
+
+func TestBatchAfterOneRejectedByFullDiskGetsSameError(t *testing.T) {
+	disk := &limitedSpaceFS{FS: vfs.NewMem()}
+	disk.free.Store(diskReserveBytes + 100)
+	s, err := testStore(t, disk, Options{})
+	require.NoError(t, err)
+	l, err := s.Create(crashTP, UUID{1}, Config{})
+	require.NoError(t, err)
+	send := func(producer int64, sequence int32) error {
+		_, err := l.Append(producerBatch(t, producer, 0, sequence, false), 0, OriginClient, -1)
+		return err
+	}
+	require.NoError(t, send(7, 0))
+	require.ErrorIs(t, send(7, 2), ErrOutOfOrderSeq)
+	disk.free.Store(diskReserveBytes)
+	require.ErrorIs(t, send(7, 1), ErrDiskFull)
+	require.ErrorIs(t, send(8, 0), ErrDiskFull)
+	require.NoError(t, send(7, 0), "a duplicate needs no space")
+
+	disk.free.Store(2 * diskReserveBytes)
+	require.ErrorIs(t, send(7, 2), ErrDiskFull)
+	require.ErrorIs(t, send(8, 1), ErrDiskFull)
+	for sequence := range int32(2) {
+		require.NoError(t, send(7, sequence+1))
+		require.NoError(t, send(8, sequence))
+	}
+	require.NoError(t, s.Close(1))
+}
+
+func TestOldestTxnAgeIgnoresRecordTimestampsAndLaterWrites(t *testing.T) {
+	c := clock.NewManual(time.Unix(1_800_000_000, 0))
+	s, err := testStore(t, vfs.NewMem(), Options{Clock: c, ManualScheduling: true})
+	require.NoError(t, err)
+	l, err := s.Create(crashTP, UUID{1}, Config{})
+	require.NoError(t, err)
+	for sequence := range int32(3) {
+		require.Equal(t, time.Duration(sequence)*time.Second, l.OldestTxnAge())
+		_, err := l.Append(txnBatch(t, 7, sequence), 0, OriginClient, -1)
+		require.NoError(t, err)
+		c.Advance(time.Second)
+	}
+	require.NoError(t, l.TruncateTo(0))
+	require.Zero(t, l.OldestTxnAge())
+	require.NoError(t, s.Close(1))
+}

@@ -1,0 +1,25 @@
+package metadata
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestReplicaReportRoundTripAndTruncation(t *testing.T) {
+	report := ReplicaReport{
+		Suspected:   []int32{1, 3},
+		Unreachable: []int32{3},
+		Logs:        []LogPosition{{Topic: UUID{7}, Partition: 2, LeaderEpoch: 5, LastEpoch: -1, EndOffset: 1 << 40}},
+	}
+	encoded := report.Encode()
+	decoded, err := DecodeReplicaReport(append(encoded, "a later field"...))
+	require.NoError(t, err)
+	require.Equal(t, report, decoded)
+	for n := 1; n < len(encoded); n++ {
+		_, err := DecodeReplicaReport(encoded[:n])
+		require.ErrorIs(t, err, errTruncatedReport, "%d bytes", n)
+	}
+	_, err = DecodeReplicaReport([]byte{0xff, 0xff, 0xff, 0xff})
+	require.ErrorIs(t, err, errTruncatedReport)
+}

@@ -1,0 +1,218 @@
+package replication
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"minikafka/config"
+	"minikafka/internal/clock"
+	"minikafka/logstore"
+	"minikafka/metadata"
+)
+
+// This file runs the periodic checks of ADR 0032. They perform no disk I/O.
+
+func (m *Manager) runProgressChecks() {
+	timer := clock.WithoutOffset(m.o.Clock).NewTimer(progressCheckInterval)
+	defer timer.Stop()
+	for ; ; timer.Reset(progressCheckInterval) {
+		select {
+		case <-timer.C():
+		case <-m.closing.Done():
+			return
+		}
+		for _, b := range m.checkProgress() {
+			m.probeBroker(b)
+		}
+	}
+}
+
+// checkProgress runs each check once and returns the brokers to probe.
+func (m *Manager) checkProgress() (probe []*metadata.Broker) {
+	m.applyMu.Lock()
+	image := m.lastImage
+	m.maybeSplitFetchersByDir(image)
+	m.applyMu.Unlock()
+
+	m.checkFollowers()
+	ids, report := m.checkReachability(image)
+	report.Logs = m.logPositions(image)
+	if previous := m.UnreachableBrokers(); !slices.Equal(previous, report.Unreachable) {
+		m.unreachable.Store(&report.Unreachable)
+		if len(report.Unreachable) > 0 {
+			m.o.Logger.Warn("brokers do not respond on the inter-broker listener; check the network and their limits",
+				"brokers", report.Unreachable)
+		} else {
+			m.o.Logger.Info("brokers are no longer reported as unreachable", "brokers", previous)
+		}
+	}
+	if m.o.OnReport != nil {
+		m.o.OnReport(report)
+	}
+	for _, id := range ids {
+		probe = append(probe, image.Broker(id))
+	}
+	return probe
+}
+
+func (m *Manager) selfRepairEnabled() bool { return config.Get(m.o.Config(), config.SelfRepairEnable) }
+
+// checkFollowers removes persistently slow followers from the ISRs of the local leaders.
+func (m *Manager) checkFollowers() {
+	enabled := m.selfRepairEnabled()
+	delayed := map[int32]bool{}
+	removed := map[int32]int{}
+	m.forEachReplicatedLeader(func(p *Partition) {
+		for _, id := range p.isr.checkProgress(p.now()) {
+			delayed[id] = true
+		}
+		if !enabled {
+			p.isr.readmitSlowFollowers()
+		} else if id, ok := p.isr.maybeRemoveSlowFollower(); ok {
+			removed[id]++
+			m.alterPartition.changes.Shrinks.Add(1)
+			m.alterPartition.enqueue(p)
+		}
+	})
+	for id := range delayed {
+		// If the leader cannot reach the follower either, then exchanging their roles would not help.
+		m.fetchers.contactWith(id).waiting.Store(true)
+	}
+	for id, partitions := range removed {
+		m.o.Logger.Warn("removing a follower that delays commits from the ISR; check its disk and network",
+			"follower", id, "partitions", partitions)
+	}
+}
+
+// maxReportedLogs limits the size of a heartbeat.
+const maxReportedLogs = 10_000
+
+// logPositions returns the ends of the open local logs whose partitions need unclean recovery.
+//
+// All brokers use the same order, in which partitions that wait for an inactive broker come last. The
+// first partition that can be recovered is thus in the report of each replica, despite the limit.
+func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
+	var ready, blocked []metadata.LogPosition
+	isInactive := func(id int32) bool { return image.Broker(id) != nil && !image.Broker(id).Active() }
+	for t := range image.Topics() {
+		for i := range t.Partitions {
+			state := &t.Partitions[i]
+			if !state.NeedsUncleanRecovery() {
+				continue
+			}
+			switch position, ok := m.logPosition(t, int32(i)); {
+			case !ok:
+			case slices.ContainsFunc(state.Replicas, isInactive):
+				blocked = append(blocked, position)
+			default:
+				ready = append(ready, position)
+			}
+		}
+	}
+	compare := func(a, b metadata.LogPosition) int {
+		return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
+	}
+	slices.SortFunc(ready, compare)
+	slices.SortFunc(blocked, compare)
+	return slices.Concat(ready, blocked)[:min(len(ready)+len(blocked), maxReportedLogs)]
+}
+
+// logPosition returns the end of a local log. ok is false if there is no replica, or its log is not
+// open yet or is being written.
+func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position metadata.LogPosition, ok bool) {
+	p := m.findPartition(t.Name, partition)
+	if p == nil || p.topicID != t.ID || m.o.BrokerEpoch() < 0 {
+		return position, false
+	}
+	if m.simulated {
+		m.openPartition(p) // Otherwise OpenAll does.
+	}
+	if p.NeedsLogOpen() || !p.logIsIdle() {
+		return position, false
+	}
+	position = metadata.LogPosition{
+		Topic:       t.ID,
+		Partition:   partition,
+		LeaderEpoch: t.Partitions[partition].LeaderEpoch,
+		LastEpoch:   -1,
+		EndOffset:   -1,
+	}
+	if p.isLogUnusable() {
+		return position, true
+	}
+	// LatestEpoch may be an epoch without records, which says nothing about the records before it.
+	switch position.EndOffset = p.log.LogEndOffset(); {
+	case position.EndOffset > p.log.LogStartOffset():
+		position.LastEpoch = p.log.EpochAt(position.EndOffset - 1)
+	case position.EndOffset > 0: // Retention has deleted all records.
+		position.LastEpoch = p.log.LatestEpoch()
+	}
+	return position, true
+}
+
+// dirStallToSplit is how long a write must be outstanding before fetchers are split by directory.
+const dirStallToSplit = 3 * time.Second
+
+// maybeSplitFetchersByDir gives each log directory its own fetchers once one of them stalls. A fetcher
+// appends on its own goroutine, so a blocked write stops all of its partitions. Splitting only on
+// demand spares healthy brokers the additional connections. The caller holds applyMu.
+func (m *Manager) maybeSplitFetchersByDir(image *metadata.Image) {
+	dirs := m.o.Store.DirStatuses()
+	dirs = dirs[:min(len(dirs), len(config.Get(m.o.Config(), config.LogDirs)))] // Omit a metadata directory.
+	isStalled := func(d logstore.DirStatus) bool { return d.Overdue >= dirStallToSplit || d.WritesBlocked }
+	if len(dirs) < 2 || !slices.ContainsFunc(dirs, isStalled) {
+		return
+	}
+	s := m.fetchers
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dirSlots == nil {
+		s.dirSlots = map[logstore.UUID]int32{}
+		for i, d := range dirs {
+			s.dirSlots[d.ID] = int32(i) + 1
+		}
+	}
+	s.redistributeLocked(image) // Logs may have been opened or moved since the last call.
+}
+
+// UnreachableBrokers returns the active brokers that do not respond to this broker, sorted by ID.
+func (m *Manager) UnreachableBrokers() []int32 {
+	if ids := m.unreachable.Load(); ids != nil {
+		return *ids
+	}
+	return nil
+}
+
+// SlowCommits returns the partitions that this broker leads and whose records persistently take more
+// than a second to commit.
+func (m *Manager) SlowCommits() (list []logstore.TopicPartition) {
+	m.forEachReplicatedLeader(func(p *Partition) {
+		if p.isr.hasSlowCommits() {
+			list = append(list, p.tp)
+		}
+	})
+	return list
+}
+
+// hangingTxnMargin is the time that a coordinator gets to abort an expired transaction.
+const hangingTxnMargin = 30 * time.Second
+
+// HangingTransactions returns the partitions that this broker leads and whose last stable offset has
+// been held back by one transaction for longer than transaction.max.timeout.ms. It omits mirror
+// topics, whose transactions end only when the mirror makes progress.
+func (m *Manager) HangingTransactions() (list []logstore.TopicPartition) {
+	limit := config.Get(m.o.Config(), config.TransactionMaxTimeoutMs) + hangingTxnMargin
+	for _, t := range m.hostedTopics() {
+		for _, p := range *t.partitions.Load() {
+			if p == nil || p.NeedsLogOpen() || p.log == nil {
+				continue
+			}
+			if role := p.role.Load(); role.isLeader && role.mirror == nil && p.log.OldestTxnAge() > limit {
+				list = append(list, p.tp)
+			}
+		}
+	}
+	return list
+}
