@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -23,7 +24,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
 	"minikafka/brokertest"
@@ -49,6 +52,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 		mirror = env
 		return nil
 	}}}
+	unlimited := debug.SetMemoryLimit(256 << 20) // A broker reads its memory budget when it starts.
 	disks, err := tryStartWithOptions(t,
 		broker.Options{
 			Tasks: fixedTasks(tasks...),
@@ -65,6 +69,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 		append(a.brokerTLSProperties("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"),
 			settings.properties("log.dirs=/a,/b", "max.connections=${dir:DIR:limit}",
 				"broker.rack=${dir:DIR:rack}")...)...)
+	debug.SetMemoryLimit(unlimited)
 	require.NoError(t, err)
 	p := startPrometheus(t, map[string][]*broker.Broker{
 		"cluster": {nodes.Node(1).Broker, nodes.Node(2).Broker, nodes.Node(3).Broker},
@@ -105,6 +110,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	p.awaitFiring("KafkaConfigReloadFailing")
 
 	onDisks := newClient(t, disks.Endpoints()[0].Address())
+	provokeLimitAlerts(t, p, onDisks)
 	createTopic(t, onDisks, "aux.events", 1)
 	p.awaitFiring("KafkaLogUnavailable")
 	createTopic(t, onDisks, "t", testPartitions)
@@ -128,6 +134,27 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController", "KafkaReplicationFailing")
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
+}
+
+// provokeLimitAlerts makes a single broker with a 256 MiB budget reject an internal topic and new state.
+func provokeLimitAlerts(t *testing.T, p *prometheus, c *kgo.Client) {
+	t.Helper()
+	_, err := kadm.NewClient(c).CreateTopic(t.Context(), 1, 3, nil, "__minikafka_locks")
+	require.ErrorIs(t, err, kerr.InvalidReplicationFactor)
+	p.awaitFiring("KafkaInternalTopicMissing")
+
+	for i := range 1000 { // Each ID is charged about 90 KB.
+		req := kmsg.NewPtrInitProducerIDRequest()
+		req.TransactionalID = new(fmt.Sprint(i, strings.Repeat("x", 30_000)))
+		req.TransactionTimeoutMillis = 1000
+		if i == 0 {
+			_, err = c.Request(t.Context(), req) // Creates the coordinator's topic.
+			require.NoError(t, err)
+		}
+		_, err = c.SeedBrokers()[0].Request(t.Context(), req)
+		require.NoError(t, err)
+	}
+	p.awaitFiring("KafkaMemoryLimitReached")
 }
 
 // provokeMirrorAlerts publishes the series and the error of a mirror that is behind.

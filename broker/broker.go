@@ -22,6 +22,7 @@ import (
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/nodehealth"
+	"minikafka/broker/internal/nodememory"
 	"minikafka/broker/internal/shutdown"
 	"minikafka/broker/internal/tasks"
 	"minikafka/broker/internal/testapi"
@@ -76,8 +77,7 @@ type Broker struct {
 	shareCoordinator *sharecoord.Service
 	sharePersister   *interbroker.SharePersister
 	offsetLister     *interbroker.OffsetLister
-	// groupBudget and txnBudget are nil if the process has no memory limit.
-	groupBudget, txnBudget *membudget.Account
+	memory           *membudget.Pool // Nil if the process has no memory limit.
 
 	network                    *network.Server
 	interBrokerListener        string // Name of the inter-broker listener.
@@ -132,9 +132,7 @@ func New(o Options) (*Broker, error) {
 	b.telemetry = telemetry.NewManager(o.Config)
 	b.events = eventlog.New(o.Logger, o.Clock, b.history.Timeline())
 	b.quotas = security.NewQuotas(o.Config)
-	budget := membudget.Current()
-	b.groupBudget, b.txnBudget = budget.NewAccount(membudget.Groups, o.Logger),
-		budget.NewAccount(membudget.Transactions, o.Logger)
+	b.memory = membudget.NewPool(membudget.Current(), o.Logger)
 	b.currentConfig = dynamicconfig.NewManager(dynamicconfig.Options{
 		NodeID: b.nodeID, Config: o.Config, CheckStartup: CheckConfig, OnChange: b.reconfigure, Logger: o.Logger,
 		RejectTaskConfigs: o.Tasks == nil && config.IsBroker(o.Config),
@@ -148,6 +146,7 @@ func New(o Options) (*Broker, error) {
 	b.health.AddCheck(b.currentConfig.CheckHealth)
 	b.health.AddCheck(b.reloader.CheckHealth)
 	b.health.AddCheck(b.tasks.CheckHealth)
+	b.health.AddCheck(nodememory.Monitor{Pool: b.memory}.CheckHealth)
 	b.health.AddCheck(nodehealth.LogOutputCheck(o.LogOutputStatus))
 	b.metadataLog = metadataLogFormatter{options: b.controllerOptions, formatOnly: o.formatOnly}
 	b.clusterID = clusterid.Resolver{
@@ -160,7 +159,7 @@ func New(o Options) (*Broker, error) {
 		Config:         b.currentConfig.Load,
 		Quotas:         b.quotas,
 		Audit:          b.audit,
-		Budget:         budget,
+		Memory:         b.memory,
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
 		DelayListening: !b.isSoleController(),
 		Listen:         o.Listen,
@@ -239,6 +238,7 @@ func (b *Broker) start(ctx context.Context) error {
 	b.cluster.Subscribe("health", b.health.TrackFencing)
 	b.cluster.Subscribe("addresses", prefetcher.Apply)
 	b.cluster.Subscribe("address conflicts", b.health.LogSharedAddresses)
+	b.cluster.Subscribe("memory", nodememory.Monitor{Pool: b.memory, NodeID: b.nodeID}.Apply)
 	b.cluster.Subscribe("revocation", b.network.CloseRevoked)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {
@@ -372,6 +372,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	}
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.health.TrackInitialCatchUp)
+	b.health.AddCheck(h.CheckHealth)
 	h.HealthSnapshot = b.health.Snapshot
 	h.History = b.history.Query
 	h.ShareFetch = b.shareFetch
@@ -428,7 +429,7 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 		Standalone:      b.opts.Standalone,
 		InitialVoters:   b.opts.initialVoters,
 		Predecessors:    b.opts.Predecessors,
-		PartitionMemory: membudget.Current().Share(membudget.Partitions),
+		PartitionMemory: b.memory.Account(membudget.Partitions),
 		Features:        b.opts.Features,
 		Credentials:     b.opts.credentials,
 		Fatal:           b.handleFatalError,

@@ -12,6 +12,7 @@ import (
 	"minikafka/coordinator"
 	"minikafka/groupcoord"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/protocol"
 	"minikafka/replication"
 	"minikafka/txncoord"
@@ -30,7 +31,7 @@ func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 			return CoordinatorLog(b.partitions, groupcoord.Topic, partition, leaderEpoch)
 		},
 		NewMemberID: randomUUID,
-		Budget:      b.groupBudget,
+		Budget:      b.memory.Account(membudget.Groups),
 		ShareState:  b.sharePersister,
 	})
 }
@@ -58,7 +59,7 @@ func (b *Broker) newTxnCoordinator(
 		OpenLog: func(partition, leaderEpoch int32) coordinator.Log {
 			return CoordinatorLog(b.partitions, txncoord.Topic, partition, leaderEpoch)
 		},
-		ProducerIDs: ids, Markers: markers, Budget: b.txnBudget,
+		ProducerIDs: ids, Markers: markers, Budget: b.memory.Account(membudget.Transactions),
 	})
 }
 

@@ -23,7 +23,7 @@
 //	sharecoord             delivery state of share groups; sharefetch serves it on partition leaders
 //	brokertasks            background tasks: state files (apply), balancing and mirror sync
 //	health                 the rules that turn observed state into problems
-//	internal/membudget     a fixed share of the memory limit for everything that clients can grow
+//	internal/membudget     the memory pool for everything that clients can grow
 //
 // # Components
 //

@@ -14,6 +14,7 @@ import (
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
 	"minikafka/controller"
+	"minikafka/internal/membudget"
 	"minikafka/internal/telemetry"
 )
 
@@ -72,7 +73,10 @@ func (b *Broker) metricSources() metrics.Sources {
 	if b.telemetry.Enabled() {
 		s.ClientTelemetry = func() ([]telemetry.Series, int64) { return b.telemetry.Series(b.opts.Clock.Now()) }
 	}
-	s.Memory = b.txnBudget.AppendUsage(b.groupBudget.AppendUsage(s.Network.Memory))
+	s.Memory = b.memory.Usage()
+	if b.memory == nil {
+		s.Memory = []membudget.Usage{s.Network.Handshakes}
+	}
 	if current == nodehealth.PhaseLoadingPartitions || current == nodehealth.PhaseRunning {
 		s.Image = b.cluster.Image()
 		s.Store = b.store

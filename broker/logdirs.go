@@ -46,7 +46,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		Scrub:                  scrubConfig(v),
 		OnDirFailure:           b.onLogDirFailure,
 		OpenFiles:              files,
-		ProducerMemory:         membudget.Current().Share(membudget.Producers),
+		ProducerMemory:         b.memory.Account(membudget.Producers),
 		ProducerRetryWindow:    config.Get(v, config.ProducerRetryWindowMs),
 		RequireAllDirs:         b.opts.formatOnly,
 		Lazy:                   true,

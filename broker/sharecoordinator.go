@@ -6,6 +6,7 @@ import (
 	"minikafka/broker/internal/interbroker"
 	"minikafka/coordinator"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/replication"
 	"minikafka/sharecoord"
 )
@@ -29,7 +30,7 @@ func (b *Broker) initShareCoordinator(peers interbroker.Options) {
 			_, err := p.DeleteRecords(offset)
 			return err
 		},
-		Budget: b.groupBudget,
+		Budget: b.memory.Account(membudget.Groups),
 	})
 	// Only client requests initialize share partitions, so b.handlers is set by then.
 	b.sharePersister = interbroker.NewSharePersister(peers, b.shareCoordinator, func(ctx context.Context) error {

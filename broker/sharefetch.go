@@ -6,6 +6,7 @@ import (
 	"minikafka/broker/internal/interbroker"
 	"minikafka/health"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/sharecoord/sharefetch"
 )
 
@@ -19,7 +20,7 @@ func (b *Broker) startShareFetch(peers interbroker.Options) {
 		Image:       b.cluster.Image,
 		Persister:   b.sharePersister,
 		DeadLetters: deadLetters,
-		Budget:      b.groupBudget,
+		Budget:      b.memory.Account(membudget.Groups),
 	})
 	b.cluster.Subscribe("dead letters", deadLetters.Apply)
 	b.cluster.Subscribe("share sessions", b.shareFetch.Apply)

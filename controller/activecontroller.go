@@ -194,7 +194,11 @@ func (a *activeController) stateMachineView() fsm.View {
 		Now:            a.monotonic.Now(),
 		WallTime:       a.o.Clock.Now(),
 		ControlRecords: &a.controls,
-		Memory:         &fsm.PartitionMemory{Limit: a.o.PartitionMemory, NodeID: a.o.NodeID},
+		Memory: &fsm.PartitionMemory{
+			Limit:       int(a.o.PartitionMemory.HolderLimit()),
+			NodeID:      a.o.NodeID,
+			OnExhausted: func() { a.o.PartitionMemory.RecordRejections(1, "") },
+		},
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -23,8 +24,8 @@ import (
 
 // Options holds the configuration and dependencies of a Controller or Observer.
 type Options struct {
-	// PartitionMemory limits the estimated bytes of all partitions on this node. Zero means no limit.
-	PartitionMemory int
+	// PartitionMemory limits the partitions that may be created. If nil, there is no limit.
+	PartitionMemory *membudget.Account
 
 	FS          vfs.FS
 	Clock       clock.Clock

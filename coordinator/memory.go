@@ -13,11 +13,12 @@ import (
 type MemoryMeter struct {
 	Part *membudget.Part
 
-	due      time.Time // When to measure next; zero if the state is unchanged.
-	changed  bool
-	measured int // Bytes at the last measurement.
-	reserved int // Bytes reserved since the last measurement.
-	freed    int // Bytes removed from the state since it was last compacted.
+	due         time.Time // When to measure next; zero if the state is unchanged.
+	changed     bool
+	hasMeasured bool
+	measured    int // Bytes at the last measurement.
+	reserved    int // Bytes reserved since the last measurement.
+	freed       int // Bytes removed from the state since it was last compacted.
 }
 
 // bytesMeasuredPerSecond slows down the measurement of large states.
@@ -45,9 +46,11 @@ func (m *MemoryMeter) MarkChanged() { m.changed = true }
 func (m *MemoryMeter) Update(now time.Time, measure func() int, compact func()) {
 	switch {
 	case m.Part == nil:
-	case m.due.IsZero() && m.changed:
+	case m.hasMeasured && m.due.IsZero() && m.changed:
 		m.due = now.Add(time.Duration(1+m.measured/bytesMeasuredPerSecond) * time.Second)
-	case !m.due.IsZero() && !now.Before(m.due):
+	// Loaded state is measured immediately, so that no growth is admitted in its place.
+	case !m.hasMeasured || !m.due.IsZero() && !now.Before(m.due):
+		m.hasMeasured = true
 		size := measure()
 		m.freed += max(0, m.measured+m.reserved-size)
 		if m.freed > size/4 {

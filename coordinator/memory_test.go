@@ -11,7 +11,7 @@ import (
 )
 
 func TestMemoryMeterCompactsStateAfterRemovals(t *testing.T) {
-	account := membudget.Budget(1<<30).NewAccount(membudget.Groups, slog.New(slog.DiscardHandler))
+	account := membudget.NewPool(1<<30, slog.New(slog.DiscardHandler)).Account(membudget.Groups)
 	meter := MemoryMeter{Part: account.NewPart()}
 	now := time.Unix(0, 0)
 	compactions := 0
@@ -22,7 +22,9 @@ func TestMemoryMeterCompactsStateAfterRemovals(t *testing.T) {
 			meter.Update(now, func() int { return size }, func() { compactions++ })
 		}
 	}
-	step(1000, 1000)
+	meter.Update(now, func() int { return 500 }, nil)
+	require.EqualValues(t, 500, account.Used(), "loaded state must be charged immediately")
+	step(500, 1000)
 	require.Zero(t, compactions, "the state has only grown")
 	for range 2 {
 		step(100, 1000) // Entries that were added and removed between two measurements.

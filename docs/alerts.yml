@@ -86,6 +86,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load or create the logs of {{ $value }} replicas."
           description: Its disks work. minikafka cluster health names the partitions and the cause.
+      - alert: KafkaMemoryLimitReached
+        expr: minikafka_health_problems{code=~"memory_limit|producer_limit"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejects or delays clients to stay within its memory limit."
+          description: minikafka cluster health names the largest holder. Correct that client or raise the limit.
+      - alert: KafkaInternalTopicMissing
+        expr: minikafka_health_problems{code="internal_topic_missing"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot create an internal topic that clients need."
+          description: minikafka cluster health shows the topic and the error.
       - alert: KafkaReplicationFailing
         expr: minikafka_health_problems{code="replication_failing"} > 0
         for: 2m

@@ -18,6 +18,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '0x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '1x420'}
@@ -51,6 +53,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '1x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '90x420'}
@@ -83,8 +87,10 @@ tests:
           - {labels: '{alertname="KafkaDiskFillingUp"}', value: 1}
           - {labels: '{alertname="KafkaDiskUnwritable"}', value: 2}
           - {labels: '{alertname="KafkaHealthUnknown"}', value: 1}
+          - {labels: '{alertname="KafkaInternalTopicMissing"}', value: 1}
           - {labels: '{alertname="KafkaLogDirectoryOffline"}', value: 1}
           - {labels: '{alertname="KafkaLogUnavailable"}', value: 1}
+          - {labels: '{alertname="KafkaMemoryLimitReached"}', value: 1}
           - {labels: '{alertname="KafkaMirrorDegraded"}', value: 1}
           - {labels: '{alertname="KafkaMirrorPartitionsFailed"}', value: 1}
           - {labels: '{alertname="KafkaMirrorRPOExceeded"}', value: 1}

@@ -23,7 +23,7 @@ func (c Client) budgetClient() membudget.Client { return membudget.Client{Host: 
 // bytes. It adds the size of the group itself if that is new.
 func (m *Machine) reserve(c Client, group string, bytes int) bool {
 	if m.groups[group] == nil {
-		bytes += groupBytes + len(group)
+		bytes += groupBytes + listedBytes(group)
 	}
 	return m.meter.Reserve(c.budgetClient(), bytes)
 }
@@ -39,9 +39,9 @@ func (m *Machine) reserveJoin(j joinContext) bool {
 		clientID:   j.client.ID,
 		protocols:  j.protocols,
 	}
-	bytes := joining.memoryBytes() + len(j.req.ProtocolType)
+	bytes := joining.memoryBytes() + listedBytes(j.req.ProtocolType)
 	if g := m.findClassicGroup(j.req.Group); g != nil && g.byID[joining.id] != nil {
-		bytes -= g.byID[joining.id].memoryBytes() + len(g.protocolType)
+		bytes -= g.byID[joining.id].memoryBytes() + listedBytes(g.protocolType)
 	} else if g := m.findConsumerGroup(j.req.Group); g != nil && g.members[joining.id] != nil {
 		bytes -= g.members[joining.id].memoryBytes()
 	} else {
@@ -92,7 +92,7 @@ func (m *Machine) measure() int {
 		n += 2 * offsetsBytes(pending) // Including the entries in openTxns.
 	}
 	for id, g := range m.groups {
-		n += groupBytes + len(id) + g.memoryBytes()
+		n += groupBytes + listedBytes(id) + g.memoryBytes()
 	}
 	return n
 }
@@ -217,7 +217,7 @@ func offsetsBytes(groups map[string]partitionMap[offsetAndMetadata]) (n int) {
 }
 
 func (g *classicGroup) memoryBytes() int {
-	n := len(g.protocolType) + optionalLen(g.protocol) + len(g.subscribed)*subscribedTopicOverhead
+	n := listedBytes(g.protocolType) + optionalLen(g.protocol) + len(g.subscribed)*subscribedTopicOverhead
 	for _, member := range g.members {
 		n += member.memoryBytes() + len(member.assignment)
 	}
@@ -247,6 +247,9 @@ func (c *consumerMember) memoryBytes() int {
 	return 2*memberBytes + len(c.id) + len(c.clientID) + optionalLen(c.instanceID) + optionalLen(c.rack) +
 		c.subscriptionBytes()
 }
+
+// listedBytes returns the charge for a string that ListGroups returns.
+func listedBytes(s string) int { return membudget.ListedNameCopies * len(s) }
 
 func optionalLen(s *string) int {
 	if s == nil {

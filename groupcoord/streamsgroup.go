@@ -289,7 +289,7 @@ func (g *streamsGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadlin
 
 // Estimated memory in bytes of a task in the target and current assignment and in holders, and of a
 // client tag or reported offset.
-const taskBytes, streamsEntryBytes = 300, 64
+const taskBytes, streamsEntryBytes = 380, 64
 
 // topologyBytesFactor is the estimated memory of a topology per byte of its record.
 const topologyBytesFactor = 12

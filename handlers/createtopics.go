@@ -36,6 +36,9 @@ func (h *Handlers) handleCreateTopics(
 				r.controllerContext(ctx), h.Controller, &forwarded,
 			)
 		}
+		if err == nil && !req.ValidateOnly {
+			h.recordCreationFailures(controllerResp)
+		}
 		if err == nil {
 			resp.Topics = append(resp.Topics, controllerResp.Topics...)
 			resp.ThrottleMillis = controllerResp.ThrottleMillis

@@ -185,6 +185,7 @@ func (h *Handlers) createInternalTopic(
 	req.Topics = []kmsg.CreateTopicsRequestTopic{t}
 	resp, err := callController[*kmsg.CreateTopicsResponse](ctx, h.Controller, req)
 	if err == nil && len(resp.Topics) > 0 && resp.Topics[0].ErrorCode != kerr.TopicAlreadyExists.Code {
+		h.recordCreationFailures(resp)
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}
 	if err != nil {

@@ -132,4 +132,6 @@ type Handlers struct {
 	fetchSessions fetchSessionCache
 	largeFetches  largeFetchLimiter
 	deleted       recentlyDeletedTopics
+
+	creationFailures creationFailures
 }

@@ -30,6 +30,9 @@ type Request struct {
 	// them after responding. If nil, they complete asynchronously.
 	Actions *replication.ActionQueue
 	Size    int // Request size in bytes.
+	// NetworkTime is the time that the connection has spent encoding and sending the responses to earlier
+	// requests with Result.Metered, and that has not been charged to the request quota yet.
+	NetworkTime time.Duration
 	// quotas is set by Serve. It is nil if no quotas are configured.
 	quotas *security.Quotas
 	// now is the clock for quota accounting. It is nil if quotas is nil.
@@ -55,6 +58,8 @@ type Result struct {
 	// Throttle is how long to stop reading from the connection after responding, because the client
 	// exceeded a quota.
 	Throttle time.Duration
+	// Metered is true if the request counts toward a request quota; see Request.NetworkTime.
+	Metered bool
 }
 
 // mapResponse returns a Result that applies change to the immediate or async response.

@@ -144,6 +144,14 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ProducerLimit = "rejects new producers of t-0" },
 			Degraded, "broker 3 has no memory for more producer state and rejects", []Code{ProducerLimit},
 		},
+		"memory limit": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].MemoryLimits = []ExhaustedMemory{{"groups", "client a"}} },
+			Degraded, "groups and rejects or delays clients; the largest holder is client a", []Code{MemoryLimit},
+		},
+		"missing internal topic": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UncreatedTopics = []TopicFailure{{"t", "no brokers"}} },
+			Degraded, "broker 3 cannot create the internal topic t: no brokers", []Code{InternalTopicMissing},
+		},
 		"failing reload": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ReloadFailingSince = s.Time },
 			Degraded, "node 3 has failed to reload its config providers since", []Code{ConfigReloadFailing}},
 		"failing fetcher": {

@@ -30,33 +30,35 @@ type Code string
 
 // The problem codes. docs/operations/runbook.md describes each one.
 const (
-	NoQuorum            Code = "no_quorum"
-	BrokerDown          Code = "broker_down"
-	DiskFailed          Code = "disk_failed"
-	DiskStalled         Code = "disk_stalled"
-	DiskFull            Code = "disk_full"
-	AddressConflict     Code = "address_conflict"
-	NodeUnreachable     Code = "node_unreachable"
-	ControllerDown      Code = "controller_down"
-	ControllerNotVoting Code = "controller_not_voting"
-	CorruptReplica      Code = "corrupt_replica"
-	LogUnavailable      Code = "log_unavailable"
-	LogsLoading         Code = "logs_loading"
-	ConfigNotApplied    Code = "config_not_applied"
-	ConfigReloadFailing Code = "config_reload_failing"
-	ProducerLimit       Code = "producer_limit"
-	ReplicationFailing  Code = "replication_failing"
-	PeerUnreachable     Code = "peer_unreachable"
-	SlowCommits         Code = "slow_commits"
-	HangingTransaction  Code = "hanging_transaction"
-	LogOutputBlocked    Code = "log_output_blocked"
-	TaskFailing         Code = "task_failing"
-	MirrorDegraded      Code = "mirror_degraded"
-	StaleData           Code = "stale_data"
-	QuorumAtRisk        Code = "quorum_at_risk"
-	PartitionsOffline   Code = "partitions_offline"
-	UnderMinISR         Code = "under_min_isr"
-	UnderReplicated     Code = "under_replicated"
+	NoQuorum             Code = "no_quorum"
+	BrokerDown           Code = "broker_down"
+	DiskFailed           Code = "disk_failed"
+	DiskStalled          Code = "disk_stalled"
+	DiskFull             Code = "disk_full"
+	AddressConflict      Code = "address_conflict"
+	NodeUnreachable      Code = "node_unreachable"
+	ControllerDown       Code = "controller_down"
+	ControllerNotVoting  Code = "controller_not_voting"
+	CorruptReplica       Code = "corrupt_replica"
+	LogUnavailable       Code = "log_unavailable"
+	LogsLoading          Code = "logs_loading"
+	ConfigNotApplied     Code = "config_not_applied"
+	ConfigReloadFailing  Code = "config_reload_failing"
+	ProducerLimit        Code = "producer_limit"
+	InternalTopicMissing Code = "internal_topic_missing"
+	MemoryLimit          Code = "memory_limit"
+	ReplicationFailing   Code = "replication_failing"
+	PeerUnreachable      Code = "peer_unreachable"
+	SlowCommits          Code = "slow_commits"
+	HangingTransaction   Code = "hanging_transaction"
+	LogOutputBlocked     Code = "log_output_blocked"
+	TaskFailing          Code = "task_failing"
+	MirrorDegraded       Code = "mirror_degraded"
+	StaleData            Code = "stale_data"
+	QuorumAtRisk         Code = "quorum_at_risk"
+	PartitionsOffline    Code = "partitions_offline"
+	UnderMinISR          Code = "under_min_isr"
+	UnderReplicated      Code = "under_replicated"
 )
 
 // MirrorTaskPrefix precedes the name of a mirror in the name of its sync task.
@@ -98,6 +100,8 @@ func codeTable() []codeInfo {
 			"Find the application that keeps creating producers for that partition, or raise the memory limit.",
 		},
 		{PeerUnreachable, "Check the network, firewall rules and connection limits of the inter-broker listener."},
+		{MemoryLimit, "Stop or correct the largest holder, delete unused groups or topics, or raise the memory limit."},
+		{InternalTopicMissing, "Start more brokers, or lower the topic's configured replication factor or partitions."},
 		{
 			ReplicationFailing,
 			"Check the follower's log, and its name resolution, network and credentials for the leader.",
@@ -313,6 +317,25 @@ func (r *Report) checkQuorum(s *Snapshot) {
 	}
 }
 
+// checkLimits reports the work that a node rejects although it has no fault.
+func (r *Report) checkLimits(n *Node) {
+	if n.ProducerLimit != "" {
+		message := fmt.Sprintf("broker %d has no memory for more producer state and %s", n.ID, n.ProducerLimit)
+		r.add(Problem{Code: ProducerLimit, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	for _, m := range n.MemoryLimits {
+		message := fmt.Sprintf("node %d has no memory for more %s and rejects or delays clients", n.ID, m.Use)
+		if m.Holder != "" {
+			message += "; the largest holder is " + m.Holder
+		}
+		r.add(Problem{Code: MemoryLimit, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	for _, t := range n.UncreatedTopics {
+		message := fmt.Sprintf("broker %d cannot create the internal topic %s: %s", n.ID, t.Topic, t.Error)
+		r.add(Problem{Code: InternalTopicMissing, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+}
+
 func (r *Report) checkNode(s *Snapshot, n *Node) {
 	// Fencing and shared addresses are already reported, and a lost quorum explains stale metadata.
 	if n.Unreachable != "" && !s.isFenced(n.ID) && !SharesAddress(s.SharedAddresses, n.ID) {
@@ -339,10 +362,7 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 			Message:  fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs),
 		})
 	}
-	if n.ProducerLimit != "" {
-		message := fmt.Sprintf("broker %d has no memory for more producer state and %s", n.ID, n.ProducerLimit)
-		r.add(Problem{Code: ProducerLimit, Severity: Degraded, Node: &n.ID, Message: message})
-	}
+	r.checkLimits(n)
 	for _, t := range n.FailingTasks {
 		if mirror, ok := strings.CutPrefix(t.Name, MirrorTaskPrefix); ok {
 			r.add(Problem{

@@ -102,6 +102,10 @@ type Node struct {
 	// ProducerLimit describes what the node has recently done because its memory for producer state
 	// is exhausted, or is empty.
 	ProducerLimit string `json:"producerLimit,omitempty"`
+	// MemoryLimits holds the other uses of the memory budget that have recently reached their limit.
+	MemoryLimits []ExhaustedMemory `json:"memoryLimits,omitempty"`
+	// UncreatedTopics holds the missing internal topics that the node has recently failed to create.
+	UncreatedTopics []TopicFailure `json:"uncreatedTopics,omitempty"`
 	// ReloadFailingSince is the time since which the config providers cannot be reloaded, or zero.
 	ReloadFailingSince time.Time `json:"reloadFailingSince,omitzero"`
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
@@ -119,6 +123,19 @@ type Node struct {
 	LogOutputBlockedSince time.Time `json:"logOutputBlockedSince,omitzero"`
 	// FailingTasks holds the node's background tasks whose latest attempt failed.
 	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`
+}
+
+// ExhaustedMemory is a use of the memory budget, such as "groups", at whose limit a node rejects or
+// delays requests or closes connections.
+type ExhaustedMemory struct {
+	Use    string `json:"use"`
+	Holder string `json:"holder,omitempty"` // The largest holder, or empty if it is unknown.
+}
+
+// TopicFailure is the latest error from the creation of an internal topic.
+type TopicFailure struct {
+	Topic string `json:"topic"`
+	Error string `json:"error"`
 }
 
 // TaskFailure is the latest error of a background task, such as the one that applies a state file.

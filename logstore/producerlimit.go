@@ -6,13 +6,13 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/protocol"
 )
 
@@ -21,13 +21,12 @@ import (
 //
 // Removing an entry makes the log append that producer's retries a second time. The limit therefore
 // keeps an entry for the retry window after its last write, and controls memory by admission. As
-// usage grows, relative to Options.ProducerMemory:
+// the usage of Options.ProducerMemory grows:
 //
-//   - Above 1/4, a periodic sweep expires the entries that have been idle for the retry window.
-//   - Up to 3/4, a leader admits a producer that is new to a log only while that log has fewer
-//     entries than remain free. The largest logs are thus rejected first, and one flooded log stops
-//     at 3/8. Followers cannot reject a batch, so the rest is headroom for their logs.
-//   - Above 2, appends that cannot be rejected shed entries; see shedEntries. Admission keeps
+//   - Above half of its limit, a periodic sweep expires the entries that have been idle for the window.
+//   - A leader admits a producer that is new to a log only if the account admits that log, so the
+//     largest logs are rejected first. The limit leaves as much again to followers, which cannot reject.
+//   - Beyond that headroom, appends that cannot be rejected shed entries; see shedEntries. Admission keeps
 //     ordinary replication below this, but not a replica that copies or replays days of a log.
 //
 // Idle time is measured on the broker's clock, because clients choose record timestamps. It is not
@@ -52,14 +51,13 @@ const (
 
 // producerLimit holds the usage that the producer states of a store share.
 type producerLimit struct {
-	maxEntries  int64
+	account     *membudget.Account
 	retryWindow time.Duration
 	clock       clock.Clock
 	start       time.Time // The origin of producerEntry.idleSince.
 	log         *slog.Logger
 	seed        maphash.Seed
 
-	entries   atomic.Int64
 	largeLogs atomic.Int64 // Logs with more than minRetainedProducers entries.
 
 	// mu guards the remaining fields. It is acquired after Log.appendMu, and never for an append of
@@ -83,13 +81,13 @@ type rejectedBatch struct {
 	at       time.Time
 }
 
-// newProducerLimit returns nil if o.ProducerMemory is 0 or math.MaxInt, which mean no limit.
+// newProducerLimit returns nil if there is no limit.
 func newProducerLimit(o *Options) *producerLimit {
-	if o.ProducerMemory == 0 || o.ProducerMemory == math.MaxInt {
+	if o.ProducerMemory == nil {
 		return nil
 	}
 	return &producerLimit{
-		maxEntries:  int64(o.ProducerMemory / producerEntryBytes),
+		account:     o.ProducerMemory,
 		retryWindow: cmp.Or(o.ProducerRetryWindow, defaultProducerRetryWindow),
 		clock:       o.Clock,
 		start:       o.Clock.Now(),
@@ -113,7 +111,7 @@ func (l *producerLimit) record(events *limitEvents, s *producerState, n int, mes
 	l.mu.Unlock()
 	if isDue {
 		l.log.Warn(message, "topic", s.partition.Topic, "partition", s.partition.Partition, "producers", len(s.byID),
-			"nodeProducers", l.entries.Load(), "limit", l.maxEntries, "retryWindow", l.retryWindow, "total", total)
+			"usedBytes", l.account.Used(), "limit", l.account.Limit(), "retryWindow", l.retryWindow, "total", total)
 	}
 }
 
@@ -123,7 +121,7 @@ func (s *producerState) setAccounted(n int) {
 		return
 	}
 	old := s.accounted.Swap(int64(n))
-	s.limit.entries.Add(int64(n) - old)
+	s.limit.account.Add((int64(n) - old) * producerEntryBytes)
 	switch {
 	case n > minRetainedProducers && old <= minRetainedProducers:
 		s.limit.largeLogs.Add(1)
@@ -144,7 +142,7 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 	if l == nil {
 		return nil
 	}
-	fits := n < minRetainedProducers || n < l.maxEntries*3/4-l.entries.Load()
+	fits := n < minRetainedProducers || l.account.Admits(n*producerEntryBytes, producerEntryBytes)
 	if fits && b.BaseSequence() == 0 {
 		return nil
 	}
@@ -165,6 +163,7 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 	if fits && !followsRejected {
 		return nil
 	}
+	l.account.RecordRejections(1, "")
 	l.record(&l.rejected, s, 1, "memory budget for producer state exceeded; rejecting new producers of the largest "+
 		"partitions (reuse producers or raise the memory limit)")
 	return fmt.Errorf(
@@ -178,7 +177,7 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 func (s *producerState) sweepIdle() {
 	l := s.limit
 	now := max(l.clock.Now().Sub(l.start), 1) // Zero means that the entry was written since.
-	isUnderPressure := len(s.byID) > minRetainedProducers && l.entries.Load() > l.maxEntries/4
+	isUnderPressure := len(s.byID) > minRetainedProducers && l.account.Used() > l.account.Limit()/2
 	expired := s.removeEntries(func(p *producerEntry) bool {
 		if p.idleSince == 0 {
 			p.idleSince = now
@@ -194,13 +193,16 @@ func (s *producerState) sweepIdle() {
 // shedEntries is the last resort before the process runs out of memory. It runs before a log gets a
 // new entry. Client appends do not reach its thresholds, but replication, replay and markers can.
 //
-// Above twice the limit, it evicts the entries whose record timestamp is outside the retry window,
-// which is the only evidence of age for a batch that was not appended live, and the entries that
-// hold only a marker. Above three times the limit, the logs with at least an equal share also evict
-// their least recently written quarter. An open transaction is never evicted.
+// Beyond the followers' headroom, it evicts the entries whose record timestamp is outside the retry
+// window, which is the only evidence of age for a batch that was not appended live, and the entries
+// that hold only a marker. If state fills the whole memory pool, the logs that are not far below the
+// average size also evict their least recently written quarter. An open transaction is never evicted.
 func (s *producerState) shedEntries() {
 	l, n := s.limit, len(s.byID)
-	if l == nil || n <= max(minRetainedProducers, s.shedAbove) || l.entries.Load() < 2*l.maxEntries {
+	if l == nil || n <= max(minRetainedProducers, s.shedAbove) {
+		return
+	}
+	if exceedsHeadroom, _ := l.account.Overdraft(); !exceedsHeadroom {
 		return
 	}
 	nowMs := l.clock.Now().UnixMilli()
@@ -209,7 +211,8 @@ func (s *producerState) shedEntries() {
 		onlyOldMarker := p.count == 0 && s.markerCount-p.lastMarkerSeq > minRetainedProducers
 		return p.TxnFirstOffset < 0 && (onlyOldMarker || s.lastWriteMs(p) < nowMs-l.retryWindow.Milliseconds())
 	})
-	if total := l.entries.Load(); total >= 3*l.maxEntries && int64(len(s.byID))*l.largeLogs.Load() >= 3*l.maxEntries {
+	isLarge := 2*int64(len(s.byID))*l.largeLogs.Load()*producerEntryBytes >= l.account.Used()
+	if _, fillsPool := l.account.Overdraft(); fillsPool && isLarge {
 		evicted += s.evictOldestQuarter()
 	}
 	s.shedAbove = len(s.byID) + len(s.byID)/8 // Amortizes the scan if it has freed little.
@@ -270,9 +273,6 @@ func (s *Store) sweepIdleProducers(time.Time) {
 
 // ProducerMemoryStatus describes the limit on producer state (Options.ProducerMemory).
 type ProducerMemoryStatus struct {
-	UsedBytes, LimitBytes int64
-	// Rejected counts the batches that failed with ErrProducerLimit.
-	Rejected int64
 	// Expired counts the entries that were removed after the retry window, but before
 	// producer.id.expiration.ms. Evicted counts those that may have been within the window.
 	Expired, Evicted int64
@@ -289,13 +289,7 @@ func (s *Store) ProducerMemory() *ProducerMemoryStatus {
 	now := l.clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	status := &ProducerMemoryStatus{
-		UsedBytes:  l.entries.Load() * producerEntryBytes,
-		LimitBytes: l.maxEntries * producerEntryBytes,
-		Rejected:   l.rejected.count,
-		Expired:    l.expired.count,
-		Evicted:    l.evicted.count,
-	}
+	status := &ProducerMemoryStatus{Expired: l.expired.count, Evicted: l.evicted.count}
 	switch {
 	case now.Sub(l.evicted.at) < producerReportInterval:
 		tp := l.evicted.partition

@@ -8,11 +8,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
 
-const testMaxProducers = 800
+// In testProducerBudget, leaders admit testMaxProducers producers.
+const (
+	testMaxProducers   = 800
+	testProducerBudget = 1_024_000
+)
+
+func newProducerAccount(b membudget.Budget) *membudget.Account {
+	return membudget.NewPool(b, nil).Account(membudget.Producers)
+}
 
 // limitedStore is a store with capacity for testMaxProducers producers.
 type limitedStore struct {
@@ -41,7 +50,7 @@ func (s *limitedStore) reopen() {
 		Clock:            s.clock,
 		DefaultConfig:    limitedConfig(),
 		ManualScheduling: true,
-		ProducerMemory:   testMaxProducers * producerEntryBytes,
+		ProducerMemory:   newProducerAccount(testProducerBudget),
 	})
 	require.NoError(s.t, err)
 }
@@ -105,15 +114,15 @@ func (s *limitedStore) requireDeduplicated(p int32, from, to int64) {
 func TestProducerLimitRejectsNewProducersOfLargestLog(t *testing.T) {
 	s := newLimitedStore(t)
 	admitted := s.flood(0)
-	require.EqualValues(t, testMaxProducers*3/8, admitted)
-	require.EqualValues(t, 1, s.ProducerMemory().Rejected)
+	require.EqualValues(t, testMaxProducers*2/3, admitted)
+	require.EqualValues(t, 1, s.producerLimit.account.Usage().Rejected)
 	require.Equal(t, "rejects new producers of t-0", s.ProducerMemory().Problem)
 	s.requireDeduplicated(0, 0, admitted)
 	_, err := s.produce(0, 0, 1)
 	require.NoError(t, err, "a known producer")
 	_, err = s.produce(0, -1, -1)
 	require.NoError(t, err, "a producer without idempotence")
-	require.Equal(t, admitted/2, s.flood(1))
+	require.Equal(t, (testMaxProducers-admitted)*2/3, s.flood(1))
 	for p := int32(2); p < 10; p++ {
 		require.GreaterOrEqual(t, s.flood(p), int64(minRetainedProducers))
 	}
@@ -161,7 +170,7 @@ func TestProducerLimitKeepsEntriesAcrossRestartAndTruncation(t *testing.T) {
 	require.NoError(t, s.partition(0).TruncateTo(admitted-1))
 	s.advance(time.Minute)
 	s.requireDeduplicated(0, 0, admitted-1)
-	require.Equal(t, (admitted-1)*producerEntryBytes, s.ProducerMemory().UsedBytes)
+	require.Equal(t, (admitted-1)*producerEntryBytes, s.producerLimit.account.Used())
 }
 
 func TestProducerLimitRejectsBatchesPipelinedAfterRejectedOne(t *testing.T) {
@@ -186,14 +195,14 @@ func TestProducerLimitBoundsFollowerWithoutRejecting(t *testing.T) {
 		"in headroom":       {2 * testMaxProducers, 2 * testMaxProducers, time.Hour, 2 * testMaxProducers},
 		"recent timestamps": {3 * testMaxProducers, 3 * testMaxProducers, 0, 3 * testMaxProducers},
 		"catching up":       {10*testMaxProducers + 1, 2 * testMaxProducers, time.Hour, 1},
-		"unlimited leader":  {10 * testMaxProducers, 4 * testMaxProducers, 0, 2 * testMaxProducers},
+		"unlimited leader":  {10 * testMaxProducers, 5 * testMaxProducers, 0, 5 * testMaxProducers / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newLimitedStore(t)
 			for id := range c.producers {
 				_, err := s.write(0, protocol.BuilderOptions{ProducerID: id}, OriginReplication, c.age)
 				require.NoError(t, err)
-				require.LessOrEqual(t, s.ProducerMemory().UsedBytes, c.maxEntries*producerEntryBytes)
+				require.LessOrEqual(t, s.producerLimit.account.Used(), c.maxEntries*producerEntryBytes)
 			}
 			s.requireDeduplicated(0, c.producers-c.kept, c.producers)
 			require.Equal(t, c.kept < c.producers, s.ProducerMemory().Problem != "", "an eviction must be reported")
@@ -209,8 +218,7 @@ func TestProducerLimitFitsOrdinaryWorkloadInMeasuredMemory(t *testing.T) {
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
 	}
-	const share = (460 << 20) * 5 / 100 // The memory budget's share in a 512 MiB container.
-	options := Options{ProducerMemory: share}.withDefaults()
+	options := Options{ProducerMemory: newProducerAccount(460 << 20)}.withDefaults() // A 512 MiB container.
 	limit := newProducerLimit(&options)
 	states := make([]*producerState, partitions)
 	before := heap()
@@ -225,7 +233,7 @@ func TestProducerLimitFitsOrdinaryWorkloadInMeasuredMemory(t *testing.T) {
 			s.apply(b)
 		}
 	}
-	accounted := limit.entries.Load() * producerEntryBytes
+	accounted := limit.account.Used()
 	require.InEpsilon(t, accounted, heap()-before, 0.15)
 	for _, s := range states {
 		s.removeExpired(time.Now().UnixMilli())

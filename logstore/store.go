@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/internal/vfs"
 )
 
@@ -39,8 +40,8 @@ type Options struct {
 	InitialTaskDelay time.Duration
 	// Checkpoint intervals. Zero means Kafka's default, and RunOnce writes the checkpoint once.
 	HighWatermarkInterval, RecoveryPointInterval, LogStartInterval time.Duration
-	// ProducerMemory limits the bytes of producer state in all logs. Zero means no limit.
-	ProducerMemory int
+	// ProducerMemory is charged for the producer state of all logs. If nil, there is no limit.
+	ProducerMemory *membudget.Account
 	// ProducerRetryWindow is the idle time before which ProducerMemory does not expire a producer.
 	// Zero means 15 minutes.
 	ProducerRetryWindow time.Duration

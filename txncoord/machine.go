@@ -120,10 +120,13 @@ const (
 func (m *Machine) measure() int {
 	n := m.timers.Bytes(func(string) int { return 0 })
 	for id, t := range m.byID {
-		n += transactionBytes + len(id) + len(t.partitions)*partitionBytes
+		n += idBytes(id) + len(t.partitions)*partitionBytes
 	}
 	return n
 }
+
+// idBytes returns the charge for a transactional ID without partitions.
+func idBytes(id string) int { return transactionBytes + membudget.ListedNameCopies*len(id) }
 
 func (m *Machine) compact() { coordinator.CompactMap(&m.byID) }
 

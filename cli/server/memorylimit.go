@@ -29,9 +29,12 @@ func applyCgroupMemoryLimit(log *slog.Logger) {
 	}
 }
 
+// nonHeapBytes is the memory that the Go runtime's limit does not cover, mostly the executable's pages.
+const nonHeapBytes = 40 << 20
+
 // cgroupMemoryLimit returns 90% of the lowest memory limit, in bytes, among the process's cgroup
 // and its ancestors, and the file that sets it. It returns 0 if there is no limit. root is the root
-// file system.
+// file system. Of a small limit it leaves nonHeapBytes, but at most a quarter.
 func cgroupMemoryLimit(root fs.FS) (limit int64, source string) {
 	cgroups, _ := fs.ReadFile(root, "proc/self/cgroup")
 	// id:controllers:path; controllers is empty in cgroup v2.
@@ -61,7 +64,7 @@ func cgroupMemoryLimit(root fs.FS) (limit int64, source string) {
 			}
 		}
 	}
-	return limit / 10 * 9, source
+	return min(limit/10*9, max(limit-nonHeapBytes, limit/4*3)), source
 }
 
 // readCgroupLimit returns the byte limit in a cgroup file, or 0 if the file is missing or means

@@ -19,33 +19,49 @@ func TestMemoryLimitIs90PercentOfLowestCgroupLimit(t *testing.T) {
 		want  int64
 	}{
 		"systemd unit": {
-			cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "1000\n", slice: "max\n"},
-			900,
+			cgroupFiles{
+				"proc/self/cgroup": "0::/system.slice/minikafka.service\n",
+				unit:               "1000000000\n",
+				slice:              "max\n",
+			},
+			900_000_000,
 		},
 		"lower limit on parent slice": {
-			cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "1000\n", slice: "500\n"},
-			450,
+			cgroupFiles{
+				"proc/self/cgroup": "0::/system.slice/minikafka.service\n",
+				unit:               "1000000000\n",
+				slice:              "500000000\n",
+			},
+			450_000_000,
 		},
-		"limit on unrelated unit": {cgroupFiles{"proc/self/cgroup": "0::/user.slice\n", unit: "1000\n"}, 0},
+		"limit on unrelated unit": {cgroupFiles{"proc/self/cgroup": "0::/user.slice\n", unit: "1000000000\n"}, 0},
+		"small container": {
+			cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "268435456\n"},
+			256<<20 - nonHeapBytes,
+		},
+		"tiny container": {cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1000\n"}, 750},
 		"no limit": {
 			cgroupFiles{"proc/self/cgroup": "0::/system.slice/minikafka.service\n", unit: "max\n"},
 			0,
 		},
 		"container with root cgroup": {
-			cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1000\n"},
-			900,
+			cgroupFiles{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "1000000000\n"},
+			900_000_000,
 		},
 		"cgroup outside the container": {
-			cgroupFiles{"proc/self/cgroup": "0::/../../x\n", "sys/fs/cgroup/memory.max": "1000\n"},
-			900,
+			cgroupFiles{"proc/self/cgroup": "0::/../../x\n", "sys/fs/cgroup/memory.max": "1000000000\n"},
+			900_000_000,
 		},
 		"cgroup v1": {
-			cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/docker/ab:c/memory.limit_in_bytes": "1000\n"},
-			900,
+			cgroupFiles{
+				"proc/self/cgroup": v1,
+				"sys/fs/cgroup/memory/docker/ab:c/memory.limit_in_bytes": "1000000000\n",
+			},
+			900_000_000,
 		},
 		"cgroup v1 mounted at root": {
-			cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "1000\n"},
-			900,
+			cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "1000000000\n"},
+			900_000_000,
 		},
 		"cgroup v1 without limit": {
 			cgroupFiles{"proc/self/cgroup": v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"},

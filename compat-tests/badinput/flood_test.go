@@ -9,7 +9,6 @@ import (
 	"encoding/binary"
 	"flag"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net"
 	"slices"
@@ -257,13 +256,7 @@ func stateFloods() []flood {
 			})
 		}},
 		{"producer IDs", func(f *flooder) {
-			f.pipeline(100_000, func(i int) kmsg.Request {
-				batch := encodeBatch(0, 1, encodeRecord(1))
-				binary.BigEndian.PutUint64(batch[43:], uint64(1_000_000+i))
-				clear(batch[51:57]) // Producer epoch and base sequence.
-				binary.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[21:], crc32.MakeTable(crc32.Castagnoli)))
-				return produceRequest(batch)
-			})
+			f.pipeline(200_000, func(i int) kmsg.Request { return produceRequest(idempotentBatch(i)) })
 		}},
 		{"topics", func(f *flooder) {
 			f.pipeline(40, func(i int) kmsg.Request { return metadataRequest(1000, fmt.Sprint("t", i, "-"), true) })
@@ -274,7 +267,7 @@ func stateFloods() []flood {
 // The floods run against one broker, so the state that each leaves behind adds up.
 func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 	raiseFileLimit(t, 10_000)
-	t.Setenv("GOMEMLIMIT", fmt.Sprint(containerLimit/10*9)) // What the broker derives from a cgroup limit.
+	t.Setenv("GOMEMLIMIT", fmt.Sprint(containerLimit-40<<20)) // What the broker derives from a cgroup limit.
 	httpAddr, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
 	b := brokerproc.StartSecured(t, "minikafka.http.listeners="+httpAddr, "group.initial.rebalance.delay.ms=0",

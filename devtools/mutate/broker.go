@@ -332,7 +332,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "request memory is bounded across all connections",
 		pkg:    "broker/internal/network",
-		old:    "if len(p.waiters) == 0 && p.used+extraBytes <= p.limit {",
+		old:    "if len(p.waiters) == 0 && p.fits(extraBytes) {",
 		new:    "if len(p.waiters) == 0 && extraBytes <= p.limit {",
 		test:   "TestMemoryPoolBlocksUntilMemoryIsReleased",
 	},

@@ -168,6 +168,12 @@ func chaosSuites() []suite {
 		full:  floods,
 		short: floods + ` -short -flood-time 2s`,
 	}, {
+		name:  "capacity",
+		doc:   "Ordinary load, and the accuracy of the memory budget, in a 512 MiB cgroup",
+		needs: "root",
+		full:  `compat_test -tags floods ./badinput -run TestCapacity`,
+		short: `compat_test -tags floods ./badinput -run TestCapacity -short`,
+	}, {
 		name: "powerloss", doc: "Power loss, full disks and failing fsyncs on loop-mounted ext4", needs: "root",
 		full:  powerLoss + `-cycles "${CYCLES:-50}"`,
 		short: powerLoss + `-cycles 5`,

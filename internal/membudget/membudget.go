@@ -1,5 +1,6 @@
-// Package membudget divides a node's memory limit among everything that clients can make it hold
-// (ADR 0019). Each use has a fixed share, so exhausting one cannot starve another.
+// Package membudget keeps the memory that clients can make a node hold within its memory limit (ADR
+// 0019). Connections and long-lived state borrow from one Pool. The rest of the limit is a reserve for
+// the buffers that requests, replication and the controller need to make progress.
 package membudget
 
 import (
@@ -7,43 +8,21 @@ import (
 	"runtime/debug"
 )
 
-// Use is a kind of memory that clients control.
-type Use int
+// Buffer is a kind of short-lived memory in the reserve. Its value is its maximum size as a percentage
+// of the budget. At that size, its users wait or do without caching; nothing is rejected.
+type Buffer int64
 
-// The uses of the budget.
+// The buffers in the reserve.
 const (
-	Handshakes    Use = iota // Connections that have not authenticated or sent a request.
-	Connections              // Other connections, with their buffers and delayed requests.
-	Frames                   // Read buffers of 1 MiB or more.
-	Requests                 // Large decoded requests and the responses being built.
-	Responses                // Large responses that clients have not read yet.
-	Decompression            // Decoders with large windows or blocks.
-	FetchSessions
-	Groups       // Groups, their members and committed offsets.
-	Transactions // Transactional IDs.
-	Producers    // Producer state of all partitions.
-	Partitions   // Metadata and logs of topics.
-	Quotas       // Usage of quota entities.
-	Cleaner      // The log cleaner's offset maps.
-	HTTP         // HTTP connections.
-	useCount
+	Frames        Buffer = 12 // Read buffers of 1 MiB or more.
+	Requests      Buffer = 12 // Large decoded requests and the responses being built.
+	Responses     Buffer = 5  // Large responses that clients have not read yet.
+	Decompression Buffer = 7  // Decoders with large windows or blocks.
+	FetchSessions Buffer = 2
+	Quotas        Buffer = 1 // Usage of quota entities.
+	Cleaner       Buffer = 3 // The log cleaner's offset maps.
+	HTTP          Buffer = 3 // HTTP connections.
 )
-
-// percent holds each use's share of the budget. The shares add up to 100.
-//
-//nolint:gochecknoglobals // read-only table
-var percent = [useCount]int64{
-	Handshakes: 6, Connections: 14, Frames: 12, Requests: 12, Responses: 5, Decompression: 7, FetchSessions: 2,
-	Groups: 8, Transactions: 2, Producers: 5, Partitions: 20, Quotas: 1, Cleaner: 3, HTTP: 3,
-}
-
-// String returns the use's name in logs and metrics.
-func (u Use) String() string {
-	return [useCount]string{
-		"handshakes", "connections", "frames", "requests", "responses", "decompression", "fetch_sessions",
-		"groups", "transactions", "producers", "partitions", "quotas", "cleaner", "http",
-	}[u]
-}
 
 // Budget is a memory limit in bytes. Zero means no limit.
 type Budget int64
@@ -57,13 +36,13 @@ func Current() Budget {
 	return 0
 }
 
-// Share returns the bytes available to a use, or math.MaxInt if there is no limit.
-func (b Budget) Share(u Use) int {
+// Share returns the maximum bytes of a buffer, or math.MaxInt if there is no limit.
+func (b Budget) Share(buffer Buffer) int {
 	if b == 0 {
 		return math.MaxInt
 	}
-	return int(min(int64(b)*percent[u]/100, math.MaxInt))
+	return int(min(int64(b)*int64(buffer)/100, math.MaxInt))
 }
 
-// Cap returns the use's share, but at most maxBytes.
-func (b Budget) Cap(u Use, maxBytes int) int { return min(b.Share(u), maxBytes) }
+// Cap returns the buffer's share, but at most maxBytes.
+func (b Budget) Cap(buffer Buffer, maxBytes int) int { return min(b.Share(buffer), maxBytes) }

@@ -8,28 +8,81 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSharesAddUpToBudget(t *testing.T) {
-	total := 0
-	for u := range useCount {
-		require.Positive(t, Budget(1000).Share(u), u.String())
-		total += Budget(1000).Share(u)
+const testBudget = 1 << 30
+
+func newTestPool() *Pool { return NewPool(testBudget, slog.New(slog.DiscardHandler)) }
+
+// flood reserves memory for client until it is rejected.
+func flood(a *Account, client Client) {
+	for part, ok := a.NewPart(), true; ok; {
+		ok = part.Reserve(client, 10_000)
 	}
-	require.Equal(t, 1000, total)
 }
 
-func TestAccountKeepsCapacityForOtherClients(t *testing.T) {
-	a := Budget(1<<30).NewAccount(Groups, slog.New(slog.DiscardHandler))
-	part, limit := a.NewPart(), float64(a.usage.Limit)
+func TestAccountRejectsLargestHoldersFirst(t *testing.T) {
+	a := newTestPool().Account(Groups)
+	part, limit := a.NewPart(), float64(a.Limit())
 	fill := func(client func(i int) Client) float64 {
-		for i := range 20_000 {
+		for i := range 30_000 {
 			part.Reserve(client(i), 10_000)
 		}
-		return float64(a.usage.Used) / limit
+		return float64(a.Used()) / limit
 	}
-	require.InDelta(t, 0.5, fill(func(int) Client { return Client{"a", "flood"} }), 0.01)
-	require.InDelta(t, 0.75, fill(func(i int) Client { return Client{"a", strconv.Itoa(i)} }), 0.01)
-	require.InDelta(t, 0.999, fill(func(i int) Client { return Client{strconv.Itoa(i), ""} }), 0.001)
+	require.InDelta(t, 2.0/3, fill(func(int) Client { return Client{"a", "flood"} }), 0.01)
+	require.Equal(t, `client "flood" at a`, a.Usage().Holder)
+	require.InDelta(t, 16.0/17, fill(func(i int) Client { return Client{"a", strconv.Itoa(i)} }), 0.01)
+	require.InDelta(t, 0.999, fill(func(i int) Client { return Client{strconv.Itoa(i), ""} }), 0.002)
 	require.True(t, part.Reserve(Client{"a", "flood"}, 0), "requests that add no state must succeed")
 	part.Set(0)
 	require.True(t, part.Reserve(Client{"a", "flood"}, 10_000))
+}
+
+func TestFloodsOfAllUsesLeaveMemoryForSmallHolders(t *testing.T) {
+	p := newTestPool()
+	for u := Groups; u < useCount; u++ {
+		flood(p.Account(u), Client{"a", "flood"})
+	}
+	connections := p.Account(Connections)
+	connections.Add(connections.Limit())
+	require.Positive(t, p.free())
+	require.True(t, p.IsUnderPressure())
+	require.EqualValues(t, testBudget*minConnectionPercent/100, p.Account(Handshakes).Limit())
+	for u := Groups; u < useCount; u++ {
+		require.True(t, p.Account(u).Admits(1<<20, 10_000), u.String())
+	}
+}
+
+func TestStateFloodDoesNotDisplaceConnections(t *testing.T) {
+	p := newTestPool()
+	connections := p.Account(Connections)
+	connections.Add(testBudget * 4 / 10)
+	p.Account(Handshakes).Add(p.Account(Handshakes).Limit())
+	flood(p.Account(Groups), Client{"a", "flood"})
+	require.Positive(t, p.Account(Groups).Used())
+	require.LessOrEqual(t, connections.Used(), connections.Limit())
+}
+
+func TestAdmittedStateFitsAfterFailover(t *testing.T) {
+	const replicas = 3
+	p := newTestPool()
+	inherited := int64(0)
+	for _, u := range []Use{Groups, Transactions} {
+		a := p.Account(u)
+		a.SetFailoverFactor(replicas)
+		for i := range 100 {
+			flood(a, Client{Host: strconv.Itoa(i)})
+		}
+		inherited += replicas * a.Used()
+	}
+	require.LessOrEqual(t, inherited, p.percent(statePercent))
+	require.Greater(t, inherited, p.percent(statePercent)*3/4)
+}
+
+func TestNilPoolHasNoLimit(t *testing.T) {
+	p := NewPool(0, nil)
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		if p.IsUnderPressure() || p.Usage() != nil || !p.Account(Groups).NewPart().Reserve(Client{}, 1<<30) {
+			t.Error("a nil pool has limited memory")
+		}
+	}))
 }

@@ -194,17 +194,8 @@ func configReload(field func(*ConfigReload) int64) func(*scrape) {
 // memoryUsage returns a collector for one field of each use of the memory budget.
 func memoryUsage(field func(membudget.Usage) int64) func(*scrape) {
 	return func(s *scrape) {
-		write := func(u membudget.Usage) { s.writeInt("{"+formatLabel("use", u.Use.String())+"} ", field(u)) }
 		for _, u := range s.Memory {
-			write(u)
-		}
-		if p := s.producerMemory(); p != nil {
-			write(membudget.Usage{
-				Use:      membudget.Producers,
-				Used:     p.UsedBytes,
-				Limit:    p.LimitBytes,
-				Rejected: p.Rejected,
-			})
+			s.writeInt("{"+formatLabel("use", u.Use.String())+"} ", field(u))
 		}
 	}
 }

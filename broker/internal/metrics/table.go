@@ -215,16 +215,16 @@ func brokerMetrics() []metric {
 		},
 		{
 			"minikafka_memory_budget_limit_bytes", gauge, "use",
-			"Share of the node's memory budget for connections, coordinator state or producer state.",
+			"Memory that a use may hold at the moment, given the other uses. The use `requests` only counts rejections.",
 			memoryUsage(func(u membudget.Usage) int64 { return u.Limit }),
 		},
 		{
-			"minikafka_memory_budget_used_bytes", gauge, "use", "Estimated usage of that share.",
+			"minikafka_memory_budget_used_bytes", gauge, "use", "Estimated memory that a use holds.",
 			memoryUsage(func(u membudget.Usage) int64 { return u.Used }),
 		},
 		{
 			"minikafka_memory_budget_rejections_total", counter, "use",
-			"Requests rejected or connections closed because that share was exhausted.",
+			"Requests rejected or delayed for over a second, or connections closed, at a use's limit.",
 			memoryUsage(func(u membudget.Usage) int64 { return u.Rejected }),
 		},
 		{

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/membudget"
 	"minikafka/protocol"
 	"minikafka/replication"
 	"minikafka/security"
@@ -63,8 +64,9 @@ type conn struct {
 	delayedActions replication.ActionQueue
 	throttled      bool // The most recent request exceeded a quota.
 
-	memory        *connMemory // Nil if the connection's memory is not limited.
-	identityBytes int         // Bytes of the client ID and software name that are charged to memory.
+	memory         *connMemory // Nil if the connection's memory is not limited.
+	identityBytes  int         // Bytes of the client ID and software name that are charged to memory.
+	handshakeBytes int         // Bytes that are charged until the TLS and SASL handshakes are complete.
 
 	stopOnce sync.Once
 	stopped  chan struct{} // Closed when a graceful stop is requested.
@@ -95,6 +97,7 @@ func newConn(parent context.Context, group *ListenerGroup, listener string, sec 
 	c.frames = newFrameReader(c.ctx, nc)
 	c.frames.pool = group.pools[framePool]
 	c.frames.nonRecordPool = group.pools[nonRecordFramePool]
+	c.frames.nodeMemory = group.memory
 	c.frames.limit = group.frameLimit
 	c.frames.reservation.evict = c.fail
 	c.frames.limiter = group.hugeFrameLimiter
@@ -141,6 +144,9 @@ func (c *conn) run() {
 	c.failOnce.Do(func() {}) // Prevent later writes to c.failure.
 	if c.failure != nil {
 		reason = c.failure
+	}
+	if errors.Is(reason, errSlowReader) || errors.Is(reason, errReservationEvicted) {
+		c.group.memory.Account(membudget.Backpressure).RecordRejections(1, "host "+c.host)
 	}
 	switch {
 	case c.revoked.Load() || errors.Is(reason, errCredentialRevoked) && !errors.As(reason, new(*authError)):
@@ -380,6 +386,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 	if c.sasl != nil && (h.Key == saslHandshake || h.Key == saslAuthenticate) {
 		return handlers.Result{Response: c.handleSASLRequest(req)}, nil
 	}
+	networkTime := c.responses.writer.timer.collect()
 	result := c.group.dispatch.Serve(ctx, api, &handlers.Request{
 		Header:          h,
 		Listener:        c.listener,
@@ -392,7 +399,9 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		Software:        &c.software,
 		Actions:         &c.delayedActions,
 		Size:            c.frames.frameLen - frameSizeBytes,
+		NetworkTime:     networkTime,
 	}, req)
+	c.responses.writer.timer.setEnabled(result.Metered, networkTime)
 	if result.Throttle > 0 {
 		c.throttled = true
 		c.responses.throttle(result.Throttle)

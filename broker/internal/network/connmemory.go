@@ -21,9 +21,10 @@ import (
 var errConnectionEvicted = errors.New("memory budget for connections exceeded; evicted to free memory (raise the memory limit, or set max.connections.per.ip)")
 
 const (
-	// Estimated memory of an idle connection, and what TLS adds to it.
-	idleConnBytes = 16 << 10
-	tlsConnBytes  = 32 << 10
+	// Estimated memory of an idle connection, what TLS adds to it, and what a TLS handshake adds.
+	idleConnBytes     = 14 << 10
+	tlsConnBytes      = 10 << 10
+	tlsHandshakeBytes = 24 << 10
 	// maxUndecryptedBytes limits the bytes that a TLS client may send without delivering data, which
 	// includes its handshake. Java limits a handshake message to 32 KiB.
 	maxUndecryptedBytes = 96 << 10
@@ -40,14 +41,11 @@ const (
 // connBudget limits the memory of a set of connections. Above the limit it closes connections of
 // the client address that uses the most, so a flood neither blocks nor evicts other hosts.
 type connBudget struct {
-	use   membudget.Use
-	limit int64
+	account *membudget.Account
 	// maxIdle is the idle time beyond which connections are equally likely to be evicted.
 	maxIdle time.Duration
 
-	used      atomic.Int64
-	closing   atomic.Int64 // Bytes of evicted connections that have not exited yet.
-	evictions atomic.Int64
+	closing atomic.Int64 // Bytes of evicted connections that have not exited yet.
 
 	mu    sync.Mutex
 	conns map[*connMemory]struct{}
@@ -55,23 +53,17 @@ type connBudget struct {
 
 // newConnBudgets returns the budgets for new and for established connections. They are separate so
 // that unauthenticated clients cannot evict authenticated ones. The second is nil without a limit.
-func newConnBudgets(b membudget.Budget) (handshakes, established *connBudget) {
-	handshakes = &connBudget{
-		use:     membudget.Handshakes,
-		limit:   defaultHandshakeBytes,
-		maxIdle: authenticationTimeout,
-		conns:   map[*connMemory]struct{}{},
+func newConnBudgets(pool *membudget.Pool) (handshakes, established *connBudget) {
+	newBudget := func(account *membudget.Account, maxIdle time.Duration) *connBudget {
+		return &connBudget{account: account, maxIdle: maxIdle, conns: map[*connMemory]struct{}{}}
 	}
-	if b == 0 {
-		return handshakes, nil
+	if pool == nil {
+		return newBudget(
+			membudget.NewFixedAccount(membudget.Handshakes, defaultHandshakeBytes), authenticationTimeout,
+		), nil
 	}
-	handshakes.limit = int64(b.Share(membudget.Handshakes))
-	return handshakes, &connBudget{
-		use:     membudget.Connections,
-		limit:   int64(b.Share(membudget.Connections)),
-		maxIdle: activeConnWindow,
-		conns:   map[*connMemory]struct{}{},
-	}
+	return newBudget(pool.Account(membudget.Handshakes), authenticationTimeout),
+		newBudget(pool.Account(membudget.Connections), activeConnWindow)
 }
 
 // connMemory is the memory charged to one connection. It is safe for concurrent use, and its
@@ -88,7 +80,10 @@ type connMemory struct {
 	evicted bool
 }
 
-type connOwner struct{ listener, host string }
+type connOwner struct {
+	listener, host string
+	internal       bool // The listener serves other brokers or controllers.
+}
 
 // add changes the charge by the given number of bytes. It may close any connection, so it must not
 // be called during a socket operation.
@@ -117,7 +112,7 @@ func (m *connMemory) chargeLocked(bytes int64) {
 	if m.budget == nil {
 		return
 	}
-	m.budget.used.Add(bytes)
+	m.budget.account.Add(bytes)
 	if m.evicted {
 		m.budget.closing.Add(bytes)
 	}
@@ -153,7 +148,7 @@ func (m *connMemory) moveTo(next *connBudget) {
 	}
 }
 
-func (b *connBudget) excess() int64 { return b.used.Load() - b.closing.Load() - b.limit }
+func (b *connBudget) excess() int64 { return b.account.Used() - b.closing.Load() - b.account.Limit() }
 
 func (b *connBudget) evictIfFull() {
 	if b != nil && b.excess() > 0 {
@@ -165,6 +160,7 @@ func (b *connBudget) evictIfFull() {
 
 // ownerUsage holds one client address's connections, the next to evict last.
 type ownerUsage struct {
+	connOwner
 	bytes int64
 	conns []evictionCandidate
 }
@@ -175,7 +171,7 @@ type evictionCandidate struct {
 	score float64
 }
 
-// selectEvictions marks connections as evicted until a tenth of the limit is free, which amortizes
+// selectEvictions marks connections as evicted until 1/32 of the limit is free, which amortizes
 // the scan. Within an address it prefers large and idle connections, and then the newest.
 func (b *connBudget) selectEvictions(now time.Time) (victims []*connMemory) {
 	b.mu.Lock()
@@ -184,7 +180,11 @@ func (b *connBudget) selectEvictions(now time.Time) (victims []*connMemory) {
 		return nil
 	}
 	owners := b.usageByOwner(now)
-	for missing := b.excess() + b.limit/10; missing > 0 && len(owners) > 0; {
+	if len(owners) == 0 {
+		return nil
+	}
+	top := owners[len(owners)-1]
+	for missing := b.excess() + b.account.Limit()/32; missing > 0 && len(owners) > 0; {
 		largest := owners[len(owners)-1]
 		victim := largest.conns[len(largest.conns)-1]
 		largest.conns = largest.conns[:len(largest.conns)-1]
@@ -201,7 +201,7 @@ func (b *connBudget) selectEvictions(now time.Time) (victims []*connMemory) {
 		delete(b.conns, victim.connMemory)
 		victims = append(victims, victim.connMemory)
 	}
-	b.evictions.Add(int64(len(victims)))
+	b.account.RecordRejections(len(victims), "host "+top.host+" on listener "+top.listener)
 	return victims
 }
 
@@ -217,7 +217,10 @@ func (b *connBudget) usageByOwner(now time.Time) []*ownerUsage {
 			continue
 		}
 		if byOwner[m.owner] == nil {
-			byOwner[m.owner] = new(ownerUsage)
+			byOwner[m.owner] = &ownerUsage{connOwner: m.owner}
+			if m.owner.internal { // Replication and the quorum are evicted last, unless they are the flood.
+				byOwner[m.owner].bytes = -b.account.Limit() / 8
+			}
 		}
 		u := byOwner[m.owner]
 		idle := min(now.Sub(m.createdAt)-time.Duration(m.lastActive.Load()), b.maxIdle)
@@ -239,17 +242,10 @@ func compareOwners(x, y *ownerUsage) int { return cmp.Compare(x.bytes, y.bytes) 
 // much memory. Otherwise a flood could add connections faster than they exit.
 func (b *connBudget) awaitEvicted(ctx context.Context) {
 	const step = 5 * time.Millisecond
-	for waited := time.Duration(0); b != nil && b.closing.Load() > b.limit/4 && waited < time.Second &&
+	for waited := time.Duration(0); b != nil && b.closing.Load() > b.account.Limit()/8 && waited < time.Second &&
 		ctx.Err() == nil; waited += step {
 		time.Sleep(step)
 	}
-}
-
-func (b *connBudget) appendUsage(list []membudget.Usage) []membudget.Usage {
-	if b == nil {
-		return list
-	}
-	return append(list, membudget.Usage{Use: b.use, Used: b.used.Load(), Limit: b.limit, Rejected: b.evictions.Load()})
 }
 
 // trackMemory starts accounting for a new connection. PLAINTEXT connections are not tracked on a
@@ -259,7 +255,7 @@ func (c *conn) trackMemory() {
 		return
 	}
 	c.memory = &connMemory{
-		owner:     connOwner{c.listener, c.host},
+		owner:     connOwner{c.listener, c.host, c.group.isInternal(c.listener)},
 		evict:     c.fail,
 		createdAt: c.connectedAt,
 		bytes:     idleConnBytes,
@@ -267,13 +263,15 @@ func (c *conn) trackMemory() {
 	c.frames.memory, c.responses.connMemory = c.memory, c.memory
 	if stream, ok := c.frames.transport.(*streamTransport); ok && stream.batcher != nil {
 		stream.batcher.memory = c.memory
-		c.memory.bytes += tlsConnBytes
+		c.handshakeBytes = tlsHandshakeBytes
+		c.memory.bytes += tlsConnBytes + tlsHandshakeBytes
 	}
 	c.memory.moveTo(c.group.handshakes)
 }
 
 // markEstablished moves the connection out of the budget for handshakes.
 func (c *conn) markEstablished() {
+	c.memory.resize(&c.handshakeBytes, 0)
 	c.memory.moveTo(c.group.established)
 	if c.group.established == nil {
 		c.memory, c.frames.memory = nil, nil // Skip the accounting on the request path.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,19 +15,20 @@ import (
 	"minikafka/config"
 	"minikafka/handlers"
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 	"minikafka/security"
 )
 
 func TestConnBudgetEvictsFromLargestHost(t *testing.T) {
-	_, b := newConnBudgets(100 << 20)
+	_, b := newConnBudgets(membudget.NewPool(25<<20, nil))
 	evicted := map[string]int{}
 	open := func(host string, bytes int) {
 		m := &connMemory{owner: connOwner{host: host}, createdAt: time.Now()}
 		m.evict = func(error) { evicted[host]++; m.moveTo(nil) }
 		m.moveTo(b)
 		m.add(bytes)
-		require.LessOrEqual(t, b.used.Load(), b.limit)
+		require.LessOrEqual(t, b.account.Used(), b.account.Limit())
 	}
 	open("good", 1<<20)
 	for range 1000 {
@@ -34,17 +36,47 @@ func TestConnBudgetEvictsFromLargestHost(t *testing.T) {
 		open("good", 1<<10)
 	}
 	require.Zero(t, evicted["good"])
-	require.EqualValues(t, b.evictions.Load(), evicted["flood"])
+	require.EqualValues(t, b.account.Usage().Rejected, evicted["flood"])
 	require.Zero(t, b.closing.Load())
+}
+
+func TestConnBudgetEvictsReplicationLast(t *testing.T) {
+	_, b := newConnBudgets(membudget.NewPool(25<<20, nil))
+	open := func(owner connOwner, bytes int) *connMemory {
+		m := &connMemory{owner: owner, createdAt: time.Now()}
+		m.evict = func(error) { m.moveTo(nil) }
+		m.moveTo(b)
+		m.add(bytes)
+		return m
+	}
+	follower := open(connOwner{host: "broker", internal: true}, 1<<20)
+	for i := range 1000 {
+		open(connOwner{host: strconv.Itoa(i)}, 64<<10)
+	}
+	require.Positive(t, b.account.Usage().Rejected)
+	require.False(t, follower.evicted)
+}
+
+func TestMemoryPoolShrinksUnderPressure(t *testing.T) {
+	node := membudget.NewPool(1<<30, nil)
+	pool := &memoryPool{limit: 100, node: node}
+	var first, second reservation
+	node.Account(membudget.Connections).Add(1 << 29)
+	require.NoError(t, pool.reserve(t.Context(), &first, 60, time.Minute), "one request may use the whole pool")
+	require.ErrorIs(t, pool.reserve(t.Context(), &second, 10, time.Millisecond), errMemoryTimeout)
+	node.Account(membudget.Connections).Add(-1 << 29)
+	require.NoError(t, pool.reserve(t.Context(), &second, 10, time.Minute))
 }
 
 func TestConnectionIsChargedWhileRequestIsPending(t *testing.T) {
 	respond := make(chan struct{})
 	h := startServer(t, func(_ context.Context, _ *handlers.Request, req kmsg.Request) handlers.Result {
 		return handlers.Result{Async: func(context.Context) kmsg.Response { <-respond; return req.ResponseKind() }}
-	}, func(g *ListenerGroup, _ *connectionQuotas) { g.handshakes, g.established = newConnBudgets(1 << 30) })
+	}, func(g *ListenerGroup, _ *connectionQuotas) {
+		g.handshakes, g.established = newConnBudgets(membudget.NewPool(1<<30, nil))
+	})
 	awaitUsed := func(low, high int64) {
-		require.Eventually(t, func() bool { n := h.group.established.used.Load(); return n >= low && n <= high },
+		require.Eventually(t, func() bool { n := h.group.established.account.Used(); return n >= low && n <= high },
 			20*time.Second, time.Millisecond)
 	}
 	nc := h.dial()
@@ -55,7 +87,7 @@ func TestConnectionIsChargedWhileRequestIsPending(t *testing.T) {
 	awaitUsed(idleConnBytes, idleConnBytes)
 	require.NoError(t, nc.Close())
 	awaitUsed(0, 0)
-	require.Zero(t, h.group.handshakes.used.Load())
+	require.Zero(t, h.group.handshakes.account.Used())
 }
 
 // startSCRAMExchange returns a server and a connection that has completed SaslHandshake.
@@ -71,7 +103,7 @@ func startSCRAMExchange(t *testing.T) (*testServer, net.Conn) {
 	sec, err := s.newListenerSecurity(config.Listener{Name: "X", Protocol: config.SASLPlaintext})
 	require.NoError(t, err)
 	h := startServerWithSecurity(t, sec, emptyResponseHandler, func(g *ListenerGroup, _ *connectionQuotas) {
-		g.handshakes, g.established = newConnBudgets(1 << 30)
+		g.handshakes, g.established = newConnBudgets(membudget.NewPool(1<<30, nil))
 		g.clock, g.timeouts.auth = clock.Real(), time.Minute
 	})
 	nc := h.dial()
@@ -90,9 +122,10 @@ func TestUnfinishedSASLExchangeIsCharged(t *testing.T) {
 	require.NoError(t, err)
 	_, challenge := readResponse(t, nc)
 	require.Greater(t, len(challenge), nonceBytes)
-	require.Greater(t, h.group.handshakes.used.Load(), int64(6*nonceBytes))
+	require.Greater(t, h.group.handshakes.account.Used(), int64(6*nonceBytes))
 	require.NoError(t, nc.Close())
-	require.Eventually(t, func() bool { return h.group.handshakes.used.Load() == 0 }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return h.group.handshakes.account.Used() == 0 }, 20*time.Second,
+		time.Millisecond)
 }
 
 func TestUnauthenticatedClientDoesNotUseFramePool(t *testing.T) {
@@ -100,7 +133,7 @@ func TestUnauthenticatedClientDoesNotUseFramePool(t *testing.T) {
 	frame := encodeRequest(2, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: make([]byte, 400<<10)})
 	_, err := nc.Write(frame[:2*mediumBufferBytes])
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return h.group.handshakes.used.Load() > largeBufferBytes }, 20*time.Second,
+	require.Eventually(t, func() bool { return h.group.handshakes.account.Used() > largeBufferBytes }, 20*time.Second,
 		time.Millisecond)
 	pool := h.group.pools[framePool]
 	pool.mu.Lock()

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/membudget"
 )
 
 // A frame is an int32 size followed by that many bytes, starting with the API key, API version and
@@ -64,6 +66,7 @@ type frameReader struct {
 	// memory is charged bufferBytes for buf while it is 64 KiB.
 	memory      *connMemory
 	bufferBytes int
+	nodeMemory  *membudget.Pool // Nil if the node has no memory limit.
 	// permit is the limiter slot held while a frame above 16 MiB is read or handled.
 	permit frameLimiterSlot
 	// Length, including the size prefix, of the frame last returned by next.

@@ -61,6 +61,9 @@ type ListenerGroup struct {
 	slowReaders                       slowReaderTracker
 	// handshakes and established limit the memory of connections. Both groups of a node share them.
 	handshakes, established *connBudget
+	memory                  *membudget.Pool // Nil if the node has no memory limit.
+	// interBrokerListener is empty in the group of the controller listeners, which are all internal.
+	interBrokerListener string
 
 	fallbacks         *vfs.FallbackLog // Both groups of a node share it.
 	socketCallsTested sync.Once
@@ -87,7 +90,7 @@ func newListenerGroup(opts Options) *ListenerGroup {
 	maxRequestBytes := MaxRequestMemory(opts.StaticConfig)
 	// One request must fit in the budget, unless the operator has configured a larger pool.
 	maxFrameBytes := math.MaxInt
-	if opts.Budget > 0 {
+	if opts.Memory != nil {
 		maxFrameBytes = maxRequestBytes
 	}
 	return &ListenerGroup{
@@ -102,16 +105,22 @@ func newListenerGroup(opts Options) *ListenerGroup {
 			return min(limit, max(maxFrameBytes, int(maxMessageBytes)+largeBufferBytes))
 		},
 		timeouts:         newConnTimeouts(config.Get(opts.StaticConfig, config.ConnectionsMaxIdleMs)),
-		pools:            newMemoryPools(maxRequestBytes, opts.Budget),
+		pools:            newMemoryPools(maxRequestBytes, opts.Memory),
+		memory:           opts.Memory,
 		hugeFrameLimiter: newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
 		responseLimiter:  newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
-		slowReaders:      slowReaderTracker{limit: opts.Budget.Cap(membudget.Responses, maxRequestBytes)},
+		slowReaders:      slowReaderTracker{limit: opts.Memory.Budget().Cap(membudget.Responses, maxRequestBytes)},
 		log:              opts.Logger,
 		audit:            opts.Audit,
 		clock:            opts.Clock,
 		requestLog:       opts.Logger.With(loggers.Key, loggers.Request),
 		advertisedCheck:  advertisedListenerCheck{log: opts.Logger},
 	}
+}
+
+// isInternal reports whether other brokers or controllers connect to the named listener.
+func (g *ListenerGroup) isInternal(listener string) bool {
+	return g.interBrokerListener == "" || g.interBrokerListener == listener
 }
 
 // snapshot returns the open listeners. The caller must not modify the slice.

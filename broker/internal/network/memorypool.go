@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"minikafka/internal/membudget"
 )
 
 // errMemoryTimeout is returned when a memory pool stays exhausted for the whole wait.
@@ -60,6 +62,25 @@ type memoryPool struct {
 
 	// maxResponseBytes is handlers.ResponseReservation.MaxBytes for the responses of this pool.
 	maxResponseBytes int
+	node             *membudget.Pool // Nil if the node has no memory limit.
+}
+
+// reportedWait is the time from which a wait for memory is reported as backpressure.
+const reportedWait = time.Second
+
+// currentLimit returns the limit, or half of it while connections and state leave the node little
+// memory.
+func (p *memoryPool) currentLimit() int {
+	if p.node.IsUnderPressure() {
+		return p.limit / 2
+	}
+	return p.limit
+}
+
+// fits reports whether the pool can grant extraBytes. An empty pool grants any reservation, since none
+// exceeds the full limit. The caller must hold mu.
+func (p *memoryPool) fits(extraBytes int) bool {
+	return p.used == 0 || p.used+extraBytes <= p.currentLimit()
 }
 
 // reservation is memory reserved from a memoryPool.
@@ -95,7 +116,7 @@ func (p *memoryPool) reserve(ctx context.Context, res *reservation, n int, timeo
 		p.mu.Unlock()
 		return nil
 	}
-	if len(p.waiters) == 0 && p.used+extraBytes <= p.limit {
+	if len(p.waiters) == 0 && p.fits(extraBytes) {
 		p.addLocked(res, extraBytes)
 		p.mu.Unlock()
 		return nil
@@ -105,7 +126,12 @@ func (p *memoryPool) reserve(ctx context.Context, res *reservation, n int, timeo
 	p.grantWaiters()
 	p.scheduleEvictionScan()
 	p.mu.Unlock()
-	if p.awaitGrant(ctx, w, timeout) {
+	start := time.Now()
+	granted := p.awaitGrant(ctx, w, timeout)
+	if time.Since(start) >= reportedWait {
+		p.node.Account(membudget.Backpressure).RecordRejections(1, "")
+	}
+	if granted {
 		return nil
 	}
 	p.mu.Lock()
@@ -167,13 +193,13 @@ func (p *memoryPool) subtractLocked(res *reservation) {
 // yet may then overtake partially read requests that need a larger buffer. Finally, one partially
 // read request may exceed the limit, to prevent deadlock. The caller must hold mu.
 func (p *memoryPool) grantWaiters() {
-	for len(p.waiters) > 0 && p.used+p.waiters[0].extraBytes <= p.limit {
+	for len(p.waiters) > 0 && p.fits(p.waiters[0].extraBytes) {
 		p.grantWaiter(0)
 	}
 	for i := 0; i < len(p.waiters); {
 		if w := p.waiters[i]; w.reservation.bytes > 0 {
 			i++
-		} else if p.used+w.extraBytes <= p.limit {
+		} else if p.fits(w.extraBytes) {
 			p.grantWaiter(i)
 		} else {
 			break
@@ -287,7 +313,7 @@ func (p *memoryPool) bytesToFree() int {
 	if len(p.waiters) == 0 {
 		return 0
 	}
-	missing := p.used - p.evictedBytes - p.limit
+	missing := p.used - p.evictedBytes - p.currentLimit()
 	for _, w := range p.waiters {
 		missing += w.extraBytes
 	}

@@ -45,12 +45,12 @@ const (
 // memoryPools holds the memory pools of a ListenerGroup, indexed by poolID.
 type memoryPools [poolCount]*memoryPool
 
-func newMemoryPools(maxRequestBytes int, budget membudget.Budget) memoryPools {
+func newMemoryPools(maxRequestBytes int, node *membudget.Pool) memoryPools {
 	// Three request pools and three response pools divide the budget's share.
-	share := budget.Share(membudget.Requests)
+	share := node.Budget().Share(membudget.Requests)
 	requestBytes := min(requestPoolBytes, share/4)
 	responseBytes := min(responsePoolBytes, share/12)
-	return memoryPools{
+	pools := memoryPools{
 		framePool:              {limit: maxRequestBytes},
 		nonRecordFramePool:     {limit: min(nonRecordFramePoolBytes, maxRequestBytes), waitWhileProgressing: true},
 		requestPool:            {limit: requestBytes, waitWhileProgressing: true},
@@ -64,6 +64,10 @@ func newMemoryPools(maxRequestBytes int, budget membudget.Budget) memoryPools {
 		configsResponsePool: {limit: responseBytes, waitWhileProgressing: true},
 		controllerWaitPool:  {limit: requestBytes},
 	}
+	for _, pool := range pools {
+		pool.node = node
+	}
+	return pools
 }
 
 // poolPolicy describes how the APIs of one handlers.PoolClass reserve memory.

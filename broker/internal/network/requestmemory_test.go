@@ -120,7 +120,7 @@ func TestCoordinatorTimeoutReleasesRequestMemory(t *testing.T) {
 // buffer.
 func TestSmallResponseReleasesOversizedBuffer(t *testing.T) {
 	w := &pendingResponse{memory: requestMemory{sizeHint: largeBufferBytes}}
-	w.encode(kmsg.NewPtrDescribeGroupsResponse())
+	w.encode(kmsg.NewPtrDescribeGroupsResponse(), new(networkTimer))
 	require.LessOrEqual(t, cap(w.pooled), smallBufferBytes)
 	require.Len(t, w.parts[0].Bytes, len(w.pooled))
 }

@@ -223,7 +223,7 @@ func (q *responseQueue) add(h protocol.Header, result handlers.Result) error {
 		return q.addImmediate(h, resp)
 	}
 	w := &pendingResponse{header: h}
-	w.encode(resp)
+	w.encode(resp, &q.writer.timer)
 	q.counts.recordResponse(&q.timing, resp)
 	w.timing = q.timing
 	q.memory.release() // Release before writing, which may block on a slow peer.
@@ -235,7 +235,7 @@ func (q *responseQueue) add(h protocol.Header, result handlers.Result) error {
 func (q *responseQueue) addImmediate(h protocol.Header, resp kmsg.Response) error {
 	if records, ok := resp.(protocol.RecordsResponse); ok {
 		w := &pendingResponse{header: h}
-		w.encode(records)
+		w.encode(records, &q.writer.timer)
 		q.counts.recordResponse(&q.timing, resp)
 		q.memory.release()
 		defer w.release()
@@ -247,7 +247,9 @@ func (q *responseQueue) addImmediate(h protocol.Header, resp kmsg.Response) erro
 	if q.buf == nil {
 		q.buf = q.memory.responseBuffer()
 	}
+	start := q.writer.timer.start()
 	q.buf = appendResponseFrame(q.buf, h, resp)
+	q.writer.timer.stop(start)
 	q.bufAPI = q.timing.api
 	q.counts.recordResponse(&q.timing, resp)
 	q.memory.release()
@@ -383,7 +385,7 @@ func (q *responseQueue) complete(w *pendingResponse, resp kmsg.Response) (size i
 		q.throttle(wait)
 	}
 	if resp != nil {
-		done.encode(resp)
+		done.encode(resp, &q.writer.timer)
 	}
 	q.counts.recordResponse(&done.timing, resp)
 	done.memory.release()
@@ -514,7 +516,8 @@ func appendResponseFrame(dst []byte, h protocol.Header, resp kmsg.Response) []by
 }
 
 // encode encodes resp into w.parts and marks w ready.
-func (w *pendingResponse) encode(resp kmsg.Response) {
+func (w *pendingResponse) encode(resp kmsg.Response, timer *networkTimer) {
+	defer timer.stop(timer.start())
 	w.ready = true
 	w.pooled = w.memory.responseBuffer()
 	records, ok := resp.(protocol.RecordsResponse)

@@ -30,6 +30,7 @@ type responseWriter struct {
 	// probeSent means that the first byte of the next response was already sent (see halfclose.go).
 	probeSent bool
 	fallbacks *vfs.FallbackLog
+	timer     networkTimer
 
 	// write is the cached RawConn.Write callback. The fields below hold the state of the write that
 	// it resumes whenever the socket is writable.
@@ -162,9 +163,11 @@ func (w *responseWriter) sendRecordsChunked(src protocol.RecordSource, offset in
 	defer putBuffer(b)
 	for size := src.Size(); offset < size; {
 		chunk := b[:min(len(b), size-offset)]
+		start := w.timer.start()
 		if err := reader.ReadChunk(chunk, offset); err != nil {
 			return err
 		}
+		w.timer.stop(start)
 		offset += len(chunk)
 		if err := w.send(chunk, offset < size); err != nil {
 			return err
@@ -186,6 +189,7 @@ func (w *responseWriter) writePending(socket syscall.RawConn) error {
 // writeReady is the syscall.RawConn write callback. It returns false to wait until the socket is
 // writable.
 func (w *responseWriter) writeReady(fd uintptr) bool {
+	defer w.timer.stop(w.timer.start())
 	for len(w.bytes) > 0 || w.remaining > 0 {
 		var err error
 		if len(w.bytes) > 0 {

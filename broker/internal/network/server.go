@@ -34,8 +34,8 @@ type Options struct {
 	Quotas *security.Quotas
 	// Audit receives logins and revocations. It may be nil.
 	Audit *security.AuditLogger
-	// Budget is the node's memory budget.
-	Budget membudget.Budget
+	// Memory is the node's memory pool, or nil if it has no memory limit.
+	Memory *membudget.Pool
 	// DelayListening makes broker listeners with a fixed port refuse connections from Bind until
 	// ResumeListening.
 	DelayListening bool
@@ -66,7 +66,8 @@ func New(opts Options) *Server {
 	s := &Server{opts: opts, Broker: newListenerGroup(opts), Controller: newListenerGroup(opts)}
 	s.Broker.fallbacks = vfs.NewFallbackLog(opts.Logger)
 	s.Controller.fallbacks = s.Broker.fallbacks
-	s.Broker.handshakes, s.Broker.established = newConnBudgets(opts.Budget)
+	s.Broker.handshakes, s.Broker.established = newConnBudgets(opts.Memory)
+	s.Broker.interBrokerListener, _ = config.InterBrokerListener(opts.StaticConfig) // Validated with the config.
 	s.Controller.handshakes = s.Broker.handshakes
 	s.Controller.established = s.Broker.established
 	s.Broker.quotas = opts.Quotas // Controller listeners have no connection rate quota.

@@ -13,8 +13,8 @@ type Stats struct {
 	Requests []APIStats
 	// QueuedRequests is the number of requests that are waiting for memory.
 	QueuedRequests int
-	// Memory is the connections' usage of the memory budget.
-	Memory []membudget.Usage
+	// Handshakes is the memory of new connections, which is limited even without a memory budget.
+	Handshakes membudget.Usage
 }
 
 // ListenerStats describes the current state of one listener.
@@ -29,7 +29,7 @@ type ListenerStats struct {
 func (s *Server) Stats() Stats {
 	stats := Stats{
 		Requests:       s.requestStats(),
-		Memory:         s.Broker.established.appendUsage(s.Broker.handshakes.appendUsage(nil)),
+		Handshakes:     s.Broker.handshakes.account.Usage(),
 		QueuedRequests: s.Broker.pools.queuedRequests() + s.Controller.pools.queuedRequests(),
 	}
 	for _, l := range s.allListeners() {

@@ -98,3 +98,19 @@ func TestConnectionCreationRateQuotaRejectsConnections(t *testing.T) {
 	requireClosed(t, nc)
 	require.Equal(t, int64(1), h.group.counts.Refused.Load())
 }
+
+func TestResponseTimeIsPassedToNextMeteredRequest(t *testing.T) {
+	times := make(chan time.Duration, 1)
+	h := startServer(t, func(_ context.Context, r *handlers.Request, req kmsg.Request) handlers.Result {
+		times <- r.NetworkTime
+		return handlers.Result{Response: req.ResponseKind(), Metered: r.CorrelationID == 2}
+	})
+	nc := h.dial()
+	// Only the second request has a quota. The exempt third one must not discard the time of its response.
+	for i, wantTime := range []bool{false, false, true, true} {
+		_, err := nc.Write(encodeRequest(int32(i+1), &kmsg.MetadataRequest{}))
+		require.NoError(t, err)
+		readResponse(t, nc)
+		require.Equal(t, wantTime, <-times > 0, "request %d", i+1)
+	}
+}

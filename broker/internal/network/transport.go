@@ -131,6 +131,8 @@ type streamTransport struct {
 }
 
 func (t *streamTransport) read(f *frameReader) (int, error) {
+	// Unlike a socket, a stream holds its buffer while it waits. Under pressure, wait with a small one.
+	f.burst = f.burst && !f.nodeMemory.IsUnderPressure()
 	f.ensureBuffer()
 	f.chargeBuffer()
 	n, err := t.nc.Read(f.buf[f.w:f.readLimit()])
@@ -146,7 +148,9 @@ func (t *streamTransport) send(s *responseWriter, b []byte, _ bool) error {
 		if err := s.setDeadline(); err != nil {
 			return err
 		}
+		start := s.timer.start()
 		n, err := t.write(b[:min(len(b), streamChunkBytes)])
+		s.timer.stopStreamWrite(start, n)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,68 @@
+// Package nodememory connects a node's memory pool to the cluster metadata and to health reports.
+package nodememory
+
+import (
+	"slices"
+	"time"
+
+	"minikafka/controller/fsm"
+	"minikafka/health"
+	"minikafka/internal/membudget"
+	"minikafka/internal/topics"
+	"minikafka/metadata"
+)
+
+// reportPeriod is how long a rejection stays in the health report.
+const reportPeriod = time.Minute
+
+// Monitor maintains the accounts that depend on the cluster metadata, and reports rejections.
+type Monitor struct {
+	Pool   *membudget.Pool // Nil if the node has no memory limit.
+	NodeID int32
+}
+
+// Apply is a metadata.Subscriber that charges the partitions, and leaves the coordinators headroom
+// for the state that they can inherit.
+func (m Monitor) Apply(image *metadata.Image, delta *metadata.Delta) {
+	if m.Pool == nil || len(delta.Topics)+len(delta.DeletedTopics) == 0 {
+		return
+	}
+	partitions := m.Pool.Account(membudget.Partitions)
+	partitions.Add(int64((&fsm.PartitionMemory{NodeID: m.NodeID}).Measure(image)) - partitions.Used())
+	m.Pool.Account(membudget.Groups).SetFailoverFactor(m.failoverFactor(image.TopicByName(topics.ConsumerOffsets)))
+	m.Pool.Account(membudget.Transactions).SetFailoverFactor(
+		m.failoverFactor(image.TopicByName(topics.TransactionState)))
+}
+
+// failoverFactor returns the factor by which the node's coordinator state grows if it comes to lead
+// all its replicas of t, which may be nil. The factor is at most the replication factor: the topic
+// survives the loss of fewer brokers than that, and each of them admits as much as this node.
+func (m Monitor) failoverFactor(t *metadata.Topic) float64 {
+	if t == nil {
+		return 1
+	}
+	hosted := 0
+	led := 0
+	replicationFactor := 1
+	for i := range t.Partitions {
+		p := &t.Partitions[i]
+		replicationFactor = max(replicationFactor, len(p.Replicas))
+		if slices.Contains(p.Replicas, m.NodeID) {
+			hosted++
+		}
+		if p.Leader == m.NodeID {
+			led++
+		}
+	}
+	return max(1, min(float64(hosted)/float64(max(led, 1)), float64(replicationFactor)))
+}
+
+// CheckHealth reports the uses that have recently reached their limit.
+func (m Monitor) CheckHealth(n *health.Node) {
+	for _, u := range m.Pool.Usage() {
+		// The store reports producers itself, with the partition and any evictions.
+		if u.Use != membudget.Producers && time.Since(u.LastRejected) < reportPeriod {
+			n.MemoryLimits = append(n.MemoryLimits, health.ExhaustedMemory{Use: u.Use.String(), Holder: u.Holder})
+		}
+	}
+}

@@ -1,0 +1,574 @@
+//go:build floods
+
+package badinput
+
+import (
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"flag"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/compat-tests/brokerproc"
+)
+
+var memoryLimitMiB = flag.Int("memory-limit", 512, "cgroup limit of the capacity tests in MiB")
+
+// scaled returns the count for the memory limit, given the count for 512 MiB.
+func scaled(n int) int { return n * *memoryLimitMiB / 512 }
+
+// newMemoryCgroup creates a cgroup with the memory limit, and returns its directory. It requires root.
+func newMemoryCgroup(t *testing.T) string {
+	parent, limitFile := "/sys/fs/cgroup", "memory.max"
+	own, err := os.ReadFile("/proc/self/cgroup")
+	require.NoError(t, err)
+	if v1 := regexp.MustCompile(`(?m)^\d+:memory:(.*)$`).FindSubmatch(own); v1 != nil {
+		parent, limitFile = "/sys/fs/cgroup/memory", "memory.limit_in_bytes"
+		// In a container, the process's own cgroup may be mounted as the root.
+		if _, err := os.Stat(parent + string(v1[1])); err == nil {
+			parent += string(v1[1])
+		}
+	}
+	dir, err := os.MkdirTemp(parent, "minikafka-capacity")
+	require.NoError(t, err, "the capacity tests need root and a writable memory cgroup")
+	t.Cleanup(func() { assert.NoError(t, os.Remove(dir)) })
+	require.NoError(t, os.WriteFile(filepath.Join(dir, limitFile), fmt.Append(nil, *memoryLimitMiB<<20), 0o600))
+	return dir
+}
+
+// limitedBroker is a broker that the kernel kills if it exceeds the memory limit.
+type limitedBroker struct {
+	*brokerproc.SecuredBroker
+	t        *testing.T
+	httpAddr string
+	steady   *kgo.Client
+}
+
+// startLimitedBroker starts a broker with the topics "good" and "flood", which has 100 partitions.
+func startLimitedBroker(t *testing.T) *limitedBroker {
+	raiseFileLimit(t, uint64(shortOrFull(12_000, 20_000))) // With 20,000, a broker accepts 9,308 connections.
+	t.Setenv("GOMEMLIMIT", "")
+	cgroup := newMemoryCgroup(t)
+	b := &limitedBroker{t: t, httpAddr: brokerproc.MustFreeAddr(t)}
+	b.SecuredBroker = brokerproc.StartSecured(t, "minikafka.http.listeners="+b.httpAddr,
+		"group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0",
+		"offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4",
+		"share.coordinator.state.topic.num.partitions=4", "log.retention.ms=-1")
+	b.Wrapper = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, cgroup}
+	b.restart()
+	var err error
+	b.steady, err = kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic("good"))
+	require.NoError(t, err)
+	t.Cleanup(b.steady.Close)
+	b.createTopic("good", 1)
+	b.createTopic("flood", 100)
+	requireNewClientServed(t, b.SecuredBroker, "before")
+	return b
+}
+
+func (b *limitedBroker) restart() {
+	require.NoError(b.t, b.Stop())
+	require.NoError(b.t, b.Run())
+}
+
+// createTopic returns when all partitions accept records.
+func (b *limitedBroker) createTopic(name string, partitions int) {
+	_, err := kadm.NewClient(b.steady).CreateTopic(b.t.Context(), int32(partitions), 1, nil, name)
+	require.NoError(b.t, err)
+	c := b.dial()
+	defer c.close()
+	require.EventuallyWithT(b.t, func(t *assert.CollectT) {
+		_, err := c.produce(name, partitions, encodeBatch(0, 1, encodeRecord(1)))
+		assert.NoError(t, err)
+	}, probeTimeout, 100*time.Millisecond)
+}
+
+func (b *limitedBroker) get(path string) string {
+	req, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, "http://"+b.httpAddr+path, http.NoBody)
+	require.NoError(b.t, err)
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(b.t, err)
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	require.NoError(b.t, err)
+	return string(body)
+}
+
+// sum adds up the numbers in a page that follow the matches of prefix at the start of a line.
+func (b *limitedBroker) sum(path, prefix string) (total int) {
+	matches := regexp.MustCompile(`(?m)^`+prefix+` (\d+)`).FindAllStringSubmatch(b.get(path), -1)
+	require.NotEmpty(b.t, matches, prefix)
+	for _, match := range matches {
+		n, err := strconv.Atoi(match[1])
+		require.NoError(b.t, err)
+		total += n
+	}
+	return total
+}
+
+func (b *limitedBroker) accountedBytes() int {
+	return b.sum("/metrics", `minikafka_memory_budget_used_bytes\{.*\}`)
+}
+
+func (b *limitedBroker) logUsage(count int) {
+	_, peak, err := b.RSS()
+	require.NoError(b.t, err)
+	b.t.Logf("count %d, accounted %d MiB, peak RSS %d MiB", count, b.accountedBytes()>>20, peak>>20)
+}
+
+// rawConn sends one request at a time and never reconnects or retries.
+type rawConn struct {
+	t *testing.T
+	net.Conn
+}
+
+func (b *limitedBroker) dialAddr(addr string) rawConn {
+	conn, err := net.DialTimeout("tcp", addr, probeTimeout)
+	require.NoError(b.t, err)
+	b.t.Cleanup(func() { _ = conn.Close() })
+	return rawConn{b.t, conn}
+}
+
+func (b *limitedBroker) dial() rawConn { return b.dialAddr(b.Addr) }
+
+// dialTLS returns an authenticated TLS connection.
+func (b *limitedBroker) dialTLS() rawConn {
+	c := b.dialAddr(b.SASLSSLAddr)
+	c.Conn = tls.Client(c.Conn, &tls.Config{InsecureSkipVerify: true})
+	c.request(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
+	resp := c.request(&kmsg.SASLAuthenticateRequest{
+		SASLAuthBytes: []byte("\x00" + brokerproc.User + "\x00" + brokerproc.Password),
+	})
+	require.Zero(b.t, resp.(*kmsg.SASLAuthenticateResponse).ErrorCode)
+	return c
+}
+
+func (c rawConn) close() { _ = c.Close() }
+
+func (c rawConn) send(req kmsg.Request) {
+	require.NoError(c.t, c.SetDeadline(time.Now().Add(probeTimeout)))
+	_, err := c.Write(encode(req))
+	require.NoError(c.t, err)
+}
+
+func (c rawConn) receive(req kmsg.Request) kmsg.Response {
+	var size [4]byte
+	_, err := io.ReadFull(c, size[:])
+	require.NoError(c.t, err, "the broker has closed the connection")
+	frame := make([]byte, binary.BigEndian.Uint32(size[:]))
+	_, err = io.ReadFull(c, frame)
+	require.NoError(c.t, err)
+	resp, headerBytes := req.ResponseKind(), 4
+	if resp.IsFlexible() {
+		headerBytes++
+	}
+	require.NoError(c.t, resp.ReadFrom(frame[headerBytes:]))
+	return resp
+}
+
+func (c rawConn) request(req kmsg.Request) kmsg.Response {
+	c.send(req)
+	return c.receive(req)
+}
+
+// produce appends a batch to the first partitions of a topic, and returns its offsets.
+func (c rawConn) produce(topic string, partitions int, batch []byte) (offsets []int64, err error) {
+	entry := kmsg.ProduceRequestTopic{Topic: topic}
+	for p := range int32(partitions) {
+		entry.Partitions = append(entry.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: batch})
+	}
+	req := &kmsg.ProduceRequest{Version: 7, Acks: 1, TimeoutMillis: 60_000, Topics: []kmsg.ProduceRequestTopic{entry}}
+	for _, p := range c.request(req).(*kmsg.ProduceResponse).Topics[0].Partitions {
+		offsets = append(offsets, p.BaseOffset)
+		if err == nil {
+			err = kerr.ErrorForCode(p.ErrorCode)
+		}
+	}
+	return offsets, err
+}
+
+// commit commits offsets for all partitions of the topic "flood".
+func (c rawConn) commit(group string) error {
+	topic := kmsg.OffsetCommitRequestTopic{Topic: "flood"}
+	for p := range int32(100) {
+		topic.Partitions = append(topic.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p, Offset: 1})
+	}
+	resp := c.request(&kmsg.OffsetCommitRequest{
+		Version: 5, Group: group, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{topic},
+	})
+	return kerr.ErrorForCode(resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
+}
+
+func (c rawConn) initTransactionalID(i int) error {
+	resp := c.request(&kmsg.InitProducerIDRequest{
+		TransactionalID:          new(fmt.Sprint("checkpointed-sink-0-", i)),
+		TransactionTimeoutMillis: 60_000,
+	})
+	return kerr.ErrorForCode(resp.(*kmsg.InitProducerIDResponse).ErrorCode)
+}
+
+// idempotentBatch returns the first batch of a producer, with the current time.
+func idempotentBatch(producer int) []byte {
+	batch := encodeBatch(0, 1, encodeRecord(1))
+	binary.BigEndian.PutUint64(batch[27:], uint64(time.Now().UnixMilli()))
+	copy(batch[35:43], batch[27:])
+	binary.BigEndian.PutUint64(batch[43:], uint64(1_000_000+producer))
+	clear(batch[51:57]) // Producer epoch and base sequence.
+	binary.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[21:], crc32.MakeTable(crc32.Castagnoli)))
+	return batch
+}
+
+func longPoll(topic string, partitions int) *kmsg.FetchRequest {
+	req := fetchRequest(partitions, -1).(*kmsg.FetchRequest)
+	req.Topics[0].Topic = topic
+	for i := range req.Topics[0].Partitions {
+		req.Topics[0].Partitions[i].FetchOffset = 1 // The log end offset after createTopic.
+	}
+	return req
+}
+
+// workers is the number of requests in flight. Sequential round trips are very slow on a loaded host.
+const workers = 32
+
+// forEachConcurrently calls f with the indexes below n. Each worker stops when f returns false.
+func forEachConcurrently(t *testing.T, n int, f func(worker, i int) bool) {
+	var next atomic.Int64
+	var done sync.WaitGroup
+	for worker := range workers {
+		done.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n && f(worker, i); {
+				i = int(next.Add(1)) - 1
+			}
+		})
+	}
+	done.Wait()
+	require.False(t, t.Failed())
+}
+
+func (b *limitedBroker) dialWorkers() (conns [workers]rawConn) {
+	for i := range conns {
+		conns[i] = b.dial()
+		conns[i].request(&kmsg.ApiVersionsRequest{}) // The broker closes connections that never send a request.
+	}
+	return conns
+}
+
+func shortOrFull(short, full int) int {
+	if testing.Short() {
+		return scaled(short)
+	}
+	return scaled(full)
+}
+
+func retryIdempotentBatches(b *limitedBroker) int {
+	const partitions = 400
+	b.createTopic("wide", partitions)
+	c, offsets := b.dial(), make([][]int64, scaled(200))
+	for round := range 2 {
+		for producer := range offsets {
+			got, err := c.produce("wide", partitions, idempotentBatch(producer))
+			require.NoError(b.t, err)
+			if round == 0 {
+				offsets[producer] = got
+			}
+			require.Equal(b.t, offsets[producer], got, "a retry was appended again")
+		}
+	}
+	return len(offsets) * partitions
+}
+
+// produceOverTLS opens n connections, and then lets each send batches of the given size.
+func produceOverTLS(b *limitedBroker, n, batches, batchBytes int) int {
+	conns := make([]rawConn, n)
+	forEachConcurrently(b.t, n, func(_, i int) bool {
+		conns[i] = b.dialTLS()
+		return true
+	})
+	batch := encodeBatch(0, 1, encodeRecord(batchBytes))
+	for range batches {
+		forEachConcurrently(b.t, n, func(_, i int) bool {
+			_, err := conns[i].produce("flood", 1, batch)
+			return assert.NoError(b.t, err)
+		})
+	}
+	return n
+}
+
+func holdLongPolls(b *limitedBroker) int {
+	const partitions = 500
+	b.createTopic("wide", partitions)
+	req := longPoll("wide", partitions)
+	req.MinBytes = 1
+	before, conns := b.accountedBytes(), make([]rawConn, scaled(300))
+	for i := range conns {
+		conns[i] = b.dial()
+		conns[i].send(req)
+	}
+	require.Eventually(b.t, func() bool { return b.accountedBytes()-before > len(conns)*partitions*256 },
+		probeTimeout, 200*time.Millisecond, "the fetches are not waiting")
+	b.logUsage(len(conns))
+	_, err := b.dial().produce("wide", 1, encodeBatch(0, 1, encodeRecord(1)))
+	require.NoError(b.t, err)
+	for _, c := range conns {
+		c.receive(req)
+	}
+	return len(conns)
+}
+
+func TestCapacityForOrdinaryClients(t *testing.T) {
+	for name, run := range map[string]func(*limitedBroker) (count int){
+		"idempotent producers": retryIdempotentBatches,
+		"TLS producers": func(b *limitedBroker) int {
+			return produceOverTLS(b, shortOrFull(800, 2000), 4, 16_000)
+		},
+		"idle TLS connections": func(b *limitedBroker) int {
+			return produceOverTLS(b, shortOrFull(3000, 9000), 1, 1)
+		},
+		"long polls": holdLongPolls,
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := startLimitedBroker(t)
+			stop := produceInBackground(t, b.steady)
+			b.logUsage(run(b))
+			require.NoError(t, stop())
+			require.Zero(t, b.sum("/metrics", `minikafka_memory_budget_rejections_total\{use="[^r].*\}`))
+			requireNewClientServed(t, b.SecuredBroker, "after")
+		})
+	}
+}
+
+// One client creates state until it is rejected. Health must report that, other clients must keep
+// working, and the broker must be able to load the state.
+func TestCapacityForState(t *testing.T) {
+	for _, c := range []struct {
+		name, problem string
+		minCount      int
+		create        func(c rawConn, i int) error
+		rejection     error
+	}{
+		{"groups", "memory_limit", 4300, func(c rawConn, i int) error { return c.commit(fmt.Sprint("group-", i)) },
+			kerr.CoordinatorLoadInProgress},
+		{"transactional IDs", "memory_limit", 70_000, rawConn.initTransactionalID, kerr.CoordinatorLoadInProgress},
+		{"producers of 100 partitions", "producer_limit", 3000, func(c rawConn, i int) error {
+			_, err := c.produce("flood", 100, idempotentBatch(i))
+			return err
+		}, kerr.NotEnoughReplicas},
+	} {
+		if testing.Short() && c.minCount > 10_000 {
+			continue // Takes minutes on a loaded host.
+		}
+		t.Run(c.name, func(t *testing.T) {
+			b := startLimitedBroker(t)
+			stop := produceInBackground(t, b.steady)
+			conns := b.dialWorkers()
+			var created atomic.Int64
+			forEachConcurrently(t, math.MaxInt, func(worker, i int) bool {
+				err := c.create(conns[worker], i)
+				if err == nil {
+					created.Add(1)
+				}
+				return !errors.Is(err, c.rejection) && assert.NoError(t, err)
+			})
+			conn, count := conns[0], int(created.Load())
+			b.logUsage(count)
+			require.GreaterOrEqual(t, count, scaled(c.minCount))
+			require.Positive(t, b.sum("/metrics", `minikafka_health_problems\{code="`+c.problem+`"\}`))
+			require.NoError(t, c.create(conn, 0), "existing state must remain usable")
+			requireNewClientServed(t, b.SecuredBroker, "after")
+			require.NoError(t, stop())
+			b.restart()
+			conn = b.dial()
+			require.Eventually(t, func() bool { return c.create(conn, 1) == nil }, probeTimeout, 100*time.Millisecond)
+			requireNewClientServed(t, b.SecuredBroker, "restarted")
+			b.logUsage(count)
+		})
+	}
+}
+
+// liveBytes returns the broker's live heap and stacks. Each collection halves unused stacks, and the
+// second one empties the buffer pools.
+func (b *limitedBroker) liveBytes() int {
+	for range 2 {
+		b.get("/debug/pprof/heap?gc=1")
+	}
+	return b.sum("/debug/pprof/heap?gc=1&debug=1", `# (?:HeapAlloc|Stack) =`)
+}
+
+// stateKind is a kind of memory that a client can make a broker hold.
+type stateKind struct {
+	name  string
+	count int
+	// create creates one item, and returns a function that removes it, or nil if clients cannot.
+	create func(b *limitedBroker, c rawConn, id string, i int) (remove func())
+}
+
+func (c rawConn) deleteGroup(id string) {
+	require.Eventually(c.t, func() bool {
+		resp := c.request(&kmsg.DeleteGroupsRequest{Groups: []string{id}})
+		return resp.(*kmsg.DeleteGroupsResponse).Groups[0].ErrorCode == 0
+	}, probeTimeout, time.Millisecond)
+}
+
+// manyTopics returns the name of an existing topic, and those of many missing ones.
+func manyTopics(id string) []string {
+	names := []string{"good"}
+	for i := range 100 {
+		names = append(names, fmt.Sprint(id, "-", i))
+	}
+	return names
+}
+
+// groupKinds leaves the groups empty instead of deleting them, so that their maps remain.
+func groupKinds() []stateKind {
+	return []stateKind{
+		{"offsets", 500, func(_ *limitedBroker, c rawConn, id string, _ int) func() {
+			require.NoError(c.t, c.commit(id))
+			return func() { c.deleteGroup(id) }
+		}},
+		{"classic members", 3000, func(_ *limitedBroker, c rawConn, id string, _ int) func() {
+			resp := c.request(&kmsg.JoinGroupRequest{
+				Version:                2,
+				Group:                  id,
+				SessionTimeoutMillis:   600_000,
+				RebalanceTimeoutMillis: 600_000,
+				ProtocolType:           "x",
+				Protocols:              []kmsg.JoinGroupRequestProtocol{{Name: "x", Metadata: make([]byte, 500)}},
+			}).(*kmsg.JoinGroupResponse)
+			require.Zero(c.t, resp.ErrorCode)
+			return func() { c.request(&kmsg.LeaveGroupRequest{Group: id, MemberID: resp.MemberID}) }
+		}},
+		{"consumer members", 500, func(_ *limitedBroker, c rawConn, id string, _ int) func() {
+			resp := c.request(&kmsg.ConsumerGroupHeartbeatRequest{
+				Version: 1, Group: id, MemberID: "m", RebalanceTimeoutMillis: 60_000,
+				SubscribedTopicNames: append(manyTopics(id), "flood"),
+				Topics:               []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+			})
+			require.Zero(c.t, resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode)
+			return func() {
+				c.request(&kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: id, MemberID: "m", MemberEpoch: -1})
+			}
+		}},
+		{"share members", 500, func(_ *limitedBroker, c rawConn, id string, _ int) func() {
+			resp := c.request(&kmsg.ShareGroupHeartbeatRequest{
+				Version: 1, GroupID: id, MemberID: "m", SubscribedTopicNames: manyTopics(id),
+			})
+			require.Zero(c.t, resp.(*kmsg.ShareGroupHeartbeatResponse).ErrorCode)
+			return func() {
+				c.request(&kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: id, MemberID: "m", MemberEpoch: -1})
+			}
+		}},
+		{"streams tasks", 50, func(_ *limitedBroker, c rawConn, id string, _ int) func() {
+			require.Zero(c.t, c.request(streamsJoin(id, "m", 10)).(*kmsg.StreamsGroupHeartbeatResponse).ErrorCode)
+			return func() { c.request(&kmsg.StreamsGroupHeartbeatRequest{Group: id, MemberID: "m", MemberEpoch: -1}) }
+		}},
+	}
+}
+
+func otherKinds() []stateKind {
+	return []stateKind{
+		{"transactional IDs", 15_000, func(_ *limitedBroker, c rawConn, _ string, i int) func() {
+			require.NoError(c.t, c.initTransactionalID(i))
+			return nil
+		}},
+		{"producers", 400, func(_ *limitedBroker, c rawConn, _ string, i int) func() {
+			_, err := c.produce("flood", 100, idempotentBatch(i))
+			require.NoError(c.t, err)
+			return nil
+		}},
+		{"partitions", 1, func(b *limitedBroker, c rawConn, _ string, _ int) func() {
+			b.createTopic("wide", 700)
+			return func() {
+				c.request(&kmsg.DeleteTopicsRequest{Version: 3, TopicNames: []string{"wide"}, TimeoutMillis: 60_000})
+			}
+		}},
+		{"connections", 1000, func(b *limitedBroker, _ rawConn, _ string, _ int) func() {
+			c := b.dial()
+			c.request(metadataRequest(1, "missing", false))
+			return c.close
+		}},
+		{"TLS connections", 1000, func(b *limitedBroker, _ rawConn, _ string, _ int) func() {
+			c := b.dialTLS()
+			c.request(metadataRequest(1, "missing", false))
+			return c.close
+		}},
+		{"TLS producers", 200, func(b *limitedBroker, _ rawConn, _ string, _ int) func() {
+			c := b.dialTLS()
+			for range 2 {
+				_, err := c.produce("good", 1, encodeBatch(0, 1, encodeRecord(16_000)))
+				require.NoError(c.t, err)
+			}
+			return c.close
+		}},
+		{"delayed fetches", 300, func(b *limitedBroker, _ rawConn, _ string, _ int) func() {
+			c := b.dial()
+			c.send(longPoll("flood", 100))
+			return func() {
+				require.NoError(c.t, c.Conn.(*net.TCPConn).SetLinger(0))
+				c.close()
+			}
+		}},
+	}
+}
+
+func TestCapacityAccountingMatchesMeasuredMemory(t *testing.T) {
+	const noiseBytes = 3 << 19
+	for _, kind := range append(groupKinds(), otherKinds()...) {
+		t.Run(kind.name, func(t *testing.T) {
+			b := startLimitedBroker(t)
+			accountedBefore, liveBefore := b.accountedBytes(), b.liveBytes()
+			// The coordinators measure their state a few seconds after a change.
+			requireMatch := func(phase string, minAccounted, maxAccounted, slack int) (accounted int) {
+				live := 0
+				require.EventuallyWithT(t, func(t *assert.CollectT) {
+					accounted, live = b.accountedBytes()-accountedBefore, b.liveBytes()-liveBefore
+					assert.LessOrEqual(t, live, accounted*11/10+slack, "unaccounted memory")
+					assert.LessOrEqual(t, accounted, live*3+noiseBytes, "the estimate wastes capacity")
+					assert.GreaterOrEqual(t, accounted, minAccounted)
+					assert.LessOrEqual(t, accounted, maxAccounted)
+				}, probeTimeout/2, 500*time.Millisecond, phase)
+				t.Logf("%s: accounted %d, measured %d bytes per item", phase, accounted/kind.count, live/kind.count)
+				return accounted
+			}
+			conns, removals := b.dialWorkers(), make([]func(), kind.count)
+			var byWorker [workers][]func() // A removal may use its worker's connection.
+			forEachConcurrently(t, kind.count, func(worker, i int) bool {
+				removals[i] = kind.create(b, conns[worker], fmt.Sprint(strings.ReplaceAll(kind.name, " ", "-"), i), i)
+				byWorker[worker] = append(byWorker[worker], removals[i])
+				return true
+			})
+			created := requireMatch("created", 3*noiseBytes, *memoryLimitMiB<<20, noiseBytes)
+			if removals[0] == nil {
+				return
+			}
+			forEachConcurrently(t, workers, func(_, worker int) bool {
+				for _, remove := range byWorker[worker] {
+					remove()
+				}
+				return true
+			})
+			// The runtime keeps the descriptors and some stacks of exited goroutines.
+			requireMatch("removed", -noiseBytes, created*2/3, noiseBytes+created/5)
+		})
+	}
+}

@@ -1,0 +1,127 @@
+package membudget
+
+import (
+	"hash/maphash"
+	"log/slog"
+)
+
+// Use is a kind of memory that has an Account.
+type Use int
+
+// The uses of a Pool. Those from Groups on are state, which cannot be evicted.
+const (
+	Backpressure Use = iota // Holds no memory. It records the requests that waited long for a Buffer.
+	Handshakes              // Connections that have not authenticated or sent a request.
+	Connections             // Other connections, with their buffers and delayed requests.
+	Groups                  // Groups, their members, committed offsets and share partitions.
+	Transactions            // Transactional IDs.
+	Producers               // Producer state of all partitions.
+	Partitions              // Metadata and logs of topics.
+	useCount
+)
+
+// String returns the use's name in logs, metrics and health reports.
+func (u Use) String() string {
+	return [useCount]string{
+		"requests", "handshakes", "connections", "groups", "transactions", "producers", "partitions",
+	}[u]
+}
+
+const (
+	poolPercent = 65 // The pool's size as a percentage of the budget.
+	// statePercent limits all state, so that a node that has loaded it still has memory for connections.
+	statePercent = 45
+	// minConnectionPercent is available to handshakes and to connections even if the pool is full.
+	minConnectionPercent = 5
+	// minStateDivisor gives the fraction of the state limit that each kind of state can always have.
+	minStateDivisor = 12
+	// ListedNameCopies is the factor by which the size of a group ID or transactional ID is multiplied,
+	// because the responses that list all IDs hold further copies.
+	ListedNameCopies = 3
+)
+
+// Pool is the memory that connections and state share. Any use can borrow what the others leave free.
+// It is safe for concurrent use. A nil *Pool has no limit and costs nothing.
+//
+// No use can take memory that another holds, with one exception: connections leave an eighth of the
+// rest free for small holders of state, and are evicted if state grows into that.
+type Pool struct {
+	budget   Budget
+	accounts [useCount]Account
+}
+
+// NewPool returns the pool of a budget, or nil if there is no limit.
+func NewPool(b Budget, log *slog.Logger) *Pool {
+	if b == 0 {
+		return nil
+	}
+	p := &Pool{budget: b}
+	for u := range useCount {
+		a := &p.accounts[u]
+		a.pool = p
+		a.use = u
+		a.log = log
+		a.seed = maphash.MakeSeed()
+		a.SetFailoverFactor(1)
+	}
+	// A follower cannot reject the producers of its leaders, so leaders leave it as much as they admit.
+	p.accounts[Producers].SetFailoverFactor(2)
+	return p
+}
+
+// Budget returns the limit from which the pool was created, or 0 if p is nil.
+func (p *Pool) Budget() Budget {
+	if p == nil {
+		return 0
+	}
+	return p.budget
+}
+
+// Account returns the account of a use, or nil if p is nil.
+func (p *Pool) Account(u Use) *Account {
+	if p == nil {
+		return nil
+	}
+	return &p.accounts[u]
+}
+
+// Usage returns a snapshot of each use, or nil if p is nil.
+func (p *Pool) Usage() (list []Usage) {
+	for u := range useCount {
+		if p != nil {
+			list = append(list, p.accounts[u].Usage())
+		}
+	}
+	return list
+}
+
+// IsUnderPressure reports whether the pool is more than two thirds full. Buffers then shrink, so that
+// the pool and the reserve together stay within the budget.
+func (p *Pool) IsUnderPressure() bool { return p != nil && p.free() < p.percent(poolPercent)/3 }
+
+func (p *Pool) percent(n int64) int64 { return int64(p.budget) * n / 100 }
+
+// freeOfState returns the bytes of the pool that state does not hold.
+func (p *Pool) freeOfState() int64 {
+	n := p.percent(poolPercent)
+	for u := Groups; u < useCount; u++ {
+		n -= p.accounts[u].Used()
+	}
+	return n
+}
+
+// free ignores handshakes, so that unauthenticated clients cannot take memory from any other use.
+func (p *Pool) free() int64 { return p.freeOfState() - p.accounts[Connections].Used() }
+
+// stateLimit returns the bytes that a kind of state may hold, given the other kinds. Each kind counts
+// with the size that it can reach after a failover, and at least with its guaranteed minimum.
+func (p *Pool) stateLimit(use Use) int64 {
+	limit := p.percent(statePercent)
+	minimum := limit / minStateDivisor
+	for u := Groups; u < useCount; u++ {
+		if other := &p.accounts[u]; u != use {
+			limit -= max(other.Used()*other.failoverPercent.Load()/100, minimum)
+		}
+	}
+	return max(limit, minimum) * 100 / p.accounts[use].failoverPercent.Load()
+}
