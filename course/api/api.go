@@ -45,8 +45,8 @@ type Cluster interface {
 //
 // Metadata 告诉客户端每个分区该找哪个 Broker。
 type Metadata struct {
-	Brokers map[int32]string               // host:port by broker ID
-	Topics  map[string][]PartitionMetadata // indexed by partition
+	Brokers map[int32]string               // host:port by broker ID; key 是 Broker ID，值是 host:port
+	Topics  map[string][]PartitionMetadata // indexed by partition; 切片的下标是分区号
 }
 
 // NoLeader is the leader of an unavailable partition.
@@ -69,7 +69,7 @@ type PartitionMetadata struct {
 type Handlers struct {
 	Cluster    Cluster
 	Partitions Partitions
-	Decompress batch.Decompressor // nil until stage 6
+	Decompress batch.Decompressor // nil until stage 6; 第 6 阶段之前为 nil
 }
 
 // Register adds the handlers to router.
@@ -136,7 +136,7 @@ func (h *Handlers) autoCreate(ctx context.Context, name string) ([]PartitionMeta
 	}
 	partitions, exists := h.Cluster.Describe().Topics[name]
 	if !exists {
-		return nil, queue.ErrLeaderNotAvailable // In a cluster, metadata arrives later. Clients retry.
+		return nil, queue.ErrLeaderNotAvailable // Metadata arrives later, and clients retry; 元数据稍后才到，客户端会重试
 	}
 	return partitions, nil
 }
@@ -163,7 +163,7 @@ func (h *Handlers) listOffsets(_ context.Context, req *kmsg.ListOffsetsRequest) 
 			case Latest:
 				entry.Offset = end
 			default:
-				err = queue.ErrInvalidRequest // There is no time index.
+				err = queue.ErrInvalidRequest // There is no time index; 没有时间索引
 			}
 			entry.ErrorCode = queue.Code(err)
 			result.Partitions = append(result.Partitions, entry)

@@ -57,7 +57,7 @@ func (h *Handlers) readPartitions(req *kmsg.FetchRequest) (resp *kmsg.FetchRespo
 			tp := queue.TopicPartition{Topic: topic.Topic, Partition: p.Partition}
 			entry := kmsg.NewFetchResponseTopicPartition()
 			entry.Partition = p.Partition
-			entry.RecordBatches = []byte{} // librdkafka rejects null.
+			entry.RecordBatches = []byte{} // librdkafka rejects null; librdkafka 不接受 null
 			messages, err := h.Partitions.Read(tp, p.FetchOffset, maxFetchMessages)
 			if err == nil {
 				entry.LogStartOffset, entry.HighWatermark, err = h.Partitions.Offsets(tp)

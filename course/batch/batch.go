@@ -105,7 +105,7 @@ func Verify(data []byte) (Header, error) {
 //
 // Encode 把消息编码成一个不压缩的批次，offset 从 base 开始；没有消息时返回 nil。
 func Encode(base int64, messages []queue.Message) []byte {
-	data, _ := EncodeWith(base, messages, None, nil) // Only compression can fail.
+	data, _ := EncodeWith(base, messages, None, nil) // Only compression can fail; 只有压缩才可能失败
 	return data
 }
 
@@ -137,7 +137,7 @@ func EncodeWith(
 		for _, h := range m.Headers {
 			r.Headers = append(r.Headers, kmsg.Header{Key: h.Key, Value: h.Value})
 		}
-		body := r.AppendTo(nil)[1:] // Drops the one-byte placeholder for the length.
+		body := r.AppendTo(nil)[1:] // Drops the one-byte placeholder for the length; 去掉长度字段占位的那一个字节
 		b.Records = append(binary.AppendVarint(b.Records, int64(len(body))), body...)
 		b.MaxTimestamp = max(b.MaxTimestamp, m.Timestamp)
 	}

@@ -13,7 +13,8 @@ import (
 type ControllerAPI interface {
 	Register(ctx context.Context, id int32, address string) (epoch int, err error)
 	Heartbeat(ctx context.Context, id int32, epoch int) error
-	// Records returns the committed records after the first from. 返回前 from 条之后已提交的记录。
+	// Records returns the committed records after the first from.
+	// Records 返回前 from 条之后已提交的记录。
 	Records(ctx context.Context, from int) ([]Record, error)
 }
 
@@ -24,7 +25,8 @@ type Agent struct {
 	ID         int32
 	Address    string
 	Controller ControllerAPI
-	// Publish passes an image to the rest of the broker. 把 Image 交给 Broker 的其他部分。
+	// Publish passes an image to the rest of the broker.
+	// Publish 把 Image 交给 Broker 的其他部分。
 	Publish func(*Image)
 
 	epoch int // 0 while not registered; 未注册时为 0

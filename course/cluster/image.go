@@ -30,7 +30,7 @@ type Partition struct {
 	queue.TopicPartition
 	Replicas    []int32
 	ISR         []int32 // in-sync replicas; 同步副本集合
-	Leader      int32   // or api.NoLeader
+	Leader      int32   // api.NoLeader if there is none; 没有则为 api.NoLeader
 	LeaderEpoch int32   // increases by 1 when Leader changes; Leader 每变一次加 1
 	Version     int32   // increases by 1 with every change; 每次变更都加 1
 }

@@ -21,11 +21,11 @@ import (
 // Options 是节点的配置。每个节点都是 Broker，也可能成为 Controller。
 type Options struct {
 	ID             int32
-	Nodes          map[int32]string // internal address of every node, by ID from 1
-	Dir            string           // an existing directory
+	Nodes          map[int32]string // internal address of every node, by ID from 1; 各节点的内部地址，ID 从 1 开始
+	Dir            string           // an existing directory; 已存在的目录
 	Kafka          net.Listener
 	Internal       net.Listener
-	Transport      http.RoundTripper // nil for the default; tests use it to partition the network
+	Transport      http.RoundTripper // may be nil, and tests use it to partition the network; 可为 nil，测试用它模拟网络分区
 	SessionTimeout time.Duration
 }
 
@@ -45,7 +45,7 @@ type Storage interface {
 type Node struct {
 	Options
 	Peers             *Peers
-	Mux               *http.ServeMux // serves Internal
+	Mux               *http.ServeMux // serves Internal; 处理 Internal 上的请求
 	Controller        *Controller
 	Storage           Storage
 	ReplicationFactor int
@@ -79,7 +79,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer cancel()
 	server := &http.Server{Handler: n.Mux, BaseContext: func(net.Listener) context.Context { return ctx }}
 	defer server.Close()
-	wg.Go(func() { _ = server.Serve(n.Internal) }) // It ends with server.Close.
+	wg.Go(func() { _ = server.Serve(n.Internal) }) // It ends with server.Close; server.Close 之后返回
 	wg.Go(func() { coordinator.Run(ctx) })
 	wg.Go(func() {
 		for queue.Sleep(ctx, 100*time.Millisecond) {
@@ -90,7 +90,7 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 	wg.Go(func() {
 		for queue.Sleep(ctx, 100*time.Millisecond) {
-			_ = n.Controller.ExpireSessions(ctx, time.Now()) // It fails on all but the active controller.
+			_ = n.Controller.ExpireSessions(ctx, time.Now()) // Fails unless active; 只有活跃的才会成功
 		}
 	})
 	return wire.Serve(ctx, n.Kafka, router.Dispatch)
@@ -115,7 +115,7 @@ func (n *Node) AutoCreateTopic(ctx context.Context, name string) error {
 func (n *Node) locateCoordinator(ctx context.Context, name string) (int32, string, error) {
 	image := n.image.Load()
 	if image.PartitionCount(OffsetsTopic) == 0 {
-		_ = n.AutoCreateTopic(ctx, OffsetsTopic) // The client retries until the topic is in the image.
+		_ = n.AutoCreateTopic(ctx, OffsetsTopic) // The client retries until the topic exists; 客户端会重试，直到 Topic 出现
 	}
 	b, err := image.Coordinator(name)
 	return b.ID, b.Address, err

@@ -40,7 +40,7 @@ func HandleRPC[Req, Resp any](mux *http.ServeMux, method string, handle func(con
 			return
 		}
 		resp, err := handle(r.Context(), req)
-		_ = json.NewEncoder(w).Encode(envelope[Resp]{Result: resp, Code: queue.Code(err)}) // The caller times out.
+		_ = json.NewEncoder(w).Encode(envelope[Resp]{Result: resp, Code: queue.Code(err)}) // The caller notices; 由调用方处理
 	})
 }
 
@@ -50,7 +50,7 @@ func HandleRPC[Req, Resp any](mux *http.ServeMux, method string, handle func(con
 type Peers struct {
 	addresses  map[int32]string
 	http       *http.Client
-	controller atomic.Int32 // index of the node that last responded as the active controller
+	controller atomic.Int32 // index of the last known active controller; 上次找到的活跃 Controller 的下标
 }
 
 // NewPeers returns a client for the nodes in o.

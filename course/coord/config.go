@@ -19,7 +19,8 @@ type ConfigWatcher struct {
 	Log      Partition
 	Defaults Settings
 	Validate func(key, value string) error
-	// Rejected is called for each invalid message. 每遇到一条不合法的消息就调用一次。
+	// Rejected is called for each invalid message.
+	// 每遇到一条不合法的消息就调用一次。
 	Rejected func(key string, err error)
 
 	next    int64

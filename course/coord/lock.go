@@ -74,6 +74,8 @@ func (l *Lock) Release(ctx context.Context) error {
 
 // submit appends a claim and replays the log up to it. The log's order decides between claims.
 //
+// submit 写入申请，再把日志重放到这一条为止。谁赢由日志的顺序决定。
+//
 //course:solution
 func (l *Lock) submit(ctx context.Context, c claim) error {
 	value, err := json.Marshal(c)
@@ -103,6 +105,8 @@ func (l *Lock) submit(ctx context.Context, c claim) error {
 }
 
 // apply uses only the time in the claim, so that every contender computes the same state.
+//
+// apply 只使用申请里的时间，这样所有竞争者算出的状态都相同。
 //
 //course:solution
 func (l *Lock) apply(offset int64, c claim) {

@@ -52,7 +52,7 @@ func (m Mirror) Copy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, message := range messages { // One at a time, so that no batch exceeds the size limit.
+	for _, message := range messages { // One at a time, so that no batch exceeds the size limit; 逐条写，批次才不会超限
 		header := queue.Header{Key: SourceOffsetHeader, Value: strconv.AppendInt(nil, message.Offset, 10)}
 		message.Headers = append(message.Headers, header)
 		if _, err := m.Target.Append(ctx, message); err != nil {
@@ -89,6 +89,8 @@ type offsetPair struct {
 
 // copies reads the whole target. A production mirror keeps checkpoints instead.
 //
+// copies 会读完整个目标分区。生产级的镜像靠检查点避免这一点。
+//
 //course:solution
 func (m Mirror) copies(ctx context.Context) (pairs []offsetPair, start int64, err error) {
 	if start, _, err = m.Target.Offsets(ctx); err != nil {
@@ -96,7 +98,7 @@ func (m Mirror) copies(ctx context.Context) (pairs []offsetPair, start int64, er
 	}
 	messages, err := m.Target.ReadFrom(ctx, start)
 	for _, message := range messages {
-		for _, h := range slices.Backward(message.Headers) { // A copy of a copy has several.
+		for _, h := range slices.Backward(message.Headers) { // A copy of a copy has several; 多次镜像的消息会有好几个
 			if h.Key != SourceOffsetHeader {
 				continue
 			}

@@ -44,7 +44,7 @@ func ListSegments(dir string) ([]int64, error) {
 // SyncDir 对目录做 fsync，使其中文件的创建和删除在断电后依然有效。
 func SyncDir(dir string) error {
 	if runtime.GOOS == "windows" {
-		return nil // Windows cannot flush a directory.
+		return nil // Windows cannot flush a directory; Windows 不能对目录刷盘
 	}
 	file, err := os.Open(dir)
 	if err != nil {

@@ -82,6 +82,7 @@ func Open(dir string, config Config) (*Log, error) {
 	}
 	// A killed process can leave batches that are only in the page cache. They become readable now,
 	// and a follower reports them as replicated. The directory itself may also be new.
+	// 进程被杀时，有些批次可能还只在页缓存里。它们马上就会被读到，Follower 还会上报为已复制。目录本身也可能是新建的。
 	if err := errors.Join(l.active().file.Sync(), SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
 		l.Close()
 		return nil, err
@@ -140,6 +141,8 @@ func (l *Log) Append(messages []queue.Message) (int64, error) {
 }
 
 // roll flushes before it creates the next file. Open relies on all but the last segment being intact.
+//
+// roll 先刷盘，再创建下一个文件。Open 假定除最后一段外都是完好的。
 //
 //course:solution
 func (l *Log) roll() error {
@@ -243,6 +246,7 @@ func (l *Log) DeleteOldSegments(now time.Time, retention Retention) error {
 		l.segments = l.segments[1:]
 		total -= s.size
 		// Without this, a power loss could undo one deletion but not the next and leave a gap.
+		// 否则断电后，先删的段可能恢复而后删的没有，日志就有了空洞。
 		if err := SyncDir(l.dir); err != nil {
 			return err
 		}
@@ -265,6 +269,7 @@ func (l *Log) Truncate(offset int64) error {
 		return queue.ErrOffsetOutOfRange
 	}
 	// Newest first, so that a crash leaves no gap.
+	// 从最新的段删起，中途崩溃也不会留下空洞。
 	for l.active().base > offset {
 		if err := errors.Join(l.active().remove(), SyncDir(l.dir)); err != nil {
 			return err

@@ -67,7 +67,7 @@ func (l *Log) ReadBatches(offset, maxBytes int64) ([][]queue.Message, error) {
 //
 // Read 实现 queue.Log。
 func (l *Log) Read(offset int64, limit int) ([]queue.Message, error) {
-	const bytesPerMessage = 1 << 10 // An estimate. Read may return fewer messages than the limit.
+	const bytesPerMessage = 1 << 10 // An estimate, as Read may return fewer messages; 估算值，返回的条数可以少于 limit
 	batches, err := l.ReadBatches(offset, int64(min(limit, 1024))*bytesPerMessage)
 	var messages []queue.Message
 	for _, b := range batches {

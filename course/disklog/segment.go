@@ -27,6 +27,8 @@ type segment struct {
 // openSegment opens or creates a segment and rebuilds its index. Only the active segment can have
 // been interrupted by a crash, so only there is an invalid batch truncated.
 //
+// openSegment 打开或创建日志段，并重建索引。崩溃只可能打断活跃段的写入，所以只有它的无效批次会被截断。
+//
 //course:solution
 func openSegment(dir string, base int64, config Config, active bool) (*segment, error) {
 	path := SegmentPath(dir, base, ".log")
@@ -58,6 +60,8 @@ func openSegment(dir string, base int64, config Config, active bool) (*segment, 
 
 // track accounts for a batch that has been written at the end of the segment.
 //
+// track 在段尾多了一个批次之后，更新段的状态。
+//
 //course:solution
 func (s *segment) track(h batch.Header, config Config) {
 	var indexed int64
@@ -83,6 +87,8 @@ func (s *segment) headerAt(position int64) (batch.Header, error) {
 
 // find returns the position of the batch that contains offset, which must be in the segment.
 //
+// find 返回包含 offset 的批次的位置，offset 必须在本段内。
+//
 //course:solution
 func (s *segment) find(offset int64) (int64, error) {
 	position := s.index.Lookup(offset)
@@ -101,6 +107,8 @@ func (s *segment) flush() error {
 }
 
 // remove deletes the index first, so that a crash leaves no index without a log.
+//
+// remove 先删索引，这样中途崩溃也不会留下孤立的索引文件。
 //
 //course:solution
 func (s *segment) remove() error {

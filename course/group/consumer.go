@@ -75,6 +75,8 @@ func (c *Consumer) Poll(ctx context.Context, limit int) (Batch, error) {
 
 // rejoin leaves c.positions nil if it fails, so that the next Poll joins again.
 //
+// rejoin 失败时让 c.positions 保持为 nil，下一次 Poll 就会重新加入。
+//
 //course:solution
 func (c *Consumer) rejoin(ctx context.Context) (err error) {
 	c.positions = nil

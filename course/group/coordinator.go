@@ -66,7 +66,7 @@ func (c *Coordinator) Run(ctx context.Context) {
 		for name, g := range c.groups {
 			g.Tick(time.Now())
 			if g.Describe().State == Empty {
-				delete(c.groups, name) // Its offsets stay in the store.
+				delete(c.groups, name) // Its offsets stay in the store; 它的 offset 仍保留在 store 里
 			}
 		}
 		c.mu.Unlock()
@@ -130,7 +130,7 @@ func await[R any](ctx context.Context, c *Coordinator, name string, start func(*
 }
 
 func (c *Coordinator) findCoordinator(ctx context.Context, req *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
-	if req.CoordinatorType != 0 { // Transactions are not supported.
+	if req.CoordinatorType != 0 { // Transactions are not supported; 不支持事务
 		return &kmsg.FindCoordinatorResponse{ErrorCode: queue.Code(queue.ErrInvalidRequest)}, nil
 	}
 	id, address, err := c.locate(ctx, req.CoordinatorKey)
@@ -226,7 +226,7 @@ func (c *Coordinator) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequ
 		committed = c.store.All()[req.Group]
 		return nil
 	})
-	if req.Topics == nil { // A null array asks for all partitions.
+	if req.Topics == nil { // A null array asks for all partitions; null 数组表示全部分区
 		byTopic := map[string][]int32{}
 		for tp := range committed {
 			byTopic[tp.Topic] = append(byTopic[tp.Topic], tp.Partition)

@@ -282,6 +282,8 @@ func (g *Group) checkMember(id string, generation int32) error {
 
 // commonProtocol returns the first protocol of req that all other members support.
 //
+// commonProtocol 返回 req 中第一个其他成员也都支持的 Protocol。
+//
 //course:solution
 func (g *Group) commonProtocol(req JoinRequest) (string, bool) {
 	for _, p := range req.Protocols {
@@ -313,6 +315,8 @@ func (m *member) failWaiting(now time.Time, err error) {
 
 // remove removes the matching members and reports whether there were any.
 //
+// remove 移除符合条件的成员，并返回是否有成员被移除。
+//
 //course:solution
 func (g *Group) remove(now time.Time, match func(*member) bool) bool {
 	var remaining []*member
@@ -343,6 +347,8 @@ func (g *Group) enterPhase(now time.Time, state State) {
 
 // rebalance runs after every change of membership. The longest-serving member becomes the leader.
 //
+// 成员每有变化都要调用 rebalance。最早加入的成员担任 Leader。
+//
 //course:solution
 func (g *Group) rebalance(now time.Time) {
 	if len(g.members) == 0 {
@@ -364,7 +370,7 @@ func (g *Group) rebalance(now time.Time) {
 	g.generation++
 	g.enterPhase(now, CompletingRebalance)
 	leader := g.members[0]
-	protocol, _ := g.commonProtocol(leader.JoinRequest) // Join admits only members that leave one.
+	protocol, _ := g.commonProtocol(leader.JoinRequest) // Join ensures that there is one; Join 已保证它存在
 	metadata := map[string][]byte{}
 	for _, m := range g.members {
 		metadata[m.MemberID] = m.Protocols[m.protocolIndex(protocol)].Metadata
@@ -381,6 +387,6 @@ func (g *Group) rebalance(now time.Time) {
 		}
 		m.join <- result
 		m.join = nil
-		m.lastContact = now // The member could not send heartbeats while it waited.
+		m.lastContact = now // The member could not send heartbeats while it waited; 挂起期间成员发不了心跳
 	}
 }

@@ -30,6 +30,8 @@ type OffsetStore struct {
 
 // commitRecord is one line of JSON in the file. The newline marks it as complete.
 //
+// commitRecord 是文件中的一行 JSON，有换行符才算写完。
+//
 //course:solution
 type commitRecord struct {
 	Group   string

@@ -37,11 +37,10 @@ func NeedsRejoin(err error) bool {
 //
 // Session 负责发送一个成员的各种组请求。组内所有成员都订阅同一个 Topic。
 type Session struct {
-	Client *client.Client
-	Group  string
-	Topic  string
-	// Membership is set by Join. 由 Join 填写。
-	Membership Membership
+	Client     *client.Client
+	Group      string
+	Topic      string
+	Membership Membership // set by Join; 由 Join 填写
 }
 
 // Join sends JoinGroup and SyncGroup until both succeed, and returns the assigned partitions.

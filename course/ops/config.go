@@ -9,13 +9,15 @@ import (
 	"time"
 )
 
-// Config holds the settings of this stage.
+// Config holds the settings http.address (host:port, default 127.0.0.1:8080), log.level (default info) and
+// stuck.after (a positive duration such as 30s, default 1m).
 //
-// Config 是本阶段的配置。行尾注释依次是 key、格式和默认值；stuck.after 必须为正数。
+// Config 保存三项配置：http.address（host:port，默认 127.0.0.1:8080）、log.level（默认 info）和
+// stuck.after（正的时长，如 30s，默认 1m）。
 type Config struct {
-	HTTPAddress string        // http.address, host:port, default 127.0.0.1:8080
-	LogLevel    slog.Level    // log.level, default info
-	StuckAfter  time.Duration // stuck.after, such as 30s, positive, default 1m
+	HTTPAddress string
+	LogLevel    slog.Level
+	StuckAfter  time.Duration
 }
 
 // LoadConfig applies the defaults, then the text of a properties file, then the environment.
@@ -34,7 +36,7 @@ func LoadConfig(properties string, getenv func(string) string) (Config, error) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
-		key, value, _ := strings.Cut(line, "=") // No key accepts an empty value.
+		key, value, _ := strings.Cut(line, "=") // No key accepts an empty value; 空值对任何 key 都不合法
 		if err := c.set(strings.TrimSpace(key), strings.TrimSpace(value)); err != nil {
 			return Config{}, err
 		}

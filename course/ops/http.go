@@ -32,7 +32,7 @@ func HealthHandler(probes map[string]Probe, timeout time.Duration) http.Handler 
 			name string
 			err  error
 		}
-		outcomes := make(chan outcome, len(probes)) // Buffered, so that late probes can exit.
+		outcomes := make(chan outcome, len(probes)) // Buffered, so that late probes can exit; 带缓冲，迟到的探针也能退出
 		failures := map[string]error{}
 		for name, probe := range probes {
 			failures[name] = context.DeadlineExceeded

@@ -23,7 +23,7 @@ type Monitor struct {
 	Probes      map[string]Probe
 	Tracker     LagTracker
 
-	mu sync.Mutex // guards Tracker
+	mu sync.Mutex // guards Tracker; 保护 Tracker
 }
 
 func (m *Monitor) progress() []Progress {
@@ -53,7 +53,7 @@ func (m *Monitor) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /healthz", HealthHandler(m.Probes, 2*time.Second))
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
-		var gauges Metrics // Rebuilt for each scrape, so that no stale series remain.
+		var gauges Metrics // Rebuilt for each scrape, so that no stale series remain; 每次抓取都重建，不会残留过时的序列
 		for _, p := range m.progress() {
 			labels := Labels{"group": p.Group, "topic": p.Topic, "partition": fmt.Sprint(p.Partition)}
 			var stuck float64

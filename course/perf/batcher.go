@@ -76,7 +76,7 @@ func (b *Batcher) Add(m queue.Message) <-chan Result {
 		time.AfterFunc(b.linger, func() {
 			b.mu.Lock()
 			defer b.mu.Unlock()
-			if b.flushes == flushes { // Otherwise this timer's batch has already been sent.
+			if b.flushes == flushes { // Otherwise this timer's batch has already been sent; 否则这个定时器的批次已经发出
 				b.flush()
 			}
 		})
@@ -85,6 +85,8 @@ func (b *Batcher) Add(m queue.Message) <-chan Result {
 }
 
 // flush holds the lock while it sends. That keeps batches in order and slows down fast callers.
+//
+// flush 持锁发送，既保证了批次的顺序，也对过快的调用方形成背压。
 //
 //course:solution
 func (b *Batcher) flush() {

@@ -19,6 +19,8 @@ const MaxDecompressedBytes = 2 << 20
 
 // zstdEncoder is expensive to create, and its EncodeAll method is safe for concurrent use.
 //
+// zstdEncoder 的创建开销很大，而它的 EncodeAll 可以并发调用。
+//
 //course:solution
 var zstdEncoder, _ = zstd.NewWriter(nil)
 

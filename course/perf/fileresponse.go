@@ -14,10 +14,10 @@ import (
 //
 // fileResponse 是一帧 Fetch 响应，其中的消息还留在文件里。
 type fileResponse struct {
-	kmsg.FetchResponse // only satisfies kmsg.Response
+	kmsg.FetchResponse // only satisfies kmsg.Response; 只为实现 kmsg.Response
 
 	buffers *BufferPool
-	buffer  *bytes.Buffer // the frame without the records
+	buffer  *bytes.Buffer // the frame without the records; 帧中除消息以外的部分
 	regions []insertion
 }
 

@@ -25,6 +25,7 @@ func SendRegion(w io.Writer, region disklog.Region) error {
 		return err
 	}
 	// TCPConn.ReadFrom recognizes an *os.File inside an *io.LimitedReader, which CopyN creates.
+	// CopyN 会把文件包进 *io.LimitedReader，而 TCPConn.ReadFrom 认得这种组合。
 	_, err := io.CopyN(w, region.File, region.Size)
 	return err
 }
@@ -88,6 +89,6 @@ func (r *fileResponse) locate(broker *queue.Broker, req *kmsg.FetchRequest) (rea
 
 func (r *fileResponse) put(fields ...any) {
 	for _, field := range fields {
-		_ = binary.Write(r.buffer, binary.BigEndian, field) // A bytes.Buffer does not fail.
+		_ = binary.Write(r.buffer, binary.BigEndian, field) // A bytes.Buffer does not fail; 写 bytes.Buffer 不会失败
 	}
 }

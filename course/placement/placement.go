@@ -37,6 +37,7 @@ func Place(brokers []int32, partitions, replicas int) (Assignment, error) {
 	for p := range assignment {
 		assignment[p] = []int32{brokers[p%n]}
 		// Each round of n partitions gives every broker the same load, with a different shift.
+		// 每 n 个分区为一轮，一轮之内各 Broker 的负载相同；每轮换一个间隔。
 		shift := p / n
 		for follower := range replicas - 1 {
 			distance := 1 + (shift+follower)%(n-1)
@@ -80,6 +81,7 @@ func Reassign(current Assignment, brokers []int32) (Assignment, error) {
 		}
 	}
 	// The fullest broker has more partitions than the emptiest, so one of them can always move.
+	// 最满的 Broker 比最空的分区多，所以总有一个分区可以挪过去。
 	for len(brokers) > 0 {
 		from := slices.MaxFunc(brokers, byLoad)
 		to := slices.MinFunc(brokers, byLoad)
@@ -95,6 +97,8 @@ func Reassign(current Assignment, brokers []int32) (Assignment, error) {
 }
 
 // without returns the elements of ids that are not in excluded.
+//
+// without 返回 ids 中不属于 excluded 的元素。
 //
 //course:solution
 func without(ids, excluded []int32) []int32 {

@@ -58,6 +58,7 @@ func (c *localConsumer) SeekTo(offset int64) { c.position = offset }
 func (c *localConsumer) Poll(ctx context.Context, limit int) ([]Message, error) {
 	for {
 		// Subscribe before reading. In the other order, an append between the two steps is missed.
+		// 先订阅再读。反过来的话，会错过两步之间的写入。
 		changed := c.broker.Changed()
 		messages, err := c.broker.Read(c.tp, c.position, limit)
 		if err != nil || len(messages) > 0 {

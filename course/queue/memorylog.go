@@ -41,6 +41,7 @@ func (l *MemoryLog) Read(offset int64, limit int) ([]Message, error) {
 	}
 	// Stored messages never change, so the result can share their memory. Limiting its capacity
 	// keeps an append by the caller from overwriting the log.
+	// 已保存的消息不会再变，所以结果可以共用内存。限制容量，是为了不让调用方的 append 覆盖日志。
 	to := offset + min(int64(limit), end-offset)
 	return l.messages[offset:to:to], nil
 }

@@ -24,7 +24,7 @@ func Elect(p cluster.Partition, alive func(int32) bool) (leader int32, isr []int
 	isr = slices.DeleteFunc(slices.Clone(p.ISR), func(id int32) bool { return !alive(id) })
 	switch {
 	case len(isr) == 0:
-		return api.NoLeader, p.ISR // Only these replicas are known to have all committed messages.
+		return api.NoLeader, p.ISR // Only these are known to have all committed messages; 只有它们一定有全部已提交的消息
 	case slices.Contains(isr, p.Leader):
 		return p.Leader, isr
 	default:

@@ -20,9 +20,10 @@ type EpochEnd struct {
 //course:task
 func FindEpochEnd(log queue.Log, epoch int32) (EpochEnd, error) {
 	// Messages below found.Offset have at most the epoch, and those from high on have a larger one.
+	// 不变式：found.Offset 之前的消息，epoch 都不大于所求的值；从 high 起都更大。
 	found := EpochEnd{Epoch: -1}
 	_, high := log.Offsets()
-	for probe := high - 1; found.Offset < high; probe = (found.Offset + high) / 2 { // The last is the usual answer.
+	for probe := high - 1; found.Offset < high; probe = (found.Offset + high) / 2 { // Try the end first; 先试末尾
 		messages, err := log.Read(probe, 1)
 		if err != nil {
 			return EpochEnd{}, err

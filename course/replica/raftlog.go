@@ -34,7 +34,7 @@ type raftLog struct {
 	peers   *cluster.Peers
 	outbox  map[uint64]chan []byte
 	leader  atomic.Bool
-	waiting sync.Map // proposal ID to chan bool
+	waiting sync.Map // proposal ID to chan bool; 提案 ID 到 chan bool
 }
 
 // proposal is the data of a Raft entry.
@@ -88,8 +88,8 @@ func openRaftLog(o cluster.Options, peers *cluster.Peers, mux *http.ServeMux) (*
 		ElectionTick:              10,
 		MaxSizePerMsg:             1 << 20,
 		MaxInflightMsgs:           16,
-		CheckQuorum:               true, // A leader that loses its majority steps down.
-		PreVote:                   true, // An isolated node does not disrupt the others when it returns.
+		CheckQuorum:               true, // A leader that loses its majority steps down; 联系不上多数派的 Leader 主动退位
+		PreVote:                   true, // A returning node does not disrupt the others; 失联的节点回来时不会打扰别人
 		DisableProposalForwarding: true,
 		Logger:                    &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
 	})
@@ -205,7 +205,7 @@ func (l *raftLog) enqueue(messages []*raftpb.Message) error {
 		}
 		select {
 		case l.outbox[m.GetTo()] <- data:
-		default: // Raft tolerates lost messages, but a slow peer must not block the loop.
+		default: // Raft tolerates lost messages, but a slow peer must not block the loop; Raft 容忍丢消息，但慢节点不能卡住循环
 		}
 	}
 	return nil
@@ -230,7 +230,7 @@ func (l *raftLog) send(ctx context.Context, to int32, outbox <-chan []byte) {
 func (l *raftLog) apply(entries []*raftpb.Entry) error {
 	for _, entry := range entries {
 		if len(entry.Data) == 0 {
-			continue // A new leader appends an empty entry.
+			continue // A new leader appends an empty entry; 新 Leader 会追加一条空日志
 		}
 		var p proposal
 		if err := json.Unmarshal(entry.Data, &p); err != nil {

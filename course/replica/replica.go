@@ -31,7 +31,8 @@ type Replica struct {
 	state         cluster.Partition
 	highWatermark int64
 
-	// The rest applies to a leader. 以下字段只对 Leader 有意义。
+	// The rest applies to a leader.
+	// 以下字段只对 Leader 有意义。
 	epochStart int64 // log end offset when it became leader; 当选时的 LEO
 	followers  map[int32]*follower
 	proposed   []int32 // ISR of the pending proposal, or nil; 尚无结论的提案中的 ISR
@@ -149,6 +150,7 @@ func (r *Replica) advanceHighWatermark() {
 	lowest := r.LogEnd()
 	for id, f := range r.followers {
 		// The controller may already have accepted the proposal, and could elect any of its members.
+		// Controller 可能已经接受了提案，其中任何成员都可能当选。
 		if slices.Contains(r.state.ISR, id) || slices.Contains(r.proposed, id) {
 			lowest = min(lowest, f.logEnd)
 		}
@@ -184,7 +186,7 @@ func (r *Replica) Append(messages []queue.Message) (base int64, err error) {
 //course:task
 func (r *Replica) Committed(leaderEpoch int32, end int64) (bool, error) {
 	if r.state.LeaderEpoch != leaderEpoch {
-		return false, queue.ErrNotLeader // Those offsets may hold other messages by now.
+		return false, queue.ErrNotLeader // Those offsets may hold other messages by now; 这些 offset 上可能已是别的消息
 	}
 	return r.highWatermark >= end, nil
 }

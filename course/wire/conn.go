@@ -57,6 +57,7 @@ func (c *Conn) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 	}
 	if err != nil {
 		// The response may still arrive, and the next call would read it.
+		// 响应可能迟到，被下一次调用读到。
 		c.disconnect()
 		return nil, err
 	}

@@ -54,7 +54,7 @@ func ParseMetadataRequest(version int16, body []byte) (*kmsg.MetadataRequest, er
 		return nil, ErrMalformed
 	}
 	if count >= 0 {
-		req.Topics = []kmsg.MetadataRequestTopic{} // The count is untrusted, so it is not a capacity.
+		req.Topics = []kmsg.MetadataRequestTopic{} // The count is untrusted, so no preallocation; 个数不可信，不能用来预分配
 	}
 	for i := int32(0); i < count && d.err == nil; i++ {
 		name := string(d.bytes(int(d.int16())))
@@ -67,6 +67,8 @@ func ParseMetadataRequest(version int16, body []byte) (*kmsg.MetadataRequest, er
 }
 
 // decoder consumes a byte slice. After an error it returns zeros, so callers check err only once.
+//
+// decoder 逐个字段读取字节切片。出错之后一律返回零值，所以调用方只需在最后检查一次 err。
 //
 //course:solution
 type decoder struct {

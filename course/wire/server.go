@@ -34,12 +34,12 @@ func Serve(ctx context.Context, listener net.Listener, dispatch Dispatcher) erro
 	defer listener.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(ctx, func() { listener.Close() }) // Interrupts Accept.
+	context.AfterFunc(ctx, func() { listener.Close() }) // Interrupts Accept; 打断 Accept
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
 			if ctx.Err() != nil {
-				return nil // Accept failed because of the shutdown.
+				return nil // Accept failed because of the shutdown; 正在退出，Accept 失败是正常的
 			}
 			return err
 		}
@@ -54,6 +54,8 @@ func Serve(ctx context.Context, listener net.Listener, dispatch Dispatcher) erro
 }
 
 // serveConn handles one request at a time, which keeps the responses in order.
+//
+// serveConn 逐个处理请求，响应自然保持顺序。
 //
 //course:solution
 func serveConn(ctx context.Context, conn net.Conn, dispatch Dispatcher) error {

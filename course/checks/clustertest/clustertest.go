@@ -32,7 +32,7 @@ type Cluster struct {
 
 	mu       sync.Mutex
 	kafka    [4]string
-	internal [4]string // empty while the node is stopped
+	internal [4]string // empty while the node is stopped; 节点停止期间为空
 	isolated int32
 }
 

@@ -44,7 +44,7 @@ func TestBroker(t *testing.T) {
 		if tp.Topic == "broken" && tp.Partition == 1 {
 			return nil, errors.New("disk full")
 		}
-		time.Sleep(time.Millisecond) // Lets concurrent calls overlap.
+		time.Sleep(time.Millisecond) // Lets concurrent calls overlap; 让并发的调用有机会重叠
 		return &queue.MemoryLog{}, nil
 	})
 	var created atomic.Int32
@@ -88,6 +88,8 @@ func TestClients(t *testing.T) {
 }
 
 // racingLog runs a function after the first Read has computed its result.
+//
+// racingLog 在第一次 Read 得出结果之后、返回之前，运行一个函数。
 type racingLog struct {
 	queue.MemoryLog
 	once      sync.Once
@@ -106,7 +108,9 @@ func TestClientsDoNotMissWakeup(t *testing.T) {
 		check.OK(t, broker.CreateTopic("orders", 1))
 		tp := queue.TopicPartition{Topic: "orders"}
 		log.afterRead = func() { _, _ = broker.Append(tp, check.Messages("a")) }
-		start := time.Now() // The clock of synctest advances only while all goroutines are blocked.
+		// The clock of synctest advances only while all goroutines are blocked.
+		// synctest 的时钟只在所有 goroutine 都阻塞时才前进。
+		start := time.Now()
 		_, err := queue.NewConsumer(broker, tp).Poll(check.Context(t), 1)
 		check.True(t, err == nil && time.Since(start) == 0,
 			"A message arrived between the read and the wait, and the consumer missed the wakeup.",

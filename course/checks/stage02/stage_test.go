@@ -212,6 +212,8 @@ func TestConn(t *testing.T) {
 }
 
 // direct sends requests to a router without a network.
+//
+// direct 不经过网络，把请求直接交给 Router。
 type direct struct{ router *wire.Router }
 
 func newDirect(broker *queue.Broker) direct {

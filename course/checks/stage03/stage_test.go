@@ -18,6 +18,8 @@ import (
 )
 
 // The tests append batches of two three-byte messages. Ten of them fill a segment.
+//
+// 测试写入的每个批次都是两条 3 字节的消息，十个批次正好写满一段。
 var (
 	batchBytes = int64(len(batch.Encode(0, pair(0, 0))))
 	config     = disklog.Config{SegmentBytes: 10 * batchBytes, IndexIntervalBytes: 3 * batchBytes}
@@ -47,6 +49,8 @@ func fill(t *testing.T, log *disklog.Log, batches int, timestamp int64) {
 }
 
 // closedLog returns the directory of a log with offsets 0 to 49, in segments 0, 20 and 40.
+//
+// closedLog 返回一份日志的目录：offset 为 0 到 49，分成 0、20、40 三段。
 func closedLog(t *testing.T) string {
 	dir := t.TempDir()
 	log := open(t, dir)
@@ -124,7 +128,7 @@ func TestLogLocate(t *testing.T) {
 	file, err := os.OpenFile(disklog.SegmentPath(dir, 0, ".log"), os.O_WRONLY, 0)
 	check.OK(t, err)
 	defer file.Close()
-	_, err = file.Write(make([]byte, batchBytes)) // Only a scan from the start notices this.
+	_, err = file.Write(make([]byte, batchBytes)) // Only a scan from the start notices this; 只有从段首扫描才会读到这里
 	check.OK(t, err)
 	check.Equal(t, locate(19, 1<<20), fmt.Sprint(9*batchBytes, batchBytes, nil),
 		"Locate must use the index. Scanning from the start makes every fetch read the whole segment.",
@@ -177,6 +181,8 @@ func TestRecoveryKeepsCorruptOldSegment(t *testing.T) {
 }
 
 // TestRecoveryAfterKill runs itself as a child process, which appends until it is killed.
+//
+// TestRecoveryAfterKill 把自己作为子进程再运行一遍，子进程不停地追加，直到被杀掉。
 func TestRecoveryAfterKill(t *testing.T) {
 	if dir := os.Getenv("COURSE_WRITER_DIR"); dir != "" {
 		for log := open(t, dir); ; {
@@ -200,7 +206,7 @@ func TestRecoveryAfterKill(t *testing.T) {
 				check.OK(t, child.Process.Kill())
 			}
 		}
-		_ = child.Wait() // It reports the kill.
+		_ = child.Wait() // It reports the kill; 返回的错误只是说进程被杀了
 		log := open(t, dir)
 		_, end := log.Offsets()
 		check.True(t, acknowledged > 0 && end >= acknowledged,
@@ -216,7 +222,7 @@ func TestRetention(t *testing.T) {
 	now := time.Now()
 	log := open(t, dir)
 	fill(t, log, 15, 1)
-	fill(t, log, 1, now.UnixMilli()) // The only recent batch is in the middle of the second segment.
+	fill(t, log, 1, now.UnixMilli()) // The only recent batch is in the middle of the second segment; 只有这个批次没过期，它在第二段的中间
 	fill(t, log, 29, 1)
 	check.OK(t, log.Close())
 	log = open(t, dir)
@@ -246,6 +252,7 @@ func TestTruncate(t *testing.T) {
 			t, log, 0, end, "Truncate removes whole batches from the offset on.", "Truncate 应从该 offset 所在批次起整批删除。",
 		)
 		// Batches of another size make stale index entries point into the middle of a batch.
+		// 换一种大小的批次，残留的索引项就会指到批次中间。
 		for i := range int64(12) {
 			check.Append(t, log, fmt.Sprintf("%03d", end+i))
 		}

@@ -13,6 +13,8 @@ import (
 var ids = []int32{11, 5, 42, 7, 30, 2, 19}
 
 // load validates an assignment and returns the replica and leader counts of the brokers.
+//
+// load 校验分配方案，并返回各 Broker 的副本数和 Leader 数。
 func load(t *testing.T, a placement.Assignment, brokers []int32, partitions, replicas int) (all, leaders []int) {
 	t.Helper()
 	check.Equal(t, len(a), partitions, "Every partition needs replicas.", "每个分区都要有副本。")

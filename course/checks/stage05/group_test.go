@@ -13,6 +13,8 @@ import (
 func at(seconds int64) time.Time { return time.Unix(1_000_000+seconds, 0) }
 
 // request has a session timeout of 10 s and a rebalance timeout of 60 s.
+//
+// request 的会话超时是 10 秒，Rebalance 超时是 60 秒。
 func request(id string, protocols ...string) group.JoinRequest {
 	req := group.JoinRequest{MemberID: id, SessionTimeout: 10 * time.Second, RebalanceTimeout: time.Minute}
 	if protocols == nil {
@@ -37,6 +39,8 @@ func expectState(t *testing.T, g *group.Group, state group.State, members int, e
 }
 
 // joinedPair returns a group in CompletingRebalance at generation 2, at time 0.
+//
+// joinedPair 返回的组在时刻 0 处于 CompletingRebalance，Generation 为 2。
 func joinedPair(t *testing.T) (g *group.Group, leader, follower string) {
 	t.Helper()
 	g = group.NewGroup()

@@ -74,6 +74,8 @@ func TestOffsetStore(t *testing.T) {
 }
 
 // poll reads n messages and returns the last batch. Poll may return fewer messages than its limit.
+//
+// poll 读取 n 条消息，返回最后一批。Poll 返回的条数可以少于 limit。
 func poll(t *testing.T, c *group.Consumer, n int, want string, en, zh string) (last group.Batch) {
 	t.Helper()
 	var messages []queue.Message
@@ -134,6 +136,7 @@ func TestConsumerStaleAckIsRejected(t *testing.T) {
 	stale := poll(t, c, 1, "[0:a]", "A new group starts at the beginning.", "新的组应从头开始。")
 
 	// A second member comes and goes while the batch is being processed.
+	// 这一批还在处理，第二个成员加入又离开了。
 	other := grouptest.Session(t, s, "billing")
 	var wg sync.WaitGroup
 	wg.Go(func() { _, _ = other.Join(ctx) })
@@ -153,6 +156,8 @@ func TestConsumerStaleAckIsRejected(t *testing.T) {
 }
 
 // runGroup checks that two members of a real client share a topic and commit its offsets.
+//
+// runGroup 检查真实客户端的两个成员能否分摊一个 Topic，并提交 offset。
 func runGroup(t *testing.T, member func(ctx context.Context, address string)) {
 	broker := nettest.Orders(t)
 	s, coordinator := grouptest.Start(t, broker, offsetsFile(t))
@@ -185,7 +190,7 @@ func TestRealClientFranz(t *testing.T) {
 			short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 			processed = append(processed, c.PollFetches(short).Records()...)
 			cancel()
-			if c.CommitRecords(ctx, processed...) == nil { // A commit can fail during a rebalance.
+			if c.CommitRecords(ctx, processed...) == nil { // A commit can fail during a rebalance; Rebalance 期间提交可能失败
 				processed = nil
 			}
 		}

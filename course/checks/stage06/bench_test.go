@@ -27,6 +27,8 @@ func events(n int) (messages []queue.Message) {
 }
 
 // One operation is one message.
+//
+// 每次操作发送一条消息。
 func BenchmarkBatching(b *testing.B) {
 	for _, size := range []int{1, 100} {
 		b.Run(fmt.Sprint("messages=", size), func(b *testing.B) {
@@ -45,6 +47,8 @@ func BenchmarkBatching(b *testing.B) {
 }
 
 // One operation encodes one batch.
+//
+// 每次操作编码一个批次。
 func BenchmarkCompression(b *testing.B) {
 	for _, size := range []int{1, 100} {
 		for i, codec := range []batch.Codec{batch.None, batch.Gzip, batch.Zstd} {
@@ -61,6 +65,8 @@ func BenchmarkCompression(b *testing.B) {
 }
 
 // One operation fetches 1,000 messages.
+//
+// 每次操作拉取 1000 条消息。
 func BenchmarkZeroCopy(b *testing.B) {
 	for i, setup := range []func(*nettest.Server){func(*nettest.Server) {}, fast} {
 		b.Run([]string{"before", "after"}[i], func(b *testing.B) {
@@ -78,6 +84,8 @@ func BenchmarkZeroCopy(b *testing.B) {
 }
 
 // One operation is eight concurrent long polls of 2 ms.
+//
+// 每次操作并发发起八个 2 毫秒的长轮询。
 func BenchmarkConnPool(b *testing.B) {
 	for _, size := range []int{1, 8} {
 		b.Run(fmt.Sprint("connections=", size), func(b *testing.B) {
@@ -103,6 +111,8 @@ func BenchmarkConnPool(b *testing.B) {
 }
 
 // One operation fills a buffer with 64 KiB.
+//
+// 每次操作向缓冲区写入 64 KiB。
 func BenchmarkBufferPool(b *testing.B) {
 	data := make([]byte, 64<<10)
 	b.Run("before", func(b *testing.B) {

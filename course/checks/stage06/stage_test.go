@@ -61,6 +61,8 @@ func TestBatcher(t *testing.T) {
 }
 
 // This test uses the real clock, because that of synctest stops while a goroutine waits for a mutex.
+//
+// 这个测试用真实时钟，因为有 goroutine 在等互斥锁时，synctest 的时钟不会前进。
 func TestBatcherKeepsOrderWhenSendIsSlow(t *testing.T) {
 	var log queue.MemoryLog
 	b := perf.NewBatcher(func(messages []queue.Message) (int64, error) {
@@ -91,6 +93,7 @@ func TestCompression(t *testing.T) {
 		bomb, err := perf.Compress(codec, make([]byte, 3*perf.MaxDecompressedBytes))
 		check.OK(t, err)
 		// Only a decoder that reads past the limit reaches the invalid bytes.
+		// 只有超过上限还继续解压，才会读到末尾的无效字节。
 		_, err = perf.Decompress(codec, append(bomb, "invalid bytes"...))
 		check.Is(t, err, queue.ErrMessageTooLarge, "A small request could expand until the broker runs out of memory.",
 			"很小的请求解压后就可能耗尽 Broker 的内存（解压炸弹）。")
@@ -100,6 +103,8 @@ func TestCompression(t *testing.T) {
 }
 
 // socket records whether it was given a source with which a TCP connection would use sendfile.
+//
+// socket 记录传入的 Reader 能否让 TCP 连接用上 sendfile。
 type socket struct {
 	received bytes.Buffer
 	sendfile bool
@@ -135,6 +140,8 @@ func TestZeroCopy(t *testing.T) {
 }
 
 // slowConn takes a second to fail.
+//
+// slowConn 要过一秒才返回错误。
 type slowConn struct{}
 
 func (slowConn) RoundTrip(context.Context, kmsg.Request) (kmsg.Response, error) {

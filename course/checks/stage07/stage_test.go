@@ -128,7 +128,7 @@ func TestHTTPHealth(t *testing.T) {
 		start := time.Now()
 		code, body := get(ops.HealthHandler(probes, time.Second), "/")
 		elapsed := time.Since(start)
-		time.Sleep(time.Hour) // Lets the stalled probe finish. The clock is simulated.
+		time.Sleep(time.Hour) // Lets the stalled probe finish. The clock is simulated; 等卡住的探针结束，时钟是模拟的
 		check.True(t, code == 503 && elapsed <= time.Second, "A stalled disk must fail the health check, not stall it.",
 			"磁盘卡住时，健康检查应当报告失败，而不是跟着卡住。", code, elapsed)
 		contains(t, body, []string{"disk", "space", "full"}, "The response must say what failed.", "响应应说明哪里出了问题。")

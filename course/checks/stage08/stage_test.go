@@ -99,6 +99,8 @@ func TestImageCoordinator(t *testing.T) {
 }
 
 // newController returns a controller with brokers 1 and 2, registered at time 0.
+//
+// newController 返回一个 Controller，Broker 1 和 2 已在时刻 0 注册。
 func newController(t *testing.T) (*cluster.Controller, *cluster.LocalLog, func() *cluster.Image) {
 	log, err := cluster.OpenLocalLog(&queue.MemoryLog{}, true)
 	check.OK(t, err)
@@ -151,7 +153,7 @@ func TestControllerSessions(t *testing.T) {
 	)
 	check.Is(t, c.CreateTopic(ctx, "..", 1, 1), queue.ErrInvalidTopic, "The name is invalid.", "名称不合法。")
 
-	for _, id := range []int32{2, 1} { // Broker 1 restarts before its session expires.
+	for _, id := range []int32{2, 1} { // Broker 1 restarts before its session expires; Broker 1 在会话过期之前就重启了
 		epoch, err := c.Register(ctx, at(30), id, "new")
 		check.OK(t, err)
 		im := image()

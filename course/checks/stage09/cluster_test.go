@@ -19,6 +19,8 @@ import (
 )
 
 // faultTest writes to partition 0 and remembers the acknowledged entries.
+//
+// faultTest 向分区 0 写入，并记下得到确认的消息。
 type faultTest struct {
 	*clustertest.Cluster
 	t            *testing.T
@@ -26,6 +28,8 @@ type faultTest struct {
 }
 
 // tryWrite sends a value to one node with acks=all.
+//
+// tryWrite 以 acks=all 向一个节点发送一条消息。
 func (f *faultTest) tryWrite(node int32, value string, timeout time.Duration) bool {
 	req := client.ProduceRequest(queue.TopicPartition{Topic: "orders"}, batch.Encode(0, check.Messages(value)))
 	req.TimeoutMillis = int32(timeout.Milliseconds())
@@ -39,6 +43,8 @@ func (f *faultTest) tryWrite(node int32, value string, timeout time.Duration) bo
 }
 
 // write retries until one of the nodes acknowledges, and returns that node.
+//
+// write 反复重试，直到某个节点确认写入，并返回该节点。
 func (f *faultTest) write(value string, nodes ...int32) (leader int32) {
 	f.t.Helper()
 	check.Eventually(f.t, func() bool {

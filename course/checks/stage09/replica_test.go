@@ -53,7 +53,7 @@ func TestControllerAlterISR(t *testing.T) {
 		"A deposed leader could shrink the ISR and acknowledge writes alone.",
 		"已被罢免的 Leader 可以收缩 ISR，然后自己确认写入（脑裂）。")
 
-	got.ISR = []int32{1, 2, 3} // Broker 3 is still not alive, so the ISR does not change.
+	got.ISR = []int32{1, 2, 3} // Broker 3 is still not alive, so the ISR does not change; Broker 3 仍未存活，所以 ISR 不变
 	records, err = replica.AlterISR(im, got)
 	check.OK(t, err)
 	check.Equal(t, im.Apply(records...).Partitions[p.TopicPartition].Version, 9,
@@ -96,6 +96,8 @@ func TestEpochEnd(t *testing.T) {
 }
 
 // scenario drives replicas 1, 2 and 3 of one partition by hand.
+//
+// scenario 手动驱动一个分区的副本 1、2、3。
 type scenario struct {
 	t     *testing.T
 	now   time.Time
@@ -118,6 +120,8 @@ func newScenario(t *testing.T, isr ...int32) *scenario {
 }
 
 // publish sends a new state to all replicas. The first member of the ISR leads.
+//
+// publish 把新状态发给所有副本，ISR 的第一个成员是 Leader。
 func (s *scenario) publish(isr ...int32) {
 	if isr[0] != s.state.Leader {
 		s.state.LeaderEpoch++
@@ -148,6 +152,8 @@ func (s *scenario) request(id int32) (replica.FetchRequest, replica.FetchRespons
 }
 
 // fetch performs one fetch for each argument.
+//
+// fetch 让参数中的副本依次各拉取一次。
 func (s *scenario) fetch(ids ...int32) {
 	s.t.Helper()
 	for _, id := range ids {
@@ -175,7 +181,7 @@ func TestReplicaHighWatermark(t *testing.T) {
 	_, err = s.r[2].Read(0, 1)
 	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves consumers.", "只有 Leader 能供消费者读取。")
 	s.append("a", "b")
-	s.fetch(2, 2, 3) // The leader learns what a follower has only from its next fetch.
+	s.fetch(2, 2, 3) // The leader learns what a follower has only from its next fetch; Leader 要到下一次拉取才知道 Follower 的进度
 	visible := func() string {
 		messages, err := s.leader().Read(0, 10)
 		committed, commitErr := s.leader().Committed(1, 2)
@@ -224,7 +230,7 @@ func TestReplicaISR(t *testing.T) {
 	check.Equal(t, s.proposal(), "[1 2 3]", "Broker 3 has caught up.", "Broker 3 已经追上。")
 	s.append("n")
 	s.fetch(2, 2)
-	s.leader().SetState(s.now, s.state) // The same Version again changes nothing.
+	s.leader().SetState(s.now, s.state) // The same Version again changes nothing; Version 相同，不应有任何效果
 	check.Equal(t, fmt.Sprint(s.leader().HighWatermark(), " ", s.proposal()), "5 [1 2 3]",
 		"The controller may already have added broker 3 and could elect it without message n.",
 		"Controller 可能已经把 Broker 3 加入 ISR，它缺着消息 n 也可能当选。")
@@ -240,7 +246,9 @@ func TestReplicaNewLeader(t *testing.T) {
 	s.fetch(2, 3, 2)
 	s.append("b")
 	s.fetch(2)
-	s.request(2) // Commits b. The response is lost, so broker 2 still has high watermark 1.
+	// Commits b. The response is lost, so broker 2 still has high watermark 1.
+	// b 已提交，但响应丢了，Broker 2 的高水位仍是 1。
+	s.request(2)
 	s.publish(2, 1)
 	s.request(3)
 	check.Equal(t, s.leader().HighWatermark(), 1, "The high watermark never decreases.", "高水位不能回退。")
@@ -276,9 +284,9 @@ func TestReplicaDivergenceAcrossEpochs(t *testing.T) {
 	s := newScenario(t, 1, 2, 3)
 	s.append("a")
 	s.fetch(2, 3)
-	s.append("b") // Only on broker 1, in epoch 1.
+	s.append("b") // Only on broker 1, in epoch 1; 只在 Broker 1 上，epoch 为 1
 	s.publish(2, 1, 3)
-	s.append("x") // Only on broker 2, in epoch 2.
+	s.append("x") // Only on broker 2, in epoch 2; 只在 Broker 2 上，epoch 为 2
 	s.publish(1, 2, 3)
 	s.append("c")
 	s.fetch(2, 2, 2)
@@ -304,7 +312,7 @@ func TestReplicaHighWatermarkAfterReelection(t *testing.T) {
 	s.fetch(2, 2)
 	old := s.state
 	s.publish(3, 1, 2)
-	s.fetch(1, 2) // Both truncate.
+	s.fetch(1, 2) // Both truncate; 两个副本都会截断
 	s.publish(1, 2, 3)
 	s.append("a")
 	s.fetch(3, 3)
@@ -322,7 +330,7 @@ func TestReplicaHighWatermarkOfLaggingFollower(t *testing.T) {
 	s.append("b")
 	s.fetch(2, 2)
 	req, resp := s.request(3)
-	resp.Batches = resp.Batches[:1] // As if the response had reached its size limit.
+	resp.Batches = resp.Batches[:1] // As if the response had reached its size limit; 模拟响应达到了大小上限
 	check.OK(t, s.r[3].ApplyFetch(req, resp))
 	check.Equal(t, s.r[3].HighWatermark(), 1,
 		"A high watermark beyond the log end offset marks messages as committed that this replica lacks.",

@@ -54,6 +54,7 @@ func TestLockFencesPausedHolder(t *testing.T) {
 	check.Is(t, err, coord.ErrHeld, "Two owners hold the lock at once.", "两个竞争者同时持有了锁。")
 
 	// Owner a pauses, as in a long garbage collection, and does not notice that its lease expires.
+	// 持有者 a 暂停了（比如长时间的 GC），没察觉租约已经过期。
 	second, err := b.Acquire(ctx, at(19), ttl)
 	check.True(
 		t, err == nil && second > first, "An expired lease must pass on with a larger token.", "租约过期后应能易主，且 token 更大。",
@@ -75,6 +76,8 @@ func TestLockFencesPausedHolder(t *testing.T) {
 }
 
 // interceptor runs a function in place of the first Produce request.
+//
+// interceptor 拦截第一个 Produce 请求，改为运行一个函数。
 type interceptor struct {
 	wire.RoundTripper
 	once      sync.Once
@@ -111,6 +114,8 @@ func TestLockRace(t *testing.T) {
 }
 
 // newLeader reports a stale high watermark of 1 in the first ListOffsets response after a Produce.
+//
+// newLeader 在 Produce 之后的第一个 ListOffsets 响应里，返回偏低的高水位 1。
 type newLeader struct {
 	wire.RoundTripper
 	stale bool
@@ -169,6 +174,8 @@ func TestConfig(t *testing.T) {
 }
 
 // trimmedLog is a log whose oldest messages have been deleted.
+//
+// trimmedLog 是最早的消息已被清理的日志。
 type trimmedLog struct {
 	queue.MemoryLog
 	start int64
@@ -199,7 +206,9 @@ func TestMirrorCopy(t *testing.T) {
 	east := nettest.Start(t, trimmedBroker(t, 2, "-", "-", "a", "b"))
 	west := nettest.Start(t, nettest.Orders(t))
 	lossy := intercept(connect(t, west), func(send func()) error { send(); return io.ErrUnexpectedEOF })
-	_ = coord.Mirror{Source: connect(t, east), Target: lossy}.Copy(ctx) // The write succeeds, but its response is lost.
+	// The write succeeds, but its response is lost.
+	// 写入成功了，但响应丢了。
+	_ = coord.Mirror{Source: connect(t, east), Target: lossy}.Copy(ctx)
 	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, west)}
 	check.OK(t, mirror.Copy(ctx))
 	produce(t, west, check.Messages("local")...)
@@ -235,6 +244,7 @@ func TestMirrorCopiesWholeMessage(t *testing.T) {
 	east := nettest.Start(t, nettest.Orders(t))
 	west := nettest.Start(t, nettest.Orders(t))
 	// This message has already been mirrored from a third cluster.
+	// 这条消息本身就是从第三个集群镜像来的。
 	produce(t, east, queue.Message{
 		Key:       []byte("alice"),
 		Timestamp: 7,
@@ -264,6 +274,7 @@ func TestMirrorFailover(t *testing.T) {
 	check.OK(t, consumer.Ack(ctx, b))
 
 	// A real deployment repeats these two steps continuously.
+	// 实际部署时，这两步会不停地重复。
 	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, west)}
 	check.OK(t, mirror.Copy(ctx))
 	checkpoint, err := grouptest.Session(t, east, "billing").Committed(ctx)
