@@ -109,7 +109,8 @@ func (n *Node) AutoCreateTopic(ctx context.Context, name string) error {
 	if name == OffsetsTopic {
 		req.Replicas = 1
 	}
-	return n.Peers.createTopic(ctx, req)
+	_, err := CallController[any](ctx, n.Peers, "create-topic", req)
+	return err
 }
 
 func (n *Node) locateCoordinator(ctx context.Context, name string) (int32, string, error) {

@@ -131,11 +131,6 @@ type createTopicRequest struct {
 	Replicas   int
 }
 
-func (p *Peers) createTopic(ctx context.Context, req createTopicRequest) error {
-	_, err := CallController[any](ctx, p, "create-topic", req)
-	return err
-}
-
 func (c *Controller) handleRPCs(mux *http.ServeMux) {
 	HandleRPC(mux, "register", func(ctx context.Context, b Broker) (int, error) {
 		return c.Register(ctx, time.Now(), b.ID, b.Address)

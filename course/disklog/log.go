@@ -75,8 +75,7 @@ func Open(dir string, config Config) (*Log, error) {
 		}
 		s, err := openSegment(dir, base, config, i == len(bases)-1)
 		if err != nil {
-			l.Close()
-			return nil, err
+			return nil, errors.Join(err, l.Close())
 		}
 		l.segments = append(l.segments, s)
 	}
@@ -84,8 +83,7 @@ func Open(dir string, config Config) (*Log, error) {
 	// and a follower reports them as replicated. The directory itself may also be new.
 	// 进程被杀时，有些批次可能还只在页缓存里。它们马上就会被读到，Follower 还会上报为已复制。目录本身也可能是新建的。
 	if err := errors.Join(l.active().file.Sync(), SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
-		l.Close()
-		return nil, err
+		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -89,7 +90,7 @@ func (m *Metrics) Text() string {
 func (m *Metrics) Observe(name string, labels Labels, d time.Duration) {
 	bucket := Labels{}
 	maps.Copy(bucket, labels)
-	for _, bound := range []float64{0.001, 0.01, 0.1, 1} {
+	for _, bound := range []float64{0.001, 0.01, 0.1, 1, math.Inf(1)} {
 		var within float64
 		if d.Seconds() <= bound {
 			within = 1
@@ -97,8 +98,6 @@ func (m *Metrics) Observe(name string, labels Labels, d time.Duration) {
 		bucket["le"] = fmt.Sprint(bound)
 		m.Add(name+"_bucket", bucket, within)
 	}
-	bucket["le"] = "+Inf"
-	m.Add(name+"_bucket", bucket, 1)
 	m.Add(name+"_sum", labels, d.Seconds())
 	m.Add(name+"_count", labels, 1)
 }

@@ -14,64 +14,41 @@ type Error int16
 // The error codes that the course uses.
 //
 // 本课程用到的错误码。
-const (
-	ErrUnknownServerError       Error = -1
-	ErrOffsetOutOfRange         Error = 1
-	ErrCorruptMessage           Error = 2
-	ErrUnknownTopicOrPartition  Error = 3
-	ErrLeaderNotAvailable       Error = 5
-	ErrNotLeader                Error = 6
-	ErrRequestTimedOut          Error = 7
-	ErrMessageTooLarge          Error = 10
-	ErrCoordinatorNotAvailable  Error = 15
-	ErrNotCoordinator           Error = 16
-	ErrInvalidTopic             Error = 17
-	ErrNotEnoughReplicas        Error = 19
-	ErrIllegalGeneration        Error = 22
-	ErrInconsistentProtocol     Error = 23
-	ErrUnknownMemberID          Error = 25
-	ErrRebalanceInProgress      Error = 27
-	ErrUnsupportedVersion       Error = 35
-	ErrTopicAlreadyExists       Error = 36
-	ErrInvalidPartitions        Error = 37
-	ErrInvalidReplicationFactor Error = 38
-	ErrNotController            Error = 41
-	ErrInvalidRequest           Error = 42
-	ErrFencedLeaderEpoch        Error = 74
-	ErrUnsupportedCompression   Error = 76
-	ErrStaleBrokerEpoch         Error = 77
-	ErrInvalidRecord            Error = 87
-	ErrInvalidUpdateVersion     Error = 95
+var (
+	ErrUnknownServerError       = newError(-1, "UNKNOWN_SERVER_ERROR")
+	ErrOffsetOutOfRange         = newError(1, "OFFSET_OUT_OF_RANGE")
+	ErrCorruptMessage           = newError(2, "CORRUPT_MESSAGE")
+	ErrUnknownTopicOrPartition  = newError(3, "UNKNOWN_TOPIC_OR_PARTITION")
+	ErrLeaderNotAvailable       = newError(5, "LEADER_NOT_AVAILABLE")
+	ErrNotLeader                = newError(6, "NOT_LEADER_OR_FOLLOWER")
+	ErrRequestTimedOut          = newError(7, "REQUEST_TIMED_OUT")
+	ErrMessageTooLarge          = newError(10, "MESSAGE_TOO_LARGE")
+	ErrCoordinatorNotAvailable  = newError(15, "COORDINATOR_NOT_AVAILABLE")
+	ErrNotCoordinator           = newError(16, "NOT_COORDINATOR")
+	ErrInvalidTopic             = newError(17, "INVALID_TOPIC_EXCEPTION")
+	ErrNotEnoughReplicas        = newError(19, "NOT_ENOUGH_REPLICAS")
+	ErrIllegalGeneration        = newError(22, "ILLEGAL_GENERATION")
+	ErrInconsistentProtocol     = newError(23, "INCONSISTENT_GROUP_PROTOCOL")
+	ErrUnknownMemberID          = newError(25, "UNKNOWN_MEMBER_ID")
+	ErrRebalanceInProgress      = newError(27, "REBALANCE_IN_PROGRESS")
+	ErrUnsupportedVersion       = newError(35, "UNSUPPORTED_VERSION")
+	ErrTopicAlreadyExists       = newError(36, "TOPIC_ALREADY_EXISTS")
+	ErrInvalidPartitions        = newError(37, "INVALID_PARTITIONS")
+	ErrInvalidReplicationFactor = newError(38, "INVALID_REPLICATION_FACTOR")
+	ErrNotController            = newError(41, "NOT_CONTROLLER")
+	ErrInvalidRequest           = newError(42, "INVALID_REQUEST")
+	ErrFencedLeaderEpoch        = newError(74, "FENCED_LEADER_EPOCH")
+	ErrUnsupportedCompression   = newError(76, "UNSUPPORTED_COMPRESSION_TYPE")
+	ErrStaleBrokerEpoch         = newError(77, "STALE_BROKER_EPOCH")
+	ErrInvalidRecord            = newError(87, "INVALID_RECORD")
+	ErrInvalidUpdateVersion     = newError(95, "INVALID_UPDATE_VERSION")
 )
 
-var errorNames = map[Error]string{
-	ErrUnknownServerError:       "UNKNOWN_SERVER_ERROR",
-	ErrOffsetOutOfRange:         "OFFSET_OUT_OF_RANGE",
-	ErrCorruptMessage:           "CORRUPT_MESSAGE",
-	ErrUnknownTopicOrPartition:  "UNKNOWN_TOPIC_OR_PARTITION",
-	ErrLeaderNotAvailable:       "LEADER_NOT_AVAILABLE",
-	ErrNotLeader:                "NOT_LEADER_OR_FOLLOWER",
-	ErrRequestTimedOut:          "REQUEST_TIMED_OUT",
-	ErrMessageTooLarge:          "MESSAGE_TOO_LARGE",
-	ErrCoordinatorNotAvailable:  "COORDINATOR_NOT_AVAILABLE",
-	ErrNotCoordinator:           "NOT_COORDINATOR",
-	ErrInvalidTopic:             "INVALID_TOPIC_EXCEPTION",
-	ErrNotEnoughReplicas:        "NOT_ENOUGH_REPLICAS",
-	ErrIllegalGeneration:        "ILLEGAL_GENERATION",
-	ErrInconsistentProtocol:     "INCONSISTENT_GROUP_PROTOCOL",
-	ErrUnknownMemberID:          "UNKNOWN_MEMBER_ID",
-	ErrRebalanceInProgress:      "REBALANCE_IN_PROGRESS",
-	ErrUnsupportedVersion:       "UNSUPPORTED_VERSION",
-	ErrTopicAlreadyExists:       "TOPIC_ALREADY_EXISTS",
-	ErrInvalidPartitions:        "INVALID_PARTITIONS",
-	ErrInvalidReplicationFactor: "INVALID_REPLICATION_FACTOR",
-	ErrNotController:            "NOT_CONTROLLER",
-	ErrInvalidRequest:           "INVALID_REQUEST",
-	ErrFencedLeaderEpoch:        "FENCED_LEADER_EPOCH",
-	ErrUnsupportedCompression:   "UNSUPPORTED_COMPRESSION_TYPE",
-	ErrStaleBrokerEpoch:         "STALE_BROKER_EPOCH",
-	ErrInvalidRecord:            "INVALID_RECORD",
-	ErrInvalidUpdateVersion:     "INVALID_UPDATE_VERSION",
+var errorNames = map[Error]string{}
+
+func newError(code Error, name string) Error {
+	errorNames[code] = name
+	return code
 }
 
 func (e Error) Error() string { return fmt.Sprintf("%s (%d)", errorNames[e], int16(e)) }

@@ -23,9 +23,9 @@ import (
 
 // raftLog is a cluster.MetadataLog replicated with etcd's Raft library. The library is a state
 // machine without I/O. This file supplies its clock, disk and network. The voters never change and
-// there are no snapshots.
+// the log is never compacted.
 //
-// raftLog 是用 etcd 的 Raft 库复制的元数据日志。该库只是不做 I/O 的状态机，本文件为它提供时钟、磁盘和网络。
+// raftLog 是用 etcd 的 Raft 库复制的元数据日志。该库只是不做 I/O 的状态机，本文件为它提供时钟、磁盘和网络。投票成员固定，日志也不清理。
 type raftLog struct {
 	cluster.Committed
 	node    raft.Node
@@ -54,36 +54,26 @@ const (
 	stateKey = "state"
 )
 
-// fixedVoters is a storage whose membership comes from the options.
-//
-// fixedVoters 的投票成员来自配置，固定不变。
-type fixedVoters struct {
-	*raft.MemoryStorage
-	voters []uint64
-}
-
-func (s fixedVoters) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	state, _, err := s.MemoryStorage.InitialState()
-	return state, &raftpb.ConfState{Voters: s.voters}, err
-}
-
 func openRaftLog(o cluster.Options, peers *cluster.Peers, mux *http.ServeMux) (*raftLog, error) {
 	disk, err := o.OpenLog("raft")
 	if err != nil {
 		return nil, err
 	}
 	l := &raftLog{memory: raft.NewMemoryStorage(), disk: disk, peers: peers, outbox: map[uint64]chan []byte{}}
-	if err := cluster.Replay(disk, l.load); err != nil {
-		return nil, errors.Join(err, disk.Close())
-	}
-	storage := fixedVoters{MemoryStorage: l.memory}
+	members := &raftpb.ConfState{}
 	for id := range o.Nodes {
-		storage.voters = append(storage.voters, uint64(id))
+		members.Voters = append(members.Voters, uint64(id))
 		l.outbox[uint64(id)] = make(chan []byte, 64)
+	}
+	// The library takes its initial voters from a snapshot, which is otherwise empty.
+	// Raft 库从快照中读取初始的投票成员，所以先给它一个只有成员信息的空快照。
+	err = l.memory.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{ConfState: members}})
+	if err := errors.Join(err, cluster.Replay(disk, l.load)); err != nil {
+		return nil, errors.Join(err, disk.Close())
 	}
 	l.node = raft.RestartNode(&raft.Config{
 		ID:                        uint64(o.ID),
-		Storage:                   storage,
+		Storage:                   l.memory,
 		HeartbeatTick:             1,
 		ElectionTick:              10,
 		MaxSizePerMsg:             1 << 20,

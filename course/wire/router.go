@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -94,7 +95,7 @@ func (r *Router) Dispatch(ctx context.Context, payload []byte) (io.WriterTo, err
 		// 客户端此时还不知道我们支持哪些版本。所有客户端都能解析 v0 的响应，随后会重试。
 		resp := r.apiVersions()
 		resp.ErrorCode = queue.Code(queue.ErrUnsupportedVersion)
-		return encodeResponse(h, resp), nil
+		return encodeResponse(h, resp)
 	}
 	req, err := decodeRequest(h, body)
 	if err != nil {
@@ -112,7 +113,7 @@ func (r *Router) Dispatch(ctx context.Context, payload []byte) (io.WriterTo, err
 		return streamer.Stream(h.CorrelationID), nil
 	}
 	resp.SetVersion(h.APIVersion)
-	return encodeResponse(h, resp), nil
+	return encodeResponse(h, resp)
 }
 
 func decodeRequest(h Header, body []byte) (kmsg.Request, error) {
@@ -124,18 +125,7 @@ func decodeRequest(h Header, body []byte) (kmsg.Request, error) {
 	return req, req.ReadFrom(body)
 }
 
-// responsePayload is a correlation ID followed by a response body.
-//
-// responsePayload 是 correlation ID 加响应体。
-type responsePayload []byte
-
-func encodeResponse(h Header, resp kmsg.Response) responsePayload {
-	return resp.AppendTo(binary.BigEndian.AppendUint32(nil, uint32(h.CorrelationID)))
-}
-
-func (p responsePayload) WriteTo(w io.Writer) (int64, error) {
-	if err := WriteFrame(w, p); err != nil {
-		return 0, err
-	}
-	return int64(4 + len(p)), nil
+func encodeResponse(h Header, resp kmsg.Response) (io.WriterTo, error) {
+	frame := &bytes.Buffer{}
+	return frame, WriteFrame(frame, resp.AppendTo(binary.BigEndian.AppendUint32(nil, uint32(h.CorrelationID))))
 }
