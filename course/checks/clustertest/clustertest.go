@@ -36,10 +36,34 @@ type Cluster struct {
 	isolated int32
 }
 
-// Start starts the nodes and creates the topic "orders" with three partitions.
+// Attempts limits how often a test repeats a step that a stall of the computer has spoiled.
 //
-// Start 启动各节点，并创建有三个分区的 Topic "orders"。
+// 机器卡顿会让会话意外过期。Attempts 是测试因此重做同一个步骤的次数上限。
+const Attempts = 4
+
+// Start starts the nodes and creates the topic "orders", with one partition placed first on each.
+//
+// Start 启动各节点，并创建 Topic "orders"，它的三个分区的优先副本各在一个节点上。
 func Start(t *testing.T, run func(context.Context, cluster.Options) error) *Cluster {
+	for attempt := 1; ; attempt++ {
+		c := start(t, run)
+		preferred := map[int32]bool{}
+		for _, p := range Partitions(c.metadata(1, &kmsg.MetadataRequest{Version: 1})) {
+			preferred[p.Replicas[0]] = true
+		}
+		if len(preferred) == 3 {
+			return c
+		}
+		// A broker may have been fenced for a moment while the topic was created.
+		// 创建 Topic 的那一刻，可能恰好有 Broker 被短暂隔离。
+		check.True(t, attempt < Attempts, "Each broker should lead one partition.", "每个 Broker 应各担任一个分区的 Leader。")
+		for id := int32(1); id <= 3; id++ {
+			c.Kill(id)
+		}
+	}
+}
+
+func start(t *testing.T, run func(context.Context, cluster.Options) error) *Cluster {
 	c := &Cluster{t: t, run: run}
 	for id := int32(1); id <= 3; id++ {
 		c.dirs[id] = t.TempDir()

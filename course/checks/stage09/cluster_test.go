@@ -58,8 +58,10 @@ func (f *faultTest) write(value string, nodes ...int32) (leader int32) {
 
 func (f *faultTest) awaitFullISR(node int32) {
 	f.t.Helper()
-	f.Await(node, func(m *kmsg.MetadataResponse) bool { return len(clustertest.Partitions(m)[0].ISR) == 3 },
-		"A replica did not rejoin the ISR.", "有副本没能重新加入 ISR。")
+	f.Await(node, func(m *kmsg.MetadataResponse) bool {
+		partitions := clustertest.Partitions(m)
+		return len(partitions) > 0 && len(partitions[0].ISR) == 3
+	}, "A replica did not rejoin the ISR.", "有副本没能重新加入 ISR。")
 }
 
 func (f *faultTest) verify(node int32) {
@@ -81,16 +83,40 @@ func (f *faultTest) verify(node int32) {
 
 func others(id int32) []int32 { return []int32{id%3 + 1, (id+1)%3 + 1} }
 
+// failOver injects a fault at a node of the full ISR, and waits until the controller has fenced it.
+// If the computer stalls, the ISR can shrink to that node just before the fault. The partition must
+// then wait for it, so failOver heals the fault and tries again.
+//
+// failOver 在 ISR 完整时对一个节点注入故障，并等到它被隔离。如果机器卡顿，ISR 可能恰好在故障之前收缩到只剩这个节点。
+// 这时分区理应等它回来，所以 failOver 先解除故障，再试一次。
+func (f *faultTest) failOver(node int32, inject, heal func(int32)) {
+	f.t.Helper()
+	isNode := func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == node }
+	for attempt := 1; ; attempt++ {
+		for _, observer := range others(node) {
+			f.awaitFullISR(observer)
+		}
+		inject(node)
+		m := f.Await(others(node)[0], func(m *kmsg.MetadataResponse) bool {
+			return !slices.ContainsFunc(m.Brokers, isNode)
+		}, "The failed broker was not fenced.", "发生故障的 Broker 没有被隔离。")
+		if !slices.Equal(clustertest.Partitions(m)[0].ISR, []int32{node}) {
+			return
+		}
+		check.True(f.t, attempt < clustertest.Attempts, "Healthy followers left the ISR, so none can take over.",
+			"健康的 Follower 被移出了 ISR，没有副本能接任。")
+		heal(node)
+	}
+}
+
 func TestClusterSurvivesKilledLeader(t *testing.T) {
 	t.Parallel()
 	f := &faultTest{Cluster: clustertest.Start(t, replica.Run), t: t}
 	first := f.write("before", 1, 2, 3)
-	f.awaitFullISR(first)
-	f.Kill(first)
+	f.failOver(first, f.Kill, f.Restart)
 	second := f.write("during", others(first)...)
 	f.Restart(first)
-	f.awaitFullISR(second)
-	f.Kill(second)
+	f.failOver(second, f.Kill, f.Restart)
 	f.verify(f.write("after", others(second)...))
 }
 
@@ -98,10 +124,11 @@ func TestClusterSurvivesPartitionedLeader(t *testing.T) {
 	t.Parallel()
 	f := &faultTest{Cluster: clustertest.Start(t, replica.Run), t: t}
 	old := f.write("before", 1, 2, 3)
-	f.awaitFullISR(old)
-	f.Isolate(old)
-	check.True(t, !f.tryWrite(old, "split brain", 300*time.Millisecond),
-		"An isolated leader acknowledged a write.", "与集群失联的 Leader 确认了写入（脑裂）。")
+	f.failOver(old, func(node int32) {
+		f.Isolate(node)
+		check.True(t, !f.tryWrite(node, "split brain", 300*time.Millisecond),
+			"An isolated leader acknowledged a write.", "与集群失联的 Leader 确认了写入（脑裂）。")
+	}, func(int32) { f.Isolate(0) })
 	current := f.write("during", others(old)...)
 	f.Isolate(0)
 	f.awaitFullISR(current)
