@@ -83,8 +83,8 @@ mutate: ## Check that the unit tests detect every mutant [ARGS=package or test]
 exercise: ## Start or check an exercise of the learning guide [N=name]
 	@$(GO) run ./devtools/exercise $(N)
 
-course: ## Add a stage of the course to your own directory [STAGE=1..10 DIR=../my-kafka]
-	@$(GO) run ./devtools/course '$(STAGE)' '$(DIR)'
+course: ## Add a stage of the course to your own directory [STAGE=1..10 DIR=../my-kafka COMMENTS=en|zh]
+	@$(GO) run ./devtools/course "$$STAGE" "$$DIR" "$$COMMENTS"
 
 compat: ## Test with third-party clients and Apache Kafka; needs Java and podman [NAME=list SHORT=1]
 	@$(RUN_SUITES) compat $(NAME)

@@ -45,6 +45,13 @@ func TestSkeletonsCompile(t *testing.T) {
 	requireGo(t, generated(t, 1, 2, 5, 3, 4, 6, 7, 8, 9, 10), "vet", "./...")
 }
 
+func TestRenamedModuleWithChineseCommentsCompiles(t *testing.T) {
+	to := target{dir: t.TempDir(), module: "example.com/mine", comments: "zh"}
+	require.NoError(t, generate(source, stages()[3], to, io.Discard))
+	require.NoError(t, exec.Command("go", "mod", "edit", "-C", to.dir, "-module", to.module).Run())
+	requireGo(t, to.dir, "vet", "./...")
+}
+
 func TestSkeletonsFailAndSolutionsPass(t *testing.T) {
 	for _, s := range stages() {
 		t.Run(fmt.Sprint(s.number), func(t *testing.T) {
@@ -52,11 +59,11 @@ func TestSkeletonsFailAndSolutionsPass(t *testing.T) {
 			require.Error(t, err)
 			require.Contains(t, out, fmt.Sprintf("TODO stage %d", s.number))
 
-			dir := t.TempDir()
+			to := target{dir: t.TempDir(), module: referenceModule}
 			for _, number := range append(s.needs, s.number) {
-				require.NoError(t, stages()[number-1].install(source, dir, true, io.Discard))
+				require.NoError(t, stages()[number-1].install(source, to, true, io.Discard))
 			}
-			requireGo(t, dir, "test", "./...")
+			requireGo(t, to.dir, "test", "./...")
 		})
 	}
 }

@@ -1,7 +1,8 @@
 // Command course adds a stage of the course to a learner's directory: `make course STAGE=5 DIR=../my-kafka`.
 //
 // The only source is the reference broker in course/. In a skeleton, a function marked //course:task
-// becomes a stub, and a declaration marked //course:solution is omitted. See ADR 0030.
+// becomes a stub, and a declaration marked //course:solution is omitted. COMMENTS=en or COMMENTS=zh
+// keeps the comments in only that language. See ADR 0030.
 package main
 
 import (
@@ -11,8 +12,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -41,39 +44,43 @@ func (s stage) files(source fs.FS) (names []string, err error) {
 }
 
 // render returns a file of the stage as the learner receives it.
-func (s stage) render(source fs.FS, name string, solved bool) ([]byte, error) {
+func (s stage) render(source fs.FS, name string, to target, solved bool) ([]byte, error) {
 	data, err := fs.ReadFile(source, name)
-	if err != nil || !bytes.Contains(data, []byte("//course:")) {
-		return data, err
+	if err != nil {
+		return nil, err
 	}
-	if !solved {
-		data, err = skeleton.Derive(data, fmt.Sprint("stage ", s.number), func(_, doc string) skeleton.Action {
-			switch {
-			case strings.Contains(doc, taskMarker):
-				return skeleton.Stub
-			case strings.Contains(doc, solutionMarker):
-				return skeleton.Remove
-			default:
-				return skeleton.Keep
-			}
-		})
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
+	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")) // Git may check files out with CRLF.
+	if path.Ext(name) != ".go" {
+		return data, nil
+	}
+	if !solved && bytes.Contains(data, []byte("//course:")) {
+		if data, err = skeleton.Derive(data, fmt.Sprint("stage ", s.number), actionForMarker); err != nil {
+			return nil, err
 		}
 	}
-	return regexp.MustCompile(`(?m)^(//\r?\n)?//course:\w+\r?\n`).ReplaceAll(data, nil), nil
+	text := regexp.MustCompile(`(?m)^(//\n)?//course:\w+\n`).ReplaceAllString(string(data), "")
+	text = strings.ReplaceAll(text, `"`+referenceModule+"/", `"`+to.module+"/")
+	if to.comments != "" {
+		text, err = selectComments(text, to.comments)
+	}
+	return []byte(text), err
 }
 
-// installed reports whether dir has the stage, as a skeleton or solved.
-func (s stage) installed(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, s.checks())) //nolint:gosec // the learner chooses the directory
-	return err == nil
+func actionForMarker(_, doc string) skeleton.Action {
+	switch {
+	case strings.Contains(doc, taskMarker):
+		return skeleton.Stub
+	case strings.Contains(doc, solutionMarker):
+		return skeleton.Remove
+	default:
+		return skeleton.Keep
+	}
 }
 
-// install creates the stage's files in dir. It skips an installed stage entirely, so files that the
+// install creates the stage's files. It skips an installed stage entirely, so files that the
 // learner has renamed or deleted do not return.
-func (s stage) install(source fs.FS, dir string, solved bool, out io.Writer) error {
-	if s.installed(dir) {
+func (s stage) install(source fs.FS, to target, solved bool, out io.Writer) error {
+	if to.has(s) {
 		_, err := fmt.Fprintf(out, "stage %d: already present, unchanged / 已存在，未改动\n", s.number)
 		return err
 	}
@@ -86,11 +93,11 @@ func (s stage) install(source fs.FS, dir string, solved bool, out io.Writer) err
 		report = fmt.Sprintf("stage %d: added the reference solution / 已添加参考实现\n", s.number)
 	}
 	for _, name := range names {
-		data, err := s.render(source, name, solved)
+		data, err := s.render(source, name, to, solved)
 		if err != nil {
-			return err
+			return fmt.Errorf("%s: %w", name, err)
 		}
-		created, err := skeleton.Create(filepath.Join(dir, name), data)
+		created, err := skeleton.Create(filepath.Join(to.dir, name), data)
 		if err != nil {
 			return err
 		}
@@ -102,35 +109,35 @@ func (s stage) install(source fs.FS, dir string, solved bool, out io.Writer) err
 	return err
 }
 
-// generate adds the skeleton of stage s to dir, and the solutions of its missing prerequisites.
-func generate(source fs.FS, s stage, dir string, out io.Writer) error {
-	module, err := os.ReadFile(filepath.Join(dir, "go.mod")) //nolint:gosec // the learner chooses the directory
-	if err == nil && !bytes.Contains(module, []byte("module minikafka/course")) {
-		return fmt.Errorf("%s holds another Go module; choose a new directory / 该目录属于别的 Go 模块，请换一个", dir)
-	}
+// generate adds the skeleton of stage s, and the solutions of its missing prerequisites.
+func generate(source fs.FS, s stage, to target, out io.Writer) error {
 	for _, number := range s.needs {
-		if err := stages()[number-1].install(source, dir, true, out); err != nil {
+		if err := stages()[number-1].install(source, to, true, out); err != nil {
 			return err
 		}
 	}
-	if s.installed(dir) {
+	if to.has(s) {
 		// The stage may have arrived solved, as a prerequisite of another.
 		if _, err := io.WriteString(out, restartHint); err != nil {
 			return err
 		}
 	}
-	if err := s.install(source, dir, false, out); err != nil {
+	if err := s.install(source, to, false, out); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(out,
+	dir := to.dir
+	if regexp.MustCompile(`[^\w./-]`).MatchString(dir) {
+		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
+	}
+	_, err := fmt.Fprintf(out,
 		"\nRead  docs/learn/course/en/%[1]s\n阅读  docs/learn/course/zh/%[1]s\n\ncd %s && go test ./%s\n",
 		s.text, dir, s.checks())
 	return err
 }
 
 func run(args []string, out io.Writer) error {
-	usage := fmt.Errorf("usage: make course STAGE=1..%d DIR=../my-kafka", len(stages()))
-	if len(args) != 2 || args[1] == "" {
+	usage := fmt.Errorf("usage: make course STAGE=1..%d DIR=../my-kafka [COMMENTS=en|zh]", len(stages()))
+	if len(args) != 3 || args[1] == "" || !slices.Contains([]string{"", "en", "zh"}, args[2]) {
 		return usage
 	}
 	number, err := strconv.Atoi(args[0])
@@ -138,14 +145,18 @@ func run(args []string, out io.Writer) error {
 		return usage
 	}
 	dir := args[1]
-	if rest, ok := strings.CutPrefix(dir, "~/"); ok { // Not every shell expands ~ in DIR=~/path.
+	if rest, ok := strings.CutPrefix(dir+"/", "~/"); ok { // Not every shell expands ~ in DIR=~/path.
 		home, err := os.UserHomeDir()
 		if err != nil {
 			return err
 		}
 		dir = filepath.Join(home, rest)
 	}
-	return generate(os.DirFS("course"), stages()[number-1], dir, out)
+	to, err := openTarget(dir, args[2])
+	if err != nil {
+		return err
+	}
+	return generate(os.DirFS("course"), stages()[number-1], to, out)
 }
 
 func main() {
