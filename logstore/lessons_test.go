@@ -20,9 +20,11 @@ func TestRetentionLessons(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	size := int64(len(testBatch(t, 1, 0, "x")))
 	const never = -1
-	const fills = "Expired segments would fill the disk."
+	const fills = "Expired segments would fill the disk.\n" +
+		"过期的日志段会把磁盘写满。"
 	for _, c := range []struct {
 		scenario      string
+		scenarioZH    string
 		bytes         int64
 		age           time.Duration // retention.ms
 		compact       bool
@@ -34,72 +36,87 @@ func TestRetentionLessons(t *testing.T) {
 	}{
 		{
 			scenario:      "retention.ms is an hour",
+			scenarioZH:    "retention.ms 是一小时",
 			bytes:         never,
 			age:           time.Hour,
 			hours:         []int{3, 2, 0, 0},
 			highWatermark: 4,
 			want:          2,
-			more:          "Records within the retention period would be deleted.",
-			fewer:         fills,
+			more: "Records within the retention period would be deleted.\n" +
+				"还在保留期内的消息会被删掉。",
+			fewer: fills,
 		},
 		{
 			scenario:      "retention.ms is an hour",
+			scenarioZH:    "retention.ms 是一小时",
 			bytes:         never,
 			age:           time.Hour,
 			hours:         []int{3, 0, 3, 0},
 			highWatermark: 4,
 			want:          1,
-			more:          "The log would have a gap. Retention may only delete a prefix of the log.",
-			fewer:         fills,
+			more: "The log would have a gap. Retention may only delete a prefix of the log.\n" +
+				"日志会出现空洞。清理只能从最旧的段开始连续地删。",
+			fewer: fills,
 		},
 		{
 			scenario:      "retention.ms is an hour",
+			scenarioZH:    "retention.ms 是一小时",
 			bytes:         never,
 			age:           time.Hour,
 			hours:         []int{3, 3, 3, 3},
 			highWatermark: 1,
 			want:          1,
-			more:          "Records at or above the high watermark would be deleted before any consumer could read them.",
-			fewer:         fills,
+			more: "Records at or above the high watermark would be deleted before any consumer could read them.\n" +
+				"高水位及之后的消息，消费者还没机会读到就被删了。",
+			fewer: fills,
 		},
 		{
 			scenario:      "retention.ms is an hour",
+			scenarioZH:    "retention.ms 是一小时",
 			bytes:         never,
 			age:           time.Hour,
 			hours:         []int{3, 3, 3, 3},
 			highWatermark: 4,
 			want:          4,
-			fewer:         "The last records of an idle topic would never be deleted.",
+			fewer: "The last records of an idle topic would never be deleted.\n" +
+				"没有新写入的 Topic，最后几条消息永远不会被删除。",
 		},
 		{
 			scenario:      fmt.Sprintf("retention.bytes is %d, each segment has %d", 2*size+1, size),
+			scenarioZH:    fmt.Sprintf("retention.bytes 是 %d，每段 %d 字节", 2*size+1, size),
 			bytes:         2*size + 1,
 			age:           never,
 			hours:         []int{0, 0, 0, 0},
 			highWatermark: 4,
 			want:          1,
-			more:          "The log would retain less than retention.bytes.",
-			fewer:         fills,
+			more: "The log would retain less than retention.bytes.\n" +
+				"删完之后，日志会小于 retention.bytes。",
+			fewer: fills,
 		},
 		{
 			scenario:      "the policy is compact, not delete, retention.ms is an hour",
+			scenarioZH:    "清理策略是 compact 而不是 delete，retention.ms 是一小时",
 			bytes:         never,
 			age:           time.Hour,
 			compact:       true,
 			hours:         []int{3, 3, 3, 3},
 			highWatermark: 4,
-			more:          "A compacted topic must keep the latest value of each key, regardless of age.",
+			more: "A compacted topic must keep the latest value of each key, regardless of age.\n" +
+				"压实的 Topic 必须保留每个 key 的最新值，不管它有多旧。",
 		},
 		{
 			scenario:      "DeleteRecords advanced the log start offset to 2",
+			scenarioZH:    "DeleteRecords 已把日志起始 offset 推进到 2",
 			bytes:         never,
 			age:           never,
 			hours:         []int{0, 0, 0, 0},
 			highWatermark: 4,
 			start:         2,
 			want:          2,
-			more:          "Records at or above the log start offset would be deleted.",
-			fewer:         "Records would stay on disk after their deletion was acknowledged.",
+			more: "Records at or above the log start offset would be deleted.\n" +
+				"日志起始 offset 及之后的消息会被误删。",
+			fewer: "Records would stay on disk after their deletion was acknowledged.\n" +
+				"已经告诉客户端删除成功的消息，还会留在磁盘上。",
 		},
 	} {
 		s, err := testStore(t, vfs.NewMem(), Options{
@@ -129,8 +146,9 @@ func TestRetentionLessons(t *testing.T) {
 				cost = c.more
 			}
 			t.Fatalf("%s. There are %d segments with a record each, %v hours old, and the high watermark is %d.\n"+
-				"Expected %d deletable segments, got %d. %s", c.scenario, len(c.hours), c.hours, c.highWatermark,
-				c.want, got, cost)
+				"Expected %d deletable segments, got %d.\n"+
+				"%[7]s。共 %[2]d 段，每段一条消息，分别写于 %[3]v 小时前，高水位是 %[4]d。应删除 %[5]d 段，实际是 %[6]d 段。\n%[8]s",
+				c.scenario, len(c.hours), c.hours, c.highWatermark, c.want, got, c.scenarioZH, cost)
 		}
 		require.NoError(t, s.Close(1))
 	}
@@ -142,7 +160,8 @@ func TestSequenceLessons(t *testing.T) {
 		p.addBatch(batchMetadata{LastSequence: last})
 		return p
 	}
-	const stopped = "A correct producer would be unable to continue."
+	const stopped = "A correct producer would be unable to continue.\n" +
+		"行为正确的生产者将无法继续写入。"
 	for _, c := range []struct {
 		known    *producerEntry
 		epoch    int16
@@ -152,32 +171,51 @@ func TestSequenceLessons(t *testing.T) {
 		scenario string
 		cost     string
 	}{
-		{after(4), 7, 5, false, true, "The last record had sequence 4, this batch begins with 5", stopped},
 		{
-			after(4), 7, 6, false, false, "The last record had sequence 4, this batch begins with 6",
-			"Sequence 5 is in flight or lost, and the gap would go undetected.",
+			after(4), 7, 5, false, true, "The last record had sequence 4, this batch begins with 5.\n" +
+				"上一条消息的序列号是 4，本批次从 5 开始。", stopped,
 		},
 		{
-			after(4), 7, 3, false, false, "The last record had sequence 4, this batch begins with 3",
-			"That record is already in the log and would be duplicated.",
+			after(4), 7, 6, false, false, "The last record had sequence 4, this batch begins with 6.\n" +
+				"上一条消息的序列号是 4，本批次从 6 开始。",
+			"Sequence 5 is in flight or lost, and the gap would go undetected.\n" +
+				"序列号 5 还在路上或已经丢失，这个缺口不会被发现。",
+		},
+		{
+			after(4), 7, 3, false, false, "The last record had sequence 4, this batch begins with 3.\n" +
+				"上一条消息的序列号是 4，本批次从 3 开始。",
+			"That record is already in the log and would be duplicated.\n" +
+				"这条消息已经在日志里了，会被重复写入。",
 		},
 		{
 			after(math.MaxInt32), 7, 0, false, true,
-			"The last record had the maximum sequence number, this batch begins with 0",
-			"After 2,147,483,648 records, the producer could never write again.",
-		},
-		{after(4), 8, 0, false, true, "The producer has a new epoch, and begins with 0", stopped},
-		{
-			after(4), 8, 5, false, false, "The producer has a new epoch, and this batch begins with 5",
-			"A new epoch starts at sequence 0, so the loss of five records would go undetected.",
+			"The last record had the maximum sequence number, this batch begins with 0.\n" +
+				"上一条消息的序列号是最大值，本批次从 0 开始。",
+			"After 2,147,483,648 records, the producer could never write again.\n" +
+				"写满 2,147,483,648 条消息之后，这个生产者就再也写不进去了。",
 		},
 		{
-			nil, 7, 5, false, true, "The producer has no state, and this batch begins with 5",
-			"Retention may have deleted the producer's earlier records and state. " + stopped,
+			after(4), 8, 0, false, true, "The producer has a new epoch, and begins with 0.\n" +
+				"生产者换了新的 epoch，本批次从 0 开始。", stopped,
 		},
 		{
-			nil, 7, 5, true, false, "The producer has no state, this batch begins with 5, and r.TransactionV2 is set",
-			"The first five records are still in flight, and the gap would go undetected.",
+			after(4), 8, 5, false, false, "The producer has a new epoch, and this batch begins with 5.\n" +
+				"生产者换了新的 epoch，本批次从 5 开始。",
+			"A new epoch starts at sequence 0, so the loss of five records would go undetected.\n" +
+				"新的 epoch 从序列号 0 开始，丢了五条消息却不会被发现。",
+		},
+		{
+			nil, 7, 5, false, true, "The producer has no state, and this batch begins with 5.\n" +
+				"没有这个生产者的状态，本批次从 5 开始。",
+			"Retention may have deleted the producer's earlier records and state, and it could not continue.\n" +
+				"它之前的消息和状态可能已被清理，拒绝的话它就无法继续写入了。",
+		},
+		{
+			nil, 7, 5, true, false,
+			"The producer has no state, this batch begins with 5, and r.TransactionV2 is set.\n" +
+				"没有这个生产者的状态，本批次从 5 开始，且设置了 r.TransactionV2。",
+			"The first five records are still in flight, and the gap would go undetected.\n" +
+				"前五条消息还在路上，这个缺口不会被发现。",
 		},
 	} {
 		err := checkSequence(
@@ -185,13 +223,12 @@ func TestSequenceLessons(t *testing.T) {
 		)
 		switch {
 		case c.good && err != nil:
-			t.Fatalf("%s. The batch is valid but was rejected: %v.\n%s", c.scenario, err, c.cost)
+			t.Fatalf("%s\nThe batch is valid but was rejected / 合法的批次被拒绝了: %v\n%s", c.scenario, err, c.cost)
 		case !c.good && err == nil:
-			t.Fatalf("%s. The batch is invalid but was accepted.\n%s", c.scenario, c.cost)
+			t.Fatalf("%s\nThe batch is invalid but was accepted / 不合法的批次被接受了\n%s", c.scenario, c.cost)
 		case !c.good && !errors.Is(err, ErrOutOfOrderSeq):
-			t.Fatalf(
-				"%s. The error must wrap ErrOutOfOrderSeq, got: %v.\nThe producer relies on that error code to recover.",
-				c.scenario, err)
+			t.Fatalf("%s\nThe error must wrap ErrOutOfOrderSeq, which the producer needs in order to recover.\n"+
+				"返回的错误必须包装 ErrOutOfOrderSeq，生产者要靠这个错误码来恢复。\ngot/实际: %v", c.scenario, err)
 		}
 	}
 }

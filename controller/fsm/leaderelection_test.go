@@ -45,7 +45,9 @@ func TestLeaderLessons(t *testing.T) {
 		}
 		t.Fatalf(
 			"replicas %v, ISR %v, ELR %v, LastKnownELR %v, election %s, available replicas %v, previous leader: %s.\n"+
-				"Want %s with uncleanLeader=%t, got %s with uncleanLeader=%t.\n%s",
+				"Want %s with uncleanLeader=%t, got %s with uncleanLeader=%t.\n"+
+				"副本 %[1]v，ISR %[2]v，ELR %[3]v，LastKnownELR %[4]v，选举类型 %[5]s，可用的副本 %[6]v，原 Leader：%[7]s。\n"+
+				"应选出 %[8]s（uncleanLeader=%[9]t），实际是 %[10]s（uncleanLeader=%[11]t）。\n%[12]s",
 			replicas, c.isr, c.elr, c.last, []string{"electAny", "electPreferred", "electUnclean"}[c.election], c.alive,
 			formatLeader(c.old),
 			formatLeader(c.want), c.unclean, formatLeader(got), change.uncleanLeader,
@@ -55,7 +57,7 @@ func TestLeaderLessons(t *testing.T) {
 
 func formatLeader(id int32) string {
 	if id == metadata.NoLeader {
-		return "no leader"
+		return "NoLeader"
 	}
 	return fmt.Sprint("broker ", id)
 }
@@ -65,22 +67,33 @@ func explainWrongLeader(c *partitionChange, old, got, want int32) string {
 	complete := append(slices.Clone(c.target.ISR), c.target.ELR...)
 	switch {
 	case got == want:
-		return "uncleanLeader must be set exactly when the new leader may lack committed records. Followers truncate the records that it lacks."
+		return "uncleanLeader must be set exactly when the new leader may lack committed records. " +
+			"Followers truncate the records that it lacks.\n" +
+			"当且仅当新 Leader 可能缺少已提交的消息时，才设置 uncleanLeader。Follower 会截掉它缺少的那些消息。"
 	case got == metadata.NoLeader:
-		return "The partition would be offline although a replica is eligible to lead it."
+		return "The partition would be offline although a replica is eligible to lead it.\n" +
+			"明明有副本可以当选，分区却会离线。"
 	case !c.isAvailable(got):
-		return "The elected leader is unavailable, so clients could not produce or fetch."
+		return "The elected leader is unavailable, so clients could not produce or fetch.\n" +
+			"选出的 Leader 不可用，客户端既不能生产也不能消费。"
 	case len(c.target.ISR) > 0 && slices.Contains(c.target.ELR, got):
 		return "An ELR member may lead only if the ISR is empty. It is out of sync, so the ISR members " +
-			"would truncate records that were acknowledged with acks=1."
+			"would truncate records that were acknowledged with acks=1.\n" +
+			"只有 ISR 为空时才能从 ELR 中选。ELR 成员已经落后，ISR 成员会跟着它截掉以 acks=1 确认过的消息。"
 	case want == metadata.NoLeader:
-		return "No available replica has all committed records. They would be lost although unclean leader election is disabled."
+		return "No available replica has all committed records. " +
+			"They would be lost although unclean leader election is disabled.\n" +
+			"可用的副本都没有全部已提交的消息。明明没有开启 unclean 选举，这些消息却会丢失。"
 	case !slices.Contains(complete, got):
-		return "The elected leader lacks acknowledged records, and the other replicas would truncate their logs to match it."
+		return "The elected leader lacks acknowledged records, " +
+			"and the other replicas would truncate their logs to match it.\n" +
+			"选出的 Leader 缺少已确认的消息，其他副本还会跟着它截断。"
 	case want == old:
-		return "All clients would have to discover a new leader although the current leader is healthy."
+		return "All clients would have to discover a new leader although the current leader is healthy.\n" +
+			"现任 Leader 明明是健康的，所有客户端却都得重新查找 Leader。"
 	}
-	return "Ignoring the replica order would distribute leadership unevenly across the brokers."
+	return "Ignoring the replica order would distribute leadership unevenly across the brokers.\n" +
+		"不按副本顺序选，Leader 在各 Broker 之间就会分布不均。"
 }
 
 func TestELRIgnoresAddingReplicas(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -101,6 +102,11 @@ func incorrectSolutions() map[string][]struct{ body, feedback string } {
 			}
 			quotas[len(quotas)-1] += partitions
 			return quotas`, "the quotas differ by more than one"},
+			{`quotas := make([]int, len(previous)) // gives the remainder to the last members
+			for i := range quotas {
+				quotas[i] = (partitions + i) / len(previous)
+			}
+			return quotas`, "a tie must favor the earlier member"},
 		},
 		"watermark": {
 			{`s.highWatermark = s.logEnd // ignores the followers
@@ -205,6 +211,9 @@ func TestIncorrectSolutionsGetSpecificFeedback(t *testing.T) {
 			for i, solution := range incorrect[e.name] {
 				failure := e.runTests(binary, fmt.Sprint("SOLUTION=", i+1))
 				require.Contains(t, failure, solution.feedback, "solution %d", i+1)
+				_, afterFeedback, _ := strings.Cut(failure, solution.feedback)
+				require.Regexp(t, `\p{Han}`, afterFeedback, "solution %d has no Chinese feedback", i+1)
+				require.NotContains(t, failure, "%!", "solution %d", i+1)
 			}
 		})
 	}
