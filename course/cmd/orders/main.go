@@ -22,7 +22,7 @@ func main() {
 		log.Fatal(err)
 	}
 
-	customers := []string{"alice", "bob", "carol"}
+	customers := []string{"alice", "erin", "emma"}
 	const ordersEach = 3
 	producer := queue.NewProducer(broker, &queue.KeyHash{})
 	var wg sync.WaitGroup
