@@ -75,7 +75,8 @@ func TestWrongSolutionsGetSpecificFeedback(t *testing.T) {
 			require.NoError(t, sources.Replace(w.pkg, w.old, w.replacement))
 			binary := filepath.Join(t.TempDir(), "checks")
 			require.NoError(t, sources.BuildTest(stages()[w.stage-1].checks(), binary))
-			out, err := exec.Command(binary, "-test.run", w.test).CombinedOutput()
+			// A stall of the machine can hide a missing wait in one run.
+			out, err := exec.Command(binary, "-test.run", w.test, "-test.count=5", "-test.failfast").CombinedOutput()
 			assert.Error(t, err)
 			assert.Contains(t, string(out), w.feedback)
 			assert.Regexp(t, `\p{Han}`, string(out))
@@ -157,9 +158,9 @@ func TestProgramBrokerServesKcatAndSurvivesKill(t *testing.T) {
 	assert.NotContains(t, string(dump), "isvalid: false")
 }
 
-// freeClusterPort returns a -port for cmd/node. It is below the range of ephemeral ports.
+// freeClusterPort returns a -port for cmd/node. It is below the ephemeral ports and those of other suites.
 func freeClusterPort(t *testing.T) int {
-	for port := 21000; port < 22000; port += 3 {
+	for port := 19400; port < 19800; port += 3 {
 		free := true
 		for _, distance := range []int{0, 1, 2, 100, 101, 102} {
 			listener, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+distance))

@@ -49,6 +49,6 @@ func openTarget(dir, comments string) (target, error) {
 
 // has reports whether the directory has the stage, as a skeleton or solved.
 func (t target) has(s stage) bool {
-	_, err := os.Stat(filepath.Join(t.dir, s.checks())) //nolint:gosec // the learner chooses the directory
+	_, err := os.Stat(filepath.Join(t.dir, s.checks()))
 	return err == nil
 }
