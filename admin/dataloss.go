@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 )
 
@@ -45,6 +49,70 @@ func ConfigDataLoss(name, topicKey string, value *string, current ...string) str
 			return fmt.Sprintf("setting %s to %s can delete records", name, *value)
 		default:
 			return fmt.Sprintf("changing %s from %s to %s can delete records", name, old, *value)
+		}
+	}
+	return ""
+}
+
+// topicKeyForDefault returns the topic config that inherits from a broker config, or "".
+func topicKeyForDefault(brokerKey string) string {
+	for _, def := range config.Definitions(config.TopicScope) {
+		if slices.ContainsFunc(def.Synonyms(), func(s *config.Definition) bool { return s.Name == brokerKey }) {
+			return def.Name
+		}
+	}
+	return ""
+}
+
+// canLoseData reports whether some change of a topic or broker config can delete records.
+func canLoseData(scope config.Scope, name string) bool {
+	if scope == config.BrokerScope {
+		name = topicKeyForDefault(name)
+	}
+	return config.DataLossCheck(name) != nil
+}
+
+// DefaultDataLoss explains how changing the broker config name to value can delete the records of the
+// topics that inherit it, or returns "". brokers holds the effective configs of each affected broker.
+func DefaultDataLoss(name string, value *string, brokers ...map[string]string) string {
+	current := make([]string, len(brokers))
+	for i, effective := range brokers {
+		current[i] = effective[name]
+		if name == config.RetentionMs.Name() && effective != nil { // It is null if given in minutes or hours.
+			retention := config.Get(config.New(effective), config.RetentionMs)
+			current[i] = strconv.FormatInt(max(retention.Milliseconds(), -1), 10)
+		}
+	}
+	return ConfigDataLoss(name, topicKeyForDefault(name), value, current...)
+}
+
+// BrokerConfigDataLoss explains how a change of the configs of the given brokers, or of the cluster-wide
+// default if there are none, can delete records, or returns "". If the current values cannot be
+// described, it assumes that they retain all records.
+func (c *Cluster) BrokerConfigDataLoss(ctx context.Context, change ConfigChange, brokers ...int32) string {
+	names := slices.DeleteFunc(change.Names(), func(name string) bool { return !canLoseData(config.BrokerScope, name) })
+	if len(names) == 0 {
+		return ""
+	}
+	if len(brokers) == 0 {
+		m, _ := c.BrokerMetadata(ctx)
+		brokers = m.Brokers.NodeIDs()
+	}
+	described, _ := kclient.EachBroker(ctx, c.raw, brokers, kclient.DefaultTimeout,
+		func(ctx context.Context, id int32, broker kmsg.Requestor) (map[string]string, error) {
+			r, err := kclient.DescribeResource(ctx, broker, kclient.ConfigQuery{Resource: kclient.BrokerResource(id)})
+			if err != nil {
+				return nil, err
+			}
+			return r.Values(), nil
+		})
+	effective := make([]map[string]string, max(len(brokers), 1))
+	for i, id := range brokers {
+		effective[i] = described[id]
+	}
+	for _, name := range names {
+		if reason := DefaultDataLoss(name, change.Set[name], effective...); reason != "" {
+			return reason
 		}
 	}
 	return ""
@@ -143,6 +211,39 @@ func (c *Cluster) guardConfigs(ctx context.Context, topic string, change ConfigC
 		return needsForceError(describeInternalTopic(topic) + "; " + reason)
 	}
 	return nil
+}
+
+// guardCreation returns ErrNeedsForce if one of the topics is internal. The cluster would use such a topic
+// with the given partition count and configs, although the defaults delete its records after a week.
+func (c *Cluster) guardCreation(names ...string) error {
+	for _, topic := range names {
+		if c.guards(topic) {
+			return needsForceError(describeInternalTopic(topic) +
+				"; it is created on first use, with the partitions and configs that keep its records")
+		}
+	}
+	return nil
+}
+
+// CreateTopics replaces the method of kadm.Client. If a topic is internal, it creates none and returns
+// ErrNeedsForce.
+func (c *Cluster) CreateTopics(
+	ctx context.Context, partitions int32, replicationFactor int16, configs map[string]*string, names ...string,
+) (kadm.CreateTopicResponses, error) {
+	if err := c.guardCreation(names...); err != nil {
+		return nil, err
+	}
+	return c.Client.CreateTopics(ctx, partitions, replicationFactor, configs, names...)
+}
+
+// CreateTopic replaces the method of kadm.Client. It returns ErrNeedsForce for an internal topic.
+func (c *Cluster) CreateTopic(
+	ctx context.Context, partitions int32, replicationFactor int16, configs map[string]*string, topic string,
+) (kadm.CreateTopicResponse, error) {
+	if err := c.guardCreation(topic); err != nil {
+		return kadm.CreateTopicResponse{}, err
+	}
+	return c.Client.CreateTopic(ctx, partitions, replicationFactor, configs, topic)
 }
 
 // DeleteTopics replaces the method of kadm.Client. If a topic is internal, it deletes none and returns

@@ -20,6 +20,8 @@ func TestInternalTopicKeepsReplicasAndRecordsWithoutForce(t *testing.T) {
 	defer client.Close()
 	c, ctx := admin.NewCluster(client), t.Context()
 	_, err = c.CreateTopic(ctx, 1, 2, nil, topic)
+	require.ErrorIs(t, err, admin.ErrNeedsForce)
+	_, err = c.WithForce().CreateTopic(ctx, 1, 2, nil, topic)
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return c.GuardReplicationFactor(ctx, topic, 2) == nil },
 		time.Minute, 10*time.Millisecond)

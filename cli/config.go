@@ -137,10 +137,14 @@ func addBrokerConfigFlags(f *pflag.FlagSet, brokers *[]int32) (force *bool) {
 // alterBrokerConfigs applies a change to the given brokers, or to the cluster-wide default if
 // brokers is empty.
 func (s *session) alterBrokerConfigs(change admin.ConfigChange, brokers []int32) error {
+	dataLoss := s.BrokerConfigDataLoss(s.ctx, change, brokers...)
 	if err := s.ChangeBrokerConfigs(s.ctx, change, brokers...); errors.Is(err, admin.ErrInvalidArgument) {
 		return usageError("%w\nNothing was changed. For the config of a broker plugin, add --force", err)
 	} else if err != nil {
 		return fmt.Errorf("failed to alter broker configs: %w", err)
+	}
+	if dataLoss != "" {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the topics that do not override it.\n", dataLoss)
 	}
 	names := change.Names()
 	return s.printResult(names, func() { s.printf("Changed %s.\n", strings.Join(names, ", ")) })

@@ -144,7 +144,7 @@ func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
 
 func TestMistakenInputIsReported(t *testing.T) {
 	s := startBrokerAndCLI(t)
-	s.run("", "topic", "create", "__transaction_state")
+	s.run("", "topic", "create", "__transaction_state", "--force")
 	for command, want := range map[string]string{
 		"topic alter __transaction_state -p 60":           "must not change",
 		"consume orders --offset 5 --until 3":             "--until 3 is before --offset 5",
@@ -157,7 +157,10 @@ func TestMistakenInputIsReported(t *testing.T) {
 
 func TestDataLossOnInternalTopicNeedsForce(t *testing.T) {
 	s := startBrokerAndCLI(t)
-	s.run("", "topic", "create", "__minikafka_state", "orders", "-c", "cleanup.policy=compact")
+	require.Regexp(t, "is internal .* anyway, add --force\nstatus 1",
+		s.run("", "topic", "create", "orders", "__consumer_offsets"))
+	require.NotContains(t, s.run("", "topic", "list"), "orders")
+	s.run("", "topic", "create", "__minikafka_state", "orders", "-c", "cleanup.policy=compact", "--force")
 	for _, command := range []string{
 		"produce __minikafka_state --key k --tombstone",
 		"topic alter __minikafka_state -c retention.ms=1s -c segment.ms=1h",
@@ -172,4 +175,8 @@ func TestDataLossOnInternalTopicNeedsForce(t *testing.T) {
 	require.Contains(t, s.run("", "topic", "alter", "__minikafka_state", "-p", "2", "--force"), "must not change")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-c", "retention.ms=1s"),
 		"warning: topic orders: changing retention.ms from 604800000 to 1000 can delete records.")
+	require.NotContains(t, s.run("", "config", "set", "log.retention.ms=30d"), "warning")
+	require.Contains(t, s.run("", "config", "set", "log.retention.ms=1d", "--broker", "1"),
+		"warning: changing log.retention.ms from 2592000000 to 86400000 can delete records of the topics")
+	require.Contains(t, s.run("", "config", "set", "log.cleanup.policy=compact"), "can delete records")
 }

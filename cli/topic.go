@@ -86,7 +86,8 @@ func topicCreateCommand() *cobra.Command {
 	f.StringArrayVarP(&configs, "config", "c", nil,
 		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic already exists")
-	return adminCommand(cmd, func(s *session, args []string) error {
+	withGuards := addForceFlag(cmd, "create it", forceInternalUsage)
+	return adminCommand(cmd, withGuards(func(s *session, args []string) error {
 		configValues, err := parseConfigs(configs)
 		if err != nil {
 			return err
@@ -116,7 +117,7 @@ func topicCreateCommand() *cobra.Command {
 					t.Name, pluralize(t.Partitions, "partition"), pluralize(t.ReplicationFactor, "replica"))
 			}
 		}), errors.Join(errs...))
-	})
+	}))
 }
 
 // topicDescription is the output of "topic show": the topic's details and diagnostics.

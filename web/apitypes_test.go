@@ -42,6 +42,7 @@ func apiTypes() map[string]any {
 		"BalancePlan":        balancePlanResponse{},
 		"BalanceStatus":      balance.Status{},
 		"BrokerDetail":       admin.BrokerDetail{},
+		"ChangedConfigs":     changedConfigsResponse{},
 		"Cluster":            overviewResponse{},
 		"ClusterEvent":       elementOf(admin.Events{}.Events),
 		"Configs":            configsResponse{},

@@ -67,6 +67,8 @@ func expandUnits(configs map[string]*string) map[string]*string {
 // changedConfigsResponse omits the values, which can be secrets.
 type changedConfigsResponse struct {
 	Changed []string `json:"changed"`
+	// DataLoss explains how the change can delete records, if it can.
+	DataLoss string `json:"dataLoss,omitempty"`
 }
 
 func handleChangeTopicConfigs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -74,9 +76,9 @@ func handleChangeTopicConfigs(ctx context.Context, c *clusterClient, r *http.Req
 	if err != nil {
 		return nil, err
 	}
-	return changedConfigsResponse{change.Names()}, admin.MutationError(
-		c.ChangeTopicConfigs(ctx, r.PathValue("topic"), change), "",
-	)
+	topic := r.PathValue("topic")
+	resp := changedConfigsResponse{change.Names(), c.TopicConfigDataLoss(ctx, topic, change)}
+	return resp, admin.MutationError(c.ChangeTopicConfigs(ctx, topic, change), "")
 }
 
 // handleChangeBrokerConfigs changes one broker's configs, or the cluster-wide defaults if the
@@ -94,7 +96,6 @@ func handleChangeBrokerConfigs(ctx context.Context, c *clusterClient, r *http.Re
 		}
 		brokers = append(brokers, id)
 	}
-	return changedConfigsResponse{change.Names()}, admin.MutationError(
-		c.ChangeBrokerConfigs(ctx, change, brokers...), "",
-	)
+	resp := changedConfigsResponse{change.Names(), c.BrokerConfigDataLoss(ctx, change, brokers...)}
+	return resp, admin.MutationError(c.ChangeBrokerConfigs(ctx, change, brokers...), "")
 }

@@ -1,12 +1,6 @@
 package apply
 
-import (
-	"slices"
-	"strconv"
-
-	"minikafka/admin"
-	"minikafka/config"
-)
+import "minikafka/admin"
 
 // dataLossReason explains how setting a config of r to value can delete records, or returns "".
 // A nil value unsets the config.
@@ -15,34 +9,17 @@ func (s *snapshot) dataLossReason(r resource, key string, value *string) string 
 	case r.kind == Topics && s.topics[r.name] != nil:
 		return admin.ConfigDataLoss(key, key, value, s.effective[r][key])
 	case r.kind == Brokers && s.hasUserTopics:
-		return admin.ConfigDataLoss(key, topicKeyForDefault(key), value, s.brokerValues(r, key)...)
+		return admin.DefaultDataLoss(key, value, s.brokerConfigs(r)...)
 	}
 	return ""
 }
 
-// topicKeyForDefault returns the topic config that inherits from a broker config, or "".
-func topicKeyForDefault(brokerKey string) string {
-	for _, def := range config.Definitions(config.TopicScope) {
-		if slices.ContainsFunc(def.Synonyms(), func(s *config.Definition) bool { return s.Name == brokerKey }) {
-			return def.Name
-		}
-	}
-	return ""
-}
-
-// brokerValues returns the current values of a config on the running brokers that r applies to.
-func (s *snapshot) brokerValues(r resource, key string) (values []string) {
+// brokerConfigs returns the effective configs of the running brokers that r applies to.
+func (s *snapshot) brokerConfigs(r resource) (configs []map[string]string) {
 	for _, b := range s.brokers {
-		broker := brokerResource(b.NodeID)
-		if r != broker && r.name != defaultBroker {
-			continue
+		if broker := brokerResource(b.NodeID); r == broker || r.name == defaultBroker {
+			configs = append(configs, s.effective[broker])
 		}
-		value := s.effective[broker][key]
-		if key == config.RetentionMs.Name() { // It is null if it is given in minutes or hours.
-			retention := config.Get(config.New(s.effective[broker]), config.RetentionMs)
-			value = strconv.FormatInt(max(retention.Milliseconds(), -1), 10)
-		}
-		values = append(values, value)
 	}
-	return values
+	return configs
 }

@@ -122,6 +122,12 @@ export type BrokerLoad = {
   after: Load
 }
 
+export type ChangedConfigs = {
+  // web.changedConfigsResponse
+  changed: string[]
+  dataLoss?: string
+}
+
 export type Cluster = {
   // web.overviewResponse
   id: string
@@ -186,6 +192,7 @@ export type DocumentedConfig = {
   readOnly: boolean
   documentation: string
   choices?: string[]
+  canLoseData?: boolean
 }
 
 export type DrainStatus = {

@@ -1,5 +1,13 @@
 import { useRef, useState } from 'preact/hooks'
-import { api, mutate, useApi, type Config, type Configs, type DocumentedConfig } from './api'
+import {
+  api,
+  mutate,
+  useApi,
+  type ChangedConfigs,
+  type Config,
+  type Configs,
+  type DocumentedConfig,
+} from './api'
 import { Badge, bytes, formatDuration, Pending } from './components'
 import { Action, Checkbox, Input, Select, text } from './forms'
 import { useQuery } from './router'
@@ -55,14 +63,16 @@ function Value({ name, value }: { name: string; value: string | null }) {
 }
 
 // dataLossWarning returns a warning for a config that can make the broker delete records.
-const dataLossWarning = (name: string) =>
-  /^(log\.)?(retention\.(ms|bytes)|cleanup\.policy)$/.test(name) && (
-    <p class="notice">Records that the new value does not retain are deleted permanently.</p>
-  )
+const dataLossWarning = (c: DocumentedConfig) =>
+  c.canLoseData && <p class="notice">A change of this config can delete records permanently.</p>
 
 function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Resource }) {
-  const change = (target: string, value: string | null) =>
-    mutate('PATCH', api(resource.kind, target, 'configs'), { configs: { [c.name]: value } })
+  // change returns a warning to append to the success message, or "".
+  const change = async (target: string, value: string | null) => {
+    const url = api(resource.kind, target, 'configs')
+    const result = await mutate<ChangedConfigs>('PATCH', url, { configs: { [c.name]: value } })
+    return result.dataLoss ? ` Warning: ${result.dataLoss}.` : ''
+  }
   const isBroker = resource.kind === 'brokers',
     clusterWide = isBroker && c.source === 'DYNAMIC_DEFAULT_BROKER_CONFIG'
   const overridden = isBroker ? c.source.startsWith('DYNAMIC') : c.source === 'DYNAMIC_TOPIC_CONFIG'
@@ -82,8 +92,8 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
           label="Reset"
           title={`Reset ${c.name}`}
           onSubmit={async () => {
-            await change(clusterWide ? 'default' : resource.name, null)
-            return `Reset ${c.name}.`
+            const warning = await change(clusterWide ? 'default' : resource.name, null)
+            return `Reset ${c.name}.${warning}`
           }}
         >
           <p>
@@ -94,7 +104,7 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
               : 'The value returns to'}{' '}
             {formatValue(c.name, c.default)}.
           </p>
-          {dataLossWarning(c.name)}
+          {dataLossWarning(c)}
         </Action>
       )}
       <Action
@@ -104,11 +114,11 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
         title={`Edit ${c.name}`}
         submitLabel="Save"
         onSubmit={async form => {
-          await change(
+          const warning = await change(
             text(form, 'target') || resource.name,
             c.sensitive ? String(form.get('value')) : text(form, 'value'),
           )
-          return `Saved ${c.name}.`
+          return `Saved ${c.name}.${warning}`
         }}
       >
         <p>
@@ -116,7 +126,7 @@ function ConfigActions({ of: c, resource }: { of: DocumentedConfig; resource: Re
         </p>
         <ValueField of={c} />
         {isBroker && <TargetField broker={resource.name} clusterWide={clusterWide} />}
-        {dataLossWarning(c.name)}
+        {dataLossWarning(c)}
       </Action>
     </>
   )
