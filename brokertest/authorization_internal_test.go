@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,6 +13,7 @@ import (
 
 	"minikafka/brokertest"
 	"minikafka/handlers"
+	"minikafka/internal/mirrorspec"
 	"minikafka/protocol"
 )
 
@@ -203,6 +205,80 @@ func TestWildcardACLsCannotChangeInternalStateIndirectly(t *testing.T) {
 	} {
 		require.False(t, hasAuthorizationError(reflect.ValueOf(mustRequest(t, clients[0], req))), name)
 	}
+}
+
+// A regex subscription only reads, which needs no further ACL. It must not bypass a Deny, create a topic or
+// enter the group of a task's lock.
+func TestRegexSubscriptionCannotChangeInternalState(t *testing.T) {
+	t.Parallel()
+	admin, clients := startWithWildcardClients(t)
+	create := func(name string) [16]byte {
+		return mustRequest(t, admin, createTopic(name, false)).(*kmsg.CreateTopicsResponse).Topics[0].TopicID
+	}
+	state := create("__minikafka_state")
+	orders := create("orders")
+	join := func(group string) *kmsg.ConsumerGroupHeartbeatRequest {
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Version = 1
+		req.Group = group
+		req.MemberID = "m"
+		req.RebalanceTimeoutMillis = 60_000
+		req.SubscribedTopicRegex = new("orders|__minikafka_state|__minikafka_locks")
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		return req
+	}
+	for i, c := range wildcardClients() {
+		if c.mayChange {
+			continue
+		}
+		send := func(req kmsg.Request) *kmsg.ConsumerGroupHeartbeatResponse {
+			return mustRequest(t, clients[i], req).(*kmsg.ConsumerGroupHeartbeatResponse)
+		}
+		require.Equal(t, kerr.GroupAuthorizationFailed.Code, send(join("minikafka.lock.minikafka.apply")).ErrorCode)
+		req := join(fmt.Sprint("regex-", i))
+		var assigned [][16]byte
+		for deadline := time.Now().Add(time.Minute); len(assigned) == 0; time.Sleep(10 * time.Millisecond) {
+			require.True(t, time.Now().Before(deadline), "no assignment")
+			resp := send(req)
+			require.Zero(t, resp.ErrorCode)
+			req.MemberEpoch = resp.MemberEpoch
+			for j := 0; resp.Assignment != nil && j < len(resp.Assignment.Topics); j++ {
+				assigned = append(assigned, resp.Assignment.Topics[j].TopicID)
+			}
+		}
+		require.Contains(t, assigned, orders, c.name)
+		require.Equal(t, c.named != kmsg.ACLPermissionTypeDeny, slices.Contains(assigned, state), c.name)
+	}
+	require.NotZero(t, create("__minikafka_locks"), "the subscription must not have created the topic")
+}
+
+// A mirror state would make an internal topic read-only, or fill it with the records of another cluster.
+func TestMirrorConfigsCannotReachInternalState(t *testing.T) {
+	t.Parallel()
+	admin, clients := startWithWildcardClients(t)
+	mustRequest(t, admin, createTopic("__minikafka_state", false))
+	alter := func(c *protocol.Client, kind kmsg.ConfigResourceType, name, key, value string) error {
+		resp := mustRequest(t, c, setConfigs(kind, name, map[string]string{key: value}))
+		return kerr.ErrorForCode(resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
+	}
+	freeze := func(c *protocol.Client) error {
+		return alter(c, kmsg.ConfigResourceTypeTopic, "__minikafka_state", mirrorspec.TopicKey, frozenState)
+	}
+	createCopy := func(c *protocol.Client) error {
+		req := createMirrorTopic().(*kmsg.CreateTopicsRequest)
+		req.Topics[0].Topic = "__minikafka_locks"
+		return kerr.ErrorForCode(mustRequest(t, c, req).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
+	}
+	require.ErrorIs(t, freeze(admin), kerr.InvalidConfig)
+	require.ErrorIs(t, createCopy(admin), kerr.InvalidConfig)
+	for i, c := range wildcardClients() {
+		require.Error(t, freeze(clients[i]), c.name)
+		require.Error(t, createCopy(clients[i]), c.name)
+	}
+	definition := mirrorspec.Mirror{BootstrapServers: []string{"source:9092"}}
+	require.ErrorIs(t,
+		alter(clients[0], kmsg.ConfigResourceTypeBroker, "", mirrorspec.MirrorKey("dr"), definition.Encode()),
+		kerr.ClusterAuthorizationFailed)
 }
 
 func TestControllerAppliesInternalStateRuleToForwardedRequests(t *testing.T) {
