@@ -370,6 +370,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ShareState:        b.sharePersister,
 		LatestOffsets:     b.offsetLister,
 	}
+	h.SetMemory(b.memory)
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.health.TrackInitialCatchUp)
 	b.health.AddCheck(h.CheckHealth)
@@ -418,24 +419,24 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 		reloaded = b.currentConfig.Load
 	}
 	return controller.Options{
-		FS:              vfs.Private(b.opts.FS),
-		Clock:           b.opts.Clock,
-		Logger:          b.logger(loggers.Controller),
-		Dir:             dir,
-		Config:          b.opts.Config,
-		NodeID:          b.nodeID,
-		NoBroker:        !config.IsBroker(b.opts.Config),
-		ReloadedConfig:  reloaded,
-		Standalone:      b.opts.Standalone,
-		InitialVoters:   b.opts.initialVoters,
-		Predecessors:    b.opts.Predecessors,
-		PartitionMemory: b.memory.Account(membudget.Partitions),
-		Features:        b.opts.Features,
-		Credentials:     b.opts.credentials,
-		Fatal:           b.handleFatalError,
-		Endpoints:       b.network.Controller.Endpoints(),
-		Dial:            b.opts.Dial,
-		DialController:  b.dialController,
+		FS:             vfs.Private(b.opts.FS),
+		Clock:          b.opts.Clock,
+		Logger:         b.logger(loggers.Controller),
+		Dir:            dir,
+		Config:         b.opts.Config,
+		NodeID:         b.nodeID,
+		NoBroker:       !config.IsBroker(b.opts.Config),
+		ReloadedConfig: reloaded,
+		Standalone:     b.opts.Standalone,
+		InitialVoters:  b.opts.initialVoters,
+		Predecessors:   b.opts.Predecessors,
+		Memory:         b.memory,
+		Features:       b.opts.Features,
+		Credentials:    b.opts.credentials,
+		Fatal:          b.handleFatalError,
+		Endpoints:      b.network.Controller.Endpoints(),
+		Dial:           b.opts.Dial,
+		DialController: b.dialController,
 	}
 }
 

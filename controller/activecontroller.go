@@ -13,6 +13,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller/fsm"
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -194,10 +195,27 @@ func (a *activeController) stateMachineView() fsm.View {
 		Now:            a.monotonic.Now(),
 		WallTime:       a.o.Clock.Now(),
 		ControlRecords: &a.controls,
-		Memory: &fsm.PartitionMemory{
-			Limit:       int(a.o.PartitionMemory.HolderLimit()),
-			NodeID:      a.o.NodeID,
-			OnExhausted: func() { a.o.PartitionMemory.RecordRejections(1, "") },
+		Memory:         a.newMemoryLimit(),
+	}
+}
+
+// newMemoryLimit returns the limit for one request, or nil if the node has no memory limit.
+func (a *activeController) newMemoryLimit() *fsm.PartitionMemory {
+	if a.o.Memory == nil {
+		return nil
+	}
+	partitions := a.o.Memory.Account(membudget.Partitions)
+	other := a.o.Memory.Account(membudget.Metadata)
+	return &fsm.PartitionMemory{
+		Limit:       int(partitions.HolderLimit()),
+		NodeID:      a.o.NodeID,
+		OnExhausted: func(largestTopic string) { partitions.RecordRejections(1, "topic "+largestTopic) },
+		AdmitsMetadata: func(bytes int) bool {
+			fits := other.Admits(other.Used(), int64(bytes))
+			if !fits {
+				other.RecordRejections(1, "")
+			}
+			return fits
 		},
 	}
 }

@@ -24,8 +24,8 @@ import (
 
 // Options holds the configuration and dependencies of a Controller or Observer.
 type Options struct {
-	// PartitionMemory limits the partitions that may be created. If nil, there is no limit.
-	PartitionMemory *membudget.Account
+	// Memory limits the partitions, configs and tokens that may be created. If nil, there is no limit.
+	Memory *membudget.Pool
 
 	FS          vfs.FS
 	Clock       clock.Clock

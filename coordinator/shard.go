@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
 
@@ -439,8 +440,12 @@ func (s *Shard[M]) flush() error {
 		return fmt.Errorf("%w: appended at offset %d, expected %d: another writer modified the partition",
 			ErrFailed, first, s.endOffset-count)
 	}
-	if cap(s.batch) > maxBatchBytes {
+	// The memory budget does not count these two buffers, and a broker can have hundreds of shards.
+	const maxRetainedBytes = 32 << 10
+	if cap(s.batch) > maxRetainedBytes {
 		s.batch = nil
+		s.builder = protocol.Builder{}
+		s.builder.Reset(s.batchOptions())
 	}
 	return nil
 }
@@ -451,6 +456,7 @@ func (s *Shard[M]) completeDeferred(now time.Time) {
 	highWatermark := s.o.Log.HighWatermark()
 	for len(s.actions) > 0 && s.actions[0].endOffset <= highWatermark {
 		s.o.RunAction(s.actions[0].action)
+		s.actions[0] = pendingAction{} // The backing array must not keep it in memory.
 		s.actions = s.actions[1:]
 	}
 	n := 0
@@ -462,7 +468,7 @@ func (s *Shard[M]) completeDeferred(now time.Time) {
 		case !p.deadline.After(now):
 			p.call.finish(nil, ErrTimedOut)
 		default:
-			s.deferred = append(s.deferred[:0], s.deferred[n:]...)
+			s.deferred = slices.Delete(s.deferred, 0, n)
 			return
 		}
 	}

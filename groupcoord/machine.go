@@ -212,6 +212,7 @@ func (m *Machine) replayOffset(recordOffset, producerID int64, p recordKey, valu
 // ReplayMarker commits or aborts a producer's pending transactional offsets.
 func (m *Machine) ReplayMarker(producerID int64, commit bool) {
 	m.offsets.endTransaction(producerID, commit)
+	m.meter.MarkChanged()
 }
 
 // errorCode returns the protocol error code of e, or 0 if e is nil.

@@ -17,15 +17,13 @@ const (
 	partitionBytes   = 48 // One partition of a consumer's target and current assignment.
 )
 
-func (c Client) budgetClient() membudget.Client { return membudget.Client{Host: c.Host, ID: c.ID} }
-
 // reserve reports whether the node's memory budget lets c grow a group by the given number of
 // bytes. It adds the size of the group itself if that is new.
 func (m *Machine) reserve(c Client, group string, bytes int) bool {
 	if m.groups[group] == nil {
 		bytes += groupBytes + listedBytes(group)
 	}
-	return m.meter.Reserve(c.budgetClient(), bytes)
+	return m.meter.Reserve(membudget.Client{Host: c.Host, ID: c.ID}, group, bytes)
 }
 
 // reserveJoin reserves the memory by which a JoinGroup request can grow its group.
@@ -87,12 +85,13 @@ func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
 
 // measure estimates the memory of all groups, offsets and timers, in bytes.
 func (m *Machine) measure() int {
-	n := m.timers.Bytes(func(k timerKey) int { return len(k.group) + len(k.member) }) + offsetsBytes(m.offsets.byGroup)
+	n := m.timers.Bytes(func(k timerKey) int { return m.meter.Attribute(k.group, len(k.group)+len(k.member)) })
+	n += m.offsetsBytes(m.offsets.byGroup, 1)
 	for _, pending := range m.offsets.pending {
-		n += 2 * offsetsBytes(pending) // Including the entries in openTxns.
+		n += m.offsetsBytes(pending, 2) // Including the entries in openTxns.
 	}
 	for id, g := range m.groups {
-		n += groupBytes + listedBytes(id) + g.memoryBytes()
+		n += m.meter.Attribute(id, groupBytes+listedBytes(id)+g.memoryBytes())
 	}
 	return n
 }
@@ -204,16 +203,19 @@ func (m *Machine) OffsetFetchBytes(now time.Time, from coordinator.Token, fetche
 	})
 }
 
-func offsetsBytes(groups map[string]partitionMap[offsetAndMetadata]) (n int) {
+// offsetsBytes returns the memory of offsets that are stored the given number of times.
+func (m *Machine) offsetsBytes(groups map[string]partitionMap[offsetAndMetadata], copies int) (total int) {
 	for group, topics := range groups {
+		n := 0
 		for topic, partitions := range topics {
 			n += offsetTopicBytes + len(group) + len(topic)
 			for _, o := range partitions {
 				n += offsetBytes + len(o.metadata)
 			}
 		}
+		total += m.meter.Attribute(group, copies*n)
 	}
-	return n
+	return total
 }
 
 func (g *classicGroup) memoryBytes() int {

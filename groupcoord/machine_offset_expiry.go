@@ -70,6 +70,9 @@ func (m *Machine) continueExpiryScan() {
 			cost += m.expireGroup(id)
 		}
 	}
+	if len(m.scan.groups) == 0 {
+		m.scan = offsetExpiryScan{} // Frees the names of the deleted topics and groups.
+	}
 }
 
 // removeDeletedTopicOffsets writes tombstones for a group's offsets of deleted topics and returns

@@ -64,6 +64,7 @@ func (m *Machine) reserveMemberMemory(group string, bytes, reserved int) *kerr.E
 	if !m.settings.memory.tryReserve(
 		bytes-reserved, max(maxLargeMemberBytes, batchLimitMultiplier*m.settings.MaxBatchBytes()),
 	) {
+		m.meter.Part.RecordRejection()
 		// Clients retry after COORDINATOR_LOAD_IN_PROGRESS, by which time memory may be free.
 		return kerr.CoordinatorLoadInProgress
 	}

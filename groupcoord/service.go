@@ -69,7 +69,7 @@ func (sh *shard) Stop() {
 	sh.Shard.Stop()
 	sh.actions.reset()
 	sh.memory.setUsed(0)
-	sh.budget.Set(0)
+	sh.budget.Set(0, nil)
 }
 
 // Call is a request submitted to a shard. Use Wait to get its response.

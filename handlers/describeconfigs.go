@@ -24,7 +24,7 @@ import (
 const maxDescribeConfigsBytes = 16 << 20
 
 // estimateDescribeConfigsBytes returns a conservative estimate of the response size.
-func estimateDescribeConfigsBytes(req *kmsg.DescribeConfigsRequest) (bytes int) {
+func estimateDescribeConfigsBytes(image *metadata.Image, req *kmsg.DescribeConfigsRequest) (bytes int) {
 	// Assume these typical values for the bytes per config and the configs per topic and broker.
 	const configBytes, topicConfigs, brokerConfigs = 64, 40, 400
 	for i := range req.Resources {
@@ -36,6 +36,9 @@ func estimateDescribeConfigsBytes(req *kmsg.DescribeConfigsRequest) (bytes int) 
 			configs = min(configs, len(r.ConfigNames))
 		}
 		bytes += len(r.ResourceName) + configs*configBytes
+		for _, value := range image.Configs(toConfigResource(*r)) {
+			bytes += len(value)
+		}
 	}
 	if req.IncludeSynonyms || req.IncludeDocumentation {
 		bytes *= 4
@@ -110,7 +113,7 @@ func (h *Handlers) handleDescribeConfigs(
 	return Result{Response: &lazyDescribeConfigsResponse{
 		DescribeConfigsResponse: req.ResponseKind().(*kmsg.DescribeConfigsResponse),
 		requested:               req.Resources,
-		sizeHint:                estimateDescribeConfigsBytes(req),
+		sizeHint:                estimateDescribeConfigsBytes(h.Image(), req),
 		describe: func(requested *kmsg.DescribeConfigsRequestResource) kmsg.DescribeConfigsResponseResource {
 			if !known {
 				return newDescribeConfigsResult(requested, &apiError{

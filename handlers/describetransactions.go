@@ -33,8 +33,12 @@ func (h *Handlers) handleDescribeTransactions(
 			indexes = append(indexes, i)
 		}
 	}
-	calls := h.Transactions.Describe(wanted)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
+		n := reserveEntries(ctx, wanted, h.Transactions.DescribeBytes)
+		for _, i := range indexes[n:] {
+			resp.TransactionStates[i] = txncoord.DescribeError(ids[i], kerr.CoordinatorLoadInProgress)
+		}
+		calls := h.Transactions.Describe(wanted[:n])
 		calls.ForEach(ctx, func(index int, found kmsg.DescribeTransactionsResponseTransactionState) {
 			if r.auth != nil {
 				found.Topics = slices.DeleteFunc(found.Topics,
@@ -190,7 +194,9 @@ func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.Describe
 	if err := h.Partitions.CheckConfirmed(p); err != nil {
 		return err
 	}
-	for _, a := range p.Log().ActiveProducers() {
+	producers := p.Log().ActiveProducers()
+	entry.ActiveProducers = slices.Grow(entry.ActiveProducers, len(producers))
+	for _, a := range producers {
 		entry.ActiveProducers = append(entry.ActiveProducers,
 			kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 				ProducerID:            a.ProducerID,

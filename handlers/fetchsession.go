@@ -2,7 +2,9 @@ package handlers
 
 import (
 	"cmp"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -191,16 +193,37 @@ const fetchEvictionAge = 120 * time.Second
 // Further consumers fall back to full fetches. Follower sessions are few and not counted.
 const maxCachedPartitions = 100_000
 
-// partitionLimit returns maxCachedPartitions, or less under a small memory budget. The caller holds
-// mu.
+// cachedPartitionBytes estimates the memory of a partition in a session, including a topic name.
+const cachedPartitionBytes = 300
+
+// shrinkInterval is the period at which the cache adapts to the node's free memory.
+const shrinkInterval = time.Second
+
+// partitionLimit returns maxCachedPartitions, or less if the node has little free memory.
 func (f *fetchSessionCache) partitionLimit() int {
-	const partitionBytes = 300 // Including a topic name.
-	if f.maxPartitions == 0 {
-		f.maxPartitions = membudget.Current().Cap(
-			membudget.FetchSessions, maxCachedPartitions*partitionBytes,
-		) / partitionBytes
+	if f.memory == nil {
+		return maxCachedPartitions
 	}
-	return f.maxPartitions
+	return min(maxCachedPartitions, int(f.memory.Limit()/cachedPartitionBytes))
+}
+
+// shrink evicts the least recently used consumer sessions while they exceed the limit. Their consumers
+// fall back to full fetches. It repeats for as long as there are consumer sessions, and therefore also
+// evicts those that have been abandoned.
+func (f *fetchSessionCache) shrink() {
+	const abandonedAge = 5 * fetchEvictionAge
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now := f.clock.Now()
+	byAge := func(a, b *fetchSession) int { return a.lastUsed.Compare(b.lastUsed) }
+	for _, s := range slices.SortedFunc(maps.Values(f.byID), byAge) {
+		if !s.privileged && (f.partitions > f.partitionLimit() || now.Sub(s.lastUsed) > abandonedAge) {
+			f.removeLocked(s.id)
+		}
+	}
+	if f.isShrinkScheduled = f.partitions > 0; f.isShrinkScheduled {
+		f.clock.AfterFunc(shrinkInterval, f.shrink)
+	}
 }
 
 // A consumer that exceeds these limits loses its session and falls back to full fetches. Otherwise
@@ -214,10 +237,13 @@ const (
 
 // fetchSessionCache holds the fetch sessions. The zero value is ready to use.
 type fetchSessionCache struct {
-	mu            sync.Mutex
-	byID          map[int32]*fetchSession
-	partitions    int // Total partitions in consumer sessions.
-	maxPartitions int // Cached result of partitionLimit.
+	memory *membudget.Account // Nil if the node has no memory limit.
+	clock  clock.Clock        // Set whenever memory is.
+
+	mu                sync.Mutex
+	byID              map[int32]*fetchSession
+	partitions        int // Total partitions in consumer sessions.
+	isShrinkScheduled bool
 	// full records that the last eviction scan found nothing to evict. Before full.until, new
 	// consumer sessions of at most full.size partitions are rejected without a scan, because
 	// thousands of sessionless consumers may request a session on every fetch.
@@ -313,8 +339,17 @@ func (f *fetchSessionCache) touch(s *fetchSession, now time.Time) {
 
 // adjustPartitionCount adds delta to the total for consumer sessions. The caller holds mu.
 func (f *fetchSessionCache) adjustPartitionCount(s *fetchSession, delta int) {
-	if !s.privileged {
-		f.partitions += delta
+	if s.privileged || delta == 0 {
+		return
+	}
+	f.partitions += delta
+	if f.memory == nil {
+		return
+	}
+	f.memory.Add(int64(delta) * cachedPartitionBytes)
+	if !f.isShrinkScheduled {
+		f.isShrinkScheduled = true
+		f.clock.AfterFunc(shrinkInterval, f.shrink)
 	}
 }
 

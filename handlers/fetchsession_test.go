@@ -10,6 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
+
 	"minikafka/config"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -323,4 +326,38 @@ func TestFollowerGetsPrivilegedSessionAfterRegistration(t *testing.T) {
 	next := fetch(0, 0).SessionID
 	require.True(t, n.fetchSessions.byID[next].privileged)
 	require.Zero(t, fetch(next, 1).ErrorCode)
+}
+
+func TestFetchSessionsShrinkUnderMemoryPressure(t *testing.T) {
+	const budget, sessions = 10 << 20, 20
+	pool := membudget.NewPool(budget, nil)
+	manual := clock.NewManual(time.Unix(0, 0))
+	cache := fetchSessionCache{memory: pool.Account(membudget.FetchSessions), clock: manual}
+	cache.isShrinkScheduled = true // The test calls shrink itself, so that no timer runs concurrently.
+	nextID := sequentialIDs()
+	add := func(privileged bool) int32 {
+		s := newFetchSession(false, privileged)
+		for p := range int32(100) {
+			s.setPartition(fetchKey{name: "t", partition: p}, fetchParams{})
+		}
+		manual.Advance(time.Millisecond)
+		id := cache.add(s, 1000, manual.Now(), nextID)
+		require.NotZero(t, id)
+		return id
+	}
+	follower := add(true)
+	var newest int32
+	for range sessions {
+		newest = add(false)
+	}
+	require.EqualValues(t, sessions*100*cachedPartitionBytes, cache.memory.Used())
+	pool.Account(membudget.Connections).Add(budget / 2)
+	cache.shrink()
+	require.LessOrEqual(t, cache.memory.Used(), cache.memory.Limit())
+	require.Len(t, cache.byID, 1+sessions/4)
+	require.Contains(t, cache.byID, follower)
+	require.Contains(t, cache.byID, newest)
+	manual.Advance(time.Hour)
+	require.Eventually(t, func() bool { return cache.memory.Used() == 0 }, time.Minute, time.Millisecond,
+		"abandoned sessions must be evicted")
 }

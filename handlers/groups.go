@@ -21,12 +21,15 @@ const allGroupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 func groupCallResult[R kmsg.Response](call *groupcoord.Call, reject func(*kerr.Error) R) Result {
 	finish := func(ctx context.Context) kmsg.Response {
 		resp, e := groupcoord.Wait[R](ctx, call)
+		if e == nil && !reserveResponse(ctx, memberResponseBytes(resp)) {
+			e = kerr.CoordinatorNotAvailable // Clients retry this error for every group API.
+		}
 		if e != nil {
 			return reject(e)
 		}
 		return resp
 	}
-	if _, _, ready := call.WaitBriefly(); ready {
+	if resp, _, ready := call.WaitBriefly(); ready && memberResponseBytes(resp) < measuredResponseBytes {
 		return Result{Response: finish(context.Background())}
 	}
 	return Result{Async: finish}

@@ -13,6 +13,7 @@ import (
 	"minikafka/internal/clock"
 	"minikafka/internal/history"
 	"minikafka/internal/loggers"
+	"minikafka/internal/membudget"
 	"minikafka/internal/mirrorspec"
 	"minikafka/internal/telemetry"
 	"minikafka/logstore"
@@ -134,4 +135,5 @@ type Handlers struct {
 	deleted       recentlyDeletedTopics
 
 	creationFailures creationFailures
+	metadataMemory   *membudget.Account // Nil if the node has no memory limit.
 }

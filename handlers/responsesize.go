@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 )
 
@@ -23,6 +24,8 @@ const (
 	maxUnmeasuredOffsets = 100
 	// listingEntryBytes is the encoded size of a listed group or transaction, excluding its strings.
 	listingEntryBytes = 40
+	// describedProducerBytes is the memory to copy, build and encode one producer of DescribeProducers.
+	describedProducerBytes = 200
 	// smallDescribeConfigsBytes covers the configs of one broker or 100 topics. Responses up to
 	// this size need no memory reservation.
 	smallDescribeConfigsBytes = 256 << 10
@@ -35,7 +38,7 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 	case *kmsg.MetadataRequest:
 		return responseEntryBytes * countMetadataEntries(h.Image(), req)
 	case *kmsg.DescribeConfigsRequest:
-		if bytes := estimateDescribeConfigsBytes(req); bytes > smallDescribeConfigsBytes {
+		if bytes := estimateDescribeConfigsBytes(h.Image(), req); bytes > smallDescribeConfigsBytes {
 			// Double the estimate, because the entries built during encoding occupy memory until
 			// they are garbage collected.
 			return 2 * bytes
@@ -44,11 +47,17 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 		if req.Topics == nil {
 			return responseEntryBytes * countTopicsAndPartitions(h.Image())
 		}
-	case *kmsg.ListGroupsRequest, *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.ListTransactionsRequest,
-		*kmsg.DescribeTransactionsRequest:
+	case *kmsg.DescribeProducersRequest:
+		return describedProducerBytes * h.countProducers(req)
+	case *kmsg.ListConfigResourcesRequest:
+		return responseEntryBytes*h.Image().TopicCount() + h.metadataBytes()
+	case *kmsg.DescribeACLsRequest, *kmsg.DescribeClientQuotasRequest, *kmsg.DescribeUserSCRAMCredentialsRequest,
+		*kmsg.DescribeDelegationTokenRequest:
+		return h.metadataBytes()
+	case *kmsg.ListGroupsRequest, *kmsg.ListTransactionsRequest:
 		return coordinatorListingBytes
 	case *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest, *kmsg.ShareGroupDescribeRequest,
-		*kmsg.StreamsGroupDescribeRequest:
+		*kmsg.StreamsGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.DescribeTransactionsRequest:
 		return measuredResponseBytes
 	case *kmsg.OffsetFetchRequest:
 		if isLargeOffsetFetch(req) {
@@ -56,6 +65,63 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 		}
 	}
 	return 0
+}
+
+// SetMemory makes the handlers adapt to the node's memory pool. It must be called before any request.
+func (h *Handlers) SetMemory(pool *membudget.Pool) {
+	h.metadataMemory = pool.Account(membudget.Metadata)
+	h.fetchSessions.memory = pool.Account(membudget.FetchSessions)
+	h.fetchSessions.clock = h.Clock
+}
+
+// metadataBytes returns the memory of all configs, ACLs, quotas, users and tokens, which bounds any response
+// that lists them. It returns 0 if the node has no memory limit.
+func (h *Handlers) metadataBytes() int {
+	if h.metadataMemory == nil {
+		return 0
+	}
+	return int(h.metadataMemory.Used())
+}
+
+// countProducers returns the number of producers in the open logs that req names.
+func (h *Handlers) countProducers(req *kmsg.DescribeProducersRequest) (n int) {
+	for _, t := range req.Topics {
+		for _, partition := range t.Partitions {
+			if p, _ := h.Partitions.Lookup(t.Topic, partition); p != nil && !p.NeedsLogOpen() && p.Log() != nil {
+				n += p.Log().ProducerCount()
+			}
+		}
+	}
+	return n
+}
+
+// memberResponseBytes returns the encoded size of the parts of a response to a group member that repeat
+// what other members have sent. It returns 0 for any other value.
+func memberResponseBytes(resp any) (n int) {
+	switch resp := resp.(type) {
+	case *kmsg.JoinGroupResponse:
+		for i := range resp.Members {
+			m := &resp.Members[i]
+			n += listingEntryBytes + len(m.MemberID) + len(m.ProtocolMetadata)
+			if m.InstanceID != nil {
+				n += len(*m.InstanceID)
+			}
+		}
+	case *kmsg.SyncGroupResponse:
+		n = listingEntryBytes + len(resp.MemberAssignment)
+	case *kmsg.StreamsGroupHeartbeatResponse:
+		for i := range resp.PartitionsByUserEndpoint {
+			e := &resp.PartitionsByUserEndpoint[i]
+			n += listingEntryBytes + len(e.UserEndpoint.Host)
+			for _, t := range e.ActivePartitions {
+				n += listingEntryBytes + len(t.Topic) + 4*len(t.Partitions)
+			}
+			for _, t := range e.StandbyPartitions {
+				n += listingEntryBytes + len(t.Topic) + 4*len(t.Partitions)
+			}
+		}
+	}
+	return n
 }
 
 // isLargeOffsetFetch reports whether req asks for all offsets of a group, or for many partitions.
@@ -77,7 +143,7 @@ func isLargeOffsetFetch(req *kmsg.OffsetFetchRequest) bool {
 
 // ResponseReservation is the memory that is reserved for an asynchronous response.
 type ResponseReservation struct {
-	// MaxBytes limits a response that has several entries.
+	// MaxBytes limits a response that has several entries. It is 0 if the response is expected to be small.
 	MaxBytes int
 	// Grow blocks until the reservation covers a response of the given size in bytes.
 	Grow func(ctx context.Context, bytes int) error
@@ -85,8 +151,7 @@ type ResponseReservation struct {
 
 type responseReservationKey struct{}
 
-// WithResponseReservation returns the context for a Result.Async whose request has reserved memory
-// for its response.
+// WithResponseReservation returns the context for a Result.Async.
 func WithResponseReservation(ctx context.Context, r ResponseReservation) context.Context {
 	return context.WithValue(ctx, responseReservationKey{}, r)
 }
@@ -97,25 +162,36 @@ func reserveResponse(ctx context.Context, bytes int) bool {
 	return !ok || r.Grow(ctx, bytes) == nil
 }
 
+// entryReserver reserves memory for the entries of one response in order. The first entry may have any
+// size, so a client that retries the rejected entries makes progress.
+type entryReserver struct{ total int }
+
+// reserve blocks until memory is reserved for a further entry, and reports whether it is. If not, the
+// caller must reject the entry with COORDINATOR_LOAD_IN_PROGRESS.
+func (e *entryReserver) reserve(ctx context.Context, bytes int) bool {
+	r, _ := ctx.Value(responseReservationKey{}).(ResponseReservation)
+	if r.MaxBytes > 0 && (e.total > 0 && e.total+bytes > r.MaxBytes || r.Grow(ctx, e.total+bytes) != nil) {
+		return false
+	}
+	e.total += bytes
+	return true
+}
+
 // reserveEntries measures the entries of a response before they are built, and blocks until their
-// memory is reserved. It returns the number of leading entries that fit; the caller must reject the
-// others with COORDINATOR_LOAD_IN_PROGRESS. The first entry may have any size, so a client that
-// retries the rejected entries makes progress.
+// memory is reserved. It returns the number of leading entries that fit; see entryReserver.
 func reserveEntries[T any](ctx context.Context, entries []T, measure func([]T) *groupcoord.SizeCalls[T]) int {
-	r, ok := ctx.Value(responseReservationKey{}).(ResponseReservation)
-	if !ok {
+	if r, _ := ctx.Value(responseReservationKey{}).(ResponseReservation); r.MaxBytes == 0 {
 		return len(entries)
 	}
 	sizes := make([]int, len(entries))
 	measure(entries).ForEach(ctx, func(index, bytes int) { sizes[index] = bytes })
-	n, total := 0, 0
-	for ; n < len(sizes) && (n == 0 || total+sizes[n] <= r.MaxBytes); n++ {
-		total += sizes[n]
+	var memory entryReserver
+	for i, bytes := range sizes {
+		if !memory.reserve(ctx, bytes) {
+			return i
+		}
 	}
-	if r.Grow(ctx, total) != nil {
-		return 0
-	}
-	return n
+	return len(entries)
 }
 
 // appendDescribedGroups describes the groups that fit in the response's memory, rejects the others,

@@ -44,21 +44,36 @@ func (h *Handlers) handleDescribeShareGroupOffsets(
 			case !r.Authorize(opDescribe, resourceGroup, g.GroupID):
 				entry.ErrorCode = kerr.GroupAuthorizationFailed.Code
 			default:
-				if g.Topics == nil {
-					var e *kerr.Error
-					if g.Topics, e = h.initializedShareTopics(ctx, r, g.GroupID); e != nil {
-						entry.ErrorCode = e.Code
-						entry.ErrorMessage = &e.Description
-					}
+				if e := h.describeShareGroupOffsets(ctx, r, &query, g, &entry); e != nil {
+					entry.ErrorCode = e.Code
+					entry.ErrorMessage = &e.Description
 				}
-				entry.Topics = h.addShareOffsetsTopics(r, &query, g)
-				h.addShareStats(r, &g, &entry)
 			}
 			resp.Groups = append(resp.Groups, entry)
 		}
 		h.runShareOffsetsQuery(ctx, &query, req.Version >= 1)
 		return resp
 	}}
+}
+
+// describeShareGroupOffsets adds a group's partitions to its response entry and to query.
+func (h *Handlers) describeShareGroupOffsets(
+	ctx context.Context, r *Request, query *shareOffsetsQuery, g kmsg.DescribeShareGroupOffsetsRequestGroup,
+	entry *kmsg.DescribeShareGroupOffsetsResponseGroup,
+) (e *kerr.Error) {
+	if g.Topics == nil {
+		g.Topics, e = h.initializedShareTopics(ctx, r, g.GroupID)
+	}
+	bytes := 0
+	for _, t := range g.Topics {
+		bytes += len(t.Topic) + responseEntryBytes*(1+len(t.Partitions))
+	}
+	if !query.memory.reserve(ctx, bytes) {
+		return kerr.CoordinatorLoadInProgress
+	}
+	entry.Topics = h.addShareOffsetsTopics(r, query, g)
+	h.addShareStats(r, &g, entry)
+	return e
 }
 
 // initializedShareTopics returns the partitions that have state in a share group, without the
@@ -85,6 +100,7 @@ func (h *Handlers) initializedShareTopics(
 type shareOffsetsQuery struct {
 	requests []sharecoord.Request
 	entries  []*shareOffsetsPartition
+	memory   entryReserver
 }
 
 // addShareOffsetsTopics returns a group's response entries, and adds the existing partitions that

@@ -35,6 +35,9 @@ func handleShareState[R kmsg.Request](h *Handlers, _ context.Context, r *Request
 		hasEmptyTopic && requests[0].Operation != sharecoord.Initialize {
 		return Result{Response: resp}
 	}
+	if requests[0].Operation == sharecoord.Read { // Each repetition would copy the partition's state.
+		requests = limitDuplicates(requests, func(r sharecoord.Request) sharecoord.Key { return r.Key })
+	}
 	wait := h.ShareCoordinator.Handle(requests)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		keys, responses := wait(ctx)

@@ -26,6 +26,9 @@ func (h *Handlers) handleStreamsGroupHeartbeat(
 	call := h.Groups.StreamsGroupHeartbeat(groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}, req)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		result, e := groupcoord.Wait[groupcoord.StreamsHeartbeatResult](ctx, call)
+		if e == nil && !reserveResponse(ctx, memberResponseBytes(result.Response)) {
+			e = kerr.CoordinatorNotAvailable
+		}
 		if e != nil {
 			return groupcoord.StreamsHeartbeatError(e, "")
 		}

@@ -6,7 +6,6 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,8 +25,10 @@ import (
 //   - Above half of its limit, a periodic sweep expires the entries that have been idle for the window.
 //   - A leader admits a producer that is new to a log only if the account admits that log, so the
 //     largest logs are rejected first. The limit leaves as much again to followers, which cannot reject.
-//   - Beyond that headroom, appends that cannot be rejected shed entries; see shedEntries. Admission keeps
-//     ordinary replication below this, but not a replica that copies or replays days of a log.
+//   - Beyond that headroom, a replica that copies or replays days of a log evicts the entries with old
+//     record timestamps; see shedEntries. An in-sync replica keeps all entries.
+//   - Before the state displaces connections, followers stop replicating new producers into the largest
+//     logs. They leave the ISR, so a replica that lacks an entry is never elected.
 //
 // Idle time is measured on the broker's clock, because clients choose record timestamps. It is not
 // stored, so a restart or a truncation restarts the window of every entry and never shortens it.
@@ -42,8 +43,7 @@ const (
 	// which are 2 and 5 minutes by default.
 	defaultProducerRetryWindow = 15 * time.Minute
 	producerSweepInterval      = 10 * time.Second
-	// producerReportInterval limits each log message, and is the time for which a rejection or an
-	// eviction counts as recent.
+	// producerReportInterval limits each log message, and is the time for which a rejection counts as recent.
 	producerReportInterval = time.Minute
 	// rejectedBatchSlots is the number of rejected batches that are remembered; see admitProducer.
 	rejectedBatchSlots = 4096
@@ -62,9 +62,9 @@ type producerLimit struct {
 
 	// mu guards the remaining fields. It is acquired after Log.appendMu, and never for an append of
 	// a producer that the log knows.
-	mu                         sync.Mutex
-	rejected, expired, evicted limitEvents
-	rejectedBatches            [rejectedBatchSlots]rejectedBatch
+	mu                                 sync.Mutex
+	rejected, expired, evicted, paused limitEvents
+	rejectedBatches                    [rejectedBatchSlots]rejectedBatch
 }
 
 // limitEvents counts the events of one kind.
@@ -117,10 +117,10 @@ func (l *producerLimit) record(events *limitEvents, s *producerState, n int, mes
 
 // setAccounted records that the state has n entries. It is safe for concurrent use.
 func (s *producerState) setAccounted(n int) {
+	old := s.accounted.Swap(int64(n))
 	if s.limit == nil {
 		return
 	}
-	old := s.accounted.Swap(int64(n))
 	s.limit.account.Add((int64(n) - old) * producerEntryBytes)
 	switch {
 	case n > minRetainedProducers && old <= minRetainedProducers:
@@ -143,6 +143,10 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 		return nil
 	}
 	fits := n < minRetainedProducers || l.account.Admits(n*producerEntryBytes, producerEntryBytes)
+	// A retry has the timestamp of its original, so this rejects every retry of an evicted batch.
+	if e := s.eviction; !e.at.IsZero() && b.MaxTimestamp() <= e.maxTimestamp && l.clock.Now().Sub(e.at) < l.retryWindow {
+		fits = false
+	}
 	if fits && b.BaseSequence() == 0 {
 		return nil
 	}
@@ -190,51 +194,72 @@ func (s *producerState) sweepIdle() {
 	}
 }
 
-// shedEntries is the last resort before the process runs out of memory. It runs before a log gets a
-// new entry. Client appends do not reach its thresholds, but replication, replay and markers can.
-//
-// Beyond the followers' headroom, it evicts the entries whose record timestamp is outside the retry
-// window, which is the only evidence of age for a batch that was not appended live, and the entries
-// that hold only a marker. If state fills the whole memory pool, the logs that are not far below the
-// average size also evict their least recently written quarter. An open transaction is never evicted.
+// eviction describes the entries that a log has evicted because of their record timestamps.
+type eviction struct {
+	at           time.Time // Time of the latest eviction, or zero.
+	maxTimestamp int64     // The largest timestamp of any evicted batch, in Unix ms.
+}
+
+// shedEntries runs before a log gets a new entry, and acts only beyond the followers' headroom. It evicts
+// the entries that hold only a marker. Unless the log is in sync, it also evicts those whose record
+// timestamps are outside the retry window, which is the only evidence of age for a batch that was not
+// appended live. Clients choose timestamps, so admitProducer rejects the possible retries of such batches.
+// An open transaction is never evicted.
 func (s *producerState) shedEntries() {
-	l, n := s.limit, len(s.byID)
-	if l == nil || n <= max(minRetainedProducers, s.shedAbove) {
+	l := s.limit
+	if l == nil || len(s.byID) <= max(minRetainedProducers, s.shedAbove) || !l.account.IsOverdrawn() {
 		return
 	}
-	if exceedsHeadroom, _ := l.account.Overdraft(); !exceedsHeadroom {
-		return
-	}
-	nowMs := l.clock.Now().UnixMilli()
+	now := l.clock.Now()
+	oldestMs := now.Add(-l.retryWindow).UnixMilli()
 	evicted := s.removeEntries(func(p *producerEntry) bool {
-		// The latest markers may be needed to reject an append that was verified before them.
-		onlyOldMarker := p.count == 0 && s.markerCount-p.lastMarkerSeq > minRetainedProducers
-		return p.TxnFirstOffset < 0 && (onlyOldMarker || s.lastWriteMs(p) < nowMs-l.retryWindow.Milliseconds())
+		switch {
+		case p.TxnFirstOffset >= 0:
+			return false
+		case p.count == 0: // The latest markers may be needed to reject an append that was verified before them.
+			return s.markerCount-p.lastMarkerSeq > minRetainedProducers
+		case s.isInSync || s.lastWriteMs(p) >= oldestMs:
+			return false
+		}
+		s.eviction.at = now
+		for _, b := range p.batches[:p.count] {
+			s.eviction.maxTimestamp = max(s.eviction.maxTimestamp, b.Timestamp)
+		}
+		return true
 	})
-	isLarge := 2*int64(len(s.byID))*l.largeLogs.Load()*producerEntryBytes >= l.account.Used()
-	if _, fillsPool := l.account.Overdraft(); fillsPool && isLarge {
-		evicted += s.evictOldestQuarter()
-	}
 	s.shedAbove = len(s.byID) + len(s.byID)/8 // Amortizes the scan if it has freed little.
 	if evicted > 0 {
-		l.record(&l.evicted, s, evicted, "producer state is far above the memory budget; evicting producer IDs, so "+
-			"their retries may write duplicates (give all brokers the same, higher memory limit)")
+		l.record(&l.evicted, s, evicted, "producer state is far above the memory budget; evicting producer IDs whose "+
+			"record timestamps are older than the retry window")
 	}
 }
 
-func (s *producerState) evictOldestQuarter() int {
-	offsets := make([]int64, 0, len(s.byID))
-	for _, p := range s.byID {
-		offsets = append(offsets, p.lastBatch().LastOffset)
+// admitReplicated returns ErrProducerLimit if valid replicated batches would add a producer to a log that
+// is not far below the average size, while the node has no memory for that.
+func (s *producerState) admitReplicated(batches []byte) error {
+	l := s.limit
+	if l == nil || len(s.byID) <= minRetainedProducers || !l.account.IsExhausted() {
+		return nil
 	}
-	if len(offsets) == 0 {
-		return 0
+	s.shedEntries()
+	if !l.account.IsExhausted() || 2*int64(len(s.byID))*l.largeLogs.Load()*producerEntryBytes < l.account.Used() {
+		return nil
 	}
-	slices.Sort(offsets)
-	threshold := offsets[len(offsets)/4]
-	return s.removeEntries(func(p *producerEntry) bool {
-		return p.TxnFirstOffset < 0 && p.count > 0 && p.lastBatch().LastOffset <= threshold
-	})
+	for len(batches) > 0 {
+		h, err := parseHeader(batches, 0)
+		if err != nil {
+			return err
+		}
+		if b := protocol.Batch(batches[:h.size]); h.magic == 2 && b.HasProducerID() && s.byID[b.ProducerID()] == nil {
+			l.account.RecordRejections(1, "")
+			l.record(&l.paused, s, 1, "no memory for more producer state; pausing replication of the largest "+
+				"partitions until producers expire (give all brokers the same, higher memory limit)")
+			return fmt.Errorf("%w: the replica has %d producers; raise this broker's memory limit",
+				ErrProducerLimit, len(s.byID))
+		}
+		batches = batches[h.size:]
+	}
+	return nil
 }
 
 // removeEntries removes the entries that match and returns their number.
@@ -274,9 +299,9 @@ func (s *Store) sweepIdleProducers(time.Time) {
 // ProducerMemoryStatus describes the limit on producer state (Options.ProducerMemory).
 type ProducerMemoryStatus struct {
 	// Expired counts the entries that were removed after the retry window, but before
-	// producer.id.expiration.ms. Evicted counts those that may have been within the window.
+	// producer.id.expiration.ms. Evicted counts those removed because of their record timestamps.
 	Expired, Evicted int64
-	// Problem describes a rejection or an eviction in the last minute. It is empty if there was none.
+	// Problem describes a rejection or a pause of replication in the last minute. It is empty if there was none.
 	Problem string
 }
 
@@ -291,10 +316,9 @@ func (s *Store) ProducerMemory() *ProducerMemoryStatus {
 	defer l.mu.Unlock()
 	status := &ProducerMemoryStatus{Expired: l.expired.count, Evicted: l.evicted.count}
 	switch {
-	case now.Sub(l.evicted.at) < producerReportInterval:
-		tp := l.evicted.partition
-		status.Problem = fmt.Sprintf("evicts producers of %s-%d, whose retries may write duplicates",
-			tp.Topic, tp.Partition)
+	case now.Sub(l.paused.at) < producerReportInterval:
+		tp := l.paused.partition
+		status.Problem = fmt.Sprintf("has paused the replication of %s-%d", tp.Topic, tp.Partition)
 	case now.Sub(l.rejected.at) < producerReportInterval:
 		tp := l.rejected.partition
 		status.Problem = fmt.Sprintf("rejects new producers of %s-%d", tp.Topic, tp.Partition)

@@ -74,7 +74,9 @@ func (s *limitedStore) advance(d time.Duration) {
 }
 
 // write appends a batch whose timestamp is age in the past.
-func (s *limitedStore) write(p int32, o protocol.BuilderOptions, origin Origin, age time.Duration) (AppendInfo, error) {
+func (s *limitedStore) write(
+	p int32, o protocol.BuilderOptions, opts AppendOptions, age time.Duration,
+) (AppendInfo, error) {
 	var b protocol.Builder
 	b.Reset(o)
 	b.Append(s.clock.Now().Add(-age).UnixMilli(), nil, nil, nil)
@@ -82,12 +84,12 @@ func (s *limitedStore) write(p int32, o protocol.BuilderOptions, origin Origin, 
 	require.NoError(s.t, err)
 	protocol.Batch(batch).SetBaseOffset(s.partition(p).LogEndOffset())
 	protocol.Batch(batch).SetLeaderEpoch(0)
-	return s.partition(p).Append(batch, 0, origin, -1)
+	return s.partition(p).AppendWithOptions(opts, batch, 0, -1)
 }
 
 // produce appends a client's batch. Its timestamp is outside the retry window, which must not matter.
 func (s *limitedStore) produce(p int32, id int64, sequence int32) (AppendInfo, error) {
-	return s.write(p, protocol.BuilderOptions{ProducerID: id, BaseSequence: sequence}, OriginClient, time.Hour)
+	return s.write(p, protocol.BuilderOptions{ProducerID: id, BaseSequence: sequence}, AppendOptions{}, time.Hour)
 }
 
 // flood uses the producer IDs from 0 until one is rejected, and returns that ID.
@@ -138,7 +140,7 @@ func TestProducerLimitExpiresOnlyEntriesOutsideRetryWindow(t *testing.T) {
 		ProducerID:    inTransaction,
 		BaseSequence:  1,
 		Transactional: true,
-	}, OriginClient, 0)
+	}, AppendOptions{}, 0)
 	require.NoError(t, err)
 	s.advance(defaultProducerRetryWindow)
 	s.requireDeduplicated(0, 0, admitted)
@@ -186,28 +188,70 @@ func TestProducerLimitRejectsBatchesPipelinedAfterRejectedOne(t *testing.T) {
 	}
 }
 
-func TestProducerLimitBoundsFollowerWithoutRejecting(t *testing.T) {
+// replicate appends the first batch of a producer as a follower.
+func (s *limitedStore) replicate(p int32, id int64, inSync bool, age time.Duration) error {
+	opts := AppendOptions{Origin: OriginReplication, InSync: inSync, CanRetry: true}
+	_, err := s.write(p, protocol.BuilderOptions{ProducerID: id}, opts, age)
+	return err
+}
+
+func TestProducerLimitPausesFollowerInsteadOfEvicting(t *testing.T) {
 	for name, c := range map[string]struct {
-		producers, maxEntries int64
-		age                   time.Duration
-		kept                  int64 // The number of latest producers that must be deduplicated.
+		inSync bool
+		age    time.Duration
 	}{
-		"in headroom":       {2 * testMaxProducers, 2 * testMaxProducers, time.Hour, 2 * testMaxProducers},
-		"recent timestamps": {3 * testMaxProducers, 3 * testMaxProducers, 0, 3 * testMaxProducers},
-		"catching up":       {10*testMaxProducers + 1, 2 * testMaxProducers, time.Hour, 1},
-		"unlimited leader":  {10 * testMaxProducers, 5 * testMaxProducers, 0, 5 * testMaxProducers / 2},
+		"in sync with old timestamps":        {true, time.Hour},
+		"catching up with recent timestamps": {false, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newLimitedStore(t)
-			for id := range c.producers {
-				_, err := s.write(0, protocol.BuilderOptions{ProducerID: id}, OriginReplication, c.age)
-				require.NoError(t, err)
-				require.LessOrEqual(t, s.producerLimit.account.Used(), c.maxEntries*producerEntryBytes)
+			next := int64(0)
+			for s.replicate(0, next, c.inSync, c.age) == nil {
+				next++
+				require.Less(t, next*producerEntryBytes, int64(testProducerBudget*2/3))
 			}
-			s.requireDeduplicated(0, c.producers-c.kept, c.producers)
-			require.Equal(t, c.kept < c.producers, s.ProducerMemory().Problem != "", "an eviction must be reported")
+			require.ErrorIs(t, s.replicate(0, next, c.inSync, c.age), ErrProducerLimit)
+			require.Greater(t, next, int64(3*testMaxProducers))
+			require.Equal(t, "has paused the replication of t-0", s.ProducerMemory().Problem)
+			require.NoError(t, s.replicate(0, 0, c.inSync, c.age), "a known producer")
+			for id := range int64(2 * minRetainedProducers) {
+				require.NoError(t, s.replicate(1, id, c.inSync, c.age), "a small partition")
+			}
+			s.requireDeduplicated(0, 0, next)
+			s.advance(defaultProducerRetryWindow + time.Minute)
+			require.NoError(t, s.replicate(0, next, c.inSync, c.age), "after the window")
+			require.Empty(t, s.ProducerMemory().Problem)
 		})
 	}
+}
+
+func TestProducerLimitNeverAppendsRetryOfEntryEvictedDuringCatchUp(t *testing.T) {
+	const producers = 10*testMaxProducers + 1
+	s := newLimitedStore(t)
+	for id := range int64(producers) {
+		require.NoError(t, s.replicate(0, id, false, time.Hour))
+		require.LessOrEqual(t, s.producerLimit.account.Used(), int64(2*testMaxProducers*producerEntryBytes))
+	}
+	require.Positive(t, s.ProducerMemory().Evicted)
+	_, err := s.produce(0, 0, 0)
+	require.ErrorIs(t, err, ErrProducerLimit)
+	_, err = s.write(0, protocol.BuilderOptions{ProducerID: producers}, AppendOptions{}, 0)
+	require.NoError(t, err, "a batch with a newer timestamp is no retry")
+	s.advance(defaultProducerRetryWindow)
+	_, err = s.write(0, protocol.BuilderOptions{ProducerID: producers + 1}, AppendOptions{}, 24*time.Hour)
+	require.NoError(t, err, "after the window")
+}
+
+func TestDeletedLogsAreRemovedWithoutDelayAboveBacklogLimit(t *testing.T) {
+	s := newLimitedStore(t)
+	require.Equal(t, time.Minute, s.scheduler.logDeletionDelay(time.Minute))
+	for range maxDelayedDeletions {
+		s.scheduler.scheduleDeletion(time.Minute, "", func() error { return nil })
+	}
+	s.partition(0).SetConfig(Config{RetentionBytes: -1, RetentionMs: -1, FileDeleteDelay: time.Hour})
+	require.NoError(t, s.Delete(TopicPartition{"t", 0}))
+	s.RunDueTasks()
+	require.Len(t, s.scheduler.pendingDeletions, maxDelayedDeletions)
 }
 
 func TestProducerLimitFitsOrdinaryWorkloadInMeasuredMemory(t *testing.T) {

@@ -59,6 +59,10 @@ func (l *Log) skipsSequence(batches []byte, checkErr error) bool {
 // checkProducers validates batches against the producer state. A duplicate is reported without an
 // error.
 func (l *Log) checkProducers(batches []byte, opts AppendOptions) (dup batchMetadata, duplicate bool, err error) {
+	l.producers.isInSync = opts.Origin != OriginReplication || opts.InSync
+	if opts.CanRetry {
+		return dup, false, l.producers.admitReplicated(batches)
+	}
 	if opts.Origin == OriginReplication || opts.Origin == OriginRaft {
 		return dup, false, nil
 	}
@@ -189,6 +193,9 @@ type ActiveProducer struct {
 	CoordinatorEpoch      int32
 	CurrentTxnStartOffset int64
 }
+
+// ProducerCount returns the number of active producers. It does not wait for appends.
+func (l *Log) ProducerCount() int { return int(l.producers.accounted.Load()) }
 
 // ActiveProducers returns the state of all active producers, sorted by producer ID.
 func (l *Log) ActiveProducers() []ActiveProducer {

@@ -107,10 +107,12 @@ type producerState struct {
 	markerCount int64
 
 	limit       *producerLimit // Nil if the number of producers is not limited.
-	accounted   atomic.Int64   // Entries counted in limit.
+	accounted   atomic.Int64   // The size of byID, which is counted in limit.
 	partition   TopicPartition // Identifies the log to limit.
 	peakEntries int            // The largest size of byID before a removal, since the map was allocated.
 	shedAbove   int            // The size of byID up to which shedEntries does not scan it again.
+	isInSync    bool           // The latest append was live, as opposed to replayed or copied while catching up.
+	eviction    eviction
 }
 
 func newProducerState(expiration time.Duration) *producerState {
@@ -132,6 +134,10 @@ type AppendOptions struct {
 	// Contiguous makes a replication append fail if it has an offset gap or a decreasing leader
 	// epoch.
 	Contiguous bool
+	// InSync is set for a replication append if the replica has all committed records of its leader.
+	InSync bool
+	// CanRetry lets a replication append fail with ErrProducerLimit, because the caller repeats it.
+	CanRetry bool
 }
 
 // TxnVerification records that the transaction coordinator confirmed the partition as part of the
@@ -450,6 +456,7 @@ func (s *producerState) reset() {
 	s.byID = map[int64]*producerEntry{}
 	s.peakEntries = 0
 	s.shedAbove = 0
+	s.isInSync = false
 	s.setAccounted(0)
 	s.open, s.unreplicated = nil, nil
 }

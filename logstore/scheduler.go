@@ -72,6 +72,20 @@ func (b *scheduler) scheduleDeletion(delay time.Duration, description string, do
 	b.wake()
 }
 
+// maxDelayedDeletions is the number of pending deletions from which a deleted log is removed without
+// delay. Otherwise a client that creates and deletes topics could fill the memory with them.
+const maxDelayedDeletions = 10_000
+
+// logDeletionDelay returns the delay for removing a deleted log, given the configured one.
+func (b *scheduler) logDeletionDelay(configured time.Duration) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.pendingDeletions) >= maxDelayedDeletions {
+		return 0
+	}
+	return configured
+}
+
 // periodicTask is a background task that runs at a fixed interval.
 type periodicTask struct {
 	interval time.Duration

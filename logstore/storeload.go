@@ -183,7 +183,8 @@ func (s *Store) Delete(tp TopicPartition) error {
 	futureErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
 	removed, err := s.removeAndRename(tp, deleteDirSuffix)
 	if err == nil && removed.logDir != nil {
-		s.scheduler.scheduleDeletion(removed.delay, removed.path, s.dirDeletionTask(removed.logDir, tp, removed.path))
+		delay := s.scheduler.logDeletionDelay(removed.delay)
+		s.scheduler.scheduleDeletion(delay, removed.path, s.dirDeletionTask(removed.logDir, tp, removed.path))
 	}
 	return errors.Join(err, futureErr)
 }

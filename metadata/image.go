@@ -119,6 +119,18 @@ func (i *Image) ACLs() iter.Seq[*AccessControlEntryRecord] {
 	}
 }
 
+// KeyedRecords iterates over all ACLs, quotas, SCRAM credentials, delegation tokens and controller
+// registrations in unspecified order.
+func (i *Image) KeyedRecords() iter.Seq[Record] {
+	return func(yield func(Record) bool) {
+		for _, rec := range i.keyed.all() {
+			if !yield(rec) {
+				return
+			}
+		}
+	}
+}
+
 // Features returns the finalized feature levels by name. The caller must not modify the map.
 func (i *Image) Features() map[string]int16 { return i.features }
 

@@ -277,6 +277,8 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 	opts := logstore.AppendOptions{
 		Origin:     logstore.OriginReplication,
 		Contiguous: end >= highWatermark && !p.lastAppendFailed,
+		InSync:     end >= highWatermark,
+		CanRetry:   true,
 	}
 	if p.role.Load().isCopy() {
 		opts.Contiguous = false // The leader appends the gaps of a compacted source.

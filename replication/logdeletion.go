@@ -70,7 +70,8 @@ func (m *Manager) removePartitions(partitions []*Partition, reason error) {
 		list = append(list, deletion{p, m.deletions.add(p.tp, done), done})
 	}
 	deleteAll := func() {
-		for _, d := range list {
+		for i, d := range list {
+			list[i] = deletion{} // The memory budget no longer counts the partition.
 			if d.previous != nil {
 				<-d.previous
 			}

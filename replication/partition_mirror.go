@@ -98,7 +98,8 @@ func (p *Partition) writeCopy(leaderEpoch int32, write func() error) error {
 // and local producer IDs. It returns the errors of CheckEpoch or a logstore error.
 func (p *Partition) AppendCopied(batches []byte, leaderEpoch int32) error {
 	return p.writeCopy(leaderEpoch, func() error {
-		info, err := p.log.Append(batches, leaderEpoch, logstore.OriginReplication, -1)
+		opts := logstore.AppendOptions{Origin: logstore.OriginReplication, CanRetry: true}
+		info, err := p.log.AppendWithOptions(opts, batches, leaderEpoch, -1)
 		if err != nil {
 			return err
 		}

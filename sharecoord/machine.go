@@ -208,7 +208,8 @@ func (m *Machine) initialize(now time.Time, r *Request, p *sharePartition) (coor
 	case !m.fitsInBatch(r.Key, 0):
 		return coordinator.Record{}, stateTooLargeError()
 	case p == nil:
-		if !m.meter.Reserve(membudget.Client{Host: Topic, ID: r.Key.Group}, sharePartitionBytes+len(r.Key.Group)) {
+		group := r.Key.Group
+		if !m.meter.Reserve(membudget.Client{Host: Topic, ID: group}, group, sharePartitionBytes+len(group)) {
 			return coordinator.Record{}, protocol.NewAPIError(
 				kerr.CoordinatorLoadInProgress, "The broker's memory budget for groups has been reached.",
 			)
@@ -280,7 +281,7 @@ func (m *Machine) compact() { coordinator.CompactMap(&m.partitions) }
 // measure estimates the memory of all share partitions, in bytes.
 func (m *Machine) measure() (n int) {
 	for key, p := range m.partitions {
-		n += sharePartitionBytes + len(key.Group) + cap(p.Batches)*stateBatchMemoryBytes
+		n += m.meter.Attribute(key.Group, sharePartitionBytes+len(key.Group)+cap(p.Batches)*stateBatchMemoryBytes)
 	}
 	return n
 }

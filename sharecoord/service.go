@@ -47,7 +47,7 @@ type shard struct {
 // Stop stops the shard and releases its memory reservation.
 func (sh *shard) Stop() {
 	sh.Shard.Stop()
-	sh.budget.Set(0)
+	sh.budget.Set(0, nil)
 }
 
 // NewService returns a Service without shards. Apply starts them.

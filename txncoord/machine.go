@@ -120,7 +120,7 @@ const (
 func (m *Machine) measure() int {
 	n := m.timers.Bytes(func(string) int { return 0 })
 	for id, t := range m.byID {
-		n += idBytes(id) + len(t.partitions)*partitionBytes
+		n += m.meter.Attribute(id, idBytes(id)+len(t.partitions)*partitionBytes)
 	}
 	return n
 }

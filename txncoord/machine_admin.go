@@ -22,6 +22,26 @@ func (m *Machine) Describe(now time.Time, from coordinator.Token, ids []string) 
 	})
 }
 
+// DescribeBytes replies with an []int in the order of ids: the memory in bytes that each transactional ID
+// needs in the response to DescribeTransactions.
+func (m *Machine) DescribeBytes(now time.Time, from coordinator.Token, ids []string) coordinator.Result {
+	const entryBytes, describedPartitionBytes = 100, 12
+	return m.runStep(now, func() {
+		sizes := make([]int, len(ids))
+		for i, id := range ids {
+			sizes[i] = entryBytes + len(id)
+			t := m.byID[id]
+			for j := 0; t != nil && j < len(t.partitions); j++ {
+				sizes[i] += describedPartitionBytes
+				if topic := t.partitions[j].Topic; j == 0 || topic != t.partitions[j-1].Topic {
+					sizes[i] += entryBytes + len(topic)
+				}
+			}
+		}
+		m.reply(from, sizes)
+	})
+}
+
 func (m *Machine) describe(id string) kmsg.DescribeTransactionsResponseTransactionState {
 	t := m.byID[id]
 	if t == nil {

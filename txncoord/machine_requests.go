@@ -45,7 +45,7 @@ func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest
 	retry := func() { m.initProducerID(from, r, deadline) }
 	onTimeout := func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	switch {
-	case t == nil && !m.meter.Reserve(r.Client, idBytes(r.TransactionalID)):
+	case t == nil && !m.meter.Reserve(r.Client, r.TransactionalID, idBytes(r.TransactionalID)):
 		m.reply(from, errorResult(kerr.CoordinatorLoadInProgress))
 	case t == nil:
 		id, ok := m.settings.NextProducerID()
@@ -182,7 +182,7 @@ func (m *Machine) addPartitions(from coordinator.Token, r AddPartitionsRequest, 
 	// Small transactions always proceed; their number is limited by that of transactional IDs.
 	const freePartitions = 32
 	added := len(next.partitions) - max(len(t.partitions), freePartitions)
-	if !m.meter.Reserve(membudget.Client{ID: t.id}, added*partitionBytes) {
+	if !m.meter.Reserve(membudget.Client{ID: t.id}, t.id, added*partitionBytes) {
 		m.reply(from, AddPartitionsResult{Code: kerr.CoordinatorLoadInProgress})
 		return
 	}

@@ -58,7 +58,7 @@ type shard struct {
 func (sh *shard) Stop() {
 	sh.Shard.Stop()
 	sh.senders.stop()
-	sh.budget.Set(0)
+	sh.budget.Set(0, nil)
 }
 
 // Call is the future result of a shard request; see Wait.
@@ -184,16 +184,27 @@ func (s *Service) AddPartitions(r AddPartitionsRequest) *Call {
 // Describe submits Machine.Describe to each shard that owns one of ids.
 func (s *Service) Describe(
 	ids []string) *coordinator.FanOutCalls[string, kmsg.DescribeTransactionsResponseTransactionState] {
-	return coordinator.FanOut(s.shards, ids,
-		coordinator.FanOutSpec[*shard, string, kmsg.DescribeTransactionsResponseTransactionState]{
-			Key: func(id string) string { return id },
-			Call: func(sh *shard, part []string) *Call {
-				return sh.ReadMany(len(part), func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-					return m.Describe(now, t, part)
-				})
-			},
-			Failed: DescribeError,
-		})
+	return fanOutByID(s, ids, (*Machine).Describe, DescribeError)
+}
+
+// DescribeBytes fans [Machine.DescribeBytes] out to the shards. The size is 0 if a shard is unavailable.
+func (s *Service) DescribeBytes(ids []string) *coordinator.FanOutCalls[string, int] {
+	return fanOutByID(s, ids, (*Machine).DescribeBytes, func(string, *kerr.Error) int { return 0 })
+}
+
+func fanOutByID[A any](
+	s *Service, ids []string, read func(*Machine, time.Time, coordinator.Token, []string) coordinator.Result,
+	failed func(string, *kerr.Error) A,
+) *coordinator.FanOutCalls[string, A] {
+	return coordinator.FanOut(s.shards, ids, coordinator.FanOutSpec[*shard, string, A]{
+		Key: func(id string) string { return id },
+		Call: func(sh *shard, part []string) *Call {
+			return sh.ReadMany(len(part), func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+				return read(m, now, t, part)
+			})
+		},
+		Failed: failed,
+	})
 }
 
 // List submits Machine.List to every shard on this broker.

@@ -29,8 +29,9 @@ func applyCgroupMemoryLimit(log *slog.Logger) {
 	}
 }
 
-// nonHeapBytes is the memory that the Go runtime's limit does not cover, mostly the executable's pages.
-const nonHeapBytes = 40 << 20
+// nonHeapBytes is the memory that the Go runtime's limit does not cover: about 30 MiB of the executable's
+// pages, and the allocations during a garbage collection on a loaded host, which were up to 10 MiB.
+const nonHeapBytes = 48 << 20
 
 // cgroupMemoryLimit returns 90% of the lowest memory limit, in bytes, among the process's cgroup
 // and its ancestors, and the file that sets it. It returns 0 if there is no limit. root is the root

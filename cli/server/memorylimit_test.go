@@ -30,9 +30,9 @@ func TestMemoryLimitIs90PercentOfLowestCgroupLimit(t *testing.T) {
 			cgroupFiles{
 				"proc/self/cgroup": "0::/system.slice/minikafka.service\n",
 				unit:               "1000000000\n",
-				slice:              "500000000\n",
+				slice:              "600000000\n",
 			},
-			450_000_000,
+			540_000_000,
 		},
 		"limit on unrelated unit": {cgroupFiles{"proc/self/cgroup": "0::/user.slice\n", unit: "1000000000\n"}, 0},
 		"small container": {

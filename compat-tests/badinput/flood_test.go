@@ -188,9 +188,47 @@ func connectionFloods() []flood {
 	}
 }
 
+// repeatLeaderJoin forms a group with much member metadata. Until the leader sends its assignment, each
+// repetition of its small JoinGroup request returns all of that metadata.
+func repeatLeaderJoin(f *flooder) {
+	const members = 4
+	join := func(member string, metadataBytes int) *kmsg.JoinGroupRequest {
+		return &kmsg.JoinGroupRequest{
+			Version: 2, Group: "large", MemberID: member, ProtocolType: "x",
+			SessionTimeoutMillis: 120_000, RebalanceTimeoutMillis: 120_000,
+			Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "x", Metadata: make([]byte, metadataBytes)}},
+		}
+	}
+	dial := func() rawConn {
+		conn, err := net.Dial("tcp", f.broker.Addr)
+		require.NoError(f.t, err)
+		f.t.Cleanup(func() { _ = conn.Close() })
+		return rawConn{f.t, conn}
+	}
+	leader := dial()
+	first := leader.request(join("", 0)).(*kmsg.JoinGroupResponse)
+	require.Zero(f.t, first.ErrorCode)
+	for range members {
+		dial().send(join("", 3<<20))
+	}
+	var joined []kmsg.DescribeGroupsResponseGroupMember
+	for deadline := time.Now().Add(probeTimeout); len(joined) <= members; time.Sleep(50 * time.Millisecond) {
+		require.True(f.t, time.Now().Before(deadline), "the members have not joined")
+		described := leader.request(&kmsg.DescribeGroupsRequest{Groups: []string{"large"}})
+		joined = described.(*kmsg.DescribeGroupsResponse).Groups[0].Members
+	}
+	require.Len(f.t, leader.request(join(first.MemberID, 0)).(*kmsg.JoinGroupResponse).Members, 1+members)
+	f.deadline = time.Now().Add(*floodTimeout)
+	f.hold(f.broker.Addr, 100, encode(join(first.MemberID, 0)))
+	for _, m := range joined { // The following floods need the memory for large members.
+		leader.request(&kmsg.LeaveGroupRequest{Group: "large", MemberID: m.MemberID})
+	}
+}
+
 func stateFloods() []flood {
 	long := strings.Repeat("x", 30_000)
 	return []flood{
+		{"join responses", repeatLeaderJoin},
 		{"describe responses", func(f *flooder) {
 			f.pipeline(9, func(i int) kmsg.Request {
 				req := streamsJoin("described", fmt.Sprint("m", i), 1)
@@ -258,6 +296,25 @@ func stateFloods() []flood {
 		{"producer IDs", func(f *flooder) {
 			f.pipeline(200_000, func(i int) kmsg.Request { return produceRequest(idempotentBatch(i)) })
 		}},
+		{"producer descriptions", func(f *flooder) {
+			topics := []kmsg.DescribeProducersRequestTopic{{Topic: "flood", Partitions: []int32{0}}}
+			f.hold(f.broker.Addr, 100, encode(&kmsg.DescribeProducersRequest{Topics: topics}))
+		}},
+		{"group configs", func(f *flooder) {
+			f.pipeline(40, func(i int) kmsg.Request {
+				req := &kmsg.AlterConfigsRequest{}
+				for group := range 1000 {
+					req.Resources = append(req.Resources, kmsg.AlterConfigsRequestResource{
+						ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+						ResourceName: fmt.Sprint(i, "-", group),
+						Configs: []kmsg.AlterConfigsRequestResourceConfig{
+							{Name: "share.isolation.level", Value: new("read_committed")},
+						},
+					})
+				}
+				return req
+			})
+		}},
 		{"topics", func(f *flooder) {
 			f.pipeline(40, func(i int) kmsg.Request { return metadataRequest(1000, fmt.Sprint("t", i, "-"), true) })
 		}},
@@ -267,7 +324,7 @@ func stateFloods() []flood {
 // The floods run against one broker, so the state that each leaves behind adds up.
 func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 	raiseFileLimit(t, 10_000)
-	t.Setenv("GOMEMLIMIT", fmt.Sprint(containerLimit-40<<20)) // What the broker derives from a cgroup limit.
+	t.Setenv("GOMEMLIMIT", fmt.Sprint(containerLimit-48<<20)) // What the broker derives from a cgroup limit.
 	httpAddr, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
 	b := brokerproc.StartSecured(t, "minikafka.http.listeners="+httpAddr, "group.initial.rebalance.delay.ms=0",
@@ -306,14 +363,20 @@ func TestFloodsStayWithinMemoryLimit(t *testing.T) {
 // produceInBackground produces a record every 50 ms until stop is called, which returns the first
 // error.
 func produceInBackground(t *testing.T, client *kgo.Client) (stop func() error) {
+	return repeatInBackground(t, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), probeTimeout)
+		defer cancel()
+		return client.ProduceSync(ctx, &kgo.Record{Value: []byte("x")}).FirstErr()
+	})
+}
+
+func repeatInBackground(t *testing.T, step func() error) (stop func() error) {
 	running, cancel := context.WithCancel(t.Context())
 	result := make(chan error, 1)
 	go func() {
 		var err error
 		for ; err == nil && running.Err() == nil; time.Sleep(50 * time.Millisecond) {
-			ctx, cancel := context.WithTimeout(t.Context(), probeTimeout)
-			err = client.ProduceSync(ctx, &kgo.Record{Value: []byte("x")}).FirstErr()
-			cancel()
+			err = step()
 		}
 		result <- err
 	}()

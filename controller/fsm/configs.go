@@ -169,6 +169,9 @@ func alterResourceConfigs(
 	if r := checkResourceExists(v, resource); r != nil {
 		return nil, r
 	}
+	if r := v.reserveConfigs(resource, next); r != nil {
+		return nil, r
+	}
 	epochBumps, apiErr := alterMirrorConfigs(v.Image, resource, next, touched)
 	if apiErr != nil {
 		return nil, apiErr

@@ -82,6 +82,9 @@ func (m *Machine) createTopic(
 	if r := validateNewMirrorState(v.Image, t.Topic, configs); r != nil {
 		return nil, r
 	}
+	if r := v.reserveConfigs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Topic}, configs); r != nil {
+		return nil, r
+	}
 	assignments, r := m.assignReplicas(v, t)
 	if r != nil {
 		return nil, r

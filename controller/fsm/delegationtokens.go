@@ -94,7 +94,8 @@ func (v View) withinTokenLimits(token *metadata.DelegationTokenRecord) bool {
 			count++
 		}
 	}
-	return nameBytes <= maxTokenPrincipalBytes && count < maxTokensPerRequester
+	return nameBytes <= maxTokenPrincipalBytes && count < maxTokensPerRequester &&
+		v.reserveMetadata(keyedRecordBytes+2*nameBytes)
 }
 
 // renewDelegationToken extends a token's expiry time, up to its maximum lifetime.

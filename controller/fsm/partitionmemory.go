@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/topics"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -16,16 +17,29 @@ const (
 	localReplicaBytes      = 7 << 10
 )
 
+// Estimated memory in bytes of the configs of one resource, and of an ACL, quota, user or token, without
+// their strings.
+const (
+	configResourceBytes = 800
+	configBytes         = 64
+	keyedRecordBytes    = 800
+	// freeTopicConfigBytes is the size up to which a topic's configs are never rejected.
+	freeTopicConfigBytes = 4 << 10
+)
+
 // PartitionMemory limits the partitions that one request may create, so that they fit in the active
 // controller's memory budget. Placement is balanced, so this also protects brokers of equal size.
 type PartitionMemory struct {
 	Limit  int // Bytes; 0 means no limit.
 	NodeID int32
-	// OnExhausted, if not nil, is called when partitions are rejected because the existing ones leave
-	// little memory, as opposed to a request that is merely too large.
-	OnExhausted func()
+	// OnExhausted, if not nil, is called with the largest topic when partitions are rejected because the
+	// existing ones leave little memory, as opposed to a request that is merely too large.
+	OnExhausted func(largestTopic string)
+	// AdmitsMetadata, if not nil, reports whether the result of MeasureMetadata may grow by that many bytes.
+	AdmitsMetadata func(bytes int) bool
 
-	used int // Estimated bytes, including this request's partitions; 0 until first needed.
+	used          int // Estimated bytes, including this request's partitions; 0 until first needed.
+	addedMetadata int // Bytes that this request has added to the result of MeasureMetadata.
 }
 
 func (m *PartitionMemory) bytes(replicas []int32) int {
@@ -63,7 +77,7 @@ func (v View) reservePartitions(topic string, existing int, assignments [][]int3
 	isExempt := existing+len(assignments) <= topics.Lookup(topic).ExemptPartitions
 	if used > m.Limit && !isExempt {
 		if m.OnExhausted != nil && m.used > m.Limit/4*3 {
-			m.OnExhausted()
+			m.OnExhausted(largestTopic(v.Image))
 		}
 		return protocol.NewAPIError(kerr.PolicyViolation,
 			"Node %d has too little memory for %d more partition(s): its budget for partitions is %d MiB. "+
@@ -71,4 +85,68 @@ func (v View) reservePartitions(topic string, existing int, assignments [][]int3
 	}
 	m.used = used
 	return nil
+}
+
+func largestTopic(image *metadata.Image) (name string) {
+	partitions := 0
+	for t := range image.Topics() {
+		if len(t.Partitions) > partitions {
+			name = t.Name
+			partitions = len(t.Partitions)
+		}
+	}
+	return name
+}
+
+// MeasureMetadata returns the estimated bytes of the configs, ACLs, quotas, users and tokens of image.
+func MeasureMetadata(image *metadata.Image) (bytes int) {
+	for r := range image.ConfigResources() {
+		bytes += measureConfigs(r, image.Configs(r))
+	}
+	var encoded []byte
+	for r := range image.KeyedRecords() {
+		// The strings are also part of the record's key, or of the authorizer's index.
+		encoded = metadata.AppendRecord(encoded[:0], r, 0)
+		bytes += keyedRecordBytes + 2*len(encoded)
+	}
+	return bytes
+}
+
+// measureConfigs omits the values of mirror states, so that a failover is never rejected.
+func measureConfigs(r metadata.Resource, configs map[string]string) (bytes int) {
+	if len(configs) == 0 {
+		return 0
+	}
+	for key, value := range configs {
+		if !mirrorspec.IsTopicKey(key) {
+			bytes += configBytes + len(key) + len(value)
+		}
+	}
+	return configResourceBytes + len(r.Name) + bytes
+}
+
+// reserveConfigs returns POLICY_VIOLATION if the node has no memory for a resource's next configs. Only
+// groups and topics are limited: other resources need a cluster ACL, and administration must keep working.
+func (v View) reserveConfigs(r metadata.Resource, next map[string]string) *apiError {
+	bytes := measureConfigs(r, next)
+	if r.Type != resourceGroup && (r.Type != metadata.ResourceTopic || bytes <= freeTopicConfigBytes) ||
+		v.reserveMetadata(bytes-measureConfigs(r, v.Image.Configs(r))) {
+		return nil
+	}
+	return protocol.NewAPIError(kerr.PolicyViolation,
+		"Node %d has too little memory for more configs. Delete unused configs or raise the node's memory limit.",
+		v.Memory.NodeID)
+}
+
+// reserveMetadata reports whether the request may add that many bytes of configs or tokens.
+func (v View) reserveMetadata(bytes int) bool {
+	m := v.Memory
+	if m == nil || m.AdmitsMetadata == nil || bytes <= 0 {
+		return true
+	}
+	if !m.AdmitsMetadata(m.addedMetadata + bytes) {
+		return false
+	}
+	m.addedMetadata += bytes
+	return true
 }

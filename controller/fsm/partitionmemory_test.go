@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -59,4 +60,38 @@ func TestInternalTopicAboveItsExemptionUsesTheBudget(t *testing.T) {
 	require.NoError(t, s.createTopic("__consumer_offsets", budgetPartitions-1))
 	require.NoError(t, s.growTopic("__consumer_offsets", budgetPartitions))
 	require.ErrorIs(t, s.growTopic("__consumer_offsets", budgetPartitions+1), kerr.PolicyViolation)
+}
+
+func TestFullMetadataBudgetRejectsOnlyGrowthWithoutClusterACL(t *testing.T) {
+	s := budgetScenario{newMirrorScenario(t)}
+	require.NoError(t, s.createTopic("orders", 1))
+	headroom := 1000
+	set := func(kind kmsg.ConfigResourceType, key, value string, names ...string) (errs []error) {
+		req := &kmsg.IncrementalAlterConfigsRequest{}
+		for _, name := range names {
+			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
+				ResourceType: kind,
+				ResourceName: name,
+				Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
+			})
+		}
+		v := s.limitedView()
+		v.Memory.AdmitsMetadata = func(bytes int) bool { return bytes <= headroom }
+		records, resp := s.machine.incrementalAlterConfigs(v, req)
+		s.apply(t, records)
+		for _, r := range resp.Resources {
+			errs = append(errs, kerr.ErrorForCode(r.ErrorCode))
+		}
+		return errs
+	}
+	const group, topic = kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeTopic
+	before := MeasureMetadata(s.view().Image)
+	require.Equal(t, []error{nil, kerr.PolicyViolation}, set(group, "consumer.session.timeout.ms", "50000", "a", "b"))
+	require.Greater(t, MeasureMetadata(s.view().Image), before+configResourceBytes)
+	headroom = 0
+	require.Equal(t, []error{nil}, set(group, "consumer.session.timeout.ms", "55000", "a"))
+	require.Equal(t, []error{nil}, set(topic, "retention.ms", "1000", "orders"))
+	require.Equal(t, []error{nil}, set(kmsg.ConfigResourceTypeBroker, "log.retention.ms", "1000", ""))
+	require.Equal(t, []error{kerr.PolicyViolation},
+		set(topic, "leader.replication.throttled.replicas", strings.Repeat("0:1,", 2000)+"0:1", "orders"))
 }

@@ -33,7 +33,7 @@ type View struct {
 	// Caller identifies the client of a forwarded request. It is the zero value for requests that a
 	// broker or controller originates.
 	Caller Caller
-	// Memory limits new partitions. It is nil if there is no limit.
+	// Memory limits new partitions, configs and tokens. It is nil if there is no limit.
 	Memory *PartitionMemory
 	// ControlRecords receives the control records of a quorum change. They are written in a
 	// separate batch after the metadata records.

@@ -19,9 +19,14 @@ type Usage struct {
 	// Rejected counts the requests rejected or delayed, or the connections evicted, at the limit.
 	Rejected     int64
 	LastRejected time.Time
+	// Streak counts the latest rejections that followed each other within ReportPeriod.
+	Streak int64
 	// Holder describes the largest holder at the last rejection. It is empty if that is unknown.
 	Holder string
 }
+
+// ReportPeriod is the time for which a rejection counts as recent.
+const ReportPeriod = time.Minute
 
 const (
 	// ownerBuckets is the number of hash buckets among which an Account attributes its memory.
@@ -44,10 +49,11 @@ type Account struct {
 	used, failoverPercent atomic.Int64
 
 	mu               sync.Mutex
-	rejections       Usage                 // Only the fields about rejections.
-	byClient, byHost [ownerBuckets]float64 // Approximate bytes per owner.
+	rejections       Usage                // Only the fields about rejections.
+	byClient, byHost [ownerBuckets]int64  // The sums of Part.held over all parts.
+	occupants        [ownerBuckets]uint64 // The hash of a client in each bucket; see Part.HolderOf.
 	largest          Client
-	largestBucket    uint64
+	largestBucket    uint16
 }
 
 // NewFixedAccount returns an account for connections on a node that has no Pool.
@@ -68,6 +74,8 @@ func (a *Account) Limit() int64 {
 	switch p := a.pool; {
 	case p == nil || a.use == Backpressure:
 		return a.fixedLimit
+	case a.use == FetchSessions:
+		return int64(p.Scale(p.budget.Share(fetchSessions)))
 	case a.use == Handshakes:
 		return max(p.free()/4, p.percent(minConnectionPercent))
 	case a.use == Connections:
@@ -90,12 +98,16 @@ func (a *Account) Admits(held, bytes int64) bool {
 	return held+bytes <= holderFactor*(a.Limit()-a.Used()-bytes)
 }
 
-// Overdraft reports how far state that could not be rejected has grown: whether it exceeds what one
-// kind of state can have including its failover factor, and whether state also fills the whole pool.
-func (a *Account) Overdraft() (exceedsMaximum, fillsPool bool) {
+// IsOverdrawn reports whether state that could not be rejected exceeds what one kind of state can have,
+// including its failover factor.
+func (a *Account) IsOverdrawn() bool {
 	const otherKinds = int64(useCount - Groups - 1)
-	exceedsMaximum = a.Used() >= a.pool.percent(statePercent)*(minStateDivisor-otherKinds)/minStateDivisor
-	return exceedsMaximum, exceedsMaximum && a.pool.freeOfState() <= 0
+	return a.Used() >= a.pool.percent(statePercent)*(minStateDivisor-otherKinds)/minStateDivisor
+}
+
+// IsExhausted reports whether the account is overdrawn, and further growth would evict connections.
+func (a *Account) IsExhausted() bool {
+	return a.IsOverdrawn() && a.pool.free() < a.pool.percent(poolPercent)/8
 }
 
 // RecordRejections counts n rejections or evictions, and returns the total. It is a no-op on nil.
@@ -105,6 +117,10 @@ func (a *Account) RecordRejections(n int, largestHolder string) int64 {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if time.Since(a.rejections.LastRejected) >= ReportPeriod {
+		a.rejections.Streak = 0
+	}
+	a.rejections.Streak += int64(n)
 	a.rejections.Rejected += int64(n)
 	a.rejections.LastRejected = time.Now()
 	a.rejections.Holder = largestHolder
@@ -122,11 +138,16 @@ func (a *Account) Usage() Usage {
 	return usage
 }
 
+// Holder identifies the buckets of a client ID and of its host, to which memory is attributed.
+type Holder struct{ client, host uint16 }
+
 // Part is the portion of an Account that one coordinator shard holds. Its owner reserves memory
-// before the state grows, and periodically corrects the total with Set. A nil *Part has no limit.
+// before the state grows, and periodically corrects the total. A nil *Part has no limit.
 type Part struct {
 	account *Account
-	bytes   int64 // Guarded by account.mu.
+	// These fields are guarded by account.mu. held omits the bytes whose holder is unknown.
+	bytes int64
+	held  map[Holder]int64
 }
 
 // NewPart returns an empty part, or nil if a is nil.
@@ -134,62 +155,102 @@ func (a *Account) NewPart() *Part {
 	if a == nil {
 		return nil
 	}
-	return &Part{account: a}
+	return &Part{account: a, held: map[Holder]int64{}}
 }
 
-// Reserve reports whether c may grow the state by the given number of bytes, and if so adds them.
-func (p *Part) Reserve(c Client, bytes int) bool {
-	if p == nil || bytes <= 0 {
-		return true
-	}
+// HolderOf returns the holder that stands for c. p must not be nil.
+//
+// A client ID that shares its bucket with a flood would be rejected with it. A bucket that has grown
+// large therefore belongs to the client that used it last before that, and others take the next one.
+func (p *Part) HolderOf(c Client) Holder {
+	const largeDivisor, maxProbes = 16, 16
 	a := p.account
-	n := int64(bytes)
-	bucket := maphash.Comparable(a.seed, c) % ownerBuckets
-	host := &a.byHost[maphash.String(a.seed, c.Host)%ownerBuckets]
+	hash := maphash.Comparable(a.seed, c)
+	bucket := uint16(hash % ownerBuckets)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for probes := 0; a.occupants[bucket] != hash && probes < maxProbes; probes++ {
+		if a.byClient[bucket] < a.Limit()/largeDivisor {
+			a.occupants[bucket] = hash
+		} else {
+			bucket = (bucket + 1) % ownerBuckets
+		}
+	}
+	return Holder{client: bucket, host: uint16(maphash.String(a.seed, c.Host) % ownerBuckets)}
+}
+
+// Reserve reports whether c may grow its own state by the given number of bytes, and if so adds them.
+func (p *Part) Reserve(c Client, bytes int) bool {
+	return p == nil || bytes <= 0 || p.ReserveFor(p.HolderOf(c), c, int64(bytes))
+}
+
+// ReserveFor reports whether c may grow the state of h by n bytes, and if so adds them. p must not be nil.
+func (p *Part) ReserveFor(h Holder, c Client, n int64) bool {
+	a := p.account
 	a.mu.Lock()
 	// The rule for hosts ignores connections, whose flood must not exclude the host that holds most state.
-	ok := a.Admits(int64(a.byClient[bucket]), n) && int64(*host)+n <= hostFactor*(a.pool.stateLimit(a.use)-a.Used()-n)
+	ok := a.Admits(a.byClient[h.client], n) && a.byHost[h.host]+n <= hostFactor*(a.pool.stateLimit(a.use)-a.Used()-n)
 	if ok {
-		a.byClient[bucket] += float64(n)
-		*host += float64(n)
+		p.attribute(h, n)
 		p.bytes += n
 		a.Add(n)
 	}
-	if a.byClient[bucket] >= a.byClient[a.largestBucket] {
+	if a.byClient[h.client] >= a.byClient[a.largestBucket] {
 		a.largest = c
-		a.largestBucket = bucket
+		a.largestBucket = h.client
 	}
-	largest := a.largest
 	a.mu.Unlock()
-	if ok {
-		return true
+	if !ok {
+		p.RecordRejection()
 	}
-	holder := fmt.Sprintf("client %.64q at %s", largest.ID, largest.Host)
-	if total := a.RecordRejections(1, holder); total&(total-1) == 0 { // Log at powers of two.
-		a.log.Warn(
-			"memory budget exceeded; rejecting requests that add state (delete unused state or raise the memory limit)",
-			"use", a.use.String(), "usedBytes", a.Used(), "limit", a.Limit(), "rejected", total,
-			"host", c.Host, "clientId", c.ID, "largestHolder", holder)
-	}
-	return false
+	return ok
 }
 
-// Set replaces the part's reservations with its measured size in bytes.
-func (p *Part) Set(bytes int) {
+// RecordRejection counts and logs a request that was rejected for lack of memory. It is a no-op on nil.
+func (p *Part) RecordRejection() {
 	if p == nil {
 		return
 	}
 	a := p.account
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	before := a.Used()
-	a.Add(int64(bytes) - p.bytes)
-	p.bytes = int64(bytes)
-	if after := a.Used(); after < before { // The owners of the freed memory are unknown, so all get credit.
-		scale := float64(after) / float64(before)
-		for i := range ownerBuckets {
-			a.byClient[i] *= scale
-			a.byHost[i] *= scale
-		}
+	largest := a.largest
+	a.mu.Unlock()
+	holder := fmt.Sprintf("client %.64q at %s", largest.ID, largest.Host)
+	if total := a.RecordRejections(1, holder); total&(total-1) == 0 { // Log at powers of two.
+		a.log.Warn(
+			"memory budget exceeded; rejecting requests that add state (delete unused state or raise the memory limit)",
+			"use", a.use.String(), "usedBytes", a.Used(), "limit", a.Limit(), "rejected", total,
+			"largestHolder", holder)
 	}
+}
+
+// attribute adds n bytes, which may be negative, to a holder. The caller must hold account.mu.
+func (p *Part) attribute(h Holder, n int64) {
+	p.account.byClient[h.client] += n
+	p.account.byHost[h.host] += n
+	if p.held[h] += n; p.held[h] == 0 {
+		delete(p.held, h)
+	}
+}
+
+// Set replaces the part's reservations with its measured size in bytes, of which the holders have the
+// bytes in held. If held is nil, any freed memory is credited to the part's holders in proportion.
+func (p *Part) Set(bytes int, held map[Holder]int64) {
+	if p == nil {
+		return
+	}
+	p.account.mu.Lock()
+	defer p.account.mu.Unlock()
+	freedFraction := 1.0
+	if held == nil {
+		freedFraction = max(0, 1-float64(bytes)/float64(max(p.bytes, 1)))
+	}
+	for h, n := range p.held {
+		p.attribute(h, -int64(float64(n)*freedFraction))
+	}
+	for h, n := range held {
+		p.attribute(h, n)
+	}
+	p.account.Add(int64(bytes) - p.bytes)
+	p.bytes = int64(bytes)
 }

@@ -8,17 +8,17 @@ import (
 	"runtime/debug"
 )
 
-// Buffer is a kind of short-lived memory in the reserve. Its value is its maximum size as a percentage
-// of the budget. At that size, its users wait or do without caching; nothing is rejected.
+// Buffer is a kind of short-lived memory in the reserve. Its value is its nominal size as a percentage
+// of the budget. At its limit, its users wait or do without caching; no state is rejected.
 type Buffer int64
 
-// The buffers in the reserve.
+// The buffers in the reserve. The first four follow Pool.Scale.
 const (
 	Frames        Buffer = 12 // Read buffers of 1 MiB or more.
 	Requests      Buffer = 12 // Large decoded requests and the responses being built.
-	Responses     Buffer = 5  // Large responses that clients have not read yet.
-	Decompression Buffer = 7  // Decoders with large windows or blocks.
-	FetchSessions Buffer = 2
+	Responses     Buffer = 10 // Large responses that clients have not read yet.
+	fetchSessions Buffer = 3
+	Decompression Buffer = 7 // Decoders with large windows or blocks.
 	Quotas        Buffer = 1 // Usage of quota entities.
 	Cleaner       Buffer = 3 // The log cleaner's offset maps.
 	HTTP          Buffer = 3 // HTTP connections.
@@ -36,7 +36,7 @@ func Current() Budget {
 	return 0
 }
 
-// Share returns the maximum bytes of a buffer, or math.MaxInt if there is no limit.
+// Share returns the nominal bytes of a buffer, or math.MaxInt if there is no limit.
 func (b Budget) Share(buffer Buffer) int {
 	if b == 0 {
 		return math.MaxInt

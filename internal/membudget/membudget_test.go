@@ -33,7 +33,7 @@ func TestAccountRejectsLargestHoldersFirst(t *testing.T) {
 	require.InDelta(t, 16.0/17, fill(func(i int) Client { return Client{"a", strconv.Itoa(i)} }), 0.01)
 	require.InDelta(t, 0.999, fill(func(i int) Client { return Client{strconv.Itoa(i), ""} }), 0.002)
 	require.True(t, part.Reserve(Client{"a", "flood"}, 0), "requests that add no state must succeed")
-	part.Set(0)
+	part.Set(0, nil)
 	require.True(t, part.Reserve(Client{"a", "flood"}, 10_000))
 }
 
@@ -85,4 +85,40 @@ func TestNilPoolHasNoLimit(t *testing.T) {
 			t.Error("a nil pool has limited memory")
 		}
 	}))
+}
+
+func TestBuffersBorrowFreeMemoryWithinBudget(t *testing.T) {
+	p := newTestPool()
+	scaled := p.budget.Share(Frames + Requests + Responses + fetchSessions)
+	fixed := p.budget.Share(Decompression + Quotas + Cleaner + HTTP)
+	require.Equal(t, 2*scaled, p.Scale(scaled))
+	for connections := p.Account(Connections); p.free() > 0; connections.Add(testBudget / 100) {
+		require.Less(t, int(connections.Used())+p.Scale(scaled)+fixed, testBudget)
+	}
+	require.Equal(t, scaled/2, p.Scale(scaled))
+}
+
+func TestOverdrawnStateIsExhaustedBeforeItEvictsConnections(t *testing.T) {
+	for _, percent := range []int64{0, 10, 25} {
+		p := newTestPool()
+		connections := p.Account(Connections)
+		connections.Add(p.percent(percent))
+		producers := p.Account(Producers)
+		limit := producers.Limit()
+		for !producers.IsExhausted() {
+			producers.Add(testBudget / 1000)
+		}
+		require.GreaterOrEqual(t, producers.Used(), 2*limit-testBudget/1000)
+		require.LessOrEqual(t, connections.Used(), connections.Limit())
+	}
+}
+
+func TestFloodRejectsNoClientWithTheSameHash(t *testing.T) {
+	a := newTestPool().Account(Groups)
+	flood(a, Client{"a", "flood"})
+	part := a.NewPart()
+	for i := range 20 * ownerBuckets {
+		require.True(t, part.Reserve(Client{"a", strconv.Itoa(i)}, 100))
+	}
+	require.False(t, part.Reserve(Client{"a", "flood"}, 10_000))
 }

@@ -10,20 +10,23 @@ type Use int
 
 // The uses of a Pool. Those from Groups on are state, which cannot be evicted.
 const (
-	Backpressure Use = iota // Holds no memory. It records the requests that waited long for a Buffer.
-	Handshakes              // Connections that have not authenticated or sent a request.
-	Connections             // Other connections, with their buffers and delayed requests.
-	Groups                  // Groups, their members, committed offsets and share partitions.
-	Transactions            // Transactional IDs.
-	Producers               // Producer state of all partitions.
-	Partitions              // Metadata and logs of topics.
+	Backpressure  Use = iota // Holds no memory. It records the requests that waited long for a Buffer.
+	FetchSessions            // A cache, which uses only memory that the pool leaves free.
+	Handshakes               // Connections that have not authenticated or sent a request.
+	Connections              // Other connections, with their buffers and delayed requests.
+	Groups                   // Groups, their members, committed offsets and share partitions.
+	Transactions             // Transactional IDs.
+	Producers                // Producer state of all partitions.
+	Partitions               // Metadata and logs of topics.
+	Metadata                 // Configs, ACLs, quotas, SCRAM users and delegation tokens.
 	useCount
 )
 
 // String returns the use's name in logs, metrics and health reports.
 func (u Use) String() string {
 	return [useCount]string{
-		"requests", "handshakes", "connections", "groups", "transactions", "producers", "partitions",
+		"requests", "fetch_sessions", "handshakes", "connections", "groups", "transactions", "producers",
+		"partitions", "metadata",
 	}[u]
 }
 
@@ -34,7 +37,7 @@ const (
 	// minConnectionPercent is available to handshakes and to connections even if the pool is full.
 	minConnectionPercent = 5
 	// minStateDivisor gives the fraction of the state limit that each kind of state can always have.
-	minStateDivisor = 12
+	minStateDivisor = 16
 	// ListedNameCopies is the factor by which the size of a group ID or transactional ID is multiplied,
 	// because the responses that list all IDs hold further copies.
 	ListedNameCopies = 3
@@ -95,9 +98,18 @@ func (p *Pool) Usage() (list []Usage) {
 	return list
 }
 
-// IsUnderPressure reports whether the pool is more than two thirds full. Buffers then shrink, so that
-// the pool and the reserve together stay within the budget.
+// IsUnderPressure reports whether the pool is more than two thirds full.
 func (p *Pool) IsUnderPressure() bool { return p != nil && p.free() < p.percent(poolPercent)/3 }
+
+// Scale returns the current limit of a buffer with the given nominal size in bytes. Buffers borrow what
+// the pool leaves free: the limit is twice the nominal size while the pool is empty, and shrinks to half
+// of it. The pool and all buffers together thus stay within the budget.
+func (p *Pool) Scale(bytes int) int {
+	if p == nil {
+		return bytes
+	}
+	return int(float64(bytes) * max(0.5, 2*float64(p.free())/float64(p.percent(poolPercent))))
+}
 
 func (p *Pool) percent(n int64) int64 { return int64(p.budget) * n / 100 }
 

@@ -329,5 +329,5 @@ func (m *Manager) releaseMemory(bytes int) {
 	m.memoryMu.Lock()
 	defer m.memoryMu.Unlock()
 	m.memoryBytes -= bytes
-	m.budget.Set(m.memoryBytes)
+	m.budget.Set(m.memoryBytes, nil)
 }

@@ -91,6 +91,7 @@ func newConn(parent context.Context, group *ListenerGroup, listener string, sec 
 	c.responses.catchPanic, c.responses.slowReaders, c.responses.counts = c.catchPanic, &group.slowReaders,
 		group.counts.requests.nextStripe()
 	c.responses.clock = group.clock
+	c.responses.memberResponses = group.pools[memberResponsePool]
 	c.responses.writer.fallbacks = group.fallbacks
 	group.socketCallsTested.Do(func() { logMissingSocketCalls(tcp, group.fallbacks) })
 	c.responses.maxThrottle = group.timeouts.idle

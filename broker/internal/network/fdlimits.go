@@ -8,6 +8,7 @@ import "minikafka/internal/vfs"
 func FileDescriptorLimits() (files, connections int) {
 	const maxSegmentFiles = 8192
 	limit := vfs.MaxOpenFiles()
-	files = min(limit/2, maxSegmentFiles)
+	// Segment files are reopened on demand, so above a few thousand, connections get the larger part.
+	files = min(limit/2, (maxSegmentFiles+limit)/4, maxSegmentFiles)
 	return files, limit - files - limit/8
 }

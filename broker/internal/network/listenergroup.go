@@ -93,6 +93,7 @@ func newListenerGroup(opts Options) *ListenerGroup {
 	if opts.Memory != nil {
 		maxFrameBytes = maxRequestBytes
 	}
+	unreadBytes := opts.Memory.Budget().Cap(membudget.Responses, maxRequestBytes)
 	return &ListenerGroup{
 		frameLimit: func(key int16) int {
 			v := opts.Config()
@@ -109,7 +110,7 @@ func newListenerGroup(opts Options) *ListenerGroup {
 		memory:           opts.Memory,
 		hugeFrameLimiter: newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
 		responseLimiter:  newLargeFrameLimiter(runtime.GOMAXPROCS(0)),
-		slowReaders:      slowReaderTracker{limit: opts.Memory.Budget().Cap(membudget.Responses, maxRequestBytes)},
+		slowReaders:      slowReaderTracker{limit: unreadBytes, node: opts.Memory},
 		log:              opts.Logger,
 		audit:            opts.Audit,
 		clock:            opts.Clock,

@@ -63,18 +63,20 @@ type memoryPool struct {
 	// maxResponseBytes is handlers.ResponseReservation.MaxBytes for the responses of this pool.
 	maxResponseBytes int
 	node             *membudget.Pool // Nil if the node has no memory limit.
+	borrows          bool            // The pool may exceed its limit while the node has free memory.
+	// maxWaiters limits the queue of a pool whose requests hold memory while they wait. 0 means no limit.
+	maxWaiters int
 }
 
 // reportedWait is the time from which a wait for memory is reported as backpressure.
 const reportedWait = time.Second
 
-// currentLimit returns the limit, or half of it while connections and state leave the node little
-// memory.
+// currentLimit returns the limit, adjusted to the memory that connections and state leave the node.
 func (p *memoryPool) currentLimit() int {
-	if p.node.IsUnderPressure() {
-		return p.limit / 2
+	if p.borrows {
+		return p.node.Scale(p.limit)
 	}
-	return p.limit
+	return min(p.limit, p.node.Scale(p.limit))
 }
 
 // fits reports whether the pool can grant extraBytes. An empty pool grants any reservation, since none
@@ -120,6 +122,11 @@ func (p *memoryPool) reserve(ctx context.Context, res *reservation, n int, timeo
 		p.addLocked(res, extraBytes)
 		p.mu.Unlock()
 		return nil
+	}
+	if p.maxWaiters > 0 && len(p.waiters) >= p.maxWaiters {
+		p.mu.Unlock()
+		p.node.Account(membudget.Backpressure).RecordRejections(1, "")
+		return errMemoryTimeout
 	}
 	w := &memoryWaiter{reservation: res, extraBytes: extraBytes, granted: make(chan struct{})}
 	p.waiters = append(p.waiters, w)

@@ -25,6 +25,9 @@ const (
 	// coordinatorResponsePool holds responses built by coordinators, which may block on disk I/O or
 	// replication.
 	coordinatorResponsePool
+	// memberResponsePool holds the large responses to group members while they are encoded. They must not
+	// wait behind descriptions, or a flood of those would make the members miss their rebalance.
+	memberResponsePool
 	// configsResponsePool holds large DescribeConfigs responses. They are slow to build and must
 	// not delay Metadata responses.
 	configsResponsePool
@@ -42,14 +45,17 @@ const (
 	responsePoolBytes       = 24 << 20
 )
 
+// maxWaitingMemberResponses limits the responses that wait for memberResponsePool.
+const maxWaitingMemberResponses = 32
+
 // memoryPools holds the memory pools of a ListenerGroup, indexed by poolID.
 type memoryPools [poolCount]*memoryPool
 
 func newMemoryPools(maxRequestBytes int, node *membudget.Pool) memoryPools {
-	// Three request pools and three response pools divide the budget's share.
+	// Three request pools and four response pools divide the budget's share.
 	share := node.Budget().Share(membudget.Requests)
 	requestBytes := min(requestPoolBytes, share/4)
-	responseBytes := min(responsePoolBytes, share/12)
+	responseBytes := min(responsePoolBytes, share/16)
 	pools := memoryPools{
 		framePool:              {limit: maxRequestBytes},
 		nonRecordFramePool:     {limit: min(nonRecordFramePoolBytes, maxRequestBytes), waitWhileProgressing: true},
@@ -61,9 +67,12 @@ func newMemoryPools(maxRequestBytes int, node *membudget.Pool) memoryPools {
 			waitWhileProgressing: true,
 			maxResponseBytes:     min(defaultRequestMemory, share/3*2),
 		},
+		memberResponsePool:  {limit: responseBytes, waitWhileProgressing: true, maxWaiters: maxWaitingMemberResponses},
 		configsResponsePool: {limit: responseBytes, waitWhileProgressing: true},
 		controllerWaitPool:  {limit: requestBytes},
 	}
+	// Any other size was set with queued.max.request.bytes. The remaining pools are limited by the CPUs.
+	pools[framePool].borrows = maxRequestBytes == node.Budget().Share(membudget.Frames)
 	for _, pool := range pools {
 		pool.node = node
 	}
@@ -89,7 +98,7 @@ var poolPolicies = [...]poolPolicy{
 // queuedRequests returns the number of requests that wait for memory before they can be handled.
 func (p *memoryPools) queuedRequests() (n int) {
 	for id, pool := range p {
-		if poolID(id) == controllerWaitPool { // These requests are already being handled.
+		if poolID(id) == controllerWaitPool || poolID(id) == memberResponsePool { // Already being handled.
 			continue
 		}
 		pool.mu.Lock()

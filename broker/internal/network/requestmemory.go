@@ -64,19 +64,30 @@ func (m *requestMemory) responseBuffer() []byte {
 	return getBuffer(max(m.sizeHint, smallBufferBytes))[:0]
 }
 
-// growResponse blocks until the response's reservation covers the given number of bytes. A response
-// that exceeds its pool takes all of it, so only one such response is built at a time.
-func (m *requestMemory) growResponse(ctx context.Context, bytes int) error {
-	if bytes < mediumBufferBytes {
+// responseReservation returns the reservation through which an asynchronous handler reports the size of
+// its response. If the request has reserved no memory for it, the memory comes from fallback.
+func (m *requestMemory) responseReservation(fallback *memoryPool) handlers.ResponseReservation {
+	var r handlers.ResponseReservation
+	if m.response != nil {
+		r.MaxBytes = m.response.pool.maxResponseBytes
+	}
+	// A response that exceeds its pool takes all of it, so only one such response is built at a time.
+	r.Grow = func(ctx context.Context, bytes int) error {
+		if bytes < mediumBufferBytes {
+			return nil
+		}
+		if m.response == nil {
+			m.response = &poolAllocation{pool: fallback}
+		}
+		if a := m.response; min(bytes, a.pool.limit) > a.reservation.bytes {
+			if err := a.pool.reserve(ctx, &a.reservation, bytes, coordinatorWaitTimeout); err != nil {
+				return err
+			}
+		}
+		m.sizeHint = bytes
 		return nil
 	}
-	if a := m.response; bytes > a.reservation.bytes {
-		if err := a.pool.reserve(ctx, &a.reservation, bytes, coordinatorWaitTimeout); err != nil {
-			return err
-		}
-	}
-	m.sizeHint = bytes
-	return nil
+	return r
 }
 
 // detachForAsyncResponse returns the reserved memory that an asynchronous response still needs

@@ -150,3 +150,28 @@ func TestLargeResponsesAreBuiltSequentiallyUnlessStalled(t *testing.T) {
 	require.EqualValues(t, 2, id)
 	require.GreaterOrEqual(t, (<-started).Sub(sent), slowPeerTimeout)
 }
+
+func TestMemberResponsesWaitForMemoryInBoundedQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := newMemoryPools(defaultRequestMemory, nil)[memberResponsePool]
+		grow := func(m *requestMemory) error { return m.responseReservation(pool).Grow(t.Context(), 2*pool.limit) }
+		var first requestMemory
+		require.NoError(t, grow(&first))
+		results := make(chan error)
+		for range maxWaitingMemberResponses {
+			go func() {
+				var m requestMemory
+				err := grow(&m)
+				m.release()
+				results <- err
+			}()
+		}
+		synctest.Wait()
+		require.ErrorIs(t, grow(new(requestMemory)), errMemoryTimeout)
+		first.release()
+		for range maxWaitingMemberResponses {
+			require.NoError(t, <-results)
+		}
+		require.Zero(t, pool.used)
+	})
+}

@@ -41,6 +41,8 @@ type responseQueue struct {
 	// slowReaders limits the memory of responses that clients have not read yet. It is shared by
 	// all connections of the listener group.
 	slowReaders *slowReaderTracker
+	// memberResponses is the pool for large asynchronous responses that have reserved no memory in advance.
+	memberResponses *memoryPool
 	// clock times quota throttling. The throttle time is capped at the idle timeout, because a
 	// disconnect may go unnoticed until the connection is read again.
 	clock       clock.Clock
@@ -308,11 +310,8 @@ func (q *responseQueue) addDeferred(w *pendingResponse, respond func(context.Con
 			ctx, cancel = context.WithTimeout(ctx, coordinatorWaitTimeout)
 			defer cancel()
 		}
-		if w.memory.response != nil {
-			ctx = handlers.WithResponseReservation(ctx, handlers.ResponseReservation{
-				MaxBytes: w.memory.response.pool.maxResponseBytes,
-				Grow:     w.memory.growResponse,
-			})
+		if q.memberResponses != nil {
+			ctx = handlers.WithResponseReservation(ctx, w.memory.responseReservation(q.memberResponses))
 		}
 		if err := q.catchPanic(func() { q.complete(w, respond(ctx)) }); err != nil {
 			q.fail(err)

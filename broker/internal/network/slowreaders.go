@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"minikafka/internal/membudget"
 )
 
 // errSlowReader closes the connection of a slow reader to free its response's memory.
@@ -17,6 +19,7 @@ var errSlowReader = errors.New("client is reading its response too slowly; evict
 // exceeds the network's bandwidth.
 type slowReaderTracker struct {
 	limit int
+	node  *membudget.Pool // Scales the limit. Nil if the node has no memory limit.
 
 	mu     sync.Mutex
 	bytes  int
@@ -68,7 +71,7 @@ func (t *slowReaderTracker) trackWrite(bytes int, sent *atomic.Int64, evict func
 func (t *slowReaderTracker) add(a *trackedWrite) (evicted []*trackedWrite) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for t.bytes+a.bytes > t.limit && len(t.writes) > 0 {
+	for t.bytes+a.bytes > t.node.Scale(t.limit) && len(t.writes) > 0 {
 		victim := t.selectWriteToEvict(a.startedAt)
 		evicted = append(evicted, t.writes[victim])
 		t.bytes -= t.writes[victim].bytes

@@ -12,8 +12,9 @@ import (
 	"minikafka/metadata"
 )
 
-// reportPeriod is how long a rejection stays in the health report.
-const reportPeriod = time.Minute
+// sustainedDelays is the number of consecutive delays from which backpressure is reported. A single slow
+// client or a pause of the host does not make a node degraded.
+const sustainedDelays = 5
 
 // Monitor maintains the accounts that depend on the cluster metadata, and reports rejections.
 type Monitor struct {
@@ -21,10 +22,18 @@ type Monitor struct {
 	NodeID int32
 }
 
-// Apply is a metadata.Subscriber that charges the partitions, and leaves the coordinators headroom
+// Apply is a metadata.Subscriber that charges the metadata, and leaves the coordinators headroom
 // for the state that they can inherit.
 func (m Monitor) Apply(image *metadata.Image, delta *metadata.Delta) {
-	if m.Pool == nil || len(delta.Topics)+len(delta.DeletedTopics) == 0 {
+	if m.Pool == nil {
+		return
+	}
+	if len(delta.Configs)+len(delta.ACLs)+len(delta.DeletedACLs)+len(delta.DeletedTopics) > 0 ||
+		delta.Quotas || delta.Credentials {
+		other := m.Pool.Account(membudget.Metadata)
+		other.Add(int64(fsm.MeasureMetadata(image)) - other.Used())
+	}
+	if len(delta.Topics)+len(delta.DeletedTopics) == 0 {
 		return
 	}
 	partitions := m.Pool.Account(membudget.Partitions)
@@ -60,8 +69,11 @@ func (m Monitor) failoverFactor(t *metadata.Topic) float64 {
 // CheckHealth reports the uses that have recently reached their limit.
 func (m Monitor) CheckHealth(n *health.Node) {
 	for _, u := range m.Pool.Usage() {
-		// The store reports producers itself, with the partition and any evictions.
-		if u.Use != membudget.Producers && time.Since(u.LastRejected) < reportPeriod {
+		if u.Use == membudget.Backpressure && u.Streak < sustainedDelays {
+			continue
+		}
+		// The store reports producers itself, with the partition.
+		if u.Use != membudget.Producers && time.Since(u.LastRejected) < membudget.ReportPeriod {
 			n.MemoryLimits = append(n.MemoryLimits, health.ExhaustedMemory{Use: u.Use.String(), Holder: u.Holder})
 		}
 	}

@@ -40,3 +40,14 @@ func TestHealthNamesExhaustedUseAndHolder(t *testing.T) {
 	m.CheckHealth(&n)
 	require.Equal(t, []health.ExhaustedMemory{{Use: "connections", Holder: "host /10.0.0.1"}}, n.MemoryLimits)
 }
+
+func TestHealthReportsOnlySustainedBackpressure(t *testing.T) {
+	m := Monitor{Pool: membudget.NewPool(1<<30, nil)}
+	var n health.Node
+	for range sustainedDelays {
+		require.Empty(t, n.MemoryLimits)
+		m.Pool.Account(membudget.Backpressure).RecordRejections(1, "")
+		m.CheckHealth(&n)
+	}
+	require.Equal(t, []health.ExhaustedMemory{{Use: "requests"}}, n.MemoryLimits)
+}
