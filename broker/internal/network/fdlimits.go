@@ -9,6 +9,6 @@ func FileDescriptorLimits() (files, connections int) {
 	const maxSegmentFiles = 8192
 	limit := vfs.MaxOpenFiles()
 	// Segment files are reopened on demand, so above a few thousand, connections get the larger part.
-	files = min(limit/2, (maxSegmentFiles+limit)/4, maxSegmentFiles)
+	files = min(limit/2, max(limit/4, maxSegmentFiles/2), maxSegmentFiles)
 	return files, limit - files - limit/8
 }
