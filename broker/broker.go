@@ -146,7 +146,7 @@ func New(o Options) (*Broker, error) {
 	b.health.AddCheck(b.currentConfig.CheckHealth)
 	b.health.AddCheck(b.reloader.CheckHealth)
 	b.health.AddCheck(b.tasks.CheckHealth)
-	b.health.AddCheck(nodememory.Monitor{Pool: b.memory}.CheckHealth)
+	b.health.AddCheck((&nodememory.Monitor{Pool: b.memory}).CheckHealth)
 	b.health.AddCheck(nodehealth.LogOutputCheck(o.LogOutputStatus))
 	b.metadataLog = metadataLogFormatter{options: b.controllerOptions, formatOnly: o.formatOnly}
 	b.clusterID = clusterid.Resolver{
@@ -238,7 +238,7 @@ func (b *Broker) start(ctx context.Context) error {
 	b.cluster.Subscribe("health", b.health.TrackFencing)
 	b.cluster.Subscribe("addresses", prefetcher.Apply)
 	b.cluster.Subscribe("address conflicts", b.health.LogSharedAddresses)
-	b.cluster.Subscribe("memory", nodememory.Monitor{Pool: b.memory, NodeID: b.nodeID}.Apply)
+	b.cluster.Subscribe("memory", (&nodememory.Monitor{Pool: b.memory, NodeID: b.nodeID}).Apply)
 	b.cluster.Subscribe("revocation", b.network.CloseRevoked)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {

@@ -35,11 +35,11 @@ type PartitionMemory struct {
 	// OnExhausted, if not nil, is called with the largest topic when partitions are rejected because the
 	// existing ones leave little memory, as opposed to a request that is merely too large.
 	OnExhausted func(largestTopic string)
-	// AdmitsMetadata, if not nil, reports whether the result of MeasureMetadata may grow by that many bytes.
+	// AdmitsMetadata, if not nil, reports whether configs and tokens may grow by that many bytes.
 	AdmitsMetadata func(bytes int) bool
 
 	used          int // Estimated bytes, including this request's partitions; 0 until first needed.
-	addedMetadata int // Bytes that this request has added to the result of MeasureMetadata.
+	addedMetadata int // Bytes of the configs and tokens that this request has added.
 }
 
 func (m *PartitionMemory) bytes(replicas []int32) int {
@@ -98,11 +98,8 @@ func largestTopic(image *metadata.Image) (name string) {
 	return name
 }
 
-// MeasureMetadata returns the estimated bytes of the configs, ACLs, quotas, users and tokens of image.
-func MeasureMetadata(image *metadata.Image) (bytes int) {
-	for r := range image.ConfigResources() {
-		bytes += measureConfigs(r, image.Configs(r))
-	}
+// MeasureKeyedRecords returns the estimated bytes of the ACLs, quotas, users and tokens of image.
+func MeasureKeyedRecords(image *metadata.Image) (bytes int) {
 	var encoded []byte
 	for r := range image.KeyedRecords() {
 		// The strings are also part of the record's key, or of the authorizer's index.
@@ -112,8 +109,9 @@ func MeasureMetadata(image *metadata.Image) (bytes int) {
 	return bytes
 }
 
-// measureConfigs omits the values of mirror states, so that a failover is never rejected.
-func measureConfigs(r metadata.Resource, configs map[string]string) (bytes int) {
+// MeasureConfigs returns the estimated bytes of a resource's configs. It omits mirror states, so that a
+// failover is never rejected.
+func MeasureConfigs(r metadata.Resource, configs map[string]string) (bytes int) {
 	if len(configs) == 0 {
 		return 0
 	}
@@ -128,9 +126,9 @@ func measureConfigs(r metadata.Resource, configs map[string]string) (bytes int) 
 // reserveConfigs returns POLICY_VIOLATION if the node has no memory for a resource's next configs. Only
 // groups and topics are limited: other resources need a cluster ACL, and administration must keep working.
 func (v View) reserveConfigs(r metadata.Resource, next map[string]string) *apiError {
-	bytes := measureConfigs(r, next)
+	bytes := MeasureConfigs(r, next)
 	if r.Type != resourceGroup && (r.Type != metadata.ResourceTopic || bytes <= freeTopicConfigBytes) ||
-		v.reserveMetadata(bytes-measureConfigs(r, v.Image.Configs(r))) {
+		v.reserveMetadata(bytes-MeasureConfigs(r, v.Image.Configs(r))) {
 		return nil
 	}
 	return protocol.NewAPIError(kerr.PolicyViolation,

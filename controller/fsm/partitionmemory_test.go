@@ -85,9 +85,7 @@ func TestFullMetadataBudgetRejectsOnlyGrowthWithoutClusterACL(t *testing.T) {
 		return errs
 	}
 	const group, topic = kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeTopic
-	before := MeasureMetadata(s.view().Image)
 	require.Equal(t, []error{nil, kerr.PolicyViolation}, set(group, "consumer.session.timeout.ms", "50000", "a", "b"))
-	require.Greater(t, MeasureMetadata(s.view().Image), before+configResourceBytes)
 	headroom = 0
 	require.Equal(t, []error{nil}, set(group, "consumer.session.timeout.ms", "55000", "a"))
 	require.Equal(t, []error{nil}, set(topic, "retention.ms", "1000", "orders"))

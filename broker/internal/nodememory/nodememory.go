@@ -20,19 +20,19 @@ const sustainedDelays = 5
 type Monitor struct {
 	Pool   *membudget.Pool // Nil if the node has no memory limit.
 	NodeID int32
+
+	// Only Apply uses these fields.
+	previous   *metadata.Image // Nil before the first call.
+	keyedBytes int             // The result of fsm.MeasureKeyedRecords for previous.
 }
 
 // Apply is a metadata.Subscriber that charges the metadata, and leaves the coordinators headroom
 // for the state that they can inherit.
-func (m Monitor) Apply(image *metadata.Image, delta *metadata.Delta) {
+func (m *Monitor) Apply(image *metadata.Image, delta *metadata.Delta) {
 	if m.Pool == nil {
 		return
 	}
-	if len(delta.Configs)+len(delta.ACLs)+len(delta.DeletedACLs)+len(delta.DeletedTopics) > 0 ||
-		delta.Quotas || delta.Credentials {
-		other := m.Pool.Account(membudget.Metadata)
-		other.Add(int64(fsm.MeasureMetadata(image)) - other.Used())
-	}
+	m.Pool.Account(membudget.Metadata).Add(int64(m.metadataGrowth(image, delta)))
 	if len(delta.Topics)+len(delta.DeletedTopics) == 0 {
 		return
 	}
@@ -43,10 +43,28 @@ func (m Monitor) Apply(image *metadata.Image, delta *metadata.Delta) {
 		m.failoverFactor(image.TopicByName(topics.TransactionState)))
 }
 
+// metadataGrowth returns the bytes by which delta changes the configs, ACLs, quotas, users and tokens. It
+// visits only the changed configs, because clients without a cluster ACL can create many.
+func (m *Monitor) metadataGrowth(image *metadata.Image, delta *metadata.Delta) (bytes int) {
+	for r := range delta.Configs {
+		bytes += fsm.MeasureConfigs(r, image.Configs(r))
+		if m.previous != nil {
+			bytes -= fsm.MeasureConfigs(r, m.previous.Configs(r))
+		}
+	}
+	if len(delta.ACLs)+len(delta.DeletedACLs) > 0 || delta.Quotas || delta.Credentials {
+		keyedBytes := fsm.MeasureKeyedRecords(image)
+		bytes += keyedBytes - m.keyedBytes
+		m.keyedBytes = keyedBytes
+	}
+	m.previous = image
+	return bytes
+}
+
 // failoverFactor returns the factor by which the node's coordinator state grows if it comes to lead
 // all its replicas of t, which may be nil. The factor is at most the replication factor: the topic
 // survives the loss of fewer brokers than that, and each of them admits as much as this node.
-func (m Monitor) failoverFactor(t *metadata.Topic) float64 {
+func (m *Monitor) failoverFactor(t *metadata.Topic) float64 {
 	if t == nil {
 		return 1
 	}
@@ -67,7 +85,7 @@ func (m Monitor) failoverFactor(t *metadata.Topic) float64 {
 }
 
 // CheckHealth reports the uses that have recently reached their limit.
-func (m Monitor) CheckHealth(n *health.Node) {
+func (m *Monitor) CheckHealth(n *health.Node) {
 	for _, u := range m.Pool.Usage() {
 		if u.Use == membudget.Backpressure && u.Streak < sustainedDelays {
 			continue

@@ -26,13 +26,13 @@ func TestFailoverFactorCoversFollowedPartitions(t *testing.T) {
 		for _, leader := range c.leaders {
 			topic.Partitions = append(topic.Partitions, metadata.Partition{Replicas: c.replicas, Leader: leader})
 		}
-		require.InDelta(t, c.want, Monitor{NodeID: 1}.failoverFactor(topic), 0.001, name)
+		require.InDelta(t, c.want, (&Monitor{NodeID: 1}).failoverFactor(topic), 0.001, name)
 	}
 }
 
 func TestHealthNamesExhaustedUseAndHolder(t *testing.T) {
 	var n health.Node
-	Monitor{}.CheckHealth(&n)
+	new(Monitor).CheckHealth(&n)
 	m := Monitor{Pool: membudget.NewPool(1<<30, nil)}
 	m.CheckHealth(&n)
 	require.Empty(t, n.MemoryLimits)
