@@ -144,7 +144,8 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 	}
 	fits := n < minRetainedProducers || l.account.Admits(n*producerEntryBytes, producerEntryBytes)
 	// A retry has the timestamp of its original, so this rejects every retry of an evicted batch.
-	if e := s.eviction; !e.at.IsZero() && b.MaxTimestamp() <= e.maxTimestamp && l.clock.Now().Sub(e.at) < l.retryWindow {
+	e := s.eviction
+	if !e.at.IsZero() && b.MaxTimestamp() <= e.maxTimestamp && l.clock.Now().Sub(e.at) < l.retryWindow {
 		fits = false
 	}
 	if fits && b.BaseSequence() == 0 {

@@ -187,7 +187,8 @@ func TestInternalTopicsRejectDestructiveChanges(t *testing.T) {
 	}
 	require.Regexp(t, `^200 `, s.request(http.MethodPatch, "/api/v1/topics/__minikafka_locks/configs",
 		`{"configs":{"retention.ms":"-1","min.insync.replicas":"1"}}`))
-	require.Regexp(t, `^409 .*is internal`, s.request(http.MethodPost, "/api/v1/topics", `{"name":"__consumer_offsets"}`))
+	require.Regexp(t, `^409 .*is internal`,
+		s.request(http.MethodPost, "/api/v1/topics", `{"name":"__consumer_offsets"}`))
 }
 
 func TestConfigChangesReportDataLoss(t *testing.T) {

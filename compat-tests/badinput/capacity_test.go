@@ -787,7 +787,8 @@ func metadataKinds() []stateKind {
 			var create, remove kmsg.AlterUserSCRAMCredentialsRequest
 			for _, name := range hundredNames(id) {
 				create.Upsertions = append(create.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-					Name: name, Mechanism: 1, Iterations: 4096, Salt: make([]byte, 24), SaltedPassword: make([]byte, 32),
+					Name: name, Mechanism: 1, Iterations: 4096,
+					Salt: make([]byte, 24), SaltedPassword: make([]byte, 32),
 				})
 				remove.Deletions = append(remove.Deletions,
 					kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: name, Mechanism: 1})

@@ -229,7 +229,7 @@ func brokerMetrics() []metric {
 		},
 		{
 			"minikafka_memory_budget_removed_producers_total", counter, "reason",
-			"Producer entries removed under memory pressure: `idle` for the retry window, or `evicted` for old record timestamps.",
+			"Producer entries removed under memory pressure: `idle` for the retry window, or `evicted` for old timestamps.",
 			(*scrape).collectProducersRemoved,
 		},
 		{
