@@ -46,10 +46,12 @@ func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *meta
 		replay:     metadata.NewReplayer(image),
 		nextOffset: from,
 		sawRecords: from > 0,
-		committed:  newWatermark(0),
-		finished:   make(chan struct{}),
-		calls:      make(chan func()),
-		stopped:    make(chan struct{}),
+		// If the snapshot covers the entire log, no batch is applied until the next metadata change.
+		applied:   offsetWaiters{end: from},
+		committed: newWatermark(0),
+		finished:  make(chan struct{}),
+		calls:     make(chan func()),
+		stopped:   make(chan struct{}),
 	}
 }
 
