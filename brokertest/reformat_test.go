@@ -77,7 +77,7 @@ func TestControllerWithPartialLogDoesNotBecomeSoleVoter(t *testing.T) {
 		))
 	}
 	replace("meta.properties", `directory.id=\S+`, "directory.id=vhM0yFdtRl2T34Oie8FhQw")
-	replace(log+"/quorum-state", `"leaderId":1`, `"leaderId":2`)
+	replace(log+"/quorum-state", `"leaderId":1(.*),"crc32":"\w+"`, `"leaderId":2$1`)
 	c.StartNode(1)
 	for id := 2; id <= 3; id++ {
 		c.StartNode(id)

@@ -160,9 +160,8 @@ func TestEmptyDirectoryIsFormattedLikeKafka44(t *testing.T) {
 
 	state, err := fsys.ReadFile("/data/__cluster_metadata-0/quorum-state")
 	require.NoError(t, err)
-	require.Equal(t,
-		`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`,
-		string(state))
+	fields := `{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1`
+	require.Equal(t, fields+`,"crc32":"4f207a55"}`, string(state))
 	s, err := readSnapshot(fsys, "/data/__cluster_metadata-0", snapshotID{})
 	require.NoError(t, err)
 	require.Len(t, s.records, 6)

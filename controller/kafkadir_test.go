@@ -3,6 +3,7 @@ package controller
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,7 +88,8 @@ func TestOpenLoadsApacheKafkaDirectory(t *testing.T) {
 				require.NoError(t, c.Close())
 				state, err := fsys.ReadFile(filepath.Join(logDir, quorumStateFileName))
 				require.NoError(t, err)
-				require.Equal(t, want.state, string(state))
+				fields := strings.TrimSuffix(want.state, "}")
+				require.Equal(t, fields+checksumField+`"`+checksumOf([]byte(fields))+`"}`, string(state))
 
 				before := imageRecords(c.Image())
 				ids, err := listSnapshots(fsys, logDir)

@@ -139,7 +139,7 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 // corrupt the log at any position.
 func inspectOrQuarantine(o Options, dir string) (*Inspection, error) {
 	inspection, err := inspect(o, dir)
-	if !errors.Is(err, protocol.ErrCorrupt) {
+	if !isDamaged(err) {
 		return inspection, err
 	}
 	if err := quarantineLog(o, dir, err); err != nil {

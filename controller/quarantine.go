@@ -3,11 +3,13 @@ package controller
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
 
+	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
 
@@ -28,10 +30,14 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 	f, err := Inspect(o)
 	probe := o
 	probe.ClusterID = clusterID
-	switch {
-	case len(o.peerAddresses(nil)) == 0:
+	if len(o.peerAddresses(nil)) == 0 {
 		return f, err
-	case errors.Is(err, protocol.ErrCorrupt):
+	}
+	if err == nil {
+		err = f.checkHasSegment(o)
+	}
+	switch {
+	case isDamaged(err):
 		o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
 			"error", err)
 		if !awaitReplacement(ctx, probe, replacementWait) {
@@ -48,6 +54,22 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 		return nil, err
 	}
 	return Inspect(o)
+}
+
+// isDamaged reports whether err means that a file of the metadata log is corrupt or unreadable.
+func isDamaged(err error) bool { return errors.Is(err, protocol.ErrCorrupt) || vfs.IsUnreadable(err) }
+
+// checkHasSegment returns protocol.ErrCorrupt if the log that continues the snapshot is missing. It may
+// have held entries that this node has acknowledged.
+func (f *Inspection) checkHasSegment(o Options) error {
+	if f.staleLog || f.snapshot.id.EndOffset == 0 {
+		return nil
+	}
+	bases, err := segmentBaseOffsets(o.FS, filepath.Join(o.Dir, metadataLogName))
+	if err == nil && len(bases) == 0 {
+		err = fmt.Errorf("%w: no log segment follows snapshot %s", protocol.ErrCorrupt, f.snapshot.id.name())
+	}
+	return err
 }
 
 // lacksRaftIndex reports whether this node is one of several voters and cannot number its entries.

@@ -1,9 +1,11 @@
 package controller
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"math"
 	"path/filepath"
@@ -16,6 +18,13 @@ import (
 )
 
 const quorumStateFileName = "quorum-state"
+
+// checksumField starts the last field of the file, which covers the bytes before it. Without it, a
+// flipped digit would change the epoch or the vote. Apache Kafka ignores the field, and omits it when it
+// writes the file.
+const checksumField = `,"crc32":`
+
+func checksumOf(fields []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fields)) }
 
 // quorumState holds the epoch, leader and vote stored in Kafka's quorum-state file. Version 0
 // (static quorum) and version 1 (kraft.version 1) have different fields.
@@ -66,9 +75,15 @@ func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	var decoded struct {
 		jsonQuorumStateV0
 		VotedDirectoryID string `json:"votedDirectoryId"`
+		Checksum         string `json:"crc32"`
 	}
 	if err := json.Unmarshal(data, &decoded); err != nil {
 		return s, fmt.Errorf("%s: %w: %w", path, protocol.ErrCorrupt, err)
+	}
+	if fields, _, _ := bytes.Cut(data, []byte(checksumField)); decoded.Checksum != "" &&
+		decoded.Checksum != checksumOf(fields) {
+		return s, fmt.Errorf("%w: %s does not match its checksum; if you edited the file, remove its crc32 field",
+			protocol.ErrCorrupt, path)
 	}
 	if decoded.DataVersion < 0 || decoded.DataVersion > 1 {
 		return s, fmt.Errorf("%w: %s has unsupported data_version %d", protocol.ErrCorrupt, path, decoded.DataVersion)
@@ -111,6 +126,8 @@ func (s quorumState) write(fsys vfs.FS, dir string) error {
 	if err != nil {
 		return fmt.Errorf("encoding quorum-state: %w", err)
 	}
+	fields := bytes.TrimSuffix(data, []byte("}"))
+	data = fmt.Appendf(nil, "%s%s%q}", fields, checksumField, checksumOf(fields))
 	return logstore.WriteAtomic(fsys, filepath.Join(dir, quorumStateFileName), data)
 }
 

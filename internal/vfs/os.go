@@ -165,6 +165,13 @@ func IsBusy(err error) bool {
 // IsDiskFailure reports whether err indicates a device failure or file system corruption.
 func IsDiskFailure(err error) bool { return isOneOf(err, diskErrors) }
 
+// IsUnreadable reports whether err is a disk failure in a read of a file's contents. Unlike a failed
+// write or fsync, that says nothing about the other files.
+func IsUnreadable(err error) bool {
+	pathErr, ok := errors.AsType[*fs.PathError](err)
+	return ok && pathErr.Op == string(OpRead) && IsDiskFailure(pathErr)
+}
+
 // IsTooManyOpenFiles reports whether err indicates file descriptor exhaustion.
 func IsTooManyOpenFiles(err error) bool { return isOneOf(err, descriptorErrors) }
 
