@@ -145,9 +145,7 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	}
 	// Coordinator and metadata records may use the disk reserve, so that groups, transactions and
 	// elections continue while producers are rejected.
-	if err := l.logDir().accountWrite(
-		int64(len(p.bytes)), opts.Origin == OriginClient || opts.Origin == OriginReplication,
-	); err != nil {
+	if err := l.checkSpace(p, config, opts.Origin == OriginClient || opts.Origin == OriginReplication); err != nil {
 		return info, false, err
 	}
 	if err := l.write(p, config); err != nil {

@@ -253,6 +253,7 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 
 		maxSegmentBytes: k.maxSegmentBytes,
 	}
+	run.isClockSuspect = !l.isClockTrusted()
 	if c.checkpointInvalid {
 		l.cleanerLogger().Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty",
 			"logEndOffset", l.leo.Load())

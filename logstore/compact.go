@@ -69,6 +69,7 @@ type compaction struct {
 	log              *Log
 	target           logToClean
 	nowMs            int64
+	isClockSuspect   bool // nowMs must not cause a deletion.
 	keys             *offsetMap
 	lastMappedOffset int64        // Last offset covered by the offset map.
 	checkpoint       func() error // checkpoint persists the cleaner checkpoint file.
@@ -378,7 +379,8 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 		upperBound:       c.target.firstUncleanable,
 		txns:             txns,
 		producers:        producers,
-		holdExpired:      hooks != nil && !hooks.IsFullyReplicated(c.log),
+		holdExpired:      hooks != nil && !hooks.IsFullyReplicated(c.log) || c.isClockSuspect,
+		omitHorizons:     c.isClockSuspect,
 	}}
 	for _, s := range group {
 		if err := c.cleanSegment(s, dest, txns, &w); err != nil {

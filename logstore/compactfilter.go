@@ -27,6 +27,9 @@ type compactionFilter struct {
 	// holdExpired retains tombstones and markers past their delete horizon, because a replica may
 	// have the records that they delete or abort without having fetched them.
 	holdExpired bool
+	// omitHorizons leaves new delete horizons to a later pass, because a clock that is behind would
+	// shorten them.
+	omitHorizons bool
 	// End offset of the cleanable range. The batch that ends there is never dropped.
 	upperBound int64
 	txns       *cleanedTxnMetadata
@@ -139,7 +142,7 @@ func (w *batchRewriter) rewrite(dst []byte, b protocol.Batch) ([]byte, error) {
 	if !hasHorizon {
 		horizon = protocol.NoDeleteHorizon
 	}
-	if needsHorizon := (tombstones || v.emptyTxn) && !hasHorizon; needsHorizon {
+	if needsHorizon := (tombstones || v.emptyTxn) && !hasHorizon; needsHorizon && !w.filter.omitHorizons {
 		horizon = w.filter.nowMs + w.filter.deleteRetention.Milliseconds()
 	} else if retained == len(w.keep) {
 		return append(dst, b...), nil

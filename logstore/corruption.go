@@ -98,6 +98,8 @@ type ReplicaHooks struct {
 	IsFullyReplicated func(*Log) bool
 	// IsSoleReplica reports whether the partition has no other replica. It may be nil.
 	IsSoleReplica func(*Log) bool
+	// HasCompletePeer reports whether another replica has all committed records. It may be nil.
+	HasCompletePeer func(*Log) bool
 }
 
 // SetReplicaHooks installs the hooks. Without them, every log counts as fully replicated.
@@ -108,6 +110,11 @@ func (l *Log) replicaHooks() *ReplicaHooks {
 		return nil
 	}
 	return l.scheduler.store.hooks.Load()
+}
+
+func (l *Log) hasCompletePeer() bool {
+	h := l.replicaHooks()
+	return h != nil && h.HasCompletePeer != nil && h.HasCompletePeer(l)
 }
 
 func (l *Log) notifyCorruptionChange() {

@@ -55,6 +55,9 @@ func (l *Log) create() error {
 		// The directory's path is within the limit, but the paths of its files are not.
 		return cmp.Or(l.fs.RemoveAll(dir), rejectedNameError(dir, err))
 	}
+	if errors.Is(err, errAbandoned) {
+		return cmp.Or(l.fs.RemoveAll(dir), err) // Delete does not know of this log.
+	}
 	return err
 }
 

@@ -70,9 +70,12 @@ type dirHealth struct {
 	syncing         atomic.Bool   // The probe in flight has reached its fsync.
 	probingBuffered atomic.Bool   // A second probe, which does not sync, is in flight.
 	retrying        atomic.Int32  // Number of operations that retryFS is retrying.
-	hasBallast      atomic.Bool
-	probed          bool                           // A probe has been started. Only CheckDirs and Close access it.
-	reported        atomic.Pointer[dirStateChange] // Nil until the first state change.
+	deleting        atomic.Int32  // Number of rolls that retention is waiting for.
+	// usesReserveFiles is set from the release of a reserve file until all of them are restored.
+	usesReserveFiles atomic.Bool
+	hasBallast       atomic.Bool
+	probed           bool                           // A probe has been started. Only CheckDirs and Close access it.
+	reported         atomic.Pointer[dirStateChange] // Nil until the first state change.
 }
 
 // stallDetector turns periodic samples of an outstanding operation into a stall with hysteresis.
@@ -160,6 +163,9 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 			d.logger.Warn("a write to the log directory has not completed; check the disk",
 				"dir", d.path, "duration", overdue)
 		}
+		if retrying && h.full.Load() { // The scheduler may be the one that waits for space.
+			s.probes.Go(func() { s.scheduler.runDueDeletions() })
+		}
 		if syncing && h.probingBuffered.CompareAndSwap(false, true) {
 			// A stalled fsync does not show whether appends still complete, so test that separately.
 			s.probes.Go(func() {
@@ -213,10 +219,15 @@ func (s *Store) probeDir(d *logDir) {
 		h.full.Store(true)
 	case recovering:
 		size = 2 * ballastBytes // A quota does not show in the free space, so test it with a write.
-	case !h.full.Load() && !h.hasBallast.Load():
+	case !h.full.Load() && (!h.hasBallast.Load() || h.usesReserveFiles.Load()):
 		size = ballastBytes
 	}
-	switch err := writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), size, &h.syncing); {
+	err = writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), size, &h.syncing)
+	if err == nil && size >= ballastBytes {
+		// A lack of inodes does not show in the free space either.
+		err = s.restoreReserveFiles(d, recovering)
+	}
+	switch {
 	case vfs.IsDiskFull(err):
 		h.full.Store(true)
 	case vfs.IsTooManyOpenFiles(err): // The probe is inconclusive.

@@ -65,6 +65,18 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 	return nil
 }
 
+// checkSpace is like accountWrite. It also rejects a client's append that needs a new segment while
+// reserve files are in use, because the directory may have run out of inodes.
+func (l *Log) checkSpace(p *preparedAppend, c *Config, client bool) error {
+	d := l.logDir()
+	if client && d.isExhausted() {
+		if due, err := l.shouldRoll(l.segments().active(), p, c); err == nil && due {
+			return fmt.Errorf("%w: %s", ErrDiskFull, d.path)
+		}
+	}
+	return d.accountWrite(int64(len(p.bytes)), client)
+}
+
 // expireSpaceEstimates makes the next append to each directory check the free space, which other
 // processes may have used.
 func (s *Store) expireSpaceEstimates(time.Time) {

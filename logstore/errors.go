@@ -36,6 +36,8 @@ var (
 	errInvalidIndexEntry = errors.New("invalid index entry")
 	// errUnrepairable means that a corrupt log must be replaced by a copy of another replica.
 	errUnrepairable = errors.New("log cannot be repaired in place")
+	// errAbandoned means that a write did not wait for disk space, because its log is being deleted.
+	errAbandoned = errors.New("the log is being deleted")
 	// errCompactionOverflow means that compaction would grow a batch or segment beyond its limit.
 	errCompactionOverflow = errors.New("compacted data is too large")
 )
@@ -46,7 +48,7 @@ var (
 func isContentError(err error) bool {
 	return slices.ContainsFunc([]error{
 		errPartialBatch, errInvalidBatch, errChecksum, errCorruptIndex, errIndexMismatch, errInvalidIndexEntry,
-		errCompactionOverflow, errUnrepairable, io.ErrUnexpectedEOF,
+		errCompactionOverflow, errUnrepairable, errAbandoned, io.ErrUnexpectedEOF,
 		protocol.ErrCorrupt, protocol.ErrInvalidRecord, protocol.ErrTooLarge,
 		protocol.ErrUndecodable, protocol.ErrUnknownCodec,
 	}, func(target error) bool { return errors.Is(err, target) })

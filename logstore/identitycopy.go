@@ -6,10 +6,12 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"path/filepath"
+
+	"minikafka/internal/vfs"
 )
 
 // metaPropertiesCopyFile is a checksummed copy of meta.properties, from which a node restores its
-// identity. It is written once the broker has registered with that identity. Operators edit
+// identity. It is written once the node has joined its cluster with that identity. Operators edit
 // meta.properties on purpose, so the copy wins only if the original is evidently damaged.
 const metaPropertiesCopyFile = metaPropertiesFile + ".copy"
 
@@ -26,6 +28,13 @@ func (s *Store) readIdentityCopy(d *logDir) (metaProperties, bool) {
 	}
 	m, err := parseMetaProperties(string(data))
 	return m, err == nil && string(m.encodeCopy()) == string(data)
+}
+
+// ConfirmIdentity writes the copies of meta.properties in the background. SetBrokerEpoch does so too, but
+// a dedicated controller never calls it.
+func (s *Store) ConfirmIdentity() {
+	s.brokerEpochDirty.Store(true)
+	s.scheduler.wake()
 }
 
 // saveIdentityCopies writes the copies that are missing or outdated. A failure, such as a full disk,
@@ -54,7 +63,7 @@ func (s *Store) readIdentity(d *logDir) (err error) {
 		return err
 	}
 	hasLogs := d.scan.partition != "" || d.scan.hasMetadataSegments
-	if errors.Is(err, errMalformedFile) || errors.Is(err, fs.ErrNotExist) && hasLogs ||
+	if errors.Is(err, errMalformedFile) || vfs.IsUnreadable(err) || errors.Is(err, fs.ErrNotExist) && hasLogs ||
 		err == nil && differsInOneByte(d.scan.format(), saved.format()) {
 		d.scan.metaProperties = saved
 		d.scan.identityRestored = true

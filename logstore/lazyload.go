@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+
+	"minikafka/internal/vfs"
 )
 
 // unloadedLog is a log that exists on disk but is not loaded yet. Recovering thousands of logs
@@ -111,9 +113,15 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 	if err == nil {
 		err = l.load(c)
 	}
+	if config.HasCompletePeer && vfs.IsUnreadable(err) {
+		err = fmt.Errorf("%w: %w", errUnrepairable, err)
+	}
 	var corrupt *CorruptError
 	switch {
 	case errors.As(err, &corrupt), isContentError(err):
+		if config.HasCompletePeer {
+			l.retryLoad = &c
+		}
 		l.offline.Store(&offlineError{err})
 		d.invalidateRunningMarker()
 		l.closeFiles()
@@ -135,6 +143,20 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 		return nil
 	}
 	return l
+}
+
+// ReliesOnPeer reports whether the log failed to load while Config.HasCompletePeer was set. Without that
+// setting it may load, at the cost of its last records.
+func (l *Log) ReliesOnPeer() bool { return l.retryLoad != nil }
+
+// UnloadIfReliesOnPeer makes the next use of a log for which ReliesOnPeer is true load it again.
+func (s *Store) UnloadIfReliesOnPeer(tp TopicPartition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.logs[tp]; l != nil && l.ReliesOnPeer() {
+		delete(s.logs, tp)
+		s.unloaded[l.tp] = &unloadedLog{logDir: l.logDir(), checkpointState: *l.retryLoad}
+	}
 }
 
 // preserveCheckpointEntries copies the existing checkpoint entries of unloaded and missing logs to

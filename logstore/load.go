@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"minikafka/internal/vfs"
 )
 
 // checkpointState holds a log's checkpointed offsets and shutdown status. Offsets without a
@@ -268,7 +270,7 @@ func (l *Log) openSegments(files segmentFiles) segmentList {
 func (l *Log) loadEpochCache() (rebuild bool, err error) {
 	path := filepath.Join(l.path().get(), epochsFile)
 	l.epochs, err = loadEpochs(l.fs, path)
-	if errors.Is(err, errMalformedCheckpoint) {
+	if errors.Is(err, errMalformedCheckpoint) || vfs.IsUnreadable(err) {
 		l.logger.Warn("rebuilding malformed leader epoch checkpoint", "error", err)
 		l.epochs = newEpochCache(l.fs, path)
 		l.epochs.exists = true
@@ -294,13 +296,20 @@ func (l *Log) rebuildEpochs() error {
 // trimEpochs truncates the leader epoch cache to the log's offset range and persists the epochs
 // found during recovery.
 func (l *Log) trimEpochs() error {
-	// Create a missing file with persist, which unlike truncateFromEnd needs no fsync.
-	if !l.epochs.exists {
-		if err := l.epochs.persist(l.leo.Load()); err != nil {
-			return err
+	var err error
+	switch end := l.leo.Load(); {
+	case l.epochs.exists:
+		err = l.epochs.truncateFromEnd(end)
+	case l.logDir().isExhausted():
+		// The log must load to be deleted from. Until a flush creates the file, each load rebuilds it.
+		l.epochs.value.Store(new(l.epochs.entries().truncateFromEnd(end)))
+	default:
+		// Create a missing file with persist, which unlike truncateFromEnd needs no fsync.
+		if err = l.epochs.persist(end); err == nil {
+			err = l.epochs.truncateFromEnd(end)
 		}
 	}
-	if err := l.epochs.truncateFromEnd(l.leo.Load()); err != nil {
+	if err != nil {
 		return err
 	}
 	l.epochs.truncateFromStart(l.logStart.Load())

@@ -46,6 +46,11 @@ type Log struct {
 	// orphanedIndexBases holds the base offsets of the segments that had indexes but no .log file
 	// when the log was loaded. It is immutable afterwards.
 	orphanedIndexBases []int64
+	// unconfirmedTail is the result of UnconfirmedTail. It is immutable once the log is loaded.
+	unconfirmedTail [2]int64
+	// retryLoad is the state with which to load the log again if it failed to load while
+	// Config.HasCompletePeer was set. It is nil otherwise, and immutable.
+	retryLoad *checkpointState
 
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and
@@ -115,7 +120,8 @@ func (l *Log) CheckOnline() error { return l.checkOnline() }
 
 // handleIOError takes the log directory offline, or only this log if its own data caused the error,
 // and returns an ErrStorage. An unusable name and a missing file in a concurrently deleted log do
-// not count as failures.
+// not count as failures. An unreadable file counts as corrupt if a peer can replace the log. If the
+// entire disk has failed, the next write or probe takes the directory offline.
 func (l *Log) handleIOError(op string, cause error) error {
 	err := fmt.Errorf("%s %s: %w", op, l.tp, cause)
 	if o := l.offline.Load(); o != nil && errors.Is(o.cause, errClosed) && errors.Is(cause, fs.ErrNotExist) {
@@ -126,6 +132,8 @@ func (l *Log) handleIOError(op string, cause error) error {
 		return fmt.Errorf("%w: %w", ErrStorage, cause)
 	case isContentError(cause):
 		l.markCorrupt(err)
+	case vfs.IsUnreadable(cause) && l.hasCompletePeer():
+		l.MarkCorrupt(err)
 	default:
 		l.logDir().markOffline(err)
 	}
@@ -152,6 +160,9 @@ func (l *Log) DirID() UUID { return l.logDir().id }
 
 // Dir returns the path of the log directory (one of log.dirs) that contains the log.
 func (l *Log) Dir() string { return l.logDir().path }
+
+// HadCleanShutdown reports whether the log's directory was shut down cleanly before this process.
+func (l *Log) HadCleanShutdown() bool { return l.logDir().hadCleanShutdown }
 
 // SetConfig applies an updated topic configuration.
 func (l *Log) SetConfig(c Config) {

@@ -62,6 +62,7 @@ func (l *Log) cleanableRange(now time.Time) (logToClean, error) {
 	limit := min(l.LastStableOffset(), active.base)
 	dirty := segments.startingAt(c.firstDirty)
 	if lag := config.MinCompactionLagMs; lag > 0 {
+		isClockTrusted := l.isClockTrusted()
 		for _, s := range dirty {
 			if s == active {
 				break
@@ -70,7 +71,7 @@ func (l *Log) cleanableRange(now time.Time) (logToClean, error) {
 			if err != nil {
 				return c, err
 			}
-			if l.toClockTime(largest) > now.Add(-lag).UnixMilli() {
+			if l.toClockTime(largest) > now.Add(-lag).UnixMilli() || !isClockTrusted {
 				limit = min(limit, s.base)
 				break
 			}

@@ -46,6 +46,9 @@ type manifestSegment struct {
 	// Size is the size of the .log file, or -1 if the segment is active or not flushed.
 	Size         int64
 	MaxTimestamp int64 `json:",omitempty"` // Set only together with Size.
+	// OffsetsChecksum covers the base offsets of a segment that may have offset gaps. It is set only
+	// together with Size.
+	OffsetsChecksum uint32 `json:",omitempty"`
 	// TxnChecksum covers the first TxnEntries entries of the transaction index.
 	TxnEntries  int    `json:",omitempty"`
 	TxnChecksum uint32 `json:",omitempty"`
@@ -148,6 +151,10 @@ func (l *Log) buildManifest() (*manifest, error) {
 		if i+1 < len(segments) && segments[i+1].base <= flushed {
 			entry.Size = s.size.Load()
 			if entry.MaxTimestamp, err = s.retentionTimestamp(); err != nil && !isContentError(err) {
+				return nil, err
+			}
+			entry.OffsetsChecksum, err = l.manifestOffsetsChecksum(s, segments[i+1].base)
+			if err != nil && !isContentError(err) {
 				return nil, err
 			}
 		}

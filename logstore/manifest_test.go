@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -137,4 +138,30 @@ func TestDamagedMetaPropertiesIsRestoredFromCopy(t *testing.T) {
 		require.Equal(t, clusterID, restored.ClusterID)
 		require.Equal(t, id, restored.DirectoryID)
 	}
+}
+
+func TestFirstReadDetectsBaseOffsetChangedInsideCompactionGap(t *testing.T) {
+	w := newDirtyLog(t, nil, "a", "b", "b", "c") // Compaction removes offset 1.
+	w.clean()
+	require.NoError(t, w.s.Close(1))
+	path := "/d/compacted-0/" + segmentFileName(0, logSuffix)
+	data, err := w.fs.ReadFile(path)
+	require.NoError(t, err)
+	w.openStore(w.fs)
+	require.Len(t, readAll(t, w.l), 3)
+	require.NoError(t, w.s.Close(1))
+
+	data[7] ^= 1
+	writeTestFile(t, w.fs, path, data)
+	w.openStore(w.fs)
+	_, err = w.l.Read(0, 4, 1<<20, true)
+	require.ErrorIs(t, err, ErrCorruptRecords)
+}
+
+// Earlier versions delete a file with the suffix .deleted only if its name starts with an offset. A
+// manifest that survived them would describe segments that they have since deleted.
+func TestManifestHasNameOfDeletedSegmentFile(t *testing.T) {
+	_, suffix, ok := parseSegmentFileName(manifestFile)
+	require.True(t, ok)
+	require.True(t, strings.HasSuffix(suffix, deletedSuffix))
 }

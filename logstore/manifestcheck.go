@@ -52,7 +52,7 @@ func (l *logLoader) lostNoWrites() bool {
 // although no write was lost. The broker then keeps its place in the ISR or ELR, so as the leader it
 // would make the other replicas truncate these records.
 func (l *logLoader) checkLogEnd(end int64) error {
-	if l.expected == nil {
+	if l.expected == nil || l.scheduler == nil {
 		return nil
 	}
 	active := l.loaded.active()
@@ -76,6 +76,7 @@ func (l *logLoader) checkLogEnd(end int64) error {
 			return err
 		}
 		l.logger.Error("the end of the log is lost, and no other replica is known to have it", "error", err)
+		l.scheduler.store.integrity.corruptions.Add(1)
 	}
 	return l.removeManifest() // New records will reuse the offsets that it describes.
 }
@@ -115,6 +116,7 @@ func (l *logLoader) checkSegments() error {
 			}
 		default:
 			s.manifestTimestamp = entry.MaxTimestamp
+			s.offsetsChecksum.Store(entry.OffsetsChecksum)
 		}
 	}
 	return nil

@@ -78,6 +78,11 @@ func newLog(
 // toClockTime converts a record timestamp to the log's clock, which tests may have advanced.
 func (l *Log) toClockTime(ms int64) int64 { return clock.FromSystemTime(l.clock, ms) }
 
+// isClockTrusted returns the result of Options.IsClockTrusted.
+func (l *Log) isClockTrusted() bool {
+	return l.scheduler == nil || l.scheduler.store.opts.IsClockTrusted()
+}
+
 var errClosed = errors.New("the log is closed")
 
 // Close flushes the log, writes its indexes and a producer snapshot, and closes its files.

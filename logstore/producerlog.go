@@ -272,13 +272,17 @@ func (l *Log) rebuildProducerState(
 	state.reset()
 	from := start
 	snapshot = -1
+	nowMs := l.clock.Now().UnixMilli()
+	if !l.isClockTrusted() {
+		nowMs = 0 // No producer has expired at that time.
+	}
 	for _, snapshotOffset := range slices.Backward(offsets) {
 		if snapshotOffset > offset || snapshotOffset <= start {
 			continue
 		}
 		data, err := l.fs.ReadFile(l.snapshotPath(snapshotOffset))
 		if err == nil {
-			err = state.restore(data, l.clock.Now().UnixMilli())
+			err = state.restore(data, nowMs)
 		}
 		if err == nil {
 			from, snapshot = snapshotOffset, snapshotOffset

@@ -225,7 +225,7 @@ func writePartitionMetadata(fsys vfs.FS, dir string, topicID UUID) error {
 // brokerEpoch is -1 if it cannot be parsed.
 func readCleanShutdown(fsys vfs.FS, dir string) (present bool, brokerEpoch int64, err error) {
 	data, err := fsys.ReadFile(filepath.Join(dir, cleanShutdownFile))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || vfs.IsUnreadable(err) {
 		return false, -1, nil
 	}
 	if err != nil {

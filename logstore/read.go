@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 
 	"minikafka/internal/vfs"
@@ -28,11 +29,12 @@ var (
 	_ protocol.ChunkReader       = (*Slice)(nil)
 )
 
-// ReadFailed takes the log directory offline if err is a disk failure. It ignores a short read,
+// ReadFailed takes the log or its directory offline if err is a disk failure. It ignores a short read,
 // which a concurrent truncation can cause, and errors from a directory that the log has since left.
 func (s *Slice) ReadFailed(err error) {
 	if vfs.IsDiskFailure(err) && s.file.dir == s.log.path() {
-		_ = s.log.handleIOError("reading", err)
+		// The error of sendfile does not say that it is one of a read.
+		_ = s.log.handleIOError("reading", &fs.PathError{Op: string(vfs.OpRead), Path: s.log.path().get(), Err: err})
 	}
 }
 

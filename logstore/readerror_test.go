@@ -136,3 +136,16 @@ func TestIndexSearchToleratesConcurrentTruncation(t *testing.T) {
 	r.Records.Release()
 	require.NoError(t, s.Close(1))
 }
+
+func TestReadErrorTakesOnlyTheLogOfflineIfPeerCanReplaceIt(t *testing.T) {
+	w := newDirtyLog(t, nil, "a")
+	reopenWithFaults(t, w, vfs.FailNth(vfs.OpRead, logSuffix, 1, true, syscall.EIO))
+	w.s.SetReplicaHooks(ReplicaHooks{
+		OnCorruptionChange: func(*Log) {},
+		HasCompletePeer:    func(*Log) bool { return true },
+	})
+	_, err := w.l.Read(0, 1, 1000, true)
+	require.ErrorIs(t, err, ErrStorage)
+	require.True(t, w.l.IsCorrupt())
+	require.Equal(t, DirOK, w.l.DirState())
+}

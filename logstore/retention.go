@@ -74,8 +74,15 @@ func (l *Log) deleteOldSegments() error {
 	if err != nil || n == 0 {
 		return err
 	}
-	if n == len(l.segments()) {
-		if err := l.roll(l.leo.Load()); err != nil {
+	switch {
+	case n < len(l.segments()):
+	case n > 1 && l.DirFull():
+		n-- // A roll needs space, so the active segment is left for the next check.
+	default:
+		l.logDir().health.deleting.Add(1)
+		err := l.roll(l.leo.Load())
+		l.logDir().health.deleting.Add(-1)
+		if err != nil {
 			return err
 		}
 	}
@@ -120,6 +127,7 @@ func (l *Log) countDeletableSegments() (int, error) {
 	if c.CleanupDelete && c.RetentionBytes >= 0 {
 		excess = l.SizeBytes() - c.RetentionBytes
 	}
+	deletesByAge := c.CleanupDelete && c.RetentionMs >= 0 && l.isClockTrusted()
 	for i, s := range segments {
 		end := l.leo.Load()
 		active := i == len(segments)-1
@@ -129,10 +137,11 @@ func (l *Log) countDeletableSegments() (int, error) {
 		if hw < end || active && s.size.Load() == 0 {
 			return i, nil
 		}
-		belowLogStart := !active && end <= l.logStart.Load()
+		// On a full disk, no append would ever roll the active segment.
+		belowLogStart := (!active || l.DirFull()) && end <= l.logStart.Load()
 		tooBig := excess >= 0 && excess >= s.size.Load()
 		tooOld := false
-		if !belowLogStart && !tooBig && c.CleanupDelete && c.RetentionMs >= 0 {
+		if !belowLogStart && !tooBig && deletesByAge {
 			var err error
 			if tooOld, err = l.isSegmentOlderThan(s, now.Add(-c.RetentionMs)); err != nil {
 				return 0, err

@@ -1,9 +1,11 @@
 package logstore
 
 import (
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +26,8 @@ type retryFS struct {
 	vfs.FS
 	store   *Store
 	enabled atomic.Bool
+	// abandoned holds the directory names of the logs that are about to be deleted, as keys.
+	abandoned sync.Map
 }
 
 // FS returns the file system for the metadata log, on which SetRetries also takes effect.
@@ -32,6 +36,16 @@ func (s *Store) FS() vfs.FS { return s.retry }
 // SetRetries sets whether file operations wait for disk space and file descriptors instead of
 // failing. It is initially false. Disabling it fails the waiting operations.
 func (s *Store) SetRetries(enabled bool) { s.retry.enabled.Store(enabled) }
+
+// AbandonRetries makes the operations on a partition's files fail instead of waiting for disk space,
+// until Delete is called for it. They would otherwise block that deletion. It performs no I/O.
+func (s *Store) AbandonRetries(tp TopicPartition) { s.retry.abandoned.Store(tp.dirName(), nil) }
+
+func (r *retryFS) isAbandoned(path string) bool {
+	_, isDir := r.abandoned.Load(filepath.Base(path))
+	_, isFile := r.abandoned.Load(filepath.Base(filepath.Dir(path)))
+	return isDir || isFile
+}
 
 func isExhaustion(err error) bool {
 	return err != nil && (vfs.IsDiskFull(err) || vfs.IsTooManyOpenFiles(err))
@@ -51,12 +65,18 @@ func (s *Store) dirContaining(path string) (found *logDir) {
 // do runs op on path until it succeeds or fails with an error that retryable rejects.
 func (r *retryFS) do(path string, retryable func(error) bool, op func() error) error {
 	err := op()
-	if err == nil || !retryable(err) || !r.enabled.Load() || strings.HasSuffix(path, cleanedSuffix) ||
+	if err == nil || !retryable(err) || strings.HasSuffix(path, cleanedSuffix) ||
 		filepath.Base(path) == runningMarkerFile {
 		return err
 	}
 	d := r.store.dirContaining(path)
 	if d == nil {
+		return err
+	}
+	if !r.enabled.Load() { // Startup and shutdown do not wait, but use the reserve files.
+		for vfs.IsDiskFull(err) && r.store.releaseReserveFile(d, path) {
+			err = op()
+		}
 		return err
 	}
 	if d.health.retrying.Add(1) == 1 {
@@ -65,7 +85,10 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 	}
 	defer d.health.retrying.Add(-1)
 	for err != nil && retryable(err) && r.enabled.Load() && d.failed.Load() == nil {
-		if !r.reclaim(d, err) {
+		if r.isAbandoned(path) {
+			return fmt.Errorf("%w: %w", errAbandoned, err)
+		}
+		if !r.reclaim(d, path, err) {
 			time.Sleep(exhaustionBackoff)
 		}
 		err = op()
@@ -73,14 +96,14 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 	return err
 }
 
-// reclaim tries to release the resource that err lacks, and reports whether it did.
-func (r *retryFS) reclaim(d *logDir, err error) bool {
+// reclaim tries to release the resource that an operation on path lacks, and reports whether it did.
+func (r *retryFS) reclaim(d *logDir, path string, err error) bool {
 	if !vfs.IsDiskFull(err) {
 		return r.store.files.closeIdle()
 	}
 	d.markFull()
 	d.health.hasBallast.Store(false)
-	return r.Remove(filepath.Join(d.path, probeFile)) == nil
+	return r.Remove(filepath.Join(d.path, probeFile)) == nil || r.store.releaseReserveFile(d, path)
 }
 
 func (r *retryFS) OpenFile(name string, flag int, perm fs.FileMode) (f vfs.File, err error) {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"minikafka/internal/vfs"
 )
 
 // runningMarkerFile lets startup distinguish a process kill from a power failure. It is written
@@ -28,6 +30,9 @@ func (s *Store) readRunningMarker(d *logDir) (intact bool, epoch int64, err erro
 	data, err := s.opts.FS.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, -1, nil
+	}
+	if vfs.IsUnreadable(err) {
+		return false, -1, s.opts.FS.Remove(path)
 	}
 	if err != nil {
 		return false, -1, err

@@ -106,6 +106,8 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: flushCheckInterval, fn: b.store.flushByTime},
 		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
 		{interval: flushCheckInterval, fn: b.store.forgetDeletedCorruption},
+		{interval: flushCheckInterval, fn: b.store.forgetDeletedSetAsideFiles},
+		{interval: flushCheckInterval, fn: b.store.deleteOldSegmentsOnFullDisks},
 		{interval: flushCheckInterval, fn: b.store.saveManifests},
 		{interval: producerSweepInterval, fn: b.store.sweepIdleProducers},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
@@ -194,6 +196,12 @@ func (b *scheduler) flushRolledSegments() {
 	b.pendingFlushes = nil
 	b.mu.Unlock()
 	for _, l := range logs {
+		if l.logDir().isExhausted() { // A flush that waits for space would block retention.
+			b.mu.Lock()
+			b.pendingFlushes = append(b.pendingFlushes, l)
+			b.mu.Unlock()
+			continue
+		}
 		if err := l.flushInactive(); err != nil && l.offline.Load() == nil {
 			l.logger.Error("failed to flush rolled segments", "error", err)
 		}
@@ -201,15 +209,16 @@ func (b *scheduler) flushRolledSegments() {
 	}
 }
 
-// runDueDeletions runs the file deletions that are due. It returns the next due time, or zero if
-// none is pending.
+// runDueDeletions runs the file deletions that are due, or all of them if a directory is full. It
+// returns the next due time, or zero if none is pending. Any goroutine may call it.
 func (b *scheduler) runDueDeletions() (next time.Time) {
 	now := b.clock.Now()
+	needsSpace := b.store.anyDirFull()
 	var due []delayedDeletion
 	b.mu.Lock()
 	pending := b.pendingDeletions[:0]
 	for _, r := range b.pendingDeletions {
-		if r.due.After(now) {
+		if r.due.After(now) && !needsSpace {
 			pending = append(pending, r)
 			if next.IsZero() || r.due.Before(next) {
 				next = r.due

@@ -77,6 +77,12 @@ type segment struct {
 	verified   atomic.Pointer[verifiedRange]
 	// manifestTimestamp is the largest timestamp according to the manifest that was loaded, or 0.
 	manifestTimestamp int64
+	// offsetsChecksum covers the base offsets of an inactive segment, or is 0. offsetsVerified is set
+	// once the loaded bytes have been compared with it. See offsetchecksum.go.
+	offsetsChecksum atomic.Uint32
+	offsetsVerified atomic.Bool
+	// setAsidePath, if not empty, is where renameDeleted moves the .log file. Guarded by Log.flushMu.
+	setAsidePath string
 }
 
 const timestampUnknown = -2
@@ -268,6 +274,7 @@ func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error
 		}
 	}
 	s.firstTimestamp = timestampUnknown
+	s.offsetsChecksum.Store(0)
 	end, err = s.truncateIndexes(f, offset, indexBytes)
 	if !needsIndexRebuild(err) {
 		return end, err
@@ -291,6 +298,9 @@ func (s *segment) renameDeleted() error {
 		if err := fsys.Rename(path, path+deletedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
+	}
+	if s.setAsidePath != "" {
+		return s.moveAside()
 	}
 	return s.log.rename(logSuffix + deletedSuffix)
 }

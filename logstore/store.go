@@ -31,6 +31,9 @@ type Options struct {
 	// NewClusterID supplies the cluster ID if no directory is formatted. If nil, a random ID is
 	// used.
 	NewClusterID func() (string, error)
+	// IsClockTrusted reports whether data may be deleted because of its age. It is called after Clock
+	// was read. If it is nil, the clock is always trusted.
+	IsClockTrusted func() bool
 	// DefaultConfig applies to existing logs until SetConfig is called.
 	DefaultConfig          Config
 	RecoveryThreads        int
@@ -85,6 +88,9 @@ func (o Options) withDefaults() Options {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
+	if o.IsClockTrusted == nil {
+		o.IsClockTrusted = func() bool { return true }
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -134,7 +140,10 @@ type Store struct {
 	cleaner   *cleaner
 	scrubber  scrubber
 	integrity integrityCounters
+	setAside  setAsideFiles
 	hooks     atomic.Pointer[ReplicaHooks]
+	// retentionStarted is set by the first retention check.
+	retentionStarted atomic.Bool
 	// logStartDirty is set while the log start offset checkpoint is out of date.
 	logStartDirty atomic.Bool
 	// Current broker epoch, or the previous one until the broker registers.

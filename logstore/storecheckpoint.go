@@ -6,6 +6,8 @@ import (
 	"maps"
 	"path/filepath"
 	"time"
+
+	"minikafka/internal/vfs"
 )
 
 // checkpointRecoveryPoints synchronously writes a directory's recovery point checkpoint.
@@ -64,6 +66,9 @@ func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {
 		fsys = s.retry.FS
 	}
 	if err := writeOffsets(fsys, path, offsets); optional && isExhaustion(err) {
+		if vfs.IsDiskFull(err) {
+			d.markFull() // This may be the only sign of a lack of inodes.
+		}
 		return err
 	} else if err != nil {
 		err = fmt.Errorf("writing %s: %w", path, err)
@@ -142,7 +147,9 @@ func (s *Store) flushByTime(now time.Time) {
 
 // deleteOldSegments applies retention to every log and removes expired producers.
 func (s *Store) deleteOldSegments() {
+	s.retentionStarted.Store(true)
 	now := s.opts.Clock.Now().UnixMilli()
+	isClockTrusted := s.opts.IsClockTrusted()
 	for _, l := range s.Logs() {
 		if l.checkOnline() != nil {
 			continue
@@ -152,7 +159,17 @@ func (s *Store) deleteOldSegments() {
 		}
 		l.appendMu.Lock()
 		l.producers.expiration = l.config.Load().ProducerIDExpiration
-		l.producers.removeExpired(now)
+		if isClockTrusted {
+			l.producers.removeExpired(now)
+		}
 		l.appendMu.Unlock()
+	}
+}
+
+// deleteOldSegmentsOnFullDisks is a periodic task that applies retention ahead of its interval while a
+// directory is full. It does not shorten the initial delay.
+func (s *Store) deleteOldSegmentsOnFullDisks(time.Time) {
+	if s.retentionStarted.Load() && s.anyDirFull() {
+		s.deleteOldSegments()
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"minikafka/internal/vfs"
 )
 
 // dirCheckpoints holds the contents of a log directory's checkpoint files.
@@ -44,10 +46,11 @@ func (s *Store) discoverLogs(d *logDir) error {
 	entries := d.scan.entries
 	d.scan.entries = nil
 	for _, e := range entries {
+		path := filepath.Join(d.path, e.Name())
 		if !e.IsDir() || e.Name() == metadataLogDir {
+			s.noteSetAsideFile(path)
 			continue
 		}
-		path := filepath.Join(d.path, e.Name())
 		tp, suffix, err := parseDirName(e.Name())
 		switch {
 		case err != nil:
@@ -100,7 +103,8 @@ func (c *dirCheckpoints) forPartition(tp TopicPartition, d *logDir) checkpointSt
 	}
 }
 
-// readCheckpoints reads a directory's checkpoint files. A malformed file is treated as empty.
+// readCheckpoints reads a directory's checkpoint files. A malformed or unreadable file is treated as
+// empty.
 func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 	var c dirCheckpoints
 	for name, into := range map[string]*map[TopicPartition]int64{
@@ -109,7 +113,7 @@ func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 	} {
 		path := filepath.Join(d.path, name)
 		offsets, err := readOffsets(s.opts.FS, path)
-		if errors.Is(err, errMalformedCheckpoint) {
+		if errors.Is(err, errMalformedCheckpoint) || vfs.IsUnreadable(err) {
 			s.opts.Logger.Warn("ignoring malformed checkpoint file", "file", path, "error", err)
 			offsets, err = map[TopicPartition]int64{}, nil
 		}
@@ -179,6 +183,7 @@ func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log
 // Delete renames the log's directory immediately, so that the partition can be recreated, and
 // deletes the files in the background.
 func (s *Store) Delete(tp TopicPartition) error {
+	defer s.retry.abandoned.Delete(tp.dirName())
 	s.ClearMissing(tp)
 	futureErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
 	removed, err := s.removeAndRename(tp, deleteDirSuffix)

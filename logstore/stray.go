@@ -249,6 +249,9 @@ func (s *Store) PartitionDirID(tp TopicPartition) (id UUID, found bool) {
 // watermark checkpoint first, so that the next startup does not report the log as missing.
 func (s *Store) dirDeletionTask(d *logDir, tp TopicPartition, path string) func() error {
 	return func() error {
+		if d.health.full.Load() { // The holder of checkpointMu may be waiting for this space.
+			return s.opts.FS.RemoveAll(path)
+		}
 		d.checkpointMu.Lock()
 		_, known := d.checkpoints[highWatermarkFile][tp]
 		d.checkpointMu.Unlock()

@@ -9,6 +9,11 @@ func (l *Log) TruncateTo(offset int64) error {
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
+	return l.truncateToLocked(offset)
+}
+
+// truncateToLocked implements TruncateTo. The caller must hold flushMu and appendMu.
+func (l *Log) truncateToLocked(offset int64) error {
 	if err := l.checkOnline(); err != nil {
 		return err
 	}

@@ -263,6 +263,11 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 	}
 	v.epochs = l.epochs.entries()
 	r, err := v.verify(from, maxBytes)
+	if err == nil && !active {
+		var changed []Corruption
+		changed, err = s.verifyOffsets(v.endOffset)
+		r.corrupt = append(r.corrupt, changed...)
+	}
 	hasGap := err == nil && r.atEnd && !active && r.next < v.endOffset && r.next >= l.logStart.Load() &&
 		l.cleanedTo.Load() < 0
 	var gap Corruption
@@ -432,5 +437,11 @@ func (l *logLoader) verifyLogEnd() error {
 	case isSuspect:
 		l.recordCorruption(0, newOffsetGap(s, r.gapStart, r.last.baseOffset))
 	}
+	l.unconfirmedTail = [2]int64{r.gapStart, end}
 	return nil
 }
+
+// UnconfirmedTail returns the offsets from the start of an offset gap to the end of the last batch, if
+// that batch followed the gap when the log was loaded and no checkpoint confirmed its offset. Otherwise
+// the range is empty.
+func (l *Log) UnconfirmedTail() (start, end int64) { return l.unconfirmedTail[0], l.unconfirmedTail[1] }

@@ -1,0 +1,50 @@
+package logstore
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
+)
+
+func TestTruncateAndSetAsideKeepsRecordsAcrossPowerFailure(t *testing.T) {
+	for _, offset := range []int64{0, 2, 8, 22} {
+		for _, cleanedTo := range []int64{-1, 16} { // A truncation into the compacted range empties the log.
+			w := newIntegrityLog(t, Config{})
+			w.l.cleanedTo.Store(cleanedTo)
+			require.NoError(t, w.l.TruncateAndSetAside(offset))
+			require.LessOrEqual(t, w.l.LogEndOffset(), offset)
+			files := w.s.SetAsideFiles()
+			w.fs = w.fs.CrashClone(vfs.CrashOptions{})
+			w.open()
+			require.Equal(t, files, w.s.SetAsideFiles())
+			var setAside []byte
+			for _, path := range files {
+				data, err := w.fs.ReadFile(path)
+				require.NoError(t, err)
+				setAside = append(setAside, data...)
+				require.NoError(t, w.fs.Remove(path))
+			}
+			require.Equal(t, w.all[int(offset)/2*w.batchSize:], setAside)
+			w.s.forgetDeletedSetAsideFiles(time.Time{})
+			require.Empty(t, w.s.SetAsideFiles())
+		}
+	}
+}
+
+func TestTruncateAndSetAsideKeepsLogOnFullDisk(t *testing.T) {
+	w := newDirtyLog(t, nil, "a", "b")
+	reopenWithFaults(t, w, func(op vfs.Op, name string, _ int) error {
+		if op == vfs.OpWrite && strings.HasSuffix(name, setAsideSuffix) {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	require.ErrorIs(t, w.l.TruncateAndSetAside(1), ErrDiskFull)
+	require.Len(t, readAll(t, w.l), 2)
+	require.Empty(t, w.s.SetAsideFiles())
+}
