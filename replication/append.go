@@ -110,6 +110,9 @@ func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedB
 	if r.Acks == -1 && !role.soleReplica && p.underMinISR() {
 		return result, ErrNotEnoughReplicas
 	}
+	if role.awaitsPeer {
+		return result, errAwaitingPeer
+	}
 	if v.err != nil {
 		return result, v.err
 	}

@@ -9,8 +9,12 @@ var errUnconfirmed = fmt.Errorf(
 
 // CheckConfirmed returns an ErrNotLeader if this broker leads p but may have been replaced, so that
 // its offsets may be stale. A leader is confirmed by the broker's lease with the controller or by
-// the fetches of all in-sync followers. It returns nil for a sole replica and for a follower.
+// the fetches of all in-sync followers. It returns nil for a sole replica and for a follower. It also
+// fails while the leader waits for a peer to confirm the end of its log.
 func (m *Manager) CheckConfirmed(p *Partition) error {
+	if !p.NeedsLogOpen() && p.role.Load().awaitsPeer {
+		return errAwaitingPeer
+	}
 	if p.NeedsLogOpen() || p.role.Load().soleReplica || m.o.MayBeFenced == nil || !m.o.MayBeFenced() {
 		return nil
 	}

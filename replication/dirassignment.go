@@ -77,6 +77,9 @@ var errLogLost = fmt.Errorf("%w: log was lost and is being replicated again", lo
 // isLogLost reports whether an opened partition's log is missing or corrupt.
 func (p *Partition) isLogLost() bool { return p.log == nil || p.log.IsCorrupt() }
 
+// reliesOnPeer reports whether the log failed to load while another replica had all committed records.
+func (p *Partition) reliesOnPeer() bool { return p.log != nil && p.log.ReliesOnPeer() }
+
 // isLogUnusable reports whether the log has failed. It is false for an unopened log.
 func (p *Partition) isLogUnusable() bool {
 	return !p.NeedsLogOpen() && (p.log == nil || p.log.CheckOnline() != nil)
@@ -99,6 +102,10 @@ func hasCompletePeer(state *metadata.Partition, self int32) bool {
 func (m *Manager) reportLogLost(p *Partition) {
 	m.o.Logger.Warn("local log is lost; recovering from other replicas",
 		"topic", p.tp.Topic, "partition", p.tp.Partition)
+	m.assignToLostDirectory(p)
+}
+
+func (m *Manager) assignToLostDirectory(p *Partition) {
 	if m.o.AssignDirs != nil {
 		m.o.AssignDirs(m.closing, []DirAssignment{{
 			Topic:     p.topicID,

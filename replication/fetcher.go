@@ -56,6 +56,8 @@ type fetcher struct {
 	// The leader has responded since the last error. While false, fetches have no max wait, so a
 	// reconnect is detected quickly.
 	connected bool
+
+	nextLogStartPoll time.Time // See pollLogStarts.
 }
 
 // fetcherOptions holds the dependencies shared by all fetchers of a broker.
@@ -204,6 +206,7 @@ func (f *fetcher) run(ctx context.Context) {
 		if f.sizer.growth == 0 {
 			f.client.TrimBuffer(2 * int(f.sizer.responseLimit(&f.o.config)))
 		}
+		f.pollLogStarts(ctx)
 		req, next := f.buildRequest(interrupt)
 		if req == nil {
 			f.sizer.reset()

@@ -47,7 +47,7 @@ func (f *partitionFetchState) resolveOutOfRange(log logView, leaderStart, leader
 	return actionAppend, 0
 }
 
-// truncate truncates p's log and warns if that discards committed records. The log itself reports
+// truncate truncates p's log and warns if that removes committed records. The log itself reports
 // every truncation.
 func (f *fetcher) truncate(p *fetcherPartition, offset int64, fully bool) error {
 	highWatermark := p.p.highWatermark.Load()
@@ -58,7 +58,8 @@ func (f *fetcher) truncate(p *fetcherPartition, offset int64, fully bool) error 
 		f.o.events.Log(slog.LevelWarn,
 			"truncated committed records that the leader lacks, as after an unclean leader election", p.p.tp.String(),
 			"topic", p.p.tp.Topic, "partition", p.p.tp.Partition, "leader", f.leader, "leaderEpoch", p.leaderEpoch,
-			"to", end, "highWatermark", highWatermark, "lostOffsets", highWatermark-end)
+			"to", end, "highWatermark", highWatermark, "lostOffsets", highWatermark-end,
+			"setAsideIn", p.p.log.Dir())
 	}
 	return nil
 }
@@ -78,8 +79,12 @@ func (p *Partition) truncateAsFollower(requested fetchPosition, offset int64, fu
 // truncateLocked truncates the log and lowers the high watermark. The caller holds diskMu.
 func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	truncateLog := p.log.TruncateTo
-	if fully {
+	switch {
+	case fully:
 		truncateLog = p.log.TruncateFullyAndStartAt
+	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load() && p.role.Load().mirror == nil:
+		// This may be the last copy of these records. A mirror truncates on purpose, to match its source.
+		truncateLog = p.log.TruncateAndSetAside
 	}
 	if err := truncateLog(offset); err != nil {
 		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)

@@ -24,6 +24,9 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 	if err := p.role.Load().checkLeader(currentLeaderEpoch); err != nil {
 		return err
 	}
+	if err := p.checkTail(f); err != nil {
+		return err
+	}
 	if !p.isFollowerLogPrefix(f) {
 		// A diverged follower's offset does not count as progress. Read reports the divergence.
 		return nil

@@ -128,6 +128,12 @@ func (m *Manager) isSoleReplica(log *logstore.Log) bool {
 	return p != nil && p.role.Load().soleReplica
 }
 
+// isReplaceable implements logstore.ReplicaHooks.HasCompletePeer.
+func (m *Manager) isReplaceable(log *logstore.Log) bool {
+	p := m.partitionOf(log)
+	return p != nil && p.role.Load().hasPeer
+}
+
 // ConsumerLogStart returns the first offset that consumers can read. If the first segments are lost
 // and no replica is better off, consumers continue after them, as they would in Kafka. The log start
 // offset stays, so that the loss is still reported and no replica deletes records because of it.

@@ -66,6 +66,7 @@ func (m *Manager) removePartitions(partitions []*Partition, reason error) {
 		}
 		m.fetchers.removePartition(p)
 		p.markOffline(reason)
+		m.o.Store.AbandonRetries(p.tp)
 		done := make(chan struct{})
 		list = append(list, deletion{p, m.deletions.add(p.tp, done), done})
 	}

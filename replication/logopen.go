@@ -59,6 +59,10 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	if p.applyState(w.state, c); !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
 		m.runInBackground(func() { m.startLeaderEpoch(p) })
 	}
+	if w.state.ReplicaDirectory(m.o.NodeID) == metadata.LostDirectory && !p.NeedsLogOpen() && !p.isLogUnusable() {
+		// The replica has given up leadership, or its log was replaced before the report took effect.
+		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
+	}
 }
 
 func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOptions) {
@@ -130,11 +134,12 @@ func (m *Manager) openPartition(p *Partition) {
 		m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 	}
 	p.rebuilding.Store(u.refetch)
-	state := p.finishOpen(u, err)
+	state := p.finishOpen(u, m.newTailCheck(p, u), err)
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
 	}
-	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) {
+	// If the last complete peer was lost during the load, the report causes the update that repeats it.
+	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) || p.reliesOnPeer() {
 		m.scheduleLostLogReport(p)
 	} else if p.log != nil && p.log.Corruption() != nil {
 		m.resignIfCorrupt(p)
@@ -145,7 +150,7 @@ func (m *Manager) openPartition(p *Partition) {
 }
 
 // finishOpen applies the latest role and topic config after the log was opened.
-func (p *Partition) finishOpen(u *pendingOpen, err error) *metadata.Partition {
+func (p *Partition) finishOpen(u *pendingOpen, check *tailCheck, err error) *metadata.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil && !p.isOffline() {
@@ -154,6 +159,7 @@ func (p *Partition) finishOpen(u *pendingOpen, err error) *metadata.Partition {
 	if p.log != nil {
 		p.applyConfigLocked()
 	}
+	p.tailCheck = check
 	p.applyStateLocked(u.state, u.roleOpts)
 	p.pendingOpen.Store(nil)
 	return u.state
@@ -177,7 +183,9 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	p.mu.RLock()
 	state, c := u.state, p.config.Load().log
 	p.mu.RUnlock()
-	c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID)
+	if c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !c.HasCompletePeer {
+		m.o.Store.UnloadIfReliesOnPeer(p.tp)
+	}
 	log := m.o.Store.LogWithConfig(p.tp, c)
 	if log != nil && metadata.UUID(log.TopicID()) != p.topicID {
 		if err := m.resolveTopicIDMismatch(p, log, state); err != nil {

@@ -111,6 +111,7 @@ func NewManager(o Options) *Manager {
 		OnCorruptionChange: m.onCorruptionChange,
 		IsFullyReplicated:  m.isFullyReplicated,
 		IsSoleReplica:      m.isSoleReplica,
+		HasCompletePeer:    m.isReplaceable,
 	})
 	return m
 }
@@ -358,7 +359,10 @@ func (m *Manager) planReplicaUpdate(
 		return updates
 	}
 	if existing != nil && existing.pendingOpen.Load() == nil {
-		if lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state); lost {
+		// If all replicas have the same damage, each relies on the others, and the last must do without.
+		lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state) ||
+			existing.reliesOnPeer() && !hasCompletePeer(state, m.o.NodeID)
+		if lost {
 			m.fetchers.removePartition(existing)
 			// In-flight requests may still reference the old Partition.
 			existing.markOffline(errLogLost)

@@ -43,6 +43,8 @@ type Partition struct {
 	diskMu sync.RWMutex
 	mu     sync.RWMutex
 	isr    *isrTracker // Nil unless this broker is the leader.
+	// tailCheck is nil unless the log may have lost records without a trace.
+	tailCheck *tailCheck
 
 	resignRequested atomic.Bool        // See Manager.Resign.
 	resignation     resignationHistory // Owned by Manager.ReconcileResignations.
@@ -81,6 +83,8 @@ type replicaRole struct {
 	hasHealthyPeer bool
 	inISR          bool
 	resigned       bool // See metadata.Partition.HasResigned.
+	// awaitsPeer is true if this leader must not rely on the end of its log yet. See tailcheck.go.
+	awaitsPeer bool
 	// mirror is the topic's mirror state in this leader epoch, or nil if the topic is writable.
 	mirror *mirrorspec.Topic
 	// offlineErr is set if the partition was deleted or its log is unavailable.

@@ -44,6 +44,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 			next.leaderSinceEpoch = old.leaderSinceEpoch
 		}
 	}
+	next.awaitsPeer = p.updateTailCheck(old, next, state, c.nodeID)
 	switch {
 	case next.offlineErr != nil:
 	case !next.isLeader:

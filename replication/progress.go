@@ -65,6 +65,7 @@ func (m *Manager) checkFollowers() {
 	delayed := map[int32]bool{}
 	removed := map[int32]int{}
 	m.forEachReplicatedLeader(func(p *Partition) {
+		p.expireTailCheck()
 		for _, id := range p.isr.checkProgress(p.now()) {
 			delayed[id] = true
 		}

@@ -89,6 +89,9 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	if err := p.role.Load().checkRead(&r); err != nil {
 		return ReadResult{}, err
 	}
+	if p.role.Load().awaitsPeer && r.Offset > p.log.LogEndOffset() {
+		return ReadResult{}, errAwaitingPeer // The consumer's offset may be valid on the next leader.
+	}
 	// Capture the offsets before reading: the returned last stable offset must not exceed the range
 	// that the aborted transaction list covers.
 	end := p.readLimit(r.Isolation)

@@ -1,0 +1,71 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A follower on a full disk does not fetch, so no fetch response carries the leader's log start offset
+// to it. It polls that offset instead, so that DeleteRecords and the leader's retention free its disk.
+
+// logStartPollInterval is the time between two polls.
+const logStartPollInterval = 2 * time.Second
+
+// pollLogStarts advances the log start offsets of the partitions on full disks, if a poll is due. The
+// next poll repeats a failed one.
+func (f *fetcher) pollLogStarts(ctx context.Context) {
+	partitions := f.partitionsToPoll()
+	if len(partitions) == 0 {
+		return
+	}
+	l := f.newOutOfRangePartitions(partitions)
+	resp, err := f.client.Do(ctx, l.buildRequest(earliestTimestamp))
+	if err != nil {
+		f.o.logger.Debug("failed to list the log start offsets of the leader", "leader", f.leader, "error", err)
+		return
+	}
+	l.recordOffsets(earliestTimestamp, resp.(*kmsg.ListOffsetsResponse))
+	for _, p := range partitions {
+		if l.offsets[p].code != 0 {
+			continue
+		}
+		if err := p.p.adoptLogStart(p.leaderEpoch, l.offsets[p].start); err != nil {
+			f.o.logger.Debug("failed to advance the log start offset", "partition", p.p.tp.String(), "error", err)
+		}
+	}
+}
+
+func (f *fetcher) partitionsToPoll() (partitions []*fetcherPartition) {
+	now := f.o.clock.Now()
+	if now.Before(f.nextLogStartPoll) {
+		return nil
+	}
+	f.nextLogStartPoll = now.Add(logStartPollInterval)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, p := range f.delayed {
+		if !p.removed && p.p.log.DirFull() && len(partitions) < maxPartitionsPerRequest {
+			partitions = append(partitions, p)
+		}
+	}
+	return partitions
+}
+
+// adoptLogStart advances a follower's log start offset toward logStart, which is that of the leader of
+// leaderEpoch.
+func (p *Partition) adoptLogStart(leaderEpoch int32, logStart int64) error {
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	if err := p.checkFollowing(leaderEpoch); err != nil {
+		return err
+	}
+	if end := p.log.LogEndOffset(); logStart >= end {
+		p.publishHighWatermark(end, nil) // All local records are deleted, whether they diverge or not.
+	}
+	if logStart = min(logStart, p.highWatermark.Load()); logStart > p.log.LogStartOffset() {
+		return p.log.IncrementLogStartOffset(logStart)
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package replication
+
+import (
+	"context"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
+	"minikafka/logstore"
+	"minikafka/metadata"
+)
+
+// killedNode is replica 1 of the replicas 1, 2 and 3. It has written four records in two batches as the
+// leader of epoch 0, and has been killed. It runs no goroutines.
+type killedNode struct {
+	*testNode
+	assigned []metadata.UUID // The directories that it has reported since its restart.
+}
+
+// startKilledNode calls damage while the node is down. elr is the ELR when it is elected again.
+func startKilledNode(t *testing.T, damage func(*vfs.Mem), elr ...int32) *killedNode {
+	t.Helper()
+	n := &killedNode{testNode: newTestNode(t)}
+	n.simulated = true
+	n.fetchers.simulated = true
+	records := replicatedTopic(1, 1)
+	partition := records[1].(*metadata.PartitionRecord)
+	partition.Replicas = []int32{1, 2, 3}
+	partition.Directories = make([]metadata.UUID, 3)
+	n.apply(records...)
+	mustAppend(t, n.Partition("t", 0), 2)
+	mustAppend(t, n.Partition("t", 0), 2)
+	require.NoError(t, n.store.Close(1))
+	n.start() // This run writes the running marker, and keeps the manifest and the high watermark.
+	killed := n.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	require.NoError(t, n.store.Close(1))
+	damage(killed)
+
+	n.startLazily(killed, "/d")
+	n.simulated = true
+	n.fetchers.simulated = true
+	n.o.AssignDirs = func(_ context.Context, list []DirAssignment) {
+		n.assigned = append(n.assigned, list[0].Directory)
+	}
+	election := electionRecord(1, 1)
+	election.EligibleLeaderReplicas = elr
+	n.apply(election)
+	return n
+}
+
+func (n *killedNode) fetch(replica int32, offset int64) error {
+	return n.Partition("t", 0).UpdateFollowerState(FollowerFetch{Replica: replica, Offset: offset}, 1)
+}
+
+func (n *killedNode) produce() error {
+	_, err := n.Partition("t", 0).Append(AppendRequest{Batch: testBatch(n.t, 1), Acks: 1, ProduceVersion: 9})
+	return err
+}
+
+func TestKilledLeaderWaitsForEligiblePeer(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+	p := n.Partition("t", 0)
+	require.ErrorIs(t, n.produce(), errAwaitingPeer)
+	require.ErrorIs(t, n.CheckConfirmed(p), errAwaitingPeer)
+	require.ErrorIs(t, n.fetch(3, 4), errAwaitingPeer)
+	_, err := p.Read(ReadRequest{Offset: 5, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+	require.ErrorIs(t, err, ErrNotLeader, "the consumer must not reset its position")
+
+	require.NoError(t, n.fetch(2, 4))
+	require.NoError(t, n.fetch(3, 4))
+	require.NoError(t, n.produce())
+	require.Empty(t, n.assigned)
+}
+
+func TestKilledLeaderYieldsToLongerLogEvenAfterItsWait(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+	n.Partition("t", 0)
+	for range 30 {
+		require.ErrorIs(t, n.produce(), errAwaitingPeer)
+		n.checkFollowers()
+	}
+	require.NoError(t, n.produce(), "the peer may never return")
+	require.NoError(t, n.fetch(3, 2))
+
+	require.ErrorIs(t, n.fetch(2, 5), errAwaitingPeer)
+	require.ErrorIs(t, n.produce(), errAwaitingPeer)
+	election := electionRecord(2, 2)
+	election.Directories = []metadata.UUID{metadata.LostDirectory, {}, {}}
+	n.apply(election)
+	log := n.Partition("t", 0).Log()
+	require.Equal(t, []metadata.UUID{metadata.LostDirectory, metadata.UUID(log.DirID())}, n.assigned)
+	require.EqualValues(t, 5, log.LogEndOffset(), "the log must not be replaced")
+}
+
+func TestKilledLeaderWithoutEligiblePeerDoesNotWait(t *testing.T) {
+	require.NoError(t, startKilledNode(t, func(*vfs.Mem) {}).produce())
+}
+
+func TestLastReplicaLoadsShortLogOnceNoPeerIsComplete(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) {
+		require.NoError(t, disk.Remove("/d/recovery-point-offset-checkpoint")) // The records were not flushed.
+		f, err := disk.OpenFile("/d/t-0/00000000000000000000.log", os.O_RDWR, 0)
+		require.NoError(t, err)
+		require.NoError(t, f.Truncate(int64(len(testBatch(t, 2)))))
+		require.NoError(t, f.Close())
+	}, 2)
+	require.ErrorIs(t, n.Partition("t", 0).Log().CheckOnline(), logstore.ErrStorage)
+	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
+	require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
+}
