@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"minikafka/broker/internal/clockcheck"
 	"minikafka/broker/internal/clusterid"
 	"minikafka/broker/internal/dynamicconfig"
 	"minikafka/broker/internal/eventlog"
@@ -58,6 +59,7 @@ type Broker struct {
 
 	store            *logstore.Store
 	storeOpened      chan struct{} // Closed when opening the store has succeeded or failed.
+	clockCheck       *clockcheck.Monitor
 	clusterID        clusterid.Resolver
 	metadataLog      metadataLogFormatter
 	cluster          metadataQuorum
@@ -143,6 +145,11 @@ func New(o Options) (*Broker, error) {
 		NodeID: b.nodeID, StaticConfig: o.Config, Config: b.currentConfig.Load, Progress: &b.progress,
 		Lifecycle: b.lifecycle.Load, TasksStarting: b.tasks.Starting, Logger: o.Logger,
 	})
+	b.clockCheck = clockcheck.NewMonitor(clockcheck.Options{
+		NodeID: b.nodeID, Clock: o.Clock, Logger: o.Logger,
+		Enabled: func() bool { return config.Get(b.currentConfig.Load(), config.SelfRepairEnable) },
+	})
+	b.health.AddCheck(b.clockCheck.CheckHealth)
 	b.health.AddCheck(b.currentConfig.CheckHealth)
 	b.health.AddCheck(b.reloader.CheckHealth)
 	b.health.AddCheck(b.tasks.CheckHealth)
@@ -260,6 +267,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.startTasks(ctx); err != nil {
 		return err
 	}
+	b.store.ConfirmIdentity()
 	b.printStartupLines()
 	return nil
 }
@@ -272,6 +280,9 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		return err
 	}
 	current := incarnation.Start(b.store, lastRegistration, b.standalone, b.opts.Logger)
+	b.stops.background.Push(b.clockCheck.Start(clockcheck.Peers{
+		Image: b.cluster.Image, Listener: b.interBrokerListener, Dial: b.dialBroker,
+	}))
 	b.dirAssignments = logdirs.NewAssignmentsManager(logdirs.AssignmentOptions{
 		NodeID:      b.nodeID,
 		Request:     b.cluster.Request,
@@ -584,5 +595,8 @@ func (b *Broker) isOnlyActiveNode() bool {
 func (b *Broker) drainConnections(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
+	if b.store != nil { // Closing its connection does not end a request that waits for disk space.
+		defer context.AfterFunc(ctx, func() { b.store.SetRetries(false) })()
+	}
 	b.network.Broker.Shutdown(ctx)
 }

@@ -33,6 +33,8 @@ func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 		NewMemberID: randomUUID,
 		Budget:      b.memory.Account(membudget.Groups),
 		ShareState:  b.sharePersister,
+
+		IsClockTrusted: b.clockCheck.IsTrusted,
 	})
 }
 
@@ -60,6 +62,7 @@ func (b *Broker) newTxnCoordinator(
 			return CoordinatorLog(b.partitions, txncoord.Topic, partition, leaderEpoch)
 		},
 		ProducerIDs: ids, Markers: markers, Budget: b.memory.Account(membudget.Transactions),
+		IsClockTrusted: b.clockCheck.IsTrusted,
 	})
 }
 

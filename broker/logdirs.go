@@ -45,6 +45,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		Cleaner:                cleanerConfig(v),
 		Scrub:                  scrubConfig(v),
 		OnDirFailure:           b.onLogDirFailure,
+		IsClockTrusted:         b.clockCheck.IsTrusted,
 		OpenFiles:              files,
 		ProducerMemory:         b.memory.Account(membudget.Producers),
 		ProducerRetryWindow:    config.Get(v, config.ProducerRetryWindowMs),

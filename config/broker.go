@@ -157,7 +157,7 @@ var (
 		"Time after which a log directory with an unfinished write counts as stalled and its replicas resign. The broker stops if it cannot report a failed directory to the controller within this time.",
 		atLeast(1))
 	SelfRepairEnable = boolKey("minikafka.self.repair.enable", true,
-		"Whether nodes move leadership and ISR membership away from replicas that are slow, unreachable, corrupt or on a faulty disk, and elect the longest log after a power loss. If false, such faults are still reported.",
+		"Whether nodes move leadership and ISR membership away from replicas that are slow, unreachable, corrupt or on a faulty disk, elect the longest log after a power loss, and suspend time-based deletion while their clock is wrong. If false, such faults are still reported.",
 		clusterWide, hiddenUnlessSet)
 	LogInitialTaskDelayMs = durationKey("log.initial.task.delay.ms", 30000,
 		"Delay between startup and the first log retention check. Internal in Apache Kafka.", atLeast(0),

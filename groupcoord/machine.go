@@ -24,6 +24,8 @@ type Settings struct {
 	StreamsConfig func(group string) config.StreamsGroupConfig
 	// Topics returns the current topic snapshot.
 	Topics func() Topics
+	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil, they may.
+	IsClockTrusted func() bool
 	// MaxBatchBytes returns the maximum total size of the records in one batch.
 	MaxBatchBytes func() int
 	// NewMemberID generates the random part of a member ID.

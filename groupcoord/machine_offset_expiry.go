@@ -64,6 +64,10 @@ func (m *Machine) continueExpiryScan() {
 			m.nextExpiryScan = m.now.Add(m.settings.ExpiryInterval)
 		}
 	}
+	// A scan spans several ticks, so the clock is checked at each of them.
+	if m.scan.expires && len(m.scan.groups) > 0 && m.settings.IsClockTrusted != nil {
+		m.scan.expires = m.settings.IsClockTrusted()
+	}
 	for cost := 0; len(m.scan.groups) > 0 && cost < scanBudgetPerTick; m.scan.groups = m.scan.groups[1:] {
 		id := m.scan.groups[0]
 		if cost += scanCostPerGroup + m.removeDeletedTopicOffsets(id) + m.removeDeletedShareTopics(id); m.scan.expires {

@@ -34,6 +34,8 @@ type ServiceOptions struct {
 	// OpenLog returns the log of a __consumer_offsets partition that this broker leads in
 	// leaderEpoch, or nil if it is unavailable.
 	OpenLog func(partition, leaderEpoch int32) coordinator.Log
+	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil, they may.
+	IsClockTrusted func() bool
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
 	// Budget limits the memory of groups and offsets. If nil, there is no limit.
@@ -86,6 +88,7 @@ func NewService(o ServiceOptions) *Service {
 		OffsetsRetention:       config.Get(o.Config, config.OffsetsRetentionMinutes),
 		ExpiryInterval:         config.Get(o.Config, config.OffsetsRetentionCheckIntervalMs),
 		NewMemberID:            o.NewMemberID,
+		IsClockTrusted:         o.IsClockTrusted,
 	}}
 	empty := metadata.Empty("")
 	s.topics.Store(&imageTopics{empty, empty.Offset})

@@ -2,11 +2,13 @@ package handlers
 
 import (
 	"context"
+	"encoding/binary"
 	"regexp"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 )
 
@@ -37,6 +39,11 @@ func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.Ap
 	if req.Version >= 3 {
 		addFeatures(resp, h.Image())
 	}
+	req.UnknownTags.Each(func(key uint32, _ []byte) {
+		if key == privatetag.WallClock {
+			resp.UnknownTags.Set(key, binary.BigEndian.AppendUint64(nil, uint64(h.Clock.Now().UnixMilli())))
+		}
+	})
 	return Result{Response: resp}
 }
 

@@ -128,6 +128,14 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLastCopies = one, 1 },
 			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica},
 		},
+		"records set aside": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].SetAsideFiles = 2 },
+			Degraded, "broker 1 has truncated committed records and keeps them in 2 files", []Code{RecordsSetAside},
+		},
+		"wrong clock": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].ClockFault = "has jumped by 1h0m0s" },
+			Degraded, "clock of broker 1 has jumped by 1h0m0s", []Code{ClockUntrusted},
+		},
 		"failing task": {
 			withISR(1, 2, 3),
 			func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"apply", "file is missing"}} },

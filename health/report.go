@@ -40,6 +40,8 @@ const (
 	ControllerDown       Code = "controller_down"
 	ControllerNotVoting  Code = "controller_not_voting"
 	CorruptReplica       Code = "corrupt_replica"
+	RecordsSetAside      Code = "records_set_aside"
+	ClockUntrusted       Code = "clock_untrusted"
 	LogUnavailable       Code = "log_unavailable"
 	LogsLoading          Code = "logs_loading"
 	ConfigNotApplied     Code = "config_not_applied"
@@ -88,6 +90,8 @@ func codeTable() []codeInfo {
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
+		{RecordsSetAside, "Read the files with minikafka dump-log, produce the records again if needed, and delete the files."},
+		{ClockUntrusted, "Check the host's time synchronization. Deletion resumes by itself 5 minutes after the last jump."},
 		{
 			LogUnavailable,
 			"If the file system cannot store the topic's name, delete the topic and choose another name. " +
@@ -178,6 +182,7 @@ func Evaluate(s *Snapshot) *Report {
 	r.checkQuorum(s)
 	for i := range s.Nodes {
 		r.checkNode(s, &s.Nodes[i])
+		r.checkDataLoss(&s.Nodes[i])
 		r.checkProgress(s, &s.Nodes[i])
 	}
 	for _, gap := range s.Gaps {
@@ -314,6 +319,19 @@ func (r *Report) checkQuorum(s *Snapshot) {
 		r.add(Problem{Code: QuorumAtRisk, Severity: Degraded,
 			Message: fmt.Sprintf("quorum cannot survive another failure: %d of %d voters are available",
 				live, len(q.Voters))})
+	}
+}
+
+// checkDataLoss reports the records that a node has kept from being lost, and the threats to others.
+func (r *Report) checkDataLoss(n *Node) {
+	if n.SetAsideFiles > 0 {
+		message := fmt.Sprintf("broker %d has truncated committed records and keeps them in %s, such as %s",
+			n.ID, pluralize(n.SetAsideFiles, "file"), n.SetAsideFile)
+		r.add(Problem{Code: RecordsSetAside, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	if n.ClockFault != "" {
+		message := fmt.Sprintf("clock of broker %d %s", n.ID, n.ClockFault)
+		r.add(Problem{Code: ClockUntrusted, Severity: Degraded, Node: &n.ID, Message: message})
 	}
 }
 

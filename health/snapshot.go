@@ -89,6 +89,13 @@ type Node struct {
 	// have no intact replica to be rebuilt from.
 	Corrupt           PartitionSet `json:"corrupt,omitzero"`
 	CorruptLastCopies int          `json:"corruptLastCopies,omitempty"`
+	// SetAsideFiles counts the files with committed records that the node had to truncate, and
+	// SetAsideFile is the path of one of them.
+	SetAsideFiles int    `json:"setAsideFiles,omitempty"`
+	SetAsideFile  string `json:"setAsideFile,omitempty"`
+	// ClockFault completes the sentence "The clock ..." if the clock has jumped or disagrees with the
+	// other brokers, and is empty otherwise.
+	ClockFault string `json:"clockFault,omitempty"`
 	// UnavailableLogs holds the local replicas whose logs cannot be loaded or created although their
 	// disks work. UnavailableLeaders counts those that the node leads, and LogError is one of the errors.
 	UnavailableLogs    PartitionSet `json:"unavailableLogs,omitzero"`

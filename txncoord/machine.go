@@ -34,6 +34,8 @@ type TopicPartition struct {
 // Settings holds the configuration and cluster state that a Machine reads.
 type Settings struct {
 	Expiration, ExpiryInterval time.Duration
+	// IsClockTrusted reports whether transactional IDs may be deleted because of their age. If it is nil, they may.
+	IsClockTrusted func() bool
 	// TransactionVersion returns the finalized transaction.version feature level.
 	TransactionVersion func() int16
 	// NextProducerID returns an unused producer ID, or false while a block is being allocated.
@@ -331,6 +333,9 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 			return
 		}
 		m.expireAt = now.Add(m.settings.ExpiryInterval)
+		if m.settings.IsClockTrusted != nil && !m.settings.IsClockTrusted() {
+			return
+		}
 		for _, id := range m.sortedIDs(func(t *transaction) bool {
 			return t.state.isIdle() && now.UnixMilli()-t.updatedMs >= m.settings.Expiration.Milliseconds()
 		}) {

@@ -260,6 +260,17 @@ func TestIdleTransactionalIDExpires(t *testing.T) {
 	}))
 }
 
+func TestUntrustedClockSuspendsTransactionalIDExpiry(t *testing.T) {
+	b := newMachineHarness(t)
+	b.initProducerID(newProducerRequest)
+	for _, trusted := range []bool{false, true} {
+		b.m.settings.IsClockTrusted = func() bool { return trusted }
+		b.now = b.now.Add(2 * time.Hour)
+		b.applyResult(b.m.Tick(b.now))
+		require.Equal(t, trusted, len(b.m.byID) == 0)
+	}
+}
+
 // Random producers run against a state machine that crashes at random. All markers for an epoch
 // must agree, and every transaction must complete once the producers stop.
 func TestTransactionOutcomeSurvivesCrashes(t *testing.T) {

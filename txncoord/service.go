@@ -29,6 +29,8 @@ type ServiceOptions struct {
 	Clock  coordinator.Clock
 	Logger *slog.Logger
 	Config *config.Values // Startup config; no transaction config is dynamic.
+	// IsClockTrusted reports whether transactional IDs may be deleted because of their age. If it is nil, they may.
+	IsClockTrusted func() bool
 	// TransactionVersion returns the finalized transaction.version feature level.
 	TransactionVersion func() int16
 	// OpenLog returns the log of a locally led partition of Topic, or nil if it is unusable.
@@ -69,6 +71,7 @@ func NewService(o ServiceOptions) *Service {
 	s := &Service{o: o, settings: Settings{
 		Expiration:         config.Get(o.Config, config.TransactionalIDExpirationMs),
 		ExpiryInterval:     config.Get(o.Config, config.TransactionRemoveExpiredIntervalMs),
+		IsClockTrusted:     o.IsClockTrusted,
 		TransactionVersion: o.TransactionVersion,
 		NextProducerID:     o.ProducerIDs.TryNext,
 	}}

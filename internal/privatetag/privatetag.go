@@ -35,6 +35,10 @@ const (
 	// replaces metadata.DegradedDirectory with the real directory when the replica recovers.
 	KnowsDegraded = 10_222
 
+	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
+	// time in Unix ms, as a big-endian int64.
+	WallClock = 10_230
+
 	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
 	// responses. It is the metadata offset that includes the change, as a big-endian int64.
 	AppliedOffset = 0x6d6b

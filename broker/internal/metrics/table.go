@@ -173,6 +173,10 @@ func brokerMetrics() []metric {
 			brokerMetricCollector(func(s *scrape) int64 { return s.Store.IntegrityStats().Corruptions }),
 		},
 		{
+			"minikafka_log_set_aside_files", gauge, "", "Files with committed records that a follower had to truncate.",
+			brokerMetricCollector(func(s *scrape) int64 { return int64(len(s.Store.SetAsideFiles())) }),
+		},
+		{
 			"minikafka_log_repairs_total", counter, "", "Corrupt ranges repaired in place from another replica.",
 			brokerMetricCollector(func(s *scrape) int64 { return s.Store.IntegrityStats().Repairs }),
 		},

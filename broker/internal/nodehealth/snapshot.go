@@ -229,6 +229,10 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	if producers := m.node.Store.ProducerMemory(); producers != nil {
 		n.ProducerLimit = producers.Problem
 	}
+	if files := m.node.Store.SetAsideFiles(); len(files) > 0 {
+		n.SetAsideFiles = len(files)
+		n.SetAsideFile = files[0]
+	}
 	dirs := m.node.Store.DirStatuses()
 	for _, d := range dirs {
 		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {

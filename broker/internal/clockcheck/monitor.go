@@ -1,0 +1,205 @@
+// Package clockcheck decides whether a broker may delete data because of its age. It compares the
+// system clock with the monotonic clock and with the clocks of other brokers (ADR 0031).
+package clockcheck
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/health"
+	"minikafka/internal/clock"
+	"minikafka/internal/privatetag"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+const (
+	// checkInterval is the time between two checks of a trusted clock, and retryInterval that of any
+	// other. Jumps do not depend on them, because IsTrusted detects a jump itself.
+	checkInterval = time.Minute
+	retryInterval = 2 * time.Second
+	// maxPeers is the number of brokers that one comparison asks.
+	maxPeers       = 4
+	requestTimeout = 2 * time.Second
+)
+
+// Options configures a Monitor.
+type Options struct {
+	NodeID int32
+	Clock  clock.Clock
+	Logger *slog.Logger
+	// Enabled returns the current value of minikafka.self.repair.enable. If it is false, a wrong clock
+	// is only reported.
+	Enabled func() bool
+}
+
+// Peers describes how a Monitor reaches the other brokers.
+type Peers struct {
+	Image    func() *metadata.Image
+	Listener string // Name of the inter-broker listener.
+	// Dial opens an authenticated connection to that listener.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// Monitor checks the clock of one broker. It is safe for concurrent use.
+type Monitor struct {
+	opts    Options
+	created time.Time
+	state   atomic.Pointer[state] // Nil before Start.
+
+	mu      sync.Mutex // Serializes checks.
+	compare func() comparison
+}
+
+// NewMonitor returns a Monitor that does not trust the clock until Start.
+func NewMonitor(opts Options) *Monitor { return &Monitor{opts: opts, created: time.Now()} }
+
+// Start starts the periodic checks and returns a function that stops them.
+func (m *Monitor) Start(peers Peers) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	m.compare = func() comparison { return m.askPeers(ctx, peers) }
+	r := m.read()
+	m.state.Store(new(newState(r).next(r, comparison{alone: len(m.otherBrokers(peers.Image())) == 0})))
+	var running sync.WaitGroup
+	running.Go(func() {
+		timer := time.NewTimer(0)
+		defer timer.Stop()
+		for {
+			select {
+			case <-timer.C:
+			case <-ctx.Done():
+				return
+			}
+			if timer.Reset(retryInterval); m.check(true).isTrusted() {
+				timer.Reset(checkInterval)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// IsTrusted reports whether data may be deleted because of its age. The caller must read the time that
+// it acts on first. The first calls after a jump wait up to 2 s for the other brokers, and all other
+// calls return immediately.
+func (m *Monitor) IsTrusted() bool {
+	s := m.state.Load()
+	if s != nil && s.hasMoved(m.read()) {
+		s = m.check(false)
+	}
+	return s != nil && s.isTrusted() || !m.opts.Enabled()
+}
+
+// CheckHealth reports a clock that has jumped or disagrees with the other brokers.
+func (m *Monitor) CheckHealth(n *health.Node) {
+	if s := m.state.Load(); s != nil {
+		n.ClockFault = s.next(m.read(), comparison{}).fault()
+	}
+}
+
+func (m *Monitor) read() reading {
+	elapsed := time.Since(m.created)
+	return reading{
+		elapsed: elapsed,
+		origin:  clock.WithoutOffset(m.opts.Clock).Now().Round(0).Add(-elapsed), // Round drops the monotonic part.
+		advance: clock.Offset(m.opts.Clock),
+	}
+}
+
+// check updates the state and returns it. Unless always is set, it does so only if the clock has moved.
+func (m *Monitor) check(always bool) *state {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	old := m.state.Load()
+	r := m.read()
+	if !always && !old.hasMoved(r) {
+		return old
+	}
+	s := old.next(r, m.compare())
+	m.state.Store(&s)
+	switch {
+	case s.fault() != "" && old.fault() == "":
+		m.opts.Logger.Warn("system clock is not trusted; suspending time-based deletion",
+			"clock", s.fault(), "suspended", m.opts.Enabled())
+	case s.fault() == "" && old.fault() != "":
+		m.opts.Logger.Info("system clock is trusted again; resuming time-based deletion")
+	}
+	return &s
+}
+
+// otherBrokers returns the other registered brokers, sorted by ID.
+func (m *Monitor) otherBrokers(image *metadata.Image) []*metadata.Broker {
+	brokers := slices.SortedFunc(image.Brokers(), func(a, b *metadata.Broker) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.DeleteFunc(brokers, func(b *metadata.Broker) bool { return b.ID == m.opts.NodeID })
+}
+
+// askPeers asks up to maxPeers active brokers for their time.
+func (m *Monitor) askPeers(ctx context.Context, peers Peers) (c comparison) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	brokers := m.otherBrokers(peers.Image())
+	c.alone = len(brokers) == 0
+	brokers = slices.DeleteFunc(brokers, func(b *metadata.Broker) bool { return !b.Active() })
+	var mu sync.Mutex
+	var requests sync.WaitGroup
+	for _, b := range brokers[:min(len(brokers), maxPeers)] {
+		endpoint, ok := b.Endpoint(peers.Listener)
+		if !ok {
+			continue
+		}
+		requests.Go(func() {
+			client := protocol.Client{
+				ID:      fmt.Sprintf("broker-%d-clock", m.opts.NodeID),
+				Address: net.JoinHostPort(endpoint.Host, strconv.Itoa(int(endpoint.Port))),
+				Dial:    peers.Dial,
+			}
+			defer client.Close()
+			offset, found, err := m.askPeer(ctx, &client)
+			mu.Lock()
+			defer mu.Unlock()
+			if found {
+				c.offsets = append(c.offsets, offset)
+			}
+			c.unsupported = c.unsupported || err == nil && !found
+		})
+	}
+	requests.Wait()
+	return c
+}
+
+// askPeer returns the smallest amount by which the local clock can be ahead of a broker's, given the
+// duration of the request. found is false if the response has no time.
+func (m *Monitor) askPeer(ctx context.Context, client *protocol.Client) (offset time.Duration, found bool, err error) {
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.Version = 3 // The first version with tagged fields.
+	req.ClientSoftwareName = "minikafka"
+	req.ClientSoftwareVersion = "0"
+	req.UnknownTags.Set(privatetag.WallClock, nil)
+	sent := m.opts.Clock.Now()
+	resp, err := client.Do(ctx, req)
+	if err != nil {
+		return 0, false, err
+	}
+	received := m.opts.Clock.Now()
+	resp.(*kmsg.ApiVersionsResponse).UnknownTags.Each(func(key uint32, value []byte) {
+		if key == privatetag.WallClock && len(value) == 8 {
+			peerTime := time.UnixMilli(int64(binary.BigEndian.Uint64(value)))
+			offset = max(sent.Sub(peerTime), min(received.Sub(peerTime), 0))
+			found = true
+		}
+	})
+	return offset, found, nil
+}
