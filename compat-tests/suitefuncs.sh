@@ -63,6 +63,15 @@ need_linter() {
 # compat_test ARGUMENT...: runs go test in the compat-tests module. The runner limits its duration.
 compat_test() { go test -C compat-tests -count=1 -v -timeout 0 "$@" "${args[@]}"; }
 
+# with_matrix_journal NAME COMMAND...: runs a storage fault matrix, and skips the cells that have passed
+# on the same tree. It writes the results to bin/NAME.md. EVERY=n runs one cell in n.
+with_matrix_journal() {
+  local name=$1 tree
+  shift
+  tree=$({ git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin) && mkdir -p bin &&
+    "$@" -matrix.every "${EVERY:-1}" -matrix.journal "$PWD/bin/$name-$tree.txt" -matrix.report "$PWD/bin/$name.md"
+}
+
 # check_generated TARGET: fails if a make target changes a tracked file.
 check_generated() {
   local before

@@ -250,11 +250,11 @@ func restrictedLibraries() map[string][]string {
 		"github.com/twmb/franz-go/pkg/kgo": {
 			"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state",
 			"admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools",
-			"brokertest", "internal/testcluster",
+			"brokertest", "internal/testcluster", "internal/storagematrix",
 		},
 		"github.com/twmb/franz-go/pkg/kadm": {
 			"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli",
-			"cli/kafkatools", "brokertest", "internal/testcluster",
+			"cli/kafkatools", "brokertest", "internal/testcluster", "internal/storagematrix",
 		},
 		"github.com/twmb/franz-go/pkg/kfake": {},
 		// Prevents the linker from removing unused methods, which adds 4 MB.

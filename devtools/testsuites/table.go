@@ -132,7 +132,10 @@ func tierSuites() []suite {
 	}}
 }
 
-const storageMatrix = `go test -count=1 -timeout 0 -parallel 6 ./internal/testcluster -run TestStorageFaultMatrix`
+const (
+	storageMatrix   = `go test -count=1 -timeout 0 ./internal/testcluster -run TestStorageFaultMatrix`
+	processesMatrix = `compat_test -tags storagefaults ./storagefaults -run TestStorageFaultMatrixOfProcesses`
+)
 
 func chaosSuites() []suite {
 	const (
@@ -160,9 +163,13 @@ func chaosSuites() []suite {
 			`-faults "${FAULTS:-100}" -kills "${FAULTS:-100}" -only 'kill -9' -active`,
 		notInCI: variantOfSuite,
 	}, {
-		name: "matrix", doc: "Every kind of file of one node with every kind of damage",
-		full:  storageMatrix + ` -matrix.every "${EVERY:-1}" -matrix.report "$PWD/bin/storage-matrix.md"`,
-		short: storageMatrix,
+		name: "matrix", doc: "Every kind of file with every kind of damage, on one node and on all",
+		full:  `with_matrix_journal storage-matrix ` + storageMatrix + ` -parallel 24 -matrix.cells "${CELLS:-.}"`,
+		short: storageMatrix + ` -parallel 6`,
+	}, {
+		name: "matrix-processes", doc: "Each kind of file with each damage, against node processes",
+		full:  `with_matrix_journal storage-matrix-processes ` + processesMatrix + ` -parallel 12 -matrix.cover`,
+		short: processesMatrix,
 	}, {
 		name: "floods", doc: "Connection and state floods against a broker with a 256 MiB memory limit",
 		full:  floods,

@@ -18,7 +18,10 @@ import (
 	"minikafka/config"
 )
 
-const stopTimeout = 10 * time.Second
+const (
+	startTimeout = 3 * time.Minute
+	stopTimeout  = 10 * time.Second
+)
 
 // Starter starts brokers and clusters.
 type Starter struct {
@@ -121,7 +124,9 @@ func (s Starter) tryStart(
 	if err != nil {
 		return nil, err
 	}
-	if err := b.Start(t.Context()); err != nil {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(startTimeout, cancel).Stop() // The context must outlive a successful start.
+	if err := b.Start(ctx); err != nil {
 		return nil, err
 	}
 	addr := append(b.Endpoints(), b.ControllerEndpoints()...)[0].Address()

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"sync/atomic"
 	"time"
 
 	"minikafka/internal/clock"
@@ -16,3 +17,27 @@ func (c *Clock) Now() time.Time { return c.offsetClock.Now() }
 
 // Advance implements brokertest.Clock.Advance.
 func (c *Clock) Advance(d time.Duration) { c.offsetClock.Advance(d) }
+
+// skewedClock is the system clock of a host whose time is wrong. Its timers are not affected.
+type skewedClock struct {
+	clock.Clock
+	skew atomic.Int64
+}
+
+func (c *skewedClock) Now() time.Time { return time.Now().Add(time.Duration(c.skew.Load())) }
+
+// SkewClock sets the amount by which a node's system clock is ahead. The first call takes effect at the
+// node's next start, from which on the node ignores Clock.Advance. Later calls make its clock jump.
+func (c *Cluster) SkewClock(id int, skew time.Duration) {
+	if c.skewedClocks[id] == nil {
+		c.skewedClocks[id] = &skewedClock{Clock: clock.Real()}
+	}
+	c.skewedClocks[id].skew.Store(int64(skew))
+}
+
+func (c *Cluster) clockOf(id int) clock.Clock {
+	if skewed := c.skewedClocks[id]; skewed != nil {
+		return skewed
+	}
+	return c.clock.offsetClock
+}

@@ -36,7 +36,8 @@ type Cluster struct {
 	reservations  []net.PacketConn
 	network       *network
 	clock         *Clock
-	unreadable    map[int]fs.FileInfo // See FailReads.
+	unreadable    map[int][]fs.FileInfo // See FailReads.
+	skewedClocks  map[int]*skewedClock  // See SkewClock.
 }
 
 // ControllerID is the node ID of the controller started by [Starter.StartWithDedicatedController].
@@ -116,7 +117,7 @@ func (s Starter) newCluster(t testing.TB, controller int, properties []string) *
 		starter: s, logger: newTestLogger(t),
 		dir: t.TempDir(), properties: properties, controller: controller,
 		nodes: map[int]*process{}, ports: map[int]string{}, network: newNetwork(), clock: newClock(),
-		unreadable: map[int]fs.FileInfo{},
+		unreadable: map[int][]fs.FileInfo{}, skewedClocks: map[int]*skewedClock{},
 	}
 	c.fixtures = fixtures{t, c.Addrs, new(broker.Faults)}
 	t.Cleanup(c.close)
@@ -204,18 +205,20 @@ func (c *Cluster) StartNode(id int) *Broker {
 }
 
 // TryStartNode implements brokertest.Cluster.TryStartNode.
-func (c *Cluster) TryStartNode(id int) error {
-	c.assignPorts(id)
-	p, err := c.startProcess(id)
-	if err == nil {
-		c.nodes[id] = p
-	}
-	return err
-}
+func (c *Cluster) TryStartNode(id int) error { return c.TryStartNodes(id)[0] }
 
 // StartNodes implements brokertest.Cluster.StartNodes.
 func (c *Cluster) StartNodes(ids ...int) {
 	c.t.Helper()
+	for i, err := range c.TryStartNodes(ids...) {
+		if err != nil {
+			c.t.Fatalf("brokertest: node %d: %v", ids[i], err)
+		}
+	}
+}
+
+// TryStartNodes starts nodes concurrently and returns the error of each, in the order of ids.
+func (c *Cluster) TryStartNodes(ids ...int) []error {
 	started := make([]*process, len(ids))
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
@@ -227,11 +230,11 @@ func (c *Cluster) StartNodes(ids ...int) {
 	}
 	wg.Wait()
 	for i, id := range ids {
-		if errs[i] != nil {
-			c.t.Fatalf("brokertest: node %d: %v", id, errs[i])
+		if errs[i] == nil {
+			c.nodes[id] = started[i]
 		}
-		c.nodes[id] = started[i]
 	}
+	return errs
 }
 
 // assignPorts reserves the node's client port on first use and registers its controller address
@@ -254,7 +257,7 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 	}
 	b, err := c.starter.tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
 		Logger:     slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id),
-		Clock:      c.clock.offsetClock,
+		Clock:      c.clockOf(id),
 		Standalone: c.dynamicQuorum && id == 1,
 		FS:         p.fileSystem(c.starter.SkipFsync),
 		Listen:     p.listen,
@@ -359,7 +362,9 @@ func (c *Cluster) FillDisk(id int) (free func()) {
 
 // FailReads makes reads of a file fail with EIO from the node's next start on, until the file is
 // written or replaced.
-func (c *Cluster) FailReads(id int, file fs.FileInfo) { c.unreadable[id] = file }
+func (c *Cluster) FailReads(id int, file fs.FileInfo) {
+	c.unreadable[id] = append(c.unreadable[id], file)
+}
 
 // PartitionNetwork implements brokertest.Cluster.PartitionNetwork.
 func (c *Cluster) PartitionNetwork(a, b int) { c.network.setPartitioned(a, b, true) }

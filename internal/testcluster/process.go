@@ -20,8 +20,8 @@ type process struct {
 	*Broker
 	network *network
 	id      int
-	// unreadable is a file whose reads fail, or nil. A file that replaces it is readable.
-	unreadable fs.FileInfo
+	// unreadable holds the files whose reads fail. A file that replaces one is readable.
+	unreadable []fs.FileInfo
 
 	disconnected atomic.Bool  // set by kill; disables network access and logging
 	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
@@ -73,12 +73,13 @@ func (p *process) fileSystem(skipFsync bool) vfs.FS {
 }
 
 func (p *process) readError(name string) error {
-	if p.unreadable == nil || filepath.Base(name) != p.unreadable.Name() {
-		return nil
-	}
-	info, err := os.Stat(name)
-	if err == nil && os.SameFile(info, p.unreadable) && info.ModTime().Equal(p.unreadable.ModTime()) {
-		return syscall.EIO
+	for _, file := range p.unreadable {
+		if filepath.Base(name) != file.Name() {
+			continue
+		}
+		if info, err := os.Stat(name); err == nil && os.SameFile(info, file) && info.ModTime().Equal(file.ModTime()) {
+			return syscall.EIO
+		}
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package testcluster_test
+package storagematrix
 
 import (
 	"bytes"
@@ -11,28 +11,36 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/topics"
 )
 
 // This file holds the two storage axes of the fault matrix: the files of a node and their damages.
 
-const metadataDir = "__cluster_metadata-0"
-
 const manifestName = "00000000000000000000.manifest.deleted"
 
-// Kinds of files, by directory. Numbered files are identified by their suffix. A file that is in
-// none of these lists fails the matrix, so that a new kind of file cannot escape it.
-var (
-	rootKinds = []string{
-		".incarnation", ".kafka_cleanshutdown", ".lock", ".probe", ".running", "cleaner-offset-checkpoint",
-		"log-start-offset-checkpoint", "meta.properties", "meta.properties.copy", "recovery-point-offset-checkpoint",
-		"replication-offset-checkpoint",
-	}
-	partitionKinds = []string{
+// reserveKind is the prefix of the reserve files.
+const reserveKind = ".reserve"
+
+// knownKinds returns the kinds of files in a scope. Numbered files are identified by their suffix. A
+// file of another kind fails the matrix, so that a new kind of file cannot escape it.
+func knownKinds(scope string) []string {
+	partition := []string{
 		".index", ".log", ".snapshot", ".timeindex", ".txnindex", "leader-epoch-checkpoint", manifestName,
 		"partition.metadata",
 	}
-	metadataKinds = append([]string{".checkpoint", ".raft", "high-watermark", "quorum-state"}, partitionKinds...)
-)
+	switch scope {
+	case "root":
+		return []string{
+			".incarnation", ".kafka_cleanshutdown", ".lock", ".probe", reserveKind, ".running",
+			"cleaner-offset-checkpoint", "log-start-offset-checkpoint", "meta.properties", "meta.properties.copy",
+			"recovery-point-offset-checkpoint", "replication-offset-checkpoint",
+		}
+	case "partition":
+		return partition
+	}
+	return append(partition, ".checkpoint", ".raft", "high-watermark", "quorum-state")
+}
 
 // fileGroup names the files of one kind and segment position, such as "partition/.log/first". The
 // matrix damages a group's file in all partitions at once.
@@ -40,6 +48,12 @@ type fileGroup string
 
 // isMetadata reports whether the files are in the metadata log of a voter.
 func (g fileGroup) isMetadata() bool { return strings.HasPrefix(string(g), "metadata/") }
+
+// kind returns the group without its segment position.
+func (g fileGroup) kind() string {
+	parts := strings.Split(string(g), "/")
+	return parts[0] + "/" + parts[1]
+}
 
 // listFiles groups the files in a stopped node's directory. The paths are relative to dir. The
 // metadata log of a broker-only node has the scope "observer".
@@ -50,21 +64,23 @@ func listFiles(t *testing.T, dir string, isVoter bool) map[fileGroup][]string {
 		if err != nil || e.IsDir() || isTemporary(e.Name()) {
 			return err
 		}
-		scope, kinds := "partition", partitionKinds
+		scope := "partition"
 		switch filepath.Dir(path) {
 		case ".":
-			scope, kinds = "root", rootKinds
-		case metadataDir:
-			if scope, kinds = "observer", metadataKinds; isVoter {
+			scope = "root"
+		case topics.ClusterMetadataDir:
+			if scope = "observer"; isVoter {
 				scope = "metadata"
 			}
 		}
 		kind, position := e.Name(), ""
-		if kind[0] == '0' && kind != manifestName {
+		if strings.HasPrefix(kind, reserveKind) {
+			kind = reserveKind
+		} else if kind[0] == '0' && kind != manifestName {
 			kind = filepath.Ext(kind)
 			position = segmentPosition(t, filepath.Join(dir, path))
 		}
-		require.Contains(t, kinds, kind, "%s is of an unknown kind; add it to the matrix", path)
+		require.Contains(t, knownKinds(scope), kind, "%s is of an unknown kind; add it to the matrix", path)
 		if position != "skip" {
 			group := fileGroup(strings.TrimSuffix(scope+"/"+kind+"/"+position, "/"))
 			groups[group] = append(groups[group], path)
@@ -113,27 +129,36 @@ const (
 	damageReadError = "read-error"
 )
 
-var damages = []damage{
-	{name: damageDeleted},
-	{"emptied", func(string, []byte, []byte) []byte { return nil }},
-	{"truncated", func(_ string, data, _ []byte) []byte { return data[:len(data)/2] }},
-	{"zeroed", func(_ string, data, _ []byte) []byte { return make([]byte, len(data)) }},
-	// In a segment, byte 7 is part of the first base offset, which no checksum covers.
-	{"flip-start", func(_ string, data, _ []byte) []byte { return flipBit(data, 7) }},
-	{"flip-middle", func(_ string, data, _ []byte) []byte { return flipBit(data, len(data)/2) }},
-	{"flip-end", func(path string, data, _ []byte) []byte {
-		if filepath.Ext(path) == ".log" {
-			return flipBit(data, lastBatchPosition(data)+6)
-		}
-		return flipBit(data, len(data)-2)
-	}},
-	{"stale", func(_ string, data, stale []byte) []byte {
-		if stale == nil {
-			return data
-		}
-		return stale
-	}},
-	{name: damageReadError},
+func damages() []damage {
+	return []damage{
+		{name: damageDeleted},
+		{"emptied", func(string, []byte, []byte) []byte { return nil }},
+		{"truncated", func(_ string, data, _ []byte) []byte { return data[:len(data)/2] }},
+		// A segment loses its last batch, which leaves no invalid byte.
+		{"shortened", func(path string, data, _ []byte) []byte {
+			if filepath.Ext(path) == ".log" {
+				return data[:lastBatchPosition(data)]
+			}
+			return data[:max(len(data)-1, 0)]
+		}},
+		{"zeroed", func(_ string, data, _ []byte) []byte { return make([]byte, len(data)) }},
+		// In a segment, byte 7 is part of the first base offset, which no checksum covers.
+		{"flip-start", func(_ string, data, _ []byte) []byte { return flipBit(data, 7) }},
+		{"flip-middle", func(_ string, data, _ []byte) []byte { return flipBit(data, len(data)/2) }},
+		{"flip-end", func(path string, data, _ []byte) []byte {
+			if filepath.Ext(path) == ".log" {
+				return flipBit(data, lastBatchPosition(data)+6)
+			}
+			return flipBit(data, len(data)-2)
+		}},
+		{"stale", func(_ string, data, stale []byte) []byte {
+			if stale == nil {
+				return data
+			}
+			return stale
+		}},
+		{name: damageReadError},
+	}
 }
 
 // flipBit flips the lowest bit of one byte, which turns a digit into another digit.
@@ -159,7 +184,7 @@ func (d damage) apply(t *testing.T, path string, stale []byte) bool {
 		require.NoError(t, os.Remove(path))
 		return true
 	}
-	data, err := os.ReadFile(path)
+	data, err := os.ReadFile(filepath.Clean(path))
 	require.NoError(t, err)
 	damaged := d.edit(path, data, stale)
 	require.NoError(t, os.WriteFile(path, damaged, 0o600))
@@ -171,7 +196,7 @@ func readFiles(dir string) map[string][]byte {
 	files := map[string][]byte{}
 	// Files can disappear during the walk. They have no stale version.
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(path string, _ fs.DirEntry, _ error) error {
-		if data, err := os.ReadFile(filepath.Join(dir, path)); err == nil {
+		if data, err := fs.ReadFile(os.DirFS(dir), path); err == nil {
 			files[path] = data
 		}
 		return nil

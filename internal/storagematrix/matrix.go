@@ -1,0 +1,287 @@
+// Package storagematrix runs the storage fault matrix (docs/operations/fault-model.md) against nodes in
+// the test process or in processes of their own. It follows Ganesan et al., "Redundancy Does Not Imply
+// Fault Tolerance" (FAST 2017). Each cell starts three nodes, writes to four kinds of topics, stops one
+// node or all, damages one group of their files and starts them again.
+package storagematrix
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Cluster is a running cluster of the brokers 1, 2 and 3, each with one log directory.
+type Cluster interface {
+	// Addr and Dir return a broker's host:port and log directory, even while it is stopped.
+	Addr(id int) string
+	Dir(id int) string
+	// Start starts brokers concurrently, and returns when each serves requests or has exited.
+	Start(ids ...int) error
+	Stop(id int)
+	// Kill does nothing if the broker is not running.
+	Kill(id int)
+	// RunPeriodicTasks makes the tasks with an interval of 5 s due, if that is possible.
+	RunPeriodicTasks()
+	// FailReads makes reads of a file of a stopped broker fail with EIO until the file is replaced. It
+	// reports whether that is possible for this file.
+	FailReads(id int, path string) bool
+}
+
+// Options configures Run.
+type Options struct {
+	// StartCluster starts a cluster with the given "key=value" configs. The brokers are the controllers
+	// if voters is true. Otherwise there is one dedicated controller.
+	StartCluster func(t *testing.T, voters bool, properties []string) Cluster
+	// Default holds the cells that run if neither Cells nor Cover is set.
+	// Each maps to the outcome that it must have.
+	Default map[string]string
+
+	// See RegisterFlags for the remaining fields.
+	Cells, Journal, Report string
+	Cover                  bool
+	Every                  uint
+	Timeout                time.Duration
+}
+
+// RegisterFlags returns Options that the command line of the test sets.
+func RegisterFlags() *Options {
+	o := new(Options)
+	flag.StringVar(&o.Cells, "matrix.cells", "", "run the storage matrix cells that match this regular expression")
+	flag.BoolVar(&o.Cover, "matrix.cover", false, "run one cell for each kind of file with each damage")
+	flag.UintVar(&o.Every, "matrix.every", 1, "run only one in this many of the selected cells")
+	flag.StringVar(&o.Journal, "matrix.journal", "", "append results to this file, and skip its passed cells")
+	flag.StringVar(&o.Report, "matrix.report", "", "write the results of the storage matrix to this Markdown file")
+	flag.DurationVar(&o.Timeout, "matrix.timeout", time.Minute, "time limit of each step of a cell")
+	return o
+}
+
+// outcome is the result of a cell.
+type outcome string
+
+// The outcomes of cells that pass.
+const (
+	outcomeCorrect outcome = "correct"
+	// outcomeUnchanged means that the file does not exist in this scenario, or the damage left it as
+	// it was.
+	outcomeUnchanged outcome = "not applicable"
+	// outcomeLost means that all copies of some records were damaged, and the rest is served.
+	outcomeLost outcome = "all copies lost"
+	// outcomeReported means that all nodes were damaged, and that some data is unavailable while health
+	// or a startup error says so.
+	outcomeReported outcome = "reported"
+)
+
+// The outcomes of cells that fail.
+const (
+	outcomeWrong       outcome = "wrong or lost records"
+	outcomeUnavailable outcome = "unavailable"
+	outcomeUnreported  outcome = "not reported by health"
+	outcomeWorse       outcome = "worse than without self-repair"
+	outcomeOperator    outcome = "needs an operator"
+	outcomeSetupFailed outcome = "setup failed"
+)
+
+// passingOutcomes returns the outcomes that pass, from best to worst.
+func passingOutcomes() []outcome {
+	return []outcome{outcomeUnchanged, outcomeCorrect, outcomeLost, outcomeReported}
+}
+
+// role selects the nodes that are stopped and damaged.
+type role string
+
+const (
+	roleFollower role = "follower" // The other nodes keep running, so the victim returns as a follower.
+	roleLeader   role = "leader"   // The victim stops last and starts first.
+	roleAll      role = "all"      // All nodes have the same damage.
+)
+
+type cell struct {
+	group  fileGroup
+	damage damage
+	role   role
+	crash  bool
+}
+
+func (c cell) String() string {
+	stop := "clean"
+	if c.crash {
+		stop = "crash"
+	}
+	return strings.Join([]string{string(c.group), c.damage.name, string(c.role), stop}, "/")
+}
+
+func (c cell) hash() uint32 { return crc32.ChecksumIEEE([]byte(c.String())) }
+
+// Run runs the selected cells as parallel subtests.
+func Run(t *testing.T, o *Options) {
+	t.Helper()
+	cells := discoverCells(t, o)
+	j := openJournal(t, o.Journal)
+	t.Cleanup(func() { writeReport(t, o.Report, len(cells), j.results) })
+	for _, c := range selectCells(t, o, cells) {
+		if j.hasPassed(c) {
+			continue
+		}
+		t.Run(strings.ReplaceAll(c.String(), "/", ","), func(t *testing.T) {
+			t.Parallel()
+			s := newScenario(t, o, c)
+			defer func() { j.record(t, c, s.outcome) }()
+			s.run()
+			if want := o.Default[c.String()]; want != "" {
+				require.EqualValues(t, want, s.outcome)
+			} else if s.outcome == outcomeLost || s.outcome == outcomeReported {
+				s.compareWithoutSelfRepair()
+			}
+			require.Contains(t, passingOutcomes(), s.outcome)
+		})
+	}
+}
+
+func newScenario(t *testing.T, o *Options, c cell) *scenario {
+	t.Helper()
+	return &scenario{t: t, opts: o, cell: c, outcome: outcomeSetupFailed, stale: map[int]map[string][]byte{}}
+}
+
+// discoverCells lists the files of a stopped voter and a killed broker, and returns the full product.
+func discoverCells(t *testing.T, o *Options) (cells []cell) {
+	t.Helper()
+	var groups [2]map[fileGroup][]string // After a clean stop and after a crash.
+	for i, c := range []cell{{group: "metadata/"}, {group: "observer/", crash: true}} {
+		c.role = roleFollower
+		s := newScenario(t, o, c)
+		s.populate()
+		s.stopNodes()
+		groups[i] = listFiles(t, s.cluster.Dir(victim), c.group.isMetadata())
+		s.kill(2)
+		s.kill(3)
+	}
+	all := maps.Clone(groups[0])
+	maps.Copy(all, groups[1])
+	for _, group := range slices.Sorted(maps.Keys(all)) {
+		for i, crash := range []bool{false, true} {
+			if strings.HasPrefix(string(group), "root/") && groups[i][group] == nil {
+				continue // Some marker files exist only after one kind of stop.
+			}
+			for _, d := range damages() {
+				for _, r := range []role{roleFollower, roleLeader, roleAll} {
+					cells = append(cells, cell{group: group, damage: d, role: r, crash: crash})
+				}
+			}
+		}
+	}
+	return cells
+}
+
+func selectCells(t *testing.T, o *Options, cells []cell) []cell {
+	t.Helper()
+	pattern, err := regexp.Compile(o.Cells)
+	require.NoError(t, err)
+	cells = slices.DeleteFunc(slices.Clone(cells), func(c cell) bool { return !pattern.MatchString(c.String()) })
+	// The hash order spreads a partial run, and the choice of Cover, over all axes.
+	slices.SortFunc(cells, func(a, b cell) int { return cmp.Compare(a.hash(), b.hash()) })
+	covered := map[string]bool{}
+	var selected []cell
+	for _, c := range cells {
+		key := c.group.kind() + "/" + c.damage.name
+		switch {
+		case o.Cover && (covered[key] || c.role == roleAll):
+		case !o.Cover && o.Cells == "" && o.Default[c.String()] == "":
+		default:
+			covered[key] = true
+			selected = append(selected, c)
+		}
+	}
+	if !o.Cover && o.Cells == "" {
+		require.Len(t, selected, len(o.Default), "a default cell is not in the matrix")
+	}
+	selected = slices.DeleteFunc(selected, func(c cell) bool { return uint(c.hash())%o.Every != 0 })
+	require.NotEmpty(t, selected, "no cell is selected")
+	return selected
+}
+
+// journal holds the latest outcome of each cell. Its file has a line per run of a cell, with the name and
+// the outcome separated by a tab.
+type journal struct {
+	mu      sync.Mutex
+	file    *os.File // Nil if results are not saved.
+	results map[string]outcome
+}
+
+func openJournal(t *testing.T, path string) *journal {
+	t.Helper()
+	j := &journal{results: map[string]outcome{}}
+	if path == "" {
+		return j
+	}
+	var err error
+	j.file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, j.file.Close()) })
+	data, err := os.ReadFile(path)
+	require.NoError(t, err)
+	for line := range strings.Lines(string(data)) {
+		name, result, _ := strings.Cut(strings.TrimSpace(line), "\t")
+		j.results[name] = outcome(result)
+	}
+	return j
+}
+
+func (j *journal) hasPassed(c cell) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Contains(passingOutcomes(), j.results[c.String()])
+}
+
+func (j *journal) record(t *testing.T, c cell, result outcome) {
+	t.Helper()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.results[c.String()] = result
+	if j.file != nil {
+		_, err := fmt.Fprintf(j.file, "%s\t%s\n", c, result)
+		require.NoError(t, err)
+	}
+}
+
+// writeReport writes the number of cells by kind of file and outcome, and the cells that failed.
+func writeReport(t *testing.T, path string, total int, results map[string]outcome) {
+	t.Helper()
+	if path == "" {
+		return
+	}
+	counts := map[string]map[outcome]int{"**All**": {}}
+	var failed strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(results)) {
+		kind := strings.Replace(fileGroup(name).kind(), "/", " `", 1) + "`"
+		if counts[kind] == nil {
+			counts[kind] = map[outcome]int{}
+		}
+		result := results[name]
+		if !slices.Contains(passingOutcomes(), result) {
+			fmt.Fprintf(&failed, "- `%s`: %s\n", name, result)
+			result = "failed"
+		}
+		counts[kind][result]++
+		counts["**All**"][result]++
+	}
+	report := fmt.Appendf(nil, "%d of %d cells ran.\n\n", len(results), total)
+	report = append(report, "| File | Correct | All copies lost | Reported | Not applicable | Failed |\n"...)
+	report = append(report, "|---|--:|--:|--:|--:|--:|\n"...)
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		n := counts[kind]
+		report = fmt.Appendf(report, "| %s | %d | %d | %d | %d | %d |\n",
+			kind, n[outcomeCorrect], n[outcomeLost], n[outcomeReported], n[outcomeUnchanged], n["failed"])
+	}
+	require.NoError(t, os.WriteFile(path, fmt.Appendf(report, "\n%s", &failed), 0o600))
+}
