@@ -64,8 +64,5 @@ func (p *Partition) adoptLogStart(leaderEpoch int32, logStart int64) error {
 	if end := p.log.LogEndOffset(); logStart >= end {
 		p.publishHighWatermark(end, nil) // All local records are deleted, whether they diverge or not.
 	}
-	if logStart = min(logStart, p.highWatermark.Load()); logStart > p.log.LogStartOffset() {
-		return p.log.IncrementLogStartOffset(logStart)
-	}
-	return nil
+	return p.followLogStart(logStart)
 }
