@@ -90,8 +90,14 @@ func codeTable() []codeInfo {
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
-		{RecordsSetAside, "Read the files with minikafka dump-log, produce the records again if needed, and delete the files."},
-		{ClockUntrusted, "Check the host's time synchronization. Deletion resumes by itself 5 minutes after the last jump."},
+		{
+			RecordsSetAside,
+			"Read the files with minikafka dump-log, produce the records again if needed, and delete the files.",
+		},
+		{
+			ClockUntrusted,
+			"Check the host's time synchronization. Deletion resumes by itself 5 minutes after the last jump.",
+		},
 		{
 			LogUnavailable,
 			"If the file system cannot store the topic's name, delete the topic and choose another name. " +

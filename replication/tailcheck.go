@@ -114,7 +114,8 @@ func (p *Partition) expireTailCheck() {
 		return
 	}
 	if c.waited += progressCheckInterval; c.waited >= p.isr.maxLag {
-		p.logger.Warn("no eligible replica has confirmed the end of the log after an unclean shutdown; leading without it",
+		p.logger.Warn(
+			"no eligible replica has confirmed the end of the log after an unclean shutdown; leading without it",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)
 		c.expired = true
 		p.setAwaitsPeer(false)

@@ -11,8 +11,8 @@ import (
 // request or name a replication throttle config. Only the balancer's executor may, because it
 // journals each move and throttle, and the Kafka-compatible tools, which must behave like Kafka's.
 func ReplicaMoveViolations(sources []Source) []string {
-	// Package config defines the keys, and the simulator injects reassignments as faults.
-	allowed := []string{"admin/balance", "cli/kafkatools", "config", "devtools/sim"}
+	// Package config defines the keys, and the simulator and the storage matrix reassign as part of a test.
+	allowed := []string{"admin/balance", "cli/kafkatools", "config", "devtools/sim", "internal/storagematrix"}
 	var violations []string
 	for _, s := range sources {
 		if s.Test || slices.Contains(allowed, s.Package) || exemptFromImportPolicy(s.Package) {

@@ -170,7 +170,8 @@ func (s *scenario) createTopics(client *kgo.Client) {
 // populate starts the cluster and writes four segments and two leader epochs to each user topic.
 func (s *scenario) populate() {
 	s.startCluster()
-	client, txnClient := s.newClient(), s.newClient(kgo.TransactionalID("txn"))
+	client := s.newClient()
+	txnClient := s.newClient(kgo.TransactionalID("txn"))
 	defer client.Close()
 	defer txnClient.Close()
 	admin := kadm.NewClient(client)
