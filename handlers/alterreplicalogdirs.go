@@ -60,6 +60,7 @@ func (h *Handlers) handleAlterReplicaLogDirs(
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
+	h.deleteStrayLogs(req, resp, allowed)
 	return Result{Response: resp}
 }
 

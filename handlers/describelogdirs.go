@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/logstore"
 )
 
@@ -18,6 +19,8 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 	}
 	resp := &kmsg.DescribeLogDirsResponse{Version: req.Version, Dirs: []kmsg.DescribeLogDirsResponseDir{}}
 	cordoned := h.cordonedDirs()
+	// This follows the logs and precedes the free space, so a log that is being deleted is not missed.
+	usage := h.diskUsageByDir(req)
 	for _, d := range h.Store.Dirs() {
 		dir := kmsg.NewDescribeLogDirsResponseDir()
 		dir.Dir = d.Path
@@ -25,6 +28,9 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 		dir.UsableBytes = d.UsableBytes
 		dir.IsCordoned = cordoned[d.ID]
 		dir.Topics = []kmsg.DescribeLogDirsResponseDirTopic{}
+		if value := usage[d.Path]; value != nil {
+			dir.UnknownTags.Set(privatetag.DiskUsage, value)
+		}
 		switch d.State {
 		case logstore.DirFailed:
 			dir.ErrorCode = kerr.KafkaStorageError.Code

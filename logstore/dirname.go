@@ -16,6 +16,9 @@ const (
 	deleteDirSuffix = "-delete"
 	futureDirSuffix = "-future"
 	strayDirSuffix  = "-stray"
+	// reassignedDirSuffix marks a stray log as reassigned. Its digits replace the last of the name's 32
+	// random digits, so the mark is atomic with the rename, and Apache Kafka accepts the name.
+	reassignedDirSuffix = "0000a5519ed00000" + strayDirSuffix
 )
 
 // metadataLogDir is the directory of the KRaft metadata log. It is opened with OpenLog and is not
@@ -67,8 +70,9 @@ func parseDirName(name string) (tp TopicPartition, suffix string, err error) {
 // topic to fit the file name limit.
 func (tp TopicPartition) suffixedDirName(suffix string) string {
 	var id [16]byte
-	_, _ = rand.Read(id[:]) // crypto/rand.Read never fails.
-	tail := "-" + strconv.Itoa(int(tp.Partition)) + "." + hex.EncodeToString(id[:]) + suffix
+	_, _ = rand.Read(id[:])                                              // crypto/rand.Read never fails.
+	random := hex.EncodeToString(id[:])[strings.IndexByte(suffix, '-'):] // See reassignedDirSuffix.
+	tail := "-" + strconv.Itoa(int(tp.Partition)) + "." + random + suffix
 	topic := tp.Topic
 	if len(topic)+len(tail) > maxFileNameLength {
 		topic = topic[:maxFileNameLength-len(tail)]

@@ -38,6 +38,7 @@ type logDir struct {
 
 	renamed          unsyncedRenames
 	busyRenameLogged sync.Once
+	inactive         inactiveLogs
 
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
 	// checkpoints caches the contents of each checkpoint file by file name.

@@ -157,6 +157,9 @@ type Store struct {
 	closeOnce       sync.Once
 	closeErr        error
 
+	// strayMu serializes the restoration and the deletion of stray logs. Acquire it before all others.
+	strayMu sync.Mutex
+
 	// createMu guards the creating and preferredDirs maps. Acquire it before checkpointMu.
 	createMu sync.Mutex
 	creating map[TopicPartition]*logDir

@@ -115,6 +115,8 @@ func (s *Store) RestoreStray(tp TopicPartition, topicID UUID) error {
 	if len(strays) == 0 {
 		return nil
 	}
+	s.strayMu.Lock()
+	defer s.strayMu.Unlock()
 	if err := s.restoreStray(tp, topicID, strays); err != nil {
 		return err // Keep the strays so that the next call checks them again.
 	}

@@ -259,7 +259,7 @@ func (m *Manager) resolveTopicIDMismatch(p *Partition, log *logstore.Log, state 
 		}
 	}
 	// The topic may have been deleted and recreated while this broker was down.
-	m.markLogStray(p.tp)
+	m.markLogStray(p.tp, m.o.Store.MarkStray)
 	return nil
 }
 

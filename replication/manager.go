@@ -204,8 +204,11 @@ func sortedByName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
 // the broker was down. A topic ID mismatch is detected later, when the log is opened.
 func (m *Manager) markStrayLogs(image *metadata.Image) {
 	for _, tp := range m.o.Store.Partitions() {
-		if t := image.TopicByName(tp.Topic); t == nil || !m.hasReplica(t, tp.Partition) {
-			m.markLogStray(tp)
+		switch t := image.TopicByName(tp.Topic); {
+		case t == nil || int(tp.Partition) >= len(t.Partitions):
+			m.markLogStray(tp, m.o.Store.MarkStray)
+		case !m.hasReplica(t, tp.Partition):
+			m.markLogStray(tp, m.o.Store.MarkReassigned)
 		}
 	}
 	for _, tp := range m.o.Store.MissingLogs() {
@@ -215,10 +218,10 @@ func (m *Manager) markStrayLogs(image *metadata.Image) {
 	}
 }
 
-func (m *Manager) markLogStray(tp logstore.TopicPartition) {
+func (m *Manager) markLogStray(tp logstore.TopicPartition, mark func(logstore.TopicPartition) error) {
 	m.o.Logger.Warn("marking log as stray: no matching replica is assigned to this broker",
 		"topic", tp.Topic, "partition", tp.Partition)
-	if err := m.o.Store.MarkStray(tp); err != nil {
+	if err := mark(tp); err != nil {
 		m.o.Logger.Error("failed to mark log as stray", "topic", tp.Topic, "partition", tp.Partition, "error", err)
 	}
 }

@@ -38,6 +38,13 @@ const (
 	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
 	// time in Unix ms, as a big-endian int64.
 	WallClock = 10_230
+	// DiskUsage is an empty field of the DescribeLogDirs request. In a directory's entry of the
+	// response it is a diskusage.Dir as JSON.
+	DiskUsage = 10_240
+
+	// DeleteStrayLogs is a field of AlterReplicaLogDirs. In the request it is a JSON array with the paths
+	// of stray logs. In the response it is the first error as text, or empty if all were deleted.
+	DeleteStrayLogs = 10_241
 
 	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
 	// responses. It is the metadata offset that includes the change, as a big-endian int64.

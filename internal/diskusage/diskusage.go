@@ -1,0 +1,36 @@
+// Package diskusage declares what a broker reports about a log directory beyond Kafka's
+// DescribeLogDirs response. The values are sent as JSON in privatetag.DiskUsage, so their field names
+// must remain stable.
+package diskusage
+
+// Dir describes the disk space of a log directory that no replica accounts for.
+type Dir struct {
+	// Volume identifies the file system among those of all hosts, or is empty if that is unknown.
+	Volume string `json:"volume,omitempty"`
+	// ReservedBytes is the part of the volume's usable bytes that producers cannot use.
+	ReservedBytes int64 `json:"reservedBytes,omitempty"`
+	// DeletingBytes is the size of the deleted logs whose files remain until file.delete.delay.ms.
+	DeletingBytes int64      `json:"deletingBytes,omitempty"`
+	Strays        []StrayLog `json:"strays,omitempty"` // Sorted by name.
+}
+
+// StrayLog is a log that the broker has set aside and does not serve.
+type StrayLog struct {
+	Name string `json:"name"` // The name of its directory, which ends in -stray.
+	// Topic is shortened if Name would otherwise be too long. TopicID is zero if it is unknown.
+	Topic     string   `json:"topic"`
+	TopicID   [16]byte `json:"topicId"`
+	Partition int32    `json:"partition"`
+	Bytes     int64    `json:"bytes"`
+	// Reassigned reports that the log was set aside because its partition, which still existed, had no
+	// replica on the broker. Any other stray log may be evidence of data loss.
+	Reassigned bool `json:"reassigned,omitempty"`
+	// End is nil unless Reassigned is true and the broker has read the log's last batch.
+	End *LogEnd `json:"end,omitempty"`
+}
+
+// LogEnd is the end of a log.
+type LogEnd struct {
+	Offset int64 `json:"offset"` // The offset after the last record, or 0 if the log has none.
+	Epoch  int32 `json:"epoch"`  // The leader epoch of the last record, or -1.
+}

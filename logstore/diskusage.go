@@ -1,0 +1,278 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"minikafka/internal/diskusage"
+	"minikafka/internal/vfs"
+)
+
+// This file lists the deleted and stray logs of a log directory, and deletes stray logs on request.
+// It reads the directory each time, because operators may remove stray logs by hand. A failed read
+// never takes the directory offline.
+
+const (
+	// endScanTime bounds the time that one listing spends on finding the ends of stray logs. The next
+	// listing continues.
+	endScanTime = 500 * time.Millisecond
+	// strayTotalsWait is the time for which StrayTotals waits for a listing.
+	strayTotalsWait = 200 * time.Millisecond
+	// Totals are reused for strayTotalsCostFactor times the duration of their listing, within these
+	// bounds, so that scraping a directory with many partitions stays cheap.
+	minStrayTotalsAge, maxStrayTotalsAge = time.Second, time.Minute
+	strayTotalsCostFactor                = 1000
+)
+
+// inactiveLogs caches the properties of a directory's deleted and stray logs.
+type inactiveLogs struct {
+	mu   sync.Mutex              // Serializes listings.
+	logs map[string]*inactiveLog // By directory name.
+
+	totals     atomic.Pointer[StrayTotal]
+	refreshing atomic.Bool
+}
+
+type inactiveLog struct {
+	diskusage.StrayLog
+	modified    time.Time // Of the log's directory.
+	lastSegment string    // The path of the last segment that is not empty, or "".
+	// position and scanned are the progress of scanEnd in lastSegment.
+	position   int64
+	scanned    diskusage.LogEnd
+	unreadable bool
+}
+
+// StrayTotal summarizes the stray logs of a log directory.
+type StrayTotal struct {
+	Path        string
+	Logs        int
+	Bytes       int64
+	VolumeBytes int64 // The capacity of the file system, or 0 if it is unknown.
+
+	expires time.Time
+}
+
+// MarkReassigned is like MarkStray for a log whose partition exists but has no replica on this
+// broker. It records that in the directory's name; see diskusage.StrayLog.Reassigned.
+func (s *Store) MarkReassigned(tp TopicPartition) error {
+	_, err := s.removeAndRename(tp, reassignedDirSuffix)
+	return err
+}
+
+// DiskUsage describes the log directory with the given path. It returns an error if the directory is
+// unknown, offline, stalled or unreadable.
+func (s *Store) DiskUsage(path string) (diskusage.Dir, error) {
+	d, err := s.responsiveDir(path)
+	if err != nil {
+		return diskusage.Dir{}, err
+	}
+	return s.listInactiveLogs(d, endScanTime)
+}
+
+func (s *Store) responsiveDir(path string) (*logDir, error) {
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		switch {
+		case d.path != path:
+		case d.state() >= DirStalled:
+			return nil, fmt.Errorf("%w: log directory %s is stalled or offline", ErrStorage, path)
+		default:
+			return d, nil
+		}
+	}
+	return nil, fmt.Errorf("%s is not a log directory", path)
+}
+
+// StrayTotals returns a recent summary for each log directory that has been listed. It does not block
+// on a stalled disk.
+func (s *Store) StrayTotals() (totals []StrayTotal) {
+	dirs := s.dirs[:len(s.opts.Dirs)]
+	listed := make(chan struct{}, len(dirs))
+	pending := 0
+	for _, d := range dirs {
+		t := d.inactive.totals.Load()
+		isRecent := t != nil && s.opts.Clock.Now().Before(t.expires)
+		if isRecent || d.state() >= DirStalled || d.inactive.refreshing.Swap(true) {
+			continue
+		}
+		pending++
+		go func() {
+			_, _ = s.listInactiveLogs(d, 0) // The previous totals remain after an error.
+			d.inactive.refreshing.Store(false)
+			listed <- struct{}{}
+		}()
+	}
+	timer := s.opts.Clock.NewTimer(strayTotalsWait)
+	defer timer.Stop()
+	for ; pending > 0; pending-- {
+		select {
+		case <-listed:
+		case <-timer.C():
+			pending = 0
+		}
+	}
+	for _, d := range dirs {
+		if t := d.inactive.totals.Load(); t != nil {
+			totals = append(totals, *t)
+		}
+	}
+	return totals
+}
+
+// listInactiveLogs reads d and updates its totals. It searches for the ends of reassigned logs for at
+// most scanTime.
+func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.Dir, error) {
+	d.inactive.mu.Lock()
+	defer d.inactive.mu.Unlock()
+	start := s.opts.Clock.Now()
+	entries, err := s.opts.FS.ReadDir(d.path)
+	if err != nil {
+		return diskusage.Dir{}, err
+	}
+	usage := diskusage.Dir{Volume: vfs.VolumeID(s.opts.FS, d.path)}
+	total := &StrayTotal{Path: d.path}
+	if capacity, _, err := s.opts.FS.Space(d.path); err == nil {
+		total.VolumeBytes = capacity
+		usage.ReservedBytes = min(diskReserveBytes, capacity/diskReserveDivisor)
+	}
+	logs := map[string]*inactiveLog{}
+	for _, e := range entries {
+		l := s.describeInactiveLog(d, e)
+		if l == nil {
+			continue
+		}
+		logs[l.Name] = l
+		if !strings.HasSuffix(l.Name, strayDirSuffix) {
+			usage.DeletingBytes += l.Bytes
+			continue
+		}
+		if l.Reassigned && l.End == nil && !l.unreadable && scanTime > 0 {
+			l.unreadable = s.scanEnd(l, start.Add(scanTime)) != nil
+		}
+		usage.Strays = append(usage.Strays, l.StrayLog)
+		total.Logs++
+		total.Bytes += l.Bytes
+	}
+	now := s.opts.Clock.Now()
+	total.expires = now.Add(min(max(strayTotalsCostFactor*now.Sub(start), minStrayTotalsAge), maxStrayTotalsAge))
+	d.inactive.logs = logs
+	d.inactive.totals.Store(total)
+	return usage, nil
+}
+
+// describeInactiveLog returns nil unless e is a deleted or stray log. The caller holds d.inactive.mu.
+func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
+	name := e.Name()
+	if !e.IsDir() || !strings.HasSuffix(name, strayDirSuffix) && !strings.HasSuffix(name, deleteDirSuffix) {
+		return nil
+	}
+	tp, _, parseErr := parseDirName(name)
+	info, err := e.Info()
+	if parseErr != nil || err != nil {
+		return nil
+	}
+	if l := d.inactive.logs[name]; l != nil && l.modified.Equal(info.ModTime()) {
+		return l
+	}
+	l := &inactiveLog{modified: info.ModTime(), scanned: diskusage.LogEnd{Epoch: -1}}
+	l.StrayLog = diskusage.StrayLog{
+		Name: name, Topic: tp.Topic, Partition: tp.Partition, Reassigned: strings.HasSuffix(name, reassignedDirSuffix),
+	}
+	path := filepath.Join(d.path, name)
+	if id, err := readPartitionMetadata(s.opts.FS, path); err == nil {
+		l.TopicID = id
+	}
+	files, err := s.opts.FS.ReadDir(path)
+	l.unreadable = err != nil
+	for _, f := range files {
+		info, err := f.Info()
+		if err != nil {
+			l.unreadable = true
+			continue
+		}
+		if _, suffix, ok := parseSegmentFileName(f.Name()); ok && suffix == logSuffix && info.Size() > 0 {
+			l.Bytes += info.Size()
+			l.lastSegment = filepath.Join(path, f.Name())
+		}
+	}
+	return l
+}
+
+// scanEnd sets l.End, unless deadline passes first. It returns an error if the end cannot be determined.
+func (s *Store) scanEnd(l *inactiveLog, deadline time.Time) error {
+	if l.lastSegment == "" {
+		l.End = new(l.scanned)
+		return nil
+	}
+	f, err := s.opts.FS.OpenFile(l.lastSegment, os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	scanner := scanHeaders(f, l.position, size)
+	defer scanner.release()
+	for s.opts.Clock.Now().Before(deadline) {
+		h, err := scanner.next()
+		// A torn batch could also be a corrupt length that hides later records, so it is an error.
+		if errors.Is(err, io.EOF) {
+			l.End = new(l.scanned)
+			return nil
+		} else if err != nil {
+			return err
+		}
+		l.position = h.endPosition()
+		l.scanned = diskusage.LogEnd{Offset: h.lastOffset + 1, Epoch: h.epoch}
+	}
+	return nil
+}
+
+// DeleteStray deletes the stray log at path, in the background. It returns nil if the log no longer
+// exists, and an error for a path that does not name a stray log of this store.
+func (s *Store) DeleteStray(path string) error {
+	d, err := s.responsiveDir(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	name := filepath.Base(path)
+	tp, suffix, err := parseDirName(name)
+	if err != nil || suffix != strayDirSuffix || path != filepath.Join(d.path, name) {
+		return fmt.Errorf("%s is not a stray log", path)
+	}
+	s.strayMu.Lock()
+	defer s.strayMu.Unlock()
+	// The rename is durable first, so that a crash cannot leave a part of the log for RestoreStray.
+	deleted, err := renameAside(s.opts.FS, path, filepath.Join(d.path, tp.suffixedDirName(deleteDirSuffix)))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = s.opts.FS.SyncDir(d.path)
+	}
+	if err != nil {
+		return fmt.Errorf("failed to delete stray log %s: %w", path, err)
+	}
+	s.mu.Lock()
+	s.strays[tp] = slices.DeleteFunc(slices.Clone(s.strays[tp]), func(l strayLog) bool { return l.path == path })
+	s.mu.Unlock()
+	if t := d.inactive.totals.Load(); t != nil {
+		expired := *t
+		expired.expires = time.Time{}
+		d.inactive.totals.Store(&expired)
+	}
+	s.scheduler.scheduleDeletion(0, deleted, s.dirDeletionTask(d, tp, deleted))
+	s.opts.Logger.Info("deleting stray log", "stray", path)
+	return nil
+}
