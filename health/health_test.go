@@ -141,6 +141,14 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"apply", "file is missing"}} },
 			Degraded, "task apply fails on node 3: file is missing", []Code{TaskFailing},
 		},
+		"few stray logs": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].StrayLogs = []StrayLogs{{"/d", 2, 99, 1000}} },
+			Healthy, "3 brokers", nil,
+		},
+		"large stray logs": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].StrayLogs = []StrayLogs{{"/d", 2, 550, 1000}} },
+			Degraded, "broker 3 has 2 stray logs of 550 B in /d, 55% of the disk", []Code{StrayLogsFound},
+		},
 		"degraded mirror": {
 			withISR(1, 2, 3),
 			func(s *Snapshot) { s.Nodes[2].FailingTasks = []TaskFailure{{"mirror.dr", "the RPO exceeds 1m0s"}} },

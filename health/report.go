@@ -56,6 +56,7 @@ const (
 	LogOutputBlocked     Code = "log_output_blocked"
 	TaskFailing          Code = "task_failing"
 	MirrorDegraded       Code = "mirror_degraded"
+	StrayLogsFound       Code = "stray_logs"
 	StaleData            Code = "stale_data"
 	QuorumAtRisk         Code = "quorum_at_risk"
 	PartitionsOffline    Code = "partitions_offline"
@@ -130,6 +131,7 @@ func codeTable() []codeInfo {
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
 		{UnderMinISR, "Bring the out-of-sync replicas back; minikafka topic show TOPIC lists them."},
 		{UnderReplicated, "Wait for the replicas to catch up; minikafka topic show TOPIC lists them."},
+		{StrayLogsFound, "Run minikafka broker stray list, which shows the copies that can be deleted."},
 	}
 }
 
@@ -161,6 +163,8 @@ type Report struct {
 	Summary  string    `json:"summary"`
 	Time     time.Time `json:"time"`
 	Problems []Problem `json:"problems"` // Causes first, then their consequences.
+	// Notices holds the conditions that deserve attention but do not affect Status. Their severity is Healthy.
+	Notices []Problem `json:"notices,omitempty"`
 	// Controller is the active controller, or -1 if there is none or it is unknown.
 	Controller  int32   `json:"controller"`
 	Voters      []int32 `json:"voters"` // Empty if no active controller responded.
@@ -190,6 +194,7 @@ func Evaluate(s *Snapshot) *Report {
 		r.checkNode(s, &s.Nodes[i])
 		r.checkDataLoss(&s.Nodes[i])
 		r.checkProgress(s, &s.Nodes[i])
+		r.checkStrayLogs(&s.Nodes[i])
 	}
 	for _, gap := range s.Gaps {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
@@ -232,7 +237,27 @@ func (r *Report) add(p Problem) {
 	if order := Statuses(); slices.Index(order, p.Severity) > slices.Index(order, r.Status) {
 		r.Status = p.Severity
 	}
+	if p.Severity == Healthy {
+		r.Notices = append(r.Notices, p)
+		return
+	}
 	r.Problems = append(r.Problems, p)
+}
+
+// strayVolumeDivisor is the reciprocal of the share of a volume from which stray logs degrade the cluster.
+const strayVolumeDivisor = 10
+
+func (r *Report) checkStrayLogs(n *Node) {
+	for _, d := range n.StrayLogs {
+		p := Problem{Code: StrayLogsFound, Severity: Healthy, Node: &n.ID}
+		p.Message = fmt.Sprintf("broker %d has %s of %s in %s",
+			n.ID, pluralize(d.Count, "stray log"), humanize.Bytes(d.Bytes), d.Path)
+		if d.VolumeBytes > 0 && d.Bytes >= d.VolumeBytes/strayVolumeDivisor {
+			p.Severity = Degraded
+			p.Message += fmt.Sprintf(", %d%% of the disk", 100*d.Bytes/d.VolumeBytes)
+		}
+		r.add(p)
+	}
 }
 
 // addPartitions adds p if set is not empty. format receives the partition count and then args.

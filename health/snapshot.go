@@ -128,6 +128,8 @@ type Node struct {
 	HangingTransactions PartitionSet `json:"hangingTransactions,omitzero"`
 	// LogOutputBlockedSince is the time since which the node cannot write its own log, or zero.
 	LogOutputBlockedSince time.Time `json:"logOutputBlockedSince,omitzero"`
+	// StrayLogs has an entry for each log directory that holds stray logs.
+	StrayLogs []StrayLogs `json:"strayLogs,omitempty"`
 	// FailingTasks holds the node's background tasks whose latest attempt failed.
 	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`
 }
@@ -137,6 +139,14 @@ type Node struct {
 type ExhaustedMemory struct {
 	Use    string `json:"use"`
 	Holder string `json:"holder,omitempty"` // The largest holder, or empty if it is unknown.
+}
+
+// StrayLogs summarizes the logs in a log directory that the node has set aside and does not serve.
+type StrayLogs struct {
+	Path        string `json:"path"`
+	Count       int    `json:"count"`
+	Bytes       int64  `json:"bytes"`
+	VolumeBytes int64  `json:"volumeBytes"` // The capacity of the file system, or 0 if it is unknown.
 }
 
 // TopicFailure is the latest error from the creation of an internal topic.

@@ -179,6 +179,16 @@ func (s *scrape) collectUsableBytes() {
 	}
 }
 
+// sumStrayLogs returns a function that adds up one field over the log directories.
+func sumStrayLogs(field func(logstore.StrayTotal) int64) func(*scrape) int64 {
+	return func(s *scrape) (sum int64) {
+		for _, t := range s.Store.StrayTotals() {
+			sum += field(t)
+		}
+		return sum
+	}
+}
+
 func (s *scrape) collectUnappliedConfigs() { s.writeInt(" ", s.UnappliedConfigs) }
 
 // configReload returns a collector for one field of ConfigReload. It writes nothing on a node that

@@ -7,6 +7,7 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
 	"minikafka/internal/membudget"
+	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
 )
@@ -196,6 +197,14 @@ func brokerMetrics() []metric {
 		{
 			"minikafka_log_directory_usable_bytes", gauge, "directory",
 			"Free bytes in the file system of a log directory.", (*scrape).collectUsableBytes,
+		},
+		{
+			"minikafka_stray_logs", gauge, "", "Logs that the broker has set aside and does not serve.",
+			brokerMetricCollector(sumStrayLogs(func(t logstore.StrayTotal) int64 { return int64(t.Logs) })),
+		},
+		{
+			"minikafka_stray_log_bytes", gauge, "", "Size of the stray logs.",
+			brokerMetricCollector(sumStrayLogs(func(t logstore.StrayTotal) int64 { return t.Bytes })),
 		},
 		{
 			"minikafka_unapplied_dynamic_configs", gauge, "",

@@ -265,6 +265,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v; %s", f.Leader, f.Err, f.Reason.Advice())
 	}
 	m.addProgress(&n)
+	m.addStrayLogs(&n)
 	anyDirFailed := slices.ContainsFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskFailed })
 	for _, l := range m.node.Partitions.UnavailableLogs() {
 		if anyDirFailed && !errors.Is(l.Err, logstore.ErrUnusableName) {
@@ -296,6 +297,15 @@ func (m *Monitor) addProgress(n *health.Node) {
 	}
 	for _, tp := range m.node.Partitions.HangingTransactions() {
 		n.HangingTransactions.Add(tp.Topic, tp.Partition)
+	}
+}
+
+func (m *Monitor) addStrayLogs(n *health.Node) {
+	for _, t := range m.node.Store.StrayTotals() {
+		if t.Logs > 0 {
+			logs := health.StrayLogs{Path: t.Path, Count: t.Logs, Bytes: t.Bytes, VolumeBytes: t.VolumeBytes}
+			n.StrayLogs = append(n.StrayLogs, logs)
+		}
 	}
 }
 
