@@ -214,6 +214,9 @@ func TestUnsafeRemovalDoesNotStart(t *testing.T) {
 		"under-replicated":             func(s *simulation) { s.Partitions[0].ISR = s.Partitions[0].ISR[:1] },
 		"every broker is a controller": func(s *simulation) { s.voters = []int32{1, 2, 3, 4, 5} },
 		"would span only 1 of its 2 racks": func(s *simulation) {
+			for id := range int32(4) {
+				s.update(id+1, func(b *planner.Broker) { b.Rack = "first" })
+			}
 			s.update(5, func(b *planner.Broker) { b.Rack = "other" })
 		},
 	} {

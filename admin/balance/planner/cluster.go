@@ -2,8 +2,11 @@ package planner
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
+
+	"minikafka/internal/humanize"
 )
 
 // cluster is the mutable model to which planning steps are applied. A plan is the difference
@@ -16,6 +19,9 @@ type cluster struct {
 	partitions []*partition
 	topics     []*topic
 	racks      int
+	// rackless is a broker without a rack if other brokers have one, and otherwise nil.
+	rackless *broker
+	notes    []string
 
 	bytes, count, writeRate *dimension
 	leaderCount, leaderRate *dimension // Set by balanceLeaders, after the replicas are placed.
@@ -24,6 +30,8 @@ type cluster struct {
 	resume  GoalSet
 	partial bool
 	blocked []Blocked
+	// awaitedSpace is the value for Plan.AwaitedSpace.
+	awaitedSpace string
 }
 
 type broker struct {
@@ -52,11 +60,19 @@ func (b *broker) dirByPath(path string) *logDir {
 	return nil
 }
 
-// logDir tracks a directory's usage in bytes.
 type logDir struct {
 	LogDir
+	*volume
+}
+
+func (d *logDir) isFull() bool { return d != nil && d.TotalBytes > 0 && d.UsableBytes <= 0 }
+
+// volume tracks a file system's usage in bytes.
+type volume struct {
+	dirs            int64 // The number of log directories on the volume.
 	limit, observed int64
-	used            int64 // After all moves complete.
+	deleting        int64
+	used            int64 // After all moves and deletions complete.
 	// peak is the usage if all incoming copies complete before any replica is deleted. Checking new
 	// replicas against it keeps the moves of a plan independent.
 	peak int64
@@ -171,7 +187,7 @@ func newCluster(s Snapshot, policy Policy) *cluster {
 	policy.MaxDiskPercent = cmp.Or(policy.MaxDiskPercent, DefaultMaxDiskPercent)
 	policy.MinBytes = cmp.Or(policy.MinBytes, DefaultMinBytes)
 	policy.MinWriteRate = cmp.Or(policy.MinWriteRate, DefaultMinWriteRate)
-	c := &cluster{policy: policy}
+	c := &cluster{policy: policy, notes: slices.Clone(s.Notes)}
 	byID := c.addBrokers(s)
 	for _, p := range s.Partitions {
 		p.Bytes = max(p.Bytes, 0)
@@ -217,7 +233,7 @@ func newCluster(s Snapshot, policy Policy) *cluster {
 func (c *cluster) addBrokers(s Snapshot) map[int32]*broker {
 	byID := map[int32]*broker{}
 	for _, b := range s.Brokers {
-		byID[b.ID] = newBroker(b, c.policy.MaxDiskPercent)
+		byID[b.ID] = newBroker(b)
 	}
 	for _, p := range s.Partitions {
 		for _, id := range p.Replicas {
@@ -230,34 +246,85 @@ func (c *cluster) addBrokers(s Snapshot) map[int32]*broker {
 		c.brokers = append(c.brokers, b)
 	}
 	slices.SortFunc(c.brokers, func(a, b *broker) int { return cmp.Compare(a.ID, b.ID) })
-	racks := map[string]int{}
 	for i, b := range c.brokers {
-		if b.index = i; !b.registered {
-			continue
-		}
-		if _, ok := racks[b.Rack]; !ok {
-			racks[b.Rack] = len(racks)
-		}
-		if b.rack = racks[b.Rack]; b.isActive() {
+		if b.index = i; b.isActive() {
 			c.active = append(c.active, b)
 		}
 	}
-	c.racks = len(racks)
+	c.addRacks()
+	c.addVolumes()
 	return byID
 }
 
-func newBroker(spec Broker, maxDiskPercent float64) *broker {
+func (c *cluster) addRacks() {
+	anyRack := slices.ContainsFunc(c.brokers, func(b *broker) bool { return b.Rack != "" })
+	racks := map[string]int{}
+	for _, b := range c.brokers {
+		if !b.registered {
+			continue
+		}
+		index, known := racks[b.Rack]
+		if !known || anyRack && b.Rack == "" {
+			index = c.racks
+			racks[b.Rack] = index
+			c.racks++
+		}
+		b.rack = index
+		if anyRack && b.Rack == "" && c.rackless == nil && !b.Dead && !b.Draining {
+			c.rackless = b
+			c.notes = append(c.notes, fmt.Sprintf(
+				"the rack spread is not increased while broker %d has no broker.rack and other brokers have one", b.ID))
+		}
+	}
+}
+
+// addVolumes attaches each directory to its volume, and divides the volume's capacity among them.
+func (c *cluster) addVolumes() {
+	type volumeKey struct {
+		id    string
+		bytes int64
+	}
+	shared := map[volumeKey]*volume{}
+	for _, b := range c.brokers {
+		for _, d := range b.dirs {
+			d.volume = &volume{limit: math.MaxInt64}
+			if d.TotalBytes <= 0 || d.Offline {
+				continue
+			}
+			key := volumeKey{d.Volume, d.TotalBytes}
+			if d.Volume != "" && shared[key] != nil {
+				d.volume = shared[key]
+			}
+			shared[key] = d.volume
+			d.addTo(d.volume, c.policy.MaxDiskPercent)
+		}
+	}
+	for _, b := range c.brokers {
+		for _, d := range b.dirs {
+			if d.dirs > 0 {
+				b.capacity += d.TotalBytes / d.dirs
+			}
+		}
+	}
+}
+
+// addTo adds the directory's report to its volume.
+func (d *LogDir) addTo(v *volume, maxDiskPercent float64) {
+	v.dirs++
+	// A broker recovers from a full disk only with some space beyond its reserve.
+	v.limit = min(int64(float64(d.TotalBytes)*maxDiskPercent/100), d.TotalBytes-2*d.ReservedBytes)
+	v.observed = max(v.observed, d.TotalBytes-d.UsableBytes)
+	v.deleting += d.DeletingBytes
+	v.used = max(v.observed-v.deleting, 0)
+	v.peak = v.observed
+}
+
+func newBroker(spec Broker) *broker {
 	b := &broker{Broker: spec, registered: true}
 	b.Fenced = b.Fenced || b.Dead
 	usable := len(spec.Dirs) == 0
 	for _, dir := range spec.Dirs {
-		d := &logDir{LogDir: dir, limit: math.MaxInt64}
-		if d.TotalBytes > 0 && !d.Offline {
-			d.limit = int64(float64(d.TotalBytes) * maxDiskPercent / 100)
-			d.observed = d.TotalBytes - d.UsableBytes
-			b.capacity += d.TotalBytes
-		}
-		d.used, d.peak = d.observed, d.observed
+		d := &logDir{LogDir: dir}
 		usable = usable || !d.Offline && !d.Cordoned
 		b.hasOfflineDir = b.hasOfflineDir || d.Offline
 		b.dirs = append(b.dirs, d)
@@ -320,7 +387,7 @@ func (c *cluster) assign(p *partition, replicas []replica, goal Goal, reason str
 	switch {
 	case slices.Equal(replicas, p.original):
 		p.reason = ""
-	case p.reason == "" || goal < p.goal:
+	case p.reason == "" || goal < p.goal && p.goal != GoalReplicationFactor:
 		p.goal, p.reason = goal, reason
 	}
 }
@@ -370,18 +437,31 @@ func (c *cluster) placeOn(p *partition, b *broker) (replica, bool) {
 
 // chooseDir returns b's directory with the most free space, or nil if p fits in none.
 func (c *cluster) chooseDir(p *partition, b *broker) (best *logDir) {
-	fitsLater := false
+	var fitsLater *logDir
 	for _, d := range b.dirs {
 		switch {
-		case d.Offline || d.Cordoned:
-		case d.peak+p.Bytes > d.limit:
-			fitsLater = fitsLater || d.used+p.Bytes <= d.limit
+		case d.Offline || d.Cordoned || d.Stalled:
+		case d.peak+p.Bytes > d.limit || d.isFull():
+			if d.used+p.Bytes <= d.limit && d.used < d.peak {
+				fitsLater = d
+			}
 		case best == nil || d.limit-d.peak > best.limit-best.peak:
 			best = d
 		}
 	}
-	c.partial = c.partial || best == nil && fitsLater
+	if best == nil && fitsLater != nil {
+		c.partial = true
+		c.awaitDeletions(b, fitsLater)
+	}
 	return best
+}
+
+// awaitDeletions records that the plan depends on the space of d's deleted logs, if it has any.
+func (c *cluster) awaitDeletions(b *broker, d *logDir) {
+	if d.deleting > 0 && c.awaitedSpace == "" {
+		c.awaitedSpace = fmt.Sprintf("broker %d has yet to free %s of deleted logs in %s (file.delete.delay.ms)",
+			b.ID, humanize.Bytes(d.deleting), d.Path)
+	}
 }
 
 // withReplica returns a copy of replicas in which r has position i.

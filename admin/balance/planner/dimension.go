@@ -174,7 +174,11 @@ type topology struct {
 func newTopology(c *cluster, weight func(*broker) float64) *topology {
 	t := &topology{brokers: len(c.active), racks: make([][]*broker, c.racks)}
 	for _, b := range c.active {
-		t.racks[b.rack] = append(t.racks[b.rack], b)
+		rack := b.rack
+		if c.rackless != nil { // Shares by rack would change with each broker that gets one.
+			rack = 0
+		}
+		t.racks[rack] = append(t.racks[rack], b)
 	}
 	t.racks = slices.DeleteFunc(t.racks, func(rack []*broker) bool { return len(rack) == 0 })
 	for _, rack := range t.racks {

@@ -47,6 +47,19 @@ func ChangeReplicationFactor(s Snapshot, policy Policy, topic string, factor int
 	return plan
 }
 
+// raiseToMinReplicas adds the replicas that a healthy partition lacks to reach MinReplicas.
+func (c *cluster) raiseToMinReplicas(p *partition) {
+	if len(p.replicas) >= p.MinReplicas || len(c.active) < p.MinReplicas || !p.balanceable {
+		return
+	}
+	reason := fmt.Sprintf("the internal topic has %d of its %d replicas", len(p.replicas), p.MinReplicas)
+	if replicas, obstacle := c.resize(p, p.MinReplicas); obstacle != "" {
+		c.block(p, -1, GoalReplicationFactor, reason+", but "+obstacle)
+	} else {
+		c.assign(p, replicas, GoalReplicationFactor, reason)
+	}
+}
+
 // resize returns factor replicas for p, or the reason why there are none.
 func (c *cluster) resize(p *partition, factor int) (replicas []replica, obstacle string) {
 	switch {
@@ -64,7 +77,14 @@ func (c *cluster) resize(p *partition, factor int) (replicas []replica, obstacle
 	}
 	// Removing out-of-sync replicas may reduce the rack spread, but replacing replicas must not.
 	spread := rackSpread(replicas)
-	if replicas, obstacle = c.replace(p, replicas, nil); obstacle != "" {
+	// The controller lowers the factor only once all remaining replicas are in sync.
+	var offline []*broker
+	for _, r := range replicas {
+		if len(p.replicas) > factor && slices.Contains(p.Offline, r.broker.ID) && !p.willBeInSync(r.broker) {
+			offline = append(offline, r.broker)
+		}
+	}
+	if replicas, obstacle = c.replace(p, replicas, offline); obstacle != "" {
 		return nil, obstacle
 	}
 	for len(replicas) < factor {

@@ -11,9 +11,9 @@ import "slices"
 
 // Balance returns the moves that bring the cluster closest to the policy's goals.
 //
-// Moves keep each partition's replication factor and add replicas only to unfenced, uncordoned
-// brokers that stay within the disk limit. They reduce a partition's rack spread only to replace a
-// lost replica or if the policy allows it. Partitions without a leader are never moved.
+// Moves keep each partition's replication factor, unless it is below MinReplicas, and add replicas only
+// to unfenced, uncordoned brokers that stay within the disk limit. They reduce a partition's rack spread
+// only to replace a lost replica or if the policy allows it. Partitions without a leader are never moved.
 func Balance(s Snapshot, policy Policy) Plan {
 	c := newCluster(s, policy)
 	c.computeShares(false)
@@ -91,6 +91,12 @@ type Plan struct {
 	Bytes int64 `json:"bytes"`
 	// Waiting is the reason why load balancing is suspended, or empty.
 	Waiting string `json:"waiting,omitempty"`
+	// AwaitedSpace describes deleted logs whose space may allow further moves, or is empty.
+	AwaitedSpace string `json:"awaitedSpace,omitempty"`
+	// OfflineReplicas is the number of replicas that are offline and that no move replaces.
+	OfflineReplicas int `json:"offlineReplicas,omitempty"`
+	// Notes names those replicas, and the goals that incomplete input suspends.
+	Notes []string `json:"notes,omitempty"`
 	// ImbalanceBefore and ImbalanceAfter are the largest deviation of a broker's bytes or replica
 	// count from its share, as a fraction of that share. Deviations below Policy.MinBytes or one
 	// replica count as 0.

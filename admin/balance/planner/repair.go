@@ -22,7 +22,7 @@ func (c *cluster) repair() {
 	// The partitions at the greatest risk get disk space first. Placing large partitions before
 	// small ones gives a more even result.
 	slices.SortStableFunc(displaced, func(a, b *partition) int {
-		return cmp.Or(cmp.Compare(len(a.ISR), len(b.ISR)), cmp.Compare(b.Bytes, a.Bytes))
+		return cmp.Or(compareUrgency(a, b), cmp.Compare(b.Bytes, a.Bytes))
 	})
 	for _, p := range displaced {
 		c.evacuate(p)
@@ -31,16 +31,65 @@ func (c *cluster) repair() {
 		return
 	}
 	for _, p := range c.partitions {
-		for p.isMovable() && c.increaseRackSpread(p) {
+		c.raiseToMinReplicas(p)
+		for c.rackless == nil && p.isMovable() && c.increaseRackSpread(p) {
 		}
 	}
 	for _, b := range c.brokers {
-		for _, d := range b.dirs {
-			if d.used > d.limit && !b.Fenced && !b.Draining {
-				c.relieveDir(b, d)
-			}
+		if !b.Fenced && !b.Draining {
+			c.relieveDirs(b)
 		}
 	}
+}
+
+func (c *cluster) relieveDirs(b *broker) {
+	for _, d := range b.dirs {
+		if d.used > d.limit {
+			c.relieveDir(b, d)
+		}
+		if d.isFull() { // Its replicas cannot catch up, and so cannot be balanced, before it has space.
+			c.awaitDeletions(b, d)
+		}
+	}
+}
+
+// compareUrgency orders partitions for repair: those without a leader, so that reports name them first,
+// then internal partitions, and then those with the fewest in-sync replicas.
+func compareUrgency(a, b *partition) int {
+	return cmp.Or(
+		cmp.Compare(boolWeight(a.Leader >= 0), boolWeight(b.Leader >= 0)),
+		cmp.Compare(boolWeight(b.Internal), boolWeight(a.Internal)),
+		cmp.Compare(len(a.ISR), len(b.ISR)),
+	)
+}
+
+// RestoreWrites returns the moves that replace the unusable replicas of the selected partitions: those
+// on a full disk or a dead broker, and the offline ones. A replica on a broker that is merely fenced is
+// replaced only if replaceFenced is set. New replicas only have to fit on their disks, and the rack
+// spread may decrease. The plan has no Blocked entries.
+func RestoreWrites(s Snapshot, selected func(topic string, partition int32) bool, replaceFenced bool) Plan {
+	c := newCluster(s, Policy{MaxDiskPercent: 100})
+	c.computeShares(false)
+	imbalance := c.imbalance()
+	for _, p := range c.partitions {
+		if !selected(p.Topic, p.Partition.Partition) || !p.isMovable() {
+			continue
+		}
+		var leaving []*broker
+		for _, r := range p.replicas {
+			isOffline := slices.Contains(p.Offline, r.broker.ID) && (replaceFenced || !r.broker.Fenced)
+			if isOffline || r.dir.isFull() || p.evacuationReason(r.broker) != "" {
+				leaving = append(leaving, r.broker)
+			}
+		}
+		if len(leaving) == 0 {
+			continue
+		}
+		if replicas, _ := c.replace(p, p.replicas, leaving); replicas != nil {
+			c.assign(p, replicas, GoalEvacuate, "the partition rejects writes, and the balancer needs it")
+		}
+	}
+	return c.plan(imbalance)
 }
 
 // evacuationReason returns why p's replica must leave b, or "" if it may stay.
@@ -181,8 +230,20 @@ func (c *cluster) explainNoTarget(p *partition, factor int) string {
 		return fmt.Sprintf("replication factor %d exceeds the number of brokers that accept replicas (%d)",
 			factor, usable)
 	}
-	return fmt.Sprintf("no other broker has room for %s below the disk limit of %g%%",
-		humanize.Bytes(p.Bytes), c.policy.MaxDiskPercent)
+	return fmt.Sprintf("no other broker has room for %s below the disk limit of %g%%%s",
+		humanize.Bytes(p.Bytes), c.policy.MaxDiskPercent, describeStrays(c.active, p.Bytes))
+}
+
+// describeStrays returns a clause about a broker whose stray logs take at least the given space, or "".
+func describeStrays(brokers []*broker, bytes int64) string {
+	for _, b := range brokers {
+		for _, d := range b.dirs {
+			if d.StrayBytes >= max(bytes, 1) {
+				return fmt.Sprintf(" (broker %d has %s of stray logs)", b.ID, humanize.Bytes(d.StrayBytes))
+			}
+		}
+	}
+	return ""
 }
 
 // increaseRackSpread moves one replica from a shared rack to an unused rack, and reports whether it
@@ -271,7 +332,8 @@ func (c *cluster) relieveDir(b *broker, d *logDir) {
 			Partition: -1,
 			Broker:    b.ID,
 			Goal:      GoalDiskLimit,
-			Reason:    reason + ", but no more of its replicas can move; add disks or brokers",
+			Reason: reason + describeStrays([]*broker{b}, 0) +
+				", but no more of its replicas can move; add disks or brokers",
 		})
 	}
 }

@@ -16,7 +16,7 @@ func (c *cluster) plan(imbalanceBefore float64) Plan {
 	changed := slices.DeleteFunc(slices.Clone(c.partitions), func(p *partition) bool { return p.reason == "" })
 	slices.SortStableFunc(changed, func(a, b *partition) int {
 		if a.goal == GoalEvacuate && b.goal == GoalEvacuate {
-			return cmp.Compare(len(a.ISR), len(b.ISR))
+			return compareUrgency(a, b)
 		}
 		return cmp.Compare(a.goal, b.goal)
 	})
@@ -28,6 +28,9 @@ func (c *cluster) plan(imbalanceBefore float64) Plan {
 		plan.Bytes = plan.Bytes + m.Bytes
 	}
 	plan.Partial = c.partial && len(plan.Moves) > 0
+	plan.AwaitedSpace = c.awaitedSpace
+	plan.Notes = c.notes
+	c.noteOfflineReplicas(&plan)
 	for _, b := range c.brokers {
 		plan.Brokers = append(plan.Brokers, BrokerLoad{
 			ID:            b.ID,
@@ -39,6 +42,29 @@ func (c *cluster) plan(imbalanceBefore float64) Plan {
 		})
 	}
 	return plan
+}
+
+func (c *cluster) noteOfflineReplicas(plan *Plan) {
+	const maxNames = 5
+	var names []string
+	for _, p := range c.partitions {
+		for _, id := range p.Offline {
+			if !slices.Contains(brokerIDs(p.replicas), id) {
+				continue
+			}
+			if plan.OfflineReplicas++; len(names) < maxNames {
+				names = append(names, fmt.Sprintf("%s-%d on broker %d", p.Topic, p.Partition.Partition, id))
+			}
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	note := "these replicas are offline: " + strings.Join(names, ", ")
+	if more := plan.OfflineReplicas - len(names); more > 0 {
+		note += fmt.Sprintf(" and %d more", more)
+	}
+	plan.Notes = append(plan.Notes, note)
 }
 
 func (p *partition) move() Move {

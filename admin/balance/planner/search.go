@@ -36,6 +36,11 @@ func (c *cluster) waitingReason() string {
 		if b.Fenced && !b.Dead && !b.Draining {
 			return fmt.Sprintf("broker %d is fenced", b.ID)
 		}
+		for _, d := range b.dirs {
+			if d.Stalled && !b.Draining {
+				return fmt.Sprintf("log directory %s of broker %d is stalled", d.Path, b.ID)
+			}
+		}
 	}
 	return ""
 }

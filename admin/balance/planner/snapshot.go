@@ -11,6 +11,8 @@ type Snapshot struct {
 	// a replica list is unregistered, and its replicas are rebuilt elsewhere.
 	Brokers    []Broker
 	Partitions []Partition
+	// Notes describes input that is missing or inconsistent. The planner passes it on in Plan.Notes.
+	Notes []string
 }
 
 // Apply returns the snapshot that results once the running reassignments and the moves complete.
@@ -19,7 +21,7 @@ func (s Snapshot) Apply(moves []Move) Snapshot {
 	for _, m := range moves {
 		c.applyMove(m)
 	}
-	var next Snapshot
+	next := Snapshot{Notes: s.Notes}
 	for _, b := range c.brokers {
 		if !b.registered {
 			continue
@@ -29,6 +31,7 @@ func (s Snapshot) Apply(moves []Move) Snapshot {
 		for i := range broker.Dirs {
 			d := b.dirByPath(broker.Dirs[i].Path)
 			broker.Dirs[i].UsableBytes -= d.used - d.observed
+			broker.Dirs[i].DeletingBytes = 0
 		}
 		next.Brokers = append(next.Brokers, broker)
 	}
@@ -54,8 +57,10 @@ func (s Snapshot) Apply(moves []Move) Snapshot {
 
 // Broker is a registered broker.
 type Broker struct {
-	ID   int32
-	Rack string // Brokers without a rack count as one rack.
+	ID int32
+	// Rack is empty for all brokers or for none, except during a rolling change. Until that is complete,
+	// each broker without a rack counts as a rack of its own, and the rack spread is kept but not increased.
+	Rack string
 	// Fenced brokers keep their replicas and receive none. Load balancing waits until they are
 	// unfenced or dead, so that a rolling restart moves nothing.
 	Fenced bool
@@ -73,7 +78,18 @@ type LogDir struct {
 	Path string
 	// TotalBytes and UsableBytes describe the volume. TotalBytes is 0 or -1 if they are unknown.
 	TotalBytes, UsableBytes int64
-	Cordoned, Offline       bool
+	// Volume identifies the file system, or is empty if that is unknown. Directories with the same Volume
+	// and TotalBytes share their space, even if they belong to different brokers.
+	Volume string
+	// ReservedBytes is the usable space below which the broker considers the volume full.
+	ReservedBytes int64
+	// DeletingBytes is the space that the broker is about to free. StrayBytes is the space of stray logs
+	// that only an operator may delete.
+	DeletingBytes, StrayBytes int64
+	Cordoned, Offline         bool
+	// Stalled marks a directory that does not respond. It keeps its replicas and receives none, and load
+	// balancing waits for it.
+	Stalled bool
 }
 
 // Partition is a partition as reported by Metadata and ListPartitionReassignments.
@@ -101,6 +117,11 @@ type Partition struct {
 	// MinISR is the topic's min.insync.replicas if a leader may count adding replicas toward it, as
 	// Apache Kafka's does, and otherwise 0. The planner only passes it on.
 	MinISR int
+	// Internal marks a partition on which the cluster itself depends. It is repaired first.
+	Internal bool
+	// MinReplicas is the replication factor to which repair raises the partition once enough brokers
+	// accept replicas, or 0.
+	MinReplicas int
 }
 
 // Scope selects the goals of a plan.
@@ -109,7 +130,7 @@ type Scope int
 // The scopes of a plan.
 const (
 	ScopeAll      Scope = iota // All goals.
-	ScopeRepair                // GoalEvacuate, GoalRackSpread and GoalDiskLimit.
+	ScopeRepair                // GoalEvacuate, GoalRackSpread, GoalDiskLimit and Partition.MinReplicas.
 	ScopeEvacuate              // GoalEvacuate only.
 	ScopeLeaders               // GoalLeaders only; no data is copied.
 )
