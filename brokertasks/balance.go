@@ -28,11 +28,10 @@ func balanceTasks(v *config.Values) []broker.Task {
 		},
 	}
 	if opts.Mode != balance.ModeOff {
-		return []broker.Task{
-			lockedTask("balance", fmt.Sprintf("%+v", opts), func(ctx context.Context, env *task.Env) error {
-				return balance.New(env.Client).Watch(ctx, env, opts)
-			}),
+		run := func(ctx context.Context, node *broker.TaskEnv, env *task.Env) error {
+			return balance.New(env.Client).Run(ctx, env, lockOptions("balance", node.Config()), opts)
 		}
+		return []broker.Task{clientTask("balance", fmt.Sprintf("%+v", opts), run)}
 	}
 	if min(
 		config.Get(v, config.LeaderReplicationThrottledRate), config.Get(v, config.FollowerReplicationThrottledRate),

@@ -63,13 +63,16 @@ func clientTask(name, revision string, work func(context.Context, *broker.TaskEn
 // task.Run and broker.Task.Revision.
 func lockedTask(name, revision string, work func(context.Context, *task.Env) error) broker.Task {
 	return clientTask(name, revision, func(ctx context.Context, node *broker.TaskEnv, env *task.Env) error {
-		v := node.Config()
-		opts := task.Options{
-			Lock: task.LockPrefix + name, Value: lockHolder(v),
-			MinBrokers: int(config.Get(v, config.OffsetsTopicReplicationFactor)),
-		}
-		return task.Run(ctx, opts, env, work)
+		return task.Run(ctx, lockOptions(name, node.Config()), env, work)
 	})
+}
+
+// lockOptions returns the options with which this broker contends for lock minikafka.NAME.
+func lockOptions(name string, v *config.Values) task.Options {
+	return task.Options{
+		Lock: task.LockPrefix + name, Value: lockHolder(v),
+		MinBrokers: int(config.Get(v, config.OffsetsTopicReplicationFactor)),
+	}
 }
 
 // lockHolder returns the value that this broker publishes while it holds a lock.

@@ -228,6 +228,10 @@ func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, 
 			}
 			_ = s.out.Flush() // Write errors are reported by the final flush.
 		}
+		if round.Unlocked != "" && total.Unlocked == "" {
+			total.Unlocked = round.Unlocked
+			_, _ = fmt.Fprintf(s.stderr, "warning: applying without lock %s: %s\n", apply.LockName, round.Unlocked)
+		}
 		total.Applied = append(total.Applied, round.Applied...)
 		total.Deferred = round.Deferred
 		total.PasswordsWritten = total.PasswordsWritten + round.PasswordsWritten
@@ -274,6 +278,8 @@ func (s *session) watchState(
 		status := "the cluster matches the sources"
 		if err != nil {
 			status = fmt.Sprintf("failed to apply; retrying every %v: %v", interval, err)
+		} else if round.Unlocked != "" {
+			status = "applied the changes without the lock: " + round.Unlocked
 		} else if round.Reassigning {
 			status = "waiting for the reassignment"
 		} else if len(round.Deferred) > 0 {

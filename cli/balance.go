@@ -102,8 +102,7 @@ the running moves. It exits with status 5 if a goal cannot be reached. See docs/
 	flags := cmd.Flags()
 	c.register(flags)
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show the plan and change nothing")
-	flags.StringVar(&c.planFile, "plan", "",
-		"write the plan to this file, as input for kafka-reassign-partitions, and change nothing")
+	registerPlanFile(flags, &c.planFile)
 	flags.StringVar(&c.topics, "topics", "", "move only the topics whose whole name matches this regular expression")
 	flags.BoolVar(&c.leadersOnly, "leaders-only", false, "move only leaders, which copies no data")
 	flags.StringSliceVar(&c.leaderRacks, "leader-racks", nil, "racks that should hold the leaders; default all")
@@ -157,17 +156,7 @@ func (c *balanceCmd) run(s *session) error {
 	}
 	result := newPlanResult(snapshot, plan, settings)
 	if c.dryRun || c.planFile != "" {
-		if c.planFile != "" {
-			if err := writeReassignmentFile(c.planFile, plan.Moves); err != nil {
-				return &exitError{exitFailure, err}
-			}
-		}
-		return s.printResult(result, func() {
-			if s.printPlan(result, true); c.planFile != "" {
-				s.printf("Wrote %s. Run it with: kafka-reassign-partitions --execute --reassignment-json-file %[1]s\n",
-					c.planFile)
-			}
-		})
+		return s.showPlan(result, c.planFile)
 	}
 	bar := s.newMoveProgress(result)
 	err = b.Balance(ctx, settings, bar.update)
@@ -176,7 +165,46 @@ func (c *balanceCmd) run(s *session) error {
 	} else if err != nil {
 		return err
 	}
-	return s.printResult(bar.result(), func() { s.printf("%sThe cluster is balanced.\n", bar.summary()) })
+	// The balancer does not move every offline replica, such as one that is corrupt.
+	if _, plan, err = b.Plan(ctx, settings, 0); err != nil {
+		return fmt.Errorf("the moves are complete, but checking the result failed: %w", err)
+	}
+	s.unreachable.Store(nil)
+	return s.printResult(balanceResult{bar.result(), plan.OfflineReplicas, plan.Notes}, func() {
+		if plan.OfflineReplicas == 0 {
+			s.printf("%sThe cluster is balanced.\n", bar.summary())
+		} else {
+			s.printf("%sNo move is left, but the cluster has %s; see minikafka cluster health.\n",
+				bar.summary(), pluralize(plan.OfflineReplicas, "offline replica"))
+		}
+		s.printNotes(plan.Notes)
+	})
+}
+
+// balanceResult is the output of a completed cluster balance.
+type balanceResult struct {
+	moveTotals
+	OfflineReplicas int      `json:"offlineReplicas,omitempty"`
+	Notes           []string `json:"notes,omitempty"`
+}
+
+// showPlan prints a plan and, unless path is empty, writes its moves to that file.
+func (s *session) showPlan(result planResult, path string) error {
+	if path != "" {
+		if err := writeReassignmentFile(path, result.Moves); err != nil {
+			return &exitError{exitFailure, err}
+		}
+	}
+	return s.printResult(result, func() {
+		if s.printPlan(result, true); path != "" {
+			s.printf("Wrote %s. Run it with: kafka-reassign-partitions --execute --reassignment-json-file %[1]s\n", path)
+		}
+	})
+}
+
+func registerPlanFile(flags *pflag.FlagSet, path *string) {
+	flags.StringVar(path, "plan", "",
+		"write the plan to this file, as input for kafka-reassign-partitions, and change nothing")
 }
 
 var errInterrupted = errors.New("interrupted; running moves continue with their throttle\n" +
@@ -193,11 +221,9 @@ func (c *balanceCmd) runWatch(ctx context.Context, s *session, b *balance.Balanc
 	}
 	defer stop()
 	host, _ := os.Hostname() // The value is only informational.
-	opts := task.Options{Lock: balance.LockName, Value: fmt.Sprintf("process %d on %s", os.Getpid(), host)}
+	opts := task.Options{Value: fmt.Sprintf("process %d on %s", os.Getpid(), host)}
 	env.Logger.Info("waiting for the balancer's lock", "lock", balance.LockName)
-	err = task.Run(ctx, opts, env, func(ctx context.Context, env *task.Env) error {
-		return b.Watch(ctx, env, balance.WatchOptions{Settings: settings, RepairAfter: c.repairAfter})
-	})
+	err = b.Run(ctx, env, opts, balance.WatchOptions{Settings: settings, RepairAfter: c.repairAfter})
 	if ctx.Err() != nil {
 		s.unreachable.Store(nil)
 		return nil

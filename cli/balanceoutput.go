@@ -87,6 +87,10 @@ func (s *session) printPlan(plan planResult, details bool) {
 	if plan.Waiting != "" {
 		s.printf("Load is not balanced while %s.\n", plan.Waiting)
 	}
+	if plan.AwaitedSpace != "" {
+		s.printf("More moves may follow: %s.\n", plan.AwaitedSpace)
+	}
+	s.printNotes(plan.Notes)
 	if len(plan.Moves) == 0 {
 		s.printf("No moves are planned.\n")
 		return
@@ -94,6 +98,12 @@ func (s *session) printPlan(plan planResult, details bool) {
 	s.printf("Plan: %s, %s to copy, about %s at %s/s per broker.\n",
 		pluralize(len(plan.Moves), "move"), humanize.Bytes(plan.Bytes), formatSeconds(plan.EstimatedSeconds),
 		humanize.Bytes(plan.Rate))
+}
+
+func (s *session) printNotes(notes []string) {
+	for _, note := range notes {
+		s.printf("Note: %s.\n", note)
+	}
 }
 
 // moveProgress shows the progress of moves on standard error: a bar on a terminal, and otherwise
@@ -106,6 +116,8 @@ type moveProgress struct {
 	// active reports that a status has shown work, so that its totals are not those of an earlier run.
 	active bool
 	totals moveTotals
+	// warned reports that the warning about an outage has been printed.
+	warned bool
 }
 
 // moveTotals is the output of a completed run.
@@ -129,6 +141,11 @@ func (p *moveProgress) update(status *balance.Status) {
 	if p.active && !status.UpdatedAt.IsZero() {
 		p.totals.Moves = status.CompletedMoves
 		p.totals.Bytes = status.CopiedBytes
+	}
+	if status.Outage != "" && !p.warned {
+		p.warned = true
+		_, _ = fmt.Fprintf(p.s.stderr, "warning: continuing without the lock, so moves are not throttled: %s\n",
+			logguard.Escape(status.Outage, ""))
 	}
 	line := logguard.Escape(formatProgress(status, p.terminal), "")
 	switch {
@@ -212,6 +229,11 @@ func (s *session) printBalanceStatus(status *balance.Status) {
 		s.printf("The balancer is not running.\n")
 		status.Progress = balance.Progress{Drains: status.Drains} // The rest describes an earlier run.
 	}
+	if status.Outage != "" {
+		s.printf("This status may be out of date, and commands and continuous mode run without the lock: %s.\n",
+			status.Outage)
+	}
+	s.printNotes(status.Notes)
 	if status.Paused {
 		s.printf("Balancing is paused. Continue it with: minikafka cluster balance resume\n")
 	}

@@ -47,14 +47,21 @@ func (s *snapshot) needsPlacement(spec *Spec) bool {
 	return false
 }
 
+// checkBrokerCount reports whether the cluster has enough brokers for a topic. Like the controller, it
+// counts the fenced brokers.
 func (p *planner) checkBrokerCount(r resource) bool {
 	want := p.spec.resources[r].replicationFactor
-	if want.value > len(p.state.brokers) {
-		p.addf(want.pos, "%s: replicationFactor %d exceeds the number of running brokers (%d)",
-			r, want.value, len(p.state.brokers))
-		p.tooFewBrokers = true
+	count := len(p.state.brokers) + p.state.fencedBrokers
+	if want.value <= count {
+		return true
 	}
-	return want.value <= len(p.state.brokers)
+	kind := "running"
+	if p.state.fencedBrokers > 0 {
+		kind = "registered"
+	}
+	p.addf(want.pos, "%s: replicationFactor %d exceeds the number of %s brokers (%d)", r, want.value, kind, count)
+	p.tooFewBrokers = true
+	return false
 }
 
 func (p *planner) planReplicationFactor(r resource, want located[int], topic *topicState) {

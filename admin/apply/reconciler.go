@@ -14,6 +14,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance"
+	"minikafka/admin/task"
 	"minikafka/config"
 	"minikafka/internal/kclient"
 	"minikafka/lock"
@@ -33,6 +34,8 @@ const (
 	roundTimeout = 5 * time.Minute
 	// lockWaitNoticeDelay exceeds the default group.initial.rebalance.delay.ms.
 	lockWaitNoticeDelay = 8 * time.Second
+	// outageGrace is the time for which the lock must be unwritable before a round continues without it.
+	outageGrace = 5 * time.Second
 	// visibilityTimeout bounds the wait for committed changes to appear in a broker's metadata.
 	visibilityTimeout = 30 * time.Second
 	// describeHolderTimeout bounds the lookup of the lock's holder for an error message.
@@ -76,6 +79,8 @@ type Result struct {
 	PasswordsWritten int `json:"passwordsWritten"`
 	// Reassigning is true if the balancer has yet to complete a replication factor change.
 	Reassigning bool `json:"reassigning"`
+	// Unlocked names the unwritable partitions because of which the round ran without the lock, or is empty.
+	Unlocked string `json:"unlocked,omitempty"`
 
 	requests           []balance.FactorRequest // The changes for which Reassigning is true.
 	hasLegacyThrottles bool
@@ -128,7 +133,8 @@ func (r *Reconciler) Diff(ctx context.Context, spec *Spec) (changes []*Change, r
 }
 
 // Apply runs one round. It changes nothing unless the whole plan passes validation, and takes the
-// lock only if there is a difference. The Result is never nil: after an error it holds the changes
+// lock only if there is a difference and the lock's partitions are writable.
+// The Result is never nil: after an error it holds the changes
 // that were made. The error wraps ErrInvalid if the Spec cannot be applied as it is.
 //
 // Apply only requests replication factor changes. Complete and Watch also see to their execution.
@@ -148,13 +154,23 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 	if n := len(state.brokers); n < r.opts.MinBrokers && !r.lockTopicExists(ctx) {
 		return result, fmt.Errorf("%w: %d of %d are running", ErrTooFewBrokers, n, r.opts.MinBrokers)
 	}
-	held, err := r.acquireLock(ctx)
-	if err != nil {
+	var held *lock.Lock
+	watchdog := task.Watchdog{Client: r.client, Lock: LockName, Interval: time.Second, Grace: outageGrace}
+	err = watchdog.Run(ctx, func(ctx context.Context) (err error) {
+		held, err = r.acquireLock(ctx)
+		return err
+	})
+	if outage, ok := errors.AsType[*task.Outage](err); ok {
+		// The change may be what ends the outage, such as a lower retention for a full disk. Concurrent
+		// rounds can then interleave, but each change is idempotent, and topics are deleted by ID.
+		result.Unlocked = outage.Error()
+	} else if err != nil {
 		return result, err
+	} else {
+		// The lock expires by itself if it cannot be released.
+		defer func() { _ = held.Release() }()
+		defer context.AfterFunc(held.Context(), cancel)()
 	}
-	// The lock expires by itself if it cannot be released.
-	defer func() { _ = held.Release() }()
-	defer context.AfterFunc(held.Context(), cancel)()
 	policy := kclient.Policy{
 		RetryIf: isTransient, MaxAttempts: maxAttempts, MinBackoff: retryBackoff, MaxBackoff: retryBackoff,
 	}
@@ -165,7 +181,7 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 		}
 		return r.execute(ctx, spec, p, state, result)
 	})
-	if err != nil && held.Context().Err() != nil {
+	if err != nil && held != nil && held.Context().Err() != nil {
 		return result, fmt.Errorf("stopped applying changes: %w", context.Cause(held.Context()))
 	}
 	return result, err

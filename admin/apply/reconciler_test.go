@@ -192,14 +192,11 @@ func TestWatchChangesFactorWithAndWithoutContinuousBalancer(t *testing.T) {
 			defer cancel()
 			if continuous {
 				wg.Go(func() {
-					_ = task.Run(ctx, task.Options{Lock: balance.LockName}, task.NewEnv(client, nil),
-						func(ctx context.Context, env *task.Env) error {
-							opts := balance.WatchOptions{
-								Mode:     balance.ModeRepair,
-								Settings: balance.Settings{MaxDiskPercent: 100},
-							}
-							return balance.New(client).Watch(ctx, env, opts)
-						})
+					opts := balance.WatchOptions{
+						Mode:     balance.ModeRepair,
+						Settings: balance.Settings{MaxDiskPercent: 100},
+					}
+					_ = balance.New(client).Run(ctx, task.NewEnv(client, nil), task.Options{}, opts)
 				})
 				awaitBalancer(t, client, func(s *balance.Status) bool { return s.Mode == balance.ModeRepair })
 			}
@@ -424,4 +421,23 @@ func TestWatchReportsRevertedChange(t *testing.T) {
 		})
 	require.Equal(t, make([]error, repeatThreshold), errs[:repeatThreshold])
 	require.ErrorContains(t, errs[repeatThreshold], "keeps being reverted")
+}
+
+func TestApplyWorksWithBrokersDownAndUnwritableLock(t *testing.T) {
+	testtier.Slow(t)
+	testtier.NoRace(t)
+	t.Parallel()
+	cluster := testcluster.WithoutTasks().StartWithSingleController(t, 3, "offsets.topic.num.partitions=1")
+	reconciler := NewReconciler(newClient(t, cluster.Node(1).Addr), Options{})
+	applyTopics := func(topics string) *Result {
+		result, err := reconciler.Apply(t.Context(), mustLoad(t, "version: 1\ntopics: {"+topics+"}"))
+		require.NoError(t, err)
+		require.Len(t, result.Applied, 1)
+		return result
+	}
+	applyTopics("a: {replicationFactor: 3}")
+	cluster.StopNode(3)
+	applyTopics("b: {replicationFactor: 3}")
+	cluster.StopNode(2)
+	require.Contains(t, applyTopics("a: {config: {retention.ms: 30d}}").Unlocked, lock.Topic+"-0 has 1 of the 2")
 }

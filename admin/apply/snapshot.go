@@ -43,6 +43,8 @@ type snapshot struct {
 	users     map[string][]int8  // SCRAM mechanisms by user name.
 	// placement holds racks, disks and replica sizes. It is read only to change a replication factor.
 	placement placement.Snapshot
+	// fencedBrokers counts the registered brokers that are not running.
+	fencedBrokers int
 	// factorChanges holds the balancer's pending requests by topic. balancerObstacle, if not empty,
 	// explains why it accepts none. Both are read only if needsFactorChanges is true.
 	factorChanges    map[string]balance.FactorRequest
@@ -111,12 +113,10 @@ func wrapError(action string, err error) error {
 func newSnapshotReader(ctx context.Context, client *kgo.Client) (*snapshotReader, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
+	req.IncludeFencedBrokers = true
 	resp, err := kclient.Send(ctx, client, req)
 	if err == nil {
 		err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
-	}
-	if err == nil && len(resp.Brokers) == 0 {
-		err = kerr.BrokerNotAvailable
 	}
 	if err != nil {
 		return nil, wrapError("describe the cluster", err)
@@ -125,7 +125,14 @@ func newSnapshotReader(ctx context.Context, client *kgo.Client) (*snapshotReader
 	r.clusterID = resp.ClusterID
 	r.mayAlterCluster = resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationAlter) != 0
 	for _, b := range resp.Brokers {
-		r.brokers = append(r.brokers, kadm.BrokerDetail{NodeID: b.NodeID, Rack: b.Rack})
+		if b.IsFenced {
+			r.fencedBrokers++
+		} else {
+			r.brokers = append(r.brokers, kadm.BrokerDetail{NodeID: b.NodeID, Rack: b.Rack})
+		}
+	}
+	if len(r.brokers) == 0 {
+		return nil, wrapError("describe the cluster", kerr.BrokerNotAvailable)
 	}
 	slices.SortFunc(r.brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	r.broker = kclient.RetryingBroker(client, r.brokers[0].NodeID)

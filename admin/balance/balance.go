@@ -7,7 +7,8 @@
 // Commands record a request there, and then execute it or follow the executor's status.
 //
 // The executor is the only code, other than the Kafka-compatible tools, that reassigns partitions or
-// sets replication throttles. The comment on runRound explains its invariants.
+// sets replication throttles. The comment on runRound explains its invariants. While the lock or the
+// state topic is unwritable, executors repair the cluster without them; see unlocked.go.
 package balance
 
 import (
@@ -19,13 +20,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
-	"minikafka/admin/state"
 	"minikafka/config"
 	"minikafka/internal/kclient"
 )
@@ -108,7 +109,7 @@ type BlockedError struct {
 	Blocked []planner.Blocked // May be a prefix of the blocked partitions, or empty.
 }
 
-// Error returns the summary and the reasons for the first few partitions.
+// Error returns the summary, the reasons for the first few partitions, and the remedies.
 func (e *BlockedError) Error() string {
 	const maxLines = 10
 	lines := []string{e.Summary}
@@ -118,7 +119,31 @@ func (e *BlockedError) Error() string {
 	if n := len(e.Blocked) - maxLines; n > 0 {
 		lines = append(lines, fmt.Sprintf("  and %d more", n))
 	}
-	return strings.Join(lines, "\n")
+	return strings.Join(append(lines, e.remedies()...), "\n")
+}
+
+// remedies returns one line for each kind of obstacle. Obstacles reach a command as text, through the
+// journal, so they are recognized by their wording.
+func (e *BlockedError) remedies() (lines []string) {
+	for _, r := range []struct{ cause, remedy string }{
+		{
+			"exceeds the number of brokers",
+			"Add a broker, or lower the replication factor with: minikafka topic alter TOPIC --replication-factor N",
+		},
+		{"would span only", "Add a broker to the rack, or accept fewer racks with --allow-rack-violation"},
+		{"disk limit", "Add a broker or disks, or raise --max-disk"},
+		{"stray logs", "Review the stray logs with: minikafka broker stray list"},
+		{"no leader", "Start a broker that has the partition, or delete the topic"},
+		{"offline log directory", "Repair the disk or remove it from log.dirs, and restart the broker"},
+		{" is fenced", "Start the fenced broker, or remove it with: minikafka broker decommission ID"},
+		{" is stalled", "Check the disk, or remove its broker with: minikafka broker decommission ID"},
+	} {
+		if strings.Contains(e.Summary, r.cause) ||
+			slices.ContainsFunc(e.Blocked, func(b planner.Blocked) bool { return strings.Contains(b.Reason, r.cause) }) {
+			lines = append(lines, r.remedy)
+		}
+	}
+	return lines
 }
 
 // Balancer plans and executes moves with the permissions of one client. It is safe for concurrent
@@ -128,9 +153,12 @@ type Balancer struct {
 	AllowWriteOutage bool
 
 	client    *kgo.Client
-	store     *state.Store
+	store     *journalStore
 	collector *collector
 	timeouts  timeouts
+	// fencing is the latest report of continuous mode in this process, of which only FencedSince and
+	// UpdatedAt are set. It outlasts an outage of the state topic.
+	fencing atomic.Pointer[report]
 	// afterStep, if not nil, is called after each change to the cluster or the journal. Tests return
 	// an error from it to simulate a crash.
 	afterStep func() error
@@ -148,7 +176,7 @@ type timeouts struct {
 // New returns a Balancer that sends its requests through client. The caller closes client.
 func New(client *kgo.Client) *Balancer {
 	return &Balancer{
-		client: client, store: state.NewStore(client), collector: newCollector(client),
+		client: client, store: newJournalStore(client), collector: newCollector(client),
 		timeouts: timeouts{
 			round: 200 * time.Millisecond, stall: 10 * time.Minute, fencedTarget: time.Minute,
 			propagation: 5 * time.Second, lockTTL: 10 * time.Second,
@@ -213,21 +241,31 @@ func (b *Balancer) Snapshot(ctx context.Context) (planner.Snapshot, error) {
 func (b *Balancer) Plan(
 	ctx context.Context, settings Settings, sample time.Duration,
 ) (planner.Snapshot, planner.Plan, error) {
-	policy, err := settings.policy(planner.ScopeAll)
+	o, plan, err := b.plan(ctx, settings, sample)
 	if err != nil {
 		return planner.Snapshot{}, planner.Plan{}, err
+	}
+	return o.Snapshot, plan, nil
+}
+
+func (b *Balancer) plan(
+	ctx context.Context, settings Settings, sample time.Duration,
+) (*observation, planner.Plan, error) {
+	policy, err := settings.policy(planner.ScopeAll)
+	if err != nil {
+		return nil, planner.Plan{}, err
 	}
 	o, err := b.collector.sample(ctx, sample)
 	if err == nil {
 		err = checkNames(o.Snapshot, policy, settings.Topics)
 	}
 	if err != nil {
-		return planner.Snapshot{}, planner.Plan{}, err
+		return nil, planner.Plan{}, err
 	}
 	b.markFromJournal(ctx, o)
 	plan := planner.Balance(o.Snapshot, policy)
 	settings.blockWriteOutages(o.Snapshot, &plan)
-	return o.Snapshot, plan, nil
+	return o, plan, nil
 }
 
 // markFromJournal marks the draining and dead brokers, if the state topic is available.

@@ -183,7 +183,7 @@ func (c *testCluster) start(fn func(context.Context) error) (wait func() error, 
 	return wait, cancel
 }
 
-// watcher is a running Watch.
+// watcher is a running Balancer.Run.
 type watcher struct {
 	mu      sync.Mutex
 	rounds  int
@@ -206,9 +206,7 @@ func (c *testCluster) watch(b *Balancer, opts WatchOptions) *watcher {
 	}
 	opts.Interval = 200 * time.Millisecond
 	wait, cancel := c.start(func(ctx context.Context) error {
-		return task.Run(ctx, task.Options{Lock: LockName}, env, func(ctx context.Context, env *task.Env) error {
-			return b.Watch(ctx, env, opts)
-		})
+		return b.Run(ctx, env, task.Options{}, opts)
 	})
 	w.stop = func() { cancel(); _ = wait() }
 	return w

@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -31,7 +32,7 @@ func newRequest(settings Settings) *request {
 // If ctx ends first, the request is withdrawn. Running moves continue with their throttles until an
 // executor adopts them.
 func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func(*Status)) error {
-	_, plan, err := b.Plan(ctx, settings, WriteRateSample)
+	o, plan, err := b.plan(ctx, settings, WriteRateSample)
 	if err != nil {
 		return err
 	}
@@ -39,14 +40,10 @@ func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func
 	if err != nil {
 		return err
 	}
-	if len(plan.Moves)+len(j.moves) == 0 && !j.hasThrottles() {
+	if len(plan.Moves)+len(j.moves)+len(o.redundantStrays()) == 0 && !j.hasThrottles() && plan.AwaitedSpace == "" {
 		switch {
 		case plan.Waiting != "":
-			return &BlockedError{
-				"cannot balance the cluster: " + plan.Waiting +
-					"; start it, or remove it with minikafka broker decommission",
-				plan.Blocked,
-			}
+			return &BlockedError{"cannot balance the cluster: " + plan.Waiting, plan.Blocked}
 		case len(plan.Blocked) > 0:
 			return &BlockedError{"some moves are blocked", plan.Blocked}
 		}
@@ -59,7 +56,7 @@ func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func
 	if err := b.store.Put(ctx, requestKey, req); err != nil {
 		return err
 	}
-	err = b.drive(ctx, false, progress, func(j *journal) (bool, error) {
+	c := b.newCommand(progress, func(j *journal) (bool, error) {
 		switch {
 		case j.request == nil:
 			return true, &BlockedError{Summary: "another command withdrew the request to balance"}
@@ -70,7 +67,7 @@ func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func
 		}
 		return true, nil
 	})
-	if ctx.Err() != nil {
+	if err = c.run(ctx); ctx.Err() != nil || c.endedUnlocked {
 		b.withdraw(ctx, req)
 	}
 	return err
@@ -127,10 +124,10 @@ func (b *Balancer) checkCanStart(ctx context.Context, topics []string) error {
 }
 
 // Decommission is like StartDrain, but returns when each broker is drained or, if it is fenced,
-// unregistered. It returns a *BlockedError if that becomes impossible. The drains remain in force
-// after any error.
+// unregistered. If some replicas cannot move, it moves the others and returns a *BlockedError. The
+// drains remain in force after any error.
 func (b *Balancer) Decommission(ctx context.Context, settings Settings, progress func(*Status), ids ...int32) error {
-	if err := b.StartDrain(ctx, settings, ids...); err != nil {
+	if err := b.requestDrain(ctx, settings, ids, b.store.Write); err != nil {
 		return err
 	}
 	summary := "failed to decommission " + describeBrokers(ids)
@@ -147,10 +144,13 @@ func (b *Balancer) Decommission(ctx context.Context, settings Settings, progress
 			}
 		case slices.ContainsFunc(drains, func(d DrainStatus) bool { return !d.Blocked }):
 			return false, nil
-		case j.report.Waiting != "":
+		case j.report.Waiting != "" && !slices.ContainsFunc(ids, func(id int32) bool {
+			return j.report.Waiting == fencedReason(id) // The blocked partitions explain more.
+		}):
 			summary += ": " + j.report.Waiting
 		}
-		return true, j.blockedError(summary)
+		return true, j.blockedError(summary + "; the other replicas have moved. " +
+			"Run the command again to continue, or stop it with minikafka broker recommission")
 	})
 	if err != nil {
 		return err
@@ -237,21 +237,22 @@ func (b *Balancer) Pause(ctx context.Context) error {
 	if err != nil || j.control.Paused {
 		return err
 	}
-	return b.store.Put(ctx, controlKey, control{Paused: true})
+	return b.record(ctx, map[string]any{controlKey: control{Paused: true}})
 }
 
 // Resume undoes Pause and Cancel. Drains continue once an executor runs.
 func (b *Balancer) Resume(ctx context.Context) error {
 	j, err := b.readJournal(ctx)
-	if err != nil || !j.control.Paused {
+	// During an outage, the journal may lack the pause.
+	if err != nil || !j.control.Paused && b.store.latestOutage() == nil {
 		return err
 	}
-	return b.store.Delete(ctx, controlKey)
+	return b.record(ctx, map[string]any{controlKey: nil})
 }
 
 // StartCancel is like Cancel, but leaves the work to the executor or to RemoveLeftovers.
 func (b *Balancer) StartCancel(ctx context.Context) error {
-	return b.store.Put(ctx, controlKey, control{Paused: true, Canceled: true})
+	return b.record(ctx, map[string]any{controlKey: control{Paused: true, Canceled: true}})
 }
 
 // Cancel pauses balancing, reverts the balancer's running moves and removes its throttles. It
@@ -283,6 +284,8 @@ type command struct {
 	done      bool
 	result    error
 	succeeded time.Time // The time of the last step without an error.
+	// endedUnlocked reports that the command ended as an unlocked executor, whose results are not saved.
+	endedUnlocked bool
 }
 
 func (b *Balancer) newCommand(progress func(*Status), isDone func(*journal) (bool, error)) *command {
@@ -301,15 +304,32 @@ func (b *Balancer) drive(
 
 // tryAcquire returns the lock, or lock.ErrHeld if the command should follow another executor.
 func (c *command) tryAcquire(ctx context.Context) (*lock.Lock, error) {
+	if err := c.store.save(ctx, nil); err != nil {
+		return nil, err
+	}
 	if c.yieldsLock && time.Since(c.executorSeenAt) < 2*reportInterval {
 		return nil, lock.ErrHeld
 	}
 	return task.TryAcquire(ctx, c.client, c.lockOptions())
 }
 
-// run returns the result of isDone. The request is in the journal, so it does not matter which
-// process executes it: the command is the executor whenever the lock is free, and otherwise polls.
+// run returns the result of isDone. During an outage, the command is an unlocked executor.
 func (c *command) run(ctx context.Context) error {
+	watchdog := c.watchdog(10 * c.timeouts.round)
+	if c.store.latestOutage() != nil { // The outage has lasted for a while.
+		watchdog.Grace = 0
+	}
+	return watchdog.Alternate(ctx, c.runLocked, func(outage *task.Outage) (bool, error) {
+		e := c.newUnlockedExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler), outage)
+		err := c.runRounds(ctx, e)
+		c.endedUnlocked = !errors.Is(err, errOutageEnded)
+		return c.endedUnlocked, cmp.Or(err, c.result)
+	})
+}
+
+// runLocked returns the result of isDone. The request is in the journal, so it does not matter which
+// process executes it: the command is the executor whenever the lock is free, and otherwise polls.
+func (c *command) runLocked(ctx context.Context) error {
 	for {
 		held, err := c.tryAcquire(ctx)
 		switch {
@@ -384,7 +404,14 @@ func (c *command) execute(ctx context.Context, held *lock.Lock) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(held.Context(), cancel)()
-	e := c.newExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler))
+	return c.runRounds(ctx, c.newExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler)))
+}
+
+// errOutageEnded ends the rounds of an unlocked executor.
+var errOutageEnded = errors.New("the lock and the state topic are writable again")
+
+// runRounds returns nil when the command is done and e has no move or throttle left.
+func (c *command) runRounds(ctx context.Context, e *executor) error {
 	for {
 		start, delay := time.Now(), 2*c.timeouts.round
 		// A command that is done stays until its moves end, because there may be no other executor to
@@ -404,8 +431,8 @@ func (c *command) execute(ctx context.Context, held *lock.Lock) error {
 		} else if ctx.Err() != nil || c.isFatal(err) {
 			return err
 		}
-		if !kclient.Sleep(ctx, delay) {
-			return ctx.Err()
+		if err := e.awaitNextRound(ctx, delay); err != nil {
+			return err
 		}
 	}
 }

@@ -23,8 +23,8 @@ import (
 const cordonConfig = "cordoned.log.dirs"
 
 // CheckDrain returns the plan that empties the brokers, and the snapshot that it is based on, without
-// changing anything. It returns the plan and a *BlockedError if a replica cannot move, and
-// admin.ErrNotFound for an unknown broker.
+// changing anything. It returns the plan and a *BlockedError if the drain is pointless because it could
+// move none of the brokers' data, and admin.ErrNotFound for an unknown broker. See also DrainObstacles.
 func (b *Balancer) CheckDrain(
 	ctx context.Context, settings Settings, ids ...int32,
 ) (planner.Snapshot, planner.Plan, error) {
@@ -46,11 +46,7 @@ func (b *Balancer) CheckDrain(
 	shrinkSystemTopics(o, &plan)
 	settings.blockWriteOutages(o.Snapshot, &plan)
 	summary := "cannot decommission " + describeBrokers(ids)
-	blocked := slices.DeleteFunc(slices.Clone(plan.Blocked), func(v planner.Blocked) bool {
-		return !slices.Contains(ids, v.Broker)
-	})
-	// Partial means that the moves free the disk space that the blocked replicas may need.
-	if len(blocked) > 0 && !plan.Partial {
+	if blocked := DrainObstacles(plan, ids); len(blocked) > 0 && !canDrainPartly(o, plan, ids) {
 		return o.Snapshot, plan, &BlockedError{summary + "; nothing was changed", blocked}
 	}
 	remaining := remainingBrokers(o)
@@ -71,6 +67,29 @@ func (b *Balancer) CheckDrain(
 	return o.Snapshot, plan, err
 }
 
+// DrainObstacles returns the replicas that a plan of CheckDrain leaves on the brokers. It returns none if
+// they may fit elsewhere once the plan's moves, or the pending deletions, have freed disk space.
+func DrainObstacles(plan planner.Plan, ids []int32) []planner.Blocked {
+	if plan.Partial || plan.AwaitedSpace != "" {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(plan.Blocked), func(b planner.Blocked) bool {
+		return !slices.Contains(ids, b.Broker)
+	})
+}
+
+// canDrainPartly reports whether a replica can leave the brokers, or is leaving them. Internal topics
+// alone are no reason to cordon a running broker that cannot be emptied.
+func canDrainPartly(o *observation, plan planner.Plan, ids []int32) bool {
+	isUseful := func(topic string, removing []int32) bool {
+		return slices.ContainsFunc(removing, func(id int32) bool {
+			return slices.Contains(ids, id) && (!topics.IsInternal(topic) || !o.isLive(id))
+		})
+	}
+	return slices.ContainsFunc(plan.Moves, func(m planner.Move) bool { return isUseful(m.Topic, m.Removing()) }) ||
+		slices.ContainsFunc(o.Partitions, func(p planner.Partition) bool { return isUseful(p.Topic, p.Removing) })
+}
+
 func remainingBrokers(o *observation) (n int) {
 	for _, b := range o.Brokers {
 		if !b.Draining {
@@ -81,9 +100,16 @@ func remainingBrokers(o *observation) (n int) {
 }
 
 // shrinkSystemTopics lowers the replication factor of the lock and state topics if too few brokers
-// remain for it. The balancer created these topics, so they must not block a drain.
+// remain for it. The balancer created these topics, so they must not block a drain. They keep their
+// replicas while another topic blocks it too.
 func shrinkSystemTopics(o *observation, plan *planner.Plan) {
-	for _, topic := range []string{state.Topic, lock.Topic} {
+	system := []string{state.Topic, lock.Topic}
+	if slices.ContainsFunc(plan.Blocked, func(b planner.Blocked) bool {
+		return b.Goal == planner.GoalEvacuate && !slices.Contains(system, b.Topic)
+	}) {
+		return
+	}
+	for _, topic := range system {
 		p := o.partitions[partitionKey{topic, 0}]
 		isTopic := func(b planner.Blocked) bool { return b.Topic == topic && b.Goal == planner.GoalEvacuate }
 		if p == nil || len(p.Replicas) <= remainingBrokers(o) || !slices.ContainsFunc(plan.Blocked, isTopic) {
@@ -131,6 +157,12 @@ func describeBrokers(ids []int32) string {
 // The executor cordons the brokers, moves their replicas, and unregisters each once it is empty and
 // fenced.
 func (b *Balancer) StartDrain(ctx context.Context, settings Settings, ids ...int32) error {
+	return b.requestDrain(ctx, settings, ids, b.record)
+}
+
+func (b *Balancer) requestDrain(
+	ctx context.Context, settings Settings, ids []int32, write func(context.Context, map[string]any) error,
+) error {
 	_, plan, err := b.CheckDrain(ctx, settings, ids...)
 	if err == nil {
 		err = b.checkCanStart(ctx, throttledTopics(plan))
@@ -142,17 +174,17 @@ func (b *Balancer) StartDrain(ctx context.Context, settings Settings, ids ...int
 	for _, id := range ids {
 		changes[drainPrefix+brokerName(id)] = newRequest(settings)
 	}
-	return b.store.Write(ctx, changes)
+	return write(ctx, changes)
 }
 
 // StopDrain withdraws the brokers' drains and does not wait. The executor reverts their running
 // moves and restores their cordons.
 func (b *Balancer) StopDrain(ctx context.Context, ids ...int32) error {
-	var keys []string
+	changes := map[string]any{}
 	for _, id := range ids {
-		keys = append(keys, drainPrefix+brokerName(id))
+		changes[drainPrefix+brokerName(id)] = nil
 	}
-	return b.store.Delete(ctx, keys...)
+	return b.record(ctx, changes)
 }
 
 // Cordon stops the placement of new replicas on the brokers (KIP-1066). They must be running.

@@ -35,6 +35,7 @@ type executor struct {
 	logger *slog.Logger
 	// finishing prevents new moves, so that the executor can stop without leaving any.
 	finishing bool
+	unlocked  *unlockedState // Nil if the executor holds the lock.
 
 	report    report // Of the latest round.
 	trackers  map[partitionKey]*moveTracker
@@ -46,6 +47,10 @@ type executor struct {
 	idleSince time.Time // Zero while there are moves.
 	wasIdle   bool      // The previous round had no work, so the next move resets the totals.
 	speed     []speedSample
+	// mayRecover is true if the current obstacle arose after the requests were made; see blockedTimeout.
+	mayRecover   bool
+	stalledSince map[dirKey]time.Time
+	enlarged     map[string]bool // The internal topics for raiseMinISRs.
 
 	// factorBlockedSince has an entry for each pending factor request. It is zero unless the request
 	// is blocked.
@@ -62,6 +67,7 @@ func (b *Balancer) newExecutor(opts WatchOptions, logger *slog.Logger) *executor
 	return &executor{
 		Balancer: b, opts: opts, logger: logger, trackers: map[partitionKey]*moveTracker{},
 		failures: map[partitionKey]*failure{}, movedAt: map[partitionKey]time.Time{}, cordoned: map[int32]time.Time{},
+		enlarged: map[string]bool{},
 	}
 }
 
@@ -80,13 +86,17 @@ type round struct {
 	problem    error // A condition that needs an operator, but does not stop the round.
 	// factorObstacles holds, by request ID, the reasons why a factor request has no move to start.
 	factorObstacles map[string][]Blocked
+	// restoring reports that moves to end an outage are planned or running, and postponed that all other
+	// moves wait. See planRestoration.
+	restoring, postponed bool
 }
 
 func (r *round) source() kmsg.Requestor { return toBroker(r.client, r.observation.source) }
 
 // runRound advances the cluster by one step toward the requests in the journal and the goals of the
-// executor's mode. The caller holds lock LockName. Watch, command.execute and removeLeftovers all
-// call it in a loop, and differ only in their mode and in when they stop.
+// executor's mode. The caller holds lock LockName, unless the executor is unlocked, in which case the
+// invariants in unlocked.go replace 1 and 2. Run, commands and removeLeftovers all call it in a loop,
+// and differ only in their mode and in when they stop.
 //
 // # State
 //
@@ -153,7 +163,7 @@ func (r *round) source() kmsg.Requestor { return toBroker(r.client, r.observatio
 // request that can start no move fails after a timeout. A new executor forgets these limits, which
 // can repeat work but breaks no invariant.
 func (e *executor) runRound(ctx context.Context) (*round, error) {
-	j, err := e.readJournal(ctx)
+	j, err := e.readRoundJournal(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -166,15 +176,19 @@ func (e *executor) runRound(ctx context.Context) (*round, error) {
 		r.adoptReport()
 	}
 	r.markBrokers()
+	r.markStalledDirs()
 	r.admitFactorRequests()
 	for _, step := range []func(context.Context) error{
-		r.syncCordons, r.trackMoves, r.makePlan, r.startMoves, r.unregisterDrained, r.writeReport,
+		r.syncCordons, r.trackMoves, r.raiseMinISRs, r.reclaimStrays, r.makePlan, r.startMoves,
+		r.unregisterDrained, r.writeReport,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
-	r.removeLegacyThrottles(ctx)
+	if e.unlocked == nil {
+		r.removeLegacyThrottles(ctx)
+	}
 	e.wasIdle = !r.isBusy() && r.pending == 0
 	return r, nil
 }
@@ -187,6 +201,11 @@ func (r *round) adoptReport() {
 	if r.now.Sub(previous.UpdatedAt) < maxReportAge {
 		r.report.FencedSince = maps.Clone(previous.FencedSince)
 		r.report.Resume = previous.Resume
+	}
+	// During an outage no report is stored, so the wait for a fenced broker would start again after it.
+	if own := r.fencing.Load(); own != nil && own.UpdatedAt.After(previous.UpdatedAt) &&
+		r.now.Sub(own.UpdatedAt) < maxReportAge {
+		r.report.FencedSince = own.FencedSince
 	}
 	if len(r.journal.moves) > 0 {
 		r.report.CompletedMoves = previous.CompletedMoves
@@ -251,6 +270,9 @@ func (r *round) markBrokers() {
 	}
 	r.report.FencedSince = fencedSince
 	r.report.Dead = dead
+	if r.opts.Mode != ModeOff {
+		r.fencing.Store(&report{Progress: Progress{UpdatedAt: r.now}, FencedSince: fencedSince})
+	}
 }
 
 // resetOnNewInputs forgets failures and cooldowns when a request or the set of usable brokers has
@@ -271,6 +293,7 @@ func (r *round) resetOnNewInputs() {
 	if text := fmt.Sprintln(inputs...); text != r.inputs {
 		r.inputs = text
 		r.passes = 0
+		r.mayRecover = false
 		r.idleSince = time.Time{}
 		clear(r.failures)
 		clear(r.movedAt)
@@ -282,15 +305,26 @@ func (r *round) resetOnNewInputs() {
 	})
 }
 
-// makePlan plans for the most urgent job that has work. The order is: drains, replication factor
-// changes, the request to balance, and continuous mode. Jobs are not merged, because two plans could
-// move the same partition or claim the same disk space.
-func (r *round) makePlan(context.Context) error {
-	r.resetOnNewInputs()
+// restrictPartitions keeps the planner from moves that have just failed or that contradict a request.
+func (r *round) restrictPartitions() {
 	for key, p := range r.observation.partitions {
 		if f := r.failures[key]; f != nil && r.now.Before(f.retryAt) {
 			p.Pinned = true
 		}
+		if p.MinReplicas > 0 && r.journal.pendingFactor(p.Topic) != nil {
+			p.MinReplicas = 0
+		}
+	}
+}
+
+// makePlan plans for the most urgent job that has work. The order is: the end of an outage, drains,
+// replication factor changes, the request to balance, and continuous mode. Jobs are not merged, because
+// two plans could move the same partition or claim the same disk space.
+func (r *round) makePlan(context.Context) error {
+	r.resetOnNewInputs()
+	r.restrictPartitions()
+	if r.unlocked != nil && r.planRestoration() {
+		return nil
 	}
 	hasFactors := len(r.journal.pendingFactors()) > 0
 	if drain := r.latestDrain(); drain != nil {
@@ -351,6 +385,9 @@ func (r *round) planWith(settings Settings, scope planner.Scope) error {
 	if err != nil {
 		return err
 	}
+	if r.unlocked != nil && policy.Scope == planner.ScopeAll {
+		policy.Scope = planner.ScopeRepair
+	}
 	if policy.Resume = r.report.Resume; !r.forRequest && r.observation.sampled < minContinuousSample {
 		policy.MinWriteRate = 1e18
 	}
@@ -378,11 +415,24 @@ func (r *round) waitingReason() string {
 		if b.Fenced && !b.Dead &&
 			(r.replicas[b.ID] > 0 || r.plan.Waiting != "" && !b.Draining || b.Draining && o.isUnreachable(b.ID)) {
 			if o.fenced[b.ID] {
-				return fmt.Sprintf("broker %d is fenced", b.ID)
+				return fencedReason(b.ID)
 			}
 			return fmt.Sprintf("broker %d is unreachable", b.ID)
 		}
 	}
+	reason := cmp.Or(r.plan.Waiting, r.plan.AwaitedSpace, r.unsettledPartition(true))
+	if reason == "" && r.unlocked != nil {
+		return r.unlocked.outage.Error()
+	}
+	return reason
+}
+
+func fencedReason(id int32) string { return fmt.Sprintf("broker %d is fenced", id) }
+
+// unsettledPartition describes a partition that is catching up or that another client is moving off a
+// draining broker, or returns "". An offline replica on a running broker counts only with withOffline.
+func (r *round) unsettledPartition(withOffline bool) string {
+	o := r.observation
 	for i := range o.Partitions {
 		p := &o.Partitions[i]
 		key := partitionKey{p.Topic, p.Partition}
@@ -390,7 +440,9 @@ func (r *round) waitingReason() string {
 			continue
 		}
 		if slices.ContainsFunc(p.Replicas, func(id int32) bool {
-			return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) && o.isLive(id)
+			canCatchUp := p.Leader >= 0 && !slices.Contains(p.Offline, id)
+			return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id) && o.isLive(id) &&
+				(withOffline || canCatchUp)
 		}) {
 			return fmt.Sprintf("partition %s is under-replicated", key)
 		}
@@ -402,28 +454,38 @@ func (r *round) waitingReason() string {
 	return ""
 }
 
+// blockedTimeout returns the time after which a job that can start no move fails. A fault that arises
+// during the job, such as a restart, is likely to pass. One that preceded the request needs the operator.
+func (r *round) blockedTimeout() time.Duration {
+	switch {
+	case r.report.Waiting == "":
+		return r.timeouts.propagation
+	case r.mayRecover || r.unsettledPartition(false) != "":
+		return r.timeouts.stall
+	}
+	return min(5*r.timeouts.propagation, r.timeouts.stall)
+}
+
 // writeReport completes the round's report, decides the outcome of the requests, and commits the
 // journal.
 func (r *round) writeReport(ctx context.Context) error {
 	p := &r.report
 	p.UpdatedAt, p.Mode, p.Imbalance, p.RateLimit = r.now.UTC(), r.opts.Mode, r.plan.ImbalanceBefore, r.settings.rate()
 	p.Clean, p.Waiting = len(r.journal.moves) == 0 && !r.hasRemovableThrottles(), r.waitingReason()
+	p.Notes = r.plan.Notes
+	r.mayRecover = r.mayRecover || p.Waiting == "" || r.plan.AwaitedSpace != ""
 	p.Blocked, p.BlockedCount = nil, len(r.plan.Blocked)
 	for _, b := range r.plan.Blocked[:min(p.BlockedCount, maxReported)] {
 		p.Blocked = append(p.Blocked, newBlocked(b))
 	}
 	r.reportMoves()
-	if !p.Clean || len(r.plan.Moves) > 0 || r.isRetrying() {
+	if !p.Clean || len(r.plan.Moves) > 0 || r.isRetrying() || r.postponed {
 		r.idleSince = time.Time{}
 	} else if r.idleSince.IsZero() {
 		r.idleSince = r.now
 	}
 	// A blocked job fails only once the cluster has had time to recover.
-	timeout := r.timeouts.propagation
-	if p.Waiting != "" {
-		timeout = r.timeouts.stall
-	}
-	expired := !r.idleSince.IsZero() && r.now.Sub(r.idleSince) >= timeout
+	expired := !r.idleSince.IsZero() && r.now.Sub(r.idleSince) >= r.blockedTimeout()
 	r.reportDrains(expired)
 	r.reportResult(expired)
 	r.reportFactors()
@@ -469,7 +531,7 @@ func (r *round) isReportDue() bool {
 	essentials := func(p report) any {
 		return []any{
 			p.Mode, p.Result, p.Clean, p.Waiting, p.BlockedCount, p.PendingMoves > 0,
-			fmt.Sprint(p.Drains, p.Dead, p.FencedSince),
+			fmt.Sprint(p.Drains, p.Dead, p.FencedSince, len(p.Notes)),
 		}
 	}
 	return age >= reportInterval ||

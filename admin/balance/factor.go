@@ -45,6 +45,8 @@ type FactorRequest struct {
 	Settings Settings  `json:"settings"`
 	// isOwn is true for a request that this process recorded, and so may withdraw.
 	isOwn bool
+	// unsaved holds the entries that an outage has kept from the state topic, including the request's.
+	unsaved entries
 }
 
 // VisibleSnapshot observes the cluster once, without write rates. Unlike Balancer.Snapshot, it omits
@@ -91,6 +93,9 @@ func (b *Balancer) CheckReplicationFactor(
 	}
 	if n := len(snapshot.Brokers); factor < 1 || factor > n {
 		err := newError(admin.ErrInvalidArgument, "replication factor must be between 1 and the broker count (%d)", n)
+		if factor > n {
+			err = fmt.Errorf("%w; add a broker first", err)
+		}
 		return change, planner.Plan{}, err
 	}
 	// A running reassignment only delays the change, because the executor waits for it.
@@ -199,21 +204,24 @@ func (b *Balancer) StartFactorChanges(
 	settings := Settings{Rate: cmp.Or(rate, configured.Rate), Moves: configured.Moves}
 	settings.AllowWriteOutage = b.AllowWriteOutage
 	var requests []FactorRequest
-	entries := map[string]any{}
+	changed := map[string]any{}
 	for _, change := range changes {
 		for id, earlier := range j.factors {
 			if earlier.Topic == change.Topic {
-				entries[factorPrefix+id] = nil
+				changed[factorPrefix+id] = nil
 			}
 		}
 		req := FactorRequest{FactorChange: change, ID: rand.Text(), At: time.Now().UTC(), Settings: settings}
-		entries[factorPrefix+req.ID] = factorRecord{FactorRequest: req}
+		changed[factorPrefix+req.ID] = factorRecord{FactorRequest: req}
 		req.isOwn = true
 		requests = append(requests, req)
 	}
-	if err := b.store.Write(ctx, entries); err != nil {
+	if err := b.store.Write(ctx, changed); err != nil {
 		// A write that failed may still have taken effect.
 		return nil, b.withdrawFactorRequests(ctx, requests, err)
+	}
+	if unsaved := b.store.unsavedChanges(); len(unsaved) > 0 && len(requests) > 0 {
+		requests[0].unsaved = unsaved
 	}
 	return requests, nil
 }
@@ -279,6 +287,9 @@ func (b *Balancer) AwaitFactorChanges(ctx context.Context, progress func(*Status
 	if len(requests) == 0 {
 		return nil
 	}
+	for i := range requests {
+		b.store.addUnsaved(requests[i].unsaved) // Another Balancer may have made the request.
+	}
 	c := b.newCommand(progress, func(j *journal) (bool, error) {
 		var failure, dropped error
 		for i := range requests {
@@ -301,6 +312,9 @@ func (b *Balancer) AwaitFactorChanges(ctx context.Context, progress func(*Status
 	err := c.run(ctx)
 	if err != nil && !c.done && ctx.Err() == nil {
 		return b.withdrawFactorRequests(ctx, requests, err)
+	}
+	if c.endedUnlocked { // The outcomes are not in the topic, so a later executor would repeat the requests.
+		_ = b.withdrawFactorRequests(ctx, requests, ErrRequestDropped)
 	}
 	return err
 }

@@ -85,6 +85,7 @@ func (r *round) admitFactorRequests() {
 		since, known := r.factorBlockedSince[f.ID]
 		admitted[f.ID] = since
 		if !known {
+			r.mayRecover = false
 			// The requester may have fixed the cause of earlier failures, such as too low a rate.
 			maps.DeleteFunc(r.failures, func(key partitionKey, _ *failure) bool { return key.topic == f.Topic })
 		}
@@ -214,12 +215,15 @@ func (r *round) reportFactors() {
 	}
 }
 
-// factorTimeout returns the time after which a blocked request fails. It is long if the obstacle is
-// likely to pass: a broker is down, or another client is reassigning a partition of the topic.
+// factorTimeout returns the time after which a blocked request fails. It is long if another client is
+// reassigning a partition of the topic; see also blockedTimeout.
 func (r *round) factorTimeout(partitions []*planner.Partition) time.Duration {
 	isReassigning := func(p *planner.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }
-	if partitions != nil && r.report.Waiting != "" || slices.ContainsFunc(partitions, isReassigning) {
+	switch {
+	case partitions == nil:
+		return r.timeouts.propagation
+	case slices.ContainsFunc(partitions, isReassigning):
 		return r.timeouts.stall
 	}
-	return r.timeouts.propagation
+	return r.blockedTimeout()
 }

@@ -63,6 +63,8 @@ type moveRecord struct {
 	// Draining lists the draining brokers that the move evacuates.
 	Draining  []int32   `json:"draining,omitempty"`
 	StartedAt time.Time `json:"startedAt"`
+	// Restores marks a move that makes a coordination partition writable. No command reverts it.
+	Restores bool `json:"restores,omitempty"`
 }
 
 func newMoveRecord(m planner.Move) *moveRecord {
@@ -114,20 +116,41 @@ type journal struct {
 	topics  map[string]topicThrottle
 	rates   map[string]rateThrottle
 
+	outage string // The outage during which an unlocked executor read the journal, or empty.
 	// stored holds the executor's entries as they are in the topic, except for the report.
 	stored map[string]string
 }
 
+// readJournal returns the journal as a command sees it. It may be stale during an outage.
 func (b *Balancer) readJournal(ctx context.Context) (*journal, error) {
-	entries, err := b.store.List(ctx, keyPrefix)
+	current, err := b.store.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	j := &journal{
+	return decodeJournal(current)
+}
+
+// readRoundJournal returns the journal for a round. For the holder of the lock, it is never stale.
+func (e *executor) readRoundJournal(ctx context.Context) (*journal, error) {
+	if e.unlocked != nil {
+		return e.readUnlockedJournal(ctx)
+	}
+	if err := e.store.save(ctx, nil); err != nil {
+		return nil, err
+	}
+	stored, err := e.store.readTopic(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return decodeJournal(stored)
+}
+
+func decodeJournal(current entries) (j *journal, err error) {
+	j = &journal{
 		drains: map[int32]*request{}, cordons: map[int32]*cordonRecord{}, moves: map[partitionKey]*moveRecord{},
 		topics: map[string]topicThrottle{}, rates: map[string]rateThrottle{}, factors: map[string]*factorRecord{},
 	}
-	for key, value := range entries {
+	for key, value := range current {
 		if err := j.decode(key, value); err != nil {
 			return nil, fmt.Errorf("invalid entry %q in topic %s: %w", key, state.Topic, err)
 		}
@@ -136,8 +159,11 @@ func (b *Balancer) readJournal(ctx context.Context) (*journal, error) {
 	return j, err
 }
 
+// keyKind returns the prefix of a key, such as drainPrefix.
+func keyKind(key string) string { return key[:strings.LastIndex(key, "/")+1] }
+
 func (j *journal) decode(key string, value json.RawMessage) error {
-	prefix := key[:strings.LastIndex(key, "/")+1]
+	prefix := keyKind(key)
 	name := key[len(prefix):]
 	switch {
 	case key == controlKey:
@@ -172,13 +198,13 @@ func (j *journal) decode(key string, value json.RawMessage) error {
 	return nil
 }
 
-func decodeByBroker[T any](entries map[int32]*T, name string, value json.RawMessage) error {
+func decodeByBroker[T any](byBroker map[int32]*T, name string, value json.RawMessage) error {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
 		return err
 	}
-	entries[int32(id)] = new(T)
-	return json.Unmarshal(value, entries[int32(id)])
+	byBroker[int32(id)] = new(T)
+	return json.Unmarshal(value, byBroker[int32(id)])
 }
 
 func brokerName(id int32) string { return strconv.Itoa(int(id)) }
@@ -213,7 +239,7 @@ func (j *journal) encode() (map[string]string, error) {
 }
 
 // commit atomically writes the executor's changes to j, together with the changes in extra.
-func (b *Balancer) commit(ctx context.Context, j *journal, extra map[string]any) error {
+func (e *executor) commit(ctx context.Context, j *journal, extra map[string]any) error {
 	encoded, err := j.encode()
 	if err != nil {
 		return err
@@ -233,11 +259,15 @@ func (b *Balancer) commit(ctx context.Context, j *journal, extra map[string]any)
 	if len(changes) == 0 {
 		return nil
 	}
-	if err := b.store.Write(ctx, changes); err != nil {
+	write := e.store.topic.Write
+	if e.unlocked != nil {
+		write = e.commitUnlocked
+	}
+	if err := write(ctx, changes); err != nil {
 		return err
 	}
 	j.stored = encoded
-	return b.endStep(nil)
+	return e.endStep(nil)
 }
 
 // endStep returns the error of a step that changed the cluster or the journal.

@@ -154,6 +154,10 @@ func (r *round) completeMove(m *moveRecord) {
 	r.movedAt[m.key()] = r.now
 	delete(r.journal.moves, m.key())
 	delete(r.failures, m.key())
+	r.limitUnlockedCopies(m)
+	if wanted := r.observation.redundancy[m.Topic]; len(m.From) < wanted.factor && len(m.To) >= wanted.factor {
+		r.enlarged[m.Topic] = true
+	}
 	r.logger.Info("completed move", "partition", m.key().String(), "from", m.From, "to", m.To, "bytes", total)
 }
 
@@ -203,10 +207,10 @@ func (r *round) shouldRevert(m *moveRecord, t *moveTracker) bool {
 
 // revertReason returns why a move is no longer wanted or cannot complete, or "".
 func (r *round) revertReason(m *moveRecord) string {
-	if r.journal.control.Canceled {
+	if r.journal.control.Canceled && !m.Restores {
 		return "balancing was canceled"
 	}
-	if len(m.Draining) > 0 &&
+	if len(m.Draining) > 0 && !m.Restores &&
 		!slices.ContainsFunc(m.Draining, func(id int32) bool { return r.journal.drains[id] != nil }) {
 		return "the broker was recommissioned"
 	}
@@ -220,7 +224,9 @@ func (r *round) revertReason(m *moveRecord) string {
 		b := r.observation.broker(id)
 		since, fenced := r.report.FencedSince[id]
 		missing := p.Bytes - r.observation.logs[replicaKey{m.key(), id}].size
-		hasSpace := func(d planner.LogDir) bool { return !d.Offline && (d.TotalBytes <= 0 || d.UsableBytes >= missing) }
+		hasSpace := func(d planner.LogDir) bool {
+			return !d.Offline && (d.TotalBytes <= 0 || d.UsableBytes >= max(missing, 1))
+		}
 		switch {
 		case b == nil || b.Dead || fenced && r.now.Sub(since) >= r.timeouts.fencedTarget:
 			return fmt.Sprintf("target broker %d is down", id)
@@ -295,10 +301,20 @@ func (r *round) slotCost(m *moveRecord) (brokers []int32, cost int) {
 	return brokers, emptyMovesPerSlot
 }
 
+// slotHolders returns the running moves that count against Settings.Moves.
+func (r *round) slotHolders() []*moveRecord {
+	moves := slices.Collect(maps.Values(r.journal.moves))
+	if r.unlocked != nil {
+		moves = append(moves, r.foreignMoves()...)
+	}
+	return moves
+}
+
 // selectMoves returns the planned moves that can start now. Leader moves wait for all other moves,
 // because they assume the final placement.
 func (r *round) selectMoves() (copies, elections []*moveRecord) {
-	if r.finishing || r.journal.control.Paused {
+	// A command restores the state topic even while balancing is paused, or Resume could not be recorded.
+	if (r.finishing || r.journal.control.Paused) && (!r.restoring || r.opts.Mode != ModeOff) {
 		return nil, nil
 	}
 	limit := emptyMovesPerSlot * max(r.settings.Moves, 0)
@@ -317,7 +333,7 @@ func (r *round) selectMoves() (copies, elections []*moveRecord) {
 		return true
 	}
 	// Running moves keep their slots even if the limit has been lowered.
-	for _, m := range r.journal.moves {
+	for _, m := range r.slotHolders() {
 		occupy(m, true)
 	}
 	for _, planned := range r.plan.Moves {
@@ -325,8 +341,9 @@ func (r *round) selectMoves() (copies, elections []*moveRecord) {
 		switch {
 		case len(m.targets())+len(m.removing()) == 0:
 			elections = append(elections, m)
-		case len(copies) < maxStartsPerRound && occupy(m, false):
+		case len(copies) < maxStartsPerRound && occupy(m, r.restoring):
 			m.StartedAt = r.now.UTC()
+			m.Restores = r.restoring
 			m.Draining = slices.DeleteFunc(m.removing(), func(id int32) bool { return r.journal.drains[id] == nil })
 			copies = append(copies, m)
 		}

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,6 +14,9 @@ import (
 	"minikafka/internal/kclient"
 	"minikafka/lock"
 )
+
+// findTimeout bounds the search for the lock's coordinator, which may be unavailable.
+const findTimeout = 3 * time.Second
 
 // checkPermissions returns an authorization error that names each ACL that the principal lacks to
 // be the executor and to throttle the topics. Without this check, the principal would record a
@@ -37,7 +41,7 @@ func (b *Balancer) checkPermissions(ctx context.Context, topics []string) error 
 	// FindCoordinator needs.
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKey = lock.GroupPrefix + LockName
-	found, err := kclient.Send(ctx, b.client, find)
+	found, err := kclient.Send(ctx, kclient.WithTimeout(b.client, findTimeout), find)
 	if err == nil && found.ErrorCode == kerr.GroupAuthorizationFailed.Code {
 		missing = append(missing, "Read on group "+lock.GroupPrefix+LockName)
 	}

@@ -18,6 +18,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/balance/planner"
 	"minikafka/internal/kclient"
+	"minikafka/internal/privatetag"
 	"minikafka/internal/topics"
 )
 
@@ -62,6 +63,10 @@ type observation struct {
 	// that is merely unreachable.
 	fenced  map[int32]bool
 	sampled time.Duration // The time over which write rates have been measured.
+
+	strays       []StrayLog
+	reportsUsage map[int32]bool        // The brokers that support privatetag.DiskUsage.
+	redundancy   map[string]redundancy // By internal topic.
 }
 
 // broker returns the registered broker with the given ID, or nil.
@@ -121,6 +126,11 @@ type collector struct {
 	samples       map[partitionKey]writeSample
 	sampledAt     time.Time
 	sampled       time.Duration
+
+	// logs is that of the previous observation, made at logsAt. See trackDeletedLogs.
+	logs    map[replicaKey]replicaLog
+	logsAt  time.Time
+	deleted []deletedLog
 }
 
 func newCollector(client *kgo.Client) *collector { return &collector{client: client, source: -1} }
@@ -199,7 +209,9 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &observation{source: c.source, fenced: map[int32]bool{}, logs: map[replicaKey]replicaLog{}}
+	o := &observation{
+		source: c.source, fenced: map[int32]bool{}, logs: map[replicaKey]replicaLog{}, reportsUsage: map[int32]bool{},
+	}
 	for _, b := range cluster.Brokers {
 		broker := planner.Broker{ID: b.NodeID, Fenced: b.IsFenced}
 		if b.Rack != nil {
@@ -222,6 +234,11 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 	if err := addMinISRs(ctx, source, o); err != nil {
 		return nil, err
 	}
+	if err := c.addInternalTopics(ctx, o); err != nil {
+		return nil, err
+	}
+	c.findRedundantStrays(ctx, o)
+	c.addUnusedBytes(o)
 	c.reassignments = reassignments
 	c.measureWriteRates(o)
 	return o, nil
@@ -231,7 +248,9 @@ func (c *collector) observe(ctx context.Context) (*observation, error) {
 func (c *collector) describeLogDirs(ctx context.Context, o *observation) error {
 	responses, errs := kclient.EachBroker(ctx, c.client, o.unfencedIDs(), requestTimeout,
 		func(ctx context.Context, _ int32, broker kmsg.Requestor) (*kmsg.DescribeLogDirsResponse, error) {
-			return kclient.Send(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
+			req := kmsg.NewPtrDescribeLogDirsRequest()
+			req.UnknownTags.Set(privatetag.DiskUsage, []byte{})
+			return kclient.Send(ctx, broker, req)
 		})
 	for i := range o.Brokers {
 		b := &o.Brokers[i]
@@ -243,26 +262,8 @@ func (c *collector) describeLogDirs(ctx context.Context, o *observation) error {
 			b.Fenced = true
 			continue
 		}
-		for _, d := range resp.Dirs {
-			b.Dirs = append(b.Dirs, planner.LogDir{
-				Path:        d.Dir,
-				TotalBytes:  d.TotalBytes,
-				UsableBytes: d.UsableBytes,
-				Cordoned:    d.IsCordoned,
-				Offline:     d.ErrorCode != 0,
-			})
-			for _, t := range d.Topics {
-				for _, p := range t.Partitions {
-					key := replicaKey{partitionKey{t.Topic, p.Partition}, b.ID}
-					log := o.logs[key]
-					if p.IsFuture {
-						log.futureDir, log.futureSize = d.Dir, p.Size
-					} else {
-						log.dir, log.size = d.Dir, p.Size
-					}
-					o.logs[key] = log
-				}
-			}
+		for j := range resp.Dirs {
+			o.addLogDir(b, &resp.Dirs[j])
 		}
 	}
 	return errs[o.source]

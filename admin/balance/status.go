@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"minikafka/admin/balance/planner"
+	"minikafka/admin/task"
 	"minikafka/health"
 	"minikafka/lock"
 )
@@ -30,7 +31,10 @@ type Status struct {
 	// Executor describes the holder of the lock. If it is empty, no move starts and the progress
 	// dates from UpdatedAt.
 	Executor string `json:"executor"`
-	Paused   bool   `json:"paused"`
+	// Outage names the partitions whose faults keep executors from the lock or the journal, or is empty.
+	// Executors then run without them, and the other fields may be out of date.
+	Outage string `json:"outage,omitempty"`
+	Paused bool   `json:"paused"`
 	// Throttled reports whether throttles of the balancer are set.
 	Throttled bool `json:"throttled"`
 	// FactorChanges maps each topic with a pending replication factor change to its new factor.
@@ -55,6 +59,8 @@ type Progress struct {
 	// Blocked lists up to 200 of the BlockedCount violations that no move can fix.
 	Blocked      []Blocked `json:"blocked"`
 	BlockedCount int       `json:"blockedCount"`
+	// Notes holds planner.Plan.Notes.
+	Notes []string `json:"notes,omitempty"`
 	// Waiting is the reason why the executor postpones work, or empty.
 	Waiting   string        `json:"waiting,omitempty"`
 	Imbalance float64       `json:"imbalance"` // See planner.Plan.ImbalanceBefore.
@@ -139,13 +145,20 @@ func (b *Balancer) Status(ctx context.Context) (*Status, error) {
 	status := j.status()
 	// Describing a lock would create __consumer_offsets in a cluster that has never used one.
 	if !j.report.UpdatedAt.IsZero() {
-		holder, err := lock.Describe(ctx, b.client, LockName)
-		if err != nil {
+		watchdog := task.Watchdog{Client: b.client, Lock: LockName, Interval: time.Second}
+		err := watchdog.Run(ctx, func(ctx context.Context) error {
+			holder, err := lock.Describe(ctx, b.client, LockName)
+			if holder.Holder != nil {
+				status.Executor = cmp.Or(holder.Value, "unknown")
+			}
+			return err
+		})
+		if err != nil && b.watchdog(0).Recheck(ctx, nil) == nil {
 			return nil, err
 		}
-		if holder.Holder != nil {
-			status.Executor = cmp.Or(holder.Value, "unknown")
-		}
+	}
+	if outage := b.watchdog(0).Recheck(ctx, nil); outage != nil {
+		status.Outage = outage.Error()
 	}
 	if status.Executor == "" {
 		status.Mode, status.BytesPerSecond = ModeOff, 0
@@ -156,6 +169,7 @@ func (b *Balancer) Status(ctx context.Context) (*Status, error) {
 // status returns the report, corrected by the entries that have changed since it was written.
 func (j *journal) status() *Status {
 	s := &Status{Paused: j.control.Paused, Throttled: j.hasThrottles(), Progress: j.report.Progress}
+	s.Outage = j.outage
 	s.Moves = append([]MoveStatus{}, s.Moves...)
 	s.Blocked = append([]Blocked{}, s.Blocked...)
 	s.Drains = []DrainStatus{}

@@ -70,6 +70,9 @@ func requiredThrottles(moves map[partitionKey]*moveRecord, rate int64) (map[stri
 // every round, so it also restores a throttle that another tool removed.
 func (r *round) syncThrottles(ctx context.Context, rate int64) error {
 	j := r.journal
+	if r.unlocked != nil {
+		return r.commit(ctx, j, nil)
+	}
 	topics, rates := requiredThrottles(j.moves, rate)
 	names := slices.Concat(slices.Collect(maps.Keys(topics)), slices.Collect(maps.Keys(j.topics)))
 	slices.Sort(names)

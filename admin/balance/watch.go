@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,7 +40,7 @@ const (
 	cleanupTimeout = 20 * time.Second
 )
 
-// WatchOptions configures Watch. Zero values select ModeFull and the defaults.
+// WatchOptions configures Run. Zero values select ModeFull and the defaults.
 type WatchOptions struct {
 	Mode     Mode
 	Settings Settings
@@ -49,12 +50,65 @@ type WatchOptions struct {
 	Interval time.Duration
 }
 
-// Watch balances the cluster continuously, and executes the requests of commands, until ctx is done.
-// The caller must hold lock LockName; see task.Run.
-func (b *Balancer) Watch(ctx context.Context, env *task.Env, opts WatchOptions) error {
+func (opts WatchOptions) withDefaults() WatchOptions {
 	opts.Mode = cmp.Or(opts.Mode, ModeFull)
 	opts.RepairAfter = cmp.Or(opts.RepairAfter, DefaultRepairAfter)
 	opts.Interval = cmp.Or(opts.Interval, DefaultInterval)
+	return opts
+}
+
+// Run balances the cluster continuously, and executes the requests of commands, whenever it holds the
+// lock, until ctx is done. During an outage of the lock or the state topic, every caller repairs the
+// cluster without them. contention configures the lock, whose name is always LockName.
+func (b *Balancer) Run(ctx context.Context, env *task.Env, contention task.Options, opts WatchOptions) error {
+	opts = opts.withDefaults()
+	contention.Lock = LockName
+	ctx, cancel := context.WithCancel(ctx)
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer cancel()
+	// A standby must know of a pause if the state topic becomes unreadable.
+	reader.Go(func() {
+		for delay := time.Duration(0); kclient.Sleep(ctx, delay); delay = opts.Interval {
+			_, _ = b.store.readTopic(ctx)
+		}
+	})
+	locked := func(ctx context.Context) error {
+		return task.Run(ctx, contention, env, func(ctx context.Context, env *task.Env) error {
+			return b.watch(ctx, env, opts)
+		})
+	}
+	return b.watchdog(opts.Interval).Alternate(ctx, locked, func(outage *task.Outage) (bool, error) {
+		err := b.watchUnlocked(ctx, env, opts, outage)
+		return !errors.Is(err, errOutageEnded), err
+	})
+}
+
+// watchUnlocked repairs the cluster until ctx is done or the outage ends.
+func (b *Balancer) watchUnlocked(ctx context.Context, env *task.Env, opts WatchOptions, outage *task.Outage) error {
+	env.Logger.Warn("the balancer's lock or journal is unwritable; repairing without them", "error", outage)
+	e := b.newUnlockedExecutor(opts, env.Logger, outage)
+	for {
+		start := time.Now()
+		delay := opts.Interval
+		r, err := e.runRound(ctx)
+		if err == nil {
+			err = r.problem
+			if r.isBusy() {
+				delay = r.delay(time.Since(start))
+			}
+		}
+		if ctx.Err() == nil {
+			env.Report(unlockedProblem(e.unlocked.outage, err))
+		}
+		if err := e.awaitNextRound(ctx, delay); err != nil {
+			return err
+		}
+	}
+}
+
+// watch runs rounds until ctx is done. The caller must hold lock LockName.
+func (b *Balancer) watch(ctx context.Context, env *task.Env, opts WatchOptions) error {
 	policy, err := opts.Settings.policy(planner.ScopeAll)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,10 +16,13 @@ import (
 	"minikafka/internal/kclient"
 )
 
+// The redundancy of a topic in a cluster with enough brokers. With fewer, min.insync.replicas is 1.
 const (
-	maxReplicationFactor = 3
-	createTimeout        = 5 * time.Second
+	ReplicationFactor = 3
+	MinISR            = 2
 )
+
+const createTimeout = 5 * time.Second
 
 // Create creates a topic with one partition, as many replicas as possible up to three, and the
 // given additional configs. It returns nil if the topic already exists.
@@ -26,7 +30,7 @@ func Create(
 	ctx context.Context, client kmsg.Requestor, name string, configs ...kmsg.CreateTopicsRequestTopicConfig,
 ) (err error) {
 	// Metadata lists only running brokers, so the controller decides how many replicas are possible.
-	for replicas := int16(maxReplicationFactor); replicas > 0; replicas-- {
+	for replicas := int16(ReplicationFactor); replicas > 0; replicas-- {
 		if err = create(ctx, client, name, replicas, configs); !errors.Is(err, kerr.InvalidReplicationFactor) {
 			break
 		}
@@ -45,8 +49,8 @@ func create(
 	configs []kmsg.CreateTopicsRequestTopicConfig,
 ) error {
 	minISR := "1"
-	if replicas == maxReplicationFactor {
-		minISR = "2"
+	if replicas == ReplicationFactor {
+		minISR = strconv.Itoa(MinISR)
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{

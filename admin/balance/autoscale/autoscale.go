@@ -66,6 +66,8 @@ type Autoscaler struct {
 	balancer    *balance.Balancer
 	store       *state.Store
 	provisioner Provisioner
+	// unrecorded is the operation that was in progress when an outage ended.
+	unrecorded operation
 }
 
 // New returns an Autoscaler. It performs no I/O. Only Run needs the provisioner.
@@ -98,6 +100,10 @@ func (a *Autoscaler) scale(ctx context.Context, env *task.Env) error {
 	if _, err := a.store.Get(ctx, operationKey, &r.machine.op); err != nil {
 		return err
 	}
+	if r.machine.op.Phase == phaseIdle {
+		r.machine.op = a.unrecorded
+	}
+	a.unrecorded = operation{}
 	for {
 		err := r.runRound(ctx)
 		if ctx.Err() != nil {
@@ -109,6 +115,21 @@ func (a *Autoscaler) scale(ctx context.Context, env *task.Env) error {
 		env.Report(err)
 		kclient.Sleep(ctx, a.opts.Interval)
 	}
+}
+
+// scaleUnlocked runs rounds until ctx is done or the outage ends, because new brokers may be what ends
+// it. It only adds brokers. Several autoscalers can do that together: ScaleUp is idempotent, and never
+// lowers the number of brokers.
+func (a *Autoscaler) scaleUnlocked(ctx context.Context, env *task.Env, watchdog task.Watchdog, outage *task.Outage) {
+	env.Logger.Warn("the autoscaler's lock or state is unwritable; only adding brokers", "error", outage)
+	r := &runner{Autoscaler: a, env: env, machine: machine{opts: &a.opts, op: a.unrecorded, unlocked: true}}
+	for outage != nil && ctx.Err() == nil {
+		unlocked := fmt.Errorf("the autoscaler runs without its lock and removes no broker: %w", outage)
+		env.Report(errors.Join(r.runRound(ctx), unlocked))
+		kclient.Sleep(ctx, a.opts.Interval)
+		outage = watchdog.Recheck(ctx, outage)
+	}
+	a.unrecorded = r.machine.op
 }
 
 var errUnrecorded = errors.New("failed to record the scaling operation")
@@ -145,7 +166,7 @@ func (r *runner) runRound(ctx context.Context) error {
 			return err
 		}
 	}
-	if next.op.Phase != r.machine.op.Phase {
+	if next.op.Phase != r.machine.op.Phase && !next.unlocked {
 		if err := r.store.Put(ctx, operationKey, next.op); err != nil {
 			return fmt.Errorf("%w: %w", errUnrecorded, err)
 		}

@@ -147,6 +147,8 @@ type machine struct {
 	opts   *Options
 	policy planner.Policy
 	op     operation
+	// unlocked prevents removals, which need the lock and a recorded operation.
+	unlocked bool
 	// provisioned records that the provisioner accepted the operation's call. The caller sets it.
 	provisioned bool
 	// aboveSince and belowSince are the times since which the demand has continuously been above or
@@ -157,7 +159,7 @@ type machine struct {
 
 func (m *machine) enter(op operation, now time.Time) {
 	op.Since = now
-	*m = machine{opts: m.opts, policy: m.policy, op: op}
+	*m = machine{opts: m.opts, policy: m.policy, op: op, unlocked: m.unlocked}
 }
 
 // step advances the machine by one observation.
@@ -222,6 +224,9 @@ func (m *machine) stepIdle(o *observation) decision {
 // chooseRemoval returns the highest broker ID that is not a voter, or the reason why no broker can
 // be removed now.
 func (m *machine) chooseRemoval(o *observation) (id int32, obstacle string) {
+	if m.unlocked {
+		return 0, "the autoscaler has no lock"
+	}
 	id = -1
 	for _, b := range o.Brokers {
 		switch {

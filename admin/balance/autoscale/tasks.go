@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"minikafka/admin/balance"
 	"minikafka/admin/task"
@@ -21,17 +22,32 @@ func (a *Autoscaler) Run(ctx context.Context, env *task.Env) error {
 	holder := fmt.Sprintf("autoscaler, process %d on %s", os.Getpid(), host)
 	envs, errs := splitEnv(env), [2]error{}
 	var tasks sync.WaitGroup
-	tasks.Go(func() { errs[0] = task.Run(ctx, task.Options{Lock: LockName, Value: holder}, &envs[0], a.scale) })
-	errs[1] = task.Run(ctx, task.Options{Lock: balance.LockName, Value: holder}, &envs[1],
-		func(ctx context.Context, env *task.Env) error {
-			return a.balancer.Watch(ctx, env, balance.WatchOptions{
-				Settings:    a.opts.Balance,
-				RepairAfter: a.opts.RepairAfter,
-				Interval:    a.opts.Interval,
-			})
-		})
+	tasks.Go(func() { errs[0] = a.runScaling(ctx, &envs[0], holder) })
+	errs[1] = a.balancer.Run(ctx, &envs[1], task.Options{Value: holder}, balance.WatchOptions{
+		Settings:    a.opts.Balance,
+		RepairAfter: a.opts.RepairAfter,
+		Interval:    a.opts.Interval,
+	})
 	tasks.Wait()
 	return errors.Join(errs[:]...)
+}
+
+// outageGrace is the time for which the lock or the state topic must be unwritable before the
+// autoscaler continues without them.
+const outageGrace = 5 * time.Second
+
+// runScaling scales the cluster whenever it holds the lock, and adds brokers during an outage.
+func (a *Autoscaler) runScaling(ctx context.Context, env *task.Env, holder string) error {
+	watchdog := task.Watchdog{
+		Client: a.client, Lock: LockName, State: true, Interval: a.opts.Interval, Grace: outageGrace,
+	}
+	locked := func(ctx context.Context) error {
+		return task.Run(ctx, task.Options{Lock: LockName, Value: holder}, env, a.scale)
+	}
+	return watchdog.Alternate(ctx, locked, func(outage *task.Outage) (bool, error) {
+		a.scaleUnlocked(ctx, env, watchdog, outage)
+		return ctx.Err() != nil, ctx.Err()
+	})
 }
 
 // splitEnv returns two environments whose reports and metrics are combined in env.

@@ -1,0 +1,234 @@
+package balance
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin/balance/planner"
+	"minikafka/internal/diskusage"
+	"minikafka/internal/kclient"
+	"minikafka/internal/privatetag"
+)
+
+// This file decides which stray logs are redundant, and deletes stray logs (ADR 0033).
+
+// maxDeletionsPerRequest keeps a request below the broker's size limit for privatetag.DeleteStrayLogs.
+const maxDeletionsPerRequest = 100
+
+// StrayLog is a log that a broker has set aside and does not serve.
+type StrayLog struct {
+	Broker    int32  `json:"broker"`
+	Dir       string `json:"dir"`  // The log directory.
+	Name      string `json:"name"` // The name of the log's directory in Dir.
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Bytes     int64  `json:"bytes"`
+	// Redundant reports that the replica was reassigned away, the partition is fully replicated, and
+	// its leader's log extends to the end of this one. An executor deletes such a log.
+	Redundant bool `json:"redundant"`
+	// KeptBecause is the reason why the log is not redundant, or empty.
+	KeptBecause string `json:"keptBecause,omitempty"`
+
+	reported diskusage.StrayLog
+}
+
+// Path returns the path of the log's directory on its broker.
+func (l *StrayLog) Path() string {
+	if !strings.Contains(l.Dir, "/") && strings.Contains(l.Dir, `\`) {
+		return l.Dir + `\` + l.Name // The broker runs on Windows.
+	}
+	return strings.TrimSuffix(l.Dir, "/") + "/" + l.Name
+}
+
+// ListStrayLogs returns the stray logs of all brokers, sorted by broker. reporting has an entry for each
+// registered broker, which is false if the broker is down or does not report stray logs, like Apache
+// Kafka. It needs Describe on the cluster, and on a topic to find its stray logs redundant.
+func ListStrayLogs(ctx context.Context, client *kgo.Client) (_ []StrayLog, reporting map[int32]bool, _ error) {
+	c := newCollector(client)
+	c.allowHiddenTopics = true
+	o, err := c.collect(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	reporting = map[int32]bool{}
+	for _, b := range o.Brokers {
+		reporting[b.ID] = o.reportsUsage[b.ID]
+	}
+	return o.strays, reporting, nil
+}
+
+// DeleteStrayLogs deletes the logs, whether or not they are redundant. It needs Alter on the cluster.
+func DeleteStrayLogs(ctx context.Context, client *kgo.Client, logs []StrayLog) error {
+	paths := map[int32][]string{}
+	for i := range logs {
+		paths[logs[i].Broker] = append(paths[logs[i].Broker], logs[i].Path())
+	}
+	var errs []error
+	for _, id := range slices.Sorted(maps.Keys(paths)) {
+		for batch := range slices.Chunk(paths[id], maxDeletionsPerRequest) {
+			if err := deleteStrayLogs(ctx, toBroker(client, id), batch); err != nil {
+				errs = append(errs, fmt.Errorf("failed to delete stray logs of broker %d: %w", id, err))
+				break
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func deleteStrayLogs(ctx context.Context, broker kmsg.Requestor, paths []string) error {
+	value, err := json.Marshal(paths)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+	req.UnknownTags.Set(privatetag.DeleteStrayLogs, value)
+	resp, err := kclient.Send(ctx, broker, req)
+	if err != nil {
+		return err
+	}
+	err = errors.New("the broker does not support that")
+	resp.UnknownTags.Each(func(tag uint32, failure []byte) {
+		if tag != privatetag.DeleteStrayLogs {
+			return
+		}
+		if err = nil; len(failure) > 0 {
+			err = errors.New(string(failure))
+		}
+	})
+	return err
+}
+
+// findRedundantStrays classifies the observation's stray logs. Missing evidence keeps a log.
+func (c *collector) findRedundantStrays(ctx context.Context, o *observation) {
+	if len(o.strays) == 0 {
+		return
+	}
+	names := map[[16]byte]string{}
+	for name, id := range o.topicIDs {
+		names[id] = name
+	}
+	delete(names, [16]byte{})
+	byLeader := map[int32][]*StrayLog{}
+	for i := range o.strays {
+		l := &o.strays[i]
+		var p *planner.Partition
+		if name, ok := names[l.reported.TopicID]; ok {
+			l.Topic = name
+			p = o.partitions[partitionKey{name, l.Partition}]
+		}
+		if l.KeptBecause = o.reasonToKeep(&l.reported, p); l.KeptBecause == "" {
+			l.KeptBecause = "the partition's leader has not confirmed that it has the records"
+			byLeader[p.Leader] = append(byLeader[p.Leader], l)
+		}
+	}
+	kclient.EachBroker(ctx, c.client, slices.Collect(maps.Keys(byLeader)), requestTimeout,
+		func(ctx context.Context, id int32, leader kmsg.Requestor) (struct{}, error) {
+			return struct{}{}, compareWithLeader(ctx, leader, byLeader[id])
+		})
+}
+
+// reasonToKeep returns why a stray log must be kept whatever its leader's log holds, or "". p is the
+// partition with the log's topic ID and index, or nil.
+func (o *observation) reasonToKeep(l *diskusage.StrayLog, p *planner.Partition) string {
+	switch {
+	case p == nil:
+		return "the cluster has no such partition; it was deleted, or its metadata was lost"
+	case !l.Reassigned:
+		return "it was not set aside by a reassignment, and may be evidence of data loss"
+	case l.End == nil:
+		return "its last records are unreadable or have not been read yet"
+	case len(p.Adding)+len(p.Removing) > 0:
+		return "the partition is being reassigned"
+	case p.Leader < 0 || len(p.ISR) < len(p.Replicas) || len(p.Offline) > 0 ||
+		slices.ContainsFunc(p.Replicas, func(id int32) bool { return !o.isLive(id) }):
+		return "the partition is not fully replicated"
+	}
+	return ""
+}
+
+// compareWithLeader marks the logs that are a prefix of their leader's log as redundant. By the log
+// matching property, that is so if the leader has the log's last epoch up to the log's end (KIP-101).
+// An unclean election, or a restore of the metadata, fails this test.
+func compareWithLeader(ctx context.Context, leader kmsg.Requestor, logs []*StrayLog) error {
+	for len(logs) > 0 {
+		// A request can name a partition only once, but several brokers may have a copy of it.
+		var batch map[partitionKey]*StrayLog
+		batch, logs = takeDistinctPartitions(logs)
+		resp, err := kclient.Send(ctx, leader, newEpochRequest(batch))
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if l := batch[partitionKey{t.Topic, p.Partition}]; l != nil && p.ErrorCode == 0 {
+					l.setLeaderEnd(diskusage.LogEnd{Offset: p.EndOffset, Epoch: p.LeaderEpoch})
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func takeDistinctPartitions(logs []*StrayLog) (batch map[partitionKey]*StrayLog, rest []*StrayLog) {
+	batch = map[partitionKey]*StrayLog{}
+	for _, l := range logs {
+		if key := (partitionKey{l.Topic, l.Partition}); batch[key] == nil {
+			batch[key] = l
+		} else {
+			rest = append(rest, l)
+		}
+	}
+	return batch, rest
+}
+
+func newEpochRequest(batch map[partitionKey]*StrayLog) *kmsg.OffsetForLeaderEpochRequest {
+	byTopic := map[string][]kmsg.OffsetForLeaderEpochRequestTopicPartition{}
+	for key, l := range batch {
+		p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
+		p.Partition = key.partition
+		p.LeaderEpoch = l.reported.End.Epoch
+		byTopic[key.topic] = append(byTopic[key.topic], p)
+	}
+	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
+	req.ReplicaID = -1
+	for topic, partitions := range byTopic {
+		req.Topics = append(req.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: topic, Partitions: partitions})
+	}
+	return req
+}
+
+// setLeaderEnd decides on the log, given the end of its last epoch in the leader's log.
+func (l *StrayLog) setLeaderEnd(leader diskusage.LogEnd) {
+	end := l.reported.End
+	l.Redundant = end.Offset == 0 || end.Epoch >= 0 && leader.Epoch == end.Epoch && leader.Offset >= end.Offset
+	l.KeptBecause = ""
+	if !l.Redundant {
+		l.KeptBecause = "it has records that the partition's leader lacks; they were uncommitted, or were lost"
+	}
+}
+
+func (o *observation) redundantStrays() []StrayLog {
+	return slices.DeleteFunc(slices.Clone(o.strays), func(l StrayLog) bool { return !l.Redundant })
+}
+
+// reclaimStrays deletes the redundant stray logs. A failure does not stop the round.
+func (r *round) reclaimStrays(ctx context.Context) error {
+	logs := r.observation.redundantStrays()
+	if len(logs) == 0 || r.finishing || r.journal.control.Paused {
+		return nil
+	}
+	if err := DeleteStrayLogs(ctx, r.client, logs); err != nil {
+		r.problem = err
+	} else {
+		r.logger.Info("deleted the stray logs of reassigned replicas", "logs", len(logs))
+	}
+	return nil
+}
