@@ -16,20 +16,25 @@ import (
 func TestBalanceCommandsRejectInvalidInput(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	for line, want := range map[string]string{
-		"cluster balance --rate fast":          "invalid --rate fast.*\nstatus 2",
-		"cluster balance --rate 0":             "invalid --rate 0.*\nstatus 2",
-		"cluster balance --max-disk 0":         "invalid --max-disk 0.*\nstatus 2",
-		"cluster balance --topics (":           "invalid --topics .*\nstatus 2",
-		"cluster balance --topics typo":        "no topic matches \"typo\".*\nstatus 4",
-		"cluster balance --watch --dry-run":    "cannot be combined.*\nstatus 2",
-		"cluster balance --repair-after 1m":    "require --watch\nstatus 2",
-		"cluster balance staus":                "did you mean status.*\nstatus 2",
-		"broker decommission one":              "invalid broker ID \"one\".*\nstatus 2",
-		"broker decommission 7":                "broker 7 is not registered; the cluster has broker 1\nstatus 4",
-		"broker decommission 1":                "no broker would remain\nstatus 5",
-		"broker recommission 1":                "broker 1 is not being decommissioned\nstatus 1",
-		"cluster balance status":               "^The balancer is not running.\n$",
-		"cluster balance status --output json": `"moves": \[\]`,
+		"cluster balance --rate fast":           "invalid --rate fast.*\nstatus 2",
+		"cluster balance --rate 0":              "invalid --rate 0.*\nstatus 2",
+		"cluster balance --max-disk 0":          "invalid --max-disk 0.*\nstatus 2",
+		"cluster balance --topics (":            "invalid --topics .*\nstatus 2",
+		"cluster balance --topics typo":         "no topic matches \"typo\".*\nstatus 4",
+		"cluster balance --watch --dry-run":     "cannot be combined.*\nstatus 2",
+		"cluster balance --repair-after 1m":     "require --watch\nstatus 2",
+		"cluster balance staus":                 "did you mean status.*\nstatus 2",
+		"broker decommission one":               "invalid broker ID \"one\".*\nstatus 2",
+		"broker decommission 7":                 "broker 7 is not registered; the cluster has broker 1\nstatus 4",
+		"broker decommission 1":                 "no broker would remain\nstatus 5",
+		"broker stray list":                     "^No stray logs.\n$",
+		"broker stray list 7":                   "broker 7 is not registered\nstatus 4",
+		"broker stray delete --dry-run":         "^Would delete 0 stray logs",
+		"broker stray delete --name x":          "no stray log is named x.*\nstatus 4",
+		"broker stray delete --allow-data-loss": "requires the IDs.*\nstatus 2",
+		"broker recommission 1":                 "broker 1 is not being decommissioned\nstatus 1",
+		"cluster balance status":                "^The balancer is not running.\n$",
+		"cluster balance status --output json":  `"moves": \[\]`,
 	} {
 		require.Regexp(t, want, s.run("", strings.Fields(line)...), line)
 	}
@@ -56,6 +61,18 @@ func TestProgressShowsBytesRateAndTimeLeft(t *testing.T) {
 		formatProgress(status, true))
 }
 
+func TestStrayDeleteKeepsEvidenceUnlessDataLossIsAllowed(t *testing.T) {
+	logs := []balance.StrayLog{{Name: "a", Redundant: true}, {Name: "b"}, {Name: "c"}}
+	result, err := (&strayDeleteCmd{}).selectLogs(logs)
+	require.NoError(t, err)
+	require.Equal(t, strayDeletion{Deleted: logs[:1], Kept: logs[1:]}, result)
+	_, err = (&strayDeleteCmd{names: []string{"b"}}).selectLogs(logs)
+	require.ErrorContains(t, err, "not deleting b without --allow-data-loss")
+	result, err = (&strayDeleteCmd{names: []string{"b"}, allowDataLoss: true}).selectLogs(logs)
+	require.NoError(t, err)
+	require.Equal(t, logs[1:2], result.Deleted)
+}
+
 func TestPlanFileHasKafkasFormat(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "plan.json")
 	require.NoError(t, writeReassignmentFile(file, []planner.Move{
@@ -80,6 +97,6 @@ func TestRackFailureEffects(t *testing.T) {
 	require.Equal(t, []string{
 		"the controller quorum loses its majority", "1 partition would be offline (such as t-0)",
 		"1 partition would reject acks=all (such as t-1)",
-	}, rackFailureEffects([]int32{1, 2}, topics, minISR, voters))
-	require.Empty(t, rackFailureEffects([]int32{3}, topics, minISR, voters))
+	}, failureEffects([]int32{1, 2}, topics, minISR, voters))
+	require.Empty(t, failureEffects([]int32{3}, topics, minISR, voters))
 }

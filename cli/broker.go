@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -13,13 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin/balance"
-	"minikafka/admin/balance/planner"
 	"minikafka/internal/humanize"
 	"minikafka/internal/kclient"
 )
 
 func brokerCommand() *cobra.Command {
-	return parentCommand("broker", "Decommission and cordon brokers", brokerDecommissionCommand(),
+	return parentCommand("broker", "Decommission and cordon brokers, and manage their stray logs",
+		brokerDecommissionCommand(), brokerStrayCommand(),
 		brokerChangeCommand("recommission",
 			"Stop decommissioning brokers; replicas that have moved stay where they are",
 			(*balance.Balancer).Recommission,
@@ -74,6 +75,7 @@ func brokerChangeCommand(
 type decommissionCmd struct {
 	balanceFlags
 	dryRun, allowRackViolation bool
+	planFile                   string
 	wait                       time.Duration
 }
 
@@ -84,13 +86,14 @@ func brokerDecommissionCommand() *cobra.Command {
 		Short: "Move all replicas off brokers so that they can be removed",
 		Args:  requireArgs("broker ID", 1, -1),
 		Long: `Cordon the brokers and move their replicas, including those of internal topics, to the other brokers.
-If that is impossible, the command changes nothing and exits with status 5 and the reasons. When it prints
-"safe to stop", stop the broker and run the command again to unregister it. It also works for a broker that is
-down. See docs/operations/balancing.md.`,
+If some replicas cannot move, the command moves the others and exits with status 5 and the reasons. When it
+prints "safe to stop", stop the broker and run the command again to unregister it. It also works for a broker
+that is down. See docs/operations/balancing.md.`,
 		Example: "minikafka broker decommission 4 --dry-run\nminikafka broker decommission 4 5 --rate 100MB",
 	}
 	c.registerExecution(cmd.Flags())
 	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the plan and change nothing")
+	registerPlanFile(cmd.Flags(), &c.planFile)
 	cmd.Flags().BoolVar(&c.allowRackViolation, "allow-rack-violation", false,
 		"proceed even if partitions then span fewer racks")
 	cmd.Flags().DurationVar(&c.wait, "wait", 0,
@@ -129,19 +132,19 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 	defer stop()
 	b := balance.New(s.client)
 	snapshot, plan, err := b.CheckDrain(ctx, settings, ids...)
-	if blocked := new(balance.BlockedError); errors.As(err, &blocked) {
-		if c.dryRun {
-			result := newPlanResult(snapshot, plan, settings)
-			_ = s.printResult(result, func() { s.printPlan(result, true) }) // The reasons matter more.
-			_ = s.out.Flush()
-		}
-		return exitErrorf(exitMismatch, "%w%s", err, drainRemedy(blocked.Blocked))
-	} else if err != nil {
+	if err != nil && !errors.As(err, new(*balance.BlockedError)) {
 		return err
 	}
 	result := newPlanResult(snapshot, plan, settings)
-	if c.dryRun {
-		return s.printResult(result, func() { s.printPlan(result, true) })
+	if c.dryRun || c.planFile != "" {
+		if blocked := balance.DrainObstacles(plan, ids); err == nil && len(blocked) > 0 {
+			err = &balance.BlockedError{Summary: "some replicas cannot move", Blocked: blocked}
+		}
+		printErr := s.showPlan(result, c.planFile)
+		return cmp.Or(printErr, s.out.Flush(), err)
+	}
+	if err != nil {
+		return err
 	}
 	waitCtx := ctx
 	if c.wait > 0 {
@@ -163,24 +166,6 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 			humanize.IDs(ids, ","))
 	}
 	return err
-}
-
-// drainRemedy returns lines that suggest how to unblock a drain.
-func drainRemedy(blocked []planner.Blocked) (text string) {
-	for _, r := range []struct{ cause, remedy string }{
-		{
-			"replication factor",
-			"Add a broker, or lower the replication factor with: minikafka topic alter TOPIC --replication-factor N",
-		},
-		{"racks", "Add a broker to the rack, or accept fewer racks with --allow-rack-violation"},
-		{"disk limit", "Add a broker or disks, or raise --max-disk"},
-		{"no leader", "Start a broker that has the partition, or delete the topic"},
-	} {
-		if slices.ContainsFunc(blocked, func(b planner.Blocked) bool { return strings.Contains(b.Reason, r.cause) }) {
-			text += "\n" + r.remedy
-		}
-	}
-	return text
 }
 
 func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, bar *moveProgress, ids []int32) error {

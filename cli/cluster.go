@@ -98,7 +98,7 @@ func doctorCommand() *cobra.Command {
 		Args:  requireArgs("", 0, 0),
 		Long: `Check that every broker is reachable at its advertised address, report the problems that
 "cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
-If the brokers are in several racks, show what stops if each rack fails.`,
+Show whether the cluster survives the loss of any one node or rack, and what would stop.`,
 		Example: "minikafka doctor",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
@@ -115,7 +115,7 @@ If the brokers are in several racks, show what stops if each rack fails.`,
 		if o.Health.Controller >= 0 {
 			results = append(results, s.checkClockSkew())
 		}
-		results = append(append(results, s.checkRackFailures(o.Brokers)...), checkOpenFileLimit())
+		results = append(append(results, s.checkRedundancy(o.Brokers, &o.Health)...), checkOpenFileLimit())
 		failures := 0
 		for _, c := range results {
 			if !c.OK {
@@ -179,13 +179,17 @@ func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
 	return checkResult{true, usage, ""}
 }
 
-// checkHealth returns one failed check for each problem in r, or one passed check.
+// checkHealth returns one failed check for each problem in r, or one passed check, and a warning
+// for each notice.
 func checkHealth(r *health.Report) (results []checkResult) {
 	for i := range r.Problems {
 		results = append(results, checkResult{false, r.Problems[i].Detail(), r.Problems[i].Remedy})
 	}
 	if len(results) == 0 {
-		return []checkResult{{true, "cluster is healthy: " + r.Summary, ""}}
+		results = []checkResult{{true, "cluster is healthy: " + r.Summary, ""}}
+	}
+	for i := range r.Notices {
+		results = append(results, checkResult{true, r.Notices[i].Detail(), r.Notices[i].Remedy})
 	}
 	return results
 }

@@ -47,6 +47,9 @@ func (s *session) printHealth(r *health.Report) {
 	for i := range r.Problems {
 		s.printf("- %s\n  %s\n", r.Problems[i].Detail(), r.Problems[i].Remedy)
 	}
+	for i := range r.Notices {
+		s.printf("Note: %s.\n  %s\n", r.Notices[i].Detail(), r.Notices[i].Remedy)
+	}
 	if r.Controller >= 0 {
 		s.printf("Active controller: %d (voters: %s)\n", r.Controller, humanize.IDs(r.Voters, ", "))
 	}

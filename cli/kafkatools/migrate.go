@@ -162,6 +162,7 @@ func (f *migrationChecker) checkControllers(a *adminClient, brokers []int32) err
 
 func (f *migrationChecker) checkBrokerConfigs(a *adminClient, brokers []int32) error {
 	var addresses [][]string
+	var balancer error
 	for _, id := range brokers {
 		s, err := a.fetchBrokerConfigs(id)
 		if err != nil {
@@ -178,8 +179,36 @@ func (f *migrationChecker) checkBrokerConfigs(a *adminClient, brokers []int32) e
 			f.reportBlocker("%s", warning)
 		}
 		addresses = append(addresses, s.controllerAddresses())
+		balancer = cmp.Or(balancer, s.balancerConflict())
+	}
+	if balancer != nil {
+		f.reportBlocker("%v", balancer)
 	}
 	f.checkControllerAddresses(addresses)
+	return nil
+}
+
+// balancerConflict returns an error if the broker balances continuously.
+func (s brokerConfigs) balancerConflict() error {
+	name := config.BalanceMode.Name()
+	if mode := s.values[name]; mode != "" && mode != "off" {
+		return fmt.Errorf("broker %d has %s=%s, so the balancer can move replicas back to the old brokers: "+
+			"run `minikafka config set %[2]s=off` for the migration", s.id, name, mode)
+	}
+	return nil
+}
+
+// checkBalancerIsOff returns the first balancerConflict of the running brokers whose configs can be read.
+func (a *adminClient) checkBalancerIsOff() error {
+	cluster, err := a.describeCluster(false)
+	if err != nil {
+		return err
+	}
+	for _, b := range cluster.Brokers {
+		if s, err := a.fetchBrokerConfigs(b.NodeID); err == nil && s.balancerConflict() != nil {
+			return s.balancerConflict()
+		}
+	}
 	return nil
 }
 
@@ -362,6 +391,9 @@ func planMigration(l *commandLine, a *adminClient) error {
 	}
 	pattern, err := compileTopicPattern(cmp.Or(l.stringFlag("topic"), ".*"))
 	if err != nil {
+		return err
+	}
+	if err := a.checkBalancerIsOff(); err != nil {
 		return err
 	}
 	// Query before listing topics, so that a topic created in between is not mistaken for an
