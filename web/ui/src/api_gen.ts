@@ -46,6 +46,9 @@ export type BalancePlan = {
   brokers: BrokerLoad[]
   bytes: number
   waiting?: string
+  awaitedSpace?: string
+  offlineReplicas?: number
+  notes?: string[]
   imbalanceBefore: number
   imbalanceAfter: number
   partial?: boolean
@@ -70,11 +73,13 @@ export type BalanceStatus = {
   rateLimit: number
   blocked: BalanceBlocked[]
   blockedCount: number
+  notes?: string[]
   waiting?: string
   imbalance: number
   drains: DrainStatus[]
   dead?: number[]
   executor: string
+  outage?: string
   paused: boolean
   throttled: boolean
   factorChanges?: Record<string, number>
@@ -283,6 +288,7 @@ export type Health = {
   summary: string
   time: string
   problems: Problem[]
+  notices?: Problem[]
   controller: number
   voters: number[]
   liveBrokers: number[]

@@ -122,6 +122,12 @@ export function Balancing() {
         </Action>
       </PageHeader>
       <Pending of={status} />
+      {s?.outage && (
+        <p class="notice">
+          This status may be out of date, and commands and continuous mode run without the lock:{' '}
+          {s.outage}.
+        </p>
+      )}
       {s && <Progress status={s} />}
       <PlanView />
     </>
@@ -266,6 +272,12 @@ function PlanView() {
             </p>
           )}
           {p.waiting && <p class="notice">Load is not balanced while {p.waiting}.</p>}
+          {p.awaitedSpace && <p class="notice">More moves may follow: {p.awaitedSpace}.</p>}
+          {p.notes?.map(note => (
+            <p key={note} class="notice">
+              Note: {note}.
+            </p>
+          ))}
           <DataTable<BrokerLoad>
             label="Load per broker"
             rows={p.brokers}

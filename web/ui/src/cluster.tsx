@@ -65,12 +65,12 @@ export function Overview() {
 }
 
 const Problems = ({ of: { health } }: { of: Cluster }) =>
-  health.problems.length ? (
+  health.problems.length || health.notices ? (
     <ul class="findings" aria-label="Problems">
-      {[...health.problems]
+      {[...health.problems, ...(health.notices ?? [])]
         .sort((a, b) => Number(b.severity === 'unhealthy') - Number(a.severity === 'unhealthy'))
         .map(p => (
-          <li class={statusKinds[p.severity]}>
+          <li class={p.severity === 'healthy' ? 'warn' : statusKinds[p.severity]}>
             <b>{p.message}</b>
             {p.examples && (
               <span>
