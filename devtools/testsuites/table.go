@@ -216,6 +216,7 @@ func featureSuites() []suite {
 	const (
 		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./mirror `
 		balancing = `compat_test -tags kafka ./balancing `
+		repair    = `compat_test -tags repair ./repair -parallel 3 `
 		scaling   = `compat_test -tags scaling ./scaling `
 		locks     = `compat_test -tags lockfaults ./locks `
 		stores    = `compat_test -tags configcenters ./configcenters `
@@ -241,6 +242,10 @@ func featureSuites() []suite {
 		name: "balancing-mixed", doc: "balancing on a mixed cluster", needs: "kafka",
 		full:    balancing + `-brokers mixed`,
 		notInCI: variantOfSuite,
+	}, {
+		name: "repair", doc: "Each operation that moves replicas, in each state of a damaged cluster", needs: "root",
+		full:  repair,
+		short: repair + `-short -run 'TestGrowingGuide|TestMatrix/all-full/(balance|apply)'`,
 	}, {
 		name: "scaling", doc: "Growing and shrinking a cluster under load and kills; the autoscaler", needs: "kafka",
 		full:  scaling + `-skip Kubernetes`,
