@@ -197,7 +197,8 @@ func (s *session) showPlan(result planResult, path string) error {
 	}
 	return s.printResult(result, func() {
 		if s.printPlan(result, true); path != "" {
-			s.printf("Wrote %s. Run it with: kafka-reassign-partitions --execute --reassignment-json-file %[1]s\n", path)
+			s.printf("Wrote %s. Run it with: kafka-reassign-partitions --execute --reassignment-json-file %[1]s\n",
+				path)
 		}
 	})
 }

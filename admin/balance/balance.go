@@ -139,7 +139,9 @@ func (e *BlockedError) remedies() (lines []string) {
 		{" is stalled", "Check the disk, or remove its broker with: minikafka broker decommission ID"},
 	} {
 		if strings.Contains(e.Summary, r.cause) ||
-			slices.ContainsFunc(e.Blocked, func(b planner.Blocked) bool { return strings.Contains(b.Reason, r.cause) }) {
+			slices.ContainsFunc(e.Blocked, func(b planner.Blocked) bool {
+				return strings.Contains(b.Reason, r.cause)
+			}) {
 			lines = append(lines, r.remedy)
 		}
 	}

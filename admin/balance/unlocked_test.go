@@ -153,7 +153,9 @@ func TestBalanceRaisesInternalTopicsOfGrownCluster(t *testing.T) {
 	})
 	c.eventually(func(t *assert.CollectT) {
 		const key = "min.insync.replicas"
-		values, err := describeConfigs(c.t.Context(), c.client, kmsg.ConfigResourceTypeTopic, []string{state.Topic}, key)
+		values, err := describeConfigs(
+			c.t.Context(), c.client, kmsg.ConfigResourceTypeTopic, []string{state.Topic}, key,
+		)
 		require.NoError(t, err)
 		require.Equal(t, new("2"), values[state.Topic][key])
 	})

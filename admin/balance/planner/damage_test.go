@@ -79,6 +79,15 @@ func TestStalledDirectorySuspendsBalancingAndItsReplicasAreNamed(t *testing.T) {
 	require.Equal(t, []string{"these replicas are offline: t-1 on broker 1"}, plan.Notes)
 }
 
+func TestFullDirectoryIsRelievedBeforeLoadIsBalanced(t *testing.T) {
+	s := clusterInRacks([]string{"", "", ""}, slices.Repeat([][]int32{{0}, {1}}, 60)...)
+	s.Brokers[0].Dirs[0].UsableBytes = 0
+	plan := Balance(s, Policy{})
+	require.Equal(t, "log directory /a of broker 0 is full", plan.Waiting)
+	require.Len(t, plan.Moves, 24)
+	require.Equal(t, GoalDiskLimit, plan.Moves[23].Goal)
+}
+
 func TestInternalTopicIsRaisedOnlyIfEnoughBrokersAcceptReplicas(t *testing.T) {
 	s := clusterInRacks([]string{"", "", ""}, []int32{0})
 	s.Partitions[0].MinReplicas = 3

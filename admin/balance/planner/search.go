@@ -36,10 +36,23 @@ func (c *cluster) waitingReason() string {
 		if b.Fenced && !b.Dead && !b.Draining {
 			return fmt.Sprintf("broker %d is fenced", b.ID)
 		}
-		for _, d := range b.dirs {
-			if d.Stalled && !b.Draining {
-				return fmt.Sprintf("log directory %s of broker %d is stalled", d.Path, b.ID)
-			}
+		if reason := b.diskFault(); reason != "" && !b.Draining {
+			return reason
+		}
+	}
+	return ""
+}
+
+// diskFault describes a directory of b that is stalled, or full while b has replicas, or returns "". The
+// replicas of such a directory are out of sync and cannot be balanced. Balancing the others in their
+// place would have to be undone.
+func (b *broker) diskFault() string {
+	for _, d := range b.dirs {
+		switch {
+		case d.Stalled:
+			return fmt.Sprintf("log directory %s of broker %d is stalled", d.Path, b.ID)
+		case d.isFull() && len(b.partitions) > 0:
+			return fmt.Sprintf("log directory %s of broker %d is full", d.Path, b.ID)
 		}
 	}
 	return ""
