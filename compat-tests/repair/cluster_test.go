@@ -48,7 +48,7 @@ type cluster struct {
 	network string
 	down    []int32 // The brokers that are dead or frozen.
 
-	stored  map[int32]int64 // See addGainsToMinimum.
+	stored  map[brokerTopic]int64 // See addGainsToMinimum.
 	minimum float64
 
 	mu    sync.Mutex
@@ -255,25 +255,30 @@ func (c *cluster) replicatedBytes() (sum float64) {
 	return sum
 }
 
-// storedBytes returns the size of the replicas in the working directories of each running broker.
-func (c *cluster) storedBytes() map[int32]int64 {
-	sizes := map[int32]int64{}
+type brokerTopic struct {
+	broker int32
+	topic  string
+}
+
+// storedBytes returns the size of each topic in the working directories of each running broker.
+func (c *cluster) storedBytes() map[brokerTopic]int64 {
+	sizes := map[brokerTopic]int64{}
 	for _, id := range c.liveBrokers() {
 		c.Await("log directories", func(ctx context.Context) error {
 			dirs, err := c.admin.DescribeBrokerLogDirs(ctx, id, nil)
-			sizes[id] = dirs.Size()
+			dirs.EachPartition(func(p kadm.DescribedLogDirPartition) { sizes[brokerTopic{id, p.Topic}] += p.Size })
 			return err
 		})
 	}
 	return sizes
 }
 
-// addGainsToMinimum adds the bytes that brokers have gained since stored was set. No sequence of moves
-// reaches these sizes by copying less.
+// addGainsToMinimum adds the bytes that brokers have gained of each topic since stored was set. No
+// sequence of moves spreads the topics like this by copying less.
 func (c *cluster) addGainsToMinimum() {
 	current := c.storedBytes()
-	for id, size := range current {
-		c.minimum += float64(max(size-c.stored[id], 0))
+	for key, size := range current {
+		c.minimum += float64(max(size-c.stored[key], 0))
 	}
 	c.stored = current
 }

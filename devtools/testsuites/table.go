@@ -245,7 +245,7 @@ func featureSuites() []suite {
 	}, {
 		name: "repair", doc: "Each operation that moves replicas, in each state of a damaged cluster", needs: "root",
 		full:  repair,
-		short: repair + `-short -run 'TestGrowingGuide|TestMatrix/all-full/(balance|apply)'`,
+		short: repair + `-short -run 'TestGrowingGuide|TestMatrix/all-full/balance|TestMatrix/all-full/apply'`,
 	}, {
 		name: "scaling", doc: "Growing and shrinking a cluster under load and kills; the autoscaler", needs: "kafka",
 		full:  scaling + `-skip Kubernetes`,
