@@ -38,6 +38,7 @@ const (
 	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
 	// time in Unix ms, as a big-endian int64.
 	WallClock = 10_230
+
 	// DiskUsage is an empty field of the DescribeLogDirs request. In a directory's entry of the
 	// response it is a diskusage.Dir as JSON.
 	DiskUsage = 10_240
