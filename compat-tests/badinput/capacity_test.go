@@ -70,7 +70,7 @@ type limitedBroker struct {
 
 // startLimitedBroker starts a broker with the topics "good" and "flood", which has 100 partitions.
 func startLimitedBroker(t *testing.T, properties ...string) *limitedBroker {
-	raiseFileLimit(t, uint64(shortOrFull(12_000, 20_000))) // With 20,000, a broker accepts 11,250 clients.
+	raiseFileLimit(t, uint64(min(shortOrFull(12_000, 20_000), 20_000))) // 20,000 suffice for 11,250 clients.
 	t.Setenv("GOMEMLIMIT", "")
 	cgroup := newMemoryCgroup(t)
 	b := &limitedBroker{t: t, httpAddr: brokerproc.MustFreeAddr(t)}
