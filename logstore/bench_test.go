@@ -239,7 +239,7 @@ func BenchmarkCleanShutdown(b *testing.B) {
 		}
 		b.StartTimer()
 		s.cleaner.stop()
-		if failed := s.closeLogs(); len(failed) > 0 {
+		if failed := s.closeLogs(s.dirs); len(failed) > 0 {
 			b.Fatal(failed)
 		}
 		b.StopTimer()

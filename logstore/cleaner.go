@@ -159,7 +159,8 @@ func (k *cleaner) cleanDirtiest() bool {
 		}
 	}
 	for _, l := range k.store.Logs() {
-		if config := l.config.Load(); !config.CleanupCompact || l.checkOnline() != nil || k.stopping() {
+		if config := l.config.Load(); !config.CleanupCompact || l.checkOnline() != nil || k.stopping() ||
+			l.logDir().delaysWrites() {
 			continue
 		}
 		if err := l.DeleteOldSegments(); err != nil && l.checkOnline() == nil {
@@ -178,7 +179,7 @@ func (k *cleaner) acquireDirtiestLog() (logToClean, bool) {
 	var due []logToClean
 	for _, l := range k.store.Logs() {
 		if !l.config.Load().CleanupCompact || k.inProgress[l] || l.uncleanable.Load() || k.aborted[l] ||
-			k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil {
+			k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil || l.logDir().delaysWrites() {
 			continue
 		}
 		if l.Corruption() != nil { // Compaction would move or hide the corrupt range.

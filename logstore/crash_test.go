@@ -255,7 +255,7 @@ func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 		require.Greater(t, crashes, 100)
 		done := d
 		d = nil
-		require.NoError(t, errors.Join(done.s.closeLogs()[done.s.dirs[0]]))
+		require.NoError(t, errors.Join(done.s.closeLogs(done.s.dirs)[done.s.dirs[0]]))
 	}
 }
 

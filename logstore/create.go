@@ -22,6 +22,9 @@ func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) 
 	}
 	l := s.newLog(tp, filepath.Join(d.path, tp.dirName()), d, c)
 	defer s.releaseCreation(l.tp)
+	if err := s.clearStaleCheckpoints(d, tp); err != nil {
+		return nil, err
+	}
 	l.topicID = topicID
 	for _, other := range s.dirs {
 		if other != d && other.renamed.contains(tp) {
@@ -91,9 +94,6 @@ func (s *Store) reserveCreation(tp TopicPartition) (*logDir, error) {
 			return nil, err
 		}
 	}
-	if err := s.clearStaleCheckpoints(d, tp); err != nil {
-		return nil, err
-	}
 	s.creating[tp] = d
 	return d, nil
 }
@@ -158,7 +158,7 @@ func (s *Store) leastLoadedDir() (*logDir, error) {
 		if d.cordoned.Load() {
 			count[d] += math.MaxInt32
 		}
-		if d.state() != DirOK {
+		if d.state() != DirOK || d.delaysWrites() || d.health.slow.active.Load() {
 			count[d] += math.MaxInt32 / 2
 		}
 		if e := d.checkOnline(); e != nil {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"minikafka/internal/clock"
 	"minikafka/internal/vfs"
 )
 
@@ -39,6 +40,10 @@ type DirStatus struct {
 	Slow bool
 	// Overdue is how long CheckDirs has seen a write outstanding, or zero.
 	Overdue time.Duration
+	// WriteOverdue is like Overdue, but does not count the time in fsync.
+	WriteOverdue time.Duration
+	// WritesSlow is true if buffered writes complete, but have taken a second or more for some time.
+	WritesSlow bool
 	// WritesBlocked is true if a stall affects buffered writes. Otherwise only fsync is stalled, and
 	// appends that do not flush still complete.
 	WritesBlocked bool
@@ -55,6 +60,11 @@ const (
 	ballastBytes = 1 << 20
 	// OverdueWarning is the duration from which an outstanding write is reported to operators.
 	OverdueWarning = 5 * time.Second
+	// slowWrite is the duration from which a buffered write counts as slow. It normally takes microseconds.
+	slowWrite = time.Second
+	// minSlowPeriod is the minimum time for which writes must be slow, or prompt again, before
+	// DirStatus.WritesSlow changes.
+	minSlowPeriod = 10 * time.Second
 	// overdueLogInterval is the interval at which a write that remains outstanding is logged again.
 	overdueLogInterval = time.Minute
 )
@@ -66,11 +76,12 @@ type dirHealth struct {
 	full            atomic.Bool
 	durable         stallDetector // Watches writes including their fsync.
 	buffered        stallDetector // Watches writes excluding their fsync.
-	probing         atomic.Bool   // A probe is in flight.
-	syncing         atomic.Bool   // The probe in flight has reached its fsync.
-	probingBuffered atomic.Bool   // A second probe, which does not sync, is in flight.
-	retrying        atomic.Int32  // Number of operations that retryFS is retrying.
-	deleting        atomic.Int32  // Number of rolls that retention is waiting for.
+	slow            slowDetector
+	probing         atomic.Bool  // A probe is in flight.
+	syncing         atomic.Bool  // The probe in flight has reached its fsync.
+	probingBuffered atomic.Bool  // A second probe, which does not sync, is in flight.
+	retrying        atomic.Int32 // Number of operations that retryFS is retrying.
+	deleting        atomic.Int32 // Number of rolls that retention is waiting for.
 	// usesReserveFiles is set from the release of a reserve file until all of them are restored.
 	usesReserveFiles atomic.Bool
 	hasBallast       atomic.Bool
@@ -100,6 +111,28 @@ func (s *stallDetector) observe(outstanding bool, interval, timeout time.Duratio
 	return overdue
 }
 
+// slowDetector turns the durations of the probes' buffered writes into a condition with hysteresis.
+type slowDetector struct {
+	lastWasSlow atomic.Bool // The last completed write was slow.
+	active      atomic.Bool
+	pending     time.Duration // For how long lastWasSlow has differed from active.
+}
+
+// observe records one check and reports whether the condition has changed.
+func (s *slowDetector) observe(interval, period time.Duration) bool {
+	slow := s.lastWasSlow.Load()
+	s.pending += interval
+	if slow == s.active.Load() {
+		s.pending = 0
+	}
+	if s.pending < period {
+		return false
+	}
+	s.pending = 0
+	s.active.Store(slow)
+	return true
+}
+
 type dirStateChange struct {
 	state DirState
 	at    time.Time
@@ -123,6 +156,9 @@ func (l *Log) DirState() DirState { return l.logDir().state() }
 // WritesBlocked returns DirStatus.WritesBlocked for the log's directory. It does not block.
 func (l *Log) WritesBlocked() bool { return l.logDir().health.buffered.stalled.Load() }
 
+// WritesSlow returns DirStatus.WritesSlow for the log's directory. It does not block.
+func (l *Log) WritesSlow() bool { return l.logDir().health.slow.active.Load() }
+
 // DirFull returns DirStatus.Full for the log's directory. It does not block.
 func (l *Log) DirFull() bool { return l.logDir().health.full.Load() }
 
@@ -133,6 +169,8 @@ func (s *Store) DirStatuses() []DirStatus {
 	for _, d := range s.dirs {
 		status := DirStatus{Path: d.path, ID: d.id, State: d.state(), Metadata: d.path == s.opts.MetadataDir}
 		status.Overdue = time.Duration(d.health.durable.overdue.Load())
+		status.WriteOverdue = time.Duration(d.health.buffered.overdue.Load())
+		status.WritesSlow = d.health.slow.active.Load()
 		status.WritesBlocked = d.health.buffered.stalled.Load()
 		status.Full = d.health.full.Load()
 		status.Slow = status.State < DirStalled && status.Overdue > 0
@@ -171,7 +209,7 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 			s.probes.Go(func() {
 				defer h.probingBuffered.Store(false)
 				// Only the duration matters. The next durable probe reports any error.
-				_ = writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), 1, nil)
+				_ = s.writeProbe(d, 1, nil)
 			})
 		}
 		if d.failed.Load() == nil && h.probing.CompareAndSwap(false, true) {
@@ -183,6 +221,18 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 			}
 		}
 		d.reportState(s.opts.Clock.Now(), timeout)
+		d.checkWriteSpeed(interval, timeout)
+	}
+}
+
+// checkWriteSpeed updates DirStatus.WritesSlow and logs a change.
+func (d *logDir) checkWriteSpeed(interval, timeout time.Duration) {
+	switch {
+	case !d.health.slow.observe(interval, max(timeout/2, minSlowPeriod)):
+	case d.health.slow.active.Load():
+		d.logger.Warn("log directory is slow; its replicas yield to healthy ones until it recovers", "dir", d.path)
+	default:
+		d.logger.Info("log directory is no longer slow", "dir", d.path)
 	}
 }
 
@@ -222,7 +272,7 @@ func (s *Store) probeDir(d *logDir) {
 	case !h.full.Load() && (!h.hasBallast.Load() || h.usesReserveFiles.Load()):
 		size = ballastBytes
 	}
-	err = writeProbe(s.retry.FS, filepath.Join(d.path, probeFile), size, &h.syncing)
+	err = s.writeProbe(d, size, &h.syncing)
 	if err == nil && size >= ballastBytes {
 		// A lack of inodes does not show in the free space either.
 		err = s.restoreReserveFiles(d, recovering)
@@ -243,14 +293,19 @@ func (s *Store) probeDir(d *logDir) {
 
 // writeProbe durably writes size bytes and then limits the file to ballastBytes. syncing is set
 // during the fsync. If it is nil, the write is not synced.
-func writeProbe(fsys vfs.FS, path string, size int, syncing *atomic.Bool) error {
-	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
+func (s *Store) writeProbe(d *logDir, size int, syncing *atomic.Bool) error {
+	monotonic := clock.WithoutOffset(s.opts.Clock)
+	start := monotonic.Now()
+	f, err := s.retry.FS.OpenFile(filepath.Join(d.path, probeFile), os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
 	chunk := make([]byte, min(size, 64<<10))
 	for pos := 0; pos < size && err == nil; pos += len(chunk) {
 		_, err = f.WriteAt(chunk, int64(pos))
+		if pos == 0 {
+			d.health.slow.lastWasSlow.Store(monotonic.Now().Sub(start) >= slowWrite)
+		}
 	}
 	if size > ballastBytes {
 		if length, sizeErr := f.Size(); sizeErr == nil && length > ballastBytes {
@@ -273,6 +328,9 @@ func (d *logDir) markFull() {
 
 // removeProbe deletes the probe file at shutdown.
 func (s *Store) removeProbe(d *logDir) {
+	if !d.health.probed || d.checkOnline() != nil {
+		return
+	}
 	if err := s.retry.Remove(filepath.Join(d.path, probeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.logger.Warn("failed to remove the probe file", "dir", d.path, "error", err)
 	}

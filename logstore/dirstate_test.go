@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/clock"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
 )
@@ -224,4 +225,31 @@ func TestFailedFsyncIsNotRetried(t *testing.T) {
 	w.appendKey("b")
 	require.ErrorIs(t, w.l.Flush(), ErrStorage)
 	require.Equal(t, DirFailed, w.l.DirState())
+}
+
+func TestDirIsSlowOnlyWhileWritesArePersistentlySlow(t *testing.T) {
+	clk := clock.NewManual(time.UnixMilli(1_700_000_000_000))
+	var delayed vfs.Op
+	disk := slowProbeFS{vfs.NewMem(), func(op vfs.Op) {
+		if op == delayed {
+			clk.Advance(slowWrite)
+		}
+	}}
+	s, err := testStore(t, disk, Options{Clock: clk, ManualScheduling: true, Cleaner: CleanerConfig{Disabled: true}})
+	require.NoError(t, err)
+	isSlowAfter := func(op vfs.Op, checks int) bool {
+		delayed = op
+		for range checks {
+			checkDirsAndWait(s)
+		}
+		return s.DirStatuses()[0].WritesSlow
+	}
+	require.False(t, isSlowAfter(vfs.OpSync, 30), "appends do not wait for a slow fsync")
+	require.False(t, isSlowAfter(vfs.OpWrite, 9))
+	require.False(t, isSlowAfter("", 1))
+	require.False(t, isSlowAfter(vfs.OpWrite, 9), "a prompt write restarts the period")
+	require.True(t, isSlowAfter(vfs.OpWrite, 1))
+	require.True(t, isSlowAfter("", 9))
+	require.False(t, isSlowAfter("", 1))
+	require.NoError(t, s.Close(1))
 }

@@ -208,7 +208,7 @@ func (s *Store) DeleteFuture(tp TopicPartition) error {
 		return err
 	}
 	path := filepath.Join(f.logDir.path, name)
-	s.scheduler.scheduleDeletion(0, path, s.dirDeletionTask(f.logDir, tp, path))
+	s.scheduler.scheduleDeletion(f.logDir, 0, path, s.dirDeletionTask(f.logDir, tp, path))
 	return nil
 }
 
@@ -335,7 +335,8 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 		source.markOffline(fmt.Errorf("renaming %s, which was moved to %s: %w", tp, l.Dir(), err))
 	} else {
 		deleted = from.get() // The name may have been shortened.
-		s.scheduler.scheduleDeletion(l.config.Load().FileDeleteDelay, deleted, s.dirDeletionTask(source, tp, deleted))
+		delay := l.config.Load().FileDeleteDelay
+		s.scheduler.scheduleDeletion(source, delay, deleted, s.dirDeletionTask(source, tp, deleted))
 	}
 	if err := removeFutureMarker(l); err != nil {
 		return l.handleIOError("moving", err)

@@ -41,16 +41,20 @@ func (s *Store) ConfirmIdentity() {
 // only leaves a directory without a copy.
 func (s *Store) saveIdentityCopies() {
 	for _, d := range s.dirs {
-		if !d.acceptsPeriodicWrites() {
-			continue
-		}
-		m := metaProperties{ClusterID: s.clusterID, NodeID: s.opts.NodeID, DirectoryID: d.id}
-		if saved, ok := s.readIdentityCopy(d); ok && saved == m {
-			continue
-		}
-		if err := WriteAtomic(s.retry.FS, filepath.Join(d.path, metaPropertiesCopyFile), m.encodeCopy()); err != nil {
-			d.logger.Warn("failed to write a copy of meta.properties", "dir", d.path, "error", err)
-		}
+		s.scheduler.runInDir(d, "identity", func() { s.saveIdentityCopy(d) })
+	}
+}
+
+func (s *Store) saveIdentityCopy(d *logDir) {
+	if !d.acceptsPeriodicWrites() {
+		return
+	}
+	m := metaProperties{ClusterID: s.clusterID, NodeID: s.opts.NodeID, DirectoryID: d.id}
+	if saved, ok := s.readIdentityCopy(d); ok && saved == m {
+		return
+	}
+	if err := WriteAtomic(s.retry.FS, filepath.Join(d.path, metaPropertiesCopyFile), m.encodeCopy()); err != nil {
+		d.logger.Warn("failed to write a copy of meta.properties", "dir", d.path, "error", err)
 	}
 }
 

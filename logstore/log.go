@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,8 @@ type Log struct {
 	config         atomic.Pointer[Config]
 	// scheduler runs background tasks. It is nil for a log opened with OpenLog.
 	scheduler *scheduler
+	// flushScheduled is true while a flush of the inactive segments waits for the scheduler.
+	flushScheduled atomic.Bool
 
 	// State that readers load without locking. leo is the log end offset (exclusive). The segment
 	// list and offset range change only under appendMu.
@@ -219,6 +222,16 @@ func (l *Log) EndOffsetForEpoch(epoch int32) (foundEpoch int32, endOffset int64)
 
 // EpochAt returns the leader epoch of offset, or -1 if unknown.
 func (l *Log) EpochAt(offset int64) int32 { return l.epochs.entries().epochForOffset(offset) }
+
+// EpochStartAt returns the leader epoch of offset and that epoch's start offset, or (-1, 0) if unknown.
+func (l *Log) EpochStartAt(offset int64) (epoch int32, startOffset int64) {
+	for _, e := range slices.Backward(l.epochs.entries()) {
+		if e.StartOffset <= offset {
+			return e.Epoch, e.StartOffset
+		}
+	}
+	return -1, 0
+}
 
 // assignEpochs adds new leader epochs in the batches to the cache. The next flush persists them.
 func (l *Log) assignEpochs(b []byte) error {

@@ -191,9 +191,9 @@ func (l *Log) writeManifest(m *manifest) error {
 
 // saveManifests is a periodic task that writes the outdated manifests.
 func (s *Store) saveManifests(time.Time) {
-	for _, l := range s.Logs() {
+	s.forEachLog("manifests", func(l *Log) {
 		l.refreshManifest()
-	}
+	})
 }
 
 // refreshManifest writes the manifest if it is outdated and the write is not expected to block.

@@ -285,16 +285,16 @@ func (s *Store) sweepIdleProducers(time.Time) {
 	if s.producerLimit == nil {
 		return
 	}
-	for _, l := range s.Logs() {
+	s.forEachLog("idle producers", func(l *Log) {
 		if l.producers.accounted.Load() == 0 || l.checkOnline() != nil {
-			continue
+			return
 		}
 		l.appendMu.Lock()
 		if l.checkOnline() == nil { // A log that was closed meanwhile must not be accounted again.
 			l.producers.sweepIdle()
 		}
 		l.appendMu.Unlock()
-	}
+	})
 }
 
 // ProducerMemoryStatus describes the limit on producer state (Options.ProducerMemory).

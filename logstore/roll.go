@@ -152,6 +152,6 @@ func (l *Log) removeSegments(segments segmentList, delay time.Duration) error {
 	if l.scheduler == nil {
 		return remove()
 	}
-	l.scheduler.scheduleDeletion(delay, "segments of "+l.tp.String(), remove)
+	l.scheduler.scheduleDeletion(l.logDir(), delay, "segments of "+l.tp.String(), remove)
 	return nil
 }

@@ -58,11 +58,11 @@ func (s *Store) SetBrokerEpoch(brokerEpoch int64) {
 
 // refreshRunningMarkers rewrites the existing .running files with the current broker epoch.
 func (s *Store) refreshRunningMarkers() {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	s.forEachDir("refresh marker", func(d *logDir) {
 		if d.hasMarker.Load() && d.checkOnline() == nil {
 			s.writeRunningMarker(d)
 		}
-	}
+	})
 }
 
 // writeRunningMarker writes the .running file, which enables fast recovery, unless it has been
@@ -89,14 +89,14 @@ func (s *Store) writeRunningMarker(d *logDir) {
 // createRunningMarkers writes the marker in each directory that was shut down cleanly or is fully
 // recovered. A directory with a corrupt log gets no marker, so every startup recovers it.
 func (s *Store) createRunningMarkers() {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	s.forEachDir("create marker", func(d *logDir) {
 		if d.hasMarker.Load() || d.checkOnline() != nil || !d.hadCleanShutdown && s.hasUnloadedLogs(d) ||
 			s.dirsWithOfflineLogs()[d] {
-			continue
+			return
 		}
 		d.hasMarker.Store(true)
 		s.writeRunningMarker(d)
-	}
+	})
 }
 
 // invalidateRunningMarker removes the .running file to force a full recovery at the next startup.
@@ -119,14 +119,14 @@ const recoveryStateIntervalBytes = 16 << 20
 // process kill.
 func (s *Store) prepareFastRecovery(time.Time) {
 	s.createRunningMarkers()
-	for _, l := range s.Logs() {
+	s.forEachLog("recovery state", func(l *Log) {
 		if l.DirState() != DirOK {
-			continue // The write would block the scheduler.
+			return // The write would block the scheduler.
 		}
 		if err := l.saveRecoveryState(recoveryStateIntervalBytes); err != nil && l.checkOnline() == nil {
 			l.logger.Error("failed to save indexes and producer snapshot for fast recovery", "error", err)
 		}
-	}
+	})
 }
 
 // saveRecoveryState writes the active segment's indexes and then a producer snapshot if the segment

@@ -15,8 +15,9 @@ const RunOnce time.Duration = -1
 // flushCheckInterval is how often logs are checked against flush.ms.
 const flushCheckInterval = 5 * time.Second
 
-// scheduler runs a store's background work on one goroutine: checkpoints, retention, flushes and
-// delayed file deletion (compare KafkaScheduler). Other goroutines only enqueue work.
+// scheduler runs a store's background work: checkpoints, retention, flushes and delayed file deletion
+// (compare KafkaScheduler). Other goroutines only enqueue work. With one directory, the work runs on the
+// scheduler's goroutine. With several, that goroutine performs no I/O; see runInDir.
 type scheduler struct {
 	store  *Store
 	clock  clock.Clock
@@ -30,12 +31,17 @@ type scheduler struct {
 	pendingFlushes   []*Log
 	pendingDeletions []delayedDeletion
 	started          bool
+	// dirQueues holds the waiting tasks of each queue that has a worker goroutine. It is nil if
+	// tasks run on the caller's goroutine.
+	dirQueues map[dirQueueKey][]dirTask
+	workers   sync.WaitGroup
 
 	tasks []periodicTask // tasks are run by the scheduler goroutine or by RunDueTasks.
 }
 
 // delayedDeletion is a file deletion scheduled for a later time.
 type delayedDeletion struct {
+	dir         *logDir
 	due         time.Time
 	description string
 	run         func() error
@@ -58,16 +64,19 @@ func (b *scheduler) wake() {
 // scheduleFlush queues a flush of the log's inactive segments.
 func (b *scheduler) scheduleFlush(l *Log) {
 	b.mu.Lock()
-	b.pendingFlushes = append(b.pendingFlushes, l)
+	// One flush covers all rolls. Otherwise a busy disk would keep the other tasks behind a long backlog.
+	if !l.flushScheduled.Swap(true) {
+		b.pendingFlushes = append(b.pendingFlushes, l)
+	}
 	b.mu.Unlock()
 	b.wake()
 }
 
 // scheduleDeletion deletes files after delay. The files are already renamed as deleted, so if the
 // broker stops first, the next startup removes them.
-func (b *scheduler) scheduleDeletion(delay time.Duration, description string, do func() error) {
+func (b *scheduler) scheduleDeletion(d *logDir, delay time.Duration, description string, do func() error) {
 	b.mu.Lock()
-	b.pendingDeletions = append(b.pendingDeletions, delayedDeletion{b.clock.Now().Add(delay), description, do})
+	b.pendingDeletions = append(b.pendingDeletions, delayedDeletion{d, b.clock.Now().Add(delay), description, do})
 	b.mu.Unlock()
 	b.wake()
 }
@@ -132,6 +141,16 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 	return list
 }
 
+// start starts the scheduler's goroutines.
+func (b *scheduler) start() {
+	b.started = true
+	if len(b.store.dirs) > 1 {
+		b.dirQueues = map[dirQueueKey][]dirTask{}
+		b.workers.Go(b.runScrubber)
+	}
+	go b.run()
+}
+
 func (b *scheduler) run() {
 	defer close(b.done)
 	timer := b.clock.NewTimer(flushCheckInterval)
@@ -165,6 +184,9 @@ func (b *scheduler) runDueTasks() (next time.Time) {
 	}
 	for i := range b.tasks {
 		next = earlierDeadline(next, b.tasks[i].runIfDue(b.clock.Now()))
+	}
+	if b.hasWorkers() {
+		return next
 	}
 	return earlierDeadline(next, b.store.scrubber.runIfDue(b.clock.Now()))
 }
@@ -202,10 +224,13 @@ func (b *scheduler) flushRolledSegments() {
 			b.mu.Unlock()
 			continue
 		}
-		if err := l.flushInactive(); err != nil && l.offline.Load() == nil {
-			l.logger.Error("failed to flush rolled segments", "error", err)
-		}
-		l.refreshManifest()
+		b.runInDir(l.logDir(), "", func() {
+			l.flushScheduled.Store(false)
+			if err := l.flushInactive(); err != nil && l.offline.Load() == nil {
+				l.logger.Error("failed to flush rolled segments", "error", err)
+			}
+			l.refreshManifest()
+		})
 	}
 }
 
@@ -230,17 +255,23 @@ func (b *scheduler) runDueDeletions() (next time.Time) {
 	b.pendingDeletions = pending
 	b.mu.Unlock()
 	for _, r := range due {
-		if err := r.run(); err != nil {
-			b.logger.Warn("failed to remove deleted log files", "files", r.description, "error", err)
-		}
+		b.runOnQueue(dirQueueKey{dir: r.dir, deletions: true}, "", func() {
+			if err := r.run(); err != nil {
+				b.logger.Warn("failed to remove deleted log files", "files", r.description, "error", err)
+			}
+		})
 	}
 	return next
 }
 
-// stop stops the scheduler goroutine. Pending deletions are completed at the next startup.
+// stop stops the scheduler's goroutines. Pending deletions are completed at the next startup.
 func (b *scheduler) stop() {
 	close(b.quit)
 	if b.started {
 		<-b.done
 	}
+	b.mu.Lock()
+	b.dirQueues = nil
+	b.mu.Unlock()
+	b.workers.Wait()
 }

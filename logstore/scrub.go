@@ -231,7 +231,7 @@ func (l *Log) repairTxnIndex(offset int64) {
 
 // forgetDeletedCorruption is a periodic task that drops the corrupt ranges of deleted records.
 func (s *Store) forgetDeletedCorruption(time.Time) {
-	for _, l := range s.Logs() {
+	s.forEachLog("deleted corruption", func(l *Log) {
 		l.forgetDeletedCorruption()
-	}
+	})
 }

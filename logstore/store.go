@@ -135,6 +135,7 @@ type Store struct {
 	files     *fileCache
 	retry     *retryFS // retry wraps the caller's file system and replaces it in opts.
 	probes    sync.WaitGroup
+	stopping  sync.WaitGroup // The functions that StopUnlessStalled has started.
 	clusterID string
 	scheduler *scheduler
 	cleaner   *cleaner
@@ -207,8 +208,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	s.SetScrubConfig(o.Scrub)
 	s.scheduler.tasks = s.scheduler.periodicTasks(o.Clock.Now())
 	if !o.ManualScheduling {
-		s.scheduler.started = true
-		go s.scheduler.run()
+		s.scheduler.start()
 	}
 	s.cleaner = newCleaner(s, o.Cleaner)
 	return s, nil

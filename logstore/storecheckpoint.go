@@ -25,11 +25,11 @@ func (s *Store) checkpoint(d *logDir, name string) error {
 // shortage of space or file descriptors the old file stays valid, and the next run tries again.
 // Other errors are logged and take the directory offline.
 func (s *Store) checkpointPeriodically(name string) {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	s.forEachDir(name, func(d *logDir) {
 		if d.acceptsPeriodicWrites() {
 			_ = s.writeCheckpoint(d, name, true)
 		}
-	}
+	})
 }
 
 // acceptsPeriodicWrites reports whether the scheduler can write to the directory without blocking.
@@ -118,9 +118,9 @@ func (s *Store) clearStaleCheckpoints(d *logDir, tp TopicPartition) error {
 	return nil
 }
 
-func (s *Store) checkpointAll(names ...string) error {
+func (s *Store) checkpointDirs(dirs []*logDir, names ...string) error {
 	var errs error
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range dirs {
 		for _, name := range names {
 			if d.checkOnline() == nil {
 				errs = errors.Join(errs, s.checkpoint(d, name))
@@ -132,17 +132,17 @@ func (s *Store) checkpointAll(names ...string) error {
 
 // flushByTime flushes the logs whose flush.ms has elapsed.
 func (s *Store) flushByTime(now time.Time) {
-	for _, l := range s.Logs() {
+	s.forEachLog("flush", func(l *Log) {
 		limit := l.config.Load().FlushMs
 		since := now.Sub(time.UnixMilli(l.lastFlush.Load()))
 		// The elapsed time is negative if the clock moved backward.
 		if l.recoveryPoint.Load() >= l.leo.Load() || since.Abs() < limit {
-			continue
+			return
 		}
 		if err := l.Flush(); err != nil && l.offline.Load() == nil {
 			l.logger.Error("failed to flush log after flush.ms", "error", err)
 		}
-	}
+	})
 }
 
 // deleteOldSegments applies retention to every log and removes expired producers.
@@ -150,9 +150,9 @@ func (s *Store) deleteOldSegments() {
 	s.retentionStarted.Store(true)
 	now := s.opts.Clock.Now().UnixMilli()
 	isClockTrusted := s.opts.IsClockTrusted()
-	for _, l := range s.Logs() {
+	s.forEachLog("retention", func(l *Log) {
 		if l.checkOnline() != nil {
-			continue
+			return
 		}
 		if err := l.DeleteOldSegments(); err != nil && l.checkOnline() == nil {
 			l.logger.Error("failed to delete old segments", "error", err)
@@ -163,7 +163,7 @@ func (s *Store) deleteOldSegments() {
 			l.producers.removeExpired(now)
 		}
 		l.appendMu.Unlock()
-	}
+	})
 }
 
 // deleteOldSegmentsOnFullDisks is a periodic task that applies retention ahead of its interval while a

@@ -20,18 +20,28 @@ func (s *Store) close(brokerEpoch int64) error {
 		brokerEpoch = s.brokerEpoch.Load()
 	}
 	s.SetRetries(false)
-	s.cleaner.stop()
-	s.scheduler.stop()
-	s.probes.Wait()
-	for _, d := range s.dirs {
-		if d.health.probed && d.checkOnline() == nil {
-			s.removeProbe(d)
-		}
+	s.StopUnlessStalled(s.cleaner.stop, s.scheduler.stop, s.probes.Wait)()
+	// The process is likely to be killed while it waits for a stalled directory, so that one comes last.
+	responsive, stalled := s.splitDirsByStall()
+	errs := s.closeDirs(responsive, brokerEpoch)
+	s.stopping.Wait()
+	errs = errors.Join(errs, s.closeDirs(stalled, brokerEpoch))
+	for _, d := range s.dirs[len(s.opts.Dirs):] {
+		s.removeProbe(d)
+	}
+	s.unlockDirs()
+	return errs
+}
+
+// closeDirs closes the logs of the given log directories, and writes their checkpoints and markers.
+func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
+	for _, d := range dirs {
+		s.removeProbe(d)
 	}
 	hasOfflineLogs := s.dirsWithOfflineLogs()
-	failed := s.closeLogs()
-	errs := s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile)
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	failed := s.closeLogs(dirs)
+	errs := s.checkpointDirs(dirs, recoveryPointFile, logStartFile, highWatermarkFile)
+	for _, d := range dirs {
 		err := failed[d]
 		if err == nil {
 			err = d.checkOnline()
@@ -42,7 +52,6 @@ func (s *Store) close(brokerEpoch int64) error {
 		}
 		errs = errors.Join(errs, err)
 	}
-	s.unlockDirs()
 	return errs
 }
 
@@ -64,15 +73,15 @@ const closeConcurrency = 32
 // entire file system once instead of each file.
 const syncFSThreshold = 64
 
-// closeLogs closes all logs and returns an error for each directory where closing failed.
-func (s *Store) closeLogs() map[*logDir]error {
+// closeLogs closes the logs in dirs and returns an error for each directory where closing failed.
+func (s *Store) closeLogs(dirs []*logDir) map[*logDir]error {
 	byDir := map[*logDir][]*Log{}
 	for _, l := range append(s.Logs(), s.FutureLogs()...) {
 		byDir[l.logDir()] = append(byDir[l.logDir()], l)
 	}
 	failed := map[*logDir]error{}
-	for d, logs := range byDir {
-		if err := d.closeLogs(logs, s.syncFSThreshold); err != nil {
+	for _, d := range dirs {
+		if err := d.closeLogs(byDir[d], s.syncFSThreshold); err != nil {
 			failed[d] = err
 		}
 	}

@@ -125,7 +125,7 @@ func TestShutdownWithManyLogsUsesSingleSyncFS(t *testing.T) {
 	}), 3)
 	s.scheduler.stop()
 	counting = true
-	require.Empty(t, s.closeLogs())
+	require.Empty(t, s.closeLogs(s.dirs))
 	require.Equal(t, 1, counts[vfs.OpSyncFS])
 	require.Zero(t, counts[vfs.OpSync]+counts[vfs.OpSyncDir])
 }
@@ -155,4 +155,9 @@ func TestTruncatedEpochCheckpointIsMalformed(t *testing.T) {
 	e, err := parseEpochs(complete)
 	require.NoError(t, err)
 	require.Equal(t, epochEntries{{0, 0}, {1, 120}}, e)
+}
+
+// checkpointAll writes the named checkpoints of every log directory.
+func (s *Store) checkpointAll(names ...string) error {
+	return s.checkpointDirs(s.dirs[:len(s.opts.Dirs)], names...)
 }

@@ -57,7 +57,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 			s.opts.Logger.Warn("ignoring directory with an invalid partition name", "dir", path)
 		case suffix == deleteDirSuffix:
 			d.deletedOrStray[tp] = true
-			s.scheduler.scheduleDeletion(0, path, s.dirDeletionTask(d, tp, path))
+			s.scheduler.scheduleDeletion(d, 0, path, s.dirDeletionTask(d, tp, path))
 		case suffix == strayDirSuffix:
 			d.deletedOrStray[tp] = true
 			s.strays[tp] = append(s.strays[tp], strayLog{d, path, true, checkpointState{cleanedTo: -1}})
@@ -189,7 +189,8 @@ func (s *Store) Delete(tp TopicPartition) error {
 	removed, err := s.removeAndRename(tp, deleteDirSuffix)
 	if err == nil && removed.logDir != nil {
 		delay := s.scheduler.logDeletionDelay(removed.delay)
-		s.scheduler.scheduleDeletion(delay, removed.path, s.dirDeletionTask(removed.logDir, tp, removed.path))
+		task := s.dirDeletionTask(removed.logDir, tp, removed.path)
+		s.scheduler.scheduleDeletion(removed.logDir, delay, removed.path, task)
 	}
 	return errors.Join(err, futureErr)
 }
